@@ -36,7 +36,7 @@ var importRules = []importRule{
 	{"gateway/internal/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
-	{"protocols/internal", []string{"protocols/stream", "logstore"}},
+	{"protocols/internal", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/amqp", []string{"protocols/internal", "protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/amqp10", []string{"protocols/internal", "protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/kafka", []string{"protocols/stream", "viewlayer", "logstore"}},

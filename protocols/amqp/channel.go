@@ -27,7 +27,7 @@ type channel struct {
 	// Operators read confirming, transactional, prefetch and consumers, so these change through show.
 	transactional bool
 	confirming    bool          // confirm.select
-	sequence      uint64        // of the last message published since
+	sequence      atomic.Uint64 // of the last message published since
 	answered      atomic.Uint64 // the last sequence number that was confirmed or refused
 	lastQueue     string        // declared last: what an empty name stands for
 	prefetch      int           // of consumers to come, 0: no limit
@@ -42,7 +42,8 @@ type channel struct {
 	delivered message.Delivered
 	size      atomic.Int64 // of the deliveries' frames lately, on average, in bytes
 
-	run run // of confirms in the gathering that is being filled; the publisher guards it
+	// lastDue is the place of its last run in confirmer.dues, from 1. The publisher's goroutine owns it.
+	lastDue int
 	// refused says that a message failed when it was routed again. The publisher's goroutine owns it.
 	refused bool
 }
@@ -151,7 +152,7 @@ func (ch *channel) silence() {
 func (ch *channel) fail(e *exception) error {
 	ch.c.s.counts.channelErrors.Add(1)
 	ch.c.s.o.Logf("connection %s: closing channel %d: %v", ch.c.name, ch.id, e)
-	if err := ch.c.publisher.flush(); err != nil {
+	if err := ch.c.publisher.Flush(); err != nil {
 		return explain(err)
 	}
 	ch.closing = true

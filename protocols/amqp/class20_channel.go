@@ -82,7 +82,7 @@ func (ch *channel) classChannel(id wire.MethodID, args []byte) error {
 
 // close ends the channel in order: what it published is confirmed, what it acknowledged is on the disk, and what it still holds has gone back when close-ok is written.
 func (ch *channel) close() error {
-	if err := ch.c.publisher.awaitRouted(); err != nil {
+	if err := ch.c.awaitRouted(); err != nil {
 		return err
 	}
 	ch.c.cancelConsumers(ch)

@@ -38,7 +38,7 @@ func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 	if err != nil {
 		return err
 	}
-	if err := c.publisher.awaitRouted(); err != nil {
+	if err := c.awaitRouted(); err != nil {
 		return err
 	}
 	d := exchange.Declaration{
@@ -58,7 +58,7 @@ func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 
 func (ch *channel) deleteExchange(m *wire.ExchangeDelete) error {
 	c := ch.c
-	if err := c.publisher.awaitRouted(); err != nil {
+	if err := c.awaitRouted(); err != nil {
 		return err
 	}
 	name := string(m.Exchange)
@@ -89,7 +89,7 @@ func (ch *channel) changeBinding(change bindingChange, b exchange.Binding, argum
 	if b.Arguments, _, err = message.ParseTable(arguments); err != nil {
 		return err
 	}
-	if err := ch.c.publisher.awaitRouted(); err != nil {
+	if err := ch.c.awaitRouted(); err != nil {
 		return err
 	}
 	b.Namespace, b.Arguments = ch.c.vhost, b.Arguments.Clone()

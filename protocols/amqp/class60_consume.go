@@ -85,7 +85,7 @@ func (ch *channel) cancel(m *wire.BasicCancel) error {
 	tag := string(m.ConsumerTag)
 	if to := ch.consumers[tag]; to != nil {
 		// An auto-delete queue is deleted with its consumer, and may take an exchange along.
-		if err := ch.c.publisher.awaitRouted(); err != nil {
+		if err := ch.c.awaitRouted(); err != nil {
 			return err
 		}
 		if err := ch.drop(tag, to); isOutOfTouch(err) {

@@ -16,8 +16,8 @@ import (
 // transaction is what a channel has published and settled since tx.select, commit or rollback. It
 // is in memory only, so closing the channel rolls it back.
 type transaction struct {
-	published spool
-	bytes     int // of published, as the limits count them
+	published amqpconn.Spool[bool] // with the flag mandatory
+	bytes     int                  // of published, as the limits count them
 	// settled holds the deliveries that were taken out of the ledger, by how they end. They count
 	// against the prefetch until the commit. basic.recover is not transactional.
 	settled    [recovered][]entry
@@ -86,7 +86,7 @@ func (tx *transaction) publish(m *publication) error {
 	}
 	tx.bytes += size
 	c.uncommitted += size
-	tx.published.add(m)
+	tx.published.Add(&m.Published, m.mandatory)
 	return m.ch.chargeTx()
 }
 
@@ -120,8 +120,8 @@ func (ch *channel) commitTx(tx *transaction) error {
 		return err
 	}
 	c.countTx(tx, r)
-	for m := range r.returns.all {
-		ch.sendBack(&m.Published)
+	for m := range r.returns.All {
+		ch.sendBack(m)
 	}
 	// Requeueing may follow the transaction, because a crash in between requeues too. The credit is
 	// freed after it, or later messages would overtake the requeued ones.
@@ -130,7 +130,7 @@ func (ch *channel) commitTx(tx *transaction) error {
 	err = c.settler.flush()
 	wake(ch.ledger.free(slices.Concat(tx.settled[acknowledged], tx.settled[rejected]), nil))
 	if err == nil { // the messages count from tx.commit, because the client has not waited before
-		c.s.counts.confirmTimes.Add(c.arrived.Elapsed(), len(tx.published.entries))
+		c.s.counts.confirmTimes.Add(c.arrived.Elapsed(), tx.published.Len())
 	}
 	return err
 }
@@ -154,8 +154,8 @@ func (ch *channel) storeTx(tx *transaction, messages *publish.Gathering) error {
 // routedTx is the messages of a transaction after routing.
 type routedTx struct {
 	messages publish.Gathering
-	returns  spool // unroutable and mandatory
-	dropped  int64 // unroutable and not mandatory
+	returns  amqpconn.Spool[struct{}] // unroutable and mandatory
+	dropped  int64                    // unroutable and not mandatory
 }
 
 // routeTx routes a transaction's messages by the current bindings.
@@ -168,14 +168,14 @@ func (c *connection) routeTx(tx *transaction) (*routedTx, error) {
 		}
 	}
 	to := exchange.Route{Publisher: c.rights()}
-	for m := range tx.published.all {
-		err := router.Route(c.vhost, &m.Published, &to)
+	for m, mandatory := range tx.published.All {
+		err := router.Route(c.vhost, m, &to)
 		switch {
 		case err != nil:
 		case len(to.Queues) > 0:
 			err = r.messages.Add(to.Queues, &to.Message, now)
-		case m.mandatory:
-			r.returns.add(&publication{Published: to.Message})
+		case mandatory:
+			r.returns.Add(&to.Message, struct{}{})
 		default:
 			r.dropped++
 		}

@@ -64,7 +64,10 @@ type connection struct {
 	last     *channel            // that the last frame was for
 	hasOwn   bool                // it declared an exclusive queue
 
-	publisher publisher
+	// provisional says that a published message may still be routed again.
+	provisional bool
+
+	publisher amqpconn.Publisher[origin]
 	settler   settler
 	inflow    pendingInflow
 
@@ -100,7 +103,7 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	c.Init(sock, s.o.Store)
 	c.in = stream.NewReader((*socketReader)(c), 0)
 	c.frames = wire.NewReader(c.in, c.frameMax)
-	c.publisher.init(c)
+	c.initPublisher()
 	c.settler.init(c)
 	return c
 }
@@ -154,7 +157,7 @@ func (c *connection) run() {
 	switch {
 	case errors.Is(err, errClosed):
 		why = queue.ChannelClosed
-		c.publisher.flush() // what fails is refused, or the end tells
+		c.publisher.Flush() // what fails is refused, or the end tells
 	case errors.As(err, &told):
 		why = told.requeueReason()
 		c.sayGoodbye(told)
@@ -361,7 +364,7 @@ func (c *connection) starve(to *consumer) {
 
 // settled waits until what the connection published and acknowledged so far has its place in the order.
 func (c *connection) settled() error {
-	if err := c.publisher.flush(); err != nil {
+	if err := c.publisher.Flush(); err != nil {
 		return err
 	}
 	return c.settler.flush()

@@ -17,7 +17,7 @@
 //
 //	reader      (connection.go)  Handle's own: reads frames and acts on them; owns the channels
 //	writer      (package stream) writes what the others appended
-//	publisher   (publisher.go)   commits what was published, in one transaction whatever has gathered meanwhile, and confirms it; from the first publish on
+//	publisher   (amqpconn)       commits what was published; publisher.go confirms it
 //	settler     (settler.go)     hands acknowledgements to the queues, likewise in groups; from the first acknowledgement on
 //
 // and the queues' own goroutines call it to deliver (deliver.go). What others have to tell the reader they leave with Post.

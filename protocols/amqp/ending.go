@@ -22,7 +22,7 @@ func (c *connection) sayGoodbye(e *exception) {
 		logf = c.s.o.log.Errorf
 	}
 	logf("connection %s: closing: %v", c.name, e)
-	c.publisher.flush() // it has told the publisher's channels
+	c.publisher.Flush() // it has told the publisher's channels
 	for _, ch := range c.channels {
 		ch.silence()
 	}
@@ -79,7 +79,7 @@ func (c *connection) takeDown(why queue.Why) {
 	if why == queue.ConnectionLost {
 		c.GiveUp()
 	}
-	if err := c.publisher.finish(); err != nil {
+	if err := c.publisher.Finish(); err != nil {
 		c.s.o.log.Warnf("connection %s: messages published at the end, which were not confirmed, are lost: %v", c.name, err)
 	}
 	if c.hasOwn {

@@ -57,9 +57,7 @@ func (ch *channel) describe() stream.Channel {
 	c.mu.Unlock()
 
 	answered := ch.answered.Load() // before the sequence, which is never lower
-	c.publisher.mu.Lock()
-	d.Unconfirmed = int(ch.sequence - answered)
-	c.publisher.mu.Unlock()
+	d.Unconfirmed = int(ch.sequence.Load() - answered)
 
 	for _, to := range consumers {
 		s := to.queue.Load().Describe()

@@ -16,8 +16,6 @@ func (c *connection) openAccounts() {
 	b := c.s.o.Store.Memory()
 	c.receiving = b.Account(budget.Incoming, func() { c.Post(c.evict) })
 	c.getting = b.Account(budget.Outgoing, nil)
-	c.publisher.storing = b.Account(budget.Incoming, nil)
-	c.publisher.keeping = b.Account(budget.Spare, nil)
 	c.out.Charge(b.Account(budget.Outgoing, func() {
 		c.s.o.log.Warnf("connection %s: closed: %v", c.name, budget.ErrEvicted)
 		c.Cut()
@@ -27,8 +25,7 @@ func (c *connection) openAccounts() {
 // closeAccounts follows the end of the publisher's goroutine and of the pulse.
 func (c *connection) closeAccounts() {
 	c.receiving.Set(0)
-	c.publisher.storing.Set(0)
-	c.publisher.keeping.Set(0)
+	c.publisher.Release()
 }
 
 // evict drops bodies and transactions at once, because a silent client will not answer the close.
@@ -112,21 +109,6 @@ func (c *connection) unblock() {
 	if c.listed.Blocked.Store(c.blocked.reasons > 0); c.blocked.reasons == 0 && c.can.blocked {
 		c.write(&wire.ConnectionUnblocked{})
 	}
-}
-
-// held returns the memory of a gathering's messages, with the copies that committing them makes.
-func (g *gathering) held() int { return 2 * (g.messages.Bytes() + len(g.spool.bytes)) }
-
-// recycle returns a committed gathering for reuse, or a new one if the budget has no room for its
-// buffers. The caller holds p.mu.
-func (p *publisher) recycle(g *gathering) *gathering {
-	p.committing = 0
-	p.storing.Set(p.filling.held())
-	if g.kept = g.messages.Cap() + cap(g.spool.bytes); !p.keeping.TrySet(p.filling.kept + g.kept) {
-		p.keeping.Set(p.filling.kept)
-		return p.newGathering(0)
-	}
-	return g
 }
 
 const (

@@ -71,8 +71,6 @@ const (
 	// frameMaxBeforeTune bounds frames until the peers have agreed on more: enough for
 	// client properties and a token of 64 KiB.
 	frameMaxBeforeTune = 72 << 10
-	// publishCountMax bounds the messages of one transaction of the publisher, which bounds its operations as PublishBytes bounds its bytes.
-	publishCountMax = 16 << 10
 )
 
 func (l Limits) withDefaults() (Limits, error) {

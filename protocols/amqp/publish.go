@@ -10,6 +10,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
+// publication is a message with how it was published.
+type publication struct {
+	message.Published
+	ch        *channel
+	mandatory bool
+}
+
 // content is the message that is being received on a channel: method, header, then as much body as was announced.
 type content struct {
 	state      contentState
@@ -173,7 +180,7 @@ func (ch *channel) published(properties, body []byte) error {
 	case to.Version == nil:
 		c.s.countUnroutable(topic.Dropped, 1)
 	}
-	return c.publisher.add(&m, to)
+	return ch.handOn(&m, to)
 }
 
 // checkProperties checks user-id and expiration, resolves a direct reply-to, and returns the

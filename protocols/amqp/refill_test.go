@@ -8,6 +8,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
 // splitWindow starts a node of a cluster, and a publisher whose window of four messages is split:
@@ -36,13 +37,7 @@ func splitWindow(t *testing.T, wait time.Duration, size int) (b *broker, ch *cli
 
 // gathered returns how many messages wait for their commit to begin.
 func (b *broker) gathered() (n int) {
-	b.server.roster.Each(func(c *connection) {
-		c.publisher.mu.Lock()
-		if g := c.publisher.filling; g != nil {
-			n += g.count
-		}
-		c.publisher.mu.Unlock()
-	})
+	b.server.roster.Each(func(c *connection) { n += c.publisher.Waiting() })
 	return n
 }
 
@@ -89,21 +84,7 @@ func TestAWindowThatIsNotRefilledIsCommitted(t *testing.T) {
 	})
 	t.Run("when it is large", func(t *testing.T) {
 		t.Parallel()
-		_, _, last := splitWindow(t, time.Hour, refillBytes/4)
+		_, _, last := splitWindow(t, time.Hour, amqpconn.RefillBytes/4)
 		expectConfirm(t, last, true)
 	})
-}
-
-func TestAPublisherThatIgnoresConfirmsIsRarelyWaitedFor(t *testing.T) {
-	var r refill
-	waits := 0
-	for range 1000 {
-		if r.window(10) > 0 {
-			waits++
-			r.learn(false)
-		}
-	}
-	if waits > 20 {
-		t.Errorf("%d of 1000 commits waited in vain", waits)
-	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
@@ -44,7 +45,7 @@ func New(o Options) (*Server, error) {
 	o.Logf = o.log.Infof
 	s := &Server{o: o, limits: limits, roster: stream.NewRoster[*connection]()}
 	if o.Store.IsFollowing() {
-		s.gatherAcksFor, s.refillPatience = gatherAcksFor, refillPatience
+		s.gatherAcksFor, s.refillPatience = gatherAcksFor, amqpconn.RefillPatience
 	}
 	return s, nil
 }

@@ -57,7 +57,7 @@ type connection struct {
 	trusts   bool                // the client has sent a message for which it wants no outcome
 	doubt    *wire.Error         // why the client's outcomes may not be on disk
 
-	publisher    publisher
+	publisher    amqpconn.Publisher[origin]
 	intake       intake
 	consuming    consuming
 	transactions transactions
@@ -78,7 +78,7 @@ func newConnection(s *Server, sock net.Conn, read []byte) *connection {
 	c.owner = fmt.Sprintf("%s/%d %s #%d (1.0)", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
 	c.Init(sock, s.o.Store)
 	c.in = stream.NewReader((*socketReader)(c), max(frameMaxBeforeOpen, s.limits.FrameMax))
-	c.publisher.init(c)
+	c.initPublisher()
 	return c
 }
 

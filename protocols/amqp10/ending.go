@@ -19,7 +19,7 @@ func (c *connection) end(err error) {
 	switch {
 	case errors.Is(err, errClosed):
 		var answer wire.Close
-		if err := c.publisher.flush(); err != nil {
+		if err := c.publisher.Flush(); err != nil {
 			answer.Error = explain(err)
 		}
 		c.takeDown(queue.ChannelClosed)
@@ -71,7 +71,7 @@ func (c *connection) sayGoodbye(e *wire.Error) {
 		logf = c.srv.o.log.Errorf
 	}
 	logf("connection %s: closing: %v", c.name, e)
-	c.publisher.flush() // the connection ends anyway
+	c.publisher.Flush() // the connection ends anyway
 	for _, s := range c.sessions {
 		s.silence()
 	}
@@ -103,7 +103,7 @@ func (c *connection) takeDown(why queue.Why) {
 	if why == queue.ConnectionLost || c.waitsInVain() {
 		c.GiveUp()
 	}
-	if err := c.publisher.finish(); err != nil {
+	if err := c.publisher.Finish(); err != nil {
 		c.srv.o.log.Warnf("connection %s: messages published at the end, which were not accepted, may be lost: %v", c.name, err)
 	}
 	if c.hasOwn {
@@ -118,9 +118,7 @@ func (c *connection) takeDown(why queue.Why) {
 // waitsInVain reports whether the publisher of an ending connection is blocked, and has only messages
 // that want an outcome. The client gets none any more, so it knows that they may not be stored.
 func (c *connection) waitsInVain() bool {
-	c.publisher.mu.Lock()
-	defer c.publisher.mu.Unlock()
-	return c.publisher.blocked && !c.trusts
+	return !c.trusts && c.publisher.IsBlocked()
 }
 
 // closeSocket writes what waits. A client that was told goodbye gets a moment to read it, because

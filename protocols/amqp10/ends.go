@@ -14,12 +14,16 @@ func (s *Server) countUnroutable(all, released int64) {
 	}
 }
 
-// released returns how many of the gathering's messages get that outcome.
-func (g *gathering) released() (n int64) {
-	for i := 0; i < len(g.receipts) && n < g.unroutable; i++ {
-		if g.receipts[i].outcome == wire.Released {
-			n++
+// countUnroutableOf counts those messages of a commit that no queue was for.
+func (s *Server) countUnroutableOf(receipts []receipt) {
+	var all, released int64
+	for i := range receipts {
+		if r := &receipts[i]; r.Unroutable {
+			all++
+			if r.Wanted && stateOf(r).Kind == wire.Released {
+				released++
+			}
 		}
 	}
-	return n
+	s.countUnroutable(all, released)
 }

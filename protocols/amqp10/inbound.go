@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -14,7 +15,7 @@ const (
 	// publish always gets this much.
 	firstCredit = 256
 	// A publishing link gets credit for half of the publish buffer, but within these bounds.
-	creditMin, creditMax = 2, publishCountMax / 2
+	creditMin, creditMax = 2, amqpconn.GatheredMax / 2
 	// messageOverhead is what a message counts beside its bytes, so that empty ones are bounded too.
 	messageOverhead = 64
 	// unfinishedMax is how many messages of the largest size the links of a connection may have half
@@ -119,7 +120,7 @@ func (in *inbound) grant() {
 			c.intake.want(in)
 			return
 		}
-		room := c.publisher.room()
+		room := c.publisher.Room()
 		if room == 0 {
 			c.intake.want(in)
 			return

@@ -135,7 +135,7 @@ func (s *session) detach(d *wire.Detach) error {
 
 func (l *link) close(d *wire.Detach) {
 	if in, ok := l.end.(*inbound); ok && in.publishes {
-		l.s.c.publisher.flush() // after a failure the publisher ends the connection
+		l.s.c.publisher.Flush() // after a failure the publisher ends the connection
 	}
 	l.release(requeueReason(d.Error))
 	l.deleteOwnQueue()

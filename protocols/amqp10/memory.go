@@ -21,8 +21,6 @@ func (c *connection) openAccounts() {
 	c.receiving = b.Account(budget.Incoming, func() {
 		c.Post(func() error { return raise(wire.ResourceLimitExceeded, "%v", budget.ErrEvicted) })
 	})
-	c.publisher.storing = b.Account(budget.Incoming, nil)
-	c.publisher.keeping = b.Account(budget.Spare, nil)
 	c.out.Charge(b.Account(budget.Outgoing, func() {
 		c.srv.o.log.Warnf("connection %s: closed: %v", c.name, budget.ErrEvicted)
 		c.Cut()
@@ -32,8 +30,7 @@ func (c *connection) openAccounts() {
 // closeAccounts follows the end of the publisher's goroutine and of the pulse.
 func (c *connection) closeAccounts() {
 	c.receiving.Set(0)
-	c.publisher.storing.Set(0)
-	c.publisher.keeping.Set(0)
+	c.publisher.Release()
 }
 
 // received returns the memory that the messages need which the reader holds.

@@ -156,13 +156,7 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 	if len(to.Queues) == 0 && to.Version == nil {
 		return p.giveBack(d, nil)
 	}
-	var r receipt
-	if d.settled {
-		c.trusts = true
-	} else {
-		r = receipt{l: p.l, id: d.id, isTopic: p.target.isTopic}
-	}
-	if err := c.publisher.add(p.l, &m, to, r); err != nil {
+	if err := p.handOn(d, &m, to); err != nil {
 		return p.refuse(d, err)
 	}
 	return nil

@@ -1,260 +1,147 @@
 package amqp10
 
 import (
-	"context"
-	"errors"
-	"sync"
+	"time"
 
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
-// publishCountMax bounds the messages of one transaction of the log.
-const publishCountMax = 16 << 10
-
-// publisher commits what a connection publishes. The reader fills one gathering while the
-// publisher's goroutine commits the other and tells its outcomes. A gathering in which no message
-// wants an outcome is committed without waiting for the disk.
-type publisher struct {
-	c *connection
-
-	mu       sync.Mutex
-	work     sync.Cond // the goroutine waits here
-	idle     sync.Cond // the reader waits here for room, or until all is committed
-	filling  *gathering
-	spare    *gathering // nil while it is being committed
-	running  bool
-	stopping bool
-	relaxed  bool // a commit since the last flush has not waited for the disk
-	used     bool // since the last rest
-	blocked  bool // the commit waits for room on the disk, or for a majority of the cluster
-	wanted   bool // links wait for credit
-	err      error
-	done     chan struct{}
-
-	storing    *budget.Account // of the messages in both gatherings
-	keeping    *budget.Account // of their buffers
-	committing int             // the part of storing that is being committed
+// origin is the delivery that has brought a message.
+type origin struct {
+	l       *link
+	id      uint32
+	isTopic bool // the message is accepted also without a queue
 }
 
-func (p *publisher) init(c *connection) {
-	p.c, p.done = c, make(chan struct{})
-	p.work.L, p.idle.L = &p.mu, &p.mu
+type receipt = amqpconn.Receipt[origin]
+
+// teller turns what the connection's publisher reports into frames.
+type teller struct{ c *connection }
+
+func (c *connection) initPublisher() {
+	s := c.srv
+	c.publisher.Init(&c.Conn, teller{c}, amqpconn.PublisherOptions{
+		Router: s.o.Router, Now: s.o.Now, Bytes: s.limits.PublishBytes,
+		Commits: &s.counts.publishCommits, KeepsUntold: true, GrantCredit: c.grantWanted,
+	})
 }
 
-// add gives a routed message to its queues, and waits while too much has gathered. The receipt has
-// no link if the client wants no outcome.
-func (p *publisher) add(from *link, m *message.Published, to *exchange.Route, r receipt) error {
-	o := &p.c.srv.o
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.filling == nil {
-		p.filling = newGathering(o)
+// handOn gives a routed message to the publisher.
+func (p *producer) handOn(d *arrival, m *message.Published, to *exchange.Route) error {
+	s, from := p.l.s, origin{l: p.l, id: d.id, isTopic: p.target.isTopic}
+	if d.settled {
+		s.c.trusts = true
+		return s.c.publisher.Add(m, to, from, false, s.c.arrived)
 	}
-	for p.err == nil && p.filling.isFull(to, p.capacity()) {
-		p.idle.Wait()
+	s.unconfirmed.Add(1)
+	err := s.c.publisher.Add(m, to, from, true, s.c.arrived)
+	if err != nil {
+		s.unconfirmed.Add(-1)
 	}
-	if p.err != nil {
-		return p.err
+	return err
+}
+
+func (t teller) Blocked(_ string, cause error) {
+	t.c.srv.o.log.Warnf("connection %s: publishing waits: %v", t.c.name, cause)
+	t.c.block()
+}
+
+func (t teller) Unblocked() { t.c.unblock() }
+
+func (t teller) Reroute(r *receipt, m *message.Published, to *exchange.Route) error {
+	err := t.c.srv.o.Router.Route(t.c.vhost, m, to)
+	r.Unroutable = err == nil && len(to.Queues) == 0
+	return err
+}
+
+// Refused rejects a message, or ends its link if it gets no outcome.
+func (t teller) Refused(r *receipt, why error) error {
+	reason := explain(why)
+	if isBrokers(reason) {
+		return why // a rejection is final, and the client should send the message again
 	}
-	g := p.filling
-	number := g.messages.Len()
-	if err := g.add(from, m, to, r, o); err != nil {
-		return err
-	}
-	p.storing.Set(p.committing + g.held())
-	if g.count == 1 {
-		g.began = p.c.arrived
-		if !p.running {
-			p.running, p.spare = true, newGathering(o)
-			go p.run()
-		}
-		p.work.Signal()
-	}
-	if misfit := g.messages.Misfit(number); misfit != nil && r.l == nil {
-		return misfit // only the end of the link can tell the publisher
+	r.Refusal, r.Unroutable = reason, !is[*publish.SchemaError](why)
+	if l := r.From.l; !r.Wanted {
+		t.c.Post(func() error { return l.fail(why) })
 	}
 	return nil
 }
 
-// window returns the bytes that a gathering usually has at most. The lock is held.
-func (p *publisher) window() int { return p.storing.Window(p.c.srv.limits.PublishBytes) }
-
-// blockedFactor is how much more than usual a blocked publisher gathers.
-const blockedFactor = 8
-
-// capacity returns the bytes beyond which the reader waits. A blocked publisher takes more while the
-// budget has room, so that its links can use up their credit, and the reader goes on serving
-// consumers. The lock is held.
-func (p *publisher) capacity() int {
-	if p.blocked {
-		return p.storing.Window(blockedFactor * p.c.srv.limits.PublishBytes)
-	}
-	return p.window()
-}
-
-// room returns the bytes for which a link may get credit. After it has returned 0, the reader will
-// be told when there is room again.
-func (p *publisher) room() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	half, g := p.window()/2, p.filling
-	if p.blocked || g != nil && (g.bytes() > half || g.count > publishCountMax/2) {
-		p.wanted = true
-		return 0
-	}
-	return half
-}
-
-// announceRoom wakes the reader and the links that wait for credit. The lock is held, and is
-// released meanwhile.
-func (p *publisher) announceRoom() {
-	p.idle.Broadcast()
-	if p.wanted {
-		p.wanted = false
-		p.mu.Unlock()
-		p.c.Post(p.c.grantWanted)
-		p.mu.Lock()
-	}
-}
-
-// rest lets go of memory that was not used since the last call.
-func (p *publisher) rest() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.used && p.spare != nil && p.filling.count == 0 && p.filling.kept+p.spare.kept > 0 {
-		p.filling, p.spare = newGathering(&p.c.srv.o), newGathering(&p.c.srv.o)
-		p.keeping.Set(0)
-	}
-	p.used = false
-}
-
-func (p *publisher) run() {
-	defer close(p.done)
-	p.mu.Lock()
-	for p.err == nil && (p.filling.count > 0 || !p.stopping) {
-		if p.filling.count == 0 {
-			p.idle.Broadcast()
-			p.work.Wait()
-			continue
-		}
-		g := p.filling
-		p.filling, p.spare, p.used, p.committing = p.spare, nil, true, g.held()
-		p.announceRoom()
-		p.mu.Unlock()
-		relaxed, err := len(g.receipts) == 0, p.storeAndTell(g)
-		p.mu.Lock()
-		p.spare, p.relaxed, p.err = p.recycle(g), p.relaxed || relaxed, err
-	}
-	err := p.err
-	p.idle.Broadcast()
-	p.mu.Unlock()
+// Committed sends the outcomes, with one frame for each run of deliveries that have the same. An
+// error ends the connection without outcomes, because none says that a message may be stored or not.
+func (t teller) Committed(all []receipt, waited time.Duration, err error) error {
+	c := t.c
 	if err != nil {
-		p.c.Post(func() error { return err })
-	}
-}
-
-// storeAndTell commits a gathering, tells its outcomes and empties it. An error ends the connection
-// without outcomes, because none of them says that a message may be stored or not.
-func (p *publisher) storeAndTell(g *gathering) error {
-	c, wait := p.c, logstore.Durable
-	if len(g.receipts) == 0 {
-		wait = logstore.Relaxed
-	}
-	err := p.store(g, wait)
-	if err == nil {
-		c.srv.countUnroutable(g.unroutable, g.released())
-		c.tell(g.receipts, g.began.Elapsed())
-	}
-	g.reset()
-	return err
-}
-
-// recycle returns a committed gathering for reuse, or a new one if the budget has no room for its
-// buffers. The lock is held.
-func (p *publisher) recycle(g *gathering) *gathering {
-	p.committing = 0
-	p.storing.Set(p.filling.held())
-	if g.kept = g.capacity(); !p.keeping.TrySet(p.filling.kept + g.kept) {
-		p.keeping.Set(p.filling.kept)
-		return newGathering(&p.c.srv.o)
-	}
-	return g
-}
-
-// commit commits a transaction with a gathering's messages. It tries again while the disk is full,
-// and for messages without outcomes also while the cluster has no majority.
-func (p *publisher) commit(g *gathering, txn logstore.Txn) error {
-	c := p.c
-	if g.messages.Len() == 0 && len(txn.If) == 0 {
-		return nil
-	}
-	for blocked := false; ; blocked = true {
-		err := g.messages.Commit(context.Background(), c.srv.o.Store, txn)
-		waits := is[*logstore.DiskFullError](err) || txn.Wait == logstore.Relaxed && is[*logstore.UnavailableError](err)
-		if waits && !blocked {
-			c.srv.o.log.Warnf("connection %s: publishing waits: %v", c.name, err)
-			p.setBlocked(true)
-		}
-		if waits && c.Pause(amqpconn.RetryEvery) {
-			continue
-		}
-		if waits || blocked {
-			p.setBlocked(false)
-		}
-		if err == nil {
-			c.srv.counts.publishCommits.Add(1)
-			g.noteRefused()
-		}
+		c.Post(func() error { return err })
 		return err
 	}
+	c.srv.countUnroutableOf(all)
+	for len(all) > 0 {
+		first, n := &all[0], 1
+		for n < len(all) && continues(&all[n-1], &all[n]) {
+			n++
+		}
+		if from := first.From; first.Wanted {
+			state := stateOf(first)
+			c.countOutcomes(state.Kind, n, waited)
+			from.l.s.unconfirmed.Add(-int64(n))
+			from.l.sendOutcome(from.id, all[n-1].From.id, state)
+		}
+		all = all[n:]
+	}
+	return nil
 }
 
-func (p *publisher) setBlocked(blocked bool) {
-	if blocked {
-		p.c.block()
-	} else {
-		p.c.unblock()
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.blocked = blocked
-	p.announceRoom()
+// continues reports whether a delivery follows another on its link, and has the same outcome.
+func continues(last, r *receipt) bool {
+	next := last.From
+	next.id++
+	return r.From == next && r.Wanted == last.Wanted && r.Unroutable == last.Unroutable && r.Refusal == last.Refusal
 }
 
-// flush waits until all that was published is readable, and its outcomes are told. It does not wait
-// while publishing is blocked, so that the connection can still consume and delete to make room.
-func (p *publisher) flush() error {
-	p.mu.Lock()
-	for p.running && p.err == nil && !p.blocked && (p.filling.count > 0 || p.spare == nil) {
-		p.idle.Wait()
+func stateOf(r *receipt) wire.State {
+	switch {
+	case r.Refusal != nil:
+		return wire.State{Kind: wire.Rejected, Error: explain(r.Refusal)}
+	case r.Unroutable:
+		return wire.State{Kind: unroutableOutcome(r.From.isTopic)}
 	}
-	err, relaxed := p.err, p.relaxed && !p.blocked
-	p.relaxed = p.relaxed && !relaxed
-	p.mu.Unlock()
-	if err == nil && relaxed {
-		err = p.c.makeDurable()
-	}
-	return err
+	return wire.State{Kind: wire.Accepted}
 }
 
-// finish commits what has gathered, and ends the goroutine. If the connection is given up, it does
-// not wait for room on the disk.
-func (p *publisher) finish() error {
-	p.mu.Lock()
-	running := p.running
-	p.stopping = true
-	p.mu.Unlock()
-	if !running {
-		return nil
+func unroutableOutcome(isTopic bool) wire.StateKind {
+	if isTopic {
+		return wire.Accepted
 	}
-	p.work.Signal()
-	<-p.done
-	if errors.Is(p.err, logstore.ErrClosed) {
-		return nil
+	return wire.Released
+}
+
+func (c *connection) countOutcomes(outcome wire.StateKind, n int, waited time.Duration) {
+	switch counts := &c.srv.counts; outcome {
+	case wire.Accepted:
+		counts.confirmed.Add(int64(n))
+		counts.confirmTimes.Add(waited, n)
+	case wire.Released: // AMQP 0-9-1 confirms an unroutable message too
+		counts.returned.Add(int64(n))
+		counts.confirmTimes.Add(waited, n)
+	default:
+		counts.refused.Add(int64(n))
 	}
-	return p.err
+}
+
+// sendOutcome settles a range of the client's deliveries. Any goroutine may call it.
+func (l *link) sendOutcome(first, last uint32, outcome wire.State) {
+	s := l.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.silent || l.silent {
+		return
+	}
+	d := wire.Disposition{Role: wire.Receiver, First: first, Last: last, Settled: true, State: outcome}
+	b, mark := wire.BeginFrame(s.c.out.Begin(), wire.FrameAMQP, s.channel)
+	s.c.out.End(wire.EndFrame(d.AppendTo(b), mark, 0))
 }

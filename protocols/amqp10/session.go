@@ -120,7 +120,7 @@ func (s *session) end(e *wire.Error) {
 	if s.silent {
 		return
 	}
-	s.c.publisher.flush() // after a failure the publisher ends the connection
+	s.c.publisher.Flush() // after a failure the publisher ends the connection
 	s.silence()
 	s.release(requeueReason(e))
 	for _, l := range s.links {

@@ -197,7 +197,7 @@ func (s *session) syncOutcomes() error {
 // settled waits until all that the connection has published and settled so far is committed. Only
 // the reader calls it.
 func (c *connection) settled() error {
-	if err := c.publisher.flush(); err != nil {
+	if err := c.publisher.Flush(); err != nil {
 		return err
 	}
 	for _, s := range c.sessions {

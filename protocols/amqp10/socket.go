@@ -79,5 +79,5 @@ func (c *connection) startPulse(idle time.Duration) *amqpconn.Pulse {
 	if idle > 0 {
 		every = min(max(idle/2, pulseMin), pulseMax)
 	}
-	return c.StartPulse(every, c.out, wire.AppendFrame(nil, 0, nil), c.publisher.rest)
+	return c.StartPulse(every, c.out, wire.AppendFrame(nil, 0, nil), c.publisher.Rest)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -20,7 +21,7 @@ const uncommittedMax = 128 << 20
 // and belongs to the reader.
 type transaction struct {
 	of        *coordinator
-	published spool
+	published amqpconn.Spool[struct{}]
 	bytes     int   // of published, as the limits count them
 	failure   error // the first reason for which the transaction can only roll back
 
@@ -109,7 +110,7 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	}
 	tx.bytes += size
 	c.transactions.bytes += size
-	tx.published.add(m, sender{receipt: noReceipt})
+	tx.published.Add(m, struct{}{})
 	if p.partial == nil { // otherwise the transaction inherits the memory of the message's frames
 		if err := c.awaitMemory(); err != nil {
 			return err
@@ -190,7 +191,7 @@ func (tx *transaction) commit() error {
 	} else if err != nil {
 		return err
 	}
-	c.countCommit(len(tx.published.entries), unroutable, len(accepts), len(rejects))
+	c.countCommit(tx.published.Len(), unroutable, len(accepts), len(rejects))
 
 	// Requeueing may follow the commit, because a crash in between requeues too.
 	for how, entries := range tx.settled {
@@ -214,16 +215,16 @@ func leasesOf(entries []unsettled) []queue.Lease {
 }
 
 // routeAll routes a transaction's messages by the current bindings and rights.
-func (c *connection) routeAll(published *spool) (messages *publish.Gathering, unroutable int, err error) {
+func (c *connection) routeAll(published *amqpconn.Spool[struct{}]) (messages *publish.Gathering, unroutable int, err error) {
 	o := &c.srv.o
-	if len(published.entries) > 0 && o.Store.IsFollowing() {
+	if published.Len() > 0 && o.Store.IsFollowing() {
 		if err := o.Router.CatchUp(c.Waits); err != nil {
 			return nil, 0, err
 		}
 	}
 	messages = &publish.Gathering{Log: o.Store, Gate: o.Router.Gate()}
 	to, now := exchange.Route{Publisher: c.rights()}, o.Now().UnixMilli()
-	for m := range published.all {
+	for m := range published.All {
 		if err := o.Router.Route(c.vhost, m, &to); err != nil {
 			return nil, 0, err
 		}

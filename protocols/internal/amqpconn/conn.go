@@ -3,6 +3,9 @@
 // A connection has one reader, the goroutine that owns its state. Other goroutines post work to the
 // reader (events.go). Whoever waits for the disk, for memory or for a majority of the cluster stops
 // when the connection is given up (waiting.go). A pulse sends the heartbeats (pulse.go).
+//
+// A Publisher gathers the messages of a connection (publisher.go), and commits them (commit.go). The
+// protocol turns their receipts into confirms or dispositions.
 package amqpconn
 
 import (

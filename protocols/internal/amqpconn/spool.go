@@ -1,36 +1,34 @@
-package amqp10
+package amqpconn
 
 import "github.com/polylog-broker/polylog/viewlayer/message"
 
-// spool keeps copies of messages as they were published, so that they can be routed later. The zero
-// value is empty.
-type spool struct {
+// Spool keeps copies of messages as they were published, so that they can be routed later. Each
+// has a note of type T. The zero value is empty.
+type Spool[T any] struct {
 	bytes   []byte
-	entries []spoolEntry
+	entries []spoolEntry[T]
 }
 
-type spoolEntry struct {
+type spoolEntry[T any] struct {
 	lengths [4]int // of the exchange, the routing key, the properties and the body
 	due     int64
-	from    sender
+	note    T
 }
 
-// sender is the publisher of a spooled message.
-type sender struct {
-	l       *link
-	receipt int32 // its index in the gathering, or noReceipt
-}
-
-func (s *spool) add(m *message.Published, from sender) {
-	e := spoolEntry{from: from, due: m.Due}
+// Add copies a message.
+func (s *Spool[T]) Add(m *message.Published, note T) {
+	e := spoolEntry[T]{note: note, due: m.Due}
 	for i, part := range [...][]byte{m.Exchange, m.RoutingKey, m.Properties, m.Body} {
 		s.bytes, e.lengths[i] = append(s.bytes, part...), len(part)
 	}
 	s.entries = append(s.entries, e)
 }
 
-// all iterates over the messages in order, with their senders. Each is valid until the next one.
-func (s *spool) all(yield func(*message.Published, sender) bool) {
+// Len returns the number of messages.
+func (s *Spool[T]) Len() int { return len(s.entries) }
+
+// All iterates over the messages in order, with their notes. Each is valid until the next one.
+func (s *Spool[T]) All(yield func(*message.Published, T) bool) {
 	rest := s.bytes
 	var m message.Published
 	for _, e := range s.entries {
@@ -39,13 +37,13 @@ func (s *spool) all(yield func(*message.Published, sender) bool) {
 			*part, rest = rest[:n:n], rest[n:]
 		}
 		m.Due = e.due
-		if !yield(&m, e.from) {
+		if !yield(&m, e.note) {
 			return
 		}
 	}
 }
 
-func (s *spool) reset() {
+func (s *Spool[T]) reset() {
 	clear(s.entries)
 	s.bytes, s.entries = s.bytes[:0], s.entries[:0]
 }

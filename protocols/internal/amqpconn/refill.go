@@ -1,4 +1,4 @@
-package amqp
+package amqpconn
 
 import "time"
 
@@ -10,15 +10,15 @@ import "time"
 const (
 	// refillMax bounds the wait.
 	refillMax = 5 * time.Millisecond
-	// refillBytes is the memory of a gathering with about 256 KiB of messages. A larger commit costs
+	// RefillBytes is the memory of a gathering with about 256 KiB of messages. A larger commit costs
 	// more for its bytes than for its round trip.
-	refillBytes = 1 << 20
+	RefillBytes = 1 << 20
 	// missesMax bounds the back-off: a publisher that does not wait for confirms pays one wait in 128.
 	missesMax = 8
 )
 
-// refillPatience gives the client half as long as a commit took. A whole commit would gain nothing.
-func refillPatience(commit time.Duration) time.Duration { return min(commit/2, refillMax) }
+// RefillPatience gives the client half as long as a commit took. A whole commit would gain nothing.
+func RefillPatience(commit time.Duration) time.Duration { return min(commit/2, refillMax) }
 
 // refill is what a connection has learned of its client's window. The publisher's lock guards it.
 type refill struct {
@@ -52,10 +52,10 @@ func (l *refill) learn(filled bool) {
 
 // awaitWindow waits for the messages that the client sends in answer to confirms. The lock is held,
 // and is released meanwhile.
-func (p *publisher) awaitWindow(unconfirmed int, patience time.Duration) {
+func (p *Publisher[T]) awaitWindow(unconfirmed int, patience time.Duration) {
 	l := &p.refill
 	window := l.window(unconfirmed)
-	if window <= max(p.filling.count, 1) || p.hurried > 0 || p.stopping || p.filling.held() >= refillBytes {
+	if window <= max(p.filling.count(), 1) || p.hurried > 0 || p.starved || p.stopping || p.filling.held() >= RefillBytes {
 		return
 	}
 	late := false
@@ -70,26 +70,30 @@ func (p *publisher) awaitWindow(unconfirmed int, patience time.Duration) {
 		p.work.Wait()
 	}
 	l.awaited = 0
-	if p.filling.count > 0 {
+	if p.filling.count() > 0 {
 		l.learn(!late)
 	}
 }
 
 // noteAdded ends the wait if the window is full. The lock is held.
-func (p *publisher) noteAdded() {
-	if a := p.refill.awaited; a > 0 && (p.filling.count >= a || p.filling.held() >= refillBytes) {
+func (p *Publisher[T]) noteAdded() {
+	if a := p.refill.awaited; a > 0 && (p.filling.count() >= a || p.filling.held() >= RefillBytes) {
+		p.stopAwaitingWindow()
+	}
+}
+
+// stopAwaitingWindow lets the next commit begin. The lock is held.
+func (p *Publisher[T]) stopAwaitingWindow() {
+	if p.refill.awaited > 0 {
 		p.refill.awaited = 0
 		p.work.Signal()
 	}
 }
 
 // awaitIdle waits for the goroutine, which then waits for no more messages. The lock is held.
-func (p *publisher) awaitIdle() {
+func (p *Publisher[T]) awaitIdle() {
 	p.hurried++
-	if p.refill.awaited > 0 {
-		p.refill.awaited = 0
-		p.work.Signal()
-	}
+	p.stopAwaitingWindow()
 	p.idle.Wait()
 	p.hurried--
 }

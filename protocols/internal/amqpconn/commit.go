@@ -1,0 +1,120 @@
+package amqpconn
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+)
+
+// In a cluster, another node may have answered a bind that this node has not applied yet. So a
+// gathering is committed under the condition that no binding has changed, and its messages are
+// routed again if one has (docs/decisions/0019-routing-is-checked-at-commit.md).
+
+// store puts a gathering into the log, routed by all bindings that were answered before it arrived.
+func (p *Publisher[T]) store(g *gathering[T]) error {
+	wait := logstore.Relaxed
+	if g.wanted {
+		wait = logstore.Durable
+	}
+	txn := logstore.Txn{Wait: wait}
+	if g.version != nil {
+		txn.If = []logstore.Condition{g.version.Unchanged()}
+		if p.o.Router.IsOutdated(g.version) {
+			g.messages.Reset() // the conflict is certain, so only the condition needs to travel
+		}
+	}
+	err := p.commit(g, g.receipts, txn)
+	if errors.Is(err, logstore.ErrConflict) {
+		return p.reroute(g, logstore.Txn{Wait: wait})
+	}
+	return err
+}
+
+// reroute routes and stores the messages of a gathering after a conflict. It needs no condition:
+// the conflict was ordered after every change that was answered before the messages arrived.
+func (p *Publisher[T]) reroute(g *gathering[T], txn logstore.Txn) error {
+	p.o.Router.Refresh()
+	g.messages.Reset()
+	for i := range g.receipts {
+		g.receipts[i].number, g.receipts[i].Unroutable = unplaced, false
+	}
+	var to exchange.Route
+	var stored int32 // the receipts before this one belong to earlier transactions
+	for m, i := range g.spool.All {
+		r := &g.receipts[i]
+		err := p.client.Reroute(r, m, &to)
+		if err == nil && !g.messages.Fits(to.Queues, &to.Message) {
+			if err := p.commit(g, g.receipts[stored:], txn); err != nil {
+				return err
+			}
+			g.messages.Reset()
+			stored = i
+		}
+		if err == nil {
+			err = p.place(g, r, &to)
+		}
+		if err == nil {
+			err = g.untold(r)
+		}
+		if err != nil {
+			if err := p.client.Refused(r, err); err != nil {
+				return err
+			}
+		}
+	}
+	return p.commit(g, g.receipts[stored:], txn)
+}
+
+// commit commits a transaction with a gathering's messages, and notes refusals in their receipts.
+// It tries again while the disk is full, so that no message is lost or taken for stored. For
+// messages without outcomes it does so also while the cluster has no majority.
+func (p *Publisher[T]) commit(g *gathering[T], receipts []Receipt[T], txn logstore.Txn) error {
+	if g.messages.Len() == 0 && len(txn.If) == 0 {
+		return nil
+	}
+	for blocked := false; ; blocked = true {
+		err := g.messages.Commit(context.Background(), p.c.store, txn)
+		if reason := reasonToWait(err, txn.Wait); reason != "" {
+			if !blocked {
+				p.client.Blocked(reason, err)
+				defer p.client.Unblocked()
+				defer p.setBlocked(nil)
+			}
+			p.setBlocked(err)
+			if p.c.Pause(RetryEvery) {
+				continue
+			}
+		}
+		if err == nil {
+			p.o.Commits.Add(1)
+			g.noteRefusals(receipts)
+		}
+		return err
+	}
+}
+
+// reasonToWait returns why a commit is tried again, in words for the client, or "".
+func reasonToWait(err error, wait logstore.Durability) string {
+	switch {
+	case is[*logstore.DiskFullError](err):
+		return "low on disk"
+	case wait == logstore.Relaxed && is[*logstore.UnavailableError](err):
+		return "no majority of the cluster"
+	}
+	return ""
+}
+
+func (p *Publisher[T]) setBlocked(cause error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.blocked = cause
+	p.announceRoom()
+}
+
+// is reports whether an error of type E is in the chain.
+func is[E error](err error) bool {
+	_, found := errors.AsType[E](err)
+	return found
+}
