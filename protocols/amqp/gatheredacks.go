@@ -5,17 +5,11 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
-const (
-	// gatherAcksFor is how long a node of a cluster gathers acknowledgements. Each commit is an entry
-	// of the replicated log that every node syncs, and no client waits for an acknowledgement.
-	gatherAcksFor = 10 * time.Millisecond
-	// gatheredMax is the number of acknowledgements that are committed without further waiting.
-	gatheredMax = 1024
-	// channelsAtOnce bounds the channels of a connection whose acknowledgements are on their way.
-	channelsAtOnce = 64
-)
+// channelsAtOnce bounds the channels of a connection whose acknowledgements are on their way.
+const channelsAtOnce = 64
 
 // gatheredAcks are acknowledgements whose credit is free already, and which wait for their commit
 // (docs/decisions/0097-acks-are-gathered.md). The settler's lock guards them.
@@ -57,7 +51,7 @@ func (s *settler) gather(ch *channel, es []entry) {
 // areAcksDue reports whether gathered acknowledgements must be committed now. The lock is held.
 func (s *settler) areAcksDue() bool {
 	g := &s.gathered
-	return g.messages > 0 && (g.due || g.messages >= gatheredMax || s.flushing > 0 || s.stopping)
+	return g.messages > 0 && (g.due || g.messages >= amqpconn.GatheredAcksMax || s.flushing > 0 || s.stopping)
 }
 
 // settleGathered commits the gathered acknowledgements. The channels' transactions share a round

@@ -45,7 +45,7 @@ func New(o Options) (*Server, error) {
 	o.Logf = o.log.Infof
 	s := &Server{o: o, limits: limits, roster: stream.NewRoster[*connection]()}
 	if o.Store.IsFollowing() {
-		s.gatherAcksFor, s.refillPatience = gatherAcksFor, amqpconn.RefillPatience
+		s.gatherAcksFor, s.refillPatience = amqpconn.GatherAcksFor, amqpconn.RefillPatience
 	}
 	return s, nil
 }

@@ -26,7 +26,8 @@ func (c *connection) initPublisher() {
 	s := c.srv
 	c.publisher.Init(&c.Conn, teller{c}, amqpconn.PublisherOptions{
 		Router: s.o.Router, Now: s.o.Now, Bytes: s.limits.PublishBytes,
-		Commits: &s.counts.publishCommits, KeepsUntold: true, GrantCredit: c.grantWanted,
+		Commits: &s.counts.publishCommits, Patience: s.refillPatience,
+		KeepsUntold: true, GrantCredit: c.grantWanted,
 	})
 }
 

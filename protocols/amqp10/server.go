@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
@@ -19,6 +20,10 @@ type Server struct {
 	counts counters
 	serial atomic.Uint64 // of connections, which makes their names unique
 	roster *stream.Roster[*connection]
+
+	gatherAcksFor time.Duration // 0 on a single node
+	// refillPatience says how long a publisher waits after a commit that took so long; nil: never.
+	refillPatience func(commit time.Duration) time.Duration
 }
 
 // New returns a server. The error says which options are missing.
@@ -33,7 +38,11 @@ func New(o Options) (*Server, error) {
 		o.Inflow = new(stream.Inflow)
 	}
 	o.log = logging.To(o.Logger, nil)
-	return &Server{o: o, limits: o.Limits.withDefaults(), roster: stream.NewRoster[*connection]()}, nil
+	s := &Server{o: o, limits: o.Limits.withDefaults(), roster: stream.NewRoster[*connection]()}
+	if o.Store.IsFollowing() {
+		s.gatherAcksFor, s.refillPatience = amqpconn.GatherAcksFor, amqpconn.RefillPatience
+	}
+	return s, nil
 }
 
 // Handle serves one connection until it ends, and closes it. The caller passes the bytes that it has

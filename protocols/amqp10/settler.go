@@ -17,9 +17,10 @@ import (
 type settler struct {
 	batches   []batch
 	running   bool
-	goingBack int   // messages that are about to be requeued
-	unsynced  bool  // an outcome may not be on disk yet
-	err       error // that has ended the settling for good
+	hurry     chan struct{} // ends the goroutine's wait for more outcomes; nil if it does not wait
+	goingBack int           // messages that are about to be requeued
+	unsynced  bool          // an outcome may not be on disk yet
+	err       error         // that has ended the settling for good
 }
 
 // batch is messages with the same outcome.
@@ -59,7 +60,34 @@ func (s *session) enqueue(b batch) {
 	if !t.running {
 		t.running = true
 		go s.runSettler()
+	} else if t.hurry != nil && !s.mayGather() {
+		close(t.hurry)
+		t.hurry = nil
 	}
+}
+
+// mayGather reports whether the settler has only accepted messages, for which nobody waits. The
+// session's lock is held, and there is a batch.
+func (s *session) mayGather() bool {
+	srv, o := s.c.srv, &s.outgoing
+	b := &o.settler.batches[0]
+	return srv.gatherAcksFor > 0 && len(o.settler.batches) == 1 && b.kind == accepted && b.done == nil &&
+		len(b.answers) == 0 && len(b.entries) < amqpconn.GatheredAcksMax && o.unsettled < srv.limits.UnackedMax/2
+}
+
+// gather lets more outcomes join the next commit. The session's lock is held, and is released
+// meanwhile.
+func (s *session) gather() {
+	hurry, due := make(chan struct{}), time.NewTimer(s.c.srv.gatherAcksFor)
+	defer due.Stop()
+	s.outgoing.settler.hurry = hurry
+	s.mu.Unlock()
+	select {
+	case <-hurry:
+	case <-due.C:
+	}
+	s.mu.Lock()
+	s.outgoing.settler.hurry = nil
 }
 
 func (b *batch) joins(next *batch) bool {
@@ -71,6 +99,9 @@ func (s *session) runSettler() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(t.batches) > 0 {
+		if s.mayGather() {
+			s.gather()
+		}
 		b := t.batches[0]
 		t.batches[0], t.batches = batch{}, t.batches[1:]
 		if b.done != nil {
