@@ -49,6 +49,9 @@ type consumer struct {
 	unsettled int    // messages whose leases have not ended
 	size      int    // of a delivery, as estimated
 	broken    bool   // a message was too large, and the link is about to be detached
+	// rolledBack has for partitions of a stream the offset behind the last message that a transaction
+	// has settled in vain. The messages before it come again as redeliveries.
+	rolledBack map[int]int64
 	draining
 }
 
@@ -168,6 +171,10 @@ func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, t
 		if d.Redelivered {
 			origin.Acquired = max(d.Acquired, 1) // after a crash, the count may be unknown
 		}
+		at := queue.Position{Partition: int(d.Partition), Offset: d.Offset}
+		if len(to.rolledBack) > 0 && at.Offset < to.rolledBack[at.Partition] {
+			origin.Acquired, origin.Failed = 1, 1
+		}
 		if err := o.converter.FromRecord(d.Record, d.Timestamp, origin, &m); err != nil {
 			return b, i, bytes, raise(wire.InternalError, "the message at offset %d cannot be encoded: %v", d.Offset, err)
 		}
@@ -183,7 +190,9 @@ func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, t
 			to.unsettled++
 			o.unsettled++
 		}
-		b = to.s.appendOrHold(b, &transmission{l: to.l, to: to, lease: d.Lease, settled: to.presettles, rest: [3][]byte{m.Head, m.Body, m.Tail}})
+		b = to.s.appendOrHold(b, &transmission{
+			l: to.l, to: to, lease: d.Lease, at: at, settled: to.presettles, rest: [3][]byte{m.Head, m.Body, m.Tail},
+		})
 	}
 	return b, len(ds), bytes, nil
 }

@@ -3,6 +3,7 @@ package amqp10
 import (
 	"slices"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -103,7 +104,11 @@ func (k *coordinator) discharge(id []byte, fails bool) error {
 	if isBrokers(e) {
 		return err // the end of the connection requeues what the commit has not settled
 	}
-	tx.rollBack(queue.Nacked)
+	if is[*logstore.DiskFullError](err) { // the broker's trouble says nothing about the messages
+		tx.rollBack(queue.BrokerClosed)
+	} else {
+		tx.rollBack(queue.Rejected)
+	}
 	e.Description = "the transaction was rolled back: " + e.Description
 	// Qpid JMS reports the specification's condition as a result in doubt, and any other as a rollback.
 	if !c.isQpidJMS {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"math"
 	"net"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -291,9 +290,9 @@ func TestLedgerFindsIDsAcrossTheWrap(t *testing.T) {
 	g, links := ledger{sent: 3<<32 - 2}, make([]consumer, 4)
 	for i := range links {
 		g.nextID()
-		g.enter(unsettled{consumer: &links[i]})
+		g.enter(unsettled{consumer: &links[i]}, math.MaxInt)
 	}
-	if got := g.take(nil, math.MaxUint32, 0); !slices.Equal(got, []unsettled{{consumer: &links[1]}, {consumer: &links[2]}}) {
+	if got := g.take(nil, math.MaxUint32, 0); len(got) != 2 || got[0].consumer != &links[1] || got[1].consumer != &links[2] {
 		t.Errorf("the range across the wrap has %v", got)
 	}
 	if got := g.take(nil, math.MaxUint32-9, 9); len(got) != 2 || len(g.entries) != 0 {

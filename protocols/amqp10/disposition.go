@@ -53,13 +53,13 @@ func (s *session) disposition(d *wire.Disposition) error {
 	defer s.mu.Unlock()
 	o := &s.outgoing
 	if d.Settled && annotations.IsEmpty() {
-		o.written = o.ledger.take(o.written, d.First, d.Last)
+		o.written = leased(o.ledger.take(o.written, d.First, d.Last))
 		s.settleLocked(how, o.written)
 		clear(o.written)
 		o.written = o.written[:0]
 		return nil
 	}
-	b := batch{outcome: how, entries: o.ledger.take(nil, d.First, d.Last), annotations: annotations}
+	b := batch{outcome: how, entries: leased(o.ledger.take(nil, d.First, d.Last)), annotations: annotations}
 	if !d.Settled { // the client settles second
 		state := wire.State{Kind: d.State.Kind, DeliveryFailed: d.State.DeliveryFailed, UndeliverableHere: d.State.UndeliverableHere}
 		b.answers = []wire.Disposition{{Role: wire.Sender, First: d.First, Last: d.Last, Settled: true, State: state}}
@@ -92,9 +92,20 @@ func (s *session) annotationsOf(state *wire.State) (message.Table, error) {
 	return annotations.Clone(), s.awaitSettled() // so at most one table waits in memory
 }
 
-// takeUnsettled removes a range of deliveries from the ledger. The caller ends their leases.
-func (s *session) takeUnsettled(first, last uint32) []unsettled {
+// takeUnsettled removes a range of deliveries from the ledger, and the caller ends their leases. The
+// error says why a transaction cannot settle all of the range.
+func (s *session) takeUnsettled(first, last uint32) ([]unsettled, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.outgoing.ledger.take(nil, first, last)
+	g := &s.outgoing.ledger
+	entries := g.take(nil, first, last)
+	switch {
+	case int64(len(entries)) > int64(last-first):
+	case g.hasReturned(first, last):
+		return entries, raise(wire.PreconditionFailed, "a message that it settles has already gone back to its queue")
+	case g.overflown:
+		return entries, sessionError{raise(wire.ResourceLimitExceeded,
+			"a transaction cannot settle the messages of a session that has left more than %d unsettled", s.c.srv.limits.UnackedMax)}
+	}
+	return entries, nil
 }

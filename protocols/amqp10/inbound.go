@@ -2,7 +2,6 @@ package amqp10
 
 import (
 	"bytes"
-	"errors"
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
@@ -90,7 +89,7 @@ func (in *inbound) recheck() error {
 func (in *inbound) release(why queue.Why) {
 	c := in.l.s.c
 	if in.arriving {
-		c.transactions.doom(in.arrival.txn, errors.New("a link has ended in the middle of a message"))
+		c.transactions.doom(in.arrival.txn, raise(wire.IllegalState, "a link has ended in the middle of a message"))
 	}
 	in.forgetPartial()
 	if in.ended != nil {

@@ -7,24 +7,32 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// unsettled is a message that a link has taken from its queue.
+// unsettled is a message that a link has taken from its queue, or has read from its stream.
 type unsettled struct {
-	lease    queue.Lease
+	lease    queue.Lease // zero for a stream's message
 	consumer *consumer
+	at       queue.Position // of a stream's message
+	number   int64          // of its delivery, once it is in the ledger
 }
+
+func (u *unsettled) isStreamed() bool { return u.lease == queue.Lease{} }
 
 // ledger numbers a session's deliveries, and has those that wait for the client's outcome. The
-// messages of streams and browsers need none, and are not kept.
+// messages of browsers need none, and are not kept.
 type ledger struct {
-	sent    int64         // deliveries so far; a delivery id is the low half of such a number
-	entries []ledgerEntry // ascending; those that were taken have no consumer
+	sent    int64       // deliveries so far; a delivery id is the low half of such a number
+	entries []unsettled // ascending; those that were taken have only their number
 	taken   int
+	// overflown says that a stream's message was not entered, because too many were unsettled.
+	overflown bool
+	returned  []numbers // that the broker has taken back; ascending and apart
 }
 
-type ledgerEntry struct {
-	number int64
-	unsettled
-}
+// numbers is a range of deliveries, with both ends.
+type numbers struct{ from, to int64 }
+
+// returnedMax bounds the ranges of returned deliveries. Beyond it the oldest ones are joined.
+const returnedMax = 256
 
 // ledgerKept bounds the entries whose memory an empty ledger keeps.
 const ledgerKept = 4096
@@ -35,15 +43,27 @@ func (g *ledger) nextID() uint32 {
 	return uint32(g.sent - 1)
 }
 
-// enter adds the delivery that got the last id.
-func (g *ledger) enter(u unsettled) { g.entries = append(g.entries, ledgerEntry{g.sent - 1, u}) }
+// enter adds the delivery that got the last id. A stream's messages do not stop their link when
+// they stay unsettled, so the ledger takes them only up to a limit.
+func (g *ledger) enter(u unsettled, limit int) {
+	if u.isStreamed() && len(g.entries)-g.taken >= limit {
+		g.overflown = true
+		return
+	}
+	u.number = g.sent - 1
+	g.entries = append(g.entries, u)
+}
+
+func (g *ledger) numbersOf(first, last uint32) numbers {
+	from := g.sent - int64(uint32(g.sent)-first)
+	return numbers{from, from + int64(last-first)}
+}
 
 // take removes the deliveries with the ids from first to last, and appends them to dst.
 func (g *ledger) take(dst []unsettled, first, last uint32) []unsettled {
-	from := g.sent - int64(uint32(g.sent)-first)
-	to := from + int64(last-first)
-	i, _ := slices.BinarySearchFunc(g.entries, from, func(e ledgerEntry, n int64) int { return cmp.Compare(e.number, n) })
-	for ; i < len(g.entries) && g.entries[i].number <= to; i++ {
+	wanted := g.numbersOf(first, last)
+	i, _ := slices.BinarySearchFunc(g.entries, wanted.from, func(e unsettled, n int64) int { return cmp.Compare(e.number, n) })
+	for ; i < len(g.entries) && g.entries[i].number <= wanted.to; i++ {
 		if g.entries[i].consumer != nil {
 			dst = append(dst, g.remove(i))
 		}
@@ -52,19 +72,56 @@ func (g *ledger) take(dst []unsettled, first, last uint32) []unsettled {
 	return dst
 }
 
-// takeOf removes and returns the deliveries of one link.
+// leased drops the messages of streams, whose outcomes change nothing.
+func leased(entries []unsettled) []unsettled {
+	return slices.DeleteFunc(entries, func(u unsettled) bool { return u.isStreamed() })
+}
+
+// takeOf removes the deliveries of a link that ends, and returns those that go back to a queue.
 func (g *ledger) takeOf(to *consumer) (all []unsettled) {
-	for i := 0; i < len(g.entries) && len(all) < to.unsettled; i++ {
+	for i := 0; i < len(g.entries) && (len(all) < to.unsettled || to.origin.Streamed); i++ {
 		if g.entries[i].consumer == to {
 			all = append(all, g.remove(i))
 		}
 	}
 	g.compact()
+	all = leased(all)
+	g.noteReturned(all)
 	return all
 }
 
+// noteReturned remembers deliveries that go back to their queue although the client has not said so.
+func (g *ledger) noteReturned(entries []unsettled) {
+	if len(entries) == 0 {
+		return
+	}
+	all := g.returned
+	for _, e := range entries {
+		all = append(all, numbers{e.number, e.number})
+	}
+	slices.SortFunc(all, func(a, b numbers) int { return cmp.Compare(a.from, b.from) })
+	joined := all[:1]
+	for _, r := range all[1:] {
+		if last := &joined[len(joined)-1]; r.from <= last.to+1 {
+			last.to = max(last.to, r.to)
+		} else {
+			joined = append(joined, r)
+		}
+	}
+	excess := max(len(joined)-returnedMax, 0)
+	joined[excess].from = joined[0].from
+	g.returned = slices.Clone(joined[excess:])
+}
+
+// hasReturned reports whether one of the deliveries with these ids may have gone back.
+func (g *ledger) hasReturned(first, last uint32) bool {
+	wanted := g.numbersOf(first, last)
+	return slices.ContainsFunc(g.returned, func(r numbers) bool { return r.from <= wanted.to && wanted.from <= r.to })
+}
+
 func (g *ledger) remove(i int) (u unsettled) {
-	u, g.entries[i].unsettled = g.entries[i].unsettled, unsettled{}
+	u = g.entries[i]
+	g.entries[i] = unsettled{number: u.number}
 	g.taken++
 	return u
 }
@@ -74,7 +131,7 @@ func (g *ledger) compact() {
 	if 2*g.taken <= len(g.entries) {
 		return
 	}
-	g.entries, g.taken = slices.DeleteFunc(g.entries, func(e ledgerEntry) bool { return e.consumer == nil }), 0
+	g.entries, g.taken = slices.DeleteFunc(g.entries, func(e unsettled) bool { return e.consumer == nil }), 0
 	if len(g.entries) == 0 && cap(g.entries) > ledgerKept {
 		g.entries = nil
 	}

@@ -32,6 +32,7 @@ type transmission struct {
 	l       *link
 	to      *consumer // nil for a reply of the broker's own
 	lease   queue.Lease
+	at      queue.Position
 	settled bool
 	begun   bool
 	rest    [3][]byte // of the payload
@@ -39,6 +40,8 @@ type transmission struct {
 }
 
 func (t *transmission) size() int { return len(t.rest[0]) + len(t.rest[1]) + len(t.rest[2]) }
+
+func (t *transmission) entry() unsettled { return unsettled{lease: t.lease, consumer: t.to, at: t.at} }
 
 // transmitSettled sends a message of the broker's own. The caller has spent the link's credit, and
 // holds the session's lock.
@@ -84,8 +87,9 @@ func (s *session) appendFrames(b []byte, t *transmission) (_ []byte, done bool) 
 		var tag [4]byte
 		if !t.begun {
 			id := o.ledger.nextID()
-			if t.begun = true; !t.settled && t.lease != (queue.Lease{}) {
-				o.ledger.enter(unsettled{t.lease, t.to})
+			t.begun = true
+			if !t.settled && t.to != nil && !t.to.browses {
+				o.ledger.enter(t.entry(), s.c.srv.limits.UnackedMax)
 			}
 			binary.BigEndian.PutUint32(tag[:], id)
 			frame.DeliveryID, frame.DeliveryTag, frame.MessageFormat = wire.Some(id), tag[:], wire.Some(0)
@@ -102,7 +106,7 @@ func (s *session) appendFrames(b []byte, t *transmission) (_ []byte, done bool) 
 		s.remoteWindow--
 	}
 	if done && t.settled && t.lease != (queue.Lease{}) {
-		o.written = append(o.written, unsettled{t.lease, t.to})
+		o.written = append(o.written, t.entry())
 	}
 	return b, done
 }
@@ -167,7 +171,7 @@ func (s *session) dropStalled(l *link) (unsent []unsettled) {
 			return false
 		}
 		if o.stalledBytes -= t.held; t.lease != (queue.Lease{}) && (t.settled || !t.begun) {
-			unsent = append(unsent, unsettled{t.lease, t.to})
+			unsent = append(unsent, t.entry())
 		}
 		return true
 	})

@@ -1,7 +1,6 @@
 package amqp10
 
 import (
-	"errors"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -76,9 +75,31 @@ func (s *session) take(f frame) error {
 		s.forget()
 		return nil
 	}
-	if s.silent {
-		return nil // the frame has crossed the broker's end
+	if s.silent { // the frame has crossed the broker's end
+		s.c.transactions.doom(transactionOf(f), errCrossed)
+		return nil
 	}
+	err := s.perform(f)
+	if err != nil {
+		s.c.transactions.doom(transactionOf(f), err)
+	}
+	return err
+}
+
+var errCrossed = raise(wire.IllegalState, "a part of it was sent on a link or session that the broker had ended")
+
+// transactionOf returns the id of the transaction that a frame belongs to, or nil.
+func transactionOf(f frame) []byte {
+	switch p := f.performative.(type) {
+	case *wire.Transfer:
+		return p.State.TxnID
+	case *wire.Disposition:
+		return p.State.TxnID
+	}
+	return nil
+}
+
+func (s *session) perform(f frame) error {
 	switch p := f.performative.(type) {
 	case *wire.Transfer:
 		return s.transfer(p, f.payload)
@@ -197,16 +218,16 @@ func (s *session) transfer(t *wire.Transfer, payload []byte) (err error) {
 		s.last = l
 	}
 	if l.silent {
-		if t.State.TxnID != nil {
-			s.c.transactions.doom(t.State.TxnID, errors.New("a message was sent on a link that the broker had detached"))
-		}
+		s.c.transactions.doom(t.State.TxnID, errCrossed)
 		return nil // the frame has crossed the broker's detach
 	}
 	in, ok := l.end.(*inbound)
 	if !ok {
-		return l.fail(raise(wire.IllegalState, "a receiver has sent a transfer"))
+		err = raise(wire.IllegalState, "a receiver has sent a transfer")
+	} else {
+		err = in.transfer(t, payload)
 	}
-	if err = in.transfer(t, payload); err != nil {
+	if err != nil {
 		s.c.transactions.doom(t.State.TxnID, err)
 	}
 	return l.fail(err)

@@ -21,15 +21,22 @@ const uncommittedMax = 128 << 20
 // and belongs to the reader.
 type transaction struct {
 	of        *coordinator
-	published amqpconn.Spool[struct{}]
-	bytes     int   // of published, as the limits count them
-	failure   error // the first reason for which the transaction can only roll back
+	published amqpconn.Spool[bool] // with whether the message needs no queue
+	bytes     int                  // of published, as the limits count them
+	failure   error                // the first reason for which the transaction can only roll back
 
 	// One holder commits atomically, so all settled deliveries are of one session. They are out of its
 	// ledger, and count as unsettled until the transaction ends.
-	session *session
-	settled map[outcome][]unsettled
-	answers []wire.Disposition // to the dispositions that the client has left unsettled
+	session  *session
+	settled  map[outcome][]unsettled
+	streamed map[partitionOf]numbers // the lowest and highest offsets that it has settled in streams
+	answers  []wire.Disposition      // to the dispositions that the client has left unsettled
+}
+
+// partitionOf is a partition of the stream that a link reads.
+type partitionOf struct {
+	link      *consumer
+	partition int
 }
 
 // transactions are the open transactions of a connection.
@@ -57,8 +64,8 @@ func (ts *transactions) find(id []byte) (*transaction, error) {
 	return nil, raise(unknownTransaction, "the connection has no open transaction with the id %.32x", id)
 }
 
-// doom makes the transaction of a refused delivery roll back, if it has one. A client need not wait
-// for outcomes within a transaction, and would otherwise commit only a part of its work.
+// doom makes a transaction roll back, unless the id or the reason is nil. A client need not wait for
+// outcomes within a transaction, and would otherwise commit only a part of its work.
 func (ts *transactions) doom(id []byte, reason error) {
 	if tx := ts.open[string(id)]; tx != nil && tx.failure == nil {
 		tx.failure = reason
@@ -69,8 +76,8 @@ func (ts *transactions) doom(id []byte, reason error) {
 func (ts *transactions) abandon(s *session) {
 	for id, tx := range ts.open {
 		if tx.session == s {
-			ts.doom([]byte(id), errors.New("the session of its deliveries has ended"))
-			tx.session, tx.settled, tx.answers = nil, nil, nil
+			ts.doom([]byte(id), raise(wire.IllegalState, "the session of its deliveries has ended"))
+			tx.session, tx.settled, tx.streamed, tx.answers = nil, nil, nil, nil
 		}
 	}
 }
@@ -98,6 +105,7 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 			}
 		}
 		if len(to.Queues) == 0 {
+			c.transactions.doom(d.txn, noQueueFor(m))
 			return p.giveBack(d, nil)
 		}
 	}
@@ -110,7 +118,7 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	}
 	tx.bytes += size
 	c.transactions.bytes += size
-	tx.published.Add(m, struct{}{})
+	tx.published.Add(m, p.target.isTopic)
 	if p.partial == nil { // otherwise the transaction inherits the memory of the message's frames
 		if err := c.awaitMemory(); err != nil {
 			return err
@@ -118,6 +126,14 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	}
 	p.settle(d, wire.State{Kind: wire.Accepted})
 	return nil
+}
+
+// noQueueFor returns why a transaction fails whose message no queue gets.
+func noQueueFor(m *message.Published) error {
+	if len(m.Exchange) == 0 {
+		return raise(wire.ResourceDeleted, "queue '%s' does not exist", m.RoutingKey)
+	}
+	return raise(wire.NotFound, "exchange '%s' has no queue for the key '%s'", m.Exchange, m.RoutingKey)
 }
 
 // settleIn adds the client's outcome for a range of deliveries to their transaction.
@@ -129,15 +145,15 @@ func (s *session) settleIn(d *wire.Disposition) error {
 	case d.State.Kind == wire.NoState && !d.Settled:
 		return nil
 	case tx.session != nil && tx.session != s:
-		err = raise(wire.NotImplemented, "a transaction that settles the deliveries of several sessions is not served")
+		return raise(wire.NotImplemented, "a transaction that settles the deliveries of several sessions is not served")
 	case d.State.UndeliverableHere && d.State.Annotations.Len() > 0:
-		err = raise(wire.NotImplemented, "annotations of a modified message are not served within a transaction")
+		return raise(wire.NotImplemented, "annotations of a modified message are not served within a transaction")
 	}
-	if err != nil {
-		s.c.transactions.doom(d.State.TxnID, err)
-		return err
+	entries, err := s.takeUnsettled(d.First, d.Last)
+	if is[sessionError](err) {
+		return err // the end of the session requeues the entries
 	}
-	entries := s.takeUnsettled(d.First, d.Last)
+	s.c.transactions.doom(d.State.TxnID, err)
 	if len(entries) == 0 {
 		return nil
 	}
@@ -145,7 +161,8 @@ func (s *session) settleIn(d *wire.Disposition) error {
 		tx.session, tx.settled = s, map[outcome][]unsettled{}
 	}
 	how := outcomeOf(&d.State)
-	tx.settled[how] = append(tx.settled[how], entries...)
+	tx.noteStreamed(entries)
+	tx.settled[how] = append(tx.settled[how], leased(entries)...)
 	if !d.Settled {
 		state := wire.State{Kind: d.State.Kind, DeliveryFailed: d.State.DeliveryFailed, UndeliverableHere: d.State.UndeliverableHere}
 		tx.answers = append(tx.answers, wire.Disposition{Role: wire.Sender, First: d.First, Last: d.Last, Settled: true, State: state})
@@ -153,14 +170,51 @@ func (s *session) settleIn(d *wire.Disposition) error {
 	return nil
 }
 
-// rollBack requeues the messages that the transaction has settled.
+func (tx *transaction) noteStreamed(entries []unsettled) {
+	for _, e := range entries {
+		if !e.isStreamed() {
+			continue
+		}
+		if tx.streamed == nil {
+			tx.streamed = map[partitionOf]numbers{}
+		}
+		p := partitionOf{e.consumer, e.at.Partition}
+		offsets, known := tx.streamed[p]
+		if !known {
+			offsets.from = e.at.Offset
+		}
+		tx.streamed[p] = numbers{min(offsets.from, e.at.Offset), max(offsets.to, e.at.Offset)}
+	}
+}
+
+// rewind makes a link read a partition of its stream again, from the first of some offsets. A JMS
+// client drops what it has prefetched at a rollback, so the later messages come again too.
+func (p partitionOf) rewind(offsets numbers) {
+	to := p.link
+	to.s.mu.Lock()
+	if to.rolledBack == nil {
+		to.rolledBack = map[int]int64{}
+	}
+	to.rolledBack[p.partition] = max(to.rolledBack[p.partition], offsets.to+1)
+	to.s.mu.Unlock()
+	to.of.Rewind(queue.Position{Partition: p.partition, Offset: offsets.from})
+}
+
+// rollBack has the messages delivered again that the transaction has settled.
 func (tx *transaction) rollBack(why queue.Why) {
+	s := tx.session
 	for _, entries := range tx.settled {
-		tx.session.settle(outcome{requeued, why}, entries)
+		s.mu.Lock()
+		s.outgoing.ledger.noteReturned(entries)
+		s.settleLocked(outcome{requeued, why}, entries)
+		s.mu.Unlock()
+	}
+	for p, offsets := range tx.streamed {
+		p.rewind(offsets)
 	}
 	for _, d := range tx.answers {
 		d.State = wire.State{Kind: wire.Released}
-		tx.session.send(&d)
+		s.send(&d)
 	}
 }
 
@@ -215,7 +269,7 @@ func leasesOf(entries []unsettled) []queue.Lease {
 }
 
 // routeAll routes a transaction's messages by the current bindings and rights.
-func (c *connection) routeAll(published *amqpconn.Spool[struct{}]) (messages *publish.Gathering, unroutable int, err error) {
+func (c *connection) routeAll(published *amqpconn.Spool[bool]) (messages *publish.Gathering, unroutable int, err error) {
 	o := &c.srv.o
 	if published.Len() > 0 && o.Store.IsFollowing() {
 		if err := o.Router.CatchUp(c.Waits); err != nil {
@@ -224,12 +278,12 @@ func (c *connection) routeAll(published *amqpconn.Spool[struct{}]) (messages *pu
 	}
 	messages = &publish.Gathering{Log: o.Store, Gate: o.Router.Gate()}
 	to, now := exchange.Route{Publisher: c.rights()}, o.Now().UnixMilli()
-	for m := range published.All {
+	for m, isTopic := range published.All {
 		if err := o.Router.Route(c.vhost, m, &to); err != nil {
 			return nil, 0, err
 		}
-		if len(to.Queues) == 0 && len(m.Exchange) == 0 {
-			return nil, 0, raise(wire.ResourceDeleted, "queue '%s' was deleted", m.RoutingKey)
+		if len(to.Queues) == 0 && !isTopic {
+			return nil, 0, noQueueFor(m)
 		}
 		if len(to.Queues) == 0 {
 			unroutable++

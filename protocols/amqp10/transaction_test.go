@@ -6,7 +6,9 @@ import (
 
 	"github.com/Azure/go-amqp"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
@@ -180,4 +182,189 @@ func TestLinksAreListed(t *testing.T) {
 		return
 	}
 	t.Error("the connection is not listed")
+}
+
+// settleIn accepts a delivery within a transaction.
+func (w worker) settleIn(id []byte, delivery uint32) {
+	w.send(&wire.Disposition{Role: wire.Receiver, First: delivery, Last: delivery, Settled: true, State: wire.State{Kind: wire.Accepted, TxnID: id}})
+}
+
+// sentTo returns a message with the property to.
+func (w worker) sentTo(address string, annotations amqp.Annotations) []byte {
+	m := addressedTo(address)
+	m.Annotations = annotations
+	payload, err := m.MarshalBinary()
+	w.check(err)
+	return payload
+}
+
+func TestOnlyAMessageForATopicCommitsWithoutAQueue(t *testing.T) {
+	t.Parallel()
+	const relay = 3
+	asTopic := amqp.Annotations{"x-opt-jms-dest": int8(jmsTopic)}
+	for _, c := range []struct {
+		to          string
+		annotations amqp.Annotations
+		commits     bool
+	}{
+		{"/queues/missing", nil, false},
+		{"/exchanges/amq.direct/unbound", nil, false},
+		{"/exchanges/amq.direct/unbound-later", nil, false},
+		{"nobody.listens", asTopic, true},
+	} {
+		w := startWorker(t, nil)
+		w.bind("amq.direct", "unbound-later", "out")
+		w.attachSender(relay, &wire.Target{})
+		id := w.work()
+		w.transfer(wire.Transfer{Handle: relay, State: wire.State{TxnID: id}}, w.sentTo(c.to, c.annotations))
+		expect[*wire.Disposition](w.peer)
+		w.check(w.router.Unbind(w.ctx, exchange.Binding{Namespace: "/", Source: "amq.direct", Key: "unbound-later", Destination: "out"}))
+		if e := w.discharge(id, false).Error; c.commits {
+			w.ready("out", 2)
+		} else {
+			w.told(e, rolledBack)
+			w.isUndone()
+		}
+	}
+}
+
+func TestCommitFailsIfItsDeliveryHasGoneBack(t *testing.T) {
+	t.Parallel()
+	for name, giveBack := range map[string]func(w worker, job uint32){
+		"consumer timeout": func(w worker, _ uint32) {
+			seed.Await(w.t, "the link is detached", func() bool {
+				_, err := w.queues.Sweep(w.ctx)
+				w.check(err)
+				return w.server.Figures().Consumers == 0
+			})
+			expect[*wire.Detach](w.peer)
+		},
+		"detach": func(w worker, _ uint32) {
+			w.send(&wire.Detach{Handle: fromIn, Closed: true})
+			expect[*wire.Detach](w.peer)
+		},
+		"rollback": func(w worker, job uint32) {
+			id := w.declareTxn()
+			w.settleIn(id, job)
+			w.discharge(id, true)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := startWorker(t, nil)
+			w.stock("slow", 1, map[string]any{"x-consumer-timeout": 1})
+			w.receive(fromIn, "slow", 1)
+			job := expect[*wire.Transfer](w.peer).DeliveryID.Value
+			giveBack(w, job)
+			id := w.declareTxn()
+			w.publishIn(id, dataSection("result"))
+			w.settleIn(id, job)
+			w.told(w.discharge(id, false).Error, rolledBack)
+			w.ready("slow", 1)
+			w.ready("out", 0)
+		})
+	}
+}
+
+func TestWorkThatIsLostWithALinkOrSessionRollsBack(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(w worker, id []byte){
+		"detached link": func(w worker, id []byte) {
+			w.transfer(wire.Transfer{Handle: toOut, Settled: true}, []byte("no section"))
+			expect[*wire.Detach](w.peer)
+			w.transfer(wire.Transfer{Handle: toOut, State: wire.State{TxnID: id}}, dataSection("result"))
+		},
+		"ended session": func(w worker, id []byte) {
+			w.raw(wire.AppendFrame(nil, 1, &wire.Begin{}))
+			expect[*wire.Begin](w.peer)
+			w.raw(wire.AppendFrame(nil, 1, &wire.Detach{Handle: 7}))
+			expect[*wire.End](w.peer)
+			w.raw(wire.AppendFrame(nil, 1, &wire.Transfer{State: wire.State{TxnID: id}}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := startWorker(t, nil)
+			id := w.work()
+			lose(w, id)
+			w.told(w.discharge(id, false).Error, rolledBack)
+			w.isUndone()
+		})
+	}
+}
+
+// grant gives the worker's receiver one more credit after so many deliveries, and returns the id and
+// the message that it gets.
+func (w worker) grant(count uint32) (uint32, *amqp.Message) {
+	w.t.Helper()
+	w.send(&wire.Flow{IncomingWindow: 1 << 20, Handle: wire.Some(fromIn), DeliveryCount: wire.Some(count), LinkCredit: wire.Some(1)})
+	id, m := expect[*wire.Transfer](w.peer).DeliveryID.Value, new(amqp.Message)
+	w.check(m.UnmarshalBinary(w.payload))
+	return id, m
+}
+
+func TestFailedCommitsEndAtTheDeliveryLimit(t *testing.T) {
+	t.Parallel()
+	w := startWorker(t, map[string]any{"x-max-length": 0, "x-overflow": "reject-publish"})
+	w.declare("dead", nil)
+	w.stock("poison", 1, map[string]any{"x-queue-type": "quorum", "x-delivery-limit": 2, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	w.receive(fromIn, "poison", 0)
+	for attempt := range uint32(3) {
+		job, m := w.grant(attempt)
+		if m.Header.DeliveryCount != attempt {
+			t.Fatalf("attempt %d has the delivery-count %d", attempt, m.Header.DeliveryCount)
+		}
+		id := w.declareTxn()
+		w.settleIn(id, job)
+		w.publishIn(id, dataSection("result"))
+		w.told(w.discharge(id, false).Error, rolledBack)
+	}
+	w.ready("dead", 1)
+}
+
+func TestRollbackRewindsAStream(t *testing.T) {
+	t.Parallel()
+	w := startWorker(t, nil)
+	w.declare("events", map[string]any{"x-queue-type": "stream"})
+	w.receive(fromIn, "events", 0)
+	for _, body := range []string{"a", "b", "c", "d"} {
+		w.enqueue("events", body)
+	}
+	var count uint32
+	next := func(body string, failed uint32) uint32 {
+		t.Helper()
+		id, m := w.grant(count)
+		count++
+		if string(m.GetData()) != body || m.Header.DeliveryCount != failed {
+			t.Fatalf("got %q with the delivery-count %d, want %q with %d", m.GetData(), m.Header.DeliveryCount, body, failed)
+		}
+		return id
+	}
+	id := w.declareTxn()
+	w.settleIn(id, next("a", 0))
+	if e := w.discharge(id, false).Error; e != nil {
+		t.Fatal(e)
+	}
+	id = w.declareTxn()
+	w.settleIn(id, next("b", 0))
+	next("c", 0) // is only prefetched
+	w.discharge(id, true)
+	next("b", 1)
+	next("c", 0)
+	next("d", 0)
+}
+
+func TestLedgerRemembersReturnedDeliveriesWithinABound(t *testing.T) {
+	g := ledger{sent: 4 * returnedMax}
+	for n := int64(0); n < g.sent; n += 2 {
+		g.noteReturned([]unsettled{{number: n}})
+	}
+	for id := range uint32(g.sent) {
+		if got := g.hasReturned(id, id); id%2 == 0 && !got || id%2 == 1 && id > 2*returnedMax && got {
+			t.Fatalf("delivery %d counts as returned: %v", id, got)
+		}
+	}
+	if len(g.returned) > returnedMax {
+		t.Errorf("%d ranges are kept", len(g.returned))
+	}
 }

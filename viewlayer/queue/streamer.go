@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -30,6 +31,9 @@ type feed interface {
 type streamFeed struct{ *stream.Reader }
 
 func (f streamFeed) step(st *streamer) (waits, atEnd bool, err error) {
+	for _, to := range st.takeRewinds() {
+		f.Rewind(int32(to.Partition), to.Offset)
+	}
 	messages, atEnd, err := f.Peek(st.ctx)
 	st.q.noteStreamMiss(f.TakeMissed())
 	if err != nil || atEnd || len(messages) == 0 {
@@ -59,9 +63,10 @@ type streamer struct {
 	drained chan struct{}      // the one that it took last, until it is closed
 	ended   chan struct{}
 
-	mu     sync.Mutex // held during a delivery, and to cancel
-	ctx    context.Context
-	cancel context.CancelFunc
+	mu      sync.Mutex // held during a delivery, and to cancel or rewind
+	rewinds []Position // that the reader has yet to go back to, one for each partition at most
+	ctx     context.Context
+	cancel  context.CancelFunc
 }
 
 func newStreamer(q *Queue, sink Sink, reader feed) *streamer {
@@ -82,6 +87,28 @@ func (st *streamer) stop() (first bool) {
 	defer st.mu.Unlock()
 	defer st.cancel()
 	return st.ctx.Err() == nil
+}
+
+// Rewind makes the consumer of a stream read a partition again from a message that it has had. No
+// later message of the partition is delivered before that one. The caller must hold no lock that
+// the sink takes.
+func (c *Consumer) Rewind(to Position) {
+	st := c.streamer
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if i := slices.IndexFunc(st.rewinds, func(p Position) bool { return p.Partition == to.Partition }); i >= 0 {
+		st.rewinds[i].Offset = min(st.rewinds[i].Offset, to.Offset)
+	} else {
+		st.rewinds = append(st.rewinds, to)
+	}
+	st.wake()
+}
+
+func (st *streamer) takeRewinds() (all []Position) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	all, st.rewinds = st.rewinds, nil
+	return all
 }
 
 // attach lists the streamer in its Queue, which then stays in the view and learns of a deletion.
@@ -161,7 +188,7 @@ func (st *streamer) watchPartitions() {
 func (st *streamer) deliver(n int, nth func(int) Delivery) int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.ctx.Err() != nil {
+	if st.ctx.Err() != nil || len(st.rewinds) > 0 {
 		return 0
 	}
 	st.deliveries = st.deliveries[:0]

@@ -1,8 +1,8 @@
 // Package stream reads a retained topic the way a consumer of a RabbitMQ stream does: from a start
 // of its choice, through all partitions, without changing the log.
 //
-// A reader returns each partition's messages once and in order. It skips those that retention or
-// compaction removes before it gets there. Its position is in memory only.
+// A reader returns each partition's messages in order, and once unless it is rewound. It skips
+// those that retention or compaction removes before it gets there. Its position is in memory only.
 //
 // Start with reader.go. start.go and filter.go interpret a consumer's arguments.
 package stream
@@ -103,6 +103,12 @@ func (r *Reader) Peek(ctx context.Context) (messages []Message, atEnd bool, err 
 
 // Advance consumes the first n messages that Peek has returned.
 func (r *Reader) Advance(n int) { r.ahead = r.ahead[n:] }
+
+// Rewind makes the reader go on at an offset of a partition, unless it has not come so far.
+func (r *Reader) Rewind(partition int32, offset int64) {
+	r.dropAhead()
+	r.offsets[partition] = min(r.offsets[partition], offset)
+}
 
 // TakeMissed returns how many removed records the reader has skipped since the last call.
 func (r *Reader) TakeMissed() (n int64) {
