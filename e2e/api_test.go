@@ -343,6 +343,10 @@ func commandsUseTheAPI(t *testing.T, _ apiClient, b *harness.Broker) {
 func apiImportsUsers(_ *testing.T, a apiClient, _ *harness.Broker) {
 	a.says(200, "GET unserved-vhosts", "[]")
 	a.with(`{"tags":["monitoring"]}`).says(204, "PATCH users/app")
+	a.says(201, "PUT write-rights/%2F/app/a%20b")
+	a.says(200, "GET write-rights", `"queue":"a b"`)
+	a.says(200, "GET users/app/write-rights", `"queue":"a b"`)
+	a.says(204, "DELETE write-rights/%2F/app/a%20b")
 	a.with("device:$6$c2FsdA==$"+strings.Repeat("A", 86)+"==\n").says(200, "POST mosquitto-users", `"imported":1`)
 	a.with("user device\ntopic read a/#\n").says(200, "PUT mosquitto-acl/%2F", `"imported":1`)
 	a.says(200, "GET mosquitto-acl/%2F", "a/#")

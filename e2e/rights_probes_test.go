@@ -172,6 +172,10 @@ func (p *prober) isAllowed(kafkaCode int16) bool {
 }
 
 func (p *prober) produces(topic, key string) bool {
+	return p.isAllowed(p.produce(topic, key).ErrorCode)
+}
+
+func (p *prober) produce(topic, key string) kmsg.ProduceResponseTopicPartition {
 	rec := kmsg.Record{Key: []byte(key)}
 	rec.Length = int32(len(rec.AppendTo(nil)) - 1)
 	batch := kmsg.RecordBatch{Magic: 2, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1, Records: rec.AppendTo(nil)}
@@ -181,7 +185,7 @@ func (p *prober) produces(topic, key string) bool {
 	resp := p.ask(&kmsg.ProduceRequest{Acks: -1, Topics: []kmsg.ProduceRequestTopic{
 		{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: raw}}},
 	}})
-	return p.isAllowed(resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
+	return resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 }
 
 func (p *prober) fetches(topic string) bool {

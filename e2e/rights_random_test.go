@@ -80,6 +80,15 @@ func drawGrants(r *rand.Rand, user string) (steps []rightsStep) {
 			oneOf(r, "", "", "user "+user+"\ntopic readwrite own/#\ntopic deny other/#\n")
 		steps = append(steps, apiStep("PUT", "polylog/mosquitto-acl/%s", file))
 	}
+	if r.IntN(2) == 0 {
+		path := "polylog/write-rights/%s/" + user + "/" + oneOf(r, "orders", "orders", "events", "routed")
+		s := apiStep("PUT", path, "")
+		s.revoke = &rightsStep{text: "DELETE " + path, do: func(admin *prober) {
+			s.do(admin) // the right may have gone with the ACL that means the same
+			apiStep("DELETE", path, "").do(admin)
+		}}
+		steps = append(steps, s)
+	}
 	for range r.IntN(4) {
 		steps = append(steps, drawACL(r, user, oneOf(r, kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeDeny)))
 	}

@@ -33,6 +33,13 @@ scene('a user is created, gets and loses permissions, changes its password, and 
   }
   await tab.sees(/no permission in any vhost.*All routing keys are allowed/)
   await fails(connect('app:second'))
+  await tab.press('Grant', tab.card('Write rights'))
+  await tab.submit('Grant', { 'Queue or topic': 'jobs/<b>' })
+  await tab.sees('/ jobs/<b>', tab.card('Write rights'))
+  await connect('app:second')
+  await tab.press('Revoke', tab.card('Write rights'))
+  await tab.submit('Revoke')
+  await tab.sees('no right to write to a single queue')
 
   await tab.go('users')
   await tab.press('New user')

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -16,7 +17,7 @@ func permissionCommand() Command {
 func permissionCalls() []apiCall {
 	return []apiCall{
 		{
-			name: "permission list", arguments: "[USER]", summary: "list the permissions", about: "Lists the permissions of one user, or of all.",
+			name: "permission list", arguments: "[USER]", summary: "list the permissions", about: "Lists the permissions of one user, or of all. list-write has the rights on single queues.",
 			define: func(fs *flag.FlagSet) apiAction {
 				return listing(fs, ofUser("permissions"), []any{"USER", "VHOST", "CONFIGURE", "WRITE", "READ"}, func(p access.Permission) []any {
 					return []any{word(p.User), word(p.Vhost), word(p.Configure), word(p.Write), word(p.Read)}
@@ -31,7 +32,7 @@ func permissionCalls() []apiCall {
 		},
 		{
 			name: "permission clear", arguments: "USER", summary: "take a user's permission in a vhost away",
-			about:  "Takes the permission away, and closes the connections that relied on it.",
+			about:  "Takes the permission away, and closes the connections that relied on it. The user's rights to\nwrite to single queues stay.",
 			define: changeGrant(http.MethodDelete, "permissions", "cleared the permission"),
 		},
 		{
@@ -54,16 +55,53 @@ func permissionCalls() []apiCall {
 			about:  "Removes a user's topic permission for one exchange, or for all.",
 			define: changeGrant(http.MethodDelete, "topic-permissions", "cleared the topic permissions"),
 		},
+		{
+			name: "permission list-write", arguments: "[USER]", summary: "list the rights to write to single queues",
+			about: "Lists the write rights of one user, or of all. Kafka's ACLs that allow Write on one name from every\n" +
+				"host are such rights too.",
+			define: func(fs *flag.FlagSet) apiAction {
+				return listing(fs, ofUser("write-rights", "polylog"), []any{"USER", "VHOST", "QUEUE"}, func(w access.WriteRight) []any {
+					return []any{word(w.User), word(w.Vhost), word(w.Queue)}
+				})
+			},
+		},
+		{
+			name: "permission allow-write", arguments: "USER QUEUE", summary: "let a user write to one queue or topic",
+			about: "Lets the user write to the queue or topic with this whole name, in every protocol. It need not exist\n" +
+				"yet, and the right holds when a queue adopts the topic. The user needs no permission beside it,\n" +
+				"except write on amq.topic for MQTT.",
+			define: changeWriteRight(http.MethodPut, "allowed %s to write to %s in vhost %s"),
+		},
+		{
+			name: "permission clear-write", arguments: "USER QUEUE", summary: "take the right to write to one queue away",
+			about:  "Takes away what allow-write has given. The user's permission stays.",
+			define: changeWriteRight(http.MethodDelete, "cleared the right of %s to write to %s in vhost %s"),
+		},
 	}
 }
 
 // ofUser returns the path of a list, which is that of one user if the command names one.
-func ofUser(list string) func(*apiRequest) string {
+func ofUser(list string, below ...string) func(*apiRequest) string {
 	return func(r *apiRequest) string {
 		if r.arguments[0] == "" {
-			return apiPath(list)
+			return apiPath(append(below, list)...)
 		}
-		return apiPath("users", r.arguments[0], list)
+		return apiPath(append(below, "users", r.arguments[0], list)...)
+	}
+}
+
+// changeWriteRight returns a command on a user and a queue. The format takes both, and the vhost.
+func changeWriteRight(method, done string) func(*flag.FlagSet) apiAction {
+	return func(fs *flag.FlagSet) apiAction {
+		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
+		return func(r *apiRequest) error {
+			user, queue := r.arguments[0], r.arguments[1]
+			if queue == "" {
+				return errors.New("QUEUE is empty")
+			}
+			path := apiPath("polylog", "write-rights", *vhost, user, queue)
+			return r.change(method, path, nil, fmt.Sprintf(done, word(user), word(queue), word(*vhost)))
+		}
 	}
 }
 

@@ -44,8 +44,6 @@ func explain(err error) *wire.Error {
 		e.Description = "no queue '" + unknown.Name + "' in vhost '" + unknown.Namespace + "'"
 	} else if full, ok := errors.AsType[*publish.OverflowError](err); ok {
 		e.Info = describeFull(full.Queue)
-	} else if refused, ok := errors.AsType[*access.RefusedError](err); ok && refused.Right == access.Put {
-		e.Description += "; a permission must allow writing to the exchange " + access.DefaultExchange
 	} else if isOutOfTouch(err) {
 		e.Description = "this node cannot write to a majority of the cluster; try again, or connect to another node"
 	}

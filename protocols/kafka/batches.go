@@ -57,7 +57,9 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 		return batchErrorf(codeInvalidRecord, "producer id %d with epoch %d and sequence %d", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
 	}
 	var newest int64
-	if err := s.checkRecords(b, record.Limits{Dense: true, Newest: &newest, Each: p.checker(now)}); err != nil {
+	if err := s.checkRecords(b, record.Limits{Dense: true, Newest: &newest, Each: p.checker(now)}); isDenied(err) {
+		return routingRefusal{err}
+	} else if err != nil {
 		return s.listBadRecords(p, b, now, err)
 	}
 	if !t.LogAppendTime() && b.MaxTimestamp() != newest {

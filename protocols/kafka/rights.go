@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -84,8 +85,19 @@ func deniedCode(kind access.Kind) int16 {
 // deniedMessage words a refusal for Kafka clients. It leaves out the resource's name, and whether a
 // topic is a queue, because the client may not be allowed to know either.
 func deniedMessage(e *access.RefusedError) string {
-	return fmt.Sprintf("user '%s' lacks the right to %v on the %s", e.User, e.Right, e.Resource.Kind)
+	text := fmt.Sprintf("user '%s' lacks the right to %v on the %s", e.User, e.Right, e.Resource.Kind)
+	if e.Advice != "" && !strings.HasSuffix(e.Advice, "lacks the right "+e.Right.String()) {
+		text += "; " + e.Advice
+	}
+	return text
 }
+
+// routingRefusal is the refusal of a record's way through route.exchange. Its text names the queue
+// or the key, because the client has the right on the topic that it has produced to.
+type routingRefusal struct{ error }
+
+func (e routingRefusal) Error() string { return "route.exchange: " + e.error.Error() }
+func (e routingRefusal) Unwrap() error { return e.error }
 
 // checker returns the check for each record of the batch.
 func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Record) error {

@@ -122,7 +122,7 @@ func errorMessage(err error) *string {
 	if errors.As(err, &unknown) {
 		s = "This broker has no such topic or partition."
 	}
-	if refused, ok := errors.AsType[*access.RefusedError](err); ok {
+	if refused, ok := errors.AsType[*access.RefusedError](err); ok && !errors.As(err, new(routingRefusal)) {
 		s = deniedMessage(refused)
 	}
 	return &s

@@ -20,7 +20,7 @@
 //	access/v/<vhost>                    Vhost
 //	access/p/<user><vhost>              Permission
 //	access/t/<user><vhost><exchange>    TopicPermission
-//	access/a/<SHA-256 of the row>       ACL
+//	access/a/<SHA-256 of the row>       ACL, or WriteRight
 //	access/m/<user><vhost>              the user's MQTTRules; those of Everyone are patterns
 //	access/n/<user><vhost>              present while those patterns leave the user out
 //	access/anonymous                    present once a grant has replaced the rights of anonymous

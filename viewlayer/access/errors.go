@@ -15,12 +15,15 @@ var (
 		"of the cluster are upgraded, and storage.downgradable is off")
 )
 
-// RefusedError means that a principal lacks a right. Its text is RabbitMQ's.
+// RefusedError means that a principal lacks a right. Its text begins as RabbitMQ's does.
 type RefusedError struct {
 	User, Vhost string
 	Right       Right // the rights that are missing
 	Resource    Resource
 	Key         *string // the routing key or binding key, if a key rule refused
+	// Advice names what is missing where RabbitMQ's words would mislead, or is empty. It tells nothing
+	// of the resource, not even whether it is a queue.
+	Advice string
 }
 
 func (e *RefusedError) Error() string {
@@ -28,7 +31,15 @@ func (e *RefusedError) Error() string {
 	if e.Key != nil {
 		what = fmt.Sprintf("topic '%.255s' in %s", *e.Key, what)
 	}
-	return fmt.Sprintf("%s access to %s in vhost '%s' refused for user '%s'", e.permission(), what, e.Vhost, e.User)
+	return fmt.Sprintf("%s access to %s in vhost '%s' refused for user '%s'%s", e.permission(), what, e.Vhost, e.User, e.tail())
+}
+
+// tail returns the advice as the end of a sentence.
+func (e *RefusedError) tail() string {
+	if e.Advice == "" {
+		return ""
+	}
+	return "; " + e.Advice
 }
 
 // permission returns the part of a RabbitMQ permission that gives the right.

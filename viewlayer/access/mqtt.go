@@ -102,9 +102,10 @@ func (p *Principal) AllowUseByMQTT(right Right, t *topic.Topic) error {
 	case t.IsMQTT():
 		return p.refuse(right, Topic(t))
 	}
-	p.table.refusals.log(p.table, "%s (client %s) is refused %v on %v in vhost %s; with the setting %s=true, MQTT would not need that right",
-		quote(p.id.Name), quote(p.clientID), right, Topic(t), quote(p.vhost), topic.ConfigMQTT)
-	return &RefusedError{User: p.id.Name, Vhost: p.vhost, Right: right, Resource: Topic(t)}
+	e := p.refusal(right, Topic(t))
+	p.table.refusals.log(p.table, "%s (client %s) is refused %v on %v in vhost %s; with the setting %s=true, MQTT would not need that right%s",
+		quote(p.id.Name), quote(p.clientID), right, Topic(t), quote(p.vhost), topic.ConfigMQTT, e.tail())
+	return e
 }
 
 // AllowCreationByMQTT checks a publish whose topic of the log does not exist yet. A device needs no

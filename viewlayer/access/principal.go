@@ -174,9 +174,9 @@ func (p *Principal) Allow(rights Right, r Resource) error {
 }
 
 func (p *Principal) refuse(missing Right, r Resource) error {
-	p.table.refusals.log(p.table, "%s is refused %v on %v in vhost %s", quote(p.id.Name), missing, r, quote(p.vhost))
-	r.Name = strings.Clone(r.Name)
-	return &RefusedError{User: p.id.Name, Vhost: p.vhost, Right: missing, Resource: r}
+	e := p.refusal(missing, r)
+	p.table.refusals.log(p.table, "%s is refused %v on %v in vhost %s%s", quote(p.id.Name), missing, r, quote(p.vhost), e.tail())
+	return e
 }
 
 // Denies reports whether an ACL denies one of the rights, as opposed to no row allowing it.

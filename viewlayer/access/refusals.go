@@ -1,9 +1,36 @@
 package access
 
 import (
+	"strings"
 	"sync"
 	"time"
 )
+
+// refusal returns the error for rights that the principal lacks.
+func (p *Principal) refusal(missing Right, r Resource) *RefusedError {
+	r.Name = strings.Clone(r.Name)
+	return &RefusedError{User: p.id.Name, Vhost: p.vhost, Right: missing, Resource: r, Advice: p.advice(missing, r)}
+}
+
+// advice names the cause of a refusal, unless a permission that matches the name would mend it. It
+// is short, because AMQP cuts the whole text at 255 bytes.
+func (p *Principal) advice(missing Right, r Resource) string {
+	s := p.current()
+	switch denied := p.judgeACLs(s, r).denied & missing; {
+	case s.ended != nil:
+		return ""
+	case denied != 0:
+		return "an ACL denies the right " + denied.String()
+	case missing == Put && r.Kind == KindTopic && r.Name != Everyone && !r.internal && !r.undelivered:
+		if r.mqtt && s.limitsMQTT {
+			return "it needs 'polylog permission allow-write'"
+		}
+		return "it needs 'polylog permission allow-write', or write on " + DefaultExchange
+	case s.hasACLs:
+		return "it lacks the right " + missing.String()
+	}
+	return ""
+}
 
 // refusalsPerSecond bounds the lines that refused clients can put into the log.
 const refusalsPerSecond = 10

@@ -183,7 +183,8 @@ func (e *edit) replaceGuest(name string) {
 	}
 }
 
-// DeleteUser deletes a user with its permissions and key rules. As in Kafka, its ACLs stay.
+// DeleteUser deletes a user with its permissions, key rules and write rights. As in Kafka, its other
+// ACLs stay.
 func (t *Table) DeleteUser(ctx context.Context, by, name string) error {
 	return t.change(ctx, by, func(e *edit) error {
 		switch u := t.user(e.rows, name); {
@@ -197,7 +198,7 @@ func (t *Table) DeleteUser(ctx context.Context, by, name string) error {
 		}
 		e.remove(userPrefix + name)
 		for _, g := range e.rows.held[name] {
-			e.removeGrants(g, func(row grant) bool { _, isACL := row.(*aclRow); return !isACL })
+			e.removeGrants(g, func(row grant) bool { a, isACL := row.(*aclRow); return !isACL || a.OfUser })
 		}
 		e.say("deleted the user %s", quote(name))
 		return nil

@@ -299,4 +299,5 @@ declare namespace Api {
   type Vhost = Fixable & { description: string; default_queue_type: string; messages: number }
   /** Has user and vhost, and either configure, write and read, or exchange, write and read. */
   type Permission = Record<string, string>
+  type WriteRight = { user: string; vhost: string; queue: string }
 }

@@ -534,6 +534,40 @@ paths:
       responses:
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
+  /users/{user}/write-rights:
+    parameters:
+      - $ref: "#/components/parameters/userInPath"
+    get:
+      operationId: listWriteRightsOfUser
+      summary: List a user's rights to write to single queues
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/WriteRight"}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /write-rights:
+    get:
+      operationId: listWriteRights
+      summary: List all rights to write to single queues
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/WriteRight"}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /write-rights/{vhost}/{user}/{queue}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/userInPath"
+      - {name: queue, in: path, required: true, schema: {type: string}}
+    put:
+      operationId: putWriteRight
+      summary: Let a user write to one queue or topic
+      responses:
+        "201": {description: Done.}
+        "204": {description: The user had the right already.}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteWriteRight
+      summary: Take that right away
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
   /tier:
     get:
       operationId: showTier
@@ -1472,6 +1506,13 @@ components:
         records: {type: integer, format: int64}
         finished: {type: boolean}
         warnings: {type: array, items: {type: string}}
+    WriteRight:
+      type: object
+      required: [user, vhost, queue]
+      properties:
+        user: {type: string}
+        vhost: {type: string}
+        queue: {type: string}
     Imported:
       type: object
       required: [imported, warnings]

@@ -72,6 +72,10 @@ func Routes(s *stats.Stats) []api.Route {
 
 		{Method: get, Path: "polylog/unserved-vhosts", Tag: admin, Serve: with((*call).listUnservedVhosts)},
 		{Method: http.MethodPatch, Path: "polylog/users/{user}", Tag: admin, Serve: with((*call).patchUser)},
+		{Method: get, Path: "polylog/write-rights", Tag: admin, Serve: with((*call).listWriteRights)},
+		{Method: get, Path: "polylog/users/{user}/write-rights", Tag: admin, Serve: with((*call).listWriteRights)},
+		{Method: put, Path: writeRightPath, Tag: admin, Serve: with((*call).putWriteRight)},
+		{Method: del, Path: writeRightPath, Tag: admin, Serve: with((*call).deleteWriteRight)},
 		{Method: get, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).getMQTTACL)},
 		{Method: put, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).putMQTTACL), BodyMax: MosquittoFileMax, IsData: true, Long: true},
 		{Method: del, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).deleteMQTTACL)},
@@ -85,4 +89,6 @@ const (
 	groupPath    = "polylog/groups/{vhost}/{group}"
 	sessionPath  = "polylog/sessions/{vhost}/{client}"
 	retainedPath = "polylog/retained/{vhost}/{mqtt_topic}"
+
+	writeRightPath = "polylog/write-rights/{vhost}/{user}/{queue}"
 )

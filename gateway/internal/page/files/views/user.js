@@ -10,6 +10,7 @@ import { badge, button, card, heading, none } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { input, vhostField } from '../parts/fields.js'
 import { table } from '../parts/table.js'
+import { writeRightsCard } from './user-writes.js'
 import { fixedBadge, tagsField } from './users.js'
 
 /** The two kinds of permissions. Each right is a regular expression. */
@@ -40,9 +41,10 @@ const capital = word => word[0].toUpperCase() + word.slice(1)
 
 /** @type {View} */
 export async function userView({ parts: [, name] }) {
-  /** @type {[Api.User, ...Api.Permission[][]]} */
-  const [u, ...granted] = await Promise.all([
+  /** @type {[Api.User, Api.WriteRight[], ...Api.Permission[][]]} */
+  const [u, writeRights, ...granted] = await Promise.all([
     get(path`users/${name}`, { columns: 'name,tags,polylog' }),
+    get(path`polylog/users/${name}/write-rights`),
     ...kinds.map(kind => get(path`users/${name}/${kind.resource}`)),
   ])
   const mayChange = !u.polylog.in_settings
@@ -62,6 +64,7 @@ export async function userView({ parts: [, name] }) {
         mayChange && button('Grant', () => grant(kind, name, granted[i])),
       ),
     ),
+    writeRightsCard(name, writeRights),
   ]
 }
 

@@ -34,13 +34,15 @@ export const tagsField = (tags = []) =>
 
 /** @type {View} */
 export async function usersView() {
-  /** @type {[Api.Page<Api.User>, Api.Permission[]]} */
-  const [page, permissions] = await Promise.all([
+  /** @type {[Api.Page<Api.User>, Api.Permission[], Api.WriteRight[]]} */
+  const [page, permissions, writeRights] = await Promise.all([
     loadPage('users', { columns: 'name,tags,polylog' }),
     get('permissions', { columns: 'user,vhost' }),
+    get('polylog/write-rights'),
   ])
   const vhostsOf = (/** @type {Api.User} */ u) => {
-    const vhosts = permissions.filter(p => p.user === u.name).map(p => h('code', p.vhost))
+    const names = new Set([...permissions, ...writeRights].filter(p => p.user === u.name).map(p => p.vhost))
+    const vhosts = [...names].map(name => h('code', name))
     if (vhosts.length === 0) return h('span.muted', 'none')
     return h(
       'span.chips',
