@@ -28,6 +28,7 @@ const featureTable = `
 state       declare adopt      count  delete if-empty if-unused expires purge   limit   ack-policy partition priority  move    move-back delete-group expire-group reset-group restart kill
 plain       3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 adopted     3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+sorted      3:abcd  3:abcd     3:abcd 3:gone no:d     3:gone    ok:gone 3:d     ok:bd   c:abd      no:abcd   c:abde    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 transient   3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:gone ok:gone
 auto-delete 3:abcd  no:abcd    3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 exclusive   3:abcd  no:abcd    3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   no:abcd    no:abcd   (classic) no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:gone ok:gone

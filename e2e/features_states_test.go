@@ -31,6 +31,13 @@ var featureStates = map[string]func(*meeting){
 		m.sendAll("abc")
 		m.make(false, false, nil)
 	},
+	"sorted": func(m *meeting) { // by its adoption: c has a priority, and z is due long after the test
+		c := kafkaClient(m.t, m.b, kgo.AllowAutoTopicCreation())
+		for _, r := range [][3]string{{"z", "x-delay", "3600000"}, {"a", "x-priority", "0"}, {"b", "x-priority", "0"}, {"c", "x-priority", "2"}} {
+			produce(m.t, c, &kgo.Record{Topic: m.queue, Value: []byte(r[0]), Headers: []kgo.RecordHeader{{Key: r[1], Value: []byte(r[2])}}})
+		}
+		m.make(true, false, amqp.Table{"x-max-priority": 2})
+	},
 	"remote": func(m *meeting) { // a, b and c are in the bucket, and later messages follow them
 		m.make(true, false, nil).sendAll("abc")
 		commandSoonSays(m.t, m.b, "topic show "+m.queue, "bucket 3 records")

@@ -91,3 +91,28 @@ func TestGroupsBeginAtTheStartOfAQueuesNewPartition(t *testing.T) {
 		}
 	}
 }
+
+func TestDelaysAndPrioritiesSurviveAnAdoptionUnlessTheTopicWasRead(t *testing.T) {
+	t.Parallel()
+	harness.SimulateCluster(t)
+	b := harness.Start(t, harness.Options{})
+	c := kafkaClient(t, b, kgo.AllowAutoTopicCreation())
+	for _, name := range []string{"unread", "read"} {
+		for _, r := range [][3]string{{"later", "x-delay", "3600000"}, {"routine", "x-priority", "1"}, {"urgent", "x-priority", "9"}} {
+			produce(t, c, &kgo.Record{Topic: name, Value: []byte(r[0]), Headers: []kgo.RecordHeader{{Key: r[1], Value: []byte(r[2])}}})
+		}
+	}
+	withoutGroup := kafkaClient(t, b, kgo.ConsumeTopics("read"))
+	must(t, withoutGroup.PollRecords(t.Context(), 1).Err())
+	withoutGroup.Close()
+	must(t, b.Restart()) // the reader has left no offset, and may come back
+	ch := openChannel(t, dialAMQP(t, b))
+	for name, bodies := range map[string][]string{"unread": {"urgent", "routine"}, "read": {"later", "routine", "urgent"}} {
+		declare(t, ch, name, amqp.Table{"x-max-priority": 9})
+		must(t, b.Settle())
+		for _, want := range bodies {
+			expectFields(t, want, string(get(t, ch, name).Body))
+		}
+		expectEmpty(t, ch, name)
+	}
+}

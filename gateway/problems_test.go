@@ -489,6 +489,16 @@ func TestUndeliveredMessagesAreAProblem(t *testing.T) {
 	}
 }
 
+func TestAdoptedRecordsThatStayUnsortedAreAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.connectMQTT(&paho.Connect{CleanStart: true}, "jobs")
+	urgent := &paho.PublishProperties{User: paho.UserProperties{{Key: "x-priority", Value: "2"}}}
+	_, err := b.connectMQTT(&paho.Connect{CleanStart: true}, "").Publish(t.Context(), &paho.Publish{Topic: "jobs", QoS: 1, Properties: urgent})
+	b.must(err)
+	b.declare("jobs", amqp091.Table{"x-max-priority": 2})
+	b.awaitProblem("unsorted", "has had readers")
+}
+
 func TestIDsThatAreForgottenEarlyAreAProblem(t *testing.T) {
 	b := launchConnected(t, nil)
 	b.declare("jobs", amqp091.Table{"x-message-deduplication": true, "x-cache-size": 2, "x-cache-ttl": 600_000})

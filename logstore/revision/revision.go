@@ -65,5 +65,6 @@ const (
 	DefaultRouting  = 5 // route.exchange names the default exchange
 	QuorumGrowth    = 5 // a quorum queue gives up its priorities for partitions
 	Tombstones      = 5 // a tombstone that is routed or dead-lettered keeps its null value
+	SortedAdoption  = 5 // a topic records that it was fetched, and a queue sorts what it adopts
 	CopiedEnvelopes = 5 // the broker's headers are marked where a Kafka producer has copied them
 )

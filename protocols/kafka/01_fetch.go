@@ -231,6 +231,7 @@ func (f *fetch) answer() {
 		t, r := &f.targets[i], &f.results[i]
 		if r.sent > 0 {
 			r.topic.Count(topic.Fetched, r.sent)
+			c.server.opts.Topics.NoteFetch(c.conn.ctx, r.topic)
 		}
 		if n := len(topics); n == 0 || topics[n-1].Name != t.name || topics[n-1].ID != t.id {
 			topics = append(topics, wire.FetchTopic{Name: t.name, ID: t.id})

@@ -84,6 +84,11 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 		if err != nil {
 			return Status{}, err
 		}
+		if t.Adopted && !d.Passive {
+			if err := q.sortAdopted(ctx, new(sorting)); err != nil {
+				return Status{}, err
+			}
+		}
 		if status, err := q.declared(ctx); !isDeleted(err) {
 			return status, err
 		}

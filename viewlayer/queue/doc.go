@@ -33,8 +33,9 @@
 // message. Without a majority, calls return the store's *logstore.UnavailableError, and Sweep
 // repeats the requeues and removals that failed (sweep.go).
 //
-// A declaration creates a queue or adopts an implicit topic (declare.go, implicit.go). Its arguments
-// and the topic's settings are the queue's rules, which can change while it runs (rules.go).
+// A declaration creates a queue or adopts an implicit topic (declare.go, implicit.go, sorting.go).
+// Its arguments and the topic's settings are the queue's rules, which can change while it runs
+// (rules.go).
 //
 // A take removes the expired messages that it meets (ttl.go). The Expirer does so for queues that
 // nobody takes from (expirer.go, head.go), and deletes queues that are unused (unused.go).

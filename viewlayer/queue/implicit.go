@@ -41,11 +41,16 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 			return nil, err
 		}
 	}
+	hindrance, err := v.planSorting(ctx, t, &s, read)
+	if err != nil {
+		return nil, err
+	}
 	adopted, err := v.adoptWithShare(ctx, t, s)
 	v.noteOwner(d, adopted, err)
 	if err == nil {
 		v.logf("queue '%s' in vhost '%s' has adopted the topic that a client of %s created implicitly; its %s is %v",
 			t.Name, t.Namespace, t.Implicit, topic.ConfigAckPolicy, adopted.AckPolicy)
+		v.noteUnsorted(t, hindrance)
 	}
 	return adopted, err
 }

@@ -208,6 +208,8 @@ func (q *Queue) checkMovable(t *topic.Topic) error {
 		return q.refuseMove("cannot be moved, because the broker has no groups")
 	case t.MovedTo != "":
 		return q.movedError()
+	case q.pause().has(pausedForSorting):
+		return q.sortingError()
 	case t.Undelivered:
 		return q.refuseMove("cannot be moved, because it is the broker's own")
 	case t.Importing:

@@ -182,17 +182,19 @@ const (
 )
 
 // MoveKeeper makes the cursors of moved queues follow their groups, and resumes the queues whose
-// move has died with its node. One node of a cluster runs it; two at once do no harm. A MoveKeeper
-// belongs to one goroutine.
+// move has died with its node. It also finishes the sorting after an adoption. One node of a cluster
+// runs it; two at once do no harm. A MoveKeeper belongs to one goroutine.
 type MoveKeeper struct {
 	v    *View
 	seen map[string]sighting // by pause key
 }
 
-// sighting is the value of a move's pause, and when this node first saw it.
+// sighting is the value of a move's pause, and when this node first saw it. Of a queue that is
+// paused for sorting, it is the keeper's progress.
 type sighting struct {
-	raw   []byte
-	since time.Time
+	raw     []byte
+	since   time.Time
+	sorting *sorting
 }
 
 // NewMoveKeeper returns a MoveKeeper for all queues of the log.
@@ -212,6 +214,11 @@ func (k *MoveKeeper) Round(ctx context.Context) (_ time.Duration, err error) {
 			err = cmp.Or(err, failed)
 		}
 	}
+	for _, s := range k.seen {
+		if s.sorting != nil && err == nil {
+			return keeperPause / 100, nil // the queue's consumers wait
+		}
+	}
 	return keeperPause, err
 }
 
@@ -223,6 +230,14 @@ func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
 	} else if err != nil {
 		return err
 	}
+	if p.has(pausedForSorting) {
+		q, err := v.queue(t)
+		if err != nil {
+			return err
+		}
+		k.seen[p.key] = sighting{sorting: cmp.Or(last.sorting, new(sorting))}
+		return q.sortAdopted(ctx, k.seen[p.key].sorting)
+	}
 	if !p.has(pausedForMove) {
 		if err := v.followGroup(ctx, t); err != nil {
 			return err
@@ -230,7 +245,7 @@ func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
 		return v.restoreOffsets(ctx, t)
 	}
 	if !bytes.Equal(last.raw, p.raw) {
-		last = sighting{p.raw, v.now()}
+		last = sighting{raw: p.raw, since: v.now()}
 	}
 	if k.seen[p.key] = last; v.now().Sub(last.since) < moveAbandoned {
 		return nil

@@ -127,7 +127,7 @@ func (q *Queue) inspectBacklog(t *topic.Topic, r *rules, parts []MovedPartition,
 			seen++
 			waiting.bytes += lengthOf(it).bytes
 			found.expired = found.expired || now >= r.deadline(i, it)
-			found.misplaced = found.misplaced || isMisplaced(t, i, it)
+			found.misplaced = found.misplaced || isMisplaced(t.Priorities, i, it)
 			searched := found.expired || seen >= expirySearch.messages || waiting.bytes >= expirySearch.bytes
 			if searched && (bytesMax == never || waiting.bytes > bytesMax) {
 				break
@@ -138,8 +138,7 @@ func (q *Queue) inspectBacklog(t *topic.Topic, r *rules, parts []MovedPartition,
 }
 
 // isMisplaced reports whether a message lies in the partition of another priority than its own.
-func isMisplaced(t *topic.Topic, part int, it *item) bool {
-	p := t.Priorities
+func isMisplaced(p *topic.Priorities, part int, it *item) bool {
 	if p == nil {
 		return false
 	}

@@ -33,6 +33,7 @@ const (
 	pausedByOperator pauseReasons = 1 << iota
 	pausedForMove                 // a move waits for the consumers; MoveKeeper ends it if the move dies
 	pausedAsMoved                 // the queue is moved to a group
+	pausedForSorting              // the queue sorts the records that it has adopted (sorting.go)
 )
 
 // pause is a queue's pause key as it was read. The value is the version (1) and the reasons, a byte
@@ -61,9 +62,9 @@ func (p pause) has(some pauseReasons) bool { return p.reasons()&some != 0 }
 func (p pause) unchanged() logstore.Condition { return logstore.KeyUnchanged(p.key, p.raw) }
 
 // allows reports whether a take may move a cursor. Messages of a paused queue still expire, except
-// during a move, whose transaction needs cursors that stand still.
+// during a move or a sorting, whose transactions need cursors that stand still.
 func (p pause) allows(d demand) bool {
-	return p.raw == nil || d.want == 0 && !p.has(pausedForMove|pausedAsMoved)
+	return p.raw == nil || d.want == 0 && !p.has(pausedForMove|pausedAsMoved|pausedForSorting)
 }
 
 // changePause returns the transaction that replaces the reasons, unless the pause has changed.
@@ -80,9 +81,10 @@ func (v *View) uniqueValue() []byte {
 	return append(number(v.serial.Add(1)), origin{v.node, v.epoch}.value()...)
 }
 
-// IsPaused reports whether an operator has paused the queue, or a move waits for its consumers.
+// IsPaused reports whether an operator has paused the queue, a move waits for its consumers, or
+// the queue sorts what it has adopted.
 func (v *View) IsPaused(t *topic.Topic) bool {
-	return v.readPause(ofTopic(pausePrefix, t.ID)).has(pausedByOperator | pausedForMove)
+	return v.readPause(ofTopic(pausePrefix, t.ID)).has(pausedByOperator | pausedForMove | pausedForSorting)
 }
 
 // Pause stops the delivery of new messages on all nodes, durably. The error is a *MoveError, a
@@ -143,9 +145,15 @@ func (q *Queue) refuseIfMoving() (logstore.Condition, error) {
 		return p.unchanged(), q.movedError()
 	case p.has(pausedForMove):
 		return p.unchanged(), q.refuseMove("is being moved to a group")
+	case p.has(pausedForSorting):
+		return p.unchanged(), q.sortingError()
 	default:
 		return p.unchanged(), nil
 	}
+}
+
+func (q *Queue) sortingError() error {
+	return q.refuseMove("is sorting the records that it has adopted; try again in a moment")
 }
 
 func (q *Queue) movedError() error {

@@ -41,6 +41,9 @@ func (q *Queue) grow() error {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if q.partsOf != nil && q.partsOf.Implicit != t.Implicit { // the adoption may sort what was read
+		q.taker.ahead = q.taker.ahead[:0]
+	}
 	for i := range q.parts { // a move may have set the cursors back
 		q.parts[i].read, q.parts[i].from = false, 0
 		q.parts[i].outlook = outlook{noHeads, never} // the TTL may have changed

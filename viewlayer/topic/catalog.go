@@ -310,7 +310,7 @@ func (c *Catalog) DeleteWith(ctx context.Context, t *Topic, also logstore.Txn) e
 		if digest, ok := digestName(t.Name); ok {
 			ops = append(ops, logstore.Remove(namespaced(digestPrefix, t.Namespace, digest)))
 		}
-		ops = c.forgetImport(ops, t)
+		ops = c.forgetFetch(c.forgetImport(ops, t), t)
 		for _, v := range c.views {
 			ops = append(ops, v.Deleting(t)...)
 		}

@@ -62,7 +62,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	if err := c.addPartitions(&txn, &growing, s.Partitions); err != nil {
 		return nil, err
 	}
-	txn.Do = append(txn.Do, logstore.Put(t.key, adopted.encode(s.Partitions)))
+	txn.Do = append(c.forgetFetch(txn.Do, t), logstore.Put(t.key, adopted.encode(s.Partitions)))
 	for _, v := range c.views {
 		txn.Do = append(txn.Do, v.Creating(adopted)...)
 	}

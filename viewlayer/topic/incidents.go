@@ -21,6 +21,7 @@ const (
 	IncidentUnsubscribed   IncidentKind = "unsubscribed" // of an MQTT client
 	IncidentShareGaveUp    IncidentKind = "share-gave-up"
 	IncidentParkedPurged   IncidentKind = "parked-purged"
+	IncidentUnsorted       IncidentKind = "unsorted"
 	IncidentIDsForgotten   IncidentKind = "ids-forgotten"
 	IncidentSchemaBypassed IncidentKind = "schema-bypassed"
 	IncidentSchemaLate     IncidentKind = "schema-late" // of a node

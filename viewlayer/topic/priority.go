@@ -98,6 +98,15 @@ func (t *Topic) PriorityShard(priority int) logstore.Shard {
 	return now.Shards[now.Priorities.nearest(level)]
 }
 
+// AddPriority gives a priority a partition, unless it has one. Unlike PriorityShard it returns the
+// log's error, for a caller that can try again.
+func (c *Catalog) AddPriority(t *Topic, priority int) error {
+	if level := t.Priorities.level(priority); !slices.Contains(t.Priorities.Of, level) {
+		return c.addPriority(t, level)
+	}
+	return nil
+}
+
 // Deprecated: Use OnChange.
 func (c *Catalog) OnGrowth(f func(*Topic)) { c.OnChange(f) }
 

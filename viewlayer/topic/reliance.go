@@ -40,6 +40,8 @@ func (t *Topic) lacksMarkFor(r Reliance) bool {
 type reliances struct {
 	mu    sync.Mutex
 	noted map[ID]*Topic
+
+	fetched sync.Map // the topics whose key NoteFetch could not store, by ID
 }
 
 // NoteReliance has the next StoreReliances mark the topic, if that changes anything. It does not
@@ -85,7 +87,7 @@ func (c *Catalog) StoreReliances(ctx context.Context) error {
 		}
 		all.mu.Unlock()
 	}
-	return nil
+	return c.storeNotedFetches(ctx)
 }
 
 // storeMarks leaves out deleted topics, and all while a member of the cluster cannot read the mark.

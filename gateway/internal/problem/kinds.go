@@ -221,6 +221,11 @@ var kinds = []Kind{
 		Step: "Before the next purge, give the dead letters a target.",
 	},
 	{
+		Name: "unsorted", Acceptable: true, Manual: "topics.md#implicit-topics",
+		Says: "The queue {name} in vhost {vhost} ignores the delays and priorities of records that it has adopted: {detail}.",
+		Step: "Declare such a queue before its producers start.",
+	},
+	{
 		Name: "ids-forgotten", Acceptable: true, IsLogged: true, Manual: "amqp.md#deduplication",
 		Says: "The queue {name} in vhost {vhost} has forgotten {ids} early, and would store their duplicates.",
 		Step: "Declare it with a larger x-cache-size, or with a shorter x-cache-ttl.",

@@ -1,0 +1,82 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+// A Kafka consumer without a group stores its position elsewhere. A queue that adopts an implicit
+// topic must know of such readers, because it may give records new offsets. So the first fetch that
+// gets records leaves a key, which goes when the topic is adopted or deleted.
+
+const fetchedPrefix = "fetched/"
+
+// fetchedWait bounds how long a node without a majority holds a fetch up, once for each topic.
+const fetchedWait = time.Second
+
+func (t *Topic) fetchedKey() string { return fetchedPrefix + string(t.ID[:]) }
+
+// NoteFetch is called before a Kafka consumer gets records of a topic. If the key cannot be stored
+// now, StoreReliances tries again.
+func (c *Catalog) NoteFetch(ctx context.Context, t *Topic) {
+	if t.Implicit == Explicit || !c.store.AllHaveRevision(revision.SortedAdoption) {
+		return
+	}
+	if _, fetched := c.WasFetched(t); fetched {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchedWait)
+	defer cancel()
+	if c.storeFetched(ctx, t) != nil {
+		c.reliances.fetched.Store(t.ID, t)
+	}
+}
+
+// WasFetched reports whether a Kafka consumer has got records of an implicit topic. Otherwise the
+// condition holds until one does.
+func (c *Catalog) WasFetched(t *Topic) (never logstore.Condition, fetched bool) {
+	key := t.fetchedKey()
+	if _, fetched = c.store.Get(key); !fetched {
+		_, fetched = c.reliances.fetched.Load(t.ID)
+	}
+	return logstore.KeyAbsent(key), fetched
+}
+
+func (c *Catalog) storeFetched(ctx context.Context, t *Topic) error {
+	for {
+		t, err := c.Current(t)
+		if err != nil || t.Implicit == Explicit {
+			return nil // the topic is deleted or adopted
+		}
+		_, err = c.store.Commit(ctx, logstore.Txn{
+			If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{logstore.Put(t.fetchedKey(), []byte{1})},
+			Wait: logstore.Relaxed, MakesRoom: true,
+		})
+		if !errors.Is(err, logstore.ErrConflict) {
+			return err
+		}
+	}
+}
+
+// storeNotedFetches stores the keys that NoteFetch could not.
+func (c *Catalog) storeNotedFetches(ctx context.Context) error {
+	for id, t := range c.reliances.fetched.Range {
+		if err := c.storeFetched(ctx, t.(*Topic)); err != nil {
+			return err
+		}
+		c.reliances.fetched.Delete(id)
+	}
+	return nil
+}
+
+// forgetFetch adds the removal of the key to the transaction that adopts or deletes a topic.
+func (c *Catalog) forgetFetch(ops []logstore.Op, t *Topic) []logstore.Op {
+	if _, has := c.store.Get(t.fetchedKey()); !has && t.Implicit == Explicit {
+		return ops
+	}
+	return append(ops, logstore.Remove(t.fetchedKey()))
+}
