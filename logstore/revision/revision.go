@@ -66,5 +66,6 @@ const (
 	QuorumGrowth    = 5 // a quorum queue gives up its priorities for partitions
 	Tombstones      = 5 // a tombstone that is routed or dead-lettered keeps its null value
 	SortedAdoption  = 5 // a topic records that it was fetched, and a queue sorts what it adopts
+	Interruptions   = 5 // a requeued message says whether the broker has taken it from a consumer
 	CopiedEnvelopes = 5 // the broker's headers are marked where a Kafka producer has copied them
 )

@@ -36,7 +36,7 @@ const (
 //
 // A range is [first,count], or [first,count,acquired,failed] when the messages have come back before: acquired times in all, failed times by a rejection or a lost
 // client. Offsets of a range that are deleted do not count. "returned" has no holder; its node and epoch are those of who
-// returned the messages.
+// returned the messages. A fifth number, 1, says that they were interrupted (interrupted.go).
 type entry struct {
 	Kind      string    `json:"kind"`
 	Namespace string    `json:"namespace"`
@@ -61,12 +61,15 @@ func parseEntry(value []byte) (e entry, id topic.ID, spans []span, err error) {
 	}
 	copy(id[:], raw)
 	for _, r := range e.Ranges {
-		if len(r) != 2 && len(r) != 4 || r[0] < 0 || r[1] < 1 {
+		if len(r) != 2 && len(r) != 4 && len(r) != 5 || r[0] < 0 || r[1] < 1 {
 			return e, id, nil, fmt.Errorf("index record: %v is not a range", r)
 		}
 		s := span{first: r[0], end: r[0] + r[1]}
-		if len(r) == 4 {
+		if len(r) >= 4 {
 			s.acquired, s.failed = uint32(r[2]), uint32(r[3])
+		}
+		if len(r) == 5 {
+			s.failed |= interrupted
 		}
 		spans = append(spans, s)
 	}
@@ -121,7 +124,10 @@ func (w *entryWriter) open(kind string, q *Queue, part int, spans []span) []byte
 			b = append(b, ',')
 			b = strconv.AppendUint(b, uint64(s.acquired), 10)
 			b = append(b, ',')
-			b = strconv.AppendUint(b, uint64(s.failed), 10)
+			b = strconv.AppendUint(b, uint64(failures(s.failed)), 10)
+		}
+		if s.failed&interrupted != 0 {
+			b = append(b, ",1"...)
 		}
 		b = append(b, ']')
 	}

@@ -108,7 +108,7 @@ func (v *View) layoutsAt(ctx context.Context, m *logstore.Moment, t *topic.Topic
 			r = Run{State: StateHeld, Holder: e.Holder, Node: e.Node, Since: e.Time}
 		}
 		for _, sp := range spans {
-			r.From, r.To, r.Acquired, r.Failed = sp.first, sp.end, sp.acquired, sp.failed
+			r.From, r.To, r.Acquired, r.Failed = sp.first, sp.end, sp.acquired, failures(sp.failed)
 			all[e.Partition].runs = append(all[e.Partition].runs, r)
 		}
 		return nil
@@ -138,7 +138,7 @@ func (v *View) EachRetry(t *topic.Topic, visit func(Retry) bool) error {
 				return err
 			}
 			r, err := parseRetry(it.rec.Value)
-			if err != nil || !visit(Retry{Position{r.part, r.offset}, it.ts, r.acquired, r.failed}) {
+			if err != nil || !visit(Retry{Position{r.part, r.offset}, it.ts, r.acquired, failures(r.failed)}) {
 				return err
 			}
 		}

@@ -49,7 +49,7 @@ func (p *peeking) goOn(ctx context.Context, q *Queue) error {
 		err = q.eachReady(part, logstore.Range{From: p.next, To: maxOffset}, func(it *item, _ *returnedRecord) error {
 			if p.next = it.offset + 1; !p.show(&Delivery{
 				Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset, Partition: int32(part),
-				Acquired: it.acquired, Failed: it.failed,
+				Acquired: it.acquired, Failed: failures(it.failed),
 			}) {
 				return errEnough
 			}

@@ -303,7 +303,7 @@ func (r *reaping) record(offset int64, value []byte) error {
 		return err
 	case dead:
 		for i := range spans {
-			spans[i].acquired, spans[i].failed = NodeLost.counters(spans[i].acquired, spans[i].failed)
+			spans[i].acquired, spans[i].failed = NodeLost.counters(spans[i].acquired, spans[i].failed|q.interruption(NodeLost))
 		}
 		r.back = append(r.back, deadClaim{offset, q, e.Partition, spans})
 	case !claimed:

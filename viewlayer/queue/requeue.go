@@ -90,7 +90,9 @@ func (h *Holder) requeueAll(ctx context.Context, why Why) error {
 const returnedSpansMax = 128
 
 // isOverLimit reports whether so many failed deliveries exceed the delivery limit.
-func (r *rules) isOverLimit(failed uint32) bool { return r.limit >= 0 && int64(failed) > r.limit }
+func (r *rules) isOverLimit(failed uint32) bool {
+	return r.limit >= 0 && int64(failures(failed)) > r.limit
+}
 
 // requeuesAtTail is false for topics of Kafka and MQTT, whose order a queue must not change. A
 // message that moves leaves its old offset, and Kafka's readers find the copy. MQTT sessions skip
@@ -103,18 +105,19 @@ func (h *Holder) planRequeue(ctx context.Context, end *claimEnd, why Why, delete
 	c := end.c
 	tail := c.q.requeuesAtTail()
 	keepsFirst := tail && end.retains && h.v.hasSubscribers(c.q.Topic())
+	mark := c.q.interruption(why)
 	var back []span
 messages:
 	for k, i := range c.touched {
 		m := &c.held[i]
-		acquired, failed := why.counters(m.acquired, m.failed)
+		acquired, failed := why.counters(m.acquired, m.failed|mark)
 		dies := c.q.rules().isOverLimit(failed) || why != Undelivered && h.isOverShareLimit(c.q, acquired)
 		// Moved messages and dead letters take turns, because either kind may fill a transaction.
 		if moved := h.mover.moved.Bytes(); h.mover.isFull() || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
 			c.postpone(k)
 			break
 		}
-		if acquired-failed == endlessRequeues {
+		if acquired-failures(failed) == endlessRequeues {
 			c.q.reportEndless(c.part, m.offset)
 		}
 		switch {

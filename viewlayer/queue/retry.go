@@ -157,7 +157,7 @@ func (w *retryWriter) add(q *Queue, r retry) {
 	if w.batches == nil {
 		w.batches = map[retryTarget][]*record.Builder{}
 	}
-	to := retryTarget{q, q.rules().retry.delay(r.failed)}
+	to := retryTarget{q, q.rules().retry.delay(failures(r.failed))}
 	bs := w.batches[to]
 	if len(bs) == 0 || bs[len(bs)-1].Len() == retriesAtOnce {
 		bs = append(bs, record.NewBuilder())

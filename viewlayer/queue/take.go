@@ -32,6 +32,8 @@ type Delivery struct {
 	Acquired    uint32 // how often it came back to the queue
 	Failed      uint32 // how often because of a rejection or a lost client
 	Redelivered bool
+	// Interrupted says that a consumer may have worked on it when the broker took it back.
+	Interrupted bool
 }
 
 // item is a message that was read and not taken yet.
