@@ -41,6 +41,7 @@ type connection struct {
 	vhost      string
 	opened     bool
 	isQpidJMS  bool
+	isJMS      bool // Qpid JMS, or its sibling for .NET
 
 	principal    atomic.Pointer[access.Principal] // set once the vhost is open
 	stopWatching func()                           // the principal's rights; nil before the vhost is open
@@ -73,7 +74,7 @@ func newConnection(s *Server, sock net.Conn, read []byte) *connection {
 	c := &connection{
 		srv: s, sock: sock, name: fmt.Sprintf("%v -> %v", sock.RemoteAddr(), sock.LocalAddr()), early: read,
 		arrived: timing.Now(),
-		inMax:   frameMaxBeforeOpen, sessions: map[uint16]*session{},
+		inMax:   frameMaxBeforeOpen, frameMax: wire.MinMaxFrameSize, sessions: map[uint16]*session{},
 	}
 	c.owner = fmt.Sprintf("%s/%d %s #%d (1.0)", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
 	c.Init(sock, s.o.Store)

@@ -224,3 +224,39 @@ func TestClientThatNeverReadsIsClosed(t *testing.T) {
 	}
 	seed.Await(t, "the client counts as slow", func() bool { return b.server.Figures().SlowClients == 1 })
 }
+
+// undecided are logins whose issuer is down.
+type undecided struct{ access.Logins }
+
+func (undecided) Password(string, string, access.Client) (access.Identity, error) {
+	return access.Identity{}, access.ErrUndecided
+}
+
+func TestOnlyALoginThatCannotBeCheckedIsToldToTryAgain(t *testing.T) {
+	t.Parallel()
+	for want, b := range map[uint8]*broker{
+		wire.SASLAuth:    startBroker(t),
+		wire.SASLSysTemp: startBroker(t, func(o *Options) { o.Logins = undecided{o.Logins} }),
+	} {
+		p := b.connect()
+		p.raw([]byte(wire.HeaderSASL))
+		p.header(wire.HeaderSASL)
+		expect[*wire.SASLMechanisms](p)
+		p.send(&wire.SASLInit{Mechanism: "PLAIN", Response: []byte("\x00ann\x00token")})
+		if got := expect[*wire.SASLOutcome](p).Code; got != want {
+			t.Errorf("the outcome is %d, want %d", got, want)
+		}
+		p.sock.Close()
+	}
+}
+
+func TestProtonIsRefusedAVhostWithoutAClose(t *testing.T) {
+	t.Parallel()
+	p := startBroker(t).connect()
+	p.raw([]byte(wire.HeaderAMQP))
+	p.header(wire.HeaderAMQP)
+	p.send(&wire.Open{ContainerID: "python", Hostname: "vhost:missing", MaxFrameSize: 32768, ChannelMax: 32767})
+	if rest, err := io.ReadAll(p.in); len(rest) > 0 || err != nil {
+		t.Errorf("got %q, %v; want the end of the socket", rest, err)
+	}
+}

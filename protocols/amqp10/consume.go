@@ -74,8 +74,8 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 		Role: wire.Sender, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode, Source: &source, Target: a.Target,
 		InitialDeliveryCount: wire.Some(0),
 	}, to)
-	if l.exchange != "" {
-		to.watchBinding(l.exchange)
+	if l.binding != nil {
+		to.watchBinding(l.binding.Source)
 	}
 	return nil
 }
@@ -153,7 +153,12 @@ func (to *consumer) Failed(err error) {
 }
 
 func (to *consumer) recheck() error {
-	if err := to.s.c.rights().Allow(to.needs, access.Topic(to.source.Topic())); err != nil {
+	c := to.s.c
+	err := c.rights().Allow(to.needs, access.Topic(to.source.Topic()))
+	if b := to.l.binding; b != nil && err == nil {
+		err = c.srv.o.Router.AllowReading(c.rights(), *b)
+	}
+	if err != nil {
 		to.blame = new(queue.BrokerClosed)
 		return err
 	}

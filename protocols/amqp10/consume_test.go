@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -403,6 +404,53 @@ func TestBrowserOfAStreamSeesWhatIsThere(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("as a %s the stream shows %d messages, want %d", capability, got, want)
+		}
+	}
+}
+
+func TestSubscriptionEndsWithTheRightToItsExchangeOrKey(t *testing.T) {
+	t.Parallel()
+	for name, revoke := range map[string]func(b *broker){
+		"exchange": func(b *broker) { b.permit("ann", ".*", ".*", `^amq\.gen`) },
+		"key": func(b *broker) {
+			_, err := b.table.SetTopicPermission(b.ctx, "test", access.TopicPermission{User: "ann", Vhost: "/", Exchange: topicExchange, Read: "^shop"})
+			b.check(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := startBroker(t)
+			b.permit("ann", ".*", ".*", ".*")
+			r, err := b.begin(b.dialAs("ann")).NewReceiver(b.ctx, "/topic/payroll", nil)
+			b.check(err)
+			l := b.sender(b.session(), "/topic/payroll")
+			revoke(b)
+			b.check(l.Send(b.ctx, amqp.NewMessage([]byte("secret")), nil))
+			b.expectDetach(r, wire.UnauthorizedAccess)
+		})
+	}
+}
+
+func TestAnInterruptedDeliveryCountsForJMSAndNotForTheLimit(t *testing.T) {
+	t.Parallel()
+	for _, place := range []string{"original", "tail"} {
+		b := startBroker(t)
+		b.stock("q", 1, map[string]any{"x-queue-type": "quorum", "x-delivery-limit": 1, "x-requeue": place})
+		b.permit("ann", "", "", "^q$")
+		first := b.receiverOn(b.begin(b.dialAs("ann")), "q", amqp.ReceiverOptions{})
+		b.expectBody(first, 0)
+		b.permit("ann", "", "", "")
+		b.expectDetach(first, wire.UnauthorizedAccess)
+		r := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{})
+		for _, step := range []struct {
+			count uint32
+			fails bool
+		}{{1, false}, {1, true}, {2, false}} {
+			m := b.expectBody(r, 0)
+			if m.Header.DeliveryCount != step.count {
+				t.Fatalf("%s: the delivery-count is %d, want %d", place, m.Header.DeliveryCount, step.count)
+			}
+			b.check(r.ModifyMessage(b.ctx, m, &amqp.ModifyMessageOptions{DeliveryFailed: step.fails}))
 		}
 	}
 }

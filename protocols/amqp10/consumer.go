@@ -108,8 +108,8 @@ func (to *consumer) isOver() bool { return to.broken || to.l.silent || to.s.sile
 
 // isAllowed reports whether the link may still get messages. The reader may be too busy to detach it.
 func (to *consumer) isAllowed() bool {
-	p := to.s.c.rights()
-	if p.MayUse(to.needs, to.source.Topic()) {
+	p, b := to.s.c.rights(), to.l.binding
+	if p.MayUse(to.needs, to.source.Topic()) && (b == nil || to.s.c.srv.o.Router.MayRead(p, *b)) {
 		return true
 	}
 	to.s.c.rightsChanged() // the queue's settings may have changed, and not the table
@@ -170,6 +170,9 @@ func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, t
 		origin.Partition, origin.Offset, origin.Acquired, origin.Failed = d.Partition, d.Offset, d.Acquired, d.Failed
 		if d.Redelivered {
 			origin.Acquired = max(d.Acquired, 1) // after a crash, the count may be unknown
+		}
+		if d.Interrupted { // JMS knows a redelivery only by its delivery-count
+			origin.Failed++
 		}
 		at := queue.Position{Partition: int(d.Partition), Offset: d.Offset}
 		if len(to.rolledBack) > 0 && at.Offset < to.rolledBack[at.Partition] {

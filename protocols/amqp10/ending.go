@@ -26,6 +26,7 @@ func (c *connection) end(err error) {
 		if answer.Error == nil {
 			answer.Error = c.doubt
 		}
+		answer.Error = c.fitting(answer.Error)
 		c.pulse.Stop()
 		c.write(&answer)
 	case is[*wire.Error](err):
@@ -76,7 +77,7 @@ func (c *connection) sayGoodbye(e *wire.Error) {
 		s.silence()
 	}
 	c.pulse.Stop()
-	c.write(&wire.Close{Error: e})
+	c.write(&wire.Close{Error: c.fitting(e)})
 }
 
 // awaitClose drops frames until the client answers the broker's close.

@@ -17,7 +17,7 @@ import (
 )
 
 // descriptionMax bounds the text of an error, so that it fits into the smallest frame.
-const descriptionMax = 380
+const descriptionMax = 350
 
 // raise returns a *wire.Error, which the client is told as it is.
 func raise(condition, format string, args ...any) error {
@@ -81,7 +81,7 @@ func conditionOf(err error) string {
 	case is[*queue.InequivalentError](err), is[*queue.ArgumentError](err), is[*queue.MoveError](err),
 		is[*queue.InUseError](err), is[*queue.NotEmptyError](err), is[*topic.ConfigError](err), is[*topic.ImportError](err),
 		is[*exchange.InequivalentError](err), is[*exchange.ArgumentError](err), is[*exchange.InUseError](err),
-		is[*exchange.TypeError](err), is[*publish.SchemaError](err):
+		is[*exchange.TypeError](err), is[*publish.SchemaError](err), is[*topic.MisfitError](err):
 		return wire.PreconditionFailed
 	case is[*queue.LimitError](err), is[*publish.FullError](err), is[*publish.OverflowError](err),
 		is[*logstore.DiskFullError](err), is[*logstore.LimitError](err), errors.Is(err, budget.ErrFull):

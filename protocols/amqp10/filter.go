@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"strconv"
+	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -71,6 +72,9 @@ func selectionOf(a *wire.Attach, start string) (sel selection, err error) {
 	return sel, nil
 }
 
+// lastMillis is the end of the year 9999, the last that RFC 3339 has.
+const lastMillis = 253402300799999
+
 // addArgument adds a filter's value, and reports false if no argument has its type. The queue checks
 // the rest.
 func addArgument(b *message.TableBuilder, name string, v amqptype.Value, mayNest bool) bool {
@@ -79,7 +83,8 @@ func addArgument(b *message.TableBuilder, name string, v amqptype.Value, mayNest
 	} else if n, ok := v.Int(); ok {
 		b.Int64(name, n)
 	} else if ms, ok := v.Timestamp(); ok {
-		b.Timestamp(name, uint64(max(ms, 0)/1000))
+		// A table's timestamps have only seconds.
+		b.Text(name, time.UnixMilli(min(max(ms, 0), lastMillis)).UTC().Format(time.RFC3339Nano))
 	} else if on, ok := v.Bool(); ok {
 		b.Bool(name, on)
 	} else {

@@ -100,7 +100,14 @@ func await[P wire.Performative](c *connection, typ uint8, name string) (p P, err
 	return p, nil
 }
 
-// admit agrees on limits, and lets the client into its vhost. The error is a *wire.Error.
+// isBareProton reports whether an open has the defaults of Proton's C library, and names no product.
+// RabbitMQ's Python client sends such a one. It answers every close by connecting again without end,
+// and raises an error only if the socket is closed, which is how RabbitMQ refuses a vhost.
+func isBareProton(open *wire.Open) bool {
+	return open.Properties.Len() == 0 && open.MaxFrameSize == 32<<10 && open.ChannelMax == 1<<15-1
+}
+
+// admit agrees on limits, and lets the client into its vhost. The client is told a *wire.Error.
 func (c *connection) admit(open *wire.Open) error {
 	limits := &c.srv.limits
 	if !c.srv.o.Store.AllHaveRevision(revision.AMQP10) {
@@ -118,6 +125,7 @@ func (c *connection) admit(open *wire.Open) error {
 	c.listed.SetAbout(about)
 	product, _ := open.Properties.Get("product").Text()
 	c.isQpidJMS = string(product) == "QpidJMS"
+	c.isJMS = c.isQpidJMS || strings.Contains(strings.ToUpper(string(product)), "NMS")
 
 	c.vhost = defaultVhost
 	if name, ok := strings.CutPrefix(open.Hostname, vhostPrefix); ok {
@@ -125,6 +133,9 @@ func (c *connection) admit(open *wire.Open) error {
 	}
 	if err := c.enter(c.identity); err != nil {
 		c.srv.counts.loginsRefused.Add(1)
+		if isBareProton(open) {
+			return errLogged
+		}
 		return raise(wire.UnauthorizedAccess, "%v", err)
 	}
 	c.meter = c.srv.o.Quotas.Meter(c.identity.Name)
@@ -155,21 +166,28 @@ func (c *connection) describeClient(open *wire.Open) stream.About {
 }
 
 // answerOpen returns the broker's open. A refusal says that a close follows, as Qpid JMS expects.
+// The last properties are left out if the client's frames are too small for them.
 func (c *connection) answerOpen(refuses bool) *wire.Open {
 	o, limits := &c.srv.o, &c.srv.limits
-	b, mark := amqptype.Begin(nil)
-	for _, p := range [][2]string{
-		{"product", dialectProduct}, {"version", dialectVersion}, {"node", o.Node}, {"cluster_name", o.Node},
-		{"polylog_version", o.Version}, {"platform", "Polylog " + o.Version + " on " + runtime.Version()},
-	} {
-		b = amqptype.AppendString(amqptype.AppendSymbol(b, p[0]), p[1])
-	}
-	if refuses {
-		b = amqptype.AppendBool(amqptype.AppendSymbol(b, "amqp:connection-establishment-failed"), true)
-	}
-	return &wire.Open{
+	open := &wire.Open{
 		ContainerID: o.Node, MaxFrameSize: uint32(limits.FrameMax), ChannelMax: c.channelMax,
 		IdleTimeout: uint32(limits.Heartbeat.Milliseconds()), Offered: capabilities,
-		Properties: amqptype.MustParse(amqptype.EndMap(b, mark)),
+	}
+	properties := [][2]string{
+		{"product", dialectProduct}, {"version", dialectVersion}, {"node", o.Node}, {"cluster_name", o.Node},
+		{"polylog_version", o.Version}, {"platform", "Polylog " + o.Version + " on " + runtime.Version()},
+	}
+	for ; ; properties = properties[:len(properties)-1] {
+		b, mark := amqptype.Begin(nil)
+		for _, p := range properties {
+			b = amqptype.AppendString(amqptype.AppendSymbol(b, p[0]), p[1])
+		}
+		if refuses {
+			b = amqptype.AppendBool(amqptype.AppendSymbol(b, "amqp:connection-establishment-failed"), true)
+		}
+		open.Properties = amqptype.MustParse(amqptype.EndMap(b, mark))
+		if c.fits(open) || len(properties) == 0 {
+			return open
+		}
 	}
 }

@@ -69,7 +69,9 @@ func (in *inbound) accept(a, reply *wire.Attach) {
 	in.count.Store(a.InitialDeliveryCount.Value)
 	in.limit.Store(a.InitialDeliveryCount.Value)
 	in.l.accept(reply, in)
-	in.grant()
+	if in.l.answered {
+		in.grant()
+	}
 }
 
 func (in *inbound) flow(f *wire.Flow) error {

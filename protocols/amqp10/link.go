@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -10,10 +11,11 @@ type link struct {
 	s        *session
 	handle   uint32
 	name     string
-	address  string   // of the broker's end, for listings; set with end
-	end      endpoint // nil if the link was refused
-	ownQueue string   // the queue that ends with the link, if any
-	exchange string   // to which that queue is bound, if any
+	address  string            // of the broker's end, for listings; set with end
+	end      endpoint          // nil if the link was refused
+	answered bool              // the client was told that the link is accepted
+	ownQueue string            // the queue that ends with the link, if any
+	binding  *exchange.Binding // of that queue, if the link is a subscription; fixed once it has its end
 	// silent says that the link has ended, and nothing more is written for it. The session's lock
 	// guards it, but the reader, which alone sets it, reads it without.
 	silent bool
@@ -41,11 +43,17 @@ func (s *session) attach(a *wire.Attach) error {
 		return err
 	}
 	l := &link{s: s, handle: a.Handle, name: a.Name}
+	if !s.c.fits(l.named(refusal(a))) {
+		return s.c.errAttachSize()
+	}
 	s.c.show(func() { s.links[l.handle] = l })
 	s.c.srv.counts.links.Add(1)
 	err := l.connect(a)
-	if err != nil && l.end == nil {
-		l.answer(refusal(a))
+	if err == nil && !l.answered {
+		err = s.c.errAttachSize()
+	}
+	if !l.answered {
+		s.send(l.named(refusal(a)))
 	}
 	if err := l.fail(err); err != nil {
 		return err
@@ -78,15 +86,18 @@ func refusal(a *wire.Attach) *wire.Attach {
 	return reply
 }
 
-// accept answers the attach, and gives the link its endpoint.
+// accept gives the link its endpoint, and answers the attach unless the frame would be too large.
 func (l *link) accept(reply *wire.Attach, e endpoint) {
 	l.s.c.show(func() { l.end, l.address = e, shownAddress(reply) })
-	l.answer(reply)
+	l.answered = l.s.c.fits(l.named(reply))
+	if l.answered {
+		l.s.send(reply)
+	}
 }
 
-func (l *link) answer(reply *wire.Attach) {
+func (l *link) named(reply *wire.Attach) *wire.Attach {
 	reply.Name, reply.Handle = l.name, l.handle
-	l.s.send(reply)
+	return reply
 }
 
 // sessionError is an error of a link that ends its session.
@@ -116,7 +127,7 @@ func (l *link) detach(err error) {
 	c, e := l.s.c, explain(err)
 	c.srv.counts.linkErrors.Add(1)
 	c.srv.o.log.Infof("connection %s: link %.*q is detached: %v", c.name, nameShown, l.name, e)
-	l.close(&wire.Detach{Handle: l.handle, Closed: true, Error: e})
+	l.close(&wire.Detach{Handle: l.handle, Closed: true, Error: c.fitting(e)})
 }
 
 // detach acts on the client's detach.

@@ -38,7 +38,11 @@ func (c *connection) login() error {
 	}
 	if err := c.authenticate(init.Mechanism, init.Response); err != nil {
 		c.srv.counts.loginsRefused.Add(1)
-		c.write(&wire.SASLOutcome{Code: wire.SASLAuth})
+		outcome := wire.SASLOutcome{Code: wire.SASLAuth}
+		if errors.Is(err, access.ErrUndecided) { // clients never try wrong credentials again
+			outcome.Code = wire.SASLSysTemp
+		}
+		c.write(&outcome)
 		if errors.Is(err, errRefused) {
 			return err
 		}

@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"bufio"
+	"cmp"
 	"io"
 	"math"
 	"net"
@@ -14,10 +15,11 @@ import (
 // peer is a client that sends frames as it is told, for what the libraries cannot do.
 type peer struct {
 	*broker
-	sock    net.Conn
-	in      *bufio.Reader
-	nextID  uint32
-	payload []byte // of the last frame
+	sock     net.Conn
+	in       *bufio.Reader
+	nextID   uint32
+	frameMax uint32 // 0: large
+	payload  []byte // of the last frame
 }
 
 func (b *broker) connect() *peer {
@@ -39,7 +41,7 @@ func (p *peer) open() *peer {
 	p.t.Helper()
 	p.raw([]byte(wire.HeaderAMQP))
 	p.header(wire.HeaderAMQP)
-	p.send(&wire.Open{ContainerID: "peer", MaxFrameSize: 1 << 20, ChannelMax: 9})
+	p.send(&wire.Open{ContainerID: "peer", MaxFrameSize: cmp.Or(p.frameMax, 1<<20), ChannelMax: 9})
 	expect[*wire.Open](p)
 	p.send(&wire.Begin{IncomingWindow: math.MaxInt32, HandleMax: math.MaxUint32})
 	expect[*wire.Begin](p)
@@ -90,7 +92,7 @@ func (p *peer) next() wire.Performative {
 	p.t.Helper()
 	start, err := p.in.Peek(wire.FrameHeaderSize)
 	p.check(err)
-	h, err := wire.ParseFrameHeader(start, math.MaxInt32)
+	h, err := wire.ParseFrameHeader(start, cmp.Or(p.frameMax, math.MaxInt32))
 	p.check(err)
 	b := make([]byte, h.Size)
 	_, err = io.ReadFull(p.in, b)

@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"hash/maphash"
 	"slices"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
@@ -60,6 +61,26 @@ type producer struct {
 	// lastTo and lastIsTopic are what the target of a relay was read from.
 	lastTo      string
 	lastIsTopic bool
+	// known has the hashes of the plain names for which a relay has found a queue. The link does not
+	// declare such a queue again, because the queue would lose its type and arguments.
+	known map[uint64]struct{}
+}
+
+// knownMax bounds the names that a relay remembers.
+const knownMax = 256
+
+var knownSeed = maphash.MakeSeed()
+
+// noteFound notes that the target's queue exists.
+func (p *producer) noteFound() {
+	p.target.declares = false
+	if !p.relays {
+		return
+	}
+	if p.known == nil || len(p.known) >= knownMax {
+		p.known = map[uint64]struct{}{}
+	}
+	p.known[maphash.String(knownSeed, p.target.key)] = struct{}{}
 }
 
 // target is an address with its names as messages carry them.
@@ -92,6 +113,7 @@ func (l *link) attachPublisher(a *wire.Attach) error {
 			if err := c.openTarget(to); err != nil {
 				return err
 			}
+			p.noteFound()
 			p.check = func() error { return c.allowTarget(to) }
 		}
 	}
@@ -186,7 +208,17 @@ func (p *producer) prepare(payload []byte, m *message.Published) error {
 			return err
 		}
 	}
-	if err := c.findRoute(m); err != nil || len(to.Queues) > 0 || !p.target.isQueue() {
+	err := p.route(m)
+	if err == nil && p.target.declares && len(to.Queues) > 0 {
+		p.noteFound()
+	}
+	return err
+}
+
+// route routes a message into the intake's route, and declares its queue if the address says so.
+func (p *producer) route(m *message.Published) error {
+	c := p.l.s.c
+	if err := c.findRoute(m); err != nil || len(c.intake.route.Queues) > 0 || !p.target.isQueue() {
 		return err
 	}
 	// The queue is missing. A relay gives the message back, unless it may declare the queue.
@@ -221,20 +253,41 @@ func (c *connection) namePriority(m *message.Published) error {
 // The values of the annotation x-opt-jms-dest that mean a topic.
 const jmsTopic, jmsTemporaryTopic = 1, 3
 
+// kindOfDestination reports whether a message says that its address is a topic, and otherwise whether
+// it may be the name of a new queue. A message that the broker has delivered before still has the
+// annotation for its former address, unless a JMS client has sent it on.
+func (p *producer) kindOfDestination(s *message.Sections) (isTopic, mayDeclare bool) {
+	kind, _ := s.MessageAnnotations.Get("x-opt-jms-dest").Int()
+	if kind != jmsTopic && kind != jmsTemporaryTopic {
+		return false, true
+	}
+	formerKey, isForwarded := s.MessageAnnotations.Get(message.HeaderRoutingKey).Text()
+	formerExchange, _ := s.MessageAnnotations.Get(message.HeaderExchange).Text()
+	staysInTopic := string(formerExchange) == topicExchange && string(formerKey) == string(s.To)
+	return !isForwarded || p.l.s.c.isJMS || staysInTopic, false
+}
+
 // address sets the exchange and the routing key of a message.
 func (p *producer) address(s *message.Sections, m *message.Published) error {
 	if p.relays {
 		if len(s.To) == 0 {
 			return raise(wire.PreconditionFailed, "a message on a link without an address needs the property to")
 		}
-		kind, _ := s.MessageAnnotations.Get("x-opt-jms-dest").Int()
-		if isTopic := kind == jmsTopic || kind == jmsTemporaryTopic; string(s.To) != p.lastTo || isTopic != p.lastIsTopic {
+		isTopic, mayDeclare := p.kindOfDestination(s)
+		if string(s.To) != p.lastTo || isTopic != p.lastIsTopic {
 			text := string(s.To)
 			a, err := parseAddress(text, isTopic)
 			if err != nil {
 				return err
 			}
 			p.target, p.lastTo, p.lastIsTopic = newTarget(a), text, isTopic
+			if a.declares {
+				_, known := p.known[maphash.String(knownSeed, a.key)]
+				p.target.declares = !known
+			}
+		}
+		if p.target.declares && !mayDeclare {
+			p.target.declares, p.lastTo = false, ""
 		}
 	}
 	m.Exchange, m.RoutingKey = p.target.exchangeBytes, p.target.keyBytes

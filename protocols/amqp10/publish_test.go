@@ -316,3 +316,53 @@ func TestDefaultPriorityRanksBetweenThreeAndFive(t *testing.T) {
 		b.expectBody(r, priority)
 	}
 }
+
+func TestALinkDoesNotDeclareItsQueueAgain(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("q", map[string]any{"x-queue-type": "quorum"})
+	s := b.session()
+	addressed, relay := b.sender(s, "q"), b.sender(s, "")
+	b.check(errors.Join(relay.Send(b.ctx, addressedTo("q"), nil), relay.Send(b.ctx, addressedTo("other"), nil)))
+	_, err := b.queues.Delete(b.ctx, "/", "q", "", false, false)
+	b.check(err)
+	for _, l := range []*amqp.Sender{relay, addressed} {
+		if got := b.outcomeFor(l, addressedTo("q")); got != "released" {
+			t.Errorf("the outcome is %s", got)
+		}
+	}
+	b.declare("q", map[string]any{"x-queue-type": "stream"})
+	if got := b.outcomeFor(relay, addressedTo("q")); got != "accepted" {
+		t.Errorf("the outcome for the new queue is %s", got)
+	}
+}
+
+func TestAForwardedMessageIsNotTakenForOneToATopic(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("audit", nil)
+	b.declare("subscriber", nil)
+	b.bind(topicExchange, "prices", "subscriber")
+	jms, err := b.tryDial(&amqp.ConnOptions{Properties: map[string]any{"product": "QpidJMS"}})
+	b.check(err)
+	plain, fromJMS := b.sender(b.session(), ""), b.sender(b.begin(jms), "")
+	for _, c := range []struct {
+		l           *amqp.Sender
+		to, outcome string
+	}{
+		{plain, "audit", "accepted"},
+		{plain, "prices", "accepted"},
+		{plain, "topic.or.queue", "released"},
+		{plain, "/exchanges/amq.direct/unbound", "released"},
+		{fromJMS, "audit", "accepted"}, // JMS sets the annotation anew, so this is a topic
+	} {
+		m := addressedTo(c.to)
+		m.Annotations = amqp.Annotations{"x-opt-jms-dest": int8(jmsTopic), "x-exchange": topicExchange, "x-routing-key": "prices"}
+		if got := b.outcomeFor(c.l, m); got != c.outcome {
+			t.Errorf("%s: got %s, want %s", c.to, got, c.outcome)
+		}
+	}
+	if audited, subscribed := b.count("audit"), b.count("subscriber"); audited != 1 || subscribed != 1 {
+		t.Errorf("the queue has %d messages and the subscriber %d, want one each", audited, subscribed)
+	}
+}

@@ -142,6 +142,7 @@ func (l *link) sendOutcome(first, last uint32, outcome wire.State) {
 	if s.silent || l.silent {
 		return
 	}
+	outcome.Error = s.c.fitting(outcome.Error)
 	d := wire.Disposition{Role: wire.Receiver, First: first, Last: last, Settled: true, State: outcome}
 	b, mark := wire.BeginFrame(s.c.out.Begin(), wire.FrameAMQP, s.channel)
 	s.c.out.End(wire.EndFrame(d.AppendTo(b), mark, 0))

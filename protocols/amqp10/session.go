@@ -148,7 +148,7 @@ func (s *session) end(e *wire.Error) {
 		l.deleteOwnQueue()
 	}
 	if e != nil || s.c.doubt == nil {
-		s.c.out.End(wire.AppendFrame(s.c.out.Begin(), s.channel, &wire.End{Error: e}))
+		s.c.out.End(wire.AppendFrame(s.c.out.Begin(), s.channel, &wire.End{Error: s.c.fitting(e)}))
 	}
 }
 

@@ -75,7 +75,7 @@ func (l *link) subscribe(a address, src *wire.Source) (name string, err error) {
 	if err := c.srv.o.Router.AllowBinding(c.Waits, c.rights(), b); err != nil {
 		return "", err
 	}
-	l.exchange = a.exchange
+	l.binding = &b
 	return name, c.srv.o.Router.Bind(c.Waits, b)
 }
 

@@ -67,8 +67,9 @@ func (c *connection) manage(method, target string, body amqptype.Value) (reply, 
 	if query != "" && route != "GET /bindings" { // it may be a condition, such as if-empty
 		return reply{}, raise(wire.NotImplemented, "the request %.*q takes no query", nameShown, method+" "+path)
 	}
-	if resource == "queues" {
-		if err := c.settled(); err != nil { // so that the counts are those that the client expects
+	if resource != "auth" {
+		// Counts include the client's earlier messages, and new bindings do not apply to them.
+		if err := c.settled(); err != nil {
 			return reply{}, err
 		}
 	}

@@ -129,12 +129,27 @@ func (r *Router) AllowBinding(ctx context.Context, p *access.Principal, b Bindin
 	if err := p.Allow(access.Bind, destination); err != nil {
 		return err
 	}
-	if err := p.Allow(access.Read, access.Exchange(b.Source)); err != nil {
+	return r.AllowReading(p, b)
+}
+
+// AllowReading checks that a principal may read what a binding passes on. A subscriber needs that
+// right for as long as it has the binding. The error is an *access.RefusedError.
+func (r *Router) AllowReading(p *access.Principal, b Binding) error {
+	if err := p.Allow(access.Read, access.Exchange(b.Source)); err != nil || !r.hasKeyRules(b) {
 		return err
 	}
-	var scratch Route
-	if x := scratch.lookUp(r.table.Load(), b.Namespace, []byte(b.Source)); x != nil && x.matches != Topic {
-		return nil
-	}
 	return p.AllowKey(access.Read, b.Source, b.Key)
+}
+
+// MayRead is AllowReading without its wait and its line in the log.
+func (r *Router) MayRead(p *access.Principal, b Binding) bool {
+	return p.IsUnrestricted() ||
+		p.May(access.Read, access.Exchange(b.Source)) && (p.MayUseKey(access.Read, b.Source, b.Key) || !r.hasKeyRules(b))
+}
+
+// hasKeyRules reports whether the source of a binding is a topic exchange, or is unknown.
+func (r *Router) hasKeyRules(b Binding) bool {
+	var scratch Route
+	x := scratch.lookUp(r.table.Load(), b.Namespace, []byte(b.Source))
+	return x == nil || x.matches == Topic
 }

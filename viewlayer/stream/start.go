@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
@@ -71,7 +72,11 @@ func parsePosition(v message.Value, nowMillis int64) (position, error) {
 	if age, ok := ParseAge(v); ok {
 		return position{atTime, nowMillis - age}, nil
 	}
-	switch text, _ := v.Text(); {
+	text, _ := v.Text()
+	if at, err := time.Parse(time.RFC3339, string(text)); err == nil {
+		return position{atTime, at.UnixMilli()}, nil
+	}
+	switch {
 	case string(text) == "first":
 		return position{}, nil
 	case string(text) == "last":

@@ -11,6 +11,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 const (
@@ -29,6 +30,7 @@ type keyring struct {
 
 	mu      sync.Mutex
 	keys    []jose.JSONWebKey
+	failed  bool          // the last load has failed
 	tried   time.Time     // when the last load began
 	loading chan struct{} // closed when that load has ended
 }
@@ -58,6 +60,11 @@ func (k *keyring) verify(signed *jose.JSONWebSignature, now time.Time) ([]byte, 
 	if latest, _ := k.current(now, keysAge); len(latest) > 0 && (len(keys) == 0 || &latest[0] != &keys[0]) {
 		return verifyWith(latest, signed)
 	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.failed { // the issuer may have a key that is not known here
+		return nil, fmt.Errorf("%w: %w", access.ErrUndecided, err)
+	}
 	return nil, err
 }
 
@@ -84,11 +91,13 @@ func (k *keyring) reload(done chan<- struct{}) {
 	keys, err := k.load()
 	if err != nil {
 		k.log.Warn("the issuer's keys could not be loaded; those that are known stay in use", "error", err)
-		return
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.keys = keys
+	k.failed = err != nil
+	if err == nil {
+		k.keys = keys
+	}
 }
 
 // verifyWith tries the keys that the token's header fits. A key without an id fits every id.

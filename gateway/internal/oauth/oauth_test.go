@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -166,7 +167,8 @@ func TestKeysAreFetchedSeldomAndKeptOnFailure(t *testing.T) {
 		served.Store(step.served)
 		_, _, err := v.Verify(tokenOf(t, step.signer, nil))
 		<-v.keys.loading
-		if (err == nil) != step.accepted || fetches.Load() != step.fetches {
+		issuerIsDown := i == 0 || i == 1 || i == 6
+		if (err == nil) != step.accepted || errors.Is(err, access.ErrUndecided) != issuerIsDown || fetches.Load() != step.fetches {
 			t.Fatalf("step %d, %+v: %v after %d fetches", i, step, err, fetches.Load())
 		}
 	}

@@ -8,9 +8,10 @@ import (
 
 // The codes of a SASLOutcome.
 const (
-	SASLOK   = 0
-	SASLAuth = 1 // the credentials are wrong
-	SASLSys  = 2 // the server has failed
+	SASLOK      = 0
+	SASLAuth    = 1 // the credentials are wrong
+	SASLSys     = 2 // the server has failed
+	SASLSysTemp = 4 // the server has failed for the time being
 )
 
 // SASLMechanisms is the server's offer.
