@@ -24,6 +24,7 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	began, l := time.Now(), g.newProblemList()
 	g.findOldPasswords(l)
 	g.findLocalLogins(l)
+	g.findGroupless(l)
 	if g.leads() {
 		l.node = "" // topics are the cluster's
 		g.surveyTopics(ctx, l)
@@ -33,6 +34,15 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	found := l.abridged()
 	g.surveyed.Store(&found)
 	return max(surveyRest*time.Since(began), problemStep), nil
+}
+
+// findGroupless finds the queues that do not wait for one of this node's Kafka consumers.
+func (g *Gateway) findGroupless(l *problemList) {
+	for _, t := range g.views.groups.GrouplessTopics() {
+		if names := g.views.groups.Groupless(t); len(names) > 0 {
+			l.report("groupless", problem.Facts{Vhost: t.Namespace, Name: t.Name, Detail: strconv.Quote(names[0])})
+		}
+	}
 }
 
 // findUndelivered finds the vhosts that keep undelivered messages.

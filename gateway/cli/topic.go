@@ -131,6 +131,10 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 	for _, m := range s.Misses {
 		row("missed", counted(m.Messages, "message")+" by "+cmp.Or(readerTexts[m.Reader], word(m.Reader)))
 	}
+	if len(s.Groupless) > 0 {
+		row("warning", "no acknowledged message is kept for Kafka consumers without a group: "+words(s.Groupless))
+		row("", "to keep them until retention ends, set ack.policy=retain")
+	}
 	return printRows(w, rows)
 }
 

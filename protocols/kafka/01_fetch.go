@@ -56,6 +56,7 @@ func (c *call) fetch() {
 	f.results = make([]fetchResult, len(f.targets))
 	f.reader.current.Store(!c.server.isClustered())
 	f.reader.read(f.targets, f.results, f.maxBytes)
+	c.findGroupless(f.results)
 	wait := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	if f.reader.ahead {
 		wait = max(wait, aheadWait)

@@ -18,6 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // connection is one client. Its reading goroutine (serve) decodes requests and runs their handlers, its writing goroutine (write) sends the answers in the order
@@ -45,6 +46,8 @@ type connection struct {
 	// running fetch uses it.
 	passed map[fetchKey]int64
 	missed watermarks[logstore.Shard]
+	// queues belongs to the reading goroutine; see groupless.go.
+	queues map[topic.ID]queueReading
 	// fetching and searching have room for one: the fetch, and the look for a time, that are worked on.
 	fetching, searching chan struct{}
 

@@ -122,6 +122,7 @@ type Coordinator struct {
 	sweeping  sweepPlace
 	commits   commitOrder
 	committed offsetIndex
+	groupless groupless
 	journal   *topic.Journal // for patterns
 }
 

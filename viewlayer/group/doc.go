@@ -35,7 +35,8 @@
 //
 // Start with classic.go (membership), rebalance.go and sync.go (a new generation), then
 // coordinator.go (storage), timers.go, bookmark.go and commitorder.go. readers.go tells queues what
-// groups have not read. pending.go has the offsets of open transactions. Managed groups begin in
+// groups have not read, and groupless.go remembers the consumers for which no queue waits.
+// pending.go has the offsets of open transactions. Managed groups begin in
 // managed.go and heartbeat.go, and pattern.go finds their topics; mixed.go lets a live group change
 // its protocol. share.go has what concerns only share groups. Package queue hands out their
 // messages.

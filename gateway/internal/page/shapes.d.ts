@@ -71,6 +71,7 @@ declare namespace Api {
     remote?: { records: number; bytes: number; objects: number; local_bytes: number; stays_local?: string }
     ends?: { reason: string; outcome: string; messages: number }[]
     misses?: { reader: string; messages: number }[]
+    groupless?: string[]
   }
   type Offsets = { partition_count: number; partitions: Partition[]; holders: Holder[] }
   type Holder = Holding & {

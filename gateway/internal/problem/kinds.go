@@ -134,6 +134,11 @@ var kinds = []Kind{
 		Step: "Set a policy without that key for these queues, and narrow the apply-to of this one.",
 	},
 	{
+		Name: "groupless", Acceptable: true, Manual: "data-tools.md#reading-a-queue",
+		Says: "The Kafka consumer {detail} reads the queue {name} in vhost {vhost} without a group. It misses what is acknowledged before it comes, and until-read does not wait for it.",
+		Step: "Give the queue ack.policy=retain with 'polylog topic set', and a retention.ms that outlasts the consumer's longest pause.",
+	},
+	{
 		Name: "schema-ignored", Acceptable: true, Manual: "schemas.md#limits",
 		Says: "The queue {name} in vhost {vhost} was declared with x-schema-validation, but checks no message.",
 		Step: "Give it schema.validation with 'polylog topic set'. The value none says that it is to check nothing.",

@@ -12,6 +12,8 @@ import (
 type Account struct {
 	Ends   []End  `json:"ends,omitempty"`
 	Misses []Miss `json:"misses,omitempty"`
+	// Groupless are the client ids of the Kafka consumers for which the topic does not wait.
+	Groupless []string `json:"groupless,omitempty"`
 }
 
 // End counts the messages with one reason and one outcome.
@@ -31,6 +33,7 @@ type Miss struct {
 // release that does not count ends, adds nothing.
 func (c *Reader) AccountOf(t *topic.Topic) (sum Account) {
 	for _, r := range c.Ask(Question{Account: &t.ID}) {
+		sum.Groupless = append(sum.Groupless, r.Account.Groupless...)
 		for _, e := range r.Account.Ends {
 			isSame := func(o End) bool { return o.Reason == e.Reason && o.Outcome == e.Outcome }
 			if i := slices.IndexFunc(sum.Ends, isSame); i >= 0 {
@@ -50,6 +53,8 @@ func (c *Reader) AccountOf(t *topic.Topic) (sum Account) {
 	// Every node gives the same order.
 	slices.SortFunc(sum.Ends, func(a, b End) int { return cmp.Or(cmp.Compare(a.Reason, b.Reason), cmp.Compare(a.Outcome, b.Outcome)) })
 	slices.SortFunc(sum.Misses, func(a, b Miss) int { return cmp.Compare(a.Reader, b.Reader) })
+	slices.Sort(sum.Groupless)
+	sum.Groupless = slices.Compact(sum.Groupless)
 	return sum
 }
 
@@ -64,5 +69,6 @@ func (st *Stats) ownAccount(id topic.ID) (a Account) {
 	for _, m := range st.Topics.MissesOf(t) {
 		a.Misses = append(a.Misses, Miss{m.Reader, m.Records})
 	}
+	a.Groupless = st.Groups.Groupless(t)
 	return a
 }

@@ -857,6 +857,7 @@ components:
         remote: {$ref: "#/components/schemas/Remote"}
         ends: {type: array, items: {$ref: "#/components/schemas/End"}, description: Summed over the running nodes since each started.}
         misses: {type: array, items: {$ref: "#/components/schemas/Miss"}, description: Summed as the ends are.}
+        groupless: {type: array, items: {type: string}, description: "The client ids of recent Kafka consumers without a group, for which the queue keeps no acknowledged message."}
     End:
       description: The messages that have ended in one way. monitoring.md lists the reasons and outcomes.
       type: object

@@ -103,6 +103,12 @@ const notices = t => [
       h('code', '-finish'),
       '.',
     ]),
+  t.groupless &&
+    notice('warn', 'Kafka consumers read this queue without a group', [
+      `No acknowledged message is kept for ${t.groupless.join(', ')}. To keep them until retention ends, set `,
+      h('code', 'ack.policy=retain'),
+      '.',
+    ]),
   t.remote?.stays_local &&
     notice('warn', 'No records move to the bucket', `They stay local, because ${t.remote.stays_local}.`),
   t.queue?.moved_to &&
