@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -32,9 +33,7 @@ func connectScenario(ctx context.Context, address string, s *steps) (err error) 
 	}
 	defer sink.Close()
 	const converter = ".converter=org.apache.kafka.connect.storage.StringConverter"
-	s.program, err = harness.LaunchKafkaProgram("org.apache.kafka.connect.cli.ConnectDistributed", append(workerSettings(""),
-		"bootstrap.servers="+address, "listeners=http://"+rest, "group.id=connect", "key"+converter, "value"+converter,
-		"config.storage.topic=connect-configs", "offset.storage.topic=connect-offsets", "status.storage.topic=connect-status")...)
+	s.program, err = launchWorker(address, rest, "key"+converter, "value"+converter)
 	if err != nil {
 		return err
 	}
@@ -64,6 +63,14 @@ func connectScenario(ctx context.Context, address string, s *steps) (err error) 
 	s.await("after a kill of the worker, every line arrives once", growUntil(written+ahead))
 	s.await("they were written in transactions", wroteInTransactions(ctx, sink.Client, "connect-lines-0"))
 	return err
+}
+
+// launchWorker starts a Connect worker that serves its REST API at rest.
+func launchWorker(address, rest string, settings ...string) (*harness.Peer, error) {
+	return harness.LaunchKafkaProgram("org.apache.kafka.connect.cli.ConnectDistributed", slices.Concat(workerSettings(""), settings, []string{
+		"bootstrap.servers=" + address, "listeners=http://" + rest, "group.id=connect",
+		"config.storage.topic=connect-configs", "offset.storage.topic=connect-offsets", "status.storage.topic=connect-status",
+	})...)
 }
 
 func putJSON(ctx context.Context, url string, value any) error {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -30,8 +29,7 @@ var checkpointed = regexp.MustCompile(`the checkpoint has (\d+) records`)
 // flinkScenario lets Flink's exactly-once sink write to a topic that is routed into a queue with a
 // length limit. Between a checkpoint and its commit the queue fills, and Flink and the broker die.
 func flinkScenario(ctx context.Context, address string, s *steps) (err error) {
-	if s.broker == nil {
-		s.tests = append(s.tests, &test{name: "Kafka has no route.exchange", state: skipped})
+	if s.skipsPeer("Kafka has no route.exchange") {
 		return nil
 	}
 	temp, err := os.MkdirTemp("", "polylog-flink-")
@@ -89,20 +87,16 @@ func flinkScenario(ctx context.Context, address string, s *steps) (err error) {
 
 // launchFlink compiles and starts the job. scripts/peers.sh has installed Flink.
 func launchFlink(ctx context.Context, address, temp string) (*harness.Peer, error) {
-	root, err := harness.Root()
-	if err != nil {
-		return nil, err
-	}
-	jars, checkpoints := filepath.Join(root, "bin", "peers", "flink", "*"), filepath.Join(temp, "checkpoints")
+	checkpoints := filepath.Join(temp, "checkpoints")
 	if err := os.Mkdir(checkpoints, 0o700); err != nil {
 		return nil, err
 	}
-	source := filepath.Join(root, "e2e", "suites", "flink", "Numbers.java")
-	if text, err := exec.CommandContext(ctx, "javac", "-proc:none", "-cp", jars, "-d", temp, source).CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("compiling the job, which needs `scripts/peers.sh flink`: %w: %.2000s", err, text)
+	classpath, err := compileJava(ctx, "flink", filepath.Join("flink", "Numbers.java"), temp)
+	if err != nil {
+		return nil, err
 	}
 	return harness.LaunchJava("Flink", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Djava.io.tmpdir="+temp,
-		"-cp", jars+string(filepath.ListSeparator)+temp, "Numbers", address, flinkTopic, strconv.Itoa(flinkRecords), checkpoints)
+		"-cp", classpath, "Numbers", address, flinkTopic, strconv.Itoa(flinkRecords), checkpoints)
 }
 
 // limitedQueue connects for each step, because the broker is killed in between.
@@ -112,15 +106,11 @@ type limitedQueue struct {
 }
 
 func (q *limitedQueue) with(do func(*amqp.Channel) error) error {
-	conn, err := amqp.Dial("amqp://guest:guest@" + q.broker.AMQP)
+	ch, end, err := openChannel(q.broker)
 	if err != nil {
 		return err
 	}
-	ch, err := conn.Channel()
-	if err == nil {
-		err = do(ch)
-	}
-	return errors.Join(err, conn.Close())
+	return errors.Join(do(ch), end())
 }
 
 func (q *limitedQueue) declare() error {

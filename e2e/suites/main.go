@@ -1,6 +1,6 @@
 // The command suites runs the test suites of public Go clients against a broker: those of github.com/rabbitmq/amqp091-go, of rabbit-hole, of franz-go's kgo and of IBM/sarama.
 // For AMQP 1.0 it runs those of Azure/go-amqp and of RabbitMQ's Go client.
-// It also runs Kafka Connect, MirrorMaker 2 and Flink (scenario.go).
+// It also runs Kafka Connect, MirrorMaker 2, Kafka Streams, Debezium and Flink (scenario.go).
 //
 // The suites come from the module cache and are run as they are published; nothing of them is kept here. Some ask for what Polylog does not do yet, or for a cluster:
 // known.go names each test that fails, with the reason. A test that fails and is not named, or is named and passes, makes the exit status 1, so that the
@@ -29,7 +29,7 @@ func main() {
 	verbose := flag.Bool("v", false, "print the output of tests that fail as known, too")
 	only := flag.String("run", "", "run only tests that match this `REGEXP`; lists of known failures are then not held to be complete")
 	flag.Usage = func() {
-		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [amqp091-go] [rabbit-hole] [go-amqp] [rabbitmq-amqp-go] [kgo] [sarama] [connect] [mirrormaker] [flink]\n")
+		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [SUITE]...\nsuites: %s\n", suiteNames())
 		flag.PrintDefaults()
 	}
 	flag.Parse()
@@ -50,6 +50,14 @@ func main() {
 	}
 }
 
+func suiteNames() string {
+	var names []string
+	for _, s := range suites {
+		names = append(names, s.name)
+	}
+	return strings.Join(names, ", ")
+}
+
 // runner runs suites and counts tests. Tests that fail and are known to are counted as skipped: they are about something else.
 type runner struct {
 	peers, verbose          bool
@@ -60,7 +68,7 @@ type runner struct {
 func (r *runner) runAll(ctx context.Context, names []string) error {
 	for _, n := range names {
 		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == n }) {
-			return fmt.Errorf("unknown suite %q; there are amqp091-go, rabbit-hole, go-amqp, rabbitmq-amqp-go, kgo, sarama, connect, mirrormaker and flink", n)
+			return fmt.Errorf("unknown suite %q; there are %s", n, suiteNames())
 		}
 	}
 	for _, s := range suites {

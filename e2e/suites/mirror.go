@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -72,11 +71,7 @@ func (s *side) fill(ctx context.Context) error {
 	if _, err := admin.CreateTopic(ctx, 1, 1, map[string]*string{"retention.ms": new("123456789")}, "orders"); err != nil {
 		return err
 	}
-	var records []*kgo.Record
-	for i := range mirrored {
-		records = append(records, &kgo.Record{Topic: "orders", Value: fmt.Append(nil, i)})
-	}
-	if err := s.copy.ProduceSync(ctx, records...).FirstErr(); err != nil {
+	if err := s.copy.produce(ctx, "orders", nil, mirrored); err != nil {
 		return err
 	}
 	var read kadm.Offsets
@@ -86,12 +81,8 @@ func (s *side) fill(ctx context.Context) error {
 
 func (s *side) hasStateOf(ctx context.Context, from *side) error {
 	admin, topic := kadm.NewClient(s.copy.Client), from.name+".orders"
-	described, err := admin.DescribeTopicConfigs(ctx, topic)
-	if err != nil {
+	if err := hasSetting(ctx, admin, topic, "retention.ms", "123456789"); err != nil {
 		return err
-	}
-	if !slices.ContainsFunc(described[0].Configs, func(c kadm.Config) bool { return c.Key == "retention.ms" && c.MaybeValue() == "123456789" }) {
-		return errors.New("the copy lacks retention.ms")
 	}
 	// The markers of MirrorMaker's transactions take offsets too.
 	offsets, err := admin.FetchOffsets(ctx, "billing-"+from.name)

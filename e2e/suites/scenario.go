@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -49,18 +51,27 @@ func (s *steps) await(name string, condition func() error) {
 	s.tests = append(s.tests, t)
 }
 
+// skipsPeer records a skipped step, and reports true, if a peer takes the broker's place.
+func (s *steps) skipsPeer(why string) bool {
+	if s.broker == nil {
+		s.tests = append(s.tests, &test{name: why, state: skipped})
+	}
+	return s.broker == nil
+}
+
 var errWrong = errors.New("a record is missing, doubled or out of order")
 
 // numbers is a reader of committed records whose values count up from 0.
 type numbers struct {
 	*kgo.Client
-	next int
+	next   int
+	number func(*kgo.Record) string // finds the number in a record
 }
 
 func readNumbers(address, topic string) (*numbers, error) {
 	c, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.MetadataMinAge(time.Second/4), kgo.MetadataMaxAge(time.Second))
-	return &numbers{Client: c}, err
+	return &numbers{Client: c, number: func(r *kgo.Record) string { return string(r.Value) }}, err
 }
 
 // reach returns a condition that holds once so many records were read, each once and in order.
@@ -69,7 +80,7 @@ func (n *numbers) reach(ctx context.Context, count int) func() error {
 		poll, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		for _, r := range n.PollFetches(poll).Records() {
-			if string(r.Value) != fmt.Sprint(n.next) {
+			if n.number(r) != fmt.Sprint(n.next) {
 				return fmt.Errorf("%w: record %d of %s is %q", errWrong, n.next, r.Topic, r.Value)
 			}
 			n.next++
@@ -81,6 +92,15 @@ func (n *numbers) reach(ctx context.Context, count int) func() error {
 	}
 }
 
+// produce writes so many numbers to a topic.
+func (n *numbers) produce(ctx context.Context, topic string, key []byte, count int) error {
+	var records []*kgo.Record
+	for i := range count {
+		records = append(records, &kgo.Record{Topic: topic, Key: key, Value: fmt.Append(nil, i)})
+	}
+	return n.ProduceSync(ctx, records...).FirstErr()
+}
+
 // wroteInTransactions returns a condition that holds if a transactional id has this in its name.
 func wroteInTransactions(ctx context.Context, c *kgo.Client, name string) func() error {
 	return func() error {
@@ -90,6 +110,21 @@ func wroteInTransactions(ctx context.Context, c *kgo.Client, name string) func()
 		}
 		return err
 	}
+}
+
+// compileJava compiles a source of this folder into temp, with the jars of one of scripts/peers.sh's
+// programs. It returns the class path that runs it.
+func compileJava(ctx context.Context, peer, source, temp string) (classpath string, err error) {
+	root, err := harness.Root()
+	if err != nil {
+		return "", err
+	}
+	jars := filepath.Join(root, "bin", "peers", peer, "*")
+	javac := exec.CommandContext(ctx, "javac", "-proc:none", "-cp", jars, "-d", temp, filepath.Join(root, "e2e", "suites", source))
+	if text, err := javac.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("compiling %s, which needs what scripts/suites.sh installs: %w: %.2000s", source, err, text)
+	}
+	return jars + string(filepath.ListSeparator) + temp, nil
 }
 
 // workerSettings returns the properties of a Connect worker with exactly-once sources, whose topics

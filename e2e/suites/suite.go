@@ -95,6 +95,9 @@ var suites = []suite{
 	},
 	{name: "connect", speaksKafka: true, serveArgs: []string{"--set", groupsAtOnce}, scenario: connectScenario},
 	{name: "mirrormaker", speaksKafka: true, serveArgs: []string{"--set", groupsAtOnce}, scenario: mirrorScenario},
+	{name: "mirrormaker-defaults", speaksKafka: true, scenario: mirrorDefaultsScenario},
+	{name: "streams", speaksKafka: true, scenario: streamsScenario},
+	{name: "debezium", speaksKafka: true, serveArgs: []string{"--set", groupsAtOnce}, scenario: debeziumScenario},
 	{name: "flink", speaksKafka: true, scenario: flinkScenario},
 }
 
