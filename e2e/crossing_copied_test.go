@@ -49,6 +49,9 @@ var kafkaSteps = []kafkaStep{
 	{"changes a header", setHeader("shop", "south"), false},
 	{"changes an annotation", setHeader("x-step", "second"), false},
 	{"adds a header", addHeader("worker", "7"), true},
+	{"removes a header", func(r *kgo.Record) {
+		r.Headers = slices.DeleteFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == "shop" })
+	}, true},
 	{"adds a priority", addHeader("x-priority", "9"), true},
 }
 
@@ -129,7 +132,8 @@ func TestWhatAKafkaProgramPassesOnComesOutByEachProtocol(t *testing.T) {
 			}
 		}
 		// Every reader gets these, and AMQP's also the type of count, the priority and no user-id.
-		all := []any{string(r.Value), "text/plain", lastHeader(r.Record, "shop"), lastHeader(r.Record, "x-step")}
+		all := []any{string(r.Value), "text/plain", lastHeader(r.Record, "shop"), lastHeader(r.Record, "x-step"), lastHeader(r.Record, "worker")}
+		text := func(header any) string { s, _ := header.(string); return s }
 		count, priority := any("3"), uint8(0)
 		if r.typed {
 			count, priority = int32(3), 5
@@ -138,14 +142,22 @@ func TestWhatAKafkaProgramPassesOnComesOutByEachProtocol(t *testing.T) {
 		}
 
 		k := stored[i]
-		check("Kafka", []any{string(k.Value), lastHeader(k, "content-type"), lastHeader(k, "shop"), lastHeader(k, "x-step"), k.Key, k.Offset},
-			append(all, r.Key, r.Offset))
+		check("Kafka", []any{
+			string(k.Value), lastHeader(k, "content-type"), lastHeader(k, "shop"), lastHeader(k, "x-step"), lastHeader(k, "worker"), k.Key, k.Offset,
+		}, append(all, r.Key, r.Offset))
 		m := arrival(t, till.messages)
-		check("MQTT", []any{string(m.Payload), m.Properties.ContentType, m.Properties.User.Get("shop"), m.Properties.User.Get("x-step"), m.Topic},
+		user := m.Properties.User
+		check("MQTT", []any{string(m.Payload), m.Properties.ContentType, user.Get("shop"), user.Get("x-step"), user.Get("worker"), m.Topic},
 			append(all, "cmd/"+string(r.Key)))
 		d := get(t, ch, "cmd")
-		check("0-9-1", []any{string(d.Body), d.ContentType, d.Headers["shop"], d.Headers["x-step"], d.Headers["count"], d.Priority, d.UserId},
-			append(all, count, priority, ""))
+		key, keyAnnotation := d.Headers["x-record-key"], "x-record-key"
+		if r.typed { // the key of a message to an exchange is its routing key
+			key, keyAnnotation = d.RoutingKey, "x-routing-key"
+		}
+		check("0-9-1", []any{
+			string(d.Body), d.ContentType, text(d.Headers["shop"]), d.Headers["x-step"], text(d.Headers["worker"]),
+			key, d.Headers["count"], d.Priority, d.UserId,
+		}, append(all, string(r.Key), count, priority, ""))
 		must(t, d.Reject(false))
 		n := c.next(link)
 		body, _ := n.Value.(string)
@@ -153,9 +165,10 @@ func TestWhatAKafkaProgramPassesOnComesOutByEachProtocol(t *testing.T) {
 			priority = 4 // the default of 1.0
 		}
 		check("1.0", []any{
-			body + string(n.GetData()), *n.Properties.ContentType, n.ApplicationProperties["shop"], n.Annotations["x-step"],
+			body + string(n.GetData()), *n.Properties.ContentType, text(n.ApplicationProperties["shop"]), n.Annotations["x-step"],
+			text(n.ApplicationProperties["worker"]), n.Annotations[keyAnnotation],
 			n.ApplicationProperties["count"], n.Header.Priority, string(n.Properties.UserID),
-		}, append(all, count, priority, ""))
+		}, append(all, string(r.Key), count, priority, ""))
 	}
 	awaitRecords(t, b, "dead", len(results))
 	expectEmpty(t, ch, "payroll")
