@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"reflect"
 	"slices"
@@ -181,7 +182,11 @@ func sameInAMQP10(t *testing.T, name string, m *amqp10.Message, want mappingcase
 		m.Properties = new(amqp10.MessageProperties)
 	}
 	same("the message-id", m.Properties.MessageID, p.MessageId)
-	same("the correlation-id", m.Properties.CorrelationID, p.CorrelationId)
+	correlation := m.Properties.CorrelationID
+	if id, isBinary := correlation.([]byte); isBinary {
+		correlation = "urn:binary:" + base64.RawURLEncoding.EncodeToString(id)
+	}
+	same("the correlation-id", correlation, p.CorrelationId)
 	same("the user-id", string(m.Properties.UserID), p.UserId)
 	for header, value := range p.Headers {
 		switch text, _ := value.(string); {

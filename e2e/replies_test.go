@@ -3,9 +3,11 @@ package e2e
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	amqp10 "github.com/Azure/go-amqp"
+	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -27,9 +29,13 @@ func replyTo(request *kgo.Record) *kgo.Record {
 
 func startWithReplyTopic(t *testing.T) *harness.Broker {
 	b := harness.Start(t, harness.Options{})
+	createReplyTopic(t, b)
+	return b
+}
+
+func createReplyTopic(t *testing.T, b *harness.Broker) {
 	createTopic(t, b, "replies", 1)
 	must(t, trySettings(t, b, "replies", "route.exchange=amq.default", "route.key=header:reply-to"))
-	return b
 }
 
 func TestAKafkaServerAnswersAMQPCallers(t *testing.T) {
@@ -95,6 +101,93 @@ func TestAKafkaServerNeedsTheRightsOfAnAMQPServer(t *testing.T) {
 		t.Errorf("the queue has got %q", d.Body)
 	}
 	expectEmpty(t, ch, "payroll")
+}
+
+func TestACallerThatHasLeftFailsNoServer(t *testing.T) {
+	t.Parallel()
+	b := startWithReplyTopic(t)
+	watcher := dialPaho(t, b, "#")
+	dialPaho(t, b, "orders/#")
+	ch, producer := openChannel(t, dialAMQP(t, b)), kafkaClient(t, b)
+	must(t, ch.ExchangeDeclare("inner", "fanout", false, false, true, false, nil))
+	returns := ch.NotifyReturn(make(chan amqp.Return, 1))
+	for _, address := range []string{
+		"amq.gen-left", "orders", "site/left", "site/+", "$SYS/x", "/exchanges/gone/key", "/exchanges/inner", "/exchanges/amq.direct/left",
+		"/exchanges/amq.default/replies", "/exchanges/%zz", strings.Repeat("long/", 60),
+	} {
+		answer := replyTo(&kgo.Record{Headers: []kgo.RecordHeader{{Key: "reply-to", Value: []byte(address)}}})
+		produce(t, producer, answer)
+		if m := arrival(t, watcher.messages); m.Topic != "replies" {
+			t.Errorf("a subscriber of all topics gets the answer for %s as %s", address, m.Topic)
+		}
+		if len(address) > 255 {
+			continue
+		}
+		must(t, ch.Publish("", address, true, false, amqp.Publishing{}))
+		if r := arrival(t, returns); r.Exchange != "" || r.RoutingKey != address {
+			t.Errorf("the answer for %s returns from %q with the key %q", address, r.Exchange, r.RoutingKey)
+		}
+	}
+}
+
+func TestAnAnswerForADeviceNeedsTheRightsToPublishToIt(t *testing.T) {
+	t.Parallel()
+	b := startWithReplyTopic(t)
+	device := dialPaho(t, b, "site/7")
+	for _, user := range []struct{ name, write, keys string }{
+		{"narrow", "replies|amq.default", ".*"}, {"other", "replies|amq.default|amq.topic", "^site.8$"}, {"server", "replies|amq.default|amq.topic", "^site.7$"},
+	} {
+		callAPI(t, b.HTTP, "PUT users/"+user.name, `{"password":"sesame","tags":""}`)
+		callAPI(t, b.HTTP, "PUT permissions/%2F/"+user.name, `{"configure":"^$","read":"^$","write":"^(`+user.write+`)$"}`)
+		callAPI(t, b.HTTP, "PUT topic-permissions/%2F/"+user.name, `{"exchange":"amq.topic","read":"^$","write":"`+user.keys+`"}`)
+		c := rightsClient{t, b, user.name}
+		for _, address := range []string{"site/7", "/exchanges/amq.topic/site.7"} {
+			byKafka := c.byKafka(func(ctx context.Context, c *kgo.Client) error {
+				request := &kgo.Record{Value: []byte(user.name), Headers: []kgo.RecordHeader{{Key: "reply-to", Value: []byte(address)}}}
+				return c.ProduceSync(ctx, replyTo(request)).FirstErr()
+			})
+			byAMQP := c.byAMQP(func(ch *amqp.Channel) error {
+				must(t, ch.Publish("", address, false, false, amqp.Publishing{Body: answerTo([]byte(user.name))}))
+				return ch.Qos(1, 0, false)
+			})
+			for _, err := range []error{byKafka, byAMQP} {
+				if user.name == "server" && err != nil || user.name != "server" && !errors.Is(err, errNoRight) {
+					t.Errorf("%s answers at %s: %v", user.name, address, err)
+				}
+			}
+		}
+	}
+	for range 4 {
+		if m := arrival(t, device.messages); string(m.Payload) != "re: server" {
+			t.Errorf("the device gets %q", m.Payload)
+		}
+	}
+}
+
+func TestAPlainAddressDeclaresItsQueueAlthoughADeviceWaitsThere(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	dialPaho(t, b, "jobs")
+	newCrosser(t, b).send("", &amqp10.Message{Properties: &amqp10.MessageProperties{To: new("jobs")}, Value: "work"})
+	if d := get(t, openChannel(t, dialAMQP(t, b)), "jobs"); string(d.Body) != "work" {
+		t.Errorf("the queue has %q", d.Body)
+	}
+}
+
+func TestALongCorrelationCrossesBetweenMQTTAndAMQP10(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	declare(t, openChannel(t, dialAMQP(t, b)), "service", nil)
+	device, answer := dialPaho(t, b, "site/7"), serverByAMQP10(true)(t, b, "service")
+	for _, size := range []int{183, 184, 255, 256, 5000} {
+		for _, id := range []string{strings.Repeat("\xff", size), strings.Repeat("a", size)} {
+			device.publish(&paho.Publish{Topic: "service", QoS: 1, Properties: &paho.PublishProperties{ResponseTopic: "site/7", CorrelationData: []byte(id)}})
+			answer()
+			if got := arrival(t, device.messages).Properties.CorrelationData; string(got) != id {
+				t.Errorf("%d times %q comes back as %.20q", size, id[0], got)
+			}
+		}
+	}
 }
 
 // The commit of a transaction routes records that were produced before the setting was made.

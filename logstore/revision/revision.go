@@ -68,4 +68,5 @@ const (
 	SortedAdoption  = 5 // a topic records that it was fetched, and a queue sorts what it adopts
 	Interruptions   = 5 // a requeued message says whether the broker has taken it from a consumer
 	CopiedEnvelopes = 5 // the broker's headers are marked where a Kafka producer has copied them
+	BinaryIDs       = 5 // a record has the bytes of a correlation id that AMQP has in its text form
 )

@@ -77,7 +77,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 
 func originOf(q *queue.Queue) message.Origin {
 	t := q.Topic()
-	return message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted()}
+	return message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted(), Exclusive: t.Owner != ""}
 }
 
 // cancel acts on basic.cancel. What was delivered stays the channel's until it is settled; a tag that nobody has is no error.

@@ -7,12 +7,13 @@ import (
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 const (
 	managementAddress = "/management"
 	// topicExchange has the topics of JMS, and those of the form /topic/KEY.
-	topicExchange = "amq.topic"
+	topicExchange = message.TopicExchange
 	// nameMax bounds names and routing keys, as in AMQP 0-9-1.
 	nameMax = 255
 )
@@ -52,38 +53,16 @@ func parseAddress(text string, isTopic bool) (address, error) {
 	return a, nil
 }
 
-func splitAddress(text string, isTopic bool) (a address, ok bool) {
-	path, hasForm := strings.CutPrefix(text, "/")
+func splitAddress(text string, isTopic bool) (address, bool) {
 	switch {
-	case !hasForm && isTopic:
+	case strings.HasPrefix(text, "/"):
+		a, ok := message.ParseAddress10(text)
+		return address{exchange: a.Exchange, key: a.Key, declares: a.Declares, bySubject: a.BySubject}, ok
+	case isTopic:
 		return address{exchange: topicExchange, key: text}, true
-	case !hasForm:
-		return address{key: text, declares: true}, true
 	}
-	form, rest, _ := strings.Cut(path, "/")
-	first, second, hasSecond := strings.Cut(rest, "/")
-	switch form {
-	case "queues":
-		name, err := url.PathUnescape(rest)
-		return address{key: name}, err == nil && !hasSecond
-	case "exchanges":
-		name, err1 := url.PathUnescape(first)
-		key, err2 := url.PathUnescape(second)
-		return address{exchange: name, key: key}, err1 == nil && err2 == nil && name != "" && !strings.Contains(second, "/")
-	case "queue":
-		return address{key: unescapeSlash(rest), declares: true}, true
-	case "amq":
-		return address{key: unescapeSlash(second)}, first == "queue"
-	case "topic":
-		return address{exchange: topicExchange, key: unescapeSlash(rest)}, true
-	case "exchange":
-		return address{exchange: unescapeSlash(first), key: unescapeSlash(second), bySubject: !hasSecond}, true
-	}
-	return a, false
+	return address{key: text, declares: true}, true
 }
-
-// unescapeSlash decodes a part of RabbitMQ 3's addresses, in which only a slash is encoded.
-func unescapeSlash(part string) string { return strings.ReplaceAll(part, "%2F", "/") }
 
 // queueAddress returns the address of a queue.
 func queueAddress(name string) string { return "/queues/" + url.PathEscape(name) }

@@ -218,8 +218,11 @@ func (p *producer) prepare(payload []byte, m *message.Published) error {
 // route routes a message into the intake's route, and declares its queue if the address says so.
 func (p *producer) route(m *message.Published) error {
 	c := p.l.s.c
-	if err := c.findRoute(m); err != nil || len(c.intake.route.Queues) > 0 || !p.target.isQueue() {
+	if err := c.findRoute(m); err != nil || !p.target.isQueue() {
 		return err
+	}
+	if to := &c.intake.route; len(to.Queues) > 0 && !(to.Missed && p.target.declares) {
+		return nil
 	}
 	// The queue is missing. A relay gives the message back, unless it may declare the queue.
 	if p.relays && !p.target.declares {

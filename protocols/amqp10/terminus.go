@@ -35,6 +35,9 @@ func (c *connection) findQueue(a address) error {
 	if a.declares && is[*topic.UnknownError](err) {
 		_, err = c.declare(queue.Declaration{Name: a.key, Durable: true})
 	}
+	if is[*topic.UnknownError](err) && c.srv.o.Router.IsReplyAddress(c.vhost, a.key) {
+		return nil // a server attaches to the reply-to of an MQTT caller
+	}
 	if is[*queue.LockedError](err) || is[*queue.InequivalentError](err) {
 		return nil
 	}

@@ -104,26 +104,50 @@ func (r *Router) prepare(ctx context.Context, rr *recordRouter) (*Version, error
 func (rr *recordRouter) routeRecord(r *Router, it *record.Iter) error {
 	rec := it.Record()
 	key, isRecordKey := rr.routingKey(rec)
+	if len(rr.exchange) == 0 {
+		return rr.routeAnswer(r, it, key)
+	}
 	if len(key) > nameMax {
 		reason := fmt.Sprintf("has a routing key of %d bytes; at most %d are allowed (%s)", len(key), nameMax, topic.ConfigRouteKey)
 		return &publish.RecordError{Index: it.Offset(), Reason: reason}
 	}
 	isText := utf8.Valid(key)
-	m := rr.converter.ToPublished(rec, it.Timestamp(), !isRecordKey || !isText || len(rr.exchange) == 0)
+	m := rr.converter.ToPublished(rec, it.Timestamp(), !isRecordKey || !isText)
 	m.Exchange, m.RoutingKey = rr.exchange, key
-	err := r.Route(rr.topic.Namespace, &m, &rr.route)
-	if len(rr.exchange) == 0 && errors.As(err, new(*InternalTopicError)) {
-		err, rr.route.Queues = nil, rr.route.Queues[:0] // a caller's reply-to may name any topic
-	}
-	if err != nil {
+	if err := r.Route(rr.topic.Namespace, &m, &rr.route); err != nil {
 		return rr.explain(err, it.Offset())
 	}
+	rr.finish(key, isText)
+	return nil
+}
+
+// routeAnswer is routeRecord for the default exchange. A caller has chosen the key, so no key is an
+// error of the producer's.
+func (rr *recordRouter) routeAnswer(r *Router, it *record.Iter, replyTo []byte) error {
+	if len(replyTo) > nameMax {
+		replyTo = nil
+	}
+	queue, _ := r.topics.FindBytes(rr.topic.Namespace, replyTo) // nil if it does not exist
+	withKey := queue == nil || !queue.IsMQTT()                  // a key would add a level to the caller's response topic
+	m := rr.converter.ToAnswer(it.Record(), it.Timestamp(), withKey, queue != nil && queue.Owner != "")
+	m.RoutingKey = replyTo
+	if err := r.Route(rr.topic.Namespace, &m, &rr.route); errors.As(err, new(*InternalTopicError)) {
+		rr.route.Queues = rr.route.Queues[:0]
+	} else if err != nil {
+		return rr.explain(err, it.Offset())
+	}
+	key := rr.route.Message.RoutingKey
+	rr.finish(key, utf8.Valid(key))
+	return nil
+}
+
+// finish gives the routed message a key that consumers can decode, and spares the record's topic.
+func (rr *recordRouter) finish(key []byte, isText bool) {
 	if !isText { // the bytes have chosen the queues, so that a hash exchange tells all keys apart
 		rr.text = message.AppendRoutingKey(rr.text[:0], key)
 		rr.route.Message.RoutingKey = rr.text
 	}
 	rr.route.Queues = without(rr.route.Queues, rr.topic.ID)
-	return nil
 }
 
 // routingKey returns the routing key that route.key chooses, and whether it is the record's key.

@@ -70,10 +70,15 @@ func (r *Router) checkingQueues(p *access.Principal, t *topic.Topic, check recor
 	rr := new(recordRouter)
 	rr.begin(t)
 	return func(index, timestamp int64, rec record.Record) error {
-		if key, _ := rr.routingKey(rec); len(key) > 0 && len(key) <= nameMax { // routing refuses a longer one
+		if key, _ := rr.routingKey(rec); len(key) > 0 && len(key) <= nameMax { // a longer one leads nowhere
 			queue, _ := r.topics.FindBytes(t.Namespace, key) // nil if it does not exist
 			if queue == nil || !queue.IsReadOnly() {         // routing leaves the broker's own topics out
 				if err := allowPut(p, queue, key); err != nil {
+					return err
+				}
+			}
+			if queue == nil {
+				if err := r.allowReply(p, t.Namespace, key, &rr.route); err != nil {
 					return err
 				}
 			}

@@ -49,6 +49,9 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 	}
 	if len(m.Exchange) == 0 {
 		err := r.routeByName(namespace, checked, to)
+		if err == nil && to.Missed && len(to.keys) == 1 && !to.deadLetter {
+			return r.routeReply(namespace, m, to)
+		}
 		if r.keepBCC(to); err != nil || m.Due == 0 || len(to.Queues) == 0 {
 			return err
 		}

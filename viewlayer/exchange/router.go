@@ -33,6 +33,7 @@ type Router struct {
 
 	policies    *policy.Table
 	subscribers Subscribers
+	callers     Callers
 	gate        publish.Gate
 	deadLetters DeadLetters
 

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"bytes"
 	"math"
 	"slices"
 	"unicode/utf8"
@@ -76,7 +77,9 @@ type headersSeen struct {
 	sections  []byte
 	deaths    Array
 	key, time Value
-	changed   [len(changing)]Value
+	// correlation is an id of Kafka or MQTT that is too long for the property.
+	correlation []byte
+	changed     [len(changing)]Value
 	// added are the other annotations behind SectionsHeader, which a consumer gave to a dead letter.
 	added   []Field
 	isAdded map[string]bool
@@ -87,6 +90,10 @@ func (s *headersSeen) read(headers Table) {
 		switch name, v := it.field.Name, it.field.Value; {
 		case isSections(name, v.Type()):
 			s.sections, _ = v.Bytes()
+		case string(name) == correlationName:
+			if t := v.Type(); (t == TypeText || t == TypeBytes) && len(v.raw[5:]) > binaryIDMax {
+				s.correlation = v.raw[5:]
+			}
 		case !isAnnotation(name):
 		case string(name) == HeaderDeath:
 			s.deaths, _ = v.Array()
@@ -241,7 +248,11 @@ func (c *AMQP10) appendProperties(dst []byte, seen *headersSeen) []byte {
 	if key, ok := seen.key.Text(); ok && group == nil && utf8.Valid(key) {
 		group = key
 	}
-	if p.Flags&mapped == 0 && group == nil {
+	correlation := p.CorrelationID
+	if correlation == nil {
+		correlation = seen.correlation
+	}
+	if p.Flags&mapped == 0 && group == nil && correlation == nil {
 		return dst
 	}
 	var replyTo []byte
@@ -256,7 +267,7 @@ func (c *AMQP10) appendProperties(dst []byte, seen *headersSeen) []byte {
 		dst = amqptype.AppendNull(dst)
 	}
 	dst = amqptype.AppendNull(amqptype.AppendNull(dst)) // to and subject
-	dst = appendID(appendOptional(dst, replyTo, amqptype.AppendString), p.CorrelationID)
+	dst = c.appendCorrelation(appendOptional(dst, replyTo, amqptype.AppendString), correlation)
 	dst = appendOptional(dst, p.ContentType, amqptype.AppendSymbol)
 	dst = appendOptional(dst, p.ContentEncoding, amqptype.AppendSymbol)
 	dst = amqptype.AppendNull(dst) // absolute-expiry-time
@@ -276,6 +287,18 @@ func appendOptional(dst, text []byte, as func(dst, text []byte) []byte) []byte {
 		return amqptype.AppendNull(dst)
 	}
 	return as(dst, validText(text))
+}
+
+// appendCorrelation is appendID for an id that may be binary although it is UTF-8, or in its text form.
+func (c *AMQP10) appendCorrelation(dst, id []byte) []byte {
+	var isTextForm bool
+	if c.texts, isTextForm = appendBinaryID(c.texts[:0], id); isTextForm {
+		return amqptype.AppendBinary(dst, c.texts)
+	}
+	if bytes.ContainsFunc(id, func(r rune) bool { return r < ' ' }) { // such as a counter
+		return amqptype.AppendBinary(dst, id)
+	}
+	return appendID(dst, id)
 }
 
 func appendID(dst, id []byte) []byte {

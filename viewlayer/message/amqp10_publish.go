@@ -145,8 +145,13 @@ func (c *AMQP10) readProperties(s *Sections) {
 	c.set(FlagAppID, s.groupID)
 	c.readID(FlagMessageID, headerMessageID, s.MessageID)
 	c.readID(FlagCorrelationID, headerCorrelationID, s.CorrelationID)
+	if id, _ := s.CorrelationID.Bytes(); s.CorrelationID.Kind() == amqptype.Binary && hasTextForm(id) {
+		c.setAppended(FlagCorrelationID, appendTextForm(c.texts, id))
+	}
 	if queue, ok := bytes.CutPrefix(s.ReplyTo, []byte(queuesPrefix)); ok {
 		c.setAppended(FlagReplyTo, appendUnescaped(c.texts, queue))
+	} else if a, ok := replyAddress(s.ReplyTo); ok && a.Exchange == "" && a.Key != "" {
+		c.setAppended(FlagReplyTo, append(c.texts, a.Key...))
 	} else {
 		c.set(FlagReplyTo, s.ReplyTo)
 	}

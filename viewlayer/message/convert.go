@@ -69,6 +69,7 @@ type Origin struct {
 
 	Streamed    bool // the consumer reads a stream, so every message shows its offset
 	Partitioned bool // the topic has several partitions, so a streamed message shows its own
+	Exclusive   bool // the queue belongs to one connection, as that for a caller's answers does
 }
 
 // told tells whether the queue's counters are added to the headers.
@@ -98,6 +99,9 @@ type Converter struct {
 	// Tombstones stores a null value for a message that was made of a tombstone. Programs before
 	// revision 5 take such a record for a Kafka producer's.
 	Tombstones bool
+	// BinaryIDs stores the bytes of a correlation id that is in its text form (correlation.go).
+	// Programs before revision 5 take such a record for a Kafka producer's.
+	BinaryIDs bool
 	// KeepSections leaves SectionsHeader in the headers of a message from AMQP 1.0. It is for a
 	// message that will be stored again.
 	KeepSections bool
@@ -123,6 +127,7 @@ type Converter struct {
 	decoded               []byte // the layout of the reserved header that is read
 	omit                  omissions
 	dropsKeys             bool // CC and BCC are left out
+	hadSections           bool // SectionsHeader was left out
 }
 
 const (
@@ -238,7 +243,13 @@ var reservedName = []byte(ReservedHeader)
 
 // appendProperties writes the property list, which is not empty, into the reserved header and the plain ones.
 func (c *Converter) appendProperties(props *Properties) {
-	c.meta = binary.BigEndian.AppendUint16(c.meta, props.Flags)
+	flags := props.Flags
+	if c.BinaryIDs && props.Has(FlagCorrelationID) {
+		if text, ok := appendBinaryID(c.text, props.CorrelationID); ok {
+			props.CorrelationID, c.text, flags = slices.Clip(text[len(c.text):]), text, flags|storedBinaryID
+		}
+	}
+	c.meta = binary.BigEndian.AppendUint16(c.meta, flags)
 	stored, plain := props.Flags&^readable, props.Flags&readable
 	for flag := nextFlag(stored, 0); flag != 0; flag = nextFlag(stored, flag) {
 		switch {
@@ -301,6 +312,7 @@ func (c *Converter) ToAMQP(rec record.Record, ts int64, o Origin, d *Delivered) 
 
 // convert fills d, and leaves out the entries that would make the headers table exceed c.room.
 func (c *Converter) convert(rec record.Record, ts int64, o *Origin, d *Delivered) {
+	c.hadSections = false
 	e := judge(&rec, c.spaceFor(&rec), c, o)
 	if e.source == fromAMQP {
 		*d = Delivered{Exchange: e.amqp.exchange, RoutingKey: e.amqp.routingKey, Properties: c.out, Body: rec.Value, blind: e.amqp.blind}

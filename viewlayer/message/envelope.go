@@ -104,6 +104,10 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 			flags = binary.BigEndian.Uint16(b)
 		}
 	}
+	binaryID := flags&(FlagCorrelationID|storedBinaryID) == FlagCorrelationID|storedBinaryID
+	if binaryID {
+		flags &^= storedBinaryID
+	}
 	own, e.first, e.priority = count-addressHeaders(first), first, NoPriority
 	entries := own - bits.OnesCount16(flags&readable)
 	if r.bad || entries < 0 || flags&flagContinued != 0 || flags&FlagHeaders == 0 && (entries > 0 || rec.Value == nil) {
@@ -139,7 +143,11 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 			if h.Value == nil || len(h.Value) > shortStringMax || readableProperty(h.Key) != flag {
 				return e, -1
 			}
-			c.putShort(h.Value)
+			if binaryID && flag == FlagCorrelationID {
+				c.putBinaryID(h.Value, flags, o != nil && o.Exclusive && len(e.exchange) == 0)
+			} else {
+				c.putShort(h.Value)
+			}
 		case flag == FlagHeaders:
 			if c != nil {
 				c.openTable(o)
@@ -241,6 +249,7 @@ func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count 
 				return false
 			}
 		case isSections(name, kind) && details == 0 && text != nil && !c.KeepSections:
+			c.hadSections = true
 		default:
 			mark, ok := len(c.out), false
 			if c.out, ok = appendValue(appendShort(c.out, name), kind, text, exact); !ok {

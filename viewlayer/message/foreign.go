@@ -18,6 +18,9 @@ type foreign struct {
 
 	priority   int
 	expiration []byte // nil if there is none
+
+	correlation []byte // the property correlation-id
+	textForm    []byte
 }
 
 // foreignHeader is a header of such a record.
@@ -70,6 +73,9 @@ func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (prop
 
 // property returns the value of a property that gather found.
 func (f *foreign) property(flag uint16) []byte {
+	if flag == FlagCorrelationID {
+		return f.correlation
+	}
 	for i := range f.headers {
 		if f.headers[i].property == flag {
 			return f.headers[i].value
@@ -143,6 +149,9 @@ func (c *Converter) abroad(rec record.Record, e *envelope, ts int64, o *Origin, 
 		}
 		return e.mqtt.stamped && bytes.Equal(name, stampName)
 	})
+	if c.foreign.correlate(o.Exclusive && len(d.Exchange) == 0 && c.isAnswer(flags), c.omit.answerHeader) {
+		flags |= FlagCorrelationID
+	}
 	if ts >= 0 && ts/1000 <= lastFormable { // the dates of Python and .NET end with the year 9999
 		flags |= FlagTimestamp
 	}

@@ -175,6 +175,10 @@ func (c *Converter) Republish(m *MQTT, p *Published) bool {
 	for i, value := range m.named() {
 		switch {
 		case *value == nil:
+		case value == &m.CorrelationData && needsTextForm(*value):
+			c.foreign.textForm = appendTextForm(c.foreign.textForm[:0], *value)
+			props.Flags, props.CorrelationID = props.Flags|FlagCorrelationID, c.foreign.textForm
+			c.headers = append(c.headers, record.RecordHeader{Key: mqttNames[i], Value: *value})
 		case len(*value) <= shortStringMax && utf8.Valid(*value):
 			flag := readableProperty(mqttNames[i])
 			props.Flags |= flag

@@ -78,6 +78,9 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 	}
 	m.Topic, m.Payload = a.keep(m.Topic), a.keep(rec.Value)
 	m.readHeaders(e.plain, e.count, userOnly, isText, a)
+	if e.source != fromMQTT {
+		m.addressResponse(a)
+	}
 	return true
 }
 
@@ -105,6 +108,10 @@ func (m *MQTT) readHeaders(headers record.HeaderIter, count, userOnly int, isTex
 	start := len(a.user)
 	for i := 0; i < count && headers.Next(); i++ {
 		h := headers.Header()
+		if i >= userOnly && m.CorrelationData == nil && string(h.Key) == headerCorrelationID &&
+			len(h.Value) > binaryIDMax && len(h.Value) <= math.MaxUint16 {
+			m.CorrelationData = a.keep(h.Value) // an id of AMQP 1.0 that no property can hold
+		}
 		if property := m.propertyFor(h, isText); property != nil && i >= userOnly {
 			*property = a.keep(h.Value)
 		} else if (i < userOnly || string(h.Key) != SectionsHeader) && isText(h.Key) && isText(h.Value) {

@@ -19,7 +19,7 @@ import (
 //	short    if k: the routing key; without a and k it is the record's key (with x; null is the
 //	         empty one) or the topic's name (without x)
 //	         if not p:
-//	uint16   the flags of the property list
+//	uint16   the flags of the property list, and storedBinaryID (correlation.go)
 //	         then, in the order of their flags, the properties that are there and not readable:
 //	headers        uvarint count of entries, then for each
 //	               uint8  the type letter, plus 0x80 if a byte of details follows

@@ -15,15 +15,27 @@ type omissions struct {
 	// copiedKeys leaves out every routing key that no publisher's rights were checked for: CC, BCC and
 	// the address of a Kafka record, whatever its envelope says, and CC and BCC from MQTT.
 	copiedKeys bool
+	// answerHeader is the header correlation-id of a Kafka server's answer, if the property has the id.
+	answerHeader bool
 }
 
 // ToPublished returns the properties and body of the AMQP message that an exchange gets of a Kafka
 // record with the time ts. They are valid until the converter's next call, and no longer than the
 // record. Without withKey, the message does not name the record's key.
 func (c *Converter) ToPublished(rec record.Record, ts int64, withKey bool) Published {
+	return c.toRouted(rec, ts, &Origin{}, omissions{routing: true, key: !withKey})
+}
+
+// ToAnswer is ToPublished for the default exchange. exclusive says that the record goes to an
+// exclusive queue.
+func (c *Converter) ToAnswer(rec record.Record, ts int64, withKey, exclusive bool) Published {
+	return c.toRouted(rec, ts, &Origin{Exclusive: exclusive}, omissions{routing: true, key: !withKey, answerHeader: true})
+}
+
+func (c *Converter) toRouted(rec record.Record, ts int64, o *Origin, omit omissions) Published {
 	var d Delivered
-	c.room, c.omit = 0, omissions{routing: true, key: !withKey}
-	c.convert(rec, ts, &Origin{}, &d)
+	c.room, c.omit = 0, omit
+	c.convert(rec, ts, o, &d)
 	c.omit = omissions{}
 	return Published{Properties: d.Properties, Body: d.Body, Tombstone: rec.Value == nil}
 }

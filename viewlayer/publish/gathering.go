@@ -102,6 +102,7 @@ func (g *Gathering) chooseHeaders() {
 		g.converter.TextHeaders = ok && log.AllHaveRevision(revision.TextHeaders)
 		g.converter.CloudEvents = ok && log.AllHaveRevision(revision.CloudEvents)
 		g.converter.Tombstones = ok && log.AllHaveRevision(revision.Tombstones)
+		g.converter.BinaryIDs = ok && log.AllHaveRevision(revision.BinaryIDs)
 	}
 }
 

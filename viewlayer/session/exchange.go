@@ -50,6 +50,21 @@ func (v *View) HasSubscribers(namespace string, routingKey []byte) bool {
 	return checkTopic(name) == nil && v.isSubscribed(filterPrefix+scoped(namespace, ""), string(name), name[0] != '$')
 }
 
+// awaitsAnswers reports whether a session subscribes to a topic as a caller does to its response
+// topic. A missing queue must stay missing for its publishers, whoever watches all topics. So the
+// filter "#" does not count, and for a topic of one level only that very filter does.
+func (v *View) awaitsAnswers(namespace string, name []byte) bool {
+	if !v.anyUnder(filterPrefix) || checkTopic(name) != nil {
+		return false
+	}
+	root := filterPrefix + scoped(namespace, "")
+	level, rest, more := strings.Cut(string(name), "/")
+	if !more {
+		return v.anyUnder(root + level + "\x00")
+	}
+	return v.isSubscribed(root+level+"/", rest, true) || name[0] != '$' && v.isSubscribed(root+"+/", rest, true)
+}
+
 // isSubscribed walks the sorted keys of all filters like a trie. parent is the key up to the level
 // that name begins with.
 func (v *View) isSubscribed(parent, name string, wildcards bool) bool {

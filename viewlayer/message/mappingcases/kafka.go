@@ -53,7 +53,8 @@ func FromKafka() []KafkaCase {
 		{
 			Name: "headers that no property can hold",
 			In:   record(h("content-type", long), Header{"message-id", nil}, Header{"correlation-id", b("\xff")}, h("type", "1"), h("type", "2"), h("user-id", "root"), h("priority", "9")),
-			AMQP: got("value", none, nil, Field{"content-type", long}, Field{"message-id", nil}, Field{"correlation-id", b("\xff")}, Field{"type", Array{"1", "2"}},
+			AMQP: got("value", message.Properties{Flags: message.FlagCorrelationID, CorrelationID: b("urn:binary:_w")}, nil,
+				Field{"content-type", long}, Field{"message-id", nil}, Field{"correlation-id", b("\xff")}, Field{"type", Array{"1", "2"}},
 				Field{"user-id", "root"}, Field{"priority", "9"}),
 		},
 		{
