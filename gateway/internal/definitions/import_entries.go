@@ -60,7 +60,11 @@ func (im *importing) readTopicPermission(f *api.Fields) (func() error, error) {
 	return func() error { return second(im.Table.SetTopicPermission(im.Ctx, im.By(), p)) }, cmp.Or(err, p.Check())
 }
 
+// defaultToDurable gives an entry the default of RabbitMQ's files, which is not that of its routes.
+func defaultToDurable(f *api.Fields) { f.Values["durable"] = f.Flag("durable", true) }
+
 func (im *importing) readExchange(f *api.Fields) (func() error, error) {
+	defaultToDurable(f)
 	d, err := ReadExchange(im.vhostOf(f), f.Required("name"), f)
 	if err != nil || d.Name == "" || strings.HasPrefix(d.Name, reservedPrefix) {
 		return nil, err
@@ -114,6 +118,7 @@ func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
 
 func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 	vhost, _ := im.findVhost(im.vhostOf(f))
+	defaultToDurable(f)
 	kind := normalizeQueue(f, vhost.DefaultQueueType)
 	d, err := ReadQueue(vhost.Name, f.Required("name"), f)
 	if err != nil {
