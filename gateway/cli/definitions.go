@@ -37,6 +37,7 @@ and their MQTT rules. Messages, topics that Kafka or MQTT made, and the users of
 'polylog backup' copies the whole log.
 
 With -rabbitmq the file has only what RabbitMQ 4.2 takes, and a warning names all that is left out for that.
+It also lacks guest and the user who runs the command, whose passwords here must not replace those there.
 
 ` + needsAdministrator,
 	}.command()
@@ -107,8 +108,15 @@ func exportDefinitions(fs *flag.FlagSet) apiAction {
 		for _, warning := range file.Warnings {
 			warn(warning.What)
 		}
+		var caller struct{ Name string }
 		if err == nil && *rabbitMQ {
-			answer, err = forRabbitMQ(answer, strings.Split(*plugins, ","), warn)
+			var text []byte
+			if text, err = r.send(http.MethodGet, apiPath("whoami"), nil); err == nil {
+				err = decode(text, &caller)
+			}
+		}
+		if err == nil && *rabbitMQ {
+			answer, err = forRabbitMQ(answer, strings.Split(*plugins, ","), caller.Name, warn)
 		}
 		var text bytes.Buffer
 		if err == nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/config"
 )
 
 // RabbitMQ stops an import at the first entry that it refuses. These tables say what 4.2 takes.
@@ -103,7 +104,7 @@ type trimming struct {
 }
 
 // forRabbitMQ returns a file that RabbitMQ with these plugins takes, and warns of all that it lacks.
-func forRabbitMQ(text []byte, plugins []string, warn func(string)) ([]byte, error) {
+func forRabbitMQ(text []byte, plugins []string, caller string, warn func(string)) ([]byte, error) {
 	t := &trimming{plugins: plugins, warn: warn, queues: map[string]int64{}}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
@@ -118,6 +119,8 @@ func forRabbitMQ(text []byte, plugins []string, warn func(string)) ([]byte, erro
 			t.leave("the list "+section, "RabbitMQ has no such credentials or rights")
 		}
 	}
+	t.leaveUser(config.GuestUser, "it is built in here, and RabbitMQ may have deleted it or changed its password")
+	t.leaveUser(caller, "an import does not change the user who runs it, so RabbitMQ may know it with another password")
 	t.filter("users", t.trimUser)
 	t.filter("permissions", t.trimPermission)
 	t.filter("topic_permissions", t.trimPermission)
@@ -148,6 +151,16 @@ func (t *trimming) leave(what, why string) bool {
 func (t *trimming) hasPlugin(what, feature string) bool {
 	plugin := pluginOf[feature]
 	return plugin == "" || slices.Contains(t.plugins, plugin) || t.leave(what, "-plugins "+plugin+" keeps it")
+}
+
+// leaveUser takes out a user that need not have come from RabbitMQ, together with its permissions.
+func (t *trimming) leaveUser(name, why string) {
+	t.filter("users", func(u definition) bool {
+		return u.text("name") != name || t.leave(u.named("user")+", with its permissions,", why)
+	})
+	for _, section := range []string{"permissions", "topic_permissions"} {
+		t.filter(section, func(p definition) bool { return p.text("user") != name })
+	}
 }
 
 // trimUser takes away a hash that RabbitMQ cannot read. The user stays, because permissions name it.
