@@ -17,12 +17,15 @@ type Topic struct {
 	Source     string            `json:"source"` // tells the topic from all others of its name
 	Partitions int               `json:"partitions"`
 	Settings   map[string]string `json:"settings,omitempty"`
+	// Reset names the settings that an earlier run may have copied, and that the source lacks now.
+	Reset []string `json:"reset,omitempty"`
 }
 
 // State says how far a topic is imported.
 type State struct {
 	Name     string   `json:"name"`
 	Source   string   `json:"source"`
+	Starts   []int64  `json:"starts"`  // the first record of each partition, or else its end
 	Ends     []int64  `json:"ends"`    // the next offset of each partition
 	Records  int64    `json:"records"` // that the topic has now
 	Finished bool     `json:"finished"`

@@ -134,6 +134,9 @@ func (k *Kafka) round(ctx context.Context) error {
 	if err := k.copyRecords(ctx, until); err != nil {
 		return err
 	}
+	if err := k.readStates(ctx); err != nil { // the copy may have moved the partitions' starts
+		return err
+	}
 	if err := k.writeGroups(ctx); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package importer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -46,13 +47,11 @@ func (k *Kafka) copyACLs(ctx context.Context) error {
 			case in.PermissionType == kmsg.ACLPermissionTypeDeny: // without it, the others would allow too much
 				return lastingf("an ACL that denies %q access to %q cannot be copied: %v; -acls=false leaves all out", in.Principal, r.ResourceName, err)
 			default:
-				k.warnOnce("an ACL of %q on %q is left out: %v", in.Principal, r.ResourceName, err)
+				k.leave(fmt.Sprintf("an ACL of %q on %q", in.Principal, r.ResourceName), err)
 			}
 		}
 	}
-	if acls = k.withoutLockout(acls); len(acls) == 0 {
-		return nil
-	}
+	acls = k.withoutLockout(acls)
 	var answer struct{ Warnings []string }
 	route, verb := "acls", "copied"
 	if k.DryRun {
@@ -62,6 +61,11 @@ func (k *Kafka) copyACLs(ctx context.Context) error {
 		return err
 	}
 	k.warnAll(answer.Warnings)
+	if len(acls) == 0 {
+		return nil
+	}
+	k.warnOnce("Kafka does not tell of the rights that super.users and allow.everyone.if.no.acl.found give, so they are NOT copied; " +
+		"give such users permissions or ACLs here")
 	k.sayf("ACLs %s: %d", verb, len(acls))
 	return nil
 }

@@ -85,7 +85,7 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 		in := importapi.Offsets{Group: group, Topic: t.wish.Name}
 		for _, p := range t.partitions[:min(len(t.partitions), len(t.state.Ends))] { // a finished topic grows no more
 			if o, found := committed[p.index]; found && o.Err == nil && o.At >= 0 {
-				in.Offsets = append(in.Offsets, importapi.Offset{Partition: p.index, Offset: min(o.At, p.next), Metadata: o.Metadata})
+				in.Offsets = append(in.Offsets, importapi.Offset{Partition: p.index, Offset: p.inRange(o.At), Metadata: o.Metadata})
 				exact = exact && o.At <= p.next
 				if o.At > p.end {
 					k.warnOnce("group %q has offset %d in %v, which is beyond its end at the source; here it gets the end", group, o.At, p)
@@ -97,6 +97,15 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 		}
 	}
 	return all, exact
+}
+
+// inRange returns the offset at which a group reads here what it would read at the source. Aborted
+// records and markers are not copied, so a partition that begins with them starts later here.
+func (p *kafkaPartition) inRange(offset int64) int64 {
+	if starts := p.topic.state.Starts; offset >= p.start && int(p.index) < len(starts) {
+		offset = max(offset, starts[p.index])
+	}
+	return min(offset, p.next)
 }
 
 // writeGroups gives the node the offsets that have changed.

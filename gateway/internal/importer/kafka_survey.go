@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -110,7 +111,7 @@ func (k *Kafka) compare(t *kafkaTopic) error {
 		case p.end < p.next: // a second import may have been faster, so this may pass
 			return fmt.Errorf("%v ends at offset %d at the source, and at %d here: the source has lost records", p, p.end, p.next)
 		case p.next > 0 && p.start > p.next:
-			k.warnOnce("the source has removed the offsets %d to %d of %v before they were copied", p.next, p.start-1, p)
+			k.leave(fmt.Sprintf("the offsets %d to %d of %v", p.next, p.start-1, p), errors.New("the source has removed them before they were copied"))
 		}
 	}
 	return nil
@@ -256,6 +257,10 @@ func (k *Kafka) readSettings(ctx context.Context) error {
 				t.wish.Settings[c.Name] = *c.Value
 			}
 		}
+		t.wish.Reset = slices.DeleteFunc(slices.Clone(copiedIfSet), func(name string) bool {
+			_, isSet := t.wish.Settings[name]
+			return isSet
+		})
 	}
 	return nil
 }

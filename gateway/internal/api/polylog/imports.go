@@ -101,6 +101,8 @@ func (c *call) importState(t *topic.Topic) importapi.State {
 	s.Finished = s.Source != "" && !t.Importing
 	for i, sh := range t.Shards {
 		live, _ := c.Store.Live(sh) // a deleted topic has none
+		first, _, _ := c.Store.Bounds(sh)
+		s.Starts = append(s.Starts, first)
 		s.Ends, s.Records = append(s.Ends, publish.ImportedEnd(c.Store, t, i)), s.Records+live
 	}
 	return s
@@ -135,7 +137,9 @@ func (c *call) importTopic() (any, error) {
 		t, err = c.Topics.Create(c.Ctx, spec)
 	}
 	if err == nil {
-		t, err = c.adjustImported(t, &spec, wish.Source, dryRun)
+		resets, told := onlyHere(t, &wish)
+		warnings = append(warnings, told...)
+		t, err = c.adjustImported(t, &spec, wish.Source, resets, dryRun)
 	}
 	if err != nil {
 		return nil, err
@@ -143,6 +147,26 @@ func (c *call) importTopic() (any, error) {
 	state := c.importState(t)
 	state.Warnings = warnings
 	return state, nil
+}
+
+// onlyHere names the settings that an unfinished topic has and its source lacks. It resets only
+// those that the import asks for, because the operator may have set the others here.
+func onlyHere(t *topic.Topic, wish *importapi.Topic) (resets []topic.Change, warnings []string) {
+	if !t.Importing {
+		return nil, nil
+	}
+	own := t.OwnConfig()
+	for _, name := range slices.Sorted(maps.Keys(own)) {
+		if _, atSource := wish.Settings[name]; atSource {
+			continue
+		}
+		fate := "it stays until `polylog topic set` resets it"
+		if slices.Contains(wish.Reset, name) {
+			fate, resets = "the import resets it", append(resets, topic.Change{Op: topic.Reset, Name: name})
+		}
+		warnings = append(warnings, fmt.Sprintf("topic '%s' has %s=%s here, and not at the source: %s", t.Name, name, own[name], fate))
+	}
+	return resets, warnings
 }
 
 // setImported adds a setting of the source to the spec, unless this broker cannot serve it.
@@ -154,7 +178,7 @@ func (c *call) setImported(spec *topic.Spec, name, value string) error {
 }
 
 // adjustImported makes an existing topic what the spec says. It leaves a finished import alone.
-func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, dryRun bool) (_ *topic.Topic, err error) {
+func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, changes []topic.Change, dryRun bool) (_ *topic.Topic, err error) {
 	if err := c.Topics.CheckImport(t, source); err != nil {
 		return nil, err
 	}
@@ -165,7 +189,6 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, d
 	if len(t.Shards) > spec.Partitions { // keys would go to other partitions than before
 		return nil, api.BadRequest("topic '%s' has %d partitions here, and %d at the source", t.Name, len(t.Shards), spec.Partitions)
 	}
-	var changes []topic.Change
 	for name, value := range spec.Config {
 		if t.Config[name] != value {
 			changes = append(changes, topic.Change{Op: topic.Set, Name: name, Value: value})

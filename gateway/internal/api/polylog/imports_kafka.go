@@ -123,7 +123,8 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (further err
 	return further
 }
 
-// importACLs adds ACLs, and warns of their principals that cannot log in.
+// importACLs adds ACLs, and warns of their principals that cannot log in and of the ACLs that
+// only the vhost has.
 func (c *call) importACLs() (any, error) {
 	var acls []access.ACL
 	if err := c.decodeBody(&acls); err != nil {
@@ -145,8 +146,32 @@ func (c *call) importACLs() (any, error) {
 	for _, name := range slices.Compact(unknown) {
 		warnings = append(warnings, fmt.Sprintf("%q has ACLs and is no user here; Kafka does not give out passwords, so add it with `polylog user add`", name))
 	}
+	warnings = append(warnings, c.aclsOnlyHere(acls)...)
 	if c.Parameters.IsDryRun() {
 		acls = nil
 	}
 	return object{"warnings": warnings}, definitions.AddACLs(c.Call, acls)
+}
+
+// aclsOnlyHere names the vhost's ACLs that are not among the source's. They stay, because they may
+// have been created here.
+func (c *call) aclsOnlyHere(source []access.ACL) (warnings []string) {
+	const namedMax = 20
+	atSource := map[access.ACL]bool{}
+	for _, a := range source {
+		atSource[a] = true
+	}
+	others := c.Table.ACLs(c.Vhost, func(a access.ACL) bool { return !atSource[a] })
+	for _, a := range others[:min(len(others), namedMax)] {
+		verb := "allows"
+		if a.Deny {
+			verb = "denies"
+		}
+		warnings = append(warnings, fmt.Sprintf("an ACL that %s %q %v on %v %q is here and not at the source; if it was removed there, delete it here",
+			verb, a.Principal, a.Operation, a.Kind, a.Name))
+	}
+	if more := len(others) - namedMax; more > 0 {
+		warnings = append(warnings, fmt.Sprintf("%d further ACLs are here and not at the source", more))
+	}
+	return warnings
 }
