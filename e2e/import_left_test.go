@@ -42,9 +42,9 @@ func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
 	there.addClosedVhost()
 
 	importSays(t, b, line+" -dry-run", 1, closedVhostIsLeft, "'full' in vhost 'shop' has 3 messages at the source and 2 here, and a length limit of 3")
-	importSays(t, b, line+" -finish -patience 10s", 1, "has left 3 objects", "shop jobs 10 0 10 0 10 queue", closedVhostIsLeft,
+	importSays(t, b, line+" -finish -patience 10s", 1, "has left 4 objects", "shop jobs 10 0 10 0 10 queue", closedVhostIsLeft,
 		"left: queue 'large' in vhost 'shop'", "amqp.message_max", "left: queue 'full' in vhost 'shop': the queue is at its length limit here",
-		"'held' in vhost 'shop' has 1 unacknowledged messages at the source")
+		"left: queue 'held' in vhost 'shop': it has 1 unacknowledged messages at the source")
 	here.wantNumbered("jobs", 0, 10, nil)
 	here.wantNumbered("large", 0, 2, nil)
 	here.wantNumbered("full", 0, 3, nil)

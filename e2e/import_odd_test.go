@@ -75,8 +75,8 @@ func TestRealRabbitMQMovesIntoAClusterWithOddObjects(t *testing.T) {
 	foreseen := []string{closedVhostIsLeft, "left: queue '__claims' in vhost '/'", "left: exchange 'recent' in vhost 'shop'",
 		"'full' in vhost 'shop' has 11 messages at the source", "'session' in vhost 'shop' expires here", "'owned' in vhost 'shop' has consumers"}
 	importSays(t, b, line+" -dry-run", 1, append(foreseen, "would leave 3 objects")...)
-	importSays(t, b, line+" -finish", 1, append(foreseen, "has left 6 objects", "left: queue 'huge'", "left: queue 'full'", "left: queue 'owned'",
-		"'held' in vhost 'shop' has 1 unacknowledged", "30 stream, finished")...)
+	importSays(t, b, line+" -finish", 1, append(foreseen, "has left 7 objects", "left: queue 'huge'", "left: queue 'full'", "left: queue 'owned'",
+		"left: queue 'held' in vhost 'shop': it has 1 unacknowledged", "30 stream, finished")...)
 	for queue, n := range map[string]int{"jobs": 3000, "huge": 2, "session": 5, "full": 10} {
 		here.wantNumbered(queue, 0, n, nil)
 	}

@@ -36,27 +36,27 @@ func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
 	})
 	startCommand(t, source, "topic create -vhost shop sales").ends(t, 0)
 	startCommand(t, source, "topic create clicks").ends(t, 0)
+	declare(t, openChannel(t, dialAMQP(t, source)), "jobs", nil)
 	dialPaho(t, source, "nothing").publish(&paho.Publish{Topic: "dev/pump", Payload: []byte("on"), QoS: 1, Retain: true})
 
 	for kind, c := range map[string]struct {
 		arguments string
+		status    int
 		words     []string
 	}{
-		// Each list ends at the next warning, so it has no other names.
-		"rabbitmq": {"http://mover:" + sourcePassword + "@" + source.HTTP + " -vhosts shop -except-queues log", []string{
-			"these topics and their bindings: 'sales' in vhost 'shop' warning:",
-			"the acknowledged records of these queues: 'kept' in vhost 'shop' warning:",
-			"wait for a retry in these queues: 'later' in vhost 'shop'",
+		"rabbitmq": {"http://mover:" + sourcePassword + "@" + source.HTTP + " -vhosts shop -except-queues log", 1, []string{
+			"left: topic 'sales' in vhost 'shop'", "left: the acknowledged records of queue 'kept' in vhost 'shop'",
+			"left: the retries of queue 'later' in vhost 'shop'", "3 objects",
 		}},
-		"kafka":     {source.Kafka + " -topics clicks -acls=false", []string{"the bindings of topics"}},
-		"mosquitto": {"mqtt://" + source.MQTT, []string{"sessions, with their subscriptions"}},
+		"kafka":     {source.Kafka + " -topics clicks|jobs -acls=false", 1, []string{"the bindings of topics", "left: the queue of topic 'jobs'", "1 object"}},
+		"mosquitto": {"mqtt://" + source.MQTT, 0, []string{"sessions, with their subscriptions"}},
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			for _, flag := range []string{" -dry-run", ""} {
 				run := startImport(t, b, kind+" "+c.arguments+flag)
-				run.ends(t, 0, append(c.words, polylogWarning, "docs/sizing.md#split-vhosts-over-clusters")...)
-				if _, end, _ := strings.Cut(run.out.String(), polylogReminder); end == "" || strings.Count(end, "\n") > 2 {
+				run.ends(t, c.status, append(c.words, polylogWarning, "docs/sizing.md#split-vhosts-over-clusters")...)
+				if _, end, _ := strings.Cut(run.out.String(), polylogReminder); end == "" || strings.Contains(end, "warning:") {
 					t.Errorf("the reminder is not at the end:\n%s", &run.out)
 				}
 			}
@@ -81,7 +81,7 @@ func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
 	}
 
 	const heldUp = " in vhost '/': an open Kafka transaction has held up its messages"
-	line := "rabbitmq http://mover:" + sourcePassword + "@" + source.HTTP + " -vhosts /"
+	line := "rabbitmq http://mover:" + sourcePassword + "@" + source.HTTP + " -vhosts / -except-queues clicks"
 	importSays(t, b, line+" -dry-run", 0, "'jobs' in vhost '/' has an open Kafka transaction", "'log' in vhost '/' has an open Kafka transaction")
 	kafka := startImport(t, b, "kafka "+source.Kafka+" -topics clicks -acls=false -finish")
 	importSays(t, b, line+" -finish", 1, "'jobs'"+heldUp, "'log'"+heldUp, "/ fine 1 0 1 0 1 queue")

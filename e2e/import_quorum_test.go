@@ -76,7 +76,7 @@ func importReturnsNothing(t *testing.T, there rabbitSide) {
 	must(t, errors.Join(publishNumbered(ch, "full", 0, 20), publishNumbered(ch, "long", 0, 3000)))
 
 	// Ctrl-C ends the wait for room, and then -patience does.
-	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http + " -definitions=false"
+	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http + " -definitions=false -read-by 0-9-1"
 	follower := startImport(t, b, line+" -follow")
 	awaitReady(t, local, "large", 6)
 	awaitReady(t, local, "full", 3)
@@ -115,7 +115,7 @@ func TestRealRabbitMQMovesInAtTheDeliveryLimitUnderKills(t *testing.T) {
 	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http
 	importSays(t, b, line, 0)
 	must(t, errors.Join(publishNumbered(ch, "zero", 0, n), publishNumbered(ch, "one", 0, n)))
-	line += " -definitions=false"
+	line += " -definitions=false -read-by 0-9-1"
 	for range kills {
 		before := ready(t, ch, "zero")
 		kill := spawnImport(t, b, line)

@@ -140,7 +140,7 @@ func TestImportSpeedBesideTheShovel(t *testing.T) {
 		}
 		must(t, publishNumbered(ch, queue, 0, 1))
 	}
-	ours := importRate(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -queues first", n)
+	ours := importRate(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -queues first -read-by 0-9-1", n)
 	ch = rabbitSide{t, b.AMQP, b.HTTP}.channel()
 	if int64(ready(t, ch, "first")) != n {
 		t.Fatal("the import has not brought all messages")

@@ -11,6 +11,12 @@ import (
 // BodyMax bounds a request. It has room for the largest batch, also in base64.
 const BodyMax = 96 << 20
 
+// Abilities say what a node does with the fields that an earlier release would ignore. It tells them
+// when it opens a topic, or checks a queue.
+type Abilities struct {
+	KeepsSections bool `json:"keeps_sections,omitempty"` // see Messages.HasSections
+}
+
 // Topic asks for a topic to be imported. The answer is a State.
 type Topic struct {
 	Name       string            `json:"name"`
@@ -23,6 +29,7 @@ type Topic struct {
 
 // State says how far a topic is imported.
 type State struct {
+	Abilities
 	Name     string   `json:"name"`
 	Source   string   `json:"source"`
 	Starts   []int64  `json:"starts"`  // the first record of each partition, or else its end
@@ -73,6 +80,7 @@ type Finish struct {
 
 // Stored says how many of the first messages are durable. A full queue takes fewer than all.
 type Stored struct {
+	Abilities
 	Messages int `json:"messages"`
 	// Expires is for how many milliseconds the queue may now be unused, or 0 for ever.
 	Expires int64 `json:"expires_ms,omitempty"`

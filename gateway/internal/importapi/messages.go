@@ -21,9 +21,11 @@ type Messages struct {
 	Token []byte `json:"token,omitempty"`
 	// Taken says that the messages could be lost if they went back to the source. A queue stores them
 	// beyond its length limit and amqp.message_max, and answers with its room.
-	Taken    bool      `json:"taken,omitempty"`
-	From     int64     `json:"from,omitempty"` // where a stream ends
-	Messages []Message `json:"-"`
+	Taken bool `json:"taken,omitempty"`
+	// HasSections says that the properties were converted from AMQP 1.0, and keep its sections.
+	HasSections bool      `json:"has_sections,omitempty"`
+	From        int64     `json:"from,omitempty"` // where a stream ends
+	Messages    []Message `json:"-"`
 }
 
 // Message is an AMQP message, with its properties as they are on the wire.

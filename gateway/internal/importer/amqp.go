@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -165,8 +166,8 @@ func (c *amqpConn) close() error {
 	return err
 }
 
-// giveBack requeues the consumer's messages and ends the connection. A connection that just breaks
-// would count as a failed delivery for each message, and might lose the last acknowledgements.
+// giveBack requeues the consumer's messages. A connection that just breaks would count as a failed
+// delivery for each message, and might lose the last acknowledgements.
 func (c *amqpConn) giveBack() error {
 	if _, err := answerOf[*wire.BasicCancelOk](c, onlyChannel, &wire.BasicCancel{ConsumerTag: c.consumerTag()}); err != nil {
 		return err
@@ -174,10 +175,7 @@ func (c *amqpConn) giveBack() error {
 	if err := c.acknowledge(); err != nil {
 		return err
 	}
-	if err := c.send(onlyChannel, &wire.BasicNack{Multiple: true, Requeue: true}); err != nil {
-		return err
-	}
-	return c.close()
+	return c.send(onlyChannel, &wire.BasicNack{Multiple: true, Requeue: true})
 }
 
 // drop frees the connection. It is called once, also after close.
@@ -245,10 +243,20 @@ func readEvent(frames *wire.Reader) (e amqpEvent, err error) {
 // closedBy tells refusals from failures that may pass. A queue whose node is down gives 404.
 func closedBy(code uint16, text []byte) error {
 	err := fmt.Errorf("the source says %d %s", code, text)
+	if isAtConnectionLimit(string(text)) {
+		return err
+	}
 	if c := wire.Code(code); c == wire.AccessRefused || c == wire.NotAllowed || c == wire.ResourceLocked || c == wire.NotImplemented {
 		return lasting{err}
+	} else if c == wire.InternalError {
+		return fmt.Errorf("%w: %w", errSourceFailed, err)
 	}
 	return err
+}
+
+// isAtConnectionLimit finds a refusal that passes when other clients leave. It has no code of its own.
+func isAtConnectionLimit(text string) bool {
+	return strings.Contains(text, "connection limit") || strings.Contains(text, "limit max-connections")
 }
 
 func readContent(frames *wire.Reader) (m importapi.Message, size uint64, err error) {
@@ -282,15 +290,11 @@ type deliveries struct {
 	length      *wire.QueueDeclareOk
 	paused      bool  // the run has ended because no further message came in time
 	cancelled   bool  // the source has confirmed basic.cancel
-	tooLarge    error // the last message has no body, because the log could not take it
-}
+	refused     error // why the message behind these cannot be taken
 
-// storable returns the messages before one that is too large.
-func (d *deliveries) storable() []importapi.Message {
-	if d.tooLarge != nil {
-		return d.messages[:len(d.messages)-1]
-	}
-	return d.messages
+	// These are of deliveries by AMQP 1.0, which have no tags.
+	ids         []uint32
+	hasSections bool
 }
 
 const (
@@ -318,12 +322,12 @@ func (c *amqpConn) gather(maxBytes int) (d deliveries, err error) {
 				if len(d.messages) == 0 {
 					timer.Reset(gatherTime)
 				}
-				d.messages, d.tags, d.redelivered = append(d.messages, e.content), append(d.tags, m.DeliveryTag), append(d.redelivered, m.Redelivered)
-				maxBytes -= len(e.content.Body) + len(e.content.Properties)
 				if e.size > record.MaxBatchSize {
-					d.tooLarge = lastingf("a message has %d bytes, and the log takes at most %d", e.size, record.MaxBatchSize)
+					d.refused = lastingf("a message has %d bytes, and the log takes at most %d", e.size, record.MaxBatchSize)
 					return d, nil
 				}
+				d.messages, d.tags, d.redelivered = append(d.messages, e.content), append(d.tags, m.DeliveryTag), append(d.redelivered, m.Redelivered)
+				maxBytes -= len(e.content.Body) + len(e.content.Properties)
 			case *wire.QueueDeclareOk:
 				d.length = m
 			case *wire.BasicCancelOk:

@@ -114,6 +114,17 @@ func (j *Job) post(ctx context.Context, vhost, route string, body, answer any) (
 	return json.Unmarshal(text, answer)
 }
 
+// get asks the node.
+func (j *Job) get(ctx context.Context, path string, answer any) error {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	text, err := j.Call(ctx, http.MethodGet, path, nil)
+	if err == nil && json.Unmarshal(text, answer) != nil {
+		err = errors.New("the answer at -http is not that of a Polylog")
+	}
+	return err
+}
+
 // States returns the topics of a vhost that are or were imported.
 func (j *Job) States(ctx context.Context, vhost string) (states []importapi.State, err error) {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)

@@ -252,6 +252,9 @@ func (k *Kafka) readSettings(ctx context.Context) error {
 		}
 		t.wish.Settings = map[string]string{}
 		for _, c := range d.Configs {
+			if c.Name == topic.ConfigAckPolicy && c.Value != nil && *c.Value != topic.Retain.String() { // only a Polylog has it
+				k.leave("the queue of "+topicObject(t.name), errors.New("its records come as a plain topic, without their acknowledgements and bindings"))
+			}
 			if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(alwaysCopied, c.Name) ||
 				c.Source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, c.Name)) {
 				t.wish.Settings[c.Name] = *c.Value

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // The trouble of one queue, topic, group or definition does not end an import. The job leaves that
@@ -64,3 +65,18 @@ func (j *Job) Left() (lines []string) {
 }
 
 const leftState = "LEFT, see below"
+
+// namesShown bounds a warning's names, because a source can have thousands of objects.
+const namesShown = 20
+
+// warnOfOnlyHere names objects of one kind that the node has and the source lacks.
+func (j *Job) warnOfOnlyHere(kind string, names []string) {
+	if len(names) == 0 {
+		return
+	}
+	slices.Sort(names)
+	if more := len(names) - namesShown; more > 0 {
+		names = append(names[:namesShown], fmt.Sprintf("and %d more", more))
+	}
+	j.warnOnce("these %s are here and not at the source, and STAY; if they were removed there, delete them here: %s", kind, strings.Join(names, ", "))
+}

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
 // An import sees its source through one protocol, and a Polylog has more than any protocol shows. So
@@ -38,36 +39,31 @@ func (j *Job) Remind() {
 	}
 }
 
-// checkForPolylog also names the objects of which the source's list of queues tells.
-func (r *RabbitMQ) checkForPolylog(ctx context.Context, file definitions) {
+// checkForPolylog also leaves the objects of which the source's list of queues tells.
+func (r *RabbitMQ) checkForPolylog(ctx context.Context) {
 	if r.source.Product != polylog {
 		return
 	}
 	r.warnOfPolylog(rabbitMQLacks)
-	facts, defined := r.readFacts(ctx), map[[2]string]bool{}
-	file.filter("queues", func(e entry) bool {
-		defined[[2]string{e.Vhost, e.Name}] = true
-		return true
-	})
-	var topics, keeping, retrying []string
+	if r.ReadBy == ReadBy091 {
+		r.warnOnce("a message that was published by AMQP 1.0 comes as 0-9-1 shows it, unless you give -read-by %s", ReadByBoth)
+	}
+	facts := r.readFacts(ctx)
 	for key, f := range facts {
-		if !r.Vhosts.matches(f.Vhost) {
+		q := &rabbitQueue{vhost: f.Vhost, name: f.Name}
+		if !r.Vhosts.matches(f.Vhost) || !r.Queues.matches(f.Name) {
 			continue
 		}
-		name := (&rabbitQueue{vhost: f.Vhost, name: f.Name}).String()
-		if f.Type == "stream" && !defined[key] { // the list shows each topic as a stream
-			topics = append(topics, name)
-		}
-		if f.Type != "stream" && f.Polylog.AckPolicy != "delete" {
-			keeping = append(keeping, name)
+		if f.Type == "stream" && !r.defined[key] { // the list shows each topic as a stream
+			r.leave(importapi.Object("topic", f.Name, f.Vhost), errors.New("this import carries no topics and none of their bindings"))
 		}
 		if f.Polylog.Delayed > 0 {
-			retrying = append(retrying, name)
+			r.leave("the retries of "+q.object(), fmt.Errorf("%d messages wait for theirs at the source", f.Polylog.Delayed))
+		}
+		if f.Type != "stream" && f.Polylog.AckPolicy != "delete" {
+			r.leave("the acknowledged records of "+q.object(), errors.New("AMQP does not show them, nor the offsets of their groups"))
 		}
 	}
-	r.warnOfNames("these topics and their bindings", topics)
-	r.warnOfNames("the acknowledged records of these queues", keeping)
-	r.warnOfNames("the messages that wait for a retry in these queues", retrying)
 	for _, q := range r.queues {
 		if f, known := facts[[2]string{q.vhost, q.name}]; known {
 			r.noteObstacles(q, f)
@@ -117,20 +113,6 @@ func (r *RabbitMQ) leaveHeldUp(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// namesShown bounds a warning's names, because a source can have thousands of topics.
-const namesShown = 20
-
-func (j *Job) warnOfNames(what string, names []string) {
-	if len(names) == 0 {
-		return
-	}
-	slices.Sort(names)
-	if more := len(names) - namesShown; more > 0 {
-		names = append(names[:namesShown], fmt.Sprintf("and %d more", more))
-	}
-	j.warnOnce("the import does not carry %s: %s", what, strings.Join(names, ", "))
 }
 
 // checkForPolylog asks the source to explain a topic's flush.ms, because Kafka's protocol has no name

@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -26,10 +27,13 @@ type RabbitMQ struct {
 	User, Password string
 	Vhosts, Queues Pattern
 	Definitions    bool
+	ReadBy         string // the protocols by which messages are read; if empty, the source decides
 
-	source     overview
-	queues     []*rabbitQueue
-	batchBytes int
+	source                  overview
+	queues                  []*rabbitQueue
+	unread                  []*rabbitQueue     // the chosen queues whose messages stay
+	defined                 map[[2]string]bool // all queues of the definitions, by vhost and name
+	queueTurns, streamTurns *turns
 }
 
 // rabbitQueue is a queue or stream of the source.
@@ -46,9 +50,19 @@ type rabbitQueue struct {
 	consumers   uint32 // at the source when it was last asked
 	wasHeld     bool   // other clients held messages when the command began
 
-	dropsReturned bool // its delivery limit may be 0
+	deliveryLimit int64      // the lowest that it may have
+	known         []sighting // its first messages, which the import has looked at and returned
+	suspects      int        // so many of its next messages may include one that the source cannot convert
 
-	withheld error // why a Polylog delivered nothing from it when the command began
+	withheld  error     // why the import gets nothing from it, as known when the command began
+	otherExit string    // by what else messages leave it at the source, if the source tells
+	served    time.Time // when the source last delivered from it, or had nothing
+
+	// These are for its turns (rabbitmq_turns.go).
+	isResting  atomic.Bool
+	woken      chan struct{}
+	visitEvery time.Duration // 0 if it does not expire at the source
+	visited    time.Time
 }
 
 func (q *rabbitQueue) String() string { return fmt.Sprintf("'%s' in vhost '%s'", q.name, q.vhost) }
@@ -73,15 +87,12 @@ func (r *RabbitMQ) open() []*rabbitQueue {
 	return slices.DeleteFunc(slices.Clone(r.queues), func(q *rabbitQueue) bool { return r.isLeft(q.object()) })
 }
 
-const (
-	// followedMax bounds the queues of Follow, each of which has a connection to the source.
-	followedMax = 1000
-	// batchesBytes bounds the messages that all queues have on their way, unless one message is larger.
-	batchesBytes, batchMax = 32 << 20, 4 << 20
-)
+// batchBytes bounds the messages that a queue has on their way, unless one message is larger.
+const batchBytes = 4 << 20
 
 // Run imports. The summary may come with an error.
 func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
+	began := time.Now()
 	if err := r.meet(ctx); err != nil {
 		return nil, err
 	}
@@ -89,10 +100,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.Follow && len(r.queues) > followedMax {
-		return nil, fmt.Errorf("one command follows at most %d queues, and %d match; divide them with -queues", followedMax, len(r.queues))
-	}
-	r.checkForPolylog(ctx, file)
+	r.checkForPolylog(ctx)
 	// The lengths are read first, so that a wrong AMQP address changes nothing.
 	if err := r.readLengths(ctx, r.queues, r.leaveQueue); err != nil {
 		return nil, err
@@ -112,20 +120,42 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	}
 	r.foresee(ctx)
 	if r.DryRun {
-		return r.plan(), nil
+		return r.plan(), r.leaveUnread(ctx)
 	}
-	width := calls
-	if r.Follow {
-		width = max(len(r.queues), 1)
+	if err = r.transferAll(ctx); err == nil && !r.Follow {
+		err = cmp.Or(r.leaveShortQueues(ctx), r.leaveShortStreams(ctx, began), r.leaveUnread(ctx))
 	}
-	r.batchBytes = min(batchesBytes/width, batchMax)
-	err = each(ctx, width, r.open(), r.transfer)
 	if err == nil && r.Finish {
 		err = r.finish(ctx)
 	}
 	ctx, cancel := withGrace(ctx)
 	defer cancel()
+	if r.Follow {
+		_ = r.leaveUnread(ctx) // the source may be away, and -finish asks again
+	}
 	return r.summarize(ctx), err
+}
+
+// checkNode returns an error if the node would damage what only AMQP 1.0 can say of a message.
+func (r *RabbitMQ) checkNode(a importapi.Abilities) error {
+	if r.ReadBy == ReadBy091 || a.KeepsSections {
+		return nil
+	}
+	return lastingf("the node of -http is too old to import by AMQP 1.0; upgrade it, or use -read-by %s", ReadBy091)
+}
+
+func (r *RabbitMQ) transferAll(ctx context.Context) error {
+	r.queueTurns, r.streamTurns = newTurns(), newTurns()
+	queues := r.open()
+	if !r.Follow {
+		return each(ctx, 2*turnsMax, queues, r.transfer)
+	}
+	watching, stop := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer stop()
+	watcher.Go(func() { r.watch(watching, queues) })
+	return each(ctx, max(len(queues), 1), queues, r.transfer)
 }
 
 func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
@@ -136,7 +166,7 @@ func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
 		return nil
 	}
 	return r.orLeave(ctx, q.object(), r.persist(ctx, func() error {
-		err := step(ctx, q)
+		err := r.inTurns(ctx, q, step)
 		if err != nil && (!isLasting(err) || errors.As(err, new(away))) { // the list of what is left has the name
 			err = fmt.Errorf("%v: %w", q, err)
 		}
@@ -185,8 +215,9 @@ func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return 0, fmt.Errorf("%v: %w", q, err)
 		}
-		q.consumers = length.ConsumerCount
-		if q.left = int64(length.MessageCount); length.ConsumerCount > 0 && !q.isStream && q.moved == 0 {
+		q.consumers, q.left = length.ConsumerCount, int64(length.MessageCount)
+		if q.consumers > 0 && !q.isStream && q.moved == 0 && q.withheld == nil {
+			q.otherExit = "consumers"
 			r.warnOnce("%v has consumers at the source, which get some of its messages", q)
 		}
 	}
@@ -201,13 +232,17 @@ func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 		switch {
 		case r.isLeft(q.object()):
 		case q.isStream:
-			_, err = r.openStream(ctx, q)
+			var state importapi.State
+			if state, err = r.openStream(ctx, q); err == nil {
+				err = r.checkNode(state.Abilities)
+			}
 		case q.withheld != nil && q.left > 0 && !r.Follow:
 			r.leaveQueue(q, q.withheld)
 		default:
 			var answer importapi.Stored
 			if answer, err = r.checkQueue(ctx, q); err == nil {
 				r.Total.Add(q.before)
+				err = r.checkNode(answer.Abilities)
 			}
 			if answer.Expires > 0 {
 				k.keep(r, q, time.Duration(answer.Expires)*time.Millisecond)
@@ -237,7 +272,10 @@ func (r *RabbitMQ) finish(ctx context.Context) error {
 	if err := r.readLengths(ctx, r.open(), r.leaveQueue); err != nil {
 		return err
 	}
-	r.warnOfUnacknowledged(ctx)
+	r.leaveUnacknowledged(ctx)
+	if err := r.leaveDelayed(ctx); err != nil {
+		return err
+	}
 	if busy := slices.DeleteFunc(r.open(), (*rabbitQueue).isDrained); len(busy) > 0 {
 		for _, q := range busy[1:] {
 			r.warnOnce("%v still gets messages at the source", q)
@@ -290,9 +328,10 @@ func (r *RabbitMQ) summarize(ctx context.Context) Summary {
 		if counted && !refused[q] {
 			left = q.left
 		}
-		var queue struct{ Messages int64 }
+		var queue queueHere
 		if r.get(ctx, q.path(), &queue) == nil {
 			here = queue.Messages
+			r.checkKept(q, queue)
 		}
 		state := "queue"
 		if r.isLeft(q.object()) {
@@ -303,15 +342,4 @@ func (r *RabbitMQ) summarize(ctx context.Context) Summary {
 		rows = append(rows, []any{q.vhost, q.name, q.before, left, q.moved, q.redelivered, here, state})
 	}
 	return rows
-}
-
-// get asks the node.
-func (r *RabbitMQ) get(ctx context.Context, path string, answer any) error {
-	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
-	defer cancel()
-	text, err := r.Call(ctx, http.MethodGet, path, nil)
-	if err == nil && json.Unmarshal(text, answer) != nil {
-		err = errors.New("the answer at -http is not that of a Polylog")
-	}
-	return err
 }

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 type overview struct {
 	Product   string `json:"product_name"`
 	Cluster   string `json:"cluster_name"`
+	Version   string `json:"rabbitmq_version"`
 	Node      string
 	Listeners []struct {
 		Node, Protocol string
@@ -30,6 +32,25 @@ type overview struct {
 }
 
 const polylog = "Polylog"
+
+// readBy returns the protocols by which the source's messages come whole. RabbitMQ 3 converts a
+// message of AMQP 1.0 when it is published.
+func (o *overview) readBy() string {
+	major, _, _ := strings.Cut(o.Version, ".")
+	if n, _ := strconv.Atoi(major); n >= 4 && o.Product != polylog {
+		return ReadByBoth
+	}
+	return ReadBy091
+}
+
+func (o *overview) servesStreamClients() bool {
+	for _, l := range o.Listeners {
+		if strings.HasPrefix(l.Protocol, "stream") {
+			return true
+		}
+	}
+	return false
+}
 
 // isServer reports whether an AMQP server with these properties can be the broker of the overview. A
 // source in a container names its inner port, at which this machine may have Polylog itself.
@@ -114,6 +135,7 @@ func (r *RabbitMQ) meet(ctx context.Context) error {
 			return errors.New("the URL and -http name the same broker")
 		}
 	}
+	r.ReadBy = cmp.Or(r.ReadBy, r.source.readBy())
 	if r.AMQP != "" {
 		return nil
 	}
@@ -165,23 +187,29 @@ func (r *RabbitMQ) readDefinitions(ctx context.Context) (file definitions, err e
 			return e.Vhost == "" || r.Vhosts.matches(e.Vhost)
 		})
 	}
+	r.defined = map[[2]string]bool{}
 	file.filter("queues", func(e entry) bool {
+		r.defined[[2]string{e.Vhost, e.Name}] = true
 		var arguments struct {
 			Type          string `json:"x-queue-type"`
 			DeliveryLimit any    `json:"x-delivery-limit"`
 		}
 		_ = json.Unmarshal(e.Arguments, &arguments) // RabbitMQ may write an empty table as []
 		switch q := (&rabbitQueue{vhost: e.Vhost, name: e.Name, isStream: arguments.Type == "stream"}); {
-		case !r.Queues.matches(e.Name), strings.HasPrefix(e.Name, "amq."), strings.HasPrefix(e.Name, "mqtt-subscription-"):
+		case !r.Queues.matches(e.Name):
+		case strings.HasPrefix(e.Name, "amq."), strings.HasPrefix(e.Name, "mqtt-subscription-"):
+			q.withheld, r.unread = errOfClient, append(r.unread, q)
 		case e.AutoDelete:
-			r.warnOnce("the messages of %v stay at the source: a consumer that ends would delete this auto-delete queue", q)
+			r.warnOnce("the messages of %v stay at the source: %v", q, errAutoDelete)
+			q.withheld, r.unread = errAutoDelete, append(r.unread, q)
 		default:
-			q.isQuorum, q.dropsReturned = arguments.Type == "quorum", arguments.DeliveryLimit == 0.0
+			q.isQuorum, q.deliveryLimit = arguments.Type == "quorum", deliveryLimitOf(arguments.DeliveryLimit)
+			q.woken = make(chan struct{}, 1)
 			r.queues = append(r.queues, q)
 		}
 		return true
 	})
-	r.markZeroLimits(file)
+	r.lowerLimits(file)
 	slices.SortFunc(r.queues, func(a, b *rabbitQueue) int { return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.name, b.name)) })
 	if len(r.queues) == 0 && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
 		return nil, errors.New("the source has no queue that matches")
@@ -197,6 +225,9 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 	defer cancel()
 	var caller struct{ Name string }
 	if err := r.get(ctx, "/api/whoami", &caller); err != nil {
+		return err
+	}
+	if err := r.warnOfRemoved(ctx, file, caller.Name); err != nil {
 		return err
 	}
 	// The source's user of the same name could lock the command out halfway.

@@ -19,7 +19,9 @@ type queueMove struct {
 	q *rabbitQueue
 	c *amqpConn
 
-	isDone bool
+	began   time.Time
+	isDone  bool
+	gaveWay bool // it is done only for this turn
 	// These decide how many messages of a quorum queue may be held (rabbitmq_quorum.go).
 	isFresh bool   // nobody has had the last message before
 	room    *int64 // as the node last told it
@@ -36,20 +38,57 @@ func (r *RabbitMQ) moveQueue(ctx context.Context, q *rabbitQueue) error {
 		return err
 	}
 	defer c.drop()
-	m := &queueMove{RabbitMQ: r, q: q, c: c}
-	for !m.isDone && ctx.Err() == nil {
-		if err := m.awaitRoom(ctx); err != nil {
-			_ = c.close() // it holds nothing
-			return err
+	m := &queueMove{RabbitMQ: r, q: q, c: c, began: time.Now()}
+	if q.served.IsZero() || !r.Follow {
+		q.served = m.began
+	}
+	move := m.moveByBoth
+	if r.ReadBy == ReadBy091 {
+		move = m.moveBy091
+	}
+	if err := move(ctx); err != nil {
+		if isLasting(err) {
+			_ = c.close() // a source that does not answer requeues the messages by itself
 		}
-		if m.isDone {
-			break
+		return err
+	}
+	if err = errors.Join(c.close(), ctx.Err()); err == nil && m.gaveWay {
+		return errGaveWay
+	}
+	return err
+}
+
+func (m *queueMove) moveBy091(ctx context.Context) error {
+	for !m.isDone && ctx.Err() == nil {
+		if err := m.awaitRoom(ctx); err != nil || m.isDone {
+			return err
 		}
 		if err := m.runConsumer(ctx); err != nil {
-			return err
+			return withAdvice(err, m.q)
 		}
 	}
-	return errors.Join(c.close(), ctx.Err())
+	return nil
+}
+
+// checkServed tells of a source that has messages and delivers none.
+func (m *queueMove) checkServed(isServed bool) error {
+	switch why := cmp.Or(m.q.withheld, errWithheld); {
+	case isServed:
+		m.q.served = time.Now()
+	case time.Since(m.q.served) <= m.Patience:
+	case !m.Follow:
+		return lasting{why}
+	default:
+		m.warnOnce("%v: %v", m.q, why)
+	}
+	return nil
+}
+
+// noteProgress decides whether the move or its turn is over.
+func (m *queueMove) noteProgress(isEmpty, isIdle bool) {
+	m.gaveWay = m.gaveWay || m.Follow && m.queueTurns.isWanted(m.began, isIdle)
+	// Repeats after a lost connection must not count, or the last messages would stay behind.
+	m.isDone = m.isDone || m.gaveWay || !m.Follow && (isEmpty || m.q.moved-m.q.redelivered >= m.q.before)
 }
 
 // runConsumer consumes until the move is done or needs another prefetch. It holds nothing afterwards.
@@ -62,34 +101,25 @@ func (m *queueMove) runConsumer(ctx context.Context) error {
 	defer cancel()
 	var alive liveness
 	var stopping time.Time // since when
-	for cancelled, served := false, time.Now(); ; {
-		d, err := c.gather(m.batchBytes)
+	for cancelled := false; ; {
+		d, err := c.gather(batchBytes)
 		if err == nil {
 			err = alive.check(c, q.name, &d)
 		}
 		if err != nil {
 			return err // what was gathered cannot be acknowledged, so the source delivers it again
 		}
-		if err := m.store(storing, &d); err != nil {
-			if isLasting(err) {
-				_ = c.giveBack() // a source that does not answer requeues the messages by itself
-				m.warnOfReturn()
-			}
+		if err := m.store091(storing, &d, !q.isQuorum); err != nil {
 			return err
 		}
 		if d.cancelled {
 			return c.acknowledge()
 		}
 		isEmpty := len(d.messages) == 0 && d.length != nil && d.length.MessageCount == 0
-		if len(d.messages) > 0 || isEmpty {
-			served = time.Now()
-		} else if time.Since(served) > m.Patience && stopping.IsZero() && !m.Follow {
-			return lasting{cmp.Or(q.withheld, errWithheld)}
-		} else if time.Since(served) > m.Patience {
-			m.warnOnce("%v: %v", q, cmp.Or(q.withheld, errWithheld))
+		if err := m.checkServed(len(d.messages) > 0 || isEmpty || !stopping.IsZero()); err != nil {
+			return err
 		}
-		// Repeats after a lost connection must not count, or the last messages would stay behind.
-		m.isDone = m.isDone || !m.Follow && (isEmpty || q.moved-q.redelivered >= q.before)
+		m.noteProgress(isEmpty, len(d.messages) == 0)
 		if stopping.IsZero() && (ctx.Err() != nil || m.isDone || m.needsOtherWindow()) {
 			stopping = time.Now()
 		}
@@ -113,8 +143,8 @@ var (
 
 // offer sends messages to the node. It waits while the node is away, and while check finds the queue
 // full. Its errors last, because another connection would only hand the messages out once more.
-func (m *queueMove) offer(ctx context.Context, messages []importapi.Message, check func(importapi.Stored) error) (stored importapi.Stored, err error) {
-	request := importapi.Messages{Queue: m.q.name, Token: make([]byte, 16), Taken: m.q.isQuorum, Messages: messages}
+func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importapi.Stored) error) (stored importapi.Stored, err error) {
+	request := importapi.Messages{Queue: m.q.name, Token: make([]byte, 16), Taken: m.q.isQuorum, HasSections: d.hasSections, Messages: d.messages}
 	rand.Read(request.Token)
 	body := request.Encode()
 	var full error
@@ -123,10 +153,15 @@ func (m *queueMove) offer(ctx context.Context, messages []importapi.Message, che
 		if err := m.post(ctx, m.q.vhost, "messages", body, &stored); err != nil {
 			return err
 		}
-		if full = check(stored); full != nil {
-			return local{fmt.Errorf("%v: %w", m.q, full)}
+		if full = check(stored); full == nil {
+			return nil
 		}
-		return nil
+		// A quorum queue must not get back what is held.
+		if m.Follow && m.queueTurns.isWanted(m.began, true) && (len(d.messages) == 0 || !m.q.isQuorum) {
+			m.warnOnce("%v: %v", m.q, full)
+			return lasting{errGaveWay}
+		}
+		return local{fmt.Errorf("%v: %w", m.q, full)}
 	})
 	if errors.Is(err, errFull) && ctx.Err() == nil {
 		err = fmt.Errorf("%w, and was for %v (-patience); start its consumers here", full, m.Patience)
@@ -138,12 +173,28 @@ func (m *queueMove) offer(ctx context.Context, messages []importapi.Message, che
 	return stored, nil
 }
 
-// store holds on to the messages until the node has them.
-func (m *queueMove) store(ctx context.Context, d *deliveries) error {
-	for done := 0; done < len(d.storable()); {
-		rest := d.storable()[done:]
-		stored, err := m.offer(ctx, rest, func(s importapi.Stored) error {
-			if s.Messages <= 0 || s.Messages > len(rest) {
+// store091 stores deliveries of the consumer. If the node takes only a part of them, the rest may
+// wait for long, and acksParts acknowledges that part meanwhile.
+func (m *queueMove) store091(ctx context.Context, d *deliveries, acksParts bool) error {
+	err := m.store(ctx, d, func(_, to int) error {
+		if m.c.stored = d.tags[to-1]; acksParts && to < len(d.messages) {
+			return m.c.acknowledge()
+		}
+		return nil
+	})
+	if isLasting(err) {
+		_ = m.c.giveBack() // a source that does not answer requeues the messages by itself
+		m.warnOfReturn()
+	}
+	return err
+}
+
+// store holds on to the messages until the node has them, and calls settle for each run that it has.
+func (m *queueMove) store(ctx context.Context, d *deliveries, settle func(from, to int) error) error {
+	for done := 0; done < len(d.messages); {
+		rest := deliveries{messages: d.messages[done:], hasSections: d.hasSections}
+		stored, err := m.offer(ctx, &rest, func(s importapi.Stored) error {
+			if s.Messages <= 0 || s.Messages > len(rest.messages) {
 				return errFull
 			}
 			return nil
@@ -160,14 +211,11 @@ func (m *queueMove) store(ctx context.Context, d *deliveries) error {
 				m.q.redelivered++
 			}
 		}
-		done += stored.Messages
 		m.Done.Add(int64(stored.Messages))
-		m.c.stored = d.tags[done-1]
-		if done < len(d.storable()) && !m.q.isQuorum { // the rest may wait for long
-			if err := m.c.acknowledge(); err != nil {
-				return err
-			}
+		if err := settle(done, done+stored.Messages); err != nil {
+			return err
 		}
+		done += stored.Messages
 	}
-	return d.tooLarge
+	return d.refused
 }

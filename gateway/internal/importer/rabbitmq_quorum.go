@@ -3,6 +3,7 @@ package importer
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"slices"
 	"time"
 
@@ -24,7 +25,7 @@ func (m *queueMove) window() int {
 	case m.room != nil && *m.room <= 0:
 		return 0
 	// A queue delivers its returned messages first, so the ones behind a fresh one are fresh too.
-	case m.q.dropsReturned || !m.isFresh:
+	case m.q.deliveryLimit == 0 || !m.isFresh:
 		return 1
 	case m.room != nil:
 		return int(min(*m.room, prefetch))
@@ -44,7 +45,7 @@ func (m *queueMove) awaitRoom(ctx context.Context) error {
 	if !m.q.isQuorum {
 		return nil
 	}
-	if m.c.consumers > 0 && !m.Follow { // the last message may have filled the queue
+	if m.c.consumers > 0 && !m.Follow && m.ReadBy == ReadBy091 { // the last message may have filled the queue
 		length, err := answerOf[*wire.QueueDeclareOk](m.c, onlyChannel, askLength(m.q.name))
 		if err != nil {
 			return err
@@ -53,7 +54,7 @@ func (m *queueMove) awaitRoom(ctx context.Context) error {
 			return nil
 		}
 	}
-	_, err := m.offer(ctx, nil, func(s importapi.Stored) error {
+	_, err := m.offer(ctx, new(deliveries), func(s importapi.Stored) error {
 		if s.Room != nil && *s.Room <= 0 {
 			return errNoRoom
 		}
@@ -87,10 +88,25 @@ type policy struct {
 	}
 }
 
-// markZeroLimits marks the quorum queues that a policy may give a delivery limit of 0. It ignores the
-// policies' priorities, because a needless mark only slows the move. The management API's own answer
-// lags behind a new policy.
-func (r *RabbitMQ) markZeroLimits(file definitions) {
+// defaultDeliveryLimit is that of RabbitMQ 4.
+const defaultDeliveryLimit = 20
+
+// deliveryLimitOf reads a delivery limit, of which a negative one is none.
+func deliveryLimitOf(value any) int64 {
+	n, is := value.(float64)
+	switch {
+	case !is:
+		return defaultDeliveryLimit
+	case n < 0:
+		return math.MaxInt32
+	}
+	return int64(min(n, math.MaxInt32))
+}
+
+// lowerLimits gives each queue the lowest delivery limit that a policy may give it. It ignores the
+// policies' priorities, because a limit that is too low only makes the move more careful. The
+// management API's own answer lags behind a new policy.
+func (r *RabbitMQ) lowerLimits(file definitions) {
 	var policies []policy
 	var parameters []struct {
 		Vhost, Component string
@@ -104,10 +120,12 @@ func (r *RabbitMQ) markZeroLimits(file definitions) {
 			policies = append(policies, p.Value)
 		}
 	}
-	for _, p := range slices.DeleteFunc(policies, func(p policy) bool { return p.Definition.DeliveryLimit != 0.0 }) {
+	for _, p := range slices.DeleteFunc(policies, func(p policy) bool { return p.Definition.DeliveryLimit == nil }) {
 		mayMatch := mayMatcher("(?:)" + p.Pattern) // unlike a permission, an empty pattern matches all
 		for _, q := range r.queues {
-			q.dropsReturned = q.dropsReturned || q.vhost == p.Vhost && mayMatch(q.name)
+			if q.vhost == p.Vhost && mayMatch(q.name) {
+				q.deliveryLimit = min(q.deliveryLimit, deliveryLimitOf(p.Definition.DeliveryLimit))
+			}
 		}
 	}
 }

@@ -1,13 +1,13 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
-	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -25,57 +25,27 @@ func (r *RabbitMQ) openStream(ctx context.Context, q *rabbitQueue) (state import
 	return state, err
 }
 
-// readStream consumes from "last", or else from an offset.
-func (r *RabbitMQ) readStream(ctx context.Context, q *rabbitQueue, from int64, last bool) (*amqpConn, error) {
-	var b message.TableBuilder
-	if last {
-		b.Text(streamOffset, "last")
-	} else {
-		b.Int64(streamOffset, from)
-	}
-	arguments, _ := b.Table() // it is well formed
-	c, err := r.dial(ctx, q.vhost)
-	if err != nil {
-		return nil, err
-	}
-	if err := c.consume(q.name, prefetch, arguments); err != nil {
-		c.drop()
-		return nil, err
-	}
-	return c, nil
-}
-
 // firstOffset returns the offset of the first message that readStream gets, or -1 if there is none.
 // AMQP has no other way to ask for a stream's end.
 func (r *RabbitMQ) firstOffset(ctx context.Context, q *rabbitQueue, from int64, last bool) (int64, error) {
-	c, err := r.readStream(ctx, q, from, last)
+	s, err := r.readStream(ctx, q, from, last)
 	if err != nil {
 		return 0, err
 	}
-	defer c.drop()
-	var alive liveness
+	defer s.close()
 	for answers := 0; answers < quietAnswers && ctx.Err() == nil; {
-		d, err := c.gather(1)
-		if len(d.messages) > 0 {
-			if err := takeOffset(&d.messages[0]); err != nil {
-				return 0, err
-			}
-			return d.messages[0].Offset, c.close()
+		d, isQuiet, err := s.read(1)
+		if len(d.messages) > 0 && err == nil {
+			return d.messages[0].Offset, nil
 		}
-		if err == nil {
-			err = alive.check(c, q.name, &d)
-		}
-		if err != nil {
+		if err = cmp.Or(err, d.refused); err != nil {
 			return 0, err
 		}
-		if d.length != nil {
+		if isQuiet {
 			answers++
 		}
 	}
-	if err := ctx.Err(); err != nil {
-		return 0, err
-	}
-	return -1, c.close()
+	return -1, ctx.Err()
 }
 
 const writtenLate = "was written at the source after its import was finished; those messages are NOT copied"
@@ -115,32 +85,32 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 	if state.Finished {
 		return r.checkCopied(ctx, q)
 	}
-	next := state.Ends[0]
-	last, err := r.firstOffset(ctx, q, 0, true) // where the newest chunk begins
-	if err != nil {
-		return err
-	}
-	r.Total.Add(max(last-next, 0))
-	c, err := r.readStream(ctx, q, next, false)
-	if err != nil {
-		return err
-	}
-	defer c.drop()
-	var alive liveness
-	var reached time.Time
-	for answers := 0; ctx.Err() == nil; {
-		d, err := c.gather(r.batchBytes)
-		if err == nil {
-			err = alive.check(c, q.name, &d)
+	next, last := state.Ends[0], int64(-1)
+	if !r.Follow {
+		if last, err = r.firstOffset(ctx, q, 0, true); err != nil { // where the newest chunk begins
+			return err
 		}
+		r.Total.Add(max(last-next, 0))
+	}
+	s, err := r.readStream(ctx, q, next, false)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	var reached time.Time
+	for answers, began := 0, time.Now(); ctx.Err() == nil; {
+		d, isQuiet, err := s.read(batchBytes)
 		if err == nil && len(d.messages) > 0 {
 			answers = 0
-			next, err = r.storeStreamed(ctx, c, q, next, &d)
-		} else if d.length != nil {
+			next, err = r.storeStreamed(ctx, s, q, next, &d)
+		} else if isQuiet {
 			answers++
 		}
-		if err != nil {
+		if err = cmp.Or(withAdvice(err, q), d.refused); err != nil {
 			return err
+		}
+		if r.Follow && r.streamTurns.isWanted(began, len(d.messages) == 0) {
+			return errGaveWay
 		}
 		if next <= last || r.Follow {
 			continue
@@ -149,62 +119,49 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 			reached = time.Now()
 		}
 		if q.busy = len(d.messages) > 0 && time.Since(reached) > busyTime; q.busy || answers >= quietAnswers {
-			return c.close()
+			return nil
 		}
 	}
 	return ctx.Err()
 }
 
 // storeStreamed returns the stream's new end.
-func (r *RabbitMQ) storeStreamed(ctx context.Context, c *amqpConn, q *rabbitQueue, next int64, d *deliveries) (int64, error) {
-	if d.messages = d.storable(); len(d.messages) == 0 {
-		return 0, d.tooLarge
-	}
-	for i := range d.messages {
-		if err := takeOffset(&d.messages[i]); err != nil {
-			return 0, err
-		}
-	}
-	if first := d.messages[0].Offset; first < next {
+func (r *RabbitMQ) storeStreamed(ctx context.Context, s streamReader, q *rabbitQueue, next int64, d *deliveries) (int64, error) {
+	first, n := d.messages[0].Offset, len(d.messages)
+	if first < next {
 		return 0, lastingf("the source continues at offset %d, and the stream here at %d: they are not the same stream", first, next)
 	}
-	if err := r.post(ctx, q.vhost, "messages", importapi.Messages{Queue: q.name, From: next, Messages: d.messages}.Encode(), nil); err != nil {
+	request := importapi.Messages{Queue: q.name, From: next, HasSections: d.hasSections, Messages: d.messages}
+	if err := r.post(ctx, q.vhost, "messages", request.Encode(), nil); err != nil {
 		return 0, err
 	}
-	n := len(d.messages)
 	q.moved += int64(n)
 	r.Done.Add(int64(n))
-	if d.tooLarge != nil {
-		return 0, d.tooLarge
+	if next == 0 { // the source may begin later
+		next = first
 	}
-	// In a stream an acknowledgement removes nothing, and only gives credit.
-	return d.messages[n-1].Offset + 1, c.send(onlyChannel, &wire.BasicAck{DeliveryTag: d.tags[n-1], Multiple: true})
+	end := d.messages[n-1].Offset + 1
+	if end-next > int64(n) && r.source.Product != polylog { // a Polylog has holes where transactions end
+		r.leaveQueue(q, fmt.Errorf("%d messages between the offsets %d and %d are missing here: %w", end-next-int64(n), next, end-1, errSkipped))
+	}
+	return end, s.stored(d)
 }
 
 // takeOffset moves the offset that the source has added to the headers into m.Offset.
 func takeOffset(m *importapi.Message) (err error) {
 	var p message.Properties
 	if err := p.Parse(m.Properties); err != nil {
-		return lasting{fmt.Errorf("reading a message's properties: %w", err)}
+		return lastingf("reading a message's properties: %v", err)
 	}
-	var others message.TableBuilder
 	found := false
 	for it := p.Headers.Fields(); it.Next(); {
 		if f := it.Field(); string(f.Name) == streamOffset {
 			m.Offset, found = f.Value.Int()
-		} else {
-			others.Value(string(f.Name), f.Value)
 		}
 	}
 	if !found {
 		return lastingf("a message lacks the header %s", streamOffset)
 	}
-	if p.Headers, err = others.Table(); err != nil {
-		return err
-	}
-	if p.Headers.IsEmpty() {
-		p.Flags &^= message.FlagHeaders
-	}
-	m.Properties, err = p.AppendTo(nil)
+	m.Properties, err = editHeaders(m.Properties, []string{streamOffset}, nil)
 	return err
 }

@@ -16,6 +16,8 @@ import (
 type queueFacts struct {
 	Name, Vhost    string
 	Type           string
+	Exclusive      bool
+	Messages       int64
 	Unacknowledged int64           `json:"messages_unacknowledged"`
 	Arguments      json.RawMessage // RabbitMQ may write an empty table as []
 	Policy         json.RawMessage `json:"effective_policy_definition"`
@@ -65,13 +67,26 @@ func (f queueFacts) limit(key string) (n int64, has bool) {
 func (r *RabbitMQ) foresee(ctx context.Context) {
 	facts := r.readFacts(ctx)
 	for _, q := range r.open() {
+		if q.isStream && r.source.servesStreamClients() {
+			r.warnOnce("the offsets that stream clients have stored at the source are NOT copied, because AMQP does not show them")
+		}
 		if q.isStream {
 			continue
 		}
 		f := facts[[2]string{q.vhost, q.name}]
 		q.wasHeld = f.Unacknowledged > 0
 		q.isQuorum = q.isQuorum || f.Type == "quorum"
-		if q.isQuorum && q.dropsReturned && (q.left > 0 || r.Follow) {
+		if _, hasTTL := f.limit("message-ttl"); hasTTL {
+			q.otherExit = "a TTL"
+		}
+		if ms, has := f.limit("expires"); has && r.Follow {
+			q.visitEvery = max(time.Duration(ms)*time.Millisecond/4, idleTime)
+		}
+		if r.ReadBy == ReadByBoth && !q.mayReturn(0) && (q.left > 0 || r.Follow) {
+			r.leaveQueue(q, errLowLimit)
+			continue
+		}
+		if q.isQuorum && q.deliveryLimit == 0 && (q.left > 0 || r.Follow) {
 			r.warnOnce("%v has a delivery limit of 0, so its messages move one by one; RabbitMQ up to 4.2 DROPS or dead-letters "+
 				"the one that is on its way if this command is killed or loses a side", q)
 		}
@@ -114,9 +129,9 @@ func (r *RabbitMQ) foreseeUnreadable(file definitions) {
 // countsLag is how long RabbitMQ's management API may show an old count: two of its intervals.
 const countsLag = 12 * time.Second
 
-// warnOfUnacknowledged names the queues of which other clients hold messages at the source. It waits
+// leaveUnacknowledged names the queues of which other clients hold messages at the source. It waits
 // out the lag first, because a count may be that of an import that was killed a moment ago.
-func (r *RabbitMQ) warnOfUnacknowledged(ctx context.Context) {
+func (r *RabbitMQ) leaveUnacknowledged(ctx context.Context) {
 	for began := time.Now(); ; {
 		facts := r.readFacts(ctx)
 		count := func(q *rabbitQueue) int64 { return facts[[2]string{q.vhost, q.name}].Unacknowledged }
@@ -128,8 +143,7 @@ func (r *RabbitMQ) warnOfUnacknowledged(ctx context.Context) {
 			continue
 		}
 		for _, q := range held {
-			r.warnOnce("%v has %d unacknowledged messages at the source by its last count, which are NOT moved; "+
-				"stop its consumers there, and run this command again", q, count(q))
+			r.leaveQueue(q, fmt.Errorf("it has %d unacknowledged messages at the source by its last count; stop its consumers there", count(q)))
 		}
 		return
 	}

@@ -85,6 +85,8 @@ func (c *call) findImported(name string) (*topic.Topic, error) {
 	return t, cmp.Or(c.Principal.Allow(access.Put, resource), err)
 }
 
+var importAbilities = importapi.Abilities{KeepsSections: true}
+
 func (c *call) listImports() (any, error) {
 	topics, err := c.Topics.List(c.Vhost)
 	states := []importapi.State{}
@@ -132,7 +134,7 @@ func (c *call) importTopic() (any, error) {
 	if httpcall.IsAny(err, new(*topic.UnknownError)) {
 		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Topics.CanImport(spec.Name), c.Principal.AllowCreate(c.Topics, &spec))
 		if err != nil || dryRun {
-			return importapi.State{Name: wish.Name, Ends: make([]int64, wish.Partitions), Warnings: warnings}, err
+			return importapi.State{Abilities: importAbilities, Name: wish.Name, Ends: make([]int64, wish.Partitions), Warnings: warnings}, err
 		}
 		t, err = c.Topics.Create(c.Ctx, spec)
 	}
@@ -145,7 +147,7 @@ func (c *call) importTopic() (any, error) {
 		return nil, err
 	}
 	state := c.importState(t)
-	state.Warnings = warnings
+	state.Abilities, state.Warnings = importAbilities, warnings
 	return state, nil
 }
 

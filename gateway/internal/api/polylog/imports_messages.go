@@ -43,9 +43,12 @@ func (c *call) importMessages() (any, error) {
 		if isRefused {
 			return nil, api.BadRequest("a message for '%s' has %d bytes, which is more than amqp.message_max (%d)", t.Name, len(m.Body), c.MessageMax)
 		}
+		if !in.HasSections {
+			m.Properties = message.WithoutSections(m.Properties)
+		}
 		// The routing key need not name this queue: the message may have come by a CC or BCC header.
 		messages[i] = message.Published{
-			Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: message.WithoutSections(m.Properties), Body: m.Body,
+			Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body,
 			Addressed: string(m.RoutingKey) != t.Name,
 		}
 		offsets[i] = m.Offset
@@ -75,7 +78,7 @@ func (c *call) importMessages() (any, error) {
 			"delete it here if the queue is to take its name", t.Name)
 	}
 	if dryRun {
-		return importapi.Stored{}, nil
+		return importapi.Stored{Abilities: importAbilities}, nil
 	}
 	expires, err := c.Queues.NoteImport(c.Ctx, t)
 	if err != nil {
@@ -85,7 +88,7 @@ func (c *call) importMessages() (any, error) {
 	if in.Taken {
 		gate = publish.Overfilling(gate)
 	}
-	answer := importapi.Stored{Expires: expires.Milliseconds()}
+	answer := importapi.Stored{Abilities: importAbilities, Expires: expires.Milliseconds()}
 	answer.Messages, err = publish.ImportToQueue(c.Ctx, c.Store, gate, t, [16]byte(in.Token), messages, now)
 	if err == nil && in.Taken {
 		answer.Oversized = slices.ContainsFunc(messages, func(m message.Published) bool { return len(m.Body) > c.MessageMax })

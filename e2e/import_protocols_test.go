@@ -1,0 +1,227 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"strconv"
+	"testing"
+	"time"
+
+	amqp10 "github.com/Azure/go-amqp"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// A source loses a part of a message when it gives it to a reader of another protocol than its
+// publisher's. These tests mix both kinds in one queue.
+
+func (s rabbitSide) session10() *amqp10.Session {
+	s.t.Helper()
+	conn, err := amqp10.Dial(s.t.Context(), "amqp://"+s.amqp, &amqp10.ConnOptions{
+		SASLType: amqp10.SASLTypePlain("mover", sourcePassword), HostName: "vhost:shop",
+	})
+	must(s.t, err)
+	s.t.Cleanup(func() { conn.Close() })
+	session, err := conn.NewSession(s.t.Context(), nil)
+	must(s.t, err)
+	return session
+}
+
+// isOf10 says which of the mixed messages are published by AMQP 1.0.
+func isOf10(i int) bool { return i%7 == 2 || i%7 == 3 || i%7 == 5 }
+
+func messageOf10(i int) *amqp10.Message {
+	return &amqp10.Message{
+		Header: &amqp10.MessageHeader{Durable: true, Priority: 4}, Data: [][]byte{[]byte(strconv.Itoa(i))},
+		Properties:            &amqp10.MessageProperties{MessageID: uint64(i), Subject: new("placed"), GroupSequence: new(uint32(i))},
+		ApplicationProperties: map[string]any{"customer": amqp10.UUID{byte(i)}},
+	}
+}
+
+func headersOf091(i int) amqp.Table {
+	return amqp.Table{"limits": []any{nil, int32(i)}, "stamps": amqp.Table{"by": "me"}}
+}
+
+func (s rabbitSide) publishMixed(ch *amqp.Channel, queue string, n int) {
+	sender, err := s.session10().NewSender(s.t.Context(), "/queues/"+queue, nil)
+	must(s.t, err)
+	for i := range n {
+		if isOf10(i) {
+			must(s.t, sender.Send(s.t.Context(), messageOf10(i), nil))
+			continue
+		}
+		confirm, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{Body: []byte(strconv.Itoa(i)), Headers: headersOf091(i)})
+		if err != nil || !confirm.Wait() {
+			s.t.Fatalf("message %d for %s is not confirmed: %v", i, queue, err)
+		}
+	}
+}
+
+// wantMixed takes each message by the protocol of its publisher.
+func (s rabbitSide) wantMixed(queue string, n int) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	defer cancel()
+	ch := s.channel()
+	receiver, err := s.session10().NewReceiver(ctx, "/queues/"+queue, &amqp10.ReceiverOptions{Credit: -1})
+	must(s.t, err)
+	for i := range n {
+		if !isOf10(i) {
+			d := get(s.t, ch, queue)
+			if string(d.Body) != strconv.Itoa(i) || !reflect.DeepEqual(d.Headers, headersOf091(i)) {
+				s.t.Fatalf("message %d of %s is %q with the headers %v", i, queue, d.Body, d.Headers)
+			}
+			must(s.t, d.Ack(false))
+			continue
+		}
+		must(s.t, receiver.IssueCredit(1))
+		got, err := receiver.Receive(ctx, nil)
+		must(s.t, err)
+		if want := messageOf10(i); !reflect.DeepEqual([]any{got.Data, got.Properties, got.ApplicationProperties}, []any{want.Data, want.Properties, want.ApplicationProperties}) {
+			s.t.Fatalf("message %d of %s is %q with %+v and %v", i, queue, got.Data, got.Properties, got.ApplicationProperties)
+		}
+		must(s.t, receiver.AcceptMessage(ctx, got))
+	}
+}
+
+func TestAnImportReadsEachMessageByItsOwnProtocol(t *testing.T) {
+	t.Parallel()
+	source := harness.Start(t, harness.Options{Alone: true})
+	importMixed(t, rabbitSide{t, source.AMQP, source.HTTP}, harness.Start(t, harness.Options{}), " -read-by both")
+}
+
+func importMixed(t *testing.T, there rabbitSide, b *harness.Broker, flags string) {
+	const n = 15
+	here := rabbitSide{t, b.AMQP, b.HTTP}
+	ch := there.furnish(map[string]amqp.Table{
+		"jobs": nil, "safe": {"x-queue-type": "quorum"}, "again": {"x-queue-type": "quorum"}, "touchy": quorumWithLimit(1),
+	})
+	for _, queue := range []string{"jobs", "safe", "again"} {
+		there.publishMixed(ch, queue, n)
+	}
+	must(t, publishNumbered(ch, "touchy", 0, 2))
+	// A consumer has had the first messages of one queue before.
+	other := there.channel()
+	get(t, other, "again")
+	get(t, other, "again")
+	must(t, other.Close())
+	awaitReady(t, ch, "again", n)
+
+	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http + " -vhosts shop"
+	importSays(t, b, line+flags, 1, "shop jobs 15 0 15 0 15", "shop safe 15 0 15 0 15", "shop again 15 0 15 2 15",
+		"left: queue 'touchy' in vhost 'shop': its delivery limit is below 2", "has left 1 object")
+	for _, queue := range []string{"jobs", "safe", "again"} {
+		here.wantMixed(queue, n)
+	}
+	importSays(t, b, line+" -read-by 1.0", 0, "shop touchy 2 0 2 0 2")
+	here.wantNumbered("touchy", 0, 2, nil)
+}
+
+func TestRealRabbitMQMovesInByBothProtocols(t *testing.T) {
+	there, _ := startRabbitMQ(t)
+	b := harness.Start(t, harness.Options{})
+	importMixed(t, there, b, "")
+
+	// RabbitMQ fails when it gives a decimal to AMQP 1.0, and a stream's uuid to 0-9-1.
+	here, price := rabbitSide{t, b.AMQP, b.HTTP}, amqp.Table{"price": amqp.Decimal{Scale: 2, Value: 199}}
+	ch := there.furnish(map[string]amqp.Table{"log": {"x-queue-type": "stream"}, "worn": quorumWithLimit(2)})
+	for _, queue := range []string{"jobs", "safe"} {
+		must(t, errors.Join(publishNumbered(ch, queue, 0, 3), ch.Publish("", queue, false, false, amqp.Publishing{Headers: price}), publishNumbered(ch, queue, 3, 6)))
+	}
+	there.publishMixed(ch, "log", 3)
+	must(t, publishNumbered(ch, "worn", 0, 1))
+	must(t, get(t, ch, "worn").Reject(true))
+	awaitReady(t, ch, "worn", 1)
+	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -vhosts shop -finish", 1, "3 stream, finished", "shop worn 1 0 1 1 1",
+		"left: some headers of queue 'worn'", "has left 1 object")
+	for _, queue := range []string{"jobs", "safe"} {
+		local := here.channel()
+		for i, want := range []string{"0", "1", "2", "", "3", "4", "5"} {
+			if d := get(t, local, queue); string(d.Body) != want || i == 3 && d.Headers["price"] != price["price"] {
+				t.Fatalf("message %d of %s is %q with the headers %v", i, queue, d.Body, d.Headers)
+			}
+		}
+	}
+	receiver, err := here.session10().NewReceiver(t.Context(), "/queues/log", &amqp10.ReceiverOptions{
+		Filters: []amqp10.LinkFilter{amqp10.NewLinkFilter("rabbitmq:stream-offset-spec", 0, uint64(2))},
+	})
+	must(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if got, err := receiver.Receive(ctx, nil); err != nil || !reflect.DeepEqual(got.Properties, messageOf10(2).Properties) {
+		t.Errorf("the stream's message is %+v (%v)", got, err)
+	}
+}
+
+func TestAFollowerServesManyQueuesOverFewConnections(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
+	followMany(t, there, here, b)
+}
+
+func TestRealRabbitMQMovesInOverFewConnections(t *testing.T) {
+	there, _ := startRabbitMQ(t)
+	b := harness.Start(t, harness.Options{})
+	followMany(t, there, rabbitSide{t, b.AMQP, b.HTTP}, b)
+}
+
+func followMany(t *testing.T, there, here rabbitSide, b *harness.Broker) {
+	// The queues that are full here outnumber the turns, and must not hold up the others.
+	queues, full := map[string]amqp.Table{}, map[string]amqp.Table{}
+	for i := range 20 {
+		queues[fmt.Sprint("q", i)] = nil
+	}
+	for i := range 5 {
+		queues[fmt.Sprint("full", i)] = nil
+		full[fmt.Sprint("full", i)] = amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"}
+	}
+	ch, local := there.furnish(queues), here.furnish(full)
+	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
+	for name := range full {
+		must(t, publishNumbered(ch, name, 0, 2))
+	}
+	there.put("vhost-limits/shop/max-connections", `{"value": 16}`)
+	follower := startImport(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -vhosts shop -follow")
+	await(t, "the definitions", func() error { return follower.says("definitions imported") })
+	for round := range 2 {
+		for i := range 20 {
+			must(t, publishNumbered(ch, fmt.Sprint("q", i), round, round+1))
+		}
+		for i := range 20 {
+			awaitReady(t, local, fmt.Sprint("q", i), round+1)
+		}
+	}
+	declare(t, there.channel(), "late", nil)
+	await(t, "the source's list of queues", func() error { return there.get("queues/shop/late", new(any)) })
+	follower.cancel()
+	follower.ends(t, 1, "left: queue 'late' in vhost 'shop'", "has left 1 object")
+	for name := range full {
+		awaitReady(t, local, name, 1)
+		awaitReady(t, ch, name, 1)
+	}
+}
+
+func TestAnImportAccountsForMessagesThatItDoesNotGet(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
+	ch := there.furnish(map[string]amqp.Table{"purged": {"x-queue-type": "quorum"}, "short": nil})
+	local := here.furnish(map[string]amqp.Table{"purged": {"x-max-length": int32(1), "x-overflow": "reject-publish"}, "short": {"x-max-length": int32(2)}})
+	must(t, publishNumbered(ch, "short", 0, 3))
+	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
+	_, err := ch.QueueDeclare("brief", true, true, false, false, nil)
+	must(t, errors.Join(err, ch.Publish("", "brief", false, false, amqp.Publishing{}), publishNumbered(ch, "purged", 0, 3), publishNumbered(local, "purged", 0, 1)))
+	awaitReady(t, ch, "brief", 1)
+
+	run := startImport(t, b, fmt.Sprintf("rabbitmq http://mover:%s@%s -vhosts shop -patience %v", sourcePassword, there.http, 5*time.Minute))
+	await(t, "the wait for room", func() error { return run.says("at its length limit") })
+	_, err = ch.QueuePurge("purged", false)
+	must(t, errors.Join(err, get(t, local, "purged").Ack(false)))
+	run.ends(t, 1, "left: queue 'purged' in vhost 'shop': 3 of its 3 messages are neither here nor at the source",
+		"left: queue 'brief' in vhost 'shop': its 1 messages stay at the source",
+		"left: some messages of queue 'short' in vhost 'shop': 3 were taken and 2 are here", "has left 3 objects")
+}

@@ -1,0 +1,146 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+)
+
+// A source may allow few connections, and its publishers still need theirs. So only some queues and
+// streams are read at a time. With Follow they take turns, and an empty queue rests until a watcher
+// finds a message in it.
+
+const (
+	// turnsMax is how many queues are read at a time, and with Follow as many streams.
+	turnsMax = 4
+	// turnTime is how long a busy queue is read while others wait.
+	turnTime = 2 * time.Second
+	// watchedMax bounds the connections that the watcher keeps. It dials further vhosts anew each time.
+	watchedMax = 8
+)
+
+// errGaveWay ends a turn after which the queue wants another.
+var errGaveWay = errors.New("another queue has its turn")
+
+// turns hands out places in the order of the requests.
+type turns struct {
+	places  chan struct{}
+	waiting atomic.Int64
+}
+
+func newTurns() *turns { return &turns{places: make(chan struct{}, turnsMax)} }
+
+func (t *turns) with(ctx context.Context, step func() error) error {
+	t.waiting.Add(1)
+	select {
+	case t.places <- struct{}{}:
+		t.waiting.Add(-1)
+	case <-ctx.Done():
+		t.waiting.Add(-1)
+		return ctx.Err()
+	}
+	defer func() { <-t.places }()
+	return step()
+}
+
+// isWanted reports whether a turn that began at some time should end.
+func (t *turns) isWanted(began time.Time, isIdle bool) bool {
+	return t.waiting.Load() > 0 && len(t.places) == cap(t.places) && (isIdle || time.Since(began) > turnTime)
+}
+
+// inTurns repeats a step for as long as it gives way to others.
+func (r *RabbitMQ) inTurns(ctx context.Context, q *rabbitQueue, step func(context.Context, *rabbitQueue) error) error {
+	t := r.queueTurns
+	if q.isStream {
+		t = r.streamTurns
+	}
+	for {
+		moved := q.moved
+		if err := t.with(ctx, func() error { return step(ctx, q) }); !errors.Is(err, errGaveWay) {
+			return err
+		}
+		if err := q.rest(ctx, q.moved == moved); err != nil {
+			return err
+		}
+	}
+}
+
+// rest waits until a queue may have messages. A stream's length lags too much for that.
+func (q *rabbitQueue) rest(ctx context.Context, wasIdle bool) error {
+	if q.isStream && wasIdle {
+		return pause(ctx, turnTime)
+	} else if q.isStream {
+		return nil
+	}
+	var visit <-chan time.Time
+	if q.visitEvery > 0 {
+		visit = time.After(q.visitEvery)
+	}
+	q.isResting.Store(true)
+	defer q.isResting.Store(false)
+	select {
+	case <-q.woken:
+	case <-visit:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// needsVisit reports whether a queue with x-expires needs a consumer to stay at the source.
+func (q *rabbitQueue) needsVisit() bool {
+	return q.visitEvery > 0 && time.Since(q.visited) >= q.visitEvery
+}
+
+// watch wakes the resting queues that have messages, until ctx ends. It also wakes one that the
+// source does not tell of, so that its turn meets the error.
+func (r *RabbitMQ) watch(ctx context.Context, queues []*rabbitQueue) {
+	conns := map[string]*amqpConn{}
+	forget := func(vhost string) {
+		conns[vhost].drop()
+		delete(conns, vhost)
+	}
+	for pause(ctx, idleTime) == nil {
+		for i, q := range queues {
+			if q.isResting.Load() && ctx.Err() == nil {
+				isEmpty, err := r.isEmpty(ctx, conns, q)
+				if err != nil && conns[q.vhost] != nil {
+					forget(q.vhost)
+				}
+				if !isEmpty {
+					q.wake()
+				}
+			}
+			isLast := i+1 == len(queues) || queues[i+1].vhost != q.vhost
+			if c := conns[q.vhost]; c != nil && isLast && len(conns) > watchedMax {
+				_ = c.close() // it holds nothing
+				forget(q.vhost)
+			}
+		}
+	}
+	for vhost, c := range conns {
+		_ = c.close()
+		forget(vhost)
+	}
+}
+
+func (r *RabbitMQ) isEmpty(ctx context.Context, conns map[string]*amqpConn, q *rabbitQueue) (bool, error) {
+	if conns[q.vhost] == nil {
+		c, err := r.dial(ctx, q.vhost)
+		if err != nil {
+			return false, err
+		}
+		conns[q.vhost] = c
+	}
+	length, err := answerOf[*wire.QueueDeclareOk](conns[q.vhost], onlyChannel, askLength(q.name))
+	return err == nil && length.MessageCount == 0, err
+}
+
+func (q *rabbitQueue) wake() {
+	select {
+	case q.woken <- struct{}{}:
+	default:
+	}
+}
