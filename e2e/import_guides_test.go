@@ -203,7 +203,9 @@ func TestRealMosquittoMovesInAndBackByTheGuide(t *testing.T) {
 	must(t, peer.Restart())
 	g.run("retained messages 30,000 30,000 rules 2 2 users 2 2")
 
-	dialPaho(t, b, "nothing").publish(&paho.Publish{Topic: "dev/pump/rpm", Payload: []byte("900"), QoS: 1, Retain: true})
+	dialPaho(t, b, "nothing").publish(&paho.Publish{
+		Topic: "dev/pump/rpm", Payload: []byte("900"), QoS: 2, Retain: true, Properties: &paho.PublishProperties{ContentType: "text/plain"},
+	})
 	g.run()
 	addToMosquitto(t, peer, append([]string{"acl_file " + acl}, g.block()...)...)
 	must(t, peer.Restart())
@@ -212,4 +214,5 @@ func TestRealMosquittoMovesInAndBackByTheGuide(t *testing.T) {
 		<-run.status
 		return run.says("retained messages 1 0")
 	})
+	dialPaho(t, &harness.Broker{MQTT: peer.Address}, "dev/#").expect("dev/pump/rpm|900|2|text/plain|||[]|false")
 }

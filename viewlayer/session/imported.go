@@ -1,6 +1,8 @@
 package session
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -22,8 +24,8 @@ func (e *SkippedError) Unwrap() error { return e.Err }
 
 // ImportRetained makes another broker's messages the retained ones of their topics, durably. It does
 // not publish them, so present subscribers and queues get nothing. It skips the messages that no client
-// could publish here, each with a *SkippedError. After an error, such as ErrRetained or an
-// *access.RefusedError, none is stored.
+// could publish here, and those that would replace another that a client has published here, each
+// with a *SkippedError. After an error, such as ErrRetained or an *access.RefusedError, none is stored.
 func (v *View) ImportRetained(p *access.Principal, messages []message.MQTT) (skipped []error, err error) {
 	a := &appender{v: v, namespace: p.Vhost(), now: v.now(), retained: map[string]*message.MQTT{}}
 	for i := range messages {
@@ -35,6 +37,12 @@ func (v *View) ImportRetained(p *access.Principal, messages []message.MQTT) (ski
 		if err := p.AllowMQTTPublish(m.Topic); err != nil {
 			return nil, err
 		}
+		if here := v.publishedRetained(p.Vhost(), string(m.Topic)); here != nil {
+			if !bytes.Equal(here.Payload, m.Payload) {
+				skipped = append(skipped, &SkippedError{string(m.Topic), errPublishedHere})
+			}
+			continue
+		}
 		m.Retain, m.Publisher, m.QoS = true, 0, min(m.QoS, 2)
 		a.retained[string(m.Topic)] = m
 	}
@@ -43,4 +51,16 @@ func (v *View) ImportRetained(p *access.Principal, messages []message.MQTT) (ski
 	}
 	a.txn.Wait = logstore.Durable
 	return skipped, v.commit(a.txn)
+}
+
+var errPublishedHere = errors.New("a client has published another one here, which may be newer; delete that to import this")
+
+// publishedRetained returns the retained message of a topic if a client has published it here.
+func (v *View) publishedRetained(namespace, mqttTopic string) *entry {
+	name := scoped(namespace, mqttTopic)
+	if raw, exists := v.store.Get(retainedPrefix + name); !exists || v.retainedWriter(name, raw) <= 0 {
+		return nil
+	}
+	e, _ := v.retained(namespace, mqttTopic) // one that cannot be read may be replaced
+	return e
 }

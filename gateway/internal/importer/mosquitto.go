@@ -7,16 +7,19 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"maps"
 	"math"
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 
+	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/internal/mosquitto"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
@@ -26,6 +29,8 @@ type Mosquitto struct {
 	*Job
 	Vhost          string
 	Passwords, ACL []byte // the files; nil if there is none
+	// DynamicSecurity is the file of the plugin of that name, which takes the place of the other two.
+	DynamicSecurity []byte
 
 	Address        string      // HOST:PORT; empty if no messages are imported
 	TLS            *tls.Config // may be nil
@@ -35,6 +40,9 @@ type Mosquitto struct {
 
 // Run imports. The summary may come with an error.
 func (m *Mosquitto) Run(ctx context.Context) (rows Summary, err error) {
+	if err := m.translateDynamicSecurity(); err != nil {
+		return nil, err
+	}
 	// Both files are checked first, so that a wrong line changes nothing.
 	users, rules, err := m.checkFiles()
 	if err != nil {
@@ -43,15 +51,15 @@ func (m *Mosquitto) Run(ctx context.Context) (rows Summary, err error) {
 	if _, err := m.States(ctx, m.Vhost); err != nil {
 		return nil, err
 	}
-	if m.DryRun && m.Passwords != nil {
-		if err := m.warnOfClashes(ctx); err != nil {
+	if m.Passwords != nil {
+		if err := m.compareUsers(ctx); err != nil {
 			return nil, err
 		}
 	}
 	rows = Summary{{"WHAT", "AT SOURCE", "IMPORTED"}}
 	// The files are last, because they can change the rights of the importing user.
 	if m.Address != "" {
-		c := retainedCopy{Mosquitto: m}
+		c := retainedCopy{Mosquitto: m, seed: maphash.MakeSeed(), atSource: map[uint64]bool{}}
 		if err := c.run(ctx); err != nil {
 			return nil, err
 		}
@@ -77,6 +85,22 @@ func (m *Mosquitto) Run(ctx context.Context) (rows Summary, err error) {
 	return rows, nil
 }
 
+// translateDynamicSecurity makes a password file and an ACL file of the plugin's file.
+func (m *Mosquitto) translateDynamicSecurity() error {
+	if m.DynamicSecurity == nil {
+		return nil
+	}
+	files, err := mosquitto.TranslateDynamicSecurity(m.DynamicSecurity)
+	if err != nil {
+		return fmt.Errorf("the file of dynamic security: %w", err)
+	}
+	m.Passwords, m.ACL = files.Passwords, files.ACL
+	for _, left := range files.Left {
+		m.leave(left.What, errors.New(left.Why))
+	}
+	return nil
+}
+
 func (m *Mosquitto) checkFiles() (users, rules int, err error) {
 	passwords, err := mosquitto.ParsePasswords(m.Passwords)
 	if m.Passwords != nil && err != nil {
@@ -90,7 +114,7 @@ func (m *Mosquitto) checkFiles() (users, rules int, err error) {
 		}
 		m.warnAll(warnings)
 	} else if m.Passwords != nil {
-		m.warnOnce("the users get no rights without -acl; a file with the line `pattern readwrite #` allows everything")
+		m.warnOnce("the users get no rights without -acl; a file with the lines `pattern readwrite #` and `pattern readwrite $SYS/#` allows what Mosquitto does without one")
 	}
 	for _, name := range slices.Sorted(maps.Keys(acl)) {
 		rules += len(acl[name])
@@ -101,9 +125,9 @@ func (m *Mosquitto) checkFiles() (users, rules int, err error) {
 	return len(passwords), rules, nil
 }
 
-// warnOfClashes gives a dry run the warnings of the import. It does not ask the import's route for
-// a dry run, because an older broker would ignore that and store the users.
-func (m *Mosquitto) warnOfClashes(ctx context.Context) error {
+// compareUsers names the users of an earlier password file that this one lacks. It also gives a dry
+// run the warnings of the import, whose route an older broker would serve despite the dry run.
+func (m *Mosquitto) compareUsers(ctx context.Context) error {
 	passwords, err := mosquitto.ParsePasswords(m.Passwords)
 	if err != nil {
 		return err
@@ -124,14 +148,18 @@ func (m *Mosquitto) warnOfClashes(ctx context.Context) error {
 	if err := json.Unmarshal(text, &users); err != nil {
 		return err
 	}
+	var removed []string
 	for _, u := range users {
-		if password, inFile := passwords[u.Name]; inFile {
+		if password, inFile := passwords[u.Name]; !inFile && u.Algorithm == auth.Mosquitto {
+			removed = append(removed, strconv.Quote(u.Name))
+		} else if inFile && m.DryRun {
 			known := access.User{Name: u.Name, Tags: u.Tags, Hash: u.Hash, Algorithm: u.Algorithm, Fixed: u.Polylog.InSettings}
 			if _, warning := mosquitto.Clash(known, password); warning != "" {
 				m.warnAll([]string{warning})
 			}
 		}
 	}
+	m.warnOfOnlyHere("users", removed)
 	return nil
 }
 

@@ -19,6 +19,7 @@ const (
 	sysUptime   = "$SYS/broker/uptime" // the first topic of each update
 	sysDropped  = "$SYS/broker/publish/messages/dropped"
 	sysRetained = "$SYS/broker/retained messages/count" // those of $SYS included
+	sysOffline  = "$SYS/broker/clients/disconnected"
 
 	// fewRetained is the lowest default of max_queued_messages. Fewer messages need no check.
 	fewRetained = 100
@@ -120,4 +121,14 @@ func (m *Mosquitto) checkComplete(ctx context.Context, s *sourceCounts, read int
 		m.warnOnce("the source has %d more retained messages than it has sent: they are new, begin with $, or are closed to its user", missing)
 	}
 	return nil
+}
+
+// leaveSessions names the sessions that may hold messages. MQTT gives a session only to its client.
+func (m *Mosquitto) leaveSessions(s *sourceCounts) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := s.values[sysOffline]; n > 0 {
+		m.leave("the sessions of offline clients", fmt.Errorf("the source has %d, whose subscriptions and waiting messages cannot be read; "+
+			"let those clients connect there once more before they move", n))
+	}
 }

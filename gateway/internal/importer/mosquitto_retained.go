@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -22,6 +24,9 @@ const retainedPerCall, retainedBytes = 2000, 4 << 20
 type retainedCopy struct {
 	*Mosquitto
 	read int64
+	// atSource has the hashes of the topics that were read.
+	atSource map[uint64]bool
+	seed     maphash.Seed
 
 	batch importapi.Retained
 	bytes int
@@ -67,7 +72,32 @@ func (c *retainedCopy) run(ctx context.Context) error {
 	if err == nil {
 		err = c.checkComplete(ctx, counts, c.read)
 	}
+	if err == nil {
+		c.leaveSessions(counts)
+		err = c.warnOfCleared(ctx)
+	}
 	return cmp.Or(context.Cause(ctx), err)
+}
+
+// warnOfCleared names the node's retained messages that match a filter, and that the source lacks.
+func (c *retainedCopy) warnOfCleared(ctx context.Context) error {
+	var cleared []string
+	for _, filter := range c.Filters {
+		var here []struct{ Name string }
+		err := c.get(ctx, "/api/polylog/retained/"+url.PathEscape(c.Vhost)+"?columns=name&filter="+url.QueryEscape(filter), &here)
+		if errors.As(err, new(*StatusError)) {
+			c.warnOnce("the retained messages that were cleared at the source are not known: %v", err)
+		} else if err != nil {
+			return err
+		}
+		for _, m := range here {
+			if !c.atSource[maphash.String(c.seed, m.Name)] && !strings.HasPrefix(m.Name, "$SYS/") {
+				cleared = append(cleared, fmt.Sprintf("%.200q", m.Name))
+			}
+		}
+	}
+	c.warnOfOnlyHere("retained messages", cleared)
+	return nil
 }
 
 func (c *retainedCopy) failedReading(err error) error {
@@ -118,6 +148,7 @@ func askAnything(ctx context.Context, client *paho.Client) error {
 
 func (c *retainedCopy) add(ctx context.Context, p *paho.Publish) error {
 	c.read++
+	c.atSource[maphash.String(c.seed, p.Topic)] = true
 	m := message.MQTT{Topic: []byte(p.Topic), Payload: p.Payload, QoS: p.QoS}
 	if with := p.Properties; with != nil {
 		m.CorrelationData, m.UTF8 = with.CorrelationData, with.PayloadFormat != nil && *with.PayloadFormat == 1

@@ -1,4 +1,4 @@
-// Package mosquitto reads Mosquitto's ACL file and password file.
+// Package mosquitto reads Mosquitto's ACL file, password file and file of dynamic security.
 //
 // It reads whatever Mosquitto reads in the same way, and more of what editors save: a byte order
 // mark, UTF-16, any line ending, tabs, and keywords in capitals. It refuses a line that Mosquitto
