@@ -134,7 +134,8 @@ func (c *call) importTopic() (any, error) {
 	if httpcall.IsAny(err, new(*topic.UnknownError)) {
 		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Topics.CanImport(spec.Name), c.Principal.AllowCreate(c.Topics, &spec))
 		if err != nil || dryRun {
-			return importapi.State{Abilities: importAbilities, Name: wish.Name, Ends: make([]int64, wish.Partitions), Warnings: warnings}, err
+			none := make([]int64, wish.Partitions)
+			return importapi.State{Abilities: importAbilities, Name: wish.Name, Starts: none, Ends: none, Warnings: warnings}, err
 		}
 		t, err = c.Topics.Create(c.Ctx, spec)
 	}

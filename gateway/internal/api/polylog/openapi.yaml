@@ -705,7 +705,7 @@ paths:
       parameters: [{name: dry_run, in: query, schema: {type: boolean}}]
       requestBody: {content: {application/octet-stream: {schema: {type: string, format: binary}}}}
       responses:
-        "200": {description: Done., content: {application/json: {schema: {type: object, properties: {messages: {type: integer, format: int64}, expires_ms: {type: integer, format: int64}}}}}}
+        "200": {description: Done., content: {application/json: {schema: {type: object, properties: {messages: {type: integer, format: int64}, expires_ms: {type: integer, format: int64}, keeps_sections: {type: boolean}}}}}}
         default: {$ref: "#/components/responses/Error"}
   /imports/{vhost}/retained:
     parameters:
@@ -1503,7 +1503,9 @@ components:
       properties:
         name: {type: string}
         source: {type: string}
+        starts: {type: array, items: {type: integer, format: int64}, description: "The first record of each partition, or else its end."}
         ends: {type: array, items: {type: integer, format: int64}, description: The next offset of each partition.}
+        keeps_sections: {type: boolean, description: The node can import messages of AMQP 1.0.}
         records: {type: integer, format: int64}
         finished: {type: boolean}
         warnings: {type: array, items: {type: string}}
