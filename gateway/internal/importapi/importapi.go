@@ -11,8 +11,8 @@ import (
 // BodyMax bounds a request. It has room for the largest batch, also in base64.
 const BodyMax = 96 << 20
 
-// Abilities say what a node does with the fields that an earlier release would ignore. It tells them
-// when it opens a topic, or checks a queue.
+// Abilities say what a node does with the fields that an earlier release would ignore. It tells
+// them when it opens a topic, or checks a queue.
 type Abilities struct {
 	KeepsSections bool `json:"keeps_sections,omitempty"` // see Messages.HasSections
 }

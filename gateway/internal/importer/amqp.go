@@ -254,7 +254,8 @@ func closedBy(code uint16, text []byte) error {
 	return err
 }
 
-// isAtConnectionLimit finds a refusal that passes when other clients leave. It has no code of its own.
+// isAtConnectionLimit finds a refusal that passes when other clients leave. It has no code of its
+// own.
 func isAtConnectionLimit(text string) bool {
 	return strings.Contains(text, "connection limit") || strings.Contains(text, "limit max-connections")
 }

@@ -167,7 +167,8 @@ func (c *amqp10Conn) nextBody() ([]byte, error) {
 	}
 }
 
-// errSourceFailed is how RabbitMQ answers a message that it cannot convert to the reader's protocol.
+// errSourceFailed is how RabbitMQ answers a message that it cannot convert to the reader's
+// protocol.
 var errSourceFailed = errors.New("an internal error")
 
 // endedBy tells refusals from failures that may pass.

@@ -29,8 +29,8 @@ var returnCounts = []string{"x-delivery-count", message.HeaderAcquiredCount}
 
 // sighting is what a delivery by AMQP 1.0 shows of a message.
 type sighting struct {
-	// isPlain says that the message has nothing that 0-9-1 would lose. It may then have been published
-	// by 0-9-1, and have headers that AMQP 1.0 omits.
+	// isPlain says that the message has nothing that 0-9-1 would lose. It may then have been
+	// published by 0-9-1, and have headers that AMQP 1.0 omits.
 	isPlain     bool
 	isGuess     bool // the source has failed to show the message, or one near it
 	redelivered bool

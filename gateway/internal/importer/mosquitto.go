@@ -29,7 +29,8 @@ type Mosquitto struct {
 	*Job
 	Vhost          string
 	Passwords, ACL []byte // the files; nil if there is none
-	// DynamicSecurity is the file of the plugin of that name, which takes the place of the other two.
+	// DynamicSecurity is the file of the plugin of that name, which takes the place of the other
+	// two.
 	DynamicSecurity []byte
 
 	Address        string      // HOST:PORT; empty if no messages are imported

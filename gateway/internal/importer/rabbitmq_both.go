@@ -27,7 +27,8 @@ const (
 )
 
 const (
-	// returnsNeeded is how many returns a message must survive: the import's own, and that of a crash.
+	// returnsNeeded is how many returns a message must survive: the import's own, and that of a
+	// crash.
 	returnsNeeded = 2
 	// pollTime is how often an empty queue is asked for its length while it has its turn.
 	pollTime = 100 * time.Millisecond
@@ -186,8 +187,8 @@ func (m *bothMove) takeAgainBy10(ctx context.Context, seen []sighting) error {
 	return err
 }
 
-// takeBy10 takes at most so many messages. If it looks, it returns the first plain one to the queue,
-// and for their order all that follow it.
+// takeBy10 takes at most so many messages. If it looks, it returns the first plain one to the
+// queue, and for their order all that follow it.
 func (m *bothMove) takeBy10(ctx context.Context, most int, looks bool) (returned []sighting, err error) {
 	if m.c10 == nil {
 		if m.c10, err = m.dial10(ctx, m.q.vhost); err != nil {
@@ -251,8 +252,8 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (returne
 		}
 		s := sight(payload, m.q.isQuorum)
 		isReturned := looks && m.q.mayReturn(s.returns) && (s.isPlain || len(returned) > 0)
-		// A quorum queue puts a returned message behind those that were returned before. They keep their
-		// order only if all are taken and returned together.
+		// A quorum queue puts a returned message behind those that were returned before. They keep
+		// their order only if all are taken and returned together.
 		wantsMore = m.q.isQuorum && s.redelivered && (isReturned || len(returned) > 0)
 		if isReturned {
 			returned, returning = append(returned, s), append(returning, id)

@@ -189,7 +189,8 @@ func (m *queueMove) store091(ctx context.Context, d *deliveries, acksParts bool)
 	return err
 }
 
-// store holds on to the messages until the node has them, and calls settle for each run that it has.
+// store holds on to the messages until the node has them, and calls settle for each run that it
+// has.
 func (m *queueMove) store(ctx context.Context, d *deliveries, settle func(from, to int) error) error {
 	for done := 0; done < len(d.messages); {
 		rest := deliveries{messages: d.messages[done:], hasSections: d.hasSections}

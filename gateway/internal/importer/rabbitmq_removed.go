@@ -36,8 +36,8 @@ func (d definitions) identities(section string) (all []identity) {
 	return all
 }
 
-// warnOfRemoved names the users, and the definitions of the imported vhosts, that only the node has.
-// It deletes none, because it cannot tell one that was removed at the source from one that was
+// warnOfRemoved names the users, and the definitions of the imported vhosts, that only the node
+// has. It deletes none, because it cannot tell one that was removed at the source from one that was
 // created here.
 func (r *RabbitMQ) warnOfRemoved(ctx context.Context, file definitions, caller string) error {
 	var here definitions

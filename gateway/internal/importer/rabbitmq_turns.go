@@ -18,7 +18,8 @@ const (
 	turnsMax = 4
 	// turnTime is how long a busy queue is read while others wait.
 	turnTime = 2 * time.Second
-	// watchedMax bounds the connections that the watcher keeps. It dials further vhosts anew each time.
+	// watchedMax bounds the connections that the watcher keeps. It dials further vhosts anew each
+	// time.
 	watchedMax = 8
 )
 
