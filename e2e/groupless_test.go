@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func awaitGrouplessProblem(t *testing.T, nodes []*harness.Broker, want bool) {
@@ -34,6 +35,7 @@ func awaitGrouplessProblem(t *testing.T, nodes []*harness.Broker, want bool) {
 
 func TestOperatorIsWarnedOfAConsumerWithoutAGroup(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{httpSecretEnv}}).Nodes
 	conn := dialAMQP(t, nodes[0])
 	declare(t, openChannel(t, conn), "orders", amqp.Table{"x-ack-policy": "until-read"})
