@@ -112,6 +112,22 @@ var versionFeatures = map[string]func(s versionScene){
 		must(s, err)
 		s.ends(next)
 	},
+	"ids of every type are deduplicated": func(s versionScene) {
+		send := s.withQueue(amqp.Table{"x-message-deduplication": true})
+		ids := []any{"text", uint64(7), amqp10.UUID{1}, []byte{0xff, 1}, []byte{0xff, 2}, strings.Repeat("long", 100)}
+		for _, id := range append(ids, ids...) {
+			must(s, send(plainMessage{id: id}))
+		}
+		s.holds(len(ids))
+	},
+	"delays of every type count": func(s versionScene) {
+		send := s.withQueue(nil)
+		for _, delay := range []any{int32(3_600_000), int64(3_600_000), float32(3_600_000), 3_600_000.5, "3600000"} {
+			must(s, send(plainMessage{delay: delay}))
+		}
+		must(s, send(plainMessage{body: "soon", delay: 1.5}))
+		s.gets(s.connect().receiver(s.queue, nil), "soon", false)
+	},
 	"a stream is read from a millisecond": func(s versionScene) {
 		send := s.withQueue(amqp.Table{"x-queue-type": "stream"})
 		must(s, send(plainMessage{body: "before"}))

@@ -3,6 +3,7 @@ package amqp10
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -452,5 +453,21 @@ func TestAnInterruptedDeliveryCountsForJMSAndNotForTheLimit(t *testing.T) {
 			}
 			b.check(r.ModifyMessage(b.ctx, m, &amqp.ModifyMessageOptions{DeliveryFailed: step.fails}))
 		}
+	}
+}
+
+func TestADeathKeepsItsMilliseconds(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("dead", nil)
+	b.stock("q", 1, map[string]any{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	s := b.session()
+	r := b.receiverOn(s, "q", amqp.ReceiverOptions{})
+	m, before := b.expectBody(r, 0), time.Now().Truncate(time.Millisecond)
+	b.check(r.RejectMessage(b.ctx, m, nil))
+	deaths := b.expectBody(b.receiverOn(s, "dead", amqp.ReceiverOptions{}), 0).Annotations["x-opt-deaths"]
+	death := reflect.ValueOf(deaths).Index(0).Interface().(map[any]any)
+	if at := death["first-time"].(time.Time); at.Before(before) {
+		t.Errorf("the message died at %v, before it was rejected at %v", at, before)
 	}
 }

@@ -27,6 +27,7 @@ func TestDeliveryTimeHoldsAMessageBackAcrossAPowerCut(t *testing.T) {
 		{"/topic/k", "x-opt-delivery-time", began.Add(2 * time.Hour), "accepted"},
 		{"q", "x-opt-delivery-delay", (3 * time.Hour).Milliseconds(), "accepted"},
 		{"/queues/missing", "x-opt-delivery-delay", 1000, "released"},
+		{"/queues/q", "x-opt-delivery-delay", "soon", "amqp:invalid-field"},
 	} {
 		m := addressedTo(c.to)
 		m.Annotations = amqp.Annotations{c.annotation: c.value}

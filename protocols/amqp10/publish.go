@@ -201,6 +201,9 @@ func (p *producer) prepare(payload []byte, m *message.Published) error {
 		return err
 	}
 	if !s.MessageAnnotations.IsNull() {
+		if err := s.CheckDue(); err != nil {
+			return raise(wire.InvalidField, "%v", err)
+		}
 		m.Due = s.Due(c.srv.o.Now().UnixMilli())
 	}
 	if m.Due > 0 {

@@ -30,7 +30,7 @@ func (c *AMQP10) FromRecord(rec record.Record, ts int64, o Origin, d *Delivered1
 	if err := props.Parse(c.message.Properties); err != nil {
 		return err
 	}
-	var seen headersSeen
+	seen := headersSeen{arrival: ts}
 	seen.read(props.Headers)
 	isKept := false
 	if seen.sections != nil {
@@ -75,6 +75,7 @@ func changingIndex(name []byte) int {
 // headersSeen is what one pass finds in the headers table of a message.
 type headersSeen struct {
 	sections  []byte
+	arrival   int64 // of the record, in Unix ms
 	deaths    Array
 	key, time Value
 	// correlation is an id of Kafka or MQTT that is too long for the property.
@@ -184,7 +185,7 @@ func (c *AMQP10) appendAnnotations(dst []byte, seen *headersSeen, isKept bool) [
 		}
 	}
 	if seen.hasDied() {
-		dst = appendDeaths(amqptype.AppendSymbol(dst, annotationDeaths), seen.deaths)
+		dst = appendDeaths(amqptype.AppendSymbol(dst, annotationDeaths), seen.deaths, seen.arrival)
 	}
 	dst = amqptype.AppendString(amqptype.AppendSymbol(dst, HeaderExchange), validText(c.message.Exchange))
 	dst = amqptype.AppendString(amqptype.AppendSymbol(dst, HeaderRoutingKey), validText(c.message.RoutingKey))
@@ -208,10 +209,11 @@ func appendMappedAnnotations(dst []byte, p *Properties, seen *headersSeen) []byt
 }
 
 // appendDeaths appends HeaderDeath as RabbitMQ shows it to AMQP 1.0. Any publisher can write that
-// header, so every field may be missing.
-func appendDeaths(dst []byte, history Array) []byte {
+// header, so every field may be missing. It has only seconds, but the latest death is the arrival
+// of the dead letter.
+func appendDeaths(dst []byte, history Array, arrival int64) []byte {
 	dst, array := amqptype.Begin(dst)
-	for it := history.Values(); it.Next(); {
+	for it, isLatest := history.Values(), true; it.Next(); isLatest = false {
 		entry, ok := it.value.Table()
 		if !ok {
 			continue
@@ -220,6 +222,10 @@ func appendDeaths(dst []byte, history Array) []byte {
 		text := func(v Value) []byte { b, _ := v.Text(); return validText(b) }
 		count, _ := field("count").Int()
 		seconds, _ := field("time").Timestamp()
+		first := int64(min(seconds, lastFormable)) * 1000
+		if isLatest && arrival/1000 == first/1000 {
+			first = arrival
+		}
 		var keys []string
 		for key := arrayOf(entry, "routing-keys").Values(); key.Next(); {
 			keys = append(keys, string(text(key.value)))
@@ -233,7 +239,7 @@ func appendDeaths(dst []byte, history Array) []byte {
 		dst = amqptype.AppendSymbol(amqptype.AppendSymbol(dst, "reason"), text(field("reason")))
 		dst = amqptype.AppendUlong(amqptype.AppendSymbol(dst, "count"), uint64(max(count, 0)))
 		for _, name := range [...]string{"first-time", "last-time"} { // the history has only the first
-			dst = amqptype.AppendTimestamp(amqptype.AppendSymbol(dst, name), int64(min(seconds, lastFormable))*1000)
+			dst = amqptype.AppendTimestamp(amqptype.AppendSymbol(dst, name), first)
 		}
 		dst = amqptype.AppendString(amqptype.AppendSymbol(dst, "exchange"), text(field("exchange")))
 		dst = amqptype.EndMap(amqptype.AppendStrings(amqptype.AppendSymbol(dst, "routing-keys"), keys), mark)

@@ -3,10 +3,11 @@ package message
 import "github.com/polylog-broker/polylog/logstore/record"
 
 // DedupID returns the id by which a queue recognizes a duplicate of the record with these headers:
-// its x-deduplication-header, or else its message-id. A dead letter has no id, so that it can come
-// back to its queue by any route.
+// its x-deduplication-header, or else its message-id. AMQP 1.0 has a header for an id that is binary
+// or long. A dead letter has no id, so that it can come back to its queue by any route.
 func DedupID(headers []record.RecordHeader) []byte {
-	var own, messageID []byte
+	var own, messageID, otherID []byte
+	isFrom10 := false
 	for _, h := range headers {
 		switch string(h.Key) {
 		case HeaderDeath:
@@ -15,10 +16,17 @@ func DedupID(headers []record.RecordHeader) []byte {
 			own = h.Value
 		case "message-id":
 			messageID = h.Value
+		case headerMessageID:
+			otherID = h.Value
+		case SectionsHeader:
+			isFrom10 = true
 		}
 	}
 	if len(own) > 0 {
 		return own
+	}
+	if len(messageID) == 0 && isFrom10 {
+		return otherID
 	}
 	return messageID
 }
