@@ -66,6 +66,7 @@ const (
 	QuorumGrowth    = 5 // a quorum queue gives up its priorities for partitions
 	Tombstones      = 5 // a tombstone that is routed or dead-lettered keeps its null value
 	SortedAdoption  = 5 // a topic records that it was fetched, and a queue sorts what it adopts
+	GroupKeys       = 5 // record.key names the group-id
 	Interruptions   = 5 // a requeued message says whether the broker has taken it from a consumer
 	CopiedEnvelopes = 5 // the broker's headers are marked where a Kafka producer has copied them
 	BinaryIDs       = 5 // a record has the bytes of a correlation id that AMQP has in its text form

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -51,7 +52,8 @@ type consumer struct {
 	broken    bool   // a message was too large, and the link is about to be detached
 	// rolledBack has for partitions of a stream the offset behind the last message that a transaction
 	// has settled in vain. The messages before it come again as redeliveries.
-	rolledBack map[int]int64
+	rolledBack  map[int]int64
+	notingGroup bool // noteGroup has left work for the reader, or has just done so
 	draining
 }
 
@@ -187,6 +189,9 @@ func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, t
 		if to.sizeMax > 0 && uint64(m.Size()) > to.sizeMax {
 			return b, i, bytes, raise(wire.MessageSizeExceeded, "the next message has %d bytes, and the link takes at most %d", m.Size(), to.sizeMax)
 		}
+		if o.converter.HasGroup() && d.Lease != (queue.Lease{}) {
+			to.noteGroup()
+		}
 		bytes += m.Size()
 		to.credit.spend()
 		if d.Lease != (queue.Lease{}) {
@@ -198,6 +203,26 @@ func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, t
 		})
 	}
 	return b, len(ds), bytes, nil
+}
+
+// noteGroup has the reader tell the queue of a message with a group-id, at most once a second. The
+// session's lock is held.
+func (to *consumer) noteGroup() {
+	if to.notingGroup {
+		return
+	}
+	to.notingGroup = true
+	to.s.c.Post(func() error {
+		if to.ctx.Err() == nil {
+			to.source.NoteGroup()
+		}
+		time.AfterFunc(time.Second, func() {
+			to.s.mu.Lock()
+			defer to.s.mu.Unlock()
+			to.notingGroup = false
+		})
+		return nil
+	})
 }
 
 // consuming has the sessions of a connection that wait for its writer or its quota.

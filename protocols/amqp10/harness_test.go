@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,6 +44,8 @@ type broker struct {
 	queues  *queue.View
 	table   *access.Table
 	clients stream.Registry
+
+	groupWarnings atomic.Int64 // of the queues
 }
 
 func startBroker(t testing.TB, change ...func(*Options)) *broker {
@@ -75,6 +79,11 @@ func startOn(t testing.TB, lo logstore.Options, change ...func(*Options)) *broke
 	}
 	b.queues, err = queue.Open(context.Background(), queue.Options{
 		Node: node, Shared: lo.Sequencer != nil, Store: b.store, Topics: b.topics, Router: b.router, Now: time.Now, After: time.After, Go: func(f func()) { go f() },
+		Logf: func(format string, args ...any) {
+			if strings.Contains(fmt.Sprintf(format, args...), "group-id") {
+				b.groupWarnings.Add(1)
+			}
+		},
 	})
 	b.check(err)
 	logins, err := auth.Open(auth.Options{Store: b.store, Config: config.Default()})

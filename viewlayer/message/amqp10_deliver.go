@@ -14,6 +14,9 @@ import (
 // until the converter's next call, and no longer than the record.
 type Delivered10 struct{ Head, Body, Tail []byte }
 
+// HasGroup reports whether the last message of FromRecord came from AMQP 1.0 with a group-id.
+func (c *AMQP10) HasGroup() bool { return c.hasGroup }
+
 // Size returns the bytes of the message.
 func (d *Delivered10) Size() int { return len(d.Head) + len(d.Body) + len(d.Tail) }
 
@@ -47,6 +50,7 @@ func (c *AMQP10) FromRecord(rec record.Record, ts int64, o Origin, d *Delivered1
 			out = amqptype.AppendBinaryHead(amqptype.AppendDescriptor(out, sectionData), len(body))
 		}
 	}
+	c.hasGroup = isKept && len(c.kept.groupID) > 0
 	head := len(out)
 	if isKept {
 		out = appendSection(out, c.kept.footer)

@@ -23,6 +23,7 @@ type AMQP10 struct {
 	converter Converter
 	message   Delivered
 	kept      keptSections
+	hasGroup  bool
 }
 
 // The annotations and headers by which RabbitMQ maps the two versions of AMQP.

@@ -26,11 +26,12 @@ func TestKeyFromProperties(t *testing.T) {
 	t.Parallel()
 	var c message.Converter
 	full := published(t, mappingcases.AMQP{Properties: message.Properties{
-		Flags: message.FlagHeaders | message.FlagMessageID | message.FlagCorrelationID, MessageID: []byte("m"), CorrelationID: []byte("c"),
+		Flags:     message.FlagHeaders | message.FlagMessageID | message.FlagCorrelationID | message.FlagAppID,
+		MessageID: []byte("m"), AppID: []byte("g"), CorrelationID: []byte("c"),
 		Headers: mappingcases.Table(f("a:b", "text"), f("n", int32(42)), f("void", nil), f("empty", "")),
 	}})
 	for source, want := range map[string]string{
-		"message-id": "m", "correlation-id": "c", "none": "no key",
+		"message-id": "m", "correlation-id": "c", "group-id": "g", "none": "no key",
 		"header:a:b": "text", "header:n": "42", "header:empty": "", "header:void": "no key", "header:N": "no key",
 	} {
 		if got := keyFrom(t, &c, source, full); got != want {

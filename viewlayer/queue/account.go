@@ -75,6 +75,7 @@ type account struct {
 	trimsDue  atomic.Int64 // calls of trimSoon that no finished trim has covered
 
 	endlessReported atomic.Bool // see reportEndless
+	groupsReported  atomic.Bool // see NoteGroup
 
 	loop atomic.Pointer[loop] // see noteReturn
 

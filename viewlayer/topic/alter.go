@@ -175,6 +175,8 @@ func (c *Catalog) CheckUpgraded(config map[string]string) error {
 			needed = revision.Schemas
 		} else if s.Name == ConfigRouteExchange && config[s.Name] == "amq.default" {
 			needed = revision.DefaultRouting
+		} else if s.Name == ConfigRecordKey && config[s.Name] == "group-id" {
+			needed = revision.GroupKeys
 		}
 		if value, set := config[s.Name]; set && !c.store.AllHaveRevision(needed) {
 			return &ConfigError{s.Name, value, needsUpgrade}
