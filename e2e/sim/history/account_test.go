@@ -93,7 +93,7 @@ func (v *visit) compose() *message {
 	if v.rand.IntN(40) == 0 {
 		m.size = 30_000 + v.rand.IntN(60_000)
 	}
-	if v.flow.has("schema") && !v.kind.delays && !v.kind.isBound && v.rand.IntN(40) == 0 {
+	if v.flow.has("schema") && !v.kind.delays && !v.kind.isBound && !v.kind.replies && v.rand.IntN(40) == 0 {
 		m.misfit, m.hidden = true, &objection{"forged", "it does not fit the schema"}
 	}
 	if v.kind.delays {

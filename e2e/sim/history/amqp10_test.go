@@ -56,6 +56,9 @@ func receive(v *visit) error {
 		if in, err = link.Receive(v.ctx, nil); err != nil {
 			return err
 		}
+		if in.Properties != nil {
+			v.checkUserID(string(in.Properties.UserID))
+		}
 		switch v.work(v.take(in.GetData(), false)) {
 		case accept:
 			err = link.AcceptMessage(v.ctx, in)

@@ -170,6 +170,10 @@ func (w *worker) answer(d amqp.Delivery) error {
 	// A dead letter is a new message, and a move forgets what was delivered.
 	isFirst := !d.Redelivered && w.from == w.flow.name && !w.script.has("move")
 	m := w.take(d.Body, isFirst)
+	w.checkUserID(d.UserId)
+	if _, isTyped := d.Headers[typedHeader].(int32); isTyped {
+		w.note("", "%s: %d has a copied envelope", w.name, m.number)
+	}
 	switch w.work(m) {
 	case giveBack:
 		return d.Nack(false, true)

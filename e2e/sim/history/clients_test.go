@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/eclipse/paho.golang/paho/session/state"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -31,6 +32,8 @@ type clientKind struct {
 	delays     bool
 	resends    bool
 	isBound    bool // its messages reach the queue through amq.topic
+	derives    bool // its records have the headers of an AMQP message
+	replies    bool // its records reach the queue through the default exchange
 }
 
 func anyFlow(*flow) bool    { return true }
@@ -54,6 +57,8 @@ var writers = map[string]clientKind{
 	"kafka":       {visit: produce, fits: anyFlow, logsIn: true},
 	"kafka-txn":   {visit: transact, fits: takesTransactions},
 	"kafka-delay": {visit: produce, fits: isQueue, delays: true},
+	"kafka-step":  {visit: produce, fits: anyFlow, prepare: startCopyingHeaders, derives: true},
+	"kafka-reply": {visit: reply, fits: isQueue, prepare: startCopyingHeaders, derives: true, replies: true},
 }
 
 var readers = map[string]clientKind{
@@ -92,6 +97,7 @@ type client struct {
 
 	unconfirmed []*message   // to be sent again
 	session     *state.State // of MQTT
+	request     *kgo.Record  // whose headers it copies
 }
 
 // visit is one connection of a client, or the life of one Kafka client.

@@ -2,6 +2,7 @@ package history
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -62,8 +63,8 @@ func purge(w *world, f *flow, _ time.Duration) {
 func grow(w *world, f *flow, _ time.Duration) {
 	err := within(20*time.Second, func(ctx context.Context) error {
 		return w.operator(ctx).withKafka(func(c *kgo.Client) error {
-			_, err := kadm.NewClient(c).CreatePartitions(ctx, 1, f.name)
-			return err
+			res, err := kadm.NewClient(c).CreatePartitions(ctx, 1, f.name)
+			return errors.Join(err, res.Error())
 		})
 	})
 	w.note("", "%s grows: %v", f.name, err)

@@ -146,7 +146,11 @@ func (w *world) conclude() {
 		}
 		w.checkOrder(f)
 	}
+	for _, a := range w.adoptions {
+		w.checkAdoption(a)
+	}
 	w.insist("nothing is left", w.checkDrained)
+	w.insist("the queue that a copied CC names is empty", w.checkNoCC)
 	for _, f := range w.flows {
 		if f.isQueue {
 			w.await("ends", patience, "the ends of "+f.name+" add up", func() error { return w.checkEnds(f) })

@@ -14,8 +14,9 @@
 //	         confirmed, or hands one out twice without saying so. No producer id is given twice.
 //	forged   Nobody sees a message that was not sent to that topic, is changed, has another
 //	         offset than before, is in an open or aborted transaction, or breaks its schema.
+//	         Headers that a Kafka program has copied claim no user-id, and route nothing.
 //	order    The messages of one connection are stored in their order, as far as a Kafka client
-//	         has seen their offsets.
+//	         has seen their offsets. A queue delivers what it has adopted by priority.
 //	flushed  No Kafka transaction whose records were all acknowledged is refused at its commit.
 //	early    No delayed message comes before its time.
 //	rights   A user without a right neither writes nor reads.

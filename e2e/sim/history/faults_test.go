@@ -53,6 +53,7 @@ func init() {
 		"thin":    {most: long, onNode: thin, needsCluster: true},
 
 		"relapse": {most: long, onNode: relapse},
+		"adopt":   {most: short, onNode: adopt},
 
 		"blackout": {most: short, onAll: restartAll((*harness.Broker).Kill), needsCluster: true},
 		"outage":   {most: short, onAll: restartAll((*harness.Broker).CutPower), needsCluster: true},
@@ -66,7 +67,7 @@ func init() {
 		"move":    {most: long, onFlow: move, fits: isMovable},
 		"purge":   {onFlow: purge, fits: isQueue},
 		"redrive": {onFlow: redrive, fits: keeps},
-		"grow":    {onFlow: grow, fits: func(f *flow) bool { return !f.has("priority", "quorum") }},
+		"grow":    {onFlow: grow, fits: func(f *flow) bool { return !f.has("priority") }},
 		"hold":    {most: short, onFlow: pauseQueue, fits: isQueue},
 		"policy":  {most: long, onFlow: applyPolicy, fits: func(f *flow) bool { return f.has("policy") }},
 		"grant":   {most: long, onFlow: grant, fits: anyFlow, rare: true},

@@ -123,6 +123,23 @@ func TestEachKindOfEndAddsUp(t *testing.T) {
 	}
 }
 
+// The rules would hold for nothing if these steps never did what they are there for.
+func TestStepsOfKafkaProgramsTakeEffect(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	for steps, want := range map[string]string{
+		"write a kafka-step; read a session":        "has a copied envelope",
+		"write a kafka-reply":                       "has a copied envelope",
+		"with a quorum; write a amqp; 1s+0s grow a": "a grows: <nil>",
+		"1s+1s adopt n1":                            "adopted-0: got ",
+	} {
+		o := history{1, 1, mustParse(t, "for 3s; queue a; "+steps)}.run(t.Context())
+		if o.rule != "" || !strings.Contains(o.log, want) {
+			t.Errorf("%s lacks %q: %v", steps, want, o)
+		}
+	}
+}
+
 func TestShrinkingKeepsOnlyTheStepsThatBreakTheRule(t *testing.T) {
 	t.Parallel()
 	run := func(h history) outcome {

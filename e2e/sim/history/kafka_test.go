@@ -76,6 +76,9 @@ func (v *visit) record(m *message) *kgo.Record {
 	if m.delay > 0 {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: "x-delay", Value: fmt.Append(nil, m.delay.Milliseconds())})
 	}
+	if v.kind.derives {
+		v.derive(r)
+	}
 	return r
 }
 

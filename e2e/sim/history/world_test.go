@@ -64,6 +64,7 @@ type world struct {
 	upset    bool // a fault has begun since the last healing
 
 	producers map[int64]*client // by producer id, under mu
+	adoptions []*adoption       // under mu
 
 	ends         map[string]*endCounts // by queue; the map itself never changes
 	countedSince time.Time             // zero: ends has the whole history
