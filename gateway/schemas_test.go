@@ -182,10 +182,13 @@ func TestNoReferenceAsksAServer(t *testing.T) {
 	defer server.Close()
 	c := launchRegistry(t).client("guest", "")
 	for text, kind := range map[string]sr.SchemaType{
-		`{"$ref":"%s/a.json"}`: sr.TypeJSON, `{"$schema":"%s/a.json"}`: sr.TypeJSON, `syntax = "proto3"; import "%s/a.proto";`: sr.TypeProtobuf,
+		`{"$ref":"%s/a.json"}`: sr.TypeJSON, `syntax = "proto3"; import "%s/a.proto";`: sr.TypeProtobuf,
 	} {
 		_, err := c.CreateSchema(t.Context(), "s", sr.Schema{Type: kind, Schema: fmt.Sprintf(text, server.URL)})
 		wantRegistryCode(t, 42201, err)
+	}
+	if _, err := c.CreateSchema(t.Context(), "s", sr.Schema{Type: sr.TypeJSON, Schema: `{"$schema":"` + server.URL + `/a.json"}`}); err != nil {
+		t.Errorf("an unknown dialect: %v", err)
 	}
 	if asked.Load() {
 		t.Error("the registry has asked the server")

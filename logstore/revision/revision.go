@@ -70,4 +70,6 @@ const (
 	Interruptions   = 5 // a requeued message says whether the broker has taken it from a consumer
 	CopiedEnvelopes = 5 // the broker's headers are marked where a Kafka producer has copied them
 	BinaryIDs       = 5 // a record has the bytes of a correlation id that AMQP has in its text form
+	FlawedSchemas   = 5 // the registry has schemas with a format.Flaw
+	SchemaPins      = 5 // the settings schema.version and schema.formats
 )

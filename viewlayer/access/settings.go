@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"maps"
 
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -108,6 +109,9 @@ func (p *Principal) allowSchema(topics *topic.Catalog, source Resource, config m
 	}
 	if err := p.Allow(Create, TopicNamed(target)); err != nil {
 		return err
+	}
+	if _, err := topics.Find(p.vhost, target); err != nil { // it will be a topic, and no queue
+		return cmp.Or(p.Allow(Read, source), p.Allow(Put, TopicNamed(target)))
 	}
 	return p.AllowForwarding(topics, source, "", []byte(target))
 }

@@ -39,6 +39,19 @@ func (v Vhost) byMarker(marker []byte) (*Schema, error) {
 	return v.ByGUID(guidText(marker[1:]))
 }
 
+// idOf returns 0 for a GUID that is unknown.
+func (v Vhost) idOf(marker []byte) int {
+	if len(marker) == guidMarker {
+		marker, _ = v.r.Store.Get(v.guidKey(guidText(marker[1:])))
+	}
+	return numberAtEnd(marker)
+}
+
+func (v Vhost) isKnown(marker []byte) bool {
+	_, exists := v.r.Store.Get(v.schemaKey(v.idOf(marker)))
+	return exists
+}
+
 func describeMarker(marker []byte) string {
 	if len(marker) == idMarker {
 		return fmt.Sprint("the schema id ", numberAtEnd(marker))
@@ -153,11 +166,7 @@ func (c *contract) read(marker []byte) (s *Schema, x Version, ok bool) {
 		}
 		return s, x, err == nil
 	}
-	id := numberAtEnd(marker)
-	if len(marker) == guidMarker {
-		value, _ := c.r.Store.Get(c.guidKey(guidText(marker[1:])))
-		id = numberAtEnd(value)
-	}
+	id := c.idOf(marker)
 	c.r.Store.Scan(c.usesPrefix(id)+c.subject+"\x00", func(key string, _ []byte) bool {
 		if found, exists := c.version(c.subject, numberAtEnd(key)); exists && !found.Deleted {
 			x, ok = found, true
@@ -283,12 +292,20 @@ func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byt
 		return nil, nil, &topic.MisfitError{Reason: "it names no version of " + c.subject + ", by a prefix or by a header"}
 	default:
 		if bare := c.fit(newest, payload, nil); bare != nil && marker != nil {
-			return nil, unknown, err
+			return nil, unknown, c.blame(marker, err, bare)
 		} else if bare != nil || !stamps {
 			return nil, nil, bare
 		}
 		return newest.stamp, nil, nil
 	}
+}
+
+// blame chooses the reason for a payload that fits neither with its marker nor as a bare one.
+func (c *checker) blame(marker []byte, named, bare error) error {
+	if c.isKnown(marker) {
+		return named
+	}
+	return &topic.MisfitError{Reason: fmt.Sprintf("%v; if it begins with a prefix, %v", bare, named)}
 }
 
 // tryNamed checks a record with a marker. The payload follows the marker unless that is in a header.

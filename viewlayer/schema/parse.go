@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format/avro"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format/jsonschema"
@@ -58,6 +59,19 @@ func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, er
 	fmt.Fprintf(digest, "%s %#v %s", s.Type, references, parsed.Identity())
 	s.Text, s.digest = parsed.Text(), digest.Sum(nil)
 	return parsed, nil
+}
+
+// checkFlaw refuses to store a flawed schema that only an import may bring, or that another member
+// of the cluster could not parse.
+func (v Vhost) checkFlaw(s *Schema, parsed format.Schema, isImport bool) error {
+	switch flaw := parsed.Flaw(); {
+	case flaw == nil:
+	case flaw.IsGrave && !isImport:
+		return Refuse(InvalidSchema, "invalid %s schema: %v", s.Type, flaw.Reason)
+	case !v.r.Store.AllHaveRevision(revision.FlawedSchemas):
+		return Refuse(InvalidSchema, "this %s schema is taken once all members of the cluster have joined and are upgraded: %v", s.Type, flaw.Reason)
+	}
+	return nil
 }
 
 // normalObject sorts the keys of a JSON object and drops those with null. It returns nil if none is left.

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -124,10 +125,10 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 	}
 	mode := c.Mode(subject)
 	if mode == Import {
-		return c.importVersion(subject, &s, wanted)
+		return c.importVersion(subject, &s, parsed, wanted)
 	}
 	live := c.All(subject+"\x00", false)
-	if x, ok := c.newestEqual(live, &s); ok && (s.ID <= 0 || s.ID == x.ID) {
+	if x, ok := c.newestEqual(ctx, live, &s, parsed); ok && (s.ID <= 0 || s.ID == x.ID) {
 		return x, nil
 	}
 	next := c.nextNumber(subject)
@@ -138,6 +139,9 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 		return Version{}, Refuse(NotPermitted, "a chosen id needs the mode IMPORT, which '%s' does not have", subject)
 	case wanted > 0 && wanted != next:
 		return Version{}, Refuse(InvalidSchema, "the next version of the subject is %d, and not %d", next, wanted)
+	}
+	if err := cmp.Or(ctx.Err(), c.checkFlaw(&s, parsed, false)); err != nil {
+		return Version{}, err
 	}
 	if problems, err := c.compare(ctx, subject, &s, parsed, live); err != nil {
 		return Version{}, err
@@ -172,10 +176,11 @@ func (v Vhost) Import(ctx context.Context, x Version, s Schema) (isNew bool, err
 	}
 	err = v.change(ctx, func(c *change) error {
 		s := s
-		if _, err := c.prepare(ctx, &s); err != nil {
+		parsed, err := c.prepare(ctx, &s)
+		if err != nil {
 			return err
 		}
-		stored, err := c.importVersion(x.Subject, &s, x.Number)
+		stored, err := c.importVersion(x.Subject, &s, parsed, x.Number)
 		if isNew = len(c.ops) > 0; err == nil && stored.Deleted != x.Deleted {
 			stored.Deleted = x.Deleted
 			c.put(c.versionsPrefix()+stored.place(), stored.encode())
@@ -191,7 +196,10 @@ func (v Vhost) Import(ctx context.Context, x Version, s Schema) (isNew bool, err
 var guidForm = regexp.MustCompile(`^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?$`)
 
 // importVersion can be repeated. It never gives an id, a GUID or a version another meaning.
-func (c *change) importVersion(subject string, s *Schema, wanted int) (Version, error) {
+func (c *change) importVersion(subject string, s *Schema, parsed format.Schema, wanted int) (Version, error) {
+	if err := c.checkFlaw(s, parsed, true); err != nil {
+		return Version{}, err
+	}
 	if s.GUID = strings.ToLower(s.GUID); s.ID <= 0 || s.ID > numberMax || !guidForm.MatchString(s.GUID) {
 		return Version{}, Refuse(NotPermitted, "'%s' has the mode IMPORT, in which a schema needs its id, and may have a GUID", subject)
 	}
@@ -279,8 +287,11 @@ func (v Vhost) Compare(ctx context.Context, subject string, s Schema, against in
 	if err != nil {
 		return nil, err
 	}
-	if _, isThere := v.newestEqual(versions, &s); isThere {
+	if _, isThere := v.newestEqual(ctx, versions, &s, parsed); isThere {
 		return nil, nil
+	}
+	if err := v.checkFlaw(&s, parsed, false); err != nil {
+		return nil, err
 	}
 	return v.compare(ctx, subject, &s, parsed, versions)
 }

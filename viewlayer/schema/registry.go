@@ -1,7 +1,6 @@
 package schema
 
 import (
-	"context"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -174,40 +173,4 @@ func (v Vhost) numbersBelow(prefix string) []int {
 		return true
 	})
 	return all
-}
-
-// Lookup returns the newest version of a subject whose schema equals this one. Metadata and rules
-// count only if the given schema has some.
-func (v Vhost) Lookup(ctx context.Context, subject string, s Schema, withDeleted bool) (Version, error) {
-	versions, err := v.Versions(subject, withDeleted)
-	if err != nil {
-		return Version{}, err
-	}
-	if _, err := v.prepare(ctx, &s); err != nil {
-		return Version{}, err
-	}
-	if x, ok := v.newestEqual(versions, &s); ok {
-		return x, nil
-	}
-	return Version{}, Refuse(NoSchema, "the schema is not found in this subject")
-}
-
-func (v Vhost) newestEqual(versions []Version, s *Schema) (x Version, ok bool) {
-	ids := v.numbersBelow(v.digestPrefix(s.digest))
-	for _, x := range slices.Backward(versions) {
-		if !slices.Contains(ids, x.ID) {
-			continue
-		}
-		if s.Metadata == nil && s.RuleSet == nil {
-			return x, true
-		}
-		if stored, err := v.Schema(x.ID); err == nil && stored.hasContractOf(s) {
-			return x, true
-		}
-	}
-	return Version{}, false
-}
-
-func (s *Schema) hasContractOf(other *Schema) bool {
-	return slices.Equal(s.Metadata, other.Metadata) && slices.Equal(s.RuleSet, other.RuleSet)
 }

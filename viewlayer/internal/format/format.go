@@ -6,6 +6,7 @@
 package format
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"strings"
@@ -16,8 +17,12 @@ import (
 type Schema interface {
 	// Text returns the schema as the registry stores and serves it.
 	Text() string
-	// Identity returns a text that two schemas share if they differ only in their spelling.
+	// Identity returns a text that equal schemas share. The log has its digest, so it never changes.
 	Identity() string
+	// Meaning tells more spellings of one schema than Identity does, and covers the sources too.
+	Meaning() Meaning
+	// Flaw returns nil unless the schema had to be mended beyond what all releases do.
+	Flaw() *Flaw
 	// Size returns about how many bytes of memory the schema holds.
 	Size() int
 	// Check returns a *MismatchError unless the payload fits. message holds Protobuf's indexes of
@@ -28,6 +33,21 @@ type Schema interface {
 	// Reads returns why a reader with this schema cannot read all that the writer's schema allows.
 	// The writer has the same language.
 	Reads(writer Schema) (problems []string)
+}
+
+// Meaning has the digests by which a schema is found although a library has printed it anew.
+type Meaning struct {
+	// Whole covers all that the author has said.
+	Whole [sha256.Size]byte
+	// Generated leaves out what a generator of code adds or drops.
+	Generated [sha256.Size]byte
+}
+
+// Flaw is a fault that other registries let pass, and that does not bear on the encoding.
+type Flaw struct {
+	Reason error // why the schema is invalid as it stands
+	// IsGrave says that the other registries only keep such a schema, and take no new one.
+	IsGrave bool
 }
 
 // Source is a schema that another one refers to by this name. In a list of sources, each comes

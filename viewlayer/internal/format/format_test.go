@@ -223,10 +223,12 @@ func TestNoReferenceReadsAFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, text := range []string{`{"$ref":"file://%s/a.json"}`, `{"$ref":"%s/a.json"}`, `{"$schema":"file://%s/a.json"}`, `{"$id":"file://%s/","$ref":"a.json","$schema":"https://json-schema.org/draft/2020-12/schema"}`} {
+	for _, text := range []string{`{"$ref":"file://%s/a.json"}`, `{"$ref":"%s/a.json"}`, `{"$id":"file://%s/","$ref":"a.json","$schema":"https://json-schema.org/draft/2020-12/schema"}`} {
 		_, err := parseJSON(fmt.Sprintf(text, dir), nil)
 		wantError(t, text, err, "not among the schema's references")
 	}
+	dialect := mustParse(t, parseJSON, `{"$schema":"file://`+dir+`/a.json"}`) // the file would refuse an object
+	wantError(t, "$schema", dialect.Flaw().Reason, "not among the schema's references")
 	_, err := protobuf.Parse(`syntax = "proto3"; import "`+dir+`/a.proto";`, nil)
 	wantError(t, "import", err, "not among the schema's references")
 }

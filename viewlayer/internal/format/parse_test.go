@@ -82,8 +82,6 @@ func TestFlawedAvroIsTakenAsConfluentTakesIt(t *testing.T) {
 	}
 	_, err := avro.Parse(`["null","R"]`, []format.Source{{Name: "R", Text: flawed}})
 	wantError(t, "as a reference", err, "")
-	_, err = avro.Parse(record(`{"name":"a-b","type":"int"}`), nil)
-	wantError(t, "the name of a field", err, "a-b")
 }
 
 func TestLongNamesDoNotMultiplyWhatIsShown(t *testing.T) {

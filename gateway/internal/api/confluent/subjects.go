@@ -139,7 +139,10 @@ func register(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	x, err := c.registry.Lookup(c.ctx, subject, d.schema(), false)
+	x, err := c.registry.Registered(c.ctx, subject, d.schema())
+	if schema.Is(err, schema.NoSchema) && c.allow(alter, subject) != nil {
+		x, err = c.registry.Lookup(c.ctx, subject, d.schema(), false)
+	}
 	if schema.Is(err, schema.InvalidSchema) || schema.Is(err, schema.TooLarge) {
 		return nil, err
 	}

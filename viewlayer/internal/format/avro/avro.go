@@ -20,6 +20,9 @@ type schema struct {
 	sources        []format.Source
 	root           *node
 	nodes          int
+	degree         degree
+	flaw           *format.Flaw
+	meaning        func() format.Meaning
 	// The library's forms take ten times the memory of the rest, and only Reads needs them. They
 	// are made again when the collector has taken them.
 	forms weak.Pointer[forms]
@@ -41,17 +44,29 @@ func Parse(text string, sources []format.Source) (format.Schema, error) {
 	} else if hasLongName(document) {
 		return nil, fmt.Errorf("a name or a namespace has more than %d bytes", nameMax)
 	}
-	s, _, err := build(text, sources)
-	if err != nil {
-		return nil, err
+	var flaw *format.Flaw
+	for degree := range laxNames + 1 {
+		s, _, err := build(text, sources, degree)
+		if err == nil {
+			if degree == laxNames {
+				flaw.IsGrave = true
+			}
+			s.flaw, s.meaning = flaw, sync.OnceValue(s.digest)
+			return s, nil
+		} else if degree < laxNames {
+			flaw = &format.Flaw{Reason: err}
+		}
 	}
-	return s, nil
+	return nil, flaw.Reason
 }
 
-func build(text string, sources []format.Source) (s *schema, f *forms, err error) {
+func build(text string, sources []format.Source, d degree) (s *schema, f *forms, err error) {
 	f = &forms{}
-	s = &schema{text: text, sources: sources, forms: weak.Make(f)}
-	t := &tolerance{namespaces: map[string]bool{}}
+	s = &schema{text: text, sources: sources, degree: d, forms: weak.Make(f)}
+	t := &tolerance{degree: d, namespaces: map[string]bool{}}
+	if d > common {
+		t.named, _ = readTypes(text, sources)
+	}
 	names := avro.WithLaxNames(t.checkName)
 	if f.parsed, err = parse(t, text, sources); err != nil {
 		return nil, nil, errors.New(format.Shorten(strings.TrimPrefix(err.Error(), "avro: ")))
@@ -100,6 +115,9 @@ func parse(t *tolerance, text string, sources []format.Source) (*avro.Schema, er
 func (s *schema) Text() string     { return s.text }
 func (s *schema) Identity() string { return s.identity }
 
+func (s *schema) Flaw() *format.Flaw      { return s.flaw }
+func (s *schema) Meaning() format.Meaning { return s.meaning() }
+
 func (s *schema) Size() int {
 	size := len(s.text) + 2*len(s.identity) + 96*s.nodes + 1<<10
 	for _, source := range s.sources {
@@ -112,7 +130,7 @@ func (s *schema) loadForms() (f *forms, err error) {
 	reparsing.Lock()
 	defer reparsing.Unlock()
 	if f = s.forms.Value(); f == nil {
-		_, f, err = build(s.text, s.sources)
+		_, f, err = build(s.text, s.sources, s.degree)
 		s.forms = weak.Make(f)
 	}
 	return f, err

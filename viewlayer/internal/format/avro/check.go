@@ -125,7 +125,16 @@ func (b *builder) find(name, namespace string) (*node, error) {
 // limit a few bytes could stand for billions of values.
 func (s *schema) steps(payload []byte) int { return 1024 + s.nodes + 16*len(payload) }
 
+// Check takes any payload for the schema "bytes", for which Confluent's serializers write the value
+// without its length.
 func (s *schema) Check(payload []byte, _ []int) error {
+	if s.root.kind == kindBytes {
+		return nil
+	}
+	return s.walk(payload)
+}
+
+func (s *schema) walk(payload []byte) error {
 	w := walker{payload, s.steps(payload)}
 	if err := w.value(s.root, 0); err != nil {
 		return err

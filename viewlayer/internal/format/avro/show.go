@@ -24,7 +24,10 @@ func (s *schema) JSON(payload []byte, _ []int) ([]byte, error) {
 	if len(payload) > format.ShownMax {
 		return nil, format.ErrTooLargeToShow
 	}
-	if err := s.Check(payload, nil); err != nil {
+	err := s.walk(payload)
+	if s.root.kind == kindBytes && (err != nil || s.root.logical == "") { // see Check
+		return json.Marshal(showBytes(s.root, payload))
+	} else if err != nil {
 		return nil, err
 	}
 	p := printer{walker: walker{rest: payload}}

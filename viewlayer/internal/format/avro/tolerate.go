@@ -2,6 +2,7 @@ package avro
 
 import (
 	"encoding/json"
+	"math"
 	"slices"
 	"strings"
 
@@ -13,13 +14,26 @@ import (
 // tolerance lets the library parse the flawed schemas that Confluent's registry takes. None of the
 // flaws bears on the encoding, and records that name such a schema must stay readable.
 type tolerance struct {
+	degree     degree
+	named      namedTypes      // nil at the degree common
 	namespaces map[string]bool // the parts of all namespaces, which Java does not check
 	hasChanged bool
+	steps      int // of holds
 }
+
+// degree says how much is mended. A schema gets the least degree with which it parses.
+type degree int
+
+const (
+	common     degree = iota // defaults of the wrong kind, malformed decimals and namespaces
+	thorough                 // wrong defaults, decimals that are too long, aliases that repeat a name
+	noDefaults               // all defaults, if one is wrong in a way that holds does not know
+	laxNames                 // as thorough, and names and symbols have any characters
+)
 
 // checkName is the library's check of each part of a name.
 func (t *tolerance) checkName(name string) error {
-	if name != "" && t.namespaces[name] {
+	if name != "" && (t.namespaces[name] || t.degree == laxNames) {
 		return nil
 	}
 	return avro.JavaNaming(name)
@@ -32,6 +46,9 @@ func (t *tolerance) mend(text string) string {
 		return text
 	}
 	t.hasChanged = false
+	if t.degree > common {
+		eachObject(document, "", t.mendThoroughly)
+	}
 	if t.visit(document); !t.hasChanged {
 		return text
 	}
@@ -82,14 +99,61 @@ func (t *tolerance) setAside(object map[string]any, keys ...string) {
 	}
 }
 
-func isDecimal(object map[string]any) bool {
-	whole := func(value any) int64 {
-		text, _ := value.(json.Number)
-		if n, err := text.Int64(); err == nil {
-			return n
-		}
-		return -1
+// precisionMax is the library's limit on the digits of a decimal.
+const precisionMax = 1 << 16
+
+// mendThoroughly mends one type, whose fields have the namespace.
+func (t *tolerance) mendThoroughly(object map[string]any, namespace string) {
+	t.mendDecimal(object, object)
+	if symbols, isEnum := object["symbols"].([]any); isEnum && !hasText(symbols, object["default"]) {
+		t.setAside(object, "default")
 	}
+	fields, taken := fieldsOf(object), map[string]bool{}
+	for _, field := range fields {
+		name, _ := field["name"].(string)
+		taken[name] = true
+	}
+	for _, field := range fields {
+		if value, has := field["default"]; has && (t.degree == noDefaults || !t.holds(field["type"], namespace, value, 0)) {
+			t.setAside(field, "default")
+		}
+		of, _ := field["type"].(map[string]any)
+		t.mendDecimal(field, of)
+		aliases, _ := field["aliases"].([]any)
+		free := slices.DeleteFunc(slices.Clone(aliases), func(alias any) bool {
+			name, _ := alias.(string)
+			isTaken := taken[name]
+			taken[name] = true
+			return isTaken
+		})
+		if len(free) < len(aliases) {
+			t.setAside(field, "aliases")
+			field["aliases"] = free
+		}
+	}
+}
+
+// mendDecimal sets aside a decimal that has more digits than its type can hold.
+func (t *tolerance) mendDecimal(object, of map[string]any) {
+	most := int64(precisionMax)
+	if of["type"] == "fixed" {
+		most = min(most, int64(float64(8*min(whole(of["size"]), precisionMax)-1)*math.Log10(2)))
+	}
+	if object["logicalType"] == "decimal" && whole(object["precision"]) > most {
+		t.setAside(object, "logicalType", "precision", "scale")
+	}
+}
+
+// whole returns -1 for a value that is no whole number.
+func whole(value any) int64 {
+	text, _ := value.(json.Number)
+	if n, err := text.Int64(); err == nil {
+		return n
+	}
+	return -1
+}
+
+func isDecimal(object map[string]any) bool {
 	precision, scale := whole(object["precision"]), whole(object["scale"])
 	return precision > 0 && (object["scale"] == nil || scale >= 0 && scale <= precision)
 }

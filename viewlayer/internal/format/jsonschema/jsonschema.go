@@ -4,6 +4,7 @@
 package jsonschema
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/url"
@@ -33,16 +34,30 @@ const (
 
 type schema struct {
 	text, identity string
+	digest         [sha256.Size]byte
 	root           *lib.Schema
 	// negated accepts what root refuses. Below "not" the library collects no details of errors.
 	negated *lib.Schema
 	objects int
 	size    int
 	now     func() time.Time
+	flaw    *format.Flaw
 }
 
 // Parse parses a schema, whose $ref may name its sources. The clock limits slow patterns.
 func Parse(text string, sources []format.Source, now func() time.Time) (format.Schema, error) {
+	s, err := compile(text, sources, now, false)
+	if err != nil {
+		flaw := &format.Flaw{Reason: err}
+		if s, err = compile(text, sources, now, true); err != nil {
+			return nil, err
+		}
+		s.flaw = flaw
+	}
+	return s, nil
+}
+
+func compile(text string, sources []format.Source, now func() time.Time, mends bool) (*schema, error) {
 	text, document, err := format.CompactJSON(text)
 	if err != nil {
 		return nil, err
@@ -61,6 +76,13 @@ func Parse(text string, sources []format.Source, now func() time.Time) (format.S
 	}
 	if size.objects > objectsMax || size.paths > pathsMax {
 		return nil, fmt.Errorf("the schema and its references have more than %d objects, or their names are too long", objectsMax)
+	}
+	s.digest = sha256.Sum256([]byte(s.identity + format.SortedJSON(loader)))
+	if mends {
+		loader.mend(document)
+		for _, source := range loader {
+			loader.mend(source)
+		}
 	}
 	c := lib.NewCompiler()
 	c.DefaultDraft(lib.Draft7) // as in Confluent's registry
@@ -148,6 +170,13 @@ func compileError(err error) error {
 func (s *schema) Text() string     { return s.text }
 func (s *schema) Identity() string { return s.identity }
 func (s *schema) Size() int        { return s.size }
+
+func (s *schema) Flaw() *format.Flaw { return s.flaw }
+
+// Meaning covers the sources, but knows no more spellings than Identity.
+func (s *schema) Meaning() format.Meaning {
+	return format.Meaning{Whole: s.digest, Generated: s.digest}
+}
 
 const (
 	// A check beyond bulkyBytes or detailedSteps takes up to some ten MiB, so only one runs at a time.

@@ -2,6 +2,14 @@ package protobuf
 
 import "strings"
 
+const wellKnownFolder = "google/protobuf/"
+
+// isStandard reports whether a schema may import a file without a reference.
+func isStandard(name string) bool {
+	_, isListed := standardImports[name]
+	return isListed || strings.HasPrefix(name, wellKnownFolder)
+}
+
 // standardImport returns a file that Confluent's serializers import without a reference. The
 // compiler has those below google/protobuf. The files here declare only what the wire depends on.
 func standardImport(name string) (text string, ok bool) {

@@ -10,9 +10,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/bufbuild/protocompile"
-	"github.com/jhump/protoreflect/v2/protoprint"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
@@ -43,6 +43,8 @@ type schema struct {
 	messages map[protoreflect.MessageDescriptor]*message
 	size     int
 	longest  int // the bytes of the longest name that JSON can show
+	flaw     *format.Flaw
+	meaning  func() format.Meaning
 }
 
 // Parse parses a schema, which may import its sources and the standard files.
@@ -50,111 +52,48 @@ func Parse(text string, sources []format.Source) (_ format.Schema, err error) {
 	if text, err = format.Clean(text); err != nil {
 		return nil, err
 	}
-	if descriptor := decodeDescriptor(text); descriptor != nil {
+	descriptor := decodeDescriptor(text)
+	if descriptor != nil {
 		if text, err = printDescriptor(descriptor, sources); err != nil {
 			return nil, err
 		}
 	}
-	linked, nodes, err := compile(nil, append(slices.Clip(sources), format.Source{Name: ownName, Text: text}))
+	s := &schema{text: text, messages: map[protoreflect.MessageDescriptor]*message{}}
+	all := append(slices.Clip(sources), format.Source{Name: ownName, Text: text})
+	linked, nodes, err := compile(nil, all, false)
 	if err != nil {
-		return nil, err
+		if nodes == 0 {
+			return nil, err
+		}
+		s.flaw = &format.Flaw{Reason: err, IsGrave: true}
+		if linked, nodes, err = compile(nil, all, true); err != nil {
+			return nil, s.flaw.Reason
+		}
 	}
-	s := &schema{text: text, messages: map[protoreflect.MessageDescriptor]*message{}, size: 4*len(text) + 128*nodes + 64<<10}
-	files := &protoregistry.Files{}
-	if s.file, err = rebuild(linked, files); err != nil {
+	r := &rebuilder{sources: sources}
+	if s.file, err = r.rebuild(linked); err != nil {
 		return nil, errors.New(format.Shorten(err.Error()))
 	}
-	s.types = dynamicpb.NewTypes(files)
-	for file := range files.RangeFiles {
+	if err := checkIndexes(descriptor.GetMessageType(), s.file.Messages()); err != nil {
+		return nil, err
+	}
+	r.sources = nil // the types keep the rebuilder
+	s.types, s.size = dynamicpb.NewTypes(&r.files), 4*len(text)+128*nodes+r.standardBytes+4<<10
+	for file := range r.files.RangeFiles {
 		s.longest = max(s.longest, longestName(file))
 	}
 	s.addMessages(s.file.Messages())
+	s.meaning = sync.OnceValue(s.digest)
 	s.encoded, err = proto.MarshalOptions{Deterministic: true}.Marshal(protodesc.ToFileDescriptorProto(s.file))
 	return s, err
 }
 
-// decodeDescriptor returns nil for the text of a .proto file, which always has a brace or a semicolon.
-func decodeDescriptor(text string) *descriptorpb.FileDescriptorProto {
-	raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
-	descriptor := &descriptorpb.FileDescriptorProto{}
-	if err != nil || len(raw) == 0 || (proto.UnmarshalOptions{RecursionLimit: format.DepthMax}).Unmarshal(raw, descriptor) != nil {
-		return nil
-	}
-	descriptor.Name, descriptor.SourceCodeInfo = new(ownName), nil
-	nameFields(descriptor.Extension, descriptor.MessageType)
-	return descriptor
-}
-
-// nameFields gives fields their default names in JSON. The compiler needs them, and the descriptors
-// in generated code lack them.
-func nameFields(fields []*descriptorpb.FieldDescriptorProto, messages []*descriptorpb.DescriptorProto) {
-	for _, f := range fields {
-		if f.JsonName != nil {
-			continue
-		}
-		words := strings.Split(f.GetName(), "_")
-		for i, word := range words[1:] {
-			first := min(len(word), 1)
-			words[i+1] = strings.ToUpper(word[:first]) + word[first:]
-		}
-		f.JsonName = new(strings.Join(words, ""))
-	}
-	for _, m := range messages {
-		nameFields(slices.Concat(m.Field, m.Extension), m.NestedType)
-	}
-}
-
-// printDescriptor returns the text of a descriptor, so that the registry holds one form only.
-func printDescriptor(descriptor *descriptorpb.FileDescriptorProto, sources []format.Source) (text string, err error) {
-	if left := nodesMax / 4; !isModest(descriptor.ProtoReflect(), &left) {
-		return "", errTooLarge
-	}
-	linked, _, err := compile(descriptor, sources)
-	if err != nil {
-		return "", err
-	}
-	// The compiler trusts a descriptor more than the printer can.
-	file, err := rebuild(linked, &protoregistry.Files{})
-	if err != nil {
-		return "", errors.New(format.Shorten(err.Error()))
-	}
-	defer func() {
-		if failure := recover(); failure != nil {
-			err = fmt.Errorf("the descriptor is not that of a .proto file: %v", failure)
-		}
-	}()
-	if text, err = (&protoprint.Printer{Compact: true}).PrintProtoToString(file); err != nil {
-		return "", err
-	}
-	return format.Clean(text)
-}
-
-var errTooLarge = fmt.Errorf("the schema has too many declarations, is nested too deeply, or has a name of more than %d bytes", nameMax)
-
-// isModest holds a descriptor to the limits that checkTree sets for a text.
-func isModest(m protoreflect.Message, left *int) (ok bool) {
-	*left--
-	ok = *left >= 0
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		switch {
-		case f.Name() == "name" || f.Name() == "package":
-			ok = ok && len(v.String()) <= nameMax
-		case f.IsList() && f.Message() != nil:
-			for i := 0; ok && i < v.List().Len(); i++ {
-				ok = isModest(v.List().Get(i).Message(), left)
-			}
-		}
-		return ok
-	})
-	return ok
-}
-
 // compile links the file ownName with its imports. That file is the descriptor, or else the last
-// source. It also returns the nodes of all syntax trees.
-func compile(own *descriptorpb.FileDescriptorProto, sources []format.Source) (_ protoreflect.FileDescriptor, nodes int, err error) {
+// source. It also returns the nodes of all syntax trees, which are 0 if one could not be read.
+func compile(own *descriptorpb.FileDescriptorProto, sources []format.Source, dropsOptions bool) (_ protoreflect.FileDescriptor, nodes int, err error) {
 	files := map[string]protocompile.SearchResult{}
 	for _, source := range sources {
-		if files[source.Name], err = read(source.Name, source.Text, &nodes); err != nil {
+		if files[source.Name], err = read(source.Name, source.Text, &nodes, dropsOptions); err != nil {
 			return nil, 0, readable(err)
 		}
 	}
@@ -175,7 +114,7 @@ func compile(own *descriptorpb.FileDescriptorProto, sources []format.Source) (_ 
 	if errors.As(err, new(protocompile.PanicError)) {
 		return nil, 0, errors.New("the descriptor is not that of a .proto file")
 	} else if err != nil {
-		return nil, 0, readable(err)
+		return nil, nodes, readable(err)
 	}
 	return linked[0], nodes, nil
 }
@@ -190,20 +129,36 @@ func readable(err error) error {
 	return errors.New(format.Shorten(text))
 }
 
-// rebuild registers a file and its imports anew. The compiler's own descriptors keep their syntax
-// trees, which take far more memory.
-func rebuild(linked protoreflect.FileDescriptor, files *protoregistry.Files) (protoreflect.FileDescriptor, error) {
-	if file, err := files.FindFileByPath(linked.Path()); err == nil {
+// rebuilder registers files anew. The compiler's own descriptors keep their syntax trees, which take
+// far more memory.
+type rebuilder struct {
+	sources       []format.Source
+	files         protoregistry.Files
+	standardBytes int // the memory that the standard files take for this schema
+}
+
+// rebuild registers a file after its imports. All schemas share the files that this program has.
+func (r *rebuilder) rebuild(linked protoreflect.FileDescriptor) (protoreflect.FileDescriptor, error) {
+	path, files := linked.Path(), &r.files
+	if file, err := files.FindFileByPath(path); err == nil {
 		return file, nil
 	}
 	for i := range linked.Imports().Len() {
-		if _, err := rebuild(linked.Imports().Get(i).FileDescriptor, files); err != nil {
+		if _, err := r.rebuild(linked.Imports().Get(i).FileDescriptor); err != nil {
 			return nil, err
 		}
+	}
+	isGiven := path == ownName || slices.ContainsFunc(r.sources, func(s format.Source) bool { return s.Name == path })
+	if shared, err := protoregistry.GlobalFiles.FindFileByPath(path); err == nil && !isGiven && strings.HasPrefix(path, wellKnownFolder) {
+		r.standardBytes += 256 * (1 + shared.Messages().Len())
+		return shared, files.RegisterFile(shared)
 	}
 	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(protodesc.ToFileDescriptorProto(linked))
 	if err != nil {
 		return nil, err
+	}
+	if !isGiven {
+		r.standardBytes += 24 * len(raw)
 	}
 	descriptor := &descriptorpb.FileDescriptorProto{}
 	if err := proto.Unmarshal(raw, descriptor); err != nil {
@@ -219,6 +174,9 @@ func rebuild(linked protoreflect.FileDescriptor, files *protoregistry.Files) (pr
 func (s *schema) Text() string     { return s.text }
 func (s *schema) Identity() string { return string(s.encoded) }
 func (s *schema) Size() int        { return s.size }
+
+func (s *schema) Flaw() *format.Flaw      { return s.flaw }
+func (s *schema) Meaning() format.Meaning { return s.meaning() }
 
 // Serialized returns a schema of this package as its descriptor in base64.
 func Serialized(s format.Schema) string {

@@ -1,6 +1,7 @@
 package protobuf
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"text/scanner"
@@ -9,6 +10,7 @@ import (
 	"github.com/bufbuild/protocompile/ast"
 	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/reporter"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
@@ -20,7 +22,8 @@ const metaFile = "confluent/meta.proto"
 //
 // It takes two things that protoc refuses, because Confluent's Java libraries write them: a map as
 // a message with the option map_entry, and the options of metaFile without its import.
-func read(name, text string, nodes *int) (none protocompile.SearchResult, err error) {
+// With dropsOptions it leaves out the custom options, which other registries do not resolve.
+func read(name, text string, nodes *int, dropsOptions bool) (none protocompile.SearchResult, err error) {
 	if err := checkTokens(text, nodesMax-*nodes); err != nil {
 		return none, err
 	}
@@ -47,7 +50,7 @@ func read(name, text string, nodes *int) (none protocompile.SearchResult, err er
 	})
 	if err != nil {
 		return none, err
-	} else if len(entries) == 0 && !usesMeta {
+	} else if len(entries) == 0 && !usesMeta && !dropsOptions {
 		return protocompile.SearchResult{AST: tree}, nil
 	}
 	result, err := parser.ResultFromAST(tree, true, reporter.NewHandler(nil))
@@ -58,12 +61,36 @@ func read(name, text string, nodes *int) (none protocompile.SearchResult, err er
 	if usesMeta && !slices.Contains(file.Dependency, metaFile) {
 		file.Dependency = append(file.Dependency, metaFile)
 	}
-	if len(entries) == 0 {
+	if dropsOptions {
+		dropCustomOptions(file.ProtoReflect())
+	} else if len(entries) == 0 {
 		return protocompile.SearchResult{ParseResult: result}, nil
 	}
 	// The linker lets a field name the entry of a map only in a descriptor without a syntax tree.
 	markEntries(result, file.MessageType, entries)
 	return protocompile.SearchResult{Proto: file}, nil
+}
+
+// dropCustomOptions takes a descriptor whose options are not interpreted yet.
+func dropCustomOptions(m protoreflect.Message) {
+	eachMessage(m, func(m protoreflect.Message) {
+		f := m.Descriptor().Fields().ByName("uninterpreted_option")
+		if f == nil || !m.Has(f) {
+			return
+		}
+		list, kept := m.Mutable(f).List(), 0
+		for i := range list.Len() {
+			if name := list.Get(i).Message().Interface().(*descriptorpb.UninterpretedOption).Name; len(name) == 0 || !name[0].GetIsExtension() {
+				list.Set(kept, list.Get(i))
+				kept++
+			}
+		}
+		list.Truncate(kept)
+	})
+}
+
+func unservedEdition(name string) error {
+	return fmt.Errorf("edition %s is not served; register the file with edition 2023, proto3 or proto2", format.Shorten(name))
 }
 
 func isMapEntryOption(e ast.MessageElement) bool {
@@ -87,8 +114,14 @@ func checkTokens(text string, left int) error {
 	s.Init(strings.NewReader(text))
 	s.Mode = scanner.GoTokens &^ scanner.ScanRawStrings
 	s.Error = func(*scanner.Scanner, string) {} // the parser judges the spelling
-	for depth := 0; ; left-- {
+	for depth, isEdition := 0, false; ; left-- {
 		switch s.Scan() {
+		case scanner.Ident:
+			isEdition = depth == 0 && s.TokenText() == "edition"
+		case scanner.String, scanner.Char: // the parser would stumble over a later edition's keywords
+			if name := strings.Trim(s.TokenText(), `"'`); isEdition && len(name) == 4 && name > "2023" && name <= "2999" {
+				return unservedEdition(name)
+			}
 		case scanner.EOF:
 			return nil
 		case '{', '[', '<', '(':

@@ -1,0 +1,185 @@
+package protobuf
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jhump/protoreflect/v2/protoprint"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/format"
+)
+
+// A record names its message by indexes, which count the entries of maps and the groups too. The
+// text of a descriptor must therefore have each nested message between the right fields.
+
+// decodeDescriptor returns nil for the text of a .proto file, which always has a brace or a semicolon.
+func decodeDescriptor(text string) *descriptorpb.FileDescriptorProto {
+	raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
+	descriptor := &descriptorpb.FileDescriptorProto{}
+	if err != nil || len(raw) == 0 || (proto.UnmarshalOptions{RecursionLimit: format.DepthMax}).Unmarshal(raw, descriptor) != nil {
+		return nil
+	}
+	descriptor.Name, descriptor.SourceCodeInfo = new(ownName), nil
+	nameFields(descriptor.Extension, descriptor.MessageType)
+	return descriptor
+}
+
+// nameFields gives fields their default names in JSON. The compiler needs them, and the descriptors
+// in generated code lack them.
+func nameFields(fields []*descriptorpb.FieldDescriptorProto, messages []*descriptorpb.DescriptorProto) {
+	for _, f := range fields {
+		if f.JsonName != nil {
+			continue
+		}
+		words := strings.Split(f.GetName(), "_")
+		for i, word := range words[1:] {
+			first := min(len(word), 1)
+			words[i+1] = strings.ToUpper(word[:first]) + word[first:]
+		}
+		f.JsonName = new(strings.Join(words, ""))
+	}
+	for _, m := range messages {
+		nameFields(slices.Concat(m.Field, m.Extension), m.NestedType)
+	}
+}
+
+// printDescriptor returns the text of a descriptor, so that the registry holds one form only.
+func printDescriptor(descriptor *descriptorpb.FileDescriptorProto, sources []format.Source) (text string, err error) {
+	if left := nodesMax / 4; !isModest(descriptor.ProtoReflect(), &left) {
+		return "", errTooLarge
+	}
+	if edition := descriptor.GetEdition(); edition > descriptorpb.Edition_EDITION_2023 {
+		return "", unservedEdition(strings.TrimPrefix(edition.String(), "EDITION_"))
+	}
+	linked, _, err := compile(proto.CloneOf(descriptor), sources, false)
+	if err != nil {
+		return "", err
+	}
+	// The compiler trusts a descriptor more than the printer can.
+	r := rebuilder{sources: sources}
+	file, err := r.rebuild(linked)
+	if err == nil {
+		var l layout
+		l.arrange(file, nil)
+		arranged := protodesc.ToFileDescriptorProto(file)
+		arranged.SourceCodeInfo = &descriptorpb.SourceCodeInfo{Location: l.lines}
+		file, err = protodesc.NewFile(arranged, &r.files)
+	}
+	if err != nil {
+		return "", errors.New(format.Shorten(err.Error()))
+	}
+	defer func() {
+		if failure := recover(); failure != nil {
+			err = fmt.Errorf("the descriptor is not that of a .proto file: %v", failure)
+		}
+	}()
+	if text, err = (&protoprint.Printer{Compact: true}).PrintProtoToString(file); err != nil {
+		return "", err
+	}
+	return format.Clean(text)
+}
+
+var errTooLarge = fmt.Errorf("the schema has too many declarations, is nested too deeply, or has a name of more than %d bytes", nameMax)
+
+// isModest holds a descriptor to the limits that checkTree sets for a text.
+func isModest(m protoreflect.Message, left *int) (ok bool) {
+	*left--
+	ok = *left >= 0
+	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		switch {
+		case f.Name() == "name" || f.Name() == "package":
+			ok = ok && len(v.String()) <= nameMax
+		case f.IsList() && f.Message() != nil:
+			for i := 0; ok && i < v.List().Len(); i++ {
+				ok = isModest(v.List().Get(i).Message(), left)
+			}
+		}
+		return ok
+	})
+	return ok
+}
+
+// The numbers of the fields of descriptor.proto that the path of a source location has.
+const (
+	fileMessages, fileExtensions                      = 4, 7
+	messageFields, messageMessages, messageExtensions = 2, 3, 6
+)
+
+// layout gives declarations the lines by which the printer orders them.
+type layout struct {
+	lines []*descriptorpb.SourceCodeInfo_Location
+}
+
+func (l *layout) place(scope []int32, kind, index int) {
+	path := append(slices.Clip(scope), int32(kind), int32(index))
+	l.lines = append(l.lines, &descriptorpb.SourceCodeInfo_Location{Path: path, Span: []int32{int32(1 + len(l.lines)), 0, 1}})
+}
+
+// arrange orders the declarations of a file or a message, and those within its messages.
+func (l *layout) arrange(in scope, path []int32) {
+	type declaration struct {
+		kind, index int
+		implies     bool // a message: the entry of a map, or a group
+	}
+	var fields []declaration
+	implied := map[protoreflect.MessageDescriptor]bool{}
+	note := func(kind, index int, f protoreflect.FieldDescriptor) {
+		d := declaration{kind: kind, index: index}
+		if f.IsMap() || f.Kind() == protoreflect.GroupKind && f.Syntax() == protoreflect.Proto2 {
+			d.implies, implied[f.Message()] = true, true
+		}
+		fields = append(fields, d)
+	}
+	messages, extensions := fileMessages, fileExtensions
+	if m, isMessage := in.(protoreflect.MessageDescriptor); isMessage {
+		messages, extensions = messageMessages, messageExtensions
+		for i := range m.Fields().Len() {
+			note(messageFields, i, m.Fields().Get(i))
+		}
+	}
+	for i := range in.Extensions().Len() {
+		note(extensions, i, in.Extensions().Get(i))
+	}
+	all, next := in.Messages(), 0
+	placeMessages := func() {
+		for ; next < all.Len() && !implied[all.Get(next)]; next++ {
+			l.place(path, messages, next)
+		}
+	}
+	if len(implied) > 0 && len(implied) < all.Len() {
+		placeMessages()
+		for _, f := range fields {
+			l.place(path, f.kind, f.index)
+			if f.implies {
+				next++
+				placeMessages()
+			}
+		}
+	}
+	for i := range all.Len() {
+		l.arrange(all.Get(i), append(slices.Clip(path), int32(messages), int32(i)))
+	}
+}
+
+// checkIndexes refuses a descriptor whose text has given one of its messages another index.
+func checkIndexes(sent []*descriptorpb.DescriptorProto, printed protoreflect.MessageDescriptors) error {
+	for i, m := range sent {
+		if m.GetOptions().GetMapEntry() {
+			continue
+		}
+		if i >= printed.Len() || string(printed.Get(i).Name()) != m.GetName() {
+			return fmt.Errorf("no .proto file gives the message %s the index that it has in the descriptor", m.GetName())
+		}
+		if err := checkIndexes(m.NestedType, printed.Get(i).Messages()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,88 @@
+package schema
+
+import (
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/format"
+)
+
+// A serializer sends its schema as a library prints it, which is seldom the text that was registered.
+// An equal schema is found by its digest. One that only means the same is found by parsing.
+
+// comparedMax bounds the versions of a subject that one search parses, beginning with the newest.
+const comparedMax = 200
+
+// Lookup returns the newest version of a subject whose schema equals this one, or else the newest
+// from which a generator of code could have made it. Metadata and rules count only if the given
+// schema has some.
+func (v Vhost) Lookup(ctx context.Context, subject string, s Schema, withDeleted bool) (Version, error) {
+	return v.lookUp(ctx, subject, &s, withDeleted, true)
+}
+
+// Registered returns the version with which Register would answer without adding one.
+func (v Vhost) Registered(ctx context.Context, subject string, s Schema) (Version, error) {
+	return v.lookUp(ctx, subject, &s, false, false)
+}
+
+func (v Vhost) lookUp(ctx context.Context, subject string, s *Schema, withDeleted, isGenerated bool) (Version, error) {
+	versions, err := v.Versions(subject, withDeleted)
+	if err != nil {
+		return Version{}, err
+	}
+	parsed, err := v.prepare(ctx, s)
+	if err != nil {
+		return Version{}, err
+	}
+	x, ok := v.newestEqual(ctx, versions, s, parsed)
+	if !ok && isGenerated {
+		x, ok = v.newestLike(ctx, versions, s, func(_ *Schema, m format.Meaning) bool { return m.Generated == parsed.Meaning().Generated })
+	}
+	if ok || ctx.Err() != nil {
+		return x, ctx.Err()
+	}
+	return Version{}, Refuse(NoSchema, "the schema is not found in this subject")
+}
+
+// newestEqual returns the newest of the versions to which a schema would add nothing. A schema with
+// other references is a change, but one that has all its types inline is not.
+func (v Vhost) newestEqual(ctx context.Context, versions []Version, s *Schema, parsed format.Schema) (x Version, ok bool) {
+	ids := v.numbersBelow(v.digestPrefix(s.digest))
+	for _, x := range slices.Backward(versions) {
+		if !slices.Contains(ids, x.ID) {
+			continue
+		}
+		if stored, err := v.Schema(x.ID); err == nil && stored.serves(s) {
+			return x, true
+		}
+	}
+	if s.Type == JSON { // its digest knows all spellings
+		return Version{}, false
+	}
+	return v.newestLike(ctx, versions, s, func(stored *Schema, m format.Meaning) bool {
+		isOther := func(r Reference) bool { return !slices.Contains(stored.References, r) }
+		return m.Whole == parsed.Meaning().Whole && !slices.ContainsFunc(s.References, isOther)
+	})
+}
+
+func (v Vhost) newestLike(ctx context.Context, versions []Version, s *Schema, isLike func(*Schema, format.Meaning) bool) (x Version, ok bool) {
+	for _, x := range slices.Backward(versions[max(len(versions)-comparedMax, 0):]) {
+		stored, err := v.Schema(x.ID)
+		if err != nil || stored.Type != s.Type || !stored.serves(s) {
+			continue
+		}
+		if parsed, err := v.parse(ctx, stored); err == nil && isLike(stored, parsed.Meaning()) {
+			return x, true
+		}
+	}
+	return Version{}, false
+}
+
+// serves reports whether a schema has the metadata and rules that a client asks for, if it does.
+func (s *Schema) serves(asked *Schema) bool {
+	return asked.Metadata == nil && asked.RuleSet == nil || s.hasContractOf(asked)
+}
+
+func (s *Schema) hasContractOf(other *Schema) bool {
+	return slices.Equal(s.Metadata, other.Metadata) && slices.Equal(s.RuleSet, other.RuleSet)
+}

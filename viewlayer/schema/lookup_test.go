@@ -1,0 +1,77 @@
+package schema
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func TestGeneratedCodeFindsItsFile(t *testing.T) {
+	f := newFixture(t)
+	f.setLevel("", None)
+	const city = `{"type":"record","name":"City","namespace":"geo","fields":[{"name":"name","type":"string"}]}`
+	trip := func(from, to string) string {
+		return `{"type":"record","name":"Trip","namespace":"geo","fields":[{"name":"from","type":` + from + `},{"name":"to","type":` + to + `}]}`
+	}
+	f.add("city", Schema{Text: city})
+	file := Schema{Text: trip(`"geo.City"`, `"geo.City"`), References: []Reference{{"geo.City", "city", 1}}}
+	want, inline := f.add("trips", file), Schema{Text: trip(city, `"City"`)}
+	generated := Schema{Text: strings.Replace(inline.Text, `"string"`, `{"type":"string","avro.java.string":"String"}`, 1)}
+	for _, s := range []Schema{file, inline, generated} {
+		if got, err := f.Lookup(t.Context(), "trips", s, false); got != want {
+			t.Errorf("%s: got %+v, %v", s.Text, got, err)
+		}
+	}
+	if got := f.add("trips", inline); got != want {
+		t.Errorf("the inline form has become %+v", got)
+	}
+	_, err := f.Lookup(t.Context(), "trips", Schema{Text: strings.Replace(inline.Text, `"string"`, `"bytes"`, 1)}, false)
+	f.wantCode(NoSchema, err)
+	if got := f.add("trips", generated); got == want {
+		t.Error("a registration has dropped an attribute")
+	}
+	if first, second := f.add("split", inline), f.add("split", file); first == second {
+		t.Error("a registration has dropped its references")
+	}
+
+	// The serializer has registered the imported file under a subject of its own choice.
+	user := func(subject, part string) Schema {
+		x := f.add(subject, Schema{Type: Protobuf, Text: `syntax = "proto3"; message P { ` + part + ` }`})
+		return Schema{Type: Protobuf, Text: `syntax = "proto3"; import "p.proto"; message U { P p = 1; }`, References: []Reference{{"p.proto", subject, x.Number}}}
+	}
+	want = f.add("users", user("parts", "int32 a = 1;"))
+	if got, err := f.Lookup(t.Context(), "users", user("p.proto", "int32 a = 1;"), false); got != want {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	_, err = f.Lookup(t.Context(), "users", user("p.proto", "string a = 1;"), false)
+	f.wantCode(NoSchema, err)
+}
+
+func TestOnlyAnImportBringsAGraveFlaw(t *testing.T) {
+	f := newFixture(t)
+	s := avroRecord(`{"name":"a-b","type":"int"}`)
+	if err := f.refuses(InvalidSchema, "s", s); !strings.Contains(err.Error(), "a-b") {
+		t.Errorf("the refusal does not name the field: %v", err)
+	}
+	_, err := f.Compare(t.Context(), "s", s, 0)
+	f.wantCode(InvalidSchema, err)
+	imported := s
+	imported.ID = 7
+	_, err = f.Import(t.Context(), Version{Subject: "s", Number: 1}, imported)
+	f.must(err)
+	if x := f.add("s", s); x.ID != 7 {
+		t.Errorf("its producer gets %+v", x)
+	}
+	f.wantVerdict(topic.SchemaRule{Subject: "s", Payloads: true}, topic.Contents{Value: prefixed(7, "\x02")}, "")
+}
+
+func TestBareAvroIsBlamedOnItsField(t *testing.T) {
+	f := newFixture(t)
+	f.add("s", avroRecord(`{"name":"a","type":"float"},{"name":"b","type":"double"}`))
+	other, rule := f.add("other", Schema{Text: `"int"`}), topic.SchemaRule{Subject: "s", Payloads: true}
+	f.wantVerdict(rule, topic.Contents{Value: []byte("\x00\x00\x80\x3f\x00\x00")}, "field b: ")
+	if _, err := f.r.Check("/", &rule)(topic.Contents{Value: prefixed(other.ID, "")}, true); err == nil || !strings.HasPrefix(err.Error(), "the schema id 2") {
+		t.Errorf("a known id: got %v", err)
+	}
+}
