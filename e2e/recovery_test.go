@@ -209,6 +209,19 @@ func TestManualRestoresASingleNode(t *testing.T) {
 	}
 }
 
+func TestAPlainCopyGivesOutNoSchemaIDAgain(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true})
+	copied := b.Dir + ".copy"
+	t.Cleanup(func() { os.RemoveAll(copied) })
+	must(t, errors.Join(b.Stop(), os.CopyFS(copied, os.DirFS(b.Dir)), b.Begin(), b.AwaitReady()))
+	if id := registerSchema(t, b, "lost"); id != 1 {
+		t.Errorf("after an ordinary restart the first id is %d", id)
+	}
+	must(t, errors.Join(b.Stop(), os.RemoveAll(b.Dir), os.CopyFS(b.Dir, os.DirFS(copied)), b.Begin(), b.AwaitReady()))
+	wantFreshSchemaID(t, b, 1)
+}
+
 func TestManualRecoversFromTwoLostDisks(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

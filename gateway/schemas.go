@@ -29,20 +29,33 @@ func (g *Gateway) openSchemas() {
 	g.views.topics.AttachSchemas(g.views.schemas)
 }
 
+// originKey has the restored.Origin of the directory in which a single node has last started. A
+// cluster's log moves between directories, and goes back in time only by a recovery, which marks it.
+const originKey = "gateway/origin"
+
 // skipLostSchemaIDs keeps a restored log from giving out the ids of schemas that it has lost.
 func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
 	dir := g.plan.store.Dir
-	if !restored.IsMarked(dir) {
-		return nil
+	last, _ := g.store.Get(originKey)
+	origin := restored.Origin(dir)
+	isElsewhere := !g.store.IsFollowing() && origin != "" && origin != string(last)
+	isRestored := restored.IsMarked(dir) || isElsewhere && last != nil
+	var err error
+	if isRestored {
+		err = g.views.schemas.SkipLostIDs(ctx)
 	}
-	err := g.views.schemas.SkipLostIDs(ctx)
+	if err == nil && isElsewhere {
+		_, err = g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(originKey, []byte(origin))}, MakesRoom: true})
+	}
 	if errors.As(err, new(*logstore.DiskFullError)) { // only consumers can make room, so the node must start
-		g.log.Warn("the ids of schemas that the restore has lost may be given out again until the next start", zap.Error(err))
+		if isRestored {
+			g.log.Warn("the ids of schemas that the restore has lost may be given out again until the next start", zap.Error(err))
+		}
 		return nil
-	} else if err != nil {
+	} else if err != nil || !isRestored {
 		return err
 	}
-	g.log.Info("the log was restored, so new schemas get ids above those that it may have lost")
+	g.log.Info("the log was restored or copied, so new schemas get ids above those that it may have lost")
 	return restored.Clear(dir)
 }
 

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importer"
@@ -207,18 +208,7 @@ func TestImportCopiesARegistryWithItsIDs(t *testing.T) {
 	b.must(source.DeleteSchema(ctx, "counts-value", 1, sr.SoftDelete))
 	b.must(source.SetCompatibility(ctx, sr.SetCompatibility{Level: sr.CompatFull}, "orders-value")[0].Err)
 	run := func(vhost string, dryRun bool) (added any, left []string) {
-		job := &importer.Job{DryRun: dryRun, Say: func(string) {}, Warn: func(line string) { t.Error(line) }}
-		job.Call = func(_ context.Context, method, path string, body []byte) ([]byte, error) {
-			status, answer := b.call("http", "guest", method, path, string(body))
-			if status != 200 {
-				return nil, &importer.StatusError{Status: status, Err: errors.New(answer)}
-			}
-			return []byte(answer), nil
-		}
-		s := importer.Schemas{Job: job, Vhost: vhost, URL: "http://" + b.Addresses()["schemas"], User: "guest", Password: "guest", Client: http.DefaultClient}
-		summary, err := s.Run(ctx)
-		b.must(err)
-		return summary[1][2], job.Left()
+		return b.importSchemas("http://"+b.Addresses()["schemas"], vhost, dryRun)
 	}
 	for _, vhost := range []string{"new", "used"} {
 		b.manage("PUT", "vhosts/"+vhost, "")
@@ -238,6 +228,98 @@ func TestImportCopiesARegistryWithItsIDs(t *testing.T) {
 	for _, dryRun := range []bool{true, false} {
 		if _, left := run("used", dryRun); !strings.Contains(strings.Join(left, "\n"), "belongs to another schema") {
 			t.Errorf("with a taken id the import has left %q", left)
+		}
+	}
+}
+
+func (b registryBroker) importSchemas(source, vhost string, dryRun bool) (added any, left []string) {
+	job := &importer.Job{DryRun: dryRun, Say: func(string) {}, Warn: func(line string) { b.t.Error(line) }}
+	job.Call = func(_ context.Context, method, path string, body []byte) ([]byte, error) {
+		status, answer := b.call("http", "guest", method, path, string(body))
+		if status != 200 {
+			return nil, &importer.StatusError{Status: status, Err: errors.New(answer)}
+		}
+		return []byte(answer), nil
+	}
+	s := importer.Schemas{Job: job, Vhost: vhost, URL: source, User: "guest", Password: "guest", Client: http.DefaultClient}
+	summary, err := s.Run(b.t.Context())
+	b.must(err)
+	return summary[1][2], job.Left()
+}
+
+func TestImportForeseesWhatItLeavesAndKeepsItsIDsFree(t *testing.T) {
+	t.Parallel()
+	const refersTo = `{"id":%d,"schema":"[\"null\",\"T\"]","references":[{"name":"T","subject":"%s","version":1}]}`
+	for name, c := range map[string]struct {
+		highest string // the source's answer
+		next    int
+	}{"by its versions": {"", 10}, "by the source's count": {`{"maxId":20}`, 21}} {
+		versions := map[string]string{
+			"a-user": fmt.Sprintf(refersTo, 2, "b-type"), "b-type": `{"id":1,"schema":"{\"type\":\"fixed\",\"name\":\"T\",\"size\":1}"}`,
+			"c-user": fmt.Sprintf(refersTo, 8, "d-broken"), "d-broken": `{"id":9,"schema":"\"Unknown\""}`,
+		}
+		source := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch parts := strings.Split(r.URL.Path, "/")[1:]; {
+			case r.URL.Path == "/subjects":
+				io.WriteString(w, `["a-user","b-type","c-user","d-broken"]`)
+			case parts[0] == "subjects" && len(parts) == 3:
+				io.WriteString(w, "[1]")
+			case parts[0] == "subjects":
+				io.WriteString(w, versions[parts[1]])
+			case parts[0] == "schemas" && c.highest != "":
+				io.WriteString(w, c.highest)
+			default:
+				http.NotFound(w, r)
+			}
+		}))
+		t.Cleanup(source.Close)
+		b := launchRegistry(t)
+		foreseen, foreseenLeft := b.importSchemas(source.URL, "/", true)
+		if keys := b.store.Count("schema/"); keys != 0 {
+			t.Errorf("%s: the dry run has stored %d keys", name, keys)
+		}
+		added, left := b.importSchemas(source.URL, "/", false)
+		if added != int64(2) || len(left) != 2 || foreseen != added || !reflect.DeepEqual(foreseenLeft, left) {
+			t.Errorf("%s: added %v and left %q, after a dry run with %v and %q", name, added, left, foreseen, foreseenLeft)
+		}
+		if id := b.register(b.client("guest", ""), "new", sr.Schema{Schema: `"int"`}).ID; id != c.next {
+			t.Errorf("%s: a new schema has the id %d, want %d", name, id, c.next)
+		}
+		versions["d-broken"] = strings.Replace(versions["b-type"], `"id":1`, `"id":9`, 1)
+		if added, left := b.importSchemas(source.URL, "/", false); added != int64(2) || left != nil {
+			t.Errorf("%s: the second import has added %v and left %q", name, added, left)
+		}
+	}
+}
+
+func TestArgumentsAndPoliciesPinAVersionAndTurnFormatsOff(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{"x-schema-version": 1})
+	b.manage("PUT", "schemas/config", `{"compatibility":"NONE"}`)
+	b.register(b.client("guest", ""), "strict-value", sr.Schema{Type: sr.TypeJSON, Schema: `{"type":"string","format":"date"}`})
+	want := func(when string, fits ...bool) {
+		for i, body := range []string{fitting, `"2026-01-31"`, `"today"`} {
+			if b.confirmed("", "strict", text(body)) != fits[i] {
+				t.Errorf("%s, %s should fit: %v", when, body, fits[i])
+			}
+		}
+	}
+	want("pinned", true, false, false)
+	b.alter("strict", topic.ConfigSchemaVersion, new("latest"))
+	want("not pinned", false, true, false)
+	b.manage("PUT", "policies/%2F/lax", `{"pattern":"^strict$","definition":{"schema-formats":false}}`)
+	want("without formats", false, true, true)
+}
+
+func TestAUserMayDivertToAMissingTopicOfItsOwn(t *testing.T) {
+	t.Parallel()
+	b := launchRegistry(t)
+	b.manage("PUT", "users/shop", `{"password":"shop","tags":"management"}`)
+	b.manage("PUT", "permissions/%2F/shop", `{"configure":"^shop","write":"^shop[.]","read":"^shop"}`)
+	for target, isAllowed := range map[string]bool{"shop.bad": true, "shop-unwritable": false, "other": false} {
+		p := b.views.logins.Table().Principal(access.Identity{Name: "shop"}, "/", "")
+		err := p.AllowDiverting(b.views.topics, access.TopicNamed("shop.orders"), map[string]string{topic.ConfigSchemaInvalid: "divert:" + target})
+		if (err == nil) != isAllowed {
+			t.Errorf("%s: got %v", target, err)
 		}
 	}
 }

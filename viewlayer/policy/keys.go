@@ -78,6 +78,8 @@ var keys = []key{
 	{"schema-subject", argumentWins, 0, false},
 	{"schema-invalid", argumentWins, 0, false},
 	{"schema-stamp", argumentWins, 0, false},
+	{"schema-version", argumentWins, 0, false},
+	{"schema-formats", argumentWins, 0, false},
 
 	// Every node has every queue, and all messages are in the log.
 	{"ha-mode", unserved, Quorum | Stream, true},

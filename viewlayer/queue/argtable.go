@@ -105,7 +105,7 @@ func (v *View) checkUpgraded(d Declaration) error {
 	for it := d.Arguments.Fields(); it.Next(); {
 		s := supportOf(it.Field())
 		setting, _ := topic.SettingOfArgument(string(it.Field().Name))
-		if topic.IsSchemaSetting(setting) && !v.store.AllHaveRevision(revision.Schemas) ||
+		if topic.IsSchemaSetting(setting) && !v.store.AllHaveRevision(topic.SchemaRevision(setting)) ||
 			s == upgradedNodes && !v.store.AllUpgraded() || s == secondRevision && !v.store.AllHaveRevision(revision.TopicSettings) {
 			return &ArgumentError{d.Name, string(it.Field().Name), needsUpgrade}
 		}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -184,7 +185,10 @@ func (v *View) CheckPolicy(definition message.Table) error {
 		ofQueue.Text("x-dead-letter-exchange", "") // a routing key may go with a declared exchange
 	}
 	for it := definition.Fields(); it.Next(); {
-		switch key := string(it.Field().Name); {
+		key := string(it.Field().Name)
+		switch setting, _ := topic.SettingOfArgument(argumentPrefix + key); {
+		case topic.SchemaRevision(setting) == revision.SchemaPins && !v.store.AllHaveRevision(revision.SchemaPins):
+			return fmt.Errorf("'%s': %s", key, needsUpgrade)
 		case argumentPrefix+key == argMaxAge:
 			ofStream.Value(argMaxAge, it.Field().Value)
 		case policy.IsQueueKey(key):

@@ -2,6 +2,7 @@ package schema
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -77,11 +78,12 @@ func cutIndexes(b []byte) (indexes []int, rest []byte, err error) {
 // contract is the live versions of a subject, as they were at one head of the registry.
 type contract struct {
 	Vhost
-	subject, headKey string
-	head             []byte
+	terms
+	headKey string
+	head    []byte
 
 	mu       sync.RWMutex
-	versions map[string]*term // by marker, as far as records have named them; the newest under ""
+	versions map[string]*term // by marker, as far as records have named them; that of bare bodies under ""
 	// missed is the marker for which a catch-up last succeeded, and missedAt is when that began.
 	missed   string
 	missedAt time.Time
@@ -97,13 +99,23 @@ type term struct {
 
 type contractKey struct{ vhost, subject string }
 
+// terms are what the topics that share a contract have in common.
+type terms struct {
+	vhost, subject string
+	bare           int // the version for bare bodies, or Latest
+	ignoresFormats bool
+}
+
+// bareVersion returns the number of the version for a topic's bare bodies, or Latest.
+func bareVersion(rule *topic.SchemaRule) int { return cmp.Or(rule.Version, Latest) }
+
 // contractsMax bounds the contracts that a node keeps.
 const contractsMax = 10_000
 
 // contracts holds the contracts that topics have used.
 type contracts struct {
 	mu  sync.RWMutex
-	all map[contractKey]*contract
+	all map[terms]*contract
 }
 
 // forget drops all contracts, so that they do not keep schemas that the cache has dropped.
@@ -113,8 +125,8 @@ func (cs *contracts) forget() {
 	cs.all = nil
 }
 
-func (r *Registry) contract(vhost, subject string) *contract {
-	cs, key := &r.contracts, contractKey{vhost, subject}
+func (r *Registry) contract(key terms) *contract {
+	cs := &r.contracts
 	cs.mu.RLock()
 	c := cs.all[key]
 	cs.mu.RUnlock()
@@ -123,19 +135,19 @@ func (r *Registry) contract(vhost, subject string) *contract {
 			return c
 		}
 	}
-	v := r.In(vhost)
-	c = &contract{Vhost: v, subject: subject, headKey: v.headKey(), versions: map[string]*term{}}
+	v := r.In(key.vhost)
+	c = &contract{Vhost: v, terms: key, headKey: v.headKey(), versions: map[string]*term{}}
 	c.head, _ = r.Store.Get(c.headKey)
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.all == nil || len(cs.all) >= contractsMax {
-		cs.all = map[contractKey]*contract{}
+		cs.all = map[terms]*contract{}
 	}
 	cs.all[key] = c
 	return c
 }
 
-// find returns the version that a marker names, or the newest for an empty marker, or nil.
+// find returns the version that a marker names, that of bare bodies for an empty marker, or nil.
 func (c *contract) find(marker []byte) *term {
 	c.mu.RLock()
 	t := c.versions[string(marker)]
@@ -160,7 +172,7 @@ func (c *contract) find(marker []byte) *term {
 
 func (c *contract) read(marker []byte) (s *Schema, x Version, ok bool) {
 	if len(marker) == 0 {
-		x, err := c.Version(c.subject, Latest, false)
+		x, err := c.Version(c.subject, c.bare, false)
 		if err == nil {
 			s, err = c.Schema(x.ID)
 		}
@@ -186,7 +198,7 @@ func (c *contract) fit(t *term, payload []byte, indexes []int) error {
 	if parsed == nil {
 		s, err := c.Schema(t.id)
 		if parsed = new(format.Schema); err == nil {
-			*parsed, err = c.parse(context.Background(), s)
+			*parsed, err = c.parseFor(context.Background(), s, c.ignoresFormats)
 		}
 		if err != nil {
 			return c.misfit(t, err)
@@ -211,7 +223,6 @@ func (c *contract) misfit(t *term, err error) error {
 // checker checks the keys or the values of the records of one transaction.
 type checker struct {
 	*contract
-	vhost    string
 	payloads bool
 	caughtUp time.Time // when its own last catch-up ended
 	marker   []byte    // of the last record, and its version
@@ -222,10 +233,10 @@ type checker struct {
 func (r *Registry) Check(vhost string, rule *topic.SchemaRule) topic.SchemaCheck {
 	var keys, values *checker
 	if rule.KeySubject != "" {
-		keys = &checker{contract: r.contract(vhost, rule.KeySubject), vhost: vhost}
+		keys = &checker{contract: r.contract(terms{vhost, rule.KeySubject, Latest, false})}
 	}
 	if rule.Subject != "" {
-		values = &checker{contract: r.contract(vhost, rule.Subject), vhost: vhost, payloads: rule.Payloads}
+		values = &checker{contract: r.contract(terms{vhost, rule.Subject, bareVersion(rule), rule.IgnoresFormats}), payloads: rule.Payloads}
 	}
 	return func(c topic.Contents, mayStamp bool) (stamp []byte, err error) {
 		if keys != nil && c.Key != nil {
@@ -253,7 +264,7 @@ func (c *checker) check(payload, header []byte, stamps bool) (stamp []byte, err 
 		return nil, err
 	}
 	if head, _ := c.r.Store.Get(c.headKey); !bytes.Equal(head, c.head) {
-		c.contract, c.last = c.r.contract(c.vhost, c.subject), nil
+		c.contract, c.last = c.r.contract(c.terms), nil
 		stamp, _, err = c.try(payload, header, stamps)
 	}
 	return stamp, err
@@ -283,20 +294,25 @@ func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byt
 		}
 	}
 	// A bare payload in Avro can begin as a marker does.
-	switch newest := c.lookUp(nil); {
-	case newest == nil:
+	switch t := c.lookUp(nil); {
+	case t == nil && c.bare != Latest:
+		if marker == nil {
+			err = &topic.MisfitError{Reason: fmt.Sprintf("the subject %s has no version %d, which %s names", c.subject, c.bare, topic.ConfigSchemaVersion)}
+		}
+		return nil, unknown, err
+	case t == nil:
 		return nil, unknown, &topic.MisfitError{Reason: "the subject " + c.subject + " has no schema"}
-	case marker != nil && (newest.kind != Avro || !c.payloads && !stamps):
+	case marker != nil && (t.kind != Avro || !c.payloads && !stamps):
 		return nil, unknown, err
 	case !c.payloads && !stamps:
 		return nil, nil, &topic.MisfitError{Reason: "it names no version of " + c.subject + ", by a prefix or by a header"}
 	default:
-		if bare := c.fit(newest, payload, nil); bare != nil && marker != nil {
+		if bare := c.fit(t, payload, nil); bare != nil && marker != nil {
 			return nil, unknown, c.blame(marker, err, bare)
 		} else if bare != nil || !stamps {
 			return nil, nil, bare
 		}
-		return newest.stamp, nil, nil
+		return t.stamp, nil, nil
 	}
 }
 

@@ -62,6 +62,42 @@ func TestRecordsNameTheirVersion(t *testing.T) {
 	f.wantVerdict(id, topic.Contents{Value: prefixed(old.ID, "\x01")}, "is no version of s")
 }
 
+func TestBareBodiesKeepTheirPinnedVersion(t *testing.T) {
+	f := newFixture(t)
+	field := func(name string) string { return `{"name":"` + name + `","type":"int","default":0}` }
+	first := f.add("s", avroRecord(field("humidity")))
+	f.add("s", avroRecord(field("pressure")))
+	newest := f.add("s", avroRecord(field("pressure")+","+field("wind")))
+	latest, body := topic.SchemaRule{Subject: "s", Payloads: true, Stamps: true}, []byte("\x02")
+	pinned := latest
+	pinned.Version = first.Number
+	f.wantVerdict(latest, topic.Contents{Value: body}, "field wind")
+	f.wantVerdict(pinned, topic.Contents{Value: prefixed(newest.ID, "\x02\x02")}, "")
+	stamp, err := f.r.Check("/", &pinned)(topic.Contents{Value: body}, true)
+	f.must(err)
+	for _, header := range [][]byte{nil, stamp} {
+		if d := f.DecodeBy(t.Context(), body, header, &pinned, func(string) bool { return true }); d == nil || string(d.JSON) != `{"humidity":1}` {
+			t.Errorf("with the header %q the body is %+v", header, d)
+		}
+	}
+	_, err = f.DeleteVersion(t.Context(), "s", first.Number, false)
+	f.must(err)
+	f.wantVerdict(pinned, topic.Contents{Value: body}, "has no version 1, which schema.version names")
+	f.wantVerdict(pinned, topic.Contents{Value: prefixed(newest.ID, "\x02\x02")}, "")
+}
+
+func TestATopicMayIgnoreFormats(t *testing.T) {
+	f := newFixture(t)
+	f.add("day", Schema{Type: JSON, Text: `{"type":"string","format":"date"}`})
+	f.add("s", Schema{Type: JSON, Text: `{"items":[{"$ref":"day"},{"format":"ipv4"}]}`, References: []Reference{{"day", "day", 1}}})
+	strict, lax := topic.SchemaRule{Subject: "s", Payloads: true}, topic.SchemaRule{Subject: "s", Payloads: true, IgnoresFormats: true}
+	for range 2 { // both share the cache
+		f.wantVerdict(strict, topic.Contents{Value: []byte(`["today"]`)}, "date")
+		f.wantVerdict(lax, topic.Contents{Value: []byte(`["today","here"]`)}, "")
+		f.wantVerdict(lax, topic.Contents{Value: []byte(`[1]`)}, "want string")
+	}
+}
+
 func TestProtobufRecordsNameTheirMessage(t *testing.T) {
 	f := newFixture(t)
 	x := f.add("s", Schema{Type: Protobuf, Text: `syntax = "proto3"; message A { int32 a = 1; } message B { string b = 1; }`})

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Decoded is a key or a value as JSON.
@@ -18,6 +20,11 @@ type Decoded struct {
 // names none is tried with the newest version of the subject, which may be "". The result is nil if no
 // schema fits, or if mayRead allows none of the schema's subjects.
 func (v Vhost) Decode(ctx context.Context, payload, header []byte, subject string, mayRead func(subject string) bool) *Decoded {
+	return v.DecodeBy(ctx, payload, header, &topic.SchemaRule{Subject: subject}, mayRead)
+}
+
+// DecodeBy is Decode with the version that a topic's rule has for bare bodies. The rule may be nil.
+func (v Vhost) DecodeBy(ctx context.Context, payload, header []byte, rule *topic.SchemaRule, mayRead func(subject string) bool) *Decoded {
 	named := payload
 	if header != nil {
 		named = header
@@ -37,10 +44,10 @@ func (v Vhost) Decode(ctx context.Context, payload, header []byte, subject strin
 			}
 		}
 	}
-	if header != nil || subject == "" || !mayRead(subject) {
+	if header != nil || rule == nil || rule.Subject == "" || !mayRead(rule.Subject) {
 		return nil
 	}
-	x, err := v.Version(subject, Latest, false)
+	x, err := v.Version(rule.Subject, bareVersion(rule), false)
 	if err != nil {
 		return nil
 	}

@@ -37,12 +37,12 @@ func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, er
 	}
 	s.References = slices.Clone(s.References)
 	for i, r := range s.References[:min(len(s.References), sourcesMax+1)] {
-		x, err := v.Version(r.Subject, r.Version, true)
+		number, _, err := v.referenced(r)
 		if err != nil || r.Name == "" || len(r.Name) > 1024 {
 			return nil, Refuse(InvalidSchema, "the reference %q needs a name, and version %d of the subject %q",
 				format.Shorten(r.Name), r.Version, format.Shorten(r.Subject))
 		}
-		s.References[i].Version = x.Number
+		s.References[i].Version = number
 	}
 	if s.Metadata, err = normalObject("metadata", s.Metadata); err != nil {
 		return nil, err
@@ -112,9 +112,8 @@ func (c *sources) add(s *Schema) error {
 			continue
 		}
 		c.seen[r.Name] = true
-		x, exists := c.v.version(r.Subject, r.Version)
-		source, err := c.v.Schema(x.ID)
-		if !exists || err != nil || source.Type != s.Type {
+		_, source, err := c.v.referenced(r)
+		if err != nil || source.Type != s.Type {
 			return Refuse(InvalidSchema, "version %d of the subject %q is not a schema of the type %s", r.Version, r.Subject, s.Type)
 		}
 		if c.bytes += len(source.Text); len(c.seen) > sourcesMax || c.bytes > sourceBytesMax {
@@ -134,6 +133,11 @@ var errSources = Refuse(InvalidSchema, "a schema refers to at most %d others, of
 
 // parse returns a schema's parsed form, from the cache if it is there.
 func (v Vhost) parse(ctx context.Context, s *Schema) (format.Schema, error) {
+	return v.parseFor(ctx, s, false)
+}
+
+// parseFor is parse for a topic, which may ignore the keyword "format" of a JSON Schema.
+func (v Vhost) parseFor(ctx context.Context, s *Schema, ignoresFormats bool) (format.Schema, error) {
 	if len(s.References) > sourcesMax {
 		return nil, errSources
 	}
@@ -145,6 +149,11 @@ func (v Vhost) parse(ctx context.Context, s *Schema) (format.Schema, error) {
 	for _, source := range append(c.list, format.Source{Name: string(s.Type), Text: s.Text}) {
 		fmt.Fprintf(digest, "%d %d %s%s", len(source.Name), len(source.Text), source.Name, source.Text)
 	}
+	parseJSON := jsonschema.Parse
+	if ignoresFormats && s.Type == JSON {
+		parseJSON = jsonschema.ParseWithoutFormats
+		fmt.Fprint(digest, "without formats")
+	}
 	lane := v.r.parsed.stored
 	if s.digest == nil {
 		lane = v.r.parsed.sent
@@ -154,7 +163,7 @@ func (v Vhost) parse(ctx context.Context, s *Schema) (format.Schema, error) {
 		case Avro:
 			parsed, err = avro.Parse(s.Text, c.list)
 		case JSON:
-			parsed, err = jsonschema.Parse(s.Text, c.list, v.r.Now)
+			parsed, err = parseJSON(s.Text, c.list, v.r.Now)
 		case Protobuf:
 			parsed, err = protobuf.Parse(s.Text, c.list)
 		default:

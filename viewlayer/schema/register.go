@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -76,7 +75,7 @@ func (v Vhost) try(ctx context.Context, plan func(*change) error) (seq uint64, e
 	head, _ := v.r.Store.Get(v.headKey())
 	before := numberAtEnd(head[:max(len(head)-4, 0)])
 	c := &change{Vhost: v, lastID: numberAtEnd(head), bytes: before}
-	if err := plan(c); err != nil || len(c.ops) == 0 {
+	if err := plan(c); err != nil || len(c.ops) == 0 && c.lastID == numberAtEnd(head) {
 		return 0, err
 	}
 	if c.bytes > before && (c.bytes > bytesMax || v.r.Store.Count(v.prefix) > keysMax) {
@@ -167,59 +166,6 @@ func (c *change) nextNumber(subject string) int {
 		return all[len(all)-1].Number + 1
 	}
 	return 1
-}
-
-// Import is Register in the mode Import, whatever the subject's mode is. It also copies x.Deleted.
-func (v Vhost) Import(ctx context.Context, x Version, s Schema) (isNew bool, err error) {
-	if err := CheckSubject(x.Subject); err != nil {
-		return false, err
-	}
-	err = v.change(ctx, func(c *change) error {
-		s := s
-		parsed, err := c.prepare(ctx, &s)
-		if err != nil {
-			return err
-		}
-		stored, err := c.importVersion(x.Subject, &s, parsed, x.Number)
-		if isNew = len(c.ops) > 0; err == nil && stored.Deleted != x.Deleted {
-			stored.Deleted = x.Deleted
-			c.put(c.versionsPrefix()+stored.place(), stored.encode())
-		}
-		if mode := c.Mode(x.Subject); len(c.ops) > 0 && mode != ReadWrite && mode != Import {
-			return readOnly(x.Subject)
-		}
-		return err
-	})
-	return isNew, err
-}
-
-var guidForm = regexp.MustCompile(`^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?$`)
-
-// importVersion can be repeated. It never gives an id, a GUID or a version another meaning.
-func (c *change) importVersion(subject string, s *Schema, parsed format.Schema, wanted int) (Version, error) {
-	if err := c.checkFlaw(s, parsed, true); err != nil {
-		return Version{}, err
-	}
-	if s.GUID = strings.ToLower(s.GUID); s.ID <= 0 || s.ID > numberMax || !guidForm.MatchString(s.GUID) {
-		return Version{}, Refuse(NotPermitted, "'%s' has the mode IMPORT, in which a schema needs its id, and may have a GUID", subject)
-	}
-	if stored, err := c.Schema(s.ID); err == nil && !slices.Equal(stored.digest, s.digest) {
-		return Version{}, Refuse(NotPermitted, "the id %d belongs to another schema here", s.ID)
-	}
-	if stored, err := c.ByGUID(s.GUID); err == nil && !slices.Equal(stored.digest, s.digest) {
-		return Version{}, Refuse(NotPermitted, "the GUID %s belongs to another schema here", s.GUID)
-	}
-	for _, x := range c.All(subject+"\x00", true) {
-		if x.ID == s.ID && (x.Number == wanted || wanted <= 0 && !x.Deleted) {
-			return x, nil
-		} else if x.Number == wanted {
-			return Version{}, Refuse(NotPermitted, "version %d of the subject %s has another schema here", wanted, subject)
-		}
-	}
-	if wanted <= 0 {
-		wanted = c.nextNumber(subject)
-	}
-	return c.add(subject, s, wanted)
 }
 
 // add stores a version, and its schema unless the registry has that. A schema without an id gets

@@ -80,12 +80,13 @@ func Open(o Options) *Registry {
 
 // Vhost is the registry of one vhost.
 type Vhost struct {
-	r      *Registry
-	prefix string
+	r       *Registry
+	prefix  string
+	assumed *[]Assumed // nil unless an import is foreseen
 }
 
 // In returns the registry of a vhost.
-func (r *Registry) In(vhost string) Vhost { return Vhost{r, vhostPrefix(vhost)} }
+func (r *Registry) In(vhost string) Vhost { return Vhost{r: r, prefix: vhostPrefix(vhost)} }
 
 // All returns the versions of the subjects whose names begin with a prefix, in order.
 func (v Vhost) All(prefix string, withDeleted bool) (all []Version) {

@@ -12,7 +12,7 @@ func (v Vhost) UnappliedRule(rule *topic.SchemaRule) (name string, exists bool) 
 	if rule == nil || rule.Subject == "" {
 		return "", false
 	}
-	x, err := v.Version(rule.Subject, Latest, false)
+	x, err := v.Version(rule.Subject, bareVersion(rule), false)
 	if err != nil {
 		return "", false
 	}

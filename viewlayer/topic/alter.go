@@ -172,7 +172,7 @@ func (c *Catalog) CheckUpgraded(config map[string]string) error {
 		if s.Name == ConfigMQTT {
 			needed = revision.MQTTTopicConfig
 		} else if IsSchemaSetting(s.Name) {
-			needed = revision.Schemas
+			needed = SchemaRevision(s.Name)
 		} else if s.Name == ConfigRouteExchange && config[s.Name] == "amq.default" {
 			needed = revision.DefaultRouting
 		} else if s.Name == ConfigRecordKey && config[s.Name] == "group-id" {

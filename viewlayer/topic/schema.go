@@ -2,7 +2,10 @@ package topic
 
 import (
 	"cmp"
+	"strconv"
 	"strings"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // Names of the settings that hold a topic to a schema.
@@ -11,6 +14,8 @@ const (
 	ConfigSchemaSubject    = "schema.subject"
 	ConfigSchemaInvalid    = "schema.invalid"
 	ConfigSchemaStamp      = "schema.stamp"
+	ConfigSchemaVersion    = "schema.version"
+	ConfigSchemaFormats    = "schema.formats"
 
 	configValueValidation = "confluent.value.schema.validation"
 	configKeyValidation   = "confluent.key.schema.validation"
@@ -42,13 +47,26 @@ var schemaSettings = []Setting{
 		Name: ConfigSchemaStamp, Values: booleans, Default: "false",
 		About: "Whether a message from AMQP or MQTT that names no schema gets the header that Confluent's deserializers read.",
 	},
+	{
+		Name: ConfigSchemaVersion, Values: matching("latest or the number of a version", `latest|[1-9][0-9]{0,8}`), Default: "latest",
+		About: "The version of the subject by which a body that names no schema is checked, stamped and shown.",
+	},
+	{Name: ConfigSchemaFormats, Values: booleans, Default: "true", About: "Whether the keyword format of a JSON Schema is checked."},
 	{Name: configValueValidation, Values: booleans, Default: "false", About: "Confluent's name for schema.validation=id."},
 	{Name: configKeyValidation, Values: booleans, Default: "false", About: "Whether each key must name a version of the subject TOPIC-key."},
 	{Name: configValueStrategy, Values: strategies, Default: topicNameStrategy, About: "How the subject of the values is named. Only the default is served."},
 	{Name: configKeyStrategy, Values: strategies, Default: topicNameStrategy, About: "How the subject of the keys is named. Only the default is served."},
 }
 
-// IsSchemaSetting reports whether a setting needs revision.Schemas.
+// SchemaRevision returns the revision that all members of a cluster need for a setting of schemas.
+func SchemaRevision(name string) int {
+	if name == ConfigSchemaVersion || name == ConfigSchemaFormats {
+		return revision.SchemaPins
+	}
+	return revision.Schemas
+}
+
+// IsSchemaSetting reports whether a setting concerns schemas.
 func IsSchemaSetting(name string) bool {
 	return strings.HasPrefix(name, "schema.") || strings.HasPrefix(name, "confluent.")
 }
@@ -64,6 +82,9 @@ type SchemaRule struct {
 	Refuses    bool // schema.invalid says so, so it holds for MQTT 3 too
 	// Aside is the topic for diverted messages, and for those whose sender cannot be refused.
 	Aside string
+	// Version is the version of Subject for the values that name none, or 0 for the newest.
+	Version        int
+	IgnoresFormats bool // the keyword "format" of a JSON Schema is not checked
 }
 
 // DivertTarget returns the topic that a configuration's schema.invalid names, or "".
@@ -94,6 +115,8 @@ func (t *Topic) readSchemaRule() *SchemaRule {
 		Payloads: validation == "payload", Stamps: t.Config[ConfigSchemaStamp] == "true",
 		Counts: invalid == "count", Refuses: invalid == "refuse", Diverts: target != "", Aside: cmp.Or(target, t.Name+"-invalid"),
 	}
+	r.Version, _ = strconv.Atoi(t.Config[ConfigSchemaVersion]) // latest becomes 0
+	r.IgnoresFormats = t.Config[ConfigSchemaFormats] == "false"
 	if values {
 		r.Subject = cmp.Or(t.Config[ConfigSchemaSubject], t.Name+"-value")
 	}

@@ -70,7 +70,7 @@ var settings = slices.SortedFunc(slices.Values(slices.Concat(kafkaSettings, ownS
 	func(a, b Setting) int { return strings.Compare(a.Name, b.Name) })
 
 // ownSettings are settings that Kafka lacks. They are listed only where they are set, and need
-// revision 2 on all members of a cluster; mqtt.topic needs revision 3, and those of schemas 4.
+// revision 2 on all members of a cluster; mqtt.topic needs revision 3, and those of schemas 4 or 5.
 var ownSettings = append([]Setting{
 	{
 		Name: ConfigAckPolicy, Values: oneOf("delete", "until-read", "retain"),
@@ -108,6 +108,8 @@ var argumentSettings = map[string]string{
 	"x-schema-subject":        ConfigSchemaSubject,
 	"x-schema-invalid":        ConfigSchemaInvalid,
 	"x-schema-stamp":          ConfigSchemaStamp,
+	"x-schema-version":        ConfigSchemaVersion,
+	"x-schema-formats":        ConfigSchemaFormats,
 }
 
 // SettingOfArgument returns the name of the setting that an argument of queue.declare sets.

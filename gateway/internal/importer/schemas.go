@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 )
@@ -23,6 +24,8 @@ type Schemas struct {
 	Client              *http.Client
 
 	seen         map[subjectVersion]bool
+	foreseen     map[subjectVersion]confluent.Document // by a dry run
+	reserved     int                                   // the highest id
 	added, known int64
 }
 
@@ -31,12 +34,16 @@ type subjectVersion struct {
 	version int
 }
 
+func (v subjectVersion) String() string {
+	return fmt.Sprintf("version %d of the subject %q", v.version, v.subject)
+}
+
 // sourceAnswerMax bounds an answer of the source.
 const sourceAnswerMax = 64 << 20
 
 // Run copies each version after those that it refers to, and then the levels of compatibility.
 func (s *Schemas) Run(ctx context.Context) (Summary, error) {
-	s.seen = map[subjectVersion]bool{}
+	s.seen, s.foreseen = map[subjectVersion]bool{}, map[subjectVersion]confluent.Document{}
 	if err := s.ask(ctx, http.MethodGet, "config", nil, nil); err != nil {
 		return nil, err
 	}
@@ -86,14 +93,21 @@ func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *
 	var d confluent.Document
 	var result struct{ New bool }
 	err := s.fetch(ctx, "/subjects/"+url.PathEscape(v.subject)+"/versions/"+strconv.Itoa(v.version)+"?deleted=true", &d)
+	if err == nil && !strings.HasPrefix(v.subject, ":.") { // a context has its own ids
+		err = s.reserve(ctx, d.ID)
+	}
 	for i := 0; err == nil && i < len(d.References); i++ {
-		if r := d.References[i]; r.Version > 0 {
-			err = s.copyVersion(ctx, subjectVersion{r.Subject, r.Version}, nil)
+		if r := (subjectVersion{d.References[i].Subject, d.References[i].Version}); r.version > 0 {
+			// Here that version may be another schema, which would give this one another meaning.
+			if err = s.copyVersion(ctx, r, nil); err == nil && s.isLeft(r.String()) {
+				err = lastingf("it refers to %v, which is left", r)
+			}
 		}
 	}
 	d.Subject, d.Version, d.Deleted = v.subject, v.version, d.Deleted || isDeleted != nil && *isDeleted
 	if err == nil && s.DryRun {
-		result.New, err = s.foresee(ctx, &d)
+		s.foreseen[v] = d
+		err = s.ask(ctx, http.MethodPost, "import/check", confluent.Foreseen{Document: d, Assumed: s.sourcesOf(d, map[subjectVersion]bool{})}, &result)
 	} else if err == nil {
 		err = s.ask(ctx, http.MethodPost, "import", d, &result)
 	}
@@ -102,30 +116,40 @@ func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *
 	} else if err == nil && !wasSeen {
 		s.known++
 	}
-	return s.orLeave(ctx, fmt.Sprintf("version %d of the subject %q", v.version, v.subject), err)
+	return s.orLeave(ctx, v.String(), err)
 }
 
-// foresee reports whether a version would be new here, and fails if its id is another schema's.
-func (s *Schemas) foresee(ctx context.Context, d *confluent.Document) (isNew bool, err error) {
-	var uses []struct {
-		Subject string
-		Version int
-	}
-	err = s.ask(ctx, http.MethodGet, "schemas/ids/"+strconv.Itoa(d.ID)+"/versions?deleted=true", nil, &uses)
-	if err != nil || len(uses) == 0 {
-		return true, ignoreNotFound(err)
-	}
-	var found confluent.Document
-	err = s.ask(ctx, http.MethodPost, "subjects/"+url.PathEscape(uses[0].Subject)+"?deleted=true", d, &found)
-	if hasStatus(err, http.StatusNotFound) {
-		return false, lastingf("the id %d belongs to another schema here", d.ID)
-	}
-	for _, use := range uses {
-		if use.Subject == d.Subject && use.Version == d.Version {
-			return false, err
+// sourcesOf returns the versions of a dry run that a schema refers to, directly or not.
+func (s *Schemas) sourcesOf(d confluent.Document, taken map[subjectVersion]bool) (all []confluent.Document) {
+	for _, r := range d.References {
+		v := subjectVersion{r.Subject, r.Version}
+		if source, has := s.foreseen[v]; has && !taken[v] {
+			taken[v] = true
+			all = append(append(all, source), s.sourcesOf(source, taken)...)
 		}
 	}
-	return true, err
+	return all
+}
+
+// reserve keeps the source's ids from new schemas here. Records name them also if their versions
+// are left, or were deleted permanently. The first call asks the source for its highest id.
+func (s *Schemas) reserve(ctx context.Context, id int) error {
+	if s.DryRun || id <= s.reserved {
+		return nil
+	}
+	var source confluent.Document
+	if s.reserved == 0 {
+		_ = s.fetch(ctx, "/schemas/ids/"+strconv.Itoa(id)+"?fetchMaxId=true", &source) // not every registry tells it
+	}
+	s.reserved = max(id, source.MaxID)
+	err := s.ask(ctx, http.MethodPost, "import/ids", confluent.Document{MaxID: s.reserved}, nil)
+	if hasStatus(err, http.StatusNotFound) {
+		s.warnOnce("this broker cannot reserve ids, so a new schema may get the id of a version that is left")
+		return nil
+	} else if err != nil {
+		s.reserved = 0
+	}
+	return err
 }
 
 func ignoreNotFound(err error) error {

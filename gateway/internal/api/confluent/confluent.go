@@ -108,7 +108,11 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 		return nil, err
 	}
 	if rt.method != http.MethodGet {
-		if err := c.readBody(w); err != nil {
+		limit := int64(bodyMax)
+		if rt.path == "import/check" { // it brings the schema's references along
+			limit *= 3
+		}
+		if err := c.readBody(w, limit); err != nil {
 			return nil, err
 		}
 	}
@@ -145,10 +149,10 @@ func (c *call) matches(path string, parts []string) bool {
 	return true
 }
 
-func (c *call) readBody(w http.ResponseWriter) (err error) {
-	c.body, err = io.ReadAll(http.MaxBytesReader(w, c.request.Body, bodyMax))
+func (c *call) readBody(w http.ResponseWriter, limit int64) (err error) {
+	c.body, err = io.ReadAll(http.MaxBytesReader(w, c.request.Body, limit))
 	if errors.As(err, new(*http.MaxBytesError)) {
-		return schema.Refuse(schema.TooLarge, "the body has more than %d bytes; a schema has at most %d", bodyMax, schema.TextMax)
+		return schema.Refuse(schema.TooLarge, "the body has more than %d bytes; a schema has at most %d", limit, schema.TextMax)
 	} else if err != nil {
 		return api.BadRequest("reading the body: %v", err)
 	}

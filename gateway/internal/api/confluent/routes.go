@@ -60,6 +60,8 @@ var managementRoutes = append(slices.Clip(routes),
 	route{"GET", "summary", describe, summarize, false},
 	route{"GET", "invalid/{topic}", describe, listInvalid, false},
 	route{"POST", "import", alter, importVersion, false},
+	route{"POST", "import/check", alter, foreseeImport, false},
+	route{"POST", "import/ids", alter, reserveIDs, false},
 )
 
 func constant(answer any) func(*call) (any, error) {

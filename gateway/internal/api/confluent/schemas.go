@@ -23,6 +23,7 @@ type Document struct {
 	RuleSet    json.RawMessage    `json:"ruleSet,omitempty"`
 	Schema     string             `json:"schema"`
 	Deleted    bool               `json:"deleted,omitempty"`
+	MaxID      int                `json:"maxId,omitempty"` // of the registry
 }
 
 func (d *Document) schema() schema.Schema {
@@ -37,12 +38,16 @@ func (c *call) readDocument() (d Document, err error) {
 	if d.Schema == "" {
 		return d, schema.Refuse(schema.InvalidSchema, "the body has no schema")
 	}
+	return d, c.allowReferences(&d)
+}
+
+func (c *call) allowReferences(d *Document) error {
 	for _, r := range d.References {
 		if err := c.allow(describe, r.Subject); err != nil {
-			return d, err
+			return err
 		}
 	}
-	return d, nil
+	return nil
 }
 
 // document returns a schema in the format that the request asks for.
@@ -97,7 +102,11 @@ func showSchema(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.document(s)
+	d, err := c.document(s)
+	if c.flag("fetchMaxId") {
+		d.MaxID = c.registry.HighestID()
+	}
+	return d, err
 }
 
 func showSchemaText(c *call) (any, error) {
@@ -182,16 +191,4 @@ func summarize(c *call) (any, error) {
 		}
 	}
 	return list, nil
-}
-
-func importVersion(c *call) (any, error) {
-	d, err := c.readDocument()
-	if err != nil {
-		return nil, err
-	}
-	isNew, err := c.registry.Import(c.ctx, schema.Version{Subject: d.Subject, Number: d.Version, Deleted: d.Deleted}, d.schema())
-	if isNew && err == nil {
-		c.logChange("imported a version of the subject", d.Subject)
-	}
-	return map[string]bool{"new": isNew}, err
 }

@@ -21,20 +21,16 @@ func (c *call) decode(page *messagePage, t *topic.Topic, rec record.Record) (key
 	for it := rec.Headers(); it.Next(); {
 		contents.NoteHeader(it.Header().Key, it.Header().Value)
 	}
-	one := func(payload, header []byte, subject string) *Decoded {
+	one := func(payload, header []byte, rule *topic.SchemaRule) *Decoded {
 		if payload == nil || c.Schemas == nil {
 			return nil
 		}
-		d := c.Schemas.In(t.Namespace).Decode(c.Ctx, payload, header, subject, func(subject string) bool { return confluent.Sees(c.Principal, subject) })
+		d := c.Schemas.In(t.Namespace).DecodeBy(c.Ctx, payload, header, rule, func(subject string) bool { return confluent.Sees(c.Principal, subject) })
 		if d == nil {
 			return nil
 		}
 		text, _ := page.beginning(d.JSON)
 		return &Decoded{d.ID, d.Type, text, len(d.JSON)}
 	}
-	subject := ""
-	if rule := t.SchemaRule(); rule != nil {
-		subject = rule.Subject
-	}
-	return one(contents.Key, contents.KeyID, ""), one(contents.Value, contents.ValueID, subject)
+	return one(contents.Key, contents.KeyID, nil), one(contents.Value, contents.ValueID, t.SchemaRule())
 }

@@ -1,12 +1,14 @@
 package polylog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -19,12 +21,7 @@ func (c *call) summarizeWarning(t *topic.Topic) Topic {
 		s.Warnings = append(s.Warnings, temporaryWarning(t, "its records and settings"))
 	}
 	if rule := t.SchemaRule(); rule != nil && rule.Subject != "" && !rule.Counts && confluent.Sees(c.Principal, rule.Subject) {
-		if _, err := c.Schemas.In(t.Namespace).Versions(rule.Subject, false); err != nil {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("the subject %q has no schema, so no message fits until one is added", rule.Subject))
-		}
-		if name, exists := c.Schemas.In(t.Namespace).UnappliedRule(rule); exists {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("the subject %q has rules, such as %.100q, which the broker does not run", rule.Subject, name))
-		}
+		s.Warnings = append(s.Warnings, schemaWarnings(c.Schemas.In(t.Namespace), rule)...)
 	}
 	if !t.IsRouted() || name == access.DefaultExchange || !c.Principal.May(access.Describe, access.Exchange(name)) {
 		return s
@@ -59,4 +56,21 @@ func bindingWarnings(t *topic.Topic) []string {
 
 func temporaryWarning(t *topic.Topic, with string) string {
 	return fmt.Sprintf("queue %q is temporary, so a restart deletes it with %s; use a durable queue that is not exclusive", t.Name, with)
+}
+
+func schemaWarnings(registry schema.Vhost, rule *topic.SchemaRule) (all []string) {
+	x, err := registry.Version(rule.Subject, cmp.Or(rule.Version, schema.Latest), false)
+	if schema.Is(err, schema.NoVersion) {
+		return []string{fmt.Sprintf("the subject %q has no version %d, so no bare body fits", rule.Subject, rule.Version)}
+	} else if err != nil {
+		return []string{fmt.Sprintf("the subject %q has no schema, so no message fits until one is added", rule.Subject)}
+	}
+	if s, err := registry.Schema(x.ID); err == nil && s.Type == schema.Avro && rule.Stamps && rule.Version == 0 {
+		all = append(all, fmt.Sprintf("bare Avro is stamped with the newest version, whichever its publisher has used; pin it with %s=%d",
+			topic.ConfigSchemaVersion, x.Number))
+	}
+	if name, exists := registry.UnappliedRule(rule); exists {
+		all = append(all, fmt.Sprintf("the subject %q has rules, such as %.100q, which the broker does not run", rule.Subject, name))
+	}
+	return all
 }

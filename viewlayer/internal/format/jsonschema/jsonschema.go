@@ -46,10 +46,24 @@ type schema struct {
 
 // Parse parses a schema, whose $ref may name its sources. The clock limits slow patterns.
 func Parse(text string, sources []format.Source, now func() time.Time) (format.Schema, error) {
-	s, err := compile(text, sources, now, false)
+	return compiler{now: now}.parse(text, sources)
+}
+
+// ParseWithoutFormats is Parse for a check that ignores the keyword "format".
+func ParseWithoutFormats(text string, sources []format.Source, now func() time.Time) (format.Schema, error) {
+	return compiler{now: now, ignoresFormats: true}.parse(text, sources)
+}
+
+type compiler struct {
+	now            func() time.Time
+	ignoresFormats bool
+}
+
+func (how compiler) parse(text string, sources []format.Source) (format.Schema, error) {
+	s, err := how.compile(text, sources, false)
 	if err != nil {
 		flaw := &format.Flaw{Reason: err}
-		if s, err = compile(text, sources, now, true); err != nil {
+		if s, err = how.compile(text, sources, true); err != nil {
 			return nil, err
 		}
 		s.flaw = flaw
@@ -57,12 +71,12 @@ func Parse(text string, sources []format.Source, now func() time.Time) (format.S
 	return s, nil
 }
 
-func compile(text string, sources []format.Source, now func() time.Time, mends bool) (*schema, error) {
+func (how compiler) compile(text string, sources []format.Source, mends bool) (*schema, error) {
 	text, document, err := format.CompactJSON(text)
 	if err != nil {
 		return nil, err
 	}
-	s := &schema{text: text, identity: format.SortedJSON(document), now: now}
+	s := &schema{text: text, identity: format.SortedJSON(document), now: how.now}
 	patterns, loader := patternSet{}, sourceLoader{}
 	var size extent
 	size.add(document, 0)
@@ -87,6 +101,9 @@ func compile(text string, sources []format.Source, now func() time.Time, mends b
 	c := lib.NewCompiler()
 	c.DefaultDraft(lib.Draft7) // as in Confluent's registry
 	c.UseLoader(loader)
+	if how.ignoresFormats {
+		passFormats(c, []any{document, map[string]any(loader)})
+	}
 	c.UseRegexpEngine(patterns.compile)
 	err = errors.Join(c.AddResource(ownURL, document), c.AddResource(quickly, map[string]any{"not": map[string]any{"$ref": ownURL}}))
 	if err == nil {
@@ -101,6 +118,23 @@ func compile(text string, sources []format.Source, now func() time.Time, mends b
 	patterns.isClosed = true
 	s.objects, s.size = size.objects, s.size+8*len(text)+size.objects<<10+2*size.paths+64*patterns.instructions
 	return s, nil
+}
+
+// passFormats makes each format that a document names accept all values.
+func passFormats(c *lib.Compiler, document any) {
+	switch v := document.(type) {
+	case []any:
+		for _, item := range v {
+			passFormats(c, item)
+		}
+	case map[string]any:
+		if name, isText := v["format"].(string); isText {
+			c.RegisterFormat(&lib.Format{Name: name, Validate: func(any) error { return nil }})
+		}
+		for _, part := range v {
+			passFormats(c, part)
+		}
+	}
 }
 
 // extent measures documents before the library sees them.

@@ -1,0 +1,18 @@
+package restored
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
+// birthOf prefers the time of a file's creation, because the number of a deleted file is used again.
+func birthOf(file string) string {
+	var st unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, file, 0, unix.STATX_BTIME|unix.STATX_INO, &st); err != nil {
+		return ""
+	} else if st.Mask&unix.STATX_BTIME == 0 {
+		return fmt.Sprint(st.Ino)
+	}
+	return fmt.Sprint(st.Btime.Sec, st.Btime.Nsec)
+}

@@ -1,0 +1,119 @@
+package schema
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/internal/format"
+)
+
+// Import is Register in the mode Import, whatever the subject's mode is. It also copies x.Deleted.
+func (v Vhost) Import(ctx context.Context, x Version, s Schema) (isNew bool, err error) {
+	err = v.change(ctx, func(c *change) (err error) {
+		isNew, err = c.copyVersion(ctx, x, s)
+		return err
+	})
+	return isNew, err
+}
+
+// Assumed is a version that an import would have copied before the one in question.
+type Assumed struct {
+	Subject string
+	Version int
+	Schema  Schema
+}
+
+// Foresee returns what Import would return after the assumed versions, and changes nothing.
+func (v Vhost) Foresee(ctx context.Context, x Version, s Schema, assumed []Assumed) (isNew bool, err error) {
+	if !v.r.Store.AllHaveRevision(revision.Schemas) {
+		return false, ErrNotUpgraded
+	}
+	v.assumed = &assumed
+	return (&change{Vhost: v}).copyVersion(ctx, x, s)
+}
+
+// referenced returns the version that a reference names, and its schema.
+func (v Vhost) referenced(r Reference) (number int, s *Schema, err error) {
+	x, err := v.Version(r.Subject, r.Version, true)
+	if err == nil {
+		s, err = v.Schema(x.ID)
+		return x.Number, s, err
+	}
+	for i := 0; v.assumed != nil && i < len(*v.assumed); i++ {
+		if a := (*v.assumed)[i]; a.Subject == r.Subject && a.Version == r.Version {
+			a.Schema.Type = cmp.Or(a.Schema.Type, Avro)
+			return a.Version, &a.Schema, nil
+		}
+	}
+	return 0, nil, err
+}
+
+func (c *change) copyVersion(ctx context.Context, x Version, s Schema) (isNew bool, err error) {
+	if err := CheckSubject(x.Subject); err != nil {
+		return false, err
+	}
+	parsed, err := c.prepare(ctx, &s)
+	if err != nil {
+		return false, err
+	}
+	stored, err := c.importVersion(x.Subject, &s, parsed, x.Number)
+	if isNew = len(c.ops) > 0; err == nil && stored.Deleted != x.Deleted {
+		stored.Deleted = x.Deleted
+		c.put(c.versionsPrefix()+stored.place(), stored.encode())
+	}
+	if mode := c.Mode(x.Subject); len(c.ops) > 0 && mode != ReadWrite && mode != Import {
+		return false, readOnly(x.Subject)
+	}
+	return isNew, err
+}
+
+// ReserveIDs makes the ids of new schemas begin above one that another registry has given out. An
+// import can still bring the schemas of these ids.
+func (v Vhost) ReserveIDs(ctx context.Context, upTo int) error {
+	if upTo < 0 || upTo > numberMax {
+		return Refuse(NotPermitted, "ids end at %d", numberMax)
+	}
+	return v.change(ctx, func(c *change) error {
+		c.lastID = max(c.lastID, upTo)
+		return nil
+	})
+}
+
+// HighestID returns the highest id that is taken or reserved.
+func (v Vhost) HighestID() int {
+	head, _ := v.r.Store.Get(v.headKey())
+	return numberAtEnd(head)
+}
+
+var guidForm = regexp.MustCompile(`^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?$`)
+
+// importVersion can be repeated. It never gives an id, a GUID or a version another meaning.
+func (c *change) importVersion(subject string, s *Schema, parsed format.Schema, wanted int) (Version, error) {
+	if err := c.checkFlaw(s, parsed, true); err != nil {
+		return Version{}, err
+	}
+	if s.GUID = strings.ToLower(s.GUID); s.ID <= 0 || s.ID > numberMax || !guidForm.MatchString(s.GUID) {
+		return Version{}, Refuse(NotPermitted, "'%s' has the mode IMPORT, in which a schema needs its id, and may have a GUID", subject)
+	}
+	if stored, err := c.Schema(s.ID); err == nil && !slices.Equal(stored.digest, s.digest) {
+		return Version{}, Refuse(NotPermitted, "the id %d belongs to another schema here", s.ID)
+	}
+	if stored, err := c.ByGUID(s.GUID); err == nil && !slices.Equal(stored.digest, s.digest) {
+		return Version{}, Refuse(NotPermitted, "the GUID %s belongs to another schema here", s.GUID)
+	}
+	for _, x := range c.All(subject+"\x00", true) {
+		if x.ID == s.ID && (x.Number == wanted || wanted <= 0 && !x.Deleted) {
+			return x, nil
+		} else if x.Number == wanted {
+			return Version{}, Refuse(NotPermitted, "version %d of the subject %s has another schema here", wanted, subject)
+		}
+	}
+	if wanted <= 0 {
+		wanted = c.nextNumber(subject)
+	}
+	return c.add(subject, s, wanted)
+}
