@@ -1,6 +1,7 @@
 // Package jsonschema serves JSON Schemas of the drafts 4 to 2020-12. The library compiles them and
 // validates payloads. It has no limits of its own, so cost.go first counts what a validation would
-// take. compatible.go and keywords.go have the rules of compatibility.
+// take. skim.go spares it most payloads that fit. compatible.go, keywords.go and unevaluated.go have
+// the rules of compatibility.
 package jsonschema
 
 import (
@@ -38,6 +39,7 @@ type schema struct {
 	root           *lib.Schema
 	// negated accepts what root refuses. Below "not" the library collects no details of errors.
 	negated *lib.Schema
+	shape   *shape // of root
 	objects int
 	size    int
 	now     func() time.Time
@@ -116,7 +118,9 @@ func (how compiler) compile(text string, sources []format.Source, mends bool) (*
 		return nil, compileError(err)
 	}
 	patterns.isClosed = true
-	s.objects, s.size = size.objects, s.size+8*len(text)+size.objects<<10+2*size.paths+64*patterns.instructions
+	made := shapes{}
+	s.shape = made.of(s.root)
+	s.objects, s.size = size.objects, s.size+256*len(made)+8*len(text)+size.objects<<10+2*size.paths+64*patterns.instructions
 	return s, nil
 }
 
@@ -223,6 +227,14 @@ const (
 var bulky = make(chan struct{}, 1)
 
 func (s *schema) Check(payload []byte, _ []int) error {
+	if s.shape.takes(payload) {
+		return nil
+	}
+	return s.validate(payload)
+}
+
+// validate asks the library.
+func (s *schema) validate(payload []byte) error {
 	isAlone := len(payload) > bulkyBytes
 	if isAlone {
 		bulky <- struct{}{}

@@ -15,6 +15,15 @@ type pair struct {
 	*comparison
 	r, w     *lib.Schema
 	problems []string
+	applying []*lib.Schema // see writers
+}
+
+// writers returns the writer's schema, and all that its values must also fit.
+func (p *pair) writers() []*lib.Schema {
+	if p.applying == nil {
+		p.applying = p.closure(p.w, conjuncts)
+	}
+	return p.applying
 }
 
 func (p *pair) report(text string, args ...any) { p.add(problem(p.r, text, args...)) }
@@ -28,6 +37,9 @@ func (p *pair) add(problems []string) {
 // keywords returns why r's own keywords refuse values of these types that w's own keywords accept.
 func (c *comparison) keywords(r, w *lib.Schema, t types) []string {
 	p := pair{comparison: c, r: r, w: w}
+	for _, w := range p.writers() {
+		t &= typesOf(w)
+	}
 	if values, isListed := listed(w); isListed && !slices.ContainsFunc(values, func(v any) bool { return !c.accepts(r, v) }) {
 		return nil
 	}
@@ -111,10 +123,17 @@ func (p *pair) arrays() {
 	}
 	rTuple, _ := itemsOf(r)
 	wTuple, _ := itemsOf(w)
-	for i := 0; i <= max(len(rTuple), len(wTuple)) && (w.MaxItems == nil || i < *w.MaxItems) && p.spend(1); i++ {
-		if problems := p.reads(item(r, i), item(w, i)); problems != nil && item(r, i) == nothing {
+	last := max(len(rTuple), len(wTuple)) // it stands for all further items
+	for i := 0; i <= last && (w.MaxItems == nil || i < *w.MaxItems) && p.spend(1); i++ {
+		part := claim{kind: ofIndex, index: i}
+		if i == last {
+			part.kind = ofRest
+		}
+		switch problems := p.reads(item(r, i), item(w, i)); {
+		case problems == nil || p.readsOne(item(r, i), p.leftOver(arrays, part)):
+		case item(r, i) == nothing:
 			p.report("the reader allows %d items, and the writer more", i)
-		} else {
+		default:
 			p.add(problems)
 		}
 	}
@@ -124,7 +143,12 @@ func (p *pair) arrays() {
 			p.report("the writer's arrays need not have what the reader's keyword contains asks for")
 		}
 	}
-	p.implied("unevaluatedItems", r.UnevaluatedItems, w.UnevaluatedItems)
+	p.unevaluated("unevaluatedItems", arrays)
+}
+
+// readsOne reports whether r reads one of the schemas that a part of the writer's values must all fit.
+func (p *pair) readsOne(r *lib.Schema, writers []*lib.Schema) bool {
+	return slices.ContainsFunc(writers, func(w *lib.Schema) bool { return p.reads(r, w) == nil })
 }
 
 func (p *pair) implied(keyword string, r, w *lib.Schema) {
@@ -151,7 +175,7 @@ func (p *pair) governing(s *lib.Schema, name string) (all []*lib.Schema) {
 
 // others returns the schema of the properties that s neither names nor matches.
 func others(s *lib.Schema) *lib.Schema {
-	if s.AdditionalProperties == nil && s.UnevaluatedProperties != nil && len(conjuncts(s))+len(s.AnyOf)+len(s.OneOf) == 0 && s.If == nil {
+	if s.AdditionalProperties == nil && s.UnevaluatedProperties != nil && len(inPlace(s)) == 0 {
 		return s.UnevaluatedProperties
 	}
 	return asSchema(s.AdditionalProperties)
@@ -162,7 +186,8 @@ func (p *pair) objects() {
 	p.spend(len(r.Properties) + len(w.Properties) + len(r.Required)*len(w.Required)/64)
 	p.counts("Properties", r.MinProperties, w.MinProperties, r.MaxProperties, w.MaxProperties)
 	for _, name := range r.Required {
-		if property := r.Properties[name]; p.err == nil && !slices.Contains(w.Required, name) && (property == nil || property.Default == nil) {
+		requires := func(w *lib.Schema) bool { return p.spend(1) && slices.Contains(w.Required, name) }
+		if property := r.Properties[name]; !slices.ContainsFunc(p.writers(), requires) && p.err == nil && (property == nil || property.Default == nil) {
 			p.report("the reader requires the property %q, and the writer may leave it out", name)
 		}
 	}
@@ -177,7 +202,7 @@ func (p *pair) objects() {
 	}
 	p.implied("propertyNames", r.PropertyNames, w.PropertyNames)
 	if r.UnevaluatedProperties != others(r) {
-		p.implied("unevaluatedProperties", r.UnevaluatedProperties, w.UnevaluatedProperties)
+		p.unevaluated("unevaluatedProperties", objects)
 	}
 	names = slices.AppendSeq(slices.Collect(maps.Keys(r.Dependencies)), maps.Keys(r.DependentRequired))
 	for _, name := range slices.Sorted(slices.Values(slices.AppendSeq(names, maps.Keys(r.DependentSchemas)))) {
@@ -190,10 +215,19 @@ func (p *pair) objects() {
 }
 
 func (p *pair) property(name string) {
-	writers := p.governing(p.w, name)
+	var writers []*lib.Schema
+	for _, w := range p.writers() {
+		if p.spend(1) {
+			writers = append(writers, p.governing(w, name)...)
+		}
+	}
+	if writers = slices.DeleteFunc(writers, func(w *lib.Schema) bool { return w == anything }); len(writers) == 0 {
+		writers = append(writers, anything)
+	}
 	for _, r := range p.governing(p.r, name) {
 		switch {
-		case slices.ContainsFunc(writers, func(w *lib.Schema) bool { return p.reads(r, w) == nil }):
+		case p.readsOne(r, writers):
+		case p.readsOne(r, p.leftOver(objects, claim{kind: ofName, name: name})):
 		case writers[0] == anything:
 			p.report("the reader restricts the property %q, which may have any value in the writer's open object", name)
 		case r == nothing:
