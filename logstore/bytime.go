@@ -3,6 +3,7 @@ package logstore
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 )
@@ -38,6 +39,32 @@ func (s *Store) OffsetByTime(ctx context.Context, sh Shard, ts int64) (offset, t
 		}
 		from = end // the records that made the batch's time are deleted
 	}
+}
+
+// searchesAtOnce is how many shards of one search wait for the bucket at a time.
+const searchesAtOnce = 16
+
+// SearchEach calls search with the index of each shard, and returns an error of those calls. The
+// calls for shards with remote records run side by side, because each waits for several requests.
+// None begins after an error.
+func (s *Store) SearchEach(shards []Shard, search func(i int) error) error {
+	var remote []int
+	for i, sh := range shards {
+		if first, _, _ := s.Bounds(sh); first < s.Floor(sh) {
+			remote = append(remote, i)
+		} else if err := search(i); err != nil {
+			return err
+		}
+	}
+	var failed atomic.Bool
+	return TryInParallel(nil, searchesAtOnce, len(remote), func(i int) error {
+		if failed.Load() {
+			return nil
+		}
+		err := search(remote[i])
+		failed.CompareAndSwap(false, err != nil)
+		return err
+	})
 }
 
 // findTime looks for a record with the timestamp, or a later one, in the batches between the offsets.

@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	// transferLimit is how long the upload of an object may take, and how long reading it back.
-	transferLimit = 5 * time.Minute
+	// transferStall is how long the upload of an object, or reading it back, may move nothing. A
+	// directory shows no progress while it syncs an object.
+	transferStall = 5 * time.Minute
 	// offloadRead is how much of a shard is read at a time.
 	offloadRead = 1 << 20
-	// offloadShare is the part of the memory budget that an object may take while it is uploaded.
+	// offloadShare is the part of the memory budget for the objects that are being uploaded.
 	offloadShare = 16
 	// verifyBytes is the memory that object.Verify needs at most for ordinary blocks.
 	verifyBytes = 8 << 20
@@ -42,6 +43,7 @@ func (s *Store) Bucket() bucket.Bucket { return s.opts.Bucket }
 
 // Offload makes one object of the shard's oldest local records, uploads it and reads it back. Then
 // one transaction enters it in the manifest and raises the floor. ok is false if too little is due.
+// Calls that overlap take consecutive records, and a call fails if the one before it has failed.
 //
 // The error is a *BucketError, a *ConflictError if a condition has failed or the floor has moved, an
 // *InvalidError if the log cannot have remote records yet, or one of Read or Commit. An object that
@@ -54,15 +56,15 @@ func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObj
 	if !s.AllHaveRevision(revision.Tiers) {
 		return none, false, &InvalidError{fmt.Sprintf("records move to the bucket once all nodes have revision %d", revision.Tiers)}
 	}
-	floor, _ := s.Get(floorKey(sh))
-	due, bytes, err := s.dueRange(ctx, sh, parseFloor(floor), how)
-	if err != nil || bytes == 0 {
+	due, err := s.beginOffload(ctx, sh, how)
+	if due == nil {
 		return none, false, err
 	}
+	defer s.endOffload(sh, due)
 	memory := s.opts.Memory.Account(budget.ReadAhead, nil)
-	memory.Set(int(bytes + min(bytes, verifyBytes)))
+	memory.Set(int(due.bytes + min(due.bytes, verifyBytes)))
 	defer memory.Set(0)
-	data, o, err := s.buildObject(ctx, sh, due, bytes)
+	data, o, err := s.buildObject(ctx, sh, due.Range, due.bytes)
 	if err != nil || data == nil {
 		return none, false, err
 	}
@@ -70,21 +72,29 @@ func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObj
 	if err := s.upload(ctx, o, data); err != nil {
 		return none, false, err
 	}
+	if err := due.awaitTurn(ctx); err != nil {
+		return none, false, err
+	}
 	t := Txn{Do: o.entry(), MakesRoom: true}
-	t.If = append(append(t.If, how.If...), KeyUnchanged(floorKey(sh), floor))
+	t.If = append(append(t.If, how.If...), KeyUnchanged(floorKey(sh), due.floor))
 	if _, err := s.Commit(ctx, t); err != nil {
 		return none, false, err
 	}
 	return o, true, nil
 }
 
+// OffloadBytes returns how large the objects may be together that are uploaded at the same time.
+func (s *Store) OffloadBytes() int64 {
+	if s.opts.Memory == nil {
+		return math.MaxInt64
+	}
+	return s.opts.Memory.Figures().Limit / offloadShare
+}
+
 // dueRange finds the offsets of the next object, from the indexes. bytes is 0 if too little is due.
 func (s *Store) dueRange(ctx context.Context, sh Shard, floor int64, how Offload) (due Range, bytes int64, err error) {
 	least := cmp.Or(how.MinBytes, object.MinSize)
-	most := min(cmp.Or(how.MaxBytes, object.MaxSize), object.MaxSize)
-	if s.opts.Memory != nil {
-		most = min(most, max(s.opts.Memory.Figures().Limit/offloadShare, least))
-	}
+	most := min(cmp.Or(how.MaxBytes, object.MaxSize), object.MaxSize, max(s.OffloadBytes(), least))
 	full := false
 	err = s.walkShard(ctx, sh, floor, func(b *located) bool {
 		if b.remote || b.End() > how.Before { // remote: another call has raised the floor
@@ -158,8 +168,8 @@ func valueBytes(b record.Batch) (n int64) {
 }
 
 func (s *Store) upload(ctx context.Context, o RemoteObject, data []byte) error {
-	putting, cancel := context.WithTimeout(ctx, transferLimit)
-	defer cancel()
+	putting := bucket.UntilStalled(ctx, transferStall)
+	defer putting.End()
 	if err := s.opts.Bucket.Put(putting, o.Name, data); err != nil {
 		return &BucketError{o.Name, err}
 	}
@@ -172,9 +182,9 @@ func (s *Store) VerifyObject(ctx context.Context, o RemoteObject) error {
 	if s.opts.Bucket == nil {
 		return &BucketError{o.Name, errNoBucket}
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferLimit)
-	defer cancel()
-	if err := object.Verify(ctx, s.opts.Bucket, o.Name, o.info); err != nil {
+	reading := bucket.UntilStalled(ctx, transferStall)
+	defer reading.End()
+	if err := object.Verify(reading, s.opts.Bucket, o.Name, o.info); err != nil {
 		return &BucketError{o.Name, err}
 	}
 	return nil

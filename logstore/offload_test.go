@@ -245,7 +245,11 @@ func TestAnObjectEntersTheManifestOnlyIfNothingHasChanged(t *testing.T) {
 		_, _, err := s.Offload(t.Context(), sh, Offload{Before: 40, MinBytes: 1, If: []Condition{KeyAbsent("round")}})
 		return err
 	}
-	if err := offload(func() { mustOffload(t, s, sh, 8) }); !errors.Is(err, ErrConflict) {
+	ofAnotherNode := func() {
+		clear(s.offloads.last)
+		mustOffload(t, s, sh, 8)
+	}
+	if err := offload(ofAnotherNode); !errors.Is(err, ErrConflict) {
 		t.Errorf("after another upload: %v", err)
 	}
 	if err := offload(func() { mustCommit(t, s, Put("round", nil)) }); !errors.Is(err, ErrConflict) {

@@ -29,6 +29,8 @@ type Buffer struct {
 	Unsynced bool
 	// NoWait makes Read return a *NotYetError where it would wait for the bucket.
 	NoWait bool
+	// NoDownload makes Read return a *BucketError where it would start a download.
+	NoDownload bool
 	// Borrow makes Read take memory from shared pools, until the next Read or Release.
 	Borrow bool
 

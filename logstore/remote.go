@@ -75,13 +75,16 @@ func (s *Store) remoteStep(o *RemoteObject, from int64) (step, error) {
 
 // loadRemote is load for a step in an object. It takes batches from one block.
 func (s *Store) loadRemote(st *step, buf *Buffer, got *int, max int) error {
-	o := st.object
-	index, err := s.remote.index(o, demanded)
+	o, depth := st.object, demanded
+	if buf.NoDownload {
+		depth = cachedOnly
+	}
+	index, err := s.remote.index(o, depth)
 	if err != nil {
 		return err
 	}
 	i := index.Find(st.from)
-	block, err := s.remote.block(o, index, i, demanded)
+	block, err := s.remote.block(o, index, i, depth)
 	if err != nil {
 		return err
 	}
@@ -114,6 +117,9 @@ func (s *Store) loadRemote(st *step, buf *Buffer, got *int, max int) error {
 		}
 	}
 	*got += size
+	if buf.NoDownload {
+		return nil // the block stays reserved for the reader that has asked for it
+	}
 	finished := st.end == index.Blocks[i].Next
 	s.remote.noteRead(block, finished)
 	if finished {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/bucket"
@@ -17,10 +18,6 @@ const (
 	// cacheShare is the part of the memory budget that the cache may take. It leaves half of the
 	// memory for read-ahead to the queues.
 	cacheShare = 8
-	// maxDownloads bounds the requests that are under way.
-	maxDownloads = 32
-	// downloadLimit is how long a download may take, plus a second for each MiB.
-	downloadLimit = 30 * time.Second
 	// A download that may succeed at another time is repeated, with a pause that grows fourfold.
 	downloadAttempts = 3
 	downloadPause    = 50 * time.Millisecond
@@ -36,6 +33,9 @@ const (
 
 // demanded is the depth of a download for which a reader waits. Read-ahead has a greater one.
 const demanded = 0
+
+// cachedOnly is the depth of a read that starts no download.
+const cachedOnly = -1
 
 // RemoteStats are the figures of the reads from the bucket.
 type RemoteStats struct {
@@ -63,6 +63,8 @@ type piece struct {
 	id    pieceID
 	depth int
 	ready chan struct{} // is closed when the download has ended
+	// urgent says that a reader has asked for the piece while it was on its way.
+	urgent atomic.Bool
 
 	// The download sets these, and they never change afterwards.
 	index   *object.Index
@@ -91,7 +93,7 @@ type remoteCache struct {
 	capacity int64
 	ctx      context.Context // ends when the store closes
 	cancel   context.CancelFunc
-	slots    chan struct{}
+	line     line
 	running  sync.WaitGroup
 
 	mu      sync.Mutex
@@ -113,7 +115,7 @@ func (c *remoteCache) start(s *Store) {
 		c.capacity = min(c.capacity, s.opts.Memory.Figures().Limit/cacheShare)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.slots, c.pieces = make(chan struct{}, maxDownloads), map[pieceID]*piece{}
+	c.line.window, c.pieces = windowFirst, map[pieceID]*piece{}
 	c.memory = s.opts.Memory.Account(budget.ReadAhead, nil)
 	s.tasks.Go(c.run)
 }
@@ -125,6 +127,7 @@ func (c *remoteCache) run() {
 		select {
 		case <-tick.C:
 			c.expire()
+			c.line.admit()
 		case <-c.s.stopTasks:
 			c.close()
 			return
@@ -196,6 +199,9 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 		c.remove(p)
 		p = nil
 	}
+	if p == nil && depth == cachedOnly {
+		return nil, &BucketError{id.object, errNotCached}
+	}
 	if p == nil {
 		// An index always gets in, because the blocks that fill the cache are of no use without it.
 		if !c.makeRoom(size, depth, now) && id.block >= 0 {
@@ -205,6 +211,7 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 			return nil, &NotYetError{Ready: c.room, object: id.object}
 		}
 		p = &piece{id: id, depth: depth, ready: make(chan struct{})}
+		p.urgent.Store(depth == demanded)
 		p.place, c.pieces[id] = c.order.PushBack(p), p
 		c.resize(p, size)
 		c.running.Go(func() { c.download(p, size, fetch) })
@@ -212,6 +219,7 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 	switch {
 	case !p.done:
 		p.wanted = p.wanted || depth == demanded
+		p.urgent.Store(p.wanted)
 		return nil, &NotYetError{Ready: p.ready, object: id.object}
 	case p.err != nil:
 		p.wanted = p.wanted && depth != demanded
@@ -296,9 +304,9 @@ func (c *remoteCache) offerRoom() {
 }
 
 func (c *remoteCache) download(p *piece, size int64, fetch func(context.Context, *piece) error) {
-	ctx, cancel := context.WithTimeout(c.ctx, downloadLimit+time.Duration(size>>20)*time.Second)
-	defer cancel()
-	p.err = c.persist(ctx, func() error { return fetch(ctx, p) })
+	p.err = c.line.run(c.ctx, size, &p.urgent, func(ctx context.Context) error {
+		return persist(ctx, func() error { return fetch(ctx, p) })
+	})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer close(p.ready)
@@ -320,13 +328,7 @@ func (c *remoteCache) download(p *piece, size int64, fetch func(context.Context,
 }
 
 // persist makes a request, and repeats it unless the answer is final.
-func (c *remoteCache) persist(ctx context.Context, request func() error) error {
-	select {
-	case c.slots <- struct{}{}:
-		defer func() { <-c.slots }()
-	case <-ctx.Done():
-		return errSlowBucket
-	}
+func persist(ctx context.Context, request func() error) error {
 	for attempt, pause := 1, downloadPause; ; attempt, pause = attempt+1, 4*pause {
 		err := request()
 		switch {

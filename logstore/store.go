@@ -58,6 +58,7 @@ type Store struct {
 	damaged     damagedFiles
 	room        roomWatch
 	remote      remoteCache
+	offloads    offloads
 	follower    *follower // nil: the order is made here
 	stats       counters
 

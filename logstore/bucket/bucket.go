@@ -2,7 +2,8 @@
 // ranges, listed and deleted. Dir keeps them in a directory, and the gateway has a bucket for S3.
 // Package buckettest has the contract that every bucket must meet, and a faulty bucket.
 //
-// No call has a deadline of its own. The caller sets one, and decides when to try again.
+// No call has a deadline of its own. The caller sets one, or a limit on stalls (UntilStalled), and
+// decides when to try again.
 package bucket
 
 import (
@@ -40,6 +41,7 @@ var (
 	ErrNoBucket  = errors.New("the bucket is not there")
 	ErrDenied    = errors.New("the bucket denies access")
 	ErrThrottled = errors.New("the bucket asks for fewer requests")
+	ErrFull      = errors.New("the bucket is full")
 	ErrName      = errors.New("not a name of an object")
 )
 

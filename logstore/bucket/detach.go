@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"syscall"
 )
 
 // callsMax bounds the calls of a Dir that are in the file system. Each holds a thread for as long as
@@ -27,6 +28,7 @@ func (c *call) withCaller(use func()) error {
 		return err
 	}
 	use()
+	Moved(c.ctx) // each use is for a piece of an object, or an entry of a list
 	return nil
 }
 
@@ -69,6 +71,8 @@ func notLocal(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w: %v", ErrDenied, err)
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return fmt.Errorf("%w: %v", ErrFull, err)
 	case errors.As(err, new(*fs.PathError)), errors.As(err, new(*os.LinkError)):
 		return errors.New(err.Error())
 	}

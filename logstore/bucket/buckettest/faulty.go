@@ -36,6 +36,7 @@ const (
 	Throttle        // nothing is done, and the error is bucket.ErrThrottled
 	Garble          // Put stores other bytes, and Get returns other bytes
 	Lose            // Put and Delete do nothing but succeed, and Get and List find nothing
+	Full            // nothing is done, and the error is bucket.ErrFull
 )
 
 // ErrInjected is the cause of the errors of Fail and FailAfter.
@@ -120,6 +121,8 @@ func (f *Faulty) request(ctx context.Context, op Op, name string, do func(Fault)
 		return op.failed(name, ctx.Err())
 	case Fail:
 		return op.failed(name, ErrInjected)
+	case Full:
+		return op.failed(name, bucket.ErrFull)
 	case Throttle:
 		return op.failed(name, bucket.ErrThrottled)
 	}

@@ -1,0 +1,64 @@
+package logstore
+
+import (
+	"context"
+	"sync"
+)
+
+// offloads lets several calls of Offload work on one shard. Each takes the records behind those of
+// the call before it, and enters its object after that one's.
+type offloads struct {
+	mu   sync.Mutex // is held while a call chooses its records
+	last map[Shard]*offloading
+}
+
+// offloading is an object on its way to the bucket.
+type offloading struct {
+	Range
+	bytes int64
+	floor []byte          // the value that the floor's key must have when the object is entered
+	after <-chan struct{} // is closed when the call before has ended; nil if there is none
+	ended chan struct{}
+}
+
+// beginOffload chooses the records of the next object. It returns nil if too few are due. Otherwise
+// the caller must call endOffload.
+func (s *Store) beginOffload(ctx context.Context, sh Shard, how Offload) (_ *offloading, err error) {
+	all := &s.offloads
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	o := &offloading{ended: make(chan struct{})}
+	o.floor, _ = s.Get(floorKey(sh))
+	if before := all.last[sh]; before != nil && before.To > parseFloor(o.floor) {
+		o.floor, o.after = []byte(bigEndian(uint64(before.To))), before.ended
+	}
+	if o.Range, o.bytes, err = s.dueRange(ctx, sh, parseFloor(o.floor), how); err != nil || o.bytes == 0 {
+		return nil, err
+	}
+	if all.last == nil {
+		all.last = map[Shard]*offloading{}
+	}
+	all.last[sh] = o
+	return o, nil
+}
+
+// awaitTurn returns when the call before has entered its object, or has failed.
+func (o *offloading) awaitTurn(ctx context.Context) error {
+	if o.after != nil {
+		select {
+		case <-o.after:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+func (s *Store) endOffload(sh Shard, o *offloading) {
+	all := &s.offloads
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.last[sh] == o {
+		delete(all.last, sh)
+	}
+	close(o.ended)
+}
