@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
@@ -9,6 +10,10 @@ import (
 // No read of a page waits for the bucket, because all sessions share the locks of the page cache and
 // the workers of the feeds. A session rests the cursor that has met a cold record, and serves its
 // other topics meanwhile. It stays connected however long the bucket fails.
+//
+// A message in flight or a retained message that waits for the bucket must not be overtaken within
+// its topic of the log. So the session holds that topic: it sets the topic's flights and retained
+// messages aside, and the topic's cursors deliver nothing.
 
 // coldPause is the longest time before a cold read is repeated.
 const coldPause = 250 * time.Millisecond
@@ -23,14 +28,24 @@ func (v *View) awaitCold(err error, work <-chan struct{}) {
 	}
 }
 
-// coldReads is what a session has put off. Session.mu guards it.
+// coldReads is what a session has put off, apart from flights.aside. Session.mu guards it.
 type coldReads struct {
 	cursors []*cursor
-	sending bool // the next queued flight or retained message waits, and no message may overtake it
+	held    []string // topics of the log
+	walks   []walk   // each has a held topic as its only one
 }
 
-// putOff rests a cursor after a cold read, or all sending if c is nil. The caller holds s.mu.
-func (s *Session) putOff(c *cursor, err error) {
+// coldTopicError names the topic of the log whose cold records keep a message from being sent.
+type coldTopicError struct {
+	topic string
+	error
+}
+
+func (e *coldTopicError) Unwrap() error { return e.error }
+
+// comeBack makes sure that the session repeats what it puts off. The caller holds s.mu, as for the
+// other methods in this file except resumeCold.
+func (s *Session) comeBack(err error) {
 	if s.cold == nil {
 		s.cold = new(coldReads)
 		s.v.spawn(func() {
@@ -38,11 +53,64 @@ func (s *Session) putOff(c *cursor, err error) {
 			s.resumeCold()
 		})
 	}
-	if c == nil {
-		s.cold.sending = true
-	} else if !c.cold {
+}
+
+// putOff rests a cursor after a cold read, or while its topic is held.
+func (s *Session) putOff(c *cursor, err error) {
+	s.comeBack(err)
+	if !c.cold {
 		c.cold, s.cold.cursors = true, append(s.cold.cursors, c)
 	}
+}
+
+func (s *Session) holds(topic string) bool {
+	return s.cold != nil && slices.Contains(s.cold.held, topic)
+}
+
+// hold sets a topic's queued flights aside. Only the pump calls it.
+func (s *Session) hold(cold *coldTopicError) {
+	s.comeBack(cold)
+	if !s.holds(cold.topic) {
+		s.cold.held = append(s.cold.held, cold.topic)
+	}
+	queued := s.flights.queued.all()
+	s.flights.queued = flightList{}
+	for i := range queued {
+		s.enqueue(&queued[i])
+	}
+}
+
+// isHeld reports whether a flight belongs to a held topic.
+func (s *Session) isHeld(f *flight) bool {
+	switch {
+	case s.cold == nil:
+		return false
+	case f.location != (location{}):
+		return s.holds(f.name)
+	}
+	return slices.ContainsFunc(s.homesOf([]byte(f.name)), s.holds)
+}
+
+// enqueue leaves a flight to the pump.
+func (s *Session) enqueue(f *flight) {
+	if s.isHeld(f) {
+		s.flights.aside.push(f)
+	} else {
+		s.flights.queued.push(f)
+	}
+}
+
+// putOffWalk lets the first walk go on without a topic, whose retained messages come later.
+func (s *Session) putOffWalk(cold *coldTopicError) {
+	s.hold(cold)
+	w := s.walks[0]
+	if w.only == "" {
+		w.only, s.walks[0].skips = cold.topic, append(slices.Clip(w.skips), cold.topic)
+	} else {
+		s.walks = s.walks[1:]
+		s.hold(&coldTopicError{w.only, cold.error}) // rules can give a message several topics
+	}
+	s.cold.walks = append(s.cold.walks, w)
 }
 
 func (s *Session) resumeCold() {
@@ -53,6 +121,11 @@ func (s *Session) resumeCold() {
 			s.schedule(c)
 		}
 	}
+	// Both go to the end, because a step of the pump may be working on the first element.
+	for _, f := range s.flights.aside.all() {
+		s.flights.queued.push(&f)
+	}
+	s.flights.aside, s.walks = flightList{}, append(s.walks, s.cold.walks...)
 	s.cold = nil
 	s.wake()
 }

@@ -104,7 +104,7 @@ func TestColdMessagesInFlightAreSentAgain(t *testing.T) {
 	for name, prefix := range map[string]string{"own": "", "shared": "$share/g/"} {
 		t.Run(name, func(t *testing.T) {
 			withBucket(t, func(n coldNode) {
-				n.leave("device", prefix+"a/x")
+				n.leave("device", prefix+"+/x")
 				device := n.connect("device", 3600, 0)
 				n.source.publish(reading("a/x", 1, 1), reading("a/x", 2, 1))
 				expect(n.t, "in flight", len(device.take()), "2")
@@ -112,9 +112,9 @@ func TestColdMessagesInFlightAreSentAgain(t *testing.T) {
 				n.offload("a", 0)
 				n.source.publish(reading("a/x", 3, 1))
 				n.bucket.Set(buckettest.Hang)
-				device, other := n.connect("device", 3600, 0), n.connect("other", 0, 0)
-				other.subscribe(Subscription{Filter: "b/x", QoS: 1})
-				n.outage(other)
+				n.connect("device", 3600, 0).close() // the flights that it has set aside stay its own
+				device = n.connect("device", 3600, 0)
+				n.outage(device)
 				expect(n.t, "after the outage", device.drain(), "[1 2 3]")
 			})
 		})
@@ -158,6 +158,39 @@ func TestRetainedMessagesWaitForTheColdBacklogBeforeThem(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		expect(n.t, "after it", device.drain(), "[1 2]")
 	})
+}
+
+func TestRetainedMessagesOfAColdTopicHoldUpNoOthers(t *testing.T) {
+	for _, reconnects := range []bool{false, true} {
+		t.Run(fmt.Sprint("reconnects ", reconnects), func(t *testing.T) {
+			withBucket(t, func(n coldNode) {
+				retain := func(topic string, value int) {
+					m := reading(topic, value, 1)
+					m.Retain = true
+					n.source.publish(m)
+				}
+				retain("a/old", 1)
+				retain("c/x", 2)
+				n.leave("device", "a/x")
+				retain("a/x", 3)
+				n.offload("a", 0)
+				n.bucket.Set(buckettest.Fail)
+				device := n.connect("device", 3600, 0)
+				device.subscribe(Subscription{Filter: "+/+", QoS: 1})
+				time.Sleep(time.Second)
+				expect(n.t, "the local retained message", device.drain(), "[2]")
+				n.source.publish(reading("a/old", 4, 1))
+				if reconnects {
+					device.close()
+					device = n.connect("device", 3600, 0)
+					time.Sleep(time.Second)
+					expect(n.t, "the repeated part of the walk", device.drain(), "[2]")
+				}
+				n.outage(device)
+				expect(n.t, "after the outage", device.drain(), "[1 3 4]")
+			})
+		})
+	}
 }
 
 func TestDevicesFindTheirMessagesInABacklogThatExceedsTheCache(t *testing.T) {

@@ -169,6 +169,10 @@ func (s *Session) catchUp() error {
 	if !s.isOpen(c) || c.live || c.cold {
 		return nil
 	}
+	if s.holds(c.feed.topic) {
+		s.putOff(c, nil)
+		return nil
+	}
 	p, from, allowed, err := s.readAhead(c, c.next)
 	switch {
 	case is[*logstore.UnknownShardError](err):

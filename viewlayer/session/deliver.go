@@ -1,6 +1,11 @@
 package session
 
-import "slices"
+import (
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+)
 
 // offer delivers an entry if the session's subscriptions ask for it, and moves the cursor past it.
 // If the client has no room, it leaves the cursor at the entry and reports false. The caller holds
@@ -20,7 +25,7 @@ func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	case missed:
 	case f.qos == 0 && !needed && s.isTooOld(c, e):
 		s.dropTooOld(f.name)
-	case s.paused || len(s.walks) > 0 || !s.fits(f.qos):
+	case s.paused || len(s.walks) > 0 || s.holds(f.name) || !s.fits(f.qos):
 		c.next = e.offset
 		return false
 	default:
@@ -56,8 +61,8 @@ func (s *Session) launch(f *flight, e *entry, now int64) {
 	if f.qos == 2 {
 		s.settle(f) // no other member may get it from now on (MQTT 5, 4.8.2)
 	}
-	if f.unsaved || s.paused || s.flights.queued.len() > 0 || f.qos > 0 && s.flights.len() >= s.window {
-		s.flights.queued.push(f)
+	if f.unsaved || s.paused || s.flights.queued.len() > 0 || f.qos > 0 && s.flights.len() >= s.window || s.isHeld(f) {
+		s.enqueue(f)
 		return
 	}
 	s.send(f, e, now)
@@ -113,6 +118,14 @@ func (s *Session) sendQueued() (err error) {
 	} else {
 		s.unlocked(func() { e, err = s.v.entryAt(s.sourceOf(&f), f.offset) })
 	}
+	if partition.IsCold(err) {
+		cold, named := errors.AsType[*coldTopicError](err)
+		if !named {
+			cold = &coldTopicError{f.name, err}
+		}
+		s.hold(cold)
+		return nil
+	}
 	if err == nil && !s.closed {
 		if e == nil && f.location != (location{}) {
 			s.lose(loss{f.name, 1, leftTheLog})
@@ -163,7 +176,7 @@ func (s *Session) Received(packetID uint16) error {
 	defer s.mu.Unlock()
 	i, sent := s.flights.sent.index(packetID), s.flights.sent.all()
 	switch {
-	case i < 0 && s.flights.queued.index(packetID) >= 0:
+	case i < 0 && s.flights.isUnsent(packetID):
 		// The message is about to be sent again, and the client will answer again.
 	case i < 0:
 		return ErrUnknownID

@@ -19,7 +19,7 @@ func TestStoredForms(t *testing.T) {
 		"\x01\x02\x01\x80\x01":             &packetIDs{1, 128},
 		progressBeforeFormers + "\x01\x01f\x00\x01\x00\x00\x00\x01\x02\x05": &progress{
 			formers: []formerSubscription{{subscription{Subscription: Subscription{QoS: 1}, filter: filter{pattern: "f"}}, positions{2: 5}}},
-			cursors: positions{2: 3}, serial: 9, walks: []walk{{"#", "a"}},
+			cursors: positions{2: 3}, serial: 9, walks: []walk{{filter: "#", from: "a"}},
 			flights: []flight{{location: location{2, 1}, name: "t", subscriptions: []uint32{7}, serial: 8, qos: 2, released: true}},
 		},
 	} {

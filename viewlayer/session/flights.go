@@ -38,11 +38,17 @@ func (f *flight) fields(c *codec) {
 type flights struct {
 	sent   flightList
 	queued flightList // to be sent by the pump, which alone removes from it
+	aside  flightList // queued flights that wait for the bucket (cold.go)
 	serial uint64     // of the next flight
 	oldest uint64     // no flight has a lower serial
 }
 
-func (fs *flights) len() int { return fs.sent.len() + fs.queued.len() }
+func (fs *flights) len() int { return fs.sent.len() + fs.queued.len() + fs.aside.len() }
+
+// isUnsent reports whether a flight with the packet identifier waits to be sent.
+func (fs *flights) isUnsent(packetID uint16) bool {
+	return fs.queued.index(packetID) >= 0 || fs.aside.index(packetID) >= 0
+}
 
 // number gives a flight a packet identifier that no other has.
 func (fs *flights) number(f *flight) {
@@ -53,8 +59,8 @@ func (fs *flights) number(f *flight) {
 			return
 		}
 		// The identifiers have wrapped around since the oldest flight that is known.
-		fs.oldest = fs.queued.lowestSerial(fs.sent.lowestSerial(f.serial))
-		if fs.sent.index(f.packetID()) < 0 && fs.queued.index(f.packetID()) < 0 {
+		fs.oldest = fs.aside.lowestSerial(fs.queued.lowestSerial(fs.sent.lowestSerial(f.serial)))
+		if fs.sent.index(f.packetID()) < 0 && !fs.isUnsent(f.packetID()) {
 			return
 		}
 	}

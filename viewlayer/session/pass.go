@@ -37,7 +37,7 @@ func (s *Session) pass(c *cursor, e *entry, now int64) bool {
 			c.lastRetained = e.offset
 		}
 		return true
-	case !s.mayPass() || e.Retain && (c.lastRetained >= c.next || s.flights.queued.len() > 0):
+	case !s.mayPass() || s.holds(f.name) || e.Retain && (c.lastRetained >= c.next || s.flights.queued.len() > 0):
 		// A retained message overtakes no other, which may be an older value of its topic.
 		c.passing, c.passed = false, e.offset
 		return false
@@ -64,6 +64,10 @@ func (s *Session) schedulePassing(c *cursor) {
 func (s *Session) passPage() error {
 	c := s.stalled[0]
 	if s.stalled, c.stalled = s.stalled[1:], false; !s.isOpen(c) || c.passing || c.cold {
+		return nil
+	}
+	if s.holds(c.feed.topic) {
+		s.putOff(c, nil)
 		return nil
 	}
 	p, from, _, err := s.readAhead(c, max(c.next, c.passed))

@@ -46,9 +46,9 @@ func (s *Session) snapshot() (ops []logstore.Op) {
 		return ops
 	}
 	s.dropPassedFormers()
-	p := progress{serial: s.flights.serial, walks: s.walks, formers: s.formers}
+	p := progress{serial: s.flights.serial, walks: s.walksToSave(), formers: s.formers}
 	ops = append(ops, s.saveCursors(&p)...)
-	p.flights = slices.DeleteFunc(slices.Concat(s.flights.sent.all(), s.flights.queued.all()),
+	p.flights = slices.DeleteFunc(slices.Concat(s.flights.sent.all(), s.flights.queued.all(), s.flights.aside.all()),
 		func(f flight) bool { return f.qos == 0 || f.claim != "" })
 	return append(ops, logstore.Put(s.id.key(progressPart), encode(&p)))
 }

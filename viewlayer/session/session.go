@@ -6,7 +6,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
-	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -124,9 +123,7 @@ func (s *Session) pump() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for step := s.nextStep(); step != nil && s.v.ctx.Err() == nil; step = s.nextStep() {
-		if err := step(s); partition.IsCold(err) {
-			s.putOff(nil, err)
-		} else if err != nil {
+		if err := step(s); err != nil {
 			s.failed = true
 			s.sink.Disconnect(err)
 		}
@@ -144,21 +141,21 @@ const settledMax = 256
 // nextStep returns what the pump can do now, or nil. A step is called with s.mu held, and releases
 // it while it reads or writes the log.
 func (s *Session) nextStep() func(*Session) error {
-	queued, sends := s.flights.queued.all(), s.cold == nil || !s.cold.sending
+	queued := s.flights.queued.all()
 	switch {
 	case s.closed || s.failed || s.paused:
 		return nil
-	case sends && len(queued) > 0 && s.maySend(&queued[0]):
+	case len(queued) > 0 && s.maySend(&queued[0]):
 		return (*Session).sendQueued
-	case sends && len(s.walks) > 0 && (s.hasRoom() || !s.walkWaits && s.sink.HasRoom()):
+	case len(s.walks) > 0 && (s.hasRoom() || !s.walkWaits && s.sink.HasRoom()):
 		return (*Session).sendRetained
 	case len(s.releases) > 0 || len(queued) > 0 && queued[0].unsaved:
 		return (*Session).saveFlights
 	case len(s.settled) >= settledMax:
 		return (*Session).saveSettled
-	case sends && s.countBehind() > 0 && s.hasRoom():
+	case s.countBehind() > 0 && s.hasRoom():
 		return (*Session).catchUp
-	case sends && len(s.stalled) > 0 && s.mayPass():
+	case len(s.stalled) > 0 && s.mayPass():
 		return (*Session).passPage
 	}
 	return nil

@@ -131,9 +131,9 @@ func (s *Session) unsubscribe(subs map[string]*subscription, returned []flight) 
 	for _, f := range returned {
 		s.flights.number(&f)
 		s.settle(&f)
-		s.flights.queued.push(&f)
+		s.enqueue(&f)
 	}
-	s.walks = slices.DeleteFunc(s.walks, func(w walk) bool { return s.subscriptions[w.filter] == nil })
+	s.dropWalks(func(w walk) bool { return s.subscriptions[w.filter] == nil })
 	s.subscriptionsChanged()
 	s.wake()
 }
@@ -163,7 +163,7 @@ func (s *Session) closeUnusedCursors() {
 // before they are acknowledged. A session that ends with its connection goes on giving them back.
 func (s *Session) keepClaimed(id groupID) {
 	prefix := len(s.id.key(claimPart)) + locationBytes
-	for _, list := range [][]flight{s.flights.sent.all(), s.flights.queued.all()} {
+	for _, list := range [][]flight{s.flights.sent.all(), s.flights.queued.all(), s.flights.aside.all()} {
 		for i := range list {
 			if f := &list[i]; s.persistent && f.claim != "" && f.claim[prefix:] == string(id) {
 				s.settle(f)

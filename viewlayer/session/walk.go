@@ -1,25 +1,71 @@
 package session
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // walk is a new subscription's place among the retained topics. It advances as the client has
 // room, so any number of retained messages costs the session no memory. Cursors deliver nothing
 // while there is a walk.
-type walk struct{ filter, from string }
+type walk struct {
+	filter, from string
+
+	// A walk that meets a cold topic of the log is split (putOffWalk). These are not stored.
+	only  string   // if set, the walk has only the messages of this topic
+	skips []string // other walks have the messages of these topics
+}
+
+// isLeftOut reports whether a retained message belongs to another part of a split walk.
+func (s *Session) isLeftOut(w walk, e *entry) bool {
+	if w.only == "" && w.skips == nil {
+		return false
+	}
+	homes := s.homesOf(e.Topic)
+	isSkipped := func(home string) bool { return slices.Contains(w.skips, home) }
+	return w.only != "" && !slices.Contains(homes, w.only) || slices.ContainsFunc(homes, isSkipped)
+}
+
+// walksToSave joins the parts of split walks, so the next connection may repeat some messages.
+func (s *Session) walksToSave() []walk {
+	all := s.walks
+	if s.cold != nil {
+		all = slices.Concat(all, s.cold.walks)
+	}
+	if !slices.ContainsFunc(all, func(w walk) bool { return w.only != "" }) {
+		return all
+	}
+	var joined []walk
+	places := map[string]int{}
+	for _, w := range all {
+		if i, seen := places[w.filter]; seen {
+			joined[i].from = min(joined[i].from, w.from)
+		} else {
+			places[w.filter], joined = len(joined), append(joined, w)
+		}
+	}
+	return joined
+}
+
+func (s *Session) dropWalks(isOver func(walk) bool) {
+	s.walks = slices.DeleteFunc(s.walks, isOver)
+	if s.cold != nil {
+		s.cold.walks = slices.DeleteFunc(s.cold.walks, isOver)
+	}
+}
 
 // startWalk makes the retained messages of a filter due. The caller holds s.mu, as for all methods
 // of Session in this file.
 func (s *Session) startWalk(filter string, again bool) {
 	if again {
-		s.walks = slices.DeleteFunc(s.walks, func(w walk) bool { return w.filter == filter })
+		s.dropWalks(func(w walk) bool { return w.filter == filter })
 	}
 	s.walks = append(s.walks, walk{filter: filter})
 }
@@ -32,7 +78,13 @@ func (s *Session) sendRetained() (err error) {
 	w, changes, room := s.walks[0], s.changes, min(max(s.window-s.flights.len(), 1), retainedBatch)
 	var batch []*entry
 	if s.unlocked(func() { batch, err = s.v.nextRetained(s.id.namespace(), w, room) }); err == nil {
-		err = s.lookAhead(batch...)
+		err = s.lookAhead(w, batch...)
+	}
+	if cold, is := errors.AsType[*coldTopicError](err); is {
+		if !s.closed && s.changes == changes {
+			s.putOffWalk(cold)
+		}
+		return nil
 	}
 	if err != nil || s.closed || s.changes != changes {
 		return err
@@ -48,7 +100,7 @@ func (s *Session) sendRetained() (err error) {
 		sub.apply(e, &f)
 		f.checked = s.mayRead(s.v.topicOf(s.id.namespace(), e.Topic), e.Topic)
 		switch {
-		case !f.checked || s.isEcho(sub, e) || s.leaveToCursor(e, false):
+		case !f.checked || s.isLeftOut(w, e) || s.isEcho(sub, e) || s.leaveToCursor(e, false):
 		case !s.fits(f.qos):
 			s.walkWaits = s.sink.HasRoom()
 			return nil
@@ -98,7 +150,7 @@ func (s *Session) retainedAgain(f *flight) (e *entry, err error) {
 	if e == nil || f.stamp == 0 || f.stamp == e.stamp() {
 		return e, err
 	}
-	err = s.lookAhead(e)
+	err = s.lookAhead(walk{}, e)
 	s.leaveToCursor(e, true)
 	return nil, err
 }
@@ -190,19 +242,31 @@ func (s *Session) applyMatched(e *entry, f *flight) (wanted bool) {
 	return wanted
 }
 
-// lookAhead scans the shards that may hold the topics of retained messages, up to their ends.
-func (s *Session) lookAhead(retained ...*entry) error {
+// homesOf returns the topics of the log that may hold the messages of an MQTT topic.
+func (s *Session) homesOf(mqttTopic []byte) []string {
+	homes := []string{string(message.HomeOf(mqttTopic))}
+	for _, r := range s.rules.known {
+		if matchesTopic(r.Filter, mqttTopic) {
+			homes = append(homes, r.Topic)
+		}
+	}
+	return homes
+}
+
+// lookAhead scans the shards that may hold the topics of a walk's retained messages, up to their
+// ends. The error is a *coldTopicError if one of them waits for the bucket.
+func (s *Session) lookAhead(w walk, retained ...*entry) error {
 	if err := s.applyRules(); err != nil {
 		return err
 	}
 	var homes []string
 	for _, e := range retained {
-		homes = append(homes, string(message.HomeOf(e.Topic)))
-		for _, r := range s.rules.known {
-			if matchesTopic(r.Filter, e.Topic) {
-				homes = append(homes, r.Topic)
-			}
+		if !s.isLeftOut(w, e) {
+			homes = append(homes, s.homesOf(e.Topic)...)
 		}
+	}
+	if i := slices.IndexFunc(homes, s.holds); i >= 0 {
+		return &coldTopicError{homes[i], logstore.ErrNotYet}
 	}
 	slices.Sort(homes)
 	topics, err := s.v.reached(s.id.namespace(), slices.Compact(homes))
@@ -214,7 +278,9 @@ func (s *Session) lookAhead(retained ...*entry) error {
 			continue
 		}
 		s.openCursor(t, end.shard, s.startIn(t, end.shard), 0) // topicCreated may be still to come
-		if err := s.scan(s.cursors[end.shard], end.offset); err != nil && !is[*logstore.UnknownShardError](err) {
+		if err := s.scan(s.cursors[end.shard], end.offset); partition.IsCold(err) {
+			return &coldTopicError{t.Name, err}
+		} else if err != nil && !is[*logstore.UnknownShardError](err) {
 			return err
 		}
 	}

@@ -107,7 +107,7 @@ func (s *Session) closeImpliedCursors() {
 	if s.wildcards == nil {
 		return
 	}
-	busy, left := len(s.walks)+len(s.formers)+s.flights.queued.len() > 0, false
+	busy, left := len(s.walks)+len(s.formers)+s.flights.queued.len() > 0 || s.cold != nil, false
 	for _, c := range s.cursors {
 		done := c.feed.done.Load()
 		switch {
