@@ -85,7 +85,7 @@ func (c *Census) Of(t *topic.Topic) Depth {
 		}
 		live, _ := c.store.LiveBetween(sh, first, maxOffset)
 		if t.IsQueue() && t.MayHoldSettled() { // an adopted queue may have markers
-			if n, err := c.counter.Between(c.store, sh, first, maxOffset, partition.Near); err == nil {
+			if n, err := c.counter.Between(c.store, sh, first, maxOffset, partition.AtHand); err == nil {
 				live = n
 			}
 		}

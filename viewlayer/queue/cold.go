@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
@@ -11,6 +12,50 @@ import (
 // caller comes back: the dispatcher and the streamers for ever, the Expirer in its next round, and a
 // client's request for some seconds. So a queue with a cold head can be counted, purged and deleted
 // (docs/decisions/0181-cold-reads-come-back.md).
+
+// hasRemoteHead reports whether the first waiting message of a partition is in the bucket. The
+// taking lock is held.
+func (q *Queue) hasRemoteHead() bool {
+	for part := range q.parts {
+		p := &q.parts[part]
+		if floor := q.v.store.Floor(p.shard); floor > 0 {
+			h, _ := q.v.headsOf(q, part, p.shard, p.cursor) // the count reports errors
+			if h.requeued != noHead && h.requeued < floor || h.fresh != noHead && h.fresh < floor {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// downloadRejected waits for the remote messages of which a transaction makes dead letters. If the
+// bucket fails, the transaction so fails before it takes the acting lock, for which the sweep and
+// the deletion of any queue wait.
+func (h *Holder) downloadRejected(ctx context.Context, rejected []Lease) error {
+	if len(rejected) == 0 || h.v.store.Bucket() == nil {
+		return nil
+	}
+	if err := h.acting.take(ctx, h.v); err != nil {
+		return err
+	}
+	remote := map[logstore.Shard][]int64{}
+	for _, l := range rejected {
+		c := l.c
+		if !c.gone && c.q.rules().letters.exchange != nil && c.held[l.i].offset < h.v.store.Floor(c.shard) {
+			remote[c.shard] = append(remote[c.shard], c.held[l.i].offset)
+		}
+	}
+	h.acting.pass()
+	f := finder{patient: true}
+	for sh, offsets := range remote {
+		for _, offset := range offsets {
+			if _, err := f.find(h.v.store, sh, offset); partition.IsCold(err) {
+				return err // the transaction meets other errors again
+			}
+		}
+	}
+	return nil
+}
 
 // coldLogEvery is how often a consumer's wait for a failing bucket is logged.
 const coldLogEvery = time.Minute

@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -317,12 +318,7 @@ func TestColdMarkersCountUntilTheyAreDownloaded(t *testing.T) {
 	withBucket(t, func(s coldStand) {
 		sh := s.createAs(topic.ImplicitKafka, "q", 1).Shards[0]
 		s.produce("q", 0, "a")
-		b := record.NewBuilder()
-		b.SetControl(true)
-		b.Append(s.clock.Load(), []byte{0, 0, 0, 1}, make([]byte, 6), nil)
-		marker, err := b.Build()
-		s.check(err)
-		s.commitOps(partition.AppendMarker(s.store, nil, sh, marker)...)
+		s.appendMarker(sh)
 		s.offload("q", 0)
 		s.bucket.Set(buckettest.Hang)
 		s.promptly("an adoption", func() { s.declare("q") })
@@ -375,4 +371,78 @@ func TestADrainWaitsForADownloadButNotForAFailingBucket(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAColdDeadLetterHoldsUpThoseOfNoOtherQueue(t *testing.T) {
+	withBucket(t, func(s coldStand) {
+		s.declare("dead")
+		h := s.holder("h")
+		leases := map[string]Lease{}
+		for _, name := range []string{"lost", "local", "cached"} {
+			s.declare(name, lettersTo("dead")...)
+			s.publish(name, name)
+			leases[name] = s.get(name, h).lease
+		}
+		s.offload("lost", 0)
+		s.check(s.bucket.Delete(s.t.Context(), s.store.AllObjects()[0].Name))
+		s.offload("cached", 0)
+		s.check(h.Discard(s.t.Context(), []Lease{leases["lost"], leases["local"]}))
+		s.expectAll("dead", "local")
+		s.check(h.Discard(s.t.Context(), []Lease{leases["cached"]}))
+		s.sweepFor(5)
+		s.expectAll("dead", "cached")
+		s.expectStored("lost", 1)
+	})
+}
+
+func TestATransactionThatWaitsForTheBucketLocksNothing(t *testing.T) {
+	withBucket(t, func(s coldStand) {
+		s.declare("dead")
+		s.declare("q", lettersTo("dead")...)
+		s.publish("q", "a")
+		h, ended := s.holder("h"), make(chan error)
+		rejected := []Lease{s.get("q", h).lease}
+		s.offload("q", 0)
+		s.bucket.Set(buckettest.Hang)
+		go func() { ended <- h.Commit(s.t.Context(), nil, rejected, new(publish.Gathering)) }()
+		synctest.Wait()
+		s.promptly("the search for orphans", func() {
+			_, err := s.v.heldRecords(s.t.Context())
+			s.check(err)
+		})
+		s.bucket.Set(buckettest.None)
+		s.check(<-ended)
+		s.expectAll("dead", "a")
+	})
+}
+
+func TestListingQueuesDownloadsNothing(t *testing.T) {
+	withBucket(t, func(s coldStand) {
+		plain, marked := s.createAs(topic.ImplicitKafka, "plain", 1), s.createAs(topic.ImplicitKafka, "marked", 1)
+		s.declare("marked")
+		for _, name := range []string{"plain", "marked"} {
+			s.produce(name, 0, "a")
+			s.offload(name, 0)
+		}
+		s.appendMarker(marked.Shards[0])
+		for _, listed := range []*topic.Topic{plain, s.find("marked").Topic()} {
+			d, err := s.v.Describe(listed)
+			if s.check(err); d.Ready == 0 {
+				t.Errorf("%s is described as %+v", listed.Name, d)
+			}
+		}
+		synctest.Wait()
+		if n := s.store.RemoteStats().Downloads; n > 0 {
+			t.Errorf("%d downloads were made", n)
+		}
+	})
+}
+
+func (s coldStand) appendMarker(sh logstore.Shard) {
+	b := record.NewBuilder()
+	b.SetControl(true)
+	b.Append(s.clock.Load(), []byte{0, 0, 0, 1}, make([]byte, 6), nil)
+	marker, err := b.Build()
+	s.check(err)
+	s.commitOps(partition.AppendMarker(s.store, nil, sh, marker)...)
 }

@@ -59,7 +59,7 @@ func (v *View) Describe(t *topic.Topic) (d Description, err error) {
 		return d, err
 	}
 	d.Delayed = q.Delayed()
-	d.Ready, err = q.Ready()
+	d.Ready, err = q.countReady(partition.AtHand)
 	return d, err
 }
 

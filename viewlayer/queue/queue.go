@@ -112,9 +112,11 @@ func notify(c chan<- struct{}) {
 
 // Ready returns how many messages wait: neither settled nor out. It first removes the expired
 // messages at the head of the queue.
-func (q *Queue) Ready() (int64, error) {
+func (q *Queue) Ready() (int64, error) { return q.countReady(partition.Near) }
+
+func (q *Queue) countReady(reach partition.Reach) (int64, error) {
 	if q.rules().stream {
-		o, err := q.v.owedFrom(q.t.Shards[0], 0, partReady, partition.Near)
+		o, err := q.v.owedFrom(q.t.Shards[0], 0, partReady, reach)
 		return o.ready, q.goneOr(err)
 	}
 	q, err := q.lock(context.Background())
@@ -122,11 +124,15 @@ func (q *Queue) Ready() (int64, error) {
 		return 0, err
 	}
 	defer q.taking.pass()
-	q.expireBeforeCount(context.Background())
-	return q.ready()
+	if reach != partition.AtHand || !q.hasRemoteHead() {
+		q.expireBeforeCount(context.Background())
+	}
+	return q.readyWithin(reach)
 }
 
-func (q *Queue) ready() (n int64, err error) {
+func (q *Queue) ready() (int64, error) { return q.readyWithin(partition.Near) }
+
+func (q *Queue) readyWithin(reach partition.Reach) (n int64, err error) {
 	counts := q.counts()
 	for i := range q.parts {
 		p := &q.parts[i]
@@ -138,7 +144,7 @@ func (q *Queue) ready() (n int64, err error) {
 			}
 			from = cursor.at
 		}
-		o, err := q.v.owedFrom(p.shard, from, partReady, partition.Near)
+		o, err := q.v.owedFrom(p.shard, from, partReady, reach)
 		if err != nil {
 			return 0, q.goneOr(err)
 		}

@@ -13,7 +13,8 @@ import (
 // messages that need a copy then stall: they stay claimed, even after their holder is closed, and
 // the sweep settles them once the disk has room. The holder's other settlements go on and make that
 // room. Only memory knows of a stalled settlement, so a restart requeues its messages.
-// A message that must be copied stalls in the same way while it is cold.
+// A message that must be copied stalls in the same way while it is cold, and only the
+// messages of its own queue wait with it.
 
 // stalledMax bounds the stalled messages of a holder. Beyond it, callers get the store's error.
 const stalledMax = 64 << 10
@@ -57,10 +58,16 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 	}
 	s := stall{how: *how}
 	s.how.resumed = true
+	waits := map[*Queue]bool{}
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
+		floor := h.v.store.Floor(c.shard)
+		isRemote := func(i int32) bool { return c.held[i].offset < floor && how.copies(c.q, &c.held[i]) }
+		waits[c.q] = waits[c.q] || isDiskFull(cause) || slices.ContainsFunc(c.touched, isRemote)
+	}
+	for _, c := range claims {
 		for _, i := range c.touched {
-			if m := &c.held[i]; !m.stalled && how.copies(c.q, m) {
+			if m := &c.held[i]; waits[c.q] && !m.stalled && how.copies(c.q, m) {
 				m.stalled, s.leases = true, append(s.leases, Lease{c, i})
 			}
 		}
@@ -80,20 +87,36 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 	return true
 }
 
-// resume repeats the stalled settlements in their order. It is a chore of the sweep.
+// resume repeats the stalled settlements, those of one queue in their order. It is a chore of the sweep.
 func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 	if err := h.acting.take(ctx, h.v); err != nil {
 		return false, err
 	}
 	defer h.acting.pass()
-	for _, s := range h.stalls.waiting {
-		if err := h.end(ctx, touch(s.leases), &s.how); isDiskFull(err) || partition.IsCold(err) {
-			return false, nil
-		} else if err != nil {
+	cold := map[*Queue]bool{}
+	isBehind := func(l Lease) bool { return cold[l.c.q] }
+	var left []stall
+	for i, s := range h.stalls.waiting {
+		err := logstore.ErrNotYet
+		if !slices.ContainsFunc(s.leases, isBehind) {
+			err = h.end(ctx, touch(s.leases), &s.how)
+		}
+		switch {
+		case err == nil:
+			h.stalls.messages -= s.weight()
+		case partition.IsCold(err):
+			left = append(left, s)
+			for _, l := range s.leases {
+				cold[l.c.q] = true
+			}
+		default:
+			h.stalls.waiting = append(left, h.stalls.waiting[i:]...)
+			if isDiskFull(err) {
+				err = nil
+			}
 			return false, err
 		}
-		h.stalls = stalls{h.stalls.waiting[1:], h.stalls.messages - s.weight()}
 	}
-	h.stalls = stalls{}
-	return true, nil
+	h.stalls.waiting = left
+	return len(left) == 0, nil
 }

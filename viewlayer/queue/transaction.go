@@ -16,6 +16,9 @@ import (
 // processed its message: nothing takes effect then, and the error matches logstore.ErrConflict.
 // Nothing takes effect either if a queue is full, and the error is an *publish.OverflowError.
 func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *publish.Gathering) error {
+	if err := h.downloadRejected(ctx, discarded); err != nil {
+		return err
+	}
 	how := &settlement{rejected: map[Lease]bool{}}
 	for _, l := range discarded {
 		how.rejected[l] = true

@@ -18,8 +18,8 @@ type Blocked struct {
 // partition without an open transaction.
 func CountBlocked(ctx context.Context, s *logstore.Store, sh logstore.Shard, r logstore.Range, reach Reach) (n Blocked, err error) {
 	var buf logstore.Buffer
-	r.From = max(r.From, Held(s, sh))
-	for read := 0; err == nil && r.From < r.To && read < int(reach); read += pieceBytes {
+	r.From = max(r.From, Held(s, sh), s.Floor(sh)) // an open transaction's records are local
+	for read := 0; err == nil && r.From < r.To && read < reach.bytes(); read += pieceBytes {
 		err = s.Memory().Run(ctx, budget.Scratch, 1, func(memory *budget.Reservation) error {
 			buf.Memory = memory
 			chunk, more, err := s.ReadFrom(sh, r.From, memory.Restart(pieceBytes), &buf)

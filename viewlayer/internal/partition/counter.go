@@ -23,9 +23,17 @@ type Counter struct {
 type Reach int
 
 const (
-	Near  Reach = countedBytes // those beyond the first 4 MiB, or behind a cold record, may count as messages
-	Whole Reach = math.MaxInt  // the count is exact, or fails at a cold record
+	Near   Reach = iota // those beyond the first 4 MiB, or behind a cold record, may count as messages
+	Whole               // the count is exact, or fails at a cold record
+	AtHand              // as Near, but no download begins: for lists that are asked for again and again
 )
+
+func (r Reach) bytes() int {
+	if r == Whole {
+		return math.MaxInt
+	}
+	return countedBytes
+}
 
 const (
 	stretchBytes = 64 << 10
@@ -79,7 +87,7 @@ func (c *Counter) Between(s *logstore.Store, sh logstore.Shard, from, to int64, 
 	if err := t.extend(s, sh, counted, reach); err != nil && !isTolerated(err) {
 		return 0, err
 	}
-	hidden, err := t.countHidden(s, sh, counted)
+	hidden, err := t.countHidden(s, sh, counted, reach)
 	if isTolerated(err) {
 		err = nil
 	}
@@ -124,10 +132,10 @@ func (t *tally) extend(s *logstore.Store, sh logstore.Shard, counted logstore.Ra
 	if n := len(t.stretches); n > 0 {
 		from = t.stretches[n-1].To
 	}
-	if from >= counted.To || t.bytes >= int(reach) {
+	if from >= counted.To || t.bytes >= reach.bytes() {
 		return nil
 	}
-	return eachPiece(s, sh, logstore.Range{From: from, To: counted.To}, func(r *Reader) bool {
+	return eachPiece(s, sh, logstore.Range{From: from, To: counted.To}, reach, func(r *Reader) bool {
 		st := stretch{Range: logstore.Range{From: from, To: r.end}, bytes: stretchBytes}
 		if r.end >= counted.To {
 			bytes, _ := r.Pending()
@@ -138,7 +146,7 @@ func (t *tally) extend(s *logstore.Store, sh logstore.Shard, counted logstore.Ra
 		st.hidden = liveWithin(s, sh, r.hidden, st.Range)
 		t.add(st)
 		from = r.end
-		return t.bytes < int(reach)
+		return t.bytes < reach.bytes()
 	})
 }
 
@@ -155,7 +163,7 @@ func (t *tally) add(st stretch) {
 }
 
 // countHidden returns the markers and aborted records that the stretches have within a range.
-func (t *tally) countHidden(s *logstore.Store, sh logstore.Shard, counted logstore.Range) (n int64, err error) {
+func (t *tally) countHidden(s *logstore.Store, sh logstore.Shard, counted logstore.Range, reach Reach) (n int64, err error) {
 	for i := 0; i < len(t.stretches) && t.stretches[i].From < counted.To; i++ {
 		st := &t.stretches[i]
 		if st.hidden == 0 {
@@ -167,7 +175,7 @@ func (t *tally) countHidden(s *logstore.Store, sh logstore.Shard, counted logsto
 			n += st.hidden
 			continue
 		}
-		if err := t.detail(s, sh, st.Range); err != nil {
+		if err := t.detail(s, sh, st.Range, reach); err != nil {
 			return 0, err
 		}
 		hidden := liveWithin(s, sh, t.hidden, logstore.Range{From: max(st.From, counted.From), To: min(st.To, counted.To)})
@@ -179,14 +187,14 @@ func (t *tally) countHidden(s *logstore.Store, sh logstore.Shard, counted logsto
 }
 
 // detail makes t.hidden cover a stretch.
-func (t *tally) detail(s *logstore.Store, sh logstore.Shard, of logstore.Range) error {
+func (t *tally) detail(s *logstore.Store, sh logstore.Shard, of logstore.Range, reach Reach) error {
 	if t.detailed.From != of.From {
 		t.detailed, t.hidden = logstore.Range{From: of.From, To: of.From}, nil
 	}
 	if t.detailed.To >= of.To {
 		return nil
 	}
-	return eachPiece(s, sh, logstore.Range{From: t.detailed.To, To: of.To}, func(r *Reader) bool {
+	return eachPiece(s, sh, logstore.Range{From: t.detailed.To, To: of.To}, reach, func(r *Reader) bool {
 		t.detailed.To, t.hidden = r.end, append(t.hidden, r.hidden...)
 		return true
 	})
@@ -194,9 +202,10 @@ func (t *tally) detail(s *logstore.Store, sh logstore.Shard, of logstore.Range) 
 
 // eachPiece loads the pieces that cover a range, until f returns false. The last one may reach
 // beyond the range. After a lack of memory it goes on behind the last piece that f has seen.
-func eachPiece(s *logstore.Store, sh logstore.Shard, rest logstore.Range, f func(*Reader) bool) error {
+func eachPiece(s *logstore.Store, sh logstore.Shard, rest logstore.Range, reach Reach, f func(*Reader) bool) error {
 	return s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) error {
-		for r := (&Reader{Memory: memory, NoWait: true}); rest.From < rest.To; rest.From = r.end {
+		r := &Reader{Memory: memory, NoWait: true, NoDownload: reach == AtHand}
+		for ; rest.From < rest.To; rest.From = r.end {
 			if more, err := r.Load(s, sh, rest.From, memory.Restart(stretchBytes)); err != nil || !more || !f(r) {
 				return err
 			}

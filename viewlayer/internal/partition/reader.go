@@ -31,6 +31,8 @@ type Reader struct {
 	KeepBatches bool
 	// NoWait makes a load fail where it would wait for the bucket; see IsCold.
 	NoWait bool
+	// NoDownload makes a load fail in the same way where it would start a download.
+	NoDownload bool
 	// PassOpen hides the batches of open transactions, where a load would otherwise end. The caller
 	// then never sees those batches, so it must not be one that delivers messages.
 	PassOpen bool
@@ -52,7 +54,7 @@ func (r *Reader) ReadUnsynced() { r.buffer.Unsynced = true }
 // were trimmed. more is false at the end of the partition, and at the batch of an open transaction
 // unless PassOpen is set. Errors are those of logstore.Store.Read.
 func (r *Reader) Load(s *logstore.Store, sh logstore.Shard, from int64, bytes int) (more bool, err error) {
-	r.buffer.Memory, r.buffer.NoWait = r.Memory, r.NoWait
+	r.prepare()
 	chunk, more, err := s.ReadFrom(sh, from, bytes, &r.buffer)
 	held := r.start(s, sh, chunk, from)
 	return more && (!held || r.end > from), err
@@ -61,7 +63,7 @@ func (r *Reader) Load(s *logstore.Store, sh logstore.Shard, from int64, bytes in
 // LoadAt is Load for a caller that must learn of trimmed offsets. The error is a
 // *logstore.OffsetRangeError if from lies outside the partition's bounds.
 func (r *Reader) LoadAt(s *logstore.Store, sh logstore.Shard, from int64, bytes int) error {
-	r.buffer.Memory, r.buffer.NoWait = r.Memory, r.NoWait
+	r.prepare()
 	chunk, err := s.Read(sh, from, bytes, &r.buffer)
 	r.start(s, sh, chunk, from)
 	return err
@@ -70,10 +72,14 @@ func (r *Reader) LoadAt(s *logstore.Store, sh logstore.Shard, from int64, bytes 
 // LoadWithDeleted is LoadAt for a reader that also wants the messages which were deleted a short
 // time ago. Errors are those of logstore.Store.ReadWithDeleted.
 func (r *Reader) LoadWithDeleted(s *logstore.Store, sh logstore.Shard, from int64, bytes int) error {
-	r.buffer.Memory, r.buffer.NoWait = r.Memory, r.NoWait
+	r.prepare()
 	chunk, err := s.ReadWithDeleted(sh, from, bytes, &r.buffer)
 	r.start(s, sh, chunk, from)
 	return err
+}
+
+func (r *Reader) prepare() {
+	r.buffer.Memory, r.buffer.NoWait, r.buffer.NoDownload = r.Memory, r.NoWait, r.NoDownload
 }
 
 // start begins a piece, and reports whether an open transaction has cut it short. Only batches of

@@ -141,6 +141,7 @@ func AppendMarker(s *logstore.Store, ops []logstore.Op, sh logstore.Shard, marke
 // become of their transaction, until f returns an error. A batch is valid during the call.
 func EachBatchOf(ctx context.Context, s *logstore.Store, sh logstore.Shard, producerID int64, r logstore.Range, f func(record.Batch) error) error {
 	var buf logstore.Buffer
+	r.From = max(r.From, s.Floor(sh)) // its beginning may be noted too low, and its records are local
 	for r.From < r.To {
 		var chunk logstore.Chunk
 		err := s.Memory().Run(ctx, budget.Scratch, 1, func(memory *budget.Reservation) (err error) {
