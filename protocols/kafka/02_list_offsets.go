@@ -77,7 +77,7 @@ func (c *call) startSearch() bool {
 
 // fillOffsets fills in the answer; unsure is why it is not known whether this node has all that there is.
 func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse, seen map[fetchKey]int, unsure error) {
-	var bucketErr error
+	var remote []timeSearch
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		rt, out := &req.Topics[i], &resp.Topics[i]
@@ -96,13 +96,15 @@ func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsR
 			case unsure != nil && rp.Timestamp != timeEarliest:
 				po.ErrorCode = codeNotLeaderOrFollower // the client looks for a better one
 			default:
-				c.fillOffset(rt.Topic, rp, po, &bucketErr)
+				c.fillOffset(rt.Topic, rp, po, &remote)
 			}
 		}
 	}
+	c.searchRemote(remote)
 }
 
-func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition, bucketErr *error) {
+// fillOffset answers for one partition, or adds its search to remote.
+func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition, remote *[]timeSearch) {
 	t, err := c.conn.find(access.Describe, name)
 	var sh logstore.Shard
 	if err == nil {
@@ -125,6 +127,22 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	if committed {
 		end = transaction.Stable(c.server.opts.Store, sh, b.first, b.next)
 	}
+	finish := func(err error) {
+		switch {
+		case err != nil:
+			out.Offset, out.Timestamp, out.ErrorCode = -1, -1, code(err)
+		case !found || committed && out.Timestamp >= 0 && out.Offset >= end: // a record was found by time
+			out.Offset, out.Timestamp = -1, -1
+		default:
+			out.LeaderEpoch = c.server.opts.Epochs.Of(sh).At(out.Offset)
+		}
+		if c.version == 0 && err == nil && rp.MaxNumOffsets > 0 {
+			out.OldStyleOffsets = []int64{out.Offset}
+			if !found {
+				out.OldStyleOffsets[0] = b.next // all records are older than the time
+			}
+		}
+	}
 	switch rp.Timestamp {
 	case timeLatest:
 		out.Offset = end
@@ -133,29 +151,23 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	case timeEarliestLocal, timeLatestTiered, timeEarliestPending:
 		out.Offset, found, err = c.server.tieredOffset(t, rp.Partition, b, rp.Timestamp)
 	default:
-		err = c.search(sh, b, bucketErr, func() (err error) {
+		search := func() (err error) {
 			if rp.Timestamp == timeMax {
 				out.Offset, out.Timestamp, found, err = c.maxTime(sh, b)
 			} else {
 				out.Offset, out.Timestamp, found, err = c.server.opts.Store.OffsetByTime(c.conn.ctx, sh, rp.Timestamp)
 			}
+			finish(err)
 			return err
-		})
-	}
-	switch {
-	case err != nil:
-		out.Offset, out.Timestamp, out.ErrorCode = -1, -1, code(err)
-	case !found || committed && out.Timestamp >= 0 && out.Offset >= end: // a record was found by time
-		out.Offset, out.Timestamp = -1, -1
-	default:
-		out.LeaderEpoch = c.server.opts.Epochs.Of(sh).At(out.Offset)
-	}
-	if c.version == 0 && err == nil && rp.MaxNumOffsets > 0 {
-		out.OldStyleOffsets = []int64{out.Offset}
-		if !found {
-			out.OldStyleOffsets[0] = b.next // all records are older than the time
 		}
+		if c.server.opts.Store.Floor(sh) > b.first {
+			*remote = append(*remote, timeSearch{search, finish})
+		} else {
+			_ = search() // the answer has the error
+		}
+		return
 	}
+	finish(err)
 }
 
 // maxTime returns the first of the records with the largest timestamp. Timestamps mostly ascend, so it begins with that of the last batch; while there is a later

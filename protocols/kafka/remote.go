@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -64,28 +65,39 @@ func (s *Server) tieredOffset(t *topic.Topic, partition int32, b bounds, asked i
 	return offset, true, err
 }
 
-// search runs a search by time in a partition. The caller has the turn of startSearch. While the
-// search may wait for the bucket, that turn is exchanged for one that local searches do not need.
-// After one failure of the bucket, the request's other remote partitions get the same error at once.
-func (c *call) search(sh logstore.Shard, b bounds, bucketErr *error, look func() error) error {
-	if c.server.opts.Store.Floor(sh) <= b.first {
-		return look()
+// timeSearch is a search by time in one partition of a ListOffsets request.
+type timeSearch struct {
+	// run fills in the partition's answer, and returns the error that it has put there.
+	run func() error
+	// fail answers with the error of another search.
+	fail func(error)
+}
+
+// searchRemote runs the searches that may wait for the bucket, side by side. The caller has the turn
+// of startSearch, which it gives to local searches meanwhile. After one failure of the bucket, the
+// searches that have not begun get the same error at once.
+func (c *call) searchRemote(searches []timeSearch) {
+	if len(searches) == 0 {
+		return
 	}
-	if *bucketErr != nil {
-		return *bucketErr
-	}
-	<-c.server.searching
-	defer func() { c.server.searching <- struct{}{} }()
-	select {
-	case c.server.searchingRemote <- struct{}{}:
-		defer func() { <-c.server.searchingRemote }()
-	case <-c.conn.ctx.Done():
-		return c.conn.ctx.Err()
-	}
-	err := look()
-	if errors.As(err, new(*logstore.BucketError)) {
-		c.server.complain("kafka: searching by time: %v", err)
-		*bucketErr = err
-	}
-	return err
+	s := c.server
+	<-s.searching
+	defer func() { s.searching <- struct{}{} }()
+	var failed atomic.Pointer[logstore.BucketError]
+	logstore.InParallel(nil, mostSearchingRemote, len(searches), func(i int) {
+		if err := failed.Load(); err != nil {
+			searches[i].fail(err)
+			return
+		}
+		select {
+		case s.searchingRemote <- struct{}{}:
+			defer func() { <-s.searchingRemote }()
+		case <-c.conn.ctx.Done():
+			searches[i].fail(c.conn.ctx.Err())
+			return
+		}
+		if err, is := errors.AsType[*logstore.BucketError](searches[i].run()); is && failed.CompareAndSwap(nil, err) {
+			s.complain("kafka: searching by time: %v", err)
+		}
+	})
 }

@@ -105,3 +105,30 @@ func TestListOffsetsKnowsTheBucket(t *testing.T) {
 	b.trim(cold, 5)
 	expect(map[int64]int64{timeEarliest: 5, timeEarliestLocal: 5, timeLatestTiered: -1, timeEarliestPending: 5})
 }
+
+func TestRemotePartitionsAreSearchedSideBySide(t *testing.T) {
+	t.Parallel()
+	const partitions = 5
+	b, faulty, _ := startTiered(t)
+	wide, r := b.topic("wide", func(s *topic.Spec) { s.Partitions = partitions }), b.dial()
+	req := listRequest(7, "wide", 0)
+	asked := req.Topics[0].Partitions[0]
+	req.Topics[0].Partitions = nil
+	for i, sh := range wide.Shards {
+		asked.Partition, asked.Timestamp = int32(i), int64(10*(i%2))
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, asked)
+		r.produce(wide, asked.Partition, timed(t, 0, 10))
+		if _, ok, err := b.opts.Store.Offload(t.Context(), sh, logstore.Offload{Before: 2, MinBytes: 1}); !ok {
+			t.Fatalf("nothing was moved: %v", err)
+		}
+	}
+	faulty.Set(buckettest.Hang)
+	corr := r.send(req)
+	seed.Await(t, "all searches wait for the bucket", func() bool { return faulty.Hanging() == partitions })
+	faulty.Set(buckettest.None)
+	for i, p := range r.receive(req, corr).(*kmsg.ListOffsetsResponse).Topics[0].Partitions {
+		if p.ErrorCode != codeNone || p.Offset != int64(i%2) {
+			t.Errorf("partition %d: %+v", i, p)
+		}
+	}
+}

@@ -42,23 +42,23 @@ func (c *Coordinator) IsShareGroup(namespace, group string) (logstore.Condition,
 // ShareBeginning returns the offsets at which a share group's settings make it begin to read t.
 func (c *Coordinator) ShareBeginning(ctx context.Context, group string, t *topic.Topic) ([]int64, error) {
 	terms, starts := c.ShareTerms(t.Namespace, group), make([]int64, len(t.Shards))
-	for i, sh := range t.Shards {
-		first, end, err := c.opts.Store.Bounds(sh)
-		if err != nil {
-			return nil, err
-		}
+	err := c.opts.Store.SearchEach(t.Shards, func(i int) error {
+		first, end, err := c.opts.Store.Bounds(t.Shards[i])
 		starts[i] = end
 		if terms.Earliest {
 			starts[i] = first
-		} else if !terms.Since.IsZero() {
-			offset, _, found, err := c.opts.Store.OffsetByTime(ctx, sh, terms.Since.UnixMilli())
-			if err != nil {
-				return nil, err
-			}
-			if found {
-				starts[i] = offset
-			}
 		}
+		if err != nil || terms.Earliest || terms.Since.IsZero() {
+			return err
+		}
+		offset, _, found, err := c.opts.Store.OffsetByTime(ctx, t.Shards[i], terms.Since.UnixMilli())
+		if found {
+			starts[i] = offset
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return starts, nil
 }

@@ -64,10 +64,12 @@ func Open(ctx context.Context, s *logstore.Store, t *topic.Topic, start Start, f
 	r := &Reader{store: s, shards: t.Shards, filter: filter, offsets: make([]int64, len(t.Shards))}
 	r.loading = s.Memory().Reservation(budget.Outgoing, 2) // the records, and their frames
 	r.kept = s.Memory().Account(budget.ReadAhead, nil)
-	for i, sh := range t.Shards {
-		if r.offsets[i], err = start[i].resolve(ctx, s, sh); err != nil {
-			return nil, err
-		}
+	err = s.SearchEach(t.Shards, func(i int) (err error) {
+		r.offsets[i], err = start[i].resolve(ctx, s, t.Shards[i])
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	r.passed = slices.Clone(r.offsets)
 	return r, nil

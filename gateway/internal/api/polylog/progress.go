@@ -206,16 +206,18 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 	if r.partition >= 0 {
 		from, to = r.partition, r.partition+1
 	}
-	for i := from; i < to; i++ {
-		wanted, err := r.to(c, t.Shards[i])
+	err = c.Store.SearchEach(t.Shards[from:to], func(i int) error {
+		sh := t.Shards[from+i]
+		wanted, err := r.to(c, sh)
 		if err != nil {
-			return done, err
+			return err
 		}
-		first, next, err := c.Store.Bounds(t.Shards[i])
-		if err != nil {
-			return done, err
-		}
-		offsets[i] = min(max(wanted, first), next)
+		first, next, err := c.Store.Bounds(sh)
+		offsets[from+i] = min(max(wanted, first), next)
+		return err
+	})
+	if err != nil {
+		return done, err
 	}
 	if done.After = c.progressAt(t, offsets); r.dryRun {
 		return done, nil

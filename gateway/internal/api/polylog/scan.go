@@ -127,9 +127,12 @@ func (s *scan) setRanges(b *browser, left []logstore.Range, first int) (err erro
 	if s.next != "" {
 		starts, err = b.parseOffsets(shards, "next", s.next)
 	}
-	for i := 0; s.next == "" && s.start != nil && i < len(shards) && err == nil; i++ {
-		starts = append(starts, 0)
-		starts[i], err = s.start(b.call, shards[i])
+	if s.next == "" && s.start != nil {
+		starts = make([]int64, len(shards))
+		err = b.Store.SearchEach(shards, func(i int) (err error) {
+			starts[i], err = s.start(b.call, shards[i])
+			return err
+		})
 	}
 	if err != nil {
 		return err
