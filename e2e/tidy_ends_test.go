@@ -28,6 +28,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/retrier.go purgeRetries":  {countedIn: "purge"},
 	"viewlayer/topic/catalog.go DeleteWith":    {countedIn: "DeleteWith"},
 	"viewlayer/topic/removal.go trim":          {countedIn: "trim"},
+	"viewlayer/topic/removal.go RemoveRange":   {countedIn: "RemoveRange"},
 	"viewlayer/topic/sweep.go compact":         {countedIn: "compact"},
 	"viewlayer/queue/settled.go deleteSettled": {noEnd: "the messages ended when they were settled"},
 	"viewlayer/queue/retrier.go tend":          {noEnd: "the shard is empty, or its queue is deleted"},

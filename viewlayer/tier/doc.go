@@ -11,6 +11,7 @@
 //	ID/objects/SWEEP-...      records, named by the manifest
 //	ID/snapshots/ROUND        the list of a snapshot's files and their pieces
 //	ID/pieces/SHA256          a part of such a file
+//	ID/trials/NODE            exists while Owner.Try runs
 //
 // The package's keys in the log begin with "tier/".
 package tier

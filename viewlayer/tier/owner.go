@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -46,6 +47,8 @@ type OwnerOptions struct {
 	Now              func() time.Time
 	Token            func() string // returns a random text
 	Logger           *logging.Logger
+	// After is time.After. If it is nil, a write that comes too soon for the bucket is not repeated.
+	After func(time.Duration) <-chan time.Time
 }
 
 // Owner decides whether this copy of the log may change the bucket, and does all the deleting. Its
@@ -67,9 +70,13 @@ type Owner struct {
 
 	kept keptTotals
 
-	mu      sync.Mutex
-	trouble error // of the last look at the bucket's round
-	foreign bool  // the last look that had an answer found another owner
+	trying turn
+	full   atomic.Bool // the bucket has refused a write for lack of room since the last sweep
+
+	mu       sync.Mutex
+	trouble  error // of the last look at the bucket's round
+	sweepErr error // of the last sweep
+	foreign  bool  // the last look that had an answer found another owner
 }
 
 // turn is a lock whose waiters can give up, because its holder may be waiting for the bucket.
@@ -90,7 +97,7 @@ func (t turn) release() { <-t }
 func NewOwner(store *logstore.Store, opts OwnerOptions) *Owner {
 	return &Owner{
 		store: store, bucket: store.Bucket(), opts: opts, log: logging.To(opts.Logger, nil),
-		rounds: make(turn, 1), sweeping: make(turn, 1), taking: make(turn, 1),
+		rounds: make(turn, 1), sweeping: make(turn, 1), taking: make(turn, 1), trying: make(turn, 1),
 	}
 }
 

@@ -103,14 +103,17 @@ func (o *Owner) takeSnapshot(ctx context.Context, progress Progress) (_ *Snapsho
 		return nil, err
 	}
 	s, err := a.uploadFiles(ctx)
-	if err != nil {
-		return nil, err
-	}
 	// The upload may have made an earlier snapshot whole again.
 	if i := slices.IndexFunc(a.earlier, a.isWhole); i >= 0 {
 		a.before = a.earlier[i]
 	}
-	if err := a.publish(ctx, s); err != nil {
+	if err == nil {
+		err = a.publish(ctx, s)
+	}
+	o.noteWrite(err)
+	if errors.Is(err, bucket.ErrFull) {
+		return nil, errors.Join(err, a.retreat(ctx))
+	} else if err != nil {
 		return nil, err
 	}
 	return s, a.prune(ctx, s)
@@ -136,7 +139,7 @@ type attempt struct {
 // begin notes the attempt in the log, so that no sweep deletes what the snapshot will need.
 func (a *attempt) begin(ctx context.Context) error {
 	o := a.o
-	r, err := o.withRound(ctx, o.confirm)
+	r, err := o.confirmToDelete(ctx) // in a full bucket the attempt fails later, and retreats
 	if err != nil {
 		return err
 	}
@@ -279,7 +282,7 @@ func (a *attempt) uploadPiece(ctx context.Context, local *logstore.Snapshot, fil
 	}
 	name := piecesOf(o.opts.Cluster) + sum
 	delete(o.pieces.verified, sum)
-	if err := put(ctx, o.bucket, name, p, transferLimit); err != nil {
+	if err := put(ctx, o.bucket, name, p); err != nil {
 		return "", err
 	}
 	if err := readPiece(ctx, o.bucket, o.opts.Cluster, sum, p); err != nil {
@@ -292,7 +295,7 @@ func (a *attempt) uploadPiece(ctx context.Context, local *logstore.Snapshot, fil
 
 // stillMine returns nil if this log owns the bucket, and no other node has begun a snapshot.
 func (a *attempt) stillMine(ctx context.Context) error {
-	if _, err := a.o.Confirm(ctx); err != nil {
+	if _, err := a.o.confirmToDelete(ctx); err != nil {
 		return err
 	}
 	_, err := a.o.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(snapshotKey, a.stored)}})
@@ -309,7 +312,7 @@ func (a *attempt) publish(ctx context.Context, s *Snapshot) error {
 		return err
 	}
 	name, text := snapshotName(s.Cluster, s.Number), seal(s)
-	if err := put(ctx, o.bucket, name, text, transferLimit); err != nil {
+	if err := put(ctx, o.bucket, name, text); err != nil {
 		return err
 	}
 	if _, err := readSnapshot(ctx, o.bucket, bucket.Entry{Name: name, Size: int64(len(text))}); err != nil {

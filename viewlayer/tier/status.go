@@ -10,6 +10,8 @@ type Status struct {
 	// the bucket cannot be reached.
 	Trouble  error
 	NotOwner bool
+	// SweepFailure is the error of this node's last sweep.
+	SweepFailure error
 
 	Missing     int // objects that the last sweep has missed
 	DeadObjects int // that wait for their deletion
@@ -29,6 +31,6 @@ func (o *Owner) Status() Status {
 	s.Round, s.SnapshotTime, s.SnapshotBytes = r.Number, state.Time, state.Bytes
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s.Trouble, s.NotOwner = o.trouble, o.foreign
+	s.Trouble, s.NotOwner, s.SweepFailure = o.trouble, o.foreign, o.sweepErr
 	return s
 }

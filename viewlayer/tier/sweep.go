@@ -46,10 +46,12 @@ func (o *Owner) Sweep(ctx context.Context) (next time.Duration, err error) {
 	defer o.sweeping.release()
 	missing, err := o.sweep(ctx)
 	if errors.Is(err, ErrNotOwner) {
+		o.noteSweep(nil)
 		return notOwnerPause, nil
 	} else if errors.Is(err, ErrNotUpgraded) {
 		return upgradePause, nil
 	}
+	o.noteSweep(err)
 	next = min(max(o.opts.Keep/2, time.Second), sweepInterval)
 	if missing > 0 {
 		next = min(next, missingInterval)
@@ -57,15 +59,21 @@ func (o *Owner) Sweep(ctx context.Context) (next time.Duration, err error) {
 	return next, err
 }
 
+func (o *Owner) noteSweep(err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sweepErr = err
+}
+
 func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	r, err := o.withRound(ctx, o.confirm)
 	if err == nil && (!o.swept || o.opts.Now().Sub(r.Swept) >= sweepInterval) {
 		r, err = o.advance(ctx, true)
+		o.swept = o.swept || err == nil
 	}
-	if err != nil {
+	if r, err = o.despiteFull(r, err); err != nil {
 		return 0, err
 	}
-	o.swept = true
 	permit := Round{o.opts.Cluster, r.Sweep}
 	// The manifest is read after the round and before the list. So it has every object of earlier
 	// rounds that it will ever have, and the list has every object that it names.
@@ -200,8 +208,9 @@ func (o *Owner) dateUnknown(ctx context.Context, permit Round, unknown map[strin
 	return nil
 }
 
-// dueObjects returns the objects that have been dead for Keep, and that no snapshot needs.
-func (o *Owner) dueObjects(ctx context.Context) (due []string, err error) {
+// dueObjects returns the objects that have been dead for Keep, and that no snapshot needs. Without
+// sparesKept, only a snapshot that is under way counts.
+func (o *Owner) dueObjects(ctx context.Context, sparesKept bool) (due []string, err error) {
 	if o.store.Count(deadPrefix) == 0 {
 		return nil, nil
 	}
@@ -209,7 +218,7 @@ func (o *Owner) dueObjects(ctx context.Context) (due []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	oldest, err := o.oldestSnapshot(ctx)
+	oldest, err := o.oldestSnapshot(ctx, sparesKept)
 	if err != nil {
 		return nil, err
 	}
@@ -231,7 +240,7 @@ func (o *Owner) dueObjects(ctx context.Context) (due []string, err error) {
 }
 
 // oldestSnapshot returns the lowest round of the snapshots that are in the bucket or under way.
-func (o *Owner) oldestSnapshot(ctx context.Context) (uint64, error) {
+func (o *Owner) oldestSnapshot(ctx context.Context, withKept bool) (uint64, error) {
 	oldest := uint64(math.MaxUint64)
 	var state snapshotState // it is read first, so a snapshot that ends meanwhile shows in the list
 	if _, err := o.load(snapshotKey, &state); err != nil {
@@ -239,6 +248,9 @@ func (o *Owner) oldestSnapshot(ctx context.Context) (uint64, error) {
 	}
 	if state.Attempt != "" {
 		oldest = state.Round
+	}
+	if !withKept {
+		return oldest, nil
 	}
 	kept, err := snapshotsIn(ctx, o.bucket, o.opts.Cluster)
 	if len(kept) > 0 {
@@ -248,13 +260,21 @@ func (o *Owner) oldestSnapshot(ctx context.Context) (uint64, error) {
 }
 
 func (o *Owner) deleteDue(ctx context.Context, permit Round) error {
-	due, err := o.dueObjects(ctx)
+	full := o.full.Swap(false) // the next refusal sets it again
+	due, err := o.dueObjects(ctx, true)
+	if err == nil && len(due) == 0 && full {
+		// The newer snapshots that would release these objects do not fit.
+		if due, err = o.dueObjects(ctx, false); len(due) > 0 {
+			o.log.Warnf("the bucket is full, so %d objects whose records were deleted more than tier.keep ago go although "+
+				"a snapshot names them; a broker that is restored from that snapshot lacks those records", len(due))
+		}
+	}
 	if err != nil {
 		return err
 	}
 	for batch := range slices.Chunk(due, sweepBatch) {
 		// Another sweep or an adoption has made the plan stale if the permission has changed.
-		if now, err := o.Confirm(ctx); err != nil || now != permit {
+		if now, err := o.confirmToDelete(ctx); err != nil || now.Sweep != permit.sweep {
 			return err
 		}
 		t := logstore.Txn{MakesRoom: true}

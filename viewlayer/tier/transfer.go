@@ -16,10 +16,12 @@ import (
 const (
 	// requestLimit is how long a request may take that moves few bytes.
 	requestLimit = 10 * time.Second
-	// transferLimit is how long a piece of a snapshot may take, or its list.
-	transferLimit = 2 * time.Minute
-	// listLimit is how long the list of all objects may take.
-	listLimit = 15 * time.Minute
+	// transferStall is how long any other request may move nothing.
+	transferStall = 2 * time.Minute
+	// Google Cloud Storage and Cloudflare R2 take one write a second for a name. Another node may use
+	// the next second, so a write is tried more than twice.
+	rewritePause    = 1100 * time.Millisecond
+	rewriteAttempts = 3
 )
 
 var errOtherBytes = errors.New("the bucket returns other bytes than were written")
@@ -43,17 +45,34 @@ func unseal(p []byte, v any) error {
 	return json.Unmarshal(text, v)
 }
 
-func put(ctx context.Context, b bucket.Bucket, name string, data []byte, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	return b.Put(ctx, name, data)
+func put(ctx context.Context, b bucket.Bucket, name string, data []byte) error {
+	transfer := bucket.UntilStalled(ctx, transferStall)
+	defer transfer.End()
+	return b.Put(transfer, name, data)
+}
+
+// rewrite puts a small object whose name may have been written a moment ago.
+func (o *Owner) rewrite(ctx context.Context, name string, data []byte) error {
+	for attempt := 1; ; attempt++ {
+		limited, cancel := context.WithTimeout(ctx, requestLimit)
+		err := o.bucket.Put(limited, name, data)
+		cancel()
+		if attempt == rewriteAttempts || o.opts.After == nil || !errors.Is(err, bucket.ErrThrottled) {
+			return err
+		}
+		select {
+		case <-o.opts.After(rewritePause):
+		case <-ctx.Done():
+			return err
+		}
+	}
 }
 
 // get reads the beginning of an object into p, and returns the part of p that it has filled.
 func get(ctx context.Context, b bucket.Bucket, name string, p []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, transferLimit)
-	defer cancel()
-	n, err := b.Get(ctx, name, 0, p)
+	transfer := bucket.UntilStalled(ctx, transferStall)
+	defer transfer.End()
+	n, err := b.Get(transfer, name, 0, p)
 	return p[:n], err
 }
 
@@ -65,10 +84,10 @@ func remove(ctx context.Context, b bucket.Bucket, name string) error {
 
 // list returns the sizes of the objects whose names begin with the prefix.
 func list(ctx context.Context, b bucket.Bucket, prefix string) (map[string]int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, listLimit)
-	defer cancel()
+	transfer := bucket.UntilStalled(ctx, transferStall)
+	defer transfer.End()
 	sizes := map[string]int64{}
-	err := b.List(ctx, prefix, func(e bucket.Entry) error {
+	err := b.List(transfer, prefix, func(e bucket.Entry) error {
 		sizes[e.Name] = e.Size
 		return nil
 	})

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +41,8 @@ type UploaderOptions struct {
 	Members func() []Member
 	// Pressed reports whether a disk nears its alarm, so that records leave early. It may be nil.
 	Pressed func() bool
+	// Spawn runs a function on a goroutine of its own. If it is nil, one upload runs at a time.
+	Spawn func(func())
 	// Logger receives the log lines. It may be nil.
 	Logger *logging.Logger
 }
@@ -58,13 +59,17 @@ type Uploader struct {
 	// Only Round and Rest use these.
 	clocks         map[logstore.Shard]*topic.ArrivalClock
 	retryPause     time.Duration
+	width          int // how many uploads may run at once
 	pressed        bool
 	toldOfPressure time.Time
 }
 
 // NewUploader returns an uploader that has not looked at any topic yet.
 func NewUploader(o UploaderOptions) *Uploader {
-	return &Uploader{opts: o, store: o.Topics.Store(), log: logging.To(o.Logger, nil)}
+	if o.Spawn == nil {
+		o.Spawn = func(f func()) { f() }
+	}
+	return &Uploader{opts: o, store: o.Topics.Store(), log: logging.To(o.Logger, nil), width: 1}
 }
 
 // Waiting returns how many bytes are due and not uploaded. It is 0 on a node that does not lead.
@@ -124,6 +129,10 @@ type duePartition struct {
 	index  int
 	before int64 // the records below this offset are due
 	bytes  int64
+
+	running int   // uploads
+	planned int64 // the bytes that those are expected to take
+	closed  bool  // no further upload begins in this round
 }
 
 func (p *duePartition) wrap(err error) error {
@@ -172,57 +181,4 @@ func (u *Uploader) isPressed() bool { return u.opts.Pressed != nil && u.opts.Pre
 // survey sees the change.
 func isOvertaken(err error) bool {
 	return errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.UnknownShardError))
-}
-
-// upload always serves the partition with the most due bytes, because large objects move the most
-// in a given time. A partition that is passed over grows until it is the largest.
-func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool, failed error) {
-	until := u.opts.Now().Add(uploadTime)
-	for len(due) > 0 && u.isPressed() == u.pressed { // with the pressure, other records are due
-		p := slices.MaxFunc(due, func(a, b *duePartition) int { return cmp.Compare(a.bytes, b.bytes) })
-		round, err := u.permit(ctx)
-		if err != nil {
-			return false, err
-		}
-		ok, err := u.uploadObject(ctx, p, round)
-		if errors.As(err, new(*logstore.BucketError)) {
-			return false, p.wrap(err)
-		}
-		if err != nil && !isOvertaken(err) && failed == nil {
-			failed = p.wrap(err)
-		}
-		if !ok || p.bytes == 0 {
-			due = slices.DeleteFunc(due, func(other *duePartition) bool { return other == p })
-		}
-		if moved = moved || ok; !u.opts.Now().Before(until) {
-			break
-		}
-	}
-	return moved, failed
-}
-
-// permit returns the round in which an object may be uploaded now.
-func (u *Uploader) permit(ctx context.Context) (Round, error) {
-	round, err := u.opts.Owner.Confirm(ctx)
-	if err != nil {
-		return round, err
-	}
-	return round, u.checkReaders()
-}
-
-func (u *Uploader) uploadObject(ctx context.Context, p *duePartition, round Round) (bool, error) {
-	o, ok, err := u.store.Offload(ctx, p.topic.Shards[p.index], logstore.Offload{
-		Prefix: round.Prefix(), Before: p.before, MinBytes: u.opts.ObjectMin,
-		If: []logstore.Condition{round.Condition(), p.topic.Unchanged()},
-	})
-	if err != nil {
-		return false, err
-	}
-	gone := p.bytes // the rest is too little for an object
-	if ok && o.To < p.before {
-		gone = min(o.Bytes, p.bytes)
-	}
-	p.bytes -= gone
-	u.waiting.Add(-gone)
-	return ok, nil
 }

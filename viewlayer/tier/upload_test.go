@@ -21,11 +21,15 @@ type uploading struct {
 }
 
 func newUploading(t *testing.T, change func(*UploaderOptions)) *uploading {
-	u := &uploading{logCopy: newSite(t).newLog()}
+	return uploadingOn(newSite(t).newLog(), change)
+}
+
+func uploadingOn(log *logCopy, change func(*UploaderOptions)) *uploading {
+	u := &uploading{logCopy: log}
 	u.topics = topic.Open(topic.Options{Store: u.store, Now: u.opts.Now, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) }})
 	o := UploaderOptions{
 		Topics: u.topics, Defaults: topic.Defaults{RemoteStorage: true, LocalTime: time.Hour},
-		ObjectMin: 2000, Owner: u.Owner, Now: u.opts.Now,
+		ObjectMin: 2000, Owner: u.Owner, Now: u.opts.Now, Spawn: func(f func()) { go f() },
 	}
 	if change != nil {
 		change(&o)

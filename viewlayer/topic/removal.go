@@ -15,6 +15,19 @@ func (c *Catalog) Truncate(ctx context.Context, t *Topic, sh logstore.Shard, bef
 	return c.trim(ctx, t, sh, before, logstore.Durable, EndPurged, Dropped)
 }
 
+// RemoveRange deletes records that an operator has given up, durably, and returns their number.
+func (c *Catalog) RemoveRange(ctx context.Context, t *Topic, sh logstore.Shard, r logstore.Range) (int64, error) {
+	n, err := c.store.LiveBetween(sh, r.From, r.To)
+	if err != nil {
+		return 0, err
+	}
+	if _, err := c.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Delete(sh, r)}, MakesRoom: true}); err != nil {
+		return 0, err
+	}
+	t.End(EndRemoved, Dropped, n)
+	return n, nil
+}
+
 func (c *Catalog) trim(ctx context.Context, t *Topic, sh logstore.Shard, before int64, wait logstore.Durability, why Reason, how EndOutcome) error {
 	n, err := c.store.LiveBetween(sh, 0, before)
 	if err != nil {

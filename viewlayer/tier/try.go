@@ -1,0 +1,38 @@
+package tier
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore/bucket"
+)
+
+func trialsOf(cluster string) string { return cluster + "/trials/" }
+
+// Try sends each kind of request that the broker needs, and returns the first failure. The owner
+// writes a small object, reads a part of it, and deletes it. Each node has its own name for that
+// object, so a bucket that refuses to delete keeps one for each node.
+func (o *Owner) Try(ctx context.Context, node string, isOwner bool) error {
+	// All requests share one limit, because an operator waits.
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	defer cancel()
+	if err := o.trying.take(ctx); err != nil {
+		return fmt.Errorf("an earlier trial of the bucket has not ended: %w", err)
+	}
+	defer o.trying.release()
+	prefix := trialsOf(o.opts.Cluster)
+	if err := o.bucket.List(ctx, prefix, func(bucket.Entry) error { return nil }); err != nil || !isOwner {
+		return err
+	}
+	name, text := prefix+digest([]byte(node))[:16], []byte(digest(encode(o.opts.Now())))
+	err := o.rewrite(ctx, name, text)
+	if err == nil {
+		part := make([]byte, len(text)/2)
+		if _, err = o.bucket.Get(ctx, name, 1, part); err == nil && !bytes.HasPrefix(text[1:], part) {
+			err = fmt.Errorf("%s: %w", name, errOtherBytes)
+		}
+	}
+	return cmp.Or(err, o.bucket.Delete(ctx, name))
+}

@@ -1,0 +1,130 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/object"
+)
+
+// uploadsMax bounds the uploads that run side by side. Their number grows with each that takes less
+// than uploadTime, and falls after a slower one, so a slow line finishes one object after another.
+const uploadsMax = 4
+
+// objectUpload is the upload of one object.
+type objectUpload struct {
+	of      *duePartition
+	planned int64
+	began   time.Time
+
+	object logstore.RemoteObject
+	moved  bool
+	err    error
+}
+
+// upload moves due records until uploadTime has passed or the bucket fails, and then waits for the
+// uploads that are under way.
+func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool, failed error) {
+	until, running := u.opts.Now().Add(uploadTime), 0
+	ended := make(chan *objectUpload, uploadsMax)
+	var stopped error // of the bucket, or of the permission
+	for {
+		// With a change of the pressure, other records are due.
+		goesOn := stopped == nil && running < u.width && u.opts.Now().Before(until) && u.isPressed() == u.pressed
+		if p := u.largest(due); p != nil && goesOn {
+			if stopped = u.begin(ctx, p, ended); stopped == nil {
+				running++
+			}
+			continue
+		}
+		if running == 0 {
+			return moved && stopped == nil, cmp.Or(stopped, failed)
+		}
+		up := <-ended
+		running--
+		u.finish(up)
+		moved = moved || up.moved
+		if errors.As(up.err, new(*logstore.BucketError)) {
+			stopped = cmp.Or(stopped, up.of.wrap(up.err))
+		} else if up.err != nil && !isOvertaken(up.err) {
+			failed = cmp.Or(failed, up.of.wrap(up.err))
+		}
+	}
+}
+
+// largest returns the partition with the most due bytes that no upload has taken, or nil. Large
+// objects move the most in a given time. A partition that is passed over grows until it is the largest.
+func (u *Uploader) largest(due []*duePartition) (found *duePartition) {
+	var most int64
+	for _, p := range due {
+		if left := p.bytes - p.planned; !p.closed && left > most && (p.running == 0 || left >= u.opts.ObjectMin) {
+			found, most = p, left
+		}
+	}
+	return found
+}
+
+// permit returns the round in which an object may be uploaded now.
+func (u *Uploader) permit(ctx context.Context) (Round, error) {
+	round, err := u.opts.Owner.Confirm(ctx)
+	if err != nil {
+		return round, err
+	}
+	return round, u.checkReaders()
+}
+
+// begin starts the upload of a partition's next object, which is sent to ended in the end.
+func (u *Uploader) begin(ctx context.Context, p *duePartition, ended chan<- *objectUpload) error {
+	round, err := u.permit(ctx)
+	if err != nil {
+		return err
+	}
+	how := logstore.Offload{
+		Prefix: round.Prefix(), Before: p.before, MinBytes: u.opts.ObjectMin,
+		MaxBytes: min(max(u.store.OffloadBytes()/int64(u.width), u.opts.ObjectMin), object.MaxSize),
+		If:       []logstore.Condition{round.Condition(), p.topic.Unchanged()},
+	}
+	up := &objectUpload{of: p, planned: min(p.bytes-p.planned, how.MaxBytes), began: u.opts.Now()}
+	p.running, p.planned = p.running+1, p.planned+up.planned
+	u.opts.Spawn(func() {
+		up.object, up.moved, up.err = u.store.Offload(ctx, p.topic.Shards[p.index], how)
+		ended <- up
+	})
+	return nil
+}
+
+// finish takes an upload off the books, and adapts the number of uploads to its outcome.
+func (u *Uploader) finish(up *objectUpload) {
+	p := up.of
+	p.running, p.planned, p.closed = p.running-1, p.planned-up.planned, p.closed || !up.moved
+	var gone int64
+	switch {
+	case up.moved && up.object.To < p.before:
+		gone = min(up.object.Bytes, p.bytes)
+	case up.moved, up.err == nil && p.running == 0: // the rest is too little for an object
+		gone = p.bytes
+	}
+	p.bytes -= gone
+	u.waiting.Add(-gone)
+
+	switch failed := errors.As(up.err, new(*logstore.BucketError)); {
+	case failed:
+		u.opts.Owner.noteWrite(up.err)
+		u.width = 1
+	case up.moved:
+		u.opts.Owner.noteWrite(nil)
+		u.adaptWidth(u.opts.Now().Sub(up.began))
+	}
+}
+
+func (u *Uploader) adaptWidth(took time.Duration) {
+	if took >= uploadTime {
+		u.width = max(u.width/2, 1)
+		return
+	}
+	fitting := max(u.store.OffloadBytes()/u.opts.ObjectMin, 1) // the objects share that memory
+	u.width = int(min(int64(u.width+1), uploadsMax, fitting))
+}
