@@ -1,12 +1,15 @@
 package e2e
 
 import (
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -31,4 +34,48 @@ func TestTierCheckPrintsItsFindingsBesideAnError(t *testing.T) {
 
 	commandSays(t, b, "topic delete clicks", 0)
 	loginSays(t, b, "tier status", 0, "in 0 objects", "to be deleted 1 object, 1 not swept yet")
+}
+
+func TestReadersGoOnBehindAnObjectThatWasGivenUp(t *testing.T) {
+	t.Parallel()
+	bucket := t.TempDir()
+	b := harness.Start(t, harness.Options{Alone: true, Env: restorable(bucket)})
+	conn := dialAMQP(t, b)
+	ch := openChannel(t, conn)
+	createTopic(t, b, "clicks", 1)
+	declare(t, ch, "jobs", amqp.Table{})
+	producer := kafkaClient(t, b)
+	for i, body := range []string{"first", "lost", "last"} {
+		produce(t, producer, &kgo.Record{Topic: "clicks", Value: []byte(body)})
+		publishConfirmed(t, conn, "jobs", body)
+		awaitMetric(t, "polylog_tier_objects", float64(2*(i+1)), b)
+	}
+	lost, err := filepath.Glob(filepath.Join(bucket, "*", "objects", "*-*-1-*"))
+	if must(t, err); len(lost) != 2 {
+		t.Fatalf("the objects of offset 1 are %q", lost)
+	}
+	for i, file := range lost {
+		name := strings.TrimPrefix(file, bucket+"/")
+		loginSays(t, b, "tier give-up "+name, 1, "neither missing nor damaged")
+		must(t, os.Truncate(file, int64(10*i)))
+		loginSays(t, b, "tier give-up -dry-run "+name, 0, "would delete 1 record at offsets 1 to 1 of")
+		loginSays(t, b, "tier give-up "+name, 0, "deleted 1 record at offsets 1 to 1 of")
+		loginSays(t, b, "tier give-up "+name, 1, "needs no object of that name")
+	}
+	deliveries, err := ch.Consume("jobs", "", true, false, false, false, nil)
+	must(t, err)
+	consumer := kafkaClient(t, b, kgo.ConsumeTopics("clicks"))
+	for _, want := range []string{"first", "last"} {
+		expectBody(t, "the queue", next(t, deliveries).Body, want)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		fetches := consumer.PollRecords(ctx, 1)
+		cancel()
+		must(t, fetches.Err())
+		expectBody(t, "the topic", fetches.Records()[0].Value, want)
+	}
+
+	// A file in the place of the trial's folder makes its requests fail.
+	loginSays(t, b, "tier check", 0, "the bucket is sound")
+	must(t, os.WriteFile(filepath.Join(filepath.Dir(lost[0]), "..", "trials"), nil, 0o600))
+	loginSays(t, b, "tier status", 1, "/trials/")
 }

@@ -25,7 +25,8 @@ const (
 
 // tiering is the part of a node that moves records to the bucket.
 type tiering struct {
-	bucket   *bucket.Metered
+	opened   bucket.Bucket
+	bucket   *bucket.Metered // passes its requests to opened
 	owner    *tier.Owner
 	uploader *tier.Uploader
 }
@@ -40,7 +41,7 @@ func (g *Gateway) useBucket() error {
 	if err != nil {
 		return err
 	}
-	g.tier = &tiering{bucket: bucket.NewMetered(b)}
+	g.tier = &tiering{opened: b, bucket: bucket.NewMetered(b)}
 	g.plan.store.Bucket = g.tier.bucket
 	return nil
 }
@@ -54,11 +55,11 @@ func (g *Gateway) openTier() {
 	log := partLogger(g.log, "tier")
 	t.owner = tier.NewOwner(g.store, tier.OwnerOptions{
 		Cluster: g.views.cluster, Keep: g.plan.tier.Keep, Now: g.now, Token: rand.Text, Logger: log,
-		Home: g.tierHome(), SnapshotInterval: g.plan.tier.SnapshotInterval,
+		Home: g.tierHome(), SnapshotInterval: g.plan.tier.SnapshotInterval, After: time.After,
 	})
 	o := tier.UploaderOptions{
 		Topics: g.views.topics, Defaults: g.plan.topics, ObjectMin: g.plan.tier.ObjectMin,
-		Owner: t.owner, Now: g.now, Pressed: g.diskPressure(), Logger: log,
+		Owner: t.owner, Now: g.now, Pressed: g.diskPressure(), Logger: log, Spawn: func(f func()) { go f() },
 	}
 	if g.node != nil {
 		o.Members = func() (all []tier.Member) {

@@ -48,6 +48,7 @@ func (g *Gateway) operateTier(ctx context.Context) *tierops.Node {
 	c, owner := g.opts.Config, g.tier.owner
 	n := &tierops.Node{
 		Name: c.Node, URL: c.Tier.URL, SnapshotInterval: c.Tier.SnapshotInterval, Owner: owner, Topics: g.views.topics, Now: g.now,
+		Bucket: g.tier.opened,
 	}
 	g.loops.Go(func() {
 		<-ctx.Done()
@@ -114,9 +115,13 @@ func (g *Gateway) findBucketProblems(l *problemList) {
 		l.add("bucket", false, fmt.Sprintf("Records that are due stay on the disks: %v.", err),
 			"The disks fill until that is put right. 'polylog tier status' shows how much waits.")
 	}
+	if s.SweepFailure != nil && s.Trouble == nil {
+		l.add("bucket", false, fmt.Sprintf("The last sweep of the bucket has failed: %v.", s.SweepFailure),
+			"The bucket keeps the objects of deleted records meanwhile. 'polylog tier status' tries each kind of request.")
+	}
 	if s.Missing > 0 {
 		l.add("bucket", true, fmt.Sprintf("Objects with live records are missing from the bucket: %d.", s.Missing),
-			"'polylog tier check' names them and their topics. Put them back, or delete their records.")
+			"'polylog tier check' names them and their topics. Put them back, or run 'polylog tier give-up'.")
 	}
 	interval, age := g.opts.Config.Tier.SnapshotInterval, time.Since(g.began)
 	if !s.SnapshotTime.IsZero() {

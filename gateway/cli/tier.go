@@ -38,13 +38,19 @@ func tierCalls() []apiCall {
 		{
 			name: "tier status", summary: "show who owns the bucket, what it holds and what waits", define: tierStatus,
 			about: "Shows whether the broker owns its bucket, how much is there, how much waits for its upload, and the\n" +
-				"age of the newest snapshot. It asks the bucket, and exits with 1 if that or an upload fails,\n" +
-				"or if objects are missing.",
+				"age of the newest snapshot. It lists, writes, reads and deletes in the bucket, and exits with 1 if\n" +
+				"that or an upload fails, or if objects are missing.",
 		},
 		{
 			name: "tier check", summary: "download and verify every object", define: tierJob(tierops.Check, "checking the bucket", printChecked),
 			about: "The node downloads every object that has live records, and the newest snapshot, and verifies their\n" +
 				"checksums. It changes no object. The exit status is 1 if an object is missing or damaged.",
+		},
+		{
+			name: "tier give-up", arguments: "OBJECT", summary: "delete the records of a lost object", define: tierGiveUp,
+			about: "Deletes the records of an object that 'polylog tier check' has named, so that their readers go on.\n" +
+				"It says which records go, and refuses an object that can be read. Putting the object back\n" +
+				"afterwards does not bring them back.",
 		},
 		{
 			name: "tier snapshot", summary: "upload a snapshot now", define: tierJob(tierops.Snapshot, "uploading the snapshot", printSnapshot),
@@ -75,6 +81,28 @@ func tierAdopt(fs *flag.FlagSet) apiAction {
 	return func(r *apiRequest) error {
 		return r.change(http.MethodPost, fmt.Sprintf("%s?force=%t", tierPath("adopt"), *force), nil, "this broker owns the bucket now")
 	}
+}
+
+func tierGiveUp(fs *flag.FlagSet) apiAction {
+	dryRun, asJSON := fs.Bool("dry-run", false, "say which records would go, and change nothing"), fs.Bool("json", false, "print JSON")
+	return func(r *apiRequest) error {
+		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?object=%s&dry_run=%t", tierPath("give-up"), url.QueryEscape(r.arguments[0]), *dryRun), nil)
+		if err != nil {
+			return err
+		}
+		return r.printAnswer(*asJSON, answer, decoded(func(w io.Writer, g *tierops.GivenUp) error {
+			verb := "deleted"
+			if g.DryRun {
+				verb = "would delete"
+			}
+			_, err := fmt.Fprintf(w, "%s %s at %s\n", verb, counted(g.Count, "record"), describeRecords(g.Records))
+			return err
+		}))
+	}
+}
+
+func describeRecords(at *tierops.Records) string {
+	return fmt.Sprintf("offsets %d to %d of %q in vhost %q, partition %d", at.From, at.To-1, at.Topic, at.Vhost, at.Partition)
 }
 
 func tierStatus(fs *flag.FlagSet) apiAction {
@@ -119,6 +147,9 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 		{"to be deleted", dead},
 		{"snapshot", describeSnapshot(s)},
 	})
+	if s.Versioned {
+		fmt.Fprintln(w, "\nThe bucket keeps versions, so deleting frees no space until a lifecycle rule removes the noncurrent ones.")
+	}
 	switch {
 	case s.Role == tierops.RoleCopy:
 		fmt.Fprintf(w, "\n%s.\nIf no other copy of it runs or will run again: polylog tier adopt\n", printable.Line(s.Problem))
@@ -126,6 +157,9 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 		return errors.New(printable.Line(s.Problem))
 	case s.UploadProblem != "":
 		return fmt.Errorf("records stay local: %s", printable.Line(s.UploadProblem))
+	}
+	if s.RequestProblem != "" {
+		return errors.New(printable.Line(s.RequestProblem))
 	}
 	if s.MissingObjects > 0 {
 		return fmt.Errorf("the last sweep has missed %s; 'polylog tier check' names their topics", counted(s.MissingObjects, "object"))
@@ -226,15 +260,15 @@ func printChecked(w io.Writer, job *tierops.Job) error {
 		if f.Missing {
 			state = "missing"
 		}
-		if at := f.Records; at != nil {
-			holds = fmt.Sprintf("offsets %d to %d of %q in vhost %q, partition %d", at.From, at.To-1, at.Topic, at.Vhost, at.Partition)
+		if f.Records != nil {
+			holds = describeRecords(f.Records)
 		}
 		inSnapshot, inRecords = inSnapshot || f.Records == nil, inRecords || f.Records != nil
 		rows = append(rows, []any{word(f.Object), state, holds})
 	}
 	err := printRows(w, rows)
 	if inRecords {
-		fmt.Fprintln(w, "\nReaders stop at these offsets until you put the objects back, or delete their records.")
+		fmt.Fprintln(w, "\nReaders stop at these offsets until you put the objects back, or run 'polylog tier give-up OBJECT'.")
 	}
 	if inSnapshot {
 		fmt.Fprintln(w, "\nRun 'polylog tier snapshot', which uploads those parts of the snapshot again.")

@@ -530,6 +530,10 @@ tier:
   # of the machine, container or pod.
   # Allowed: keys, instance.
   credentials: keys
+  # Where requests name the bucket. path: HOST/BUCKET. virtual: BUCKET.HOST. auto: virtual for the servers of
+  # Amazon, Google and Alibaba, and else path.
+  # Allowed: auto, path, virtual.
+  addressing: auto
   # Whether the records of a topic or queue move to the bucket unless it sets remote.storage.enable.
   # Allowed: true, false.
   default: false

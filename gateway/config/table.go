@@ -330,6 +330,8 @@ func (c *Config) settings() []setting {
 			"The secret of tier.access_key."},
 		{"tier.credentials", choice{&c.Tier.Credentials, []string{KeyCredentials, InstanceCredentials}},
 			"What signs the requests to the S3 server. keys: tier.access_key and tier.secret_key. instance: the AWS role of the machine, container or pod."},
+		{"tier.addressing", choice{&c.Tier.Addressing, []string{"auto", "path", "virtual"}},
+			"Where requests name the bucket. path: HOST/BUCKET. virtual: BUCKET.HOST. auto: virtual for the servers of Amazon, Google and Alibaba, and else path."},
 		{"tier.default", yes{&c.Tier.Default},
 			"Whether the records of a topic or queue move to the bucket unless it sets remote.storage.enable."},
 		{"tier.local_time", duration{to: &c.Tier.LocalTime, min: 0, max: century},

@@ -20,6 +20,7 @@ type Tier struct {
 	Endpoint, Region     string
 	AccessKey, SecretKey string
 	Credentials          string
+	Addressing           string
 }
 
 // checkTier checks the settings of tiered storage against each other.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"net/netip"
 	"net/url"
 	"regexp"
 	"strings"
@@ -46,6 +47,9 @@ func (l *loader) checkS3() {
 	if t.Endpoint == "" {
 		l.wrong("tier.endpoint is not set: name the server of tier.url, such as https://s3.eu-west-1.amazonaws.com")
 	}
+	if t.Addressing == "virtual" && namesAddress(t.Endpoint) {
+		l.wrong("%s: tier.addressing is virtual, so tier.endpoint needs a host's name, and not its address", c.Source("tier.addressing"))
+	}
 	switch isInstance := t.Credentials == InstanceCredentials; {
 	case isInstance && t.AccessKey+t.SecretKey != "":
 		l.wrong("tier.credentials is instance, so tier.access_key and tier.secret_key must not be set")
@@ -54,6 +58,14 @@ func (l *loader) checkS3() {
 	case strings.ContainsFunc(t.AccessKey+t.SecretKey, func(r rune) bool { return r <= ' ' }):
 		l.wrong("tier.access_key or tier.secret_key has a space or a line break in it")
 	}
+}
+
+func namesAddress(endpoint string) bool {
+	u, err := url.Parse(endpoint)
+	if err == nil {
+		_, err = netip.ParseAddr(u.Hostname())
+	}
+	return err == nil
 }
 
 func isServer(u *url.URL) bool {

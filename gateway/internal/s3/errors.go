@@ -5,8 +5,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"unicode"
 
@@ -17,6 +19,12 @@ import (
 
 // quoteMax is how many characters of a server's message an error repeats.
 const quoteMax = 200
+
+// Stores have no common code for these refusals, so their words decide.
+var (
+	saysFull        = regexp.MustCompile(`(?i)quota|storage ?full|cap exceeded|insufficient ?(storage|capacity)|no space left`)
+	saysVirtualHost = regexp.MustCompile(`(?i)virtual.?host|path.?style|SecondLevelDomain`)
+)
 
 // explain turns minio-go's error into one that names the cause and the setting to look at. It keeps
 // only the text, and removes the keys from that, because servers repeat them in their messages.
@@ -33,6 +41,9 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 		if unknown, is := errors.AsType[x509.UnknownAuthorityError](err); is {
 			return fmt.Errorf("%s is not trusted: %s; set SSL_CERT_FILE to a file with the authority's certificate", server, b.quote(unknown.Error()))
 		}
+		if b.opts.Addressing == "virtual" && (errors.As(err, new(*net.DNSError)) || errors.As(err, new(x509.HostnameError))) {
+			return fmt.Errorf("the bucket cannot be reached below %s: %s; check tier.addressing", server, b.quote(err.Error()))
+		}
 		if failed, is := errors.AsType[*url.Error](err); is {
 			return fmt.Errorf("%s cannot be reached: %s", server, b.quote(failed.Err.Error()))
 		}
@@ -43,23 +54,37 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 	case answer.Code == minio.NoSuchKey && op == "get":
 		return bucket.ErrNotFound
 	case answer.Code == minio.NoSuchKey: // minio-go's word for any bare 404
-		return fmt.Errorf("%s answers with the status 404; does tier.endpoint name an S3 server?", server)
+		return fmt.Errorf("%s answers with the status 404; does tier.endpoint name an S3 server, without the bucket?", server)
 	case answer.Code == minio.NoSuchBucket:
-		return fmt.Errorf("%w: %s has no bucket %q; create it, or correct tier.url", bucket.ErrNoBucket, server, b.opts.Bucket)
+		return fmt.Errorf("%w: %s has no bucket %q; create it, or correct tier.url or tier.addressing", bucket.ErrNoBucket, server, b.opts.Bucket)
 	case answer.Code == "AuthorizationHeaderMalformed" || answer.Code == minio.InvalidRegion || status == http.StatusMovedPermanently:
 		return fmt.Errorf("%w: %s; check tier.region and tier.endpoint", bucket.ErrDenied, said)
 	case answer.Code == "RequestTimeTooSkewed":
 		return fmt.Errorf("%w: %s; check this machine's clock", bucket.ErrDenied, said)
+	case status == http.StatusTooManyRequests || strings.HasPrefix(answer.Code, "SlowDown"):
+		return fmt.Errorf("%w: %s", bucket.ErrThrottled, said)
+	case op == "put" && (status == http.StatusInsufficientStorage || saysFull.MatchString(answer.Code+" "+b.withoutNames(answer))):
+		return fmt.Errorf("%w: %s; raise its limit, or delete records and wait for tier.keep", bucket.ErrFull, said)
+	case saysVirtualHost.MatchString(answer.Code + " " + b.withoutNames(answer)):
+		return fmt.Errorf("%w: %s; check tier.addressing", bucket.ErrDenied, said)
 	case status == http.StatusForbidden || status == http.StatusUnauthorized:
 		who := "tier.access_key and tier.secret_key, and that they"
 		if b.opts.Instance {
 			who = "that the instance's role"
 		}
 		return fmt.Errorf("%w: %s; check %s may read, write, list and delete in %q", bucket.ErrDenied, said, who, b.opts.Bucket)
-	case status == http.StatusTooManyRequests || strings.HasPrefix(answer.Code, "SlowDown"):
-		return fmt.Errorf("%w: %s", bucket.ErrThrottled, said)
 	}
 	return errors.New(said)
+}
+
+// withoutNames returns a server's message without the names that the operator has chosen, so that
+// a bucket called "quotas" is not taken for full.
+func (b *Bucket) withoutNames(answer minio.ErrorResponse) string {
+	text := strings.ReplaceAll(answer.Message, b.opts.Bucket, "")
+	if b.prefix != "" {
+		text = strings.ReplaceAll(text, b.prefix, "")
+	}
+	return text
 }
 
 // quote makes a server's text one short line without the keys.

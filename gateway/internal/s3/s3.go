@@ -11,10 +11,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -37,9 +39,15 @@ type Options struct {
 	Bucket   string
 	Prefix   string // without a slash at either end; it may be empty
 
+	// Addressing is path, virtual for the bucket's name before the endpoint's host, or else a guess
+	// by the endpoint.
+	Addressing string
+
 	AccessKey, SecretKey string
 	// Instance takes the credentials from the machine, container or pod, in place of the keys.
 	Instance bool
+
+	dial func(ctx context.Context, network, address string) (net.Conn, error) // for tests
 }
 
 // Bucket implements bucket.Bucket. It repeats no request.
@@ -47,6 +55,8 @@ type Bucket struct {
 	core   minio.Core
 	opts   Options
 	prefix string // empty, or with a slash at its end
+
+	versioned atomic.Bool
 }
 
 // New returns the bucket. It makes no request.
@@ -58,12 +68,16 @@ func New(o Options) (*Bucket, error) {
 	}
 	transport.MaxIdleConnsPerHost = 64 // readers download several blocks at a time
 	transport.ExpectContinueTimeout = time.Second
+	if o.dial != nil {
+		transport.Proxy, transport.DialContext = nil, o.dial
+	}
 	keys := credentials.NewStaticV4(o.AccessKey, o.SecretKey, "")
 	if o.Instance {
 		keys = credentials.New(&credentials.IAM{Client: &http.Client{Timeout: credentialsLimit}})
 	}
 	client, err := minio.New(o.Endpoint.Host, &minio.Options{
 		Creds: keys, Secure: secure, Transport: askingFirst{transport}, Region: o.Region, MaxRetries: 1,
+		BucketLookup: map[string]minio.BucketLookupType{"path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}[o.Addressing],
 	})
 	if err != nil {
 		return nil, err
@@ -109,20 +123,28 @@ func (b *Bucket) request(ctx context.Context, op, name string, invalid error, do
 // Put implements bucket.Bucket.
 func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
 	return b.request(ctx, "put", name, bucket.CheckName(name), func() error {
-		body := &loan{data: data}
+		body := &loan{ctx: ctx, data: data}
 		defer body.end()
 		// The signature covers the whole body. That is the oldest way, and the one that all stores
 		// know. minio-go's option only turns off the signing of chunks.
 		sum := sha256.Sum256(data)
-		_, err := b.core.PutObject(ctx, b.opts.Bucket, b.prefix+name, body, int64(len(data)), "", hex.EncodeToString(sum[:]),
+		info, err := b.core.PutObject(ctx, b.opts.Bucket, b.prefix+name, body, int64(len(data)), "", hex.EncodeToString(sum[:]),
 			minio.PutObjectOptions{DisableContentSha256: true, ContentType: "application/octet-stream"})
+		if err == nil {
+			b.versioned.Store(info.VersionID != "" && info.VersionID != "null")
+		}
 		return err
 	})
 }
 
+// KeepsVersions reports whether the server has given the last upload a version. Deleting an object
+// then only hides it.
+func (b *Bucket) KeepsVersions() bool { return b.versioned.Load() }
+
 // loan reads the caller's memory until end. An HTTP transport may go on reading a request's body
 // after the response has come.
 type loan struct {
+	ctx   context.Context
 	mu    sync.Mutex
 	data  []byte
 	ended bool
@@ -139,6 +161,7 @@ func (l *loan) Read(p []byte) (int, error) {
 	}
 	n := copy(p, l.data)
 	l.data = l.data[n:]
+	bucket.Moved(l.ctx)
 	return n, nil
 }
 
@@ -167,7 +190,7 @@ func (b *Bucket) Get(ctx context.Context, name string, off int64, p []byte) (n i
 		if sent := header.Get("Content-Range"); (off > 0 || sent != "") && !strings.HasPrefix(sent, fmt.Sprintf("bytes %d-", off)) {
 			return fmt.Errorf("the server was asked for the bytes from %d on, and has sent others", off)
 		}
-		n, err = fill(p, body)
+		n, err = fill(ctx, p, body)
 		return err
 	})
 	if err != nil {
@@ -178,11 +201,13 @@ func (b *Bucket) Get(ctx context.Context, name string, off int64, p []byte) (n i
 
 // fill reads a response until p is full or the response ends. Unlike io.ReadFull, it tells a short
 // object from a broken connection.
-func fill(p []byte, body io.Reader) (n int, err error) {
+func fill(ctx context.Context, p []byte, body io.Reader) (n int, err error) {
 	for n < len(p) && err == nil {
 		var more int
 		more, err = body.Read(p[n:])
-		n += more
+		if n += more; more > 0 {
+			bucket.Moved(ctx)
+		}
 	}
 	if errors.Is(err, io.EOF) {
 		err = nil
@@ -199,6 +224,7 @@ func (b *Bucket) List(ctx context.Context, prefix string, each func(bucket.Entry
 			if info.Err != nil {
 				return info.Err
 			}
+			bucket.Moved(ctx)
 			name, ours := strings.CutPrefix(info.Key, b.prefix)
 			if !ours || !strings.HasPrefix(name, prefix) || bucket.CheckName(name) != nil {
 				continue

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -66,6 +67,7 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 		{404, "NoSuchBucket", bucket.ErrNoBucket, `no bucket "records"`},
 		{503, "SlowDown", bucket.ErrThrottled, "SlowDown"},
 		{429, "", bucket.ErrThrottled, "429"},
+		{403, "PathStyleDomainForbidden", bucket.ErrDenied, "tier.addressing"},
 		{502, "", nil, "502"},
 	} {
 		t.Run(fmt.Sprint(c.status, c.code), func(t *testing.T) {
@@ -166,4 +168,83 @@ func TestALargeUploadLearnsWhyItIsRefused(t *testing.T) {
 		w.WriteHeader(http.StatusForbidden)
 	})
 	expectError(t, "put", b.Put(t.Context(), "name", make([]byte, 1<<20)), bucket.ErrDenied, "may read, write")
+}
+
+func TestAFullBucketIsToldFromOtherRefusals(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		status        int
+		code, message string
+		cause         error
+	}{
+		{403, "QuotaExceeded", "", bucket.ErrFull},
+		{403, "AccessDenied", "the quota of this bucket is reached", bucket.ErrFull},
+		{507, "Other", "", bucket.ErrFull},
+		{429, "TooManyRequests", "the quota of requests is used up", bucket.ErrThrottled},
+		{403, "AccessDenied", "no right to write to quotas", bucket.ErrDenied},
+	} {
+		b := servedBy(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(c.status)
+			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", c.code, c.message)
+		})
+		b.opts.Bucket = "quotas"
+		expectError(t, c, b.Put(t.Context(), "name", nil), c.cause, "")
+	}
+}
+
+func TestTheBucketIsNamedInTheHostOrInThePath(t *testing.T) {
+	t.Parallel()
+	asked := make(chan string, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { asked <- r.Host + r.URL.Path }))
+	defer server.Close()
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
+	}
+	for addressing, want := range map[string]string{
+		"auto": "store.invalid/records/name", "path": "store.invalid/records/name", "virtual": "records.store.invalid/name",
+	} {
+		o := Options{Region: "here", Bucket: "records", AccessKey: testAccessKey, SecretKey: testSecretKey, Addressing: addressing, dial: dial}
+		if err := bucketAt(t, o, "http://store.invalid").Put(t.Context(), "name", nil); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-asked; got != want {
+			t.Errorf("with %s, the request is for %s", addressing, got)
+		}
+	}
+}
+
+func TestVersionsAreNoticed(t *testing.T) {
+	t.Parallel()
+	for id, want := range map[string]bool{"": false, "null": false, "v1": true} {
+		b := servedBy(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Amz-Version-Id", id) })
+		if err := b.Put(t.Context(), "name", nil); err != nil || b.KeepsVersions() != want {
+			t.Errorf("with the version %q: %v, %v", id, b.KeepsVersions(), err)
+		}
+	}
+}
+
+func TestTransfersReportTheirProgress(t *testing.T) {
+	t.Parallel()
+	const size = 1 << 20 // which takes several reads
+	b := servedBy(t, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		w.Header().Set("Last-Modified", time.Unix(1, 0).UTC().Format(http.TimeFormat))
+		for i := 0; r.Method == http.MethodGet && i < 8; i++ {
+			w.Write(make([]byte, size/8))
+		}
+	})
+	for op, request := range map[string]func(context.Context) error{
+		"put": func(ctx context.Context) error { return b.Put(ctx, "name", make([]byte, size)) },
+		"get": func(ctx context.Context) error {
+			_, err := b.Get(ctx, "name", 0, make([]byte, size))
+			return err
+		},
+	} {
+		transfer := bucket.UntilStalled(t.Context(), time.Hour)
+		err := request(transfer)
+		transfer.End()
+		if moving, _ := transfer.Times(); err != nil || moving <= 0 {
+			t.Errorf("%s has moved for %v: %v", op, moving, err)
+		}
+	}
 }

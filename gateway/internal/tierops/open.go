@@ -27,7 +27,7 @@ func Open(c config.Tier) (bucket.Bucket, error) {
 		return nil, fmt.Errorf("tier.endpoint: %w", err)
 	}
 	b, err := s3.New(s3.Options{
-		Endpoint: endpoint, Region: c.Region, Bucket: name, Prefix: prefix,
+		Endpoint: endpoint, Region: c.Region, Bucket: name, Prefix: prefix, Addressing: c.Addressing,
 		AccessKey: c.AccessKey, SecretKey: c.SecretKey, Instance: c.Credentials == config.InstanceCredentials,
 	})
 	if err != nil {

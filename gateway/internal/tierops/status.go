@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/s3"
+	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -18,6 +20,8 @@ type Node struct {
 	Owner            *tier.Owner
 	Topics           *topic.Catalog
 	Now              func() time.Time
+	// Bucket is the one that Open has returned.
+	Bucket bucket.Bucket
 
 	mu      sync.Mutex
 	job     *job // the last one that was begun
@@ -38,6 +42,9 @@ type Status struct {
 	Role      string `json:"role"`
 	Round     uint64 `json:"round"`
 	Problem   string `json:"problem,omitempty"` // why the role is not that of the owner
+	// RequestProblem is the first failure among requests of all kinds that the role needs.
+	RequestProblem string `json:"request_problem,omitempty"`
+	Versioned      bool   `json:"versioned,omitempty"` // the bucket keeps deleted objects as versions
 
 	Objects        int   `json:"objects"` // with live records
 	Bytes          int64 `json:"bytes"`
@@ -64,7 +71,7 @@ func (n *Node) snapshotInfo(at time.Time, bytes int64) *SnapshotInfo {
 	return &SnapshotInfo{at.UnixMilli(), max(n.Now().Sub(at).Milliseconds(), 0), bytes}
 }
 
-// Status asks the bucket who owns it, and returns all that this node knows.
+// Status asks the bucket who owns it, tries each kind of request, and returns all that this node knows.
 func (n *Node) Status(ctx context.Context) Status {
 	trouble := n.Owner.Look(ctx)
 	known, totals := n.Owner.Status(), n.Owner.Totals()
@@ -78,6 +85,14 @@ func (n *Node) Status(ctx context.Context) Status {
 	}
 	if errors.Is(trouble, tier.ErrNotOwner) {
 		s.Role = RoleCopy
+	}
+	if s.Role != RoleUnknown {
+		if err := n.Owner.Try(ctx, n.Name, s.Role == RoleOwner); err != nil {
+			s.RequestProblem = err.Error()
+		}
+	}
+	if b, is := n.Bucket.(*s3.Bucket); is {
+		s.Versioned = b.KeepsVersions()
 	}
 	if !known.SnapshotTime.IsZero() {
 		s.Snapshot = n.snapshotInfo(known.SnapshotTime, known.SnapshotBytes)

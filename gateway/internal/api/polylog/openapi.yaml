@@ -584,6 +584,16 @@ paths:
       responses:
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
+  /tier/give-up:
+    post:
+      operationId: giveUpTierObject
+      summary: Delete the records of an object that is missing or damaged
+      parameters:
+        - {name: object, in: query, required: true, schema: {type: string}, description: As a check names it.}
+        - {name: dry_run, in: query, schema: {type: boolean}, description: Change nothing.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/TierGivenUp"}}}}
+        default: {$ref: "#/components/responses/Error"}
   /tier/check:
     post:
       operationId: checkTier
@@ -1442,8 +1452,27 @@ components:
         missing_objects: {type: integer, format: int64, description: As of the last sweep.}
         waiting_bytes: {type: integer, format: int64, description: Due and not uploaded. Absent if no leader answers.}
         upload_problem: {type: string}
+        request_problem: {type: string, description: The first failure when this node tried each kind of request.}
+        versioned: {type: boolean, description: The bucket keeps deleted objects as versions.}
         snapshot_interval_ms: {type: integer, format: int64}
         snapshot: {$ref: "#/components/schemas/TierSnapshot"}
+    TierGivenUp:
+      type: object
+      required: [object, missing, records, count, dry_run]
+      properties:
+        object: {type: string}
+        missing: {type: boolean, description: Otherwise it is damaged.}
+        records:
+          type: object
+          required: [vhost, topic, partition, from, to]
+          properties:
+            vhost: {type: string}
+            topic: {type: string}
+            partition: {type: integer}
+            from: {type: integer, format: int64}
+            to: {type: integer, format: int64}
+        count: {type: integer, format: int64, description: The records that go.}
+        dry_run: {type: boolean}
     TierSnapshot:
       type: object
       required: [time, age_ms, bytes]

@@ -17,6 +17,7 @@ func tierRoutes(with binder) []api.Route {
 	return []api.Route{
 		{Method: get, Path: "polylog/tier", Tag: access.TagMonitoring, Serve: with(onTier(plain((*call).tierStatus)))},
 		{Method: post, Path: "polylog/tier/adopt", Tag: admin, Serve: with(onTier(adopt)), Long: true},
+		{Method: post, Path: "polylog/tier/give-up", Tag: admin, Serve: with(onTier(giveUp)), Long: true, DryRun: true},
 		{Method: post, Path: "polylog/tier/check", Tag: admin, Serve: with(onTier(plain(beginJob(tierops.Check))))},
 		{Method: post, Path: "polylog/tier/snapshot", Tag: admin, Serve: with(onTier(plain(beginJob(tierops.Snapshot))))},
 		{Method: get, Path: "polylog/tier/job", Tag: admin, Serve: with(onTier(plain((*call).showJob))), Local: true},
@@ -58,6 +59,22 @@ func adopt(p *httpcall.Parameters) action {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
 		}
 		return api.NoContent, err
+	}
+}
+
+func giveUp(p *httpcall.Parameters) action {
+	object, dryRun := p.Required("object"), p.IsDryRun()
+	return func(c *call) (any, error) {
+		answer, err := c.Stats.Tier.GiveUp(c.Ctx, object, dryRun)
+		switch {
+		case errors.Is(err, tier.ErrUnknownObject):
+			return nil, httpcall.Refuse(http.StatusNotFound, "%v; 'polylog tier check' names the lost ones", err)
+		case errors.Is(err, tier.ErrSoundObject):
+			return nil, httpcall.Refuse(http.StatusConflict, "%v, so its records stay", err)
+		case errors.Is(err, tier.ErrUnjudged):
+			return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
+		}
+		return answer, err
 	}
 }
 
