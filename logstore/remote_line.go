@@ -24,8 +24,8 @@ const (
 	windowMax     = 2 * maxDownloads * object.BlockSize
 	quickDownload = 2 * time.Second
 	slowDownload  = 4 * time.Second
-	// When no download has got a byte for silentLine, the line is free for a window of others. A few
-	// objects that hang would otherwise hold up all.
+	// When no download has got a byte for silentLine, the line is free for a window of others. A
+	// few objects that hang would otherwise hold up all.
 	silentLine = 2 * time.Second
 	// smallDownload is the size up to which a download needs no room in the window.
 	smallDownload = 64 << 10

@@ -73,9 +73,9 @@ type timeSearch struct {
 	fail func(error)
 }
 
-// searchRemote runs the searches that may wait for the bucket, side by side. The caller has the turn
-// of startSearch, which it gives to local searches meanwhile. After one failure of the bucket, the
-// searches that have not begun get the same error at once.
+// searchRemote runs the searches that may wait for the bucket, side by side. The caller has the
+// turn of startSearch, which it gives to local searches meanwhile. After one failure of the bucket,
+// the searches that have not begun get the same error at once.
 func (c *call) searchRemote(searches []timeSearch) {
 	if len(searches) == 0 {
 		return

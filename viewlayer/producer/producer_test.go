@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -23,6 +25,8 @@ type shop struct {
 	p     *Producers
 	now   time.Time
 	sync  logstore.SyncPolicy // of the next start
+
+	bucket bucket.Bucket // of the next start
 }
 
 func newShop(t testing.TB) *shop {
@@ -39,7 +43,7 @@ func newShop(t testing.TB) *shop {
 
 func (s *shop) open() {
 	var err error
-	if s.store, err = logstore.Open(logstore.Options{Dir: "log", FS: s.fs, Sync: s.sync, SegmentBytes: 1 << 20}); err != nil {
+	if s.store, err = logstore.Open(logstore.Options{Dir: "log", FS: s.fs, Sync: s.sync, Bucket: s.bucket, SegmentBytes: 1 << 20}); err != nil {
 		s.t.Fatal(err)
 	}
 	if s.p, err = New(Options{Store: s.store, Now: func() time.Time { return s.now }}); err != nil {
@@ -364,6 +368,28 @@ func TestLocateEndsWithItsContext(t *testing.T) {
 	cancel()
 	if _, err := s.p.Locate(ctx, &Duplicate{Shard: s.sh}); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
+	}
+}
+
+func TestADuplicateDoesNotWaitForTheBucket(t *testing.T) {
+	t.Parallel()
+	s, faulty := newShop(t), buckettest.NewFaulty(buckettest.NewMemory())
+	s.bucket = faulty
+	s.crash()
+	id := s.newID()
+	for first := range int32(2) {
+		if _, _, err := s.produce(id, 0, first, 1, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, ok, err := s.store.Offload(t.Context(), s.sh, logstore.Offload{Before: 1, MinBytes: 1}); !ok {
+		t.Fatalf("nothing was moved: %v", err)
+	}
+	faulty.Set(buckettest.Fail)
+	for first, want := range []int64{-1, 1} {
+		if offset, duplicate, err := s.produce(id, 0, int32(first), 1, false); offset != want || !duplicate || err != nil {
+			t.Errorf("sequence %d: offset %d, duplicate %v, %v", first, offset, duplicate, err)
+		}
 	}
 }
 

@@ -87,7 +87,7 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 	return true
 }
 
-// resume repeats the stalled settlements, those of one queue in their order. It is a chore of the sweep.
+// resume repeats the stalled settlements, those of one queue in their order. The sweep calls it.
 func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 	if err := h.acting.take(ctx, h.v); err != nil {
 		return false, err

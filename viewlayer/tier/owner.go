@@ -47,7 +47,7 @@ type OwnerOptions struct {
 	Now              func() time.Time
 	Token            func() string // returns a random text
 	Logger           *logging.Logger
-	// After is time.After. If it is nil, a write that comes too soon for the bucket is not repeated.
+	// After is time.After. If it is nil, a write that comes too soon is not repeated.
 	After func(time.Duration) <-chan time.Time
 }
 

@@ -18,8 +18,8 @@ const (
 	requestLimit = 10 * time.Second
 	// transferStall is how long any other request may move nothing.
 	transferStall = 2 * time.Minute
-	// Google Cloud Storage and Cloudflare R2 take one write a second for a name. Another node may use
-	// the next second, so a write is tried more than twice.
+	// Google Cloud Storage and Cloudflare R2 take one write a second for a name. Another node may
+	// use the next second, so a write is tried more than twice.
 	rewritePause    = 1100 * time.Millisecond
 	rewriteAttempts = 3
 )

@@ -56,7 +56,7 @@ func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool,
 }
 
 // largest returns the partition with the most due bytes that no upload has taken, or nil. Large
-// objects move the most in a given time. A partition that is passed over grows until it is the largest.
+// objects move the most in a given time. A partition that is passed over grows until it wins.
 func (u *Uploader) largest(due []*duePartition) (found *duePartition) {
 	var most int64
 	for _, p := range due {

@@ -71,7 +71,7 @@ func (n *Node) snapshotInfo(at time.Time, bytes int64) *SnapshotInfo {
 	return &SnapshotInfo{at.UnixMilli(), max(n.Now().Sub(at).Milliseconds(), 0), bytes}
 }
 
-// Status asks the bucket who owns it, tries each kind of request, and returns all that this node knows.
+// Status asks the bucket who owns it, tries each kind of request, and adds what this node knows.
 func (n *Node) Status(ctx context.Context) Status {
 	trouble := n.Owner.Look(ctx)
 	known, totals := n.Owner.Status(), n.Owner.Totals()
