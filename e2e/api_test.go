@@ -1,8 +1,11 @@
 package e2e
 
 import (
+	"encoding/json"
 	"net"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +24,7 @@ import (
 func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s", "POLYLOG_TIER_URL=" + t.TempDir()}}).Nodes
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s", "POLYLOG_TIER_URL=" + t.TempDir(), "POLYLOG_TIER_OBJECT_MIN=1"}}).Nodes
 	a := newAPIClient(t, nodes)
 	for _, step := range []struct {
 		name string
@@ -39,7 +42,7 @@ func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
 	a.expectAllCalled()
 }
 
-func apiOperatesTheBucket(_ *testing.T, a apiClient, _ *harness.Broker) {
+func apiOperatesTheBucket(t *testing.T, a apiClient, b *harness.Broker) {
 	a.soonSays("GET tier", `"role":"owner"`, `"waiting_bytes":0`)
 	a.says(204, "POST tier/adopt?force=false")
 	a.says(200, "POST tier/snapshot", `"kind":"snapshot"`)
@@ -48,6 +51,19 @@ func apiOperatesTheBucket(_ *testing.T, a apiClient, _ *harness.Broker) {
 	a.soonSays("GET tier/job", `"kind":"check"`, `"done":true`, `"lost":0`, `"snapshot":{`)
 	a.says(204, "DELETE tier/job?id=another")
 	a.says(204, "DELETE tier/job")
+
+	a.says(201, "PUT topics/%2F/tiered?setting=remote.storage.enable=true&setting=local.retention.ms=0")
+	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "tiered", Value: []byte("lost")})
+	awaitRemote(t, b, "tiered")
+	var status struct{ URL string }
+	must(t, json.Unmarshal([]byte(a.says(200, "GET tier")), &status))
+	objects, err := filepath.Glob(filepath.Join(status.URL, "*", "objects", "*"))
+	must(t, err)
+	lost := objects[len(objects)-1] // an upload that a sweep has overtaken leaves an earlier one
+	must(t, os.Remove(lost))
+	giveUp := "POST tier/give-up?object=" + url.QueryEscape(strings.TrimPrefix(lost, status.URL+"/"))
+	a.soonSays(giveUp+"&dry_run=true", `"missing":true`, `"topic":"tiered"`, `"count":1`, `"dry_run":true`)
+	a.soonSays(giveUp, `"count":1`, `"dry_run":false`)
 }
 
 func apiChangesTopics(t *testing.T, a apiClient, b *harness.Broker) {
