@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -44,6 +45,33 @@ func lockDirectory(dir string) (io.Closer, error) {
 	}
 	return lock, nil
 }
+
+// lockOrderForReading is lockDirectory for a directory with a log, and creates nothing. The caller
+// takes the log's own lock.
+func lockOrderForReading(dir string) (io.Closer, error) {
+	if err := logstore.CheckHoldsLog(dir); err != nil {
+		return nil, err
+	}
+	return dryfs.New().Lock(filepath.Join(OrderDir(dir), lockFile))
+}
+
+// LockForReading keeps brokers out of a directory with a log, and writes nothing. The error matches
+// vfs.ErrLocked if one has the directory.
+func LockForReading(dir string) (io.Closer, error) {
+	order, err := lockOrderForReading(dir)
+	if err != nil {
+		return nil, err
+	}
+	log, err := logstore.Lock(dryfs.New(), dir)
+	if err != nil {
+		return nil, errors.Join(err, order.Close())
+	}
+	return locks{order, log}, nil
+}
+
+type locks struct{ order, log io.Closer }
+
+func (l locks) Close() error { return errors.Join(l.log.Close(), l.order.Close()) }
 
 // home says where a data directory belongs. It repeats what the log knows, because it is needed
 // before the embedded server starts, and also when the log is damaged.

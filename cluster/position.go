@@ -84,6 +84,13 @@ func (at *position) exceeds(writers map[string][]byte) bool {
 	return false
 }
 
+// IsAttached reports whether a log follows a cluster's replicated log, which Detach would end.
+func IsAttached(s *logstore.Store) bool {
+	_, follows := s.Get(identityKey)
+	_, isDetached := s.Get(detachedKey)
+	return follows && !isDetached
+}
+
 // Detach must be called before a log that was opened without a cluster is changed. It reports
 // whether the log is a cluster's, and marks such a log so that it never follows its order again.
 // It fails with vfs.ErrLocked if a starting node has the directory.

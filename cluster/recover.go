@@ -9,8 +9,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // Survivor is the data directory of a stopped node, or a backup, with which a new order can begin.
@@ -37,17 +37,13 @@ type Survivor struct {
 
 var errUnfinished = errors.New("it holds an unfinished copy of another log")
 
-// Examine locks a directory and finds out how far it has come. It leaves the content as it is.
+// ErrNoOrder is the error of Examine for the log of a single node.
+var ErrNoOrder = errors.New("its log follows no replicated log, so a cluster can begin with it as it is")
+
+// Examine locks a directory and finds out how far it has come. It writes nothing.
 func Examine(dir string) (_ *Survivor, err error) {
-	if err := logstore.CheckHoldsLog(dir); err != nil {
-		return nil, err
-	}
-	// The lock would leave a folder, and a restore does not go on in a directory that has it.
-	if unfinished, _ := logstore.Unfinished(nil, dir); unfinished {
-		return nil, errUnfinished
-	}
 	s := &Survivor{Dir: dir}
-	if s.lock, err = lockDirectory(dir); err != nil {
+	if s.lock, err = lockOrderForReading(dir); err != nil {
 		return nil, err
 	}
 	if err := s.examine(); err != nil {
@@ -61,13 +57,13 @@ func (s *Survivor) examine() error {
 	if err != nil {
 		return err
 	}
-	switch s.at, err = look(logstore.Options{Dir: s.Dir, Offline: true}); {
+	switch s.at, err = look(logstore.Options{Dir: s.Dir, FS: dryfs.New(), Offline: true, CleanRate: 1}); {
 	case err != nil:
 		return err
 	case s.at.unfinished:
 		return errUnfinished
 	case s.at.identity == "":
-		return errors.New("its log follows no replicated log, so a cluster can begin with it as it is")
+		return ErrNoOrder
 	}
 	s.Node, s.Order, s.Detached = cmp.Or(h.Node, s.at.roster.nodeOf(h.server)), s.at.identity, s.at.detached != 0
 	s.Members = slices.Sorted(maps.Keys(s.at.roster.members))
@@ -76,7 +72,7 @@ func (s *Survivor) examine() error {
 		return nil
 	}
 	end, _ := s.replica.split(cmp.Or(s.at.detached, s.at.last))
-	s.bodies, err = openBodyStore(bodyStoreOptions{fs: vfs.OS, dir: bodiesDir(s.Dir), identity: s.Order, warnf: func(string, ...any) {}})
+	s.bodies, err = openBodyStore(bodyStoreOptions{fs: dryfs.New(), dir: bodiesDir(s.Dir), identity: s.Order, warnf: func(string, ...any) {}})
 	if err != nil {
 		return err
 	}
@@ -147,6 +143,9 @@ func Furthest(all []*Survivor) (*Survivor, error) {
 // that follows no order, like a single node's. It returns the folder to which the copy of the old
 // order went, if there was one. After a crash it can be done again.
 func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
+	if err := s.lockForWriting(); err != nil {
+		return "", err
+	}
 	if s.replica != nil {
 		if err := s.takeIn(ctx); err != nil {
 			return "", fmt.Errorf("applying the rest of the replicated log: %w", err)
@@ -159,6 +158,20 @@ func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 		return "", err
 	}
 	return aside, endOrder(ctx, logstore.Options{Dir: s.Dir, Offline: true})
+}
+
+// lockForWriting replaces the lock of Examine, which a directory without a lock file lacks.
+func (s *Survivor) lockForWriting() error {
+	err := s.lock.Close()
+	s.lock = io.NopCloser(nil)
+	if err != nil {
+		return err
+	}
+	lock, err := lockDirectory(s.Dir)
+	if err == nil {
+		s.lock = lock
+	}
+	return err
 }
 
 // endOrder removes the order's identity and members from a log, and ends all epochs. Epochs go on

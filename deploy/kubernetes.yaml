@@ -128,6 +128,8 @@ spec:
               value: $(POLYLOG_NODE).$(NODES):9092
             - name: POLYLOG_MQTT_LISTEN
               value: ":1883"
+            # A rollback to one node must not split the broker.
+            - {name: POLYLOG_CLUSTER_SERVE_ALONE, value: "false"}
             - name: POLYLOG_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: "polylog", key: cluster-secret}}
             - name: POLYLOG_USERS
@@ -144,12 +146,12 @@ spec:
             - {name: mqtt, containerPort: 1883}
           # /healthz also answers 200 while a node catches up or waits for a majority.
           startupProbe:
-            httpGet: {path: /healthz, port: 15672}
+            httpGet: {path: "/healthz?damage=ignore", port: 15672}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 300
           livenessProbe:
-            httpGet: {path: /healthz, port: 15672}
+            httpGet: {path: "/healthz?damage=ignore", port: 15672}
             timeoutSeconds: 5
           readinessProbe:
             httpGet: {path: /readyz, port: 15672}

@@ -91,6 +91,9 @@ func TestASingleNodeTellsOfDamageAndTheRepairNamesTheQueue(t *testing.T) {
 	if status, text := answerOf(b, "/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(text, "check -repair") {
 		t.Errorf("/healthz says %d %s", status, text)
 	}
+	if status, text := answerOf(b, "/healthz?damage=ignore"); status != http.StatusOK {
+		t.Errorf("the liveness probe gets %d %s", status, text)
+	}
 	awaitAPI(t, b, "overview", `"kind":"damage"`, "check -repair")
 	must(t, b.Ready())
 	if !regexp.MustCompile(`"level":"error".*log is damaged`).MatchString(b.Log()) {

@@ -65,6 +65,10 @@ func TestMistakeOfServingADirectoryAlone(t *testing.T) {
 	c, load := busyCluster(t)
 	b := c.Nodes[2]
 	must(t, b.Stop())
+	line := []string{"serve", "--data", b.Dir, "--set", "cluster.serve_alone=false", "--amqp", "127.0.0.1:0", "--kafka", "", "--mqtt", "", "--http", ""}
+	if out, status := runCommand(t, harness.Command{Args: line}); status != 1 || !strings.Contains(out, "belongs to a cluster") {
+		t.Fatalf("with cluster.serve_alone off, the start ends with %d:\n%s", status, out)
+	}
 	alone := harness.Start(t, harness.Options{Alone: true, Dir: b.Dir})
 	bodies := publishAndHold(t, alone)
 	if !strings.Contains(alone.Log(), "is served alone") {

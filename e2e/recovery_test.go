@@ -113,6 +113,10 @@ func (o *operator) execute(b *harness.Broker, command string) (out string, statu
 	if args[0] == "polylog" {
 		return runCommand(o.t, harness.Command{Args: args[1:], Env: []string{httpSecretEnv}})
 	}
+	if args[0] == "install" { // the brokers have the test's user
+		must(o.t, os.Mkdir(b.Dir, 0o700))
+		return "", 0
+	}
 	must(o.t, runFileCommand(args...))
 	return "", 0
 }
@@ -200,6 +204,8 @@ func TestManualRestoresASingleNode(t *testing.T) {
 	o.fails(b, "polylog cluster recover /var/lib/polylog", "stop all nodes first")
 	publishConfirmed(t, dialAMQP(t, b), "kept", "after the backup")
 	lost := registerSchema(t, b, "lost")
+	o.fails(b, "polylog restore -data /var/lib/polylog /backup/polylog", "is not empty")
+	o.fails(b, "polylog restore -data /backup/polylog.new /var/lib/polylog", "is in use")
 	o.follow("Restore a single node")
 	wantKept(t, b, bodies)
 	fresh := wantFreshSchemaID(t, b, lost)
@@ -220,6 +226,47 @@ func TestAPlainCopyGivesOutNoSchemaIDAgain(t *testing.T) {
 	}
 	must(t, errors.Join(b.Stop(), os.RemoveAll(b.Dir), os.CopyFS(b.Dir, os.DirFS(copied)), b.Begin(), b.AwaitReady()))
 	wantFreshSchemaID(t, b, 1)
+}
+
+func TestBrokerDoesNotStartEmptyAboveABackup(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
+	o := newOperator(t, b)
+	o.follow("Make a backup")
+	must(t, errors.Join(b.Stop(), os.RemoveAll(b.Dir), os.Mkdir(b.Dir, 0o700), os.Rename(o.backup, filepath.Join(b.Dir, "polylog"))))
+	wantRefusal(t, b, filepath.Join(b.Dir, "polylog")+" holds a backup")
+}
+
+// listFiles describes all that is in a directory.
+func listFiles(t *testing.T, dir string) (all []string) {
+	must(t, filepath.Walk(dir, func(name string, info os.FileInfo, err error) error {
+		if err == nil {
+			all = append(all, fmt.Sprint(name, " ", info.Size(), " ", info.ModTime().UnixNano()))
+		}
+		return err
+	}))
+	return all
+}
+
+// The whole directory of a killed node has entries that only its replica holds.
+func TestLookingChangesNothingAndAKilledNodesDirectoryIsABackup(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	c := harness.StartCluster(t, harness.ClusterOptions{})
+	b := c.Nodes[2]
+	bodies := publishAndHold(t, b)
+	for _, n := range c.Nodes {
+		must(t, n.Kill())
+	}
+	o, before := newOperator(t, c.Nodes...), listFiles(t, b.Dir)
+	o.run(b, "polylog cluster recover /var/lib/polylog")
+	o.run(b, "polylog check /var/lib/polylog")
+	if after := listFiles(t, b.Dir); !slices.Equal(before, after) {
+		t.Errorf("the files were\n%s\nand are\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
+	}
+	must(t, errors.Join(os.Rename(b.Dir, o.backup), os.Mkdir(b.Dir, 0o700)))
+	o.follow("Restore a cluster")
+	wantKept(t, c.Nodes[0], bodies)
 }
 
 func TestManualRecoversFromTwoLostDisks(t *testing.T) {

@@ -32,7 +32,7 @@ var importRules = []importRule{
 	{".", []string{"gateway/cli"}},
 	{"e2e", []string{"."}},
 	{"outbox", nil}, // a module of its own, which must not pull in the broker
-	{"gateway", []string{"gateway/internal/s3", "protocols", "viewlayer", "cluster", "logstore"}},
+	{"gateway", []string{"gateway/internal/s3", "internal", "protocols", "viewlayer", "cluster", "logstore"}},
 	{"gateway/internal/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
@@ -61,7 +61,8 @@ var importRules = []importRule{
 	{"viewlayer/group", []string{"viewlayer/producer", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/session", []string{"viewlayer/access", "viewlayer/publish", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
-	{"cluster", []string{"logstore"}},
+	{"cluster", []string{"internal", "logstore"}},
+	{"internal", []string{"logstore/vfs", "logstore/seed"}},
 	{"logstore", []string{"logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},

@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 // withDirectoryAdvice adds the remedy to an error that says that the data directory cannot be used.
@@ -44,6 +47,11 @@ func lockedError(dir string) error {
 
 // detach takes a cluster's log out of its order, before a single node writes to it.
 func (g *Gateway) detach(ctx context.Context, dir string) error {
+	if !g.opts.Config.Cluster.ServeAlone && cluster.IsAttached(g.store) {
+		return fmt.Errorf("the log in %s belongs to a cluster, which would never get what clients do here: start with the cluster.* "+
+			"settings. If that cluster is gone for good, run 'polylog cluster recover -apply' on the directory, "+
+			"or set cluster.serve_alone", dir)
+	}
 	wasClustered, err := cluster.Detach(ctx, g.store, dir)
 	if err != nil {
 		return g.openError(dir, err)
@@ -52,6 +60,27 @@ func (g *Gateway) detach(ctx context.Context, dir string) error {
 		g.log.Warn("the log of a cluster is served alone, and what clients do here never reaches that cluster. "+
 			"If that is a mistake, start again with the cluster.* settings: the node then sets this log aside "+
 			"and copies another node's", zap.String("dir", dir))
+	}
+	return nil
+}
+
+// checkNotAboveALog refuses to begin an empty log above a backup. `cp -R` puts a backup one folder too
+// deep if the data directory exists. Any other log there may be another broker's, and is only named.
+func checkNotAboveALog(dir string, log *zap.Logger) error {
+	if logstore.CheckHoldsLog(dir) == nil {
+		return nil
+	}
+	entries, _ := os.ReadDir(dir) // the log reports a directory that cannot be read
+	for _, e := range entries {
+		below := filepath.Join(dir, e.Name())
+		if !e.IsDir() || strings.HasPrefix(e.Name(), "aside-") || logstore.CheckHoldsLog(below) != nil {
+			continue
+		}
+		if restored.IsMarked(below) {
+			return fmt.Errorf("the data directory %s has no log, but %s holds a backup: move that folder out of it, "+
+				"and to restore it run 'polylog restore'", dir, below)
+		}
+		log.Warn("the data directory has no log, but a folder in it has one that is not served", zap.String("folder", below))
 	}
 	return nil
 }

@@ -20,6 +20,9 @@ const anewPause = time.Second
 // when it was declared gone, cannot follow the order any more, or could not write to its disk. If
 // its NATS server cannot be stopped, Serve fails without closing the node, and the process must exit.
 func Serve(ctx context.Context, o Options) error {
+	if err := checkNotAboveALog(o.Config.Data, o.Log); err != nil {
+		return startError(err)
+	}
 	if !o.Config.Clustered() {
 		g, err := New(ctx, o)
 		if err != nil && ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {

@@ -2,3 +2,6 @@
 # After a change, run: systemctl restart polylog
 log:
   level: info
+cluster:
+  # A node that has lost its cluster's settings then refuses to start, instead of splitting the broker.
+  serve_alone: false

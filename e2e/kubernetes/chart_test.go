@@ -113,6 +113,14 @@ func TestChartRefusesAnonymousClientsByDefault(t *testing.T) {
 	}
 }
 
+func TestChartsSingleNodeRefusesTheLogOfACluster(t *testing.T) {
+	objects, err := render(t, "replicas: 1")
+	must(t, err)
+	if settings(t, objects).Cluster.ServeAlone {
+		t.Error("a rollback to one node would split the broker")
+	}
+}
+
 func TestChartWithEveryOption(t *testing.T) {
 	objects, err := render(t, `
 replicas: 5

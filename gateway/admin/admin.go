@@ -31,6 +31,8 @@ type Options struct {
 	Connections int
 	// Health returns why the process should be restarted, or nil.
 	Health func() error
+	// Live is Health without what a restart does not mend. It answers /healthz?damage=ignore; nil: Health does.
+	Live func() error
 	// Ready returns why no clients should be sent here now, or nil.
 	Ready func() error
 	Pprof bool
@@ -72,7 +74,7 @@ func Start(ln net.Listener, o Options) *Server {
 	mux := http.NewServeMux()
 	page.Handle(mux, bounded(writeTimeout, index(o)))
 	mux.Handle("GET /metrics", bounded(writeTimeout, o.Metrics.ServeHTTP))
-	mux.Handle("GET /healthz", bounded(writeTimeout, answer(o.Health)))
+	mux.Handle("GET /healthz", bounded(writeTimeout, answerHealth(o)))
 	mux.Handle("GET /readyz", bounded(writeTimeout, answer(o.Ready)))
 	if o.ObjectMetrics != nil {
 		mux.Handle("GET /metrics/per-object", bounded(writeTimeout, o.ObjectMetrics))
@@ -160,6 +162,17 @@ func answer(why func() error) http.HandlerFunc {
 			return
 		}
 		fmt.Fprintln(w, "ok") // the client is gone
+	}
+}
+
+// answerHealth takes a query and not a path of its own, so that a probe also works with older releases.
+func answerHealth(o Options) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if o.Live != nil && r.URL.Query().Get("damage") == "ignore" {
+			answer(o.Live)(w, r)
+		} else {
+			answer(o.Health)(w, r)
+		}
 	}
 }
 

@@ -27,8 +27,7 @@ that of its whole cluster.
 The broker must have http.secret set. The command takes that secret from -secret or the
 environment variable POLYLOG_HTTP_SECRET.
 
-To restore a single node, make a copy of DIR its data directory. For a cluster, see
-'polylog cluster recover -h'.
+'polylog restore' makes a data directory from DIR.
 
 The exit status is 1 if there is no backup, or if its node had no majority and may have been behind.`,
 		Run: runBackup,

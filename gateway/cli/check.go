@@ -9,6 +9,7 @@ import (
 	"io"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -79,6 +80,10 @@ func (c *logCheck) run(ctx context.Context, repair bool) (err error) {
 	if c.found.OK() || !repair {
 		return nil
 	}
+	return keepingOwner(c.dir, func() error { return c.repair(ctx) })
+}
+
+func (c *logCheck) repair(ctx context.Context) error {
 	// The rate keeps cleaning from beginning anything: what is repaired should be seen as the repair left it.
 	s, err := logstore.Open(logstore.Options{Dir: c.dir, Repair: true, Offline: true, CleanRate: 1})
 	if err != nil {
@@ -113,7 +118,7 @@ func (c *logCheck) print(write func(w io.Writer)) error {
 func (c *logCheck) check(ctx context.Context) (*logstore.Report, error) {
 	p := c.env.progress("checking " + c.dir)
 	defer p.end()
-	return logstore.Check(ctx, nil, c.dir, p.show)
+	return logstore.Check(ctx, dryfs.New(), c.dir, p.show)
 }
 
 // writeJSON prints the report; after a repair, both reports and what was done between them.

@@ -20,8 +20,8 @@ func recoverCommand() Command {
 		Name: "recover", Summary: "begin a new replicated log with the furthest log, after a majority was lost",
 		Usage: `polylog cluster recover [-apply] DIR...
 
-The way back when a majority of the disks is lost for good, or when a backup is restored. Each DIR
-is the data directory of a stopped node, or a backup.
+The way back when a majority of the disks is lost for good. Each DIR is the data directory of a
+stopped node, or a backup.
 
   1. Stop all nodes.
   2. Run the command on the directories that are left, together or on each machine. It shows their
@@ -65,10 +65,13 @@ func runRecover(ctx context.Context, env Env, args []string) int {
 			"  polylog cluster recover -apply %s\n", best.Dir)
 		return ExitOK
 	}
-	if err := restored.Mark(best.Dir); err != nil {
-		return env.Failed(err)
-	}
-	aside, err := best.Recover(ctx)
+	var aside string
+	err = keepingOwner(best.Dir, func() (err error) {
+		if err = restored.Mark(best.Dir); err == nil {
+			aside, err = best.Recover(ctx)
+		}
+		return err
+	})
 	if err != nil {
 		return env.Failed(fmt.Errorf("%s: %w", best.Dir, err))
 	}

@@ -24,6 +24,7 @@ func commands() []Command {
 		clusterCommand(),
 		checkCommand(),
 		backupCommand(),
+		restoreCommand(),
 		tierCommand(),
 		benchCommand(),
 		completionCommand(),

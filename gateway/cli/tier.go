@@ -28,7 +28,7 @@ func tierCommand() Command {
 			for _, c := range tierCalls() {
 				table = append(table, c.command())
 			}
-			return Dispatch(ctx, env, append(table, restoreCommand()), args)
+			return Dispatch(ctx, env, append(table, tierRestoreCommand()), args)
 		},
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
-func restoreCommand() Command {
+func tierRestoreCommand() Command {
 	return Command{
 		Name: "restore", Summary: "make a data directory from the newest snapshot in the bucket",
 		Usage: `polylog tier restore [flags] DIR
@@ -35,11 +35,11 @@ The command reads the tier.* settings as serve does, and changes nothing in the 
   2. Run the command on one node, with its data directory as DIR.
   3. Start all nodes. In a cluster, the others copy the restored log.
   4. Run 'polylog tier adopt'. Until then the broker only reads the bucket.`,
-		Run: runRestore,
+		Run: runTierRestore,
 	}
 }
 
-func runRestore(ctx context.Context, env Env, args []string) int {
+func runTierRestore(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
 	var s settings
 	s.addGeneralTo(fs)
@@ -91,7 +91,7 @@ func runRestore(ctx context.Context, env Env, args []string) int {
 	default:
 		var chosen *tier.Snapshot
 		if chosen, err = chooseSnapshot(env.Stdout, found, *number); err == nil {
-			err = restore(ctx, env, b, chosen, given[0])
+			err = keepingOwner(given[0], func() error { return restore(ctx, env, b, chosen, given[0]) })
 		}
 	}
 	if err != nil {

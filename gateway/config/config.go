@@ -63,6 +63,7 @@ type Cluster struct {
 	BacklogBytes int64
 	GoneAfter    time.Duration
 	Bodies       bool
+	ServeAlone   bool
 	TLS          ClusterTLS
 }
 
@@ -266,7 +267,7 @@ func Default() *Config {
 	return &Config{
 		Data:    "data",
 		Node:    "polylog",
-		Cluster: Cluster{Name: "polylog", Replicas: 3, StreamBytes: 8 << 30, BacklogBytes: 1 << 30, GoneAfter: 10 * time.Second, Bodies: true},
+		Cluster: Cluster{Name: "polylog", Replicas: 3, StreamBytes: 8 << 30, BacklogBytes: 1 << 30, GoneAfter: 10 * time.Second, Bodies: true, ServeAlone: true},
 		Log:     Log{Level: "info", Format: "auto"},
 		Sync:    Sync{Policy: logstore.SyncAlways, Interval: 100 * time.Millisecond},
 		Storage: Storage{SegmentBytes: 128 << 20, CheckpointBytes: 32 << 20, CleanRate: 64 << 20, OpenFiles: 256, ScrubRate: 2 << 20, DiskTimeout: 8 * time.Second},

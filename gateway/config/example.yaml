@@ -71,6 +71,10 @@ cluster:
   # replicated log. It has no effect with cluster.nats, or until all members are upgraded.
   # Allowed: true, false.
   bodies: true
+  # Whether a node without cluster.listen and cluster.nats may serve a log that belongs to a cluster. That
+  # cluster never gets what the node confirms meanwhile. The Helm chart and the package turn it off.
+  # Allowed: true, false.
+  serve_alone: true
   # How long a node may be silent before it is declared gone. Its unacknowledged messages are then requeued, and
   # its exclusive and auto-delete queues are deleted.
   # Allowed: 1s to 1h.

@@ -61,6 +61,8 @@ func (c *Config) settings() []setting {
 			"How much of the replicated log is kept for an offline node. A node that has missed more copies another node's log when it returns."},
 		{"cluster.bodies", yes{&c.Cluster.Bodies},
 			"Whether this node sends large batches to the other nodes directly, so that only their names pass through the replicated log. It has no effect with cluster.nats, or until all members are upgraded."},
+		{"cluster.serve_alone", yes{&c.Cluster.ServeAlone},
+			"Whether a node without cluster.listen and cluster.nats may serve a log that belongs to a cluster. That cluster never gets what the node confirms meanwhile. The Helm chart and the package turn it off."},
 		{"cluster.gone_after", duration{to: &c.Cluster.GoneAfter, min: time.Second, max: time.Hour},
 			"How long a node may be silent before it is declared gone. Its unacknowledged messages are then requeued, and its exclusive and auto-delete queues are deleted."},
 

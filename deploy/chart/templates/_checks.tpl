@@ -18,7 +18,7 @@
 {{- $secret := "it belongs in the Secret; see existingSecret" }}
 {{- $owned := dict "data" "the chart sets it" "node" "the chart sets it" "users" $secret "cluster.secret" $secret
   "cluster.listen" "the chart sets it" "cluster.advertise" "the chart sets it" "cluster.seeds" "the chart sets it"
-  "cluster.nats" "the chart uses the embedded NATS server"
+  "cluster.serve_alone" "the chart sets it" "cluster.nats" "the chart uses the embedded NATS server"
   "kafka.advertise" "use kafka.external.address" "kafka.advertise_tls" "use kafka.external.address"
   "tls.cert" "use tls.secretName" "tls.key" "use tls.secretName"
   "tier.secret_key" "set POLYLOG_TIER_SECRET_KEY from a Secret in extraEnv"

@@ -56,6 +56,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             {{- end }}
             {{- include "polylog.env" . | nindent 12 }}
+            # A rollback to one node must not split the broker.
+            - {name: POLYLOG_CLUSTER_SERVE_ALONE, value: "false"}
             - name: POLYLOG_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: {{ include "polylog.secret" . | quote }}, key: cluster-secret}}
             - name: POLYLOG_USERS
@@ -72,12 +74,12 @@ spec:
             {{- end }}
           # /healthz also answers 200 while a node catches up or waits for a majority.
           startupProbe:
-            httpGet: {path: /healthz, port: {{ $listeners.http.port }}}
+            httpGet: {path: "/healthz?damage=ignore", port: {{ $listeners.http.port }}}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 300
           livenessProbe:
-            httpGet: {path: /healthz, port: {{ $listeners.http.port }}}
+            httpGet: {path: "/healthz?damage=ignore", port: {{ $listeners.http.port }}}
             timeoutSeconds: 5
           readinessProbe:
             httpGet: {path: /readyz, port: {{ $listeners.http.port }}}

@@ -18,8 +18,11 @@ const markName = "restored"
 
 // Mark marks a directory, durably.
 func Mark(dir string) error {
-	err := os.WriteFile(filepath.Join(dir, markName), nil, 0o600)
+	f, err := os.OpenFile(filepath.Join(dir, markName), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // it follows no link
 	if err == nil {
+		err = f.Close()
+	}
+	if err == nil || errors.Is(err, fs.ErrExist) {
 		err = vfs.OS.SyncDir(dir)
 	}
 	if err != nil {

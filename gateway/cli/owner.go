@@ -1,0 +1,47 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+)
+
+// keepingOwner runs a function that writes into a data directory. If root runs it in another user's
+// directory, that user gets the new files, also after a failure: the broker could not open them otherwise.
+func keepingOwner(dir string, write func() error) error {
+	info, err := os.Stat(dir)
+	if err != nil || os.Geteuid() != 0 || ownerOf(info).Uid == 0 {
+		return write()
+	}
+	err = write()
+	if failed := giveAway(dir, ownerOf(info)); failed != nil {
+		return errors.Join(err, fmt.Errorf("giving the files in %s to its owner: %w", dir, failed))
+	}
+	return err
+}
+
+func ownerOf(info fs.FileInfo) *syscall.Stat_t { return info.Sys().(*syscall.Stat_t) }
+
+// giveAway changes the owner of root's files. The directory's owner could have linked other files of
+// root there, so it follows no symbolic link, and leaves files with several names alone.
+func giveAway(dir string, to *syscall.Stat_t) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close() // it was only read
+	return fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		} else if name == "lost+found" {
+			return fs.SkipDir
+		}
+		info, err := root.Lstat(name)
+		if err != nil || ownerOf(info).Uid != 0 || !info.IsDir() && ownerOf(info).Nlink > 1 {
+			return err
+		}
+		return root.Lchown(name, int(to.Uid), int(to.Gid))
+	})
+}

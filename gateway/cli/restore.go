@@ -1,0 +1,168 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+func restoreCommand() Command {
+	return Command{
+		Name: "restore", Summary: "make a data directory from a backup",
+		Usage: `polylog restore [flags] BACKUP
+
+Copies the directory BACKUP to the data directory, verifies the copy, and makes it ready for a
+start. BACKUP is what 'polylog backup' has written, or the directory of a stopped node. It stays as
+it is. What the broker confirmed after the backup is lost.
+
+  1. Stop all nodes, and move their data directories away.
+  2. Run the command on one node. Its data directory must be new or empty.
+  3. Start all nodes. In a cluster, the others copy the restored log.
+
+The command finds the data directory as serve does. If it is interrupted, empty that directory and
+run it again.`,
+		Run: runRestore,
+	}
+}
+
+func runRestore(ctx context.Context, env Env, args []string) int {
+	fs := env.Flags()
+	var s settings
+	s.addGeneralTo(fs)
+	fs.Func("data", "restore into `DIR`", func(dir string) error {
+		s.flags = append(s.flags, config.Override{Key: "data", Value: dir, From: "-data"})
+		return nil
+	})
+	given, code, ok := env.parseMixed(fs, args)
+	if !ok {
+		return code
+	}
+	if len(given) != 1 {
+		return env.Misused("name one backup, got %d; the data directory follows -data", len(given))
+	}
+	c, code := s.load(env)
+	if c == nil {
+		return code
+	}
+	if err := checkNew(c.Data); err != nil {
+		return env.Failed(err)
+	}
+	if err := keepingOwner(c.Data, func() error { return restoreBackup(ctx, env, given[0], c.Data) }); err != nil {
+		return env.Failed(err)
+	}
+	if c.Tier.URL != "" {
+		fmt.Fprintln(env.Stdout, "The broker only reads its bucket until you run 'polylog tier adopt'.")
+	}
+	return ExitOK
+}
+
+func restoreBackup(ctx context.Context, env Env, backup, dir string) error {
+	// The lock keeps a broker from changing the backup while it is copied.
+	source, err := cluster.LockForReading(backup)
+	if errors.Is(err, vfs.ErrLocked) {
+		return fmt.Errorf("%s is in use: stop its broker, or copy it with 'polylog backup'", backup)
+	} else if err != nil {
+		return err
+	}
+	defer source.Close() // it only releases the lock
+	if unfinished, _ := logstore.Unfinished(nil, backup); unfinished {
+		return fmt.Errorf("%s is an unfinished copy of a log, and no backup", backup)
+	}
+	err = logstore.RestoreCopy(dir, func() error {
+		if err := copyDataDirectory(ctx, env, backup, dir); err != nil {
+			return err
+		}
+		return restored.Mark(dir)
+	})
+	if err != nil {
+		return fmt.Errorf("%w; empty %s, and run the command again", err, dir)
+	}
+	switch report, err := (&logCheck{env: env, dir: dir}).check(ctx); {
+	case err != nil:
+		return fmt.Errorf("%w; empty %s, and run the command again", err, dir)
+	case !report.OK():
+		return fmt.Errorf("the backup is damaged. Restore another one, or run 'polylog check -repair %[1]s', "+
+			"and for a cluster then 'polylog cluster recover -apply %[1]s'", dir)
+	}
+	start := "start all nodes, the others with empty data directories"
+	if err := beginOrder(ctx, dir); errors.Is(err, cluster.ErrNoOrder) {
+		start = "start the broker"
+	} else if err != nil {
+		return fmt.Errorf("%w; empty %s, and run the command again", err, dir)
+	}
+	fmt.Fprintf(env.Stdout, "%s has the backup, and is verified.\nNext: %s.\n", dir, start)
+	return nil
+}
+
+// copyDataDirectory copies a log and its node's replica durably. It leaves out what was set aside.
+func copyDataDirectory(ctx context.Context, env Env, from, to string) error {
+	target, err := os.Stat(to)
+	if err != nil {
+		return err
+	}
+	source, folders, sizes, total := os.DirFS(from), []string{"."}, map[string]int64{}, int64(0)
+	err = fs.WalkDir(source, ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || name == "." {
+			return err
+		}
+		info, err := e.Info()
+		switch {
+		case err != nil:
+			return err
+		case e.IsDir() && (name == "lost+found" || strings.HasPrefix(name, "aside-") || os.SameFile(info, target)):
+			return fs.SkipDir
+		case e.IsDir():
+			folders = append(folders, name)
+			return os.MkdirAll(filepath.Join(to, name), 0o700)
+		case !info.Mode().IsRegular():
+			return fmt.Errorf("%s is neither a file nor a directory", filepath.Join(from, name))
+		case !logstore.HoldsNoData(name):
+			sizes[name], total = info.Size(), total+info.Size()
+		}
+		return nil
+	})
+	p, done := env.progress("copying "+from), int64(0)
+	defer p.end()
+	for name, size := range sizes {
+		if err = errors.Join(err, ctx.Err()); err == nil {
+			err = copyFile(filepath.Join(from, name), filepath.Join(to, name))
+			done += size
+			p.show(done, total)
+		}
+	}
+	for _, name := range folders {
+		if err == nil {
+			err = vfs.OS.SyncDir(filepath.Join(to, name))
+		}
+	}
+	return err
+}
+
+// copyFile follows no link, because root may run it among the files of another user.
+func copyFile(from, to string) error {
+	source, err := os.OpenFile(from, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	defer source.Close() // it was only read
+	target, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|syscall.O_NOFOLLOW, 0o600)
+	if err != nil {
+		return err
+	}
+	if _, err = io.Copy(target, source); err == nil {
+		err = target.Sync()
+	}
+	return errors.Join(err, target.Close())
+}
