@@ -27,6 +27,8 @@ type connection struct {
 	// owner is unique among all connections of all nodes. Exclusive queues belong to it.
 	owner string
 
+	streamed atomic.Int64 // see ledger
+
 	early   []byte // was read before the connection was handed over
 	in      *stream.Reader
 	arrived timing.Instant // of the last read, which completed the frame that is being handled

@@ -7,6 +7,7 @@ import (
 	"math"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -287,7 +288,7 @@ func TestOneRangeSettlesTheMessagesOfSeveralLinks(t *testing.T) {
 
 func TestLedgerFindsIDsAcrossTheWrap(t *testing.T) {
 	t.Parallel()
-	g, links := ledger{sent: 3<<32 - 2}, make([]consumer, 4)
+	g, links := ledger{sent: 3<<32 - 2, streamed: new(atomic.Int64)}, make([]consumer, 4)
 	for i := range links {
 		g.nextID()
 		g.enter(unsettled{consumer: &links[i]}, math.MaxInt)

@@ -105,7 +105,7 @@ func (s *session) takeUnsettled(first, last uint32) ([]unsettled, error) {
 		return entries, raise(wire.PreconditionFailed, "a message that it settles has already gone back to its queue")
 	case g.overflown:
 		return entries, sessionError{raise(wire.ResourceLimitExceeded,
-			"a transaction cannot settle the messages of a session that has left more than %d unsettled", s.c.srv.limits.UnackedMax)}
+			"a transaction cannot settle the messages of a connection that has left more than %d of streams unsettled", s.c.srv.limits.UnackedMax)}
 	}
 	return entries, nil
 }

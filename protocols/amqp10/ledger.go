@@ -3,6 +3,7 @@ package amqp10
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -23,6 +24,8 @@ type ledger struct {
 	sent    int64       // deliveries so far; a delivery id is the low half of such a number
 	entries []unsettled // ascending; those that were taken have only their number
 	taken   int
+	// streamed counts the messages of streams in all ledgers of the connection.
+	streamed *atomic.Int64
 	// overflown says that a stream's message was not entered, because too many were unsettled.
 	overflown bool
 	returned  []numbers // that the broker has taken back; ascending and apart
@@ -44,9 +47,10 @@ func (g *ledger) nextID() uint32 {
 }
 
 // enter adds the delivery that got the last id. A stream's messages do not stop their link when
-// they stay unsettled, so the ledger takes them only up to a limit.
+// they stay unsettled, so a connection's ledgers take them only up to a limit.
 func (g *ledger) enter(u unsettled, limit int) {
-	if u.isStreamed() && len(g.entries)-g.taken >= limit {
+	if u.isStreamed() && g.streamed.Add(1) > int64(limit) {
+		g.streamed.Add(-1)
 		g.overflown = true
 		return
 	}
@@ -90,6 +94,18 @@ func (g *ledger) takeOf(to *consumer) (all []unsettled) {
 	return all
 }
 
+// returnStreamed takes back what a link has read from a position of its stream on, and will read again.
+func (g *ledger) returnStreamed(to *consumer, from queue.Position) {
+	var all []unsettled
+	for i, e := range g.entries {
+		if e.consumer == to && e.at.Partition == from.Partition && e.at.Offset >= from.Offset {
+			all = append(all, g.remove(i))
+		}
+	}
+	g.compact()
+	g.noteReturned(all)
+}
+
 // noteReturned remembers deliveries that go back to their queue although the client has not said so.
 func (g *ledger) noteReturned(entries []unsettled) {
 	if len(entries) == 0 {
@@ -123,6 +139,9 @@ func (g *ledger) remove(i int) (u unsettled) {
 	u = g.entries[i]
 	g.entries[i] = unsettled{number: u.number}
 	g.taken++
+	if u.isStreamed() {
+		g.streamed.Add(-1)
+	}
 	return u
 }
 

@@ -57,6 +57,7 @@ func (c *connection) begin(channel uint16, b *wire.Begin) error {
 		c: c, channel: channel, handleMax: min(b.HandleMax, handleMax), links: map[uint32]*link{},
 		remoteWindow: b.IncomingWindow,
 	}
+	s.outgoing.ledger.streamed = &c.streamed
 	s.nextIncomingID.Store(b.NextOutgoingID)
 	c.show(func() { c.sessions[channel] = s })
 	c.srv.counts.sessions.Add(1)

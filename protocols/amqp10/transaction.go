@@ -190,14 +190,15 @@ func (tx *transaction) noteStreamed(entries []unsettled) {
 // rewind makes a link read a partition of its stream again, from the first of some offsets. A JMS
 // client drops what it has prefetched at a rollback, so the later messages come again too.
 func (p partitionOf) rewind(offsets numbers) {
-	to := p.link
+	to, from := p.link, queue.Position{Partition: p.partition, Offset: offsets.from}
 	to.s.mu.Lock()
 	if to.rolledBack == nil {
 		to.rolledBack = map[int]int64{}
 	}
 	to.rolledBack[p.partition] = max(to.rolledBack[p.partition], offsets.to+1)
+	to.s.outgoing.ledger.returnStreamed(to, from)
 	to.s.mu.Unlock()
-	to.of.Rewind(queue.Position{Partition: p.partition, Offset: offsets.from})
+	to.of.Rewind(from)
 }
 
 // rollBack has the messages delivered again that the transaction has settled.

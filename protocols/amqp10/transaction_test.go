@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/Azure/go-amqp"
@@ -347,11 +348,33 @@ func TestRollbackRewindsAStream(t *testing.T) {
 	}
 	id = w.declareTxn()
 	w.settleIn(id, next("b", 0))
-	next("c", 0) // is only prefetched
+	prefetched := next("c", 0)
 	w.discharge(id, true)
+	id = w.declareTxn()
+	w.settleIn(id, prefetched)
+	if w.discharge(id, false).Error == nil {
+		t.Error("a transaction has settled a message that will come again")
+	}
 	next("b", 1)
 	next("c", 0)
 	next("d", 0)
+}
+
+func TestTheSessionsOfAConnectionShareTheLimitOfStreamedDeliveries(t *testing.T) {
+	var streamed atomic.Int64
+	first, second := ledger{streamed: &streamed}, ledger{streamed: &streamed}
+	enter := func(g *ledger) {
+		g.nextID()
+		g.enter(unsettled{consumer: new(consumer)}, 2)
+	}
+	enter(&first)
+	enter(&first)
+	enter(&second)
+	first.take(nil, 0, 0)
+	enter(&second)
+	if first.overflown || !second.overflown || len(second.entries) != 1 || streamed.Load() != 2 {
+		t.Errorf("the ledgers are %+v and %+v, with %d messages", first, second, streamed.Load())
+	}
 }
 
 func TestLedgerRemembersReturnedDeliveriesWithinABound(t *testing.T) {
