@@ -35,6 +35,24 @@ func TestOnlyUnusedIDsExpire(t *testing.T) {
 	f.expectError(f.write(unused, f.events, 1), ErrUnknownID)
 }
 
+// A consumer that is told of an abort skips the producer's batches until it meets the marker.
+func TestAnAbortWhoseMarkerIsGoneIsNotNamed(t *testing.T) {
+	f := onDisk(t, vfs.NewMem())
+	p, sh := f.newProducer("a"), f.events.shard()
+	f.must(errors.Join(f.write(p, f.events, 1), f.end(p, false), f.write(p, f.events, 1), f.end(p, true)))
+	for _, want := range []struct{ first, named int }{{0, 1}, {2, 0}} {
+		f.must(f.store.AwaitDurable(t.Context()))
+		chunk, err := f.store.Read(sh, 0, 1<<20, new(logstore.Buffer))
+		f.must(err)
+		kept, aborted := Committed(f.store, f.events.Topic, sh, chunk.Batches, 4)
+		if kept[0].BaseOffset() != int64(want.first) || len(aborted) != want.named {
+			t.Errorf("the batches begin at %d with the aborts %v, want %+v", kept[0].BaseOffset(), aborted, want)
+		}
+		_, err = f.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Delete(sh, logstore.Range{From: 1, To: 2})}})
+		f.must(err)
+	}
+}
+
 func TestTheLongestTimeoutIsEnforced(t *testing.T) {
 	f := onDisk(t, vfs.NewMem())
 	for timeout, want := range map[time.Duration]error{0: ErrTimeout, f.opts.TimeoutMax: nil, f.opts.TimeoutMax + 1: ErrTimeout} {

@@ -38,12 +38,13 @@ type Aborted struct{ ProducerID, FirstOffset int64 }
 func Committed(s *logstore.Store, t *topic.Topic, sh logstore.Shard, batches []record.Batch, stable int64) ([]record.Batch, []Aborted) {
 	var named map[Aborted]bool
 	var list []Aborted
+	hasMarkers := keepsMarkers(t) && !hasGap(batches)
 	batches = slices.DeleteFunc(batches, func(b record.Batch) bool {
 		if b.BaseOffset() >= stable {
 			return true
 		}
 		since, aborted := partition.AbortedSince(s, sh, b)
-		if !aborted || since == partition.Forgotten || !keepsMarkers(t) {
+		if !aborted || since == partition.Forgotten || !hasMarkers {
 			return aborted
 		}
 		if a := (Aborted{b.ProducerID(), since}); !named[a] {
@@ -55,4 +56,14 @@ func Committed(s *logstore.Store, t *topic.Topic, sh logstore.Shard, batches []r
 		return false
 	})
 	return batches, list
+}
+
+// hasGap reports whether offsets are missing between batches, as where a lost object was given up.
+func hasGap(batches []record.Batch) bool {
+	for i := 1; i < len(batches); i++ {
+		if batches[i].BaseOffset() > batches[i-1].LastOffset()+1 {
+			return true
+		}
+	}
+	return false
 }
