@@ -65,11 +65,18 @@ func (v Vhost) newestEqual(ctx context.Context, versions []Version, s *Schema, p
 	})
 }
 
+// comparedBytesMax bounds the text that a search parses, because a registration holds up all others.
+const comparedBytesMax = 8 << 20
+
 func (v Vhost) newestLike(ctx context.Context, versions []Version, s *Schema, isLike func(*Schema, format.Meaning) bool) (x Version, ok bool) {
+	bytes := 0
 	for _, x := range slices.Backward(versions[max(len(versions)-comparedMax, 0):]) {
 		stored, err := v.Schema(x.ID)
 		if err != nil || stored.Type != s.Type || !stored.serves(s) {
 			continue
+		}
+		if bytes += len(stored.Text); bytes > comparedBytesMax {
+			break
 		}
 		if parsed, err := v.parse(ctx, stored); err == nil && isLike(stored, parsed.Meaning()) {
 			return x, true

@@ -130,14 +130,21 @@ func (v *View) nextRetained(namespace string, w walk, n int) (batch []*entry, _ 
 			return nil, err
 		}
 		if e != nil {
-			if string(e.Topic) != name { // a user property was taken for topicHeader
-				own := *e
-				e, own.Topic = &own, []byte(name)
-			}
-			batch, bytes = append(batch, e), bytes+len(e.Payload)
+			batch, bytes = append(batch, e.named(name)), bytes+len(e.Payload)
 		}
 	}
 	return batch, nil
+}
+
+// named returns a retained message with the topic under which it is stored. The two differ if a user
+// property was taken for topicHeader.
+func (e *entry) named(name string) *entry {
+	if string(e.Topic) == name {
+		return e
+	}
+	own := *e
+	own.Topic = []byte(name)
+	return &own
 }
 
 // stamp tells a retained message from those that replace it. It is never 0.
@@ -150,6 +157,7 @@ func (s *Session) retainedAgain(f *flight) (e *entry, err error) {
 	if e == nil || f.stamp == 0 || f.stamp == e.stamp() {
 		return e, err
 	}
+	e = e.named(f.name)
 	err = s.lookAhead(walk{}, e)
 	s.leaveToCursor(e, true)
 	return nil, err

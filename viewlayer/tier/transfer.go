@@ -53,9 +53,14 @@ func put(ctx context.Context, b bucket.Bucket, name string, data []byte) error {
 
 // rewrite puts a small object whose name may have been written a moment ago.
 func (o *Owner) rewrite(ctx context.Context, name string, data []byte) error {
+	return o.unthrottled(ctx, func(ctx context.Context) error { return o.bucket.Put(ctx, name, data) })
+}
+
+// unthrottled repeats a request while the store refuses it as too soon after another for its name.
+func (o *Owner) unthrottled(ctx context.Context, request func(context.Context) error) error {
 	for attempt := 1; ; attempt++ {
 		limited, cancel := context.WithTimeout(ctx, requestLimit)
-		err := o.bucket.Put(limited, name, data)
+		err := request(limited)
 		cancel()
 		if attempt == rewriteAttempts || o.opts.After == nil || !errors.Is(err, bucket.ErrThrottled) {
 			return err

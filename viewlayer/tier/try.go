@@ -34,5 +34,5 @@ func (o *Owner) Try(ctx context.Context, node string, isOwner bool) error {
 			err = fmt.Errorf("%s: %w", name, errOtherBytes)
 		}
 	}
-	return cmp.Or(err, o.bucket.Delete(ctx, name))
+	return cmp.Or(err, o.unthrottled(ctx, func(ctx context.Context) error { return o.bucket.Delete(ctx, name) }))
 }

@@ -178,7 +178,7 @@ var kinds = []Kind{
 	{
 		Name: "missed", Acceptable: true, IsLogged: true, Manual: "topics.md#what-a-queue-keeps",
 		Says: "Readers have missed {messages} of the queue {name} in vhost {vhost}, which deletes what is acknowledged. One of them is {detail}.",
-		Step: "Give the queue ack.policy=until-read with 'polylog topic set'.",
+		Step: "Give the queue ack.policy=until-read with 'polylog topic set', or retain for consumers without a group.",
 	},
 	{
 		Name: "overtaken", Acceptable: true, Manual: "topics.md#retention",
