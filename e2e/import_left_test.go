@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -91,6 +92,33 @@ func TestAQueueDoesNotExpireWhileItIsImported(t *testing.T) {
 	here.wantNumbered("session", 0, 5, nil)
 	follower.cancel()
 	follower.ends(t, 0)
+}
+
+func TestAQueueDoesNotExpireAtTheSourceWhileItWaitsForItsTurn(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
+	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
+	// Each turn lasts half a second, so the last of these queues would have theirs too late.
+	expiring, lasting := map[string]amqp.Table{}, map[string]amqp.Table{}
+	for i := range 64 {
+		name := fmt.Sprint("q", i)
+		expiring[name], lasting[name] = amqp.Table{"x-expires": int32(4000), "x-message-ttl": int32(600_000)}, nil
+		if i%8 == 0 {
+			expiring[name]["x-queue-type"] = "quorum"
+		}
+	}
+	local, ch := here.furnish(lasting), there.furnish(expiring)
+	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
+	for name := range expiring {
+		must(t, publishNumbered(ch, name, 0, 1))
+	}
+	follower := startImport(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -vhosts shop -definitions=false -follow")
+	for name := range expiring {
+		awaitReady(t, local, name, 1)
+	}
+	follower.cancel()
+	follower.ends(t, 0, "'q1' in vhost 'shop' has a TTL of 10m0s")
 }
 
 func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {

@@ -120,6 +120,39 @@ func importMixed(t *testing.T, there rabbitSide, b *harness.Broker, flags string
 	here.wantNumbered("touchy", 0, 2, nil)
 }
 
+func TestAnImportLosesNothingInSilenceWhenAQueueShifts(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
+	const n = 12
+	full := amqp.Table{"x-max-length": int32(n), "x-overflow": "reject-publish"}
+	ch, local := there.furnish(map[string]amqp.Table{"near": nil, "far": nil}), here.furnish(map[string]amqp.Table{"near": full, "far": full})
+	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
+	// The import holds the messages 0 and 1 while another consumer takes some that it has seen. Then 4
+	// comes in the place of a message of 1.0, or 11 in the place of 4.
+	shifts := map[string]int{"near": 1, "far": 7}
+	for queue := range shifts {
+		there.publishMixed(ch, queue, n)
+		must(t, publishNumbered(local, queue, 0, n))
+	}
+	run := startImport(t, b, fmt.Sprintf("rabbitmq http://mover:%s@%s -vhosts shop -definitions=false -read-by both -patience 5m", sourcePassword, there.http))
+	for queue, shift := range shifts {
+		await(t, "the wait for room", func() error { return run.says("'" + queue + "' in vhost 'shop': the queue is at its length limit") })
+		awaitReady(t, ch, queue, n-2)
+		for range shift {
+			must(t, get(t, ch, queue).Ack(false))
+		}
+		_, err := local.QueuePurge(queue, false)
+		must(t, err)
+	}
+	run.ends(t, 1, "left: some properties of queue 'far' in vhost 'shop': it has changed its order")
+	for _, i := range []int{0, 1, 3, 4, 5, 6, 7, 8, 9, 10, 11} {
+		if d := get(t, local, "near"); string(d.Body) != strconv.Itoa(i) || !isOf10(i) && !reflect.DeepEqual(d.Headers, headersOf091(i)) {
+			t.Fatalf("message %d is %q with the headers %v", i, d.Body, d.Headers)
+		}
+	}
+}
+
 func TestRealRabbitMQMovesInByBothProtocols(t *testing.T) {
 	there, _ := startRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
@@ -136,7 +169,7 @@ func TestRealRabbitMQMovesInByBothProtocols(t *testing.T) {
 	must(t, get(t, ch, "worn").Reject(true))
 	awaitReady(t, ch, "worn", 1)
 	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -vhosts shop -finish", 1, "3 stream, finished", "shop worn 1 0 1 1 1",
-		"left: some headers of queue 'worn'", "has left 1 object")
+		"left: some headers of queue 'worn'", "left: some properties of queue 'safe'", "has left 2 objects")
 	for _, queue := range []string{"jobs", "safe"} {
 		local := here.channel()
 		for i, want := range []string{"0", "1", "2", "", "3", "4", "5"} {

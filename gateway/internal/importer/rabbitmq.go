@@ -62,7 +62,7 @@ type rabbitQueue struct {
 	isResting  atomic.Bool
 	woken      chan struct{}
 	visitEvery time.Duration // 0 if it does not expire at the source
-	visited    time.Time
+	visited    time.Time     // when it last had the import as a consumer
 }
 
 func (q *rabbitQueue) String() string { return fmt.Sprintf("'%s' in vhost '%s'", q.name, q.vhost) }
@@ -147,14 +147,14 @@ func (r *RabbitMQ) checkNode(a importapi.Abilities) error {
 func (r *RabbitMQ) transferAll(ctx context.Context) error {
 	r.queueTurns, r.streamTurns = newTurns(), newTurns()
 	queues := r.open()
-	if !r.Follow {
-		return each(ctx, 2*turnsMax, queues, r.transfer)
-	}
 	watching, stop := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer stop()
 	watcher.Go(func() { r.watch(watching, queues) })
+	if !r.Follow {
+		return each(ctx, 2*turnsMax, queues, r.transfer)
+	}
 	return each(ctx, max(len(queues), 1), queues, r.transfer)
 }
 

@@ -105,8 +105,10 @@ func (r *RabbitMQ) checkKept(q *rabbitQueue, here queueHere) {
 // streamCountLag is how long RabbitMQ may give an old length of a stream.
 const streamCountLag = 6 * time.Second
 
-var errSkipped = errors.New("RabbitMQ gives AMQP no messages that a stream client has compressed, and retention on either side " +
-	"may have removed some; `polylog import end` opens the stream without them")
+// errSkipped names several causes, because RabbitMQ's offsets and lengths count them all alike.
+var errSkipped = errors.New("that is harmless if stream clients store their offsets at the source, because each of those takes a place; " +
+	"but messages are MISSING if a stream client has compressed them, or retention on either side has removed them. " +
+	"To accept that, stop the publishers, repeat this command until it takes nothing from the stream, and open it with `polylog import end`")
 
 // leaveShortStreams names the streams that have fewer messages here than at the source. A Polylog
 // gives AMQP all its messages, and its length also counts those that were aborted.
@@ -131,6 +133,6 @@ func (r *RabbitMQ) leaveShortStreams(ctx context.Context, began time.Time) error
 		if err := r.checkCopied(ctx, q); err != nil || q.busy { // the messages are new
 			return err
 		}
-		return lastingf("it has %d messages at the source and %d here: %w", q.left, state.Records, errSkipped)
+		return lastingf("its length is %d at the source and %d here: %w", q.left, state.Records, errSkipped)
 	})
 }

@@ -131,7 +131,7 @@ func (m *bothMove) look(ctx context.Context, length uint32) (err error) {
 	if q.suspects > 0 {
 		window, q.suspects = 1, q.suspects-1
 	}
-	q.known, err = m.takeBy10(ctx, window, m.ReadBy == ReadByBoth)
+	q.known, err = m.takeBy10(ctx, window)
 	if !errors.Is(err, errSourceFailed) || m.ReadBy != ReadByBoth {
 		return err
 	}
@@ -172,11 +172,14 @@ func (m *bothMove) awaitReturn(ctx context.Context, length uint32) error {
 	return nil
 }
 
-// takeAgainBy10 stores messages that were returned only because plain ones came before them.
+// takeAgainBy10 stores messages that were returned only because plain ones came before them. If
+// the queue has shifted meanwhile, a plain one may come in their place, and is returned as ever.
 func (m *bothMove) takeAgainBy10(ctx context.Context, seen []sighting) error {
 	moved, redelivered, wasFresh := m.q.moved, m.q.redelivered, !seen[len(seen)-1].redelivered
-	_, err := m.takeBy10(ctx, len(seen), false)
-	if int(m.q.moved-moved) == len(seen) { // the import's own return makes no repeat
+	returned, err := m.takeBy10(ctx, len(seen))
+	if len(returned) > 0 {
+		m.q.known = nil
+	} else if int(m.q.moved-moved) == len(seen) { // the import's own return makes no repeat
 		for _, s := range seen {
 			if s.redelivered {
 				redelivered++
@@ -187,9 +190,9 @@ func (m *bothMove) takeAgainBy10(ctx context.Context, seen []sighting) error {
 	return err
 }
 
-// takeBy10 takes at most so many messages. If it looks, it returns the first plain one to the
+// takeBy10 takes at most so many messages. With ReadByBoth it returns the first plain one to the
 // queue, and for their order all that follow it.
-func (m *bothMove) takeBy10(ctx context.Context, most int, looks bool) (returned []sighting, err error) {
+func (m *bothMove) takeBy10(ctx context.Context, most int) (returned []sighting, err error) {
 	if m.c10 == nil {
 		if m.c10, err = m.dial10(ctx, m.q.vhost); err != nil {
 			return nil, err
@@ -197,7 +200,7 @@ func (m *bothMove) takeBy10(ctx context.Context, most int, looks bool) (returned
 	}
 	if err = m.c10.attach(m.q.name, amqptype.Value{}); err == nil {
 		m.q.visited = time.Now()
-		returned, err = m.receive10(ctx, most, looks)
+		returned, err = m.receive10(ctx, most, m.ReadBy == ReadByBoth)
 	}
 	var storing storeError
 	if errors.As(err, &storing) { // the source must still get the outcomes of what is stored
@@ -280,7 +283,11 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (returne
 	return returned, m.c10.settle(returning, wire10.Released)
 }
 
-const cameUnseen = "have come by 0-9-1 unseen; any that was published by AMQP 1.0 lacks what only that can say"
+// leaveUnseen names a queue of which messages may have come by the wrong protocol.
+func (m *bothMove) leaveUnseen(cause string) {
+	m.leave("some properties of "+m.q.object(), errors.New(cause+" have come by 0-9-1 unseen; they are here, "+
+		"but any that was published by AMQP 1.0 lacks what only that can say"))
+}
 
 var errNearLimit = errors.New("a message was too near its delivery limit to be read twice; it is here, " +
 	"but as AMQP 1.0 shows it, which omits the headers that are tables or arrays")
@@ -298,9 +305,10 @@ func (m *bothMove) takeBy091(ctx context.Context, seen []sighting) error {
 		}
 		for i := range min(len(d.messages), len(seen)) {
 			if seen[i].isGuess && m.q.isQuorum {
-				m.warnOnce("%v has a message that the source cannot give to AMQP 1.0, so those around it %s", m.q, cameUnseen)
+				m.leaveUnseen("it has a message that the source cannot give to AMQP 1.0, so those around it")
 			} else if !seen[i].isGuess && seen[i].bodySum != crc32.ChecksumIEEE(d.messages[i].Body) {
-				m.warnOnce("%v has changed its order during the move, so some messages %s", m.q, cameUnseen)
+				m.leaveUnseen("it has changed its order during the move, so some messages")
+				m.q.known = nil
 			}
 			if d.redelivered[i] = seen[i].redelivered; m.q.isQuorum {
 				if d.messages[i].Properties, err = editHeaders(d.messages[i].Properties, returnCounts, nil); err != nil {

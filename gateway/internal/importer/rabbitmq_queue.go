@@ -109,6 +109,7 @@ func (m *queueMove) runConsumer(ctx context.Context) error {
 		if err != nil {
 			return err // what was gathered cannot be acknowledged, so the source delivers it again
 		}
+		q.visited = time.Now()
 		if err := m.store091(storing, &d, !q.isQuorum); err != nil {
 			return err
 		}

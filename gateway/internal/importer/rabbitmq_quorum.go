@@ -56,6 +56,7 @@ func (m *queueMove) awaitRoom(ctx context.Context) error {
 	}
 	_, err := m.offer(ctx, new(deliveries), func(s importapi.Stored) error {
 		if s.Room != nil && *s.Room <= 0 {
+			m.warnOfExpiry()
 			return errNoRoom
 		}
 		return nil
@@ -71,6 +72,12 @@ func (m *queueMove) awaitRoom(ctx context.Context) error {
 func (m *queueMove) mayCancel(last *deliveries, stopping time.Time) bool {
 	holdsAll := m.c.stored-m.c.acknowledged >= uint64(m.c.prefetch)
 	return !m.q.isQuorum || holdsAll || last.paused && time.Since(stopping) >= idleTime
+}
+
+func (m *queueMove) warnOfExpiry() {
+	if m.q.visitEvery > 0 {
+		m.warnOnce("%v is full here, so it gets no consumer at the source, and can EXPIRE there with its messages", m.q)
+	}
 }
 
 func (m *queueMove) warnOfReturn() {

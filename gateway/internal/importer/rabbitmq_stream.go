@@ -97,6 +97,11 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 		return err
 	}
 	defer s.close()
+	return r.copyFrom(ctx, s, q, next, last)
+}
+
+// copyFrom copies from the offset next. Without Follow it ends soon after the offset last.
+func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue, next, last int64) error {
 	var reached time.Time
 	for answers, began := 0, time.Now(); ctx.Err() == nil; {
 		d, isQuiet, err := s.read(batchBytes)
@@ -109,7 +114,8 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 		if err = cmp.Or(withAdvice(err, q), d.refused); err != nil {
 			return err
 		}
-		if r.Follow && r.streamTurns.isWanted(began, len(d.messages) == 0) {
+		// Until the source is heard, a message may be on its way, which each turn would begin anew.
+		if isHeard := isQuiet || len(d.messages) > 0; r.Follow && isHeard && r.streamTurns.isWanted(began, isQuiet) {
 			return errGaveWay
 		}
 		if next <= last || r.Follow {
@@ -142,7 +148,7 @@ func (r *RabbitMQ) storeStreamed(ctx context.Context, s streamReader, q *rabbitQ
 	}
 	end := d.messages[n-1].Offset + 1
 	if end-next > int64(n) && r.source.Product != polylog { // a Polylog has holes where transactions end
-		r.leaveQueue(q, fmt.Errorf("%d messages between the offsets %d and %d are missing here: %w", end-next-int64(n), next, end-1, errSkipped))
+		r.leaveQueue(q, fmt.Errorf("%d of the offsets from %d to %d have brought no message: %w", end-next-int64(n), next, end-1, errSkipped))
 	}
 	return end, s.stored(d)
 }

@@ -1,6 +1,8 @@
 package importer
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -26,5 +28,31 @@ func TestAStreamWhoseSourceSkipsOffsetsIsLeft(t *testing.T) {
 		if err != nil || end != c.offsets[len(c.offsets)-1]+1 || r.isLeft(q.object()) != c.isLeft {
 			t.Errorf("%+v: the stream ends at %d, and %q is left (%v)", c, end, r.Left(), err)
 		}
+		if left := strings.Join(r.Left(), ""); c.isLeft && (!strings.Contains(left, "store their offsets") || !strings.Contains(left, "import end")) {
+			t.Errorf("%+v: %q lacks the harmless cause or the way on", c, left)
+		}
+	}
+}
+
+// slowStream is silent for some reads, then has one message, and is quiet from then on.
+type slowStream struct {
+	storedStream
+	silences int
+}
+
+func (s *slowStream) read(int) (d deliveries, isQuiet bool, err error) {
+	if s.silences--; s.silences == -1 {
+		d.messages = make([]importapi.Message, 1)
+	}
+	return d, s.silences < -1, nil
+}
+
+func TestAStreamKeepsItsTurnWhileAMessageIsOnItsWay(t *testing.T) {
+	t.Parallel()
+	r, q := &RabbitMQ{Job: answering("{}").Job, streamTurns: newTurns()}, &rabbitQueue{name: "log", isStream: true}
+	r.Follow = true
+	r.streamTurns.askers.Store(turnsMax + 1)
+	if err := r.copyFrom(t.Context(), &slowStream{silences: 3}, q, 0, -1); !errors.Is(err, errGaveWay) || q.moved != 1 {
+		t.Errorf("the turn ends after %d messages with %v", q.moved, err)
 	}
 }

@@ -12,6 +12,9 @@ import (
 // A source may allow few connections, and its publishers still need theirs. So only some queues and
 // streams are read at a time. With Follow they take turns, and an empty queue rests until a watcher
 // finds a message in it.
+//
+// A queue with x-expires must not be deleted at the source while it waits. The watcher's question
+// renews a classic queue. Only a consumer renews a quorum queue, so that one skips the line in time.
 
 const (
 	// turnsMax is how many queues are read at a time, and with Follow as many streams.
@@ -28,28 +31,29 @@ var errGaveWay = errors.New("another queue has its turn")
 
 // turns hands out places in the order of the requests.
 type turns struct {
-	places  chan struct{}
-	waiting atomic.Int64
+	places chan struct{}
+	askers atomic.Int64 // those that wait or have a turn
 }
 
 func newTurns() *turns { return &turns{places: make(chan struct{}, turnsMax)} }
 
-func (t *turns) with(ctx context.Context, step func() error) error {
-	t.waiting.Add(1)
+// with runs a step when it has a place, or without one when it is overdue.
+func (t *turns) with(ctx context.Context, overdue <-chan time.Time, step func() error) error {
+	t.askers.Add(1)
+	defer t.askers.Add(-1)
 	select {
 	case t.places <- struct{}{}:
-		t.waiting.Add(-1)
+		defer func() { <-t.places }()
+	case <-overdue:
 	case <-ctx.Done():
-		t.waiting.Add(-1)
 		return ctx.Err()
 	}
-	defer func() { <-t.places }()
 	return step()
 }
 
 // isWanted reports whether a turn that began at some time should end.
 func (t *turns) isWanted(began time.Time, isIdle bool) bool {
-	return t.waiting.Load() > 0 && len(t.places) == cap(t.places) && (isIdle || time.Since(began) > turnTime)
+	return t.askers.Load() > turnsMax && (isIdle || time.Since(began) > turnTime)
 }
 
 // inTurns repeats a step for as long as it gives way to others.
@@ -60,13 +64,22 @@ func (r *RabbitMQ) inTurns(ctx context.Context, q *rabbitQueue, step func(contex
 	}
 	for {
 		moved := q.moved
-		if err := t.with(ctx, func() error { return step(ctx, q) }); !errors.Is(err, errGaveWay) {
+		if err := t.with(ctx, q.overdue(), func() error { return step(ctx, q) }); !errors.Is(err, errGaveWay) {
 			return err
 		}
 		if err := q.rest(ctx, q.moved == moved); err != nil {
 			return err
 		}
 	}
+}
+
+// overdue tells when a queue that only a consumer renews has used up half of its x-expires. Its
+// first turn is overdue at once, because the source does not tell when it was last used.
+func (q *rabbitQueue) overdue() <-chan time.Time {
+	if !q.isQuorum || q.visitEvery == 0 {
+		return nil
+	}
+	return time.After(time.Until(q.visited.Add(2 * q.visitEvery)))
 }
 
 // rest waits until a queue may have messages. A stream's length lags too much for that.
@@ -96,7 +109,8 @@ func (q *rabbitQueue) needsVisit() bool {
 }
 
 // watch wakes the resting queues that have messages, until ctx ends. It also wakes one that the
-// source does not tell of, so that its turn meets the error.
+// source does not tell of, so that its turn meets the error. It asks the queues with x-expires
+// even if they do not rest.
 func (r *RabbitMQ) watch(ctx context.Context, queues []*rabbitQueue) {
 	conns := map[string]*amqpConn{}
 	forget := func(vhost string) {
@@ -105,12 +119,12 @@ func (r *RabbitMQ) watch(ctx context.Context, queues []*rabbitQueue) {
 	}
 	for pause(ctx, idleTime) == nil {
 		for i, q := range queues {
-			if q.isResting.Load() && ctx.Err() == nil {
+			if isResting := q.isResting.Load(); (isResting || q.visitEvery > 0) && ctx.Err() == nil {
 				isEmpty, err := r.isEmpty(ctx, conns, q)
 				if err != nil && conns[q.vhost] != nil {
 					forget(q.vhost)
 				}
-				if !isEmpty {
+				if isResting && !isEmpty {
 					q.wake()
 				}
 			}

@@ -66,6 +66,7 @@ func (f queueFacts) limit(key string) (n int64, has bool) {
 // foresee warns of the queues that will not keep, or not take, all their messages here.
 func (r *RabbitMQ) foresee(ctx context.Context) {
 	facts := r.readFacts(ctx)
+	takeTurns := r.Follow && len(slices.DeleteFunc(r.open(), func(q *rabbitQueue) bool { return q.isStream })) > turnsMax
 	for _, q := range r.open() {
 		if q.isStream && r.source.servesStreamClients() {
 			r.warnOnce("the offsets that stream clients have stored at the source are NOT copied, because AMQP does not show them")
@@ -76,10 +77,14 @@ func (r *RabbitMQ) foresee(ctx context.Context) {
 		f := facts[[2]string{q.vhost, q.name}]
 		q.wasHeld = f.Unacknowledged > 0
 		q.isQuorum = q.isQuorum || f.Type == "quorum"
-		if _, hasTTL := f.limit("message-ttl"); hasTTL {
+		if ms, hasTTL := f.limit("message-ttl"); hasTTL {
 			q.otherExit = "a TTL"
+			if takeTurns {
+				r.warnOnce("%v has a TTL of %v, so messages can EXPIRE at the source while it waits for its turn; "+
+					"a command of its own (-queues) reads it without a pause", q, time.Duration(ms)*time.Millisecond)
+			}
 		}
-		if ms, has := f.limit("expires"); has && r.Follow {
+		if ms, has := f.limit("expires"); has {
 			q.visitEvery = max(time.Duration(ms)*time.Millisecond/4, idleTime)
 		}
 		if r.ReadBy == ReadByBoth && !q.mayReturn(0) && (q.left > 0 || r.Follow) {
