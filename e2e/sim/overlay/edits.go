@@ -74,6 +74,8 @@ var edits = []edit{
 	// Files are real, and the simulation learns what is written and synced.
 	{"syscall/syscall_linux.go", "func Syscall(trap, a1, a2, a3 uintptr) (r1, r2 uintptr, err Errno) {\n",
 		"//go:norace\n@if Sim != nil { if served, err := simSyscall(trap, a1, a2); served { return 0, 0, err } }\n"},
+	{"syscall/syscall_linux.go", "func Syscall6(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2 uintptr, err Errno) {\n",
+		"//go:norace\n@if Sim != nil && simRefuses(trap) { return 0, 0, ENOSYS }\n"},
 	after("syscall/syscall_linux.go", "func Open(path string, mode int, perm uint32) (fd int, err error) {",
 		"if Sim != nil { return Sim.Open(path, mode, func() (int, error) { return Openat(_AT_FDCWD, path, mode, perm) }) }"),
 	after("syscall/syscall_unix.go", "func Write(fd int, p []byte) (n int, err error) {", "if Sim != nil { Sim.Write(fd, -1, len(p)) }"),

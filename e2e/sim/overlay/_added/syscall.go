@@ -1,6 +1,9 @@
 package syscall
 
-import "unsafe"
+import (
+	"runtime"
+	"unsafe"
+)
 
 // Sim learns what a simulated process does to files. It is nil outside a simulation.
 var Sim interface {
@@ -38,6 +41,14 @@ func simSyscall(trap, a1, a2 uintptr) (served bool, err Errno) {
 		return true, err
 	}
 	return false, 0
+}
+
+// simRefuses reports whether a call is statx, whose time of a file's creation differs in each run.
+//
+//go:nosplit
+//go:norace
+func simRefuses(trap uintptr) bool {
+	return runtime.GOARCH == "amd64" && trap == 332 || runtime.GOARCH == "arm64" && trap == 291
 }
 
 func simEnviron() (env []string, own bool) {
