@@ -15,10 +15,11 @@ import (
 var elsewhere = map[string]string{
 	"oauth.keys": "TestTokenLogsInWithKeysFromAFile",
 	"log.level":  "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured",
-	"definitions":    "TestDefinitionsAreLoadedAtTheStart",
-	"http.secret":    "TestManualRestoresASingleNode",
-	"users":          "TestUsersOfTheFileHaveTagsAndPermissions",
-	"schemas.listen": "TestRegistryServesFranzGo", "schemas.listen_tls": "TestRegistryServesHTTPS",
+	"definitions":         "TestDefinitionsAreLoadedAtTheStart",
+	"cluster.serve_alone": "TestMistakeOfServingADirectoryAlone",
+	"http.secret":         "TestManualRestoresASingleNode",
+	"users":               "TestUsersOfTheFileHaveTagsAndPermissions",
+	"schemas.listen":      "TestRegistryServesFranzGo", "schemas.listen_tls": "TestRegistryServesHTTPS",
 	"problems.accept": "TestAcceptedProblemIsNeitherShownNorAlerted",
 	"vhosts":          "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
 }
