@@ -355,6 +355,30 @@ func TestReaderThatMissesAcknowledgedMessagesIsAProblem(t *testing.T) {
 	b.awaitProblem("missed", `missed 1 message of the queue "orders"`)
 }
 
+func TestWhatWorkersSettledBeforeAMoveIsNoMiss(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.declare("orders", nil)
+	ch := b.channel()
+	for i := range 3 {
+		b.confirmed("", "orders", text("order"))
+		d, _, err := ch.Get("orders", false)
+		if b.must(err); i == 1 {
+			b.must(d.Ack(false))
+		}
+	}
+	b.must(ch.Close())
+	b.manage("POST", "polylog/topics/%2F/orders/move?to-group=billing", "")
+	member := b.kafka(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))
+	for read := 0; read < 2; {
+		fetches := member.PollFetches(t.Context())
+		b.must(fetches.Err())
+		read += fetches.NumRecords()
+	}
+	if b.look(); len(b.problems()) > 0 {
+		t.Errorf("the problems are %+v", b.problems())
+	}
+}
+
 func TestSubscriberBeyondItsBacklogIsAProblem(t *testing.T) {
 	b := launchConnected(t, settings{"mqtt.backlog_records": "2"})
 	device := &paho.Connect{ClientID: "device", Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(600))}}
