@@ -150,13 +150,9 @@ func TestWhatAKafkaProgramPassesOnComesOutByEachProtocol(t *testing.T) {
 		check("MQTT", []any{string(m.Payload), m.Properties.ContentType, user.Get("shop"), user.Get("x-step"), user.Get("worker"), m.Topic},
 			append(all, "cmd/"+string(r.Key)))
 		d := get(t, ch, "cmd")
-		key, keyAnnotation := d.Headers["x-record-key"], "x-record-key"
-		if r.typed { // the key of a message to an exchange is its routing key
-			key, keyAnnotation = d.RoutingKey, "x-routing-key"
-		}
 		check("0-9-1", []any{
 			string(d.Body), d.ContentType, text(d.Headers["shop"]), d.Headers["x-step"], text(d.Headers["worker"]),
-			key, d.Headers["count"], d.Priority, d.UserId,
+			d.Headers["x-record-key"], d.Headers["count"], d.Priority, d.UserId,
 		}, append(all, string(r.Key), count, priority, ""))
 		must(t, d.Reject(false))
 		n := c.next(link)
@@ -166,12 +162,57 @@ func TestWhatAKafkaProgramPassesOnComesOutByEachProtocol(t *testing.T) {
 		}
 		check("1.0", []any{
 			body + string(n.GetData()), *n.Properties.ContentType, text(n.ApplicationProperties["shop"]), n.Annotations["x-step"],
-			text(n.ApplicationProperties["worker"]), n.Annotations[keyAnnotation],
+			text(n.ApplicationProperties["worker"]), n.Annotations["x-record-key"],
 			n.ApplicationProperties["count"], n.Header.Priority, string(n.Properties.UserID),
 		}, append(all, string(r.Key), count, priority, ""))
 	}
-	awaitRecords(t, b, "dead", len(results))
+	var keys, deadKeys []string
+	for i, letter := range awaitRecords(t, b, "dead", len(results)) {
+		keys, deadKeys = append(keys, string(results[i].Key)), append(deadKeys, string(letter.Key))
+	}
+	slices.Sort(keys)
+	if slices.Sort(deadKeys); !slices.Equal(deadKeys, keys) {
+		t.Errorf("the dead letters have the keys %q, want %q", deadKeys, keys)
+	}
 	expectEmpty(t, ch, "payroll")
+}
+
+func TestAKeyAndAnExpiryCountBehindACopiedEnvelope(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	ch, till := openChannel(t, dialAMQP(t, b)), dialPaho(t, b, "out/#")
+	for _, queue := range []string{"in", "out", "dead"} {
+		declare(t, ch, queue, nil)
+	}
+	declare(t, ch, "work", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	must(t, ch.QueueBind("out", "results", "amq.direct", false, nil))
+	routedTopic(t, b, "results", "amq.direct")
+	must(t, trySettings(t, b, "results", "route.key=topic"))
+	must(t, ch.Publish("", "in", false, false, amqp.Publishing{Body: []byte("tea")}))
+	awaitRecords(t, b, "in", 1)
+	connectPaho(t, b, &paho.Connect{CleanStart: true}).publish(&paho.Publish{
+		Topic: "in/a", Payload: []byte("tea"), QoS: 1, Properties: &paho.PublishProperties{MessageExpiry: new(uint32(3600))},
+	})
+	inputs, expirations := awaitRecords(t, b, "in", 2), []string{"", "3600000"}
+	for _, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression()} {
+		producer := kafkaClient(t, b, kgo.ProducerBatchCompression(codec))
+		for i, in := range inputs {
+			for _, topic := range []string{"results", "work"} {
+				produce(t, producer, &kgo.Record{Topic: topic, Key: []byte("ann"), Value: make([]byte, 1000), Headers: in.Headers})
+			}
+			topic, routed, direct := arrival(t, till.messages).Topic, get(t, ch, "out"), get(t, ch, "work")
+			got := []any{topic, routed.Headers["x-record-key"], direct.Headers["x-record-key"], routed.Expiration}
+			if want := []any{"out/ann", "ann", "ann", expirations[i]}; !slices.Equal(got, want) {
+				t.Errorf("with the headers %q: got %q, want %q", in.Headers, got, want)
+			}
+			must(t, direct.Reject(false))
+		}
+	}
+	for _, r := range append(awaitRecords(t, b, "out", 4), awaitRecords(t, b, "dead", 4)...) {
+		if string(r.Key) != "ann" {
+			t.Errorf("a record in %s has the key %q", r.Topic, r.Key)
+		}
+	}
 }
 
 // awaitRecords returns the records of a topic once it has n.

@@ -213,7 +213,7 @@ func TestACopiedCCRoutesNothing(t *testing.T) {
 	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "results", Key: job.Key, Value: []byte("result"), Headers: job.Headers})
 
 	result := get(t, ch, "done")
-	expectFields(t, `result|amqp091.Table{"attempt":1}`, string(result.Body), fmt.Sprintf("%#v", result.Headers))
+	expectFields(t, `result|amqp091.Table{"attempt":1, "x-record-key":"jobs"}`, string(result.Body), fmt.Sprintf("%#v", result.Headers))
 	expectFields(t, "job", string(get(t, ch, "payroll").Body))
 	expectEmpty(t, ch, "payroll")
 }

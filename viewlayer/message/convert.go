@@ -127,6 +127,7 @@ type Converter struct {
 	decoded               []byte // the layout of the reserved header that is read
 	omit                  omissions
 	dropsKeys             bool // CC and BCC are left out
+	owesKey               bool // a Kafka producer chose the key, and no entry has named it yet
 	hadSections           bool // SectionsHeader was left out
 }
 
@@ -359,6 +360,13 @@ func (c *Converter) keepEntry(mark int, name []byte) {
 		c.out = c.out[:mark]
 		c.omitted++
 	}
+}
+
+// appendRecordKey adds the key of a Kafka record to the headers table.
+func (c *Converter) appendRecordKey(key []byte) {
+	mark := len(c.out)
+	c.out = appendForeignField(c.out, recordKeyName, key)
+	c.keepEntry(mark, recordKeyName)
 }
 
 // appendPlace adds offset and partition to the headers of an AMQP message from a stream.

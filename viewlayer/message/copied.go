@@ -9,7 +9,7 @@ import (
 // A header of an envelope that a Kafka producer has sent can be marked as a copy. It then still
 // gives a matching record its types and properties, but decides nothing: not whether and under which
 // name MQTT gets the record, nor the keys of its dead letter, its counters or its deduplication.
-// Where it disagrees with a plain header, the plain header wins.
+// Where it disagrees with a plain header, the plain header wins. The record's key is the producer's.
 //
 // The mark changes one bit of the version, so that it needs no room. Version 2 has the highest bit
 // of its layout set, and version 1 becomes version 0.
@@ -78,7 +78,8 @@ func (s *Screen) Pass(rec *record.Record) (marked, otherUser bool) {
 	case ReservedHeader:
 		flags := peekFlags(h.Value)
 		otherUser = flags&FlagUserID != 0 && !s.Impersonator && !isUser(h.Value, s.User)
-		if s.Marks && (s.MarksAll || reservedDecides(h.Value, flags, &it)) && isUnmarkedReserved(h.Value) {
+		// Without the mark, a key would pass for one that the setting record.key has made.
+		if s.Marks && (s.MarksAll || rec.Key != nil || reservedDecides(h.Value, flags, &it)) && isUnmarkedReserved(h.Value) {
 			marked = setMark(h.Value, reservedOne)
 		}
 	case MQTTHeader:
@@ -119,7 +120,7 @@ func reservedDecides(reserved []byte, flags uint16, plain *record.HeaderIter) bo
 	return r.skipEntries()&(exactName|exactValue) != 0
 }
 
-// followText replaces the exact value at the end of c.out by its plain text, if a Kafka program has
+// followText replaces the value at the end of c.out by its plain text, if a Kafka program has
 // changed that.
 func (c *Converter) followText(at int, text []byte) {
 	used := len(c.text)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -36,6 +37,32 @@ func withFields(t *testing.T, p message.Properties, fields ...mappingcases.Field
 	return published(t, mappingcases.AMQP{RoutingKey: mappingcases.Topic, Properties: p, Body: "x"})
 }
 
+// withKeyOf returns a message with a header for its record's key, unless it has one.
+func withKeyOf(t *testing.T, m *message.Published, rec record.Record) *message.Published {
+	var p message.Properties
+	if err := p.Parse(m.Properties); err != nil {
+		t.Fatal(err)
+	}
+	var fields []mappingcases.Field
+	for it := p.Headers.Fields(); it.Next(); {
+		if field := it.Field(); string(field.Name) != message.HeaderRecordKey {
+			fields = append(fields, f(string(field.Name), mappingcases.Raw(field.Value.Encoded())))
+		} else if !field.Value.IsVoid() {
+			return m
+		}
+	}
+	if rec.Key == nil {
+		return m
+	}
+	var key any = rec.Key
+	if utf8.Valid(rec.Key) {
+		key = string(rec.Key)
+	}
+	keyed := *m
+	keyed.Properties = withFields(t, p, append(fields, f(message.HeaderRecordKey, key))...).Properties
+	return &keyed
+}
+
 func TestAMirrorKeepsEveryMessageAndHidesNone(t *testing.T) {
 	t.Parallel()
 	rng := seed.Rand(t)
@@ -55,7 +82,7 @@ func TestAMirrorKeepsEveryMessageAndHidesNone(t *testing.T) {
 		}
 		rec = copyOf(t, rec)
 		d, _ := asAMQP(t, rec)
-		sameMessage(t, &d, p)
+		sameMessage(t, &d, withKeyOf(t, p, rec))
 		var got, want message.MQTT
 		c.ToMQTT(remade(t, rec, nil), "t", new(message.Arena), &want)
 		if !c.ToMQTT(rec, "t", new(message.Arena), &got) || !bytes.Equal(got.Topic, want.Topic) {
@@ -160,6 +187,82 @@ func TestOnlyAPublisherChoosesTheKeysOfADeadLetter(t *testing.T) {
 		kept, err := new(message.Converter).Again(k.rec, 1, here)
 		if got := fmt.Sprintf("%s %v %v", letter.RoutingKey, cc, bcc); got != k.want || err != nil || !bytes.Equal(kept.RoutingKey, letter.RoutingKey) {
 			t.Errorf("%s: the letter has %s, want %s; it is kept with %q: %v", name, got, k.want, kept.RoutingKey, err)
+		}
+	}
+}
+
+// keysOf spells the key that each way out of a topic gives a record.
+func keysOf(t *testing.T, rec record.Record) string {
+	t.Helper()
+	var c message.Converter
+	var letter message.Published
+	kept, err := new(message.Converter).Again(rec, 1, here)
+	if err != nil || new(message.LetterWriter).Write(rec, 1, &message.Death{Origin: here}, &letter) != nil {
+		t.Fatalf("%q cannot be stored again", spelled(rec))
+	}
+	routed := func(withKey bool) []byte {
+		p := c.ToPublished(rec, 1, withKey)
+		p.Exchange, p.RoutingKey = []byte("shop"), []byte("route")
+		return stored(t, &p).Key
+	}
+	answer := new(message.Converter).ToAnswer(rec, 1, false, false)
+	_, p := asAMQP(t, rec)
+	header, _ := p.Headers.Get(message.HeaderRecordKey)
+	shown, _ := header.Bytes()
+	return fmt.Sprintf("0-9-1 %q, 1.0 %q, routed %q, routed by it %q, answer to MQTT %q, dead %q, kept %q",
+		shown, received10(t, rec, here).Annotations[message.HeaderRecordKey], routed(true), routed(false),
+		stored(t, &answer).Key, stored(t, &letter).Key, stored(t, &kept).Key)
+}
+
+func TestAProducersKeyCountsAsItDoesWithoutTheEnvelope(t *testing.T) {
+	t.Parallel()
+	toExchange := withFields(t, message.Properties{}, f("count", int32(3)))
+	toExchange.Exchange = []byte("shop")
+	for name, p := range map[string]*message.Published{
+		"no properties":  plain(),
+		"headers":        withFields(t, message.Properties{}, f("count", int32(3))),
+		"an exchange":    toExchange,
+		"a key":          withFields(t, message.Properties{}, f(message.HeaderRecordKey, "bob")),
+		"a numeric key":  withFields(t, message.Properties{}, f(message.HeaderRecordKey, int32(3))),
+		"a void key":     withFields(t, message.Properties{}, f(message.HeaderRecordKey, nil)),
+		"1.0's sections": published10(t, encoded10(t, rich10())),
+	} {
+		for _, key := range []string{"ann", "007", ""} {
+			for _, text := range []bool{false, true} {
+				rec, _ := publish(t, &message.Converter{TextHeaders: text}, p, 1)
+				rec.Key = []byte(key)
+				if got, want := keysOf(t, copyOf(t, rec)), keysOf(t, remade(t, rec, nil)); got != want {
+					t.Errorf("from a message with %s:\n got %s\nwant %s", name, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestAnMQTTExpirySurvivesWhenItsRecordIsStoredAgain(t *testing.T) {
+	t.Parallel()
+	for _, k := range []struct {
+		expiry uint32
+		added  []string
+		want   int64
+	}{{3, nil, 3000}, {0, nil, 0}, {1<<32 - 1, nil, message.TTLMax}, {3, []string{message.HeaderTTL, "70"}, 70}} {
+		b := record.NewBuilder()
+		if err := new(message.Converter).AppendMQTT(b, 1, &message.MQTT{Topic: []byte("t/a"), Expires: true, Expiry: k.expiry}); err != nil {
+			t.Fatal(err)
+		}
+		rec, _ := only(t, b)
+		rec = copyOf(t, remade(t, rec, headersOf(rec), k.added...))
+		kept, err := new(message.Converter).Again(rec, 1, here)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for way, p := range map[string]message.Published{
+			"routed": new(message.Converter).ToPublished(rec, 1, true), "kept": kept,
+			"as an answer": new(message.Converter).ToAnswer(rec, 1, true, false),
+		} {
+			if ms, ok := message.ExpirationOf(stored(t, &p)); !ok || ms != k.want {
+				t.Errorf("%s, %q expires after %d ms (%v), want %d", way, spelled(rec), ms, ok, k.want)
+			}
 		}
 	}
 }

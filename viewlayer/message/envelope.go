@@ -130,7 +130,8 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 	}
 	if c != nil {
 		c.dropsKeys = c.omit.routing || c.omit.copiedKeys && (copied || first&hasAddress == 0)
-		if o.told() || o.Streamed {
+		c.owesKey = rec.Key != nil && !c.omit.key && (copied || c.omit.routing)
+		if o.told() || o.Streamed || c.owesKey {
 			out |= FlagHeaders
 		}
 		c.out = binary.BigEndian.AppendUint16(c.out[:0], out)
@@ -156,6 +157,9 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 				return e, -1
 			}
 			if c != nil {
+				if c.owesKey { // it stands behind SectionsHeader, so that AMQP 1.0 gets it too
+					c.appendRecordKey(rec.Key)
+				}
 				c.appendPlace(o)
 				c.closeTable(o)
 			}
@@ -255,9 +259,15 @@ func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count 
 			if c.out, ok = appendValue(appendShort(c.out, name), kind, text, exact); !ok {
 				return false
 			}
-			if copied && exact != nil {
+			isKey := details&isRecordKey != 0
+			if copied && (exact != nil || isKey) {
 				c.followText(mark+1+len(name), text)
 			}
+			if isKey && c.omit.key || !isKey && c.owesKey && string(name) == HeaderRecordKey {
+				c.out = c.out[:mark]
+				continue
+			}
+			c.owesKey = c.owesKey && !isKey
 			c.keepEntry(mark, name)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
+	"strconv"
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -17,7 +18,8 @@ type foreign struct {
 	names   []byte  // the names that had to be made UTF-8
 
 	priority   int
-	expiration []byte // nil if there is none
+	expiration []byte   // nil if there is none
+	digits     [12]byte // room for an expiration of up to TTLMax
 
 	correlation []byte // the property correlation-id
 	textForm    []byte
@@ -161,6 +163,10 @@ func (c *Converter) abroad(rec record.Record, e *envelope, ts int64, o *Origin, 
 	if c.foreign.priority != NoPriority {
 		flags |= FlagPriority
 	}
+	if e.mqtt.expires && (c.omit.routing || c.omit.copiedKeys) { // the new record has no MQTTHeader
+		ms, _ := e.expiration(&rec)
+		c.foreign.expiration = strconv.AppendInt(c.foreign.digits[:0], min(ms, TTLMax), 10)
+	}
 	if c.foreign.expiration != nil {
 		flags |= FlagExpiration
 	}
@@ -170,9 +176,7 @@ func (c *Converter) abroad(rec record.Record, e *envelope, ts int64, o *Origin, 
 		case flag == FlagHeaders:
 			c.openTable(o)
 			if showKey {
-				mark := len(c.out)
-				c.out = appendForeignField(c.out, recordKeyName, rec.Key)
-				c.keepEntry(mark, recordKeyName)
+				c.appendRecordKey(rec.Key)
 			}
 			if o.Retained {
 				c.out = appendInt64(c.out, HeaderStreamOffset, o.Offset)
