@@ -33,7 +33,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/settled.go deleteSettled": {noEnd: "the messages ended when they were settled"},
 	"viewlayer/queue/retrier.go tend":          {noEnd: "the shard is empty, or its queue is deleted"},
 	"viewlayer/queue/retrier.go removal":       {noEnd: "the records only point to messages"},
-	"viewlayer/queue/sorting.go sortSome":      {noEnd: "the messages move on"},
+	"viewlayer/queue/sorting.go replace":       {noEnd: "the messages move on"},
 	"viewlayer/queue/parked.go":                {noEnd: "the messages ended when they were parked"},
 	"viewlayer/delay/step.go":                  {noEnd: "the messages move on"},
 	"viewlayer/internal/partition/forget.go":   {noEnd: "the caller of Compact is a place of its own"},

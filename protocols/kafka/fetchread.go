@@ -241,6 +241,9 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 		if t.offset >= res.end {
 			return
 		}
+		if queues := r.conn.server.opts.Queues; queues != nil && queues.IsSorting(res.topic) {
+			return // the records are about to get new offsets
+		}
 		if r.refused || r.left <= 0 && r.bytes > 0 {
 			r.partial = true
 			return

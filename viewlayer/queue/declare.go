@@ -85,7 +85,7 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 			return Status{}, err
 		}
 		if t.Adopted && !d.Passive {
-			if err := q.sortAdopted(ctx, new(sorting)); err != nil {
+			if err := q.sortAdopted(ctx); err != nil {
 				return Status{}, err
 			}
 		}

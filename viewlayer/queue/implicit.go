@@ -41,7 +41,7 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 			return nil, err
 		}
 	}
-	hindrance, err := v.planSorting(ctx, t, &s, read)
+	unsorted, err := v.planSorting(ctx, t, &s, read)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 	if err == nil {
 		v.logf("queue '%s' in vhost '%s' has adopted the topic that a client of %s created implicitly; its %s is %v",
 			t.Name, t.Namespace, t.Implicit, topic.ConfigAckPolicy, adopted.AckPolicy)
-		v.noteUnsorted(t, hindrance)
+		v.noteUnsorted(t, unsorted)
 	}
 	return adopted, err
 }

@@ -189,12 +189,10 @@ type MoveKeeper struct {
 	seen map[string]sighting // by pause key
 }
 
-// sighting is the value of a move's pause, and when this node first saw it. Of a queue that is
-// paused for sorting, it is the keeper's progress.
+// sighting is the value of a move's pause, and when this node first saw it.
 type sighting struct {
-	raw     []byte
-	since   time.Time
-	sorting *sorting
+	raw   []byte
+	since time.Time
 }
 
 // NewMoveKeeper returns a MoveKeeper for all queues of the log.
@@ -214,11 +212,6 @@ func (k *MoveKeeper) Round(ctx context.Context) (_ time.Duration, err error) {
 			err = cmp.Or(err, failed)
 		}
 	}
-	for _, s := range k.seen {
-		if s.sorting != nil && err == nil {
-			return keeperPause / 100, nil // the queue's consumers wait
-		}
-	}
 	return keeperPause, err
 }
 
@@ -235,8 +228,7 @@ func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
 		if err != nil {
 			return err
 		}
-		k.seen[p.key] = sighting{sorting: cmp.Or(last.sorting, new(sorting))}
-		return q.sortAdopted(ctx, k.seen[p.key].sorting)
+		return q.sortAdopted(ctx)
 	}
 	if !p.has(pausedForMove) {
 		if err := v.followGroup(ctx, t); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -16,20 +17,36 @@ import (
 )
 
 // An implicit topic stores a record where its producer has sent it, whatever its delay and priority.
-// The queue that adopts the topic sorts those records: one transaction deletes some, and appends
-// them where the queue would have stored them. All other records keep their offsets. A reader would
-// get the copies as new records, so nothing is sorted if the topic has ever been read.
+// The queue that adopts the topic sorts those records: one transaction deletes them all, and appends
+// them where the queue would have stored them. Whatever that transaction cannot do right is left in
+// the order of the log, and the operator is told why.
 //
-// The adoption's own transaction pauses the queue, and that pause is the only state. A copy never
-// needs sorting, so any node can begin again at any time: each declaration does a part, and
-// MoveKeeper does the rest (docs/decisions/0113-adoption-keeps-progress-and-age.md).
+// The partitions of the priorities come with the adoption, so the sorting has to follow it. The
+// adoption's own transaction pauses the queue, and that pause is the only state. A copy never needs
+// sorting, so any node can begin again (docs/decisions/0113-adoption-keeps-progress-and-age.md).
 
-// sortSteps bounds the transactions of one declaration, and of one round of MoveKeeper.
-const sortSteps = 128
+// sortTries bounds how often a sorting begins again because producers were faster.
+const sortTries = 32
+
+// hindrance says why adopted records stay unsorted. It ends the sentence of the problem.
+type hindrance string
+
+func (h hindrance) Error() string { return string(h) }
+
+const (
+	wasRead      hindrance = "the topic has had readers, which would get the records twice"
+	notUpgraded  hindrance = "not all members of the cluster are upgraded, or storage.downgradable is on"
+	tooWide      hindrance = "the topic has too many partitions"
+	tooLong      hindrance = "the topic has more than the 100,000 records or 16 MiB that the broker looks at"
+	tooBusy      hindrance = "new records kept arriving during the sorting"
+	behindOpen   hindrance = "those in or behind an open Kafka transaction were not looked at, and may have some"
+	notAtHand    hindrance = "those in the bucket or in a damaged file were not looked at, and may have some"
+	sortingFails hindrance = "their sorting has failed, and the log says why"
+)
 
 // planSorting adds the pause to the spec of an adoption if records need sorting. If they cannot be
 // sorted, it returns why.
-func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, hasReaders bool) (hindrance string, err error) {
+func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, hasReaders bool) (hindrance, error) {
 	if !v.hasRecords(t) {
 		return "", nil
 	}
@@ -37,8 +54,11 @@ func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, h
 	future.Config = map[string]string{}
 	maps.Copy(future.Config, t.Config)
 	maps.Copy(future.Config, s.Config)
-	if err := v.awaitLatest(ctx); err != nil || !v.hasUnsorted(t, future.Preview()) {
+	if err := v.awaitLatest(ctx); err != nil {
 		return "", err
+	}
+	if found, unseen := v.findUnsorted(t, future.Preview()); !found {
+		return unseen, nil
 	}
 	cursors, err := v.readCursors(t)
 	if err != nil {
@@ -48,11 +68,11 @@ func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, h
 	u, taken := v.takersOf(t), slices.ContainsFunc(cursors, func(c cursor) bool { return c.raw != nil })
 	switch {
 	case hasReaders || fetched || taken || u.some() || u.shares || v.hasSubscribers(t):
-		return "the topic has had readers, which would get the records twice", nil
+		return wasRead, nil
 	case !v.store.AllHaveRevision(revision.SortedAdoption):
-		return "not all members of the cluster are upgraded, or storage.downgradable is on", nil
+		return notUpgraded, nil
 	case len(cursors) > topic.MovedPartitionsMax:
-		return "the topic has too many partitions", nil
+		return tooWide, nil
 	}
 	p := v.readPause(ofTopic(pausePrefix, t.ID))
 	pausing := v.changePause(p, p.reasons()|pausedForSorting)
@@ -64,34 +84,49 @@ func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, h
 	return "", nil
 }
 
-// hasUnsorted reports whether the start of a topic has a record that a queue would delay or rank.
-// Most topics have none, and their adoption must stay quick whatever the backlog.
-func (v *View) hasUnsorted(t, queue *topic.Topic) bool {
+// findUnsorted reports whether the start of a topic has a record that a queue would delay or rank.
+// Most topics have none, and their adoption must stay quick whatever the backlog. If it finds none,
+// it returns what the operator should know of the records that it has not seen.
+func (v *View) findUnsorted(t, queue *topic.Topic) (found bool, unseen hindrance) {
 	var ranks *topic.Priorities // of the topic's partitions, which get the default priority
 	if p := queue.Priorities; p != nil {
 		ranks = &topic.Priorities{Max: p.Max, Default: p.Default}
 	}
 	if !queue.IsQueue() || !queue.Delays() && ranks == nil {
-		return false
+		return false, ""
 	}
 	f := v.finders.Get().(*finder)
 	defer v.recycle(f)
 	var seen length
+	open := slices.ContainsFunc(t.Shards, v.isHeld) // asked first, because a commit may come meanwhile
 	for _, sh := range t.Shards {
 		for it, err := range f.between(v.store, sh, 0, maxOffset) {
-			if err != nil { // the record is in the bucket, or the queue's consumers meet the error too
+			if err != nil {
+				unseen = notAtHand
 				break
 			}
 			if delayOf(queue, it) > 0 || isMisplaced(ranks, 0, it) {
-				return true
+				return true, ""
 			}
 			if seen = seen.plus(lengthOf(it)); seen.exceeds(expirySearch) {
+				unseen = tooLong
 				break
 			}
 		}
 	}
-	return false
+	switch asksForRanks := ranks != nil && len(queue.Priorities.Of) > 0; {
+	case open:
+		return false, behindOpen
+	case unseen != "" && !asksForRanks: // nothing suggests that the rest differs from what was seen
+		v.logf("queue '%s' in vhost '%s' has not looked at all the records that it adopts; it ignores the delays and priorities of the rest",
+			t.Name, t.Namespace)
+		return false, ""
+	}
+	return false, unseen
 }
+
+// isHeld reports whether an open Kafka transaction hides records of a partition.
+func (v *View) isHeld(sh logstore.Shard) bool { return partition.Held(v.store, sh) < math.MaxInt64 }
 
 // delayOf returns the milliseconds by which a queue delays a record. It delays only Kafka's.
 func delayOf(queue *topic.Topic, it *item) int64 {
@@ -101,43 +136,44 @@ func delayOf(queue *topic.Topic, it *item) int64 {
 	return 0
 }
 
-func (v *View) noteUnsorted(t *topic.Topic, why string) {
+func (v *View) noteUnsorted(t *topic.Topic, why hindrance) {
 	if why != "" {
-		v.topics.NoteIncident(topic.IncidentUnsorted, t.Namespace, t.Name, 1, func() string { return why })
+		v.topics.NoteIncident(topic.IncidentUnsorted, t.Namespace, t.Name, 1, func() string { return string(why) })
 	}
 }
 
-// sorting is how far one sorter has come. The zero value is the beginning.
-type sorting struct {
-	ends []int64 // of the partitions; later records were stored by the queue's rules
-	part int
-	from int64
+// IsSorting reports whether a queue has yet to sort the records that it has adopted. A reader that
+// got them now would get them again.
+func (v *View) IsSorting(t *topic.Topic) bool {
+	return t.Adopted && v.readPause(ofTopic(pausePrefix, t.ID)).has(pausedForSorting)
 }
 
-// sortAdopted goes on with the sorting for up to sortSteps, and resumes the queue at its end. A
-// failure that would last ends the sorting too, because the consumers may have to make room.
-func (q *Queue) sortAdopted(ctx context.Context, s *sorting) error {
-	for range sortSteps {
+// sortAdopted sorts the queue if it is paused for that, and resumes it. A failure that would last
+// resumes it too, because the consumers may have to make room.
+func (q *Queue) sortAdopted(ctx context.Context) error {
+	for try := 1; ; try++ {
 		p := q.pause()
 		if !p.has(pausedForSorting) {
 			return nil
 		}
-		done, err := q.sortStep(ctx, s, p)
-		switch {
+		var why hindrance
+		switch err := q.sortAll(ctx, p); {
+		case err == nil || errors.As(err, &why):
+		case errors.Is(err, logstore.ErrConflict) && try < sortTries:
+			continue
 		case errors.Is(err, logstore.ErrConflict):
+			why = tooBusy
 		case isDeleted(q.goneOr(err)) || errors.As(err, new(*topic.UnknownError)):
 			return nil
-		case err != nil && (ctx.Err() != nil || isPassing(err)):
+		case ctx.Err() != nil || isPassing(err):
 			return err
-		case err != nil:
+		default:
 			q.v.log.Warnf("sorting the records that queue '%s' in vhost '%s' has adopted: %v", q.t.Name, q.t.Namespace, err)
-			q.v.noteUnsorted(q.t, "their sorting has failed, and the log says why")
-			return q.endSorting(ctx)
-		case done:
-			return q.endSorting(ctx)
+			why = sortingFails
 		}
+		q.v.noteUnsorted(q.t, why)
+		return q.endSorting(ctx)
 	}
-	return nil
 }
 
 func isPassing(err error) bool {
@@ -159,82 +195,150 @@ func (q *Queue) endSorting(ctx context.Context) error {
 	return nil
 }
 
-// sortStep sorts the next records, and reports whether all are sorted.
-func (q *Queue) sortStep(ctx context.Context, s *sorting, p pause) (done bool, err error) {
-	t := q.latestRules().topic
-	if s.ends == nil {
-		ends := q.ends()
-		if err := q.v.awaitLatest(ctx); err != nil {
-			return false, err
-		}
-		for _, sh := range t.Shards {
-			s.ends = append(s.ends, ends[sh])
-		}
-	}
-	for ; s.part < len(s.ends); s.part, s.from = s.part+1, 0 {
-		if ranks := t.Priorities; ranks != nil && ranks.Of[s.part] != ranks.Default {
-			continue // the partition was added for a priority
-		}
-		if s.from < s.ends[s.part] {
-			return false, q.sortSome(ctx, s, p)
-		}
-		if partition.Held(q.v.store, t.Shards[s.part]) < s.ends[s.part] {
-			q.v.noteUnsorted(t, "some were behind an open Kafka transaction")
-		}
-	}
-	return true, nil
+// sorter gathers the one transaction of a sorting.
+type sorter struct {
+	q       *Queue
+	f       *finder
+	txn     logstore.Txn
+	seen    length
+	targets map[logstore.Shard]bool // the partitions that get copies
 }
 
-// sortSome sorts some records of a partition in one transaction.
-func (q *Queue) sortSome(ctx context.Context, s *sorting, p pause) error {
-	r, now, next := q.latestRules(), q.v.now().UnixMilli(), s.ends[s.part]
-	t, sh, c := r.topic, r.topic.Shards[s.part], newCursor(q.t.ID, s.part)
-	if err := c.read(q.v.store); err != nil { // only a purge that began before the adoption moves it
+// sortAll sorts all records in one transaction. The error is a hindrance if some stay unsorted.
+func (q *Queue) sortAll(ctx context.Context, p pause) error {
+	t := q.latestRules().topic
+	s := sorter{q: q, f: q.v.finders.Get().(*finder), targets: map[logstore.Shard]bool{}}
+	defer q.v.recycle(s.f)
+	s.f.patient, s.txn = true, logstore.Txn{If: []logstore.Condition{p.unchanged()}, Wait: logstore.Relaxed}
+	if err := q.v.awaitLatest(ctx); err != nil {
 		return err
 	}
-	f := q.v.finders.Get().(*finder)
-	defer q.v.recycle(f)
-	f.patient = true
+	var unseen error
+	for part, sh := range t.Shards {
+		if ranks := t.Priorities; ranks != nil && len(ranks.Of) > 0 && ranks.Of[part] != ranks.Default {
+			continue // the partition was added for a priority
+		}
+		if q.v.isHeld(sh) {
+			unseen = behindOpen
+		}
+		if err := s.sortPartition(ctx, part); err != nil {
+			return err
+		}
+	}
+	if len(s.txn.Do) == 0 {
+		return unseen
+	}
+	if err := s.keepNewcomersLast(ctx); err != nil {
+		return err
+	}
+	// This comes last, because no condition can stand for all subscriptions that may come.
+	if read, err := q.v.hasReaders(t); err != nil {
+		return err
+	} else if read || q.v.hasSubscribers(t) {
+		return wasRead
+	}
+	if _, err := q.v.store.Commit(ctx, s.txn); err != nil {
+		return err
+	}
+	if q.v.hasSubscribers(t) {
+		q.v.log.Warnf("an MQTT client has subscribed to queue '%s' in vhost '%s' just as it sorted its adopted records, and may get those",
+			t.Name, t.Namespace)
+	}
+	return unseen
+}
+
+// sortPartition moves the delayed and the misplaced records of an adopted partition.
+func (s *sorter) sortPartition(ctx context.Context, part int) error {
+	v, r := s.q.v, s.q.latestRules()
+	t, sh, c, now := r.topic, r.topic.Shards[part], newCursor(r.topic.ID, part), v.now().UnixMilli()
+	if err := c.read(v.store); err != nil { // only a purge that began before the adoption moves it
+		return err
+	}
 	ranked, delayed := builders[logstore.Shard]{}, builders[int64]{} // by target, and by arrival
-	txn := logstore.Txn{If: []logstore.Condition{p.unchanged(), c.unchanged()}, Wait: logstore.Relaxed}
 	var gone []int64
-	var seen length
-	for it, err := range f.between(q.v.store, sh, max(s.from, c.at), next) {
+	for it, err := range s.f.between(v.store, sh, c.at, maxOffset) {
 		if err != nil {
 			return err
 		}
-		if seen.exceeds(length{takeMax, moveBytes}) {
-			next = it.offset
-			break
+		if !s.hasRoomFor(it) {
+			return tooLong
 		}
-		seen = seen.plus(length{1, storedBytes(it.rec)})
-		arrival, _ := r.arrival(s.part, it) // never before the true one, so that no delay ends early
+		arrival, _ := r.arrival(part, it) // never before the true one, so that no delay ends early
 		switch delay := delayOf(t, it); {
 		case delay > 0 && arrival+delay > now:
 			delayed.add(arrival, it)
-		case !isMisplaced(t.Priorities, s.part, it) || now >= r.deadline(s.part, it):
+		case !isMisplaced(t.Priorities, part, it) || now >= r.deadline(part, it):
 			continue // an expired message stays, because a copy's TTL would count anew
 		default:
 			priority := message.PriorityOf(it.rec)
-			if err := q.v.topics.AddPriority(t, priority); err != nil {
+			if err := v.topics.AddPriority(t, priority); err != nil {
 				return err
 			}
 			ranked.add(t.PriorityShard(priority), it)
 		}
-		gone, txn.If = append(gone, it.offset), append(txn.If, logstore.Live(sh, it.offset))
+		gone = append(gone, it.offset)
 	}
-	if len(gone) > 0 {
-		copies, err := q.v.appendsOf(ctx, t, s.part, ranked, delayed)
-		if err != nil {
+	if len(gone) == 0 {
+		return nil
+	}
+	for target := range ranked {
+		s.targets[target] = true
+	}
+	copies, err := v.appendsOf(ctx, t, part, ranked, delayed)
+	s.txn.If = append(s.txn.If, c.unchanged())
+	s.replace(sh, gone, copies...)
+	return err
+}
+
+// keepNewcomersLast moves the records that have reached the targets since the adoption behind the
+// copies, which are older. The transaction fails if yet another one comes.
+func (s *sorter) keepNewcomersLast(ctx context.Context) error {
+	v, ends := s.q.v, map[logstore.Shard]int64{}
+	for sh := range s.targets {
+		ends[sh], _ = v.store.Next(sh) // the transaction fails if the queue is deleted
+	}
+	for _, sh := range slices.Sorted(maps.Keys(ends)) {
+		if s.txn.If = append(s.txn.If, logstore.NextIs(sh, ends[sh])); ends[sh] == 0 {
+			continue
+		}
+		if err := v.awaitReadable(ctx); err != nil {
 			return err
 		}
-		txn.Do = append(copies, logstore.Delete(sh, rangesOf(gone)...))
-		if _, err := q.v.store.Commit(ctx, txn); err != nil {
-			return err
+		if v.isHeld(sh) {
+			return tooBusy
+		}
+		newcomers := builders[logstore.Shard]{}
+		var gone []int64
+		for it, err := range s.f.between(v.store, sh, 0, ends[sh]) {
+			if err != nil {
+				return err
+			}
+			if !s.hasRoomFor(it) {
+				return tooLong
+			}
+			newcomers.add(sh, it)
+			gone = append(gone, it.offset)
+		}
+		if len(gone) > 0 {
+			batch, err := newcomers[sh].Build()
+			if err != nil {
+				return err
+			}
+			s.replace(sh, gone, logstore.AppendBatch(sh, batch))
 		}
 	}
-	s.from = next
 	return nil
+}
+
+func (s *sorter) hasRoomFor(it *item) bool {
+	s.seen = s.seen.plus(length{1, storedBytes(it.rec)})
+	return !s.seen.exceeds(expirySearch)
+}
+
+// replace deletes records and stores their copies. Retention would take the first of them first.
+func (s *sorter) replace(sh logstore.Shard, gone []int64, copies ...logstore.Op) {
+	s.txn.If = append(s.txn.If, logstore.Live(sh, gone[0]))
+	s.txn.Do = append(append(s.txn.Do, copies...), logstore.Delete(sh, rangesOf(gone)...))
 }
 
 func storedBytes(rec record.Record) int64 {

@@ -26,7 +26,7 @@ func (s *stand) produceWith(sh logstore.Shard, header string, values ...string) 
 	s.commitOps(logstore.AppendBatch(sh, batch))
 }
 
-// produceRanked makes an implicit topic that takes several transactions to sort, and returns its
+// produceRanked makes an implicit topic with two partitions, and returns its
 // bodies in the order of their priorities.
 func (s *stand) produceRanked(name string) (*topic.Topic, []string) {
 	tp := s.createAs(topic.ImplicitKafka, name, 2)
@@ -55,15 +55,13 @@ func TestAnAdoptionSortsRecordsByPriority(t *testing.T) {
 
 func TestASortingGoesOnAfterItsProcessHasDied(t *testing.T) {
 	t.Parallel()
-	for steps := range 4 {
+	for _, wasSorted := range []bool{false, true} {
 		s, ctx := newStand(t), context.Background()
 		tp, want := s.produceRanked("q")
 		_, err := s.v.adopt(ctx, tp, Declaration{Namespace: "/", Name: "q", Durable: true, Arguments: table("x-max-priority", 9)})
 		s.check(err)
-		q, progress := s.find("q"), new(sorting)
-		for range steps {
-			_, err := q.sortStep(ctx, progress, q.pause())
-			s.check(err)
+		if q := s.find("q"); wasSorted {
+			s.check(q.sortAll(ctx, q.pause()))
 		}
 		s.topics, s.v = s.open("n1")
 		s.expectAll("q")
@@ -141,5 +139,78 @@ func TestAnAdoptionCopiesNothingThatWasRead(t *testing.T) {
 		if key, _, _ := s.store.Seek("fetched/"); strings.HasPrefix(key, "fetched/") {
 			t.Errorf("%s: the key %q outlives the adoption", name, key)
 		}
+	}
+}
+
+// adoptOnly leaves a queue as its adoption does, before the sorting.
+func (s *stand) adoptOnly(tp *topic.Topic) *topic.Topic {
+	d := Declaration{Namespace: "/", Name: tp.Name, Durable: true, Arguments: table("x-max-priority", 2)}
+	adopted, err := s.v.adopt(context.Background(), tp, d)
+	s.check(err)
+	return adopted
+}
+
+func TestRecordsThatComeBeforeTheSortingDoNotOvertakeAdoptedOnes(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	tp := s.createAs(topic.ImplicitKafka, "q", 1)
+	s.produceWith(tp.Shards[0], "x-priority", "1", "2", "3") // all from 2 on count as 2
+	tp = s.adoptOnly(tp)
+	s.produceWith(tp.PriorityShard(2), "x-priority", "4", "5")
+	if !s.v.IsSorting(tp) {
+		t.Error("a Kafka consumer may read records that are about to move")
+	}
+	s.declare("q", "x-max-priority", 2)
+	if s.v.IsSorting(tp) {
+		t.Error("Kafka consumers still wait")
+	}
+	s.expectAll("q", "2", "3", "4", "5", "1")
+	s.expectStored("q", 0)
+}
+
+func TestASubscriberThatComesBeforeTheSortingPreventsIt(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	tp := s.createAs(topic.ImplicitKafka, "q", 1)
+	s.produceWith(tp.Shards[0], "x-priority", "1", "2")
+	s.adoptOnly(tp)
+	s.v.AttachSubscribers(func(*topic.Topic) bool { return true })
+	s.declare("q", "x-max-priority", 2)
+	s.expectUnsorted()
+	s.expectAll("q", "1", "2")
+}
+
+func TestAnAdoptionTellsOfTheRecordsThatItHasNotSeen(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		header, first string
+		args          []any
+		told          bool
+	}{
+		{"x-delay", "0", nil, false},
+		{"x-delay", "60000", nil, true},
+		{"x-priority", "0", []any{"x-max-priority", 2}, true},
+	} {
+		s := newStand(t)
+		tp := s.createAs(topic.ImplicitKafka, "q", 1)
+		s.produceWith(tp.Shards[0], c.header, append([]string{c.first}, slices.Repeat([]string{"0"}, int(expirySearch.messages))...)...)
+		s.declare("q", c.args...)
+		if told := len(s.topics.TakeIncidents()) > 0; told != c.told {
+			t.Errorf("%+v: the operator is told: %v", c, told)
+		}
+		if first := s.get("q", s.holder("h")); first.body != c.first {
+			t.Errorf("%+v: the first message is %s", c, first.body)
+		}
+	}
+}
+
+func TestAnAdoptionTellsOfAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []string{"0", "60000"} { // of the record before the transaction
+		s := newStand(t)
+		s.produceWith(s.createAs(topic.ImplicitKafka, "q", 1).Shards[0], "x-delay", delay)
+		s.openTransaction("q")
+		s.declare("q")
+		s.expectUnsorted()
 	}
 }
