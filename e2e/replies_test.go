@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -93,10 +94,9 @@ func TestAKafkaServerNeedsTheRightsOfAnAMQPServer(t *testing.T) {
 			request := &kgo.Record{Value: []byte(user), Headers: []kgo.RecordHeader{{Key: "reply-to", Value: []byte("payroll")}}}
 			return c.ProduceSync(ctx, replyTo(request)).FirstErr()
 		})
-		if errors.Is(err, errNoRight) != (user == "narrow") || err != nil && user == "server" {
-			t.Errorf("%s: %v", user, err)
-		}
+		must(t, err)
 	}
+	awaitRefusal(t, b, "payroll")
 	if d := get(t, ch, "payroll"); string(d.Body) != "re: server" {
 		t.Errorf("the queue has got %q", d.Body)
 	}
@@ -108,6 +108,8 @@ func TestACallerThatHasLeftFailsNoServer(t *testing.T) {
 	b := startWithReplyTopic(t)
 	watcher := dialPaho(t, b, "#")
 	dialPaho(t, b, "orders/#")
+	dialPaho(t, b, "+/#")
+	dialPaho(t, b, "+/left")
 	ch, producer := openChannel(t, dialAMQP(t, b)), kafkaClient(t, b)
 	must(t, ch.ExchangeDeclare("inner", "fanout", false, false, true, false, nil))
 	returns := ch.NotifyReturn(make(chan amqp.Return, 1))
@@ -146,21 +148,106 @@ func TestAnAnswerForADeviceNeedsTheRightsToPublishToIt(t *testing.T) {
 				request := &kgo.Record{Value: []byte(user.name), Headers: []kgo.RecordHeader{{Key: "reply-to", Value: []byte(address)}}}
 				return c.ProduceSync(ctx, replyTo(request)).FirstErr()
 			})
-			byAMQP := c.byAMQP(func(ch *amqp.Channel) error {
-				must(t, ch.Publish("", address, false, false, amqp.Publishing{Body: answerTo([]byte(user.name))}))
-				return ch.Qos(1, 0, false)
-			})
-			for _, err := range []error{byKafka, byAMQP} {
-				if user.name == "server" && err != nil || user.name != "server" && !errors.Is(err, errNoRight) {
-					t.Errorf("%s answers at %s: %v", user.name, address, err)
+			must(t, byKafka)
+			must(t, c.byAMQP(func(ch *amqp.Channel) error {
+				returns := ch.NotifyReturn(make(chan amqp.Return, 1))
+				must(t, ch.Confirm(false))
+				confirm, err := ch.PublishWithDeferredConfirm("", address, true, false, amqp.Publishing{Body: answerTo([]byte(user.name))})
+				must(t, err)
+				if !confirm.Wait() || (len(returns) == 0) != (user.name == "server") {
+					t.Errorf("%s answers at %s: confirmed %v, %d returns", user.name, address, confirm.Acked(), len(returns))
 				}
-			}
+				return nil
+			}))
+		}
+		_, err := c.session10().NewSender(t.Context(), "/queues/site%2F7", nil)
+		if e, ok := errors.AsType[*amqp10.Error](err); user.name == "server" && err != nil || user.name != "server" && (!ok || e.Condition != amqp10.ErrCondNotFound) {
+			t.Errorf("%s attaches to the device's address: %v", user.name, err)
 		}
 	}
+	awaitRefusal(t, b, "amq.topic")
 	for range 4 {
 		if m := arrival(t, device.messages); string(m.Payload) != "re: server" {
 			t.Errorf("the device gets %q", m.Payload)
 		}
+	}
+}
+
+func awaitRefusal(t *testing.T, b *harness.Broker, resource string) {
+	t.Helper()
+	await(t, "the refusal in the log", func() error {
+		for line := range strings.Lines(b.Log()) {
+			if strings.Contains(line, "is refused") && strings.Contains(line, `\"`+resource+`\"`) {
+				return nil
+			}
+		}
+		return fmt.Errorf("none names %s", resource)
+	})
+}
+
+func answerFor(address, body string) *kgo.Record {
+	return &kgo.Record{Topic: "replies", Value: []byte(body), Headers: []kgo.RecordHeader{{Key: "reply-to", Value: []byte(address)}}}
+}
+
+// startWithServer adds the user "server", who may write to all queues, and to no named exchange.
+func startWithServer(t *testing.T) *harness.Broker {
+	b := startWithReplyTopic(t)
+	callAPI(t, b.HTTP, "PUT users/server", `{"password":"sesame","tags":""}`)
+	callAPI(t, b.HTTP, "PUT permissions/%2F/server", `{"configure":"^$","read":"^$","write":"^(replies|amq.default|txn)$"}`)
+	return b
+}
+
+func TestOneCallersAddressFailsNoBatch(t *testing.T) {
+	t.Parallel()
+	b := startWithServer(t)
+	ch := openChannel(t, dialAMQP(t, b))
+	declare(t, ch, "good", nil)
+	must(t, rightsClient{t, b, "server"}.byKafka(func(ctx context.Context, c *kgo.Client) error {
+		return c.ProduceSync(ctx, answerFor("/exchanges/gone/k", "lost"), answerFor("/exchanges/amq.direct/k", "lost"),
+			answerFor("site/left", "lost"), answerFor("good", "fine")).FirstErr()
+	}))
+	if d := get(t, ch, "good"); string(d.Body) != "fine" {
+		t.Errorf("the good caller has got %q", d.Body)
+	}
+	awaitAppended(t, b, "replies", 4)
+}
+
+func TestACommitJudgesWhatAnAddressHasBecome(t *testing.T) {
+	t.Parallel()
+	b := startWithServer(t)
+	ch := openChannel(t, dialAMQP(t, b))
+	declare(t, ch, "good", nil)
+	declare(t, ch, "payroll", nil)
+	must(t, ch.QueueBind("payroll", "k", "amq.direct", false, nil))
+	const address = "/exchanges/amq.direct/k"
+	commit := func(valve, body string) (device *pahoClient) {
+		declare(t, ch, address, nil)
+		must(t, rightsClient{t, b, "server"}.byKafka(func(ctx context.Context, c *kgo.Client) error {
+			must(t, c.BeginTransaction())
+			must(t, c.ProduceSync(ctx, answerFor(address, body), answerFor(valve, body), answerFor("good", body)).FirstErr())
+			_, err := ch.QueueDelete(address, false, false, false)
+			must(t, err)
+			device = dialPaho(t, b, valve)
+			return c.EndTransaction(ctx, kgo.TryCommit)
+		}, kgo.TransactionalID("txn")))
+		if d := get(t, ch, "good"); string(d.Body) != body {
+			t.Errorf("the good caller has got %q", d.Body)
+		}
+		return device
+	}
+
+	device := commit("valve", "forbidden")
+	expectEmpty(t, ch, "payroll")
+	must(t, ch.Publish("amq.topic", "valve", false, false, amqp.Publishing{Body: []byte("later")}))
+	if m := arrival(t, device.messages); string(m.Payload) != "later" {
+		t.Errorf("the device gets %q", m.Payload)
+	}
+	awaitRefusal(t, b, "amq.direct")
+
+	callAPI(t, b.HTTP, "PUT permissions/%2F/server", `{"configure":"^$","read":"^$","write":"^(replies|amq[.].*|txn)$"}`)
+	device = commit("pump", "allowed")
+	if d, m := get(t, ch, "payroll"), arrival(t, device.messages); string(d.Body) != "allowed" || string(m.Payload) != "allowed" {
+		t.Errorf("with the rights, the queue gets %q and the device %q", d.Body, m.Payload)
 	}
 }
 

@@ -67,9 +67,7 @@ func TestARefusalNamesTheMissingRight(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	loginSays(t, b, "user add ann", 0)
 	admin := newProbedVhost(t, b, "site", false)
-	_, err := kadm.NewClient(admin.kafka).CreateTopic(t.Context(), 1, 1, map[string]*string{"route.exchange": new("amq.default")}, "replies")
-	must(t, err)
-	loginSays(t, b, "permission set ann ^x ^(orders|replies|amq.topic)$ ^x -vhost site", 0)
+	loginSays(t, b, "permission set ann ^x ^(orders|amq.topic)$ ^x -vhost site", 0)
 	ann := newProber(t, b, "site", "ann", "sesame")
 	byAMQP := func(operation func(*amqp.Channel)) string {
 		ann.amqp.Close()
@@ -84,11 +82,10 @@ func TestARefusalNamesTheMissingRight(t *testing.T) {
 		_, err10 := ann.amqp10.NewSender(t.Context(), "/queues/orders", nil)
 		ack, _ := ann.mqtt.Publish(t.Context(), &paho.Publish{Topic: "orders/x", QoS: 1})
 		for protocol, text := range map[string]string{
-			"AMQP":           byAMQP(func(ch *amqp.Channel) { ch.Publish("", "orders", false, false, amqp.Publishing{}) }),
-			"AMQP 1.0":       fmt.Sprint(err10),
-			"MQTT":           ack.Properties.ReasonString,
-			"Kafka":          *ann.produce("orders", "").ErrorMessage,
-			"route.exchange": *ann.produce("replies", "orders").ErrorMessage,
+			"AMQP":     byAMQP(func(ch *amqp.Channel) { ch.Publish("", "orders", false, false, amqp.Publishing{}) }),
+			"AMQP 1.0": fmt.Sprint(err10),
+			"MQTT":     ack.Properties.ReasonString,
+			"Kafka":    *ann.produce("orders", "").ErrorMessage,
 		} {
 			if !strings.Contains(text, words) || protocol != "Kafka" && !strings.Contains(text, "queue 'orders'") {
 				t.Errorf("the refusal by %s lacks %q or the queue: %s", protocol, words, text)

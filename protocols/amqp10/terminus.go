@@ -35,7 +35,7 @@ func (c *connection) findQueue(a address) error {
 	if a.declares && is[*topic.UnknownError](err) {
 		_, err = c.declare(queue.Declaration{Name: a.key, Durable: true})
 	}
-	if is[*topic.UnknownError](err) && c.srv.o.Router.IsReplyAddress(c.vhost, a.key) {
+	if is[*topic.UnknownError](err) && c.srv.o.Router.IsReplyAddress(c.rights(), c.vhost, a.key) {
 		return nil // a server attaches to the reply-to of an MQTT caller
 	}
 	if is[*queue.LockedError](err) || is[*queue.InequivalentError](err) {

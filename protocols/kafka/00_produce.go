@@ -227,6 +227,9 @@ func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64
 			parts[i].Sequence = &parts[i]
 		}
 	}
+	if slices.ContainsFunc(batches, func(p *publish.Produced) bool { return p.Topic.IsRouted() }) {
+		ctx = c.conn.asProducer(ctx)
+	}
 	seq = c.server.appender.Append(ctx, batches)
 	for i := range parts {
 		if p := &parts[i]; p.Err != nil {

@@ -31,7 +31,7 @@ func (c *call) endTxn() {
 	c.conn.work.Go(func() {
 		var s transaction.Session
 		err := c.withCoordinator(func(_ context.Context, tc *transaction.Coordinator) (err error) {
-			s, err = tc.EndIf(c.conn.ctx, end, inTime) // without a deadline, as in initSession
+			s, err = tc.EndIf(c.conn.asProducer(c.conn.ctx), end, inTime) // without a deadline, as in initSession
 			return err
 		})
 		if errors.Is(err, errLateEnd) {

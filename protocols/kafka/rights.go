@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -92,12 +93,17 @@ func deniedMessage(e *access.RefusedError) string {
 	return text
 }
 
-// routingRefusal is the refusal of a record's way through route.exchange. Its text names the queue
-// or the key, because the client has the right on the topic that it has produced to.
+// routingRefusal is the refusal of a record's way through route.exchange. Its text names the key,
+// because the client has the right on the topic that it has produced to.
 type routingRefusal struct{ error }
 
 func (e routingRefusal) Error() string { return "route.exchange: " + e.error.Error() }
 func (e routingRefusal) Unwrap() error { return e.error }
+
+// asProducer returns a context in which records are routed with the client's rights.
+func (c *connection) asProducer(ctx context.Context) context.Context {
+	return exchange.WithProducer(ctx, c.principal())
+}
 
 // checker returns the check for each record of the batch.
 func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Record) error {

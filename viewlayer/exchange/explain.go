@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -18,7 +19,7 @@ type Explanation struct {
 func (r *Router) Explain(namespace string, m *message.Published) (e Explanation, err error) {
 	r.Refresh()
 	// Looking for MQTT's subscribers could create their topic.
-	to := &Route{FromMQTT: true}
+	to := &Route{FromMQTT: true, Publisher: access.Unrestricted("", namespace)}
 	if err := r.Route(namespace, m, to); err != nil {
 		return e, err
 	}

@@ -41,11 +41,15 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 	rr := recordRouters.Get().(*recordRouter)
 	defer func() {
 		rr.route.Message, rr.route.keys = message.Published{}, nil // they point into the request
+		rr.route.Publisher = nil
 		if max(rr.scratch.Size(), p.Batch.Len()) <= recordRouterKept {
 			recordRouters.Put(rr)
 		}
 	}()
 	rr.begin(p.Topic)
+	if len(rr.exchange) == 0 { // the default exchange leads anywhere, so the producer's rights count
+		rr.route.Publisher, _ = ctx.Value(producerKey{}).(*access.Principal)
+	}
 	caughtUp := p.IsCounted() // an earlier routing of the batch has caught up
 	version, err := r.prepare(ctx, rr)
 	if err != nil {
@@ -131,8 +135,9 @@ func (rr *recordRouter) routeAnswer(r *Router, it *record.Iter, replyTo []byte) 
 	withKey := queue == nil || !queue.IsMQTT()                  // a key would add a level to the caller's response topic
 	m := rr.converter.ToAnswer(it.Record(), it.Timestamp(), withKey, queue != nil && queue.Owner != "")
 	m.RoutingKey = replyTo
-	if err := r.Route(rr.topic.Namespace, &m, &rr.route); errors.As(err, new(*InternalTopicError)) {
-		rr.route.Queues = rr.route.Queues[:0]
+	if err := r.Route(rr.topic.Namespace, &m, &rr.route); leadsNowhere(err) {
+		// The right may be on a queue that another node has just declared.
+		rr.route.Queues, rr.route.Missed = rr.route.Queues[:0], errors.As(err, new(*access.RefusedError))
 	} else if err != nil {
 		return rr.explain(err, it.Offset())
 	}

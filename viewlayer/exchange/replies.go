@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"bytes"
+	"errors"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -17,10 +18,13 @@ type Callers func(namespace string, responseTopic []byte) bool
 // AttachCallers lets the default exchange reach MQTT's callers. It is called before the router is used.
 func (r *Router) AttachCallers(c Callers) { r.callers = c }
 
-// IsReplyAddress reports whether the default exchange takes a key further if no queue has that name.
-func (r *Router) IsReplyAddress(namespace, key string) bool {
-	_, _, ok := r.resolveReply(namespace, []byte(key))
-	return ok
+// IsReplyAddress reports whether the default exchange takes a principal's key further if no queue
+// has that name. A missing right is logged.
+func (r *Router) IsReplyAddress(p *access.Principal, namespace, replyTo string) bool {
+	exchange, key, ok := r.resolveReply(namespace, []byte(replyTo))
+	var to Route
+	return ok && to.begin(&message.Published{Exchange: exchange, RoutingKey: key}) == nil &&
+		allowPublish(p, to.lookUp(r.table.Load(), namespace, exchange), &to) == nil
 }
 
 // resolveReply returns the exchange and the routing key that a reply-to stands for.
@@ -39,16 +43,21 @@ func (r *Router) resolveReply(namespace string, replyTo []byte) (exchange, key [
 }
 
 // routeReply routes a message for which the default exchange has found no queue, if its key is a
-// reply address. The caller has chosen that address, so a wrong one is no error of the server's.
+// reply address. The caller has chosen that address, so a wrong or forbidden one is no error of the
+// server's: the message stays unroutable. What a key stands for can change at any time, so only a
+// route that judges its publisher takes the address.
 func (r *Router) routeReply(namespace string, m *message.Published, to *Route) error {
+	if to.Publisher == nil {
+		return nil
+	}
 	answer, ok := *m, false
 	if answer.Exchange, answer.RoutingKey, ok = r.resolveReply(namespace, m.RoutingKey); !ok {
 		return nil
 	}
-	if x := to.lookUp(r.table.Load(), namespace, answer.Exchange); x == nil || x.Internal {
-		return nil
-	}
 	err := r.Route(namespace, &answer, to)
+	if leadsNowhere(err) {
+		to.Queues, err = to.Queues[:0], nil
+	}
 	if len(to.Queues) == 0 { // a return shows the message as it was published
 		to.Message.Exchange, to.Message.RoutingKey = m.Exchange, m.RoutingKey
 	}
@@ -56,18 +65,9 @@ func (r *Router) routeReply(namespace string, m *message.Published, to *Route) e
 	return err
 }
 
-// allowReply checks a Kafka producer's right to answer at an address that names no queue. The record
-// is routed later, when an MQTT session may have subscribed. So each name with a slash counts as a
-// response topic.
-func (r *Router) allowReply(p *access.Principal, namespace string, replyTo []byte, to *Route) error {
-	exchange, key, ok := r.resolveReply(namespace, replyTo)
-	if !ok && bytes.IndexByte(replyTo, '/') < 0 {
-		return nil
-	} else if !ok {
-		exchange, key = topicExchange, message.AppendSwapped(nil, replyTo)
-	}
-	if err := to.begin(&message.Published{Exchange: exchange, RoutingKey: key}); err != nil {
-		return err
-	}
-	return allowPublish(p, to.lookUp(r.table.Load(), namespace, exchange), to)
+// leadsNowhere reports whether an error of Route says that the address is missing, or closed to the
+// publisher. A refusal has been logged.
+func leadsNowhere(err error) bool {
+	return err != nil && (errors.As(err, new(*access.RefusedError)) || errors.As(err, new(*UnknownError)) ||
+		errors.As(err, new(*InternalError)) || errors.As(err, new(*InternalTopicError)))
 }

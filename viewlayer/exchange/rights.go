@@ -33,16 +33,14 @@ type recordCheck = func(index, timestamp int64, rec record.Record) error
 
 // CheckingKeys adds a producer's key rules to the check of its records, which may be nil. A record
 // for a topic with route.exchange is a publish to that exchange, whoever has set the route and when.
-// The added error is an *access.RefusedError.
+// The added error is an *access.RefusedError. A record for the default exchange is judged when it is
+// routed, see WithProducer.
 func (r *Router) CheckingKeys(p *access.Principal, t *topic.Topic, check recordCheck) recordCheck {
 	if p.IsUnrestricted() {
 		return check
 	}
 	name := t.Config[topic.ConfigRouteExchange]
-	if name == access.DefaultExchange {
-		return r.checkingQueues(p, t, check)
-	}
-	if name == "" || !p.HasKeyRules(name) {
+	if name == "" || name == access.DefaultExchange || !p.HasKeyRules(name) {
 		return check
 	}
 	rr := new(recordRouter)
@@ -64,30 +62,12 @@ func (r *Router) CheckingKeys(p *access.Principal, t *topic.Topic, check recordC
 	}
 }
 
-// checkingQueues is CheckingKeys for the default exchange. It reaches every queue, so the producer
-// needs the right that an AMQP publisher needs.
-func (r *Router) checkingQueues(p *access.Principal, t *topic.Topic, check recordCheck) recordCheck {
-	rr := new(recordRouter)
-	rr.begin(t)
-	return func(index, timestamp int64, rec record.Record) error {
-		if key, _ := rr.routingKey(rec); len(key) > 0 && len(key) <= nameMax { // a longer one leads nowhere
-			queue, _ := r.topics.FindBytes(t.Namespace, key) // nil if it does not exist
-			if queue == nil || !queue.IsReadOnly() {         // routing leaves the broker's own topics out
-				if err := allowPut(p, queue, key); err != nil {
-					return err
-				}
-			}
-			if queue == nil {
-				if err := r.allowReply(p, t.Namespace, key, &rr.route); err != nil {
-					return err
-				}
-			}
-		}
-		if check == nil {
-			return nil
-		}
-		return check(index, timestamp, rec)
-	}
+type producerKey struct{}
+
+// WithProducer returns the context in which a principal's Kafka batches are appended, or its
+// transaction is committed. Without it, their records reach no reply address.
+func WithProducer(ctx context.Context, p *access.Principal) context.Context {
+	return context.WithValue(ctx, producerKey{}, p)
 }
 
 // allowPut checks a publisher's right on the queue that a routing key of the default exchange

@@ -24,6 +24,7 @@ type Route struct {
 	// FromMQTT is set by the caller for a message that MQTT's subscribers have already.
 	FromMQTT bool
 	// Publisher is set by the caller to have its rights on the exchange and on all keys checked.
+	// Without one, the default exchange takes no reply address.
 	Publisher *access.Principal
 
 	address

@@ -51,8 +51,8 @@ func (v *View) HasSubscribers(namespace string, routingKey []byte) bool {
 }
 
 // awaitsAnswers reports whether a session subscribes to a topic as a caller does to its response
-// topic. A missing queue must stay missing for its publishers, whoever watches all topics. So the
-// filter "#" does not count, and for a topic of one level only that very filter does.
+// topic. A missing queue must stay missing for its publishers, whoever watches all topics. So a filter
+// that begins with a wildcard does not count, and for a topic of one level only that very filter does.
 func (v *View) awaitsAnswers(namespace string, name []byte) bool {
 	if !v.anyUnder(filterPrefix) || checkTopic(name) != nil {
 		return false
@@ -62,7 +62,7 @@ func (v *View) awaitsAnswers(namespace string, name []byte) bool {
 	if !more {
 		return v.anyUnder(root + level + "\x00")
 	}
-	return v.isSubscribed(root+level+"/", rest, true) || name[0] != '$' && v.isSubscribed(root+"+/", rest, true)
+	return v.isSubscribed(root+level+"/", rest, true)
 }
 
 // isSubscribed walks the sorted keys of all filters like a trie. parent is the key up to the level
