@@ -34,6 +34,8 @@ const segmentBytes = 4 << 20
 // broker is a server with all below it. It listens on loopback, except in a bubble of
 // testing/synctest, where clients connect with pipes.
 type broker struct {
+	tuning sync.Mutex // orders a change of the server's fields before the next connection
+
 	t      testing.TB
 	addr   string
 	server *Server
@@ -98,7 +100,7 @@ func startNode(t testing.TB, lo logstore.Options, qo queue.Options, change ...fu
 			if err != nil {
 				return
 			}
-			b.handlers.Go(func() { b.server.Handle(sock) })
+			b.tune(func() { b.handlers.Go(func() { b.server.Handle(sock) }) })
 		}
 	})
 	return b
@@ -481,4 +483,11 @@ func table(t testing.TB, pairs ...any) []byte {
 		t.Fatal(err)
 	}
 	return made.Bytes()
+}
+
+// tune runs a function that changes the server, or starts a connection that reads it.
+func (b *broker) tune(f func()) {
+	b.tuning.Lock()
+	defer b.tuning.Unlock()
+	f()
 }

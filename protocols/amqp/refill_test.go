@@ -16,7 +16,7 @@ import (
 func splitWindow(t *testing.T, wait time.Duration, size int) (b *broker, ch *client.Channel, last *client.DeferredConfirmation) {
 	order, nodes := newCluster(t, 1)
 	b = nodes[0]
-	b.server.refillPatience = func(time.Duration) time.Duration { return wait }
+	b.tune(func() { b.server.refillPatience = func(time.Duration) time.Duration { return wait } })
 	ch = b.open()
 	declare(t, ch, "q")
 	if err := ch.Confirm(false); err != nil {

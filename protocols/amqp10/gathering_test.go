@@ -16,7 +16,7 @@ import (
 func TestAClusterGathersOutcomesUntilAClientWaits(t *testing.T) {
 	t.Parallel()
 	b := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: logtest.New()})
-	b.server.gatherAcksFor = time.Hour
+	b.tune(func() { b.server.gatherAcksFor = time.Hour })
 	b.stock("q", 3, nil)
 	r := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{Credit: 1})
 	for i := range 3 {
@@ -35,7 +35,7 @@ func TestASendersWindowSharesOneCommit(t *testing.T) {
 	t.Parallel()
 	order := logtest.New()
 	b := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
-	b.server.refillPatience = func(time.Duration) time.Duration { return time.Hour }
+	b.tune(func() { b.server.refillPatience = func(time.Duration) time.Duration { return time.Hour } })
 	b.declare("q", nil)
 	p := b.peer()
 	p.attachSender(0, targetAt("q"))

@@ -46,6 +46,7 @@ type broker struct {
 	clients stream.Registry
 
 	groupWarnings atomic.Int64 // of the queues
+	tuning        sync.Mutex   // orders a change of the server's fields before the next connection
 }
 
 func startBroker(t testing.TB, change ...func(*Options)) *broker {
@@ -110,7 +111,7 @@ func (b *broker) listen() {
 			if err != nil {
 				return
 			}
-			handlers.Go(func() { b.server.Handle(sock, nil) })
+			b.tune(func() { handlers.Go(func() { b.server.Handle(sock, nil) }) })
 		}
 	})
 	b.t.Cleanup(func() {
@@ -277,4 +278,11 @@ func (b *broker) refused(err error, condition string) {
 	if toldCondition(err) != condition {
 		b.t.Fatalf("got %v, want %s", err, condition)
 	}
+}
+
+// tune runs a function that changes the server, or starts a connection that reads it.
+func (b *broker) tune(f func()) {
+	b.tuning.Lock()
+	defer b.tuning.Unlock()
+	f()
 }
