@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -62,9 +61,6 @@ func checkRaftLogs(dir string) (worst string, state blockState) {
 	}
 	return worst, state
 }
-
-// tornWarningLife is how long after its start a node warns of a torn write.
-const tornWarningLife = 15 * time.Minute
 
 // tornWarning is for the operator, who alone knows whether the machine has crashed. A disk that loses
 // what it has synced leaves the same traces.

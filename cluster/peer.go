@@ -23,14 +23,15 @@ type Peer struct {
 	js jetstream.JetStream
 	id string // of this process: two with the same name are told apart by it
 
-	lock       io.Closer // of the data directory
-	home       home
-	replicaEnd uint64       // the last sequence that the embedded server had stored before its start
-	refounded  atomic.Value // the identity, a string, of an order that refoundIfDue has replaced
-	copies     copies
-	clock      *clock
-	forgoes    bool                 // see roomRequest
-	listener   atomic.Pointer[Node] // it gets the heartbeats; nil: no Node listens now
+	lock        io.Closer // of the data directory
+	home        home
+	replicaEnd  uint64                    // the last sequence that the embedded server had stored before its start
+	refounded   atomic.Value              // the identity, a string, of an order that refoundIfDue has replaced
+	refoundedAt atomic.Pointer[time.Time] // when this node has done that itself
+	copies      copies
+	clock       *clock
+	forgoes     bool                 // see roomRequest
+	listener    atomic.Pointer[Node] // it gets the heartbeats; nil: no Node listens now
 
 	mu        sync.Mutex
 	self      greeting

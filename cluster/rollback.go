@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -123,6 +124,7 @@ func (n *Node) refoundIfDue(ctx context.Context, so logstore.Options, at *positi
 		return err
 	}
 	n.p.refounded.Store(at.identity)
+	n.p.refoundedAt.Store(new(time.Now()))
 	err = retry(ctx, n.o, "founding the new replicated log", func(ctx context.Context) error {
 		_, err := findStream(ctx, n.p.js, n.o)
 		if errors.Is(err, errNoStream) {

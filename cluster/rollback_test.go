@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
@@ -63,6 +64,9 @@ func TestAnOrderThatFitsNoLogIsFoundedAnew(t *testing.T) {
 	first := c.nodes[0].n
 	if onlyAside(t, first); first.s.identity == old.identity || !has(first.store, "not in the first log") {
 		t.Error("the new order did not begin with the furthest log")
+	}
+	if !slices.ContainsFunc(c.nodes[:], func(m *member) bool { return slices.Contains(m.n.SetupWarnings(), refoundedWarning) }) {
+		t.Error("no node warns of the new order")
 	}
 }
 

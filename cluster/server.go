@@ -99,7 +99,7 @@ func (b *broker) startServer(o *Options) (err error) {
 		return context.Cause(b.life)
 	case blockTorn:
 		o.log.Warnf("%s (%s)", tornWarning(o.Node), file)
-		b.tornUntil = time.Now().Add(tornWarningLife)
+		b.tornUntil = time.Now().Add(warningLife)
 	}
 	if err := checkStream(o); err != nil {
 		return err

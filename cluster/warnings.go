@@ -55,6 +55,12 @@ func differingSettings(members []Member) (warnings []string) {
 	return warnings
 }
 
+// warningLife is how long a node warns of something that has happened once.
+const warningLife = 15 * time.Minute
+
+const refoundedWarning = "a new replicated log has begun, because no node's log fitted the old one, so confirmed messages may be missing: " +
+	"this node has logged from which position on"
+
 // Warnings returns what the operator should put right although the node works.
 func (n *Node) Warnings() []string {
 	return slices.Concat(n.hungWarnings(time.Now()), n.diskWarnings(), n.SetupWarnings())
@@ -68,6 +74,9 @@ func (n *Node) SetupWarnings() []string {
 	}
 	if time.Now().Before(n.p.b.tornUntil) {
 		warnings = append(warnings, tornWarning(n.o.Node))
+	}
+	if at := n.p.refoundedAt.Load(); at != nil && time.Since(*at) < warningLife {
+		warnings = append(warnings, refoundedWarning)
 	}
 	entries, _ := os.ReadDir(n.o.Dir) // the log reports a directory that cannot be read
 	for _, e := range entries {

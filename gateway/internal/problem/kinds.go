@@ -19,7 +19,7 @@ var kinds = []Kind{
 	},
 	{
 		Name: "cluster", Manual: "cluster.md#operate",
-		Says: "The nodes differ in a setting, a link is cut, a clock is wrong, a write was torn, or a log was set aside.",
+		Says: "The nodes differ in a setting, a link is cut, a clock is wrong, a write was torn, or a log was set aside or has begun again.",
 		Step: "Put it right on one node at a time, and check with 'polylog cluster status'.",
 	},
 	{
