@@ -42,7 +42,7 @@ for platform in "$@"; do
 	name=polylog-$version-$os-$arch
 	mkdir -p "$work/$name/completion"
 	GOOS=$os GOARCH=$arch build "$work/$name/polylog"
-	cp -R LICENSE README.md CHANGELOG.md docs "$work/deploy" "$work/$name"
+	cp -R LICENSE README.md CHANGELOG.md SECURITY.md docs "$work/deploy" "$work/$name"
 	for shell in bash zsh fish; do "$work/polylog" completion "$shell" >"$work/$name/completion/polylog.$shell"; done
 	tar -C "$work" -czf "$out/$name.tar.gz" "$name"
 	made+=("$name.tar.gz")

@@ -21,6 +21,8 @@ contents:
   - {src: "${STAGE}/docs", dst: /usr/share/doc/polylog/docs, type: tree, expand: true}
   - {src: ../../polylog, dst: /usr/share/doc/polylog/deploy, type: symlink} # The manual links to it.
   - {src: README.md, dst: /usr/share/doc/polylog/README.md, file_info: {mode: 0644}}
+  - {src: CHANGELOG.md, dst: /usr/share/doc/polylog/CHANGELOG.md, file_info: {mode: 0644}}
+  - {src: SECURITY.md, dst: /usr/share/doc/polylog/SECURITY.md, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/polylog/copyright, file_info: {mode: 0644}}
 scripts:
   postinstall: deploy/debian/postinst
