@@ -21,7 +21,8 @@
 // topics and protocols.
 //
 // Start reading at roster.go (which chunks count), then sender.go (sending), order.go (following),
-// node.go (a node's life) and membership.go (heartbeats and the leader). copy.go and receive.go copy
+// node.go (a node's life) and membership.go (the leader). heartbeat.go fills the view of view.go,
+// and situation.go has the snapshot from which a node decides. copy.go and receive.go copy
 // a log. admit.go and prepare.go decide whether a directory may join, and recover.go creates a new
 // order. room.go and shrink.go deal with full disks, hung.go with disks that hang, heal.go and
 // damaged.go with damage, and clock.go with time.

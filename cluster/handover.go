@@ -56,16 +56,24 @@ func (n *Node) Successors() []Member {
 	if n.store.Available() == nil {
 		return nil
 	}
-	serving := slices.DeleteFunc(n.Serving(), func(m Member) bool { return m.Name == n.view.self })
-	others, now := len(serving), time.Now()
-	n.view.mu.Lock()
-	defer n.view.mu.Unlock()
-	silent := slices.DeleteFunc(serving, func(m Member) bool {
+	return n.situation(time.Now()).successors(n.isStopping)
+}
+
+func (s situation) successors(isStopping func(Member) bool) (silent []Member) {
+	others := 0
+	for _, p := range s.peers {
+		if !p.Live || p.Name == s.self.Node || isStopping(p.Member) {
+			continue
+		}
+		others++
 		// Unlike silence, this does not begin anew after a stall, which would bring the clients back.
-		return now.Sub(n.view.heard[m.Name]) < n.o.GoneAfter+quietAfter
-	})
-	needed := len(n.view.members)/2 + 1
-	if len(n.o.External) > 0 {
+		if s.now.Sub(p.heard) >= s.goneAfter+quietAfter {
+			silent = append(silent, p.Member)
+		}
+	}
+	slices.SortFunc(silent, func(a, b Member) int { return int(a.ID - b.ID) })
+	needed := len(s.peers)/2 + 1
+	if s.isExternal {
 		needed = others // one can write alone, but a node that hears any other is not cut off
 	}
 	if len(silent) < needed {

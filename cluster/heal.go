@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -128,16 +127,9 @@ func (n *Node) afterFailedOpen(so logstore.Options, err error) error {
 }
 
 // damagedMembers returns the live members that have failed to heal their log, ordered by name.
-func (n *Node) damagedMembers() (names []string) {
-	n.view.mu.Lock()
-	defer n.view.mu.Unlock()
-	for _, m := range n.view.members {
-		if b := n.view.beats[m.Name]; m.Live && b.Epoch == m.Epoch && b.Damaged {
-			names = append(names, m.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
+func (n *Node) damagedMembers() []string {
+	isDamaged := func(p peerState) bool { return p.Live && p.beatIsCurrent() && p.beat.Damaged }
+	return n.situation(time.Now()).names(isDamaged)
 }
 
 // watchDamage ends this node's epoch if its log stays damaged and can be replaced. Nodes do that one

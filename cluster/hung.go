@@ -13,7 +13,7 @@ import (
 func (n *Node) watchForHungDisk() {
 	b := n.p.b
 	n.every(beatEvery, func() {
-		if !b.disk.Hangs() || !n.shouldLeave(b.disk.Waited(), time.Now()) || b.hung.Swap(true) {
+		if !b.disk.Hangs() || !n.situation(time.Now()).shouldLeave(b.disk.Waited()) || b.hung.Swap(true) {
 			return
 		}
 		waited := b.disk.Waited().Round(time.Second)
@@ -27,36 +27,19 @@ func (n *Node) watchForHungDisk() {
 // leavingPatience is how long a node that has said that it leaves may be silent.
 const leavingPatience = 4 * beatEvery
 
-// patience returns after how much silence a member is declared gone. The view's lock is held.
-func (n *Node) patience(m Member) time.Duration {
-	if b := n.view.beats[m.Name]; b.Leaves && b.Epoch == m.Epoch {
-		return min(leavingPatience, n.o.GoneAfter)
-	}
-	return n.o.GoneAfter
-}
-
-// awaitsSuccessor reports whether writes should wait for the election that a leaving node may have
-// caused. That election begins only after the disk timeout, which has used up most of stuckAfter. A
-// node that refuses writes already goes on doing so.
-func (n *Node) awaitsSuccessor(now time.Time) bool {
-	n.view.mu.Lock()
-	defer n.view.mu.Unlock()
-	return n.order.unavailable.Load() == nil && now.Sub(n.view.resigned) < stuckAfter
-}
+// hasWaited reports whether the member's disk has reached a limit. A negative one is never reached.
+func (p peerState) hasWaited(limit time.Duration) bool { return limit > 0 && p.beat.DiskWait >= limit }
 
 // hungWarnings tells of the members whose disks hang, whether they have left or stay.
-func (n *Node) hungWarnings(now time.Time) (warnings []string) {
-	v := &n.view
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, m := range v.members {
-		switch b := v.beats[m.Name]; {
+func (s situation) hungWarnings() (warnings []string) {
+	for _, p := range s.peers {
+		switch b := p.beat; {
 		case b.Leaves:
 			warnings = append(warnings, fmt.Sprintf("node '%s' has left, because its disk hangs; "+
-				"it returns when the disk answers", m.Name))
-		case n.o.DiskTimeout > 0 && b.DiskWait >= n.o.DiskTimeout && v.silence(m.Name, now) < quietAfter:
+				"it returns when the disk answers", p.Name))
+		case p.isHeard() && p.hasWaited(s.diskTimeout):
 			warnings = append(warnings, fmt.Sprintf("the disk of node '%s' has not answered for %v",
-				m.Name, b.DiskWait.Round(time.Second)))
+				p.Name, b.DiskWait.Round(time.Second)))
 		}
 	}
 	return warnings
@@ -64,25 +47,22 @@ func (n *Node) hungWarnings(now time.Time) (warnings []string) {
 
 // shouldLeave decides for a node whose disk has hung for the limit. The node stays if the other
 // disks hang too, as when they share a device: its clients would find no better node.
-func (n *Node) shouldLeave(waited time.Duration, now time.Time) bool {
-	v := &n.view
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (s situation) shouldLeave(waited time.Duration) bool {
 	sound, hanging := 0, 0
-	for _, m := range v.members {
+	for _, p := range s.peers {
 		switch {
-		case m.Name == v.self || v.silence(m.Name, now) >= quietAfter:
-		case v.beats[m.Name].DiskWait >= n.o.DiskTimeout/2:
+		case p.Name == s.self.Node || !p.isHeard():
+		case p.hasWaited(s.diskTimeout / 2):
 			hanging++
 		default:
 			sound++
 		}
 	}
-	if 2*sound > len(v.members) || len(n.o.External) > 0 && sound > 0 {
+	if s.isMajority(sound) || s.isExternal && sound > 0 {
 		return true
 	}
 	// The others may be unheard only because the embedded server waits for the disk.
-	return hanging == 0 && waited >= 2*n.o.DiskTimeout
+	return hanging == 0 && waited >= 2*s.diskTimeout
 }
 
 // resign makes the embedded server give up the lead of all its Raft groups, and does not wait.

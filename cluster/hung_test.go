@@ -15,34 +15,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-func TestANodeLeavesOnlyIfItsDiskIsWorseThanTheOthers(t *testing.T) {
-	t.Parallel()
-	const limit, unheard = 8 * time.Second, -1
-	for _, c := range []struct {
-		own, second, third time.Duration
-		leaves             bool
-	}{
-		{limit, 0, 2 * time.Second, true},
-		{10 * limit, limit, limit, false},
-		{10 * limit, 0, limit, false},
-		{limit, unheard, unheard, false},
-		{2 * limit, unheard, unheard, true},
-	} {
-		n := &Node{o: &Options{DiskTimeout: limit}}
-		n.view.init("n1")
-		n.view.members = []Member{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}}
-		now := time.Now().Add(time.Minute)
-		for name, waited := range map[string]time.Duration{"n2": c.second, "n3": c.third} {
-			if waited != unheard {
-				n.view.beats[name], n.view.heard[name] = beat{DiskWait: waited}, now
-			}
-		}
-		if got := n.shouldLeave(c.own, now); got != c.leaves {
-			t.Errorf("%+v: leaving is %v", c, got)
-		}
-	}
-}
-
 func TestANodeThatSaysThatItLeavesIsNotWaitedFor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -97,20 +69,13 @@ func TestWritesWaitForTheElectionAfterAHungDisk(t *testing.T) {
 
 func TestTheStatusNamesHungDisks(t *testing.T) {
 	t.Parallel()
-	n := &Node{o: &Options{DiskTimeout: 8 * time.Second}}
-	n.view.init("n1")
-	n.view.members = []Member{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}, {Name: "n4"}}
-	now := time.Now().Add(time.Minute)
-	n.view.beats = map[string]beat{
-		"n1": {DiskWait: 2 * time.Second}, "n2": {Leaves: true},
-		"n3": {DiskWait: 20 * time.Second}, "n4": {DiskWait: 20 * time.Second},
-	}
-	n.view.heard["n3"] = now
+	s := calmScene()
+	s.a.beat.DiskWait, s.b.beat.Leaves, s.c.beat.DiskWait = 2*time.Second, true, 20*time.Second
 	want := []string{
-		"node 'n2' has left, because its disk hangs; it returns when the disk answers",
-		"the disk of node 'n3' has not answered for 20s",
+		"node 'b' has left, because its disk hangs; it returns when the disk answers",
+		"the disk of node 'c' has not answered for 20s",
 	}
-	if got := n.hungWarnings(now); !slices.Equal(got, want) {
+	if got := s.hungWarnings(); !slices.Equal(got, want) {
 		t.Errorf("the warnings are %q", got)
 	}
 }

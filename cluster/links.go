@@ -29,19 +29,14 @@ func linkOf(a, b string) link { return link{min(a, b), max(a, b)} }
 
 func (l link) has(node string) bool { return l[0] == node || l[1] == node }
 
-// directSilence returns for how long a node was not heard over the link to it.
-func (v *clusterView) directSilence(name string, now time.Time) time.Duration {
-	return v.lasting(v.direct, name, now)
+// hearsDirectly is peerState.isNeighbour for any node. The lock is held.
+func (v *clusterView) hearsDirectly(name string, now time.Time) bool {
+	return v.age(name, v.contact(name).direct, now) < missAfter
 }
 
 // missed returns the members that this node does not hear directly.
-func (v *clusterView) missed(now time.Time) (names []string) {
-	for _, m := range v.members {
-		if v.directSilence(m.Name, now) >= missAfter {
-			names = append(names, m.Name)
-		}
-	}
-	return names
+func (s situation) missed() []string {
+	return s.names(func(p peerState) bool { return !p.isNeighbour() })
 }
 
 // shouldRelay reports whether a beat has come directly, and a neighbour of this node lacks it. A
@@ -50,9 +45,9 @@ func (v *clusterView) shouldRelay(b *beat, now time.Time) bool {
 	if b.Via != "" || b.Node == v.self {
 		return false
 	}
-	for name, other := range v.beats {
-		isNeighbour := name != v.self && v.directSilence(name, now) < missAfter
-		if isNeighbour && (slices.Contains(other.Misses, b.Node) || slices.Contains(b.Misses, name)) {
+	for name, other := range v.contacts {
+		isNeighbour := name != v.self && !other.direct.IsZero() && v.hearsDirectly(name, now)
+		if isNeighbour && (slices.Contains(other.beat.Misses, b.Node) || slices.Contains(b.Misses, name)) {
 			return true
 		}
 	}
@@ -63,10 +58,13 @@ func (v *clusterView) shouldRelay(b *beat, now time.Time) bool {
 func (v *clusterView) noteCuts(now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	isRunning := func(name string) bool { return !v.heard[name].IsZero() && now.Sub(v.heard[name]) < quietAfter/2 }
+	isRunning := func(name string) bool {
+		c := v.contacts[name]
+		return c != nil && now.Sub(c.heard) < quietAfter/2
+	}
 	cuts := map[link]time.Time{}
-	for name, b := range v.beats {
-		for _, missed := range b.Misses {
+	for name, c := range v.contacts {
+		for _, missed := range c.beat.Misses {
 			if l := linkOf(name, missed); isRunning(name) && isRunning(missed) {
 				cuts[l] = cmp.Or(v.cuts[l], now)
 			}
@@ -75,10 +73,9 @@ func (v *clusterView) noteCuts(now time.Time) {
 	v.cuts = cuts
 }
 
-// cutLinks returns the links that have been cut for longer than late beats can explain.
+// cutLinks returns the links that have been cut for longer than late beats can explain. The lock
+// is held.
 func (v *clusterView) cutLinks(now time.Time) (links []link) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	for l, since := range v.cuts {
 		if now.Sub(since) >= quietAfter {
 			links = append(links, l)
@@ -91,27 +88,24 @@ func (v *clusterView) cutLinks(now time.Time) (links []link) {
 // CutLinks returns the pairs of running nodes that do not reach each other. known is false while a
 // link is in doubt, as it is when this node has just started.
 func (n *Node) CutLinks() (pairs [][2]string, known bool) {
-	now := time.Now()
-	cuts := n.view.cutLinks(now)
-	for _, l := range cuts {
+	s := n.situation(time.Now())
+	for _, l := range s.cuts {
 		pairs = append(pairs, l)
 	}
-	return pairs, !n.view.missesOtherLinks(cuts, now)
+	return pairs, !s.doubtsLinks()
 }
 
-// missesOtherLinks reports whether beats are missing between two members that may both be running,
-// apart from those of some links.
-func (v *clusterView) missesOtherLinks(except []link, now time.Time) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	mayRun := func(m Member) bool { return m.Live && v.silence(m.Name, now) < quietAfter }
-	for _, a := range v.members {
-		for _, b := range v.members {
-			misses := slices.Contains(v.beats[a.Name].Misses, b.Name)
-			if a.Name == v.self && b.Name != v.self {
-				misses = now.Sub(v.direct[b.Name]) >= missAfter
+// doubtsLinks reports whether beats are missing between two members that may both be running, and
+// whose link does not count as cut yet.
+func (s situation) doubtsLinks() bool {
+	mayRun := func(p peerState) bool { return p.Live && p.isHeard() }
+	for _, a := range s.peers {
+		for _, b := range s.peers {
+			misses := slices.Contains(a.beat.Misses, b.Name)
+			if a.Name == s.self.Node && b.Name != s.self.Node {
+				misses = s.now.Sub(b.direct) >= missAfter
 			}
-			if misses && mayRun(a) && mayRun(b) && !slices.Contains(except, linkOf(a.Name, b.Name)) {
+			if misses && mayRun(a) && mayRun(b) && !slices.Contains(s.cuts, linkOf(a.Name, b.Name)) {
 				return true
 			}
 		}
@@ -119,19 +113,22 @@ func (v *clusterView) missesOtherLinks(except []link, now time.Time) bool {
 	return false
 }
 
+func (s situation) lacksLink(node string) bool {
+	return slices.ContainsFunc(s.cuts, func(l link) bool { return l.has(node) })
+}
+
 // isStranded reports whether this node lacks a link, and its writes make no progress. A node with
 // all its links is merely slow.
-func (n *Node) isStranded(now time.Time) bool {
-	isOwn := func(l link) bool { return l.has(n.o.Node) }
-	return slices.ContainsFunc(n.view.cutLinks(now), isOwn) && n.order.out.stuckFor(now) >= quietAfter
+func (s situation) isStranded(stuck time.Duration) bool {
+	return s.lacksLink(s.self.Node) && stuck >= quietAfter
 }
 
 // fenced returns the epochs of stranded nodes that were declared gone and still run. Such a node
 // cannot read that in the order, and would keep sending Kafka clients to the wrong nodes.
-func (v *clusterView) fenced(now time.Time) (epochs []leaderRef) {
-	for _, m := range v.members {
-		if b := v.beats[m.Name]; !m.Live && b.Stranded && b.Epoch == m.Epoch && v.silence(m.Name, now) < quietAfter {
-			epochs = append(epochs, leaderRef{m.Name, m.Epoch})
+func (s situation) fenced() (epochs []leaderRef) {
+	for _, p := range s.peers {
+		if !p.Live && p.beat.Stranded && p.beatIsCurrent() && p.isHeard() {
+			epochs = append(epochs, leaderRef{p.Name, p.Epoch})
 		}
 	}
 	return epochs
@@ -141,7 +138,7 @@ func (v *clusterView) fenced(now time.Time) (epochs []leaderRef) {
 func (n *Node) tryOrderWhileCut() {
 	n.every(tryEvery, func() {
 		now := time.Now()
-		if len(n.view.cutLinks(now)) == 0 || n.order.out.stuckFor(now) > 0 {
+		if len(n.situation(now).cuts) == 0 || n.order.out.stuckFor(now) > 0 {
 			return
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, tryEvery)
@@ -151,7 +148,7 @@ func (n *Node) tryOrderWhileCut() {
 }
 
 func (n *Node) linkWarnings() (warnings []string) {
-	for _, l := range n.view.cutLinks(time.Now()) {
+	for _, l := range n.situation(time.Now()).cuts {
 		warnings = append(warnings, fmt.Sprintf("the nodes '%s' and '%s' are running and do not reach each other: "+
 			"mend the network between them", l[0], l[1]))
 	}

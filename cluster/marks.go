@@ -56,7 +56,7 @@ func (n *Node) sendMarks() {
 		case <-n.ctx.Done():
 			return
 		case <-t.C:
-			out.tickLinks(n.view.neighbours(time.Now()), time.Now())
+			out.tickLinks(n.situation(time.Now()).neighbours(), time.Now())
 			if m.system != nil {
 				m.system.Publish(n.o.subject(subjectPulse), []byte(n.o.Node))
 			}
@@ -131,19 +131,10 @@ func (m *marker) publish(subject string, k mark) {
 }
 
 func (v *clusterView) notePulse(name string, now time.Time) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.heard[name], v.direct[name] = now, now
+	v.note(name, func(c *contact) { c.heard, c.direct = now, now })
 }
 
 // neighbours returns the live members that this node hears directly.
-func (v *clusterView) neighbours(now time.Time) (names []string) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, m := range v.members {
-		if m.Live && v.directSilence(m.Name, now) < missAfter {
-			names = append(names, m.Name)
-		}
-	}
-	return names
+func (s situation) neighbours() []string {
+	return s.names(func(p peerState) bool { return p.Live && p.isNeighbour() })
 }

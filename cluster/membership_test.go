@@ -174,7 +174,7 @@ func TestSuccessorsAreASilentMajority(t *testing.T) {
 			n.o = &Options{GoneAfter: goneAfter, External: c.external}
 			for _, member := range []string{"n1", "n2", "n3"} {
 				n.view.members = append(n.view.members, Member{Name: member, Live: member != c.gone})
-				n.view.heard[member] = time.Now()
+				n.view.contact(member).heard = time.Now()
 			}
 			n.order.unavailable.Store(&logstore.UnavailableError{})
 			time.Sleep(goneAfter)
@@ -182,7 +182,7 @@ func TestSuccessorsAreASilentMajority(t *testing.T) {
 				t.Errorf("%s: the successors are %v before they can have declared the node gone", name, got)
 			}
 			time.Sleep(quietAfter)
-			n.view.heard[c.heard], n.view.since = time.Now(), time.Now() // as after a stall
+			n.view.contact(c.heard).heard, n.view.since = time.Now(), time.Now() // as after a stall
 			if got := n.Successors(); len(got) != c.want {
 				t.Errorf("%s: the successors are %v, want %d", name, got, c.want)
 			}

@@ -104,19 +104,15 @@ func (n *Node) FullestDisk() logstore.Room {
 
 // rooms returns the disks of the live members, the fullest first. Members of an older release do
 // not report theirs.
-func (n *Node) rooms() (rooms []memberRoom, live int) {
-	own := n.store.Room()
-	n.view.mu.Lock()
-	defer n.view.mu.Unlock()
-	for _, m := range n.view.members {
-		b := n.view.beats[m.Name]
+func (s situation) rooms(own logstore.Room) (rooms []memberRoom, live int) {
+	for _, p := range s.peers {
 		switch {
-		case !m.Live:
+		case !p.Live:
 			continue
-		case m.Name == n.o.Node && own.Min > 0:
-			rooms = append(rooms, memberRoom{m.Name, own})
-		case b.Epoch == m.Epoch && b.Disk.Min > 0:
-			rooms = append(rooms, memberRoom{m.Name, b.Disk})
+		case p.Name == s.self.Node && own.Min > 0:
+			rooms = append(rooms, memberRoom{p.Name, own})
+		case p.beatIsCurrent() && p.beat.Disk.Min > 0:
+			rooms = append(rooms, memberRoom{p.Name, p.beat.Disk})
 		}
 		live++
 	}
@@ -141,7 +137,7 @@ func (n *Node) watchRoom() {
 
 func (n *Node) updateAdmission() {
 	a := &n.order.admission
-	rooms, live := n.rooms()
+	rooms, live := n.situation(time.Now()).rooms(n.store.Room())
 	if len(rooms) > 0 && rooms[0].Alarm {
 		n.alarmMin.Store(rooms[0].Min)
 	} else {
@@ -170,7 +166,7 @@ func (r *memberRoom) alarmText() string {
 
 // diskWarnings tells of the members with a disk alarm or with damage.
 func (n *Node) diskWarnings() (warnings []string) {
-	rooms, _ := n.rooms()
+	rooms, _ := n.situation(time.Now()).rooms(n.store.Room())
 	for _, r := range rooms {
 		if r.Alarm {
 			warnings = append(warnings, r.alarmText())

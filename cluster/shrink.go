@@ -43,11 +43,7 @@ func (n *Node) hearRoomRequest(m *nats.Msg) {
 	}
 	n.store.Reclaim()
 	if r.Forgoes {
-		n.view.mu.Lock()
-		defer n.view.mu.Unlock()
-		b := n.view.beats[r.Node]
-		b.forgoes = true // until its next heartbeat
-		n.view.beats[r.Node] = b
+		n.view.note(r.Node, func(c *contact) { c.beat.forgoes = true }) // until its next heartbeat
 	}
 }
 

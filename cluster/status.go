@@ -77,7 +77,7 @@ func (n *Node) Status(ctx context.Context) Status {
 	st.Order.BodyBytes = n.bodyBytes()
 	st.Warnings = append(n.Warnings(), n.o.disks.warnings(n.Members())...)
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
-	if cuts := len(n.view.cutLinks(time.Now())); cuts > 0 { // the nodes that remain may be a link's ends
+	if cuts := len(n.situation(time.Now()).cuts); cuts > 0 { // the nodes that remain may be a link's ends
 		st.Tolerates.Failures = max(0, st.Tolerates.Failures-cuts)
 		st.Tolerates.Reasons = append(st.Tolerates.Reasons, fmt.Sprintf("links that are cut: %d", cuts))
 	}
@@ -85,17 +85,14 @@ func (n *Node) Status(ctx context.Context) Status {
 }
 
 func (n *Node) memberStatuses() (all []MemberStatus) {
-	now := time.Now()
-	n.view.mu.Lock()
-	defer n.view.mu.Unlock()
-	last := n.order.last.Load()
-	for _, b := range n.view.beats {
-		last = max(last, b.Last)
+	peers, last := n.situation(time.Now()).peers, n.order.last.Load()
+	for _, p := range peers {
+		last = max(last, p.beat.Last)
 	}
-	for _, m := range n.view.members {
-		s := MemberStatus{Member: m.withoutFormat(), LogFormat: m.format(), SilentMillis: n.view.directSilence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
-		s.Lag, s.ClockMillis = last-s.Last+n.view.beats[m.Name].Pending, n.p.clock.offset(m.Name).Milliseconds()
-		s.Disk, s.paused = n.view.beats[m.Name].Disk, n.view.beats[m.Name].Paused
+	for _, p := range peers {
+		s := MemberStatus{Member: p.withoutFormat(), LogFormat: p.format(), SilentMillis: p.directSilence.Milliseconds(), Last: p.beat.Last}
+		s.Lag, s.ClockMillis = last-s.Last+p.beat.Pending, n.p.clock.offset(p.Name).Milliseconds()
+		s.Disk, s.paused = p.beat.Disk, p.beat.Paused
 		all = append(all, s)
 	}
 	return all

@@ -27,31 +27,25 @@ const (
 type fitness struct{ fit, unfit []voterID }
 
 // fitness judges the members by their heartbeats. No server is fit unless a majority can vote.
-func (n *Node) fitness(now time.Time) (f fitness) {
-	cuts := n.view.cutLinks(now)
-	v := &n.view
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (s situation) fitness() (f fitness) {
 	voters := 0
-	for _, m := range v.members {
-		b, id := v.beats[m.Name], voterOf(m.Server)
-		isHeard := v.silence(m.Name, now) < quietAfter
-		hasWaited := func(d time.Duration) bool { return d > 0 && b.DiskWait >= d }
+	for _, p := range s.peers {
+		id := voterOf(p.Server)
 		switch {
-		case b.Leaves, isHeard && hasWaited(n.o.DiskTimeout):
+		case p.beat.Leaves, p.isHeard() && p.hasWaited(s.diskTimeout):
 			f.unfit = append(f.unfit, id)
-		case !isHeard, hasWaited(n.o.DiskTimeout / 2):
-		case slices.ContainsFunc(cuts, func(l link) bool { return l.has(m.Name) }):
+		case !p.isHeard(), p.hasWaited(s.diskTimeout / 2):
+		case s.lacksLink(p.Name):
 			voters++
 			f.unfit = append(f.unfit, id)
-		case n.o.disks.of(m.Name) >= unelectableSync:
+		case p.slowSync >= unelectableSync:
 			voters++
 		default:
 			voters++
 			f.fit = append(f.fit, id)
 		}
 	}
-	if 2*voters <= len(v.members) {
+	if !s.isMajority(voters) {
 		f.fit = nil
 	}
 	return f
@@ -64,7 +58,7 @@ func (n *Node) steerElections() {
 	}
 	successions := map[string]succession{}
 	n.every(beatEvery, func() {
-		f := n.fitness(time.Now())
+		f := n.situation(time.Now()).fitness()
 		if len(f.unfit) == 0 || len(f.fit) == 0 {
 			clear(successions)
 			return

@@ -10,49 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-func TestWhichServersAreFitToLead(t *testing.T) {
-	t.Parallel()
-	const limit = 8 * time.Second
-	ids := func(names []string) (ids []voterID) {
-		for _, name := range names {
-			ids = append(ids, voterOf(name))
-		}
-		return ids
-	}
-	for name, c := range map[string]struct {
-		beats      map[string]beat
-		silent     string
-		cuts       []link
-		fit, unfit []string
-	}{
-		"a slow disk":    {beats: map[string]beat{"a": {DiskWait: 2 * time.Second}}, fit: []string{"b", "c"}},
-		"a hung disk":    {beats: map[string]beat{"a": {DiskWait: limit}}, fit: []string{"b", "c"}, unfit: []string{"a"}},
-		"a node left":    {beats: map[string]beat{"b": {Leaves: true}}, silent: "b", fit: []string{"a", "c"}, unfit: []string{"b"}},
-		"two disks hang": {beats: map[string]beat{"a": {DiskWait: limit}, "b": {DiskWait: limit / 2}}, unfit: []string{"a"}},
-		"no majority":    {beats: map[string]beat{"a": {DiskWait: limit}}, silent: "b", unfit: []string{"a"}},
-		"a cut link":     {cuts: []link{{"a", "b"}}, fit: []string{"c"}, unfit: []string{"a", "b"}},
-		"no middle":      {cuts: []link{{"a", "b"}, {"b", "c"}}, unfit: []string{"a", "b", "c"}},
-	} {
-		n := &Node{o: &Options{DiskTimeout: limit, disks: &slowDisks{hangsAfter: limit}}}
-		n.view.init("c")
-		now := time.Now().Add(time.Minute)
-		n.view.beats, n.view.cuts = c.beats, map[link]time.Time{}
-		for _, node := range []string{"a", "b", "c"} {
-			n.view.members = append(n.view.members, Member{Name: node, Server: node})
-			n.o.disks.note(node, c.beats[node].DiskWait)
-			if node != c.silent {
-				n.view.heard[node] = now
-			}
-		}
-		for _, l := range c.cuts {
-			n.view.cuts[l] = now.Add(-quietAfter)
-		}
-		if f := n.fitness(now); !slices.Equal(f.fit, ids(c.fit)) || !slices.Equal(f.unfit, ids(c.unfit)) {
-			t.Errorf("%s: got %v; the servers are %v", name, f, ids([]string{"a", "b", "c"}))
-		}
-	}
-}
-
 // stuckGroup is a Raft group in which no election succeeds.
 type stuckGroup struct {
 	server.RaftNode

@@ -85,9 +85,10 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 	if c := info.Cluster; c != nil && !crowded && slices.ContainsFunc(c.Replicas, copying) {
 		return // a server copies the order from its front, and starts again when that is gone
 	}
-	first, floor := info.State.FirstSeq, n.firstNeeded(info.State.LastSeq, crowded)
-	hasBodies := bodies > 0 || n.view.bodiesUntil() >= first
-	isUrgent := hasBodies || crowded || n.view.hasPausedReplica() // it may wait at a damaged entry
+	s := n.situation(time.Now())
+	first, floor := info.State.FirstSeq, s.firstNeeded(info.State.LastSeq, crowded)
+	hasBodies := bodies > 0 || s.bodiesUntil() >= first
+	isUrgent := hasBodies || crowded || s.hasPausedReplica() // it may wait at a damaged entry
 	if floor <= first || floor < first+trimMin && size < trimBytes && !isUrgent {
 		return
 	}
@@ -118,47 +119,41 @@ func (n *Node) writePastBodies() {
 // keepsBodiesAlone reports whether a member's bodies wait for a trim past the last entry, and no
 // member needs an earlier one.
 func (n *Node) keepsBodiesAlone(last uint64) bool {
-	return last != 0 && n.view.bodiesUntil() == last && n.firstNeeded(last, false) == last
+	s := n.situation(time.Now())
+	return last != 0 && s.bodiesUntil() == last && s.firstNeeded(last, false) == last
 }
 
 // bodiesUntil returns the highest beat.BodiesUntil of the members.
-func (v *clusterView) bodiesUntil() (until uint64) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, m := range v.members {
-		until = max(until, v.beats[m.Name].BodiesUntil)
+func (s situation) bodiesUntil() (until uint64) {
+	for _, p := range s.peers {
+		until = max(until, p.beat.BodiesUntil)
 	}
 	return until
 }
 
 // hasPausedReplica reports whether a member's last heartbeat has beat.Paused.
-func (v *clusterView) hasPausedReplica() bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return slices.ContainsFunc(v.members, func(m Member) bool { return v.beats[m.Name].Paused })
+func (s situation) hasPausedReplica() bool {
+	return slices.ContainsFunc(s.peers, func(p peerState) bool { return p.beat.Paused })
 }
 
 // firstNeeded returns the lowest sequence that a member may read again, or 0 if that is not known.
 // If the order is crowded, it leaves out members that are away, provided that a majority remains:
 // a trimmed entry exists only in the logs of those that were counted.
-func (n *Node) firstNeeded(last uint64, crowded bool) uint64 {
-	v := &n.view
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	now, floor, counted := time.Now(), last, 0
-	for _, m := range v.members {
+func (s situation) firstNeeded(last uint64, crowded bool) uint64 {
+	floor, counted := last, 0
+	for _, p := range s.peers {
 		patience := quietAfter
-		if m.Live { // a full order has no room for the entry that declares it gone
-			patience = max(patience, n.o.GoneAfter)
+		if p.Live { // a full order has no room for the entry that declares it gone
+			patience = max(patience, s.goneAfter)
 		}
-		away := v.silence(m.Name, now) >= patience || v.lasting(v.advanced, m.Name, now) >= stalledAfter
-		if crowded && away || v.beats[m.Name].forgoes {
+		away := p.silence >= patience || p.stall >= stalledAfter
+		if crowded && away || p.beat.forgoes {
 			continue
 		}
 		counted++
-		floor = min(floor, v.beats[m.Name].Need)
+		floor = min(floor, p.beat.Need)
 	}
-	if counted == 0 || len(n.o.External) == 0 && 2*counted <= len(v.members) {
+	if counted == 0 || !s.isExternal && !s.isMajority(counted) {
 		return 0
 	}
 	return floor

@@ -69,14 +69,14 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 		n.view.since = time.Now().Add(-time.Hour)
 		for name, need := range map[string]uint64{"n1": 900, "n2": 800, "n3": 100} {
 			n.view.members = append(n.view.members, Member{Name: name, Live: true})
-			n.view.beats[name], n.view.heard[name], n.view.advanced[name] = beat{Need: need, forgoes: c.forgoes && name == "n3"}, time.Now(), time.Now()
+			*n.view.contact(name) = contact{beat: beat{Need: need, forgoes: c.forgoes && name == "n3"}, heard: time.Now(), advanced: time.Now()}
 		}
-		n.view.beats["n2"] = beat{Need: 800, BodiesUntil: c.bodiesUntil}
+		n.view.contact("n2").beat = beat{Need: 800, BodiesUntil: c.bodiesUntil}
 		for _, name := range c.silent {
-			delete(n.view.heard, name)
+			n.view.contact(name).heard = time.Time{}
 		}
 		for _, name := range c.stalled {
-			delete(n.view.advanced, name)
+			n.view.contact(name).advanced = time.Time{}
 		}
 		n.trim(&jetstream.StreamInfo{
 			Config:  jetstream.StreamConfig{MaxBytes: c.limit},
@@ -105,7 +105,7 @@ func TestWhenAnIdleLeaderWritesPastBodies(t *testing.T) {
 		n := &Node{o: &Options{}}
 		n.view.init("n1")
 		n.view.members = []Member{{Name: "n1"}, {Name: "n2"}}
-		n.view.beats["n1"], n.view.beats["n2"] = beat{Need: 100}, c.other
+		n.view.contact("n1").beat, n.view.contact("n2").beat = beat{Need: 100}, c.other
 		if got := n.keepsBodiesAlone(100); got != c.want {
 			t.Errorf("%s: writes is %v", name, got)
 		}

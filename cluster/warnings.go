@@ -63,7 +63,7 @@ const refoundedWarning = "a new replicated log has begun, because no node's log 
 
 // Warnings returns what the operator should put right although the node works.
 func (n *Node) Warnings() []string {
-	return slices.Concat(n.hungWarnings(time.Now()), n.diskWarnings(), n.SetupWarnings())
+	return slices.Concat(n.situation(time.Now()).hungWarnings(), n.diskWarnings(), n.SetupWarnings())
 }
 
 // SetupWarnings is Warnings without hung disks, full disks and damage.

@@ -1,0 +1,131 @@
+package cluster
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// beat is what a node says of itself all the time.
+type beat struct {
+	Node  string `json:"node"`
+	Epoch uint64 `json:"epoch"`
+	// Last is the last sequence of the stream that has come, Need the first one that this node may ask for again.
+	Last uint64 `json:"last"`
+	Need uint64 `json:"need"`
+	// Pending counts the sequences that have come and are not applied yet.
+	Pending uint64 `json:"pending,omitempty"`
+	// BodiesUntil is the sequence past which the order must be trimmed for the node to free its
+	// bodies, or 0. A node of an older release does not report it.
+	BodiesUntil uint64 `json:"bodies_until,omitempty"`
+	// DiskWait is how long the node has been waiting for its disk.
+	DiskWait time.Duration `json:"disk_wait,omitempty"`
+	// Leaves says that the node gives up its epoch, because its disk hangs.
+	Leaves bool `json:"leaves,omitempty"`
+	// Paused says that the node's replica applies nothing, because it still fetches older entries.
+	Paused bool `json:"paused,omitempty"`
+
+	// These fields serve while a link is cut (links.go).
+	Misses   []string    `json:"misses,omitempty"`   // the members that the node does not hear directly
+	Stranded bool        `json:"stranded,omitempty"` // the node lacks a link, and cannot write
+	Via      string      `json:"via,omitempty"`      // the node that has relayed this beat
+	Fenced   []leaderRef `json:"fenced,omitempty"`   // the epochs of stranded nodes that are over
+
+	Disk    logstore.Room `json:"disk,omitzero"`
+	Damaged bool          `json:"damaged,omitempty"` // the node has failed to heal its log
+	forgoes bool          // see roomRequest
+}
+
+func (n *Node) hear(b *beat) {
+	if n.noteBeat(b, time.Now()) {
+		b.Via = n.o.Node
+		n.publishBeat(b)
+	}
+}
+
+// noteBeat takes in a beat, and reports whether it should be relayed.
+func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
+	// A stranded node is not to blame while this one cannot write either, as during an election.
+	isWorking := !b.Stranded || n.order.out.stuckFor(now) >= quietAfter/2
+	v := &n.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	c := v.contact(b.Node)
+	if b.Via == "" {
+		c.direct = now
+	} else if v.hearsDirectly(b.Node, now) {
+		return false // it may be older than the last direct one
+	}
+	if b.Last != c.beat.Last || b.Last >= n.order.last.Load() {
+		c.advanced = now
+	}
+	if b.Leaves && !c.beat.Leaves {
+		v.resigned = now
+	}
+	c.beat, c.heard = *b, now
+	if b.Epoch != 0 {
+		if isWorking {
+			c.lived = now
+		}
+		v.lastBeats[leaderRef{b.Node, b.Epoch}] = now
+		delete(v.lastBeats, leaderRef{b.Node, b.Epoch - 2})
+	}
+	n.order.know(b.Last)
+	if slices.Contains(b.Fenced, leaderRef{v.self, v.own}) {
+		n.order.tell(eventGone)
+	}
+	return v.shouldRelay(b, now)
+}
+
+// say tells the others that this node lives.
+func (n *Node) say() {
+	b := n.ownBeat(time.Now())
+	b.DiskWait, b.Leaves = n.p.b.disk.Waited(), n.p.b.hung.Load()
+	n.publishBeat(&b)
+}
+
+func (n *Node) ownBeat(now time.Time) beat {
+	s := n.situation(now)
+	b := beat{Node: n.o.Node, Epoch: n.order.wanted(), Last: n.order.last.Load(), Need: n.need(), Pending: n.unapplied.Load(),
+		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Paused: n.paused.Load(),
+		Stranded: s.isStranded(n.order.out.stuckFor(now)), Misses: s.missed(), Fenced: s.fenced()}
+	if n.bodies != nil {
+		b.BodiesUntil = n.bodies.store.until.Load()
+	}
+	return b
+}
+
+func (n *Node) publishBeat(b *beat) {
+	data, err := json.Marshal(b)
+	if err != nil {
+		panic("a beat has no JSON form: " + err.Error())
+	}
+	n.p.b.nc.Publish(n.o.subject("beat"), data) // if it is not sent, the node is not heard, which is the truth
+}
+
+// need is the first sequence of the stream that this node may ask for again: what it has not on its disk, or gives to another one, or needs for what is not whole.
+func (n *Node) need() uint64 {
+	end := n.store.DurableSeq()
+	if held := n.p.copies.held(); held != 0 {
+		end = min(end, held)
+	}
+	return n.order.neededFrom(end)
+}
+
+// speak is the goroutine that has this node heard, from the time on at which its log follows.
+func (n *Node) speak() {
+	t := time.NewTicker(beatEvery)
+	defer t.Stop()
+	for {
+		n.say()
+		select {
+		case <-n.over: // closing may wait for the disk, and the others must not
+			return
+		case <-n.ctx.Done():
+			return
+		case <-t.C:
+		}
+	}
+}

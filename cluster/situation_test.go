@@ -1,0 +1,142 @@
+package cluster
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// scene is a situation of the nodes a, b and c, as a sees it, with what else a decides from.
+type scene struct {
+	situation
+	a, b, c *peerState
+	writing
+}
+
+// calmScene has nothing amiss. The node a leads.
+func calmScene() *scene {
+	s := &scene{situation: situation{
+		self: leaderRef{"a", 1}, leader: leaderRef{"a", 1}, listened: time.Hour, sinceResigned: time.Hour,
+		goneAfter: 10 * time.Second, diskTimeout: 8 * time.Second,
+	}}
+	for _, name := range []string{"a", "b", "c"} {
+		p := peerState{Member: Member{Name: name, Server: name, Epoch: 1, Live: true}}
+		p.beat = beat{Node: name, Epoch: 1, Disk: logstore.Room{Free: 1000, Min: 100}}
+		s.peers = append(s.peers, p)
+	}
+	s.a, s.b, s.c = &s.peers[0], &s.peers[1], &s.peers[2]
+	return s
+}
+
+func (p *peerState) fallSilent(d time.Duration) { p.silence, p.directSilence, p.absence = d, d, d }
+
+// decisions lists what the node decides, apart from what it does in a calm cluster.
+func (s *scene) decisions() string {
+	var all []string
+	say := func(when bool, format string, args ...any) {
+		if when {
+			all = append(all, fmt.Sprintf(format, args...))
+		}
+	}
+	servers := func(ids []voterID) (names string) {
+		for _, id := range ids {
+			names += s.names(func(p peerState) bool { return voterOf(p.Server) == id })[0]
+		}
+		return names
+	}
+	refusal, _, _ := strings.Cut(fmt.Sprint(s.refusal(s.writing)), ",")
+	say(s.refusal(s.writing) != nil, "%s", refusal)
+	say(s.shouldTakeLead(), "takes the lead")
+	for _, p := range s.expired() {
+		say(true, "%s %s", p.Name, s.whyGone(p))
+	}
+	say(s.a.hasWaited(s.diskTimeout) && s.shouldLeave(s.a.beat.DiskWait), "leaves")
+	f := s.fitness()
+	say(len(f.fit) < len(s.peers), "fit [%s]", servers(f.fit))
+	say(len(f.unfit) > 0, "unfit [%s]", servers(f.unfit))
+	say(s.isStranded(s.stuck), "is stranded")
+	say(len(s.fenced()) > 0, "fences %v", s.fenced())
+	rooms, _ := s.rooms(s.a.beat.Disk)
+	say(rooms[0].node != "a", "%s is fullest", rooms[0].node)
+	say(len(s.hungWarnings()) > 0, "%d hung", len(s.hungWarnings()))
+	return strings.Join(all, "; ")
+}
+
+func TestWhatANodeDecides(t *testing.T) {
+	t.Parallel()
+	const hung, gone = 8 * time.Second, 10 * time.Second
+	for _, c := range []struct {
+		name   string
+		change func(*scene)
+		want   string
+	}{
+		{"calm", func(*scene) {}, ""},
+		{"one is quiet", func(s *scene) { s.b.fallSilent(quietAfter) }, "fit [ac]"},
+		{"two are quiet", func(s *scene) { s.b.fallSilent(quietAfter); s.c.fallSilent(quietAfter) },
+			"no majority: 1 of 3 nodes are heard; fit []"},
+		{"two are quiet, with an external NATS", func(s *scene) {
+			s.b.fallSilent(quietAfter)
+			s.c.fallSilent(quietAfter)
+			s.isExternal = true
+		}, "fit []"},
+		{"the external NATS is lost", func(s *scene) { s.isDisconnected = true }, "the connection to NATS is lost"},
+		{"one is silent for long", func(s *scene) { s.b.fallSilent(gone) }, "b was not heard for 10s; fit [ac]"},
+		{"it is gone already", func(s *scene) { s.b.fallSilent(gone); s.b.Live = false }, "fit [ac]"},
+		{"its next process catches up", func(s *scene) { s.b.absence = gone }, "b was not heard for 10s"},
+		{"another node leads", func(s *scene) { s.b.fallSilent(gone); s.leader.Node = "c" }, "fit [ac]"},
+		{"the leader is silent for long", func(s *scene) { s.b.fallSilent(gone); s.leader.Node = "b" },
+			"takes the lead; fit [ac]"},
+		{"the leader has a new epoch", func(s *scene) { s.b.Epoch, s.leader.Node = 2, "b" }, "takes the lead"},
+		{"the first node tries first", func(s *scene) { s.leader, s.listened = leaderRef{}, 0 }, "takes the lead"},
+		{"the second node waits", func(s *scene) { s.leader, s.listened, s.self.Node = leaderRef{}, 0, "b" }, ""},
+
+		{"writes are stuck", func(s *scene) { s.stuck = 13 * time.Second }, "no write has been replicated for 13s"},
+		{"they wait for slow disks", func(s *scene) { s.stuck, s.slow = 13*time.Second, time.Second }, ""},
+		{"they wait for a successor", func(s *scene) { s.stuck, s.sinceResigned = 13*time.Second, 0 }, ""},
+		{"they were refused before", func(s *scene) { s.stuck, s.sinceResigned, s.isRefused = 13*time.Second, 0, true },
+			"no write has been replicated for 13s"},
+
+		{"a disk is slow", func(s *scene) { s.b.slowSync = 2 * time.Second }, "fit [ac]"},
+		{"a disk hangs", func(s *scene) { s.b.beat.DiskWait = hung }, "fit [ac]; unfit [b]; 1 hung"},
+		{"disks may hang for ever", func(s *scene) { s.b.beat.DiskWait, s.diskTimeout = hung, -1 }, ""},
+		{"its node says that it leaves", func(s *scene) { s.b.beat.Leaves = true }, "fit [ac]; unfit [b]; 1 hung"},
+		{"its node has left", func(s *scene) { s.b.beat.Leaves = true; s.b.fallSilent(leavingPatience) },
+			"b has left, because its disk hangs; fit [ac]; unfit [b]; 1 hung"},
+		{"the own disk hangs", func(s *scene) { s.a.beat.DiskWait, s.c.beat.DiskWait = hung, 2*time.Second },
+			"leaves; fit [bc]; unfit [a]; 1 hung"},
+		{"a second disk begins to hang", func(s *scene) { s.a.beat.DiskWait, s.b.beat.DiskWait = 10*hung, hung/2 },
+			"fit []; unfit [a]; 1 hung"},
+		{"the own disk hangs, and nobody is heard", func(s *scene) {
+			s.a.beat.DiskWait, s.b.beat.DiskWait = hung, hung
+			s.b.fallSilent(quietAfter)
+			s.c.fallSilent(quietAfter)
+		}, "no majority: 1 of 3 nodes are heard; fit []; unfit [a]; 1 hung"},
+		{"that lasts", func(s *scene) {
+			s.a.beat.DiskWait = 2 * hung
+			s.b.fallSilent(quietAfter)
+			s.c.fallSilent(quietAfter)
+		}, "no majority: 1 of 3 nodes are heard; leaves; fit []; unfit [a]; 1 hung"},
+
+		{"a link is cut", func(s *scene) { s.cuts = []link{{"a", "b"}} }, "fit [c]; unfit [ab]"},
+		{"no node has all links", func(s *scene) { s.cuts = []link{{"a", "b"}, {"b", "c"}} }, "fit []; unfit [abc]"},
+		{"this end cannot write", func(s *scene) { s.cuts, s.stuck = []link{{"a", "b"}}, quietAfter },
+			"fit [c]; unfit [ab]; is stranded"},
+		{"another node could not for long", func(s *scene) { s.b.beat.Stranded, s.b.absence = true, gone },
+			"b lacks a link, and could not write for 10s"},
+		{"it does not know that it is gone", func(s *scene) { s.b.beat.Stranded, s.b.Live = true, false }, "fences [{b 1}]"},
+
+		{"a disk has less room", func(s *scene) { s.c.beat.Disk.Free = 500 }, "c is fullest"},
+		{"an alarm goes first", func(s *scene) { s.c.beat.Disk.Free, s.b.beat.Disk.Alarm = 500, true }, "b is fullest"},
+		{"the alarm is of an earlier epoch", func(s *scene) { s.b.beat.Disk.Alarm, s.b.Epoch = true, 2 }, ""},
+		{"its node is gone", func(s *scene) { s.b.beat.Disk.Alarm, s.b.Live = true, false }, ""},
+	} {
+		s := calmScene()
+		c.change(s)
+		if got := s.decisions(); got != c.want {
+			t.Errorf("%s:\n got %q\nwant %q", c.name, got, c.want)
+		}
+	}
+}
