@@ -3,7 +3,6 @@ package message
 import (
 	"bytes"
 	"math"
-	"slices"
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -28,31 +27,18 @@ func (c *AMQP10) FromRecord(rec record.Record, ts int64, o Origin, d *Delivered1
 	if err := c.converter.ToAMQP(rec, ts, o, &c.message); err != nil {
 		return err
 	}
-	props, body := &c.properties, c.message.Body
-	*props = Properties{}
-	if err := props.Parse(c.message.Properties); err != nil {
+	if err := c.writeHead(ts, &o); err != nil {
 		return err
 	}
-	seen := headersSeen{arrival: ts}
-	seen.read(props.Headers)
-	isKept := false
-	if seen.sections != nil {
-		c.layout = slices.Grow(c.layout[:0], len(seen.sections))
-		isKept = c.kept.open(seen.sections, c.layout, props, body)
-	}
-	out := c.appendAnnotations(appendHeader(c.out[:0], props, &o, &seen), &seen, isKept)
-	if isKept {
-		out = appendSection(appendSection(out, c.kept.properties), c.kept.ApplicationProperties)
+	out, body := c.out, c.message.Body
+	if c.isKept {
 		out, body = c.kept.frame(out, body)
-	} else {
-		out = appendApplicationProperties(c.appendProperties(out, &seen), props.Headers)
-		if string(props.Type) != encodedType || !isEncodedBody(body, true) {
-			out = amqptype.AppendBinaryHead(amqptype.AppendDescriptor(out, sectionData), len(body))
-		}
+	} else if string(c.properties.Type) != encodedType || !isEncodedBody(body, true) {
+		out = amqptype.AppendBinaryHead(amqptype.AppendDescriptor(out, sectionData), len(body))
 	}
-	c.hasGroup = isKept && len(c.kept.groupID) > 0
+	c.hasGroup = c.isKept && len(c.kept.groupID) > 0
 	head := len(out)
-	if isKept {
+	if c.isKept {
 		out = appendSection(out, c.kept.footer)
 	}
 	c.out, c.message = out, Delivered{}

@@ -23,6 +23,8 @@ type AMQP10 struct {
 	converter Converter
 	message   Delivered
 	kept      keptSections
+	isKept    bool   // kept fits the last message
+	headEnds  [4]int // of the sections of Head10 in out
 	hasGroup  bool
 }
 
