@@ -71,5 +71,6 @@ const (
 	CopiedEnvelopes = 5 // the broker's headers are marked where a Kafka producer has copied them
 	BinaryIDs       = 5 // a record has the bytes of a correlation id that AMQP has in its text form
 	FlawedSchemas   = 5 // the registry has schemas with a format.Flaw
+	Selectors       = 5 // a binding has a selector, or leaves out the messages of a sender
 	SchemaPins      = 5 // the settings schema.version and schema.formats
 )

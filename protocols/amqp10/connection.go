@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
@@ -26,6 +27,8 @@ type connection struct {
 	name string // for the log: the two addresses, and the client's own name
 	// owner is unique among all connections of all nodes. Exclusive queues belong to it.
 	owner string
+	// sender has the owner and the container id, by which no-local knows the connection's messages.
+	sender message.Sender
 
 	streamed atomic.Int64 // see ledger
 

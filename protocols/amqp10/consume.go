@@ -36,7 +36,7 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 	if err := c.settled(); err != nil {
 		return err
 	}
-	name, err := l.sourceQueue(a.Source)
+	name, err := l.sourceQueue(a.Source, &sel)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 	if err != nil {
 		return cmp.Or(c.srv.o.Queues.Allow(c.rights(), access.Read, name), err)
 	}
-	if size := a.Source.Filter.Size(); size > linkBytes {
+	if size := a.Source.Filter.Size() + sel.size(); size > linkBytes {
 		if err := c.srv.o.Store.Memory().AdmitState(2 * size); err != nil {
 			return err
 		}
@@ -85,7 +85,7 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 	c, q, t := to.s.c, to.source, to.source.Topic()
 	args := sel.arguments
 	streams := q.Streams(args)
-	to.expression = sel.expression
+	to.sieve = sel.sieve
 	to.origin = message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted(), Streamed: streams}
 	// The queue of a subscription is the link's own, and would never shrink under a browser.
 	to.browses = copies && !streams && to.l.ownQueue == ""
@@ -95,9 +95,8 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 	if err := c.rights().Allow(to.needs, access.Topic(t)); err != nil {
 		return err
 	}
-	if sel.streamOnly != "" && !streams {
-		return raise(wire.PreconditionFailed, "the filter %s needs a stream, or %s on a topic whose ack.policy is retain, and '%s' is read as a queue",
-			sel.streamOnly, filterOffset, t.Name)
+	if err := sel.checkFor(t.Name, streams, to.browses); err != nil {
+		return err
 	}
 	q.NoteReliance(topic.OnExchanges) // most clients of AMQP 1.0 cannot declare anything
 	holder := to.s.holder()

@@ -345,8 +345,12 @@ func TestFiltersThatAreNotServedAreRefusedByName(t *testing.T) {
 		queue, condition, words string
 		filter                  amqp.LinkFilter
 	}{
-		{"q", wire.NotImplemented, "selector-filter", amqp.NewSelectorFilter("colour = 'red'")},
-		{"stream", wire.NotImplemented, "sql-filter", amqp.NewLinkFilter("sql-filter", 0x120, "a = 1")},
+		{"q", wire.NotImplemented, "selector", amqp.NewSelectorFilter("colour = 'red'")},
+		{"q", wire.NotImplemented, "SQL filter", amqp.NewLinkFilter("sql-filter", codeSQL, "a = 1")},
+		{"stream", wire.NotImplemented, "no-local", amqp.NewLinkFilter(filterNoLocal, 0, []any{})},
+		{"stream", wire.NotImplemented, "xquery", amqp.NewLinkFilter("xquery", 0, "/a")},
+		{"stream", wire.InvalidField, "invalid selector: at character 4", amqp.NewSelectorFilter("a =")},
+		{"stream", wire.InvalidField, "SQL filter, and that is a string", amqp.NewLinkFilter(filterSQL, 0, 1)},
 		{"q", wire.PreconditionFailed, filterOffset, amqp.NewLinkFilter(filterOffset, 0, "first")},
 		{"q", wire.PreconditionFailed, filterProperties, amqp.NewLinkFilter(filterProperties, codePropertiesFilter, map[amqp.Symbol]any{"subject": "a"})},
 		{"stream", wire.InvalidField, "colour", amqp.NewLinkFilter(filterProperties, 0, map[amqp.Symbol]any{"colour": "red"})},

@@ -35,7 +35,7 @@ type consumer struct {
 	sizeMax uint64         // of a message that the client takes; 0: any
 	blame   *queue.Why     // replaces the reason for which the link's messages go back; reader only
 
-	expression          expression
+	sieve               sieve
 	presettles, browses bool
 
 	ctx    context.Context // ends with the link
@@ -154,7 +154,7 @@ func (to *consumer) Deliver(ds []queue.Delivery) int {
 		c.meter.Charge(quota.Fetch, float64(bytes))
 		c.srv.counts.delivered.Add(int64(sent))
 		if !to.browses {
-			to.source.CountDeliveries(topic.Delivered, ds[:sent]) // only a stream's are passed over
+			to.source.CountDeliveries(topic.Delivered, ds[:sent]) // a queue's consumer passes none over
 		}
 	}
 	to.answerFlow()
@@ -183,7 +183,7 @@ func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, t
 		if err := o.converter.FromRecord(d.Record, d.Timestamp, origin, &m); err != nil {
 			return b, i, bytes, raise(wire.InternalError, "the message at offset %d cannot be encoded: %v", d.Offset, err)
 		}
-		if !to.expression.matches(m.Head) {
+		if !to.sieve.passes(to.s) {
 			continue
 		}
 		if to.sizeMax > 0 && uint64(m.Size()) > to.sizeMax {

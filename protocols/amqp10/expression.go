@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
@@ -14,17 +15,9 @@ const (
 	filterProperties            = "amqp:properties-filter"
 	filterApplicationProperties = "amqp:application-properties-filter"
 
-	codePropertiesFilter, codeApplicationFilter   = 0x173, 0x174
-	codePropertiesSection, codeApplicationSection = 0x73, 0x74
-
 	// conditionsMax bounds the conditions of a link, because each one is tried on every message.
 	conditionsMax = 32
 )
-
-var expressionCodes = map[string]uint64{
-	filterProperties: codePropertiesFilter, filterApplicationProperties: codeApplicationFilter,
-	"amqp:properties:list": codePropertiesSection, "amqp:application-properties:map": codeApplicationSection,
-}
 
 // propertyNames are the fields of the properties section, in their order.
 var propertyNames = []string{
@@ -41,18 +34,11 @@ type condition struct {
 	want  amqptype.Value
 }
 
-// isExpression reports whether a filter is one for expression.add.
-func isExpression(filter amqptype.Value) bool {
-	code, _ := filter.Code(expressionCodes)
-	return code == codePropertiesFilter || code == codeApplicationFilter
-}
-
 // add adds the conditions of a filter, and shares its bytes.
-func (e *expression) add(filter amqptype.Value) error {
+func (e *expression) add(filter amqptype.Value, code uint64) error {
 	if filter.Kind() != amqptype.Map || len(*e)+filter.Len()/2 > conditionsMax {
 		return raise(wire.InvalidField, "%s and %s are maps with at most %d entries together", filterProperties, filterApplicationProperties, conditionsMax)
 	}
-	code, _ := filter.Code(expressionCodes)
 	for key, want := range filter.Entries() {
 		name, ok := key.Text()
 		c := condition{field: -1, name: string(name), want: want}
@@ -68,23 +54,8 @@ func (e *expression) add(filter amqptype.Value) error {
 	return nil
 }
 
-// matches tries the expression on the sections that precede the body of a message.
-func (e expression) matches(head []byte) bool {
-	var properties, application amqptype.Value
-	for len(head) > 0 && len(e) > 0 {
-		section, rest, err := amqptype.Parse(head)
-		if err != nil {
-			break // the head ends with the beginning of the body's section
-		}
-		switch code, _ := section.Code(expressionCodes); code {
-		case codePropertiesSection:
-			properties = section
-		case codeApplicationSection:
-			application = section
-		}
-		head = rest
-	}
-	return !slices.ContainsFunc(e, func(c condition) bool { return !c.holds(properties, application) })
+func (e expression) matches(head *message.Head10) bool {
+	return !slices.ContainsFunc(e, func(c condition) bool { return !c.holds(head.Properties, head.ApplicationProperties) })
 }
 
 // holds tries one condition. Null stands for any value, but an application property must be there.

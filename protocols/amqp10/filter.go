@@ -1,12 +1,15 @@
 package amqp10
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
+	"github.com/polylog-broker/polylog/viewlayer/selector"
 )
 
 // RabbitMQ's filters for streams, and the link property that gives a consumer its priority.
@@ -17,6 +20,21 @@ const (
 	propertyPriority = "rabbitmq:priority"
 )
 
+// The filters that have a numeric descriptor. Selectors and no-local are Apache's, which JMS uses.
+const (
+	filterSelector = "apache.org:selector-filter:string"
+	filterNoLocal  = "apache.org:no-local-filter:list"
+	filterSQL      = "amqp:sql-filter"
+
+	codeSelector, codeNoLocal                            = 0x468c_0000_0004, 0x468c_0000_0003
+	codeSQL, codePropertiesFilter, codeApplicationFilter = 0x120, 0x173, 0x174
+)
+
+var filterCodes = map[string]uint64{
+	filterSelector: codeSelector, filterNoLocal: codeNoLocal, filterSQL: codeSQL,
+	filterProperties: codePropertiesFilter, filterApplicationProperties: codeApplicationFilter,
+}
+
 // streamArguments has the consumer argument that each of these filters stands for.
 var streamArguments = map[string]string{
 	filterOffset: "x-stream-offset", filterValues: "x-stream-filter", filterUnfiltered: "x-stream-match-unfiltered",
@@ -25,8 +43,90 @@ var streamArguments = map[string]string{
 // selection is what the filters and properties of an attach ask for.
 type selection struct {
 	arguments  message.Table // of the consumer
+	streamOnly string        // a filter that only the reader of a stream may have, if there is one
+	sieve
+	selector, sql string // as the client has written them; empty for none
+	noLocal       bool
+}
+
+// sieve is the filters that a link tries on each message. The zero value passes all.
+type sieve struct {
 	expression expression
-	streamOnly string // a filter that only the reader of a stream may have, if there is one
+	selectors  []*selector.Selector
+}
+
+// passes tries the filters on the last message of the session's converter. The session's lock is held.
+func (v *sieve) passes(s *session) bool {
+	if len(v.expression)+len(v.selectors) == 0 {
+		return true
+	}
+	o := &s.outgoing
+	head := o.converter.Head()
+	if o.selectable == nil {
+		o.selectable = &selector.Message{}
+	}
+	o.selectable.Reset(head, s.c.srv.o.Now().UnixMilli())
+	defer o.selectable.Reset(message.Head10{}, 0) // the session may drop its converter's memory
+	return v.expression.matches(&head) &&
+		!slices.ContainsFunc(v.selectors, func(each *selector.Selector) bool { return !each.Selects(o.selectable) })
+}
+
+// size returns about the bytes of memory that the selectors hold.
+func (v *sieve) size() (n int) {
+	for _, each := range v.selectors {
+		n += each.Size()
+	}
+	return n
+}
+
+// addSelector parses a filter, and keeps its text unless that is blank.
+func (sel *selection) addSelector(filter amqptype.Value, what string, d selector.Dialect, text *string) error {
+	written, ok := filter.Text()
+	if !ok || *text != "" {
+		return raise(wire.InvalidField, "a source has at most one %s, and that is a string", what)
+	}
+	parsed, err := selector.Parse(string(written), d)
+	if err != nil {
+		return raise(wire.InvalidField, "invalid %s: %v", what, err)
+	}
+	if parsed != nil {
+		sel.selectors, *text = append(sel.selectors, parsed), string(written)
+	}
+	return nil
+}
+
+// moveToBinding returns the arguments by which the binding of a subscription applies the selectors
+// and no-local, so that its queue gets no other messages. The link no longer applies them.
+func (sel *selection) moveToBinding(local message.Sender) (message.Table, error) {
+	var b message.TableBuilder
+	if sel.selector != "" {
+		b.Text(exchange.ArgSelector, sel.selector)
+	}
+	if sel.sql != "" {
+		b.Text(exchange.ArgSQLFilter, sel.sql)
+	}
+	if sel.noLocal {
+		exchange.Exclude(&b, local)
+	}
+	sel.selectors, sel.noLocal = nil, false
+	return b.Table()
+}
+
+// checkFor refuses the filters that a reader of a queue or of a stream cannot have.
+func (sel *selection) checkFor(name string, streams, browses bool) error {
+	switch {
+	case sel.noLocal:
+		return raise(wire.NotImplemented, "the filter no-local needs a subscription to a topic or an exchange, and '%s' is none", name)
+	case streams:
+		return nil
+	case sel.streamOnly != "":
+		return raise(wire.PreconditionFailed, "the filter %s needs a stream, or %s on a topic whose ack.policy is retain, and '%s' is read as a queue",
+			sel.streamOnly, filterOffset, name)
+	case len(sel.selectors) > 0 && !browses:
+		return raise(wire.NotImplemented, "a selector or SQL filter is not served for the consumers of a queue; browse '%s', "+
+			"bind a queue with %s, or read a stream or a Kafka topic with the filter %s", name, exchange.ArgSelector, filterOffset)
+	}
+	return nil
 }
 
 // selectionOf refuses the filters that are not served, because ignoring one would deliver the wrong
@@ -39,21 +139,28 @@ func selectionOf(a *wire.Attach, start string) (sel selection, err error) {
 		if !ok {
 			kind = name
 		}
+		code, _ := filter.Code(filterCodes)
 		switch argument := streamArguments[string(kind)]; {
 		case filter.IsNull() && filter.Descriptor().IsNull():
-			continue
-		case isExpression(filter):
-			err = sel.expression.add(filter)
+		case code == codeSelector:
+			err = sel.addSelector(filter, "selector", selector.JMS, &sel.selector)
+		case code == codeSQL:
+			err = sel.addSelector(filter, "SQL filter", selector.SQL, &sel.sql)
+		case code == codeNoLocal:
+			sel.noLocal = true
+		case code == codePropertiesFilter, code == codeApplicationFilter:
+			sel.streamOnly, err = string(kind), sel.expression.add(filter, code)
 		case argument == "":
-			err = raise(wire.NotImplemented, "the filter '%.100s' is not served; there are no selectors and no SQL filters", name)
+			err = raise(wire.NotImplemented, "the filter '%.100s' is not served", name)
 		case !addArgument(&b, argument, filter, true):
 			err = raise(wire.InvalidField, "the filter %s has a value of the wrong type", kind)
+		default:
+			if sel.streamOnly = string(kind); sel.streamOnly == filterOffset {
+				start = ""
+			}
 		}
-		if sel.streamOnly = string(kind); err != nil {
+		if err != nil {
 			return sel, err
-		}
-		if sel.streamOnly == filterOffset {
-			start = ""
 		}
 	}
 	if start != "" {

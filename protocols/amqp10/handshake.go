@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"runtime"
@@ -123,6 +124,10 @@ func (c *connection) admit(open *wire.Open) error {
 		c.name += fmt.Sprintf(" (%.*q)", nameShown, about.Name)
 	}
 	c.listed.SetAbout(about)
+	c.sender = message.Sender{Connection: c.owner, Client: open.ContainerID}
+	if len(open.ContainerID) > nameMax { // each delayed message stores it
+		c.sender.Client = fmt.Sprintf("%x", sha256.Sum256([]byte(open.ContainerID)))
+	}
 	product, _ := open.Properties.Get("product").Text()
 	c.isQpidJMS = string(product) == "QpidJMS"
 	c.isJMS = c.isQpidJMS || strings.Contains(strings.ToUpper(string(product)), "NMS")

@@ -8,14 +8,16 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/selector"
 )
 
 // outgoing is the side of a session that sends messages. The session's lock guards it.
 type outgoing struct {
-	holder    *queue.Holder // nil until a consumer is attached
-	consumers map[*queue.Consumer]*consumer
-	waiting   map[*consumer]struct{} // they have credit, and were refused for another reason
-	converter message.AMQP10
+	holder     *queue.Holder // nil until a consumer is attached
+	consumers  map[*queue.Consumer]*consumer
+	waiting    map[*consumer]struct{} // they have credit, and were refused for another reason
+	converter  message.AMQP10
+	selectable *selector.Message // nil until a link has a filter
 
 	ledger    ledger
 	settler   settler

@@ -296,7 +296,7 @@ func (p *producer) address(s *message.Sections, m *message.Published) error {
 			p.target.declares, p.lastTo = false, ""
 		}
 	}
-	m.Exchange, m.RoutingKey = p.target.exchangeBytes, p.target.keyBytes
+	m.Exchange, m.RoutingKey, m.Sender = p.target.exchangeBytes, p.target.keyBytes, &p.l.s.c.sender
 	if p.target.bySubject {
 		if m.RoutingKey = s.Subject; len(s.Subject) > nameMax {
 			return raise(wire.InvalidField, "a subject that is the routing key has at most %d bytes", nameMax)

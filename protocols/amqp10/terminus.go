@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -46,7 +47,7 @@ func (c *connection) findQueue(a address) error {
 
 // sourceQueue returns the queue that a receiver reads. A dynamic source and a subscription to an
 // exchange get a queue that ends with the link. The caller checks the right to consume.
-func (l *link) sourceQueue(src *wire.Source) (name string, err error) {
+func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err error) {
 	switch {
 	case src == nil:
 		return "", raise(wire.NotFound, "the link has no source; durable subscriptions are not served")
@@ -58,7 +59,7 @@ func (l *link) sourceQueue(src *wire.Source) (name string, err error) {
 	case err != nil:
 		return "", err
 	case !a.isQueue():
-		return l.subscribe(a, src)
+		return l.subscribe(a, src, sel)
 	case a.declares:
 		err = l.s.c.findQueue(a)
 	}
@@ -66,7 +67,7 @@ func (l *link) sourceQueue(src *wire.Source) (name string, err error) {
 }
 
 // subscribe binds a queue of the link's own to an exchange.
-func (l *link) subscribe(a address, src *wire.Source) (name string, err error) {
+func (l *link) subscribe(a address, src *wire.Source, sel *selection) (name string, err error) {
 	if src.Durable > 0 || src.ExpiryPolicy == "never" || slices.Contains(src.Capabilities, "shared") {
 		return "", raise(wire.NotImplemented, "durable and shared subscriptions are not served; bind a queue to '%s' and read that", a.exchange)
 	}
@@ -75,6 +76,9 @@ func (l *link) subscribe(a address, src *wire.Source) (name string, err error) {
 	}
 	c := l.s.c
 	b := exchange.Binding{Namespace: c.vhost, Source: a.exchange, Destination: name, Key: a.key}
+	if b.Arguments, err = sel.moveToBinding(message.Sender{Connection: c.owner}); err != nil {
+		return "", err
+	}
 	if err := c.srv.o.Router.AllowBinding(c.Waits, c.rights(), b); err != nil {
 		return "", err
 	}

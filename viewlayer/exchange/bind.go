@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -44,12 +45,23 @@ func (r *Router) Bind(ctx context.Context, b Binding) error {
 		if _, err := source.matches.paths(&b); err != nil {
 			return err
 		}
-		if _, exists := r.store.Get(key); exists {
+		c, err := source.matches.condition(&b)
+		if raw, exists := r.store.Get(key); exists {
+			if c != nil && !isConditional(raw) {
+				r.log.Warnf("the binding from %q to %q in vhost %q is older than selectors, and ignores its own; remove it and bind again",
+					b.Source, b.Destination, b.Namespace)
+			}
 			return nil
 		}
-		raw, err := encodeBinding(source.matches, &b)
+		if err == nil && c != nil && !r.store.AllHaveRevision(revision.Selectors) {
+			err = &ArgumentError{"use of a selector or of noLocal", "they are served once all members of the cluster are upgraded"}
+		}
+		if err != nil {
+			return err
+		}
+		raw, err := encodeBinding(source.matches, &b, c != nil)
 		if err == nil { // each word of a pattern, and each argument, becomes a node of the routing table
-			err = r.store.Memory().AdmitState(entryBytes*(2+strings.Count(b.Key, ".")) + 4*len(raw))
+			err = r.store.Memory().AdmitState(entryBytes*(2+strings.Count(b.Key, ".")) + 4*len(raw) + c.size())
 		}
 		if err != nil {
 			return err

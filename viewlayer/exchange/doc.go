@@ -19,5 +19,5 @@
 //	r/v                                      the version: a random stamp, replaced by each change
 //
 // Start with route.go. declare.go, bind.go and cleanup.go change the keys, and table.go mirrors
-// them in memory.
+// them in memory. condition.go has the selectors of bindings.
 package exchange

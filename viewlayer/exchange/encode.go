@@ -82,7 +82,9 @@ func decodeExchange(raw []byte) (*exchange, error) {
 }
 
 // encodeBinding repeats the source's type, so that a binding can be loaded before its source.
-func encodeBinding(sourceType Type, b *Binding) ([]byte, error) {
+// A binding has a condition only if it is marked as conditional. Before revision 5 the arguments of a
+// condition had no effect, and the bindings of that time keep their meaning.
+func encodeBinding(sourceType Type, b *Binding, conditional bool) ([]byte, error) {
 	var f message.TableBuilder
 	f.Text("namespace", b.Namespace)
 	f.Text("from", b.Source)
@@ -90,6 +92,9 @@ func encodeBinding(sourceType Type, b *Binding) ([]byte, error) {
 	f.Text("to", b.Destination)
 	f.Bool("exchange", b.ToExchange)
 	f.Text("key", b.Key)
+	if conditional {
+		f.Bool("conditional", true)
+	}
 	return encodeValue(&f, b.Arguments)
 }
 
@@ -103,6 +108,11 @@ func decodeBinding(raw []byte) (sourceType Type, b Binding, err error) {
 		Destination: string(textOf(f, "to")), ToExchange: flagOf(f, "exchange"),
 		Key: string(textOf(f, "key")), Arguments: arguments,
 	}, nil
+}
+
+func isConditional(rawBinding []byte) bool {
+	f, _, _ := decodeValue(rawBinding) // an unreadable value has no fields
+	return flagOf(f, "conditional")
 }
 
 func encodeValue(fields *message.TableBuilder, arguments message.Table) ([]byte, error) {

@@ -58,10 +58,10 @@ func (r *Router) matchingBindings(x *exchange, to *Route, reached map[string]boo
 		if _, id := bindingEnds(key); !reached[id] {
 			return true
 		}
-		b, paths, err := loadBinding(raw)
+		b, paths, c, err := loadBinding(raw)
 		var root *node
 		for _, p := range paths {
-			root = root.changed(p, anywhere, +1)
+			root = root.changed(p, newTarget(key, anywhere, c), +1)
 		}
 		if err == nil && root != nil && r.match(r.table.Load(), x, root, to) {
 			matching = append(matching, b)

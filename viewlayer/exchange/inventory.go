@@ -123,6 +123,9 @@ func (b Binding) CheckFrom(source Declaration) error {
 	if err := b.check(); err != nil {
 		return err
 	}
-	_, err := source.matching().paths(&b)
+	if _, err := source.matching().paths(&b); err != nil {
+		return err
+	}
+	_, err := source.matching().condition(&b)
 	return err
 }

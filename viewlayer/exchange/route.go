@@ -35,6 +35,8 @@ type Route struct {
 	terms     headerTerms
 	buffer    []byte
 	negated   []byte // the properties of a delayed message that is due
+
+	selectable *selectable // nil until a message meets a selector
 }
 
 // Route finds the queues of a message: by its routing key and those in its CC and BCC headers,
@@ -83,6 +85,9 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 func (to *Route) begin(m *message.Published) error {
 	to.Queues, to.Message, to.Version, to.Missed = to.Queues[:0], *m, nil, false
 	to.reached.reset()
+	if to.selectable != nil {
+		to.selectable.isCurrent = false
+	}
 	return to.address.read(&to.Message)
 }
 
@@ -173,7 +178,9 @@ func (r *Router) match(t *table, x *exchange, root *node, to *Route) (matched bo
 	}
 	for _, n := range to.found.list {
 		for _, target := range n.targets.all {
-			matched = to.add(t, target.destination) || matched
+			if target.condition == nil || r.meets(target.condition, to) {
+				matched = to.add(t, target.destination) || matched
+			}
 		}
 	}
 	to.found.reset()

@@ -124,7 +124,7 @@ func (m *mirror) applyExchange(e logstore.Event, s *logstore.Store) error {
 }
 
 func (m *mirror) addBinding(key string, raw []byte, topics *topic.Catalog) error {
-	b, paths, err := loadBinding(raw)
+	b, paths, c, err := loadBinding(raw)
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (m *mirror) addBinding(key string, raw []byte, topics *topic.Catalog) error
 		m.destinations[id] = d
 	}
 	d.bindings[key] = raw
-	m.count(source, paths, d, +1)
+	m.count(source, paths, newTarget(key, d, c), +1)
 	return nil
 }
 
@@ -151,34 +151,36 @@ func (m *mirror) removeBinding(key string) error {
 	if d == nil || d.bindings[key] == nil {
 		return nil
 	}
-	_, paths, err := loadBinding(d.bindings[key])
+	_, paths, c, err := loadBinding(d.bindings[key])
 	if err != nil {
 		return err
 	}
 	if delete(d.bindings, key); len(d.bindings) == 0 {
 		m.forget(d)
 	}
-	m.count(source, paths, d, -1)
+	m.count(source, paths, newTarget(key, d, c), -1)
 	return nil
 }
 
-func loadBinding(raw []byte) (Binding, []path, error) {
+func loadBinding(raw []byte) (b Binding, paths []path, c *condition, err error) {
 	sourceType, b, err := decodeBinding(raw)
-	if err != nil {
-		return b, nil, err
+	if err == nil {
+		paths, err = sourceType.paths(&b)
 	}
-	paths, err := sourceType.paths(&b)
-	return b, paths, err
+	if err == nil && isConditional(raw) {
+		c, err = sourceType.condition(&b)
+	}
+	return b, paths, c, err
 }
 
 // count adds a binding to the trie of its source (delta is +1), or removes it (-1).
-func (m *mirror) count(source string, paths []path, d *destination, delta int) {
+func (m *mirror) count(source string, paths []path, t target, delta int) {
 	if m.sources[source] += delta; m.sources[source] == 0 {
 		delete(m.sources, source)
 	}
 	root := m.next.tries.get(source)
 	for _, p := range paths {
-		root = root.changed(p, d, delta)
+		root = root.changed(p, t, delta)
 	}
 	m.next.tries = withNode(m.next.tries, source, root)
 }

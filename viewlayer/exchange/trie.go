@@ -4,7 +4,7 @@ package exchange
 // is an empty trie; every other node has a target or a child.
 type node struct {
 	children frozen[*node]
-	targets  frozen[target] // of the bindings whose path ends here, by the destination's id
+	targets  frozen[target] // of the bindings whose path ends here, by their keys
 	// star and hash repeat the children "*" and "#", which saves topic matching two look-ups a word.
 	star, hash *node
 }
@@ -12,7 +12,17 @@ type node struct {
 // target is a destination with the number of bindings that lead to it from one node.
 type target struct {
 	*destination
-	count int
+	condition *condition // nil if the bindings have none
+	key       string
+	count     int
+}
+
+// newTarget returns the target of the binding with a key. The bindings without a condition share one.
+func newTarget(bindingKey string, d *destination, c *condition) target {
+	if c == nil {
+		return target{destination: d, key: d.id}
+	}
+	return target{destination: d, condition: c, key: bindingKey}
 }
 
 // path leads from the root of a trie to the node that holds a binding.
@@ -37,20 +47,20 @@ func (t Type) paths(b *Binding) ([]path, error) {
 	return nil, &TypeError{t}
 }
 
-// changed returns a trie in which delta more bindings lead to a destination at the end of a path.
+// changed returns a trie in which delta more bindings lead to a target at the end of a path.
 // It copies only the nodes on that path.
-func (n *node) changed(p path, d *destination, delta int) *node {
+func (n *node) changed(p path, t target, delta int) *node {
 	var c node
 	if n != nil {
 		c = *n
 	}
 	if len(p) > 0 {
-		c.children = withNode(c.children, p[0], c.children.get(p[0]).changed(p[1:], d, delta))
+		c.children = withNode(c.children, p[0], c.children.get(p[0]).changed(p[1:], t, delta))
 		c.star, c.hash = c.children.get("*"), c.children.get("#")
-	} else if count := c.targets.get(d.id).count + delta; count > 0 {
-		c.targets = c.targets.with(d.id, target{d, count})
+	} else if t.count = c.targets.get(t.key).count + delta; t.count > 0 {
+		c.targets = c.targets.with(t.key, t)
 	} else {
-		c.targets = c.targets.without(d.id)
+		c.targets = c.targets.without(t.key)
 	}
 	if c.children.len()+c.targets.len() == 0 {
 		return nil

@@ -45,7 +45,13 @@ type Published struct {
 	Stamp []byte
 	// Tombstone says that the message was made of a record with a null value (tombstone.go).
 	Tombstone bool
+	// Sender is nil unless the message comes from a protocol whose subscribers can ask for noLocal.
+	Sender *Sender
 }
+
+// Sender names the connection that has published a message, and the id that its client has given.
+// Each has at most a few hundred bytes.
+type Sender struct{ Connection, Client string }
 
 // Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next call, and no longer than the record.
 type Delivered struct {

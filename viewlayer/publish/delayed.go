@@ -17,12 +17,13 @@ import (
 // In the envelope of an AMQP message the value is the body, and the key holds four short strings
 // (vhost, delayed exchange, the publisher's exchange, routing key) followed by the properties. It
 // has no headers, unless route.exchange has made the message of a Kafka record: the header "source"
-// then holds the id of the topic that has the record already. split.go has the envelope of a Kafka
-// record.
+// then holds the id of the topic that has the record already. A message that AMQP 1.0 has sent to an
+// exchange has a source of zeros, and then its sender in the headers "connection" and "client".
+// split.go has the envelope of a Kafka record.
 
 const inboxKey = "delay/inbox"
 
-var sourceName = []byte("source")
+var sourceName, connectionName, clientName = []byte("source"), []byte("connection"), []byte("client")
 
 // ErrNotUpgraded refuses a delayed message while an older node could lead the cluster, because that
 // node would not release it.
@@ -82,11 +83,18 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 	if g.bytes -= reserved; err != nil {
 		return err
 	}
+	headers := g.source
+	if from := m.Sender; from != nil && len(m.Exchange) > 0 {
+		headers = []record.RecordHeader{
+			{Key: sourceName, Value: make([]byte, len(topic.ID{}))},
+			{Key: connectionName, Value: []byte(from.Connection)}, {Key: clientName, Value: []byte(from.Client)},
+		}
+	}
 	for _, t := range to {
 		if isStandIn(t) {
 			key := appendShort(appendShort(g.envelope[:0], t.Namespace), t.Name)
 			g.envelope = append(appendShort(appendShort(key, m.Exchange), m.RoutingKey), raw...)
-			g.AddRecord(t, t.Shards[0], max(nowMillis+properties.Delay(), m.Due), g.envelope, g.valueOf(m), g.source)
+			g.AddRecord(t, t.Shards[0], max(nowMillis+properties.Delay(), m.Due), g.envelope, g.valueOf(m), headers)
 		}
 	}
 	return nil
@@ -116,8 +124,12 @@ func OpenEnvelope(rec record.Record) (Envelope, error) {
 	}
 	m := message.Published{Exchange: names[2], RoutingKey: names[3], Properties: rest, Body: rec.Value, Tombstone: rec.Value == nil}
 	e := Envelope{Namespace: names[0], Exchange: names[1], Message: m}
-	if it := rec.Headers(); it.Next() {
-		copy(e.Source[:], it.Header().Value)
+	var values [3][]byte
+	for i, it := 0, rec.Headers(); i < len(values) && it.Next(); i++ {
+		values[i] = it.Header().Value
+	}
+	if copy(e.Source[:], values[0]); len(values[1]) > 0 {
+		e.Message.Sender = &message.Sender{Connection: string(values[1]), Client: string(values[2])}
 	}
 	return e, nil
 }

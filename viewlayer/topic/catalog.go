@@ -342,6 +342,9 @@ func (c *Catalog) DeleteWith(ctx context.Context, t *Topic, also logstore.Txn) e
 	}
 }
 
+// Now returns the time of the catalog's clock.
+func (c *Catalog) Now() time.Time { return c.now() }
+
 // FindKafka returns the topic that Kafka clients of the namespace know by this name: an *UnknownError if there is none, a *NameError if there can be none.
 func (c *Catalog) FindKafka(namespace, kafkaName string) (*Topic, error) {
 	if v, ok := c.store.Get(namespaced(digestPrefix, namespace, kafkaName)); ok {

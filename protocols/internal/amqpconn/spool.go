@@ -12,12 +12,13 @@ type Spool[T any] struct {
 type spoolEntry[T any] struct {
 	lengths [4]int // of the exchange, the routing key, the properties and the body
 	due     int64
+	sender  *message.Sender
 	note    T
 }
 
 // Add copies a message.
 func (s *Spool[T]) Add(m *message.Published, note T) {
-	e := spoolEntry[T]{note: note, due: m.Due}
+	e := spoolEntry[T]{note: note, due: m.Due, sender: m.Sender}
 	for i, part := range [...][]byte{m.Exchange, m.RoutingKey, m.Properties, m.Body} {
 		s.bytes, e.lengths[i] = append(s.bytes, part...), len(part)
 	}
@@ -36,7 +37,7 @@ func (s *Spool[T]) All(yield func(*message.Published, T) bool) {
 			n := e.lengths[i]
 			*part, rest = rest[:n:n], rest[n:]
 		}
-		m.Due = e.due
+		m.Due, m.Sender = e.due, e.sender
 		if !yield(&m, e.note) {
 			return
 		}

@@ -1,0 +1,100 @@
+package exchange
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/selector"
+)
+
+// The arguments by which a binding takes only some of the messages that match its key.
+const (
+	ArgSelector  = "x-selector"   // a message selector of JMS
+	ArgSQLFilter = "x-sql-filter" // a SQL filter of AMQP 1.0
+
+	argNotFromConnection = "x-no-local-connection"
+	argNotFromClient     = "x-no-local-client"
+)
+
+var conditionArguments = []string{ArgSelector, ArgSQLFilter, argNotFromConnection, argNotFromClient}
+
+// Exclude adds the arguments by which a binding leaves out the messages of a connection or of a
+// client, as noLocal does in JMS. An empty field of the sender excludes nobody.
+func Exclude(arguments *message.TableBuilder, local message.Sender) {
+	if local.Connection != "" {
+		arguments.Text(argNotFromConnection, local.Connection)
+	}
+	if local.Client != "" {
+		arguments.Text(argNotFromClient, local.Client)
+	}
+}
+
+// condition is what a binding asks of a message beside its key. It never changes.
+type condition struct {
+	jms, sql *selector.Selector
+	excluded message.Sender
+}
+
+// condition returns that of a binding from an exchange of this type, or nil if it has none. The
+// error is an *ArgumentError.
+func (t Type) condition(b *Binding) (_ *condition, err error) {
+	i := slices.IndexFunc(conditionArguments, func(name string) bool { _, has := b.Arguments.Get(name); return has })
+	if i < 0 || t == Headers && strings.HasSuffix(string(textOf(b.Arguments, argMatch)), "-with-x") {
+		return nil, nil // with-x makes the arguments names of headers
+	}
+	if t != Topic && t != Direct && t != Fanout && t != Headers {
+		return nil, &ArgumentError{"arg '" + conditionArguments[i] + "'", "it needs an exchange of the type topic, direct, fanout or headers"}
+	}
+	for _, name := range conditionArguments {
+		if v, has := b.Arguments.Get(name); has && v.Type() != message.TypeText {
+			return nil, &ArgumentError{"arg '" + name + "'", fmt.Sprintf("its type is '%c', expected a text", v.Type())}
+		}
+	}
+	text := func(name string) string { return string(textOf(b.Arguments, name)) }
+	c := &condition{excluded: message.Sender{Connection: text(argNotFromConnection), Client: text(argNotFromClient)}}
+	if c.jms, err = selector.Parse(text(ArgSelector), selector.JMS); err != nil {
+		return nil, &ArgumentError{"arg '" + ArgSelector + "'", err.Error()}
+	}
+	if c.sql, err = selector.Parse(text(ArgSQLFilter), selector.SQL); err != nil {
+		return nil, &ArgumentError{"arg '" + ArgSQLFilter + "'", err.Error()}
+	}
+	return c, nil
+}
+
+// size returns about the bytes of memory that the condition holds.
+func (c *condition) size() int {
+	if c == nil {
+		return 0
+	}
+	return entryBytes + c.jms.Size() + c.sql.Size()
+}
+
+// selectable is a route's message as selectors see it. It is made when the first one asks.
+type selectable struct {
+	converter message.AMQP10
+	message   selector.Message
+	isCurrent bool
+}
+
+// meets reports whether the route's message meets a binding's condition.
+func (r *Router) meets(c *condition, to *Route) bool {
+	if from, not := to.Message.Sender, &c.excluded; from != nil &&
+		(not.Connection != "" && not.Connection == from.Connection || not.Client != "" && not.Client == from.Client) {
+		return false
+	}
+	if c.jms == nil && c.sql == nil {
+		return true
+	}
+	if to.selectable == nil {
+		to.selectable = &selectable{}
+	}
+	s := to.selectable
+	if !s.isCurrent {
+		head, _ := s.converter.HeadOf(&to.Message) // Route.begin has checked the properties
+		s.message.Reset(head, r.topics.Now().UnixMilli())
+		s.isCurrent = true
+	}
+	return c.jms.Selects(&s.message) && c.sql.Selects(&s.message)
+}
