@@ -379,6 +379,22 @@ func TestWhatWorkersSettledBeforeAMoveIsNoMiss(t *testing.T) {
 	}
 }
 
+func TestAReaderOfAMovedQueueMissesWhatLiesBeforeTheFirstRecord(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.declare("orders", nil)
+	for range 4 {
+		b.confirmed("", "orders", text("order"))
+	}
+	for range 3 {
+		_, _, err := b.channel().Get("orders", true)
+		b.must(err)
+	}
+	b.manage("POST", "polylog/topics/%2F/orders/move?to-group=billing", "")
+	reader := kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"orders": {0: kgo.NewOffset().At(1)}})
+	b.must(b.kafka(reader).PollFetches(t.Context()).Err())
+	b.awaitProblem("overtaken", `too late for 2 records of "orders"`)
+}
+
 func TestSubscriberBeyondItsBacklogIsAProblem(t *testing.T) {
 	b := launchConnected(t, settings{"mqtt.backlog_records": "2"})
 	device := &paho.Connect{ClientID: "device", Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(600))}}

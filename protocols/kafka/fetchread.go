@@ -21,6 +21,7 @@ type fetchResult struct {
 	shard   logstore.Shard   // 0: none
 	high    int64            // high watermark, -1: not known
 	start   int64            // log start, -1: not known
+	first   int64            // the lowest record, which lies above start if a queue has removed some
 	records [][]byte         // batches; they lie in the memory of fetchMemory
 	extent  *logstore.Extent // instead of records
 	miss    miss
@@ -223,7 +224,7 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 			return
 		}
 		stable := transaction.Stable(r.conn.server.opts.Store, res.shard, b.first, b.next)
-		res.high, res.start, res.unstable, res.end = b.next, b.start, b.next-stable, b.next
+		res.high, res.start, res.first, res.unstable, res.end = b.next, b.start, b.first, b.next-stable, b.next
 		if r.committed {
 			res.end = stable
 		}

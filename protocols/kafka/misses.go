@@ -50,7 +50,7 @@ func (r *fetchReader) findMiss(t *fetchTarget, end int64, batches []record.Batch
 	}
 	from := max(t.offset, r.conn.missed.get(res.shard))
 	if res.topic.MovedTo != "" { // its holes were settled before the move, and only retention removes more
-		res.miss = miss{max(min(end, res.start)-from, 0), end}
+		res.miss = miss{max(min(end, res.first)-from, 0), end}
 		return
 	}
 	res.miss = miss{max(end-from, 0), end}
