@@ -114,13 +114,8 @@ func (v *View) findUnsorted(t, queue *topic.Topic) (found bool, unseen hindrance
 			}
 		}
 	}
-	switch asksForRanks := ranks != nil && len(queue.Priorities.Of) > 0; {
-	case open:
+	if open {
 		return false, behindOpen
-	case unseen != "" && !asksForRanks: // nothing suggests that the rest differs from what was seen
-		v.logf("queue '%s' in vhost '%s' has not looked at all the records that it adopts; it ignores the delays and priorities of the rest",
-			t.Name, t.Namespace)
-		return false, ""
 	}
 	return false, unseen
 }

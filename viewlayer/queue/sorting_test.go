@@ -185,18 +185,17 @@ func TestAnAdoptionTellsOfTheRecordsThatItHasNotSeen(t *testing.T) {
 	for _, c := range []struct {
 		header, first string
 		args          []any
-		told          bool
 	}{
-		{"x-delay", "0", nil, false},
-		{"x-delay", "60000", nil, true},
-		{"x-priority", "0", []any{"x-max-priority", 2}, true},
+		{"x-delay", "0", nil},
+		{"x-delay", "60000", nil},
+		{"x-priority", "0", []any{"x-max-priority", 2}},
 	} {
 		s := newStand(t)
 		tp := s.createAs(topic.ImplicitKafka, "q", 1)
 		s.produceWith(tp.Shards[0], c.header, append([]string{c.first}, slices.Repeat([]string{"0"}, int(expirySearch.messages))...)...)
 		s.declare("q", c.args...)
-		if told := len(s.topics.TakeIncidents()) > 0; told != c.told {
-			t.Errorf("%+v: the operator is told: %v", c, told)
+		if len(s.topics.TakeIncidents()) == 0 {
+			t.Errorf("%+v: the operator is not told", c)
 		}
 		if first := s.get("q", s.holder("h")); first.body != c.first {
 			t.Errorf("%+v: the first message is %s", c, first.body)
