@@ -86,6 +86,12 @@ const (
 // errUnsettled means that a move has to wait for the queue's consumers.
 var errUnsettled = errors.New("messages are unsettled")
 
+// errAmongSettled is the errUnsettled that no waiting ends, unless a consumer comes.
+var errAmongSettled = fmt.Errorf("%w among settled ones", errUnsettled)
+
+const amongSettledText = "the log keeps acknowledged messages among the requeued ones, which the group would get again; " +
+	"let an AMQP consumer settle the requeued ones"
+
 // MoveToGroup makes a group continue exactly where the queue's consumers stop, durably. After an
 // error the queue delivers again, unless the error is a *logstore.UnknownOutcomeError. Other errors
 // are a *MoveError, a *StreamError, a *GoneError, those of Groups and the store's.
@@ -125,13 +131,15 @@ func (m *moving) run(ctx context.Context) (done Moved, err error) {
 	case errors.Is(err, errPending):
 		return Moved{}, m.q.pendingTimeoutError(m.Move)
 	}
-	return Moved{}, m.timeoutError()
+	return Moved{}, m.timeoutError(err)
 }
 
-func (m *moving) timeoutError() error {
+func (m *moving) timeoutError(last error) error {
 	what := m.unsettled.String()
 	if what == "" {
 		what = "some that its consumers keep requeuing or settling"
+	} else if errors.Is(last, errAmongSettled) {
+		what += "; " + amongSettledText
 	}
 	return m.q.refuseMove(fmt.Sprintf("is not moved, because messages are still unsettled after %v: %s", m.Timeout, what))
 }
@@ -319,7 +327,7 @@ func (q *Queue) handoverOffsets(t *topic.Topic, cursors []cursor, s survey, idle
 			if live, err := partition.Count(q.v.store, sh, offsets[i], cursors[i].at); err != nil {
 				return nil, err
 			} else if live != requeued[i] {
-				return nil, errUnsettled
+				return nil, errAmongSettled
 			}
 		}
 		first, _, err := q.v.store.Bounds(sh)
@@ -380,6 +388,7 @@ func (m *moving) predict(ctx context.Context, t *topic.Topic) (Moved, error) {
 		return Moved{}, err
 	}
 	offsets, err := m.q.handoverOffsets(t, cursors, s, false)
+	isAmongSettled := errors.Is(err, errAmongSettled)
 	if errors.Is(err, errUnsettled) {
 		offsets, err = m.q.handoverOffsets(t, cursors, survey{}, false)
 		s.returned = nil // the consumers may yet take them
@@ -391,6 +400,9 @@ func (m *moving) predict(ctx context.Context, t *topic.Topic) (Moved, error) {
 	}
 	done, err := m.report(t, offsets)
 	done.Unsettled, done.Warnings = s.Unsettled, append(done.Warnings, stakesOfMove(t, s.returned)...)
+	if isAmongSettled {
+		done.Warnings = append(done.Warnings, amongSettledText)
+	}
 	return done, err
 }
 

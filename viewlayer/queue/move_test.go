@@ -174,7 +174,10 @@ func TestRequeuedMessagesWithoutAConsumerGoToTheGroup(t *testing.T) {
 	s.get("q", h)
 	s.check(h.Close(t.Context(), ChannelClosed))
 	_, err := s.tryMove(time.Millisecond) // the group would get message 1 again
-	s.expectRefusal(err, "3 requeued")
+	s.expectRefusal(err, "3 requeued and waiting for a consumer; "+amongSettledText)
+	if done, err := s.find("q").MoveToGroup(t.Context(), Move{Group: "g", DryRun: true}); !slices.Contains(done.Warnings, amongSettledText) {
+		t.Errorf("the dry run says %+v, %v", done, err)
+	}
 	s.settleNext("q")
 	s.moveAt(2)
 	if n := s.ready("q"); n != 3 || len(s.indexRecords()) > 0 {
