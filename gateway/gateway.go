@@ -20,6 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/admin"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/container"
+	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 	"github.com/polylog-broker/polylog/logstore"
@@ -125,6 +126,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	if err := g.useBucket(); err != nil {
 		return nil, err
 	}
+	absence := restored.Absence(g.plan.store.Dir, g.now()) // before the log is opened, which writes
 	if o.peer == nil {
 		err = g.openStore(ctx)
 	} else if err = g.openSockets(); err == nil {
@@ -136,7 +138,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 		return nil, err
 	}
 	g.forgetAddresses() // of a process before this one that could not
-	if err := g.openViews(ctx); err != nil {
+	if err := g.openViews(ctx, absence); err != nil {
 		return nil, g.viewsError(ctx, err)
 	}
 	g.openTier()

@@ -33,8 +33,12 @@ func (g *Gateway) openSchemas() {
 // cluster's log moves between directories, and goes back in time only by a recovery, which marks it.
 const originKey = "gateway/origin"
 
+// restartTime is the longest absence that is taken for a restart. A volume takes longer to be
+// snapshot, to be used further, and to be restored.
+const restartTime = 5 * time.Minute
+
 // skipLostSchemaIDs keeps a restored log from giving out the ids of schemas that it has lost.
-func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
+func (g *Gateway) skipLostSchemaIDs(ctx context.Context, absence time.Duration) error {
 	dir := g.plan.store.Dir
 	last, _ := g.store.Get(originKey)
 	origin := restored.Origin(dir)
@@ -43,6 +47,8 @@ func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
 	var err error
 	if isRestored {
 		err = g.views.schemas.SkipLostIDs(ctx)
+	} else if absence > restartTime {
+		err = g.views.schemas.SkipIDsOf(ctx, absence)
 	}
 	if err == nil && isElsewhere {
 		_, err = g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(originKey, []byte(origin))}, MakesRoom: true})

@@ -7,10 +7,13 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/sr"
@@ -126,6 +129,28 @@ func TestRegistryServesFranzGo(t *testing.T) {
 	wantRegistryCode(t, 42206, err)
 	if status, answer := b.call("schemas", "guest", "GET", "/associations/resources/-/orders", ""); status != 404 || !strings.Contains(answer, `"error_code":404`) {
 		t.Errorf("an unknown route: %d %s", status, answer)
+	}
+}
+
+func TestSchemaIDsSkipTheTimeThatASnapshotMayLack(t *testing.T) {
+	t.Parallel()
+	c := configure(t, settings{"schemas.listen": "127.0.0.1:0"})
+	const hour = 3600
+	for i, step := range []struct{ away, least, most int }{{0, 0, 0}, {hour, 1, 1}, {0, 2, 2}, {hour, hour + 3, 2 * hour}} {
+		files, _ := filepath.Glob(filepath.Join(c.Data, "*"))
+		for _, file := range files {
+			if err := os.Chtimes(file, time.Time{}, time.Now().Add(-time.Duration(step.away)*time.Second)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		b := registryBroker{launch(t, Options{Config: c})}
+		if step.most > 0 {
+			schema := sr.Schema{Schema: fmt.Sprintf(`{"type":"fixed","name":"f","size":%d}`, i)}
+			if id := b.register(b.client("guest", ""), fmt.Sprint("s", i), schema).ID; id < step.least || id > step.most {
+				t.Errorf("%+v: the id is %d", step, id)
+			}
+		}
+		b.must(b.end())
 	}
 }
 

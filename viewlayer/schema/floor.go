@@ -27,7 +27,28 @@ func (r *Registry) floor() int {
 func (r *Registry) SkipLostIDs(ctx context.Context) error {
 	// A clock that is far ahead must not use up the ids.
 	seconds := int(min(max(r.Now().Sub(floorEpoch)/time.Second, 0), numberMax/2))
-	raise := logstore.Put(floorKey, []byte(number(max(seconds, r.floor()+floorStep))))
+	return r.setFloor(ctx, max(seconds, r.floor()+floorStep))
+}
+
+// SkipIDsOf is called when the log may lack what happened during a time. It leaves out one id for
+// each second of that time, unless no vhost has had a schema.
+func (r *Registry) SkipIDsOf(ctx context.Context, unknown time.Duration) error {
+	highest := 0
+	r.Store.Scan(keyPrefix, func(key string, value []byte) bool {
+		if isHeadKey(key) {
+			highest = max(highest, numberAtEnd(value))
+		}
+		return true
+	})
+	from := max(highest, r.floor())
+	if highest == 0 || from >= numberMax/2 {
+		return nil
+	}
+	return r.setFloor(ctx, from+int(min(unknown/time.Second, time.Duration(numberMax/2-from))))
+}
+
+func (r *Registry) setFloor(ctx context.Context, floor int) error {
+	raise := logstore.Put(floorKey, []byte(number(floor)))
 	_, err := r.Store.Commit(ctx, logstore.Txn{Do: []logstore.Op{raise}, MakesRoom: true})
 	return err
 }

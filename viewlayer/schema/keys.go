@@ -11,6 +11,12 @@ const keyPrefix = "schema/"
 
 func vhostPrefix(vhost string) string { return keyPrefix + string([]byte{byte(len(vhost))}) + vhost }
 
+// isHeadKey reports whether a key with keyPrefix is the headKey of a vhost.
+func isHeadKey(key string) bool {
+	rest := key[len(keyPrefix):]
+	return rest[1+int(rest[0]):] == "n"
+}
+
 func number(n int) string { return string(binary.BigEndian.AppendUint32(nil, uint32(n))) }
 
 // numberAtEnd reads the number that ends a key or a value.
