@@ -51,6 +51,7 @@ schema      3:abcd  (declared) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     
 mqtt-level  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 claimed     2:abcd  2:abcd     2:abcd 2:gone 0:gone   no:abcd   ok:abcd 2:ad    ok:cd   b:acd      ok:abcd   e:abcd    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 remote      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+given-up    3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 importing   3:abcd  (explicit) 3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:abcd a-no:bcd   ok:abcd   (closed)  no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 `
 
@@ -71,6 +72,7 @@ type meeting struct {
 	conn  *amqp.Connection
 	queue string // also the name of its group, its exchange and its policy
 
+	bucket        string // "" without tiered storage
 	operation     string
 	beforeReading func() // waits for the end of a state that hides messages for a moment
 
@@ -167,9 +169,10 @@ func TestWhereFeaturesMeet(t *testing.T) {
 			if len(cells) != len(columns) {
 				t.Fatalf("the row has %d cells for %d operations", len(cells), len(columns))
 			}
-			env := []string{httpSecretEnv}
-			if state == "remote" {
-				env = append(env, harness.EagerTiers(t.TempDir())...)
+			env, bucket := []string{httpSecretEnv}, ""
+			if state == "remote" || state == "given-up" {
+				bucket = t.TempDir()
+				env = append(env, harness.EagerTiers(bucket)...)
 			}
 			b := harness.Start(t, harness.Options{Env: env})
 			for i, operation := range columns {
@@ -178,7 +181,7 @@ func TestWhereFeaturesMeet(t *testing.T) {
 						t.Log(why)
 						return
 					}
-					m := &meeting{t: t, b: b, conn: dialAMQP(t, b), queue: fmt.Sprint("q", i), operation: operation}
+					m := &meeting{t: t, b: b, conn: dialAMQP(t, b), queue: fmt.Sprint("q", i), bucket: bucket, operation: operation}
 					m.beforeReading, m.end = func() {}, func() {}
 					m.send = func(body string) { publishConfirmed(t, m.conn, m.queue, body) }
 					featureStates[state](m)

@@ -7,6 +7,8 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -41,6 +43,20 @@ var featureStates = map[string]func(*meeting){
 	"remote": func(m *meeting) { // a, b and c are in the bucket, and later messages follow them
 		m.make(true, false, nil).sendAll("abc")
 		commandSoonSays(m.t, m.b, "topic show "+m.queue, "bucket 3 records")
+	},
+	"given-up": func(m *meeting) { // the message before a was in an object that the bucket has lost
+		lost := "the lost message of " + m.queue + "."
+		m.make(true, false, nil).send(lost)
+		commandSoonSays(m.t, m.b, "topic show "+m.queue, "bucket 1 record")
+		m.sendAll("abc")
+		objects, err := filepath.Glob(filepath.Join(m.bucket, "*", "objects", "*"))
+		must(m.t, err)
+		for _, file := range objects {
+			if data, _ := os.ReadFile(file); strings.Contains(string(data), lost) {
+				must(m.t, os.Remove(file))
+				loginSays(m.t, m.b, "tier give-up "+strings.TrimPrefix(file, m.bucket+"/"), 0, "deleted 1 record")
+			}
+		}
 	},
 	"exclusive": func(m *meeting) {
 		m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {

@@ -80,6 +80,9 @@ func (files) Open(path string, flags int, open func() (int, error)) (int, error)
 	if p == nil || p.host == &clients {
 		return open()
 	}
+	if err := reachMount(path, flags); err != nil {
+		return -1, err
+	}
 	if flags&(os.O_WRONLY|os.O_RDWR) != 0 && p.host.fault.Writes {
 		p.host.wait(0)
 	}

@@ -58,7 +58,11 @@ func init() {
 		"blackout": {most: short, onAll: restartAll((*harness.Broker).Kill), needsCluster: true},
 		"outage":   {most: short, onAll: restartAll((*harness.Broker).CutPower), needsCluster: true},
 		"idle":     {onAll: idle, alone: true, rare: true},
-		"bucket":   {most: long, onFlow: loseBucket, fits: func(f *flow) bool { return f.has("tier") }},
+
+		"bucket":      {most: long, onFlow: loseBucket, fits: isTiered},
+		"slow-bucket": {most: long, onFlow: sickBucket(sim.MountFault{Delay: 2 * time.Second}), fits: isTiered},
+		"hung-bucket": {most: long, onFlow: sickBucket(sim.MountFault{Hung: true}), fits: isTiered},
+		"full-bucket": {most: long, onFlow: sickBucket(sim.MountFault{Full: true}), fits: isTiered},
 
 		"wipe":    {most: long, onNode: restart(wipe), needsCluster: true, alone: true},
 		"replace": {most: short, onNode: replace, needsCluster: true, alone: true},
@@ -301,6 +305,17 @@ func cut(others func(*world, *harness.Broker) []*sim.Host, sent, received bool) 
 			}
 		}
 		time.Sleep(hold)
+	}
+}
+
+func isTiered(f *flow) bool { return f.has("tier") }
+
+// sickBucket gives the bucket a fault, which the end of another flow's may cut short.
+func sickBucket(fault sim.MountFault) func(*world, *flow, time.Duration) {
+	return func(w *world, _ *flow, hold time.Duration) {
+		sim.SetMount(w.bucket, fault)
+		time.Sleep(hold)
+		sim.SetMount(w.bucket, sim.MountFault{})
 	}
 }
 
