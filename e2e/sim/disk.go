@@ -192,7 +192,21 @@ func syncFile(fd int) (done []int) {
 func (files) Close(fd int) {
 	mu.Lock()
 	defer mu.Unlock()
+	forget(fd)
+}
+
+// forget is called before a descriptor is closed. The caller has mu.
+func forget(fd int) {
+	if descriptors[fd].flags&(os.O_WRONLY|os.O_RDWR) != 0 {
+		stamp(fd)
+	}
 	delete(descriptors, fd)
+}
+
+// stamp gives a file the simulated time, because the kernel has given it the real one.
+func stamp(fd int) {
+	now := unix.NsecToTimeval(time.Now().UnixNano())
+	unix.Futimes(fd, []unix.Timeval{now, now}) // a device or a pipe may refuse
 }
 
 // loseWrites undoes all changes, or the latest ones.
@@ -207,6 +221,7 @@ func (f *dirtyFile) loseWrites() {
 		}
 		must(0, unix.Ftruncate(f.fd, c.size))
 	}
+	stamp(f.fd)
 	unix.Close(f.fd)
 }
 
@@ -221,8 +236,8 @@ func closeFiles(p *Process) {
 	}
 	for fd, d := range descriptors {
 		if d.process == p {
+			forget(fd)
 			must(0, unix.Dup2(nothing, fd))
-			delete(descriptors, fd)
 		}
 	}
 }

@@ -260,6 +260,37 @@ func TestAKillKeepsWritesAndReleasesLocks(t *testing.T) {
 	}
 }
 
+func TestAFileHasTheSimulatedTimeOnceItIsClosed(t *testing.T) {
+	simulated(t)
+	closed, open := filepath.Join(t.TempDir(), "closed"), filepath.Join(t.TempDir(), "open")
+	var f *os.File
+	run(new(Host), func() {
+		must(0, os.WriteFile(closed, []byte("written"), 0o600))
+		f = must(os.Create(open))
+	}).Kill()
+	for _, path := range []string{closed, f.Name()} {
+		if age := time.Since(must(os.Stat(path)).ModTime()); age.Abs() > time.Second {
+			t.Errorf("%s is %v old", path, age)
+		}
+	}
+}
+
+func TestAMountCanBeFullOrHung(t *testing.T) {
+	simulated(t)
+	dir, began := t.TempDir(), time.Now()
+	create := func() (err error) {
+		run(new(Host), func() { err = os.WriteFile(filepath.Join(dir, "file"), nil, 0o600) })
+		return err
+	}
+	SetMount(dir, MountFault{Full: true})
+	full := create()
+	SetMount(dir, MountFault{Hung: true})
+	time.AfterFunc(time.Minute, func() { SetMount(dir, MountFault{}) })
+	if hung := create(); !errors.Is(full, syscall.ENOSPC) || hung != nil || time.Since(began) < time.Minute {
+		t.Errorf("a full mount gives %v, and a hung one %v after %v", full, hung, time.Since(began))
+	}
+}
+
 func TestASyncWaitsForASickDisk(t *testing.T) {
 	simulated(t)
 	var h Host
