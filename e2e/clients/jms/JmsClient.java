@@ -31,6 +31,8 @@ public class JmsClient {
             checks.put("a browser shows the messages and leaves them", JmsClient::browser);
             checks.put("a delayed message is not delivered before its time", JmsClient::delay);
             checks.put("each subscriber of a topic gets a message", JmsClient::topic);
+            checks.put("a subscriber and a browser get what their selector chooses", JmsClient::selected);
+            checks.put("a subscriber with noLocal misses the messages of its connection", JmsClient::noLocal);
             checks.put("a selector on a queue is refused by name", JmsClient::selector);
         }
         var factory = new JmsConnectionFactory("amqp://" + System.getenv("AMQP_ADDRESS") + "?jms.requestTimeout=" + PATIENCE + "&jms.sendTimeout=" + PATIENCE);
@@ -190,6 +192,53 @@ public class JmsClient {
             hear(subscriber, "more news");
         }
         session.createProducer(session.createTopic(fresh())).send(session.createTextMessage("for nobody"));
+    }
+
+    void selected() throws Exception {
+        Topic topic = session.createTopic(fresh());
+        var relay = session.createProducer(null);
+        var selectors = List.of(
+            "count BETWEEN 2 AND 3 AND colour LIKE 'gr_n'", "urgent OR absent > 1", "NOT (count = '2') AND price * 2 > 4.5",
+            "JMSPriority > 4 AND JMSDeliveryMode = 'PERSISTENT' AND JMSTimestamp > 0", "JMSType IN ('order') AND JMSCorrelationID = 'call'",
+            "JMSXGroupID = 'north' AND JMSMessageID LIKE 'ID:%'");
+        var subscribers = new ArrayList<MessageConsumer>();
+        for (String selector : selectors) subscribers.add(session.createConsumer(topic, selector));
+        for (Destination to : List.of(topic, queue)) {
+            var other = session.createTextMessage("other");
+            other.setStringProperty("count", "2");
+            other.setBooleanProperty("urgent", false);
+            relay.send(to, other);
+            var wanted = session.createTextMessage("wanted");
+            wanted.setShortProperty("count", (short) 2);
+            wanted.setFloatProperty("price", 2.5f);
+            wanted.setBooleanProperty("urgent", true);
+            wanted.setStringProperty("colour", "gr\u00fcn");
+            wanted.setStringProperty("JMSXGroupID", "north");
+            wanted.setJMSType("order");
+            wanted.setJMSCorrelationID("call");
+            relay.send(to, wanted, DeliveryMode.PERSISTENT, 7, 0);
+        }
+        for (var subscriber : subscribers) hear(subscriber, "wanted");
+        for (String selector : selectors) {
+            var shown = new ArrayList<String>();
+            try (var browser = session.createBrowser(queue, selector)) {
+                for (var all = browser.getEnumeration(); all.hasMoreElements(); ) shown.add(((TextMessage) all.nextElement()).getText());
+            }
+            equal(shown, List.of("wanted"), "what a browser shows for " + selector);
+        }
+    }
+
+    void noLocal() throws Exception {
+        Topic topic = session.createTopic(fresh());
+        var subscriber = session.createConsumer(topic, null, true);
+        session.createProducer(topic).send(session.createTextMessage("own"));
+        var transacted = connection.createSession(Session.SESSION_TRANSACTED);
+        transacted.createProducer(topic).send(session.createTextMessage("own, in a transaction"));
+        transacted.commit();
+        try (var other = new JmsConnectionFactory("amqp://" + System.getenv("AMQP_ADDRESS")).createContext("guest", "guest")) {
+            other.createProducer().send(topic, "foreign");
+        }
+        hear(subscriber, "foreign");
     }
 
     void selector() {
