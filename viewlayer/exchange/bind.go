@@ -42,7 +42,8 @@ func (r *Router) Bind(ctx context.Context, b Binding) error {
 		if err != nil {
 			return err
 		}
-		if _, err := source.matches.paths(&b); err != nil {
+		paths, err := source.matches.paths(&b)
+		if err != nil {
 			return err
 		}
 		c, err := source.matches.condition(&b)
@@ -61,7 +62,7 @@ func (r *Router) Bind(ctx context.Context, b Binding) error {
 		}
 		raw, err := encodeBinding(source.matches, &b, c != nil)
 		if err == nil { // each word of a pattern, and each argument, becomes a node of the routing table
-			err = r.store.Memory().AdmitState(entryBytes*(2+strings.Count(b.Key, ".")) + 4*len(raw) + c.size())
+			err = r.store.Memory().AdmitState(entryBytes*(2+strings.Count(b.Key, ".")) + 4*len(raw) + len(paths)*c.size())
 		}
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -68,7 +69,27 @@ func (c *condition) size() int {
 	if c == nil {
 		return 0
 	}
-	return entryBytes + c.jms.Size() + c.sql.Size()
+	return entryBytes*(2+len(c.terms())) + c.jms.Size() + c.sql.Size()
+}
+
+// selectingStep leads from the node of a binding's key to the terms of its selector. They are matched
+// like those of a headers exchange, so most selectors that cannot be true cost no time. The step is
+// neither a word of a pattern nor a term.
+const selectingStep = "."
+
+func (c *condition) terms() []string { return cmp.Or(c.jms, c.sql).Terms() }
+
+// extend adds the terms of the condition, which may be nil, to the paths of its binding.
+func (c *condition) extend(paths []path) []path {
+	if c == nil {
+		return paths
+	}
+	if terms := c.terms(); len(terms) > 0 {
+		for i, p := range paths {
+			paths[i] = slices.Concat(p, path{selectingStep}, terms)
+		}
+	}
+	return paths
 }
 
 // selectable is a route's message as selectors see it. It is made when the first one asks.
@@ -87,6 +108,11 @@ func (r *Router) meets(c *condition, to *Route) bool {
 	if c.jms == nil && c.sql == nil {
 		return true
 	}
+	m := r.selectable(to)
+	return c.jms.Selects(m) && c.sql.Selects(m)
+}
+
+func (r *Router) selectable(to *Route) *selector.Message {
 	if to.selectable == nil {
 		to.selectable = &selectable{}
 	}
@@ -96,5 +122,5 @@ func (r *Router) meets(c *condition, to *Route) bool {
 		s.message.Reset(head, r.topics.Now().UnixMilli())
 		s.isCurrent = true
 	}
-	return c.jms.Selects(&s.message) && c.sql.Selects(&s.message)
+	return &s.message
 }

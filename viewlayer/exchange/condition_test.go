@@ -39,6 +39,28 @@ func TestEachBindingHasItsOwnSelector(t *testing.T) {
 	}
 }
 
+func TestSelectorsWithEquationsAreFoundBelowTheirKeys(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		kind         Type
+		pattern, key string
+	}{{Topic, "a.*", "a.b"}, {Topic, "#", ".."}, {Topic, "", ""}, {Direct, ".", "."}, {Fanout, "", "."}, {Headers, "", ""}} {
+		s := newStand(t, "one", "both", "either")
+		s.declare("x", c.kind)
+		s.bind("x", "one", c.pattern, ArgSelector, "n = 1.0")
+		both := s.bind("x", "both", c.pattern, ArgSelector, "n = 1 AND (colour = 'red' AND size > 2)")
+		s.bind("x", "either", c.pattern, ArgSelector, "n = 2 OR colour = 'red'")
+		s.expect("both either one", "x", c.key, "n", "1", "colour", "red", "size", 3)
+		s.expect("either one", "x", c.key, "n", 1, "colour", "red", "size", 2)
+		s.expect("", "x", c.key, "n", 3)
+		s.must(s.Unbind(t.Context(), both))
+		s.expect("either one", "x", c.key, "n", 1, "colour", "red", "size", 3)
+		if c.kind == Direct || c.pattern == "a.*" {
+			s.expect("", "x", "a", "n", 1)
+		}
+	}
+}
+
 func TestSelectorsSeeTheMessagesOfEveryProtocol(t *testing.T) {
 	t.Parallel()
 	s := newStand(t, "q")
@@ -154,17 +176,22 @@ func TestSelectorsWaitForTheirRevision(t *testing.T) {
 	}
 }
 
+// BenchmarkRouteAmongSelectors has 1,000 selectors. The index finds an equation, and no range.
 func BenchmarkRouteAmongSelectors(b *testing.B) {
-	s := newStand(b)
-	for i := range 1000 {
-		s.bind("amq.topic", s.queue(fmt.Sprint(i)).Name, "k", ArgSelector, fmt.Sprintf("region = 'eu' AND customer = %d", i))
-	}
-	var to Route
-	m := published("amq.topic", "k", "region", "eu", "customer", 500)
-	b.ReportAllocs()
-	for b.Loop() {
-		if s.must(s.Route("/", m, &to)); len(to.Queues) != 1 {
-			b.Fatal(queueNames(&to))
-		}
+	for _, c := range [][2]string{{"equation", "region = 'eu' AND n = %d"}, {"range", "n BETWEEN %d AND %[1]d"}} {
+		b.Run(c[0], func(b *testing.B) {
+			s := newStand(b)
+			for i := range 1000 {
+				s.bind("amq.topic", s.queue(fmt.Sprint(i)).Name, "k", ArgSelector, fmt.Sprintf(c[1], i))
+			}
+			var to Route
+			m := published("amq.topic", "k", "region", "eu", "n", 500)
+			b.ReportAllocs()
+			for b.Loop() {
+				if s.must(s.Route("/", m, &to)); len(to.Queues) != 1 {
+					b.Fatal(queueNames(&to))
+				}
+			}
+		})
 	}
 }

@@ -72,7 +72,7 @@ func (h *headerTerms) reset() { h.list, h.text = h.list[:0], h.text[:0] }
 // matchHeaders adds to found the nodes whose paths below n consist of the given terms only. At
 // each node it walks the shorter list, of children or of terms, and searches the other.
 func matchHeaders(n *node, terms []string, found *set[*node]) {
-	if n.targets.len() > 0 {
+	if n.hasBindings() {
 		found.add(n)
 	}
 	if n.children.len() < len(terms) {

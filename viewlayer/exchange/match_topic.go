@@ -35,7 +35,7 @@ func (m *topicMatcher) match(root *node, key string, found *set[*node]) {
 	}
 	m.active = append(m.active, m.hashes.list...)
 	for _, n := range m.active {
-		if n.targets.len() > 0 {
+		if n.hasBindings() {
 			found.add(n)
 		}
 	}

@@ -176,7 +176,11 @@ func (r *Router) match(t *table, x *exchange, root *node, to *Route) (matched bo
 			}
 		}
 	}
-	for _, n := range to.found.list {
+	for i := 0; i < len(to.found.list); i++ {
+		n := to.found.list[i]
+		if n.selecting != nil {
+			matchHeaders(n.selecting, r.selectable(to).Terms(), &to.found)
+		}
 		for _, target := range n.targets.all {
 			if target.condition == nil || r.meets(target.condition, to) {
 				matched = to.add(t, target.destination) || matched

@@ -170,7 +170,7 @@ func loadBinding(raw []byte) (b Binding, paths []path, c *condition, err error) 
 	if err == nil && isConditional(raw) {
 		c, err = sourceType.condition(&b)
 	}
-	return b, paths, c, err
+	return b, c.extend(paths), c, err
 }
 
 // count adds a binding to the trie of its source (delta is +1), or removes it (-1).

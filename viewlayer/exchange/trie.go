@@ -7,7 +7,12 @@ type node struct {
 	targets  frozen[target] // of the bindings whose path ends here, by their keys
 	// star and hash repeat the children "*" and "#", which saves topic matching two look-ups a word.
 	star, hash *node
+	// selecting repeats the child selectingStep.
+	selecting *node
 }
+
+// hasBindings reports whether the node's path is that of a binding's key or headers.
+func (n *node) hasBindings() bool { return n.targets.len() > 0 || n.selecting != nil }
 
 // target is a destination with the number of bindings that lead to it from one node.
 type target struct {
@@ -57,6 +62,7 @@ func (n *node) changed(p path, t target, delta int) *node {
 	if len(p) > 0 {
 		c.children = withNode(c.children, p[0], c.children.get(p[0]).changed(p[1:], t, delta))
 		c.star, c.hash = c.children.get("*"), c.children.get("#")
+		c.selecting = c.children.get(selectingStep)
 	} else if t.count = c.targets.get(t.key).count + delta; t.count > 0 {
 		c.targets = c.targets.with(t.key, t)
 	} else {

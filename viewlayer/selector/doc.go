@@ -11,5 +11,6 @@
 //
 // It does not look at bodies, and does not know where a selector applies.
 //
-// Start with parse.go, which has the grammar, and evaluate.go. message.go has what the names stand for.
+// Start with parse.go, which has the grammar, and evaluate.go. message.go has what the names stand
+// for, and terms.go lets an index pass over most selectors.
 package selector

@@ -47,11 +47,14 @@ const (
 
 // node is one operation of a selector.
 type node struct {
-	op       operation
-	field    field // of opField
+	op    operation
+	field field // of opField
+	// isDirect says that the node compares the property of its name with its value. It repeats its
+	// operands, because trying a thousand selectors is mostly waiting for memory.
+	isDirect bool
+	value    value  // of opLiteral
+	name     string // of opProperty
 	operands []*node
-	value    value   // of opLiteral
-	name     string  // of opProperty
 	pattern  pattern // of opLike
 	at       int     // the byte of the selector at which the node begins, for errors
 }
@@ -63,6 +66,9 @@ func (s *Selector) Selects(m *Message) bool { return s == nil || s.root.test(m) 
 func (n *node) test(m *Message) (t truth) {
 	switch n.op {
 	case opEqual, opUnequal, opLess, opAtMost, opGreater, opAtLeast:
+		if n.isDirect {
+			return compare(n.op, m.property(n.name), n.value)
+		}
 		return compare(n.op, n.operands[0].evaluate(m), n.operands[1].evaluate(m))
 	case opAnd:
 		t = yes

@@ -78,6 +78,10 @@ type Message struct {
 	hasNamed bool
 	fields   [fieldCount]value
 	decoded  uint32 // a bit for each of the fields
+
+	terms     []string // borrowed from termBytes
+	termBytes []byte
+	hasTerms  bool
 }
 
 type named struct {
@@ -92,6 +96,7 @@ const scannedMax = 16
 func (m *Message) Reset(head message.Head10, nowMillis int64) {
 	clear(m.named)
 	m.head, m.now, m.named, m.hasNamed, m.decoded = head, nowMillis, m.named[:0], false, 0
+	m.terms, m.termBytes, m.hasTerms = m.terms[:0], m.termBytes[:0], false
 }
 
 // property returns an application property. Other protocols' headers that begin with x- are

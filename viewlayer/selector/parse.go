@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"unicode/utf8"
+	"unique"
 )
 
 // Dialect is the syntax of a selector.
@@ -28,7 +29,7 @@ const (
 
 // Selector is a parsed condition. The nil Selector selects every message.
 type Selector struct {
-	root *node
+	root node
 	size int
 }
 
@@ -60,7 +61,7 @@ func Parse(text string, d Dialect) (*Selector, error) {
 	if p.require(root, kindBool); p.err != nil {
 		return nil, p.err
 	}
-	return &Selector{root, 2*len(text) + p.nodes*nodeBytes}, nil
+	return &Selector{*root, 2*len(text) + p.nodes*nodeBytes}, nil
 }
 
 // parser descends through the grammar, with one method for each level of precedence. After an error
@@ -226,7 +227,9 @@ func (p *parser) comparison(op operation, left, right *node) *node {
 	if op != opEqual && op != opUnequal && (left.yields() == kindBool || right.yields() == kindBool) {
 		p.fail(left.at, "conditions have no order")
 	}
-	return p.node(op, left.at, left, right)
+	n := p.node(op, left.at, left, right)
+	n.isDirect, n.name, n.value = left.op == opProperty && right.op == opLiteral, left.name, right.value
+	return n
 }
 
 // pair prepares two nodes for being compared.
@@ -341,7 +344,7 @@ func (p *parser) primary() *node {
 // name parses what begins with a name: a property, a field, or a function.
 func (p *parser) name(t token) *node {
 	n := p.node(opProperty, t.at)
-	n.name = t.text
+	n.name = unique.Make(t.text).Value() // many selectors then read one place in memory
 	var isField bool
 	switch {
 	case t.kind == tokenName && p.take("("):

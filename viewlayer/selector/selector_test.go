@@ -3,6 +3,7 @@ package selector
 import (
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -52,6 +53,7 @@ func order(t testing.TB) *Message {
 		},
 		ApplicationProperties: map[string]any{
 			"n": int8(7), "big": int64(math.MaxInt64), "huge": uint64(math.MaxUint64), "price": 2.5, "single": float32(1.1), "nan": math.NaN(),
+			"zero":   math.Copysign(0, -1),
 			"colour": "red", "digits": "7", "quote": "it's", "word": "größe", "code": "a_%b", "on": true, "off": false, "void": nil,
 			"order-id": "o1", "a]b": 1, "$é_1": 1, "bytes": []byte{1, 0xab},
 		},
@@ -66,7 +68,7 @@ var conditions = map[Dialect]map[truth][]string{
 			"n = 7", "n = 7.0", "7 = n", "n <> 8", "n != 8", "n < 8", "n <= 7", "n > 6.5", "n >= 7", "price = 2.5", "huge > big - 5000",
 			"n = 07", "n + 8 = 017", "n = 0x7", "n = 7L", "n = 7.", "price = .25E1", "price = 25e-1d", "single = 1.1f", "0xFFFFFFFFFFFFFFFF = -1",
 			"1 + 2 * 3 = n", "(1 + 2) * 3 = 9", "10 - 2 - 1 = n", "n / 2 = 3.5", "n % 4 = 3", "-n = -7", "- -n = +7", "n-1 = 6",
-			"big + 1 > 0", "big * big > big", "-big - 2 < 0", "big - 1 <> big", "big * 1 - 1 < big", "-9223372036854775808 < 0", "nan <> nan",
+			"big + 1 > 0", "big * big > big", "-big - 2 < 0", "big - 1 <> big", "big * 1 - 1 < big", "-9223372036854775808 < 0", "nan <> nan", "zero = 0",
 			"colour = 'red'", "colour <> 'Red'", "colour > 'blue'", "quote = 'it''s'", `"order-id" = 'o1'`, "$é_1 = 1",
 			"on", "on = TRUE", "off = false", "NOT off", "on <> off", "(n = 7) = on", "not n = 8 aNd on", "on OR off AND off",
 			"n BETWEEN 7 AND 8 AND on", "n NOT BETWEEN 1 AND 6", "n NOT BETWEEN absent AND 6",
@@ -109,8 +111,17 @@ func expect(t *testing.T, m *Message, d Dialect, want truth, texts ...string) {
 		} else if got := s.root.test(m); got != want || s.Selects(m) != (want == yes) {
 			names := [...]string{"false", "unknown", "true"}
 			t.Errorf("%s is %s, want %s", text, names[got], names[want])
+		} else if lacksTerm(s, m) {
+			t.Errorf("%s selects a message without its terms", text)
 		}
 	}
+}
+
+func lacksTerm(s *Selector, m *Message) bool {
+	return s.Selects(m) && slices.ContainsFunc(s.Terms(), func(term string) bool {
+		_, found := slices.BinarySearch(m.Terms(), term)
+		return !found
+	})
 }
 
 func TestConditionsHaveThreeValues(t *testing.T) {
@@ -214,7 +225,7 @@ func TestEvaluationAllocatesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := testing.AllocsPerRun(100, func() { m.Reset(m.head, 0); s.Selects(m) }); n > 0 || !s.Selects(m) {
+	if n := testing.AllocsPerRun(100, func() { m.Reset(m.head, 0); m.Terms(); s.Selects(m) }); n > 0 || !s.Selects(m) {
 		t.Errorf("%v allocations, and the result is %v", n, s.Selects(m))
 	}
 }
@@ -237,6 +248,9 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("%q is taken for blank", text)
 			}
 			return
+		}
+		if lacksTerm(s, m) {
+			t.Fatalf("%q selects a message without its terms", text)
 		}
 		negated, err := Parse("NOT ("+text+")", d)
 		if err != nil {
