@@ -162,7 +162,8 @@ amqp:
   # message is still delivered.
   # Allowed: 64KiB to 64MiB.
   delivery_buffer: 1MiB
-  # The limit of unacknowledged messages on a channel that has set no prefetch.
+  # The limit of unacknowledged messages on a channel that has set no prefetch. In AMQP 1.0 it is also the limit
+  # of a connection's unsettled messages of streams: a transaction cannot settle those beyond it.
   # Allowed: 1 to 16777216.
   unacked_max: 262144
   # How long a client may take to open a connection.

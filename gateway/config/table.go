@@ -115,7 +115,7 @@ func (c *Config) settings() []setting {
 		{"amqp.delivery_buffer", size{to: &c.AMQP.DeliveryBuffer, min: 64 << 10, max: 64 << 20},
 			"How many bytes may wait to be sent on a connection. At the limit, deliveries to it pause. A single larger message is still delivered."},
 		{"amqp.unacked_max", number{&c.AMQP.UnackedMax, 1, 1 << 24},
-			"The limit of unacknowledged messages on a channel that has set no prefetch."},
+			"The limit of unacknowledged messages on a channel that has set no prefetch. In AMQP 1.0 it is also the limit of a connection's unsettled messages of streams: a transaction cannot settle those beyond it."},
 		{"amqp.handshake_timeout", duration{to: &c.AMQP.HandshakeTimeout, min: 100 * time.Millisecond, max: 10 * time.Minute},
 			"How long a client may take to open a connection."},
 		{"amqp.write_timeout", duration{to: &c.AMQP.WriteTimeout, min: 100 * time.Millisecond, max: day},

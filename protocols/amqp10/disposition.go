@@ -103,9 +103,9 @@ func (s *session) takeUnsettled(first, last uint32) ([]unsettled, error) {
 	case int64(len(entries)) > int64(last-first):
 	case g.hasReturned(first, last):
 		return entries, raise(wire.PreconditionFailed, "a message that it settles has already gone back to its queue")
-	case g.overflown:
+	case g.hasSkipped(first, last):
 		return entries, sessionError{raise(wire.ResourceLimitExceeded,
-			"a transaction cannot settle the messages of a connection that has left more than %d of streams unsettled", s.c.srv.limits.UnackedMax)}
+			"a transaction cannot settle a message that came while its connection had left %d of streams unsettled", s.c.srv.limits.UnackedMax)}
 	}
 	return entries, nil
 }

@@ -26,13 +26,16 @@ type ledger struct {
 	taken   int
 	// streamed counts the messages of streams in all ledgers of the connection.
 	streamed *atomic.Int64
-	// overflown says that a stream's message was not entered, because too many were unsettled.
-	overflown bool
-	returned  []numbers // that the broker has taken back; ascending and apart
+	// skipped spans the messages of streams that were not entered, because too many were unsettled.
+	// It is nil if there are none.
+	skipped  *numbers
+	returned []numbers // that the broker has taken back; ascending and apart
 }
 
 // numbers is a range of deliveries, with both ends.
 type numbers struct{ from, to int64 }
+
+func (n numbers) overlaps(other numbers) bool { return n.from <= other.to && other.from <= n.to }
 
 // returnedMax bounds the ranges of returned deliveries. Beyond it the oldest ones are joined.
 const returnedMax = 256
@@ -49,12 +52,15 @@ func (g *ledger) nextID() uint32 {
 // enter adds the delivery that got the last id. A stream's messages do not stop their link when
 // they stay unsettled, so a connection's ledgers take them only up to a limit.
 func (g *ledger) enter(u unsettled, limit int) {
+	u.number = g.sent - 1
 	if u.isStreamed() && g.streamed.Add(1) > int64(limit) {
 		g.streamed.Add(-1)
-		g.overflown = true
+		if g.skipped == nil {
+			g.skipped = &numbers{from: u.number}
+		}
+		g.skipped.to = u.number
 		return
 	}
-	u.number = g.sent - 1
 	g.entries = append(g.entries, u)
 }
 
@@ -131,8 +137,12 @@ func (g *ledger) noteReturned(entries []unsettled) {
 
 // hasReturned reports whether one of the deliveries with these ids may have gone back.
 func (g *ledger) hasReturned(first, last uint32) bool {
-	wanted := g.numbersOf(first, last)
-	return slices.ContainsFunc(g.returned, func(r numbers) bool { return r.from <= wanted.to && wanted.from <= r.to })
+	return slices.ContainsFunc(g.returned, g.numbersOf(first, last).overlaps)
+}
+
+// hasSkipped reports whether one of the deliveries with these ids may never have been entered.
+func (g *ledger) hasSkipped(first, last uint32) bool {
+	return g.skipped != nil && g.skipped.overlaps(g.numbersOf(first, last))
 }
 
 func (g *ledger) remove(i int) (u unsettled) {

@@ -164,21 +164,45 @@ func (s *session) sendStalled() {
 // dropStalled forgets the stalled messages of a link, or with nil those of all links. It returns
 // the ones that are not in the ledger. The session's lock is held.
 func (s *session) dropStalled(l *link) (unsent []unsettled) {
-	o := &s.outgoing
-	if len(o.stalled) == 0 {
-		return nil
-	}
-	o.stalled = slices.DeleteFunc(o.stalled, func(t transmission) bool {
+	s.outgoing.deleteStalled(func(t *transmission) bool {
 		if l != nil && t.l != l {
 			return false
 		}
-		if o.stalledBytes -= t.held; t.lease != (queue.Lease{}) && (t.settled || !t.begun) {
+		if t.lease != (queue.Lease{}) && (t.settled || !t.begun) {
 			unsent = append(unsent, t.entry())
 		}
+		return true
+	})
+	return unsent
+}
+
+// withdrawStalled forgets the unsent messages that the link will read again from its stream, and
+// gives their credit back. The session's lock is held.
+func (to *consumer) withdrawStalled(from queue.Position) {
+	to.s.outgoing.deleteStalled(func(t *transmission) bool {
+		if t.to != to || t.begun || t.at.Partition != from.Partition || t.at.Offset < from.Offset {
+			return false
+		}
+		to.stalled--
+		to.credit = linkCredit{count: to.credit.count - 1, left: to.credit.left + 1}
+		return true
+	})
+	to.answerFlow()
+}
+
+// deleteStalled forgets the stalled messages for which f reports true.
+func (o *outgoing) deleteStalled(f func(*transmission) bool) {
+	if len(o.stalled) == 0 {
+		return
+	}
+	o.stalled = slices.DeleteFunc(o.stalled, func(t transmission) bool {
+		if !f(&t) {
+			return false
+		}
+		o.stalledBytes -= t.held
 		return true
 	})
 	if o.stalling.Set(o.stalledBytes); len(o.stalled) == 0 {
 		o.stalling.EndIO(0)
 	}
-	return unsent
 }

@@ -191,14 +191,16 @@ func (tx *transaction) noteStreamed(entries []unsettled) {
 // client drops what it has prefetched at a rollback, so the later messages come again too.
 func (p partitionOf) rewind(offsets numbers) {
 	to, from := p.link, queue.Position{Partition: p.partition, Offset: offsets.from}
-	to.s.mu.Lock()
-	if to.rolledBack == nil {
-		to.rolledBack = map[int]int64{}
-	}
-	to.rolledBack[p.partition] = max(to.rolledBack[p.partition], offsets.to+1)
-	to.s.outgoing.ledger.returnStreamed(to, from)
-	to.s.mu.Unlock()
-	to.of.Rewind(from)
+	to.of.Rewind(from, func() {
+		to.s.mu.Lock()
+		defer to.s.mu.Unlock()
+		if to.rolledBack == nil {
+			to.rolledBack = map[int]int64{}
+		}
+		to.rolledBack[p.partition] = max(to.rolledBack[p.partition], offsets.to+1)
+		to.s.outgoing.ledger.returnStreamed(to, from)
+		to.withdrawStalled(from)
+	})
 }
 
 // rollBack has the messages delivered again that the transaction has settled.

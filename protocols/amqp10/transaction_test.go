@@ -360,6 +360,31 @@ func TestRollbackRewindsAStream(t *testing.T) {
 	next("d", 0)
 }
 
+func TestRollbackWithdrawsAStreamsMessagesThatWaitForTheWindow(t *testing.T) {
+	t.Parallel()
+	w := startWorker(t, nil)
+	w.declare("events", map[string]any{"x-queue-type": "stream"})
+	w.receive(fromIn, "events", 0)
+	for _, body := range []string{"a", strings.Repeat("b", 200<<10), "c"} { // b takes two frames
+		w.enqueue("events", body)
+	}
+	first, _ := w.grant(0)
+	id := w.declareTxn()
+	w.settleIn(id, first)
+
+	// The window has room for as many frames as the link has credit, so the last message stalls.
+	w.send(&wire.Flow{NextIncomingID: wire.Some(1), IncomingWindow: 2, Handle: wire.Some(fromIn), DeliveryCount: wire.Some(1), LinkCredit: wire.Some(2)})
+	for expect[*wire.Transfer](w.peer).More {
+	}
+	w.discharge(id, true)
+	w.send(&wire.Flow{NextIncomingID: wire.Some(3), IncomingWindow: 100})
+	expect[*wire.Transfer](w.peer)
+	var m amqp.Message
+	if w.check(m.UnmarshalBinary(w.payload)); string(m.GetData()) != "a" {
+		t.Errorf("the first message after the rollback is %q, want a", m.GetData())
+	}
+}
+
 func TestTheSessionsOfAConnectionShareTheLimitOfStreamedDeliveries(t *testing.T) {
 	var streamed atomic.Int64
 	first, second := ledger{streamed: &streamed}, ledger{streamed: &streamed}
@@ -372,7 +397,7 @@ func TestTheSessionsOfAConnectionShareTheLimitOfStreamedDeliveries(t *testing.T)
 	enter(&second)
 	first.take(nil, 0, 0)
 	enter(&second)
-	if first.overflown || !second.overflown || len(second.entries) != 1 || streamed.Load() != 2 {
+	if first.hasSkipped(0, 1) || !second.hasSkipped(0, 1) || second.hasSkipped(1, 1) || len(second.entries) != 1 || streamed.Load() != 2 {
 		t.Errorf("the ledgers are %+v and %+v, with %d messages", first, second, streamed.Load())
 	}
 }

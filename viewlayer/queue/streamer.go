@@ -90,12 +90,14 @@ func (st *streamer) stop() (first bool) {
 }
 
 // Rewind makes the consumer of a stream read a partition again from a message that it has had. No
-// later message of the partition is delivered before that one. The caller must hold no lock that
-// the sink takes.
-func (c *Consumer) Rewind(to Position) {
+// later message of the partition is delivered before that one. Rewind calls between after the last
+// delivery from the former position and before the first from the new one. The caller must hold no
+// lock that the sink takes.
+func (c *Consumer) Rewind(to Position, between func()) {
 	st := c.streamer
 	st.mu.Lock()
 	defer st.mu.Unlock()
+	between()
 	if i := slices.IndexFunc(st.rewinds, func(p Position) bool { return p.Partition == to.Partition }); i >= 0 {
 		st.rewinds[i].Offset = min(st.rewinds[i].Offset, to.Offset)
 	} else {
