@@ -49,6 +49,7 @@ retrying    2:bcd   (declared) 2:bcd  3:gone no:d     3:gone    ok:gone 3:d     
 routed      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 schema      3:abcd  (declared) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 mqtt-level  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+jms         3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 claimed     2:abcd  2:abcd     2:abcd 2:gone 0:gone   no:abcd   ok:abcd 2:ad    ok:cd   b:acd      ok:abcd   e:abcd    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 remote      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 given-up    3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd

@@ -28,6 +28,7 @@ var featureStates = map[string]func(*meeting){
 	"importing":   (*meeting).makeImporting,
 	"auto-delete": func(m *meeting) { m.make(true, true, nil).sendAll("abc") },
 	"moved":       (*meeting).makeMoved,
+	"jms":         (*meeting).makeSubscribed,
 	"adopted": func(m *meeting) { // by a declaration that is not durable
 		m.send = m.producerTo(m.queue, kgo.AllowAutoTopicCreation())
 		m.sendAll("abc")
@@ -208,6 +209,26 @@ func (m *meeting) makeClaimedAhead() {
 		conn.Close() // a restart may have ended it
 		m.beforeReading = func() {}
 		commandSoonSays(m.t, m.b, "topic show "+m.queue, " 0 unacknowledged")
+	}
+}
+
+// makeSubscribed makes a durable subscription of JMS, whose subscriber is away.
+func (m *meeting) makeSubscribed() {
+	name := m.queue
+	m.queue = "jms.client.shop." + name
+	m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
+		s, err := subscribeAsJMS(m.t, m.b, name, durableLink(name))
+		if err = errors.Join(err, s.leave()); err != nil {
+			return amqp.Queue{}, err
+		}
+		return ch.QueueDeclarePassive(m.queue, true, false, false, false, nil)
+	}
+	if m.create(); m.operation == "adopt" { // the implicit topic has no binding yet
+		m.sendAll("abc")
+	}
+	m.send = func(body string) { publishVia(m.t, m.conn, "amq.topic", name, nil, 1, []string{body}) }
+	if m.operation != "adopt" {
+		m.sendAll("abc")
 	}
 }
 

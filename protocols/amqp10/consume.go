@@ -23,11 +23,16 @@ var defaultOutcome = wire.State{Kind: wire.Released}
 
 var servedOutcomes = []string{"amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list"}
 
+// attachAttempts bounds how often an attach begins again because its subscription's queue has gone.
+const attachAttempts = 32
+
 // attachConsumer begins a link on which the client receives.
 func (l *link) attachConsumer(a *wire.Attach) error {
 	s, c := l.s, l.s.c
 	if a.Source == nil {
-		return raise(wire.NotFound, "link '%s' names no source, and no link is kept for resuming", a.Name)
+		if err := l.recoverSubscription(a); err != nil {
+			return err
+		}
 	}
 	sel, err := selectionOf(a, "")
 	if err != nil {
@@ -36,48 +41,74 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 	if err := c.settled(); err != nil {
 		return err
 	}
-	name, err := l.sourceQueue(a.Source, &sel)
-	if err != nil {
-		return err
-	}
-	q, err := c.srv.o.Queues.Find(c.vhost, name, c.owner)
-	if err != nil {
-		return cmp.Or(c.srv.o.Queues.Allow(c.rights(), access.Read, name), err)
-	}
 	if size := a.Source.Filter.Size() + sel.size(); size > linkBytes {
 		if err := c.srv.o.Store.Memory().AdmitState(2 * size); err != nil {
 			return err
 		}
 	}
-	copies := a.Source.DistributionMode == distributionCopy
-	if copies && q.Streams(sel.arguments) && !isTopic(&a.Source.Terminus) { // a browser shows what is there
-		if sel, err = selectionOf(a, "first"); err != nil {
-			return err
-		}
+	to, err := l.consume(a, sel)
+	for attempt := 1; attempt < attachAttempts && l.mayTryAgain(err); attempt++ {
+		to, err = l.consume(a, sel)
 	}
-	to := newConsumer(l, q, a)
-	if err := to.subscribe(sel, copies); err != nil {
-		to.cancel()
-		return err
+	if err != nil {
+		return l.subscription.explain(err)
 	}
 	s.mu.Lock()
 	s.outgoing.consumers[to.of] = to
 	s.mu.Unlock()
 	c.srv.counts.consumers.Add(1)
+	if err := l.bindSubscription(); err != nil {
+		to.release(queue.BrokerClosed)
+		return err
+	}
 
 	source := *a.Source
 	source.DefaultOutcome, source.Outcomes = defaultOutcome, servedOutcomes
 	if source.Dynamic {
-		source.Address = queueAddress(name)
+		source.Address = queueAddress(to.origin.Topic)
 	}
 	l.accept(&wire.Attach{
 		Role: wire.Sender, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode, Source: &source, Target: a.Target,
 		InitialDeliveryCount: wire.Some(0),
 	}, to)
-	if l.binding != nil {
+	if l.binding != nil && l.subscription == nil {
 		to.watchBinding(l.binding.Source)
 	}
 	return nil
+}
+
+// consume finds or makes the queue of an attach, and returns the link's consumer of it.
+func (l *link) consume(a *wire.Attach, sel selection) (*consumer, error) {
+	c := l.s.c
+	name, err := l.sourceQueue(a.Source, &sel)
+	if err != nil {
+		return nil, err
+	}
+	q, err := l.findSource(name)
+	if err != nil {
+		return nil, cmp.Or(c.srv.o.Queues.Allow(c.rights(), access.Read, name), err)
+	}
+	copies := a.Source.DistributionMode == distributionCopy
+	if copies && q.Streams(sel.arguments) && !isTopic(&a.Source.Terminus) { // a browser shows what is there
+		if sel, err = selectionOf(a, "first"); err != nil {
+			return nil, err
+		}
+	}
+	to := newConsumer(l, q, a)
+	if err := to.subscribe(sel, copies); err != nil {
+		to.cancel()
+		return nil, err
+	}
+	return to, nil
+}
+
+// findSource returns the queue of a name. For a subscription that is the queue whose definition the
+// link has checked, because a later one of the name may have another.
+func (l *link) findSource(name string) (*queue.Queue, error) {
+	if l.subscription != nil {
+		return l.subscription.queue, nil
+	}
+	return l.s.c.srv.o.Queues.Find(l.s.c.vhost, name, l.s.c.owner)
 }
 
 // subscribe makes the link a consumer of its queue, a reader of its stream, or a browser.
@@ -87,8 +118,8 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 	streams := q.Streams(args)
 	to.sieve = sel.sieve
 	to.origin = message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted(), Streamed: streams}
-	// The queue of a subscription is the link's own, and would never shrink under a browser.
-	to.browses = copies && !streams && to.l.ownQueue == ""
+	// The queue of a subscription holds the link's copies, and would never shrink under a browser.
+	to.browses = copies && !streams && to.l.ownQueue == "" && to.l.subscription == nil
 	if to.needs = q.RightsToConsume(args); to.browses {
 		to.needs = access.Read
 	}
@@ -104,7 +135,8 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 		to.of, err = q.Browse(c.Waits, to)
 		return err
 	}
-	to.of, err = q.Consume(c.Waits, queue.Subscription{Holder: holder, Arguments: args, Sink: to, Preclaim: true})
+	alone := to.l.subscription != nil && !to.l.subscription.shared
+	to.of, err = q.Consume(c.Waits, queue.Subscription{Holder: holder, Exclusive: alone, Arguments: args, Sink: to, Preclaim: true})
 	return err
 }
 

@@ -31,7 +31,7 @@ const (
 )
 
 // capabilities are offered to every client.
-var capabilities = []string{"ANONYMOUS-RELAY", "LINK_PAIR_V1_0", "DELAYED_DELIVERY"}
+var capabilities = []string{"ANONYMOUS-RELAY", "LINK_PAIR_V1_0", "DELAYED_DELIVERY", "SHARED-SUBS"}
 
 // errRefused means that the client was turned away before there was a connection to close.
 var errRefused = errors.New("the client was refused")

@@ -15,7 +15,9 @@ type link struct {
 	end      endpoint          // nil if the link was refused
 	answered bool              // the client was told that the link is accepted
 	ownQueue string            // the queue that ends with the link, if any
-	binding  *exchange.Binding // of that queue, if the link is a subscription; fixed once it has its end
+	binding  *exchange.Binding // if the link subscribes to an exchange; fixed once it has its end
+	// subscription is nil unless the link's subscription is durable or shared.
+	subscription *subscription
 	// silent says that the link has ended, and nothing more is written for it. The session's lock
 	// guards it, but the reader, which alone sets it, reads it without.
 	silent bool
@@ -127,7 +129,8 @@ func (l *link) detach(err error) {
 	c, e := l.s.c, explain(err)
 	c.srv.counts.linkErrors.Add(1)
 	c.srv.o.log.Infof("connection %s: link %.*q is detached: %v", c.name, nameShown, l.name, e)
-	l.close(&wire.Detach{Handle: l.handle, Closed: true, Error: c.fitting(e)})
+	l.close(requeueReason(e))
+	l.s.send(&wire.Detach{Handle: l.handle, Closed: true, Error: c.fitting(e)})
 }
 
 // detach acts on the client's detach.
@@ -137,22 +140,31 @@ func (s *session) detach(d *wire.Detach) error {
 		return err
 	}
 	if !l.silent {
-		l.close(&wire.Detach{Handle: l.handle, Closed: d.Closed})
+		l.close(requeueReason(nil))
+		answer := wire.Detach{Handle: l.handle, Closed: d.Closed}
+		if d.Closed && d.Error == nil {
+			if err := l.unsubscribe(); err != nil && isBrokers(explain(err)) {
+				return err
+			} else if err != nil {
+				s.c.srv.o.log.Infof("connection %s: link %.*q is closed, and its subscription stays: %v", s.c.name, nameShown, l.name, err)
+				answer.Error = s.c.fitting(explain(err))
+			}
+		}
+		if answer.Error != nil || s.c.doubt == nil {
+			s.send(&answer)
+		}
 	}
 	s.c.show(func() { delete(s.links, l.handle) })
 	s.last = nil
 	return nil
 }
 
-func (l *link) close(d *wire.Detach) {
+func (l *link) close(why queue.Why) {
 	if in, ok := l.end.(*inbound); ok && in.publishes {
 		l.s.c.publisher.Flush() // after a failure the publisher ends the connection
 	}
-	l.release(requeueReason(d.Error))
+	l.release(why)
 	l.deleteOwnQueue()
-	if d.Error != nil || l.s.c.doubt == nil {
-		l.s.send(d)
-	}
 }
 
 // release silences the link and its endpoint, once.

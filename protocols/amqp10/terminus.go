@@ -3,7 +3,6 @@ package amqp10
 import (
 	"crypto/rand"
 	"encoding/base64"
-	"slices"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -45,19 +44,18 @@ func (c *connection) findQueue(a address) error {
 	return err
 }
 
-// sourceQueue returns the queue that a receiver reads. A dynamic source and a subscription to an
-// exchange get a queue that ends with the link. The caller checks the right to consume.
+// sourceQueue returns the queue that a receiver reads. A dynamic source gets a queue that ends with
+// the link. The caller checks the right to consume.
 func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err error) {
-	switch {
-	case src == nil:
-		return "", raise(wire.NotFound, "the link has no source; durable subscriptions are not served")
-	case src.Dynamic:
+	if src.Dynamic {
 		return l.declareOwnQueue(&src.Terminus)
 	}
 	a, err := parseAddress(src.Address, isTopic(&src.Terminus))
 	switch {
 	case err != nil:
 		return "", err
+	case !a.isQueue() && (isDurable(src) || isShared(src)):
+		return l.openSubscription(a, src, sel)
 	case !a.isQueue():
 		return l.subscribe(a, src, sel)
 	case a.declares:
@@ -68,9 +66,6 @@ func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err e
 
 // subscribe binds a queue of the link's own to an exchange.
 func (l *link) subscribe(a address, src *wire.Source, sel *selection) (name string, err error) {
-	if src.Durable > 0 || src.ExpiryPolicy == "never" || slices.Contains(src.Capabilities, "shared") {
-		return "", raise(wire.NotImplemented, "durable and shared subscriptions are not served; bind a queue to '%s' and read that", a.exchange)
-	}
 	if name, err = l.declareOwnQueue(&src.Terminus); err != nil {
 		return "", err
 	}

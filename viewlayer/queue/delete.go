@@ -35,6 +35,20 @@ func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnus
 	}
 }
 
+// DeleteUnused is View.Delete with ifUnused for this very queue, and not for a later one of its name.
+func (q *Queue) DeleteUnused(ctx context.Context) error {
+	for {
+		if err := q.v.awaitLatest(ctx); err != nil {
+			return err
+		}
+		if _, err := q.delete(ctx, true, false); err == nil || isDeleted(q.goneOr(err)) {
+			return nil
+		} else if !errors.Is(err, logstore.ErrConflict) {
+			return err
+		}
+	}
+}
+
 // delete returns a conflict if a user or a message has come since it looked.
 func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64, err error) {
 	var also logstore.Txn

@@ -1,0 +1,196 @@
+package amqp10
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A durable or shared subscription of JMS is a queue with a binding. The queue's name says whose
+// subscription it is, and its arguments say what it was made for, so no other state exists.
+//
+// A link declares the queue, consumes, and only then binds. A queue is replaced only while it has no
+// consumer, so the binding cannot reach the queue of a subscription that another link has changed.
+
+// subscription is the durable or shared subscription that a link reads.
+type subscription struct {
+	subscriptionID
+	definition
+	// recovered says that the attach had no source. Such a link makes and changes nothing.
+	recovered bool
+	queue     *queue.Queue // that has the name; its definition is checked before it is read
+}
+
+// errReplaced means that the queue of a subscription was deleted, and the attach has to begin again.
+var errReplaced = raise(wire.ResourceLocked, "other clients keep changing the subscription; try again")
+
+// isDurable reports whether a source asks to outlive its link.
+func isDurable(src *wire.Source) bool { return src.Durable > 0 || src.ExpiryPolicy == "never" }
+
+func isShared(src *wire.Source) bool { return slices.Contains(src.Capabilities, capabilityShared) }
+
+// recoverSubscription gives an attach without a source that of the durable subscription which has the
+// link's name. JMS unsubscribes by closing such a link.
+func (l *link) recoverSubscription(a *wire.Attach) error {
+	c := l.s.c
+	id := l.subscriptionID(slices.Contains(a.Desired, capabilityGlobal), a.Desired)
+	name := id.queueName()
+	if err := c.srv.o.Queues.Allow(c.rights(), access.Consume, name); err != nil {
+		return err
+	}
+	q, err := c.srv.o.Queues.Find(c.vhost, name, c.owner)
+	if is[*topic.UnknownError](err) {
+		return id.errUnknown()
+	} else if err != nil {
+		return err
+	}
+	d, ok := definitionOf(q.Topic())
+	if !ok {
+		return id.errUnknown()
+	}
+	l.subscription = &subscription{subscriptionID: id, definition: d, recovered: true}
+	a.Source = d.source(id)
+	return nil
+}
+
+// describeSubscription gives the link the subscription and the binding that its source asks for.
+func (l *link) describeSubscription(a address, src *wire.Source, sel *selection) (err error) {
+	c, sub := l.s.c, l.subscription
+	if sub == nil {
+		d := definition{a.exchange, a.key, sel.selector, sel.sql, sel.noLocal, isShared(src)}
+		sub = &subscription{subscriptionID: l.subscriptionID(d.shared, src.Capabilities), definition: d}
+		sub.volatile, l.subscription = !isDurable(src), sub
+	}
+	switch {
+	case sub.name == "":
+		return raise(wire.InvalidField, "a durable or shared subscription needs a name, which is that of its link")
+	case sub.client == "" && !sub.global:
+		return raise(wire.InvalidField, "%v needs a client id, and the connection's container id is empty", sub.subscriptionID)
+	case sub.shared && sub.noLocal:
+		return raise(wire.NotImplemented, "a shared subscription cannot have the filter no-local")
+	case sel.streamOnly != "":
+		return raise(wire.PreconditionFailed, "the filter %s needs a stream, and a subscription is read as a queue", sel.streamOnly)
+	}
+	l.binding = &exchange.Binding{Namespace: c.vhost, Source: sub.exchange, Destination: sub.queueName(), Key: sub.key}
+	l.binding.Arguments, err = sel.moveToBinding(message.Sender{Client: sub.client})
+	return err
+}
+
+// openSubscription returns the queue of a durable or shared subscription, which it declares or
+// replaces if needed. It checks all rights first, so that a refused link destroys nothing.
+func (l *link) openSubscription(a address, src *wire.Source, sel *selection) (string, error) {
+	if err := l.describeSubscription(a, src, sel); err != nil {
+		return "", err
+	}
+	c, o, sub, name := l.s.c, &l.s.c.srv.o, l.subscription, l.binding.Destination
+	if err := o.Router.CatchUp(c.Waits); err != nil { // the last consumer may have left another node
+		return "", err
+	}
+	if err := cmp.Or(o.Queues.Allow(c.rights(), access.Consume, name), o.Router.AllowReading(c.rights(), *l.binding)); err != nil {
+		return "", err
+	}
+	q, err := o.Queues.Find(c.vhost, name, c.owner)
+	if !sub.recovered && (is[*topic.UnknownError](err) || err == nil && q.Topic().Implicit != topic.Explicit) {
+		q, err = l.declareSubscription()
+	}
+	if err != nil {
+		return "", err
+	}
+	sub.queue = q
+	switch has, ok := definitionOf(q.Topic()); {
+	case !ok:
+		return "", raise(wire.PreconditionFailed, "queue '%s' has the name of %v, and is no subscription", name, sub.subscriptionID)
+	case has == sub.definition:
+		if sub.recovered || slices.ContainsFunc(o.Router.BindingsTo(q.Topic()), l.binding.Equals) {
+			return name, nil
+		}
+		return name, l.allowBinding()
+	case sub.recovered:
+		return "", sub.errUnknown()
+	case has.shared && !sub.shared:
+		return "", raise(wire.PreconditionFailed, "%v is shared; unsubscribe first, or take another name", sub.subscriptionID)
+	case sub.shared && !has.shared:
+		return "", raise(wire.PreconditionFailed, "%v is not shared; unsubscribe first, or take another name", sub.subscriptionID)
+	}
+	if err := cmp.Or(o.Queues.Allow(c.rights(), access.Create, name), l.allowBinding()); err != nil {
+		return "", err
+	}
+	return "", cmp.Or(l.deleteSubscription("get another topic or filter"), errReplaced)
+}
+
+// allowBinding checks that the link's binding can be made.
+func (l *link) allowBinding() error {
+	c, router := l.s.c, l.s.c.srv.o.Router
+	if err := router.AllowBinding(c.Waits, c.rights(), *l.binding); err != nil {
+		return err
+	}
+	return router.Check(c.Waits, c.vhost, l.binding.Source)
+}
+
+// declareSubscription declares the queue of the link's subscription. In a cluster that of a volatile
+// one is durable too: a transient queue would end with its node while other nodes have consumers.
+func (l *link) declareSubscription() (*queue.Queue, error) {
+	c, sub, name := l.s.c, l.subscription, l.binding.Destination
+	arguments, err := sub.arguments()
+	if err = cmp.Or(err, l.allowBinding()); err != nil {
+		return nil, err
+	}
+	d := queue.Declaration{Name: name, Durable: !sub.volatile || c.srv.o.Store.IsFollowing(), AutoDelete: sub.volatile, Arguments: arguments}
+	if _, err := c.declare(d); err != nil {
+		return nil, err
+	}
+	return c.srv.o.Queues.Find(c.vhost, name, c.owner)
+}
+
+// deleteSubscription deletes the queue of the link's subscription with its messages, unless the
+// queue is in use. The purpose is for the error.
+func (l *link) deleteSubscription(purpose string) error {
+	c, sub := l.s.c, l.subscription
+	if err := c.rights().Allow(access.Delete, access.Topic(sub.queue.Topic())); err != nil {
+		return err
+	}
+	err := sub.queue.DeleteUnused(c.Waits)
+	if is[*queue.InUseError](err) {
+		return raise(wire.ResourceLocked, "%v cannot %s now: %v", sub.subscriptionID, purpose, err)
+	}
+	return err
+}
+
+// bindSubscription makes the binding of a subscription that the link has begun to consume.
+func (l *link) bindSubscription() error {
+	if c := l.s.c; l.subscription != nil && !l.subscription.recovered {
+		return c.srv.o.Router.Bind(c.Waits, *l.binding)
+	}
+	return nil
+}
+
+// mayTryAgain reports whether an attach has failed only because its subscription's queue was
+// deleted: by the link itself, by another one, or with its last consumer.
+func (l *link) mayTryAgain(err error) bool {
+	return l.subscription != nil && !l.subscription.recovered &&
+		(errors.Is(err, errReplaced) || is[*queue.GoneError](err) || is[*topic.UnknownError](err))
+}
+
+// explain puts the error of a consumer in the words of its subscription, which may be nil.
+func (sub *subscription) explain(err error) error {
+	if sub != nil && is[*queue.ExclusiveError](err) {
+		return raise(wire.ResourceLocked, "%v has a subscriber already: %v", sub.subscriptionID, err)
+	}
+	return err
+}
+
+// unsubscribe follows the client's closing of a link, which ends a durable subscription. A client
+// that wants to keep the subscription detaches without closing.
+func (l *link) unsubscribe() error {
+	if l.subscription == nil || l.subscription.volatile {
+		return nil
+	}
+	return l.deleteSubscription("end")
+}

@@ -1,0 +1,69 @@
+package amqp10
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+)
+
+// The capabilities of a source by which JMS asks for a shared subscription, and for one without a
+// client id.
+const capabilityShared, capabilityGlobal = "shared", "global"
+
+// readableMax bounds the readable part of a queue's name, so that Kafka has room for it and a digest.
+const readableMax = 200
+
+// subscriptionID is what tells a subscription from all others of its vhost.
+type subscriptionID struct {
+	client, name string
+	global       bool // it belongs to no client id
+	volatile     bool // it ends with its last consumer
+}
+
+// subscriptionID returns the id of the durable subscription that the link names. The links of a
+// shared subscription differ behind a bar, because AMQP wants their names to be unique.
+func (l *link) subscriptionID(shared bool, capabilities []string) subscriptionID {
+	id := subscriptionID{client: l.s.c.sender.Client, name: l.name}
+	if shared {
+		id.name, _, _ = strings.Cut(id.name, "|")
+	}
+	if shared && slices.Contains(capabilities, capabilityGlobal) {
+		id.client, id.global = "", true
+	}
+	return id
+}
+
+var escapeClient = strings.NewReplacer("%", "%25", ".", "%2E")
+
+// queueName returns the name of the subscription's queue, which no other subscription has. Stored
+// subscriptions are found by it, so the form must never change.
+func (id subscriptionID) queueName() string {
+	kind, rest := "client", escapeClient.Replace(id.client)+"."+id.name
+	if id.global {
+		kind, rest = "global", id.name
+	}
+	if id.volatile {
+		kind += "-volatile"
+	}
+	name := "jms." + kind + "." + rest
+	if len(name) <= readableMax {
+		return name
+	}
+	sum := sha256.Sum256([]byte(name))
+	start := strings.ToValidUTF8(name[:readableMax], "_")
+	return fmt.Sprintf("%s%s.%x", start, strings.Repeat("_", readableMax-len(start)), sum[:16])
+}
+
+func (id subscriptionID) String() string {
+	if id.global {
+		return fmt.Sprintf("subscription %.60q", id.name)
+	}
+	return fmt.Sprintf("subscription %.60q of client %.60q", id.name, id.client)
+}
+
+func (id subscriptionID) errUnknown() error {
+	return raise(wire.NotFound, "there is no durable %v", id)
+}
