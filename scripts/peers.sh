@@ -4,7 +4,7 @@
 # conda-forge; without micromamba, mamba or conda, Debian's RabbitMQ takes its place. e2e/harness
 # starts them. The arguments name some of rabbitmq, kafka, mosquitto, mochi and perftest, which is
 # RabbitMQ's load driver; the default is these. rabbitmq-debian names Debian's RabbitMQ.
-# Only scripts/suites.sh needs flink and debezium, which comes with Debian's PostgreSQL.
+# Only scripts/suites.sh needs flink, jms and debezium, which comes with Debian's PostgreSQL.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
@@ -46,6 +46,11 @@ flink() {
 	java_program e2e/suites/flink/pom.xml bin/peers/flink
 }
 
+jms() {
+	have_all javac || apt_install default-jdk-headless # the checks are compiled
+	java_program e2e/suites/jms/pom.xml bin/peers/jms
+}
+
 debezium() {
 	if ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then debian_service postgresql; fi
 	java_program e2e/suites/debezium/pom.xml bin/peers/debezium
@@ -56,9 +61,9 @@ for peer in "$@"; do
 	case $peer in
 	rabbitmq-debian) debian_service rabbitmq-server ;;
 	mosquitto) debian_service mosquitto ;;
-	rabbitmq | kafka | mochi | perftest | flink | debezium) "$peer" ;;
+	rabbitmq | kafka | mochi | perftest | flink | jms | debezium) "$peer" ;;
 	*)
-		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi, perftest, flink and debezium are known\n' "$peer" >&2
+		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi, perftest, flink, jms and debezium are known\n' "$peer" >&2
 		exit 2
 		;;
 	esac

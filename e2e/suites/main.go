@@ -1,6 +1,6 @@
 // The command suites runs the test suites of public Go clients against a broker: those of github.com/rabbitmq/amqp091-go, of rabbit-hole, of franz-go's kgo and of IBM/sarama.
 // For AMQP 1.0 it runs those of Azure/go-amqp and of RabbitMQ's Go client.
-// It also runs Kafka Connect, MirrorMaker 2, Kafka Streams, Debezium and Flink (scenario.go).
+// It also runs Kafka Connect, MirrorMaker 2, Kafka Streams, Debezium, Flink and JMS applications (scenario.go).
 //
 // The suites come from the module cache and are run as they are published; nothing of them is kept here. Some ask for what Polylog does not do yet, or for a cluster:
 // known.go names each test that fails, with the reason. A test that fails and is not named, or is named and passes, makes the exit status 1, so that the

@@ -99,6 +99,7 @@ var suites = []suite{
 	{name: "streams", speaksKafka: true, scenario: streamsScenario},
 	{name: "debezium", speaksKafka: true, serveArgs: []string{"--set", groupsAtOnce}, scenario: debeziumScenario},
 	{name: "flink", speaksKafka: true, scenario: flinkScenario},
+	{name: "jms", scenario: jmsScenario, known: jmsKnown},
 }
 
 // moduleFolder returns where the module cache has the suite's module, after fetching it if need be.
