@@ -2,12 +2,10 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -72,25 +70,23 @@ func (v *View) HasOpenTransaction(t *topic.Topic) bool {
 // Unacknowledged counts the messages that consumers hold, for all queues and on all nodes. It reads
 // the live records of the index topic once.
 func (v *View) Unacknowledged(ctx context.Context) (map[topic.ID]int64, error) {
-	for {
-		held := map[topic.ID]int64{}
-		err := v.store.Moment().Each(ctx, v.index, func(rec record.Record) error {
-			e, id, spans, err := parseEntry(rec.Value)
-			if err != nil || e.Kind != kindClaim {
-				return err
+	held := map[topic.ID]int64{}
+	err := v.atMoment(ctx, func(m *logstore.Moment) error {
+		clear(held)
+		return v.eachEntry(ctx, m, everyQueue, func(r indexRecord) error {
+			if r.Kind != kindClaim {
+				return nil
 			}
-			if t, err := v.topics.FindID(id); err == nil { // claims outlive their queue for a moment
-				if sh, known := t.Partition(int32(e.Partition)); known {
-					live, _ := v.countLive(sh, spans)
-					held[id] += live
+			if t, err := v.topics.FindID(r.queue); err == nil { // claims outlive their queue for a moment
+				if sh, known := t.Partition(int32(r.Partition)); known {
+					live, _ := v.countLive(sh, r.spans)
+					held[r.queue] += live
 				}
 			}
 			return nil
 		})
-		if !errors.Is(err, logstore.ErrCleaned) || ctx.Err() != nil {
-			return held, err
-		}
-	}
+	})
+	return held, err
 }
 
 // Check returns the error that Declare would return for the declaration itself, whatever the state.

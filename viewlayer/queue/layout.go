@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -72,15 +71,12 @@ func (l *Layout) At(offset int64) (at Run) {
 // Layouts returns the layout of each partition of a topic. Its cost follows the claims of all queues
 // and the topic's retries, not the backlog.
 func (v *View) Layouts(ctx context.Context, t *topic.Topic) ([]Layout, error) {
-	for {
-		all, err := v.layoutsAt(ctx, v.store.Moment(), t)
-		if !errors.Is(err, logstore.ErrCleaned) && !errors.As(err, new(*logstore.UnknownShardError)) {
-			return all, err
-		}
-		if err := ctx.Err(); err != nil { // otherwise a record or an idle retry shard has just gone
-			return nil, err
-		}
-	}
+	var all []Layout
+	err := v.atMoment(ctx, func(m *logstore.Moment) (err error) {
+		all, err = v.layoutsAt(ctx, m, t)
+		return err
+	})
+	return all, err
 }
 
 func (v *View) layoutsAt(ctx context.Context, m *logstore.Moment, t *topic.Topic) ([]Layout, error) {
@@ -95,19 +91,15 @@ func (v *View) layoutsAt(ctx context.Context, m *logstore.Moment, t *topic.Topic
 			all[i].runs = append(all[i].runs, Run{Range: r, State: StateDelayed})
 		}
 	}
-	err = m.Each(ctx, v.index, func(rec record.Record) error {
-		if id, ok := topicOfEntry(rec.Value); ok && id != t.ID {
+	err = v.eachEntry(ctx, m, onlyQueue(t.ID), func(e indexRecord) error {
+		if e.Partition < 0 || e.Partition >= len(all) {
 			return nil
-		}
-		e, id, spans, err := parseEntry(rec.Value)
-		if err != nil || id != t.ID || e.Partition < 0 || e.Partition >= len(all) {
-			return err
 		}
 		r := Run{State: StateReady}
 		if e.Kind == kindClaim {
 			r = Run{State: StateHeld, Holder: e.Holder, Node: e.Node, Since: e.Time}
 		}
-		for _, sp := range spans {
+		for _, sp := range e.spans {
 			r.From, r.To, r.Acquired, r.Failed = sp.first, sp.end, sp.acquired, failures(sp.failed)
 			all[e.Partition].runs = append(all[e.Partition].runs, r)
 		}

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -27,12 +26,12 @@ type progress struct {
 
 // progressOf returns a share's progress in each partition, as of one point of the log.
 func (v *View) progressOf(ctx context.Context, share *topic.Topic) ([]progress, error) {
-	for {
-		parts, err := v.progressAt(ctx, v.store.Moment(), share)
-		if !errors.Is(err, logstore.ErrCleaned) || ctx.Err() != nil {
-			return parts, err
-		}
-	}
+	var parts []progress
+	err := v.atMoment(ctx, func(m *logstore.Moment) (err error) {
+		parts, err = v.progressAt(ctx, m, share)
+		return err
+	})
+	return parts, err
 }
 
 func (v *View) progressAt(ctx context.Context, m *logstore.Moment, share *topic.Topic) ([]progress, error) {
@@ -41,18 +40,15 @@ func (v *View) progressAt(ctx context.Context, m *logstore.Moment, share *topic.
 		return nil, err
 	}
 	parts := make([]progress, len(backlogs))
-	err = m.Each(ctx, v.index, func(rec record.Record) error {
-		if id, _ := topicOfEntry(rec.Value); id != share.ID {
-			return nil
+	err = v.eachEntry(ctx, m, onlyQueue(share.ID), func(e indexRecord) error {
+		for i := 0; e.Kind == kindClaim && i < len(e.spans); i++ {
+			sp := &e.spans[i]
+			sp.acquired, sp.failed = BrokerClosed.counters(sp.acquired, sp.failed)
 		}
-		e, _, spans, err := parseEntry(rec.Value)
-		for i := 0; e.Kind == kindClaim && i < len(spans); i++ {
-			spans[i].acquired, spans[i].failed = BrokerClosed.counters(spans[i].acquired, spans[i].failed)
+		if e.Partition >= 0 && e.Partition < len(parts) {
+			parts[e.Partition].open = append(parts[e.Partition].open, e.spans...)
 		}
-		if err == nil && e.Partition >= 0 && e.Partition < len(parts) {
-			parts[e.Partition].open = append(parts[e.Partition].open, spans...)
-		}
-		return err
+		return nil
 	})
 	for i := range parts {
 		parts[i].cursor = backlogs[i].cursor

@@ -1,16 +1,13 @@
 package queue
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 )
 
 // Unsettled counts a queue's messages that were handed out and are not settled, on all nodes.
@@ -82,15 +79,15 @@ type surveyedRecord struct {
 // survey finds the queue's unsettled messages as of one point of the log. Its cost follows the
 // claims of all queues, not the backlog.
 func (q *Queue) survey(ctx context.Context) (survey, error) {
-	for {
-		s, err := q.surveyAt(ctx, q.v.store.Moment())
-		if !errors.Is(err, logstore.ErrCleaned) && !errors.As(err, new(*logstore.UnknownShardError)) || !q.v.exists(q.t) {
-			return s, q.goneOr(err)
+	var s survey
+	err := q.v.atMoment(ctx, func(m *logstore.Moment) (err error) {
+		s, err = q.surveyAt(ctx, m)
+		if err != nil && !q.v.exists(q.t) { // no later moment has its partitions either
+			return &GoneError{q.t.Namespace, q.t.Name}
 		}
-		if err := ctx.Err(); err != nil { // otherwise a record or an idle retry shard has just gone
-			return s, err
-		}
-	}
+		return err
+	})
+	return s, err
 }
 
 func (q *Queue) surveyAt(ctx context.Context, m *logstore.Moment) (s survey, err error) {
@@ -105,19 +102,15 @@ func (q *Queue) surveyAt(ctx context.Context, m *logstore.Moment) (s survey, err
 		}
 	}
 	held := map[Holding]int64{}
-	err = m.EachAt(ctx, v.index, func(offset int64, rec record.Record) error {
-		if !bytes.Contains(rec.Value, q.infix) {
+	err = v.eachEntry(ctx, m, onlyQueue(t.ID), func(e indexRecord) error {
+		shard, known := t.Partition(int32(e.Partition))
+		if !known || len(e.spans) == 0 {
 			return nil
 		}
-		e, _, spans, err := parseEntry(rec.Value)
-		shard, known := t.Partition(int32(e.Partition))
-		if err != nil || !known || len(spans) == 0 {
-			return err
-		}
-		live, err := v.countLive(shard, spans)
+		live, err := v.countLive(shard, e.spans)
 		if e.Kind != kindClaim {
 			s.Requeued += live
-			s.returned = append(s.returned, surveyedRecord{offset, e.Partition, spans[0].first, live, deliveredEnd(spans)})
+			s.returned = append(s.returned, surveyedRecord{e.offset, e.Partition, e.spans[0].first, live, deliveredEnd(e.spans)})
 		} else if live > 0 {
 			held[Holding{Holder: e.Holder, Node: e.Node}] += live
 		}

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -15,8 +14,7 @@ import (
 )
 
 // Where records outlive their messages, the log does not say directly what is settled. A message is
-// settled if it lies below the cursor and no claim, returned record or retry covers it. Messages
-// move between these all the time, so all of them are read as of one logstore.Moment.
+// settled if it lies below the cursor and no claim, returned record or retry covers it.
 
 // partitionBacklog is what a queue had not settled in a partition at one point of the log.
 type partitionBacklog struct {
@@ -50,19 +48,15 @@ func (b *partitionBacklog) settled(within logstore.Range) (ranges []logstore.Ran
 // unsettled returns the backlog of each partition of the topics, on all nodes, as of one point of
 // the log during the call. It reads the live records of the index topic once.
 func (v *View) unsettled(ctx context.Context, topics ...*topic.Topic) (map[topic.ID][]partitionBacklog, error) {
-	for {
-		all, err := v.unsettledAt(ctx, v.store.Moment(), topics)
-		dropped, ok := errors.AsType[*logstore.UnknownShardError](err)
-		if errors.Is(err, logstore.ErrCleaned) || ok && dropped.Shard != v.index {
-			if err = ctx.Err(); err == nil {
-				continue
-			}
-		}
-		if err != nil {
-			return nil, fmt.Errorf("finding the unsettled messages: %w", err)
-		}
-		return all, nil
+	var all map[topic.ID][]partitionBacklog
+	err := v.atMoment(ctx, func(m *logstore.Moment) (err error) {
+		all, err = v.unsettledAt(ctx, m, topics)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("finding the unsettled messages: %w", err)
 	}
+	return all, nil
 }
 
 func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*topic.Topic) (map[topic.ID][]partitionBacklog, error) {
@@ -74,17 +68,14 @@ func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*to
 		}
 		all[t.ID] = parts
 	}
-	err := m.Each(ctx, v.index, func(rec record.Record) error {
-		if id, ok := topicOfEntry(rec.Value); ok && all[id] == nil {
-			return nil // parsing is far dearer
-		}
-		e, id, spans, err := parseEntry(rec.Value)
-		if parts := all[id]; err == nil && e.Partition >= 0 && e.Partition < len(parts) {
-			for _, sp := range spans {
+	isAsked := func(id topic.ID) bool { return all[id] != nil }
+	err := v.eachEntry(ctx, m, isAsked, func(e indexRecord) error {
+		if parts := all[e.queue]; e.Partition >= 0 && e.Partition < len(parts) {
+			for _, sp := range e.spans {
 				parts[e.Partition].below = append(parts[e.Partition].below, logstore.Range{From: sp.first, To: sp.end})
 			}
 		}
-		return err
+		return nil
 	})
 	for _, parts := range all {
 		for i := range parts {
