@@ -151,7 +151,7 @@ const (
 )
 
 // ifLeading makes a round that only the leader does.
-func (g *Gateway) ifLeading(round func(ctx context.Context) (time.Duration, error)) func(ctx context.Context) (time.Duration, error) {
+func (g *Gateway) ifLeading(round round) round {
 	return func(ctx context.Context) (time.Duration, error) {
 		if !g.leads() || g.store.Available() != nil {
 			return idleLeader, nil

@@ -8,7 +8,7 @@
 //  3. The sockets are opened, so that a port in use fails the start.
 //  4. Connections are accepted, the file of addresses is written, and /readyz answers 200.
 //
-// While the broker runs, each periodic task has a loop (maintain.go). If a write or sync of the log
+// While the broker runs, each periodic task has a loop (tasks.go). If a write or sync of the log
 // fails, the process exits with an error, because only recovery can tell what is on the disk.
 //
 // A shutdown (drain.go) fails /readyz, stops accepting, gives the front-ends a bounded time to close

@@ -6,7 +6,7 @@ import (
 )
 
 // expiry returns the round that expires messages and unused queues while this node leads.
-func (g *Gateway) expiry() func(context.Context) (time.Duration, error) {
+func (g *Gateway) expiry() round {
 	expirer := g.views.queues.NewExpirer()
 	return func(ctx context.Context) (time.Duration, error) {
 		if !g.leads() || g.store.Available() != nil {

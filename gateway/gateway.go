@@ -252,8 +252,8 @@ func (g *Gateway) logOpened(dir string, began time.Time) {
 func (g *Gateway) Run(ctx context.Context) error {
 	loops, stop := context.WithCancel(context.WithoutCancel(ctx))
 	g.stopLoops = stop
-	failed := g.maintain(loops)
 	g.openManagement(loops)
+	failed := g.maintain(loops)
 	g.unmarkVhosts(loops)
 	if err := g.loadDefinitions(ctx, loops); err != nil {
 		return errors.Join(err, g.Close())

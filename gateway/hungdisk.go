@@ -17,10 +17,10 @@ func (g *Gateway) hungDisk() error {
 	return fmt.Errorf("the disk has not answered for %v", g.disk.Waited().Round(time.Second))
 }
 
-// logHungDisk logs when the disk of a single node stops answering, and when it answers again.
-func (g *Gateway) logHungDisk(ctx context.Context) {
+// watchDisk returns the round that logs when the disk of a single node stops or begins to answer.
+func (g *Gateway) watchDisk() round {
 	hung := false
-	g.loop(ctx, "watching the disk", func(context.Context) (time.Duration, error) {
+	return func(context.Context) (time.Duration, error) {
 		err := g.hungDisk()
 		if err != nil && !hung {
 			g.log.Error("nothing is stored until the disk answers", zap.Error(err))
@@ -29,5 +29,5 @@ func (g *Gateway) logHungDisk(ctx context.Context) {
 		}
 		hung = err != nil
 		return time.Second, nil
-	})
+	}
 }

@@ -20,15 +20,14 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/api/rabbitmq"
-	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// openManagement makes the management API and starts its loops. A node without an HTTP listener needs
-// it too: it may lead the cluster, and other nodes ask for its figures.
+// openManagement makes the management API. A node without an HTTP listener needs it too: it may
+// lead the cluster, and other nodes ask for its figures.
 func (g *Gateway) openManagement(ctx context.Context) {
 	v := g.views
 	broker := api.NewBroker(api.Options{
@@ -47,10 +46,6 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		vhost, _ := v.logins.Table().Vhost(namespace)
 		return vhost.DefaultQueueType
 	})
-	g.loop(ctx, "finishing the deletion of vhosts", g.ifLeading(definitions.NewVhostSweeper(broker)))
-	g.loop(ctx, "sampling queues", g.stats.SampleQueues)
-	g.loop(ctx, "sampling rates", g.stats.SampleNode)
-	g.loop(ctx, "finishing changes of policies", g.ifLeading(v.router.Policies().NewFinisher().Round))
 	g.clients.Admit = func(c *stream.Client, isChannel bool, here stream.Counts) error {
 		return g.stats.Admit(ctx, c, isChannel, here)
 	}

@@ -55,18 +55,17 @@ func defaultMemory(sources ...memlimit.Provider) int64 {
 	return max(int64(least>>20)*2/3<<20, config.MemoryMin)
 }
 
-// maintainMemory starts the loop that evicts stalled clients and logs back-pressure.
-func (g *Gateway) maintainMemory(ctx context.Context) {
+// watchMemory returns the round that evicts stalled clients and logs back-pressure.
+func (g *Gateway) watchMemory() round {
 	memory, step := g.plan.store.Memory, min(g.plan.stall/10, time.Second)
-	g.measureState(ctx)
 	var waits int64
 	var warned time.Time
-	g.loop(ctx, "watching memory", func(context.Context) (time.Duration, error) {
+	return func(context.Context) (time.Duration, error) {
 		memory.Sweep(step, g.plan.stall)
 		if n := memory.Figures().Waits; n > waits && g.now().Sub(warned) >= time.Minute {
 			g.log.Warn("clients had to wait for memory; see limits.memory", zap.Int64("waits", n-waits))
 			waits, warned = n, g.now()
 		}
 		return step, nil
-	})
+	}
 }

@@ -69,14 +69,6 @@ func (g *Gateway) newMQTT() *mqtt.Server {
 	return mqtt.New(o)
 }
 
-// maintainMQTT starts the loops for wills, session expiry and $SYS.
-func (g *Gateway) maintainMQTT(ctx context.Context) {
-	g.loop(ctx, "sweeping MQTT sessions", g.ifLeading(func(context.Context) (time.Duration, error) {
-		return g.views.sessions.Sweep()
-	}))
-	if g.mqtt != nil {
-		g.loop(ctx, "publishing $SYS", func(context.Context) (time.Duration, error) {
-			return g.mqtt.PublishSystem(), nil
-		})
-	}
+func (g *Gateway) publishSystem(context.Context) (time.Duration, error) {
+	return g.mqtt.PublishSystem(), nil
 }

@@ -41,11 +41,11 @@ func (g *Gateway) isRetentionUrgent(last time.Time) bool {
 	return time.Since(last) >= fullDiskPause && g.store.Stats().DiskFull
 }
 
-// maintainRetention starts the loops that remove old records, settled records and abandoned topics.
-func (g *Gateway) maintainRetention(ctx context.Context) {
+// retention returns the round that removes old records and abandoned topics.
+func (g *Gateway) retention() round {
 	v, defaults := g.views, g.plan.topics
-	var swept, hurried time.Time
-	g.loop(ctx, "retention", g.ifLeading(func(ctx context.Context) (time.Duration, error) {
+	var swept time.Time
+	return func(ctx context.Context) (time.Duration, error) {
 		if time.Since(swept) >= g.retentionPause() || g.isRetentionUrgent(swept) {
 			err := v.topics.SweepRetention(ctx, defaults)
 			if err = errors.Join(err, v.queues.RemoveAbandoned(ctx, defaults, v.groups.Readers)); err != nil {
@@ -54,14 +54,18 @@ func (g *Gateway) maintainRetention(ctx context.Context) {
 			swept = time.Now()
 		}
 		return min(g.retentionPause()-time.Since(swept), fullDiskPause), nil
-	}))
-	settled := v.queues.NewSettledSweeper(defaults, g.plan.retention)
-	g.loop(ctx, "removing settled records", g.ifLeading(func(ctx context.Context) (time.Duration, error) {
+	}
+}
+
+// removeSettled returns the round that removes settled records.
+func (g *Gateway) removeSettled() round {
+	settled := g.views.queues.NewSettledSweeper(g.plan.topics, g.plan.retention)
+	var hurried time.Time
+	return func(ctx context.Context) (time.Duration, error) {
 		if g.isRetentionUrgent(hurried) {
 			settled.MakeRetentionDue()
 			hurried = time.Now()
 		}
 		return settled.Round(ctx)
-	}))
-	g.maintainTransactions(ctx)
+	}
 }

@@ -29,8 +29,8 @@ func stateLimit(budget int64, clustered bool) int64 {
 	return limit
 }
 
-// measureState starts the loop that tells the budget what each garbage collection has left.
-func (g *Gateway) measureState(ctx context.Context) {
+// measureState returns the round that tells the budget what each garbage collection has left.
+func (g *Gateway) measureState() round {
 	memory := g.plan.store.Memory
 	limit := stateLimit(memory.Figures().Limit, g.node != nil)
 	samples := []metrics.Sample{
@@ -59,5 +59,5 @@ func (g *Gateway) measureState(ctx context.Context) {
 		return measureEvery, nil
 	}
 	memory.Measure(0, limit) // before the first client
-	g.loop(ctx, "measuring memory", measure)
+	return measure
 }

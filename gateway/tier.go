@@ -88,37 +88,27 @@ func (g *Gateway) diskPressure() func() bool {
 	}
 }
 
-// maintainTier starts the loops that upload records and sweep the bucket.
-func (g *Gateway) maintainTier(ctx context.Context) {
-	t := g.tier
-	if t == nil {
-		return
+func (g *Gateway) upload(ctx context.Context) (time.Duration, error) {
+	if !g.leads() || g.store.Available() != nil {
+		g.tier.uploader.Rest()
+		return idleLeader, nil
 	}
-	g.bucketLoop(ctx, "sweeping the bucket", t.owner.Sweep)
-	g.loop(ctx, "moving records to the bucket", func(ctx context.Context) (time.Duration, error) {
-		if !g.leads() || g.store.Available() != nil {
-			t.uploader.Rest()
-			return idleLeader, nil
-		}
-		return t.uploader.Round(ctx), nil
-	})
-	if g.node == nil {
-		return
-	}
-	g.loop(ctx, "reading the bucket", func(ctx context.Context) (time.Duration, error) {
-		err := t.uploader.Vouch(ctx, tier.Member{Name: g.opts.Config.Node, Epoch: g.node.Epoch()})
-		if errors.Is(err, tier.ErrNoRound) { // the leader has not written to the bucket yet
-			err = nil
-		}
-		return vouchPause, err
-	})
+	return g.tier.uploader.Round(ctx), nil
 }
 
-// bucketLoop is loop for a round of the leader that makes requests to the bucket. The pauses after
-// its failures grow, because each request costs money and a bucket may throttle.
-func (g *Gateway) bucketLoop(ctx context.Context, name string, round func(context.Context) (time.Duration, error)) {
+func (g *Gateway) vouchForBucket(ctx context.Context) (time.Duration, error) {
+	err := g.tier.uploader.Vouch(ctx, tier.Member{Name: g.opts.Config.Node, Epoch: g.node.Epoch()})
+	if errors.Is(err, tier.ErrNoRound) { // the leader has not written to the bucket yet
+		err = nil
+	}
+	return vouchPause, err
+}
+
+// bucketTask is a task of the leader that makes requests to the bucket. The pauses after its
+// failures grow, because each request costs money and a bucket may throttle.
+func (g *Gateway) bucketTask(name string, round round) task {
 	var pause time.Duration
-	g.loop(ctx, name, g.ifLeading(func(ctx context.Context) (time.Duration, error) {
+	return task{name, theLeader, func(ctx context.Context) (time.Duration, error) {
 		next, err := round(ctx)
 		if err == nil || ctx.Err() != nil {
 			pause = 0
@@ -127,5 +117,5 @@ func (g *Gateway) bucketLoop(ctx context.Context, name string, round func(contex
 		pause = min(max(2*pause, time.Second), sweepMax)
 		g.log.Warn(name+" failed and is tried again", zap.Error(err), zap.Duration("in", pause))
 		return pause, nil
-	}))
+	}}
 }

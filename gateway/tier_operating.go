@@ -40,7 +40,7 @@ func (g *Gateway) tierHome() string {
 	return "the directory " + dir
 }
 
-// operateTier starts the snapshots, and returns what the API needs. Without a bucket that is nil.
+// operateTier returns what the API needs. Without a bucket that is nil.
 func (g *Gateway) operateTier(ctx context.Context) *tierops.Node {
 	if g.tier == nil {
 		return nil
@@ -54,19 +54,20 @@ func (g *Gateway) operateTier(ctx context.Context) *tierops.Node {
 		<-ctx.Done()
 		n.Stop()
 	})
-	g.bucketLoop(ctx, "uploading a snapshot", owner.SnapshotIfDue)
-	// A node that does not lead, or that has nothing to upload, would not notice that trouble is over.
-	g.loop(ctx, "looking at the bucket", func(ctx context.Context) (time.Duration, error) {
-		switch { // the node's problems show the errors
-		case owner.Status().Trouble == nil:
-		case g.leads():
-			_, _ = owner.Confirm(ctx) // it also repeats a write that has failed
-		default:
-			_ = owner.Look(ctx)
-		}
-		return lookPause, nil
-	})
 	return n
+}
+
+// lookAtBucket lets a node notice that trouble is over, even if it does not lead or has nothing to
+// upload. The node's problems show the errors.
+func (g *Gateway) lookAtBucket(ctx context.Context) (time.Duration, error) {
+	switch owner := g.tier.owner; {
+	case owner.Status().Trouble == nil:
+	case g.leads():
+		_, _ = owner.Confirm(ctx) // it also repeats a write that has failed
+	default:
+		_ = owner.Look(ctx)
+	}
+	return lookPause, nil
 }
 
 // outdateBackup keeps a broker that is started from a backup from owning the bucket. The backup has

@@ -1,8 +1,6 @@
 package gateway
 
 import (
-	"context"
-
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -18,12 +16,4 @@ func (g *Gateway) openTransactions() {
 		}
 	}
 	g.views.transactions = transaction.New(o)
-}
-
-// maintainTransactions runs without a Kafka listener too, because an open transaction holds up the
-// consumers of every protocol.
-func (g *Gateway) maintainTransactions(ctx context.Context) {
-	c := g.views.transactions
-	g.loop(ctx, "aborting overdue transactions", g.ifLeading(c.AbortOverdue))
-	g.loop(ctx, "forgetting transactions", g.ifLeading(c.Expire))
 }

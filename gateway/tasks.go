@@ -1,0 +1,95 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
+)
+
+// bindingsStep lies between two looks for bindings that a failed node has left behind.
+const bindingsStep = 5 * time.Second
+
+// round does what is due, and returns the pause until the next round.
+type round = func(context.Context) (time.Duration, error)
+
+// scope says which nodes run a task.
+type scope int
+
+const (
+	everyNode scope = iota
+	clusterNodes
+	theLeader // or a single node
+)
+
+// task is periodic work. The log names it when a round fails.
+type task struct {
+	name   string
+	runsOn scope
+	round  round
+}
+
+// tasks lists the periodic work of a node. The error of a log that has failed is sent to failed.
+func (g *Gateway) tasks(failed chan<- error) []task {
+	v := g.views
+	all := []task{
+		{"watching the log", everyNode, g.watchLog(failed)},
+		{"watching the disk", everyNode, g.watchDisk()},
+		{"measuring memory", everyNode, g.measureState()},
+		{"watching memory", everyNode, g.watchMemory()},
+		{"collecting incidents", everyNode, g.collectIncidents},
+		{"looking for problems", everyNode, g.survey},
+		{"sampling queues", everyNode, g.stats.SampleQueues},
+		{"sampling rates", everyNode, g.stats.SampleNode},
+
+		{"retention", theLeader, g.retention()},
+		{"removing settled records", theLeader, g.removeSettled()},
+		{"consumer timeouts", everyNode, g.sweepQueues},
+		{"expiry", everyNode, g.expiry()}, // it must notice when the node no longer leads
+		{"delayed retries", theLeader, v.queues.NewRetrier().Round},
+		{"moved queues", theLeader, v.queues.NewMoveKeeper().Round},
+		{"bounding undelivered messages", theLeader, v.queues.SweepUndelivered},
+		{"releasing delayed messages", theLeader, g.releaseDelayed},
+		{"forgetting deduplication ids", theLeader, v.queues.NewIDSweeper().Round},
+		{"following the queue changes of other nodes", clusterNodes, every(0, v.queues.Follow)},
+
+		// During an upgrade the leader may know nothing of bindings.
+		{"removing leftover bindings", everyNode, every(bindingsStep, v.router.Sweep)},
+		{"finishing changes of policies", theLeader, v.router.Policies().NewFinisher().Round},
+		{"finishing the deletion of vhosts", theLeader, definitions.NewVhostSweeper(g.stats.Broker)},
+		{"following the quotas", clusterNodes, every(quota.Step, func(context.Context) error { return v.quotas.Refresh() })},
+
+		// These run without their listeners too. An open transaction holds up every protocol.
+		{"aborting overdue transactions", theLeader, v.transactions.AbortOverdue},
+		{"forgetting transactions", theLeader, v.transactions.Expire},
+		{"forgetting offsets of groups", theLeader, withoutContext(v.groups.Sweep)},
+		{"forgetting producers", theLeader, withoutContext(v.producers.Sweep)},
+		{"sweeping MQTT sessions", theLeader, withoutContext(v.sessions.Sweep)},
+	}
+	if g.kafka != nil {
+		all = append(all,
+			task{"copying committed offsets to __consumer_offsets", theLeader, g.kafka.MirrorOffsets},
+			task{"ending anonymous access to Kafka", everyNode, g.closeKafkaWhenUsed()})
+	}
+	if g.mqtt != nil {
+		all = append(all, task{"publishing $SYS", everyNode, g.publishSystem})
+	}
+	if g.tier != nil {
+		all = append(all,
+			g.bucketTask("sweeping the bucket", g.tier.owner.Sweep),
+			g.bucketTask("uploading a snapshot", g.tier.owner.SnapshotIfDue),
+			task{"moving records to the bucket", everyNode, g.upload}, // it must notice when the node no longer leads
+			task{"reading the bucket", clusterNodes, g.vouchForBucket},
+			task{"looking at the bucket", everyNode, g.lookAtBucket})
+	}
+	return all
+}
+
+func every(pause time.Duration, do func(context.Context) error) round {
+	return func(ctx context.Context) (time.Duration, error) { return pause, do(ctx) }
+}
+
+func withoutContext(do func() (time.Duration, error)) round {
+	return func(context.Context) (time.Duration, error) { return do() }
+}
