@@ -139,7 +139,10 @@ func selectionOf(a *wire.Attach, start string) (sel selection, err error) {
 		if !ok {
 			kind = name
 		}
-		code, _ := filter.Code(filterCodes)
+		code, ok := filter.Code(filterCodes)
+		if !ok {
+			code = filterCodes[string(kind)]
+		}
 		switch argument := streamArguments[string(kind)]; {
 		case filter.IsNull() && filter.Descriptor().IsNull():
 		case code == codeSelector:

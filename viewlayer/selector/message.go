@@ -89,12 +89,19 @@ type named struct {
 	value value
 }
 
-// scannedMax is the number of properties up to which a scan is faster than sorting them.
-const scannedMax = 16
+const (
+	// scannedMax is the number of properties up to which a scan is faster than sorting them.
+	scannedMax = 16
+	// namedKept bounds the properties whose memory stays for the next message.
+	namedKept = 512
+)
 
 // Reset makes m the next message, and shares its bytes. nowMillis is the result of UTC().
 func (m *Message) Reset(head message.Head10, nowMillis int64) {
 	clear(m.named)
+	if cap(m.named) > namedKept {
+		m.named, m.terms, m.termBytes = nil, nil, nil
+	}
 	m.head, m.now, m.named, m.hasNamed, m.decoded = head, nowMillis, m.named[:0], false, 0
 	m.terms, m.termBytes, m.hasTerms = m.terms[:0], m.termBytes[:0], false
 }

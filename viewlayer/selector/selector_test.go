@@ -134,6 +134,19 @@ func TestConditionsHaveThreeValues(t *testing.T) {
 	}
 }
 
+func TestPropertiesAreFoundAmongMany(t *testing.T) {
+	t.Parallel()
+	properties := map[string]any{}
+	for i := range 2 * namedKept {
+		properties["p"+strconv.Itoa(i)] = i
+	}
+	m := sent(t, &amqp.Message{ApplicationProperties: properties})
+	for range 2 {
+		expect(t, m, JMS, yes, "p0 = 0 AND p99 = 99 AND p1000 = 1000", "p IS NULL")
+		m.Reset(m.head, 0)
+	}
+}
+
 func TestIDsLookAsJMSShowsThem(t *testing.T) {
 	t.Parallel()
 	for want, id := range map[string]any{
