@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
@@ -34,6 +36,7 @@ func TestImage(t *testing.T) {
 	if !slices.Equal(image.HealthCheck, []string{image.Command[0], "ready"}) || !strings.Contains(image.Labels, "image.version=") {
 		t.Errorf("the health check is %q, and the labels are %s", image.HealthCheck, image.Labels)
 	}
+	wantPublicRoots(t, image.Root)
 	for name, run := range map[string]func(*testing.T, *harness.Engine, *harness.Image){
 		"DockerRun": dockerRun, "OtherNetworks": otherNetworks, "OldVolume": oldVolume, "Compose": composeUp,
 	} {
@@ -43,6 +46,19 @@ func TestImage(t *testing.T) {
 			run(t, engine, image)
 		})
 	}
+}
+
+// wantPublicRoots checks that an image has the authority of Amazon's S3, where Go looks for it.
+func wantPublicRoots(t *testing.T, root string) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, "etc/ssl/certs/ca-certificates.crt"))
+	must(t, err)
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if bytes.Contains(block.Bytes, []byte("Amazon Root CA")) {
+			return
+		}
+	}
+	t.Error("the image lacks the public root certificates")
 }
 
 // visitor is a client's way to a broker: how it dials, and the host name that it is given.

@@ -3,5 +3,7 @@
 # The image has no shell to do it. A new volume takes the mode of /data, so any --user can write to it.
 set -eu
 umask 022
-mkdir -p "${1:-.}/bin/image/root/data"
-chmod 1777 "${1:-.}/bin/image/root/data"
+root=${1:-.}/bin/image/root
+mkdir -p "$root/data" "$root/etc/ssl/certs"
+chmod 1777 "$root/data"
+GOOS='' GOARCH='' CGO_ENABLED=0 go -C "$(dirname "$0")/.." run -trimpath -buildvcs=false ./internal/roots >"$root/etc/ssl/certs/ca-certificates.crt"

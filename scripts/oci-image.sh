@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Packs static binaries into the image that the Dockerfile describes, as one OCI archive. It needs no container engine.
+# Packs static binaries into the image that the Dockerfile describes, as one archive for OCI tools and Docker.
+# It needs no container engine.
 # Usage: scripts/oci-image.sh ARCHIVE NAME:TAG ARCH=BINARY...
 set -euo pipefail
 [ $# -ge 3 ] || { sed -n '2,/^set /s/^# //p' "$0" >&2 && exit 2; }
@@ -34,6 +35,9 @@ blob() {
 	mv "$work/blob.$1" "$work/oci/blobs/sha256/$sum"
 }
 
+# file_of DESCRIPTOR: prints where the blob is in the archive.
+file_of() { sed 's|.*"sha256:\([0-9a-f]*\)".*|blobs/sha256/\1|' <<<"$1"; }
+
 # instruction NAME: prints the arguments of the Dockerfile's instruction.
 instruction() { sed -n "s/^$1 //p" "$here/../Dockerfile"; }
 
@@ -63,15 +67,19 @@ settings=$(
 
 "$here/image-root.sh" "$work"
 root=$work/bin/image/root
-manifests=()
+manifests=() images=()
 for binary in "$@"; do
 	platform="\"os\":\"linux\",\"architecture\":\"${binary%%=*}\""
 	install -m 755 "${binary#*=}" "$root/polylog"
-	pack "$root" "$work/layer.tar" data polylog
+	pack "$root" "$work/layer.tar" data etc polylog
 	layer=$(gzip -n "-${GZIP_LEVEL:-6}" <"$work/layer.tar" | blob layer.v1.tar+gzip)
 	config=$(echo "{$platform,\"config\":{$settings},\"rootfs\":{\"type\":\"layers\",\"diff_ids\":[\"sha256:$(digest <"$work/layer.tar")\"]}}" | blob config.v1+json)
 	manifest=$(echo "{\"schemaVersion\":2,\"mediaType\":\"application/vnd.oci.image.manifest.v1+json\",\"config\":{$config},\"layers\":[{$layer}]}" | blob manifest.v1+json)
 	manifests+=("$manifest,\"platform\":{$platform}")
+	# Docker's classic store has one platform under a tag, so each gets its own, and the first the plain one too.
+	tags=("$name:$tag-${binary%%=*}")
+	[ ${#images[@]} -gt 0 ] || tags+=("$name:$tag")
+	images+=("\"Config\":\"$(file_of "$config")\",\"RepoTags\":[$(each '"%s"' "${tags[@]}")],\"Layers\":[\"$(file_of "$layer")\"]")
 done
 
 # index DESCRIPTOR...
@@ -79,4 +87,5 @@ index() { echo "{\"schemaVersion\":2,\"mediaType\":\"application/vnd.oci.image.i
 all=$(index "${manifests[@]}" | blob index.v1+json)
 index "$all,\"annotations\":{\"io.containerd.image.name\":\"$name:$tag\",\"org.opencontainers.image.ref.name\":\"$tag\"}" >"$work/oci/index.json"
 echo '{"imageLayoutVersion":"1.0.0"}' >"$work/oci/oci-layout"
-pack "$work/oci" "$archive" oci-layout index.json blobs
+echo "[$(each '{%s}' "${images[@]}")]" >"$work/oci/manifest.json"
+pack "$work/oci" "$archive" oci-layout index.json manifest.json blobs

@@ -1,0 +1,22 @@
+// Roots prints the public root certificates for the container image, as PEM. They are Mozilla's,
+// in the version that go.mod names. The build machine's own may include private authorities.
+package main
+
+import (
+	"encoding/pem"
+	"log"
+	"os"
+
+	"golang.org/x/crypto/x509roots/fallback/bundle"
+)
+
+func main() {
+	for root := range bundle.Roots() {
+		if root.Constraint != nil { // A PEM file cannot say that an authority is only partly trusted.
+			continue
+		}
+		if err := pem.Encode(os.Stdout, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
