@@ -44,6 +44,8 @@ type Options struct {
 	Log     *zap.Logger
 	// AddressesFile is where the addresses are written once connections are accepted (see addresses.go). Empty: nowhere.
 	AddressesFile string
+	// NotifySocket is where systemd waits to hear that the broker is ready. Empty: nowhere.
+	NotifySocket string
 	// Ends may be nil.
 	Ends EndObserver
 
@@ -273,6 +275,9 @@ func (g *Gateway) Run(ctx context.Context) error {
 		return errors.Join(err, g.Close())
 	}
 	g.loops.Go(g.warnOfUnservedVhosts)
+	if g.opts.NotifySocket != "" {
+		g.loops.Go(func() { g.tellSystemdWhenReady(loops) })
+	}
 	var over <-chan struct{}
 	if g.node != nil {
 		over = g.node.Over()

@@ -38,6 +38,7 @@ func Serve(ctx context.Context, o Options) error {
 		return startError(err)
 	}
 	defer o.certs.close()
+	defer o.limitSystemdsWait()()
 	for {
 		err := serveWithPeer(ctx, o)
 		if o.fault = faultToRestartAfter(err); o.fault == nil {

@@ -39,6 +39,7 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	var s settings
 	s.addTo(fs)
 	addresses := fs.String("addresses", "", "write the addresses that are served to `FILE`, as JSON, once clients can connect; it is removed at the end")
+	defaultData := fs.String("default-data", "", "keep the log in `DIR`, unless a setting names another directory")
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}
@@ -48,6 +49,9 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	c, code := s.load(env)
 	if c == nil {
 		return code
+	}
+	if err := useDefaultData(c, *defaultData); err != nil {
+		return env.Misused("%s", err)
 	}
 	log, err := gateway.NewLogger(c.Log, env.Stderr)
 	if err != nil {
@@ -59,7 +63,10 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	defer release()
 	end := make(chan error, 1)
 	go func() {
-		end <- gateway.Serve(ctx, gateway.Options{Config: c, Version: buildVersion(env.Version), Log: log, AddressesFile: *addresses, Ends: env.Ends})
+		end <- gateway.Serve(ctx, gateway.Options{
+			Config: c, Version: buildVersion(env.Version), Log: log, AddressesFile: *addresses, Ends: env.Ends,
+			NotifySocket: os.Getenv("NOTIFY_SOCKET"),
+		})
 	}()
 	select {
 	case err = <-end:

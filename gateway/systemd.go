@@ -1,0 +1,41 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"go.uber.org/zap"
+)
+
+// aloneAtMost is how long a node of a cluster keeps `systemctl start` waiting. Whoever starts the
+// nodes one after the other would otherwise wait for ever, because the first is never ready alone.
+// It exceeds the minute for which a restarted node waits until the next one may stop.
+const aloneAtMost = 90 * time.Second
+
+// tellSystemd sends a state to the service manager, if one listens.
+func (o Options) tellSystemd(state string) {
+	if o.NotifySocket == "" {
+		return
+	}
+	if err := notifySystemd(o.NotifySocket, state); err != nil {
+		o.Log.Warn("systemd could not be told the broker's state", zap.Error(err))
+	}
+}
+
+// limitSystemdsWait ends the start of the unit after aloneAtMost, unless stop is called before.
+func (o Options) limitSystemdsWait() (stop func() bool) {
+	o.tellSystemd("STATUS=Not ready yet: it opens its log, or waits for the other nodes")
+	return time.AfterFunc(aloneAtMost, func() { o.tellSystemd("READY=1") }).Stop
+}
+
+// tellSystemdWhenReady waits until /readyz would answer 200.
+func (g *Gateway) tellSystemdWhenReady(ctx context.Context) {
+	for g.ready() != nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	g.opts.tellSystemd("READY=1\nSTATUS=") // Nothing would keep a later status true.
+}
