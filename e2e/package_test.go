@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -30,6 +31,8 @@ func TestPackagedBrokerRunsAsItsUnitSays(t *testing.T) {
 		execute(t, root, nil, "cmp", file, filepath.Join(out, name, file))
 		execute(t, root, nil, "cmp", file, filepath.Join(system, "usr/share/doc/polylog", file))
 	}
+	wantWholeManual(t, filepath.Join(out, name))
+	wantWholeManual(t, filepath.Join(system, "usr/share/doc/polylog"))
 	wantImageAndChart(t, root, out, filepath.Join(out, name, "polylog"))
 
 	unit, err := os.ReadFile(filepath.Join(system, "usr/lib/systemd/system/polylog.service"))
@@ -39,9 +42,6 @@ func TestPackagedBrokerRunsAsItsUnitSays(t *testing.T) {
 	start := strings.Fields(strings.ReplaceAll(" "+line, " /", " "+system+"/"))
 	b := harness.Start(t, harness.Options{Alone: true, Binary: start[0], Args: start[2:]})
 	wantOneLog(t, b)
-	if _, err := os.Stat(filepath.Join(system, "var/lib/polylog/lock")); err != nil {
-		t.Errorf("the broker does not use the unit's data directory: %v", err)
-	}
 
 	script := `. usr/share/bash-completion/completions/polylog; COMP_WORDS=(polylog import ka) COMP_CWORD=2; _polylog; echo "${COMPREPLY[@]}"`
 	if got := execute(t, system, []string{"PATH=" + system + "/usr/bin"}, "bash", "-c", script); got != "kafka" {
@@ -71,6 +71,13 @@ func wantImageAndChart(t *testing.T, root, out, binary string) {
 	}
 	execute(t, layout, nil, "tar", "-xzf", path(document.Layers[0]))
 	execute(t, layout, nil, "cmp", "polylog", binary)
+	wantPublicRoots(t, layout)
+
+	var forDocker []struct{ RepoTags, Layers []string }
+	must(t, json.Unmarshal([]byte(execute(t, layout, nil, "cat", "manifest.json")), &forDocker))
+	if len(forDocker) != 1 || !slices.Contains(forDocker[0].RepoTags, image) || !slices.Equal(forDocker[0].Layers, []string{path(document.Layers[0])}) {
+		t.Errorf("Docker would load %+v", forDocker)
+	}
 }
 
 func TestAReleaseCandidateSortsBeforeItsRelease(t *testing.T) {

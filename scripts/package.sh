@@ -24,17 +24,22 @@ trap 'rm -rf "$work"' EXIT
 build() { go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=$version" -o "$1" .; }
 build "$work/polylog" # for this machine, to print the completion scripts
 
-# The chart and the manifest of a release name its image.
-mkdir "$work/deploy" "$work/chart"
-cp deploy/prometheus-alerts.yaml deploy/grafana-dashboard.json deploy/compose-tiered.yml "$work/deploy"
-sed "s|registry.example.org/polylog:VERSION|$image:$version|" deploy/kubernetes.yaml >"$work/deploy/kubernetes.yaml"
+# The chart, the manifest and the Compose files of a release name its image.
+manual=$work/manual
+scripts/manual-files.sh "$manual"
+sed "s|registry.example.org/polylog:VERSION|$image:$version|" deploy/kubernetes.yaml >"$manual/deploy/kubernetes.yaml"
+for file in docker-compose.yml deploy/compose-tiered.yml; do
+	sed -e '/^ *build: /d' -e 's/make image && //' -e "s|image: polylog\$|image: $image:$version|" $file >"$manual/$file"
+done
+mkdir "$work/chart"
 cp -RL deploy/chart "$work/chart/polylog"
 cp LICENSE "$work/chart/polylog"
 sed -e '/^#/d' -e "s/^version: .*/version: $chart_version/" -e "s/^appVersion: .*/appVersion: \"$version\"/" \
 	deploy/chart/Chart.yaml >"$work/chart/polylog/Chart.yaml"
 sed "s|^  repository: .*|  repository: $image|" deploy/chart/values.yaml >"$work/chart/polylog/values.yaml"
 tar -C "$work/chart" -czf "$out/polylog-$version-chart.tgz" polylog
-mv "$work/chart/polylog" "$work/deploy/chart" # The manual links to its values.
+cp -R "$work/chart/polylog/." "$manual/deploy/chart"
+mv "$manual/deploy" "$work" # The .deb has it in another place.
 
 made=("polylog-$version-chart.tgz") binaries=()
 for platform in "$@"; do
@@ -42,14 +47,14 @@ for platform in "$@"; do
 	name=polylog-$version-$os-$arch
 	mkdir -p "$work/$name/completion"
 	GOOS=$os GOARCH=$arch build "$work/$name/polylog"
-	cp -R LICENSE README.md CHANGELOG.md SECURITY.md docs "$work/deploy" "$work/$name"
+	cp -R "$manual/." "$work/deploy" "$work/$name"
 	for shell in bash zsh fish; do "$work/polylog" completion "$shell" >"$work/$name/completion/polylog.$shell"; done
 	tar -C "$work" -czf "$out/$name.tar.gz" "$name"
 	made+=("$name.tar.gz")
 	[ "$os" = linux ] || continue
 	binaries+=("$arch=$work/$name/polylog")
 	[ -x "$nfpm" ] || GOBIN=${nfpm%/*} go install "github.com/goreleaser/nfpm/v2/cmd/nfpm@$nfpm_version"
-	STAGE=$work/$name ARCH=$arch DEB_VERSION=$deb_version MAINTAINER=${MAINTAINER:-Polylog <root@localhost>} \
+	STAGE=$work/$name MANUAL=$manual ARCH=$arch DEB_VERSION=$deb_version MAINTAINER=${MAINTAINER:-Polylog <root@localhost>} \
 		"$nfpm" package --config deploy/debian/nfpm.yaml --packager deb --target "$out/$name.deb" >/dev/null
 	made+=("$name.deb")
 done

@@ -18,11 +18,8 @@ contents:
   - {src: "${STAGE}/completion/polylog.zsh", dst: /usr/share/zsh/vendor-completions/_polylog, expand: true, file_info: {mode: 0644}}
   - {src: "${STAGE}/completion/polylog.fish", dst: /usr/share/fish/vendor_completions.d/polylog.fish, expand: true, file_info: {mode: 0644}}
   - {src: "${STAGE}/deploy", dst: /usr/share/polylog, type: tree, expand: true}
-  - {src: "${STAGE}/docs", dst: /usr/share/doc/polylog/docs, type: tree, expand: true}
+  - {src: "${MANUAL}", dst: /usr/share/doc/polylog, type: tree, expand: true}
   - {src: ../../polylog, dst: /usr/share/doc/polylog/deploy, type: symlink} # The manual links to it.
-  - {src: README.md, dst: /usr/share/doc/polylog/README.md, file_info: {mode: 0644}}
-  - {src: CHANGELOG.md, dst: /usr/share/doc/polylog/CHANGELOG.md, file_info: {mode: 0644}}
-  - {src: SECURITY.md, dst: /usr/share/doc/polylog/SECURITY.md, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/polylog/copyright, file_info: {mode: 0644}}
 scripts:
   postinstall: deploy/debian/postinst
