@@ -120,6 +120,8 @@ type Figures struct {
 	BodiesInlined int64 // sent, and then put into the stream for want of a majority
 	BodiesFetched int64
 	BodiesDamaged int64
+
+	Members int64 // also those that have stopped or are gone
 }
 
 // Figures returns the node's figures.
@@ -136,6 +138,7 @@ func (n *Node) Figures() Figures {
 		f.Behind = k - f.Last
 	}
 	f.Waiting, f.Saturated = r.out.waitingBytes(), r.out.saturatedFor()
+	f.Members = int64(len(n.Members()))
 	f.BodiesSent, f.BodiesInlined = r.out.bodyCounts()
 	if b := n.bodies; b != nil {
 		f.BodyBytes, f.BodiesFetched, f.BodiesDamaged = b.store.size(), b.fetched.Load(), b.damaged.Load()

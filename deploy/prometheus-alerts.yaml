@@ -9,6 +9,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} serves no clients."
           description: If the process runs, /readyz says why. Otherwise start it again.
+      - alert: PolylogNodeIsGone
+        # A pod that is gone is no target, so PolylogNodeDown cannot see it. The other nodes miss it.
+        # If none is left, only its past tells of a cluster.
+        expr: |-
+          (group by (namespace, service) (polylog_cluster_live_nodes < polylog_cluster_nodes) unless on (namespace, service) up{job="polylog"} == 0)
+          or (group by (namespace, service) (last_over_time(up{job="polylog"}[6h])) unless on (namespace, service) up{job="polylog"})
+          or (absent(up{job="polylog"}) unless on () last_over_time(up{job="polylog"}[6h]))
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A node of Polylog is gone. {{ $labels.namespace }} {{ $labels.service }}"
+          description: Look for a pod that is missing or pending. 'polylog cluster status' names the node.
       - alert: PolylogNoMajority
         expr: polylog_cluster_available == 0
         for: 30s

@@ -22,7 +22,7 @@ var (
 // in them belongs to one of these metrics.
 func checkNames(t *testing.T, texts ...string) {
 	t.Helper()
-	served, labels := slices.Concat(Table(), ObjectTable()), []string{"instance"}
+	served, labels := slices.Concat(Table(), ObjectTable()), []string{"instance", "namespace", "service"} // Prometheus adds these
 	for _, h := range histograms {
 		served = append(served, Description{Name: h.Name + "_bucket", Labels: append([]string{"le"}, h.Labels...)})
 	}

@@ -215,6 +215,7 @@ var rows = append([]row{
 	ofCluster(Gauge, "polylog_cluster_live_nodes", "Nodes of the cluster that have neither stopped nor been declared gone.", func(f *cluster.Figures) int64 { return f.Live }),
 	ofCluster(Gauge, "polylog_cluster_leader", "1 on the leader, which runs retention, expiry and delays for the cluster.", func(f *cluster.Figures) int64 { return one(f.Leads) }),
 	ofCluster(Gauge, "polylog_cluster_available", "1 while this node takes writes, 0 while it cannot write to a majority.", func(f *cluster.Figures) int64 { return one(f.Available) }),
+	ofCluster(Gauge, "polylog_cluster_nodes", "Nodes of the cluster, running or not. A node counts until it is removed.", func(f *cluster.Figures) int64 { return f.Members }),
 	ofCluster(Gauge, "polylog_cluster_last_entry", "The last entry of the replicated log that this node has received.", func(f *cluster.Figures) int64 { return int64(f.Last) }),
 	ofCluster(Gauge, "polylog_cluster_lag_entries", "Entries of the replicated log that this node has not received yet.", func(f *cluster.Figures) int64 { return int64(f.Behind) }),
 	ofCluster(Gauge, "polylog_cluster_lag_proposals", "Transactions that this node has received and not applied yet.", func(f *cluster.Figures) int64 { return f.Pending }),
