@@ -20,6 +20,7 @@ metadata:
   labels:
     app.kubernetes.io/name: polylog
     app.kubernetes.io/instance: "polylog"
+    app: polylog
     app.kubernetes.io/component: nodes
 spec:
   clusterIP: None
@@ -60,6 +61,9 @@ spec:
   serviceName: polylog-nodes
   replicas: 3
   podManagementPolicy: Parallel # No node is ready alone.
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {partition: 0} # This ends a halt by `polylog cluster halt-rollout`.
   minReadySeconds: 60
   selector:
     matchLabels:
@@ -76,8 +80,8 @@ spec:
             anonymous: none
     spec:
       terminationGracePeriodSeconds: 45
-      enableServiceLinks: false # They would be variables that begin with POLYLOG_.
       automountServiceAccountToken: false
+      enableServiceLinks: false # They would be variables that begin with POLYLOG_.
       securityContext:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
@@ -172,7 +176,9 @@ spec:
               - path: polylog.yaml
                 fieldRef: {fieldPath: "metadata.annotations['polylog/config']"}
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1 # Kubernetes adds these two, which Argo CD would take for a difference.
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]

@@ -21,6 +21,11 @@ config:
 
 # Whether a pod tries `config` with the image before an install or upgrade changes anything.
 checkConfig: true
+# Whether a pod keeps a rollback or upgrade from stopping a second node. Helm must be allowed to give it a Role.
+checkPods: true
+
+# Whether a single node drops what is damaged in its log before it starts. Turn it off again afterwards.
+repair: false
 
 # A Secret with the keys cluster-secret and users. Without it, the chart generates one.
 # `helm test` also reads username and password, and serviceMonitor reads monitoring-username and monitoring-password.

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -42,6 +43,7 @@ func TestChartNamesAWrongValue(t *testing.T) {
 		"config: {shutdown: {timeout: 2m}}":                               "terminationGracePeriodSeconds must be at least 125",
 		"kafka: {external: {type: NodePort, address: 'host:909{index}'}}": "kafka.external.address needs ports",
 		"config: {tier: {secret_key: x}}":                                 "POLYLOG_TIER_SECRET_KEY",
+		"repair: true":                                                    "repair is for a single node",
 		"replicas: 2":                                                     "/replicas",
 		"replicas: 4":                                                     "leaving=shop-polylog-4",
 		"tls: {secret: x}":                                                "'secret' not allowed",
@@ -119,6 +121,29 @@ func TestChartsSingleNodeRefusesTheLogOfACluster(t *testing.T) {
 	if settings(t, objects).Cluster.ServeAlone {
 		t.Error("a rollback to one node would split the broker")
 	}
+}
+
+// Argo CD renders the chart in this way, and runs its hooks before it creates the application's Secrets.
+func TestChartsHooksNeedNoSecretWhereHelmCannotSeeTheCluster(t *testing.T) {
+	objects, err := render(t, "existingSecret: mine\n"+strings.Replace(example(t, "Tiered storage"), "extraEnv:",
+		"extraEnv:\n  - {name: POLYLOG_HTTP_SECRET, valueFrom: {secretKeyRef: {name: backup, key: secret}}}", 1))
+	must(t, err)
+	hooks := 0
+	for document := range strings.SplitSeq(objects, "\n---\n") {
+		if !strings.Contains(document, "kind: Pod\n") || !strings.Contains(document, "pre-upgrade") {
+			continue
+		}
+		hooks++
+		for line := range strings.Lines(document) {
+			if strings.Contains(line, "secretKeyRef") && !regexp.MustCompile(`optional"?: ?true`).MatchString(line) {
+				t.Errorf("a hook waits for %s", line)
+			}
+		}
+	}
+	if hooks != 2 {
+		t.Errorf("%d pods run before a change, want the checks of the settings and of the pods", hooks)
+	}
+	must(t, hasAll(objects, []string{`{"name":"POLYLOG_TIER_SECRET_KEY","value":"not-read-yet"}`, "key: secret-key"}))
 }
 
 func TestChartWithEveryOption(t *testing.T) {

@@ -23,6 +23,8 @@ func TestOnKubernetes(t *testing.T) {
 	t.Run("defaults", func(t *testing.T) { testDefaults(c.namespace(t, "defaults")) })
 	t.Run("day-two", func(t *testing.T) { testDayTwo(c.namespace(t, "day-two")) })
 	t.Run("options", func(t *testing.T) { testOptions(c.namespace(t, "options")) })
+	t.Run("rollback", func(t *testing.T) { testRollback(c.namespace(t, "rollback")) })
+	t.Run("subchart", func(t *testing.T) { testSubchartAndRepair(c.namespace(t, "subchart")) })
 	t.Run("manifest", func(t *testing.T) { testManifest(c.namespace(t, "manifest")) })
 
 	// The network has no way out, so the kernel counts each attempt to reach an outside address.
@@ -188,6 +190,59 @@ END
 	n.run(upgrade + "--set replicas=5 --dry-run=server")
 	n.shows(probe+ca, crossed)
 	n.shows("kubectl exec polylog-2 -- /polylog topic list", "kept")
+}
+
+// testRollback breaks an upgrade at the middle pod, and then rolls it back or corrects it.
+func testRollback(n *namespace) {
+	n.run(install)
+	n.settle(3)
+	// Each pod of the new revision imports a file that is named after it, and the middle one's is missing.
+	n.run(`kubectl create configmap files --from-literal polylog-2='{"queues": []}'`)
+	const broken = `--values - <<'END'
+extraEnv: [{name: POLYLOG_DEFINITIONS, value: /files/$(POLYLOG_NODE)}]
+extraVolumes: [{name: files, configMap: {name: files}}]
+extraVolumeMounts: [{name: files, mountPath: /files}]
+END`
+	for _, mend := range []string{"helm rollback polylog", upgrade + "--set extraEnv=null"} {
+		n.run(upgrade + broken)
+		n.eventually("kubectl get pod polylog-1 -o jsonpath={..lastState.terminated.reason}", "Error")
+		n.run(mend + ` & helm=$!
+			until [ -z "$(jobs -r)" ] && kubectl rollout status statefulset/polylog --timeout 1s; do
+				pods=$(kubectl get pods -l app=polylog --no-headers)
+				[ "$(grep -c '1/1 *Running' <<<"$pods")" -ge 2 ] || { echo "$pods"; exit 1; }
+				sleep 0.5
+			done
+			wait $helm`)
+		n.settle(3)
+		if specs := n.run("kubectl get pods -l app=polylog -o yaml"); strings.Contains(specs, "POLYLOG_DEFINITIONS") {
+			n.t.Fatalf("after %s, a pod still has the broken revision", mend)
+		}
+	}
+}
+
+// testSubchartAndRepair installs one node with a Secret of its parent chart, and damages a message.
+func testSubchartAndRepair(n *namespace) {
+	parent := n.t.TempDir()
+	n.run(`mkdir ` + parent + `/{charts,templates}; cp -RL deploy/chart ` + parent + `/charts/polylog; cd ` + parent + `
+		echo '{apiVersion: v2, name: shop, version: 1.0.0}' >Chart.yaml
+		echo 'polylog: {existingSecret: login, replicas: 1}' >values.yaml
+		kubectl create secret generic login --dry-run=client -o yaml --from-literal cluster-secret=between-nodes \
+			--from-literal users='[{name: app, password: secret, tags: [administrator]}]' \
+			--from-literal username=app --from-literal password=secret >templates/secret.yaml
+		helm install polylog . --wait`)
+	n.run(`api=http://app:secret@$(kubectl get pod polylog-0 -o jsonpath={.status.podIP}):15672/api
+		for queue in damaged sound; do
+			curl -sf -X PUT -H content-type:application/json -d '{"durable": true}' $api/queues/%2F/$queue
+			curl -sf -H content-type:application/json $api/exchanges/%2F/amq.default/publish \
+				-d '{"routing_key": "'$queue'", "payload": "body-of-'$queue'", "payload_encoding": "string", "properties": {}}'
+		done
+		kubectl delete pod polylog-0; kubectl wait --for condition=Ready pod/polylog-0 --timeout 2m
+		volume=$(kubectl get pv $(kubectl get pvc data-polylog-0 -o jsonpath={.spec.volumeName}) -o jsonpath={.spec.local.path})
+		IFS=: read -r file at _ < <(grep -Habo body-of-damaged $volume/polylog/*.seg)
+		printf X | dd of=$file bs=1 seek=$at conv=notrunc`)
+	n.run("helm upgrade polylog " + parent + " --set polylog.repair=true; kubectl rollout status statefulset/polylog")
+	n.shows("kubectl logs polylog-0 -c repair", "damaged")
+	n.shows("kubectl exec polylog-0 -- /polylog queue peek damaged; kubectl exec polylog-0 -- /polylog queue peek sound", "body-of-sound")
 }
 
 // testManifest applies the present manifest over that of the last release, and then hands it to Helm.

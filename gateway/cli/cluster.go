@@ -21,7 +21,7 @@ func clusterCommand() Command {
 		Summary: "show and change the nodes of a cluster",
 		Usage: `polylog cluster COMMAND [flags]
 
-Asks a running node about its cluster, by HTTP. Only recover works on the directories of stopped nodes.`,
+Asks a running node about its cluster, by HTTP. Only recover works on the directories of stopped nodes, and halt-rollout asks Kubernetes.`,
 		Run: func(ctx context.Context, env Env, args []string) int {
 			return Dispatch(ctx, env, clusterCommands(), args)
 		},
@@ -56,6 +56,7 @@ secret, from -secret or the environment variable POLYLOG_CLUSTER_SECRET.`,
 			Run: runClusterRemove,
 		},
 		recoverCommand(),
+		haltRolloutCommand(),
 	}
 }
 

@@ -88,6 +88,9 @@
   {{- end }}
 {{- end }}
 
+{{- if and .Values.repair (gt (int .Values.replicas) 1) }}
+  {{- fail "repair is for a single node, and drops what is damaged: a node of a cluster gets that back from the others" }}
+{{- end }}
 {{- if and (eq (int .Values.replicas) 4) (ne .Values.leaving (print $name "-4")) }}
   {{- fail (printf "replicas must be 1, 3 or 5; 4 is only a step from 5 to 3, and needs leaving=%s-4" $name) }}
 {{- end }}

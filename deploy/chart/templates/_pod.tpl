@@ -1,7 +1,6 @@
 {{/* What the broker's pods have in common with the pods that check and test it. */}}
 {{- define "polylog.pod" -}}
 enableServiceLinks: false # They would be variables that begin with POLYLOG_.
-automountServiceAccountToken: false
 {{- with .Values.podSecurityContext }}
 securityContext: {{- toYaml . | nindent 2 }}
 {{- end }}

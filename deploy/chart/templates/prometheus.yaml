@@ -8,8 +8,8 @@ metadata:
 spec:
   selector:
     matchLabels:
-      app.kubernetes.io/name: polylog
-      app.kubernetes.io/instance: {{ quote .Release.Name }}
+      {{- /* Argo CD may overwrite the label app.kubernetes.io/instance. */}}
+      {{- include "polylog.selector" . | nindent 6 }}
       app.kubernetes.io/component: nodes
   # The alerts and the board expect these names of jobs. The pod's name outlasts its address.
   endpoints:

@@ -6,6 +6,7 @@ metadata:
   name: {{ $name }}-nodes
   labels:
     {{- include "polylog.labels" . | nindent 4 }}
+    {{- include "polylog.selector" . | nindent 4 }}
     app.kubernetes.io/component: nodes
 spec:
   clusterIP: None

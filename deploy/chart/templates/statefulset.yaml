@@ -13,6 +13,9 @@ spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
   podManagementPolicy: Parallel # No node is ready alone.
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {partition: 0} # This ends a halt by `polylog cluster halt-rollout`.
   minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels: {{- include "polylog.selector" . | nindent 6 }}
@@ -29,6 +32,7 @@ spec:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      automountServiceAccountToken: false
       {{- include "polylog.pod" . | nindent 6 }}
       {{- with .Values.serviceAccountName }}
       serviceAccountName: {{ quote . }}
@@ -46,6 +50,16 @@ spec:
           labelSelector:
             matchLabels: {{- include "polylog.selector" . | nindent 14 }}
         {{- end }}
+      {{- if .Values.repair }}
+      initContainers:
+        - name: repair
+          {{- include "polylog.container" . | nindent 10 }}
+          args: [check, -repair, /data/polylog]
+          {{- with .Values.resources }}
+          resources: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          volumeMounts: [{name: data, mountPath: /data}]
+      {{- end }}
       containers:
         - name: polylog
           {{- include "polylog.container" . | nindent 10 }}
@@ -115,7 +129,9 @@ spec:
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     {{- /* Kubernetes refuses every change below, also a new label. */}}
-    - metadata:
+    - apiVersion: v1 # Kubernetes adds these two, which Argo CD would take for a difference.
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]

@@ -13,6 +13,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
   restartPolicy: Never
+  automountServiceAccountToken: false
   {{- include "polylog.pod" . | nindent 2 }}
   containers:
     - name: probe

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/rollout"
+)
+
+func haltRolloutCommand() Command {
+	return Command{
+		Name: "halt-rollout", Summary: "make a StatefulSet safe to change; the Helm chart runs it",
+		Usage: `polylog cluster halt-rollout [flags] STATEFULSET
+
+Kubernetes replaces the last pod first, even while another one is down. This command halts an unfinished rolling update by its
+partition, gives the pods that the update broke their former revision, and waits until they are ready. It runs in a pod, with that
+pod's service account. The next change by Helm sets the partition back to 0.
+
+The exit status is 1 if a change of the StatefulSet would still stop a second pod.`,
+		Run: runHaltRollout,
+	}
+}
+
+func runHaltRollout(ctx context.Context, env Env, args []string) int {
+	fs := env.Flags()
+	wait := fs.Duration("wait", 4*time.Minute, "wait for the pods for at most this `DURATION`")
+	given, code, ok := env.parseMixed(fs, args)
+	if !ok {
+		return code
+	}
+	if len(given) != 1 {
+		return env.Misused("name one StatefulSet, got %d", len(given))
+	}
+	api, err := rollout.FromPod()
+	if err != nil {
+		return env.Failed(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, *wait)
+	defer cancel()
+	if err := api.Halt(ctx, given[0], env.Stdout); err != nil {
+		return env.Failed(fmt.Errorf("a change could stop a second pod: %w. Mend that first. "+
+			"To go on nevertheless, give Helm --no-hooks, or set checkPods=false", err))
+	}
+	return ExitOK
+}
