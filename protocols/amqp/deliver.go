@@ -124,6 +124,7 @@ func (c *consumer) appendDelivery(b []byte, d *queue.Delivery, tag uint64) []byt
 // convert makes ch.delivered what the client gets of a message. The channel's out is held.
 func (ch *channel) convert(d *queue.Delivery, o message.Origin) {
 	o.Partition, o.Offset = d.Partition, d.Offset
+	o.Annotations = d.Annotations()
 	if d.Acquired > 0 && d.Queue.ShowsCounters() {
 		o.Acquired, o.Failed = d.Acquired, d.Failed
 	}

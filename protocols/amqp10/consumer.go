@@ -170,6 +170,7 @@ func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, t
 	for i := range ds {
 		d := &ds[i]
 		origin.Partition, origin.Offset, origin.Acquired, origin.Failed = d.Partition, d.Offset, d.Acquired, d.Failed
+		origin.Annotations = d.Annotations()
 		if d.Redelivered {
 			origin.Acquired = max(d.Acquired, 1) // after a crash, the count may be unknown
 		}

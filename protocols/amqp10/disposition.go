@@ -76,10 +76,9 @@ func (s *session) disposition(d *wire.Disposition) error {
 // dead letter.
 const annotationsMax = 64
 
-// annotationsOf returns what a state adds to dead letters. A requeued message stays where it is in
-// the log, and cannot change.
+// annotationsOf returns what a state adds to its messages, or to their dead letters.
 func (s *session) annotationsOf(state *wire.State) (message.Table, error) {
-	if !state.UndeliverableHere || state.Annotations.Len() == 0 {
+	if state.Annotations.Len() == 0 {
 		return message.Table{}, nil
 	}
 	if state.Annotations.Len() > 2*annotationsMax {
@@ -88,6 +87,9 @@ func (s *session) annotationsOf(state *wire.State) (message.Table, error) {
 	annotations, err := message.AnnotationsTable(state.Annotations)
 	if err != nil {
 		return annotations, raise(wire.InvalidField, "the annotations of a modified message are not usable: %v", err)
+	}
+	if !state.UndeliverableHere && len(annotations.Bytes()) > queue.AnnotationsMax {
+		return annotations, raise(wire.InvalidField, "the annotations of a message that goes back have at most %d bytes", queue.AnnotationsMax)
 	}
 	return annotations.Clone(), s.awaitSettled() // so at most one table waits in memory
 }

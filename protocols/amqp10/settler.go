@@ -146,7 +146,7 @@ func (s *session) commitOutcome(b *batch) (err error) {
 		case discarded:
 			count, err = &c.srv.counts.rejected, holder.DiscardWith(ctx, leases, b.annotations)
 		case requeued:
-			count, err = &c.srv.counts.requeued, holder.Requeue(ctx, leases, b.why)
+			count, err = &c.srv.counts.requeued, holder.RequeueWith(ctx, leases, b.why, b.annotations)
 		}
 		if err == nil && len(b.answers) > 0 {
 			err = c.makeDurable()

@@ -76,10 +76,15 @@ type Origin struct {
 	Streamed    bool // the consumer reads a stream, so every message shows its offset
 	Partitioned bool // the topic has several partitions, so a streamed message shows its own
 	Exclusive   bool // the queue belongs to one connection, as that for a caller's answers does
+
+	// Annotations add or replace headers of a requeued message. They are nil, or come from Annotate.
+	Annotations *Table
 }
 
-// told tells whether the queue's counters are added to the headers.
-func (o *Origin) told() bool { return o.Acquired > 0 || o.Counted && o.Failed > 0 }
+// told tells whether the queue's counters or annotations are added to the headers.
+func (o *Origin) told() bool {
+	return o.Acquired > 0 || o.Counted && o.Failed > 0 || o.Annotations != nil
+}
 
 // TooLargeError says that a record would be larger than any batch may be.
 type TooLargeError struct {
@@ -128,6 +133,7 @@ type Converter struct {
 	told                  bool   // the counters are added
 	counted               bool   // the failed ones too
 	streamed, partitioned bool   // the offset is added, and the partition
+	annotations           *Table // that replace entries of the table
 	key                   []byte // the topic's name
 	foreign               foreign
 	decoded               []byte // the layout of the reserved header that is read
@@ -348,19 +354,19 @@ func (c *Converter) spaceFor(rec *record.Record) []byte {
 
 // openTable begins the headers table in c.out.
 func (c *Converter) openTable(o *Origin) {
-	c.table, c.omitted = len(c.out), 0
+	c.table, c.omitted, c.annotations = len(c.out), 0, o.Annotations
 	c.told, c.counted = o.Acquired > 0, o.Counted && o.Failed > 0
 	c.streamed, c.partitioned = o.Streamed, o.Streamed && o.Partitioned
 	c.out = append(c.out, 0, 0, 0, 0)
 }
 
 // keepEntry looks at the last entry, which begins at mark. It takes the entry back if there is no
-// room for it, if a counter of the queue takes its place, or if it would route a Kafka record.
+// room for it, if a counter or an annotation takes its place, or if it would route a Kafka record.
 func (c *Converter) keepEntry(mark int, name []byte) {
 	switch {
 	case c.told && string(name) == HeaderAcquiredCount, c.counted && string(name) == HeaderDeliveryCount,
 		c.streamed && string(name) == HeaderStreamOffset, c.partitioned && string(name) == HeaderPartition,
-		c.dropsKeys && isRouting(name):
+		c.dropsKeys && isRouting(name), c.annotations != nil && c.annotations.has(name):
 		c.out = c.out[:mark]
 	case c.room > 0 && len(c.out)-c.table > c.room:
 		c.out = c.out[:mark]
@@ -385,8 +391,12 @@ func (c *Converter) appendPlace(o *Origin) {
 	}
 }
 
-// closeTable adds the counters and ends the headers table.
+// closeTable adds the annotations and the counters, and ends the headers table.
 func (c *Converter) closeTable(o *Origin) {
+	c.annotations = nil
+	if o.Annotations != nil {
+		c.appendAnnotations(*o.Annotations)
+	}
 	if c.told {
 		c.out = appendInt64(c.out, HeaderAcquiredCount, int64(o.Acquired))
 	}

@@ -1,10 +1,6 @@
 package message
 
-import (
-	"bytes"
-
-	"github.com/polylog-broker/polylog/logstore/record"
-)
+import "github.com/polylog-broker/polylog/logstore/record"
 
 // HeaderDeath is the header in which a dead letter has its history, as in RabbitMQ: an array with
 // one table for each queue and reason, the most recent first.
@@ -41,11 +37,7 @@ type Death struct {
 
 // annotates reports whether a header of the dead letter is taken from the annotations.
 func (d *Death) annotates(name []byte) bool {
-	if !bytes.HasPrefix(name, []byte("x-")) || string(name) == HeaderDeath || firstDeath.has(name) || lastDeath.has(name) {
-		return false
-	}
-	_, ok := d.Annotations.Get(string(name))
-	return ok
+	return mayAnnotate(name) && d.Annotations.has(name)
 }
 
 // deathHeaders name the headers that repeat one death as plain texts.

@@ -67,6 +67,8 @@ type Holder struct {
 	deaths  deaths
 	retries retryWriter
 	stalls  stalls
+	// annotating has the operations on annotations while a settlement is planned.
+	annotating []logstore.Op
 
 	mu      sync.Mutex // after acting
 	claims  map[*claim]struct{}

@@ -131,6 +131,9 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 	if it == nil {
 		return nil // the message was deleted while it was out
 	}
+	p := d.post
+	p.requeuedWith = q.annotationsAt(Position{c.part, offset})
+	defer func() { p.requeuedWith = nil }()
 	return d.addBy(ctx, letters, q, c.part, it, reason)
 }
 

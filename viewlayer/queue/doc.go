@@ -76,6 +76,7 @@
 //	x/<topic id>             the key of the queue's exclusive consumer, if any
 //	used/<topic id>          with x-expires: changes with every declaration and Get
 //	parked/<topic id>        the shard of dead letters that wait for a target (parked.go)
+//	annotated/<topic id><partition><offset>  a field table: the annotations of a requeued message
 //	ticket/<topic id>        a counter, once consumers have priorities or only one is active
 //	retry/<topic id><delay>  the shard of the messages that wait so many ms for a retry
 //	replay/<topic id>        changes with every replay, which stops a sweep that is under way

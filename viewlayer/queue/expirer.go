@@ -33,6 +33,8 @@ type Expirer struct {
 	watches map[topic.ID]*watch // nil before the first round
 	round   uint64
 	pause   time.Duration // the shortest of the watches
+
+	annotated string // where removeStrayAnnotations goes on
 }
 
 // watch is what the Expirer remembers of a queue between two rounds.
@@ -73,6 +75,9 @@ func (e *Expirer) Round(ctx context.Context) (pause time.Duration, err error) {
 			return 0, fmt.Errorf("removing keys of deleted queues: %w", err)
 		}
 		e.watches = map[topic.ID]*watch{}
+	}
+	if err := e.removeStrayAnnotations(ctx); err != nil {
+		return 0, fmt.Errorf("removing the annotations of ended messages: %w", err)
 	}
 	topics, err := e.v.topics.All()
 	if err != nil {

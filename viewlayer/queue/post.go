@@ -24,7 +24,8 @@ type post struct {
 	rooms    map[topic.ID]*room // of the targets that refuse messages when they are full
 	refusals refusals
 
-	annotations message.Table // for each letter
+	annotations  message.Table  // for each letter
+	requeuedWith *message.Table // the earlier annotations of the message that dies now, or nil
 
 	// undelivered.go uses the following fields.
 	converter      message.Converter
@@ -70,13 +71,13 @@ func (p *post) sendDead(ctx context.Context, letters *deadLettering, q *Queue, p
 // write makes p.letter, and reports whether its headers are small enough.
 func (p *post) write(letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) bool {
 	death := message.Death{
-		Origin: message.Origin{Topic: q.t.Name, Partition: int32(part)}, Reason: reason, Time: p.now,
+		Origin: message.Origin{Topic: q.t.Name, Partition: int32(part), Annotations: p.requeuedWith}, Reason: reason, Time: p.now,
 		Exchange: letters.exchange, RoutingKey: letters.routingKey, Annotations: p.annotations,
 	}
-	if !p.annotations.IsEmpty() && p.writer.Write(it.rec, it.ts, &death, &p.letter) == nil {
+	if (!p.annotations.IsEmpty() || p.requeuedWith != nil) && p.writer.Write(it.rec, it.ts, &death, &p.letter) == nil {
 		return true
 	}
-	death.Annotations = message.Table{} // a letter without them is better than none
+	death.Annotations, death.Origin.Annotations = message.Table{}, nil // a letter without them is better than none
 	return p.writer.Write(it.rec, it.ts, &death, &p.letter) == nil
 }
 

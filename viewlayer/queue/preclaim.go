@@ -259,7 +259,7 @@ func (p *preclaimer) requeueRevoked(ctx context.Context) error {
 	if !halted {
 		return nil
 	}
-	if err := p.c.sub.Holder.requeue(ctx, leases, Undelivered); err != nil {
+	if err := p.c.sub.Holder.requeue(ctx, leases, &settlement{requeue: true, why: Undelivered}); err != nil {
 		return err
 	}
 	p.mu.Lock()

@@ -45,19 +45,25 @@ func (w Why) counters(acquired, failed uint32) (uint32, uint32) {
 // has failed more often than its queue's delivery limit dies. Whatever brings a message back, it comes back by this function, or for the claims of earlier
 // processes by its like in reap.go. Leases that are settled already, or were taken away, have no effect and are no error.
 func (h *Holder) Requeue(ctx context.Context, ls []Lease, why Why) error {
-	err := h.requeue(ctx, ls, why)
+	return h.RequeueWith(ctx, ls, why, message.Table{})
+}
+
+// RequeueWith is Requeue with annotations of at most AnnotationsMax bytes, which later deliveries of
+// the messages show, unless the messages move to the tail. The holder may keep the table.
+func (h *Holder) RequeueWith(ctx context.Context, ls []Lease, why Why, annotations message.Table) error {
+	err := h.requeue(ctx, ls, &settlement{requeue: true, why: why, annotations: annotations})
 	for _, l := range ls {
 		l.c.preclaimer().revoke() // or preclaimed messages would overtake the requeued ones
 	}
 	return err
 }
 
-func (h *Holder) requeue(ctx context.Context, ls []Lease, why Why) error {
+func (h *Holder) requeue(ctx context.Context, ls []Lease, how *settlement) error {
 	if err := h.acting.take(ctx, h.v); err != nil {
 		return err
 	}
 	defer h.acting.pass()
-	return h.end(ctx, touch(ls), &settlement{requeue: true, why: why})
+	return h.end(ctx, touch(ls), how)
 }
 
 // Close requeues all that the holder has, and ends it: nothing is delivered to it any more. If the log cannot take it now, the error says why, and the sweep tries again.
@@ -101,8 +107,8 @@ func (r *rules) isOverLimit(failed uint32) bool {
 func (q *Queue) requeuesAtTail() bool { return q.rules().placement == Tail && q.Topic().IsQueue() }
 
 // planRequeue plans how what is touched of a claim comes back. Offsets that leave the queue are added to deleted.
-func (h *Holder) planRequeue(ctx context.Context, end *claimEnd, why Why, deleted *[]logstore.Range) error {
-	c := end.c
+func (h *Holder) planRequeue(ctx context.Context, end *claimEnd, how *settlement, deleted *[]logstore.Range) error {
+	c, why := end.c, how.why
 	tail := c.q.requeuesAtTail()
 	keepsFirst := tail && end.retains && h.v.hasSubscribers(c.q.Topic())
 	mark := c.q.interruption(why)
@@ -113,7 +119,7 @@ messages:
 		acquired, failed := why.counters(m.acquired, m.failed|mark)
 		dies := c.q.rules().isOverLimit(failed) || why != Undelivered && h.isOverShareLimit(c.q, acquired)
 		// Moved messages and dead letters take turns, because either kind may fill a transaction.
-		if moved := h.mover.moved.Bytes(); h.mover.isFull() || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
+		if moved := h.mover.moved.Bytes(); h.mover.isFull() || len(h.annotating) >= annotatedAtOnce || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
 			c.postpone(k)
 			break
 		}
@@ -128,11 +134,13 @@ messages:
 			} else if err != nil {
 				return err
 			}
+			h.forgetAnnotations(c, i)
 			end.died++
 			if !end.retains {
 				*deleted = append(*deleted, one(m.offset))
 			}
 		case c.q.rules().retry.delays(why):
+			h.annotate(c.q, Position{c.part, m.offset}, how.annotations)
 			h.retries.add(c.q, retry{c.part, m.offset, acquired, failed})
 			c.q.noteReturn(Position{c.part, m.offset}, acquired, false)
 		case tail:
@@ -144,10 +152,12 @@ messages:
 			if err != nil {
 				return fmt.Errorf("moving a message of queue '%s' to its tail: %w", c.q.t.Name, err)
 			}
+			h.forgetAnnotations(c, i)
 			if !wasFirst || !keepsFirst {
 				*deleted = append(*deleted, one(m.offset))
 			}
 		default:
+			h.annotate(c.q, Position{c.part, m.offset}, how.annotations)
 			back = appendSpan(back, m.offset, acquired, failed, false)
 			c.q.noteReturn(Position{c.part, m.offset}, acquired, false)
 		}

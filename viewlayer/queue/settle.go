@@ -48,7 +48,7 @@ type settlement struct {
 	resumed bool // it has stalled before, see stalled.go
 	// rejected are the leases that a client's transaction rejects. It acknowledges the others.
 	rejected map[Lease]bool
-	// annotations are for the dead letters of a discard.
+	// annotations are for dead letters, and for the messages of a requeue.
 	annotations message.Table
 }
 
@@ -137,7 +137,7 @@ type claimEnd struct {
 func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*ending, error) {
 	e := &ending{h: h, how: how, txn: logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, ends: make([]claimEnd, 0, len(claims))}
 	h.w.reset()
-	defer func() { h.retries = retryWriter{} }()
+	defer func() { h.retries, h.annotating = retryWriter{}, nil }()
 	h.mover.reset()
 	h.deaths.reset()
 	h.deaths.whole, h.deaths.annotations = how.rejected != nil, how.annotations
@@ -188,18 +188,19 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 	if e.txn.Do, err = h.deaths.appendOps(e.txn.Do); err != nil {
 		return nil, err
 	}
-	e.txn.Do, err = h.mover.appendOps(e.txn.Do)
+	e.txn.Do, err = h.mover.appendOps(append(e.txn.Do, h.annotating...))
 	return e, err
 }
 
 // planMessages plans what happens to the touched messages of a claim, and may postpone some.
 func (h *Holder) planMessages(ctx context.Context, end *claimEnd, how *settlement, deleted *[]logstore.Range) (err error) {
 	if how.requeue {
-		return h.planRequeue(ctx, end, how.why, deleted)
+		return h.planRequeue(ctx, end, how, deleted)
 	}
 	if how.discard || len(how.rejected) > 0 {
 		err = h.planRejects(ctx, end, how)
 	}
+	h.forgetAnnotations(end.c, end.c.touched...)
 	if !end.retains {
 		*deleted = end.c.ranges(nil)
 	}

@@ -62,7 +62,7 @@ func peek(p *httpcall.Parameters) queueAction {
 			var m Message
 			m, undescribed = page.Describe(d.Record, d.Timestamp, message.Origin{
 				Topic: d.Queue.Topic().Name, Partition: d.Partition, Offset: d.Offset,
-				Counted: d.Queue.Counted(), Acquired: d.Acquired, Failed: d.Failed,
+				Counted: d.Queue.Counted(), Acquired: d.Acquired, Failed: d.Failed, Annotations: d.Annotations(),
 			})
 			peeked.Messages = append(peeked.Messages, m)
 			return undescribed == nil

@@ -35,6 +35,7 @@ func (g *getting) isFull() bool { return g.left == 0 || g.bytes >= gotBytesMax |
 func (g *getting) add(d *queue.Delivery) {
 	t := d.Queue.Topic()
 	origin := message.Origin{Topic: t.Name, Partition: d.Partition, Offset: d.Offset, Retained: !t.IsQueue(), Counted: d.Queue.Counted()}
+	origin.Annotations = d.Annotations()
 	if d.Queue.ShowsCounters() {
 		origin.Acquired, origin.Failed = d.Acquired, d.Failed
 	}

@@ -1,0 +1,87 @@
+package amqp10
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/Azure/go-amqp"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+func (b *broker) annotate(r *amqp.Receiver, m *amqp.Message, annotations amqp.Annotations) {
+	b.t.Helper()
+	b.check(r.ModifyMessage(b.ctx, m, &amqp.ModifyMessageOptions{DeliveryFailed: true, Annotations: annotations}))
+}
+
+func (b *broker) annotatedKeys() int { return b.store.Count("annotated/") }
+
+func TestRequeuedMessageKeepsItsPlaceAndGathersAnnotations(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("dead", nil)
+	b.declare("q", map[string]any{"x-queue-type": "quorum", "x-delivery-limit": 2, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	sent := amqp.NewMessage([]byte("first"))
+	sent.Annotations, sent.Properties = amqp.Annotations{"x-step": "sent"}, &amqp.MessageProperties{Subject: new("order")}
+	b.check(b.sender(b.session(), "q").Send(b.ctx, sent, nil))
+	b.enqueue("q", "second")
+	var r *amqp.Receiver
+	next := func(from, body string, step, why any) *amqp.Message {
+		t.Helper()
+		if r != nil {
+			b.check(r.Close(b.ctx))
+			b.check(b.store.AwaitDurable(b.ctx))
+			b = b.afterPowerCut()
+		}
+		r = b.receiverOn(b.session(), from, amqp.ReceiverOptions{Credit: -1})
+		b.check(r.IssueCredit(1))
+		m := b.expectBody(r, body)
+		if m.Annotations["x-step"] != step || m.Annotations["x-why"] != why || body == "first" && *m.Properties.Subject != "order" {
+			t.Fatalf("%s has the annotations %v, want %v and %v", body, m.Annotations, step, why)
+		}
+		return m
+	}
+	m := next("q", "first", "sent", nil)
+	b.annotate(r, m, amqp.Annotations{"x-step": int64(1), "x-why": "no stock"})
+	m = next("q", "first", int64(1), "no stock")
+	b.annotate(r, m, amqp.Annotations{"x-step": int64(2)})
+	m = next("q", "first", int64(2), "no stock")
+	b.annotate(r, m, amqp.Annotations{"x-step": int64(3)})
+	next("dead", "first", int64(3), "no stock")
+	m = next("q", "second", nil, nil)
+	b.annotate(r, m, amqp.Annotations{"x-why": "late"})
+	m = next("q", "second", nil, "late")
+	b.check(r.AcceptMessage(b.ctx, m))
+	b.check(r.Close(b.ctx))
+	if n := b.annotatedKeys(); n != 0 {
+		t.Errorf("%d ended messages have annotations", n)
+	}
+}
+
+func TestAnnotationsAreBoundedAndGoWithTheirMessages(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	large := strings.Repeat("x", queue.AnnotationsMax*2/3)
+	for _, name := range []string{"purged", "deleted", "kept"} {
+		b.stock(name, 1, nil)
+		r := b.receiverOn(b.session(), name, amqp.ReceiverOptions{Credit: 1})
+		b.annotate(r, b.expectBody(r, 0), amqp.Annotations{"x-a": large})
+		b.annotate(r, b.expectBody(r, 0), amqp.Annotations{"x-b": large})
+		m := b.expectBody(r, 0)
+		if m.Annotations["x-a"] != nil || m.Annotations["x-b"] != large {
+			t.Error("the later annotations have not replaced the earlier ones")
+		}
+		b.annotate(r, m, amqp.Annotations{"x-c": large + large})
+		b.expectDetach(r, wire.InvalidField)
+		b.ready(name, 1)
+	}
+	_, err := b.queues.Purge(b.ctx, "/", "purged", "")
+	b.check(err)
+	_, err = b.queues.Delete(b.ctx, "/", "deleted", "", false, false)
+	b.check(err)
+	_, err = b.queues.NewExpirer().Round(b.ctx)
+	if b.check(err); b.annotatedKeys() != 1 {
+		t.Errorf("%d messages have annotations, want 1", b.annotatedKeys())
+	}
+}

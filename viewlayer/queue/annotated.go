@@ -1,0 +1,113 @@
+package queue
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A requeued message stays where it is in the log, so the annotations that its consumer gives it are
+// kept in a key, and are added at each delivery. The key goes with the message's settlement. The
+// Expirer removes the keys of messages that have ended in another way.
+
+const (
+	annotatedPrefix = "annotated/"
+	// AnnotationsMax bounds the bytes of a requeued message's annotations, which every node holds in
+	// memory.
+	AnnotationsMax = 8 << 10
+	// annotatedAtOnce bounds the keys that one transaction changes.
+	annotatedAtOnce = 512
+)
+
+func annotatedKey(id topic.ID, at Position) string {
+	b := binary.BigEndian.AppendUint32([]byte(ofTopic(annotatedPrefix, id)), uint32(at.Partition))
+	return string(binary.BigEndian.AppendUint64(b, uint64(at.Offset)))
+}
+
+// annotationsAt returns nil for a message without annotations.
+func (q *Queue) annotationsAt(at Position) *message.Table {
+	if raw, ok := q.v.store.Get(annotatedKey(q.t.ID, at)); ok {
+		if t, _, err := message.ParseTable(raw); err == nil {
+			return &t
+		}
+	}
+	return nil
+}
+
+// Annotations returns what consumers have added when they requeued the message, or nil.
+func (d *Delivery) Annotations() *message.Table {
+	if d.Acquired == 0 {
+		return nil
+	}
+	return d.Queue.annotationsAt(Position{int(d.Partition), d.Offset})
+}
+
+// annotate plans the key of a message that is requeued in its place. New annotations replace all
+// earlier ones if both together are too large. The message goes back without them if memory is short.
+func (h *Holder) annotate(q *Queue, at Position, added message.Table) {
+	if added.IsEmpty() || !h.v.store.AllHaveRevision(revision.Annotations) {
+		return
+	}
+	all, err := message.Annotate(q.annotationsAt(at), added)
+	if len(all.Bytes()) > AnnotationsMax {
+		all, err = message.Annotate(nil, added)
+	}
+	key := annotatedKey(q.t.ID, at)
+	if err == nil && h.v.store.Memory().AdmitState(2*(len(key)+len(all.Bytes()))) == nil {
+		h.annotating = append(h.annotating, logstore.Put(key, all.Bytes()))
+	}
+}
+
+// forgetAnnotations plans the removal of the keys of some messages of a claim, which end or move.
+func (h *Holder) forgetAnnotations(c *claim, indexes ...int32) {
+	for _, i := range indexes {
+		if m := &c.held[i]; m.acquired > 0 && len(h.annotating) < annotatedAtOnce {
+			if at := (Position{c.part, m.offset}); c.q.annotationsAt(at) != nil {
+				h.annotating = append(h.annotating, logstore.Remove(annotatedKey(c.q.t.ID, at)))
+			}
+		}
+	}
+}
+
+// removeStrayAnnotations looks at the keys behind those of the last round, and removes the ones whose
+// records are deleted.
+func (e *Expirer) removeStrayAnnotations(ctx context.Context) error {
+	var ops []logstore.Op
+	for range annotatedAtOnce {
+		key, _, _ := e.v.store.Seek(max(e.annotated, annotatedPrefix))
+		if !strings.HasPrefix(key, annotatedPrefix) {
+			e.annotated = ""
+			break
+		}
+		if e.annotated = key + "\x00"; e.v.isStray([]byte(key[len(annotatedPrefix):])) {
+			ops = append(ops, logstore.Remove(key))
+		}
+	}
+	if len(ops) == 0 {
+		return nil
+	}
+	_, err := e.v.store.Commit(ctx, logstore.Txn{Do: ops, Wait: logstore.Relaxed, MakesRoom: true})
+	return err
+}
+
+// isStray reports whether the record is deleted that the end of an annotatedKey names.
+func (v *View) isStray(name []byte) bool {
+	const idSize = len(topic.ID{})
+	if len(name) != idSize+4+8 {
+		return false
+	}
+	t, err := v.topics.FindID(topic.ID(name))
+	if err != nil {
+		return errors.As(err, new(*topic.UnknownIDError))
+	}
+	sh, _ := t.Partition(int32(binary.BigEndian.Uint32(name[idSize:])))
+	offset := int64(binary.BigEndian.Uint64(name[idSize+4:]))
+	live, err := v.store.LiveBetween(sh, offset, offset+1)
+	return err == nil && live == 0
+}
