@@ -46,15 +46,8 @@ func withSetupSpecs(known map[string]string) map[string]string {
 	return known
 }
 
-const wantsRabbitMQ42 = "the client refuses the feature below RabbitMQ 4.2, and Polylog does not serve it"
-
 var rabbitAMQPKnown = withSetupSpecs(map[string]string{
-	"Consumer stream test: SQL filter consumer":                                                           wantsRabbitMQ42,
-	"Consumer stream test: SQL filter consumer combined to other fields":                                  wantsRabbitMQ42,
-	"Consumer direct reply to: Queue address should be the dynamic name containing amq.rabbitmq.reply-to": wantsRabbitMQ42,
-
-	"NewConsumer tests: AMQP NewConsumer should requeue the message to the queue with annotations": "a requeued message does not change",
-	"AMQP publisher : Send a message to a deleted queue should fail":                               "the message is released before its link is detached",
+	"AMQP publisher : Send a message to a deleted queue should fail": "the message is released before its link is detached",
 })
 
 var rabbitAMQPKnownOfPeer = withSetupSpecs(map[string]string{

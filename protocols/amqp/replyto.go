@@ -4,13 +4,14 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
 // replyToName is the pseudo-queue of RabbitMQ's direct reply-to. Consuming from it creates a hidden
 // queue that lives as long as the consumer, and requests carry that queue's name. So a reply is
 // routed like any message, from any node.
-const replyToName = "amq.rabbitmq.reply-to"
+const replyToName = amqpconn.ReplyToName
 
 // replyConsumer is a channel's consumer of direct replies. The zero value is none.
 type replyConsumer struct {

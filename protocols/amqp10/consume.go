@@ -123,6 +123,9 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 	if to.needs = q.RightsToConsume(args); to.browses {
 		to.needs = access.Read
 	}
+	if isReplyQueue(to.l.ownQueue) {
+		to.needs = 0
+	}
 	if err := c.rights().Allow(to.needs, access.Topic(t)); err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ const (
 
 	// Clients choose their behaviour by product and version (docs/decisions/0192-amqp-10-front-end.md).
 	dialectProduct = "RabbitMQ"
-	dialectVersion = "4.1.0"
+	dialectVersion = "4.2.0"
 )
 
 // capabilities are offered to every client.

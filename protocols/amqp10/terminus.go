@@ -47,6 +47,9 @@ func (c *connection) findQueue(a address) error {
 // sourceQueue returns the queue that a receiver reads. A dynamic source gets a queue that ends with
 // the link. The caller checks the right to consume.
 func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err error) {
+	if asksForReplies(src) {
+		return l.declareReplyQueue()
+	}
 	if src.Dynamic {
 		return l.declareOwnQueue(&src.Terminus)
 	}

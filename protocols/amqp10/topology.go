@@ -75,6 +75,9 @@ func (c *connection) manage(method, target string, body amqptype.Value) (reply, 
 	}
 	switch route {
 	case "GET /queues/*":
+		if isReplyQueue(name) {
+			return c.describeReplyQueue(name)
+		}
 		return c.declareQueue(queue.Declaration{Name: name, Passive: true})
 	case "PUT /queues/*":
 		return c.putQueue(name, body)
@@ -166,18 +169,22 @@ func (c *connection) declareQueue(d queue.Declaration) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
+	return c.describeQueue(t, status, about.Type, about.Arguments), nil
+}
+
+func (c *connection) describeQueue(t *topic.Topic, status queue.Status, kind string, arguments message.Table) reply {
 	b, mark := amqptype.Begin(nil)
-	b = appendText(appendText(appendText(b, "name", t.Name), "vhost", t.Namespace), "type", about.Type)
+	b = appendText(appendText(appendText(b, "name", t.Name), "vhost", t.Namespace), "type", kind)
 	b = amqptype.AppendBool(amqptype.AppendString(b, "durable"), t.Durable)
 	b = amqptype.AppendBool(amqptype.AppendString(b, "auto_delete"), t.AutoDelete)
 	b = amqptype.AppendBool(amqptype.AppendString(b, "exclusive"), t.Owner != "")
-	b = about.Arguments.AppendMap(amqptype.AppendString(b, "arguments"))
+	b = arguments.AppendMap(amqptype.AppendString(b, "arguments"))
 	b = amqptype.AppendUlong(amqptype.AppendString(b, "message_count"), uint64(max(status.Ready, 0)))
 	b = amqptype.AppendUint(amqptype.AppendString(b, "consumer_count"), uint32(max(status.Consumers, 0)))
 	// Every node serves every queue. Naming this one keeps the clients from looking for another.
 	b = appendText(b, "leader", c.srv.o.Node)
 	b = amqptype.AppendStrings(amqptype.AppendString(b, "replicas"), []string{validText(c.srv.o.Node)})
-	return reply{statusOK, amqptype.EndMap(b, mark)}, nil
+	return reply{statusOK, amqptype.EndMap(b, mark)}
 }
 
 func (c *connection) deleteQueue(name string) (reply, error) {

@@ -1,0 +1,44 @@
+package amqp10
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// RabbitMQ's direct reply-to is a dynamic source with this capability. As in 0-9-1, it is a hidden
+// queue that needs no right, so a reply is routed like any message, from any node.
+const capabilityVolatile = "rabbitmq:volatile-queue"
+
+func asksForReplies(src *wire.Source) bool {
+	return src.Dynamic && slices.Contains(src.Capabilities, capabilityVolatile)
+}
+
+func isReplyQueue(name string) bool { return strings.HasPrefix(name, amqpconn.ReplyToName+".") }
+
+// declareReplyQueue declares the queue for direct replies, which ends with the link.
+func (l *link) declareReplyQueue() (name string, err error) {
+	c := l.s.c
+	name, c.hasOwn = drawName(amqpconn.ReplyToName+"."), true
+	_, err = c.srv.o.Queues.Declare(c.Waits, queue.Declaration{Namespace: c.vhost, Name: name, Exclusive: true, ServerNamed: true, Owner: c.owner})
+	if err == nil {
+		l.ownQueue = name
+	}
+	return name, err
+}
+
+// describeReplyQueue tells a responder that its requester, of any connection, still waits. It shows
+// nothing of that connection's messages.
+func (c *connection) describeReplyQueue(name string) (reply, error) {
+	_, err := c.srv.o.Queues.Declare(c.Waits, queue.Declaration{Namespace: c.vhost, Name: name, Passive: true})
+	if err != nil && !is[*queue.LockedError](err) {
+		return reply{}, err
+	}
+	t := &topic.Topic{Namespace: c.vhost, Name: name, AutoDelete: true, Owner: c.owner}
+	return c.describeQueue(t, queue.Status{Consumers: 1}, "classic", message.Table{}), nil
+}

@@ -1,0 +1,35 @@
+package amqp10
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/Azure/go-amqp"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+)
+
+func TestDirectRepliesNeedNoRightAndEndWithTheirLink(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.permit("ann", "", "", "")
+	requester, responder := b.begin(b.dialAs("ann")), b.dial()
+	o := amqp.ReceiverOptions{DynamicAddress: true, RequestedSenderSettleMode: amqp.SenderSettleModeSettled.Ptr()}
+	_, err := requester.NewReceiver(b.ctx, "", &o)
+	b.refused(err, wire.UnauthorizedAccess)
+	o.SourceCapabilities = []string{"rabbitmq:volatile-queue"}
+	r, err := requester.NewReceiver(b.ctx, "", &o)
+	if b.check(err); !strings.HasPrefix(r.Address(), "/queues/amq.rabbitmq.reply-to.") {
+		t.Fatalf("the address is %q", r.Address())
+	}
+	m := b.managing(responder, 2)
+	if got := m.ask("GET", r.Address(), nil, "200").(entries); got["consumer_count"] != uint32(1) {
+		t.Errorf("the queue is %v", got)
+	}
+	b.check(b.sender(b.begin(responder), r.Address()).Send(b.ctx, amqp.NewMessage([]byte("answer")), nil))
+	b.expectBody(r, "answer")
+	_, err = b.begin(responder).NewReceiver(b.ctx, r.Address(), nil)
+	b.refused(err, wire.ResourceLocked)
+	b.check(r.Close(b.ctx))
+	m.ask("GET", r.Address(), nil, "404")
+}
