@@ -32,8 +32,8 @@ func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
 	}{
 		{"topics", apiChangesTopics}, {"search", apiSearches}, {"states", apiShowsStates}, {"groups", apiManagesGroups},
 		{"dead letters", apiMendsDeadLetters}, {"delays", apiListsDelayed}, {"routing", apiTriesRoutes},
-		{"MQTT", apiManagesMQTT}, {"rights", apiKeepsToRights}, {"commands", commandsUseTheAPI}, {"users", apiImportsUsers},
-		{"imports", apiImportsTopics}, {"tier", apiOperatesTheBucket},
+		{"MQTT", apiManagesMQTT}, {"rights", apiKeepsToRights}, {"commands", commandsUseTheAPI}, {"disk", apiFreesTheDisk},
+		{"users", apiImportsUsers}, {"imports", apiImportsTopics}, {"tier", apiOperatesTheBucket},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { a := a; a.t = t; step.run(t, a, nodes[0]) }) {
 			return
@@ -354,6 +354,26 @@ func commandsUseTheAPI(t *testing.T, _ apiClient, b *harness.Broker) {
 		loginSays(t, b, c[0], 0, c[1])
 	}
 	loginSays(t, b, "topic list -vhost absent", 1, "no vhost 'absent'")
+}
+
+func apiFreesTheDisk(t *testing.T, a apiClient, b *harness.Broker) {
+	conn, body := dialAMQP(t, b), strings.Repeat("x", 100<<10)
+	declare(t, openChannel(t, conn), "ballast", nil)
+	publishConfirmed(t, conn, "ballast", body, body, body)
+	a.soonSays("GET disk?count=1", `"name":"n1"`, `"name":"n2"`, `"name":"n3"`, `"replicated_log":`,
+		`"topics":[{"vhost":"/","name":"ballast","kind":"queue","ack_policy":"delete","records":3,`)
+	loginSays(t, b, "disk -count 1", 0, "ok ok ok", "dead bytes", "3 / ballast queue delete", "further topics")
+	a.as("watcher").says(200, "GET disk")
+	a.as("app").says(401, "GET disk")
+	a.as("app").says(401, "POST topics/%2F/ballast/purge")
+	a.as("watcher").says(401, "POST topics/%2F/ballast/purge")
+
+	loginSays(t, b, "queue purge ballast", 0, "purged 3 messages")
+	if answer := a.says(200, "POST topics/%2F/ballast/purge", `"purged":0`); strings.Contains(answer, "warnings") {
+		t.Errorf("a purge that frees the disk answers %s", answer)
+	}
+	a.says(200, "POST topics/%2F/orders/purge", "ack.policy=retain keeps purged messages on the disk")
+	a.says(200, "GET topics/%2F/ballast/history", `"step_ms":5000`)
 }
 
 func apiImportsUsers(_ *testing.T, a apiClient, _ *harness.Broker) {

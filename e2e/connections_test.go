@@ -3,9 +3,11 @@ package e2e
 import (
 	"encoding/json"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"testing"
 
 	"github.com/eclipse/paho.golang/paho"
@@ -115,6 +117,49 @@ func TestAnyNodeCountsTheTrafficOfAllAndTellsOfALostMajority(t *testing.T) {
 		return nil
 	})
 
+	await(t, "a past with the deliveries of other nodes", func() error {
+		var past struct {
+			Out []float64 `json:"out_rate"`
+		}
+		text := callAPI(t, n[2].HTTP, "GET polylog/topics/%2F/jobs/history", ``)
+		if json.Unmarshal([]byte(text), &past) == nil && len(past.Out) > 0 && slices.Max(past.Out) > 0 {
+			return nil
+		}
+		// What came before the first sample has no rate, so the deliveries go on.
+		must(t, ch.Publish("", "jobs", false, false, amqp.Publishing{}))
+		return errors.New(text)
+	})
+
+	stuck := openChannel(t, dialAMQP(t, n[0]))
+	declare(t, stuck, "stuck", nil)
+	publishConfirmed(t, dialAMQP(t, n[0]), "stuck", "a")
 	must(t, errors.Join(n[1].Kill(), n[2].Kill()))
-	awaitAPI(t, n[0], "overview", `"kind":"majority"`, "Node n2 is not running", `"failures":0`, `"queues":2`)
+	// The transaction of this get holds the queue, and its connection, until the node is gone.
+	go stuck.Get("stuck", false)
+	defer n[0].Kill()
+	awaitAPI(t, n[0], "overview", `"kind":"majority"`, "Node n2 is not running", `"failures":0`, `"queues":3`)
+	awaitAPI(t, n[0], "queues", "service_unavailable")
+	for path, want := range map[string]string{
+		"queues": `"messages_ready":1`, "polylog/topics": `"ready":1`, "polylog/topics/%2F/stuck": `"ready":1`,
+		"polylog/topics/%2F/stuck/messages": `"body":"a"`, "exchanges": "amq.topic", "schemas/subjects": "[]",
+	} {
+		must(t, expectText(staleAnswer(t, n[0], path), want))
+	}
+	loginSays(t, n[0], "disk", 0, "n1 n2 n3", "ok no answer no answer", "/ stuck queue")
+}
+
+// staleAnswer returns the answer to a GET that allows a stale one. The node must call it stale.
+func staleAnswer(t *testing.T, b *harness.Broker, path string) string {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://guest:guest@"+b.HTTP+"/api/"+path, nil)
+	must(t, err)
+	req.Header.Set("Polylog-Stale", "allow")
+	res, err := http.DefaultClient.Do(req)
+	must(t, err)
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	if err != nil || res.StatusCode != http.StatusOK || res.Header.Get("Polylog-Stale") == "" {
+		t.Fatalf("%s: %d %v %s (%v)", path, res.StatusCode, res.Header, text, err)
+	}
+	return string(text)
 }

@@ -193,7 +193,7 @@ var (
 	// A stalled machine changes which of these fields exist, or what they hold.
 	volatileField = regexp.MustCompile(`^(idle_since|problems|os_pid|ports?|password_hash|polylog_scram_credentials)$|_ms$|rate$|bytes$`)
 	// These routes answer with what they have found in a second, or with a description of all routes.
-	volatileRoute = regexp.MustCompile(`/tail$|/trace|^GET .*/(messages|dead-letters|openapi.json)$|/(delayed|dead-letters)/`)
+	volatileRoute = regexp.MustCompile(`/tail$|/trace|^GET .*/(messages|dead-letters|openapi.json|disk|history)$|/(delayed|dead-letters)/`)
 )
 
 // mask removes the volatile fields. It sets all numbers to 0 if they are counters.

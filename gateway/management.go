@@ -66,7 +66,11 @@ func (g *Gateway) openManagement(ctx context.Context) {
 // serveAPI answers the requests below /api/.
 func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if !g.opened.Load() {
-		api.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "the broker is starting"))
+		text := "the broker is starting"
+		if p := g.opts.peer; p != nil && p.Waiting() != "" { // the page shows this at its login
+			text += ": " + p.Waiting()
+		}
+		api.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "%s", text))
 		return
 	}
 	if strings.HasPrefix(r.URL.Path, confluent.ManagementPrefix) {
@@ -79,7 +83,7 @@ func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 func (g *Gateway) managedCluster() stats.Cluster {
 	self := g.opts.Config.Node
 	c := stats.Cluster{Name: self, Node: self, Self: g.describeSelf, Clients: &g.clients, Problems: g.problems}
-	c.Ready, c.HungDisk, c.IsFull = g.ready, g.hungDisk, g.isFull
+	c.Ready, c.HungDisk, c.IsFull, c.DiskFiles = g.ready, g.hungDisk, g.isFull, g.diskFiles
 	c.CertificateDays = func() map[string]float64 { return g.tlsMetrics().ExpiryDays }
 	if g.node == nil {
 		return c

@@ -134,7 +134,7 @@ func (g *Gateway) problems() []stats.Problem {
 }
 
 func (g *Gateway) findLogProblems(l *problemList) {
-	const makeRoom = "Let consumers catch up, purge or delete what is not needed, lower retention, or enlarge the disk."
+	const makeRoom = "See what fills it with 'polylog disk'. Let consumers catch up, purge or delete what is not needed, lower retention, or enlarge the disk."
 	stats := g.store.Stats()
 	switch room := stats.Room; {
 	case room.Alarm || stats.DiskFull && g.node == nil:
@@ -151,7 +151,7 @@ func (g *Gateway) findLogProblems(l *problemList) {
 		l.add("log", true, fmt.Sprintf("The log takes no more writes: %v.", err), "Check the disk, and start the broker again.")
 	}
 	if err := g.store.Damage(); err != nil {
-		step := "Stop the broker and run 'polylog check -repair', or restore a backup. Check the disk."
+		step := "Stop the broker, copy its data directory, and run 'polylog check -repair', which drops the damaged messages. Check the disk."
 		if g.node != nil {
 			step = "Keep the other nodes running, because this one heals from them. Check its disk."
 		}

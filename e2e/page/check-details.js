@@ -46,18 +46,14 @@ scene('a queue has even cells, names its priorities, and plots its depth', async
   await tab.sees(/in .*out/, tab.card('Rates'))
   const line = tab.card('Depth').locator('polyline').first()
   const heights = async () => (await line.getAttribute('points')).split(' ').map(point => point.split(',')[1])
-  // A load replaces the last sample until a step has passed.
-  await until(
-    'a second sample',
-    async () => {
-      await tab.go('topics', '/', 'ranked')
-      return (await heights()).length > 1
-    },
-    40_000,
-  )
   await take(channel, 'ranked')
   await tab.seesSoon('74 ready 1 held', tab.card('Depth'))
-  equal(new Set(await heights()).size, 2, 'the number of depths in the plot')
+  const past = () => api('GET', ['polylog', 'topics', '/', 'ranked', 'history'])
+  await until('a sample', async () => (await past()).ready.at(-1) === 74, 40_000)
+  await channel.purgeQueue('ranked')
+  await tab.page.reload() // the page forgets its own samples
+  await tab.sees('0 ready 1 held', tab.card('Depth'))
+  equal(new Set(await heights()).size > 1, true, 'whether the plot has the depth from before it was opened')
 })
 
 scene('held messages, lists and the move name a priority as one', async tab => {

@@ -42,7 +42,10 @@ scene('a full disk is named with the next step, refuses a message, and lets a qu
   await stage('disk/fill')
   try {
     await tab.go('')
-    await tab.seesSoon(/The disk is full .* purge or delete/, tab.main.locator('.notice'))
+    await tab.seesSoon(/The disk is full .*'polylog disk'/, tab.main.locator('.notice'))
+    await tab.card('Disk').getByRole('link').click()
+    await tab.sees(/Free .*full.*Topics .*Dead bytes .*Replicated log .*Reserves /, tab.card('Space'))
+    await tab.sees(/ballast \/ queue delete 2 /, tab.card('Largest topics'))
     await tab.go('topics', '/', 'ballast')
     await tab.press('Publish')
     match((await fails(tab.submit('Publish'))).message, /disk/)
@@ -71,13 +74,21 @@ let cluster
 check('the overview says how many failures a cluster can bear', async () => {
   cluster = await (await Tab.open(`http://${await stage('cluster/start')}/`)).logIn()
   await cluster.seesSoon('bears 1 failure')
+  await cluster.sees(/free on n\d, the fullest/, cluster.card('Disk'))
 })
 
 check('the overview tells of a node that a cluster has lost', async () => {
+  await stage('cluster/stop-n3')
+  await cluster.seesSoon(/bears no failure.*n3 down/, cluster.card('Nodes'))
+  await cluster.seesSoon('n3', cluster.main.locator('.notice'))
+})
+
+check('without a majority, the page shows what the node knows, and says so', async () => {
   try {
-    await stage('cluster/stop-n3')
-    await cluster.seesSoon(/bears no failure.*n3 down/, cluster.card('Nodes'))
-    await cluster.seesSoon('n3', cluster.main.locator('.notice'))
+    await stage('cluster/stop-n2')
+    await cluster.go('exchanges')
+    await cluster.seesSoon('what the node last knew', cluster.page.locator('.away'))
+    await cluster.sees('amq.topic')
     equal(cluster.mishaps, [], 'what the browser reported')
   } finally {
     await cluster?.close()

@@ -17,6 +17,7 @@ const lists = [
   'policies',
   'users',
   'vhosts',
+  'disk',
 ]
 const pause = ms => new Promise(resolve => setTimeout(resolve, ms))
 

@@ -44,6 +44,7 @@ func (s *stage) routes() http.Handler {
 			}
 			return s.cluster.Nodes[0].HTTP, nil
 		},
+		"/cluster/stop-n2": func() (any, error) { return nil, s.cluster.Nodes[1].Kill() },
 		"/cluster/stop-n3": func() (any, error) { return nil, s.cluster.Nodes[2].Kill() },
 		"/cluster/close":   func() (any, error) { return nil, s.closeCluster() },
 	} {

@@ -14,7 +14,7 @@ import (
 func queueCommand() Command {
 	return Command{
 		Name:    "queue",
-		Summary: "pause a queue; look at, redrive, replay and drop its messages",
+		Summary: "pause a queue; look at, redrive, replay, drop and purge its messages",
 		Usage:   "polylog queue COMMAND [flags] QUEUE\n\n" + needsSecret,
 		Run: func(ctx context.Context, env Env, args []string) int {
 			return Dispatch(ctx, env, queueCommands(), args)
@@ -56,6 +56,11 @@ func queueCommands() []Command {
 		apiCall{
 			name: "queue drop", arguments: "QUEUE OFFSET", summary: "remove one ready message",
 			about: "Removes a ready message without a dead letter.", flags: partition, print: printLine("the message was dropped"),
+		}.command(),
+		apiCall{
+			name: "queue purge", arguments: "QUEUE", summary: "remove all waiting messages", print: decoded(printPurged),
+			about: "Removes the messages that are ready or wait for a retry, and parked dead letters, without asking.\n" +
+				"Messages that consumers hold stay, and so do those that x-delay holds back.",
 		}.command(),
 		apiCall{
 			name: "queue pause", arguments: "QUEUE", summary: "stop delivering new messages", print: decoded(printPaused),
@@ -102,6 +107,11 @@ func printRedriven(w io.Writer, r *queue.Redriven) error {
 
 func printDropped(w io.Writer, d *struct{ Dropped int64 }) error {
 	_, err := fmt.Fprintln(w, "dropped", counted(d.Dropped, "dead letter"))
+	return err
+}
+
+func printPurged(w io.Writer, p *polylog.Purged) error {
+	_, err := fmt.Fprintln(w, "purged", counted(p.Purged, "message"))
 	return err
 }
 

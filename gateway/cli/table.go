@@ -22,6 +22,7 @@ func commands() []Command {
 		importsCommand(),
 		exportCommand(),
 		clusterCommand(),
+		diskCommand(),
 		checkCommand(),
 		backupCommand(),
 		restoreCommand(),

@@ -28,17 +28,7 @@ func ArgumentsOf(t *topic.Topic) (message.Table, error) { return argumentsOf(t) 
 // Describe returns the state of a queue, also of an exclusive one. It does not count as a use of
 // the queue. The error may be a *GoneError.
 func (v *View) Describe(t *topic.Topic) (d Description, err error) {
-	r, err := rulesOf(t, v.requeue)
-	if err != nil {
-		return d, err
-	}
-	d = Description{Type: "classic", DeliveryLimit: r.limit, Consumers: v.countConsumers(t.ID)}
-	if r.counted {
-		d.Type = "quorum"
-	} else if r.stream || !t.IsQueue() && t.Arguments == nil {
-		d.Type = typeStream
-	}
-	if d.Arguments, err = argumentsOf(t); err != nil {
+	if d, err = v.describeRules(t); err != nil {
 		return d, err
 	}
 	isEmpty := true
@@ -58,6 +48,30 @@ func (v *View) Describe(t *topic.Topic) (d Description, err error) {
 	}
 	d.Delayed = q.Delayed()
 	d.Ready, err = q.countReady(partition.AtHand)
+	return d, err
+}
+
+// DescribeBy is Describe with the counts of a census. It neither writes nor waits for a write.
+func (v *View) DescribeBy(c *Census, t *topic.Topic) (Description, error) {
+	d, err := v.describeRules(t)
+	depth := c.Of(t)
+	d.Ready, d.Delayed, d.Appended = depth.Ready, depth.Delayed, depth.Appended
+	return d, err
+}
+
+// describeRules returns a description without the counts of messages.
+func (v *View) describeRules(t *topic.Topic) (d Description, err error) {
+	r, err := rulesOf(t, v.requeue)
+	if err != nil {
+		return d, err
+	}
+	d = Description{Type: "classic", DeliveryLimit: r.limit, Consumers: v.countConsumers(t.ID)}
+	if r.counted {
+		d.Type = "quorum"
+	} else if r.stream || !t.IsQueue() && t.Arguments == nil {
+		d.Type = typeStream
+	}
+	d.Arguments, err = argumentsOf(t)
 	return d, err
 }
 

@@ -98,6 +98,7 @@ type Call struct {
 	Caller     httpcall.Caller
 	Vhost      string            // of the path; empty if it names none
 	Principal  *access.Principal // the caller in that vhost
+	IsStale    bool              // the node could not catch up; see StaleHeader
 
 	route *Route
 	held  *heldBody // nil unless the request has a body
@@ -124,6 +125,11 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 	rt, err := c.findRoute(w, routes)
 	if err != nil {
 		return err
+	}
+	if !rt.Local { // a script may have made its last call through another node
+		if c.IsStale, err = c.CatchUp(w, c.Request); err != nil {
+			return err
+		}
 	}
 	if err := c.authorize(rt); err != nil {
 		return err
@@ -167,6 +173,11 @@ func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route,
 		return nil, BadRequest("'dry-run' is no parameter of this call")
 	} else if err != nil {
 		return nil, err
+	}
+	if !rt.Local {
+		if err := c.Store.CatchUp(ctx); err != nil {
+			return nil, WithOwnStatus(err)
+		}
 	}
 	if err := c.authorize(rt); err != nil {
 		return nil, WithOwnStatus(err)

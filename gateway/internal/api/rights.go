@@ -11,14 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// authorize catches up with the log, and checks what the route's row asks for.
+// authorize checks what the route's row asks for.
 func (c *Call) authorize(rt *Route) (err error) {
 	c.route = rt
-	if !rt.Local { // a script may have made its last call through another node
-		if err := c.Store.CatchUp(c.Ctx); err != nil {
-			return err
-		}
-	}
 	if c.Caller.Table != nil {
 		err = c.Caller.Table.AllowTag(c.Caller.Identity, rt.Tag)
 	}

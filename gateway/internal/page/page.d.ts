@@ -31,7 +31,7 @@ interface Section {
 interface Frame {
   main: HTMLElement
   mark(open: Section | undefined): void
-  /** Shows why the broker has not answered, or that it has. */
-  report(error: Error | undefined): void
+  /** Shows why the broker has not answered, or why its answer may be out of date. */
+  report(error: Error | undefined, staleness?: string): void
   loggedOut(): void
 }

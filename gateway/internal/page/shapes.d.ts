@@ -23,7 +23,7 @@ declare namespace Api {
   type Node = { name: string; running: boolean; leader?: boolean } & Partial<
     Record<'mem_used' | 'disk_used' | 'disk_free', number>
   >
-  type Series = `${Protocol}_${'in' | 'out'}` | 'backlog' | 'mem_used' | 'disk_used'
+  type Series = `${Protocol}_${'in' | 'out'}` | 'backlog' | 'mem_used' | 'fullest_disk_used'
 
   interface Overview {
     cluster_name: string
@@ -36,9 +36,27 @@ declare namespace Api {
       time?: number
       protocols?: Partial<Record<Protocol, { connections: number; in_details: Rate; out_details: Rate }>>
       nodes?: Node[]
+      fullest_node?: string
       tolerates?: { failures: number; reasons: string[] }
       history?: { step_ms: number; until: number } & Partial<Record<Series, number[]>>
     }
+  }
+
+  type DiskPart = 'topics' | 'dead' | 'replicated_log' | 'reserves' | 'set_aside' | 'other_files' | 'outside'
+  type Disk = {
+    name: string
+    running: boolean
+    full: boolean
+    free_bytes: number
+    free_min_bytes: number
+    bytes?: Record<DiskPart, number>
+  }
+  interface Disks {
+    nodes: Disk[]
+    topics: (Named & { kind: string; ack_policy: string; records: number; bytes: number })[]
+    more_topics: number
+    more_bytes: number
+    warnings?: string[]
   }
 
   // Topics and queues.
@@ -59,6 +77,7 @@ declare namespace Api {
   type ListedTopic = Summary &
     Depths &
     Traffic & { type: string; policy: string; importing: boolean; groups: number; lag: number }
+  type History = Record<'ready' | 'unacknowledged' | 'in_rate' | 'out_rate', number[]>
   type GroupLag = { name: string; members: number; lag: number }
   type Topic = Summary & {
     kafka_name: string

@@ -48,6 +48,8 @@ type Cluster struct {
 	Clients *stream.Registry // of this node
 	// Problems returns what is wrong with this node. It may be nil.
 	Problems func() []Problem
+	// DiskFiles measures this node's data directory. It may be nil.
+	DiskFiles func() *DiskFiles
 	// Ready returns why this node should get no clients, or nil. It may be nil.
 	Ready func() error
 	// HungDisk returns an error while the disk of a single node does not answer. It may be nil.
@@ -96,6 +98,7 @@ type Question struct {
 	Files             bool // count the open files
 	Problems, History bool
 	AccessVersion     bool `json:",omitempty"`
+	DiskFiles         bool `json:",omitempty"`
 
 	List     *ListQuestion     `json:",omitempty"`
 	Close    *CloseQuestion    `json:",omitempty"`
@@ -104,6 +107,8 @@ type Question struct {
 	Account  *topic.ID         `json:",omitempty"`
 	Holders  *holdersQuestion  `json:",omitempty"`
 	Followed *followedQuestion `json:",omitempty"`
+
+	QueueHistory *topic.ID `json:",omitempty"`
 
 	DeleteGroup   *GroupName `json:",omitempty"`
 	DescribeGroup *GroupName `json:",omitempty"`
@@ -130,6 +135,9 @@ type Report struct {
 
 	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
 	Followed      *uint64 `json:",omitempty"` // nil from a release that does not tell
+
+	DiskFiles    *DiskFiles    `json:",omitempty"` // nil from a release that does not tell
+	QueueHistory *QueueHistory `json:",omitempty"` // the same
 
 	Deletion *outcome     `json:",omitempty"` // nil unless the node coordinates the group
 	Group    *coordinated `json:",omitempty"` // the same
@@ -166,6 +174,8 @@ func (st *Stats) Report(q Question) Report {
 		r.Counts = st.Cluster.Clients.Counts(q.Counts.User, q.Counts.Vhost)
 	case q.Account != nil:
 		r.Account = st.ownAccount(*q.Account)
+	case q.QueueHistory != nil:
+		r.QueueHistory = st.samples.rounds.of(*q.QueueHistory)
 	case q.Holders != nil:
 		r.Holders = st.holdersHere(q.Holders)
 	case q.Readings != nil:
@@ -183,6 +193,9 @@ func (st *Stats) describeSelf(q Question, r *Report) {
 	}
 	if q.Problems && st.Cluster.Problems != nil {
 		r.Problems = st.Cluster.Problems()
+	}
+	if q.DiskFiles && st.Cluster.DiskFiles != nil {
+		r.DiskFiles = st.Cluster.DiskFiles()
 	}
 	if q.History {
 		r.History, r.Until = st.samples.copyHistory()

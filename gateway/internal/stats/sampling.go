@@ -21,7 +21,7 @@ const (
 	// and at most sampleStepMax.
 	samplingRest  = 200
 	sampleStepMax = time.Minute
-	// HistoryMax is how many samples of a node are kept for plots.
+	// HistoryMax is how many samples of a node or a queue are kept for plots.
 	HistoryMax = 120
 	// ManyQueues is the number above which totals come from the last sample.
 	ManyQueues = 2000
@@ -45,6 +45,7 @@ type samples struct {
 	queues    meter[topic.ID]
 	exchanges meter[Place]
 	node      meter[string]
+	rounds    queueRounds
 	totals    atomic.Pointer[sampledTotals] // nil before the first round, and after one that failed
 
 	mu      sync.Mutex
@@ -89,6 +90,7 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 	}
 	totals := &sampledTotals{byVhost: map[string]*tally{}, figures: map[string]*reading{}, capacities: map[topic.ID]capacity{}}
 	before := cmp.Or(s.totals.Load(), new(sampledTotals))
+	var points []queuePoint
 	s.queues.sampleAll(began, func(note func(topic.ID, []int64) []float64) {
 		var figures []int64
 		for _, t := range all {
@@ -106,6 +108,9 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 			figures = queueFigures(figures[:0], t, d)
 			rates := note(t.ID, figures)
 			sum.add(TallyOf(t, d, rates))
+			if p := pointOf(t, d, rates); p.weight() > 0 {
+				points = append(points, p)
+			}
 			ofVhost := totals.figures[t.Namespace]
 			for i, value := range figures {
 				ofVhost.Values[i] += value
@@ -117,6 +122,7 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 		totals.all.add(*sum)
 	}
 	s.totals.Store(totals)
+	s.rounds.add(began, points)
 	return min(max(samplingRest*st.Now().Sub(began), SampleStep), sampleStepMax), nil
 }
 

@@ -52,6 +52,19 @@ func (c *Reader) QueueCensus() (_ *queue.Census, err error) {
 	return c.census, err
 }
 
+// Describe returns a topic as a queue. A stale call takes the counts of the census, because an exact
+// count waits for the queue's transactions, which do not end without a majority.
+func (c *Reader) Describe(t *topic.Topic) (queue.Description, error) {
+	if !c.IsStale {
+		return c.Queues.Describe(t)
+	}
+	census, err := c.QueueCensus()
+	if err != nil {
+		return queue.Description{}, err
+	}
+	return c.Queues.DescribeBy(census, t)
+}
+
 // SumQueues sums the queues that the principals may see.
 func (c *Reader) SumQueues(vhosts ...*access.Principal) (sum tally, err error) {
 	sampled := c.Stats.samples.totals.Load()

@@ -94,7 +94,7 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 		return nil, err
 	}
 	if !rt.local {
-		if err := c.Store.CatchUp(c.ctx); err != nil {
+		if _, err := c.CatchUp(w, c.request); err != nil {
 			return nil, err
 		}
 	}

@@ -131,7 +131,7 @@ func (c *call) readyIfLetters(t *topic.Topic) (ready int64, bytesRead int, err e
 			return 0, bytesRead, err
 		}
 		if hasLetters {
-			d, err := c.Queues.Describe(t)
+			d, err := c.Describe(t)
 			return d.Ready, bytesRead, err
 		}
 	}

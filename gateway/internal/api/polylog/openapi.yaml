@@ -134,6 +134,16 @@ paths:
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Offsets"}}}}
         default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/history:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    get:
+      operationId: getHistory
+      summary: Show depths and rates of the last 10 minutes
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/History"}}}}
+        default: {$ref: "#/components/responses/Error"}
   /topics/{vhost}/{topic}/messages:
     parameters:
       - $ref: "#/components/parameters/vhostInPath"
@@ -313,6 +323,16 @@ paths:
         - {name: partition, in: query, schema: {type: integer, format: int64, minimum: 0}, description: Needed if the queue has several.}
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Dropped"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/purge:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: purge
+      summary: Remove all waiting messages
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Purged"}}}}
         default: {$ref: "#/components/responses/Error"}
   /topics/{vhost}/{topic}/pause:
     parameters:
@@ -567,6 +587,15 @@ paths:
       summary: Take that right away
       responses:
         "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /disk:
+    get:
+      operationId: showDisks
+      summary: Show what fills the disks
+      parameters:
+        - {name: count, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 1000, default: 10}, description: Topics to show.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Disks"}}}}
         default: {$ref: "#/components/responses/Error"}
   /tier:
     get:
@@ -1283,6 +1312,62 @@ components:
         held: {type: array, items: {$ref: "#/components/schemas/Holding"}}
         requeued: {type: integer, format: int64}
         delayed: {type: integer, format: int64}
+    Purged:
+      type: object
+      required: [purged]
+      properties:
+        purged: {type: integer, format: int64}
+        warnings: {type: array, items: {type: string}}
+    History:
+      type: object
+      description: The series have one length, and the newest values are the last.
+      required: [step_ms, ready, unacknowledged, in_rate, out_rate]
+      properties:
+        step_ms: {type: integer, format: int64}
+        ready: {type: array, items: {type: number}}
+        unacknowledged: {type: array, items: {type: number}}
+        in_rate: {type: array, items: {type: number}}
+        out_rate: {type: array, items: {type: number}, description: "To AMQP consumers, or to Kafka consumers while the queue is moved."}
+    Disks:
+      type: object
+      required: [nodes, topics, more_topics, more_bytes]
+      properties:
+        nodes: {type: array, items: {$ref: "#/components/schemas/NodeDisk"}, description: The fullest first.}
+        topics: {type: array, items: {$ref: "#/components/schemas/TopicSize"}, description: The largest first.}
+        more_topics: {type: integer, format: int64}
+        more_bytes: {type: integer, format: int64}
+        warnings: {type: array, items: {type: string}}
+    NodeDisk:
+      type: object
+      required: [name, running, full, free_bytes, free_min_bytes]
+      properties:
+        name: {type: string}
+        running: {type: boolean}
+        full: {type: boolean, description: The disk blocks publishers.}
+        free_bytes: {type: integer, format: int64}
+        free_min_bytes: {type: integer, format: int64, description: 0 without a disk alarm.}
+        bytes:
+          type: object
+          required: [size, topics, dead, replicated_log, reserves, set_aside, other_files, outside]
+          properties:
+            size: {type: integer, format: int64, description: Of the file system.}
+            topics: {type: integer, format: int64}
+            dead: {type: integer, format: int64, description: Deleted and not cleaned yet.}
+            replicated_log: {type: integer, format: int64}
+            reserves: {type: integer, format: int64}
+            set_aside: {type: integer, format: int64}
+            other_files: {type: integer, format: int64}
+            outside: {type: integer, format: int64, description: Not in the data directory.}
+    TopicSize:
+      type: object
+      required: [vhost, name, kind, ack_policy, records, bytes]
+      properties:
+        vhost: {type: string}
+        name: {type: string}
+        kind: {type: string}
+        ack_policy: {type: string}
+        records: {type: integer, format: int64}
+        bytes: {type: integer, format: int64, description: Without the records in the bucket.}
     Paused:
       type: object
       required: [queue, paused]

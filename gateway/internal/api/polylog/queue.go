@@ -2,10 +2,14 @@ package polylog
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // queueAction is an action on the queue that the path names.
@@ -42,6 +46,26 @@ func (c *call) pause(q *queue.Queue) (any, error) {
 
 func (c *call) resume(q *queue.Queue) (any, error) {
 	return Paused{Queue: q.Topic().Name}, q.Resume(c.Ctx)
+}
+
+// Purged is the answer to purge.
+type Purged struct {
+	Purged   int64    `json:"purged"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+func (c *call) purge(q *queue.Queue) (any, error) {
+	t := q.Topic()
+	n, err := c.Queues.Purge(c.Ctx, t.Namespace, t.Name, "")
+	if errors.As(err, new(*queue.InUseError)) {
+		return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
+	}
+	p := Purged{Purged: n}
+	if kept := c.records(t); kept > 0 && t.AckPolicy != topic.Delete {
+		p.Warnings = []string{fmt.Sprintf("ack.policy=%s keeps purged messages on the disk, which has %d of this topic; "+
+			"to free it, lower retention.ms or set ack.policy=delete", t.AckPolicy, kept)}
+	}
+	return p, err
 }
 
 // Peeked is the answer to peek.

@@ -1,11 +1,6 @@
 package polylog
 
-import (
-	"errors"
-
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
-)
+import "github.com/polylog-broker/polylog/viewlayer/topic"
 
 // Remote says which part of a topic is in the bucket.
 type Remote struct {
@@ -32,12 +27,7 @@ func (c *call) remoteOf(t *topic.Topic) (*Remote, error) {
 	if !moves && reason == "" && r.Objects == 0 {
 		return nil, nil
 	}
-	for _, sh := range t.Shards {
-		size, err := c.Store.LocalSize(c.Ctx, sh)
-		if err != nil && !errors.As(err, new(*logstore.UnknownShardError)) {
-			return nil, err
-		}
-		r.LocalBytes += size
-	}
-	return r, nil
+	var err error
+	r.LocalBytes, err = c.localBytes(t)
+	return r, err
 }

@@ -25,6 +25,7 @@ func Routes(s *stats.Stats) []api.Route {
 	}
 	return append([]api.Route{
 		{Method: get, Path: "polylog/openapi.json", Tag: anyUser, Serve: with((*call).openAPI), Local: true},
+		{Method: get, Path: "polylog/disk", Tag: access.TagMonitoring, Serve: with(strict(showDisks)), Local: true},
 
 		{Method: get, Path: "polylog/topics", Tag: anyUser, Serve: with((*call).listTopics)},
 		{Method: get, Path: "polylog/topics/{vhost}", Tag: anyUser, Serve: with((*call).listTopics)},
@@ -36,6 +37,7 @@ func Routes(s *stats.Stats) []api.Route {
 		{Method: del, Path: topicPath + "/bindings", Tag: anyUser, Needs: api.On("topic", access.Bind), Serve: with(onTopic(unbind))},
 		{Method: get, Path: topicPath + "/settings", Tag: anyUser, Needs: api.On("topic", access.DescribeConfigs), Serve: with(onTopic(plain((*call).showSettings)))},
 		{Method: get, Path: topicPath + "/offsets", Tag: anyUser, Needs: api.On("topic", access.Describe), Serve: with(onTopic(showOffsets))},
+		{Method: get, Path: topicPath + "/history", Tag: anyUser, Needs: api.On("topic", access.Describe), Serve: with(onTopic(plain((*call).showHistory)))},
 
 		{Method: get, Path: topicPath + "/messages", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onMessages(search))},
 		{Method: get, Path: topicPath + "/messages/{partition}/{offset}", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onMessages(showMessage))},
@@ -50,6 +52,7 @@ func Routes(s *stats.Stats) []api.Route {
 		{Method: post, Path: topicPath + "/redrive", Tag: anyUser, Needs: api.On("topic", access.Consume), Serve: with(onQueue(redrive)), Long: true},
 		{Method: post, Path: topicPath + "/replay", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(onQueue(onOneMessage("replayed", (*queue.Queue).Replay)))},
 		{Method: post, Path: topicPath + "/drop", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(onQueue(onOneMessage("dropped", (*queue.Queue).Drop)))},
+		{Method: post, Path: topicPath + "/purge", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(onQueue(plain((*call).purge))), Long: true},
 		{Method: post, Path: topicPath + "/pause", Tag: anyUser, Needs: api.On("topic", access.Alter), Serve: with(onQueue(plain((*call).pause)))},
 		{Method: post, Path: topicPath + "/resume", Tag: anyUser, Needs: api.On("topic", access.Alter), Serve: with(onQueue(plain((*call).resume)))},
 		{Method: post, Path: topicPath + "/move", Tag: anyUser, Needs: api.On("topic", access.Take|access.Alter), Serve: with(onQueue(move)), Long: true, DryRun: true},

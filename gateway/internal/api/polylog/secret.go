@@ -21,6 +21,7 @@ var Commands = map[string]string{
 	"/queue/drop-letters": "DELETE topics/{vhost}/{queue}/dead-letters",
 	"/queue/replay":       "POST topics/{vhost}/{queue}/replay",
 	"/queue/drop":         "POST topics/{vhost}/{queue}/drop",
+	"/queue/purge":        "POST topics/{vhost}/{queue}/purge",
 	"/queue/pause":        "POST topics/{vhost}/{queue}/pause",
 	"/queue/resume":       "POST topics/{vhost}/{queue}/resume",
 	"/queue/move":         "POST topics/{vhost}/{queue}/move",
@@ -59,7 +60,7 @@ func Perform(ctx context.Context, s *stats.Stats, caller httpcall.Caller, comman
 	routePath, isQueue := "polylog/"+strings.Replace(pattern, "{queue}", "{topic}", 1), strings.HasPrefix(command, "/queue/")
 	i := slices.IndexFunc(commandRoutes, func(rt api.Route) bool { return rt.Method == method && rt.Path == routePath })
 	if i < 0 && isQueue {
-		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, drop-letters, pause, resume and move")
+		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, drop-letters, purge, pause, resume and move")
 	} else if i < 0 {
 		return nil, httpcall.Refuse(http.StatusNotFound, "there is no such call")
 	}

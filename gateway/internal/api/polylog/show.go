@@ -146,6 +146,8 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 	return s, err
 }
 
+func (c *call) showHistory(t *topic.Topic) (any, error) { return c.HistoryOf(t), nil }
+
 // Setting is one that the call set can change.
 type Setting struct {
 	Name      string `json:"name"`
@@ -180,6 +182,11 @@ func (c *call) queueOf(t *topic.Topic) (*Queue, error) {
 	s := &Queue{
 		Unacknowledged: unsettled.Unacknowledged(), Delayed: unsettled.Delayed, Consumers: q.Consumers(),
 		Paused: c.Queues.IsPaused(t), MovedTo: t.MovedTo,
+	}
+	if c.IsStale {
+		d, err := c.Describe(t)
+		s.Ready = d.Ready
+		return s, err
 	}
 	s.Ready, err = q.Ready()
 	return s, err

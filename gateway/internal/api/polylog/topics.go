@@ -71,7 +71,7 @@ func largest(lags []int64) int64 {
 }
 
 func (c *call) describeTopic(t *topic.Topic, census *queue.Census, s Topic, lags []int64) (object, error) {
-	d, err := c.Queues.Describe(t)
+	d, err := c.Describe(t)
 	if err != nil {
 		return nil, err
 	}

@@ -58,6 +58,7 @@ func (c *call) overview() (any, error) {
 	totals["channels"] = nodes.counts["channel_created"] - nodes.counts["channel_closed"]
 	o["listeners"], o["message_stats"], o["churn_rates"] = nodes.listeners, nodes.describe("", messageNames...), nodes.describe("", churnNames...)
 	own["protocols"], own["nodes"] = nodes.describeProtocols(), nodes.summaries
+	own["fullest_node"] = slices.MinFunc(reports, stats.CompareRoom).Name
 	own["time"] = c.Now().UnixMilli() // the page compares it with the browser's
 	var tolerance *stats.Tolerance
 	if c.Stats.Cluster.Tolerates != nil {
@@ -139,6 +140,7 @@ func (s nodeSums) describeProtocols() object {
 func sumHistories(reports []stats.Report) object {
 	o := object{"step_ms": stats.SampleStep.Milliseconds(), "until": reports[0].Until.UnixMilli()}
 	sums := map[string][]float64{}
+	fullest := slices.Clone(slices.MinFunc(reports, stats.CompareRoom).History["disk_used"]) // summing changes it
 	for i, r := range reports {
 		for name, series := range r.History {
 			if name == "backlog" && i > 0 {
@@ -154,6 +156,7 @@ func sumHistories(reports []stats.Report) object {
 			sums[name] = sum
 		}
 	}
+	sums["fullest_disk_used"] = api.OrEmpty(fullest)
 	for name, series := range sums {
 		for i := range series {
 			series[i] = stats.RoundRate(series[i])

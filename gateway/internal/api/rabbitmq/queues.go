@@ -19,7 +19,7 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := c.Queues.Describe(t)
+	d, err := c.Describe(t)
 	if err != nil {
 		return nil, err
 	}

@@ -62,6 +62,9 @@ export function path(texts, ...names) {
   return String.raw(texts, ...names.map(encodeURIComponent))
 }
 
+/** Why and when the node has last answered without having caught up with its cluster. */
+export const stale = { reason: '', at: -Infinity }
+
 /**
  * @param {string} url
  * @param {RequestInit} request
@@ -75,6 +78,8 @@ async function call(url, request) {
     throw new Unreachable()
   }
   if (response.status === 502 || response.status === 504) throw new Unreachable() // says a proxy
+  const staleness = response.headers.get('Polylog-Stale')
+  if (staleness) Object.assign(stale, { reason: staleness, at: performance.now() })
   const isJSON = text !== '' && jsonType.test(response.headers.get('Content-Type') ?? '')
   const body = isJSON ? JSON.parse(text, keepLargeNumbers) : undefined
   const reason = body?.reason ?? body?.message
@@ -101,7 +106,10 @@ function keepLargeNumbers(_name, value, context) {
  * @returns {Promise<any>} the caller names the shape, from shapes.d.ts
  */
 export const get = (resource, query = {}) =>
-  call(`api/${resource}${queryText(query)}`, { signal: AbortSignal.timeout(readTimeout) })
+  call(`api/${resource}${queryText(query)}`, {
+    signal: AbortSignal.timeout(readTimeout),
+    headers: { 'Polylog-Stale': 'allow' },
+  })
 
 /**
  * @param {'PUT' | 'POST' | 'PATCH' | 'DELETE'} method

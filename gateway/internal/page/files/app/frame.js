@@ -52,13 +52,15 @@ export function showFrame(sections) {
         link.ariaCurrent = offered[i] === section ? 'page' : null
       })
     },
-    report(error) {
+    report(error, staleness) {
       main.classList.toggle('stale', Boolean(error))
       if (!error) answered = Date.now()
       const what = error instanceof Unreachable ? error.message : `The broker cannot answer: ${error?.message}.`
-      const text = h('p', h('strong', what), ` Its last answer came at ${clock(answered)}. The page keeps trying.`)
+      const text = error
+        ? h('p', h('strong', what), ` Its last answer came at ${clock(answered)}. The page keeps trying.`)
+        : h('p', h('strong', 'This is what the node last knew, and it may be out of date'), `: ${staleness}.`)
       // A screen reader would read an equal notice out again.
-      if (!error) notice.replaceChildren()
+      if (!error && !staleness) notice.replaceChildren()
       else if (!notice.firstChild?.isEqualNode(text)) notice.replaceChildren(text, button('Try now', reload))
     },
   }

@@ -14,7 +14,7 @@ export const user = {
 export async function loadUser() {
   const { name, tags } = await get('whoami')
   /** @type {{name: string}[]} */
-  const vhosts = await get('vhosts', { columns: 'name' }).catch(() => []) // fails without a majority
+  const vhosts = await get('vhosts', { columns: 'name' }).catch(() => []) // the overview says why
   Object.assign(user, { name, tags, vhosts: vhosts.map(v => v.name) })
 }
 

@@ -1,7 +1,7 @@
 // Keeps the view of the open address loaded and drawn.
 
 import { empty, heading } from '../parts/blocks.js'
-import { get, Refusal, Unreachable } from './api.js'
+import { get, Refusal, stale, Unreachable } from './api.js'
 import { h } from './dom.js'
 import { patch } from './patch.js'
 
@@ -74,12 +74,13 @@ export class Visit {
     if (outcome instanceof LoginEnded) return this.frame.loggedOut()
     // The last figures stay while the broker cannot answer.
     const isPassing = outcome instanceof Unreachable || (outcome instanceof Refusal && outcome.status >= 500)
-    this.frame.report(isPassing ? outcome : undefined)
+    const isStale = stale.at > began
+    this.frame.report(isPassing ? outcome : undefined, isStale ? stale.reason : undefined)
     if (!failed) this.#draw = outcome
     else if (!isPassing || !this.#draw) this.#draw = () => failure(outcome)
     this.redraw()
 
-    const wait = failed ? 0 : Math.min((performance.now() - began) * pause.costFactor, pause.most)
+    const wait = failed || isStale ? 0 : Math.min((performance.now() - began) * pause.costFactor, pause.most)
     this.#timer = setTimeout(() => document.hidden || this.load(), Math.max(wait, pause.least))
   }
 

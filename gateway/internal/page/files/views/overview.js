@@ -3,7 +3,7 @@
 import { address } from '../app/address.js'
 import { get } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { bytes, count, number, rate, short } from '../app/format.js'
+import { bytes, count, number, rate, short, sum } from '../app/format.js'
 import { badge, card, figures, heading, notice, topicLink } from '../parts/blocks.js'
 import { icon } from '../parts/icons.js'
 import { plot } from '../parts/plot.js'
@@ -93,10 +93,11 @@ function problem(p) {
 }
 
 /** @param {Api.Overview['polylog']} figures */
-function plots({ protocols = {}, history, backlog = 0, nodes = [] }) {
+function plots({ protocols = {}, history, backlog = 0, nodes = [], fullest_node }) {
   const time = history ?? { step_ms: 5000, until: Date.now() }
-  const total = (/** @type {'mem_used' | 'disk_used' | 'disk_free'} */ name) =>
-    nodes.reduce((n, node) => n + (node[name] ?? 0), 0)
+  const fullest = nodes.find(n => n.name === fullest_node)
+  const room = `${bytes(fullest?.disk_free ?? 0)} free${nodes.length > 1 ? ` on ${fullest_node}, the fullest` : ''}`
+  const memory = sum(nodes, n => n.mem_used ?? 0)
   const traffic = /** @type {const} */ ([
     ['amqp', 'AMQP'],
     ['kafka', 'Kafka'],
@@ -110,9 +111,9 @@ function plots({ protocols = {}, history, backlog = 0, nodes = [] }) {
     ]
     return plot({ title, tone: name, series, write: rate, time, note: count(p.connections, 'client') })
   })
-  const used = (/** @type {'mem_used' | 'disk_used'} */ name) => ({
+  const used = (/** @type {Api.Series} */ name, now = 0) => ({
     tone: 'settled',
-    series: [{ name: 'used', values: history?.[name], now: total(name) }],
+    series: [{ name: 'used', values: history?.[name], now }],
     write: bytes,
     base: 2,
     time,
@@ -127,8 +128,12 @@ function plots({ protocols = {}, history, backlog = 0, nodes = [] }) {
       write: short,
       time,
     }),
-    plot({ title: 'Memory', ...used('mem_used'), note: nodes.length > 1 && 'all nodes' }),
-    plot({ title: 'Disk', ...used('disk_used'), note: `${bytes(total('disk_free'))} free` }),
+    plot({ title: 'Memory', ...used('mem_used', memory), note: nodes.length > 1 && 'all nodes' }),
+    plot({
+      title: 'Disk',
+      ...used('fullest_disk_used', fullest?.disk_used),
+      note: h('a', { href: address(['disk']) }, room),
+    }),
   )
 }
 

@@ -1,6 +1,7 @@
 // The navigation, and which view each address has.
 
 import { connectionsView, connectionView } from './clients.js'
+import { diskView } from './disk.js'
 import { exchangeView } from './exchange.js'
 import { exchangesView } from './exchanges.js'
 import { deadLettersView, delayedView, retryingView } from './failed.js'
@@ -21,7 +22,7 @@ import { vhostsView } from './vhosts.js'
 
 /** A `*` in an address stands for a name, which the view reads from its visit. @type {Section[]} */
 export const sections = [
-  { title: 'Overview', icon: 'pulse', views: { '': overviewView } },
+  { title: 'Overview', icon: 'pulse', views: { '': overviewView, disk: diskView } },
   {
     title: 'Topics',
     icon: 'log',

@@ -44,7 +44,7 @@ export async function topicView({ parts: [, vhost, name], query }) {
   const history =
     taken &&
     stats &&
-    record(t, { ready: taken.ready, held: taken.unacknowledged, in: rates.in ?? 0, out: rates.out ?? 0 })
+    (await record(t, { ready: taken.ready, held: taken.unacknowledged, in: rates.in ?? 0, out: rates.out ?? 0 }))
   return () => [
     topicHead(t, ''),
     notices(t),

@@ -1,0 +1,70 @@
+package gateway
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+	"syscall"
+
+	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// measuredFilesMax bounds the time of a measurement if the data directory holds a foreign tree.
+const measuredFilesMax = 200_000
+
+func (g *Gateway) diskFiles() *stats.DiskFiles {
+	c, log := g.opts.Config, g.store.Stats()
+	f := measureDirectory(c.Data)
+	f.Size, _ = vfs.DiskSize(c.Data) // 0 stands for unknown
+	f.Written, f.SealedLive, f.OpenMax = log.CopyBytes-log.CheckpointBytes, log.LiveBytes, c.Storage.SegmentBytes
+	f.IsFull = log.DiskFull && g.node == nil // in a cluster, it may be another node's disk
+	return f
+}
+
+// measureDirectory sums the disk space of the files, by the names that docs/log-format.md gives.
+func measureDirectory(dir string) *stats.DiskFiles {
+	f, linked, files := new(stats.DiskFiles), map[uint64]bool{}, 0
+	// A file that goes away meanwhile takes no space, so errors are passed over. The walk comes to
+	// the segments first, so a segment counts as one although the replicated log has a link to it.
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if files++; files > measuredFilesMax {
+			return fs.SkipAll
+		}
+		if err != nil || !entry.Type().IsRegular() {
+			return nil
+		}
+		info, err := entry.Info()
+		if err != nil {
+			return nil
+		}
+		stat := info.Sys().(*syscall.Stat_t)
+		if stat.Nlink > 1 {
+			if linked[stat.Ino] {
+				return nil
+			}
+			linked[stat.Ino] = true
+		}
+		*partOf(f, name) += stat.Blocks * 512
+		return nil
+	})
+	return f
+}
+
+// partOf returns the sum to which a file belongs. Its name is relative to the data directory.
+func partOf(f *stats.DiskFiles, name string) *int64 {
+	top, _, isNested := strings.Cut(name, "/")
+	switch order := cluster.OrderDir(""); {
+	case strings.HasPrefix(top, "aside-"):
+		return &f.SetAside
+	case name == "reserve" || name == "reserve-cleaning" || name == path.Join(order, "reserve"):
+		return &f.Reserves
+	case top == order:
+		return &f.Replicated
+	case !isNested && (path.Ext(name) == ".seg" || path.Ext(name) == ".spare"):
+		return &f.Segments
+	}
+	return &f.Other
+}

@@ -1,0 +1,36 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+)
+
+// StaleHeader with the value "allow" lets a GET be answered by a node that cannot catch up with its
+// cluster. Such an answer has the header too, with the reason.
+const StaleHeader = "Polylog-Stale"
+
+// staleAfter bounds the wait of such a GET. A node needs far longer to know that it has no majority.
+const staleAfter = 2 * time.Second
+
+// CatchUp waits until the node has all changes that were confirmed before a request, unless the
+// request allows a stale answer and that wait fails.
+func (b *Broker) CatchUp(w http.ResponseWriter, r *http.Request) (isStale bool, err error) {
+	if r.Method != http.MethodGet || r.Header.Get(StaleHeader) != "allow" {
+		return false, b.Store.CatchUp(r.Context())
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), staleAfter)
+	defer cancel()
+	if b.Store.CatchUp(ctx) == nil {
+		return false, nil
+	}
+	reason := b.Store.Available()
+	if reason == nil {
+		reason = errors.New("the cluster does not answer this node in time")
+	}
+	w.Header().Set(StaleHeader, printable.Line(reason.Error()))
+	return true, r.Context().Err()
+}

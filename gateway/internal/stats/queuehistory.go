@@ -1,0 +1,124 @@
+package stats
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// historyQueues is how many queues a round of sampling keeps for plots. That bounds the history
+// of all queues at 4 MB.
+const historyQueues = 1000
+
+// QueueHistory is a queue's past. The series have one length, and their last values are the newest.
+type QueueHistory struct {
+	StepMillis     int64     `json:"step_ms"`
+	Ready          []float64 `json:"ready"`
+	Unacknowledged []float64 `json:"unacknowledged"`
+	In             []float64 `json:"in_rate"`
+	Out            []float64 `json:"out_rate"`
+}
+
+// queuePoint is a queue in one round. Only out differs between the nodes.
+type queuePoint struct {
+	id                             topic.ID
+	ready, unacknowledged, in, out float32
+}
+
+func pointOf(t *topic.Topic, d queue.Depth, rates []float64) queuePoint {
+	out := entry(rates, FigureCounts+int(topic.Fetched))
+	if t.MovedTo == "" {
+		out = 0
+		for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck} {
+			out += entry(rates, FigureCounts+int(e))
+		}
+	}
+	return queuePoint{t.ID, float32(d.Ready), float32(d.Unacknowledged), float32(entry(rates, FigureAppended)), float32(out)}
+}
+
+// weight is the number of messages that the queue has had or moved within a step.
+func (p queuePoint) weight() float32 {
+	return p.ready + p.unacknowledged + (p.in+p.out)*float32(SampleStep.Seconds())
+}
+
+// queueRound has the queues of one round that were not empty and idle.
+type queueRound struct {
+	at     time.Time
+	points []queuePoint
+	isCut  bool // the lightest queues are left out, so nothing is known of a queue without a point
+}
+
+// queueRounds holds the last HistoryMax rounds, the oldest first. Any goroutine may use it.
+type queueRounds struct {
+	mu  sync.Mutex
+	all []queueRound
+}
+
+func (h *queueRounds) add(at time.Time, points []queuePoint) {
+	isCut := len(points) > historyQueues
+	if isCut {
+		slices.SortFunc(points, func(a, b queuePoint) int { return cmp.Compare(b.weight(), a.weight()) })
+		points = points[:historyQueues]
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.all = append(slices.Delete(h.all, 0, max(len(h.all)+1-HistoryMax, 0)), queueRound{at, slices.Clone(points), isCut})
+}
+
+// of returns a queue's past, back to the first round that knows nothing of it. With many queues the
+// rounds are further apart than a step, and a round then fills the steps since the one before.
+func (h *queueRounds) of(id topic.ID) *QueueHistory {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	var points []queuePoint // the newest first
+	for i, r := range slices.Backward(h.all) {
+		p := queuePoint{}
+		if at := slices.IndexFunc(r.points, func(p queuePoint) bool { return p.id == id }); at >= 0 {
+			p = r.points[at]
+		} else if r.isCut {
+			break
+		}
+		steps := len(points) + 1
+		if i > 0 {
+			steps = int(h.all[len(h.all)-1].at.Sub(h.all[i-1].at).Round(SampleStep) / SampleStep)
+		}
+		for len(points) < min(steps, HistoryMax) {
+			points = append(points, p)
+		}
+	}
+	series := func(value func(queuePoint) float32) []float64 {
+		values := make([]float64, 0, len(points))
+		for _, p := range slices.Backward(points) {
+			values = append(values, RoundRate(float64(value(p))))
+		}
+		return values
+	}
+	return &QueueHistory{
+		StepMillis:     SampleStep.Milliseconds(),
+		Ready:          series(func(p queuePoint) float32 { return p.ready }),
+		Unacknowledged: series(func(p queuePoint) float32 { return p.unacknowledged }),
+		In:             series(func(p queuePoint) float32 { return p.in }),
+		Out:            series(func(p queuePoint) float32 { return p.out }),
+	}
+}
+
+// HistoryOf returns a queue's past, with the deliveries of all nodes. It aligns the nodes' series
+// at their ends, so their clocks do not matter.
+func (c *Reader) HistoryOf(t *topic.Topic) *QueueHistory {
+	reports := c.Ask(Question{QueueHistory: &t.ID})
+	own := reports[0].QueueHistory
+	for _, r := range reports[1:] {
+		if r.QueueHistory == nil {
+			continue
+		}
+		for back, out := 1, r.QueueHistory.Out; back <= min(len(out), len(own.Out)); back++ {
+			at := len(own.Out) - back
+			own.Out[at] = RoundRate(own.Out[at] + out[len(out)-back])
+		}
+	}
+	return own
+}
