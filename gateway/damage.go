@@ -17,7 +17,7 @@ func (g *Gateway) healthOrDamage() error {
 		return err
 	}
 	if err := g.store.Damage(); err != nil {
-		return fmt.Errorf("the log is damaged: %w; stop the broker and run 'polylog check -repair', or restore a backup", err)
+		return fmt.Errorf("the log is damaged: %w; stop the broker, copy its data directory and run 'polylog check -repair', or restore a backup", err)
 	}
 	return nil
 }

@@ -76,6 +76,8 @@ serviceMonitor:
   labels: {}
 prometheusRule:
   enabled: false
+  # The URL of your copy of the folder docs, for the runbook_url of each alert.
+  manualURL: ""
   labels: {}
 
 networkPolicy:

@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -92,20 +93,78 @@ func TestBoardAndAlertsUseServedMetrics(t *testing.T) {
 
 func TestEveryKindOfProblemHasOneAlert(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../deploy/prometheus-alerts.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := readShipped(t, "deploy/prometheus-alerts.yaml")
 	var withOwn []string
 	for _, k := range problem.All() {
 		if k.Alert == "" {
 			continue
 		}
-		if withOwn = append(withOwn, k.Name); !strings.Contains(string(text), "alert: "+k.Alert+"\n") {
+		if withOwn = append(withOwn, k.Name); !strings.Contains(text, "alert: "+k.Alert+"\n") {
 			t.Errorf("the kind %s names the alert %s, which does not exist", k.Name, k.Alert)
 		}
 	}
-	if want := `expr: polylog_problems_by_kind{kind!~"` + strings.Join(withOwn, "|") + `"} > 0`; !strings.Contains(string(text), want) {
+	if want := `expr: polylog_problems_by_kind{kind!~"` + strings.Join(withOwn, "|") + `"} > 0`; !strings.Contains(text, want) {
 		t.Errorf("%s must have %s", problem.GeneralAlert, want)
+	}
+}
+
+// readShipped returns a file below the root of the repository.
+func readShipped(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("../..", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func TestEachAlertLeadsToItsSectionOfTheManual(t *testing.T) {
+	t.Parallel()
+	var file struct {
+		Groups []struct {
+			Rules []struct {
+				Alert       string
+				Annotations map[string]string
+			}
+		}
+	}
+	if err := yaml.Unmarshal([]byte(readShipped(t, "deploy/prometheus-alerts.yaml")), &file); err != nil {
+		t.Fatal(err)
+	}
+	sections := map[string]bool{}
+	for _, m := range regexp.MustCompile(`(?m)^### (Polylog\w+)\n\n[^#]`).FindAllStringSubmatch(readShipped(t, "docs/troubleshooting.md"), -1) {
+		sections[m[1]] = true
+	}
+	for _, g := range file.Groups {
+		for _, r := range g.Rules {
+			want := "file:///usr/share/doc/polylog/docs/troubleshooting.md#" + strings.ToLower(r.Alert)
+			if r.Annotations["runbook_url"] != want {
+				t.Errorf("%s needs the annotation runbook_url: %s", r.Alert, want)
+			}
+			if !sections[r.Alert] {
+				t.Errorf("docs/troubleshooting.md has no section for %s", r.Alert)
+			}
+			delete(sections, r.Alert)
+		}
+	}
+	for name := range sections {
+		t.Errorf("docs/troubleshooting.md has a section for %s, which is no alert", name)
+	}
+}
+
+func TestWhatTheManualSaysToAlertOnHasAnAlert(t *testing.T) {
+	t.Parallel()
+	alerts, advice := readShipped(t, "deploy/prometheus-alerts.yaml"), regexp.MustCompile(`(?i)\balert\s+on\s[^.]*`)
+	pages, err := filepath.Glob("../../docs/*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("the pages are %q, %v", pages, err)
+	}
+	for _, page := range pages {
+		sentences := advice.FindAllString(readShipped(t, "docs/"+filepath.Base(page)), -1)
+		for _, name := range metricName.FindAllString(strings.Join(sentences, " "), -1) {
+			if !strings.Contains(alerts, name) {
+				t.Errorf("%s says to alert on %s, and no alert does", page, name)
+			}
+		}
 	}
 }

@@ -37,5 +37,7 @@ kind: PrometheusRule
 metadata:
   name: {{ $name }}
   labels: {{- merge (dict) .Values.prometheusRule.labels (include "polylog.labels" . | fromYaml) | toYaml | nindent 4 }}
-spec: {{- .Files.Get "prometheus-alerts.yaml" | fromYaml | toYaml | nindent 2 }}
+{{- $installed := "file:///usr/share/doc/polylog/docs" }}
+{{- $manual := .Values.prometheusRule.manualURL | default $installed | trimSuffix "/" }}
+spec: {{- .Files.Get "prometheus-alerts.yaml" | replace $installed $manual | fromYaml | toYaml | nindent 2 }}
 {{- end }}

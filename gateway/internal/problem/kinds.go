@@ -23,17 +23,17 @@ var kinds = []Kind{
 		Step: "Put it right on one node at a time, and check with 'polylog cluster status'.",
 	},
 	{
-		Name: "disk", Alert: "PolylogDiskFull", Manual: "operating.md#when-the-disk-fills",
+		Name: "disk", Alert: "PolylogDiskFull", Manual: "troubleshooting.md#polylogdiskfull",
 		Says: "The disk is full, or nearly so.",
-		Step: "Let consumers catch up, delete what is not needed, lower retention, or enlarge the disk.",
+		Step: "See what fills it with 'polylog disk'. Let consumers catch up, delete what is not needed, lower retention, or enlarge the disk.",
 	},
 	{
-		Name: "log", Alert: "PolylogNodeDown", Manual: "operating.md#when-the-disk-hangs-or-fails",
+		Name: "log", Alert: "PolylogNodeDown", Manual: "troubleshooting.md#polylognodedown",
 		Says: "The disk hangs, or has refused a write.",
 		Step: "Check the disk.",
 	},
 	{
-		Name: "damage", Alert: "PolylogLogDamaged", Manual: "operating.md#when-the-log-is-damaged",
+		Name: "damage", Alert: "PolylogLogDamaged", Manual: "troubleshooting.md#polyloglogdamaged",
 		Says: "The log is damaged.",
 		Step: "Check the disk. A member of a cluster heals; a single node needs a repair or a backup.",
 	},
