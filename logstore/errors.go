@@ -102,7 +102,11 @@ func (e *CorruptError) Error() string {
 type UnknownOutcomeError struct{ Err error }
 
 func (e *UnknownOutcomeError) Error() string {
-	return "stopped waiting, the transaction may still take effect: " + e.Err.Error()
+	why := e.Err
+	if unavailable, is := errors.AsType[*UnavailableError](why); is {
+		why = unavailable.Err // its own words would say that nothing was changed
+	}
+	return "stopped waiting, the transaction may still take effect: " + why.Error()
 }
 func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
 

@@ -42,3 +42,10 @@ func TestErrorsSayWhatHappenedAndWhatToDo(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnknownOutcomeDoesNotSayThatNothingWasChanged(t *testing.T) {
+	err := &UnknownOutcomeError{&UnavailableError{errors.New("no majority")}}
+	if got, want := err.Error(), "stopped waiting, the transaction may still take effect: no majority"; got != want {
+		t.Errorf("the error says %q, want %q", got, want)
+	}
+}

@@ -11,8 +11,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/api"
@@ -74,7 +76,12 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 	if err := c.trust(); err != nil {
 		return nil, err
 	}
-	res, err := c.client.Do(req)
+	var sent atomic.Bool
+	trace := &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}
+	res, err := c.client.Do(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
+	if err != nil && sent.Load() && req.Method != http.MethodGet {
+		return nil, fmt.Errorf("the node at %s has not answered, so the request may still take effect: %w", req.URL.Host, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("asking the node at %s: %w; is it running, and is that its http.listen?", req.URL.Host, err)
 	}

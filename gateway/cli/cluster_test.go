@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -15,5 +17,21 @@ func TestTheStatusSaysWhetherTheOrderHasALeader(t *testing.T) {
 		if err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("the status is %q, with the error %v", out.String(), err)
 		}
+	}
+}
+
+func TestAChangeWithoutAnAnswerMayStillTakeEffect(t *testing.T) {
+	t.Parallel()
+	node := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	mayTakeEffect := func(args ...string) bool {
+		var out strings.Builder
+		env := Env{Stdout: &out, Stderr: &out}
+		if Dispatch(t.Context(), env, clusterCommands(), append(args, "-http", node.Listener.Addr().String())) != ExitFailed {
+			t.Errorf("%q has not failed: %s", args, out.String())
+		}
+		return strings.Contains(out.String(), "may still take effect")
+	}
+	if !mayTakeEffect("remove", "n2") || mayTakeEffect("status") {
+		t.Error("a request without an answer is described wrongly")
 	}
 }
