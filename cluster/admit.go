@@ -32,7 +32,7 @@ func (p *Peer) admit() (err error) {
 	}
 	for _, g := range others {
 		if err := g.objection(o, p.home); err != nil {
-			return err
+			return p.noteReplaced(err)
 		}
 	}
 	if !p.mayDropDamaged(others) && p.home.server != "" && !lostItsVote(p.home.server, others) {
@@ -49,6 +49,9 @@ func (p *Peer) admit() (err error) {
 // objection returns why a process with these options and this directory must not join the process
 // that sent the greeting.
 func (g *greeting) objection(o *Options, h home) error {
+	if err := g.dismissal(o, h); err != nil {
+		return err
+	}
 	switch {
 	case g.Node == o.Node:
 		return nameTaken(o.Node)
@@ -60,13 +63,8 @@ func (g *greeting) objection(o *Options, h home) error {
 	case g.Replaces == h.Identity:
 		return fmt.Errorf("the data directory %s follows the replicated log that 'polylog cluster recover' has "+
 			"replaced on node '%s': move it away, and start this node with an empty one", o.Dir, g.Node)
-	case g.Roll == nil:
-		return nil
-	case g.Identity != h.Identity:
+	case g.Roll != nil && g.Identity != h.Identity:
 		return otherOrder(o, h.Identity, g.Identity)
-	case slices.Contains(g.Roll.Removed, o.Node):
-		return fmt.Errorf("node '%s' was removed from the cluster '%s': leave it stopped, or start it with "+
-			"an empty data directory to add it again", o.Node, o.Name)
 	}
 	return nil
 }

@@ -39,6 +39,7 @@ type member struct {
 	n    *Node
 
 	scoutLimit time.Duration
+	listen     string // of a node that is no seed
 }
 
 func newTrio(t testing.TB) *trio {
@@ -58,8 +59,12 @@ func newTrio(t testing.TB) *trio {
 }
 
 func (m *member) options() Options {
+	listen := m.listen
+	if listen == "" {
+		listen = m.t.seeds[m.i]
+	}
 	return Options{
-		Name: "test", Node: m.name, Dir: m.dir, Listen: m.t.seeds[m.i], Seeds: m.t.seeds, Secret: "secret", scoutLimit: m.scoutLimit, GoneAfter: m.t.goneAfter,
+		Name: "test", Node: m.name, Dir: m.dir, Listen: listen, Seeds: m.t.seeds, Secret: "secret", scoutLimit: m.scoutLimit, GoneAfter: m.t.goneAfter,
 		Bodies: m.t.bodies,
 		Logf:   func(f string, a ...any) { m.t.t.Logf(m.name+": "+f, a...) },
 	}
@@ -70,6 +75,10 @@ func (m *member) start(ctx context.Context) error {
 	if m.p, err = Start(m.options()); err != nil {
 		return err
 	}
+	return m.join(ctx)
+}
+
+func (m *member) join(ctx context.Context) (err error) {
 	if m.n, err = m.p.Open(ctx, logstore.Options{Dir: m.dir, SegmentBytes: smallSegments}); err != nil {
 		return err
 	}

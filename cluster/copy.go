@@ -56,14 +56,13 @@ func (c *copies) held() (min uint64) {
 
 // offer is what a node that asks for a copy is told.
 type offer struct {
-	Node      string                  `json:"node"`
-	ID        string                  `json:"id"`
-	Identity  string                  `json:"identity"`
-	Seq       uint64                  `json:"seq"`
-	Files     []logstore.SnapshotFile `json:"files"`
-	Err       string                  `json:"error,omitempty"`
-	Refounded string                  `json:"refounded,omitempty"` // see Peer
-	Writers   map[string][]byte       `json:"writers,omitempty"`   // the keys under writerPrefix
+	Node     string                  `json:"node"`
+	ID       string                  `json:"id"`
+	Identity string                  `json:"identity"`
+	Seq      uint64                  `json:"seq"`
+	Files    []logstore.SnapshotFile `json:"files"`
+	Err      string                  `json:"error,omitempty"`
+	Writers  map[string][]byte       `json:"writers,omitempty"` // the keys under writerPrefix
 }
 
 // pieceRequest asks for a piece of a copy, or that it be closed.
@@ -138,7 +137,6 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 		return
 	}
 	o := offer{Node: n.o.Node, ID: randomText(10), Identity: n.s.identity, Seq: s.Seq, Files: s.Files}
-	o.Refounded, _ = n.p.refounded.Load().(string)
 	o.Writers = n.writerKeys()
 	c.mu.Lock()
 	c.open[o.ID] = &givenCopy{s, time.Now()}

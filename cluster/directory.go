@@ -83,6 +83,9 @@ type home struct {
 	Identity string `json:"identity,omitempty"`
 	// Replaces is the identity of the order that Recover has ended.
 	Replaces string `json:"replaces,omitempty"`
+	// Replaced says that another directory has become this node. It is not in the sum, which an
+	// earlier release checks too.
+	Replaced bool `json:"replaced,omitempty"`
 
 	server string // the content of nameFile; "": no server has run here
 }
@@ -133,6 +136,9 @@ func (h home) check(o *Options) error {
 		return fmt.Errorf("the data directory %s belongs to the cluster '%s', and cluster.name is '%s': "+
 			"set cluster.name=%[2]s, or give the node an empty directory", o.Dir, h.Cluster, o.Name)
 	}
+	if h.Replaced {
+		return &dismissedError{h.Node, h.Cluster, true}
+	}
 	owner, err := h.owner(o)
 	if err != nil || owner == o.Node {
 		return err
@@ -146,7 +152,7 @@ func (h home) owner(o *Options) (string, error) {
 	if h.Node != "" {
 		return h.Node, nil
 	}
-	if h.server == "" || h.server[:max(strings.LastIndex(h.server, "-"), 0)] == o.Node {
+	if h.server == "" || nodeInServerName(h.server) == o.Node {
 		return o.Node, nil
 	}
 	at, err := look(logstore.Options{Dir: o.Dir, Offline: true})

@@ -23,8 +23,9 @@
 // Start reading at roster.go (which chunks count), then sender.go (sending), order.go (following),
 // node.go (a node's life) and membership.go (the leader). heartbeat.go fills the view of view.go,
 // and situation.go has the snapshot from which a node decides. copy.go and receive.go copy
-// a log. admit.go and prepare.go decide whether a directory may join, and recover.go creates a new
-// order. room.go and shrink.go deal with full disks, hung.go with disks that hang, heal.go and
+// a log. admit.go and prepare.go decide whether a directory may join, and dismissal.go keeps removed
+// and replaced nodes out. founding.go creates the order, and recover.go prepares a log for a new one.
+// room.go and shrink.go deal with full disks, hung.go with disks that hang, heal.go and
 // damaged.go with damage, and clock.go with time.
 // body.go has the formats of bodies; ship.go sends them, and bodies.go and bodystore.go keep them.
 // links.go deals with cut links, and window.go and marks.go with full ones. slowdisks.go stretches

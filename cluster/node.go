@@ -38,6 +38,9 @@ type Node struct {
 	held       *heldCopy     // until this node has joined
 	deadVoters []voterID     // found by the last round of removeServers
 
+	tolerates   atomic.Int64 // see watchTolerance
+	meantCopies atomic.Int32 // of the order, as of the last status; 0: not known yet
+
 	ctx   context.Context
 	stop  context.CancelFunc
 	tasks sync.WaitGroup
@@ -50,7 +53,7 @@ func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 	defer cancel()
 	for {
 		n, err := p.open(ctx, so)
-		if errors.Is(err, errNewOrder) || errors.Is(err, errDamagedMeanwhile) {
+		if errors.Is(err, errDamagedMeanwhile) {
 			continue
 		}
 		if behind := (*BehindError)(nil); errors.As(err, &behind) && ctx.Err() == nil { // it was trimmed since its bounds were asked for, or is damaged
@@ -58,7 +61,7 @@ func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 			p.lost(behind)
 			continue
 		}
-		return n, err
+		return n, p.noteReplaced(err)
 	}
 }
 
@@ -131,7 +134,10 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		n.tasks.Go(n.watchBodies)
 		n.tasks.Go(func() { n.bodies.sendAll(n.ctx) })
 	}
-	if err := n.catchUp(ctx); err != nil {
+	if err = n.catchUp(ctx); err == nil {
+		err = n.checkDismissal(at.roster.members[p.o.Node])
+	}
+	if err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
 	if n.bodies != nil { // what was staged while catching up would be applied segments later
@@ -198,6 +204,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	if err := n.startMembership(epoch); err != nil {
 		return 0, err
 	}
+	n.tasks.Go(n.watchTolerance)
 	if n.held != nil {
 		n.held.close()
 		n.held = nil

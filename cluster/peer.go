@@ -23,15 +23,13 @@ type Peer struct {
 	js jetstream.JetStream
 	id string // of this process: two with the same name are told apart by it
 
-	lock        io.Closer // of the data directory
-	home        home
-	replicaEnd  uint64                    // the last sequence that the embedded server had stored before its start
-	refounded   atomic.Value              // the identity, a string, of an order that refoundIfDue has replaced
-	refoundedAt atomic.Pointer[time.Time] // when this node has done that itself
-	copies      copies
-	clock       *clock
-	forgoes     bool                 // see roomRequest
-	listener    atomic.Pointer[Node] // it gets the heartbeats; nil: no Node listens now
+	lock       io.Closer // of the data directory
+	home       home
+	replicaEnd uint64 // the last sequence that the embedded server had stored before its start
+	copies     copies
+	clock      *clock
+	forgoes    bool                 // see roomRequest
+	listener   atomic.Pointer[Node] // it gets the heartbeats; nil: no Node listens now
 
 	mu        sync.Mutex
 	self      greeting
@@ -44,11 +42,12 @@ type Peer struct {
 type greeting struct {
 	Node     string `json:"node"`
 	Process  string `json:"process"`
-	Last     uint64 `json:"last"`               // what its log has counted
-	Identity string `json:"identity"`           // of the order that its log follows; "": none
-	Ready    bool   `json:"ready"`              // it looked at its log
-	Replaces string `json:"replaces,omitempty"` // see home
-	Misfit   string `json:"misfit,omitempty"`   // the kind of misfit for which it waits for a copy
+	Server   string `json:"server,omitempty"`    // the embedded one; an earlier release does not tell
+	Last     uint64 `json:"last"`                // what its log has counted
+	Identity string `json:"identity"`            // of the order that its log follows; "": none
+	Ready    bool   `json:"ready"`               // it looked at its log
+	Replaces string `json:"replaces,omitempty"`  // see home
+	HeldBack bool   `json:"held_back,omitempty"` // see holdBackIfBlank
 	Roll     *roll  `json:"roll,omitempty"`
 }
 
@@ -84,6 +83,7 @@ func Start(o Options) (*Peer, error) {
 	if err != nil {
 		return nil, errors.Join(err, p.lock.Close())
 	}
+	p.self.Server = p.b.name
 	p.b.joined.Store(p.home.Identity != "")
 	p.o.lacksMajority, p.o.othersServe = p.lacksMajority, p.othersServe
 	p.b.disk = vfs.Watch(o.watched, OrderDir(o.Dir), o.DiskTimeout)
@@ -102,6 +102,7 @@ func Start(o Options) (*Peer, error) {
 	if err := p.answer("hello", func(m *nats.Msg) {
 		p.mu.Lock()
 		g := p.self
+		g.HeldBack = p.b.heldBack.Load()
 		if p.member != nil {
 			g.Roll = p.member.roll()
 		}
@@ -156,18 +157,6 @@ func (p *Peer) Close() error {
 // helloWait is how long nodes may take to say who they are.
 const helloWait = 500 * time.Millisecond
 
-// greet asks all nodes who they are, and returns the answers by name, this one's own among them.
-func (p *Peer) greet(ctx context.Context) (map[string][]greeting, error) {
-	answers, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
-	all := map[string][]greeting{}
-	for _, g := range answers {
-		if g.Node != "" {
-			all[g.Node] = append(all[g.Node], g)
-		}
-	}
-	return all, err
-}
-
 // sayHello returns the greetings that come within the wait.
 func sayHello(ctx context.Context, nc *nats.Conn, o *Options, wait time.Duration) (all []greeting, err error) {
 	inbox := nc.NewInbox()
@@ -193,100 +182,21 @@ func sayHello(ctx context.Context, nc *nats.Conn, o *Options, wait time.Duration
 	}
 }
 
-// checkAlone returns why this node cannot have its name: another process has it.
+// checkAlone returns why this node cannot have its name: another process has it, or it was dismissed.
 func (p *Peer) checkAlone(ctx context.Context) error {
-	all, err := p.greet(ctx)
-	if err != nil {
-		return err
-	}
-	for _, g := range all[p.o.Node] {
-		if g.Process != p.id {
-			return nameTaken(p.o.Node)
-		}
-	}
-	return nil
-}
-
-// founding says who founds a new order, as all nodes that the seeds name see it.
-type founding struct {
-	mine   bool
-	base   uint64
-	copies int // of the order; resize adds those for which there are no nodes yet
-}
-
-// decideFounder looks at what the nodes have said and returns why it cannot be decided yet, or ever (*permanentError).
-func (p *Peer) decideFounder(all map[string][]greeting) (founding, error) {
-	want := len(p.o.Seeds)
-	var founder string
-	var base uint64
-	ready := 0
-	for name, gs := range all {
-		g := gs[0]
-		if !g.Ready {
+	all, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
+	for _, g := range all {
+		if g.Process == p.id {
 			continue
 		}
-		ready++
-		switch {
-		case g.Identity != "":
-			return founding{}, orderLost(name)
-		case g.Last > 0 && base > 0:
-			return founding{}, &permanentError{fmt.Errorf("the nodes '%s' and '%s' both have data of their own, and a new cluster can take the data of only one node: move the other data directories away", founder, name)}
-		case g.Last > 0:
-			founder, base = name, g.Last
+		if dismissed := g.dismissal(&p.o, p.home); dismissed != nil {
+			return &permanentError{dismissed}
+		}
+		if g.Node == p.o.Node {
+			err = nameTaken(p.o.Node)
 		}
 	}
-	if ready < want {
-		return founding{}, fmt.Errorf("%d of %d nodes are running: a new cluster needs all nodes of cluster.seeds", ready, want)
-	}
-	if founder == "" {
-		for name := range all {
-			if founder == "" || name < founder {
-				founder = name
-			}
-		}
-	}
-	return founding{founder == p.o.Node, baseFor(base), min(p.o.Replicas, max(ready, 2))}, nil
-}
-
-// findOrder finds the order, or founds it.
-func (p *Peer) findOrder(ctx context.Context, at *position) (s *stream, err error) {
-	err = retry(ctx, &p.o, "looking for the replicated log of the cluster", func(ctx context.Context) error {
-		if s, err = findStream(ctx, p.js, &p.o); !errors.Is(err, errNoStream) {
-			if errors.As(err, new(*VersionError)) {
-				return &permanentError{err}
-			}
-			return err
-		}
-		var f founding
-		if len(p.o.External) > 0 {
-			if at.identity != "" {
-				return orderLost(p.o.Node)
-			}
-			f = founding{true, baseFor(at.last), p.o.Replicas}
-		} else {
-			all, err := p.greet(ctx)
-			if err != nil {
-				return err
-			}
-			if f, err = p.decideFounder(all); err != nil {
-				return err
-			}
-		}
-		if !f.mine {
-			return errors.New("another node is about to create it")
-		}
-		s, err = createStream(ctx, p.js, &p.o, f.base, at.origin(), f.copies)
-		if err == nil {
-			p.o.Logf("founded the replicated log of cluster '%s' with %d copies", p.o.Name, s.replicas)
-		}
-		return err
-	})
-	return s, err
-}
-
-func orderLost(node string) error {
-	return &permanentError{fmt.Errorf("the log of node '%s' follows a replicated log that is not there any more, "+
-		"as after the loss of most disks or the restore of a backup: %s", node, recoverAdvice)}
+	return err
 }
 
 // Waiting returns what the node has last said that it waits for, or "".

@@ -11,16 +11,10 @@ import (
 
 // misfit says why a log must be replaced by a copy of another node's.
 type misfit struct {
-	why  string
-	keep bool   // the log may hold confirmed messages that no other node has
-	kind string // for the greeting; "": it is none of those below
+	why        string
+	keep       bool // the log may hold confirmed messages that no other node has
+	unreadable bool // it cannot be opened
 }
-
-// The kinds of misfit that a restore causes.
-const (
-	outOfStep  = "out-of-step" // the log ends before the stream begins, or has entries that it lacks
-	unreadable = "unreadable"
-)
 
 // prepare makes the log in the directory one that can follow the stream. A log that cannot stays
 // untouched until another node has offered its own.
@@ -35,8 +29,6 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 	if err != nil || m == nil {
 		return err
 	}
-	n.p.announceMisfit(m.kind)
-	defer n.p.announceMisfit("")
 	n.o.Logf("this node must copy another node's log: %s", m.why)
 	var failed string // the node whose copy could not be used last
 	wait := copyTry
@@ -49,19 +41,8 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 		if errors.Is(err, context.DeadlineExceeded) {
 			wait = min(2*wait, offerWaitMax)
 		}
-		if m.kind == outOfStep {
-			if err := n.refoundIfDue(ctx, so, &at); err != nil {
-				return &permanentError{err}
-			}
-		}
 		return err
 	})
-}
-
-func (p *Peer) announceMisfit(kind string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.self.Misfit = kind
 }
 
 // checkOrigin refuses a log that has nothing to do with the order.
@@ -90,7 +71,7 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 	end, _ := n.s.split(at.last)
 	switch {
 	case at.damage != nil:
-		return &misfit{fmt.Sprintf("it is damaged (%v)", at.damage), true, unreadable}, nil
+		return &misfit{fmt.Sprintf("it is damaged (%v)", at.damage), true, true}, nil
 	case at.detached != 0:
 		return &misfit{why: "it was served without the cluster's settings, or repaired, and has left the replicated log", keep: true}, nil
 	case logDamage != nil:
@@ -102,7 +83,7 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 	case at.last == 0 && (n.s.base > 0 || first > 1):
 		return &misfit{why: "its log is empty"}, nil
 	case max(end, 1) < first:
-		return &misfit{why: fmt.Sprintf("the replicated log begins at %d and this node's log ends at %d", first, end), kind: outOfStep}, nil
+		return &misfit{why: fmt.Sprintf("the replicated log begins at %d and this node's log ends at %d", first, end)}, nil
 	case at.resumesAt(n.s.numbering) < first:
 		return &misfit{why: "it ends within a large transaction whose beginning was trimmed"}, nil
 	case end == 0:
@@ -112,7 +93,7 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 		return nil, err
 	}
 	return &misfit{fmt.Sprintf("it ends with an entry %d that the replicated log does not have, as when other nodes "+
-		"were put back to an earlier state", end), true, outOfStep}, nil
+		"were put back to an earlier state", end), true, false}, nil
 }
 
 // setLogAside moves the log out of the way of a copy, and tells the operator where it is.

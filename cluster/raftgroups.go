@@ -24,6 +24,16 @@ func raftGroups(srv *server.Server) []server.RaftNode {
 	return slices.Collect(maps.Values(*groups))
 }
 
+// metaNode returns the embedded server's part of the meta group, or nil if its JetStream is off.
+func (b *broker) metaNode() server.RaftNode {
+	for _, group := range raftGroups(b.srv) {
+		if group.Group() == metaGroup {
+			return group
+		}
+	}
+	return nil
+}
+
 // isReplicaPaused reports whether the stream's replica applies no entries. Raftz tells that too,
 // but waits for the disk with the group's lock held, which delays a leader's heartbeats.
 func isReplicaPaused(srv *server.Server) bool {

@@ -72,12 +72,11 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *m
 			h.close()
 		}
 	}()
-	refounded := o.Refounded == n.s.identity
-	if o.Identity != n.s.identity && !refounded {
+	if o.Identity != n.s.identity {
 		return &permanentError{fmt.Errorf("node '%s' follows another replicated log", o.Node)}
 	}
-	keep := m.keep || refounded || old.exceeds(o.Writers)
-	mayDelete := !keep || m.kind == unreadable && !refounded
+	keep := m.keep || old.exceeds(o.Writers)
+	mayDelete := !keep || m.unreadable
 	room := func() int64 {
 		beside, instead := roomForCopy(so)
 		if mayDelete {
@@ -85,7 +84,7 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *m
 		}
 		return beside
 	}
-	if size := o.size(); size > room() && !refounded {
+	if size := o.size(); size > room() {
 		h.close()
 		return errors.Join(errors.New("the copy did not fit"), n.awaitSmallerLog(ctx, size, room))
 	}
@@ -97,11 +96,6 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *m
 		}
 	}
 	*m, *old = misfit{}, position{roster: newRoster()}
-	n.p.announceMisfit("")
-	if refounded {
-		n.p.refounded.Store(o.Refounded)
-		return &permanentError{errNewOrder}
-	}
 	if err := n.receive(ctx, h, o, so); err != nil {
 		return err
 	}
@@ -138,7 +132,8 @@ func (n *Node) askForCopy(ctx context.Context, avoid string, wait time.Duration)
 		case err != nil && n.p.othersServe(ctx):
 			return o, fmt.Errorf("no member offers a sound copy of its log yet (%w): the members are slow, or heal their logs", err)
 		case err != nil:
-			return o, fmt.Errorf("no member offers a sound copy of its log (%w): start the other nodes; if all of them say this, %s", err, recoverAdvice)
+			return o, fmt.Errorf("no member offers a sound copy of its log (%w): start the other nodes; if all of them say this, "+
+				"no node's log fits the replicated log: %s", err, recoverAdvice)
 		case o.Node != "":
 			n.p.decline(o)
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"io/fs"
 	"os"
 	"path"
@@ -79,15 +78,6 @@ func (r *replica) latest(upTo uint64) (sequence uint64, last chunk) {
 		}
 	}
 	return sequence, last
-}
-
-// copyTo copies the blocks of the stream's store to a new folder.
-func (r *replica) copyTo(dir string) error {
-	blocks, err := fs.Sub(r.files, r.stream+"/msgs")
-	if err = errors.Join(err, os.Mkdir(dir, 0o700)); err != nil {
-		return err
-	}
-	return os.CopyFS(dir, blocks)
 }
 
 // blocks returns the files of a store in the order of their numbers.

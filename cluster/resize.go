@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"strconv"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -11,8 +13,10 @@ import (
 )
 
 const (
-	// metaCopies is the number of copies that the order was meant to have when it was founded.
+	// metaCopies is the number of copies that the order is meant to have once there are enough nodes.
 	metaCopies = "polylog-copies"
+	// replicasSetting is the key of Options.Replicas in Options.Settings.
+	replicasSetting = "cluster.replicas"
 	// replenishRounds is for how many rounds of trimming NATS may leave a copy of the order unplaced.
 	replenishRounds = 8
 	// overdraftStep is room for the send windows of a few nodes.
@@ -21,15 +25,45 @@ const (
 	overdraftMax = 2 * logstore.MaxTxn
 )
 
+// meantCopies returns how many copies the stream has once there are enough nodes.
+func meantCopies(c *jetstream.StreamConfig) int {
+	meant, _ := strconv.Atoi(c.Metadata[metaCopies]) // the first release does not note it
+	return max(meant, c.Replicas)
+}
+
+// copiesWarnings says that the order does not follow this node's Options.Replicas, and why.
+func (n *Node) copiesWarnings() []string {
+	meant, why := int(n.meantCopies.Load()), ""
+	switch {
+	case meant == 0 || meant == n.o.Replicas:
+		return nil
+	case len(n.o.External) > 0:
+		why = "only the operator of cluster.nats can change that"
+	case n.o.Replicas < meant:
+		why = "that number never shrinks"
+	default:
+		return nil // resize raises it, or differingSettings warns
+	}
+	return []string{fmt.Sprintf("%[1]s is %[2]d, but the replicated log is set to %[3]d copies, and %[4]s: set %[1]s to %[3]d",
+		replicasSetting, n.o.Replicas, meant, why)}
+}
+
 // resize raises the stream's limit and its number of copies, and reports whether both are as this
-// node wants them. It never lowers the limit, because JetStream would drop entries to meet it.
+// node wants them. It never lowers the limit, because JetStream would drop entries to meet it. Nor
+// does it lower the number of copies, because a forgotten setting would cost the cluster its safety.
 func (n *Node) resize(info *jetstream.StreamInfo) bool {
 	c := info.Config
 	c.MaxBytes = n.limitFor(info)
-	if meant, err := strconv.Atoi(c.Metadata[metaCopies]); err == nil && n.Leads() && c.MaxBytes == info.Config.MaxBytes {
+	meant := meantCopies(&c)
+	if n.Leads() && c.MaxBytes == info.Config.MaxBytes && len(n.o.External) == 0 {
+		if n.o.Replicas > meant && agreeOn(replicasSetting, n.Members()) {
+			meant = n.o.Replicas
+			c.Metadata = maps.Clone(c.Metadata)
+			c.Metadata[metaCopies] = strconv.Itoa(meant)
+		}
 		c.Replicas = max(c.Replicas, min(meant, len(n.Live())))
 	}
-	if c.MaxBytes == info.Config.MaxBytes && c.Replicas == info.Config.Replicas {
+	if c.MaxBytes == info.Config.MaxBytes && c.Replicas == info.Config.Replicas && meant == meantCopies(&info.Config) {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)

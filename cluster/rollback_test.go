@@ -1,41 +1,19 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-func TestOnlyARestoreOfAllNodesFoundsANewOrder(t *testing.T) {
-	at := &position{roster: &roster{members: map[string]Member{"a": {}, "b": {}, "c": {}}}}
-	early, late, damaged := greeting{Last: 1, Misfit: outOfStep}, greeting{Last: 2, Misfit: outOfStep}, greeting{Misfit: unreadable}
-	for name, c := range map[string]struct {
-		nodes []greeting
-		want  string
-	}{
-		"all are out of step": {[]greeting{early, late, late}, "b"},
-		"one is damaged":      {[]greeting{damaged, early, late}, "c"},
-		"two are damaged":     {[]greeting{damaged, damaged, late}, ""},
-		"one is offline":      {[]greeting{early, late}, ""},
-		"one may yet follow":  {[]greeting{early, late, {Last: 1}}, ""},
-	} {
-		all := map[string][]greeting{}
-		for i, g := range c.nodes {
-			g.Node = "abc"[i : i+1]
-			all[g.Node] = []greeting{g}
-		}
-		if got := refounder(at, all); got != c.want {
-			t.Errorf("%s: the refounder is %q, want %q", name, got, c.want)
-		}
-	}
-}
-
-func TestAnOrderThatFitsNoLogIsFoundedAnew(t *testing.T) {
+func TestAnOrderThatFitsNoLogWaitsForARecovery(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := newTrio(t)
@@ -49,24 +27,34 @@ func TestAnOrderThatFitsNoLogIsFoundedAnew(t *testing.T) {
 		m.n = nil
 	}
 	c.await("the order is trimmed", func() bool { return old.s.Purge(t.Context()) == nil })
-	errs := make(chan error)
+	ctx, cancel := context.WithCancel(t.Context())
+	var opening sync.WaitGroup
+	defer opening.Wait()
+	defer cancel()
 	for _, m := range c.nodes {
-		go func() {
+		opening.Go(func() {
 			var err error
-			if m.n, err = m.p.Open(limited(t), logstore.Options{Dir: m.dir}); err == nil {
-				_, err = m.n.Join(limited(t), Member{})
+			if m.n, err = m.p.Open(ctx, logstore.Options{Dir: m.dir}); !errors.Is(err, context.Canceled) {
+				t.Errorf("%s has not waited: %v", m.name, err)
 			}
-			errs <- err
-		}()
+		})
 	}
-	must(t, errors.Join(<-errs, <-errs, <-errs))
-	c.equal()
-	first := c.nodes[0].n
-	if onlyAside(t, first); first.s.identity == old.identity || !has(first.store, "not in the first log") {
-		t.Error("the new order did not begin with the furthest log")
+	for _, m := range c.nodes {
+		c.await(m.name+" names the command", func() bool { return strings.Contains(m.p.Waiting(), recoverAdvice) })
 	}
-	if !slices.ContainsFunc(c.nodes[:], func(m *member) bool { return slices.Contains(m.n.SetupWarnings(), refoundedWarning) }) {
-		t.Error("no node warns of the new order")
+	cancel()
+	opening.Wait()
+	for _, m := range c.nodes {
+		m.stop()
+	}
+	must(t, errors.Join(os.RemoveAll(c.nodes[0].dir), os.RemoveAll(c.nodes[2].dir)))
+	s, err := Examine(c.nodes[1].dir)
+	must(t, err)
+	_, err = s.Recover(t.Context())
+	must(t, errors.Join(err, s.Close()))
+	c.start()
+	if first := c.nodes[0].n; first.s.identity == old.identity || !has(first.store, "not in the first log") {
+		t.Error("the new order did not begin with the recovered log")
 	}
 }
 

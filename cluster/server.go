@@ -46,7 +46,8 @@ type broker struct {
 	shutdown  serverShutdown
 	abandoned chan error // gets the error of a shutdown that has failed
 
-	joined atomic.Bool // now or earlier, so the server knows the voters
+	joined   atomic.Bool // now or earlier, so the server knows the voters
+	heldBack atomic.Bool // see holdBackIfBlank
 
 	tornUntil time.Time // see tornWarning; it does not change after the start
 
@@ -126,6 +127,7 @@ func (b *broker) startServer(o *Options) (err error) {
 	if fatal := log.fatal.Load(); fatal != nil {
 		return errors.Join(fmt.Errorf("the embedded NATS server in %s: %s", dir, *fatal), b.shutDown())
 	}
+	b.holdBackIfBlank()
 	if !b.srv.ReadyForConnections(startLimit) {
 		err := fmt.Errorf("the embedded NATS server does not listen on %s after %v; is the port taken?", o.Listen, startLimit)
 		return errors.Join(err, b.shutDown())
@@ -195,6 +197,9 @@ func serverName(dir, node string) (string, error) {
 	}
 	return name, writeFile(file, []byte(name))
 }
+
+// nodeInServerName returns the node that has drawn a server's name.
+func nodeInServerName(name string) string { return name[:max(strings.LastIndex(name, "-"), 0)] }
 
 // writeFile writes a file that is whole or not there.
 func writeFile(name string, b []byte) error {

@@ -3,8 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -74,31 +72,4 @@ func (n *Node) forgetServers(dead []voterID) {
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
 	defer cancel()
 	n.store.Commit(ctx, logstore.Txn{Do: ops}) // the next round does it again
-}
-
-// Remove makes a node that was stopped, or is gone, no member any more, for good. A live one is not removed.
-func (n *Node) Remove(ctx context.Context, name string) error {
-	var m *Member
-	for _, x := range n.Members() {
-		if x.Name == name {
-			m = &x
-		}
-	}
-	switch {
-	case m == nil:
-		return fmt.Errorf("there is no node '%s' in the cluster", name)
-	case m.Live:
-		return fmt.Errorf("node '%s' is live: stop it first", name)
-	}
-	if err := n.order.out.control(kindForget, name, m.Epoch); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, apiSlow)
-	defer cancel()
-	return retry(ctx, n.o, "removing node '"+name+"'", func(context.Context) error {
-		if _, is := n.store.Get(memberPrefix + name); is {
-			return errors.New("the node is still a member")
-		}
-		return nil
-	})
 }

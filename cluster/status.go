@@ -45,6 +45,8 @@ type OrderStatus struct {
 	Limit  int64  `json:"bytes_max"`
 	Copies int    `json:"copies"`           // that there should be
 	Leader string `json:"leader,omitempty"` // the server that has the say
+	// Holders are the nodes that hold a copy, or the servers where those belong to no node.
+	Holders []string `json:"holders,omitempty"`
 	// Behind are servers whose copy is not up to date.
 	Behind []string `json:"behind,omitempty"`
 	// BodyBytes is the size of the bodies that this node keeps beside the stream.
@@ -57,6 +59,14 @@ const statusWait = 3 * apiTry
 
 // Status asks the stream and returns what this node knows.
 func (n *Node) Status(ctx context.Context) Status {
+	st := n.standing(ctx)
+	st.Order.BodyBytes = n.bodyBytes()
+	st.Warnings = append(n.Warnings(), n.o.disks.warnings(n.Members())...)
+	return st
+}
+
+// standing is the part of the status from which the tolerance follows.
+func (n *Node) standing(ctx context.Context) Status {
 	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), SharesBatches: n.order.CanShare()}
 	wait := statusWait
 	if err := n.store.Available(); err != nil {
@@ -72,10 +82,10 @@ func (n *Node) Status(ctx context.Context) Status {
 		st.Order = OrderStatus{First: info.State.FirstSeq, Last: info.State.LastSeq, Bytes: info.State.Bytes, Limit: info.Config.MaxBytes, Copies: info.Config.Replicas}
 		if c := info.Cluster; c != nil {
 			st.Order.Leader, st.Order.Behind = c.Leader, copyQuorum(info, st.Members).missing
+			st.Order.Holders = holdersOf(info, st.Members)
 		}
+		n.meantCopies.Store(int32(meantCopies(&info.Config)))
 	}
-	st.Order.BodyBytes = n.bodyBytes()
-	st.Warnings = append(n.Warnings(), n.o.disks.warnings(n.Members())...)
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
 	if cuts := len(n.situation(time.Now()).cuts); cuts > 0 { // the nodes that remain may be a link's ends
 		st.Tolerates.Failures = max(0, st.Tolerates.Failures-cuts)
@@ -101,6 +111,7 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 // Figures are what a node measures of its part.
 type Figures struct {
 	Live        int64 // members whose epoch goes on
+	Tolerates   int64 // Tolerance.Failures, as of a moment ago
 	Leads       bool
 	Available   bool
 	Last        uint64        // the last entry of the order that has come here
@@ -131,6 +142,9 @@ func (n *Node) Figures() Figures {
 	f := Figures{
 		Live: int64(len(n.Live())), Leads: n.Leads(), Available: n.store.Available() == nil, Last: r.last.Load(), Pending: int64(pending), Need: n.need(),
 		Resent: r.out.resent.Load(), Refused: r.refused.Load(), OrderBytes: n.orderBytes.Load(),
+	}
+	if f.Available {
+		f.Tolerates = n.tolerates.Load()
 	}
 	f.ClockOffset = n.p.clock.offset(n.o.Node)
 	f.SlowSync = max(n.o.disks.of(n.o.Node), n.p.b.disk.Waited())

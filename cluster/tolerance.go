@@ -102,10 +102,32 @@ func copyQuorum(stream *jetstream.StreamInfo, members []MemberStatus) quorum {
 	return q
 }
 
+// holdersOf returns OrderStatus.Holders, sorted. It is nil while the stream has no leader, because
+// the list would lack the server that has answered.
+func holdersOf(stream *jetstream.StreamInfo, members []MemberStatus) []string {
+	holders := copiesOf(stream)
+	for i, name := range holders {
+		for _, m := range members {
+			if isServer(&jetstream.PeerInfo{Name: name}, m.Server) {
+				holders[i] = m.Name
+			}
+		}
+	}
+	slices.Sort(holders)
+	return holders
+}
+
 // isServer reports whether a follower is the server of this name. For a server that NATS has not met
 // since its start, it gives a sentence with the id in place of the name.
 func isServer(f *jetstream.PeerInfo, name string) bool {
 	return name != "" && (f.Name == name || strings.Contains(f.Name, string(voterOf(name))))
+}
+
+// watchTolerance keeps Figures.Tolerates up to date, because a scrape must not wait for the stream.
+func (n *Node) watchTolerance() {
+	note := func() { n.tolerates.Store(int64(n.standing(n.ctx).Tolerates.Failures)) }
+	note()
+	n.every(quietAfter, note)
 }
 
 // watchReplica keeps beat.Paused up to date. A replica that fetches older entries acknowledges new

@@ -29,6 +29,11 @@ func (m Member) Setting(key string) string {
 	return q.Get(key)
 }
 
+// agreeOn reports whether all members have announced the same value of a setting.
+func agreeOn(key string, members []Member) bool {
+	return !slices.ContainsFunc(members, func(m Member) bool { return m.Setting(key) != members[0].Setting(key) })
+}
+
 // differingSettings returns a warning for each setting in which the members differ. They are not
 // refused for it, because a setting is changed one node at a time.
 func differingSettings(members []Member) (warnings []string) {
@@ -58,9 +63,6 @@ func differingSettings(members []Member) (warnings []string) {
 // warningLife is how long a node warns of something that has happened once.
 const warningLife = 15 * time.Minute
 
-const refoundedWarning = "a new replicated log has begun, because no node's log fitted the old one, so confirmed messages may be missing: " +
-	"this node has logged from which position on"
-
 // Warnings returns what the operator should put right although the node works.
 func (n *Node) Warnings() []string {
 	return slices.Concat(n.situation(time.Now()).hungWarnings(), n.diskWarnings(), n.SetupWarnings())
@@ -68,15 +70,12 @@ func (n *Node) Warnings() []string {
 
 // SetupWarnings is Warnings without hung disks, full disks and damage.
 func (n *Node) SetupWarnings() []string {
-	warnings := append(differingSettings(n.Members()), n.linkWarnings()...)
+	warnings := slices.Concat(differingSettings(n.Members()), n.copiesWarnings(), n.linkWarnings())
 	for _, node := range n.p.clock.wrong() {
 		warnings = append(warnings, n.p.clockWarning(node))
 	}
 	if time.Now().Before(n.p.b.tornUntil) {
 		warnings = append(warnings, tornWarning(n.o.Node))
-	}
-	if at := n.p.refoundedAt.Load(); at != nil && time.Since(*at) < warningLife {
-		warnings = append(warnings, refoundedWarning)
 	}
 	entries, _ := os.ReadDir(n.o.Dir) // the log reports a directory that cannot be read
 	for _, e := range entries {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -133,6 +134,11 @@ func TestMistakeOfExchangingDirectories(t *testing.T) {
 	wantWhole(t, c, load)
 }
 
+func asksForRecovery(b *harness.Broker) bool {
+	_, err := b.Status()
+	return err != nil && strings.Contains(err.Error(), "polylog cluster recover")
+}
+
 // These nodes are real, because a simulated one would stand still while its files are copied.
 func TestMistakeOfRestoringCopiesOfRunningNodes(t *testing.T) {
 	seed.Soak(t)
@@ -148,7 +154,22 @@ func TestMistakeOfRestoringCopiesOfRunningNodes(t *testing.T) {
 		must(t, b.Stop())
 		exchangeDirs(t, b.Dir, b.Dir+".copy")
 	}
-	must(t, c.Start())
+	for _, b := range c.Nodes {
+		must(t, b.Begin())
+	}
+	waits := false // which happens if no copy fits the replicated log
+	must(t, harness.Await(4*patience, "the nodes to serve, or to ask for a recovery", func() error {
+		waits = !slices.ContainsFunc(c.Nodes, func(b *harness.Broker) bool { return !asksForRecovery(b) })
+		if waits {
+			return nil
+		}
+		return errors.Join(c.Nodes[0].Ready(), c.Nodes[1].Ready(), c.Nodes[2].Ready())
+	}))
+	if waits {
+		o := newOperator(t, c.Nodes...)
+		o.survivors = c.Nodes
+		o.follow("Recover from a lost majority")
+	}
 	must(t, awaitSettled(c))
 	wantKept(t, c.Nodes[0], bodies)
 	wantWhole(t, c, startLoad(t, c, "later"))

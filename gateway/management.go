@@ -98,7 +98,8 @@ func (g *Gateway) managedCluster() stats.Cluster {
 		return others
 	}
 	c.Tolerates = func(ctx context.Context) stats.Tolerance {
-		return stats.Tolerance(g.node.Status(ctx).Tolerates)
+		st := g.node.Status(ctx)
+		return stats.Tolerance{Failures: st.Tolerates.Failures, Reasons: st.Tolerates.Reasons, Holders: st.Order.Holders}
 	}
 	return c
 }

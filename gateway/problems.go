@@ -123,8 +123,7 @@ func (g *Gateway) problems() []stats.Problem {
 		return l.all
 	}
 	if err := g.store.Available(); err != nil {
-		l.add("majority", true, fmt.Sprintf("This node takes no writes: %v.", err),
-			"Start the stopped nodes or mend the network, until most nodes reach each other. 'polylog cluster status' names those that are missing.")
+		l.add("majority", true, fmt.Sprintf("This node takes no writes: %v.", err), problem.Find("majority").Step)
 	}
 	l.node = ""
 	for _, warning := range g.node.SetupWarnings() {

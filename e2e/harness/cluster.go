@@ -273,7 +273,7 @@ type ClusterStatus struct {
 	Order struct {
 		First, Last, Bytes uint64
 		Leader             string // the server that leads the order: the node's name, and more
-		Behind             []string
+		Holders, Behind    []string
 		Error              string
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
 func clusterCommand() Command {
@@ -51,8 +52,9 @@ as long as -wait says.`,
 			Name: "remove", Summary: "remove a stopped or lost node from the cluster",
 			Usage: `polylog cluster remove [flags] NAME
 
-Removes a node for good: its vote does not count any more, and nothing is kept for it. It must be stopped first. It takes the cluster's
-secret, from -secret or the environment variable POLYLOG_CLUSTER_SECRET.`,
+Removes a node for good: its vote does not count any more, and nothing is kept for it. It must be stopped first, and the
+others must be a majority. The command takes the cluster's secret, from -secret or the environment variable POLYLOG_CLUSTER_SECRET.
+If it fails, nothing was changed, unless it says that the removal may still take effect.`,
 			Run: runClusterRemove,
 		},
 		recoverCommand(),
@@ -110,11 +112,15 @@ func runClusterStatus(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
+// silentMillis is after how much silence a node does not count for a majority.
+const silentMillis = 2000
+
 // printStatus prints a status for people.
 func printStatus(out io.Writer, st *cluster.Status) error {
 	fmt.Fprintf(out, "cluster %s, as node %s sees it\n", st.Cluster, st.Node) // the flush at the end tells
 	if st.Unavailable != "" {
 		fmt.Fprintf(out, "WRITES ARE REFUSED: %s\n", st.Unavailable)
+		fmt.Fprintln(out, problem.Find("majority").Step)
 	}
 	if t := st.Tolerates; len(t.Reasons) > 0 { // a node of the first release does not say
 		fmt.Fprintf(out, "node failures it can bear now: %d\n  %s\n", t.Failures, strings.Join(t.Reasons, "\n  "))
@@ -133,6 +139,9 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 			leader = "no leader"
 		}
 		fmt.Fprintf(out, "order: entries %d to %d, %.1f MiB, %d copies, %s\n", o.First, o.Last, float64(o.Bytes)/(1<<20), o.Copies, leader)
+		if len(o.Holders) > 0 {
+			fmt.Fprintf(out, "copies are on: %s\n", strings.Join(o.Holders, ", "))
+		}
 		if o.BodyBytes > 0 {
 			fmt.Fprintf(out, "bodies beside it on this node: %.1f MiB\n", float64(o.BodyBytes)/(1<<20))
 		}
@@ -150,6 +159,8 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 			state = "stopped"
 		case !m.Live:
 			state = "gone"
+		case st.Unavailable != "" && m.SilentMillis >= silentMillis:
+			state = "silent" // without a majority, nobody declares it gone
 		case m.Name == st.Leader:
 			state = "leads"
 		}

@@ -54,7 +54,7 @@ func (c *Config) settings() []setting {
 		{"cluster.nats", urls{words{&c.Cluster.NATS, "URLs (nats://USER:PASSWORD@HOST:PORT), separated by commas"}},
 			"An external NATS cluster with JetStream that holds the replicated log, instead of the server embedded in each node. Its servers must run with sync_interval: always."},
 		{"cluster.replicas", number{&c.Cluster.Replicas, 1, 5},
-			"How many nodes hold a copy of the replicated log. An entry is confirmed once a majority of them has it on disk. The value is fixed when the cluster is created; with fewer nodes, each has a copy."},
+			"How many nodes hold a copy of the replicated log. An entry is confirmed once a majority of them has it on disk. With fewer nodes, each has a copy. A higher value takes effect once all nodes have it, except with cluster.nats. The number never shrinks."},
 		{"cluster.stream_bytes", size{to: &c.Cluster.StreamBytes, min: 64 << 20, max: 1 << 42},
 			"The size limit of the replicated log on each node's disk. Entries are trimmed once all nodes have applied them; at the limit, writes wait. The largest value that any node was started with applies."},
 		{"cluster.backlog_bytes", size{to: &c.Cluster.BacklogBytes, min: 1 << 20, max: 1 << 42},

@@ -213,6 +213,8 @@ var rows = append([]row{
 	gauge("polylog_disk_alarm", "1 while this node's disk blocks publishers.", func(s *Snapshot) int64 { return one(s.Store.Room.Alarm) }),
 
 	ofCluster(Gauge, "polylog_cluster_live_nodes", "Nodes of the cluster that have neither stopped nor been declared gone.", func(f *cluster.Figures) int64 { return f.Live }),
+	ofCluster(Gauge, "polylog_cluster_tolerated_failures", "How many more nodes may fail, whichever they are, while writes go on. It is a few seconds old.",
+		func(f *cluster.Figures) int64 { return f.Tolerates }),
 	ofCluster(Gauge, "polylog_cluster_leader", "1 on the leader, which runs retention, expiry and delays for the cluster.", func(f *cluster.Figures) int64 { return one(f.Leads) }),
 	ofCluster(Gauge, "polylog_cluster_available", "1 while this node takes writes, 0 while it cannot write to a majority.", func(f *cluster.Figures) int64 { return one(f.Available) }),
 	ofCluster(Gauge, "polylog_cluster_nodes", "Nodes of the cluster, running or not. A node counts until it is removed.", func(f *cluster.Figures) int64 { return f.Members }),

@@ -37,7 +37,7 @@ declare namespace Api {
       protocols?: Partial<Record<Protocol, { connections: number; in_details: Rate; out_details: Rate }>>
       nodes?: Node[]
       fullest_node?: string
-      tolerates?: { failures: number; reasons: string[] }
+      tolerates?: { failures: number; reasons: string[]; holders?: string[] }
       history?: { step_ms: number; until: number } & Partial<Record<Series, number[]>>
     }
   }

@@ -10,7 +10,7 @@ var kinds = []Kind{
 	{
 		Name: "majority", Alert: "PolylogNoMajority", Manual: "recovery.md#recover-from-a-lost-majority",
 		Says: "This node takes no writes, because it reaches no majority.",
-		Step: "Start the stopped nodes, or fix the network.",
+		Step: "Start the stopped nodes, or mend the network. If a majority of them is lost for good, stop all nodes and see 'polylog cluster recover -h'.",
 	},
 	{
 		Name: "tolerance", Alert: "PolylogNodeDown", Manual: "cluster.md#the-next-failure",
@@ -19,7 +19,7 @@ var kinds = []Kind{
 	},
 	{
 		Name: "cluster", Manual: "cluster.md#operate",
-		Says: "The nodes differ in a setting, a link is cut, a clock is wrong, a write was torn, or a log was set aside or has begun again.",
+		Says: "The nodes differ in a setting, a link is cut, a clock is wrong, a write was torn, or a log was set aside.",
 		Step: "Put it right on one node at a time, and check with 'polylog cluster status'.",
 	},
 	{

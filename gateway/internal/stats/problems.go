@@ -28,23 +28,32 @@ const (
 type Tolerance struct {
 	Failures int      `json:"failures"`
 	Reasons  []string `json:"reasons"`
+	Holders  []string `json:"holders,omitempty"` // of a copy of the replicated log
 }
 
-// ProblemsOf returns the problems of all nodes, errors first. t is nil on a node that is alone.
+// ProblemsOf returns the problems of all nodes, errors first. The first report is this node's.
+// t is nil on a node that is alone.
 func ProblemsOf(reports []Report, t *Tolerance) []Problem {
 	all := []Problem{}
+	// Without a majority no node can be removed or added, so only that problem's step works.
+	step := func(withMajority string) string {
+		if slices.ContainsFunc(reports[0].Problems, func(p Problem) bool { return p.Kind == "majority" }) {
+			return problem.Find("majority").Step
+		}
+		return withMajority
+	}
 	for _, r := range reports {
 		all = append(all, r.Problems...)
 		if r.Err != nil {
 			all = append(all, Problem{Kind: "node", Severity: SeverityError, Node: r.Name,
 				Problem:  "Node " + r.Name + " is not running, or this node cannot reach it.",
-				NextStep: "Start it again, or check the network. If its machine is lost for good, run 'polylog cluster remove " + r.Name + "' and add a new node."})
+				NextStep: step("Start it again, or check the network. If its machine is lost for good, run 'polylog cluster remove " + r.Name + "' and add a new node.")})
 		}
 	}
 	if t != nil && t.Failures < 1 && len(reports) > 1 {
 		all = append(all, Problem{Kind: "tolerance", Severity: SeverityWarning,
 			Problem:  "The cluster cannot bear a further failure: " + strings.Join(t.Reasons, "; ") + ".",
-			NextStep: "Stop no node now. Bring back the missing ones, or add nodes until there are three."})
+			NextStep: step("Stop no node now. Bring back the missing ones, or add nodes until there are three.")})
 	}
 	for i := range all {
 		if page := problem.Find(all[i].Kind).Manual; page != "" {

@@ -158,7 +158,8 @@ function nodesCard(nodes, tolerates) {
     { title: 'Memory', look: 'number', cell: n => size(n.mem_used) },
     { title: 'Disk free', look: 'number', cell: n => size(n.disk_free) },
   ])
-  return card('Nodes', [rows, tolerates && h('footer', tolerates.reasons.join('; '))], verdict)
+  const copies = tolerates?.holders ? [`the copies are on ${tolerates.holders.join(', ')}`] : []
+  return card('Nodes', [rows, tolerates && h('footer', [...tolerates.reasons, ...copies].join('; '))], verdict)
 }
 
 /** @param {Api.Queue[]} queues */

@@ -1,0 +1,128 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// A node's membership ends for good when the operator removes it, or starts another directory under
+// its name. Its server then loses its vote, so the node would serve without holding a copy. It learns
+// of that from the greetings of the members, or else from the log once it has caught up.
+
+// Remove makes a node that was stopped, or is gone, no member any more, for good. A live one is not
+// removed. After an error nothing was changed, unless the error says otherwise.
+func (n *Node) Remove(ctx context.Context, name string) error {
+	// The sender never gives up a chunk, so it gets none until a write has shown a majority.
+	if err := n.proveMajority(ctx); err != nil {
+		return fmt.Errorf("node '%s' was not removed, because that needs a majority of the nodes (%w): "+
+			"start the stopped ones; if they are lost for good, %s", name, err, recoverAdvice)
+	}
+	m, is, err := n.storedMember(name)
+	switch {
+	case err != nil:
+		return err
+	case !is:
+		return fmt.Errorf("there is no node '%s' in the cluster", name)
+	case m.Live:
+		return fmt.Errorf("node '%s' is live: stop it first, or wait until 'polylog cluster status' shows it as gone", name)
+	}
+	if err := n.order.out.control(kindForget, name, m.Epoch); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, removalWait)
+	defer cancel()
+	return retry(ctx, n.o, "waiting for the removal of node '"+name+"'", func(context.Context) error {
+		now, is, err := n.storedMember(name)
+		switch {
+		case err != nil || !is:
+			return err
+		case now.Epoch != m.Epoch:
+			return &permanentError{fmt.Errorf("node '%s' has started again meanwhile, and is a member", name)}
+		}
+		return errors.New("it may still take effect; 'polylog cluster status' shows whether it has")
+	})
+}
+
+// removalWait bounds each of the two writes of a removal. Together they end before the command
+// gives up on its request.
+const removalWait = 4 * apiSlow / 5
+
+// proveMajority makes a round trip through the order that changes nothing.
+func (n *Node) proveMajority(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, removalWait)
+	defer cancel()
+	if n.store.CatchUp(ctx) == nil {
+		return nil
+	}
+	if why := n.order.unavailable.Load(); why != nil {
+		return why.Err
+	}
+	return errors.New("a write was not replicated in time")
+}
+
+// storedMember reads a member from the log, which may be ahead of Members.
+func (n *Node) storedMember(name string) (m Member, is bool, err error) {
+	members, err := readMembers(n.store)
+	if i := slices.IndexFunc(members, func(m Member) bool { return m.Name == name }); i >= 0 {
+		return members[i], true, err
+	}
+	return m, false, err
+}
+
+// dismissedError means that a directory's membership is over for good.
+type dismissedError struct {
+	node, cluster string
+	replaced      bool // another directory has the name; otherwise nobody has
+}
+
+func (e *dismissedError) Error() string {
+	if e.replaced {
+		return fmt.Sprintf("this node was replaced: another process is the node '%s' already, or has been since this "+
+			"one ran; leave this one stopped, or start it with an empty data directory and a unique name (--node)", e.node)
+	}
+	return fmt.Sprintf("node '%s' was removed from the cluster '%s': leave it stopped, or start it with "+
+		"an empty data directory to add it again", e.node, e.cluster)
+}
+
+// hasJoined reports whether the directory has been this node's in the order with this identity.
+func (h home) hasJoined(o *Options, identity string) bool {
+	return h.Identity != "" && h.Identity == identity && h.Node == o.Node
+}
+
+// dismissal returns a *dismissedError if the greeting of another process shows that the directory's
+// membership is over.
+func (g *greeting) dismissal(o *Options, h home) error {
+	if g.Roll == nil || !h.hasJoined(o, g.Identity) || g.Node != o.Node && !slices.Contains(g.Roll.Removed, o.Node) {
+		return nil
+	}
+	return &dismissedError{o.Node, o.Name, g.Node == o.Node}
+}
+
+// checkDismissal is dismissal for a log that has caught up. was is the member as the log had it
+// before. A disk that is put back knowingly has got a new server by now (see admit).
+func (n *Node) checkDismissal(was Member) error {
+	now, is, err := n.storedMember(n.o.Node)
+	_, wasEver := n.store.Get(writerPrefix + n.o.Node)
+	switch own := n.p.b.name; {
+	case err != nil || !wasEver || !n.p.home.hasJoined(n.o, n.s.identity):
+		return err
+	case !is:
+		return &dismissedError{n.o.Node, n.o.Name, false}
+	case was.Server == own && now.Server != own:
+		return &dismissedError{n.o.Node, n.o.Name, true}
+	}
+	return nil
+}
+
+// noteReplaced records in the directory that it was replaced, if err says so, and returns err. A
+// service manager starts the node again and again, and it would otherwise take its name back while
+// its successor restarts.
+func (p *Peer) noteReplaced(err error) error {
+	if dismissed, is := errors.AsType[*dismissedError](err); !is || !dismissed.replaced || p.home.Replaced {
+		return err
+	}
+	p.home.Replaced = true
+	return errors.Join(err, p.home.write(p.o.Dir))
+}
