@@ -75,8 +75,9 @@ func New(o Options) (*Bucket, error) {
 	if o.Instance {
 		keys = credentials.New(&credentials.IAM{Client: &http.Client{Timeout: credentialsLimit}})
 	}
+	b := &Bucket{opts: o}
 	client, err := minio.New(o.Endpoint.Host, &minio.Options{
-		Creds: keys, Secure: secure, Transport: askingFirst{transport}, Region: o.Region, MaxRetries: 1,
+		Creds: keys, Secure: secure, Transport: askingFirst{notingMarkers{transport, &b.versioned}}, Region: o.Region, MaxRetries: 1,
 		BucketLookup: map[string]minio.BucketLookupType{"path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}[o.Addressing],
 	})
 	if err != nil {
@@ -84,7 +85,7 @@ func New(o Options) (*Bucket, error) {
 	}
 	// Amazon's requests would otherwise go to another host than the one that the operator has named.
 	client.SetS3EnableDualstack(strings.Contains(o.Endpoint.Host, ".dualstack."))
-	b := &Bucket{core: minio.Core{Client: client}, opts: o}
+	b.core = minio.Core{Client: client}
 	if o.Prefix != "" {
 		b.prefix = o.Prefix + "/"
 	}
@@ -101,6 +102,21 @@ func (t askingFirst) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.Header.Set("Expect", "100-continue")
 	}
 	return t.next.RoundTrip(r)
+}
+
+// notingMarkers notes whether a deletion has left a marker in front of a kept version. The version
+// id of an upload would not tell: Garage gives one, and keeps no versions.
+type notingMarkers struct {
+	next      http.RoundTripper
+	versioned *atomic.Bool
+}
+
+func (t notingMarkers) RoundTrip(r *http.Request) (*http.Response, error) {
+	res, err := t.next.RoundTrip(r)
+	if err == nil && r.Method == http.MethodDelete && res.StatusCode < http.StatusMultipleChoices {
+		t.versioned.Store(res.Header.Get("X-Amz-Delete-Marker") == "true" && res.Header.Get("X-Amz-Version-Id") != "null")
+	}
+	return res, err
 }
 
 // request checks the name, runs do, and translates its error.
@@ -128,17 +144,13 @@ func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
 		// The signature covers the whole body. That is the oldest way, and the one that all stores
 		// know. minio-go's option only turns off the signing of chunks.
 		sum := sha256.Sum256(data)
-		info, err := b.core.PutObject(ctx, b.opts.Bucket, b.prefix+name, body, int64(len(data)), "", hex.EncodeToString(sum[:]),
+		_, err := b.core.PutObject(ctx, b.opts.Bucket, b.prefix+name, body, int64(len(data)), "", hex.EncodeToString(sum[:]),
 			minio.PutObjectOptions{DisableContentSha256: true, ContentType: "application/octet-stream"})
-		if err == nil {
-			b.versioned.Store(info.VersionID != "" && info.VersionID != "null")
-		}
 		return err
 	})
 }
 
-// KeepsVersions reports whether the server has given the last upload a version. Deleting an object
-// then only hides it.
+// KeepsVersions reports whether the last deletion has only hidden its object.
 func (b *Bucket) KeepsVersions() bool { return b.versioned.Load() }
 
 // loan reads the caller's memory until end. An HTTP transport may go on reading a request's body

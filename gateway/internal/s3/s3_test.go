@@ -215,10 +215,19 @@ func TestTheBucketIsNamedInTheHostOrInThePath(t *testing.T) {
 
 func TestVersionsAreNoticed(t *testing.T) {
 	t.Parallel()
-	for id, want := range map[string]bool{"": false, "null": false, "v1": true} {
-		b := servedBy(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Amz-Version-Id", id) })
-		if err := b.Put(t.Context(), "name", nil); err != nil || b.KeepsVersions() != want {
-			t.Errorf("with the version %q: %v, %v", id, b.KeepsVersions(), err)
+	for _, c := range []struct {
+		id, marker string
+		want       bool
+	}{{"", "", false}, {"null", "true", false}, {"v1", "", false}, {"v1", "true", true}} {
+		b := servedBy(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Amz-Version-Id", c.id)
+			if r.Method == http.MethodDelete {
+				w.Header().Set("X-Amz-Delete-Marker", c.marker)
+				w.WriteHeader(http.StatusNoContent)
+			}
+		})
+		if err := errors.Join(b.Put(t.Context(), "name", nil), b.Delete(t.Context(), "name")); err != nil || b.KeepsVersions() != c.want {
+			t.Errorf("with the version %q and the marker %q: %v, %v", c.id, c.marker, b.KeepsVersions(), err)
 		}
 	}
 }
