@@ -102,6 +102,13 @@ def _():
     )
 
 
+@check("a Protobuf serializer and deserializer share one client")
+def _():
+    client, context = registry(), SerializationContext(name("shared"), MessageField.VALUE)
+    record = ProtobufSerializer(Order, client)(Order(id=7), context)
+    assert ProtobufDeserializer(Order, schema_registry_client=client)(record, context) == Order(id=7)
+
+
 @check("a serializer uses the newest version, which refers to another subject")
 def _():
     topic, inner = checked_topic(), name("inner")

@@ -1,6 +1,7 @@
 package confluent
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"math"
 	"slices"
@@ -150,6 +151,10 @@ func register(c *call) (any, error) {
 		if x, err = c.addVersion(subject, &d); err != nil {
 			return nil, err
 		}
+	}
+	// A client that sends descriptors keeps the answer for its deserializer, which reads no text.
+	if _, err := base64.StdEncoding.DecodeString(strings.TrimSpace(d.Schema)); err == nil && d.Type == schema.Protobuf {
+		c.query.Set("format", "serialized")
 	}
 	answer, err := c.versionDocument(x)
 	answer.Subject = ""
