@@ -338,6 +338,15 @@ func TestRulesThatTheBrokerDoesNotRunAreAProblem(t *testing.T) {
 	b.awaitNoProblems()
 }
 
+func TestPinToADeletedVersionIsAProblem(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	b.alter("strict", topic.ConfigSchemaVersion, new("1"))
+	b.manage("DELETE", "schemas/subjects/strict-value/versions/1", "")
+	b.awaitProblem("schema-version", `"strict" in vhost "/" is pinned to version 1 of the subject "strict-value"`)
+	b.alter("strict", topic.ConfigSchemaVersion, new("latest"))
+	b.awaitNoProblems()
+}
+
 func TestReaderThatMissesAcknowledgedMessagesIsAProblem(t *testing.T) {
 	b := launchConnected(t, nil)
 	b.declare("orders", nil)

@@ -72,6 +72,9 @@ func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 		if about.Detail = g.whyNoDiversion(t); about.Detail != "" {
 			l.report("schema-target", about)
 		}
+		if about.Detail = g.missingPin(t); about.Detail != "" {
+			l.report("schema-version", about)
+		}
 		if rule, exists := g.views.schemas.In(t.Namespace).UnappliedRule(t.SchemaRule()); exists {
 			about.Detail = strconv.Quote(rule)
 			l.report("schema-rules", about)
@@ -88,6 +91,18 @@ func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 	for _, facts := range skipped {
 		l.report("policy-skipped", facts)
 	}
+}
+
+// missingPin names the version that a topic's bare bodies must fit, if the registry lacks it.
+func (g *Gateway) missingPin(t *topic.Topic) string {
+	rule := t.SchemaRule()
+	if rule == nil || rule.Version == 0 {
+		return ""
+	}
+	if _, err := g.views.schemas.In(t.Namespace).Version(rule.Subject, rule.Version, false); err == nil {
+		return ""
+	}
+	return fmt.Sprintf("version %d of the subject %q", rule.Version, rule.Subject)
 }
 
 // whyNoDiversion says why the target of a topic's misfits cannot take them, or returns "".

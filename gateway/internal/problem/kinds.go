@@ -144,6 +144,11 @@ var kinds = []Kind{
 		Step: "Give it schema.validation with 'polylog topic set'. The value none says that it is to check nothing.",
 	},
 	{
+		Name: "schema-version", Acceptable: true, Manual: "schemas.md#holding-a-topic-to-a-schema",
+		Says: "The topic {name} in vhost {vhost} is pinned to {detail}, which is deleted or not registered yet. No bare body fits.",
+		Step: "Give it another schema.version with 'polylog topic set'.",
+	},
+	{
 		Name: "schema-target", Acceptable: true, Manual: "schemas.md#messages-that-do-not-fit",
 		Says: "The topic {name} in vhost {vhost} cannot divert messages that do not fit its schema, because {detail}.",
 		Step: "Name another topic with schema.invalid=divert:TOPIC.",
