@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
@@ -22,6 +23,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/internal/mosquitto"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Mosquitto imports a password file, an ACL file, and the retained messages of a running broker.
@@ -37,6 +39,8 @@ type Mosquitto struct {
 	TLS            *tls.Config // may be nil
 	User, Password string
 	Filters        []string
+
+	closed map[string]bool // the node's topics for which MQTT's rules are not enough
 }
 
 // Run imports. The summary may come with an error.
@@ -45,12 +49,24 @@ func (m *Mosquitto) Run(ctx context.Context) (rows Summary, err error) {
 		return nil, err
 	}
 	// Both files are checked first, so that a wrong line changes nothing.
-	users, rules, err := m.checkFiles()
+	users, acl, err := m.checkFiles()
 	if err != nil {
 		return nil, err
 	}
 	if _, err := m.States(ctx, m.Vhost); err != nil {
 		return nil, err
+	}
+	if err := m.findClosed(ctx); err != nil {
+		return nil, err
+	}
+	rules := 0
+	for _, own := range acl {
+		rules += len(own)
+		for _, rule := range own {
+			if rule.Access != access.MQTTDeny {
+				m.warnIfClosed(rule.Filter)
+			}
+		}
 	}
 	if m.Passwords != nil {
 		if err := m.compareUsers(ctx); err != nil {
@@ -96,34 +112,55 @@ func (m *Mosquitto) translateDynamicSecurity() error {
 		return fmt.Errorf("the file of dynamic security: %w", err)
 	}
 	m.Passwords, m.ACL = files.Passwords, files.ACL
+	m.warnAll(files.Warnings)
 	for _, left := range files.Left {
 		m.leave(left.What, errors.New(left.Why))
 	}
 	return nil
 }
 
-func (m *Mosquitto) checkFiles() (users, rules int, err error) {
+func (m *Mosquitto) checkFiles() (users int, acl access.MQTTACL, err error) {
 	passwords, err := mosquitto.ParsePasswords(m.Passwords)
 	if m.Passwords != nil && err != nil {
-		return 0, 0, fmt.Errorf("the password file: %w", err)
+		return 0, nil, fmt.Errorf("the password file: %w", err)
 	}
-	var acl access.MQTTACL
 	if m.ACL != nil {
 		var warnings []string
 		if acl, warnings, err = mosquitto.ParseACL(m.ACL); err != nil {
-			return 0, 0, fmt.Errorf("the ACL file: %w", err)
+			return 0, nil, fmt.Errorf("the ACL file: %w", err)
 		}
 		m.warnAll(warnings)
 	} else if m.Passwords != nil {
 		m.warnOnce("the users get no rights without -acl; a file with the lines `pattern readwrite #` and `pattern readwrite $SYS/#` allows what Mosquitto does without one")
 	}
 	for _, name := range slices.Sorted(maps.Keys(acl)) {
-		rules += len(acl[name])
-		if _, has := passwords[name]; !has && m.Passwords != nil && (&access.User{Name: name}).Check() == nil {
+		if _, has := passwords[name]; !has && len(acl[name]) > 0 && m.Passwords != nil && (&access.User{Name: name}).Check() == nil {
 			m.warnOnce("the user %q has rules, and is not in the password file", name)
 		}
 	}
-	return len(passwords), rules, nil
+	return len(passwords), acl, nil
+}
+
+func (m *Mosquitto) findClosed(ctx context.Context) error {
+	var topics []struct {
+		Name, Kind string
+		Settings   map[string]string
+	}
+	err := m.get(ctx, "/api/polylog/topics/"+url.PathEscape(m.Vhost), &topics)
+	m.closed = map[string]bool{}
+	for _, t := range topics {
+		setting := t.Settings[topic.ConfigMQTT]
+		m.closed[t.Name] = setting == "false" || setting == "" && t.Kind != "implicit topic"
+	}
+	return ignoreNotFound(err)
+}
+
+// warnIfClosed names the topic of an MQTT topic or filter, if it would refuse the devices.
+func (m *Mosquitto) warnIfClosed(filter string) {
+	if level, _, _ := strings.Cut(filter, "/"); m.closed[level] {
+		m.warnOnce("the topic %q exists here without %s=true, so it REFUSES devices that have only Mosquitto's rules; "+
+			"if it is meant for them, set that with `polylog topic set`", level, topic.ConfigMQTT)
+	}
 }
 
 // compareUsers names the users of an earlier password file that this one lacks. It also gives a dry

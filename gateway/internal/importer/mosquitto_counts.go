@@ -127,6 +127,10 @@ func (m *Mosquitto) checkComplete(ctx context.Context, s *sourceCounts, read int
 func (m *Mosquitto) leaveSessions(s *sourceCounts) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(s.values) == 0 { // Mosquitto grants a subscription to what the user may not read
+		m.warnOnce("the source shows its user nothing of $SYS, so offline sessions are not counted; " +
+			"if the user may not read # either, retained messages are MISSING")
+	}
 	if n := s.values[sysOffline]; n > 0 {
 		m.leave("the sessions of offline clients", fmt.Errorf("the source has %d, whose subscriptions and waiting messages cannot be read; "+
 			"let those clients connect there once more before they move", n))

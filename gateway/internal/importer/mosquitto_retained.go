@@ -148,6 +148,7 @@ func askAnything(ctx context.Context, client *paho.Client) error {
 
 func (c *retainedCopy) add(ctx context.Context, p *paho.Publish) error {
 	c.read++
+	c.warnIfClosed(p.Topic)
 	c.atSource[maphash.String(c.seed, p.Topic)] = true
 	m := message.MQTT{Topic: []byte(p.Topic), Payload: p.Payload, QoS: p.QoS}
 	if with := p.Properties; with != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -42,5 +43,29 @@ func TestOnlyTheWarningOfUnknownUsersIsHeldBack(t *testing.T) {
 		if _, err := m.sendFile(t.Context(), http.MethodPut, "mosquitto-acl/v", nil); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: the warnings are %q (%v)", answer, got, err)
 		}
+	}
+}
+
+func TestASourceThatShowsNoCountsIsWarnedOf(t *testing.T) {
+	t.Parallel()
+	for want, values := range []map[string]int64{{sysUptime: 0}, nil} {
+		m, warnings := answering(""), 0
+		m.Warn = func(string) { warnings++ }
+		m.leaveSessions(&sourceCounts{values: values})
+		if warnings != want {
+			t.Errorf("with the counts %v there are %d warnings", values, warnings)
+		}
+	}
+}
+
+func TestTopicsThatWouldRefuseTheDevicesAreNamed(t *testing.T) {
+	t.Parallel()
+	var got []string
+	m := answering(`[{"name": "jobs", "kind": "queue"}, {"name": "unused", "kind": "queue"}, {"name": "auto", "kind": "implicit topic"},
+		{"name": "open", "kind": "topic", "settings": {"mqtt.topic": "true"}}]`)
+	m.Warn = func(line string) { got = append(got, line) }
+	m.DryRun, m.Passwords, m.ACL = true, nil, []byte("topic jobs/1\ntopic jobs/2\ntopic auto/#\ntopic open\ntopic deny unused/#\n")
+	if _, err := m.Run(t.Context()); err != nil || len(got) != 1 || !strings.HasPrefix(got[0], `the topic "jobs" exists`) {
+		t.Errorf("the warnings are %q (%v)", got, err)
 	}
 }

@@ -21,6 +21,7 @@ import (
 type Translation struct {
 	Passwords, ACL []byte
 	Left           []Left
+	Warnings       []string
 }
 
 // Left is a user or a right that the translation lacks.
@@ -31,12 +32,15 @@ type dynamicFile struct {
 	Groups         []dynamicGroup
 	Roles          []dynamicRole
 	AnonymousGroup string
-	Defaults       map[string]bool `json:"defaultACLAccess"`
+	Defaults       defaults `json:"defaultACLAccess"`
 
 	groups  map[string]dynamicGroup
 	roles   map[string]dynamicRole
 	members map[string][]reference // the groups that list a client, by its name
 }
+
+// defaults are what the plugin allows where no rule matches. It denies what the file omits.
+type defaults struct{ PublishClientSend, PublishClientReceive, Subscribe bool }
 
 type dynamicClient struct {
 	Username, ClientID string
@@ -91,6 +95,10 @@ func TranslateDynamicSecurity(file []byte) (t Translation, err error) {
 	if f.AnonymousGroup != "" {
 		acl[access.AnonymousName] = t.translate("anonymous clients", f.Defaults, f.rulesOf(dynamicClient{Groups: []reference{{Groupname: f.AnonymousGroup}}}))
 	}
+	if f.Defaults.PublishClientSend || f.Defaults.Subscribe && f.Defaults.PublishClientReceive {
+		t.Warnings = append(t.Warnings, "defaultACLAccess allows NOTHING here on topics that begin with $ other than $SYS, "+
+			"and nothing to anonymous clients unless the file has an anonymousGroup")
+	}
 	for _, c := range f.Clients {
 		who := fmt.Sprintf("the user %.255q", c.Username)
 		if why := c.obstacle(); why != "" {
@@ -123,13 +131,19 @@ func readDynamic(file []byte) (*dynamicFile, error) {
 		return nil, err
 	}
 	f := &dynamicFile{
-		Defaults: map[string]bool{receive: true},
-		groups:   map[string]dynamicGroup{}, roles: map[string]dynamicRole{}, members: map[string][]reference{},
+		groups: map[string]dynamicGroup{}, roles: map[string]dynamicRole{}, members: map[string][]reference{},
 	}
 	if json.Unmarshal(text, f) != nil || len(f.Clients) == 0 { // the decoder's error could quote a hash
 		return nil, errors.New("it is not the plugin's JSON, or has no clients")
 	}
 	for _, r := range f.Roles {
+		for i, rule := range r.ACLs {
+			for _, kind := range []string{send, receive, subscribe, subscribeLiteral} {
+				if strings.EqualFold(rule.Type, kind) { // as the plugin compares them
+					r.ACLs[i].Type = kind
+				}
+			}
+		}
 		slices.SortStableFunc(r.ACLs, func(a, b dynamicRule) int { return cmp.Compare(b.Priority, a.Priority) })
 		f.roles[r.Rolename] = r
 	}
@@ -199,7 +213,7 @@ func (f *dynamicFile) rulesOf(c dynamicClient) (rules []dynamicRule) {
 }
 
 // translate returns the lines for some rules, which allow nothing that the rules deny.
-func (t *Translation) translate(who string, defaults map[string]bool, rules []dynamicRule) (lines []access.MQTTRule) {
+func (t *Translation) translate(who string, otherwise defaults, rules []dynamicRule) (lines []access.MQTTRule) {
 	leave := func(filter, why string) {
 		t.Left = append(t.Left, Left{fmt.Sprintf("a right of %s on %.200q", who, filter), why})
 	}
@@ -227,8 +241,10 @@ func (t *Translation) translate(who string, defaults map[string]bool, rules []dy
 			}
 		}
 	}
-	for kind, name := range map[string]string{send: send, receive: receive, subscribe: "subscribe"} {
-		if defaults[name] {
+	for kind, allows := range map[string]bool{
+		send: otherwise.PublishClientSend, receive: otherwise.PublishClientReceive, subscribe: otherwise.Subscribe,
+	} {
+		if allows {
 			allowed[kind] = append(allowed[kind], "#", "$SYS/#")
 		}
 	}

@@ -1,6 +1,7 @@
 package mosquitto
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -28,12 +29,14 @@ func TestDynamicSecurityAllowsNothingThatThePluginDenies(t *testing.T) {
 		"overruled":       {rules: []string{rule(send, "a/b", 1, true), rule(send, "a/#", 0, false)}, lines: "write a/b, deny a/#", left: 1},
 		"one direction":   {rules: []string{rule(send, "#", 0, true), rule(subscribe, "#", 0, true), rule(receive, "a", 0, false)}, lines: "write #, read #, deny a", left: 1},
 		"a needless deny": {rules: []string{rule(subscribe, "a", 0, true), rule(send, "#", 0, false)}, lines: "read a"},
+		"another case":    {`"PublishClientSend": true`, []string{rule("PUBLISHCLIENTSEND", "a", 0, false)}, "write #, write $SYS/#, deny a", 0},
+		"no default":      {`"unsubscribe": true`, []string{rule(subscribe, "#", 0, true)}, "", 0},
 		"a client id":     {rules: []string{rule(send, "a/%c", 0, true)}, left: 1},
 		"a line break":    {rules: []string{rule(send, "a\ntopic #", 0, true)}, left: 1},
 	} {
 		got, err := TranslateDynamicSecurity(fmt.Appendf(nil, `{"defaultACLAccess": {%s}, "clients": [{"username": "ann", %s}],
 			"groups": [{"groupname": "g", "clients": [{"username": "ann"}], "roles": [{"rolename": "r"}]}],
-			"roles": [{"rolename": "r", "acls": [%s]}]}`, c.defaults, dynamicSecret, strings.Join(c.rules, ",")))
+			"roles": [{"rolename": "r", "acls": [%s]}]}`, cmp.Or(c.defaults, `"publishClientReceive": true`), dynamicSecret, strings.Join(c.rules, ",")))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -44,6 +47,9 @@ func TestDynamicSecurityAllowsNothingThatThePluginDenies(t *testing.T) {
 		}
 		if err != nil || strings.Join(lines, ", ") != c.lines || len(got.Left) != c.left {
 			t.Errorf("%s: the rules are %q, and %q are left (%v)", name, lines, got.Left, err)
+		}
+		if allowsAll := strings.Contains(c.lines, "$SYS"); allowsAll != (len(got.Warnings) == 1) {
+			t.Errorf("%s: the warnings are %q", name, got.Warnings)
 		}
 	}
 }
