@@ -25,6 +25,7 @@ func TestARepeatedImportFromKafkaFollowsStartsAndSettings(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	there, here := newKafkaSide(t, fake.ListenAddrs()[0]), newKafkaSide(t, b.Kafka)
 	there.create("payments", 1, "max.message.bytes=5000", "segment.ms=60000")
+	there.create("retired", 1)
 	there.transact("payments", 3, kgo.TryAbort)
 	there.commit("billing", "payments", 0)
 	line := "kafka " + fake.ListenAddrs()[0] + " -acls=false"
@@ -34,7 +35,10 @@ func TestARepeatedImportFromKafkaFollowsStartsAndSettings(t *testing.T) {
 	there.transact("payments", 3, kgo.TryAbort, kgo.TryCommit)
 	_, err = there.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: "max.message.bytes"}, {Op: kadm.DeleteConfig, Name: "segment.ms"}}, "payments")
 	must(t, err)
-	importSays(t, b, line+" -finish", 0, "max.message.bytes=5000 here, and not at the source: the import resets it",
+	_, err = there.DeleteTopic(t.Context(), "retired")
+	must(t, err)
+	importSays(t, b, line+" -dry-run", 0, "warning: topic 'retired' is gone at the source")
+	importSays(t, b, line+" -finish", 1, "left: topic 'retired': it is gone at the source", "has left 1 object", "max.message.bytes=5000 here, and not at the source: the import resets it",
 		"segment.ms=60000 here, and not at the source: it stays")
 	here.wantCommitted("billing", "payments", 8)
 	show := startCommand(t, b, "topic show payments")

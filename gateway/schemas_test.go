@@ -258,7 +258,12 @@ func TestImportCopiesARegistryWithItsIDs(t *testing.T) {
 }
 
 func (b registryBroker) importSchemas(source, vhost string, dryRun bool) (added any, left []string) {
-	job := &importer.Job{DryRun: dryRun, Say: func(string) {}, Warn: func(line string) { b.t.Error(line) }}
+	job := &importer.Job{DryRun: dryRun, Say: func(string) {}}
+	job.Warn = func(line string) {
+		if !strings.HasPrefix(line, "these subjects are here and not at the source") {
+			b.t.Error(line)
+		}
+	}
 	job.Call = func(_ context.Context, method, path string, body []byte) ([]byte, error) {
 		status, answer := b.call("http", "guest", method, path, string(body))
 		if status != 200 {

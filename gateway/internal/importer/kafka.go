@@ -34,7 +34,8 @@ type Kafka struct {
 
 	resting map[string]rest // by topic, until a round with that topic succeeds
 
-	isSourceKnown bool // checkForPolylog has had its answer
+	cluster       string // the source's id
+	isSourceKnown bool   // checkForPolylog has had its answer
 }
 
 const (
@@ -61,6 +62,9 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 	}
 	if len(k.topics) == 0 && !k.Follow && len(k.Left()) == 0 {
 		return nil, errors.New("the source has no topic that matches, and that its user may describe")
+	}
+	if err := k.nameGone(ctx); err != nil {
+		return nil, err
 	}
 	if k.ACLs {
 		if err := k.persist(ctx, func() error { return k.copyACLs(ctx) }); err != nil {
@@ -153,6 +157,9 @@ func (k *Kafka) finish(ctx context.Context) error {
 		return err
 	}
 	if err := k.withOthers(ctx, func() error { return k.survey(ctx, false) }); err != nil {
+		return err
+	}
+	if err := k.nameGone(ctx); err != nil {
 		return err
 	}
 	var open []*kafkaTopic

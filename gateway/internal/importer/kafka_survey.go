@@ -9,6 +9,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -179,9 +180,9 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 	if err != nil {
 		return fromKafka(err, "listing the topics")
 	}
-	cluster, present := "", map[string]*kafkaTopic{}
+	present := map[string]*kafkaTopic{}
 	if res.ClusterID != nil {
-		cluster = *res.ClusterID
+		k.cluster = *res.ClusterID
 	}
 	for _, in := range res.Topics {
 		if in.Topic == nil || in.IsInternal || !k.Topics.matches(*in.Topic) || k.isAside(*in.Topic) {
@@ -198,7 +199,7 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 		t := cmp.Or(k.topics[*in.Topic], &kafkaTopic{name: *in.Topic})
 		t.id, present[t.name] = in.TopicID, t
 		// The ids are written as Kafka's tools print them.
-		source := fmt.Sprintf("Kafka cluster %s, topic id %s", cluster, base64.RawURLEncoding.EncodeToString(t.id[:]))
+		source := k.sourcePrefix() + base64.RawURLEncoding.EncodeToString(t.id[:])
 		t.wish = importapi.Topic{Name: name, Source: source, Partitions: len(in.Partitions)}
 		for i := len(t.partitions); i < len(in.Partitions); i++ {
 			t.partitions = append(t.partitions, &kafkaPartition{topic: t, index: int32(i)})
@@ -211,11 +212,37 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 	}
 	for name := range k.topics {
 		if present[name] == nil {
-			k.warnOnce("topic '%s' is gone at the source; `polylog import end` opens what was copied of it", name)
+			k.warnOnce("%s %v", topicObject(name), errGone)
 		}
 	}
 	k.topics = present
 	return nil
+}
+
+// sourcePrefix begins the source of each topic that comes from this cluster.
+func (k *Kafka) sourcePrefix() string { return "Kafka cluster " + k.cluster + ", topic id " }
+
+var errGone = errors.New("is gone at the source; `polylog import end` opens what was copied of it")
+
+// nameGone names the chosen topics that an earlier run has begun, and that the source no longer
+// shows. They are left by -finish, because they go on refusing their writers.
+func (k *Kafka) nameGone(ctx context.Context) error {
+	var states []importapi.State
+	err := k.persist(ctx, func() (err error) {
+		states, err = k.States(ctx, k.Vhost)
+		return err
+	})
+	for _, s := range states {
+		switch name := topic.KafkaName(s.Name); {
+		case s.Finished, !strings.HasPrefix(s.Source, k.sourcePrefix()):
+		case !k.Topics.matches(name), k.topics[name] != nil, k.isAside(name):
+		case k.Finish:
+			k.leave(topicObject(name), fmt.Errorf("it %w", errGone))
+		default:
+			k.warnOnce("%s %v", topicObject(name), errGone)
+		}
+	}
+	return err
 }
 
 // A topic gets its own settings, and those of the source's brokers that decide what it keeps or takes.

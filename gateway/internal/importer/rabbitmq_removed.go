@@ -36,9 +36,63 @@ func (d definitions) identities(section string) (all []identity) {
 	return all
 }
 
-// warnOfRemoved names the users, and the definitions of the imported vhosts, that only the node
-// has. It deletes none, because it cannot tell one that was removed at the source from one that was
-// created here.
+// limit is one limit of a user or a vhost.
+type limit struct{ key, user, vhost string }
+
+// limits returns those of the users and the vhosts. An import adds to them, and removes none.
+func (d definitions) limits() (all []limit) {
+	var users []struct {
+		Name   string
+		Limits map[string]any
+	}
+	var parameters []struct {
+		Vhost, Component string
+		Value            map[string]any
+	}
+	_ = json.Unmarshal(d["users"], &users) // RabbitMQ may write an empty table as []
+	_ = json.Unmarshal(d["parameters"], &parameters)
+	for _, u := range users {
+		for key := range u.Limits {
+			all = append(all, limit{key: key, user: u.Name})
+		}
+	}
+	for _, p := range parameters {
+		for key := range p.Value {
+			if p.Component == "vhost-limits" {
+				all = append(all, limit{key: key, vhost: p.Vhost})
+			}
+		}
+	}
+	return all
+}
+
+func (l limit) String() string {
+	if l.user != "" {
+		return fmt.Sprintf("%s of user '%s'", l.key, l.user)
+	}
+	return fmt.Sprintf("%s of vhost '%s'", l.key, l.vhost)
+}
+
+// onlyHere returns the names of the entries that the source lacks, of those that matter.
+func onlyHere[T interface {
+	comparable
+	fmt.Stringer
+}](here, there []T, matters func(T) bool) (names []string) {
+	atSource := map[T]bool{}
+	for _, x := range there {
+		atSource[x] = true
+	}
+	for _, x := range here {
+		if !atSource[x] && matters(x) {
+			names = append(names, x.String())
+		}
+	}
+	return names
+}
+
+// warnOfRemoved names the users, the chosen vhosts, and the definitions of the imported vhosts,
+// that only the node has. It deletes none, because it cannot tell one that was removed at the
+// source from one that was created here.
 func (r *RabbitMQ) warnOfRemoved(ctx context.Context, file definitions, caller string) error {
 	var here definitions
 	if err := r.get(ctx, "/api/definitions", &here); err != nil {
@@ -48,22 +102,18 @@ func (r *RabbitMQ) warnOfRemoved(ctx context.Context, file definitions, caller s
 	for _, v := range file.identities("vhosts") {
 		isImported[v.Name] = true
 	}
-	for _, section := range []string{"users", "permissions", "topic_permissions", "policies", "parameters", "exchanges", "queues", "bindings"} {
-		atSource := map[identity]bool{}
-		for _, id := range file.identities(section) {
-			atSource[id] = true
-		}
-		var names []string
-		for _, id := range here.identities(section) {
-			user := id.User
-			if section == "users" {
-				user = id.Name
+	matters := func(user, vhost string) bool { return isImported[vhost] && user != caller && user != access.GuestName }
+	for _, section := range []string{"users", "vhosts", "permissions", "topic_permissions", "policies", "parameters", "global_parameters", "exchanges", "queues", "bindings"} {
+		r.warnOfOnlyHere(section, onlyHere(here.identities(section), file.identities(section), func(id identity) bool {
+			switch section {
+			case "users":
+				return matters(id.Name, "")
+			case "vhosts":
+				return id.Name != "/" && r.Vhosts.matches(id.Name)
 			}
-			if !atSource[id] && isImported[id.Vhost] && user != caller && user != access.GuestName {
-				names = append(names, id.String())
-			}
-		}
-		r.warnOfOnlyHere(section, names)
+			return matters(id.User, id.Vhost)
+		}))
 	}
+	r.warnOfOnlyHere("limits", onlyHere(here.limits(), file.limits(), func(l limit) bool { return matters(l.user, l.vhost) }))
 	return nil
 }

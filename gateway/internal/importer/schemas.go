@@ -26,6 +26,7 @@ type Schemas struct {
 	seen         map[subjectVersion]bool
 	foreseen     map[subjectVersion]confluent.Document // by a dry run
 	reserved     int                                   // the highest id
+	ownLevels    []string                              // that only the node has
 	added, known int64
 }
 
@@ -54,13 +55,45 @@ func (s *Schemas) Run(ctx context.Context) (Summary, error) {
 	slices.Sort(subjects)
 	var err error
 	for i := 0; i < len(subjects) && err == nil; i++ {
-		err = s.orLeave(ctx, fmt.Sprintf("subject %q", subjects[i]), s.copySubject(ctx, subjects[i]))
+		err = s.orLeave(ctx, subjectObject(subjects[i]), s.copySubject(ctx, subjects[i]))
 	}
 	if err == nil {
 		err = s.orLeave(ctx, "the registry's level of compatibility", s.copyLevel(ctx, "config"))
 	}
+	if err == nil {
+		err = s.warnOfRemoved(ctx, subjects)
+	}
 	return Summary{{"SUBJECTS", "VERSIONS", "COPIED", "HERE ALREADY"}, {int64(len(subjects)), int64(len(s.seen)), s.added, s.known}}, err
 }
+
+// warnOfRemoved names the subjects, versions and levels that only the node has. atSource is sorted.
+func (s *Schemas) warnOfRemoved(ctx context.Context, atSource []string) error {
+	var here, subjects, versions []string
+	if err := s.ask(ctx, http.MethodGet, "subjects", nil, &here); err != nil {
+		return err
+	}
+	for _, subject := range here {
+		if _, has := slices.BinarySearch(atSource, subject); !has {
+			subjects = append(subjects, strconv.Quote(subject))
+			continue
+		}
+		var numbers []int
+		if err := ignoreNotFound(s.ask(ctx, http.MethodGet, "subjects/"+url.PathEscape(subject)+"/versions", nil, &numbers)); err != nil {
+			return err
+		}
+		for _, n := range numbers {
+			if v := (subjectVersion{subject, n}); !s.seen[v] && !s.isLeft(subjectObject(subject)) {
+				versions = append(versions, v.String())
+			}
+		}
+	}
+	s.warnOfOnlyHere("subjects", subjects)
+	s.warnOfOnlyHere("versions", versions)
+	s.warnOfOnlyHere("levels of compatibility", s.ownLevels)
+	return nil
+}
+
+func subjectObject(name string) string { return fmt.Sprintf("subject %q", name) }
 
 func (s *Schemas) copySubject(ctx context.Context, subject string) error {
 	var all, live []int
@@ -97,6 +130,11 @@ func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *
 		err = s.reserve(ctx, d.ID)
 	}
 	for i := 0; err == nil && i < len(d.References); i++ {
+		if to := &d.References[i]; to.Version == -1 { // the newest version at the source
+			var newest confluent.Document
+			err = s.fetch(ctx, "/subjects/"+url.PathEscape(to.Subject)+"/versions/latest", &newest)
+			to.Version = newest.Version
+		}
 		if r := (subjectVersion{d.References[i].Subject, d.References[i].Version}); r.version > 0 {
 			// Here that version may be another schema, which would give this one another meaning.
 			if err = s.copyVersion(ctx, r, nil); err == nil && s.isLeft(r.String()) {
@@ -161,8 +199,8 @@ func ignoreNotFound(err error) error {
 
 func (s *Schemas) copyLevel(ctx context.Context, path string) error {
 	var source map[string]any
-	if err := s.fetch(ctx, "/"+path, &source); err != nil {
-		return ignoreNotFound(err)
+	if err := ignoreNotFound(s.fetch(ctx, "/"+path, &source)); err != nil {
+		return err
 	}
 	for name, value := range source {
 		if slices.Contains(confluent.UnservedSettings, name) && value != nil && value != "" {
@@ -170,9 +208,16 @@ func (s *Schemas) copyLevel(ctx context.Context, path string) error {
 		}
 	}
 	var here map[string]any
-	level, _ := source["compatibilityLevel"].(string)
-	if err := ignoreNotFound(s.ask(ctx, http.MethodGet, path, nil, &here)); err != nil || level == "" || s.DryRun || here["compatibilityLevel"] == level {
+	if err := ignoreNotFound(s.ask(ctx, http.MethodGet, path, nil, &here)); err != nil {
 		return err
+	}
+	level, _ := source["compatibilityLevel"].(string)
+	own, _ := here["compatibilityLevel"].(string)
+	if level == "" && own != "" && path != "config" {
+		s.ownLevels = append(s.ownLevels, own+" at /"+path)
+	}
+	if level == "" || level == own || s.DryRun {
+		return nil
 	}
 	return s.ask(ctx, http.MethodPut, path, map[string]string{"compatibility": level}, nil)
 }
