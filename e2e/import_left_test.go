@@ -55,6 +55,44 @@ func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
 	}
 }
 
+func TestAnImportTakesNothingThatALimitHereWouldDrop(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
+	atSource := map[string]amqp.Table{"short": nil, "brief": nil, "roomy": nil, "same": {"x-message-ttl": int32(600_000)}}
+	ch := there.furnish(atSource)
+	here.furnish(map[string]amqp.Table{"short": {"x-max-length": int32(2)}, "roomy": {"x-max-length": int32(3)}})
+	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
+	here.put("policies/shop/brief", `{"pattern": "^brief$", "definition": {"message-ttl": 1}}`)
+	for name := range atSource {
+		must(t, publishNumbered(ch, name, 0, 3))
+	}
+
+	line, short := "rabbitmq http://mover:"+sourcePassword+"@"+there.http, "left: queue 'short' in vhost 'shop': it has max-length=2 here"
+	importSays(t, b, line+" -dry-run", 1, short)
+	importSays(t, b, line, 1, short, "left: queue 'brief' in vhost 'shop': it has message-ttl=1 here",
+		"warning: 'roomy' in vhost 'shop' has max-length=3 here", "has left 2 objects")
+	there.wantNumbered("short", 0, 3, nil)
+	there.wantNumbered("brief", 0, 3, nil)
+	here.wantNumbered("roomy", 0, 3, nil)
+	here.wantNumbered("same", 0, 3, nil)
+}
+
+func TestRealRabbitMQMovesInAndNamesWhatWasTakenAMomentAgo(t *testing.T) {
+	there, _ := startRabbitMQ(t)
+	b := harness.Start(t, harness.Options{})
+	ch := there.furnish(map[string]amqp.Table{"classic": nil, "quorum": {"x-queue-type": "quorum"}})
+	_, err := ch.QueueDeclare("own", false, false, true, false, nil)
+	must(t, errors.Join(err, ch.Publish("", "own", false, false, amqp.Publishing{})))
+	for _, name := range []string{"classic", "quorum"} {
+		must(t, publishNumbered(ch, name, 0, 3))
+		get(t, ch, name)
+	}
+	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -finish", 1,
+		"left: queue 'classic' in vhost 'shop': it has 1 unacknowledged", "left: queue 'quorum' in vhost 'shop': it has 1 unacknowledged",
+		"left: queue 'own' in vhost 'shop': it is exclusive, and has 1 messages", "has left 3 objects")
+}
+
 func TestADryRunForeseesQueuesThatCannotBeReadOrWritten(t *testing.T) {
 	t.Parallel()
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})

@@ -35,7 +35,7 @@ func (j *Job) leave(object string, why error) {
 	}
 	j.left[object] = why
 	if j.Follow { // the list comes only after Ctrl-C
-		j.Warn(fmt.Sprintf("%s is left at the source: %v", object, why))
+		j.Warn(fmt.Sprintf("not imported: %s: %v", object, why))
 	}
 }
 

@@ -48,7 +48,6 @@ type rabbitQueue struct {
 	finished    bool   // the stream takes all writers
 	busy        bool   // the stream was written at the end of its copy, or later
 	consumers   uint32 // at the source when it was last asked
-	wasHeld     bool   // other clients held messages when the command began
 
 	deliveryLimit int64      // the lowest that it may have
 	known         []sighting // its first messages, which the import has looked at and returned
@@ -118,15 +117,19 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if err := r.prepare(ctx, k); err != nil {
 		return nil, err
 	}
-	r.foresee(ctx)
+	if err := r.foresee(ctx); err != nil {
+		return nil, err
+	}
 	if r.DryRun {
 		return r.plan(), r.leaveUnread(ctx)
 	}
-	if err = r.transferAll(ctx); err == nil && !r.Follow {
+	err = r.transferAll(ctx)
+	transferred := time.Now()
+	if err == nil && !r.Follow {
 		err = cmp.Or(r.leaveShortQueues(ctx), r.leaveShortStreams(ctx, began), r.leaveUnread(ctx))
 	}
 	if err == nil && r.Finish {
-		err = r.finish(ctx)
+		err = r.finish(ctx, transferred)
 	}
 	ctx, cancel := withGrace(ctx)
 	defer cancel()
@@ -257,12 +260,16 @@ func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 
 // finish opens the streams, if the source has nothing more for any queue or stream that is not
 // left there.
-func (r *RabbitMQ) finish(ctx context.Context) error {
+func (r *RabbitMQ) finish(ctx context.Context, transferred time.Time) error {
 	if err := pause(ctx, quietTime); err != nil {
 		return err
 	}
 	// This comes first, so that the next steps see the messages of a transaction that ends meanwhile.
 	if err := r.leaveHeldUp(ctx); err != nil {
+		return err
+	}
+	// This comes before the lengths, which then have the messages that a consumer returns meanwhile.
+	if err := r.leaveUnacknowledged(ctx, transferred); err != nil {
 		return err
 	}
 	// A stream's length does not tell whether the stream was written since its copy ended.
@@ -272,7 +279,6 @@ func (r *RabbitMQ) finish(ctx context.Context) error {
 	if err := r.readLengths(ctx, r.open(), r.leaveQueue); err != nil {
 		return err
 	}
-	r.leaveUnacknowledged(ctx)
 	if err := r.leaveDelayed(ctx); err != nil {
 		return err
 	}

@@ -22,8 +22,12 @@ var (
 
 // leaveUnread names the chosen queues that have messages, and that the import does not read.
 func (r *RabbitMQ) leaveUnread(ctx context.Context) error {
+	counts, err := r.listQueues(ctx, countsQuery)
+	if err != nil {
+		return err
+	}
 	unread := slices.Clone(r.unread)
-	for key, f := range r.readFacts(ctx) {
+	for key, f := range counts {
 		q := &rabbitQueue{vhost: f.Vhost, name: f.Name, isStream: f.Type == "stream", withheld: errUndefined}
 		switch {
 		case r.defined[key], !r.Vhosts.matches(f.Vhost), !r.Queues.matches(f.Name):

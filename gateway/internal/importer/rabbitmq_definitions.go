@@ -82,7 +82,10 @@ func (r *RabbitMQ) ask(ctx context.Context, path string, answer any) error {
 func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	at := r.Management.JoinPath("api", path).String()
+	path, query, _ := strings.Cut(path, "?")
+	target := r.Management.JoinPath("api", path)
+	target.RawQuery = query
+	at := target.String()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
 	if err != nil {
 		return err

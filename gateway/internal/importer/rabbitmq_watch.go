@@ -12,12 +12,13 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
-// queueFacts is what the source's management API tells of a queue. Its counts lag by seconds.
+// queueFacts is what a management API tells of a queue.
 type queueFacts struct {
 	Name, Vhost    string
 	Type           string
 	Exclusive      bool
 	Messages       int64
+	Ready          int64           `json:"messages_ready"`
 	Unacknowledged int64           `json:"messages_unacknowledged"`
 	Arguments      json.RawMessage // RabbitMQ may write an empty table as []
 	Policy         json.RawMessage `json:"effective_policy_definition"`
@@ -31,17 +32,37 @@ type queueFacts struct {
 	}
 }
 
-// readFacts asks about all queues. It only warns of a failure, because no message depends on it.
-func (r *RabbitMQ) readFacts(ctx context.Context) map[[2]string]queueFacts {
+// RabbitMQ's plain list of queues comes from its statistics, which lag by seconds and can be turned
+// off. These two lists come from the queues. One has their policies, and the other their counts.
+const (
+	policiesQuery = "?disable_stats=true"
+	countsQuery   = policiesQuery + "&enable_queue_totals=true"
+)
+
+func (r *RabbitMQ) listQueues(ctx context.Context, query string) (map[[2]string]queueFacts, error) {
+	if r.source.Product == polylog { // its plain list has both, and does not lag
+		query = ""
+	}
 	var all []queueFacts
-	if err := r.ask(ctx, "queues", &all); err != nil {
-		r.warnOnce("the limits and the unacknowledged messages of the source's queues are not known: %v", err)
-	}
-	byName := map[[2]string]queueFacts{}
+	err := r.ask(ctx, "queues"+query, &all)
+	return byName(all), err
+}
+
+func byName(all []queueFacts) map[[2]string]queueFacts {
+	named := map[[2]string]queueFacts{}
 	for _, f := range all {
-		byName[[2]string{f.Vhost, f.Name}] = f
+		named[[2]string{f.Vhost, f.Name}] = f
 	}
-	return byName
+	return named
+}
+
+// readFacts asks about the policies of all queues. It only warns of a failure.
+func (r *RabbitMQ) readFacts(ctx context.Context) map[[2]string]queueFacts {
+	facts, err := r.listQueues(ctx, policiesQuery)
+	if err != nil {
+		r.warnOnce("the limits of the source's queues are not known: %v", err)
+	}
+	return facts
 }
 
 // values returns the values that a queue's argument and its policies have for a key.
@@ -64,8 +85,12 @@ func (f queueFacts) limit(key string) (n int64, has bool) {
 }
 
 // foresee warns of the queues that will not keep, or not take, all their messages here.
-func (r *RabbitMQ) foresee(ctx context.Context) {
-	facts := r.readFacts(ctx)
+func (r *RabbitMQ) foresee(ctx context.Context) error {
+	var allHere []queueFacts
+	if err := r.persist(ctx, func() error { return r.get(ctx, "/api/queues", &allHere) }); err != nil {
+		return err
+	}
+	facts, factsHere := r.readFacts(ctx), byName(allHere)
 	takeTurns := r.Follow && len(slices.DeleteFunc(r.open(), func(q *rabbitQueue) bool { return q.isStream })) > turnsMax
 	for _, q := range r.open() {
 		if q.isStream && r.source.servesStreamClients() {
@@ -74,8 +99,7 @@ func (r *RabbitMQ) foresee(ctx context.Context) {
 		if q.isStream {
 			continue
 		}
-		f := facts[[2]string{q.vhost, q.name}]
-		q.wasHeld = f.Unacknowledged > 0
+		f, isKnown := facts[[2]string{q.vhost, q.name}]
 		q.isQuorum = q.isQuorum || f.Type == "quorum"
 		if ms, hasTTL := f.limit("message-ttl"); hasTTL {
 			q.otherExit = "a TTL"
@@ -91,6 +115,13 @@ func (r *RabbitMQ) foresee(ctx context.Context) {
 			r.leaveQueue(q, errLowLimit)
 			continue
 		}
+		here := factsHere[[2]string{q.vhost, q.name}] // a dry run has not declared the queue
+		if isKnown && (q.left > 0 || r.Follow) {
+			if err := r.compareLimits(q, f, here); err != nil {
+				r.leaveQueue(q, err)
+				continue
+			}
+		}
 		if q.isQuorum && q.deliveryLimit == 0 && (q.left > 0 || r.Follow) {
 			r.warnOnce("%v has a delivery limit of 0, so its messages move one by one; RabbitMQ up to 4.2 DROPS or dead-letters "+
 				"the one that is on its way if this command is killed or loses a side", q)
@@ -98,19 +129,45 @@ func (r *RabbitMQ) foresee(ctx context.Context) {
 		if ms, has := f.limit("expires"); has && (q.left > 0 || r.Follow) {
 			r.warnOnce("%v expires here with its messages if it has no consumer %v after this command has ended", q, time.Duration(ms)*time.Millisecond)
 		}
-		most, has := f.limit("max-length")
-		if !has || q.left == 0 {
-			continue
-		}
-		var here struct {
-			Ready int64 `json:"messages_ready"`
-		}
-		_ = r.get(ctx, q.path(), &here) // a queue that is not declared yet has no messages
-		if q.left+here.Ready > most {
+		if most, has := f.limit("max-length"); has && q.left > 0 && q.left+here.Ready > most {
 			r.warnOnce("%v has %d messages at the source and %d here, and a length limit of %d: it refuses or drops the others unless its consumers run here",
 				q, q.left, here.Ready, most)
 		}
 	}
+	return nil
+}
+
+// dropsAt returns the limit of a key if the queue drops messages at it, and does not refuse them.
+func (f queueFacts) dropsAt(key string) (n int64, drops bool) {
+	n, drops = f.limit(key)
+	overflow, ofPolicy := f.values("overflow")
+	if overflow == nil {
+		overflow = ofPolicy
+	}
+	return n, drops && (key == "message-ttl" || overflow == nil || overflow == "drop-head")
+}
+
+// shortTTL is the least time in which an operator can be expected to start the consumers.
+const shortTTL = time.Hour
+
+// compareLimits warns of the limits at which a queue drops messages here that the source keeps. It
+// returns an error if the move would run into one, because the source forgets what was taken.
+func (r *RabbitMQ) compareLimits(q *rabbitQueue, there, here queueFacts) error {
+	if r.DryRun && r.Definitions { // the import may replace the policies
+		here.Policy = nil
+	}
+	for _, key := range []string{"max-length", "message-ttl", "max-length-bytes"} {
+		limit, drops := here.dropsAt(key)
+		if atSource, dropsToo := there.dropsAt(key); !drops || dropsToo && atSource <= limit {
+			continue
+		}
+		difference := fmt.Sprintf("%s=%d here, which DROPS messages that the source keeps", key, limit)
+		if key == "max-length" && q.left+here.Ready > limit || key == "message-ttl" && limit < shortTTL.Milliseconds() {
+			return fmt.Errorf("it has %s; lift that for the move, or set it at the source too", difference)
+		}
+		r.warnOnce("%v has %s", q, difference)
+	}
+	return nil
 }
 
 // foreseeUnreadable leaves the queues that the permissions at the source keep from its user. Only a dry
@@ -131,26 +188,37 @@ func (r *RabbitMQ) foreseeUnreadable(file definitions) {
 	}
 }
 
-// countsLag is how long RabbitMQ's management API may show an old count: two of its intervals.
-const countsLag = 12 * time.Second
+// countsLag is how long RabbitMQ may show an old count of a quorum queue: a little more than the
+// interval at which those report.
+const countsLag = 6 * time.Second
 
-// leaveUnacknowledged names the queues of which other clients hold messages at the source. It waits
-// out the lag first, because a count may be that of an import that was killed a moment ago.
-func (r *RabbitMQ) leaveUnacknowledged(ctx context.Context) {
-	for began := time.Now(); ; {
-		facts := r.readFacts(ctx)
-		count := func(q *rabbitQueue) int64 { return facts[[2]string{q.vhost, q.name}].Unacknowledged }
-		held := slices.DeleteFunc(r.open(), func(q *rabbitQueue) bool {
-			isOwn := q.moved > 0 && !q.wasHeld && q.consumers == 0 // the count has the messages that were just moved
-			return count(q) == 0 || q.isStream || isOwn
-		})
-		if len(held) > 0 && r.source.Product != polylog && time.Since(began) < countsLag && pause(ctx, 2*time.Second) == nil {
-			continue
+// leaveUnacknowledged names the queues of which other clients hold messages at the source. It
+// believes only counts that are newer than the end of the transfers. An older one may have the
+// import's own messages, and lack those of others.
+func (r *RabbitMQ) leaveUnacknowledged(ctx context.Context, transferred time.Time) error {
+	queues := slices.DeleteFunc(slices.Concat(r.open(), r.unread), func(q *rabbitQueue) bool { return q.isStream })
+	lags := r.source.Product != polylog
+	if lags && slices.ContainsFunc(queues, func(q *rabbitQueue) bool { return q.isQuorum }) {
+		if err := pause(ctx, time.Until(transferred.Add(countsLag))); err != nil {
+			return err
 		}
-		for _, q := range held {
-			r.leaveQueue(q, fmt.Errorf("it has %d unacknowledged messages at the source by its last count; stop its consumers there", count(q)))
+	}
+	for {
+		counts, err := r.listQueues(ctx, countsQuery)
+		if err != nil {
+			return err
 		}
-		return
+		count := func(q *rabbitQueue) int64 { return counts[[2]string{q.vhost, q.name}].Unacknowledged }
+		held := slices.DeleteFunc(slices.Clone(queues), func(q *rabbitQueue) bool { return count(q) == 0 })
+		if len(held) == 0 || !lags || time.Since(transferred) >= 2*countsLag { // a busy source reports late
+			for _, q := range held {
+				r.leaveQueue(q, fmt.Errorf("it has %d unacknowledged messages at the source by its last count; stop its consumers there", count(q)))
+			}
+			return nil
+		}
+		if err := pause(ctx, 2*time.Second); err != nil {
+			return err
+		}
 	}
 }
 
