@@ -1,6 +1,7 @@
 package history
 
 import (
+	"strings"
 	"time"
 
 	amqp10 "github.com/Azure/go-amqp"
@@ -50,7 +51,12 @@ func receive(v *visit) error {
 	if err != nil {
 		return err
 	}
-	link, err := session.NewReceiver(v.ctx, "/queues/"+v.from, &amqp10.ReceiverOptions{Credit: pick[int32](v.rand, 1, 8, 100)})
+	address, options := "/queues/"+v.from, amqp10.ReceiverOptions{Credit: pick[int32](v.rand, 1, 8, 100)}
+	if v.flow.isSubscription() && v.user != restricted { // that user has no right to amq.topic
+		address, options.Name = v.flow.boundKey(), strings.TrimPrefix(v.from, subscriptionPrefix)+"|global"
+		options.SourceDurability, options.SourceCapabilities = amqp10.DurabilityUnsettledState, []string{"topic", "shared", "global"}
+	}
+	link, err := session.NewReceiver(v.ctx, address, &options)
 	for err == nil {
 		var in *amqp10.Message
 		if in, err = link.Receive(v.ctx, nil); err != nil {

@@ -36,13 +36,15 @@ type drawer struct {
 	nodes int
 	script
 	flows []*flow
+	// subscribes makes the first queue a subscription of JMS.
+	subscribes bool
 }
 
 // drawNodes returns the number of nodes of a seed for which none was chosen.
 func drawNodes(seed uint64) int { return pick(rand.New(rand.NewPCG(seed, 1)), 1, 3) }
 
 func draw(seed uint64, nodes int) script {
-	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), nodes: nodes}
+	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), nodes: nodes, subscribes: seed%4 == 0}
 	length := time.Duration(15+d.IntN(45)) * time.Second
 	d.add("for", length.String())
 	if d.IntN(4) > 0 {
@@ -75,7 +77,11 @@ func some[T any](r *rand.Rand, table map[string]T) []string {
 }
 
 func (d *drawer) addFlow(name string) {
-	f := newFlow(name, d.IntN(4) > 0)
+	isQueue := d.IntN(4) > 0
+	if isQueue && d.subscribes {
+		name, d.subscribes = subscriptionPrefix+name, false
+	}
+	f := newFlow(name, isQueue)
 	d.flows = append(d.flows, f)
 	d.add(f.kind(), name)
 	for _, feature := range some(d.Rand, features)[:d.IntN(7)] {
@@ -90,6 +96,9 @@ func (d *drawer) addFlow(name string) {
 	}
 	d.addClients("write", writers, f, 1+d.IntN(3))
 	d.addClients("read", readers, f, 1+d.IntN(4))
+	if f.isSubscription() {
+		d.add("read", name, "amqp10")
+	}
 }
 
 func (d *drawer) addClients(verb string, table map[string]clientKind, f *flow, count int) {

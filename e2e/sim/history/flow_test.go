@@ -13,6 +13,10 @@ import (
 // to it. Writers can use it as a flow.
 const everyFlow = "all"
 
+// subscriptionPrefix begins the name of a queue that is a shared durable subscription of JMS. The
+// readers of AMQP 1.0 subscribe to it, and all other clients use it as any queue.
+const subscriptionPrefix = "jms.global."
+
 // flow is a queue or a topic with the account of its readers.
 type flow struct {
 	name    string
@@ -148,6 +152,15 @@ func (f *flow) kind() string {
 	return "topic"
 }
 
+func (f *flow) isSubscription() bool {
+	return f.isQueue && strings.HasPrefix(f.name, subscriptionPrefix)
+}
+
+// boundKey is the key with which a queue is bound to amq.topic. MQTT's dots are slashes there.
+func (f *flow) boundKey() string {
+	return boundLevel + "." + strings.ReplaceAll(f.name, ".", "/") + ".#"
+}
+
 func (f *flow) deadQueue() string { return f.name + "-dead" }
 
 // reader returns the reader of a name, which is made if it is new. If it is not owed messages from
@@ -169,6 +182,9 @@ func (f *flow) declaration() amqp.Table {
 	args := amqp.Table{}
 	if f.has("quorum") {
 		args["x-delivery-limit"] = -1
+	}
+	if f.isSubscription() { // as an import of definitions declares it, since a link gives no features
+		arguments("x-subscription-shared", true, "x-subscription-exchange", "amq.topic", "x-subscription-key", f.boundKey())(f, args)
 	}
 	if f.isQueue && len(f.readers) > 1 {
 		args["x-ack-policy"] = "until-read"

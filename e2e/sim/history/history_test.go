@@ -101,6 +101,15 @@ func TestTheRestrictedUserWorksDuringAGrant(t *testing.T) {
 	}
 }
 
+func TestASubscriptionIsReadThroughAKill(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	steps := strings.ReplaceAll("for 8s; queue Q; write Q mqtt-bound; write Q amqp10; read Q amqp10; read Q amqp10; 3s+1s kill n1", "Q", subscriptionPrefix+"a")
+	if o := (history{1, 3, mustParse(t, steps)}).run(t.Context()); o.rule != "" || !strings.Contains(o.log, "amqp10-2: got ") {
+		t.Error(o)
+	}
+}
+
 // The rule about ends would hold for little if no history had ends of each kind.
 func TestEachKindOfEndAddsUp(t *testing.T) {
 	t.Parallel()

@@ -134,8 +134,8 @@ func parseStep(words []string) (s step, err error) {
 		return s, fmt.Errorf("it has %d words after its verb", len(s.args))
 	case s.verb == "for":
 		_, err = time.ParseDuration(s.arg(0))
-	case s.isFlow() && (len(s.arg(0)) != 1 || s.arg(0) < "a" || s.arg(0) > "z"):
-		err = errors.New("the name of a flow is one small letter")
+	case s.isFlow() && !isLetter(strings.TrimPrefix(s.arg(0), subscriptionPrefix)):
+		err = errors.New("the name of a flow is one small letter, which may follow " + subscriptionPrefix)
 	case s.verb == "set":
 		key, value, _ := strings.Cut(s.arg(0), "=")
 		_, err = config.Load("", nil, []config.Override{{Key: key, Value: value, From: "the step"}})
@@ -169,3 +169,5 @@ func (s step) checkFault() error {
 func unknown[T any](what string, table map[string]T) error {
 	return fmt.Errorf("its %s is none of %s", what, strings.Join(names(table), ", "))
 }
+
+func isLetter(name string) bool { return len(name) == 1 && "a" <= name && name <= "z" }
