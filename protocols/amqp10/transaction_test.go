@@ -362,10 +362,12 @@ func TestRollbackRewindsAStream(t *testing.T) {
 
 func TestRollbackWithdrawsAStreamsMessagesThatWaitForTheWindow(t *testing.T) {
 	t.Parallel()
-	w := startWorker(t, nil)
+	w := worker{startBroker(t).connect()}
+	w.frameMax = 1024
+	w.open().attachSender(toCoordinator, &wire.Target{Coordinator: true})
 	w.declare("events", map[string]any{"x-queue-type": "stream"})
 	w.receive(fromIn, "events", 0)
-	for _, body := range []string{"a", strings.Repeat("b", 200<<10), "c"} { // b takes two frames
+	for _, body := range []string{"a", strings.Repeat("b", 1200), "c"} { // b takes two frames
 		w.enqueue("events", body)
 	}
 	first, _ := w.grant(0)
