@@ -56,7 +56,8 @@ cluster:
   # Allowed: URLs (nats://USER:PASSWORD@HOST:PORT), separated by commas.
   nats: ""
   # How many nodes hold a copy of the replicated log. An entry is confirmed once a majority of them has it on
-  # disk. The value is fixed when the cluster is created; with fewer nodes, each has a copy.
+  # disk. With fewer nodes, each has a copy. A higher value takes effect once all nodes have it, except with
+  # cluster.nats. The number never shrinks.
   # Allowed: 1 to 5.
   replicas: 3
   # The size limit of the replicated log on each node's disk. Entries are trimmed once all nodes have applied
