@@ -108,14 +108,19 @@ def _():
     connection.close()
 
 
-@check("it reads a stream from an offset, and by filter value")
+@check("it reads a stream from an offset, by filter value, and by SQL")
 def _():
     connection, _ = connect()
-    messages = [Message(body=str(i).encode(), annotations={"x-stream-filter-value": "odd" if i % 2 else "even"}) for i in range(4)]
+    messages = [
+        Message(body=str(i).encode(), annotations={"x-stream-filter-value": "odd" if i % 2 else "even"}, subject="order", application_properties={"n": i})
+        for i in range(4)
+    ]
     stream = declare(connection, StreamSpecification(name=name("stream")), *messages)
     equal(bodies(consume(stream, 2, options=StreamConsumerOptions(2))), [b"2", b"3"], "the bodies from offset 2")
     odd = StreamConsumerOptions(OffsetSpecification.first, StreamFilterOptions(values=["odd"]))
     equal(bodies(consume(stream, 2, options=odd)), [b"1", b"3"], "the filtered bodies")
+    sql = StreamConsumerOptions(OffsetSpecification.first, StreamFilterOptions(sql="p.subject LIKE 'ord%' AND n % 3 = 0"))
+    equal(bodies(consume(stream, 2, options=sql)), [b"0", b"3"], "the bodies that SQL has chosen")
     connection.close()
 
 
