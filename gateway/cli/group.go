@@ -15,7 +15,7 @@ func groupCommand() Command {
 	return Command{
 		Name:    "group",
 		Summary: "list, show and delete Kafka's consumer groups, and reset their offsets",
-		Usage:   "polylog group COMMAND [flags] GROUP\n\n" + needsSecret,
+		Usage:   "polylog group COMMAND [flags] GROUP\n\n" + needsSecret + "\nBut delete needs a login.",
 		Run: func(ctx context.Context, env Env, args []string) int {
 			return Dispatch(ctx, env, groupCommands(), args)
 		},
