@@ -19,7 +19,7 @@ const (
 
 // clock is the cluster's time: that of this machine while it agrees with a majority of the nodes,
 // and otherwise the majority's. It runs on the monotonic clock, so a jump of the wall clock has no
-// effect before it was compared. docs/decisions/0058-time-is-the-majoritys.md has the reasons.
+// effect before it was compared. docs/design/cluster.md#clocks has the reasons.
 type clock struct {
 	self   string
 	wall   func(time.Time) int64 // Unix ns; tests make it wrong

@@ -3,7 +3,7 @@ package cluster
 import "time"
 
 // A sender with any load has chunks in flight all the time, and more load makes them larger. So its
-// time counts by how full they are (docs/decisions/0214-busy-time-leaves-out-small-syncs.md).
+// time counts by how full they are (docs/design/gateway.md#busy-time).
 
 // busyChunks is the fewest full chunks in flight that count as a full load. Fewer leave the nodes
 // idle in turns, and a lone publisher's chunk of chunkMax bytes must stay below the alert.

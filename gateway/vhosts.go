@@ -10,7 +10,7 @@ import (
 )
 
 // The setting vhosts changes between starts, and the nodes of a cluster may differ in it for a while.
-// No node may serve a vhost that is marked as deleted (decision 76).
+// No node may serve a vhost that is marked as deleted (docs/design/access.md#deleting-a-vhost).
 
 const (
 	unmarkStep = time.Second

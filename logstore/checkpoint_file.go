@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A checkpoint file is a header and blocks of items. docs/log-format.md draws it byte by byte.
+// A checkpoint file is a header and blocks of items. docs/design/log-format.md draws its bytes.
 //
 //	header, 64 bytes: [8] "PLOGCKP1", u32 version, u32 zero, u64 seq, u64 next shard, u64 shards, u64 keys,
 //	                  u64 hash of the state, u32 zero, u32 CRC-32C of the 60 bytes before

@@ -6,7 +6,7 @@ import (
 )
 
 // While the disk keeps messages out, the cleaner also copies segments that it would otherwise leave
-// (docs/decisions/0226-a-full-disk-keeps-room-to-clean.md).
+// (docs/design/cleaning.md#a-full-disk).
 
 const (
 	// leastDeadShare: a segment is copied if one of so many bytes is dead.

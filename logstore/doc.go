@@ -29,6 +29,6 @@
 //	offload.go, manifest.go   moving records to a bucket
 //	floors.go, remote.go      dropping their local copies, and reading them back
 //
-// docs/log-format.md describes the files. The packages segment and record encode them, and vfs is
-// the file system.
+// docs/design/log-format.md describes the files. The packages segment and record encode them, and
+// vfs is the file system.
 package logstore

@@ -9,7 +9,7 @@ import (
 
 // The share of a segment's offsets that are live says little about its bytes if batches are shared,
 // if the records differ much in size, or if it has mostly keys. So the cleaner measures the bytes
-// (docs/decisions/0225-dead-bytes-are-measured.md).
+// (docs/design/cleaning.md#measuring-dead-bytes).
 
 const (
 	// useBytes is roughly what a shard's use of a batch takes in the metadata and in the index.

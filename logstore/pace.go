@@ -6,7 +6,7 @@ import "time"
 // rate on a fast disk, nearly every message would get a sync of its own. So a log that syncs very
 // often tries to sync once in paceInterval, and keeps to that while its rate holds. Clients that
 // wait for their confirms lower the rate, which ends the pacing
-// (docs/decisions/0219-syncs-are-paced.md).
+// (docs/design/log.md#paced-syncs).
 
 const (
 	paceInterval = time.Millisecond

@@ -14,7 +14,7 @@ import (
 // Records that came with gzip are kept uncompressed, and then need not fit into a batch.
 func TestABatchThatFitsOnlyCompressedIsKeptWhole(t *testing.T) {
 	t.Parallel()
-	const count, posLength, posCRC, posAttributes = 4, 8, 17, 21 // as in docs/log-format.md
+	const count, posLength, posCRC, posAttributes = 4, 8, 17, 21 // as in docs/design/log-format.md
 	raw := bytes.NewBuffer(bytes.Clone(batchOf(1, make([]string, count)...).Bytes()[:record.HeaderSize]))
 	z, _ := gzip.NewWriterLevel(raw, gzip.BestSpeed) // the level is valid
 	large := make([]byte, record.MaxBatchSize/2+1)

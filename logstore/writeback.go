@@ -4,7 +4,7 @@ import "github.com/polylog-broker/polylog/logstore/vfs"
 
 // A sync of tens of megabytes holds up every other sync on that disk, and so every confirm. A file
 // that is synced only at its end therefore starts its way to the disk in pieces, as it is written
-// (docs/decisions/0224-large-files-leave-for-the-disk-in-pieces.md).
+// (docs/design/cleaning.md#sparing-the-logs-syncs).
 
 // writebackBytes is the size of those pieces, and a power of two.
 const writebackBytes = 1 << 20

@@ -10,7 +10,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 )
 
-// ParseBitmap reads a set of 64-bit numbers that fills b, in the portable form of roaring bitmaps (docs/log-format.md has it). The library believes what it
+// ParseBitmap reads a set of 64-bit numbers that fills b, in the portable form of roaring bitmaps (docs/design/log-format.md). The library believes what it
 // reads: it allocates by a count that may be 2^63, and a set out of order answers wrongly or panics later. So the bytes are checked first, which
 // takes one pass over them.
 func ParseBitmap(b []byte) (*roaring64.Bitmap, error) {

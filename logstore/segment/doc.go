@@ -2,7 +2,7 @@
 //
 // A segment file has a header and a sequence of entries. Sealing adds an index of the batches in
 // those entries. Until then the index is in memory (MemIndex), and a header of zeros follows the
-// last entry. docs/log-format.md describes every byte.
+// last entry. docs/design/log-format.md describes every byte.
 //
 // To this package an entry is a sequence number, opaque metadata and batches, and a shard is a
 // number to sort by. Package logstore interprets the metadata.

@@ -12,7 +12,7 @@ import (
 const channelsAtOnce = 64
 
 // gatheredAcks are acknowledgements whose credit is free already, and which wait for their commit
-// (docs/decisions/0097-acks-are-gathered.md). The settler's lock guards them.
+// (docs/design/amqp.md#gathered-acks). The settler's lock guards them.
 type gatheredAcks struct {
 	batches  []batch // one for each channel
 	places   map[*channel]int

@@ -25,7 +25,7 @@ const (
 	vhostPrefix  = "vhost:"
 	defaultVhost = "/"
 
-	// Clients choose their behaviour by product and version (docs/decisions/0192-amqp-10-front-end.md).
+	// Clients choose their behaviour by product and version (docs/design/amqp.md).
 	dialectProduct = "RabbitMQ"
 	dialectVersion = "4.2.0"
 )

@@ -13,7 +13,7 @@ import (
 
 // Only the node that has preclaimed messages knows which of its claims are undelivered. So another
 // node recalls them: it writes the key recall/<topic id><node>, and that node requeues its
-// preclaimed messages and removes the key (docs/decisions/0118-a-purge-recalls-claims.md).
+// preclaimed messages and removes the key (docs/design/queues.md#recalling-claims).
 
 const (
 	recallPrefix = "recall/"

@@ -15,7 +15,7 @@ import (
 // The nodes that have consumers of a queue take turns, or the fastest node would take all that its
 // consumers have credit for. Each take writes into the queue's rotation key how far the round has
 // come. A node without credit leaves the rotation and then takes whenever it can
-// (docs/decisions/0049-nodes-take-turns.md).
+// (docs/design/queues.md#turns-between-nodes).
 
 const (
 	rotationPrefix = "rotation/"

@@ -14,7 +14,7 @@ import (
 )
 
 // Under the ack policies until-read and retain, a settlement deletes no record. The SettledSweeper
-// deletes the records later (docs/decisions/0044-settled-records-are-swept.md).
+// deletes the records later (docs/design/queues.md#sweeps).
 
 const (
 	// The pause after a round grows with the number of topics and with the time that the round took.

@@ -23,7 +23,7 @@ import (
 //
 // The partitions of the priorities come with the adoption, so the sorting has to follow it. The
 // adoption's own transaction pauses the queue, and that pause is the only state. A copy never needs
-// sorting, so any node can begin again (docs/decisions/0113-adoption-keeps-progress-and-age.md).
+// sorting, so any node can begin again (docs/design/queues.md#adoption).
 
 // sortTries bounds how often a sorting begins again because producers were faster.
 const sortTries = 32

@@ -15,7 +15,7 @@ import (
 
 // An operator can withdraw ready messages from anywhere in a queue. Deleting them is not enough,
 // because a node may have read them ahead. A withdrawal therefore changes the cursor or the returned
-// record that a take of them has as its condition (docs/decisions/0039-operating-on-messages.md).
+// record that a take of them has as its condition (docs/design/queues.md#redrive-drop-and-replay).
 
 // Position is where a message is stored in its queue's topic.
 type Position struct {

@@ -11,7 +11,7 @@ import (
 
 // The trouble of one queue, topic, group or definition does not end an import. The job leaves that
 // object at the source, goes on with the others, and names it at its end. Only a side that is away
-// ends the job (docs/decisions/0135-an-import-leaves-what-it-cannot-take.md).
+// ends the job (docs/design/imports.md#what-is-left).
 
 // away is the error of a step that has run out of patience with a whole side.
 type away struct{ error }

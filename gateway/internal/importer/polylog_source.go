@@ -13,7 +13,7 @@ import (
 
 // An import sees its source through one protocol, and a Polylog has more than any protocol shows. So
 // each import finds out whether its source is a Polylog, and then warns of what it does not carry
-// (docs/decisions/0223-an-import-from-polylog-warns.md).
+// (docs/design/imports.md#polylog-as-the-source).
 
 const (
 	rabbitMQLacks = "topics that are no queues or streams, and their bindings; groups' offsets, and the records that queues keep for them; " +

@@ -11,7 +11,7 @@ import (
 )
 
 // Connections, channels and consumers are known only to their node. Each node filters and sorts its
-// own, and sends those up to the end of the page. The asked node merges them (decision 82).
+// own, and sends those up to the page's end. The asked node merges them (docs/design/gateway.md).
 
 // The lists that each node has a part of.
 const (
