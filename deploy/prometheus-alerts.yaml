@@ -32,6 +32,14 @@ groups:
           summary: "{{ $labels.instance }} cannot write to a majority, and takes no writes."
           description: "'polylog cluster status' names the missing nodes. Start them, or fix the network. If most disks are lost for good, see the runbook first."
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylognomajority
+      - alert: PolylogNoFailureTolerated
+        expr: polylog_cluster_tolerated_failures == 0 and polylog_cluster_available == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} would not survive a further failure."
+          description: Stop no node now. 'polylog cluster status' names the node or replica that is missing.
+          runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylognofailuretolerated
       - alert: PolylogClockIsWrong
         expr: abs(polylog_cluster_clock_offset_seconds) > 1 or abs(polylog_time_seconds - timestamp(polylog_time_seconds)) > 60
         for: 5m

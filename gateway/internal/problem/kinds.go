@@ -13,7 +13,7 @@ var kinds = []Kind{
 		Step: "Start the stopped nodes, or mend the network. If a majority of them is lost for good, stop all nodes and see 'polylog cluster recover -h'.",
 	},
 	{
-		Name: "tolerance", Alert: "PolylogNodeDown", Manual: "cluster.md#the-next-failure",
+		Name: "tolerance", Alert: "PolylogNoFailureTolerated", Manual: "cluster.md#the-next-failure",
 		Says: "The cluster would not survive a further failure.",
 		Step: "Stop no node now. Bring back the missing ones.",
 	},
