@@ -49,9 +49,20 @@ func (n *Node) Withdraw(ctx context.Context) (bool, error) {
 // Serving returns the live members that are not shutting down, by their numbers.
 func (n *Node) Serving() []Member { return slices.DeleteFunc(n.Live(), n.isStopping) }
 
+// Unreachable returns the live members that a majority does not hear. They may yet return.
+func (n *Node) Unreachable() (members []Member) {
+	s := n.situation(time.Now())
+	for _, p := range s.peers {
+		if p.Live && s.isLost(p) {
+			members = append(members, p.Member)
+		}
+	}
+	return members
+}
+
 // Successors returns the members that may be going on without this node, by their numbers. There are
 // none unless this node has been cut off from enough of them, and for so long that they would
-// have declared it gone. It cannot know whether they still run.
+// take it for Unreachable. It cannot know whether they still run.
 func (n *Node) Successors() []Member {
 	if n.store.Available() == nil {
 		return nil
@@ -66,8 +77,12 @@ func (s situation) successors(isStopping func(Member) bool) (silent []Member) {
 			continue
 		}
 		others++
+		wait := quietAfter
+		if p.hasEnded() { // it cannot go on before it has started again
+			wait += s.goneAfter
+		}
 		// Unlike silence, this does not begin anew after a stall, which would bring the clients back.
-		if s.now.Sub(p.heard) >= s.goneAfter+quietAfter {
+		if s.now.Sub(p.heard) >= wait {
 			silent = append(silent, p.Member)
 		}
 	}

@@ -64,6 +64,9 @@ func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 	if b.Leaves && !c.beat.Leaves {
 		v.resigned = now
 	}
+	if !slices.Equal(b.Misses, c.beat.Misses) {
+		v.announce()
+	}
 	c.beat, c.heard = *b, now
 	if b.Epoch != 0 {
 		if isWorking {
@@ -119,6 +122,7 @@ func (n *Node) speak() {
 	t := time.NewTicker(beatEvery)
 	defer t.Stop()
 	for {
+		news := n.view.nextNews()
 		n.say()
 		select {
 		case <-n.over: // closing may wait for the disk, and the others must not
@@ -126,6 +130,7 @@ func (n *Node) speak() {
 		case <-n.ctx.Done():
 			return
 		case <-t.C:
+		case <-news:
 		}
 	}
 }

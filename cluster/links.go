@@ -18,6 +18,9 @@ import (
 const (
 	// missAfter is how long a node goes without a direct beat before it asks for relayed ones.
 	missAfter = 3 * beatEvery
+	// cutAfter is for how long running nodes must miss each other before their link counts as cut. It
+	// outlasts the time for which a node that has died still counts as running.
+	cutAfter = quietAfter/2 + beatEvery
 	// tryEvery is how often a node tries the order while a link is cut.
 	tryEvery = time.Second
 )
@@ -60,7 +63,7 @@ func (v *clusterView) noteCuts(now time.Time) {
 	defer v.mu.Unlock()
 	isRunning := func(name string) bool {
 		c := v.contacts[name]
-		return c != nil && now.Sub(c.heard) < quietAfter/2
+		return c != nil && now.Sub(c.heard) < quietAfter/2 && !c.hasEnded()
 	}
 	cuts := map[link]time.Time{}
 	for name, c := range v.contacts {
@@ -77,7 +80,7 @@ func (v *clusterView) noteCuts(now time.Time) {
 // is held.
 func (v *clusterView) cutLinks(now time.Time) (links []link) {
 	for l, since := range v.cuts {
-		if now.Sub(since) >= quietAfter {
+		if now.Sub(since) >= cutAfter {
 			links = append(links, l)
 		}
 	}

@@ -70,6 +70,7 @@ func (n *Node) listen() error {
 	n.p.listener.Store(n)
 	n.view.begin(0)
 	n.tasks.Go(n.rescueFollowers)
+	n.tasks.Go(n.watchHangUps)
 	n.tasks.Go(func() {
 		n.keepTrimmed()
 		n.p.listener.CompareAndSwap(n, nil)
@@ -131,12 +132,14 @@ func (n *Node) follow() {
 func (n *Node) tick() {
 	t := time.NewTicker(beatEvery)
 	defer t.Stop()
-	last := time.Now()
+	last, news := time.Now(), n.view.nextNews()
 	for {
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-t.C:
+		case <-news:
+			news = n.view.nextNews()
 		}
 		now := time.Now()
 		if now.Sub(last) > leapAfter {
@@ -183,18 +186,18 @@ func (n *Node) judge(now time.Time) {
 // lead sees to it that somebody leads, and does the leader's part of the membership.
 func (n *Node) lead(now time.Time) {
 	s := n.situation(now)
-	if s.shouldTakeLead() {
-		n.takeLead(s.self.Epoch)
+	if s.shouldTakeLead() && n.takeLead(s.self.Epoch) {
+		s.leader = s.self
 	}
 	for _, p := range s.expired() {
 		n.o.log.Warnf("node '%s' %s; it is declared gone", p.Name, s.whyGone(p))
-		n.order.out.control(kindGone, p.Name, p.Epoch)          // it is done again in the next round
-		n.view.note(p.Name, func(c *contact) { c.lived = now }) // gives the entry time to come
+		n.order.out.control(kindGone, p.Name, p.Epoch) // it fails only when this node's part is over
+		n.view.note(p.Name, func(c *contact) { c.declared = p.Epoch })
 	}
 }
 
 // takeLead makes this node the leader, if nobody else has become it meanwhile.
-func (n *Node) takeLead(epoch uint64) {
+func (n *Node) takeLead(epoch uint64) (leads bool) {
 	v, err := json.Marshal(leaderRef{n.o.Node, epoch})
 	if err != nil {
 		panic("the leader has no JSON form: " + err.Error())
@@ -203,7 +206,9 @@ func (n *Node) takeLead(epoch uint64) {
 	is := logstore.KeyUnchanged(leaderKey, raw)
 	ctx, cancel := context.WithTimeout(n.ctx, quietAfter)
 	defer cancel()
-	if _, err := n.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{is}, Do: []logstore.Op{logstore.Put(leaderKey, v)}}); err == nil {
+	_, err = n.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{is}, Do: []logstore.Op{logstore.Put(leaderKey, v)}})
+	if err == nil {
 		n.o.Logf("this node leads the cluster now")
 	}
+	return err == nil
 }

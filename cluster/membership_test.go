@@ -177,11 +177,11 @@ func TestSuccessorsAreASilentMajority(t *testing.T) {
 				n.view.contact(member).heard = time.Now()
 			}
 			n.order.unavailable.Store(&logstore.UnavailableError{})
-			time.Sleep(goneAfter)
+			time.Sleep(quietAfter - beatEvery)
 			if got := n.Successors(); len(got) > 0 {
-				t.Errorf("%s: the successors are %v before they can have declared the node gone", name, got)
+				t.Errorf("%s: the successors are %v before they miss the node", name, got)
 			}
-			time.Sleep(quietAfter)
+			time.Sleep(beatEvery)
 			n.view.contact(c.heard).heard, n.view.since = time.Now(), time.Now() // as after a stall
 			if got := n.Successors(); len(got) != c.want {
 				t.Errorf("%s: the successors are %v, want %d", name, got, c.want)

@@ -38,13 +38,22 @@ type natsLog struct {
 	errorf  func(format string, args ...any)
 	fail    func(reason string)    // is told of critical errors
 	damaged func(line string)      // is told of damage that NATS does not repair
+	hangUps chan<- hangUp          // gets the routes that were closed from the other end, if it has room
 	awaited sync.Map               // the addresses that were logged as not listening yet
 	fatal   atomic.Pointer[string] // the first fatal error
 }
 
-func (*natsLog) Noticef(string, ...any) {}
-func (*natsLog) Debugf(string, ...any)  {}
-func (*natsLog) Tracef(string, ...any)  {}
+func (*natsLog) Debugf(string, ...any) {}
+func (*natsLog) Tracef(string, ...any) {}
+
+func (l *natsLog) Noticef(format string, args ...any) {
+	if h, is := parseHangUp(fmt.Sprintf(format, args...)); is {
+		select {
+		case l.hangUps <- h:
+		default:
+		}
+	}
+}
 
 func (l *natsLog) Warnf(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)

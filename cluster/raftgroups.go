@@ -5,12 +5,13 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"time"
 	"unsafe"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// This file reads unexported fields of NATS. Tests hold them to the version in go.mod.
+// This file uses unexported fields of NATS. Tests hold them to the version in go.mod.
 
 // raftGroups returns a server's Raft groups. NATS has no accessor for them, and all its ways to
 // step down first wait for locks that a hung write may hold.
@@ -46,6 +47,31 @@ func isReplicaPaused(srv *server.Server) bool {
 		defer mu.RUnlock()
 		return *paused
 	})
+}
+
+// campaignNow is Campaign without its wait of 100 to 800 ms. CampaignImmediately would not do,
+// because it also counts the votes of servers with an empty log.
+func campaignNow(group server.RaftNode) {
+	mu, timer := fieldOf[sync.RWMutex](group, "RWMutex"), fieldOf[*time.Timer](group, "elect")
+	if group.Campaign() != nil || mu == nil || timer == nil {
+		return
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if *timer != nil {
+		(*timer).Reset(0)
+	}
+}
+
+// hasVoted reports whether the server has voted in the group's present term.
+func hasVoted(group server.RaftNode) bool {
+	mu, vote := fieldOf[sync.RWMutex](group, "RWMutex"), fieldOf[string](group, "vote")
+	if mu == nil || vote == nil {
+		return true
+	}
+	mu.RLock()
+	defer mu.RUnlock()
+	return *vote != ""
 }
 
 // fieldOf returns a field of the struct to which owner points, or nil if that has none of this name

@@ -46,6 +46,8 @@ type broker struct {
 	shutdown  serverShutdown
 	abandoned chan error // gets the error of a shutdown that has failed
 
+	hangUps chan hangUp // see watchHangUps
+
 	joined   atomic.Bool // now or earlier, so the server knows the voters
 	heldBack atomic.Bool // see holdBackIfBlank
 
@@ -57,7 +59,7 @@ type broker struct {
 
 // startBroker starts the embedded server, or connects to the one outside.
 func startBroker(o *Options) (_ *broker, err error) {
-	b := &broker{abandoned: make(chan error, 1)}
+	b := &broker{abandoned: make(chan error, 1), hangUps: make(chan hangUp, 64)}
 	b.life, b.end = context.WithCancelCause(context.Background())
 	options := []nats.Option{
 		nats.Name("polylog " + o.Node), nats.MaxReconnects(-1), nats.ReconnectWait(200 * time.Millisecond), nats.RetryOnFailedConnect(true), nats.ReconnectBufSize(-1),
@@ -113,7 +115,7 @@ func (b *broker) startServer(o *Options) (err error) {
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("the embedded NATS server: %w", err)
 	}
-	log := &natsLog{logf: o.Logf, warnf: o.log.Warnf, errorf: o.Errorf, fail: b.fail}
+	log := &natsLog{logf: o.Logf, warnf: o.log.Warnf, errorf: o.Errorf, fail: b.fail, hangUps: b.hangUps}
 	var damaged atomic.Bool
 	log.damaged = func(line string) {
 		damaged.Store(true)

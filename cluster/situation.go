@@ -51,8 +51,11 @@ func (n *Node) situation(now time.Time) situation {
 // isHeard reports whether the member counts for a majority.
 func (p peerState) isHeard() bool { return p.silence < quietAfter }
 
+// isRunning reports whether the member is heard, and not known to have ended since.
+func (p peerState) isRunning() bool { return p.isHeard() && !p.hasEnded() }
+
 // isNeighbour reports whether the member is heard over the link to it.
-func (p peerState) isNeighbour() bool { return p.directSilence < missAfter }
+func (p peerState) isNeighbour() bool { return p.directSilence < missAfter && !p.hasEnded() }
 
 // beatIsCurrent reports whether the last beat is from the member's latest epoch.
 func (p peerState) beatIsCurrent() bool { return p.beat.Epoch == p.Epoch }
@@ -104,6 +107,8 @@ func (s situation) whyGone(p peerState) string {
 		return ""
 	case p.beat.Leaves && p.beatIsCurrent() && p.absence >= leavingPatience:
 		return "has left, because its disk hangs"
+	case p.hasEnded() && s.isLost(p):
+		return "has closed its connections, and listens no more"
 	case p.absence < s.goneAfter:
 		return ""
 	case p.beat.Stranded && p.isHeard():
@@ -127,5 +132,6 @@ func (s situation) expired() []peerState {
 	if s.leader != s.self {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(s.peers), func(p peerState) bool { return s.whyGone(p) == "" })
+	stays := func(p peerState) bool { return p.declared == p.Epoch || s.whyGone(p) == "" }
+	return slices.DeleteFunc(slices.Clone(s.peers), stays)
 }

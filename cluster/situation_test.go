@@ -33,6 +33,9 @@ func calmScene() *scene {
 
 func (p *peerState) fallSilent(d time.Duration) { p.silence, p.directSilence, p.absence = d, d, d }
 
+// end is the end of a process, as this node sees it.
+func (p *peerState) end() { p.heard, p.ended = time.Unix(1, 0), time.Unix(1, 0) }
+
 // decisions lists what the node decides, apart from what it does in a calm cluster.
 func (s *scene) decisions() string {
 	var all []string
@@ -57,6 +60,7 @@ func (s *scene) decisions() string {
 	f := s.fitness()
 	say(len(f.fit) < len(s.peers), "fit [%s]", servers(f.fit))
 	say(len(f.unfit) > 0, "unfit [%s]", servers(f.unfit))
+	say(len(f.lost) > 0, "lost [%s]", servers(f.lost))
 	say(s.isStranded(s.stuck), "is stranded")
 	say(len(s.fenced()) > 0, "fences %v", s.fenced())
 	rooms, _ := s.rooms(s.a.beat.Disk)
@@ -92,6 +96,25 @@ func TestWhatANodeDecides(t *testing.T) {
 		{"the leader has a new epoch", func(s *scene) { s.b.Epoch, s.leader.Node = 2, "b" }, "takes the lead"},
 		{"the first node tries first", func(s *scene) { s.leader, s.listened = leaderRef{}, 0 }, "takes the lead"},
 		{"the second node waits", func(s *scene) { s.leader, s.listened, s.self.Node = leaderRef{}, 0, "b" }, ""},
+		{"it was declared gone", func(s *scene) { s.b.fallSilent(gone); s.b.declared = 1 }, "fit [ac]"},
+
+		{"a majority misses a quiet one", func(s *scene) { s.b.fallSilent(quietAfter); s.c.beat.Misses = []string{"b"} },
+			"fit [ac]; lost [b]"},
+		{"only the other node misses it", func(s *scene) { s.c.beat.Misses = []string{"b"} }, ""},
+		{"a quiet one has missed it", func(s *scene) {
+			s.b.end()
+			s.c.fallSilent(quietAfter)
+			s.c.beat.Misses = []string{"b"}
+		}, "fit []"},
+		{"one has ended for this node only", func(s *scene) { s.b.end() }, "fit [ac]"},
+		{"it has ended for a majority", func(s *scene) { s.b.end(); s.c.beat.Misses = []string{"b"} },
+			"b has closed its connections, and listens no more; fit [ac]; lost [b]"},
+		{"it was the leader", func(s *scene) { s.b.end(); s.c.beat.Misses, s.leader.Node = []string{"b"}, "b" },
+			"takes the lead; fit [ac]; lost [b]"},
+		{"it is heard again", func(s *scene) {
+			s.b.end()
+			s.b.heard, s.c.beat.Misses = s.b.ended.Add(time.Second), []string{"b"}
+		}, ""},
 
 		{"writes are stuck", func(s *scene) { s.stuck = 13 * time.Second }, "no write has been replicated for 13s"},
 		{"they wait for slow disks", func(s *scene) { s.stuck, s.slow = 13*time.Second, time.Second }, ""},

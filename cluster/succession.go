@@ -8,23 +8,30 @@ import (
 )
 
 // Raft waits 4 to 9 s before each election, and chance picks the winner. Our heartbeats tell sooner
-// that a leader's disk hangs or that it lacks a link, and which node would do better. So such a
-// leader hands over, and the better nodes call the election early. No node is ever barred from
-// standing: if there is no better one, or it fails, Raft goes on by its own timers.
+// that a leader is lost, that its disk hangs or that it lacks a link, and which node would do better.
+// So such a leader hands over if it can, and the better nodes call the election early, one after
+// another. They do the same when a group has no leader, as after a returning server has deposed it.
+// No node is ever barred from standing: if there is no better one, or it fails, Raft goes on by its
+// own timers.
 
 const (
 	// electionPause is how long an election may take, on quick disks, before another is called.
-	electionPause = 700 * time.Millisecond
+	electionPause = 400 * time.Millisecond
 	// pauseDoublings takes that pause beyond Raft's own timers.
-	pauseDoublings = 4
+	pauseDoublings = 5
 	// syncsPerElection is how many syncs in a row a vote takes.
 	syncsPerElection = 4
+	// turnsPerPause divides the pause into the turns that keep two servers from standing at once.
+	turnsPerPause = 4
+	// steerEvery is how often a node looks at a group that needs a leader.
+	steerEvery = 25 * time.Millisecond
 	// unelectableSync is so slow that a vote may outlast Raft's timers, and no election ends.
 	unelectableSync = time.Second
 )
 
-// fitness says which servers should lead a Raft group. Silent and slow ones are in neither list.
-type fitness struct{ fit, unfit []voterID }
+// fitness says which servers should lead a Raft group. Slow ones are in no list, nor are silent ones
+// that a majority does not miss.
+type fitness struct{ fit, unfit, lost []voterID }
 
 // fitness judges the members by their heartbeats. No server is fit unless a majority can vote.
 func (s situation) fitness() (f fitness) {
@@ -32,9 +39,11 @@ func (s situation) fitness() (f fitness) {
 	for _, p := range s.peers {
 		id := voterOf(p.Server)
 		switch {
+		case s.isLost(p):
+			f.lost = append(f.lost, id)
 		case p.beat.Leaves, p.isHeard() && p.hasWaited(s.diskTimeout):
 			f.unfit = append(f.unfit, id)
-		case !p.isHeard(), p.hasWaited(s.diskTimeout / 2):
+		case !p.isRunning(), p.hasWaited(s.diskTimeout / 2):
 		case s.lacksLink(p.Name):
 			voters++
 			f.unfit = append(f.unfit, id)
@@ -51,61 +60,103 @@ func (s situation) fitness() (f fitness) {
 	return f
 }
 
-// steerElections moves the lead of the embedded server's Raft groups away from unfit servers.
+// steerElections finds fit leaders for the embedded server's Raft groups.
 func (n *Node) steerElections() {
 	if n.p.b.srv == nil {
 		return
 	}
 	successions := map[string]succession{}
-	n.every(beatEvery, func() {
-		f := n.situation(time.Now()).fitness()
-		if len(f.unfit) == 0 || len(f.fit) == 0 {
-			clear(successions)
+	for wait, news := beatEvery, n.view.nextNews(); ; {
+		slept := time.Now()
+		select {
+		case <-n.ctx.Done():
 			return
+		case <-time.After(wait):
+		case <-news:
+			news = n.view.nextNews()
+		}
+		wait = beatEvery
+		f := n.situation(time.Now()).fitness()
+		if len(f.fit) == 0 || time.Since(slept) > leapAfter { // a node that stood still has heard nobody
+			clear(successions)
+			continue
 		}
 		pause := electionPause + n.o.disks.times(syncsPerElection)
 		for _, group := range raftGroups(n.p.b.srv) {
 			s := successions[group.Group()]
-			s.steer(group, f, pause, time.Now())
+			calls := s.failures
+			if s.steer(group, f, pause, time.Now()) {
+				wait = steerEvery
+				if s.failures > calls {
+					n.o.Logf("this node calls an election, because the Raft group %s lacks a leader", group.Group())
+				}
+			}
 			successions[group.Group()] = s
 		}
-	})
+	}
 }
 
 // succession is this node's part in finding a fit leader for one Raft group.
 type succession struct {
 	term     uint64
-	since    time.Time // when this node last acted, or saw an election begin
+	since    time.Time // when this node last acted, or saw the lead fall vacant or an election begin
 	failures int       // elections that have brought no fit leader
 }
 
-// steer takes the next step, if one is due. Each failure doubles the pause, so that a slow election
-// is not interrupted for ever.
-func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration, now time.Time) {
-	self, leader, term := voterID(group.ID()), voterID(group.GroupLeader()), group.Term()
-	if leader != "" && !slices.Contains(f.unfit, leader) {
-		*s = succession{term: term}
-		return
+// steer takes the next step, if one is due, and reports whether the lead is vacant. Each failure
+// doubles the pause, so that a slow election is not interrupted for ever.
+func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration, now time.Time) (isVacant bool) {
+	leader := voterID(group.GroupLeader())
+	pause <<= min(s.failures, pauseDoublings)
+	switch {
+	case leader == "" && !group.HadPreviousLeader(): // a server that starts has yet to hear the leader
+	case leader == "", slices.Contains(f.lost, leader):
+		s.stand(group, f, pause, now)
+		return true
+	case !slices.Contains(f.unfit, leader):
+		*s = succession{}
+	case now.Sub(s.since) >= pause:
+		s.depose(group, f, now)
 	}
-	if leader == "" && term != s.term {
+	return false
+}
+
+// stand calls an election when it is this server's turn.
+func (s *succession) stand(group server.RaftNode, f fitness, pause time.Duration, now time.Time) {
+	if term := group.Term(); term != s.term {
 		s.term, s.since = term, now
 	}
-	if now.Sub(s.since) < pause<<min(s.failures, pauseDoublings) {
-		return
-	}
+	voters := group.PeerNames()
+	able := slices.DeleteFunc(slices.Clone(f.fit), func(id voterID) bool { return !slices.Contains(voters, string(id)) })
+	turns := slices.Index(able, voterID(group.ID()))
 	switch {
-	case leader == self:
+	case turns < 0:
+		return
+	case group.GroupLeader() != "" && s.failures == 0: // no election has begun
+	case hasVoted(group):
+		turns += turnsPerPause
+	default: // it has refused a candidate with a shorter log, or has been deposed
+		turns++
+	}
+	if now.Sub(s.since) >= time.Duration(turns)*pause/turnsPerPause {
+		campaignNow(group)
+		s.since = now
+		s.failures++
+	}
+}
+
+// depose takes the lead from a server that runs, and is unfit.
+func (s *succession) depose(group server.RaftNode, f fitness, now time.Time) {
+	switch self := group.ID(); {
+	case self == group.GroupLeader():
 		heir := slices.IndexFunc(f.fit, func(id voterID) bool { return group.IsFollowerCaughtUp(string(id)) })
 		if heir < 0 {
 			return
 		}
 		group.StepDown(string(f.fit[heir])) // it may have lost the lead meanwhile
 		s.failures++
-	case slices.Contains(f.fit, self):
+	case slices.Contains(f.fit, voterID(self)):
 		group.Campaign() // a message of the present leader calls it off, so it is repeated
-		if leader == "" {
-			s.failures++
-		}
 	}
 	s.since = now
 }

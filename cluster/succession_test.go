@@ -1,7 +1,8 @@
 package cluster
 
 import (
-	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -10,45 +11,87 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// stuckGroup is a Raft group in which no election succeeds.
+// stuckGroup is a Raft group in which no election succeeds. Its first fields are named as in NATS.
 type stuckGroup struct {
 	server.RaftNode
+	sync.RWMutex
+	vote string
+
 	self, leader string
-	campaigns    int
-	heirs        []string
+	isNew        bool
+	began, now   time.Time
+	acts         []string
 }
 
 func (g *stuckGroup) ID() string                        { return g.self }
 func (g *stuckGroup) GroupLeader() string               { return g.leader }
-func (g *stuckGroup) Term() uint64                      { return uint64(1 + g.campaigns) }
-func (g *stuckGroup) IsFollowerCaughtUp(id string) bool { return id != "behind" }
-func (g *stuckGroup) Campaign() error                   { g.campaigns++; return nil }
-func (g *stuckGroup) StepDown(heirs ...string) error    { g.heirs = append(g.heirs, heirs...); return nil }
+func (g *stuckGroup) HadPreviousLeader() bool           { return !g.isNew }
+func (g *stuckGroup) Term() uint64                      { return 1 }
+func (g *stuckGroup) IsFollowerCaughtUp(id string) bool { return id == "second" }
+func (g *stuckGroup) PeerNames() []string               { return []string{"first", "second", "end", "dead"} }
+func (g *stuckGroup) Campaign() error                   { return g.act("") }
+func (g *stuckGroup) StepDown(heirs ...string) error    { return g.act(" to " + heirs[0]) }
 
-func TestOnlyFitServersCallElectionsAndEverMoreSlowly(t *testing.T) {
+func (g *stuckGroup) act(what string) error {
+	g.vote, g.acts = g.self, append(g.acts, g.now.Sub(g.began).String()+what)
+	return nil
+}
+
+func TestOnlyFitServersCallElectionsInTurnAndEverMoreSlowly(t *testing.T) {
 	t.Parallel()
-	f := fitness{fit: []voterID{"behind", "middle"}, unfit: []voterID{"end", "other end"}}
-	for _, c := range []struct {
-		self, leader string
-		campaigns    int
-		heirs        []string
+	f := fitness{fit: []voterID{"no voter", "first", "second"}, unfit: []voterID{"end", "other end"}, lost: []voterID{"dead"}}
+	for i, c := range []struct {
+		group *stuckGroup
+		want  string
 	}{
-		{"middle", "behind", 0, nil},
-		{"middle", "middle", 0, nil},
-		{"middle", "end", 12, nil},
-		{"middle", "", 3, nil},
-		{"end", "", 0, nil},
-		{"end", "other end", 0, nil},
-		{"end", "end", 0, []string{"middle", "middle", "middle"}},
+		{&stuckGroup{self: "second", leader: "first"}, ""},
+		{&stuckGroup{self: "second", leader: "second"}, ""},
+		{&stuckGroup{self: "first", leader: "dead"}, "0s, 800ms, 2.4s"},
+		{&stuckGroup{self: "second", leader: "dead"}, "100ms, 1.1s"},
+		{&stuckGroup{self: "first"}, "100ms, 900ms, 2.5s"},
+		{&stuckGroup{self: "first", vote: "second"}, "400ms, 1.2s, 2.8s"},
+		{&stuckGroup{self: "first", isNew: true}, ""},
+		{&stuckGroup{self: "second", leader: "end"}, "0s, 400ms, 800ms, 1.2s, 1.6s, 2s, 2.4s, 2.8s"},
+		{&stuckGroup{self: "end"}, ""},
+		{&stuckGroup{self: "end", leader: "dead"}, ""},
+		{&stuckGroup{self: "end", leader: "other end"}, ""},
+		{&stuckGroup{self: "end", leader: "end"}, "0s to second, 800ms to second, 2.4s to second"},
 	} {
-		g, s, began := &stuckGroup{self: c.self, leader: c.leader}, succession{}, time.Now()
-		for d := time.Duration(0); d < 9*time.Second; d += beatEvery {
-			s.steer(g, f, electionPause, began.Add(d))
+		g, s := c.group, succession{}
+		g.began = time.Now()
+		for g.now = g.began; g.now.Sub(g.began) < 3*time.Second; g.now = g.now.Add(steerEvery) {
+			s.steer(g, f, electionPause, g.now)
 		}
-		if g.campaigns != c.campaigns || !slices.Equal(g.heirs, c.heirs) {
-			t.Errorf("%+v: %d campaigns, and the heirs %q", c, g.campaigns, g.heirs)
+		if got := strings.Join(g.acts, ", "); got != c.want {
+			t.Errorf("case %d: the server acts after %q, want %q", i, got, c.want)
 		}
 	}
+}
+
+// This test holds raftgroups.go and hangUpNotice to the version of NATS.
+func TestANodeThatHasEndedIsNotWaitedFor(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	c := newTrio(t)
+	c.goneAfter = time.Hour
+	c.start()
+	var leader *member
+	c.await("the stream has a leader", func() bool {
+		for _, m := range c.nodes {
+			if m.p.b.srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, m.p.o.streamName()) {
+				leader = m
+			}
+		}
+		return leader != nil
+	})
+	for _, group := range raftGroups(leader.p.b.srv) {
+		if fieldOf[*time.Timer](group, "elect") == nil || fieldOf[string](group, "vote") == nil {
+			t.Error("NATS keeps its election timer or its vote elsewhere")
+		}
+	}
+	other, epoch := c.nodes[(leader.i+1)%3], leader.n.Epoch()
+	leader.stop()
+	c.await("the node is declared gone", func() bool { return other.n.Dead(leader.name, epoch) })
 }
 
 // No link is really cut here, so Raft by itself would not change its leaders.

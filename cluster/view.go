@@ -25,6 +25,8 @@ type clusterView struct {
 
 	lastBeats map[leaderRef]time.Time // when the last beat of a node's recent epochs arrived
 	cuts      map[link]time.Time      // since when a link between running nodes has been cut
+
+	news chan struct{} // see announce
 }
 
 // contact is a node's last beat, and when the node last gave each sign of life.
@@ -34,6 +36,9 @@ type contact struct {
 	direct   time.Time // its process, without a relay
 	lived    time.Time // it as a member, or as one that is about to be
 	advanced time.Time // it had applied more than before, or all that this node had
+
+	ended    time.Time // when its process closed its connections, and listened no more (ended.go)
+	declared uint64    // its last epoch that this node has declared gone
 }
 
 // leaderRef is who leads, as the order has it.
@@ -43,7 +48,7 @@ type leaderRef struct {
 }
 
 func (v *clusterView) init(self string) {
-	v.self, v.since = self, time.Now()
+	v.self, v.since, v.news = self, time.Now(), make(chan struct{})
 	v.contacts, v.lastBeats = map[string]*contact{}, map[leaderRef]time.Time{}
 }
 
@@ -60,6 +65,20 @@ func (v *clusterView) note(name string, change func(*contact)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	change(v.contact(name))
+}
+
+// announce wakes the goroutines that must not wait for their next tick when a node is lost. The
+// lock is held.
+func (v *clusterView) announce() {
+	close(v.news)
+	v.news = make(chan struct{})
+}
+
+// nextNews returns a channel that the next announce closes.
+func (v *clusterView) nextNews() <-chan struct{} {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.news
 }
 
 // begin sets this node's epoch, or 0. It is called when the node has begun to listen to the others,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -25,16 +26,27 @@ type pulse struct {
 	t *testing.T
 	c *harness.Cluster
 
+	elections electionCount
+
 	mu       sync.Mutex
-	sent     map[string]time.Time // by client: when its last confirmed message was sent
+	sent     map[string]time.Time     // by client: when its last confirmed message was sent
+	longest  map[string]time.Duration // by client: its longest wait for a confirm
 	refusals []error
 }
 
 const pulsePartitions = 6
 
 func startPulse(t *testing.T, args ...string) *pulse {
-	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true, Args: args})
-	p := &pulse{t: t, c: c, sent: map[string]time.Time{}}
+	return startPulseWith(t, []kgo.Opt{kgo.ProduceRequestTimeout(30 * time.Second)}, args...) // as in Kafka's own client
+}
+
+func startPulseWith(t *testing.T, producer []kgo.Opt, args ...string) *pulse {
+	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true, Args: args, Idle: true})
+	p := &pulse{t: t, c: c, sent: map[string]time.Time{}, longest: map[string]time.Duration{}}
+	for _, b := range c.Nodes {
+		b.Echo = &p.elections
+	}
+	must(t, c.Start())
 	declare(t, openChannel(t, dialAMQP(t, p.c.Nodes[0])), "orders", nil)
 	createTopic(t, p.c.Nodes[0], "events", pulsePartitions)
 	p.heal()
@@ -44,7 +56,7 @@ func startPulse(t *testing.T, args ...string) *pulse {
 		clients.Go(func() { p.publish(b) })
 	}
 	for partition := range int32(pulsePartitions) {
-		clients.Go(func() { p.produce(partition) })
+		clients.Go(func() { p.produce(partition, producer) })
 	}
 	p.awaitConfirms(time.Now(), nil)
 	return p
@@ -56,7 +68,11 @@ func (p *pulse) heal() {
 
 // repeat sends messages until the test ends, or send fails.
 func (p *pulse) repeat(client string, send func(context.Context) error) {
-	for ctx := p.t.Context(); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+	p.repeatUntil(p.t.Context(), client, send)
+}
+
+func (p *pulse) repeatUntil(ctx context.Context, client string, send func(context.Context) error) {
+	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		began := time.Now()
 		if err := send(ctx); err != nil {
 			p.mu.Lock()
@@ -65,7 +81,7 @@ func (p *pulse) repeat(client string, send func(context.Context) error) {
 			return
 		}
 		p.mu.Lock()
-		p.sent[client] = began
+		p.sent[client], p.longest[client] = began, max(p.longest[client], time.Since(began))
 		p.mu.Unlock()
 	}
 }
@@ -92,8 +108,8 @@ func (p *pulse) publish(b *harness.Broker) {
 	}
 }
 
-func (p *pulse) produce(partition int32) {
-	c, err := newClusterClient(p.c, kgo.ProduceRequestTimeout(30*time.Second)) // as in Kafka's own client
+func (p *pulse) produce(partition int32, opts []kgo.Opt) {
+	c, err := newClusterClient(p.c, opts...)
 	if err != nil {
 		p.t.Error(err)
 		return
@@ -123,7 +139,7 @@ func (p *pulse) awaitConfirms(after time.Time, except *harness.Broker) {
 			return fmt.Errorf("only %d clients have begun", len(p.sent))
 		}
 		for client, sent := range p.sent {
-			if sent.Before(after) && (except == nil || client != except.Name) {
+			if sent.Before(after) && (except == nil || !strings.HasPrefix(client, except.Name)) {
 				return fmt.Errorf("%s has none", client)
 			}
 		}

@@ -31,7 +31,7 @@ func TestSickLinkThatIsCutTakesNoNodeOut(t *testing.T) {
 }
 
 // Raft alone would need one or more elections, each after 4 to 9 s.
-func TestSickLinkOfTheOrdersLeaderHoldsUpWritesForAtMost10Seconds(t *testing.T) {
+func TestSickLinkOfTheOrdersLeaderHoldsUpWritesForAtMost3Seconds(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
 	sim.Only(t, seed.Of(t))
@@ -45,7 +45,7 @@ func TestSickLinkOfTheOrdersLeaderHoldsUpWritesForAtMost10Seconds(t *testing.T) 
 			p.awaitConfirms(began.Add(time.Second), nil)
 			took := time.Since(began).Round(100 * time.Millisecond)
 			t.Logf("all clients go on after %v", took)
-			if took > 10*time.Second {
+			if took > afterSilence {
 				t.Error("that is too late")
 			}
 			p.awaitConfirms(began.Add(15*time.Second), nil)

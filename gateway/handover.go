@@ -31,9 +31,9 @@ func (g *Gateway) handOver(ctx context.Context) {
 	}
 }
 
-// kafkaSuccessors returns the numbers of the brokers that go on while this node is cut off.
-func (g *Gateway) kafkaSuccessors() (ids []int32) {
-	for _, m := range g.node.Successors() {
+// kafkaIDs returns the numbers of those members that are brokers.
+func kafkaIDs(members []cluster.Member) (ids []int32) {
+	for _, m := range members {
 		if m.Serves["kafka"] != "" {
 			ids = append(ids, m.ID)
 		}

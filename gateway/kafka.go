@@ -36,7 +36,8 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.Dir, _ = filepath.Abs(g.opts.Config.Data) // it is only shown
 	if g.node != nil {
 		o.NodeID, o.Brokers, o.Quorum = g.brokerID(), g.brokers, g.kafkaQuorum
-		o.Successors = g.kafkaSuccessors
+		o.Successors = func() []int32 { return kafkaIDs(g.node.Successors()) }
+		o.Unreachable = func() []int32 { return kafkaIDs(g.node.Unreachable()) }
 		o.LeaderEpoch = func() int32 { return g.views.epochs.Current() + int32(g.node.Generation()) }
 	}
 	return kafka.New(o)

@@ -38,6 +38,8 @@ type layout struct {
 	ids      []int32           // of those that lead, ascending
 	replicas map[int32][]int32 // all ids, the key first
 	topics   *topic.Catalog
+
+	coordinators []int32 // ids, and the brokers that are unreachable
 }
 
 func (s *Server) layout(conn net.Conn) *layout {
@@ -47,16 +49,24 @@ func (s *Server) layout(conn net.Conn) *layout {
 	for _, b := range l.brokers {
 		ids = append(ids, b.ID)
 	}
+	l.coordinators = ids
 	l.leadBy(ids)
 	return l
 }
 
 // advisedLayout is the layout that clients are told. A node that is cut off leads nothing in it, but
 // stays a broker: the others may be dead, and librdkafka can deadlock when it reaches no broker.
+// Every node serves every partition, so such advice needs no agreement and no new epoch.
 func (s *Server) advisedLayout(conn net.Conn) *layout {
 	l, successors := s.layout(conn), s.takenOverBy()
 	ids := slices.DeleteFunc(slices.Clone(l.ids), func(id int32) bool { return !slices.Contains(successors, id) })
 	if len(ids) > 0 {
+		l.coordinators = ids
+	} else if s.opts.Unreachable != nil {
+		lost := s.opts.Unreachable()
+		ids = slices.DeleteFunc(slices.Clone(l.ids), func(id int32) bool { return slices.Contains(lost, id) })
+	}
+	if len(ids) > 0 && len(ids) < len(l.ids) {
 		l.leadBy(ids)
 	}
 	return l
@@ -90,6 +100,6 @@ func (l *layout) leader(t topic.ID, partition int32) int32 {
 
 // coordinator returns who coordinates a group.
 func (l *layout) coordinator(namespace, key string) Broker {
-	id := group.CoordinatorOf(l.ids, namespace, key)
+	id := group.CoordinatorOf(l.coordinators, namespace, key)
 	return l.brokers[slices.IndexFunc(l.brokers, func(b Broker) bool { return b.ID == id })]
 }

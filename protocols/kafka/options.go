@@ -66,6 +66,9 @@ type Options struct {
 	// Successors returns the ids of the brokers that take this node's partitions and groups while it is
 	// cut off from them, and else none. nil: there are never any.
 	Successors func() []int32
+	// Unreachable returns the ids of brokers that may hang or be cut off. They keep their groups, but
+	// clients are told of other leaders for their partitions. nil: there are never any.
+	Unreachable func() []int32
 	// LeaderEpoch returns a number that grows whenever Brokers changes. Clients follow a redirect only
 	// to a leader with a later epoch than they know. Default: the current one of Epochs.
 	LeaderEpoch func() int32
