@@ -20,6 +20,7 @@ type fault struct {
 	needsCluster bool
 	alone        bool // the cluster heals before and after it, and later faults are put off that long
 	rare         bool // it is drawn by a rule of its own
+	mild         bool // it is no reason for an election
 
 	onNode func(w *world, b *harness.Broker, hold time.Duration)
 	onAll  func(w *world, hold time.Duration)
@@ -37,20 +38,20 @@ func init() {
 		"stop":  {most: short, onNode: restart(stop)},
 		"power": {most: long, onNode: restart((*harness.Broker).CutPower)},
 		"pause": {most: long, onNode: pause},
-		"crawl": {most: short, onNode: crawl},
-		"clock": {most: long, onNode: wrongClock},
+		"crawl": {most: short, onNode: crawl, mild: true},
+		"clock": {most: long, onNode: wrongClock, mild: true},
 
-		"slow":   {most: long, onNode: sickDisk(sim.DiskFault{Delay: 300 * time.Millisecond})},
+		"slow":   {most: long, onNode: sickDisk(sim.DiskFault{Delay: 300 * time.Millisecond}), mild: true},
 		"hang":   {most: long, onNode: sickDisk(sim.DiskFault{Hung: true})},
 		"freeze": {most: long, onNode: sickDisk(sim.DiskFault{Hung: true, Writes: true})},
 
-		"unplug":  {most: long, onNode: cut(theClients, true, true)},
+		"unplug":  {most: long, onNode: cut(theClients, true, true), mild: true},
 		"isolate": {most: long, onNode: cut(otherNodes, true, true), needsCluster: true},
 		"mute":    {most: long, onNode: cut(otherNodes, true, false), needsCluster: true},
 		"deafen":  {most: long, onNode: cut(otherNodes, false, true), needsCluster: true},
 		"sever":   {most: long, onNode: cut(nextNode, true, true), needsCluster: true},
 		"oneway":  {most: long, onNode: cut(nextNode, true, false), needsCluster: true},
-		"thin":    {most: long, onNode: thin, needsCluster: true},
+		"thin":    {most: long, onNode: thin, needsCluster: true, mild: true},
 
 		"relapse": {most: long, onNode: relapse},
 		"adopt":   {most: short, onNode: adopt},
@@ -126,6 +127,9 @@ func (w *world) inject(s step) {
 	}
 	if free != nil {
 		defer free()
+		if f.onFlow == nil && !f.mild {
+			defer w.elections.excuse()()
+		}
 		w.note("faults", "FAULT %v", s)
 		do()
 		w.note("", "FAULT %v is over", s)

@@ -41,6 +41,8 @@ type world struct {
 	clients []*client
 	named   map[string]int // how often a name was given
 
+	elections elections
+
 	printed map[string]chan struct{} // by node; it holds a token after each line
 
 	writing, reading         context.Context
@@ -179,6 +181,7 @@ type nodeLog struct {
 
 func (l nodeLog) Write(line []byte) (int, error) {
 	_, err := fmt.Printf("%s %s %s", l.clock(), l.name, line)
+	l.elections.note(line)
 	select {
 	case l.printed[l.name] <- struct{}{}:
 	default:
@@ -223,6 +226,7 @@ func (w *world) summarize() {
 	for _, kind := range names(w.journal.counts) {
 		text += fmt.Sprintf(", %d %s", w.journal.counts[kind], kind)
 	}
+	text += w.elections.String()
 	fmt.Printf("%s%s, writes resumed within %v\n", summaryPrefix, text, w.journal.resume.Round(100*time.Millisecond))
 }
 
