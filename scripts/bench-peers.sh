@@ -20,6 +20,8 @@
 #   amqp-cluster          RabbitMQ with quorum queues
 #   kafka-cluster         Kafka with three copies, two of which are there before it acknowledges, with its defaults otherwise
 #   kafka-cluster-synced  the same, but each copy is on its disk then
+# Three nodes of each, one broker at a time:
+#   failover              RabbitMQ and Kafka: the longest wait for a confirm after each node is killed or frozen; -- -rounds N
 # Polylog alone:
 #   permissions           a user whose permission has expressions, among 10,000, beside guest
 #   lag                   how long after one of three nodes' acknowledgement the others have a record
@@ -33,6 +35,7 @@ only=,${only%% *},
 needed=()
 case $only in *,amqp,* | *,amqp-* | *,exchanges,* | *,features,*) needed+=(rabbitmq) ;; esac
 case $only in *,kafka,* | *,kafka-*) needed+=(kafka) ;; esac
+case $only in *,failover,*) needed+=(rabbitmq kafka) ;; esac
 case $only in *,perftest,*) needed+=(rabbitmq perftest) ;; esac
 case $only in *,mqtt,*) needed+=(mosquitto mochi) ;; esac
 if [ ${#needed[@]} -gt 0 ]; then scripts/peers.sh "${needed[@]}" >&2; elif [[ $only != ,lag, && $only != ,permissions, ]]; then scripts/peers.sh >&2; fi

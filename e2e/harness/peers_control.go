@@ -6,10 +6,22 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // Kill ends the peer as a crash does. Its data stays.
 func (p *Peer) Kill() error { return p.main.kill() }
+
+// Pause stops the peer where it is (SIGSTOP).
+func (p *Peer) Pause() error { return p.main.send(syscall.SIGSTOP) }
+
+// AwaitListening waits until the ports of all nodes are open.
+func (c *PeerCluster) AwaitListening() (err error) {
+	for _, p := range c.Nodes {
+		err = errors.Join(err, p.main.awaitReady(peerReadyLimit, func() error { return dialable(p.Address) }))
+	}
+	return err
+}
 
 // Begin starts a peer that has ended, as it was started before. It does not wait for it to be ready.
 func (p *Peer) Begin() error {

@@ -64,6 +64,7 @@ var comparisons = []comparison{
 	},
 	{"kafka-cluster", "kafka", beside(3, several(harness.LaunchKafkaCluster, deletesAtOnce)), kafkaClusterLoads},
 	{"kafka-cluster-synced", "kafka", beside(3, named("Kafka, synced", several(harness.LaunchKafkaCluster, deletesAtOnce, synced))), kafkaClusterLoads},
+	{name: "failover", part: "failover"}, // see failover.go
 	// Ours alone: acknowledged by the one node, read at each.
 	{"lag", "lag", beside(3, nil), []string{"-producers", "2"}},
 }
@@ -223,6 +224,8 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 	switch c.part {
 	case "mqtt":
 		return compareMQTT(ctx, serve, more)
+	case "failover":
+		return compareFailover(ctx, serve, more)
 	case "perftest":
 		return comparePerfTest(ctx, serve, more)
 	case "transactions":
