@@ -118,7 +118,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		return nil, err
 	}
 	n.order = newOrder(&p.o, p.b, n.s, n.events)
-	n.order.live = n.Live
+	n.order.live, n.order.missesLive = n.Live, n.missesLive
 	if n.bodies != nil {
 		n.bodies.attach(n.order)
 	}

@@ -46,6 +46,8 @@ type order struct {
 
 	admission admission
 	live      func() []Member // the members that may send a batch
+	// missesLive reports whether a live member is not heard directly. It may be nil.
+	missesLive func() bool
 
 	refused     atomic.Int64
 	incarnation uint64 // of this process: its chunks have it

@@ -75,6 +75,7 @@ type sender struct {
 	next        uint64
 	progress    time.Time // when something of what is in flight was last seen, or flight began
 	tried       time.Time // when all of it was last sent anew, or something was seen
+	elected     time.Time // when the order last got a new leader
 	again       bool      // all is to be sent once more
 	closed      error     // nothing is taken any more
 	resent      atomic.Int64
@@ -246,6 +247,14 @@ func (o *sender) resend() {
 	o.mu.Unlock()
 }
 
+// resendToNewLeader has everything sent again at once, and then at growing intervals until it arrives.
+func (o *sender) resendToNewLeader(now time.Time) {
+	o.mu.Lock()
+	o.again, o.elected = true, now
+	o.mu.Unlock()
+	o.wake()
+}
+
 // stuckFor returns for how long nothing has come into the order though something is on its way; 0: nothing is.
 func (o *sender) stuckFor(now time.Time) time.Duration {
 	o.mu.Lock()
@@ -303,9 +312,13 @@ func (o *sender) run() {
 func (o *sender) due(now time.Time) (bs [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	after := o.resendAfter + o.link.patience(now) + o.disks.times(syncsPerResend)
+	slow := o.link.patience(now) + o.disks.times(syncsPerResend)
+	after := o.resendAfter + slow
 	if o.tried.After(o.progress) {
 		after *= 2 // a disk that is slow does not get faster by more to write
+	}
+	if o.elected.After(o.progress) { // a leader may be announced before it listens
+		after = min(after, max(o.tried.Sub(o.elected), 0)+o.resendPause+slow)
 	}
 	if since := now.Sub(o.tried); len(o.inFlight) > 0 && (since >= after || o.again && since >= o.resendPause) {
 		for _, f := range o.toResend() {

@@ -58,3 +58,20 @@ func TestRepeatsDoNotSwampASlowOrder(t *testing.T) {
 		})
 	}
 }
+
+func TestChunksAreSoonSentAgainToALeaderThatDidNotListenYet(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		out := newSender("n1", 1, func([]byte) error { return nil }, nil, resendAfter, resendPause)
+		defer out.close()
+		out.begin(1, nil)
+		time.Sleep(2 * resendPause)
+		out.resendToNewLeader(time.Now())
+		time.Sleep(resendAfter / 2)
+		soon := out.resent.Load()
+		time.Sleep(10 * resendAfter)
+		if all := out.resent.Load(); soon < 2 || all > 10 {
+			t.Errorf("the chunk was sent again %d times at first, and %d times in all", soon, all)
+		}
+	})
+}

@@ -244,8 +244,12 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 		if last >= goal || c.busy.Load() || c.server != r.b.name || !r.o.disks.isOnly(r.o.Node) {
 			goal, late = r.known.Load(), 0
 		}
+		limit := c.silence + r.o.disks.times(syncsPerWrite)
+		if silent >= limit && c.server == r.b.name && r.missesLive != nil && r.missesLive() {
+			limit += pullSilence // the leader may be behind a cut link, and is about to hand over
+		}
 		switch {
-		case late >= 2*c.silence, silent >= c.silence+r.o.disks.times(syncsPerWrite):
+		case late >= 2*c.silence, silent >= limit:
 			return errSilent
 		case r.o.disks.times(1) > 0: // a new subscription would hold up this node for long
 		case c.server != r.b.name && time.Since(began) >= c.stay && !avoid.covers(r.b.name) && r.hasCurrentCopy():
