@@ -119,12 +119,10 @@ func (s *Store) writeCheckpointNow(always bool) error {
 func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpointID, err error) {
 	c := &s.checkpoints
 	id.seq = st.seq
-	if len(c.kept) > keptCheckpoints { // While a removal fails, each attempt would add a file.
-		if err := s.trimCheckpoints(); err != nil {
-			return id, err
-		}
-		c.publish()
+	if err := s.leftovers.clear(checkpointFile); err != nil {
+		return id, err
 	}
+	c.publish() // a failed removal has held that back
 	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.seq {
 		if n >= keptCheckpoints && c.kept[0].seq == st.seq && !always && !s.floorsWait(st) {
 			return c.kept[n-1], nil
@@ -137,7 +135,7 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	size, err := s.storeCheckpoint(id, st)
 	if vfs.IsNoSpace(err) && len(c.kept) == keptCheckpoints {
 		// The older of the two gives its place: without a checkpoint nothing can be cleaned, and the disk would stay full.
-		if err := s.removeCheckpoint(c.kept[0]); err != nil {
+		if err := s.removeIfThere(checkpointName(c.kept[0])); err != nil {
 			return id, err
 		}
 		c.kept = c.kept[1:]
@@ -148,8 +146,12 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	}
 	c.kept = append(c.kept, id)
 	c.size, c.logged = size, logged
-	if err := s.trimCheckpoints(); err != nil {
-		return id, err
+	if len(c.kept) > keptCheckpoints {
+		surplus := checkpointName(c.kept[0])
+		c.kept = c.kept[1:]
+		if err := s.removeFile(surplus, checkpointFile); err != nil {
+			return id, err
+		}
 	}
 	c.publish()
 	s.keepFloors(st)
@@ -157,16 +159,6 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	s.stats.checkpointBytes.Store(size)
 	s.cleaner.wake() // it may have left segments that only the removed checkpoint needed
 	return id, nil
-}
-
-// trimCheckpoints removes those that are too many. The lock of the checkpoints is held.
-func (s *Store) trimCheckpoints() error {
-	for c := &s.checkpoints; len(c.kept) > keptCheckpoints; c.kept = c.kept[1:] {
-		if err := s.removeCheckpoint(c.kept[0]); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // publish tells what the kept checkpoints cover.
@@ -207,25 +199,3 @@ func (s *Store) storeCheckpoint(id checkpointID, st *state) (size int64, err err
 	})
 	return size, err
 }
-
-// writeFile creates a file, has it written, and forces it to the disk. After an error there is no file.
-func (s *Store) writeFile(path string, write func(f vfs.File) error) error {
-	f, err := s.fs.Create(path)
-	if err != nil {
-		return err
-	}
-	if err = write(writebackFile{f}); err == nil {
-		err = f.Sync()
-	}
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
-	if err != nil {
-		if rmErr := s.fs.Remove(path); rmErr != nil {
-			s.opts.log.Warnf("removing the unfinished file %s: %v", path, rmErr)
-		}
-	}
-	return err
-}
-
-func (s *Store) removeCheckpoint(id checkpointID) error { return s.removeIfThere(checkpointName(id)) }

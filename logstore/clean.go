@@ -30,13 +30,8 @@ type cleaner struct {
 	scattered int64 // offsets freed since the last count, and not taken off the books
 	skip      map[string]bool
 	skipUntil time.Time
-	orphan    string // a complete copy that is not in the log, and may be on the disk; or empty
 	survey    survey
 	reserve   cleaningReserve
-
-	// leastGeneration is above that of every file whose removal has failed. A start takes such a
-	// file for replaced only if the copy that covers its id has a higher generation.
-	leastGeneration uint32
 
 	nextResort  time.Time // before which lastResort does nothing
 	recheckAt   time.Time // when to return to segments that were left for now; or zero
@@ -90,7 +85,11 @@ func (c *cleaner) run() {
 			}
 			c.s.spares.note(now)
 			if err := c.s.spares.trim(now); err != nil {
-				c.s.opts.log.Warnf("removing a spare segment file: %v; the next start removes it", err)
+				c.s.opts.log.Warnf("removing a spare segment file: %v", err)
+			}
+			for _, name := range c.s.leftovers.retry(now) {
+				c.s.opts.Logf("%s is removed now", name)
+				kicked = true // a copy may have waited for that, or for its room
 			}
 		}
 		if c.s.Failure() != nil {
@@ -135,7 +134,7 @@ func (c *cleaner) round() error {
 		if c.isSkipOver() {
 			clear(c.skip)
 		}
-		orphanErr := c.removeOrphan() // it may take the room without which no rewrite begins
+		orphanErr := c.s.leftovers.clear(orphanCopy) // it may take the room without which no rewrite begins
 		seq, err := c.account()
 		if err != nil {
 			c.rescanAfter(measureRetry) // the deletions that it took are not on the books
@@ -225,9 +224,10 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 	sealed := s.segs.sealed
 	free := s.checkpoints.oldest.Load()
 	s.mu.RUnlock()
-	room, alarmed := s.copyRoom(), s.alarmed()
+	disk := s.space()
+	room, alarmed := disk.copyRoom(), s.alarmed()
 	if s.diskFull.Load() {
-		room = s.freeForCopy()
+		room = disk.freeForCopy()
 	}
 	now := time.Now()
 	tight := s.diskFull.Load() || room < 2*s.opts.SegmentBytes || now.Unix() < s.room.reclaimUntil.Load()
@@ -271,7 +271,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			end()
 			continue
 		}
-		if !tight && g.drain.endsWithin(s.opts.drainPatience, g.live, now) && !s.isNearlyFull() {
+		if !tight && g.drain.endsWithin(s.opts.drainPatience, g.live, now) && !disk.isNearlyFull() {
 			c.recheckAt = now.Add(settleTime / 4)
 			end()
 			continue
@@ -319,16 +319,5 @@ func (c *cleaner) removeDead(dead []*sealedSegment) error {
 		s.stats.removedSegments.Add(1)
 		s.stats.reclaimedBytes.Add(g.size)
 	}
-	return c.retire(dead)
-}
-
-// retire takes away the files of segments that have left the log.
-func (c *cleaner) retire(gone []*sealedSegment) error {
-	err := c.s.retire(gone)
-	if err != nil {
-		for _, g := range gone {
-			c.leastGeneration = max(c.leastGeneration, g.header.Generation+1)
-		}
-	}
-	return err
+	return s.retire(dead)
 }

@@ -39,25 +39,19 @@ func (c *cleaner) lastResort() error {
 		c.warnIfNoCopyFits()
 		return nil
 	}
-	err := c.clean([]*sealedSegment{g}, g.measuredLive() >= c.s.freeForCopy())
+	err := c.clean([]*sealedSegment{g}, g.measuredLive() >= c.s.space().freeForCopy())
 	if err == nil {
 		c.wake() // ordinary copies may fit now
 	}
 	return err
 }
 
-// freeForCopy returns how many bytes a copy has without the reserve.
-func (s *Store) freeForCopy() int64 {
-	free, _ := s.fs.Free(s.dir) // 0 if it is not known
-	return max(0, min(free, s.copyRoom()))
-}
-
 // roomWithReserve returns how many bytes a copy has in the reserve. What is missing of that, as
 // after a crash during such a copy, it may take from the margin of a disk alarm.
 func (c *cleaner) roomWithReserve() int64 {
-	s, held := c.s, c.reserve.held()
-	free, _ := s.fs.Free(s.dir) // 0 if it is not known
-	return held + max(s.freeForCopy(), min(c.reserve.needed(0)-held, free-s.reserveBytes()))
+	held := c.reserve.held()
+	disk := c.s.space()
+	return held + max(disk.freeForCopy(), min(c.reserve.needed(0)-held, disk.free-c.s.reserveBytes()))
 }
 
 // measuredLive returns at most how many bytes a rewrite keeps. An estimate may be too low.

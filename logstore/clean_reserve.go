@@ -35,12 +35,12 @@ func (r *cleaningReserve) held() int64 { return r.s.allocated(cleaningReserveNam
 // because another program may fill it at any time. The caller holds mu.
 func (r *cleaningReserve) adjust() {
 	s := r.s
-	free, err := s.fs.Free(s.dir)
-	if err != nil || s.opts.Offline { // such a program knows neither the margin nor the segments' size
+	disk := s.space()
+	if !disk.isKnown || s.opts.Offline { // such a program knows neither the margin nor the segments' size
 		return
 	}
 	held, margin := r.held(), s.Room().Min
-	room := max(0, held+free-margin-margin/alarmSlack)
+	room := max(0, held+disk.free-margin-margin/alarmSlack)
 	want := r.needed(room)
 	if want < held/2 {
 		r.release()
@@ -64,8 +64,8 @@ func (r *cleaningReserve) review() {
 // would be nothing to clean. A running store does not, since replicated appends would take it all.
 func (r *cleaningReserve) yield() {
 	s, need := r.s, 2*r.s.smallestSegment()
-	if free, err := s.fs.Free(s.dir); err == nil && free < need && !s.opts.Offline {
-		r.shrink(max(0, r.held()-(need-free)))
+	if disk := s.space(); disk.isBelow(need) && !s.opts.Offline {
+		r.shrink(max(0, r.held()-(need-disk.free)))
 	}
 }
 

@@ -29,6 +29,14 @@ func (s *Store) removeIfThere(name string) error {
 	return nil
 }
 
+// removeDurably is removeIfThere for a file that must not come back after a crash.
+func (s *Store) removeDurably(name string) error {
+	if err := s.removeIfThere(name); err != nil {
+		return err
+	}
+	return s.fs.SyncDir(s.dir)
+}
+
 // allocated returns how much of the disk a file of the store's directory takes, or 0.
 func (s *Store) allocated(name string) int64 {
 	info, err := s.fs.Stat(filepath.Join(s.dir, name))

@@ -150,7 +150,7 @@ func (c *cleaner) healSegment(g *sealedSegment) error {
 	if g.counted {
 		need = g.liveBytes()
 	}
-	if need > max(s.copyRoom(), 0) {
+	if need > max(s.space().copyRoom(), 0) {
 		return fmt.Errorf("the disk has no room for a sound copy of %d bytes", need)
 	}
 	// A rewritten segment cannot be replayed, so all kept checkpoints must cover it.

@@ -3,6 +3,7 @@ package logstore
 import (
 	"errors"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -50,14 +51,9 @@ func expectAfterRestart(t *testing.T, disk *vfs.Mem, sh Shard, from int64, want 
 func TestADeadSegmentThatStaysIsReplacedByItsNeighboursCopy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var armed atomic.Bool
+		var stays atomic.Pointer[func(string) bool]
 		disk := vfs.NewMem()
-		s := openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
-			if (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) && isSegment(op) && armed.Swap(false) {
-				return syscall.EPERM
-			}
-			return nil
-		}), cleanAtOnce)
+		s := openMem(t, stubbornDisk(disk, &stays), cleanAtOnce)
 		sh := newShard(t, s, "q")
 		starts := fillForCleaning(t, s, sh)
 		drop := func(ranges ...Range) {
@@ -65,7 +61,7 @@ func TestADeadSegmentThatStaysIsReplacedByItsNeighboursCopy(t *testing.T) {
 			time.Sleep(3 * failurePause)
 		}
 		drop(Range{starts[1] + 5, starts[2]}) // the second segment is now a generation ahead
-		armed.Store(true)
+		stays.Store(new(func(name string) bool { return name == segmentName(2, 1) }))
 		drop(Range{starts[1], starts[2]}, Range{starts[3], starts[4]})
 		names, _ := disk.List(s.dir)
 		if !slices.Contains(names, segmentName(2, 1)) || slices.Contains(names, segmentName(4, 0)) {
@@ -218,5 +214,75 @@ func TestCheckpointsDoNotPileUpBehindOneThatStays(t *testing.T) {
 	attempt(2)
 	if c := &s.checkpoints; c.oldest.Load() != c.newest.Load() {
 		t.Errorf("cleaning waits at entry %d, and the checkpoints are at %d", c.oldest.Load(), c.newest.Load())
+	}
+}
+
+// stubbornDisk removes and renames no file that stays says so of, while it is set.
+func stubbornDisk(disk *vfs.Mem, stays *atomic.Pointer[func(string) bool]) vfs.FS {
+	return vfs.NewFault(disk, func(op vfs.Op) error {
+		if is := stays.Load(); is != nil && (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) && (*is)(filepath.Base(op.Name)) {
+			return syscall.EPERM
+		}
+		return nil
+	})
+}
+
+func TestAFileThatCouldNotBeRemovedGoesWithoutARestart(t *testing.T) {
+	t.Parallel()
+	for _, restarts := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var stays atomic.Pointer[func(string) bool]
+			disk := vfs.NewMem()
+			s := openMem(t, stubbornDisk(disk, &stays), cleanAtOnce)
+			sh := newShard(t, s, "q")
+			starts := fillForCleaning(t, s, sh)
+			replaced, dead := segmentName(2, 0), segmentName(4, 0)
+			stays.Store(new(func(name string) bool { return name == replaced || name == dead }))
+			mustCommit(t, s, Delete(sh, Range{starts[1] + 5, starts[2]}, Range{starts[3], starts[4]}))
+			time.Sleep(3 * failurePause)
+			want := values(t, s, sh, 0, 1<<20)
+			if restarts {
+				mustClose(t, s)
+				s = openMem(t, stubbornDisk(disk, &stays), cleanAtOnce)
+			}
+			for _, isThere := range []bool{true, false} {
+				time.Sleep(3 * failurePause)
+				if names, _ := disk.List(s.dir); slices.Contains(names, replaced) != isThere || slices.Contains(names, dead) != isThere {
+					t.Errorf("with a restart: %v, and removals that fail: %v, the files are %v", restarts, isThere, names)
+				}
+				stays.Store(nil)
+			}
+			mustClose(t, s)
+			expectAfterRestart(t, disk, sh, 0, want)
+		})
+	}
+}
+
+func TestAFileWithoutMeaningStopsNoStart(t *testing.T) {
+	t.Parallel()
+	for _, left := range []string{
+		spareName(segmentName(900, 0)), segmentName(900, 1) + tmpSuffix,
+		checkpointName(checkpointID{seq: 900}), checkpointName(checkpointID{seq: 900}) + tmpSuffix,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := vfs.NewMem()
+			s := openMem(t, disk)
+			mustCommit(t, s, Put("k", nil))
+			mustClose(t, s)
+			f, err := disk.Create(filepath.Join(s.dir, left))
+			if err != nil || f.Close() != nil {
+				t.Fatal(err)
+			}
+			var stays atomic.Pointer[func(string) bool]
+			stays.Store(new(func(name string) bool { return name == left }))
+			s = openMem(t, stubbornDisk(disk, &stays))
+			defer mustClose(t, s)
+			mustCommit(t, s, Put("k", nil))
+			stays.Store(nil)
+			time.Sleep(3 * failurePause)
+			if names, _ := disk.List(s.dir); slices.Contains(names, left) {
+				t.Errorf("%s stays", left)
+			}
+		})
 	}
 }

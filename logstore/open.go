@@ -137,7 +137,7 @@ func (s *Store) sealRepair() error {
 		if id == c.kept[0] {
 			continue
 		}
-		if err := s.removeCheckpoint(id); err != nil {
+		if err := s.removeIfThere(checkpointName(id)); err != nil {
 			return fmt.Errorf("removing a checkpoint from before the repair: %w", err)
 		}
 	}

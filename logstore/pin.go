@@ -72,8 +72,8 @@ func (p *pins) remove(h *pinned) {
 	}
 	h.lost = true
 	p.cache.drop(h.name)
-	if err := p.s.fs.Remove(filepath.Join(p.s.dir, h.name)); err != nil {
-		p.s.opts.log.Warnf("removing %s, which a snapshot needed: %v; the next start removes it", h.name, err)
+	if err := p.s.removeFile(h.name, harmless); err != nil {
+		p.s.opts.log.Warnf("removing %s, which a snapshot needed: %v", h.name, err)
 	}
 }
 
@@ -97,7 +97,7 @@ func (p *pins) retire(g *sealedSegment) (held bool, err error) {
 
 // relieve gives back the space of files that are out of the log while the disk is nearly full. Snapshots that still need one cannot be read to their end.
 func (p *pins) relieve() {
-	if _, bytes := p.held(); bytes == 0 || !p.s.isNearlyFull() {
+	if _, bytes := p.held(); bytes == 0 || !p.s.space().isNearlyFull() {
 		return
 	}
 	p.mu.Lock()

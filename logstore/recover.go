@@ -84,7 +84,7 @@ func (r *recovery) run() error {
 	}
 	for _, name := range names {
 		if strings.HasSuffix(name, tmpSuffix) && !isEndMark(name) || strings.HasSuffix(name, spareSuffix) {
-			if err := r.remove(name); err != nil {
+			if err := r.discard(name, kindOfTemporary(name)); err != nil {
 				return err
 			}
 		}
@@ -143,6 +143,17 @@ func (r *recovery) remove(name string) error {
 	return r.fs.Remove(filepath.Join(r.dir, name))
 }
 
+// discard removes a file that no later start would take for a part of the log. So a failure stops
+// only a repair, which must know what the directory holds.
+func (r *recovery) discard(name string, kind fileKind) error {
+	err := r.s.removeFile(name, kind)
+	if err == nil || r.repair {
+		return err
+	}
+	r.s.opts.log.Warnf("removing %s: %v; that is tried again", name, err)
+	return nil
+}
+
 // loadCheckpoint reads the newest checkpoint that is good.
 func (r *recovery) loadCheckpoint(names []string) error {
 	r.st = newState()
@@ -170,7 +181,7 @@ func (r *recovery) loadCheckpoint(names []string) error {
 	slices.Reverse(r.checkpoints)
 	for _, id := range ids {
 		if !slices.Contains(r.checkpoints, id) {
-			if err := r.remove(checkpointName(id)); err != nil {
+			if err := r.discard(checkpointName(id), checkpointFile); err != nil {
 				return err
 			}
 		}
@@ -230,9 +241,10 @@ func (r *recovery) findSegments(names []string) error {
 				return err
 			}
 			r.s.opts.Logf("removing %s, which %s replaces", g.name, by.name)
-			if err := r.remove(g.name); err != nil {
+			if err := r.discard(g.name, harmless); err != nil {
 				return err
 			}
+			r.s.leftovers.noteGeneration(g.header.Generation)
 			continue
 		}
 		kept = append(kept, g)

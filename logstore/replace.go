@@ -1,8 +1,9 @@
 package logstore
 
 import (
-	"fmt"
+	"cmp"
 	"path/filepath"
+	"strings"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -10,32 +11,41 @@ import (
 // replaceFile writes a file under a temporary name, forces it to the disk and gives it its name, durably.
 // Only one goroutine at a time may write files with the same extension.
 func (s *Store) replaceFile(name string, write func(f vfs.File) error) error {
-	kind := filepath.Ext(name)
-	if err := s.removeUnfinished(kind); err != nil {
+	temporary := name + tmpSuffix
+	if err := s.leftovers.clear(kindOfTemporary(temporary)); err != nil {
 		return err
 	}
-	path := filepath.Join(s.dir, name)
-	err := s.writeFile(path+tmpSuffix, write)
+	err := s.writeFile(filepath.Join(s.dir, temporary), write)
 	if err == nil {
-		if err = s.fs.Rename(path+tmpSuffix, path); err == nil {
-			return s.fs.SyncDir(s.dir)
-		}
-		s.fs.Remove(path + tmpSuffix) // the next attempt reports a failure
+		err = s.fs.Rename(filepath.Join(s.dir, temporary), filepath.Join(s.dir, name))
 	}
-	s.unfinished.Store(kind, name+tmpSuffix)
+	if err == nil {
+		return s.fs.SyncDir(s.dir)
+	}
+	if err := s.removeFile(temporary, kindOfTemporary(temporary)); err != nil {
+		s.opts.log.Warnf("removing the unfinished file %s: %v", temporary, err)
+	}
 	return err
 }
 
-// removeUnfinished must succeed before another attempt at that kind of file, or attempts would fill
-// the disk.
-func (s *Store) removeUnfinished(kind string) error {
-	name, found := s.unfinished.Load(kind)
-	if !found {
-		return nil
+func kindOfTemporary(name string) fileKind {
+	switch {
+	case strings.HasSuffix(name, checkpointSuffix+tmpSuffix):
+		return checkpointFile
+	case strings.HasSuffix(name, segmentSuffix+tmpSuffix):
+		return unfinishedCopy
 	}
-	if err := s.removeIfThere(name.(string)); err != nil {
-		return fmt.Errorf("removing the unfinished file %s: %w", name, err)
+	return harmless
+}
+
+// writeFile creates a file, has it written, and forces it to the disk.
+func (s *Store) writeFile(path string, write func(f vfs.File) error) error {
+	f, err := s.fs.Create(path)
+	if err != nil {
+		return err
 	}
-	s.unfinished.Delete(kind)
-	return nil
+	if err = write(writebackFile{f}); err == nil {
+		err = f.Sync()
+	}
+	return cmp.Or(err, f.Close())
 }

@@ -87,7 +87,7 @@ func (o *orderer) endEmergency() error {
 // up the reserve frees some bytes too, and those must stay with the transactions that make room.
 func (o *orderer) lookForRoom() {
 	s := o.s
-	if free, err := s.fs.Free(s.dir); err != nil || free < o.freeWhenFull+2*s.reserveBytes() || s.failure.Load() != nil {
+	if s.space().free < o.freeWhenFull+2*s.reserveBytes() || s.failure.Load() != nil {
 		return
 	}
 	if o.emergency {

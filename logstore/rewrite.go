@@ -1,8 +1,8 @@
 package logstore
 
 import (
+	"cmp"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -27,7 +27,7 @@ func (s *Store) durableState() (*state, error) {
 // file, which takes their place. When it is healing, it takes damaged batches from another store
 // and ignores Options.CleanRate.
 func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
-	if err := c.removeOrphan(); err != nil {
+	if err := c.s.leftovers.clear(orphanCopy); err != nil {
 		return err
 	}
 	s := c.s
@@ -35,7 +35,7 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	h := segment.Header{ID: first.header.ID, CoversTo: last.header.CoversTo, PrevSeq: first.header.PrevSeq, Salt: s.opts.salt()}
 	var firstSeq uint64
 	for _, g := range old {
-		h.Generation = max(h.Generation, g.header.Generation+1, c.leastGeneration)
+		h.Generation = max(h.Generation, g.header.Generation+1, s.leftovers.leastGeneration())
 		h.LastSeq = max(h.LastSeq, g.index.LastSeq)
 		if firstSeq == 0 {
 			firstSeq = g.index.FirstSeq
@@ -43,6 +43,7 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	}
 	name := segmentName(h.ID, h.Generation)
 	k := &keeper{c: c, seq: h.LastSeq, salt: h.Salt, start: time.Now(), healing: healing}
+	isComplete := false
 	err := s.replaceFile(name, func(f vfs.File) error {
 		k.f, k.buf = f, h.AppendTo(nil)
 		for _, g := range old {
@@ -55,14 +56,15 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 		}
 		h.Live, h.Shares = k.live, k.shares
 		_, err := f.WriteAt(h.AppendTo(nil), 0)
-		c.orphan = name
+		isComplete = true
 		return err
 	})
 	if err != nil {
-		c.removeOrphan() // the next round repeats it if it fails
+		if isComplete { // it may have got its name before it failed
+			_ = s.leftovers.remove(name, orphanCopy, func() error { return s.removeDurably(name) }) // the next round tells
+		}
 		return err
 	}
-	c.orphan = ""
 	new := &sealedSegment{header: h, name: name, size: k.pos, index: k.index}
 	s.mu.Lock()
 	if k.index.Batches == 0 {
@@ -74,34 +76,16 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	for _, g := range old {
 		gain += g.size
 	}
+	var failed error
 	if new == nil {
-		if err := s.fs.Remove(filepath.Join(s.dir, name)); err != nil {
-			c.leastGeneration = h.Generation + 1
-			return err
+		if failed = s.removeFile(name, harmless); failed != nil {
+			s.leftovers.noteGeneration(h.Generation)
 		}
 	}
 	s.stats.rewrittenSegments.Add(int64(len(old)))
 	s.stats.copiedBytes.Add(k.copied)
 	s.stats.reclaimedBytes.Add(gain)
-	return c.retire(old)
-}
-
-// removeOrphan durably removes a copy that may have got its name before it failed. No other copy
-// may be made until then: if the two overlapped, a start could take the later one for replaced.
-func (c *cleaner) removeOrphan() error {
-	if c.orphan == "" {
-		return nil
-	}
-	err := c.s.removeIfThere(c.orphan)
-	if err == nil {
-		err = c.s.fs.SyncDir(c.s.dir)
-	}
-	if err != nil {
-		c.recheckAt = time.Now().Add(failurePause)
-		return fmt.Errorf("removing the failed copy %s: %w", c.orphan, err)
-	}
-	c.orphan = ""
-	return nil
+	return cmp.Or(failed, s.retire(old))
 }
 
 // keeper writes the batches that are kept into a new segment file.

@@ -59,8 +59,7 @@ func (o *orderer) nextSegment() (*openSegment, error) {
 func (o *orderer) noRoom(err error) error {
 	if o.full == nil {
 		o.s.opts.log.Errorf("the disk is full (%v): messages are refused until there is room", err)
-		free, _ := o.s.fs.Free(o.s.dir)                   // 0 if it is not known
-		o.freeWhenFull = min(free, o.s.opts.SegmentBytes) // room may have been made since the failure
+		o.freeWhenFull = min(o.s.space().free, o.s.opts.SegmentBytes) // room may have been made since
 	}
 	o.full, o.retry = &DiskFullError{Dir: o.s.dir, Err: err}, time.Now().Add(fullRetry)
 	o.s.diskFull.Store(true)
@@ -232,29 +231,30 @@ func (o *orderer) endSegment() {
 func (s *Store) discard(seg *openSegment) {
 	s.files.drop(seg.name)
 	s.files.release(seg.file)
-	err := s.unmark(seg.id, seg.id)
-	if err == nil {
-		err = s.fs.Remove(filepath.Join(s.dir, seg.name))
-	}
+	err := s.leftovers.remove(seg.name, unusedSegment, func() error {
+		if err := s.unmark(seg.id, seg.id); err != nil {
+			return err
+		}
+		return s.removeIfThere(seg.name)
+	})
 	if err != nil && s.failure.Load() == nil {
-		s.opts.log.Warnf("removing the unused segment file %s: %v; the next start removes it", seg.name, err)
+		s.opts.log.Warnf("removing the unused segment file %s: %v", seg.name, err)
 	}
 }
 
 // prepareLoop makes a segment file each time it is asked to.
 func (s *Store) prepareLoop(nextID uint64) {
 	defer s.logTasks.Done()
-	failed := false
 	attempt := func() (*openSegment, error) {
-		// A failure may have left its file behind, which a start accepts only after the last used one.
-		if failed {
-			if err := s.removeIfThere(segmentName(nextID-1, 0)); err != nil {
-				return nil, err
-			}
+		if err := s.leftovers.clear(unusedSegment); err != nil {
+			return nil, err
 		}
-		seg, err := s.newSegment(nextID)
+		id := nextID
 		nextID++
-		failed = err != nil
+		seg, err := s.newSegment(id)
+		if err != nil {
+			err = errors.Join(err, s.removeFile(segmentName(id, 0), unusedSegment))
+		}
 		return seg, err
 	}
 	for range s.prepare {
@@ -286,7 +286,7 @@ func (s *Store) newSegment(id uint64) (*openSegment, error) {
 		if f, err = s.fs.Create(path); err != nil {
 			return nil, err
 		}
-		seg.capacity = s.segmentCapacity()
+		seg.capacity = s.space().segmentCapacity(s.smallestSegment())
 		for err = f.Preallocate(seg.capacity); vfs.IsNoSpace(err) && seg.capacity > s.smallestSegment(); err = f.Preallocate(seg.capacity) {
 			seg.capacity /= 2
 		}
@@ -299,7 +299,7 @@ func (s *Store) newSegment(id uint64) (*openSegment, error) {
 	}
 	if err != nil {
 		f.Close()
-		return nil, errors.Join(err, s.removeIfThere(name))
+		return nil, err
 	}
 	seg.file = s.files.adopt(name, f)
 	s.markEnd(seg)

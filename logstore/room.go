@@ -3,7 +3,6 @@ package logstore
 import (
 	"context"
 	"fmt"
-	"math"
 	"sync/atomic"
 	"time"
 
@@ -63,8 +62,7 @@ func (s *Store) Room() Room {
 	if r := s.room.last.Load(); r != nil {
 		return *r
 	}
-	free, _ := s.fs.Free(s.dir) // 0 if it is not known
-	return Room{Free: free}
+	return Room{Free: s.space().free}
 }
 
 // alarmed reports whether the store's own disk alarm is set.
@@ -115,10 +113,11 @@ func (s *Store) watchRoom() {
 // measureRoom sets or clears the alarm. A disk that does not tell its free space never has one.
 func (s *Store) measureRoom() {
 	wasLent := s.cleaner.reserve.isLent.Load()
-	free, err := s.fs.Free(s.dir)
-	if err != nil {
+	disk := s.space()
+	if !disk.isKnown {
 		return
 	}
+	free := disk.free
 	if last := s.room.last.Load(); last != nil && (wasLent || s.cleaner.reserve.isLent.Load()) {
 		free = min(free, last.Free) // publishers must not take the room of the copy
 	}
@@ -157,25 +156,3 @@ func (s *Store) sealActive() {
 	s.room.sealWanted.Store(true)
 	s.intake.wake()
 }
-
-// freeAbove returns by how many bytes the free space exceeds a margin. Without a disk alarm the
-// log may take the whole disk.
-func (s *Store) freeAbove(margin int64) int64 {
-	if s.opts.FreeMin <= 0 {
-		return math.MaxInt64
-	}
-	free, err := s.fs.Free(s.dir)
-	if err != nil {
-		return math.MaxInt64
-	}
-	return free - margin
-}
-
-// segmentCapacity returns the size of the next segment file. It reserves at most half of the room
-// above the margin, so that reserving alone does not set the alarm.
-func (s *Store) segmentCapacity() int64 {
-	return min(s.opts.SegmentBytes, max(s.freeAbove(s.opts.FreeMin)/2, s.smallestSegment()))
-}
-
-// copyRoom returns how many bytes a rewritten segment may have. It leaves half of the margin.
-func (s *Store) copyRoom() int64 { return s.freeAbove(s.opts.FreeMin / 2) }

@@ -216,7 +216,7 @@ func TestKeptEntriesStayWithinTheLimitOfOperations(t *testing.T) {
 // One large live record beside many small dead ones makes a full segment look empty.
 func TestCleaningMergesNoMoreThanOneFileHolds(t *testing.T) {
 	t.Parallel()
-	s := &Store{opts: Options{SegmentBytes: 128 << 20}}
+	s := &Store{fs: vfs.NewMem(), opts: Options{SegmentBytes: 128 << 20}}
 	s.cleaner.init(s)
 	for range 100 {
 		s.segs.addSealed(&sealedSegment{size: 128 << 20, index: &segment.Sealed{Offsets: 10_000}, counted: true, live: 2})

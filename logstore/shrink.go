@@ -16,10 +16,10 @@ const (
 // removeSpare removes a file that has the name of a spare one, durably, and that nobody reads.
 func (s *Store) removeSpare(f spare) error {
 	path := filepath.Join(s.dir, f.name)
-	if f.size > s.opts.shrinkBytes && !s.hasOtherName(f.name) && !s.isNearlyFull() {
+	if f.size > s.opts.shrinkBytes && !s.hasOtherName(f.name) && !s.space().isNearlyFull() {
 		s.shrink(path, f.size)
 	}
-	return s.fs.Remove(path)
+	return s.removeFile(f.name, harmless)
 }
 
 // shrink cuts a file down in steps. While the log is being written, each step is followed by a pause

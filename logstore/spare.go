@@ -1,10 +1,11 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -65,7 +66,7 @@ func (p *spares) wants(size int64, others int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	full := p.s.opts.SegmentBytes
-	return size <= full && size >= full/2 && len(p.files)+others < p.limit() && !p.s.isNearlyFull()
+	return size <= full && size >= full/2 && len(p.files)+others < p.limit() && !p.s.space().isNearlyFull()
 }
 
 // add takes a file that has its new name, durably, and that nobody reads any more.
@@ -117,18 +118,17 @@ func (p *spares) trim(now time.Time) error {
 	var gone []spare
 	switch n := len(p.files); {
 	case n == 0:
-	case p.closed || p.s.isNearlyFull():
+	case p.closed || p.s.space().isNearlyFull():
 		gone, p.files = p.files, nil
 	case n > p.limit(), now.Sub(p.usedAt) > p.s.opts.spareMemory:
 		gone, p.files = []spare{p.files[n-1]}, p.files[:n-1] // a copy, because add reuses the slot
 	}
 	p.mu.Unlock()
+	var failed error
 	for _, f := range gone {
-		if err := p.s.removeSpare(f); err != nil {
-			return err
-		}
+		failed = cmp.Or(failed, p.s.removeSpare(f))
 	}
-	return nil
+	return failed
 }
 
 // close removes all files, and keeps none from now on.
@@ -149,15 +149,6 @@ func (p *spares) count() (files int, bytes int64) {
 	return len(p.files), bytes
 }
 
-// isNearlyFull reports whether the disk has no room for two more segments.
-func (s *Store) isNearlyFull() bool {
-	if s.diskFull.Load() || s.stuck.Load() != nil {
-		return true
-	}
-	free, err := s.fs.Free(s.dir)
-	return err == nil && free < 2*s.opts.SegmentBytes+max(s.opts.FreeMin, 0)
-}
-
 // reuse returns a file under the segment's name that was made of a spare one, and how far it was written; nil: there is none to be had.
 func (s *Store) reuse(name string) (f vfs.File, written int64) {
 	old, has := s.spares.take()
@@ -165,7 +156,7 @@ func (s *Store) reuse(name string) (f vfs.File, written int64) {
 		return nil, 0
 	}
 	if s.hasOtherName(old.name) { // its staged bytes are still needed
-		s.fs.Remove(filepath.Join(s.dir, old.name)) // the next start removes it
+		_ = s.removeFile(old.name, harmless) // the cleaner tries again
 		return nil, 0
 	}
 	f, err := s.renew(old, name)
@@ -174,10 +165,9 @@ func (s *Store) reuse(name string) (f vfs.File, written int64) {
 		return f, old.size
 	}
 	s.opts.log.Warnf("using %s again: %v; making a new file instead", old.name, err)
-	for _, left := range []string{old.name, name} {
-		if err := s.fs.Remove(filepath.Join(s.dir, left)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			s.opts.log.Warnf("removing the spare segment file %s: %v; the next start removes it", left, err)
-		}
+	// The caller makes a file under the segment's name, so that one must not be removed later.
+	if err := errors.Join(s.removeFile(old.name, harmless), s.removeIfThere(name)); err != nil {
+		s.opts.log.Warnf("removing the spare segment file %s: %v", old.name, err)
 	}
 	return nil, 0
 }
@@ -213,43 +203,50 @@ func (s *Store) renew(old spare, name string) (vfs.File, error) {
 	return s.fs.OpenWrite(filepath.Join(s.dir, name))
 }
 
-// retire takes the files of segments away that are not in the log any more: some become spares, those of snapshots wait for their end, the others are removed.
-func (s *Store) retire(gone []*sealedSegment) error {
+// retire takes away the files of segments that have left the log. Some become spares, those of
+// snapshots wait for their end, and the others are removed.
+func (s *Store) retire(gone []*sealedSegment) (failed error) {
+	defer func() {
+		for i := 0; failed != nil && i < len(gone); i++ {
+			s.leftovers.noteGeneration(gone[i].header.Generation)
+		}
+	}()
 	var kept, surplus []spare
 	takeAway := func(g *sealedSegment) error {
-		if err := s.unmark(g.header.ID, g.header.CoversTo); err != nil {
+		if held, err := s.release(g); err != nil || held {
 			return err
 		}
-		if held, err := s.pins.retire(g); err != nil || held {
-			return err
-		}
-		name := g.name
 		wanted := s.spares.wants(g.size, len(kept)) && !s.damaged.has(g.name) // its blocks may be bad
-		large := g.size > s.opts.shrinkBytes && !s.isNearlyFull()             // it is removed in steps
-		if wanted || large {
-			name = spareName(g.name)
-			if err := s.fs.Rename(filepath.Join(s.dir, g.name), filepath.Join(s.dir, name)); err != nil {
-				return err
-			}
+		large := g.size > s.opts.shrinkBytes && !s.space().isNearlyFull()     // it is removed in steps
+		if !wanted && !large {
+			s.files.drop(g.name)
+			return s.fs.Remove(filepath.Join(s.dir, g.name))
+		}
+		name := spareName(g.name)
+		if err := s.fs.Rename(filepath.Join(s.dir, g.name), filepath.Join(s.dir, name)); err != nil {
+			return err
 		}
 		// Under its new name nobody can open it, but one who did before may still read.
 		switch unused := s.files.drop(g.name); {
 		case wanted && unused:
 			kept = append(kept, spare{name, g.size})
-		case large && unused:
+		case unused:
 			surplus = append(surplus, spare{name, g.size})
 		default:
-			return s.fs.Remove(filepath.Join(s.dir, name))
+			failed = cmp.Or(failed, s.removeFile(name, harmless))
 		}
 		return nil
 	}
-	var failed error
 	for _, g := range gone {
-		if err := takeAway(g); err != nil && failed == nil {
-			failed = fmt.Errorf("%s stays until the next start: %w", g.name, err)
+		if err := takeAway(g); err != nil {
+			s.leftovers.add(g.name, harmless, func() error { return s.removeRetired(g) })
+			failed = cmp.Or(failed, fmt.Errorf("removing %s: %w", g.name, err))
 		}
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
+		for _, f := range slices.Concat(kept, surplus) {
+			_ = s.removeFile(f.name, harmless) // the cleaner tries again
+		}
 		return err
 	}
 	for _, f := range kept {
@@ -259,4 +256,22 @@ func (s *Store) retire(gone []*sealedSegment) error {
 		failed = errors.Join(failed, s.removeSpare(f))
 	}
 	return failed
+}
+
+// release ends the marks of a segment that has left the log. If a snapshot holds its file, that
+// removes it in the end.
+func (s *Store) release(g *sealedSegment) (held bool, err error) {
+	if err := s.unmark(g.header.ID, g.header.CoversTo); err != nil {
+		return false, err
+	}
+	return s.pins.retire(g)
+}
+
+// removeRetired repeats a retire that has failed. The file becomes no spare.
+func (s *Store) removeRetired(g *sealedSegment) error {
+	if held, err := s.release(g); err != nil || held {
+		return err
+	}
+	s.files.drop(g.name)
+	return s.removeIfThere(g.name)
 }

@@ -51,7 +51,7 @@ type Store struct {
 
 	checkpoints checkpoints
 	cleaner     cleaner
-	unfinished  sync.Map // by extension, the temporary file of a failed replaceFile; it may remain
+	leftovers   leftovers
 	spares      spares
 	pins        pins
 	marks       endMarks

@@ -1,0 +1,59 @@
+package logstore
+
+import "math"
+
+// Everything that depends on the free disk space is judged here or, for the alarm, in room.go.
+// M is Options.FreeMin, S the size of a segment, and C that of a checkpoint.
+//
+//	free bytes         what happens
+//	M + 2S             below it the disk is nearly full: no spares are kept, and cleaning hurries
+//	M + 2S             below it new segments shrink, to half of what is free above M
+//	(M + C) * 17/16    above it the alarm ends
+//	M + C              below it the alarm refuses new messages
+//	(M + C) * 3/4      below it the alarm also refuses moves, such as dead letters
+//	M/2                an ordinary copy of a segment leaves that much
+//	0                  the disk is full: deletions and copies use their reserves
+
+// space is one reading of the disk.
+type space struct {
+	free    int64 // 0 if it is not known
+	isKnown bool
+	isFull  bool // a write has found no room, and none has succeeded since
+
+	margin, segment int64
+}
+
+func (s *Store) space() space {
+	free, err := s.fs.Free(s.dir)
+	return space{
+		free: free, isKnown: err == nil, isFull: s.diskFull.Load() || s.stuck.Load() != nil,
+		margin: max(s.opts.FreeMin, 0), segment: s.opts.SegmentBytes,
+	}
+}
+
+// isBelow reports whether fewer bytes are known to be free.
+func (p space) isBelow(bytes int64) bool { return p.isKnown && p.free < bytes }
+
+// isNearlyFull reports whether the disk has no room for two more segments.
+func (p space) isNearlyFull() bool { return p.isFull || p.isBelow(2*p.segment+p.margin) }
+
+// above returns by how many bytes the free space exceeds a limit. Without a disk alarm the log may
+// take the whole disk.
+func (p space) above(limit int64) int64 {
+	if p.margin == 0 || !p.isKnown {
+		return math.MaxInt64
+	}
+	return p.free - limit
+}
+
+// segmentCapacity returns the size of the next segment file. It reserves at most half of the room
+// above the margin, so that reserving alone does not set the alarm.
+func (p space) segmentCapacity(least int64) int64 {
+	return min(p.segment, max(p.above(p.margin)/2, least))
+}
+
+// copyRoom returns how many bytes a rewritten segment may have. It leaves half of the margin.
+func (p space) copyRoom() int64 { return p.above(p.margin / 2) }
+
+// freeForCopy returns how many bytes a copy has on a full disk, without the reserve.
+func (p space) freeForCopy() int64 { return max(0, min(p.free, p.copyRoom())) }
