@@ -268,6 +268,9 @@ func TestAFileWithoutMeaningStopsNoStart(t *testing.T) {
 			disk := vfs.NewMem()
 			s := openMem(t, disk)
 			mustCommit(t, s, Put("k", nil))
+			if err := errors.Join(s.Checkpoint(), s.Checkpoint()); err != nil {
+				t.Fatal(err)
+			}
 			mustClose(t, s)
 			f, err := disk.Create(filepath.Join(s.dir, left))
 			if err != nil || f.Close() != nil {
@@ -278,6 +281,9 @@ func TestAFileWithoutMeaningStopsNoStart(t *testing.T) {
 			s = openMem(t, stubbornDisk(disk, &stays))
 			defer mustClose(t, s)
 			mustCommit(t, s, Put("k", nil))
+			if oldest := s.checkpoints.oldest.Load(); oldest > 0 && strings.Contains(left, checkpointSuffix) {
+				t.Errorf("beside %s, the log is cleaned up to entry %d", left, oldest)
+			}
 			stays.Store(nil)
 			time.Sleep(3 * failurePause)
 			if names, _ := disk.List(s.dir); slices.Contains(names, left) {

@@ -68,13 +68,16 @@ func (l *leftovers) add(name string, kind fileKind, remove func() error) {
 
 // clear must succeed before another file of the kind is made.
 func (l *leftovers) clear(kind fileKind) error {
-	ofKind := func(f *leftover) bool { return f.kind == kind }
-	if len(l.find(ofKind)) == 0 {
+	if !l.has(kind) {
 		return nil // without waiting for the removal of others
 	}
-	_, err := l.removeAll(ofKind)
+	_, err := l.removeAll(kind.matches)
 	return err
 }
+
+func (k fileKind) matches(f *leftover) bool { return f.kind == k }
+
+func (l *leftovers) has(kind fileKind) bool { return len(l.find(kind.matches)) > 0 }
 
 // retry tries all leftovers if that is due, and returns the names of those that are gone now. Only
 // the cleaner calls it.

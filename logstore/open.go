@@ -65,6 +65,9 @@ func (s *Store) start() error {
 	s.checkpoints.kept, s.checkpoints.size = r.checkpoints, r.checkpointSize
 	s.checkpoints.logged = -r.Recovery.ReplayedBytes
 	s.checkpoints.publish()
+	if s.leftovers.has(checkpointFile) { // a later start may need the entries behind that checkpoint
+		s.checkpoints.oldest.Store(0)
+	}
 
 	if s.opts.Sequencer != nil {
 		s.follower = newFollower(s, s.opts.Sequencer)

@@ -143,8 +143,8 @@ func (r *recovery) remove(name string) error {
 	return r.fs.Remove(filepath.Join(r.dir, name))
 }
 
-// discard removes a file that no later start would take for a part of the log. So a failure stops
-// only a repair, which must know what the directory holds.
+// discard removes a file that the log does not need. A failure stops only a repair, which must know
+// what the directory holds.
 func (r *recovery) discard(name string, kind fileKind) error {
 	err := r.s.removeFile(name, kind)
 	if err == nil || r.repair {

@@ -2,12 +2,14 @@ package logstore
 
 import "math"
 
-// Everything that depends on the free disk space is judged here or, for the alarm, in room.go.
+// The store reads its free disk space here, and these are the limits by which it judges that. The
+// alarm is in room.go, and the reserves have rules of their own (reserve.go, clean_reserve.go).
 // M is Options.FreeMin, S the size of a segment, and C that of a checkpoint.
 //
 //	free bytes         what happens
-//	M + 2S             below it the disk is nearly full: no spares are kept, and cleaning hurries
+//	M + 2S             below it the disk is nearly full: no spares are kept
 //	M + 2S             below it new segments shrink, to half of what is free above M
+//	M/2 + 2S           below it the cleaner asks for checkpoints, and waits for no consumer
 //	(M + C) * 17/16    above it the alarm ends
 //	M + C              below it the alarm refuses new messages
 //	(M + C) * 3/4      below it the alarm also refuses moves, such as dead letters
