@@ -128,7 +128,9 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	if err := g.useBucket(); err != nil {
 		return nil, err
 	}
-	absence := restored.Absence(g.plan.store.Dir, g.now()) // before the log is opened, which writes
+	if err := restored.NoteAbsence(g.plan.store.Dir, g.now()); err != nil {
+		g.log.Warn("if this directory is a restored snapshot, the ids of schemas may be given out again", zap.Error(err))
+	}
 	if o.peer == nil {
 		err = g.openStore(ctx)
 	} else if err = g.openSockets(); err == nil {
@@ -140,7 +142,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 		return nil, err
 	}
 	g.forgetAddresses() // of a process before this one that could not
-	if err := g.openViews(ctx, absence); err != nil {
+	if err := g.openViews(ctx); err != nil {
 		return nil, g.viewsError(ctx, err)
 	}
 	g.openTier()

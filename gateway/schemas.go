@@ -33,35 +33,35 @@ func (g *Gateway) openSchemas() {
 // cluster's log moves between directories, and goes back in time only by a recovery, which marks it.
 const originKey = "gateway/origin"
 
-// restartTime is the longest absence that is taken for a restart. A volume takes longer to be
-// snapshot, to be used further, and to be restored.
-const restartTime = 5 * time.Minute
-
 // skipLostSchemaIDs keeps a restored log from giving out the ids of schemas that it has lost.
-func (g *Gateway) skipLostSchemaIDs(ctx context.Context, absence time.Duration) error {
+func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
 	dir := g.plan.store.Dir
 	last, _ := g.store.Get(originKey)
 	origin := restored.Origin(dir)
 	isElsewhere := !g.store.IsFollowing() && origin != "" && origin != string(last)
 	isRestored := restored.IsMarked(dir) || isElsewhere && last != nil
+	absence := restored.Absence(dir, g.now())
+	mayLack := isRestored || absence > 0
 	var err error
 	if isRestored {
 		err = g.views.schemas.SkipLostIDs(ctx)
-	} else if absence > restartTime {
+	} else if absence > 0 {
 		err = g.views.schemas.SkipIDsOf(ctx, absence)
 	}
 	if err == nil && isElsewhere {
 		_, err = g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(originKey, []byte(origin))}, MakesRoom: true})
 	}
 	if errors.As(err, new(*logstore.DiskFullError)) { // only consumers can make room, so the node must start
-		if isRestored {
-			g.log.Warn("the ids of schemas that the restore has lost may be given out again until the next start", zap.Error(err))
+		if mayLack {
+			g.log.Warn("the ids of schemas that a restore has lost may be given out again until the next start", zap.Error(err))
 		}
 		return nil
-	} else if err != nil || !isRestored {
+	} else if err != nil || !mayLack {
 		return err
 	}
-	g.log.Info("the log was restored or copied, so new schemas get ids above those that it may have lost")
+	if isRestored {
+		g.log.Info("the log was restored or copied, so new schemas get ids above those that it may have lost")
+	}
 	return restored.Clear(dir)
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -140,6 +141,11 @@ func TestSchemaIDsSkipTheTimeThatASnapshotMayLack(t *testing.T) {
 		files, _ := filepath.Glob(filepath.Join(c.Data, "*"))
 		for _, file := range files {
 			if err := os.Chtimes(file, time.Time{}, time.Now().Add(-time.Duration(step.away)*time.Second)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if i == 3 { // a start that ends after it has opened the log
+			if err := errors.Join(restored.NoteAbsence(c.Data, time.Now()), os.Chtimes(files[0], time.Time{}, time.Now())); err != nil {
 				t.Fatal(err)
 			}
 		}

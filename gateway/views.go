@@ -49,7 +49,7 @@ type views struct {
 const undeliveredDiskParts = 20
 
 // openViews opens the views. The views are pure: clock, randomness and goroutines are given to them here.
-func (g *Gateway) openViews(ctx context.Context, absence time.Duration) (err error) {
+func (g *Gateway) openViews(ctx context.Context) (err error) {
 	v := &views{wake: make(chan struct{}, 1)}
 	g.views = v
 	if v.cluster, err = clusterID(ctx, g.store); err != nil {
@@ -64,7 +64,7 @@ func (g *Gateway) openViews(ctx context.Context, absence time.Duration) (err err
 	}
 	v.topics = topic.Open(catalog)
 	g.openSchemas()
-	if err := g.skipLostSchemaIDs(ctx, absence); err != nil {
+	if err := g.skipLostSchemaIDs(ctx); err != nil {
 		return fmt.Errorf("schemas: %w", err)
 	}
 	v.epochs, err = epoch.Open(ctx, g.store, v.topics, g.plan.store.Sync != logstore.SyncAlways)

@@ -2,12 +2,24 @@ package restored
 
 import (
 	"os"
+	"path/filepath"
 	"time"
 )
 
-// Absence returns how long ago a file of the directory was last written, or 0 if it has none. That
-// is all that tells a snapshot of a volume from the volume: it lacks what happened in that time.
-func Absence(dir string, now time.Time) time.Duration {
+// Only the age of its files tells a snapshot of a volume from the volume. The snapshot lacks what
+// has happened in that time.
+
+const (
+	// absentName is an empty file with the time of the last write before a long absence. It keeps
+	// that time for the next start if this one fails, because opening the log writes.
+	absentName = "absent"
+	// restartTime is the longest absence that is taken for a restart. A volume takes longer to be
+	// copied, to be used further, and to be restored.
+	restartTime = 5 * time.Minute
+)
+
+// NoteAbsence marks a directory that has not been written for long. It precedes opening the log.
+func NoteAbsence(dir string, now time.Time) error {
 	entries, _ := os.ReadDir(dir) // the log reports a directory that cannot be read
 	var last time.Time
 	for _, e := range entries {
@@ -15,8 +27,20 @@ func Absence(dir string, now time.Time) time.Duration {
 			last = info.ModTime()
 		}
 	}
-	if last.IsZero() {
+	if last.IsZero() || now.Sub(last) <= restartTime || Absence(dir, now) > 0 {
+		return nil
+	}
+	if err := create(dir, absentName); err != nil {
+		return err
+	}
+	return os.Chtimes(filepath.Join(dir, absentName), last, last)
+}
+
+// Absence returns how long ago the absence began that was noted, or 0.
+func Absence(dir string, now time.Time) time.Duration {
+	info, err := os.Lstat(filepath.Join(dir, absentName))
+	if err != nil {
 		return 0
 	}
-	return max(now.Sub(last), 0)
+	return max(now.Sub(info.ModTime()), time.Second)
 }

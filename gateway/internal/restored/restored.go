@@ -18,17 +18,22 @@ const markName = "restored"
 
 // Mark marks a directory, durably.
 func Mark(dir string) error {
-	f, err := os.OpenFile(filepath.Join(dir, markName), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // it follows no link
+	if err := create(dir, markName); err != nil {
+		return fmt.Errorf("marking %s as restored: %w", dir, err)
+	}
+	return nil
+}
+
+// create makes an empty file, durably. It follows no link.
+func create(dir, name string) error {
+	f, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = f.Close()
 	}
 	if err == nil || errors.Is(err, fs.ErrExist) {
 		err = vfs.OS.SyncDir(dir)
 	}
-	if err != nil {
-		return fmt.Errorf("marking %s as restored: %w", dir, err)
-	}
-	return nil
+	return err
 }
 
 // IsMarked reports whether a directory has the mark.
@@ -37,10 +42,12 @@ func IsMarked(dir string) bool {
 	return err == nil
 }
 
-// Clear removes the mark.
+// Clear removes the mark, and the note of an absence.
 func Clear(dir string) error {
-	if err := os.Remove(filepath.Join(dir, markName)); !errors.Is(err, fs.ErrNotExist) {
-		return err
+	for _, name := range []string{absentName, markName} {
+		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
 	return nil
 }
