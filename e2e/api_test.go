@@ -362,7 +362,9 @@ func apiFreesTheDisk(t *testing.T, a apiClient, b *harness.Broker) {
 	publishConfirmed(t, conn, "ballast", body, body, body)
 	a.soonSays("GET disk?count=1", `"name":"n1"`, `"name":"n2"`, `"name":"n3"`, `"replicated_log":`,
 		`"topics":[{"vhost":"/","name":"ballast","kind":"queue","ack_policy":"delete","records":3,`)
-	loginSays(t, b, "disk -count 1", 0, "ok ok ok", "dead bytes", "3 / ballast queue delete", "further topics")
+	await(t, "the answers of all nodes", func() error {
+		return checkLogin(t, b, "disk -count 1", 0, "ok ok ok", "dead bytes", "3 / ballast queue delete", "further topics")
+	})
 	a.as("watcher").says(200, "GET disk")
 	a.as("app").says(401, "GET disk")
 	a.as("app").says(401, "POST topics/%2F/ballast/purge")

@@ -20,6 +20,10 @@ import (
 // loginSays runs a command without the secret. Its standard input has the password "sesame".
 func loginSays(t *testing.T, b *harness.Broker, line string, want int, words ...string) {
 	t.Helper()
+	must(t, checkLogin(t, b, line, want, words...))
+}
+
+func checkLogin(t *testing.T, b *harness.Broker, line string, want int, words ...string) error {
 	var out bytes.Buffer
 	env := cli.Env{Stdin: strings.NewReader("sesame\r\n"), Stdout: &out, Stderr: &out}
 	ok := cli.Run(t.Context(), env, append(strings.Fields(line), "-http", b.HTTP)) == want
@@ -28,8 +32,9 @@ func loginSays(t *testing.T, b *harness.Broker, line string, want int, words ...
 		ok = ok && strings.Contains(flat, w)
 	}
 	if !ok || strings.Contains(flat, "sesame") {
-		t.Fatalf("polylog %s should end with %d and say %q:\n%s", line, want, words, &out)
+		return fmt.Errorf("polylog %s should end with %d and say %q:\n%s", line, want, words, &out)
 	}
+	return nil
 }
 
 // callAPI sends "METHOD path" as guest, and returns the answer. A refused change fails the test. A
