@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -41,13 +42,16 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 		if unknown, is := errors.AsType[x509.UnknownAuthorityError](err); is {
 			return fmt.Errorf("%s is not trusted: %s; set SSL_CERT_FILE to a file with the authority's certificate", server, b.quote(unknown.Error()))
 		}
-		if b.opts.Addressing == "virtual" && (errors.As(err, new(*net.DNSError)) || errors.As(err, new(x509.HostnameError))) {
-			return fmt.Errorf("the bucket cannot be reached below %s: %s; check tier.addressing", server, b.quote(err.Error()))
+		if errors.As(err, new(*net.DNSError)) || errors.As(err, new(x509.HostnameError)) {
+			if b.opts.Addressing == "virtual" {
+				return fmt.Errorf("the bucket cannot be reached below %s: %s; check tier.addressing%s", server, b.quote(err.Error()), b.endpointAdvice())
+			}
+			return fmt.Errorf("%s cannot be reached: %s%s", server, b.quote(err.Error()), cmp.Or(b.endpointAdvice(), "; check tier.endpoint"))
 		}
 		if failed, is := errors.AsType[*url.Error](err); is {
 			return fmt.Errorf("%s cannot be reached: %s", server, b.quote(failed.Err.Error()))
 		}
-		return fmt.Errorf("the request to %s has failed: %s", server, b.quote(err.Error()))
+		return fmt.Errorf("the request to %s has failed: %s%s", server, b.quote(err.Error()), b.endpointAdvice())
 	}
 	said := fmt.Sprintf("%s answers %q", server, b.quote(answer.Code+": "+answer.Message))
 	switch status := answer.StatusCode; {
@@ -74,7 +78,16 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 		}
 		return fmt.Errorf("%w: %s; check %s may read, write, list and delete in %q", bucket.ErrDenied, said, who, b.opts.Bucket)
 	}
-	return errors.New(said)
+	return errors.New(said + b.endpointAdvice())
+}
+
+// endpointAdvice is for the failures that have no known cause. A server that finds the bucket in the
+// host's name takes the one in the path for a part of the key, and each fails in its own way then.
+func (b *Bucket) endpointAdvice() string {
+	if !strings.HasPrefix(strings.ToLower(b.opts.Endpoint.Hostname()), b.opts.Bucket+".") {
+		return ""
+	}
+	return "; does tier.endpoint name the server, without the bucket? tier.addressing=virtual adds that"
 }
 
 // withoutNames returns a server's message without the names that the operator has chosen, so that

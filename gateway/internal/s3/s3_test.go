@@ -257,3 +257,26 @@ func TestTransfersReportTheirProgress(t *testing.T) {
 		}
 	}
 }
+
+func TestABucketInTheEndpointIsNamed(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusBadRequest)
+		io.WriteString(w, "<Error><Code>InvalidRequest</Code><Message>no such operation</Message></Error>")
+	}))
+	defer server.Close()
+	for what, dial := range map[string]func(context.Context, string, string) (net.Conn, error){
+		"a refusal": func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
+		},
+		"an unknown host": func(context.Context, string, string) (net.Conn, error) { return nil, &net.DNSError{IsNotFound: true} },
+	} {
+		o := Options{Region: "here", Bucket: "records", AccessKey: testAccessKey, SecretKey: testSecretKey, Addressing: "path", dial: dial}
+		for host, isNamed := range map[string]bool{"records.store.invalid": true, "store.invalid": false} {
+			err := bucketAt(t, o, "http://"+host).List(t.Context(), "", func(bucket.Entry) error { return nil })
+			if err == nil || strings.Contains(err.Error(), "tier.endpoint name the server, without the bucket") != isNamed {
+				t.Errorf("%s at %s: %v", what, host, err)
+			}
+		}
+	}
+}
