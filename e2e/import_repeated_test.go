@@ -28,6 +28,7 @@ func TestARepeatedImportFromKafkaFollowsStartsAndSettings(t *testing.T) {
 	there.create("retired", 1)
 	there.transact("payments", 3, kgo.TryAbort)
 	there.commit("billing", "payments", 0)
+	there.commit("audit", "payments", 0)
 	line := "kafka " + fake.ListenAddrs()[0] + " -acls=false"
 	importSays(t, b, line, 0)
 	here.wantCommitted("billing", "payments", 4)
@@ -37,7 +38,11 @@ func TestARepeatedImportFromKafkaFollowsStartsAndSettings(t *testing.T) {
 	must(t, err)
 	_, err = there.DeleteTopic(t.Context(), "retired")
 	must(t, err)
-	importSays(t, b, line+" -dry-run", 0, "warning: topic 'retired' is gone at the source")
+	_, err = there.DeleteGroup(t.Context(), "audit")
+	must(t, err)
+	here.create("local", 1)
+	here.commit("a-local", "local", 0)
+	importSays(t, b, line+" -dry-run", 0, "warning: topic 'retired' is gone at the source", "these groups"+onlyHere+`"audit"`)
 	importSays(t, b, line+" -finish", 1, "left: topic 'retired': it is gone at the source", "has left 1 object", "max.message.bytes=5000 here, and not at the source: the import resets it",
 		"segment.ms=60000 here, and not at the source: it stays")
 	here.wantCommitted("billing", "payments", 8)

@@ -66,6 +66,9 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 	if err := k.nameGone(ctx); err != nil {
 		return nil, err
 	}
+	if err := k.persist(ctx, func() error { return k.nameGoneGroups(ctx) }); err != nil {
+		return nil, err
+	}
 	if k.ACLs {
 		if err := k.persist(ctx, func() error { return k.copyACLs(ctx) }); err != nil {
 			return nil, err

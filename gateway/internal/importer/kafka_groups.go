@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // kafkaGroup is a consumer group of the source.
@@ -65,6 +67,43 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 			delete(k.groups, name)
 		}
 	}
+	return nil
+}
+
+// nameGoneGroups names the chosen groups that have offsets in an imported topic here, and that the
+// source does not list. One that has members here is in use, wherever it came from.
+func (k *Kafka) nameGoneGroups(ctx context.Context) error {
+	var here []struct {
+		Name, Type string
+		Members    int
+		Topics     []string
+	}
+	if err := k.get(ctx, "/api/polylog/groups/"+url.PathEscape(k.Vhost), &here); err != nil {
+		return err
+	}
+	isImported := func(name string) bool { return k.topics[topic.KafkaName(name)] != nil }
+	var idle []string
+	for _, g := range here {
+		if g.Members == 0 && g.Type != "share" && k.Groups.matches(g.Name) && slices.ContainsFunc(g.Topics, isImported) {
+			idle = append(idle, g.Name)
+		}
+	}
+	if len(idle) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	listed, err := k.admin.ListGroups(ctx)
+	if err != nil {
+		return fromKafka(err, "listing the groups")
+	}
+	var gone []string
+	for _, name := range idle {
+		if _, isThere := listed[name]; !isThere {
+			gone = append(gone, fmt.Sprintf("%q", name))
+		}
+	}
+	k.warnOfOnlyHere("groups", gone)
 	return nil
 }
 
