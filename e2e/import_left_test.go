@@ -59,9 +59,9 @@ func TestAnImportTakesNothingThatALimitHereWouldDrop(t *testing.T) {
 	t.Parallel()
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
-	atSource := map[string]amqp.Table{"short": nil, "brief": nil, "roomy": nil, "same": {"x-message-ttl": int32(600_000)}}
+	atSource := map[string]amqp.Table{"short": nil, "brief": nil, "light": nil, "roomy": nil, "same": {"x-message-ttl": int32(600_000)}}
 	ch := there.furnish(atSource)
-	here.furnish(map[string]amqp.Table{"short": {"x-max-length": int32(2)}, "roomy": {"x-max-length": int32(3)}})
+	here.furnish(map[string]amqp.Table{"short": {"x-max-length": int32(2)}, "light": {"x-max-length-bytes": int32(2)}, "roomy": {"x-max-length": int32(3)}})
 	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
 	here.put("policies/shop/brief", `{"pattern": "^brief$", "definition": {"message-ttl": 1}}`)
 	for name := range atSource {
@@ -71,7 +71,8 @@ func TestAnImportTakesNothingThatALimitHereWouldDrop(t *testing.T) {
 	line, short := "rabbitmq http://mover:"+sourcePassword+"@"+there.http, "left: queue 'short' in vhost 'shop': it has max-length=2 here"
 	importSays(t, b, line+" -dry-run", 1, short)
 	importSays(t, b, line, 1, short, "left: queue 'brief' in vhost 'shop': it has message-ttl=1 here",
-		"warning: 'roomy' in vhost 'shop' has max-length=3 here", "has left 2 objects")
+		"warning: 'roomy' in vhost 'shop' has max-length=3 here", "left: queue 'light' in vhost 'shop': it has max-length-bytes=2 here", "has left 3 objects")
+	there.wantNumbered("light", 0, 3, nil)
 	there.wantNumbered("short", 0, 3, nil)
 	there.wantNumbered("brief", 0, 3, nil)
 	here.wantNumbered("roomy", 0, 3, nil)

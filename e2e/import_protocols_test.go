@@ -243,7 +243,7 @@ func TestAnImportAccountsForMessagesThatItDoesNotGet(t *testing.T) {
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
 	ch := there.furnish(map[string]amqp.Table{"purged": {"x-queue-type": "quorum"}, "short": nil})
-	local := here.furnish(map[string]amqp.Table{"purged": {"x-max-length": int32(1), "x-overflow": "reject-publish"}, "short": {"x-max-length-bytes": int32(2)}})
+	local := here.furnish(map[string]amqp.Table{"purged": {"x-max-length": int32(1), "x-overflow": "reject-publish"}, "short": nil})
 	must(t, publishNumbered(ch, "short", 0, 3))
 	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
 	_, err := ch.QueueDeclare("brief", true, true, false, false, nil)
@@ -252,10 +252,12 @@ func TestAnImportAccountsForMessagesThatItDoesNotGet(t *testing.T) {
 
 	run := startImport(t, b, fmt.Sprintf("rabbitmq http://mover:%s@%s -vhosts shop -patience %v", sourcePassword, there.http, 5*time.Minute))
 	await(t, "the wait for room", func() error { return run.says("at its length limit") })
+	awaitReady(t, local, "short", 3)
+	_, err = local.QueuePurge("short", false)
+	must(t, err)
 	_, err = ch.QueuePurge("purged", false)
 	must(t, errors.Join(err, get(t, local, "purged").Ack(false)))
 	run.ends(t, 1, "left: queue 'purged' in vhost 'shop': 3 of its 3 messages are neither here nor at the source",
 		"left: queue 'brief' in vhost 'shop': its 1 messages stay at the source",
-		"'short' in vhost 'shop' has max-length-bytes=2 here, which DROPS messages that the source keeps",
-		"left: some messages of queue 'short' in vhost 'shop': 3 were taken and 2 are here", "has left 3 objects")
+		"left: some messages of queue 'short' in vhost 'shop': 3 were taken and 0 are here", "has left 3 objects")
 }

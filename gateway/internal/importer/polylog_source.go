@@ -40,15 +40,18 @@ func (j *Job) Remind() {
 }
 
 // checkForPolylog also leaves the objects of which the source's list of queues tells.
-func (r *RabbitMQ) checkForPolylog(ctx context.Context) {
+func (r *RabbitMQ) checkForPolylog(ctx context.Context) error {
 	if r.source.Product != polylog {
-		return
+		return nil
 	}
 	r.warnOfPolylog(rabbitMQLacks)
 	if r.ReadBy == ReadBy091 {
 		r.warnOnce("a message that was published by AMQP 1.0 comes as 0-9-1 shows it, unless you give -read-by %s", ReadByBoth)
 	}
-	facts := r.readFacts(ctx)
+	facts, err := r.listQueues(ctx, "")
+	if err != nil {
+		return err
+	}
 	for key, f := range facts {
 		q := &rabbitQueue{vhost: f.Vhost, name: f.Name}
 		if !r.Vhosts.matches(f.Vhost) || !r.Queues.matches(f.Name) {
@@ -69,6 +72,7 @@ func (r *RabbitMQ) checkForPolylog(ctx context.Context) {
 			r.noteObstacles(q, f)
 		}
 	}
+	return nil
 }
 
 // noteObstacles notes what keeps a queue's messages from an AMQP consumer, which AMQP does not tell.

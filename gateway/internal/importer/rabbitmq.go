@@ -99,7 +99,9 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.checkForPolylog(ctx)
+	if err := r.checkForPolylog(ctx); err != nil {
+		return nil, err
+	}
 	// The lengths are read first, so that a wrong AMQP address changes nothing.
 	if err := r.readLengths(ctx, r.queues, r.leaveQueue); err != nil {
 		return nil, err
@@ -270,6 +272,10 @@ func (r *RabbitMQ) finish(ctx context.Context, transferred time.Time) error {
 	}
 	// This comes before the lengths, which then have the messages that a consumer returns meanwhile.
 	if err := r.leaveUnacknowledged(ctx, transferred); err != nil {
+		return err
+	}
+	// A queue that the import does not read may have got such a message back too.
+	if err := r.leaveUnread(ctx); err != nil {
 		return err
 	}
 	// A stream's length does not tell whether the stream was written since its copy ended.

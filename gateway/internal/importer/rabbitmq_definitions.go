@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -233,6 +234,7 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 	if err := r.warnOfRemoved(ctx, file, caller.Name); err != nil {
 		return err
 	}
+	r.warnOfBinaryArguments(file)
 	// The source's user of the same name could lock the command out halfway.
 	for _, section := range []string{"users", "permissions", "topic_permissions"} {
 		file.filter(section, func(e entry) bool {
@@ -266,6 +268,24 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 		r.sayf("definitions imported: %s", file.counts())
 	}
 	return err
+}
+
+// notUTF8 begins the text that RabbitMQ's API shows in place of a value that JSON cannot hold.
+const notUTF8 = `"Not UTF-8, base64 is: `
+
+// warnOfBinaryArguments names the bindings whose arguments the source's API has changed.
+func (r *RabbitMQ) warnOfBinaryArguments(file definitions) {
+	var bindings []struct {
+		identity
+		Arguments json.RawMessage
+	}
+	_ = json.Unmarshal(file["bindings"], &bindings) // an absent section has none
+	for _, b := range bindings {
+		if bytes.Contains(b.Arguments, []byte(notUTF8)) {
+			r.warnOnce("the binding of %v has an argument that is not UTF-8, which the source's API has replaced by a text; "+
+				"it does NOT match the same messages here until a client binds it again", b.identity)
+		}
+	}
 }
 
 func (r *RabbitMQ) postDefinitions(ctx context.Context, body []byte, dryRun bool) error {

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -20,6 +21,8 @@ type queueFacts struct {
 	Messages       int64
 	Ready          int64           `json:"messages_ready"`
 	Unacknowledged int64           `json:"messages_unacknowledged"`
+	Bytes          *int64          `json:"message_bytes"` // nil if the source does not tell
+	PolicyName     any             `json:"policy"`
 	Arguments      json.RawMessage // RabbitMQ may write an empty table as []
 	Policy         json.RawMessage `json:"effective_policy_definition"`
 	Polylog        struct {
@@ -56,11 +59,24 @@ func byName(all []queueFacts) map[[2]string]queueFacts {
 	return named
 }
 
-// readFacts asks about the policies of all queues. It only warns of a failure.
+// readFacts asks about the limits and sizes of all queues. It only warns of a failure: a limit that
+// the source does not tell of counts as absent, so that compareLimits assumes the worst.
 func (r *RabbitMQ) readFacts(ctx context.Context) map[[2]string]queueFacts {
-	facts, err := r.listQueues(ctx, policiesQuery)
+	facts, err := r.listQueues(ctx, "")
+	if r.source.Product != polylog {
+		fresh, freshErr := r.listQueues(ctx, policiesQuery)
+		err = cmp.Or(err, freshErr)
+		for key, f := range fresh {
+			plain := facts[key]
+			f.Messages, f.Bytes = plain.Messages, plain.Bytes
+			if f.Policy == nil { // before 4.2.5, only the plain list has the definition
+				f.Policy = plain.Policy
+			}
+			facts[key] = f
+		}
+	}
 	if err != nil {
-		r.warnOnce("the limits of the source's queues are not known: %v", err)
+		r.warnOnce("the limits of the source's queues are not all known, so a queue stays there if a limit here could drop its messages: %v", err)
 	}
 	return facts
 }
@@ -99,7 +115,11 @@ func (r *RabbitMQ) foresee(ctx context.Context) error {
 		if q.isStream {
 			continue
 		}
-		f, isKnown := facts[[2]string{q.vhost, q.name}]
+		f := facts[[2]string{q.vhost, q.name}]
+		if name, _ := f.PolicyName.(string); name != "" && f.Policy == nil {
+			r.warnOnce("the source's statistics do not show what the policy '%s' in vhost '%s' sets; "+
+				"if it has `expires`, its queues can EXPIRE there while they wait", name, q.vhost)
+		}
 		q.isQuorum = q.isQuorum || f.Type == "quorum"
 		if ms, hasTTL := f.limit("message-ttl"); hasTTL {
 			q.otherExit = "a TTL"
@@ -116,7 +136,7 @@ func (r *RabbitMQ) foresee(ctx context.Context) error {
 			continue
 		}
 		here := factsHere[[2]string{q.vhost, q.name}] // a dry run has not declared the queue
-		if isKnown && (q.left > 0 || r.Follow) {
+		if q.left > 0 || r.Follow {
 			if err := r.compareLimits(q, f, here); err != nil {
 				r.leaveQueue(q, err)
 				continue
@@ -162,12 +182,26 @@ func (r *RabbitMQ) compareLimits(q *rabbitQueue, there, here queueFacts) error {
 			continue
 		}
 		difference := fmt.Sprintf("%s=%d here, which DROPS messages that the source keeps", key, limit)
-		if key == "max-length" && q.left+here.Ready > limit || key == "message-ttl" && limit < shortTTL.Milliseconds() {
+		if key == "max-length" && q.left+here.Ready > limit || key == "message-ttl" && limit < shortTTL.Milliseconds() ||
+			key == "max-length-bytes" && !r.bytesFit(q, there, here, limit) {
 			return fmt.Errorf("it has %s; lift that for the move, or set it at the source too", difference)
 		}
 		r.warnOnce("%v has %s", q, difference)
 	}
 	return nil
+}
+
+// bytesFit reports whether the bodies on both sides are known to stay within a limit. RabbitMQ's
+// figure is too old if it counts fewer messages than the queue has. A Polylog tells only the size of
+// its records, which may be compressed.
+func (r *RabbitMQ) bytesFit(q *rabbitQueue, there, here queueFacts, limit int64) bool {
+	if q.left == 0 {
+		return true
+	}
+	if here.Ready > 0 && here.Bytes != nil {
+		limit -= *here.Bytes
+	}
+	return r.source.Product != polylog && there.Bytes != nil && there.Messages >= q.left && *there.Bytes <= limit
 }
 
 // foreseeUnreadable leaves the queues that the permissions at the source keep from its user. Only a dry
