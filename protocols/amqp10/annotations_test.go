@@ -59,6 +59,25 @@ func TestRequeuedMessageKeepsItsPlaceAndGathersAnnotations(t *testing.T) {
 	}
 }
 
+func TestMessageThatALimitDropsKeepsItsAnnotations(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("dead", nil)
+	b.stock("q", 1, map[string]any{"x-max-length": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	r := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{Credit: -1})
+	b.check(r.IssueCredit(1))
+	b.annotate(r, b.expectBody(r, 0), amqp.Annotations{"x-why": "no stock"})
+	b.check(r.Close(b.ctx))
+	b.enqueue("q", "second")
+	b.enqueue("q", "third")
+	_, err := b.queues.NewExpirer().Round(b.ctx)
+	b.check(err)
+	dead := b.receiverOn(b.session(), "dead", amqp.ReceiverOptions{Credit: 2})
+	if first, second := b.expectBody(dead, 0), b.expectBody(dead, "second"); first.Annotations["x-why"] != "no stock" || second.Annotations["x-why"] != nil {
+		t.Errorf("the dead letters have the annotations %v and %v", first.Annotations, second.Annotations)
+	}
+}
+
 func TestAnnotationsAreBoundedAndGoWithTheirMessages(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

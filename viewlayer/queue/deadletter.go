@@ -80,6 +80,11 @@ func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, pa
 	if d.post != nil && !d.whole && d.post.letters.Bytes() > moveBytes {
 		return errNoRoom
 	}
+	if it != nil && (letters.exchange != nil || reason == message.DeliveryLimit) {
+		p := d.open(q.v)
+		p.requeuedWith = q.annotationsAt(Position{part, it.offset})
+		defer func() { p.requeuedWith = nil }()
+	}
 	f := fateNoExchange
 	if letters.exchange != nil {
 		f, err = d.open(q.v).sendDead(ctx, letters, q, part, it, reason, letters.atLeastOnce)
@@ -131,9 +136,6 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 	if it == nil {
 		return nil // the message was deleted while it was out
 	}
-	p := d.post
-	p.requeuedWith = q.annotationsAt(Position{c.part, offset})
-	defer func() { p.requeuedWith = nil }()
 	return d.addBy(ctx, letters, q, c.part, it, reason)
 }
 
