@@ -46,9 +46,22 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 			return err
 		}
 	}
+	source := *a.Source
+	source.DefaultOutcome, source.Outcomes = defaultOutcome, servedOutcomes
+	reply := &wire.Attach{
+		Role: wire.Sender, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode, Source: &source, Target: a.Target,
+		InitialDeliveryCount: wire.Some(0),
+	}
+	if !c.fits(l.named(reply)) { // a link that cannot be answered must not begin or replace a subscription
+		return c.errAttachSize()
+	}
 	to, err := l.consume(a, sel)
 	for attempt := 1; attempt < attachAttempts && l.mayTryAgain(err); attempt++ {
 		to, err = l.consume(a, sel)
+	}
+	if l.mayOnlyUnsubscribe(err) {
+		l.accept(reply, unreadable{err})
+		return nil
 	}
 	if err != nil {
 		return l.subscription.explain(err)
@@ -62,15 +75,10 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 		return err
 	}
 
-	source := *a.Source
-	source.DefaultOutcome, source.Outcomes = defaultOutcome, servedOutcomes
 	if source.Dynamic {
 		source.Address = queueAddress(to.origin.Topic)
 	}
-	l.accept(&wire.Attach{
-		Role: wire.Sender, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode, Source: &source, Target: a.Target,
-		InitialDeliveryCount: wire.Some(0),
-	}, to)
+	l.accept(reply, to)
 	if l.binding != nil && l.subscription == nil {
 		to.watchBinding(l.binding.Source)
 	}

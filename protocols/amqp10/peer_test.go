@@ -37,6 +37,20 @@ func (b *broker) peer() *peer {
 	return b.connect().open()
 }
 
+// peerAs is peer for a user that permit has made.
+func (b *broker) peerAs(user string) *peer {
+	b.t.Helper()
+	p := b.connect()
+	p.raw([]byte(wire.HeaderSASL))
+	p.header(wire.HeaderSASL)
+	expect[*wire.SASLMechanisms](p)
+	p.send(&wire.SASLInit{Mechanism: "PLAIN"})
+	expect[*wire.SASLChallenge](p)
+	p.send(&wire.SASLResponse{Response: []byte("\x00" + user + "\x00sesame")})
+	expect[*wire.SASLOutcome](p)
+	return p.open()
+}
+
 func (p *peer) open() *peer {
 	p.t.Helper()
 	p.raw([]byte(wire.HeaderAMQP))

@@ -42,7 +42,7 @@ func (l *link) recoverSubscription(a *wire.Attach) error {
 	c := l.s.c
 	id := l.subscriptionID(slices.Contains(a.Desired, capabilityGlobal), a.Desired)
 	name := id.queueName()
-	if err := c.srv.o.Queues.Allow(c.rights(), access.Consume, name); err != nil {
+	if err := c.srv.o.Queues.Allow(c.rights(), access.Consume, name); err != nil && !c.mayUnsubscribe(name) {
 		return err
 	}
 	q, err := c.srv.o.Queues.Find(c.vhost, name, c.owner)
@@ -55,7 +55,7 @@ func (l *link) recoverSubscription(a *wire.Attach) error {
 	if !ok {
 		return id.errUnknown()
 	}
-	l.subscription = &subscription{subscriptionID: id, definition: d, recovered: true}
+	l.subscription = &subscription{subscriptionID: id, definition: d, recovered: true, queue: q}
 	a.Source = d.source(id)
 	return nil
 }
@@ -84,7 +84,7 @@ func (l *link) describeSubscription(a address, src *wire.Source, sel *selection)
 }
 
 // openSubscription returns the queue of a durable or shared subscription, which it declares or
-// replaces if needed. It checks all rights first, so that a refused link destroys nothing.
+// replaces if needed. It checks the rights and the binding first, so a refusal destroys nothing.
 func (l *link) openSubscription(a address, src *wire.Source, sel *selection) (string, error) {
 	if err := l.describeSubscription(a, src, sel); err != nil {
 		return "", err
@@ -131,7 +131,7 @@ func (l *link) allowBinding() error {
 	if err := router.AllowBinding(c.Waits, c.rights(), *l.binding); err != nil {
 		return err
 	}
-	return router.Check(c.Waits, c.vhost, l.binding.Source)
+	return router.CheckBinding(c.Waits, *l.binding)
 }
 
 // declareSubscription declares the queue of the link's subscription. In a cluster that of a volatile
@@ -194,3 +194,27 @@ func (l *link) unsubscribe() error {
 	}
 	return l.deleteSubscription("end")
 }
+
+func (c *connection) mayUnsubscribe(name string) bool {
+	return c.srv.o.Queues.Allow(c.rights(), access.Delete, name) == nil
+}
+
+// mayOnlyUnsubscribe reports whether an attach without a source has failed for a right that ending its
+// subscription does not need. Else a user who has lost a topic could not stop its queue from growing.
+func (l *link) mayOnlyUnsubscribe(err error) bool {
+	sub := l.subscription
+	return sub != nil && sub.recovered && is[*access.RefusedError](err) && l.s.c.mayUnsubscribe(sub.queueName())
+}
+
+// unreadable is the end of a link that may be closed, but gets its refusal if it asks for messages.
+type unreadable struct{ refusal error }
+
+func (u unreadable) flow(f *wire.Flow) error {
+	if f.LinkCredit.Value > 0 {
+		return u.refusal
+	}
+	return nil
+}
+
+func (unreadable) recheck() error    { return nil }
+func (unreadable) release(queue.Why) {}

@@ -9,6 +9,7 @@ import (
 	"github.com/Azure/go-amqp"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -279,6 +280,57 @@ func TestSubscriptionNeedsOnlyTheRightsForWhatItDoes(t *testing.T) {
 	b.permit("ann", "", "", own)
 	if b.expectDetach(s.Receiver, wire.UnauthorizedAccess); !b.hasQueue(queue) {
 		t.Error("the broker's detach has ended the subscription")
+	}
+}
+
+func TestRefusedLinkNeitherBeginsNorReplacesASubscription(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.check(b.router.Declare(b.ctx, exchange.Declaration{Namespace: "/", Name: "hash", Type: "x-consistent-hash"}))
+	client, p := b.jmsClient("peer"), b.narrowPeer()
+	client.subscribe("prices", durably("old")).leave()
+	client.publish("prices", "kept")
+	for handle, name := range []string{"old", "new"} {
+		client.isRefused("/exchanges/hash/no-weight", durably(name), wire.PreconditionFailed)
+		client.isRefused("/exchanges/hash/1", filtered(durably(name), amqp.NewSelectorFilter("a = 1")), wire.PreconditionFailed)
+		long := definition{exchange: "amq.topic", key: "prices", selector: strings.Repeat("a", wire.MinMaxFrameSize)}
+		p.send(&wire.Attach{Name: name, Handle: uint32(handle), Role: wire.Receiver, Source: long.source(subscriptionID{})})
+		expect[*wire.Attach](p)
+		p.told(expect[*wire.Detach](p).Error, wire.FrameSizeTooSmall)
+	}
+	if b.hasQueue("jms.client.peer.new") {
+		t.Error("a refused link has left a subscription")
+	}
+	b.ready("jms.client.peer.old", 1)
+	client.subscribe("prices", durably("old")).takes("kept")
+}
+
+func TestUnsubscribingNeedsNoRightToRead(t *testing.T) {
+	t.Parallel()
+	const own, queue = `^jms\.client\.peer\.`, "jms.client.peer.list"
+	for _, read := range []string{own, ""} {
+		b := startBroker(t)
+		client := b.jmsClient("peer")
+		client.subscribe("prices", durably("list")).leave()
+		client.publish("prices", "secret")
+		attach := func(configure string) (*peer, bool) {
+			b.permit("ann", configure, "", read)
+			p := b.peerAs("ann")
+			p.send(&wire.Attach{Name: "list", Role: wire.Receiver})
+			return p, expect[*wire.Attach](p).Source != nil
+		}
+		if _, found := attach(""); found {
+			t.Error("a user who may neither read nor end a subscription is shown its source")
+		}
+		p, _ := attach(own)
+		p.send(&wire.Flow{IncomingWindow: 10, Handle: wire.Some(0), LinkCredit: wire.Some(1)})
+		p.told(expect[*wire.Detach](p).Error, wire.UnauthorizedAccess)
+		b.ready(queue, 1)
+		p, _ = attach(own)
+		p.send(&wire.Detach{Closed: true})
+		if e := expect[*wire.Detach](p).Error; e != nil || b.hasQueue(queue) {
+			t.Errorf("with the right to read %q, the subscription has not ended: %v", read, e)
+		}
 	}
 }
 

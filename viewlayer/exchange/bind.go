@@ -42,28 +42,15 @@ func (r *Router) Bind(ctx context.Context, b Binding) error {
 		if err != nil {
 			return err
 		}
-		paths, err := source.matches.paths(&b)
-		if err != nil {
-			return err
-		}
-		c, err := source.matches.condition(&b)
 		if raw, exists := r.store.Get(key); exists {
-			if c != nil && !isConditional(raw) {
+			if c, _ := source.matches.condition(&b); c != nil && !isConditional(raw) {
 				r.log.Warnf("the binding from %q to %q in vhost %q is older than selectors, and ignores its own; remove it and bind again",
 					b.Source, b.Destination, b.Namespace)
 			}
-			return nil
-		}
-		if err == nil && c != nil && !r.store.AllHaveRevision(revision.Selectors) {
-			err = &ArgumentError{"use of a selector or of noLocal", "they are served once all members of the cluster are upgraded"}
-		}
-		if err != nil {
+			_, err := source.matches.paths(&b)
 			return err
 		}
-		raw, err := encodeBinding(source.matches, &b, c != nil)
-		if err == nil { // each word of a pattern, and each argument, becomes a node of the routing table
-			err = r.store.Memory().AdmitState(entryBytes*(2+strings.Count(b.Key, ".")) + 4*len(raw) + len(paths)*c.size())
-		}
+		raw, err := r.admitBinding(source.matches, &b)
 		if err != nil {
 			return err
 		}
@@ -72,6 +59,41 @@ func (r *Router) Bind(ctx context.Context, b Binding) error {
 			Do: []logstore.Op{logstore.Put(key, raw), r.restamp(stampPrefix + source.id)},
 		})
 	})
+}
+
+// CheckBinding returns the error with which Bind would refuse a new binding whose destination exists.
+func (r *Router) CheckBinding(ctx context.Context, b Binding) error {
+	if err := b.check(); err != nil {
+		return err
+	}
+	return r.update(ctx, func() error {
+		source, err := r.find(b.Namespace, b.Source)
+		if err == nil {
+			_, err = r.admitBinding(source.matches, &b)
+		}
+		return err
+	})
+}
+
+// admitBinding checks a new binding from an exchange of a type, and returns what is stored for it.
+func (r *Router) admitBinding(t Type, b *Binding) ([]byte, error) {
+	paths, err := t.paths(b)
+	if err != nil {
+		return nil, err
+	}
+	c, err := t.condition(b)
+	if err != nil {
+		return nil, err
+	}
+	if c != nil && !r.store.AllHaveRevision(revision.Selectors) {
+		return nil, &ArgumentError{"use of a selector or of noLocal", "they are served once all members of the cluster are upgraded"}
+	}
+	raw, err := encodeBinding(t, b, c != nil)
+	if err != nil {
+		return nil, err
+	}
+	// Each word of a pattern, and each argument, becomes a node of the routing table.
+	return raw, r.store.Memory().AdmitState(entryBytes*(2+strings.Count(b.Key, ".")) + 4*len(raw) + len(paths)*c.size())
 }
 
 // Unbind removes the binding with the same ends, key and arguments. As in RabbitMQ, it is no error
