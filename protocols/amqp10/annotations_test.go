@@ -3,6 +3,7 @@ package amqp10
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/Azure/go-amqp"
 
@@ -75,6 +76,31 @@ func TestMessageThatALimitDropsKeepsItsAnnotations(t *testing.T) {
 	dead := b.receiverOn(b.session(), "dead", amqp.ReceiverOptions{Credit: 2})
 	if first, second := b.expectBody(dead, 0), b.expectBody(dead, "second"); first.Annotations["x-why"] != "no stock" || second.Annotations["x-why"] != nil {
 		t.Errorf("the dead letters have the annotations %v and %v", first.Annotations, second.Annotations)
+	}
+}
+
+func TestAnnotatedTimesKeepTheirMilliseconds(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("dead", nil)
+	b.stock("q", 1, map[string]any{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	withSections := amqp.NewMessage([]byte("1"))
+	withSections.Annotations = amqp.Annotations{"x-retry-at": "never"}
+	b.check(b.sender(b.session(), "q").Send(b.ctx, withSections, nil))
+	retry, failed := time.UnixMilli(1_700_000_000_123), time.UnixMilli(1_700_000_000_456)
+	has := func(m *amqp.Message, name string, want time.Time) *amqp.Message {
+		t.Helper()
+		if got, _ := m.Annotations[name].(time.Time); !got.Equal(want) || m.Annotations["x-timestamp-ms:"+name] != nil {
+			t.Errorf("%s is not just %v in %v", name, want, m.Annotations)
+		}
+		return m
+	}
+	r, dead := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{Credit: 1}), b.receiverOn(b.session(), "dead", amqp.ReceiverOptions{Credit: 2})
+	for body := range 2 {
+		b.annotate(r, b.expectBody(r, body), amqp.Annotations{"x-retry-at": retry})
+		m := has(b.expectBody(r, body), "x-retry-at", retry)
+		b.check(r.ModifyMessage(b.ctx, m, &amqp.ModifyMessageOptions{UndeliverableHere: true, Annotations: amqp.Annotations{"x-failed-at": failed}}))
+		has(has(b.expectBody(dead, body), "x-retry-at", retry), "x-failed-at", failed)
 	}
 }
 

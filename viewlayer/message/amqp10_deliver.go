@@ -74,6 +74,8 @@ type headersSeen struct {
 	// added are the other annotations behind SectionsHeader, which a consumer gave to a dead letter.
 	added   []Field
 	isAdded map[string]bool
+	// milliseconds has the exact times of annotations, by their names; see millisecondsOf.
+	milliseconds map[string]int64
 }
 
 func (s *headersSeen) read(headers Table) {
@@ -88,6 +90,11 @@ func (s *headersSeen) read(headers Table) {
 		case !isAnnotation(name):
 		case string(name) == HeaderDeath:
 			s.deaths, _ = v.Array()
+		case bytes.HasPrefix(name, []byte(millisecondsOf)):
+			if s.milliseconds == nil {
+				s.milliseconds = map[string]int64{}
+			}
+			s.milliseconds[string(name[len(millisecondsOf):])], _ = v.Int()
 		default:
 			s.readAnnotation(it.field)
 		}
@@ -112,6 +119,18 @@ func (s *headersSeen) readAnnotation(f Field) {
 	}
 }
 
+// appendAnnotation appends a header as an annotation. Its milliseconds count only if they fit, because
+// a client of another protocol may have changed the header.
+func (s *headersSeen) appendAnnotation(dst []byte, f Field) []byte {
+	dst = amqptype.AppendSymbol(dst, validText(f.Name))
+	if ms := s.milliseconds[string(f.Name)]; ms > 0 && f.Value.Type() == TypeTimestamp {
+		if seconds, _ := f.Value.Timestamp(); seconds == uint64(ms/1000) && seconds <= lastFormable {
+			return amqptype.AppendTimestamp(dst, ms)
+		}
+	}
+	return f.Value.appendAMQP10(dst)
+}
+
 func (s *headersSeen) hasDied() bool { return len(body(s.deaths.raw)) > 0 }
 
 // replaces reports whether the broker writes the annotation of this name itself.
@@ -125,7 +144,7 @@ func (s *headersSeen) replaces(name []byte) bool {
 		return s.hasDied()
 	}
 	i := changingIndex(name)
-	return i >= 0 && !s.changed[i].IsZero() || s.isAdded[string(name)]
+	return i >= 0 && !s.changed[i].IsZero() || s.isAdded[string(name)] || bytes.HasPrefix(name, []byte(millisecondsOf))
 }
 
 func beginSection(dst []byte, code uint64) (out []byte, mark int) {
@@ -167,7 +186,7 @@ func (c *AMQP10) appendAnnotations(dst []byte, seen *headersSeen, isKept bool) [
 		dst = appendMappedAnnotations(dst, &c.properties, seen)
 	}
 	for _, f := range seen.added {
-		dst = f.Value.appendAMQP10(amqptype.AppendSymbol(dst, validText(f.Name)))
+		dst = seen.appendAnnotation(dst, f)
 	}
 	for i, v := range &seen.changed {
 		if !v.IsZero() {
@@ -192,7 +211,7 @@ func appendMappedAnnotations(dst []byte, p *Properties, seen *headersSeen) []byt
 			dst = v.appendAMQP10(amqptype.AppendSymbol(dst, annotationCC))
 		case string(name) == annotationType && p.Has(FlagType):
 		case isAnnotation(name) && !seen.replaces(name):
-			dst = v.appendAMQP10(amqptype.AppendSymbol(dst, validText(name)))
+			dst = seen.appendAnnotation(dst, it.field)
 		}
 	}
 	return dst

@@ -23,12 +23,19 @@ func TableOf(entries amqptype.Value) (Table, error) {
 	return t, err
 }
 
+// millisecondsOf and the name of an annotation that is a timestamp name a header with that time in
+// milliseconds, because a field table has only seconds.
+const millisecondsOf = HeaderTimestampMs + ":"
+
 // AnnotationsTable is TableOf for message annotations. It keeps only those whose names begin with x-.
 func AnnotationsTable(annotations amqptype.Value) (Table, error) {
 	table := beginSized(nil, TypeTable)
 	for key, v := range annotations.Entries() {
 		if name, _ := key.Text(); isAnnotation(name) && len(name) <= FieldNameMax {
 			table = appendFieldValue(appendShort(table, name), v, 1)
+			if ms, ok := v.Timestamp(); ok && len(millisecondsOf)+len(name) <= FieldNameMax {
+				table = appendInt64(table, millisecondsOf+string(name), ms)
+			}
 		}
 	}
 	t, _, err := ParseTable(endSized(table, 0)[1:])
