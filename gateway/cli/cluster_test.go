@@ -29,6 +29,9 @@ func TestAChangeWithoutAnAnswerMayStillTakeEffect(t *testing.T) {
 		if Dispatch(t.Context(), env, clusterCommands(), append(args, "-http", node.Listener.Addr().String())) != ExitFailed {
 			t.Errorf("%q has not failed: %s", args, out.String())
 		}
+		if !strings.Contains(out.String(), "http.listen") { // another protocol's port hangs up too
+			t.Errorf("%q does not ask about the port: %s", args, out.String())
+		}
 		return strings.Contains(out.String(), "may still take effect")
 	}
 	if !mayTakeEffect("remove", "n2") || mayTakeEffect("status") {
