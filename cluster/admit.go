@@ -13,14 +13,21 @@ type roll struct {
 	Voters  []voterID `json:"voters"`  // the meta group and the members' servers
 	Removed []string  `json:"removed"` // nodes that were members once
 	Log     *logSize  `json:"log,omitempty"`
+	Epoch   uint64    `json:"epoch,omitempty"` // of the member that tells
 }
 
 // admit decides whether the embedded server may start in the data directory. It comes first,
 // because NATS gives a vote to every server that connects.
 func (p *Peer) admit() (err error) {
 	o := &p.o
-	if p.home, err = readHome(o.Dir); err != nil || len(o.External) > 0 {
+	if p.home, err = readHome(o.Dir); err != nil {
 		return err
+	}
+	if len(o.External) > 0 {
+		if p.home.Replaced && p.home.Node == o.Node { // without a server, a node may change its name
+			return &dismissedError{o.Node, p.home.Cluster, true}
+		}
+		return nil
 	}
 	p.self.Replaces = p.home.Replaces
 	if err := p.home.check(o); err != nil {
@@ -97,7 +104,7 @@ func (n *Node) roll() *roll {
 	if n.store.Available() != nil {
 		return nil
 	}
-	r := &roll{Voters: slices.Collect(maps.Keys(n.p.b.voters()))}
+	r := &roll{Voters: slices.Collect(maps.Keys(n.p.b.voters())), Epoch: n.Epoch()}
 	n.store.Scan(writerPrefix, func(key string, _ []byte) bool {
 		r.Removed = append(r.Removed, strings.TrimPrefix(key, writerPrefix))
 		return true
@@ -120,11 +127,8 @@ func (p *Peer) noteJoined(n *Node) error {
 	p.member, p.self.Identity, p.self.Ready = n, n.s.identity, true
 	p.mu.Unlock()
 	p.b.joined.Store(true)
-	h := p.home
+	h := &p.home
 	h.Cluster, h.Node, h.Identity = p.o.Name, p.o.Node, n.s.identity
-	if h == p.home {
-		return nil
-	}
-	p.home = h
+	h.Epoch, h.Replaced = n.Epoch(), false
 	return h.write(p.o.Dir)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestGreetingsThatKeepANodeOut(t *testing.T) {
-	member, recovered := home{Node: "n1", Identity: "old"}, home{Replaces: "old"}
+	member, recovered := home{Node: "n1", Identity: "old", Epoch: 2}, home{Replaces: "old"}
 	removed := greeting{Identity: "old", Roll: &roll{Removed: []string{"n1"}}}
 	for name, c := range map[string]struct {
 		own   home
@@ -26,7 +26,8 @@ func TestGreetingsThatKeepANodeOut(t *testing.T) {
 		"another cluster":         {member, greeting{Identity: "new", Roll: &roll{}}, "belongs to another cluster"},
 		"a stranger that waits":   {member, greeting{Identity: "new"}, ""},
 		"removed":                 {member, removed, "was removed"},
-		"replaced":                {member, greeting{Node: "n1", Identity: "old", Roll: &roll{}}, "was replaced"},
+		"replaced":                {member, greeting{Node: "n1", Identity: "old", Roll: &roll{Epoch: 3}}, "was replaced"},
+		"no epoch was noted":      {home{Node: "n1", Identity: "old"}, greeting{Node: "n1", Identity: "old", Roll: &roll{Epoch: 3}}, "give each node a unique"},
 		"removed and emptied":     {home{}, removed, ""},
 		"not emptied":             {member, greeting{Replaces: "old"}, "start this node with an empty one"},
 		"another was not emptied": {recovered, greeting{Identity: "old"}, "still follows the replicated log"},

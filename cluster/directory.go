@@ -83,9 +83,10 @@ type home struct {
 	Identity string `json:"identity,omitempty"`
 	// Replaces is the identity of the order that Recover has ended.
 	Replaces string `json:"replaces,omitempty"`
-	// Replaced says that another directory has become this node. It is not in the sum, which an
-	// earlier release checks too.
-	Replaced bool `json:"replaced,omitempty"`
+	// Replaced says that another directory has become this node. Epoch is that of the last join, or 0
+	// after an earlier release. Neither is in the sum, which an earlier release checks too.
+	Replaced bool   `json:"replaced,omitempty"`
+	Epoch    uint64 `json:"epoch,omitempty"`
 
 	server string // the content of nameFile; "": no server has run here
 }

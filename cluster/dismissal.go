@@ -92,26 +92,51 @@ func (h home) hasJoined(o *Options, identity string) bool {
 }
 
 // dismissal returns a *dismissedError if the greeting of another process shows that the directory's
-// membership is over.
+// membership is over. Only a later epoch shows a successor, because a replaced process that has just
+// woken greets as a member too.
 func (g *greeting) dismissal(o *Options, h home) error {
-	if g.Roll == nil || !h.hasJoined(o, g.Identity) || g.Node != o.Node && !slices.Contains(g.Roll.Removed, o.Node) {
+	switch {
+	case g.Roll == nil || !h.hasJoined(o, g.Identity):
 		return nil
+	case g.Node == o.Node && h.Epoch != 0 && g.Roll.Epoch > h.Epoch:
+		return &dismissedError{o.Node, o.Name, true}
+	case g.Node != o.Node && slices.Contains(g.Roll.Removed, o.Node):
+		return &dismissedError{o.Node, o.Name, false}
 	}
-	return &dismissedError{o.Node, o.Name, g.Node == o.Node}
+	return nil
 }
 
 // checkDismissal is dismissal for a log that has caught up. was is the member as the log had it
-// before. A disk that is put back knowingly has got a new server by now (see admit).
-func (n *Node) checkDismissal(was Member) error {
+// before. Only a process that has had the name counts as replaced: a new one may be on a disk that
+// the operator has put back.
+func (n *Node) checkDismissal(ctx context.Context, was Member) error {
 	now, is, err := n.storedMember(n.o.Node)
 	_, wasEver := n.store.Get(writerPrefix + n.o.Node)
-	switch own := n.p.b.name; {
+	switch own, epoch := n.p.b.name, n.p.lastEpoch.Load(); {
 	case err != nil || !wasEver || !n.p.home.hasJoined(n.o, n.s.identity):
 		return err
 	case !is:
 		return &dismissedError{n.o.Node, n.o.Name, false}
-	case was.Server == own && now.Server != own:
+	case epoch != 0 && now.Epoch > epoch:
 		return &dismissedError{n.o.Node, n.o.Name, true}
+	case own != "" && was.Server == own && now.Server != own:
+		return retry(ctx, n.o, "asking whether this disk still has its vote", n.p.checkVote)
+	}
+	return nil
+}
+
+// checkVote ends the Peer with a fault if its server has lost its vote, which admit has missed if
+// no member took writes then. The next admit makes the node a new voter.
+func (p *Peer) checkVote(ctx context.Context) error {
+	all, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
+	switch {
+	case err != nil:
+		return err
+	case !slices.ContainsFunc(all, func(g greeting) bool { return g.Roll != nil }):
+		return errors.New("no other node takes writes yet")
+	case lostItsVote(p.b.name, all):
+		p.b.fail("its server has lost its vote to another disk of this node")
+		return &permanentError{p.Fault()}
 	}
 	return nil
 }

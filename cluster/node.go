@@ -135,7 +135,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		n.tasks.Go(func() { n.bodies.sendAll(n.ctx) })
 	}
 	if err = n.catchUp(ctx); err == nil {
-		err = n.checkDismissal(at.roster.members[p.o.Node])
+		err = n.checkDismissal(ctx, at.roster.members[p.o.Node])
 	}
 	if err != nil {
 		return nil, errors.Join(err, n.Close())
@@ -211,7 +211,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	}
 	n.o.Logf("joined the cluster '%s' in epoch %d", n.o.Name, epoch)
 	if err := n.p.noteJoined(n); err != nil {
-		n.o.Errorf("recording the node's name in its data directory failed, and is tried at the next start: %v", err)
+		n.o.Errorf("recording the join in the node's data directory failed, and is tried at the next start: %v", err)
 	}
 	for _, w := range differingSettings(n.Members()) {
 		n.o.Errorf("%s", w)
@@ -279,6 +279,9 @@ func (n *Node) Close() error {
 	err := n.store.Close()
 	n.order.out.close()
 	n.closeBodies()
+	if epoch := n.order.wanted(); epoch != 0 {
+		n.p.lastEpoch.Store(epoch)
+	}
 	return err
 }
 

@@ -30,6 +30,7 @@ type Peer struct {
 	clock      *clock
 	forgoes    bool                 // see roomRequest
 	listener   atomic.Pointer[Node] // it gets the heartbeats; nil: no Node listens now
+	lastEpoch  atomic.Uint64        // that a closed Node had or asked for; its join may arrive later
 
 	mu        sync.Mutex
 	self      greeting
