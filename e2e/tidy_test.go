@@ -461,7 +461,7 @@ var logCalls = []callRule{
 		"viewlayer/internal/partition",
 		"viewlayer/delay/step.go",        // envelopes
 		"viewlayer/delay/waiting.go",     // envelopes
-		"viewlayer/queue/reap.go",        // the index topic
+		"viewlayer/queue/node_reap.go",        // the index topic
 		"viewlayer/producer/producer.go", // the headers of batches, and no records
 	}, "viewlayer/internal/partition"},
 }

@@ -97,7 +97,7 @@ func TestChecksFindViolations(t *testing.T) {
 		{"a pure machine", impurities, withPure(map[string]string{
 			"logstore/apply.go":        imports("logstore", "bytes", "errors", "polylog/logstore/record"),
 			"logstore/local.go":        imports("logstore", "os", "sync", "time"),
-			"viewlayer/queue/claim.go": "package queue\nimport \"time\"\nfunc due(now, at time.Time) bool { return at.After(now.Add(time.Second)) }\n",
+			"viewlayer/queue/take_claim.go": "package queue\nimport \"time\"\nfunc due(now, at time.Time) bool { return at.After(now.Add(time.Second)) }\n",
 			"viewlayer/queue/a_test.go": "package queue\nimport \"time\"\nvar began = time.Now()\n" +
 				"func run() { go run() }\n",
 		}), nil},

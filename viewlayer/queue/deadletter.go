@@ -20,7 +20,7 @@ import (
 type deadLettering struct {
 	exchange    []byte // nil: messages that die are dropped
 	routingKey  []byte // nil: they keep their own
-	atLeastOnce bool   // letters that cannot be delivered are parked, see parked.go
+	atLeastOnce bool   // letters that cannot be delivered are parked, see deadletter_parked.go
 
 	dropsUndelivered bool // see undelivered.go
 }

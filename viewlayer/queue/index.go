@@ -36,7 +36,7 @@ const (
 //
 // A range is [first,count], or [first,count,acquired,failed] when the messages have come back before: acquired times in all, failed times by a rejection or a lost
 // client. Offsets of a range that are deleted do not count. "returned" has no holder; its node and epoch are those of who
-// returned the messages. A fifth number, 1, says that they were interrupted (interrupted.go).
+// returned the messages. A fifth number, 1, says that they were interrupted (settle_interrupted.go).
 type entry struct {
 	Kind      string    `json:"kind"`
 	Namespace string    `json:"namespace"`

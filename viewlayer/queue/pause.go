@@ -33,7 +33,7 @@ const (
 	pausedByOperator pauseReasons = 1 << iota
 	pausedForMove                 // a move waits for the consumers; MoveKeeper ends it if the move dies
 	pausedAsMoved                 // the queue is moved to a group
-	pausedForSorting              // the queue sorts the records that it has adopted (sorting.go)
+	pausedForSorting              // the queue sorts the records that it has adopted (declare_sorting.go)
 )
 
 // pause is a queue's pause key as it was read. The value is the version (1) and the reasons, a byte

@@ -34,7 +34,7 @@ type Queue struct {
 
 	out atomic.Int64 // messages claimed and not settled, on this node
 
-	anyHalted atomic.Bool // a consumer may have revoked messages, see preclaim.go
+	anyHalted atomic.Bool // a consumer may have revoked messages, see take_preclaim.go
 	gathers   atomic.Bool // the dispatcher waits before its next take; a share fetch sets it too
 
 	// taking is held by who takes messages on this node, so that takers of one node do not run into each other's conflicts. It guards parts and taker.
@@ -68,7 +68,7 @@ type partitionState struct {
 	returned *returnedSet // the partition's entry of Queue.returned
 	// from is where reading goes on: everything between the cursor and it is deleted.
 	from int64
-	// doubt is the offset below which a message may have been out before a crash though the log does not know; see doubt.go.
+	// doubt is the offset below which a message may have been out before a crash though the log does not know; see take_doubt.go.
 	doubt int64
 	// waited is the offset below which messages have had to wait for a consumer of this node. It
 	// changes with Queue.mu held.

@@ -25,7 +25,7 @@ func (h *Holder) Settle(ctx context.Context, ls []Lease) error {
 }
 
 // Discard ends the leases of messages that their consumer rejected for good, and dead-letters them.
-// On a full disk it may leave that to the sweep, as Requeue may (stalled.go).
+// On a full disk it may leave that to the sweep, as Requeue may (deadletter_stalled.go).
 func (h *Holder) Discard(ctx context.Context, ls []Lease) error {
 	return h.DiscardWith(ctx, ls, message.Table{})
 }
@@ -45,7 +45,7 @@ type settlement struct {
 	requeue bool
 	discard bool
 	why     Why  // of a requeue
-	resumed bool // it has stalled before, see stalled.go
+	resumed bool // it has stalled before, see deadletter_stalled.go
 	// rejected are the leases that a client's transaction rejects. It acknowledges the others.
 	rejected map[Lease]bool
 	// annotations are for dead letters, and for the messages of a requeue.

@@ -221,7 +221,7 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 			Wait: logstore.Relaxed,
 		}
 		if p.cursor.raw == nil && !q.v.shared {
-			txn.Wait = logstore.Durable // see doubt.go
+			txn.Wait = logstore.Durable // see take_doubt.go
 		}
 		if isShare(q.t) {
 			txn.If = append(txn.If, stillThere(q.t))

@@ -94,7 +94,7 @@ type View struct {
 	reading   sync.Mutex // held by who reads the index: follower and seen
 	seen      sightings  // as long as others may have to be brought back
 	unsure    atomic.Int32
-	claimLost atomic.Bool   // the sweep has to look for orphans (orphans.go)
+	claimLost atomic.Bool   // the sweep has to look for orphans (settle_orphans.go)
 	grown     chan struct{} // holds one token: there may be something to take in
 
 	mu       sync.Mutex

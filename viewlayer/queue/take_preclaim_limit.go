@@ -36,7 +36,7 @@ type pace struct {
 	size     int           // of a message of the last take
 	acked    atomic.Int64  // messages, since the consumer was last slow
 	trusted  bool
-	rest     time.Time // nothing is preclaimed before this time; see recall.go
+	rest     time.Time // nothing is preclaimed before this time; see take_recall.go
 }
 
 func (p *pace) at(now time.Time) float64 {

@@ -43,7 +43,7 @@ func (w Why) counters(acquired, failed uint32) (uint32, uint32) {
 
 // Requeue ends the leases and makes their messages available again, with their counters raised as why says, at the place that the queue's rules name. A message that
 // has failed more often than its queue's delivery limit dies. Whatever brings a message back, it comes back by this function, or for the claims of earlier
-// processes by its like in reap.go. Leases that are settled already, or were taken away, have no effect and are no error.
+// processes by its like in node_reap.go. Leases that are settled already, or were taken away, have no effect and are no error.
 func (h *Holder) Requeue(ctx context.Context, ls []Lease, why Why) error {
 	return h.RequeueWith(ctx, ls, why, message.Table{})
 }

@@ -155,7 +155,7 @@ func (q *Queue) passOver(txn *logstore.Txn, part int, offsets []int64) (pieces [
 	}
 	move, _ := p.cursor.move(end)
 	txn.If, txn.Do = append(txn.If, p.cursor.unchanged()), append(txn.Do, move)
-	txn.Wait = logstore.Durable // a queue's first cursor must be durable, see doubt.go
+	txn.Wait = logstore.Durable // a queue's first cursor must be durable, see take_doubt.go
 	for step := max(takeMax, (end-first)/passedRecordsMax); first < end; first += step {
 		pieces = append(pieces, spansWithout([]span{{first: first, end: min(first+step, end)}}, offsets))
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // owed counts the messages that a queue has yet to hand to somebody. Markers and aborted records
-// are in no part. As in RabbitMQ, neither are the messages that consumers hold; survey.go finds
+// are in no part. As in RabbitMQ, neither are the messages that consumers hold; depth_survey.go finds
 // those (docs/decisions/0110-three-questions.md).
 type owed struct {
 	heldBack int64 // Kafka records whose x-delay has not passed; counted only if nothing else is owed

@@ -13,7 +13,7 @@ import (
 )
 
 // A key of a policy is an argument without its "x-". This file merges a queue's policies into its
-// arguments, so that the rest of the package reads both alike. apply.go stores the policies.
+// arguments, so that the rest of the package reads both alike. declare_apply.go stores the policies.
 
 const (
 	argumentPrefix = "x-"

@@ -16,7 +16,7 @@ import (
 // A share's progress passes to another queue on the same shards when a reset replaces the share, or
 // when its topic is adopted as the queue that the group then takes from. The new queue gets the
 // cursors, and a returned record for what is unsettled. A message that the share settles after its
-// progress was read is delivered again, and its member is told so (shareclosing.go); none is lost.
+// progress was read is delivered again, and its member is told so (share_closing.go); none is lost.
 
 // progress is how far a share is in a partition.
 type progress struct {

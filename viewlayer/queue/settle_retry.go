@@ -15,7 +15,7 @@ import (
 // A message that waits for a delayed retry stays at its offset. The transaction that ends its claim
 // appends a small record to a retry shard instead of a "returned" record to the index topic. A queue
 // has one retry shard for each delay in use, so each shard is ordered by due time and only its head
-// needs watching (retrier.go).
+// needs watching (settle_retrier.go).
 
 const argRetryMin = "x-delayed-retry-min"
 

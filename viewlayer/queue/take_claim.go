@@ -32,7 +32,7 @@ type held struct {
 	offset           int64
 	acquired, failed uint32 // when it was taken
 	done             bool
-	stalled          bool // its settlement waits for room on the disk, see stalled.go
+	stalled          bool // its settlement waits for room on the disk, see deadletter_stalled.go
 }
 
 // isOpen reports whether the holder has yet to say what becomes of the message.

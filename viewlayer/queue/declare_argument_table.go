@@ -84,7 +84,7 @@ func findArgument(name string) (queueArgument, bool) {
 		}
 	}
 	if _, ok := topic.SettingOfArgument(name); ok || name == argPartitions {
-		return queueArgument{name: name, support: secondRevision}, true // see settings.go and partitions.go
+		return queueArgument{name: name, support: secondRevision}, true // see declare_settings.go and declare_partitions.go
 	}
 	return queueArgument{}, false
 }
