@@ -87,7 +87,7 @@ type Gateway struct {
 	opened    atomic.Bool // log and views are there
 	accepting atomic.Bool
 	settling  atomic.Bool // see settle
-	all       *room
+	all       *slots
 
 	incidents recentIncidents
 	surveyed  atomic.Pointer[[]stats.Problem] // nil before the first survey
@@ -106,7 +106,7 @@ type front struct {
 // New opens the log, the views and the sockets. After it Run must be called, or Close.
 func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	g := &Gateway{opts: o, plan: newPlan(o.Config), log: o.Log, now: time.Now, began: time.Now(), stopLoops: func() {}}
-	g.all = &room{}
+	g.all = &slots{}
 	g.log.Info("starting", zap.String("version", o.Version), zap.String("go", runtime.Version()), zap.Int("pid", os.Getpid()), zap.String("node", o.Config.Node),
 		zap.Any("set", o.Config.Set()))
 	for _, w := range o.Config.Warnings {

@@ -21,14 +21,14 @@ type frontEnd interface {
 	Drain(ctx context.Context) error
 }
 
-// room is what is left of a number of connections that several listeners share.
-type room struct {
+// slots are the connections that one listener may have, or several together.
+type slots struct {
 	max  int64
 	used atomic.Int64
 }
 
 // enter takes a place if there is one.
-func (r *room) enter() bool {
+func (r *slots) enter() bool {
 	if r.used.Add(1) > r.max {
 		r.used.Add(-1)
 		return false
@@ -36,7 +36,7 @@ func (r *room) enter() bool {
 	return true
 }
 
-func (r *room) leave() { r.used.Add(-1) }
+func (r *slots) leave() { r.used.Add(-1) }
 
 // listener accepts the connections of one front-end. Its loop waits for nobody but the operating system: what takes a client's time happens on the client's own
 // goroutine.
@@ -47,8 +47,8 @@ type listener struct {
 	serve frontEnd
 	log   *zap.Logger
 	now   func() time.Time
-	own   room  // of this listener
-	all   *room // of the process
+	own   slots  // of this listener
+	all   *slots // of the process
 
 	// These are set for a TLS listener.
 	handshake        func(context.Context, net.Conn) net.Conn // nil as its result: the handshake failed

@@ -44,14 +44,14 @@ func (e *echo) Drain(context.Context) error {
 }
 
 // accepting starts a listener of a front-end that echoes.
-func accepting(t *testing.T, own int64, all *room) (*listener, *observer.ObservedLogs) {
+func accepting(t *testing.T, own int64, all *slots) (*listener, *observer.ObservedLogs) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	core, logs := observer.New(zapcore.DebugLevel)
-	l := &listener{name: "test", ln: ln, serve: &echo{conns: map[net.Conn]bool{}}, log: zap.New(core), now: standstill, own: room{max: own}, all: all}
+	l := &listener{name: "test", ln: ln, serve: &echo{conns: map[net.Conn]bool{}}, log: zap.New(core), now: standstill, own: slots{max: own}, all: all}
 	l.start()
 	t.Cleanup(func() {
 		l.stop()
@@ -92,7 +92,7 @@ func TestConnectionsOverTheLimitAreClosedAndCounted(t *testing.T) {
 	for name, limits := range map[string]struct{ own, all int64 }{"of the front-end": {2, 10}, "of all": {10, 2}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			l, logs := accepting(t, limits.own, &room{max: limits.all})
+			l, logs := accepting(t, limits.own, &slots{max: limits.all})
 			first, served := dial(t, l)
 			_, served2 := dial(t, l)
 			if !served || !served2 {
@@ -120,7 +120,7 @@ func TestConnectionsOverTheLimitAreClosedAndCounted(t *testing.T) {
 
 func TestListenersShareThePlacesOfTheProcess(t *testing.T) {
 	t.Parallel()
-	all := &room{max: 1}
+	all := &slots{max: 1}
 	a, _ := accepting(t, 10, all)
 	b, _ := accepting(t, 10, all)
 	if _, served := dial(t, a); !served {
@@ -164,7 +164,7 @@ func TestAcceptingGoesOnAfterErrors(t *testing.T) {
 	tooMany := errors.New("too many open files")
 	l := &listener{
 		name: "test", ln: &flaky{Listener: ln, errs: []error{tooMany, tooMany}}, serve: &echo{conns: map[net.Conn]bool{}}, log: zap.New(core), now: standstill,
-		own: room{max: 1}, all: &room{max: 1},
+		own: slots{max: 1}, all: &slots{max: 1},
 	}
 	l.start()
 	conn, served := dial(t, l)

@@ -172,7 +172,7 @@ func (g *Gateway) findMemoryProblems(l *problemList) {
 }
 
 func (g *Gateway) findListenerProblems(l *problemList) {
-	isNearlyFull := func(r *room) bool { return r.used.Load() > r.max/10*9 }
+	isNearlyFull := func(r *slots) bool { return r.used.Load() > r.max/10*9 }
 	if isNearlyFull(g.all) {
 		l.add("connections", false, fmt.Sprintf("%d of %d connections are in use.", g.all.used.Load(), g.all.max),
 			"Look for a client that leaks connections, or raise limits.connections and the limit on open files.")

@@ -77,7 +77,7 @@ func (g *Gateway) openSockets() error {
 	for _, p := range g.plan.listeners {
 		if ln := g.behindProxies(b.listen(p)); ln != nil {
 			g.listeners = append(g.listeners, &listener{
-				name: cmp.Or(p.label, p.kind()), plan: p, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
+				name: cmp.Or(p.label, p.kind()), plan: p, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: slots{max: p.most}, all: g.all,
 			})
 		}
 	}

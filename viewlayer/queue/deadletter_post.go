@@ -21,7 +21,7 @@ type post struct {
 	letter   message.Published
 	route    exchange.Route
 	letters  publish.Gathering
-	rooms    map[topic.ID]*room // of the targets that refuse messages when they are full
+	fills    map[topic.ID]*fill // of the targets that refuse messages when they are full
 	refusals refusals
 
 	annotations  message.Table  // for each letter
@@ -40,7 +40,7 @@ type post struct {
 func (v *View) openPost() *post {
 	p, _ := v.posts.Get().(*post)
 	if p == nil {
-		p = &post{v: v, letters: publish.Gathering{Log: v.store, Holds: true}, rooms: map[topic.ID]*room{}}
+		p = &post{v: v, letters: publish.Gathering{Log: v.store, Holds: true}, fills: map[topic.ID]*fill{}}
 		p.undelivered, p.origins = map[string]*topic.Topic{}, map[topic.ID]string{}
 	}
 	p.now, p.caughtUp = v.now().UnixMilli(), !v.shared
@@ -49,7 +49,7 @@ func (v *View) openPost() *post {
 
 func (p *post) close() {
 	p.letters.Reset()
-	clear(p.rooms)
+	clear(p.fills)
 	clear(p.undelivered)
 	clear(p.origins)
 	p.refusals, p.annotations = refusals{}, message.Table{}
@@ -137,12 +137,12 @@ func (p *post) isDeleted(t *topic.Topic) bool { return !t.Internal && !p.v.exist
 func (p *post) withRoom(ctx context.Context, targets []*topic.Topic) (open, full []*topic.Topic, err error) {
 	open = targets[:0]
 	for _, t := range targets {
-		if t.Overflow == topic.RejectPublish && p.rooms[t.ID] == nil {
-			if p.rooms[t.ID], err = p.v.roomIn(ctx, p.v.accountOf(t), exactly); err != nil {
+		if t.Overflow == topic.RejectPublish && p.fills[t.ID] == nil {
+			if p.fills[t.ID], err = p.v.fillOf(ctx, p.v.accountOf(t), exactly); err != nil {
 				return nil, nil, err
 			}
 		}
-		if r := p.rooms[t.ID]; r == nil || r.fits(len(p.letter.Body)) {
+		if r := p.fills[t.ID]; r == nil || r.fits(len(p.letter.Body)) {
 			open = append(open, t)
 		} else {
 			full = append(full, t)
@@ -160,7 +160,7 @@ func (p *post) add(targets []*topic.Topic, m *message.Published, added fate) (fa
 		return fateTooLarge, nil
 	}
 	for _, t := range targets {
-		if r := p.rooms[t.ID]; r != nil {
+		if r := p.fills[t.ID]; r != nil {
 			r.add(len(m.Body))
 		}
 	}

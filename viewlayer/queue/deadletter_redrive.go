@@ -76,7 +76,7 @@ func (r redrive) run(ctx context.Context, q *Queue, operation string) (Redriven,
 		parts = []int{r.At.Partition}
 		_, err = q.mustBeReady(*r.At)
 	}
-	if q.taking.pass(); err != nil {
+	if q.taking.unlock(); err != nil {
 		return Redriven{}, q.goneOr(err)
 	}
 	for _, part := range parts {
@@ -104,7 +104,7 @@ func (r *redrive) step(ctx context.Context, q *Queue) error {
 	if err != nil {
 		return err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	var d deaths
 	defer d.reset()
 	before := r.Moved
@@ -203,15 +203,15 @@ func (r *redrive) sendTo(ctx context.Context, q *Queue, p *post, name string, m 
 func (r *redrive) addFor(ctx context.Context, p *post, to []*topic.Topic, m *message.Published) (_ *int64, err error) {
 	for _, t := range to {
 		// A drop-head queue counts as full too: the letters would push other messages out.
-		if t.Overflow != topic.Unlimited && p.rooms[t.ID] == nil {
-			if p.rooms[t.ID], err = p.v.roomIn(ctx, p.v.accountOf(t), exactly); err != nil {
+		if t.Overflow != topic.Unlimited && p.fills[t.ID] == nil {
+			if p.fills[t.ID], err = p.v.fillOf(ctx, p.v.accountOf(t), exactly); err != nil {
 				return nil, err
 			}
 		}
 		if !p.letters.Conforms(t, m) {
 			return &r.Invalid, nil
 		}
-		if room := p.rooms[t.ID]; t.Importing || room != nil && !room.fits(len(m.Body)) {
+		if room := p.fills[t.ID]; t.Importing || room != nil && !room.fits(len(m.Body)) {
 			return &r.OriginFull, nil
 		}
 	}

@@ -89,10 +89,10 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 
 // resume repeats the stalled settlements, those of one queue in their order. The sweep calls it.
 func (h *Holder) resume(ctx context.Context) (done bool, err error) {
-	if err := h.acting.take(ctx, h.v); err != nil {
+	if err := h.acting.lock(ctx, h.v); err != nil {
 		return false, err
 	}
-	defer h.acting.pass()
+	defer h.acting.unlock()
 	cold := map[*Queue]bool{}
 	isBehind := func(l Lease) bool { return cold[l.c.q] }
 	var left []stall

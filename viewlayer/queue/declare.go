@@ -46,7 +46,7 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 		v.topics.CountDeclaration()
 	}
 	if v.shared { // the figures are of now, and so is what is not there
-		if err := v.comeUp(ctx); err != nil {
+		if err := v.catchUp(ctx); err != nil {
 			return Status{}, err
 		}
 	}

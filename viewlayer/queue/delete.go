@@ -211,10 +211,10 @@ func (v *View) forget(q *Queue, records []logstore.Range) {
 
 // leave ends the holder's claims on a queue that was deleted.
 func (h *Holder) leave(ctx context.Context, q *Queue) error {
-	if err := h.acting.take(ctx, h.v); err != nil {
+	if err := h.acting.lock(ctx, h.v); err != nil {
 		return err
 	}
-	defer h.acting.pass()
+	defer h.acting.unlock()
 	var of []*claim
 	for _, c := range h.all() {
 		if c.q == q {

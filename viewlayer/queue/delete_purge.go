@@ -77,7 +77,7 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	q.expireBeforeCount(ctx)
 	q.taker.ahead = q.taker.ahead[:0]
 	n, err := q.purgeDelayed(ctx)

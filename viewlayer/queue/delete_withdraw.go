@@ -34,7 +34,7 @@ func (v *View) awaitLatest(ctx context.Context) error {
 	if err := v.awaitReadable(ctx); err != nil || !v.shared {
 		return err
 	}
-	return v.comeUp(ctx)
+	return v.catchUp(ctx)
 }
 
 // lockLatest is lock for a caller that must see the latest messages and settlements.
@@ -238,7 +238,7 @@ func (q *Queue) tryDrop(ctx context.Context, at Position) error {
 	if err != nil {
 		return err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	ready, err := q.mustBeReady(at)
 	if err != nil {
 		return err

@@ -9,6 +9,6 @@ var _ publish.Expecting = (*admission)(nil)
 
 // Expect implements publish.Expecting.
 func (a *admission) Expect(t *topic.Topic, messages, bytes int64) {
-	r := a.rooms[t.ID]
+	r := a.fills[t.ID]
 	r.added = r.added.plus(length{messages, bytes})
 }

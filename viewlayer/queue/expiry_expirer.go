@@ -248,7 +248,7 @@ func (e *Expirer) expireMessages(ctx context.Context, w *watch) error {
 	if q, err = q.lock(ctx); err != nil {
 		return err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	err = q.expireHeads(ctx)
 	for i := range min(len(w.parts), len(q.parts)) {
 		w.parts[i].outlook = q.parts[i].outlook

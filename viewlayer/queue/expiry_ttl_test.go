@@ -236,7 +236,7 @@ func TestAMessageIsDeliveredOrExpiredButNeverBoth(t *testing.T) {
 	a.check(h.Close(t.Context(), ChannelClosed))
 	var expirers sync.WaitGroup
 	for _, s := range []*stand{c.nodes["b"], c.nodes["c"]} {
-		s.check(s.v.comeUp(t.Context()))
+		s.check(s.v.catchUp(t.Context()))
 		expirers.Go(func() {
 			e := s.v.NewExpirer()
 			for range total / 5 {

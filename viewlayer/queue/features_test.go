@@ -267,11 +267,11 @@ func (h *featureHistory) consume() {
 	} else if h.m.singleActive {
 		served = []int{0}
 	}
-	h.check(consumers[0].q.taking.take(h.t.Context(), h.v))
+	h.check(consumers[0].q.taking.lock(h.t.Context(), h.v))
 	for _, i := range []int{0, 1} {
 		sinks[i].settled(sinks[i].prefetch)
 	}
-	consumers[0].q.taking.pass()
+	consumers[0].q.taking.unlock()
 	consumers[0].Wake()
 	var want [2][]*featureMessage
 	for _, i := range served {

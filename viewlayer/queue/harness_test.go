@@ -337,7 +337,7 @@ func (s *stand) takeSome(queue string, h *Holder, n int) []got {
 	s.t.Helper()
 	q, err := s.find(queue).lock(context.Background())
 	s.check(err)
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	to := newSink(n)
 	q.taker.grants = q.taker.grants[:0]
 	q.taker.grant(h, nil, to, false, to.Reserve(n))

@@ -24,11 +24,11 @@ func (v *View) RoomForImport(ctx context.Context, t *topic.Topic) (messages int6
 		return 0, false, nil
 	}
 	if v.shared { // messages that other nodes have confirmed or delivered count
-		if err := v.comeUp(ctx); err != nil {
+		if err := v.catchUp(ctx); err != nil {
 			return 0, true, err
 		}
 	}
-	r, err := v.roomIn(ctx, v.accountOf(t), atMost)
+	r, err := v.fillOf(ctx, v.accountOf(t), atMost)
 	if err == nil {
 		err = (&admission{v: v}).survey(ctx, r)
 	}

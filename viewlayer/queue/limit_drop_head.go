@@ -169,7 +169,7 @@ func (v *View) trimReadable(ctx context.Context, t *topic.Topic) error {
 	if err != nil {
 		return err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	return q.expireHeads(ctx)
 }
 

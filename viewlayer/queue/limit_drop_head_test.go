@@ -139,7 +139,7 @@ func TestATrimDropsNothingForAPriorityThatItHasNotListed(t *testing.T) {
 				s.check(err)
 				interrupt = func() { s.check(s.publishWithPriority(to, c.late, "late")) }
 				err = q.trim(t.Context())
-				q.taking.pass()
+				q.taking.unlock()
 				s.check(err)
 				for _, body := range c.left {
 					s.body("q", h, padded(body))

@@ -14,8 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// room is how full a queue with the overflow reject-publish is, during one transaction.
-type room struct {
+// fill is how full a queue with the overflow reject-publish is, during one transaction.
+type fill struct {
 	*account
 	most          length // the limit when the transaction began
 	stored, added length
@@ -23,9 +23,9 @@ type room struct {
 	surveyed      bool
 }
 
-// roomIn measures a queue. A deleted queue is empty.
-func (v *View) roomIn(ctx context.Context, a *account, p precision) (r *room, err error) {
-	r = &room{account: a, most: v.limitOf(a).most}
+// fillOf measures a queue. A deleted queue is empty.
+func (v *View) fillOf(ctx context.Context, a *account, p precision) (r *fill, err error) {
+	r = &fill{account: a, most: v.limitOf(a).most}
 	if r.most.bytes != never {
 		err = v.awaitReadable(ctx)
 	}
@@ -33,13 +33,13 @@ func (v *View) roomIn(ctx context.Context, a *account, p precision) (r *room, er
 		err = r.measure(v, p)
 	}
 	if err != nil && !v.exists(a.t) {
-		return &room{account: a, most: r.most, surveyed: true}, nil
+		return &fill{account: a, most: r.most, surveyed: true}, nil
 	}
 	return r, err
 }
 
 // measure sets r.stored. A publisher does not wait for the bucket, so markers that are cold count.
-func (r *room) measure(v *View, p precision) (err error) {
+func (r *fill) measure(v *View, p precision) (err error) {
 	if r.stored, err = v.measure(r.account, r.most, p); partition.IsCold(err) {
 		r.stored, err = v.measure(r.account, r.most, atMost)
 	}
@@ -48,7 +48,7 @@ func (r *room) measure(v *View, p precision) (err error) {
 
 // fits reports whether one more message stays within the limit. The messages for which consumers
 // have credit will not wait, and are taken to be of average size.
-func (r *room) fits(size int) bool {
+func (r *fill) fits(size int) bool {
 	l := r.stored.plus(r.added).plus(length{1, int64(size)})
 	if gone := min(r.credit, l.messages-1); gone > 0 {
 		l = l.minus(length{gone, (l.bytes - int64(size)) / (l.messages - 1) * gone})
@@ -56,13 +56,13 @@ func (r *room) fits(size int) bool {
 	return !l.exceeds(r.most)
 }
 
-func (r *room) add(size int) { r.added = r.added.plus(length{1, int64(size)}) }
+func (r *fill) add(size int) { r.added = r.added.plus(length{1, int64(size)}) }
 
 // admission implements publish.Admission.
 type admission struct {
 	v       *View
 	queues  []*topic.Topic
-	rooms   map[topic.ID]*room // of the queues whose admitting lock it holds
+	fills   map[topic.ID]*fill // of the queues whose admitting lock it holds
 	refused deaths
 	// missed and unrouted are the messages of a publish.Keeper, see undelivered.go.
 	missed   deaths
@@ -72,10 +72,10 @@ type admission struct {
 
 // Admit implements publish.Gate.
 func (v *View) Admit(ctx context.Context, queues []*topic.Topic) (publish.Admission, error) {
-	a := &admission{v: v, queues: queues, rooms: map[topic.ID]*room{}}
+	a := &admission{v: v, queues: queues, fills: map[topic.ID]*fill{}}
 	refusing := slices.DeleteFunc(slices.Clone(queues), func(t *topic.Topic) bool { return t.Overflow != topic.RejectPublish })
 	if len(refusing) > 0 && v.shared { // messages that other nodes have confirmed or delivered count
-		if err := v.comeUp(ctx); err != nil {
+		if err := v.catchUp(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -83,9 +83,9 @@ func (v *View) Admit(ctx context.Context, queues []*topic.Topic) (publish.Admiss
 	slices.SortFunc(refusing, func(a, b *topic.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	for _, t := range refusing {
 		account := v.accountOf(t)
-		err := account.admitting.take(ctx, v)
+		err := account.admitting.lock(ctx, v)
 		if err == nil {
-			a.rooms[t.ID], err = v.roomIn(ctx, account, atMost)
+			a.fills[t.ID], err = v.fillOf(ctx, account, atMost)
 		}
 		if err != nil {
 			a.End(ctx)
@@ -96,7 +96,7 @@ func (v *View) Admit(ctx context.Context, queues []*topic.Topic) (publish.Admiss
 }
 
 func (a *admission) Takes(ctx context.Context, t *topic.Topic, size int) (bool, error) {
-	r := a.rooms[t.ID]
+	r := a.fills[t.ID]
 	if !r.surveyed && !r.fits(size) {
 		if err := a.survey(ctx, r); err != nil && a.v.exists(t) {
 			return false, err
@@ -111,13 +111,13 @@ func (a *admission) Takes(ctx context.Context, t *topic.Topic, size int) (bool, 
 
 // survey looks closely before the first refusal: it removes expired messages, measures exactly and
 // asks the consumers for their credit.
-func (a *admission) survey(ctx context.Context, r *room) error {
+func (a *admission) survey(ctx context.Context, r *fill) error {
 	r.surveyed = true
 	q, err := a.v.lockQueue(ctx, r.t)
 	if err != nil {
 		return err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	q.expireBeforeCount(ctx)
 	r.credit = q.credit()
 	return r.measure(a.v, exactly)
@@ -173,8 +173,8 @@ func (a *admission) storeRefused(ctx context.Context) {
 }
 
 func (a *admission) End(ctx context.Context) {
-	for _, r := range a.rooms {
-		r.admitting.pass()
+	for _, r := range a.fills {
+		r.admitting.unlock()
 	}
 	a.storeRefused(ctx)
 	a.v.trimSoon(a.queues...)

@@ -20,7 +20,7 @@ func (q *Queue) mergeReturned(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	before, after := 0, 0
 	for part := range q.parts {
 		for records := range slices.Chunk(q.liveReturned(part), handedOverMax) {

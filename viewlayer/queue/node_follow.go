@@ -83,8 +83,8 @@ const (
 	unsure
 )
 
-// comeUp returns when the view knows all that was answered to anybody, on any node, before the call.
-func (v *View) comeUp(ctx context.Context) error {
+// catchUp returns when the view knows all that was answered to anybody, on any node, before the call.
+func (v *View) catchUp(ctx context.Context) error {
 	if err := v.store.CatchUp(ctx); err != nil {
 		return err
 	}

@@ -131,7 +131,7 @@ func (w *workers) awaitMembers(n int) {
 		seed.Await(w.t, fmt.Sprint(n, " nodes in the rotation"), func() bool {
 			q, err := s.find("q").lock(w.t.Context())
 			s.check(err)
-			defer q.taking.pass()
+			defer q.taking.unlock()
 			return len(q.ring(0).members) == n
 		})
 	}

@@ -22,8 +22,8 @@ func (v *View) later(f func(context.Context) (done bool, err error)) {
 	v.mu.Unlock()
 }
 
-// catchUp does what could not be done before.
-func (v *View) catchUp(ctx context.Context) error {
+// repeatFailed repeats the requeues and removals that have failed.
+func (v *View) repeatFailed(ctx context.Context) error {
 	v.mu.Lock()
 	stranded, chores := v.stranded, v.chores
 	v.stranded, v.chores = map[*Holder]Why{}, nil
@@ -54,7 +54,7 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 	queues := slices.Collect(maps.Values(v.queues))
 	v.mu.Unlock()
 	if v.store.Available() == nil {
-		err = v.catchUp(ctx)
+		err = v.repeatFailed(ctx)
 		for _, h := range holders {
 			err = errors.Join(err, h.expire(ctx))
 		}
@@ -110,10 +110,10 @@ func (h *Holder) expire(ctx context.Context) error {
 
 // overdue returns the claims that are older than their consumer timeout.
 func (h *Holder) overdue(now int64) (late []*claim) {
-	if !h.acting.try() {
+	if !h.acting.tryLock() {
 		return nil // the next sweep is soon enough
 	}
-	defer h.acting.pass()
+	defer h.acting.unlock()
 	for _, c := range h.all() {
 		if t := c.timeout(); t > 0 && now-c.at >= t.Milliseconds() && c.hasOpen() {
 			late = append(late, c)
@@ -124,10 +124,10 @@ func (h *Holder) overdue(now int64) (late []*claim) {
 
 // takeBack requeues those of the claims that still hold something, and returns them and how many messages they had.
 func (h *Holder) takeBack(ctx context.Context, cs []*claim) (late []*claim, n int64, err error) {
-	if err := h.acting.take(ctx, h.v); err != nil {
+	if err := h.acting.lock(ctx, h.v); err != nil {
 		return nil, 0, err
 	}
-	defer h.acting.pass()
+	defer h.acting.unlock()
 	late = touchAll(cs)
 	for _, c := range late {
 		n += int64(len(c.touched))
@@ -137,10 +137,10 @@ func (h *Holder) takeBack(ctx context.Context, cs []*claim) (late []*claim, n in
 
 // rest lets go of a queue that is not in use, or of its memory.
 func (v *View) rest(q *Queue) {
-	if !q.taking.try() {
+	if !q.taking.tryLock() {
 		return
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	q.restReadAhead()
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -38,7 +38,7 @@ func (p *peeking) goOn(ctx context.Context, q *Queue) error {
 	if err != nil {
 		return err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	if p.from.Partition != AllPartitions {
 		p.parts, err = []int{p.from.Partition}, q.checkPartition(p.from.Partition)
 	} else if p.parts == nil {

@@ -123,7 +123,7 @@ func (q *Queue) countReady(reach partition.Reach) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	if reach != partition.AtHand || !q.hasRemoteHead() {
 		q.expireBeforeCount(context.Background())
 	}
@@ -210,17 +210,17 @@ func (q *Queue) Consumers() int64 { return q.v.countConsumers(q.t.ID) }
 // lock locks the taking lock of the Queue that is in this one's place, and returns that.
 func (q *Queue) lock(ctx context.Context) (*Queue, error) {
 	for {
-		if err := q.taking.take(ctx, q.v); err != nil {
+		if err := q.taking.lock(ctx, q.v); err != nil {
 			return nil, err
 		}
 		if !q.retired {
 			break
 		}
-		q.taking.pass()
+		q.taking.unlock()
 		q = q.successor()
 	}
 	if err := q.grow(); err != nil {
-		q.taking.pass()
+		q.taking.unlock()
 		return nil, err
 	}
 	return q, nil

@@ -17,10 +17,10 @@ const settleMax = 1024
 // It returns when the settlement has its place in the order; whoever needs it on the disk commits an empty durable transaction after it. On an error nothing was settled of
 // what the error is about, and Settle may be called again with the same leases.
 func (h *Holder) Settle(ctx context.Context, ls []Lease) error {
-	if err := h.acting.take(ctx, h.v); err != nil {
+	if err := h.acting.lock(ctx, h.v); err != nil {
 		return err
 	}
-	defer h.acting.pass()
+	defer h.acting.unlock()
 	return h.end(ctx, touch(ls), &settlement{})
 }
 
@@ -33,10 +33,10 @@ func (h *Holder) Discard(ctx context.Context, ls []Lease) error {
 // DiscardWith is Discard with annotations for the dead letters (see message.Death). The holder may
 // keep the table.
 func (h *Holder) DiscardWith(ctx context.Context, ls []Lease, annotations message.Table) error {
-	if err := h.acting.take(ctx, h.v); err != nil {
+	if err := h.acting.lock(ctx, h.v); err != nil {
 		return err
 	}
-	defer h.acting.pass()
+	defer h.acting.unlock()
 	return h.end(ctx, touch(ls), &settlement{discard: true, annotations: annotations})
 }
 

@@ -73,20 +73,20 @@ func (v *View) heldRecords(ctx context.Context) (map[int64]bool, error) {
 	queues, holders := slices.Collect(maps.Values(v.queues)), slices.Collect(maps.Keys(v.holders))
 	v.mu.Unlock()
 	for _, q := range queues {
-		if err := q.taking.take(ctx, v); err != nil {
+		if err := q.taking.lock(ctx, v); err != nil {
 			return nil, err
 		}
-		q.taking.pass()
+		q.taking.unlock()
 	}
 	held := map[int64]bool{}
 	for _, h := range holders {
-		if err := h.acting.take(ctx, v); err != nil {
+		if err := h.acting.lock(ctx, v); err != nil {
 			return nil, err
 		}
 		for _, c := range h.all() {
 			held[c.rec] = true
 		}
-		h.acting.pass()
+		h.acting.unlock()
 	}
 	return held, nil
 }

@@ -26,7 +26,7 @@ func (q *Queue) tryReplay(ctx context.Context, at Position) error {
 	if err != nil {
 		return err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	for {
 		if err := q.replayOnce(ctx, at); !errors.Is(err, logstore.ErrConflict) {
 			return q.goneOr(err)

@@ -59,10 +59,10 @@ func (h *Holder) RequeueWith(ctx context.Context, ls []Lease, why Why, annotatio
 }
 
 func (h *Holder) requeue(ctx context.Context, ls []Lease, how *settlement) error {
-	if err := h.acting.take(ctx, h.v); err != nil {
+	if err := h.acting.lock(ctx, h.v); err != nil {
 		return err
 	}
-	defer h.acting.pass()
+	defer h.acting.unlock()
 	return h.end(ctx, touch(ls), how)
 }
 
@@ -85,10 +85,10 @@ func (h *Holder) requeueAll(ctx context.Context, why Why) error {
 	if err := h.requeuePreclaimed(ctx); err != nil {
 		return err
 	}
-	if err := h.acting.take(ctx, h.v); err != nil {
+	if err := h.acting.lock(ctx, h.v); err != nil {
 		return err
 	}
-	defer h.acting.pass()
+	defer h.acting.unlock()
 	return h.end(ctx, touchAll(h.all()), &settlement{requeue: true, why: why})
 }
 

@@ -179,7 +179,7 @@ func TestRetriersOnAllNodesRequeueNothingTwice(t *testing.T) {
 		all.Go(func() { node.retryAfter(node.v.NewRetrier(), 1001) })
 	}
 	all.Wait()
-	s.check(s.v.comeUp(t.Context()))
+	s.check(s.v.catchUp(t.Context()))
 	s.expectWaiting(n, 0)
 	seen, h := map[string]bool{}, s.holder("h")
 	for gs := s.takeSome("q", h, n); len(gs) > 0; gs = s.takeSome("q", h, n) {

@@ -46,10 +46,10 @@ var errPlanAgain = errors.New("the transaction must be planned again")
 
 // settleWith makes one attempt to end leases in the transaction that stores a client's messages.
 func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement, txn logstore.Txn) error {
-	if err := h.acting.take(ctx, h.v); err != nil {
+	if err := h.acting.lock(ctx, h.v); err != nil {
 		return err
 	}
-	defer h.acting.pass()
+	defer h.acting.unlock()
 	defer h.deaths.reset()
 	for _, l := range leases {
 		if c := l.c; (c.gone || c.held[l.i].done) && !c.isOfDeletedQueue() {

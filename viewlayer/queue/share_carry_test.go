@@ -30,9 +30,9 @@ func TestEveryNodeServesWhatAnAdoptionCarriesOver(t *testing.T) {
 	worker.check(member.Settle(t.Context(), leases[:1]))
 	declarer.declare("q")
 	c.passed(other)
-	other.check(other.v.comeUp(t.Context()))
+	other.check(other.v.catchUp(t.Context()))
 	declarer.body("q", declarer.holder("h"), "skipped")
-	other.check(other.v.comeUp(t.Context()))
+	other.check(other.v.catchUp(t.Context()))
 	other.body("q", other.holder("h"), "held")
 	other.body("q", other.holder("h"), "waiting")
 	if g, ok := other.tryGet("q", other.holder("h")); ok {

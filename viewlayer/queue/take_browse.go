@@ -39,7 +39,7 @@ func (b *browser) step(st *streamer) (waits, atEnd bool, err error) {
 	if err != nil {
 		return false, false, err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	seen, now := 0, q.v.now().UnixMilli()
 	for _, part := range q.serviceOrder() {
 		err := q.eachReady(part, logstore.Range{From: b.next[part], To: maxOffset}, func(it *item, _ *returnedRecord) error {

@@ -35,7 +35,7 @@ func (h *Holder) downloadRejected(ctx context.Context, rejected []Lease) error {
 	if len(rejected) == 0 || h.v.store.Bucket() == nil {
 		return nil
 	}
-	if err := h.acting.take(ctx, h.v); err != nil {
+	if err := h.acting.lock(ctx, h.v); err != nil {
 		return err
 	}
 	remote := map[logstore.Shard][]int64{}
@@ -45,7 +45,7 @@ func (h *Holder) downloadRejected(ctx context.Context, rejected []Lease) error {
 			remote[c.shard] = append(remote[c.shard], c.held[l.i].offset)
 		}
 	}
-	h.acting.pass()
+	h.acting.unlock()
 	f := finder{patient: true}
 	for sh, offsets := range remote {
 		for _, offset := range offsets {

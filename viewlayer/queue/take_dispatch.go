@@ -156,10 +156,10 @@ func (c *Consumer) stop(ctx context.Context) (first bool, err error) {
 // awaitTake waits for a take that is under way, and requeues what was preclaimed for the consumer.
 func (c *Consumer) awaitTake(ctx context.Context) error {
 	c.preclaimer.revoke()
-	if err := c.q.taking.take(ctx, c.q.v); err != nil {
+	if err := c.q.taking.lock(ctx, c.q.v); err != nil {
 		return err
 	}
-	defer c.q.taking.pass()
+	defer c.q.taking.unlock()
 	c.preclaimer.revoke()
 	return c.preclaimer.requeueRevoked(ctx)
 }
@@ -234,10 +234,10 @@ func (q *Queue) stop() {
 
 // dispatch hands out what there is to those who have credit, once, and returns how many messages that was.
 func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
-	if err := q.taking.take(context.Background(), q.v); err != nil {
+	if err := q.taking.lock(context.Background(), q.v); err != nil {
 		return 0, err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	if err := q.requeueRevoked(context.Background()); err != nil {
 		return 0, err
 	}

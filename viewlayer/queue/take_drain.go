@@ -49,7 +49,7 @@ func (c *Consumer) takeAlone(ctx context.Context, r *budget.Reservation) (n int,
 	if err != nil {
 		return 0, false, err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	if some, err := q.hasSome(); err != nil || !some {
 		return 0, false, err
 	}

@@ -88,7 +88,7 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 	if q, err = q.lockWaiting(ctx); err != nil {
 		return 0, err
 	}
-	defer q.taking.pass()
+	defer q.taking.unlock()
 	n, err := q.takeFor(ctx, h, noAck, g)
 	if err == nil && n == 0 && !q.v.shared {
 		// A dead letter is counted as soon as it is ordered, and is readable a disk sync later.
@@ -100,7 +100,7 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 	}
 	if err == nil && n == 0 && q.v.shared {
 		// To who asks, what another node has confirmed is there.
-		if err = q.v.comeUp(ctx); err == nil {
+		if err = q.v.catchUp(ctx); err == nil {
 			n, err = q.takeFor(ctx, h, noAck, g)
 		}
 	}

@@ -77,9 +77,9 @@ func (q *Queue) dropReadAhead() {
 
 // dropWhenFree drops the read-ahead of a deleted queue, unless a take is under way. It is a chore.
 func (q *Queue) dropWhenFree(context.Context) (done bool, _ error) {
-	if done = q.taking.try(); done {
+	if done = q.taking.tryLock(); done {
 		q.dropReadAhead()
-		q.taking.pass()
+		q.taking.unlock()
 	}
 	return done, nil
 }

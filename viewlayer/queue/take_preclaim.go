@@ -294,7 +294,7 @@ func (q *Queue) lockWaiting(ctx context.Context) (*Queue, error) {
 		c.preclaimer.revoke()
 	}
 	if err := q.requeueRevoked(ctx); err != nil {
-		q.taking.pass()
+		q.taking.unlock()
 		return nil, err
 	}
 	return q, nil

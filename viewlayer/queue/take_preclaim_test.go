@@ -73,8 +73,8 @@ func (w *worker) ack() {
 
 // waiting returns how many messages are preclaimed while no take is under way.
 func (w *worker) waiting() int {
-	w.node.check(w.c.q.taking.take(w.t.Context(), w.node.v))
-	defer w.c.q.taking.pass()
+	w.node.check(w.c.q.taking.lock(w.t.Context(), w.node.v))
+	defer w.c.q.taking.unlock()
 	p := w.c.preclaimer
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,7 +158,7 @@ func TestPreclaimedMessagesGoBackUnchanged(t *testing.T) {
 			w.speedUp()
 			end(w)
 			seed.Await(t, "only the delivered message is claimed", func() bool { return w.c.q.out.Load() == 1 })
-			w.first.check(w.first.v.comeUp(ctx))
+			w.first.check(w.first.v.catchUp(ctx))
 			expectDelivery(t, w.first.get("q", w.first.holder("other")), w.held.offset+1, 0)
 		})
 	}

@@ -31,7 +31,7 @@ func (q *Queue) recall(ctx context.Context) error {
 	if !v.shared || !v.store.AllHaveRevision(revision.Recalls) { // an older node would not answer
 		return nil
 	}
-	if err := v.comeUp(ctx); err != nil {
+	if err := v.catchUp(ctx); err != nil {
 		return err
 	}
 	keys := q.recallKeys()
@@ -98,7 +98,7 @@ func (v *View) answerRecall(ctx context.Context, e logstore.Event) error {
 		if err != nil {
 			return err
 		}
-		q.taking.pass()
+		q.taking.unlock()
 	}
 	_, err := v.store.Commit(ctx, logstore.Txn{
 		If: []logstore.Condition{logstore.KeyIs(e.Key, e.Value)}, Do: []logstore.Op{logstore.Remove(e.Key)}, Wait: logstore.Relaxed,

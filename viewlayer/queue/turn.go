@@ -8,21 +8,21 @@ import (
 )
 
 // turn is a lock that is held during a commit. While a cluster has no majority nobody waits for it:
-// take returns the store's *logstore.UnavailableError.
-type turn struct{ lock waitlock.Lock }
+// lock returns the store's *logstore.UnavailableError.
+type turn struct{ mu waitlock.Lock }
 
 func newTurn() turn { return turn{waitlock.New()} }
 
 // turnCheck is how often a waiter checks that there is a majority.
 const turnCheck = 100 * time.Millisecond
 
-func (t turn) take(ctx context.Context, v *View) error {
+func (t turn) lock(ctx context.Context, v *View) error {
 	if !v.shared {
-		t.lock.Lock()
+		t.mu.Lock()
 		return nil
 	}
-	for !t.try() {
-		if err := v.store.Available(); err != nil || t.lock.LockUntil(ctx, v.after(turnCheck)) {
+	for !t.tryLock() {
+		if err := v.store.Available(); err != nil || t.mu.LockUntil(ctx, v.after(turnCheck)) {
 			return err
 		}
 		if err := ctx.Err(); err != nil {
@@ -32,5 +32,5 @@ func (t turn) take(ctx context.Context, v *View) error {
 	return nil
 }
 
-func (t turn) try() bool { return t.lock.TryLock() }
-func (t turn) pass()     { t.lock.Unlock() }
+func (t turn) tryLock() bool { return t.mu.TryLock() }
+func (t turn) unlock()       { t.mu.Unlock() }

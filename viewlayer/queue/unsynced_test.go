@@ -105,7 +105,7 @@ func TestAHighPriorityGivesNoWayToTheBytesOfALowOneThatATrimHasPassed(t *testing
 				s.check(q.takeDead(t.Context(), part, demand{asOf: s.clock.Load(), trimBelow: 2}))
 			}
 		}
-		q.taking.pass()
+		q.taking.unlock()
 		s.expectAll("q", want...)
 	}
 }
@@ -124,7 +124,7 @@ func TestAHighPriorityGivesNoWayToALowOneThatIsNotSynced(t *testing.T) {
 			q, err := s.v.lockQueue(t.Context(), to)
 			if err == nil {
 				err = q.trim(t.Context())
-				q.taking.pass()
+				q.taking.unlock()
 			}
 			if err != nil {
 				t.Error(err)
