@@ -108,7 +108,7 @@ func (n *Node) publishBeat(b *beat) {
 	n.p.b.nc.Publish(n.o.subject("beat"), data) // if it is not sent, the node is not heard, which is the truth
 }
 
-// need is the first sequence of the stream that this node may ask for again: what it has not on its disk, or gives to another one, or needs for what is not whole.
+// need returns the lowest sequence of the stream that this node may read again. It needs the entries that are not durable here, those behind a copy that it serves, and incomplete proposals.
 func (n *Node) need() uint64 {
 	end := n.store.DurableSeq()
 	if held := n.p.copies.held(); held != 0 {

@@ -223,7 +223,7 @@ func (r *order) recollect(ctx context.Context, sequence uint64, c *chunk) error 
 // chunk judges a chunk and hands what counts to the log.
 func (r *order) chunk(ctx context.Context, sequence uint64, c *chunk, deliver func(uint64, []byte) error) error {
 	mine := c.writer == r.o.Node && c.incarnation == r.incarnation
-	// What the chunk changes of the roster comes first, save that a proposal in pieces comes before it is said that there are none any more.
+	// The chunk's changes of the roster are applied first. Only the change that ends a proposal's pieces follows that proposal.
 	own := 0
 	if c.kind == kindLast {
 		own = 1

@@ -34,7 +34,7 @@ type contact struct {
 	beat     beat
 	heard    time.Time // its process
 	direct   time.Time // its process, without a relay
-	lived    time.Time // it as a member, or as one that is about to be
+	lived    time.Time // the node as a member, or as one that is joining
 	advanced time.Time // it had applied more than before, or all that this node had
 
 	ended    time.Time // when its process closed its connections, and listened no more (ended.go)

@@ -135,7 +135,7 @@ func orElse[T int64 | time.Duration](v, zero T) T {
 	return v
 }
 
-// never is a time that nobody lives to see, for code that takes a time and knows no never.
+// never stands for no timeout in options that have no value for that.
 const never = 100 * 365 * 24 * time.Hour
 
 func topicDefaults(c *config.Config) topic.Defaults {

@@ -128,7 +128,7 @@ func (r *recovery) endMissing() string {
 		r.CheckpointSeq, r.lastSeq)
 }
 
-// drop is what becomes of damage: a repair takes note of it and goes on, all others end with it as their error.
+// drop records damage during a repair, and else returns it as a *CorruptError.
 func (r *recovery) drop(d Damage) error {
 	if !r.repair {
 		return &CorruptError{File: d.File, Pos: d.From, What: d.What}

@@ -55,8 +55,7 @@ func (s *Store) WaitsForRoom() bool {
 	return s.stuck.Load() != nil || pending > 0 && s.diskFull.Load()
 }
 
-// CatchUp returns when everything that had its place in the order before the call can be read here. Only with an outside order does that take something: a way through it. Else what other
-// stores have answered a moment ago may not have come yet. The error is as that of Commit.
+// CatchUp returns when everything that was ordered before the call can be read here, whichever store has answered it. With a Sequencer that takes a round trip through the replicated log. The errors are those of Commit.
 func (s *Store) CatchUp(ctx context.Context) error {
 	if s.follower == nil {
 		return nil

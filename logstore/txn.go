@@ -314,7 +314,7 @@ func (o *Op) validate(i int) (int, error) {
 	return size, nil
 }
 
-// validateDrops sees that a dropped shard has no other operation beside the drop: what it would mean is nobody's guess.
+// validateDrops refuses other operations on a shard that the transaction drops, because they would have no meaning.
 func (t *Txn) validateDrops() error {
 	dropped := map[Shard]int{}
 	for i := range t.Do {

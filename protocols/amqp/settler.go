@@ -261,6 +261,6 @@ func (s *settler) finish() {
 	s.work.Signal()
 	select {
 	case <-s.done:
-	case <-s.c.Waits.Done(): // what it is at it ends alone
+	case <-s.c.Waits.Done(): // the settler finishes its current work alone
 	}
 }

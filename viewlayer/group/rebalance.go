@@ -213,7 +213,7 @@ func (g *classic) replace(now time.Time, m *member, id string, r *JoinRequest, a
 	case r.KnowsSkip:
 		res.SkipAssignment = g.leader == id
 	default:
-		// KIP-814: an older client that is told it leads would assign anew, and nobody would hear of it. So it is told of the leader it does not know itself to be.
+		// KIP-814: an older client that is told it leads would assign partitions again, and no member would learn of that. So the answer has the leader's previous id, which the client does not recognize.
 		res.Leader, res.Members = leader, nil
 	}
 	g.later(func() { answer(res, nil) })

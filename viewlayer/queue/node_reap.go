@@ -187,7 +187,7 @@ func (r *reaping) unused(ctx context.Context) error {
 	return nil
 }
 
-// index reads the index topic and brings back what the claims of dead epochs hold. It does so for nothing only when it must, since this may be called often.
+// index requeues the messages that dead epochs have claimed. It is called often, so it reads the whole index topic only if such claims may exist.
 func (r *reaping) index(ctx context.Context) error {
 	v := r.v
 	// What a dead epoch did last may not be readable yet.

@@ -9,8 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A claim is not waited for before its messages go out, so the last claims may be lost with a crash, and what looks as if it had never been out may have been. What waits in a
-// queue at the start after a crash is in doubt, and delivered as redelivered. How far that goes stands under a key of the queue until its cursor has passed it.
+// Messages are sent before their claim is durable. After a crash, a waiting message may therefore have been delivered: it is in doubt, and marked as redelivered. A key of the queue has the offset at which the doubt ends, until the cursor has passed it.
 //
 // A queue's first take is durable: without a cursor nothing was ever out.
 //
@@ -109,7 +108,7 @@ func (v *View) readDoubt(id topic.ID, partition int) (int64, error) {
 	return int64(n), nil
 }
 
-// passing adds to a transaction that moves the partition's cursor that nothing is in doubt any more, when that is so.
+// passing appends the removal of the doubt's key if the cursor moves past all offsets in doubt.
 func (p *partitionState) passing(ops []logstore.Op, q *Queue, part int, to int64) []logstore.Op {
 	if p.doubt > 0 && p.cursor.at < p.doubt && to >= p.doubt {
 		return append(ops, logstore.Remove(doubtKey(q.t.ID, part)))
