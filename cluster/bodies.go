@@ -200,7 +200,8 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, err
 	for try, since := 0, time.Now(); ; try, wait = try+1, askAfter<<min(try, askDoublings)+b.patience() {
 		select {
 		case a := <-w.arrived:
-			if b.behind = a.fetched; a.fetched {
+			b.behind = a.fetched
+			if a.fetched {
 				b.fetched.Add(1)
 			} else if body, ok := b.getWritten(ctx, w.id); ok {
 				return body, nil

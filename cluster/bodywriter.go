@@ -62,7 +62,8 @@ func (s *bodyStore) write(e *storedBody) {
 	s.mu.Unlock()
 	s.writing.Unlock()
 	close(e.written)
-	if s.noteOutcome(err); err == nil {
+	s.noteOutcome(err)
+	if err == nil {
 		s.unsynced <- e
 	}
 }
@@ -184,7 +185,8 @@ func (s *bodyStore) settle(e *storedBody, err error) {
 		}
 	}
 	s.mu.Unlock()
-	if s.noteOutcome(err); kept && e.synced != nil {
+	s.noteOutcome(err)
+	if kept && e.synced != nil {
 		e.synced()
 	}
 }

@@ -49,7 +49,8 @@ func inRounds(round func() (time.Duration, error)) error {
 	setbacks := 0
 	for i := range roundsMax {
 		took, err := round()
-		if setbacks++; i == 0 || took < before {
+		setbacks++
+		if i == 0 || took < before {
 			setbacks = 0
 		}
 		if err != nil || took < shortRound || setbacks == 2 {

@@ -43,7 +43,8 @@ func (p *piecePace) wait(failed int) time.Duration {
 func (p *piecePace) note(bytes int, took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.latest = took; p.quickest == 0 || took < p.quickest {
+	p.latest = took
+	if p.quickest == 0 || took < p.quickest {
 		p.quickest = took
 	}
 	switch size, delay := leastPiece<<p.doublings, took-p.quickest; {

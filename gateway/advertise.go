@@ -127,7 +127,8 @@ func advertise(configured string, local net.Addr, origin container.Origin) (host
 	if configured != "" {
 		return split(configured)
 	}
-	if host, port = split(local.String()); origin == container.Host {
+	host, port = split(local.String())
+	if origin == container.Host {
 		host = "127.0.0.1"
 	}
 	return host, port

@@ -48,7 +48,8 @@ func (e printableEncoder) Clone() zapcore.Encoder {
 }
 
 func (e printableEncoder) EncodeEntry(entry zapcore.Entry, fields []zapcore.Field) (*buffer.Buffer, error) {
-	if entry.Message = printable.Shorten(entry.Message, messageMax); e.console {
+	entry.Message = printable.Shorten(entry.Message, messageMax)
+	if e.console {
 		entry.Message = printable.Line(entry.Message)
 	}
 	line, err := e.Encoder.EncodeEntry(entry, fields)

@@ -134,7 +134,8 @@ func checkClusterPort(c *config.Config, p *plan) error {
 			ln.Close() // it has accepted nothing
 		}
 	}
-	if try("cluster", c.Cluster.Listen, c.Source("cluster.listen")); b.err() == nil {
+	try("cluster", c.Cluster.Listen, c.Source("cluster.listen"))
+	if b.err() == nil {
 		return nil
 	}
 	for _, l := range p.listeners {

@@ -47,7 +47,8 @@ func (g *Gateway) measureState() round {
 			rested = time.Now().Add(collectionRest * time.Since(began))
 		}
 		var live int64
-		if metrics.Read(samples); samples[0].Value.Uint64() != cycles {
+		metrics.Read(samples)
+		if samples[0].Value.Uint64() != cycles {
 			cycles, live = samples[0].Value.Uint64(), int64(samples[1].Value.Uint64()+samples[2].Value.Uint64())
 		}
 		memory.Measure(live, limit)

@@ -109,7 +109,8 @@ func (r *cleaningReserve) grow(from, to int64) {
 		if err == nil {
 			return
 		}
-		if r.shrink(from); !vfs.IsNoSpace(err) { // a failed allocation may have taken all free space
+		r.shrink(from)
+		if !vfs.IsNoSpace(err) { // a failed allocation may have taken all free space
 			return
 		}
 	}

@@ -120,7 +120,8 @@ func (d *damagedFiles) settle(f *damagedFile, healed bool) (first bool) {
 	if first = !f.failed; first {
 		close(f.tried)
 	}
-	if f.failed = !healed; healed {
+	f.failed = !healed
+	if healed {
 		delete(d.files, f.cause.File)
 		d.count.Add(-1)
 	}

@@ -93,7 +93,8 @@ func (c *cleaner) dropBooked(freed *freedLog) {
 				kept = append(kept, r)
 			}
 		}
-		if freed.ranges[sh] = kept; len(kept) == 0 {
+		freed.ranges[sh] = kept
+		if len(kept) == 0 {
 			delete(freed.ranges, sh)
 		}
 	}

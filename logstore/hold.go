@@ -47,7 +47,8 @@ func (h *holds) remove(all []Hold) {
 	for _, one := range all {
 		list := h.byShard[one.Shard]
 		i := slices.Index(list, one)
-		if h.byShard[one.Shard] = slices.Concat(list[:i], list[i+1:]); len(list) == 1 {
+		h.byShard[one.Shard] = slices.Concat(list[:i], list[i+1:])
+		if len(list) == 1 {
 			delete(h.byShard, one.Shard)
 		}
 	}

@@ -125,7 +125,8 @@ func (o *orderer) run() {
 		}
 		if !o.g.isEmpty() {
 			if o.isPaced() {
-				if fresh = false; !o.awaitPace() {
+				fresh = false
+				if !o.awaitPace() {
 					continue
 				}
 			}

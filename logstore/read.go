@@ -150,7 +150,8 @@ func (s *Store) read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) 
 		}
 		if errors.Is(err, budget.ErrShort) {
 			// The batches of a step that was cut short lie beyond c.Next.
-			if buf.batches = buf.batches[:loaded]; loaded == 0 {
+			buf.batches = buf.batches[:loaded]
+			if loaded == 0 {
 				return Chunk{Next: c.Next}, err
 			}
 		}

@@ -107,7 +107,8 @@ func (s *Store) loadRemote(st *step, buf *Buffer, got *int, max int) error {
 		it := &buf.items[k]
 		n := copy(room, block.batches[it.Pos].Bytes()) // the caller may change what it gets
 		b, _, err := record.ParseTrusted(room[:n:n])
-		if room = room[n:]; err == nil {
+		room = room[n:]
+		if err == nil {
 			err = buf.addLive(b, it)
 		}
 		if errors.Is(err, budget.ErrShort) {

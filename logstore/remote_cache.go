@@ -278,7 +278,8 @@ func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
 func (c *remoteCache) evict(goal int64, may func(*piece) bool) {
 	for e := c.order.Front(); e != nil && c.stats.CacheBytes > goal; {
 		p := e.Value.(*piece)
-		if e = e.Next(); may(p) {
+		e = e.Next()
+		if may(p) {
 			c.remove(p)
 		}
 	}

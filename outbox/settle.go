@@ -24,7 +24,8 @@ func (r *relay[Tx]) settle(ctx context.Context, batch []*item) error {
 		case it.toGiveUp:
 			toGiveUp = append(toGiveUp, it)
 		case it.refusal != nil:
-			if refused = append(refused, it); it.attempts >= r.opts.MaxAttempts {
+			refused = append(refused, it)
+			if it.attempts >= r.opts.MaxAttempts {
 				toGiveUp = append(toGiveUp, it)
 			}
 			delete(passOn, it.Key)

@@ -48,7 +48,8 @@ func fleetSubscribe(t *trial) {
 	t.createFleet()
 	for i := range 201 {
 		c, _ := t.mqtt()
-		if t.subscribe(c, fmt.Sprint("+/cmd/", i)); i == 0 {
+		t.subscribe(c, fmt.Sprint("+/cmd/", i))
+		if i == 0 {
 			t.begin()
 		}
 	}

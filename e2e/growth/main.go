@@ -46,7 +46,8 @@ func printTable(w io.Writer, only *regexp.Regexp, limit int64) error {
 			continue
 		}
 		cells, err := c.compare(limit)
-		if ran++; err != nil {
+		ran++
+		if err != nil {
 			cells, failed = "FAILED: "+err.Error(), failed+1
 		}
 		fmt.Fprintf(w, "| `%s` | %s | %d | %s |\n", c.name, c.work, c.n, cells)

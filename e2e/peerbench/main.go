@@ -267,7 +267,8 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 func shown(args []string) string {
 	quoted := make([]string, len(args))
 	for i, a := range args {
-		if quoted[i] = a; strings.ContainsAny(a, " ") {
+		quoted[i] = a
+		if strings.ContainsAny(a, " ") {
 			quoted[i] = "'" + a + "'"
 		}
 	}

@@ -60,7 +60,8 @@ func compareTransactions(ctx context.Context, serve, more []string) (err error) 
 				if err != nil {
 					return fmt.Errorf("%s, %+v: %w", b.name, l, err)
 				}
-				if fmt.Fprintf(os.Stderr, "%+v, %s: %.0f/s\n", l, b.name, rate); round >= 0 {
+				fmt.Fprintf(os.Stderr, "%+v, %s: %.0f/s\n", l, b.name, rate)
+				if round >= 0 {
 					rates[i] = append(rates[i], rate)
 				}
 			}

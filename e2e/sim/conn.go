@@ -130,7 +130,8 @@ func (c *conn) send(data []byte) {
 	leaves := departure(c.process.host, to.process.host, len(data))
 	c.sendAt = leaves.Add(-thinQueue)
 	to.in = append(to.in, packet{leaves.Add(latency()), data})
-	if to.unread += len(data); len(to.in) == 1 {
+	to.unread += len(data)
+	if len(to.in) == 1 {
 		to.readable.wake()
 	}
 }
@@ -187,7 +188,8 @@ func (c *conn) SetWriteDeadline(t time.Time) error { return setDeadline(&c.write
 func setDeadline(deadline *time.Time, t time.Time, waiters *signal) error {
 	mu.Lock()
 	defer mu.Unlock()
-	if *deadline = t; !t.IsZero() {
+	*deadline = t
+	if !t.IsZero() {
 		*deadline = time.Now().Add(max(time.Until(t), 0))
 	}
 	waiters.wake()

@@ -88,7 +88,8 @@ func putJSON(ctx context.Context, url string, value any) error {
 		return err
 	}
 	defer res.Body.Close() // it was read
-	if body, err = io.ReadAll(res.Body); res.StatusCode >= http.StatusMultipleChoices {
+	body, err = io.ReadAll(res.Body)
+	if res.StatusCode >= http.StatusMultipleChoices {
 		return fmt.Errorf("%s: %s", res.Status, body)
 	}
 	return err

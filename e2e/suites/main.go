@@ -36,7 +36,8 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	r := &runner{peers: *peers, verbose: *verbose, only: *only}
 	err := r.runAll(ctx, flag.Args())
-	if stop(); err == nil && isInside() {
+	stop()
+	if err == nil && isInside() {
 		if err = r.reportToParent(); err == nil {
 			return
 		}

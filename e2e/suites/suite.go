@@ -166,7 +166,8 @@ func (s suite) run(ctx context.Context, address, only string, excluded []string)
 	if err != nil && !errors.As(err, &exit) || readErr != nil || len(r.tests) == 0 {
 		return nil, errors.Join(err, readErr, end(), errors.New(aside.String()), errors.New(r.broken))
 	}
-	if r.close(); s.ginkgo != "" && r.broken == "" {
+	r.close()
+	if s.ginkgo != "" && r.broken == "" {
 		return r, errors.Join(r.readSpecs(report, s.ginkgo), end())
 	}
 	return r, end()

@@ -36,7 +36,8 @@ func (t *transcript) finishRepeatedNonce(final string) (answer string, ok bool) 
 	}
 	subtle.XORBytes(key, key, sign(t.verifier.StoredKey)) // the proof becomes the client's key
 	stored := t.mechanism.Hash()()
-	if stored.Write(key); !hmac.Equal(stored.Sum(nil), t.verifier.StoredKey) {
+	stored.Write(key)
+	if !hmac.Equal(stored.Sum(nil), t.verifier.StoredKey) {
 		return "", false
 	}
 	return "v=" + base64.StdEncoding.EncodeToString(sign(t.verifier.ServerKey)), true

@@ -132,7 +132,8 @@ func (c *consumer10) take(t *wire.Transfer, payload []byte) error {
 		link.id = t.DeliveryID.Value
 	}
 	if t.More || len(link.partial) > 0 {
-		if link.partial = append(link.partial, payload...); t.More {
+		link.partial = append(link.partial, payload...)
+		if t.More {
 			return nil
 		}
 		payload, link.partial = link.partial, link.partial[:0]

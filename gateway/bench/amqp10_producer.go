@@ -150,7 +150,8 @@ func (p *producer10) read() error {
 		}
 		switch f := f.(type) {
 		case *wire.Flow:
-			if p.windowEnd.Store(f.NextIncomingID.Value + min(f.IncomingWindow, endlessWindow)); f.LinkCredit.Set {
+			p.windowEnd.Store(f.NextIncomingID.Value + min(f.IncomingWindow, endlessWindow))
+			if f.LinkCredit.Set {
 				p.creditEnd.Store(f.DeliveryCount.Value + min(f.LinkCredit.Value, endlessWindow))
 			}
 			select {
@@ -185,7 +186,8 @@ func (p *producer10) settle(d *wire.Disposition, latency *Histogram) error {
 		if !ok {
 			continue
 		}
-		if n++; d.State.Kind == wire.Accepted {
+		n++
+		if d.State.Kind == wire.Accepted {
 			latency.Add(p.l.heard - at)
 			p.r.accounts[p.index].confirmed.add(i)
 		}

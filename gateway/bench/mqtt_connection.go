@@ -100,7 +100,8 @@ func (c *mqttConnection) Read(p []byte) (int, error) {
 }
 
 func (c *mqttConnection) flush() (err error) {
-	if c.idle(); len(c.out) > 0 {
+	c.idle()
+	if len(c.out) > 0 {
 		err = c.send(c.out)
 		c.out = c.out[:0]
 	}

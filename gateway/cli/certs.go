@@ -51,13 +51,15 @@ func runCerts(_ context.Context, env Env, args []string) int {
 	flags := env.Flags()
 	flags.IntVar(&t.days, "days", 365, "make certificates that are valid for `N` days")
 	flags.Func("host", "add the host `NAME` or IP address to the broker's certificate; may be repeated", func(host string) error {
-		if t.hosts = append(t.hosts, host); !hostName.MatchString(host) && net.ParseIP(host) == nil {
+		t.hosts = append(t.hosts, host)
+		if !hostName.MatchString(host) && net.ParseIP(host) == nil {
 			return errors.New("not a host name or IP address without a port")
 		}
 		return nil
 	})
 	flags.Func("client", "make a client certificate for `USER`; may be repeated", func(user string) error {
-		if t.clients = append(t.clients, user); !userInFileName.MatchString(user) {
+		t.clients = append(t.clients, user)
+		if !userInFileName.MatchString(user) {
 			return errors.New("not 1 to 64 characters without slashes")
 		}
 		return nil

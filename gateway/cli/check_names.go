@@ -32,7 +32,8 @@ func nameShards(s *logstore.Store) shardNames {
 		name := fmt.Sprintf("%s %q in vhost %q", kind, t.Name, t.Namespace)
 		byID[string(t.ID[:])] = name
 		for i, sh := range t.Shards {
-			if names[sh] = name; len(t.Shards) > 1 {
+			names[sh] = name
+			if len(t.Shards) > 1 {
 				names[sh] = fmt.Sprintf("%s, partition %d", name, i)
 			}
 		}

@@ -66,7 +66,8 @@ func refusedPart(pattern string) string {
 			if isBehind := inner.opening == "(?<=" || inner.opening == "(?<!"; isBehind && inner.varies {
 				return inner.opening + "...) without a fixed length"
 			}
-			if g = &groups[len(groups)-1]; !strings.HasSuffix(inner.opening, "=") && !strings.HasSuffix(inner.opening, "!") {
+			g = &groups[len(groups)-1]
+			if !strings.HasSuffix(inner.opening, "=") && !strings.HasSuffix(inner.opening, "!") {
 				added = inner.lengths[0]
 				g.varies = g.varies || inner.varies || slices.Max(inner.lengths) != slices.Min(inner.lengths)
 			}

@@ -39,7 +39,8 @@ func importMosquitto(fs *flag.FlagSet) apiAction {
 		for into, file := range map[*[]byte]string{&m.Passwords: *passwords, &m.ACL: *acl, &m.DynamicSecurity: *dynamic} {
 			if file != "" {
 				text, err := r.readText(file, polylog.MosquittoFileMax)
-				if *into = append([]byte{}, text...); err != nil {
+				*into = append([]byte{}, text...)
+				if err != nil {
 					return err
 				}
 			}

@@ -30,7 +30,8 @@ func importRabbitMQ(fs *flag.FlagSet) apiAction {
 	addPattern(fs, "queues", &m.Queues)
 	fs.BoolVar(&m.Definitions, "definitions", true, "import all users, and all definitions of the vhosts, whichever queues are chosen")
 	fs.Func("read-by", "read messages by this `VERSION` of AMQP: 0-9-1, 1.0 or both (default: both from RabbitMQ 4, else 0-9-1)", func(text string) error {
-		if m.ReadBy = text; text != importer.ReadBy091 && text != importer.ReadBy10 && text != importer.ReadByBoth {
+		m.ReadBy = text
+		if text != importer.ReadBy091 && text != importer.ReadBy10 && text != importer.ReadByBoth {
 			return errors.New("it must be 0-9-1, 1.0 or both")
 		}
 		return nil

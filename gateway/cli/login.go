@@ -40,7 +40,8 @@ func (c *nodeClient) logIn(env Env) (err error) {
 		}
 		// Inside the image these variables name the broker's only user.
 		l.user = cmp.Or(os.Getenv(config.DefaultUserEnv), config.GuestUser)
-		if l.isDefault = l.user == config.GuestUser; l.file == "" {
+		l.isDefault = l.user == config.GuestUser
+		if l.file == "" {
 			l.password = cmp.Or(os.Getenv(config.ClientPasswordEnv), os.Getenv(config.DefaultPasswordEnv), config.GuestUser)
 			return nil
 		}

@@ -225,7 +225,8 @@ func (r *apiRequest) runJob(kind, doing string) ([]byte, error) {
 		if job.Done {
 			return answer, nil
 		}
-		if id = job.ID; job.TotalBytes > 0 {
+		id = job.ID
+		if job.TotalBytes > 0 {
 			p.show(job.DoneBytes, job.TotalBytes)
 		}
 	}

@@ -112,7 +112,8 @@ func (c *Conn) writeControl(op ws.OpCode, payload []byte, timeout time.Duration)
 		return err
 	}
 	_, err := c.writeFrame(op, payload)
-	if c.writable = err == nil && op != ws.OpClose; err != nil {
+	c.writable = err == nil && op != ws.OpClose
+	if err != nil {
 		// The error is not wrapped, because the caller would try again after a timeout.
 		return fmt.Errorf("WebSocket: sending a control frame: %v", err)
 	}

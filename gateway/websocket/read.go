@@ -47,7 +47,8 @@ func (c *Conn) unframe(b []byte) (n int) {
 	r := &c.reader
 	for rest := b; len(rest) > 0 && r.err == nil; {
 		if !r.inPayload {
-			if rest, r.err = c.beginFrame(rest); !r.inPayload {
+			rest, r.err = c.beginFrame(rest)
+			if !r.inPayload {
 				break
 			}
 		}

@@ -89,7 +89,8 @@ func Moved(ctx context.Context) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.last = time.Now(); t.first.IsZero() {
+	t.last = time.Now()
+	if t.first.IsZero() {
 		t.first = t.last
 	}
 }

@@ -134,7 +134,8 @@ func (b *Budget) record(a *Account, bytes int) {
 // serve grants what there is room for. The kinds take turns.
 func (b *Budget) serve() {
 	for k, passed := b.next, Kind(0); passed < Kinds; k = (k + 1) % Kinds {
-		if passed++; len(b.queues[k]) > 0 && b.hasRoom(k) {
+		passed++
+		if len(b.queues[k]) > 0 && b.hasRoom(k) {
 			b.grant(k, 0)
 			b.next, passed = (k+1)%Kinds, 0
 		}

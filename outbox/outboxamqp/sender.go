@@ -206,7 +206,8 @@ func (s *Sender) publish(group []pending) error {
 	var failed error
 	for _, p := range group {
 		c, err := s.ch.PublishWithDeferredConfirm(p.Exchange, p.Topic, !s.opts.DropUnroutable, false, publishing(p.Message))
-		if failed = err; err != nil {
+		failed = err
+		if err != nil {
 			break
 		}
 		confirms = append(confirms, c)

@@ -28,7 +28,8 @@ func (c *connection) authenticate(mechanism string, response []byte) (err error)
 	if err == nil {
 		return nil
 	}
-	if c.s.counts.loginsRefused.Add(1); !c.can.authFailure {
+	c.s.counts.loginsRefused.Add(1)
+	if !c.can.authFailure {
 		return errLogged
 	}
 	return explainIf(raise(wire.AccessRefused, "Login was refused using authentication mechanism %s. The broker's log says why.", mechanism),
@@ -66,7 +67,8 @@ func (c *connection) enter(id access.Identity) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.identity = id; c.rights() == nil {
+	c.identity = id
+	if c.rights() == nil {
 		c.meter = c.s.o.Quotas.Meter(id.Name)
 	}
 	c.adopt(p)

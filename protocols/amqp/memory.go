@@ -106,7 +106,8 @@ func (c *connection) unblock() {
 	c.blocked.mu.Lock()
 	defer c.blocked.mu.Unlock()
 	c.blocked.reasons--
-	if c.listed.Blocked.Store(c.blocked.reasons > 0); c.blocked.reasons == 0 && c.can.blocked {
+	c.listed.Blocked.Store(c.blocked.reasons > 0)
+	if c.blocked.reasons == 0 && c.can.blocked {
 		c.write(&wire.ConnectionUnblocked{})
 	}
 }

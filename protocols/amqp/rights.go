@@ -18,7 +18,8 @@ func (c *connection) adopt(p *access.Principal) {
 	}
 	c.principal.Store(p)
 	c.route.Publisher = p
-	if c.stopWatching = p.Watch(c.rightsChanged); p.Err() != nil {
+	c.stopWatching = p.Watch(c.rightsChanged)
+	if p.Err() != nil {
 		c.rightsChanged()
 	}
 }
@@ -31,7 +32,8 @@ func (c *connection) rightsChanged() {
 	if c.rights().Err() != nil && !c.cutDue.Swap(true) {
 		// The reader may be waiting for room on the disk, or for a client that does not read.
 		time.AfterFunc(2*c.s.limits.CloseTimeout, func() {
-			if c.cutDue.Store(false); c.Waits.Err() == nil && c.rights().Err() != nil {
+			c.cutDue.Store(false)
+			if c.Waits.Err() == nil && c.rights().Err() != nil {
 				c.Cut()
 			}
 		})

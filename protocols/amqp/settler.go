@@ -130,7 +130,8 @@ func (s *settler) run() {
 	s.mu.Lock()
 	for {
 		if s.err == nil && s.areAcksDue() {
-			if s.settleGathered(); len(s.waiting) == 0 {
+			s.settleGathered()
+			if len(s.waiting) == 0 {
 				continue
 			}
 		}

@@ -128,7 +128,8 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 	to.origin = message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted(), Streamed: streams}
 	// The queue of a subscription holds the link's copies, and would never shrink under a browser.
 	to.browses = copies && !streams && to.l.ownQueue == "" && to.l.subscription == nil
-	if to.needs = q.RightsToConsume(args); to.browses {
+	to.needs = q.RightsToConsume(args)
+	if to.browses {
 		to.needs = access.Read
 	}
 	if isReplyQueue(to.l.ownQueue) {

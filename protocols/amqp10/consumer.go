@@ -142,7 +142,8 @@ func (to *consumer) Deliver(ds []queue.Delivery) int {
 	count := to.credit.count
 	b, took, bytes, err := to.appendDeliveries(slices.Grow(c.out.Begin(), estimate), ds)
 	c.out.End(b)
-	if s.afterSending(); estimate > converterKept {
+	s.afterSending()
+	if estimate > converterKept {
 		s.outgoing.converter = message.AMQP10{}
 	}
 	if err != nil {

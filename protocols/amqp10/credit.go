@@ -36,7 +36,8 @@ func (to *consumer) flow(f *wire.Flow) error {
 	to.granted = f.LinkCredit.Value
 	to.flows++
 	to.drain, to.drained, to.echo = f.Drain, false, to.echo || f.Echo
-	if to.answerFlow(); to.drain && !to.asking {
+	to.answerFlow()
+	if to.drain && !to.asking {
 		to.asking = true
 		go to.runDrain()
 	}

@@ -101,7 +101,8 @@ func (c *connection) enter(id access.Identity) error {
 	}
 	c.identity = id
 	c.principal.Store(p)
-	if c.stopWatching = p.Watch(c.rightsChanged); p.Err() != nil {
+	c.stopWatching = p.Watch(c.rightsChanged)
+	if p.Err() != nil {
 		c.rightsChanged()
 	}
 	return nil
@@ -137,7 +138,8 @@ func (c *connection) rightsChanged() {
 	if c.rights().Err() != nil && !c.cutDue.Swap(true) {
 		// The reader may be waiting for room on the disk, or for a client that does not read.
 		time.AfterFunc(2*c.srv.limits.CloseTimeout, func() {
-			if c.cutDue.Store(false); c.Waits.Err() == nil && c.rights().Err() != nil {
+			c.cutDue.Store(false)
+			if c.Waits.Err() == nil && c.rights().Err() != nil {
 				c.Cut()
 			}
 		})

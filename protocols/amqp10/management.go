@@ -100,7 +100,8 @@ func (r reply) encode(requestID amqptype.Value) []byte {
 	b = amqptype.EndFields(requestID.AppendTo(b), mark)
 	b, mark = amqptype.Begin(amqptype.AppendDescriptor(b, applicationPropertiesSection))
 	b = amqptype.EndMap(appendText(b, "http:response", "1.1"), mark)
-	if b = amqptype.AppendDescriptor(b, valueSection); r.body == nil {
+	b = amqptype.AppendDescriptor(b, valueSection)
+	if r.body == nil {
 		return amqptype.AppendNull(b)
 	}
 	return append(b, r.body...)

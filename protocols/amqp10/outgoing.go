@@ -147,7 +147,8 @@ func (s *session) sendStalled() {
 			o.stalledBytes -= t.held
 			o.stalling.Set(o.stalledBytes)
 			o.stalled[0] = transmission{}
-			if o.stalled = o.stalled[1:]; to != nil {
+			o.stalled = o.stalled[1:]
+			if to != nil {
 				to.stalled--
 				to.answerFlow()
 			}
@@ -156,7 +157,8 @@ func (s *session) sendStalled() {
 			o.stalling.BeginIO()
 		}
 	}
-	if s.afterSending(); len(o.stalled) == 0 && s.remoteWindow > 0 {
+	s.afterSending()
+	if len(o.stalled) == 0 && s.remoteWindow > 0 {
 		s.wakeWaiting()
 	}
 }
@@ -202,7 +204,8 @@ func (o *outgoing) deleteStalled(f func(*transmission) bool) {
 		o.stalledBytes -= t.held
 		return true
 	})
-	if o.stalling.Set(o.stalledBytes); len(o.stalled) == 0 {
+	o.stalling.Set(o.stalledBytes)
+	if len(o.stalled) == 0 {
 		o.stalling.EndIO(0)
 	}
 }

@@ -109,7 +109,8 @@ func (l *link) attachPublisher(a *wire.Attach) error {
 			return err
 		}
 		// JMS makes a temporary queue with a link that never sends, and may lack the right to.
-		if p.target = newTarget(to); !reply.Dynamic {
+		p.target = newTarget(to)
+		if !reply.Dynamic {
 			if err := c.openTarget(to); err != nil {
 				return err
 			}
@@ -298,7 +299,8 @@ func (p *producer) address(s *message.Sections, m *message.Published) error {
 	}
 	m.Exchange, m.RoutingKey, m.Sender = p.target.exchangeBytes, p.target.keyBytes, &p.l.s.c.sender
 	if p.target.bySubject {
-		if m.RoutingKey = s.Subject; len(s.Subject) > nameMax {
+		m.RoutingKey = s.Subject
+		if len(s.Subject) > nameMax {
 			return raise(wire.InvalidField, "a subject that is the routing key has at most %d bytes", nameMax)
 		}
 	}

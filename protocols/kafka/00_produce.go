@@ -223,7 +223,8 @@ func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64
 	batches := make([]*publish.Produced, len(parts))
 	for i := range parts {
 		c.server.opts.Topics.Rely(ctx, parts[i].Topic, topic.OnTopic)
-		if batches[i] = &parts[i].Produced; parts[i].Batch.ProducerID() >= 0 {
+		batches[i] = &parts[i].Produced
+		if parts[i].Batch.ProducerID() >= 0 {
 			parts[i].Sequence = &parts[i]
 		}
 	}

@@ -29,7 +29,8 @@ func (c *call) addPartitionsToTxn() {
 			if err == nil {
 				_, err = partition(t, p)
 			}
-			if out[j].Partition, out[j].ErrorCode = p, code(err); err != nil {
+			out[j].Partition, out[j].ErrorCode = p, code(err)
+			if err != nil {
 				failed = true
 				continue
 			}

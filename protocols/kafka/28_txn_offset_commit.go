@@ -35,7 +35,8 @@ func (c *call) txnOffsetCommit() {
 			if err == nil {
 				_, err = partition(t, p.Partition)
 			}
-			if out[j].Partition, out[j].ErrorCode = p.Partition, code(err); err != nil {
+			out[j].Partition, out[j].ErrorCode = p.Partition, code(err)
+			if err != nil {
 				continue
 			}
 			codes = append(codes, &out[j].ErrorCode)
@@ -48,7 +49,8 @@ func (c *call) txnOffsetCommit() {
 	var refused []error
 	answer := func(err error) {
 		for i, to := range codes {
-			if *to = c.coordinatorCode(err, math.MaxInt16); err == nil && refused != nil {
+			*to = c.coordinatorCode(err, math.MaxInt16)
+			if err == nil && refused != nil {
 				*to = code(refused[i])
 			}
 		}

@@ -37,7 +37,8 @@ func (c *call) describeClientQuotas() {
 		if table := c.server.opts.Quotas; err == nil && table != nil {
 			all, err = table.List()
 		}
-		if resp.ErrorCode, resp.ErrorMessage = adminCode(err), errorMessage(err); err == nil {
+		resp.ErrorCode, resp.ErrorMessage = adminCode(err), errorMessage(err)
+		if err == nil {
 			resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 			for _, q := range all {
 				if matchesQuota(req, q.Entity) && (seesAll || q.User.Match != quota.Exact || q.User.Text == c.conn.account.user) {

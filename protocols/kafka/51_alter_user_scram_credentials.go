@@ -44,7 +44,8 @@ func (c *call) alterSCRAM() {
 			if err == nil {
 				err = c.server.opts.Logins.Table().SetVerifiers(c.conn.ctx, c.conn.account.user, out.User, changes[out.User].verifiers)
 			}
-			if out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err); errors.As(err, new(*access.InvalidError)) {
+			out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
+			if errors.As(err, new(*access.InvalidError)) {
 				out.ErrorCode = codeUnacceptableCredential
 			}
 		}
@@ -64,7 +65,8 @@ func (ch *credentialChange) add(m access.Mechanism, up *kmsg.AlterUserSCRAMCrede
 	case ch.verifiers == nil:
 		ch.verifiers = map[access.Mechanism]*access.Verifier{}
 	}
-	if ch.verifiers[m] = nil; up != nil {
+	ch.verifiers[m] = nil
+	if up != nil {
 		ch.verifiers[m] = new(access.NewVerifier(m, up.Salt, int(up.Iterations), up.SaltedPassword))
 	}
 	return nil

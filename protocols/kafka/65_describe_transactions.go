@@ -29,7 +29,8 @@ func (c *call) describeTransactions() {
 			if err == nil {
 				err = c.withCoordinator(func(_ context.Context, tc *transaction.Coordinator) error { return c.describeTransaction(tc, &out) })
 			}
-			if out.ErrorCode = c.coordinatorCode(err, 0); errors.Is(err, transaction.ErrUnknownID) {
+			out.ErrorCode = c.coordinatorCode(err, 0)
+			if errors.Is(err, transaction.ErrUnknownID) {
 				out.ErrorCode = codeTransactionalIDNotFound
 			}
 			resp.TransactionStates = append(resp.TransactionStates, out)

@@ -40,7 +40,8 @@ func (c *call) describeTopicPartitions() {
 		}
 		out := kmsg.NewDescribeTopicPartitionsResponseTopic()
 		t, err := c.conn.find(access.Describe, name)
-		if out.Topic, out.ErrorCode = &name, code(err); invalid {
+		out.Topic, out.ErrorCode = &name, code(err)
+		if invalid {
 			out.ErrorCode = codeInvalidRequest
 		}
 		if out.ErrorCode != codeNone {
@@ -55,7 +56,8 @@ func (c *call) describeTopicPartitions() {
 		for ; int(p) < len(t.Shards) && room > 0; p, room = p+1, room-1 {
 			out.Partitions = append(out.Partitions, nodes.describePartition(t.ID, p))
 		}
-		if resp.Topics = append(resp.Topics, out); int(p) < len(t.Shards) {
+		resp.Topics = append(resp.Topics, out)
+		if int(p) < len(t.Shards) {
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: p}
 			break
 		}

@@ -44,7 +44,8 @@ func (c *call) shareFetch() {
 		return
 	}
 	durable := make(chan error, 1)
-	if f.acknowledge(); len(f.acked) > 0 {
+	f.acknowledge()
+	if len(f.acked) > 0 {
 		c.server.durable.awaitAll(func(err error) { durable <- err })
 	} else {
 		durable <- nil
@@ -121,7 +122,8 @@ func (f *shareFetch) acknowledge() {
 	var parts []queue.PartitionAcknowledgements
 	for _, t := range f.req.Topics {
 		for _, p := range t.Partitions {
-			if f.result(t.TopicID, p.Partition); len(p.AcknowledgementBatches) == 0 {
+			f.result(t.TopicID, p.Partition)
+			if len(p.AcknowledgementBatches) == 0 {
 				continue
 			}
 			batches := make([]ackBatch, len(p.AcknowledgementBatches))
@@ -169,7 +171,8 @@ func (f *shareFetch) acquire() {
 		Records: int(f.req.MaxRecords), Lock: f.terms.Lock, DeliveryLimit: f.terms.DeliveryLimit, LocksMax: f.terms.LocksMax,
 		Bytes: min(int(f.req.MaxBytes), f.server.opts.Limits.ResponseBytes, f.server.memory.Window(budget.Outgoing, shareResponseMax)),
 	}
-	if terms.Bytes = f.meter.Portion(quota.Fetch, terms.Bytes); readable {
+	terms.Bytes = f.meter.Portion(quota.Fetch, terms.Bytes)
+	if readable {
 		terms.Wait = time.Duration(f.req.MaxWaitMillis) * time.Millisecond
 	}
 	ctx, cancel := context.WithCancel(f.conn.ctx)

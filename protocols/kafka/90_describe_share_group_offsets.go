@@ -27,7 +27,8 @@ func (c *call) describeShareGroupOffsets() {
 			}
 			out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
 			positions, err := c.sharePositions(ctx, g.GroupID, behind)
-			if out.ErrorCode, out.ErrorMessage = c.coordinatorCode(err, 0), errorMessage(err); err == nil {
+			out.ErrorCode, out.ErrorMessage = c.coordinatorCode(err, 0), errorMessage(err)
+			if err == nil {
 				out.Topics = c.describePositions(g.Topics, positions)
 			}
 			resp.Groups = append(resp.Groups, out)

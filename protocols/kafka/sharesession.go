@@ -125,7 +125,8 @@ func (all *shareSessions) open(c *connection, key shareKey) (*shareSession, erro
 	all.byKey[key] = s
 	all.counts[c]++
 	c.work.Go(func() {
-		if <-bound.Done(); c.ctx.Err() != nil && all.forgetIfBound(s, c) {
+		<-bound.Done()
+		if c.ctx.Err() != nil && all.forgetIfBound(s, c) {
 			c.closeShareSession(s, queue.ConnectionLost)
 		}
 	})

@@ -20,7 +20,8 @@ func (c *connection) connect() error {
 	c.in.keep() // the packet is still needed after those of an enhanced authentication
 	var p wire.Connect
 	err = p.Decode(f)
-	if c.decoder.Version = p.Version; err != nil {
+	c.decoder.Version = p.Version
+	if err != nil {
 		return err
 	}
 	c.client, c.bridge = string(p.ClientID), p.Bridge

@@ -47,7 +47,8 @@ func (c *connection) reserve(size int) error {
 func (c *connection) ending() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended = make(chan struct{}); c.reason != nil {
+	c.ended = make(chan struct{})
+	if c.reason != nil {
 		close(c.ended)
 	}
 	return c.ended

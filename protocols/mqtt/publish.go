@@ -138,13 +138,15 @@ func (c *connection) appendAnswer(out []byte, in *session.Incoming) ([]byte, err
 	}
 	if in.Missed && in.Message.QoS == 1 && c.decoder.Version == wire.V5 {
 		// The client may repeat the message for the queue. With QoS 2, subscribers would get it twice.
-		if in.Err = session.ErrQueueFull; in.Misfit != nil {
+		in.Err = session.ErrQueueFull
+		if in.Misfit != nil {
 			in.Err = in.Misfit
 		}
 	}
 	if in.Err != nil {
 		var text string
-		if ack.Code, text = explain(in.Err); c.explainAcks {
+		ack.Code, text = explain(in.Err)
+		if c.explainAcks {
 			ack.Properties = c.reasonString(text)
 		}
 	}

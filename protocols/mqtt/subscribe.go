@@ -47,12 +47,14 @@ func (c *connection) subscribe(f wire.Frame) error {
 func (c *connection) suback(id uint16, wishes []session.Subscription, outcomes []session.Outcome) *wire.Suback {
 	ack, reason := &wire.Suback{PacketID: id, Codes: make([]wire.Code, len(wishes))}, ""
 	for i, o := range outcomes {
-		if ack.Codes[i] = wire.Code(wishes[i].QoS); o.Err != nil {
+		ack.Codes[i] = wire.Code(wishes[i].QoS)
+		if o.Err != nil {
 			ack.Codes[i], reason = explain(o.Err)
 		}
 	}
 	if reason != "" && c.explainAcks {
-		if ack.Properties = c.reasonString(reason); len(ack.Append(nil, c.decoder.Version)) > c.packetMax {
+		ack.Properties = c.reasonString(reason)
+		if len(ack.Append(nil, c.decoder.Version)) > c.packetMax {
 			ack.Properties = nil
 		}
 	}
@@ -66,7 +68,8 @@ func (c *connection) unsubscribe(f wire.Frame) error {
 	}
 	filters := make([]string, len(p.Filters))
 	for i, filter := range p.Filters {
-		if filters[i] = string(filter); len(filter) == 0 {
+		filters[i] = string(filter)
+		if len(filter) == 0 {
 			return errEmptyFilter
 		}
 	}

@@ -32,7 +32,8 @@ func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) e
 		var err error
 		t.read(func(r *rows) {
 			e.rows, version = r, r.version
-			if err = plan(e); len(e.values) > 0 {
+			err = plan(e)
+			if len(e.values) > 0 {
 				e.keepAnonymousReplaced()
 			}
 		})

@@ -187,7 +187,8 @@ func (p *Principal) decide(s *state, wanted Right, r Resource) (given Right, err
 		given |= cluster.allowed &^ cluster.denied & Create
 	}
 	if r.internal { // such a topic has the records of other vhosts
-		if given = given&^(Read|Take) | acls.byName&Read; hasTag(s.tags, TagMonitoring) {
+		given = given&^(Read|Take) | acls.byName&Read
+		if hasTag(s.tags, TagMonitoring) {
 			given |= Read | Describe | DescribeConfigs
 		}
 	}

@@ -86,7 +86,8 @@ func (m *mqttRow) prepare() error {
 }
 
 func (m *mqttRow) index(g *grants, add bool) {
-	if g.mqtt = nil; add {
+	g.mqtt = nil
+	if add {
 		g.mqtt = m
 	}
 }

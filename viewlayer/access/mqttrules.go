@@ -24,7 +24,8 @@ func indexMQTTRules(rules []MQTTRule) mqttRules {
 		x.byStem = map[string][]MQTTRule{}
 	}
 	for _, r := range rules {
-		if x.rights |= r.Access.rights(); x.byStem != nil {
+		x.rights |= r.Access.rights()
+		if x.byStem != nil {
 			stem := r.Filter
 			if i := strings.IndexAny(stem, "+#"); i >= 0 {
 				stem = stem[:max(i-1, 0)]
@@ -135,7 +136,8 @@ func (l *mqttLimits) reach(pattern string, overlaps func(filter, pattern string)
 		}
 		for _, r := range l[i].all {
 			if r.Access.rights()&Read != 0 && overlaps(r.Filter, pattern) {
-				if some = true; !narrowed && mqttfilter.Covers(r.Filter, pattern) {
+				some = true
+				if !narrowed && mqttfilter.Covers(r.Filter, pattern) {
 					return true, true
 				}
 			}

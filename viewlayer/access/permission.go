@@ -44,7 +44,8 @@ func (p *permissionRow) prepare() error {
 }
 
 func (p *permissionRow) index(g *grants, add bool) {
-	if g.permission = nil; add {
+	g.permission = nil
+	if add {
 		g.permission = p
 	}
 }
@@ -59,12 +60,14 @@ func (p *permissionRow) rights(wanted Right, r Resource) (given Right, err error
 	give := func(rights Right, m matcher, name string) {
 		if wanted&rights&^given != 0 {
 			matches, failure := m(name)
-			if err = errors.Join(err, failure); matches {
+			err = errors.Join(err, failure)
+			if matches {
 				given |= rights
 			}
 		}
 	}
-	if given = Describe | DescribeConfigs; r.Kind == KindCluster {
+	given = Describe | DescribeConfigs
+	if r.Kind == KindCluster {
 		return given, nil
 	}
 	give(Create|Delete|Alter|AlterConfigs, p.configure, r.Name)

@@ -51,11 +51,13 @@ func (l *refusalLog) log(t *Table, format string, args ...any) {
 	if now.Sub(l.second).Abs() >= time.Second {
 		l.second, l.logged = now, 0
 	}
-	if l.total++; l.logged >= refusalsPerSecond {
+	l.total++
+	if l.logged >= refusalsPerSecond {
 		l.omitted++
 		return
 	}
-	if l.logged++; l.omitted > 0 {
+	l.logged++
+	if l.omitted > 0 {
 		format, args = format+" (%d refusals before this one were not logged)", append(args, l.omitted)
 	}
 	l.omitted = 0

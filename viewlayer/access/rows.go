@@ -96,7 +96,8 @@ func (r *rows) apply(e logstore.Event) (principal string, err error) {
 
 func (r *rows) applyReadable(e logstore.Event) (principal string, err error) {
 	if name, is := strings.CutPrefix(e.Key, userPrefix); is {
-		if r.users.Delete(name); !e.Removed {
+		r.users.Delete(name)
+		if !e.Removed {
 			u := &User{Name: name, raw: e.Value}
 			if err = json.Unmarshal(e.Value, u); err == nil {
 				r.users.Set(name, u)
@@ -105,7 +106,8 @@ func (r *rows) applyReadable(e logstore.Event) (principal string, err error) {
 		return name, err
 	}
 	if name, is := strings.CutPrefix(e.Key, vhostPrefix); is {
-		if delete(r.vhosts, name); !e.Removed {
+		delete(r.vhosts, name)
+		if !e.Removed {
 			v := &Vhost{Name: name}
 			if err = json.Unmarshal(e.Value, v); err == nil {
 				r.vhosts[name] = v
@@ -159,14 +161,17 @@ func (r *rows) index(key string, row grant, add bool) {
 		g = new(grants)
 		r.held[h.principal][h.vhost] = g
 	}
-	if row.index(g, add); add {
+	row.index(g, add)
+	if add {
 		r.byKey[key] = row
 		g.keys.Insert(key)
 		return
 	}
 	delete(r.byKey, key)
-	if g.keys.Delete(key); g.keys.Len() == 0 {
-		if delete(r.held[h.principal], h.vhost); len(r.held[h.principal]) == 0 {
+	g.keys.Delete(key)
+	if g.keys.Len() == 0 {
+		delete(r.held[h.principal], h.vhost)
+		if len(r.held[h.principal]) == 0 {
 			delete(r.held, h.principal)
 		}
 	}

@@ -79,7 +79,8 @@ func (t *Table) Run(ctx context.Context) {
 			t.Refresh()
 			_, err = changes.Next(ctx)
 		}
-		if changes.Stop(); !errors.Is(err, logstore.ErrWatchLagged) {
+		changes.Stop()
+		if !errors.Is(err, logstore.ErrWatchLagged) {
 			return
 		}
 	}

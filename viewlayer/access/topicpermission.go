@@ -44,7 +44,8 @@ func (p *TopicPermission) key() string {
 func (p *TopicPermission) index(g *grants, add bool) {
 	topics := map[string]*TopicPermission{}
 	maps.Copy(topics, g.topics)
-	if delete(topics, p.Exchange); add {
+	delete(topics, p.Exchange)
+	if add {
 		topics[p.Exchange] = p
 	}
 	g.topics = topics

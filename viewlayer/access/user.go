@@ -234,7 +234,8 @@ func (t *Table) SetVerifiers(ctx context.Context, by, name string, verifiers map
 				kept[m] = *v
 			}
 		}
-		if u.Verifiers = kept; isNewPassword || len(kept) == 0 {
+		u.Verifiers = kept
+		if isNewPassword || len(kept) == 0 {
 			u.Hash, u.Algorithm = "", ""
 		}
 		return nil

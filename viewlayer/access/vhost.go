@@ -88,7 +88,8 @@ func (t *Table) Vhosts() (vhosts []Vhost) {
 // SetVhost creates a vhost, or changes its description. If the author is a user of the log, it gets
 // all rights in a new vhost, as in RabbitMQ.
 func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool, err error) {
-	if v.Deleting = false; v.Check() != nil {
+	v.Deleting = false
+	if v.Check() != nil {
 		return false, v.Check()
 	}
 	err = t.change(ctx, by, func(e *edit) error {
@@ -96,13 +97,15 @@ func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool,
 			return invalid("the vhost %s is still being deleted", quote(v.Name))
 		}
 		old, found := t.vhost(e.rows, v.Name)
-		if created = !found; found && bytes.Equal(encode(old), encode(v)) {
+		created = !found
+		if found && bytes.Equal(encode(old), encode(v)) {
 			return nil
 		}
 		if v.Protected && !old.Protected && !t.CanProtect() {
 			return errCannotProtect
 		}
-		if e.put(vhostPrefix+v.Name, v); found {
+		e.put(vhostPrefix+v.Name, v)
+		if found {
 			e.say("changed the vhost %s", quote(v.Name))
 			return nil
 		}

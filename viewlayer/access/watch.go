@@ -40,10 +40,12 @@ func (p *Principal) Watch(changed func()) (stop func()) {
 	return func() {
 		all.mu.Lock()
 		defer all.mu.Unlock()
-		if w.stopped = true; w.expiry != nil {
+		w.stopped = true
+		if w.expiry != nil {
 			w.expiry.Stop()
 		}
-		if delete(all.byStripe[p.stripe], w); len(all.byStripe[p.stripe]) == 0 {
+		delete(all.byStripe[p.stripe], w)
+		if len(all.byStripe[p.stripe]) == 0 {
 			all.byStripe[p.stripe] = nil // a map keeps the memory of its largest size
 		}
 	}

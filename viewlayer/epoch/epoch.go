@@ -51,7 +51,8 @@ func Open(ctx context.Context, store *logstore.Store, topics *topic.Catalog, uns
 	e := &Epochs{store: store}
 	if value, found := store.Get(currentKey); found {
 		r := stored.Read(currentKey, value, valueVersion)
-		if e.current = int32(r.Uvarint()); r.End() != nil {
+		e.current = int32(r.Uvarint())
+		if r.End() != nil {
 			return nil, r.End()
 		}
 	}

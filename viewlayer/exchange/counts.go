@@ -55,7 +55,8 @@ func (r *Router) counterOf(namespace string, name []byte, create bool) *counter 
 	defer cs.mu.Unlock()
 	if c = cs.all[string(key)]; c == nil {
 		r.forgetCounts(2, func(string) bool { return true }) // more than are added, so deleted exchanges cannot pile up
-		if c = (&counter{namespace: namespace, name: string(name)}); cs.all == nil {
+		c = (&counter{namespace: namespace, name: string(name)})
+		if cs.all == nil {
 			cs.all = map[string]*counter{}
 		}
 		cs.all[string(key)] = c

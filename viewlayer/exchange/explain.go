@@ -40,7 +40,8 @@ func (r *Router) Explain(namespace string, m *message.Published) (e Explanation,
 			continue
 		}
 		matching := r.matchingBindings(x, to, reached)
-		if e.Bindings = append(e.Bindings, matching...); len(matching) == 0 && x.alternate != nil {
+		e.Bindings = append(e.Bindings, matching...)
+		if len(matching) == 0 && x.alternate != nil {
 			e.Alternates = append(e.Alternates, Binding{Namespace: namespace, Source: x.Name, Destination: string(x.alternate), ToExchange: true})
 		}
 	}

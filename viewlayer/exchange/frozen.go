@@ -57,7 +57,8 @@ func (f frozen[V]) without(key string) frozen[V] {
 		return f
 	}
 	f.tree = f.tree.Copy()
-	if f.tree.Delete(key); f.tree.Len() == 0 {
+	f.tree.Delete(key)
+	if f.tree.Len() == 0 {
 		f.tree = nil
 	}
 	return f

@@ -55,7 +55,8 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 		if err == nil && to.Missed && len(to.keys) == 1 && !to.deadLetter {
 			return r.routeReply(namespace, m, to)
 		}
-		if r.keepBCC(to); err != nil || m.Due == 0 || len(to.Queues) == 0 {
+		r.keepBCC(to)
+		if err != nil || m.Due == 0 || len(to.Queues) == 0 {
 			return err
 		}
 		return r.holdBack(namespace, to)

@@ -155,7 +155,8 @@ func (m *mirror) removeBinding(key string) error {
 	if err != nil {
 		return err
 	}
-	if delete(d.bindings, key); len(d.bindings) == 0 {
+	delete(d.bindings, key)
+	if len(d.bindings) == 0 {
 		m.forget(d)
 	}
 	m.count(source, paths, newTarget(key, d, c), -1)

@@ -150,7 +150,8 @@ func (b *balance) level() (moved bool) {
 	for {
 		from, most, least := -1, 0, len(b.targets[0])
 		for m, target := range b.targets {
-			if least = min(least, len(target)); len(target) > most && !stuck[m] {
+			least = min(least, len(target))
+			if len(target) > most && !stuck[m] {
 				from, most = m, len(target)
 			}
 		}

@@ -273,7 +273,8 @@ func (c *Coordinator) RemoveBookmarks(namespace, group string, what []Removal) (
 			if refused == nil {
 				refused = make([]error, len(what))
 			}
-			if refused[i] = (&SubscribedError{n.group, r.TopicName}); moved != nil {
+			refused[i] = (&SubscribedError{n.group, r.TopicName})
+			if moved != nil {
 				refused[i] = &movedError{n.group, moved.Name, refused[i]}
 			}
 			continue

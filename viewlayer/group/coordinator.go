@@ -313,7 +313,8 @@ func (g *group) load(now time.Time) error {
 		m.synced = true
 		m.alive(now)
 		if m.holding != nil {
-			if m.restored = true; len(m.revoking) > 0 {
+			m.restored = true
+			if len(m.revoking) > 0 {
 				m.revokeBy = now.Add(m.rebalance)
 			}
 		}

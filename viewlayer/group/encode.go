@@ -49,7 +49,8 @@ func (h *head) encode() []byte {
 	for _, s := range []string{h.protocolType, h.protocol, h.leader} {
 		b = stored.AppendText(b, s)
 	}
-	if b = binary.AppendUvarint(b, h.owner); h.kind != Classic {
+	b = binary.AppendUvarint(b, h.owner)
+	if h.kind != Classic {
 		b[0] = managedHeadVersion
 		b = append(b, byte(h.kind))
 	}
@@ -101,7 +102,8 @@ func (m *member) encode() []byte {
 		for _, name := range m.unreadable {
 			b = stored.AppendText(b, name)
 		}
-		if b = append(b, 0); m.holding != nil {
+		b = append(b, 0)
+		if m.holding != nil {
 			b[len(b)-1] = 1
 		}
 	}

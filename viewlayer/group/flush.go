@@ -44,7 +44,8 @@ func (g *group) abandon(err error) error {
 //	                         partition and epoch of each as uvarints; then an empty text
 func (h *holding) appendTo(b []byte) []byte {
 	b = binary.AppendVarint(binary.AppendVarint(b, int64(h.epoch)), int64(h.previous))
-	if b = append(b, 0); h.away {
+	b = append(b, 0)
+	if h.away {
 		b[len(b)-1] = 1
 	}
 	for _, s := range []string{h.rack, h.assignor, h.pattern} {
@@ -79,7 +80,8 @@ func readHolding(r *stored.Reader) *holding {
 	for _, set := range []partitions{h.assigned, h.revoking} {
 		for id := r.Text(); id != ""; id = r.Text() {
 			var p TopicPartition
-			if copy(p.Topic[:], id); len(id) != len(p.Topic) {
+			copy(p.Topic[:], id)
+			if len(id) != len(p.Topic) {
 				r.Fail("a topic's id has the wrong length")
 			}
 			for n := r.Uvarint(); n > 0 && r.OK(); n-- {

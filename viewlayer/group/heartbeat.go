@@ -328,7 +328,8 @@ func (c *Coordinator) CheckMember(namespace, group, memberID string, epoch int32
 	if err != nil {
 		return err
 	}
-	if g.adopt(m, epoch); epoch != m.epoch && epoch != m.previous {
+	g.adopt(m, epoch)
+	if epoch != m.epoch && epoch != m.previous {
 		return &StaleEpochError{group, epoch, m.epoch}
 	}
 	return nil

@@ -208,7 +208,8 @@ func (g *group) retarget(now time.Time) error {
 			m.target, m.settled, g.changed = targets[i], false, true
 		}
 	}
-	if g.stale = false; g.changed {
+	g.stale = false
+	if g.changed {
 		g.nextEpoch()
 	}
 	return nil
@@ -243,7 +244,8 @@ func (g *group) reconcile(now time.Time, m *member, owned partitions) {
 		}
 		g.free(m)
 	}
-	if m.epoch = g.generation; m.settled {
+	m.epoch = g.generation
+	if m.settled {
 		return
 	}
 	for _, p := range m.target {

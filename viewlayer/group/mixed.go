@@ -139,7 +139,8 @@ func (g *group) joinMixed(now time.Time, r *JoinRequest) (JoinResult, error) {
 	}
 	id := r.MemberID
 	if id == "" {
-		if id = g.newMemberID(r); r.InstanceID == "" && r.RequireID {
+		id = g.newMemberID(r)
+		if r.InstanceID == "" && r.RequireID {
 			return JoinResult{}, &MemberIDRequiredError{id}
 		}
 	} else if r.InstanceID != "" {

@@ -113,7 +113,8 @@ func parseAge(value string) (age time.Duration, ok bool) {
 func (c *Coordinator) storedSettings(n groupName) (set map[string]string, unchanged logstore.Condition, err error) {
 	key := n.key(settingsPrefix)
 	raw, ok := c.opts.Store.Get(key)
-	if set = map[string]string{}; ok {
+	set = map[string]string{}
+	if ok {
 		r := stored.Read(key, raw, valueVersion)
 		for name := r.Text(); name != ""; name = r.Text() {
 			set[name] = r.Text()
@@ -180,7 +181,8 @@ func (c *Coordinator) Alter(ctx context.Context, namespace, group string, change
 			clear(set)
 		}
 		for _, change := range changes {
-			if set[change.Name] = change.Value; change.Op == topic.Reset {
+			set[change.Name] = change.Value
+			if change.Op == topic.Reset {
 				delete(set, change.Name)
 			}
 		}

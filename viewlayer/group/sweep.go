@@ -100,7 +100,8 @@ func (c *Coordinator) sweepGroup(n groupName) error {
 			txn.If = append(txn.If, unchanged)
 		}
 		txn.If, txn.Do = append(txn.If, logstore.KeyIs(key, v)), append(txn.Do, logstore.Remove(key))
-		if txn.Wait = logstore.Relaxed; len(txn.Do) == sweepTxn {
+		txn.Wait = logstore.Relaxed
+		if len(txn.Do) == sweepTxn {
 			flush()
 		}
 		return err == nil

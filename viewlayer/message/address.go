@@ -79,7 +79,8 @@ func readPlainAddress(flags byte, it record.HeaderIter, count int) (exchange, ro
 		h := it.Header()
 		return h.Value, string(h.Key) == name && h.Value != nil && utf8.Valid(h.Value)
 	}
-	if ok = true; flags&hasExchange != 0 {
+	ok = true
+	if flags&hasExchange != 0 {
 		exchange, ok = next(HeaderExchange)
 	}
 	if ok {
@@ -94,7 +95,8 @@ const hasAddress = hasExchange | hasRoutingKey | plainAddress
 // readAddress returns a record's exchange and routing key and the rest of its reserved header, and
 // reports whether they are valid. plain walks the count headers after the reserved one.
 func readAddress(r reader, flags byte, key []byte, plain record.HeaderIter, count int) (exchange, routingKey []byte, rest reader, ok bool) {
-	if ok = true; flags&plainAddress != 0 {
+	ok = true
+	if flags&plainAddress != 0 {
 		exchange, routingKey, ok = readPlainAddress(flags, plain, count)
 	}
 	if storesExchange(flags) {

@@ -276,7 +276,8 @@ func (c *AMQP10) appendProperties(dst []byte, seen *headersSeen) []byte {
 		replyTo = c.texts
 	}
 	dst, mark := beginSection(dst, sectionProperties)
-	if dst = appendID(dst, p.MessageID); p.Has(FlagUserID) {
+	dst = appendID(dst, p.MessageID)
+	if p.Has(FlagUserID) {
 		dst = amqptype.AppendBinary(dst, p.UserID)
 	} else {
 		dst = amqptype.AppendNull(dst)

@@ -47,7 +47,8 @@ func (c *AMQP10) writeHead(ts int64, o *Origin) error {
 	}
 	seen := headersSeen{arrival: ts}
 	seen.read(props.Headers)
-	if c.isKept = false; seen.sections != nil {
+	c.isKept = false
+	if seen.sections != nil {
 		c.layout = slices.Grow(c.layout[:0], len(seen.sections))
 		c.isKept = c.kept.open(seen.sections, c.layout, props, c.message.Body)
 	}

@@ -129,7 +129,8 @@ func (s *Sections) unframe(layout []byte) (out, body []byte, form bodyForm, usua
 			size |= 1
 		}
 		layout = binary.AppendUvarint(layout, size)
-		if usual = form == formData && parts == 0 && v.IsWide() == (len(content) > math.MaxUint8); parts == 0 {
+		usual = form == formData && parts == 0 && v.IsWide() == (len(content) > math.MaxUint8)
+		if parts == 0 {
 			body = slices.Clip(content) // so that a second part is appended to a copy
 		} else {
 			body = append(body, content...)
@@ -216,7 +217,8 @@ func (k *keptSections) frame(head, body []byte) (out, rest []byte) {
 	}
 	rest = make([]byte, 0, len(body)+8*len(k.parts.b))
 	for {
-		if rest, body = append(rest, body[:size]...), body[size:]; len(k.parts.b) == 0 {
+		rest, body = append(rest, body[:size]...), body[size:]
+		if len(k.parts.b) == 0 {
 			return head, rest
 		}
 		rest, size = begin(rest)

@@ -99,7 +99,8 @@ func (c *AMQP10) addField(name []byte, v amqptype.Value) {
 
 func (c *AMQP10) readHeader(s *Sections) {
 	props := &c.properties
-	if props.Flags, props.DeliveryMode = FlagDeliveryMode, 1; s.Durable {
+	props.Flags, props.DeliveryMode = FlagDeliveryMode, 1
+	if s.Durable {
 		props.DeliveryMode = 2
 	}
 	if priority, ok := s.priority.Uint(); ok {

@@ -33,7 +33,8 @@ func openMarked(value, space []byte, one byte) (r reader, version, first byte, c
 // markedDigits maps the first character of a text to that of its marked form.
 var markedDigits = func() (table [256]byte) {
 	for c, digit := range digits {
-		if table[c] = byte(c); digit != noDigit {
+		table[c] = byte(c)
+		if digit != noDigit {
 			table[c] = ownEncoding.EncodeToString([]byte{digit<<2 | copiedBit})[0]
 		}
 	}
@@ -140,7 +141,8 @@ func hasStaleSections(d *Delivered) bool {
 	}
 	var seen headersSeen
 	var c AMQP10
-	if seen.read(p.Headers); !c.kept.open(seen.sections, nil, &p, d.Body) {
+	seen.read(p.Headers)
+	if !c.kept.open(seen.sections, nil, &p, d.Body) {
 		return true
 	}
 	c.table = beginSized(nil, TypeTable)

@@ -228,7 +228,8 @@ func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count 
 			return false
 		}
 		if details&hasCopy != 0 {
-			if count--; !plain.Next() || !isKafkaAttribute(plain.Header(), name, text) {
+			count--
+			if !plain.Next() || !isKafkaAttribute(plain.Header(), name, text) {
 				return false
 			}
 		}

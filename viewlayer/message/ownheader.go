@@ -61,7 +61,8 @@ func openOwn(value, space []byte) (r reader, version byte) {
 	}
 	if len(value) >= 2 {
 		a, b := digits[value[0]], digits[value[1]]
-		if layout, seen = append(layout, a<<2|b>>4), seen|a|b; len(value) == 3 {
+		layout, seen = append(layout, a<<2|b>>4), seen|a|b
+		if len(value) == 3 {
 			c := digits[value[2]]
 			layout, seen = append(layout, b<<4|c>>2), seen|c
 		}

@@ -160,7 +160,8 @@ func openReserved(value, space []byte) (r reader, flags byte) {
 		known |= plainAddress | amqpStamped
 	}
 	r.bad = r.bad || first&^known != version<<4
-	if flags = first & known; copied {
+	flags = first & known
+	if copied {
 		flags |= copiedBit
 	}
 	return r, flags

@@ -193,7 +193,8 @@ func (g *Gathering) admitOnce(ctx context.Context) (full *topic.Topic, err error
 	}
 	l.refused, l.duplicates, l.missed = l.refused[:0], 0, 0
 	if l.keys > 0 {
-		if l.ids = g.Gate.CheckIDs(); raced != nil {
+		l.ids = g.Gate.CheckIDs()
+		if raced != nil {
 			l.ids.Repeat(raced)
 		}
 	}

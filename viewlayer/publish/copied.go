@@ -41,7 +41,8 @@ func (p *Produced) CheckingClaims(s *logstore.Store, from Producer, check record
 		MarksAll: p.Topic.DedupWindow > 0, // it must tell every Kafka record from the message whose id it has
 	}}
 	return func(index, timestamp int64, rec record.Record) error {
-		if c.bytes += rec.CopyLen(); rec.HeaderCount() > 0 {
+		c.bytes += rec.CopyLen()
+		if rec.HeaderCount() > 0 {
 			marked, otherUser := c.screen.Pass(&rec)
 			c.marked, c.otherUser = c.marked || marked, c.otherUser || otherUser
 		}
@@ -99,7 +100,8 @@ func (w *rewriter) rewrite(b record.Batch, c *claims) (record.Batch, error) {
 	for it.Next() {
 		rec := it.Record()
 		_, otherUser := c.screen.Pass(&rec)
-		if w.headers = rec.AppendHeaders(w.headers[:0]); otherUser {
+		w.headers = rec.AppendHeaders(w.headers[:0])
+		if otherUser {
 			w.values = message.DropOtherUsers(w.headers, c.screen.User, w.values)
 		}
 		w.records.Append(it.Timestamp(), rec.Key, rec.Value, w.headers)

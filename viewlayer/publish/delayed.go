@@ -80,7 +80,8 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 	}
 	g.bytes += reserved
 	err := g.Add(queues, m, nowMillis)
-	if g.bytes -= reserved; err != nil {
+	g.bytes -= reserved
+	if err != nil {
 		return err
 	}
 	headers := g.source
@@ -128,7 +129,8 @@ func OpenEnvelope(rec record.Record) (Envelope, error) {
 	for i, it := 0, rec.Headers(); i < len(values) && it.Next(); i++ {
 		values[i] = it.Header().Value
 	}
-	if copy(e.Source[:], values[0]); len(values[1]) > 0 {
+	copy(e.Source[:], values[0])
+	if len(values[1]) > 0 {
 		e.Message.Sender = &message.Sender{Connection: string(values[1]), Client: string(values[2])}
 	}
 	return e, nil

@@ -77,7 +77,8 @@ const (
 func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
 	copies := len(to)
 	if copies > 1 && g.canShare() {
-		if copies = g.keyed.variants(to); !g.schemas.skips && slices.ContainsFunc(to, hasSchema) {
+		copies = g.keyed.variants(to)
+		if !g.schemas.skips && slices.ContainsFunc(to, hasSchema) {
 			copies = min(copies+2, len(to)) // one with a stamp, and one that is diverted
 		}
 	}
@@ -264,7 +265,8 @@ func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, mov
 // before the commit, Commit fails with a *logstore.UnknownShardError, so that the caller can create
 // the topic again. The error is a *topic.ImportError or that of message.Converter.AppendMQTT.
 func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
-	if g.schemas.keptOut = false; !g.schemas.skips && hasSchema(queue) {
+	g.schemas.keptOut = false
+	if !g.schemas.skips && hasSchema(queue) {
 		return g.addCheckedMQTT(queue, sh, *m, nowMillis)
 	}
 	if queue.Importing {

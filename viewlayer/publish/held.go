@@ -68,7 +68,8 @@ func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*G
 	if addOthers != nil {
 		g.bytes += reserved
 		err := addOthers()
-		if g.bytes -= reserved; err != nil {
+		g.bytes -= reserved
+		if err != nil {
 			return err
 		}
 	}

@@ -76,7 +76,8 @@ func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis 
 		g.bytes = before
 	}
 	clear(k.undo)
-	if k.active, k.undo = false, k.undo[:0]; cap(k.key) > framingMax {
+	k.active, k.undo = false, k.undo[:0]
+	if cap(k.key) > framingMax {
 		k.key = nil
 	}
 	return err

@@ -199,7 +199,8 @@ func (a *Appender) appendTogether(ctx context.Context, batches []*Produced) (seq
 // addTo makes the batch part of a transaction, unless it is repeated or refused.
 func (p *Produced) addTo(ctx context.Context, txn *logstore.Txn) bool {
 	if p.Sequence != nil {
-		if p.Repeated, p.Err = p.Sequence.Begin(ctx, txn); !p.isOpen() {
+		p.Repeated, p.Err = p.Sequence.Begin(ctx, txn)
+		if !p.isOpen() {
 			return false
 		}
 	}

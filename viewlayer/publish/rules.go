@@ -46,10 +46,12 @@ const noTimestamp = -1
 func (p *Produced) Checker(nowMillis int64) func(index, timestamp int64, rec record.Record) error {
 	t := p.Topic
 	p.rules = recordRules{needsKey: t.Compacts(), delays: t.Delays(), prioritized: t.Priorities != nil, schema: t.SchemaRule()}
-	if p.schemaCheck = nil; p.rules.schema != nil {
+	p.schemaCheck = nil
+	if p.rules.schema != nil {
 		p.schemaCheck = t.Schemas().Check(t.Namespace, p.rules.schema)
 	}
-	if p.rules.earliest, p.rules.latest = t.Timestamps(nowMillis); p.rules == noRules {
+	p.rules.earliest, p.rules.latest = t.Timestamps(nowMillis)
+	if p.rules == noRules {
 		return nil
 	}
 	return p.check

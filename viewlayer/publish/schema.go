@@ -102,7 +102,8 @@ func (g *Gathering) judgeSchema(t *topic.Topic, c topic.Contents) (verdict, erro
 		failure = fmt.Errorf("the queue '%s' is full", aside.Name)
 	}
 	if failure != nil {
-		if err = fmt.Errorf("%w; it cannot be diverted: %w", err, failure); g.Holds {
+		err = fmt.Errorf("%w; it cannot be diverted: %w", err, failure)
+		if g.Holds {
 			aside = t // the message was confirmed, and nobody could send it again
 		}
 	}
@@ -296,7 +297,8 @@ func (s *schemas) assign(t *topic.Topic, v verdict) {
 
 // addPart keeps the reserved bytes free for the parts that follow.
 func (g *Gathering) addPart(p *part, m message.Published, reserved int, nowMillis int64) (err error) {
-	if m.Stamp = p.stamp; p.from != "" {
+	m.Stamp = p.stamp
+	if p.from != "" {
 		if m, err = m.Diverted(p.from, p.reason); err != nil {
 			return err
 		}
@@ -327,14 +329,16 @@ func (g *Gathering) addCheckedMQTT(t *topic.Topic, sh logstore.Shard, m message.
 	if err != nil {
 		return err
 	}
-	if m.Stamp = v.stamp; v.to != nil && v.to != t {
+	m.Stamp = v.stamp
+	if v.to != nil && v.to != t {
 		m = m.Diverted(t.Name, v.misfit.Error())
 		sh = ShardOfMQTT(v.to, &m)
 	}
 	if v.to != nil {
 		s.skips = true
 		err := g.AddMQTT(v.to, sh, &m, nowMillis)
-		if s.skips = false; err != nil {
+		s.skips = false
+		if err != nil {
 			return err
 		}
 	}
@@ -351,7 +355,8 @@ func (g *Gathering) AddDue(t *topic.Topic, sh logstore.Shard, ts int64, key, val
 			c.NoteHeader(h.Key, h.Value)
 		}
 		v, _ := g.judgeSchema(t, c) // it does not fail with Holds
-		if g.noteMisfit(t, v, g.messages, value); v.to != t {
+		g.noteMisfit(t, v, g.messages, value)
+		if v.to != t {
 			headers = slices.Concat(headers, message.MQTT{}.Diverted(t.Name, v.misfit.Error()).User)
 			t, sh = v.to, v.to.Shards[0]
 		}

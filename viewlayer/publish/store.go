@@ -112,7 +112,8 @@ func (g *Gathering) commit(ctx context.Context, s *logstore.Store, txn logstore.
 		if g.ops, err = g.AppendOps(append(g.ops[:0], own...)); err != nil {
 			return err
 		}
-		if txn.Do = g.ops; by != nil {
+		txn.Do = g.ops
+		if by != nil {
 			err = by(txn)
 		} else {
 			g.result, err = s.Commit(ctx, txn)

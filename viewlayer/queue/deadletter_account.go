@@ -177,7 +177,8 @@ func (a *account) count(reason message.Reason, f fate, n, now int64) (total int6
 		i, a.tallies = len(a.tallies), append(a.tallies, tally{reason: reason, fate: f})
 	}
 	t := &a.tallies[i]
-	if t.n += n; now-t.loggedAt >= deathLogPause {
+	t.n += n
+	if now-t.loggedAt >= deathLogPause {
 		t.loggedAt, due = now, true
 	}
 	return t.n, due

@@ -76,7 +76,8 @@ func (r redrive) run(ctx context.Context, q *Queue, operation string) (Redriven,
 		parts = []int{r.At.Partition}
 		_, err = q.mustBeReady(*r.At)
 	}
-	if q.taking.unlock(); err != nil {
+	q.taking.unlock()
+	if err != nil {
 		return Redriven{}, q.goneOr(err)
 	}
 	for _, part := range parts {

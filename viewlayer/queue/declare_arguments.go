@@ -55,7 +55,8 @@ func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
 		return rules{}, err
 	}
 	r, err := parseImposed(t.Name, args, AppliedTo(t), standard)
-	if r.topic = t; t.Imposed() != nil {
+	r.topic = t
+	if t.Imposed() != nil {
 		r.earlierTTLs = parseTTLSteps(t.Imposed().TTLs)
 	}
 	return r, err

@@ -131,7 +131,8 @@ func (v *View) impose(name string, args message.Table, a policy.Applied, before 
 	}
 	r := &im.rules
 	if waiting {
-		if r.earlierTTLs = before.earlierTTLs; r.ttl != before.ttl {
+		r.earlierTTLs = before.earlierTTLs
+		if r.ttl != before.ttl {
 			r.earlierTTLs = r.earlierTTLs.with(ttlStep{v.now().UnixMilli(), before.ttl})
 		}
 	}

@@ -94,7 +94,8 @@ func (q *Queue) readHead(part int) error {
 	if err != nil || p.head.known && p.head.offset == offset {
 		return err
 	}
-	if p.head.known = false; offset == noHead {
+	p.head.known = false
+	if offset == noHead {
 		return nil
 	}
 	f := q.v.finders.Get().(*finder)

@@ -293,7 +293,8 @@ func (s *sorter) keepNewcomersLast(ctx context.Context) error {
 		ends[sh], _ = v.store.Next(sh) // the transaction fails if the queue is deleted
 	}
 	for _, sh := range slices.Sorted(maps.Keys(ends)) {
-		if s.txn.If = append(s.txn.If, logstore.NextIs(sh, ends[sh])); ends[sh] == 0 {
+		s.txn.If = append(s.txn.If, logstore.NextIs(sh, ends[sh]))
+		if ends[sh] == 0 {
 			continue
 		}
 		if err := v.awaitReadable(ctx); err != nil {

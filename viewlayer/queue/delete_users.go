@@ -35,7 +35,8 @@ type users struct {
 func (v *View) usersOf(t *topic.Topic) (users, error) {
 	u := v.takersOf(t)
 	t = v.latest(t)
-	if u.workers = v.hasWorkers(t); t.AckPolicy == topic.Delete || u.some() {
+	u.workers = v.hasWorkers(t)
+	if t.AckPolicy == topic.Delete || u.some() {
 		return u, nil
 	}
 	var err error

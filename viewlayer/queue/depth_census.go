@@ -75,7 +75,8 @@ func (c *Census) Of(t *topic.Topic) Depth {
 	d := Depth{Unacknowledged: c.held[t.ID], Delayed: c.delayed[t.ID], Consumers: c.consumers[t.ID]}
 	for part, sh := range t.Shards {
 		first, next, _ := c.store.Bounds(sh)
-		if d.Appended += next; first == next {
+		d.Appended += next
+		if first == next {
 			continue
 		}
 		if t.MayHoldSettled() {

@@ -129,7 +129,8 @@ func (m *measuring) count(sh logstore.Shard, from int64, parts owedParts) (int64
 // addShard adds the messages from a cursor on.
 func (m *measuring) addShard(total *length, sh logstore.Shard, from int64, parts owedParts) error {
 	n, err := m.count(sh, from, parts)
-	if total.messages += n; err != nil || m.finder == nil {
+	total.messages += n
+	if err != nil || m.finder == nil {
 		return err
 	}
 	first, end, err := m.v.store.Bounds(sh)
@@ -211,7 +212,8 @@ func (m *measuring) between(sh logstore.Shard, from, end int64) (l length, err e
 		return l, err
 	}
 	remote, local := m.remoteBytes(sh, from, end)
-	if l.bytes = remote; local > from {
+	l.bytes = remote
+	if local > from {
 		if l.messages, err = m.v.store.LiveBetween(sh, from, local); err != nil {
 			return l, err
 		}

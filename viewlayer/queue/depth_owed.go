@@ -157,7 +157,8 @@ func (q *Queue) ends() map[logstore.Shard]int64 {
 func (q *Queue) countBehindOpen(ctx context.Context, ends map[logstore.Shard]int64) (n int64, err error) {
 	for sh, end := range ends {
 		blocked, err := partition.CountBlocked(ctx, q.v.store, sh, logstore.Range{To: end}, partition.Whole)
-		if n += blocked.Messages; err != nil {
+		n += blocked.Messages
+		if err != nil {
 			return n, q.goneOr(err)
 		}
 	}

@@ -255,7 +255,8 @@ func (q *Queue) checkOnePriority(t *topic.Topic) error {
 // keepPaused writes the move's pause if that is due, and returns it.
 func (m *moving) keepPaused(ctx context.Context) (pause, error) {
 	if now := m.q.v.now(); !m.q.pause().has(pausedForMove) || now.Sub(m.renewed) >= moveRenewal {
-		if m.renewed = now; m.began.IsZero() {
+		m.renewed = now
+		if m.began.IsZero() {
 			m.began = now
 		}
 		err := m.q.updatePause(ctx, logstore.Relaxed, 0, pausedForMove)

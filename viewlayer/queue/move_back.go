@@ -239,7 +239,8 @@ func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
 	if !bytes.Equal(last.raw, p.raw) {
 		last = sighting{raw: p.raw, since: v.now()}
 	}
-	if k.seen[p.key] = last; v.now().Sub(last.since) < moveAbandoned {
+	k.seen[p.key] = last
+	if v.now().Sub(last.since) < moveAbandoned {
 		return nil
 	}
 	if err = v.abandonMove(ctx, p); err == nil {

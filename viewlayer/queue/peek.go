@@ -47,7 +47,8 @@ func (p *peeking) goOn(ctx context.Context, q *Queue) error {
 	for err == nil && len(p.parts) > 0 {
 		part := p.parts[0]
 		err = q.eachReady(part, logstore.Range{From: p.next, To: maxOffset}, func(it *item, _ *returnedRecord) error {
-			if p.next = it.offset + 1; !p.show(&Delivery{
+			p.next = it.offset + 1
+			if !p.show(&Delivery{
 				Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset, Partition: int32(part),
 				Acquired: it.acquired, Failed: failures(it.failed),
 			}) {

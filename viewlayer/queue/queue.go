@@ -148,7 +148,8 @@ func (q *Queue) readyWithin(reach partition.Reach) (n int64, err error) {
 		if err != nil {
 			return 0, q.goneOr(err)
 		}
-		if n += o.ready; counts {
+		n += o.ready
+		if counts {
 			n += q.countReturned(i)
 		}
 	}
@@ -174,7 +175,8 @@ const countedExactly = 1000
 func (q *Queue) countReturned(part int) (n int64) {
 	q.mu.Lock()
 	set := q.returned[part]
-	if n = set.size(); !q.v.shared && !q.Topic().MayHaveHoles() || len(set.heap) == 0 || len(set.heap) > countedExactly {
+	n = set.size()
+	if !q.v.shared && !q.Topic().MayHaveHoles() || len(set.heap) == 0 || len(set.heap) > countedExactly {
 		q.mu.Unlock()
 		return n
 	}

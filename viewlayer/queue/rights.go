@@ -41,7 +41,8 @@ func (v *View) AllowDeclare(p *access.Principal, d *Declaration) error {
 	}
 	queue, needs := access.QueueNamed(d.Name), access.Create
 	if t, err := v.topics.Find(d.Namespace, d.Name); err == nil {
-		if queue = access.Topic(t); t.Implicit != topic.Explicit {
+		queue = access.Topic(t)
+		if t.Implicit != topic.Explicit {
 			needs |= p.RightsToAdopt(t) // the declaration may adopt the topic
 		}
 	}

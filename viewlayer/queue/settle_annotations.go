@@ -85,7 +85,8 @@ func (e *Expirer) removeStrayAnnotations(ctx context.Context) error {
 			e.annotated = ""
 			break
 		}
-		if e.annotated = key + "\x00"; e.v.isStray([]byte(key[len(annotatedPrefix):])) {
+		e.annotated = key + "\x00"
+		if e.v.isStray([]byte(key[len(annotatedPrefix):])) {
 			ops = append(ops, logstore.Remove(key))
 		}
 	}

@@ -78,7 +78,8 @@ func (s *SettledSweeper) Round(ctx context.Context) (pause time.Duration, err er
 				continue
 			}
 			r, e := s.v.newRemoval(t)
-			if err = cmp.Or(err, e); e == nil {
+			err = cmp.Or(err, e)
+			if e == nil {
 				removals = append(removals, r)
 			}
 		}

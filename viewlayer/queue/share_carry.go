@@ -71,7 +71,8 @@ func (c *carry) plan(v *View, to *topic.Topic, parts []progress, txn *logstore.T
 	for part, p := range parts {
 		w.returnedRecords(writer, part, p.open, v.now().UnixMilli())
 	}
-	if *c = (carry{}); w.len() == 0 {
+	*c = (carry{})
+	if w.len() == 0 {
 		return nil
 	}
 	op, err := w.op(v.index)
@@ -212,7 +213,8 @@ func (v *View) planAdoption(ctx context.Context, t, share *topic.Topic, c *carry
 			return err
 		}
 		p := &parts[part]
-		if p.owe(max(own.at, first), began[part]); p.cursor > max(own.at, first) {
+		p.owe(max(own.at, first), began[part])
+		if p.cursor > max(own.at, first) {
 			move, _ := own.move(p.cursor)
 			txn.If, txn.Do = append(txn.If, own.unchanged()), append(txn.Do, move)
 		}

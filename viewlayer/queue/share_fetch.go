@@ -85,7 +85,8 @@ func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
 	s.fetch, f.Records, f.ending = f, min(f.Records, locksMax-s.locked), s.closed
 	s.mu.Unlock()
 	for _, c := range s.consumers() {
-		if c.spent.Store(false); !s.gather(ctx, c, f) {
+		c.spent.Store(false)
+		if !s.gather(ctx, c, f) {
 			c.Wake()
 		}
 	}
@@ -97,7 +98,8 @@ func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
 	s.await(ctx, f, nil, func() bool { return f.reserved == 0 || s.closed })
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f.over = true; s.fetch == f {
+	f.over = true
+	if s.fetch == f {
 		s.fetch = nil
 	}
 	return f.acquired

@@ -109,7 +109,8 @@ func (s *ShareSession) countLocks(p sharePartition, added int) {
 		all.in = map[groupPartition]lockCount{}
 	}
 	before := all.in[key]
-	if all.in[key] = (lockCount{n: before.n + added}); before.n+added == 0 {
+	all.in[key] = (lockCount{n: before.n + added})
+	if before.n+added == 0 {
 		delete(all.in, key)
 	}
 	if sink := s.sinks[p.topic]; before.wanted && sink != nil {

@@ -79,7 +79,8 @@ func (v *View) planReset(ctx context.Context, beginning shareBeginning, t *topic
 		} else if open := parts[part].open; c == nil && len(open) > 0 {
 			parts[part].cursor = open[0].first
 		}
-		if cursors[part] = parts[part].cursor; began != nil {
+		cursors[part] = parts[part].cursor
+		if began != nil {
 			began[part] = min(began[part], cursors[part])
 		}
 	}

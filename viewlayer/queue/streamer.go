@@ -227,7 +227,8 @@ func (st *streamer) sleep(atEnd bool) error {
 		case st.drained = <-st.drains:
 			return nil
 		case <-st.rest:
-			if st.rest = nil; !st.active {
+			st.rest = nil
+			if !st.active {
 				st.reader.Rest()
 				st.deliveries = nil
 			}

@@ -235,7 +235,8 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 			}
 			// Another node was quicker, or the messages were deleted by retention, and what was read with them may be too.
 			q.v.counts.conflicts.Add(1)
-			if p.read = false; conflict.Condition != 0 {
+			p.read = false
+			if conflict.Condition != 0 {
 				t.ahead = t.ahead[:0]
 			}
 			continue

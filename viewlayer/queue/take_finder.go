@@ -30,7 +30,8 @@ func (f *finder) size() int { return f.reader.Size() }
 
 // recycle returns a finder to the pool, unless it holds a large batch.
 func (v *View) recycle(f *finder) {
-	if f.patient = false; f.size() <= copyKept {
+	f.patient = false
+	if f.size() <= copyKept {
 		v.finders.Put(f)
 	}
 }

@@ -113,7 +113,8 @@ func (h *Holder) planAndCommit(ctx context.Context, claims []*claim, how *settle
 			e = planned
 			res, err = h.v.commit(ctx, e.txn)
 		}
-		if h.mover.finder.memory, h.deaths.memory = nil, nil; h.mover.finder.size() > copyKept {
+		h.mover.finder.memory, h.deaths.memory = nil, nil
+		if h.mover.finder.size() > copyKept {
 			h.mover = mover{}
 		}
 		return err

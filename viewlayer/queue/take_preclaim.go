@@ -65,7 +65,8 @@ func (p *preclaimer) Reserve(n int) int { return p.reserve(n, func() int { retur
 func (p *preclaimer) reserve(n int, room func() int) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.credit, p.extra = 0, 0; p.halted {
+	p.credit, p.extra = 0, 0
+	if p.halted {
 		return 0
 	}
 	if p.count == 0 {
@@ -202,7 +203,8 @@ func (p *preclaimer) deliverWaiting(overdue *preclaimed) *preclaimed {
 		}
 		took := p.Sink.Deliver(t.deliveries[:n])
 		p.pace.noteDelivered(now, took)
-		if t.deliveries, p.count = t.deliveries[took:], p.count-took; took < n {
+		t.deliveries, p.count = t.deliveries[took:], p.count-took
+		if took < n {
 			p.halt()
 		} else if len(t.deliveries) == 0 {
 			p.takes, p.bytes = slices.Delete(p.takes, 0, 1), p.bytes-t.bytes

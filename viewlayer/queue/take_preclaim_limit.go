@@ -51,7 +51,8 @@ func (p *pace) noteTake(now time.Time, ds []Delivery) {
 	for i := range ds {
 		p.size += ds[i].Record.CopyLen()
 	}
-	if p.size /= len(ds); p.at(now) < fastFrom {
+	p.size /= len(ds)
+	if p.at(now) < fastFrom {
 		p.distrust()
 	}
 	p.trusted = p.acked.Load() >= trustedFrom

@@ -131,7 +131,8 @@ func (t *Table) alteration(e Entity, changes []Change) (txn logstore.Txn, err er
 		q, err = decode(key, value)
 	}
 	for _, c := range changes {
-		if q.Rates[c.Kind] = c.Rate; c.Remove {
+		q.Rates[c.Kind] = c.Rate
+		if c.Remove {
 			q.Rates[c.Kind] = 0
 		}
 	}

@@ -197,7 +197,8 @@ func (c *contract) fit(t *term, payload []byte, indexes []int) error {
 	parsed := t.parsed.Load()
 	if parsed == nil {
 		s, err := c.Schema(t.id)
-		if parsed = new(format.Schema); err == nil {
+		parsed = new(format.Schema)
+		if err == nil {
 			*parsed, err = c.parseFor(context.Background(), s, c.ignoresFormats)
 		}
 		if err != nil {

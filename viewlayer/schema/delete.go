@@ -69,7 +69,8 @@ func (c *change) delete(versions []Version, permanently bool) error {
 				return Refuse(Referenced, "the schema %d refers to version %d of '%s'", id, x.Number, subject)
 			}
 		}
-		if x.Deleted = true; !permanently {
+		x.Deleted = true
+		if !permanently {
 			c.put(c.versionsPrefix()+x.place(), x.encode())
 			continue
 		}

@@ -61,7 +61,8 @@ func (c *change) copyVersion(ctx context.Context, x Version, s Schema) (isNew bo
 		return false, err
 	}
 	stored, err := c.importVersion(x.Subject, &s, parsed, x.Number)
-	if isNew = len(c.ops) > 0; err == nil && stored.Deleted != x.Deleted {
+	isNew = len(c.ops) > 0
+	if err == nil && stored.Deleted != x.Deleted {
 		stored.Deleted = x.Deleted
 		c.put(c.versionsPrefix()+stored.place(), stored.encode())
 	}

@@ -29,7 +29,8 @@ func parsePattern(text, escape string) (p pattern, ok bool) {
 			escaped = false
 		default:
 			current = append(current, literal.String())
-			if literal.Reset(); r == '%' {
+			literal.Reset()
+			if r == '%' {
 				p, current = append(p, current), nil
 			}
 		}
@@ -72,7 +73,8 @@ func (p part) cutPrefix(text string) (rest string, ok bool) {
 	for i, literal := range p {
 		if i > 0 {
 			_, size := utf8.DecodeRuneInString(text)
-			if text = text[size:]; size == 0 {
+			text = text[size:]
+			if size == 0 {
 				return "", false
 			}
 		}
@@ -104,7 +106,8 @@ func (p part) ends(text string) (ok bool) {
 			return ok
 		}
 		_, size := utf8.DecodeLastRuneInString(text)
-		if text = text[:len(text)-size]; size == 0 {
+		text = text[:len(text)-size]
+		if size == 0 {
 			return false
 		}
 	}

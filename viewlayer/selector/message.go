@@ -140,7 +140,8 @@ func (m *Message) readNamed() {
 			m.named = append(m.named, n)
 		}
 	}
-	if m.hasNamed = true; len(m.named) > scannedMax {
+	m.hasNamed = true
+	if len(m.named) > scannedMax {
 		slices.SortStableFunc(m.named, func(a, b named) int { return strings.Compare(a.name, b.name) })
 	}
 }

@@ -51,14 +51,16 @@ func Parse(text string, d Dialect) (*Selector, error) {
 		return nil, errors.New("it is not UTF-8")
 	}
 	p := parser{text: text, dialect: d}
-	if p.advance(); p.token.kind == tokenEnd {
+	p.advance()
+	if p.token.kind == tokenEnd {
 		return nil, p.err
 	}
 	root := p.or()
 	if p.token.kind != tokenEnd {
 		p.unexpected("an operator or the end")
 	}
-	if p.require(root, kindBool); p.err != nil {
+	p.require(root, kindBool)
+	if p.err != nil {
 		return nil, p.err
 	}
 	return &Selector{*root, 2*len(text) + p.nodes*nodeBytes}, nil
@@ -354,16 +356,19 @@ func (p *parser) name(t token) *node {
 		p.expect(")")
 		n.field, isField = fieldNow, true
 	case p.dialect == JMS:
-		if n.field, isField = jmsFields[t.text]; p.take(".") {
+		n.field, isField = jmsFields[t.text]
+		if p.take(".") {
 			p.fail(t.at, "a name with a dot must stand in double quotes")
 		}
 	case t.kind == tokenName && p.take("."):
-		if n.name = p.token.text; p.token.kind != tokenName && p.token.kind != tokenQuoted {
+		n.name = p.token.text
+		if p.token.kind != tokenName && p.token.kind != tokenQuoted {
 			p.unexpected("a name")
 		}
 		p.advance()
 		fields, isSection := sqlSections[t.text]
-		if n.field, isField = fields[strings.ReplaceAll(n.name, "-", "_")]; !isSection {
+		n.field, isField = fields[strings.ReplaceAll(n.name, "-", "_")]
+		if !isSection {
 			p.fail(t.at, "%.40q is not header, properties or application_properties; a name with a dot must stand in brackets", t.text)
 		} else if fields != nil && !isField {
 			p.fail(t.at, "the field %.40q of %s is not served", n.name, t.text)

@@ -120,7 +120,8 @@ func (p *parser) scanNumber(rest string) (size int) {
 		read = sqlNumber
 	}
 	v, ok := read(strings.ToLower(rest[:size]))
-	if p.token.kind, p.token.value = tokenLiteral, v; !ok {
+	p.token.kind, p.token.value = tokenLiteral, v
+	if !ok {
 		p.fail(p.token.at, "%.40q is no number, or is too large", rest[:size])
 	}
 	return size
@@ -152,7 +153,8 @@ func javaNumber(word string) (v value, ok bool) {
 	if !isFloat {
 		digits = strings.TrimSuffix(word, "d")
 	}
-	if v, ok = decimalNumber(digits); isFloat {
+	v, ok = decimalNumber(digits)
+	if isFloat {
 		return floatValue(float64(float32(v.float()))), ok && v.float() <= math.MaxFloat32
 	}
 	return floatValue(v.float()), ok

@@ -87,7 +87,8 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 		a.txn.If = append(a.txn.If, a.route.Version.Unchanged())
 	}
 	for i := range packets {
-		if packets[i].Missed, packets[i].Misfit = false, nil; packets[i].isNew() {
+		packets[i].Missed, packets[i].Misfit = false, nil
+		if packets[i].isNew() {
 			a.numbers = append(a.numbers, a.records.Len())
 			if err := a.add(&packets[i], bound); err != nil {
 				return err

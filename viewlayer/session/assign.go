@@ -60,7 +60,8 @@ func (g *group) assign() (more, deferred bool, err error) {
 		})
 	}
 	a := assignment{g: g, turn: g.turn, turns: g.readTurns(), txn: logstore.Txn{Wait: logstore.Lazy}}
-	if a.open, a.full = g.portions(); a.mayPass() {
+	a.open, a.full = g.portions()
+	if a.mayPass() {
 		more, err = a.takePassing()
 	} else if err = a.takeReturned(); err == nil && len(a.txn.Do) == 0 && len(a.open) > 0 {
 		err = a.takeNew()
@@ -69,7 +70,8 @@ func (g *group) assign() (more, deferred bool, err error) {
 	if !a.deferred {
 		g.waitedFor = turn{}
 	}
-	if a.turns.update(&a.txn, a.given, a.membersWithRoom()); err != nil || len(a.txn.Do) == 0 {
+	a.turns.update(&a.txn, a.given, a.membersWithRoom())
+	if err != nil || len(a.txn.Do) == 0 {
 		if err == nil && !more {
 			err = a.cold.Err
 		}
@@ -133,7 +135,8 @@ func (g *group) portions() (open, full []*portion) {
 			if passes {
 				full = append(full, &portion{s: s, sub: *m.sub})
 			}
-			if s.waitsToPass = s.waitsToPass || !passes; !slices.Contains(s.waiting, g) {
+			s.waitsToPass = s.waitsToPass || !passes
+			if !slices.Contains(s.waiting, g) {
 				s.waiting = append(s.waiting, g)
 			}
 		}
@@ -248,7 +251,8 @@ func (a *assignment) takeNew() error {
 
 func (a *assignment) moveCursor(sh logstore.Shard, at groupCursor, next int64) {
 	g, cursors := a.g, maps.Clone(at.all)
-	if cursors.set(sh, next); len(cursors) > len(at.all) {
+	cursors.set(sh, next)
+	if len(cursors) > len(at.all) {
 		maps.DeleteFunc(cursors, func(sh logstore.Shard, _ int64) bool { return g.v.isDeleted(sh) })
 	}
 	if g.stored.inChunks {
@@ -326,7 +330,8 @@ func (a *assignment) next(among []*portion, takes func(*portion) bool) int {
 // give assigns a message to the open portion with this index.
 func (a *assignment) give(i int, src source, e *entry) {
 	p := a.open[i]
-	if a.add(p, src, e); len(p.flights) == p.room {
+	a.add(p, src, e)
+	if len(p.flights) == p.room {
 		a.open = slices.Delete(a.open, i, i+1)
 	}
 }
@@ -334,7 +339,8 @@ func (a *assignment) give(i int, src source, e *entry) {
 func (a *assignment) add(p *portion, src source, e *entry) {
 	a.given++
 	f := flight{location: location{src.shard, e.offset}, name: src.topic, checked: true}
-	if p.sub.apply(e, &f); f.qos > 0 {
+	p.sub.apply(e, &f)
+	if f.qos > 0 {
 		f.claim = p.s.id.key(claimPart + f.location.text() + string(a.g.id))
 		a.txn.Do, a.txn.Wait = append(a.txn.Do, logstore.Put(f.claim, nil)), logstore.Relaxed
 	}

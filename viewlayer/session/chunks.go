@@ -118,7 +118,8 @@ type groupCursors struct {
 }
 
 func (g *groupCursors) fields(c *codec) {
-	if g.cursors.fields(c); g.inChunks || c.reading && len(c.b) > 0 {
+	g.cursors.fields(c)
+	if g.inChunks || c.reading && len(c.b) > 0 {
 		flag(c, &g.inChunks)
 	}
 }

@@ -117,7 +117,8 @@ func (s *Session) resumeCold() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.cold.cursors {
-		if c.cold = false; s.isOpen(c) && !c.live {
+		c.cold = false
+		if s.isOpen(c) && !c.live {
 			s.schedule(c)
 		}
 	}

@@ -54,7 +54,8 @@ func (s *Session) openCursor(t *topic.Topic, sh logstore.Shard, next, resumed in
 		return
 	}
 	c := &cursor{feed: f, topic: t, next: next, resumed: resumed, passed: resumed, lastRetained: resumed - 1}
-	if s.cursors[sh] = c; s.implies(f) {
+	s.cursors[sh] = c
+	if s.implies(f) {
 		c.next, c.live, c.passing = f.done.Load(), true, true
 		s.noteChange()
 	} else {
@@ -201,7 +202,8 @@ func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int
 	}
 	s.unlocked(func() {
 		allowed, err = s.v.withinBacklog(c.feed.shard, offset)
-		if from = allowed; err == nil && patterns != nil {
+		from = allowed
+		if err == nil && patterns != nil {
 			from, err = c.feed.skip(patterns, from, end)
 		}
 		if err == nil {

@@ -28,7 +28,8 @@ func (f *feed) skipDamage() error {
 		if c == nil || !c.passing {
 			return
 		}
-		if c.passing = false; c.live {
+		c.passing = false
+		if c.live {
 			c.next = c.position()
 			s.schedule(c)
 		} else {

@@ -35,7 +35,8 @@ func decode(raw []byte, v storable) error {
 		return errUnreadable
 	}
 	c := codec{b: raw[1:], reading: true}
-	if v.fields(&c); c.bad {
+	v.fields(&c)
+	if c.bad {
 		return errUnreadable
 	}
 	return nil
@@ -57,7 +58,8 @@ func number[N ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~int64](c *codec, n *N) {
 // length writes or reads the length of a text or list. Each element takes at least a byte.
 func (c *codec) length(n int) int {
 	u := uint64(n)
-	if number(c, &u); c.reading && u > uint64(len(c.b)) {
+	number(c, &u)
+	if c.reading && u > uint64(len(c.b)) {
 		c.b, c.bad = nil, true
 		return 0
 	}
@@ -77,7 +79,8 @@ func flag(c *codec, on *bool) {
 	if *on {
 		n = 1
 	}
-	if number(c, &n); c.reading {
+	number(c, &n)
+	if c.reading {
 		*on = n != 0
 	}
 }
@@ -115,7 +118,8 @@ func (p *positions) fields(c *codec) {
 		}
 	}
 	list(c, &ls, func(c *codec, l *location) {
-		if l.fields(c); c.reading {
+		l.fields(c)
+		if c.reading {
 			p.set(l.shard, l.offset)
 		}
 	})

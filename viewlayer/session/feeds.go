@@ -92,7 +92,8 @@ func (v *View) holdFeed(t *topic.Topic, sh logstore.Shard) *feed {
 		f.done.Store(start)
 		fs.byShard[sh] = f
 	}
-	if f.holders++; joins {
+	f.holders++
+	if joins {
 		w.all[sh] = f
 		f.holders++
 		f.forWildcards.Store(true)
@@ -169,7 +170,8 @@ func (v *View) runFeeds() {
 		f.grown = false
 		fs.mu.Unlock()
 		more := f.run()
-		if fs.mu.Lock(); (more || f.grown) && f.holders > 0 {
+		fs.mu.Lock()
+		if (more || f.grown) && f.holders > 0 {
 			fs.queue = append(fs.queue, f)
 		} else {
 			delete(fs.active, f)

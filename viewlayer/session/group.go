@@ -160,7 +160,8 @@ func (v *View) leave(m member) {
 	if g.members = slices.DeleteFunc(g.members, func(other member) bool { return other == m }); len(g.members) == 0 {
 		at := place{g.namespace, g.home}
 		v.groupsByHome[at] = slices.DeleteFunc(v.groupsByHome[at], func(other *group) bool { return other == g })
-		if delete(v.groups, g.id); len(v.groupsByHome[at]) == 0 {
+		delete(v.groups, g.id)
+		if len(v.groupsByHome[at]) == 0 {
 			delete(v.groupsByHome, at)
 		}
 		g.stop()
@@ -216,7 +217,8 @@ func (g *group) run(ctx context.Context) {
 			g.v.pause(retryPause)
 		case !more:
 			var poll <-chan time.Time
-			if g.damaged = 0; deferred {
+			g.damaged = 0
+			if deferred {
 				poll = g.v.opts.After(turnPoll)
 			}
 			select {

@@ -34,7 +34,8 @@ func (m *passMark) covers(e *entry) bool { return e.QoS == 0 && e.offset < m.off
 
 // follow adds to a transaction that moves the group's cursor to an offset.
 func (m *passMark) follow(txn *logstore.Txn, cursor int64) {
-	if txn.If = append(txn.If, logstore.KeyUnchanged(m.key, m.raw)); m.raw != nil && cursor >= m.offset {
+	txn.If = append(txn.If, logstore.KeyUnchanged(m.key, m.raw))
+	if m.raw != nil && cursor >= m.offset {
 		txn.Do = append(txn.Do, logstore.Remove(m.key))
 	}
 }

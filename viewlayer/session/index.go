@@ -34,7 +34,8 @@ func (s *Session) addHomes(homes []string) {
 	defer v.mu.Unlock()
 	for _, home := range homes {
 		at := place{s.id.namespace(), home}
-		if s.homes[home]++; v.readers[at] == nil {
+		s.homes[home]++
+		if v.readers[at] == nil {
 			v.readers[at] = sessionSet{}
 		}
 		v.readers[at][s] = struct{}{}
@@ -59,13 +60,15 @@ func (s *Session) remove(sub *subscription) {
 		}
 		at := place{namespace, home}
 		delete(s.homes, home)
-		if delete(v.readers[at], s); len(v.readers[at]) == 0 {
+		delete(v.readers[at], s)
+		if len(v.readers[at]) == 0 {
 			delete(v.readers, at)
 		}
 	}
 	filters := v.filters[namespace]
 	subscribers := *filters.node(sub.pattern).value
-	if delete(subscribers, s); len(subscribers) == 0 {
+	delete(subscribers, s)
+	if len(subscribers) == 0 {
 		filters.remove(sub.pattern)
 	}
 }

@@ -75,15 +75,19 @@ func (v *View) Describe(namespace, client string) (d Description, err error) {
 	d = Description{Online: s.owner != "", HasWill: s.hasWill, Expiry: s.expiry}
 	if d.Online {
 		d.Node, _ = parseProcess(s.owner)
-	} else if d.Left = s.left; s.expiry != Forever {
-		d.Expires = s.after(s.expiry)
+	} else {
+		d.Left = s.left
+		if s.expiry != Forever {
+			d.Expires = s.after(s.expiry)
+		}
 	}
 	for _, part := range v.parts(s) {
 		name, isFilter := strings.CutPrefix(part, filterPart)
 		if !isFilter {
 			continue
 		}
-		if d.SubscriptionCount++; len(d.Subscriptions) == describedMax {
+		d.SubscriptionCount++
+		if len(d.Subscriptions) == describedMax {
 			continue
 		}
 		// The client may unsubscribe meanwhile.
@@ -108,7 +112,8 @@ func (v *View) AllowDelete(p *access.Principal, client string) error {
 func (v *View) Delete(ctx context.Context, namespace, client string) error {
 	s, err := v.find(namespace, client)
 	for err == nil {
-		if s.hasWill = false; s.owner != "" {
+		s.hasWill = false
+		if s.owner != "" {
 			err = v.deleteSession(ctx, s.id, s.unchanged())
 		} else if err = v.advance(s, true); err == nil {
 			return nil

@@ -107,7 +107,8 @@ func (s *Session) finishLeaving() error {
 		}
 	}
 	s.mu.Lock()
-	if s.isLeaving = false; waiting {
+	s.isLeaving = false
+	if waiting {
 		s.noteLeaving()
 	}
 	s.mu.Unlock()

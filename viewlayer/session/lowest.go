@@ -27,7 +27,8 @@ func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, su
 	var lastGroup groupID
 	for id, f := range v.subscriptionsTo(t, rs) {
 		start := rs.startOf(f, t, sh)
-		if subscribed = true; f.share == "" {
+		subscribed = true
+		if f.share == "" {
 			offset = min(offset, v.lowestOfSession(id, sh, start))
 			continue
 		}

@@ -143,7 +143,8 @@ func (v *View) advance(s *stored, discard bool) error {
 		err = v.commit(txn)
 	}
 	for id := range groups {
-		if v.wakeGroup(id); err == nil {
+		v.wakeGroup(id)
+		if err == nil {
 			err = v.dropIfEmpty(id)
 		}
 	}
@@ -167,7 +168,8 @@ func (v *View) cleanupOps(s *stored, end bool) (ops []logstore.Op, groups map[gr
 		ops = append(ops, logstore.Remove(id.key(part)))
 		if name, ok := strings.CutPrefix(part, filterPart); ok {
 			f, _ := parseFilter(name) // it was checked before it was stored
-			if ops = append(ops, logstore.Remove(id.filterKey(f))); f.share != "" {
+			ops = append(ops, logstore.Remove(id.filterKey(f)))
+			if f.share != "" {
 				groups[f.group(id.namespace())] = true
 			}
 		}

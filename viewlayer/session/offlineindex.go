@@ -184,7 +184,8 @@ func (v *View) listOfflineFilters(index *offlineIndex, src source, end int64) {
 	for id, f := range v.subscriptionsTo(src.of, rs) {
 		index.relistAt += indexRelist
 		if s, _ := v.stored(id); f.share == "" && s != nil && s.owner == "" {
-			if wanted[f.pattern] = struct{}{}; fresh {
+			wanted[f.pattern] = struct{}{}
+			if fresh {
 				lowest = min(lowest, v.lowestOfSession(id, src.shard, 0))
 			}
 		}

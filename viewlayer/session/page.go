@@ -83,7 +83,8 @@ var decoders = sync.Pool{New: func() any { return new(decoder) }}
 const decoderKept = 8 << 20
 
 func (d *decoder) giveBack() {
-	if d.reader.Memory = nil; d.reader.Size() <= decoderKept {
+	d.reader.Memory = nil
+	if d.reader.Size() <= decoderKept {
 		decoders.Put(d)
 	}
 }

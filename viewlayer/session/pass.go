@@ -63,7 +63,8 @@ func (s *Session) schedulePassing(c *cursor) {
 // passPage is the pump's step that lets the QoS 0 messages of one page overtake.
 func (s *Session) passPage() error {
 	c := s.stalled[0]
-	if s.stalled, c.stalled = s.stalled[1:], false; !s.isOpen(c) || c.passing || c.cold {
+	s.stalled, c.stalled = s.stalled[1:], false
+	if !s.isOpen(c) || c.passing || c.cold {
 		return nil
 	}
 	if s.holds(c.feed.topic) {

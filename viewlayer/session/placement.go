@@ -116,7 +116,8 @@ func (v *View) adviseRules(namespace string) {
 			implicit++
 		}
 	}
-	if a.wait[namespace] = manyTopics - implicit; implicit >= manyTopics {
+	a.wait[namespace] = manyTopics - implicit
+	if implicit >= manyTopics {
 		a.wait[namespace] = -1
 		v.opts.log.Warnf("vhost %q has %d implicit topics, since each first level of an MQTT topic is a topic of the log; "+
 			"mqtt.rules can store the messages of many devices in one topic", namespace, implicit)

@@ -97,7 +97,8 @@ func (s *Session) durability() logstore.Durability {
 // saveFlights is the pump's step that lets waiting QoS 2 packets go out, all with one sync.
 func (s *Session) saveFlights() (err error) {
 	queued, releases := s.flights.queued.len(), len(s.releases)
-	if s.unlocked(func() { err = s.save(logstore.Durable) }); err != nil || s.closed {
+	s.unlocked(func() { err = s.save(logstore.Durable) })
+	if err != nil || s.closed {
 		return err
 	}
 	for i := range queued {
@@ -172,7 +173,8 @@ func (s *Session) load() (err error) {
 	}
 	s.flights.serial, s.walks, s.formers = p.serial, p.walks, p.formers
 	for _, f := range p.flights {
-		if f.dup = true; f.released {
+		f.dup = true
+		if f.released {
 			s.flights.sent.push(&f)
 			s.releases = append(s.releases, f.packetID())
 		} else {
@@ -198,7 +200,8 @@ func (s *Session) loadSubscription(filter string, raw []byte) error {
 		err = s.admitState(sub)
 	}
 	if err == nil {
-		if s.add(sub); sub.leaving != nil {
+		s.add(sub)
+		if sub.leaving != nil {
 			s.noteLeaving()
 		}
 	}

@@ -99,7 +99,8 @@ func (v *View) progressWith(id sessionID, f filter, rs *ruleSet, src source, e *
 	if f.share != "" {
 		g := f.group(src.of.Namespace)
 		raw, _ := v.store.Get(g.key(progressPart))
-		if holder = g.key(""); decode(raw, &p.cursors) != nil {
+		holder = g.key("")
+		if decode(raw, &p.cursors) != nil {
 			return 0
 		}
 		_, isOut = v.store.Get(id.key(claimPart + at.text() + string(g)))

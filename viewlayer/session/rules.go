@@ -47,7 +47,8 @@ func (r *Rule) fields(c *codec) {
 	text(c, &r.Filter)
 	text(c, &r.Topic)
 	key := uint64(r.Key)
-	if number(c, &key); c.reading {
+	number(c, &key)
+	if c.reading {
 		r.Key = int(key)
 	}
 }
@@ -136,7 +137,8 @@ func (v *View) storeRules() error {
 func (v *View) nextRules(old *ruleSet) (*ruleSet, error) {
 	rs := &ruleSet{current: v.opts.Rules, known: slices.Clone(old.known)}
 	for _, r := range rs.current {
-		if r.Key = 0; !slices.Contains(rs.known, r) {
+		r.Key = 0
+		if !slices.Contains(rs.known, r) {
 			rs.known = append(rs.known, r)
 		}
 	}

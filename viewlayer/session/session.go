@@ -129,7 +129,8 @@ func (s *Session) pump() {
 		}
 		s.wakeGroups()
 	}
-	if s.pumping = false; len(s.walks)+s.countBehind()+s.flights.queued.len() == 0 && s.cold == nil {
+	s.pumping = false
+	if len(s.walks)+s.countBehind()+s.flights.queued.len() == 0 && s.cold == nil {
 		s.ahead = lookahead{}
 		s.hurried = nil
 	}

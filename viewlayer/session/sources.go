@@ -178,7 +178,8 @@ func releaseAll(held *map[logstore.Shard]*feed) {
 }
 
 func (g *group) dropSources() {
-	if releaseAll(g.feeds.Swap(nil)); g.wildcards != nil {
+	releaseAll(g.feeds.Swap(nil))
+	if g.wildcards != nil {
 		g.v.releaseWildcardFeeds(g.wildcards)
 	}
 }

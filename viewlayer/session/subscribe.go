@@ -87,7 +87,8 @@ func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
 	outcomes, granted := make([]Outcome, len(wishes)), map[string]*subscription{}
 	for i, wish := range wishes {
 		sub, err := s.admit(wish)
-		if outcomes[i].Err = err; err != nil {
+		outcomes[i].Err = err
+		if err != nil {
 			continue
 		}
 		if outcomes[i].Retained, err = s.subscribe(sub); err != nil {
@@ -143,7 +144,8 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.paused = true; wildcards != nil {
+	s.paused = true
+	if wildcards != nil {
 		if err := s.implyCursors(wildcards); err != nil {
 			return false, err
 		}
@@ -166,7 +168,8 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 		s.account(old, +1)
 		return retained, nil
 	}
-	if s.add(sub); sub.share != "" {
+	s.add(sub)
+	if sub.share != "" {
 		return false, nil
 	}
 	return retained, s.begin(sub)

@@ -17,7 +17,8 @@ func (s *Session) Announce(messages []message.MQTT, filter string) {
 				sub.apply(&e, &f)
 			}
 		}
-		if f.qos = 0; wanted && !s.paused && s.sink.HasRoom() {
+		f.qos = 0
+		if wanted && !s.paused && s.sink.HasRoom() {
 			s.transmit(&f, &e, 0)
 		}
 	}

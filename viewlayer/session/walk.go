@@ -77,7 +77,8 @@ const retainedBatch = 64
 func (s *Session) sendRetained() (err error) {
 	w, changes, room := s.walks[0], s.changes, min(max(s.window-s.flights.len(), 1), retainedBatch)
 	var batch []*entry
-	if s.unlocked(func() { batch, err = s.v.nextRetained(s.id.namespace(), w, room) }); err == nil {
+	s.unlocked(func() { batch, err = s.v.nextRetained(s.id.namespace(), w, room) })
+	if err == nil {
 		err = s.lookAhead(w, batch...)
 	}
 	if cold, is := errors.AsType[*coldTopicError](err); is {
@@ -90,7 +91,8 @@ func (s *Session) sendRetained() (err error) {
 		return err
 	}
 	sub, now := s.subscriptions[w.filter], s.v.now()
-	if s.walkWaits = false; len(batch) == 0 || sub == nil {
+	s.walkWaits = false
+	if len(batch) == 0 || sub == nil {
 		s.walks = s.walks[1:]
 		s.noteChange()
 		return nil

@@ -27,7 +27,8 @@ func (s *Session) holdWildcards() (*wildcardFeeds, error) {
 
 // implyCursors begins the implied cursors, or gives w back if the session has them already.
 func (s *Session) implyCursors(w *wildcardFeeds) error {
-	if s.saveAll = true; s.wildcards != nil {
+	s.saveAll = true
+	if s.wildcards != nil {
 		s.v.releaseWildcardFeeds(w)
 		return nil
 	}

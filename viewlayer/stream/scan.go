@@ -39,7 +39,8 @@ func Scan(ctx context.Context, s *logstore.Store, t *topic.Topic, part int, with
 		}
 		for r.NextBatch(true) {
 			for r.Next() {
-				if within.From = min(r.Offset()+1, within.To); r.Offset() >= within.To {
+				within.From = min(r.Offset()+1, within.To)
+				if r.Offset() >= within.To {
 					return nil
 				}
 				m = Message{r.Record(), r.Timestamp(), r.Offset(), int32(part)}

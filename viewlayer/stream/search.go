@@ -89,7 +89,8 @@ func (s *Search) pass(ctx context.Context, w *window) (err error) {
 			return false
 		})
 	}
-	if w.verdicts = w.verdicts[1:]; s.Backward {
+	w.verdicts = w.verdicts[1:]
+	if s.Backward {
 		s.Left[w.part].To = v.offset
 	} else {
 		s.Left[w.part].From = v.offset + 1

@@ -38,7 +38,8 @@ func (im *Imposed) addMarks(marks map[string]string) {
 	if im == nil {
 		return
 	}
-	if marks[markApplied] = im.Applied; im.TTLs != "" {
+	marks[markApplied] = im.Applied
+	if im.TTLs != "" {
 		marks[markTTLs] = im.TTLs
 	}
 	for name, value := range im.Defaults {

@@ -15,7 +15,8 @@ func (t *Topic) moveTo(group string) {
 	if t.MovedTo != "" {
 		t.AckPolicy, t.Overflow = t.unmoved.policy, t.unmoved.overflow
 	}
-	if t.MovedTo = group; group != "" {
+	t.MovedTo = group
+	if group != "" {
 		t.unmoved = unmoved{t.AckPolicy, t.Overflow}
 		t.AckPolicy, t.Overflow = Retain, Unlimited
 	}

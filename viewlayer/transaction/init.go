@@ -30,7 +30,8 @@ func (c *Coordinator) Init(ctx context.Context, p Producer, timeout time.Duratio
 		if err != nil {
 			return err
 		}
-		if next.outcome, next.timeout = noOutcome, timeout.Milliseconds(); e.isOpen() {
+		next.outcome, next.timeout = noOutcome, timeout.Milliseconds()
+		if e.isOpen() {
 			return c.decideAbort(ctx, e, next)
 		}
 		s, err = c.replace(ctx, e, next)

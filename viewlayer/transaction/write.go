@@ -117,7 +117,8 @@ func (c *Coordinator) Add(ctx context.Context, p Producer, partitions []Partitio
 // caller calls it again after a conflict.
 func (c *Coordinator) Write(ctx context.Context, txn *logstore.Txn, p Producer, to Partition, how Adding) error {
 	return c.join(ctx, txn, p, func(w *write) error {
-		if w.addPartition(to); w.new > 0 && how == Announced {
+		w.addPartition(to)
+		if w.new > 0 && how == Announced {
 			return fmt.Errorf("%w: partition %d of topic '%s' was not added to it", ErrState, to.Index, to.Topic.Name)
 		}
 		return partition.Open(c.store, &w.txn, to.shard(), p.ProducerID)

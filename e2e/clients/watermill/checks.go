@@ -66,7 +66,8 @@ func (s subscription) expect(settle func(*message.Message) bool, ids ...string) 
 			return fmt.Errorf("message %s did not come", id)
 		}
 		delete(m.Metadata, "_watermill_amqp_redelivered")
-		if settle(m); m.UUID != id || string(m.Payload) != id || !maps.Equal(m.Metadata, metadata) {
+		settle(m)
+		if m.UUID != id || string(m.Payload) != id || !maps.Equal(m.Metadata, metadata) {
 			return fmt.Errorf("got %s with %q and %v, want %s with %v", m.UUID, m.Payload, m.Metadata, id, metadata)
 		}
 	}

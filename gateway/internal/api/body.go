@@ -159,7 +159,8 @@ func (f *Fields) Words(name string) (words []string) {
 	}
 	for _, v := range values {
 		word, ok := v.(string)
-		if word = strings.TrimSpace(word); !ok {
+		word = strings.TrimSpace(word)
+		if !ok {
 			f.Refuse(name, "must be a list of texts")
 		} else if word != "" {
 			words = append(words, word)

@@ -207,7 +207,8 @@ func (c *Call) sortKey(l Indexed) func(*Row) error {
 	path := strings.Split(field, ".")
 	return func(r *Row) error {
 		o, err := l.Describe(r.index)
-		if r.setKey(valueAt(o, path)); IsGone(err) {
+		r.setKey(valueAt(o, path))
+		if IsGone(err) {
 			return nil
 		}
 		return err

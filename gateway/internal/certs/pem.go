@@ -41,7 +41,8 @@ func (f File) blocks(text []byte, kind string) (found []*pem.Block, err error) {
 		return nil, f.errorf("is not in PEM format: no line begins with -----BEGIN; convert DER, PKCS #12 and Java key stores first")
 	}
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if begun--; strings.HasSuffix(block.Type, kind) {
+		begun--
+		if strings.HasSuffix(block.Type, kind) {
 			found = append(found, block)
 		}
 	}

@@ -62,7 +62,8 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Conn, error) {
 	}
 	raw.SetDeadline(time.Time{}) // the first read fails too
 	state := c.ConnectionState()
-	if c.serverName = state.ServerName; len(state.VerifiedChains) > 0 {
+	c.serverName = state.ServerName
+	if len(state.VerifiedChains) > 0 {
 		c.name = nameOf(state.VerifiedChains[0][0], s.NameFrom)
 	}
 	return c, nil

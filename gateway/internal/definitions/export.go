@@ -55,7 +55,8 @@ func exportAccess(c *api.Call, sections map[string][]object) {
 	}
 	exported := map[string]bool{}
 	for _, u := range c.Table.Users() {
-		if exported[u.Name] = !u.Fixed; !u.Fixed {
+		exported[u.Name] = !u.Fixed
+		if !u.Fixed {
 			sections["users"] = append(sections["users"], UserDefinition(c.Broker, u))
 		}
 	}

@@ -305,7 +305,8 @@ func (im *importing) findVhost(name string) (v access.Vhost, exists bool) {
 func (im *importing) userOf(f *api.Fields) (u access.User) {
 	name := f.Required("user")
 	u, exists := im.Table.User(name)
-	if u.Name = name; !exists && !im.users[name] && !isNoUser(name) {
+	u.Name = name
+	if !exists && !im.users[name] && !isNoUser(name) {
 		f.Refuse("user", fmt.Sprintf("is %.255q, who neither exists nor is in the file", name))
 	}
 	return u

@@ -107,7 +107,8 @@ func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
 		kind = defaultType
 	}
 	if named := arguments[argQueueType]; named == nil || named == "undefined" { // RabbitMQ 3.13 may export the latter
-		if delete(arguments, argQueueType); kind != "" {
+		delete(arguments, argQueueType)
+		if kind != "" {
 			arguments[argQueueType] = kind
 		}
 	}
@@ -132,7 +133,8 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 		return nil, nil
 	}
 	if t, err := im.Topics.Find(d.Namespace, d.Name); err == nil && t.IsReadOnly() {
-		if im.queues[key] = false; im.leaves != nil {
+		im.queues[key] = false
+		if im.leaves != nil {
 			return nil, &queue.InternalError{Name: t.Name}
 		}
 		im.warn("the queue %.255q of vhost %.255q was NOT created: the name is the broker's own", d.Name, d.Namespace)
@@ -147,7 +149,8 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 	if t, err := im.Topics.Find(d.Namespace, d.Name); isRepeated || err == nil && t.Implicit == topic.Explicit {
 		return nil, nil // it stays as it is
 	}
-	if im.newQueues[d.Namespace]++; kind == "quorum" {
+	im.newQueues[d.Namespace]++
+	if kind == "quorum" {
 		im.noteQuorumQueue(d)
 	}
 	return func() error {

@@ -53,7 +53,8 @@ func Identify(logins access.Logins, r *http.Request) (c Caller, err error) {
 	if err != nil {
 		return c, errLogin
 	}
-	if c.Table = logins.Table(); c.Identity.LoopbackOnly && !isLocalName(r.Host) {
+	c.Table = logins.Table()
+	if c.Identity.LoopbackOnly && !isLocalName(r.Host) {
 		c.Table.LogRefusedLogin(c.Identity.Name, c.Identity.Host, errors.New("a loopback-only user came under the host name "+r.Host))
 		return c, errLogin
 	}

@@ -276,7 +276,8 @@ func readContent(frames *wire.Reader) (m importapi.Message, size uint64, err err
 	}
 	for size < h.BodySize && err == nil {
 		payload, err = nextFrame(frames, wire.FrameBody)
-		if size += uint64(len(payload)); fits {
+		size += uint64(len(payload))
+		if fits {
 			m.Body = append(m.Body, payload...)
 		}
 	}

@@ -188,7 +188,8 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			if k.Follow && mayMove[name] && !g.announced {
 				k.sayf("group %q has no members at the source, and its offsets are here", name)
 			}
-			if g.announced = mayMove[name]; refusals[name] == "" {
+			g.announced = mayMove[name]
+			if refusals[name] == "" {
 				g.refusal = ""
 			}
 		}

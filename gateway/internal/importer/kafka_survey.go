@@ -57,7 +57,8 @@ func (t *kafkaTopic) behind() (n int64) {
 func (t *kafkaTopic) setState(s importapi.State) {
 	t.state = s
 	for i, p := range t.partitions {
-		if p.next = 0; i < len(s.Ends) {
+		p.next = 0
+		if i < len(s.Ends) {
 			p.next = s.Ends[i]
 		}
 	}
@@ -81,7 +82,8 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 		if err := k.post(ctx, k.Vhost, fmt.Sprintf("topic?dry_run=%t", onlyCheck), t.wish, &s); err != nil {
 			return k.orLeave(ctx, topicObject(t.name), err)
 		}
-		if t.setState(s); !onlyCheck {
+		t.setState(s)
+		if !onlyCheck {
 			t.granted = t.wish
 		}
 		k.warnAll(s.Warnings)

@@ -110,7 +110,8 @@ func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 			n = most
 		}
 		run, moved := q.known[:max(n, 1)], q.moved
-		if q.known = q.known[len(run):]; first.isPlain {
+		q.known = q.known[len(run):]
+		if first.isPlain {
 			err = m.takeBy091(ctx, run)
 		} else {
 			err = m.takeAgainBy10(ctx, run)
@@ -230,7 +231,8 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (returne
 	d, size := deliveries{hasSections: true}, 0
 	flush := func() error {
 		err := m.store(ctx, &d, func(from, to int) error { return m.c10.settle(d.ids[from:to], wire10.Accepted) })
-		if d, size = (deliveries{hasSections: true}), 0; err != nil {
+		d, size = (deliveries{hasSections: true}), 0
+		if err != nil {
 			return storeError{err}
 		}
 		return nil
@@ -263,7 +265,8 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (returne
 			continue
 		}
 		stored, err := imported(&m.converter, payload, s.isPlain, m.q)
-		if d.refused = err; err != nil {
+		d.refused = err
+		if err != nil {
 			return nil, flush()
 		}
 		if looks && s.isPlain {
@@ -310,7 +313,8 @@ func (m *bothMove) takeBy091(ctx context.Context, seen []sighting) error {
 				m.leaveUnseen("it has changed its order during the move, so some messages")
 				m.q.known = nil
 			}
-			if d.redelivered[i] = seen[i].redelivered; m.q.isQuorum {
+			d.redelivered[i] = seen[i].redelivered
+			if m.q.isQuorum {
 				if d.messages[i].Properties, err = editHeaders(d.messages[i].Properties, returnCounts, nil); err != nil {
 					return err
 				}

@@ -178,7 +178,8 @@ func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importa
 // wait for long, and acksParts acknowledges that part meanwhile.
 func (m *queueMove) store091(ctx context.Context, d *deliveries, acksParts bool) error {
 	err := m.store(ctx, d, func(_, to int) error {
-		if m.c.stored = d.tags[to-1]; acksParts && to < len(d.messages) {
+		m.c.stored = d.tags[to-1]
+		if acksParts && to < len(d.messages) {
 			return m.c.acknowledge()
 		}
 		return nil
@@ -209,7 +210,8 @@ func (m *queueMove) store(ctx context.Context, d *deliveries, settle func(from, 
 		}
 		for _, redelivered := range d.redelivered[done : done+stored.Messages] {
 			m.isFresh = !redelivered
-			if m.q.moved++; redelivered {
+			m.q.moved++
+			if redelivered {
 				m.q.redelivered++
 			}
 		}

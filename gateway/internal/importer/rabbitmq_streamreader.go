@@ -56,7 +56,8 @@ func (s *streamReader10) read(maxBytes int) (d deliveries, isQuiet bool, err err
 	// An idle stream is asked more often than its reader returns, so that a new message comes soon.
 	for began := time.Now(); time.Since(began) < idleTime; time.Sleep(pollTime) {
 		d, err = s.readOnce(maxBytes)
-		if s.hasFailed = err != nil; err != nil || len(d.messages) > 0 || d.refused != nil {
+		s.hasFailed = err != nil
+		if err != nil || len(d.messages) > 0 || d.refused != nil {
 			return d, false, err
 		}
 	}
@@ -77,7 +78,8 @@ func (s *streamReader10) readOnce(maxBytes int) (d deliveries, err error) {
 		if err == nil && m.Offset < 0 {
 			err = lastingf("a message lacks the annotation %s", streamOffset)
 		}
-		if d.refused = err; err != nil {
+		d.refused = err
+		if err != nil {
 			return d, nil
 		}
 		d.messages, d.ids, maxBytes = append(d.messages, m), append(d.ids, id), maxBytes-len(payload)

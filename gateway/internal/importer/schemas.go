@@ -149,7 +149,8 @@ func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *
 	} else if err == nil {
 		err = s.ask(ctx, http.MethodPost, "import", d, &result)
 	}
-	if s.Done.Add(1); err == nil && result.New && !wasSeen {
+	s.Done.Add(1)
+	if err == nil && result.New && !wasSeen {
 		s.added++
 	} else if err == nil && !wasSeen {
 		s.known++
@@ -248,7 +249,8 @@ func (s *Schemas) fetch(ctx context.Context, path string, answer any) error {
 		if err != nil {
 			return lasting{err}
 		}
-		if req.Header.Set("Accept", "application/vnd.schemaregistry.v1+json, application/json"); s.User != "" {
+		req.Header.Set("Accept", "application/vnd.schemaregistry.v1+json, application/json")
+		if s.User != "" {
 			req.SetBasicAuth(s.User, s.Password)
 		}
 		res, err := s.Client.Do(req)

@@ -217,7 +217,8 @@ func fill(ctx context.Context, p []byte, body io.Reader) (n int, err error) {
 	for n < len(p) && err == nil {
 		var more int
 		more, err = body.Read(p[n:])
-		if n += more; more > 0 {
+		n += more
+		if more > 0 {
 			bucket.Moved(ctx)
 		}
 	}

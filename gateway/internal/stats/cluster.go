@@ -217,7 +217,8 @@ func (st *Stats) askOthers(ctx context.Context, q Question) (wait func() []Repor
 		isLive := st.Cluster.Others()
 		all = make([]Report, len(isLive))
 		for i, name := range slices.Sorted(maps.Keys(isLive)) {
-			if all[i] = (Report{Name: name, Err: ErrNotRunning}); isLive[name] {
+			all[i] = (Report{Name: name, Err: ErrNotRunning})
+			if isLive[name] {
 				asking.Go(func() { all[i].Err = st.askNode(ctx, text, &all[i]) })
 			}
 		}

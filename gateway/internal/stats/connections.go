@@ -100,7 +100,8 @@ func (conn *connection) describe() object {
 	if about.Product != "" {
 		properties["product"], properties["version"] = about.Product, about.Version
 	}
-	if o["client_properties"] = properties; conn.Channels == nil {
+	o["client_properties"] = properties
+	if conn.Channels == nil {
 		o["client_id"] = about.Name
 	}
 	return withAddress(conn.withPeer(o), "", conn.Conn.LocalAddr())

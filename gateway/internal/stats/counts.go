@@ -138,7 +138,8 @@ func QueueStats(r reading) object {
 	var outRate float64
 	for e, name := range EventNames {
 		i := FigureCounts + e
-		if WithRate(o, name, r.value(i), r.Rate(i)); topic.Event(e) <= topic.GotNoAck {
+		WithRate(o, name, r.value(i), r.Rate(i))
+		if topic.Event(e) <= topic.GotNoAck {
 			out, outRate = out+r.value(i), outRate+r.Rate(i)
 		}
 	}

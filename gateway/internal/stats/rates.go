@@ -31,7 +31,8 @@ func entry[T any](all []T, i int) (v T) {
 func (r *reading) add(other reading, from int) {
 	rates := make([]float64, len(r.Values))
 	for i := range r.Values {
-		if rates[i] = r.Rate(i); i >= from {
+		rates[i] = r.Rate(i)
+		if i >= from {
 			r.Values[i] += other.value(i)
 			rates[i] += other.Rate(i)
 		}
@@ -107,7 +108,8 @@ func (m *meter[K]) sampleAll(now time.Time, each func(note func(K, []int64) []fl
 		if same && !known {
 			return nil
 		}
-		if s.round, s.changes = m.round, nil; !same {
+		s.round, s.changes = m.round, nil
+		if !same {
 			if !isFirst && seconds > 0 {
 				s.changes = s.ratesTo(values, seconds)
 			}

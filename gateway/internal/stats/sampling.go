@@ -156,7 +156,8 @@ func (st *Stats) SampleNode(context.Context) (time.Duration, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.until = now; s.history == nil {
+	s.until = now
+	if s.history == nil {
 		s.history = map[string][]float64{}
 	}
 	for name, value := range latest {

@@ -22,7 +22,8 @@ type tally struct {
 
 func TallyOf(t *topic.Topic, d queue.Depth, rates []float64) tally {
 	one := tally{Queues: 1, Consumers: d.Consumers, messages: d.Messages(), ready: d.Ready, unacknowledged: d.Unacknowledged}
-	if copy(one.rates[:], rates); t.HasBacklog() {
+	copy(one.rates[:], rates)
+	if t.HasBacklog() {
 		one.Backlog = one.messages
 	}
 	return one

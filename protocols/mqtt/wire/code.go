@@ -148,7 +148,8 @@ func (r *parser) code() Code {
 // properties, and then also the code Success.
 func (r *parser) reason() (c Code, p Properties) {
 	if r.version == V5 && r.more() {
-		if c = r.code(); r.more() {
+		c = r.code()
+		if r.more() {
 			p = r.properties(r.Type)
 		}
 	}

@@ -182,8 +182,10 @@ func (t *translation) open() error {
 	if m := t.take(flagGroup); m != nil {
 		inner.extended = (t.extended || strings.Contains(m[1], "x")) && !strings.Contains(m[2], "x")
 		flags := strings.TrimSuffix(strings.ReplaceAll(m[1]+"-"+m[2], "x", ""), "-")
-		if text = "(?" + flags + m[3]; m[3] == ")" {
-			if t.extended = inner.extended; flags != "" {
+		text = "(?" + flags + m[3]
+		if m[3] == ")" {
+			t.extended = inner.extended
+			if flags != "" {
 				t.out = append(t.out, text...)
 			}
 			return nil

@@ -101,7 +101,8 @@ func Mismatch(format string, args ...any) *MismatchError {
 
 // Within puts the name of the enclosing field, or an index in brackets, before the error's field.
 func (e *MismatchError) Within(outer string) *MismatchError {
-	if outer = Shorten(outer); e.Field != "" && e.Field[0] != '[' {
+	outer = Shorten(outer)
+	if e.Field != "" && e.Field[0] != '[' {
 		outer += "."
 	}
 	e.Field = outer + e.Field

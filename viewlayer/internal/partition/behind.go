@@ -37,7 +37,8 @@ func CountBlocked(ctx context.Context, s *logstore.Store, sh logstore.Shard, r l
 					n.Messages += live
 				}
 			}
-			if r.From = chunk.Next; !more {
+			r.From = chunk.Next
+			if !more {
 				r.From = r.To
 			}
 			return nil

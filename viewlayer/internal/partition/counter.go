@@ -179,7 +179,8 @@ func (t *tally) countHidden(s *logstore.Store, sh logstore.Shard, counted logsto
 			return 0, err
 		}
 		hidden := liveWithin(s, sh, t.hidden, logstore.Range{From: max(st.From, counted.From), To: min(st.To, counted.To)})
-		if n += hidden; isWhole { // compaction has removed some of its records
+		n += hidden
+		if isWhole { // compaction has removed some of its records
 			st.live, st.hidden = live, hidden
 		}
 	}

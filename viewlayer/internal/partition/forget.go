@@ -91,7 +91,8 @@ func (f *forgetting) commit(ctx context.Context) error {
 		Do:   append(f.ops, logstore.Put(key, appendNumbers(nil, max(f.end, numberAt(was, 0))))),
 		Wait: logstore.Relaxed,
 	})
-	if f.ops, f.end = nil, 0; errors.Is(err, logstore.ErrConflict) {
+	f.ops, f.end = nil, 0
+	if errors.Is(err, logstore.ErrConflict) {
 		return nil // another node was faster; the next round finds what is left
 	}
 	return err

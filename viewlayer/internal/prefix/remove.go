@@ -17,7 +17,8 @@ func Remove(ctx context.Context, s *logstore.Store, prefix string, only logstore
 	for {
 		txn, bytes := logstore.Txn{If: []logstore.Condition{only}, Wait: logstore.Relaxed, MakesRoom: true}, 0
 		s.Scan(prefix, func(key string, value []byte) bool {
-			if txn.Do = append(txn.Do, logstore.Remove(key)); also != nil {
+			txn.Do = append(txn.Do, logstore.Remove(key))
+			if also != nil {
 				txn.If = append(txn.If, logstore.KeyIs(key, value))
 				txn.Do = append(txn.Do, also(value)...)
 			}

@@ -82,7 +82,8 @@ func (c *call) measureTopics(d *Disks) (total int64, err error) {
 		} else if err != nil && d.Warnings == nil { // a damaged index must not hide all other topics
 			d.Warnings = []string{fmt.Sprintf("some topics could not be measured, such as %q in vhost %q: %v", t.Name, t.Namespace, err)}
 		}
-		if total += size; size > 0 {
+		total += size
+		if size > 0 {
 			d.Topics = append(d.Topics, TopicSize{t.Namespace, t.Name, kindOf(t), t.AckPolicy.String(), c.records(t), size})
 		}
 	}

@@ -82,7 +82,8 @@ func (c *call) importOffsets() (any, error) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if refusals[name] = err.Error(); errors.As(err, new(*group.NonEmptyGroupError)) {
+		refusals[name] = err.Error()
+		if errors.As(err, new(*group.NonEmptyGroupError)) {
 			refusals[name] = importapi.HasMembers
 		}
 		return nil

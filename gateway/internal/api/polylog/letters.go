@@ -103,7 +103,8 @@ func findLetters(p *httpcall.Parameters) action {
 			if ready > 0 {
 				answer.Queues = append(answer.Queues, LetterQueue{t.Name, ready})
 			}
-			if answer.Next = t.Name; !bound.spend(bytes) {
+			answer.Next = t.Name
+			if !bound.spend(bytes) {
 				answer.Done = i == len(all)-1
 				break
 			}

@@ -114,7 +114,8 @@ func (pg *messagePage) beginning(b []byte) (text, encoding string) {
 // beginning returns up to n bytes as a text, or in base64 if they are no UTF-8. It cuts a text
 // between two characters.
 func beginning(b []byte, n int) (text, encoding string) {
-	if n = min(n, len(b)); !utf8.Valid(b) {
+	n = min(n, len(b))
+	if !utf8.Valid(b) {
 		return base64.StdEncoding.EncodeToString(b[:n]), "base64"
 	}
 	for n < len(b) && !utf8.RuneStart(b[n]) {

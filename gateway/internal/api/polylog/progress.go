@@ -219,7 +219,8 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 	if err != nil {
 		return done, err
 	}
-	if done.After = c.progressAt(t, offsets); r.dryRun {
+	done.After = c.progressAt(t, offsets)
+	if r.dryRun {
 		return done, nil
 	}
 	if g.Type == group.Share {

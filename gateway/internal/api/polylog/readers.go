@@ -158,7 +158,8 @@ func (f *readerFinder) ofGroup(g *group.Summary, t *topic.Topic, at queue.Positi
 	if committed > at.Offset {
 		return s, nil
 	}
-	if s.State = stateUnread; committed < 0 {
+	s.State = stateUnread
+	if committed < 0 {
 		s.Detail = ", nothing committed"
 	}
 	f.setBehind(s, t, at, max(committed, 0))

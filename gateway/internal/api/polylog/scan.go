@@ -110,7 +110,8 @@ func (s *scan) run(b *browser, read func(left []logstore.Range) error) (done Sca
 	}
 	var next []int64
 	for i, r := range left[first:end] {
-		if done.Remaining += b.live(first+i, r); s.backward {
+		done.Remaining += b.live(first+i, r)
+		if s.backward {
 			next = append(next, r.To)
 		} else {
 			next = append(next, r.From)

@@ -33,7 +33,8 @@ func describeChoice(c policy.Choice) object {
 	b.Value("value", c.Value)
 	t, _ := b.Table() // the value comes from a valid table
 	o := api.DescribeTable(t)
-	if o["origin"] = string(c.Origin); c.Policy != "" {
+	o["origin"] = string(c.Origin)
+	if c.Policy != "" {
 		o["policy"] = c.Policy
 	}
 	return o

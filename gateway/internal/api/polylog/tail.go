@@ -109,7 +109,8 @@ func (tl *tailing) read(c *call) error {
 		if err := tl.add(c, messages); err != nil {
 			return err
 		}
-		if r.Advance(len(messages)); !atEnd {
+		r.Advance(len(messages))
+		if !atEnd {
 			continue
 		}
 		if err := tl.passRemoved(c); err != nil || len(tl.Messages) > 0 {

@@ -303,7 +303,8 @@ func (t *tracer) scan(sh logstore.Shard, within logstore.Range, judge func(*stre
 			hit, t.spent = judge(m), !t.spend(len(m.Record.Value))
 			return hit == nil && !t.spent
 		})
-		if t.at.offset = within.From; hit != nil {
+		t.at.offset = within.From
+		if hit != nil {
 			t.answer.Messages = append(t.answer.Messages, hit)
 			err = cmp.Or(err, found(hit))
 			t.spent = t.spent || len(t.answer.Messages) >= t.count || !time.Now().Before(t.until)
@@ -364,7 +365,8 @@ func (t *tracer) judgeDelayed(envelope *stream.Message) *TracedMessage {
 	}
 	hit := t.judge(new(topic.Topic), &stream.Message{Record: rec, Timestamp: w.Due})
 	if hit != nil {
-		if hit.Place, hit.Exchange = PlaceDelayed, w.Exchange; w.Topic != nil {
+		hit.Place, hit.Exchange = PlaceDelayed, w.Exchange
+		if w.Topic != nil {
 			hit.Topic = w.Topic.Name
 		}
 	}

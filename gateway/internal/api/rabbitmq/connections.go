@@ -74,7 +74,8 @@ func (c *call) closeClients() (closed int, err error) {
 	reason := cmp.Or(c.Request.Header.Get("X-Reason"), "Closed via management plugin")
 	q := stats.CloseQuestion{Of: c.clientFilter(admin), Reason: strings.ToValidUTF8(reason[:min(len(reason), reasonMax)], "")}
 	for _, r := range c.Ask(stats.Question{Close: &q}) {
-		if closed += r.Closed; !errors.Is(r.Err, stats.ErrNotRunning) {
+		closed += r.Closed
+		if !errors.Is(r.Err, stats.ErrNotRunning) {
 			err = cmp.Or(err, r.Err)
 		}
 	}

@@ -13,7 +13,8 @@ import (
 
 // verdict returns the answer of a health check, which has failed if there is a reason.
 func verdict(reason string, details object) (any, error) {
-	if details["status"] = "ok"; reason == "" {
+	details["status"] = "ok"
+	if reason == "" {
 		return details, nil
 	}
 	details["status"], details["reason"] = "failed", reason
@@ -106,7 +107,8 @@ func (c *call) checkCertificates() (any, error) {
 			expiring = append(expiring, setting)
 		}
 	}
-	if slices.Sort(expiring); expiring != nil {
+	slices.Sort(expiring)
+	if expiring != nil {
 		return verdict("Certificates expiring in "+strings.Join(expiring, ", "), object{})
 	}
 	return verdict("", object{})

@@ -67,7 +67,8 @@ func (c *call) overview() (any, error) {
 		tolerance = new(c.Stats.Cluster.Tolerates(wait))
 		own["tolerates"] = tolerance
 	}
-	if own["problems"] = stats.ProblemsOf(reports, tolerance); reports[0].History != nil {
+	own["problems"] = stats.ProblemsOf(reports, tolerance)
+	if reports[0].History != nil {
 		own["history"] = sumHistories(reports)
 	}
 	return o, nil

@@ -20,7 +20,8 @@ const (
 
 // addPolicies adds the policies of a queue or exchange to its description.
 func addPolicies(o object, a policy.Applied) object {
-	if o["effective_policy_definition"] = api.DescribeTable(a.Effective()); a.Policy != "" {
+	o["effective_policy_definition"] = api.DescribeTable(a.Effective())
+	if a.Policy != "" {
 		o["policy"] = a.Policy
 	}
 	if a.OperatorPolicy != "" {

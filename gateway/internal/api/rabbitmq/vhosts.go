@@ -32,7 +32,8 @@ func (c *call) vhostStates() object {
 	states := object{c.Stats.Cluster.Node: "running"}
 	if c.Stats.Cluster.Others != nil {
 		for name, isLive := range c.Stats.Cluster.Others() {
-			if states[name] = "nodedown"; isLive {
+			states[name] = "nodedown"
+			if isLive {
 				states[name] = "running"
 			}
 		}

@@ -86,7 +86,8 @@ func build(text string, sources []format.Source, d degree) (s *schema, f *forms,
 	if value, _, wrong := format.DecodeJSON([]byte(s.identity)); wrong == nil {
 		s.identity = format.SortedJSON(value)
 	}
-	if f.strict = f.parsed; len(b.nullables) > 0 {
+	f.strict = f.parsed
+	if len(b.nullables) > 0 {
 		// The library takes null for the default of a union that begins with it. Consumers in other
 		// languages do not, so compatibility is judged with null at the end.
 		for _, union := range b.nullables {

@@ -31,7 +31,8 @@ func (s *schema) JSON(payload []byte, _ []int) ([]byte, error) {
 		return nil, err
 	}
 	p := printer{walker: walker{rest: payload}}
-	if p.print(s.root); len(p.out) > shownMax {
+	p.print(s.root)
+	if len(p.out) > shownMax {
 		return nil, format.ErrTooLargeToShow
 	}
 	return p.out, nil

@@ -49,7 +49,8 @@ func (t *tolerance) mend(text string) string {
 	if t.degree > common {
 		eachObject(document, "", t.mendThoroughly)
 	}
-	if t.visit(document); !t.hasChanged {
+	t.visit(document)
+	if !t.hasChanged {
 		return text
 	}
 	return format.SortedJSON(document)

@@ -91,7 +91,8 @@ func (m *meter) object(s *lib.Schema, object map[string]any, depth, hops int) {
 			m.visit(s.UnevaluatedProperties, value, depth+1, 0)
 		}
 		for re, property := range s.PatternProperties {
-			if m.match(re, name); m.err == nil && re.MatchString(name) {
+			m.match(re, name)
+			if m.err == nil && re.MatchString(name) {
 				m.visit(property, value, depth+1, 0)
 			}
 		}
@@ -106,7 +107,8 @@ func (m *meter) object(s *lib.Schema, object map[string]any, depth, hops int) {
 }
 
 func (m *meter) array(s *lib.Schema, array []any, depth int) {
-	if m.spend(len(array) / 8); s.UniqueItems {
+	m.spend(len(array) / 8)
+	if s.UniqueItems {
 		m.spend(weight(array) * min(len(array), 10) / 4)
 	}
 	tuple, rest := itemsOf(s)
@@ -150,7 +152,8 @@ func comparisons(value any, others int) int {
 func weight(value any) (steps int) {
 	switch v := value.(type) {
 	case json.Number:
-		if steps = len(v) / 8; strings.ContainsAny(string(v), "eE") {
+		steps = len(v) / 8
+		if strings.ContainsAny(string(v), "eE") {
 			steps += 8 // an exponent stands for many digits
 		}
 	case string:

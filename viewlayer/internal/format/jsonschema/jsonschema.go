@@ -245,7 +245,8 @@ func (s *schema) validate(payload []byte) error {
 		return wrong
 	}
 	m := meter{limit: min(1024+8*s.objects+32*len(payload), stepsMax), now: s.now}
-	if m.visit(s.root, value, 0, 0); m.err != nil {
+	m.visit(s.root, value, 0, 0)
+	if m.err != nil {
 		return m.err
 	}
 	if !isAlone && m.steps > bulkySteps {

@@ -163,7 +163,8 @@ func (p *pair) governing(s *lib.Schema, name string) (all []*lib.Schema) {
 		all = append(all, property)
 	}
 	for re, property := range s.PatternProperties {
-		if p.match(re, name); p.err == nil && re.MatchString(name) {
+		p.match(re, name)
+		if p.err == nil && re.MatchString(name) {
 			all = append(all, property)
 		}
 	}

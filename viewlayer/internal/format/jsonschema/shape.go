@@ -120,7 +120,8 @@ func (all shapes) fill(h *shape, s *lib.Schema) {
 				h.texts[text] = true
 			}
 		}
-		if h.types &= texts | nulls; !slices.Contains(values, nil) {
+		h.types &= texts | nulls
+		if !slices.Contains(values, nil) {
 			h.types &^= nulls
 		}
 	}

@@ -98,7 +98,8 @@ func (m *message) check(b []byte, group protowire.Number, depth int) (rest []byt
 		if n < 0 || number > protowire.MaxValidNumber {
 			return nil, format.Mismatch("is not Protobuf: a field has no valid tag")
 		}
-		if b = b[n:]; wire == protowire.EndGroupType && number == group {
+		b = b[n:]
+		if wire == protowire.EndGroupType && number == group {
 			break
 		}
 		f := m.fields[number]
