@@ -29,8 +29,8 @@ func (p *Peer) lacksMajority(ctx context.Context) bool {
 	return err == nil && tooFewFollow(all, seeds)
 }
 
-// tooFewFollow decides for a node that does not know the voters. It reports whether a node has a log
-// that follows an order, and those that have or may have one are no majority.
+// tooFewFollow decides for a node that does not know the voters. It reports whether a node has a
+// log that follows an order, and those that have or may have one are no majority.
 func tooFewFollow(all []greeting, seeds int) bool {
 	following, unknown := 0, 0
 	for _, g := range all {

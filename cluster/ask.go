@@ -35,7 +35,8 @@ func (n *Node) Answer(f func(question []byte) []byte) (stop func(), err error) {
 	return func() { s.Unsubscribe() }, nil // it fails only on a closed connection
 }
 
-// Ask returns another node's answer. It fails if the node is silent, or of a release without Answer.
+// Ask returns another node's answer. It fails if the node is silent, or of a release without
+// Answer.
 func (n *Node) Ask(ctx context.Context, node string, question []byte) (answer []byte, err error) {
 	nc := n.p.b.nc
 	s, err := nc.SubscribeSync(nc.NewInbox())

@@ -12,7 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// BenchmarkCommit appends batches to one shard for each node, on three nodes in one process: bytes a second that are on the disks of a majority and applied where they were committed.
+// BenchmarkCommit appends batches to one shard for each node, on three nodes in one process: bytes
+// a second that are on the disks of a majority and applied where they were committed.
 func BenchmarkCommit(b *testing.B) {
 	for _, bench := range []struct{ size, writers, nodes int }{{1 << 10, 1, 1}, {1 << 10, 64, 1}, {1 << 10, 64, 3}, {64 << 10, 16, 1}, {64 << 10, 16, 3}, {512 << 10, 8, 3}} {
 		b.Run(fmt.Sprintf("bytes=%d/writers=%d/nodes=%d", bench.size, bench.writers, bench.nodes), func(b *testing.B) {

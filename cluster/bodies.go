@@ -28,14 +28,16 @@ const (
 	lateBy = 100 * time.Millisecond
 	// askAfter is how long an answer may take before all nodes are asked.
 	askAfter = 500 * time.Millisecond
-	// askDoublings is how often that wait doubles. Every node that is asked sends the whole body again.
+	// askDoublings is how often that wait doubles. Every node that is asked sends the whole body
+	// again.
 	askDoublings = 3
 	// missingAfter is how long a body may be missing before the node takes a copy of a log or logs an
 	// error. It is also how long a writer that did not answer is not asked alone.
 	missingAfter = 10 * time.Second
 )
 
-// bodies keeps the bodies that come to this node, finds those that names ask for, and serves others.
+// bodies keeps the bodies that come to this node, finds those that names ask for, and serves
+// others.
 type bodies struct {
 	o       *Options
 	server  string

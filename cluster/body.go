@@ -10,8 +10,8 @@ import (
 // JetStream writes each byte of the stream twice on every node. So a large chunk travels beside the
 // stream, as a body that each node stores once, and only its name goes through the stream.
 //
-// A body is a chunk whose kind has bodyMark added, and whose number counts the bodies of its writer's
-// process. A name is a chunk of kindNamed, with this content:
+// A body is a chunk whose kind has bodyMark added, and whose number counts the bodies of its
+// writer's process. A name is a chunk of kindNamed, with this content:
 //
 //	u64 number of the body
 //	u32 checksum of the body

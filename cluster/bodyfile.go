@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A file of bodies is a sequence of records. Each begins at a multiple of recordAlign, so that a torn
-// write cannot damage a record that was synced before.
+// A file of bodies is a sequence of records. Each begins at a multiple of recordAlign, so that a
+// torn write cannot damage a record that was synced before.
 //
 //	u32 length of the body
 //	u32 seal: CRC-32C of the order's identity, the length and the body's checksum
@@ -20,7 +20,8 @@ import (
 //
 // The records in a linked segment of the log are the same, with the log's entries between them.
 // Files are written again from their beginning, and a scan then meets the remains of older records.
-// The seal keeps it from taking a client's bytes in those, or a body of another order, for a record.
+// The seal keeps it from taking a client's bytes in those, or a body of another order, for a
+// record.
 const (
 	recordAlign  = logstore.StageAlign
 	recordHeader = 8

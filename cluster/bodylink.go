@@ -28,8 +28,8 @@ type bodyLink struct {
 func bodiesDir(dir string) string { return filepath.Join(OrderDir(dir), bodiesFolder) }
 
 // openBodies begins to serve this node's bodies. Others may need them before its log is open, in
-// order to become the members from which it copies a log. With an external NATS there are no bodies,
-// since the order could outlive them.
+// order to become the members from which it copies a log. With an external NATS there are no
+// bodies, since the order could outlive them.
 func (n *Node) openBodies(freeMin int64) (err error) {
 	if n.p.b.srv == nil {
 		return nil
@@ -133,8 +133,8 @@ func (n *Node) sendsBodies() bool {
 		(disk == nil || disk.Free > disk.Min+margin) && n.bodyBytes() < n.o.StreamBytes-n.o.StreamBytes/8
 }
 
-// copiesOf returns the servers that vote on the stream, offline ones too, or nil if it has no leader.
-// Every majority that can go on with the order shares a server with any majority of these.
+// copiesOf returns the servers that vote on the stream, offline ones too, or nil if it has no
+// leader. Every majority that can go on with the order shares a server with any majority of these.
 func copiesOf(info *jetstream.StreamInfo) []string {
 	c := info.Cluster
 	if c == nil || c.Leader == "" {

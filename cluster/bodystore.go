@@ -166,9 +166,9 @@ func (s *bodyStore) remove(e *storedBody) {
 	}
 }
 
-// keep stores a body and calls synced, if that is not nil, once it is durable. It does neither if the
-// store has the body already, has no room, or fails to write. A body without synced is one that is
-// applied from memory, so it is not staged.
+// keep stores a body and calls synced, if that is not nil, once it is durable. It does neither if
+// the store has the body already, has no room, or fails to write. A body without synced is one that
+// is applied from memory, so it is not staged.
 func (s *bodyStore) keep(b body, synced func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -240,8 +240,8 @@ func (s *bodyStore) isShortOfRoom() bool {
 
 func (s *bodyStore) discard(f *bodyFile) error { return errors.Join(f.Close(), s.fs.Remove(f.path)) }
 
-// decide marks the bodies whose names cannot come any more. reached returns a sequence of the stream
-// that is at least that of everything on which the earlier calls of isDecided have relied.
+// decide marks the bodies whose names cannot come any more. reached returns a sequence of the
+// stream that is at least that of everything on which the earlier calls of isDecided have relied.
 func (s *bodyStore) decide(isDecided func(*body) bool, reached func() uint64) {
 	s.mu.Lock()
 	var open []*storedBody

@@ -68,7 +68,8 @@ func (s *bodyStore) write(e *storedBody) {
 	}
 }
 
-// fileFor returns the file and position of a body's record. It writes the record unless that is staged.
+// fileFor returns the file and position of a body's record. It writes the record unless that is
+// staged.
 func (s *bodyStore) fileFor(e *storedBody, log stager, staged logstore.Place) (f *bodyFile, pos int64, err error) {
 	if staged.Segment != 0 {
 		if f, err = s.linkTo(log, staged.Segment); err == nil {

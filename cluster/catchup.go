@@ -61,8 +61,8 @@ func inRounds(round func() (time.Duration, error)) error {
 	return nil
 }
 
-// applyToEnd waits until the log has applied what the order has now, and returns how long that took.
-// An error of check ends the wait.
+// applyToEnd waits until the log has applied what the order has now, and returns how long that
+// took. An error of check ends the wait.
 func (n *Node) applyToEnd(ctx context.Context, check func(context.Context) error) (time.Duration, error) {
 	var target uint64
 	err := retry(ctx, n.o, "asking for the end of the replicated log", func(ctx context.Context) error {

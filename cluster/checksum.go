@@ -61,8 +61,9 @@ const (
 	blockDamaged
 )
 
-// checkRaftBlock tells damage from a torn write. NATS syncs each entry of a Raft log, so only the last
-// record of the last block can be torn. Tombstones share a sync, and a tear among them counts as damage.
+// checkRaftBlock tells damage from a torn write. NATS syncs each entry of a Raft log, so only the
+// last record of the last block can be torn. Tombstones share a sync, and a tear among them counts
+// as damage.
 func (r *replica) checkRaftBlock(block string, isLast bool) blockState {
 	content, _ := fs.ReadFile(r.files, block) // NATS reports a block that is unreadable
 	h, before, rest := newRecordHash(block), uint64(0), fields(content)
@@ -87,9 +88,9 @@ func (r *replica) checkRaftBlock(block string, isLast bool) blockState {
 // sectorBytes is the least that a disk writes at once.
 const sectorBytes = 512
 
-// looksTorn reports whether the unsound end of a block, which begins at an offset, lacks some bytes: it
-// is shorter than its length says, or has zeros at its end or in a whole sector. Bytes that have
-// changed in any other way are damage.
+// looksTorn reports whether the unsound end of a block, which begins at an offset, lacks some
+// bytes: it is shorter than its length says, or has zeros at its end or in a whole sector. Bytes
+// that have changed in any other way are damage.
 func (h *recordHash) looksTorn(end fields, offset int) bool {
 	record := end
 	length := record.number(4)

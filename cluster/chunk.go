@@ -20,9 +20,11 @@ import (
 //	u64 incarnation of the writer: drawn by its process, so that two that think to have the same epoch are told apart
 //	    name, then the body
 //
-// The body of data is proposals, each behind its length (uvarint); of a part, a piece of one proposal that is too large for a message; of join, a member's description
-// (JSON); of gone, leave and forget, the name (to its end) of whom they are about behind the epoch (u64). Numbers are little-endian. The server notices damage to a stored
-// message only sometimes, so the chunk has a checksum of its own.
+// The body of data is proposals, each behind its length (uvarint); of a part, a piece of one
+// proposal that is too large for a message; of join, a member's description (JSON); of gone, leave
+// and forget, the name (to its end) of whom they are about behind the epoch (u64). Numbers are
+// little-endian. The server notices damage to a stored message only sometimes, so the chunk has a
+// checksum of its own.
 const (
 	chunkVersion = logstore.ProposalVersion // the highest that this program reads
 	chunkHeader  = 32
@@ -72,7 +74,8 @@ type chunk struct {
 	staged        logstore.Place // of body, if the log has it staged
 }
 
-// proposalsMax bounds the proposals of a chunk: their numbers in the order are that of the chunk and their place in it (see numbering.go).
+// proposalsMax bounds the proposals of a chunk: their numbers in the order are that of the chunk
+// and their place in it (see numbering.go).
 const proposalsMax = 1<<placeBits - 2
 
 var crcTable = crc32.MakeTable(crc32.Castagnoli)
@@ -155,7 +158,8 @@ func splitChunk(b []byte) chunk {
 	}
 }
 
-// proposals calls f for each proposal of a data chunk, with its position in the body, until f fails.
+// proposals calls f for each proposal of a data chunk, with its position in the body, until f
+// fails.
 func (c *chunk) proposals(f func(place, at int, proposal []byte) error) error {
 	b := c.body
 	for place := 1; len(b) > 0; place++ {

@@ -260,7 +260,8 @@ func TestANodeWithoutALogBeginsWithACopy(t *testing.T) {
 	})
 }
 
-// TestADamagedCopyOfTheOrderIsNotPassedOver damages the copy of the stream that a node has to read from its beginning: it must come to the others' state all the same.
+// TestADamagedCopyOfTheOrderIsNotPassedOver damages the copy of the stream that a node has to read
+// from its beginning: it must come to the others' state all the same.
 func TestADamagedCopyOfTheOrderIsNotPassedOver(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

@@ -12,8 +12,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A node whose log cannot follow the stream any more, or that has none, becomes a copy of another one's: it asks all for a copy, takes the first offer, reads the files piece by piece,
-// and opens them. While a copy is open, the node that gives it keeps its files and what of the order comes behind it.
+// A node whose log cannot follow the stream any more, or that has none, becomes a copy of another
+// one's: it asks all for a copy, takes the first offer, reads the files piece by piece, and opens
+// them. While a copy is open, the node that gives it keeps its files and what of the order comes
+// behind it.
 
 const (
 	copyPiece = 512 << 10
@@ -76,7 +78,8 @@ type pieceRequest struct {
 	Damaged string `json:"damaged,omitempty"`
 }
 
-// giveCopies makes this node answer others that need a copy. Only members do: what they have is in the order.
+// giveCopies makes this node answer others that need a copy. Only members do: what they have is in
+// the order.
 func (n *Node) giveCopies() (stop func(), err error) {
 	c := &n.p.copies
 	var subs []*nats.Subscription

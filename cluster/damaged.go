@@ -28,8 +28,9 @@ func (b *broker) failDamaged(dir, line string) {
 	b.fail("a file of its copy is damaged (" + line + ")")
 }
 
-// damagedPeerList returns a Raft group's list of peers whose group size cannot be right, or "". NATS
-// keeps no checksum of that file. A server that takes 3 for 1 would lead by itself and commit alone.
+// damagedPeerList returns a Raft group's list of peers whose group size cannot be right, or "".
+// NATS keeps no checksum of that file. A server that takes 3 for 1 would lead by itself and commit
+// alone.
 //
 //	group size u32 | count u32 | peers
 func damagedPeerList(dir string, seeds int) string {
@@ -46,8 +47,8 @@ func damagedPeerList(dir string, seeds int) string {
 	return ""
 }
 
-// checkRaftLogs returns the worst block of all Raft logs. NATS would cut a log at damage, and then vote
-// as if it had never acknowledged the rest.
+// checkRaftLogs returns the worst block of all Raft logs. NATS would cut a log at damage, and then
+// vote as if it had never acknowledged the rest.
 func checkRaftLogs(dir string) (worst string, state blockState) {
 	r := replica{files: os.DirFS(OrderDir(dir))}
 	groups, _ := fs.Glob(r.files, "*/*/_js_/*") // the pattern is well formed
@@ -62,17 +63,17 @@ func checkRaftLogs(dir string) (worst string, state blockState) {
 	return worst, state
 }
 
-// tornWarning is for the operator, who alone knows whether the machine has crashed. A disk that loses
-// what it has synced leaves the same traces.
+// tornWarning is for the operator, who alone knows whether the machine has crashed. A disk that
+// loses what it has synced leaves the same traces.
 func tornWarning(node string) string {
 	return fmt.Sprintf("a Raft log of node '%s' ended in a torn write at its start: "+
 		"check its disk, unless the machine had crashed or the disk was full", node)
 }
 
-// checkStream warns of damage in the stream's store, and removes its index if a sequence is damaged.
-// With an index, NATS believes a sequence before its checksum. It marks the whole gap as deleted,
-// which hides later writes or exhausts memory. Without one it drops the rest of a damaged block, so
-// the index stays after any other damage.
+// checkStream warns of damage in the stream's store, and removes its index if a sequence is
+// damaged. With an index, NATS believes a sequence before its checksum. It marks the whole gap as
+// deleted, which hides later writes or exhausts memory. Without one it drops the rest of a damaged
+// block, so the index stays after any other damage.
 func checkStream(o *Options) error {
 	dir := filepath.Join(OrderDir(o.Dir), server.JetStreamStoreDir)
 	r := replica{files: os.DirFS(dir)}

@@ -173,7 +173,8 @@ func (r *roster) nodeOf(server string) string {
 	return ""
 }
 
-// A replaced log or copy of the order is kept in a folder of the data directory whose name begins so.
+// A replaced log or copy of the order is kept in a folder of the data directory whose name begins
+// so.
 const (
 	asideLog   = "aside-log-"
 	asideOrder = "aside-order-"
@@ -182,9 +183,9 @@ const (
 func asideName(prefix string) string { return prefix + time.Now().UTC().Format("20060102T150405.000Z") }
 
 // setOrderAside moves the embedded server's name, store and note of damage, and further entries of
-// OrderDir, to a new folder, so that the next start is that of a new voter. It returns the folder, or
-// "" if there was nothing to move. The name goes first: a server that has its name and not its store
-// could vote twice.
+// OrderDir, to a new folder, so that the next start is that of a new voter. It returns the folder,
+// or "" if there was nothing to move. The name goes first: a server that has its name and not its
+// store could vote twice.
 func setOrderAside(dir string, further ...string) (to string, err error) {
 	folder := filepath.Join(dir, asideName(asideOrder))
 	for _, name := range append([]string{nameFile, server.JetStreamStoreDir, damagedFile}, further...) {

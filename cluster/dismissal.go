@@ -8,8 +8,8 @@ import (
 )
 
 // A node's membership ends for good when the operator removes it, or starts another directory under
-// its name. Its server then loses its vote, so the node would serve without holding a copy. It learns
-// of that from the greetings of the members, or else from the log once it has caught up.
+// its name. Its server then loses its vote, so the node would serve without holding a copy. It
+// learns of that from the greetings of the members, or else from the log once it has caught up.
 
 // Remove makes a node that was stopped, or is gone, no member any more, for good. A live one is not
 // removed. After an error nothing was changed, unless the error says otherwise.
@@ -92,8 +92,8 @@ func (h home) hasJoined(o *Options, identity string) bool {
 }
 
 // dismissal returns a *dismissedError if the greeting of another process shows that the directory's
-// membership is over. Only a later epoch shows a successor, because a replaced process that has just
-// woken greets as a member too.
+// membership is over. Only a later epoch shows a successor, because a replaced process that has
+// just woken greets as a member too.
 func (g *greeting) dismissal(o *Options, h home) error {
 	switch {
 	case g.Roll == nil || !h.hasJoined(o, g.Identity):

@@ -34,7 +34,8 @@ func (p *Peer) greetAs(name string) {
 	p.self.Node = name
 }
 
-// The old process follows the log past its successor's join, and the successor is not there to tell.
+// The old process follows the log past its successor's join, and the successor is not there to
+// tell.
 func TestAReplacedNodeLearnsOfThatFromTheLog(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

@@ -10,9 +10,10 @@ import (
 	"time"
 )
 
-// Silence does not tell a dead node from a busy one, so it is given much time. But the kernel closes
-// the connections of a process that ends, and nothing listens at its address afterwards. A node that
-// sees both says at once that it misses the other. When a majority says so, nobody waits any longer.
+// Silence does not tell a dead node from a busy one, so it is given much time. But the kernel
+// closes the connections of a process that ends, and nothing listens at its address afterwards. A
+// node that sees both says at once that it misses the other. When a majority says so, nobody waits
+// any longer.
 //
 // None of this is needed for safety. A node that is wrongly declared gone is fenced like any other.
 
@@ -30,8 +31,8 @@ type hangUp struct {
 	address string // at which that server listens
 }
 
-// hangUpNotice matches the line in which NATS tells of a hangUp, as it does in no other way. A route
-// that either server has given up for want of answers is closed with another reason.
+// hangUpNotice matches the line in which NATS tells of a hangUp, as it does in no other way. A
+// route that either server has given up for want of answers is closed with another reason.
 var hangUpNotice = regexp.MustCompile(
 	`^(\S+) - .*Router connection closed: (?:Client Closed|Read Error|Write Error) - Remote: (\S+), Host: (\S+)$`)
 

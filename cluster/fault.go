@@ -39,8 +39,8 @@ func (p *Peer) Fault() error {
 // fail ends the broker's life. Only the first reason counts.
 func (b *broker) fail(reason string) { b.end(&FaultError{reason}) }
 
-// supervise takes it for a fault when JetStream is off or hangs, and shuts the server down after any
-// fault. The other servers would otherwise go on counting on this one.
+// supervise takes it for a fault when JetStream is off or hangs, and shuts the server down after
+// any fault. The other servers would otherwise go on counting on this one.
 func (b *broker) supervise(diskTimeout time.Duration) {
 	go b.watchServer(diskTimeout)
 	<-b.life.Done()
@@ -98,8 +98,8 @@ func (p *Peer) faultIfFull() bool {
 }
 
 // AwaitRoom returns when the data directory takes writes, or ctx ends. It makes room where it can:
-// first from the reserve, and then by giving up the log (shrink.go). It fails if the embedded server
-// does not stop after a fault. The process must then exit.
+// first from the reserve, and then by giving up the log (shrink.go). It fails if the embedded
+// server does not stop after a fault. The process must then exit.
 func (p *Peer) AwaitRoom(ctx context.Context) error {
 	if p.Fault() != nil {
 		if err := p.b.shutDown(); err != nil {

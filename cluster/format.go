@@ -80,8 +80,8 @@ var _ logstore.RevisionSequencer = (*order)(nil)
 func (r *order) LowestRevision() int { return int(r.lowestRevision.Load()) }
 
 // founders returns how many nodes must have joined before the members speak for the cluster. Only a
-// cluster that begins empty waits, for the nodes that hold its order: it has served nothing yet. The
-// stream gains copies only for nodes that have joined, so a further seed takes no feature away.
+// cluster that begins empty waits, for the nodes that hold its order: it has served nothing yet.
+// The stream gains copies only for nodes that have joined, so a further seed takes no feature away.
 func (r *order) founders() int {
 	if r.s.base > 0 {
 		return 0

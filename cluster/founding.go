@@ -162,7 +162,8 @@ func (g *greeting) hasServer(name string) bool {
 	return g.Server == name || g.Server == "" && g.Node == nodeInServerName(name)
 }
 
-// serverAt returns the name of the embedded server at an address, which NATS says first on each route.
+// serverAt returns the name of the embedded server at an address, which NATS says first on each
+// route.
 func (o *Options) serverAt(ctx context.Context, address string) (string, error) {
 	conn, err := (&net.Dialer{Timeout: scoutLimit}).DialContext(ctx, "tcp", address)
 	if err != nil {

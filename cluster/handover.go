@@ -35,8 +35,9 @@ func allHandOver(members []Member) bool {
 	return !slices.ContainsFunc(members, func(m Member) bool { return m.Serves[revisionEntry] == "" })
 }
 
-// Withdraw takes this node out of Serving on all nodes. The node stays a member, and can write until
-// Leave. Withdraw reports false if a member is too old to notice, and would send clients back.
+// Withdraw takes this node out of Serving on all nodes. The node stays a member, and can write
+// until Leave. Withdraw reports false if a member is too old to notice, and would send clients
+// back.
 func (n *Node) Withdraw(ctx context.Context) (bool, error) {
 	if !allHandOver(n.Members()) {
 		return false, nil
@@ -60,8 +61,8 @@ func (n *Node) Unreachable() (members []Member) {
 	return members
 }
 
-// Successors returns the members that may be going on without this node, by their numbers. There are
-// none unless this node has been cut off from enough of them, and for so long that they would
+// Successors returns the members that may be going on without this node, by their numbers. There
+// are none unless this node has been cut off from enough of them, and for so long that they would
 // take it for Unreachable. It cannot know whether they still run.
 func (n *Node) Successors() []Member {
 	if n.store.Available() == nil {

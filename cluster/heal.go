@@ -110,8 +110,8 @@ func (r *order) fetchFrom(ctx context.Context, node string, request batchRequest
 // errDamagedMeanwhile makes a start look at its log again.
 var errDamagedMeanwhile = errors.New("the log was damaged during the start")
 
-// afterFailedOpen returns errDamagedMeanwhile if the log was sound a moment ago and can be replaced.
-// Otherwise it returns err.
+// afterFailedOpen returns errDamagedMeanwhile if the log was sound a moment ago and can be
+// replaced. Otherwise it returns err.
 func (n *Node) afterFailedOpen(so logstore.Options, err error) error {
 	if !errors.As(err, new(*logstore.CorruptError)) || n.held == nil && n.p.home.Identity == "" {
 		return err
@@ -132,8 +132,8 @@ func (n *Node) damagedMembers() []string {
 	return n.situation(time.Now()).names(isDamaged)
 }
 
-// watchDamage ends this node's epoch if its log stays damaged and can be replaced. Nodes do that one
-// at a time, and only while the others are a majority that has a sound log.
+// watchDamage ends this node's epoch if its log stays damaged and can be replaced. Nodes do that
+// one at a time, and only while the others are a majority that has a sound log.
 func (n *Node) watchDamage() {
 	since := time.Now()
 	n.every(faultEvery, func() {

@@ -12,7 +12,8 @@ import (
 type beat struct {
 	Node  string `json:"node"`
 	Epoch uint64 `json:"epoch"`
-	// Last is the last sequence of the stream that has come, Need the first one that this node may ask for again.
+	// Last is the last sequence of the stream that has come, Need the first one that this node may ask
+	// for again.
 	Last uint64 `json:"last"`
 	Need uint64 `json:"need"`
 	// Pending counts the sequences that have come and are not applied yet.
@@ -108,7 +109,8 @@ func (n *Node) publishBeat(b *beat) {
 	n.p.b.nc.Publish(n.o.subject("beat"), data) // if it is not sent, the node is not heard, which is the truth
 }
 
-// need returns the lowest sequence of the stream that this node may read again. It needs the entries that are not durable here, those behind a copy that it serves, and incomplete proposals.
+// need returns the lowest sequence of the stream that this node may read again. It needs the
+// entries that are not durable here, those behind a copy that it serves, and incomplete proposals.
 func (n *Node) need() uint64 {
 	end := n.store.DurableSeq()
 	if held := n.p.copies.held(); held != 0 {

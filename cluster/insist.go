@@ -24,9 +24,9 @@ type insistence[T any] struct {
 	discard      func(T) // gets the results that come too late; may be nil
 }
 
-// do repeats the request at an interval, and returns the first answer with its round trip. After the
-// limit it returns context.DeadlineExceeded. Slow disks lengthen both times, but only for as long as
-// they count as slow: a disk that hangs looks slow at first.
+// do repeats the request at an interval, and returns the first answer with its round trip. After
+// the limit it returns context.DeadlineExceeded. Slow disks lengthen both times, but only for as
+// long as they count as slow: a disk that hangs looks slow at first.
 func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, err error) {
 	type answer struct {
 		result T

@@ -127,7 +127,8 @@ func TestAStartingNodeDoubtsItsLinksUntilItKnowsThem(t *testing.T) {
 	}
 }
 
-// The order's leader is n3, so only its neighbours can write. The cluster's leader is not among them.
+// The order's leader is n3, so only its neighbours can write. The cluster's leader is not among
+// them.
 func TestARingKeepsTheNodesThatCanWrite(t *testing.T) {
 	withMesh(t, 5, func(t *testing.T, m *mesh) {
 		for i, n := range m.nodes {

@@ -18,7 +18,8 @@ const (
 	// stuckAfter is after how long without progress writes are refused although a majority is heard.
 	// It outlasts one election (docs/cluster.md, "Failover").
 	stuckAfter = 12 * time.Second
-	// leapAfter is how late the membership's clock may be before this process takes it that it was stopped, and has not heard others for that reason.
+	// leapAfter is how late the membership's clock may be before this process takes it that it was
+	// stopped, and has not heard others for that reason.
 	leapAfter = time.Second
 )
 
@@ -47,7 +48,8 @@ func (n *Node) LastHeard(node string, epoch uint64) time.Time {
 	return n.view.lastBeats[leaderRef{node, epoch}]
 }
 
-// Leads reports whether this node has the duties that one node has for all. Another one may already have them, so what is done because of it has conditions.
+// Leads reports whether this node has the duties that one node has for all. Another one may already
+// have them, so what is done because of it has conditions.
 func (n *Node) Leads() bool {
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()

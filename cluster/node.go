@@ -15,7 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Node is this process as a member of the cluster: its log follows the order, and its epoch goes on until it leaves or is declared gone.
+// Node is this process as a member of the cluster: its log follows the order, and its epoch goes on
+// until it leaves or is declared gone.
 type Node struct {
 	o     *Options
 	p     *Peer
@@ -46,7 +47,8 @@ type Node struct {
 	tasks sync.WaitGroup
 }
 
-// Open finds the order, brings the log in so.Dir up to it, with a copy of another node's log if need be, and opens it. The log then follows; Join makes the node a member. It waits for other
+// Open finds the order, brings the log in so.Dir up to it, with a copy of another node's log if
+// need be, and opens it. The log then follows; Join makes the node a member. It waits for other
 // nodes as long as ctx lasts.
 func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 	ctx, cancel := endingWith(ctx, p.b.life)
@@ -65,7 +67,8 @@ func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 	}
 }
 
-// lost notes that following has ended for this reason. What is damaged here would be met again, so the next log begins with a copy.
+// lost notes that following has ended for this reason. What is damaged here would be met again, so
+// the next log begins with a copy.
 func (p *Peer) lost(why error) {
 	var behind *BehindError
 	if errors.As(why, &behind) && behind.Damaged {
@@ -235,8 +238,8 @@ func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
 	}
 }
 
-// Over is closed when this node's part has ended without being asked to; Err says why. Nothing that it does counts any more: its connections are to be dropped, and it may begin anew with
-// Peer.Open.
+// Over is closed when this node's part has ended without being asked to; Err says why. Nothing that
+// it does counts any more: its connections are to be dropped, and it may begin anew with Peer.Open.
 func (n *Node) Over() <-chan struct{} { return n.over }
 
 // Err returns why Over is closed: ErrGone, a *BehindError, a *VersionError, a *FaultError or
@@ -311,7 +314,8 @@ func (n *Node) watch() {
 
 func (n *Node) nudge() { wake(n.changed) }
 
-// Dead reports whether an epoch of a node is over. What is in the log of an epoch that was begun is judged rightly, however the members change meanwhile.
+// Dead reports whether an epoch of a node is over. What is in the log of an epoch that was begun is
+// judged rightly, however the members change meanwhile.
 func (n *Node) Dead(node string, epoch uint64) bool {
 	raw, ok := n.store.Get(writerPrefix + node)
 	if !ok {

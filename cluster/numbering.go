@@ -1,10 +1,12 @@
 package cluster
 
-// Every proposal has a number in the order: the stream's sequence of its chunk and its place in it. Place 0 is what the chunk itself changes: who has written how much.
+// Every proposal has a number in the order: the stream's sequence of its chunk and its place in it.
+// Place 0 is what the chunk itself changes: who has written how much.
 //
 //	number = base + sequence << 12 + place
 //
-// base is 0, or what the log of a node had counted that ran alone before and then began the cluster. It is written in the stream's metadata.
+// base is 0, or what the log of a node had counted that ran alone before and then began the
+// cluster. It is written in the stream's metadata.
 const placeBits = 12
 
 type numbering struct{ base uint64 }

@@ -16,7 +16,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Options say how a node takes part in a cluster. The zero value of every field but Name, Node, Dir and Listen or External stands for its default.
+// Options say how a node takes part in a cluster. The zero value of every field but Name, Node, Dir
+// and Listen or External stands for its default.
 type Options struct {
 	Name string // of the cluster: the same on all nodes; letters, digits, - and _
 	Node string // this node's own, likewise
@@ -33,7 +34,8 @@ type Options struct {
 	StreamBytes  int64         // how large the order may grow; default 8 GiB
 	BacklogBytes int64         // how much of it is kept for nodes that are away; default an eighth of StreamBytes
 	GoneAfter    time.Duration // after how much silence a node is declared gone; default 10 s
-	// DiskTimeout is how long the disk may hang before the node leaves; default 8 s, negative: for ever.
+	// DiskTimeout is how long the disk may hang before the node leaves; default 8 s, negative: for
+	// ever.
 	DiskTimeout time.Duration
 	// Bodies makes the node send large chunks beside the order, once all members read them. Every node
 	// with an embedded server keeps and reads the bodies of others, whatever this says.

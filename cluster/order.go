@@ -11,7 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// order is the logstore.Sequencer of one node. Proposals go out by the sender; the stream is followed from the copy that this node's own server has, if it has one.
+// order is the logstore.Sequencer of one node. Proposals go out by the sender; the stream is
+// followed from the copy that this node's own server has, if it has one.
 type order struct {
 	o      *Options
 	b      *broker
@@ -23,7 +24,8 @@ type order struct {
 	// removeConsumer deletes a consumer and does not wait for the answer.
 	removeConsumer func(name string)
 
-	// unavailable says why proposals are refused now; nil: they are not. The membership's clock sets it.
+	// unavailable says why proposals are refused now; nil: they are not. The membership's clock sets
+	// it.
 	unavailable atomic.Pointer[logstore.UnavailableError]
 	// canShare: all nodes read shared batches (format.go).
 	canShare atomic.Bool
@@ -68,7 +70,8 @@ const (
 	eventLost              // this node cannot follow any more
 )
 
-// BehindError means that what a node must apply next is not in the stream any more, or cannot be read: it needs a copy of another node's log.
+// BehindError means that what a node must apply next is not in the stream any more, or cannot be
+// read: it needs a copy of another node's log.
 type BehindError struct {
 	Need, First uint64 // sequences of the stream
 	Damaged     bool   // the stream had it, and this server's copy has not
@@ -223,7 +226,8 @@ func (r *order) recollect(ctx context.Context, sequence uint64, c *chunk) error 
 // chunk judges a chunk and hands what counts to the log.
 func (r *order) chunk(ctx context.Context, sequence uint64, c *chunk, deliver func(uint64, []byte) error) error {
 	mine := c.writer == r.o.Node && c.incarnation == r.incarnation
-	// The chunk's changes of the roster are applied first. Only the change that ends a proposal's pieces follows that proposal.
+	// The chunk's changes of the roster are applied first. Only the change that ends a proposal's
+	// pieces follows that proposal.
 	own := 0
 	if c.kind == kindLast {
 		own = 1
@@ -346,7 +350,8 @@ func (r *order) know(sequence uint64) {
 	}
 }
 
-// askAgain asks for the next epoch, since somebody else has the one that this process wanted: most often what the process before it had still on its way.
+// askAgain asks for the next epoch, since somebody else has the one that this process wanted: most
+// often what the process before it had still on its way.
 func (r *order) askAgain(refused uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

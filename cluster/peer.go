@@ -16,7 +16,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Peer is this process's part of the NATS that carries the order. It lives as long as the process; a Node, which follows the order, may end before it and begin anew.
+// Peer is this process's part of the NATS that carries the order. It lives as long as the process;
+// a Node, which follows the order, may end before it and begin anew.
 type Peer struct {
 	o  Options
 	b  *broker
@@ -183,7 +184,8 @@ func sayHello(ctx context.Context, nc *nats.Conn, o *Options, wait time.Duration
 	}
 }
 
-// checkAlone returns why this node cannot have its name: another process has it, or it was dismissed.
+// checkAlone returns why this node cannot have its name: another process has it, or it was
+// dismissed.
 func (p *Peer) checkAlone(ctx context.Context) error {
 	all, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
 	for _, g := range all {

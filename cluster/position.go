@@ -51,8 +51,8 @@ func look(so logstore.Options) (at position, err error) {
 // short logs have the same base.
 func (at *position) origin() string { return fmt.Sprintf("%d-%016x", at.last, at.hash) }
 
-// resumesAt returns the first sequence that following reads: that of the log's last entry, which the
-// log may have in part, or of the first piece of an incomplete proposal.
+// resumesAt returns the first sequence that following reads: that of the log's last entry, which
+// the log may have in part, or of the first piece of an incomplete proposal.
 func (at *position) resumesAt(n numbering) uint64 {
 	end, _ := n.split(at.last)
 	return max(cmp.Or(at.roster.firstPart(), end), 1)
@@ -69,8 +69,9 @@ func (at *position) endsWith(c *chunk) bool {
 	return c.number == w.number || c.kind == kindLast && c.number == w.number+1
 }
 
-// exceeds reports whether the log has counted a chunk that another log, which has these writers' keys,
-// has not. That reveals a fork whose beginning was trimmed, unless each writer has a later epoch there.
+// exceeds reports whether the log has counted a chunk that another log, which has these writers'
+// keys, has not. That reveals a fork whose beginning was trimmed, unless each writer has a later
+// epoch there.
 func (at *position) exceeds(writers map[string][]byte) bool {
 	if writers == nil {
 		return false // the first release does not tell them

@@ -60,7 +60,8 @@ func serveAlone(t *testing.T, dir string, use func(*logstore.Store)) {
 	must(t, s.Close())
 }
 
-// tryJoin makes a directory a member of a cluster on an outside server, until stop or the test's end.
+// tryJoin makes a directory a member of a cluster on an outside server, until stop or the test's
+// end.
 func tryJoin(t *testing.T, url, name, dir string) (n *Node, stop func(), err error) {
 	return tryJoinWith(t, url, name, logstore.Options{Dir: dir, SegmentBytes: smallSegments})
 }

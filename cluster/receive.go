@@ -63,8 +63,8 @@ func (h *heldCopy) ask(ctx context.Context, r pieceRequest, wait time.Duration) 
 	return m.Data[4:], nil
 }
 
-// takeOffer makes the log in so.Dir a copy of the offered one. The caller tries again after an error,
-// so m and old are cleared when the old log is out of the way.
+// takeOffer makes the log in so.Dir a copy of the offered one. The caller tries again after an
+// error, so m and old are cleared when the old log is out of the way.
 func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *misfit, old *position) (err error) {
 	h := &heldCopy{p: n.p, from: o.Node, id: o.ID}
 	defer func() {

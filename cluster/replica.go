@@ -60,8 +60,8 @@ func (r *replica) each(visit visitor) error {
 	return nil
 }
 
-// latest returns the last whole chunk up to a sequence in the stream's store, or sequence 0. r may be
-// nil, and the server may be running.
+// latest returns the last whole chunk up to a sequence in the stream's store, or sequence 0. r may
+// be nil, and the server may be running.
 func (r *replica) latest(upTo uint64) (sequence uint64, last chunk) {
 	if r == nil || upTo == 0 {
 		return 0, last

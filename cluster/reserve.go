@@ -21,8 +21,9 @@ func (o *Options) reservePath() string { return filepath.Join(OrderDir(o.Dir), r
 // releaseReserve reports whether there was a reserve to release.
 func (p *Peer) releaseReserve() bool { return os.Remove(p.o.reservePath()) == nil }
 
-// holdReserve makes the reserve if it is missing and the disk stays well clear of its alarm with it.
-// It releases the reserve if that alone blocks publishers, with no backlog for consumers to drain.
+// holdReserve makes the reserve if it is missing and the disk stays well clear of its alarm with
+// it. It releases the reserve if that alone blocks publishers, with no backlog for consumers to
+// drain.
 func (n *Node) holdReserve() {
 	path, size, room := n.o.reservePath(), min(reserveMax, defaultFreeMin(n.o.Dir)/2), n.store.Room()
 	if room.Alarm && room.Free+size > room.Min+size/4 && n.store.Stats().CopyBytes < size {

@@ -50,7 +50,8 @@ func (n *Node) copiesWarnings() []string {
 
 // resize raises the stream's limit and its number of copies, and reports whether both are as this
 // node wants them. It never lowers the limit, because JetStream would drop entries to meet it. Nor
-// does it lower the number of copies, because a forgotten setting would cost the cluster its safety.
+// does it lower the number of copies, because a forgotten setting would cost the cluster its
+// safety.
 func (n *Node) resize(info *jetstream.StreamInfo) bool {
 	c := info.Config
 	c.MaxBytes = n.limitFor(info)
@@ -94,8 +95,9 @@ func (n *Node) replenish(info *jetstream.StreamInfo, rounds int) int {
 	return 0
 }
 
-// limitFor returns the limit that the stream should have now. A full order gets an overdraft if only
-// a further entry can free it: it begins with an unfinished proposal, or holds only repeated chunks.
+// limitFor returns the limit that the stream should have now. A full order gets an overdraft if
+// only a further entry can free it: it begins with an unfinished proposal, or holds only repeated
+// chunks.
 func (n *Node) limitFor(info *jetstream.StreamInfo) int64 {
 	limit := max(info.Config.MaxBytes, n.o.StreamBytes)
 	applied, _ := n.store.Following()

@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Keys of the log that this package owns. They are changed by chunks only, on every node in the same way, save for the leader's.
+// Keys of the log that this package owns. They are changed by chunks only, on every node in the
+// same way, save for the leader's.
 const (
 	memberPrefix = "cluster/n/"     // + name: Member as JSON
 	writerPrefix = "cluster/w/"     // + name: how far the writer has come (writer.encode)
@@ -20,14 +21,17 @@ const (
 	serverPrefix = "cluster/x/"     // + name of an embedded server that is gone for good and is to be removed from the NATS cluster (servers.go)
 )
 
-// Member is a node of the cluster, as everybody sees it. It is in the log, and so the same on every node that has applied as much of the order.
+// Member is a node of the cluster, as everybody sees it. It is in the log, and so the same on every
+// node that has applied as much of the order.
 type Member struct {
 	Name string `json:"name"`
-	// Epoch counts the times that the node has joined. What a node writes in an epoch that is over has no effect.
+	// Epoch counts the times that the node has joined. What a node writes in an epoch that is over has
+	// no effect.
 	Epoch uint64 `json:"epoch"`
 	Live  bool   `json:"live"`           // its epoch goes on
 	Left  bool   `json:"left,omitempty"` // it ended in order
-	// ID numbers the nodes from 1, in the order in which they first joined, unless a node brings a number of its own. Kafka clients know them by it.
+	// ID numbers the nodes from 1, in the order in which they first joined, unless a node brings a
+	// number of its own. Kafka clients know them by it.
 	ID      int32             `json:"id"`
 	Server  string            `json:"server,omitempty"`  // the name of its embedded NATS server, one for each disk that it ever had
 	Version string            `json:"version,omitempty"` // of its program
@@ -39,7 +43,8 @@ type writer struct {
 	epoch, number uint64
 	incarnation   uint64 // of the process that has the epoch
 	live          bool
-	// parts is the stream's sequence of the first piece of a proposal whose last piece has not come yet; 0: there is none.
+	// parts is the stream's sequence of the first piece of a proposal whose last piece has not come
+	// yet; 0: there is none.
 	parts uint64
 }
 
@@ -67,8 +72,9 @@ func parseWriter(b []byte) (w writer, err error) {
 	return writer{live: b[1] == 1, epoch: u(b[2:]), number: u(b[10:]), parts: u(b[18:]), incarnation: u(b[26:])}, nil
 }
 
-// roster decides which chunks count. It is a pure machine: every node feeds it the same chunks in the same order, and it says the same everywhere. What it knows is also in
-// the log, put there by the operations that it gives out with each chunk, so that a restart goes on from there.
+// roster decides which chunks count. It is a pure machine: every node feeds it the same chunks in
+// the same order, and it says the same everywhere. What it knows is also in the log, put there by
+// the operations that it gives out with each chunk, so that a restart goes on from there.
 type roster struct {
 	writers map[string]*writer
 	members map[string]Member
@@ -156,7 +162,8 @@ func (r *roster) judge(c *chunk) verdict {
 	return accepted
 }
 
-// take takes in an accepted chunk at a sequence of the stream, and returns what changes in the log with it. whole is the proposal that its last piece has completed.
+// take takes in an accepted chunk at a sequence of the stream, and returns what changes in the log
+// with it. whole is the proposal that its last piece has completed.
 func (r *roster) take(c *chunk, sequence uint64) (ops []logstore.Op, whole []byte, err error) {
 	w := r.writers[c.writer]
 	if c.kind == kindJoin {
@@ -280,7 +287,8 @@ func putMember(m Member) logstore.Op {
 	return logstore.Put(memberPrefix+m.Name, v)
 }
 
-// firstPart returns the lowest sequence of the stream that has a piece of a proposal that is not whole; 0: there is none.
+// firstPart returns the lowest sequence of the stream that has a piece of a proposal that is not
+// whole; 0: there is none.
 func (r *roster) firstPart() (first uint64) {
 	for _, w := range r.writers {
 		if w.parts != 0 && (first == 0 || w.parts < first) {
@@ -290,9 +298,9 @@ func (r *roster) firstPart() (first uint64) {
 	return first
 }
 
-// recollects reports whether a chunk that the log has counted already belongs to what its writer has
-// sent since the first piece of an incomplete proposal. Repeats and disorder are passed over as they
-// were the first time.
+// recollects reports whether a chunk that the log has counted already belongs to what its writer
+// has sent since the first piece of an incomplete proposal. Repeats and disorder are passed over as
+// they were the first time.
 func (r *roster) recollects(c *chunk, sequence uint64) bool {
 	w := r.writers[c.writer]
 	if w == nil || w.parts == 0 || sequence < w.parts || c.epoch != w.epoch || c.incarnation != w.incarnation {
@@ -301,8 +309,8 @@ func (r *roster) recollects(c *chunk, sequence uint64) bool {
 	return sequence == w.parts || c.number == r.recollected[c.writer]+1
 }
 
-// recollect takes in a chunk that the log has counted already, when the stream is read again from the
-// first piece of an incomplete proposal.
+// recollect takes in a chunk that the log has counted already, when the stream is read again from
+// the first piece of an incomplete proposal.
 func (r *roster) recollect(c *chunk, sequence uint64) {
 	if !r.recollects(c, sequence) {
 		return

@@ -200,7 +200,8 @@ func TestNumbersOfTheOrderAscend(t *testing.T) {
 	}
 }
 
-// FuzzChunk holds that no bytes make reading a chunk, or taking it in, fail in another way than by an error.
+// FuzzChunk holds that no bytes make reading a chunk, or taking it in, fail in another way than by
+// an error.
 func FuzzChunk(f *testing.F) {
 	for k := kindData; k <= kindForget; k++ {
 		b := append(beginChunk(nil, k, "n", 1, 2), "\x01x\x02yy and more"...)

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// chunkBytes is how much is gathered into one chunk: with every replica syncing, about 64 to 256 KiB carry the most.
+	// chunkBytes is how much is gathered into one chunk: with every replica syncing, about 64 to 256
+	// KiB carry the most.
 	chunkBytes = 256 << 10
 	// chunkMax is the largest body of a chunk. A proposal that is larger travels in pieces of it.
 	chunkMax = 1 << 20
@@ -21,14 +22,16 @@ const (
 	windowChunks = 32
 	// quickMax is the largest proposal that goes before larger ones.
 	quickMax = 16 << 10
-	// smallBytes is a chunk that is not worth its own sync: there are no more than smallWindow of those on their way, and what comes meanwhile gathers.
+	// smallBytes is a chunk that is not worth its own sync: there are no more than smallWindow of
+	// those on their way, and what comes meanwhile gathers.
 	smallBytes  = 32 << 10
 	smallWindow = 2
 	// senderBytes bounds what waits to be sent in each lane; who proposes more waits.
 	senderBytes = 32 << 20
 	// resendAfter is how long after the last sign of progress chunks are sent again; see toResend.
 	resendAfter = time.Second
-	// resendPause is the least time between two such: one lost chunk is noticed at each that was on its way behind it.
+	// resendPause is the least time between two such: one lost chunk is noticed at each that was on
+	// its way behind it.
 	resendPause = 100 * time.Millisecond
 )
 
@@ -49,11 +52,12 @@ type lane struct {
 	count  int // proposals in the last one; 0: it is complete, or there is none
 }
 
-// sender holds what this node wants in the order until it is there. Chunks get ascending numbers when they are sent, in a window, and are sent again until they are seen. So
-// each gets there once and in its place, whatever becomes of single messages; see roster.judge.
+// sender holds what this node wants in the order until it is there. Chunks get ascending numbers
+// when they are sent, in a window, and are sent again until they are seen. So each gets there once
+// and in its place, whatever becomes of single messages; see roster.judge.
 //
-// There are two lanes: what is small goes before what is large, since it is claims, settlements and the like, for which consumers wait. What is committed at the same time has no order of
-// its own.
+// There are two lanes: what is small goes before what is large, since it is claims, settlements and
+// the like, for which consumers wait. What is committed at the same time has no order of its own.
 type sender struct {
 	publish     func(b []byte) error
 	name        string
@@ -247,7 +251,8 @@ func (o *sender) resend() {
 	o.mu.Unlock()
 }
 
-// resendToNewLeader has everything sent again at once, and then at growing intervals until it arrives.
+// resendToNewLeader has everything sent again at once, and then at growing intervals until it
+// arrives.
 func (o *sender) resendToNewLeader(now time.Time) {
 	o.mu.Lock()
 	o.again, o.elected = true, now
@@ -255,7 +260,8 @@ func (o *sender) resendToNewLeader(now time.Time) {
 	o.wake()
 }
 
-// stuckFor returns for how long nothing has come into the order though something is on its way; 0: nothing is.
+// stuckFor returns for how long nothing has come into the order though something is on its way; 0:
+// nothing is.
 func (o *sender) stuckFor(now time.Time) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -333,7 +339,8 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 			small++
 		}
 	}
-	// send launches the first chunks of a lane for as long as there is one that fits, and it is worth its own sync.
+	// send launches the first chunks of a lane for as long as there is one that fits, and it is worth
+	// its own sync.
 	send := func(l *lane, fits func(size int) bool) {
 		for len(l.chunks) > 0 {
 			size := len(l.chunks[0])

@@ -25,7 +25,8 @@ const (
 	systemUser = "system"  // removes servers that are gone for good
 	// payloadMax bounds a message of NATS: the largest chunk and what surrounds it.
 	payloadMax = 2 << 20
-	// storeMax bounds what JetStream may keep on the disk: the stream (Options.StreamBytes) and its own log of changes.
+	// storeMax bounds what JetStream may keep on the disk: the stream (Options.StreamBytes) and its
+	// own log of changes.
 	storeMax = 1 << 44
 	// startLimit is how long an embedded server may take until it accepts connections.
 	startLimit = 30 * time.Second
@@ -137,7 +138,8 @@ func (b *broker) startServer(o *Options) (err error) {
 	return nil
 }
 
-// serverOptions returns the options of a server that connects to the other nodes, with JetStream off.
+// serverOptions returns the options of a server that connects to the other nodes, with JetStream
+// off.
 func serverOptions(o *Options, name string) (*server.Options, error) {
 	host, port, err := splitAddress(o.Listen)
 	if err != nil {
@@ -182,8 +184,9 @@ func closeClientPort(opts *server.Options, secret string, system *server.Account
 	return nil
 }
 
-// serverName returns the name of the server whose disk this is. It is drawn with the disk's first use: a node that comes back with an empty disk must not vote as the one that
-// it was, since it has forgotten what it voted for.
+// serverName returns the name of the server whose disk this is. It is drawn with the disk's first
+// use: a node that comes back with an empty disk must not vote as the one that it was, since it has
+// forgotten what it voted for.
 func serverName(dir, node string) (string, error) {
 	file := filepath.Join(dir, nameFile)
 	b, err := os.ReadFile(file)

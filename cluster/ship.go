@@ -6,7 +6,8 @@ import (
 )
 
 // This file has the sender's part of bodies (body.go). A large chunk of the bulk lane is sent as a
-// body. Its name is launched once a majority of the order's copies has synced it, in the lane's order.
+// body. Its name is launched once a majority of the order's copies has synced it, in the lane's
+// order.
 
 const (
 	// keepWait is how long a body waits for a majority without any progress. Its content then goes
@@ -61,8 +62,8 @@ func (o *sender) kept(id bodyID, server string, now time.Time) {
 	}
 }
 
-// shipsNext reports whether the first chunk of the bulk lane is to be sent as a body. A small one is,
-// if it is complete and would otherwise have to wait for the bodies before it.
+// shipsNext reports whether the first chunk of the bulk lane is to be sent as a body. A small one
+// is, if it is complete and would otherwise have to wait for the bodies before it.
 func (o *sender) shipsNext(now time.Time) bool {
 	b, l := &o.bodies, &o.bulk
 	if len(l.chunks) == 0 || b.copies == nil || now.Before(b.paused) {
@@ -108,7 +109,8 @@ func (o *sender) launchNames(bs [][]byte, now time.Time) [][]byte {
 	return bs
 }
 
-// bodyCounts returns how many bodies were sent, and how many of them went through the stream after all.
+// bodyCounts returns how many bodies were sent, and how many of them went through the stream after
+// all.
 func (o *sender) bodyCounts() (sent, inlined int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -20,7 +20,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// simStream is a stream whose way in is lossy: messages are lost, come twice, and overtake each other, as they do when the leader changes. What is in it stays as it is.
+// simStream is a stream whose way in is lossy: messages are lost, come twice, and overtake each
+// other, as they do when the leader changes. What is in it stays as it is.
 type simStream struct {
 	mu       sync.Mutex
 	rand     *rand.Rand
@@ -175,8 +176,9 @@ func (n *simNode) stop() {
 	n.store = nil
 }
 
-// TestEachCommitTakesEffectOnceOnEveryNode has nodes commit through a bad way into the order while they crash, begin anew and declare each other gone. Every commit that was
-// answered took effect exactly once, what was refused never did, and all nodes come to the same state.
+// TestEachCommitTakesEffectOnceOnEveryNode has nodes commit through a bad way into the order while
+// they crash, begin anew and declare each other gone. Every commit that was answered took effect
+// exactly once, what was refused never did, and all nodes come to the same state.
 func TestEachCommitTakesEffectOnceOnEveryNode(t *testing.T) {
 	t.Parallel()
 	for _, s := range seed.Draw(3) {

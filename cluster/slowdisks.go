@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
-// Whatever JetStream does takes several syncs in a row, and it answers little during each. With slow
-// disks, a node that gave up after a fixed time and asked again would only add to that work. So each
-// wait for JetStream grows by a number of syncs, of the length that the nodes' watchdogs measure.
+// Whatever JetStream does takes several syncs in a row, and it answers little during each. With
+// slow disks, a node that gave up after a fixed time and asked again would only add to that work.
+// So each wait for JetStream grows by a number of syncs, of the length that the nodes' watchdogs
+// measure.
 
 const (
 	// slowLasts is how long a measured sync counts.
@@ -58,7 +59,8 @@ func (s *slowDisks) note(node string, waited time.Duration) {
 	}
 }
 
-// times returns how long a number of syncs take on the slowest disk. It is 0 if all disks are quick.
+// times returns how long a number of syncs take on the slowest disk. It is 0 if all disks are
+// quick.
 func (s *slowDisks) times(syncs time.Duration) time.Duration {
 	if s == nil {
 		return 0

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// spans remembers where the stream had proposals in pieces. A log that ends inside such a span, after
-// a power failure or as a copy, reads the pieces again, although this process has them whole.
+// spans remembers where the stream had proposals in pieces. A log that ends inside such a span,
+// after a power failure or as a copy, reads the pieces again, although this process has them whole.
 type spans struct {
 	mu  sync.Mutex
 	all []span // ascending

@@ -54,7 +54,8 @@ type OrderStatus struct {
 	Error     string `json:"error,omitempty"` // why the rest is not known
 }
 
-// statusWait is how long Status waits for the stream. The status is most needed when that is silent.
+// statusWait is how long Status waits for the stream. The status is most needed when that is
+// silent.
 const statusWait = 3 * apiTry
 
 // Status asks the stream and returns what this node knows.

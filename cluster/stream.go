@@ -16,7 +16,8 @@ const (
 	metaIdentity = "polylog-id"
 	metaOrigin   = "polylog-origin"
 	metaFormat   = "polylog-format"
-	// streamFormat is that of the chunks and their numbering. A node that does not know it does not join.
+	// streamFormat is that of the chunks and their numbering. A node that does not know it does not
+	// join.
 	streamFormat = 1
 	// apiTry is when a request to JetStream is repeated (insist.go).
 	apiTry = 500 * time.Millisecond
@@ -71,7 +72,8 @@ func readStream(s jetstream.Stream, js jetstream.JetStream, o *Options) (*stream
 	return &stream{numbering: numbering{base}, identity: c.Metadata[metaIdentity], origin: c.Metadata[metaOrigin], s: s, js: js, replicas: c.Replicas, disks: o.disks}, nil
 }
 
-// createStream makes the stream. If another node does so at the same time, one of them gets an error.
+// createStream makes the stream. If another node does so at the same time, one of them gets an
+// error.
 func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base uint64, origin string, copies int) (*stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiSlow)
 	defer cancel()

@@ -220,8 +220,8 @@ func (c *subscription) excuses(missed time.Duration) bool {
 }
 
 // watch returns when another copy should be read, or ctx ends. A node returns to its own copy,
-// because it would otherwise stall when the other server fails. Silence is counted in ticks, so that
-// the time for which this process did not run is not blamed on the copy.
+// because it would otherwise stall when the other server fails. Silence is counted in ticks, so
+// that the time for which this process did not run is not blamed on the copy.
 func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 	r := c.r
 	began := time.Now()

@@ -8,11 +8,11 @@ import (
 )
 
 // Raft waits 4 to 9 s before each election, and chance picks the winner. Our heartbeats tell sooner
-// that a leader is lost, that its disk hangs or that it lacks a link, and which node would do better.
-// So such a leader hands over if it can, and the better nodes call the election early, one after
-// another. They do the same when a group has no leader, as after a returning server has deposed it.
-// No node is ever barred from standing: if there is no better one, or it fails, Raft goes on by its
-// own timers.
+// that a leader is lost, that its disk hangs or that it lacks a link, and which node would do
+// better. So such a leader hands over if it can, and the better nodes call the election early, one
+// after another. They do the same when a group has no leader, as after a returning server has
+// deposed it. No node is ever barred from standing: if there is no better one, or it fails, Raft
+// goes on by its own timers.
 
 const (
 	// electionPause is how long an election may take, on quick disks, before another is called.
@@ -29,8 +29,8 @@ const (
 	unelectableSync = time.Second
 )
 
-// fitness says which servers should lead a Raft group. Slow ones are in no list, nor are silent ones
-// that a majority does not miss.
+// fitness says which servers should lead a Raft group. Slow ones are in no list, nor are silent
+// ones that a majority does not miss.
 type fitness struct{ fit, unfit, lost []voterID }
 
 // fitness judges the members by their heartbeats. No server is fit unless a majority can vote.

@@ -117,8 +117,8 @@ func holdersOf(stream *jetstream.StreamInfo, members []MemberStatus) []string {
 	return holders
 }
 
-// isServer reports whether a follower is the server of this name. For a server that NATS has not met
-// since its start, it gives a sentence with the id in place of the name.
+// isServer reports whether a follower is the server of this name. For a server that NATS has not
+// met since its start, it gives a sentence with the id in place of the name.
 func isServer(f *jetstream.PeerInfo, name string) bool {
 	return name != "" && (f.Name == name || strings.Contains(f.Name, string(voterOf(name))))
 }

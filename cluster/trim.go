@@ -104,7 +104,8 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 }
 
 // writePastBodies adds an empty entry to an idle order whose last entry keeps a member's bodies,
-// because a trim never removes the last entry. The new entry keeps no bodies, so it is written once.
+// because a trim never removes the last entry. The new entry keeps no bodies, so it is written
+// once.
 func (n *Node) writePastBodies() {
 	applied, _ := n.store.Following()
 	last, _ := n.s.split(applied)

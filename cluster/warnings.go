@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// settingsEntry is the entry of Member.Serves in which a node announces Options.Settings, encoded as
-// the query of a URL. See formatEntry for why it is no field.
+// settingsEntry is the entry of Member.Serves in which a node announces Options.Settings, encoded
+// as the query of a URL. See formatEntry for why it is no field.
 const settingsEntry = "settings"
 
 func encodeSettings(settings map[string]string) string {

@@ -121,7 +121,8 @@ func (w *linkWindow) askForMark() {
 func (o *sender) sentBytes() int64 { return o.link.ordered + int64(o.flightBytes+o.bodies.bytes) }
 
 // admits reports whether the links have room for a lane's first chunk, which must then be sent. A
-// chunk larger than the window goes alone. Small chunks may exceed it, since consumers wait for them.
+// chunk larger than the window goes alone. Small chunks may exceed it, since consumers wait for
+// them.
 func (o *sender) admits(l *lane, now time.Time) bool {
 	w := &o.link
 	if w.bytes == 0 {
@@ -150,7 +151,8 @@ func (o *sender) admits(l *lane, now time.Time) bool {
 	return fits
 }
 
-// tickLinks is called at every beat with the members that are heard. The first call turns the window on.
+// tickLinks is called at every beat with the members that are heard. The first call turns the
+// window on.
 func (o *sender) tickLinks(members []string, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -18,8 +18,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// The tests in this file compare the two front-ends of AMQP. A feature that one of them gains gets a
-// row in versionFeatures, which runs with both.
+// The tests in this file compare the two front-ends of AMQP. A feature that one of them gains gets
+// a row in versionFeatures, which runs with both.
 
 // plainMessage is a message in terms that both versions have.
 type plainMessage struct {

@@ -17,8 +17,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// apiClient calls /api/polylog/ at one node after the other, and holds each request and answer to the
-// OpenAPI description that the broker serves.
+// apiClient calls /api/polylog/ at one node after the other, and holds each request and answer to
+// the OpenAPI description that the broker serves.
 type apiClient struct {
 	t     *testing.T
 	login string // USER:PASSWORD

@@ -28,7 +28,8 @@ func uncompressedClient(t *testing.T, b *harness.Broker) *kgo.Client {
 	return kafkaClient(t, b, kgo.ProducerBatchCompression(kgo.NoCompression()))
 }
 
-// bodiesSent returns how many bodies the nodes have sent. A node of an earlier release has no such metric.
+// bodiesSent returns how many bodies the nodes have sent. A node of an earlier release has no such
+// metric.
 func bodiesSent(c *harness.Cluster) (sum float64) {
 	for _, b := range c.Nodes {
 		sent, _ := figureOf(b, "polylog_cluster_bodies_sent_total")

@@ -15,7 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// chaosVisit is the longest stay of a client at a node. A call that hangs a little longer is broken off.
+// chaosVisit is the longest stay of a client at a node. A call that hangs a little longer is broken
+// off.
 const chaosVisit = 6 * time.Second
 
 // chaosPlan returns the pace of the clients. Each message costs a simulation processor time, so
@@ -38,7 +39,8 @@ func chaosPlan() workPlan {
 	}
 }
 
-// visits runs f with connections to one node after another until ctx ends. A node that does not answer for long is left.
+// visits runs f with connections to one node after another until ctx ends. A node that does not
+// answer for long is left.
 func (w *chaosWorld) visits(ctx context.Context, r *rand.Rand, f func(v *visit)) {
 	for ctx.Err() == nil {
 		b := w.c.Nodes[r.IntN(len(w.c.Nodes))]

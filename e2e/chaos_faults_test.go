@@ -16,12 +16,14 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// Faults come as a script: what happens to whom, when, and for how long. A script is a text, so that one that showed a fault is kept by copying it:
+// Faults come as a script: what happens to whom, when, and for how long. A script is a text, so
+// that one that showed a fault is kept by copying it:
 //
 //	1s+4s kill leader; 6s+10s pause n2; 8s+2s isolate order
 //
-// The nodes are n1, n2, n3; leader is the node that leads the cluster when the fault begins, order the one whose server leads the order, other one that does neither. A node
-// that something else has befallen already is passed over for the next. Faults may overlap.
+// The nodes are n1, n2, n3; leader is the node that leads the cluster when the fault begins, order
+// the one whose server leads the order, other one that does neither. A node that something else has
+// befallen already is passed over for the next. Faults may overlap.
 //
 // A fault that ends in "alone" (9s+5s kill n1 alone) waits until the cluster has healed from all
 // earlier ones, and lasts until the other nodes have served clients. The script's clock stands

@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
-// chaosLedger is what the clients of the chaos test know, and where what they see is held against it. It trusts no order between what comes from different nodes: a node
-// that was stopped in the middle may send on, when it goes on, what others have meanwhile given to somebody else. So its rules are such that hold in whatever order the
-// clients hear of things.
+// chaosLedger is what the clients of the chaos test know, and where what they see is held against
+// it. It trusts no order between what comes from different nodes: a node that was stopped in the
+// middle may send on, when it goes on, what others have meanwhile given to somebody else. So its
+// rules are such that hold in whatever order the clients hear of things.
 type chaosLedger struct {
 	began    time.Time
 	mu       sync.Mutex
@@ -284,7 +285,8 @@ func (l *chaosLedger) bookmarked(partition int32, offset int64) {
 	l.counts.bookmarked++
 }
 
-// looked notes the bookmark that a node tells. One node never tells less than before; and when last, it tells no less than was answered for.
+// looked notes the bookmark that a node tells. One node never tells less than before; and when
+// last, it tells no less than was answered for.
 func (l *chaosLedger) looked(node string, partition int32, offset int64, last bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

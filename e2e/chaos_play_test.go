@@ -119,7 +119,8 @@ func (w *chaosWorld) heal() bool {
 	return true
 }
 
-// goesOnWithout waits until every other node writes and the clients of both protocols make progress.
+// goesOnWithout waits until every other node writes and the clients of both protocols make
+// progress.
 func (w *chaosWorld) goesOnWithout(lost *harness.Broker) {
 	counts := func() chaosCounts {
 		w.ledger.mu.Lock()

@@ -53,7 +53,8 @@ func drawSickScript(r *rand.Rand) (s script) {
 	return s
 }
 
-// A bit flips in each kind of file in turn. The next node's turn shows that the last one has healed.
+// A bit flips in each kind of file in turn. The next node's turn shows that the last one has
+// healed.
 func TestSickFilesHeal(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()

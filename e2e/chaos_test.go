@@ -17,15 +17,16 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// chaosVar, in the environment, is for how long faults happen in the chaos test. scriptVar is a script of faults to use instead of one that is drawn; see
-// chaos_faults_test.go.
+// chaosVar, in the environment, is for how long faults happen in the chaos test. scriptVar is a
+// script of faults to use instead of one that is drawn; see chaos_faults_test.go.
 const (
 	chaosVar  = "POLYLOG_CHAOS"
 	scriptVar = "POLYLOG_CHAOS_SCRIPT"
 )
 
-// TestNothingIsLostInChaos lets three nodes be killed, stopped, paused, cut off and deprived of their disks at random while AMQP and Kafka clients work with all of them, and then
-// holds what every client was told against what all nodes have in the end.
+// TestNothingIsLostInChaos lets three nodes be killed, stopped, paused, cut off and deprived of
+// their disks at random while AMQP and Kafka clients work with all of them, and then holds what
+// every client was told against what all nodes have in the end.
 func TestNothingIsLostInChaos(t *testing.T) {
 	if os.Getenv(chaosVar) == "" && os.Getenv(scriptVar) == "" { // either variable asks for this test
 		seed.Soak(t)
@@ -105,7 +106,8 @@ func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
 	w := &chaosWorld{ledger: newChaosLedger(), decayed: map[string]int{}, faulty: faulty{has: map[int]string{}}}
 	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, Args: []string{
 		"--set", "cluster.gone_after=3s", "--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s", "--set", "shutdown.timeout=2s",
-		// Small files, so that segments are sealed and cleaned and checkpoints written; and a short memory of the order, so that who was away needs a copy.
+		// Small files, so that segments are sealed and cleaned and checkpoints written; and a short
+		// memory of the order, so that who was away needs a copy.
 		"--set", "storage.segment_bytes=4MiB", "--set", "storage.checkpoint_bytes=1MiB", "--set", "cluster.backlog_bytes=1MiB",
 		"--set", "storage.scrub_rate=256MiB",
 	}})
@@ -139,7 +141,8 @@ func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
 	return w
 }
 
-// conclude sees that all nodes serve, ends the clients, and compares what is there with what should be.
+// conclude sees that all nodes serve, ends the clients, and compares what is there with what should
+// be.
 func (w *chaosWorld) conclude() {
 	w.awaitScrubs()
 	began := time.Now()
@@ -201,7 +204,8 @@ func (w *chaosWorld) await(what string, condition func() error) {
 	}
 }
 
-// checkClaims has consumers hold messages on all nodes, and sees that no offset is in two claims, on each node.
+// checkClaims has consumers hold messages on all nodes, and sees that no offset is in two claims,
+// on each node.
 func (w *chaosWorld) checkClaims() {
 	for _, b := range w.c.Nodes {
 		conn, err := connectAMQP(b.AMQP)

@@ -22,7 +22,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// patience is how long a test waits for what should happen at once. It is long because the machine may be busy with many tests; nothing waits for it to pass.
+// patience is how long a test waits for what should happen at once. It is long because the machine
+// may be busy with many tests; nothing waits for it to pass.
 const patience = 30 * time.Second
 
 // claimsTopic is the index topic: who holds which messages of the queues.
@@ -172,7 +173,8 @@ func kafkaClient(t testing.TB, b *harness.Broker, opts ...kgo.Opt) *kgo.Client {
 	return c
 }
 
-// newKafkaClient makes a client. Of a node of a cluster it speaks with this node only, whatever it is told of others: every node has everything.
+// newKafkaClient makes a client. Of a node of a cluster it speaks with this node only, whatever it
+// is told of others: every node has everything.
 func newKafkaClient(b *harness.Broker, opts ...kgo.Opt) (*kgo.Client, error) {
 	if b.Cluster != "" && len(b.All()) == 1 {
 		opts = append([]kgo.Opt{kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {

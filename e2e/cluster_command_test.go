@@ -9,7 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// polylogCluster runs `polylog cluster` with arguments, and returns what it printed and its exit status.
+// polylogCluster runs `polylog cluster` with arguments, and returns what it printed and its exit
+// status.
 func polylogCluster(t testing.TB, args ...string) (out string, status int) {
 	t.Helper()
 	return runCommand(t, harness.Command{
@@ -17,7 +18,8 @@ func polylogCluster(t testing.TB, args ...string) (out string, status int) {
 	})
 }
 
-// TestOperatorSeesAndChangesTheCluster goes through what `polylog cluster` does: status, the removal of a node that lives (refused) and of one that was stopped, and how one is added.
+// TestOperatorSeesAndChangesTheCluster goes through what `polylog cluster` does: status, the
+// removal of a node that lives (refused) and of one that was stopped, and how one is added.
 func TestOperatorSeesAndChangesTheCluster(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

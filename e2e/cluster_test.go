@@ -8,8 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// awaitSettled waits until a cluster has got over what had happened to it: all nodes are live members, each can put something into the order, and are so afterwards still. What was on
-// its way when the nodes found each other again, such as that one of them is gone, is in the order then.
+// awaitSettled waits until a cluster has got over what had happened to it: all nodes are live
+// members, each can put something into the order, and are so afterwards still. What was on its way
+// when the nodes found each other again, such as that one of them is gone, is in the order then.
 func awaitSettled(c *harness.Cluster) error {
 	deadline := time.Now().Add(2 * patience)
 	return harness.Await(2*patience, "the cluster to settle", func() error {

@@ -9,8 +9,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// crashLedger is what the clients of the crash test know, and where what they see is held against it. A life is one process of the broker: what a client reads from
-// the socket of an earlier life may be late and says nothing about the present one.
+// crashLedger is what the clients of the crash test know, and where what they see is held against
+// it. A life is one process of the broker: what a client reads from the socket of an earlier life
+// may be late and says nothing about the present one.
 type crashLedger struct {
 	mu       sync.Mutex
 	alive    int                // number of the present life

@@ -29,7 +29,8 @@ func TestNothingIsLostWhenTheProcessIsKilled(t *testing.T) {
 	crashRun(t, harness.Start(t, crashOptions()), kills)
 }
 
-// TestKilledBrokerHasNoRaces does the same a few times with a broker that has the race detector in it.
+// TestKilledBrokerHasNoRaces does the same a few times with a broker that has the race detector in
+// it.
 func TestKilledBrokerHasNoRaces(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
@@ -43,7 +44,8 @@ func TestKilledBrokerHasNoRaces(t *testing.T) {
 func crashOptions() harness.Options {
 	return harness.Options{Args: []string{
 		"--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s",
-		// Small files, so that segments are sealed and cleaned and checkpoints written under the clients' load.
+		// Small files, so that segments are sealed and cleaned and checkpoints written under the clients'
+		// load.
 		"--set", "storage.segment_bytes=4MiB", "--set", "storage.checkpoint_bytes=1MiB",
 	}}
 }
@@ -133,7 +135,8 @@ func (w *crashWorld) begin(r *rand.Rand) {
 	w.rest.Go(w.reader)
 }
 
-// end stops the clients: those who take first, so that something is left to be found after one more crash.
+// end stops the clients: those who take first, so that something is left to be found after one more
+// crash.
 func (w *crashWorld) end(r *rand.Rand) {
 	w.endTake()
 	w.takers.Wait()
@@ -160,7 +163,8 @@ func (w *crashWorld) end(r *rand.Rand) {
 // crashBacklog is how many messages wait when everything is drained, at least.
 const crashBacklog = 2000
 
-// await waits for something that the clients do. The test goes on if it does not come, to tell all that is wrong.
+// await waits for something that the clients do. The test goes on if it does not come, to tell all
+// that is wrong.
 func (w *crashWorld) await(what string, condition func() error) {
 	w.t.Helper()
 	err := harness.Await(patience, what, func() error {
@@ -193,7 +197,8 @@ func (w *crashWorld) killAtWork(r *rand.Rand) {
 	w.kill(r)
 }
 
-// kill kills the broker, sometimes once more while it starts, starts it again and looks at the bookmarks.
+// kill kills the broker, sometimes once more while it starts, starts it again and looks at the
+// bookmarks.
 func (w *crashWorld) kill(r *rand.Rand) {
 	if w.b.Ended() {
 		w.t.Fatal("the broker has ended by itself")

@@ -22,9 +22,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The table of protocols: what is published by one comes out by each. The messages and what becomes of them are those of package mappingcases, where they are written out;
-// package message holds the converter to them byte for byte, and these tests hold the broker to them as clients see it. Left out are the cases that no client library can send or
-// tell apart.
+// The table of protocols: what is published by one comes out by each. The messages and what becomes
+// of them are those of package mappingcases, where they are written out; package message holds the
+// converter to them byte for byte, and these tests hold the broker to them as clients see it. Left
+// out are the cases that no client library can send or tell apart.
 
 // TestWhatAMQPPublishesComesOutByEachProtocol is the first row.
 func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
@@ -268,8 +269,9 @@ func spell(v any) string {
 	return fmt.Sprintf("%T %v", v, v)
 }
 
-// sameDelivery compares a delivery with the message that is expected, as far as the client tells: not whether a property is there, but its value; not the order of
-// headers; and not cluster-id, which it does not know.
+// sameDelivery compares a delivery with the message that is expected, as far as the client tells:
+// not whether a property is there, but its value; not the order of headers; and not cluster-id,
+// which it does not know.
 func sameDelivery(t *testing.T, d amqp.Delivery, want mappingcases.AMQP) {
 	t.Helper()
 	p := publishing(t, want)
@@ -319,7 +321,8 @@ func sameRecord(t *testing.T, got *kgo.Record, want mappingcases.Record) {
 	}
 }
 
-// TestSameNameIsTheSameTopic makes queues and topics by one protocol and uses them by the other, with names that are no legal names there as well.
+// TestSameNameIsTheSameTopic makes queues and topics by one protocol and uses them by the other,
+// with names that are no legal names there as well.
 func TestSameNameIsTheSameTopic(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})

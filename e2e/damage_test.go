@@ -185,8 +185,8 @@ func flipAnywhere(w *chaosWorld, b *harness.Broker) error {
 	return err
 }
 
-// mayDamageRaftLog admits only the first node that asks. A running node does not notice such damage,
-// and a cluster that starts with two damaged Raft logs waits for its operator by design.
+// mayDamageRaftLog admits only the first node that asks. A running node does not notice such
+// damage, and a cluster that starts with two damaged Raft logs waits for its operator by design.
 func (w *chaosWorld) mayDamageRaftLog(b *harness.Broker) bool {
 	w.faulty.mu.Lock()
 	defer w.faulty.mu.Unlock()

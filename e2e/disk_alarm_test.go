@@ -113,7 +113,8 @@ func (w *diskBacklog) publish(b *harness.Broker, n int) (blocked bool) {
 	return false
 }
 
-// fill publishes through the nodes in turn until the queue has some size and a publisher is blocked.
+// fill publishes through the nodes in turn until the queue has some size and a publisher is
+// blocked.
 func (w *diskBacklog) fill(nodes ...*harness.Broker) {
 	for i, end := 0, time.Now().Add(4*patience); ; i++ {
 		if len(w.owed)*backlogBody > backlogDisk || time.Now().After(end) {
@@ -237,8 +238,8 @@ func TestAClusterThatStartsOnFullDisksServesConsumers(t *testing.T) {
 	w.drain(w.Nodes[1])
 }
 
-// startSingleBacklog fills a queue on a single node, and starts the node again on a disk that has no
-// byte left.
+// startSingleBacklog fills a queue on a single node, and starts the node again on a disk that has
+// no byte left.
 func startSingleBacklog(t *testing.T, arguments amqp.Table) *diskBacklog {
 	seed.NeedsDisks(t, harness.SmallDisks())
 	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, Idle: true, DiskBytes: 16 << 20})
@@ -301,8 +302,8 @@ func TestANodeWithoutRoomReturnsWhenTheQueueIsDrained(t *testing.T) {
 	awaitMetric(t, "polylog_log_disk_full", 0, w.Nodes...)
 }
 
-// Without a margin worth the name, a node whose disk is smaller than the others' leaves. Its disk is
-// then full of messages that the others have long delivered.
+// Without a margin worth the name, a node whose disk is smaller than the others' leaves. Its disk
+// is then full of messages that the others have long delivered.
 func TestANodeThatLeftGivesUpItsLogAndReturns(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()

@@ -1,5 +1,6 @@
-// Package e2e holds the tests that speak of Polylog as a whole: that the source keeps the order of the house (tidy_test.go), and that the real binary does for
-// clients that are not ours what the documents promise. Each file is named by its promise:
+// Package e2e holds the tests that speak of Polylog as a whole: that the source keeps the order of
+// the house (tidy_test.go), and that the real binary does for clients that are not ours what the
+// documents promise. Each file is named by its promise:
 //
 //	crash_test.go       nothing is lost or forged when the broker is killed, again and again
 //	crossing*_test.go   what goes in by one protocol comes out by each as the table says

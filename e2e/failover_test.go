@@ -32,7 +32,8 @@ const (
 	failoverSlack = 2 * time.Second
 )
 
-// roles are the indexes of the nodes that lead: the cluster, and the order. other leads neither, if there is such a node.
+// roles are the indexes of the nodes that lead: the cluster, and the order. other leads neither, if
+// there is such a node.
 type roles struct{ leader, order, other int }
 
 func rolesOf(t testing.TB, c *harness.Cluster) (r roles) {
@@ -94,7 +95,8 @@ func confirming(b *harness.Broker, queue string) (time.Duration, error) {
 	return time.Since(began), err
 }
 
-// publishOnce publishes a message and returns whether it was confirmed; an error if there was no answer.
+// publishOnce publishes a message and returns whether it was confirmed; an error if there was no
+// answer.
 func publishOnce(ch *amqp.Channel, queue string) (bool, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -105,7 +107,8 @@ func publishOnce(ch *amqp.Channel, queue string) (bool, error) {
 	return d.WaitContext(ctx)
 }
 
-// TestWritingGoesOnWhenANodeEnds has nodes die and stop, and measures on each of the others how long a publisher with an open connection is without a confirm.
+// TestWritingGoesOnWhenANodeEnds has nodes die and stop, and measures on each of the others how
+// long a publisher with an open connection is without a confirm.
 func TestWritingGoesOnWhenANodeEnds(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -229,8 +232,9 @@ func longestGap(b *harness.Broker, queue string, begun chan<- error, stop <-chan
 	return g
 }
 
-// TestAMinorityRefusesAndCatchesUp cuts one node off, and then lets it alone by killing both others: it refuses what is published and produced, soon and truly, still reads, and
-// catches up by itself afterwards.
+// TestAMinorityRefusesAndCatchesUp cuts one node off, and then lets it alone by killing both
+// others: it refuses what is published and produced, soon and truly, still reads, and catches up by
+// itself afterwards.
 func TestAMinorityRefusesAndCatchesUp(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

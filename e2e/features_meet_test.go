@@ -17,12 +17,13 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// Each feature works alone; this table says what happens where two meet. A row is a state of a queue
-// that has got the messages a, b and c (features_states_test.go), and a column is an operation.
+// Each feature works alone; this table says what happens where two meet. A row is a state of a
+// queue that has got the messages a, b and c (features_states_test.go), and a column is an
+// operation.
 //
 // A cell is the operation's answer, a colon, and what the queue's consumers get in the end: after
-// the message d was sent, the state was ended, and the queue was moved back from its group. "no" is a
-// refusal, and "gone" says that the queue does not exist. A word in brackets is a key of
+// the message d was sent, the state was ended, and the queue was moved back from its group. "no" is
+// a refusal, and "gone" says that the queue does not exist. A word in brackets is a key of
 // cannotMeet. A new feature adds its row or column.
 const featureTable = `
 state       declare adopt      count  delete if-empty if-unused expires purge   limit   ack-policy partition priority  move    move-back delete-group expire-group reset-group restart kill

@@ -51,7 +51,8 @@ func loadedBroker(b *testing.B, binary string, batchBytes int32, partitions int)
 	return broker
 }
 
-// timeFetches reads the load several times, because the system counts processor time in coarse steps.
+// timeFetches reads the load several times, because the system counts processor time in coarse
+// steps.
 func timeFetches(b *testing.B, broker *harness.Broker) (took, processor time.Duration) {
 	before, err := broker.Usage()
 	must(b, err)

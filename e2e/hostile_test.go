@@ -52,8 +52,9 @@ func hostileLimits() (args []string) {
 	return args
 }
 
-// TestHostileClientsHarmNobodyElse attacks a broker in several ways, one after another. While each lasts, another client's confirms take about as long as before, and
-// the broker takes no more memory than its limits say.
+// TestHostileClientsHarmNobodyElse attacks a broker in several ways, one after another. While each
+// lasts, another client's confirms take about as long as before, and the broker takes no more
+// memory than its limits say.
 func TestHostileClientsHarmNobodyElse(t *testing.T) { // not beside others: it measures
 	b := harness.Start(t, harness.Options{Alone: true, Args: hostileLimits(), Env: []string{harness.FullSegments}})
 	v := newBystander(t, b)
@@ -100,7 +101,8 @@ func TestHostileClientsHarmNobodyElse(t *testing.T) { // not beside others: it m
 			if now.amqp > slower*quiet.amqp+by || now.kafka > slower*quiet.kafka+by {
 				t.Errorf("another client's confirms took %v (AMQP) and %v (Kafka) in the median, and %v and %v without the attack", now.amqp, now.kafka, quiet.amqp, quiet.kafka)
 			}
-			// Go gives memory back late: twice what is in use is normal. What is added is for the clients that are not hostile.
+			// Go gives memory back late: twice what is in use is normal. What is added is for the clients
+			// that are not hostile.
 			if grown, may := most.Load()-before, int64(2*attack.bytes+128<<20); grown > may {
 				t.Errorf("the broker took %d MiB more memory; its limits are good for %d MiB", grown>>20, may>>20)
 			}
@@ -208,7 +210,8 @@ func mute(t testing.TB, address, says string) net.Conn {
 
 const amqpHeader = "AMQP\x00\x00\x09\x01"
 
-// garbage sends random bytes, again and again on new connections: alone, and behind the beginning of the protocol.
+// garbage sends random bytes, again and again on new connections: alone, and behind the beginning
+// of the protocol.
 func garbage(t *testing.T, b *harness.Broker, r *rand.Rand) {
 	ctx, stop := context.WithCancel(t.Context())
 	var senders sync.WaitGroup
@@ -278,7 +281,8 @@ func frame(kind byte, channel uint16, size uint32, payload string) []byte {
 // basicPublish is basic.publish to the default exchange with routing key "victim".
 const basicPublish = "\x00\x3c\x00\x28\x00\x00\x00\x06victim\x00"
 
-// halfFrames stops in the middle of things: of a header, a method, a body that has begun, a request.
+// halfFrames stops in the middle of things: of a header, a method, a body that has begun, a
+// request.
 func halfFrames(t *testing.T, b *harness.Broker, _ *rand.Rand) {
 	for range 10 {
 		mute(t, b.AMQP, "AM")
@@ -371,7 +375,8 @@ func (d *deaf) Close() error {
 	return d.Conn.Close()
 }
 
-// deafSubscribers subscribe to a large backlog and then read nothing: with AMQP without a prefetch limit, with Kafka by asking for more and more.
+// deafSubscribers subscribe to a large backlog and then read nothing: with AMQP without a prefetch
+// limit, with Kafka by asking for more and more.
 func deafSubscribers(t *testing.T, b *harness.Broker, _ *rand.Rand) {
 	conn := dialAMQP(t, b)
 	ch := openChannel(t, conn)
@@ -386,7 +391,8 @@ func deafSubscribers(t *testing.T, b *harness.Broker, _ *rand.Rand) {
 			t.Error(err)
 		}
 	}
-	// fetch of version 4: replica -1, wait 0 ms, at least 1 byte, at most 2 GiB, isolation 0, one topic with one partition from offset 0, at most 2 GiB.
+	// fetch of version 4: replica -1, wait 0 ms, at least 1 byte, at most 2 GiB, isolation 0, one
+	// topic with one partition from offset 0, at most 2 GiB.
 	request := "\x00\x01\x00\x04\x00\x00\x00\x01\xff\xff" + "\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f\xff\xff\xff\x00" +
 		"\x00\x00\x00\x01\x00\x07backlog\x00\x00\x00\x01\x00\x00\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00\x7f\xff\xff\xff"
 	request = string(binary.BigEndian.AppendUint32(nil, uint32(len(request)))) + request
@@ -402,7 +408,8 @@ func deafSubscribers(t *testing.T, b *harness.Broker, _ *rand.Rand) {
 	})
 }
 
-// awaitConnections waits until at most so many connections of a protocol are open and at least so many were refused.
+// awaitConnections waits until at most so many connections of a protocol are open and at least so
+// many were refused.
 func awaitConnections(t *testing.T, b *harness.Broker, protocol string, open, refused float64) {
 	t.Helper()
 	await(t, fmt.Sprintf("%v open connections of %s, and %v that were refused", open, protocol, refused), func() error {

@@ -15,7 +15,8 @@ import (
 )
 
 // Streams and Connect keep their state in topics of their own, which they write in transactions and
-// read to the end at each start. These tests stop them at the real Kafka, import, and start them here.
+// read to the end at each start. These tests stop them at the real Kafka, import, and start them
+// here.
 
 const programPatience = 10 * patience
 

@@ -21,7 +21,8 @@ import (
 
 // These tests import over TLS from the real brokers, and kill each in the middle of it.
 
-// sourceCertificates returns a new authority, and the flags with which an import shows a certificate of it.
+// sourceCertificates returns a new authority, and the flags with which an import shows a
+// certificate of it.
 func sourceCertificates(t *testing.T) (c *harness.TLS, flags string) {
 	dir := t.TempDir()
 	c = &harness.TLS{Dir: dir, CA: filepath.Join(dir, "ca.pem")}

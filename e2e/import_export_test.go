@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// exportOddObjects fills the vhost back with objects that RabbitMQ would refuse, and returns the name
-// of the file that polylog export -rabbitmq writes.
+// exportOddObjects fills the vhost back with objects that RabbitMQ would refuse, and returns the
+// name of the file that polylog export -rabbitmq writes.
 func exportOddObjects(t *testing.T, b *harness.Broker) (file string) {
 	importSays(t, b, fileWith(t, `{"vhosts": [{"name": "back"}],
 "policies": [{"vhost": "back", "name": "p", "pattern": "^p", "definition": {"queue-version": 7, "max-length": 5, "ack-policy": "retain",

@@ -18,8 +18,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// These tests give the indented lines of the three guides to a shell, with the real brokers as sources.
-// They replace only addresses, paths and logins.
+// These tests give the indented lines of the three guides to a shell, with the real brokers as
+// sources. They replace only addresses, paths and logins.
 
 type guide struct {
 	t      *testing.T

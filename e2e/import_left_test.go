@@ -205,7 +205,8 @@ func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 	}
 }
 
-// lockOut adds ACLs that deny everybody the cluster, the group billing and writing to the topic orders.
+// lockOut adds ACLs that deny everybody the cluster, the group billing and writing to the topic
+// orders.
 func (s *kafkaSide) lockOut() {
 	for _, acls := range []*kadm.ACLBuilder{
 		kadm.NewACLs().Deny("User:*").Clusters().Groups("billing").Operations(kadm.OpAll),

@@ -58,8 +58,8 @@ func followWithKills(t *testing.T, b *harness.Broker, line string, kills int) {
 	}
 }
 
-// keepWriting calls write with 0, 1, 2 and so on, until the function that it returns is called. That
-// function returns the number of calls.
+// keepWriting calls write with 0, 1, 2 and so on, until the function that it returns is called.
+// That function returns the number of calls.
 func keepWriting(t *testing.T, write func(round int) error) (stop func() int) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var rounds int
@@ -98,7 +98,8 @@ func (s *kafkaSide) readAsGroup(group, topic string, n int, seen map[[2]int64]in
 	}
 }
 
-// compacted writes 50 keys 20 times, waits until Kafka has compacted them, and returns the records left.
+// compacted writes 50 keys 20 times, waits until Kafka has compacted them, and returns the records
+// left.
 func (s *kafkaSide) compacted(topic string) (left int) {
 	s.create(topic, 1, "cleanup.policy=compact", "segment.ms=100", "min.cleanable.dirty.ratio=0.001")
 	writer := s.client(kgo.ProducerBatchCompression(kgo.ZstdCompression()))

@@ -11,9 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// RabbitMQ counts each return to a quorum queue, and drops a message that is over the delivery limit.
-// A Polylog as the source shows a return too: wantNumbered would find the header x-delivery-count, and
-// wantNeverDelivered the flag redelivered.
+// RabbitMQ counts each return to a quorum queue, and drops a message that is over the delivery
+// limit. A Polylog as the source shows a return too: wantNumbered would find the header
+// x-delivery-count, and wantNeverDelivered the flag redelivered.
 
 func quorumWithLimit(limit int32) amqp.Table {
 	return amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": limit}

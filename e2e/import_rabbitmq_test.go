@@ -33,7 +33,8 @@ func (s rabbitSide) put(path, body string) {
 	})
 }
 
-// furnish adds the vhost shop, its user mover, and some queues that are bound to the exchange events.
+// furnish adds the vhost shop, its user mover, and some queues that are bound to the exchange
+// events.
 func (s rabbitSide) furnish(queues map[string]amqp.Table) *amqp.Channel {
 	s.put("vhosts/shop", "{}")
 	s.put("users/mover", `{"password":"`+sourcePassword+`","tags":"administrator"}`)

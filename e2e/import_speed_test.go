@@ -16,8 +16,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// These tests compare the rates of polylog import, and of the source's own tool on the same messages into
-// the same broker. They need an idle machine:
+// These tests compare the rates of polylog import, and of the source's own tool on the same
+// messages into the same broker. They need an idle machine:
 //
 //	POLYLOG_SOAK=1 go test -v -run ImportSpeed ./e2e
 

@@ -15,7 +15,8 @@ import (
 // TestGoInstallsFromAGitRepository follows operating.md: outside the source, the go command fetches
 // the module by its name from a git repository on this disk and builds a binary that knows its
 // version. The test then publishes to that binary with AMQP and reads with Kafka. Each new version
-// is compiled in full, so outside a soak the go command only fetches the module and plans the build.
+// is compiled in full, so outside a soak the go command only fetches the module and plans the
+// build.
 func TestGoInstallsFromAGitRepository(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()

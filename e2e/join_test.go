@@ -22,7 +22,8 @@ import (
 // joinBytesVar, in the environment, is how much data a cluster holds when an empty node joins it.
 const joinBytesVar = "POLYLOG_JOIN_BYTES"
 
-// background load: a publisher for each node that goes to another one when its node ends, and counts what was confirmed.
+// background load: a publisher for each node that goes to another one when its node ends, and
+// counts what was confirmed.
 type confirmedLoad struct {
 	c         *harness.Cluster
 	queue     string
@@ -149,7 +150,8 @@ func fill(t testing.TB, b *harness.Broker, topic string, bytes int) {
 	c.Close()
 }
 
-// TestEmptyNodeJoinsUnderLoad fills a cluster, and lets a node with an empty disk join it while others publish: a new one, and then one that has lost its disk.
+// TestEmptyNodeJoinsUnderLoad fills a cluster, and lets a node with an empty disk join it while
+// others publish: a new one, and then one that has lost its disk.
 func TestEmptyNodeJoinsUnderLoad(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -197,7 +199,8 @@ func TestEmptyNodeJoinsUnderLoad(t *testing.T) {
 	checkLog(t, lost)
 }
 
-// ended says whether a node that was begun serves; one that has ended does as well, and is found later.
+// ended says whether a node that was begun serves; one that has ended does as well, and is found
+// later.
 func ended(b *harness.Broker) error {
 	if b.Ended() {
 		return nil
@@ -205,7 +208,8 @@ func ended(b *harness.Broker) error {
 	return b.Ready()
 }
 
-// TestSingleNodeBecomesTheFirstOfThree gives a node data while it is alone, and then starts it as one of a cluster whose other nodes are empty.
+// TestSingleNodeBecomesTheFirstOfThree gives a node data while it is alone, and then starts it as
+// one of a cluster whose other nodes are empty.
 func TestSingleNodeBecomesTheFirstOfThree(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -249,7 +253,8 @@ func TestSingleNodeBecomesTheFirstOfThree(t *testing.T) {
 	publishConfirmed(t, dialAMQP(t, c.Nodes[1]), "orders", "together")
 }
 
-// TestRollingRestartLosesNothing stops and starts one node after another under load, and then lets one be away until the order that it needs is trimmed.
+// TestRollingRestartLosesNothing stops and starts one node after another under load, and then lets
+// one be away until the order that it needs is trimmed.
 func TestRollingRestartLosesNothing(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -297,7 +302,8 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 	must(t, c.AwaitEqual(patience))
 }
 
-// TestWhoDoesNotBelongIsRefused starts nodes that must not join: of a name that is taken, with another secret, and with the data of another cluster.
+// TestWhoDoesNotBelongIsRefused starts nodes that must not join: of a name that is taken, with
+// another secret, and with the data of another cluster.
 func TestWhoDoesNotBelongIsRefused(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

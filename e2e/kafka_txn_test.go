@@ -37,7 +37,8 @@ func expectCommitted(t *testing.T, b *harness.Broker, topic string, want ...stri
 	expectFields(t, strings.Join(want, " "), strings.Join(got, " "))
 }
 
-// Only the committed transaction is seen, by Kafka, AMQP, MQTT and the queue that a topic routes to.
+// Only the committed transaction is seen, by Kafka, AMQP, MQTT and the queue that a topic routes
+// to.
 func TestEveryProtocolSeesOnlyCommittedRecords(t *testing.T) {
 	t.Parallel()
 	for name, versions := range map[string]*kversion.Versions{"KIP-890": kversion.Stable(), "older": kversion.V3_0_0()} {

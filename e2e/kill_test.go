@@ -22,7 +22,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// victimDir, in the environment, makes this test binary the process that is killed: it opens the log there and works until it dies.
+// victimDir, in the environment, makes this test binary the process that is killed: it opens the
+// log there and works until it dies.
 const victimDir = "POLYLOG_VICTIM_DIR"
 
 // victimSeed, in the environment, is the seed from which the victim draws what it writes.
@@ -62,7 +63,8 @@ const (
 	keySet    = 'k' // the store confirmed key number shard to have the value
 )
 
-// victim appends, deletes and sets keys with many goroutines, and notes on stdout what was confirmed.
+// victim appends, deletes and sets keys with many goroutines, and notes on stdout what was
+// confirmed.
 func victim(dir string) error {
 	writers, err := strconv.ParseUint(os.Getenv(victimSeed), 10, 64)
 	if err != nil {
@@ -154,7 +156,8 @@ func victimShardIDs(s *logstore.Store) ([]logstore.Shard, error) {
 	return ids, nil
 }
 
-// TestConfirmSurvivesKill kills a process that uses the log under load, again and again, and looks for every message that it was told is stored.
+// TestConfirmSurvivesKill kills a process that uses the log under load, again and again, and looks
+// for every message that it was told is stored.
 func TestConfirmSurvivesKill(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "log")
@@ -282,7 +285,8 @@ func (told *told) check(t *testing.T, s *logstore.Store) {
 	if lost > 0 {
 		t.Errorf("%d of %d confirmed records are lost or changed", lost, len(told.values))
 	}
-	// A key is set together with a record, so after its last confirmed value only values of records that are there may follow.
+	// A key is set together with a record, so after its last confirmed value only values of records
+	// that are there may follow.
 	values := map[uint64]bool{}
 	for _, v := range found {
 		values[v] = true

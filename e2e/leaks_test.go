@@ -87,8 +87,8 @@ func leastHeaps(t *testing.T, c *harness.Cluster, enough func([3]float64) bool) 
 	return least
 }
 
-// ownObjects estimates from a heap profile how many live objects the broker has allocated. It leaves
-// out NATS, whose bounded caches of subjects take many minutes to fill, and the profiler.
+// ownObjects estimates from a heap profile how many live objects the broker has allocated. It
+// leaves out NATS, whose bounded caches of subjects take many minutes to fill, and the profiler.
 func ownObjects(t *testing.T, b *harness.Broker) (objects float64) {
 	res, err := http.Get("http://" + b.HTTP + "/debug/pprof/heap?gc=1&debug=1")
 	must(t, err)

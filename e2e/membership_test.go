@@ -102,7 +102,8 @@ func TestWithoutAMajorityNothingIsRemovedAndTheAdviceIsToRecover(t *testing.T) {
 	must(t, awaitSettled(c))
 }
 
-// The seeds are the first three nodes, as in the chart. The first still runs alone when the others start.
+// The seeds are the first three nodes, as in the chart. The first still runs alone when the others
+// start.
 func TestOneNodeGrowsToFiveAtOnceAndGainsCopies(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

@@ -17,7 +17,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/cli"
 )
 
-// runAtNode runs a command line of polylog against a broker, and returns its output and exit status.
+// runAtNode runs a command line of polylog against a broker, and returns its output and exit
+// status.
 func runAtNode(ctx context.Context, b *harness.Broker, line string) (string, int) {
 	var out bytes.Buffer
 	args := append(strings.Fields(line), "-http", b.HTTP, "-secret", httpSecret)

@@ -74,8 +74,9 @@ func beginAtEarliest(ctx context.Context, client *kgo.Client, group string) erro
 	return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
 
-// expectNoNewGroups asks an upgraded node of a cluster that still has an older one. It refuses share
-// groups, and clients that prefer the new protocol use the classic one, whoever their coordinator is.
+// expectNoNewGroups asks an upgraded node of a cluster that still has an older one. It refuses
+// share groups, and clients that prefer the new protocol use the classic one, whoever their
+// coordinator is.
 func expectNoNewGroups(t *testing.T, b *harness.Broker, topic string) {
 	t.Helper()
 	join := kmsg.ShareGroupHeartbeatRequest{GroupID: "early", MemberID: "m", SubscribedTopicNames: []string{topic}}
@@ -96,8 +97,8 @@ func expectNoNewGroups(t *testing.T, b *harness.Broker, topic string) {
 	}
 }
 
-// The queue keeps its messages until all groups have read them, so the disk gets room only if groups
-// can be founded, joined and advanced while it is full.
+// The queue keeps its messages until all groups have read them, so the disk gets room only if
+// groups can be founded, joined and advanced while it is full.
 func TestNewKindsOfGroupMakeRoomOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	w := startSingleBacklog(t, amqp.Table{"x-ack-policy": "until-read"})

@@ -13,8 +13,8 @@ import (
 
 var namedTest = regexp.MustCompile(`\b(?:Test|Benchmark|Fuzz)[A-Z][A-Za-z0-9]+\b`)
 
-// TestPromisedTestsExist sees that tests which documents and comments name as holding a promise are there, so that none is renamed or removed and leaves the promise
-// without its test.
+// TestPromisedTestsExist sees that tests which documents and comments name as holding a promise are
+// there, so that none is renamed or removed and leaves the promise without its test.
 func TestPromisedTestsExist(t *testing.T) {
 	s, err := readSource(os.DirFS(".."))
 	must(t, err)

@@ -27,8 +27,8 @@ var (
 	shownPosition = regexp.MustCompile(`after position (\d+) will be missing`)
 )
 
-// operator runs the commands in the tables of docs/recovery.md. It replaces only paths and addresses,
-// and stands in for systemd.
+// operator runs the commands in the tables of docs/recovery.md. It replaces only paths and
+// addresses, and stands in for systemd.
 type operator struct {
 	t                *testing.T
 	nodes, survivors []*harness.Broker
@@ -181,7 +181,8 @@ func registerSchema(t *testing.T, b *harness.Broker, name string) int {
 	return registered.ID
 }
 
-// wantFreshSchemaID checks that a new schema does not get an id up to the one that a restore has lost.
+// wantFreshSchemaID checks that a new schema does not get an id up to the one that a restore has
+// lost.
 func wantFreshSchemaID(t *testing.T, b *harness.Broker, lost int) (id int) {
 	t.Helper()
 	if id = registerSchema(t, b, "fresh"); id <= lost {

@@ -23,7 +23,8 @@ type rpcCaller struct {
 	hear func() (id any, body []byte)
 }
 
-// rpcServer starts a server that knows only its own protocol. Each call of the result answers one request.
+// rpcServer starts a server that knows only its own protocol. Each call of the result answers one
+// request.
 type rpcServer func(t *testing.T, b *harness.Broker, service string) (answer func())
 
 func bytesOfID(id any) []byte { return fmt.Appendf(nil, "%s", id) }
@@ -146,7 +147,8 @@ func serverByMQTT(t *testing.T, b *harness.Broker, service string) func() {
 	}
 }
 
-// serverByKafka answers with the two headers or, as Kafka Streams does, with the key and all headers.
+// serverByKafka answers with the two headers or, as Kafka Streams does, with the key and all
+// headers.
 func serverByKafka(copiesAll bool) rpcServer {
 	return func(t *testing.T, b *harness.Broker, service string) func() {
 		c, poll := kafkaPeer(t, b, service)

@@ -14,7 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// TestDroppedSocketGivesBackAtOnce breaks a connection: what it held is delivered to others long before any timeout could have passed.
+// TestDroppedSocketGivesBackAtOnce breaks a connection: what it held is delivered to others long
+// before any timeout could have passed.
 func TestDroppedSocketGivesBackAtOnce(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -44,7 +45,8 @@ func TestDroppedSocketGivesBackAtOnce(t *testing.T) {
 	}
 }
 
-// TestWhatComesBackIsWhatWasGivenBack settles some messages of a claim and gives others back: exactly those come again, in their order or at the tail, marked and counted.
+// TestWhatComesBackIsWhatWasGivenBack settles some messages of a claim and gives others back:
+// exactly those come again, in their order or at the tail, marked and counted.
 func TestWhatComesBackIsWhatWasGivenBack(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
@@ -88,7 +90,8 @@ func TestWhatComesBackIsWhatWasGivenBack(t *testing.T) {
 	awaitNoClaims(t, b)
 }
 
-// TestOrderIsKeptWhenMessagesComeBack gives messages back again and again, by every way there is, and drains: each queue comes in the order of its publishing.
+// TestOrderIsKeptWhenMessagesComeBack gives messages back again and again, by every way there is,
+// and drains: each queue comes in the order of its publishing.
 //
 // A node of a cluster may serve a message before it has heard that an earlier one came back at
 // another node. The order is promised from the moment on at which the node itself says that all
@@ -161,8 +164,9 @@ func number(t testing.TB, d amqp.Delivery) int {
 	return n
 }
 
-// TestSweepLeavesWhatLiveConsumersHold waits until the sweep has taken a message away from a consumer that held it for too long, twice, and sees that what others hold in queues
-// without a timeout stays theirs.
+// TestSweepLeavesWhatLiveConsumersHold waits until the sweep has taken a message away from a
+// consumer that held it for too long, twice, and sees that what others hold in queues without a
+// timeout stays theirs.
 func TestSweepLeavesWhatLiveConsumersHold(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -211,8 +215,9 @@ func TestSweepLeavesWhatLiveConsumersHold(t *testing.T) {
 	})
 }
 
-// TestCountersSurviveRestartAndCrash gives a message back in several ways, with an orderly end and a crash of the broker between them: x-acquired-count counts every return,
-// x-delivery-count those that speak against the message.
+// TestCountersSurviveRestartAndCrash gives a message back in several ways, with an orderly end and
+// a crash of the broker between them: x-acquired-count counts every return, x-delivery-count those
+// that speak against the message.
 func TestCountersSurviveRestartAndCrash(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -248,8 +253,8 @@ func TestCountersSurviveRestartAndCrash(t *testing.T) {
 	awaitNoClaims(t, b)
 }
 
-// A message whose consumers break off is delivered four times with a limit of 3, although the broker
-// is killed half-way. Then it is in the dead-letter queue once, and counted.
+// A message whose consumers break off is delivered four times with a limit of 3, although the
+// broker is killed half-way. Then it is in the dead-letter queue once, and counted.
 func TestMessageThatBreaksItsConsumersIsDeadLettered(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})

@@ -233,9 +233,9 @@ func (p *prober) subscribes(filter string) bool {
 	return true
 }
 
-// probe tries each action, and returns the verdicts by "action by protocol". The vhost has the queue
-// orders, the topic events, and the topic routed, whose route.exchange is amq.topic. The bindings
-// come last, so that the first probe of a fresh vhost finds amq.topic unbound.
+// probe tries each action, and returns the verdicts by "action by protocol". The vhost has the
+// queue orders, the topic events, and the topic routed, whose route.exchange is amq.topic. The
+// bindings come last, so that the first probe of a fresh vhost finds amq.topic unbound.
 func (p *prober) probe() map[string]bool {
 	may := map[string]bool{}
 	publish := func(action, exchange, key string) {

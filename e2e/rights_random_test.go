@@ -117,8 +117,8 @@ func newProbedVhost(t *testing.T, b *harness.Broker, name string, used bool) (ad
 	return admin
 }
 
-// The same grants allow the same, whatever came first and by whichever protocol they are used. Taking
-// an allow away, or adding a deny, never allows more.
+// The same grants allow the same, whatever came first and by whichever protocol they are used.
+// Taking an allow away, or adding a deny, never allows more.
 func TestRandomRightsIgnoreOrderAndNeverGrowByRevoking(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})

@@ -40,8 +40,8 @@ func routedTopic(t *testing.T, b *harness.Broker, topic, exchange string) {
 	must(t, trySettings(t, b, topic, "route.exchange="+exchange))
 }
 
-// produceSequence sends one batch of an idempotent producer, with a record for each key, and returns
-// the answer as text.
+// produceSequence sends one batch of an idempotent producer, with a record for each key, and
+// returns the answer as text.
 func produceSequence(t *testing.T, b *harness.Broker, topic string, sequence int32, keys ...string) string {
 	t.Helper()
 	records := record.NewBuilder()

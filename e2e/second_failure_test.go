@@ -20,8 +20,8 @@ import (
 // losses are the faults by which a node is lost.
 var losses = []string{"kill", "isolate", "wipe", "fill"}
 
-// TestClientsGoOnAfterASecondFailure loses one node, and another as soon as the cluster says that it
-// can bear that. The clients and the checks are those of the chaos test.
+// TestClientsGoOnAfterASecondFailure loses one node, and another as soon as the cluster says that
+// it can bear that. The clients and the checks are those of the chaos test.
 func TestClientsGoOnAfterASecondFailure(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()

@@ -14,7 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// raiseSequences adds 2^37 to the sequence of the last record in each block of a node's NATS server.
+// raiseSequences adds 2^37 to the sequence of the last record in each block of a node's NATS
+// server.
 func raiseSequences(t *testing.T, b *harness.Broker) {
 	t.Helper()
 	names, _ := filepath.Glob(filepath.Join(b.Dir, "order/jetstream/*/*/*/msgs/*.blk"))

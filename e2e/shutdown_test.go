@@ -14,8 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// TestStopTellsClientsAndLosesNothing stops a broker that is in use: AMQP clients are told why, the process ends with status 0, and the next start finds all that was
-// confirmed and all that was settled.
+// TestStopTellsClientsAndLosesNothing stops a broker that is in use: AMQP clients are told why, the
+// process ends with status 0, and the next start finds all that was confirmed and all that was
+// settled.
 func TestStopTellsClientsAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
@@ -97,7 +98,8 @@ func TestStopTellsClientsAndLosesNothing(t *testing.T) {
 	awaitNoClaims(t, b)
 }
 
-// TestStopDoesNotWaitForSilentClients stops a broker whose clients do not answer: it waits no longer than it was told to.
+// TestStopDoesNotWaitForSilentClients stops a broker whose clients do not answer: it waits no
+// longer than it was told to.
 func TestStopDoesNotWaitForSilentClients(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "shutdown.timeout=2s", "--set", "amqp.close_timeout=1s"}})
@@ -117,7 +119,8 @@ func TestStopDoesNotWaitForSilentClients(t *testing.T) {
 	}
 }
 
-// TestSecondProcessOnTheSameDataIsRefused starts a second process on the data of a running one: it is refused by name and harms nothing.
+// TestSecondProcessOnTheSameDataIsRefused starts a second process on the data of a running one: it
+// is refused by name and harms nothing.
 func TestSecondProcessOnTheSameDataIsRefused(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Alone: true})

@@ -49,7 +49,8 @@ func TestCommandsSayWhatIsAtStake(t *testing.T) {
 	commandSays(t, b, "topic set replies ack.policy=until-read", 0, "warning", "a restart deletes it with its records")
 }
 
-// Only AMQP applications bind again after a restart, so a topic keeps the exchanges that lead to it.
+// Only AMQP applications bind again after a restart, so a topic keeps the exchanges that lead to
+// it.
 func TestBoundTopicKeepsItsTransientExchanges(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})

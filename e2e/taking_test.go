@@ -17,7 +17,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// What must never happen when messages are taken from a queue, and which test would see it. Tests without a package are in this folder.
+// What must never happen when messages are taken from a queue, and which test would see it. Tests
+// without a package are in this folder.
 //
 //	never                                                  | test
 //	two live claims cover one offset                       | TestEveryMessageIsSettledOnceByManyTakers, queue.TestOneClaimAtMostCoversAnOffset,
@@ -45,21 +46,23 @@ import (
 //	a Kafka reader that met only deleted offsets spun      | TestReaderOfDeletedOffsetsMovesOnAndWaits, kafka.TestFetchOfDeletedOffsetsMovesOnAndDoesNotSpin
 //	all acknowledgements went through one map of the node  | amqp.TestLedgerAgreesWithAListOfTags, amqp.TestLedgerStaysSmallBehindAnOldEntry
 
-// TestEveryMessageIsSettledOnceByManyTakers lets Gets and consumers of several connections take from one queue at the same time. Each message reaches one of them, once, is
-// acknowledged at once, and its offset is in exactly one claim.
+// TestEveryMessageIsSettledOnceByManyTakers lets Gets and consumers of several connections take
+// from one queue at the same time. Each message reaches one of them, once, is acknowledged at once,
+// and its offset is in exactly one claim.
 func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	t.Parallel()
 	const messages, connections = 6000, 5
 	b := harness.Start(t, harness.Options{})
 	conn := dialAMQP(t, b)
 	declare(t, openChannel(t, conn), "orders", nil)
-	// Who reads the index topic all the while sees the claims; those whose messages were settled before it came are gone, which is as well.
+	// Who reads the index topic all the while sees the claims; those whose messages were settled
+	// before it came are gone, which is as well.
 	node := b.All()[len(b.All())-1] // b spreads its connections over nodes, which lag behind each other
 	index := kafkaClient(t, node, kgo.ConsumeTopics(claimsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	claimed := map[int64]int64{} // offset of a message, of its claim
 	reading, stop := context.WithCancel(t.Context())
-	// In a cluster a Get takes back what was claimed ahead, and it is claimed again. The earlier record
-	// must be gone by then.
+	// In a cluster a Get takes back what was claimed ahead, and it is claimed again. The earlier
+	// record must be gone by then.
 	checker, gone := fetchClient(t, node), map[int64]bool{}
 	isReplaced := func(claim int64) bool {
 		if _, known := gone[claim]; !known && len(b.All()) > 1 {
@@ -201,7 +204,8 @@ func TestGetAndConsumeShareProgress(t *testing.T) {
 	expect(d, 3)
 	expect(get(t, gets, "orders"), 4)
 	must(t, first.Nack(false, true)) // the lowest that waits now
-	// In a cluster the consumer's node learns of the requeue a moment later, and until then takes a newer message.
+	// In a cluster the consumer's node learns of the requeue a moment later, and until then takes a
+	// newer message.
 	await(t, "the requeued message at the consumer's node", func() error {
 		if n := ready(t, consumes, "orders"); n != 2 {
 			return fmt.Errorf("%d are ready", n)
@@ -219,7 +223,8 @@ func TestGetAndConsumeShareProgress(t *testing.T) {
 	expectEmpty(t, gets, "orders")
 }
 
-// TestCancelledConsumerKeepsWhatItHas cancels a consumer: what it has is not given to others, can be acknowledged, and comes back only with the end of the channel.
+// TestCancelledConsumerKeepsWhatItHas cancels a consumer: what it has is not given to others, can
+// be acknowledged, and comes back only with the end of the channel.
 func TestCancelledConsumerKeepsWhatItHas(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -261,7 +266,8 @@ func TestCancelledConsumerKeepsWhatItHas(t *testing.T) {
 	}
 }
 
-// TestDeliveriesWithoutAcknowledgementAreDeleted takes with no_ack: messages are gone when they are delivered, by Get and by Consume.
+// TestDeliveriesWithoutAcknowledgementAreDeleted takes with no_ack: messages are gone when they are
+// delivered, by Get and by Consume.
 func TestDeliveriesWithoutAcknowledgementAreDeleted(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -292,7 +298,8 @@ func TestDeliveriesWithoutAcknowledgementAreDeleted(t *testing.T) {
 	expectEmpty(t, openChannel(t, dialAMQP(t, b)), "orders")
 }
 
-// TestNothingIsTakenWithoutCredit has a consumer with credit for two of a hundred messages: it holds two, and the others are there for whoever asks.
+// TestNothingIsTakenWithoutCredit has a consumer with credit for two of a hundred messages: it
+// holds two, and the others are there for whoever asks.
 func TestNothingIsTakenWithoutCredit(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -330,8 +337,10 @@ func TestNothingIsTakenWithoutCredit(t *testing.T) {
 	awaitNoClaims(t, b)
 }
 
-// TestNothingIsLostUnderBackPressure has two consumers without a limit on a queue of which they get more than sockets and buffers hold. One stops reading: the other gets all
-// but what the first has on its way, in order; the first gets the rest of it when it reads on; and each message comes once.
+// TestNothingIsLostUnderBackPressure has two consumers without a limit on a queue of which they get
+// more than sockets and buffers hold. One stops reading: the other gets all but what the first has
+// on its way, in order; the first gets the rest of it when it reads on; and each message comes
+// once.
 func TestNothingIsLostUnderBackPressure(t *testing.T) {
 	t.Parallel()
 	const messages, size = 2500, 16 << 10 // 40 MiB

@@ -19,29 +19,29 @@ type removal struct {
 // removals has every place outside the log that deletes records, other than those of the index
 // topic. A place is a function, or a file that deletes only from the broker's own shards.
 var removals = map[string]removal{
-	"viewlayer/queue/settle.go plan":           {countedIn: "done"},
-	"viewlayer/queue/take.go commitTake":       {countedIn: "hand"},
-	"viewlayer/queue/expiry_ttl.go proposeTake":       {countedIn: "proposeTake"},
-	"viewlayer/queue/delete_withdraw.go withdraw":     {countedIn: "step tryDrop"},
-	"viewlayer/queue/delete_purge.go purgeFresh":      {countedIn: "purge"},
-	"viewlayer/queue/delete_purge.go purgeRecords":    {countedIn: "purge"},
-	"viewlayer/queue/settle_retrier.go purgeRetries":  {countedIn: "purge"},
-	"viewlayer/topic/catalog.go DeleteWith":    {countedIn: "DeleteWith"},
-	"viewlayer/topic/removal.go trim":          {countedIn: "trim"},
-	"viewlayer/topic/removal.go RemoveRange":   {countedIn: "RemoveRange"},
-	"viewlayer/topic/sweep.go compact":         {countedIn: "compact"},
-	"viewlayer/queue/settle_sweep.go deleteSettled": {noEnd: "the messages ended when they were settled"},
-	"viewlayer/queue/settle_retrier.go tend":          {noEnd: "the shard is empty, or its queue is deleted"},
-	"viewlayer/queue/settle_retrier.go removal":       {noEnd: "the records only point to messages"},
-	"viewlayer/queue/declare_sorting.go replace":       {noEnd: "the messages move on"},
-	"viewlayer/queue/deadletter_parked.go":                {noEnd: "the messages ended when they were parked"},
-	"viewlayer/delay/step.go":                  {noEnd: "the messages move on"},
-	"viewlayer/internal/partition/forget.go":   {noEnd: "the caller of Compact is a place of its own"},
-	"viewlayer/group/mirror.go":                {noEnd: "the records are copies of committed offsets"},
-	"viewlayer/publish/imported.go":            {noEnd: "the offsets had no record at the source"},
-	"viewlayer/session/retained.go":            {noEnd: "a retained message is a copy"},
-	"viewlayer/session/namespace.go":           {noEnd: "a retained message is a copy"},
-	"viewlayer/transaction/ending.go":          {noEnd: "the records were aborted"},
+	"viewlayer/queue/settle.go plan":                 {countedIn: "done"},
+	"viewlayer/queue/take.go commitTake":             {countedIn: "hand"},
+	"viewlayer/queue/expiry_ttl.go proposeTake":      {countedIn: "proposeTake"},
+	"viewlayer/queue/delete_withdraw.go withdraw":    {countedIn: "step tryDrop"},
+	"viewlayer/queue/delete_purge.go purgeFresh":     {countedIn: "purge"},
+	"viewlayer/queue/delete_purge.go purgeRecords":   {countedIn: "purge"},
+	"viewlayer/queue/settle_retrier.go purgeRetries": {countedIn: "purge"},
+	"viewlayer/topic/catalog.go DeleteWith":          {countedIn: "DeleteWith"},
+	"viewlayer/topic/removal.go trim":                {countedIn: "trim"},
+	"viewlayer/topic/removal.go RemoveRange":         {countedIn: "RemoveRange"},
+	"viewlayer/topic/sweep.go compact":               {countedIn: "compact"},
+	"viewlayer/queue/settle_sweep.go deleteSettled":  {noEnd: "the messages ended when they were settled"},
+	"viewlayer/queue/settle_retrier.go tend":         {noEnd: "the shard is empty, or its queue is deleted"},
+	"viewlayer/queue/settle_retrier.go removal":      {noEnd: "the records only point to messages"},
+	"viewlayer/queue/declare_sorting.go replace":     {noEnd: "the messages move on"},
+	"viewlayer/queue/deadletter_parked.go":           {noEnd: "the messages ended when they were parked"},
+	"viewlayer/delay/step.go":                        {noEnd: "the messages move on"},
+	"viewlayer/internal/partition/forget.go":         {noEnd: "the caller of Compact is a place of its own"},
+	"viewlayer/group/mirror.go":                      {noEnd: "the records are copies of committed offsets"},
+	"viewlayer/publish/imported.go":                  {noEnd: "the offsets had no record at the source"},
+	"viewlayer/session/retained.go":                  {noEnd: "a retained message is a copy"},
+	"viewlayer/session/namespace.go":                 {noEnd: "a retained message is a copy"},
+	"viewlayer/transaction/ending.go":                {noEnd: "the records were aborted"},
 }
 
 // deletesRecords reports whether a call deletes records of a shard other than the index topic's.
@@ -60,7 +60,8 @@ func deletesRecords(call *ast.CallExpr) bool {
 	return name == "Retain" || strings.HasPrefix(name, "CompactKeys")
 }
 
-// countsEnds reports whether a call is topic.Topic.End, or one of the two ways to it in package queue.
+// countsEnds reports whether a call is topic.Topic.End, or one of the two ways to it in package
+// queue.
 func countsEnds(call *ast.CallExpr) bool {
 	const endArguments = 3
 	f, ok := call.Fun.(*ast.SelectorExpr)

@@ -20,14 +20,15 @@ import (
 
 const module = harness.Module
 
-// importRule says what a folder's packages may import of the module. The rule of the longest matching from decides; a package may always import what is
-// in the same from.
+// importRule says what a folder's packages may import of the module. The rule of the longest
+// matching from decides; a package may always import what is in the same from.
 type importRule struct {
 	from string
 	to   []string // folders, each with all below it; "." is everything
 }
 
-// importRules is the order of the house: an import points down this list, and never from one protocol or view to another.
+// importRules is the order of the house: an import points down this list, and never from one
+// protocol or view to another.
 var importRules = []importRule{
 	{".", []string{"gateway/cli"}},
 	{"e2e", []string{"."}},
@@ -106,12 +107,13 @@ var outsideRules = []struct {
 // forTests is the package that brings the test framework along, so that only tests may import it.
 const forTests = module + "/logstore/seed"
 
-// pureFiles are the state machine of the log: the same transactions make the same state on every node, so nothing in them may depend on
-// where or when they run. They must exist, or the rule would hold by guarding nothing.
+// pureFiles are the state machine of the log: the same transactions make the same state on every
+// node, so nothing in them may depend on where or when they run. They must exist, or the rule would
+// hold by guarding nothing.
 var pureFiles = []string{"logstore/apply.go", "logstore/state.go", "logstore/shard.go", "logstore/kv.go", "logstore/offsetset.go"}
 
-// impure packages bring the world in; so do all packages below them. For the views, which are as pure but handle durations, time is no such package: clockFuncs
-// are what they may not call.
+// impure packages bring the world in; so do all packages below them. For the views, which are as
+// pure but handle durations, time is no such package: clockFuncs are what they may not call.
 var (
 	impure = []string{
 		"context", "crypto/rand", "io/fs", "log", "math/rand", "net", "os", "plugin", "runtime", "sync", "syscall", "testing", "time", "unsafe",
@@ -124,11 +126,12 @@ var (
 // vague words say nothing as a name of a file or package, alone or as a part.
 var vague = []string{"util", "utils", "common", "helper", "helpers", "impl", "manager", "misc", "shared"}
 
-// linesMax bounds a file of code that people write and read. Long before it one should ask whether the file is two.
+// linesMax bounds a file of code that people write and read. Long before it one should ask whether
+// the file is two.
 const linesMax = 800
 
-// foreign is text that has no place in the project: paths of somebody's machine, promises instead of work, tests that do not run. (The
-// patterns are written so that this file does not match them.)
+// foreign is text that has no place in the project: paths of somebody's machine, promises instead
+// of work, tests that do not run. (The patterns are written so that this file does not match them.)
 var foreign = []*regexp.Regexp{
 	regexp.MustCompile(`/[w]ork/`),
 	regexp.MustCompile(`/[f]arm\b`),
@@ -159,7 +162,8 @@ type textFile struct {
 	text []byte
 }
 
-// readSource reads all that belongs to the project: everything but the history, what the build makes, and files that are not text.
+// readSource reads all that belongs to the project: everything but the history, what the build
+// makes, and files that are not text.
 func readSource(tree fs.FS) (*source, error) {
 	s := &source{fset: token.NewFileSet(), paths: map[string]bool{}}
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
@@ -450,9 +454,9 @@ type callRule struct {
 	use    string
 }
 
-// logCalls say which files may make which calls on the log. Protocols and the gateway write
-// through package publish, and views read clients' topics through package partition, so that each
-// rule about messages stands once. The files in except read shards that hold the broker's own records.
+// logCalls say which files may make which calls on the log. Protocols and the gateway write through
+// package publish, and views read clients' topics through package partition, so that each rule
+// about messages stands once. The files in except read shards that hold the broker's own records.
 var logCalls = []callRule{
 	{"protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
 	{"gateway", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
@@ -461,7 +465,7 @@ var logCalls = []callRule{
 		"viewlayer/internal/partition",
 		"viewlayer/delay/step.go",        // envelopes
 		"viewlayer/delay/waiting.go",     // envelopes
-		"viewlayer/queue/node_reap.go",        // the index topic
+		"viewlayer/queue/node_reap.go",   // the index topic
 		"viewlayer/producer/producer.go", // the headers of batches, and no records
 	}, "viewlayer/internal/partition"},
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// These benchmarks report medians of ratios whose two sides take turns. They use the first S3 server
-// that E2E_S3 names, which shares the machine with the broker and the clients.
+// These benchmarks report medians of ratios whose two sides take turns. They use the first S3
+// server that E2E_S3 names, which shares the machine with the broker and the clients.
 
 // tieredLoad is the records of 1 KiB that one turn writes or reads.
 const tieredLoad = 512 << 10
@@ -87,8 +87,9 @@ func BenchmarkTieredPublish(b *testing.B) {
 	reportMedian(b, ratios, "of-the-rate")
 }
 
-// BenchmarkTieredHang compares the rate at which recent records are written and read while an upload
-// and a reader of remote records wait for a bucket that hangs, with their rate while the bucket is idle.
+// BenchmarkTieredHang compares the rate at which recent records are written and read while an
+// upload and a reader of remote records wait for a bucket that hangs, with their rate while the
+// bucket is idle.
 func BenchmarkTieredHang(b *testing.B) {
 	s3 := benchS3(b)
 	broker := harness.Start(b, harness.Options{Alone: true, Env: tieredEnv(s3)})

@@ -15,9 +15,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// testdata/released is the data directory that the first release left after a clean shutdown. It had
-// got the messages "old 0" to "old 4" for the queues q0 and q1, and for q0 the acknowledgement of
-// the first two. A Kafka client had produced "event 0" to "event 2" to the topic events.
+// testdata/released is the data directory that the first release left after a clean shutdown. It
+// had got the messages "old 0" to "old 4" for the queues q0 and q1, and for q0 the acknowledgement
+// of the first two. A Kafka client had produced "event 0" to "event 2" to the topic events.
 func TestADirectoryOfTheFirstReleaseOpensAndGoesOn(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")

@@ -18,7 +18,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// TestIndexTopicSaysWhoHasWhat reads the index topic with a Kafka client while messages are out: it names queue, offsets and holder, cannot be written, and is empty in the end.
+// TestIndexTopicSaysWhoHasWhat reads the index topic with a Kafka client while messages are out: it
+// names queue, offsets and holder, cannot be written, and is empty in the end.
 func TestIndexTopicSaysWhoHasWhat(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -81,7 +82,8 @@ func TestIndexTopicSaysWhoHasWhat(t *testing.T) {
 	awaitNoClaims(t, b)
 }
 
-// TestIndexTopicHoldsOnlyWhatIsOut settles thousands of messages while one is held. The index topic holds the one claim, so that a start has one record to read.
+// TestIndexTopicHoldsOnlyWhatIsOut settles thousands of messages while one is held. The index topic
+// holds the one claim, so that a start has one record to read.
 func TestIndexTopicHoldsOnlyWhatIsOut(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -105,7 +107,8 @@ func TestIndexTopicHoldsOnlyWhatIsOut(t *testing.T) {
 	})
 }
 
-// TestKafkaDoesNotSeeWhatWasSettled reads a queue's topic with Kafka while AMQP takes from it: settled messages are gone for both, held ones are still there, offsets stay.
+// TestKafkaDoesNotSeeWhatWasSettled reads a queue's topic with Kafka while AMQP takes from it:
+// settled messages are gone for both, held ones are still there, offsets stay.
 func TestKafkaDoesNotSeeWhatWasSettled(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -140,7 +143,8 @@ func TestKafkaDoesNotSeeWhatWasSettled(t *testing.T) {
 	}
 }
 
-// TestBookmarksDoNotDeleteAndAcksDoNotMoveThem commits offsets of a group and acknowledges over AMQP, on a queue and on a topic made by Kafka: neither changes what the other sees.
+// TestBookmarksDoNotDeleteAndAcksDoNotMoveThem commits offsets of a group and acknowledges over
+// AMQP, on a queue and on a topic made by Kafka: neither changes what the other sees.
 func TestBookmarksDoNotDeleteAndAcksDoNotMoveThem(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
@@ -210,8 +214,9 @@ func TestBookmarksDoNotDeleteAndAcksDoNotMoveThem(t *testing.T) {
 	}
 }
 
-// TestTopicOfSeveralPartitionsKeepsCount consumes a topic of three partitions, made by Kafka, with AMQP: every record comes once, the counts are those of all partitions together,
-// and each partition keeps its order.
+// TestTopicOfSeveralPartitionsKeepsCount consumes a topic of three partitions, made by Kafka, with
+// AMQP: every record comes once, the counts are those of all partitions together, and each
+// partition keeps its order.
 func TestTopicOfSeveralPartitionsKeepsCount(t *testing.T) {
 	t.Parallel()
 	const each = 100
@@ -302,8 +307,9 @@ func (c *fetchCount) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ t
 	}
 }
 
-// TestReaderOfDeletedOffsetsMovesOnAndWaits reads with Kafka from inside a run of settled messages: with something behind it the reader gets there at once, with nothing behind it
-// its long poll waits, and the next message wakes it.
+// TestReaderOfDeletedOffsetsMovesOnAndWaits reads with Kafka from inside a run of settled messages:
+// with something behind it the reader gets there at once, with nothing behind it its long poll
+// waits, and the next message wakes it.
 func TestReaderOfDeletedOffsetsMovesOnAndWaits(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

@@ -9,8 +9,9 @@ import (
 	"strconv"
 )
 
-// writeAddresses writes where each protocol is served as a JSON object, like {"amqp": "127.0.0.1:5672", "pid": "4711"}. The file appears whole, when connections
-// are accepted; a program that starts a broker on free ports (port 0) waits for it.
+// writeAddresses writes where each protocol is served as a JSON object, like {"amqp":
+// "127.0.0.1:5672", "pid": "4711"}. The file appears whole, when connections are accepted; a
+// program that starts a broker on free ports (port 0) waits for it.
 func writeAddresses(name string, addresses map[string]string) error {
 	full := map[string]string{"pid": strconv.Itoa(os.Getpid())}
 	for protocol, a := range addresses {

@@ -63,7 +63,8 @@ func clusterOptions(c *config.Config) cluster.Options {
 	}
 }
 
-// joinCluster opens the log as a node of the cluster, and makes this process a member. Sockets are open already, so that their addresses can be told.
+// joinCluster opens the log as a node of the cluster, and makes this process a member. Sockets are
+// open already, so that their addresses can be told.
 func (g *Gateway) joinCluster(ctx context.Context) error {
 	if fault := g.opts.peer.Fault(); fault != nil { // it waits here, where HTTP tells why
 		return errors.Join(fault, g.opts.peer.AwaitRoom(ctx))
@@ -99,7 +100,8 @@ func (g *Gateway) joinCluster(ctx context.Context) error {
 	return err
 }
 
-// published is how others than this machine reach a socket: a socket on all addresses is reached where the other nodes reach this one.
+// published is how others than this machine reach a socket: a socket on all addresses is reached
+// where the other nodes reach this one.
 func (g *Gateway) published(a net.Addr) string {
 	host, port, err := net.SplitHostPort(a.String())
 	if err != nil {
@@ -160,7 +162,8 @@ func (g *Gateway) ifLeading(round round) round {
 	}
 }
 
-// mindMembers does what is to be done when the members change: groups go to the nodes that are there, and the leader brings back what the others held. Each has a goroutine of its own, since
+// mindMembers does what is to be done when the members change: groups go to the nodes that are
+// there, and the leader brings back what the others held. Each has a goroutine of its own, since
 // one may wait for the order while the other must not.
 func (g *Gateway) mindMembers(ctx context.Context) {
 	reap := make(chan struct{}, 1)
@@ -203,7 +206,8 @@ func (g *Gateway) reapWhen(ctx context.Context, told <-chan struct{}) {
 	}
 }
 
-// clusterHandler tells of the cluster, and removes nodes for who knows the cluster's secret. nil: this node is alone.
+// clusterHandler tells of the cluster, and removes nodes for who knows the cluster's secret. nil:
+// this node is alone.
 func (g *Gateway) clusterHandler() http.Handler {
 	if g.opts.peer == nil {
 		return nil
@@ -216,7 +220,8 @@ func (g *Gateway) clusterHandler() http.Handler {
 		e.Encode(g.node.Status(r.Context())) // the client is gone
 	})
 	mux.HandleFunc("GET /cluster/hash", func(w http.ResponseWriter, _ *http.Request) {
-		// Nodes that have applied the same part of the order have the same hash. It costs a walk over all keys and shards.
+		// Nodes that have applied the same part of the order have the same hash. It costs a walk over all
+		// keys and shards.
 		seq, hash := g.store.Hash()
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprintf(w, "{\"seq\": %d, \"hash\": \"%016x\"}\n", seq, hash) // the client is gone

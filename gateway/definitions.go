@@ -19,8 +19,8 @@ const (
 	definitionsRetry = time.Second
 )
 
-// loadDefinitions imports the file of the setting definitions, before clients are served. A node of a
-// cluster that cannot finish now goes on in the background: the import needs all members to have
+// loadDefinitions imports the file of the setting definitions, before clients are served. A node of
+// a cluster that cannot finish now goes on in the background: the import needs all members to have
 // joined and to be upgraded, and they may be waiting for this node to become ready.
 func (g *Gateway) loadDefinitions(ctx, loops context.Context) error {
 	file := g.opts.Config.Definitions

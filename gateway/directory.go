@@ -64,8 +64,9 @@ func (g *Gateway) detach(ctx context.Context, dir string) error {
 	return nil
 }
 
-// checkNotAboveALog refuses to begin an empty log above a backup. `cp -R` puts a backup one folder too
-// deep if the data directory exists. Any other log there may be another broker's, and is only named.
+// checkNotAboveALog refuses to begin an empty log above a backup. `cp -R` puts a backup one folder
+// too deep if the data directory exists. Any other log there may be another broker's, and is only
+// named.
 func checkNotAboveALog(dir string, log *zap.Logger) error {
 	if logstore.CheckHoldsLog(dir) == nil {
 		return nil

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// drainAfterFailure is how long clients get when the log has failed: nothing can be confirmed any more, so there is only the farewell to be said.
+	// drainAfterFailure is how long clients get when the log has failed: nothing can be confirmed any
+	// more, so there is only the farewell to be said.
 	drainAfterFailure = time.Second
 	// lingering is how long connections that were cut off may take to notice.
 	lingering = 5 * time.Second
@@ -56,7 +57,8 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 }
 
 // cancelWithoutMajority cuts a drain short when the cluster takes no writes. Connections would wait
-// for their requeues until shutdown.timeout, as on the last node of a cluster that is being stopped.
+// for their requeues until shutdown.timeout, as on the last node of a cluster that is being
+// stopped.
 func (g *Gateway) cancelWithoutMajority(ctx context.Context, cancel context.CancelFunc) {
 	for {
 		select {
@@ -93,7 +95,8 @@ func (g *Gateway) cutConnections() {
 	wg.Wait()
 }
 
-// Close ends what New and Run began and closes the log. Clients are not told. It returns what the log says of its end.
+// Close ends what New and Run began and closes the log. Clients are not told. It returns what the
+// log says of its end.
 func (g *Gateway) Close() error {
 	g.accepting.Store(false)
 	g.stopLoops()

@@ -10,15 +10,18 @@ import (
 )
 
 const (
-	// filesBeside is how many files and sockets a process has open at the most beside clients' connections and sealed segments: those that the log writes and reads at
-	// the moment, listeners, what the runtime needs, and HTTP.
+	// filesBeside is how many files and sockets a process has open at the most beside clients'
+	// connections and sealed segments: those that the log writes and reads at the moment, listeners,
+	// what the runtime needs, and HTTP.
 	filesBeside = 64 + admin.ConnectionsMax
 	// connectionsLeast is with how few connections a broker still makes sense.
 	connectionsLeast = 16
 )
 
-// connectionsMax is how many connections there may be, of all protocols. It is what the configuration says, or less if the operating system lets the process open too few files
-// for that: clients must never take those that the log needs, since a log that cannot open its next file has failed.
+// connectionsMax is how many connections there may be, of all protocols. It is what the
+// configuration says, or less if the operating system lets the process open too few files for that:
+// clients must never take those that the log needs, since a log that cannot open its next file has
+// failed.
 func (g *Gateway) connectionsMax() (int64, error) {
 	want := g.plan.most
 	var may unix.Rlimit

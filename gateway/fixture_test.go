@@ -55,7 +55,8 @@ func wantFigures(t *testing.T, text string) {
 	}
 }
 
-// damagedLog is the directory of a log of which an early entry is damaged. It is a copy of a running broker's, so that a start must read all of it.
+// damagedLog is the directory of a log of which an early entry is damaged. It is a copy of a
+// running broker's, so that a start must read all of it.
 func damagedLog(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "damaged")

@@ -42,7 +42,8 @@ type Options struct {
 	Config  *config.Config
 	Version string
 	Log     *zap.Logger
-	// AddressesFile is where the addresses are written once connections are accepted (see addresses.go). Empty: nowhere.
+	// AddressesFile is where the addresses are written once connections are accepted (see
+	// addresses.go). Empty: nowhere.
 	AddressesFile string
 	// NotifySocket is where systemd waits to hear that the broker is ready. Empty: nowhere.
 	NotifySocket string
@@ -252,7 +253,8 @@ func (g *Gateway) logOpened(dir string, began time.Time) {
 	}
 }
 
-// Run serves until ctx ends, and then brings everything to an orderly end; or until the log fails, which is its error. It is called once.
+// Run serves until ctx ends, and then brings everything to an orderly end; or until the log fails,
+// which is its error. It is called once.
 func (g *Gateway) Run(ctx context.Context) error {
 	loops, stop := context.WithCancel(context.WithoutCancel(ctx))
 	g.stopLoops = stop
@@ -287,7 +289,8 @@ func (g *Gateway) Run(ctx context.Context) error {
 	var cause error
 	select {
 	case <-over:
-		// Others already have what the clients of this node held: nothing that they are told from here on counts.
+		// Others already have what the clients of this node held: nothing that they are told from here on
+		// counts.
 		cause = &membershipError{g.node.Err()}
 		g.log.Error("dropping all connections and restarting", zap.Error(cause))
 		return errors.Join(cause, g.Close())
@@ -325,8 +328,8 @@ func (g *Gateway) announce() error {
 	return writeAddresses(g.opts.AddressesFile, a)
 }
 
-// Addresses returns where each protocol ("amqp", "kafka", "mqtt", "websocket", "http") is served: as it really is, also when port 0 was asked for.
-// The name of a TLS listener ends with "_tls".
+// Addresses returns where each protocol ("amqp", "kafka", "mqtt", "websocket", "http") is served:
+// as it really is, also when port 0 was asked for. The name of a TLS listener ends with "_tls".
 func (g *Gateway) Addresses() map[string]string {
 	a := map[string]string{}
 	for _, l := range g.listeners {

@@ -45,7 +45,8 @@ type broker struct {
 // settings are keys with their values.
 type settings map[string]string
 
-// configure makes a configuration of free ports and a directory of the test's own, with some keys set.
+// configure makes a configuration of free ports and a directory of the test's own, with some keys
+// set.
 func configure(t *testing.T, s settings) *config.Config {
 	t.Helper()
 	keys := settings{"data": filepath.Join(t.TempDir(), "data"), "amqp.listen": "127.0.0.1:0", "kafka.listen": "127.0.0.1:0", "mqtt.listen": "127.0.0.1:0", "http.listen": "127.0.0.1:0"}

@@ -24,7 +24,8 @@ func planGuess(c *config.Config) guessPlan {
 	return guessPlan{enabled: c.Container.Guess, guest: guest, anonymous: guest && set["mqtt.anonymous"] == ""}
 }
 
-// discoverBridges looks at the container's network, if that is wanted, and logs what follows from it.
+// discoverBridges looks at the container's network, if that is wanted, and logs what follows from
+// it.
 func (g *Gateway) discoverBridges() {
 	if !g.plan.guess.enabled {
 		return

@@ -17,7 +17,8 @@ import (
 
 const (
 	incidentLife = 15 * time.Minute
-	// clockJump is the least change of the time that is an incident. A time service makes smaller ones.
+	// clockJump is the least change of the time that is an incident. A time service makes smaller
+	// ones.
 	clockJump = time.Minute
 )
 

@@ -17,7 +17,8 @@ import (
 type frontEnd interface {
 	// Handle serves a connection until it ends, and closes it.
 	Handle(conn net.Conn)
-	// Drain takes no more connections and lets those it has come to a good end, but no longer than ctx lasts. It returns when all are closed.
+	// Drain takes no more connections and lets those it has come to a good end, but no longer than ctx
+	// lasts. It returns when all are closed.
 	Drain(ctx context.Context) error
 }
 
@@ -38,8 +39,8 @@ func (r *slots) enter() bool {
 
 func (r *slots) leave() { r.used.Add(-1) }
 
-// listener accepts the connections of one front-end. Its loop waits for nobody but the operating system: what takes a client's time happens on the client's own
-// goroutine.
+// listener accepts the connections of one front-end. Its loop waits for nobody but the operating
+// system: what takes a client's time happens on the client's own goroutine.
 type listener struct {
 	name  string // the plan's kind, followed by /NAME for a further Kafka listener
 	plan  listenerPlan
@@ -64,7 +65,8 @@ type listener struct {
 	lastFailure               time.Time // that was told; of the loop
 }
 
-// refusals says now and then how many connections were refused: a client that tries again and again must not fill the log.
+// refusals says now and then how many connections were refused: a client that tries again and again
+// must not fill the log.
 type refusals struct {
 	told  time.Time
 	since int64
@@ -93,7 +95,8 @@ func (l *listener) run(ctx context.Context) {
 			if l.closed.Load() || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			// Mostly too many open files, which passes when clients leave. Trying at once would only burn a processor.
+			// Mostly too many open files, which passes when clients leave. Trying at once would only burn a
+			// processor.
 			l.failed.Add(1)
 			if now := l.now(); now.Sub(l.lastFailure) >= tellAgain {
 				l.lastFailure = now
@@ -135,8 +138,8 @@ func (l *listener) admit(ctx context.Context, conn net.Conn) {
 	})
 }
 
-// refuse closes a connection for which there is no room. A client in an older protocol would have to be read before it could be told why, which is what there is no room
-// for.
+// refuse closes a connection for which there is no room. A client in an older protocol would have
+// to be read before it could be told why, which is what there is no room for.
 func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 	l.refused.Add(1)
 	conn.Close() // it is gone either way

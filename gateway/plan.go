@@ -19,7 +19,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// plan is what a configuration decides, in the words of the code that does it. What only the running process knows (the open log, clocks, connections) is filled in later.
+// plan is what a configuration decides, in the words of the code that does it. What only the
+// running process knows (the open log, clocks, connections) is filled in later.
 type plan struct {
 	store     logstore.Options
 	topics    topic.Defaults

@@ -98,7 +98,8 @@ type loggedProblems struct {
 	kinds map[string]bool
 }
 
-// logNewProblems writes a line for each kind of lasting problem that has appeared since the last call.
+// logNewProblems writes a line for each kind of lasting problem that has appeared since the last
+// call.
 func (g *Gateway) logNewProblems() {
 	g.logged.mu.Lock()
 	defer g.logged.mu.Unlock()

@@ -30,7 +30,8 @@ func (g *Gateway) openSchemas() {
 }
 
 // originKey has the restored.Origin of the directory in which a single node has last started. A
-// cluster's log moves between directories, and goes back in time only by a recovery, which marks it.
+// cluster's log moves between directories, and goes back in time only by a recovery, which marks
+// it.
 const originKey = "gateway/origin"
 
 // skipLostSchemaIDs keeps a restored log from giving out the ids of schemas that it has lost.

@@ -37,9 +37,9 @@ func (g *Gateway) findOldPasswords(l *problemList) {
 	}
 }
 
-// findLocalLogins finds a client that may have come through a TCP proxy, while local clients need no
-// secret. Nothing in AMQP or MQTT gives such a proxy away. But a client that is really local has no
-// need to log in as a user.
+// findLocalLogins finds a client that may have come through a TCP proxy, while local clients need
+// no secret. Nothing in AMQP or MQTT gives such a proxy away. But a client that is really local has
+// no need to log in as a user.
 func (g *Gateway) findLocalLogins(l *problemList) {
 	ways := g.defaultLocalLogins()
 	if len(ways) == 0 || len(g.plan.proxies) > 0 {

@@ -9,8 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 )
 
-// The setting vhosts changes between starts, and the nodes of a cluster may differ in it for a while.
-// No node may serve a vhost that is marked as deleted (docs/design/access.md#deleting-a-vhost).
+// The setting vhosts changes between starts, and the nodes of a cluster may differ in it for a
+// while. No node may serve a vhost that is marked as deleted
+// (docs/design/access.md#deleting-a-vhost).
 
 const (
 	unmarkStep = time.Second
@@ -18,14 +19,16 @@ const (
 	unmarkPatience = 10 * time.Second
 )
 
-// unmarkVhosts ends the deletion of the vhosts in the setting. It runs before anything writes to them.
+// unmarkVhosts ends the deletion of the vhosts in the setting. It runs before anything writes to
+// them.
 func (g *Gateway) unmarkVhosts(loops context.Context) {
 	unmark := func(ctx context.Context) (time.Duration, error) {
 		ctx, cancel := context.WithTimeout(ctx, unmarkPatience)
 		defer cancel()
 		return unmarkStep, g.stats.Table.UnmarkFixedVhosts(ctx)
 	}
-	// The loop logs what still fails. It also finds a deletion that began just before this node joined.
+	// The loop logs what still fails. It also finds a deletion that began just before this node
+	// joined.
 	if _, err := unmark(loops); err != nil || g.node != nil {
 		g.loop(loops, "keeping the vhosts of the settings", unmark)
 	}

@@ -48,7 +48,8 @@ type views struct {
 // undeliveredDiskParts: all undelivered messages take at most one of so many parts of the disk.
 const undeliveredDiskParts = 20
 
-// openViews opens the views. The views are pure: clock, randomness and goroutines are given to them here.
+// openViews opens the views. The views are pure: clock, randomness and goroutines are given to them
+// here.
 func (g *Gateway) openViews(ctx context.Context) (err error) {
 	v := &views{wake: make(chan struct{}, 1)}
 	g.views = v
@@ -145,7 +146,8 @@ func randomText() string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// clusterKey has the name of the data as its value. Clients of Kafka compare it to notice that they talk to another cluster than before.
+// clusterKey has the name of the data as its value. Clients of Kafka compare it to notice that they
+// talk to another cluster than before.
 const clusterKey = "gateway/cluster"
 
 // clusterID returns the name of the data. The first start draws it.

@@ -14,7 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// producerRetries is how long librdkafka sends a batch again by default. Java's client stops sooner.
+// producerRetries is how long librdkafka sends a batch again by default. Java's client stops
+// sooner.
 const producerRetries = 5 * time.Minute
 
 // findWeakSettings finds the settings that weaken a guarantee without a word to any client.

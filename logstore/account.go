@@ -8,12 +8,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// rescanShare is the share of the sealed offsets that must be freed in a scattered way before all are
-// counted anew. Unless the disk is nearly full, a deletion so costs at most ten index entries.
+// rescanShare is the share of the sealed offsets that must be freed in a scattered way before all
+// are counted anew. Unless the disk is nearly full, a deletion so costs at most ten index entries.
 const rescanShare = 10
 
-// account brings the books up to date: how many offsets of each sealed segment are live. It returns the entry up to which deletions are in them. Only the cleaning
-// goroutine changes the books.
+// account brings the books up to date: how many offsets of each sealed segment are live. It returns
+// the entry up to which deletions are in them. Only the cleaning goroutine changes the books.
 func (c *cleaner) account() (seq uint64, err error) {
 	s := c.s
 	released := s.checkpoints.released.Load()
@@ -117,7 +117,8 @@ func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, liv
 	return nil
 }
 
-// overlap counts the offsets of the ranges, which ascend, that the segment's batches cover. beyond: the segment goes on behind the last range.
+// overlap counts the offsets of the ranges, which ascend, that the segment's batches cover. beyond:
+// the segment goes on behind the last range.
 func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n int64, beyond bool, err error) {
 	if err := g.index.Seek(&c.buf.cursor, cachedReader{c.s.files, g.name}, uint64(sh), ranges[0].From); err != nil {
 		return 0, false, g.corrupt(err)
@@ -149,8 +150,8 @@ func countLive(files *fileCache, g *sealedSegment, st *state, floors floors) (ui
 	return n, err
 }
 
-// walkLive calls f for each batch of the segment in the order of its index, with the number of its offsets that are live in the state and their runs.
-// Offsets below the floors count as deleted.
+// walkLive calls f for each batch of the segment in the order of its index, with the number of its
+// offsets that are live in the state and their runs. Offsets below the floors count as deleted.
 func walkLive(files *fileCache, g *sealedSegment, st *state, floors floors, f func(l segment.Loc, live int64, runs []Range)) error {
 	var cur segment.Cursor
 	if err := g.index.Seek(&cur, cachedReader{files, g.name}, 0, 0); err != nil {

@@ -5,7 +5,8 @@ import (
 	"math"
 )
 
-// outcome is what applying a transaction decided, beside the changed state. It is reused from one transaction to the next.
+// outcome is what applying a transaction decided, beside the changed state. It is reused from one
+// transaction to the next.
 type outcome struct {
 	bases  []int64 // base offset of each append
 	shards []Shard // number of each new shard
@@ -22,8 +23,8 @@ type freedRange struct {
 	Range
 }
 
-// check judges the conditions and the operations of a validated transaction against the state, and changes nothing. After nil,
-// apply cannot fail.
+// check judges the conditions and the operations of a validated transaction against the state, and
+// changes nothing. After nil, apply cannot fail.
 func (st *state) check(t *Txn) error {
 	for i := range t.If {
 		c := &t.If[i]
@@ -65,7 +66,8 @@ func (st *state) check(t *Txn) error {
 		}
 		switch o.kind {
 		case opAppend:
-			// 2^62 offsets are never reached; refusing there keeps every sum below in range whatever a transaction holds.
+			// 2^62 offsets are never reached; refusing there keeps every sum below in range whatever a
+			// transaction holds.
 			if sh.next > math.MaxInt64/2 {
 				return &OffsetRangeError{o.shard, sh.next, sh.first, sh.next}
 			}
@@ -84,8 +86,9 @@ func (st *state) check(t *Txn) error {
 	return nil
 }
 
-// keyChanges is which keys the operations of a transaction so far have given a value or taken one from. It is kept from the first new shard on, whose key must be free
-// at that point; nil until then.
+// keyChanges is which keys the operations of a transaction so far have given a value or taken one
+// from. It is kept from the first new shard on, whose key must be free at that point; nil until
+// then.
 type keyChanges map[string]bool
 
 func (c keyChanges) note(o *Op) {
@@ -100,7 +103,8 @@ func (c keyChanges) note(o *Op) {
 	}
 }
 
-// taken reports whether the key of a new shard has a value, in the state or from one of the operations before, and notes that it has one now.
+// taken reports whether the key of a new shard has a value, in the state or from one of the
+// operations before, and notes that it has one now.
 func (c *keyChanges) taken(st *state, before []Op, key string) bool {
 	if *c == nil {
 		*c = keyChanges{}
@@ -177,7 +181,8 @@ func (st *state) trim(id Shard, offset int64, out *outcome) {
 	st.raiseFirst(sh, offset)
 }
 
-// raiseFirst moves the shard's first offset to where it is or over what is deleted there, and out of the set what is not above it any more.
+// raiseFirst moves the shard's first offset to where it is or over what is deleted there, and out
+// of the set what is not above it any more.
 func (st *state) raiseFirst(sh *shard, to int64) {
 	was := sh.first
 	sh.first = sh.deleted.nextAbsent(to)

@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// A Buffer that borrows takes its memory in blocks from pools that all readers share. The blocks have
-// four sizes for each power of two. So a read allocates nothing, whatever size the read before it had,
-// and a small read never holds the memory of a large one.
+// A Buffer that borrows takes its memory in blocks from pools that all readers share. The blocks
+// have four sizes for each power of two. So a read allocates nothing, whatever size the read before
+// it had, and a small read never holds the memory of a large one.
 
 const (
 	blockMinBits = 12 // 4 KiB

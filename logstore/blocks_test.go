@@ -27,8 +27,8 @@ func TestEachPoolHasBlocksOfOneSize(t *testing.T) {
 	}
 }
 
-// interleaved makes two shards whose batches alternate in the file, so that each read of 1 MiB takes
-// several blocks. The values of a shard repeat its letter.
+// interleaved makes two shards whose batches alternate in the file, so that each read of 1 MiB
+// takes several blocks. The values of a shard repeat its letter.
 func interleaved(t *testing.T) (s *Store, a, b Shard) {
 	s = openMem(t, vfs.NewMem(), func(o *Options) { o.SegmentBytes, o.CheckpointBytes = 4<<20, 64<<20 })
 	t.Cleanup(func() { mustClose(t, s) })

@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// OffsetByTime returns the first live, readable record whose timestamp is ts (Unix milliseconds) or later; found is false if there is none. Timestamps
-// need not ascend. Errors are those of Read.
+// OffsetByTime returns the first live, readable record whose timestamp is ts (Unix milliseconds) or
+// later; found is false if there is none. Timestamps need not ascend. Errors are those of Read.
 func (s *Store) OffsetByTime(ctx context.Context, sh Shard, ts int64) (offset, timestamp int64, found bool, err error) {
 	first, _, err := s.Bounds(sh)
 	if err != nil {
@@ -67,7 +67,8 @@ func (s *Store) SearchEach(shards []Shard, search func(i int) error) error {
 	})
 }
 
-// findTime looks for a record with the timestamp, or a later one, in the batches between the offsets.
+// findTime looks for a record with the timestamp, or a later one, in the batches between the
+// offsets.
 func (s *Store) findTime(sh Shard, from, end, ts int64, buf *Buffer) (offset, timestamp int64, found bool, err error) {
 	c, err := s.Read(sh, from, 1, buf)
 	var out *OffsetRangeError

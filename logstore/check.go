@@ -12,15 +12,20 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Check verifies the log in dir, which no store may have open, and changes nothing there but the lock file. fsys is vfs.OS if it is nil. progress, which may be
-// nil, is told now and then how many bytes of how many are done.
+// Check verifies the log in dir, which no store may have open, and changes nothing there but the
+// lock file. fsys is vfs.OS if it is nil. progress, which may be nil, is told now and then how many
+// bytes of how many are done.
 //
-// It reads every byte that means something and holds it to all that is known of it: checksums, the records inside the batches, the order of
-// entries and files, the indexes to the entries, the newest checkpoint to what the one before it and the log lead to, and the state to the files: each live offset
-// must be in exactly one batch. The end of a log that a crash cut off is judged as Open judges it, and is no damage.
+// It reads every byte that means something and holds it to all that is known of it: checksums, the
+// records inside the batches, the order of entries and files, the indexes to the entries, the
+// newest checkpoint to what the one before it and the log lead to, and the state to the files: each
+// live offset must be in exactly one batch. The end of a log that a crash cut off is judged as Open
+// judges it, and is no damage.
 //
-// Damage is in the report and no error; Check goes on behind it. The error says why the check could not be made: the directory is missing, has no log or is
-// in use, was written by a newer version, or ctx has ended. The memory needed is that of an open store, and the index of one segment, or of each damaged one.
+// Damage is in the report and no error; Check goes on behind it. The error says why the check could
+// not be made: the directory is missing, has no log or is in use, was written by a newer version,
+// or ctx has ended. The memory needed is that of an open store, and the index of one segment, or of
+// each damaged one.
 func Check(ctx context.Context, fsys vfs.FS, dir string, progress func(done, total int64)) (*Report, error) {
 	if fsys == nil {
 		fsys = vfs.OS
@@ -72,7 +77,8 @@ func holdsLog(fsys vfs.FS, dir string) error {
 	return fmt.Errorf("%s holds no log: it has neither segment files nor checkpoints", dir)
 }
 
-// checker is one run of Check. It is a recovery that finds and judges and changes nothing: of its methods only those that read are called.
+// checker is one run of Check. It is a recovery that finds and judges and changes nothing: of its
+// methods only those that read are called.
 type checker struct {
 	recovery
 	ctx    context.Context

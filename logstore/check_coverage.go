@@ -8,7 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// maxPlaces bounds the ranges for which a check finds out in which file they should be: each takes a few reads.
+// maxPlaces bounds the ranges for which a check finds out in which file they should be: each takes
+// a few reads.
 const maxPlaces = 10000
 
 // misplaced are live offsets that are in no batch, or in more than one, of a file.
@@ -85,7 +86,8 @@ func (c *checker) checkCoverage() error {
 	return nil
 }
 
-// indexUnreadable reports an error of walking the indexes, if there is one. They were all read before, so it is the disk's.
+// indexUnreadable reports an error of walking the indexes, if there is one. They were all read
+// before, so it is the disk's.
 func (c *checker) indexUnreadable(err error) {
 	if corrupt, is := errors.AsType[*CorruptError](err); is {
 		c.report.problem(corrupt.File, corrupt.Pos, "%s", corrupt.What)
@@ -94,8 +96,9 @@ func (c *checker) indexUnreadable(err error) {
 	}
 }
 
-// placeOf names the file in which a range of offsets that no batch has should be, somewhere between the segments with the shard's offsets before and behind it: a
-// damaged file, or else one that is missing (there is false then).
+// placeOf names the file in which a range of offsets that no batch has should be, somewhere between
+// the segments with the shard's offsets before and behind it: a damaged file, or else one that is
+// missing (there is false then).
 func (c *checker) placeOf(l LostRange) (file string, there bool) {
 	before, err := c.s.findSealed(c.sealed, l.Shard, l.From, &Buffer{})
 	if err != nil {
@@ -141,7 +144,8 @@ func (c *checker) goesOn(g *sealedSegment, l LostRange) bool {
 	return err == nil && at.Shard == uint64(l.Shard)
 }
 
-// fileOf names the file of the segments from and up to (not including) to, which are not in the log, and reports whether it is there all the same.
+// fileOf names the file of the segments from and up to (not including) to, which are not in the
+// log, and reports whether it is there all the same.
 func (c *checker) fileOf(from, to uint64) (name string, there bool) {
 	for _, g := range c.found {
 		if from <= g.header.ID && g.header.ID < to {

@@ -70,7 +70,8 @@ func plus(f func(b []byte) int64, n int64) func(b []byte) int64 {
 	return func(b []byte) int64 { return f(b) + n }
 }
 
-// damages are all kinds of harm to a file of segments, some of them to a file with others behind it, some to the last.
+// damages are all kinds of harm to a file of segments, some of them to a file with others behind
+// it, some to the last.
 func damages() (all []damage) {
 	second := func(names []string) string { return names[1] }
 	last := func(names []string) string { return names[len(names)-1] }
@@ -154,7 +155,8 @@ func swap(t *testing.T, disk *vfs.Mem, a, b string) {
 	}
 }
 
-// names reports whether a problem is said to be in the file. Those that are missing are named without their generation, and as a range where several are.
+// names reports whether a problem is said to be in the file. Those that are missing are named
+// without their generation, and as a range where several are.
 func (r *Report) names(file string) bool {
 	id, _, _ := strings.Cut(file, "-")
 	return slices.ContainsFunc(r.Problems, func(p Problem) bool {
@@ -186,7 +188,8 @@ func TestCheckNamesTheDamagedFileAndRepairLosesOnlyWhatItSays(t *testing.T) {
 	}
 }
 
-// repair repairs a log that was closed before it was damaged, and sees that all records are as they were but those that are said to be lost.
+// repair repairs a log that was closed before it was damaged, and sees that all records are as they
+// were but those that are said to be lost.
 func (l *grownLog) repair(t *testing.T, disk *vfs.Mem) {
 	t.Helper()
 	s := openMem(t, disk, func(o *Options) { o.Repair = true })

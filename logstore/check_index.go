@@ -11,7 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// sortLocs puts the batches into the order of the index, and leaves out those that overlap others: no index can hold both.
+// sortLocs puts the batches into the order of the index, and leaves out those that overlap others:
+// no index can hold both.
 func (s *segmentScan) sortLocs() {
 	slices.SortFunc(s.locs, func(a, b segment.Loc) int {
 		return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.Base, b.Base), cmp.Compare(a.Pos, b.Pos))
@@ -50,7 +51,8 @@ func (s *segmentScan) checkIndex() {
 	}
 }
 
-// checkSeqs sees that the trailer has the right sequence numbers. Those of batches that cleaning kept are gone.
+// checkSeqs sees that the trailer has the right sequence numbers. Those of batches that cleaning
+// kept are gone.
 func (s *segmentScan) checkSeqs() {
 	g, x := s.g, s.g.index
 	pos := g.size - segment.TrailerSize
@@ -83,7 +85,8 @@ func (s *segmentScan) badIndex(err error) {
 // sectorSize is what a disk writes whole or not at all.
 const sectorSize = 512
 
-// cutOff reports whether the index differs from what it should be only in sectors that are still as they were reserved: a power loss came while it was written.
+// cutOff reports whether the index differs from what it should be only in sectors that are still as
+// they were reserved: a power loss came while it was written.
 func (s *segmentScan) cutOff() bool {
 	pos := s.sc.Pos()
 	if s.damaged || s.g.header.Generation > 0 || !s.c.mayBeUnsynced(s.i) {
@@ -108,10 +111,12 @@ func (s *segmentScan) cutOff() bool {
 	return true
 }
 
-// maxRebuilt bounds the indexes that a check makes anew, in bytes: it is enough for what a crash leaves unsealed and for fifty million batches in damaged files.
+// maxRebuilt bounds the indexes that a check makes anew, in bytes: it is enough for what a crash
+// leaves unsealed and for fifty million batches in damaged files.
 const maxRebuilt = 512 << 20
 
-// indexInMemory puts the segment into the log with an index made from its entries. The file's own is missing or damaged, or speaks of entries that are gone.
+// indexInMemory puts the segment into the log with an index made from its entries. The file's own
+// is missing or damaged, or speaks of entries that are gone.
 func (s *segmentScan) indexInMemory() {
 	c, g := s.c, s.g
 	pos := s.sc.Pos()

@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// rounds is how often a random test goes round: less under the race detector, which slows it down and cares for another kind of mistake.
+// rounds is how often a random test goes round: less under the race detector, which slows it down
+// and cares for another kind of mistake.
 func rounds(n int) int {
 	if raceEnabled || testing.Short() {
 		return n / 5
@@ -18,7 +19,8 @@ func rounds(n int) int {
 	return n
 }
 
-// TestCheckFindsEveryFlippedByte flips a random byte in a random file of a log that was closed. POLYLOG_SEED repeats one run.
+// TestCheckFindsEveryFlippedByte flips a random byte in a random file of a log that was closed.
+// POLYLOG_SEED repeats one run.
 func TestCheckFindsEveryFlippedByte(t *testing.T) {
 	t.Parallel()
 	of := seed.Of(t)
@@ -53,7 +55,8 @@ func TestCheckFindsEveryFlippedByte(t *testing.T) {
 	}
 }
 
-// provenIn returns the last entry that others than the one at a position of a file prove to have been on the disk.
+// provenIn returns the last entry that others than the one at a position of a file prove to have
+// been on the disk.
 func provenIn(all map[string][]byte, names []string, file string, pos int64) (seq uint64) {
 	for _, name := range names {
 		sc := entriesOf(all[name])
@@ -70,8 +73,9 @@ func provenIn(all map[string][]byte, names []string, file string, pos int64) (se
 	return seq
 }
 
-// TestCheckTakesDamageForATornTailOnlyAtTheEnd flips a random byte of a log whose store was killed. It is damage, or behind the last entry that is known to have been
-// on the disk, or where nothing is.
+// TestCheckTakesDamageForATornTailOnlyAtTheEnd flips a random byte of a log whose store was killed.
+// It is damage, or behind the last entry that is known to have been on the disk, or where nothing
+// is.
 func TestCheckTakesDamageForATornTailOnlyAtTheEnd(t *testing.T) {
 	t.Parallel()
 	of := seed.Of(t)

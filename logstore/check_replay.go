@@ -8,8 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// checkedLine is how far the state of a check has come. It begins with the older of the two checkpoints that a store keeps; when it reaches the newer one
-// both must be the same state. What follows is replayed as Open does it.
+// checkedLine is how far the state of a check has come. It begins with the older of the two
+// checkpoints that a store keeps; when it reaches the newer one both must be the same state. What
+// follows is replayed as Open does it.
 type checkedLine struct {
 	from   uint64          // the older checkpoint
 	ahead  *goodCheckpoint // the newer one; nil once it is reached
@@ -107,7 +108,8 @@ func (c *checker) replayChecked(g *foundSegment, e *segment.Entry) error {
 	return err
 }
 
-// interrupt takes note that entries are missing. What follows is replayed as a repair does it, so that what it would lose can be told.
+// interrupt takes note that entries are missing. What follows is replayed as a repair does it, so
+// that what it would lose can be told.
 func (c *checker) interrupt(why string) {
 	if c.line.ahead == nil {
 		c.repair = true
@@ -116,7 +118,8 @@ func (c *checker) interrupt(why string) {
 	}
 }
 
-// meet compares the state with the newer checkpoint, at which it has arrived, and goes on from there.
+// meet compares the state with the newer checkpoint, at which it has arrived, and goes on from
+// there.
 func (c *checker) meet() error {
 	l, newest := &c.line, *c.line.ahead
 	l.ahead = nil

@@ -102,7 +102,8 @@ func (c *checker) checkBadHeader(i int, g *foundSegment) (unused bool, err error
 	return false, nil
 }
 
-// checkChain sees that the segment follows the one before. Files whose entries the older checkpoint has may be gone: cleaning takes them away.
+// checkChain sees that the segment follows the one before. Files whose entries the older checkpoint
+// has may be gone: cleaning takes them away.
 func (c *checker) checkChain(i int, g *foundSegment) {
 	prev, known := g.header.PrevSeq, max(c.completeFrom, c.lastSeq)
 	switch {
@@ -137,7 +138,8 @@ func (c *checker) checkEnd() {
 	c.report.problem(c.dir, 0, "%s", c.endMissing())
 }
 
-// missingBefore names the file that may have been between the segment and the one before, or nothing.
+// missingBefore names the file that may have been between the segment and the one before, or
+// nothing.
 func (c *checker) missingBefore(i int) string {
 	from := uint64(1)
 	if i > 0 {
@@ -198,7 +200,8 @@ func (s *segmentScan) scan(end int64) error {
 // errUnreadable stands for an error of the disk, which was reported.
 var errUnreadable = errors.New("the disk cannot read it")
 
-// noteGap remembers that entries are lost. Those that the state has already do not matter to the replay.
+// noteGap remembers that entries are lost. Those that the state has already do not matter to the
+// replay.
 func (s *segmentScan) noteGap() {
 	s.damaged = true
 	if x := s.g.index; x == nil || x.LastSeq > s.c.st.seq {

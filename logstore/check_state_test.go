@@ -79,7 +79,8 @@ func putCheckpoint(t *testing.T, disk *vfs.Mem, id checkpointID, st *state) {
 	}
 }
 
-// simpleLog is a log of n batches of three records in one shard, in several segments, closed or killed.
+// simpleLog is a log of n batches of three records in one shard, in several segments, closed or
+// killed.
 func simpleLog(t *testing.T, n int, closed bool) *vfs.Mem {
 	t.Helper()
 	disk := vfs.NewMem()
@@ -97,7 +98,8 @@ func simpleLog(t *testing.T, n int, closed bool) *vfs.Mem {
 	return disk
 }
 
-// rewriteSegment gives a segment file the header and entries that change makes of its own, and a new index. It returns the name that it has then.
+// rewriteSegment gives a segment file the header and entries that change makes of its own, and a
+// new index. It returns the name that it has then.
 func rewriteSegment(t *testing.T, disk *vfs.Mem, name string, change func(h *segment.Header, entries []byte) []byte) string {
 	t.Helper()
 	b := files(t, disk)[name]

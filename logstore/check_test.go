@@ -24,8 +24,10 @@ type grownLog struct {
 	hash uint64
 }
 
-// growLog runs transactions of all kinds, with large records, keys, deletions and checkpoints, until the log has several segments. closed: the store ends in order, with
-// two checkpoints of different entries; else the disk is as it is while the store runs, with transactions behind the newest checkpoint.
+// growLog runs transactions of all kinds, with large records, keys, deletions and checkpoints,
+// until the log has several segments. closed: the store ends in order, with two checkpoints of
+// different entries; else the disk is as it is while the store runs, with transactions behind the
+// newest checkpoint.
 func growLog(t testing.TB, seed uint64, closed bool) *grownLog {
 	t.Helper()
 	r := rand.New(rand.NewPCG(seed, 2))

@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// keptCheckpoints is how many good checkpoints are kept: should the newest turn out damaged, the one before still leads there.
+// keptCheckpoints is how many good checkpoints are kept: should the newest turn out damaged, the
+// one before still leads there.
 const keptCheckpoints = 2
 
 // checkpointID names a checkpoint: the last transaction in it, and which of several copies it is.
@@ -51,8 +52,8 @@ func (c *checkpoints) wake() {
 	}
 }
 
-// checkpointDue reports whether enough was logged since the last checkpoint: so much that recovery stays short, and so that a large state is not written
-// over and over.
+// checkpointDue reports whether enough was logged since the last checkpoint: so much that recovery
+// stays short, and so that a large state is not written over and over.
 func (s *Store) checkpointDue() bool {
 	c := &s.checkpoints
 	c.mu.Lock()
@@ -114,8 +115,9 @@ func (s *Store) writeCheckpointNow(always bool) error {
 	return err
 }
 
-// keepCheckpoint writes the state, which was taken when logged bytes had been written, unless there are enough checkpoints of it. The log up to there is forced to the
-// disk first, so that a checkpoint is never ahead of the log. The lock of the checkpoints is held.
+// keepCheckpoint writes the state, which was taken when logged bytes had been written, unless there
+// are enough checkpoints of it. The log up to there is forced to the disk first, so that a
+// checkpoint is never ahead of the log. The lock of the checkpoints is held.
 func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpointID, err error) {
 	c := &s.checkpoints
 	id.seq = st.seq
@@ -134,7 +136,8 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	}
 	size, err := s.storeCheckpoint(id, st)
 	if vfs.IsNoSpace(err) && len(c.kept) == keptCheckpoints {
-		// The older of the two gives its place: without a checkpoint nothing can be cleaned, and the disk would stay full.
+		// The older of the two gives its place: without a checkpoint nothing can be cleaned, and the disk
+		// would stay full.
 		if err := s.removeIfThere(checkpointName(c.kept[0])); err != nil {
 			return id, err
 		}
@@ -172,7 +175,8 @@ func (c *checkpoints) publish() {
 }
 
 // durable returns when the log is on the disk up to seq, which is ordered. It does not rely on the
-// answer to its sync, because that may queue behind an entry that waits for the caller to make room.
+// answer to its sync, because that may queue behind an entry that waits for the caller to make
+// room.
 func (s *Store) durable(seq uint64) error {
 	if s.durableSeq.Load() >= seq {
 		return nil

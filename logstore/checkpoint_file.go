@@ -53,7 +53,8 @@ func checkpointHeader(st *state) []byte {
 	return h
 }
 
-// writeCheckpoint writes the state, which nobody changes meanwhile, and returns the file's size in bytes.
+// writeCheckpoint writes the state, which nobody changes meanwhile, and returns the file's size in
+// bytes.
 func writeCheckpoint(f vfs.File, st *state) (int64, error) {
 	w := &blockWriter{f: f, buf: make([]byte, 8, 4<<10)}
 	h := checkpointHeader(st)

@@ -18,11 +18,13 @@ const (
 	skipFor = time.Minute
 )
 
-// cleaner is the goroutine that keeps the books of live offsets, and gives disk space back: it removes segments with nothing live, and copies the live batches
-// of those that are mostly dead, or small, into a file that takes their place.
+// cleaner is the goroutine that keeps the books of live offsets, and gives disk space back: it
+// removes segments with nothing live, and copies the live batches of those that are mostly dead, or
+// small, into a file that takes their place.
 //
-// A file is taken away only when no kept checkpoint needs to replay it, and when the deletions that emptied it are on the disk: so at every moment, and after
-// every crash, each live record is in a file or, by the rule of floors.go, in an object.
+// A file is taken away only when no kept checkpoint needs to replay it, and when the deletions that
+// emptied it are on the disk: so at every moment, and after every crash, each live record is in a
+// file or, by the rule of floors.go, in an object.
 type cleaner struct {
 	s         *Store
 	kick      chan struct{}
@@ -207,7 +209,8 @@ func (c *cleaner) clean(run []*sealedSegment, inReserve bool) error {
 // leastGain is how many bytes a segment must give back for a rewrite of its own.
 const leastGain = 4 << 10
 
-// isMostlyDead reports whether a rewrite that keeps so many bytes is worth it for this segment alone.
+// isMostlyDead reports whether a rewrite that keeps so many bytes is worth it for this segment
+// alone.
 func (g *sealedSegment) isMostlyDead(live int64) bool {
 	return live*2 <= g.size && g.size-live > leastGain
 }
@@ -299,10 +302,12 @@ func (c *cleaner) awaitCheckpoint() {
 	c.s.checkpoints.wake()
 }
 
-// smallRun is how many small neighbours are copied into one segment: each byte is copied once each time the log grows by this factor.
+// smallRun is how many small neighbours are copied into one segment: each byte is copied once each
+// time the log grows by this factor.
 const smallRun = 4
 
-// idle reports whether nothing was ordered since the newest checkpoint: what waits for another one would wait for long.
+// idle reports whether nothing was ordered since the newest checkpoint: what waits for another one
+// would wait for long.
 func (s *Store) idle() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

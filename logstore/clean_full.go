@@ -57,8 +57,8 @@ func (c *cleaner) roomWithReserve() int64 {
 // measuredLive returns at most how many bytes a rewrite keeps. An estimate may be too low.
 func (g *sealedSegment) measuredLive() int64 { return g.size - g.measured.deadBytes }
 
-// cheapest returns the segment with the smallest copy among those that are worth one, if the disk and
-// the reserve have room for it.
+// cheapest returns the segment with the smallest copy among those that are worth one, if the disk
+// and the reserve have room for it.
 func (c *cleaner) cheapest() (best *sealedSegment) {
 	s, least := c.s, c.roomWithReserve()
 	s.mu.RLock()

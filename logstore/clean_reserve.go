@@ -13,9 +13,9 @@ import (
 // cleaningReserveName is a file of zeros that nobody reads, like the reserve for deletions.
 const cleaningReserveName = "reserve-cleaning"
 
-// cleaningReserve is disk space that a store puts aside as its log grows. The cleaner needs room for
-// a copy before it can give any back, so a few live records in each segment would otherwise keep the
-// disk full for ever (docs/design/cleaning.md#a-full-disk).
+// cleaningReserve is disk space that a store puts aside as its log grows. The cleaner needs room
+// for a copy before it can give any back, so a few live records in each segment would otherwise
+// keep the disk full for ever (docs/design/cleaning.md#a-full-disk).
 type cleaningReserve struct {
 	s *Store
 	// mu is held while the cleaner uses the space and while a segment file is made, so that no new

@@ -221,7 +221,8 @@ func TestSmallSegmentsAreMerged(t *testing.T) {
 	}
 }
 
-// A record's file may go only when its deletion cannot be taken back: under these policies a power loss takes what was not synced.
+// A record's file may go only when its deletion cannot be taken back: under these policies a power
+// loss takes what was not synced.
 func TestCleaningWaitsForDeletionsToBeDurable(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []SyncPolicy{SyncAlways, SyncInterval, SyncOS} {
@@ -270,7 +271,8 @@ func TestCleaningKeepsToItsRate(t *testing.T) {
 	}
 	mustCommit(t, s, Delete(sh, ranges...))
 	mustCommit(t, s, Put("k", nil))
-	// At a byte a second the first piece would take days: closing must not wait for it, and nothing may be lost.
+	// At a byte a second the first piece would take days: closing must not wait for it, and nothing
+	// may be lost.
 	await(t, func() bool { return s.Stats().CleaningRounds > 0 })
 	mustClose(t, s)
 	s = openMem(t, m, func(o *Options) { o.CleanRate = 1 })

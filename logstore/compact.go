@@ -17,7 +17,8 @@ type Compaction struct {
 	End int64
 	// TombstonesBefore is the offset below which records with a key and a null value are deleted too.
 	TombstonesBefore int64
-	// MaxKeys bounds the keys remembered at a time, 40 bytes of memory or so each; more keys cost more passes over the shard. Default 1 million.
+	// MaxKeys bounds the keys remembered at a time, 40 bytes of memory or so each; more keys cost more
+	// passes over the shard. Default 1 million.
 	MaxKeys int
 }
 

@@ -15,8 +15,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// TestHundredsWorkSideBySide has committers, readers, deleters, watchers, checkpoints and the cleaner at work at once. What each committer was told must be what
-// every reader sees: its values at its offsets, in its order, none twice, none missing that was not deleted.
+// TestHundredsWorkSideBySide has committers, readers, deleters, watchers, checkpoints and the
+// cleaner at work at once. What each committer was told must be what every reader sees: its values
+// at its offsets, in its order, none twice, none missing that was not deleted.
 func TestHundredsWorkSideBySide(t *testing.T) {
 	t.Parallel()
 	const (
@@ -57,7 +58,8 @@ func TestHundredsWorkSideBySide(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				// The batch's memory is used again for the next: the store must be done with it when Commit returns.
+				// The batch's memory is used again for the next: the store must be done with it when Commit
+				// returns.
 				res, err := s.Commit(context.Background(), Txn{
 					Do:   []Op{AppendBatch(ids[i], batch), Put(fmt.Sprint("committer ", c), payload)},
 					Wait: Durability(r.IntN(2)),

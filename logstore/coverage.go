@@ -23,7 +23,8 @@ func (w *indexWalk) advance() (bool, error) {
 	return err == nil, err
 }
 
-// walks orders places by shard, then as the log does: so all batches of a shard come in the order of their offsets.
+// walks orders places by shard, then as the log does: so all batches of a shard come in the order
+// of their offsets.
 type walks []*indexWalk
 
 func (h walks) Len() int      { return len(h) }
@@ -57,8 +58,9 @@ func (c cachedReader) ReadAt(p []byte, pos int64) (int, error) {
 	return f.ReadAt(p, pos)
 }
 
-// walkCoverage compares the state with what the segments hold: lost is called for each run of live offsets that no segment holds, twice for each that more than one batch
-// holds. Both may be nil. Offsets that are in an object are left out. Its memory grows with the number of segments only.
+// walkCoverage compares the state with what the segments hold: lost is called for each run of live
+// offsets that no segment holds, twice for each that more than one batch holds. Both may be nil.
+// Offsets that are in an object are left out. Its memory grows with the number of segments only.
 func walkCoverage(files *fileCache, sealed []*sealedSegment, st *state, lost, twice func(LostRange)) error {
 	var h walks
 	for i, g := range sealed {

@@ -15,9 +15,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// TestEveryCrashLeavesAWholePrefix runs random transactions against a naive model, with crashes at random operations of the disk. After each,
-// every durable transaction is there whole, none is there by half, and the state is that of the transactions up to some point. POLYLOG_SEED repeats one
-// history.
+// TestEveryCrashLeavesAWholePrefix runs random transactions against a naive model, with crashes at
+// random operations of the disk. After each, every durable transaction is there whole, none is
+// there by half, and the state is that of the transactions up to some point. POLYLOG_SEED repeats
+// one history.
 func TestEveryCrashLeavesAWholePrefix(t *testing.T) {
 	t.Parallel()
 	for _, of := range seed.Draw(24) {
@@ -64,7 +65,8 @@ type history struct {
 	confirmed uint64
 }
 
-// life opens the store, runs transactions until a crash or an orderly end, and sees what the next life finds.
+// life opens the store, runs transactions until a crash or an orderly end, and sees what the next
+// life finds.
 func (h *history) life() {
 	h.checkOffline()
 	crashAt := int64(1 + h.r.IntN(400))
@@ -144,7 +146,8 @@ func (h *history) crash() {
 	}
 }
 
-// recovered sees that what was found is the state after some transaction, and no earlier one than was confirmed.
+// recovered sees that what was found is the state after some transaction, and no earlier one than
+// was confirmed.
 func (h *history) recovered() {
 	seq, hash := h.s.Hash()
 	if seq < h.confirmed || seq > uint64(len(h.past)) {

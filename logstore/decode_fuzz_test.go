@@ -79,7 +79,8 @@ func repairBatch(b []byte) {
 	binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// repairEntry makes the batches of an entry those that its metadata tells of, so that the fuzzer gets past their checksums.
+// repairEntry makes the batches of an entry those that its metadata tells of, so that the fuzzer
+// gets past their checksums.
 func repairEntry(meta, body []byte) {
 	d := decoder{b: meta}
 	for len(d.b) > 0 && !d.bad {
@@ -157,7 +158,8 @@ func FuzzDecodePoint(f *testing.F) {
 	})
 }
 
-// checkDecodedEntry decodes an entry from any bytes: it is refused, or everything in it is possible and is encoded again as it was.
+// checkDecodedEntry decodes an entry from any bytes: it is refused, or everything in it is possible
+// and is encoded again as it was.
 func checkDecodedEntry(t *testing.T, e *segment.Entry) {
 	ops, err := decodeEntry(e, nil)
 	if err != nil {
@@ -303,7 +305,8 @@ func checkpointBytes(t testing.TB, st *state) []byte {
 	return b
 }
 
-// repairCheckpoint makes checksums, counts and hash of a checkpoint file right, as far as the bytes can be read.
+// repairCheckpoint makes checksums, counts and hash of a checkpoint file right, as far as the bytes
+// can be read.
 func repairCheckpoint(b []byte) {
 	if len(b) < checkpointHeaderSize {
 		return
@@ -340,14 +343,16 @@ func FuzzReadCheckpoint(f *testing.F) {
 			repairCheckpoint(b)
 		}
 		n := allocated(func() { checkReadCheckpoint(t, b) })
-		// A shard that stands alone takes a page and a directory, and the highest number there may be a table of 128 MiB.
+		// A shard that stands alone takes a page and a directory, and the highest number there may be a
+		// table of 128 MiB.
 		if n > uint64(1<<30+100_000*len(b)) {
 			t.Fatalf("%d bytes were allocated for a file of %d", n, len(b))
 		}
 	})
 }
 
-// checkReadCheckpoint reads a checkpoint from any bytes: it is refused, or the state is one that can be.
+// checkReadCheckpoint reads a checkpoint from any bytes: it is refused, or the state is one that
+// can be.
 func checkReadCheckpoint(t *testing.T, b []byte) {
 	st, err := readCheckpoint(bytes.NewReader(b), int64(len(b)))
 	if err != nil {

@@ -10,8 +10,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// A transaction in the log: the entry's metadata is the list of operations, the batches of its appends follow in the same order.
-// Conditions are not kept: an entry is in the log because they held. Integers are uvarints unless said otherwise.
+// A transaction in the log: the entry's metadata is the list of operations, the batches of its
+// appends follow in the same order. Conditions are not kept: an entry is in the log because they
+// held. Integers are uvarints unless said otherwise.
 //
 //	metadata:   operations, one after another until the end
 //	operation:  u8 kind, then
@@ -123,8 +124,8 @@ type appliedOp struct {
 	pos  uint32 // append: of the batch in the file
 }
 
-// decodeEntry reads a transaction back from the log. The operations point into the entry. Batches are checked against their CRCs, and
-// base offset and length against what the metadata says.
+// decodeEntry reads a transaction back from the log. The operations point into the entry. Batches
+// are checked against their CRCs, and base offset and length against what the metadata says.
 func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 	if e.Kind == segment.KindStaged {
 		if len(e.Meta) > 0 {
@@ -241,7 +242,8 @@ func (o *appliedOp) readStaged(d *decoder, e *segment.Entry, limit int) error {
 	return nil
 }
 
-// decoder reads the primitive fields of metadata, proposals and checkpoints. After the first bad field everything is zero and bad is set.
+// decoder reads the primitive fields of metadata, proposals and checkpoints. After the first bad
+// field everything is zero and bad is set.
 type decoder struct {
 	b   []byte
 	bad bool
@@ -309,8 +311,8 @@ func (d *decoder) offset() int64 {
 	return int64(v)
 }
 
-// maxShard bounds the shard numbers that are read back. They are given out one after another, so no log lives to see this one, and the table of shards reaches as
-// far as the highest number.
+// maxShard bounds the shard numbers that are read back. They are given out one after another, so no
+// log lives to see this one, and the table of shards reaches as far as the highest number.
 const maxShard = 1 << 40
 
 func (d *decoder) shard() Shard {

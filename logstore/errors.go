@@ -14,7 +14,8 @@ var ErrReadOnly = errors.New("the store is open for reading only")
 // ErrConflict matches every *ConflictError.
 var ErrConflict = errors.New("a condition of the transaction is not met")
 
-// ConflictError means that a condition did not hold when the transaction's turn came. Nothing was changed.
+// ConflictError means that a condition did not hold when the transaction's turn came. Nothing was
+// changed.
 type ConflictError struct {
 	Condition int    // index in Txn.If; -1 for the key of a CreateShard
 	What      string // the condition in words
@@ -34,8 +35,8 @@ func (e *UnknownShardError) Error() string {
 	return fmt.Sprintf("shard %d does not exist", e.Shard)
 }
 
-// OffsetRangeError means that an offset is not one that the shard has. First is the shard's lowest live offset, Next the one its next
-// record will get.
+// OffsetRangeError means that an offset is not one that the shard has. First is the shard's lowest
+// live offset, Next the one its next record will get.
 type OffsetRangeError struct {
 	Shard               Shard
 	Offset, First, Next int64
@@ -141,5 +142,6 @@ func (e *HoldsLogError) Error() string {
 	return fmt.Sprintf("%s holds a log, which a restore would overwrite; use another directory, or remove that log first", e.Dir)
 }
 
-// ErrWatchLagged means that a watcher did not keep up and lost events; scan again and start a new watch.
+// ErrWatchLagged means that a watcher did not keep up and lost events; scan again and start a new
+// watch.
 var ErrWatchLagged = errors.New("the watcher fell too far behind")

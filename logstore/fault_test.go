@@ -37,8 +37,8 @@ func (f *faults) hook(op vfs.Op) error {
 
 func isSegment(op vfs.Op) bool { return strings.HasSuffix(op.Name, segmentSuffix) }
 
-// After a failed write or sync nothing of its group is confirmed, nothing more is taken, reads go on, and the next start finds everything that
-// was confirmed.
+// After a failed write or sync nothing of its group is confirmed, nothing more is taken, reads go
+// on, and the next start finds everything that was confirmed.
 func TestAFailedWriteOrSyncStopsWritingAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	for name, bad := range map[string]error{"write": syscall.EIO, "sync": syscall.EIO, "short write": vfs.ShortWrite{N: 700, Err: syscall.EIO}} {

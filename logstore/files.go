@@ -53,7 +53,8 @@ func parseNumberedName(name, suffix string) (number uint64, second uint32, ok bo
 	return number, uint32(n), err == nil && err2 == nil
 }
 
-// fileCache holds segment files open for reading: those in use, and of the others the most recently used, up to a limit.
+// fileCache holds segment files open for reading: those in use, and of the others the most recently
+// used, up to a limit.
 type fileCache struct {
 	fs    vfs.FS
 	dir   string
@@ -74,7 +75,8 @@ type cachedFile struct {
 	dropped bool // close with the last user
 }
 
-// prefetch has a part of the file fetched into memory, if the file system can, and does not wait for it.
+// prefetch has a part of the file fetched into memory, if the file system can, and does not wait
+// for it.
 func (f *cachedFile) prefetch(pos, size int64) {
 	if p, can := f.File.(vfs.Prefetcher); can {
 		p.Prefetch(pos, size)
@@ -150,7 +152,8 @@ func (c *fileCache) evict(e *list.Element) {
 	cf.Close()
 }
 
-// drop forgets a file that was removed; its last user closes it. It reports whether there is no user left.
+// drop forgets a file that was removed; its last user closes it. It reports whether there is no
+// user left.
 func (c *fileCache) drop(name string) (unused bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

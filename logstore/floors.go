@@ -80,8 +80,8 @@ func (c *cleaner) floors() floors {
 	return c.booked.floors
 }
 
-// dropBooked takes the offsets below the booked floors out of the freed ones. They are off the books
-// already, and taking them off twice would make a segment with live records count as dead.
+// dropBooked takes the offsets below the booked floors out of the freed ones. They are off the
+// books already, and taking them off twice would make a segment with live records count as dead.
 func (c *cleaner) dropBooked(freed *freedLog) {
 	if c.booked == nil {
 		return

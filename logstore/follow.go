@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// followAhead bounds the proposals, and followBytes their bytes, that were delivered and are not applied yet.
+	// followAhead bounds the proposals, and followBytes their bytes, that were delivered and are not
+	// applied yet.
 	followAhead = 4096
 	followBytes = 32 << 20
 	// largeProposal is the size above which proposals take turns, and their buffers are not kept.
@@ -20,8 +21,8 @@ const (
 	followRetry = 100 * time.Millisecond
 )
 
-// follower applies an order that is made outside. A proposal travels with its conditions, and they are judged where it arrives: on every
-// store, with the same outcome.
+// follower applies an order that is made outside. A proposal travels with its conditions, and they
+// are judged where it arrives: on every store, with the same outcome.
 type follower struct {
 	s      *Store
 	seq    Sequencer
@@ -86,7 +87,8 @@ func (f *follower) stop() {
 	<-f.done
 }
 
-// abandon tells those who wait for their proposals to come back that they will not hear of them here.
+// abandon tells those who wait for their proposals to come back that they will not hear of them
+// here.
 func (f *follower) abandon() {
 	err := f.s.Failure()
 	if err == nil {

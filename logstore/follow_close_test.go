@@ -7,7 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// The store follows on from its last entry after a restart, so it would never see the large one again.
+// The store follows on from its last entry after a restart, so it would never see the large one
+// again.
 func TestAFollowerThatClosesOnAFullDiskSkipsNoTransaction(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()

@@ -15,8 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// sparseOrder is an order outside the store with numbers as those of a stream of messages with several transactions in each: large, and with gaps. It forgets its
-// beginning when told to.
+// sparseOrder is an order outside the store with numbers as those of a stream of messages with
+// several transactions in each: large, and with gaps. It forgets its beginning when told to.
 type sparseOrder struct {
 	mu        sync.Mutex
 	r         *rand.Rand
@@ -92,9 +92,11 @@ func (o *sparseOrder) len() int {
 	return len(o.numbers)
 }
 
-// TestAFollowerHasWhatItSaysItHas runs a store that leaves the time of writing to the system, with crashes at random operations of the disk in the middle of rolling,
-// checkpoints and cleaning. After each it has all transactions up to the number that DurableSeq had said, takes no torn tail for damage, and comes to the state
-// of the order again. Half of the histories stage their proposals.
+// TestAFollowerHasWhatItSaysItHas runs a store that leaves the time of writing to the system, with
+// crashes at random operations of the disk in the middle of rolling, checkpoints and cleaning.
+// After each it has all transactions up to the number that DurableSeq had said, takes no torn tail
+// for damage, and comes to the state of the order again. Half of the histories stage their
+// proposals.
 func TestAFollowerHasWhatItSaysItHas(t *testing.T) {
 	t.Parallel()
 	for _, of := range seed.Draw(16) {
@@ -232,7 +234,8 @@ func lived(t *testing.T, r *rand.Rand, s *Store, order *sparseOrder, gen *txns, 
 	}
 }
 
-// TestATornTailBehindALargeGapIsNoDamage writes transactions whose numbers are further from what is durable than an entry can tell.
+// TestATornTailBehindALargeGapIsNoDamage writes transactions whose numbers are further from what is
+// durable than an entry can tell.
 func TestATornTailBehindALargeGapIsNoDamage(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)
@@ -275,7 +278,8 @@ func TestATornTailBehindALargeGapIsNoDamage(t *testing.T) {
 	}
 }
 
-// TestALogThatCannotTellWhatIsDurableSyncs sees that only the entries of one group or so are ever too far from what is durable.
+// TestALogThatCannotTellWhatIsDurableSyncs sees that only the entries of one group or so are ever
+// too far from what is durable.
 func TestALogThatCannotTellWhatIsDurableSyncs(t *testing.T) {
 	t.Parallel()
 	order := newSparseOrder(seed.Rand(t))

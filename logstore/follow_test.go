@@ -14,7 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// sharedOrder is an order outside the stores: a list that all of them follow. Its numbers have gaps.
+// sharedOrder is an order outside the stores: a list that all of them follow. Its numbers have
+// gaps.
 type sharedOrder struct {
 	mu        sync.Mutex
 	proposals [][]byte
@@ -77,7 +78,8 @@ func (o *sharedOrder) caughtUp(t *testing.T, s *Store) {
 	})
 }
 
-// TestStoresThatFollowTheSameOrderAreEqual has two stores, one of which is killed in the middle again and again, follow what both propose.
+// TestStoresThatFollowTheSameOrderAreEqual has two stores, one of which is killed in the middle
+// again and again, follow what both propose.
 func TestStoresThatFollowTheSameOrderAreEqual(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {

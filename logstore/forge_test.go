@@ -10,8 +10,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A client may send messages that look like the log, entries with plausible numbers included. When a crash tears the group that one is in, it is not taken for an
-// entry: the store starts, and a repair does not execute what the message says.
+// A client may send messages that look like the log, entries with plausible numbers included. When
+// a crash tears the group that one is in, it is not taken for an entry: the store starts, and a
+// repair does not execute what the message says.
 func TestAMessageIsNeverTakenForAnEntry(t *testing.T) {
 	t.Parallel()
 	for _, salt := range []uint32{0, 1, 0xb0a710ad} {

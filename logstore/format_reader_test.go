@@ -12,8 +12,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// This is a second reader of the files, written from docs/design/log-format.md and from nothing else: it shares no code with the store. It tells what is in a file in
-// words, and panics where the document is not obeyed.
+// This is a second reader of the files, written from docs/design/log-format.md and from nothing
+// else: it shares no code with the store. It tells what is in a file in words, and panics where the
+// document is not obeyed.
 
 var le = binary.LittleEndian
 
@@ -161,7 +162,8 @@ func tellOp(before []byte, meta, batches *fields, at func() int, locs *[]readerL
 	}
 }
 
-// tellBatch reads a Kafka v2 batch. Of compressed records it tells only that they are, and of many the first and the last.
+// tellBatch reads a Kafka v2 batch. Of compressed records it tells only that they are, and of many
+// the first and the last.
 func tellBatch(b []byte, base int64, sum uint32) (words string, span, newest int64) {
 	be := binary.BigEndian
 	insist(int64(be.Uint64(b)) == base && int(be.Uint32(b[8:])) == len(b)-12 && b[16] == 2, "batch header %x", b[:61])
@@ -309,7 +311,8 @@ func tellCheckpoint(b []byte) (lines []string) {
 	return lines
 }
 
-// liveRunsOf returns the runs of first <= o < next that are not deleted: where each begins and ends.
+// liveRunsOf returns the runs of first <= o < next that are not deleted: where each begins and
+// ends.
 func liveRunsOf(first, next uint64, deleted *roaring64.Bitmap) (bounds []uint64) {
 	in := false
 	for o := first; o <= next; o++ {

@@ -21,13 +21,15 @@ var update = flag.Bool("update", false, "write the golden files anew: only when 
 
 const formatDir = "testdata/format-v1"
 
-// unsealedName is the golden file that was still being written. The disk space that is reserved behind its entries is zeros, and all but a few of them are cut off.
+// unsealedName is the golden file that was still being written. The disk space that is reserved
+// behind its entries is zeros, and all but a few of them are cut off.
 const (
 	unsealedName = "0000000000000003-0.seg"
 	unsealedSize = 2 << 10
 )
 
-// goldenBatch builds a batch from records with ascending offset deltas, of which the timestamps are part.
+// goldenBatch builds a batch from records with ascending offset deltas, of which the timestamps are
+// part.
 func goldenBatch(set func(b *record.Builder), records ...func(b *record.Builder)) record.Batch {
 	b := record.NewBuilder()
 	if set != nil {
@@ -57,7 +59,8 @@ func sameSize(n, size int) (records []func(b *record.Builder)) {
 	return records
 }
 
-// goldenLives are the transactions of the golden directory. Between two lives the store is closed, which seals the segment and takes a checkpoint.
+// goldenLives are the transactions of the golden directory. Between two lives the store is closed,
+// which seals the segment and takes a checkpoint.
 func goldenLives() [3][][]Op {
 	withHeaders := func(b *record.Builder) {
 		b.Append(goldenTime, nil, []byte("no key"), []record.RecordHeader{{Key: []byte("h"), Value: []byte("x")}, {Key: []byte("null")}})
@@ -163,8 +166,9 @@ func readGolden(t *testing.T, dir string) map[string][]byte {
 	return files
 }
 
-// Every byte of the directory follows from the transactions: nothing in it is drawn by lot or taken from a clock. A difference means that other programs, and
-// older ones, may not read what this one writes; then the format needs a new version, and the golden files of this one stay.
+// Every byte of the directory follows from the transactions: nothing in it is drawn by lot or taken
+// from a clock. A difference means that other programs, and older ones, may not read what this one
+// writes; then the format needs a new version, and the golden files of this one stay.
 func TestFormatIsWrittenAsEver(t *testing.T) {
 	t.Parallel()
 	expectGolden(t, formatDir, makeGolden(t))
@@ -309,7 +313,8 @@ func TestDigestChainsAllThatWasAppended(t *testing.T) {
 	}
 }
 
-// What the store writes in random lives, with indexes of several blocks, is read by the second reader too.
+// What the store writes in random lives, with indexes of several blocks, is read by the second
+// reader too.
 func TestSecondReaderReadsWhatRandomLivesLeave(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)

@@ -1,11 +1,12 @@
 package logstore
 
-// freedLimit bounds the ranges remembered between two rounds of the accountant, each of which costs it a look into an index. Beyond it, it is cheaper to
-// count everything anew now and then.
+// freedLimit bounds the ranges remembered between two rounds of the accountant, each of which costs
+// it a look into an index. Beyond it, it is cheaper to count everything anew now and then.
 const freedLimit = 1 << 13
 
-// freedLog collects the offsets that deletions have freed, until the accountant takes them off its books. Neighbouring ranges grow
-// together: a queue that is consumed in order leaves one range. The store's lock guards it.
+// freedLog collects the offsets that deletions have freed, until the accountant takes them off its
+// books. Neighbouring ranges grow together: a queue that is consumed in order leaves one range. The
+// store's lock guards it.
 type freedLog struct {
 	ranges   map[Shard][]Range
 	n        int

@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// growth tells those who wait that a shard has records they have not seen. One may wait for many shards with one channel.
+// growth tells those who wait that a shard has records they have not seen. One may wait for many
+// shards with one channel.
 type growth struct {
 	waiting atomic.Int64 // a group with no one waiting costs one load
 	mu      sync.Mutex
@@ -17,8 +18,9 @@ type growthWait struct {
 	ready chan<- struct{}
 }
 
-// NotifyGrowth sends to ready, without waiting, each time the shard has new readable records (and may do so when it has not), until cancel is called. Give
-// ready room for one value, ask Bounds after registering, and nothing is missed.
+// NotifyGrowth sends to ready, without waiting, each time the shard has new readable records (and
+// may do so when it has not), until cancel is called. Give ready room for one value, ask Bounds
+// after registering, and nothing is missed.
 func (s *Store) NotifyGrowth(sh Shard, ready chan<- struct{}) (cancel func()) {
 	g, w := &s.growth, &growthWait{sh, ready}
 	g.mu.Lock()

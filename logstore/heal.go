@@ -35,8 +35,8 @@ type HealingSequencer interface {
 var errNotSealedYet = errors.New("the segment is not sealed yet")
 
 // StoredBatch returns the verified batch with this base offset as it lies in the log, or nil if the
-// shard has no live record in it, or has it in an object. The batch lacks only records that were deleted up to entry seq.
-// StoredBatch fails if the store has not applied entry since yet.
+// shard has no live record in it, or has it in an object. The batch lacks only records that were
+// deleted up to entry seq. StoredBatch fails if the store has not applied entry since yet.
 func (s *Store) StoredBatch(sh Shard, base int64, since uint64) (batch []byte, seq uint64, err error) {
 	if at, _ := s.Following(); at < since {
 		return nil, 0, fmt.Errorf("entry %d is not applied yet", since)

@@ -6,9 +6,10 @@ import (
 	"sync/atomic"
 )
 
-// Hold says that a writer's records in a shard, from an offset on, are not to be read yet. The store
-// only keeps holds, in memory, and readers ask for them. A hold serves a writer whose keys release
-// records: the change of a key is visible before it is durable, and the hold covers that time.
+// Hold says that a writer's records in a shard, from an offset on, are not to be read yet. The
+// store only keeps holds, in memory, and readers ask for them. A hold serves a writer whose keys
+// release records: the change of a key is visible before it is durable, and the hold covers that
+// time.
 type Hold struct {
 	Shard  Shard
 	Writer int64

@@ -13,7 +13,8 @@ type request struct {
 	size int        // upper bound of the entry's bytes
 	// seq is the number that an outside order gave; 0: the store's own log is the order.
 	seq uint64
-	// forward is the committer of a transaction that came back from an outside order; nil: it is another node's.
+	// forward is the committer of a transaction that came back from an outside order; nil: it is
+	// another node's.
 	forward   *request
 	delivered func()   // tells the follower that there is room for one more; nil: the request is from this store
 	forceSync bool     // answer when everything before is on the disk
@@ -71,8 +72,8 @@ func (r *request) fail(err error) {
 	r.finish()
 }
 
-// isFreeing reports whether the transaction adds no records, or few that lead to deletions: on a full disk such transactions are still taken, for they are what
-// makes room.
+// isFreeing reports whether the transaction adds no records, or few that lead to deletions: on a
+// full disk such transactions are still taken, for they are what makes room.
 func (r *request) isFreeing() bool {
 	if r.txn.MakesRoom && r.size <= makesRoomMax {
 		return true
@@ -85,7 +86,8 @@ func (r *request) isFreeing() bool {
 	return true
 }
 
-// intake is where committers leave their requests for the sequencing goroutine. The lock is held for a few instructions only.
+// intake is where committers leave their requests for the sequencing goroutine. The lock is held
+// for a few instructions only.
 type intake struct {
 	mu      sync.Mutex
 	waiting []*request
@@ -153,8 +155,8 @@ func (in *intake) isOver() bool {
 	return in.closed != nil && len(in.waiting) == 0
 }
 
-// await waits for the request's outcome and gives the request back. settled returns when the sequencing goroutine has done with the bytes of every
-// request that it had taken.
+// await waits for the request's outcome and gives the request back. settled returns when the
+// sequencing goroutine has done with the bytes of every request that it had taken.
 func (r *request) await(ctx context.Context, settled func()) (Result, error) {
 	done := ctx.Done()
 	if done == nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// kv is the ordered key-value map: a B-tree whose copies share what neither has changed since. Values are never
-// changed in place, so they may be handed out.
+// kv is the ordered key-value map: a B-tree whose copies share what neither has changed since.
+// Values are never changed in place, so they may be handed out.
 type kv struct {
 	m     btree.Map[string, []byte]
 	bytes int64 // of all keys and values

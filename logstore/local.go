@@ -8,21 +8,24 @@ import (
 	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
-// groupBytes is how much is gathered into one write. More would only delay the answers: a write of this size costs the disk as much as a hundred syncs.
+// groupBytes is how much is gathered into one write. More would only delay the answers: a write of
+// this size costs the disk as much as a hundred syncs.
 const groupBytes = 4 << 20
 
 // orderStride is how many transactions are applied in one go while readers wait: about 50 µs.
 const orderStride = 128
 
-// keptGroups is how many groups there are: one gathers, one is written, and the others wait for the disk.
+// keptGroups is how many groups there are: one gathers, one is written, and the others wait for the
+// disk.
 const keptGroups = 5
 
-// maxYields is how often the ordering goroutine lets others run before it hands over a group while requests keep coming: those who were just answered come
-// back with their next, and a sync that waits for them serves many instead of a few. With nobody else to run, a yield costs nothing.
+// maxYields is how often the ordering goroutine lets others run before it hands over a group while
+// requests keep coming: those who were just answered come back with their next, and a sync that
+// waits for them serves many instead of a few. With nobody else to run, a yield costs nothing.
 const maxYields = 16
 
-// gatherMax is how long a group gathers while requests keep coming and the writer has nothing to do.
-// Small transactions would otherwise hold up every confirm until they have filled groupBytes.
+// gatherMax is how long a group gathers while requests keep coming and the writer has nothing to
+// do. Small transactions would otherwise hold up every confirm until they have filled groupBytes.
 const gatherMax = 5 * time.Millisecond
 
 // group is what one write puts into the log, and who waits for it.
@@ -56,8 +59,9 @@ func (g *group) reset() {
 	}
 }
 
-// orderer is the ordering goroutine: it takes requests from the intake, judges and applies them one after another, and gathers their entries into a group while
-// the group before is being written. A request that does not hold changes nothing and leaves no entry.
+// orderer is the ordering goroutine: it takes requests from the intake, judges and applies them one
+// after another, and gathers their entries into a group while the group before is being written. A
+// request that does not hold changes nothing and leaves no entry.
 type orderer struct {
 	s       *Store
 	g       *group
@@ -249,8 +253,8 @@ func (o *orderer) orderSome() (n int, why stop) {
 	return n, stopNot
 }
 
-// orderOne judges and applies one request, unless its entry does not fit. squeeze uses the last part of the segment too, which is kept for transactions that make
-// room.
+// orderOne judges and applies one request, unless its entry does not fit. squeeze uses the last
+// part of the segment too, which is kept for transactions that make room.
 func (o *orderer) orderOne(r *request, squeeze bool) stop {
 	s := o.s
 	if f := s.failure.Load(); f != nil {
@@ -313,7 +317,8 @@ func (o *orderer) refuse(r *request, err error) {
 	o.done = append(o.done, r)
 }
 
-// keptOut reports whether the request would use the reserve of a full disk and makes no room. What an outside order holds cannot be kept out.
+// keptOut reports whether the request would use the reserve of a full disk and makes no room. What
+// an outside order holds cannot be kept out.
 func (o *orderer) keptOut(r *request) bool {
 	return o.emergency && r.delivered == nil && !r.isFreeing()
 }

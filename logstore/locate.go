@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// stepBatches bounds the batches that one step of a read looks at, and so the time that it holds the store's lock.
+// stepBatches bounds the batches that one step of a read looks at, and so the time that it holds
+// the store's lock.
 const stepBatches = 4096
 
 // located is a batch to be read: where it lies, and which of its offsets are live.
@@ -43,10 +44,12 @@ type step struct {
 	from   int64 // the live offset in the object
 }
 
-// visibleNext is the offset behind the shard's last batch that may be read. The store's lock is held.
+// visibleNext is the offset behind the shard's last batch that may be read. The store's lock is
+// held.
 func (s *Store) visibleNext(p *shard) int64 { return s.nextBefore(p, s.readLimit(false)) }
 
-// nextBefore is the offset behind the shard's last batch before a position. The store's lock is held.
+// nextBefore is the offset behind the shard's last batch before a position. The store's lock is
+// held.
 func (s *Store) nextBefore(p *shard, vis position) int64 {
 	if m := s.segs.memory(p.local.prevSeg); m != nil && p.local.prevChain.First != 0 {
 		if i := hidden(m, p.local.prevChain, vis); i != 0 {
@@ -72,8 +75,9 @@ func hidden(m *openSegment, c segment.Chain, vis position) uint32 {
 	return m.index.FirstEndingAfter(c, vis.offset())
 }
 
-// locate finds the batches of the shard from offset from on, in one segment, until their size reaches max (but at least one), and puts those with live
-// records into buf.items. strict refuses an offset outside the shard's bounds.
+// locate finds the batches of the shard from offset from on, in one segment, until their size
+// reaches max (but at least one), and puts those with live records into buf.items. strict refuses
+// an offset outside the shard's bounds.
 func (s *Store) locate(sh Shard, from int64, max int, strict bool, buf *Buffer) (step, error) {
 	buf.items, buf.runs = buf.items[:0], buf.runs[:0]
 	s.mu.RLock()
@@ -134,7 +138,8 @@ func (s *Store) locateAgain(sh Shard, from int64, max int, strict bool, buf *Buf
 	}
 }
 
-// inMemory returns the segment and chain that hold the live offset, if they are in memory. The store's lock is held.
+// inMemory returns the segment and chain that hold the live offset, if they are in memory. The
+// store's lock is held.
 func (s *Store) inMemory(p *shard, offset int64) (*openSegment, segment.Chain) {
 	m := s.segs.memory(p.local.seg)
 	if m != nil && p.local.chain.First != 0 && m.index.Loc(p.local.chain.First).Base <= offset {
@@ -224,8 +229,9 @@ func (g *sealedSegment) corrupt(err error) error {
 	return unreadable(g.name, int64(g.index.DataEnd), fmt.Errorf("reading the index of %s: %w", g.name, err))
 }
 
-// findSealed returns the last segment whose first batch of the shard begins at or before offset, or -1. Segments hold a shard's batches in the order of their offsets,
-// since cleaning rewrites a segment where it stands.
+// findSealed returns the last segment whose first batch of the shard begins at or before offset, or
+// -1. Segments hold a shard's batches in the order of their offsets, since cleaning rewrites a
+// segment where it stands.
 func (s *Store) findSealed(sealed []*sealedSegment, sh Shard, offset int64, buf *Buffer) (int, error) {
 	lo, hi, best := 0, len(sealed), -1
 	// A reader that goes on finds its place in the segment of the last step, or in the one behind.
@@ -275,7 +281,8 @@ func (s *Store) findSealed(sealed []*sealedSegment, sh Shard, offset int64, buf 
 	return best, nil
 }
 
-// startsBy reports whether the segment's first batch of the shard, which it has, begins at or before offset.
+// startsBy reports whether the segment's first batch of the shard, which it has, begins at or
+// before offset.
 func (s *Store) startsBy(g *sealedSegment, sh Shard, offset int64, buf *Buffer) (bool, error) {
 	base, exact := g.index.FirstBase(uint64(sh))
 	if base <= offset || exact {
@@ -296,7 +303,8 @@ func (s *Store) startsBy(g *sealedSegment, sh Shard, offset int64, buf *Buffer) 
 	return l.Shard == uint64(sh) && l.Base <= offset, nil
 }
 
-// keepLive judges the items by the shard's deletions, and drops those with nothing live. The store's lock is held.
+// keepLive judges the items by the shard's deletions, and drops those with nothing live. The
+// store's lock is held.
 func (b *Buffer) keepLive(p *shard) {
 	if p.deleted == nil && (len(b.items) == 0 || b.items[0].Base >= p.first) {
 		for i := range b.items {
@@ -322,7 +330,8 @@ func (b *Buffer) keepLive(p *shard) {
 	b.items = kept
 }
 
-// liveRuns appends the runs of offsets in from <= o < to that the iterator (nil: over nothing) does not hold, and counts them. Calls must ascend.
+// liveRuns appends the runs of offsets in from <= o < to that the iterator (nil: over nothing) does
+// not hold, and counts them. Calls must ascend.
 func liveRuns(runs []Range, from, to int64, deleted *setIterator) ([]Range, int64) {
 	n := int64(0)
 	for w := (liveWalk{from, to, deleted}); ; {

@@ -133,7 +133,8 @@ func (st *state) hasManifest() (has bool) {
 	return has
 }
 
-// hasEmptiedManifest reports whether the manifest had entries since the store was opened, and has none.
+// hasEmptiedManifest reports whether the manifest had entries since the store was opened, and has
+// none.
 func (s *Store) hasEmptiedManifest() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

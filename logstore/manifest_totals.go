@@ -14,8 +14,8 @@ func (s *Store) CountObjects(sh Shard) ObjectTotals {
 	return s.countObjects(objectPrefix + bigEndian(uint64(sh)))
 }
 
-// CountAllObjects adds up the whole manifest. Commits go on meanwhile, so the sums need not be those
-// of one moment.
+// CountAllObjects adds up the whole manifest. Commits go on meanwhile, so the sums need not be
+// those of one moment.
 func (s *Store) CountAllObjects() ObjectTotals { return s.countObjects(objectPrefix) }
 
 func (s *Store) countObjects(prefix string) (t ObjectTotals) {

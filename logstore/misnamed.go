@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// sortByHeader orders segment files as their headers say, whatever their names, and sets apart the misnamed ones of which there is another: copies that somebody
-// made.
+// sortByHeader orders segment files as their headers say, whatever their names, and sets apart the
+// misnamed ones of which there is another: copies that somebody made.
 func sortByHeader(found []*foundSegment) (sorted, copies []*foundSegment) {
 	for _, g := range found {
 		if g.misnamed && slices.ContainsFunc(found, g.isRepeatedBy) {
@@ -33,7 +33,8 @@ func (g *foundSegment) isRepeatedBy(o *foundSegment) bool {
 	return o.name < g.name
 }
 
-// placeMisnamed repairs the order of files that bear the names of others; rewriteGood gives them their own.
+// placeMisnamed repairs the order of files that bear the names of others; rewriteGood gives them
+// their own.
 func (r *recovery) placeMisnamed() error {
 	var copies []*foundSegment
 	r.found, copies = sortByHeader(r.found)
@@ -46,7 +47,8 @@ func (r *recovery) placeMisnamed() error {
 	return nil
 }
 
-// guessHeader fills in what a damaged header would say, when lastSeq is the last entry before the segment.
+// guessHeader fills in what a damaged header would say, when lastSeq is the last entry before the
+// segment.
 func (g *foundSegment) guessHeader(lastSeq uint64) {
 	if g.misnamed {
 		return

@@ -337,7 +337,8 @@ func (m *model) compareShard(s *Store, id Shard, r *rand.Rand) error {
 	return nil
 }
 
-// readAll returns the values of the live records from offset from on, read in pieces of max bytes, and sees that offsets ascend.
+// readAll returns the values of the live records from offset from on, read in pieces of max bytes,
+// and sees that offsets ascend.
 func readAll(s *Store, sh Shard, from int64, max int) (map[int64]string, error) {
 	got := map[int64]string{}
 	var buf Buffer

@@ -45,9 +45,10 @@ func (s *Store) Bucket() bucket.Bucket { return s.opts.Bucket }
 // one transaction enters it in the manifest and raises the floor. ok is false if too little is due.
 // Calls that overlap take consecutive records, and a call fails if the one before it has failed.
 //
-// The error is a *BucketError, a *ConflictError if a condition has failed or the floor has moved, an
-// *InvalidError if the log cannot have remote records yet, or one of Read or Commit. An object that
-// was uploaded stays in the bucket after an error, because its transaction may still take effect.
+// The error is a *BucketError, a *ConflictError if a condition has failed or the floor has moved,
+// an *InvalidError if the log cannot have remote records yet, or one of Read or Commit. An object
+// that was uploaded stays in the bucket after an error, because its transaction may still take
+// effect.
 func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObject, ok bool, err error) {
 	var none RemoteObject
 	if s.opts.Bucket == nil {

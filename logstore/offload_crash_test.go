@@ -77,7 +77,8 @@ func (h *history) sweep() bool {
 	return true
 }
 
-// followManifest gives the model the transaction that the store has made by itself, if there is one.
+// followManifest gives the model the transaction that the store has made by itself, if there is
+// one.
 func (h *history) followManifest() bool {
 	if h.s.LastSeq() > uint64(len(h.past)) {
 		var t Txn

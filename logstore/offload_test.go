@@ -181,7 +181,8 @@ func TestDeletingRemoteRecordsDoesNotFreeTheirLocalNeighbours(t *testing.T) {
 	}
 	x.offload(200)
 	x.checkpointAndClean(2)
-	// Fewer offsets stay than the first shard had. If those left the books twice, none would seem live.
+	// Fewer offsets stay than the first shard had. If those left the books twice, none would seem
+	// live.
 	var want []string
 	var gone []Range
 	for offset, value := range values(t, x.Store, other, 0, 1<<20) {

@@ -4,8 +4,8 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 )
 
-// offsetSet is the compressed set of a shard's deleted offsets above its first live one. It is copy-on-write: a set may be
-// changed only by the state whose epoch it carries (state.own).
+// offsetSet is the compressed set of a shard's deleted offsets above its first live one. It is
+// copy-on-write: a set may be changed only by the state whose epoch it carries (state.own).
 type offsetSet struct {
 	bm    *roaring64.Bitmap
 	epoch uint64
@@ -32,12 +32,14 @@ func (s *offsetSet) count(from, to int64) int64 {
 	return int64(n)
 }
 
-// fewOffsets is up to how many offsets are looked at one by one: each takes the logarithm of the set's containers, where counting or changing a range
-// takes their number. Deletions are mostly of one record.
+// fewOffsets is up to how many offsets are looked at one by one: each takes the logarithm of the
+// set's containers, where counting or changing a range takes their number. Deletions are mostly of
+// one record.
 const fewOffsets = 64
 
-// nextAbsent returns the first offset at or above from that is not in the set. The cost does not grow with the length of the run of
-// offsets that are: a shard whose oldest message was held for long may have millions.
+// nextAbsent returns the first offset at or above from that is not in the set. The cost does not
+// grow with the length of the run of offsets that are: a shard whose oldest message was held for
+// long may have millions.
 func (s *offsetSet) nextAbsent(from int64) int64 {
 	for end := from + fewOffsets; from < end; from++ {
 		if !s.contains(from) {
@@ -127,8 +129,8 @@ func (s *offsetSet) remove(from, to int64) {
 	}
 }
 
-// liveWalk goes over the runs of offsets in at <= o < to that are not in a set. Its cost grows with the offsets that are, up to longRun a run. Walks of one iterator must
-// ascend.
+// liveWalk goes over the runs of offsets in at <= o < to that are not in a set. Its cost grows with
+// the offsets that are, up to longRun a run. Walks of one iterator must ascend.
 type liveWalk struct {
 	at, to  int64
 	deleted *setIterator // nil: an empty set

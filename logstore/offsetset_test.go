@@ -20,7 +20,8 @@ func (n naiveSet) count(from, to int64) (c int64) {
 	return c
 }
 
-// next returns the first offset at or above from, below to, that is in the set or not, as asked; or to.
+// next returns the first offset at or above from, below to, that is in the set or not, as asked; or
+// to.
 func (n naiveSet) next(from, to int64, in bool) int64 {
 	for ; from < to && n[from] != in; from++ {
 	}
@@ -104,7 +105,8 @@ func TestNilOffsetSetIsEmpty(t *testing.T) {
 	checkOffsetSet(t, seed.Rand(t), nil, naiveSet{}, 1000)
 }
 
-// A record may be held for as long as millions behind it are acknowledged, so the search over them must not look at each.
+// A record may be held for as long as millions behind it are acknowledged, so the search over them
+// must not look at each.
 func TestOffsetSetIsQuickOverLongRuns(t *testing.T) {
 	t.Parallel()
 	const far = int64(1) << 40

@@ -9,9 +9,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Open opens the store in opts.Dir, which it makes if it is not there, and recovers what an earlier process left: it reads the newest good checkpoint and
-// replays the entries behind it. A group that was cut off in the middle of being written was never confirmed, and is dropped. Damage to anything older is a
-// *CorruptError, unless opts.Repair is set. Store.Recovery says what was found. A directory that another store holds is vfs.ErrLocked.
+// Open opens the store in opts.Dir, which it makes if it is not there, and recovers what an earlier
+// process left: it reads the newest good checkpoint and replays the entries behind it. A group that
+// was cut off in the middle of being written was never confirmed, and is dropped. Damage to
+// anything older is a *CorruptError, unless opts.Repair is set. Store.Recovery says what was found.
+// A directory that another store holds is vfs.ErrLocked.
 func Open(opts Options) (*Store, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {

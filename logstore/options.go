@@ -17,10 +17,11 @@ import (
 type SyncPolicy uint8
 
 const (
-	// SyncAlways answers a durable transaction, and lets its records be read, once an fdatasync has covered it. One sync serves all that
-	// gathered meanwhile.
+	// SyncAlways answers a durable transaction, and lets its records be read, once an fdatasync has
+	// covered it. One sync serves all that gathered meanwhile.
 	SyncAlways SyncPolicy = iota
-	// SyncInterval answers after the write and syncs every Options.SyncInterval: a power loss takes at most that much, a killed process nothing.
+	// SyncInterval answers after the write and syncs every Options.SyncInterval: a power loss takes at
+	// most that much, a killed process nothing.
 	SyncInterval
 	// SyncOS answers after the write and leaves the time of writing back to the operating system.
 	SyncOS
@@ -68,8 +69,8 @@ type Options struct {
 
 	// Bucket holds the records that Offload moves. Open refuses a log with such records without it.
 	Bucket bucket.Bucket
-	// RemoteCache is the memory for what is read from the bucket. Default: 64 MiB. It counts in Memory,
-	// of which it takes at most an eighth.
+	// RemoteCache is the memory for what is read from the bucket. Default: 64 MiB. It counts in
+	// Memory, of which it takes at most an eighth.
 	RemoteCache int64
 	// Offline lets a program that serves no client open a log without its Bucket.
 	Offline bool
@@ -77,9 +78,11 @@ type Options struct {
 	// Downgradable makes the store count as one of Revision, which the last release has, so that the
 	// views write nothing that the previous release would misread.
 	Downgradable bool
-	// Repair lets Open drop what is damaged, and say so in Store.Recovery, where it would refuse to start.
+	// Repair lets Open drop what is damaged, and say so in Store.Recovery, where it would refuse to
+	// start.
 	Repair bool
-	// Sequencer makes the order outside this store, and several stores equal. Default: the store's own log is the order.
+	// Sequencer makes the order outside this store, and several stores equal. Default: the store's own
+	// log is the order.
 	Sequencer Sequencer
 	// Memory is the budget that the users of the store share. Default: there is no limit.
 	Memory *budget.Budget
@@ -88,11 +91,14 @@ type Options struct {
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf
 
-	// salt draws the salt of a segment's entries. Nobody who sends messages can know it. Tests of the format set it.
+	// salt draws the salt of a segment's entries. Nobody who sends messages can know it. Tests of the
+	// format set it.
 	salt func() uint32
-	// checkpointsByHand leaves out the checkpoints that nobody asked for, save the one of Close. Tests set it where it matters what the checkpoints cover.
+	// checkpointsByHand leaves out the checkpoints that nobody asked for, save the one of Close. Tests
+	// set it where it matters what the checkpoints cover.
 	checkpointsByHand bool
-	// spareMemory is how long the log is expected to grow again to the size that it had, and files are kept for that without being used. Default: a minute.
+	// spareMemory is how long the log is expected to grow again to the size that it had, and files are
+	// kept for that without being used. Default: a minute.
 	spareMemory time.Duration
 	// drainPatience is how soon a segment must be about to be empty for the cleaner not to copy it.
 	// Default: a minute.
@@ -101,7 +107,8 @@ type Options struct {
 	scrubPause time.Duration
 	// remoteWait replaces the constant in tests.
 	remoteWait time.Duration
-	// aheadBytes is the least size of a group that is written while the one before is still being forced to the disk. Default: 256 KiB.
+	// aheadBytes is the least size of a group that is written while the one before is still being
+	// forced to the disk. Default: 256 KiB.
 	aheadBytes int
 	// shrinkBytes replaces the constant in tests.
 	shrinkBytes int64

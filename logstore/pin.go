@@ -7,14 +7,18 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// pinHandles is how many segment files stay open for snapshots, however many there are of either: a copy goes through the files one after another.
+// pinHandles is how many segment files stay open for snapshots, however many there are of either: a
+// copy goes through the files one after another.
 const pinHandles = 8
 
-// pins are the segment files that open snapshots need. Nothing that they need is changed: of an open segment they have the entries up to a position, behind which
-// all is written; a sealed one never changes. A file that cleaning takes out of the log meanwhile gets the name of a spare one, under which no start will take it for
-// a part of the log, but is not written again, and goes with the last snapshot that needs it.
+// pins are the segment files that open snapshots need. Nothing that they need is changed: of an
+// open segment they have the entries up to a position, behind which all is written; a sealed one
+// never changes. A file that cleaning takes out of the log meanwhile gets the name of a spare one,
+// under which no start will take it for a part of the log, but is not written again, and goes with
+// the last snapshot that needs it.
 //
-// So what is deleted during a copy takes disk space until its end. When the disk is nearly full the space is worth more than the copy.
+// So what is deleted during a copy takes disk space until its end. When the disk is nearly full the
+// space is worth more than the copy.
 type pins struct {
 	s     *Store
 	cache *fileCache
@@ -77,7 +81,8 @@ func (p *pins) remove(h *pinned) {
 	}
 }
 
-// retire takes a segment's file out of the log if a snapshot needs it, and else reports that none does.
+// retire takes a segment's file out of the log if a snapshot needs it, and else reports that none
+// does.
 func (p *pins) retire(g *sealedSegment) (held bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,7 +100,8 @@ func (p *pins) retire(g *sealedSegment) (held bool, err error) {
 	return true, nil
 }
 
-// relieve gives back the space of files that are out of the log while the disk is nearly full. Snapshots that still need one cannot be read to their end.
+// relieve gives back the space of files that are out of the log while the disk is nearly full.
+// Snapshots that still need one cannot be read to their end.
 func (p *pins) relieve() {
 	if _, bytes := p.held(); bytes == 0 || !p.s.space().isNearlyFull() {
 		return
@@ -146,7 +152,8 @@ func (p *pins) close() {
 	p.cache.close()
 }
 
-// openCheckpoint opens the file of a checkpoint, whose bytes stay there for the handle when the file is removed.
+// openCheckpoint opens the file of a checkpoint, whose bytes stay there for the handle when the
+// file is removed.
 func (s *Store) openCheckpoint(id checkpointID) (vfs.File, int64, error) {
 	f, err := s.fs.Open(filepath.Join(s.dir, checkpointName(id)))
 	if err != nil {

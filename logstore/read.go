@@ -20,8 +20,8 @@ type Chunk struct {
 	Next int64
 }
 
-// Buffer is memory that Read uses again from call to call. The zero value is ready. It belongs to one goroutine, and what
-// Read returned is valid until it is passed to Read again.
+// Buffer is memory that Read uses again from call to call. The zero value is ready. It belongs to
+// one goroutine, and what Read returned is valid until it is passed to Read again.
 type Buffer struct {
 	// Memory, if set, must admit what Read loads. Read returns budget.ErrShort if it admits nothing.
 	Memory *budget.Reservation
@@ -48,11 +48,12 @@ type Buffer struct {
 	borrowed []*[]byte // see blocks.go
 }
 
-// Size returns how many bytes of memory the buffer and what Read last returned hold, spare room included.
+// Size returns how many bytes of memory the buffer and what Read last returned hold, spare room
+// included.
 func (b *Buffer) Size() int { return b.held + b.scratch.Size() }
 
-// readAhead sees when a file is read from front to back in large pieces, and has the next piece fetched while the last one is looked at: the
-// system's own read-ahead is shorter than a piece.
+// readAhead sees when a file is read from front to back in large pieces, and has the next piece
+// fetched while the last one is looked at: the system's own read-ahead is shorter than a piece.
 type readAhead struct {
 	file *cachedFile
 	end  int64 // of the last piece
@@ -61,7 +62,8 @@ type readAhead struct {
 // largePiece is from what size on a piece is worth a hint.
 const largePiece = 128 << 10
 
-// indexAhead is how much of a segment's index is fetched ahead by one who reads on in it: eight blocks, for some thousands of batches.
+// indexAhead is how much of a segment's index is fetched ahead by one who reads on in it: eight
+// blocks, for some thousands of batches.
 const indexAhead = 32 << 10
 
 func (r *readAhead) read(f *cachedFile, pos, size int64) {
@@ -72,7 +74,8 @@ func (r *readAhead) read(f *cachedFile, pos, size int64) {
 	}
 }
 
-// keptBytes is how much memory a Buffer keeps whatever is asked for: a batch of published messages is often larger than what a reader asks for at a time.
+// keptBytes is how much memory a Buffer keeps whatever is asked for: a batch of published messages
+// is often larger than what a reader asks for at a time.
 const keptBytes = 4 << 20
 
 // gapBytes is how much of other shards' data is read along to save a read call: what a call costs.
@@ -110,14 +113,15 @@ func (b *Buffer) take(n int) []byte {
 	return b.bytes[at : at+n : at+n]
 }
 
-// Read returns live records of the shard from offset from on: whole batches until they have max bytes, but at least one if there is one. A batch that holds
-// deleted records is returned without them, under its own base offset. buf may be nil.
+// Read returns live records of the shard from offset from on: whole batches until they have max
+// bytes, but at least one if there is one. A batch that holds deleted records is returned without
+// them, under its own base offset. buf may be nil.
 //
 // The error is *UnknownShardError, *OffsetRangeError when from lies outside the shard's Bounds, or
 // *CorruptError. A read that meets damage returns what lies before it. If nothing does, the read
-// waits some seconds for the store to heal the file, and fails only if the store cannot. In the same
-// way a read returns what lies before records that must be downloaded, or waits some seconds for
-// them. Its error is a *BucketError if they do not come.
+// waits some seconds for the store to heal the file, and fails only if the store cannot. In the
+// same way a read returns what lies before records that must be downloaded, or waits some seconds
+// for them. Its error is a *BucketError if they do not come.
 func (s *Store) Read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	if buf == nil {
 		buf = &Buffer{}
@@ -188,7 +192,8 @@ func (s *Store) filesVersion() uint64 {
 	return s.segs.replaced
 }
 
-// load reads the located batches that fit into max, verifies them and takes the deleted records out. It sets st.end to where it stopped.
+// load reads the located batches that fit into max, verifies them and takes the deleted records
+// out. It sets st.end to where it stopped.
 func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 	if st.object != nil {
 		return s.loadRemote(st, buf, got, max)

@@ -19,7 +19,8 @@ type Recovery struct {
 	BadCheckpoints  []string // damaged files that were passed over, with the reason
 	ReplayedEntries int64
 	ReplayedBytes   int64
-	// The tail that was cut off because its group had never been confirmed: the file, and where its last whole entry ends. Empty: none.
+	// The tail that was cut off because its group had never been confirmed: the file, and where its
+	// last whole entry ends. Empty: none.
 	TornFile       string
 	TornAt         int64
 	RebuiltIndexes []string // segment files whose index was missing or damaged and was made anew from the entries
@@ -39,7 +40,8 @@ type recovery struct {
 	st             *state
 	checkpoints    []checkpointID // good ones, ascending
 	checkpointSize int64
-	// completeFrom is the last entry of the oldest good checkpoint: cleaning has taken nothing that was written after it.
+	// completeFrom is the last entry of the oldest good checkpoint: cleaning has taken nothing that
+	// was written after it.
 	completeFrom uint64
 	found        []*foundSegment
 	sealed       []*sealedSegment
@@ -68,7 +70,8 @@ func (g *foundSegment) entriesEnd() int64 {
 	return g.size
 }
 
-// isWhole reports whether an entry's metadata can be read and its batches are those that it tells of.
+// isWhole reports whether an entry's metadata can be read and its batches are those that it tells
+// of.
 func isWhole(e *segment.Entry) bool {
 	_, err := decodeEntry(e, nil)
 	return err == nil
@@ -114,11 +117,13 @@ func (r *recovery) run() error {
 			return err
 		}
 	}
-	// Also for what the process before this one had renamed and not synced yet: from here on it is relied upon.
+	// Also for what the process before this one had renamed and not synced yet: from here on it is
+	// relied upon.
 	return r.fs.SyncDir(r.dir)
 }
 
-// endsEarly reports whether the log ends before its checkpoint, although nothing after the checkpoint before that was cleaned.
+// endsEarly reports whether the log ends before its checkpoint, although nothing after the
+// checkpoint before that was cleaned.
 func (r *recovery) endsEarly() bool {
 	return r.lastSeq < r.CheckpointSeq && r.completeFrom < r.CheckpointSeq
 }
@@ -218,7 +223,8 @@ func openCheckpoint(fsys vfs.FS, dir string, id checkpointID) (*state, int64, er
 	return st, size, err
 }
 
-// findSegments reads the headers and indexes of all segment files, and removes those that cleaning had replaced when the process ended.
+// findSegments reads the headers and indexes of all segment files, and removes those that cleaning
+// had replaced when the process ended.
 func (r *recovery) findSegments(names []string) error {
 	var err error
 	if r.found, err = findSegments(r.fs, r.dir, names); err != nil {
@@ -347,7 +353,8 @@ func (r *recovery) readSegment(i int, g *foundSegment) error {
 	return r.scan(i, g)
 }
 
-// judgeHeader decides whether a file without a good header was never used. If it was, its header is damaged.
+// judgeHeader decides whether a file without a good header was never used. If it was, its header is
+// damaged.
 func (r *recovery) judgeHeader(i int, g *foundSegment) (unused bool, err error) {
 	if unused, err = r.neverUsed(i, g); err != nil {
 		return false, err
@@ -362,7 +369,8 @@ func (r *recovery) judgeHeader(i int, g *foundSegment) (unused bool, err error) 
 	return false, nil
 }
 
-// neverUsed reports whether a file without a good header is one that was prepared, and in which nothing was ever confirmed.
+// neverUsed reports whether a file without a good header is one that was prepared, and in which
+// nothing was ever confirmed.
 func (r *recovery) neverUsed(i int, g *foundSegment) (bool, error) {
 	if g.misnamed || (g.index != nil || i < len(r.found)-1) && !r.restUnused(i) {
 		return false, nil
@@ -372,7 +380,8 @@ func (r *recovery) neverUsed(i int, g *foundSegment) (bool, error) {
 	return proof == nil, err
 }
 
-// restUnused reports whether the segment and all behind it are files that were prepared and never used.
+// restUnused reports whether the segment and all behind it are files that were prepared and never
+// used.
 func (r *recovery) restUnused(i int) bool {
 	for _, g := range r.found[i:] {
 		if g.headErr == nil || g.index != nil {
@@ -382,8 +391,8 @@ func (r *recovery) restUnused(i int) bool {
 	return true
 }
 
-// laterEntry looks behind a bad place for an entry that proves the place was once durable: when it was written, entries beyond lastSeq were on
-// the disk.
+// laterEntry looks behind a bad place for an entry that proves the place was once durable: when it
+// was written, entries beyond lastSeq were on the disk.
 func (r *recovery) laterEntry(g *foundSegment, pos uint32, lastSeq uint64) (*segment.Entry, error) {
 	f, err := r.fs.Open(filepath.Join(r.dir, g.name))
 	if err != nil {
@@ -407,8 +416,8 @@ func (r *recovery) keep(g *foundSegment) {
 	r.sealed = append(r.sealed, &sealedSegment{header: g.header, name: g.name, size: g.size, index: g.index})
 }
 
-// scan reads the entries of a segment one after another and applies those behind the checkpoint. At the end, or at the first
-// bad entry, it decides what that means.
+// scan reads the entries of a segment one after another and applies those behind the checkpoint. At
+// the end, or at the first bad entry, it decides what that means.
 func (r *recovery) scan(i int, g *foundSegment) error {
 	f, err := r.fs.Open(filepath.Join(r.dir, g.name))
 	if err != nil {
@@ -519,8 +528,8 @@ func appendLocs(locs []segment.Loc, ops []appliedOp) []segment.Loc {
 	return locs
 }
 
-// judge decides what the end of an unsealed segment's entries, or a bad entry, means: nil is the end of what was ever confirmed, or
-// of a segment whose sealing was cut off; else it is damage.
+// judge decides what the end of an unsealed segment's entries, or a bad entry, means: nil is the
+// end of what was ever confirmed, or of a segment whose sealing was cut off; else it is damage.
 func (r *recovery) judge(i int, g *foundSegment, pos uint32, lastSeq uint64, bad error) (*CorruptError, error) {
 	what := "the entries end"
 	if bad != nil {

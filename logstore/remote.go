@@ -27,7 +27,8 @@ func (s *Store) AwaitRemote(ctx context.Context, attempt func() error) error {
 	return err
 }
 
-// awaitRemote follows an attempt that has failed with err, and repeats it while it misses the cache.
+// awaitRemote follows an attempt that has failed with err, and repeats it while it misses the
+// cache.
 func (s *Store) awaitRemote(ctx context.Context, err error, attempt func() error) error {
 	limit := time.NewTimer(cmp.Or(s.opts.remoteWait, remoteWait))
 	defer limit.Stop()

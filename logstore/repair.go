@@ -20,7 +20,8 @@ func (d Damage) String() string {
 	return fmt.Sprintf("%s, bytes %d to %d: %s", d.File, d.From, d.To, d.What)
 }
 
-// LostRange are offsets of a shard that were live and whose records are gone. After the repair they count as deleted.
+// LostRange are offsets of a shard that were live and whose records are gone. After the repair they
+// count as deleted.
 type LostRange struct {
 	Shard Shard
 	Range
@@ -33,7 +34,8 @@ func (l LostRange) String() string {
 	return fmt.Sprintf("shard %d, offsets %d to %d", l.Shard, l.From, l.To-1)
 }
 
-// resync moves the scanner to the next good entry behind damage, if there is one. In a file that cleaning wrote, numbers do not ascend.
+// resync moves the scanner to the next good entry behind damage, if there is one. In a file that
+// cleaning wrote, numbers do not ascend.
 func (g *foundSegment) resync(sc *segment.Scanner, lastSeq uint64) (bool, error) {
 	if g.header.Generation > 0 {
 		lastSeq = 0
@@ -41,7 +43,8 @@ func (g *foundSegment) resync(sc *segment.Scanner, lastSeq uint64) (bool, error)
 	return sc.Resync(lastSeq, isWhole)
 }
 
-// skip passes over damage: it notes what is dropped, and reports whether there are good entries behind it.
+// skip passes over damage: it notes what is dropped, and reports whether there are good entries
+// behind it.
 func (r *recovery) skip(sc *segment.Scanner, g *foundSegment, c *collected, end int64, verdict *CorruptError) (bool, error) {
 	from := sc.Pos()
 	c.dropped = true
@@ -60,7 +63,8 @@ func (r *recovery) skip(sc *segment.Scanner, g *foundSegment, c *collected, end 
 	return found, nil
 }
 
-// prepareRepair makes the state one that the operations apply to, when entries before them were dropped.
+// prepareRepair makes the state one that the operations apply to, when entries before them were
+// dropped.
 func (st *state) prepareRepair(ops []appliedOp) {
 	reach := func(id Shard, next int64) {
 		if st.shards.get(id) == nil {
@@ -166,8 +170,8 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 	return nil
 }
 
-// coverAsStaged makes a piece of a file into staged bytes, which mean nothing. The piece is empty, or
-// held at least one entry.
+// coverAsStaged makes a piece of a file into staged bytes, which mean nothing. The piece is empty,
+// or held at least one entry.
 func coverAsStaged(w vfs.File, piece Range, h segment.Header) error {
 	for at := piece.From; at < piece.To; {
 		size := piece.To - at
@@ -196,7 +200,8 @@ func moveLocs(locs []segment.Loc, piece Range, by int64) {
 	}
 }
 
-// dropUncovered makes state and segments agree: offsets that are live and that no segment holds are deleted, and reported as lost.
+// dropUncovered makes state and segments agree: offsets that are live and that no segment holds are
+// deleted, and reported as lost.
 func (r *recovery) dropUncovered() error {
 	err := walkCoverage(r.s.files, r.sealed, r.st, func(l LostRange) { r.Lost = append(r.Lost, l) }, nil)
 	if err != nil {

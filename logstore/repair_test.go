@@ -132,7 +132,8 @@ func TestRepairPutsMisnamedFilesInOrder(t *testing.T) {
 	}
 }
 
-// TestRepairWithoutCheckpoints rebuilds what the log alone says, when cleaning has taken all but a few records away already.
+// TestRepairWithoutCheckpoints rebuilds what the log alone says, when cleaning has taken all but a
+// few records away already.
 func TestRepairWithoutCheckpoints(t *testing.T) {
 	t.Parallel()
 	disk := simpleLog(t, 300, true)
@@ -200,7 +201,8 @@ func withoutEachSegment(t *testing.T, m *vfs.Mem, f func(name string, broken *vf
 	}
 }
 
-// wantRefused fails the test unless a start without a repair refuses the disk as damaged, and the check finds damage too. It returns what that found.
+// wantRefused fails the test unless a start without a repair refuses the disk as damaged, and the
+// check finds damage too. It returns what that found.
 func wantRefused(t *testing.T, disk *vfs.Mem) *Report {
 	t.Helper()
 	s, err := Open(Options{Dir: "d", FS: disk, SegmentBytes: minSegmentBytes})
@@ -226,7 +228,8 @@ func wantRepaired(t *testing.T, disk *vfs.Mem) {
 	mustClose(t, openMem(t, disk))
 }
 
-// A file that is missing is noticed at the start, also when the newest checkpoint covers what was in it, and a repair says what is lost with it.
+// A file that is missing is noticed at the start, also when the newest checkpoint covers what was
+// in it, and a repair says what is lost with it.
 func TestAMissingSegmentIsNoticedAtTheStart(t *testing.T) {
 	t.Parallel()
 	m := vfs.NewMem()

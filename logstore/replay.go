@@ -6,7 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// replay applies an entry that was read back, by the code that applied it first, and sees that the outcome is the same.
+// replay applies an entry that was read back, by the code that applied it first, and sees that the
+// outcome is the same.
 func (r *recovery) replay(g *foundSegment, e *segment.Entry) error {
 	st := r.st
 	t := Txn{Do: make([]Op, len(r.ops))}

@@ -4,7 +4,8 @@ import "fmt"
 
 // Report is what Check found in the directory of a log.
 type Report struct {
-	// Segment files that are part of the log, and what is in them. The process that wrote the unsealed ones did not end in order.
+	// Segment files that are part of the log, and what is in them. The process that wrote the unsealed
+	// ones did not end in order.
 	Segments     int   `json:"segments"`
 	Sealed       int   `json:"sealed"`
 	Unsealed     int   `json:"unsealed"`
@@ -27,8 +28,9 @@ type Report struct {
 	Keys     int    `json:"keys"`
 	KeyBytes int64  `json:"key_bytes"` // keys and values
 
-	// LiveRecords are the offsets that are not deleted, DeadRecords those that are and still take room in a file. The bytes are those of the batches; of a batch
-	// that is partly dead, in proportion. Batches and records count for each shard that shares them, bytes once.
+	// LiveRecords are the offsets that are not deleted, DeadRecords those that are and still take room
+	// in a file. The bytes are those of the batches; of a batch that is partly dead, in proportion.
+	// Batches and records count for each shard that shares them, bytes once.
 	LiveRecords int64         `json:"live_records"`
 	DeadRecords int64         `json:"dead_records"`
 	LiveBytes   int64         `json:"live_bytes"`

@@ -10,8 +10,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// settleIndex reports whether the segment has an index that may be relied upon. Of a segment whose index the process before this one may have been writing when
-// it ended, not every sector need be on the disk, although the trailer is: its blocks are read, and forced to the disk.
+// settleIndex reports whether the segment has an index that may be relied upon. Of a segment whose
+// index the process before this one may have been writing when it ended, not every sector need be
+// on the disk, although the trailer is: its blocks are read, and forced to the disk.
 func (r *recovery) settleIndex(i int, g *foundSegment) (sound bool, err error) {
 	if g.index == nil || g.headErr != nil {
 		return false, nil
@@ -35,8 +36,9 @@ func (r *recovery) settleIndex(i int, g *foundSegment) (sound bool, err error) {
 	return true, nil
 }
 
-// mayBeUnsynced reports whether the segment's index may have been on its way to the disk when the process ended. Segments are sealed one after another, each
-// while the next is written: so at most one that was used follows.
+// mayBeUnsynced reports whether the segment's index may have been on its way to the disk when the
+// process ended. Segments are sealed one after another, each while the next is written: so at most
+// one that was used follows.
 func (r *recovery) mayBeUnsynced(i int) bool {
 	used := 0
 	for _, g := range r.found[i+1:] {
@@ -47,7 +49,8 @@ func (r *recovery) mayBeUnsynced(i int) bool {
 	return used <= 1
 }
 
-// sealFound leaves the scanned segment sealed: what is behind its last entry is cut off, and the index written there, unless it is there already.
+// sealFound leaves the scanned segment sealed: what is behind its last entry is cut off, and the
+// index written there, unless it is there already.
 func (r *recovery) sealFound(g *foundSegment, f io.ReaderAt, sc *segment.Scanner, c *collected) error {
 	r.lastSeq = max(r.lastSeq, c.lastSeq, g.header.LastSeq)
 	if c.dropped {
@@ -84,8 +87,9 @@ func (r *recovery) sealFound(g *foundSegment, f io.ReaderAt, sc *segment.Scanner
 	return nil
 }
 
-// writeIndex seals a file whose entries end at pos. Cut off at any point, it leaves a file that is sealed or is not: no stale bytes can be taken for entries,
-// and what the trailer vouches for is on the disk before it.
+// writeIndex seals a file whose entries end at pos. Cut off at any point, it leaves a file that is
+// sealed or is not: no stale bytes can be taken for entries, and what the trailer vouches for is on
+// the disk before it.
 func writeIndex(w vfs.File, idx []byte, pos uint32) error {
 	if err := w.Truncate(int64(pos)); err != nil {
 		return err

@@ -11,8 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// atSeal returns the disk of a store as it is when the index of the first segment is written and not synced yet, and the shards in it. The index has several blocks,
-// which lie in several sectors. checkpoint: there is one by then that has all entries of the segment.
+// atSeal returns the disk of a store as it is when the index of the first segment is written and
+// not synced yet, and the shards in it. The index has several blocks, which lie in several sectors.
+// checkpoint: there is one by then that has all entries of the segment.
 func atSeal(t *testing.T, r *rand.Rand, checkpoint bool) (*vfs.Mem, []Shard) {
 	t.Helper()
 	disk := vfs.NewMem()
@@ -92,7 +93,8 @@ func TestASealCutOffByAPowerLossLosesNothing(t *testing.T) {
 	}
 }
 
-// afterSecondLife kills the process, so that nothing is lost and nothing more durable, and has another one write some segments.
+// afterSecondLife kills the process, so that nothing is lost and nothing more durable, and has
+// another one write some segments.
 func afterSecondLife(t *testing.T, disk *vfs.Mem, id Shard) *vfs.Mem {
 	t.Helper()
 	disk = disk.Crash(vfs.CrashPlan{Kind: vfs.KeepAll})

@@ -9,12 +9,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// reserveName is a file of zeros that nobody reads. Its disk space is put aside for a full disk: what makes room there, deletions and checkpoints,
-// needs a little room itself.
+// reserveName is a file of zeros that nobody reads. Its disk space is put aside for a full disk:
+// what makes room there, deletions and checkpoints, needs a little room itself.
 const reserveName = "reserve"
 
-// reserveBytes is room for three of the smallest segments: one is filled with deletions while those before it wait for the checkpoints that let
-// them go.
+// reserveBytes is room for three of the smallest segments: one is filled with deletions while those
+// before it wait for the checkpoints that let them go.
 func (s *Store) reserveBytes() int64 { return 3 * s.smallestSegment() }
 
 // smallestSegment is the least that a segment file is made with on a nearly full disk.
@@ -48,7 +48,8 @@ func (s *Store) reserve(name string, bytes int64) error {
 	return err
 }
 
-// beginEmergency gives the reserve to the transactions that make room. From here on no others are taken.
+// beginEmergency gives the reserve to the transactions that make room. From here on no others are
+// taken.
 func (o *orderer) beginEmergency() {
 	o.emergency, o.retry = true, time.Time{}
 	if o.asked { // a failure from before the release must not refuse a deletion
@@ -63,7 +64,8 @@ func (o *orderer) beginEmergency() {
 	}
 }
 
-// endEmergency puts the reserve aside again if there is room for it, and else returns that the disk is full.
+// endEmergency puts the reserve aside again if there is room for it, and else returns that the disk
+// is full.
 func (o *orderer) endEmergency() error {
 	if time.Now().Before(o.retryReserve) {
 		return o.full

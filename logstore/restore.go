@@ -13,8 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// restoringName is a file that is in a directory while it is being made a copy of another store. It goes last, so whatever happens before, no start takes
-// a part of the copy for the whole.
+// restoringName is a file that is in a directory while it is being made a copy of another store. It
+// goes last, so whatever happens before, no start takes a part of the copy for the whole.
 const restoringName = "restoring"
 
 const (
@@ -22,8 +22,9 @@ const (
 	maxRestoredFile    = 1 << 40
 )
 
-// Restoring makes an empty directory a copy of a store, from the files of one of its snapshots: Create each, write all bytes of each in any order, Finish.
-// Its methods may be called from several goroutines. It holds the directory's lock until Finish succeeds or Abort.
+// Restoring makes an empty directory a copy of a store, from the files of one of its snapshots:
+// Create each, write all bytes of each in any order, Finish. Its methods may be called from several
+// goroutines. It holds the directory's lock until Finish succeeds or Abort.
 //
 // Finish verifies only the checkpoint and the headers, so that Open works. Verify reads every byte.
 type Restoring struct {
@@ -47,7 +48,8 @@ type restored struct {
 	have []Range  // that were written; they ascend and do not touch
 }
 
-// Restore begins to fill a directory, which is made if it is not there. What an earlier restore left that was not finished is removed; a log is a *HoldsLogError.
+// Restore begins to fill a directory, which is made if it is not there. What an earlier restore
+// left that was not finished is removed; a log is a *HoldsLogError.
 func Restore(fsys vfs.FS, dir string) (*Restoring, error) {
 	r, err := lockRestore(fsys, dir)
 	if err != nil {
@@ -66,8 +68,8 @@ func Restore(fsys vfs.FS, dir string) (*Restoring, error) {
 	return r, nil
 }
 
-// Abandon gives up the log in a directory for good, because a copy of another store is to take its place: from then on Open fails with an *UnfinishedRestoreError until a
-// restore was finished.
+// Abandon gives up the log in a directory for good, because a copy of another store is to take its
+// place: from then on Open fails with an *UnfinishedRestoreError until a restore was finished.
 func Abandon(fsys vfs.FS, dir string) error {
 	r, err := lockRestore(fsys, dir)
 	if err != nil {
@@ -76,7 +78,8 @@ func Abandon(fsys vfs.FS, dir string) error {
 	return errors.Join(r.begin(), r.lock.Close())
 }
 
-// Unfinished reports whether the directory is waiting for a restore: the last one was not finished, or its log was abandoned.
+// Unfinished reports whether the directory is waiting for a restore: the last one was not finished,
+// or its log was abandoned.
 func Unfinished(fsys vfs.FS, dir string) (bool, error) {
 	if fsys == nil {
 		fsys = vfs.OS
@@ -141,8 +144,8 @@ func isLogFile(name string) bool {
 	return isSegment || isCheckpoint
 }
 
-// Create makes a file of the snapshot, with disk space for its size, and returns its index for WriteAt. The name comes from another node: any but that of a segment or
-// checkpoint is refused.
+// Create makes a file of the snapshot, with disk space for its size, and returns its index for
+// WriteAt. The name comes from another node: any but that of a segment or checkpoint is refused.
 func (r *Restoring) Create(name string, size int64) (file int, err error) {
 	_, isCheckpoint := parseCheckpointName(name)
 	switch {
@@ -167,7 +170,8 @@ func (r *Restoring) Create(name string, size int64) (file int, err error) {
 	return len(r.files) - 1, nil
 }
 
-// WriteAt writes a part of a file. What was written already is passed over, so a transporter may send again. A file that is whole is forced to the disk and closed.
+// WriteAt writes a part of a file. What was written already is passed over, so a transporter may
+// send again. A file that is whole is forced to the disk and closed.
 func (r *Restoring) WriteAt(file int, p []byte, off int64) (int, error) {
 	r.mu.Lock()
 	if r.over {
@@ -212,7 +216,8 @@ func addRange(set []Range, add Range) []Range {
 
 func (w *restored) isWhole() bool { return len(w.have) == 1 && w.have[0] == Range{0, w.size} }
 
-// settle forces a whole file to the disk. A sync that failed proves nothing when it is tried again, so the file must then be received again.
+// settle forces a whole file to the disk. A sync that failed proves nothing when it is tried again,
+// so the file must then be received again.
 func (w *restored) settle() error {
 	err := w.f.Sync()
 	if err != nil {
@@ -224,7 +229,8 @@ func (w *restored) settle() error {
 	return err
 }
 
-// Finish makes the directory that of a store, which Open can open. After an error it is not one yet: what is missing can still be written, or all given up by Abort.
+// Finish makes the directory that of a store, which Open can open. After an error it is not one
+// yet: what is missing can still be written, or all given up by Abort.
 func (r *Restoring) Finish() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

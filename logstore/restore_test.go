@@ -22,7 +22,8 @@ type taken struct {
 	files     [][]byte
 }
 
-// take makes a store with sealed, rewritten and open segments, and a snapshot of it. The store goes on being there, closed, on the disk.
+// take makes a store with sealed, rewritten and open segments, and a snapshot of it. The store goes
+// on being there, closed, on the disk.
 func take(t testing.TB) (*taken, *vfs.Mem) {
 	t.Helper()
 	disk := vfs.NewMem()
@@ -60,7 +61,8 @@ func take(t testing.TB) (*taken, *vfs.Mem) {
 	return k, disk
 }
 
-// restore puts the snapshot into a directory, in pieces of some kilobytes. An error ends it as the death of the process would.
+// restore puts the snapshot into a directory, in pieces of some kilobytes. An error ends it as the
+// death of the process would.
 func (k *taken) restore(fsys vfs.FS, dir string) error {
 	r, err := Restore(fsys, dir)
 	if err != nil {
@@ -113,8 +115,9 @@ func changes(op vfs.Op) bool {
 	return false
 }
 
-// TestARestoreThatACrashCutOffIsNoticed has power fail before every operation of a restore, into a new directory and over an abandoned log. What is found is the store
-// from before, or an unfinished restore, or the whole copy.
+// TestARestoreThatACrashCutOffIsNoticed has power fail before every operation of a restore, into a
+// new directory and over an abandoned log. What is found is the store from before, or an unfinished
+// restore, or the whole copy.
 func TestARestoreThatACrashCutOffIsNoticed(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)

@@ -14,8 +14,9 @@ type Retention struct {
 	Local    bool  // the records below the floor are left out, as if they were trimmed
 }
 
-// Retain trims the shard as the retention says, and returns its lowest live offset after that. It takes whole batches from the beginning only, and
-// sees what is readable. Errors are those of Read and Commit.
+// Retain trims the shard as the retention says, and returns its lowest live offset after that. It
+// takes whole batches from the beginning only, and sees what is readable. Errors are those of Read
+// and Commit.
 func (s *Store) Retain(ctx context.Context, sh Shard, keep Retention) (first int64, err error) {
 	cut, err := s.FirstKept(ctx, sh, keep)
 	if err != nil {
@@ -99,8 +100,8 @@ func (s *Store) LastPiece(ctx context.Context, sh Shard, r Range, size int64) (s
 	return start, err
 }
 
-// walkShard calls f for each readable batch of the shard that has live records, from offset from on, until f returns false. It reads indexes only.
-// An object counts as one batch.
+// walkShard calls f for each readable batch of the shard that has live records, from offset from
+// on, until f returns false. It reads indexes only. An object counts as one batch.
 func (s *Store) walkShard(ctx context.Context, sh Shard, from int64, f func(b *located) bool) error {
 	var buf Buffer
 	for {

@@ -109,7 +109,8 @@ type keeper struct {
 	thinner thinner
 }
 
-// copyLive copies the batches of a segment that have live records, in the order in which they lie in the file.
+// copyLive copies the batches of a segment that have live records, in the order in which they lie
+// in the file.
 func (k *keeper) copyLive(g *sealedSegment, st *state) error {
 	u, live, err := liveUses(k.c.s.files, g, st, k.c.floors())
 	if err != nil {

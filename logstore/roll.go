@@ -22,7 +22,8 @@ func (o *orderer) ask() {
 	o.s.prepare <- struct{}{}
 }
 
-// nextSegment returns the prepared segment. While the disk is full it does not wait, but asks again now and then.
+// nextSegment returns the prepared segment. While the disk is full it does not wait, but asks again
+// now and then.
 func (o *orderer) nextSegment() (*openSegment, error) {
 	if o.next != nil {
 		return o.next, nil
@@ -67,8 +68,9 @@ func (o *orderer) noRoom(err error) error {
 	return o.full
 }
 
-// maxIndexed is about how many batches a segment may have, counted once for each shard. The index of
-// an open segment takes 64 bytes of memory for each, but a shared batch takes only a few in the file.
+// maxIndexed is about how many batches a segment may have, counted once for each shard. The index
+// of an open segment takes 64 bytes of memory for each, but a shared batch takes only a few in the
+// file.
 func (s *Store) maxIndexed() int { return int(max(s.opts.SegmentBytes/128, 2*MaxOps)) }
 
 // isIndexFull reports whether the active segment must end although its file has room.
@@ -118,7 +120,8 @@ func (o *orderer) rollFor(r *request) {
 }
 
 // refuseUnwritten refuses a request for which there is no segment. On a full disk a condition that
-// fails comes first, so that creating what exists already has its usual answer. Every start does that.
+// fails comes first, so that creating what exists already has its usual answer. Every start does
+// that.
 func (o *orderer) refuseUnwritten(r *request, err error) {
 	o.s.mu.Lock()
 	defer o.s.mu.Unlock()
@@ -167,8 +170,8 @@ func (o *orderer) roll(r *request) error {
 	return nil
 }
 
-// complete hands the active segment over to be sealed and makes next (nil: none) active. It waits while the segment before is being sealed, so that never
-// more than two indexes are in memory.
+// complete hands the active segment over to be sealed and makes next (nil: none) active. It waits
+// while the segment before is being sealed, so that never more than two indexes are in memory.
 func (o *orderer) complete(next *openSegment) {
 	s := o.s
 	<-s.sealFree
@@ -271,8 +274,8 @@ func (s *Store) prepareLoop(nextID uint64) {
 	}
 }
 
-// newSegment makes a segment file of a spare one, or creates it and reserves its disk space: as much as configured, or on a nearly full disk what there is,
-// down to a small part of it.
+// newSegment makes a segment file of a spare one, or creates it and reserves its disk space: as
+// much as configured, or on a nearly full disk what there is, down to a small part of it.
 func (s *Store) newSegment(id uint64) (*openSegment, error) {
 	s.cleaner.reserve.mu.Lock()
 	defer s.cleaner.reserve.mu.Unlock()
@@ -319,8 +322,8 @@ func (s *Store) sealLoop() {
 	}
 }
 
-// sealSegment writes the index behind the entries, gives back the disk space that is left, and lets go of the index in memory. All entries
-// are on the disk when it begins.
+// sealSegment writes the index behind the entries, gives back the disk space that is left, and lets
+// go of the index in memory. All entries are on the disk when it begins.
 func (s *Store) sealSegment(seg *openSegment) error {
 	locs := make([]segment.Loc, 0, seg.index.Len())
 	seg.index.All(func(l *segment.Loc) { locs = append(locs, *l) })
@@ -358,7 +361,8 @@ func (s *Store) sealSegment(seg *openSegment) error {
 	return nil
 }
 
-// whileFull repeats a write that finds no room until there is, the store closes, or it fails otherwise. Meanwhile new messages are refused.
+// whileFull repeats a write that finds no room until there is, the store closes, or it fails
+// otherwise. Meanwhile new messages are refused.
 func (s *Store) whileFull(write func() error) error {
 	err := write()
 	if !vfs.IsNoSpace(err) {

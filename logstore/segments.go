@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// position is a place in the log: the segment's id in the upper 32 bits, the position in its file in the lower. Positions
-// compare as the log is written.
+// position is a place in the log: the segment's id in the upper 32 bits, the position in its file
+// in the lower. Positions compare as the log is written.
 type position uint64
 
 func at(seg uint64, pos uint32) position { return position(seg<<32 | uint64(pos)) }
@@ -15,15 +15,16 @@ func at(seg uint64, pos uint32) position { return position(seg<<32 | uint64(pos)
 func (p position) segment() uint64 { return uint64(p) >> 32 }
 func (p position) offset() uint32  { return uint32(p) }
 
-// openSegment is a segment whose index is in memory: the one being written, or the one before it while that is sealed. The sequencing goroutine
-// owns pos and what follows it; index is guarded by the store's lock.
+// openSegment is a segment whose index is in memory: the one being written, or the one before it
+// while that is sealed. The sequencing goroutine owns pos and what follows it; index is guarded by
+// the store's lock.
 type openSegment struct {
 	id       uint64
 	name     string
 	file     *cachedFile
 	capacity int64 // bytes of the file reserved on disk
-	// initialised is how far the file was ever written, be it with zeros: writing there changes nothing that the file system must note. The writing goroutine
-	// owns it.
+	// initialised is how far the file was ever written, be it with zeros: writing there changes
+	// nothing that the file system must note. The writing goroutine owns it.
 	initialised int64
 
 	salt     uint32 // of the entries' CRCs
@@ -42,8 +43,8 @@ func (g *openSegment) header() segment.Header {
 	return segment.Header{ID: g.id, CoversTo: g.id, PrevSeq: g.prevSeq, Salt: g.salt, Shares: g.shares, Staged: g.staged}
 }
 
-// indexReserve is the room kept for the index when the segment is sealed, for each batch and in all: an index entry takes 9 bytes
-// as a rule, 45 at worst; a shard's first one about 10 more.
+// indexReserve is the room kept for the index when the segment is sealed, for each batch and in
+// all: an index entry takes 9 bytes as a rule, 45 at worst; a shard's first one about 10 more.
 const (
 	indexReservePerBatch = 24
 	indexReserve         = 1 << 10
@@ -54,7 +55,8 @@ func (g *openSegment) room(batches int) int64 {
 	return g.capacity - int64(g.pos) - indexReserve - int64(g.index.Len()+batches)*indexReservePerBatch
 }
 
-// sealedSegment is a segment file that is complete. All but the accounting is immutable; cleaning replaces the whole.
+// sealedSegment is a segment file that is complete. All but the accounting is immutable; cleaning
+// replaces the whole.
 type sealedSegment struct {
 	header segment.Header
 	name   string
@@ -76,9 +78,9 @@ func (g *sealedSegment) offsets() uint64 {
 	return g.index.Offsets
 }
 
-// liveBytes estimates the bytes of live batches by the last measurement, or by the fraction of offsets
-// that are live if that is less. The fraction does not count for shared batches, which stay while one
-// shard needs them.
+// liveBytes estimates the bytes of live batches by the last measurement, or by the fraction of
+// offsets that are live if that is less. The fraction does not count for shared batches, which stay
+// while one shard needs them.
 func (g *sealedSegment) liveBytes() int64 {
 	all := g.offsets()
 	switch {
@@ -90,13 +92,14 @@ func (g *sealedSegment) liveBytes() int64 {
 	return min(g.measuredLive(), int64(float64(g.size)*float64(g.live)/float64(all)))
 }
 
-// segments are the files of the log. The store's lock guards the fields; the slice itself is never changed, only replaced, so that a
-// reader may go on with the one it saw.
+// segments are the files of the log. The store's lock guards the fields; the slice itself is never
+// changed, only replaced, so that a reader may go on with the one it saw.
 type segments struct {
 	sealed  []*sealedSegment // by id
 	sealing *openSegment     // complete, its index still in memory only; nil: none
 	active  *openSegment     // being written; nil before the first entry
-	// replaced counts the times that cleaning took files away, so that a reader who misses one knows whether to look again.
+	// replaced counts the times that cleaning took files away, so that a reader who misses one knows
+	// whether to look again.
 	replaced uint64
 }
 

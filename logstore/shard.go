@@ -2,22 +2,27 @@ package logstore
 
 import "github.com/polylog-broker/polylog/logstore/segment"
 
-// shard is what the state knows of one shard. Invariants: 0 <= first <= next; every offset in deleted lies in first < o < next; first itself is never
-// deleted (it is the lowest live offset, or next when nothing is live). It is a value in a page of the shard table, and changed through state.own only.
+// shard is what the state knows of one shard. Invariants: 0 <= first <= next; every offset in
+// deleted lies in first < o < next; first itself is never deleted (it is the lowest live offset, or
+// next when nothing is live). It is a value in a page of the shard table, and changed through
+// state.own only.
 type shard struct {
 	first, next int64
 	deleted     *offsetSet // nil: none
-	// digest chains the CRCs of all batches that were ever appended, so that a state hash speaks of the data too.
+	// digest chains the CRCs of all batches that were ever appended, so that a state hash speaks of
+	// the data too.
 	digest uint64
 	exists bool
 
-	// local says where the newest bytes of the shard lie on this node's disk. It is no part of the state that nodes have in common and is not hashed;
-	// it stands here because an append touches this memory anyway.
+	// local says where the newest bytes of the shard lie on this node's disk. It is no part of the
+	// state that nodes have in common and is not hashed; it stands here because an append touches this
+	// memory anyway.
 	local localTail
 }
 
-// localTail is where the shard's newest batches stand in the indexes that are in memory: of the newest segment that it has any in, and of the one
-// before. The segments are named by the low bits of their ids; one that is not in memory any more means nothing.
+// localTail is where the shard's newest batches stand in the indexes that are in memory: of the
+// newest segment that it has any in, and of the one before. The segments are named by the low bits
+// of their ids; one that is not in memory any more means nothing.
 type localTail struct {
 	seg, prevSeg     uint32
 	chain, prevChain segment.Chain
@@ -48,8 +53,9 @@ const (
 	dirSize  = 1 << dirBits
 )
 
-// shardTable maps shard numbers, which are given out densely, to shards: a tree of two levels with copy-on-write nodes. A
-// snapshot shares all nodes; whoever changes one first copies it. Pages with no shard left are let go.
+// shardTable maps shard numbers, which are given out densely, to shards: a tree of two levels with
+// copy-on-write nodes. A snapshot shares all nodes; whoever changes one first copies it. Pages with
+// no shard left are let go.
 type shardTable struct {
 	root  []*shardDir
 	epoch uint64 // of the nodes that this table may change in place
@@ -165,7 +171,8 @@ func (t *shardTable) all(f func(id Shard, sh *shard) bool) {
 	}
 }
 
-// snapshot returns a table with the same content that is not changed by changes to t. newEpoch was never used before.
+// snapshot returns a table with the same content that is not changed by changes to t. newEpoch was
+// never used before.
 func (t *shardTable) snapshot(newEpoch uint64) shardTable {
 	c := shardTable{root: append([]*shardDir(nil), t.root...), epoch: t.epoch, n: t.n}
 	t.epoch = newEpoch

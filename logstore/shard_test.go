@@ -30,7 +30,8 @@ func tableContent(t *testing.T, table *shardTable) map[Shard]shard {
 	return got
 }
 
-// Random changes to a table, with snapshots in between: each snapshot stays as it was, whatever happens to the table or to other snapshots later.
+// Random changes to a table, with snapshots in between: each snapshot stays as it was, whatever
+// happens to the table or to other snapshots later.
 func TestShardTableSnapshotsAreNotChanged(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)

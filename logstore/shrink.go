@@ -22,8 +22,8 @@ func (s *Store) removeSpare(f spare) error {
 	return s.removeFile(f.name, harmless)
 }
 
-// shrink cuts a file down in steps. While the log is being written, each step is followed by a pause
-// of the same length. After an error the removal frees the rest, or reports the cause.
+// shrink cuts a file down in steps. While the log is being written, each step is followed by a
+// pause of the same length. After an error the removal frees the rest, or reports the cause.
 func (s *Store) shrink(path string, size int64) {
 	f, err := s.fs.OpenWrite(path)
 	if err != nil {

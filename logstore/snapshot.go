@@ -13,11 +13,13 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Snapshot is the store as it was after one transaction: a checkpoint and the segment files that belong to it, which stay readable and unchanged until Close while
-// the store goes on. Restore makes a store of a copy of them. Its methods may be called from several goroutines.
+// Snapshot is the store as it was after one transaction: a checkpoint and the segment files that
+// belong to it, which stay readable and unchanged until Close while the store goes on. Restore
+// makes a store of a copy of them. Its methods may be called from several goroutines.
 //
-// However many snapshots there are, few files are held open. Disk space of what the store would have removed meanwhile is not given back before Close, unless the
-// disk is nearly full: then it is, and ReadAt fails with a *SnapshotLostError.
+// However many snapshots there are, few files are held open. Disk space of what the store would
+// have removed meanwhile is not given back before Close, unless the disk is nearly full: then it
+// is, and ReadAt fails with a *SnapshotLostError.
 type Snapshot struct {
 	Seq   uint64         // of the last transaction in it
 	Files []SnapshotFile // the checkpoint, then the segments
@@ -28,13 +30,15 @@ type Snapshot struct {
 	closed     bool
 }
 
-// SnapshotFile is a file of a snapshot. Of a segment that was being written it has the entries up to the snapshot's transaction.
+// SnapshotFile is a file of a snapshot. Of a segment that was being written it has the entries up
+// to the snapshot's transaction.
 type SnapshotFile struct {
 	Name string
 	Size int64
 }
 
-// Snapshot takes a checkpoint and keeps what belongs to it for a copy. All that was ordered before is in it.
+// Snapshot takes a checkpoint and keeps what belongs to it for a copy. All that was ordered before
+// is in it.
 func (s *Store) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err := errors.Join(ctx.Err(), s.Failure()); err != nil {
 		return nil, err
@@ -87,7 +91,8 @@ func (s *segments) files() []SnapshotFile {
 	return list
 }
 
-// ReadAt reads from a file of the snapshot as io.ReaderAt does; file is an index in Files. After the store's Close it fails with ErrClosed.
+// ReadAt reads from a file of the snapshot as io.ReaderAt does; file is an index in Files. After
+// the store's Close it fails with ErrClosed.
 func (n *Snapshot) ReadAt(file int, p []byte, off int64) (int, error) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()

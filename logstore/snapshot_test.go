@@ -32,7 +32,8 @@ type part struct {
 	from, to int64
 }
 
-// beginCopy takes a snapshot and cuts it into pieces, which go in any order, and some of them twice.
+// beginCopy takes a snapshot and cuts it into pieces, which go in any order, and some of them
+// twice.
 func beginCopy(t testing.TB, s *Store, fsys vfs.FS, dir string, r *rand.Rand) *copying {
 	t.Helper()
 	c := &copying{fs: fsys, dir: dir}
@@ -95,8 +96,9 @@ func (c *copying) end(t testing.TB, change ...func(*Options)) *Store {
 	return openMem(t, c.fs, append(change, func(o *Options) { o.Dir = c.dir })...)
 }
 
-// TestACopyIsTheStoreAtOneTransaction copies a store several times at once while transactions, cleaning and checkpoints go on, and compares each copy with the model of
-// what was ordered up to its transaction.
+// TestACopyIsTheStoreAtOneTransaction copies a store several times at once while transactions,
+// cleaning and checkpoints go on, and compares each copy with the model of what was ordered up to
+// its transaction.
 func TestACopyIsTheStoreAtOneTransaction(t *testing.T) {
 	t.Parallel()
 	for i, of := range seed.Draw(6) {
@@ -191,7 +193,8 @@ func TestACopyIsTheStoreAtOneTransaction(t *testing.T) {
 	}
 }
 
-// trimmed opens a store, fills some segments, takes snapshots, deletes everything and waits until cleaning has taken the segments out of the log.
+// trimmed opens a store, fills some segments, takes snapshots, deletes everything and waits until
+// cleaning has taken the segments out of the log.
 func trimmed(t *testing.T, fsys vfs.FS, snapshots int) (s *Store, sh Shard, snaps []*Snapshot) {
 	t.Helper()
 	s = openMem(t, fsys, keepSpares)
@@ -331,7 +334,8 @@ func TestASnapshotEndsWithItsStore(t *testing.T) {
 	}
 }
 
-// TestACrashDuringACopyLeavesTheStoreWhole has power fail while a snapshot holds files that are out of the log, some of them between segments that live on.
+// TestACrashDuringACopyLeavesTheStoreWhole has power fail while a snapshot holds files that are out
+// of the log, some of them between segments that live on.
 func TestACrashDuringACopyLeavesTheStoreWhole(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)
@@ -369,8 +373,9 @@ func TestACrashDuringACopyLeavesTheStoreWhole(t *testing.T) {
 	}
 }
 
-// TestADeadFileThatASnapshotNeedsIsNoPartOfTheLog has a segment die that was rewritten before, and its neighbours merged around it: under its old name the file would come
-// back at the next start, with old offsets behind higher ones.
+// TestADeadFileThatASnapshotNeedsIsNoPartOfTheLog has a segment die that was rewritten before, and
+// its neighbours merged around it: under its old name the file would come back at the next start,
+// with old offsets behind higher ones.
 func TestADeadFileThatASnapshotNeedsIsNoPartOfTheLog(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()

@@ -16,15 +16,19 @@ import (
 const (
 	// maxSpares bounds the files kept: a second or two of the fastest writing.
 	maxSpares = 16
-	// erasedBytes at the beginning and the end of a spare file are overwritten, so that neither a header nor an index is found in it.
+	// erasedBytes at the beginning and the end of a spare file are overwritten, so that neither a
+	// header nor an index is found in it.
 	erasedBytes = 4 << 10
 )
 
-// spares are files of segments that were cleaned away, kept to be the next segments. Writing over blocks that a file has already spares the file system from
-// noting each block as written, which is more than half of a small sync, and from giving back and finding space, which holds up every sync for tens of
-// milliseconds. What such a file still contains means nothing: its entries have another salt, and are older than every checkpoint.
+// spares are files of segments that were cleaned away, kept to be the next segments. Writing over
+// blocks that a file has already spares the file system from noting each block as written, which is
+// more than half of a small sync, and from giving back and finding space, which holds up every sync
+// for tens of milliseconds. What such a file still contains means nothing: its entries have another
+// salt, and are older than every checkpoint.
 //
-// They take disk space that is not in use, so there are never more than the log needed in the last minute, nor any when none was used in that time, or while the disk is nearly full.
+// They take disk space that is not in use, so there are never more than the log needed in the last
+// minute, nor any when none was used in that time, or while the disk is nearly full.
 type spares struct {
 	s *Store
 
@@ -112,7 +116,8 @@ func (p *spares) note(now time.Time) {
 	}
 }
 
-// trim removes one file if there are too many or none was used for a while, or all while the disk is nearly full.
+// trim removes one file if there are too many or none was used for a while, or all while the disk
+// is nearly full.
 func (p *spares) trim(now time.Time) error {
 	p.mu.Lock()
 	var gone []spare
@@ -149,7 +154,8 @@ func (p *spares) count() (files int, bytes int64) {
 	return len(p.files), bytes
 }
 
-// reuse returns a file under the segment's name that was made of a spare one, and how far it was written; nil: there is none to be had.
+// reuse returns a file under the segment's name that was made of a spare one, and how far it was
+// written; nil: there is none to be had.
 func (s *Store) reuse(name string) (f vfs.File, written int64) {
 	old, has := s.spares.take()
 	if !has {
@@ -172,8 +178,9 @@ func (s *Store) reuse(name string) (f vfs.File, written int64) {
 	return nil, 0
 }
 
-// renew makes a spare file one that could have been made just now, under the segment's name, and opens it. The rename comes last: whatever happens before, the
-// next start finds a spare file and removes it.
+// renew makes a spare file one that could have been made just now, under the segment's name, and
+// opens it. The rename comes last: whatever happens before, the next start finds a spare file and
+// removes it.
 func (s *Store) renew(old spare, name string) (vfs.File, error) {
 	path := filepath.Join(s.dir, old.name)
 	f, err := s.fs.OpenWrite(path)

@@ -29,7 +29,8 @@ func spareFiles(t *testing.T, fsys vfs.FS) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, spareSuffix) })
 }
 
-// withSpares opens a store in which more than n segments were filled, and n became spare files. It returns the first offset that is live.
+// withSpares opens a store in which more than n segments were filled, and n became spare files. It
+// returns the first offset that is live.
 func withSpares(t *testing.T, fsys vfs.FS, n int) (*Store, Shard, int64) {
 	t.Helper()
 	s := openMem(t, fsys, keepSpares)
@@ -72,7 +73,8 @@ func TestFilesOfCleanedSegmentsAreWrittenAgain(t *testing.T) {
 	}
 }
 
-// The first segment after a start can be made of a spare file while no other segment exists, so that nothing but a checkpoint says that its entries are old.
+// The first segment after a start can be made of a spare file while no other segment exists, so
+// that nothing but a checkpoint says that its entries are old.
 func TestASpareFileThatWasNotUsedYetIsNoDamage(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()
@@ -221,7 +223,8 @@ func TestSpareFilesAreGivenBack(t *testing.T) {
 	}
 }
 
-// A queue that is emptied as fast as it is filled needs two files, the one being written and the next, whatever is kept of old ones.
+// A queue that is emptied as fast as it is filled needs two files, the one being written and the
+// next, whatever is kept of old ones.
 func TestAQueueThatIsKeptEmptyLivesInFewFiles(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()

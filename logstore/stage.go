@@ -33,9 +33,9 @@ type StagingSequencer interface {
 // ErrNotStaged means that the active segment cannot take the bytes. A later one may.
 var ErrNotStaged = errors.New("the active segment takes no staged bytes")
 
-// Stage writes the pieces, one after another, into the active segment, and returns where they begin.
-// They mean nothing to the log, and are neither synced nor verified. The caller syncs and reads them
-// through LinkSegment. After the first call, new segments have format version 3.
+// Stage writes the pieces, one after another, into the active segment, and returns where they
+// begin. They mean nothing to the log, and are neither synced nor verified. The caller syncs and
+// reads them through LinkSegment. After the first call, new segments have format version 3.
 func (s *Store) Stage(pieces ...[]byte) (Place, error) {
 	if _, links := s.fs.(vfs.Linker); !links || s.follower == nil || s.opts.Downgradable {
 		return Place{}, ErrNotStaged
@@ -118,8 +118,8 @@ func (o *orderer) stage(r *request) stop {
 	return stopNot
 }
 
-// pointTo makes the transaction's appends point to their staged batches if those lie in the segment,
-// and copy them otherwise. It returns the bytes that are not written again.
+// pointTo makes the transaction's appends point to their staged batches if those lie in the
+// segment, and copy them otherwise. It returns the bytes that are not written again.
 func (t *Txn) pointTo(seg *openSegment) (saved int) {
 	if t.points = t.staged == seg.id; !t.points {
 		return 0
@@ -136,7 +136,8 @@ func (t *Txn) pointTo(seg *openSegment) (saved int) {
 const pointerBytes = 5
 
 // pointsAt reports whether operation i appends a staged batch. The batch cannot be given its base
-// offset in the file, so its proposer must have marked it as shared, which tells readers to set that.
+// offset in the file, so its proposer must have marked it as shared, which tells readers to set
+// that.
 func (t *Txn) pointsAt(i int) bool {
 	o := &t.Do[i]
 	return t.points && o.kind == opAppend && !t.sharesAt(i) && o.batch.LeaderEpoch() == sharedEpoch

@@ -276,7 +276,8 @@ func TestDamageToAStagedBatchIsHealed(t *testing.T) {
 	w.expectEqualAndSound()
 }
 
-// In the golden file, the second entry holds the staged bytes of "early", and the fifth appends "late".
+// In the golden file, the second entry holds the staged bytes of "early", and the fifth appends
+// "late".
 func TestARepairKeepsStagedBatchesInTheirPlaces(t *testing.T) {
 	t.Parallel()
 	name := segmentName(1, 0)

@@ -9,8 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// state is what the order of transactions has led to: the shards' bounds and deletions, and the key-value map. It is a plain deterministic value without
-// clock, disk or goroutine: the same transactions make the same state on every node. The store guards it with its lock.
+// state is what the order of transactions has led to: the shards' bounds and deletions, and the
+// key-value map. It is a plain deterministic value without clock, disk or goroutine: the same
+// transactions make the same state on every node. The store guards it with its lock.
 type state struct {
 	seq       uint64 // of the last transaction applied
 	nextShard Shard  // the number that the next new shard gets; 0 is never one
@@ -26,7 +27,8 @@ func newState() *state {
 	return &state{nextShard: 1}
 }
 
-// snapshot returns the state as it is now, in time that does not depend on its size (save for one pointer per 65,536 shards).
+// snapshot returns the state as it is now, in time that does not depend on its size (save for one
+// pointer per 65,536 shards).
 func (st *state) snapshot() *state {
 	st.epochs++
 	return &state{
@@ -46,7 +48,8 @@ func (st *state) ownDeleted(sh *shard) *offsetSet {
 	return sh.deleted
 }
 
-// hash returns a digest of everything that nodes have in common. Equal states have equal hashes, however they came to be.
+// hash returns a digest of everything that nodes have in common. Equal states have equal hashes,
+// however they came to be.
 func (st *state) hash() uint64 {
 	h := xxhash.New()
 	buf := make([]byte, 0, 256)
@@ -84,7 +87,8 @@ func (st *state) hash() uint64 {
 	return h.Sum64()
 }
 
-// ShardValue is the value that CreateShard puts under its key: the shard's number, 8 bytes, big-endian.
+// ShardValue is the value that CreateShard puts under its key: the shard's number, 8 bytes,
+// big-endian.
 func ShardValue(sh Shard) []byte { return binary.BigEndian.AppendUint64(nil, uint64(sh)) }
 
 // ParseShardValue reads a value that CreateShard put.

@@ -114,7 +114,8 @@ func TestDifferentStatesHaveDifferentHashes(t *testing.T) {
 	}
 }
 
-// Random transactions, applied to a state that is copied now and then and to one that is not; and to one that goes through a checkpoint file.
+// Random transactions, applied to a state that is copied now and then and to one that is not; and
+// to one that goes through a checkpoint file.
 func TestSnapshotsAndCheckpointsChangeNoState(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)

@@ -13,8 +13,9 @@ import (
 
 // Store is an open log. All methods may be called from any goroutine.
 //
-// Who owns what: one goroutine orders (local.go), one writes and syncs (writer.go), one prepares and one seals segment files (roll.go), one takes
-// checkpoints (checkpoint.go), one accounts and cleans (clean.go). What they and the readers have in common is guarded by mu.
+// Who owns what: one goroutine orders (local.go), one writes and syncs (writer.go), one prepares
+// and one seals segment files (roll.go), one takes checkpoints (checkpoint.go), one accounts and
+// cleans (clean.go). What they and the readers have in common is guarded by mu.
 type Store struct {
 	opts  Options
 	fs    vfs.FS
@@ -70,14 +71,18 @@ type Store struct {
 	closeErr  error
 }
 
-// Commit puts the transaction into the order and waits for its outcome, as t.Wait says. The error is a *ConflictError when a condition does not hold,
-// *UnknownShardError, *OffsetRangeError, *LimitError or *InvalidError when the transaction cannot be applied (in all of these nothing was changed),
-// *DiskFullError (nothing was changed), *FailedError (what was on its way may or may not survive), ErrClosed, the context's error when it
-// ended before the transaction's turn (nothing was changed) or *UnknownOutcomeError when it ended later.
+// Commit puts the transaction into the order and waits for its outcome, as t.Wait says. The error
+// is a *ConflictError when a condition does not hold, *UnknownShardError, *OffsetRangeError,
+// *LimitError or *InvalidError when the transaction cannot be applied (in all of these nothing was
+// changed), *DiskFullError (nothing was changed), *FailedError (what was on its way may or may not
+// survive), ErrClosed, the context's error when it ended before the transaction's turn (nothing was
+// changed) or *UnknownOutcomeError when it ended later.
 //
-// A transaction without operations changes nothing: it judges its conditions, and with Durable waits until all that was ordered before is
-// durable. With an outside order, one without conditions too does not travel: what this store has applied the order has for good. Errors are there also *UnavailableError (nothing
-// was changed). The bytes that t points to are not used after Commit returns.
+// A transaction without operations changes nothing: it judges its conditions, and with Durable
+// waits until all that was ordered before is durable. With an outside order, one without conditions
+// too does not travel: what this store has applied the order has for good. Errors are there also
+// *UnavailableError (nothing was changed). The bytes that t points to are not used after Commit
+// returns.
 func (s *Store) Commit(ctx context.Context, t Txn) (Result, error) {
 	t.copies = t.shares() && !s.CanShare()
 	r := s.intake.request(t)
@@ -133,8 +138,9 @@ func (s *Store) Get(key string) ([]byte, bool) {
 	return s.st.kv.get(key)
 }
 
-// Bounds returns the shard's lowest live offset and the offset behind its last readable record; they are equal when there is nothing to
-// read. Under SyncAlways a record is readable once it is on the disk.
+// Bounds returns the shard's lowest live offset and the offset behind its last readable record;
+// they are equal when there is nothing to read. Under SyncAlways a record is readable once it is on
+// the disk.
 func (s *Store) Bounds(sh Shard) (first, next int64, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -146,7 +152,8 @@ func (s *Store) Bounds(sh Shard) (first, next int64, err error) {
 	return min(p.first, next), next, nil
 }
 
-// Live returns how many of the shard's records are not deleted, counting those that are not readable yet.
+// Live returns how many of the shard's records are not deleted, counting those that are not
+// readable yet.
 func (s *Store) Live(sh Shard) (int64, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -167,8 +174,10 @@ func (s *Store) LiveBetween(sh Shard, from, to int64) (int64, error) {
 	return s.st.liveIn(sh, Range{from, to}), nil
 }
 
-// Hash returns the sequence number of the last transaction that took effect, and a digest of the state: shards with their bounds, deletions and the checksums of all
-// that was appended, and the key-value map. Two stores that applied the same order have equal hashes. Its cost grows with the state.
+// Hash returns the sequence number of the last transaction that took effect, and a digest of the
+// state: shards with their bounds, deletions and the checksums of all that was appended, and the
+// key-value map. Two stores that applied the same order have equal hashes. Its cost grows with the
+// state.
 func (s *Store) Hash() (seq, hash uint64) {
 	s.mu.Lock()
 	st := s.st.snapshot()
@@ -183,7 +192,8 @@ func (s *Store) LastSeq() uint64 {
 	return s.st.seq
 }
 
-// DurableSeq returns the number of the last transaction that is known to be on the disk, with all before it.
+// DurableSeq returns the number of the last transaction that is known to be on the disk, with all
+// before it.
 func (s *Store) DurableSeq() uint64 { return s.durableSeq.Load() }
 
 // Failure returns why the store takes no more writes, or nil.
@@ -206,8 +216,8 @@ func (s *Store) fail(op string, err error) {
 	s.intake.close(s.failure.Load())
 }
 
-// Close takes no more transactions, completes those it has, and leaves a log that needs no recovery. It returns the first thing that went wrong; the store is
-// closed all the same.
+// Close takes no more transactions, completes those it has, and leaves a log that needs no
+// recovery. It returns the first thing that went wrong; the store is closed all the same.
 func (s *Store) Close() error {
 	s.closeOnce.Do(func() {
 		close(s.closing)

@@ -8,7 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A producer that gives no timestamps sends -1. Its records are as much in the log as others: through sealing, cleaning and a new start.
+// A producer that gives no timestamps sends -1. Its records are as much in the log as others:
+// through sealing, cleaning and a new start.
 func TestRecordsWithoutTimestampsStay(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()

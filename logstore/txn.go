@@ -7,14 +7,15 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// Shard is the number of an ordered run of offsets (a partition of a topic, a queue). The store gives it out (CreateShard) and never
-// gives the same number twice.
+// Shard is the number of an ordered run of offsets (a partition of a topic, a queue). The store
+// gives it out (CreateShard) and never gives the same number twice.
 type Shard uint64
 
 // Range is the offsets From <= o < To.
 type Range struct{ From, To int64 }
 
-// Limits of one transaction. They bound what one entry of the order can be, and so what every node must be able to hold.
+// Limits of one transaction. They bound what one entry of the order can be, and so what every node
+// must be able to hold.
 const (
 	MaxKey        = 32 << 10            // bytes of a key
 	MaxValue      = 1 << 20             // bytes of a value
@@ -30,7 +31,8 @@ type Durability uint8
 const (
 	// Durable answers once the transaction survives a crash, as far as the store's SyncPolicy goes.
 	Durable Durability = iota
-	// Relaxed answers once the transaction has its place in the order. A crash may take it back, with everything after it.
+	// Relaxed answers once the transaction has its place in the order. A crash may take it back, with
+	// everything after it.
 	Relaxed
 	// Lazy is Relaxed for a transaction that is not worth a sync of its own. Under SyncAlways it may
 	// stay off the disk for a second, unless a reader waits for its records (NotifyGrowth). Until then
@@ -38,20 +40,22 @@ const (
 	Lazy
 )
 
-// Txn is applied whole or not at all, at one point of the order. All conditions are judged against the state before the
-// transaction; so are the bounds of Delete and TrimBefore.
+// Txn is applied whole or not at all, at one point of the order. All conditions are judged against
+// the state before the transaction; so are the bounds of Delete and TrimBefore.
 type Txn struct {
 	If   []Condition
 	Do   []Op
 	Wait Durability
-	// MakesRoom says that what the transaction adds is little and needed to delete more: on a full disk it is taken as a deletion is, from the reserve. It is
-	// heeded up to makesRoomMax bytes.
+	// MakesRoom says that what the transaction adds is little and needed to delete more: on a full
+	// disk it is taken as a deletion is, from the reserve. It is heeded up to makesRoomMax bytes.
 	MakesRoom bool
 	// Moves says that the transaction deletes the records whose copies it adds. The disk alarm lets
 	// it pass for longer than a publish, because stored messages could otherwise never leave.
 	Moves bool
-	// Patient says that the committer must know the outcome. It matters where the order is made outside the store: Commit then waits through a loss of the majority (Store.Interrupt)
-	// for a transaction that is on its way, until it comes back or the store is closed. Others end with an *UnknownOutcomeError.
+	// Patient says that the committer must know the outcome. It matters where the order is made
+	// outside the store: Commit then waits through a loss of the majority (Store.Interrupt) for a
+	// transaction that is on its way, until it comes back or the store is closed. Others end with an
+	// *UnknownOutcomeError.
 	Patient bool
 
 	copies bool // ShareBatch stores a copy, as AppendBatch does; set by Commit
@@ -61,7 +65,8 @@ type Txn struct {
 	points   bool   // see pointTo
 }
 
-// makesRoomMax is how large an entry may be that adds something and claims to make room, a sixteenth of the smallest segment that stores of the standard size have.
+// makesRoomMax is how large an entry may be that adds something and claims to make room, a
+// sixteenth of the smallest segment that stores of the standard size have.
 const makesRoomMax = 64 << 10
 
 // batches is how many batches the transaction appends.
@@ -83,7 +88,8 @@ const (
 	condNext
 )
 
-// Condition is what must hold for a transaction to have effect. Make one with KeyIs, KeyAbsent, Live or NextIs.
+// Condition is what must hold for a transaction to have effect. Make one with KeyIs, KeyAbsent,
+// Live or NextIs.
 type Condition struct {
 	kind   conditionKind
 	key    string
@@ -150,7 +156,8 @@ const (
 	opPoint
 )
 
-// Op is one change. Make one with AppendBatch, ShareBatch, Delete, TrimBefore, Put, Remove, CreateShard or DropShard.
+// Op is one change. Make one with AppendBatch, ShareBatch, Delete, TrimBefore, Put, Remove,
+// CreateShard or DropShard.
 type Op struct {
 	kind   opKind
 	shared bool // made by ShareBatch; Txn.sharesAt says whether it does share
@@ -162,12 +169,14 @@ type Op struct {
 	ranges []Range
 }
 
-// AppendBatch appends the batch's records to the shard. Its base offset is set to the shard's next one (Result.Base tells which)
-// and the next offset moves by the batch's last offset delta + 1. The batch's bytes are read
-// until Commit returns. They are stored as they are: a batch that came from outside must have passed record.Parse, or reading it back reports damage.
+// AppendBatch appends the batch's records to the shard. Its base offset is set to the shard's next
+// one (Result.Base tells which) and the next offset moves by the batch's last offset delta + 1. The
+// batch's bytes are read until Commit returns. They are stored as they are: a batch that came from
+// outside must have passed record.Parse, or reading it back reports damage.
 func AppendBatch(sh Shard, b record.Batch) Op { return Op{kind: opAppend, shard: sh, batch: b} }
 
-// Delete marks the offsets deleted. Those that are deleted already, or lie before the shard's first, are no error.
+// Delete marks the offsets deleted. Those that are deleted already, or lie before the shard's
+// first, are no error.
 func Delete(sh Shard, ranges ...Range) Op { return Op{kind: opDelete, shard: sh, ranges: ranges} }
 
 // TrimBefore deletes everything before offset.
@@ -181,26 +190,29 @@ func Put(key string, value []byte) Op { return Op{kind: opPut, key: key, value: 
 // Remove takes the key away. A key that is not there is no error.
 func Remove(key string) Op { return Op{kind: opRemove, key: key} }
 
-// CreateShard makes a new, empty shard and puts its number (ShardValue) under key, so that a name and its shard appear together. A key that
-// has a value is a conflict.
+// CreateShard makes a new, empty shard and puts its number (ShardValue) under key, so that a name
+// and its shard appear together. A key that has a value is a conflict.
 func CreateShard(key string) Op { return Op{kind: opCreateShard, key: key} }
 
-// DropShard deletes the shard with all its records. Its number is never used again. The key that names it is not touched. No other operation of the
-// same transaction may use the shard.
+// DropShard deletes the shard with all its records. Its number is never used again. The key that
+// names it is not touched. No other operation of the same transaction may use the shard.
 func DropShard(sh Shard) Op { return Op{kind: opDropShard, shard: sh} }
 
 // Result is what a transaction gave.
 type Result struct {
-	// Seq is the number of the last entry of the order that the answer takes into account: the transaction's own if it changed something.
+	// Seq is the number of the last entry of the order that the answer takes into account: the
+	// transaction's own if it changed something.
 	Seq uint64
-	// base and shard are the first append's offset and the first new shard: most transactions have at most one of each, and need no slice.
+	// base and shard are the first append's offset and the first new shard: most transactions have at
+	// most one of each, and need no slice.
 	base   int64
 	shard  Shard
 	bases  []int64
 	shards []Shard
 }
 
-// Base returns the base offset that the i-th AppendBatch or ShareBatch (counted from 0 among the appends) was given.
+// Base returns the base offset that the i-th AppendBatch or ShareBatch (counted from 0 among the
+// appends) was given.
 func (r *Result) Base(i int) int64 {
 	if i == 0 {
 		return r.base
@@ -228,7 +240,8 @@ func (r *Result) take(out *outcome) {
 	}
 }
 
-// validate refuses what no state could accept, and returns an upper bound for the entry's size in bytes.
+// validate refuses what no state could accept, and returns an upper bound for the entry's size in
+// bytes.
 func (t *Txn) validate() (int, error) {
 	if len(t.Do) > MaxOps {
 		return 0, &LimitError{"operations of a transaction", len(t.Do), MaxOps}
@@ -274,7 +287,8 @@ func (t *Txn) validate() (int, error) {
 	return size, nil
 }
 
-// validate returns an upper bound for the bytes of the operation's metadata. i is its place, for the error.
+// validate returns an upper bound for the bytes of the operation's metadata. i is its place, for
+// the error.
 func (o *Op) validate(i int) (int, error) {
 	if len(o.key) > MaxKey {
 		return 0, &LimitError{"bytes of a key", len(o.key), MaxKey}
@@ -314,7 +328,8 @@ func (o *Op) validate(i int) (int, error) {
 	return size, nil
 }
 
-// validateDrops refuses other operations on a shard that the transaction drops, because they would have no meaning.
+// validateDrops refuses other operations on a shard that the transaction drops, because they would
+// have no meaning.
 func (t *Txn) validateDrops() error {
 	dropped := map[Shard]int{}
 	for i := range t.Do {

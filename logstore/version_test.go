@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A program that is older than the log must not touch it: what it does not know would look like damage to it.
+// A program that is older than the log must not touch it: what it does not know would look like
+// damage to it.
 func TestNewerVersionsAreRefusedAndStay(t *testing.T) {
 	t.Parallel()
 	for name, says := range map[string]string{
@@ -47,8 +48,8 @@ func TestNewerVersionsAreRefusedAndStay(t *testing.T) {
 	}
 }
 
-// Segment 0 and those beyond 32 bits cannot be: a position in the log has no room for them. A file with such a name made the next segment's id wrap to
-// 0, under which nothing is found.
+// Segment 0 and those beyond 32 bits cannot be: a position in the log has no room for them. A file
+// with such a name made the next segment's id wrap to 0, under which nothing is found.
 func TestFilesThatAreNotOfTheLogAreLeftAlone(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()

@@ -17,8 +17,8 @@ type Event struct {
 	Seq     uint64 // of the transaction; 0: the key was there when the watch began
 }
 
-// Watcher sees the changes of all keys with a prefix, in the order in which they took effect. It is used by one goroutine; Stop may be called
-// from any.
+// Watcher sees the changes of all keys with a prefix, in the order in which they took effect. It is
+// used by one goroutine; Stop may be called from any.
 type Watcher struct {
 	s      *Store
 	prefix string
@@ -30,7 +30,8 @@ type Watcher struct {
 	err    error
 }
 
-// Watch first yields the keys that have the prefix now, in their order, then every change of one, with nothing missed in between.
+// Watch first yields the keys that have the prefix now, in their order, then every change of one,
+// with nothing missed in between.
 func (s *Store) Watch(prefix string) *Watcher {
 	w := &Watcher{s: s, prefix: prefix, ready: make(chan struct{}, 1)}
 	s.mu.Lock()
@@ -49,8 +50,8 @@ func (s *Store) Watch(prefix string) *Watcher {
 	return w
 }
 
-// Next waits for the next change. It returns ErrWatchLagged when the watcher was too slow and some are lost, ErrClosed when the store is
-// closed or the watcher stopped, or the context's error.
+// Next waits for the next change. It returns ErrWatchLagged when the watcher was too slow and some
+// are lost, ErrClosed when the store is closed or the watcher stopped, or the context's error.
 func (w *Watcher) Next(ctx context.Context) (Event, error) {
 	for {
 		if e, ok, err := w.Poll(); ok || err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// backlogFS fails the test when the sync of a file that is written whole finds much more than a piece
-// that has not left for the disk.
+// backlogFS fails the test when the sync of a file that is written whole finds much more than a
+// piece that has not left for the disk.
 type backlogFS struct {
 	vfs.FS
 	t *testing.T

@@ -8,19 +8,23 @@ import (
 	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
-// relaxedDelay is how long a group that nobody waits for may stay off the disk under SyncAlways: the most that a power loss takes of
-// acknowledgements and the like.
+// relaxedDelay is how long a group that nobody waits for may stay off the disk under SyncAlways:
+// the most that a power loss takes of acknowledgements and the like.
 const relaxedDelay = 10 * time.Millisecond
 
-// answerInline is how many waiters the writing goroutine answers itself. More are answered beside it, while it writes the next group.
+// answerInline is how many waiters the writing goroutine answers itself. More are answered beside
+// it, while it writes the next group.
 const answerInline = 32
 
-// aheadBytes is the least size of a group that is written while the one before is still being forced to the disk. A smaller one gathers meanwhile: it saves more
-// in system calls than it would gain in time.
+// aheadBytes is the least size of a group that is written while the one before is still being
+// forced to the disk. A smaller one gathers meanwhile: it saves more in system calls than it would
+// gain in time.
 const aheadBytes = 256 << 10
 
-// writer is the writing goroutine: it writes groups, and of the small ones forces each to the disk as the policy says, publishes what may be read, and answers.
-// Large groups it leaves to the syncing goroutine for that, so that copying the next one to the system and the disk's work go on at the same time.
+// writer is the writing goroutine: it writes groups, and of the small ones forces each to the disk
+// as the policy says, publishes what may be read, and answers. Large groups it leaves to the
+// syncing goroutine for that, so that copying the next one to the system and the disk's work go on
+// at the same time.
 type writer struct {
 	s       *Store
 	seg     *openSegment // of the last group
@@ -91,7 +95,8 @@ func (w *writer) run() {
 	}
 }
 
-// write puts the group on the disk and answers those who wait for it, or leaves that to the syncing goroutine.
+// write puts the group on the disk and answers those who wait for it, or leaves that to the syncing
+// goroutine.
 func (w *writer) write(g *group) {
 	mustSync := w.put(g)
 	if g.last {
@@ -114,7 +119,8 @@ func (w *writer) write(g *group) {
 	w.finish(g)
 }
 
-// syncLoop is the syncing goroutine: it forces what was written to the disk, as many groups at once as there are.
+// syncLoop is the syncing goroutine: it forces what was written to the disk, as many groups at once
+// as there are.
 func (w *writer) syncLoop() {
 	var all []syncing
 	for next := range w.toSync {
@@ -137,7 +143,8 @@ func (w *writer) syncLoop() {
 	}
 }
 
-// finish answers those who wait for a group that is as durable as it needs to be, and gives it back.
+// finish answers those who wait for a group that is as durable as it needs to be, and gives it
+// back.
 func (w *writer) finish(g *group) {
 	s := w.s
 	if f := s.failure.Load(); f != nil {
@@ -203,7 +210,8 @@ func (w *writer) put(g *group) (mustSync bool) {
 	return false
 }
 
-// policy is the sync policy of the local log: what an outside order holds need not be forced to this disk.
+// policy is the sync policy of the local log: what an outside order holds need not be forced to
+// this disk.
 func (s *Store) policy() SyncPolicy {
 	if s.follower != nil {
 		return SyncOS
@@ -219,8 +227,9 @@ func (w *writer) sync() {
 	}
 }
 
-// syncTo forces the segment to the disk, of which everything up to end and lastSeq is written, and publishes that. A sync that fails is never tried again: the
-// system may have dropped the pages that it could not write, and would call a second try a success.
+// syncTo forces the segment to the disk, of which everything up to end and lastSeq is written, and
+// publishes that. A sync that fails is never tried again: the system may have dropped the pages
+// that it could not write, and would call a second try a success.
 func (s *Store) syncTo(seg *openSegment, end position, lastSeq uint64) {
 	if s.failure.Load() != nil {
 		return
@@ -247,7 +256,8 @@ func (w *writer) answer(rs []*request) {
 }
 
 const (
-	// smallGroup is the size up to which a group is written with zeros behind it where the file was never written.
+	// smallGroup is the size up to which a group is written with zeros behind it where the file was
+	// never written.
 	smallGroup = 32 << 10
 	// zeroStride is how far they go.
 	zeroStride = 256 << 10
@@ -255,11 +265,13 @@ const (
 
 // withZeros returns what is to be written: the group, and zeros behind it.
 //
-// In a file that was written before they go to the end of the page and over the next entry's header. So the system need not read the rest of the page from the
-// disk, and the entries end in zeros whatever an earlier segment left.
+// In a file that was written before they go to the end of the page and over the next entry's
+// header. So the system need not read the rest of the page from the disk, and the entries end in
+// zeros whatever an earlier segment left.
 //
-// In a new file they go further after a small group, to serve those that follow: blocks that are reserved and were never written cost the next sync a write to the
-// file system's journal, which takes longer than a small group itself.
+// In a new file they go further after a small group, to serve those that follow: blocks that are
+// reserved and were never written cost the next sync a write to the file system's journal, which
+// takes longer than a small group itself.
 func (g *group) withZeros() []byte {
 	seg, n := g.seg, len(g.buf)
 	end := int64(g.pos) + int64(n)

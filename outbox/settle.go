@@ -88,8 +88,8 @@ func (r *relay[Tx]) settle(ctx context.Context, batch []*item) error {
 }
 
 // passOn makes the oldest row of a held key its retrying row, due at once. The key is free again
-// when it has no such row. The other rows stay held: releasing them all would rewrite a long backlog
-// each time that a nearly full queue refuses a message.
+// when it has no such row. The other rows stay held: releasing them all would rewrite a long
+// backlog each time that a nearly full queue refuses a message.
 func (r *relay[Tx]) passOn(ctx context.Context, tx Tx, key string) error {
 	oldest, err := column[int64](ctx, r.db, tx, "SELECT seq"+r.heldRows(), key, key, 1)
 	if err == nil {

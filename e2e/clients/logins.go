@@ -12,7 +12,8 @@ import (
 
 // loginPrograms run against a broker of their own, which has TLS and admits nobody without a login.
 // The addresses in their environment are those of its TLS listeners. They also get TLS_CA; the
-// certificate TLS_CERT, TLS_KEY and the PASSWORD of the user alice; a TOKEN, and the issuer's TOKEN_URL.
+// certificate TLS_CERT, TLS_KEY and the PASSWORD of the user alice; a TOKEN, and the issuer's
+// TOKEN_URL.
 var loginPrograms = []program{
 	{name: "logins: java", argv: []string{bash, "e2e/clients/spring/run.sh", "e2e/clients/spring/Logins.java"}},
 	{name: "logins: pika, confluent-kafka, paho", argv: []string{python, "e2e/clients/python/logins.py"}},

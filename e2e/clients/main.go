@@ -1,12 +1,17 @@
-// The command clients runs client programs in several languages against a broker and tells what passed: `make conformance`.
+// The command clients runs client programs in several languages against a broker and tells what
+// passed: `make conformance`.
 //
-// Each program is a folder's file beside this one (python/pika_client.py, node/kafkajs_client.js, tools/kcat.sh ...). It gets addresses in its environment
-// (AMQP_ADDRESS, KAFKA_ADDRESS, MQTT_ADDRESS, MQTT_WS_ADDRESS, NAME_PREFIX), checks what its client library can do, and prints one line per check, `ok NAME` or `FAIL NAME: why`. The programs know
-// nothing of Polylog: with -peers they run against RabbitMQ, Apache Kafka and Mosquitto, which is how one sees that a check asks for the right thing. Only those called
-// crossing and moving, which use several protocols on one log, need a Polylog.
+// Each program is a folder's file beside this one (python/pika_client.py, node/kafkajs_client.js,
+// tools/kcat.sh ...). It gets addresses in its environment (AMQP_ADDRESS, KAFKA_ADDRESS,
+// MQTT_ADDRESS, MQTT_WS_ADDRESS, NAME_PREFIX), checks what its client library can do, and prints
+// one line per check, `ok NAME` or `FAIL NAME: why`. The programs know nothing of Polylog: with
+// -peers they run against RabbitMQ, Apache Kafka and Mosquitto, which is how one sees that a check
+// asks for the right thing. Only those called crossing and moving, which use several protocols on
+// one log, need a Polylog.
 //
-// scripts/clients.sh installs what the programs need. This command starts the broker itself, unless addresses are given, and holds it to more: it must still run in the end,
-// stop in order, and leave a log in which `polylog check` finds nothing wrong.
+// scripts/clients.sh installs what the programs need. This command starts the broker itself, unless
+// addresses are given, and holds it to more: it must still run in the end, stop in order, and leave
+// a log in which `polylog check` finds nothing wrong.
 package main
 
 import (
@@ -88,7 +93,8 @@ const (
 	bash   = "bash"
 )
 
-// programs are in the order in which they are started: those that take longest first, so that all end together.
+// programs are in the order in which they are started: those that take longest first, so that all
+// end together.
 var programs = []program{
 	{"kafka's tools", needKafka, []string{bash, "e2e/clients/java/kafka_tools.sh"}},
 	{"kafka's tools for security", needKafka | needCommands, []string{bash, "e2e/clients/java/kafka_security.sh"}},

@@ -39,7 +39,8 @@ func (s *scene) readIndex(ctx context.Context) (claims, error) {
 	return cs, nil
 }
 
-// covered returns how many messages, not yet settled, the claims say are out, and how many of those nobody here holds.
+// covered returns how many messages, not yet settled, the claims say are out, and how many of those
+// nobody here holds.
 func (cs claims) covered(t *taking) (out, foreign int64) {
 	for _, c := range cs {
 		if c.Kind != "claim" {

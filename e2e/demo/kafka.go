@@ -57,7 +57,8 @@ func (s *scene) bounds(ctx context.Context, topic string) (first, next int64, er
 	return from.Offset, to.Offset, nil
 }
 
-// readAll reads what is in partition 0 of a topic now. It asks for it itself, since a consumer does not tell that there is no more.
+// readAll reads what is in partition 0 of a topic now. It asks for it itself, since a consumer does
+// not tell that there is no more.
 func (s *scene) readAll(ctx context.Context, topic string) ([]*kgo.Record, error) {
 	at, next, err := s.bounds(ctx, topic)
 	if err != nil {

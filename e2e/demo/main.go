@@ -1,12 +1,15 @@
-// The command demo shows what Polylog is for, with clients that are not ours, and checks every number that it shows: `make demo`.
+// The command demo shows what Polylog is for, with clients that are not ours, and checks every
+// number that it shows: `make demo`.
 //
-// It publishes messages with AMQP confirms, reads them with a Kafka consumer group, takes half of them with AMQP's Get and Consume at once, sends some back, and
-// looks at it from both sides: bounds, lag, who holds what. When the queue is empty, an MQTT device sends readings to both and gets a command from each.
-// Last, `polylog move` hands a queue under load to a Kafka group and back.
-// The demo starts a broker of its own on free ports with
-// a temporary data directory, unless the addresses of a running one are given. The exit status is 0 only if every number was right.
+// It publishes messages with AMQP confirms, reads them with a Kafka consumer group, takes half of
+// them with AMQP's Get and Consume at once, sends some back, and looks at it from both sides:
+// bounds, lag, who holds what. When the queue is empty, an MQTT device sends readings to both and
+// gets a command from each. Last, `polylog move` hands a queue under load to a Kafka group and
+// back. The demo starts a broker of its own on free ports with a temporary data directory, unless
+// the addresses of a running one are given. The exit status is 0 only if every number was right.
 //
-// The story is scene.go, mqtt.go and move.go; orders.go, taking.go, kafka.go and claims.go have what its actors do.
+// The story is scene.go, mqtt.go and move.go; orders.go, taking.go, kafka.go and claims.go have
+// what its actors do.
 package main
 
 import (

@@ -15,7 +15,8 @@ import (
 // settleLimit is how long something that has been asked for may take to show.
 const settleLimit = 30 * time.Second
 
-// scene is the story's state. Message i is the text "order i"; it is published i-th, so it lies at offset i of the topic.
+// scene is the story's state. Message i is the text "order i"; it is published i-th, so it lies at
+// offset i of the topic.
 type scene struct {
 	*story
 	options
@@ -100,7 +101,8 @@ func (s *scene) showReady(name string, want int64) error {
 	return nil
 }
 
-// showBounds shows the topic's first offset and the one behind its last. first < 0: it is shown and not checked.
+// showBounds shows the topic's first offset and the one behind its last. first < 0: it is shown and
+// not checked.
 func (s *scene) showBounds(ctx context.Context, first, next int64) error {
 	from, to, err := s.bounds(ctx, s.queue)
 	if err != nil {
@@ -157,7 +159,8 @@ func (s *scene) readWithGroup(ctx context.Context) error {
 	return s.showReady("AMQP: messages ready, as a commit deletes nothing", s.all())
 }
 
-// takeHalf takes half of the messages with Get and Consume at once, and shows the moment at which more are out.
+// takeHalf takes half of the messages with Get and Consume at once, and shows the moment at which
+// more are out.
 func (s *scene) takeHalf(ctx context.Context, t *taking) error {
 	s.headline("AMQP: take half with Get and Consume at once; send every tenth back the first time it comes")
 	crew, err := startCrew(ctx, "amqp://guest:guest@"+s.amqp+"/", s.queue, t)
@@ -168,7 +171,8 @@ func (s *scene) takeHalf(ctx context.Context, t *taking) error {
 	if err := crew.awaitHalf(ctx); err != nil {
 		return err
 	}
-	// Now consumers are given what their prefetch allows, and settle nothing. When no message is on its way any more, all are accounted for.
+	// Now consumers are given what their prefetch allows, and settle nothing. When no message is on
+	// its way any more, all are accounted for.
 	err = harness.Await(settleLimit, "the consumers to hold what their prefetch allows", func() error {
 		q, err := s.ch.QueueDeclarePassive(s.queue, true, false, false, false, nil)
 		if err != nil {
@@ -199,7 +203,8 @@ func (s *scene) takeHalf(ctx context.Context, t *taking) error {
 	if err := s.showReady("AMQP: messages ready", s.all()-s.half()-sum.held); err != nil {
 		return err
 	}
-	// A claim waits for no fsync, and a record can be read once it is on disk: so the index follows a moment later.
+	// A claim waits for no fsync, and a record can be read once it is on disk: so the index follows a
+	// moment later.
 	var claims claims
 	var live, foreign int64
 	err = harness.Await(settleLimit, "the index topic to say so", func() error {

@@ -118,7 +118,8 @@ func (t *taking) sum() counts {
 	return c
 }
 
-// crew are those who take messages: two with Get and two with Consume, each with a connection of its own.
+// crew are those who take messages: two with Get and two with Consume, each with a connection of
+// its own.
 type crew struct {
 	conns []*amqp.Connection
 	chans []*amqp.Channel

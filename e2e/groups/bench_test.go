@@ -22,7 +22,8 @@ const backlogRecords, backlogMembers = 1_500_000, 4
 
 // BenchmarkShareGroup has four share consumers drain a backlog of records of 100 bytes from four
 // partitions. The brokers take turns after one that warms them up, and the results are medians.
-// Polylog syncs each acknowledgement with "always"; Kafka never does. It needs `scripts/peers.sh kafka`.
+// Polylog syncs each acknowledgement with "always"; Kafka never does. It needs `scripts/peers.sh
+// kafka`.
 func BenchmarkShareGroup(b *testing.B) {
 	// Kafka's members learn of their partitions with a heartbeat, by default after five seconds.
 	peer, err := harness.LaunchKafka("group.share.min.heartbeat.interval.ms=500", "group.share.heartbeat.interval.ms=500")

@@ -49,7 +49,8 @@ func (c growthCase) measure(n int, limit int64) (_ cost, err error) {
 	return t.cost, nil
 }
 
-// largeBytes returns 16 MiB less room for a header, or proportionally less for a limit below 512 MiB.
+// largeBytes returns 16 MiB less room for a header, or proportionally less for a limit below 512
+// MiB.
 func largeBytes(limit int64) int64 {
 	if limit == 0 || limit > 512<<20 {
 		limit = 512 << 20

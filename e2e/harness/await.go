@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// The pauses between two looks at a condition: short at first, since most conditions hold at once, then longer so that many waiting tests cost little.
+// The pauses between two looks at a condition: short at first, since most conditions hold at once,
+// then longer so that many waiting tests cost little.
 const (
 	lookFirst = time.Millisecond
 	lookMost  = 50 * time.Millisecond
@@ -23,8 +24,8 @@ func (e *LateError) Error() string {
 }
 func (e *LateError) Unwrap() error { return e.Last }
 
-// Await looks at a condition until it returns nil, and gives up after limit with a *LateError. The condition is looked at at least once; its error says
-// what is still missing.
+// Await looks at a condition until it returns nil, and gives up after limit with a *LateError. The
+// condition is looked at at least once; its error says what is still missing.
 func Await(limit time.Duration, what string, condition func() error) error {
 	deadline := time.Now().Add(limit)
 	for pause := lookFirst; ; pause = min(2*pause, lookMost) {

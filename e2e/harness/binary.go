@@ -23,11 +23,12 @@ const raceVar = "E2E_RACE"
 // Module is the name of the project's Go module.
 const Module = "github.com/polylog-broker/polylog"
 
-// builtPrefix begins the name of a binary that this package built; the id of the process that uses it follows.
+// builtPrefix begins the name of a binary that this package built; the id of the process that uses
+// it follows.
 const builtPrefix = "polylog."
 
-// Binary returns the path of the polylog binary, which is built from the source once per process. Environment: E2E_BINARY names one to use instead,
-// E2E_RACE=1 builds with the race detector.
+// Binary returns the path of the polylog binary, which is built from the source once per process.
+// Environment: E2E_BINARY names one to use instead, E2E_RACE=1 builds with the race detector.
 var Binary = sync.OnceValues(func() (string, error) {
 	if sim.Running() {
 		return simulatedBinary, nil
@@ -44,7 +45,8 @@ var Binary = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	removeDead(dir)
-	// Each process has a binary of its own: a change of the source that another one builds does not reach a broker that is restarted.
+	// Each process has a binary of its own: a change of the source that another one builds does not
+	// reach a broker that is restarted.
 	out := filepath.Join(dir, builtPrefix+strconv.Itoa(os.Getpid()))
 	args, cgo := []string{"build", "-trimpath", "-buildvcs=false", "-o", out}, "CGO_ENABLED=0" // as make build, so that nothing is compiled twice
 	if os.Getenv(raceVar) != "" {

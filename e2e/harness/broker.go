@@ -16,10 +16,12 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// readyLimit is how long a start may take: a recovery of a log that a crash left on a machine that is busy with other tests.
+// readyLimit is how long a start may take: a recovery of a log that a crash left on a machine that
+// is busy with other tests.
 const readyLimit = 60 * time.Second
 
-// Options say how a broker is started. The zero value is a broker that keeps its data in a folder that goes when it is closed.
+// Options say how a broker is started. The zero value is a broker that keeps its data in a folder
+// that goes when it is closed.
 type Options struct {
 	Alone  bool     // one node, also where tests have several (spread.go)
 	TLS    bool     // every protocol is also served with TLS, and nodes use it among themselves (tls.go)
@@ -28,11 +30,13 @@ type Options struct {
 	Args   []string // further arguments of polylog serve
 	Env    []string // further environment, NAME=value
 
-	// DefaultPorts serves AMQP and HTTP at RabbitMQ's ports. It is for one node in a network namespace.
+	// DefaultPorts serves AMQP and HTTP at RabbitMQ's ports. It is for one node in a network
+	// namespace.
 	DefaultPorts bool
 }
 
-// Broker is a polylog process with its addresses and its data. One goroutine at a time may start, stop, kill or restart it; the addresses never change.
+// Broker is a polylog process with its addresses and its data. One goroutine at a time may start,
+// stop, kill or restart it; the addresses never change.
 type Broker struct {
 	AMQP, Kafka, MQTT, HTTP string // addresses, host:port
 	Dir                     string // data directory
@@ -102,7 +106,8 @@ func Launch(o Options) (*Broker, error) {
 	return b, nil
 }
 
-// Start starts the broker after Stop or Kill, on the same data and the same addresses, and waits until it serves.
+// Start starts the broker after Stop or Kill, on the same data and the same addresses, and waits
+// until it serves.
 func (b *Broker) Start() error {
 	if b.cluster != nil {
 		return b.cluster.Start()
@@ -134,7 +139,8 @@ func (b *Broker) Begin() error {
 // AwaitReady waits until the broker that was begun serves. One that does not is ended.
 func (b *Broker) AwaitReady() error { return b.process().awaitReady(readyLimit, b.Ready) }
 
-// direct asks brokers without a proxy, whatever the environment says: those in network namespaces are not on the loopback.
+// direct asks brokers without a proxy, whatever the environment says: those in network namespaces
+// are not on the loopback.
 var direct = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
 
 // Ready asks the broker whether it serves; nil is yes.
@@ -160,10 +166,12 @@ func (b *Broker) process() *process {
 // Pid returns the process id of the running broker.
 func (b *Broker) Pid() int { return b.process().cmd.Process.Pid }
 
-// Stop tells the broker to end (SIGTERM) and waits until it has. An exit status other than 0 is an error, and so is one that takes longer than 30 s.
+// Stop tells the broker to end (SIGTERM) and waits until it has. An exit status other than 0 is an
+// error, and so is one that takes longer than 30 s.
 func (b *Broker) Stop() error { return b.each((*process).stop) }
 
-// Kill ends the broker as a crash does (SIGKILL). What its process wrote to files stays, as it does when a process dies and the machine does not.
+// Kill ends the broker as a crash does (SIGKILL). What its process wrote to files stays, as it does
+// when a process dies and the machine does not.
 func (b *Broker) Kill() error { return b.each((*process).kill) }
 
 // each does something to the process, or to those of all nodes at once.
@@ -180,7 +188,8 @@ func (b *Broker) each(do func(*process) error) error {
 	return errors.Join(errs...)
 }
 
-// Pause stops the broker's process where it is (SIGSTOP), as a machine does that hangs. Resume lets it go on.
+// Pause stops the broker's process where it is (SIGSTOP), as a machine does that hangs. Resume lets
+// it go on.
 func (b *Broker) Pause() error { return b.process().send(syscall.SIGSTOP) }
 
 // Resume lets a paused broker go on (SIGCONT).
@@ -202,7 +211,8 @@ func (b *Broker) All() []*Broker {
 	return b.cluster.Nodes
 }
 
-// Settle waits until all nodes of the broker have come equally far: what one of them says then, the others say too.
+// Settle waits until all nodes of the broker have come equally far: what one of them says then, the
+// others say too.
 func (b *Broker) Settle() error {
 	if b.cluster == nil {
 		return nil
@@ -225,8 +235,8 @@ func (b *Broker) Log() string {
 	return text.String()
 }
 
-// Close stops the broker if it still runs and removes what was temporary. Ending it is part of the promise, so how it ended is told: a broker that had
-// crashed by itself is an error here.
+// Close stops the broker if it still runs and removes what was temporary. Ending it is part of the
+// promise, so how it ended is told: a broker that had crashed by itself is an error here.
 func (b *Broker) Close() error {
 	if c := b.cluster; c != nil {
 		b.cluster = nil
@@ -260,7 +270,8 @@ type T interface {
 	Fatalf(format string, args ...any)
 }
 
-// Start starts a broker for a test. It is ended with the test; if the test failed, what the broker printed is shown.
+// Start starts a broker for a test. It is ended with the test; if the test failed, what the broker
+// printed is shown.
 func Start(t T, o Options) *Broker {
 	t.Helper()
 	b, err := Launch(o)

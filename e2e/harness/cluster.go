@@ -42,8 +42,8 @@ type Cluster struct {
 // ClusterSecret is what all nodes of a cluster share (cluster.secret).
 const ClusterSecret = "only-for-this-test"
 
-// logsVar, in the environment, names a folder to which all that the nodes of clusters print is copied, with what their goroutines did if the test
-// failed.
+// logsVar, in the environment, names a folder to which all that the nodes of clusters print is
+// copied, with what their goroutines did if the test failed.
 const logsVar = "E2E_LOGS"
 
 // LaunchCluster starts a cluster and waits until all nodes serve. Close ends it.
@@ -150,7 +150,8 @@ func (c *Cluster) Add(name string) (*Broker, error) {
 	return b, err
 }
 
-// Aside prepares a node that is not to be counted with the others, of any name. env is further environment. Who asks for it closes it.
+// Aside prepares a node that is not to be counted with the others, of any name. env is further
+// environment. Who asks for it closes it.
 func (c *Cluster) Aside(name string, env ...string) (*Broker, error) {
 	p, err := c.place()
 	if err != nil {
@@ -203,8 +204,9 @@ func (c *Cluster) AwaitReady() error {
 	return errors.Join(errs...)
 }
 
-// AwaitWhole waits until all nodes serve, and each says that all of them are live members in the same epochs: a node that was declared gone and has not heard of it yet serves
-// too, but is about to begin anew.
+// AwaitWhole waits until all nodes serve, and each says that all of them are live members in the
+// same epochs: a node that was declared gone and has not heard of it yet serves too, but is about
+// to begin anew.
 func (c *Cluster) AwaitWhole(limit time.Duration) (epochs map[string]uint64, err error) {
 	return epochs, Await(limit, "all nodes to be live members", func() error {
 		epochs = map[string]uint64{}
@@ -307,7 +309,8 @@ func (b *Broker) ask(path string, into any) error {
 	return json.Unmarshal(text, into)
 }
 
-// AwaitEqual waits until all nodes that run have come equally far and have the same state. Two that are equally far and differ are an error at once.
+// AwaitEqual waits until all nodes that run have come equally far and have the same state. Two that
+// are equally far and differ are an error at once.
 func (c *Cluster) AwaitEqual(limit time.Duration) error {
 	var differ error
 	err := Await(limit, "equal state on all nodes", func() error {
@@ -337,7 +340,8 @@ func (c *Cluster) AwaitEqual(limit time.Duration) error {
 	return errors.Join(err, differ)
 }
 
-// StartCluster starts a cluster for a test. It is ended with the test; if the test failed, what the nodes printed is shown.
+// StartCluster starts a cluster for a test. It is ended with the test; if the test failed, what the
+// nodes printed is shown.
 func StartCluster(t T, o ClusterOptions) *Cluster {
 	t.Helper()
 	c, err := LaunchCluster(o)
@@ -363,7 +367,8 @@ func StartCluster(t T, o ClusterOptions) *Cluster {
 	return c
 }
 
-// keepLogs copies all that the nodes printed to where the environment says, and what their goroutines were doing.
+// keepLogs copies all that the nodes printed to where the environment says, and what their
+// goroutines were doing.
 func (c *Cluster) keepLogs(t T) {
 	dir := os.Getenv(logsVar)
 	if dir == "" {

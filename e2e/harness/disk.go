@@ -15,8 +15,8 @@ import (
 // open, so a test that is killed leaves nothing behind.
 type disk struct{ root *os.File }
 
-// SmallDisks returns why nodes cannot have disks of their own, or nil. They take Linux and the right
-// to mount.
+// SmallDisks returns why nodes cannot have disks of their own, or nil. They take Linux and the
+// right to mount.
 var SmallDisks = sync.OnceValue(func() error {
 	d, err := mountDisk(1 << 20)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// LaunchKafkaProgram starts a main class of Apache Kafka's, such as a Connect worker, whose argument
-// is a file with the properties. It does not wait for the program to be ready.
+// LaunchKafkaProgram starts a main class of Apache Kafka's, such as a Connect worker, whose
+// argument is a file with the properties. It does not wait for the program to be ready.
 func LaunchKafkaProgram(class string, properties ...string) (*Peer, error) {
 	java, classpath, err := findKafka()
 	if err != nil {

@@ -14,13 +14,15 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// Network is what connects the nodes of a cluster when each runs in a network namespace of its own. Every node has two links: one to this process, by which clients reach
-// it and which is never touched, and one to a hub, a namespace that passes on what the nodes send each other. What is cut is dropped there without a word, as by a broken
-// switch: connections stay open and silent.
+// Network is what connects the nodes of a cluster when each runs in a network namespace of its own.
+// Every node has two links: one to this process, by which clients reach it and which is never
+// touched, and one to a hub, a namespace that passes on what the nodes send each other. What is cut
+// is dropped there without a word, as by a broken switch: connections stay open and silent.
 //
 //	this process  --- 198.18.N.4i/30 ---  node i  --- 198.19.N.4i/30 ---  hub  --- ...  the other nodes
 //
-// All of it goes when the network is closed. The namespaces' names have the id of this process; those of processes that are gone are removed by the next one.
+// All of it goes when the network is closed. The namespaces' names have the id of this process;
+// those of processes that are gone are removed by the next one.
 type Network struct {
 	id    int       // N
 	held  io.Closer // stands for the number: see FreePort
@@ -31,10 +33,12 @@ type Network struct {
 	hosts []*sim.Host    // of the nodes; a simulation has these in place of namespaces
 }
 
-// networkPrefix begins the names of namespaces; the id of the process, the network's number and the node's or "hub" follow.
+// networkPrefix begins the names of namespaces; the id of the process, the network's number and the
+// node's or "hub" follow.
 const networkPrefix = "polylog-e2e-"
 
-// NewNetwork makes a network without nodes. Where network namespaces cannot be made, which is most often for want of the right to, the error says so.
+// NewNetwork makes a network without nodes. Where network namespaces cannot be made, which is most
+// often for want of the right to, the error says so.
 func NewNetwork() (_ *Network, err error) {
 	n := &Network{id: -1, cuts: map[[2]int]int{}}
 	if sim.Running() {
@@ -150,7 +154,8 @@ func (n *Network) rule(verb string, from, to int) error {
 	return ip("-n", n.name+"hub", "rule", verb, "from", n.address(19, from, 2), "to", n.address(19, to, 2), "blackhole")
 }
 
-// Cut drops all that a node sends to another, by their indexes, and nothing that comes back. heal ends it. Ways that are cut twice are open when both are healed.
+// Cut drops all that a node sends to another, by their indexes, and nothing that comes back. heal
+// ends it. Ways that are cut twice are open when both are healed.
 func (n *Network) Cut(from, to int) (heal func() error, err error) {
 	return n.cut([][2]int{{from, to}})
 }
@@ -233,7 +238,8 @@ func (n *Network) Close() error {
 			err = errors.Join(err, ip("netns", "del", name))
 		}
 	}
-	// The links go with the namespaces, a moment later. Only then may the number be given to another network.
+	// The links go with the namespaces, a moment later. Only then may the number be given to another
+	// network.
 	for i := range n.nodes {
 		ip("link", "del", fmt.Sprintf("plg%d-%d", n.id, i)) // it may be gone already
 	}

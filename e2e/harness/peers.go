@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// peerReadyLimit is how long another broker may take to start. Both need about 5 s on an idle machine.
+// peerReadyLimit is how long another broker may take to start. Both need about 5 s on an idle
+// machine.
 const peerReadyLimit = 120 * time.Second
 
 // NotInstalledError says that a broker to compare with is not on this machine.
@@ -37,7 +38,8 @@ type Peer struct {
 	temp  string
 }
 
-// Pid returns the id of the process that was started. RabbitMQ's is a script; its work is done by a child of it, in the same process group.
+// Pid returns the id of the process that was started. RabbitMQ's is a script; its work is done by a
+// child of it, in the same process group.
 func (p *Peer) Pid() int { return p.main.cmd.Process.Pid }
 
 // Log returns the last lines that it printed.

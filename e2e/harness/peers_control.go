@@ -23,7 +23,8 @@ func (c *PeerCluster) AwaitListening() (err error) {
 	return err
 }
 
-// Begin starts a peer that has ended, as it was started before. It does not wait for it to be ready.
+// Begin starts a peer that has ended, as it was started before. It does not wait for it to be
+// ready.
 func (p *Peer) Begin() error {
 	again, err := startProcess(p.Name, p.main.log, p.main.cmd.Env, p.main.cmd.Args)
 	if err == nil {
@@ -40,7 +41,8 @@ func (p *Peer) Restart() error {
 	return p.main.awaitReady(peerReadyLimit, func() error { return dialable(p.Address) })
 }
 
-// Environ returns the environment in which a shell finds a RabbitMQ's own tools, and they find the node.
+// Environ returns the environment in which a shell finds a RabbitMQ's own tools, and they find the
+// node.
 func (p *Peer) Environ() []string {
 	path := os.Getenv("PATH")
 	for _, v := range p.main.cmd.Env { // the last one counts

@@ -43,8 +43,9 @@ func findKafka() (java, classpath string, err error) {
 	return java, classpath, nil
 }
 
-// LaunchKafka starts an Apache Kafka of one node (KRaft, broker and controller in one) on a free port, and waits until it serves. config lines are added to its
-// server.properties. With lines that begin with "ssl." it also listens at TLSAddress.
+// LaunchKafka starts an Apache Kafka of one node (KRaft, broker and controller in one) on a free
+// port, and waits until it serves. config lines are added to its server.properties. With lines that
+// begin with "ssl." it also listens at TLSAddress.
 func LaunchKafka(config ...string) (*Peer, error) {
 	c, err := launchKafkas(1, "-Xmx1g", config)
 	if err != nil {
@@ -55,8 +56,9 @@ func LaunchKafka(config ...string) (*Peer, error) {
 	return p, nil
 }
 
-// LaunchKafkaCluster starts some Kafkas that are one broker, each a controller too, and waits until all serve and know each other. What is made has a copy on each, up
-// to three, of which one may be missing when something is written.
+// LaunchKafkaCluster starts some Kafkas that are one broker, each a controller too, and waits until
+// all serve and know each other. What is made has a copy on each, up to three, of which one may be
+// missing when something is written.
 func LaunchKafkaCluster(nodes int, config ...string) (*PeerCluster, error) {
 	return launchKafkas(nodes, "-Xmx512m", config)
 }
@@ -111,7 +113,8 @@ rootLogger.level = warn
 rootLogger.appenderRef.out.ref = out
 `
 
-// startKafka starts the node of that index among the voters, which are the addresses of the controllers.
+// startKafka starts the node of that index among the voters, which are the addresses of the
+// controllers.
 func (p *Peer) startKafka(java []string, classpath string, index int, voters, config []string) error {
 	var err error
 	if p.Address, err = FreeAddress(); err != nil {
@@ -126,7 +129,8 @@ func (p *Peer) startKafka(java []string, classpath string, index int, voters, co
 	for i, v := range voters {
 		quorum[i] = fmt.Sprintf("%d@%s", i+1, v)
 	}
-	// A single node cannot hold the copies that the defaults ask for; in a cluster they are what is recommended: one may be missing.
+	// A single node cannot hold the copies that the defaults ask for; in a cluster they are what is
+	// recommended: one may be missing.
 	copies := min(len(voters), 3)
 	inSync := max(copies-1, 1)
 	listeners := "PLAINTEXT://" + p.Address
@@ -165,8 +169,9 @@ func (p *Peer) startKafka(java []string, classpath string, index int, voters, co
 	return p.main.awaitReady(peerReadyLimit, func() error { return speaksKafka(p.Address, len(voters)) })
 }
 
-// speaksKafka asks for the metadata of no topic (request 3 version 1): a Kafka that is still starting answers a request for the versions, but not that it has a
-// broker, and one of a cluster names only those that it knows.
+// speaksKafka asks for the metadata of no topic (request 3 version 1): a Kafka that is still
+// starting answers a request for the versions, but not that it has a broker, and one of a cluster
+// names only those that it knows.
 func speaksKafka(address string, brokers int) error {
 	c, err := net.DialTimeout("tcp", address, 10*time.Second)
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// rabbitScripts matches where distributions put RabbitMQ's own scripts. The ones in PATH change the user and the folder.
+// rabbitScripts matches where distributions put RabbitMQ's own scripts. The ones in PATH change the
+// user and the folder.
 const rabbitScripts = "/usr/lib/rabbitmq/lib/rabbitmq_server-*/sbin/rabbitmq-server"
 
 // rabbitConda is where scripts/peers.sh puts RabbitMQ 4 with its Erlang, from the project's root.
@@ -46,9 +47,10 @@ func (h *hutch) findRabbitMQ() (epmd string, err error) {
 	return epmd, nil
 }
 
-// LaunchRabbitMQ starts a RabbitMQ with default settings (guest/guest, vhost /) on a free port, and waits until it serves. It is a node of its own: no other
-// RabbitMQ on this machine is touched. config is added to its configuration file, in RabbitMQ's "new style"; a line that configures the management plugin turns it on.
-// The line "# plugin NAME" turns on another.
+// LaunchRabbitMQ starts a RabbitMQ with default settings (guest/guest, vhost /) on a free port, and
+// waits until it serves. It is a node of its own: no other RabbitMQ on this machine is touched.
+// config is added to its configuration file, in RabbitMQ's "new style"; a line that configures the
+// management plugin turns it on. The line "# plugin NAME" turns on another.
 func LaunchRabbitMQ(config ...string) (*Peer, error) {
 	h, err := newHutch()
 	if err != nil {
@@ -65,7 +67,8 @@ func LaunchRabbitMQ(config ...string) (*Peer, error) {
 	return n.peer, nil
 }
 
-// LaunchRabbitMQCluster starts some RabbitMQs that are one broker, as LaunchRabbitMQ starts one, and waits until all serve and know each other.
+// LaunchRabbitMQCluster starts some RabbitMQs that are one broker, as LaunchRabbitMQ starts one,
+// and waits until all serve and know each other.
 func LaunchRabbitMQCluster(nodes int, config ...string) (*PeerCluster, error) {
 	h, err := newHutch()
 	if err != nil {
@@ -82,7 +85,8 @@ func LaunchRabbitMQCluster(nodes int, config ...string) (*PeerCluster, error) {
 		if i == 0 {
 			first = n
 		} else {
-			// One after the other: those that start at once may each begin a cluster. The first is there, so the others join it.
+			// One after the other: those that start at once may each begin a cluster. The first is there, so
+			// the others join it.
 			lines = append(slices.Clone(config), "cluster_formation.peer_discovery_backend = classic_config",
 				"cluster_formation.classic_config.nodes.1 = "+first.name, "cluster_formation.classic_config.nodes.2 = "+n.name)
 		}
@@ -97,7 +101,8 @@ func LaunchRabbitMQCluster(nodes int, config ...string) (*PeerCluster, error) {
 	return c, nil
 }
 
-// hutch is what some RabbitMQs share: a folder, in which they find their cookie as well, and Erlang's port mapper.
+// hutch is what some RabbitMQs share: a folder, in which they find their cookie as well, and
+// Erlang's port mapper.
 type hutch struct {
 	script, version, temp string
 	env                   []string
@@ -117,7 +122,8 @@ func newHutch() (*hutch, error) {
 	if h.temp, err = os.MkdirTemp("", "polylog-rabbitmq-"); err != nil {
 		return nil, err
 	}
-	// Erlang's port mapper would be started as a daemon that stays. One of our own, as a child, is there before.
+	// Erlang's port mapper would be started as a daemon that stays. One of our own, as a child, is
+	// there before.
 	mapper := strconv.Itoa(port)
 	h.env = append(h.env, "ERL_EPMD_PORT="+mapper, "ERL_EPMD_ADDRESS=127.0.0.1", "HOME="+h.temp)
 	h.mapper, err = startProcess("epmd", filepath.Join(h.temp, "epmd.log"), h.env, []string{epmd, "-port", mapper, "-address", "127.0.0.1"})
@@ -165,7 +171,8 @@ func (h *hutch) place() (*rabbit, error) {
 
 func (n *rabbit) at(name string) string { return filepath.Join(n.peer.temp, name) }
 
-// onLoopback keeps Erlang's connections between nodes, and with its tools, from being offered to the network.
+// onLoopback keeps Erlang's connections between nodes, and with its tools, from being offered to
+// the network.
 const onLoopback = "-kernel inet_dist_use_interface {127,0,0,1}"
 
 func (n *rabbit) start(config []string) (err error) {
@@ -198,7 +205,8 @@ func (n *rabbit) start(config []string) (err error) {
 	return p.main.awaitReady(peerReadyLimit, func() error { return speaksAMQP(p.Address) })
 }
 
-// awaitNodes waits until a cluster has so many nodes. One that could not join the others would serve alone, and look well.
+// awaitNodes waits until a cluster has so many nodes. One that could not join the others would
+// serve alone, and look well.
 func (n *rabbit) awaitNodes(count int) error {
 	seconds := strconv.Itoa(int(peerReadyLimit.Seconds()))
 	argv := []string{filepath.Join(filepath.Dir(n.h.script), "rabbitmqctl"), "await_online_nodes", strconv.Itoa(count), "--timeout", seconds}

@@ -8,7 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// absent reports whether a peer could not be started because it is not installed. The error must then say what to run.
+// absent reports whether a peer could not be started because it is not installed. The error must
+// then say what to run.
 func absent(t *testing.T, err error) bool {
 	t.Helper()
 	var missing *NotInstalledError
@@ -21,7 +22,8 @@ func absent(t *testing.T, err error) bool {
 	return true
 }
 
-// TestPeersStartOrSayHow starts the brokers to compare with where they are installed. Where they are not, the error says what to run.
+// TestPeersStartOrSayHow starts the brokers to compare with where they are installed. Where they
+// are not, the error says what to run.
 func TestPeersStartOrSayHow(t *testing.T) {
 	seed.Soak(t)
 	for _, c := range []struct {
@@ -56,7 +58,8 @@ func TestPeersStartOrSayHow(t *testing.T) {
 	}
 }
 
-// TestPeersOfSeveralNodesAreOneBroker starts clusters of the brokers to compare with where they are installed.
+// TestPeersOfSeveralNodesAreOneBroker starts clusters of the brokers to compare with where they are
+// installed.
 func TestPeersOfSeveralNodesAreOneBroker(t *testing.T) {
 	seed.Soak(t)
 	for _, c := range []struct {

@@ -12,8 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// Ports are drawn from below the range that the kernel gives to outgoing connections. A port from that range could be taken by any client while its broker
-// is down for a restart, by a client that dials the dead broker among others: it would then be connected to itself.
+// Ports are drawn from below the range that the kernel gives to outgoing connections. A port from
+// that range could be taken by any client while its broker is down for a restart, by a client that
+// dials the dead broker among others: it would then be connected to itself.
 const portFirst = 10_000
 
 var ports struct {
@@ -22,7 +23,8 @@ var ports struct {
 	simulated int         // ports given out in a simulation
 }
 
-// FreePort returns a loopback TCP port that nobody listens on and that no other process using this package will be given while this one lives.
+// FreePort returns a loopback TCP port that nobody listens on and that no other process using this
+// package will be given while this one lives.
 func FreePort() (int, error) {
 	ports.Lock()
 	defer ports.Unlock()
@@ -47,8 +49,8 @@ func FreePort() (int, error) {
 	return 0, errors.New("no free port was found in 1000 tries; are very many brokers running?")
 }
 
-// tryListen listens on the port and stops at once. No child is started meanwhile: until it has executed its program it would hold a copy of the listener, and
-// with it the port.
+// tryListen listens on the port and stops at once. No child is started meanwhile: until it has
+// executed its program it would hold a copy of the listener, and with it the port.
 func tryListen(port int) error {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()

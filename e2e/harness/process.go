@@ -19,7 +19,8 @@ import (
 // stopLimit is how long a process may take to end in good order.
 const stopLimit = 30 * time.Second
 
-// process is a child in a process group of its own, which prints to a file. Its methods may be called from any goroutine.
+// process is a child in a process group of its own, which prints to a file. Its methods may be
+// called from any goroutine.
 type process struct {
 	name string        // for messages
 	log  string        // the file it prints to
@@ -105,7 +106,8 @@ func (p *process) kill() error {
 	return nil
 }
 
-// stop asks the process to end, waits, and tells how it ended: nil for exit status 0. One that does not end in time is killed.
+// stop asks the process to end, waits, and tells how it ended: nil for exit status 0. One that does
+// not end in time is killed.
 func (p *process) stop() error {
 	if p.ended() {
 		return p.fate()
@@ -148,7 +150,8 @@ func (p *process) fate() error {
 	return nil
 }
 
-// awaitReady waits until ready returns nil. It gives up when the process ends, and ends the process when it gives up.
+// awaitReady waits until ready returns nil. It gives up when the process ends, and ends the process
+// when it gives up.
 func (p *process) awaitReady(limit time.Duration, ready func() error) error {
 	var gone error
 	err := Await(limit, p.name+" to be ready", func() error {

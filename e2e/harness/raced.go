@@ -9,7 +9,8 @@ import (
 	"sync"
 )
 
-// RacedBinary returns the path of a polylog binary with the race detector in it, which is built once per process.
+// RacedBinary returns the path of a polylog binary with the race detector in it, which is built
+// once per process.
 var RacedBinary = sync.OnceValues(func() (string, error) {
 	root, err := Root()
 	if err != nil {
@@ -29,8 +30,9 @@ var RacedBinary = sync.OnceValues(func() (string, error) {
 	return out, nil
 })
 
-// RestartWith stops the broker and starts another binary on the same data and addresses; later starts use it too. A binary with the race detector ends at the
-// first race, so that no later kill can hide it.
+// RestartWith stops the broker and starts another binary on the same data and addresses; later
+// starts use it too. A binary with the race detector ends at the first race, so that no later kill
+// can hide it.
 func (b *Broker) RestartWith(binary string) error {
 	if err := b.Stop(); err != nil {
 		return err

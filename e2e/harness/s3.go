@@ -171,7 +171,8 @@ func (s *S3Server) startSeaweedFS() error {
 	if s.main, err = startProcess("seaweedfs", filepath.Join(s.dir, "output"), nil, argv); err != nil {
 		return err
 	}
-	// A bucket is a folder of the filer. The master can assign a place once the volume server has joined.
+	// A bucket is a folder of the filer. The master can assign a place once the volume server has
+	// joined.
 	return s.main.awaitReady(peerReadyLimit, func() error {
 		if err := dialable(addresses["s3"]); err != nil {
 			return err

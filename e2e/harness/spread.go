@@ -13,7 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// nodesVar, in the environment, says how many nodes a broker of Launch has: with 3, every test that starts a broker has three, and its connections are spread over them.
+// nodesVar, in the environment, says how many nodes a broker of Launch has: with 3, every test that
+// starts a broker has three, and its connections are spread over them.
 const nodesVar = "E2E_NODES"
 
 // nodesWanted reads nodesVar; 1 is a broker without a cluster.
@@ -38,7 +39,8 @@ func SimulateCluster(t *testing.T) {
 	}
 }
 
-// launchSpread starts a cluster that looks like one broker: the first node, which takes the others along, at addresses that spread connections over all.
+// launchSpread starts a cluster that looks like one broker: the first node, which takes the others
+// along, at addresses that spread connections over all.
 func launchSpread(o Options, nodes int) (*Broker, error) {
 	c, err := LaunchCluster(ClusterOptions{Nodes: nodes, TLS: o.TLS, Args: o.Args, Env: o.Env})
 	if err != nil {
@@ -108,7 +110,8 @@ func (s *spread) pass(in net.Conn) {
 	}
 }
 
-// flow passes bytes on until their end, and then the end. What breaks one way breaks the other, as it does without anything in between.
+// flow passes bytes on until their end, and then the end. What breaks one way breaks the other, as
+// it does without anything in between.
 func flow(to, from net.Conn) {
 	// The wrappers hide splice(2), whose pipes would take four more files for each connection.
 	if _, err := io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{from}); err != nil {

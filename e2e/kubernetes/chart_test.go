@@ -65,7 +65,8 @@ func TestChartNamesAWrongValue(t *testing.T) {
 	}
 }
 
-// settings returns the configuration of the pod with the index 1, as kubelet and broker put it together.
+// settings returns the configuration of the pod with the index 1, as kubelet and broker put it
+// together.
 func settings(t *testing.T, objects string) *config.Config {
 	var set struct {
 		Spec struct {
@@ -123,7 +124,8 @@ func TestChartsSingleNodeRefusesTheLogOfACluster(t *testing.T) {
 	}
 }
 
-// Argo CD renders the chart in this way, and runs its hooks before it creates the application's Secrets.
+// Argo CD renders the chart in this way, and runs its hooks before it creates the application's
+// Secrets.
 func TestChartsHooksNeedNoSecretWhereHelmCannotSeeTheCluster(t *testing.T) {
 	objects, err := render(t, "existingSecret: mine\n"+strings.Replace(example(t, "Tiered storage"), "extraEnv:",
 		"extraEnv:\n  - {name: POLYLOG_HTTP_SECRET, valueFrom: {secretKeyRef: {name: backup, key: secret}}}", 1))

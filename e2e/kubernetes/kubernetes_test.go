@@ -16,7 +16,8 @@ const (
 	crossed = "MQTT received what was sent by AMQP, Kafka, MQTT"
 )
 
-// The test needs root on Debian, and conda-forge. Its parts take turns, because they share the nodes.
+// The test needs root on Debian, and conda-forge. Its parts take turns, because they share the
+// nodes.
 func TestOnKubernetes(t *testing.T) {
 	seed.Soak(t)
 	c := startCluster(t)
@@ -149,7 +150,8 @@ func (n *namespace) withoutPod(pod string, f func()) {
 	f()
 }
 
-// testOptions begins with one node that serves only TLS, also outside the cluster, and grows it to three.
+// testOptions begins with one node that serves only TLS, also outside the cluster, and grows it to
+// three.
 func testOptions(n *namespace) {
 	files := n.t.TempDir()
 	issue := func(name string) (ca string) {
@@ -196,7 +198,8 @@ END
 func testRollback(n *namespace) {
 	n.run(install)
 	n.settle(3)
-	// Each pod of the new revision imports a file that is named after it, and the middle one's is missing.
+	// Each pod of the new revision imports a file that is named after it, and the middle one's is
+	// missing.
 	n.run(`kubectl create configmap files --from-literal polylog-2='{"queues": []}'`)
 	const broken = `--values - <<'END'
 extraEnv: [{name: POLYLOG_DEFINITIONS, value: /files/$(POLYLOG_NODE)}]
@@ -245,7 +248,8 @@ func testSubchartAndRepair(n *namespace) {
 	n.shows("kubectl exec polylog-0 -- /polylog queue peek damaged; kubectl exec polylog-0 -- /polylog queue peek sound", "body-of-sound")
 }
 
-// testManifest applies the present manifest over that of the last release, and then hands it to Helm.
+// testManifest applies the present manifest over that of the last release, and then hands it to
+// Helm.
 func testManifest(n *namespace) {
 	apply := func(source, tag string) {
 		n.run(source + " | sed -e 's|registry.example.org/polylog:VERSION|polylog:" + tag + "|' -e 's/minReadySeconds: 60/minReadySeconds: 5/' | kubectl apply -f -")

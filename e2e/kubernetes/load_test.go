@@ -89,7 +89,8 @@ func (n *namespace) plannedStep(name string, do func()) {
 	}
 }
 
-// wantAllStored reads every message once more, because a consumer may have got one that was lost later.
+// wantAllStored reads every message once more, because a consumer may have got one that was lost
+// later.
 func (n *namespace) wantAllStored() {
 	n.t.Helper()
 	for _, p := range protocols {

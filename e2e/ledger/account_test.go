@@ -124,7 +124,8 @@ func (a *account) checkRead(reader string) error {
 	return nil
 }
 
-// checkNothingUnread returns a fault if a deletion that announces no loss has cost a reader messages.
+// checkNothingUnread returns a fault if a deletion that announces no loss has cost a reader
+// messages.
 func (a *account) checkNothingUnread(how string) error {
 	for reader, unread := range a.unread {
 		if len(unread) > 0 {

@@ -28,8 +28,8 @@ const (
 	shrinkingTime     = 90 * time.Second
 )
 
-// operation is something that a client or an operator does. It does nothing where it makes no sense,
-// so that every part of a history is a history too.
+// operation is something that a client or an operator does. It does nothing where it makes no
+// sense, so that every part of a history is a history too.
 type operation struct {
 	weight int
 	do     func(*subject, step) error

@@ -217,9 +217,9 @@ func (s *subject) deleteMovedGroup(step) error {
 	})
 }
 
-// readAsGroup reads as a consumer with Kafka's default auto.offset.reset does: where the group has no
-// valid offset, it begins at the end. It sends the fetches itself, because a consumer of the client
-// library does not tell when it has read everything.
+// readAsGroup reads as a consumer with Kafka's default auto.offset.reset does: where the group has
+// no valid offset, it begins at the end. It sends the fetches itself, because a consumer of the
+// client library does not tell when it has read everything.
 func (s *subject) readAsGroup(group string, most int, each func(body []byte) error) error {
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), 12) // the last one that takes the topic's name

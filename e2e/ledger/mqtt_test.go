@@ -9,7 +9,8 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 )
 
-// withMQTT runs f with a connected client. A client with a receiver has the topic's lasting session.
+// withMQTT runs f with a connected client. A client with a receiver has the topic's lasting
+// session.
 func (s *subject) withMQTT(receive func(body []byte), f func(*paho.Client) error) error {
 	conn, err := net.Dial("tcp", s.broker.MQTT)
 	if err != nil {

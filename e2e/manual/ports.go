@@ -8,7 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// usualPorts are those of AMQP, Kafka, MQTT, WebSocket and HTTP, without and with TLS, and the registry's.
+// usualPorts are those of AMQP, Kafka, MQTT, WebSocket and HTTP, without and with TLS, and the
+// registry's.
 var usualPorts = []string{"5672", "5671", "9092", "9093", "1883", "8883", "8083", "8084", "15672", "15671", "8081"}
 
 // ports maps each usual port to the free one that stands for it, and back.

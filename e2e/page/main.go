@@ -1,5 +1,6 @@
-// The command page checks the web page in headless Chromium, against a real broker and real clients:
-// `make conformance` calls it. `scripts/clients.sh` and `scripts/page.sh browser` install what it needs.
+// The command page checks the web page in headless Chromium, against a real broker and real
+// clients: `make conformance` calls it. `scripts/clients.sh` and `scripts/page.sh browser` install
+// what it needs.
 //
 //	go run ./e2e/page [WORD...]    the checks, or those whose names contain a word
 //	go run ./e2e/page -shots DIR   a picture of each view: empty and busy, wide and narrow, light and dark

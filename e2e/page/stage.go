@@ -15,8 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// stage is a server on the loopback through which the checks stop and start brokers. For the browser
-// it is also another origin, and a proxy that adds a prefix.
+// stage is a server on the loopback through which the checks stop and start brokers. For the
+// browser it is also another origin, and a proxy that adds a prefix.
 type stage struct {
 	mu      sync.Mutex
 	broker  *harness.Broker

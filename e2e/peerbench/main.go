@@ -1,5 +1,6 @@
-// Command peerbench starts Polylog and the brokers it is compared with on this machine, one node of each or three, puts the same loads on both in turn, and prints the
-// tables of docs/benchmarks.md. scripts/bench-peers.sh installs what it needs and runs it.
+// Command peerbench starts Polylog and the brokers it is compared with on this machine, one node of
+// each or three, puts the same loads on both in turn, and prints the tables of docs/benchmarks.md.
+// scripts/bench-peers.sh installs what it needs and runs it.
 package main
 
 import (
@@ -58,7 +59,8 @@ var comparisons = []comparison{
 	{name: "perftest", part: "perftest"}, // see perftest.go
 	{name: "mqtt", part: "mqtt"},         // see mqtt.go
 	{
-		// As many queues as there are clients, on the nodes in turn: each queue of RabbitMQ has a leader of its own, so that all nodes have work.
+		// As many queues as there are clients, on the nodes in turn: each queue of RabbitMQ has a leader
+		// of its own, so that all nodes have work.
 		"amqp-cluster", "amqp", beside(3, named("RabbitMQ, quorum queues", several(harness.LaunchRabbitMQCluster))),
 		slices.Concat([]string{"-producers", "1,2,4", "-consumers", "1,2,4", "-queues", "0", "-queue-type", "quorum"}, clusterTargets),
 	},
@@ -69,19 +71,22 @@ var comparisons = []comparison{
 	{"lag", "lag", beside(3, nil), []string{"-producers", "2"}},
 }
 
-// synced gives Kafka the promise that Polylog makes: nothing is acknowledged that is not on the disk.
+// synced gives Kafka the promise that Polylog makes: nothing is acknowledged that is not on the
+// disk.
 const synced = "log.flush.interval.messages=1"
 
 // deletesAtOnce has Kafka remove the files of a round's topic when that round ends. By default it
 // does so a minute later, and then holds up the disk in a round of Polylog.
 const deletesAtOnce = "log.segment.delete.delay.ms=0"
 
-// kafkaLoads are those beside Kafka. A virtual machine for Java is fast when it has compiled what it runs, which takes it some ten seconds of load.
+// kafkaLoads are those beside Kafka. A virtual machine for Java is fast when it has compiled what
+// it runs, which takes it some ten seconds of load.
 func kafkaLoads(warmup string, more ...string) []string {
 	return append([]string{"-producers", "1,2,4", "-consumers", "1,2,4", "-confirm-window", "10000", "-warmup", warmup}, more...)
 }
 
-// clusterTargets is what is asked of three nodes beside three others: the rate alone, and the exit status says it.
+// clusterTargets is what is asked of three nodes beside three others: the rate alone, and the exit
+// status says it.
 var clusterTargets = []string{"-target", "2", "-latency-target", "0", "-strict"}
 
 // Three virtual machines share the processors while they compile, so they warm up for longer.

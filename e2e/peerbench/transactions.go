@@ -113,8 +113,9 @@ func (l transactionLoad) measure(ctx context.Context, address string, length tim
 	return float64(commits.Load()) / time.Since(began).Seconds(), err
 }
 
-// ring is a worker with a topic and a group of its own. It writes to the topic that it reads, so its
-// input never runs out, and it checks by their numbers that all committed records come back once.
+// ring is a worker with a topic and a group of its own. It writes to the topic that it reads, so
+// its input never runs out, and it checks by their numbers that all committed records come back
+// once.
 type ring struct {
 	transactionLoad
 	name          string

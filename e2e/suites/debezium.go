@@ -35,8 +35,8 @@ func readChange(value []byte) (c change) {
 	return c
 }
 
-// debeziumScenario lets Debezium capture a table of PostgreSQL into a queue, exactly once, and kills
-// its worker in the middle.
+// debeziumScenario lets Debezium capture a table of PostgreSQL into a queue, exactly once, and
+// kills its worker in the middle.
 func debeziumScenario(ctx context.Context, address string, s *steps) (err error) {
 	if s.skipsPeer("Kafka speaks no AMQP") {
 		return nil

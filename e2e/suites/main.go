@@ -1,13 +1,16 @@
-// The command suites runs the test suites of public Go clients against a broker: those of github.com/rabbitmq/amqp091-go, of rabbit-hole, of franz-go's kgo and of IBM/sarama.
-// For AMQP 1.0 it runs those of Azure/go-amqp and of RabbitMQ's Go client.
-// It also runs Kafka Connect, MirrorMaker 2, Kafka Streams, Debezium, Flink and JMS applications (scenario.go).
+// The command suites runs the test suites of public Go clients against a broker: those of
+// github.com/rabbitmq/amqp091-go, of rabbit-hole, of franz-go's kgo and of IBM/sarama. For AMQP 1.0
+// it runs those of Azure/go-amqp and of RabbitMQ's Go client. It also runs Kafka Connect,
+// MirrorMaker 2, Kafka Streams, Debezium, Flink and JMS applications (scenario.go).
 //
-// The suites come from the module cache and are run as they are published; nothing of them is kept here. Some ask for what Polylog does not do yet, or for a cluster:
-// known.go names each test that fails, with the reason. A test that fails and is not named, or is named and passes, makes the exit status 1, so that the
-// list stays true. docs/conformance.md is the list for people.
+// The suites come from the module cache and are run as they are published; nothing of them is kept
+// here. Some ask for what Polylog does not do yet, or for a cluster: known.go names each test that
+// fails, with the reason. A test that fails and is not named, or is named and passes, makes the
+// exit status 1, so that the list stays true. docs/conformance.md is the list for people.
 //
-// Without arguments all suites run against a Polylog that is started for each; -peers takes RabbitMQ and Apache Kafka instead, which is how one learns what the suites
-// ask for. The suites use fixed names for queues and topics, so each is given a fresh broker.
+// Without arguments all suites run against a Polylog that is started for each; -peers takes
+// RabbitMQ and Apache Kafka instead, which is how one learns what the suites ask for. The suites
+// use fixed names for queues and topics, so each is given a fresh broker.
 package main
 
 import (
@@ -59,7 +62,8 @@ func suiteNames() string {
 	return strings.Join(names, ", ")
 }
 
-// runner runs suites and counts tests. Tests that fail and are known to are counted as skipped: they are about something else.
+// runner runs suites and counts tests. Tests that fail and are known to are counted as skipped:
+// they are about something else.
 type runner struct {
 	peers, verbose          bool
 	only                    string
@@ -143,7 +147,8 @@ func (r *runner) runSuite(ctx context.Context, s suite) error {
 	return nil
 }
 
-// parentKnown reports whether a subtest belongs to a test that is known to fail, or has a subtest that is: its failure is theirs.
+// parentKnown reports whether a subtest belongs to a test that is known to fail, or has a subtest
+// that is: its failure is theirs.
 func parentKnown(name string, known map[string]string) bool {
 	for k := range known {
 		if strings.HasPrefix(name, k+"/") || strings.HasPrefix(k, name+"/") {

@@ -12,7 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// ownSettings are topics with a setting that Kafka would refuse, and with one that their copy needs.
+// ownSettings are topics with a setting that Kafka would refuse, and with one that their copy
+// needs.
 var ownSettings = []struct{ topic, own, ownValue, kafkas, kafkasValue string }{
 	{"orders", "ack.policy", "until-read", "retention.ms", "123456789"}, // it is a queue
 	{"checkout", "route.exchange", "amq.topic", "retention.ms", "-1"},
@@ -21,8 +22,8 @@ var ownSettings = []struct{ topic, own, ownValue, kafkas, kafkasValue string }{
 
 const mirroredPartitions = 3
 
-// mirrorDefaultsScenario lets MirrorMaker 2 copy all topics to an Apache Kafka. It has its defaults,
-// but for the replication factors, since both sides have one node.
+// mirrorDefaultsScenario lets MirrorMaker 2 copy all topics to an Apache Kafka. It has its
+// defaults, but for the replication factors, since both sides have one node.
 func mirrorDefaultsScenario(ctx context.Context, address string, s *steps) (err error) {
 	if s.skipsPeer("Kafka has no settings of Polylog") {
 		return nil
@@ -65,7 +66,8 @@ func mirrorDefaultsScenario(ctx context.Context, address string, s *steps) (err 
 	return err
 }
 
-// fillOwnTopics creates the topics of ownSettings. One key keeps the records of each in their order.
+// fillOwnTopics creates the topics of ownSettings. One key keeps the records of each in their
+// order.
 func fillOwnTopics(ctx context.Context, b *harness.Broker, c *numbers) error {
 	ch, end, err := openChannel(b)
 	if err != nil {

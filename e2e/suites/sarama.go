@@ -15,8 +15,10 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// sarama's functional tests want a cluster of five brokers behind a proxy, at fixed ports, with an HTTP interface by which they cut connections. One broker is put
-// behind all five ports. What asks for copies on several brokers is made to ask for one, in a copy of the sources that lies in a temporary folder.
+// sarama's functional tests want a cluster of five brokers behind a proxy, at fixed ports, with an
+// HTTP interface by which they cut connections. One broker is put behind all five ports. What asks
+// for copies on several brokers is made to ask for one, in a copy of the sources that lies in a
+// temporary folder.
 const (
 	proxyModule  = "github.com/Shopify/toxiproxy/v2/cmd/server@v2.5.0"
 	proxies      = 5
@@ -43,7 +45,8 @@ func prepareSarama(ctx context.Context, module, address string) (run string, env
 	return run, []string{"TOXIPROXY_ADDR=http://" + api, "KAFKA_VERSION=" + kafkaVersion}, end, nil
 }
 
-// oneCopy copies the module to folder, with tests that ask for three copies of a topic made to ask for one.
+// oneCopy copies the module to folder, with tests that ask for three copies of a topic made to ask
+// for one.
 func oneCopy(module, folder string) error {
 	if err := os.CopyFS(folder, os.DirFS(module)); err != nil {
 		return err

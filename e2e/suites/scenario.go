@@ -112,8 +112,8 @@ func wroteInTransactions(ctx context.Context, c *kgo.Client, name string) func()
 	}
 }
 
-// compileJava compiles a source of this folder into temp, with the jars of one of scripts/peers.sh's
-// programs. It returns the class path that runs it.
+// compileJava compiles a source of this folder into temp, with the jars of one of
+// scripts/peers.sh's programs. It returns the class path that runs it.
 func compileJava(ctx context.Context, peer, source, temp string) (classpath string, err error) {
 	root, err := harness.Root()
 	if err != nil {

@@ -35,20 +35,23 @@ type suite struct {
 	excluded    []string
 	whyExcluded string
 
-	// known are the tests that fail, with the reason; knownOfPeer those that fail against RabbitMQ or Kafka.
+	// known are the tests that fail, with the reason; knownOfPeer those that fail against RabbitMQ or
+	// Kafka.
 	known, knownOfPeer map[string]string
 
 	// scenario is run instead of a module's tests, if it is set.
 	scenario scenario
 	broker   *harness.Broker // set while the suite runs against Polylog
 
-	// prepare gets the module's folder and the broker's address. It returns the folder to run the suite in and its environment; end undoes it.
+	// prepare gets the module's folder and the broker's address. It returns the folder to run the
+	// suite in and its environment; end undoes it.
 	prepare func(ctx context.Context, module, address string) (run string, env []string, end func() error, err error)
 }
 
 func nothing() error { return nil }
 
-// groupsAtOnce lets a consumer group begin with its first member, as the Kafka that the suites are compared with does: else each of many groups waits for 3 s.
+// groupsAtOnce lets a consumer group begin with its first member, as the Kafka that the suites are
+// compared with does: else each of many groups waits for 3 s.
 const groupsAtOnce = "group.initial_delay=0s"
 
 var rabbitDefaultPorts = []string{"listeners.tcp.1 = 127.0.0.1:5672", "management.tcp.ip = 127.0.0.1", "management.tcp.port = 15672"}
@@ -88,7 +91,8 @@ var suites = []suite{
 	},
 	{
 		name: "sarama", module: "github.com/IBM/sarama", version: "v1.61.1", folder: ".", args: []string{"-tags", "functional"}, speaksKafka: true, limit: 9 * time.Minute,
-		// As its own cluster is set up: clients are led through the proxy, and no topic is made by asking for it.
+		// As its own cluster is set up: clients are led through the proxy, and no topic is made by asking
+		// for it.
 		serveArgs:  []string{"--set", "kafka.advertise=" + saramaProxied, "--set", "kafka.auto_create_topics=false", "--set", groupsAtOnce},
 		peerConfig: []string{"advertised.listeners=PLAINTEXT://" + saramaProxied, "auto.create.topics.enable=false"},
 		known:      saramaKnown, knownOfPeer: saramaKnownOfPeer, prepare: prepareSarama,

@@ -31,7 +31,8 @@ type Options struct {
 	Connections int
 	// Health returns why the process should be restarted, or nil.
 	Health func() error
-	// Live is Health without what a restart does not mend. It answers /healthz?damage=ignore; nil: Health does.
+	// Live is Health without what a restart does not mend. It answers /healthz?damage=ignore; nil:
+	// Health does.
 	Live func() error
 	// Ready returns why no clients should be sent here now, or nil.
 	Ready func() error
@@ -99,7 +100,8 @@ func Start(ln net.Listener, o Options) *Server {
 	return start(ln, withAPI(o.API, mux), o)
 }
 
-// StartOnly serves one handler, with the bounds of Start. Of the options it uses Connections and the loggers.
+// StartOnly serves one handler, with the bounds of Start. Of the options it uses Connections and
+// the loggers.
 func StartOnly(ln net.Listener, handler http.Handler, o Options) *Server {
 	return start(ln, withAPI(nil, bounded(writeTimeout, handler.ServeHTTP)), o)
 }
@@ -165,7 +167,8 @@ func answer(why func() error) http.HandlerFunc {
 	}
 }
 
-// answerHealth takes a query and not a path of its own, so that a probe also works with older releases.
+// answerHealth takes a query and not a path of its own, so that a probe also works with older
+// releases.
 func answerHealth(o Options) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if o.Live != nil && r.URL.Query().Get("damage") == "ignore" {
@@ -176,7 +179,8 @@ func answerHealth(o Options) http.HandlerFunc {
 	}
 }
 
-// Close lets requests under way end, but no longer than ctx lasts, and returns when nothing is served any more.
+// Close lets requests under way end, but no longer than ctx lasts, and returns when nothing is
+// served any more.
 func (s *Server) Close(ctx context.Context) {
 	if err := s.http.Shutdown(ctx); err != nil {
 		s.http.Close() // connections are cut off, as it should be now

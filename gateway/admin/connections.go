@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// ConnectionsMax is how many connections may be open, unless Options.Connections is more. A further
-	// one replaces the one that has been idle for longest.
+	// ConnectionsMax is how many connections may be open, unless Options.Connections is more. A
+	// further one replaces the one that has been idle for longest.
 	ConnectionsMax = 64
 	// runningMax is how many requests other than probes are served at a time, which bounds their
 	// memory. A further one waits for at most turnWait.
@@ -60,7 +60,8 @@ func (cs *connections) changed(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// takeIdle removes a connection from the idle ones. It reports false if the connection was replaced.
+// takeIdle removes a connection from the idle ones. It reports false if the connection was
+// replaced.
 func (cs *connections) takeIdle(conn net.Conn) bool {
 	i := slices.Index(cs.idle, conn)
 	if i >= 0 {
@@ -103,8 +104,8 @@ func refuseAsBusy(w http.ResponseWriter) {
 	http.Error(w, "too many requests are in progress; try again", http.StatusServiceUnavailable)
 }
 
-// begin leaves a quarter of the connections for the probes, whose failure would get a healthy broker
-// restarted.
+// begin leaves a quarter of the connections for the probes, whose failure would get a healthy
+// broker restarted.
 func (cs *connections) begin(conn net.Conn, isProbe bool) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()

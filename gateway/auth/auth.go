@@ -17,7 +17,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// ErrCredentials means that there is no such user, or that the password is another. It does not say which.
+// ErrCredentials means that there is no such user, or that the password is another. It does not say
+// which.
 var ErrCredentials = access.ErrCredentials
 
 // LoopbackError means that the password is right and the user may log in from this machine only.
@@ -39,7 +40,8 @@ func (e *VhostRefusedError) Error() string {
 	return fmt.Sprintf("access to vhost '%s' refused for user '%s'", e.Vhost, e.User)
 }
 
-// Users are those of the settings file. They do not change. Methods may be called from any goroutine.
+// Users are those of the settings file. They do not change. Methods may be called from any
+// goroutine.
 type Users struct {
 	// Near reports whether an address other than the loopback counts as this machine. It may be nil,
 	// and is set before the first login.
@@ -87,7 +89,8 @@ func (us *Users) digest(password string) (d digest) {
 	return d
 }
 
-// Login checks a user's password and whether the user may come from the remote address. The error is ErrCredentials or a *LoopbackError.
+// Login checks a user's password and whether the user may come from the remote address. The error
+// is ErrCredentials or a *LoopbackError.
 func (us *Users) Login(name, password string, remote net.Addr) error {
 	return us.LoginWhile(name, password, remote, func() bool { return true })
 }
@@ -118,8 +121,8 @@ func (us *Users) checkPassword(name, password string, present func() bool) error
 	return nil
 }
 
-// Password returns a user's password, for a challenge that the client answers without sending it. It
-// reports false if there is no such user, or the configuration has only a hash.
+// Password returns a user's password, for a challenge that the client answers without sending it.
+// It reports false if there is no such user, or the configuration has only a hash.
 func (us *Users) Password(name string) (string, bool) {
 	if u := us.byName[name]; u != nil && u.PasswordHash == "" {
 		return u.Password, true
@@ -127,7 +130,8 @@ func (us *Users) Password(name string) (string, bool) {
 	return "", false
 }
 
-// OpenVhost checks that the vhost exists and that the user, who has logged in, may open it. The error is a *VhostUnknownError or a *VhostRefusedError.
+// OpenVhost checks that the vhost exists and that the user, who has logged in, may open it. The
+// error is a *VhostUnknownError or a *VhostRefusedError.
 func (us *Users) OpenVhost(name, vhost string) error {
 	if !slices.Contains(us.vhosts, vhost) {
 		return &VhostUnknownError{vhost}

@@ -57,8 +57,8 @@ func NewPassword(password string) (Password, error) {
 	return Password{rabbitHash(sha256.New, randomBytes(rabbitSaltBytes), password), RabbitSHA256, deriveVerifiers(password)}, nil
 }
 
-// ParseHash checks a hash that another broker made. Without an algorithm it goes by the hash's form,
-// and takes base64 for RabbitMQ's SHA-256. The error is an *access.InvalidError.
+// ParseHash checks a hash that another broker made. Without an algorithm it goes by the hash's
+// form, and takes base64 for RabbitMQ's SHA-256. The error is an *access.InvalidError.
 func ParseHash(hashed, algorithm string) (Password, error) {
 	switch {
 	case hashed == "":
@@ -158,7 +158,8 @@ func hashOf(h func() hash.Hash, first, second string) []byte {
 	return sum.Sum(nil)
 }
 
-// stretch is PBKDF2. In FIPS mode that refuses short salts, and the result then matches no password.
+// stretch is PBKDF2. In FIPS mode that refuses short salts, and the result then matches no
+// password.
 func stretch(h func() hash.Hash, password string, salt []byte, rounds int) []byte {
 	key, err := pbkdf2.Key(h, password, salt, rounds, h().Size())
 	if err != nil {

@@ -23,7 +23,8 @@ type AMQP struct {
 	Transient bool           // messages are not persistent
 	Prefetch  int            // of each consumer; 0: as many as the broker likes to send
 	AutoAck   bool           // messages are taken as acknowledged when they are sent
-	// Multiple has consumers acknowledge so many messages with one frame, or what they have when nothing more has arrived. 1: each by itself.
+	// Multiple has consumers acknowledge so many messages with one frame, or what they have when
+	// nothing more has arrived. 1: each by itself.
 	Multiple int
 
 	nodes   []amqpNode
@@ -203,7 +204,8 @@ func (p *amqpProducer) read() error {
 func (p *amqpProducer) finish(context.Context) error { return nil }
 func (p *amqpProducer) close()                       { p.s.conn.Close() }
 
-// amqpConsumer consumes its share of the queues. What it acknowledges is written when nothing more has arrived.
+// amqpConsumer consumes its share of the queues. What it acknowledges is written when nothing more
+// has arrived.
 type amqpConsumer struct {
 	r    *round
 	a    *AMQP

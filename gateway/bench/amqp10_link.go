@@ -144,8 +144,8 @@ func await10[P wire.Performative](l *link10) (answer P, err error) {
 	return answer, err
 }
 
-// next reads a frame, which is valid until the next call. It returns the error of a detach, an end or
-// a close.
+// next reads a frame, which is valid until the next call. It returns the error of a detach, an end
+// or a close.
 func (l *link10) next() (p wire.Performative, payload []byte, err error) {
 	for p == nil && err == nil {
 		var b []byte

@@ -20,8 +20,9 @@ const (
 	frameMaxWish = 128 << 10
 )
 
-// session is a client's AMQP connection with one channel. It is lean: it reads many frames with one call of the system, copies nothing, and what it has to say it says when it
-// has nothing more to read. It belongs to one goroutine, but any may write whole frames to its connection.
+// session is a client's AMQP connection with one channel. It is lean: it reads many frames with one
+// call of the system, copies nothing, and what it has to say it says when it has nothing more to
+// read. It belongs to one goroutine, but any may write whole frames to its connection.
 type session struct {
 	conn     net.Conn
 	r        *round
@@ -224,7 +225,8 @@ func refused(code uint16, text []byte, class, method uint16) error {
 	return e
 }
 
-// next reads the next method, whatever it is; those that come often are valid until it is called again.
+// next reads the next method, whatever it is; those that come often are valid until it is called
+// again.
 func (s *session) next() (wire.Method, error) {
 	_, id, args, err := s.method()
 	if err != nil {
@@ -246,7 +248,8 @@ func (s *session) next() (wire.Method, error) {
 	return m, m.Decode(args)
 }
 
-// body reads the content that follows a delivery and returns the beginning of its body, as much as a stamp takes.
+// body reads the content that follows a delivery and returns the beginning of its body, as much as
+// a stamp takes.
 func (s *session) body() ([]byte, error) {
 	f, err := s.frames.Next()
 	if err != nil {

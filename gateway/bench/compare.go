@@ -16,9 +16,11 @@ type Comparison struct {
 	Load         Load
 	Rounds       int // of each broker
 	Warmup       int // rounds of each broker before those, which do not count: caches fill, and what compiles while it runs has compiled
-	// Target is the least that the ratio of the rates should be, LatencyTarget the most that of the 99th percentiles. 0: nothing is asked for.
+	// Target is the least that the ratio of the rates should be, LatencyTarget the most that of the
+	// 99th percentiles. 0: nothing is asked for.
 	Target, LatencyTarget float64
-	// Steady is the share of the slower broker's rate, up to 1, at which the latencies are compared in as many rounds again, with as many messages a second for both. 0: they are not.
+	// Steady is the share of the slower broker's rate, up to 1, at which the latencies are compared in
+	// as many rounds again, with as many messages a second for both. 0: they are not.
 	Steady float64
 }
 
@@ -41,7 +43,8 @@ func (t *tally) add(r *Result) {
 	}
 }
 
-// Run measures and returns a row for each figure, its name behind that of the load: "2+2 rate". An error that is an *UnsoundError comes with rows.
+// Run measures and returns a row for each figure, its name behind that of the load: "2+2 rate". An
+// error that is an *UnsoundError comes with rows.
 func (c *Comparison) Run(ctx context.Context, logf Logf) ([]logbench.Row, error) {
 	load, err := c.Load.withDefaults()
 	if err != nil {
@@ -92,7 +95,8 @@ func speed(l Load) string {
 	return perSecond(l.Rate)
 }
 
-// UnsoundError means that messages were lost, refused or left over in some round, so that its rate says little.
+// UnsoundError means that messages were lost, refused or left over in some round, so that its rate
+// says little.
 type UnsoundError struct{ Rounds []string }
 
 func (e *UnsoundError) Error() string {
@@ -120,7 +124,8 @@ func (c *Comparison) inTurn(ctx context.Context, load Load, warmup int, logf Log
 	return nil
 }
 
-// rowsOf makes rows of the medians, the rate first. What one of the two has no figure for is left out.
+// rowsOf makes rows of the medians, the rate first. What one of the two has no figure for is left
+// out.
 func (c *Comparison) rowsOf(name, is string, ours, theirs *tally) []logbench.Row {
 	row := func(what string, unit logbench.Unit, a, b []float64) logbench.Row {
 		return logbench.Row{

@@ -43,7 +43,8 @@ func (l *Load) queueSuffixes() []string {
 	return []string{""}
 }
 
-// envelopes returns how many different envelopes the messages have: one for each binding or priority.
+// envelopes returns how many different envelopes the messages have: one for each binding or
+// priority.
 func (l *Load) envelopes() int {
 	if l.Feature == priorityFeature {
 		return priorityLevels

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Histogram counts durations in buckets whose width is at most 1/128 of their value, from 1 ns to about 73 minutes; longer ones count as the longest. Its zero value is empty. It belongs
-// to one goroutine.
+// Histogram counts durations in buckets whose width is at most 1/128 of their value, from 1 ns to
+// about 73 minutes; longer ones count as the longest. Its zero value is empty. It belongs to one
+// goroutine.
 type Histogram struct {
 	count   uint64
 	max     time.Duration
@@ -20,7 +21,8 @@ const (
 	histogramMost    = 1<<(histogramBits+histogramOctaves-1) - 1
 )
 
-// bucketOf returns the bucket of a value of at most histogramMost: below histogramSteps each has its own, above each octave has histogramSteps.
+// bucketOf returns the bucket of a value of at most histogramMost: below histogramSteps each has
+// its own, above each octave has histogramSteps.
 func bucketOf(v uint64) int {
 	if v < histogramSteps {
 		return int(v)
@@ -57,7 +59,8 @@ func (h *Histogram) Merge(other *Histogram) {
 	}
 }
 
-// Quantile returns the duration that the share q (0 to 1) of those counted does not exceed, at most 1/128 too long. It is 0 if there are none.
+// Quantile returns the duration that the share q (0 to 1) of those counted does not exceed, at most
+// 1/128 too long. It is 0 if there are none.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	if h.count == 0 {
 		return 0

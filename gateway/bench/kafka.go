@@ -27,7 +27,8 @@ type Kafka struct {
 	Linger      time.Duration
 	BatchBytes  int
 	Compression string // "none", "gzip", "snappy", "lz4" or "zstd"
-	// Group has the consumers join a group of that name, which commits every second. Empty: the partitions are dealt out and nothing is committed.
+	// Group has the consumers join a group of that name, which commits every second. Empty: the
+	// partitions are dealt out and nothing is committed.
 	Group string
 
 	admin *kgo.Client
@@ -64,7 +65,8 @@ func (k *Kafka) Check() error {
 
 func (k *Kafka) topic(r *round) string { return fmt.Sprintf("%s-%016x", k.Topic, r.id) }
 
-// partitionOf is where a producer's n-th message goes: to partitions in turn by the thousand, so that batches fill. Each producer begins with another one.
+// partitionOf is where a producer's n-th message goes: to partitions in turn by the thousand, so
+// that batches fill. Each producer begins with another one.
 func partitionOf(producer int, n uint64, partitions int) int32 {
 	const run = 1000
 	return int32((uint64(producer) + n/run) % uint64(partitions))

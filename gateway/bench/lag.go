@@ -16,8 +16,9 @@ import (
 
 // Lag measures how long after one node has acknowledged a record another one gives it to a reader.
 //
-// All producers are connected to the one node, the reader to the other, both in this process and so with one clock. A record's lag is the time of its arrival at the reader
-// less the time when its acknowledgement had arrived at the producer; if it arrived first, its lag is 0.
+// All producers are connected to the one node, the reader to the other, both in this process and so
+// with one clock. A record's lag is the time of its arrival at the reader less the time when its
+// acknowledgement had arrived at the producer; if it arrived first, its lag is 0.
 type Lag struct {
 	Kafka   Kafka    // Broker is the node that acknowledges
 	Readers []string // the nodes to read from, as host:port, in turn; one may be Kafka.Broker itself
@@ -27,12 +28,14 @@ type Lag struct {
 	Share   float64  // of the rate that was measured at full speed, at which the lag is measured
 }
 
-// LagResult is what the rounds with one reader have shown: medians, and the longest of all for the maxima. Times are in seconds.
+// LagResult is what the rounds with one reader have shown: medians, and the longest of all for the
+// maxima. Times are in seconds.
 type LagResult struct {
 	Broker string `json:"broker"`
 	Reader string `json:"reader"`
 	Rounds int    `json:"rounds"`
-	// FullRate is how many records a second went all the way at full speed, 0 if that was not measured; Rate how many while the lag was.
+	// FullRate is how many records a second went all the way at full speed, 0 if that was not
+	// measured; Rate how many while the lag was.
 	FullRate float64 `json:"full_rate"`
 	Rate     float64 `json:"rate"`
 
@@ -66,7 +69,8 @@ func (l *Lag) Check() error {
 	return l.Kafka.Check()
 }
 
-// Run measures and returns a result for each reader. An error that is an *UnsoundError comes with results.
+// Run measures and returns a result for each reader. An error that is an *UnsoundError comes with
+// results.
 func (l *Lag) Run(ctx context.Context, logf Logf) ([]LagResult, error) {
 	load, err := l.Load.withDefaults()
 	if err != nil {
@@ -172,7 +176,8 @@ func medianLatency(all []Latency) (l Latency) {
 	return l
 }
 
-// lagMeter brings together when each message was acknowledged and when it arrived, whichever is first. It is for all goroutines.
+// lagMeter brings together when each message was acknowledged and when it arrived, whichever is
+// first. It is for all goroutines.
 type lagMeter struct {
 	firsts []instants // by producer
 
@@ -183,7 +188,8 @@ type lagMeter struct {
 
 func newLagMeter(producers int) *lagMeter { return &lagMeter{firsts: make([]instants, producers)} }
 
-// confirmed notes that message n of a producer was acknowledged, arrived that it has arrived: each once for each message.
+// confirmed notes that message n of a producer was acknowledged, arrived that it has arrived: each
+// once for each message.
 func (m *lagMeter) confirmed(producer int, n uint64, now time.Duration) {
 	if before, ok := m.firsts[producer].note(n, now); ok {
 		m.measured(before - now)

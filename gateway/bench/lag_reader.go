@@ -14,8 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// lagging is a broker of which one node acknowledges and another one is read. The topic's partitions are led by the one that acknowledges, as far as the broker has leaders;
-// and since a client of Kafka goes to whomever it is told that leads, the producers' connections all end there, whatever they are told.
+// lagging is a broker of which one node acknowledges and another one is read. The topic's
+// partitions are led by the one that acknowledges, as far as the broker has leaders; and since a
+// client of Kafka goes to whomever it is told that leads, the producers' connections all end there,
+// whatever they are told.
 type lagging struct {
 	Kafka
 	reader string
@@ -45,7 +47,8 @@ func (b *lagging) setup(ctx context.Context, r *round) error {
 	return nil
 }
 
-// createLed makes the topic with copies on all nodes, or on as many as was asked for, the node that acknowledges being the first of each.
+// createLed makes the topic with copies on all nodes, or on as many as was asked for, the node that
+// acknowledges being the first of each.
 func (b *lagging) createLed(ctx context.Context, r *round) error {
 	resp, err := metadataOf(ctx, b.admin.SeedBrokers()[0])
 	if err != nil {
@@ -114,7 +117,8 @@ func (b *lagging) producer(_ context.Context, r *round, index int) (client, erro
 	return p, nil
 }
 
-// lagReader fetches from the one node, whoever leads. What it needs of a client is one connection: a Kafka client's own consumer would go to the leader.
+// lagReader fetches from the one node, whoever leads. What it needs of a client is one connection:
+// a Kafka client's own consumer would go to the leader.
 type lagReader struct {
 	r       *round
 	meter   *lagMeter

@@ -27,7 +27,8 @@ func lagTable(results []LagResult) logbench.Table {
 	return t
 }
 
-// WriteLagTable writes results for people, WriteLagMarkdown as a table in Markdown, WriteLagJSON as an array for programs.
+// WriteLagTable writes results for people, WriteLagMarkdown as a table in Markdown, WriteLagJSON as
+// an array for programs.
 func WriteLagTable(w io.Writer, results []LagResult) error { return lagTable(results).Write(w) }
 func WriteLagMarkdown(w io.Writer, results []LagResult) error {
 	return lagTable(results).WriteMarkdown(w)

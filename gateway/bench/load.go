@@ -6,19 +6,23 @@ import (
 	"time"
 )
 
-// Load says what is sent in a round, and how. The zero value of a field marked "default" stands for that.
+// Load says what is sent in a round, and how. The zero value of a field marked "default" stands for
+// that.
 type Load struct {
 	Producers int // default 1, at most clientsMax
 	Consumers int // at most clientsMax; 0: nobody takes the messages away
 	Queues    int // queues, or partitions of the topic, among which both are spread in turn; default 1
 	Size      int // of a body in bytes, from 32; default 1024
 	Window    int // how far a producer goes beyond its oldest unconfirmed message, in messages; default 1000
-	// Rate is how many messages a second all producers together send, each at its time, from which its latencies then count. 0: as many as the broker takes.
+	// Rate is how many messages a second all producers together send, each at its time, from which its
+	// latencies then count. 0: as many as the broker takes.
 	Rate float64
-	// Messages is how many are sent by all producers together, Time for how long they send. What ends first ends the sending; 0: it does not.
+	// Messages is how many are sent by all producers together, Time for how long they send. What ends
+	// first ends the sending; 0: it does not.
 	Messages int64
 	Time     time.Duration
-	// Patience is how long nothing may move before the round gives up on what it waits for; default 15 s.
+	// Patience is how long nothing may move before the round gives up on what it waits for; default 15
+	// s.
 	Patience time.Duration
 	Routing  // AMQP only
 	// Feature is "", limits, dead-letter or priority, see feature.go. AMQP only.
@@ -73,7 +77,8 @@ func (l Load) withDefaults() (Load, error) {
 	return l, err
 }
 
-// share returns how many of n things the one with index i of count has, when they are dealt in turn.
+// share returns how many of n things the one with index i of count has, when they are dealt in
+// turn.
 func share(n int64, i, count int) int64 {
 	each := n / int64(count)
 	if int64(i) < n%int64(count) {
@@ -104,7 +109,8 @@ func (p *pace) due(n uint64) time.Duration {
 	return time.Duration((float64(n)*float64(p.r.load.Producers) + float64(p.index)) / p.r.load.Rate * 1e9)
 }
 
-// next waits until the producer may send something and returns how many messages, from 1 to most, and the time that the first of them carries. 0: there are no more.
+// next waits until the producer may send something and returns how many messages, from 1 to most,
+// and the time that the first of them carries. 0: there are no more.
 func (p *pace) next(most int) (n int, at time.Duration) {
 	left := p.most - p.sent
 	if left == 0 || p.r.over() {
@@ -140,7 +146,8 @@ func (p *pace) next(most int) (n int, at time.Duration) {
 	return due, at
 }
 
-// stamp returns the stamp of the next message, which is sent at that time, or is due at its own, and counts it as sent.
+// stamp returns the stamp of the next message, which is sent at that time, or is due at its own,
+// and counts it as sent.
 func (p *pace) stamp(at time.Duration) stamp {
 	s := stamp{round: p.r.id, producer: uint32(p.index), number: p.sent, at: at}
 	if p.r.load.Rate > 0 {

@@ -17,8 +17,9 @@ func nodesIn(list string) (all []string) {
 	return all
 }
 
-// producersNode and consumersNode say which of n nodes a client connects to: they are dealt out in turn, the consumers shifted by one, so that with several nodes messages
-// cross from one to another.
+// producersNode and consumersNode say which of n nodes a client connects to: they are dealt out in
+// turn, the consumers shifted by one, so that with several nodes messages cross from one to
+// another.
 func producersNode(index, n int) int { return index % n }
 func consumersNode(index, n int) int { return (index + 1) % n }
 

@@ -8,7 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 
-// Result is what one round on one broker has shown. Messages are counted, times are in seconds, memory is in bytes.
+// Result is what one round on one broker has shown. Messages are counted, times are in seconds,
+// memory is in bytes.
 type Result struct {
 	Broker    string `json:"broker"`
 	Producers int    `json:"producers"`
@@ -16,7 +17,8 @@ type Result struct {
 	// Copies is in how many queues each message must arrive. Deliveries are counted for each queue.
 	Copies int `json:"copies"`
 
-	// Seconds is the time from the first message until all had been delivered and acknowledged; until all had been confirmed without consumers.
+	// Seconds is the time from the first message until all had been delivered and acknowledged; until
+	// all had been confirmed without consumers.
 	Seconds float64 `json:"seconds"`
 	// SendingSeconds is the time until the last confirm.
 	SendingSeconds float64 `json:"sending_seconds"`
@@ -29,7 +31,8 @@ type Result struct {
 	Duplicates   int64 `json:"duplicates"`   // deliveries of a message that had arrived before
 	Redelivered  int64 `json:"redelivered"`  // deliveries that carried the mark for it; not with Kafka
 	Unexplained  int64 `json:"unexplained"`  // deliveries that this round did not send, or not to that queue
-	// Missing is how many confirmed messages did not arrive. Anything but 0 is a lost message, or a broker that stood still.
+	// Missing is how many confirmed messages did not arrive. Anything but 0 is a lost message, or a
+	// broker that stood still.
 	Missing int64 `json:"missing"`
 	// Left is how many messages were in the queues at the end, -1 if the protocol does not say.
 	Left int64 `json:"left"`
@@ -45,7 +48,8 @@ type Result struct {
 	confirm, deliver *Histogram
 }
 
-// Rate is how many messages a second went all the way: through confirm, delivery and acknowledgement, as far as the load has them.
+// Rate is how many messages a second went all the way: through confirm, delivery and
+// acknowledgement, as far as the load has them.
 func (r *Result) Rate() float64 {
 	if r.Seconds <= 0 {
 		return 0

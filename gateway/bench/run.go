@@ -13,7 +13,8 @@ import (
 // Logf tells people how far a run has come.
 type Logf func(format string, args ...any)
 
-// round is one load on one broker, from empty queues to empty queues. Its counters are for all goroutines.
+// round is one load on one broker, from empty queues to empty queues. Its counters are for all
+// goroutines.
 type round struct {
 	load  Load
 	id    uint64
@@ -44,7 +45,8 @@ func newRound(l Load) *round {
 // now is the time since the round began.
 func (r *round) now() time.Duration { return time.Since(r.begun) }
 
-// over reports whether nothing more may be sent. What has its own time may be late: it counts as late, and would be missing among the slow ones if it were left out.
+// over reports whether nothing more may be sent. What has its own time may be late: it counts as
+// late, and would be missing among the slow ones if it were left out.
 func (r *round) over() bool {
 	select {
 	case <-r.halted:
@@ -126,7 +128,8 @@ func (r *round) missing() (n int64) {
 	return n
 }
 
-// Run puts the load on the broker once and returns what was measured. Progress goes to logf once a second.
+// Run puts the load on the broker once and returns what was measured. Progress goes to logf once a
+// second.
 func Run(ctx context.Context, b Broker, l Load, logf Logf) (*Result, error) {
 	l, err := l.withDefaults()
 	if err != nil {
@@ -284,12 +287,14 @@ func (r *round) missingIfConsumed() int64 {
 	return r.missing()
 }
 
-// awaitArrival waits until every confirmed message has arrived, or nothing has moved for as long as the load's patience.
+// awaitArrival waits until every confirmed message has arrived, or nothing has moved for as long as
+// the load's patience.
 func (r *round) awaitArrival(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil || r.load.Consumers == 0 {
 		return err
 	}
-	// Looking is enough: what counts is when messages arrived, not when that was seen. The steps are short against a round.
+	// Looking is enough: what counts is when messages arrived, not when that was seen. The steps are
+	// short against a round.
 	look := time.NewTicker(time.Millisecond)
 	defer look.Stop()
 	for r.distinct() < r.confirmed.Load() || r.missing() > 0 {

@@ -13,7 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 
-// liar is a broker in memory that does with a message what it is told to, so that a test sees whether the driver notices.
+// liar is a broker in memory that does with a message what it is told to, so that a test sees
+// whether the driver notices.
 type liar struct {
 	name  string
 	fate  func(s stamp) fate

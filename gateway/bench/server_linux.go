@@ -17,8 +17,9 @@ import (
 	"time"
 )
 
-// server is the broker's processes, one for each node, and all below them, if they are on this machine. A nil server is one of which something is not, or cannot be seen: a part
-// would look like the whole.
+// server is the broker's processes, one for each node, and all below them, if they are on this
+// machine. A nil server is one of which something is not, or cannot be seen: a part would look like
+// the whole.
 type server struct{ pids []int }
 
 // watchServer finds the processes that listen at some addresses, host:port.
@@ -34,7 +35,8 @@ func watchServer(addresses ...string) *server {
 	return s
 }
 
-// forwarders are programs that hold a port for a broker that runs elsewhere, such as in a container.
+// forwarders are programs that hold a port for a broker that runs elsewhere, such as in a
+// container.
 var forwarders = []string{
 	"docker-proxy", "dockerd", "com.docker.", "rootlesskit", "rootlessport", "conmon", "slirp4netns", "pasta", "passt", "gvproxy",
 	"kubectl", "ssh", "socat", "haproxy",
@@ -46,7 +48,8 @@ func isForwarder(proc string, pid int) bool {
 	return err == nil && slices.ContainsFunc(forwarders, func(f string) bool { return strings.HasPrefix(string(name), f) })
 }
 
-// processorTime returns what the processes and those below them have used of the processors, in themselves and in the system, to 10 ms.
+// processorTime returns what the processes and those below them have used of the processors, in
+// themselves and in the system, to 10 ms.
 func (s *server) processorTime() (sum time.Duration) {
 	if s == nil {
 		return 0
@@ -58,7 +61,8 @@ func (s *server) processorTime() (sum time.Duration) {
 	return sum
 }
 
-// spentSince returns the seconds of processor time that were used since it was before, or 0 if nothing is known of the server.
+// spentSince returns the seconds of processor time that were used since it was before, or 0 if
+// nothing is known of the server.
 func (s *server) spentSince(before time.Duration) float64 {
 	if s == nil {
 		return 0
@@ -66,7 +70,8 @@ func (s *server) spentSince(before time.Duration) float64 {
 	return (s.processorTime() - before).Seconds()
 }
 
-// memory returns the resident memory of the processes and those below them, in bytes, or 0. What several share, such as the program, counts for each.
+// memory returns the resident memory of the processes and those below them, in bytes, or 0. What
+// several share, such as the program, counts for each.
 func (s *server) memory() (sum int64) {
 	if s == nil {
 		return 0
@@ -159,7 +164,8 @@ type listener struct {
 	inode string
 }
 
-// listenersIn reads the sockets that listen out of a table like /proc/net/tcp: the second field is the address and port in hexadecimal, the fourth the state, the tenth the inode.
+// listenersIn reads the sockets that listen out of a table like /proc/net/tcp: the second field is
+// the address and port in hexadecimal, the fourth the state, the tenth the inode.
 func listenersIn(lines *bufio.Scanner) (found []listener) {
 	const listening = "0A"
 	for lines.Scan() {
@@ -210,7 +216,8 @@ func readProcesses(proc string) map[int]process {
 	return all
 }
 
-// parseProcess reads a line of /proc/PID/stat (proc(5)). Times are in ticks of 10 ms, on all of Linux's platforms that Go knows.
+// parseProcess reads a line of /proc/PID/stat (proc(5)). Times are in ticks of 10 ms, on all of
+// Linux's platforms that Go knows.
 func parseProcess(line string) (p process, ok bool) {
 	const tick = 10 * time.Millisecond
 	end := strings.LastIndexByte(line, ')') // the name before it may hold anything

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// window is what a producer has sent and not been told about yet. One goroutine sends, another one settles. The newest message is less than the window's length
-// ahead of the oldest that is unsettled.
+// window is what a producer has sent and not been told about yet. One goroutine sends, another one
+// settles. The newest message is less than the window's length ahead of the oldest that is
+// unsettled.
 type window struct {
 	at   []atomic.Int64 // of message n at n modulo the length: when it was sent, plus 1; 0: it is settled
 	sent atomic.Uint64  // all messages below this number have been sent
@@ -40,7 +41,8 @@ func (w *window) send(at time.Duration) {
 	w.sent.Store(n + 1)
 }
 
-// settle notes that message n is settled, and returns when it was sent; false: it was not sent, or is settled already.
+// settle notes that message n is settled, and returns when it was sent; false: it was not sent, or
+// is settled already.
 func (w *window) settle(n uint64) (at time.Duration, ok bool) {
 	if n < w.low.Load() || n >= w.sent.Load() {
 		return 0, false

@@ -21,8 +21,9 @@ processor time that cost. The topic is made for it and deleted at the end.
 	}
 }
 
-// What should be reached beside the broker that is compared with: its rate, while every acknowledgement is on the disk. Latencies have no target: one that does not wait for
-// the disk has an easier life.
+// What should be reached beside the broker that is compared with: its rate, while every
+// acknowledgement is on the disk. Latencies have no target: one that does not wait for the disk has
+// an easier life.
 const (
 	kafkaTarget        = 1
 	kafkaLatencyTarget = 0
@@ -69,7 +70,8 @@ func kafkaFlags(fs *flag.FlagSet, k *bench.Kafka) {
 	fs.StringVar(&k.Compression, "compression", "none", "compress batches with `CODEC`: "+strings.Join(bench.Compressions, ", "))
 }
 
-// keepIdempotence leaves out the numbers of batches where they cannot be, unless they were asked for.
+// keepIdempotence leaves out the numbers of batches where they cannot be, unless they were asked
+// for.
 func keepIdempotence(fs *flag.FlagSet, k *bench.Kafka) {
 	if k.Acks != "all" && !given(fs, "idempotent") {
 		k.Idempotent = false

@@ -65,7 +65,8 @@ func (c *counts) Set(s string) error {
 	return nil
 }
 
-// loadFlags adds the flags. queues is what messages are spread over, as the flag's name, against the name of a broker's address, the targets are the ratios that are asked for.
+// loadFlags adds the flags. queues is what messages are spread over, as the flag's name, against
+// the name of a broker's address, the targets are the ratios that are asked for.
 func (env Env) loadFlags(queues string, queuesDefault int, queuesHelp, address string, target, latencyTarget float64) *loadFlags {
 	fs := env.Flags()
 	l := &loadFlags{env: env, fs: fs, producers: counts{1}, consumers: counts{1}}

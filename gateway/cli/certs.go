@@ -30,7 +30,8 @@ client-USER.key. The authority is never replaced. Its key can sign for any name,
 	}
 }
 
-// authorityDays is how long a trial's authority is valid, and so the longest life of its certificates.
+// authorityDays is how long a trial's authority is valid, and so the longest life of its
+// certificates.
 const authorityDays = 3650
 
 var (

@@ -84,7 +84,8 @@ func (c *logCheck) run(ctx context.Context, repair bool) (err error) {
 }
 
 func (c *logCheck) repair(ctx context.Context) error {
-	// The rate keeps cleaning from beginning anything: what is repaired should be seen as the repair left it.
+	// The rate keeps cleaning from beginning anything: what is repaired should be seen as the repair
+	// left it.
 	s, err := logstore.Open(logstore.Options{Dir: c.dir, Repair: true, Offline: true, CleanRate: 1})
 	if err != nil {
 		return fmt.Errorf("repairing: %w", err)

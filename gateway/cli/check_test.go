@@ -15,7 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// logDir makes a log of 300 records, keys and deletions in some segments, which was closed, and returns its directory.
+// logDir makes a log of 300 records, keys and deletions in some segments, which was closed, and
+// returns its directory.
 func logDir(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "log")

@@ -23,10 +23,11 @@ const (
 type Command struct {
 	Name    string // what one types
 	Summary string // one line for the list of commands, without a full stop
-	// Usage is the text of `polylog help Name` above the list of flags: first the command line, then what it does. The list of flags is added from the
-	// flags themselves.
+	// Usage is the text of `polylog help Name` above the list of flags: first the command line, then
+	// what it does. The list of flags is added from the flags themselves.
 	Usage string
-	// Run does the work with the arguments behind the name, and returns the exit status. It returns soon after ctx ends.
+	// Run does the work with the arguments behind the name, and returns the exit status. It returns
+	// soon after ctx ends.
 	Run func(ctx context.Context, env Env, args []string) int
 }
 
@@ -43,7 +44,8 @@ type Env struct {
 	offer *offer // if set, it gets the commands and flags that a usage lists
 }
 
-// Run executes the command that args (without the program's name) ask for, and returns the exit status of the process.
+// Run executes the command that args (without the program's name) ask for, and returns the exit
+// status of the process.
 func Run(ctx context.Context, env Env, args []string) int {
 	env.path, env.usage = "polylog", ""
 	env.Stdout = printable.NewWriter(env.Stdout) // results hold names and messages from clients
@@ -53,8 +55,8 @@ func Run(ctx context.Context, env Env, args []string) int {
 	return Dispatch(ctx, env, commands(), args)
 }
 
-// Dispatch runs the command of the table that args[0] names with the rest of args. Without a name, or with one that the table does not have, it
-// says what there is.
+// Dispatch runs the command of the table that args[0] names with the rest of args. Without a name,
+// or with one that the table does not have, it says what there is.
 func Dispatch(ctx context.Context, env Env, table []Command, args []string) int {
 	if len(args) == 0 {
 		env.printTable(env.Stderr, table)
@@ -80,7 +82,8 @@ func Dispatch(ctx context.Context, env Env, table []Command, args []string) int 
 	return ExitUsage
 }
 
-// printTable writes the usage of a command that has commands of its own (polylog itself is one), and lists them.
+// printTable writes the usage of a command that has commands of its own (polylog itself is one),
+// and lists them.
 func (env Env) printTable(w io.Writer, table []Command) {
 	env.offer.addCommands(table...)
 	usage := strings.TrimSpace(env.usage)
@@ -105,8 +108,9 @@ func (env Env) Flags() *flag.FlagSet {
 	return fs
 }
 
-// Parse reads the flags in args; what follows them is in fs.Args. If it returns false the command is over, with the returned exit status: args asked for
-// the usage, or were wrong, and Parse has said so.
+// Parse reads the flags in args; what follows them is in fs.Args. If it returns false the command
+// is over, with the returned exit status: args asked for the usage, or were wrong, and Parse has
+// said so.
 func (env Env) Parse(fs *flag.FlagSet, args []string) (code int, ok bool) {
 	err := fs.Parse(args)
 	switch {
@@ -140,7 +144,8 @@ func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, 
 	}
 }
 
-// Misused says that the command was called in a way it does not understand, and returns the exit status for that.
+// Misused says that the command was called in a way it does not understand, and returns the exit
+// status for that.
 func (env Env) Misused(format string, args ...any) int {
 	fmt.Fprintf(env.Stderr, "%s: %s\nRun '%s -h' for its usage.\n", env.path, printable.Lines(fmt.Sprintf(format, args...)), env.path)
 	return ExitUsage

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// The scripts ask the binary at each key press, so they stay right after an upgrade. Where it offers
-// nothing, the shell completes file names.
+// The scripts ask the binary at each key press, so they stay right after an upgrade. Where it
+// offers nothing, the shell completes file names.
 var completionScripts = map[string]string{
 	"bash": `_polylog() {
 	local IFS=$'\n'

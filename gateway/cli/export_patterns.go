@@ -9,7 +9,8 @@ import (
 	"unicode"
 )
 
-// RabbitMQ compiles expressions with PCRE, for bytes. The broker's two matchers take more than that.
+// RabbitMQ compiles expressions with PCRE, for bytes. The broker's two matchers take more than
+// that.
 
 var (
 	// patternToken matches the pieces of an expression. A whole class is one piece.
@@ -112,7 +113,8 @@ func isRefusedAtom(token string) bool {
 	return false
 }
 
-// hasPCREPattern reports whether RabbitMQ takes a policy's expression. Otherwise it leaves the policy.
+// hasPCREPattern reports whether RabbitMQ takes a policy's expression. Otherwise it leaves the
+// policy.
 func (t *trimming) hasPCREPattern(what string, policy definition) bool {
 	part := refusedPart(policy.text("pattern"))
 	return part == "" || t.leave(what, "RabbitMQ refuses "+part+" in its pattern")

@@ -103,7 +103,8 @@ type trimming struct {
 	queues  map[string]int64 // by vhost
 }
 
-// forRabbitMQ returns a file that RabbitMQ with these plugins takes, and warns of all that it lacks.
+// forRabbitMQ returns a file that RabbitMQ with these plugins takes, and warns of all that it
+// lacks.
 func forRabbitMQ(text []byte, plugins []string, caller string, warn func(string)) ([]byte, error) {
 	t := &trimming{plugins: plugins, warn: warn, queues: map[string]int64{}}
 	decoder := json.NewDecoder(bytes.NewReader(text))
@@ -163,7 +164,8 @@ func (t *trimming) leaveUser(name, why string) {
 	}
 }
 
-// trimUser takes away a hash that RabbitMQ cannot read. The user stays, because permissions name it.
+// trimUser takes away a hash that RabbitMQ cannot read. The user stays, because permissions name
+// it.
 func (t *trimming) trimUser(u definition) bool {
 	if algorithm := u.text("hashing_algorithm"); u.text("password_hash") != "" && !strings.HasPrefix(algorithm, "rabbit_") {
 		u["password_hash"], u["hashing_algorithm"] = "", auth.RabbitSHA256
@@ -257,7 +259,8 @@ func (t *trimming) trimPolicy(what string, policy definition, known []string) bo
 	return len(keys) > 0 || t.leave(what, "none of its keys remains")
 }
 
-// trimLimits takes away a limit that the vhost's queues exceed, and reports whether a limit remains.
+// trimLimits takes away a limit that the vhost's queues exceed, and reports whether a limit
+// remains.
 func (t *trimming) trimLimits(vhost string, limits definition) bool {
 	if n := t.queues[vhost]; isWithin(0, n-1)(limits["max-queues"]) {
 		delete(limits, "max-queues")

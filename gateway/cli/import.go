@@ -18,7 +18,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// importCalls are the commands of polylog import. Any other word behind it names a definitions file.
+// importCalls are the commands of polylog import. Any other word behind it names a definitions
+// file.
 func importCalls() []apiCall {
 	return []apiCall{kafkaImport, rabbitMQImport, mosquittoImport, schemasImport, importList, importEnd}
 }
@@ -176,7 +177,8 @@ func printSummary(w io.Writer, summary importer.Summary) error {
 	return printRows(w, summary)
 }
 
-// importOutput keeps the lines of several goroutines apart from each other and from the progress line.
+// importOutput keeps the lines of several goroutines apart from each other and from the progress
+// line.
 type importOutput struct {
 	mu       sync.Mutex
 	progress *progress

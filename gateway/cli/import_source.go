@@ -71,8 +71,8 @@ func (s *sourceFlags) tls(secure bool, scheme string) (c *tls.Config, err error)
 	return c, nil
 }
 
-// parseSource reads a URL of a scheme, or of that scheme with an s. The scheme and the port may be left
-// out. The error does not quote the text, which may hold a password.
+// parseSource reads a URL of a scheme, or of that scheme with an s. The scheme and the port may be
+// left out. The error does not quote the text, which may hold a password.
 func parseSource(text, scheme, port, securePort string) (*url.URL, error) {
 	if !strings.Contains(text, "://") {
 		text = scheme + "://" + text
@@ -89,8 +89,8 @@ func parseSource(text, scheme, port, securePort string) (*url.URL, error) {
 	return u, nil
 }
 
-// login is parseSource for a URL that may name a user, who becomes s.user. It returns the URL without
-// the login, and the user's password.
+// login is parseSource for a URL that may name a user, who becomes s.user. It returns the URL
+// without the login, and the user's password.
 func (s *sourceFlags) login(env Env, text, scheme, port, securePort string) (u *url.URL, password string, err error) {
 	if u, err = parseSource(text, scheme, port, securePort); err != nil {
 		return nil, "", err

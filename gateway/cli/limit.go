@@ -20,7 +20,8 @@ func limitCommand() Command {
 	})
 }
 
-// limitPath adds the flags that name a vhost or user, and returns what gives the path of its limits.
+// limitPath adds the flags that name a vhost or user, and returns what gives the path of its
+// limits.
 func limitPath(fs *flag.FlagSet) func(name ...string) string {
 	vhost, user := vhostFlag(fs), fs.String("of-user", "", "the limits of this `USER`, in all vhosts together")
 	return func(name ...string) string {

@@ -116,7 +116,8 @@ func (env Env) readPassword(file, variable, prompt string) (string, error) {
 	return password, nil
 }
 
-// askTerminal reads a line without showing it. Ctrl-C arrives as a key, so the terminal is restored.
+// askTerminal reads a line without showing it. Ctrl-C arrives as a key, so the terminal is
+// restored.
 func (env Env) askTerminal(fd int, prompt string) ([]byte, error) {
 	state, err := term.MakeRaw(fd)
 	if err != nil {

@@ -105,8 +105,8 @@ func changeWriteRight(method, done string) func(*flag.FlagSet) apiAction {
 	}
 }
 
-// changeGrant returns a command whose first argument is a user. The other arguments are the values of
-// the body's fields. Without fields they are further parts of the path.
+// changeGrant returns a command whose first argument is a user. The other arguments are the values
+// of the body's fields. Without fields they are further parts of the path.
 func changeGrant(method, list, done string, fields ...string) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// progress tells on Stderr how far a long job is: on a terminal in one line that is written over and over, elsewhere in a line now and then, so that a short job
-// leaves nothing in a log. It belongs to one goroutine.
+// progress tells on Stderr how far a long job is: on a terminal in one line that is written over
+// and over, elsewhere in a line now and then, so that a short job leaves nothing in a log. It
+// belongs to one goroutine.
 type progress struct {
 	w        io.Writer
 	what     string

@@ -14,7 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 )
 
-// readyTimeout is below the timeout of the image's health check, so that the engine records a reason.
+// readyTimeout is below the timeout of the image's health check, so that the engine records a
+// reason.
 const readyTimeout = 4 * time.Second
 
 func readyCommand() Command {

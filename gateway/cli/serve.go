@@ -57,7 +57,8 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	if err != nil {
 		return env.Failed(err)
 	}
-	// When nobody reads the log any more, the broker goes on without one. By default a write to a pipe without a reader would end the process.
+	// When nobody reads the log any more, the broker goes on without one. By default a write to a pipe
+	// without a reader would end the process.
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, hurry, release := untilSignals(ctx)
 	defer release()
@@ -80,7 +81,8 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// sameSignal is how long after a signal another one is taken for the same: a terminal and the program that started this one may both pass it on.
+// sameSignal is how long after a signal another one is taken for the same: a terminal and the
+// program that started this one may both pass it on.
 const sameSignal = 500 * time.Millisecond
 
 // untilSignals returns a context that the first SIGTERM, SIGINT or SIGHUP ends, and a channel that

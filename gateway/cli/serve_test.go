@@ -213,7 +213,8 @@ func TestClientsAreToldOfTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer kafka.Close()
-	// A connection that the broker has not accepted yet has no clean end: ask it something first (ApiVersions v0, no client id).
+	// A connection that the broker has not accepted yet has no clean end: ask it something first
+	// (ApiVersions v0, no client id).
 	if err := kafka.SetDeadline(time.Now().Add(patience)); err != nil {
 		t.Fatal(err)
 	}
@@ -290,7 +291,8 @@ func TestSignalThatComesTwiceAtOnceIsOne(t *testing.T) {
 	})
 }
 
-// A client that does not go holds up the orderly end for the configured time; who does not want to wait sends another signal.
+// A client that does not go holds up the orderly end for the configured time; who does not want to
+// wait sends another signal.
 func TestSecondSignalEndsTheBrokerAtOnce(t *testing.T) {
 	t.Parallel()
 	p := serveProcess(t, filepath.Join(t.TempDir(), "data"), "--set", "shutdown.timeout=1h", "--set", "amqp.handshake_timeout=10m", "--set", "amqp.close_timeout=1h")

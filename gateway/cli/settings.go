@@ -51,7 +51,8 @@ func (s *settings) addGeneralTo(fs *flag.FlagSet) {
 	})
 }
 
-// load makes the configuration. If it is wrong the command is over, with the returned exit status, and load has said why.
+// load makes the configuration. If it is wrong the command is over, with the returned exit status,
+// and load has said why.
 func (s *settings) load(env Env) (c *config.Config, code int) {
 	c, err := config.Load(s.file, os.Environ(), s.flags)
 	if err != nil {

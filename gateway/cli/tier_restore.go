@@ -124,8 +124,9 @@ func printSnapshots(w io.Writer, all []tier.Found) error {
 	return printRows(w, rows)
 }
 
-// chooseSnapshot returns the snapshot with the number, or the newest for 0. It never guesses between
-// brokers: one that was started on an empty disk after the loss has the newest snapshot, and no data.
+// chooseSnapshot returns the snapshot with the number, or the newest for 0. It never guesses
+// between brokers: one that was started on an empty disk after the loss has the newest snapshot,
+// and no data.
 func chooseSnapshot(w io.Writer, all []tier.Found, number uint64) (*tier.Snapshot, error) {
 	i := slices.IndexFunc(all, func(f tier.Found) bool { return number == 0 || f.Number == number })
 	var err error

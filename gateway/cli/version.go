@@ -30,7 +30,8 @@ func runVersion(_ context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// buildVersion is the version that the build was told, else the one that the go command noted by itself (go install).
+// buildVersion is the version that the build was told, else the one that the go command noted by
+// itself (go install).
 func buildVersion(told string) string {
 	if told != "" {
 		return told

@@ -10,7 +10,8 @@ import (
 )
 
 // alike are the keys that act on what the nodes of a cluster share, each with the value of
-// whichever node leads or is asked. Users are compared by a digest, because the values are published.
+// whichever node leads or is asked. Users are compared by a digest, because the values are
+// published.
 var alike = []string{
 	"queue.counter_headers", "undelivered.time", "undelivered.bytes",
 	"tier.default", "tier.local_time", "tier.object_min", "tier.keep", "tier.snapshot_interval",

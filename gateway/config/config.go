@@ -8,8 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
-// Config is the configuration of one broker process. Default and Load make one; it is not changed after that. The meaning of each field, its range and its
-// default are in its row of the table (table.go) and in example.yaml.
+// Config is the configuration of one broker process. Default and Load make one; it is not changed
+// after that. The meaning of each field, its range and its default are in its row of the table
+// (table.go) and in example.yaml.
 type Config struct {
 	Data string
 	Node string
@@ -46,7 +47,8 @@ type Config struct {
 
 	// sources says where the value of a key came from, if not from the defaults.
 	sources map[string]string
-	// Warnings are things that were accepted and are probably not what was meant. The gateway logs them.
+	// Warnings are things that were accepted and are probably not what was meant. The gateway logs
+	// them.
 	Warnings []string
 }
 
@@ -224,7 +226,8 @@ type Group struct {
 	Offsets           time.Duration // 0: kept for ever
 }
 
-// Retain is what topics keep that do not say it themselves. It holds for topics whose messages stay when they were read, not for AMQP queues.
+// Retain is what topics keep that do not say it themselves. It holds for topics whose messages stay
+// when they were read, not for AMQP queues.
 type Retain struct {
 	Time       time.Duration // 0: for ever
 	Bytes      int64         // of each partition; 0: no limit
@@ -259,7 +262,8 @@ type Permission struct{ Vhost, Configure, Write, Read string }
 // AnyVhost in User.Vhosts stands for all vhosts.
 const AnyVhost = "*"
 
-// GuestUser is the one user there is by default. As in RabbitMQ it may log in from this machine only, unless the configuration says otherwise.
+// GuestUser is the one user there is by default. As in RabbitMQ it may log in from this machine
+// only, unless the configuration says otherwise.
 const GuestUser = "guest"
 
 // Default is the configuration of a broker that was told nothing.
@@ -307,7 +311,8 @@ func Default() *Config {
 	}
 }
 
-// Source says where the value of a key came from: "the default", "polylog.yaml:12", "POLYLOG_DATA", "--data".
+// Source says where the value of a key came from: "the default", "polylog.yaml:12", "POLYLOG_DATA",
+// "--data".
 func (c *Config) Source(key string) string {
 	if s, set := c.sources[key]; set {
 		return s

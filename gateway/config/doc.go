@@ -1,5 +1,5 @@
-// Package config defines the settings and their defaults, and loads them from a file, the environment
-// and flags.
+// Package config defines the settings and their defaults, and loads them from a file, the
+// environment and flags.
 //
 // Each key is a row of the table in table.go, with its field of Config, its allowed values and its
 // help. Parsing, environment variables, checks, `polylog config`, example.yaml and

@@ -158,7 +158,8 @@ func (l *loader) firstBelow(prefix string) string {
 	return ""
 }
 
-// hintAt names what may stand under the prefix and is nearest to what stands there; else the whole key that is nearest, for one in the wrong section.
+// hintAt names what may stand under the prefix and is nearest to what stands there; else the whole
+// key that is nearest, for one in the wrong section.
 func (l *loader) hintAt(prefix, typed string) string {
 	var here []string
 	for _, s := range l.rows {

@@ -13,8 +13,8 @@ const (
 	DefaultVhostEnv    = "RABBITMQ_DEFAULT_VHOST"
 )
 
-// readImageEnv takes those variables. Only the image does, which sets container.guess: elsewhere they
-// may be meant for a RabbitMQ beside this broker.
+// readImageEnv takes those variables. Only the image does, which sets container.guess: elsewhere
+// they may be meant for a RabbitMQ beside this broker.
 func (l *loader) readImageEnv(environ []string) {
 	c, env := l.c, map[string]string{}
 	if c.sources["container.guess"] == "" {

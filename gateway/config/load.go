@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/spelling"
 )
 
-// EnvPrefix begins the environment variables that set keys: amqp.frame_max is POLYLOG_AMQP_FRAME_MAX.
+// EnvPrefix begins the environment variables that set keys: amqp.frame_max is
+// POLYLOG_AMQP_FRAME_MAX.
 const EnvPrefix = "POLYLOG_"
 
 // FileEnv is the environment variable that names the configuration file when no flag does.
@@ -23,8 +24,9 @@ type Override struct {
 	From  string // how it was typed, for messages: "--data"
 }
 
-// Load makes the configuration: the defaults, over them the file, over it the environment, over it the flags. file may be empty, then FileEnv may name one. environ is as
-// os.Environ gives it. All that is wrong is in the error, a line for each.
+// Load makes the configuration: the defaults, over them the file, over it the environment, over it
+// the flags. file may be empty, then FileEnv may name one. environ is as os.Environ gives it. All
+// that is wrong is in the error, a line for each.
 func Load(file string, environ []string, flags []Override) (*Config, error) {
 	c := Default()
 	rows := c.settings()
@@ -70,7 +72,8 @@ func (l *loader) wrong(format string, args ...any) {
 	l.errs = append(l.errs, fmt.Errorf(format, args...))
 }
 
-// set gives a key the value that was written in one word, or in YAML if the key has a value of several.
+// set gives a key the value that was written in one word, or in YAML if the key has a value of
+// several.
 func (l *loader) set(s setting, text, from string) {
 	v, structured := s.to.(nodeValue)
 	if !structured {
@@ -113,8 +116,8 @@ func polylogOf(environ []string) map[string]string {
 	return env
 }
 
-// These variables set no key. The commands that ask a node read them, and may share a shell with it.
-// No flag takes a password, because other users can read a command line.
+// These variables set no key. The commands that ask a node read them, and may share a shell with
+// it. No flag takes a password, because other users can read a command line.
 const (
 	ClientUserEnv     = EnvPrefix + "CLIENT_USER"
 	ClientPasswordEnv = EnvPrefix + "CLIENT_PASSWORD"
@@ -125,8 +128,9 @@ const (
 
 var commandVariables = []string{ClientUserEnv, ClientPasswordEnv, ClientTokenEnv, NewPasswordEnv, SourcePasswordEnv}
 
-// readEnv takes the variables that set keys. One that nearly names a key is an error. Others with the prefix are only a warning, since they may have come about without
-// anybody's doing: in Kubernetes, a service named polylog gives POLYLOG_PORT and its like to every container.
+// readEnv takes the variables that set keys. One that nearly names a key is an error. Others with
+// the prefix are only a warning, since they may have come about without anybody's doing: in
+// Kubernetes, a service named polylog gives POLYLOG_PORT and its like to every container.
 func (l *loader) readEnv(env map[string]string) {
 	known := []string{strings.TrimPrefix(FileEnv, EnvPrefix)}
 	for _, s := range l.rows {

@@ -8,7 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// parsePermissions reads a user's list of permissions. An expression that is left out matches nothing.
+// parsePermissions reads a user's list of permissions. An expression that is left out matches
+// nothing.
 func parsePermissions(n *yaml.Node, file string) ([]Permission, error) {
 	if n.Kind != yaml.SequenceNode {
 		return nil, fmt.Errorf("%s: not a list", at(file, n.Line))

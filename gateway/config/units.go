@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// sizeUnits are the units of sizes. Without a unit a number is bytes. The first that divides a size is the one it is printed with.
+// sizeUnits are the units of sizes. Without a unit a number is bytes. The first that divides a size
+// is the one it is printed with.
 var sizeUnits = []struct {
 	name  string
 	bytes int64
@@ -67,7 +68,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// FormatDuration writes a duration so that ParseDuration reads it back, without units of which there are none: 30m, not 30m0s.
+// FormatDuration writes a duration so that ParseDuration reads it back, without units of which
+// there are none: 30m, not 30m0s.
 func FormatDuration(d time.Duration) string {
 	if d == 0 {
 		return "0s"

@@ -15,7 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// value is the field behind a key: how it is read from one word of text, written, and what it may be.
+// value is the field behind a key: how it is read from one word of text, written, and what it may
+// be.
 type value interface {
 	parse(text string) error
 	text() string

@@ -38,7 +38,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// Handler serves the broker's figures, and those of the Go runtime and the process. read is called for each request.
+// Handler serves the broker's figures, and those of the Go runtime and the process. read is called
+// for each request.
 func Handler(read func() *Snapshot) http.Handler {
 	c := &collector{read: read}
 	for _, d := range Table() {

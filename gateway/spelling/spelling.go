@@ -1,9 +1,10 @@
-// Package spelling finds the name that somebody meant who mistyped it: a command, a configuration key, an environment variable. It knows no
-// names itself. Its one function is pure.
+// Package spelling finds the name that somebody meant who mistyped it: a command, a configuration
+// key, an environment variable. It knows no names itself. Its one function is pure.
 package spelling
 
-// Nearest returns the one of the names that was probably meant by the mistyped one, or "". A third of the longer name may be wrong; beyond
-// that a guess is more often noise than a hint. Of names that are equally near, the first is taken.
+// Nearest returns the one of the names that was probably meant by the mistyped one, or "". A third
+// of the longer name may be wrong; beyond that a guess is more often noise than a hint. Of names
+// that are equally near, the first is taken.
 func Nearest(typed string, names []string) string {
 	best, bestDistance := "", 0
 	for _, name := range names {
@@ -22,7 +23,8 @@ func Nearest(typed string, names []string) string {
 	return best
 }
 
-// distance is the Levenshtein distance of a and b: how many bytes must be inserted, removed or replaced to make one the other.
+// distance is the Levenshtein distance of a and b: how many bytes must be inserted, removed or
+// replaced to make one the other.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1) // row[j] is the distance of a[:i] and b[:j]
 	for j := range row {

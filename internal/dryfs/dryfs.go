@@ -1,6 +1,6 @@
-// Package dryfs is a file system for a dry run. It reads the files of the operating system, and keeps
-// all changes in memory. A log that is opened on it recovers as usual and leaves its directory as it
-// was, so the directory may be on a read-only mount.
+// Package dryfs is a file system for a dry run. It reads the files of the operating system, and
+// keeps all changes in memory. A log that is opened on it recovers as usual and leaves its
+// directory as it was, so the directory may be on a read-only mount.
 //
 // Memory grows with the pages that are written, and not with the size of the files.
 package dryfs

@@ -10,11 +10,12 @@ import (
 	"syscall"
 )
 
-// callsMax bounds the calls of a Dir that are in the file system. Each holds a thread for as long as
-// a mount hangs.
+// callsMax bounds the calls of a Dir that are in the file system. Each holds a thread for as long
+// as a mount hangs.
 const callsMax = 64
 
-// call is a request that its caller can leave, because nothing interrupts a system call on a hung mount.
+// call is a request that its caller can leave, because nothing interrupts a system call on a hung
+// mount.
 type call struct {
 	ctx context.Context
 	mu  sync.Mutex // is held while the request uses what belongs to the caller

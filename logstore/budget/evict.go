@@ -60,7 +60,8 @@ func (b *Budget) victims(passed, timeout time.Duration) (evict []func()) {
 	return evict
 }
 
-// age returns for how long an account has stalled or overdrawn, or 0 if its client is not waited for.
+// age returns for how long an account has stalled or overdrawn, or 0 if its client is not waited
+// for.
 func (b *Budget) age(a *Account, passed time.Duration) time.Duration {
 	if a.moved.Load() >= progressBytes {
 		a.moved.Store(0)

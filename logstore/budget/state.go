@@ -55,8 +55,8 @@ func (b *Budget) Measure(live, limit int64) {
 	b.serve()
 }
 
-// stateExcess returns the part of the state that the accounts have to leave room for. A state at its
-// limit takes half of the budget.
+// stateExcess returns the part of the state that the accounts have to leave room for. A state at
+// its limit takes half of the budget.
 func (b *Budget) stateExcess() int64 {
 	if b.state.limit == 0 {
 		return 0

@@ -12,8 +12,9 @@ import (
 
 const (
 	allocsLimit = 2
-	// copyTarget is the part of a larger payload that may show in the bytes allocated: what checkpoints and segments need, which come more often. A log that
-	// copied payloads into fresh memory would be at 1.
+	// copyTarget is the part of a larger payload that may show in the bytes allocated: what
+	// checkpoints and segments need, which come more often. A log that copied payloads into fresh
+	// memory would be at 1.
 	copyTarget = 0.01
 )
 
@@ -49,7 +50,8 @@ func measureAllocs(ctx context.Context, c *Config) ([]Row, error) {
 	}, nil
 }
 
-// allocations counts what is allocated while writers commit records of size bytes, after a tenth as many to warm up.
+// allocations counts what is allocated while writers commit records of size bytes, after a tenth as
+// many to warm up.
 func allocations(ctx context.Context, c *Config, writers, size, commits int) (p perRecord, err error) {
 	batches, err := payloads(writers, 1, size)
 	if err != nil {

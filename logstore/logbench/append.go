@@ -8,7 +8,8 @@ import (
 	"path/filepath"
 )
 
-// appendLoad is a measurement of appends against the bare log, with the same writers and the same bytes.
+// appendLoad is a measurement of appends against the bare log, with the same writers and the same
+// bytes.
 type appendLoad struct {
 	name    string
 	writers int

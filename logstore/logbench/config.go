@@ -12,20 +12,22 @@ import (
 type Config struct {
 	// Dir is an existing directory on the disk to be measured. What is written there is removed again.
 	Dir string
-	// Only names the measurements to run, or the first parts of their names ("append" is all of append-1, append-256, ...). Empty: all.
+	// Only names the measurements to run, or the first parts of their names ("append" is all of
+	// append-1, append-256, ...). Empty: all.
 	Only []string
 	// Round is how long each side of a comparison runs at a time, Rounds how often it does.
 	Round  time.Duration
 	Rounds int
 	Scale  Scale
-	// Child is the command line of a program that calls Hold with the arguments that are added to it. A process that is to be killed, or whose memory is to be
-	// measured, is such a program.
+	// Child is the command line of a program that calls Hold with the arguments that are added to it.
+	// A process that is to be killed, or whose memory is to be measured, is such a program.
 	Child []string
 	// Logf is told how far the run has come. Default: nobody is.
 	Logf func(format string, args ...any)
 }
 
-// Scale is how much there is of what takes room. The zero value of a field stands for the figure that the targets are about.
+// Scale is how much there is of what takes room. The zero value of a field stands for the figure
+// that the targets are about.
 type Scale struct {
 	SegmentBytes int64 // of the log and of the yardstick; default 128 MiB
 	Shards       int   // of "shards"; default a million

@@ -46,7 +46,8 @@ func allocated(dir string) (int64, error) {
 	return sum, nil
 }
 
-// readFiles reads the files of a directory from beginning to end in pieces of len(buf), and returns how many bytes that were.
+// readFiles reads the files of a directory from beginning to end in pieces of len(buf), and returns
+// how many bytes that were.
 func readFiles(dir string, buf []byte) (n int64, err error) {
 	names, err := filesIn(dir)
 	if err != nil {

@@ -3,7 +3,8 @@
 //
 // Each result is the ratio of two measurements from the same run and the same disk. Most compare
 // the log with a minimal program that only writes and syncs (bare.go). The two sides take turns in
-// short rounds, and their medians are compared, because absolute rates vary with the machine's load.
+// short rounds, and their medians are compared, because absolute rates vary with the machine's
+// load.
 //
 // The log is measured through its public API with its default options. The package leaves nothing
 // in the directory that it was given.

@@ -14,7 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// holding is what a process that holds a log tells the one that started it, a line of JSON for each.
+// holding is what a process that holds a log tells the one that started it, a line of JSON for
+// each.
 type holding struct {
 	Progress string  `json:",omitempty"`
 	Ready    bool    `json:",omitempty"` // the figures are complete
@@ -24,8 +25,8 @@ type holding struct {
 	Seconds  float64 // from opening to having read the first and the last record
 }
 
-// Hold is the process that "waiting" starts, measures and kills: `fill DIR MESSAGES` fills a log and waits to be killed, or for the end
-// of in; `start DIR` opens it.
+// Hold is the process that "waiting" starts, measures and kills: `fill DIR MESSAGES` fills a log
+// and waits to be killed, or for the end of in; `start DIR` opens it.
 func Hold(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	tell := json.NewEncoder(out).Encode
 	switch {

@@ -8,18 +8,20 @@ import (
 	"time"
 )
 
-// load is a number of writers, each with one call under way at a time: the next begins when the last was answered.
+// load is a number of writers, each with one call under way at a time: the next begins when the
+// last was answered.
 type load struct {
 	writers int
-	// time is what is measured, after a tenth of it to get going. It is measured again as long as there were fewer calls than writers.
+	// time is what is measured, after a tenth of it to get going. It is measured again as long as
+	// there were fewer calls than writers.
 	time time.Duration
 }
 
 // rate is how fast something was done.
 type rate struct {
 	perSecond float64
-	// cpu is the seconds of processor time that the whole process spent for each; 0: it was not measured. It says what the disk, being slower or faster
-	// than another, does not.
+	// cpu is the seconds of processor time that the whole process spent for each; 0: it was not
+	// measured. It says what the disk, being slower or faster than another, does not.
 	cpu float64
 }
 
@@ -31,13 +33,15 @@ func (r rate) in(unit Unit) string {
 	return s
 }
 
-// slot counts one writer's answered calls. It has cache lines of its own, so that counting costs nothing.
+// slot counts one writer's answered calls. It has cache lines of its own, so that counting costs
+// nothing.
 type slot struct {
 	n atomic.Int64
 	_ [120]byte
 }
 
-// run has every writer w call f(w) again and again, and returns how many calls were answered. An error ends it.
+// run has every writer w call f(w) again and again, and returns how many calls were answered. An
+// error ends it.
 func (l load) run(ctx context.Context, f func(w int) error) (r rate, err error) {
 	var (
 		stop   atomic.Bool

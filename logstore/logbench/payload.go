@@ -9,7 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// payload returns a batch of records with random values of size bytes. Every writer has a batch of its own, as clients have.
+// payload returns a batch of records with random values of size bytes. Every writer has a batch of
+// its own, as clients have.
 func payload(records, size int) (record.Batch, error) {
 	b, value := record.NewBuilder(), make([]byte, size)
 	for i := range records {
@@ -41,8 +42,8 @@ func newShard(s *logstore.Store) (logstore.Shard, error) {
 	return r.Shard(0), nil
 }
 
-// appender returns the call of a load that appends to the shard, one batch in a durable transaction. The transactions are made in advance: what is measured is
-// the log, not its caller.
+// appender returns the call of a load that appends to the shard, one batch in a durable
+// transaction. The transactions are made in advance: what is measured is the log, not its caller.
 func appender(s *logstore.Store, sh logstore.Shard, batches []record.Batch) func(w int) error {
 	txns := make([]logstore.Txn, len(batches))
 	for w := range txns {

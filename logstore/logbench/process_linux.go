@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// procField returns a number from a file of "name: number" lines that the system keeps about this process.
+// procField returns a number from a file of "name: number" lines that the system keeps about this
+// process.
 func procField(file, name string) (int64, error) {
 	f, err := os.Open(file)
 	if err != nil {

@@ -18,8 +18,8 @@ const (
 	sampleEvery = 50 * time.Millisecond
 )
 
-// queue is the life of a queue in the log: writers append, a consumer deletes in order and stays half the backlog behind. Writers wait while the
-// whole backlog waits.
+// queue is the life of a queue in the log: writers append, a consumer deletes in order and stays
+// half the backlog behind. Writers wait while the whole backlog waits.
 type queue struct {
 	s       *logstore.Store
 	sh      logstore.Shard

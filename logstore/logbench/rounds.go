@@ -11,7 +11,8 @@ type side struct {
 	run  func(ctx context.Context) (rate, error)
 }
 
-// inTurn runs the two sides one after the other, round after round, and returns the medians of their rates.
+// inTurn runs the two sides one after the other, round after round, and returns the medians of
+// their rates.
 func (c *Config) inTurn(ctx context.Context, unit Unit, a, b side) (rateA, rateB float64, err error) {
 	var rates, cpus [2][]float64
 	for round := range c.Rounds {

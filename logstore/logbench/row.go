@@ -38,7 +38,8 @@ func (f Figure) String() string {
 	return fmt.Sprintf("%.2f", f.Value)
 }
 
-// inSeconds writes a time as seconds with two decimals, a short one in a smaller unit with three digits.
+// inSeconds writes a time as seconds with two decimals, a short one in a smaller unit with three
+// digits.
 func inSeconds(v float64) string {
 	switch a := math.Abs(v); {
 	case a >= 0.1 || a == 0:
@@ -69,14 +70,16 @@ func scaled(v, step float64, units ...string) string {
 	return fmt.Sprintf("%.3g %s", v, units[i])
 }
 
-// Row is one result: a figure of the log, what it is held against, and how the two should be related.
+// Row is one result: a figure of the log, what it is held against, and how the two should be
+// related.
 type Row struct {
 	Name     string `json:"name"`
 	Measured Figure `json:"measured"`
 	Against  Figure `json:"against"`
 	// Is says what Against is: "bare log", "limit", ...
 	Is string `json:"is"`
-	// Target is the least that Measured divided by Against should be, or with AtMost the most. 0: it may be anything.
+	// Target is the least that Measured divided by Against should be, or with AtMost the most. 0: it
+	// may be anything.
 	Target float64 `json:"target"`
 	AtMost bool    `json:"at_most"`
 }

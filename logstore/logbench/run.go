@@ -106,7 +106,8 @@ func Run(ctx context.Context, c Config) ([]Row, error) {
 	return rows, nil
 }
 
-// in runs a measurement in a directory of its own, which is gone afterwards, and its blocks are back with the disk.
+// in runs a measurement in a directory of its own, which is gone afterwards, and its blocks are
+// back with the disk.
 func (c Config) in(ctx context.Context, m measurement) (rows []Row, err error) {
 	if c.Dir, err = os.MkdirTemp(c.Dir, m.name+"-"); err != nil {
 		return nil, err

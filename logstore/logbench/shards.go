@@ -18,7 +18,8 @@ const (
 	createAtOnce = 1000
 )
 
-// measureShards opens the stores anew for every round, so that the memory of a million shards burdens only the side that has them.
+// measureShards opens the stores anew for every round, so that the memory of a million shards
+// burdens only the side that has them.
 func measureShards(ctx context.Context, c *Config) ([]Row, error) {
 	batches, err := payloads(shardWriters, 1, 1<<10)
 	if err != nil {

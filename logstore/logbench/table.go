@@ -26,7 +26,8 @@ func (t Table) Write(w io.Writer) error { return t.write(w, "", "  ", "") }
 // WriteMarkdown writes the table in Markdown, aligned as well.
 func (t Table) WriteMarkdown(w io.Writer) error { return t.write(w, "| ", " | ", " |") }
 
-// write puts the three texts at the begin of each line, between cells, and at its end. With a text at the begin there is a rule below the heads.
+// write puts the three texts at the begin of each line, between cells, and at its end. With a text
+// at the begin there is a rule below the heads.
 func (t Table) write(w io.Writer, before, between, after string) error {
 	heads := make([]string, len(t.Columns))
 	for i, c := range t.Columns {

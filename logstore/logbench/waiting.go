@@ -17,7 +17,8 @@ const (
 	waitingSeconds = 5         // of a start
 )
 
-// measureWaiting has another process hold a log full of messages, kills it, and has a third one start on what is left.
+// measureWaiting has another process hold a log full of messages, kills it, and has a third one
+// start on what is left.
 func measureWaiting(ctx context.Context, c *Config) ([]Row, error) {
 	dir := filepath.Join(c.Dir, "log")
 	full, err := c.child(ctx, "fill", dir, strconv.Itoa(c.Scale.Messages), strconv.FormatInt(c.Scale.SegmentBytes, 10))

@@ -51,7 +51,8 @@ func (o *Order) Cut() {
 	}
 }
 
-// Isolate refuses new proposals with an error and delivers nothing more. Unlike Cut it ends no wait.
+// Isolate refuses new proposals with an error and delivers nothing more. Unlike Cut it ends no
+// wait.
 func (o *Order) Isolate(err error) { o.change(func() { o.down, o.held = err, true }) }
 
 // Hold delivers nothing more, but still takes proposals.

@@ -1,13 +1,15 @@
 package record
 
-// Batch is a view of one record batch. Its header has been checked and its bytes are exactly the batch; the zero Batch is none.
+// Batch is a view of one record batch. Its header has been checked and its bytes are exactly the
+// batch; the zero Batch is none.
 //
-// A Batch is a value and shares the bytes it was made from. It is made only by Parse, ParseTrusted, Builder, Empty and Filter, and is
-// safe for concurrent reading as long as nobody patches the bytes (SetBase, SetLogAppendTime).
+// A Batch is a value and shares the bytes it was made from. It is made only by Parse, ParseTrusted,
+// Builder, Empty and Filter, and is safe for concurrent reading as long as nobody patches the bytes
+// (SetBase, SetLogAppendTime).
 type Batch struct{ raw []byte }
 
-// Parse takes the batch at the start of b, checks its header and CRC and returns what lies behind it. The records are not looked at;
-// see Validate.
+// Parse takes the batch at the start of b, checks its header and CRC and returns what lies behind
+// it. The records are not looked at; see Validate.
 func Parse(b []byte) (batch Batch, rest []byte, err error) {
 	if batch, rest, err = ParseTrusted(b); err != nil {
 		return Batch{}, nil, err
@@ -18,8 +20,8 @@ func Parse(b []byte) (batch Batch, rest []byte, err error) {
 	return batch, rest, nil
 }
 
-// ParseTrusted is Parse without the CRC, for bytes whose integrity is already known. The header is checked all the same, since the
-// accessors rely on it.
+// ParseTrusted is Parse without the CRC, for bytes whose integrity is already known. The header is
+// checked all the same, since the accessors rely on it.
 func ParseTrusted(b []byte) (batch Batch, rest []byte, err error) {
 	size, err := checkHeader(b)
 	if err != nil {
@@ -40,7 +42,8 @@ func (b Batch) Len() int { return len(b.raw) }
 // IsZero tells whether b is no batch at all.
 func (b Batch) IsZero() bool { return len(b.raw) == 0 }
 
-// BaseOffset returns the offset that the records' offset deltas add to. There may be no record with it.
+// BaseOffset returns the offset that the records' offset deltas add to. There may be no record with
+// it.
 func (b Batch) BaseOffset() int64 { return int64(be64(b.raw, posBase)) }
 
 // LastOffset returns the last offset that the batch covers. There may be no record with it.
@@ -61,7 +64,8 @@ func (b Batch) Attributes() int16 { return int16(be16(b.raw, posAttributes)) }
 // Codec returns how the records are compressed.
 func (b Batch) Codec() Codec { return Codec(b.Attributes() & codecMask) }
 
-// LogAppendTime tells whether all records have the broker's time, MaxTimestamp, instead of their own.
+// LogAppendTime tells whether all records have the broker's time, MaxTimestamp, instead of their
+// own.
 func (b Batch) LogAppendTime() bool { return b.Attributes()&logAppendTimeBit != 0 }
 
 // Transactional tells whether the batch belongs to a producer's transaction.

@@ -117,7 +117,8 @@ func TestBombsAreRefusedCheaply(t *testing.T) {
 }
 
 func TestCountAllocatesNothing(t *testing.T) {
-	// A header may claim two billion records in a compressed batch; what is allocated follows the bytes.
+	// A header may claim two billion records in a compressed batch; what is allocated follows the
+	// bytes.
 	for _, f := range framings()[1:] {
 		payload := f.pack(t, rawRecord(0, 0, nil, nil, nil))
 		b, _, err := Parse(assemble(Header{LastOffsetDelta: math.MaxInt32, Count: math.MaxInt32, Attributes: int16(f.codec)}, payload))

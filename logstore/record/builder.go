@@ -5,10 +5,11 @@ import (
 	"math"
 )
 
-// Builder makes a batch from records. Its memory is reused from batch to batch: once warm, an uncompressed batch costs no allocation.
-// It belongs to one goroutine.
+// Builder makes a batch from records. Its memory is reused from batch to batch: once warm, an
+// uncompressed batch costs no allocation. It belongs to one goroutine.
 //
-// Append never fails at once. What is wrong is kept and returned by Build or AppendTo, and the records after it are ignored.
+// Append never fails at once. What is wrong is kept and returned by Build or AppendTo, and the
+// records after it are ignored.
 type Builder struct {
 	buf        []byte // room for the header, then the records
 	h          Header // the count and the last offset delta, -1 before the first record, are of the records in buf
@@ -51,7 +52,8 @@ func (b *Builder) Rewind(m Mark) { b.buf, b.h, b.err = b.buf[:m.size], m.h, m.er
 // SetBaseOffset sets the offset that the deltas add to; it is 0 without.
 func (b *Builder) SetBaseOffset(base int64) { b.h.BaseOffset = base }
 
-// SetProducer sets the idempotent producer and the sequence number at the base offset; all are -1 without.
+// SetProducer sets the idempotent producer and the sequence number at the base offset; all are -1
+// without.
 func (b *Builder) SetProducer(id int64, epoch int16, sequence int32) {
 	b.h.ProducerID, b.h.ProducerEpoch, b.h.BaseSequence = id, epoch, sequence
 }
@@ -65,7 +67,8 @@ func (b *Builder) SetControl(on bool) { b.setBit(controlBit, on) }
 // SetLogAppendTime makes the largest timestamp the time of all records.
 func (b *Builder) SetLogAppendTime(on bool) { b.setBit(logAppendTimeBit, on) }
 
-// SetCodec sets how Build compresses: None, LZ4 or Zstd. Others are read but not written, and fail in Build.
+// SetCodec sets how Build compresses: None, LZ4 or Zstd. Others are read but not written, and fail
+// in Build.
 func (b *Builder) SetCodec(c Codec) { b.codec = c }
 
 func (b *Builder) setBit(bit int16, on bool) {
@@ -84,7 +87,8 @@ func (b *Builder) Size() int { return len(b.buf) }
 // Cap returns the bytes of memory that the Builder keeps.
 func (b *Builder) Cap() int { return cap(b.buf) + cap(b.out) }
 
-// Append adds a record at the next offset. The timestamp is in milliseconds. A nil key or value is null. All bytes are copied.
+// Append adds a record at the next offset. The timestamp is in milliseconds. A nil key or value is
+// null. All bytes are copied.
 func (b *Builder) Append(ts int64, key, value []byte, headers []RecordHeader) {
 	if b.h.LastOffsetDelta == math.MaxInt32 {
 		b.fail(ErrTooLarge, "the offset deltas are used up")
@@ -93,7 +97,8 @@ func (b *Builder) Append(ts int64, key, value []byte, headers []RecordHeader) {
 	b.AppendAt(b.h.LastOffsetDelta+1, ts, key, value, headers)
 }
 
-// AppendAt is Append at a given distance from the base offset, which must be over that of the record before.
+// AppendAt is Append at a given distance from the base offset, which must be over that of the
+// record before.
 func (b *Builder) AppendAt(offsetDelta int32, ts int64, key, value []byte, headers []RecordHeader) {
 	if b.err != nil {
 		return
@@ -161,7 +166,8 @@ func (b *Builder) fail(kind error, format string, args ...any) {
 	}
 }
 
-// Build returns the batch. It lies in the Builder's memory and is valid until the next Append, Build or Reset.
+// Build returns the batch. It lies in the Builder's memory and is valid until the next Append,
+// Build or Reset.
 func (b *Builder) Build() (Batch, error) {
 	if err := b.check(); err != nil {
 		return Batch{}, err

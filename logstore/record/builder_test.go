@@ -222,7 +222,8 @@ func TestBuilderRefuses(t *testing.T) {
 
 func TestLargestBatchIsBuiltAndTaken(t *testing.T) {
 	t.Parallel()
-	// Around the value: the record's length in four bytes, five fields of one byte, the value's length in four.
+	// Around the value: the record's length in four bytes, five fields of one byte, the value's length
+	// in four.
 	value := make([]byte, MaxBatchSize-HeaderSize-4-5-4)
 	bl := NewBuilder()
 	bl.Append(0, nil, value, nil)

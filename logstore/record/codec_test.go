@@ -70,7 +70,8 @@ func TestWhatClientsWriteIsRead(t *testing.T) {
 		"snappy, an empty chunk":    {Snappy, append(packSnappyJava(t, p), 0, 0, 0, 1, 0)},
 	} {
 		b := compressedBatch(t, c.codec, c.payload)
-		// The limit is the size of the records: a window or a block size larger than that is no reason to refuse.
+		// The limit is the size of the records: a window or a block size larger than that is no reason to
+		// refuse.
 		if err := b.Validate(Limits{Decompressed: len(p), Dense: true}); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -157,7 +158,8 @@ func TestWhatOtherReadersRefuseIsRefused(t *testing.T) {
 
 func TestDamageInsideIsFoundWhereTheCodecCan(t *testing.T) {
 	t.Parallel()
-	// The CRC of the batch is the guard against damage. Without it nothing may go worse than an error or wrong bytes.
+	// The CRC of the batch is the guard against damage. Without it nothing may go worse than an error
+	// or wrong bytes.
 	plain, _ := sample(t, 12)
 	s := &Scratch{Limit: 1 << 20}
 	for _, f := range framings() {

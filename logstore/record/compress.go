@@ -26,8 +26,8 @@ func (c *compressor) compress(codec Codec, dst, src []byte) ([]byte, error) {
 	return c.compressZstd(dst, src)
 }
 
-// compressLZ4 writes what Java clients write: independent blocks of 64 KiB, which is all a consumer needs to buffer, and no checksum of
-// the content, as the batch has its CRC.
+// compressLZ4 writes what Java clients write: independent blocks of 64 KiB, which is all a consumer
+// needs to buffer, and no checksum of the content, as the batch has its CRC.
 func (c *compressor) compressLZ4(dst, src []byte) ([]byte, error) {
 	if c.lz4w == nil {
 		w := lz4.NewWriter(nil)
@@ -46,7 +46,8 @@ func (c *compressor) compressLZ4(dst, src []byte) ([]byte, error) {
 	return dst, err
 }
 
-// zstdWindow bounds what a streaming consumer must hold for a batch of ours. Most batches are below it.
+// zstdWindow bounds what a streaming consumer must hold for a batch of ours. Most batches are below
+// it.
 const zstdWindow = 1 << 20
 
 func (c *compressor) compressZstd(dst, src []byte) ([]byte, error) {

@@ -10,7 +10,8 @@ import (
 // errOverLimit is what the decoders return when the records do not fit in the limit.
 var errOverLimit = errors.New("over the limit")
 
-// decompress returns the records of a compressed batch in the buffer of s, or in a new one if s is nil.
+// decompress returns the records of a compressed batch in the buffer of s, or in a new one if s is
+// nil.
 func (b Batch) decompress(s *Scratch) ([]byte, error) {
 	if s == nil {
 		s = borrowScratch()
@@ -77,7 +78,8 @@ func (s *Scratch) gunzip(src []byte, limit int) ([]byte, error) {
 // firstRead is the least room to begin with; growth by doubling starts there.
 const firstRead = 4 << 10
 
-// readAll fills the buffer from r to its end. The buffer grows with what arrives and never past the limit.
+// readAll fills the buffer from r to its end. The buffer grows with what arrives and never past the
+// limit.
 func (s *Scratch) readAll(r io.Reader, compressed, limit int) ([]byte, error) {
 	buf := s.buf[:0]
 	if room := min(max(firstRead, 2*compressed), limit+1); cap(buf) < room {

@@ -39,7 +39,8 @@
 //   - Allocations depend on the bytes that are present, not on the lengths that they claim.
 //     Decompression stops at the limit in Scratch or Limits.
 //   - Parsing, iterating an uncompressed batch, and building with a reused Builder do not allocate.
-//   - Filter preserves the bytes, offsets, timestamps and producer sequence of the records it keeps.
+//   - Filter preserves the bytes, offsets, timestamps and producer sequence of the records it
+//     keeps.
 //   - It starts no goroutine and reads no clock.
 //
 // It does not read older formats or write gzip or snappy. The caller interprets control records,

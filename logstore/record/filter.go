@@ -2,16 +2,19 @@ package record
 
 import "math"
 
-// Filter returns the batch with only the records whose offsets keep wants, and how many those are. It asks keep once per record, in
-// order. Base offset, last offset, leader epoch, base timestamp, attributes and producer fields stay, and so do the records' bytes:
-// their offset deltas leave gaps where records were.
+// Filter returns the batch with only the records whose offsets keep wants, and how many those are.
+// It asks keep once per record, in order. Base offset, last offset, leader epoch, base timestamp,
+// attributes and producer fields stay, and so do the records' bytes: their offset deltas leave gaps
+// where records were.
 //
-// If every record is kept, out is b itself. Otherwise out is appended to dst; out.Bytes() is what was appended, so a caller that passes
-// buf[:0] goes on with out.Bytes()[:0]. dst must not overlap b. If no record is kept, out covers the same offsets with none and has no
-// codec, and its max timestamp is b's. Otherwise the max timestamp is the largest of the kept records, or b's with log append time.
+// If every record is kept, out is b itself. Otherwise out is appended to dst; out.Bytes() is what
+// was appended, so a caller that passes buf[:0] goes on with out.Bytes()[:0]. dst must not overlap
+// b. If no record is kept, out covers the same offsets with none and has no codec, and its max
+// timestamp is b's. Otherwise the max timestamp is the largest of the kept records, or b's with log
+// append time.
 //
-// Records that were lz4 or zstd are compressed so again. Those that were gzip or snappy come out uncompressed, which can exceed
-// MaxBatchSize; the error is ErrTooLarge then.
+// Records that were lz4 or zstd are compressed so again. Those that were gzip or snappy come out
+// uncompressed, which can exceed MaxBatchSize; the error is ErrTooLarge then.
 func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out Batch, kept int, err error) {
 	if s == nil {
 		s = borrowScratch()

@@ -64,7 +64,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// batchOf wraps a payload in a coherent header, so that the fuzzer need not find a CRC. It reports false if the header is refused.
+// batchOf wraps a payload in a coherent header, so that the fuzzer need not find a CRC. It reports
+// false if the header is refused.
 func batchOf(codec uint8, count, last int32, payload []byte) (Batch, bool) {
 	h := Header{BaseOffset: 1000, BaseTimestamp: 5000, MaxTimestamp: 6000, ProducerID: 3, Attributes: int16(codec & codecMask), LastOffsetDelta: last, Count: count}
 	b, rest, err := Parse(assemble(h, payload))
@@ -223,7 +224,8 @@ func FuzzRoundTrip(f *testing.F) {
 	})
 }
 
-// fuzzBytes takes a nullable string from the front of the script: a length, or null, or a long one of a repeated byte.
+// fuzzBytes takes a nullable string from the front of the script: a length, or null, or a long one
+// of a repeated byte.
 func fuzzBytes(script []byte) (p, rest []byte) {
 	if len(script) == 0 {
 		return nil, nil

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// golden is a batch written down field by field from the format; its CRC comes from a bitwise implementation outside this repository.
+// golden is a batch written down field by field from the format; its CRC comes from a bitwise
+// implementation outside this repository.
 const golden = `
 	0000000000000005 ; base offset 5
 	0000004a         ; length 74

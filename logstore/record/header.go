@@ -9,8 +9,8 @@ import (
 const (
 	// HeaderSize is the length in bytes of a batch without records.
 	HeaderSize = 61
-	// MaxBatchSize is the largest batch in bytes, header included. It bounds what one produce request or one transaction of the log
-	// can make a broker hold; Kafka's own default for a batch is 1 MiB.
+	// MaxBatchSize is the largest batch in bytes, header included. It bounds what one produce request
+	// or one transaction of the log can make a broker hold; Kafka's own default for a batch is 1 MiB.
 	MaxBatchSize = 64 << 20
 
 	magic         = 2
@@ -73,8 +73,8 @@ func (h *Header) LastOffset() int64 { return h.BaseOffset + int64(h.LastOffsetDe
 // Codec returns how the records are compressed.
 func (h *Header) Codec() Codec { return Codec(h.Attributes & codecMask) }
 
-// ParseHeader decodes and checks the header of the batch at the start of b, of which only the first HeaderSize bytes need to be there.
-// The CRC is not checked.
+// ParseHeader decodes and checks the header of the batch at the start of b, of which only the first
+// HeaderSize bytes need to be there. The CRC is not checked.
 func ParseHeader(b []byte) (Header, error) {
 	if _, err := checkHeader(b); err != nil {
 		return Header{}, err
@@ -99,7 +99,8 @@ func decodeHeader(b []byte) Header {
 	}
 }
 
-// seal writes the header over the first HeaderSize bytes of raw, which is a whole batch. Size and CRC are those of raw, whatever h says.
+// seal writes the header over the first HeaderSize bytes of raw, which is a whole batch. Size and
+// CRC are those of raw, whatever h says.
 func (h *Header) seal(raw []byte) Batch {
 	be := binary.BigEndian
 	be.PutUint64(raw[posBase:], uint64(h.BaseOffset))
@@ -118,7 +119,8 @@ func (h *Header) seal(raw []byte) Batch {
 	return Batch{raw[:len(raw):len(raw)]}
 }
 
-// checkHeader judges everything that the header alone can tell and returns the size of the whole batch, which may be longer than b.
+// checkHeader judges everything that the header alone can tell and returns the size of the whole
+// batch, which may be longer than b.
 func checkHeader(b []byte) (size int, err error) {
 	base := int64(-1)
 	if len(b) >= posLength {

@@ -1,7 +1,7 @@
 package record
 
-// Record is one record of a batch. Key, Value and the headers share the batch's bytes or, if it is compressed, the Scratch's buffer.
-// A nil Key or Value is null; an empty one is empty but not nil.
+// Record is one record of a batch. Key, Value and the headers share the batch's bytes or, if it is
+// compressed, the Scratch's buffer. A nil Key or Value is null; an empty one is empty but not nil.
 type Record struct {
 	OffsetDelta    int32
 	TimestampDelta int64
@@ -81,8 +81,9 @@ func (it *HeaderIter) Header() RecordHeader { return it.h }
 //	}
 //	if err := it.Err(); err != nil { … }
 //
-// It checks what it reads: after Next has returned false and Err nil, the batch had exactly the records its header claims, at strictly
-// ascending offsets within the range of the header, and nothing behind them.
+// It checks what it reads: after Next has returned false and Err nil, the batch had exactly the
+// records its header claims, at strictly ascending offsets within the range of the header, and
+// nothing behind them.
 type Iter struct {
 	data []byte // the records, decompressed
 	pos  int    // of the next record in data
@@ -98,8 +99,9 @@ type Iter struct {
 	err           error
 }
 
-// Iter returns an iterator before the first record. If the batch is compressed it is decompressed here, into the buffer of s, and the
-// records are valid until s is used again; if s is nil, into a new buffer. An uncompressed batch does not use s.
+// Iter returns an iterator before the first record. If the batch is compressed it is decompressed
+// here, into the buffer of s, and the records are valid until s is used again; if s is nil, into a
+// new buffer. An uncompressed batch does not use s.
 func (b Batch) Iter(s *Scratch) Iter {
 	it := Iter{
 		left:          b.Count(),
@@ -118,7 +120,8 @@ func (b Batch) Iter(s *Scratch) Iter {
 	return it
 }
 
-// Next moves to the next record and tells whether there is one. It allocates nothing unless it fails.
+// Next moves to the next record and tells whether there is one. It allocates nothing unless it
+// fails.
 func (it *Iter) Next() bool {
 	if it.left == 0 || it.err != nil {
 		if it.err == nil && it.pos != len(it.data) {
@@ -186,7 +189,8 @@ func (it *Iter) decode(b []byte, start int) bool {
 	return true
 }
 
-// nullable reads a length and as many bytes; a length of -1 is null. It returns the position behind, or -1 if they do not fit in b.
+// nullable reads a length and as many bytes; a length of -1 is null. It returns the position
+// behind, or -1 if they do not fit in b.
 func nullable(b []byte, pos int) ([]byte, int) {
 	n, next := byteVarint(b, pos)
 	if next < 0 {
@@ -202,7 +206,8 @@ func nullable(b []byte, pos int) ([]byte, int) {
 	return b[next:end:end], end
 }
 
-// skipHeaders returns the position behind the headers at b[pos:], or -1 if one of them does not fit or has a null key.
+// skipHeaders returns the position behind the headers at b[pos:], or -1 if one of them does not fit
+// or has a null key.
 func skipHeaders(b []byte, pos int, count int32) int {
 	for ; count > 0; count-- {
 		n, next := byteVarint(b, pos)
@@ -230,7 +235,8 @@ func (it *Iter) Record() Record { return it.rec }
 // Offset returns the offset of the current record.
 func (it *Iter) Offset() int64 { return it.base + int64(it.rec.OffsetDelta) }
 
-// Timestamp returns the time of the current record in milliseconds: its own, or the broker's if the batch has log append time.
+// Timestamp returns the time of the current record in milliseconds: its own, or the broker's if the
+// batch has log append time.
 func (it *Iter) Timestamp() int64 {
 	if it.logAppendTime {
 		return it.appendTime
@@ -241,7 +247,8 @@ func (it *Iter) Timestamp() int64 {
 // Err returns why Next ended before all records were read, nil if it did not.
 func (it *Iter) Err() error { return it.err }
 
-// failAt ends the walk at a record; found is the number that was read, room the bytes that were left for it.
+// failAt ends the walk at a record; found is the number that was read, room the bytes that were
+// left for it.
 func (it *Iter) failAt(pos int, what string, found int32, room int) bool {
 	it.err = failure(ErrMalformed, it.base, "byte %d of the records: %s: found %d, %d bytes are left, %d records to come", pos, what, found, room, it.left)
 	it.rec = Record{}

@@ -12,7 +12,8 @@ var (
 	errLZ4Dependent = errors.New("dependent blocks, which Kafka does not accept either")
 )
 
-// The fixed part of a frame: magic, flags, block size; then the content's size if the flags say so, and a checksum of the header.
+// The fixed part of a frame: magic, flags, block size; then the content's size if the flags say so,
+// and a checksum of the header.
 const (
 	lz4FrameMagic     = 0x184D2204
 	lz4FlagsPos       = 4
@@ -40,8 +41,9 @@ func (s *Scratch) unlz4(src []byte, limit int) ([]byte, error) {
 	return out, err
 }
 
-// checkLZ4Frame holds src to what Kafka's readers take: exactly one frame of independent blocks. The decoder would also take frames in a
-// row and those of the older kernel format; a batch with them would pass here and fail in a consumer.
+// checkLZ4Frame holds src to what Kafka's readers take: exactly one frame of independent blocks.
+// The decoder would also take frames in a row and those of the older kernel format; a batch with
+// them would pass here and fail in a consumer.
 func checkLZ4Frame(src []byte, limit int) error {
 	if len(src) < lz4HeaderMin || binary.LittleEndian.Uint32(src) != lz4FrameMagic {
 		return errLZ4Frame

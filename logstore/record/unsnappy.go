@@ -17,8 +17,8 @@ var (
 	snappyFrameHeader = len(snappyFrame) + 4 + 4 // magic, version, least compatible version
 )
 
-// unsnappy appends the decoded src to dst. Java clients write the framing of snappy-java, chunks of a big-endian length and a block
-// each; others write one bare block.
+// unsnappy appends the decoded src to dst. Java clients write the framing of snappy-java, chunks of
+// a big-endian length and a block each; others write one bare block.
 func unsnappy(dst, src []byte, limit int) ([]byte, error) {
 	if len(src) < len(snappyFrame) || [8]byte(src) != snappyFrame {
 		return unsnappyBlock(dst, src, limit)
@@ -70,8 +70,9 @@ func unsnappyBlock(dst, src []byte, limit int) ([]byte, error) {
 	return dst[:len(dst)+n], nil
 }
 
-// standardSnappy tells whether a block has no copy from offset 0. The S2 decoder, which is the fast one, gives that a meaning; other
-// readers of Kafka reject it. Anything else that is wrong with the block is left to the decoder.
+// standardSnappy tells whether a block has no copy from offset 0. The S2 decoder, which is the fast
+// one, gives that a meaning; other readers of Kafka reject it. Anything else that is wrong with the
+// block is left to the decoder.
 func standardSnappy(src []byte) bool {
 	_, i := binary.Uvarint(src)
 	for i < len(src) {

@@ -7,20 +7,22 @@ import (
 )
 
 const (
-	// A block decodes to at most 128 KiB, and one that repeats a byte takes four: no frame expands more.
+	// A block decodes to at most 128 KiB, and one that repeats a byte takes four: no frame expands
+	// more.
 	zstdBlockMax = 128 << 10
 	zstdRatioMax = zstdBlockMax / 4
 	// zstdSlack is room behind the output that lets the decoder copy by words.
 	zstdSlack = 16
-	// zstdFirstRoom is the room beyond four times the input for records of unknown size. What compresses better is decoded again with
-	// four times the room, which costs at most a third more than knowing the size.
+	// zstdFirstRoom is the room beyond four times the input for records of unknown size. What
+	// compresses better is decoded again with four times the room, which costs at most a third more
+	// than knowing the size.
 	zstdFirstRoom = 64 << 10
 )
 
 var errZstdClaim = errors.New("a frame claims more than its bytes can hold")
 
-// unzstd decodes into a buffer that the decoder does not grow. The output is its own window, so a frame costs no memory by the window it
-// claims.
+// unzstd decodes into a buffer that the decoder does not grow. The output is its own window, so a
+// frame costs no memory by the window it claims.
 func (s *Scratch) unzstd(src []byte, limit int) ([]byte, error) {
 	most := min(limit, zstdRatioMax*len(src))
 	var frame zstd.Header
@@ -37,8 +39,9 @@ func (s *Scratch) unzstd(src []byte, limit int) ([]byte, error) {
 		}
 	}
 
-	// With room for one block more than allowed, a decoder that stops for want of room has already gone over what is allowed: its error
-	// does not tell that from damage, but the length of what it decoded does.
+	// With room for one block more than allowed, a decoder that stops for want of room has already
+	// gone over what is allowed: its error does not tell that from damage, but the length of what it
+	// decoded does.
 	const spare = zstdBlockMax + zstdSlack
 	room := 4*len(src) + zstdFirstRoom
 	for {
@@ -60,7 +63,8 @@ func (s *Scratch) unzstd(src []byte, limit int) ([]byte, error) {
 	}
 }
 
-// decodeZstd decodes into the buffer, as far as size bytes reach. On error it returns what was decoded until then.
+// decodeZstd decodes into the buffer, as far as size bytes reach. On error it returns what was
+// decoded until then.
 func (s *Scratch) decodeZstd(src []byte, size int) ([]byte, error) {
 	if s.zstd == nil {
 		d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecodeAllCapLimit(true))

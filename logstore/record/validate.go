@@ -12,7 +12,8 @@ type Limits struct {
 	Newest *int64
 }
 
-// Validate walks every record. A batch that passes iterates without error under the same limit. The CRC is Parse's business.
+// Validate walks every record. A batch that passes iterates without error under the same limit. The
+// CRC is Parse's business.
 func (b Batch) Validate(l Limits) error {
 	if count, last := b.Count(), b.LastOffsetDelta(); l.Dense && (count == 0 || last != count-1) {
 		return failure(ErrMalformed, b.BaseOffset(), "record count %d with last offset delta %d, every offset must have a record", count, last)
@@ -33,7 +34,8 @@ func (b Batch) Validate(l Limits) error {
 	return b.walk(s, l)
 }
 
-// walk reads the batch to its end. Ascending offsets within the range of a dense header leave no gap, so dense needs no more than that.
+// walk reads the batch to its end. Ascending offsets within the range of a dense header leave no
+// gap, so dense needs no more than that.
 func (b Batch) walk(s *Scratch, l Limits) error {
 	it := b.Iter(s)
 	newest := int64(math.MinInt64)

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// spoiled lists payloads of a batch of two records with last offset delta 1 that must not iterate to the end.
+// spoiled lists payloads of a batch of two records with last offset delta 1 that must not iterate
+// to the end.
 func spoiled() map[string][]byte {
 	ok := rawRecord(0, 0, []byte("k"), []byte("v"), nil)
 	at := func(delta int32) []byte { return rawRecord(delta, 0, nil, nil, nil) }

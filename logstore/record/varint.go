@@ -5,15 +5,17 @@ import (
 	"math/bits"
 )
 
-// Most lengths and deltas take one byte. A function that reads those and calls another for the rest is too large for the compiler to
-// inline, so the loop over records asks for one byte first and then for any number, a fifth faster in the whole:
+// Most lengths and deltas take one byte. A function that reads those and calls another for the rest
+// is too large for the compiler to inline, so the loop over records asks for one byte first and
+// then for any number, a fifth faster in the whole:
 //
 //	n, next := byteVarint(b, pos)
 //	if next < 0 {
 //		n, next = varint(b, pos)
 //	}
 
-// byteVarint reads a zigzag integer of one byte at b[pos:] and returns the position behind it, or -1 if it has not one byte.
+// byteVarint reads a zigzag integer of one byte at b[pos:] and returns the position behind it, or
+// -1 if it has not one byte.
 func byteVarint(b []byte, pos int) (int32, int) {
 	if pos < len(b) {
 		if c := int32(b[pos]); c < 0x80 {
@@ -23,8 +25,8 @@ func byteVarint(b []byte, pos int) (int32, int) {
 	return 0, -1
 }
 
-// varint reads a zigzag integer of up to five bytes at b[pos:] and returns the position behind it, or -1 if the bytes end inside it or
-// it does not fit in 32 bits.
+// varint reads a zigzag integer of up to five bytes at b[pos:] and returns the position behind it,
+// or -1 if the bytes end inside it or it does not fit in 32 bits.
 func varint(b []byte, pos int) (int32, int) {
 	if pos < len(b)-1 && b[pos+1] < 0x80 && b[pos] >= 0x80 { // two bytes, as the length of most values
 		u := uint32(b[pos]&0x7f) | uint32(b[pos+1])<<7

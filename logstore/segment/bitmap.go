@@ -10,9 +10,10 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 )
 
-// ParseBitmap reads a set of 64-bit numbers that fills b, in the portable form of roaring bitmaps (docs/design/log-format.md). The library believes what it
-// reads: it allocates by a count that may be 2^63, and a set out of order answers wrongly or panics later. So the bytes are checked first, which
-// takes one pass over them.
+// ParseBitmap reads a set of 64-bit numbers that fills b, in the portable form of roaring bitmaps
+// (docs/design/log-format.md). The library believes what it reads: it allocates by a count that may
+// be 2^63, and a set out of order answers wrongly or panics later. So the bytes are checked first,
+// which takes one pass over them.
 func ParseBitmap(b []byte) (*roaring64.Bitmap, error) {
 	if err := checkBitmap(b); err != nil {
 		return nil, fmt.Errorf("bitmap of %d bytes: %w", len(b), err)
@@ -39,7 +40,8 @@ var (
 	errBitmapCount = errors.New("a count in it is wrong")
 )
 
-// checkBitmap walks the bytes of a 64-bit bitmap: a count, and for each upper half, ascending, a 32-bit bitmap.
+// checkBitmap walks the bytes of a 64-bit bitmap: a count, and for each upper half, ascending, a
+// 32-bit bitmap.
 func checkBitmap(b []byte) error {
 	if len(b) < 8 {
 		return errBitmapShort

@@ -12,7 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// bitmaps are sets of every form that the library writes: arrays, bitmaps and runs, with few and many containers, in several upper halves.
+// bitmaps are sets of every form that the library writes: arrays, bitmaps and runs, with few and
+// many containers, in several upper halves.
 func bitmaps() map[string]*roaring64.Bitmap {
 	of := func(fill func(b *roaring64.Bitmap)) *roaring64.Bitmap {
 		b := roaring64.New()

@@ -26,7 +26,8 @@ const EntryHeaderSize = 24
 // MaxMetadata is the largest metadata of one entry, in bytes: what the 24-bit length holds.
 const MaxMetadata = 1<<24 - 1
 
-// MaxEntry is the largest entry in bytes. A batch may have 64 MiB (record.MaxBatchSize); the rest is room for metadata.
+// MaxEntry is the largest entry in bytes. A batch may have 64 MiB (record.MaxBatchSize); the rest
+// is room for metadata.
 const MaxEntry = 64<<20 + MaxMetadata + EntryHeaderSize
 
 // Kind tells what an entry is.
@@ -35,10 +36,11 @@ type Kind uint8
 const (
 	// KindTxn is a transaction of the order: its operations are replayed at recovery.
 	KindTxn Kind = 1
-	// KindKept is a batch that cleaning copied from an older file. It holds bytes only and is never replayed.
+	// KindKept is a batch that cleaning copied from an older file. It holds bytes only and is never
+	// replayed.
 	KindKept Kind = 2
-	// KindStaged holds bytes without metadata or checksum. Later transactions of the same file may point
-	// to batches in them. It is never replayed.
+	// KindStaged holds bytes without metadata or checksum. Later transactions of the same file may
+	// point to batches in them. It is never replayed.
 	KindStaged Kind = 3
 )
 
@@ -62,11 +64,13 @@ type Entry struct {
 // UnsyncedUnknown stands in Entry.Unsynced for this distance and all larger ones.
 const UnsyncedUnknown = math.MaxUint32
 
-// Unsynced is the distance that an entry stores: how far its number is ahead of the highest one that is known to be durable.
+// Unsynced is the distance that an entry stores: how far its number is ahead of the highest one
+// that is known to be durable.
 func Unsynced(seq, durable uint64) uint32 { return uint32(min(seq-durable, UnsyncedUnknown)) }
 
-// Durable is the highest sequence number that was known to be durable when the entry was written, or 0 when it does not say. Then it proves nothing: to take the distance
-// for the largest that can be told would call entries durable that were not.
+// Durable is the highest sequence number that was known to be durable when the entry was written,
+// or 0 when it does not say. Then it proves nothing: to take the distance for the largest that can
+// be told would call entries durable that were not.
 func (e *Entry) Durable() uint64 {
 	if e.Unsynced == UnsyncedUnknown || uint64(e.Unsynced) > e.Seq {
 		return 0
@@ -80,10 +84,11 @@ func (e *Entry) Size() int { return EntryHeaderSize + len(e.Meta) + len(e.Body) 
 // BodyPos is the position in the file of the first batch.
 func (e *Entry) BodyPos() uint32 { return e.Pos + EntryHeaderSize + uint32(len(e.Meta)) }
 
-// FinishEntry writes the header of an entry whose metadata stands at b[EntryHeaderSize:EntryHeaderSize+metaLen] and whose
-// batches fill the rest of b.
+// FinishEntry writes the header of an entry whose metadata stands at
+// b[EntryHeaderSize:EntryHeaderSize+metaLen] and whose batches fill the rest of b.
 //
-// The salt, drawn at random for each segment, keeps a message that contains the bytes of an entry from being taken for one.
+// The salt, drawn at random for each segment, keeps a message that contains the bytes of an entry
+// from being taken for one.
 func FinishEntry(b []byte, salt uint32, seq uint64, unsynced uint32, kind Kind, metaLen int) {
 	_ = b[EntryHeaderSize-1]
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)))
@@ -104,7 +109,8 @@ var ErrNoEntry = errors.New("no entry")
 // ErrBadEntry means that the bytes are not a whole, undamaged entry.
 var ErrBadEntry = errors.New("bad entry")
 
-// entryLengths returns what the header at b claims: the length of the entry and of its metadata, and whether an entry can have them.
+// entryLengths returns what the header at b claims: the length of the entry and of its metadata,
+// and whether an entry can have them.
 func entryLengths(b []byte) (size, metaLen int, ok bool) {
 	size = int(binary.LittleEndian.Uint32(b[4:]))
 	metaLen = int(binary.LittleEndian.Uint32(b[20:]) & MaxMetadata)
@@ -129,8 +135,8 @@ func entrySize(b []byte) (size, metaLen int, err error) {
 	return size, metaLen, nil
 }
 
-// ParseEntry reads the entry at the start of b and checks its CRC. The batches in Body are not checked: their CRCs are
-// the caller's to compare.
+// ParseEntry reads the entry at the start of b and checks its CRC. The batches in Body are not
+// checked: their CRCs are the caller's to compare.
 func ParseEntry(b []byte, salt uint32) (Entry, error) {
 	if len(b) < EntryHeaderSize {
 		for _, c := range b {

@@ -106,7 +106,8 @@ func FuzzScanner(f *testing.F) {
 	})
 }
 
-// scanAll reads all entries and goes on behind each bad place, as a repair does; what it finds must be in the file.
+// scanAll reads all entries and goes on behind each bad place, as a repair does; what it finds must
+// be in the file.
 func scanAll(t *testing.T, s *Scanner, file []byte, after uint64) {
 	for steps := 0; ; steps++ {
 		if steps > len(file) {

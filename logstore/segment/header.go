@@ -23,13 +23,15 @@ const HeaderSize = 64
 const (
 	// Version is the format version that adds shared batches.
 	Version = 2
-	// LatestVersion adds staged bytes. It is the highest that this code reads; a higher one is refused.
+	// LatestVersion adds staged bytes. It is the highest that this code reads; a higher one is
+	// refused.
 	LatestVersion = 3
 )
 
 var headerMagic = [8]byte{'P', 'L', 'O', 'G', 'S', 'E', 'G', '1'}
 
-// MaxID is the largest segment id; the smallest is 1. A position in the log is an id and a position in its file, 32 bits each.
+// MaxID is the largest segment id; the smallest is 1. A position in the log is an id and a position
+// in its file, 32 bits each.
 const MaxID = 1<<32 - 1
 
 // Header identifies a segment file.

@@ -13,9 +13,9 @@ type Loc struct {
 // End is the offset behind the last one that the batch covers.
 func (l *Loc) End() int64 { return l.Base + int64(l.Span) }
 
-// node is a Loc in the chain of its shard. jump is the skew-binary skip pointer (Myers, "An applicative random-access
-// stack", 1983): following jump where it does not overshoot and prev where it does reaches any earlier
-// node in O(log n) steps, with one pointer a node.
+// node is a Loc in the chain of its shard. jump is the skew-binary skip pointer (Myers, "An
+// applicative random-access stack", 1983): following jump where it does not overshoot and prev
+// where it does reaches any earlier node in O(log n) steps, with one pointer a node.
 type node struct {
 	Loc
 	prev, next, jump uint32 // node number + 1; 0 is none
@@ -25,8 +25,9 @@ type node struct {
 
 const nodeChunk = 1 << 9 // 32 KiB
 
-// MemIndex is the index of the open segment: for each shard a chain of its batches in the order of their offsets. The heads of the
-// chains (Chain) are kept by the caller, beside what else it knows of a shard, which saves a second look-up per append.
+// MemIndex is the index of the open segment: for each shard a chain of its batches in the order of
+// their offsets. The heads of the chains (Chain) are kept by the caller, beside what else it knows
+// of a shard, which saves a second look-up per append.
 //
 // One writer appends; readers must be kept out meanwhile by the caller's lock.
 type MemIndex struct {
@@ -45,8 +46,9 @@ func (x *MemIndex) at(i uint32) *node { i--; return &x.chunks[i/nodeChunk][i%nod
 // Append adds the location of a shard's newest batch to its chain.
 func (x *MemIndex) Append(c *Chain, l Loc) { x.AppendEnding(c, l, l.Pos+l.Size) }
 
-// AppendEnding is Append for a batch that FirstEndingAfter takes to end at another position. A staged
-// batch needs that, because it lies before its entry and perhaps before batches with lower offsets.
+// AppendEnding is Append for a batch that FirstEndingAfter takes to end at another position. A
+// staged batch needs that, because it lies before its entry and perhaps before batches with lower
+// offsets.
 func (x *MemIndex) AppendEnding(c *Chain, l Loc, end uint32) {
 	if int(x.n)%nodeChunk == 0 {
 		if int(x.n)/nodeChunk == len(x.chunks) {
@@ -73,18 +75,20 @@ func (x *MemIndex) AppendEnding(c *Chain, l Loc, end uint32) {
 	c.Last = id
 }
 
-// Find returns the number of the first batch of the chain that ends behind offset (it holds the offset, or follows a gap
-// at it), or 0 if there is none.
+// Find returns the number of the first batch of the chain that ends behind offset (it holds the
+// offset, or follows a gap at it), or 0 if there is none.
 func (x *MemIndex) Find(c Chain, offset int64) uint32 {
 	return x.search(c, func(n *node) bool { return n.End() > offset })
 }
 
-// FirstEndingAfter returns the number of the first batch of the chain whose bytes end behind file position pos, or 0.
+// FirstEndingAfter returns the number of the first batch of the chain whose bytes end behind file
+// position pos, or 0.
 func (x *MemIndex) FirstEndingAfter(c Chain, pos uint32) uint32 {
 	return x.search(c, func(n *node) bool { return n.end > pos })
 }
 
-// search returns the first node of the chain for which ok holds; ok must be monotonic along the chain (false, then true).
+// search returns the first node of the chain for which ok holds; ok must be monotonic along the
+// chain (false, then true).
 func (x *MemIndex) search(c Chain, ok func(*node) bool) uint32 {
 	if c.Last == 0 || !ok(x.at(c.Last)) {
 		return 0

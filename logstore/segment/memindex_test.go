@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// randomLocs returns the locations of n batches in the order in which they would be written: shards take turns at random, offsets of a shard ascend with gaps
-// now and then, positions ascend.
+// randomLocs returns the locations of n batches in the order in which they would be written: shards
+// take turns at random, offsets of a shard ascend with gaps now and then, positions ascend.
 func randomLocs(r *rand.Rand, n, shards int) []Loc {
 	next := map[uint64]int64{}
 	locs := make([]Loc, n)

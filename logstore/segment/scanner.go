@@ -9,8 +9,8 @@ import (
 	"math/bits"
 )
 
-// Scanner reads the entries of a segment file one after another, as recovery and `polylog check` do.
-// It is used by one goroutine.
+// Scanner reads the entries of a segment file one after another, as recovery and `polylog check`
+// do. It is used by one goroutine.
 type Scanner struct {
 	salt uint32 // of the segment's header
 	r    io.ReaderAt
@@ -20,11 +20,13 @@ type Scanner struct {
 	from uint32 // file position of buf[0]
 }
 
-// scanChunk is how much is read at a time: large enough that a read call costs nothing beside its bytes.
+// scanChunk is how much is read at a time: large enough that a read call costs nothing beside its
+// bytes.
 const scanChunk = 1 << 20
 
-// NewScanner scans the entries of r, a file with this salt in its header, from position pos (HeaderSize for the first) and never reads at or beyond end, nor beyond 4 GiB, where no
-// segment reaches and positions end.
+// NewScanner scans the entries of r, a file with this salt in its header, from position pos
+// (HeaderSize for the first) and never reads at or beyond end, nor beyond 4 GiB, where no segment
+// reaches and positions end.
 func NewScanner(r io.ReaderAt, salt, pos uint32, end int64) *Scanner {
 	return &Scanner{r: r, salt: salt, pos: pos, end: min(end, math.MaxUint32), from: pos}
 }
@@ -32,8 +34,9 @@ func NewScanner(r io.ReaderAt, salt, pos uint32, end int64) *Scanner {
 // Pos is the position of the entry that the next call of Next will read.
 func (s *Scanner) Pos() uint32 { return s.pos }
 
-// Next returns the next entry; it is valid until the call after. The error is ErrNoEntry at the end of what was written,
-// ErrBadEntry for bytes that are no entry, io.EOF at the end of the file, else the disk's.
+// Next returns the next entry; it is valid until the call after. The error is ErrNoEntry at the end
+// of what was written, ErrBadEntry for bytes that are no entry, io.EOF at the end of the file, else
+// the disk's.
 func (s *Scanner) Next() (Entry, error) {
 	if int64(s.pos) >= s.end {
 		return Entry{}, io.EOF
@@ -89,9 +92,10 @@ func (s *Scanner) window(n int) ([]byte, error) {
 	return s.buf, nil
 }
 
-// Resync looks for the next whole entry behind a bad one, byte by byte, and reports whether there is one; Next returns it
-// then. Its sequence number is higher than after: an older one is what an earlier life of the disk left there.
-// accept may refuse a candidate (its batches do not hold what they claim).
+// Resync looks for the next whole entry behind a bad one, byte by byte, and reports whether there
+// is one; Next returns it then. Its sequence number is higher than after: an older one is what an
+// earlier life of the disk left there. accept may refuse a candidate (its batches do not hold what
+// they claim).
 func (s *Scanner) Resync(after uint64, accept func(*Entry) bool) (bool, error) {
 	start := s.pos
 	for p := int64(start) + 1; p+EntryHeaderSize <= s.end; p++ {
@@ -133,12 +137,13 @@ func (s *Scanner) Resync(after uint64, accept func(*Entry) bool) (bool, error) {
 	return false, nil
 }
 
-// maxLead is how far the sequence number of an entry may be ahead of the last one known: no order comes so far in a thousand years.
+// maxLead is how far the sequence number of an entry may be ahead of the last one known: no order
+// comes so far in a thousand years.
 const maxLead = 1 << 56
 
-// isNoise reports whether the header at b, whose lengths are possible, is none all the same, or one that Resync does not look for. It costs nothing,
-// and among random bytes lets one position in a million through: a CRC over what such a position claims as its metadata is
-// one over 8 MiB.
+// isNoise reports whether the header at b, whose lengths are possible, is none all the same, or one
+// that Resync does not look for. It costs nothing, and among random bytes lets one position in a
+// million through: a CRC over what such a position claims as its metadata is one over 8 MiB.
 func isNoise(b []byte, after uint64) bool {
 	seq, kind := binary.LittleEndian.Uint64(b[8:]), Kind(b[23])
 	return kind != KindKept && kind != KindStaged && (kind != KindTxn || seq <= after) || seq > after && seq-after >= maxLead

@@ -198,7 +198,8 @@ func TestResyncSkipsZerosQuickly(t *testing.T) {
 		}
 		return time.Since(began), f
 	}
-	// Zeros take a tenth of what a look at every position takes. The machine may be busy, so there is more than one try.
+	// Zeros take a tenth of what a look at every position takes. The machine may be busy, so there is
+	// more than one try.
 	for tries := 0; ; tries++ {
 		zeros, f := search(0)
 		if f.bytes > size+size/4 || f.calls > size/scanChunk*5/4 {
@@ -214,8 +215,8 @@ func TestResyncSkipsZerosQuickly(t *testing.T) {
 	}
 }
 
-// What follows a torn entry is often the rest of compressed batches, which looks like noise: a fiftieth of all positions there can be the length of an
-// entry, and so the beginning of megabytes.
+// What follows a torn entry is often the rest of compressed batches, which looks like noise: a
+// fiftieth of all positions there can be the length of an entry, and so the beginning of megabytes.
 func TestResyncThroughNoiseDoesNotReadItOverAndOver(t *testing.T) {
 	t.Parallel()
 	const noise = 256 << 10
@@ -225,7 +226,8 @@ func TestResyncThroughNoiseDoesNotReadItOverAndOver(t *testing.T) {
 	if found || err != nil {
 		t.Fatalf("found %v, %v", found, err)
 	}
-	// It takes 0.1 s, or little more where noise looks very much like a header; it took minutes when the CRC was the first thing to be asked.
+	// It takes 0.1 s, or little more where noise looks very much like a header; it took minutes when
+	// the CRC was the first thing to be asked.
 	if took := time.Since(began); took > time.Minute {
 		t.Errorf("it took %v", took)
 	}

@@ -37,7 +37,8 @@ const (
 	dirEntry    = 36      // u64 shard, i64 base, i64 highest timestamp, u32 position, u32 length, u32 CRC-32C of the block
 )
 
-// ErrBadIndex means that the index of a sealed segment is damaged; it can be made anew from the entries.
+// ErrBadIndex means that the index of a sealed segment is damaged; it can be made anew from the
+// entries.
 var ErrBadIndex = errors.New("bad segment index")
 
 // ErrNotSealed means that the file has no trailer: it was still open when the process ended.
@@ -53,8 +54,8 @@ type block struct {
 	crc     uint32
 }
 
-// Sealed is the index of a sealed segment: the directory is held in memory (36 bytes for about 500 batches), the blocks
-// are read when needed. It is immutable.
+// Sealed is the index of a sealed segment: the directory is held in memory (36 bytes for about 500
+// batches), the blocks are read when needed. It is immutable.
 type Sealed struct {
 	FirstSeq, LastSeq uint64
 	Offsets           uint64
@@ -65,8 +66,8 @@ type Sealed struct {
 	shards            *roaring64.Bitmap
 }
 
-// BuildIndex encodes the index of a segment: what stands in the file from position dataEnd to its end. locs is sorted in place, by shard
-// and offset.
+// BuildIndex encodes the index of a segment: what stands in the file from position dataEnd to its
+// end. locs is sorted in place, by shard and offset.
 func BuildIndex(locs []Loc, dataEnd uint32, firstSeq, lastSeq uint64) ([]byte, *Sealed) {
 	slices.SortFunc(locs, func(a, b Loc) int {
 		if a.Shard != b.Shard {
@@ -128,7 +129,8 @@ func BuildIndex(locs []Loc, dataEnd uint32, firstSeq, lastSeq uint64) ([]byte, *
 	return append(out, t[:]...), s
 }
 
-// appendLoc encodes one batch's location: the first of a block in full, the others by what differs from the one before.
+// appendLoc encodes one batch's location: the first of a block in full, the others by what differs
+// from the one before.
 func appendLoc(out []byte, prev, l *Loc, first bool) []byte {
 	if first {
 		*prev = Loc{}
@@ -204,8 +206,8 @@ func OpenSealed(r io.ReaderAt, size int64) (*Sealed, error) {
 // Has reports whether the segment holds batches of the shard.
 func (s *Sealed) Has(shard uint64) bool { return s.shards.Contains(shard) }
 
-// FirstBase returns an upper bound for the offset at which the shard's first batch begins, from memory alone. exact: it begins just there.
-// The segment must have the shard.
+// FirstBase returns an upper bound for the offset at which the shard's first batch begins, from
+// memory alone. exact: it begins just there. The segment must have the shard.
 func (s *Sealed) FirstBase(shard uint64) (base int64, exact bool) {
 	i := sort.Search(len(s.blocks), func(i int) bool { return s.blocks[i].shard >= shard })
 	if i == len(s.blocks) || s.blocks[i].shard != shard {
@@ -220,7 +222,8 @@ func (s *Sealed) Shards() uint64 { return s.shards.GetCardinality() }
 // IndexBytes is the memory that the index takes, in bytes.
 func (s *Sealed) IndexBytes() uint64 { return uint64(len(s.blocks))*40 + s.shards.GetSizeInBytes() }
 
-// Cursor walks the index of a sealed segment in the order (shard, offset). It is used by one goroutine, and reusable.
+// Cursor walks the index of a sealed segment in the order (shard, offset). It is used by one
+// goroutine, and reusable.
 type Cursor struct {
 	s    *Sealed
 	r    io.ReaderAt
@@ -236,7 +239,8 @@ type Cursor struct {
 	MinTime int64
 }
 
-// Seek places c before the first batch of the shard that ends behind offset, or before the next shard's first if there is none.
+// Seek places c before the first batch of the shard that ends behind offset, or before the next
+// shard's first if there is none.
 func (s *Sealed) Seek(c *Cursor, r io.ReaderAt, shard uint64, offset int64) error {
 	i := sort.Search(len(s.blocks), func(i int) bool {
 		b := &s.blocks[i]
@@ -258,7 +262,8 @@ func (s *Sealed) Seek(c *Cursor, r io.ReaderAt, shard uint64, offset int64) erro
 	}
 }
 
-// NextBlock is the position in the file of the index block that Next will read when it is through with the one it is in; 0: that is the last one.
+// NextBlock is the position in the file of the index block that Next will read when it is through
+// with the one it is in; 0: that is the last one.
 func (c *Cursor) NextBlock() int64 {
 	if c.blk+1 >= len(c.s.blocks) {
 		return 0
@@ -305,7 +310,8 @@ func (c *Cursor) Next() (Loc, error) {
 	return l, nil
 }
 
-// possible reports whether a batch can lie there, behind prev: who reads by the index need not ask again.
+// possible reports whether a batch can lie there, behind prev: who reads by the index need not ask
+// again.
 func (s *Sealed) possible(l, prev *Loc, first bool) bool {
 	return l.Base >= 0 && l.Span > 0 && l.Base <= math.MaxInt64-int64(l.Span) &&
 		l.Pos >= HeaderSize && int64(l.Pos)+int64(l.Size) <= int64(s.DataEnd) &&

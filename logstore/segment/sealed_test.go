@@ -227,7 +227,8 @@ func TestUnsealedFilesAreNotTakenForSealed(t *testing.T) {
 	}
 }
 
-// TestIndexThatCannotBeIsRefused takes indexes whose checksums are right and whose content is not: what a program that errs writes.
+// TestIndexThatCannotBeIsRefused takes indexes whose checksums are right and whose content is not:
+// what a program that errs writes.
 func TestIndexThatCannotBeIsRefused(t *testing.T) {
 	t.Parallel()
 	good := []Loc{{Shard: 3, Base: 10, Span: 5, Pos: 100, Size: 70}, {Shard: 3, Base: 15, Span: 5, Pos: 170, Size: 80}}

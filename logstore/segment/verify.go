@@ -10,7 +10,8 @@ import (
 	"slices"
 )
 
-// IndexError says where the index of a sealed segment is not what the entries make it. It unwraps to ErrBadIndex.
+// IndexError says where the index of a sealed segment is not what the entries make it. It unwraps
+// to ErrBadIndex.
 type IndexError struct {
 	Pos  int64 // in the file
 	What string
@@ -21,9 +22,10 @@ func (e *IndexError) Error() string {
 }
 func (e *IndexError) Unwrap() error { return ErrBadIndex }
 
-// Verify holds the index to the entries of its file, which r reads and which is size bytes long: locs are all batches in them, in any order, and are sorted in
-// place. Every location is compared, and so is what the directory, the bitmap and the trailer say of them; the sequence numbers are the caller's to judge. The
-// error is an *IndexError, or the disk's.
+// Verify holds the index to the entries of its file, which r reads and which is size bytes long:
+// locs are all batches in them, in any order, and are sorted in place. Every location is compared,
+// and so is what the directory, the bitmap and the trailer say of them; the sequence numbers are
+// the caller's to judge. The error is an *IndexError, or the disk's.
 func (s *Sealed) Verify(r io.ReaderAt, size int64, locs []Loc) error {
 	slices.SortFunc(locs, func(a, b Loc) int {
 		return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.Base, b.Base))
@@ -101,7 +103,8 @@ func (s *Sealed) verifyBlocks(r io.ReaderAt, locs []Loc) (end uint32, err error)
 	}
 }
 
-// VerifyBlocks reads every block of the index, which r reads, and compares the checksums. The error matches ErrBadIndex, or is the disk's.
+// VerifyBlocks reads every block of the index, which r reads, and compares the checksums. The error
+// matches ErrBadIndex, or is the disk's.
 func (s *Sealed) VerifyBlocks(r io.ReaderAt) error {
 	c := Cursor{s: s, r: r, blk: -1}
 	for {
@@ -114,8 +117,8 @@ func (s *Sealed) VerifyBlocks(r io.ReaderAt) error {
 	}
 }
 
-// DamagedTrailer returns an *IndexError if the file of size bytes, which OpenSealed took for one that was not sealed, ends in a trailer with damaged magic, and nil if
-// it was not sealed.
+// DamagedTrailer returns an *IndexError if the file of size bytes, which OpenSealed took for one
+// that was not sealed, ends in a trailer with damaged magic, and nil if it was not sealed.
 func DamagedTrailer(r io.ReaderAt, size int64) error {
 	if size < HeaderSize+TrailerSize {
 		return nil

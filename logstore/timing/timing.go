@@ -1,5 +1,6 @@
 // Package timing measures how long work takes, for the metrics. A measurement costs two readings of
-// the monotonic clock and at most two atomic additions, so callers measure a batch and not a record.
+// the monotonic clock and at most two atomic additions, so callers measure a batch and not a
+// record.
 package timing
 
 import (

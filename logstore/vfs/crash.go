@@ -13,15 +13,17 @@ type CrashKind uint8
 const (
 	// DropUnsynced leaves nothing of it: power loss with everything still in memory.
 	DropUnsynced CrashKind = iota
-	// KeepAll leaves all of it: the process died, the system did not. It is still not durable, so a second crash can take it.
+	// KeepAll leaves all of it: the process died, the system did not. It is still not durable, so a
+	// second crash can take it.
 	KeepAll
-	// KeepPrefix leaves a random number of the first changes as they were issued, over all files and directories, and of the last of these, if it
-	// is a write, a random number of its first sectors.
+	// KeepPrefix leaves a random number of the first changes as they were issued, over all files and
+	// directories, and of the last of these, if it is a write, a random number of its first sectors.
 	KeepPrefix
-	// Reorder leaves what a disk and a file system without any order among files might have got to. Each sector is as it was after one of the
-	// changes to it; of the changes to each file's size and to each name a random number of the first survive; all that independently,
-	// save that a rename is in both directories or in neither, and that a sector beyond the surviving size is lost. Where only the size
-	// survived, zeros are read.
+	// Reorder leaves what a disk and a file system without any order among files might have got to.
+	// Each sector is as it was after one of the changes to it; of the changes to each file's size and
+	// to each name a random number of the first survive; all that independently, save that a rename is
+	// in both directories or in neither, and that a sector beyond the surviving size is lost. Where
+	// only the size survived, zeros are read.
 	Reorder
 )
 
@@ -39,14 +41,17 @@ func (k CrashKind) String() string {
 	return fmt.Sprintf("CrashKind(%d)", uint8(k))
 }
 
-// CrashPlan decides how a crash goes. The same plan on the same history gives the same outcome. Rand is needed for KeepPrefix and Reorder only.
+// CrashPlan decides how a crash goes. The same plan on the same history gives the same outcome.
+// Rand is needed for KeepPrefix and Reorder only.
 type CrashPlan struct {
 	Rand *rand.Rand
 	Kind CrashKind
 }
 
-// Crash freezes the file system, so that all that is done to it or its files from now on fails with ErrCrashed, and returns what is found after the
-// restart, with nothing open or locked. After a power loss, all that is found is durable. Crashing it again gives other outcomes of the same crash.
+// Crash freezes the file system, so that all that is done to it or its files from now on fails with
+// ErrCrashed, and returns what is found after the restart, with nothing open or locked. After a
+// power loss, all that is found is durable. Crashing it again gives other outcomes of the same
+// crash.
 func (m *Mem) Crash(plan CrashPlan) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -77,7 +82,8 @@ type pending struct {
 	change *change
 }
 
-// pending lists all that is not durable, in the order of issue. Files are looked for wherever a crash may find them.
+// pending lists all that is not durable, in the order of issue. Files are looked for wherever a
+// crash may find them.
 func (m *Mem) pending() []pending {
 	var all []pending
 	seen := map[*inode]bool{}

@@ -62,8 +62,9 @@ func sectorOf(b []byte, s int) []byte {
 	return p
 }
 
-// reordered says what is wrong with a content as outcome of Reorder. Each sector is as it was at some time, but zero from where the file later
-// ended, or ends now; and the file has a size that it had.
+// reordered says what is wrong with a content as outcome of Reorder. Each sector is as it was at
+// some time, but zero from where the file later ended, or ends now; and the file has a size that it
+// had.
 func (h *fileHistory) reordered(got []byte) error {
 	if !slices.ContainsFunc(h.states, func(b []byte) bool { return len(b) == len(got) }) {
 		return fmt.Errorf("size is %d, which it never was", len(got))
@@ -144,7 +145,8 @@ func keptPrefix(got [][]byte, files []*fileHistory, order []issued) error {
 	}
 }
 
-// TestCrashesLeaveOnlyWhatTheContractAllows changes some files at random and compares what crashes leave with all their past contents.
+// TestCrashesLeaveOnlyWhatTheContractAllows changes some files at random and compares what crashes
+// leave with all their past contents.
 func TestCrashesLeaveOnlyWhatTheContractAllows(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)
@@ -209,7 +211,8 @@ func checkCrash(t *testing.T, m *Mem, kind CrashKind, files []*fileHistory, orde
 	}
 }
 
-// TestCrashesLeaveOnlyNamesThatWere creates, renames and removes at random. Each file holds its number, so that it is known under every name.
+// TestCrashesLeaveOnlyNamesThatWere creates, renames and removes at random. Each file holds its
+// number, so that it is known under every name.
 func TestCrashesLeaveOnlyNamesThatWere(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)

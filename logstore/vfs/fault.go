@@ -8,8 +8,9 @@ import (
 	"sync"
 )
 
-// Fault is a file system that asks a hook before each operation on another one, and fails where the hook says so. It can also keep a list of the
-// operations. Size of an open file is neither asked about nor listed.
+// Fault is a file system that asks a hook before each operation on another one, and fails where the
+// hook says so. It can also keep a list of the operations. Size of an open file is neither asked
+// about nor listed.
 type Fault struct {
 	inner FS
 	hook  func(Op) error
@@ -19,9 +20,10 @@ type Fault struct {
 	ops       []Op
 }
 
-// NewFault puts hook before the operations of inner. An error that it returns is what the operation returns, and then inner is not asked; but
-// a file or lock is closed even then, as close(2) does. The hook is called from the goroutine of the operation, several at once
-// if need be, and may itself use inner. A nil hook lets all pass.
+// NewFault puts hook before the operations of inner. An error that it returns is what the operation
+// returns, and then inner is not asked; but a file or lock is closed even then, as close(2) does.
+// The hook is called from the goroutine of the operation, several at once if need be, and may
+// itself use inner. A nil hook lets all pass.
 func NewFault(inner FS, hook func(Op) error) *Fault {
 	if hook == nil {
 		hook = func(Op) error { return nil }
@@ -29,7 +31,8 @@ func NewFault(inner FS, hook func(Op) error) *Fault {
 	return &Fault{inner: inner, hook: hook}
 }
 
-// ShortWrite, returned by a hook for a write, lets the first N bytes through before it fails with Err. For other operations it is the same as Err.
+// ShortWrite, returned by a hook for a write, lets the first N bytes through before it fails with
+// Err. For other operations it is the same as Err.
 type ShortWrite struct {
 	N   int
 	Err error

@@ -1,21 +1,26 @@
 package vfs
 
 const (
-	// sectorSize is what a disk writes in one piece: a write that is cut by power loss is cut between sectors.
+	// sectorSize is what a disk writes in one piece: a write that is cut by power loss is cut between
+	// sectors.
 	sectorSize = 512
 	// blockSize is the unit in which Mem allocates disk, as ext4 and XFS do by default.
 	blockSize = 4096
-	// leafBlocks makes a leaf 1 MiB of file: its table is 2 KiB to copy when a block of it changes for the first time after a sync.
+	// leafBlocks makes a leaf 1 MiB of file: its table is 2 KiB to copy when a block of it changes for
+	// the first time after a sync.
 	leafBlocks = 256
-	// maxFileSize keeps a wild offset from growing the table of leaves without bound: 1 TiB is a table of 8 MiB.
+	// maxFileSize keeps a wild offset from growing the table of leaves without bound: 1 TiB is a table
+	// of 8 MiB.
 	maxFileSize = 1 << 40
 )
 
-// image is the content of a file: a size, and the blocks that were written; what was not written reads as zero and costs nothing. Invariants: bytes at
-// and after size are zero; every block with content is among the reserved ones or counted by extra.
+// image is the content of a file: a size, and the blocks that were written; what was not written
+// reads as zero and costs nothing. Invariants: bytes at and after size are zero; every block with
+// content is among the reserved ones or counted by extra.
 //
-// Clones share blocks and leaves. A leaf or block may be changed in place only by the image whose edition it bears, and cloning gives both sides a new
-// edition, so that a clone costs a pointer for each MiB and a change afterwards one block.
+// Clones share blocks and leaves. A leaf or block may be changed in place only by the image whose
+// edition it bears, and cloning gives both sides a new edition, so that a clone costs a pointer for
+// each MiB and a change afterwards one block.
 type image struct {
 	size     int64
 	reserved int64 // the first so many blocks are allocated, with content or without
@@ -131,7 +136,8 @@ func (im *image) writeAt(p []byte, off int64) {
 	im.size = max(im.size, off+int64(len(p)))
 }
 
-// poke writes p and leaves the size alone. If that leaves bytes after the size, the caller calls cut in the end.
+// poke writes p and leaves the size alone. If that leaves bytes after the size, the caller calls
+// cut in the end.
 func (im *image) poke(p []byte, off int64) {
 	for len(p) > 0 {
 		n := copy(im.ownBlock(off / blockSize).bytes[off%blockSize:], p)
@@ -214,7 +220,8 @@ func (im *image) written(first, end int64) int64 {
 	return n
 }
 
-// fitting returns how many of the n bytes from off on can be written when the disk provides that many new blocks.
+// fitting returns how many of the n bytes from off on can be written when the disk provides that
+// many new blocks.
 func (im *image) fitting(off, n, blocks int64) int64 {
 	end := off + n
 	for b := off / blockSize; b*blockSize < end; b++ {

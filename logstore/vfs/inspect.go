@@ -60,7 +60,8 @@ func (m *Mem) Contents(name string) ([]byte, error) {
 	return b, nil
 }
 
-// Put makes a file with this content, or gives an existing one this content, and makes content, name and directories durable.
+// Put makes a file with this content, or gives an existing one this content, and makes content,
+// name and directories durable.
 func (m *Mem) Put(name string, data []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -98,8 +99,8 @@ func (m *Mem) placeInMade(name string) (slot, *inode, error) {
 	return at, node, err
 }
 
-// Corrupt flips the bits of mask in one byte of a file, as a failing disk does. To make the damage certain to survive a crash it makes the file's content
-// durable first.
+// Corrupt flips the bits of mask in one byte of a file, as a failing disk does. To make the damage
+// certain to survive a crash it makes the file's content durable first.
 func (m *Mem) Corrupt(name string, offset int64, mask byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -120,8 +121,9 @@ func (m *Mem) Corrupt(name string, offset int64, mask byte) error {
 	return nil
 }
 
-// Snapshot returns a copy of the file system as it is, down to what is not durable, which goes its own way from here. Nothing is open or locked
-// in it, and files without a name are not in it. A file system that has crashed is copied as it was when it did, and works again.
+// Snapshot returns a copy of the file system as it is, down to what is not durable, which goes its
+// own way from here. Nothing is open or locked in it, and files without a name are not in it. A
+// file system that has crashed is copied as it was when it did, and works again.
 func (m *Mem) Snapshot() *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -242,7 +242,8 @@ func TestOperationsAreCounted(t *testing.T) {
 	}
 }
 
-// TestSnapshotsAndCrashesComeAtAnyTime is for the race detector, and checks that a cut through several files is consistent.
+// TestSnapshotsAndCrashesComeAtAnyTime is for the race detector, and checks that a cut through
+// several files is consistent.
 func TestSnapshotsAndCrashesComeAtAnyTime(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)

@@ -7,15 +7,17 @@ import (
 	"syscall"
 )
 
-// change is a change to a file that is not durable. Size and bytes are apart in it because they reach the disk apart.
+// change is a change to a file that is not durable. Size and bytes are apart in it because they
+// reach the disk apart.
 type change struct {
 	seq        uint64
 	prev, size int64 // of the file, before and after
 	reserve    int64 // the bytes to have reserved after it, 0 for no more than before
 	resized    bool  // the size was set, or disk reserved, rather than the file extended by a write
 
-	// Whole sectors as they were in memory afterwards, and where they begin. A disk does not write less than a sector, so that what
-	// survives of a sector is what it was at some time, never a mixture. Not changed any more, so that copies of the list share it.
+	// Whole sectors as they were in memory afterwards, and where they begin. A disk does not write
+	// less than a sector, so that what survives of a sector is what it was at some time, never a
+	// mixture. Not changed any more, so that copies of the list share it.
 	sectors []byte
 	off     int64
 }
@@ -124,7 +126,8 @@ func (f *memFile) room(off, n int64) int64 {
 	return f.node.current.fitting(off, n, got)
 }
 
-// issue notes a change to the current image, just made, that wrote the bytes from off up to end. The inode is locked.
+// issue notes a change to the current image, just made, that wrote the bytes from off up to end.
+// The inode is locked.
 func (f *memFile) issue(c change, off, end int64) {
 	c.seq, c.size = f.m.seq.Add(1), f.node.current.size
 	if off < end {

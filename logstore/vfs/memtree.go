@@ -12,10 +12,11 @@ import (
 
 // inode is a file or directory of a Mem, whatever its name is.
 //
-// The fields of a directory are guarded by Mem.mu. Those of a file are guarded by mu for who holds Mem.mu for reading; who holds Mem.mu for writing has them
-// alone.
+// The fields of a directory are guarded by Mem.mu. Those of a file are guarded by mu for who holds
+// Mem.mu for reading; who holds Mem.mu for writing has them alone.
 type inode struct {
-	// Of a directory: what it holds, and what it would hold if power failed now and nothing unsynced survived. Both nil for a file.
+	// Of a directory: what it holds, and what it would hold if power failed now and nothing unsynced
+	// survived. Both nil for a file.
 	entries, stable map[string]*inode
 
 	// Of a file: likewise, and the changes that lead from durable to current.
@@ -58,9 +59,10 @@ type slot struct {
 	name string
 }
 
-// relink is a change to the tree that is not durable: a node leaves one slot, goes into another, or both. It survives a power loss as a whole or
-// not at all, and only together with all earlier ones in the same slots; the removal of a directory only together with all earlier ones in it, so
-// that what was moved out is not lost with it.
+// relink is a change to the tree that is not durable: a node leaves one slot, goes into another, or
+// both. It survives a power loss as a whole or not at all, and only together with all earlier ones
+// in the same slots; the removal of a directory only together with all earlier ones in it, so that
+// what was moved out is not lost with it.
 type relink struct {
 	seq      uint64
 	node     *inode

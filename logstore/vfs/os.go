@@ -11,7 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OS is the file system of the operating system. Files and directories that it makes are for their owner only.
+// OS is the file system of the operating system. Files and directories that it makes are for their
+// owner only.
 var OS FS = osFS{}
 
 const (
@@ -53,8 +54,9 @@ func (osFS) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// MkdirAll syncs the parent of each directory before it makes the next one inside. So a run that died here leaves at most the deepest existing
-// directory not durable, and that one's parent is synced too, though this call did not make it.
+// MkdirAll syncs the parent of each directory before it makes the next one inside. So a run that
+// died here leaves at most the deepest existing directory not durable, and that one's parent is
+// synced too, though this call did not make it.
 func (s osFS) MkdirAll(dir string) error {
 	dir = filepath.Clean(dir)
 	info, err := os.Stat(dir)
@@ -75,7 +77,8 @@ func (s osFS) MkdirAll(dir string) error {
 		return err
 	}
 	if err := os.Mkdir(dir, dirMode); err != nil {
-		// Someone else may have been faster. What they made is synced all the same: they may not have come to that yet.
+		// Someone else may have been faster. What they made is synced all the same: they may not have
+		// come to that yet.
 		if info, statErr := os.Stat(dir); statErr != nil || !info.IsDir() {
 			return err
 		}
@@ -143,8 +146,9 @@ type osFile struct{ f *os.File }
 
 func (o osFile) ReadAt(p []byte, off int64) (int, error) { return o.f.ReadAt(p, off) }
 
-// writeStride is the most that one system call writes. For 2 MiB and more Linux takes pages of 2 MiB into the page cache, which cost it several times as much
-// processor time as small ones: 1.3 s instead of 0.25 s for a GB in ext4 of Linux 6.18.
+// writeStride is the most that one system call writes. For 2 MiB and more Linux takes pages of 2
+// MiB into the page cache, which cost it several times as much processor time as small ones: 1.3 s
+// instead of 0.25 s for a GB in ext4 of Linux 6.18.
 const writeStride = 512 << 10
 
 func (o osFile) WriteAt(p []byte, off int64) (n int, err error) {
@@ -195,7 +199,8 @@ func (o osFile) Preallocate(size int64) error {
 	return pathError("fallocate", o.f, err)
 }
 
-// control calls f with the file's descriptor, which stays open meanwhile, until f is not interrupted by a signal.
+// control calls f with the file's descriptor, which stays open meanwhile, until f is not
+// interrupted by a signal.
 func control(file *os.File, f func(fd int) error) error {
 	conn, err := file.SyscallConn()
 	if err != nil {

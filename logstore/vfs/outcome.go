@@ -5,7 +5,8 @@ import (
 	"math/rand/v2"
 )
 
-// outcome is what a power loss left: it begins with what is durable, and what survived besides is added in the order of issue.
+// outcome is what a power loss left: it begins with what is durable, and what survived besides is
+// added in the order of issue.
 type outcome struct {
 	dirs  map[*inode]map[string]*inode
 	files map[*inode]*image
@@ -67,7 +68,8 @@ func (o *outcome) keepPrefix(all []pending, r *rand.Rand) {
 	}
 }
 
-// tear lets the first sectors of a write survive. The size is that after the whole write, or what these need.
+// tear lets the first sectors of a write survive. The size is that after the whole write, or what
+// these need.
 func (c *change) tear(im *image, r *rand.Rand) {
 	n := r.Int64N(int64(len(c.sectors))/sectorSize+1) * sectorSize
 	im.poke(c.sectors[:n], c.off)
@@ -87,8 +89,9 @@ func (c *change) applySize(im *image) {
 	}
 }
 
-// reorder lets changes survive by chance. Once a change to a name or size is lost, what builds on it is lost too; a sector needs no such care,
-// as what was written of it last holds all that went before.
+// reorder lets changes survive by chance. Once a change to a name or size is lost, what builds on
+// it is lost too; a sector needs no such care, as what was written of it last holds all that went
+// before.
 func (o *outcome) reorder(all []pending, r *rand.Rand) {
 	lost := losses{names: map[slot]bool{}, dirs: map[*inode]bool{}, sizes: map[*inode]bool{}}
 	rate := r.Float64() // of survival, so that some crashes leave next to nothing and some nearly all
@@ -105,8 +108,8 @@ func (o *outcome) reorder(all []pending, r *rand.Rand) {
 	}
 }
 
-// chance returns what decides over the parts of one change. They tend to share one fate; tossing for each would hardly ever show a large
-// write whole, or gone.
+// chance returns what decides over the parts of one change. They tend to share one fate; tossing
+// for each would hardly ever show a large write whole, or gone.
 func chance(r *rand.Rand, rate float64) func() bool {
 	toss := func() bool { return r.Float64() < rate }
 	if r.IntN(3) == 0 {

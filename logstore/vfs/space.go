@@ -2,7 +2,8 @@ package vfs
 
 import "sync"
 
-// unlimited is what Free says of a Mem without a capacity: a lot, and far enough from overflow to be added to.
+// unlimited is what Free says of a Mem without a capacity: a lot, and far enough from overflow to
+// be added to.
 const unlimited = 1 << 50
 
 // space is the room on the disk of a Mem, in bytes.
@@ -47,14 +48,16 @@ func (s *space) left() int64 {
 	return max(s.capacity-s.used, 0)
 }
 
-// SetCapacity limits the bytes that files may take, in blocks of 4 KiB; a negative number lifts the limit. What is there already stays.
+// SetCapacity limits the bytes that files may take, in blocks of 4 KiB; a negative number lifts the
+// limit. What is there already stays.
 func (m *Mem) SetCapacity(bytes int64) {
 	m.space.mu.Lock()
 	m.space.limited, m.space.capacity = bytes >= 0, bytes
 	m.space.mu.Unlock()
 }
 
-// Used returns the bytes that files take. A file gives its bytes back when its name goes, not when that is durable or the last handle closes.
+// Used returns the bytes that files take. A file gives its bytes back when its name goes, not when
+// that is durable or the last handle closes.
 func (m *Mem) Used() int64 {
 	m.space.mu.Lock()
 	defer m.space.mu.Unlock()

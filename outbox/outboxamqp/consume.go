@@ -129,9 +129,9 @@ func consume(ctx context.Context, broker *Broker, turn int, queue string, each f
 	return err
 }
 
-// giveBack cancels the consumer and requeues its messages, which a plain close would count as failed
-// deliveries. The tag last is that of a message that was taken from deliveries and not settled, or 0.
-// After an error the broker requeues the messages by itself.
+// giveBack cancels the consumer and requeues its messages, which a plain close would count as
+// failed deliveries. The tag last is that of a message that was taken from deliveries and not
+// settled, or 0. After an error the broker requeues the messages by itself.
 func giveBack(conn *connection, ch *amqp.Channel, deliveries <-chan amqp.Delivery, last uint64) {
 	defer time.AfterFunc(stopTimeout, conn.abort).Stop()
 	if ch.Cancel(consumerTag, false) != nil {

@@ -37,9 +37,9 @@ type giver interface {
 // Handler is [Guarded] for everybody. Its page says that it checks no login.
 func Handler(box Outbox) http.Handler { return Guarded(box, nil) }
 
-// Guarded returns a handler that works under any path. It shows the beginnings of message bodies, so
-// it answers 403 unless allow returns true. It also refuses writes that a browser makes for another
-// origin.
+// Guarded returns a handler that works under any path. It shows the beginnings of message bodies,
+// so it answers 403 unless allow returns true. It also refuses writes that a browser makes for
+// another origin.
 //
 //	GET  ?state=failing&limit=100   the page; with &format=json the same as JSON
 //	POST again=17                   sends the message with this number again

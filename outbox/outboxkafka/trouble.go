@@ -15,8 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/outbox/internal/pause"
 )
 
-// The client tries a failed login or a missing topic again without end, and returns no error for it.
-// This file finds those reasons for the log.
+// The client tries a failed login or a missing topic again without end, and returns no error for
+// it. This file finds those reasons for the log.
 
 // lastConnect is a hook that keeps the outcome of the client's last attempt to connect and log in.
 type lastConnect struct{ err atomic.Pointer[error] }

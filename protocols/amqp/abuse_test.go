@@ -178,7 +178,8 @@ func TestRandomBytesNeverHarmTheBroker(t *testing.T) {
 	seed.Await(t, "all are gone", func() bool { return b.server.Figures().Connections == 1 })
 }
 
-// appendRandomFrame appends a frame: usually of a method that exists, on a channel that is likely open, with arguments that may make sense.
+// appendRandomFrame appends a frame: usually of a method that exists, on a channel that is likely
+// open, with arguments that may make sense.
 func appendRandomFrame(rng *rand.Rand, out []byte) []byte {
 	channel := uint16([]int{0, 1, 1, 1, 1, 1, 2}[rng.IntN(7)])
 	switch rng.IntN(10) {
@@ -332,7 +333,8 @@ func TestReturnsPileUpNoHigherThanTheLimit(t *testing.T) {
 	roundTrips(t, own, "own", 50)
 }
 
-// While the disk is full the reader of a blocked publisher does not read. That its client is gone is noticed all the same, and what the client held goes back.
+// While the disk is full the reader of a blocked publisher does not read. That its client is gone
+// is noticed all the same, and what the client held goes back.
 func TestLostPublisherOnAFullDiskGivesBackWhatItHeld(t *testing.T) {
 	t.Parallel()
 	mem := vfs.NewMem()

@@ -7,7 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
-// A message's way through the broker, from its publish over the log to its delivery and acknowledgement, allocates only what a transaction for many messages does.
+// A message's way through the broker, from its publish over the log to its delivery and
+// acknowledgement, allocates only what a transaction for many messages does.
 func TestPublishDeliverAndAckAllocateLittlePerMessage(t *testing.T) {
 	b := newBroker(t)
 	r := b.login()

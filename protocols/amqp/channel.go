@@ -35,14 +35,16 @@ type channel struct {
 	replies       replyConsumer
 	unsynced      bool // it acknowledged something since its last durable reply
 
-	// out orders what is written for the channel: the order of delivery tags is that of their frames, and nothing follows a close.
+	// out orders what is written for the channel: the order of delivery tags is that of their frames,
+	// and nothing follows a close.
 	out       sync.Mutex
 	silent    bool              // nothing more is written but the close; out guards it, and what follows
 	converter message.Converter //
 	delivered message.Delivered
 	size      atomic.Int64 // of the deliveries' frames lately, on average, in bytes
 
-	// lastDue is the place of its last run in confirmer.dues, from 1. The publisher's goroutine owns it.
+	// lastDue is the place of its last run in confirmer.dues, from 1. The publisher's goroutine owns
+	// it.
 	lastDue int
 	// refused says that a message failed when it was routed again. The publisher's goroutine owns it.
 	refused bool
@@ -58,7 +60,8 @@ func newChannel(c *connection, id uint16) *channel {
 	return ch
 }
 
-// propertiesRoom is what a header frame has besides the properties: frame, class, weight and size of the body.
+// propertiesRoom is what a header frame has besides the properties: frame, class, weight and size
+// of the body.
 const propertiesRoom = wire.FrameOverhead + 12
 
 // take acts on one frame.
@@ -119,7 +122,8 @@ func (ch *channel) write(m wire.Method) {
 	ch.out.Unlock()
 }
 
-// reply answers a synchronous method: what the channel acknowledged before it is on the disk then. A client whose answers pile up is not read on.
+// reply answers a synchronous method: what the channel acknowledged before it is on the disk then.
+// A client whose answers pile up is not read on.
 func (ch *channel) reply(m wire.Method) error {
 	if err := ch.syncAcks(); err != nil {
 		return err
@@ -211,7 +215,8 @@ func (ch *channel) forget() {
 	ch.c.s.counts.channels.Add(-1)
 }
 
-// expired is told by the queue that a message was held longer than its consumer timeout, and went back.
+// expired is told by the queue that a message was held longer than its consumer timeout, and went
+// back.
 func (ch *channel) expired(q *queue.Queue, from *queue.Consumer) {
 	ch.c.Post(func() error {
 		if ch.closing || ch.c.channels[ch.id] != ch {

@@ -80,7 +80,8 @@ func (ch *channel) classChannel(id wire.MethodID, args []byte) error {
 	return ch.unknown(id)
 }
 
-// close ends the channel in order: what it published is confirmed, what it acknowledged is on the disk, and what it still holds has gone back when close-ok is written.
+// close ends the channel in order: what it published is confirmed, what it acknowledged is on the
+// disk, and what it still holds has gone back when close-ok is written.
 func (ch *channel) close() error {
 	if err := ch.c.awaitRouted(); err != nil {
 		return err
@@ -99,7 +100,8 @@ func (ch *channel) close() error {
 	return ch.c.out.Await()
 }
 
-// classAccess answers what clients of AMQP 0-8 ask for, as RabbitMQ does: there are no realms, and every ticket is taken.
+// classAccess answers what clients of AMQP 0-8 ask for, as RabbitMQ does: there are no realms, and
+// every ticket is taken.
 func (ch *channel) classAccess(id wire.MethodID, args []byte) error {
 	if id != wire.AccessRequestID {
 		return ch.unknown(id)

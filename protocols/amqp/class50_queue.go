@@ -72,7 +72,8 @@ func (ch *channel) bindQueue(change bindingChange, name, source, key, arguments 
 	return ch.changeBinding(change, b, arguments)
 }
 
-// queueName returns the queue that a method is about: an empty name is the queue that was declared last on the channel (1.7.2.1).
+// queueName returns the queue that a method is about: an empty name is the queue that was declared
+// last on the channel (1.7.2.1).
 func (ch *channel) queueName(name []byte) (string, error) {
 	if len(name) > 0 {
 		return string(name), nil

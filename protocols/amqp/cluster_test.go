@@ -90,7 +90,8 @@ func (b *broker) knows(name string) {
 	seed.Await(b.t, "the queue is known", func() bool { _, err := b.queues.Find("/", name, ""); return err == nil })
 }
 
-// A queue that is deleted through one node ends consumers of another, and exclusive queues are locked on all.
+// A queue that is deleted through one node ends consumers of another, and exclusive queues are
+// locked on all.
 func TestWhatOneNodeDoesToAQueueOthersSee(t *testing.T) {
 	t.Parallel()
 	_, nodes := newCluster(t, 2)
@@ -123,7 +124,8 @@ func TestWhatOneNodeDoesToAQueueOthersSee(t *testing.T) {
 	refusedWith(t, err, wire.ResourceLocked)
 }
 
-// Without a majority, what was published with confirms is refused at once, and the connection goes on.
+// Without a majority, what was published with confirms is refused at once, and the connection goes
+// on.
 func TestConfirmsWithoutAMajorityAreNegative(t *testing.T) {
 	t.Parallel()
 	order, nodes := newCluster(t, 1)
@@ -218,7 +220,8 @@ func TestSynchronousMethodsWithoutAMajorityEndTheConnection(t *testing.T) {
 	nodes[0].ready("sent", 1)
 }
 
-// closing sees that the broker closes the connection for an error of this code, and answers. What still had to be done may keep the socket open.
+// closing sees that the broker closes the connection for an error of this code, and answers. What
+// still had to be done may keep the socket open.
 func (r *raw) closing(code wire.Code) *wire.ConnectionClose {
 	r.t.Helper()
 	m := expect[wire.ConnectionClose](r, 0)
@@ -229,7 +232,8 @@ func (r *raw) closing(code wire.Code) *wire.ConnectionClose {
 	return m
 }
 
-// What a client acknowledges while there is no majority is settled when there is one, and its connection stays open.
+// What a client acknowledges while there is no majority is settled when there is one, and its
+// connection stays open.
 func TestAcknowledgementsWaitForTheMajority(t *testing.T) {
 	t.Parallel()
 	order, nodes := newCluster(t, 1)
@@ -268,7 +272,8 @@ func TestAcknowledgementsWaitForTheMajority(t *testing.T) {
 	}
 }
 
-// Connections that wait for the outcome of something end when the broker shuts down, also while there is no majority.
+// Connections that wait for the outcome of something end when the broker shuts down, also while
+// there is no majority.
 func TestABrokerWithoutAMajorityShutsDown(t *testing.T) {
 	t.Parallel()
 	order, nodes := newCluster(t, 1)

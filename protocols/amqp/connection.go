@@ -23,14 +23,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// connection is one client. Its reader, the goroutine of Handle, owns all fields but those that say otherwise.
+// connection is one client. Its reader, the goroutine of Handle, owns all fields but those that say
+// otherwise.
 type connection struct {
 	amqpconn.Conn
 
 	s    *Server
 	sock net.Conn
 	name string // the two addresses, and what the client calls itself; for people
-	// owner names the connection among all there ever were on all nodes: exclusive queues belong to it.
+	// owner names the connection among all there ever were on all nodes: exclusive queues belong to
+	// it.
 	owner string
 
 	in     *stream.Reader // below frames
@@ -185,8 +187,8 @@ func (c *connection) run() {
 	c.closeSocket(err)
 }
 
-// closeSocket writes what waits and closes. A client that may still be sending gets a moment to read it: a socket that is closed with unread bytes takes what was
-// written back.
+// closeSocket writes what waits and closes. A client that may still be sending gets a moment to
+// read it: a socket that is closed with unread bytes takes what was written back.
 func (c *connection) closeSocket(err error) {
 	if writeErr := c.out.Close(); writeErr != nil {
 		if errors.Is(writeErr, os.ErrDeadlineExceeded) {
@@ -219,7 +221,8 @@ func (c *connection) linger() {
 	}
 }
 
-// lingerMax is how long the broker keeps a socket for a client that was told goodbye and does not close.
+// lingerMax is how long the broker keeps a socket for a client that was told goodbye and does not
+// close.
 const lingerMax = time.Second
 
 // serve reads frames and acts on them until the connection ends.
@@ -265,7 +268,8 @@ func (c *connection) take(f wire.Frame) error {
 	return c.onChannel(ch, ch.take(f))
 }
 
-// onChannel turns an error of a channel into what the client is told: most end the channel, some the connection.
+// onChannel turns an error of a channel into what the client is told: most end the channel, some
+// the connection.
 func (c *connection) onChannel(ch *channel, err error) error {
 	if err == nil || errors.Is(err, errClosed) || c.out.Err() != nil {
 		return err
@@ -362,7 +366,8 @@ func (c *connection) starve(to *consumer) {
 	}
 }
 
-// settled waits until what the connection published and acknowledged so far has its place in the order.
+// settled waits until what the connection published and acknowledged so far has its place in the
+// order.
 func (c *connection) settled() error {
 	if err := c.publisher.Flush(); err != nil {
 		return err

@@ -584,7 +584,8 @@ func TestUnacknowledgedAreBoundedWithoutAPrefetch(t *testing.T) {
 	}
 }
 
-// Deliveries, acknowledgements, requeues and closes from all sides at once: every message ends settled, once.
+// Deliveries, acknowledgements, requeues and closes from all sides at once: every message ends
+// settled, once.
 func TestEveryMessageIsSettledOnceWhateverItsConsumersDo(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)
@@ -645,7 +646,8 @@ func TestEveryMessageIsSettledOnceWhateverItsConsumersDo(t *testing.T) {
 						break serving
 					}
 				}
-				// An acknowledgement may be lost with the connection, unless a synchronous method comes after it.
+				// An acknowledgement may be lost with the connection, unless a synchronous method comes after
+				// it.
 				if err := ch.Qos(1, 0, false); err != nil {
 					t.Error(err)
 				}

@@ -14,7 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// consumer is one consumer of a channel: the sink of its queue's messages. The queue's goroutine calls it.
+// consumer is one consumer of a channel: the sink of its queue's messages. The queue's goroutine
+// calls it.
 type consumer struct {
 	ch     *channel
 	tag    []byte

@@ -12,7 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// sayGoodbye ends the connection for an error: connection.close, then frames are dropped until the client answers.
+// sayGoodbye ends the connection for an error: connection.close, then frames are dropped until the
+// client answers.
 func (c *connection) sayGoodbye(e *exception) {
 	if e.code != wire.ConnectionForced {
 		c.s.counts.connectionErrors.Add(1)
@@ -61,7 +62,8 @@ func (e *exception) requeueReason() queue.Why {
 	return queue.ChannelClosed
 }
 
-// takeDown gives back all that the connection has. Nothing is delivered to it any more when it returns.
+// takeDown gives back all that the connection has. Nothing is delivered to it any more when it
+// returns.
 func (c *connection) takeDown(why queue.Why) {
 	for _, ch := range c.channels {
 		ch.awaitBackground() // nobody is left to tell
@@ -75,7 +77,8 @@ func (c *connection) takeDown(why queue.Why) {
 		ch.release(why)
 		unsynced = unsynced || ch.unsynced
 	}
-	// After what the channels held has gone back: on a full disk this takes long, and what has gone back can make room.
+	// After what the channels held has gone back: on a full disk this takes long, and what has gone
+	// back can make room.
 	if why == queue.ConnectionLost {
 		c.GiveUp()
 	}
@@ -96,8 +99,8 @@ func (c *connection) takeDown(why queue.Why) {
 	c.show(func() { c.channels = nil })
 }
 
-// cancelConsumers takes all consumers of some channels away, many at a time: each has to hear from the other nodes. Nothing is delivered any more to those that
-// could be cancelled.
+// cancelConsumers takes all consumers of some channels away, many at a time: each has to hear from
+// the other nodes. Nothing is delivered any more to those that could be cancelled.
 func (c *connection) cancelConsumers(chs ...*channel) {
 	var all sync.WaitGroup
 	room := make(chan struct{}, cancelledAtOnce)

@@ -16,7 +16,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// exception is an error that the client is told, with connection.close or channel.close as its code demands.
+// exception is an error that the client is told, with connection.close or channel.close as its code
+// demands.
 type exception struct {
 	code   wire.Code
 	text   string        // behind the code's name
@@ -58,12 +59,14 @@ func is[E error](err error) bool {
 	return errors.As(err, &e)
 }
 
-// isOutOfTouch reports whether an error says that the cluster is not there to decide: nothing was done, or nobody knows what was.
+// isOutOfTouch reports whether an error says that the cluster is not there to decide: nothing was
+// done, or nobody knows what was.
 func isOutOfTouch(err error) bool {
 	return is[*logstore.UnavailableError](err) || is[*logstore.UnknownOutcomeError](err) && !errors.Is(err, logstore.ErrClosed)
 }
 
-// explain is the one table from errors of the views and the codec to reply codes. What is not in it is the broker's own failure.
+// explain is the one table from errors of the views and the codec to reply codes. What is not in it
+// is the broker's own failure.
 func explain(err error) *exception {
 	var known *exception
 	if errors.As(err, &known) {

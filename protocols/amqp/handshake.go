@@ -59,7 +59,8 @@ func (c *connection) handshake() error {
 // version10 ends the protocol headers of AMQP 1.0.
 const version10 = "\x01\x00\x00"
 
-// version reads the protocol header. Another version of AMQP is told which one is spoken here; what is no AMQP at all is told nothing.
+// version reads the protocol header. Another version of AMQP is told which one is spoken here; what
+// is no AMQP at all is told nothing.
 func (c *connection) version() error {
 	got, err := c.frames.Raw(len(wire.Header0091))
 	if err != nil {
@@ -147,7 +148,8 @@ func (c *connection) isPresent() bool {
 	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// tune agrees on limits: the lower of what both sides offer, where 0 offers no limit (4.2.3, 4.9). The heartbeat is the client's choice, as with RabbitMQ.
+// tune agrees on limits: the lower of what both sides offer, where 0 offers no limit (4.2.3, 4.9).
+// The heartbeat is the client's choice, as with RabbitMQ.
 func (c *connection) tune() error {
 	l := &c.s.limits
 	c.write(&wire.ConnectionTune{ChannelMax: uint16(l.ChannelMax), FrameMax: uint32(l.FrameMax), Heartbeat: uint16(l.Heartbeat / time.Second)})
@@ -176,7 +178,8 @@ func (c *connection) tune() error {
 	return nil
 }
 
-// capabilitiesServed are told to clients, under the names that RabbitMQ uses. They say what works here.
+// capabilitiesServed are told to clients, under the names that RabbitMQ uses. They say what works
+// here.
 var capabilitiesServed = []string{
 	"publisher_confirms", "basic.nack", "consumer_cancel_notify", "connection.blocked", "authentication_failure_close", "per_consumer_qos",
 	"exchange_exchange_bindings", "direct_reply_to", "consumer_priorities",

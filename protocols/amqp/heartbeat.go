@@ -13,5 +13,6 @@ func (c *connection) startPulse(interval time.Duration) *amqpconn.Pulse {
 	return c.StartPulse(interval/2, c.out, wire.HeartbeatFrame, c.publisher.Rest)
 }
 
-// noteAlive keeps the writer from giving up a client that sends, or whose frames are not being read.
+// noteAlive keeps the writer from giving up a client that sends, or whose frames are not being
+// read.
 func (c *connection) noteAlive() { c.out.Alive(2 * c.heartbeat) }

@@ -14,7 +14,8 @@ type Inflow struct {
 	Sizes       [len(stream.SizeBounds)]SizeBucket
 }
 
-// SizeBucket counts the messages whose body is larger than that of the bucket before, up to a bound.
+// SizeBucket counts the messages whose body is larger than that of the bucket before, up to a
+// bound.
 type SizeBucket struct{ UpTo, Messages int64 }
 
 // pendingInflow is what a connection has published since its last read from the socket.

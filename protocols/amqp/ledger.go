@@ -12,9 +12,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// ledger is a channel's account of what its client has not acknowledged, and of what it may be sent. Delivery tags ascend over all consumers and gets of the channel, so
-// the unacknowledged lie in an ordered run and are found by their place; settled ones in the middle of it leave holes, which are closed when they are the most of it.
-// Any goroutine may use it.
+// ledger is a channel's account of what its client has not acknowledged, and of what it may be
+// sent. Delivery tags ascend over all consumers and gets of the channel, so the unacknowledged lie
+// in an ordered run and are found by their place; settled ones in the middle of it leave holes,
+// which are closed when they are the most of it. Any goroutine may use it.
 type ledger struct {
 	mu      sync.Mutex
 	nextTag uint64 // 1 at first
@@ -49,8 +50,8 @@ func (l *ledger) init(most int) {
 	l.calm.L = &l.mu
 }
 
-// stop holds deliveries back, or lets them go on. When it has returned after stopping, nothing is delivered. It waits for those that are under way, as long as
-// the broker is available.
+// stop holds deliveries back, or lets them go on. When it has returned after stopping, nothing is
+// delivered. It waits for those that are under way, as long as the broker is available.
 func (l *ledger) stop(on bool, available func() error) (err error) {
 	l.change(func() {
 		l.stopped = on
@@ -71,7 +72,8 @@ func waitFor(c *sync.Cond, d time.Duration) {
 	t.Stop()
 }
 
-// enter gives tags to messages for which room was reserved and returns the first. It is false if the channel takes no more.
+// enter gives tags to messages for which room was reserved and returns the first. It is false if
+// the channel takes no more.
 func (l *ledger) enter(c *consumer, ds []queue.Delivery) (first uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +114,8 @@ func (l *ledger) place(tag uint64) int {
 	if len(in) == 0 || tag < in[0].tag {
 		return l.head
 	}
-	// Tags ascend by at least one, so the entry lies no further than the distance of the tags; without holes it lies exactly there.
+	// Tags ascend by at least one, so the entry lies no further than the distance of the tags; without
+	// holes it lies exactly there.
 	guess := len(in)
 	if d := tag - in[0].tag; d < uint64(len(in)) {
 		if in[d].tag == tag {
@@ -123,8 +126,9 @@ func (l *ledger) place(tag uint64) int {
 	return l.head + sort.Search(guess, func(i int) bool { return in[i].tag >= tag })
 }
 
-// take removes the entry of a tag, or with multiple all up to it (tag 0: all there are), and appends them to dst in order. It is false if there is no such entry: the tag
-// is unknown, or settled already. Their credit stays used until free.
+// take removes the entry of a tag, or with multiple all up to it (tag 0: all there are), and
+// appends them to dst in order. It is false if there is no such entry: the tag is unknown, or
+// settled already. Their credit stays used until free.
 func (l *ledger) take(tag uint64, multiple bool, dst []entry) ([]entry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -180,7 +184,8 @@ func (l *ledger) restore(es []entry) {
 // tidyMin is the length of a run below which its holes do not matter.
 const tidyMin = 64
 
-// tidy moves the head over settled entries and closes holes, if there are more of them than entries.
+// tidy moves the head over settled entries and closes holes, if there are more of them than
+// entries.
 func (l *ledger) tidy() {
 	for l.head < len(l.run) && l.run[l.head].settled {
 		l.head++

@@ -111,7 +111,8 @@ func TestLedgerAgreesWithAListOfTags(t *testing.T) {
 	}
 }
 
-// An old message that is never acknowledged does not make the ledger grow with what comes and goes behind it.
+// An old message that is never acknowledged does not make the ledger grow with what comes and goes
+// behind it.
 func TestLedgerStaysSmallBehindAnOldEntry(t *testing.T) {
 	t.Parallel()
 	var l ledger

@@ -18,9 +18,11 @@ import (
 
 // Authenticator says who may come in. Its methods may be called from any goroutine.
 type Authenticator interface {
-	// Login checks a user's password. The error is logged; the client is told only that it was refused.
+	// Login checks a user's password. The error is logged; the client is told only that it was
+	// refused.
 	Login(user, password string, remote net.Addr) error
-	// OpenVhost checks that there is this virtual host and that the user may use it. The client is told the error.
+	// OpenVhost checks that there is this virtual host and that the user may use it. The client is
+	// told the error.
 	OpenVhost(user, vhost string) error
 }
 

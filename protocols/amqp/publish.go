@@ -17,7 +17,8 @@ type publication struct {
 	mandatory bool
 }
 
-// content is the message that is being received on a channel: method, header, then as much body as was announced.
+// content is the message that is being received on a channel: method, header, then as much body as
+// was announced.
 type content struct {
 	state      contentState
 	mandatory  bool
@@ -40,7 +41,8 @@ const (
 const (
 	bodyKept       = 64 << 10 // the memory for a body of several frames is kept for the next one up to this size
 	propertiesKept = 4 << 10  // likewise
-	// unfinishedMax is how many messages of the largest size, counted in bytes, the channels of a connection may have half received.
+	// unfinishedMax is how many messages of the largest size, counted in bytes, the channels of a
+	// connection may have half received.
 	unfinishedMax = 8
 )
 
@@ -116,7 +118,8 @@ func (t *content) due() string {
 	return "method"
 }
 
-// contentBody acts on a body frame. A body that comes in one frame is not copied before it is stored.
+// contentBody acts on a body frame. A body that comes in one frame is not copied before it is
+// stored.
 func (ch *channel) contentBody(payload []byte) error {
 	t := &ch.content
 	switch {

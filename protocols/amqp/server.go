@@ -73,8 +73,10 @@ func (s *Server) serve(sock net.Conn) (read []byte) {
 	return c.handedOver
 }
 
-// Drain ends all connections: each confirms what it has taken, sends connection.close with 320 CONNECTION_FORCED and waits for the answer. When ctx ends, the sockets are closed
-// without it. New connections are refused. It returns when all are gone; the error is the context's, if some had to be cut off.
+// Drain ends all connections: each confirms what it has taken, sends connection.close with 320
+// CONNECTION_FORCED and waits for the answer. When ctx ends, the sockets are closed without it. New
+// connections are refused. It returns when all are gone; the error is the context's, if some had to
+// be cut off.
 func (s *Server) Drain(ctx context.Context) error {
 	farewell := func() error { return &exception{code: wire.ConnectionForced, text: "the broker shuts down"} }
 	return s.roster.Drain(ctx, func(c *connection) { c.Post(farewell) }, (*connection).Cut)

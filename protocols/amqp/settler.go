@@ -20,9 +20,11 @@ const (
 	recovered               // back to the queue, by basic.recover
 )
 
-// settler hands to the queues what clients acknowledged, rejected and gave back. What comes together while it is at work is one transaction for each channel and each run of the same
-// kind, in the order in which it came. The credit of an acknowledged message is free when the settler takes it up, so that
-// many acknowledgements make the queue look once. A node of a cluster treats acknowledgements apart (gatheredacks.go).
+// settler hands to the queues what clients acknowledged, rejected and gave back. What comes
+// together while it is at work is one transaction for each channel and each run of the same kind,
+// in the order in which it came. The credit of an acknowledged message is free when the settler
+// takes it up, so that many acknowledgements make the queue look once. A node of a cluster treats
+// acknowledgements apart (gatheredacks.go).
 type settler struct {
 	c *connection
 
@@ -60,7 +62,8 @@ func (b *batch) free(woken []*consumer) []*consumer {
 	return woken
 }
 
-// settlePendingMax bounds the messages that wait to be settled on a connection; beyond it the reader waits.
+// settlePendingMax bounds the messages that wait to be settled on a connection; beyond it the
+// reader waits.
 const settlePendingMax = 64 << 10
 
 // entriesKept bounds the memory for one batch that is kept for the next.
@@ -194,7 +197,8 @@ func appendLeases(dst []queue.Lease, es []entry) []queue.Lease {
 	return dst
 }
 
-// settle ends the leases of one batch. On a full disk it tries again: what ends leases makes room sooner or later. So it does without a majority of the cluster.
+// settle ends the leases of one batch. On a full disk it tries again: what ends leases makes room
+// sooner or later. So it does without a majority of the cluster.
 func (s *settler) settle(b *batch, leases []queue.Lease) error {
 	ctx, counts := context.Background(), &s.c.s.counts
 	for {
@@ -232,8 +236,8 @@ func (s *settler) settle(b *batch, leases []queue.Lease) error {
 	}
 }
 
-// flush waits until everything that was handed in has its place in the order. Without a majority of the cluster it does not wait; what was handed in is settled
-// later.
+// flush waits until everything that was handed in has its place in the order. Without a majority of
+// the cluster it does not wait; what was handed in is settled later.
 func (s *settler) flush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -249,8 +253,9 @@ func (s *settler) flush() error {
 	return s.err
 }
 
-// finish settles what waits and ends the goroutine. If the connection is cut off, it does not wait for room on the disk or for a majority of the cluster: what is
-// not settled goes back to its queue.
+// finish settles what waits and ends the goroutine. If the connection is cut off, it does not wait
+// for room on the disk or for a majority of the cluster: what is not settled goes back to its
+// queue.
 func (s *settler) finish() {
 	s.mu.Lock()
 	if !s.running {

@@ -25,7 +25,8 @@ func newDistantNode(t *testing.T) *broker {
 	return startNode(t, logstore.Options{FS: vfs.NewMem(), Sequencer: distant{logtest.New()}}, queue.Options{Node: "n1", Epoch: 1, Shared: true})
 }
 
-// hasTimed checks that n confirms were timed, each at no less than a round trip, and returns the sum.
+// hasTimed checks that n confirms were timed, each at no less than a round trip, and returns the
+// sum.
 func (b *broker) hasTimed(n uint64) (seconds float64) {
 	b.t.Helper()
 	got := b.server.ConfirmTimes()

@@ -192,7 +192,8 @@ func (c *connection) write(p wire.Performative) {
 	c.out.End(wire.AppendFrame(c.out.Begin(), 0, p))
 }
 
-// makeDurable waits until everything that was committed so far is on disk. Any goroutine may call it.
+// makeDurable waits until everything that was committed so far is on disk. Any goroutine may call
+// it.
 func (c *connection) makeDurable() error {
 	return c.srv.o.Store.AwaitDurable(context.Background())
 }

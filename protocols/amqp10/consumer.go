@@ -108,7 +108,8 @@ func (to *consumer) Reserve(n int) int {
 // isOver reports whether the link takes no more messages. The session's lock is held.
 func (to *consumer) isOver() bool { return to.broken || to.l.silent || to.s.silent }
 
-// isAllowed reports whether the link may still get messages. The reader may be too busy to detach it.
+// isAllowed reports whether the link may still get messages. The reader may be too busy to detach
+// it.
 func (to *consumer) isAllowed() bool {
 	p, b := to.s.c.rights(), to.l.binding
 	if p.MayUse(to.needs, to.source.Topic()) && (b == nil || to.s.c.srv.o.Router.MayRead(p, *b)) {

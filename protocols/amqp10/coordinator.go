@@ -85,7 +85,8 @@ func (k *coordinator) perform(payload []byte) (state wire.State, err error) {
 }
 
 // discharge commits a transaction, or rolls it back if the client says so or the commit fails. A
-// rollback counts as a failed delivery, so that a message which always causes one reaches its limit.
+// rollback counts as a failed delivery, so that a message which always causes one reaches its
+// limit.
 func (k *coordinator) discharge(id []byte, fails bool) error {
 	c := k.l.s.c
 	tx, err := c.transactions.find(id)
@@ -110,7 +111,8 @@ func (k *coordinator) discharge(id []byte, fails bool) error {
 		tx.rollBack(queue.Rejected)
 	}
 	e.Description = "the transaction was rolled back: " + e.Description
-	// Qpid JMS reports the specification's condition as a result in doubt, and any other as a rollback.
+	// Qpid JMS reports the specification's condition as a result in doubt, and any other as a
+	// rollback.
 	if !c.isQpidJMS {
 		e.Condition = rolledBack
 	}

@@ -2,10 +2,12 @@ package amqp10
 
 import "github.com/polylog-broker/polylog/protocols/amqp10/wire"
 
-// linkCredit is the flow state of a link on which the broker sends. Its count begins at 0, and wraps.
+// linkCredit is the flow state of a link on which the broker sends. Its count begins at 0, and
+// wraps.
 type linkCredit struct{ count, left uint32 }
 
-// grant takes the credit of a flow, less the transfers that the client had not seen when it wrote it.
+// grant takes the credit of a flow, less the transfers that the client had not seen when it wrote
+// it.
 func (c *linkCredit) grant(f *wire.Flow) {
 	if f.LinkCredit.Set {
 		unseen := c.count - f.DeliveryCount.Value

@@ -19,7 +19,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// rawSession is a receiver that chooses its windows, ranges and echoes, as no client library lets it.
+// rawSession is a receiver that chooses its windows, ranges and echoes, as no client library lets
+// it.
 type rawSession struct {
 	*broker
 	sock    net.Conn

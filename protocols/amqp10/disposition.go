@@ -94,8 +94,8 @@ func (s *session) annotationsOf(state *wire.State) (message.Table, error) {
 	return annotations.Clone(), s.awaitSettled() // so at most one table waits in memory
 }
 
-// takeUnsettled removes a range of deliveries from the ledger, and the caller ends their leases. The
-// error says why a transaction cannot settle all of the range.
+// takeUnsettled removes a range of deliveries from the ledger, and the caller ends their leases.
+// The error says why a transaction cannot settle all of the range.
 func (s *session) takeUnsettled(first, last uint32) ([]unsettled, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

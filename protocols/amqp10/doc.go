@@ -8,9 +8,9 @@
 //     its connection open.
 //   - A publisher that is blocked gets no more credit, so that the connection's consumers go on.
 //
-// The goroutine of Server.Handle is a connection's reader. It owns the sessions, the links and every
-// field without a lock. Other goroutines leave work for it with Post. One goroutine
-// writes to the socket, and one commits what was published.
+// The goroutine of Server.Handle is a connection's reader. It owns the sessions, the links and
+// every field without a lock. Other goroutines leave work for it with Post. One goroutine writes to
+// the socket, and one commits what was published.
 //
 // A session's lock orders the session's frames, and is taken before the writer's. No other lock is
 // taken while the connection's or the publisher's is held.

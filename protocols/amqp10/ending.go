@@ -116,8 +116,9 @@ func (c *connection) takeDown(why queue.Why) {
 	c.show(func() { c.sessions = nil })
 }
 
-// waitsInVain reports whether the publisher of an ending connection is blocked, and has only messages
-// that want an outcome. The client gets none any more, so it knows that they may not be stored.
+// waitsInVain reports whether the publisher of an ending connection is blocked, and has only
+// messages that want an outcome. The client gets none any more, so it knows that they may not be
+// stored.
 func (c *connection) waitsInVain() bool {
 	return !c.trusts && c.publisher.IsBlocked()
 }

@@ -53,7 +53,8 @@ func explain(err error) *wire.Error {
 	return &e
 }
 
-// describeFull returns the info by which RabbitMQ's clients learn which queue has refused a message.
+// describeFull returns the info by which RabbitMQ's clients learn which queue has refused a
+// message.
 func describeFull(name string) amqptype.Value {
 	b, mark := amqptype.Begin(nil)
 	b = amqptype.AppendString(amqptype.AppendSymbol(b, "queue"), strings.ToValidUTF8(name, "\uFFFD"))
@@ -98,8 +99,8 @@ func conditionOf(err error) string {
 	return wire.InternalError
 }
 
-// isBrokers reports whether an error is the broker's trouble rather than the client's. Such an error
-// closes the connection, so that the client tries another node.
+// isBrokers reports whether an error is the broker's trouble rather than the client's. Such an
+// error closes the connection, so that the client tries another node.
 func isBrokers(e *wire.Error) bool {
 	return e.Condition == wire.ConnectionForced || e.Condition == wire.InternalError
 }

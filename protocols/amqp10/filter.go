@@ -55,7 +55,8 @@ type sieve struct {
 	selectors  []*selector.Selector
 }
 
-// passes tries the filters on the last message of the session's converter. The session's lock is held.
+// passes tries the filters on the last message of the session's converter. The session's lock is
+// held.
 func (v *sieve) passes(s *session) bool {
 	if len(v.expression)+len(v.selectors) == 0 {
 		return true
@@ -185,8 +186,8 @@ func selectionOf(a *wire.Attach, start string) (sel selection, err error) {
 // lastMillis is the end of the year 9999, the last that RFC 3339 has.
 const lastMillis = 253402300799999
 
-// addArgument adds a filter's value, and reports false if no argument has its type. The queue checks
-// the rest.
+// addArgument adds a filter's value, and reports false if no argument has its type. The queue
+// checks the rest.
 func addArgument(b *message.TableBuilder, name string, v amqptype.Value, mayNest bool) bool {
 	if text, ok := v.Text(); ok {
 		b.Text(name, string(text))

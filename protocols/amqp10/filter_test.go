@@ -96,7 +96,8 @@ func TestNoLocalLeavesOutOnlyTheOwnConnection(t *testing.T) {
 	b.expectBody(r, 3)
 }
 
-// BenchmarkThousandSelectors sends to a topic with 1,000 subscribers, of which one gets the messages.
+// BenchmarkThousandSelectors sends to a topic with 1,000 subscribers, of which one gets the
+// messages.
 func BenchmarkThousandSelectors(t *testing.B) {
 	b := startBroker(t)
 	s := b.session()

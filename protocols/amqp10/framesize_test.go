@@ -9,7 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 )
 
-// narrowPeer returns a peer with a session that fails the test at a frame above the smallest maximum.
+// narrowPeer returns a peer with a session that fails the test at a frame above the smallest
+// maximum.
 func (b *broker) narrowPeer() *peer {
 	p := b.connect()
 	p.frameMax = wire.MinMaxFrameSize

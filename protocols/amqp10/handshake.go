@@ -101,9 +101,10 @@ func await[P wire.Performative](c *connection, typ uint8, name string) (p P, err
 	return p, nil
 }
 
-// isBareProton reports whether an open has the defaults of Proton's C library, and names no product.
-// RabbitMQ's Python client sends such a one. It answers every close by connecting again without end,
-// and raises an error only if the socket is closed, which is how RabbitMQ refuses a vhost.
+// isBareProton reports whether an open has the defaults of Proton's C library, and names no
+// product. RabbitMQ's Python client sends such a one. It answers every close by connecting again
+// without end, and raises an error only if the socket is closed, which is how RabbitMQ refuses a
+// vhost.
 func isBareProton(open *wire.Open) bool {
 	return open.Properties.Len() == 0 && open.MaxFrameSize == 32<<10 && open.ChannelMax == 1<<15-1
 }

@@ -22,8 +22,8 @@ const (
 	unfinishedMax = 8
 )
 
-// inbound is the broker's end of a link on which the client sends. It gives credit, and joins frames
-// to messages.
+// inbound is the broker's end of a link on which the client sends. It gives credit, and joins
+// frames to messages.
 type inbound struct {
 	l         *link
 	take      func(d *arrival, payload []byte) error // gets each message; an error detaches the link

@@ -100,7 +100,8 @@ func (g *ledger) takeOf(to *consumer) (all []unsettled) {
 	return all
 }
 
-// returnStreamed takes back what a link has read from a position of its stream on, and will read again.
+// returnStreamed takes back what a link has read from a position of its stream on, and will read
+// again.
 func (g *ledger) returnStreamed(to *consumer, from queue.Position) {
 	var all []unsettled
 	for i, e := range g.entries {
@@ -112,7 +113,8 @@ func (g *ledger) returnStreamed(to *consumer, from queue.Position) {
 	g.noteReturned(all)
 }
 
-// noteReturned remembers deliveries that go back to their queue although the client has not said so.
+// noteReturned remembers deliveries that go back to their queue although the client has not said
+// so.
 func (g *ledger) noteReturned(entries []unsettled) {
 	if len(entries) == 0 {
 		return

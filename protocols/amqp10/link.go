@@ -79,7 +79,8 @@ func (l *link) connect(a *wire.Attach) error {
 	return l.attachPublisher(a)
 }
 
-// refusal returns the attach that has no terminus at the broker's end, which says that a detach follows.
+// refusal returns the attach that has no terminus at the broker's end, which says that a detach
+// follows.
 func refusal(a *wire.Attach) *wire.Attach {
 	reply := &wire.Attach{Role: !a.Role, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode}
 	if reply.Role == wire.Sender {

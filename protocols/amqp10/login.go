@@ -71,7 +71,8 @@ func (c *connection) authenticate(mechanism string, response []byte) (err error)
 	return err
 }
 
-// loginAsGuest admits a client without credentials exactly where the well-known ones would admit it.
+// loginAsGuest admits a client without credentials exactly where the well-known ones would admit
+// it.
 func (c *connection) loginAsGuest() (err error) {
 	c.identity, err = c.srv.o.Logins.Password(access.GuestName, access.GuestName, c.client())
 	return err
@@ -90,7 +91,8 @@ func (c *connection) isPresent() bool {
 	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// enter gives the connection the rights that an identity has in its vhost, and follows their changes.
+// enter gives the connection the rights that an identity has in its vhost, and follows their
+// changes.
 func (c *connection) enter(id access.Identity) error {
 	p, err := c.srv.o.Logins.Table().Enter(id, c.vhost, "")
 	if err != nil {
@@ -146,7 +148,8 @@ func (c *connection) rightsChanged() {
 	}
 }
 
-// recheck closes a connection that has lost its vhost, and detaches the links that have lost a right.
+// recheck closes a connection that has lost its vhost, and detaches the links that have lost a
+// right.
 func (c *connection) recheck() error {
 	c.recheckDue.Store(false)
 	if err := c.rights().Err(); errors.Is(err, access.ErrExpired) {

@@ -8,8 +8,8 @@ import (
 )
 
 // RabbitMQ's clients declare their topology over two links of one name, whose address is
-// managementAddress. One carries requests in the style of HTTP, and the other the replies. This file
-// has the links, and topology.go serves the requests.
+// managementAddress. One carries requests in the style of HTTP, and the other the replies. This
+// file has the links, and topology.go serves the requests.
 
 const (
 	// requestMax bounds a request, as the usual frame size bounds a declaration in 0-9-1.

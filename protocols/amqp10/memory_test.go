@@ -20,7 +20,8 @@ func startWithLittleMemory(t *testing.T) *broker {
 	return b
 }
 
-// The size of a message is unknown until its last frame, so senders hold memory while they wait for more.
+// The size of a message is unknown until its last frame, so senders hold memory while they wait for
+// more.
 func TestLargeMessagesTakeTurnsInASmallBudget(t *testing.T) {
 	t.Parallel()
 	b := startWithLittleMemory(t)

@@ -128,8 +128,8 @@ func (s *session) windowOpened() {
 	s.sendStalled()
 }
 
-// sendStalled writes what has waited for the client's window, and then lets the consumers go on. The
-// session's lock is held.
+// sendStalled writes what has waited for the client's window, and then lets the consumers go on.
+// The session's lock is held.
 func (s *session) sendStalled() {
 	o := &s.outgoing
 	for len(o.stalled) > 0 && s.remoteWindow > 0 && !s.silent {

@@ -260,9 +260,9 @@ func (c *connection) namePriority(m *message.Published) error {
 // The values of the annotation x-opt-jms-dest that mean a topic.
 const jmsTopic, jmsTemporaryTopic = 1, 3
 
-// kindOfDestination reports whether a message says that its address is a topic, and otherwise whether
-// it may be the name of a new queue. A message that the broker has delivered before still has the
-// annotation for its former address, unless a JMS client has sent it on.
+// kindOfDestination reports whether a message says that its address is a topic, and otherwise
+// whether it may be the name of a new queue. A message that the broker has delivered before still
+// has the annotation for its former address, unless a JMS client has sent it on.
 func (p *producer) kindOfDestination(s *message.Sections) (isTopic, mayDeclare bool) {
 	kind, _ := s.MessageAnnotations.Get("x-opt-jms-dest").Int()
 	if kind != jmsTopic && kind != jmsTemporaryTopic {

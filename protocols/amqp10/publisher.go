@@ -74,7 +74,8 @@ func (t teller) Refused(r *receipt, why error) error {
 }
 
 // Committed sends the outcomes, with one frame for each run of deliveries that have the same. An
-// error ends the connection without outcomes, because none says that a message may be stored or not.
+// error ends the connection without outcomes, because none says that a message may be stored or
+// not.
 func (t teller) Committed(all []receipt, waited time.Duration, err error) error {
 	c := t.c
 	if err != nil {

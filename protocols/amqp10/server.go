@@ -45,8 +45,8 @@ func New(o Options) (*Server, error) {
 	return s, nil
 }
 
-// Handle serves one connection until it ends, and closes it. The caller passes the bytes that it has
-// read from the socket already, and gives them up.
+// Handle serves one connection until it ends, and closes it. The caller passes the bytes that it
+// has read from the socket already, and gives them up.
 func (s *Server) Handle(sock net.Conn, read []byte) {
 	c := newConnection(s, sock, read)
 	if !s.roster.Enter(c) {

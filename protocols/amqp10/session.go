@@ -119,7 +119,8 @@ func (s *session) perform(f frame) error {
 	return raise(wire.IllegalState, "a session takes no such frame")
 }
 
-// fail ends the session for an error, which may be nil. It returns an error that ends the connection.
+// fail ends the session for an error, which may be nil. It returns an error that ends the
+// connection.
 func (s *session) fail(err error) error {
 	if err == nil {
 		return nil

@@ -16,8 +16,9 @@ import (
 // A durable or shared subscription of JMS is a queue with a binding. The queue's name says whose
 // subscription it is, and its arguments say what it was made for, so no other state exists.
 //
-// A link declares the queue, consumes, and only then binds. A queue is replaced only while it has no
-// consumer, so the binding cannot reach the queue of a subscription that another link has changed.
+// A link declares the queue, consumes, and only then binds. A queue is replaced only while it has
+// no consumer, so the binding cannot reach the queue of a subscription that another link has
+// changed.
 
 // subscription is the durable or shared subscription that a link reads.
 type subscription struct {
@@ -28,7 +29,8 @@ type subscription struct {
 	queue     *queue.Queue // that has the name; its definition is checked before it is read
 }
 
-// errReplaced means that the queue of a subscription was deleted, and the attach has to begin again.
+// errReplaced means that the queue of a subscription was deleted, and the attach has to begin
+// again.
 var errReplaced = raise(wire.ResourceLocked, "other clients keep changing the subscription; try again")
 
 // isDurable reports whether a source asks to outlive its link.
@@ -36,8 +38,8 @@ func isDurable(src *wire.Source) bool { return src.Durable > 0 || src.ExpiryPoli
 
 func isShared(src *wire.Source) bool { return slices.Contains(src.Capabilities, capabilityShared) }
 
-// recoverSubscription gives an attach without a source that of the durable subscription which has the
-// link's name. JMS unsubscribes by closing such a link.
+// recoverSubscription gives an attach without a source that of the durable subscription which has
+// the link's name. JMS unsubscribes by closing such a link.
 func (l *link) recoverSubscription(a *wire.Attach) error {
 	c := l.s.c
 	id := l.subscriptionID(slices.Contains(a.Desired, capabilityGlobal), a.Desired)
@@ -134,8 +136,9 @@ func (l *link) allowBinding() error {
 	return router.CheckBinding(c.Waits, *l.binding)
 }
 
-// declareSubscription declares the queue of the link's subscription. In a cluster that of a volatile
-// one is durable too: a transient queue would end with its node while other nodes have consumers.
+// declareSubscription declares the queue of the link's subscription. In a cluster that of a
+// volatile one is durable too: a transient queue would end with its node while other nodes have
+// consumers.
 func (l *link) declareSubscription() (*queue.Queue, error) {
 	c, sub, name := l.s.c, l.subscription, l.binding.Destination
 	arguments, err := sub.arguments()
@@ -199,8 +202,9 @@ func (c *connection) mayUnsubscribe(name string) bool {
 	return c.srv.o.Queues.Allow(c.rights(), access.Delete, name) == nil
 }
 
-// mayOnlyUnsubscribe reports whether an attach without a source has failed for a right that ending its
-// subscription does not need. Else a user who has lost a topic could not stop its queue from growing.
+// mayOnlyUnsubscribe reports whether an attach without a source has failed for a right that ending
+// its subscription does not need. Else a user who has lost a topic could not stop its queue from
+// growing.
 func (l *link) mayOnlyUnsubscribe(err error) bool {
 	sub := l.subscription
 	return sub != nil && sub.recovered && is[*access.RefusedError](err) && l.s.c.mayUnsubscribe(sub.queueName())

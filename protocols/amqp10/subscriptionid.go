@@ -13,7 +13,8 @@ import (
 // client id.
 const capabilityShared, capabilityGlobal = "shared", "global"
 
-// readableMax bounds the readable part of a queue's name, so that Kafka has room for it and a digest.
+// readableMax bounds the readable part of a queue's name, so that Kafka has room for it and a
+// digest.
 const readableMax = 200
 
 // subscriptionID is what tells a subscription from all others of its vhost.

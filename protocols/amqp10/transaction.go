@@ -64,8 +64,8 @@ func (ts *transactions) find(id []byte) (*transaction, error) {
 	return nil, raise(unknownTransaction, "the connection has no open transaction with the id %.32x", id)
 }
 
-// doom makes a transaction roll back, unless the id or the reason is nil. A client need not wait for
-// outcomes within a transaction, and would otherwise commit only a part of its work.
+// doom makes a transaction roll back, unless the id or the reason is nil. A client need not wait
+// for outcomes within a transaction, and would otherwise commit only a part of its work.
 func (ts *transactions) doom(id []byte, reason error) {
 	if tx := ts.open[string(id)]; tx != nil && tx.failure == nil {
 		tx.failure = reason

@@ -294,8 +294,8 @@ func TestWorkThatIsLostWithALinkOrSessionRollsBack(t *testing.T) {
 	}
 }
 
-// grant gives the worker's receiver one more credit after so many deliveries, and returns the id and
-// the message that it gets.
+// grant gives the worker's receiver one more credit after so many deliveries, and returns the id
+// and the message that it gets.
 func (w worker) grant(count uint32) (uint32, *amqp.Message) {
 	w.t.Helper()
 	w.send(&wire.Flow{IncomingWindow: 1 << 20, Handle: wire.Some(fromIn), DeliveryCount: wire.Some(count), LinkCredit: wire.Some(1)})

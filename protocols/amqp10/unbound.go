@@ -11,7 +11,8 @@ import (
 const emptiedStep = time.Second
 
 // watchBinding detaches a subscription to an exchange once nothing more can arrive, and the client
-// has settled all that did. The link's queue ends with it, so an earlier detach would lose messages.
+// has settled all that did. The link's queue ends with it, so an earlier detach would lose
+// messages.
 func (to *consumer) watchBinding(exchange string) {
 	router := to.s.c.srv.o.Router
 	look := func() {

@@ -21,10 +21,11 @@ import (
 
 // Produce (0): v0 to v13.
 //
-// v0 to v2 carry record formats that are not taken; every partition is answered UNSUPPORTED_VERSION. They are listed because librdkafka compresses only for a broker
-// that lists them (KAFKA-18659); Kafka does the same since 4.0.
-// v3 brings record batches (KIP-98), v5 the log start offset, v7 zstd (KIP-110), v8 messages to errors (KIP-467), v9 is flexible, v10 names the current leader in
-// errors, v12 has implicit transactions, v13 topic ids (KIP-516).
+// v0 to v2 carry record formats that are not taken; every partition is answered
+// UNSUPPORTED_VERSION. They are listed because librdkafka compresses only for a broker that lists
+// them (KAFKA-18659); Kafka does the same since 4.0. v3 brings record batches (KIP-98), v5 the log
+// start offset, v7 zstd (KIP-110), v8 messages to errors (KIP-467), v9 is flexible, v10 names the
+// current leader in errors, v12 has implicit transactions, v13 topic ids (KIP-516).
 
 // produced is one partition of a produce request.
 type produced struct {
@@ -36,7 +37,8 @@ type produced struct {
 	duplicate *producer.Duplicate
 }
 
-// produce appends the batches that can be appended and answers, when the client wants an answer, once they are durable.
+// produce appends the batches that can be appended and answers, when the client wants an answer,
+// once they are durable.
 func (c *call) produce() {
 	req := c.req.(*kmsg.ProduceRequest)
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
@@ -76,7 +78,8 @@ func (c *call) produce() {
 	}
 }
 
-// produceContext ends when the client wants to know, where the order is made by several nodes. On a single one it is a matter of microseconds.
+// produceContext ends when the client wants to know, where the order is made by several nodes. On a
+// single one it is a matter of microseconds.
 func (c *call) produceContext(req *kmsg.ProduceRequest) (context.Context, context.CancelFunc) {
 	if !c.server.isClustered() || req.TimeoutMillis <= 0 {
 		return c.conn.ctx, func() {}
@@ -144,7 +147,8 @@ func firstError(resp *kmsg.ProduceResponse) error {
 	return nil
 }
 
-// checkProduce fills in the answer with what is wrong, and returns the partitions that can be appended to.
+// checkProduce fills in the answer with what is wrong, and returns the partitions that can be
+// appended to.
 func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse, now int64) []produced {
 	all := 0
 	resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))

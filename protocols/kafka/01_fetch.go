@@ -13,9 +13,10 @@ import (
 
 // Fetch (1): v4 to v18.
 //
-// v4 has record batches and the isolation level, v5 the log start offset, v7 sessions (KIP-227), v9 the leader epoch (KIP-320), v10 zstd (KIP-110), v11 the rack
-// (KIP-392), v12 is flexible and knows the epoch last fetched, v13 has topic ids (KIP-516), v15 moves what only replicas send into tags, v16 tells the nodes of
-// new leaders, v17 and v18 have tags of replicas.
+// v4 has record batches and the isolation level, v5 the log start offset, v7 sessions (KIP-227), v9
+// the leader epoch (KIP-320), v10 zstd (KIP-110), v11 the rack (KIP-392), v12 is flexible and knows
+// the epoch last fetched, v13 has topic ids (KIP-516), v15 moves what only replicas send into tags,
+// v16 tells the nodes of new leaders, v17 and v18 have tags of replicas.
 
 // fetch is a fetch request on its way to an answer.
 type fetch struct {
@@ -31,10 +32,11 @@ type fetch struct {
 	reader   fetchReader
 }
 
-// fetch answers with records: at once if there are enough, else when there are, or when the wait that the client wishes is over.
+// fetch answers with records: at once if there are enough, else when there are, or when the wait
+// that the client wishes is over.
 //
-// One fetch of a connection is worked on at a time, so that a client has one set of read buffers, however many fetches it sends; the answers have to be in
-// order anyway.
+// One fetch of a connection is worked on at a time, so that a client has one set of read buffers,
+// however many fetches it sends; the answers have to be in order anyway.
 func (c *call) fetch() {
 	req := c.req.(*kmsg.FetchRequest)
 	f := &fetch{
@@ -70,10 +72,12 @@ func (c *call) fetch() {
 	c.conn.work.Go(f.wait)
 }
 
-// aheadWait is how long a fetch at least waits for this node to catch up with the offset, when the client wishes to wait less.
+// aheadWait is how long a fetch at least waits for this node to catch up with the offset, when the
+// client wishes to wait less.
 const aheadWait = time.Second / 2
 
-// isEnough reports whether the answer need not wait. With nothing but an offset that is beyond the end here, it waits to learn whether that is the end.
+// isEnough reports whether the answer need not wait. With nothing but an offset that is beyond the
+// end here, it waits to learn whether that is the end.
 func (f *fetch) isEnough() bool {
 	r := &f.reader
 	return r.failed || r.partial && r.bytes > 0 || r.bytes >= f.minBytes && (r.bytes > 0 || !r.ahead)
@@ -131,7 +135,8 @@ func (f *fetch) begin(req *kmsg.FetchRequest) (code int16) {
 	return code
 }
 
-// Re-reading for a fetch that wants more than there is: each time that something was appended, but with growing pauses, since what there is is read anew.
+// Re-reading for a fetch that wants more than there is: each time that something was appended, but
+// with growing pauses, since what there is is read anew.
 const (
 	rereadPause     = time.Millisecond
 	rereadPauseMost = 50 * time.Millisecond
@@ -188,8 +193,9 @@ func (f *fetch) wait() {
 	}
 }
 
-// learnEnd finds out whether offsets that are beyond the end here are beyond the end. If that takes longer than the fetch, it is answered that there is nothing yet:
-// a real follower's OFFSET_OUT_OF_RANGE would have the consumer begin elsewhere.
+// learnEnd finds out whether offsets that are beyond the end here are beyond the end. If that takes
+// longer than the fetch, it is answered that there is nothing yet: a real follower's
+// OFFSET_OUT_OF_RANGE would have the consumer begin elsewhere.
 func (f *fetch) learnEnd(learnt chan struct{}) {
 	ctx, cancel := context.WithDeadline(f.call.conn.ctx, f.until)
 	defer cancel()

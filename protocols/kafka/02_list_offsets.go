@@ -12,10 +12,11 @@ import (
 
 // ListOffsets (2): v0 to v11.
 //
-// v0 answers with a list of offsets. Kafka 4 has dropped it, but Burrow sends it.
-// v1 asks for one offset by time, v2 has the isolation level, v4 the leader epoch (KIP-320), v6 is flexible, v7 asks for the largest timestamp (KIP-734), v8 for the
-// earliest local offset (KIP-405), v9 for the latest tiered one (KIP-1005), v10 has a timeout for tiered storage, v11 asks for the earliest that waits to be
-// tiered (KIP-1023).
+// v0 answers with a list of offsets. Kafka 4 has dropped it, but Burrow sends it. v1 asks for one
+// offset by time, v2 has the isolation level, v4 the leader epoch (KIP-320), v6 is flexible, v7
+// asks for the largest timestamp (KIP-734), v8 for the earliest local offset (KIP-405), v9 for the
+// latest tiered one (KIP-1005), v10 has a timeout for tiered storage, v11 asks for the earliest
+// that waits to be tiered (KIP-1023).
 
 // Timestamps that are no times.
 const (
@@ -30,7 +31,8 @@ const (
 // timeSince is the version that brought a special timestamp.
 var timeSince = map[int64]int16{timeLatest: 0, timeEarliest: 0, timeMax: 7, timeEarliestLocal: 8, timeLatestTiered: 9, timeEarliestPending: 11}
 
-// listOffsets answers with offsets. Looking for a time walks the shard's index, so a request that asks for that leaves the reading goroutine.
+// listOffsets answers with offsets. Looking for a time walks the shard's index, so a request that
+// asks for that leaves the reading goroutine.
 func (c *call) listOffsets() {
 	req := c.req.(*kmsg.ListOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
@@ -60,7 +62,8 @@ func (c *call) listOffsets() {
 	})
 }
 
-// startSearch waits for the turn to look for times: one request of a connection at a time, and some of all. It reports false if the connection has ended.
+// startSearch waits for the turn to look for times: one request of a connection at a time, and some
+// of all. It reports false if the connection has ended.
 func (c *call) startSearch() bool {
 	select {
 	case c.conn.searching <- struct{}{}:
@@ -75,7 +78,8 @@ func (c *call) startSearch() bool {
 	}
 }
 
-// fillOffsets fills in the answer; unsure is why it is not known whether this node has all that there is.
+// fillOffsets fills in the answer; unsure is why it is not known whether this node has all that
+// there is.
 func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse, seen map[fetchKey]int, unsure error) {
 	var remote []timeSearch
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))
@@ -170,8 +174,9 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	finish(err)
 }
 
-// maxTime returns the first of the records with the largest timestamp. Timestamps mostly ascend, so it begins with that of the last batch; while there is a later
-// one it goes on in growing steps, and then closes in. Two looks are the rule, some sixty the most.
+// maxTime returns the first of the records with the largest timestamp. Timestamps mostly ascend, so
+// it begins with that of the last batch; while there is a later one it goes on in growing steps,
+// and then closes in. Two looks are the rule, some sixty the most.
 func (c *call) maxTime(sh logstore.Shard, b bounds) (offset, timestamp int64, found bool, err error) {
 	store := c.server.opts.Store
 	look := func(ts int64) (bool, error) {

@@ -11,10 +11,13 @@ import (
 
 // Metadata (3): v0 to v13.
 //
-// v1 has the controller and distinguishes all topics (null) from none (empty), which v0 cannot; v2 the cluster id, v4 whether topics may be made, v7 the leader
-// epoch, v8 the operations that are allowed (KIP-430), v9 is flexible, v10 has topic ids (KIP-516), v12 looks topics up by them, v13 has an error for all.
+// v1 has the controller and distinguishes all topics (null) from none (empty), which v0 cannot; v2
+// the cluster id, v4 whether topics may be made, v7 the leader epoch, v8 the operations that are
+// allowed (KIP-430), v9 is flexible, v10 has topic ids (KIP-516), v12 looks topics up by them, v13
+// has an error for all.
 
-// metadata answers with the brokers and their topics. Topics that are missing are made when the request and the broker allow it, which waits for the disk, elsewhere.
+// metadata answers with the brokers and their topics. Topics that are missing are made when the
+// request and the broker allow it, which waits for the disk, elsewhere.
 func (c *call) metadata() {
 	req := c.req.(*kmsg.MetadataRequest)
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)

@@ -13,10 +13,12 @@ import (
 
 // OffsetCommit (8): v2 to v10.
 //
-// v2 to v4 say how long the offsets are kept, v6 adds the leader epoch (KIP-320), v7 static members (KIP-345), v8 is flexible, v9 is for groups of the newer
-// protocol too (KIP-848), v10 has topic ids instead of names (KIP-848). v0 and v1 kept offsets elsewhere.
+// v2 to v4 say how long the offsets are kept, v6 adds the leader epoch (KIP-320), v7 static members
+// (KIP-345), v8 is flexible, v9 is for groups of the newer protocol too (KIP-848), v10 has topic
+// ids instead of names (KIP-848). v0 and v1 kept offsets elsewhere.
 
-// offsetCommit moves a group's bookmarks, those of the partitions that exist, and answers once that is durable.
+// offsetCommit moves a group's bookmarks, those of the partitions that exist, and answers once that
+// is durable.
 func (c *call) offsetCommit() {
 	req := c.req.(*kmsg.OffsetCommitRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
@@ -78,8 +80,8 @@ func (c *call) offsetCommit() {
 	})
 }
 
-// commitPatience is how long a commit may take where several nodes agree on it. It is shorter than any client waits, so that a commit is over before the client tries
-// again or goes on.
+// commitPatience is how long a commit may take where several nodes agree on it. It is shorter than
+// any client waits, so that a commit is over before the client tries again or goes on.
 const commitPatience = 5 * time.Second
 
 func (c *call) commitContext() (context.Context, context.CancelFunc) {

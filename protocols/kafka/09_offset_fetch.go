@@ -12,8 +12,10 @@ import (
 
 // OffsetFetch (9): v1 to v10.
 //
-// v2 takes null for all topics and has an error for the group, v5 has leader epochs (KIP-320), v6 is flexible, v7 can ask for stable offsets (KIP-447), v8 has
-// several groups (KIP-709), v9 members of the newer protocol (KIP-848), v10 topic ids instead of names (KIP-848). v0 kept offsets elsewhere.
+// v2 takes null for all topics and has an error for the group, v5 has leader epochs (KIP-320), v6
+// is flexible, v7 can ask for stable offsets (KIP-447), v8 has several groups (KIP-709), v9 members
+// of the newer protocol (KIP-848), v10 topic ids instead of names (KIP-848). v0 kept offsets
+// elsewhere.
 //
 // An offset is stable when no open transaction may move it.
 
@@ -91,7 +93,8 @@ func flattenOffsets(version int16, resp *kmsg.OffsetFetchResponse) {
 	}
 }
 
-// fetchOffsets fills in the answer for a group; unsure is why it is not known whether what this node has is what there is.
+// fetchOffsets fills in the answer for a group; unsure is why it is not known whether what this
+// node has is what there is.
 func (c *call) fetchOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.OffsetFetchResponseGroup, unsure error) {
 	out.Group = asked.Group
 	if c.req.(*kmsg.OffsetFetchRequest).RequireStable {
@@ -130,7 +133,8 @@ func (c *call) refuseUnstable(out *kmsg.OffsetFetchResponseGroup, pending map[gr
 	}
 }
 
-// refusedOffsets names the partitions that were asked for, in a version that has no other place for an error.
+// refusedOffsets names the partitions that were asked for, in a version that has no other place for
+// an error.
 func refusedOffsets(version int16, asked *kmsg.OffsetFetchRequestGroup) (topics []kmsg.OffsetFetchResponseGroupTopic) {
 	if version >= 2 {
 		return nil

@@ -11,8 +11,10 @@ import (
 
 // JoinGroup (11): v0 to v9.
 //
-// v1 adds the rebalance timeout, v4 gives a new member its id before it joins (KIP-394), v5 has static members (KIP-345), v6 is flexible, v7 answers the protocol
-// type and null protocols (KIP-559), v8 takes a reason (KIP-800), v9 can tell a leader to leave the assignment as it is (KIP-814).
+// v1 adds the rebalance timeout, v4 gives a new member its id before it joins (KIP-394), v5 has
+// static members (KIP-345), v6 is flexible, v7 answers the protocol type and null protocols
+// (KIP-559), v8 takes a reason (KIP-800), v9 can tell a leader to leave the assignment as it is
+// (KIP-814).
 
 // joinGroup makes the client a member. The answer comes when the group has gathered.
 func (c *call) joinGroup() {

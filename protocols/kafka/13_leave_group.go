@@ -6,7 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// LeaveGroup (13): v0 to v5. v3 lets several members leave at once, static ones by their instance id (KIP-345), v4 is flexible, v5 takes reasons (KIP-800).
+// LeaveGroup (13): v0 to v5. v3 lets several members leave at once, static ones by their instance
+// id (KIP-345), v4 is flexible, v5 takes reasons (KIP-800).
 
 // leaveGroup takes members out of their group.
 func (c *call) leaveGroup() {

@@ -6,9 +6,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// SyncGroup (14): v0 to v5. v3 has static members (KIP-345), v4 is flexible, v5 says and answers the protocol and its type (KIP-559).
+// SyncGroup (14): v0 to v5. v3 has static members (KIP-345), v4 is flexible, v5 says and answers
+// the protocol and its type (KIP-559).
 
-// syncGroup brings the leader's assignments, and answers each member with its own once the disk has them.
+// syncGroup brings the leader's assignments, and answers each member with its own once the disk has
+// them.
 func (c *call) syncGroup() {
 	req := c.req.(*kmsg.SyncGroupRequest)
 	sync := &group.SyncRequest{

@@ -7,8 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// DescribeGroups (15): v0 to v6. v3 can ask for what the client may do (KIP-430), v4 has static members (KIP-345), v5 is flexible, v6 answers an error for a group
-// that does not exist (KIP-1043), which before is one in state Dead.
+// DescribeGroups (15): v0 to v6. v3 can ask for what the client may do (KIP-430), v4 has static
+// members (KIP-345), v5 is flexible, v6 answers an error for a group that does not exist
+// (KIP-1043), which before is one in state Dead.
 
 // notAsked says that what the client may do was not asked for.
 const notAsked = -1 << 31

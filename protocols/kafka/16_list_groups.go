@@ -9,7 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// ListGroups (16): v0 to v5. v3 is flexible, v4 has states and filters by them (KIP-518), v5 types (KIP-848).
+// ListGroups (16): v0 to v5. v3 is flexible, v4 has states and filters by them (KIP-518), v5 types
+// (KIP-848).
 
 // listGroups lists the groups that the client may describe, in the states and of the types that it
 // asks for. No filter means all.
@@ -27,7 +28,8 @@ func (c *call) listGroups() {
 	c.respond(resp)
 }
 
-// asksFor reports whether the filter wants the name, in whatever case it is written; an empty filter wants all.
+// asksFor reports whether the filter wants the name, in whatever case it is written; an empty
+// filter wants all.
 func asksFor(filter []string, name string) bool {
 	return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, name) })
 }

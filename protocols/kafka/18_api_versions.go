@@ -6,7 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ApiVersions (18): v0 to v4. v1 adds the throttle time, v3 is flexible and names the client's software (KIP-511), v4 lets features begin at version 0.
+// ApiVersions (18): v0 to v4. v1 adds the throttle time, v3 is flexible and names the client's
+// software (KIP-511), v4 lets features begin at version 0.
 
 // features are those of Kafka's that clients ask for (KIP-584). Level 0 means off.
 var features = []kmsg.ApiVersionsResponseSupportedFeature{
@@ -25,9 +26,9 @@ func (s *Server) finalizedFeatures() (on []kmsg.ApiVersionsResponseFinalizedFeat
 	return on
 }
 
-// offeredVersions leaves out the new group protocol while a cluster has older members. A client that
-// finds it at one node uses it with its coordinator, which may be an older node, instead of falling
-// back to the classic protocol.
+// offeredVersions leaves out the new group protocol while a cluster has older members. A client
+// that finds it at one node uses it with its coordinator, which may be an older node, instead of
+// falling back to the classic protocol.
 func (s *Server) offeredVersions() []kmsg.ApiVersionsResponseApiKey {
 	all := s.table.versions()
 	if !s.isClustered() || s.opts.Groups.ServesManaged() {
@@ -71,7 +72,8 @@ func (c *call) unsupportedVersion() {
 	c.respond(resp)
 }
 
-// isSoftwareName reports whether s is a name or version of client software: [a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?
+// isSoftwareName reports whether s is a name or version of client software:
+// [a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?
 func isSoftwareName(s string) bool {
 	isAlnum := func(b byte) bool { return '0' <= b && b <= '9' || 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' }
 	for i := range len(s) {

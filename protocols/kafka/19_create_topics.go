@@ -16,8 +16,9 @@ import (
 
 // CreateTopics (19): v0 to v7.
 //
-// v1 can validate only and says what is wrong, v4 leaves the number of partitions to the broker (KIP-464), v5 is flexible and tells what was made (KIP-525), v6 may
-// be throttled (KIP-599), v7 tells the topic's id (KIP-516).
+// v1 can validate only and says what is wrong, v4 leaves the number of partitions to the broker
+// (KIP-464), v5 is flexible and tells what was made (KIP-525), v6 may be throttled (KIP-599), v7
+// tells the topic's id (KIP-516).
 
 // topicWish is what a client wants a topic to be.
 type topicWish struct {
@@ -35,7 +36,8 @@ type wishError struct {
 
 func (e *wishError) Error() string { return e.what }
 
-// createTopics makes topics, all at once: each has to reach the disk, and together they need it once.
+// createTopics makes topics, all at once: each has to reach the disk, and together they need it
+// once.
 func (c *call) createTopics() {
 	req := c.req.(*kmsg.CreateTopicsRequest)
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
@@ -107,7 +109,8 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 	}
 }
 
-// wish reads a request for one topic, at the brokers that there are. All of them have all topics, however many were asked for.
+// wish reads a request for one topic, at the brokers that there are. All of them have all topics,
+// however many were asked for.
 func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish, error) {
 	w := topicWish{name: rt.Topic, partitions: int(rt.NumPartitions), config: map[string]string{}}
 	for _, rc := range rt.Configs {
@@ -138,7 +141,8 @@ func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish
 	return w, nil
 }
 
-// assigned checks an assignment of partitions to brokers by hand: all partitions from 0 on, each to brokers that there are, none twice.
+// assigned checks an assignment of partitions to brokers by hand: all partitions from 0 on, each to
+// brokers that there are, none twice.
 func assigned(rt *kmsg.CreateTopicsRequestTopic, ids []int32, w *topicWish) error {
 	if rt.NumPartitions != -1 || rt.ReplicationFactor != -1 {
 		return &wishError{codeInvalidRequest, "with an assignment by hand, the number of partitions and the replication factor must be -1"}
@@ -219,8 +223,8 @@ func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, err
 	return t, err
 }
 
-// allowAdoption checks that the client may take over a device's topic. The error is not that the topic
-// exists, because an application would ignore that and share its records with the devices.
+// allowAdoption checks that the client may take over a device's topic. The error is not that the
+// topic exists, because an application would ignore that and share its records with the devices.
 func (c *connection) allowAdoption(t *topic.Topic) error {
 	p := c.principal()
 	if err := p.Allow(p.RightsToAdopt(t), access.Topic(t)); err != nil {
@@ -230,7 +234,8 @@ func (c *connection) allowAdoption(t *topic.Topic) error {
 	return nil
 }
 
-// warnOfCollision says so when a name differs from that of another topic only by '.' and '_', which Kafka's own tools then cannot tell apart in their metrics.
+// warnOfCollision says so when a name differs from that of another topic only by '.' and '_', which
+// Kafka's own tools then cannot tell apart in their metrics.
 // DEVIATES: Kafka refuses the name. Queues have such names side by side, so it is allowed here.
 func (c *connection) warnOfCollision(name string) {
 	if other, found := c.server.opts.Topics.FindColliding(c.namespace, name); found {

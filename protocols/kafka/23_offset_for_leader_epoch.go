@@ -9,8 +9,9 @@ import (
 
 // OffsetForLeaderEpoch (23): v0 to v4.
 //
-// v1 answers with the epoch, v2 has the epoch that the client knows (KIP-320), v3 the replica that asks, v4 is flexible. Consumers ask it after a change of leader, to
-// see whether records that they have read were taken back.
+// v1 answers with the epoch, v2 has the epoch that the client knows (KIP-320), v3 the replica that
+// asks, v4 is flexible. Consumers ask it after a change of leader, to see whether records that they
+// have read were taken back.
 
 // offsetForLeaderEpoch answers where an epoch ends.
 func (c *call) offsetForLeaderEpoch() {
@@ -25,8 +26,8 @@ func (c *call) offsetForLeaderEpoch() {
 	})
 }
 
-// fillEpochEnds fills in the answer; unsure is why it is not known whether this node has all that there is. An end that is too low would tell the consumer that
-// records were taken back.
+// fillEpochEnds fills in the answer; unsure is why it is not known whether this node has all that
+// there is. An end that is too low would tell the consumer that records were taken back.
 func (c *call) fillEpochEnds(req *kmsg.OffsetForLeaderEpochRequest, resp *kmsg.OffsetForLeaderEpochResponse, unsure error) {
 	resp.Topics = make([]kmsg.OffsetForLeaderEpochResponseTopic, len(req.Topics))
 	for i := range req.Topics {

@@ -2,8 +2,8 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// DescribeAcls (29): v0 to v3. v1 has prefixed patterns (KIP-290), v2 is flexible, v3 knows users as
-// resources, which have no ACLs here.
+// DescribeAcls (29): v0 to v3. v1 has prefixed patterns (KIP-290), v2 is flexible, v3 knows users
+// as resources, which have no ACLs here.
 
 // describeACLs answers with the ACLs that pass a filter, grouped by their resource.
 func (c *call) describeACLs() {

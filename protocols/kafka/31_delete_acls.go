@@ -10,8 +10,8 @@ import (
 
 // DeleteAcls (31): v0 to v3. v1 has prefixed patterns (KIP-290), v2 is flexible.
 
-// deleteACLs deletes what any filter matches in one transaction, so that a client never has an allow
-// without the deny that was to go with it. The first filter that matches an ACL reports it.
+// deleteACLs deletes what any filter matches in one transaction, so that a client never has an
+// allow without the deny that was to go with it. The first filter that matches an ACL reports it.
 func (c *call) deleteACLs() {
 	req := c.req.(*kmsg.DeleteACLsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)

@@ -13,7 +13,8 @@ import (
 
 // DescribeConfigs (32): v0 to v4.
 //
-// v1 tells where a value comes from and what it hides (KIP-226), v3 adds the type and a text (KIP-569), v4 is flexible.
+// v1 tells where a value comes from and what it hides (KIP-226), v3 adds the type and a text
+// (KIP-569), v4 is flexible.
 
 // config is a configuration of a topic or of the broker.
 type config struct {
@@ -47,7 +48,8 @@ func (s *Server) topicConfigs(t *topic.Topic) []config {
 	return all
 }
 
-// brokerConfigs are what clients may want to know of the broker, under the names that Kafka has for it.
+// brokerConfigs are what clients may want to know of the broker, under the names that Kafka has for
+// it.
 func (s *Server) brokerConfigs(brokers int) []config {
 	d, l := s.opts.Defaults, s.opts.Limits
 	number := func(name string, n int, about string) config {

@@ -11,8 +11,9 @@ import (
 //
 // v2 is flexible, v3 has an error for all, v4 the volume's size (KIP-827), v5 cordoned directories.
 
-// describeLogDirs answers with the one directory of this node and the local sizes of partitions. As in
-// Kafka, partitions that do not exist are left out. It reads indexes, so it waits like a search by time.
+// describeLogDirs answers with the one directory of this node and the local sizes of partitions. As
+// in Kafka, partitions that do not exist are left out. It reads indexes, so it waits like a search
+// by time.
 func (c *call) describeLogDirs() {
 	req := c.req.(*kmsg.DescribeLogDirsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)

@@ -4,8 +4,8 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // SaslAuthenticate (36): v0 to v2. v1 tells the session's lifetime (KIP-368), v2 is flexible.
 
-// saslAuthenticate answers one SASL message. A login with a token lasts until the token expires, and
-// any other as long as its connection.
+// saslAuthenticate answers one SASL message. A login with a token lasts until the token expires,
+// and any other as long as its connection.
 func (c *call) saslAuthenticate() {
 	req := c.req.(*kmsg.SASLAuthenticateRequest)
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)

@@ -8,7 +8,8 @@ import (
 
 // DeleteGroups (42): v0 to v3. v2 is flexible, v3 has messages to errors.
 
-// deleteGroups removes groups without members, with their bookmarks, and answers once that is durable.
+// deleteGroups removes groups without members, with their bookmarks, and answers once that is
+// durable.
 func (c *call) deleteGroups() {
 	req := c.req.(*kmsg.DeleteGroupsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)

@@ -10,7 +10,8 @@ import (
 
 // OffsetDelete (47): v0 (KIP-496).
 
-// offsetDelete removes bookmarks of a group in topics that no member reads, and answers once that is durable.
+// offsetDelete removes bookmarks of a group in topics that no member reads, and answers once that
+// is durable.
 func (c *call) offsetDelete() {
 	req := c.req.(*kmsg.OffsetDeleteRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)

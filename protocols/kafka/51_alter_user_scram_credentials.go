@@ -17,7 +17,8 @@ type credentialChange struct {
 }
 
 // alterSCRAM sets and deletes verifiers, for each user all or none. It creates a user that does not
-// exist, without rights. It makes its own check, because the answer names users, not the request's items.
+// exist, without rights. It makes its own check, because the answer names users, not the request's
+// items.
 func (c *call) alterSCRAM() {
 	req := c.req.(*kmsg.AlterUserSCRAMCredentialsRequest)
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)

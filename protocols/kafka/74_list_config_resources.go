@@ -19,7 +19,8 @@ const (
 	resourceClientMetrics = kmsg.ConfigResourceType(16)
 )
 
-// listConfigResources names the topics, the brokers, and the groups that have settings of their own.
+// listConfigResources names the topics, the brokers, and the groups that have settings of their
+// own.
 func (c *call) listConfigResources() {
 	req := c.req.(*kmsg.ListConfigResourcesRequest)
 	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)

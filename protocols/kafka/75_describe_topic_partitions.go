@@ -11,7 +11,8 @@ import (
 
 // DescribeTopicPartitions (75): v0 (KIP-966).
 
-// pagePartitionsMax bounds the partitions of one answer, like Kafka's max.request.partition.size.limit.
+// pagePartitionsMax bounds the partitions of one answer, like Kafka's
+// max.request.partition.size.limit.
 const pagePartitionsMax = 2000
 
 // describeTopicPartitions answers with one page of the topics' partitions, ordered by name.

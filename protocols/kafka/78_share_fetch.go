@@ -251,7 +251,8 @@ func (f *shareFetch) subscribe() (all bool) {
 	return all
 }
 
-// start returns the offsets at which the group begins to read a topic. It implements queue.ShareStart.
+// start returns the offsets at which the group begins to read a topic. It implements
+// queue.ShareStart.
 func (f *shareFetch) start(ctx context.Context, t *topic.Topic) (starts []int64, _ logstore.Condition, err error) {
 	groups, name := f.server.opts.Groups, f.session.key.group
 	if err := f.server.catchUp(ctx); err != nil {

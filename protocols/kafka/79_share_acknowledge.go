@@ -115,8 +115,8 @@ func acknowledgedRanges(batches []ackBatch, mayRenew bool) ([]queue.Acknowledgem
 	return acks, nil
 }
 
-// shareCode is code for a partition of a share session. Clients end on a code that they do not expect
-// there, so the failures that pass get one that they retry.
+// shareCode is code for a partition of a share session. Clients end on a code that they do not
+// expect there, so the failures that pass get one that they retry.
 func shareCode(err error) int16 {
 	switch code := code(err); code {
 	case codeNotEnoughReplicas, codeRequestTimedOut, codeCoordinatorNotAvailable:

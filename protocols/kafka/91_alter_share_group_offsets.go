@@ -52,8 +52,8 @@ func concernsTopic(err error) bool {
 		errors.As(err, new(*queue.LockedError)) || errors.As(err, new(*topic.UnknownIDError))
 }
 
-// changeShareGroup runs change beside the connection, once this node has caught up. It responds with
-// resp, or refuses the whole request with change's error.
+// changeShareGroup runs change beside the connection, once this node has caught up. It responds
+// with resp, or refuses the whole request with change's error.
 func (c *call) changeShareGroup(resp kmsg.Response, change func(context.Context) error) {
 	c.conn.work.Go(func() {
 		ctx, cancel := c.commitContext()

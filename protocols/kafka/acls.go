@@ -30,8 +30,8 @@ var (
 	}
 )
 
-// administrator needs that tag. Until the log holds a user or a grant, a client without a login gets
-// the answer of a Kafka without an authorizer, which tools such as MirrorMaker pass over.
+// administrator needs that tag. Until the log holds a user or a grant, a client without a login
+// gets the answer of a Kafka without an authorizer, which tools such as MirrorMaker pass over.
 func administrator(c *call) error {
 	if logins := c.server.opts.Logins; logins == nil || c.conn.isAnonymous() && !logins.Table().IsUsed() {
 		return &wishError{codeSecurityDisabled, "log in as a user with the tag " + access.TagAdministrator}
@@ -95,8 +95,8 @@ func (c *call) aclOf(in *kmsg.CreateACLsRequestCreation) (access.ACL, error) {
 	return ParseACL(c.conn.namespace, in)
 }
 
-// ParseACL returns a Kafka ACL as a row of the access table. It also refuses a deny that could never
-// match.
+// ParseACL returns a Kafka ACL as a row of the access table. It also refuses a deny that could
+// never match.
 func ParseACL(vhost string, in *kmsg.CreateACLsRequestCreation) (access.ACL, error) {
 	principal, isUser := principalName(in.Principal)
 	host, isHost := hostName(in.Host)

@@ -2,7 +2,8 @@ package kafka
 
 import "sync"
 
-// allowance is an amount that many share and wait for in turn, so that a large wish is not passed over by small ones for ever.
+// allowance is an amount that many share and wait for in turn, so that a large wish is not passed
+// over by small ones for ever.
 type allowance struct {
 	mu      sync.Mutex
 	size    int64
@@ -17,7 +18,8 @@ type allowanceWish struct {
 
 func newAllowance(size int64) *allowance { return &allowance{size: size, left: size} }
 
-// take waits for n, or for all there is if n is more, and returns how much that was. It gives up when done is closed.
+// take waits for n, or for all there is if n is more, and returns how much that was. It gives up
+// when done is closed.
 func (a *allowance) take(n int64, done <-chan struct{}) (int64, bool) {
 	a.mu.Lock()
 	n = min(n, a.size)

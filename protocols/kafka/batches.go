@@ -21,12 +21,15 @@ func batchErrorf(code int16, format string, args ...any) error {
 	return &batchError{code, fmt.Sprintf(format, args...)}
 }
 
-// zstdSince is the version of Produce that may carry zstd, fetched with the version that zstdReadSince is (KIP-110).
+// zstdSince is the version of Produce that may carry zstd, fetched with the version that
+// zstdReadSince is (KIP-110).
 const zstdSince = 7
 
-// checkBatch holds the records of a partition to what a producer may send: exactly one batch of format v2, whole, intact, no larger than the topic takes, a record at
-// every offset, and every record readable. Records are walked, and decompressed for that, since what is damaged here would be damage of the log later. The batch is
-// stamped with now if the topic has log append time, and becomes p.Batch.
+// checkBatch holds the records of a partition to what a producer may send: exactly one batch of
+// format v2, whole, intact, no larger than the topic takes, a record at every offset, and every
+// record readable. Records are walked, and decompressed for that, since what is damaged here would
+// be damage of the log later. The batch is stamped with now if the topic has log append time, and
+// becomes p.Batch.
 func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) error {
 	t := p.Topic
 	if len(raw) == 0 {

@@ -14,7 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// BenchmarkProduce measures requests of one partition with records of 1 KiB, eight in flight, over a socket and onto a log that leaves syncing to the system.
+// BenchmarkProduce measures requests of one partition with records of 1 KiB, eight in flight, over
+// a socket and onto a log that leaves syncing to the system.
 func BenchmarkProduce(b *testing.B) {
 	for _, records := range []int{1, 10, 1000} {
 		b.Run(fmt.Sprint(records), func(b *testing.B) {
@@ -47,8 +48,8 @@ func BenchmarkProduce(b *testing.B) {
 	}
 }
 
-// BenchmarkChecks measures all that a produce of 100 records of 1 KiB is checked for, without a login
-// and for a user who has 10,000 ACLs.
+// BenchmarkChecks measures all that a produce of 100 records of 1 KiB is checked for, without a
+// login and for a user who has 10,000 ACLs.
 func BenchmarkChecks(b *testing.B) {
 	br := startBroker(b, withLogins)
 	tp, table := br.topic("bench", nil), br.opts.Logins.Table()
@@ -72,7 +73,8 @@ func BenchmarkChecks(b *testing.B) {
 	}
 }
 
-// BenchmarkFetch measures fetches of 1 MiB in batches of different sizes, from the page cache over a socket.
+// BenchmarkFetch measures fetches of 1 MiB in batches of different sizes, from the page cache over
+// a socket.
 func BenchmarkFetch(b *testing.B) {
 	for _, size := range []int{1 << 10, 64 << 10, 1 << 20} {
 		b.Run(fmt.Sprint(size>>10, "KiB"), func(b *testing.B) {
@@ -117,7 +119,8 @@ func BenchmarkMetadata(b *testing.B) {
 	}
 }
 
-// BenchmarkProduceDurable measures small requests of many connections, one in flight on each, onto a log that syncs before it answers.
+// BenchmarkProduceDurable measures small requests of many connections, one in flight on each, onto
+// a log that syncs before it answers.
 func BenchmarkProduceDurable(b *testing.B) {
 	store, err := logstore.Open(logstore.Options{Dir: b.TempDir()})
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Broker is a node that clients can use. All nodes have all records and serve every partition, so leadership says only whom a client asks first.
+// Broker is a node that clients can use. All nodes have all records and serve every partition, so
+// leadership says only whom a client asks first.
 type Broker struct {
 	ID   int32
 	Host string
@@ -28,7 +29,8 @@ func (s *Server) brokers(conn net.Conn) []Broker {
 	return []Broker{{ID: s.opts.NodeID, Host: host, Port: port}}
 }
 
-// isClustered reports whether other nodes change the same log, so that what is here may be a little behind.
+// isClustered reports whether other nodes change the same log, so that what is here may be a little
+// behind.
 func (s *Server) isClustered() bool { return s.opts.Brokers != nil }
 
 // layout is who leads what.
@@ -43,7 +45,8 @@ type layout struct {
 }
 
 func (s *Server) layout(conn net.Conn) *layout {
-	// The epoch is read first. A client that got an old leader with a new epoch would ignore a redirect.
+	// The epoch is read first. A client that got an old leader with a new epoch would ignore a
+	// redirect.
 	l := &layout{epoch: s.opts.LeaderEpoch(), brokers: s.brokers(conn), topics: s.opts.Topics}
 	var ids []int32
 	for _, b := range l.brokers {
@@ -54,9 +57,9 @@ func (s *Server) layout(conn net.Conn) *layout {
 	return l
 }
 
-// advisedLayout is the layout that clients are told. A node that is cut off leads nothing in it, but
-// stays a broker: the others may be dead, and librdkafka can deadlock when it reaches no broker.
-// Every node serves every partition, so such advice needs no agreement and no new epoch.
+// advisedLayout is the layout that clients are told. A node that is cut off leads nothing in it,
+// but stays a broker: the others may be dead, and librdkafka can deadlock when it reaches no
+// broker. Every node serves every partition, so such advice needs no agreement and no new epoch.
 func (s *Server) advisedLayout(conn net.Conn) *layout {
 	l, successors := s.layout(conn), s.takenOverBy()
 	ids := slices.DeleteFunc(slices.Clone(l.ids), func(id int32) bool { return !slices.Contains(successors, id) })
@@ -82,7 +85,8 @@ func (l *layout) leadBy(ids []int32) {
 // has reports whether the broker can lead or coordinate.
 func (l *layout) has(id int32) bool { return l.replicas[id] != nil }
 
-// leader returns who leads a partition. Every node gives every client the same answer, as long as they know of the same live nodes, and leadership is spread evenly.
+// leader returns who leads a partition. Every node gives every client the same answer, as long as
+// they know of the same live nodes, and leadership is spread evenly.
 //
 // The partitions of a queue with priorities have one leader. A share consumer asks each leader for
 // its own partitions, and would otherwise get low priorities while higher ones wait.

@@ -10,10 +10,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// call is one request on its way to an answer. Its place in the connection's queue is the place of its answer.
+// call is one request on its way to an answer. Its place in the connection's queue is the place of
+// its answer.
 //
-// It is answered exactly once, by respond, respondParts, respondNothing or hangUp, from any goroutine. req, with everything that it points to, is the handler's
-// until then; of a Produce request the records are not to be touched after the answer.
+// It is answered exactly once, by respond, respondParts, respondNothing or hangUp, from any
+// goroutine. req, with everything that it points to, is the handler's until then; of a Produce
+// request the records are not to be touched after the answer.
 type call struct {
 	clientID string // set by a handler that needs it on another goroutine
 
@@ -54,7 +56,8 @@ const keepBuffer = 256 << 10
 func (c *call) begin(flexible bool) *[]byte {
 	b := answerBuffers.Get().(*[]byte)
 	*b = binary.BigEndian.AppendUint32(append((*b)[:0], 0, 0, 0, 0), uint32(c.correlation))
-	// KIP-511: the answer to ApiVersions keeps header v0, so that a client can read it whatever version it asked with.
+	// KIP-511: the answer to ApiVersions keeps header v0, so that a client can read it whatever
+	// version it asked with.
 	if flexible && c.api.key != int16(kmsg.ApiVersions) {
 		*b = append(*b, 0) // no tagged fields
 	}
@@ -75,8 +78,8 @@ func (c *call) respond(resp kmsg.Response) {
 	c.conn.answer(c, b, nil, int64(cap(*b)), nil)
 }
 
-// respondParts answers with a frame, size included, that lies in several places, of memory of size bytes. release is called when they have been written or never
-// will be.
+// respondParts answers with a frame, size included, that lies in several places, of memory of size
+// bytes. release is called when they have been written or never will be.
 func (c *call) respondParts(parts [][]byte, size int, release func()) {
 	c.conn.answer(c, nil, parts, int64(size), release)
 }
@@ -90,7 +93,8 @@ func (c *call) hangUp(err error) {
 	c.conn.answer(c, nil, nil, 0, nil)
 }
 
-// park says that the answer waits for what other clients do (a join for the other members), so that a drain does not wait for it.
+// park says that the answer waits for what other clients do (a join for the other members), so that
+// a drain does not wait for it.
 func (c *call) park() {
 	c.conn.mu.Lock()
 	c.parked = true

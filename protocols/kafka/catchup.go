@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// catchUp returns when what was readable on any node before the call is readable here. With several nodes that costs a way through the order, a few milliseconds;
-// the error is about a majority that cannot be reached, or the context's.
+// catchUp returns when what was readable on any node before the call is readable here. With several
+// nodes that costs a way through the order, a few milliseconds; the error is about a majority that
+// cannot be reached, or the context's.
 func (s *Server) catchUp(ctx context.Context) error {
 	if !s.isClustered() {
 		return nil

@@ -44,7 +44,8 @@ func consume(t *testing.T, cl *kgo.Client, n int) []*kgo.Record {
 	return all
 }
 
-// What an idempotent client produces with any codec, its consumer reads: every record once, in the order of its partition.
+// What an idempotent client produces with any codec, its consumer reads: every record once, in the
+// order of its partition.
 func TestClientReadsWhatItWrote(t *testing.T) {
 	t.Parallel()
 	codecs := map[string]kgo.CompressionCodec{
@@ -88,7 +89,8 @@ func TestClientReadsWhatItWrote(t *testing.T) {
 	}
 }
 
-// A topic appears when a client asks for it to write to it, and only if the broker and the client want that.
+// A topic appears when a client asks for it to write to it, and only if the broker and the client
+// want that.
 func TestTopicIsMadeByAskingForIt(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, func(o *Options) { o.Partitions = 4 })

@@ -21,8 +21,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// connection is one client. Its reading goroutine (serve) decodes requests and runs their handlers, its writing goroutine (write) sends the answers in the order
-// of the requests.
+// connection is one client. Its reading goroutine (serve) decodes requests and runs their handlers,
+// its writing goroutine (write) sends the answers in the order of the requests.
 type connection struct {
 	server   *Server
 	net      net.Conn
@@ -34,7 +34,8 @@ type connection struct {
 	login     login
 	reviews   reviews
 	shown     stream.Client // see listing.go
-	// clientID is that of the request being handled. It belongs to the reading goroutine: a handler that goes on elsewhere takes it along.
+	// clientID is that of the request being handled. It belongs to the reading goroutine: a handler
+	// that goes on elsewhere takes it along.
 	clientID string
 	retries  retries
 	throttle throttle
@@ -48,10 +49,12 @@ type connection struct {
 	missed watermarks[logstore.Shard]
 	// queues belongs to the reading goroutine; see groupless.go.
 	queues map[topic.ID]queueReading
-	// fetching and searching have room for one: the fetch, and the look for a time, that are worked on.
+	// fetching and searching have room for one: the fetch, and the look for a time, that are worked
+	// on.
 	fetching, searching chan struct{}
 
-	// work are the goroutines that go on with requests; the reading goroutine starts them, they end when ctx does.
+	// work are the goroutines that go on with requests; the reading goroutine starts them, they end
+	// when ctx does.
 	work   sync.WaitGroup
 	ctx    context.Context // ends with the connection
 	cancel context.CancelCauseFunc
@@ -75,7 +78,8 @@ func newConnection(s *Server, nc net.Conn) *connection {
 	}
 }
 
-// readBuffer is what is read ahead of a connection: some tens of small requests. What a request has beyond it is read to where it stays.
+// readBuffer is what is read ahead of a connection: some tens of small requests. What a request has
+// beyond it is read to where it stays.
 const readBuffer = 8 << 10
 
 var (
@@ -205,7 +209,8 @@ func (c *connection) awaitRoom() error {
 	}
 }
 
-// extend gives reading at least d from now on. It is set ahead further than that, so that most requests need not set it.
+// extend gives reading at least d from now on. It is set ahead further than that, so that most
+// requests need not set it.
 func (c *connection) extend(d time.Duration) {
 	now := time.Now()
 	if left := c.deadline.Sub(now); left >= d && left <= 2*d {

@@ -12,7 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// copiedBatch returns n records with the headers of an AMQP message, as a Kafka program passes them on.
+// copiedBatch returns n records with the headers of an AMQP message, as a Kafka program passes them
+// on.
 func copiedBatch(t testing.TB, n int, exchange, user string, change func(*record.Builder)) []byte {
 	props := message.Properties{Flags: message.FlagDeliveryMode | message.FlagContentType, DeliveryMode: 2, ContentType: []byte("text/plain")}
 	if user != "" {

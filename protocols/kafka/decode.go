@@ -6,8 +6,9 @@ import (
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 )
 
-// What a decoded request takes, as a multiple of its bytes: claimed is the worst while it is decoded (an array that claims as many elements as bytes are left), real
-// is the worst that is left of it when it turned out to be well-formed (an array of the smallest elements that there are).
+// What a decoded request takes, as a multiple of its bytes: claimed is the worst while it is
+// decoded (an array that claims as many elements as bytes are left), real is the worst that is left
+// of it when it turned out to be well-formed (an array of the smallest elements that there are).
 const (
 	claimedPerByte = 50
 	realPerByte    = 10
@@ -17,7 +18,8 @@ const (
 // bytes behind the request: librdkafka sends some with Metadata and AlterUserScramCredentials.
 func (c *connection) decode(req kmsg.Request, body []byte) (held int64, err error) {
 	if req.Key() == int16(kmsg.Produce) {
-		// Its records make it long and are not decoded, its arrays are checked before. So it needs no allowance.
+		// Its records make it long and are not decoded, its arrays are checked before. So it needs no
+		// allowance.
 		arrays, err := wire.CheckProduce(body, req.GetVersion())
 		if err != nil {
 			return 0, err

@@ -13,7 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// requestSeeds calls f with a request of each version that is served, empty and, where there is one, with an example in it.
+// requestSeeds calls f with a request of each version that is served, empty and, where there is
+// one, with an example in it.
 func requestSeeds(f func(key, version int16, body []byte)) {
 	tp := &topic.Topic{Name: "example", ID: topic.ID{1}}
 	for _, a := range apis() {
@@ -38,7 +39,8 @@ func requestSeeds(f func(key, version int16, body []byte)) {
 	}
 }
 
-// FuzzDecode: no body makes the decoder panic, and one that it takes is a request that goes on to be the same when it is encoded and decoded again.
+// FuzzDecode: no body makes the decoder panic, and one that it takes is a request that goes on to
+// be the same when it is encoded and decoded again.
 func FuzzDecode(f *testing.F) {
 	requestSeeds(func(key, version int16, body []byte) { f.Add(key, version, body) })
 	server := &Server{table: newAPITable(apis()), decode: newAllowance(1 << 30)}
@@ -69,7 +71,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// FuzzServe: whatever request a broker gets, it answers it or ends the connection, and serves the next one.
+// FuzzServe: whatever request a broker gets, it answers it or ends the connection, and serves the
+// next one.
 func FuzzServe(f *testing.F) {
 	requestSeeds(func(key, version int16, body []byte) { f.Add(key, version, body) })
 	b := startBroker(f, func(o *Options) { o.Logf = nil })

@@ -7,8 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// durability answers requests when what they did, or saw, is durable. It waits for all of a server's requests together: each time the log has made a group durable,
-// all that were in it are answered, at the cost of one empty transaction instead of one for each.
+// durability answers requests when what they did, or saw, is durable. It waits for all of a
+// server's requests together: each time the log has made a group durable, all that were in it are
+// answered, at the cost of one empty transaction instead of one for each.
 type durability struct {
 	store   *logstore.Store
 	mu      sync.Mutex
@@ -24,12 +25,13 @@ type waiter struct {
 	answer func(error)
 }
 
-// mostWaiting is how many goroutines wait for the log at a time: one for the group that is being written and one for the group that is being gathered. So when a group
-// has become durable, one of them wakes.
+// mostWaiting is how many goroutines wait for the log at a time: one for the group that is being
+// written and one for the group that is being gathered. So when a group has become durable, one of
+// them wakes.
 const mostWaiting = 2
 
-// await calls answer, on another goroutine, when the transaction with number seq and all before it are durable, or with the error that is in the way of that. It must
-// not block.
+// await calls answer, on another goroutine, when the transaction with number seq and all before it
+// are durable, or with the error that is in the way of that. It must not block.
 func (d *durability) await(seq uint64, answer func(error)) {
 	d.mu.Lock()
 	d.pending = append(d.pending, waiter{seq, d.round, answer})
@@ -60,7 +62,8 @@ func (d *durability) run() {
 		round := d.round
 		d.mu.Unlock()
 		err := d.store.AwaitDurable(context.Background())
-		// Others of the same group came after that transaction had its place. They need not wait for another.
+		// Others of the same group came after that transaction had its place. They need not wait for
+		// another.
 		durable := d.store.DurableSeq()
 		ready = d.take(round, durable, ready[:0])
 		for i, w := range ready {
@@ -74,7 +77,8 @@ func (d *durability) run() {
 	}
 }
 
-// take takes out of pending what the transaction of the round covers, and what is known to be durable by its number.
+// take takes out of pending what the transaction of the round covers, and what is known to be
+// durable by its number.
 func (d *durability) take(round, durable uint64, dst []waiter) []waiter {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -21,7 +21,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// requestError means that bytes are not a request that is served, and that its sender cannot be answered in a way it would understand.
+// requestError means that bytes are not a request that is served, and that its sender cannot be
+// answered in a way it would understand.
 type requestError struct{ what string }
 
 func (e *requestError) Error() string { return e.what }
@@ -51,8 +52,9 @@ func onValue(name string, target error, code int16) errorCode {
 	return errorCode{name, func(err error) bool { return errors.Is(err, target) }, code}
 }
 
-// errorCodes is the one table from what the views and the log return to what a client is told. The first row that fits decides, so a cause stands before what it is
-// wrapped in. Every error that a view exports is in it.
+// errorCodes is the one table from what the views and the log return to what a client is told. The
+// first row that fits decides, so a cause stands before what it is wrapped in. Every error that a
+// view exports is in it.
 var errorCodes = []errorCode{
 	onType[*privateError](codeTopicAuthorizationFailed),
 	onType[*readOnlyError](codeTopicAuthorizationFailed),
@@ -168,7 +170,8 @@ var errorCodes = []errorCode{
 	onValue("context.Canceled", context.Canceled, codeNotLeaderOrFollower),
 }
 
-// adminCode is code for requests that Kafka's controller answers: where none can be reached, the client looks for it anew.
+// adminCode is code for requests that Kafka's controller answers: where none can be reached, the
+// client looks for it anew.
 func adminCode(err error) int16 {
 	c := code(err)
 	if c == codeNotEnoughReplicas {
@@ -177,7 +180,8 @@ func adminCode(err error) int16 {
 	return c
 }
 
-// code returns what a client is told of err. What is not in the table is a fault of the broker's own.
+// code returns what a client is told of err. What is not in the table is a fault of the broker's
+// own.
 func code(err error) int16 {
 	if err == nil {
 		return codeNone

@@ -42,7 +42,8 @@ func TestEveryViewErrorHasACode(t *testing.T) {
 	}
 }
 
-// exportedErrors returns the exported error types, and the error variables, of the packages below dir.
+// exportedErrors returns the exported error types, and the error variables, of the packages below
+// dir.
 func exportedErrors(t *testing.T, dir string) []string {
 	t.Helper()
 	var names []string

@@ -33,7 +33,8 @@ func (b *broker) trim(tp *topic.Topic, offset int64) {
 	}
 }
 
-// A fetch begins with the batch that its offset lies in, is empty at the end, and out of range behind it and before the start.
+// A fetch begins with the batch that its offset lies in, is empty at the end, and out of range
+// behind it and before the start.
 func TestFetchByOffset(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -63,7 +64,8 @@ func TestFetchByOffset(t *testing.T) {
 	}
 }
 
-// What was taken from a queue is missing for who reads it with Kafka, and nothing more: the reader goes on behind it and is never out of range.
+// What was taken from a queue is missing for who reads it with Kafka, and nothing more: the reader
+// goes on behind it and is never out of range.
 func TestFetchThroughWhatAQueueHasLost(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -115,8 +117,9 @@ func TestFetchFromACompactedTopic(t *testing.T) {
 	}
 }
 
-// Where only deleted offsets are left, a fetch is told so once, by a batch without records, and so comes to the end. If it asks for them again all the same it waits, as
-// at the end, and is woken by the next record.
+// Where only deleted offsets are left, a fetch is told so once, by a batch without records, and so
+// comes to the end. If it asks for them again all the same it waits, as at the end, and is woken by
+// the next record.
 func TestFetchOfDeletedOffsetsMovesOnAndDoesNotSpin(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -152,7 +155,8 @@ func TestFetchOfDeletedOffsetsMovesOnAndDoesNotSpin(t *testing.T) {
 	}
 }
 
-// A fetch waits for its minimum of bytes as long as it wants and no longer; with an error it does not wait.
+// A fetch waits for its minimum of bytes as long as it wants and no longer; with an error it does
+// not wait.
 func TestFetchWaitsForMinBytes(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -188,7 +192,8 @@ func TestFetchWaitsForMinBytes(t *testing.T) {
 	r.ask(req) // there is nothing to wait for
 }
 
-// Limits hold for a partition and for all together; the first batch comes whole whatever they are (KIP-74), and a batch that does not fit any more is left for the next.
+// Limits hold for a partition and for all together; the first batch comes whole whatever they are
+// (KIP-74), and a batch that does not fit any more is left for the next.
 func TestFetchLimits(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -253,7 +258,8 @@ func TestFetchIsLimitedByTheBroker(t *testing.T) {
 	}
 }
 
-// A client's knowledge of the leader is compared with the leader (KIP-320), in every request that has it.
+// A client's knowledge of the leader is compared with the leader (KIP-320), in every request that
+// has it.
 func TestLeaderEpochs(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -368,7 +374,8 @@ func TestFetchOfManyPartitions(t *testing.T) {
 	}
 }
 
-// Damage on the disk is met where it is: what lies before it can be read, and at it the client is told, each time, and not given other records instead.
+// Damage on the disk is met where it is: what lies before it can be read, and at it the client is
+// told, each time, and not given other records instead.
 func TestFetchMeetsDamage(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

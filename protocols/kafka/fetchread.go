@@ -43,8 +43,9 @@ func (r *fetchResult) streamed() int {
 	return r.extent.Bytes
 }
 
-// fetchMemory is the memory of one fetch's records. What is small is copied together, so that a fetch of many partitions with little in each does not need a read
-// buffer for each; what is large stays in the buffer it was read into.
+// fetchMemory is the memory of one fetch's records. What is small is copied together, so that a
+// fetch of many partitions with little in each does not need a read buffer for each; what is large
+// stays in the buffer it was read into.
 type fetchMemory struct {
 	scratch *logstore.Buffer   // to read with
 	kept    []*logstore.Buffer // have records in them
@@ -107,7 +108,8 @@ func (m *fetchMemory) size() int {
 	return n
 }
 
-// pooledBytes is the most memory for decompression with which a read buffer is kept for other fetches.
+// pooledBytes is the most memory for decompression with which a read buffer is kept for other
+// fetches.
 const pooledBytes = 1 << 20
 
 func giveBackBuffer(b *logstore.Buffer) {
@@ -163,7 +165,8 @@ type fetchReader struct {
 	successors   *layout // the brokers that clients are redirected to; nil: none
 }
 
-// read fills in the results, in the order of the targets: whole batches until max bytes are reached, but the first one found is returned whatever its size (KIP-74).
+// read fills in the results, in the order of the targets: whole batches until max bytes are
+// reached, but the first one found is returned whatever its size (KIP-74).
 func (r *fetchReader) read(targets []fetchTarget, results []fetchResult, max int) {
 	r.memory.release()
 	r.left, r.bytes, r.failed, r.ahead, r.topic, r.err = r.memory.reservation.Restart(max), 0, false, false, nil, nil

@@ -26,7 +26,8 @@ type fetchKey struct {
 	partition int32
 }
 
-// fetchSession is what KIP-227 keeps of a client's fetches, so that it need only say, and be told, what has changed.
+// fetchSession is what KIP-227 keeps of a client's fetches, so that it need only say, and be told,
+// what has changed.
 //
 // Guarded by the mutex: all but what is set when it is made.
 type fetchSession struct {
@@ -41,13 +42,16 @@ type fetchSession struct {
 	mu    sync.Mutex
 	epoch int32 // of the next request
 	parts map[fetchKey]*sessionPartition
-	// overlong counts the names that no topic can have, as so many more partitions as they take memory.
+	// overlong counts the names that no topic can have, as so many more partitions as they take
+	// memory.
 	overlong int
-	// order is the order in which partitions are read. Those that gave records go to the end, so that none starves behind others that always have some.
+	// order is the order in which partitions are read. Those that gave records go to the end, so that
+	// none starves behind others that always have some.
 	order []*sessionPartition
 }
 
-// sessionPartition is a partition of a session: what the client asked last, and what it was told last.
+// sessionPartition is a partition of a session: what the client asked last, and what it was told
+// last.
 type sessionPartition struct {
 	target      fetchTarget
 	high, start int64 // -1: to be told anew
@@ -59,7 +63,8 @@ type sessionPartition struct {
 // mostSessionPartitions bounds the partitions of all sessions together; each takes some 200 bytes.
 const mostSessionPartitions = 500_000
 
-// sessionRest is for how long a session that is not used is safe from having to make room (Kafka's min.incremental.fetch.session.cache.slots.eviction).
+// sessionRest is for how long a session that is not used is safe from having to make room (Kafka's
+// min.incremental.fetch.session.cache.slots.eviction).
 const sessionRest = 2 * time.Minute
 
 // fetchSessions are the sessions of all connections.
@@ -86,7 +91,8 @@ func (s *fetchSessions) counts() (now, evicted int64) {
 	return int64(len(s.byID)), s.evicted
 }
 
-// create makes a session of a full fetch's targets. It returns 0, which means no session, when there is no room.
+// create makes a session of a full fetch's targets. It returns 0, which means no session, when
+// there is no room.
 func (s *fetchSessions) create(targets []fetchTarget, results []fetchResult, byID bool, user account, owner <-chan struct{}) int32 {
 	if len(targets) == 0 {
 		return 0
@@ -113,7 +119,8 @@ func (s *fetchSessions) create(targets []fetchTarget, results []fetchResult, byI
 	return f.id
 }
 
-// makeRoom makes room for a session with n partitions, at the cost of others whose connection is gone or that have not been used for a while. The lock is held.
+// makeRoom makes room for a session with n partitions, at the cost of others whose connection is
+// gone or that have not been used for a while. The lock is held.
 func (s *fetchSessions) makeRoom(n int) bool {
 	for e := s.byUse.Front(); len(s.byID) >= s.most || s.parts+n > s.room; {
 		if e == nil {
@@ -151,7 +158,8 @@ func (s *fetchSessions) end(id int32, user account) {
 	}
 }
 
-// use returns the session of an incremental fetch with what the request changes of it, and the partitions that it now has; or an error code.
+// use returns the session of an incremental fetch with what the request changes of it, and the
+// partitions that it now has; or an error code.
 func (s *fetchSessions) use(req *kmsg.FetchRequest, changed []fetchTarget, user account) (*fetchSession, []fetchTarget, int16) {
 	s.mu.Lock()
 	f := s.byID[req.SessionID]
@@ -189,7 +197,8 @@ func (s *fetchSessions) use(req *kmsg.FetchRequest, changed []fetchTarget, user 
 	return f, targets, codeNone
 }
 
-// account makes the sum of partitions right after a session has changed, and drops the session if it became too large. The session's lock is held.
+// account makes the sum of partitions right after a session has changed, and drops the session if
+// it became too large. The session's lock is held.
 func (s *fetchSessions) account(f *fetchSession) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

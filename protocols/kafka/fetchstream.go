@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// The bulk of a large fetch answer is not held in memory. It is located when the answer is made, and
-// read from the files piece by piece while the answer is written.
+// The bulk of a large fetch answer is not held in memory. It is located when the answer is made,
+// and read from the files piece by piece while the answer is written.
 
 const (
 	// Partitions are streamed once an answer has streamAfter bytes, or if the client takes more than

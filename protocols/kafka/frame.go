@@ -2,14 +2,15 @@ package kafka
 
 import "sync"
 
-// frame is the memory of one request, size field excluded. That of Produce requests is used again, since it is large and nothing keeps parts of it; that of the others
-// is left to those who do.
+// frame is the memory of one request, size field excluded. That of Produce requests is used again,
+// since it is large and nothing keeps parts of it; that of the others is left to those who do.
 type frame struct{ bytes []byte }
 
 var spareFrames = sync.Pool{New: func() any { return &frame{} }}
 
-// trustedFrame is how much memory is set aside on the word of a client that so much will come. Beyond it, memory grows with what came. It is also how much is read
-// at a time, and so must come within a stall's time.
+// trustedFrame is how much memory is set aside on the word of a client that so much will come.
+// Beyond it, memory grows with what came. It is also how much is read at a time, and so must come
+// within a stall's time.
 const trustedFrame = 1 << 20
 
 // largestSpareFrame is the largest frame that is kept for another request.
@@ -27,7 +28,8 @@ func takeFrame(size int) *frame {
 	return f
 }
 
-// grow makes room for the next part of a frame that will have size bytes, adds it to bytes, and returns how long it is.
+// grow makes room for the next part of a frame that will have size bytes, adds it to bytes, and
+// returns how long it is.
 func (f *frame) grow(size int) int {
 	at := len(f.bytes)
 	if at == cap(f.bytes) {

@@ -33,8 +33,9 @@ func groupAPIs() []api {
 	}
 }
 
-// afterOrder calls answer when all that the log has ordered by now is durable, or with what is in the way of that. The view orders and does not wait, so that the
-// reading goroutine goes on; a client is told only what a crash does not take back.
+// afterOrder calls answer when all that the log has ordered by now is durable, or with what is in
+// the way of that. The view orders and does not wait, so that the reading goroutine goes on; a
+// client is told only what a crash does not take back.
 func (c *call) afterOrder(answer func(error)) {
 	c.server.durable.awaitAll(func(err error) {
 		if err != nil {
@@ -60,7 +61,8 @@ func textOrNull(s string) *string {
 	return &s
 }
 
-// host is the client's address as group members are described: a slash and the address, as Kafka has it.
+// host is the client's address as group members are described: a slash and the address, as Kafka
+// has it.
 func (c *connection) host() string {
 	host, _, err := net.SplitHostPort(c.remote)
 	if err != nil {

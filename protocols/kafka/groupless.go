@@ -12,7 +12,8 @@ import (
 // topic that retains its records costs a fetch one comparison.
 
 const (
-	// grouplessAfter spares a short look at a queue, and a member whose group this node learns of late.
+	// grouplessAfter spares a short look at a queue, and a member whose group this node learns of
+	// late.
 	grouplessAfter = 2 * time.Second
 	// grouplessEvery is the pause after which a consumer without a group is looked up again.
 	grouplessEvery = 30 * time.Second

@@ -192,7 +192,8 @@ func write(t *testing.T, b *broker, from, n, partitions int) {
 	}
 }
 
-// shared reports whether the workers have all partitions, each one once, and every worker at least one.
+// shared reports whether the workers have all partitions, each one once, and every worker at least
+// one.
 func shared(partitions int, ws ...*worker) bool {
 	have := map[int32]int{}
 	for _, w := range ws {
@@ -212,8 +213,8 @@ func shared(partitions int, ws ...*worker) bool {
 	return len(have) == partitions
 }
 
-// Members come, leave and die; the partitions are always somebody's, and every record is read. As the members commit before they give up a partition, those
-// that end in order read nothing twice.
+// Members come, leave and die; the partitions are always somebody's, and every record is read. As
+// the members commit before they give up a partition, those that end in order read nothing twice.
 func TestMembersShareOutTheWork(t *testing.T) {
 	t.Parallel()
 	for name, opt := range map[string]kgo.Opt{
@@ -270,7 +271,8 @@ func TestMembersShareOutTheWork(t *testing.T) {
 	}
 }
 
-// A static member that comes back within its session has its partitions again, and the others have not joined anew.
+// A static member that comes back within its session has its partitions again, and the others have
+// not joined anew.
 func TestStaticMemberComesBackToItsPlace(t *testing.T) {
 	t.Parallel()
 	b := startGroups(t, vfs.NewMem(), nil)

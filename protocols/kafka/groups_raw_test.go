@@ -108,7 +108,8 @@ func (m *groupMember) heartbeat() int16 {
 	return m.ask(m.version(req)).(*kmsg.HeartbeatResponse).ErrorCode
 }
 
-// untilTold sends heartbeats until the answer is not that all is well: what another connection asked for may take its time.
+// untilTold sends heartbeats until the answer is not that all is well: what another connection
+// asked for may take its time.
 func (m *groupMember) untilTold() (code int16) {
 	seed.Await(m.t, "a heartbeat that says something", func() bool {
 		code = m.heartbeat()
@@ -207,7 +208,8 @@ func (m *groupMember) topicNamed(name string) kmsg.MetadataResponseTopic {
 	return m.ask(req).(*kmsg.MetadataResponse).Topics[0]
 }
 
-// lives lets a group of two live its life, and returns what both are told. Requests have the version round, or the nearest that is in both of the ranges.
+// lives lets a group of two live its life, and returns what both are told. Requests have the
+// version round, or the nearest that is in both of the ranges.
 func lives(t *testing.T, addr, group string, versions func(key int16) int16) (told []string) {
 	scene := ""
 	say := func(format string, args ...any) { told = append(told, scene+": "+fmt.Sprintf(format, args...)) }

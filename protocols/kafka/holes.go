@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// AMQP acknowledgements leave holes in a partition, at its head and its tail too. This file holds the
-// rules that lead Kafka clients across the holes. docs/design/kafka.md has the reasons.
+// AMQP acknowledgements leave holes in a partition, at its head and its tail too. This file holds
+// the rules that lead Kafka clients across the holes. docs/design/kafka.md has the reasons.
 
 // earliest returns the first record that is left, or the lowest committed offset if that is lower
 // and still in range. sarama compares its committed offset with the earliest one, and skips to the

@@ -75,7 +75,8 @@ func TestEarliestAndCommittedAroundHoles(t *testing.T) {
 	}
 }
 
-// A client that seeks back must reach the end again, and a client that ignores the batch must not spin.
+// A client that seeks back must reach the end again, and a client that ignores the batch must not
+// spin.
 func TestRepeatedEmptyBatchComesAfterTheWait(t *testing.T) {
 	t.Parallel()
 	inBubble(t, nil, func(t *testing.T, b *broker) {

@@ -85,7 +85,8 @@ func TestBytesBehindARequestAreIgnored(t *testing.T) {
 	}
 }
 
-// What librdkafka sends to ask for all topics, with four bytes for the null where one belongs, is answered.
+// What librdkafka sends to ask for all topics, with four bytes for the null where one belongs, is
+// answered.
 func TestMetadataAsLibrdkafkaAsks(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -97,7 +98,8 @@ func TestMetadataAsLibrdkafkaAsks(t *testing.T) {
 	}
 }
 
-// Half a request and then silence ends the connection, after the time for a stall and not that for idleness.
+// Half a request and then silence ends the connection, after the time for a stall and not that for
+// idleness.
 func TestHalfARequestDoesNotHoldAConnection(t *testing.T) {
 	t.Parallel()
 	const stall = 4 * time.Second
@@ -136,7 +138,8 @@ func TestIdleConnectionIsClosedAndAWaitingOneIsNot(t *testing.T) {
 	})
 }
 
-// A client that asks and asks and reads nothing is not read from any more once its answers fill what a connection may hold; then it is cut off. Others go on.
+// A client that asks and asks and reads nothing is not read from any more once its answers fill
+// what a connection may hold; then it is cut off. Others go on.
 func TestClientThatDoesNotReadIsBounded(t *testing.T) {
 	t.Parallel()
 	const most = 4 << 20
@@ -228,7 +231,8 @@ func TestLongFetchDoesNotHoldUpAnotherConnection(t *testing.T) {
 	}
 }
 
-// As many requests as a connection may have in flight are taken; more wait their turn and are answered all the same.
+// As many requests as a connection may have in flight are taken; more wait their turn and are
+// answered all the same.
 func TestMoreRequestsThanMayBeInFlightAreAnswered(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, func(o *Options) { o.Limits.Inflight = 3 })
@@ -250,7 +254,8 @@ func TestMoreRequestsThanMayBeInFlightAreAnswered(t *testing.T) {
 	sending.Wait()
 }
 
-// A drain answers what was asked, answers a fetch that waits with what there is, takes nothing new, and closes.
+// A drain answers what was asked, answers a fetch that waits with what there is, takes nothing new,
+// and closes.
 func TestDrainAnswersWhatWasAsked(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)

@@ -24,7 +24,8 @@ import (
 type Options struct {
 	Store  *logstore.Store
 	Topics *topic.Catalog
-	// Defaults are what holds for a topic whose configuration does not say; zero stands for topic.StandardDefaults.
+	// Defaults are what holds for a topic whose configuration does not say; zero stands for
+	// topic.StandardDefaults.
 	Defaults topic.Defaults
 
 	Groups    *group.Coordinator
@@ -41,8 +42,8 @@ type Options struct {
 	Quotas *quota.Table
 	// Epochs gives records their leader epochs. Without it all have epoch 0.
 	Epochs *epoch.Epochs
-	// CleanerBackoff is the pause between two rounds of retention and compaction. If it is set, clients
-	// can change it, and the owner asks Server.CleanerBackoff.
+	// CleanerBackoff is the pause between two rounds of retention and compaction. If it is set,
+	// clients can change it, and the owner asks Server.CleanerBackoff.
 	CleanerBackoff time.Duration
 
 	// Logins checks who a client is, and holds the rights. Without it there are no logins, and every
@@ -60,11 +61,11 @@ type Options struct {
 	NodeID    int32
 	// Advertise returns the address that the client behind conn reaches this node by.
 	Advertise func(conn net.Conn) (host string, port int32)
-	// Brokers returns the live nodes, by ascending id, at least one, as the client behind conn reaches them. nil: there is only this node. Groups.Mine
-	// must go by the same nodes (group.CoordinatorOf).
+	// Brokers returns the live nodes, by ascending id, at least one, as the client behind conn reaches
+	// them. nil: there is only this node. Groups.Mine must go by the same nodes (group.CoordinatorOf).
 	Brokers func(conn net.Conn) []Broker
-	// Successors returns the ids of the brokers that take this node's partitions and groups while it is
-	// cut off from them, and else none. nil: there are never any.
+	// Successors returns the ids of the brokers that take this node's partitions and groups while it
+	// is cut off from them, and else none. nil: there are never any.
 	Successors func() []int32
 	// Unreachable returns the ids of brokers that may hang or be cut off. They keep their groups, but
 	// clients are told of other leaders for their partitions. nil: there are never any.

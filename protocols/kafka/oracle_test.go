@@ -20,7 +20,8 @@ type scene struct {
 	pid     int64
 }
 
-// act asks one thing and returns the answer in words that do not depend on the broker's ids and order.
+// act asks one thing and returns the answer in words that do not depend on the broker's ids and
+// order.
 type act struct {
 	what    string
 	ask     func(s *scene) string
@@ -194,7 +195,8 @@ func newProducer(s *scene) string {
 	return fmt.Sprintf("error %d id %t epoch %d", resp.ErrorCode, resp.ProducerID >= 0, resp.ProducerEpoch)
 }
 
-// The same play, of all requests but those of groups, at franz-go's fake broker and here: the same answers, or the reason why not.
+// The same play, of all requests but those of groups, at franz-go's fake broker and here: the same
+// answers, or the reason why not.
 func TestPlayIsAsAtTheOracle(t *testing.T) {
 	t.Parallel()
 	one := func(values ...string) map[int32][]byte { return map[int32][]byte{0: batchOf(t, nil, values...)} }

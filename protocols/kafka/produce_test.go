@@ -35,7 +35,8 @@ func resealed(t *testing.T, raw []byte, at int, to byte) []byte {
 	return raw
 }
 
-// What cannot be appended is refused with Kafka's code for it, and what stands beside it in the request is appended.
+// What cannot be appended is refused with Kafka's code for it, and what stands beside it in the
+// request is appended.
 func TestProduceAnswersEachPartitionForItself(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -130,7 +131,8 @@ func TestUnknownAcksAreRefused(t *testing.T) {
 	}
 }
 
-// A produce without acknowledgement gets no answer; if it fails, the connection ends, as there is no other way to say so.
+// A produce without acknowledgement gets no answer; if it fails, the connection ends, as there is
+// no other way to say so.
 func TestProduceWithoutAckIsNotAnswered(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -146,7 +148,8 @@ func TestProduceWithoutAckIsNotAnswered(t *testing.T) {
 	r.expectClosed()
 }
 
-// Records that compress well are taken, also far better than is usual; those that would fill the memory are not, and what was set aside for them is given back.
+// Records that compress well are taken, also far better than is usual; those that would fill the
+// memory are not, and what was set aside for them is given back.
 func TestHowFarRecordsMayExpand(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -315,7 +318,8 @@ func TestIdempotentProducer(t *testing.T) {
 	}
 }
 
-// Five requests in flight on a connection that breaks, sent again on another: each record is there once and in order, and each answer says where.
+// Five requests in flight on a connection that breaks, sent again on another: each record is there
+// once and in order, and each answer says where.
 func TestFiveInFlightAfterAReconnect(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -352,7 +356,8 @@ func TestFiveInFlightAfterAReconnect(t *testing.T) {
 	}
 }
 
-// Several producers at once, each with its connection: every record is there once, in its producer's order.
+// Several producers at once, each with its connection: every record is there once, in its
+// producer's order.
 func TestConcurrentProducersKeepTheirOrder(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -377,7 +382,8 @@ func TestConcurrentProducersKeepTheirOrder(t *testing.T) {
 	}
 }
 
-// A partition that cannot be appended to, though it could a moment ago, does not take the others of the request with it.
+// A partition that cannot be appended to, though it could a moment ago, does not take the others of
+// the request with it.
 func TestOnePartitionsFailureIsItsOwn(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)

@@ -10,13 +10,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// redirectQuiet is how long no client must have been redirected before Redirect returns. It outlasts
-// the pause that clients make between retries.
+// redirectQuiet is how long no client must have been redirected before Redirect returns. It
+// outlasts the pause that clients make between retries.
 const redirectQuiet = time.Second
 
 // Redirect moves clients to the other brokers before Drain. From the call on, Produce and Fetch are
-// answered NOT_LEADER_OR_FOLLOWER with the new leader (KIP-951). Options.Brokers must no longer name
-// this node. Redirect returns when clients have stopped coming, or ctx ends.
+// answered NOT_LEADER_OR_FOLLOWER with the new leader (KIP-951). Options.Brokers must no longer
+// name this node. Redirect returns when clients have stopped coming, or ctx ends.
 func (s *Server) Redirect(ctx context.Context) {
 	s.redirect.Do(func() { close(s.redirecting) })
 	for s.figures.connections.Load() > 0 {

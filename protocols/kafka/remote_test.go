@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// startTiered starts a broker with the topic "cold". Its offsets 0 to 3 are in the bucket, and 4 and
-// 5 are local. The record at offset n has the time 10n.
+// startTiered starts a broker with the topic "cold". Its offsets 0 to 3 are in the bucket, and 4
+// and 5 are local. The record at offset n has the time 10n.
 func startTiered(t *testing.T) (*broker, *buckettest.Faulty, *topic.Topic) {
 	t.Helper()
 	faulty := buckettest.NewFaulty(buckettest.NewMemory())

@@ -40,7 +40,8 @@ type Server struct {
 	roster   *stream.Roster[*connection]
 }
 
-// mostSearching bounds the requests that look for times in the log at once; each walks indexes, on a processor of its own.
+// mostSearching bounds the requests that look for times in the log at once; each walks indexes, on
+// a processor of its own.
 const mostSearching = 4
 
 // New returns a Server.
@@ -81,8 +82,9 @@ func (s *Server) Handle(nc net.Conn) {
 	c.serve()
 }
 
-// Drain takes no more requests, answers those that it has, and closes all connections. Kafka has no farewell: clients see the end of the connection and go where
-// the metadata then leads them. When ctx ends first, it closes what is left and returns the context's error.
+// Drain takes no more requests, answers those that it has, and closes all connections. Kafka has no
+// farewell: clients see the end of the connection and go where the metadata then leads them. When
+// ctx ends first, it closes what is left and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
 	s.drain.Do(func() { close(s.draining) })
 	return s.roster.Drain(ctx, (*connection).drain, func(c *connection) { c.cut(context.Cause(ctx)) })

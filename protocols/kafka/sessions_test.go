@@ -122,7 +122,8 @@ func TestFetchSession(t *testing.T) {
 	}
 }
 
-// With as many sessions as may be, a new one takes the place of one whose connection is gone, or that was not used for a while; if there is none, there is none.
+// With as many sessions as may be, a new one takes the place of one whose connection is gone, or
+// that was not used for a while; if there is none, there is none.
 func TestFetchSessionsMakeRoom(t *testing.T) {
 	t.Parallel()
 	clock := atomic.Int64{}
@@ -188,7 +189,8 @@ func TestFetchSessionEpochWraps(t *testing.T) {
 	}
 }
 
-// The partitions of all sessions are bounded too: a session that would be too large does not begin, one that becomes too large ends, and its client goes on without.
+// The partitions of all sessions are bounded too: a session that would be too large does not begin,
+// one that becomes too large ends, and its client goes on without.
 func TestFetchSessionsHaveBoundedPartitions(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)

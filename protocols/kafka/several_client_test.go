@@ -59,7 +59,8 @@ func (w *bookmarkWatch) end() {
 	w.done.Wait()
 }
 
-// A group goes on while its coordinators come and go, whichever node is behind: every record is read, and no committed offset moves backwards or is lost.
+// A group goes on while its coordinators come and go, whichever node is behind: every record is
+// read, and no committed offset moves backwards or is lost.
 func TestGroupGoesOnWhileNodesComeAndGo(t *testing.T) {
 	t.Parallel()
 	const partitions, workers = 8, 3
@@ -175,8 +176,8 @@ func lag(nd *node, r *rand.Rand, f func()) {
 	nd.seat.Release()
 }
 
-// A client produces to all leaders, and goes to another one when its leader is gone, though the leader epoch stays the same. An idempotent producer's records are
-// stored once.
+// A client produces to all leaders, and goes to another one when its leader is gone, though the
+// leader epoch stays the same. An idempotent producer's records are stored once.
 func TestClientFollowsLeaders(t *testing.T) {
 	t.Parallel()
 	const partitions = 12

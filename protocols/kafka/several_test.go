@@ -13,7 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// All nodes tell the same of who leads what, every node leads as much, and when one goes only its partitions get another leader.
+// All nodes tell the same of who leads what, every node leads as much, and when one goes only its
+// partitions get another leader.
 func TestLeadershipIsSpread(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -126,7 +127,8 @@ func commitAt5(r *rawConn, tp *topic.Topic, name string) (code int16) {
 	return r.ask(commit).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 }
 
-// askAllOfGroup asks everything that a coordinator is asked about a group, and returns the error codes.
+// askAllOfGroup asks everything that a coordinator is asked about a group, and returns the error
+// codes.
 func askAllOfGroup(r *rawConn, tp *topic.Topic, name string) map[string]int16 {
 	codes := map[string]int16{}
 	codes["commit"] = commitAt5(r, tp, name)
@@ -173,7 +175,8 @@ func askAllOfGroup(r *rawConn, tp *topic.Topic, name string) map[string]int16 {
 	return codes
 }
 
-// A node that is behind the one that gave out an offset has nothing yet, and does not call it out of range; an offset that nobody gave out is out of range everywhere.
+// A node that is behind the one that gave out an offset has nothing yet, and does not call it out
+// of range; an offset that nobody gave out is out of range everywhere.
 func TestFetchAheadOfANodeWaits(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
@@ -212,7 +215,8 @@ func TestFetchAheadOfANodeWaits(t *testing.T) {
 	}
 }
 
-// Ends that a node tells are never lower than what was acknowledged before it was asked, wherever that was.
+// Ends that a node tells are never lower than what was acknowledged before it was asked, wherever
+// that was.
 func TestEndsAreAsFarAsWhatWasAcknowledged(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
@@ -240,7 +244,8 @@ func TestEndsAreAsFarAsWhatWasAcknowledged(t *testing.T) {
 	}
 }
 
-// The offsets that a group's next coordinator tells are those that the last one has acknowledged, however far the next one's store is behind.
+// The offsets that a group's next coordinator tells are those that the last one has acknowledged,
+// however far the next one's store is behind.
 func TestOffsetsAreWhatTheLastCoordinatorAcknowledged(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
@@ -267,8 +272,8 @@ func TestOffsetsAreWhatTheLastCoordinatorAcknowledged(t *testing.T) {
 	losing.Wait()
 }
 
-// A batch whose acknowledgement was lost on one node, and that is sent again to another one which has not heard of it, is stored once; and who goes on there is not
-// out of order.
+// A batch whose acknowledgement was lost on one node, and that is sent again to another one which
+// has not heard of it, is stored once; and who goes on there is not out of order.
 func TestIdempotentProducerChangesNodes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
@@ -323,7 +328,8 @@ func TestIdempotentProducerChangesNodes(t *testing.T) {
 	}
 }
 
-// Without a majority every request has an answer that makes clients try again, soon, and nothing has changed; members are members still when it is back.
+// Without a majority every request has an answer that makes clients try again, soon, and nothing
+// has changed; members are members still when it is back.
 func TestWithoutAMajorityClientsAreToldToTryAgain(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)

@@ -21,8 +21,8 @@ func withQuotas(o *Options) {
 	}
 }
 
-// setQuota sets a rate, or removes it if it is 0. The parts of the entity are "type=name", or "type"
-// for the default.
+// setQuota sets a rate, or removes it if it is 0. The parts of the entity are "type=name", or
+// "type" for the default.
 func (r *rawConn) setQuota(key string, rate float64, entity ...string) (code int16) {
 	entry := kmsg.AlterClientQuotasRequestEntry{Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: rate, Remove: rate == 0}}}
 	for _, part := range entity {

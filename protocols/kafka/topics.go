@@ -11,9 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// find returns the topic that the client calls name, if the client has the right on it. The error is
-// an *access.RefusedError whether or not the topic exists. Otherwise it is a *topic.UnknownError if
-// there is no such topic, a *topic.NameError if there can be none, or a *privateError.
+// find returns the topic that the client calls name, if the client has the right on it. The error
+// is an *access.RefusedError whether or not the topic exists. Otherwise it is a *topic.UnknownError
+// if there is no such topic, a *topic.NameError if there can be none, or a *privateError.
 func (c *connection) find(right access.Right, name string) (*topic.Topic, error) {
 	t, err := c.server.opts.Topics.FindKafka(c.namespace, name)
 	if err == nil {
@@ -25,7 +25,8 @@ func (c *connection) find(right access.Right, name string) (*topic.Topic, error)
 	return nil, cmp.Or(c.principal().Allow(right, access.TopicNamed(name)), err)
 }
 
-// findID is find by the topic's identity. As in Kafka, an unknown id is called so: nobody can guess one.
+// findID is find by the topic's identity. As in Kafka, an unknown id is called so: nobody can guess
+// one.
 func (c *connection) findID(right access.Right, id [16]byte) (*topic.Topic, error) {
 	t, err := c.server.opts.Topics.FindID(id)
 	switch {
@@ -62,7 +63,8 @@ func (c *connection) listed() ([]*topic.Topic, error) {
 	return slices.DeleteFunc(topics, func(t *topic.Topic) bool { return t.Hidden || !c.sees(t) }), err
 }
 
-// privateError means that a topic is an exclusive queue, for nobody but the connection that declared it.
+// privateError means that a topic is an exclusive queue, for nobody but the connection that
+// declared it.
 type privateError struct{ name string }
 
 func (e *privateError) Error() string {
@@ -100,9 +102,11 @@ type bounds struct {
 
 // bounds returns the offsets of a partition.
 //
-// DEVIATES: a topic whose queue deletes what was acknowledged has log start 0, though the first records are gone: acknowledging is like compaction, which leaves
-// holes, and not like retention, which moves the start. Else every acknowledgement would put a consumer that reads behind out of range. See docs/kafka.md. The log
-// does not tell what took its first records, so a compacted topic has log start 0 too, though retention may have a part in it.
+// DEVIATES: a topic whose queue deletes what was acknowledged has log start 0, though the first
+// records are gone: acknowledging is like compaction, which leaves holes, and not like retention,
+// which moves the start. Else every acknowledgement would put a consumer that reads behind out of
+// range. See docs/kafka.md. The log does not tell what took its first records, so a compacted topic
+// has log start 0 too, though retention may have a part in it.
 func (s *Server) bounds(t *topic.Topic, sh logstore.Shard) (bounds, error) {
 	first, next, err := s.opts.Store.Bounds(sh)
 	b := bounds{start: first, first: first, next: next}

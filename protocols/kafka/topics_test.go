@@ -45,7 +45,8 @@ func describe(resp *kmsg.MetadataResponse) []string {
 	return out
 }
 
-// Null asks for all topics, an empty list for none (all in v0, which knows no null); what is hidden is not listed, names that Kafka forbids are escaped.
+// Null asks for all topics, an empty list for none (all in v0, which knows no null); what is hidden
+// is not listed, names that Kafka forbids are escaped.
 func TestMetadataOfAllOrNone(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -77,7 +78,8 @@ func TestMetadataOfAllOrNone(t *testing.T) {
 	}
 }
 
-// The broker tells the same cluster and controller each time, and the address that is right for the connection.
+// The broker tells the same cluster and controller each time, and the address that is right for the
+// connection.
 func TestMetadataOfTheBroker(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, func(o *Options) {
@@ -188,7 +190,8 @@ func configured(rt kmsg.CreateTopicsRequestTopic, name string, value *string) km
 	return rt
 }
 
-// Each wish is judged for itself, the same whether it is only validated or fulfilled, in every version.
+// Each wish is judged for itself, the same whether it is only validated or fulfilled, in every
+// version.
 func TestCreateTopics(t *testing.T) {
 	t.Parallel()
 	for version := int16(0); version <= 7; version++ {

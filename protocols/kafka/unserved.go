@@ -94,8 +94,8 @@ func listsErrors(t reflect.Type) bool {
 	return false
 }
 
-// itemsFor returns the list of a request that a list of its response answers: that of the same name,
-// or else the first one that is not empty.
+// itemsFor returns the list of a request that a list of its response answers: that of the same
+// name, or else the first one that is not empty.
 func itemsFor(name string, in reflect.Value) reflect.Value {
 	if same := in.FieldByName(name); same.Kind() == reflect.Slice {
 		return same

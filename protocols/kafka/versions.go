@@ -8,8 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// api is one request that is served, in all its versions from minVersion to maxVersion. The handler runs on the goroutine that reads the connection, request
-// after request, and blocks no longer than it takes to get a place in the order of the log; what waits longer goes on elsewhere and answers from there.
+// api is one request that is served, in all its versions from minVersion to maxVersion. The handler
+// runs on the goroutine that reads the connection, request after request, and blocks no longer than
+// it takes to get a place in the order of the log; what waits longer goes on elsewhere and answers
+// from there.
 type api struct {
 	key, minVersion, maxVersion int16
 	handler                     func(*call)

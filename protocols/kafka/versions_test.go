@@ -52,7 +52,8 @@ func exampleRequest(b *broker, key, version int16) kmsg.Request {
 	return req
 }
 
-// Every version of every request that ApiVersions names is answered in its format, twice on one connection, so that nothing was left unread or unsaid.
+// Every version of every request that ApiVersions names is answered in its format, twice on one
+// connection, so that nothing was left unread or unsaid.
 func TestEveryAdvertisedVersionIsServed(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -111,7 +112,8 @@ func checkExample(t *testing.T, resp kmsg.Response, v int16) {
 	}
 }
 
-// A client that begins with a newer version is told in v0 with which version to ask again (KIP-511).
+// A client that begins with a newer version is told in v0 with which version to ask again
+// (KIP-511).
 func TestUnknownApiVersionsVersionIsAnsweredInV0(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)

@@ -7,7 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// answer puts the answer of a call into its place. size is what it holds of memory until it is written. It never waits.
+// answer puts the answer of a call into its place. size is what it holds of memory until it is
+// written. It never waits.
 func (c *connection) answer(cl *call, head *[]byte, parts [][]byte, size int64, release func()) {
 	c.mu.Lock()
 	if cl.answered {
@@ -48,9 +49,11 @@ func wake(ch chan struct{}) {
 }
 
 const (
-	// smallPart is up to what size a part of an answer is copied together with others instead of being handed to the system by itself.
+	// smallPart is up to what size a part of an answer is copied together with others instead of being
+	// handed to the system by itself.
 	smallPart = 4 << 10
-	// writeStep bounds what one write call is given, so that a deadline is one for so many bytes and not for however many there are.
+	// writeStep bounds what one write call is given, so that a deadline is one for so many bytes and
+	// not for however many there are.
 	writeStep = 1 << 20
 	// gatherBytes is how much of small answers is gathered for one write.
 	gatherBytes = 64 << 10
@@ -134,8 +137,9 @@ func (c *connection) discard() {
 	c.letGo(calls)
 }
 
-// answerWriter gathers answers into as few write calls as possible, without copying what is large: records go from where they were read to the socket (which is why
-// the front-end does not use stream.Writer, that copies all into one buffer). It belongs to the writing goroutine.
+// answerWriter gathers answers into as few write calls as possible, without copying what is large:
+// records go from where they were read to the socket (which is why the front-end does not use
+// stream.Writer, that copies all into one buffer). It belongs to the writing goroutine.
 type answerWriter struct {
 	conn  *connection
 	calls []*call

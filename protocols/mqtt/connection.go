@@ -22,7 +22,8 @@ const (
 	connectBytes = 512 << 10 // bounds a packet before the client has logged in
 )
 
-// connection is one client. Its fields belong to the goroutine that reads, unless they say otherwise.
+// connection is one client. Its fields belong to the goroutine that reads, unless they say
+// otherwise.
 type connection struct {
 	server  *Server
 	conn    net.Conn
@@ -86,8 +87,8 @@ func (o output) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close follows a failed write. It leaves the socket open: a client that has closed its end may have
-// sent a DISCONNECT before, which withdraws its will.
+// Close follows a failed write. It leaves the socket open: a client that has closed its end may
+// have sent a DISCONNECT before, which withdraws its will.
 func (o output) Close() error {
 	o.c.Disconnect(errGone)
 	return nil

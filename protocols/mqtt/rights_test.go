@@ -24,7 +24,8 @@ func openTable(t *testing.T, store *logstore.Store) *access.Table {
 	return table
 }
 
-// anyPassword believes every name. The password "token" is a token for everything, good for a minute.
+// anyPassword believes every name. The password "token" is a token for everything, good for a
+// minute.
 type anyPassword struct {
 	access.Logins
 	table *access.Table

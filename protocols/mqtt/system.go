@@ -10,7 +10,8 @@ import (
 // systemEvery is Mosquitto's default interval.
 const systemEvery = 10 * time.Second
 
-// PublishSystem sends this node's $SYS topics to their subscribers, and returns when it is due again.
+// PublishSystem sends this node's $SYS topics to their subscribers, and returns when it is due
+// again.
 func (s *Server) PublishSystem() (next time.Duration) {
 	s.loads.sample(s.counters(s.Figures()))
 	if s.opts.Sessions.HasSystemSubscribers() {

@@ -46,8 +46,8 @@ const (
 	propertiesKept = 4 << 10
 )
 
-// SetAbout keeps a copy of a. It cuts long texts and drops large properties, so that a client cannot
-// make the broker hold much for as long as it is connected.
+// SetAbout keeps a copy of a. It cuts long texts and drops large properties, so that a client
+// cannot make the broker hold much for as long as it is connected.
 func (c *Client) SetAbout(a About) {
 	for _, text := range []*string{&a.Name, &a.Product, &a.Version, &a.Container} {
 		if len(*text) > textKept {

@@ -39,9 +39,10 @@ func (r *Reader) SetMax(max int) { r.max = max }
 // Buffered returns how many bytes can be taken without reading.
 func (r *Reader) Buffered() int { return r.to - r.from }
 
-// Peek returns the next n bytes without taking them, and reads as far as needed. They are valid until the next Peek or Take. An end before the first byte is
-// io.EOF, one inside is io.ErrUnexpectedEOF; other errors are the source's, and after one that was temporary Peek can be called again. It is a *TooLongError if n is
-// over the bound.
+// Peek returns the next n bytes without taking them, and reads as far as needed. They are valid
+// until the next Peek or Take. An end before the first byte is io.EOF, one inside is
+// io.ErrUnexpectedEOF; other errors are the source's, and after one that was temporary Peek can be
+// called again. It is a *TooLongError if n is over the bound.
 func (r *Reader) Peek(n int) ([]byte, error) {
 	if n > r.max {
 		return nil, &TooLongError{n, r.max}
@@ -92,7 +93,8 @@ func (r *Reader) fill(n int) error {
 	return io.ErrNoProgress
 }
 
-// makeRoom makes the buffer fit for reading on. It grows to at most twice what has arrived, however long the piece is said to be.
+// makeRoom makes the buffer fit for reading on. It grows to at most twice what has arrived, however
+// long the piece is said to be.
 func (r *Reader) makeRoom(n int) {
 	have, size := r.to-r.from, len(r.buf)
 	switch {

@@ -5,7 +5,8 @@ import (
 	"sync"
 )
 
-// Roster is the connections that a server serves, and how they all end. Its methods may be called from any goroutine.
+// Roster is the connections that a server serves, and how they all end. Its methods may be called
+// from any goroutine.
 type Roster[C comparable] struct {
 	mu       sync.Mutex
 	members  map[C]struct{}
@@ -18,7 +19,8 @@ func NewRoster[C comparable]() *Roster[C] {
 	return &Roster[C]{members: map[C]struct{}{}, empty: make(chan struct{})}
 }
 
-// Enter takes a connection in; it reports false when none are taken any more. Who entered must Leave.
+// Enter takes a connection in; it reports false when none are taken any more. Who entered must
+// Leave.
 func (r *Roster[C]) Enter(c C) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -39,8 +41,9 @@ func (r *Roster[C]) Leave(c C) {
 	}
 }
 
-// Drain takes in nobody any more, says farewell to all and returns when they have left. When ctx ends first it cuts off those that are left, and returns the
-// context's error once they have left too. Neither farewell nor cut may block or call the roster.
+// Drain takes in nobody any more, says farewell to all and returns when they have left. When ctx
+// ends first it cuts off those that are left, and returns the context's error once they have left
+// too. Neither farewell nor cut may block or call the roster.
 func (r *Roster[C]) Drain(ctx context.Context, farewell, cut func(C)) error {
 	r.mu.Lock()
 	if !r.draining {

@@ -20,7 +20,8 @@ var ErrWriterClosed = errors.New("the writer is closed")
 // bufferPool holds write buffers, so that only connections with something to say have one.
 var bufferPool = sync.Pool{New: func() any { b := make([]byte, 0, calmBytes); return &b }}
 
-// Writer gathers what goroutines append and writes it to a connection from a goroutine of its own. Any goroutine may use it.
+// Writer gathers what goroutines append and writes it to a connection from a goroutine of its own.
+// Any goroutine may use it.
 type Writer struct {
 	conn     net.Conn
 	limit    int
@@ -46,9 +47,11 @@ type Writer struct {
 	flyingCap int             // capacity of the buffer that is being written
 }
 
-// NewWriter returns a writer whose limit, in bytes, is what Room and Await measure by, and starts its goroutine, which ends with Close. A peer that takes less than pieceBytes
-// within patience, and is not Alive, is given up: the connection is closed and what waits is dropped. drained, if not nil, is called from that goroutine when at most half of limit
-// waits and somebody was refused since; it must not block.
+// NewWriter returns a writer whose limit, in bytes, is what Room and Await measure by, and starts
+// its goroutine, which ends with Close. A peer that takes less than pieceBytes within patience, and
+// is not Alive, is given up: the connection is closed and what waits is dropped. drained, if not
+// nil, is called from that goroutine when at most half of limit waits and somebody was refused
+// since; it must not block.
 func NewWriter(conn net.Conn, limit int, patience time.Duration, drained func()) *Writer {
 	w := NewLazyWriter(conn, limit, patience, drained)
 	w.lazy = false
@@ -99,7 +102,8 @@ func (w *Writer) Begin() []byte {
 	return *w.buf
 }
 
-// End unlocks the writer and hands over what was appended since Begin. b is Begin's buffer, possibly moved by append. After an error, or Close, it is dropped.
+// End unlocks the writer and hands over what was appended since Begin. b is Begin's buffer,
+// possibly moved by append. After an error, or Close, it is dropped.
 func (w *Writer) End(b []byte) {
 	if w.err != nil || w.closing {
 		b = b[:len(*w.buf)]
@@ -202,7 +206,8 @@ func (w *Writer) Err() error {
 	return w.err
 }
 
-// Close takes nothing more, and returns when what was handed over is written or the peer was given up. The connection stays open if all went well.
+// Close takes nothing more, and returns when what was handed over is written or the peer was given
+// up. The connection stays open if all went well.
 func (w *Writer) Close() error {
 	w.deadline.windDown()
 	w.mu.Lock()

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// pair returns the two ends of a connection over loopback: a real one, whose kernel buffers what is not read.
+// pair returns the two ends of a connection over loopback: a real one, whose kernel buffers what is
+// not read.
 func pair(t testing.TB) (ours, theirs net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -241,8 +241,8 @@ func (t *Table) AddACLs(ctx context.Context, by string, acls []ACL) error {
 	})
 }
 
-// DeleteACLs deletes the ACLs of a vhost that match accepts, and returns them. The function must not
-// call the table.
+// DeleteACLs deletes the ACLs of a vhost that match accepts, and returns them. The function must
+// not call the table.
 func (t *Table) DeleteACLs(ctx context.Context, by, vhost string, match func(ACL) bool) (deleted []ACL, err error) {
 	err = t.change(ctx, by, func(e *edit) error {
 		deleted = e.rows.acls(vhost, match)

@@ -26,8 +26,8 @@ type catchUp struct {
 }
 
 // CatchUp waits until this node has the changes that other nodes confirmed before the call. A login
-// calls it before it refuses: a client may come here the moment after another node created its user.
-// On a single node it returns false at once.
+// calls it before it refuses: a client may come here the moment after another node created its
+// user. On a single node it returns false at once.
 func (t *Table) CatchUp(ctx context.Context) (waited bool) {
 	if !t.opts.Store.IsFollowing() {
 		return false

@@ -13,8 +13,8 @@ func (t *Table) WhileDeleting(name string) (_ logstore.Condition, ok bool) {
 	return logstore.KeyIs(vhostPrefix+name, encode(Vhost{Deleting: true})), ok
 }
 
-// UnmarkFixedVhosts ends the deletion of each vhost that the settings file names, and leaves what it
-// still has. The mark would otherwise delete newer data once the vhost leaves the file.
+// UnmarkFixedVhosts ends the deletion of each vhost that the settings file names, and leaves what
+// it still has. The mark would otherwise delete newer data once the vhost leaves the file.
 func (t *Table) UnmarkFixedVhosts(ctx context.Context) error {
 	var marked []string
 	t.read(func(r *rows) { marked = t.markedFixed(r) })

@@ -14,7 +14,8 @@
 //   - A change is one durable transaction, and is logged with the name of its author.
 //   - A row that cannot be read closes the table to all but the users of the settings file.
 //
-// The rows are JSON values of these keys. Each part but the last has its length in one byte before it:
+// The rows are JSON values of these keys. Each part but the last has its length in one byte before
+// it:
 //
 //	access/u/<user>                     User
 //	access/v/<vhost>                    Vhost

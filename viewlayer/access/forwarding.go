@@ -2,12 +2,13 @@ package access
 
 import "github.com/polylog-broker/polylog/viewlayer/topic"
 
-// AllowForwarding checks a declaration or setting that makes the broker publish a resource's messages
-// to an exchange: a dead-letter exchange, an alternate exchange, or route.exchange. The key is nil
-// if the messages keep their own.
+// AllowForwarding checks a declaration or setting that makes the broker publish a resource's
+// messages to an exchange: a dead-letter exchange, an alternate exchange, or route.exchange. The
+// key is nil if the messages keep their own.
 //
-// The default exchange reaches any queue by its name, so it needs put on the key's queue or, without
-// a key, on all queues. As in RabbitMQ, the declarer's key rules do not apply to forwarded messages.
+// The default exchange reaches any queue by its name, so it needs put on the key's queue or,
+// without a key, on all queues. As in RabbitMQ, the declarer's key rules do not apply to forwarded
+// messages.
 func (p *Principal) AllowForwarding(topics *topic.Catalog, source Resource, exchange string, key []byte) error {
 	if err := p.Allow(Read, source); err != nil {
 		return err

@@ -79,7 +79,8 @@ func (p *Principal) AllowMQTTSubscribe(pattern string) error {
 	return nil
 }
 
-// MayMQTTRead reports whether the principal may get a message that matches one of its subscriptions.
+// MayMQTTRead reports whether the principal may get a message that matches one of its
+// subscriptions.
 func (p *Principal) MayMQTTRead(name []byte) bool {
 	s := p.current()
 	return p.usesMQTT(s, Read) && s.mqtt.allows(Read, name)

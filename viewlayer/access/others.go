@@ -21,8 +21,8 @@ type OtherNodes struct {
 	Version func(ctx context.Context, node string) (uint64, error)
 }
 
-// AwaitOtherNodes makes each change wait until the other nodes have it, so that a right or a password
-// is gone everywhere when its author is answered.
+// AwaitOtherNodes makes each change wait until the other nodes have it, so that a right or a
+// password is gone everywhere when its author is answered.
 func (t *Table) AwaitOtherNodes(others OtherNodes) { t.others.Store(&others) }
 
 // Version counts the changes that this node's decisions follow.
@@ -31,8 +31,9 @@ func (t *Table) Version() (version uint64) {
 	return version
 }
 
-// awaitOtherNodes waits until the live nodes have a version. It only logs a node that it has to leave
-// behind: the change is durable, and a failing node must not keep an operator from revoking rights.
+// awaitOtherNodes waits until the live nodes have a version. It only logs a node that it has to
+// leave behind: the change is durable, and a failing node must not keep an operator from revoking
+// rights.
 func (t *Table) awaitOtherNodes(ctx context.Context, version uint64) {
 	if others := t.others.Load(); others != nil {
 		others.Await(ctx, version, t.opts.AfterFunc, func(node string, err error) {

@@ -12,7 +12,8 @@ import (
 // A new password ends no connection, as in RabbitMQ and Kafka. The table remembers when it saw the
 // change, so that the operator can be told of connections that are older.
 
-// usersBefore returns the existing users that some events are about to change. The caller holds t.mu.
+// usersBefore returns the existing users that some events are about to change. The caller holds
+// t.mu.
 func (t *Table) usersBefore(events []logstore.Event) (before []*User) {
 	for _, e := range events {
 		if name, is := strings.CutPrefix(e.Key, userPrefix); is {
@@ -50,7 +51,8 @@ func (u *User) hasLostPasswordOf(old *User) bool {
 	return old.Hash != "" && old.Hash != u.Hash
 }
 
-// PasswordChanges returns when this process saw the last new password of each user that has got one.
+// PasswordChanges returns when this process saw the last new password of each user that has got
+// one.
 func (t *Table) PasswordChanges() (changes map[string]time.Time) {
 	t.read(func(*rows) { changes = maps.Clone(t.passwordChanges) })
 	return changes

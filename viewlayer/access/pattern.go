@@ -23,10 +23,10 @@ func matchNone(string) (bool, error) { return false, nil }
 // matchesAll reports whether an expression is one of the usual spellings of "everything".
 func matchesAll(pattern string) bool { return pattern == ".*" || pattern == "^.*" }
 
-// CompilePattern reads an unanchored expression as a permission has it. As in RabbitMQ, an empty one
-// matches nothing. The function that it returns fails for a name on which the expression backtracks
-// too long. It takes all that any release has stored, so a new expression needs CheckPatterns too.
-// The error is an *InvalidError.
+// CompilePattern reads an unanchored expression as a permission has it. As in RabbitMQ, an empty
+// one matches nothing. The function that it returns fails for a name on which the expression
+// backtracks too long. It takes all that any release has stored, so a new expression needs
+// CheckPatterns too. The error is an *InvalidError.
 func CompilePattern(pattern string) (matches func(name string) (bool, error), err error) {
 	switch {
 	case pattern == "":
@@ -80,7 +80,8 @@ func CheckPatternsAreRead(store *logstore.Store, patterns ...string) error {
 func CompileFilter(text string) (*regexp.Regexp, error) { return expression.Linear(text) }
 
 // compileOnUse checks an expression now, and keeps its compiled form only from its first use. Most
-// users of a large table are not connected, and the collector would scan their programs all the time.
+// users of a large table are not connected, and the collector would scan their programs all the
+// time.
 func compileOnUse(pattern string) (matcher, error) {
 	if m, err := CompilePattern(pattern); err != nil || pattern == "" || matchesAll(pattern) {
 		return m, err

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// Permission is RabbitMQ's view of a user's rights in a vhost: three unanchored expressions over the
-// names of queues, topics, exchanges and groups.
+// Permission is RabbitMQ's view of a user's rights in a vhost: three unanchored expressions over
+// the names of queues, topics, exchanges and groups.
 type Permission struct {
 	User      string `json:"user"`
 	Vhost     string `json:"vhost"`

@@ -46,7 +46,8 @@ func (t *Table) Principal(id Identity, vhost, clientID string) *Principal {
 }
 
 // DespiteDenies returns the principal with only its permissions and the ACLs that allow, if it may
-// delete ACLs and so could have the same rights anyway. Otherwise it returns the principal as it is.
+// delete ACLs and so could have the same rights anyway. Otherwise it returns the principal as it
+// is.
 func (p *Principal) DespiteDenies() *Principal {
 	if p.table == nil || !p.May(Alter, Cluster()) {
 		return p
@@ -77,8 +78,8 @@ func (t *Table) AllowTag(id Identity, tag string) error {
 	return &TagError{id.Name, tag}
 }
 
-// SplitLogin reads a login name of the form "vhost:user" or "user". Both parts may contain colons, so
-// it takes the first reading whose user may enter the vhost: the last colon separates, then an
+// SplitLogin reads a login name of the form "vhost:user" or "user". Both parts may contain colons,
+// so it takes the first reading whose user may enter the vhost: the last colon separates, then an
 // earlier one, then none. Without such a reading the last colon separates.
 func (t *Table) SplitLogin(login, defaultVhost, host string) (vhost, user string) {
 	last := strings.LastIndexByte(login, ':')
@@ -99,8 +100,8 @@ func (t *Table) SplitLogin(login, defaultVhost, host string) (vhost, user string
 // unrestricted is the state of principals without a table.
 var unrestricted = &state{allowsAll: true, tags: []string{TagMonitoring}}
 
-// Unrestricted returns a principal with all rights in a vhost, and the tag monitoring. It serves the
-// broker's own work, and programs that embed a front-end without a table.
+// Unrestricted returns a principal with all rights in a vhost, and the tag monitoring. It serves
+// the broker's own work, and programs that embed a front-end without a table.
 func Unrestricted(name, vhost string) *Principal {
 	p := &Principal{id: Identity{Name: name}, vhost: vhost}
 	p.state.Store(unrestricted)
@@ -245,8 +246,8 @@ func (p *Principal) MaySendAs(userID []byte) bool {
 	return p.table.user(p.table.rows, string(userID)) == nil
 }
 
-// MayEnter reports whether the principal's identity may enter another vhost. A reader of an internal
-// topic gets only the records of such vhosts.
+// MayEnter reports whether the principal's identity may enter another vhost. A reader of an
+// internal topic gets only the records of such vhosts.
 func (p *Principal) MayEnter(vhost string) bool {
 	return p.table == nil || p.table.MayEnter(p.id, vhost)
 }

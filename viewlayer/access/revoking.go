@@ -2,7 +2,8 @@ package access
 
 // Two rules give rights because a grant is absent: anonymous clients have a default, and the
 // patterns of an ACL file serve users without a permission. The rows of this file remember a grant
-// that was there, so that taking it away gives nothing (docs/decisions/0122-taking-away-never-gives.md).
+// that was there, so that taking it away gives nothing
+// (docs/decisions/0122-taking-away-never-gives.md).
 
 // hasAnonymousDefault reports whether anonymous clients still have all rights in the default vhost.
 // The first row that allows them something replaces those rights for good.
@@ -19,7 +20,8 @@ func (r *rows) hasAnonymousDefault() bool {
 }
 
 // keepAnonymousReplaced records that a grant has replaced the default of anonymous clients. Every
-// change calls it, because the grant may go in several ways, and an earlier release may have made it.
+// change calls it, because the grant may go in several ways, and an earlier release may have made
+// it.
 func (e *edit) keepAnonymousReplaced() {
 	if !e.rows.anonymousReplaced && !e.rows.hasAnonymousDefault() {
 		e.put(anonymousKey, true)

@@ -16,8 +16,8 @@ func (e *edit) serialOf(old *User) uint64 {
 	return 0
 }
 
-// userOf returns the user who has an identity's name now. It reports false for anonymous clients and
-// tokens, which have no user.
+// userOf returns the user who has an identity's name now. It reports false for anonymous clients
+// and tokens, which have no user.
 func (t *Table) userOf(r *rows, id *Identity) (u *User, isUser bool) {
 	if id.Anonymous || id.Token != nil {
 		return nil, false

@@ -10,8 +10,8 @@ import (
 // AllowCreate checks that a principal may create a topic with its settings. The error is a
 // *RefusedError, or a *topic.ConfigError.
 //
-// If the principal may use only some of MQTT's keys, AllowCreate closes the topic to MQTT. The topic
-// would otherwise collect the messages of devices whose keys the principal may not read.
+// If the principal may use only some of MQTT's keys, AllowCreate closes the topic to MQTT. The
+// topic would otherwise collect the messages of devices whose keys the principal may not read.
 func (p *Principal) AllowCreate(topics *topic.Catalog, s *topic.Spec) error {
 	needs, r := Create, Topic(s.Preview())
 	if _, set := s.Config[topic.ConfigMQTT]; set {

@@ -70,7 +70,8 @@ func Open(o Options) (*Table, error) {
 	return t, nil
 }
 
-// Run keeps the table up to date with the changes of other nodes, until ctx ends or the store closes.
+// Run keeps the table up to date with the changes of other nodes, until ctx ends or the store
+// closes.
 func (t *Table) Run(ctx context.Context) {
 	for {
 		changes := t.opts.Store.Watch(prefix)

@@ -7,9 +7,9 @@ import (
 	"slices"
 )
 
-// TopicPermission is a key rule: it limits the routing keys with which a user may publish to a topic
-// exchange, and the keys with which it may bind. The expressions may contain {username}, {vhost}
-// and {client_id}. Without a key rule all keys are allowed.
+// TopicPermission is a key rule: it limits the routing keys with which a user may publish to a
+// topic exchange, and the keys with which it may bind. The expressions may contain {username},
+// {vhost} and {client_id}. Without a key rule all keys are allowed.
 type TopicPermission struct {
 	User     string `json:"user"`
 	Vhost    string `json:"vhost"`
@@ -90,7 +90,8 @@ func (t *Table) SetTopicPermission(ctx context.Context, by string, p TopicPermis
 	return created, err
 }
 
-// DeleteTopicPermissions deletes a user's key rule for an exchange, or for all if exchange is empty.
+// DeleteTopicPermissions deletes a user's key rule for an exchange, or for all if exchange is
+// empty.
 func (t *Table) DeleteTopicPermissions(ctx context.Context, by, user, vhost, exchange string) error {
 	return t.change(ctx, by, func(e *edit) error {
 		topics := e.rows.of(user, vhost).topics

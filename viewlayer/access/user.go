@@ -79,7 +79,8 @@ func (t *Table) user(r *rows, name string) *User {
 	return u
 }
 
-// isBuiltIn reports whether the name is that of the built-in guest, and the log has not replaced it.
+// isBuiltIn reports whether the name is that of the built-in guest, and the log has not replaced
+// it.
 func (t *Table) isBuiltIn(r *rows, name string) bool {
 	return name == GuestName && t.opts.Guest != nil && !r.guestReplaced
 }
@@ -183,8 +184,8 @@ func (e *edit) replaceGuest(name string) {
 	}
 }
 
-// DeleteUser deletes a user with its permissions, key rules and write rights. As in Kafka, its other
-// ACLs stay.
+// DeleteUser deletes a user with its permissions, key rules and write rights. As in Kafka, its
+// other ACLs stay.
 func (t *Table) DeleteUser(ctx context.Context, by, name string) error {
 	return t.change(ctx, by, func(e *edit) error {
 		switch u := t.user(e.rows, name); {
@@ -205,12 +206,12 @@ func (t *Table) DeleteUser(ctx context.Context, by, name string) error {
 	})
 }
 
-// SetVerifiers replaces a user's verifiers of some mechanisms, and creates the user if need be. A nil
-// verifier deletes one; the error is a *NotFoundError if there is none.
+// SetVerifiers replaces a user's verifiers of some mechanisms, and creates the user if need be. A
+// nil verifier deletes one; the error is a *NotFoundError if there is none.
 //
-// A new verifier also replaces the hash and the verifiers that were derived from it, because they stand
-// for the former password. A deletion leaves them, except that the hash goes with the last verifier:
-// the next login would derive the verifiers again.
+// A new verifier also replaces the hash and the verifiers that were derived from it, because they
+// stand for the former password. A deletion leaves them, except that the hash goes with the last
+// verifier: the next login would derive the verifiers again.
 func (t *Table) SetVerifiers(ctx context.Context, by, name string, verifiers map[Mechanism]*Verifier) error {
 	_, err := t.SetUser(ctx, by, name, func(u *User, _ bool) error {
 		if u.Fixed {

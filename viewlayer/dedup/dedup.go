@@ -126,8 +126,8 @@ func (c *Check) Repeat(failed *Check) {
 	}
 }
 
-// hasMoved reports whether the id's message has moved to the tail since an earlier retry. It was
-// in the queue then, so a message that keeps moving starves no publisher. The first attempt does not
+// hasMoved reports whether the id's message has moved to the tail since an earlier retry. It was in
+// the queue then, so a message that keeps moving starves no publisher. The first attempt does not
 // count, because a node that lags may have read the key from before an acknowledgement.
 func (c *Check) hasMoved(key string, e entry) bool {
 	before, known := c.since[key]

@@ -45,8 +45,8 @@ func AppendMoved(ops []logstore.Op, s *logstore.Store, queue *topic.Topic, rec r
 	return append(ops, logstore.Put(key, entry{until: decode(raw).until, offset: offset + 1}.encode()))
 }
 
-// lookUp returns the key of a record's id and its value, which is nil if the queue knows no such id.
-// A Kafka record takes no id, also where it has copied that of a message in the queue.
+// lookUp returns the key of a record's id and its value, which is nil if the queue knows no such
+// id. A Kafka record takes no id, also where it has copied that of a message in the queue.
 func lookUp(s *logstore.Store, queue *topic.Topic, rec record.Record) (key string, raw []byte) {
 	var few [32]record.RecordHeader
 	if id := message.DedupID(rec.AppendHeaders(few[:0])); len(id) > 0 && !message.IsFromKafka(rec) {

@@ -18,6 +18,6 @@
 //	delay/clock                the tick of the last step, and the count of steps
 //	delay/held/<topic id>      the shard of the records that wait for the end of an import
 //
-// Start with scheduler.go. step.go is one transaction, wheel.go the arithmetic of buckets, produced.go
-// the envelopes of Kafka's records, and held.go the wait for an import.
+// Start with scheduler.go. step.go is one transaction, wheel.go the arithmetic of buckets,
+// produced.go the envelopes of Kafka's records, and held.go the wait for an import.
 package delay

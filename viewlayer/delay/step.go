@@ -22,8 +22,9 @@ const (
 	readBytes   = 512 << 10
 )
 
-// step is one transaction. It takes the envelopes that an import has held, those of the buckets that
-// have started, and then those of the inbox. It releases each, or moves it to the shard where it waits.
+// step is one transaction. It takes the envelopes that an import has held, those of the buckets
+// that have started, and then those of the inbox. It releases each, or moves it to the shard where
+// it waits.
 type step struct {
 	*Scheduler
 	clock clock

@@ -1,5 +1,5 @@
-// Package epoch keeps the leader epochs by which a Kafka client learns that records it has read were
-// lost (KIP-320).
+// Package epoch keeps the leader epochs by which a Kafka client learns that records it has read
+// were lost (KIP-320).
 //
 // A single node that confirms before it syncs can lose the end of its log with the power, and then
 // gives those offsets to other records. So the start after every unclean stop of such a node begins
@@ -43,7 +43,8 @@ type Epochs struct {
 }
 
 // Open must be called before anything is appended. The flag unsynced says that the store confirms
-// before it syncs. A cluster loses nothing that it has confirmed, so its nodes only read the epochs.
+// before it syncs. A cluster loses nothing that it has confirmed, so its nodes only read the
+// epochs.
 //
 // If the disk has no room to begin a new epoch, Open returns the old epochs together with the
 // error. They can be used, and the next start tries again.

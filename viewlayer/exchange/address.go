@@ -83,8 +83,8 @@ func (a *address) hideBCC(m *message.Published) (err error) {
 	return err
 }
 
-// keepBCC has the BCC keys of a routed message stored if a dead letter may need them. Otherwise they
-// stay out of the log, where a Kafka consumer could find them.
+// keepBCC has the BCC keys of a routed message stored if a dead letter may need them. Otherwise
+// they stay out of the log, where a Kafka consumer could find them.
 func (r *Router) keepBCC(to *Route) {
 	if to.Message.WithBCC != nil && r.gate != nil && slices.ContainsFunc(to.Queues, r.gate.ReusesKeys) {
 		to.Message.Blind = to.blind

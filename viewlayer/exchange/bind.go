@@ -61,7 +61,8 @@ func (r *Router) Bind(ctx context.Context, b Binding) error {
 	})
 }
 
-// CheckBinding returns the error with which Bind would refuse a new binding whose destination exists.
+// CheckBinding returns the error with which Bind would refuse a new binding whose destination
+// exists.
 func (r *Router) CheckBinding(ctx context.Context, b Binding) error {
 	if err := b.check(); err != nil {
 		return err

@@ -12,8 +12,8 @@ import (
 func (r *Router) IsBound(t *topic.Topic) bool { return len(r.bindingsOf(idText(t.ID))) > 0 }
 
 // AfterUnbound calls f once when the topic may have no binding any more. The topic's deletion calls
-// it at the latest. A change through another node needs Follow. f runs under the router's lock, so it
-// must not block or call the router.
+// it at the latest. A change through another node needs Follow. f runs under the router's lock, so
+// it must not block or call the router.
 func (r *Router) AfterUnbound(t *topic.Topic, f func()) {
 	r.inspect(func(m *mirror) {
 		if d := m.destinations[idText(t.ID)]; d != nil {

@@ -72,9 +72,9 @@ func (c *condition) size() int {
 	return entryBytes*(2+len(c.terms())) + c.jms.Size() + c.sql.Size()
 }
 
-// selectingStep leads from the node of a binding's key to the terms of its selector. They are matched
-// like those of a headers exchange, so most selectors that cannot be true cost no time. The step is
-// neither a word of a pattern nor a term.
+// selectingStep leads from the node of a binding's key to the terms of its selector. They are
+// matched like those of a headers exchange, so most selectors that cannot be true cost no time. The
+// step is neither a word of a pattern nor a term.
 const selectingStep = "."
 
 func (c *condition) terms() []string { return cmp.Or(c.jms, c.sql).Terms() }

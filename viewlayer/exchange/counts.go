@@ -14,7 +14,8 @@ type Count struct {
 }
 
 // counts holds a counter for each exchange that was published to. The key is the exchange's id, so
-// that a new exchange of the same name begins at 0. A predeclared exchange has its key in the store.
+// that a new exchange of the same name begins at 0. A predeclared exchange has its key in the
+// store.
 type counts struct {
 	mu  sync.RWMutex
 	all map[string]*counter
@@ -119,8 +120,9 @@ func (r *Router) CountExchanges(namespace string) int {
 	return n
 }
 
-// Tally gathers the counts of a publisher that routes one message at a time, so that a message costs
-// no lock and no look-up in a map. It belongs to one goroutine and one namespace. The zero value is empty.
+// Tally gathers the counts of a publisher that routes one message at a time, so that a message
+// costs no lock and no look-up in a map. It belongs to one goroutine and one namespace. The zero
+// value is empty.
 type Tally struct{ entries []tallyEntry }
 
 type tallyEntry struct {

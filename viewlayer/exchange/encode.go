@@ -81,8 +81,8 @@ func decodeExchange(raw []byte) (*exchange, error) {
 	return x, nil
 }
 
-// encodeBinding repeats the source's type, so that a binding can be loaded before its source.
-// A binding has a condition only if it is marked as conditional. Before revision 5 the arguments of a
+// encodeBinding repeats the source's type, so that a binding can be loaded before its source. A
+// binding has a condition only if it is marked as conditional. Before revision 5 the arguments of a
 // condition had no effect, and the bindings of that time keep their meaning.
 func encodeBinding(sourceType Type, b *Binding, conditional bool) ([]byte, error) {
 	var f message.TableBuilder

@@ -79,7 +79,8 @@ var predeclared = map[string]*exchange{
 	"amq.rabbitmq.trace": predeclare(Declaration{Type: Topic, Internal: true}),
 }
 
-// predeclare returns an exchange as it will be once it is stored. Key rules go by its field matches.
+// predeclare returns an exchange as it will be once it is stored. Key rules go by its field
+// matches.
 func predeclare(d Declaration) *exchange {
 	d.Durable = true
 	return &exchange{Declaration: d, matches: d.matching()}

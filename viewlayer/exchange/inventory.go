@@ -16,8 +16,8 @@ func Types() []Type { return slices.Clone(types) }
 // IsPredeclared reports whether every namespace has an exchange of this name.
 func IsPredeclared(name string) bool { return name == "" || predeclared[name] != nil }
 
-// Exchange returns the declaration of an exchange, or an *UnknownError. The default exchange has the
-// empty name.
+// Exchange returns the declaration of an exchange, or an *UnknownError. The default exchange has
+// the empty name.
 func (r *Router) Exchange(namespace, name string) (Declaration, error) {
 	if name == "" {
 		return Declaration{Namespace: namespace, Type: Direct, Durable: true}, nil

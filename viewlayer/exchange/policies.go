@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// Policies returns the policies, limits and parameters of the router's store. The queue view applies
-// the same table.
+// Policies returns the policies, limits and parameters of the router's store. The queue view
+// applies the same table.
 func (r *Router) Policies() *policy.Table { return r.policies }
 
 // AppliedTo returns the policies of an exchange. The default exchange has none.

@@ -104,7 +104,8 @@ func (r *Router) prepare(ctx context.Context, rr *recordRouter) (*Version, error
 	return r.table.Load().version, nil
 }
 
-// routeRecord fills rr.route for the iterator's record, without the topic that has the record itself.
+// routeRecord fills rr.route for the iterator's record, without the topic that has the record
+// itself.
 func (rr *recordRouter) routeRecord(r *Router, it *record.Iter) error {
 	rec := it.Record()
 	key, isRecordKey := rr.routingKey(rec)

@@ -10,12 +10,14 @@ import (
 
 // A server answers by sending to the default exchange, with the request's reply-to as the key. But
 // the reply-to of an MQTT caller is a response topic, and that of a 1.0 caller may be an exchange's
-// address. So a key that names no queue is tried as either, and no server needs to know its callers.
+// address. So a key that names no queue is tried as either, and no server needs to know its
+// callers.
 
 // Callers reports whether an MQTT session waits for answers at a topic.
 type Callers func(namespace string, responseTopic []byte) bool
 
-// AttachCallers lets the default exchange reach MQTT's callers. It is called before the router is used.
+// AttachCallers lets the default exchange reach MQTT's callers. It is called before the router is
+// used.
 func (r *Router) AttachCallers(c Callers) { r.callers = c }
 
 // IsReplyAddress reports whether the default exchange takes a principal's key further if no queue

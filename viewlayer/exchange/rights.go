@@ -32,9 +32,9 @@ func allowKeys(p *access.Principal, exchange string, keys [][]byte) error {
 type recordCheck = func(index, timestamp int64, rec record.Record) error
 
 // CheckingKeys adds a producer's key rules to the check of its records, which may be nil. A record
-// for a topic with route.exchange is a publish to that exchange, whoever has set the route and when.
-// The added error is an *access.RefusedError. A record for the default exchange is judged when it is
-// routed, see WithProducer.
+// for a topic with route.exchange is a publish to that exchange, whoever has set the route and
+// when. The added error is an *access.RefusedError. A record for the default exchange is judged
+// when it is routed, see WithProducer.
 func (r *Router) CheckingKeys(p *access.Principal, t *topic.Topic, check recordCheck) recordCheck {
 	if p.IsUnrestricted() {
 		return check

@@ -41,7 +41,8 @@ type Route struct {
 
 // Route finds the queues of a message: by its routing key and those in its CC and BCC headers,
 // through bindings to queues and exchanges, and through alternate exchanges. Errors: *UnknownError,
-// *InternalError, *InternalTopicError, *ArgumentError, *message.PropertiesError, *access.RefusedError.
+// *InternalError, *InternalTopicError, *ArgumentError, *message.PropertiesError,
+// *access.RefusedError.
 func (r *Router) Route(namespace string, m *message.Published, to *Route) error {
 	if err := to.begin(m); err != nil {
 		return err

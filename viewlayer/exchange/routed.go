@@ -9,7 +9,8 @@ import (
 )
 
 // routedTopics knows which exchanges the topics name as their route.exchange. It lists a namespace
-// once and then follows the changes, so that deleting many exchanges does not list all topics for each.
+// once and then follows the changes, so that deleting many exchanges does not list all topics for
+// each.
 type routedTopics struct {
 	mu          sync.Mutex
 	journal     *topic.Journal // begins with the first question, and ends with the store

@@ -9,7 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Bookmark is how far a group has read a partition. Moving it deletes nothing, and nothing that is deleted moves it.
+// Bookmark is how far a group has read a partition. Moving it deletes nothing, and nothing that is
+// deleted moves it.
 type Bookmark struct {
 	TopicPartition
 	Offset      int64  // of the next record to read
@@ -19,7 +20,8 @@ type Bookmark struct {
 	Expires     int64  // Unix milliseconds; 0: as the broker is configured; Commit sets it
 }
 
-// CommitRequest moves bookmarks. Without a member (generation -1) it is for groups that have no members.
+// CommitRequest moves bookmarks. Without a member (generation -1) it is for groups that have no
+// members.
 type CommitRequest struct {
 	Namespace, Group     string
 	MemberID, InstanceID string
@@ -29,11 +31,14 @@ type CommitRequest struct {
 	Transaction          Transaction // if set, the bookmarks move when it commits
 }
 
-// commitTries is how often a commit is tried whose group changes in between; each change is somebody else's progress.
+// commitTries is how often a commit is tried whose group changes in between; each change is
+// somebody else's progress.
 const commitTries = 10
 
-// Commit moves the bookmarks, all of them or, of very many, in several steps. The errors are those of the single bookmarks, nil if none is refused; err is the
-// error of all. When it returns the commit has its place in the order: it holds after a crash once an empty durable transaction was committed after it.
+// Commit moves the bookmarks, all of them or, of very many, in several steps. The errors are those
+// of the single bookmarks, nil if none is refused; err is the error of all. When it returns the
+// commit has its place in the order: it holds after a crash once an empty durable transaction was
+// committed after it.
 //
 // Commits of one partition take effect in the order of the calls, or not at all. A commit is not
 // proposed once ctx has ended.
@@ -107,8 +112,9 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 	return refused, nil
 }
 
-// commit orders changes of the group's bookmarks. The group is not locked meanwhile: its head as it was when the check passed is the condition, so a generation
-// that was stored in between makes the check happen again.
+// commit orders changes of the group's bookmarks. The group is not locked meanwhile: its head as it
+// was when the check passed is the condition, so a generation that was stored in between makes the
+// check happen again.
 func (c *Coordinator) commit(ctx context.Context, n groupName, check func(*group) error, ops []logstore.Op, within Transaction, keys []string) error {
 	for range commitTries {
 		cond, err := c.conditionFor(n, check)
@@ -144,8 +150,9 @@ func (c *Coordinator) commit(ctx context.Context, n groupName, check func(*group
 	return &RebalanceInProgressError{n.group}
 }
 
-// conditionFor checks a change of bookmarks against the group, and returns the condition under which what was checked still holds. A group that is not stored
-// yet is stored first: there is no bookmark without a head.
+// conditionFor checks a change of bookmarks against the group, and returns the condition under
+// which what was checked still holds. A group that is not stored yet is stored first: there is no
+// bookmark without a head.
 func (c *Coordinator) conditionFor(n groupName, check func(*group) error) (logstore.Condition, error) {
 	g, err := c.lock(n)
 	if err != nil {
@@ -169,7 +176,8 @@ func (c *Coordinator) conditionFor(n groupName, check func(*group) error) (logst
 	return g.condition(), nil
 }
 
-// verify gives the group up if the store has it otherwise than it is known here, which only another coordinator can have done.
+// verify gives the group up if the store has it otherwise than it is known here, which only another
+// coordinator can have done.
 func (c *Coordinator) verify(n groupName) error {
 	g, err := c.lock(n)
 	if err != nil {
@@ -182,8 +190,8 @@ func (c *Coordinator) verify(n groupName) error {
 	return nil
 }
 
-// Fetch returns the group's bookmark in the partition, if there is one. It may have been ordered a moment ago and not be on the disk yet. Where there are several
-// coordinators, CatchUp comes first.
+// Fetch returns the group's bookmark in the partition, if there is one. It may have been ordered a
+// moment ago and not be on the disk yet. Where there are several coordinators, CatchUp comes first.
 func (c *Coordinator) Fetch(namespace, group string, p TopicPartition) (Bookmark, bool, error) {
 	if !c.opts.Mine(namespace, group) {
 		return Bookmark{}, false, &NotCoordinatorError{group}
@@ -197,7 +205,8 @@ func (c *Coordinator) Fetch(namespace, group string, p TopicPartition) (Bookmark
 	return b, err == nil, err
 }
 
-// FetchAll returns all bookmarks of the group, by topic and partition. As with Fetch, CatchUp comes first.
+// FetchAll returns all bookmarks of the group, by topic and partition. As with Fetch, CatchUp comes
+// first.
 func (c *Coordinator) FetchAll(namespace, group string) (all []Bookmark, err error) {
 	if !c.opts.Mine(namespace, group) {
 		return nil, &NotCoordinatorError{group}
@@ -245,7 +254,8 @@ type Removal struct {
 	TopicName string
 }
 
-// RemoveBookmarks removes bookmarks of a group, those of topics that no member reads. The errors are those of the single ones, nil if none is refused.
+// RemoveBookmarks removes bookmarks of a group, those of topics that no member reads. The errors
+// are those of the single ones, nil if none is refused.
 func (c *Coordinator) RemoveBookmarks(namespace, group string, what []Removal) (refused []error, err error) {
 	n := groupName{namespace, group}
 	g, err := c.lock(n)

@@ -23,7 +23,8 @@ func (s State) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Assigning", "Reconciling"}[s]
 }
 
-// Protocol is a way of sharing out the work that a member can follow, and what it has to say to the leader about itself.
+// Protocol is a way of sharing out the work that a member can follow, and what it has to say to the
+// leader about itself.
 type Protocol struct {
 	Name     string
 	Metadata []byte
@@ -101,7 +102,8 @@ type member struct {
 	*holding // nil in a classic group
 }
 
-// newMemberPatience is how long a new member's join may wait for the others. Clients give up after 5 minutes or so, without a word.
+// newMemberPatience is how long a new member's join may wait for the others. Clients give up after
+// 5 minutes or so, without a word.
 const newMemberPatience = 5 * time.Minute
 
 // rules are what is the same for all groups.
@@ -111,14 +113,16 @@ type rules struct {
 	membersMax             int
 }
 
-// classic is the state machine of a group whose members assign the work among themselves (KIP-62; static members: KIP-345; member ids: KIP-394; protocol
-// checks of SyncGroup: KIP-559).
+// classic is the state machine of a group whose members assign the work among themselves (KIP-62;
+// static members: KIP-345; member ids: KIP-394; protocol checks of SyncGroup: KIP-559).
 //
-// It has no clock, lock or goroutine: the time comes with each call, tick is called when next says so, and what is to be answered is gathered in out and called
-// by whoever holds the lock, after giving it back. Every answer that was handed in is called exactly once.
+// It has no clock, lock or goroutine: the time comes with each call, tick is called when next says
+// so, and what is to be answered is gathered in out and called by whoever holds the lock, after
+// giving it back. Every answer that was handed in is called exactly once.
 //
-// Invariants: leader is a member's id, or empty when there are no members; the generation ascends by one with each rebalance; in Stable every member has
-// its assignment; in Empty there are no members, though there may be pending ids.
+// Invariants: leader is a member's id, or empty when there are no members; the generation ascends
+// by one with each rebalance; in Stable every member has its assignment; in Empty there are no
+// members, though there may be pending ids.
 type classic struct {
 	name string
 	surroundings
@@ -147,7 +151,8 @@ type surroundings struct {
 	rules *rules
 	count *counters
 	newID func() string
-	// save stores the group as it is, so that it comes back after a restart. When it fails, what it was to store has not happened.
+	// save stores the group as it is, so that it comes back after a restart. When it fails, what it
+	// was to store has not happened.
 	save func() error
 	// note is told what somebody may ask later: why the members joined anew.
 	note func(format string, args ...any)
@@ -293,7 +298,8 @@ func (g *classic) leave(now time.Time, memberID, instanceID, reason string) erro
 	return nil
 }
 
-// because is a reason that a client gives, as a part of a sentence. It comes from outside, so it is quoted and not too long.
+// because is a reason that a client gives, as a part of a sentence. It comes from outside, so it is
+// quoted and not too long.
 func because(reason string) string {
 	if reason == "" {
 		return ""
@@ -301,7 +307,8 @@ func because(reason string) string {
 	return fmt.Sprintf(" (%.200q)", reason)
 }
 
-// checkCommit says whether the one who speaks may move the group's bookmarks. Generation -1 without a member is a simple consumer, or a tool.
+// checkCommit says whether the one who speaks may move the group's bookmarks. Generation -1 without
+// a member is a simple consumer, or a tool.
 func (g *classic) checkCommit(now time.Time, memberID, instanceID string, generation int32) error {
 	if generation < 0 && g.state == Empty {
 		return nil

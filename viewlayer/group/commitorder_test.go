@@ -19,7 +19,8 @@ func (g gate) Join(*logstore.Txn, []string) error {
 	return nil
 }
 
-// start begins a commit of the group "g", and returns when it has ended or waits. It needs a bubble.
+// start begins a commit of the group "g", and returns when it has ended or waits. It needs a
+// bubble.
 func (f *office) start(ctx context.Context, within Transaction, offset int64, partitions ...int32) chan error {
 	r := &CommitRequest{Namespace: "/", Group: "g", Generation: -1, Retention: -1, Transaction: within}
 	for _, p := range partitions {

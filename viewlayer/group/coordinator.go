@@ -24,21 +24,25 @@ type Options struct {
 	Topics *topic.Catalog
 	// Shares keeps how far share groups have read. It may be nil if there are none.
 	Shares Shares
-	// TopicExists tells whether a topic is still there; the bookmarks of others are forgotten. Default: all are.
+	// TopicExists tells whether a topic is still there; the bookmarks of others are forgotten.
+	// Default: all are.
 	TopicExists func(topic.ID) bool
 	Now         func() time.Time // required
 	NewID       func() string    // required: something that nobody can guess and that never repeats, for member ids
-	// Wake is called when Tick should be called earlier than it said, and must not block. Default: nobody is; Tick is then to be called every 100 ms or so.
+	// Wake is called when Tick should be called earlier than it said, and must not block. Default:
+	// nobody is; Tick is then to be called every 100 ms or so.
 	Wake func()
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf
 
-	// Mine tells whether this coordinator coordinates the group; where there are several, they share the groups (CoordinatorOf). When its answers change, Reassigned
-	// is called at once. Default: all groups are.
+	// Mine tells whether this coordinator coordinates the group; where there are several, they share
+	// the groups (CoordinatorOf). When its answers change, Reassigned is called at once. Default: all
+	// groups are.
 	Mine func(namespace, group string) bool
-	// After sends the time after a while, as time.After does. It lets callers go that wait for a group while there is no majority. Default: it never does, and they wait.
+	// After sends the time after a while, as time.After does. It lets callers go that wait for a group
+	// while there is no majority. Default: it never does, and they wait.
 	After func(time.Duration) <-chan time.Time
 
 	InitialDelay           time.Duration // that the first members of a group wait for others; default 3 s, negative: none
@@ -89,10 +93,12 @@ func (o *Options) setDefaults() {
 	o.Logf = o.log.Infof
 }
 
-// Coordinator keeps the groups. All methods may be called from any goroutine. Answers are functions that are called once, on whatever goroutine brings the
-// decision, with no lock held; they must not block.
+// Coordinator keeps the groups. All methods may be called from any goroutine. Answers are functions
+// that are called once, on whatever goroutine brings the decision, with no lock held; they must not
+// block.
 //
-// A group is in memory while it has members or waits for some. All others are only keys of the store.
+// A group is in memory while it has members or waits for some. All others are only keys of the
+// store.
 type Coordinator struct {
 	opts     Options
 	rules    rules
@@ -147,7 +153,8 @@ type group struct {
 	index int       // in timers
 }
 
-// Open brings back the groups that have members and are this coordinator's. Their sessions begin now.
+// Open brings back the groups that have members and are this coordinator's. Their sessions begin
+// now.
 func Open(opts Options) (*Coordinator, error) {
 	opts.setDefaults()
 	if opts.Store == nil || opts.Now == nil || opts.NewID == nil {
@@ -167,10 +174,12 @@ func Open(opts Options) (*Coordinator, error) {
 	return c, nil
 }
 
-// drawOwner makes all heads that are stored somebody else's, so that each is written once more before a bookmark is moved under it.
+// drawOwner makes all heads that are stored somebody else's, so that each is written once more
+// before a bookmark is moved under it.
 func (c *Coordinator) drawOwner() { c.owner.Store(xxhash.Sum64String(c.opts.NewID()) | 1) }
 
-// lock returns the group, locked, made from the store if it is not in memory, if it is this coordinator's to serve. unlock must follow.
+// lock returns the group, locked, made from the store if it is not in memory, if it is this
+// coordinator's to serve. unlock must follow.
 func (c *Coordinator) lock(n groupName) (*group, error) {
 	if err := c.serves(n); err != nil {
 		return nil, err
@@ -224,7 +233,8 @@ func (c *Coordinator) newGroup(n groupName) *group {
 // unlock gives the group back, sees to its next tick, and calls what it has to answer.
 func (c *Coordinator) unlock(g *group) { c.release(g, true) }
 
-// unlockLater is unlock after calls that put deadlines off at most: the next tick comes too early then, and costs nothing here.
+// unlockLater is unlock after calls that put deadlines off at most: the next tick comes too early
+// then, and costs nothing here.
 func (c *Coordinator) unlockLater(g *group) { c.release(g, false) }
 
 func (c *Coordinator) release(g *group, reschedule bool) {
@@ -333,7 +343,8 @@ func (g *group) load(now time.Time) error {
 // opsPerTxn bounds the operations of one transaction of this view.
 const opsPerTxn = 4096
 
-// save stores the group as it is now: a generation with its assignment, or that there are no members. It holds if nobody else changed the group.
+// save stores the group as it is now: a generation with its assignment, or that there are no
+// members. It holds if nobody else changed the group.
 func (g *group) save() error {
 	var ops []logstore.Op
 	for i, m := range g.members {
@@ -363,8 +374,9 @@ func (g *group) saveHead(ops []logstore.Op) error {
 
 // write orders a change of the group, on condition that its head is as it is known here.
 func (g *group) write(ops []logstore.Op) error {
-	// Relaxed: it waits for its place in the order and not for the disk, since the group is locked. Who answers a client because of it waits for the disk then.
-	// Patient: what is not known to have happened could not be taken back here.
+	// Relaxed: it waits for its place in the order and not for the disk, since the group is locked.
+	// Who answers a client because of it waits for the disk then. Patient: what is not known to have
+	// happened could not be taken back here.
 	_, err := g.c.opts.Store.Commit(g.c.ctx, logstore.Txn{If: []logstore.Condition{g.condition()}, Do: ops, Wait: logstore.Relaxed, Patient: true})
 	switch {
 	case err == nil:
@@ -383,8 +395,8 @@ func (g *group) condition() logstore.Condition {
 	return logstore.KeyUnchanged(g.headKey, g.raw)
 }
 
-// mark is what this coordinator writes into heads. A sweep of a group that is another's has a mark of its own, so that not even the coordinator beside it moves
-// bookmarks under its head.
+// mark is what this coordinator writes into heads. A sweep of a group that is another's has a mark
+// of its own, so that not even the coordinator beside it moves bookmarks under its head.
 func (g *group) mark() uint64 {
 	if g.detached {
 		return ^g.c.owner.Load()
@@ -403,7 +415,8 @@ func (g *group) claim() error {
 // exists reports whether the group is more than a name that somebody asked for.
 func (g *group) exists() bool { return g.raw != nil || !g.idle() }
 
-// Join makes the client a member, or keeps it one. The answer comes when the group has gathered; its error may be a *MemberIDRequiredError.
+// Join makes the client a member, or keeps it one. The answer comes when the group has gathered;
+// its error may be a *MemberIDRequiredError.
 func (c *Coordinator) Join(r *JoinRequest, answer func(JoinResult, error)) {
 	n := groupName{r.Namespace, r.Group}
 	g, err := c.lockNamed(n)

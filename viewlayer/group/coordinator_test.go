@@ -35,7 +35,8 @@ func syncAlone(s *stage, m JoinResult, assignment []byte) (res SyncResult, err e
 	return res, err
 }
 
-// What cannot be kept is refused when it is said, and an assignment that cannot be is no assignment.
+// What cannot be kept is refused when it is said, and an assignment that cannot be is no
+// assignment.
 func TestWhatMembersSayIsBounded(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, Options{})
@@ -118,7 +119,8 @@ func TestLargeGroupComesBackWhole(t *testing.T) {
 	}
 }
 
-// A store that takes nothing any more: everybody is told, nobody waits for ever, and nothing is claimed to be done.
+// A store that takes nothing any more: everybody is told, nobody waits for ever, and nothing is
+// claimed to be done.
 func TestFailingStoreIsToldToMembers(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, Options{})
@@ -204,7 +206,8 @@ func TestGroupsKeepApart(t *testing.T) {
 	}
 }
 
-// Everything at once, from many goroutines: every answer comes once, and no bookmark is left without its group.
+// Everything at once, from many goroutines: every answer comes once, and no bookmark is left
+// without its group.
 func TestEverythingAtOnce(t *testing.T) {
 	t.Parallel()
 	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20})

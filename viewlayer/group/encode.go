@@ -20,8 +20,8 @@ const (
 	unreadableMemberVersion = 3
 )
 
-// head is what is stored of a group besides its members. It changes with every change of the group, so "the head is as I know it" is the condition under which
-// anything of the group is written.
+// head is what is stored of a group besides its members. It changes with every change of the group,
+// so "the head is as I know it" is the condition under which anything of the group is written.
 //
 //	version       u8       3; 2: without type; 1: without owner too
 //	writes        uvarint  how often the head was written: two heads of a group are never equal

@@ -25,7 +25,8 @@ func TestValuesComeBack(t *testing.T) {
 	}
 }
 
-// Bytes that nobody wrote are read without harm: either as something that can be written, or with an error that names the key.
+// Bytes that nobody wrote are read without harm: either as something that can be written, or with
+// an error that names the key.
 func FuzzValues(f *testing.F) {
 	f.Add((&head{writes: 1, members: 2, protocolType: "consumer"}).encode())
 	f.Add((&member{id: "i", protocols: []Protocol{{"range", []byte{1}}}}).encode())

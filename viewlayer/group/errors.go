@@ -18,21 +18,24 @@ func (e *InvalidGroupError) Error() string {
 	return fmt.Sprintf("the group's name has %d bytes, at most %d are allowed", len(e.Group), NameMax)
 }
 
-// InvalidSessionTimeoutError means that a member asked for a session timeout outside of what is allowed.
+// InvalidSessionTimeoutError means that a member asked for a session timeout outside of what is
+// allowed.
 type InvalidSessionTimeoutError struct{ Got, Min, Max time.Duration }
 
 func (e *InvalidSessionTimeoutError) Error() string {
 	return fmt.Sprintf("the session timeout is %v, and must be from %v to %v", e.Got, e.Min, e.Max)
 }
 
-// InconsistentProtocolError means that a member does not speak what the group has agreed on: its type, or a protocol that all members have.
+// InconsistentProtocolError means that a member does not speak what the group has agreed on: its
+// type, or a protocol that all members have.
 type InconsistentProtocolError struct{ Group, What string }
 
 func (e *InconsistentProtocolError) Error() string {
 	return fmt.Sprintf("group '%s': %s", e.Group, e.What)
 }
 
-// UnknownMemberError means that the group has no such member (any more). The client joins anew, without a member id.
+// UnknownMemberError means that the group has no such member (any more). The client joins anew,
+// without a member id.
 type UnknownMemberError struct{ Group, MemberID, InstanceID string }
 
 func (e *UnknownMemberError) Error() string {
@@ -47,7 +50,8 @@ type MemberIDRequiredError struct{ MemberID string }
 
 func (e *MemberIDRequiredError) Error() string { return "join again with the member id " + e.MemberID }
 
-// FencedInstanceError means that a static member's place was taken by another process with the same instance id (KIP-345).
+// FencedInstanceError means that a static member's place was taken by another process with the same
+// instance id (KIP-345).
 type FencedInstanceError struct{ Group, InstanceID string }
 
 func (e *FencedInstanceError) Error() string {
@@ -117,16 +121,19 @@ func (e *MetadataTooLargeError) Error() string {
 	return fmt.Sprintf("the metadata of a committed offset has %d bytes, at most %d are allowed", e.Got, e.Max)
 }
 
-// NotCoordinatorError means that this coordinator is not the group's (any more), or that another one changed the group. Nothing was changed by what was asked. The group
-// is read anew when it is next asked for here.
+// NotCoordinatorError means that this coordinator is not the group's (any more), or that another
+// one changed the group. Nothing was changed by what was asked. The group is read anew when it is
+// next asked for here.
 type NotCoordinatorError struct{ Group string }
 
 func (e *NotCoordinatorError) Error() string {
 	return fmt.Sprintf("another node coordinates group '%s'; ask for its coordinator again", e.Group)
 }
 
-// UnavailableError means that the group's state could not be stored, as without a majority of the nodes, or that the coordinator is closing. The same may be asked
-// again: nothing was changed, save perhaps by a commit of bookmarks, which then has effect before the next commit of the group or never.
+// UnavailableError means that the group's state could not be stored, as without a majority of the
+// nodes, or that the coordinator is closing. The same may be asked again: nothing was changed, save
+// perhaps by a commit of bookmarks, which then has effect before the next commit of the group or
+// never.
 type UnavailableError struct {
 	Group string
 	Err   error // nil: the coordinator is closing

@@ -118,8 +118,8 @@ func (c *Coordinator) Groupless(t *topic.Topic) (names []string) {
 	return names
 }
 
-// lastCommitWithoutConsumers returns the time of the last commit in a topic, in Unix milliseconds, by
-// a group in which no member subscribes to topics. It leaves out what cannot be read.
+// lastCommitWithoutConsumers returns the time of the last commit in a topic, in Unix milliseconds,
+// by a group in which no member subscribes to topics. It leaves out what cannot be read.
 func (c *Coordinator) lastCommitWithoutConsumers(t *topic.Topic) (last int64) {
 	x := &c.committed
 	x.mu.Lock()

@@ -80,7 +80,8 @@ func parsePartition(rest string) (p TopicPartition, ok bool) {
 	return p, true
 }
 
-// TopicPartition is a partition of a topic, by the topic's identity: a topic that is made anew under an old name is another one.
+// TopicPartition is a partition of a topic, by the topic's identity: a topic that is made anew
+// under an old name is another one.
 type TopicPartition struct {
 	Topic     topic.ID
 	Partition int32

@@ -61,7 +61,8 @@ type Description struct {
 	Epoch                  int32 // of a managed group
 }
 
-// Member is a member in a description. What it was given and said of itself is only there while a classic group is stable.
+// Member is a member in a description. What it was given and said of itself is only there while a
+// classic group is stable.
 type Member struct {
 	ID, InstanceID, ClientID, Host string
 	Metadata, Assignment           []byte // as in a classic group, whatever the group's type
@@ -119,7 +120,8 @@ func (g *group) describeManaged() Description {
 	return d
 }
 
-// Delete removes a group without members, and its bookmarks, in bounded steps: if one fails the group is still there, with fewer bookmarks.
+// Delete removes a group without members, and its bookmarks, in bounded steps: if one fails the
+// group is still there, with fewer bookmarks.
 func (c *Coordinator) Delete(namespace, group string) error {
 	n := groupName{namespace, group}
 	g, err := c.lock(n)
@@ -163,7 +165,8 @@ func (c *Coordinator) Delete(namespace, group string) error {
 	return g.forget(ops)
 }
 
-// fence rewrites the head, so that every commit that was checked before is either ordered by now or has no effect; the next ones wait for the lock.
+// fence rewrites the head, so that every commit that was checked before is either ordered by now or
+// has no effect; the next ones wait for the lock.
 func (g *group) fence() error {
 	h := g.stored
 	h.writes++
@@ -176,7 +179,8 @@ func (g *group) fence() error {
 	return nil
 }
 
-// forget takes the group, which has no members, out of the store; ops are the rest of what goes with it.
+// forget takes the group, which has no members, out of the store; ops are the rest of what goes
+// with it.
 func (g *group) forget(ops []logstore.Op) error {
 	for i := range g.stored.members { // those of a generation after which "there is nobody" could not be stored
 		ops = append(ops, logstore.Remove(g.name.memberKey(i)))

@@ -8,7 +8,8 @@ import (
 )
 
 // Lowest returns the lowest offset that any group has committed in the partition, whichever node
-// coordinates the group, or ceiling if that is lower. Negative offsets mean "none" and do not count.
+// coordinates the group, or ceiling if that is lower. Negative offsets mean "none" and do not
+// count.
 func (c *Coordinator) Lowest(p TopicPartition, ceiling int64) (int64, error) {
 	x := &c.committed
 	x.mu.Lock()

@@ -130,7 +130,8 @@ func (f *office) heartbeat(name string, m JoinResult) error {
 	return f.c.Heartbeat("/", name, m.MemberID, "", m.Generation)
 }
 
-// bookmark returns the bookmark of partition 0, -1 if there is none, as whoever catches up first sees it.
+// bookmark returns the bookmark of partition 0, -1 if there is none, as whoever catches up first
+// sees it.
 func (f *office) bookmark(name string) int64 {
 	f.t.Helper()
 	if err := f.c.CatchUp(f.t.Context()); err != nil {

@@ -320,8 +320,8 @@ func (u *run) settle() {
 	u.fatalf("the group does not become stable, though all behave")
 }
 
-// Whatever clients do in whatever order: one leader, ascending generations, every answer exactly once, bookmarks that only accepted commits move, and a stable
-// group once all behave.
+// Whatever clients do in whatever order: one leader, ascending generations, every answer exactly
+// once, bookmarks that only accepted commits move, and a stable group once all behave.
 func TestGroupHoldsWhateverClientsDo(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)

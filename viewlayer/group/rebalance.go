@@ -11,7 +11,8 @@ import (
 // joinAnswer is what a joining client waits for.
 type joinAnswer = func(JoinResult, error)
 
-// joinGroup takes in a new member or one that comes again. The answer may come at once or when the group has gathered.
+// joinGroup takes in a new member or one that comes again. The answer may come at once or when the
+// group has gathered.
 func (g *classic) joinGroup(now time.Time, r *JoinRequest, answer joinAnswer) {
 	if err := g.admit(now, r, answer); err != nil {
 		g.later(func() { answer(JoinResult{}, err) })
@@ -49,13 +50,15 @@ func (g *classic) admit(now time.Time, r *JoinRequest, answer joinAnswer) error 
 	return nil
 }
 
-// What members may say of themselves, in bytes: one, and all of a group together. A group is stored as one transaction, one member as one value.
+// What members may say of themselves, in bytes: one, and all of a group together. A group is stored
+// as one transaction, one member as one value.
 const (
 	sayMax    = 512 << 10
 	allSayMax = 32 << 20
 )
 
-// fits checks that what the member says of itself can be kept; known is the member as it is, or nil.
+// fits checks that what the member says of itself can be kept; known is the member as it is, or
+// nil.
 func (g *classic) fits(r *JoinRequest, known *member) error {
 	return g.fitsSize(r.size(), known)
 }
@@ -89,7 +92,8 @@ func (m *member) size() int {
 	return n
 }
 
-// agrees checks that the member can work with the others: the same kind of group, and a protocol that all of them have.
+// agrees checks that the member can work with the others: the same kind of group, and a protocol
+// that all of them have.
 func (g *classic) agrees(r *JoinRequest) error {
 	if r.ProtocolType == "" || len(r.Protocols) == 0 {
 		return &InconsistentProtocolError{g.name, "a member must name a protocol type and at least one protocol"}
@@ -163,7 +167,8 @@ func (m *member) says(ps []Protocol) bool {
 	return slices.EqualFunc(m.protocols, ps, func(a, b Protocol) bool { return a.Name == b.Name && string(a.Metadata) == string(b.Metadata) })
 }
 
-// rejoin lets a member that is in the group join again: in a rebalance, or because it has something new to say, or because it missed the answer.
+// rejoin lets a member that is in the group join again: in a rebalance, or because it has something
+// new to say, or because it missed the answer.
 func (g *classic) rejoin(now time.Time, m *member, r *JoinRequest, answer joinAnswer) {
 	same := m.says(r.Protocols) && slices.Equal(m.unreadable, sortedSet(r.Unreadable))
 	if g.state == CompletingRebalance && same || g.state == Stable && same && m.id != g.leader {
@@ -178,7 +183,8 @@ func (g *classic) rejoin(now time.Time, m *member, r *JoinRequest, answer joinAn
 	g.rebalance(now, "member "+m.id+" joined again"+because(r.Reason))
 }
 
-// replace puts a static member that comes back, in a new process, in the old one's place. If nothing changes for the others they do not join anew.
+// replace puts a static member that comes back, in a new process, in the old one's place. If
+// nothing changes for the others they do not join anew.
 func (g *classic) replace(now time.Time, m *member, id string, r *JoinRequest, answer joinAnswer) {
 	fenced := &FencedInstanceError{g.name, m.instance}
 	g.answerJoin(m, JoinResult{}, fenced)
@@ -213,7 +219,9 @@ func (g *classic) replace(now time.Time, m *member, id string, r *JoinRequest, a
 	case r.KnowsSkip:
 		res.SkipAssignment = g.leader == id
 	default:
-		// KIP-814: an older client that is told it leads would assign partitions again, and no member would learn of that. So the answer has the leader's previous id, which the client does not recognize.
+		// KIP-814: an older client that is told it leads would assign partitions again, and no member
+		// would learn of that. So the answer has the leader's previous id, which the client does not
+		// recognize.
 		res.Leader, res.Members = leader, nil
 	}
 	g.later(func() { answer(res, nil) })
@@ -268,7 +276,8 @@ func (g *classic) completeIfAllJoined(now time.Time) {
 	}
 }
 
-// joinDeadline begins the next generation with those who are there, or, if it is the first, gives late ones a little more time.
+// joinDeadline begins the next generation with those who are there, or, if it is the first, gives
+// late ones a little more time.
 func (g *classic) joinDeadline(now time.Time) {
 	if g.initial && g.grown && g.room > 0 && g.generation == 0 {
 		wait := min(g.rules.initialDelay, g.room)
@@ -280,7 +289,8 @@ func (g *classic) joinDeadline(now time.Time) {
 	g.begin(now)
 }
 
-// begin starts a generation with the members that joined and with the static ones, whose place is kept until their session ends.
+// begin starts a generation with the members that joined and with the static ones, whose place is
+// kept until their session ends.
 func (g *classic) begin(now time.Time) {
 	for _, m := range slices.Clone(g.members) {
 		if m.join == nil && m.instance == "" {
@@ -317,14 +327,16 @@ func (g *classic) begin(now time.Time) {
 	}
 }
 
-// becomeEmpty is a generation of nobody. If it cannot be stored, a restart finds the members of the last one and lets their sessions end, which is as good.
+// becomeEmpty is a generation of nobody. If it cannot be stored, a restart finds the members of the
+// last one and lets their sessions end, which is as good.
 func (g *classic) becomeEmpty(now time.Time) {
 	g.state, g.since, g.protocol, g.leader = Empty, now, "", ""
 	g.note("group '%s' has generation %d: no members", g.name, g.generation)
 	g.save()
 }
 
-// choose elects the protocol: of those that all members have, each votes for the one it likes best; the older member decides a tie.
+// choose elects the protocol: of those that all members have, each votes for the one it likes best;
+// the older member decides a tie.
 func (g *classic) choose() string {
 	votes := map[string]int{}
 	best := ""

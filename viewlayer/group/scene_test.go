@@ -285,8 +285,8 @@ func (s *stage) describe(w words) {
 	}
 }
 
-// play does one command of a scene. A scene has these: join, sync, heartbeat, leave, commit, fetch, describe, list, delete, remove, topic-gone, pass, sweep, figures, restart,
-// rival, new.
+// play does one command of a scene. A scene has these: join, sync, heartbeat, leave, commit, fetch,
+// describe, list, delete, remove, topic-gone, pass, sweep, figures, restart, rival, new.
 func (s *stage) play(line string) {
 	fields := strings.Fields(line)
 	w := words{}
@@ -389,7 +389,8 @@ func (s *stage) play(line string) {
 	}
 }
 
-// A scene is a text: the first line says why; a line that begins with ">" is a command; the indented lines behind it are what happened.
+// A scene is a text: the first line says why; a line that begins with ">" is a command; the
+// indented lines behind it are what happened.
 func TestScenes(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")

@@ -44,7 +44,8 @@ func TestGroupsAreSpreadOverTheNodes(t *testing.T) {
 	}
 }
 
-// What a coordinator did before it lost a group is known to the next one, though its store was behind, and the members go on there as they were.
+// What a coordinator did before it lost a group is known to the next one, though its store was
+// behind, and the members go on there as they were.
 func TestNextCoordinatorBeginsWhereTheLastOneEnded(t *testing.T) {
 	t.Parallel()
 	o := newOrder()
@@ -99,7 +100,8 @@ func TestNextCoordinatorBeginsWhereTheLastOneEnded(t *testing.T) {
 	}
 }
 
-// Members that went down with their coordinator are missed by the next one; those that came along are not.
+// Members that went down with their coordinator are missed by the next one; those that came along
+// are not.
 func TestMembersThatDoNotComeAlongAreMissed(t *testing.T) {
 	t.Parallel()
 	o := newOrder()
@@ -122,7 +124,8 @@ func TestMembersThatDoNotComeAlongAreMissed(t *testing.T) {
 	}
 }
 
-// While two believe that a group is theirs, what one of them does not know of the other's doings it cannot undo.
+// While two believe that a group is theirs, what one of them does not know of the other's doings it
+// cannot undo.
 func TestOfTwoCoordinatorsOneCounts(t *testing.T) {
 	t.Parallel()
 	o := newOrder()
@@ -157,7 +160,8 @@ func TestOfTwoCoordinatorsOneCounts(t *testing.T) {
 	}
 }
 
-// A commit whose outcome was not known has no effect any more once the next one is answered, however late it comes.
+// A commit whose outcome was not known has no effect any more once the next one is answered,
+// however late it comes.
 func TestLateCommitDoesNotMoveABookmarkBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { // the deadline passes only after the proposal is made
@@ -200,7 +204,8 @@ func TestLateCommitDoesNotMoveABookmarkBack(t *testing.T) {
 	})
 }
 
-// A group whose change waits for a majority does not hold up who asks for it: they hear that it is not available. What waits goes on when there is a majority again.
+// A group whose change waits for a majority does not hold up who asks for it: they hear that it is
+// not available. What waits goes on when there is a majority again.
 func TestWaitingForAMajorityHoldsNobodyUp(t *testing.T) {
 	t.Parallel()
 	a := newOffice(t, newOrder(), true, nil)
@@ -244,7 +249,8 @@ func (f *office) proposed() int {
 	return f.seat.Len()
 }
 
-// Who waits for others to join, or for the assignment, is not left waiting while there is no majority, and neither is who waits when the coordinator is closed.
+// Who waits for others to join, or for the assignment, is not left waiting while there is no
+// majority, and neither is who waits when the coordinator is closed.
 func TestOutageIsToldToThoseWhoWait(t *testing.T) {
 	t.Parallel()
 	a := newOffice(t, newOrder(), true, nil)
@@ -269,7 +275,8 @@ func TestOutageIsToldToThoseWhoWait(t *testing.T) {
 	wantError[*UnavailableError](t, <-synced)
 }
 
-// One node sweeps for all: what nobody used for long is forgotten, whoever coordinates it, and groups with members stay as they are.
+// One node sweeps for all: what nobody used for long is forgotten, whoever coordinates it, and
+// groups with members stay as they are.
 func TestSweepForgetsForAllNodes(t *testing.T) {
 	t.Parallel()
 	o := newOrder()
@@ -316,8 +323,9 @@ func TestSweepForgetsForAllNodes(t *testing.T) {
 	}
 }
 
-// Two that both believe all groups to be theirs, or take turns, while everything happens at once and now one, now the other is behind: every answer comes once, both
-// stores are equal in the end, and no bookmark or member is without its group.
+// Two that both believe all groups to be theirs, or take turns, while everything happens at once
+// and now one, now the other is behind: every answer comes once, both stores are equal in the end,
+// and no bookmark or member is without its group.
 func TestTwoCoordinatorsAtOnce(t *testing.T) {
 	t.Parallel()
 	o := newOrder()

@@ -30,8 +30,9 @@ func (m *member) eachReadable(f func(string)) {
 	})
 }
 
-// SubscribedBy returns the Kafka names of the topics that a member subscribes to, at a cost that does
-// not depend on the other members. It returns none if this coordinator does not have the member.
+// SubscribedBy returns the Kafka names of the topics that a member subscribes to, at a cost that
+// does not depend on the other members. It returns none if this coordinator does not have the
+// member.
 func (c *Coordinator) SubscribedBy(namespace, group, memberID string) (names []string) {
 	g, err := c.lock(groupName{namespace, group})
 	if err != nil {
@@ -44,8 +45,8 @@ func (c *Coordinator) SubscribedBy(namespace, group, memberID string) (names []s
 	return names
 }
 
-// SetUnreadable replaces the topics that a member may not read, as in a JoinRequest. The member keeps
-// its partitions, so its other topics are not disturbed.
+// SetUnreadable replaces the topics that a member may not read, as in a JoinRequest. The member
+// keeps its partitions, so its other topics are not disturbed.
 func (c *Coordinator) SetUnreadable(namespace, group, memberID string, names []string) error {
 	g, err := c.lock(groupName{namespace, group})
 	if err != nil {

@@ -2,15 +2,16 @@ package group
 
 import "encoding/binary"
 
-// consumerType is the protocol type of groups that share out partitions of topics. Their members' metadata begins with what they read:
+// consumerType is the protocol type of groups that share out partitions of topics. Their members'
+// metadata begins with what they read:
 //
 //	version  int16
 //	topics   int32 number, then int16 length and bytes of each
 //	...      what later versions added
 const consumerType = "consumer"
 
-// subscription returns a function that tells which topics the members read; nil if this is not known, because the group shares out something else or a member
-// speaks a dialect of its own.
+// subscription returns a function that tells which topics the members read; nil if this is not
+// known, because the group shares out something else or a member speaks a dialect of its own.
 func (g *classic) subscription() func(topic string) bool {
 	if g.protocolType != consumerType {
 		return nil
@@ -40,7 +41,8 @@ func (m *member) eachTopic(f func(string)) bool {
 	return understood
 }
 
-// subscribedTopics calls f for each topic in a member's metadata; false: it is not what consumers write.
+// subscribedTopics calls f for each topic in a member's metadata; false: it is not what consumers
+// write.
 func subscribedTopics(b []byte, f func([]byte)) bool {
 	if len(b) < 6 {
 		return false
@@ -61,10 +63,12 @@ func subscribedTopics(b []byte, f func([]byte)) bool {
 	return true
 }
 
-// sameTopics reports whether two things that a member says of itself are about the same topics. What else they say, as of the partitions that it had, is no reason
-// to share out anew when a static member comes back.
+// sameTopics reports whether two things that a member says of itself are about the same topics.
+// What else they say, as of the partitions that it had, is no reason to share out anew when a
+// static member comes back.
 //
-// DEVIATES: Kafka does not look, so that a static member that comes back with other topics goes without them until something else makes the members join.
+// DEVIATES: Kafka does not look, so that a static member that comes back with other topics goes
+// without them until something else makes the members join.
 func (g *classic) sameTopics(a, b []byte) bool {
 	if g.protocolType != consumerType {
 		return true

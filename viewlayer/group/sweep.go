@@ -18,9 +18,11 @@ const sweepStep = 4096
 // sweepPlace is where the last step of a sweep ended. One goroutine at a time sweeps.
 type sweepPlace struct{ last string }
 
-// Sweep forgets bookmarks: those of topics that are gone, and those of groups without members that nobody used for as long as Options say; and groups that have
-// neither members nor bookmarks. It does one bounded step and says when it wants to be called again. One goroutine calls it. Where there are several coordinators, one of
-// them sweeps all groups, those of the others by what is stored of them; if two do, each thing is forgotten once.
+// Sweep forgets bookmarks: those of topics that are gone, and those of groups without members that
+// nobody used for as long as Options say; and groups that have neither members nor bookmarks. It
+// does one bounded step and says when it wants to be called again. One goroutine calls it. Where
+// there are several coordinators, one of them sweeps all groups, those of the others by what is
+// stored of them; if two do, each thing is forgotten once.
 func (c *Coordinator) Sweep() (next time.Duration, err error) {
 	if c.opts.Store.Available() != nil {
 		return outageLook, nil
@@ -53,8 +55,8 @@ func (c *Coordinator) Sweep() (next time.Duration, err error) {
 	return SweepInterval, err
 }
 
-// sweepGroup forgets what is to be forgotten of one group. It is not locked while its bookmarks are looked at: the condition of what is then removed is that the
-// bookmark is as it was.
+// sweepGroup forgets what is to be forgotten of one group. It is not locked while its bookmarks are
+// looked at: the condition of what is then removed is that the bookmark is as it was.
 func (c *Coordinator) sweepGroup(n groupName) error {
 	g, err := c.borrow(n)
 	if err != nil {
@@ -126,7 +128,8 @@ func (c *Coordinator) sweepGroup(n groupName) error {
 	return g.forget(nil)
 }
 
-// borrow returns the group, locked, for a sweep: a copy of what is stored if it is another coordinator's.
+// borrow returns the group, locked, for a sweep: a copy of what is stored if it is another
+// coordinator's.
 func (c *Coordinator) borrow(n groupName) (*group, error) {
 	if c.opts.Mine(n.namespace, n.group) {
 		return c.lock(n)
@@ -140,8 +143,9 @@ func (c *Coordinator) borrow(n groupName) (*group, error) {
 // sweepTxn bounds the bookmarks that one transaction of a sweep removes.
 const sweepTxn = 512
 
-// expiry returns a function that tells whether a bookmark of the group is kept no longer. In a group that had members all expire together, some time after the
-// last member left; in one that never had any, each on its own.
+// expiry returns a function that tells whether a bookmark of the group is kept no longer. In a
+// group that had members all expire together, some time after the last member left; in one that
+// never had any, each on its own.
 func (g *group) expiry(now time.Time, retention time.Duration) func(*Bookmark) bool {
 	ms := now.UnixMilli()
 	if !g.idle() {

@@ -45,7 +45,8 @@ func (g *classic) checkSync(r *SyncRequest) (*member, error) {
 	return m, nil
 }
 
-// assign takes the leader's word on who does what, stores it, and tells all who wait for it. Who comes later asks a stable group.
+// assign takes the leader's word on who does what, stores it, and tells all who wait for it. Who
+// comes later asks a stable group.
 func (g *classic) assign(now time.Time, as []Assignment) {
 	given := make(map[string][]byte, len(as))
 	for _, a := range as {
@@ -86,7 +87,8 @@ func (g *classic) endSyncDeadline() {
 	}
 }
 
-// syncDeadline takes out those who joined and then did not ask for their assignment: their heartbeats go on, but they do not work.
+// syncDeadline takes out those who joined and then did not ask for their assignment: their
+// heartbeats go on, but they do not work.
 func (g *classic) syncDeadline(now time.Time) {
 	g.deadline = time.Time{}
 	gone := false

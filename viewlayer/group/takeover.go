@@ -7,13 +7,18 @@ import (
 	"time"
 )
 
-// Several coordinators, each on a store of its own that follows one order, share the groups: Options.Mine says which. What keeps them apart:
+// Several coordinators, each on a store of its own that follows one order, share the groups:
+// Options.Mine says which. What keeps them apart:
 //
-//   - Every change of a group has the condition that the head is as the coordinator knows it, and a coordinator moves bookmarks only under a head that it wrote itself (claim).
-//     So from the first change that one makes, nothing that another has checked before can take effect.
-//   - A store may be a little behind the order. When Mine changes, a coordinator reads nothing of a group before its store has caught up with the order (catchUp). If
-//     another one changes a group after that, the head in the store is not as it is known here, which is looked at each time a group is locked.
-//   - Bookmarks are read after CatchUp, so that no reader goes back behind a commit that was answered, whoever took it.
+//   - Every change of a group has the condition that the head is as the coordinator knows it, and a
+//     coordinator moves bookmarks only under a head that it wrote itself (claim). So from the first
+//     change that one makes, nothing that another has checked before can take effect.
+//   - A store may be a little behind the order. When Mine changes, a coordinator reads nothing of a
+//     group before its store has caught up with the order (catchUp). If another one changes a group
+//     after that, the head in the store is not as it is known here, which is looked at each time a
+//     group is locked.
+//   - Bookmarks are read after CatchUp, so that no reader goes back behind a commit that was
+//     answered, whoever took it.
 
 // serves returns why calls for the group are not for this coordinator, or not now.
 func (c *Coordinator) serves(n groupName) error {
@@ -29,7 +34,8 @@ func (c *Coordinator) serves(n groupName) error {
 	return nil
 }
 
-// CatchUp returns when the store has applied all that had its place in the order before the call. Who then reads bookmarks sees every commit that was answered before.
+// CatchUp returns when the store has applied all that had its place in the order before the call.
+// Who then reads bookmarks sees every commit that was answered before.
 func (c *Coordinator) CatchUp(ctx context.Context) error {
 	if err := c.opts.Store.CatchUp(ctx); err != nil {
 		return &UnavailableError{Err: err}
@@ -54,9 +60,11 @@ func (c *Coordinator) catchUp() error {
 	}
 }
 
-// Reassigned is called at once when Options.Mine answers otherwise than before. Groups that are not this coordinator's any more are given up: nothing is stored, and who
-// waits in them is told to look for the coordinator. Groups with members that are its own now are read, once the store has caught up; their sessions begin anew, so that
-// members that went down with their coordinator are missed. It waits for the order; what cannot be had for want of a majority is made up for by Tick.
+// Reassigned is called at once when Options.Mine answers otherwise than before. Groups that are not
+// this coordinator's any more are given up: nothing is stored, and who waits in them is told to
+// look for the coordinator. Groups with members that are its own now are read, once the store has
+// caught up; their sessions begin anew, so that members that went down with their coordinator are
+// missed. It waits for the order; what cannot be had for want of a majority is made up for by Tick.
 func (c *Coordinator) Reassigned() {
 	c.term.Add(1)
 	for _, g := range c.loaded() {
@@ -84,7 +92,8 @@ func (c *Coordinator) loaded() []*group {
 	return all
 }
 
-// takeOver reads the groups with members that came to this coordinator and are not in memory yet, and reports whether nothing is left to be taken over.
+// takeOver reads the groups with members that came to this coordinator and are not in memory yet,
+// and reports whether nothing is left to be taken over.
 func (c *Coordinator) takeOver() bool {
 	c.taking.Lock()
 	defer c.taking.Unlock()
@@ -137,7 +146,8 @@ func (c *Coordinator) read(n groupName) error {
 	return nil
 }
 
-// readLost reads the groups anew that were lost to another coordinator and are still this one's: their members may never come back, and are to be missed then.
+// readLost reads the groups anew that were lost to another coordinator and are still this one's:
+// their members may never come back, and are to be missed then.
 func (c *Coordinator) readLost() {
 	c.mu.Lock()
 	lost := c.lost
@@ -161,8 +171,9 @@ func (g *group) giveUp(err error) {
 // outageLook is how often Tick looks whether there is a majority again.
 const outageLook = time.Second
 
-// sitOut is Tick while there is no majority. Time stands still for the groups: who is not heard of may have been told to go elsewhere, and nothing could be stored.
-// Who waits is told, and may find a coordinator that can be reached by others.
+// sitOut is Tick while there is no majority. Time stands still for the groups: who is not heard of
+// may have been told to go elsewhere, and nothing could be stored. Who waits is told, and may find
+// a coordinator that can be reached by others.
 func (c *Coordinator) sitOut(now time.Time, cause error) (next time.Time) {
 	c.mu.Lock()
 	if c.cutOff.IsZero() {

@@ -8,8 +8,8 @@ import (
 // majorityCheck is how often a waiter for a group's lock checks that there is a majority.
 const majorityCheck = time.Second / 2
 
-// acquire locks the group. The error is an *UnavailableError if the cluster has no majority, because
-// the lock's holder may then wait indefinitely for the outcome of its commit.
+// acquire locks the group. The error is an *UnavailableError if the cluster has no majority,
+// because the lock's holder may then wait indefinitely for the outcome of its commit.
 func (c *Coordinator) acquire(g *group) error {
 	for !g.turn.TryLock() && !g.turn.LockUntil(context.Background(), c.opts.After(majorityCheck)) {
 		if err := c.opts.Store.Available(); err != nil {

@@ -89,7 +89,8 @@ func readPlainAddress(flags byte, it record.HeaderIter, count int) (exchange, ro
 	return exchange, routingKey, ok
 }
 
-// hasAddress are the flags of which a reserved header has none if its routing key is the topic's name.
+// hasAddress are the flags of which a reserved header has none if its routing key is the topic's
+// name.
 const hasAddress = hasExchange | hasRoutingKey | plainAddress
 
 // readAddress returns a record's exchange and routing key and the rest of its reserved header, and

@@ -15,8 +15,8 @@ type Address10 struct {
 	BySubject bool
 }
 
-// ParseAddress10 reads an address that begins with a slash, and reports whether it has a known form.
-// It does not check the lengths of the names.
+// ParseAddress10 reads an address that begins with a slash, and reports whether it has a known
+// form. It does not check the lengths of the names.
 func ParseAddress10(text string) (a Address10, ok bool) {
 	path, ok := strings.CutPrefix(text, "/")
 	if !ok {

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// Delivered10 is a message as a client of AMQP 1.0 gets it: the three parts in a row. They are valid
-// until the converter's next call, and no longer than the record.
+// Delivered10 is a message as a client of AMQP 1.0 gets it: the three parts in a row. They are
+// valid until the converter's next call, and no longer than the record.
 type Delivered10 struct{ Head, Body, Tail []byte }
 
 // HasGroup reports whether the last message of FromRecord came from AMQP 1.0 with a group-id.
@@ -19,8 +19,8 @@ func (c *AMQP10) HasGroup() bool { return c.hasGroup }
 // Size returns the bytes of the message.
 func (d *Delivered10) Size() int { return len(d.Head) + len(d.Body) + len(d.Tail) }
 
-// FromRecord is Converter.ToAMQP for AMQP 1.0. The header and some annotations are the broker's. The
-// rest of a message from 1.0 comes out as it went in, and every other record is mapped.
+// FromRecord is Converter.ToAMQP for AMQP 1.0. The header and some annotations are the broker's.
+// The rest of a message from 1.0 comes out as it went in, and every other record is mapped.
 func (c *AMQP10) FromRecord(rec record.Record, ts int64, o Origin, d *Delivered10) error {
 	o.Counted = false // the header has the count
 	c.converter.KeepSections = true
@@ -119,8 +119,8 @@ func (s *headersSeen) readAnnotation(f Field) {
 	}
 }
 
-// appendAnnotation appends a header as an annotation. Its milliseconds count only if they fit, because
-// a client of another protocol may have changed the header.
+// appendAnnotation appends a header as an annotation. Its milliseconds count only if they fit,
+// because a client of another protocol may have changed the header.
 func (s *headersSeen) appendAnnotation(dst []byte, f Field) []byte {
 	dst = amqptype.AppendSymbol(dst, validText(f.Name))
 	if ms := s.milliseconds[string(f.Name)]; ms > 0 && f.Value.Type() == TypeTimestamp {
@@ -305,7 +305,8 @@ func appendOptional(dst, text []byte, as func(dst, text []byte) []byte) []byte {
 	return as(dst, validText(text))
 }
 
-// appendCorrelation is appendID for an id that may be binary although it is UTF-8, or in its text form.
+// appendCorrelation is appendID for an id that may be binary although it is UTF-8, or in its text
+// form.
 func (c *AMQP10) appendCorrelation(dst, id []byte) []byte {
 	var isTextForm bool
 	if c.texts, isTextForm = appendBinaryID(c.texts[:0], id); isTextForm {

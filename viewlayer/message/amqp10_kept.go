@@ -11,9 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// SectionsHeader names an entry in the headers table of a message from AMQP 1.0. It keeps what
-// the properties of 0-9-1 cannot say, so that a consumer of 1.0 gets the publisher's bytes. Its type
-// is TypeBytes, which no text header of Kafka or MQTT ever gets, and its value is base64url of:
+// SectionsHeader names an entry in the headers table of a message from AMQP 1.0. It keeps what the
+// properties of 0-9-1 cannot say, so that a consumer of 1.0 gets the publisher's bytes. Its type is
+// TypeBytes, which no text header of Kafka or MQTT ever gets, and its value is base64url of:
 //
 //	uint8    the version, 1
 //	uint32   CRC-32C of the properties and of the headers that the broker never changes
@@ -54,8 +54,8 @@ var (
 	castagnoli    = crc32.MakeTable(crc32.Castagnoli)
 )
 
-// WithoutSections returns the properties that a publisher of 0-9-1 has sent, with any SectionsHeader
-// turned into an ordinary text. It allocates only if there is one.
+// WithoutSections returns the properties that a publisher of 0-9-1 has sent, with any
+// SectionsHeader turned into an ordinary text. It allocates only if there is one.
 func WithoutSections(properties []byte) []byte {
 	if !bytes.Contains(properties, sectionsEntry) {
 		return properties

@@ -11,7 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// TableOf returns a map of AMQP 1.0 as a field table with memory of its own. Null is the empty table.
+// TableOf returns a map of AMQP 1.0 as a field table with memory of its own. Null is the empty
+// table.
 func TableOf(entries amqptype.Value) (Table, error) {
 	if entries.IsNull() {
 		return Table{}, nil
@@ -27,7 +28,8 @@ func TableOf(entries amqptype.Value) (Table, error) {
 // milliseconds, because a field table has only seconds.
 const millisecondsOf = HeaderTimestampMs + ":"
 
-// AnnotationsTable is TableOf for message annotations. It keeps only those whose names begin with x-.
+// AnnotationsTable is TableOf for message annotations. It keeps only those whose names begin with
+// x-.
 func AnnotationsTable(annotations amqptype.Value) (Table, error) {
 	table := beginSized(nil, TypeTable)
 	for key, v := range annotations.Entries() {

@@ -6,7 +6,8 @@ import (
 	"math"
 )
 
-// TableBuilder makes a field table, field by field. Its memory is reused after Reset. The zero TableBuilder is ready; it belongs to one goroutine.
+// TableBuilder makes a field table, field by field. Its memory is reused after Reset. The zero
+// TableBuilder is ready; it belongs to one goroutine.
 //
 //	var b message.TableBuilder
 //	b.Text("product", "Polylog")
@@ -15,8 +16,9 @@ import (
 //	b.Close()
 //	t, err := b.Table()
 //
-// Inside an array the names are not written and may be anything. What goes wrong is kept and returned by Table: a name over FieldNameMax bytes, a table over
-// TableBytesMax bytes, nesting over TableDepthMax, Close without something open, something left open.
+// Inside an array the names are not written and may be anything. What goes wrong is kept and
+// returned by Table: a name over FieldNameMax bytes, a table over TableBytesMax bytes, nesting over
+// TableDepthMax, Close without something open, something left open.
 type TableBuilder struct {
 	buf  []byte
 	open []nesting // the tables and arrays that are not closed, outermost first; the table itself is the first
@@ -34,7 +36,8 @@ func (b *TableBuilder) Reset() {
 	b.buf, b.open, b.err = b.buf[:0], b.open[:0], nil
 }
 
-// Table returns the table. It lies in the builder's memory and is valid until the next call of another method. The error is a *TableError.
+// Table returns the table. It lies in the builder's memory and is valid until the next call of
+// another method. The error is a *TableError.
 func (b *TableBuilder) Table() (Table, error) {
 	b.start()
 	if b.err == nil && len(b.open) > 1 {
@@ -134,7 +137,8 @@ func (b *TableBuilder) Bytes(name string, p []byte) {
 // Void adds a null.
 func (b *TableBuilder) Void(name string) { b.begin(name, TypeVoid) }
 
-// Value adds a value as it is, whatever its type. A table or array may so come to lie deeper than TableDepthMax, which is an error.
+// Value adds a value as it is, whatever its type. A table or array may so come to lie deeper than
+// TableDepthMax, which is an error.
 func (b *TableBuilder) Value(name string, v Value) {
 	b.start()
 	if v.IsZero() {

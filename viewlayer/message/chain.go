@@ -6,9 +6,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// Chain counts the deaths of a message since a client last published or rejected it. So many entries
-// at the front of HeaderDeath can form a cycle. The count is stored in the record's attributes
-// rather than in a header, because clients copy headers when they publish a message again.
+// Chain counts the deaths of a message since a client last published or rejected it. So many
+// entries at the front of HeaderDeath can form a cycle. The count is stored in the record's
+// attributes rather than in a header, because clients copy headers when they publish a message
+// again.
 type Chain int8
 
 // longChain stands for its own length and for all greater ones.
@@ -48,5 +49,6 @@ func (c Chain) Includes(headers Table, queue string) bool {
 }
 
 // WouldCycle reports whether a dead letter with these headers has died in the queue since a
-// consumer last rejected it. Unlike Chain.Includes, it also believes the entries that a client wrote.
+// consumer last rejected it. Unlike Chain.Includes, it also believes the entries that a client
+// wrote.
 func WouldCycle(headers Table, queue string) bool { return longChain.Includes(headers, queue) }

@@ -46,8 +46,8 @@ func (e *event) note(name []byte) {
 	}
 }
 
-// appendKafkaAttribute adds a header under Kafka's name if an entry is an attribute of a CloudEvent,
-// and reports whether it has.
+// appendKafkaAttribute adds a header under Kafka's name if an entry is an attribute of a
+// CloudEvent, and reports whether it has.
 func (c *Converter) appendKafkaAttribute(name, text []byte) bool {
 	if !c.CloudEvents || c.event.prefix == "" || c.event.forKafka || text == nil {
 		return false

@@ -27,7 +27,8 @@ type Published struct {
 	RoutingKey []byte
 	Properties []byte // flags and property list as they are on the wire behind the body size of a content header; empty means none
 	Body       []byte
-	// Addressed says that the message goes to queues that its routing key does not name, so that the key must be kept. A CC or BCC header says so too.
+	// Addressed says that the message goes to queues that its routing key does not name, so that the
+	// key must be kept. A CC or BCC header says so too.
 	Addressed bool
 	// Key replaces the routing key as the record's key if KeyChosen is set; nil is no key.
 	// HeaderRecordKey goes before both.
@@ -53,7 +54,8 @@ type Published struct {
 // Each has at most a few hundred bytes.
 type Sender struct{ Connection, Client string }
 
-// Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next call, and no longer than the record.
+// Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next
+// call, and no longer than the record.
 type Delivered struct {
 	Exchange   []byte
 	RoutingKey []byte
@@ -95,11 +97,13 @@ func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("the message takes %d bytes, but its batch has room for only %d of its %d", e.Bytes, e.Max, record.MaxBatchSize)
 }
 
-// Converter turns messages into records and back. It holds the memory that this takes and belongs to one goroutine. The zero Converter is ready.
+// Converter turns messages into records and back. It holds the memory that this takes and belongs
+// to one goroutine. The zero Converter is ready.
 type Converter struct {
-	// PropertiesMax is the most bytes of Delivered.Properties, 0 for no limit. A content header cannot be split into frames, so that a record with more
-	// headers than its consumer's frames can hold would come back for ever. Entries of the headers table that find no room are left out, and one of the name
-	// HeaderOmitted says how many. Below propertiesMin it counts as that.
+	// PropertiesMax is the most bytes of Delivered.Properties, 0 for no limit. A content header cannot
+	// be split into frames, so that a record with more headers than its consumer's frames can hold
+	// would come back for ever. Entries of the headers table that find no room are left out, and one
+	// of the name HeaderOmitted says how many. Below propertiesMin it counts as that.
 	PropertiesMax int
 	// TextHeaders writes version 2 of the broker's own headers, which is text, and the headers
 	// HeaderExchange and HeaderRoutingKey. Programs before revision 2 cannot read such records.
@@ -144,8 +148,9 @@ type Converter struct {
 }
 
 const (
-	// propertiesMin is the smallest limit: all properties but the headers (ten short strings, the rest is 12 bytes), and the entries that the converter itself
-	// adds, without a record's key, fit into it. The smallest frame that AMQP allows (4096 bytes) has room for as much.
+	// propertiesMin is the smallest limit: all properties but the headers (ten short strings, the rest
+	// is 12 bytes), and the entries that the converter itself adds, without a record's key, fit into
+	// it. The smallest frame that AMQP allows (4096 bytes) has room for as much.
 	propertiesMin = 4000
 	// addedMax bounds the entries that the converter adds without asking for room.
 	addedMax = 256
@@ -159,8 +164,8 @@ func (c *Converter) topicKey(o *Origin) []byte {
 	return c.key
 }
 
-// Key returns the key that the record of a message will have, nil for none: what picks the partition. It is valid until the next call. The error is a
-// *PropertiesError.
+// Key returns the key that the record of a message will have, nil for none: what picks the
+// partition. It is valid until the next call. The error is a *PropertiesError.
 func (c *Converter) Key(p *Published) ([]byte, error) {
 	if err := c.properties.Parse(p.Properties); err != nil {
 		return nil, err
@@ -170,7 +175,8 @@ func (c *Converter) Key(p *Published) ([]byte, error) {
 	return key, nil
 }
 
-// findKey returns the record's key, and sets keyEntry, keyExact and event. addressed says that the headers name further queues.
+// findKey returns the record's key, and sets keyEntry, keyExact and event. addressed says that the
+// headers name further queues.
 func (c *Converter) findKey(p *Published) (key []byte, addressed bool) {
 	c.keyEntry, c.event = -1, event{}
 	if c.properties.Has(FlagHeaders) {
@@ -199,11 +205,11 @@ func (c *Converter) findKey(p *Published) (key []byte, addressed bool) {
 	return key, addressed
 }
 
-// AppendAMQP appends a message that an AMQP client published to a batch; now is when it arrived, in milliseconds. It allocates nothing but to grow memory that
-// is kept, and copies all bytes.
+// AppendAMQP appends a message that an AMQP client published to a batch; now is when it arrived, in
+// milliseconds. It allocates nothing but to grow memory that is kept, and copies all bytes.
 //
-// The error is a *PropertiesError if the properties are malformed or a name is longer than AMQP has it, a *TooLargeError if the batch has no room. The batch is
-// as it was then.
+// The error is a *PropertiesError if the properties are malformed or a name is longer than AMQP has
+// it, a *TooLargeError if the batch has no room. The batch is as it was then.
 func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error {
 	props := &c.properties
 	if err := props.Parse(p.Properties); err != nil {
@@ -254,7 +260,8 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 
 var reservedName = []byte(ReservedHeader)
 
-// appendProperties writes the property list, which is not empty, into the reserved header and the plain ones.
+// appendProperties writes the property list, which is not empty, into the reserved header and the
+// plain ones.
 func (c *Converter) appendProperties(props *Properties) {
 	flags := props.Flags
 	if c.BinaryIDs && props.Has(FlagCorrelationID) {
@@ -287,7 +294,8 @@ func (c *Converter) appendProperties(props *Properties) {
 	}
 }
 
-// appendRecord appends a record if the batch has room, as a builder that had to refuse one takes no others either.
+// appendRecord appends a record if the batch has room, as a builder that had to refuse one takes no
+// others either.
 func appendRecord(b *record.Builder, ts int64, key, value []byte, headers []record.RecordHeader) error {
 	const framing = 32 // lengths, deltas and counts of a record
 	size := framing + len(key) + len(value)
@@ -301,10 +309,12 @@ func appendRecord(b *record.Builder, ts int64, key, value []byte, headers []reco
 	return nil
 }
 
-// ToAMQP makes d what an AMQP client gets of a record; ts is the record's time in milliseconds. A message that an AMQP client published comes out as it went
-// in, plus the queue's counters if there are any; every other record is mapped. It allocates nothing but to grow memory that is kept.
+// ToAMQP makes d what an AMQP client gets of a record; ts is the record's time in milliseconds. A
+// message that an AMQP client published comes out as it went in, plus the queue's counters if there
+// are any; every other record is mapped. It allocates nothing but to grow memory that is kept.
 //
-// No record makes it fail. The error is a *PropertiesError for a topic's name that cannot be a routing key.
+// No record makes it fail. The error is a *PropertiesError for a topic's name that cannot be a
+// routing key.
 func (c *Converter) ToAMQP(rec record.Record, ts int64, o Origin, d *Delivered) error {
 	if len(o.Topic) > shortStringMax {
 		return &PropertiesError{At: -1, Reason: fmt.Sprintf("the topic's name has %d bytes, but a routing key has at most %d", len(o.Topic), shortStringMax)}
@@ -345,7 +355,8 @@ func (c *Converter) convert(rec record.Record, ts int64, o *Origin, d *Delivered
 	}
 }
 
-// spaceFor returns the converter's memory for judge. A layout is shorter than the headers that hold it.
+// spaceFor returns the converter's memory for judge. A layout is shorter than the headers that hold
+// it.
 func (c *Converter) spaceFor(rec *record.Record) []byte {
 	const most = 16 << 10 // judge allocates for a longer layout
 	c.decoded = slices.Grow(c.decoded[:0], min(rec.CopyLen()-len(rec.Key)-len(rec.Value), most))

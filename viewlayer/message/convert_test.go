@@ -11,7 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/mappingcases"
 )
 
-// TestReservedHeaderIsSmall holds the cost of a message over its body and the record's framing to what docs/mapping.md says.
+// TestReservedHeaderIsSmall holds the cost of a message over its body and the record's framing to
+// what docs/mapping.md says.
 func TestReservedHeaderIsSmall(t *testing.T) {
 	t.Parallel()
 	var c message.Converter
@@ -42,7 +43,8 @@ func TestReservedHeaderIsSmall(t *testing.T) {
 	}
 }
 
-// TestReservedHeaderBytes holds the layout of the reserved header, which lies on disks, to bytes written by hand.
+// TestReservedHeaderBytes holds the layout of the reserved header, which lies on disks, to bytes
+// written by hand.
 func TestReservedHeaderBytes(t *testing.T) {
 	t.Parallel()
 	var c message.Converter
@@ -76,7 +78,8 @@ func TestReservedHeaderBytes(t *testing.T) {
 	}
 }
 
-// TestMalformedPropertiesAreRefused has each way in which a publisher's properties can be wrong. The batch stays as it was.
+// TestMalformedPropertiesAreRefused has each way in which a publisher's properties can be wrong.
+// The batch stays as it was.
 func TestMalformedPropertiesAreRefused(t *testing.T) {
 	t.Parallel()
 	var c message.Converter
@@ -133,7 +136,8 @@ func TestMalformedPropertiesAreRefused(t *testing.T) {
 	}
 }
 
-// TestFullBatchIsToldBeforeItIsSpoilt appends what a batch has no room for; the batch can still be built and takes what fits.
+// TestFullBatchIsToldBeforeItIsSpoilt appends what a batch has no room for; the batch can still be
+// built and takes what fits.
 func TestFullBatchIsToldBeforeItIsSpoilt(t *testing.T) {
 	t.Parallel()
 	var c message.Converter
@@ -157,7 +161,8 @@ func TestFullBatchIsToldBeforeItIsSpoilt(t *testing.T) {
 	}
 }
 
-// TestHeadersFitTheFrame delivers records with more headers than a content header has room for, as it cannot be split.
+// TestHeadersFitTheFrame delivers records with more headers than a content header has room for, as
+// it cannot be split.
 func TestHeadersFitTheFrame(t *testing.T) {
 	t.Parallel()
 	c := message.Converter{PropertiesMax: 4096 - 8 - 12} // the smallest frame, without its frame and the fixed part of a content header
@@ -271,7 +276,8 @@ func foreignRecord(t testing.TB) (record.Record, int64) {
 	}})
 }
 
-// TestConvertingDoesNotAlloc holds publish and delivery to no allocation, once the converter is warm.
+// TestConvertingDoesNotAlloc holds publish and delivery to no allocation, once the converter is
+// warm.
 func TestConvertingDoesNotAlloc(t *testing.T) {
 	for _, k := range []struct {
 		name string

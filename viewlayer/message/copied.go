@@ -7,9 +7,10 @@ import (
 )
 
 // A header of an envelope that a Kafka producer has sent can be marked as a copy. It then still
-// gives a matching record its types and properties, but decides nothing: not whether and under which
-// name MQTT gets the record, nor the keys of its dead letter, its counters or its deduplication.
-// Where it disagrees with a plain header, the plain header wins. The record's key is the producer's.
+// gives a matching record its types and properties, but decides nothing: not whether and under
+// which name MQTT gets the record, nor the keys of its dead letter, its counters or its
+// deduplication. Where it disagrees with a plain header, the plain header wins. The record's key is
+// the producer's.
 //
 // The mark changes one bit of the version, so that it needs no room. Version 2 has the highest bit
 // of its layout set, and version 1 becomes version 0.
@@ -92,7 +93,8 @@ func (s *Screen) Pass(rec *record.Record) (marked, otherUser bool) {
 	return marked, otherUser
 }
 
-// isUnmarkedReserved reports whether a reserved header begins with one of its versions, without the mark.
+// isUnmarkedReserved reports whether a reserved header begins with one of its versions, without the
+// mark.
 func isUnmarkedReserved(reserved []byte) bool {
 	if isOwnText(reserved) {
 		return ownByte(reserved, 0)&(copiedBit|0x20) == 0x20

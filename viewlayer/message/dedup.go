@@ -3,8 +3,8 @@ package message
 import "github.com/polylog-broker/polylog/logstore/record"
 
 // DedupID returns the id by which a queue recognizes a duplicate of the record with these headers:
-// its x-deduplication-header, or else its message-id. AMQP 1.0 has a header for an id that is binary
-// or long. A dead letter has no id, so that it can come back to its queue by any route.
+// its x-deduplication-header, or else its message-id. AMQP 1.0 has a header for an id that is
+// binary or long. A dead letter has no id, so that it can come back to its queue by any route.
 func DedupID(headers []record.RecordHeader) []byte {
 	var own, messageID, otherID []byte
 	isFrom10 := false

@@ -1,5 +1,6 @@
 // Package message converts the messages of AMQP and MQTT to records of the log, and records to such
-// messages. docs/mapping.md describes the conversion, and package mappingcases holds its test cases.
+// messages. docs/mapping.md describes the conversion, and package mappingcases holds its test
+// cases.
 //
 // It promises:
 //
@@ -11,7 +12,8 @@
 //     ordinary header.
 //   - Publishing and delivering a message with usual headers allocates nothing.
 //
-// It does not route or store messages. Kafka's consumers read the stored batches without conversion.
+// It does not route or store messages. Kafka's consumers read the stored batches without
+// conversion.
 //
 // Start with convert.go (both directions of AMQP) and reserved.go (the layout of the reserved
 // header). envelope.go judges whether such a header matches its record, and copied.go

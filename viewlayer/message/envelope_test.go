@@ -36,7 +36,8 @@ func asAMQP(t testing.TB, rec record.Record) (d message.Delivered, p message.Pro
 	return d, p
 }
 
-// urgency spells a record's priority and TTL, after checking that queues and consumers agree on them.
+// urgency spells a record's priority and TTL, after checking that queues and consumers agree on
+// them.
 func urgency(t *testing.T, rec record.Record) string {
 	t.Helper()
 	_, p := asAMQP(t, rec)

@@ -2,8 +2,8 @@ package message
 
 import "bytes"
 
-// Equal tells whether two tables say the same, as a second declaration of a queue must: the same names with equal values, in any order. If a name repeats,
-// its first value counts, as for Get.
+// Equal tells whether two tables say the same, as a second declaration of a queue must: the same
+// names with equal values, in any order. If a name repeats, its first value counts, as for Get.
 func (t Table) Equal(o Table) bool {
 	if bytes.Equal(t.Bytes(), o.Bytes()) {
 		return true
@@ -31,8 +31,10 @@ func (t Table) firsts() map[string]Value {
 	return m
 }
 
-// Equal tells whether two values are the same for a declaration, as RabbitMQ judges: integers by value, whatever their widths; float and double by value;
-// everything else by type and content. A long string and a byte array of the same bytes differ, and so do 1, 1.0, "1" and true. Two zero Values are equal.
+// Equal tells whether two values are the same for a declaration, as RabbitMQ judges: integers by
+// value, whatever their widths; float and double by value; everything else by type and content. A
+// long string and a byte array of the same bytes differ, and so do 1, 1.0, "1" and true. Two zero
+// Values are equal.
 func (v Value) Equal(w Value) bool {
 	if bytes.Equal(v.raw, w.raw) {
 		return true // also the same NaN, so that a table equals itself

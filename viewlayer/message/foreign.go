@@ -94,7 +94,8 @@ func (f *foreign) lastValue(h *foreignHeader) []byte {
 	return h.value
 }
 
-// keepsOnlyLast reports whether a repeated header is delivered with its last value, and not as an array.
+// keepsOnlyLast reports whether a repeated header is delivered with its last value, and not as an
+// array.
 func keepsOnlyLast(name []byte) bool {
 	switch string(name) {
 	case "traceparent", "tracestate", "baggage", "b3", "uber-trace-id":
@@ -126,7 +127,8 @@ func (f *foreign) fieldName(name []byte) []byte {
 	return name[:end]
 }
 
-// abroad makes d what AMQP sees of a record that did not come from there; it walks the record's headers.
+// abroad makes d what AMQP sees of a record that did not come from there; it walks the record's
+// headers.
 func (c *Converter) abroad(rec record.Record, e *envelope, ts int64, o *Origin, d *Delivered) {
 	*d = Delivered{RoutingKey: c.topicKey(o), Body: rec.Value}
 	tombstone, timed := rec.Value == nil, ts != noTime
@@ -244,8 +246,8 @@ func appendForeignField(dst, name, value []byte) []byte {
 	return appendForeign(appendShort(dst, name), value)
 }
 
-// appendForeign appends bytes that may be text: a long string, or a byte array if they are not UTF-8, as clients decode the first and hand on the second; void
-// for null.
+// appendForeign appends bytes that may be text: a long string, or a byte array if they are not
+// UTF-8, as clients decode the first and hand on the second; void for null.
 func appendForeign(dst, value []byte) []byte {
 	if value == nil {
 		return append(dst, byte(TypeVoid))

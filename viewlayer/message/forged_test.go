@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/mappingcases"
 )
 
-// TestReservedHeaderThatDoesNotFitIsOrdinary has each way in which a reserved header, written or damaged by a client of Kafka, contradicts itself or its record.
+// TestReservedHeaderThatDoesNotFitIsOrdinary has each way in which a reserved header, written or
+// damaged by a client of Kafka, contradicts itself or its record.
 func TestReservedHeaderThatDoesNotFitIsOrdinary(t *testing.T) {
 	t.Parallel()
 	type header = mappingcases.Header
@@ -119,7 +120,8 @@ func TestReservedHeaderThatDoesNotFitIsOrdinary(t *testing.T) {
 	}
 }
 
-// deepFields returns the fields of a table in which tables lie as deep in each other, under empty names: 6 bytes a level.
+// deepFields returns the fields of a table in which tables lie as deep in each other, under empty
+// names: 6 bytes a level.
 func deepFields(depth int) string {
 	inner := ""
 	for range depth {

@@ -91,7 +91,8 @@ func show(b []byte) string {
 	return s
 }
 
-// sameRecord compares a record, as Kafka's clients see it, with what was expected. skipReserved is for messages that came from AMQP.
+// sameRecord compares a record, as Kafka's clients see it, with what was expected. skipReserved is
+// for messages that came from AMQP.
 func sameRecord(t *testing.T, rec record.Record, ts int64, want mappingcases.Record, skipReserved bool) {
 	t.Helper()
 	if !bytes.Equal(rec.Key, want.Key) || (rec.Key == nil) != (want.Key == nil) {
@@ -179,7 +180,8 @@ func TestFromKafkaToAMQPUnderTheNamesOfAMQP(t *testing.T) {
 	}
 }
 
-// TestFromKafkaToKafkaTheRecordIsTheRecord is the fourth cell. Records are not converted on this way; what could touch them is being moved in their queue.
+// TestFromKafkaToKafkaTheRecordIsTheRecord is the fourth cell. Records are not converted on this
+// way; what could touch them is being moved in their queue.
 func TestFromKafkaToKafkaTheRecordIsTheRecord(t *testing.T) {
 	t.Parallel()
 	var c message.Converter

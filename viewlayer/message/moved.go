@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// MovedHeader is the name of the header that marks a record which was appended to its shard again, at the tail, when it came back to its queue. It is the first
-// header of the record:
+// MovedHeader is the name of the header that marks a record which was appended to its shard again,
+// at the tail, when it came back to its queue. It is the first header of the record:
 //
 //	uint8    version, see ownheader.go
 //	uvarint  first offset: where the record was before it was ever moved
@@ -25,8 +25,8 @@ type Moved struct {
 	Failed   uint32 // times its delivery failed
 }
 
-// AppendMoved appends a record as it is, but for the mark m in place of an earlier one. The error is a *TooLargeError if the batch has no room; the batch is as
-// it was then.
+// AppendMoved appends a record as it is, but for the mark m in place of an earlier one. The error
+// is a *TooLargeError if the batch has no room; the batch is as it was then.
 func (c *Converter) AppendMoved(b *record.Builder, rec record.Record, ts int64, m Moved) error {
 	c.meta = append(c.meta[:0], c.ownVersion())
 	c.meta = binary.AppendUvarint(c.meta, uint64(m.First))
@@ -45,8 +45,9 @@ func (c *Converter) AppendMoved(b *record.Builder, rec record.Record, ts int64, 
 	return ChainOf(rec).mark(b, appendRecord(b, ts, rec.Key, rec.Value, c.headers))
 }
 
-// MovedOf returns the mark of a record that was moved. One that a Screen has marked does not count. Of a Kafka producer's from before
-// revision 5, First at or above the record's own offset tells, and the counters do not.
+// MovedOf returns the mark of a record that was moved. One that a Screen has marked does not count.
+// Of a Kafka producer's from before revision 5, First at or above the record's own offset tells,
+// and the counters do not.
 func MovedOf(rec record.Record) (m Moved, ok bool) {
 	it := rec.Headers()
 	if !it.Next() {

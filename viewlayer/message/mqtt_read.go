@@ -102,8 +102,8 @@ func (e *envelope) userProperties() int {
 	return n
 }
 
-// readHeaders makes properties of at most count headers. The first userOnly of them can only be user
-// properties.
+// readHeaders makes properties of at most count headers. The first userOnly of them can only be
+// user properties.
 func (m *MQTT) readHeaders(headers record.HeaderIter, count, userOnly int, isText func([]byte) bool, a *Arena) {
 	start := len(a.user)
 	for i := 0; i < count && headers.Next(); i++ {

@@ -6,8 +6,9 @@ import (
 	"math/bits"
 )
 
-// The flags of a property list of class basic (AMQP 0-9-1, 2.3.5.2 and 1.8.1), the first property in the highest bit. Bit 0 says that another word of flags
-// follows, which class basic has no property for; bit 1 has no meaning.
+// The flags of a property list of class basic (AMQP 0-9-1, 2.3.5.2 and 1.8.1), the first property
+// in the highest bit. Bit 0 says that another word of flags follows, which class basic has no
+// property for; bit 1 has no meaning.
 const (
 	FlagContentType uint16 = 1 << (15 - iota)
 	FlagContentEncoding
@@ -30,7 +31,8 @@ const (
 // shortStringMax is the longest short string in bytes (4.2.5.3).
 const shortStringMax = 255
 
-// PropertiesError says what is wrong with a published message's properties, or what of a message does not fit into them.
+// PropertiesError says what is wrong with a published message's properties, or what of a message
+// does not fit into them.
 type PropertiesError struct {
 	At     int    // byte of the properties, flags included; -1 if none is to blame
 	Reason string // what was found, what is allowed
@@ -46,7 +48,8 @@ func (e *PropertiesError) Error() string {
 
 func (e *PropertiesError) Unwrap() error { return e.Cause }
 
-// Properties is a decoded property list. A property is there if its flag is set; a value without its flag means nothing. Byte slices share what was parsed.
+// Properties is a decoded property list. A property is there if its flag is set; a value without
+// its flag means nothing. Byte slices share what was parsed.
 type Properties struct {
 	Flags           uint16
 	ContentType     []byte
@@ -95,10 +98,11 @@ func (p *Properties) shortString(flag uint16) *[]byte {
 	return nil
 }
 
-// Parse decodes flags and property list as they lie on the wire; no bytes at all are a list without properties. It allocates nothing. The error is a
-// *PropertiesError, and p is undefined then.
+// Parse decodes flags and property list as they lie on the wire; no bytes at all are a list without
+// properties. It allocates nothing. The error is a *PropertiesError, and p is undefined then.
 //
-// The meaningless bit 1 is kept in Flags, as RabbitMQ keeps it. Bit 0 is refused: what would follow cannot be known.
+// The meaningless bit 1 is kept in Flags, as RabbitMQ keeps it. Bit 0 is refused: what would follow
+// cannot be known.
 func (p *Properties) Parse(b []byte) error {
 	p.Flags = 0
 	if len(b) == 0 {
@@ -151,8 +155,8 @@ func (p *Properties) Parse(b []byte) error {
 	return nil
 }
 
-// AppendTo appends flags and property list as they lie on the wire. Short strings over 255 bytes and bit 0 of Flags are a *PropertiesError; dst is returned
-// as it was then.
+// AppendTo appends flags and property list as they lie on the wire. Short strings over 255 bytes
+// and bit 0 of Flags are a *PropertiesError; dst is returned as it was then.
 func (p *Properties) AppendTo(dst []byte) ([]byte, error) {
 	if p.Has(flagContinued) {
 		return dst, &PropertiesError{At: -1, Reason: fmt.Sprintf("the flags %#04x announce a second word of flags, class basic has only one", p.Flags)}
@@ -203,7 +207,8 @@ var propertyKeys = func() (keys [len(propertyNames)][]byte) {
 // readable are the properties that a Kafka client finds as plain headers of the same names.
 const readable = FlagContentType | FlagContentEncoding | FlagCorrelationID | FlagReplyTo | FlagMessageID | FlagType | FlagAppID
 
-// readableProperty returns the flag of the property that a header of a record stands for, 0 if it stands for none.
+// readableProperty returns the flag of the property that a header of a record stands for, 0 if it
+// stands for none.
 func readableProperty(header []byte) uint16 {
 	switch string(header) {
 	case "content-type":

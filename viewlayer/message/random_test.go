@@ -144,8 +144,8 @@ func TestRandomMessagesComeBack(t *testing.T) {
 	}
 }
 
-// TestNoRecordBreaksADelivery damages the reserved header and the plain ones of random messages in every way, as a client of Kafka can write them. What comes out
-// is a message that can be read.
+// TestNoRecordBreaksADelivery damages the reserved header and the plain ones of random messages in
+// every way, as a client of Kafka can write them. What comes out is a message that can be read.
 func TestNoRecordBreaksADelivery(t *testing.T) {
 	t.Parallel()
 	rng := seed.Rand(t)
@@ -210,7 +210,8 @@ func headersOf(rec record.Record) (headers []record.RecordHeader) {
 	return headers
 }
 
-// FuzzToAMQP looks for a record that makes a delivery fail or that cannot be read. The record has two headers, the first of them reserved.
+// FuzzToAMQP looks for a record that makes a delivery fail or that cannot be read. The record has
+// two headers, the first of them reserved.
 func FuzzToAMQP(f *testing.F) {
 	var c message.Converter
 	for _, k := range mappingcases.FromAMQP() {

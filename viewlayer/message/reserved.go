@@ -35,8 +35,9 @@ import (
 //	cluster-id     short
 //	shorts   if b: the BlindKeys, up to the end
 //
-// Integers are big-endian, uvarints as in Protocol Buffers. A record whose reserved header has another version, does not end where it should, or does not fit
-// the plain headers is a record that did not come from AMQP, and its reserved header is an ordinary one.
+// Integers are big-endian, uvarints as in Protocol Buffers. A record whose reserved header has
+// another version, does not end where it should, or does not fit the plain headers is a record that
+// did not come from AMQP, and its reserved header is an ordinary one.
 const ReservedHeader = "_amqp"
 
 const (
@@ -54,7 +55,8 @@ const (
 	knownDetails = exactName | exactValue | isRecordKey | hasCopy
 )
 
-// appendEntry writes an entry of the headers table: its plain header, unless it is the record's key, and what the reserved header says of it.
+// appendEntry writes an entry of the headers table: its plain header, unless it is the record's
+// key, and what the reserved header says of it.
 func (c *Converter) appendEntry(f Field, isKey bool) {
 	details := byte(0)
 	name := f.Name
@@ -102,7 +104,8 @@ func (c *Converter) appendEntry(f Field, isKey bool) {
 	}
 }
 
-// show returns the plain form of a value, null for void, and whether it says all. It lies in the value itself or in the converter's memory.
+// show returns the plain form of a value, null for void, and whether it says all. It lies in the
+// value itself or in the converter's memory.
 func (c *Converter) show(v Value) (text []byte, exact bool) {
 	switch v.Type() {
 	case TypeText, TypeBytes:
@@ -115,7 +118,8 @@ func (c *Converter) show(v Value) (text []byte, exact bool) {
 	return c.text[start:len(c.text):len(c.text)], exact
 }
 
-// reader takes the reserved header apart. After the first thing that is not there, all is zero and bad is set.
+// reader takes the reserved header apart. After the first thing that is not there, all is zero and
+// bad is set.
 type reader struct {
 	b   []byte
 	bad bool
@@ -150,9 +154,9 @@ func (r *reader) uvarint() uint64 {
 	return n
 }
 
-// openReserved returns the flags in the first byte of a reserved header, with copiedBit for its mark,
-// and a reader of the rest. The reader uses space if that is large enough, and is bad if the version
-// is unknown.
+// openReserved returns the flags in the first byte of a reserved header, with copiedBit for its
+// mark, and a reader of the rest. The reader uses space if that is large enough, and is bad if the
+// version is unknown.
 func openReserved(value, space []byte) (r reader, flags byte) {
 	r, version, first, copied := openMarked(value, space, reservedOne)
 	known := byte(hasExchange | hasRoutingKey | noProperties | hasBlindKeys)

@@ -15,7 +15,8 @@ type omissions struct {
 	// copiedKeys leaves out every routing key that no publisher's rights were checked for: CC, BCC and
 	// the address of a Kafka record, whatever its envelope says, and CC and BCC from MQTT.
 	copiedKeys bool
-	// answerHeader is the header correlation-id of a Kafka server's answer, if the property has the id.
+	// answerHeader is the header correlation-id of a Kafka server's answer, if the property has the
+	// id.
 	answerHeader bool
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// A stamp is the header in which Confluent's deserializers look for a record's schema. It is the last
-// header of a record from AMQP or MQTT. A bit of ReservedHeader or MQTTHeader announces it, and
-// consumers of those two protocols do not get it.
+// A stamp is the header in which Confluent's deserializers look for a record's schema. It is the
+// last header of a record from AMQP or MQTT. A bit of ReservedHeader or MQTTHeader announces it,
+// and consumers of those two protocols do not get it.
 const (
 	amqpStamped = 0x40
 	mqttStamped = 0x80
@@ -24,8 +24,8 @@ const (
 	HeaderSchemaTopic = "x-schema-topic"
 )
 
-// withoutStamp returns how many of the next count headers precede the stamp, or -1 if the last one is
-// no stamp.
+// withoutStamp returns how many of the next count headers precede the stamp, or -1 if the last one
+// is no stamp.
 func withoutStamp(it record.HeaderIter, count int) int {
 	for range count {
 		it.Next()

@@ -6,12 +6,15 @@ import (
 	"math"
 )
 
-// FieldType is the letter before a value in a field table. AMQP 0-9-1 (4.2.1) and the brokers disagree about the letters; these are those that RabbitMQ
-// reads (its errata page) and 'U', which only the specification has. They are kept as they came, so that a value leaves with the letter it had.
+// FieldType is the letter before a value in a field table. AMQP 0-9-1 (4.2.1) and the brokers
+// disagree about the letters; these are those that RabbitMQ reads (its errata page) and 'U', which
+// only the specification has. They are kept as they came, so that a value leaves with the letter it
+// had.
 type FieldType byte
 
-// The types. Integers are big-endian. RabbitMQ, and so the clients, take 's' for a 16-bit integer and 'L' for a signed one; in the specification 's' is a
-// short string and 'L' is 'l' signed, 'l' unsigned.
+// The types. Integers are big-endian. RabbitMQ, and so the clients, take 's' for a 16-bit integer
+// and 'L' for a signed one; in the specification 's' is a short string and 'L' is 'l' signed, 'l'
+// unsigned.
 const (
 	TypeBool      FieldType = 't' // one byte, 0 is false
 	TypeInt8      FieldType = 'b'
@@ -35,11 +38,13 @@ const (
 )
 
 const (
-	// TableBytesMax is the largest table, its length field included. A table comes in one frame, so that the frame size that was agreed upon is the
-	// bound that holds in practice; this one is for connections whose frames have no limit.
+	// TableBytesMax is the largest table, its length field included. A table comes in one frame, so
+	// that the frame size that was agreed upon is the bound that holds in practice; this one is for
+	// connections whose frames have no limit.
 	TableBytesMax = 16 << 20
-	// TableDepthMax is how deep tables and arrays may lie in each other. Clients use two or three levels (x-death is an array of tables with an array in
-	// each); the bound keeps the stack small, as five bytes of input make a level.
+	// TableDepthMax is how deep tables and arrays may lie in each other. Clients use two or three
+	// levels (x-death is an array of tables with an array in each); the bound keeps the stack small,
+	// as five bytes of input make a level.
 	TableDepthMax = 32
 	// FieldNameMax is the longest name of a field in bytes, as of every short string of AMQP.
 	FieldNameMax = 255
@@ -55,13 +60,16 @@ func (e *TableError) Error() string {
 	return fmt.Sprintf("field table: at byte %d: %s", e.At, e.Reason)
 }
 
-// Table is a checked AMQP field table: an ordered list of named values, in which a name may repeat. It is a view of the bytes as they are on the wire and
-// shares them; Clone gives it its own. The zero Table is empty. Tables are made by ParseTable and TableBuilder only, so that reading one cannot fail.
+// Table is a checked AMQP field table: an ordered list of named values, in which a name may repeat.
+// It is a view of the bytes as they are on the wire and shares them; Clone gives it its own. The
+// zero Table is empty. Tables are made by ParseTable and TableBuilder only, so that reading one
+// cannot fail.
 type Table struct {
 	raw []byte // with the length in front; nil: empty
 }
 
-// Value is a value of a field table: a view of its bytes, type letter included. The zero Value is none.
+// Value is a value of a field table: a view of its bytes, type letter included. The zero Value is
+// none.
 type Value struct {
 	raw []byte
 }
@@ -77,8 +85,8 @@ type Field struct {
 	Value Value
 }
 
-// ParseTable takes the table at the start of b, checks it to its innermost value, and returns what lies behind it. It allocates nothing. The error is a
-// *TableError.
+// ParseTable takes the table at the start of b, checks it to its innermost value, and returns what
+// lies behind it. It allocates nothing. The error is a *TableError.
 func ParseTable(b []byte) (t Table, rest []byte, err error) {
 	end, err := checkSized(b, 0, true, 1)
 	if err != nil {
@@ -87,7 +95,8 @@ func ParseTable(b []byte) (t Table, rest []byte, err error) {
 	return Table{b[:end:end]}, b[end:], nil
 }
 
-// ParseValue takes the value at the start of b, type letter included, checks it, and returns what lies behind it.
+// ParseValue takes the value at the start of b, type letter included, checks it, and returns what
+// lies behind it.
 func ParseValue(b []byte) (v Value, rest []byte, err error) {
 	end, err := checkValue(b, 0, 0)
 	if err != nil {
@@ -96,7 +105,8 @@ func ParseValue(b []byte) (v Value, rest []byte, err error) {
 	return Value{b[:end:end]}, b[end:], nil
 }
 
-// checkSized checks the table (named) or array whose length is at b[pos:] and returns the position behind it. depth is its own level.
+// checkSized checks the table (named) or array whose length is at b[pos:] and returns the position
+// behind it. depth is its own level.
 func checkSized(b []byte, pos int, named bool, depth int) (int, error) {
 	if depth > TableDepthMax {
 		return 0, &TableError{pos, fmt.Sprintf("tables and arrays are nested more than %d deep", TableDepthMax)}
@@ -126,13 +136,15 @@ func checkSized(b []byte, pos int, named bool, depth int) (int, error) {
 	return end, nil
 }
 
-// fixedSize is the number of bytes behind the letter for each type that has a fixed one, plus 1; 0 for the others.
+// fixedSize is the number of bytes behind the letter for each type that has a fixed one, plus 1; 0
+// for the others.
 var fixedSize = [256]uint8{
 	TypeBool: 2, TypeInt8: 2, TypeUint8: 2, TypeInt16: 3, TypeInt16Spec: 3, TypeUint16: 3, TypeInt32: 5, TypeUint32: 5, TypeInt64: 9, TypeInt64Spec: 9,
 	TypeFloat: 5, TypeDouble: 9, TypeDecimal: 6, TypeTimestamp: 9, TypeVoid: 1,
 }
 
-// checkValue checks the value at b[pos:] and returns the position behind it. depth is the level of what it lies in.
+// checkValue checks the value at b[pos:] and returns the position behind it. depth is the level of
+// what it lies in.
 func checkValue(b []byte, pos, depth int) (int, error) {
 	if pos >= len(b) {
 		return 0, &TableError{pos, "a value is missing"}
@@ -196,7 +208,8 @@ func (t Table) Clone() Table {
 	return Table{append([]byte(nil), t.raw...)}
 }
 
-// Get returns the value of a name, the first one if the name repeats, as RabbitMQ takes it. It allocates nothing.
+// Get returns the value of a name, the first one if the name repeats, as RabbitMQ takes it. It
+// allocates nothing.
 func (t Table) Get(name string) (Value, bool) {
 	for it := t.Fields(); it.Next(); {
 		if string(it.field.Name) == name {
@@ -229,7 +242,8 @@ func body(raw []byte) []byte {
 	return raw[4:]
 }
 
-// FieldIter walks the fields of a table. It cannot fail, as the table was checked, and allocates nothing.
+// FieldIter walks the fields of a table. It cannot fail, as the table was checked, and allocates
+// nothing.
 //
 //	for it := t.Fields(); it.Next(); {
 //		use(it.Field())
@@ -255,7 +269,8 @@ func (it *FieldIter) Next() bool {
 // Field returns the current field.
 func (it *FieldIter) Field() Field { return it.field }
 
-// ValueIter walks the values of an array. It cannot fail, as the array was checked, and allocates nothing.
+// ValueIter walks the values of an array. It cannot fail, as the array was checked, and allocates
+// nothing.
 type ValueIter struct {
 	rest  []byte
 	value Value
@@ -301,7 +316,8 @@ func (v Value) Encoded() []byte { return v.raw }
 // IsVoid tells whether the value is void, AMQP's null.
 func (v Value) IsVoid() bool { return v.Type() == TypeVoid }
 
-// Int returns the value of an integer of any width. A decimal, a timestamp and text of digits are none.
+// Int returns the value of an integer of any width. A decimal, a timestamp and text of digits are
+// none.
 func (v Value) Int() (n int64, ok bool) {
 	switch v.Type() {
 	case TypeInt8:
@@ -330,7 +346,8 @@ func (v Value) Bool() (b, ok bool) {
 	return v.raw[1] != 0, true
 }
 
-// Text returns the bytes of a long string ('S'). They share the table's memory and may be other than UTF-8.
+// Text returns the bytes of a long string ('S'). They share the table's memory and may be other
+// than UTF-8.
 func (v Value) Text() (s []byte, ok bool) {
 	if v.Type() != TypeText {
 		return nil, false

@@ -75,7 +75,8 @@ func TestTableBytesAreThoseOfTheWire(t *testing.T) {
 	}
 }
 
-// TestValuesAreReadByTheirTypes has the accessors of each type; what an accessor is not for, it does not answer.
+// TestValuesAreReadByTheirTypes has the accessors of each type; what an accessor is not for, it
+// does not answer.
 func TestValuesAreReadByTheirTypes(t *testing.T) {
 	t.Parallel()
 	describe := func(v message.Value) string {
@@ -258,7 +259,8 @@ func TestBuilderTellsMistakes(t *testing.T) {
 	}
 }
 
-// TestTablesAreEqualAsForRabbitMQ has what a second declaration may write differently, and what not.
+// TestTablesAreEqualAsForRabbitMQ has what a second declaration may write differently, and what
+// not.
 func TestTablesAreEqualAsForRabbitMQ(t *testing.T) {
 	t.Parallel()
 	table := mappingcases.Table
@@ -377,7 +379,8 @@ func rebuild(b *message.TableBuilder, name string, v message.Value) {
 	}
 }
 
-// FuzzParseTable looks for a table that is taken and cannot be read, or that is more or less than its bytes.
+// FuzzParseTable looks for a table that is taken and cannot be read, or that is more or less than
+// its bytes.
 func FuzzParseTable(fz *testing.F) {
 	for _, c := range mappingcases.FromAMQP() {
 		fz.Add(c.In.Properties.Headers.Bytes())

@@ -9,7 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// Times are written as RFC 3339 in UTC up to the year 9999, beyond it as the number of seconds. All of the first kind have the same length.
+// Times are written as RFC 3339 in UTC up to the year 9999, beyond it as the number of seconds. All
+// of the first kind have the same length.
 const (
 	timeForm     = "2006-01-02T15:04:05Z"
 	lastFormable = 253402300799 // 9999-12-31T23:59:59Z
@@ -21,8 +22,9 @@ const (
 	plainNaN64 = 0x7ff8000000000000
 )
 
-// appendText appends what a Kafka client sees of a value: text for what AMQP calls text, the bytes of a byte array, the usual text of numbers, booleans and
-// times, JSON of arrays and tables, nothing for void. exact tells whether parseText makes the same value of it again.
+// appendText appends what a Kafka client sees of a value: text for what AMQP calls text, the bytes
+// of a byte array, the usual text of numbers, booleans and times, JSON of arrays and tables,
+// nothing for void. exact tells whether parseText makes the same value of it again.
 func appendText(dst []byte, v Value) (out []byte, exact bool) {
 	switch v.Type() {
 	case TypeText, TypeBytes:
@@ -60,7 +62,8 @@ func appendFloat(dst []byte, f float64, bits int) []byte {
 	return strconv.AppendFloat(dst, f, 'g', -1, bits) // as many digits as tell it from its neighbours
 }
 
-// appendDecimal writes as many digits behind the point as the decimal has, so that the scale can be read back.
+// appendDecimal writes as many digits behind the point as the decimal has, so that the scale can be
+// read back.
 func appendDecimal(dst []byte, v Value) []byte {
 	unscaled, scale, _ := v.Decimal()
 	n := int64(unscaled)
@@ -91,8 +94,8 @@ func appendTime(dst []byte, seconds uint64) []byte {
 	return time.Unix(int64(seconds), 0).UTC().AppendFormat(dst, timeForm)
 }
 
-// parseText appends the value that text stands for, as it is on the wire, type letter first. It undoes appendText where that was exact, and is false for what
-// appendText does not write.
+// parseText appends the value that text stands for, as it is on the wire, type letter first. It
+// undoes appendText where that was exact, and is false for what appendText does not write.
 func parseText(dst []byte, letter FieldType, text []byte) (out []byte, ok bool) {
 	dst = append(dst, byte(letter))
 	switch letter {
@@ -207,9 +210,11 @@ func parseTime(text []byte) (seconds uint64, ok bool) {
 	return uint64(t.Unix()), true
 }
 
-// appendJSON appends a value as JSON: integers, floats and decimals as numbers; NaN and the infinities, which JSON has no numbers for, as strings; times as
-// the text of appendText; byte arrays in base64; void as null. Bytes of a text or name that are not UTF-8 become U+FFFD. Fields keep their order, and a
-// name that repeats is repeated. The depth of v is bounded by TableDepthMax.
+// appendJSON appends a value as JSON: integers, floats and decimals as numbers; NaN and the
+// infinities, which JSON has no numbers for, as strings; times as the text of appendText; byte
+// arrays in base64; void as null. Bytes of a text or name that are not UTF-8 become U+FFFD. Fields
+// keep their order, and a name that repeats is repeated. The depth of v is bounded by
+// TableDepthMax.
 func appendJSON(dst []byte, v Value) []byte {
 	switch v.Type() {
 	case TypeText:

@@ -22,8 +22,8 @@ func Impersonates(rec record.Record, user string) bool {
 	return false
 }
 
-// DropOtherUsers takes the user-ids that Impersonates finds out of a record's headers. The new values
-// lie in space, which it returns for the next call.
+// DropOtherUsers takes the user-ids that Impersonates finds out of a record's headers. The new
+// values lie in space, which it returns for the next call.
 func DropOtherUsers(headers []record.RecordHeader, user string, space []byte) []byte {
 	space = space[:0]
 	for i := 0; i < len(headers) && isInFront(headers[i]); i++ {
@@ -36,7 +36,8 @@ func DropOtherUsers(headers []record.RecordHeader, user string, space []byte) []
 	return space
 }
 
-// isInFront reports whether a leading header may be the broker's, which adds and removes such headers.
+// isInFront reports whether a leading header may be the broker's, which adds and removes such
+// headers.
 func isInFront(h record.RecordHeader) bool { return len(h.Key) > 0 && h.Key[0] == '_' }
 
 func namesOtherUser(h record.RecordHeader, user string) bool {

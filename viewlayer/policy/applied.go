@@ -7,15 +7,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// Applied is the policy and the operator policy of one queue or exchange. The zero value has neither.
+// Applied is the policy and the operator policy of one queue or exchange. The zero value has
+// neither.
 type Applied struct {
 	Policy, OperatorPolicy string // their names; empty: none applies
 
 	definition, operatorDefinition message.Table
 }
 
-// Encode returns an AMQP field table with the names (p, o) and the definitions (pd, od), or "" if no
-// policy applies.
+// Encode returns an AMQP field table with the names (p, o) and the definitions (pd, od), or "" if
+// no policy applies.
 func (a Applied) Encode() string {
 	if a.Policy == "" && a.OperatorPolicy == "" {
 		return ""

@@ -12,8 +12,8 @@ import (
 // parameterMax bounds the bytes of a parameter's value.
 const parameterMax = 256 << 10
 
-// Parameter is a value that the broker keeps for operators and their tools. A global one has neither
-// vhost nor component.
+// Parameter is a value that the broker keeps for operators and their tools. A global one has
+// neither vhost nor component.
 type Parameter struct {
 	Vhost, Component, Name string
 	Value                  json.RawMessage

@@ -109,8 +109,8 @@ type Change struct {
 // Vhost returns the vhost of the policies.
 func (c *Change) Vhost() string { return c.vhost }
 
-// Concerns reports whether the change may alter the policies of a queue or exchange, given those that
-// it has. That is cheaper than Match in a vhost with many policies.
+// Concerns reports whether the change may alter the policies of a queue or exchange, given those
+// that it has. That is cheaper than Match in a vhost with many policies.
 func (c *Change) Concerns(kind Kind, name string, has Applied) bool {
 	return c.due["p"+has.Policy] || c.due["o"+has.OperatorPolicy] ||
 		slices.ContainsFunc(c.changed, func(p *compiled) bool { return p.matches(kind, name) })

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// Skips counts what a policy's pattern and apply-to cover, and what gets nothing from it all the same.
+// Skips counts what a policy's pattern and apply-to cover, and what gets nothing from it all the
+// same.
 type Skips struct {
 	Queues int      // whose type lacks a key
 	Keys   []string // those keys, sorted
@@ -75,8 +76,8 @@ func (s *Set) Skipped(kind Kind, name string) (all []Skipped) {
 	return all
 }
 
-// lackedKey returns the key for which a kind of queue passes over the policy. It returns "" if there
-// is none, or if no other key would take effect on such a queue anyway.
+// lackedKey returns the key for which a kind of queue passes over the policy. It returns "" if
+// there is none, or if no other key would take effect on such a queue anyway.
 func (c *compiled) lackedKey(kind Kind) (lacked string) {
 	if kind&scopes[c.ApplyTo]&^c.kinds == 0 {
 		return ""

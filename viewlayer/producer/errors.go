@@ -2,7 +2,8 @@ package producer
 
 import "fmt"
 
-// OutOfOrderSequenceError means that a producer's batch does not follow the one before it: some are missing, or it is old and no duplicate of a recent one.
+// OutOfOrderSequenceError means that a producer's batch does not follow the one before it: some are
+// missing, or it is old and no duplicate of a recent one.
 type OutOfOrderSequenceError struct {
 	ProducerID int64
 	Epoch      int16
@@ -13,7 +14,8 @@ func (e *OutOfOrderSequenceError) Error() string {
 	return fmt.Sprintf("producer %d, epoch %d: the batch has sequence %d, but %d comes next", e.ProducerID, e.Epoch, e.Got, e.Want)
 }
 
-// InvalidEpochError means that a producer has been replaced by one with the same id and a higher epoch.
+// InvalidEpochError means that a producer has been replaced by one with the same id and a higher
+// epoch.
 type InvalidEpochError struct {
 	ProducerID int64
 	Got, Want  int16

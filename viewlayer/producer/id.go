@@ -11,7 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
-// idBlock is how many producer ids are reserved at a time: one wait for the disk serves so many producers, and a crash wastes at most so many of 2^63.
+// idBlock is how many producer ids are reserved at a time: one wait for the disk serves so many
+// producers, and a crash wastes at most so many of 2^63.
 const idBlock = 1000
 
 // producerIDs is what is stored of the ids that were given out:
@@ -41,7 +42,8 @@ func (p *Producers) readIDs() (s producerIDs, raw []byte, err error) {
 	return s, raw, r.End()
 }
 
-// NewID returns a producer id that was never returned before and never will be, whatever crashes. Now and then it waits for the disk.
+// NewID returns a producer id that was never returned before and never will be, whatever crashes.
+// Now and then it waits for the disk.
 func (p *Producers) NewID(ctx context.Context) (int64, error) {
 	p.idMu.Lock()
 	defer p.idMu.Unlock()
@@ -95,8 +97,9 @@ const (
 	sweepInterval     = 10 * time.Minute
 )
 
-// Sweep forgets producers that appended nothing to a shard for as long as Options say, and those of shards that are gone. It does one bounded step and says when
-// it wants to be called again. One goroutine calls it. If two nodes sweep, what is forgotten is forgotten once.
+// Sweep forgets producers that appended nothing to a shard for as long as Options say, and those of
+// shards that are gone. It does one bounded step and says when it wants to be called again. One
+// goroutine calls it. If two nodes sweep, what is forgotten is forgotten once.
 func (p *Producers) Sweep() (next time.Duration, err error) {
 	ctx := context.Background() // a commit ends soon, or with the loss of the majority
 	var txn logstore.Txn

@@ -10,7 +10,8 @@ type Producer struct {
 	LastAt       int64 // when its last batch arrived, in Unix ms
 }
 
-// List returns the producers that a shard remembers, ordered by id. The error is a *CorruptValueError.
+// List returns the producers that a shard remembers, ordered by id. The error is a
+// *CorruptValueError.
 func (p *Producers) List(sh logstore.Shard) (all []Producer, err error) {
 	const idBytes = 8
 	prefix := producerKey(sh, 0)

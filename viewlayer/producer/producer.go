@@ -15,14 +15,17 @@ import (
 type Options struct {
 	Store *logstore.Store
 	Now   func() time.Time // required
-	// Expiry is how long a producer that appends nothing to a shard is remembered there; default 24 h, as Kafka's producer.id.expiration.ms.
+	// Expiry is how long a producer that appends nothing to a shard is remembered there; default 24 h,
+	// as Kafka's producer.id.expiration.ms.
 	Expiry time.Duration
-	// OffsetsKept bounds the recent batches whose offsets are in memory, so that a duplicate is answered without reading; default 16,384, some 100 bytes each.
+	// OffsetsKept bounds the recent batches whose offsets are in memory, so that a duplicate is
+	// answered without reading; default 16,384, some 100 bytes each.
 	OffsetsKept int
 }
 
-// Producers keep what makes a producer idempotent (KIP-98): for each shard and producer the epoch and the sequences of the last batches, as a key that is changed
-// in the transaction that appends the batch. So a batch is stored if and only if its sequence is remembered, whatever crashes when.
+// Producers keep what makes a producer idempotent (KIP-98): for each shard and producer the epoch
+// and the sequences of the last batches, as a key that is changed in the transaction that appends
+// the batch. So a batch is stored if and only if its sequence is remembered, whatever crashes when.
 //
 // All methods may be called from any goroutine.
 type Producers struct {
@@ -53,7 +56,8 @@ func New(opts Options) (*Producers, error) {
 	return p, nil
 }
 
-// Decision is what becomes of a batch: if Duplicate is nil, it is appended in a transaction that also has the conditions and the operations.
+// Decision is what becomes of a batch: if Duplicate is nil, it is appended in a transaction that
+// also has the conditions and the operations.
 type Decision struct {
 	Conditions []logstore.Condition
 	Ops        []logstore.Op
@@ -80,8 +84,9 @@ type Batch struct {
 	Count      int32 // of the records: the batch's last offset delta + 1
 }
 
-// Begin decides on a batch. Whoever appends it commits with the decision's conditions and operations, once for each batch, calls Begin again when the commit is a
-// conflict, and tells Appended when it is ordered.
+// Begin decides on a batch. Whoever appends it commits with the decision's conditions and
+// operations, once for each batch, calls Begin again when the commit is a conflict, and tells
+// Appended when it is ordered.
 //
 // A producer that the shard does not know may start at any sequence, as in Kafka: its state may
 // have expired, or its topic may have been recreated.
@@ -114,7 +119,8 @@ func (p *Producers) Begin(in Batch) (Decision, error) {
 	return Decision{Conditions: []logstore.Condition{logstore.KeyIs(key, raw)}, Ops: []logstore.Op{logstore.Put(key, s.encode())}}, nil
 }
 
-// Appended tells the offset that a batch was given, so that a duplicate of it need not be looked for in the log.
+// Appended tells the offset that a batch was given, so that a duplicate of it need not be looked
+// for in the log.
 func (p *Producers) Appended(sh logstore.Shard, producerID int64, epoch int16, first int32, offset int64) {
 	p.mu.Lock()
 	p.recent.put(offsetKey{sh, producerID, epoch, first}, offset)

@@ -72,7 +72,8 @@ func (s *shop) batch(id int64, epoch int16, first, count int32) record.Batch {
 	return built
 }
 
-// produce does what a front-end does with a batch, and returns the offset that the producer is told.
+// produce does what a front-end does with a batch, and returns the offset that the producer is
+// told.
 func (s *shop) produce(id int64, epoch int16, first, count int32, remember bool) (offset int64, duplicate bool, err error) {
 	_, next, err := s.store.Bounds(s.sh)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
-// batchesKept is how many batches of a producer a shard remembers: clients have at most five on their way, and what they may send again is among them.
+// batchesKept is how many batches of a producer a shard remembers: clients have at most five on
+// their way, and what they may send again is among them.
 const batchesKept = 5
 
 // batchRange is a batch as it is remembered.

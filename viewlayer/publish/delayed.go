@@ -17,8 +17,8 @@ import (
 // In the envelope of an AMQP message the value is the body, and the key holds four short strings
 // (vhost, delayed exchange, the publisher's exchange, routing key) followed by the properties. It
 // has no headers, unless route.exchange has made the message of a Kafka record: the header "source"
-// then holds the id of the topic that has the record already. A message that AMQP 1.0 has sent to an
-// exchange has a source of zeros, and then its sender in the headers "connection" and "client".
+// then holds the id of the topic that has the record already. A message that AMQP 1.0 has sent to
+// an exchange has a source of zeros, and then its sender in the headers "connection" and "client".
 // split.go has the envelope of a Kafka record.
 
 const inboxKey = "delay/inbox"

@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// AdmitAll returns an *OverflowError unless all messages have room, or a *SchemaError unless all fit.
-// In any case the caller ends the admission.
+// AdmitAll returns an *OverflowError unless all messages have room, or a *SchemaError unless all
+// fit. In any case the caller ends the admission.
 //
 // Deprecated: Use Store with an OnRefusal.
 func (g *Gathering) AdmitAll(ctx context.Context) error {

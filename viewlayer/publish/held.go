@@ -10,9 +10,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A topic that is being imported refuses publishers. A dead letter, a will or a delayed message has no
-// publisher left to refuse. Its finished record goes into the inbox of delayed messages instead, in
-// the envelope of a Kafka record, and package delay holds it until the import ends.
+// A topic that is being imported refuses publishers. A dead letter, a will or a delayed message has
+// no publisher left to refuse. Its finished record goes into the inbox of delayed messages instead,
+// in the envelope of a Kafka record, and package delay holds it until the import ends.
 
 // BeginImport is topic.Catalog.BeginImport, and also creates the inbox.
 func BeginImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic, source string) error {
@@ -43,8 +43,8 @@ func (g *Gathering) addHeld(to []*topic.Topic, m *message.Published, nowMillis i
 		func() error { return g.Add(open, m, nowMillis) })
 }
 
-// hold adds an envelope for each closed topic, with the record that convert adds to an empty gathering.
-// It adds none if addOthers fails, which may be nil.
+// hold adds an envelope for each closed topic, with the record that convert adds to an empty
+// gathering. It adds none if addOthers fails, which may be nil.
 func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*Gathering, *topic.Topic) error, addOthers func() error) error {
 	var inbox logstore.Shard
 	store, canHold := g.Log.(*logstore.Store)

@@ -12,9 +12,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The log gives out offsets densely, so an import covers each offset without a record by a batch, and
-// then deletes it. A transaction cannot delete what it appends, so those are two transactions. The
-// partition's import key holds the end, and between the two also the holes that are still to be deleted:
+// The log gives out offsets densely, so an import covers each offset without a record by a batch,
+// and then deletes it. A transaction cannot delete what it appends, so those are two transactions.
+// The partition's import key holds the end, and between the two also the holes that are still to be
+// deleted:
 //
 //	uvarint end, then for each hole: uvarint distance from the hole before, uvarint length
 //
@@ -27,13 +28,13 @@ const (
 	// coveredGap is the widest gap that the batch before it covers. That saves a batch without
 	// records for each of a Kafka transaction's markers.
 	coveredGap = 1 << 16
-	// startMax bounds a gap at the beginning of a partition, which takes only batches. holeMax bounds a
-	// gap behind records, which also takes about a byte of memory for 1,000 offsets.
+	// startMax bounds a gap at the beginning of a partition, which takes only batches. holeMax bounds
+	// a gap behind records, which also takes about a byte of memory for 1,000 offsets.
 	startMax, holeMax = 1 << 45, 1 << 34
 )
 
-// Import stores records in one partition at the offsets that they have. It belongs to one goroutine.
-// It does not wait for the disk.
+// Import stores records in one partition at the offsets that they have. It belongs to one
+// goroutine. It does not wait for the disk.
 type Import struct {
 	store *logstore.Store
 	topic *topic.Topic
@@ -54,8 +55,8 @@ func ImportedEnd(s *logstore.Store, t *topic.Topic, partition int) int64 {
 }
 
 // OpenImport continues the import of a partition at the offset from, and deletes the holes that a
-// crash has left. The error is a *topic.ImportError, the store's, or matches logstore.ErrConflict if
-// the partition ends elsewhere.
+// crash has left. The error is a *topic.ImportError, the store's, or matches logstore.ErrConflict
+// if the partition ends elsewhere.
 func OpenImport(ctx context.Context, s *logstore.Store, t *topic.Topic, partition int, from int64) (*Import, error) {
 	if !t.Importing || partition < 0 || partition >= len(t.Shards) {
 		return nil, &topic.ImportError{Name: t.Name, Reason: fmt.Sprintf("has no partition %d that is being imported", partition)}

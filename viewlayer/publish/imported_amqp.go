@@ -40,8 +40,8 @@ func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, o
 }
 
 // ImportToQueue appends another broker's messages to one queue, whatever their exchange and routing
-// key, and returns how many of the first ones the queue and one transaction had room for. It
-// does not wait for the disk. A repeated call with the same token stores nothing and returns the same
+// key, and returns how many of the first ones the queue and one transaction had room for. It does
+// not wait for the disk. A repeated call with the same token stores nothing and returns the same
 // number.
 //
 // The queue's import key holds the last call's token, and that number as a uvarint.

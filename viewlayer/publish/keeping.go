@@ -10,8 +10,8 @@ import (
 )
 
 // Some messages count as delivered for their publishers although they find no place: a full queue
-// refuses one whose publisher cannot be told, or a delayed one is due without a queue. The admission
-// finds another place for them, in the transaction that stores the gathering.
+// refuses one whose publisher cannot be told, or a delayed one is due without a queue. The
+// admission finds another place for them, in the transaction that stores the gathering.
 
 // Keeper is an Admission that has a place for messages which nobody could send again.
 type Keeper interface {
@@ -67,8 +67,8 @@ func (g *Gathering) keep(ctx context.Context, txn *logstore.Txn) (k Keeper, err 
 	return k, err
 }
 
-// refusedBytes returns the bytes of the bodies that the transaction leaves out, because all queues of
-// their batch have refused them.
+// refusedBytes returns the bytes of the bodies that the transaction leaves out, because all queues
+// of their batch have refused them.
 func (g *Gathering) refusedBytes() (n int) {
 	for _, b := range g.batches.list[:g.batches.n] {
 		if len(b.shards) > 1 && len(b.refused) == len(b.shards) { // such a batch has one message

@@ -15,8 +15,8 @@ const (
 	portionsAtOnce = 16
 )
 
-// appendInPortions is appendTogether. In a cluster it commits large requests in several transactions
-// at the same time.
+// appendInPortions is appendTogether. In a cluster it commits large requests in several
+// transactions at the same time.
 func (a *Appender) appendInPortions(ctx context.Context, batches []*Produced) (seq uint64) {
 	if len(batches) == 1 || !a.Store.IsFollowing() {
 		return a.appendTogether(ctx, batches)

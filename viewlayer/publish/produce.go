@@ -89,7 +89,8 @@ func (p *Produced) isSplit() bool { return p.delayed || p.misplaced }
 // isCopied reports whether storing the batch takes copies of its records.
 func (p *Produced) isCopied() bool { return p.isSplit() || p.isRewritten() || p.Topic.IsRouted() }
 
-// isAlone reports whether the batch needs a transaction of its own, so that it can be refused alone.
+// isAlone reports whether the batch needs a transaction of its own, so that it can be refused
+// alone.
 func (p *Produced) isAlone() bool {
 	return p.isCopied() || p.Topic.Overflow != topic.Unlimited || p.Topic.Importing
 }
@@ -140,8 +141,8 @@ func (p *Produced) copyingBytes() (size int64) {
 	return size
 }
 
-// appendCopied stores one batch that is rewritten, split or routed. The sequence of a split batch stays
-// with the named partition, so a repeated batch is still recognized.
+// appendCopied stores one batch that is rewritten, split or routed. The sequence of a split batch
+// stays with the named partition, so a repeated batch is still recognized.
 func (a *Appender) appendCopied(ctx context.Context, one []*Produced) (seq uint64) {
 	p := one[0]
 	var inbox logstore.Shard

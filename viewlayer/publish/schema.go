@@ -13,8 +13,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A gathering checks a message against a topic's schema when the message is added. The topic then gets
-// the message, perhaps with a stamp; or another topic gets it with the reason; or it is refused.
+// A gathering checks a message against a topic's schema when the message is added. The topic then
+// gets the message, perhaps with a stamp; or another topic gets it with the reason; or it is
+// refused.
 
 // SchemaError means that a topic has refused a message which does not fit its schema.
 type SchemaError struct{ Namespace, Topic, Reason string }
@@ -110,8 +111,8 @@ func (g *Gathering) judgeSchema(t *topic.Topic, c topic.Contents) (verdict, erro
 	return verdict{to: aside, misfit: err}, nil
 }
 
-// findAside returns the topic for diverted messages, which it creates if needed. MQTT clients cannot use
-// a topic that it has created, or a subscriber of # would get the messages after all.
+// findAside returns the topic for diverted messages, which it creates if needed. MQTT clients
+// cannot use a topic that it has created, or a subscriber of # would get the messages after all.
 func findAside(of *topic.Topic, name string) (*topic.Topic, error) {
 	topics := of.Catalog()
 	if topics == nil {
@@ -136,7 +137,8 @@ func findAside(of *topic.Topic, name string) (*topic.Topic, error) {
 	return t, nil
 }
 
-// noteMisfit notes the verdict of a topic on the message with this number, if the message does not fit.
+// noteMisfit notes the verdict of a topic on the message with this number, if the message does not
+// fit.
 func (g *Gathering) noteMisfit(t *topic.Topic, v verdict, number int, body []byte) {
 	if v.misfit == nil {
 		return
@@ -157,8 +159,8 @@ func (g *Gathering) noteMisfit(t *topic.Topic, v verdict, number int, body []byt
 	s.refused[number] = &SchemaError{t.Namespace, t.Name, v.misfit.Error()}
 }
 
-// Misfit returns why a topic's schema has refused the message with this number, or nil. The message is
-// among those of Refusals, and the answer is known as soon as the message is added.
+// Misfit returns why a topic's schema has refused the message with this number, or nil. The message
+// is among those of Refusals, and the answer is known as soon as the message is added.
 func (g *Gathering) Misfit(number int) *SchemaError { return g.schemas.refused[number] }
 
 // KeptOut reports whether the last message of AddMQTT was refused or diverted.
@@ -172,8 +174,8 @@ func (g *Gathering) firstMisfit() error {
 	return nil
 }
 
-// ReportMisfits counts the messages that did not fit, once. Storing the gathering does so, and so does a
-// final end of its admission.
+// ReportMisfits counts the messages that did not fit, once. Storing the gathering does so, and so
+// does a final end of its admission.
 func (g *Gathering) ReportMisfits() {
 	for _, m := range g.schemas.misfits {
 		m.Topic.Schemas().Note(m.Misfit)
@@ -347,7 +349,8 @@ func (g *Gathering) addCheckedMQTT(t *topic.Topic, sh logstore.Shard, m message.
 	return nil
 }
 
-// AddDue is AddRecord for a record that has been delayed. Its topic may have got a schema meanwhile.
+// AddDue is AddRecord for a record that has been delayed. Its topic may have got a schema
+// meanwhile.
 func (g *Gathering) AddDue(t *topic.Topic, sh logstore.Shard, ts int64, key, value []byte, headers []record.RecordHeader) {
 	if rule := t.SchemaRule(); rule != nil && !rule.Counts && g.Holds { // it was counted when it came
 		c := topic.Contents{Key: key, Value: value}
@@ -364,8 +367,8 @@ func (g *Gathering) AddDue(t *topic.Topic, sh logstore.Shard, ts int64, key, val
 	g.AddRecord(t, sh, ts, key, value, headers)
 }
 
-// checkSchema holds a record of a Kafka producer to its topic's schema. A batch is never split, so it is
-// refused also where other messages are diverted.
+// checkSchema holds a record of a Kafka producer to its topic's schema. A batch is never split, so
+// it is refused also where other messages are diverted.
 func (p *Produced) checkSchema(index int64, rec record.Record) error {
 	c := topic.Contents{Key: rec.Key, Value: rec.Value}
 	for it := rec.Headers(); it.Next(); {

@@ -25,8 +25,8 @@ const (
 const SplitMax = 16 << 20
 
 // Split returns the operations that store a Kafka producer's valid batch: its records with a
-// message.HeaderDelay in the inbox, and the others in the named partition or that of their priority.
-// The error of a batch that is too large matches record.ErrTooLarge.
+// message.HeaderDelay in the inbox, and the others in the named partition or that of their
+// priority. The error of a batch that is too large matches record.ErrTooLarge.
 func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, error) {
 	ops, _, err := split(b, t, partition, inbox, nowMillis)
 	return ops, err

@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// usualExpansion is the multiple of their size that compressed records are first allowed to expand to.
-// A batch that needs more is decompressed again with the full limit.
+// usualExpansion is the multiple of their size that compressed records are first allowed to expand
+// to. A batch that needs more is decompressed again with the full limit.
 const usualExpansion = 32
 
 // Validate walks the records of a batch. It decompresses within withMemory, which is told the bytes

@@ -13,8 +13,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// BenchmarkConsumeAndSettle takes and settles messages of 1 KiB that wait, with a prefetch of 200 and settlements of what has come meanwhile: what a message costs the
-// queue view. The log is on a real disk.
+// BenchmarkConsumeAndSettle takes and settles messages of 1 KiB that wait, with a prefetch of 200
+// and settlements of what has come meanwhile: what a message costs the queue view. The log is on a
+// real disk.
 func BenchmarkConsumeAndSettle(b *testing.B) { consumeAndSettle(b) }
 
 func BenchmarkConsumeAndSettleUntilRead(b *testing.B) {

@@ -37,7 +37,8 @@ func newCrowd(t *testing.T, names ...string) *crowd {
 	return c
 }
 
-// start starts a node with an empty disk, which takes in the whole order, and gives it the next epoch.
+// start starts a node with an empty disk, which takes in the whole order, and gives it the next
+// epoch.
 func (c *crowd) start(name string) *stand {
 	c.t.Helper()
 	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: c.order, Memory: scarceMemory()})

@@ -11,7 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// Random histories of one queue on three nodes that are killed now and then and come again: after every step all nodes have what the model has.
+// Random histories of one queue on three nodes that are killed now and then and come again: after
+// every step all nodes have what the model has.
 func TestRandomHistoriesOfSeveralNodesMatchTheModel(t *testing.T) {
 	t.Parallel()
 	for i := range 4 {

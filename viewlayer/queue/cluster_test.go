@@ -15,7 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Consumers on three nodes take from one queue, and give some back. Each message is settled once, and nothing is left, in no node's log or memory.
+// Consumers on three nodes take from one queue, and give some back. Each message is settled once,
+// and nothing is left, in no node's log or memory.
 func TestEachMessageIsSettledOnceWhicheverNodesTake(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t, "n1", "n2", "n3")
@@ -252,7 +253,8 @@ func TestTwoReapsBringBackOnce(t *testing.T) {
 	c.leftNothing("p")
 }
 
-// A node that comes again has a new epoch, and brings back what its last one held. What other nodes hold it leaves alone.
+// A node that comes again has a new epoch, and brings back what its last one held. What other nodes
+// hold it leaves alone.
 func TestANodeThatComesAgainBringsBackItsOwn(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t, "n1", "n2")
@@ -409,7 +411,8 @@ func TestOneExclusiveConsumerWins(t *testing.T) {
 	}
 }
 
-// The last consumer takes an auto-delete queue with it, wherever the others were. That both leave at once does not matter.
+// The last consumer takes an auto-delete queue with it, wherever the others were. That both leave
+// at once does not matter.
 func TestAutoDeleteQueueGoesWithItsLastConsumerOfAllNodes(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t, "n1", "n2")
@@ -477,7 +480,8 @@ func TestDeletingAQueueCancelsConsumersOnOtherNodes(t *testing.T) {
 	}
 }
 
-// While there is no majority whoever asks hears so soon, though others wait for what is on its way. Nothing is lost by it.
+// While there is no majority whoever asks hears so soon, though others wait for what is on its way.
+// Nothing is lost by it.
 func TestWithoutAMajorityNobodyWaits(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t, "n1", "n2")
@@ -609,7 +613,8 @@ func TestARequeueOfUnknownOutcomeIsTakenIn(t *testing.T) {
 	}
 }
 
-// Reap is called now and then for nothing. It finds all claims of the dead still, whatever the names of nodes, of queues and of holders look like.
+// Reap is called now and then for nothing. It finds all claims of the dead still, whatever the
+// names of nodes, of queues and of holders look like.
 func TestTheOriginOfAClaimIsReadFromItsEnd(t *testing.T) {
 	t.Parallel()
 	for _, node := range []string{"n1", "", `a "node":"x","epoch":1`, `back\slash`, "<é>", `,"node":"n2","epoch":7,"time":`} {

@@ -98,8 +98,9 @@ func (c *Consumer) holdsAny() bool {
 	return false
 }
 
-// CancelAfter is Cancel for a caller that has settlements under way, which flush waits for. A single
-// active consumer keeps its place meanwhile, so that its successor gets requeued messages first.
+// CancelAfter is Cancel for a caller that has settlements under way, which flush waits for. A
+// single active consumer keeps its place meanwhile, so that its successor gets requeued messages
+// first.
 func (c *Consumer) CancelAfter(ctx context.Context, flush func() error) error {
 	if !c.q.rules().singleActive {
 		return c.Cancel(ctx)

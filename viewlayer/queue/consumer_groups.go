@@ -1,8 +1,8 @@
 package queue
 
-// NoteGroup says that a consumer has got a message of a group, such as one with a JMSXGroupID. Other
-// brokers keep a group with one consumer, and a queue does not. So a node warns once for each queue
-// whose consumers compete.
+// NoteGroup says that a consumer has got a message of a group, such as one with a JMSXGroupID.
+// Other brokers keep a group with one consumer, and a queue does not. So a node warns once for each
+// queue whose consumers compete.
 func (q *Queue) NoteGroup() {
 	reported := &q.v.accountOf(q.Topic()).groupsReported
 	if !reported.Load() && !q.rules().singleActive && q.Consumers() > 1 && !reported.Swap(true) {

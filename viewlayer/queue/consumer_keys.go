@@ -11,9 +11,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Every consumer of every node has a key, so that each node can tell how many a queue has, and an end of an epoch takes away those that went with it. Consumers
-// come and go without conditions on each other, save for exclusive ones. Who must know that there is none, or still none, makes it a condition that nobody came
-// since it looked: each that comes puts its key's name under one key of the queue.
+// Every consumer of every node has a key, so that each node can tell how many a queue has, and an
+// end of an epoch takes away those that went with it. Consumers come and go without conditions on
+// each other, save for exclusive ones. Who must know that there is none, or still none, makes it a
+// condition that nobody came since it looked: each that comes puts its key's name under one key of
+// the queue.
 
 // registration is a consumer in the log.
 type registration struct {
@@ -40,7 +42,8 @@ func parseConsumerKey(key string) (id topic.ID, o origin, err error) {
 
 func ofTopic(prefix string, id topic.ID) string { return prefix + string(id[:]) }
 
-// The first byte of what stands under a queue's latest consumer, before the name of its key: whether the queue goes with its last one.
+// The first byte of what stands under a queue's latest consumer, before the name of its key:
+// whether the queue goes with its last one.
 const (
 	latestStays = iota
 	latestAutoDelete
@@ -59,7 +62,8 @@ func (v *View) countConsumers(id topic.ID) int64 {
 	return int64(v.store.Count(ofTopic(consumerPrefix, id)))
 }
 
-// noneCame is the condition that no consumer has come since it was called; ok is false if there never was one.
+// noneCame is the condition that no consumer has come since it was called; ok is false if there
+// never was one.
 func (v *View) noneCame(id topic.ID) (c logstore.Condition, ok bool) {
 	key := ofTopic(latestPrefix, id)
 	raw, ok := v.store.Get(key)
@@ -69,7 +73,8 @@ func (v *View) noneCame(id topic.ID) (c logstore.Condition, ok bool) {
 	return logstore.KeyIs(key, raw), true
 }
 
-// register puts a new consumer of a queue into the log: an *ExclusiveError, a *GoneError, or the store's. If its outcome is unknown it is taken back later.
+// register puts a new consumer of a queue into the log: an *ExclusiveError, a *GoneError, or the
+// store's. If its outcome is unknown it is taken back later.
 func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (registration, error) {
 	if rules := q.rules(); rules.counted || rules.stream {
 		exclusive = false // RabbitMQ heeds the flag on classic queues only
@@ -111,7 +116,8 @@ func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (r
 	}
 }
 
-// unregister takes a consumer out of the log, and with the last consumer of an auto-delete queue that.
+// unregister takes a consumer out of the log, and with the last consumer of an auto-delete queue
+// that.
 func (v *View) unregister(ctx context.Context, r registration) error {
 	if r.exclusive {
 		only := ofTopic(exclusivePrefix, r.t.ID)
@@ -143,8 +149,8 @@ func (v *View) leave(ctx context.Context, r registration) error {
 	return err
 }
 
-// deleteUnused deletes an auto-delete queue that had consumers and has none any more. If it has other
-// users, the sweep deletes it after them.
+// deleteUnused deletes an auto-delete queue that had consumers and has none any more. If it has
+// other users, the sweep deletes it after them.
 func (v *View) deleteUnused(ctx context.Context, t *topic.Topic) error {
 	for {
 		last := v.lastUseOf(t.ID).consumer

@@ -63,8 +63,8 @@ var deathReasons = [message.Reasons]topic.Reason{
 	message.DeliveryLimit: topic.EndDeliveryLimit,
 }
 
-// account is what a node keeps about a queue even while the Queue is not in memory. Only a queue that
-// has a length limit, or in which messages have died, has one.
+// account is what a node keeps about a queue even while the Queue is not in memory. Only a queue
+// that has a length limit, or in which messages have died, has one.
 type account struct {
 	t     *topic.Topic
 	limit atomic.Pointer[versionedLimit] // see View.limitOf

@@ -31,9 +31,10 @@ func (r *refusals) begin(letters int) {
 // undo forgets the deaths of a message that was not sent after all.
 func (r *refusals) undo() { r.deaths = r.deaths[:r.deathsBefore] }
 
-// missTargets handles the full targets of the letter in p.route, and returns the letter's fate. sent
-// says that other targets have the letter. It is kept once for each target that does not pass it on.
-// Each such copy is counted for its target, except one that stands for the fate of the whole letter.
+// missTargets handles the full targets of the letter in p.route, and returns the letter's fate.
+// sent says that other targets have the letter. It is kept once for each target that does not pass
+// it on. Each such copy is counted for its target, except one that stands for the fate of the whole
+// letter.
 func (p *post) missTargets(ctx context.Context, from *Queue, full []*topic.Topic, sent bool) (fate, error) {
 	var passers []*Queue
 	var missed []deathRun
@@ -65,8 +66,8 @@ func (p *post) missTargets(ctx context.Context, from *Queue, full []*topic.Topic
 	return f, err
 }
 
-// unlessBegun is orTooLarge if the transaction has another letter of the message already. The message
-// cannot be left to the next transaction then.
+// unlessBegun is orTooLarge if the transaction has another letter of the message already. The
+// message cannot be left to the next transaction then.
 func (p *post) unlessBegun(f fate, err error) (fate, error) {
 	if p.letters.Len() > p.refusals.lettersBefore {
 		return orTooLarge(f, err)

@@ -95,7 +95,8 @@ func (p *post) send(ctx context.Context, from *Queue, parks bool) (fate, error) 
 	return f, err
 }
 
-// catchUp precedes routing, because another node may have just answered that a binding or a queue exists.
+// catchUp precedes routing, because another node may have just answered that a binding or a queue
+// exists.
 func (p *post) catchUp(ctx context.Context) (err error) {
 	if !p.caughtUp {
 		err = p.v.router.CatchUp(ctx)
@@ -132,8 +133,8 @@ func (p *post) deliver(ctx context.Context, from *Queue, parks bool) (f fate, er
 // isDeleted reports whether a target is gone. Its bindings outlive it for a moment.
 func (p *post) isDeleted(t *topic.Topic) bool { return !t.Internal && !p.v.exists(t) }
 
-// withRoom returns the targets that take p.letter, in the memory of targets, and the others. It takes
-// none of their locks, because queues may dead-letter to each other.
+// withRoom returns the targets that take p.letter, in the memory of targets, and the others. It
+// takes none of their locks, because queues may dead-letter to each other.
 func (p *post) withRoom(ctx context.Context, targets []*topic.Topic) (open, full []*topic.Topic, err error) {
 	open = targets[:0]
 	for _, t := range targets {

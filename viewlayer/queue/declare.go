@@ -184,10 +184,12 @@ func (v *View) noteOwner(d Declaration, t *topic.Topic, err error) {
 	}
 }
 
-// orphanSweeps is how many sweeps look for a queue that may have been made without anyone knowing: far longer than a transaction is on its way.
+// orphanSweeps is how many sweeps look for a queue that may have been made without anyone knowing:
+// far longer than a transaction is on its way.
 const orphanSweeps = 600
 
-// lookForOrphan has an exclusive queue deleted that its connection does not know of, should it appear.
+// lookForOrphan has an exclusive queue deleted that its connection does not know of, should it
+// appear.
 func (v *View) lookForOrphan(d Declaration) {
 	looked := 0
 	v.later(func(ctx context.Context) (bool, error) {
@@ -226,8 +228,9 @@ func (d *Declaration) matches(t *topic.Topic) error {
 	return nil
 }
 
-// firstDifference names an argument that two declarations disagree about. Arguments that mean nothing do not count, as in RabbitMQ.
-// Nor does an argument that asks for the value which the topic's setting has now.
+// firstDifference names an argument that two declarations disagree about. Arguments that mean
+// nothing do not count, as in RabbitMQ. Nor does an argument that asks for the value which the
+// topic's setting has now.
 func firstDifference(has, wanted message.Table, t *topic.Topic) (name, a, b string, differ bool) {
 	if has.Equal(wanted) {
 		return "", "", "", false

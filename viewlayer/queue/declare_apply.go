@@ -131,9 +131,9 @@ type situation struct {
 	waiting                  bool
 }
 
-// reimpose returns the present version of a topic and what the change makes of it. The imposition is
-// zero if the topic keeps its policies. Partitions are added here, because a crash between the two
-// steps must find the queue with its former policies.
+// reimpose returns the present version of a topic and what the change makes of it. The imposition
+// is zero if the topic keeps its policies. Partitions are added here, because a crash between the
+// two steps must find the queue with its former policies.
 func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic, known map[situation]imposition) (_ *topic.Topic, im imposition, err error) {
 	if t, err = v.topics.Current(t); isUnknown(err) || err == nil && !t.IsDeclared() {
 		return nil, im, nil

@@ -18,7 +18,8 @@ func equivalent(name string, a, b message.Value) bool {
 }
 
 // isCompared reports whether a second declaration must repeat an argument; has are the arguments of
-// the first. As in RabbitMQ, only those count that the queue's type knows, except x-consumer-timeout.
+// the first. As in RabbitMQ, only those count that the queue's type knows, except
+// x-consumer-timeout.
 func isCompared(name string, has message.Table) bool {
 	kind, _ := has.Get(argType)
 	_, isSetting := topic.SettingOfArgument(name)
@@ -62,7 +63,8 @@ func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
 	return r, err
 }
 
-// parseRules checks the arguments of a declaration and says what they mean. Those that it does not know are allowed and mean nothing, as in RabbitMQ.
+// parseRules checks the arguments of a declaration and says what they mean. Those that it does not
+// know are allowed and mean nothing, as in RabbitMQ.
 func parseRules(queue string, args message.Table, standard Placement) (rules, error) {
 	r := rules{placement: standard, limit: -1, ttl: never, length: lengthLimit{most: noLimit}}
 	if r.stream = declaresStream(args); r.stream {

@@ -2,12 +2,12 @@ package queue
 
 import "github.com/polylog-broker/polylog/viewlayer/message"
 
-// AttachDefaultType gives the view the type of each namespace's queues whose declaration names none.
-// An empty type is classic. It is called before the view is used.
+// AttachDefaultType gives the view the type of each namespace's queues whose declaration names
+// none. An empty type is classic. It is called before the view is used.
 func (v *View) AttachDefaultType(of func(namespace string) string) { v.defaultType = of }
 
-// withDefaultType adds the namespace's type to a declaration. Like RabbitMQ, it leaves a queue classic
-// that no other type could serve.
+// withDefaultType adds the namespace's type to a declaration. Like RabbitMQ, it leaves a queue
+// classic that no other type could serve.
 func (v *View) withDefaultType(d Declaration) (_ Declaration, err error) {
 	named, _ := d.Arguments.Get(argType)
 	if v.defaultType == nil || !named.IsZero() || d.Passive || !d.Durable || d.Exclusive || d.AutoDelete || d.ServerNamed {

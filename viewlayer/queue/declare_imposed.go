@@ -13,7 +13,8 @@ import (
 )
 
 // A key of a policy is an argument without its "x-". This file merges a queue's policies into its
-// arguments, so that the rest of the package reads both alike. declare_apply.go stores the policies.
+// arguments, so that the rest of the package reads both alike. declare_apply.go stores the
+// policies.
 
 const (
 	argumentPrefix = "x-"
@@ -110,8 +111,8 @@ func parseImposed(queue string, args message.Table, a policy.Applied, standard P
 	return r, nil
 }
 
-// countsFromArrival reports whether the queue's records need the time of their arrival, whatever time
-// a Kafka producer sets. The TTL and the arrivalGrace count from it.
+// countsFromArrival reports whether the queue's records need the time of their arrival, whatever
+// time a Kafka producer sets. The TTL and the arrivalGrace count from it.
 func (r *rules) countsFromArrival() bool {
 	return r.ttl != never || r.earlierTTLs.expire() || r.length.overflow() == topic.DropHead
 }
@@ -123,8 +124,8 @@ type imposition struct {
 	partitions int // the least number that a policy asks for; 0: none
 }
 
-// impose works out what policies make of a queue whose rules have been before. If messages wait, they
-// keep their TTL.
+// impose works out what policies make of a queue whose rules have been before. If messages wait,
+// they keep their TTL.
 func (v *View) impose(name string, args message.Table, a policy.Applied, before *rules, waiting bool) (im imposition, err error) {
 	if im.rules, err = parseImposed(name, args, a, v.requeue); err != nil {
 		return im, err
@@ -179,7 +180,8 @@ func streamOverrides(name string, a policy.Applied) (map[string]string, error) {
 	return config, err
 }
 
-// CheckPolicy implements policy.Target. The values are checked as the arguments of a declaration are.
+// CheckPolicy implements policy.Target. The values are checked as the arguments of a declaration
+// are.
 func (v *View) CheckPolicy(definition message.Table) error {
 	var ofQueue, ofStream message.TableBuilder
 	if _, has := definition.Get("dead-letter-exchange"); !has {

@@ -17,8 +17,9 @@ func (v *View) SkippedPolicies(t *topic.Topic) []policy.Skipped {
 	return v.router.Policies().Of(t.Namespace).Skipped(kindOf(args), t.Name)
 }
 
-// IgnoresSchemaArgument reports whether a queue was declared with x-schema-validation and lacks that
-// setting. A release without schemas has stored the argument without reading it, or it was reset.
+// IgnoresSchemaArgument reports whether a queue was declared with x-schema-validation and lacks
+// that setting. A release without schemas has stored the argument without reading it, or it was
+// reset.
 func IgnoresSchemaArgument(t *topic.Topic) bool {
 	if t.Config[topic.ConfigSchemaValidation] != "" || t.SchemaRule() != nil {
 		return false

@@ -70,8 +70,8 @@ func (v *View) Settings(t *topic.Topic) (all []Setting, err error) {
 	return all, nil
 }
 
-// addTopicSettings puts the topic's own settings in their place. They begin as the arguments say, and
-// may have been changed or reset since.
+// addTopicSettings puts the topic's own settings in their place. They begin as the arguments say,
+// and may have been changed or reset since.
 func addTopicSettings(ranked map[string][]policy.Choice, t *topic.Topic, implied map[string]string) {
 	keyOf := map[string]string{}
 	for _, key := range settingKeys {

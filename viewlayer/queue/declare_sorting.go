@@ -16,10 +16,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// An implicit topic stores a record where its producer has sent it, whatever its delay and priority.
-// The queue that adopts the topic sorts those records: one transaction deletes them all, and appends
-// them where the queue would have stored them. Whatever that transaction cannot do right is left in
-// the order of the log, and the operator is told why.
+// An implicit topic stores a record where its producer has sent it, whatever its delay and
+// priority. The queue that adopts the topic sorts those records: one transaction deletes them all,
+// and appends them where the queue would have stored them. Whatever that transaction cannot do
+// right is left in the order of the log, and the operator is told why.
 //
 // The partitions of the priorities come with the adoption, so the sorting has to follow it. The
 // adoption's own transaction pauses the queue, and that pause is the only state. A copy never needs

@@ -121,7 +121,8 @@ func TestExclusiveConsumerIsAlone(t *testing.T) {
 	}
 }
 
-// After a crash, what may have been out although the log does not know it is delivered as redelivered; nothing else is, and after an orderly end nothing new.
+// After a crash, what may have been out although the log does not know it is delivered as
+// redelivered; nothing else is, and after an orderly end nothing new.
 func TestWhatMayHaveBeenOutIsRedelivered(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
@@ -167,7 +168,8 @@ func TestWhatMayHaveBeenOutIsRedelivered(t *testing.T) {
 	}
 }
 
-// A process that is alone with the log takes away what earlier ones left, whatever the node was called, but for the messages of durable queues.
+// A process that is alone with the log takes away what earlier ones left, whatever the node was
+// called, but for the messages of durable queues.
 func TestAStartTakesAwayWhatWentWithTheLastProcess(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)

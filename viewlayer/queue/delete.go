@@ -12,9 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Delete deletes a queue and returns how many messages waited in it; a queue that is not there is no
-// error. The error matches *InUseError or *NotEmptyError if the queue should be deleted only when
-// unused or empty, and is not. Others are a *LockedError, an *InternalError or the store's.
+// Delete deletes a queue and returns how many messages waited in it; a queue that is not there is
+// no error. The error matches *InUseError or *NotEmptyError if the queue should be deleted only
+// when unused or empty, and is not. Others are a *LockedError, an *InternalError or the store's.
 func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnused, ifEmpty bool) (int64, error) {
 	for {
 		if ifUnused || ifEmpty { // what other nodes have confirmed counts
@@ -35,7 +35,8 @@ func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnus
 	}
 }
 
-// DeleteUnused is View.Delete with ifUnused for this very queue, and not for a later one of its name.
+// DeleteUnused is View.Delete with ifUnused for this very queue, and not for a later one of its
+// name.
 func (q *Queue) DeleteUnused(ctx context.Context) error {
 	for {
 		if err := q.v.awaitLatest(ctx); err != nil {
@@ -128,8 +129,8 @@ func (v *View) lookAgain(t *topic.Topic, wasUnused, wasEmpty bool) func(context.
 	}
 }
 
-// OwnerGone deletes the exclusive queues of a connection that has ended. Connections' names are not used again. What cannot be deleted now, as the error says,
-// the sweep deletes.
+// OwnerGone deletes the exclusive queues of a connection that has ended. Connections' names are not
+// used again. What cannot be deleted now, as the error says, the sweep deletes.
 func (v *View) OwnerGone(ctx context.Context, owner string) error {
 	v.mu.Lock()
 	ts := slices.Collect(maps.Values(v.owned[owner]))
@@ -151,7 +152,8 @@ func (v *View) Deleted(t *topic.Topic) {
 	}
 }
 
-// dismiss tells the consumers of a queue that was deleted, and lets go of it. It returns the Queue if there was one, and the records of what had come back to it.
+// dismiss tells the consumers of a queue that was deleted, and lets go of it. It returns the Queue
+// if there was one, and the records of what had come back to it.
 func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	v.mu.Lock()
 	q = v.queues[t.ID]
@@ -187,7 +189,8 @@ func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	return q, records
 }
 
-// forget takes the index records of a deleted queue away. They mean nothing any more; a crash before that leaves them to the next start.
+// forget takes the index records of a deleted queue away. They mean nothing any more; a crash
+// before that leaves them to the next start.
 func (v *View) forget(q *Queue, records []logstore.Range) {
 	ctx := context.Background()
 	if len(records) > 0 {

@@ -107,8 +107,8 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 	return n, nil
 }
 
-// purgePart deletes what waits in a partition, and returns how many messages also with an error, which is a *logstore.ConflictError if somebody took from it
-// meanwhile.
+// purgePart deletes what waits in a partition, and returns how many messages also with an error,
+// which is a *logstore.ConflictError if somebody took from it meanwhile.
 func (q *Queue) purgePart(ctx context.Context, part int) (int64, error) {
 	n, err := q.purgeReturned(ctx, part)
 	if err != nil {
@@ -170,7 +170,8 @@ func (q *Queue) purgeReturned(ctx context.Context, part int) (n int64, err error
 	return n, nil
 }
 
-// purgeRecords deletes the messages of the first of some returned records, and says of how many records and how many messages they were.
+// purgeRecords deletes the messages of the first of some returned records, and says of how many
+// records and how many messages they were.
 func (q *Queue) purgeRecords(ctx context.Context, part int, rs []*returnedRecord) (records int, n int64, err error) {
 	if err := ctx.Err(); err != nil { // the log may order a transaction before it sees that
 		return 0, 0, err

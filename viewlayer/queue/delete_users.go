@@ -67,7 +67,8 @@ type shareGroups interface {
 	IsShareGroup(namespace, group string) (logstore.Condition, error)
 }
 
-// hasWorkers leaves out the queues that go with their connection or have the broker's name for them.
+// hasWorkers leaves out the queues that go with their connection or have the broker's name for
+// them.
 func (v *View) hasWorkers(t *topic.Topic) bool {
 	groups, ok := v.groups.(shareGroups)
 	return ok && t.IsQueue() && !t.Hidden && slices.ContainsFunc([]string{t.Name, topic.KafkaName(t.Name)}, func(name string) bool {

@@ -14,8 +14,9 @@ import (
 )
 
 // An operator can withdraw ready messages from anywhere in a queue. Deleting them is not enough,
-// because a node may have read them ahead. A withdrawal therefore changes the cursor or the returned
-// record that a take of them has as its condition (docs/design/queues.md#redrive-drop-and-replay).
+// because a node may have read them ahead. A withdrawal therefore changes the cursor or the
+// returned record that a take of them has as its condition
+// (docs/design/queues.md#redrive-drop-and-replay).
 
 // Position is where a message is stored in its queue's topic.
 type Position struct {
@@ -105,7 +106,8 @@ func (it *item) countFrom(q *Queue, sp *span) {
 type withdrawal map[*returnedRecord][]int64
 
 // withdraw removes ready messages in one transaction with further operations. The caller counts
-// their ends. The error matches logstore.ErrConflict if another node was quicker. The taking lock is held.
+// their ends. The error matches logstore.ErrConflict if another node was quicker. The taking lock
+// is held.
 func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []logstore.Op) error {
 	p := &q.parts[part]
 	txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: len(with) == 0}

@@ -23,9 +23,9 @@ func (l length) exceeds(limit length) bool {
 	return l.messages > limit.messages || l.bytes > limit.bytes
 }
 
-// gauge measures the ready messages of a queue with a length limit. The log knows their number.
-// For a limit in bytes, the gauge reads each message once and keeps sums. It takes nobody's word for
-// a change, so it is right whichever node or protocol has added or removed messages. The bytes of
+// gauge measures the ready messages of a queue with a length limit. The log knows their number. For
+// a limit in bytes, the gauge reads each message once and keeps sums. It takes nobody's word for a
+// change, so it is right whichever node or protocol has added or removed messages. The bytes of
 // messages that have moved to the bucket before the limit was set come from the manifest.
 type gauge struct {
 	mu       sync.Mutex
@@ -73,8 +73,8 @@ type measuring struct {
 	finder    *finder // nil if bytes do not matter
 }
 
-// measure returns the length of a queue. The bytes are 0 unless they are limited, and they leave out
-// the messages that are not readable yet.
+// measure returns the length of a queue. The bytes are 0 unless they are limited, and they leave
+// out the messages that are not readable yet.
 func (v *View) measure(a *account, limit length, p precision) (length, error) {
 	return v.measureWithout(omitNone, a, limit, p)
 }

@@ -68,8 +68,8 @@ func (l *Layout) At(offset int64) (at Run) {
 	return at
 }
 
-// Layouts returns the layout of each partition of a topic. Its cost follows the claims of all queues
-// and the topic's retries, not the backlog.
+// Layouts returns the layout of each partition of a topic. Its cost follows the claims of all
+// queues and the topic's retries, not the backlog.
 func (v *View) Layouts(ctx context.Context, t *topic.Topic) ([]Layout, error) {
 	var all []Layout
 	err := v.atMoment(ctx, func(m *logstore.Moment) (err error) {

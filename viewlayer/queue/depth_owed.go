@@ -11,8 +11,8 @@ import (
 )
 
 // owed counts the messages that a queue has yet to hand to somebody. Markers and aborted records
-// are in no part. As in RabbitMQ, neither are the messages that consumers hold; depth_survey.go finds
-// those (docs/decisions/0110-three-questions.md).
+// are in no part. As in RabbitMQ, neither are the messages that consumers hold; depth_survey.go
+// finds those (docs/decisions/0110-three-questions.md).
 type owed struct {
 	heldBack int64 // Kafka records whose x-delay has not passed; counted only if nothing else is owed
 	ready    int64 // of a moved queue: the group's lag
@@ -35,7 +35,8 @@ const (
 )
 
 // owedFrom returns the chosen parts of what a partition owes from an offset on. Counts, length
-// limits, moves and if-empty all ask here. The reach bounds what is read to find the ready messages.
+// limits, moves and if-empty all ask here. The reach bounds what is read to find the ready
+// messages.
 func (v *View) owedFrom(sh logstore.Shard, from int64, parts owedParts, reach partition.Reach) (o owed, err error) {
 	end, err := partition.CountedEnd(v.store, sh)
 	if err == nil && parts&partReady != 0 {

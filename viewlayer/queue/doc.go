@@ -12,10 +12,11 @@
 //	                  {"kind":"returned","queue":"orders","ranges":[[12,1,1,1]],...}
 //
 // Under the ack policy delete, a settlement deletes the message's record. Under until-read and
-// retain it narrows the claim, and a sweep deletes the record later (settle_sweep.go, settle_backlog.go). A
-// claim is deleted when all its messages are settled. A requeued message keeps its offset: a
-// "returned" record replaces its claim, and takes serve such offsets first, lowest first. Each of
-// these steps is one transaction, with the cursor or the claim as its condition.
+// retain it narrows the claim, and a sweep deletes the record later (settle_sweep.go,
+// settle_backlog.go). A claim is deleted when all its messages are settled. A requeued message
+// keeps its offset: a "returned" record replaces its claim, and takes serve such offsets first,
+// lowest first. Each of these steps is one transaction, with the cursor or the claim as its
+// condition.
 //
 // It guarantees:
 //
@@ -28,33 +29,37 @@
 //
 // Each node of a cluster has a View, and the views share only the log. A node reads the messages
 // that others have requeued from the index topic (node_follow.go), and their consumers from keys
-// (consumer_keys.go). Claims, consumers and transient queues are bound to an epoch of a node (node_bound.go),
-// and any node removes them when that epoch has ended. A node that lags gets a conflict and loses no
-// message. Without a majority, calls return the store's *logstore.UnavailableError, and Sweep
-// repeats the requeues and removals that failed (node_sweep.go).
+// (consumer_keys.go). Claims, consumers and transient queues are bound to an epoch of a node
+// (node_bound.go), and any node removes them when that epoch has ended. A node that lags gets a
+// conflict and loses no message. Without a majority, calls return the store's
+// *logstore.UnavailableError, and Sweep repeats the requeues and removals that failed
+// (node_sweep.go).
 //
-// A declaration creates a queue or adopts an implicit topic (declare.go, declare_implicit.go, declare_sorting.go).
-// Its arguments and the topic's settings are the queue's rules, which can change while it runs
-// (declare_rules.go).
+// A declaration creates a queue or adopts an implicit topic (declare.go, declare_implicit.go,
+// declare_sorting.go). Its arguments and the topic's settings are the queue's rules, which can
+// change while it runs (declare_rules.go).
 //
-// A take removes the expired messages that it meets (expiry_ttl.go). The Expirer does so for queues that
-// nobody takes from (expiry_expirer.go, expiry_head.go), and deletes queues that are unused (expiry_unused.go).
-// Messages that leave unacknowledged become dead letters (deadletter.go). A length limit drops the
-// oldest messages (limit_drop_head.go) or refuses new ones (limit_reject.go). On a full disk, dead letters wait
-// for room (deadletter_stalled.go). A message that would be lost unasked and untold is kept (undelivered.go).
+// A take removes the expired messages that it meets (expiry_ttl.go). The Expirer does so for queues
+// that nobody takes from (expiry_expirer.go, expiry_head.go), and deletes queues that are unused
+// (expiry_unused.go). Messages that leave unacknowledged become dead letters (deadletter.go). A
+// length limit drops the oldest messages (limit_drop_head.go) or refuses new ones
+// (limit_reject.go). On a full disk, dead letters wait for room (deadletter_stalled.go). A message
+// that would be lost unasked and untold is kept (undelivered.go).
 //
 // A take may find its messages in the bucket, and then nobody waits under a lock (take_cold.go).
 //
 // Deletions ask who uses a queue (delete_users.go) and what it still owes (depth_owed.go).
 //
 // The order of service is decided by message priorities (take_priority.go), consumer priorities
-// (consumer_rank.go), the turns of the nodes (node_rotation.go), the single active consumer (consumer_active.go) and
-// delayed retries (settle_retry.go).
+// (consumer_rank.go), the turns of the nodes (node_rotation.go), the single active consumer
+// (consumer_active.go) and delayed retries (settle_retry.go).
 //
-// A consumer can ask for all that is ready now (take_drain.go). A browser takes nothing (take_browse.go).
+// A consumer can ask for all that is ready now (take_drain.go). A browser takes nothing
+// (take_browse.go).
 //
 // An operator can look at messages (peek.go), remove them (delete_withdraw.go) and bring them back
-// (deadletter_redrive.go, settle_replay.go), pause a queue (pause.go) and hand it to a Kafka group (move.go).
+// (deadletter_redrive.go, settle_replay.go), pause a queue (pause.go) and hand it to a Kafka group
+// (move.go).
 //
 // A node reports messages that its consumers return for minutes (settle_loops.go).
 //

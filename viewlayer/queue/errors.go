@@ -52,7 +52,8 @@ func (e *NotEmptyError) Error() string {
 	return fmt.Sprintf("queue '%s' in vhost '%s' not empty", e.Name, e.Namespace)
 }
 
-// ExclusiveError means that a consumer was refused because there is an exclusive one, or because it wanted to be exclusive and was not alone.
+// ExclusiveError means that a consumer was refused because there is an exclusive one, or because it
+// wanted to be exclusive and was not alone.
 type ExclusiveError struct{ Namespace, Name string }
 
 func (e *ExclusiveError) Error() string {
@@ -72,7 +73,8 @@ func (e *GoneError) Error() string {
 	return fmt.Sprintf("queue '%s' in vhost '%s' was deleted", e.Name, e.Namespace)
 }
 
-// NotAcquiredError means that a member of a share group acknowledges a message that it does not hold.
+// NotAcquiredError means that a member of a share group acknowledges a message that it does not
+// hold.
 type NotAcquiredError struct {
 	partition int32
 	offset    int64

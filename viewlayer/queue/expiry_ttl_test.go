@@ -127,7 +127,8 @@ type expiryModel struct {
 	out           []got
 }
 
-// take checks that a take delivers no expired message, and delivers some message if a live one waits.
+// take checks that a take delivers no expired message, and delivers some message if a live one
+// waits.
 func (m *expiryModel) take(h *Holder, n int) int {
 	gs, now := m.takeSome("q", h, n), m.clock.Load()
 	for _, g := range gs {

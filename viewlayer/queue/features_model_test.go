@@ -55,7 +55,8 @@ func (f features) arguments() []any {
 	return args
 }
 
-// stage is where a message of the featureModel is. Those before stageParked are in the queue's topic.
+// stage is where a message of the featureModel is. Those before stageParked are in the queue's
+// topic.
 type stage uint8
 
 const (

@@ -124,7 +124,8 @@ func (h *featureHistory) changePolicy() {
 	}
 }
 
-// eachStored calls f for the unsettled messages of the queue, of its parked letters and of the target.
+// eachStored calls f for the unsettled messages of the queue, of its parked letters and of the
+// target.
 func (h *featureHistory) eachStored(store *logstore.Store, f func(place string, it *item)) {
 	shards := map[string][]logstore.Shard{}
 	for _, name := range []string{"q", "dead"} {

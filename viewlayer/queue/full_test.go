@@ -14,7 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A full disk refuses what is published and can be emptied: messages are taken, claimed, given back and settled one by one until there is room.
+// A full disk refuses what is published and can be emptied: messages are taken, claimed, given back
+// and settled one by one until there is room.
 func TestFullDiskCanBeDrained(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()

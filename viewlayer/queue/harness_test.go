@@ -332,7 +332,8 @@ func table(pairs ...any) message.Table {
 	return t
 }
 
-// takeSome takes up to n messages in one go, as a consumer with that much credit does; it may be fewer than there are.
+// takeSome takes up to n messages in one go, as a consumer with that much credit does; it may be
+// fewer than there are.
 func (s *stand) takeSome(queue string, h *Holder, n int) []got {
 	s.t.Helper()
 	q, err := s.find(queue).lock(context.Background())

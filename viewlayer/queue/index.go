@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// IndexTopic is the name of the topic, in the default namespace, whose records say which messages are claimed and which have come back. Kafka clients can
-// read it.
+// IndexTopic is the name of the topic, in the default namespace, whose records say which messages
+// are claimed and which have come back. Kafka clients can read it.
 const IndexTopic = "__claims"
 
 // span is a run of offsets, first <= o < end, whose messages have the same counters.
@@ -28,15 +28,18 @@ const (
 	kindReturned = "returned"
 )
 
-// entry is an index record, decoded. Its form is JSON, so that whoever reads the topic sees what it says:
+// entry is an index record, decoded. Its form is JSON, so that whoever reads the topic sees what it
+// says:
 //
 //	key    <namespace>/<queue>, the default namespace being only "/"
 //	value  {"kind":"claim", "namespace":…, "queue":…, "topic":hex, "partition":n, "ranges":[[first,count],…],
 //	        "holder":…, "node":…, "epoch":n, "time":Unix ms}
 //
-// A range is [first,count], or [first,count,acquired,failed] when the messages have come back before: acquired times in all, failed times by a rejection or a lost
-// client. Offsets of a range that are deleted do not count. "returned" has no holder; its node and epoch are those of who
-// returned the messages. A fifth number, 1, says that they were interrupted (settle_interrupted.go).
+// A range is [first,count], or [first,count,acquired,failed] when the messages have come back
+// before: acquired times in all, failed times by a rejection or a lost client. Offsets of a range
+// that are deleted do not count. "returned" has no holder; its node and epoch are those of who
+// returned the messages. A fifth number, 1, says that they were interrupted
+// (settle_interrupted.go).
 type entry struct {
 	Kind      string    `json:"kind"`
 	Namespace string    `json:"namespace"`
@@ -201,14 +204,16 @@ func suffix(holder string, stamp []byte) []byte {
 	return append(appendJSON([]byte(`,"holder":`), holder), stamp...)
 }
 
-// stamp says which node's, in which epoch, a record is. A queue or holder cannot have a name that looks like it: quotes in names are escaped.
+// stamp says which node's, in which epoch, a record is. A queue or holder cannot have a name that
+// looks like it: quotes in names are escaped.
 func stamp(node string, epoch uint64) []byte {
 	b := appendJSON([]byte(`,"node":`), node)
 	b = append(b, `,"epoch":`...)
 	return strconv.AppendUint(b, epoch, 10)
 }
 
-// appendJSON adds a JSON string. Bytes that are no UTF-8 become U+FFFD: the text is for people, and the topic's id says what is meant.
+// appendJSON adds a JSON string. Bytes that are no UTF-8 become U+FFFD: the text is for people, and
+// the topic's id says what is meant.
 func appendJSON(b []byte, s string) []byte {
 	text, err := json.Marshal(s)
 	if err != nil {

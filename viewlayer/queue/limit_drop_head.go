@@ -9,8 +9,8 @@ import (
 )
 
 // A queue with the overflow drop-head stores every message. Before it delivers or counts, and soon
-// after a publish, a take without deliveries removes its oldest messages. The other two modes refuse
-// messages instead, see limit_reject.go (docs/design/queues.md#length-limits).
+// after a publish, a take without deliveries removes its oldest messages. The other two modes
+// refuse messages instead, see limit_reject.go (docs/design/queues.md#length-limits).
 
 // lengthLimit is what a queue's rules say about its length.
 type lengthLimit struct {
@@ -60,8 +60,8 @@ func (v *View) overLimitWithout(omits omission, t *topic.Topic) (l length, err e
 	return l, nil
 }
 
-// trim drops messages from the head until the queue is within its limit. It spares the messages that
-// are on their way to a waiting consumer. The taking lock is held.
+// trim drops messages from the head until the queue is within its limit. It spares the messages
+// that are on their way to a waiting consumer. The taking lock is held.
 func (q *Queue) trim(ctx context.Context) error {
 	if l, err := q.v.overLimit(q.Topic()); err != nil {
 		return q.goneOr(err)

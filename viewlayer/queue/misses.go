@@ -10,7 +10,8 @@ import (
 // Share groups and the consumers of streams get no error when they pass a removed record, so the
 // broker counts it. A record that compaction has removed is no miss: a later one has its key.
 
-// noteShareMiss counts the removed records in a range that a share has passed to take some messages.
+// noteShareMiss counts the removed records in a range that a share has passed to take some
+// messages.
 func (q *Queue) noteShareMiss(sh logstore.Shard, passed logstore.Range, taken int) {
 	offsets := passed.To - passed.From
 	if offsets == int64(taken) || !isShare(q.t) {

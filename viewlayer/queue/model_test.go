@@ -60,8 +60,8 @@ func (m *model) comeBack(o int64, why Why) {
 	}
 }
 
-// Random histories of one queue, with restarts of the node: after every step it has exactly what the model has, no offset is in two index records, and no offset below
-// the cursor is forgotten.
+// Random histories of one queue, with restarts of the node: after every step it has exactly what
+// the model has, no offset is in two index records, and no offset below the cursor is forgotten.
 func TestRandomHistoriesMatchTheModel(t *testing.T) {
 	t.Parallel()
 	for i := range 6 {

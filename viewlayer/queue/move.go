@@ -14,8 +14,8 @@ import (
 )
 
 // A move hands a queue from its AMQP consumers to a Kafka group: it pauses the queue, waits until
-// nothing is unsettled, and commits the cursors as the group's offsets. move_back.go has the time after
-// that, and the way back (docs/design/queues.md#moving-a-queue).
+// nothing is unsettled, and commits the cursors as the group's offsets. move_back.go has the time
+// after that, and the way back (docs/design/queues.md#moving-a-queue).
 
 // Groups is what a move needs of the consumer groups. *group.Coordinator implements it.
 type Groups interface {

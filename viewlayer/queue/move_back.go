@@ -182,8 +182,8 @@ const (
 )
 
 // MoveKeeper makes the cursors of moved queues follow their groups, and resumes the queues whose
-// move has died with its node. It also finishes the sorting after an adoption. One node of a cluster
-// runs it; two at once do no harm. A MoveKeeper belongs to one goroutine.
+// move has died with its node. It also finishes the sorting after an adoption. One node of a
+// cluster runs it; two at once do no harm. A MoveKeeper belongs to one goroutine.
 type MoveKeeper struct {
 	v    *View
 	seen map[string]sighting // by pause key

@@ -18,7 +18,8 @@ type pendingGroups interface {
 	HasPending(group string, t *topic.Topic) bool
 }
 
-// hasPending is asked after the group was found without subscribers, and before its offsets are read.
+// hasPending is asked after the group was found without subscribers, and before its offsets are
+// read.
 func (v *View) hasPending(group string, t *topic.Topic) bool {
 	groups, ok := v.groups.(pendingGroups)
 	return ok && groups.HasPending(group, t)
@@ -100,8 +101,8 @@ func (q *Queue) stakesOfOtherReaders(t *topic.Topic, parts []MovedPartition) []s
 	return nil
 }
 
-// expirySearch bounds how much of a backlog is searched for expired messages, beyond the head of each
-// partition. The way back must stay quick whatever the backlog.
+// expirySearch bounds how much of a backlog is searched for expired messages, beyond the head of
+// each partition. The way back must stay quick whatever the backlog.
 var expirySearch = length{messages: 100_000, bytes: 16 << 20}
 
 // findings say what kinds of messages a backlog has.

@@ -9,8 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A queue that is exclusive, or not durable, goes with the node on which it was declared, as with RabbitMQ. Which one that is, and which epoch of it, stands
-// under a key that appears and disappears with the queue.
+// A queue that is exclusive, or not durable, goes with the node on which it was declared, as with
+// RabbitMQ. Which one that is, and which epoch of it, stands under a key that appears and
+// disappears with the queue.
 
 // origin is a node in one of its epochs.
 type origin struct {
@@ -42,11 +43,12 @@ func (v *View) Creating(t *topic.Topic) []logstore.Op {
 	return ops
 }
 
-// removedAtOnce bounds the consumers that go in the transaction that deletes their queue. Others go when they are told.
+// removedAtOnce bounds the consumers that go in the transaction that deletes their queue. Others go
+// when they are told.
 const removedAtOnce = 10_000
 
-// Deleting implements topic.Dependent: the cursors go with the topic, and what says who consumes from it. Its index records go after it, as far as this node
-// knows them.
+// Deleting implements topic.Dependent: the cursors go with the topic, and what says who consumes
+// from it. Its index records go after it, as far as this node knows them.
 func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	ops := make([]logstore.Op, 0, 2*len(t.Shards)+3)
 	for i := range t.Shards {

@@ -14,8 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Follow keeps the view up with the other nodes of the cluster, until ctx ends or the store is closed: what has come back there is served here, and consumers
-// hear of queues that were deleted there. It is run on a goroutine beside the others when Options.Shared is set.
+// Follow keeps the view up with the other nodes of the cluster, until ctx ends or the store is
+// closed: what has come back there is served here, and consumers hear of queues that were deleted
+// there. It is run on a goroutine beside the others when Options.Shared is set.
 func (v *View) Follow(ctx context.Context) error {
 	within, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -75,15 +76,17 @@ func (v *View) propose(ctx context.Context, txn logstore.Txn) (logstore.Result, 
 	return res, err
 }
 
-// What this view returns it knows when the transaction is done, and passes over when it reads the index. That ends when the outcome of one is unknown: from then
-// on it takes its own in too, beginning with those that it has passed over.
+// What this view returns it knows when the transaction is done, and passes over when it reads the
+// index. That ends when the outcome of one is unknown: from then on it takes its own in too,
+// beginning with those that it has passed over.
 const (
 	sure        = int32(iota)
 	unsureSince // the index is to be read from its beginning
 	unsure
 )
 
-// catchUp returns when the view knows all that was answered to anybody, on any node, before the call.
+// catchUp returns when the view knows all that was answered to anybody, on any node, before the
+// call.
 func (v *View) catchUp(ctx context.Context) error {
 	if err := v.store.CatchUp(ctx); err != nil {
 		return err
@@ -125,7 +128,8 @@ func (v *View) takeIn() error {
 	}
 }
 
-// following returns how far the index was read, and whether Follow is at work, so that whose claims lie before that was seen.
+// following returns how far the index was read, and whether Follow is at work, so that whose claims
+// lie before that was seen.
 func (v *View) following() (followed int64, whole bool) {
 	return v.followed.Load(), v.followers.Load() > 0
 }
@@ -195,7 +199,8 @@ func (v *View) isRecordLive(rec int64) bool {
 	return err != nil || n > 0
 }
 
-// alive returns those of the records that nobody has taken, as far as this node has heard. Only other nodes take what is not in this one's memory any more.
+// alive returns those of the records that nobody has taken, as far as this node has heard. Only
+// other nodes take what is not in this one's memory any more.
 func (v *View) alive(rs []*returnedRecord) []*returnedRecord {
 	if !v.shared {
 		return rs

@@ -12,16 +12,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Reap ends what dead epochs of nodes have left: what they held is available again, their consumers are gone, and so are the queues that go with them, or with
-// the last of them. dead tells which epochs have ended, and must not say so before that has its place in the order: nothing of such an epoch may be applied any
-// more. Several views may do this at once, and after an error it is done again; each claim comes back once.
+// Reap ends what dead epochs of nodes have left: what they held is available again, their consumers
+// are gone, and so are the queues that go with them, or with the last of them. dead tells which
+// epochs have ended, and must not say so before that has its place in the order: nothing of such an
+// epoch may be applied any more. Several views may do this at once, and after an error it is done
+// again; each claim comes back once.
 func (v *View) Reap(ctx context.Context, dead func(node string, epoch uint64) bool) error {
 	r := reaping{v: v, dead: func(o origin) bool { return o != origin{v.node, v.epoch} && dead(o.node, o.epoch) }}
 	return r.run(ctx)
 }
 
-// recover does when the view is opened what Reap does, for earlier epochs of this node, and takes in what has come back. Who is alone with the log knows all
-// other epochs to be dead. Its cost follows what is out, not what was ever delivered, since the records of settled claims are deleted.
+// recover does when the view is opened what Reap does, for earlier epochs of this node, and takes
+// in what has come back. Who is alone with the log knows all other epochs to be dead. Its cost
+// follows what is out, not what was ever delivered, since the records of settled claims are
+// deleted.
 func (v *View) recover(ctx context.Context) error {
 	r := reaping{v: v, opening: true, dead: func(o origin) bool {
 		return o != origin{v.node, v.epoch} && (o.node == v.node || !v.shared)
@@ -157,8 +161,8 @@ func (r *reaping) bound(ctx context.Context) error {
 	return cmp.Or(v.deleteTopics(ctx, ts)...)
 }
 
-// unused deletes the auto-delete queues whose last consumer is gone. One that is alone with the log leaves them their messages when it starts again: the
-// consumers are expected back.
+// unused deletes the auto-delete queues whose last consumer is gone. One that is alone with the log
+// leaves them their messages when it starts again: the consumers are expected back.
 func (r *reaping) unused(ctx context.Context) error {
 	v := r.v
 	if r.opening && !v.shared {
@@ -187,7 +191,8 @@ func (r *reaping) unused(ctx context.Context) error {
 	return nil
 }
 
-// index requeues the messages that dead epochs have claimed. It is called often, so it reads the whole index topic only if such claims may exist.
+// index requeues the messages that dead epochs have claimed. It is called often, so it reads the
+// whole index topic only if such claims may exist.
 func (r *reaping) index(ctx context.Context) error {
 	v := r.v
 	// What a dead epoch did last may not be readable yet.
@@ -312,7 +317,8 @@ func (r *reaping) record(offset int64, value []byte) error {
 	return nil
 }
 
-// flush puts what was found into the order. A claim that somebody else takes away first is left out.
+// flush puts what was found into the order. A claim that somebody else takes away first is left
+// out.
 func (r *reaping) flush(ctx context.Context) error {
 	for len(r.gone) > 0 || len(r.back) > 0 {
 		var txn logstore.Txn

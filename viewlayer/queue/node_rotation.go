@@ -23,7 +23,8 @@ const (
 	turnPatience = 500 * time.Millisecond
 )
 
-// rotation is a node's knowledge of the turns. The taking lock guards the fields that are not atomic.
+// rotation is a node's knowledge of the turns. The taking lock guards the fields that are not
+// atomic.
 type rotation struct {
 	key    string
 	stale  atomic.Bool    // a consumer's key has changed since rings was read
@@ -213,8 +214,8 @@ func (q *Queue) markMember(m ringMember, to consumerState) error {
 	return q.v.setState(m.first.key, to)
 }
 
-// limitToTurn cuts the grants to what the turn allows, if this node has the turn. A node that has no
-// grant for lack of credit, or only for consumers that choose partitions, leaves the rotation.
+// limitToTurn cuts the grants to what the turn allows, if this node has the turn. A node that has
+// no grant for lack of credit, or only for consumers that choose partitions, leaves the rotation.
 func (q *Queue) limitToTurn(priority int64) error {
 	own, t := &q.rotation.own, &q.taker
 	if own.quota == 0 {

@@ -45,9 +45,10 @@ func (v *View) repeatFailed(ctx context.Context) error {
 // sweepEvery is how long it takes until the sweep is due again.
 const sweepEvery = time.Second
 
-// Sweep gives messages back that were held longer than their queue's consumer timeout, and does what could not be done before; it lets go of memory of queues at
-// rest, and of what other nodes took. It returns when it is due again. Its cost follows the claims that are live. Without a majority of the cluster it changes
-// nothing.
+// Sweep gives messages back that were held longer than their queue's consumer timeout, and does
+// what could not be done before; it lets go of memory of queues at rest, and of what other nodes
+// took. It returns when it is due again. Its cost follows the claims that are live. Without a
+// majority of the cluster it changes nothing.
 func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 	v.mu.Lock()
 	holders := slices.Collect(maps.Keys(v.holders))
@@ -76,7 +77,8 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 	return sweepEvery, err
 }
 
-// expire gives back what the holder has had for too long. A consumer that had it is cancelled first, or it might get it once more.
+// expire gives back what the holder has had for too long. A consumer that had it is cancelled
+// first, or it might get it once more.
 func (h *Holder) expire(ctx context.Context) error {
 	if s := h.share.Load(); s != nil {
 		return s.expire(ctx)
@@ -122,7 +124,8 @@ func (h *Holder) overdue(now int64) (late []*claim) {
 	return late
 }
 
-// takeBack requeues those of the claims that still hold something, and returns them and how many messages they had.
+// takeBack requeues those of the claims that still hold something, and returns them and how many
+// messages they had.
 func (h *Holder) takeBack(ctx context.Context, cs []*claim) (late []*claim, n int64, err error) {
 	if err := h.acting.lock(ctx, h.v); err != nil {
 		return nil, 0, err
@@ -154,7 +157,8 @@ func (v *View) rest(q *Queue) {
 			return
 		}
 	}
-	// Nobody has the queue but those who are about to use it, and for them it works as well as a new one.
+	// Nobody has the queue but those who are about to use it, and for them it works as well as a new
+	// one.
 	q.retired = true
 	q.dropReadAhead()
 	delete(v.queues, q.t.ID)

@@ -12,7 +12,8 @@ import (
 
 // A paused queue hands out no message from behind its cursors. It still delivers requeued messages,
 // so its consumers can finish what they have begun. The pause is a key, and every take from behind
-// a cursor has the condition that the key is unchanged. So no node takes after the pause is ordered.
+// a cursor has the condition that the key is unchanged. So no node takes after the pause is
+// ordered.
 
 const pausePrefix = "pause/"
 

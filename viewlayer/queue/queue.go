@@ -23,7 +23,8 @@ const (
 	Tail
 )
 
-// Queue is a topic in the eyes of those who take its messages away. It is made when it is used first; what is in it lies in the log.
+// Queue is a topic in the eyes of those who take its messages away. It is made when it is used
+// first; what is in it lies in the log.
 type Queue struct {
 	v        *View
 	t        *topic.Topic // as first seen: for its id and name; see Topic
@@ -37,7 +38,8 @@ type Queue struct {
 	anyHalted atomic.Bool // a consumer may have revoked messages, see take_preclaim.go
 	gathers   atomic.Bool // the dispatcher waits before its next take; a share fetch sets it too
 
-	// taking is held by who takes messages on this node, so that takers of one node do not run into each other's conflicts. It guards parts and taker.
+	// taking is held by who takes messages on this node, so that takers of one node do not run into
+	// each other's conflicts. It guards parts and taker.
 	taking     turn
 	parts      []partitionState // grows with mu held too
 	partsOf    *topic.Topic     // the version that parts and byPriority follow
@@ -47,7 +49,8 @@ type Queue struct {
 	turn       int             // the consumer, and the partition, to begin with
 	rotation   rotation
 	anyBlocked bool // a consumer of this node may be marked as blocked
-	// retired says that the view has forgotten this Queue, since nothing was going on in it; another one may be in its place. It changes with mu held too.
+	// retired says that the view has forgotten this Queue, since nothing was going on in it; another
+	// one may be in its place. It changes with mu held too.
 	retired bool
 
 	mu        sync.Mutex // after taking; held for a few instructions
@@ -68,7 +71,8 @@ type partitionState struct {
 	returned *returnedSet // the partition's entry of Queue.returned
 	// from is where reading goes on: everything between the cursor and it is deleted.
 	from int64
-	// doubt is the offset below which a message may have been out before a crash though the log does not know; see take_doubt.go.
+	// doubt is the offset below which a message may have been out before a crash though the log does
+	// not know; see take_doubt.go.
 	doubt int64
 	// waited is the offset below which messages have had to wait for a consumer of this node. It
 	// changes with Queue.mu held.
@@ -170,8 +174,9 @@ func (q *Queue) counts() bool { return q.Topic().MayHoldSettled() || q.v.shared 
 // countedExactly bounds the returned records whose messages are looked for one by one.
 const countedExactly = 1000
 
-// countReturned returns how many messages have come back to a partition and wait. When they are very many, some may be counted that are gone: another node took
-// them a moment ago, or they had been settled when the claim came back.
+// countReturned returns how many messages have come back to a partition and wait. When they are
+// very many, some may be counted that are gone: another node took them a moment ago, or they had
+// been settled when the claim came back.
 func (q *Queue) countReturned(part int) (n int64) {
 	q.mu.Lock()
 	set := q.returned[part]

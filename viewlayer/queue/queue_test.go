@@ -319,7 +319,8 @@ func TestNoAckDeliveriesAreDeleted(t *testing.T) {
 	}
 }
 
-// Nothing is claimed before there is a consumer with credit, and what a closing consumer does not take goes back unharmed.
+// Nothing is claimed before there is a consumer with credit, and what a closing consumer does not
+// take goes back unharmed.
 func TestNothingIsClaimedWithoutCredit(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
@@ -387,7 +388,8 @@ func TestConsumerTimeoutGivesBack(t *testing.T) {
 	}
 }
 
-// A consumer that let its time run out does not get the message again: it is cancelled before the message goes back.
+// A consumer that let its time run out does not get the message again: it is cancelled before the
+// message goes back.
 func TestConsumerThatTimedOutGetsNothingMore(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)

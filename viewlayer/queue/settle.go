@@ -13,9 +13,11 @@ import (
 // settleMax bounds the claims of one transaction; each is a condition.
 const settleMax = 1024
 
-// Settle ends the leases: their messages leave the queue. Leases that are settled already, or were taken away, have no effect and are no error.
-// It returns when the settlement has its place in the order; whoever needs it on the disk commits an empty durable transaction after it. On an error nothing was settled of
-// what the error is about, and Settle may be called again with the same leases.
+// Settle ends the leases: their messages leave the queue. Leases that are settled already, or were
+// taken away, have no effect and are no error. It returns when the settlement has its place in the
+// order; whoever needs it on the disk commits an empty durable transaction after it. On an error
+// nothing was settled of what the error is about, and Settle may be called again with the same
+// leases.
 func (h *Holder) Settle(ctx context.Context, ls []Lease) error {
 	if err := h.acting.lock(ctx, h.v); err != nil {
 		return err
@@ -52,7 +54,8 @@ type settlement struct {
 	annotations message.Table
 }
 
-// end ends what is touched of the claims. The acting lock is held. Whatever happens, nothing is touched when it returns.
+// end ends what is touched of the claims. The acting lock is held. Whatever happens, nothing is
+// touched when it returns.
 func (h *Holder) end(ctx context.Context, claims []*claim, how *settlement) error {
 	for _, c := range claims {
 		c.order()
@@ -70,7 +73,9 @@ func (h *Holder) end(ctx context.Context, claims []*claim, how *settlement) erro
 	return nil
 }
 
-// endSome ends what is touched of a few claims in one transaction, or in several if the messages are large and have to be copied. A claim that is no longer there, or whose queue is gone, is left out.
+// endSome ends what is touched of a few claims in one transaction, or in several if the messages
+// are large and have to be copied. A claim that is no longer there, or whose queue is gone, is left
+// out.
 func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) error {
 	defer h.deaths.reset()
 	for len(claims) > 0 {
@@ -160,7 +165,8 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 		if len(deleted) > 0 {
 			e.txn.Do = append(e.txn.Do, logstore.Delete(c.shard, deleted...))
 		}
-		// What a queue that deletes has settled can be told from its offsets. Elsewhere the claim says what is still held.
+		// What a queue that deletes has settled can be told from its offsets. Elsewhere the claim says
+		// what is still held.
 		stays := !gone && len(c.touched) < c.left
 		if stays && (how.requeue || end.retains) {
 			end.narrowed = h.w.len()

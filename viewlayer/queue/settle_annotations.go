@@ -12,9 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A requeued message stays where it is in the log, so the annotations that its consumer gives it are
-// kept in a key, and are added at each delivery. The key goes with the message's settlement. The
-// Expirer removes the keys of messages that have ended in another way.
+// A requeued message stays where it is in the log, so the annotations that its consumer gives it
+// are kept in a key, and are added at each delivery. The key goes with the message's settlement.
+// The Expirer removes the keys of messages that have ended in another way.
 
 const (
 	annotatedPrefix = "annotated/"
@@ -49,7 +49,8 @@ func (d *Delivery) Annotations() *message.Table {
 }
 
 // annotate plans the key of a message that is requeued in its place. New annotations replace all
-// earlier ones if both together are too large. The message goes back without them if memory is short.
+// earlier ones if both together are too large. The message goes back without them if memory is
+// short.
 func (h *Holder) annotate(q *Queue, at Position, added message.Table) {
 	if added.IsEmpty() || !h.v.store.AllHaveRevision(revision.Annotations) {
 		return
@@ -75,8 +76,8 @@ func (h *Holder) forgetAnnotations(c *claim, indexes ...int32) {
 	}
 }
 
-// removeStrayAnnotations looks at the keys behind those of the last round, and removes the ones whose
-// records are deleted.
+// removeStrayAnnotations looks at the keys behind those of the last round, and removes the ones
+// whose records are deleted.
 func (e *Expirer) removeStrayAnnotations(ctx context.Context) error {
 	var ops []logstore.Op
 	for range annotatedAtOnce {

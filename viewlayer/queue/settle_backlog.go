@@ -85,7 +85,8 @@ func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*to
 	return all, err
 }
 
-// cursorsAndRetries returns the backlog of each partition without the claimed and requeued messages.
+// cursorsAndRetries returns the backlog of each partition without the claimed and requeued
+// messages.
 func cursorsAndRetries(ctx context.Context, m *logstore.Moment, t *topic.Topic) ([]partitionBacklog, error) {
 	parts := make([]partitionBacklog, len(t.Shards))
 	for i := range parts {

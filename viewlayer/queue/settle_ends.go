@@ -38,8 +38,9 @@ func (v *View) countBefore(t *topic.Topic, offsets []int64) (n int64) {
 	return n
 }
 
-// CountUnended returns how many of a queue's messages are ready, held, parked or wait for a retry. The
-// catalog asks before it deletes the queue, which must not fail for a count, so errors leave it low.
+// CountUnended returns how many of a queue's messages are ready, held, parked or wait for a retry.
+// The catalog asks before it deletes the queue, which must not fail for a count, so errors leave it
+// low.
 func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
 	backlog := make([]partitionBacklog, len(t.Shards))
 	if t.MayHoldSettled() && !v.isBare(t) {

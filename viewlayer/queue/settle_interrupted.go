@@ -2,9 +2,9 @@ package queue
 
 import "github.com/polylog-broker/polylog/logstore/revision"
 
-// A delivery is interrupted if the broker takes the message back from a consumer that may have worked
-// on it. That is no failure, so it does not count towards the delivery limit. But the next consumer
-// must be able to tell the message from one that a client has given back untouched.
+// A delivery is interrupted if the broker takes the message back from a consumer that may have
+// worked on it. That is no failure, so it does not count towards the delivery limit. But the next
+// consumer must be able to tell the message from one that a client has given back untouched.
 
 // interrupted is the bit in a message's count of failures which says that it was interrupted once.
 const interrupted = 1 << 31

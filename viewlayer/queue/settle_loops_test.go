@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// bounce takes the queue's ready messages and requeues them, so many times with a pause before each.
+// bounce takes the queue's ready messages and requeues them, so many times with a pause before
+// each.
 func (s *stand) bounce(h *Holder, times int, pause time.Duration) {
 	for range times {
 		s.clock.Add(pause.Milliseconds())

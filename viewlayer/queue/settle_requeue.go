@@ -29,7 +29,8 @@ const (
 	BrokerClosed              // the broker ended the connection for a reason of its own, such as a shutdown
 )
 
-// counters returns a message's counters after it has come back: every return counts as acquired, and those that speak against the message count as failed.
+// counters returns a message's counters after it has come back: every return counts as acquired,
+// and those that speak against the message count as failed.
 func (w Why) counters(acquired, failed uint32) (uint32, uint32) {
 	switch w {
 	case Undelivered:
@@ -41,15 +42,17 @@ func (w Why) counters(acquired, failed uint32) (uint32, uint32) {
 	return acquired, failed
 }
 
-// Requeue ends the leases and makes their messages available again, with their counters raised as why says, at the place that the queue's rules name. A message that
-// has failed more often than its queue's delivery limit dies. Whatever brings a message back, it comes back by this function, or for the claims of earlier
-// processes by its like in node_reap.go. Leases that are settled already, or were taken away, have no effect and are no error.
+// Requeue ends the leases and makes their messages available again, with their counters raised as
+// why says, at the place that the queue's rules name. A message that has failed more often than its
+// queue's delivery limit dies. Whatever brings a message back, it comes back by this function, or
+// for the claims of earlier processes by its like in node_reap.go. Leases that are settled already,
+// or were taken away, have no effect and are no error.
 func (h *Holder) Requeue(ctx context.Context, ls []Lease, why Why) error {
 	return h.RequeueWith(ctx, ls, why, message.Table{})
 }
 
-// RequeueWith is Requeue with annotations of at most AnnotationsMax bytes, which later deliveries of
-// the messages show, unless the messages move to the tail. The holder may keep the table.
+// RequeueWith is Requeue with annotations of at most AnnotationsMax bytes, which later deliveries
+// of the messages show, unless the messages move to the tail. The holder may keep the table.
 func (h *Holder) RequeueWith(ctx context.Context, ls []Lease, why Why, annotations message.Table) error {
 	err := h.requeue(ctx, ls, &settlement{requeue: true, why: why, annotations: annotations})
 	for _, l := range ls {
@@ -66,7 +69,8 @@ func (h *Holder) requeue(ctx context.Context, ls []Lease, how *settlement) error
 	return h.end(ctx, touch(ls), how)
 }
 
-// Close requeues all that the holder has, and ends it: nothing is delivered to it any more. If the log cannot take it now, the error says why, and the sweep tries again.
+// Close requeues all that the holder has, and ends it: nothing is delivered to it any more. If the
+// log cannot take it now, the error says why, and the sweep tries again.
 func (h *Holder) Close(ctx context.Context, why Why) error {
 	h.mu.Lock()
 	h.closed = true
@@ -92,7 +96,8 @@ func (h *Holder) requeueAll(ctx context.Context, why Why) error {
 	return h.end(ctx, touchAll(h.all()), &settlement{requeue: true, why: why})
 }
 
-// returnedSpansMax bounds the spans of one returned record: whoever takes some of them writes the rest anew.
+// returnedSpansMax bounds the spans of one returned record: whoever takes some of them writes the
+// rest anew.
 const returnedSpansMax = 128
 
 // isOverLimit reports whether so many failed deliveries exceed the delivery limit.
@@ -106,7 +111,8 @@ func (r *rules) isOverLimit(failed uint32) bool {
 // sessions, the first record stays as a settled one. A message that keeps failing has two at most.
 func (q *Queue) requeuesAtTail() bool { return q.rules().placement == Tail && q.Topic().IsQueue() }
 
-// planRequeue plans how what is touched of a claim comes back. Offsets that leave the queue are added to deleted.
+// planRequeue plans how what is touched of a claim comes back. Offsets that leave the queue are
+// added to deleted.
 func (h *Holder) planRequeue(ctx context.Context, end *claimEnd, how *settlement, deleted *[]logstore.Range) error {
 	c, why := end.c, how.why
 	tail := c.q.requeuesAtTail()
@@ -167,7 +173,8 @@ messages:
 	return nil
 }
 
-// returnedRecords adds the records of what has come back, and returns them with their places in the batch as offsets.
+// returnedRecords adds the records of what has come back, and returns them with their places in the
+// batch as offsets.
 func (w *entryWriter) returnedRecords(q *Queue, part int, back []span, at int64) (rs []*returnedRecord) {
 	for len(back) > 0 {
 		n := min(len(back), returnedSpansMax)
@@ -196,7 +203,8 @@ func (m *mover) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
 	return m.moved.AppendOps(append(ops, m.ids...))
 }
 
-// moveBytes is how many bytes one transaction moves to the tail, or to dead-letter queues, before the rest is left to the next: far less than a transaction may have.
+// moveBytes is how many bytes one transaction moves to the tail, or to dead-letter queues, before
+// the rest is left to the next: far less than a transaction may have.
 const moveBytes = 4 << 20
 
 // move adds a copy of the record at exactly this offset, unless the record was deleted. It reports

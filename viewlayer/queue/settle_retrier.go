@@ -26,8 +26,8 @@ const (
 )
 
 // Retrier requeues the messages whose delayed retry is due, and drops the retry shards that are no
-// longer needed. One node of a cluster runs it; two at once requeue nothing twice. A Retrier belongs
-// to one goroutine.
+// longer needed. One node of a cluster runs it; two at once requeue nothing twice. A Retrier
+// belongs to one goroutine.
 type Retrier struct {
 	v       *View
 	watches map[retryShard]*retryWatch

@@ -13,9 +13,9 @@ import (
 )
 
 // A message that waits for a delayed retry stays at its offset. The transaction that ends its claim
-// appends a small record to a retry shard instead of a "returned" record to the index topic. A queue
-// has one retry shard for each delay in use, so each shard is ordered by due time and only its head
-// needs watching (settle_retrier.go).
+// appends a small record to a retry shard instead of a "returned" record to the index topic. A
+// queue has one retry shard for each delay in use, so each shard is ordered by due time and only
+// its head needs watching (settle_retrier.go).
 
 const argRetryMin = "x-delayed-retry-min"
 
@@ -139,7 +139,8 @@ func (q *Queue) shardForDelay(delay int64) (logstore.Shard, error) {
 	}
 }
 
-// retriesAtOnce bounds the records of a retry shard's batch, and those that one transaction removes.
+// retriesAtOnce bounds the records of a retry shard's batch, and those that one transaction
+// removes.
 const retriesAtOnce = 1024
 
 // retryWriter gathers the retries of one transaction. The zero value is empty.

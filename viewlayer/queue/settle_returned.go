@@ -43,7 +43,8 @@ func (s *returnedSet) add(r *returnedRecord) {
 	s.n += size(r.spans)
 }
 
-// pick returns the spans of the n lowest offsets, in order, and takes the records that they are of out of the set. They go back by add, whole or what stays of them.
+// pick returns the spans of the n lowest offsets, in order, and takes the records that they are of
+// out of the set. They go back by add, whole or what stays of them.
 func (s *returnedSet) pick(n int64) (spans []span, from []*returnedRecord) {
 	begun := 0 // records in the heap that stand for what is left of one in from
 	for n > 0 && len(s.heap) > 0 && (len(from) < pickedMax || s.heap[0].begun) {

@@ -14,9 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A Kafka share group takes from a topic through a queue of its own, its "share". A share is a Queue
-// on a stand-in topic, which has the shards of the real one, another id and the ack policy retain.
-// So it has its own cursors, claims and consumers, and settles without deleting a record
+// A Kafka share group takes from a topic through a queue of its own, its "share". A share is a
+// Queue on a stand-in topic, which has the shards of the real one, another id and the ack policy
+// retain. So it has its own cursors, claims and consumers, and settles without deleting a record
 // (docs/decisions/0092-a-share-group-is-a-queue.md).
 //
 // A group that has the name of the queue it reads gets no share. It takes from that queue itself.

@@ -109,8 +109,8 @@ func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
 const takePatience = 10 * time.Millisecond
 
 // gather takes in the dispatcher's place for as long as the fetch gains by it, which fills one
-// answer from many partitions. It reports whether the fetch has messages. In a cluster it leaves the
-// takes to the dispatcher, because they wait as long as there is no majority.
+// answer from many partitions. It reports whether the fetch has messages. In a cluster it leaves
+// the takes to the dispatcher, because they wait as long as there is no majority.
 func (s *ShareSession) gather(ctx context.Context, c *Consumer, f *shareFetch) bool {
 	had := 0
 	for gains := !s.v.shared; gains; {

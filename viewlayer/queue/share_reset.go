@@ -56,8 +56,8 @@ func (v *View) RestartingShare(ctx context.Context, t *topic.Topic, group string
 // shareBeginning is ShareGroups.ShareBeginning.
 type shareBeginning func(ctx context.Context, group string, t *topic.Topic) ([]int64, error)
 
-// planReset returns the transaction that replaces a group's share. Without a carry, a partition goes
-// back to its first unsettled message.
+// planReset returns the transaction that replaces a group's share. Without a carry, a partition
+// goes back to its first unsettled message.
 func (v *View) planReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string, starts map[int]int64, c *carry) (txn logstore.Txn, err error) {
 	if t, err = v.topics.FindID(t.ID); err != nil {
 		return txn, err

@@ -201,8 +201,8 @@ type PartitionAcknowledgements struct {
 	share *topic.Topic // the stand-in of the share from which some of the messages came, or nil
 }
 
-// Acknowledge applies verdicts, with one transaction for each kind, and sets the partitions' errors.
-// Like Holder.Settle, it does not wait for the disk.
+// Acknowledge applies verdicts, with one transaction for each kind, and sets the partitions'
+// errors. Like Holder.Settle, it does not wait for the disk.
 func (s *ShareSession) Acknowledge(ctx context.Context, parts []PartitionAcknowledgements, lockTime time.Duration) {
 	var leases [verdicts][]Lease
 	renewed := s.v.now().Add(lockTime).UnixMilli()
@@ -232,7 +232,8 @@ func (s *ShareSession) Acknowledge(ctx context.Context, parts []PartitionAcknowl
 	}
 }
 
-// isSuperseded reports whether the group takes, or is about to take, from a queue in place of a share.
+// isSuperseded reports whether the group takes, or is about to take, from a queue in place of a
+// share.
 func (s *ShareSession) isSuperseded(share *topic.Topic) bool {
 	source, _ := parseShareKey(share.Owner)
 	t, err := s.v.topics.FindID(source)

@@ -15,13 +15,16 @@ import (
 )
 
 const (
-	// readBytes is how much is read from the log at a time. It bounds what a queue that is being read keeps in memory.
+	// readBytes is how much is read from the log at a time. It bounds what a queue that is being read
+	// keeps in memory.
 	readBytes = 256 << 10
-	// takeMax bounds the messages of one take. More would not make a claim noticeably cheaper, and lets other takers wait longer.
+	// takeMax bounds the messages of one take. More would not make a claim noticeably cheaper, and
+	// lets other takers wait longer.
 	takeMax = 1024
 )
 
-// Delivery is a message that was taken. What it points to is valid during the call that it is passed to.
+// Delivery is a message that was taken. What it points to is valid during the call that it is
+// passed to.
 type Delivery struct {
 	Lease       Lease // zero without acknowledgement
 	Queue       *Queue
@@ -106,7 +109,8 @@ func (q *Queue) hasSome() (bool, error) {
 	return false, nil
 }
 
-// load reads a partition's cursor, unless it is as it was read. What others have taken meanwhile of what was read ahead is passed over.
+// load reads a partition's cursor, unless it is as it was read. What others have taken meanwhile of
+// what was read ahead is passed over.
 func (q *Queue) load(part int) error {
 	p, t := &q.parts[part], &q.taker
 	if raw, _ := q.v.store.Get(p.cursor.key); p.read && bytes.Equal(raw, p.cursor.raw) {
@@ -134,7 +138,8 @@ func (q *Queue) load(part int) error {
 	return nil
 }
 
-// take gives messages to those who have q.taker.grants, and reports how many. It does not return an error and messages. The taking lock is held.
+// take gives messages to those who have q.taker.grants, and reports how many. It does not return an
+// error and messages. The taking lock is held.
 func (q *Queue) take(ctx context.Context) (int, error) {
 	want, most := 0, takeMax
 	for _, g := range q.taker.grants {
@@ -214,7 +219,8 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 		}
 		q.deal(items, live)
 		move, moved := p.cursor.move(items[len(items)-1].offset + 1)
-		// The message's condition holds off a take from a queue that was deleted, cursor and all, since it was read.
+		// The message's condition holds off a take from a queue that was deleted, cursor and all, since
+		// it was read.
 		txn := logstore.Txn{
 			If:   []logstore.Condition{p.cursor.unchanged(), logstore.Live(p.shard, items[0].offset), pause.unchanged()},
 			Do:   p.passing([]logstore.Op{move}, q, part, moved.at),
@@ -233,7 +239,8 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 			if q.v.isDeletedShare(q.t) {
 				return 0, &GoneError{q.t.Namespace, q.t.Name}
 			}
-			// Another node was quicker, or the messages were deleted by retention, and what was read with them may be too.
+			// Another node was quicker, or the messages were deleted by retention, and what was read with
+			// them may be too.
 			q.v.counts.conflicts.Add(1)
 			p.read = false
 			if conflict.Condition != 0 {
@@ -269,7 +276,8 @@ func (q *Queue) dropShortReadAhead(part, want int) {
 	}
 }
 
-// fill reads about piece bytes behind the cursor, unless something was read that has not been taken.
+// fill reads about piece bytes behind the cursor, unless something was read that has not been
+// taken.
 func (q *Queue) fill(part, piece int) error {
 	p, t := &q.parts[part], &q.taker
 	if len(t.ahead) > 0 {
@@ -314,8 +322,9 @@ func (q *Queue) newItem(it *partition.Reader) item {
 	return i
 }
 
-// commitTake puts a take into the order, with the claims of those who have grants, whose records follow what is in taker.w. fresh says that the items were neighbours
-// behind the cursor. base is the index topic's offset of the first record of taker.w.
+// commitTake puts a take into the order, with the claims of those who have grants, whose records
+// follow what is in taker.w. fresh says that the items were neighbours behind the cursor. base is
+// the index topic's offset of the first record of taker.w.
 func (q *Queue) commitTake(ctx context.Context, txn logstore.Txn, part int, items []item, fresh bool) (base int64, err error) {
 	t, at := &q.taker, q.v.now().UnixMilli()
 	t.ranges = t.ranges[:0]

@@ -100,8 +100,9 @@ func leadingRedeliveries(spans []span) []span {
 	return spans
 }
 
-// readBack reads the messages of the spans, as far as one piece of the log has them, into taker.back. cut is the offset up to which that is all of them: what is not
-// there has been deleted.
+// readBack reads the messages of the spans, as far as one piece of the log has them, into
+// taker.back. cut is the offset up to which that is all of them: what is not there has been
+// deleted.
 func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error) {
 	b := &q.taker.back
 	clear(b.items)
@@ -138,7 +139,8 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 	return min(r.Resume(), end), nil
 }
 
-// commitReturned puts a take of taker.back.items into the order: used are the records that they are of, up to offset cut. It returns what stays of the records.
+// commitReturned puts a take of taker.back.items into the order: used are the records that they are
+// of, up to offset cut. It returns what stays of the records.
 func (q *Queue) commitReturned(ctx context.Context, part int, used []*returnedRecord, cut int64) (rest []*returnedRecord, err error) {
 	t := &q.taker
 	txn := logstore.Txn{Wait: logstore.Relaxed}

@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// claim is what one holder took in one transaction from one partition, and has not settled whole. The holder's acting lock guards it, but for the immutable
-// fields.
+// claim is what one holder took in one transaction from one partition, and has not settled whole.
+// The holder's acting lock guards it, but for the immutable fields.
 type claim struct {
 	q     *Queue
 	part  int
@@ -38,7 +38,8 @@ type held struct {
 // isOpen reports whether the holder has yet to say what becomes of the message.
 func (m held) isOpen() bool { return !m.done && !m.stalled }
 
-// Lease is one message that a holder has and has not settled. It is a small value; the zero Lease is none.
+// Lease is one message that a holder has and has not settled. It is a small value; the zero Lease
+// is none.
 type Lease struct {
 	c *claim
 	i int32
@@ -50,13 +51,15 @@ func (l Lease) Offset() int64 { return l.c.held[l.i].offset }
 // Queue returns the queue that the message was taken from.
 func (l Lease) Queue() *Queue { return l.c.q }
 
-// Holder is who takes messages and settles them: a channel. Messages that are out belong to exactly one holder. Settle, Discard, Requeue and Close may be called
-// from any goroutine and act one after another.
+// Holder is who takes messages and settles them: a channel. Messages that are out belong to exactly
+// one holder. Settle, Discard, Requeue and Close may be called from any goroutine and act one after
+// another.
 type Holder struct {
 	v      *View
 	name   string
 	suffix []byte // of its claims' records
-	// expired is told which queue's consumer timeout one of its messages outlived, after that message went back; nil: nobody is told.
+	// expired is told which queue's consumer timeout one of its messages outlived, after that message
+	// went back; nil: nobody is told.
 	expired func(q *Queue, c *Consumer)
 
 	share atomic.Pointer[ShareSession] // nil unless the holder is a member of a share group
@@ -76,8 +79,9 @@ type Holder struct {
 	leaving []registration // single active consumers that are unregistered after the requeue
 }
 
-// NewHolder returns a holder with nothing. The name stands in its claims, for people to read. expired is called, without any lock, when a message was held longer than its
-// queue's consumer timeout and has gone back to the queue; c is the consumer that had it, nil if it came from Get.
+// NewHolder returns a holder with nothing. The name stands in its claims, for people to read.
+// expired is called, without any lock, when a message was held longer than its queue's consumer
+// timeout and has gone back to the queue; c is the consumer that had it, nil if it came from Get.
 func (v *View) NewHolder(name string, expired func(q *Queue, c *Consumer)) *Holder {
 	h := &Holder{v: v, name: name, suffix: suffix(name, v.stamp), expired: expired, acting: newTurn(), claims: map[*claim]struct{}{}}
 	v.mu.Lock()
@@ -117,7 +121,8 @@ func (h *Holder) all() []*claim {
 	return cs
 }
 
-// touch marks the leases that are still held and returns the claims they belong to, each once, in the order in which they are first met.
+// touch marks the leases that are still held and returns the claims they belong to, each once, in
+// the order in which they are first met.
 func touch(ls []Lease) []*claim {
 	var cs []*claim
 	for _, l := range ls {
@@ -179,8 +184,9 @@ func (c *claim) ranges(dst []logstore.Range) []logstore.Range {
 	return dst
 }
 
-// appendSpan adds a message to spans. Between two neighbours of a claim there are only offsets that are deleted, or that the claim once had; after is whether
-// the message before it is such a neighbour.
+// appendSpan adds a message to spans. Between two neighbours of a claim there are only offsets that
+// are deleted, or that the claim once had; after is whether the message before it is such a
+// neighbour.
 func appendSpan(dst []span, o int64, acquired, failed uint32, after bool) []span {
 	if n := len(dst); n > 0 && (after || dst[n-1].end == o) && dst[n-1].acquired == acquired && dst[n-1].failed == failed {
 		dst[n-1].end = o + 1

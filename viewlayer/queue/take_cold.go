@@ -9,9 +9,9 @@ import (
 )
 
 // No read under the taking lock waits for the bucket. It starts the download and fails, and its
-// caller comes back: the dispatcher and the streamers for ever, the Expirer in its next round, and a
-// client's request for some seconds. So a queue with a cold head can be counted, purged and deleted
-// (docs/design/tiering.md#cold-reads).
+// caller comes back: the dispatcher and the streamers for ever, the Expirer in its next round, and
+// a client's request for some seconds. So a queue with a cold head can be counted, purged and
+// deleted (docs/design/tiering.md#cold-reads).
 
 // hasRemoteHead reports whether the first waiting message of a partition is in the bucket. The
 // taking lock is held.

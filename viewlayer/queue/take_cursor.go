@@ -23,7 +23,8 @@ const (
 	retryPrefix     = "retry/"
 )
 
-// cursor is how far the messages of one partition have been taken, as last read. It is only a guess until a transaction with its condition goes through.
+// cursor is how far the messages of one partition have been taken, as last read. It is only a guess
+// until a transaction with its condition goes through.
 type cursor struct {
 	key string
 	raw []byte // the value that was read; nil: there was none
@@ -49,8 +50,8 @@ func (c *cursor) read(s *logstore.Store) error {
 	return nil
 }
 
-// numberVersion begins the values that are numbers: of a cursor, of an epoch. They are a byte longer than that of a shard's key, so that nobody takes one for the
-// other.
+// numberVersion begins the values that are numbers: of a cursor, of an epoch. They are a byte
+// longer than that of a shard's key, so that nobody takes one for the other.
 const numberVersion = 1
 
 func number(n uint64) []byte {

@@ -14,14 +14,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Sink is where a consumer's messages go. Its methods are called by the queue's dispatching goroutine, with the queue's taking lock held (Cancelled: by who deletes the
-// queue, with no lock): they do not block, and of the queue they call nothing but Consumer.Wake.
+// Sink is where a consumer's messages go. Its methods are called by the queue's dispatching
+// goroutine, with the queue's taking lock held (Cancelled: by who deletes the queue, with no lock):
+// they do not block, and of the queue they call nothing but Consumer.Wake.
 type Sink interface {
 	// Reserve sets room and credit for up to n messages aside and returns for how many.
 	Reserve(n int) int
 	// Release gives back what was reserved and is not needed.
 	Release(n int)
-	// Deliver takes messages, in order, on what was reserved, and returns how many it took. Fewer than there are: the channel is closing, and the rest goes back.
+	// Deliver takes messages, in order, on what was reserved, and returns how many it took. Fewer than
+	// there are: the channel is closing, and the rest goes back.
 	Deliver(ds []Delivery) int
 	// Cancelled tells that there will be no more, because the queue was deleted.
 	Cancelled(reason string)
@@ -81,7 +83,8 @@ func (c *Consumer) sink() Sink {
 	return c.sub.Sink
 }
 
-// Consume adds a consumer, to which messages may be delivered before it returns. It returns an *ExclusiveError, *ArgumentError, *StreamError or *GoneError, or the store's error.
+// Consume adds a consumer, to which messages may be delivered before it returns. It returns an
+// *ExclusiveError, *ArgumentError, *StreamError or *GoneError, or the store's error.
 func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) {
 	q.NoteReliance(topic.OnTopic)
 	if q.Streams(s.Arguments) {
@@ -122,9 +125,11 @@ func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) 
 	return c, nil
 }
 
-// Cancel takes the consumer away. When it returns nil, nothing more is delivered to it; what it holds stays its holder's. An auto-delete queue goes with its last
-// consumer. It waits for a delivery that is under way, so whoever calls it holds no lock that the sink needs. After an error, which is usually the store's
-// *logstore.UnavailableError, one more delivery may come, and the sweep does what is left to do.
+// Cancel takes the consumer away. When it returns nil, nothing more is delivered to it; what it
+// holds stays its holder's. An auto-delete queue goes with its last consumer. It waits for a
+// delivery that is under way, so whoever calls it holds no lock that the sink needs. After an
+// error, which is usually the store's *logstore.UnavailableError, one more delivery may come, and
+// the sweep does what is left to do.
 func (c *Consumer) Cancel(ctx context.Context) error {
 	first, err := c.stop(ctx)
 	if first {
@@ -164,10 +169,12 @@ func (c *Consumer) awaitTake(ctx context.Context) error {
 	return c.preclaimer.requeueRevoked(ctx)
 }
 
-// fullRetry is how long consumers wait when a claim cannot be written: the disk is full, or no majority of the cluster is in reach.
+// fullRetry is how long consumers wait when a claim cannot be written: the disk is full, or no
+// majority of the cluster is in reach.
 const fullRetry = 200 * time.Millisecond
 
-// serve is the dispatching goroutine: it hands messages to consumers with credit for as long as there are consumers.
+// serve is the dispatching goroutine: it hands messages to consumers with credit for as long as
+// there are consumers.
 func (q *Queue) serve() {
 	var cancels []func()
 	defer func() {
@@ -232,7 +239,8 @@ func (q *Queue) stop() {
 	q.mu.Unlock()
 }
 
-// dispatch hands out what there is to those who have credit, once, and returns how many messages that was.
+// dispatch hands out what there is to those who have credit, once, and returns how many messages
+// that was.
 func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
 	if err := q.taking.lock(context.Background(), q.v); err != nil {
 		return 0, err
@@ -329,7 +337,8 @@ func (q *Queue) deal(items []item, n int) {
 	}
 }
 
-// hand gives the messages of a take to those who were granted them, and returns how many there were. Its claims are in the order.
+// hand gives the messages of a take to those who were granted them, and returns how many there
+// were. Its claims are in the order.
 func (q *Queue) hand(part int, items []item) int {
 	t := &q.taker
 	n := 0

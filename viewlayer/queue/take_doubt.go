@@ -9,17 +9,21 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Messages are sent before their claim is durable. After a crash, a waiting message may therefore have been delivered: it is in doubt, and marked as redelivered. A key of the queue has the offset at which the doubt ends, until the cursor has passed it.
+// Messages are sent before their claim is durable. After a crash, a waiting message may therefore
+// have been delivered: it is in doubt, and marked as redelivered. A key of the queue has the offset
+// at which the doubt ends, until the cursor has passed it.
 //
 // A queue's first take is durable: without a cursor nothing was ever out.
 //
-// In a cluster no transaction that was answered is ever lost, so a crash leaves nothing in doubt there.
+// In a cluster no transaction that was answered is ever lost, so a crash leaves nothing in doubt
+// there.
 
 func doubtKey(id topic.ID, partition int) string {
 	return doubtPrefix + string(binary.BigEndian.AppendUint32(id[:], uint32(partition)))
 }
 
-// Close notes that this process ends in order: what then waits has not been delivered. It is called when nobody consumes any more.
+// Close notes that this process ends in order: what then waits has not been delivered. It is called
+// when nobody consumes any more.
 func (v *View) Close(ctx context.Context) error {
 	if !v.counted {
 		return nil // who gave the epoch knows when it ends
@@ -34,7 +38,8 @@ func (v *View) Close(ctx context.Context) error {
 // doubtsAtOnce bounds the keys of one transaction.
 const doubtsAtOnce = 10_000
 
-// doubtWaiting notes what is in doubt, if the process before this one crashed. If this one crashes on the way, the next does it all again.
+// doubtWaiting notes what is in doubt, if the process before this one crashed. If this one crashes
+// on the way, the next does it all again.
 func (v *View) doubtWaiting(ctx context.Context) error {
 	if !v.crashed {
 		return nil

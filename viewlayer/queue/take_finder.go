@@ -36,8 +36,8 @@ func (v *View) recycle(f *finder) {
 	}
 }
 
-// from returns up to most messages from an offset on, or none at the shard's readable end. They are valid
-// until the next call.
+// from returns up to most messages from an offset on, or none at the shard's readable end. They are
+// valid until the next call.
 func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64, most int) (items []item, err error) {
 	read := func(r *budget.Reservation) (err error) {
 		r.Restart(0) // the batch replaces the one before

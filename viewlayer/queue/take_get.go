@@ -36,8 +36,9 @@ func (g *getter) Deliver(ds []Delivery) int {
 	return 1
 }
 
-// Get takes the first message that waits, for h, and passes it to f. It uses the cursor and the claims that consumers use. Without a message ok is false and f is not
-// called. left is how many messages wait after that.
+// Get takes the first message that waits, for h, and passes it to f. It uses the cursor and the
+// claims that consumers use. Without a message ok is false and f is not called. left is how many
+// messages wait after that.
 func (q *Queue) Get(ctx context.Context, h *Holder, noAck bool, f func(*Delivery)) (left int64, ok bool, err error) {
 	if q.rules().stream {
 		return 0, false, &StreamError{q.t.Namespace, q.t.Name, "basic.get"}
@@ -54,7 +55,8 @@ func (q *Queue) Get(ctx context.Context, h *Holder, noAck bool, f func(*Delivery
 		left, err = q.get(ctx, h, noAck, g)
 		return left, g.took, err
 	}
-	// What becomes of the take must be known, however long that takes, so it goes on when nobody waits for it any more.
+	// What becomes of the take must be known, however long that takes, so it goes on when nobody waits
+	// for it any more.
 	var n int64
 	var failed error
 	done := make(chan struct{})

@@ -19,9 +19,9 @@ import (
 )
 
 // A message that the broker has accepted, and that would end although nobody has asked for that and
-// nobody is told, goes to its vhost's queue __undelivered. post.keep is the only way into that queue,
-// and adds the message to the transaction that ends it. undelivered_sweep.go bounds the queue, and
-// undelivered_redrive.go offers its messages again.
+// nobody is told, goes to its vhost's queue __undelivered. post.keep is the only way into that
+// queue, and adds the message to the transaction that ends it. undelivered_sweep.go bounds the
+// queue, and undelivered_redrive.go offers its messages again.
 
 // Keeping bounds what the queues __undelivered of all vhosts hold. The zero value keeps nothing.
 type Keeping struct {
@@ -77,7 +77,8 @@ func keptFrom(q *Queue, reason, to string, otherwise fate) kept {
 	}
 }
 
-// keep adds a message for __undelivered, and returns its fate. The error is errNoRoom or the store's.
+// keep adds a message for __undelivered, and returns its fate. The error is errNoRoom or the
+// store's.
 func (p *post) keep(ctx context.Context, k kept, m *message.Published) (fate, error) {
 	if k.dropped {
 		return fateDiscarded, nil
@@ -141,7 +142,8 @@ func (v *View) mayKeep() bool {
 		v.store.AllHaveRevision(revision.Undelivered) && !v.store.Room().Alarm
 }
 
-// pauseKeeping lets messages end without being kept for a while, so that nothing waits for a full disk.
+// pauseKeeping lets messages end without being kept for a while, so that nothing waits for a full
+// disk.
 func (v *View) pauseKeeping() { v.keeping.pausedUntil.Store(v.now().UnixMilli() + keepingPause) }
 
 // undeliveredIn returns the queue of a vhost, or nil if nothing can be kept there now. A post asks
@@ -190,7 +192,8 @@ func (v *View) createUndelivered(ctx context.Context, namespace string) (*topic.
 }
 
 // appendOrigins appends the operations that note which topics have messages in __undelivered. The
-// value differs each time, so that the removal of a key conflicts with a message that it has not seen.
+// value differs each time, so that the removal of a key conflicts with a message that it has not
+// seen.
 func (p *post) appendOrigins(ops []logstore.Op) []logstore.Op {
 	for id, namespace := range p.origins {
 		if id != (topic.ID{}) {
@@ -201,8 +204,9 @@ func (p *post) appendOrigins(ops []logstore.Op) []logstore.Op {
 	return ops
 }
 
-// keepsAtLimit reports whether the queue keeps a message that exceeds its delivery limit. Disconnects
-// alone can use up the default limit, which nobody has asked for. A share leaves the message in its topic.
+// keepsAtLimit reports whether the queue keeps a message that exceeds its delivery limit.
+// Disconnects alone can use up the default limit, which nobody has asked for. A share leaves the
+// message in its topic.
 func (q *Queue) keepsAtLimit() bool {
 	r := q.rules()
 	return r.hasDefaultLimit && r.letters.exchange == nil && !isShare(q.t) && q.v.keeping.Time > 0

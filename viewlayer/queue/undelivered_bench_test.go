@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// BenchmarkDeadLetter lets messages of 1 KiB expire into a queue, and into one that does not exist, so
-// that they are kept as undelivered. The log is on a real disk.
+// BenchmarkDeadLetter lets messages of 1 KiB expire into a queue, and into one that does not exist,
+// so that they are kept as undelivered. The log is on a real disk.
 func BenchmarkDeadLetter(b *testing.B) {
 	for _, target := range []string{"queue", "nothing"} {
 		b.Run(target, func(b *testing.B) { deadLetterInto(b, target) })

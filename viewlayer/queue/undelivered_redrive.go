@@ -48,8 +48,8 @@ func (r *redrive) offerAgain(ctx context.Context, q *Queue, p *post, it *item) (
 }
 
 // readdress gives a dead letter the dead-letter exchange and routing key that its queue has now, if
-// it has any, because a wrong name in a policy is mended there. It goes by the queue's name, because
-// a wrong argument is mended by declaring the queue anew.
+// it has any, because a wrong name in a policy is mended there. It goes by the queue's name,
+// because a wrong argument is mended by declaring the queue anew.
 func (v *View) readdress(letter *message.Published, namespace, queue string) {
 	t, err := v.topics.Find(namespace, queue)
 	if err != nil {

@@ -69,8 +69,8 @@ func (v *View) keysByID(prefix string) map[topic.ID][]byte {
 	return values
 }
 
-// fairShare returns the greatest size to which the larger ones must be cut, so that all together are
-// within a total.
+// fairShare returns the greatest size to which the larger ones must be cut, so that all together
+// are within a total.
 func fairShare(sizes []int64, total int64) int64 {
 	for i, size := range slices.Sorted(slices.Values(sizes)) {
 		if share := total / int64(len(sizes)-i); size > share {
@@ -133,7 +133,8 @@ func spareKept(t *topic.Topic) []logstore.Op {
 	return []logstore.Op{logstore.Remove(ofTopic(keptFromPrefix, t.ID))}
 }
 
-// sparingKept is spareKept for a queue that can go by itself. Nobody has asked to lose its messages.
+// sparingKept is spareKept for a queue that can go by itself. Nobody has asked to lose its
+// messages.
 func (v *View) sparingKept(t *topic.Topic) []logstore.Op {
 	if r, _ := rulesOf(t, v.requeue); !hasRules(t) || t.OutlivesRestart() && !t.AutoDelete && r.expires == 0 {
 		return nil // a queue without rules has had nothing to keep

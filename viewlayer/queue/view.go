@@ -24,16 +24,19 @@ type Options struct {
 	Topics *topic.Catalog
 	Router *exchange.Router // of dead letters; the view becomes its gate
 	Node   string           // this node's name; each start of it has another epoch
-	// Epoch is the node's epoch in its cluster. Default: the view counts the starts of the node itself.
+	// Epoch is the node's epoch in its cluster. Default: the view counts the starts of the node
+	// itself.
 	Epoch uint64
-	// Shared says that other nodes use the same log: what they hold stays theirs until Reap is told otherwise, and Follow is run.
+	// Shared says that other nodes use the same log: what they hold stays theirs until Reap is told
+	// otherwise, and Follow is run.
 	Shared bool
 	Now    func() time.Time
 	// After returns a channel that gets a value when the time has passed.
 	After func(time.Duration) <-chan time.Time
 	// Go runs a function beside the caller: one for each queue that has consumers.
 	Go func(func())
-	// Requeue is where messages go back to in queues that do not say: to their place (default) or to the tail.
+	// Requeue is where messages go back to in queues that do not say: to their place (default) or to
+	// the tail.
 	Requeue Placement
 	// AlwaysShowCounters makes every queue show how often a message was requeued, see ShowsCounters.
 	AlwaysShowCounters bool
@@ -133,8 +136,9 @@ type Figures struct {
 	ExpiredQueues int64 // queues deleted because they were unused for their x-expires
 }
 
-// Open opens the queues of a store: it makes the index topic if there is none, gives this start of the node an epoch if it has none, and brings back what earlier
-// epochs of it held. Queues that were to go with a connection or with the process are deleted.
+// Open opens the queues of a store: it makes the index topic if there is none, gives this start of
+// the node an epoch if it has none, and brings back what earlier epochs of it held. Queues that
+// were to go with a connection or with the process are deleted.
 func Open(ctx context.Context, o Options) (*View, error) {
 	v := &View{
 		store: o.Store, topics: o.Topics, router: o.Router, node: o.Node, now: o.Now, after: o.After, spawn: o.Go, requeue: o.Requeue,
@@ -188,7 +192,8 @@ func (v *View) indexTopic(ctx context.Context) (*topic.Topic, error) {
 	return t, nil
 }
 
-// newEpoch takes the next epoch of this node, durably: what claims say of an epoch must never be said of another.
+// newEpoch takes the next epoch of this node, durably: what claims say of an epoch must never be
+// said of another.
 func (v *View) newEpoch(ctx context.Context) error {
 	key := epochPrefix + v.node
 	for {
@@ -235,8 +240,9 @@ func (v *View) Figures() Figures {
 	return f
 }
 
-// Find returns the queue of this name for a connection: an *topic.UnknownError if there is none, a *LockedError if it is exclusive to another connection, an
-// *InternalError if it is the broker's own.
+// Find returns the queue of this name for a connection: an *topic.UnknownError if there is none, a
+// *LockedError if it is exclusive to another connection, an *InternalError if it is the broker's
+// own.
 func (v *View) Find(namespace, name, owner string) (*Queue, error) {
 	t, err := v.topics.FindSurely(context.Background(), namespace, name)
 	if err != nil {

@@ -14,8 +14,8 @@ const (
 	pollMost  = 50 * time.Millisecond
 )
 
-// poll calls done until it reports true, and returns false if the timeout passes first. The error is
-// that of ctx.
+// poll calls done until it reports true, and returns false if the timeout passes first. The error
+// is that of ctx.
 func (v *View) poll(ctx context.Context, timeout time.Duration, done func() bool) (bool, error) {
 	over := v.after(timeout)
 	for wait := pollLeast; !done(); wait = min(2*wait, pollMost) {
@@ -30,9 +30,10 @@ func (v *View) poll(ctx context.Context, timeout time.Duration, done func() bool
 	return true, nil
 }
 
-// watch calls changed for each key under a prefix, at first and when the key changes, until ctx ends
-// or the store is closed. A watch that has fallen behind restarts, and reports all keys again. It
-// cannot report those that were removed meanwhile, so began, if not nil, is called at each start.
+// watch calls changed for each key under a prefix, at first and when the key changes, until ctx
+// ends or the store is closed. A watch that has fallen behind restarts, and reports all keys again.
+// It cannot report those that were removed meanwhile, so began, if not nil, is called at each
+// start.
 func (v *View) watch(ctx context.Context, prefix string, began func(), changed func(logstore.Event)) {
 	for err := logstore.ErrWatchLagged; errors.Is(err, logstore.ErrWatchLagged); {
 		w := v.store.Watch(prefix)

@@ -1,4 +1,5 @@
-// Package quota keeps Kafka's client quotas, and tells connections of any protocol how long to wait.
+// Package quota keeps Kafka's client quotas, and tells connections of any protocol how long to
+// wait.
 //
 // A quota never refuses anything. A connection charges its Meter for what it has done, and then
 // pauses until that fits the rate. Each node measures by itself, as Kafka's brokers do.

@@ -103,8 +103,8 @@ func (m *Meter) Pause(of ...Kind) time.Duration {
 // may have changed.
 const Step = time.Second / 4
 
-// Remind calls wake when the pause is over, or after a Step. It does nothing while a call is pending,
-// so a connection always passes the same function.
+// Remind calls wake when the pause is over, or after a Step. It does nothing while a call is
+// pending, so a connection always passes the same function.
 func (m *Meter) Remind(pause time.Duration, wake func()) {
 	if m.reminding.CompareAndSwap(false, true) {
 		m.table.opts.AfterFunc(min(pause, Step), func() {

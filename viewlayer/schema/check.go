@@ -18,8 +18,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A record names its schema by a marker, before its payload or in a header. The marker is a zero byte
-// and an id of four bytes, or a one and a GUID. For Protobuf, the indexes of the message follow.
+// A record names its schema by a marker, before its payload or in a header. The marker is a zero
+// byte and an id of four bytes, or a one and a GUID. For Protobuf, the indexes of the message
+// follow.
 const idMarker, guidMarker = 1 + 4, 1 + 16
 
 // cutMarker returns nil for the marker if the bytes do not begin with one.
@@ -325,7 +326,8 @@ func (c *checker) blame(marker []byte, named, bare error) error {
 	return &topic.MisfitError{Reason: fmt.Sprintf("%v; if it begins with a prefix, %v", bare, named)}
 }
 
-// tryNamed checks a record with a marker. The payload follows the marker unless that is in a header.
+// tryNamed checks a record with a marker. The payload follows the marker unless that is in a
+// header.
 func (c *checker) tryNamed(marker, rest, payload []byte, inHeader bool) (unknown []byte, err error) {
 	t := c.lookUp(marker)
 	if t == nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 )
 
-// DeleteSubject marks the versions of a subject as deleted, and returns them. Their schemas can still
-// be read by id. A permanent deletion must follow such a one, and removes the versions.
+// DeleteSubject marks the versions of a subject as deleted, and returns them. Their schemas can
+// still be read by id. A permanent deletion must follow such a one, and removes the versions.
 func (v Vhost) DeleteSubject(ctx context.Context, subject string, permanently bool) (deleted []Version, err error) {
 	err = v.change(ctx, func(c *change) error {
 		all, err := c.Versions(subject, true)

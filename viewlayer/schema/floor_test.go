@@ -22,7 +22,8 @@ func TestIDsAfterARestoreAreNew(t *testing.T) {
 		}
 	}
 	register(open(t, logstore.Options{}))
-	// Each store stands for the same empty backup. The first clock is unset, and the last is far ahead.
+	// Each store stands for the same empty backup. The first clock is unset, and the last is far
+	// ahead.
 	later := floorEpoch.AddDate(1, 0, 0)
 	for _, now := range []time.Time{time.Unix(0, 0), later, later.Add(time.Minute), later.AddDate(200, 0, 0)} {
 		f := open(t, logstore.Options{})

@@ -7,8 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// A serializer sends its schema as a library prints it, which is seldom the text that was registered.
-// An equal schema is found by its digest. One that only means the same is found by parsing.
+// A serializer sends its schema as a library prints it, which is seldom the text that was
+// registered. An equal schema is found by its digest. One that only means the same is found by
+// parsing.
 
 // comparedMax bounds the versions of a subject that one search parses, beginning with the newest.
 const comparedMax = 200
@@ -65,7 +66,8 @@ func (v Vhost) newestEqual(ctx context.Context, versions []Version, s *Schema, p
 	})
 }
 
-// comparedBytesMax bounds the text that a search parses, because a registration holds up all others.
+// comparedBytesMax bounds the text that a search parses, because a registration holds up all
+// others.
 const comparedBytesMax = 8 << 20
 
 func (v Vhost) newestLike(ctx context.Context, versions []Version, s *Schema, isLike func(*Schema, format.Meaning) bool) (x Version, ok bool) {

@@ -74,7 +74,8 @@ func (v Vhost) checkFlaw(s *Schema, parsed format.Schema, isImport bool) error {
 	return nil
 }
 
-// normalObject sorts the keys of a JSON object and drops those with null. It returns nil if none is left.
+// normalObject sorts the keys of a JSON object and drops those with null. It returns nil if none is
+// left.
 func normalObject(name string, text json.RawMessage) (json.RawMessage, error) {
 	if len(text) == 0 || string(text) == "null" {
 		return nil, nil
@@ -188,7 +189,8 @@ func (v Vhost) Serialized(ctx context.Context, s *Schema) (string, error) {
 	return protobuf.Serialized(parsed), nil
 }
 
-// cache holds parsed schemas by a digest of their text and their sources, so no entry gets outdated.
+// cache holds parsed schemas by a digest of their text and their sources, so no entry gets
+// outdated.
 type cache struct {
 	// A lane has a token while a schema is parsed, which may take some ten MiB. Stored schemas have
 	// their own, so that publishers never wait behind the texts that clients send.
@@ -242,8 +244,8 @@ func (c *cache) get(ctx context.Context, lane chan struct{}, key [sha256.Size]by
 	return parsed, nil
 }
 
-// add drops the entries that were used longest ago if the cache is full. It frees an eighth at once,
-// because every topic then looks its schema up again. That also marks those in use.
+// add drops the entries that were used longest ago if the cache is full. It frees an eighth at
+// once, because every topic then looks its schema up again. That also marks those in use.
 func (c *cache) add(entry cached) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

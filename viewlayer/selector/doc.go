@@ -1,5 +1,5 @@
-// Package selector parses and evaluates conditions on the headers of a message. It has two dialects:
-// the message selectors of JMS, and the SQL filters of AMQP 1.0 as RabbitMQ serves them.
+// Package selector parses and evaluates conditions on the headers of a message. It has two
+// dialects: the message selectors of JMS, and the SQL filters of AMQP 1.0 as RabbitMQ serves them.
 //
 // It promises:
 //

@@ -128,8 +128,8 @@ func (p *parser) literal(v value, at int) *node {
 
 var kindNames = [...]string{kindBool: "a condition", kindInt: "a number", kindText: "a text"}
 
-// yields returns the kind of a node's value, with kindInt for all numbers. It is kindUnknown if only
-// the message can tell.
+// yields returns the kind of a node's value, with kindInt for all numbers. It is kindUnknown if
+// only the message can tell.
 func (n *node) yields() kind {
 	switch {
 	case n.op == opProperty, n.op == opField:

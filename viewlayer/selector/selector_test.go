@@ -243,7 +243,8 @@ func TestEvaluationAllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzParse checks that no text harms the parser or the evaluator, and that NOT mirrors each result.
+// FuzzParse checks that no text harms the parser or the evaluator, and that NOT mirrors each
+// result.
 func FuzzParse(f *testing.F) {
 	for _, d := range []Dialect{JMS, SQL} {
 		for _, result := range []truth{no, unknown, yes} {

@@ -45,7 +45,8 @@ func (n *node) appendTerms(terms []string) []string {
 	return terms
 }
 
-// appendTerm appends the term of a number or a text. A property has a name, and fieldCount as its field.
+// appendTerm appends the term of a number or a text. A property has a name, and fieldCount as its
+// field.
 func appendTerm(dst []byte, f field, name string, v value) []byte {
 	dst = append(binary.AppendUvarint(append(dst, byte(f)), uint64(len(name))), name...)
 	if v.isText() {

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// A session or a group with very many cursors stores them in chunks, each a key for a range of shard
-// numbers. A message then rewrites one chunk, however many topics the filter reads.
+// A session or a group with very many cursors stores them in chunks, each a key for a range of
+// shard numbers. A message then rewrites one chunk, however many topics the filter reads.
 
 const chunkShards = 64
 
@@ -67,8 +67,8 @@ func (v *View) savedCursor(prefix string, others positions, sh logstore.Shard) (
 	return offset, saved, err
 }
 
-// saveCursors puts the session's cursors into its progress, or returns the operations that save them
-// in chunks. The caller holds s.mu.
+// saveCursors puts the session's cursors into its progress, or returns the operations that save
+// them in chunks. The caller holds s.mu.
 func (s *Session) saveCursors(p *progress) (ops []logstore.Op) {
 	v, prefix := s.v, s.id.key("")
 	inChunks := s.wildcards != nil && v.needsChunks(v.feeds.countOf(s.wildcards))

@@ -7,9 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// No read of a page waits for the bucket, because all sessions share the locks of the page cache and
-// the workers of the feeds. A session rests the cursor that has met a cold record, and serves its
-// other topics meanwhile. It stays connected however long the bucket fails.
+// No read of a page waits for the bucket, because all sessions share the locks of the page cache
+// and the workers of the feeds. A session rests the cursor that has met a cold record, and serves
+// its other topics meanwhile. It stays connected however long the bucket fails.
 //
 // A message in flight or a retained message that waits for the bucket must not be overtaken within
 // its topic of the log. So the session holds that topic: it sets the topic's flights and retained

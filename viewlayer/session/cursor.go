@@ -192,8 +192,8 @@ func (s *Session) catchUp() error {
 	return nil
 }
 
-// readAhead returns the next page from an offset on that may concern the session, and where to begin
-// in it. allowed is the first offset within the backlog limits. It releases s.mu meanwhile.
+// readAhead returns the next page from an offset on that may concern the session, and where to
+// begin in it. allowed is the first offset within the backlog limits. It releases s.mu meanwhile.
 func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int64, err error) {
 	end := c.feed.begun.Load()
 	var patterns []string

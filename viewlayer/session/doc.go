@@ -1,7 +1,9 @@
-// Package session implements MQTT's sessions, subscriptions, retained messages and wills on the log.
+// Package session implements MQTT's sessions, subscriptions, retained messages and wills on the
+// log.
 //
 // A message is stored once, in the topic that its first level or a rule names. A session has no
-// queue. It has a cursor in each shard that its filters can match, and a window of messages in flight.
+// queue. It has a cursor in each shard that its filters can match, and a window of messages in
+// flight.
 //
 //	                 behind: the session reads for itself     live: the feed reads for all
 //	shard "sensors"  3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 |

@@ -9,8 +9,8 @@ import (
 )
 
 // routeToQueues returns the queues that get a copy of an MQTT message through amq.topic, which is
-// then in a.route. The message's own topic gets no copy. If that topic is bound too, the stored form
-// is marked instead, so that its consumers get the same exchange and routing key.
+// then in a.route. The message's own topic gets no copy. If that topic is bound too, the stored
+// form is marked instead, so that its consumers get the same exchange and routing key.
 func (a *appender) routeToQueues(m, stored *message.MQTT) (others []*topic.Topic, _ *message.MQTT, _ error) {
 	if !a.converter.Republish(m, &a.republished) {
 		return nil, stored, nil
@@ -51,8 +51,9 @@ func (v *View) HasSubscribers(namespace string, routingKey []byte) bool {
 }
 
 // awaitsAnswers reports whether a session subscribes to a topic as a caller does to its response
-// topic. A missing queue must stay missing for its publishers, whoever watches all topics. So a filter
-// that begins with a wildcard does not count, and for a topic of one level only that very filter does.
+// topic. A missing queue must stay missing for its publishers, whoever watches all topics. So a
+// filter that begins with a wildcard does not count, and for a topic of one level only that very
+// filter does.
 func (v *View) awaitsAnswers(namespace string, name []byte) bool {
 	if !v.anyUnder(filterPrefix) || checkTopic(name) != nil {
 		return false

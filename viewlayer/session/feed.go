@@ -14,8 +14,8 @@ import (
 // retryPause is the time between two attempts after an error of the store.
 const retryPause = time.Second
 
-// feed reads the new records of a shard once for all sessions of this node. It runs on one worker at
-// a time (feeds.go), and never waits for a client.
+// feed reads the new records of a shard once for all sessions of this node. It runs on one worker
+// at a time (feeds.go), and never waits for a client.
 type feed struct {
 	source
 	v         *View

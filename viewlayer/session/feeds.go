@@ -37,8 +37,9 @@ type feeds struct {
 	deletions atomic.Bool // a topic was deleted since the last look at the feeds
 }
 
-// wildcardFeeds holds a feed for every shard that a filter with a wildcard as its first level reads.
-// All such subscriptions of a namespace share them, so only the first one pays for each topic.
+// wildcardFeeds holds a feed for every shard that a filter with a wildcard as its first level
+// reads. All such subscriptions of a namespace share them, so only the first one pays for each
+// topic.
 type wildcardFeeds struct {
 	listing sync.Mutex
 

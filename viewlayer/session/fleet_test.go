@@ -116,7 +116,8 @@ func TestReturningSessionsReadOnlyWhereTheirFiltersMatch(t *testing.T) {
 			c.subscribe(Subscription{Filter: fmt.Sprint("site/+/cmd/", i), QoS: 1})
 			c.close()
 		}
-		// Session 0 is sent nothing, 1 a few commands, 2 more than the index has ranges, and 3 leaves late.
+		// Session 0 is sent nothing, 1 a few commands, 2 more than the index has ranges, and 3 leaves
+		// late.
 		const rounds, lateRound = 2 * (indexRanges + 2), 20
 		owed := make([][]int, 4)
 		for i := range 3 {

@@ -56,7 +56,8 @@ func (a *assignment) mayPass() bool {
 // It reports whether it has got further.
 //
 // A node leaves the messages to other nodes whose members have room. It still searches after each
-// turnPatience, because those may be stuck, or may have assigned the message at which a search stopped.
+// turnPatience, because those may be stuck, or may have assigned the message at which a search
+// stopped.
 func (a *assignment) takePassing() (more bool, err error) {
 	g, now := a.g, a.g.v.opts.Now()
 	if !g.searching && !now.Before(g.nextSearch) {

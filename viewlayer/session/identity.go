@@ -50,9 +50,9 @@ func resourceOf(client string) access.Resource {
 	return access.QueueNamed(fmt.Sprintf("mqtt-subscription-%sqos1", client))
 }
 
-// allowTakeover checks that the connection may resume or discard a stored session, which may be nil.
-// It reports whether the session must be discarded: that of a deleted user is nobody's to resume,
-// and must not block its client id for ever.
+// allowTakeover checks that the connection may resume or discard a stored session, which may be
+// nil. It reports whether the session must be discarded: that of a deleted user is nobody's to
+// resume, and must not block its client id for ever.
 func (s *Session) allowTakeover(old *stored) (discard bool, _ error) {
 	if old == nil || old.owner == "" && old.after(old.expiry) <= s.v.now() {
 		return false, nil

@@ -22,11 +22,11 @@ func (e *SkippedError) Error() string {
 
 func (e *SkippedError) Unwrap() error { return e.Err }
 
-// ImportRetained makes another broker's messages the retained ones of their topics, durably. It does
-// not publish them, so present subscribers and queues get nothing. It skips the messages that no client
-// could publish here, and those that would replace another that a client has published here, each
-// with a *SkippedError. After an error, such as ErrRetained or an *access.RefusedError, none is
-// stored.
+// ImportRetained makes another broker's messages the retained ones of their topics, durably. It
+// does not publish them, so present subscribers and queues get nothing. It skips the messages that
+// no client could publish here, and those that would replace another that a client has published
+// here, each with a *SkippedError. After an error, such as ErrRetained or an *access.RefusedError,
+// none is stored.
 func (v *View) ImportRetained(p *access.Principal, messages []message.MQTT) (skipped []error, err error) {
 	a := &appender{v: v, namespace: p.Vhost(), now: v.now(), retained: map[string]*message.MQTT{}}
 	for i := range messages {

@@ -175,8 +175,8 @@ func (v *View) Places(t *topic.Topic, shards []logstore.Shard, visible func(clie
 	return all, nil
 }
 
-// RetainedTopics returns the MQTT topics whose retained messages a principal may read. Unless filter
-// is empty, they must match it. The error may be ErrFilter.
+// RetainedTopics returns the MQTT topics whose retained messages a principal may read. Unless
+// filter is empty, they must match it. The error may be ErrFilter.
 func (v *View) RetainedTopics(p *access.Principal, filter string) (names []string, err error) {
 	if filter != "" && !IsPlainFilter(filter) {
 		return nil, ErrFilter

@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// A group ends with its last member, and its backlog with it. So a client that changes from a shared
-// subscription to another one that overlaps it stays a member for the messages that were waiting
-// when it unsubscribed. subscription.leaving says where those end.
+// A group ends with its last member, and its backlog with it. So a client that changes from a
+// shared subscription to another one that overlaps it stays a member for the messages that were
+// waiting when it unsubscribed. subscription.leaving says where those end.
 
 // groupPositions returns all stored cursors of a group.
 func (v *View) groupPositions(id groupID) (cursors positions, err error) {

@@ -12,9 +12,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// While sessions are offline, a node reads their busy shards once in the background, and notes where
-// each of their filters has matched. A returning session then reads only those places. The index is
-// a shortcut in memory: a session without it reads the backlog, with the help of summaries.
+// While sessions are offline, a node reads their busy shards once in the background, and notes
+// where each of their filters has matched. A returning session then reads only those places. The
+// index is a shortcut in memory: a session without it reads the backlog, with the help of
+// summaries.
 
 const (
 	indexSample     = 256     // one publish in so many names its topic as busy

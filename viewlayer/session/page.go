@@ -147,8 +147,8 @@ func (d *decoder) decode(src source, p *page) {
 	}
 }
 
-// decodeMirrored converts the current record if it only looks like a copy from a requeue at the tail,
-// because a Kafka program has brought it from another topic with all its headers.
+// decodeMirrored converts the current record if it only looks like a copy from a requeue at the
+// tail, because a Kafka program has brought it from another topic with all its headers.
 func (d *decoder) decodeMirrored(src source, a *message.Arena, m *message.MQTT) bool {
 	rec := d.reader.Record()
 	moved, marked := message.MovedOf(rec)

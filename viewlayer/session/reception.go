@@ -23,11 +23,12 @@ type Reception struct {
 // receiversMax bounds the matching subscriptions that ReceptionOf looks at.
 const receiversMax = 10_000
 
-// subscriptionsPassedMax bounds all subscriptions that ReceptionOf walks, also those that do not match.
+// subscriptionsPassedMax bounds all subscriptions that ReceptionOf walks, also those that do not
+// match.
 const subscriptionsPassedMax = 100_000
 
-// progressOf says how far a session, or a shared subscription, has got with one message. Of a shared
-// subscription's members, the highest value counts.
+// progressOf says how far a session, or a shared subscription, has got with one message. Of a
+// shared subscription's members, the highest value counts.
 type progressOf uint8
 
 const (

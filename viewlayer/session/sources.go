@@ -199,7 +199,8 @@ func (g *group) sourceOf(sh logstore.Shard) (source, error) {
 	return source{shard: sh}, err
 }
 
-// sourcesOf returns the shards that a pattern reads, and where it begins in those that only rules add.
+// sourcesOf returns the shards that a pattern reads, and where it begins in those that only rules
+// add.
 func (v *View) sourcesOf(namespace, pattern string) (sources []source, starts positions, err error) {
 	rs, err := v.rules()
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// summary describes the MQTT topics of a full block by sorted hashes: for "a/b/c" those of the stems
-// "a", "a/b" and "a/b/c", and those of "b" as a second and "c" as a third level. A device that returns
-// has usually missed little of a busy shard. With summaries the first device reads the backlog, and
-// the others read only the blocks that may concern them.
+// summary describes the MQTT topics of a full block by sorted hashes: for "a/b/c" those of the
+// stems "a", "a/b" and "a/b/c", and those of "b" as a second and "c" as a third level. A device
+// that returns has usually missed little of a busy shard. With summaries the first device reads the
+// backlog, and the others read only the blocks that may concern them.
 type summary []uint32
 
 // hashes are those that a summary must have if a filter matches a topic of its block.

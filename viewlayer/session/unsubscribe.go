@@ -175,8 +175,8 @@ func (s *Session) keepClaimed(id groupID) {
 // returnedMax bounds the returned messages that the last members of groups take with them.
 const returnedMax = 4096
 
-// returnedFlights returns flights for the first messages that were sent once and have gone back to a
-// group. The claim of such a flight is the group's key.
+// returnedFlights returns flights for the first messages that were sent once and have gone back to
+// a group. The claim of such a flight is the group's key.
 func (s *Session) returnedFlights(sub *subscription, most int) (flights []flight, _ error) {
 	v, id := s.v, sub.group(s.id.namespace())
 	sources, _, err := v.sourcesOf(s.id.namespace(), sub.pattern)

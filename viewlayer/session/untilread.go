@@ -11,7 +11,8 @@ import (
 
 // A topic with the ack policy until-read keeps a record until every session has saved a cursor
 // beyond it. A cursor also passes records that match no filter, which causes no save by itself. So
-// a topic is marked when a cursor in it begins or moves, and the regular work looks at marked topics.
+// a topic is marked when a cursor in it begins or moves, and the regular work looks at marked
+// topics.
 
 // idleSavesMax bounds the sessions that are saved each second only because their cursors have
 // moved. Without a bound, a fleet that shares a topic would be saved whole for each message.

@@ -138,8 +138,8 @@ func (v *View) nextRetained(namespace string, w walk, n int) (batch []*entry, _ 
 	return batch, nil
 }
 
-// named returns a retained message with the topic under which it is stored. The two differ if a user
-// property was taken for topicHeader.
+// named returns a retained message with the topic under which it is stored. The two differ if a
+// user property was taken for topicHeader.
 func (e *entry) named(name string) *entry {
 	if string(e.Topic) == name {
 		return e
@@ -210,8 +210,8 @@ func (s *Session) leaveToCursor(retained *entry, force bool) bool {
 	return true
 }
 
-// noteSent is called when a topic's newest retained message was sent. The cursor need not send it, or
-// a later one, for an earlier walk.
+// noteSent is called when a topic's newest retained message was sent. The cursor need not send it,
+// or a later one, for an earlier walk.
 func (l *lookahead) noteSent(retained *entry) {
 	if key := xxhash.Sum64(retained.Topic); l.latest[key].needed {
 		value := l.latest[key]

@@ -11,8 +11,8 @@ import (
 
 // A filter that begins with a wildcard reads every topic, and a fleet may have one for each device.
 // So a session with such a filter has implied cursors: in a shard of the wildcardFeeds without an
-// open cursor, it is live and where the feed is. A cursor is opened when a message comes, and closed
-// again by the next regular save.
+// open cursor, it is live and where the feed is. A cursor is opened when a message comes, and
+// closed again by the next regular save.
 //
 // The caller holds s.mu for all methods of Session in this file except holdWildcards.
 

@@ -1,9 +1,9 @@
 // Package tier decides what goes to the bucket and what leaves it. The log itself makes objects and
 // reads them (logstore.Store.Offload).
 //
-// The Uploader moves records that are past their local retention. The Owner makes sure that only one
-// copy of a log writes to the bucket, deletes objects that nothing needs any more, and uploads the
-// snapshots from which Restore brings back a broker.
+// The Uploader moves records that are past their local retention. The Owner makes sure that only
+// one copy of a log writes to the bucket, deletes objects that nothing needs any more, and uploads
+// the snapshots from which Restore brings back a broker.
 //
 // A log's objects are below its cluster id:
 //

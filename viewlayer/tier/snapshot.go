@@ -46,9 +46,9 @@ type pieceCache struct {
 	verified map[string]bool // digests of the pieces that were read back since the last whole snapshot
 }
 
-// SnapshotIfDue is a round of the leader. It takes a snapshot when SnapshotInterval has passed since
-// the last one began. It repeats only its own failed attempt sooner, because another node's may still
-// be under way.
+// SnapshotIfDue is a round of the leader. It takes a snapshot when SnapshotInterval has passed
+// since the last one began. It repeats only its own failed attempt sooner, because another node's
+// may still be under way.
 func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err error) {
 	if err := o.taking.take(ctx); err != nil {
 		return 0, err
@@ -75,8 +75,8 @@ func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err erro
 	return 0, err
 }
 
-// TakeSnapshot copies this node's log to the bucket, and keeps one whole snapshot beside it.
-// The snapshot has everything that was confirmed before the call. Pieces that the bucket has already
+// TakeSnapshot copies this node's log to the bucket, and keeps one whole snapshot beside it. The
+// snapshot has everything that was confirmed before the call. Pieces that the bucket has already
 // are not uploaded again.
 func (o *Owner) TakeSnapshot(ctx context.Context, progress Progress) (*Snapshot, error) {
 	if err := o.taking.take(ctx); err != nil {
@@ -200,7 +200,8 @@ func (a *attempt) survey(ctx context.Context) (err error) {
 	return nil
 }
 
-// isWhole reports whether the bucket has all pieces of the snapshot, and none is known to be damaged.
+// isWhole reports whether the bucket has all pieces of the snapshot, and none is known to be
+// damaged.
 func (a *attempt) isWhole(s *Snapshot) bool {
 	for _, f := range s.Files {
 		for i, sum := range f.Pieces {
@@ -360,8 +361,8 @@ func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
 	return a.o.commitInBatches(ctx, a.mended)
 }
 
-// expireSnapshots deletes all snapshots if they are turned off and the last is older than Keep. They
-// would otherwise keep every dead object in the bucket for ever.
+// expireSnapshots deletes all snapshots if they are turned off and the last is older than Keep.
+// They would otherwise keep every dead object in the bucket for ever.
 func (o *Owner) expireSnapshots(ctx context.Context) (err error) {
 	if o.opts.SnapshotInterval > 0 {
 		return nil

@@ -30,7 +30,8 @@ const (
 	missingNamed = 5
 )
 
-// death says when the log ceased to need an object. Snapshots of later rounds do not need it either.
+// death says when the log ceased to need an object. Snapshots of later rounds do not need it
+// either.
 type death struct {
 	Time  time.Time `json:"time"`
 	Round uint64    `json:"round"`

@@ -177,8 +177,8 @@ func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed erro
 
 func (u *Uploader) isPressed() bool { return u.opts.Pressed != nil && u.opts.Pressed() }
 
-// isOvertaken reports whether a change of the topic, the round or the floor has come first. The next
-// survey sees the change.
+// isOvertaken reports whether a change of the topic, the round or the floor has come first. The
+// next survey sees the change.
 func isOvertaken(err error) bool {
 	return errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.UnknownShardError))
 }

@@ -32,9 +32,11 @@ type Options struct {
 
 // Dependent is a view that keeps something for topics, which shall go with them.
 type Dependent interface {
-	// Creating returns the operations that note what the view keeps for a topic from its beginning. They are part of the transaction that makes it.
+	// Creating returns the operations that note what the view keeps for a topic from its beginning.
+	// They are part of the transaction that makes it.
 	Creating(t *Topic) []logstore.Op
-	// Deleting returns the operations that take away what the view keeps for the topic. They are part of the transaction that deletes it.
+	// Deleting returns the operations that take away what the view keeps for the topic. They are part
+	// of the transaction that deletes it.
 	Deleting(t *Topic) []logstore.Op
 	// Deleted is called when the topic is gone.
 	Deleted(t *Topic)
@@ -107,8 +109,9 @@ func shardKey(id ID, partition int) string {
 	return shardPrefix + hex.EncodeToString(id[:]) + "/" + strconv.Itoa(partition)
 }
 
-// Find returns the topic of this name, or an *UnknownError. It sees every change that has its place in the order, though the change may not be on the
-// disk yet. It costs two map look-ups when the topic has not changed since the last call.
+// Find returns the topic of this name, or an *UnknownError. It sees every change that has its place
+// in the order, though the change may not be on the disk yet. It costs two map look-ups when the
+// topic has not changed since the last call.
 func (c *Catalog) Find(namespace, name string) (*Topic, error) {
 	c.mu.RLock()
 	t := c.known[place{namespace, name}]
@@ -116,7 +119,8 @@ func (c *Catalog) Find(namespace, name string) (*Topic, error) {
 	return c.refresh(t, namespace, name)
 }
 
-// FindSurely is Find for callers to whom it matters that a topic is not there: one that another node has made before the call is found.
+// FindSurely is Find for callers to whom it matters that a topic is not there: one that another
+// node has made before the call is found.
 func (c *Catalog) FindSurely(ctx context.Context, namespace, name string) (*Topic, error) {
 	t, err := c.Find(namespace, name)
 	var unknown *UnknownError
@@ -153,7 +157,8 @@ func (c *Catalog) refresh(t *Topic, namespace, name string) (*Topic, error) {
 	return c.load(namespaced(topicPrefix, namespace, name), place{namespace, name})
 }
 
-// same reports whether two values are equal; those of the store are never changed, so the same address is the same value.
+// same reports whether two values are equal; those of the store are never changed, so the same
+// address is the same value.
 func same(a, b []byte) bool {
 	return len(a) == len(b) && len(a) > 0 && &a[0] == &b[0] || bytes.Equal(a, b)
 }
@@ -217,8 +222,9 @@ func (c *Catalog) FindID(id ID) (*Topic, error) {
 // A topic and each of its partitions take about so much memory on a node.
 const topicBytes, partitionBytes = 1024, 512
 
-// Create makes a topic, durably. It returns an *ExistsError with the topic that has the name already, a *NameError, *PartitionsError or *ConfigError for a
-// wish that no topic can fulfil, or the store's error.
+// Create makes a topic, durably. It returns an *ExistsError with the topic that has the name
+// already, a *NameError, *PartitionsError or *ConfigError for a wish that no topic can fulfil, or
+// the store's error.
 func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 	if err := s.check(); err != nil {
 		return nil, err
@@ -345,7 +351,8 @@ func (c *Catalog) DeleteWith(ctx context.Context, t *Topic, also logstore.Txn) e
 // Now returns the time of the catalog's clock.
 func (c *Catalog) Now() time.Time { return c.now() }
 
-// FindKafka returns the topic that Kafka clients of the namespace know by this name: an *UnknownError if there is none, a *NameError if there can be none.
+// FindKafka returns the topic that Kafka clients of the namespace know by this name: an
+// *UnknownError if there is none, a *NameError if there can be none.
 func (c *Catalog) FindKafka(namespace, kafkaName string) (*Topic, error) {
 	if v, ok := c.store.Get(namespaced(digestPrefix, namespace, kafkaName)); ok {
 		return c.Find(namespace, string(v))

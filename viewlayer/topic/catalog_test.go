@@ -240,7 +240,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// The figures are those of Kafka's own partitioner (DefaultPartitioner, murmur2 with its sign taken off), as its clients' tests have them.
+// The figures are those of Kafka's own partitioner (DefaultPartitioner, murmur2 with its sign taken
+// off), as its clients' tests have them.
 func TestPartitionIsKafkas(t *testing.T) {
 	t.Parallel()
 	for key, hash := range map[string]int32{"21": -973932308, "foobar": -790332482, "a-little-bit-long-string": -985981536, "abc": 479470107} {

@@ -9,9 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// FollowCreations calls found for each topic that exists, and then for each that any node creates or
-// changes, until ctx ends or the store is closed. It may report a topic more than once. Meanwhile the
-// catalog forgets the topics that other nodes delete.
+// FollowCreations calls found for each topic that exists, and then for each that any node creates
+// or changes, until ctx ends or the store is closed. It may report a topic more than once.
+// Meanwhile the catalog forgets the topics that other nodes delete.
 func (c *Catalog) FollowCreations(ctx context.Context, found func(*Topic)) error {
 	for {
 		if err := c.followCreated(ctx, found); !errors.Is(err, logstore.ErrWatchLagged) {

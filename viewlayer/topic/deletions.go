@@ -7,8 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// FollowDeletions calls deleted for each topic that is deleted from now on, on whichever node, until ctx ends or the store is closed, which the error says. It
-// calls missed once it has begun, and again whenever it was too slow to see every deletion: look then what is gone.
+// FollowDeletions calls deleted for each topic that is deleted from now on, on whichever node,
+// until ctx ends or the store is closed, which the error says. It calls missed once it has begun,
+// and again whenever it was too slow to see every deletion: look then what is gone.
 func (c *Catalog) FollowDeletions(ctx context.Context, deleted func(ID), missed func()) error {
 	for {
 		w := c.store.Watch(idPrefix)

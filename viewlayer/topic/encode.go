@@ -8,7 +8,8 @@ import (
 	"slices"
 )
 
-// valueVersion is the first byte of a topic's value. A reader that does not know the version says so and does not guess.
+// valueVersion is the first byte of a topic's value. A reader that does not know the version says
+// so and does not guess.
 const valueVersion = 1
 
 // Bits of the flags byte.

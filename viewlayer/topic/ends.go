@@ -42,7 +42,8 @@ var reasonNames = [Reasons]string{
 	EndInvalid: "invalid", EndRefused: "refused",
 }
 
-// String returns the reason's name in the API and the metrics. A dead letter's x-death has the same.
+// String returns the reason's name in the API and the metrics. A dead letter's x-death has the
+// same.
 func (r Reason) String() string { return reasonNames[r] }
 
 // WasStored reports whether a message with this reason had entered its topic.
@@ -70,9 +71,9 @@ var outcomeNames = [EndOutcomes]string{
 // String returns the outcome's name in the API and the metrics.
 func (o EndOutcome) String() string { return outcomeNames[o] }
 
-// End counts n messages that have ended, for the topic and for its catalog. The caller has committed
-// the transaction that ends them, if there is one. End takes no lock, and allocates only for the
-// topic's first end of a kind.
+// End counts n messages that have ended, for the topic and for its catalog. The caller has
+// committed the transaction that ends them, if there is one. End takes no lock, and allocates only
+// for the topic's first end of a kind.
 func (t *Topic) End(why Reason, how EndOutcome, n int64) {
 	if v := t.versions; v != nil && n > 0 {
 		v.tally(why, how).Add(n)

@@ -33,7 +33,8 @@ func (e *PartitionsError) Error() string {
 	return fmt.Sprintf("a topic has 1 to %d partitions, not %d", PartitionsMax, e.Got)
 }
 
-// ConfigError means that a topic's configuration has a key that does not exist, or a value that the key cannot have.
+// ConfigError means that a topic's configuration has a key that does not exist, or a value that the
+// key cannot have.
 type ConfigError struct{ Key, Value, Reason string }
 
 func (e *ConfigError) Error() string {

@@ -71,7 +71,8 @@ func (c *Catalog) CheckImport(t *Topic, source string) error {
 }
 
 // BeginImport closes an unused topic to all other writers, durably. It does nothing if the topic is
-// or was imported from this source. The error matches logstore.ErrConflict if the topic has changed.
+// or was imported from this source. The error matches logstore.ErrConflict if the topic has
+// changed.
 func (c *Catalog) BeginImport(ctx context.Context, t *Topic, source string) error {
 	if err := c.CheckImport(t, source); err != nil || c.ImportSource(t) == source {
 		return err

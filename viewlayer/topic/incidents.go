@@ -29,8 +29,8 @@ const (
 	IncidentDeviceMessages IncidentKind = "device-messages"
 )
 
-// IncidentsMax bounds the names for which one kind of incident is kept. Further names would tell the
-// operator nothing new.
+// IncidentsMax bounds the names for which one kind of incident is kept. Further names would tell
+// the operator nothing new.
 const IncidentsMax = 100
 
 // Incident sums the incidents of one kind and one name.

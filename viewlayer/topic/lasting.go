@@ -9,9 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// An AMQP application declares its transient queues and exchanges again at each start. Operators and
-// the clients of Kafka and MQTT cannot, so a queue that they rely on is marked as lasting, and stays
-// so (docs/design/queues.md#lasting-queues). An implicit topic with the mark is never
+// An AMQP application declares its transient queues and exchanges again at each start. Operators
+// and the clients of Kafka and MQTT cannot, so a queue that they rely on is marked as lasting, and
+// stays so (docs/design/queues.md#lasting-queues). An implicit topic with the mark is never
 // abandoned.
 
 // isLasting reports whether the topic has the mark. It is stored as an adoption, because earlier
@@ -32,18 +32,20 @@ func (t *Topic) OutlivesRestart() bool {
 	return t.Owner == "" && (t.Durable || t.isLasting() || t.MovedTo != "")
 }
 
-// KeepsExchanges reports whether the exchanges that feed the topic, and the way of its dead letters,
-// must outlive a restart too. A topic that keeps settled records does so for Kafka or MQTT.
+// KeepsExchanges reports whether the exchanges that feed the topic, and the way of its dead
+// letters, must outlive a restart too. A topic that keeps settled records does so for Kafka or
+// MQTT.
 func (t *Topic) KeepsExchanges() bool {
 	return t.OutlivesRestart() && (!t.IsDeclared() || t.isLasting() || t.AckPolicy != Delete)
 }
 
-// isTemporary reports whether the queue's application has asked that it goes with its clients. After
-// a restart no client would come whose end could delete it.
+// isTemporary reports whether the queue's application has asked that it goes with its clients.
+// After a restart no client would come whose end could delete it.
 func (t *Topic) isTemporary() bool { return t.Owner != "" || t.AutoDelete && !t.Durable }
 
 // mustLast reports whether the settings open a transient queue to the clients of Kafka or MQTT.
-// Policies do not count if the broker has named the queue, because no application takes it up again.
+// Policies do not count if the broker has named the queue, because no application takes it up
+// again.
 func (t *Topic) mustLast() bool {
 	if t.Durable || t.isTemporary() || !t.IsQueue() {
 		return false

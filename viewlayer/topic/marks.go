@@ -1,8 +1,8 @@
 package topic
 
-// Marks are facts about a topic that only the broker sets. They are stored among the settings, under
-// names that no setting has, so that the format of a topic's value stays the same. They are written
-// only when all members of a cluster have revision 2.
+// Marks are facts about a topic that only the broker sets. They are stored among the settings,
+// under names that no setting has, so that the format of a topic's value stays the same. They are
+// written only when all members of a cluster have revision 2.
 const (
 	markAdopted       = ".adopted"
 	markImplicit      = ".implicit"

@@ -8,13 +8,16 @@ import (
 )
 
 const (
-	// AMQPNameMax is the longest name in bytes that AMQP has: a short string. It bounds the names of all topics.
+	// AMQPNameMax is the longest name in bytes that AMQP has: a short string. It bounds the names of
+	// all topics.
 	AMQPNameMax = 255
 	// KafkaNameMax is the longest name in bytes that Kafka has for a topic.
 	KafkaNameMax = 249
-	// EscapePrefix begins the Kafka name of every topic whose own name is none that Kafka allows, and no other.
+	// EscapePrefix begins the Kafka name of every topic whose own name is none that Kafka allows, and
+	// no other.
 	EscapePrefix = "amqp--"
-	// digestStart begins the Kafka name of a topic whose escaped name would be too long. No escaped name does, as a hyphen is followed by two digits there.
+	// digestStart begins the Kafka name of a topic whose escaped name would be too long. No escaped
+	// name does, as a hyphen is followed by two digits there.
 	digestStart = EscapePrefix + "sha256--"
 	// reservedPrefix begins the names that AMQP keeps for the broker (AMQP 0-9-1, 1.7.2.1).
 	reservedPrefix = "amq."
@@ -28,8 +31,8 @@ type NameError struct {
 
 func (e *NameError) Error() string { return fmt.Sprintf("name %q: %s", e.Name, e.Reason) }
 
-// CheckAMQPName checks a name that an AMQP client gives to a queue: 1 to 255 bytes, not beginning with "amq.". As in RabbitMQ, any bytes will do. The error is
-// a *NameError.
+// CheckAMQPName checks a name that an AMQP client gives to a queue: 1 to 255 bytes, not beginning
+// with "amq.". As in RabbitMQ, any bytes will do. The error is a *NameError.
 func CheckAMQPName(name string) error {
 	switch {
 	case name == "":
@@ -42,8 +45,9 @@ func CheckAMQPName(name string) error {
 	return nil
 }
 
-// CheckKafkaName checks a name that a Kafka client gives to a topic: 1 to 249 letters, digits, '.', '_' and '-', neither "." nor ".."; and if it begins with
-// EscapePrefix, what KafkaName makes of some name. The error is a *NameError.
+// CheckKafkaName checks a name that a Kafka client gives to a topic: 1 to 249 letters, digits, '.',
+// '_' and '-', neither "." nor ".."; and if it begins with EscapePrefix, what KafkaName makes of
+// some name. The error is a *NameError.
 func CheckKafkaName(kafka string) error {
 	if reason := illegal(kafka); reason != "" {
 		return &NameError{kafka, reason}
@@ -77,9 +81,11 @@ func legalByte(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-'
 }
 
-// KafkaName returns the name by which Kafka clients know the topic of a name: the name itself if Kafka allows it and it does not begin with EscapePrefix. Else it
-// is EscapePrefix and the name with a hyphen and two lower-case hexadecimal digits for each byte that is not a letter, a digit, '.' or '_', so that "a b"
-// is "amqp--a-20b". If that has more than 249 bytes, it is "amqp--sha256--" and the name's SHA-256 in hexadecimal digits (IsDigest), which does not say the
+// KafkaName returns the name by which Kafka clients know the topic of a name: the name itself if
+// Kafka allows it and it does not begin with EscapePrefix. Else it is EscapePrefix and the name
+// with a hyphen and two lower-case hexadecimal digits for each byte that is not a letter, a digit,
+// '.' or '_', so that "a b" is "amqp--a-20b". If that has more than 249 bytes, it is
+// "amqp--sha256--" and the name's SHA-256 in hexadecimal digits (IsDigest), which does not say the
 // name: who gave it away keeps the way back.
 func KafkaName(name string) string {
 	if illegal(name) == "" && !strings.HasPrefix(name, EscapePrefix) {
@@ -102,7 +108,8 @@ func KafkaName(name string) string {
 	return b.String()
 }
 
-// IsDigest tells whether a Kafka name is one that only the catalog can turn back into a topic's name.
+// IsDigest tells whether a Kafka name is one that only the catalog can turn back into a topic's
+// name.
 func IsDigest(kafka string) bool {
 	rest, ok := strings.CutPrefix(kafka, digestStart)
 	return ok && len(rest) == 2*sha256.Size && strings.Trim(rest, "0123456789abcdef") == ""
@@ -114,8 +121,9 @@ func digestName(name string) (kafka string, ok bool) {
 	return kafka, IsDigest(kafka)
 }
 
-// FromKafkaName returns the name of the topic that Kafka clients know by a name; KafkaName makes the same of it again. The error is a *NameError: for a name that
-// Kafka does not allow, for one that begins with EscapePrefix but was not made by KafkaName, and for a digest.
+// FromKafkaName returns the name of the topic that Kafka clients know by a name; KafkaName makes
+// the same of it again. The error is a *NameError: for a name that Kafka does not allow, for one
+// that begins with EscapePrefix but was not made by KafkaName, and for a digest.
 func FromKafkaName(kafka string) (name string, err error) {
 	if reason := illegal(kafka); reason != "" {
 		return "", &NameError{kafka, reason}

@@ -59,8 +59,8 @@ func (c *Catalog) NoteReliance(t *Topic, r Reliance) {
 	all.noted[t.ID] = t
 }
 
-// Rely is NoteReliance for a caller that can wait. The mark is then ordered before the caller's next
-// transaction. If that fails, the next StoreReliances tries again.
+// Rely is NoteReliance for a caller that can wait. The mark is then ordered before the caller's
+// next transaction. If that fails, the next StoreReliances tries again.
 func (c *Catalog) Rely(ctx context.Context, t *Topic, r Reliance) {
 	if t.lacksMarkFor(r) && c.storeMarks(ctx, []*Topic{t}) != nil {
 		c.NoteReliance(t, r)

@@ -2,8 +2,8 @@ package topic
 
 import "slices"
 
-// Replacing returns the changes, followed by a Reset for each of Kafka's settings that the topic has
-// and the changes do not name. The settings that Kafka lacks stay: a tool that does not know
+// Replacing returns the changes, followed by a Reset for each of Kafka's settings that the topic
+// has and the changes do not name. The settings that Kafka lacks stay: a tool that does not know
 // ack.policy must not make a queue delete what it retains.
 func (t *Topic) Replacing(changes []Change) []Change {
 	for _, s := range kafkaSettings {

@@ -159,9 +159,9 @@ func (c *Contents) NoteHeader(name, value []byte) {
 	*id = value
 }
 
-// SchemaCheck holds a record to a rule. The error is a *MisfitError, or the store's. If the record may
-// get a stamp and needs one, the result is the value of its HeaderValueSchema. A SchemaCheck serves
-// one goroutine for the records of one transaction.
+// SchemaCheck holds a record to a rule. The error is a *MisfitError, or the store's. If the record
+// may get a stamp and needs one, the result is the value of its HeaderValueSchema. A SchemaCheck
+// serves one goroutine for the records of one transaction.
 type SchemaCheck func(c Contents, mayStamp bool) (stamp []byte, err error)
 
 // MisfitError says why a record does not fit.

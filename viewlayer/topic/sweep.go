@@ -132,9 +132,9 @@ func (s *sweep) load() (stored []byte, err error) {
 	return stored, err
 }
 
-// FirstRetained returns the first offset that retention keeps in a partition of a queue, and removes
-// nothing. Only the records below end are subject to retention and count towards retention.bytes.
-// It notes arrivals as SweepRetention does, so it is called as regularly.
+// FirstRetained returns the first offset that retention keeps in a partition of a queue, and
+// removes nothing. Only the records below end are subject to retention and count towards
+// retention.bytes. It notes arrivals as SweepRetention does, so it is called as regularly.
 func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int64, d Defaults) (int64, error) {
 	s := sweep{catalog: c, topic: t, shard: t.Shards[part], defaults: d}
 	stored, err := s.load()
@@ -156,8 +156,8 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 	return min(first, end), err
 }
 
-// limits notes the partition's arrivals, and returns its retention by age and by size. A batch's age
-// counts from its timestamp or from its arrival, whichever is earlier.
+// limits notes the partition's arrivals, and returns its retention by age and by size. A batch's
+// age counts from its timestamp or from its arrival, whichever is earlier.
 func (s *sweep) limits() (keep logstore.Retention) {
 	if wait := s.topic.number(ConfigRetentionMillis, s.defaults.retentionMillis()); wait >= 0 {
 		s.retention.note(s.next, s.now, wait)

@@ -84,13 +84,13 @@ func (t *Topic) Tiering(d Defaults) (moves bool, reason string) {
 }
 
 // ArrivalClock remembers when the records of a partition arrived, for those whose timestamps are
-// missing or lie in the future. The zero value knows of no record. Losing it only keeps such records
-// local for longer.
+// missing or lie in the future. The zero value knows of no record. Losing it only keeps such
+// records local for longer.
 type ArrivalClock struct{ arrivals timeline }
 
 // FirstLocal returns the first offset of a partition that must stay on the disks. With early, that
-// is not decided by the local retention, and only an open transaction holds records back. FirstLocal
-// reads indexes only. It is called regularly with the same clock.
+// is not decided by the local retention, and only an open transaction holds records back.
+// FirstLocal reads indexes only. It is called regularly with the same clock.
 func (c *Catalog) FirstLocal(ctx context.Context, t *Topic, sh logstore.Shard, d Defaults, clock *ArrivalClock, early bool) (int64, error) {
 	_, next, err := c.store.Bounds(sh)
 	if err != nil {

@@ -1,5 +1,6 @@
 // Package topic is the catalog of topics. A topic has a name in a namespace, partitions, and
-// settings. Each partition is a shard of the log. The same name is the same topic in every protocol.
+// settings. Each partition is a shard of the log. The same name is the same topic in every
+// protocol.
 //
 // It guarantees:
 //
@@ -34,7 +35,8 @@ import (
 // DefaultNamespace is the namespace of clients that name none.
 const DefaultNamespace = "/"
 
-// PartitionsMax bounds the partitions of a topic. Each costs an operation of the transaction that makes the topic, and some 100 bytes of memory.
+// PartitionsMax bounds the partitions of a topic. Each costs an operation of the transaction that
+// makes the topic, and some 100 bytes of memory.
 const PartitionsMax = 10_000
 
 // ID is a topic's identity, which no other topic has or had.
@@ -61,8 +63,8 @@ type Topic struct {
 	// While it is set, AckPolicy is Retain and Overflow is Unlimited.
 	MovedTo  string
 	Implicit Implicit // who created the topic by using its name; Explicit again after an adoption
-	// Adopted says that the topic was implicit, and a declaration has made it what it is. The field also
-	// stores the mark of isLasting.
+	// Adopted says that the topic was implicit, and a declaration has made it what it is. The field
+	// also stores the mark of isLasting.
 	Adopted bool
 	// AdoptedAt is when a topic that kept its producers' timestamps was adopted, in Unix
 	// milliseconds, or 0. Records with such a timestamp had arrived by then.

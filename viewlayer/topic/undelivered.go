@@ -2,8 +2,9 @@ package topic
 
 import "github.com/polylog-broker/polylog/logstore/revision"
 
-// UndeliveredName is the name of the queue in which the broker keeps a vhost's undelivered messages.
-// A client's topic from an earlier release may have the name too, and lacks Topic.Undelivered.
+// UndeliveredName is the name of the queue in which the broker keeps a vhost's undelivered
+// messages. A client's topic from an earlier release may have the name too, and lacks
+// Topic.Undelivered.
 const UndeliveredName = "__undelivered"
 
 // IsReadOnly reports whether only the broker writes to the topic and decides its settings.

@@ -84,7 +84,8 @@ func (c *Coordinator) checkMine(p Producer) error {
 // errAgain asks retry for another attempt, after one that has made progress.
 var errAgain = errors.New("the next step is due")
 
-// retry repeats an attempt after conflicts. In a cluster it catches up before it believes a refusal.
+// retry repeats an attempt after conflicts. In a cluster it catches up before it believes a
+// refusal.
 func (c *Coordinator) retry(ctx context.Context, attempt func() error) error {
 	for current := !c.store.IsFollowing(); ; {
 		switch err := attempt(); {

@@ -1,9 +1,9 @@
 // Package transaction coordinates Kafka's transactions.
 //
 // A transaction's batches are appended as they arrive, each with a key that keeps readers from it
-// (package partition). One transaction of the log commits them all: it removes those keys, moves the
-// groups' offsets and appends the markers. An abort is first decided, which stops the producer, and
-// then carried out; any node completes one that was interrupted.
+// (package partition). One transaction of the log commits them all: it removes those keys, moves
+// the groups' offsets and appends the markers. An abort is first decided, which stops the producer,
+// and then carried out; any node completes one that was interrupted.
 //
 // It guarantees:
 //
@@ -12,9 +12,9 @@
 //   - A write that the commit could not hold is refused.
 //   - No record is read before its commit is durable.
 //
-// A Coordinator keeps all state in the log, so any node can take over at once. A node that lags gets
-// a conflict, and catches up before it refuses anything. Init, Add and End are served only by the
-// node that Options.Mine names.
+// A Coordinator keeps all state in the log, so any node can take over at once. A node that lags
+// gets a conflict, and catches up before it refuses anything. Init, Add and End are served only by
+// the node that Options.Mine names.
 //
 // Its keys, in which a name is the namespace with its length in front, and the transactional id:
 //

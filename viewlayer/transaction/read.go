@@ -32,9 +32,10 @@ func HasAborted(s *logstore.Store, sh logstore.Shard) bool { return partition.Ha
 // Aborted tells a Kafka consumer to skip a producer's batches from an offset up to the next marker.
 type Aborted struct{ ProducerID, FirstOffset int64 }
 
-// Committed prepares batches for a Kafka consumer that reads only committed records. It cuts them at
-// the stable offset, and names the aborted transactions among them. Where the consumer might miss a
-// marker, and would then skip too much, it removes the aborted batches instead. It reuses the slice.
+// Committed prepares batches for a Kafka consumer that reads only committed records. It cuts them
+// at the stable offset, and names the aborted transactions among them. Where the consumer might
+// miss a marker, and would then skip too much, it removes the aborted batches instead. It reuses
+// the slice.
 func Committed(s *logstore.Store, t *topic.Topic, sh logstore.Shard, batches []record.Batch, stable int64) ([]record.Batch, []Aborted) {
 	var named map[Aborted]bool
 	var list []Aborted

@@ -1,6 +1,6 @@
 // The command paho checks the MQTT 5 broker at MQTT_ADDRESS with paho.golang. It is one of the
-// programs of e2e/clients, and prints `ok NAME` or `FAIL NAME: why` for each check. Arguments select
-// the checks whose names contain one of them.
+// programs of e2e/clients, and prints `ok NAME` or `FAIL NAME: why` for each check. Arguments
+// select the checks whose names contain one of them.
 package main
 
 import (

@@ -35,8 +35,9 @@ func IsGone(err error) bool {
 		httpcall.IsAny(err, new(*topic.UnknownError), new(*queue.GoneError), new(*exchange.UnknownError)) || errors.Is(err, session.ErrAbsent)
 }
 
-// statuses maps the errors of the views: to RabbitMQ's status, and to that of the broker's own calls
-// on topics, queues and groups. Any other error means that the node could not finish, and gets 503.
+// statuses maps the errors of the views: to RabbitMQ's status, and to that of the broker's own
+// calls on topics, queues and groups. Any other error means that the node could not finish, and
+// gets 503.
 var statuses = []struct {
 	rabbitMQ, own int
 	matches       func(error) bool

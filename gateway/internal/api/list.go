@@ -113,8 +113,8 @@ func (c *Call) sendList(w http.ResponseWriter, l Indexed) error {
 	return c.sendSelection(w, s)
 }
 
-// SelectRows applies the parameters name, use_regex, sort, sort_reverse and page. It never sorts more
-// than twice the rows that are needed, so an early page of a long list takes one pass.
+// SelectRows applies the parameters name, use_regex, sort, sort_reverse and page. It never sorts
+// more than twice the rows that are needed, so an early page of a long list takes one pass.
 func (c *Call) SelectRows(l Indexed) (Selection, error) {
 	s := Selection{Total: l.Count, columns: c.Columns(), describe: l.Describe}
 	p, err := c.paging()
@@ -187,7 +187,8 @@ func (c *Call) nameFilter(l Indexed, p paging) (func(int) bool, error) {
 	}, nil
 }
 
-// sortKey returns the function that gives a row the value of the field that the parameter sort names.
+// sortKey returns the function that gives a row the value of the field that the parameter sort
+// names.
 func (c *Call) sortKey(l Indexed) func(*Row) error {
 	field := c.Query.Get("sort")
 	switch quick := l.Quick[field]; {

@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// decodedMax bounds the memory that a body may become beside its text. An administrator's may become
-// half of the memory limit, but only one such body is decoded at a time.
+// decodedMax bounds the memory that a body may become beside its text. An administrator's may
+// become half of the memory limit, but only one such body is decoded at a time.
 const decodedMax = 32 << 20
 
 // heldBody is a request's body that counts in the memory budget until the request is answered.
@@ -83,7 +83,8 @@ func (b *heldBody) Read(p []byte) (n int, err error) {
 // HoldDecoded waits for the memory that a JSON text takes once it is decoded.
 func (c *Call) HoldDecoded(text []byte) error { return c.HoldMore(decodedSize(text)) }
 
-// HoldMore waits for the memory that decoding will take, or refuses a body that would take too much.
+// HoldMore waits for the memory that decoding will take, or refuses a body that would take too
+// much.
 func (c *Call) HoldMore(n int) error {
 	b := c.held
 	if b == nil {

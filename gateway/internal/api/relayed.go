@@ -8,7 +8,8 @@ import (
 // relayHeaders are those with which an HTTP proxy names its client.
 var relayHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"}
 
-// noteRelayedLogin notes a user who may log in only from this machine, and has come through a proxy.
+// noteRelayedLogin notes a user who may log in only from this machine, and has come through a
+// proxy.
 func (c *Call) noteRelayedLogin() {
 	isSet := func(header string) bool { return c.Request.Header.Get(header) != "" }
 	if id := c.Caller.Identity; id.LoopbackOnly && slices.ContainsFunc(relayHeaders, isSet) {

@@ -76,14 +76,14 @@ func (c *Call) ExchangeName(wildcard string) string {
 // By returns the caller's name, for the log.
 func (c *Call) By() string { return c.Caller.Identity.Name }
 
-// SeesAll reports whether the caller may look at every vhost. A caller without a table is http.secret
-// or the broker itself.
+// SeesAll reports whether the caller may look at every vhost. A caller without a table is
+// http.secret or the broker itself.
 func (c *Call) SeesAll() bool {
 	return c.Caller.Table == nil || c.Table.HasTag(c.Caller.Identity, access.TagMonitoring)
 }
 
-// Visible returns what the caller may look at in each vhost that it may look at. If the path names a
-// vhost, it returns only that one.
+// Visible returns what the caller may look at in each vhost that it may look at. If the path names
+// a vhost, it returns only that one.
 func (c *Call) Visible() (all []*access.Principal) {
 	seesAll := c.SeesAll()
 	for _, v := range c.Table.Vhosts() {

@@ -13,7 +13,8 @@ import (
 // cluster. Such an answer has the header too, with the reason.
 const StaleHeader = "Polylog-Stale"
 
-// staleAfter bounds the wait of such a GET. A node needs far longer to know that it has no majority.
+// staleAfter bounds the wait of such a GET. A node needs far longer to know that it has no
+// majority.
 const staleAfter = 2 * time.Second
 
 // CatchUp waits until the node has all changes that were confirmed before a request, unless the

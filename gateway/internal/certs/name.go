@@ -78,8 +78,9 @@ var (
 	escaped   = regexp.MustCompile(`(?s)\\(.)`)
 )
 
-// Spellings returns the names that the user of a certificate may have, the given one first. A subject
-// may also have the keywords of RabbitMQ or OpenSSL, or numbers, as earlier releases wrote it.
+// Spellings returns the names that the user of a certificate may have, the given one first. A
+// subject may also have the keywords of RabbitMQ or OpenSSL, or numbers, as earlier releases wrote
+// it.
 func Spellings(name string) []string {
 	numbers := attribute.ReplaceAllStringFunc(name, func(a string) string {
 		if keyword, value, found := strings.Cut(a, "="); found && keywords[keyword] != nil {

@@ -112,8 +112,8 @@ func finishDeletion(ctx context.Context, b *api.Broker, name string) error {
 	return b.Table.ForgetVhost(ctx, name)
 }
 
-// NewVhostSweeper returns a round that finishes the deletion of vhosts, also after a crash. The round
-// returns when it is due again. One goroutine calls it.
+// NewVhostSweeper returns a round that finishes the deletion of vhosts, also after a crash. The
+// round returns when it is due again. One goroutine calls it.
 func NewVhostSweeper(b *api.Broker) func(context.Context) (time.Duration, error) {
 	var seen map[string]time.Time
 	return func(ctx context.Context) (_ time.Duration, err error) {

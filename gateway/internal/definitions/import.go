@@ -1,5 +1,6 @@
-// Package definitions has RabbitMQ's JSON form of users, vhosts, policies and topology. It reads and
-// describes single objects for the routes, imports and exports whole files, and empties deleted vhosts.
+// Package definitions has RabbitMQ's JSON form of users, vhosts, policies and topology. It reads
+// and describes single objects for the routes, imports and exports whole files, and empties deleted
+// vhosts.
 package definitions
 
 import (
@@ -121,7 +122,8 @@ func Import(c *api.Call) (any, error) {
 	return loaded, nil
 }
 
-// ErrUnfinished means that a definitions file could not be applied to its end, through no fault of its own.
+// ErrUnfinished means that a definitions file could not be applied to its end, through no fault of
+// its own.
 var ErrUnfinished = errors.New("the import was not finished, and can be repeated")
 
 // Load imports a definitions file as the route does. The log names the author and has the warnings.
@@ -300,8 +302,8 @@ func (im *importing) findVhost(name string) (v access.Vhost, exists bool) {
 	return im.Table.Vhost(name)
 }
 
-// userOf returns the user of a grant, who must exist or be in the file. Anonymous clients and tokens
-// need no user.
+// userOf returns the user of a grant, who must exist or be in the file. Anonymous clients and
+// tokens need no user.
 func (im *importing) userOf(f *api.Fields) (u access.User) {
 	name := f.Required("user")
 	u, exists := im.Table.User(name)

@@ -88,8 +88,9 @@ func (im *importing) findExchangeIn(key named) (exchange.Declaration, error) {
 	return im.Router.Exchange(key.vhost, key.name)
 }
 
-// normalizeQueue brings an entry into the form that a declaration has, and returns the queue's type.
-// The default type of its vhost is filled in here, so that the check sees the queue as it will be.
+// normalizeQueue brings an entry into the form that a declaration has, and returns the queue's
+// type. The default type of its vhost is filled in here, so that the check sees the queue as it
+// will be.
 func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
 	arguments := f.Object("arguments")
 	if arguments == nil {

@@ -61,8 +61,8 @@ func (im *importing) readParameter(f *api.Fields) (func() error, error) {
 	return func() error { return second(im.Policies().SetParameter(im.Ctx, p)) }, err
 }
 
-// limitsField returns the limits of a user or vhost. RabbitMQ writes those of a vhost also as a list
-// of objects.
+// limitsField returns the limits of a user or vhost. RabbitMQ writes those of a vhost also as a
+// list of objects.
 func limitsField(f *api.Fields) object {
 	entries, isList := f.Values["limits"].([]any)
 	if !isList {

@@ -41,7 +41,8 @@ func (p *Parameters) CheckDryRun(isOffered bool) error {
 	return nil
 }
 
-// NamesDryRun reports whether a name is a spelling of dry-run, such as dry_run, dryRun or X-Dry-Run.
+// NamesDryRun reports whether a name is a spelling of dry-run, such as dry_run, dryRun or
+// X-Dry-Run.
 func NamesDryRun(name string) bool {
 	letters := strings.Map(func(r rune) rune {
 		if !unicode.IsLetter(r) {

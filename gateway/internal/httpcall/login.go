@@ -33,9 +33,9 @@ func Login(logins access.Logins, r *http.Request) (c Caller, err error) {
 
 // Identify checks a request's password or token.
 //
-// A browser sends a remembered password whichever page asks for the request. Identify therefore refuses
-// writes from another origin. It also refuses a loopback-only user under a public host name, because
-// a page can point its own name to this machine, and guest's password is known.
+// A browser sends a remembered password whichever page asks for the request. Identify therefore
+// refuses writes from another origin. It also refuses a loopback-only user under a public host
+// name, because a page can point its own name to this machine, and guest's password is known.
 func Identify(logins access.Logins, r *http.Request) (c Caller, err error) {
 	if new(http.CrossOriginProtection).Check(r) != nil {
 		return c, Refuse(http.StatusForbidden, "a page of another origin may not change anything")

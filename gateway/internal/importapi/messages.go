@@ -13,8 +13,9 @@ const MessagesMax = 1 << 14
 
 // Messages are for one queue or stream. The answer is a Stored.
 //
-// The body is one line of JSON, and then each message: a uvarint with its offset, and its four other
-// fields, each behind a uvarint with its length. Base64 in JSON would take most of an import's time.
+// The body is one line of JSON, and then each message: a uvarint with its offset, and its four
+// other fields, each behind a uvarint with its length. Base64 in JSON would take most of an
+// import's time.
 type Messages struct {
 	Queue string `json:"queue"`
 	// Token is 16 random bytes. A queue does not store the messages again if the request is repeated.

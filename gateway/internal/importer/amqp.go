@@ -17,8 +17,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// The source is read with the broker's own codec, because client libraries decode the properties: they
-// lose the order of headers, and cannot tell an absent priority from priority 0.
+// The source is read with the broker's own codec, because client libraries decode the properties:
+// they lose the order of headers, and cannot tell an absent priority from priority 0.
 
 const (
 	onlyChannel = 1
@@ -74,7 +74,8 @@ func (c *amqpConn) open(r *RabbitMQ, vhost string) error {
 	if err != nil {
 		return err
 	}
-	// Another broker must not get the password. Polylog itself may have taken the port of a stopped source.
+	// Another broker must not get the password. Polylog itself may have taken the port of a stopped
+	// source.
 	if server, _, _ := message.ParseTable(start.ServerProperties); !r.source.isServer(server) { // an unreadable table is empty
 		return fmt.Errorf("that is not the broker of %s", r.Management)
 	}
@@ -84,8 +85,8 @@ func (c *amqpConn) open(r *RabbitMQ, vhost string) error {
 	if err != nil {
 		return err
 	}
-	// Without heartbeats the connection outlasts a long wait for the node. An idle consumer asks for its
-	// queue's length instead, which shows whether the source lives.
+	// Without heartbeats the connection outlasts a long wait for the node. An idle consumer asks for
+	// its queue's length instead, which shows whether the source lives.
 	if err := c.send(0, &wire.ConnectionTuneOk{ChannelMax: onlyChannel, FrameMax: min(cmp.Or(tune.FrameMax, frameMax), frameMax)}); err != nil {
 		return err
 	}
@@ -301,12 +302,13 @@ type deliveries struct {
 
 const (
 	prefetch = 2000 // the most that a quorum queue gives to a consumer
-	// gatherTime is how long a message waits for others, and idleTime how long gather waits for the first.
+	// gatherTime is how long a message waits for others, and idleTime how long gather waits for the
+	// first.
 	gatherTime, idleTime = 20 * time.Millisecond, 500 * time.Millisecond
 )
 
-// gather collects messages up to about maxBytes, and half the prefetch: the source sends the other half
-// while the node stores these. It returns what it has got together with an error.
+// gather collects messages up to about maxBytes, and half the prefetch: the source sends the other
+// half while the node stores these. It returns what it has got together with an error.
 func (c *amqpConn) gather(maxBytes int) (d deliveries, err error) {
 	timer := time.NewTimer(idleTime)
 	defer timer.Stop()

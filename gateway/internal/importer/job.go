@@ -4,8 +4,8 @@
 // It keeps no state of its own. The node knows how far each topic is, and RabbitMQ knows which
 // messages are not acknowledged, so the same command goes on after any crash.
 //
-// Start with job.go, then read the Run method of one source. The node's side is imports.go in package
-// management.
+// Start with job.go, then read the Run method of one source. The node's side is imports.go in
+// package management.
 package importer
 
 import (
@@ -98,7 +98,8 @@ const (
 
 func importsPath(vhost string) string { return "/api/polylog/imports/" + url.PathEscape(vhost) }
 
-// post calls a route of package importapi. The body is bytes or a value for JSON. The answer may be nil.
+// post calls a route of package importapi. The body is bytes or a value for JSON. The answer may be
+// nil.
 func (j *Job) post(ctx context.Context, vhost, route string, body, answer any) (err error) {
 	text, isText := body.([]byte)
 	if !isText {

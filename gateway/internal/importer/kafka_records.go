@@ -17,9 +17,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// The records are fetched by plain requests, and their batches are passed on as they are. A consumer of
-// the client library would decompress them, and would not say how far it has read where the last
-// offsets have no records.
+// The records are fetched by plain requests, and their batches are passed on as they are. A
+// consumer of the client library would decompress them, and would not say how far it has read where
+// the last offsets have no records.
 
 const (
 	// fetchesBytes bounds the answers of all the source's brokers together, and fetchMin that of one.
@@ -200,8 +200,8 @@ func (s *shipment) add(p *kafkaPartition, batches []record.Batch, next int64) {
 	p.next, p.end, p.served = next, max(p.end, next), time.Now()
 }
 
-// committed returns the batches that a read_committed consumer gets from an offset on, and the offset
-// at which it goes on.
+// committed returns the batches that a read_committed consumer gets from an offset on, and the
+// offset at which it goes on.
 func committed(in *kmsg.FetchResponseTopicPartition, from int64) (batches []record.Batch, next int64, err error) {
 	aborts := slices.SortedFunc(slices.Values(in.AbortedTransactions), func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
 		return cmp.Compare(a.FirstOffset, b.FirstOffset)

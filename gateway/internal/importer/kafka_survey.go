@@ -247,8 +247,9 @@ func (k *Kafka) nameGone(ctx context.Context) error {
 	return err
 }
 
-// A topic gets its own settings, and those of the source's brokers that decide what it keeps or takes.
-// Retention is copied even where it is Kafka's default, because the node's default may be shorter.
+// A topic gets its own settings, and those of the source's brokers that decide what it keeps or
+// takes. Retention is copied even where it is Kafka's default, because the node's default may be
+// shorter.
 var (
 	alwaysCopied = []string{topic.ConfigRetentionMillis, topic.ConfigRetentionBytes}
 	copiedIfSet  = []string{

@@ -12,8 +12,9 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 )
 
-// Mosquitto drops the retained messages that a subscriber cannot take at once, and does not tell it.
-// Its counts in $SYS do. They are read over a connection of their own, on which nothing is dropped.
+// Mosquitto drops the retained messages that a subscriber cannot take at once, and does not tell
+// it. Its counts in $SYS do. They are read over a connection of their own, on which nothing is
+// dropped.
 
 const (
 	sysUptime   = "$SYS/broker/uptime" // the first topic of each update
@@ -27,7 +28,8 @@ const (
 	updateTimeout = 15 * time.Second
 	sysTopicsMax  = 1 << 20
 
-	// Mosquitto reads the limit only at its start, and without persistence a restart loses the messages.
+	// Mosquitto reads the limit only at its start, and without persistence a restart loses the
+	// messages.
 	liftLimit = "add `max_queued_messages 0` and `persistence true` to mosquitto.conf, reload Mosquitto, " +
 		"restart it once it has saved mosquitto.db, and import again"
 )
@@ -97,7 +99,8 @@ func (s *sourceCounts) awaitUpdate(ctx context.Context) bool {
 	return false
 }
 
-// checkComplete returns an error if the source may have dropped messages, of which it has sent so many.
+// checkComplete returns an error if the source may have dropped messages, of which it has sent so
+// many.
 func (m *Mosquitto) checkComplete(ctx context.Context, s *sourceCounts, read int64) error {
 	if read < fewRetained {
 		return nil

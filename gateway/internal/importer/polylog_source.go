@@ -11,9 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
-// An import sees its source through one protocol, and a Polylog has more than any protocol shows. So
-// each import finds out whether its source is a Polylog, and then warns of what it does not carry
-// (docs/design/imports.md#polylog-as-the-source).
+// An import sees its source through one protocol, and a Polylog has more than any protocol shows.
+// So each import finds out whether its source is a Polylog, and then warns of what it does not
+// carry (docs/design/imports.md#polylog-as-the-source).
 
 const (
 	rabbitMQLacks = "topics that are no queues or streams, and their bindings; groups' offsets, and the records that queues keep for them; " +
@@ -75,7 +75,8 @@ func (r *RabbitMQ) checkForPolylog(ctx context.Context) error {
 	return nil
 }
 
-// noteObstacles notes what keeps a queue's messages from an AMQP consumer, which AMQP does not tell.
+// noteObstacles notes what keeps a queue's messages from an AMQP consumer, which AMQP does not
+// tell.
 func (r *RabbitMQ) noteObstacles(q *rabbitQueue, f queueFacts) {
 	if group := f.Polylog.MovedTo; group != "" {
 		q.withheld = fmt.Errorf("it is moved to the group %q at the source; `polylog move` gives it back to AMQP there", group)
@@ -119,9 +120,9 @@ func (r *RabbitMQ) leaveHeldUp(ctx context.Context) error {
 	return nil
 }
 
-// checkForPolylog asks the source to explain a topic's flush.ms, because Kafka's protocol has no name
-// of the product. Polylog's explanation names its setting sync.policy, which Kafka lacks. The question
-// needs no right beyond those of the import.
+// checkForPolylog asks the source to explain a topic's flush.ms, because Kafka's protocol has no
+// name of the product. Polylog's explanation names its setting sync.policy, which Kafka lacks. The
+// question needs no right beyond those of the import.
 func (k *Kafka) checkForPolylog(ctx context.Context) error {
 	if k.isSourceKnown {
 		return nil

@@ -229,8 +229,8 @@ func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue
 	return len(queues), c.close()
 }
 
-// prepare checks that the node takes each queue's messages before the first one leaves the source, and
-// closes the streams to other writers.
+// prepare checks that the node takes each queue's messages before the first one leaves the source,
+// and closes the streams to other writers.
 func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 	return each(ctx, calls, r.queues, func(ctx context.Context, q *rabbitQueue) (err error) {
 		q.before = q.left

@@ -53,8 +53,8 @@ func (o *overview) servesStreamClients() bool {
 	return false
 }
 
-// isServer reports whether an AMQP server with these properties can be the broker of the overview. A
-// source in a container names its inner port, at which this machine may have Polylog itself.
+// isServer reports whether an AMQP server with these properties can be the broker of the overview.
+// A source in a container names its inner port, at which this machine may have Polylog itself.
 func (o *overview) isServer(properties message.Table) bool {
 	if _, isPolylog := properties.Get("polylog_version"); isPolylog || o.Product == polylog {
 		return isPolylog && o.Product == polylog
@@ -114,8 +114,8 @@ func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 	return nil
 }
 
-// meet checks that the two sides are what they should be, and finds the source's AMQP listener. Both
-// sides have the same default ports, so they are easily mixed up.
+// meet checks that the two sides are what they should be, and finds the source's AMQP listener.
+// Both sides have the same default ports, so they are easily mixed up.
 func (r *RabbitMQ) meet(ctx context.Context) error {
 	var here overview
 	var nodesHere, nodesThere []struct {

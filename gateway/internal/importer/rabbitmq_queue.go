@@ -30,8 +30,8 @@ type queueMove struct {
 // moveQueue takes as many messages as the queue had at the start, or with Follow all that come. It
 // acknowledges a message when the node has it on its disk.
 //
-// After Ctrl-C it cancels its consumer and stores what it holds. A message that went back would count
-// towards the queue's delivery limit, and could not be told from one that is here already.
+// After Ctrl-C it cancels its consumer and stores what it holds. A message that went back would
+// count towards the queue's delivery limit, and could not be told from one that is here already.
 func (r *RabbitMQ) moveQueue(ctx context.Context, q *rabbitQueue) error {
 	c, err := r.dial(ctx, q.vhost)
 	if err != nil {
@@ -91,7 +91,8 @@ func (m *queueMove) noteProgress(isEmpty, isIdle bool) {
 	m.isDone = m.isDone || m.gaveWay || !m.Follow && (isEmpty || m.q.moved-m.q.redelivered >= m.q.before)
 }
 
-// runConsumer consumes until the move is done or needs another prefetch. It holds nothing afterwards.
+// runConsumer consumes until the move is done or needs another prefetch. It holds nothing
+// afterwards.
 func (m *queueMove) runConsumer(ctx context.Context) error {
 	q, c := m.q, m.c
 	if err := c.consume(q.name, m.window(), message.Table{}); err != nil {
@@ -142,8 +143,9 @@ var (
 	errNoRoom   = fmt.Errorf("%w, or the disk is full", errFull)
 )
 
-// offer sends messages to the node. It waits while the node is away, and while check finds the queue
-// full. Its errors last, because another connection would only hand the messages out once more.
+// offer sends messages to the node. It waits while the node is away, and while check finds the
+// queue full. Its errors last, because another connection would only hand the messages out once
+// more.
 func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importapi.Stored) error) (stored importapi.Stored, err error) {
 	request := importapi.Messages{Queue: m.q.name, Token: make([]byte, 16), Taken: m.q.isQuorum, HasSections: d.hasSections, Messages: d.messages}
 	rand.Read(request.Token)

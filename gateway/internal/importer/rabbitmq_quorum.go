@@ -12,10 +12,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// A quorum queue of RabbitMQ up to 4.2 counts every return of a message, and drops the message when the
-// count is over its delivery limit. So the import takes only what the node has room for, and the node
-// stores all that was taken. Because a crash still returns what is held, the import holds several
-// messages only if each survives that (docs/design/imports.md#quorum-queues).
+// A quorum queue of RabbitMQ up to 4.2 counts every return of a message, and drops the message when
+// the count is over its delivery limit. So the import takes only what the node has room for, and
+// the node stores all that was taken. Because a crash still returns what is held, the import holds
+// several messages only if each survives that (docs/design/imports.md#quorum-queues).
 
 // window returns how many messages may be held.
 func (m *queueMove) window() int {
@@ -33,8 +33,8 @@ func (m *queueMove) window() int {
 	return prefetch
 }
 
-// needsOtherWindow reports whether the consumer's prefetch is too large, or much too small. A quorum
-// queue changes it only for a new consumer.
+// needsOtherWindow reports whether the consumer's prefetch is too large, or much too small. A
+// quorum queue changes it only for a new consumer.
 func (m *queueMove) needsOtherWindow() bool {
 	window := m.window()
 	return window < m.c.prefetch || window >= 2*m.c.prefetch

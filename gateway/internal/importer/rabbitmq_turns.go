@@ -14,7 +14,8 @@ import (
 // finds a message in it.
 //
 // A queue with x-expires must not be deleted at the source while it waits. The watcher's question
-// renews a classic queue. Only a consumer renews a quorum queue, so that one skips the line in time.
+// renews a classic queue. Only a consumer renews a quorum queue, so that one skips the line in
+// time.
 
 const (
 	// turnsMax is how many queues are read at a time, and with Follow as many streams.

@@ -192,8 +192,8 @@ func (r *RabbitMQ) compareLimits(q *rabbitQueue, there, here queueFacts) error {
 }
 
 // bytesFit reports whether the bodies on both sides are known to stay within a limit. RabbitMQ's
-// figure is too old if it counts fewer messages than the queue has. A Polylog tells only the size of
-// its records, which may be compressed.
+// figure is too old if it counts fewer messages than the queue has. A Polylog tells only the size
+// of its records, which may be compressed.
 func (r *RabbitMQ) bytesFit(q *rabbitQueue, there, here queueFacts, limit int64) bool {
 	if q.left == 0 {
 		return true
@@ -204,8 +204,8 @@ func (r *RabbitMQ) bytesFit(q *rabbitQueue, there, here queueFacts, limit int64)
 	return r.source.Product != polylog && there.Bytes != nil && there.Messages >= q.left && *there.Bytes <= limit
 }
 
-// foreseeUnreadable leaves the queues that the permissions at the source keep from its user. Only a dry
-// run needs that: it cannot try, because a consumer would take messages.
+// foreseeUnreadable leaves the queues that the permissions at the source keep from its user. Only a
+// dry run needs that: it cannot try, because a consumer would take messages.
 func (r *RabbitMQ) foreseeUnreadable(file definitions) {
 	var permissions []struct{ User, Vhost, Read string }
 	_ = json.Unmarshal(file["permissions"], &permissions) // an absent section has none

@@ -115,8 +115,8 @@ func (s *Schemas) copySubject(ctx context.Context, subject string) error {
 	return s.copyLevel(ctx, "config/"+url.PathEscape(subject))
 }
 
-// copyVersion leaves a version that it cannot copy. isDeleted is nil for one that a reference names;
-// that version is copied once more in its subject's turn.
+// copyVersion leaves a version that it cannot copy. isDeleted is nil for one that a reference
+// names; that version is copied once more in its subject's turn.
 func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *bool) error {
 	wasSeen := s.seen[v]
 	if wasSeen && (isDeleted == nil || !*isDeleted) {

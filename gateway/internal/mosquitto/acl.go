@@ -12,7 +12,8 @@ import (
 )
 
 // ParseACL reads an ACL file. The result always names anonymous clients, since an ACL file limits
-// them even if it has no line for them. The warnings are about lines that hardly mean what they say.
+// them even if it has no line for them. The warnings are about lines that hardly mean what they
+// say.
 func ParseACL(file []byte) (acl access.MQTTACL, warnings []string, err error) {
 	acl = access.MQTTACL{access.AnonymousName: nil}
 	user, rules := access.AnonymousName, 0

@@ -28,7 +28,8 @@ const (
 
 var errNoKeys = fmt.Errorf("it holds no public key for signatures (RSA of at least %d bits, EC or Ed25519)", rsaBitsMin)
 
-// fetcher returns the function that gets a key set. It follows no redirect, which could leave HTTPS.
+// fetcher returns the function that gets a key set. It follows no redirect, which could leave
+// HTTPS.
 func fetcher(url, caFile string) (func() ([]jose.JSONWebKey, error), error) {
 	trust := &tls.Config{}
 	if caFile != "" {

@@ -26,7 +26,8 @@ import (
 const (
 	tokenMax = 64 << 10
 	nameMax  = 255 - len(access.TokenPrefix)
-	// headerValuesMax bounds what a token's header becomes. It is decoded before the signature is checked.
+	// headerValuesMax bounds what a token's header becomes. It is decoded before the signature is
+	// checked.
 	headerValuesMax = 256
 	// clockSkew is how far the issuer's clock may be ahead. Expiry has no such allowance.
 	clockSkew = time.Minute

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// birthOf prefers the time of a file's creation, because the number of a deleted file is used again.
+// birthOf prefers the time of a file's creation, because the number of a deleted file is used
+// again.
 func birthOf(file string) string {
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, file, 0, unix.STATX_BTIME|unix.STATX_INO, &st); err != nil {

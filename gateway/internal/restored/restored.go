@@ -1,6 +1,7 @@
 // Package restored marks a data directory whose log may lack what its broker once confirmed. The
-// commands that make such a directory set the mark, and the next start acts on it and clears it.
-// A copy that other tools have made is known by its Origin, and a snapshot is suspected by its Absence.
+// commands that make such a directory set the mark, and the next start acts on it and clears it. A
+// copy that other tools have made is known by its Origin, and a snapshot is suspected by its
+// Absence.
 package restored
 
 import (

@@ -4,7 +4,8 @@
 // passed. If an update has broken the middle pod, a rollback thus stops the last one first, and the
 // cluster loses its majority. So the chart runs Halt before a change. Halt raises the partition of
 // the update, below which a deleted pod returns with its former revision, and deletes the broken
-// pod. The chart names the partition 0, so Helm ends the halt in the same write that changes the pods.
+// pod. The chart names the partition 0, so Helm ends the halt in the same write that changes the
+// pods.
 package rollout
 
 import (
@@ -125,8 +126,8 @@ func (a *API) patch(ctx context.Context, name, done, operations string) error {
 	return errors.New(done)
 }
 
-// canReturn reports whether an update is unfinished, and pods may go back to the revision before it.
-// They may not while a single node grows: each would be a broker of its own.
+// canReturn reports whether an update is unfinished, and pods may go back to the revision before
+// it. They may not while a single node grows: each would be a broker of its own.
 func (a *API) canReturn(ctx context.Context, set statefulSet) (bool, error) {
 	if set.Status.CurrentRevision == set.Status.UpdateRevision {
 		return false, nil
@@ -136,8 +137,9 @@ func (a *API) canReturn(ctx context.Context, set statefulSet) (bool, error) {
 	return strings.Contains(string(former.Data), `"POLYLOG_CLUSTER_SEEDS"`), err
 }
 
-// podsInTheWay returns the pods that are down while a later one is ready. Pods at the end are not in
-// the way, because Kubernetes begins with them, and the change may be just what brings them back.
+// podsInTheWay returns the pods that are down while a later one is ready. Pods at the end are not
+// in the way, because Kubernetes begins with them, and the change may be just what brings them
+// back.
 func (a *API) podsInTheWay(ctx context.Context, name string, replicas int) (down []pod, err error) {
 	laterIsReady := false
 	for i := replicas - 1; i >= 0; i-- {

@@ -81,8 +81,9 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 	return errors.New(said + b.endpointAdvice())
 }
 
-// endpointAdvice is for the failures that have no known cause. A server that finds the bucket in the
-// host's name takes the one in the path for a part of the key, and each fails in its own way then.
+// endpointAdvice is for the failures that have no known cause. A server that finds the bucket in
+// the host's name takes the one in the path for a part of the key, and each fails in its own way
+// then.
 func (b *Bucket) endpointAdvice() string {
 	if !strings.HasPrefix(strings.ToLower(b.opts.Endpoint.Hostname()), b.opts.Bucket+".") {
 		return ""

@@ -1,7 +1,7 @@
 // Package s3 is a bucket.Bucket in an object store that speaks Amazon's S3 protocol.
 //
-// It uses four requests that all such stores serve: PutObject, GetObject with a range, ListObjectsV2
-// and DeleteObject. It needs no multipart uploads and no conditional writes.
+// It uses four requests that all such stores serve: PutObject, GetObject with a range,
+// ListObjectsV2 and DeleteObject. It needs no multipart uploads and no conditional writes.
 package s3
 
 import (

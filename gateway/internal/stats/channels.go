@@ -77,7 +77,8 @@ func describeLinks(links []stream.Link) []object {
 	return all
 }
 
-// consumersHere lists the consumers of every queue that the caller may see, whichever user has them.
+// consumersHere lists the consumers of every queue that the caller may see, whichever user has
+// them.
 func (st *Stats) consumersHere(f ClientFilter) api.Indexed {
 	caller, principals := f.Caller, map[string]*access.Principal{}
 	maySee := func(vhost, queue string) bool {

@@ -1,5 +1,6 @@
 // Package stats has the figures that stay out of the log: counts and rates, the connections of each
-// node, and the limits on them. A node samples its own figures, and asks the other nodes for theirs.
+// node, and the limits on them. A node samples its own figures, and asks the other nodes for
+// theirs.
 package stats
 
 import (

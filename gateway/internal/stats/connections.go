@@ -13,7 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// ClientFilter selects connections, and within them channels and consumers. An empty field selects all.
+// ClientFilter selects connections, and within them channels and consumers. An empty field selects
+// all.
 type ClientFilter struct {
 	Connection, User, Vhost string
 	Channel                 int
@@ -29,8 +30,9 @@ type connection struct {
 	name, node string
 }
 
-// selectClients returns the connections of this node that pass a filter. In a cluster a name ends with
-// the node's, because the addresses alone can be the same on two machines. A filter may leave that out.
+// selectClients returns the connections of this node that pass a filter. In a cluster a name ends
+// with the node's, because the addresses alone can be the same on two machines. A filter may leave
+// that out.
 func (st *Stats) selectClients(f ClientFilter) (found []connection) {
 	suffix := ""
 	if st.Cluster.Others != nil {

@@ -24,8 +24,8 @@ type holdersQuestion struct {
 	Holders []Holder
 }
 
-// ConnectionsOf finds the connections of holders in the call's vhost, on all nodes. A caller without
-// the tag monitoring gets only its own, as in the list of connections.
+// ConnectionsOf finds the connections of holders in the call's vhost, on all nodes. A caller
+// without the tag monitoring gets only its own, as in the list of connections.
 func (c *Reader) ConnectionsOf(holders []Holder) []HolderConnection {
 	if len(holders) == 0 {
 		return nil

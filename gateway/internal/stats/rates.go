@@ -48,7 +48,8 @@ func WithRate(o object, name string, value int64, rate float64) object {
 
 func RoundRate(rate float64) float64 { return math.Round(10*rate) / 10 }
 
-// meter finds the rates of the same figures for many subjects. One goroutine samples, and any may read.
+// meter finds the rates of the same figures for many subjects. One goroutine samples, and any may
+// read.
 type meter[K comparable] struct {
 	mu      sync.RWMutex
 	samples map[K]sample // of the subjects that have a figure other than 0

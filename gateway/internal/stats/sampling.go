@@ -71,7 +71,8 @@ func noFigures() *reading {
 	return &reading{Values: make([]int64, n), Rates: make([]float64, n)}
 }
 
-// SampleQueues samples all queues and exchanges, and returns when it is due again. One goroutine calls it.
+// SampleQueues samples all queues and exchanges, and returns when it is due again. One goroutine
+// calls it.
 func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 	began, s := st.Now(), &st.samples
 	s.exchanges.sampleAll(began, func(note func(Place, []int64) []float64) {
@@ -135,7 +136,8 @@ func (st *Stats) ExchangeCounts() []exchange.Count {
 	return st.Router.Counts(func(vhost string) bool { return vhosts[vhost] })
 }
 
-// SampleNode samples this node's own figures, and returns when it is due again. One goroutine calls it.
+// SampleNode samples this node's own figures, and returns when it is due again. One goroutine calls
+// it.
 func (st *Stats) SampleNode(context.Context) (time.Duration, error) {
 	n, now, s := st.Cluster.Self(false), st.Now(), &st.samples
 	s.node.sampleAll(now, func(note func(string, []int64) []float64) {

@@ -53,8 +53,8 @@ func (c *Reader) QueueCensus() (_ *queue.Census, err error) {
 	return c.census, err
 }
 
-// Describe returns a topic as a queue. A stale call takes the counts of the census, because an exact
-// count waits for the queue's transactions, which do not end without a majority.
+// Describe returns a topic as a queue. A stale call takes the counts of the census, because an
+// exact count waits for the queue's transactions, which do not end without a majority.
 func (c *Reader) Describe(t *topic.Topic) (queue.Description, error) {
 	if !c.IsStale {
 		return c.Queues.Describe(t)

@@ -29,8 +29,8 @@ const (
 // ErrBusy means that the node runs another job.
 var ErrBusy = errors.New("this node is running another job")
 
-// Job is the state of a check or a snapshot. It lives in the memory of the node that runs it. A check
-// that ends with an error keeps what it has found until then.
+// Job is the state of a check or a snapshot. It lives in the memory of the node that runs it. A
+// check that ends with an error keeps what it has found until then.
 type Job struct {
 	ID         string `json:"id"`
 	Kind       string `json:"kind"`

@@ -11,8 +11,8 @@ import (
 )
 
 // ownGroup gives a command a process group, and has the kernel kill it when this process ends. The
-// group is also a session, as for a daemon: Erlang yields the processor so often that RabbitMQ takes
-// minutes to start if it shares a session with busy processes.
+// group is also a session, as for a daemon: Erlang yields the processor so often that RabbitMQ
+// takes minutes to start if it shares a session with busy processes.
 func ownGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -43,7 +43,8 @@ func (c Code) String() string {
 	return fmt.Sprintf("CODE_%d", uint16(c))
 }
 
-// ClosesConnection reports whether an error of this code ends the connection and not only the channel (the specification's hard errors).
+// ClosesConnection reports whether an error of this code ends the connection and not only the
+// channel (the specification's hard errors).
 func (c Code) ClosesConnection() bool {
 	switch c {
 	case Success, ContentTooLarge, NoRoute, NoConsumers, AccessRefused, NotFound, ResourceLocked, PreconditionFailed:

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// contentHeader is what a content header has before its properties: class, weight, length of the body.
+// contentHeader is what a content header has before its properties: class, weight, length of the
+// body.
 const contentHeader = 12
 
 // Header is a content header.
@@ -17,7 +18,8 @@ type Header struct {
 	Properties []byte
 }
 
-// ParseHeader reads the payload of a header frame. The properties are a view of it and are not looked at.
+// ParseHeader reads the payload of a header frame. The properties are a view of it and are not
+// looked at.
 func ParseHeader(payload []byte) (Header, error) {
 	if len(payload) < contentHeader+2 {
 		return Header{}, &SyntaxError{"a content header", fmt.Sprintf("it has %d bytes and needs %d", len(payload), contentHeader+2)}
@@ -30,7 +32,8 @@ func ParseHeader(payload []byte) (Header, error) {
 	}, nil
 }
 
-// AppendContent appends the header frame of a content of class basic and its body in frames of at most frameMax bytes; 0: one frame.
+// AppendContent appends the header frame of a content of class basic and its body in frames of at
+// most frameMax bytes; 0: one frame.
 func AppendContent(dst []byte, channel uint16, properties, body []byte, frameMax int) []byte {
 	at := len(dst)
 	dst = beginFrame(dst, FrameHeader, channel)

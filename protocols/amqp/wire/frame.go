@@ -17,7 +17,8 @@ const (
 )
 
 const (
-	// FrameOverhead is what a frame has besides its payload. The frame-max that peers agree on includes it (4.2.3).
+	// FrameOverhead is what a frame has besides its payload. The frame-max that peers agree on
+	// includes it (4.2.3).
 	FrameOverhead = frameHeader + 1
 	// FrameMin is the frame-max that every peer must take (4.2.3: frame-min-size).
 	FrameMin = 4096
@@ -29,7 +30,8 @@ const (
 // Header0091 is what a client sends first, and what a server answers to any other (4.2.2).
 const Header0091 = "AMQP\x00\x00\x09\x01"
 
-// Header09 is the header of AMQP 0-9. Some clients of 0-9-1 (aioamqp) send it, and RabbitMQ takes it.
+// Header09 is the header of AMQP 0-9. Some clients of 0-9-1 (aioamqp) send it, and RabbitMQ takes
+// it.
 const Header09 = "AMQP\x01\x01\x00\x09"
 
 // HeartbeatFrame is the whole frame.
@@ -74,8 +76,8 @@ func frameOf(b []byte) (Frame, error) {
 	return f, nil
 }
 
-// ParseFrame returns the frame at the beginning of b and its length in whole. max is the frame-max that was agreed on. The error is ErrShort if more bytes are needed, else a
-// *FrameError.
+// ParseFrame returns the frame at the beginning of b and its length in whole. max is the frame-max
+// that was agreed on. The error is ErrShort if more bytes are needed, else a *FrameError.
 func ParseFrame(b []byte, max int) (Frame, int, error) {
 	if len(b) < frameHeader {
 		return Frame{}, 0, ErrShort
@@ -122,8 +124,9 @@ func (r *Reader) Await() error {
 // Raw takes n bytes that are no frame: the protocol header.
 func (r *Reader) Raw(n int) ([]byte, error) { return r.r.Take(n) }
 
-// Next returns the next frame, valid until Next is called again. After an error of the connection that was temporary (a deadline) it can be called again; after a
-// *FrameError the connection has no more frames.
+// Next returns the next frame, valid until Next is called again. After an error of the connection
+// that was temporary (a deadline) it can be called again; after a *FrameError the connection has no
+// more frames.
 func (r *Reader) Next() (Frame, error) {
 	h, err := r.r.Peek(frameHeader)
 	if err != nil {

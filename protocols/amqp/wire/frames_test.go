@@ -12,7 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// example is a piece of a connection's input and what it is. The bytes are written out, so that the codec is not its own judge.
+// example is a piece of a connection's input and what it is. The bytes are written out, so that the
+// codec is not its own judge.
 type example struct {
 	name string
 	hex  string // spaces do not matter

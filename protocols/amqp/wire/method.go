@@ -18,8 +18,8 @@ func (id MethodID) numbers() string {
 	return fmt.Sprintf("method %d of class %d", id.Method(), id.Class())
 }
 
-// Method is one method of the protocol, with its arguments. Short strings over 255 bytes are cut on the wire: whoever fills one in bounds it, or does not mind (reply
-// texts).
+// Method is one method of the protocol, with its arguments. Short strings over 255 bytes are cut on
+// the wire: whoever fills one in bounds it, or does not mind (reply texts).
 type Method interface {
 	ID() MethodID
 	Append(dst []byte) []byte
@@ -27,7 +27,8 @@ type Method interface {
 	Decode(args []byte) error
 }
 
-// SyntaxError means that the arguments of a method, or a content header, do not decode: 502 SYNTAX_ERROR.
+// SyntaxError means that the arguments of a method, or a content header, do not decode: 502
+// SYNTAX_ERROR.
 type SyntaxError struct {
 	In   string // what does not decode
 	What string

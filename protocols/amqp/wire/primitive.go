@@ -8,7 +8,8 @@ import (
 // shortStringMax is what the length octet of a short string can say.
 const shortStringMax = 255
 
-// arguments reads the fields of a method one after another. After what does not decode it gives zeros, and end tells.
+// arguments reads the fields of a method one after another. After what does not decode it gives
+// zeros, and end tells.
 type arguments struct {
 	rest   []byte
 	failed string

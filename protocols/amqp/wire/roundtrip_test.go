@@ -54,7 +54,8 @@ func allMethods() []Method {
 	return all
 }
 
-// fill sets every field of a struct at random. Byte fields are never empty, since an empty one decodes as such and not as nil.
+// fill sets every field of a struct at random. Byte fields are never empty, since an empty one
+// decodes as such and not as nil.
 func fill(rng *rand.Rand, v any) {
 	s := reflect.ValueOf(v).Elem()
 	for i := range s.NumField() {

@@ -2,8 +2,9 @@ package wire
 
 import "encoding/binary"
 
-// Each message costs a transfer and a disposition, and clients encode those in a few ways only. This
-// file decodes these ways in one pass. Everything else, and every error, is left to the general decoder.
+// Each message costs a transfer and a disposition, and clients encode those in a few ways only.
+// This file decodes these ways in one pass. Everything else, and every error, is left to the
+// general decoder.
 
 // The format codes that usual frames have.
 const (

@@ -4,8 +4,8 @@
 // reader (events.go). Whoever waits for the disk, for memory or for a majority of the cluster stops
 // when the connection is given up (waiting.go). A pulse sends the heartbeats (pulse.go).
 //
-// A Publisher gathers the messages of a connection (publisher.go), and commits them (commit.go). The
-// protocol turns their receipts into confirms or dispositions.
+// A Publisher gathers the messages of a connection (publisher.go), and commits them (commit.go).
+// The protocol turns their receipts into confirms or dispositions.
 package amqpconn
 
 import (

@@ -14,8 +14,8 @@ type Pulse struct {
 	stopped bool
 }
 
-// StartPulse writes the heartbeat frame at each beat, and then calls rest, which frees unused memory.
-// It cuts the connection off once out has failed.
+// StartPulse writes the heartbeat frame at each beat, and then calls rest, which frees unused
+// memory. It cuts the connection off once out has failed.
 func (c *Conn) StartPulse(every time.Duration, out *stream.Writer, heartbeat []byte, rest func()) *Pulse {
 	p := new(Pulse)
 	beat := func() {

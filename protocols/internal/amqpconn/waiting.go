@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// RetryEvery is how often a commit is tried again while the disk is full or the majority is missing.
+	// RetryEvery is how often a commit is tried again while the disk is full or the majority is
+	// missing.
 	RetryEvery = 100 * time.Millisecond
 	// blockedAfter is how long a publisher waits for memory before it counts as blocked.
 	blockedAfter = time.Second
@@ -62,7 +63,8 @@ func (c *Conn) Pause(d time.Duration) bool {
 }
 
 // AwaitMemory waits until the budget has granted the account so many bytes. A long wait begins with
-// block and ends with unblock. It calls alive in between, because the client's heartbeats are not read.
+// block and ends with unblock. It calls alive in between, because the client's heartbeats are not
+// read.
 func (c *Conn) AwaitMemory(account *budget.Account, bytes int, block, alive, unblock func()) error {
 	if account.TrySet(bytes) {
 		return nil

@@ -48,7 +48,8 @@ type FetchResponse struct {
 	ThrottleMillis int32
 }
 
-// Encode encodes a whole frame, size included, as parts of which those between the records lie in dst, which is appended to and returned.
+// Encode encodes a whole frame, size included, as parts of which those between the records lie in
+// dst, which is appended to and returned.
 //
 //	size int32, correlation int32; v12: tags
 //	throttle int32; v7: error int16, session int32
@@ -59,7 +60,8 @@ type FetchResponse struct {
 //	  v12: tags
 //	v12: tags
 //
-// Strings, arrays and records have lengths of 2, 4 and 4 bytes, from v12 on varints of the length + 1.
+// Strings, arrays and records have lengths of 2, 4 and 4 bytes, from v12 on varints of the length
+// + 1.
 func (r *FetchResponse) Encode(version int16, dst []byte, parts [][]byte) ([]byte, [][]byte) {
 	flexible := version >= 12
 	start, records := len(dst), 0

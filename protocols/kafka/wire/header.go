@@ -12,7 +12,8 @@ func (e *Error) Error() string { return "malformed request: " + e.What }
 
 func errorf(format string, args ...any) error { return &Error{fmt.Sprintf(format, args...)} }
 
-// HeaderMin is the length of the part that all request headers begin with: key, version, correlation id.
+// HeaderMin is the length of the part that all request headers begin with: key, version,
+// correlation id.
 const HeaderMin = 8
 
 // Header is what a request begins with.
@@ -23,7 +24,8 @@ type Header struct {
 	ClientID    string // empty also when it is null
 }
 
-// ParseHeaderStart decodes what all request headers begin with. The rest depends on the version: see ParseHeaderRest.
+// ParseHeaderStart decodes what all request headers begin with. The rest depends on the version:
+// see ParseHeaderRest.
 func ParseHeaderStart(b []byte) (Header, error) {
 	if len(b) < HeaderMin {
 		return Header{}, errorf("%d bytes, a request has at least %d", len(b), HeaderMin)
@@ -35,8 +37,9 @@ func ParseHeaderStart(b []byte) (Header, error) {
 	}, nil
 }
 
-// ParseHeaderRest decodes what follows ParseHeaderStart's part of b and returns the body. The client id is a plain nullable string in header v1 and v2; v2, of a
-// flexible request, has tagged fields behind it (KIP-482), of which none is known and all are skipped.
+// ParseHeaderRest decodes what follows ParseHeaderStart's part of b and returns the body. The
+// client id is a plain nullable string in header v1 and v2; v2, of a flexible request, has tagged
+// fields behind it (KIP-482), of which none is known and all are skipped.
 func (h *Header) ParseHeaderRest(b []byte, flexible bool, lastClientID string) (body []byte, err error) {
 	b = b[HeaderMin:]
 	if len(b) < 2 {

@@ -1,7 +1,8 @@
 package wire
 
-// MaxProduceParts bounds the topics and partitions of one produce request. A batch for each of so many partitions would be far over any request's size; what
-// stays below takes some MiB of memory once decoded.
+// MaxProduceParts bounds the topics and partitions of one produce request. A batch for each of so
+// many partitions would be far over any request's size; what stays below takes some MiB of memory
+// once decoded.
 const MaxProduceParts = 1 << 16
 
 var errParts = errorf("a produce request for more than %d topics and partitions", MaxProduceParts)
@@ -9,8 +10,9 @@ var errParts = errorf("a produce request for more than %d topics and partitions"
 // producePartBytes is what a topic or partition takes once decoded, for accounting.
 const producePartBytes = 80
 
-// CheckProduce walks the body of a produce request of version 0 to 13, of which it needs only the lengths, and returns how much memory its arrays will take. A body that
-// claims more than it has is an *Error. Bytes behind the request are ignored.
+// CheckProduce walks the body of a produce request of version 0 to 13, of which it needs only the
+// lengths, and returns how much memory its arrays will take. A body that claims more than it has is
+// an *Error. Bytes behind the request are ignored.
 func CheckProduce(body []byte, version int16) (arrayBytes int64, err error) {
 	flexible := version >= 9
 	r := Reader{b: body}

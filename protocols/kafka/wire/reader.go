@@ -2,7 +2,8 @@ package wire
 
 import "encoding/binary"
 
-// Reader walks the primitive types of the protocol. Its first error stays; after it everything reads as zero.
+// Reader walks the primitive types of the protocol. Its first error stays; after it everything
+// reads as zero.
 type Reader struct {
 	b   []byte
 	err error

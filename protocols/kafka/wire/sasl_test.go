@@ -36,7 +36,8 @@ func TestLoginMessagesAreReadOrRefusedWithoutQuotingThem(t *testing.T) {
 	}
 }
 
-// FuzzLoginMessages: no message makes a parser panic, and a secret that it returns is in the message.
+// FuzzLoginMessages: no message makes a parser panic, and a secret that it returns is in the
+// message.
 func FuzzLoginMessages(f *testing.F) {
 	for message := range plainMessages {
 		f.Add(message)

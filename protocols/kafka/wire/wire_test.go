@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// The fetch response that is encoded around its records has the very bytes that kmsg gives it, in every version.
+// The fetch response that is encoded around its records has the very bytes that kmsg gives it, in
+// every version.
 func TestFetchResponseIsWhatKmsgEncodes(t *testing.T) {
 	t.Parallel()
 	rng := seed.Rand(t)
@@ -65,7 +66,8 @@ func randomFetchResponse(rng *rand.Rand, version int16) (*FetchResponse, *kmsg.F
 	return ours, theirs
 }
 
-// A produce request passes the check in every version, and no part of it passes, nor it with something behind.
+// A produce request passes the check in every version, and no part of it passes, nor it with
+// something behind.
 func TestProduceCheckNeedsTheWholeRequest(t *testing.T) {
 	t.Parallel()
 	for version := int16(0); version <= 13; version++ {
@@ -156,7 +158,8 @@ func FuzzHeader(f *testing.F) {
 	})
 }
 
-// What passes the check and is a request to kmsg too (which refuses a null for a name) has the parts that were counted.
+// What passes the check and is a request to kmsg too (which refuses a null for a name) has the
+// parts that were counted.
 func FuzzProduceCheck(f *testing.F) {
 	for version := int16(0); version <= 13; version++ {
 		f.Add(exampleProduce(version).AppendTo(nil), uint8(version))

@@ -1,7 +1,9 @@
-// Package expression compiles the regular expressions that clients give, and bounds what they become.
+// Package expression compiles the regular expressions that clients give, and bounds what they
+// become.
 //
 // linear.go serves the syntax of RE2, which matches in linear time. pcre.go serves RabbitMQ's
-// expressions, which may need a backtracking matcher, and translate.go rewrites their syntax for it.
+// expressions, which may need a backtracking matcher, and translate.go rewrites their syntax for
+// it.
 package expression
 
 import (

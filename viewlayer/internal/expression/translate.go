@@ -26,7 +26,8 @@ var (
 	sameEscape = regexp.MustCompile(`^\\(?:[dDsSwWaefnrt]|\d+|c[A-Za-z]|x\{[[:xdigit:]]+\}|x[[:xdigit:]]{2}|[pP]\{\w+\}|[pP][A-Z])`)
 )
 
-// spaces holds the ranges of PCRE's classes of horizontal and vertical space, and of their opposites.
+// spaces holds the ranges of PCRE's classes of horizontal and vertical space, and of their
+// opposites.
 var spaces = map[byte]string{
 	'h': `\t\x20\xa0`, 'H': `\x00-\x08\n-\x1f\x21-\x9f\xa1-\x{10ffff}`,
 	'v': `\n-\r\x85`, 'V': `\x00-\t\x0e-\x84\x86-\x{10ffff}`,

@@ -147,7 +147,8 @@ func nested(open, middle, end string, n int) string {
 	return strings.Repeat(open, n) + middle + strings.Repeat(end, n)
 }
 
-// numbered joins a text for each number below n. The text has the number as %[1]d, and the next as %[2]d.
+// numbered joins a text for each number below n. The text has the number as %[1]d, and the next as
+// %[2]d.
 func numbered(text, separator string, n int) string {
 	parts := make([]string, n)
 	for i := range parts {

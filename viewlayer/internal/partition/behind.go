@@ -14,8 +14,8 @@ type Blocked struct {
 	Hidden   int64 // markers and aborted records
 }
 
-// CountBlocked counts the blocked records within a range, as far as the reach. It reads nothing of a
-// partition without an open transaction.
+// CountBlocked counts the blocked records within a range, as far as the reach. It reads nothing of
+// a partition without an open transaction.
 func CountBlocked(ctx context.Context, s *logstore.Store, sh logstore.Shard, r logstore.Range, reach Reach) (n Blocked, err error) {
 	var buf logstore.Buffer
 	r.From = max(r.From, Held(s, sh), s.Floor(sh)) // an open transaction's records are local

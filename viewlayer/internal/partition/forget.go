@@ -36,9 +36,9 @@ func ForgetDeleted(ctx context.Context, s *logstore.Store, beforeMillis int64) e
 	return err
 }
 
-// Compact compacts a partition up to how.End, which lies below all open transactions. Aborted records
-// replace no others and are deleted. Markers are deleted together with tombstones. It returns how
-// many records it has deleted, also with an error.
+// Compact compacts a partition up to how.End, which lies below all open transactions. Aborted
+// records replace no others and are deleted. Markers are deleted together with tombstones. It
+// returns how many records it has deleted, also with an error.
 func Compact(ctx context.Context, s *logstore.Store, sh logstore.Shard, how logstore.Compaction) (int64, error) {
 	isVoid := func(b record.Batch) bool {
 		_, aborted := AbortedSince(s, sh, b)

@@ -1,6 +1,7 @@
 // Package partition reads the messages of a topic's partition. It is the only way in which the
-// views read clients' records, so the rules for what a consumer may see stand here once: no markers,
-// no records of open or aborted Kafka transactions, and none before the offset that was asked for.
+// views read clients' records, so the rules for what a consumer may see stand here once: no
+// markers, no records of open or aborted Kafka transactions, and none before the offset that was
+// asked for.
 //
 // Start with reader.go. transactions.go has the keys that tell what is committed.
 package partition

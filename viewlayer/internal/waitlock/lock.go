@@ -29,8 +29,8 @@ func (l Lock) TryLock() bool {
 	}
 }
 
-// LockUntil waits for the lock until the timeout's channel delivers or ctx ends, and reports whether
-// it has taken the lock.
+// LockUntil waits for the lock until the timeout's channel delivers or ctx ends, and reports
+// whether it has taken the lock.
 func (l Lock) LockUntil(ctx context.Context, timeout <-chan time.Time) bool {
 	select {
 	case l <- struct{}{}:

@@ -1,8 +1,10 @@
-// Package mappingcases is the table that says what a message of AMQP or Kafka is to a client of AMQP and of Kafka: messages with everything that a protocol has,
-// and what comes out, written out by hand. docs/mapping.md is the same table in words.
+// Package mappingcases is the table that says what a message of AMQP or Kafka is to a client of
+// AMQP and of Kafka: messages with everything that a protocol has, and what comes out, written out
+// by hand. docs/mapping.md is the same table in words.
 //
-// It is a package and not a test so that it can be held against the converter as well as against a running broker with real clients. Only tests import it.
-// What is expected is encoded here (field.go) and not by package message, so that an error there cannot hide.
+// It is a package and not a test so that it can be held against the converter as well as against a
+// running broker with real clients. Only tests import it. What is expected is encoded here
+// (field.go) and not by package message, so that an error there cannot hide.
 //
 // Start with FromAMQP (amqp.go) and FromKafka (kafka.go).
 package mappingcases

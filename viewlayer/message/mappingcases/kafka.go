@@ -6,7 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// got is what AMQP gets of a record: the topic's name as routing key, and the headers that say where the record lies, in front of the others.
+// got is what AMQP gets of a record: the topic's name as routing key, and the headers that say
+// where the record lies, in front of the others.
 func got(body string, p message.Properties, before []Field, after ...Field) AMQP {
 	fields := append(before[:len(before):len(before)], Field{"x-partition", int64(Partition)}, Field{"x-timestamp-ms", int64(Time)})
 	p.Flags |= message.FlagHeaders | message.FlagTimestamp

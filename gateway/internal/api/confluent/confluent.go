@@ -27,7 +27,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// ManagementPrefix is where the management listener has the same routes, for the commands and the page.
+// ManagementPrefix is where the management listener has the same routes, for the commands and the
+// page.
 const ManagementPrefix = api.Prefix + "schemas/"
 
 const (
@@ -214,8 +215,8 @@ func (c *call) logChange(what, subject string) {
 // text is an answer that is sent as it is.
 type text string
 
-// write sends an answer: a text, a sequence that becomes a list without being held whole, or a value.
-// It ignores errors, after which the client is gone.
+// write sends an answer: a text, a sequence that becomes a list without being held whole, or a
+// value. It ignores errors, after which the client is gone.
 func write(w http.ResponseWriter, status int, answer any) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")

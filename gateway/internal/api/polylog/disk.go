@@ -68,8 +68,8 @@ func showDisks(p *httpcall.Parameters) action {
 	}
 }
 
-// measureTopics lists the topics of all vhosts that have records on the disk, and returns their sum.
-// Every node stores the same records, so only this one measures them.
+// measureTopics lists the topics of all vhosts that have records on the disk, and returns their
+// sum. Every node stores the same records, so only this one measures them.
 func (c *call) measureTopics(d *Disks) (total int64, err error) {
 	all, err := c.Topics.All()
 	if err != nil {
@@ -93,8 +93,8 @@ func (c *call) measureTopics(d *Disks) (total int64, err error) {
 	return total, nil
 }
 
-// localBytes returns the size of a topic's records that are not in the bucket. A topic that has just
-// been deleted has none.
+// localBytes returns the size of a topic's records that are not in the bucket. A topic that has
+// just been deleted has none.
 func (c *call) localBytes(t *topic.Topic) (sum int64, err error) {
 	for _, sh := range t.Shards {
 		size, err := c.Store.LocalSize(c.Ctx, sh)

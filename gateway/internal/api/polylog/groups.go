@@ -31,7 +31,8 @@ func (c *call) listGroups() (any, error) {
 	return l, nil
 }
 
-// getGroup adds the state and the members' partitions to what the log has, if the coordinator answers.
+// getGroup adds the state and the members' partitions to what the log has, if the coordinator
+// answers.
 func (c *call) getGroup() (any, error) {
 	answer, err := strict(plain((*call).showGroup))(c)
 	g, ok := answer.(Group)
@@ -56,7 +57,8 @@ func (c *call) getGroup() (any, error) {
 	return g, nil
 }
 
-// deleteGroup asks all nodes, because only the group's coordinator knows of clients that are joining.
+// deleteGroup asks all nodes, because only the group's coordinator knows of clients that are
+// joining.
 func (c *call) deleteGroup() (any, error) {
 	g := &stats.GroupName{Vhost: c.Vhost, Name: c.Path["group"]}
 	if _, err := c.Groups.Memberless(g.Vhost, g.Name); err != nil { // this error names the members

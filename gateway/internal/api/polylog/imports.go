@@ -19,9 +19,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// importRoutes serve `polylog import kafka`, `rabbitmq` and `mosquitto`. They are for administrators,
-// because an imported message may name any user as its sender. Each also checks the caller's rights
-// on what it changes.
+// importRoutes serve `polylog import kafka`, `rabbitmq` and `mosquitto`. They are for
+// administrators, because an imported message may name any user as its sender. Each also checks the
+// caller's rights on what it changes.
 func importRoutes(with binder) []api.Route {
 	return []api.Route{
 		{Method: get, Path: "polylog/imports/{vhost}", Tag: admin, Serve: with((*call).listImports)},
@@ -110,8 +110,8 @@ func (c *call) importState(t *topic.Topic) importapi.State {
 	return s
 }
 
-// importTopic creates a topic, or takes over an unused one, and closes it to other writers. It brings
-// the settings and partitions of a topic that is being imported up to date.
+// importTopic creates a topic, or takes over an unused one, and closes it to other writers. It
+// brings the settings and partitions of a topic that is being imported up to date.
 func (c *call) importTopic() (any, error) {
 	var wish importapi.Topic
 	if err := c.decodeBody(&wish); err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// importMessages appends AMQP messages to a queue, or stores them at their offsets in a stream that is
-// being imported. Without messages it only checks that the caller could. Each call counts as a
+// importMessages appends AMQP messages to a queue, or stores them at their offsets in a stream that
+// is being imported. Without messages it only checks that the caller could. Each call counts as a
 // use of the queue.
 func (c *call) importMessages() (any, error) {
 	in, err := importapi.DecodeMessages(c.Body)

@@ -113,7 +113,8 @@ func findLetters(p *httpcall.Parameters) action {
 	}
 }
 
-// readyIfLetters counts the ready messages of a queue whose oldest or newest record is a dead letter.
+// readyIfLetters counts the ready messages of a queue whose oldest or newest record is a dead
+// letter.
 func (c *call) readyIfLetters(t *topic.Topic) (ready int64, bytesRead int, err error) {
 	var converter message.Converter
 	hasLetters := false

@@ -91,7 +91,8 @@ func (pg *messagePage) Describe(rec record.Record, timestamp int64, origin messa
 	}, err
 }
 
-// binaryNames returns the names of a table's arrays of bytes. Of a repeated name the last field counts.
+// binaryNames returns the names of a table's arrays of bytes. Of a repeated name the last field
+// counts.
 func binaryNames(t message.Table) []string {
 	names := map[string]bool{}
 	for it := t.Fields(); it.Next(); {

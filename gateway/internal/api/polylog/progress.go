@@ -86,7 +86,8 @@ func (c *call) topicsOf(g *group.Summary) (ids []topic.ID) {
 	return slices.Compact(ids)
 }
 
-// progress relies on the order of g.Offsets, so that a group with many topics is not scanned for each.
+// progress relies on the order of g.Offsets, so that a group with many topics is not scanned for
+// each.
 func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 	committed := slices.Repeat([]int64{-1}, len(t.Shards))
 	i, _ := slices.BinarySearchFunc(g.Offsets, t.ID, func(b group.Bookmark, id topic.ID) int {

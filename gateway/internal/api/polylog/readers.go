@@ -106,7 +106,8 @@ func movedReturns(m *stream.Message) uint32 {
 	return 0
 }
 
-// of returns the state of a message for each reader that the caller may see. nameHolders completes them.
+// of returns the state of a message for each reader that the caller may see. nameHolders completes
+// them.
 func (f *readerFinder) of(t *topic.Topic, at queue.Position, movedReturns uint32) (all []*ReaderState, err error) {
 	layouts, err := f.layoutsOf(t, "")
 	if err != nil {
@@ -240,7 +241,8 @@ func ofSessions(r session.Reception) *ReaderState {
 	return s
 }
 
-// nameHolders adds the connections of all holders that were found, with one question to the cluster.
+// nameHolders adds the connections of all holders that were found, with one question to the
+// cluster.
 func (f *readerFinder) nameHolders() {
 	holders := make([]stats.Holder, len(f.held))
 	for i, s := range f.held {

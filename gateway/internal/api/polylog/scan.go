@@ -92,7 +92,8 @@ func (s *scan) hasState(b *browser, m *stream.Message) bool {
 	return s.state == "" || b.layouts[m.Partition].At(m.Offset).State == s.state
 }
 
-// run gives read the offsets to go through in each partition, and reports what read has left of them.
+// run gives read the offsets to go through in each partition, and reports what read has left of
+// them.
 func (s *scan) run(b *browser, read func(left []logstore.Range) error) (done Scanned, err error) {
 	first, end := 0, len(b.topic.Shards)
 	if s.partition >= 0 {

@@ -14,7 +14,8 @@ import (
 // A command is a POST outside /api/ that has all its names as parameters, and whose error is a line
 // of text. Only commands take http.secret, so the secret opens no route that is not named here.
 
-// Commands has the route below /api/polylog/ that serves each command. Its wildcards name parameters.
+// Commands has the route below /api/polylog/ that serves each command. Its wildcards name
+// parameters.
 var Commands = map[string]string{
 	"/queue/peek":         "GET topics/{vhost}/{queue}/ready",
 	"/queue/redrive":      "POST topics/{vhost}/{queue}/redrive",

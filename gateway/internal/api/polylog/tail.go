@@ -54,8 +54,8 @@ func formatOffsets(offsets []int64) string {
 	return strings.Join(texts, ",")
 }
 
-// parseOffsets returns an offset for each partition. A partition that the parameter does not name is
-// new, and gets its first offset.
+// parseOffsets returns an offset for each partition. A partition that the parameter does not name
+// is new, and gets its first offset.
 func (c *call) parseOffsets(shards []logstore.Shard, parameter, from string) ([]int64, error) {
 	offsets, given := make([]int64, len(shards)), strings.Split(from, ",")
 	for i, sh := range shards {

@@ -23,10 +23,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A trace finds a message by its id in all topics of a vhost. Like a search it is a series of bounded
-// calls. It begins with the delayed messages, because those move on into topics. Then it goes through
-// the topics by name: through the partitions of each, and then its parked dead letters.
-// trace_ranges.go chooses the offsets, and readers.go says what has become of a message.
+// A trace finds a message by its id in all topics of a vhost. Like a search it is a series of
+// bounded calls. It begins with the delayed messages, because those move on into topics. Then it
+// goes through the topics by name: through the partitions of each, and then its parked dead
+// letters. trace_ranges.go chooses the offsets, and readers.go says what has become of a message.
 
 // Traced is the answer to trace. It has only what this call has gone through.
 type Traced struct {
@@ -205,7 +205,8 @@ func (t *tracer) topicsLeft() (all []*topic.Topic, err error) {
 	return all, err
 }
 
-// countLeft returns how many records further calls would read at most, without delayed and parked ones.
+// countLeft returns how many records further calls would read at most, without delayed and parked
+// ones.
 func (t *tracer) countLeft(left []*topic.Topic) (n int64) {
 	for _, one := range left {
 		for part, sh := range one.Shards {
@@ -246,8 +247,8 @@ func (t *tracer) survive(err error, topicName string) bool {
 	return true
 }
 
-// match compares the id with a record's key and the values of its headers. The mapping of each protocol
-// stores ids as plain headers, so no record has to be converted, and no body is looked at.
+// match compares the id with a record's key and the values of its headers. The mapping of each
+// protocol stores ids as plain headers, so no record has to be converted, and no body is looked at.
 func (t *tracer) match(rec record.Record) (header *string, ok bool) {
 	for it := rec.Headers(); it.Next(); {
 		h := it.Header()

@@ -13,8 +13,8 @@ import (
 )
 
 // summarizeWarning is summarize, with warnings if a restart takes records that the topic keeps for
-// Kafka or MQTT, or if it routes to an exchange that does not exist. The latter is no error, because
-// an application may declare the exchange later.
+// Kafka or MQTT, or if it routes to an exchange that does not exist. The latter is no error,
+// because an application may declare the exchange later.
 func (c *call) summarizeWarning(t *topic.Topic) Topic {
 	s, name := c.summarize(t), t.Config[topic.ConfigRouteExchange]
 	if !t.OutlivesRestart() && t.IsQueue() && (t.AckPolicy != topic.Delete || t.IsRouted()) {

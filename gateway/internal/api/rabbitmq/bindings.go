@@ -90,7 +90,8 @@ func (c *call) getBinding() (any, error) {
 	return definitions.DescribeBinding(b), err
 }
 
-// allowBinding checks the key rule. It refuses an exclusive queue, as AMQP does for other connections.
+// allowBinding checks the key rule. It refuses an exclusive queue, as AMQP does for other
+// connections.
 func (c *call) allowBinding(b exchange.Binding) error {
 	if !b.ToExchange {
 		if _, err := c.Queues.Find(c.Vhost, b.Destination, ""); err != nil {

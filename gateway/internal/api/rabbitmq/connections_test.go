@@ -40,7 +40,8 @@ func connect(a *stats.Stats, t testing.TB, user string, port int) *stream.Client
 	return c
 }
 
-// addNodes makes the fixture a cluster with so many further nodes on the same log, and a silent one.
+// addNodes makes the fixture a cluster with so many further nodes on the same log, and a silent
+// one.
 func (f fixture) addNodes(n int) (all []*stats.Stats) {
 	others, isLive := map[string]*stats.Stats{}, map[string]bool{"silent": true}
 	f.Cluster.Others = func() map[string]bool { return isLive }

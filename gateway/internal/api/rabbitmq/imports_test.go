@@ -19,7 +19,8 @@ import (
 
 const imports = "POST polylog/imports/%2F/"
 
-// pieceOf returns a body for the route records, with a batch of a transaction for each list of offsets.
+// pieceOf returns a body for the route records, with a batch of a transaction for each list of
+// offsets.
 func pieceOf(t *testing.T, from, to int64, batches ...[]int64) string {
 	var raw []byte
 	for _, offsets := range batches {
@@ -89,7 +90,8 @@ func TestImportedRecordsKeepTheirOffsets(t *testing.T) {
 	}
 }
 
-// The transactions are what a crash between an import's two steps leaves, and what a stranger writes.
+// The transactions are what a crash between an import's two steps leaves, and what a stranger
+// writes.
 func TestImportRecoversHolesAndNoticesOtherWriters(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// findParameters returns the parameters that the path names. A shovel's address holds a password, so
-// the caller must be a policymaker of each vhost.
+// findParameters returns the parameters that the path names. A shovel's address holds a password,
+// so the caller must be a policymaker of each vhost.
 func (c *call) findParameters() (all []object, err error) {
 	for _, p := range c.Visible() {
 		if err := c.mayMakePolicies(p.Vhost()); err == nil {
@@ -124,8 +124,8 @@ func (c *call) deleteGlobalParameter() (any, error) {
 	return api.NoContent, err
 }
 
-// shownName returns the cluster's name in the API. The global parameter cluster_name replaces that of
-// the settings there, and nowhere else.
+// shownName returns the cluster's name in the API. The global parameter cluster_name replaces that
+// of the settings there, and nowhere else.
 func (c *call) shownName() string {
 	name := c.Stats.Cluster.Name
 	_ = json.Unmarshal(c.Policies().Parameter(policy.Parameter{Name: definitions.ClusterNameParameter}), &name) // it is a text or absent

@@ -10,7 +10,8 @@ import (
 
 func isNotInTable(err error) bool { return errors.As(err, new(*access.NotFoundError)) }
 
-// granted returns the answer to the PUT of a grant. RabbitMQ answers 400 if its user or vhost is absent.
+// granted returns the answer to the PUT of a grant. RabbitMQ answers 400 if its user or vhost is
+// absent.
 func granted(created bool, err error) (any, error) {
 	if e, ok := errors.AsType[*access.NotFoundError](err); ok {
 		return nil, api.Absent(api.BadRequest("%v", err), e.What, e.Name)

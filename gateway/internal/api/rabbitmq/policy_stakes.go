@@ -38,8 +38,8 @@ func (c *call) endedKeeping(before []*topic.Topic) (warnings []string) {
 	return warnings
 }
 
-// skipped returns warnings of what matches a policy and gets nothing from it. It counts only what the
-// caller may see, because patterns could otherwise find out names.
+// skipped returns warnings of what matches a policy and gets nothing from it. It counts only what
+// the caller may see, because patterns could otherwise find out names.
 func (c *call) skipped(p policy.Policy) (warnings []string) {
 	for _, visible := range c.Visible() {
 		all, err := c.QueuesOf(visible)

@@ -48,8 +48,8 @@ func (c *call) readMessage(f *api.Fields) (m message.Published, err error) {
 	return m, err
 }
 
-// allowRoutingKey checks the right on the queue that a message for the default exchange names, before
-// the rest of the body is decoded. The route has checked the right on any other exchange.
+// allowRoutingKey checks the right on the queue that a message for the default exchange names,
+// before the rest of the body is decoded. The route has checked the right on any other exchange.
 func (c *call) allowRoutingKey() error {
 	if c.ExchangeName("exchange") != "" || c.Principal.IsUnrestricted() {
 		return nil

@@ -1,5 +1,5 @@
-// Package main writes the AMQP codec, spec_gen.go of package wire, from the table of methods in table.go. It is run by `go generate` there; a test holds the file to
-// what it would write.
+// Package main writes the AMQP codec, spec_gen.go of package wire, from the table of methods in
+// table.go. It is run by `go generate` there; a test holds the file to what it would write.
 package main
 
 import (

@@ -7,8 +7,9 @@ type class struct {
 	methods []method
 }
 
-// method is one method. Its fields are "name type" in the order of the wire; a name of "_" is a reserved field, which is sent as zero and not looked at. Bits that follow one
-// another share octets.
+// method is one method. Its fields are "name type" in the order of the wire; a name of "_" is a
+// reserved field, which is sent as zero and not looked at. Bits that follow one another share
+// octets.
 type method struct {
 	id      uint16
 	name    string
@@ -16,7 +17,8 @@ type method struct {
 	fields  []string
 }
 
-// The types: octet, short, long, longlong (unsigned, big-endian), bit, shortstr (up to 255 bytes), longstr, table (raw, with its length).
+// The types: octet, short, long, longlong (unsigned, big-endian), bit, shortstr (up to 255 bytes),
+// longstr, table (raw, with its length).
 var classes = []class{
 	{10, "connection", []method{
 		{10, "start", false, []string{"version-major octet", "version-minor octet", "server-properties table", "mechanisms longstr", "locales longstr"}},

@@ -1,5 +1,5 @@
-// Package avro serves Avro schemas. The library parses them and judges their compatibility. check.go
-// walks a payload without building its values, and show.go turns one into JSON.
+// Package avro serves Avro schemas. The library parses them and judges their compatibility.
+// check.go walks a payload without building its values, and show.go turns one into JSON.
 package avro
 
 import (

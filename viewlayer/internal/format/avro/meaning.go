@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// The normal form of a schema has each named type once under its full name, wherever it was defined,
-// and only that name where it is used.
+// The normal form of a schema has each named type once under its full name, wherever it was
+// defined, and only that name where it is used.
 type normalizer struct {
 	isGenerated bool
 	named       namedTypes

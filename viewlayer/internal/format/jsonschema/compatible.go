@@ -10,10 +10,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// A reader's schema reads a writer's if it accepts each value that the writer's accepts. That cannot
-// be decided in general, so a comparison says no where it finds no proof. As in Confluent's registry
-// it is lenient in three points: a property with a default may become required, the branches of
-// oneOf may overlap, and "format" does not count.
+// A reader's schema reads a writer's if it accepts each value that the writer's accepts. That
+// cannot be decided in general, so a comparison says no where it finds no proof. As in Confluent's
+// registry it is lenient in three points: a property with a default may become required, the
+// branches of oneOf may overlap, and "format" does not count.
 
 // part says which keywords of a reader's schema a question is about.
 type part uint8

@@ -36,7 +36,8 @@ func (m *meter) spend(steps int) (ok bool) {
 	return m.err == nil
 }
 
-// visit takes a *lib.Schema, and ignores the nil and the booleans that the library has in its place.
+// visit takes a *lib.Schema, and ignores the nil and the booleans that the library has in its
+// place.
 func (m *meter) visit(applied, value any, depth, hops int) {
 	s, _ := applied.(*lib.Schema)
 	if s == nil || !m.spend(1+(depth+hops)/8) || s.Bool != nil || typesOf(s)&typesLike(value) == 0 {

@@ -1,7 +1,7 @@
 // Package jsonschema serves JSON Schemas of the drafts 4 to 2020-12. The library compiles them and
 // validates payloads. It has no limits of its own, so cost.go first counts what a validation would
-// take. skim.go spares it most payloads that fit. compatible.go, keywords.go and unevaluated.go have
-// the rules of compatibility.
+// take. skim.go spares it most payloads that fit. compatible.go, keywords.go and unevaluated.go
+// have the rules of compatibility.
 package jsonschema
 
 import (
@@ -170,7 +170,8 @@ func (e *extent) add(value any, path int) {
 // flags are common keywords whose boolean does not become a schema of its own.
 var flags = []string{"additionalProperties", "default", "deprecated", "nullable", "readOnly", "uniqueItems"}
 
-// sourceLoader holds the sources by their names. It replaces the library's loader, which reads files.
+// sourceLoader holds the sources by their names. It replaces the library's loader, which reads
+// files.
 type sourceLoader map[string]any
 
 // Load returns the source with the longest name that the address ends with. A reference has the

@@ -146,7 +146,8 @@ func (p *pair) arrays() {
 	p.unevaluated("unevaluatedItems", arrays)
 }
 
-// readsOne reports whether r reads one of the schemas that a part of the writer's values must all fit.
+// readsOne reports whether r reads one of the schemas that a part of the writer's values must all
+// fit.
 func (p *pair) readsOne(r *lib.Schema, writers []*lib.Schema) bool {
 	return slices.ContainsFunc(writers, func(w *lib.Schema) bool { return p.reads(r, w) == nil })
 }
@@ -239,7 +240,8 @@ func (p *pair) property(name string) {
 	}
 }
 
-// patterns compares the properties that patterns match. Only equal patterns are known to match alike.
+// patterns compares the properties that patterns match. Only equal patterns are known to match
+// alike.
 func (p *pair) patterns() {
 	byText := func(s *lib.Schema) map[string]*lib.Schema {
 		all := map[string]*lib.Schema{}

@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// skimmer proves in one pass, without building values, that a payload fits. Its methods report false
-// where they find no proof. The library then has the verdict, and the words for a refusal.
+// skimmer proves in one pass, without building values, that a payload fits. Its methods report
+// false where they find no proof. The library then has the verdict, and the words for a refusal.
 type skimmer struct {
 	text       []byte
 	at, values int

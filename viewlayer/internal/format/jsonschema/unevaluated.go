@@ -9,7 +9,8 @@ import (
 
 // unevaluatedProperties and unevaluatedItems govern the parts of a value that no other keyword has
 // evaluated, also within the schemas that apply to the same value. A reader with such a keyword
-// reads a writer if it evaluates each part that the writer does, or lets that part pass unevaluated.
+// reads a writer if it evaluates each part that the writer does, or lets that part pass
+// unevaluated.
 
 // claim is a keyword that evaluates some properties or items.
 type claim struct {
@@ -164,7 +165,8 @@ func (e evaluation) covers(w *lib.Schema, hops int) bool {
 	return true
 }
 
-// coversConditionals looks, for each conditional part of w, for one of the reader that applies as often.
+// coversConditionals looks, for each conditional part of w, for one of the reader that applies as
+// often.
 func (e evaluation) coversConditionals(w *lib.Schema, hops int) bool {
 	covered := func(part *lib.Schema, counterparts func(r *lib.Schema) []*lib.Schema) bool {
 		if e.covers(part, hops) {
@@ -215,7 +217,8 @@ func (p *pair) unevaluated(keyword string, of types) {
 	}
 }
 
-// leftOver returns the writer's schemas for what is unevaluated, as far as they surely govern a part.
+// leftOver returns the writer's schemas for what is unevaluated, as far as they surely govern a
+// part.
 func (p *pair) leftOver(of types, part claim) (all []*lib.Schema) {
 	for _, w := range p.writers() {
 		mayEvaluate := func(s *lib.Schema) bool {

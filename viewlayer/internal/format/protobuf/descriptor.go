@@ -19,7 +19,8 @@ import (
 // A record names its message by indexes, which count the entries of maps and the groups too. The
 // text of a descriptor must therefore have each nested message between the right fields.
 
-// decodeDescriptor returns nil for the text of a .proto file, which always has a brace or a semicolon.
+// decodeDescriptor returns nil for the text of a .proto file, which always has a brace or a
+// semicolon.
 func decodeDescriptor(text string) *descriptorpb.FileDescriptorProto {
 	raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 	descriptor := &descriptorpb.FileDescriptorProto{}
