@@ -95,8 +95,8 @@ func TestChecksFindViolations(t *testing.T) {
 		}, []string{"a.go imports net/http/pprof", "a.go imports net/http", "a.go imports github.com/nats-io/nats.go"}},
 
 		{"a pure machine", impurities, withPure(map[string]string{
-			"logstore/apply.go":        imports("logstore", "bytes", "errors", "polylog/logstore/record"),
-			"logstore/local.go":        imports("logstore", "os", "sync", "time"),
+			"logstore/apply.go":             imports("logstore", "bytes", "errors", "polylog/logstore/record"),
+			"logstore/local.go":             imports("logstore", "os", "sync", "time"),
 			"viewlayer/queue/take_claim.go": "package queue\nimport \"time\"\nfunc due(now, at time.Time) bool { return at.After(now.Add(time.Second)) }\n",
 			"viewlayer/queue/a_test.go": "package queue\nimport \"time\"\nvar began = time.Now()\n" +
 				"func run() { go run() }\n",

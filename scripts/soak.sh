@@ -8,6 +8,7 @@
 #   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
 #   sick      hung and slow disks, starved processors, thin and cut links, a flipped bit in any file, while clients work
 #   rolling   no client waits over half a second in a rolling restart; needs an idle machine
+#   failover  how long writes wait after a freeze, a cut and a return; some schedules miss the times
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
 #   disks     disks of equal size that fill and drain, nodes without room, bytes that flip on any node
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
@@ -52,7 +53,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='sim schedules chaos sick disks rolling second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import s3 package kubernetes peers'
+parts='sim schedules chaos sick disks rolling failover second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import s3 package kubernetes peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -93,6 +94,7 @@ part() {
 	chaos) simulated -timeout 30m -run 'Chaos|Histories' ./e2e ;;
 	sick) simulated -timeout 60m -run '^TestSick' ./e2e ;;
 	rolling) go test -count=1 -run HoldsUpNoClient ./e2e ;;
+	failover) simulated -run WritesGoOnSoon ./e2e ;;
 	second) simulated -timeout 60m -run SecondFailure ./e2e ;;
 	disks) simulated -timeout 30m -run "$disks" ./e2e ;;
 	kills) simulated -timeout 30m -run 'Kill|Hostile' -skip 'TestReal.*MovesIn' ./e2e ;; # those are in import
