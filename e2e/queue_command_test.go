@@ -156,7 +156,7 @@ func TestQueueCallsRefuseStrangersAndBadInput(t *testing.T) {
 		200: {"peek?queue=q", "peek?queue=stream"},
 		400: {"peek", "drop?queue=q", "drop?queue=q&offset=-1", "redrive?queue=q&cuont=1", "redrive?queue=q&count=", "peek?queue=q&count=1001"},
 		403: {"peek?queue=private", "drop?queue=__claims&offset=0"},
-		404: {"peek?queue=q&vhost=other", "peek?queue=absent", "purge?queue=q", "peek?queue=" + strings.Repeat("x", 5000)},
+		404: {"peek?queue=q&vhost=other", "peek?queue=absent", "shred?queue=q", "peek?queue=" + strings.Repeat("x", 5000)},
 		409: {
 			"peek?queue=q&partition=1", "drop?queue=q&offset=9223372036854775807", "replay?queue=q&offset=0",
 			"drop?queue=stream&offset=0", "replay?queue=stream&offset=0", "redrive?queue=stream",

@@ -133,15 +133,37 @@ func (env Env) Parse(fs *flag.FlagSet, args []string) (code int, ok bool) {
 // All that follows "--" is an argument.
 func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, code int, ok bool) {
 	for {
-		if code, ok := env.Parse(fs, args); !ok {
+		end := firstPath(fs, args)
+		if code, ok := env.Parse(fs, args[:end]); !ok {
 			return nil, code, false
 		}
-		rest := fs.Args()
-		if parsed := len(args) - len(rest); len(rest) == 0 || parsed > 0 && args[parsed-1] == "--" {
+		parsed := end - fs.NArg()
+		rest := args[parsed:]
+		if len(rest) == 0 || parsed > 0 && args[parsed-1] == "--" {
 			return append(arguments, rest...), ExitOK, true
 		}
 		arguments, args = append(arguments, rest[0]), rest[1:]
 	}
+}
+
+// firstPath returns the index of the first word that begins like a flag and has a slash in its
+// name, or len(args). No flag has one, but the name of a bucket's object may begin with a dash.
+func firstPath(fs *flag.FlagSet, args []string) int {
+	for i := 0; i < len(args); i++ {
+		name, _, hasValue := strings.Cut(args[i], "=")
+		if !strings.HasPrefix(name, "-") {
+			continue
+		}
+		if strings.Contains(name, "/") {
+			return i
+		}
+		if f := fs.Lookup(strings.TrimLeft(name, "-")); f != nil && !hasValue {
+			if b, ok := f.Value.(interface{ IsBoolFlag() bool }); !ok || !b.IsBoolFlag() {
+				i++ // the flag's value
+			}
+		}
+	}
+	return len(args)
 }
 
 // Misused says that the command was called in a way it does not understand, and returns the exit
