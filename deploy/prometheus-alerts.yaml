@@ -33,7 +33,7 @@ groups:
           description: "'polylog cluster status' names the missing nodes. Start them, or fix the network. If most disks are lost for good, see the runbook first."
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylognomajority
       - alert: PolylogNoFailureTolerated
-        expr: polylog_cluster_tolerated_failures == 0 and polylog_cluster_available == 1
+        expr: polylog_cluster_tolerated_failures == 0 and polylog_cluster_available == 1 and polylog_cluster_nodes > 1
         for: 15m
         labels: {severity: warning}
         annotations:
