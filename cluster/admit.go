@@ -46,7 +46,7 @@ func (p *Peer) admit() (err error) {
 		p.replicaEnd, _ = findReplica(o.Dir, p.home.Identity).latest(math.MaxUint64)
 		return nil
 	}
-	to, err := setOrderAside(o.Dir)
+	to, err := setReplicaAside(o.Dir)
 	if to != "" {
 		o.log.Warnf("this node starts as a new voter; its former copy of the replicated log is in %s and can be deleted", to)
 	}
@@ -71,7 +71,7 @@ func (g *greeting) objection(o *Options, h home) error {
 		return fmt.Errorf("the data directory %s follows the replicated log that 'polylog cluster recover' has "+
 			"replaced on node '%s': move it away, and start this node with an empty one", o.Dir, g.Node)
 	case g.Roll != nil && g.Identity != h.Identity:
-		return otherOrder(o, h.Identity, g.Identity)
+		return otherReplicatedLog(o, h.Identity, g.Identity)
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func nameTaken(node string) error {
 	return fmt.Errorf("another process is the node '%s' already: give each node a unique name (--node)", node)
 }
 
-func otherOrder(o *Options, own, theirs string) error {
+func otherReplicatedLog(o *Options, own, theirs string) error {
 	return fmt.Errorf("the log in %s follows another replicated log (%s) than that of cluster '%s' (%s): it belongs "+
 		"to another cluster, or this one was created again; correct cluster.seeds and cluster.name, or give "+
 		"the node an empty data directory", o.Dir, own, o.Name, theirs)

@@ -16,7 +16,7 @@ func (o *Options) whyUnanswered(ctx context.Context) string {
 	return "no answer yet; the nodes of cluster.seeds are still starting, or slow, or have not elected a leader"
 }
 
-// lacksMajority reports whether the cluster has an order, and too few of its voters answer.
+// lacksMajority reports whether the cluster has a replicated log, and too few of its voters answer.
 func (p *Peer) lacksMajority(ctx context.Context) bool {
 	if p.b.srv == nil {
 		return !p.b.nc.IsConnected()
@@ -30,7 +30,7 @@ func (p *Peer) lacksMajority(ctx context.Context) bool {
 }
 
 // tooFewFollow decides for a node that does not know the voters. It reports whether a node has a
-// log that follows an order, and those that have or may have one are no majority.
+// log that follows a replicated log, and those that have or may have one are no majority.
 func tooFewFollow(all []greeting, seeds int) bool {
 	following, unknown := 0, 0
 	for _, g := range all {

@@ -43,13 +43,13 @@ type bodies struct {
 	server  string
 	store   *bodyStore
 	publish func(subject string, data []byte)
-	// order is nil while the log is closed. The node then serves bodies and keeps no new ones.
-	order atomic.Pointer[order]
+	// replicated is nil while the log is closed. The node then serves bodies and keeps no new ones.
+	replicated atomic.Pointer[replicatedLog]
 
 	mu     sync.Mutex
 	wanted *wantedBody
 
-	// These fields belong to the goroutine that follows the order.
+	// These fields belong to the goroutine that follows the replicated log.
 	behind bool                 // the last body had to be fetched, so the next one will not come by itself
 	silent map[string]time.Time // when a writer last failed to answer
 
@@ -85,9 +85,9 @@ func (b *bodies) handlers() map[string]func(data []byte) {
 	}
 }
 
-// attach lets an order read bodies, and send them to the other nodes with a function that does not
-// block. It is called before the order is used.
-func (b *bodies) attach(r *order, send func(body []byte)) {
+// attach lets a replicated log read bodies, and send them to the other nodes with a function that
+// does not block. It is called before the replicated log is used.
+func (b *bodies) attach(r *replicatedLog, send func(body []byte)) {
 	r.findBody = b.find
 	r.out.mu.Lock()
 	defer r.out.mu.Unlock()
@@ -96,11 +96,11 @@ func (b *bodies) attach(r *order, send func(body []byte)) {
 		b.store.keep(body, func() { r.out.kept(id, b.server, time.Now()) })
 		send(body.bytes)
 	}
-	b.order.Store(r)
+	b.replicated.Store(r)
 }
 
 func (b *bodies) receive(data []byte, fetched bool) {
-	if b.order.Load() == nil {
+	if b.replicated.Load() == nil {
 		return
 	}
 	body, err := parseBody(data)
@@ -124,7 +124,7 @@ func (b *bodies) receive(data []byte, fetched bool) {
 
 func (b *bodies) hearKept(data []byte) {
 	if id, server, ok := cutBodyID(data); ok {
-		if r := b.order.Load(); r != nil {
+		if r := b.replicated.Load(); r != nil {
 			r.out.kept(id, string(server), time.Now())
 		}
 	}
@@ -138,7 +138,7 @@ func (b *bodies) hearFetch(data []byte) {
 	sequence, node := binary.LittleEndian.Uint64(rest), string(rest[8:])
 	if body, ok := b.get(id); ok {
 		b.publish(subjectFetched+node, body.bytes)
-	} else if r := b.order.Load(); r != nil && r.last.Load() >= sequence {
+	} else if r := b.replicated.Load(); r != nil && r.last.Load() >= sequence {
 		b.publish(subjectPassed+node, id.append(nil))
 	}
 }
@@ -231,7 +231,7 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, err
 
 // patience returns how much longer a body takes because links are full.
 func (b *bodies) patience() time.Duration {
-	if r := b.order.Load(); r != nil {
+	if r := b.replicated.Load(); r != nil {
 		return r.out.patience()
 	}
 	return 0

@@ -108,7 +108,7 @@ func (c *simTrio) trim() {
 	for _, n := range c.nodes {
 		if n.bodies != nil {
 			must(c.t, n.store.Sync(c.t.Context()))
-			n.need = n.order.neededFrom(n.store.DurableSeq())
+			n.need = n.replicated.neededFrom(n.store.DurableSeq())
 		}
 		first = min(first, n.need)
 	}
@@ -128,7 +128,7 @@ func (c *simTrio) conclude() {
 	}
 	hashes := map[uint64]bool{}
 	for _, n := range c.nodes {
-		c.await(n.name+" has caught up", func() bool { return n.order.applied(n.store) == c.length() })
+		c.await(n.name+" has caught up", func() bool { return n.replicated.applied(n.store) == c.length() })
 		_, h := n.store.Hash()
 		hashes[h] = true
 		for at, end, _ := n.store.Bounds(simShard); at < end; { // reading verifies each batch
@@ -147,7 +147,7 @@ func (c *simTrio) conclude() {
 	}
 }
 
-// expectNoBodies checks that all room comes back once the order has been trimmed.
+// expectNoBodies checks that all room comes back once the replicated log has been trimmed.
 func (c *simTrio) expectNoBodies() {
 	c.t.Helper()
 	for range 3 {
@@ -329,7 +329,7 @@ func TestAnUnnamedBodyOutlastsRestartsAndTrims(t *testing.T) {
 		}
 		writer.isCut.Store(false)
 		must(c.t, <-done)
-		if _, inlined := writer.order.out.bodyCounts(); inlined > 0 {
+		if _, inlined := writer.replicated.out.bodyCounts(); inlined > 0 {
 			c.t.Error("the body went through the stream")
 		}
 		c.conclude()
@@ -387,14 +387,14 @@ func TestWritesGoOnWhileThereIsNoRoomForBodies(t *testing.T) {
 			must(c.t, c.write(writer.store, 1))
 			c.trim()
 		}
-		if sent, inlined := writer.order.out.bodyCounts(); sent != 5 || inlined != 1 {
+		if sent, inlined := writer.replicated.out.bodyCounts(); sent != 5 || inlined != 1 {
 			c.t.Errorf("%d bodies were sent, and %d of them went through the stream", sent, inlined)
 		}
 		away.start()
 		c.conclude()
 		c.expectNoBodies()
 		must(c.t, c.write(writer.store, 1))
-		if sent, inlined := writer.order.out.bodyCounts(); sent != 6 || inlined != 1 {
+		if sent, inlined := writer.replicated.out.bodyCounts(); sent != 6 || inlined != 1 {
 			c.t.Errorf("with room again: %d sent, %d through the stream", sent, inlined)
 		}
 	})
@@ -408,11 +408,11 @@ func TestAWriterThatIsCutOffIsStuck(t *testing.T) {
 		c.net.set(false, dropsAll(subjectBody))
 		go c.write(writer.store, 1) // it ends with its node
 		time.Sleep(keepWait / 2)
-		if waiting := writer.order.out.waitingBytes(); waiting < smallBytes {
+		if waiting := writer.replicated.out.waitingBytes(); waiting < smallBytes {
 			c.t.Errorf("%d bytes count as waiting", waiting)
 		}
 		time.Sleep(stuckAfter + keepWait)
-		if stuck := writer.order.out.stuckFor(time.Now()); stuck < stuckAfter {
+		if stuck := writer.replicated.out.stuckFor(time.Now()); stuck < stuckAfter {
 			c.t.Errorf("it counts as stuck for %v", stuck)
 		}
 	})
@@ -426,7 +426,7 @@ func TestAMissingBodyIsNeverSkipped(t *testing.T) {
 		must(c.t, c.write(c.nodes[0].store, 1))
 		put(c.t, c.nodes[0].store, "behind it", nil)
 		time.Sleep(3 * missingAfter)
-		if last := late.order.last.Load(); last != before || has(late.store, "behind it") {
+		if last := late.replicated.last.Load(); last != before || has(late.store, "behind it") {
 			c.t.Errorf("the node has gone on from %d to %d", before, last)
 		}
 
@@ -440,7 +440,7 @@ func TestAMissingBodyIsNeverSkipped(t *testing.T) {
 		c.net.set(false, nil)
 		c.nodes[0].start()
 		late.openBodies()
-		late.bodies.order.Store(late.order.order)
+		late.bodies.replicated.Store(late.replicated.replicatedLog)
 		name, err := parseChunk(c.stream.messages[before])
 		must(c.t, err)
 		_, err = late.bodies.find(c.t.Context(), before+1, &name)

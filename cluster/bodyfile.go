@@ -15,13 +15,13 @@ import (
 // torn write cannot damage a record that was synced before.
 //
 //	u32 length of the body
-//	u32 seal: CRC-32C of the order's identity, the length and the body's checksum
+//	u32 seal: CRC-32C of the replicated log's identity, the length and the body's checksum
 //	    the body
 //
 // The records in a linked segment of the log are the same, with the log's entries between them.
 // Files are written again from their beginning, and a scan then meets the remains of older records.
-// The seal keeps it from taking a client's bytes in those, or a body of another order, for a
-// record.
+// The seal keeps it from taking a client's bytes in those, or a body of another replicated log, for
+// a record.
 const (
 	recordAlign  = logstore.StageAlign
 	recordHeader = 8

@@ -18,7 +18,7 @@ import (
 const reclaimEvery = time.Second
 
 // bodyLink connects a node's bodies to the other nodes. It has a connection of its own, because a
-// server closes one that lags, and that must never be the one that follows the order.
+// server closes one that lags, and that must never be the one that follows the replicated log.
 type bodyLink struct {
 	*bodies
 	nc       *nats.Conn
@@ -28,8 +28,8 @@ type bodyLink struct {
 func bodiesDir(dir string) string { return filepath.Join(OrderDir(dir), bodiesFolder) }
 
 // openBodies begins to serve this node's bodies. Others may need them before its log is open, in
-// order to become the members from which it copies a log. With an external NATS there are no
-// bodies, since the order could outlive them.
+// replicated log to become the members from which it copies a log. With an external NATS there are
+// no bodies, since the replicated log could outlive them.
 func (n *Node) openBodies(freeMin int64) (err error) {
 	if n.p.b.srv == nil {
 		return nil
@@ -67,8 +67,8 @@ func (l *bodyLink) publish(subject string, data []byte) {
 	l.nc.Publish(l.o.subject(subject), data) // any of these messages may be lost
 }
 
-// attach lets an order send and read bodies.
-func (l *bodyLink) attach(r *order) {
+// attach lets a replicated log send and read bodies.
+func (l *bodyLink) attach(r *replicatedLog) {
 	l.bodies.attach(r, func(body []byte) {
 		select {
 		case l.outgoing <- body:
@@ -110,14 +110,14 @@ func (n *Node) watchBodies() {
 	n.every(reclaimEvery, func() {
 		sends := n.sendsBodies()
 		if !sends {
-			n.order.out.setCopies(nil)
+			n.replicated.out.setCopies(nil)
 		}
 		var first uint64
 		if sends || n.bodyBytes() > 0 {
 			if info, err := n.s.info(n.ctx); err == nil {
 				first = info.State.FirstSeq
 				if sends {
-					n.order.out.setCopies(copiesOf(info))
+					n.replicated.out.setCopies(copiesOf(info))
 				}
 			}
 		}
@@ -128,13 +128,14 @@ func (n *Node) watchBodies() {
 // sendsBodies reports whether all members read names, and have room for bodies as far as is known.
 func (n *Node) sendsBodies() bool {
 	const margin = 4 * bodyFileBytes
-	disk := n.order.admission.fullest.Load()
-	return n.o.Bodies && n.order.LowestRevision() >= revision.Bodies &&
+	disk := n.replicated.admission.fullest.Load()
+	return n.o.Bodies && n.replicated.LowestRevision() >= revision.Bodies &&
 		(disk == nil || disk.Free > disk.Min+margin) && n.bodyBytes() < n.o.StreamBytes-n.o.StreamBytes/8
 }
 
 // copiesOf returns the servers that vote on the stream, offline ones too, or nil if it has no
-// leader. Every majority that can go on with the order shares a server with any majority of these.
+// leader. Every majority that can go on with the replicated log shares a server with any majority
+// of these.
 func copiesOf(info *jetstream.StreamInfo) []string {
 	c := info.Cluster
 	if c == nil || c.Leader == "" {

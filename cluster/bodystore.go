@@ -35,14 +35,14 @@ const (
 type bodyStoreOptions struct {
 	fs        vfs.FS
 	dir       string
-	identity  string // of the order
+	identity  string // of the replicated log
 	limit     int64  // of the bodies' bytes
 	freeMin   int64  // no file is added that would leave less of the disk
 	fileBytes int64  // bodyFileBytes, except in tests
 	warnf     func(format string, args ...any)
 }
 
-// bodyStore keeps bodies on the disk until the order is trimmed past their names.
+// bodyStore keeps bodies on the disk until the replicated log is trimmed past their names.
 type bodyStore struct {
 	bodyStoreOptions
 

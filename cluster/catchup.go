@@ -16,14 +16,14 @@ const (
 	roundsMax = 8
 )
 
-// catchUp waits until the log has applied nearly all that the order has.
+// catchUp waits until the log has applied nearly all that the replicated log has.
 func (n *Node) catchUp(ctx context.Context) error {
 	kept, hasRoom := time.Now(), n.roomTimer()
 	check := func(ctx context.Context) error {
 		select {
 		case e := <-n.events:
 			if e == eventLost {
-				return n.order.whyLost()
+				return n.replicated.whyLost()
 			}
 		default:
 		}
@@ -61,27 +61,27 @@ func inRounds(round func() (time.Duration, error)) error {
 	return nil
 }
 
-// applyToEnd waits until the log has applied what the order has now, and returns how long that
-// took. An error of check ends the wait.
+// applyToEnd waits until the log has applied what the replicated log has now, and returns how long
+// that took. An error of check ends the wait.
 func (n *Node) applyToEnd(ctx context.Context, check func(context.Context) error) (time.Duration, error) {
 	var target uint64
 	err := retry(ctx, n.o, "asking for the end of the replicated log", func(ctx context.Context) error {
 		info, err := n.s.info(ctx)
 		if err == nil {
 			target = info.State.LastSeq
-			n.order.know(target)
+			n.replicated.know(target)
 		}
 		return err
 	})
 	if err != nil {
 		return 0, err
 	}
-	began, first := time.Now(), n.order.applied(n.store)
+	began, first := time.Now(), n.replicated.applied(n.store)
 	err = retry(ctx, n.o, "catching up", func(ctx context.Context) error {
 		if err := check(ctx); err != nil {
 			return &permanentError{err}
 		}
-		if at := n.order.applied(n.store); at < target {
+		if at := n.replicated.applied(n.store); at < target {
 			return fmt.Errorf("%d of %d entries are applied", at-first, target-first)
 		}
 		return nil
@@ -91,7 +91,7 @@ func (n *Node) applyToEnd(ctx context.Context, check func(context.Context) error
 
 // whyNotJoined completes "still joining: ".
 func (n *Node) whyNotJoined() string {
-	if known, at := n.order.known.Load(), n.order.applied(n.store); at < known {
+	if known, at := n.replicated.known.Load(), n.replicated.applied(n.store); at < known {
 		return fmt.Sprintf("%d entries of the replicated log are not applied yet", known-at)
 	}
 	return "the replicated log has not taken the join yet; the cluster may have no majority, or no leader"

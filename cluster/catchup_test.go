@@ -41,12 +41,12 @@ func TestAJoiningNodeThatIsBehindBlamesNoMajority(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	n := &Node{order: &order{}, store: store}
-	n.order.last.Store(60)
+	n := &Node{replicated: &replicatedLog{}, store: store}
+	n.replicated.last.Store(60)
 	if why := n.whyNotJoined(); !strings.Contains(why, "no majority") {
 		t.Errorf("with all applied, it says %q", why)
 	}
-	n.order.know(100)
+	n.replicated.know(100)
 	if why := n.whyNotJoined(); !strings.HasPrefix(why, "40 entries") {
 		t.Errorf("with 40 entries to apply, it says %q", why)
 	}

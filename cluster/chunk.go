@@ -74,8 +74,8 @@ type chunk struct {
 	staged        logstore.Place // of body, if the log has it staged
 }
 
-// proposalsMax bounds the proposals of a chunk: their numbers in the order are that of the chunk
-// and their place in it (see numbering.go).
+// proposalsMax bounds the proposals of a chunk: their numbers in the replicated log are that of the
+// chunk and their place in it (see numbering.go).
 const proposalsMax = 1<<placeBits - 2
 
 var crcTable = crc32.MakeTable(crc32.Castagnoli)

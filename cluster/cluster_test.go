@@ -122,7 +122,7 @@ func (c *trio) startWithBodies() {
 	c.start()
 	for _, m := range c.nodes {
 		c.await(m.name+" sends bodies", func() bool {
-			out := m.n.order.out
+			out := m.n.replicated.out
 			out.mu.Lock()
 			defer out.mu.Unlock()
 			return out.bodies.copies != nil
@@ -294,7 +294,7 @@ func TestADamagedCopyOfTheOrderIsNotPassedOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range names { // the log is lost, the copy of the order is there
+	for _, name := range names { // the log is lost, the copy of the replicated log is there
 		if filepath.Base(name) != "order" {
 			if err := os.RemoveAll(name); err != nil {
 				t.Fatal(err)

@@ -14,8 +14,8 @@ import (
 
 // A node whose log cannot follow the stream any more, or that has none, becomes a copy of another
 // one's: it asks all for a copy, takes the first offer, reads the files piece by piece, and opens
-// them. While a copy is open, the node that gives it keeps its files and what of the order comes
-// behind it.
+// them. While a copy is open, the node that gives it keeps its files and what of the replicated log
+// comes behind it.
 
 const (
 	copyPiece = 512 << 10
@@ -43,7 +43,8 @@ type givenCopy struct {
 	used time.Time
 }
 
-// held returns the number of the order up to which the oldest open copy goes; 0: none is open.
+// held returns the number of the replicated log up to which the oldest open copy goes; 0: none is
+// open.
 func (c *copies) held() (min uint64) {
 	c.expire(time.Now().Add(-copyIdle)) // the node that asked may be gone
 	c.mu.Lock()
@@ -79,7 +80,7 @@ type pieceRequest struct {
 }
 
 // giveCopies makes this node answer others that need a copy. Only members do: what they have is in
-// the order.
+// the replicated log.
 func (n *Node) giveCopies() (stop func(), err error) {
 	c := &n.p.copies
 	var subs []*nats.Subscription

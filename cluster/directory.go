@@ -46,9 +46,9 @@ func lockDirectory(dir string) (io.Closer, error) {
 	return lock, nil
 }
 
-// lockOrderForReading is lockDirectory for a directory with a log, and creates nothing. The caller
-// takes the log's own lock.
-func lockOrderForReading(dir string) (io.Closer, error) {
+// lockOrderDirForReading is lockDirectory for a directory with a log, and creates nothing. The
+// caller takes the log's own lock.
+func lockOrderDirForReading(dir string) (io.Closer, error) {
 	if err := logstore.CheckHoldsLog(dir); err != nil {
 		return nil, err
 	}
@@ -58,20 +58,20 @@ func lockOrderForReading(dir string) (io.Closer, error) {
 // LockForReading keeps brokers out of a directory with a log, and writes nothing. The error matches
 // vfs.ErrLocked if one has the directory.
 func LockForReading(dir string) (io.Closer, error) {
-	order, err := lockOrderForReading(dir)
+	orderDir, err := lockOrderDirForReading(dir)
 	if err != nil {
 		return nil, err
 	}
 	log, err := logstore.Lock(dryfs.New(), dir)
 	if err != nil {
-		return nil, errors.Join(err, order.Close())
+		return nil, errors.Join(err, orderDir.Close())
 	}
-	return locks{order, log}, nil
+	return locks{orderDir, log}, nil
 }
 
-type locks struct{ order, log io.Closer }
+type locks struct{ orderDir, log io.Closer }
 
-func (l locks) Close() error { return errors.Join(l.log.Close(), l.order.Close()) }
+func (l locks) Close() error { return errors.Join(l.log.Close(), l.orderDir.Close()) }
 
 // home says where a data directory belongs. It repeats what the log knows, because it is needed
 // before the embedded server starts, and also when the log is damaged.
@@ -81,7 +81,7 @@ type home struct {
 	Cluster  string `json:"cluster,omitempty"`
 	Node     string `json:"node,omitempty"`
 	Identity string `json:"identity,omitempty"`
-	// Replaces is the identity of the order that Recover has ended.
+	// Replaces is the identity of the replicated log that Recover has ended.
 	Replaces string `json:"replaces,omitempty"`
 	// Replaced says that another directory has become this node. Epoch is that of the last join, or 0
 	// after an earlier release. Neither is in the sum, which an earlier release checks too.
@@ -173,21 +173,21 @@ func (r *roster) nodeOf(server string) string {
 	return ""
 }
 
-// A replaced log or copy of the order is kept in a folder of the data directory whose name begins
-// so.
+// A replaced log or copy of the replicated log is kept in a folder of the data directory whose name
+// begins so.
 const (
-	asideLog   = "aside-log-"
-	asideOrder = "aside-order-"
+	asideLog     = "aside-log-"
+	asideReplica = "aside-order-"
 )
 
 func asideName(prefix string) string { return prefix + time.Now().UTC().Format("20060102T150405.000Z") }
 
-// setOrderAside moves the embedded server's name, store and note of damage, and further entries of
-// OrderDir, to a new folder, so that the next start is that of a new voter. It returns the folder,
-// or "" if there was nothing to move. The name goes first: a server that has its name and not its
-// store could vote twice.
-func setOrderAside(dir string, further ...string) (to string, err error) {
-	folder := filepath.Join(dir, asideName(asideOrder))
+// setReplicaAside moves the embedded server's name, store and note of damage, and further entries
+// of OrderDir, to a new folder, so that the next start is that of a new voter. It returns the
+// folder, or "" if there was nothing to move. The name goes first: a server that has its name and
+// not its store could vote twice.
+func setReplicaAside(dir string, further ...string) (to string, err error) {
+	folder := filepath.Join(dir, asideName(asideReplica))
 	for _, name := range append([]string{nameFile, server.JetStreamStoreDir, damagedFile}, further...) {
 		from := filepath.Join(OrderDir(dir), name)
 		if _, err := os.Stat(from); errors.Is(err, fs.ErrNotExist) {

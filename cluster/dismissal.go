@@ -28,7 +28,7 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	case m.Live:
 		return fmt.Errorf("node '%s' is live: stop it first, or wait until 'polylog cluster status' shows it as gone", name)
 	}
-	if err := n.order.out.control(kindForget, name, m.Epoch); err != nil {
+	if err := n.replicated.out.control(kindForget, name, m.Epoch); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalWait)
@@ -49,14 +49,14 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 // gives up on its request.
 const removalWait = 4 * apiSlow / 5
 
-// proveMajority makes a round trip through the order that changes nothing.
+// proveMajority makes a round trip through the replicated log that changes nothing.
 func (n *Node) proveMajority(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, removalWait)
 	defer cancel()
 	if n.store.CatchUp(ctx) == nil {
 		return nil
 	}
-	if why := n.order.unavailable.Load(); why != nil {
+	if why := n.replicated.unavailable.Load(); why != nil {
 		return why.Err
 	}
 	return errors.New("a write was not replicated in time")
@@ -86,7 +86,8 @@ func (e *dismissedError) Error() string {
 		"an empty data directory to add it again", e.node, e.cluster)
 }
 
-// hasJoined reports whether the directory has been this node's in the order with this identity.
+// hasJoined reports whether the directory has been this node's in the replicated log with this
+// identity.
 func (h home) hasJoined(o *Options, identity string) bool {
 	return h.Identity != "" && h.Identity == identity && h.Node == o.Node
 }

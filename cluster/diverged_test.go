@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// The order's leader appends entries while it is alone. Dropping them one by one would take
-// minutes.
+// The replicated log's leader appends entries while it is alone. Dropping them one by one would
+// take minutes.
 func TestAFormerLeaderDropsItsUncommittedEntriesAtOnce(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

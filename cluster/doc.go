@@ -1,7 +1,7 @@
 // Package cluster replicates the log across nodes. It implements logstore.Sequencer with a stream
 // of NATS JetStream, whose servers are embedded in the nodes or operated elsewhere. That stream is
-// the replicated log, which the code calls the order. The package also keeps the membership, elects
-// a leader, compares clocks, and copies the log to nodes that join.
+// the replicated log. The package also keeps the membership, elects a leader, compares clocks, and
+// copies the log to nodes that join.
 //
 //	Commit -> sender -> chunk -> stream (Raft, every replica syncs) -> on each node:
 //	roster accepts the chunk -> the log applies it -> the proposing node answers
@@ -20,15 +20,15 @@
 // duplicates, reordering and damage. It is trimmed once every node has applied it. The package
 // knows nothing of topics and protocols.
 //
-// Start reading at roster.go (which chunks count), then sender.go (sending), order.go (following),
-// node.go (a node's life) and membership.go (the leader). heartbeat.go fills the view of view.go,
-// and situation.go has the snapshot from which a node decides. copy.go and receive.go copy a log.
-// admit.go and prepare.go decide whether a directory may join, and dismissal.go keeps removed and
-// replaced nodes out. founding.go creates the order, and recover.go prepares a log for a new one.
-// room.go and shrink.go deal with full disks, hung.go with disks that hang, heal.go and damaged.go
-// with damage, and clock.go with time. body.go has the formats of bodies; ship.go sends them, and
-// bodies.go and bodystore.go keep them. ended.go tells dead nodes from silent ones, and
-// succession.go calls elections. links.go deals with cut links, and window.go and marks.go with
-// full ones. slowdisks.go stretches the waits for JetStream. raftgroups.go reads what NATS does not
-// export.
+// Start reading at roster.go (which chunks count), then sender.go (sending), replicatedlog.go
+// (following), node.go (a node's life) and membership.go (the leader). heartbeat.go fills the view
+// of view.go, and situation.go has the snapshot from which a node decides. copy.go and receive.go
+// copy a log. admit.go and prepare.go decide whether a directory may join, and dismissal.go keeps
+// removed and replaced nodes out. founding.go creates the replicated log, and recover.go prepares a
+// log for a new one. room.go and shrink.go deal with full disks, hung.go with disks that hang,
+// heal.go and damaged.go with damage, and clock.go with time. body.go has the formats of bodies;
+// ship.go sends them, and bodies.go and bodystore.go keep them. ended.go tells dead nodes from
+// silent ones, and succession.go calls elections. links.go deals with cut links, and window.go and
+// marks.go with full ones. slowdisks.go stretches the waits for JetStream. raftgroups.go reads what
+// NATS does not export.
 package cluster

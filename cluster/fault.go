@@ -12,9 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// FaultError means that this node can no longer store the order, most often because its disk is
-// full or hangs. JetStream never recovers from a failed write, so the Peer must be closed and
-// started again.
+// FaultError means that this node can no longer store the replicated log, most often because its
+// disk is full or hangs. JetStream never recovers from a failed write, so the Peer must be closed
+// and started again.
 type FaultError struct{ Reason string }
 
 func (e *FaultError) Error() string { return "this node cannot store the replicated log: " + e.Reason }

@@ -45,7 +45,7 @@ func TestAServerThatStoresNothingEndsItsPeer(t *testing.T) {
 	}
 }
 
-// The disk has room for the order, and none for another segment of the log.
+// The disk has room for the replicated log, and none for another segment of the log.
 func TestAMemberWhoseLogHasNoRoomGivesUp(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

@@ -59,7 +59,7 @@ func (m Member) revision() int {
 }
 
 // allAre reports whether every node is known to have an ability. Offline members count, because
-// they will follow the order or copy a log. So do founders that have not joined yet.
+// they will follow the replicated log or copy a log. So do founders that have not joined yet.
 func (r *roster) allAre(able func(Member) bool, founders int) bool {
 	for _, m := range r.members {
 		if !able(m) {
@@ -69,20 +69,21 @@ func (r *roster) allAre(able func(Member) bool, founders int) bool {
 	return len(r.writers) >= max(founders, 1) // writers include the nodes that were removed
 }
 
-var _ logstore.SharingSequencer = (*order)(nil)
+var _ logstore.SharingSequencer = (*replicatedLog)(nil)
 
 // CanShare implements logstore.SharingSequencer.
-func (r *order) CanShare() bool { return r.canShare.Load() }
+func (r *replicatedLog) CanShare() bool { return r.canShare.Load() }
 
-var _ logstore.RevisionSequencer = (*order)(nil)
+var _ logstore.RevisionSequencer = (*replicatedLog)(nil)
 
 // LowestRevision implements logstore.RevisionSequencer.
-func (r *order) LowestRevision() int { return int(r.lowestRevision.Load()) }
+func (r *replicatedLog) LowestRevision() int { return int(r.lowestRevision.Load()) }
 
 // founders returns how many nodes must have joined before the members speak for the cluster. Only a
-// cluster that begins empty waits, for the nodes that hold its order: it has served nothing yet.
-// The stream gains copies only for nodes that have joined, so a further seed takes no feature away.
-func (r *order) founders() int {
+// cluster that begins empty waits, for the nodes that hold its replicated log: it has served
+// nothing yet. The stream gains copies only for nodes that have joined, so a further seed takes no
+// feature away.
+func (r *replicatedLog) founders() int {
 	if r.s.base > 0 {
 		return 0
 	}
@@ -90,7 +91,7 @@ func (r *order) founders() int {
 }
 
 // noteFormats updates CanShare and LowestRevision after the members have changed.
-func (r *order) noteFormats() {
+func (r *replicatedLog) noteFormats() {
 	r.canShare.Store(r.roster.allAre(Member.readsShared, r.founders()))
 	lowest := logstore.LatestRevision
 	for lowest > 0 && !r.roster.allAre(func(m Member) bool { return m.revision() >= lowest }, r.founders()) {

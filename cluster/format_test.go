@@ -29,9 +29,9 @@ func (c *mixedCluster) start(name string, m Member) {
 	synctest.Wait()
 }
 
-// tell puts a change of the membership into the order.
+// tell puts a change of the membership into the replicated log.
 func (c *mixedCluster) tell(k kind, name string) {
-	if err := c.nodes["n1"].order.out.control(k, name, c.nodes[name].epoch); err != nil {
+	if err := c.nodes["n1"].replicated.out.control(k, name, c.nodes[name].epoch); err != nil {
 		c.t.Fatal(err)
 	}
 	synctest.Wait()
@@ -128,7 +128,7 @@ func TestAnAwaitedSeedTakesNoFeatureAway(t *testing.T) {
 		"a fourth node is prepared":      {0, 3, 4, logstore.LatestRevision},
 		"a single node grows to three":   {baseFor(1), 1, 3, logstore.LatestRevision},
 	} {
-		r := &order{o: &Options{Seeds: make([]string, c.seeds)}, roster: newRoster()}
+		r := &replicatedLog{o: &Options{Seeds: make([]string, c.seeds)}, roster: newRoster()}
 		r.s = &stream{numbering: numbering{c.base}, replicas: 3}
 		for _, name := range []string{"n1", "n2", "n3"}[:c.joined] {
 			r.roster.members[name], r.roster.writers[name] = Member{}.withFormat(), &writer{}

@@ -17,11 +17,11 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// An order that began without a node's data would shut that node out for good. So one begins only
-// when each seed, and every other node that runs, has told what its log holds.
+// A replicated log that began without a node's data would shut that node out for good. So one
+// begins only when each seed, and every other node that runs, has told what its log holds.
 
-// findOrder finds the order, or founds it.
-func (p *Peer) findOrder(ctx context.Context, at *position) (s *stream, err error) {
+// findReplicatedLog finds the replicated log, or founds it.
+func (p *Peer) findReplicatedLog(ctx context.Context, at *position) (s *stream, err error) {
 	err = retry(ctx, &p.o, "looking for the replicated log of the cluster", func(ctx context.Context) error {
 		if err := p.releaseIfDue(ctx); err != nil {
 			return err

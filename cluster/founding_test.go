@@ -68,7 +68,8 @@ func TestAnEmptyNodeLeavesTheFoundingOnAnOutsideNATSToOneWithData(t *testing.T) 
 	must(t, n.Close())
 }
 
-// One disk is lost, and the cluster grows, while the two nodes that have the order are down.
+// One disk is lost, and the cluster grows, while the two nodes that have the replicated log are
+// down.
 func TestEmptyNodesElectNoLeaderWhileTheMembersAreDown(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

@@ -136,7 +136,7 @@ func (o *Options) electedSubject() string {
 // the node closes. The old leader has dropped them, and the sender's timer takes a second.
 func (n *Node) resendAfterElections() {
 	sub, err := n.p.b.nc.Subscribe(n.o.electedSubject(), func(*nats.Msg) {
-		n.order.out.resendToNewLeader(time.Now())
+		n.replicated.out.resendToNewLeader(time.Now())
 	})
 	if err != nil {
 		return // The connection is closed, so nothing can be resent either.

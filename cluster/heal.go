@@ -53,10 +53,10 @@ func (n *Node) giveBatch(m *nats.Msg) {
 	reply(m, batchPiece{Seq: seq, Size: len(batch), Data: rest[:min(len(rest), copyPiece)]})
 }
 
-var _ logstore.HealingSequencer = (*order)(nil)
+var _ logstore.HealingSequencer = (*replicatedLog)(nil)
 
 // FetchBatch implements logstore.HealingSequencer. The log verifies the batch.
-func (r *order) FetchBatch(ctx context.Context, sh logstore.Shard, base int64, since uint64) ([]byte, uint64, error) {
+func (r *replicatedLog) FetchBatch(ctx context.Context, sh logstore.Shard, base int64, since uint64) ([]byte, uint64, error) {
 	request := batchRequest{Identity: r.s.identity, Shard: sh, Base: base, Since: since}
 	waits := map[string]time.Duration{} // grow for the nodes that have not answered in time
 	for round := 1; ; round++ {
@@ -83,7 +83,7 @@ func (r *order) FetchBatch(ctx context.Context, sh logstore.Shard, base int64, s
 }
 
 // fetchFrom waits for each piece of the batch for a time.
-func (r *order) fetchFrom(ctx context.Context, node string, request batchRequest, wait time.Duration) (batch []byte, seq uint64, err error) {
+func (r *replicatedLog) fetchFrom(ctx context.Context, node string, request batchRequest, wait time.Duration) (batch []byte, seq uint64, err error) {
 	for size := -1; len(batch) != size; {
 		request.Off = len(batch)
 		text, _ := json.Marshal(request) // it has a JSON form
@@ -150,6 +150,6 @@ func (n *Node) watchDamage() {
 		n.p.mu.Lock()
 		n.p.logDamage = damage
 		n.p.mu.Unlock()
-		n.order.lose(fmt.Errorf("the node replaces its damaged log by a copy: %w", damage))
+		n.replicated.lose(fmt.Errorf("the node replaces its damaged log by a copy: %w", damage))
 	})
 }

@@ -18,8 +18,8 @@ type beat struct {
 	Need uint64 `json:"need"`
 	// Pending counts the sequences that have come and are not applied yet.
 	Pending uint64 `json:"pending,omitempty"`
-	// BodiesUntil is the sequence past which the order must be trimmed for the node to free its
-	// bodies, or 0. A node of an older release does not report it.
+	// BodiesUntil is the sequence past which the replicated log must be trimmed for the node to
+	// free its bodies, or 0. A node of an older release does not report it.
 	BodiesUntil uint64 `json:"bodies_until,omitempty"`
 	// DiskWait is how long the node has been waiting for its disk.
 	DiskWait time.Duration `json:"disk_wait,omitempty"`
@@ -49,7 +49,7 @@ func (n *Node) hear(b *beat) {
 // noteBeat takes in a beat, and reports whether it should be relayed.
 func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 	// A stranded node is not to blame while this one cannot write either, as during an election.
-	isWorking := !b.Stranded || n.order.out.stuckFor(now) >= quietAfter/2
+	isWorking := !b.Stranded || n.replicated.out.stuckFor(now) >= quietAfter/2
 	v := &n.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -59,7 +59,7 @@ func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 	} else if v.hearsDirectly(b.Node, now) {
 		return false // it may be older than the last direct one
 	}
-	if b.Last != c.beat.Last || b.Last >= n.order.last.Load() {
+	if b.Last != c.beat.Last || b.Last >= n.replicated.last.Load() {
 		c.advanced = now
 	}
 	if b.Leaves && !c.beat.Leaves {
@@ -76,9 +76,9 @@ func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 		v.lastBeats[leaderRef{b.Node, b.Epoch}] = now
 		delete(v.lastBeats, leaderRef{b.Node, b.Epoch - 2})
 	}
-	n.order.know(b.Last)
+	n.replicated.know(b.Last)
 	if slices.Contains(b.Fenced, leaderRef{v.self, v.own}) {
-		n.order.tell(eventGone)
+		n.replicated.tell(eventGone)
 	}
 	return v.shouldRelay(b, now)
 }
@@ -92,9 +92,9 @@ func (n *Node) say() {
 
 func (n *Node) ownBeat(now time.Time) beat {
 	s := n.situation(now)
-	b := beat{Node: n.o.Node, Epoch: n.order.wanted(), Last: n.order.last.Load(), Need: n.need(), Pending: n.unapplied.Load(),
+	b := beat{Node: n.o.Node, Epoch: n.replicated.wanted(), Last: n.replicated.last.Load(), Need: n.need(), Pending: n.unapplied.Load(),
 		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Paused: n.paused.Load(),
-		Stranded: s.isStranded(n.order.out.stuckFor(now)), Misses: s.missed(), Fenced: s.fenced()}
+		Stranded: s.isStranded(n.replicated.out.stuckFor(now)), Misses: s.missed(), Fenced: s.fenced()}
 	if n.bodies != nil {
 		b.BodiesUntil = n.bodies.store.until.Load()
 	}
@@ -116,7 +116,7 @@ func (n *Node) need() uint64 {
 	if held := n.p.copies.held(); held != 0 {
 		end = min(end, held)
 	}
-	return n.order.neededFrom(end)
+	return n.replicated.neededFrom(end)
 }
 
 // speak is the goroutine that has this node heard, from the time on at which its log follows.

@@ -7,7 +7,8 @@ import (
 )
 
 // Heartbeats need no disk, neither ours nor Raft's. So a node whose disk hangs would keep its
-// clients, its partitions and the lead of the order. It takes itself out instead, as after a fault.
+// clients, its partitions and the lead of the replicated log. It takes itself out instead, as after
+// a fault.
 
 // watchForHungDisk ends the Peer with a fault when the cluster is better off without this node.
 func (n *Node) watchForHungDisk() {

@@ -49,7 +49,7 @@ func TestWritesWaitForTheElectionAfterAHungDisk(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			out := newSender("n1", 1, func([]byte) error { return nil }, nil, resendAfter, resendPause)
 			defer out.close()
-			n := &Node{o: &Options{}, order: &order{out: out}, store: new(logstore.Store)}
+			n := &Node{o: &Options{}, replicated: &replicatedLog{out: out}, store: new(logstore.Store)}
 			n.o.Logf = t.Logf
 			n.o.log = logging.To(nil, t.Logf)
 			n.view.init("n1")
@@ -59,7 +59,7 @@ func TestWritesWaitForTheElectionAfterAHungDisk(t *testing.T) {
 				time.Sleep(time.Second)
 				n.noteBeat(&beat{Node: "n2", Leaves: waited >= c.leaves}, time.Now())
 				n.judge(time.Now())
-				if err := n.order.Available(); (err != nil) != (waited >= c.refused) {
+				if err := n.replicated.Available(); (err != nil) != (waited >= c.refused) {
 					t.Fatalf("a node leaves after %v; after %v writes get the error %v", c.leaves, waited, err)
 				}
 			}

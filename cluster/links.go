@@ -9,8 +9,9 @@ import (
 )
 
 // NATS carries a message over one link only. Two nodes whose link is cut would take each other for
-// dead, although both may reach the order. So the nodes that hear both relay their beats. A node
-// that can write reaches the order's leader, so one relay is enough between any two such nodes.
+// dead, although both may reach the replicated log. So the nodes that hear both relay their beats.
+// A node that can write reaches the replicated log's leader, so one relay is enough between any two
+// such nodes.
 //
 // Being heard then does not prove that a node can write. While a link is cut, all nodes try it, and
 // the beats of a node that fails do not keep it a member.
@@ -21,7 +22,7 @@ const (
 	// cutAfter is for how long running nodes must miss each other before their link counts as cut. It
 	// outlasts the time for which a node that has died still counts as running.
 	cutAfter = quietAfter/2 + beatEvery
-	// tryEvery is how often a node tries the order while a link is cut.
+	// tryEvery is how often a node tries the replicated log while a link is cut.
 	tryEvery = time.Second
 )
 
@@ -132,7 +133,7 @@ func (s situation) isStranded(stuck time.Duration) bool {
 }
 
 // fenced returns the epochs of stranded nodes that were declared gone and still run. Such a node
-// cannot read that in the order, and would keep sending Kafka clients to the wrong nodes.
+// cannot read that in the replicated log, and would keep sending Kafka clients to the wrong nodes.
 func (s situation) fenced() (epochs []leaderRef) {
 	for _, p := range s.peers {
 		if !p.Live && p.beat.Stranded && p.beatIsCurrent() && p.isHeard() {
@@ -142,11 +143,11 @@ func (s situation) fenced() (epochs []leaderRef) {
 	return epochs
 }
 
-// tryOrderWhileCut makes an idle node find out whether it can still write.
-func (n *Node) tryOrderWhileCut() {
+// tryWritingWhileCut makes an idle node find out whether it can still write.
+func (n *Node) tryWritingWhileCut() {
 	n.every(tryEvery, func() {
 		now := time.Now()
-		if len(n.situation(now).cuts) == 0 || n.order.out.stuckFor(now) > 0 {
+		if len(n.situation(now).cuts) == 0 || n.replicated.out.stuckFor(now) > 0 {
 			return
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, tryEvery)

@@ -31,14 +31,14 @@ func withMesh(t *testing.T, count int, test func(t *testing.T, m *mesh)) {
 			n := sim.node()
 			defer n.stop()
 			n.p, n.o.GoneAfter = &Peer{}, meshGoneAfter
-			n.order.out.mu.Lock()
-			n.order.out.resendAfter, n.order.out.resendPause = resendAfter, resendPause
-			n.order.out.mu.Unlock()
+			n.replicated.out.mu.Lock()
+			n.replicated.out.resendAfter, n.replicated.out.resendPause = resendAfter, resendPause
+			n.replicated.out.mu.Unlock()
 			must(t, n.view.refresh(n.store))
 			n.view.begin(sim.epoch)
 			go n.follow()
 			go n.tick()
-			go n.tryOrderWhileCut()
+			go n.tryWritingWhileCut()
 			m.nodes = append(m.nodes, n)
 		}
 		m.run(2 * time.Second)
@@ -92,9 +92,9 @@ func TestOneCutLinkTakesNoNodeOut(t *testing.T) {
 				}
 				clear(m.cut)
 				m.run(time.Second)
-				before := m.nodes[2].order.last.Load()
+				before := m.nodes[2].replicated.last.Load()
 				m.run(2 * tryEvery)
-				if n := m.nodes[2]; len(n.linkWarnings()) > 0 || n.order.last.Load() != before {
+				if n := m.nodes[2]; len(n.linkWarnings()) > 0 || n.replicated.last.Load() != before {
 					t.Error("a node still warns or tries the order after the link was mended")
 				}
 			})
@@ -127,8 +127,8 @@ func TestAStartingNodeDoubtsItsLinksUntilItKnowsThem(t *testing.T) {
 	}
 }
 
-// The order's leader is n3, so only its neighbours can write. The cluster's leader is not among
-// them.
+// The replicated log's leader is n3, so only its neighbours can write. The cluster's leader is not
+// among them.
 func TestARingKeepsTheNodesThatCanWrite(t *testing.T) {
 	withMesh(t, 5, func(t *testing.T, m *mesh) {
 		for i, n := range m.nodes {
@@ -175,10 +175,10 @@ func TestANodeWithAllItsLinksMayBeSlow(t *testing.T) {
 func TestAStrandedNodeIsToldThatItIsGone(t *testing.T) {
 	withMesh(t, 3, func(t *testing.T, m *mesh) {
 		leader, sim := m.nodes[0], m.sims[2]
-		stranded := sim.node() // it follows no order
+		stranded := sim.node() // it follows no replicated log
 		defer stranded.stop()
-		stranded.order, stranded.events = &order{}, make(chan event, 1)
-		stranded.order.events = stranded.events
+		stranded.replicated, stranded.events = &replicatedLog{}, make(chan event, 1)
+		stranded.replicated.events = stranded.events
 		m.cut[linkOf("n1", "n3")] = true
 		sim.isCut.Store(true)
 		for _, c := range []struct {

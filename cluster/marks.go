@@ -11,10 +11,11 @@ import (
 )
 
 // Two servers have two connections. One carries bodies, beats, and chunks on their way to the
-// order's leader. The other belongs to the system account, and carries Raft's entries from that
-// leader to its followers. The marks of window.go take both ways, since either may be the full one.
+// replicated log's leader. The other belongs to the system account, and carries Raft's entries from
+// that leader to its followers. The marks of window.go take both ways, since either may be the full
+// one.
 const (
-	subjectMark = "mark"  // a mark, from a writer to all; the order's leader repeats it beside Raft
+	subjectMark = "mark"  // a mark, from a writer to all; the replicated log's leader repeats it beside Raft
 	subjectEcho = "echo." // + the writer's incarnation: the mark with its path
 	// subjectPulse carries a node's name beside Raft, so that it is heard while its beats wait
 	// behind a large body.
@@ -31,10 +32,10 @@ type mark struct {
 
 // marker sends this node's marks and echoes those of the others. Any of its messages may be lost.
 type marker struct {
-	n          *Node
-	began      time.Time
-	system     *nats.Conn  // nil with an external NATS
-	leadsOrder atomic.Bool // asking the server may wait for its disk, and an echo must not
+	n           *Node
+	began       time.Time
+	system      *nats.Conn  // nil with an external NATS
+	leadsStream atomic.Bool // asking the server may wait for its disk, and an echo must not
 }
 
 // sendMarks keeps the sender's window informed for as long as the node is a member.
@@ -46,7 +47,7 @@ func (n *Node) sendMarks() {
 		n.o.log.Warnf("the links are not measured, so a full one may cause refused writes: %v", err)
 		return
 	}
-	out := n.order.out
+	out := n.replicated.out
 	t := time.NewTicker(beatEvery)
 	defer t.Stop()
 	for {
@@ -62,7 +63,7 @@ func (n *Node) sendMarks() {
 			}
 		case <-out.link.markDue:
 		}
-		m.publish(subjectMark, mark{Writer: n.order.incarnation, Position: out.mark(), Sent: time.Since(m.began)})
+		m.publish(subjectMark, mark{Writer: n.replicated.incarnation, Position: out.mark(), Sent: time.Since(m.began)})
 	}
 }
 
@@ -90,11 +91,11 @@ func (m *marker) listen() (stop func(), err error) {
 		subscribe(m.system, subjectMark, func(msg *nats.Msg) { m.echo(msg.Data, true) })
 		subscribe(m.system, subjectPulse, func(msg *nats.Msg) { n.view.notePulse(string(msg.Data), time.Now()) })
 		go n.every(beatEvery, func() { // closing does not wait for it, since the server may hang
-			m.leadsOrder.Store(srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, n.o.streamName()))
+			m.leadsStream.Store(srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, n.o.streamName()))
 		})
 	}
 	subscribe(n.p.b.nc, subjectMark, m.hearMark)
-	subscribe(n.p.b.nc, echoSubject(n.order.incarnation), m.hearEcho)
+	subscribe(n.p.b.nc, echoSubject(n.replicated.incarnation), m.hearEcho)
 	return stop, err
 }
 
@@ -102,14 +103,14 @@ func echoSubject(writer uint64) string { return subjectEcho + strconv.FormatUint
 
 func (m *marker) hearMark(msg *nats.Msg) {
 	m.echo(msg.Data, false)
-	if m.leadsOrder.Load() {
+	if m.leadsStream.Load() {
 		m.system.Publish(msg.Subject, msg.Data)
 	}
 }
 
 func (m *marker) echo(data []byte, raft bool) {
 	var k mark
-	if json.Unmarshal(data, &k) == nil && k.Writer != m.n.order.incarnation {
+	if json.Unmarshal(data, &k) == nil && k.Writer != m.n.replicated.incarnation {
 		k.Path = markPath{m.n.o.Node, raft}
 		m.publish(echoSubject(k.Writer), k)
 	}
@@ -118,7 +119,7 @@ func (m *marker) echo(data []byte, raft bool) {
 func (m *marker) hearEcho(msg *nats.Msg) {
 	var k mark
 	if json.Unmarshal(msg.Data, &k) == nil {
-		m.n.order.out.echoed(k.Path, k.Position, m.began.Add(k.Sent), time.Now())
+		m.n.replicated.out.echoed(k.Path, k.Position, m.began.Add(k.Sent), time.Now())
 	}
 }
 

@@ -63,8 +63,8 @@ func (n *Node) Leader() string {
 	return n.view.leader.Node
 }
 
-// listen begins to hear the other nodes and to trim the order. A node does so before it joins,
-// because the order may be too full for its join.
+// listen begins to hear the other nodes and to trim the replicated log. A node does so before it
+// joins, because the replicated log may be too full for its join.
 func (n *Node) listen() error {
 	if err := n.view.refresh(n.store); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (n *Node) startMembership(epoch uint64) error {
 	n.view.begin(epoch)
 	n.tasks.Go(n.follow)
 	n.tasks.Go(n.resendAfterElections)
-	n.tasks.Go(n.tryOrderWhileCut)
+	n.tasks.Go(n.tryWritingWhileCut)
 	n.tasks.Go(n.steerElections)
 	n.tasks.Go(n.sendMarks)
 	n.tasks.Go(func() {
@@ -152,8 +152,8 @@ func (n *Node) tick() {
 		last = now
 		n.view.noteCuts(now)
 		n.judge(now)
-		received := n.order.last.Load()
-		n.unapplied.Store(received - min(received, n.order.applied(n.store)))
+		received := n.replicated.last.Load()
+		n.unapplied.Store(received - min(received, n.replicated.applied(n.store)))
 		if n.store.Available() == nil {
 			n.lead(now)
 		}
@@ -165,13 +165,13 @@ func (n *Node) judge(now time.Time) {
 	var why *logstore.UnavailableError
 	s := n.situation(now)
 	err := s.refusal(writing{
-		stuck: n.order.out.stuckFor(now), slow: n.o.disks.times(syncsPerWrite),
-		isDisconnected: s.isExternal && !n.p.b.nc.IsConnected(), isRefused: n.order.Available() != nil,
+		stuck: n.replicated.out.stuckFor(now), slow: n.o.disks.times(syncsPerWrite),
+		isDisconnected: s.isExternal && !n.p.b.nc.IsConnected(), isRefused: n.replicated.Available() != nil,
 	})
 	if err != nil {
 		why = &logstore.UnavailableError{Err: err}
 	}
-	was := n.order.unavailable.Swap(why)
+	was := n.replicated.unavailable.Swap(why)
 	if why != nil {
 		n.store.Interrupt(why)
 	}
@@ -193,7 +193,7 @@ func (n *Node) lead(now time.Time) {
 	}
 	for _, p := range s.expired() {
 		n.o.log.Warnf("node '%s' %s; it is declared gone", p.Name, s.whyGone(p))
-		n.order.out.control(kindGone, p.Name, p.Epoch) // it fails only when this node's part is over
+		n.replicated.out.control(kindGone, p.Name, p.Epoch) // it fails only when this node's part is over
 		n.view.note(p.Name, func(c *contact) { c.declared = p.Epoch })
 	}
 }

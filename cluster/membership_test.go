@@ -27,7 +27,7 @@ func simNodes(t *testing.T, count int) []*simNode {
 // node returns the node as one that is about to take part in the membership. The test runs those of
 // its goroutines that it needs, and they end with n.stop.
 func (n *simNode) node() *Node {
-	m := &Node{o: n.o, order: n.order.order, store: n.store, events: n.events, changed: make(chan struct{}, 1), over: make(chan struct{})}
+	m := &Node{o: n.o, replicated: n.replicated.replicatedLog, store: n.store, events: n.events, changed: make(chan struct{}, 1), over: make(chan struct{})}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.view.init(n.name)
 	return m
@@ -87,7 +87,7 @@ func TestPatientCommitEndsWhenItsNodeIsGone(t *testing.T) {
 			outcome <- err
 		}()
 		synctest.Wait() // the transaction is on its way
-		if err := other.order.out.control(kindGone, gone.name, gone.epoch); err != nil {
+		if err := other.replicated.out.control(kindGone, gone.name, gone.epoch); err != nil {
 			t.Fatal(err)
 		}
 		<-n.Over()
@@ -176,7 +176,7 @@ func TestSuccessorsAreASilentMajority(t *testing.T) {
 				n.view.members = append(n.view.members, Member{Name: member, Live: member != c.gone})
 				n.view.contact(member).heard = time.Now()
 			}
-			n.order.unavailable.Store(&logstore.UnavailableError{})
+			n.replicated.unavailable.Store(&logstore.UnavailableError{})
 			time.Sleep(quietAfter - beatEvery)
 			if got := n.Successors(); len(got) > 0 {
 				t.Errorf("%s: the successors are %v before they miss the node", name, got)
@@ -186,7 +186,7 @@ func TestSuccessorsAreASilentMajority(t *testing.T) {
 			if got := n.Successors(); len(got) != c.want {
 				t.Errorf("%s: the successors are %v, want %d", name, got, c.want)
 			}
-			n.order.unavailable.Store(nil)
+			n.replicated.unavailable.Store(nil)
 			if got := n.Successors(); len(got) > 0 {
 				t.Errorf("%s: a node that takes writes has the successors %v", name, got)
 			}

@@ -15,14 +15,14 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Node is this process as a member of the cluster: its log follows the order, and its epoch goes on
-// until it leaves or is declared gone.
+// Node is this process as a member of the cluster: its log follows the replicated log, and its
+// epoch goes on until it leaves or is declared gone.
 type Node struct {
-	o     *Options
-	p     *Peer
-	s     *stream
-	order *order
-	store *logstore.Store
+	o          *Options
+	p          *Peer
+	s          *stream
+	replicated *replicatedLog
+	store      *logstore.Store
 	// bodies is nil with an external NATS.
 	bodies *bodyLink
 
@@ -31,25 +31,25 @@ type Node struct {
 	over    chan struct{} // closed when this node's part is over
 	overErr error         // why
 
-	view       clusterView
-	orderBytes atomic.Int64  // as the leader last saw it
-	alarmMin   atomic.Int64  // Room.Min of the disk whose alarm blocks publishers; 0: none does
-	unapplied  atomic.Uint64 // beat.Pending; a heartbeat must not wait for the log's lock
-	paused     atomic.Bool   // beat.Paused; a heartbeat must not wait for the server's locks either
-	held       *heldCopy     // until this node has joined
-	deadVoters []voterID     // found by the last round of removeServers
+	view        clusterView
+	streamBytes atomic.Int64  // as the leader last saw it
+	alarmMin    atomic.Int64  // Room.Min of the disk whose alarm blocks publishers; 0: none does
+	unapplied   atomic.Uint64 // beat.Pending; a heartbeat must not wait for the log's lock
+	paused      atomic.Bool   // beat.Paused; a heartbeat must not wait for the server's locks either
+	held        *heldCopy     // until this node has joined
+	deadVoters  []voterID     // found by the last round of removeServers
 
 	tolerates   atomic.Int64 // see watchTolerance
-	meantCopies atomic.Int32 // of the order, as of the last status; 0: not known yet
+	meantCopies atomic.Int32 // of the replicated log, as of the last status; 0: not known yet
 
 	ctx   context.Context
 	stop  context.CancelFunc
 	tasks sync.WaitGroup
 }
 
-// Open finds the order, brings the log in so.Dir up to it, with a copy of another node's log if
-// need be, and opens it. The log then follows; Join makes the node a member. It waits for other
-// nodes as long as ctx lasts.
+// Open finds the replicated log, brings the log in so.Dir up to it, with a copy of another node's
+// log if need be, and opens it. The log then follows; Join makes the node a member. It waits for
+// other nodes as long as ctx lasts.
 func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 	ctx, cancel := endingWith(ctx, p.b.life)
 	defer cancel()
@@ -107,7 +107,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if err := retry(ctx, &p.o, "taking the node's name", p.checkAlone); err != nil {
 		return nil, err
 	}
-	if n.s, err = p.findOrder(ctx, &at); err != nil {
+	if n.s, err = p.findReplicatedLog(ctx, &at); err != nil {
 		return nil, err
 	}
 	if err := n.checkOrigin(&at); err != nil {
@@ -120,14 +120,14 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		n.closeBodies()
 		return nil, err
 	}
-	n.order = newOrder(&p.o, p.b, n.s, n.events)
-	n.order.live, n.order.missesLive = n.Live, n.missesLive
+	n.replicated = newReplicatedLog(&p.o, p.b, n.s, n.events)
+	n.replicated.live, n.replicated.missesLive = n.Live, n.missesLive
 	if n.bodies != nil {
-		n.bodies.attach(n.order)
+		n.bodies.attach(n.replicated)
 	}
-	so.Sequencer, so.Sync = n.order, logstore.SyncOS // what a crash takes is in the order
+	so.Sequencer, so.Sync = n.replicated, logstore.SyncOS // what a crash takes is in the replicated log
 	if n.store, err = logstore.Open(so); err != nil {
-		n.order.out.close()
+		n.replicated.out.close()
 		n.closeBodies()
 		return nil, n.afterFailedOpen(so, err)
 	}
@@ -150,7 +150,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 }
 
 // applied returns the last sequence of the stream that the log has applied whole.
-func (r *order) applied(s *logstore.Store) uint64 {
+func (r *replicatedLog) applied(s *logstore.Store) uint64 {
 	last := r.last.Load()
 	if applied, pending := s.Following(); pending > 0 {
 		seq, _ := r.s.split(applied)
@@ -159,7 +159,7 @@ func (r *order) applied(s *logstore.Store) uint64 {
 	return last
 }
 
-func (r *order) whyLost() error {
+func (r *replicatedLog) whyLost() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.lost
@@ -191,14 +191,14 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	n.tasks.Go(func() {
-		stop := context.AfterFunc(n.p.b.life, func() { n.order.lose(context.Cause(n.p.b.life)) })
+		stop := context.AfterFunc(n.p.b.life, func() { n.replicated.lose(context.Cause(n.p.b.life)) })
 		defer stop()
 		n.watch()
 		cancel(n.overErr) // a node that follows no more would wait for its join for ever
 	})
 	told := time.AfterFunc(tellEvery, func() { n.o.log.Warnf("still joining: %s", n.whyNotJoined()) })
 	defer told.Stop()
-	if epoch, err = n.order.join(ctx, w.epoch, description); err != nil {
+	if epoch, err = n.replicated.join(ctx, w.epoch, description); err != nil {
 		return 0, fmt.Errorf("joining the cluster: %w", err)
 	}
 	if err := n.awaitEpoch(ctx, epoch); err != nil {
@@ -249,7 +249,7 @@ func (n *Node) Err() error { return n.overErr }
 // Changed has a value when the members, or who leads, may have changed since it was last read.
 func (n *Node) Changed() <-chan struct{} { return n.changed }
 
-// Leave ends the node's epoch in order. It returns when the order has it, or ctx ends.
+// Leave ends the node's epoch in order. It returns when the replicated log has it, or ctx ends.
 func (n *Node) Leave(ctx context.Context) error {
 	epoch := n.view.epoch()
 	if epoch == 0 || n.store.Available() != nil {
@@ -258,7 +258,7 @@ func (n *Node) Leave(ctx context.Context) error {
 	if n.p.b.hung.Load() { // its last heartbeat has told the others
 		return nil
 	}
-	if err := n.order.out.control(kindLeave, n.o.Node, epoch); err != nil {
+	if err := n.replicated.out.control(kindLeave, n.o.Node, epoch); err != nil {
 		return err
 	}
 	select {
@@ -275,20 +275,20 @@ func (n *Node) Close() error {
 	n.p.member = nil
 	n.p.mu.Unlock()
 	n.stop()
-	n.order.out.end(logstore.ErrClosed)
+	n.replicated.out.end(logstore.ErrClosed)
 	abort := time.AfterFunc(logFullAfter, n.abortLog)
 	n.tasks.Wait()
 	abort.Stop()
 	err := n.store.Close()
-	n.order.out.close()
+	n.replicated.out.close()
 	n.closeBodies()
-	if epoch := n.order.wanted(); epoch != 0 {
+	if epoch := n.replicated.wanted(); epoch != 0 {
 		n.p.lastEpoch.Store(epoch)
 	}
 	return err
 }
 
-// watch is the goroutine that looks at what the order says of the members.
+// watch is the goroutine that looks at what the replicated log says of the members.
 func (n *Node) watch() {
 	for {
 		select {
@@ -300,11 +300,11 @@ func (n *Node) watch() {
 			case eventGone:
 				err = ErrGone
 			case eventLost:
-				err = n.order.whyLost()
+				err = n.replicated.whyLost()
 				n.p.lost(err)
 			}
 			n.overErr = err
-			n.order.out.end(&logstore.UnavailableError{Err: err})
+			n.replicated.out.end(&logstore.UnavailableError{Err: err})
 			n.store.GiveUp(err)
 			close(n.over)
 			return
@@ -319,7 +319,7 @@ func (n *Node) nudge() { wake(n.changed) }
 func (n *Node) Dead(node string, epoch uint64) bool {
 	raw, ok := n.store.Get(writerPrefix + node)
 	if !ok {
-		return true // it never joined, so it wrote as a single node, before the order began
+		return true // it never joined, so it wrote as a single node, before the replicated log began
 	}
 	w, err := parseWriter(raw)
 	return err == nil && (epoch < w.epoch || epoch == w.epoch && !w.live)

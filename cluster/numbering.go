@@ -1,7 +1,7 @@
 package cluster
 
-// Every proposal has a number in the order: the stream's sequence of its chunk and its place in it.
-// Place 0 is what the chunk itself changes: who has written how much.
+// Every proposal has a number in the replicated log: the stream's sequence of its chunk and its
+// place in it. Place 0 is what the chunk itself changes: who has written how much.
 //
 //	number = base + sequence << 12 + place
 //

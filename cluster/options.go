@@ -30,15 +30,16 @@ type Options struct {
 	External  []string    // URLs of a NATS cluster that is operated elsewhere, instead of the embedded one
 	TLS       Credentials // nil: nothing is encrypted
 
-	Replicas     int           // copies of the order; default 3
-	StreamBytes  int64         // how large the order may grow; default 8 GiB
+	Replicas     int           // copies of the replicated log; default 3
+	StreamBytes  int64         // how large the replicated log may grow; default 8 GiB
 	BacklogBytes int64         // how much of it is kept for nodes that are away; default an eighth of StreamBytes
 	GoneAfter    time.Duration // after how much silence a node is declared gone; default 10 s
 	// DiskTimeout is how long the disk may hang before the node leaves; default 8 s, negative: for
 	// ever.
 	DiskTimeout time.Duration
-	// Bodies makes the node send large chunks beside the order, once all members read them. Every node
-	// with an embedded server keeps and reads the bodies of others, whatever this says.
+	// Bodies makes the node send large chunks beside the replicated log, once all members read
+	// them. Every node with an embedded server keeps and reads the bodies of others, whatever this
+	// says.
 	Bodies bool
 	// Settings should be the same on all nodes. Nodes warn when they differ.
 	Settings map[string]string

@@ -16,8 +16,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Peer is this process's part of the NATS that carries the order. It lives as long as the process;
-// a Node, which follows the order, may end before it and begin anew.
+// Peer is this process's part of the NATS that carries the replicated log. It lives as long as the
+// process; a Node, which follows the replicated log, may end before it and begin anew.
 type Peer struct {
 	o  Options
 	b  *broker
@@ -36,7 +36,7 @@ type Peer struct {
 	mu        sync.Mutex
 	self      greeting
 	member    *Node // nil: this process is no member now
-	damaged   bool  // this node's copy of the order, as the last Node that followed it has found
+	damaged   bool  // this node's copy of the replicated log, as the last Node that followed it has found
 	logDamage error // that the last Node has failed to heal
 }
 
@@ -46,7 +46,7 @@ type greeting struct {
 	Process  string `json:"process"`
 	Server   string `json:"server,omitempty"`    // the embedded one; an earlier release does not tell
 	Last     uint64 `json:"last"`                // what its log has counted
-	Identity string `json:"identity"`            // of the order that its log follows; "": none
+	Identity string `json:"identity"`            // of the replicated log that its log follows; "": none
 	Ready    bool   `json:"ready"`               // it looked at its log
 	Replaces string `json:"replaces,omitempty"`  // see home
 	HeldBack bool   `json:"held_back,omitempty"` // see holdBackIfBlank

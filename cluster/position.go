@@ -13,14 +13,14 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// detachedKey marks a log that was changed outside its order. Its value is the last number that
-// the log had from the order. The key itself never goes through an order.
+// detachedKey marks a log that was changed outside its replicated log. Its value is the last number
+// that the log had from the replicated log. The key itself never goes through a replicated log.
 const detachedKey = "cluster/detached"
 
-// position is how a log stands to an order.
+// position is how a log stands to a replicated log.
 type position struct {
 	last, hash uint64 // of the log's state
-	identity   string // of the order that it follows or has followed; "": none
+	identity   string // of the replicated log that it follows or has followed; "": none
 	detached   uint64 // the value of detachedKey; 0: there is none
 	roster     *roster
 	unfinished bool  // it is to become a copy of another log, and is none yet
@@ -47,8 +47,8 @@ func look(so logstore.Options) (at position, err error) {
 	return at, errors.Join(err, s.Close())
 }
 
-// origin describes the log with which an order begins. Its length alone would not do: any two
-// short logs have the same base.
+// origin describes the log with which a replicated log begins. Its length alone would not do: any
+// two short logs have the same base.
 func (at *position) origin() string { return fmt.Sprintf("%d-%016x", at.last, at.hash) }
 
 // resumesAt returns the first sequence that following reads: that of the log's last entry, which
@@ -59,7 +59,8 @@ func (at *position) resumesAt(n numbering) uint64 {
 }
 
 // endsWith reports whether the log's last entry came from this chunk. A process draws its
-// incarnation at random, so no other history of the order has the same chunk in that place.
+// incarnation at random, so no other history of the replicated log has the same chunk in that
+// place.
 func (at *position) endsWith(c *chunk) bool {
 	w := at.roster.writers[c.writer]
 	if w == nil || w.epoch != c.epoch || w.incarnation != c.incarnation {
@@ -93,8 +94,8 @@ func IsAttached(s *logstore.Store) bool {
 }
 
 // Detach must be called before a log that was opened without a cluster is changed. It reports
-// whether the log is a cluster's, and marks such a log so that it never follows its order again.
-// It fails with vfs.ErrLocked if a starting node has the directory.
+// whether the log is a cluster's, and marks such a log so that it never follows its replicated log
+// again. It fails with vfs.ErrLocked if a starting node has the directory.
 func Detach(ctx context.Context, s *logstore.Store, dir string) (wasClustered bool, err error) {
 	lock, err := vfs.OS.Lock(filepath.Join(OrderDir(dir), lockFile))
 	if err == nil {

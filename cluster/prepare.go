@@ -45,11 +45,11 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 	})
 }
 
-// checkOrigin refuses a log that has nothing to do with the order.
+// checkOrigin refuses a log that has nothing to do with the replicated log.
 func (n *Node) checkOrigin(at *position) error {
 	switch {
 	case at.identity != "" && at.identity != n.s.identity:
-		return otherOrder(n.o, at.identity, n.s.identity)
+		return otherReplicatedLog(n.o, at.identity, n.s.identity)
 	case at.identity == "" && at.last > 0 && at.origin() != n.s.origin:
 		return fmt.Errorf("the log in %s has data of its own, and the cluster '%s' began with other data: "+
 			"move that data away, or give the node another directory", n.o.Dir, n.o.Name)
@@ -57,7 +57,7 @@ func (n *Node) checkOrigin(at *position) error {
 	return nil
 }
 
-// compare returns nil if the log is a prefix of the order and the stream has all the rest.
+// compare returns nil if the log is a prefix of the replicated log and the stream has all the rest.
 func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 	info, err := n.s.info(ctx)
 	if err != nil {

@@ -148,8 +148,8 @@ func TestADamagedLogOfAMemberIsSetAside(t *testing.T) {
 	}
 }
 
-// The order is put back to its beginning, and has grown less far or further than the log since.
-// In the last case it is also trimmed beyond the log's end.
+// The replicated log is put back to its beginning, and has grown less far or further than the log
+// since. In the last case it is also trimmed beyond the log's end.
 func TestALogWithEntriesThatTheOrderLostIsSetAside(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -233,7 +233,7 @@ func TestAMemberWithoutAMajorityOffersItsLog(t *testing.T) {
 	n, _ := mustJoin(t, outsideServer(t), "n1", t.TempDir())
 	n.stop() // or its clock would find it available again
 	n.tasks.Wait()
-	n.order.unavailable.Store(errNotJoined)
+	n.replicated.unavailable.Store(errNotJoined)
 	giver := &Node{o: n.o, p: n.p, s: n.s, store: n.store, ctx: t.Context()}
 	stopGiving, err := giver.giveCopies()
 	must(t, err)

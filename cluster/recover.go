@@ -13,19 +13,20 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Survivor is the data directory of a stopped node, or a backup, with which a new order can begin.
-// It holds the directory's lock until Close.
+// Survivor is the data directory of a stopped node, or a backup, with which a new replicated log
+// can begin. It holds the directory's lock until Close.
 type Survivor struct {
 	Dir     string
 	Node    string   // whose directory it is; "": not known, as of a backup
-	Order   string   // the identity of the order that it followed
+	Order   string   // the identity of the replicated log that it followed
 	Members []string // of the cluster, as the log knows them
-	// Position says how far the log and the directory's copy of the order reach together. Of two
-	// directories of one order, the one with the higher position has all that the other has of it.
+	// Position says how far the log and the directory's copy of the replicated log reach together.
+	// Of two directories of one replicated log, the one with the higher position has all that the
+	// other has of it.
 	Position uint64
-	Beyond   uint64 // entries of the order that the log has not applied yet
-	Stranded uint64 // entries of the order behind a gap, which cannot be applied
-	Detached bool   // the log was changed outside the order
+	Beyond   uint64 // entries of the replicated log that the log has not applied yet
+	Stranded uint64 // entries of the replicated log behind a gap, which cannot be applied
+	Detached bool   // the log was changed outside the replicated log
 	// LacksBody says that the entries behind Position wait for a body, which another node may have.
 	LacksBody bool
 
@@ -43,7 +44,7 @@ var ErrNoOrder = errors.New("its log follows no replicated log, so a cluster can
 // Examine locks a directory and finds out how far it has come. It writes nothing.
 func Examine(dir string) (_ *Survivor, err error) {
 	s := &Survivor{Dir: dir}
-	if s.lock, err = lockOrderForReading(dir); err != nil {
+	if s.lock, err = lockOrderDirForReading(dir); err != nil {
 		return nil, err
 	}
 	if err := s.examine(); err != nil {
@@ -76,7 +77,7 @@ func (s *Survivor) examine() error {
 	if err != nil {
 		return err
 	}
-	trial := s.newOrder() // only a roster can tell which bodies are needed
+	trial := s.newReplicatedLog() // only a roster can tell which bodies are needed
 	defer trial.out.close()
 	trial.roster = s.at.roster.clone()
 	trial.begin(s.at.last)
@@ -124,8 +125,8 @@ func (s *Survivor) Close() error {
 	return s.lock.Close()
 }
 
-// Furthest returns the survivor that has most of the order. Among equals it prefers a log that was
-// not changed outside the order.
+// Furthest returns the survivor that has most of the replicated log. Among equals it prefers a log
+// that was not changed outside the replicated log.
 func Furthest(all []*Survivor) (*Survivor, error) {
 	best := all[0]
 	for _, s := range all[1:] {
@@ -139,9 +140,9 @@ func Furthest(all []*Survivor) (*Survivor, error) {
 	return best, nil
 }
 
-// Recover applies what the directory's copy of the order has beyond the log, and makes the log one
-// that follows no order, like a single node's. It returns the folder to which the copy of the old
-// order went, if there was one. After a crash it can be done again.
+// Recover applies what the directory's copy of the replicated log has beyond the log, and makes the
+// log one that follows no replicated log, like a single node's. It returns the folder to which the
+// copy of the old replicated log went, if there was one. After a crash it can be done again.
 func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 	if err := s.lockForWriting(); err != nil {
 		return "", err
@@ -151,13 +152,13 @@ func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 			return "", fmt.Errorf("applying the rest of the replicated log: %w", err)
 		}
 	}
-	if aside, err = setOrderAside(s.Dir, bodiesFolder); err != nil {
+	if aside, err = setReplicaAside(s.Dir, bodiesFolder); err != nil {
 		return "", err
 	}
 	if err := (home{Replaces: s.Order}).write(s.Dir); err != nil {
 		return "", err
 	}
-	return aside, endOrder(ctx, logstore.Options{Dir: s.Dir, Offline: true})
+	return aside, endReplicatedLog(ctx, logstore.Options{Dir: s.Dir, Offline: true})
 }
 
 // lockForWriting replaces the lock of Examine, which a directory without a lock file lacks.
@@ -174,9 +175,9 @@ func (s *Survivor) lockForWriting() error {
 	return err
 }
 
-// endOrder removes the order's identity and members from a log, and ends all epochs. Epochs go on
-// counting, so that claims from before are known to be dead.
-func endOrder(ctx context.Context, so logstore.Options) (err error) {
+// endReplicatedLog removes the replicated log's identity and members from a log, and ends all
+// epochs. Epochs go on counting, so that claims from before are known to be dead.
+func endReplicatedLog(ctx context.Context, so logstore.Options) (err error) {
 	s, err := logstore.Open(so)
 	if err != nil {
 		return err

@@ -13,8 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A power failure leaves a log that is behind the node's copy of the order. That copy is in the
-// stream's store, in its Raft log, or in both.
+// A power failure leaves a log that is behind the node's copy of the replicated log. That copy is
+// in the stream's store, in its Raft log, or in both.
 func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -35,9 +35,9 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 		after := m.n.Figures()
 		return after.BodiesSent-after.BodiesInlined > before.BodiesSent-before.BodiesInlined
 	})
-	m.n.order.out.mu.Lock()
-	m.n.order.out.bodies.paused = time.Now().Add(time.Hour)
-	m.n.order.out.mu.Unlock()
+	m.n.replicated.out.mu.Lock()
+	m.n.replicated.out.bodies.paused = time.Now().Add(time.Hour)
+	m.n.replicated.out.mu.Unlock()
 	put(t, m.n.store, "in the stream", large)
 	put(t, m.n.store, "small", nil)
 	if _, err := Examine(m.dir); !errors.Is(err, vfs.ErrLocked) {

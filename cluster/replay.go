@@ -8,31 +8,32 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// replay is the logstore.Sequencer that feeds a log from a stopped server's copy of the order. It
-// judges chunks with the code of a running node, and takes no proposals.
+// replay is the logstore.Sequencer that feeds a log from a stopped server's copy of the replicated
+// log. It judges chunks with the code of a running node, and takes no proposals.
 type replay struct {
-	order *order
-	from  *Survivor
-	done  chan error // gets one value when everything is delivered
+	replicated *replicatedLog
+	from       *Survivor
+	done       chan error // gets one value when everything is delivered
 }
 
 func (r *replay) Propose(context.Context, []byte) error { return errNotJoined }
 func (r *replay) Available() error                      { return errNotJoined }
-func (r *replay) Attach(s *logstore.Store) error        { return r.order.Attach(s) }
+func (r *replay) Attach(s *logstore.Store) error        { return r.replicated.Attach(s) }
 
 func (r *replay) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
-	r.order.begin(after)
+	r.replicated.begin(after)
 	_, _, err := r.from.readOn(func(sequence uint64, message []byte) error {
-		return r.order.message(ctx, sequence, message, deliver)
+		return r.replicated.message(ctx, sequence, message, deliver)
 	})
 	r.done <- err
 	<-ctx.Done()
 	return err
 }
 
-// newOrder returns an order that judges the directory's entries, and has only its bodies.
-func (s *Survivor) newOrder() *order {
-	r := newOrder(&Options{}, nil, &stream{numbering: s.replica.numbering, identity: s.Order}, nil)
+// newReplicatedLog returns a replicated log that judges the directory's entries, and has only its
+// bodies.
+func (s *Survivor) newReplicatedLog() *replicatedLog {
+	r := newReplicatedLog(&Options{}, nil, &stream{numbering: s.replica.numbering, identity: s.Order}, nil)
 	r.findBody = func(_ context.Context, sequence uint64, c *chunk) (body, error) {
 		if b, ok, _ := s.bodies.get(c.named); ok { // a damaged body is a missing one
 			return b, nil
@@ -42,10 +43,10 @@ func (s *Survivor) newOrder() *order {
 	return r
 }
 
-// takeIn applies what the directory's copy of the order has beyond the log.
+// takeIn applies what the directory's copy of the replicated log has beyond the log.
 func (s *Survivor) takeIn(ctx context.Context) error {
-	r := &replay{order: s.newOrder(), from: s, done: make(chan error, 1)}
-	defer r.order.out.close()
+	r := &replay{replicated: s.newReplicatedLog(), from: s, done: make(chan error, 1)}
+	defer r.replicated.out.close()
 	store, err := logstore.Open(logstore.Options{Dir: s.Dir, Sequencer: r, Offline: true})
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ type replica struct {
 	stream string // its folder in files
 }
 
-// findReplica returns a data directory's copy of the order with this identity, or nil.
+// findReplica returns a data directory's copy of the replicated log with this identity, or nil.
 func findReplica(dir, identity string) *replica {
 	files := os.DirFS(filepath.Join(OrderDir(dir), server.JetStreamStoreDir))
 	names, _ := fs.Glob(files, "*/streams/*/"+server.JetStreamMetaFile) // the pattern is well formed

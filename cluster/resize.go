@@ -13,11 +13,13 @@ import (
 )
 
 const (
-	// metaCopies is the number of copies that the order is meant to have once there are enough nodes.
+	// metaCopies is the number of copies that the replicated log is meant to have once there are
+	// enough nodes.
 	metaCopies = "polylog-copies"
 	// replicasSetting is the key of Options.Replicas in Options.Settings.
 	replicasSetting = "cluster.replicas"
-	// replenishRounds is for how many rounds of trimming NATS may leave a copy of the order unplaced.
+	// replenishRounds is for how many rounds of trimming NATS may leave a copy of the replicated
+	// log unplaced.
 	replenishRounds = 8
 	// overdraftStep is room for the send windows of a few nodes.
 	overdraftStep = 8 * windowBytes
@@ -31,7 +33,8 @@ func meantCopies(c *jetstream.StreamConfig) int {
 	return max(meant, c.Replicas)
 }
 
-// copiesWarnings says that the order does not follow this node's Options.Replicas, and why.
+// copiesWarnings says that the replicated log does not follow this node's Options.Replicas, and
+// why.
 func (n *Node) copiesWarnings() []string {
 	meant, why := int(n.meantCopies.Load()), ""
 	switch {
@@ -77,9 +80,10 @@ func (n *Node) resize(info *jetstream.StreamInfo) bool {
 	return true
 }
 
-// replenish has the meta group elect another leader if the order lacks a copy for which there is a
-// node. NATS places a missing copy only at the moment at which a server joins, and after such an
-// election. replenish takes and returns the number of rounds for which the copy has been lacking.
+// replenish has the meta group elect another leader if the replicated log lacks a copy for which
+// there is a node. NATS places a missing copy only at the moment at which a server joins, and after
+// such an election. replenish takes and returns the number of rounds for which the copy has been
+// lacking.
 func (n *Node) replenish(info *jetstream.StreamInfo, rounds int) int {
 	c := info.Cluster
 	if n.p.b.srv == nil || c == nil || 1+len(c.Replicas) >= min(info.Config.Replicas, len(n.Live())) {
@@ -95,17 +99,17 @@ func (n *Node) replenish(info *jetstream.StreamInfo, rounds int) int {
 	return 0
 }
 
-// limitFor returns the limit that the stream should have now. A full order gets an overdraft if
-// only a further entry can free it: it begins with an unfinished proposal, or holds only repeated
-// chunks.
+// limitFor returns the limit that the stream should have now. A full replicated log gets an
+// overdraft if only a further entry can free it: it begins with an unfinished proposal, or holds
+// only repeated chunks.
 func (n *Node) limitFor(info *jetstream.StreamInfo) int64 {
 	limit := max(info.Config.MaxBytes, n.o.StreamBytes)
 	applied, _ := n.store.Following()
 	needed, _ := n.s.split(applied)
-	if part := n.order.floor.Load(); part != 0 {
+	if part := n.replicated.floor.Load(); part != 0 {
 		needed = min(needed, part)
 	}
-	if isNearlyFull(info, limit) && needed <= info.State.FirstSeq && n.order.applied(n.store) >= info.State.LastSeq {
+	if isNearlyFull(info, limit) && needed <= info.State.FirstSeq && n.replicated.applied(n.store) >= info.State.LastSeq {
 		return max(limit, min(limit+overdraftStep, n.o.StreamBytes+overdraftMax))
 	}
 	return limit

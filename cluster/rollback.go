@@ -13,12 +13,13 @@ import (
 )
 
 // Raft assumes that a disk never goes back. When copies of running nodes are restored, disks do:
-// the order loses committed entries. This file finds the logs and replicas that still have them. If
-// the order fits no log at all, the nodes wait for a recovery: only the operator may give up a
-// confirm.
+// the replicated log loses committed entries. This file finds the logs and replicas that still have
+// them. If the replicated log fits no log at all, the nodes wait for a recovery: only the operator
+// may give up a confirm.
 
-// forked reports whether the order has lost an entry that this node has seen at a sequence. last is
-// the end of the stream as its leader has told it, and isOwn recognizes the entry.
+// forked reports whether the replicated log has lost an entry that this node has seen at a
+// sequence. last is the end of the stream as its leader has told it, and isOwn recognizes the
+// entry.
 func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*chunk) bool) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiSlow+n.o.disks.times(syncsPerWrite))
 	defer cancel()
@@ -43,8 +44,8 @@ func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*ch
 	return err == nil && !isOwn(&c), nil
 }
 
-// checkReplica ends the Peer with a fault if its server stores entries that the order has lost.
-// NATS would keep them and skip the true ones. The next start is that of a new voter.
+// checkReplica ends the Peer with a fault if its server stores entries that the replicated log has
+// lost. NATS would keep them and skip the true ones. The next start is that of a new voter.
 func (n *Node) checkReplica(ctx context.Context) error {
 	r := findReplica(n.o.Dir, n.s.identity)
 	for _, upTo := range []uint64{n.p.replicaEnd, math.MaxUint64} { // true entries may follow the lost ones

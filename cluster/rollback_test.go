@@ -65,7 +65,7 @@ func TestAServerWithEntriesThatTheOrderLostGivesUpItsName(t *testing.T) {
 	c.start()
 	m := c.nodes[0]
 	c.await("the node's copy is found to fit", func() bool {
-		stored, _ := findReplica(m.dir, m.n.s.identity).latest(m.n.order.last.Load())
+		stored, _ := findReplica(m.dir, m.n.s.identity).latest(m.n.replicated.last.Load())
 		return stored > 0 && m.n.checkReplica(t.Context()) == nil
 	})
 	other, _ := mustJoin(t, outsideServer(t), "n9", t.TempDir())

@@ -26,7 +26,8 @@ const (
 	admitPause = beatEvery / 10
 )
 
-// defaultFreeMin returns the margin that the order and the cleaner need on the disk of a directory.
+// defaultFreeMin returns the margin that the replicated log and the cleaner need on the disk of a
+// directory.
 func defaultFreeMin(dir string) int64 {
 	size, err := vfs.DiskSize(dir)
 	if err != nil {
@@ -52,10 +53,10 @@ type admission struct {
 	allowance atomic.Int64
 }
 
-var _ logstore.RoomSequencer = (*order)(nil)
+var _ logstore.RoomSequencer = (*replicatedLog)(nil)
 
 // Admit implements logstore.RoomSequencer.
-func (r *order) Admit(ctx context.Context, bytes int, moves bool) error {
+func (r *replicatedLog) Admit(ctx context.Context, bytes int, moves bool) error {
 	for size := int64(bytes); ; {
 		disk := r.admission.fullest.Load()
 		if disk == nil {
@@ -89,14 +90,14 @@ func (r *memberRoom) refusal(size int64, moves bool) error {
 }
 
 // DiskAlarm implements logstore.RoomSequencer.
-func (r *order) DiskAlarm() bool {
+func (r *replicatedLog) DiskAlarm() bool {
 	disk := r.admission.fullest.Load()
 	return disk != nil && disk.Alarm
 }
 
 // FullestDisk returns the disk of the live member that is nearest to its alarm.
 func (n *Node) FullestDisk() logstore.Room {
-	if disk := n.order.admission.fullest.Load(); disk != nil {
+	if disk := n.replicated.admission.fullest.Load(); disk != nil {
 		return disk.Room
 	}
 	return n.store.Room()
@@ -131,12 +132,12 @@ func (s situation) rooms(own logstore.Room) (rooms []memberRoom, live int) {
 // watchRoom keeps the admission up to date until the node is closed.
 func (n *Node) watchRoom() {
 	// Without a limit, a proposal that waits for its allowance gets the error of the closed sender.
-	defer n.order.admission.fullest.Store(nil)
+	defer n.replicated.admission.fullest.Store(nil)
 	n.every(beatEvery, n.updateAdmission)
 }
 
 func (n *Node) updateAdmission() {
-	a := &n.order.admission
+	a := &n.replicated.admission
 	rooms, live := n.situation(time.Now()).rooms(n.store.Room())
 	if len(rooms) > 0 && rooms[0].Alarm {
 		n.alarmMin.Store(rooms[0].Min)
@@ -147,9 +148,9 @@ func (n *Node) updateAdmission() {
 		a.fullest.Store(nil)
 		return
 	}
-	disk, was := &rooms[0], n.order.DiskAlarm()
+	disk, was := &rooms[0], n.replicated.DiskAlarm()
 	// The report may be one heartbeat old, and the allowance lasts for another one.
-	a.allowance.Store(disk.usable()/int64(2*timesStored*live) - n.order.out.waitingBytes())
+	a.allowance.Store(disk.usable()/int64(2*timesStored*live) - n.replicated.out.waitingBytes())
 	a.fullest.Store(disk)
 	switch {
 	case disk.Alarm && !was && disk.node != n.o.Node: // the log tells of its own disk
@@ -179,7 +180,8 @@ func (n *Node) diskWarnings() (warnings []string) {
 	return warnings
 }
 
-// crowdsDisk reports whether an order of this size takes room that blocked publishers wait for.
+// crowdsDisk reports whether a replicated log of this size takes room that blocked publishers wait
+// for.
 func (n *Node) crowdsDisk(bytes int64) bool {
 	margin := n.alarmMin.Load()
 	return margin > 0 && bytes > margin/4

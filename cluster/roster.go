@@ -22,7 +22,7 @@ const (
 )
 
 // Member is a node of the cluster, as everybody sees it. It is in the log, and so the same on every
-// node that has applied as much of the order.
+// node that has applied as much of the replicated log.
 type Member struct {
 	Name string `json:"name"`
 	// Epoch counts the times that the node has joined. What a node writes in an epoch that is over has
@@ -38,7 +38,7 @@ type Member struct {
 	Serves  map[string]string `json:"serves,omitempty"`  // protocol -> address for clients; see also formatEntry
 }
 
-// writer is how far a node's chunks have come into the order.
+// writer is how far a node's chunks have come into the replicated log.
 type writer struct {
 	epoch, number uint64
 	incarnation   uint64 // of the process that has the epoch

@@ -17,7 +17,7 @@ const (
 	chunkBytes = 256 << 10
 	// chunkMax is the largest body of a chunk. A proposal that is larger travels in pieces of it.
 	chunkMax = 1 << 20
-	// windowBytes and windowChunks bound what is sent and not seen in the order yet.
+	// windowBytes and windowChunks bound what is sent and not seen in the replicated log yet.
 	windowBytes  = 4 << 20
 	windowChunks = 32
 	// quickMax is the largest proposal that goes before larger ones.
@@ -38,7 +38,7 @@ const (
 // ErrGone is why nothing of this node's epoch counts any more.
 var ErrGone = errors.New("the other nodes have declared this node gone")
 
-// flying is a chunk that was sent and not seen in the order yet.
+// flying is a chunk that was sent and not seen in the replicated log yet.
 type flying struct {
 	number uint64
 	bytes  []byte
@@ -52,9 +52,9 @@ type lane struct {
 	count  int // proposals in the last one; 0: it is complete, or there is none
 }
 
-// sender holds what this node wants in the order until it is there. Chunks get ascending numbers
-// when they are sent, in a window, and are sent again until they are seen. So each gets there once
-// and in its place, whatever becomes of single messages; see roster.judge.
+// sender holds what this node wants in the replicated log until it is there. Chunks get ascending
+// numbers when they are sent, in a window, and are sent again until they are seen. So each gets
+// there once and in its place, whatever becomes of single messages; see roster.judge.
 //
 // There are two lanes: what is small goes before what is large, since it is claims, settlements and
 // the like, for which consumers wait. What is committed at the same time has no order of its own.
@@ -79,7 +79,7 @@ type sender struct {
 	next        uint64
 	progress    time.Time // when something of what is in flight was last seen, or flight began
 	tried       time.Time // when all of it was last sent anew, or something was seen
-	elected     time.Time // when the order last got a new leader
+	elected     time.Time // when the replicated log last got a new leader
 	again       bool      // all is to be sent once more
 	closed      error     // nothing is taken any more
 	resent      atomic.Int64
@@ -219,7 +219,7 @@ func wake(c chan<- struct{}) {
 	}
 }
 
-// seen takes the chunks up to number out: they are in the order.
+// seen takes the chunks up to number out: they are in the replicated log.
 func (o *sender) seen(epoch, number uint64, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -260,8 +260,8 @@ func (o *sender) resendToNewLeader(now time.Time) {
 	o.wake()
 }
 
-// stuckFor returns for how long nothing has come into the order though something is on its way; 0:
-// nothing is.
+// stuckFor returns for how long nothing has come into the replicated log though something is on its
+// way; 0: nothing is.
 func (o *sender) stuckFor(now time.Time) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -370,10 +370,10 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 	return bs
 }
 
-// toResend returns the chunks to send again. Silence may only mean that the order is slow, and a
-// whole window of repeats every few seconds would then leave no room for anything new. So only the
-// last chunk of a large window goes: if others were lost, it arrives early and resend is called.
-// A lost join cannot be found that way, because the chunks behind it count as expired.
+// toResend returns the chunks to send again. Silence may only mean that the replicated log is slow,
+// and a whole window of repeats every few seconds would then leave no room for anything new. So
+// only the last chunk of a large window goes: if others were lost, it arrives early and resend is
+// called. A lost join cannot be found that way, because the chunks behind it count as expired.
 func (o *sender) toResend() []flying {
 	if joining := o.inFlight[0].number == 1; o.again || joining || o.flightBytes <= chunkBytes {
 		return o.inFlight

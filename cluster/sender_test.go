@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// carrySlowly sends a large proposal through an order that stores 1 MiB a second, after a stall.
-// The order loses what is sent during the stall, or else keeps it waiting. carrySlowly returns the
-// stored bytes as a multiple of the proposal's.
+// carrySlowly sends a large proposal through a replicated log that stores 1 MiB a second, after a
+// stall. The replicated log loses what is sent during the stall, or else keeps it waiting.
+// carrySlowly returns the stored bytes as a multiple of the proposal's.
 func carrySlowly(t *testing.T, loses bool) float64 {
 	const size, stall = 16 << 20, 6 * time.Second
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

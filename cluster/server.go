@@ -35,7 +35,7 @@ const (
 	routeRetries = 300
 )
 
-// broker is the NATS that carries the order: a server in this process, or one elsewhere.
+// broker is the NATS that carries the replicated log: a server in this process, or one elsewhere.
 type broker struct {
 	srv  *server.Server // nil: it is elsewhere
 	name string         // of srv

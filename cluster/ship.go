@@ -6,8 +6,8 @@ import (
 )
 
 // This file has the sender's part of bodies (body.go). A large chunk of the bulk lane is sent as a
-// body. Its name is launched once a majority of the order's copies has synced it, in the lane's
-// order.
+// body. Its name is launched once a majority of the replicated log's copies has synced it, in the
+// lane's order.
 
 const (
 	// keepWait is how long a body waits for a majority without any progress. Its content then goes
@@ -15,14 +15,14 @@ const (
 	keepWait = time.Second
 	// inlineFor is how long no further bodies are sent after that.
 	inlineFor = 5 * time.Second
-	// bodyWindowBytes bounds the bodies whose names are not in the order yet.
+	// bodyWindowBytes bounds the bodies whose names are not in the replicated log yet.
 	bodyWindowBytes = 8 << 20
 )
 
 // shipping is the sender's state of bodies. The sender's lock guards it.
 type shipping struct {
 	send      func(body) // does not block
-	copies    []string   // the servers that hold the order; nil: no bodies are sent
+	copies    []string   // the servers that hold the replicated log; nil: no bodies are sent
 	shipments []*shipment
 	number    uint64    // of the last body
 	bytes     int       // of shipments, and of the bodies whose names are in flight
@@ -40,7 +40,8 @@ type shipment struct {
 	needed  int      // how many of them must
 }
 
-// setCopies says which servers hold the order. With nil, large chunks go through the stream.
+// setCopies says which servers hold the replicated log. With nil, large chunks go through the
+// stream.
 func (o *sender) setCopies(servers []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// withShipping runs a test on a sender whose order has the copies a, b and c. launched returns the
-// chunks that went to the stream since its last call.
+// withShipping runs a test on a sender whose replicated log has the copies a, b and c. launched
+// returns the chunks that went to the stream since its last call.
 func withShipping(t *testing.T, test func(t *testing.T, o *sender, sent *[]bodyID, launched func() []chunk)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -107,10 +107,10 @@ func TestWhenANodeSendsBodies(t *testing.T) {
 		{name: "a disk is near its alarm", revision: revision.Bodies, free: 101 << 20},
 		{name: "the store is nearly full", revision: revision.Bodies, free: 1 << 30, kept: 999},
 	} {
-		n := &Node{o: &Options{Bodies: !c.off, StreamBytes: 1000}, order: &order{}}
+		n := &Node{o: &Options{Bodies: !c.off, StreamBytes: 1000}, replicated: &replicatedLog{}}
 		n.bodies = &bodyLink{bodies: &bodies{store: &bodyStore{bytes: c.kept}}}
-		n.order.lowestRevision.Store(c.revision)
-		n.order.admission.fullest.Store(&memberRoom{Room: logstore.Room{Free: c.free, Min: 100 << 20}})
+		n.replicated.lowestRevision.Store(c.revision)
+		n.replicated.admission.fullest.Store(&memberRoom{Room: logstore.Room{Free: c.free, Min: 100 << 20}})
 		if n.sendsBodies() != c.want {
 			t.Errorf("%s: want %v", c.name, c.want)
 		}

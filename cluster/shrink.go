@@ -27,7 +27,8 @@ const shrinkEvery = 3 * time.Second
 // roomRequest asks the members to reclaim the space of deleted messages, for a smaller copy.
 type roomRequest struct {
 	Node string `json:"node"`
-	// Forgoes says that the node will take a copy, so that the order need not be kept for it.
+	// Forgoes says that the node will take a copy, so that the replicated log need not be kept for
+	// it.
 	Forgoes bool `json:"forgoes,omitempty"`
 }
 
@@ -50,13 +51,13 @@ func (n *Node) hearRoomRequest(m *nats.Msg) {
 // logSize is what a member says of its log in a roll. An older release says nothing.
 type logSize struct {
 	Bytes   int64             `json:"bytes"`   // of a copy
-	Order   int64             `json:"order"`   // bytes of the order, if this member leads
+	Order   int64             `json:"order"`   // bytes of the replicated log, if this member leads
 	Members int               `json:"members"` // of the cluster
 	Writers map[string][]byte `json:"writers"`
 }
 
 func (n *Node) logSize(members int) *logSize {
-	return &logSize{n.store.Stats().CopyBytes, n.orderBytes.Load(), members, n.writerKeys()}
+	return &logSize{n.store.Stats().CopyBytes, n.streamBytes.Load(), members, n.writerKeys()}
 }
 
 // writerKeys returns the keys under writerPrefix with their values.
@@ -69,8 +70,8 @@ func (n *Node) writerKeys() map[string][]byte {
 	return keys
 }
 
-// largestLog combines the answers of the members that follow an order and take writes. It returns
-// nil if none tells its size. majority reports whether they are a majority of the members.
+// largestLog combines the answers of the members that follow a replicated log and take writes. It
+// returns nil if none tells its size. majority reports whether they are a majority of the members.
 func largestLog(answers []greeting, identity string) (largest *logSize, majority bool) {
 	count := 0
 	for _, g := range answers {
@@ -161,7 +162,7 @@ func (p *Peer) giveUpReplica(size, margin int64) error {
 		return nil
 	}
 	p.o.log.Warnf("this node gives up its copy of the replicated log (%d MiB) to make room", size>>20)
-	aside, err := setOrderAside(p.o.Dir, bodiesFolder)
+	aside, err := setReplicaAside(p.o.Dir, bodiesFolder)
 	if err != nil {
 		return err
 	}

@@ -66,13 +66,13 @@ func (s *simStream) publish(b []byte) error {
 	return nil
 }
 
-// simOrder is a node's order on a simStream.
-type simOrder struct {
-	*order
+// simReplicatedLog is a node's replicated log on a simStream.
+type simReplicatedLog struct {
+	*replicatedLog
 	s *simStream
 }
 
-func (r *simOrder) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
+func (r *simReplicatedLog) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
 	r.begin(after)
 	for {
 		r.s.mu.Lock()
@@ -97,14 +97,14 @@ func (r *simOrder) Follow(ctx context.Context, after uint64, deliver func(uint64
 
 // simNode is a node whose disk forgets.
 type simNode struct {
-	t     *testing.T
-	s     *simStream
-	name  string
-	disk  *vfs.Mem
-	o     *Options
-	order *simOrder
-	store *logstore.Store
-	epoch uint64
+	t          *testing.T
+	s          *simStream
+	name       string
+	disk       *vfs.Mem
+	o          *Options
+	replicated *simReplicatedLog
+	store      *logstore.Store
+	epoch      uint64
 
 	member Member // what the node joins as
 	seeds  []string
@@ -132,14 +132,14 @@ func (n *simNode) start() {
 	n.t.Helper()
 	n.o = &Options{Name: "sim", Node: n.name, Seeds: n.seeds, Logf: func(string, ...any) {}}
 	n.events = make(chan event, 64)
-	r := &order{o: n.o, s: &stream{identity: "sim", replicas: 3}, events: n.events, incarnation: randomNumber(), joined: make(chan struct{})}
+	r := &replicatedLog{o: n.o, s: &stream{identity: "sim", replicas: 3}, events: n.events, incarnation: randomNumber(), joined: make(chan struct{})}
 	r.out = newSender(n.name, r.incarnation, n.publish, nil, 5*time.Millisecond, time.Millisecond)
 	r.out.chunkMax = cmp.Or(n.chunkMax, chunkMax)
 	n.attachBodies(r)
-	n.order = &simOrder{r, n.s}
+	n.replicated = &simReplicatedLog{r, n.s}
 	var err error
 	n.store, err = logstore.Open(logstore.Options{
-		Dir: "log", FS: n.disk, Sync: logstore.SyncOS, Sequencer: n.order, SegmentBytes: cmp.Or(n.segmentBytes, 256<<10), CheckpointBytes: 32 << 10, CleanRate: -1,
+		Dir: "log", FS: n.disk, Sync: logstore.SyncOS, Sequencer: n.replicated, SegmentBytes: cmp.Or(n.segmentBytes, 256<<10), CheckpointBytes: 32 << 10, CleanRate: -1,
 	})
 	if err != nil {
 		n.t.Fatalf("opening the log of %s: %v", n.name, err)
@@ -159,7 +159,7 @@ func (n *simNode) start() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if n.epoch, err = n.order.join(ctx, w.epoch, description); err != nil {
+	if n.epoch, err = n.replicated.join(ctx, w.epoch, description); err != nil {
 		n.t.Fatalf("%s joins: %v", n.name, err)
 	}
 }
@@ -169,16 +169,16 @@ func (n *simNode) stop() {
 		n.closeBodies()
 		return
 	}
-	n.order.out.end(logstore.ErrClosed)
+	n.replicated.out.end(logstore.ErrClosed)
 	n.store.Close() // what is left of it is looked at
-	n.order.out.close()
+	n.replicated.out.close()
 	n.closeBodies()
 	n.store = nil
 }
 
-// TestEachCommitTakesEffectOnceOnEveryNode has nodes commit through a bad way into the order while
-// they crash, begin anew and declare each other gone. Every commit that was answered took effect
-// exactly once, what was refused never did, and all nodes come to the same state.
+// TestEachCommitTakesEffectOnceOnEveryNode has nodes commit through a bad way into the replicated
+// log while they crash, begin anew and declare each other gone. Every commit that was answered took
+// effect exactly once, what was refused never did, and all nodes come to the same state.
 func TestEachCommitTakesEffectOnceOnEveryNode(t *testing.T) {
 	t.Parallel()
 	for _, s := range seed.Draw(3) {
@@ -251,7 +251,7 @@ func simulate(t *testing.T, s uint64) {
 			who.start()
 		case 2: // declared gone by another one, though it lives
 			by := nodes[r.IntN(3)]
-			if by != who && by.order.out.control(kindGone, who.name, who.epoch) == nil {
+			if by != who && by.replicated.out.control(kindGone, who.name, who.epoch) == nil {
 				<-who.events
 				who.store.Interrupt(ErrGone)
 				who.stop()
@@ -273,11 +273,11 @@ func simulate(t *testing.T, s uint64) {
 			stream.mu.Lock()
 			all := uint64(len(stream.messages))
 			stream.mu.Unlock()
-			if n.order.last.Load() == all && pending == 0 {
+			if n.replicated.last.Load() == all && pending == 0 {
 				break
 			}
 			if time.Now().After(end) {
-				t.Fatalf("%s has not caught up: %d of %d", n.name, n.order.last.Load(), all)
+				t.Fatalf("%s has not caught up: %d of %d", n.name, n.replicated.last.Load(), all)
 			}
 		}
 		_, h := n.store.Hash()

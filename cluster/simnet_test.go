@@ -81,8 +81,8 @@ func (n *simNode) openBodies() {
 	n.net.connect(n.name, n.bodies.handlers())
 }
 
-// attachBodies makes the node's order send and read bodies.
-func (n *simNode) attachBodies(r *order) {
+// attachBodies makes the node's replicated log send and read bodies.
+func (n *simNode) attachBodies(r *replicatedLog) {
 	if n.openBodies(); n.bodies != nil {
 		n.bodies.attach(r, func(body []byte) { n.net.publish(n.name, subjectBody, body) })
 		r.out.setCopies([]string{"n1", "n2", "n3"})

@@ -34,7 +34,7 @@ type peerState struct {
 	// absence ignores a process that only catches up, so that what the process before it held does
 	// not wait for it.
 	absence  time.Duration
-	stall    time.Duration // progress in the order
+	stall    time.Duration // progress in the replicated log
 	slowSync time.Duration // its longest sync of late
 }
 
@@ -70,7 +70,8 @@ func (s situation) names(is func(peerState) bool) (names []string) {
 	return names
 }
 
-// isMajority counts the members that have left too, because their copies of the order still vote.
+// isMajority counts the members that have left too, because their copies of the replicated log
+// still vote.
 func (s situation) isMajority(count int) bool { return 2*count > len(s.peers) }
 
 // writing is how this node's own writes do.

@@ -56,7 +56,7 @@ func TestASubscriptionOutlastsSlowSyncs(t *testing.T) {
 	t.Parallel()
 	for sync, want := range map[time.Duration]error{0: errSilent, 2 * time.Second: nil} {
 		synctest.Test(t, func(t *testing.T) {
-			r := &order{o: &Options{disks: &slowDisks{hangsAfter: 8 * time.Second}}, b: &broker{}}
+			r := &replicatedLog{o: &Options{disks: &slowDisks{hangsAfter: 8 * time.Second}}, b: &broker{}}
 			r.know(1)
 			r.o.disks.note("n1", sync)
 			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
@@ -72,7 +72,7 @@ func TestASubscriptionOutlastsSlowSyncs(t *testing.T) {
 func TestTheOnlySlowNodeReadsAnotherCopy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := &order{o: &Options{Node: "n1", disks: &slowDisks{hangsAfter: 8 * time.Second}}, b: &broker{}}
+		r := &replicatedLog{o: &Options{Node: "n1", disks: &slowDisks{hangsAfter: 8 * time.Second}}, b: &broker{}}
 		r.know(100)
 		r.o.disks.note("n1", time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
@@ -94,7 +94,7 @@ func TestAWriteWaitsForSlowDisks(t *testing.T) {
 		disks := &slowDisks{hangsAfter: 8 * time.Second}
 		out := newSender("n1", 1, func([]byte) error { return nil }, disks, resendAfter, resendPause)
 		defer out.close()
-		n := &Node{o: &Options{disks: disks}, order: &order{out: out}}
+		n := &Node{o: &Options{disks: disks}, replicated: &replicatedLog{out: out}}
 		n.view.init("n1")
 		n.view.members = []Member{{Name: "n1"}}
 		out.begin(1, nil)
@@ -102,8 +102,8 @@ func TestAWriteWaitsForSlowDisks(t *testing.T) {
 			disks.note("n1", 2*time.Second)
 			time.Sleep(time.Second)
 		}
-		if n.judge(time.Now()); n.order.Available() != nil || out.resent.Load() != 0 {
-			t.Errorf("%d chunks were sent again, and writes get the error %v", out.resent.Load(), n.order.Available())
+		if n.judge(time.Now()); n.replicated.Available() != nil || out.resent.Load() != 0 {
+			t.Errorf("%d chunks were sent again, and writes get the error %v", out.resent.Load(), n.replicated.Available())
 		}
 	})
 }

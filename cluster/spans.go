@@ -14,11 +14,11 @@ type spans struct {
 
 type span struct {
 	first uint64 // the sequence of the proposal's first piece
-	until uint64 // the number in the order from which on a log does not need the pieces
+	until uint64 // the number in the replicated log from which on a log does not need the pieces
 }
 
 // noteFloor updates the floor after a chunk, and remembers the span that the chunk has ended.
-func (r *order) noteFloor(sequence uint64, c *chunk) {
+func (r *replicatedLog) noteFloor(sequence uint64, c *chunk) {
 	floor := r.roster.firstPart()
 	if was := r.floor.Load(); was != 0 && was != floor {
 		ended := span{was, r.s.number(sequence, 0)}
@@ -34,7 +34,7 @@ func (r *order) noteFloor(sequence uint64, c *chunk) {
 
 // neededFrom returns the first sequence needed by a log that ends with this number or later. It
 // forgets the spans before that number.
-func (r *order) neededFrom(number uint64) uint64 {
+func (r *replicatedLog) neededFrom(number uint64) uint64 {
 	need, _ := r.s.split(number)
 	if floor := r.floor.Load(); floor != 0 {
 		need = min(need, floor)

@@ -3,7 +3,7 @@ package cluster
 import "testing"
 
 func TestPiecesAreKeptUntilTheLogIsDurableBehindThem(t *testing.T) {
-	r := newOrder(&Options{}, nil, &stream{}, nil)
+	r := newReplicatedLog(&Options{}, nil, &stream{}, nil)
 	defer r.out.close()
 	r.roster = newRoster()
 	r.begin(0)

@@ -27,7 +27,7 @@ type Status struct {
 type MemberStatus struct {
 	Member
 	SilentMillis int64  `json:"silent_ms"`       // since it was last heard directly
-	Last         uint64 `json:"last"`            // the last entry of the order that has come to it
+	Last         uint64 `json:"last"`            // the last entry of the stream that has come to it
 	Lag          uint64 `json:"lag"`             // how many entries it has not applied
 	ClockMillis  int64  `json:"clock_offset_ms"` // how far its clock is ahead of the majority's
 	LogFormat    int    `json:"log_format"`      // the highest that it reads
@@ -68,7 +68,7 @@ func (n *Node) Status(ctx context.Context) Status {
 
 // standing is the part of the status from which the tolerance follows.
 func (n *Node) standing(ctx context.Context) Status {
-	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), SharesBatches: n.order.CanShare()}
+	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), SharesBatches: n.replicated.CanShare()}
 	wait := statusWait
 	if err := n.store.Available(); err != nil {
 		st.Unavailable, wait = err.Error(), apiTry
@@ -96,7 +96,7 @@ func (n *Node) standing(ctx context.Context) Status {
 }
 
 func (n *Node) memberStatuses() (all []MemberStatus) {
-	peers, last := n.situation(time.Now()).peers, n.order.last.Load()
+	peers, last := n.situation(time.Now()).peers, n.replicated.last.Load()
 	for _, p := range peers {
 		last = max(last, p.beat.Last)
 	}
@@ -115,13 +115,13 @@ type Figures struct {
 	Tolerates   int64 // Tolerance.Failures, as of a moment ago
 	Leads       bool
 	Available   bool
-	Last        uint64        // the last entry of the order that has come here
-	Behind      uint64        // how many entries of the order this node knows of and has not
+	Last        uint64        // the last entry of the replicated log that has come here
+	Behind      uint64        // how many entries of the replicated log this node knows of and has not
 	Pending     int64         // proposals that have come and are not applied yet
-	Waiting     int64         // bytes of proposals of this node's that are not in the order yet
-	Need        uint64        // the first entry of the order that this node may ask for again
+	Waiting     int64         // bytes of proposals of this node's that are not in the replicated log yet
+	Need        uint64        // the first entry of the replicated log that this node may ask for again
 	Resent      int64         // chunks sent more than once
-	OrderBytes  int64         // size of the order, as the leader last saw it; 0 elsewhere
+	OrderBytes  int64         // size of the replicated log, as the leader last saw it; 0 elsewhere
 	ClockOffset time.Duration // of this machine's clock from the majority's
 	SlowSync    time.Duration // the longest that this node has lately waited for its disk
 	Refused     int64         // chunks that did not count: repeats, disorder, epochs that are over
@@ -139,10 +139,10 @@ type Figures struct {
 // Figures returns the node's figures.
 func (n *Node) Figures() Figures {
 	_, pending := n.store.Following()
-	r := n.order
+	r := n.replicated
 	f := Figures{
 		Live: int64(len(n.Live())), Leads: n.Leads(), Available: n.store.Available() == nil, Last: r.last.Load(), Pending: int64(pending), Need: n.need(),
-		Resent: r.out.resent.Load(), Refused: r.refused.Load(), OrderBytes: n.orderBytes.Load(),
+		Resent: r.out.resent.Load(), Refused: r.refused.Load(), OrderBytes: n.streamBytes.Load(),
 	}
 	if f.Available {
 		f.Tolerates = n.tolerates.Load()

@@ -30,11 +30,11 @@ func (o *Options) subject(what string) string {
 	return "polylog." + o.Name + "." + what
 }
 
-// stream is the order's stream, as this node found it.
+// stream is the replicated log's stream, as this node found it.
 type stream struct {
 	numbering
 	identity string
-	origin   string // of the founder's log (position.origin); "": the first release founded the order
+	origin   string // of the founder's log (position.origin); "": the first release founded the stream
 	s        jetstream.Stream
 	js       jetstream.JetStream
 	replicas int

@@ -14,7 +14,7 @@ import (
 // subscription is a consumer of the stream. It reads the copy on this node's own server if that
 // copy works, and another server's otherwise.
 type subscription struct {
-	r      *order
+	r      *replicatedLog
 	name   string
 	server string // whose copy it reads; "": not known
 	it     jetstream.MessagesContext
@@ -54,7 +54,7 @@ func (a avoidance) covers(server string) bool {
 }
 
 // read calls f for every message from r.from on, until f or a subscription fails or ctx ends.
-func (r *order) read(ctx context.Context, f func(sequence uint64, data []byte) error) error {
+func (r *replicatedLog) read(ctx context.Context, f func(sequence uint64, data []byte) error) error {
 	for {
 		c, err := r.awaitSubscription(ctx)
 		if err != nil {
@@ -73,7 +73,7 @@ func (r *order) read(ctx context.Context, f func(sequence uint64, data []byte) e
 
 // awaitSubscription subscribes at r.from. It waits out an election, which is part of every restart
 // and which the caller of Follow would log as a failure.
-func (r *order) awaitSubscription(ctx context.Context) (c *subscription, err error) {
+func (r *replicatedLog) awaitSubscription(ctx context.Context) (c *subscription, err error) {
 	err = retry(ctx, r.o, "subscribing to the replicated log", func(ctx context.Context) error {
 		if c, err = r.subscribe(ctx, r.from); err != nil && !unanswered(err) {
 			return &permanentError{err}
@@ -84,7 +84,7 @@ func (r *order) awaitSubscription(ctx context.Context) (c *subscription, err err
 }
 
 // subscribe begins to read at a sequence.
-func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, error) {
+func (r *replicatedLog) subscribe(ctx context.Context, from uint64) (*subscription, error) {
 	consumer, err := r.placeConsumer(ctx, from)
 	if err != nil {
 		return nil, fmt.Errorf("following the replicated log from %d: %w", from, err)
@@ -102,7 +102,7 @@ func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, erro
 // placeConsumer makes consumers until one is on a preferred server. It keeps each until it has the
 // next, because the preferred server may be the one that never answers. In a slow cluster it makes
 // do with another server, because nothing is applied meanwhile.
-func (r *order) placeConsumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
+func (r *replicatedLog) placeConsumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
 	every, limit := r.pace.waits()
 	kept, err := r.consumer(ctx, from, every, limit, syncsPerConsumer)
 	if err != nil {
@@ -132,7 +132,7 @@ func serverOf(c jetstream.Consumer) string {
 }
 
 // prefers reports whether no copy is better to read than that of a server.
-func (r *order) prefers(server string) bool {
+func (r *replicatedLog) prefers(server string) bool {
 	if r.hasCopy() && !r.avoid.covers(r.b.name) {
 		return server == r.b.name
 	}
@@ -140,18 +140,18 @@ func (r *order) prefers(server string) bool {
 }
 
 // hasCopy reports whether the embedded server has a copy of the stream.
-func (r *order) hasCopy() bool {
+func (r *replicatedLog) hasCopy() bool {
 	return r.b.srv != nil && r.b.srv.JetStreamIsStreamAssigned(server.DEFAULT_GLOBAL_ACCOUNT, r.o.streamName())
 }
 
 // hasCurrentCopy reports whether the embedded server has a copy that is up to date.
-func (r *order) hasCurrentCopy() bool {
+func (r *replicatedLog) hasCurrentCopy() bool {
 	return r.hasCopy() && r.b.srv.JetStreamIsCurrent() &&
 		r.b.srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, r.o.streamName())
 }
 
 // consumer makes a consumer, and deletes those that its other requests may have made.
-func (r *order) consumer(ctx context.Context, from uint64, every, limit, syncs time.Duration) (jetstream.Consumer, error) {
+func (r *replicatedLog) consumer(ctx context.Context, from uint64, every, limit, syncs time.Duration) (jetstream.Consumer, error) {
 	js := r.s.js
 	create := func(ctx context.Context) (jetstream.Consumer, error) {
 		name := randomText(10)

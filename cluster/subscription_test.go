@@ -34,7 +34,7 @@ func TestANodeReadsTheCopyOfTheOrderThatWorks(t *testing.T) {
 	c.start()
 	m := c.nodes[2]
 	own, stream := m.p.b.name, *m.n.s
-	r := newOrder(&m.p.o, m.p.b, &stream, nil)
+	r := newReplicatedLog(&m.p.o, m.p.b, &stream, nil)
 	defer r.out.close()
 	r.from = 1
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -38,8 +38,8 @@ func (q quorum) String() string {
 	return s
 }
 
-// toleranceOf judges a status. stream is nil if the order did not answer. voters are the members
-// of JetStream's meta group; embedded is false if NATS is operated elsewhere.
+// toleranceOf judges a status. stream is nil if the replicated log did not answer. voters are the
+// members of JetStream's meta group; embedded is false if NATS is operated elsewhere.
 func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]string, embedded bool) Tolerance {
 	nodes := majorityOf(len(st.Members), "nodes are live")
 	for _, m := range st.Members {

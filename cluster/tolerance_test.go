@@ -74,7 +74,7 @@ func TestAPausedReplicaIsBehindAndHasAShortOrderTrimmed(t *testing.T) {
 	awaitAll(1)
 	c.nodes[0].put("before", nil)
 	c.equal()
-	last := c.nodes[0].n.order.last.Load()
+	last := c.nodes[0].n.replicated.last.Load()
 	c.nodes[0].put("after", nil)
 	for _, m := range c.nodes {
 		for _, group := range raftGroups(m.p.b.srv) {

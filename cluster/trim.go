@@ -9,11 +9,12 @@ import (
 )
 
 const (
-	// trimEvery is how often the log is forced to the disk and the order is trimmed behind it.
+	// trimEvery is how often the log is forced to the disk and the replicated log is trimmed behind
+	// it.
 	trimEvery = 2 * time.Second
-	// trimMin is how many entries are worth a trim while the order has room.
+	// trimMin is how many entries are worth a trim while the replicated log has room.
 	trimMin = 64
-	// trimBytes is the size from which on the order is worth a trim of fewer entries.
+	// trimBytes is the size from which on the replicated log is worth a trim of fewer entries.
 	trimBytes = 4 << 20
 	// stalledAfter is how long a node that is heard may apply nothing before it counts as away.
 	stalledAfter = 30 * time.Second
@@ -33,11 +34,12 @@ func (n *Node) every(interval time.Duration, f func()) {
 	}
 }
 
-// keepTrimmed forces the log to the disk and trims the order. A full order lets no node write, lead
-// or join. So besides the leader, every node trims whose chunks do not get in, member or not.
+// keepTrimmed forces the log to the disk and trims the replicated log. A full replicated log lets
+// no node write, lead or join. So besides the leader, every node trims whose chunks do not get in,
+// member or not.
 func (n *Node) keepTrimmed() {
 	var synced uint64
-	raised := false // the order's limit is at least this node's setting
+	raised := false // the replicated log's limit is at least this node's setting
 	lacking := 0
 	n.every(trimEvery, func() {
 		if at, _ := n.store.Following(); at != synced && n.store.Sync(n.ctx) == nil {
@@ -45,9 +47,9 @@ func (n *Node) keepTrimmed() {
 		}
 		leads := n.Leads()
 		if !leads {
-			n.orderBytes.Store(0)
+			n.streamBytes.Store(0)
 		}
-		trims := leads || n.order.out.stuckFor(time.Now()) > trimEvery+n.o.disks.times(syncsPerWrite)
+		trims := leads || n.replicated.out.stuckFor(time.Now()) > trimEvery+n.o.disks.times(syncsPerWrite)
 		if !trims && raised {
 			return
 		}
@@ -56,7 +58,7 @@ func (n *Node) keepTrimmed() {
 			return
 		}
 		if leads {
-			n.orderBytes.Store(int64(info.State.Bytes) + n.bodyBytes())
+			n.streamBytes.Store(int64(info.State.Bytes) + n.bodyBytes())
 		}
 		if trims {
 			n.trim(info)
@@ -75,15 +77,16 @@ func isNearlyFull(info *jetstream.StreamInfo, limit int64) bool {
 	return limit > 0 && int64(info.State.Bytes) > limit-limit/8
 }
 
-// trim removes the front of the order that no node needs any more. A member that is away keeps its
-// place until the order has outgrown the backlog, and then starts with a copy of another log.
+// trim removes the front of the replicated log that no node needs any more. A member that is away
+// keeps its place until the replicated log has outgrown the backlog, and then starts with a copy of
+// another log.
 func (n *Node) trim(info *jetstream.StreamInfo) {
 	bodies := n.bodyBytes()
 	size := int64(info.State.Bytes) + bodies
 	crowded := size >= n.o.BacklogBytes || isNearlyFull(info, info.Config.MaxBytes) || n.crowdsDisk(size)
 	copying := func(r *jetstream.PeerInfo) bool { return !r.Current && !r.Offline }
 	if c := info.Cluster; c != nil && !crowded && slices.ContainsFunc(c.Replicas, copying) {
-		return // a server copies the order from its front, and starts again when that is gone
+		return // a server copies the replicated log from its front, and starts again when that is gone
 	}
 	s := n.situation(time.Now())
 	first, floor := info.State.FirstSeq, s.firstNeeded(info.State.LastSeq, crowded)
@@ -103,9 +106,9 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 	}
 }
 
-// writePastBodies adds an empty entry to an idle order whose last entry keeps a member's bodies,
-// because a trim never removes the last entry. The new entry keeps no bodies, so it is written
-// once.
+// writePastBodies adds an empty entry to an idle replicated log whose last entry keeps a member's
+// bodies, because a trim never removes the last entry. The new entry keeps no bodies, so it is
+// written once.
 func (n *Node) writePastBodies() {
 	applied, _ := n.store.Following()
 	last, _ := n.s.split(applied)
@@ -138,13 +141,13 @@ func (s situation) hasPausedReplica() bool {
 }
 
 // firstNeeded returns the lowest sequence that a member may read again, or 0 if that is not known.
-// If the order is crowded, it leaves out members that are away, provided that a majority remains:
-// a trimmed entry exists only in the logs of those that were counted.
+// If the replicated log is crowded, it leaves out members that are away, provided that a majority
+// remains: a trimmed entry exists only in the logs of those that were counted.
 func (s situation) firstNeeded(last uint64, crowded bool) uint64 {
 	floor, counted := last, 0
 	for _, p := range s.peers {
 		patience := quietAfter
-		if p.Live { // a full order has no room for the entry that declares it gone
+		if p.Live { // a full replicated log has no room for the entry that declares it gone
 			patience = max(patience, s.goneAfter)
 		}
 		away := p.silence >= patience || p.stall >= stalledAfter

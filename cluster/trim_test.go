@@ -26,7 +26,7 @@ func (s *purgedStream) Purge(_ context.Context, options ...jetstream.StreamPurge
 	return options[0](&s.request)
 }
 
-// The members n1, n2 and n3 need the order from 900, 800 and 100 on.
+// The members n1, n2 and n3 need the replicated log from 900, 800 and 100 on.
 func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 	t.Parallel()
 	const backlog = 1000
@@ -126,7 +126,7 @@ func TestAnIdleClusterFreesTheBodiesOfAFollower(t *testing.T) {
 		return i >= 0
 	})
 	c.equal()
-	before := follower.order.last.Load()
+	before := follower.replicated.last.Load()
 	ofEarlierProcess := append(beginChunk(nil, kindPart, "n1", 0, 1), make([]byte, smallBytes)...)
 	follower.bodies.store.keep(finishBody(ofEarlierProcess, 1), nil)
 	if follower.bodyBytes() == 0 {
@@ -137,7 +137,7 @@ func TestAnIdleClusterFreesTheBodiesOfAFollower(t *testing.T) {
 		return follower.bodyBytes() == 0 && len(files) == 0
 	})
 	// The file was a spare for several rounds of trimming. A second node may have taken the lead.
-	if written := follower.order.last.Load() - before; written > 3 {
+	if written := follower.replicated.last.Load() - before; written > 3 {
 		t.Errorf("the idle cluster has written %d entries", written)
 	}
 }
@@ -194,7 +194,7 @@ func writeBytes(t *testing.T, n *Node, size int) {
 	})
 }
 
-// The leader has died, and the order has no room for another node's taking the lead.
+// The leader has died, and the replicated log has no room for another node's taking the lead.
 func TestAFullOrderWithoutALeaderIsTrimmed(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -236,7 +236,7 @@ func TestANodeJoinsAFullOrderAndRaisesItsLimit(t *testing.T) {
 	(&trio{t: t}).await("the new limit", func() bool { return n.Status(t.Context()).Order.Limit == o.StreamBytes })
 }
 
-// The pieces of a proposal cannot be trimmed before the last one is in the order.
+// The pieces of a proposal cannot be trimmed before the last one is in the replicated log.
 func TestAProposalLargerThanTheOrderGetsThrough(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// clusterView collects what this node knows of the others: the members as the order has them, and
-// what has come from each node. It decides nothing. Decisions are made from a situation.
+// clusterView collects what this node knows of the others: the members as the replicated log has
+// them, and what has come from each node. It decides nothing. Decisions are made from a situation.
 type clusterView struct {
 	self string
 
@@ -41,7 +41,7 @@ type contact struct {
 	declared uint64    // its last epoch that this node has declared gone
 }
 
-// leaderRef is who leads, as the order has it.
+// leaderRef is who leads, as the replicated log has it.
 type leaderRef struct {
 	Node  string `json:"node"`
 	Epoch uint64 `json:"epoch"`

@@ -6,7 +6,8 @@ import (
 )
 
 // Heartbeats share the links with chunks, so a node must not send more than its links carry. The
-// order cannot tell how much that is: it moves at the pace of a majority, and waits for disks too.
+// replicated log cannot tell how much that is: it moves at the pace of a majority, and waits for
+// disks too.
 //
 // A node therefore sends marks behind its chunks, which the other nodes echo at once (marks.go).
 // Bytes count as carried when they are ordered and every member has echoed a mark behind them. The
@@ -28,7 +29,8 @@ const (
 // markPath is a way that marks take to a member.
 type markPath struct {
 	Node string `json:"node"`
-	// Raft is true for the way through the order's leader, which the stream's entries take.
+	// Raft is true for the way through the replicated log's leader, which the stream's entries
+	// take.
 	Raft bool `json:"raft,omitempty"`
 }
 

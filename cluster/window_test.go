@@ -225,7 +225,7 @@ func TestMarksTakeBothWaysToEachMember(t *testing.T) {
 	writer := c.nodes[0].n
 	writeBytes(t, writer, 2*chunkMax)
 	c.await("all paths have carried the bytes", func() bool {
-		out := writer.order.out
+		out := writer.replicated.out
 		out.mu.Lock()
 		defer out.mu.Unlock()
 		for _, p := range []markPath{{"n2", false}, {"n2", true}, {"n3", false}, {"n3", true}} {

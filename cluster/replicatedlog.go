@@ -11,9 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// order is the logstore.Sequencer of one node. Proposals go out by the sender; the stream is
-// followed from the copy that this node's own server has, if it has one.
-type order struct {
+// replicatedLog is the logstore.Sequencer of one node. Proposals go out by the sender; the stream
+// is followed from the copy that this node's own server has, if it has one.
+type replicatedLog struct {
 	o      *Options
 	b      *broker
 	s      *stream
@@ -62,7 +62,7 @@ type order struct {
 	lost        error // a *BehindError, *VersionError or *FaultError: this node cannot follow any more
 }
 
-// event is something of the order that the membership must know at once.
+// event is something of the replicated log that the membership must know at once.
 type event uint8
 
 const (
@@ -86,8 +86,8 @@ func (e *BehindError) Error() string {
 	return fmt.Sprintf("entry %d of the replicated log was trimmed (the first one there is %d): this node was away for too long; it restarts with a copy of another node's log", e.Need, e.First)
 }
 
-func newOrder(o *Options, b *broker, s *stream, events chan<- event) *order {
-	r := &order{o: o, b: b, s: s, events: events, incarnation: randomNumber(), joined: make(chan struct{})}
+func newReplicatedLog(o *Options, b *broker, s *stream, events chan<- event) *replicatedLog {
+	r := &replicatedLog{o: o, b: b, s: s, events: events, incarnation: randomNumber(), joined: make(chan struct{})}
 	r.removeConsumer = func(name string) {
 		b.nc.Publish("$JS.API.CONSUMER.DELETE."+o.streamName()+"."+name, nil) // it expires too
 	}
@@ -97,7 +97,7 @@ func newOrder(o *Options, b *broker, s *stream, events chan<- event) *order {
 }
 
 // Propose implements logstore.Sequencer.
-func (r *order) Propose(ctx context.Context, p []byte) error {
+func (r *replicatedLog) Propose(ctx context.Context, p []byte) error {
 	if u := r.unavailable.Load(); u != nil {
 		return u
 	}
@@ -105,7 +105,7 @@ func (r *order) Propose(ctx context.Context, p []byte) error {
 }
 
 // Available implements logstore.Sequencer.
-func (r *order) Available() error {
+func (r *replicatedLog) Available() error {
 	if u := r.unavailable.Load(); u != nil {
 		return u
 	}
@@ -113,18 +113,18 @@ func (r *order) Available() error {
 }
 
 // Attach implements logstore.Sequencer.
-func (r *order) Attach(s *logstore.Store) (err error) {
+func (r *replicatedLog) Attach(s *logstore.Store) (err error) {
 	r.roster, err = loadRoster(s)
 	return err
 }
 
-var _ logstore.StagingSequencer = (*order)(nil)
+var _ logstore.StagingSequencer = (*replicatedLog)(nil)
 
 // Staged implements logstore.StagingSequencer.
-func (r *order) Staged() logstore.Place { return r.staged }
+func (r *replicatedLog) Staged() logstore.Place { return r.staged }
 
 // Follow implements logstore.Sequencer.
-func (r *order) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
+func (r *replicatedLog) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
 	r.begin(after)
 	err := r.read(ctx, func(sequence uint64, data []byte) error {
 		switch {
@@ -147,7 +147,7 @@ func (r *order) Follow(ctx context.Context, after uint64, deliver func(uint64, [
 }
 
 // lose tells the membership that this node cannot follow any more.
-func (r *order) lose(why error) {
+func (r *replicatedLog) lose(why error) {
 	r.mu.Lock()
 	r.lost = why
 	r.mu.Unlock()
@@ -155,7 +155,7 @@ func (r *order) lose(why error) {
 }
 
 // begin finds where following begins, when it does for the first time.
-func (r *order) begin(after uint64) {
+func (r *replicatedLog) begin(after uint64) {
 	if r.next == 0 {
 		sequence, place := r.s.split(after)
 		r.next, r.done = max(sequence, 1), place
@@ -169,7 +169,7 @@ func (r *order) begin(after uint64) {
 }
 
 // gap says what it means that the stream goes on with another sequence than the one that must come.
-func (r *order) gap(ctx context.Context, need, got uint64) error {
+func (r *replicatedLog) gap(ctx context.Context, need, got uint64) error {
 	err := &BehindError{Need: need, First: got}
 	if info, infoErr := r.s.info(ctx); infoErr == nil && info.State.FirstSeq <= need {
 		err.Damaged = true
@@ -178,7 +178,7 @@ func (r *order) gap(ctx context.Context, need, got uint64) error {
 }
 
 // message takes in one message of the stream.
-func (r *order) message(ctx context.Context, sequence uint64, data []byte, deliver func(uint64, []byte) error) error {
+func (r *replicatedLog) message(ctx context.Context, sequence uint64, data []byte, deliver func(uint64, []byte) error) error {
 	c, err := parseChunk(data)
 	if err != nil {
 		if errors.Is(err, errBadChunk) {
@@ -200,7 +200,7 @@ func (r *order) message(ctx context.Context, sequence uint64, data []byte, deliv
 
 // resolve gives a name its content. Only a chunk that counts is resolved: a name that comes twice
 // would wait for a body that has been freed.
-func (r *order) resolve(ctx context.Context, sequence uint64, c *chunk) error {
+func (r *replicatedLog) resolve(ctx context.Context, sequence uint64, c *chunk) error {
 	if !c.lacksBody() {
 		return nil
 	}
@@ -213,7 +213,7 @@ func (r *order) resolve(ctx context.Context, sequence uint64, c *chunk) error {
 }
 
 // recollect takes in a chunk that the log has counted already.
-func (r *order) recollect(ctx context.Context, sequence uint64, c *chunk) error {
+func (r *replicatedLog) recollect(ctx context.Context, sequence uint64, c *chunk) error {
 	if c.kind == kindPart && r.roster.recollects(c, sequence) {
 		if err := r.resolve(ctx, sequence, c); err != nil {
 			return err
@@ -224,7 +224,7 @@ func (r *order) recollect(ctx context.Context, sequence uint64, c *chunk) error 
 }
 
 // chunk judges a chunk and hands what counts to the log.
-func (r *order) chunk(ctx context.Context, sequence uint64, c *chunk, deliver func(uint64, []byte) error) error {
+func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *chunk, deliver func(uint64, []byte) error) error {
 	mine := c.writer == r.o.Node && c.incarnation == r.incarnation
 	// The chunk's changes of the roster are applied first. Only the change that ends a proposal's
 	// pieces follows that proposal.
@@ -298,7 +298,7 @@ func (r *order) chunk(ctx context.Context, sequence uint64, c *chunk, deliver fu
 }
 
 // changed tells the membership.
-func (r *order) changed(c *chunk, mine bool) {
+func (r *replicatedLog) changed(c *chunk, mine bool) {
 	r.noteFormats()
 	r.mu.Lock()
 	if c.kind == kindJoin && mine && !r.isIn {
@@ -314,15 +314,15 @@ func (r *order) changed(c *chunk, mine bool) {
 	}
 }
 
-func (r *order) tell(e event) {
+func (r *replicatedLog) tell(e event) {
 	select {
 	case r.events <- e:
 	default: // there are enough waiting to be looked at
 	}
 }
 
-// join begins an epoch of this node and returns it when the order has it.
-func (r *order) join(ctx context.Context, after uint64, description []byte) (epoch uint64, err error) {
+// join begins an epoch of this node and returns it when the replicated log has it.
+func (r *replicatedLog) join(ctx context.Context, after uint64, description []byte) (epoch uint64, err error) {
 	r.mu.Lock()
 	r.epoch, r.description = after+1, description
 	r.mu.Unlock()
@@ -338,21 +338,21 @@ func (r *order) join(ctx context.Context, after uint64, description []byte) (epo
 }
 
 // wanted returns the epoch that this node has or asks for; 0: it does not yet.
-func (r *order) wanted() uint64 {
+func (r *replicatedLog) wanted() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.epoch
 }
 
 // know notes that the stream has a sequence.
-func (r *order) know(sequence uint64) {
+func (r *replicatedLog) know(sequence uint64) {
 	for k := r.known.Load(); k < sequence && !r.known.CompareAndSwap(k, sequence); k = r.known.Load() {
 	}
 }
 
 // askAgain asks for the next epoch, since somebody else has the one that this process wanted: most
 // often what the process before it had still on its way.
-func (r *order) askAgain(refused uint64) {
+func (r *replicatedLog) askAgain(refused uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.isIn || refused != r.epoch {

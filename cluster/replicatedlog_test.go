@@ -49,9 +49,9 @@ func (w lockWatcher) Lock(name string) (io.Closer, error) {
 	return w.FS.Lock(name)
 }
 
-// TestWhatIsTrimmedWhileANodeStartsComesWithACopy trims the order after a node has found that its
-// log can follow it, and before it does: it must begin with a copy of another node's log then, as
-// if it had seen that at once.
+// TestWhatIsTrimmedWhileANodeStartsComesWithACopy trims the replicated log after a node has found
+// that its log can follow it, and before it does: it must begin with a copy of another node's log
+// then, as if it had seen that at once.
 func TestWhatIsTrimmedWhileANodeStartsComesWithACopy(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -91,7 +91,7 @@ func TestWhatIsTrimmedWhileANodeStartsComesWithACopy(t *testing.T) {
 		if openings++; openings != 2 { // the first one only looks how far the log goes, the second one is to follow
 			return
 		}
-		if err := there.s.s.Purge(ctx, jetstream.WithPurgeSequence(there.order.last.Load())); err != nil {
+		if err := there.s.s.Purge(ctx, jetstream.WithPurgeSequence(there.replicated.last.Load())); err != nil {
 			t.Error(err)
 		}
 	}}})
