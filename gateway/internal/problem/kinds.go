@@ -107,7 +107,7 @@ var kinds = []Kind{
 		Step: "Check that this CA signs for no other servers.",
 	},
 	{
-		Name: "old-rights", Acceptable: true, Manual: "upgrading.md#after",
+		Name: "old-rights", Acceptable: true, Manual: "upgrading.md#from-030",
 		Says: "The log has {users} from 0.3.0, which may have left some rights wider than they were meant.",
 		Step: "Check the four things that the manual lists.",
 	},
