@@ -159,7 +159,7 @@ func (n *Node) tryWritingWhileCut() {
 func (n *Node) linkWarnings() (warnings []string) {
 	for _, l := range n.situation(time.Now()).cuts {
 		warnings = append(warnings, fmt.Sprintf("the nodes '%s' and '%s' are running and do not reach each other: "+
-			"mend the network between them", l[0], l[1]))
+			"fix the network between them", l[0], l[1]))
 	}
 	return warnings
 }

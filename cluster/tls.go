@@ -34,7 +34,7 @@ func CheckCertificate(own *tls.Certificate, authorities *x509.CertPool) error {
 // nodes learn each other's IP addresses from third nodes.
 func verifyNode(chain []*x509.Certificate, authorities *x509.CertPool) error {
 	if len(chain) == 0 || authorities == nil {
-		return errors.New("a certificate and an authority are required")
+		return errors.New("a certificate and a CA are required")
 	}
 	o := x509.VerifyOptions{Roots: authorities, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
 	for _, c := range chain[1:] {

@@ -18,6 +18,14 @@ var update = flag.Bool("update", false, "regenerate the tables of docs/configura
 // cell makes text fit for a cell of a table.
 func cell(text string) string { return strings.ReplaceAll(text, "|", `\|`) }
 
+// shortForms abbreviates the allowed values that many keys share. The page's head explains them.
+var shortForms = strings.NewReplacer(
+	`HOST:PORT, :PORT for all addresses, or "": off`, "an address",
+	`HOST:PORT, or "": the address that the client has connected to`, "an advertised address",
+	"; or NAME://HOST:PORT for each listener, separated by commas", ", or named ones",
+	`a PEM file, or ""`, "a PEM file",
+)
+
 func keyTable() string {
 	var b strings.Builder
 	b.WriteString("| key | default | allowed | what it does |\n| --- | --- | --- | --- |\n")
@@ -29,7 +37,7 @@ func keyTable() string {
 		if r.Key == "users" {
 			usual = "guest"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.Key, usual, cell(r.Allowed), cell(r.Help))
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.Key, usual, cell(shortForms.Replace(r.Allowed)), cell(r.Help))
 	}
 	return b.String()
 }

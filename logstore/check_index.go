@@ -75,7 +75,7 @@ func (s *segmentScan) badIndex(err error) {
 	case !errors.Is(err, segment.ErrBadIndex):
 		s.c.unreadable(g.name, pos, err)
 	case s.cutOff():
-		s.c.report.note("the index of %s was being written when the process ended; the next start writes it anew", g.name)
+		s.c.report.note("the index of %s was being written when the process ended; the next start writes it again", g.name)
 	default:
 		s.c.report.problem(g.name, pos, "the index is not that of the entries: %s", what)
 	}

@@ -71,15 +71,15 @@ check('the overview warns if the clocks of broker and browser differ', async () 
 
 let cluster
 
-check('the overview says how many failures a cluster can bear', async () => {
+check('the overview says how many failures a cluster can tolerate', async () => {
   cluster = await (await Tab.open(`http://${await stage('cluster/start')}/`)).logIn()
-  await cluster.seesSoon('bears 1 failure')
+  await cluster.seesSoon('tolerates 1 failure')
   await cluster.sees(/free on n\d, the fullest/, cluster.card('Disk'))
 })
 
 check('the overview tells of a node that a cluster has lost', async () => {
   await stage('cluster/stop-n3')
-  await cluster.seesSoon(/bears no failure.*n3 down/, cluster.card('Nodes'))
+  await cluster.seesSoon(/tolerates no failure.*n3 down/, cluster.card('Nodes'))
   await cluster.seesSoon('n3', cluster.main.locator('.notice'))
 })
 

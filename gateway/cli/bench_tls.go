@@ -9,7 +9,7 @@ import (
 
 // trustFlag adds the flag for the authorities that a driver of a broker trusts.
 func trustFlag(fs *flag.FlagSet, schemes string, trust **x509.CertPool) {
-	fs.Func("ca", "trust the authorities in this PEM `FILE` for addresses that begin with "+schemes, func(name string) (err error) {
+	fs.Func("ca", "trust the CAs in this PEM `FILE` for addresses that begin with "+schemes, func(name string) (err error) {
 		*trust, err = certs.ReadAuthorities(certs.File{Setting: "-ca", Path: name})
 		return err
 	})

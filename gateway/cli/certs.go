@@ -21,11 +21,11 @@ func certsCommand() Command {
 		Summary: "make certificates for a trial of TLS",
 		Usage: `polylog certs DIR [flags]
 
-Makes a small authority (ca.pem, ca.key) and a certificate for the broker (server.pem, server.key) in DIR, unless they
+Makes a small CA (ca.pem, ca.key) and a certificate for the broker (server.pem, server.key) in DIR, unless they
 are there. The broker's certificate is valid for localhost, 127.0.0.1, ::1, this machine's name and each -host.
 
 With -host it replaces the broker's certificate, and with -client it adds or replaces client-USER.pem and
-client-USER.key. The authority is never replaced. Its key can sign for any name, so keep DIR private.`,
+client-USER.key. The CA is never replaced. Its key can sign for any name, so keep DIR private.`,
 		Run: runCerts,
 	}
 }
@@ -109,9 +109,9 @@ func (t *trial) make(env Env) error {
 	now := time.Now()
 	if t.lacks("ca") {
 		if !t.lacks("server") {
-			return fmt.Errorf("%s has a server certificate of another authority; name another directory", t.dir)
+			return fmt.Errorf("%s has a server certificate of another CA; name another directory", t.dir)
 		}
-		if err := write("ca", "the authority", func() (certs.Pair, error) { return certs.NewAuthority(now.AddDate(0, 0, authorityDays)) }); err != nil {
+		if err := write("ca", "the CA", func() (certs.Pair, error) { return certs.NewAuthority(now.AddDate(0, 0, authorityDays)) }); err != nil {
 			return err
 		}
 	}

@@ -123,7 +123,7 @@ func TestCheckOfADamagedLogSaysWhatToDoAndRepairWhatIsLost(t *testing.T) {
 	if code != ExitOK || stderr != "" {
 		t.Errorf("after the repair: exit status %d, stderr %q", code, stderr)
 	}
-	wantLines(t, stdout, "The repair", "dropped bytes ", "lost shard 1, offset ", "lost 1 live record in all", "made the index of "+rebuilt+" anew",
+	wantLines(t, stdout, "The repair", "dropped bytes ", "lost shard 1, offset ", "lost 1 live record in all", "rebuilt the index of "+rebuilt,
 		"After the repair:", dir+": the log is undamaged", "live records 289")
 	if code, _, _ = check(t, dir); code != ExitOK {
 		t.Errorf("the next check ends with exit status %d", code)

@@ -27,7 +27,7 @@ func writeAfter(w io.Writer, dir string, r *logstore.Report) {
 	fmt.Fprint(w, "\nAfter the repair:\n\n")
 	writeReport(w, dir, r)
 	if !r.OK() {
-		fmt.Fprint(w, "\nThe repair could not mend all of it. Restore the directory from a backup, or go on with what is left.\n")
+		fmt.Fprint(w, "\nThe repair could not fix all of it. Restore the directory from a backup, or go on with what is left.\n")
 	}
 }
 
@@ -124,7 +124,7 @@ func writeRepair(w io.Writer, r *logstore.Recovery, names shardNames) {
 		fmt.Fprintf(w, "  removed a checkpoint: %s\n", b)
 	}
 	for _, name := range r.RebuiltIndexes {
-		fmt.Fprintf(w, "  made the index of %s anew\n", name)
+		fmt.Fprintf(w, "  rebuilt the index of %s\n", name)
 	}
 	if r.TornFile != "" {
 		fmt.Fprintf(w, "  cut off what was never confirmed, behind position %d of %s\n", r.TornAt, r.TornFile)

@@ -32,7 +32,7 @@ type nodeClient struct {
 
 func (c *nodeClient) addTo(fs *flag.FlagSet) {
 	fs.StringVar(&c.address, "http", "127.0.0.1:15672", "ask the node whose http.listen is `ADDR`, or https://ADDR for its http.listen_tls")
-	fs.StringVar(&c.authority, "ca", "", "trust the authority in this PEM `FILE` for https")
+	fs.StringVar(&c.authority, "ca", "", "trust the CA in this PEM `FILE` for https")
 }
 
 // addSecretTo adds the flag for the secret with this configuration key. The default comes from the

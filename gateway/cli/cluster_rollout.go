@@ -39,7 +39,7 @@ func runHaltRollout(ctx context.Context, env Env, args []string) int {
 	ctx, cancel := context.WithTimeout(ctx, *wait)
 	defer cancel()
 	if err := api.Halt(ctx, given[0], env.Stdout); err != nil {
-		return env.Failed(fmt.Errorf("a change could stop a second pod: %w. Mend that first. "+
+		return env.Failed(fmt.Errorf("a change could stop a second pod: %w. Fix that first. "+
 			"To go on nevertheless, give Helm --no-hooks, or set checkPods=false", err))
 	}
 	return ExitOK

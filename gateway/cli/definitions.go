@@ -21,7 +21,7 @@ func importCommand() Command {
 		about: `Creates the vhosts, users, permissions, policies, limits, exchanges, queues and bindings of FILE, or
 with - of standard input. A wrong file changes nothing. Queues and exchanges that exist stay as they
 are, so it can be run again. A warning names each difference that an application would meet, such as a
-shovel or a federation link, which do NOT run here. An exchange of a type that is not served is left
+shovel or a federation link, which do NOT run here. An exchange of a type that is not supported is left
 out with its bindings, and the status is then 1.
 
 ` + needsAdministrator,
@@ -88,7 +88,7 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 func exportDefinitions(fs *flag.FlagSet) apiAction {
 	path := definitionsPath(fs)
 	rabbitMQ := fs.Bool("rabbitmq", false, "leave out what RabbitMQ 4.2 would refuse")
-	plugins := fs.String("plugins", "", "with -rabbitmq: keep what these `PLUGINS` serve, with commas between them")
+	plugins := fs.String("plugins", "", "with -rabbitmq: keep what these `PLUGINS` support, with commas between them")
 	return func(r *apiRequest) error {
 		if *plugins != "" && !*rabbitMQ {
 			return errors.New("-plugins needs -rabbitmq")

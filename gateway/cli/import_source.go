@@ -28,7 +28,7 @@ type sourceFlags struct {
 func (s *sourceFlags) addTo(fs *flag.FlagSet) {
 	fs.StringVar(&s.user, "source-user", "", "log in at the source as `USER`")
 	fs.StringVar(&s.passwordFile, "source-password-file", "", "read that user's password from `FILE`, or with - from standard input")
-	fs.StringVar(&s.authority, "source-ca", "", "trust the authorities in this PEM `FILE` for the source's TLS")
+	fs.StringVar(&s.authority, "source-ca", "", "trust the CAs in this PEM `FILE` for the source's TLS")
 	fs.StringVar(&s.cert, "source-cert", "", "show the source the client certificate in this PEM `FILE`")
 	fs.StringVar(&s.key, "source-key", "", "the PEM `FILE` with that certificate's key")
 }

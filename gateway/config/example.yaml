@@ -5,22 +5,21 @@
 #
 # Printed by: polylog config -example
 
-# The directory of the log. It is created if it does not exist. Only one process may use it at a time.
+# The directory of the log, created if missing. Only one process may use it.
 # Allowed: a directory.
 data: data
 
-# The name of this node, shown in the index topic and to clients. In a cluster it is required, and must be
-# unique.
+# This node's name, shown in the index topic and to clients. A cluster requires a unique one.
 # Allowed: a name.
 node: polylog
 
-# A definitions file of RabbitMQ or of polylog export, which each start imports before it serves clients. A
-# wrong file stops the start.
+# Definitions from RabbitMQ or polylog export, imported at each start before clients connect. A wrong file
+# stops the start.
 # Allowed: a file, or "".
 definitions: ""
 
 cluster:
-  # The address on which this node listens for the other nodes. Without it, or cluster.nats, the node runs alone.
+  # The address for the other nodes. Without it, or cluster.nats, the node runs alone.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: ""
   # The address that the other nodes connect to, if they cannot reach cluster.listen. Its host is also advertised
@@ -31,18 +30,17 @@ cluster:
   # some of them.
   # Allowed: addresses (HOST:PORT), separated by commas.
   seeds: ""
-  # The name of the cluster. It must be the same on all nodes.
+  # The cluster's name, the same on all nodes.
   # Allowed: a name of letters, digits, - and _.
   name: polylog
-  # The password with which nodes connect to each other. It is required, and must be the same on all nodes.
+  # The required password between nodes, the same on all of them.
   # Allowed: any text.
   secret: ""
-  # Whether nodes use TLS among themselves, or to reach cluster.nats. Nodes that differ in it cannot connect to
-  # each other.
+  # Whether nodes use TLS among themselves, or to reach cluster.nats. All nodes must agree on it.
   # Allowed: true, false.
   tls: false
-  # The authorities that sign the nodes' certificates. Every server certificate from them counts as a node's,
-  # whatever its host name.
+  # The CAs that sign the nodes' certificates. Every server certificate from them counts as a node's, whatever
+  # its host name.
   # Allowed: a PEM file, or "".
   tls_ca: ""
   # This node's certificate for cluster.tls, if it is not tls.cert.
@@ -51,13 +49,13 @@ cluster:
   # The private key of cluster.tls_cert.
   # Allowed: a PEM file, or "".
   tls_key: ""
-  # An external NATS cluster with JetStream that holds the replicated log, instead of the server embedded in each
-  # node. Its servers must run with sync_interval: always.
+  # An external NATS cluster with JetStream that holds the replicated log, instead of the embedded NATS. Its
+  # servers must run with sync_interval: always.
   # Allowed: URLs (nats://USER:PASSWORD@HOST:PORT), separated by commas.
   nats: ""
-  # How many nodes hold a copy of the replicated log. An entry is confirmed once a majority of them has it on
-  # disk. With fewer nodes, each has a copy. A higher value takes effect once all nodes have it, except with
-  # cluster.nats. The number never shrinks.
+  # How many nodes, at most, hold a replica of the replicated log. An entry is confirmed once a majority of them
+  # has it on disk. A higher value takes effect once all nodes have it, except with cluster.nats. The number
+  # never shrinks.
   # Allowed: 1 to 5.
   replicas: 3
   # The size limit of the replicated log on each node's disk. Entries are trimmed once all nodes have applied
@@ -89,7 +87,7 @@ container:
   guess: false
 
 log:
-  # The lowest level that is logged.
+  # The lowest level logged.
   # Allowed: debug, info, warn, error.
   level: info
   # The format of the log on stderr. auto means console on a terminal, and json elsewhere.
@@ -102,15 +100,15 @@ sync:
   # policy, a killed process loses nothing confirmed.
   # Allowed: always, interval, os.
   policy: always
-  # The time between two syncs when sync.policy is interval.
+  # The time between syncs under sync.policy interval.
   # Allowed: 1ms to 1m.
   interval: 100ms
 
 storage:
-  # The size of a segment file of the log.
+  # The size of a segment file.
   # Allowed: 64KiB to 1GiB.
   segment_bytes: 128MiB
-  # How much is written to the log between two checkpoints. A start after a crash replays up to that much.
+  # The bytes written between checkpoints, which a start after a crash may replay.
   # Allowed: 1MiB to 1TiB.
   checkpoint_bytes: 32MiB
   # How many bytes a second the cleaner may copy to reclaim the space of deleted messages.
@@ -140,27 +138,27 @@ amqp:
   # The address for AMQP over TLS (amqps), like :5671.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen_tls: ""
-  # The limit of connections for each AMQP listener. Further ones are closed at once.
+  # The connection limit of each AMQP listener. Further ones are closed.
   # Allowed: 1 to 1048576.
   connections: 10000
-  # The largest frame size that is offered to clients.
+  # The largest frame size offered to clients.
   # Allowed: 4KiB to 16MiB.
   frame_max: 128KiB
-  # The highest channel number that is offered to clients.
+  # The highest channel number offered to clients.
   # Allowed: 1 to 65535.
   channel_max: 2047
-  # The heartbeat interval that is suggested to clients. A connection that is silent for two intervals is closed.
+  # The heartbeat interval suggested to clients. A connection that is silent for two intervals is closed.
   # Allowed: 1s to 18h12m15s in steps of 1s, or 0: none.
   heartbeat: 1m
   # The largest message body that an AMQP client may publish.
   # Allowed: 1KiB to 63MiB.
   message_max: 16MiB
-  # How many published bytes of a connection may wait to be stored. At the limit, the broker stops reading from
-  # the connection. A single larger message is still accepted.
+  # How many published bytes of a connection may wait to be stored before reading pauses. A single larger message
+  # is still accepted.
   # Allowed: 64KiB to 64MiB.
   publish_buffer: 4MiB
-  # How many bytes may wait to be sent on a connection. At the limit, deliveries to it pause. A single larger
-  # message is still delivered.
+  # How many bytes may wait to be sent on a connection before deliveries pause. A single larger message is still
+  # delivered.
   # Allowed: 64KiB to 64MiB.
   delivery_buffer: 1MiB
   # The limit of unacknowledged messages on a channel that has set no prefetch. In AMQP 1.0 it is also the limit
@@ -177,7 +175,7 @@ amqp:
   # How long a client may take to answer when the broker closes its connection.
   # Allowed: 10ms to 1h.
   close_timeout: 5s
-  # Whether the AMQP listeners serve AMQP 1.0 too.
+  # Whether the AMQP listeners accept AMQP 1.0 too.
   # Allowed: true, false.
   v1: true
 
@@ -192,24 +190,23 @@ kafka:
   # The vhost of Kafka clients whose login names none. Without an entry it is /.
   # Allowed: VHOST, or NAME=VHOST for each listener, separated by commas.
   vhosts: ""
-  # The address that is advertised to Kafka clients. Set it when they reach the broker through a proxy or a port
-  # mapping. Each named listener has its own.
+  # The address advertised to Kafka clients. Set it when they reach the broker through a proxy or a port mapping.
+  # Each named listener has its own.
   # Allowed: HOST:PORT, or "": the address that the client has connected to; or NAME://HOST:PORT for each listener, separated by commas.
   advertise: ""
   # The address for Kafka over TLS (SSL and SASL_SSL), like :9093.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off; or NAME://HOST:PORT for each listener, separated by commas.
   listen_tls: ""
-  # The address that is advertised to the clients of kafka.listen_tls. tls.cert must be valid for its host.
+  # The address advertised to the clients of kafka.listen_tls. tls.cert must be valid for its host.
   # Allowed: HOST:PORT, or "": the address that the client has connected to; or NAME://HOST:PORT for each listener, separated by commas.
   advertise_tls: ""
-  # The broker id in the Kafka protocol. In a cluster, an unused id is chosen instead if this key is unset or 0,
-  # or if another node has the id.
+  # The broker id in the Kafka protocol. A cluster chooses an unused id if this one is unset, 0 or taken.
   # Allowed: 0 to 2147483647.
   node_id: 1
-  # The limit of connections for each Kafka listener. Further ones are closed at once.
+  # The connection limit of each Kafka listener. Further ones are closed.
   # Allowed: 1 to 1048576.
   connections: 10000
-  # Whether to create a missing topic when a Kafka client asks for it and allows its creation.
+  # Whether a missing topic is created for a Kafka client that allows it.
   # Allowed: true, false.
   auto_create_topics: true
   # The default number of partitions of a new topic.
@@ -228,11 +225,11 @@ kafka:
   # The largest record batch, for topics that do not set max.message.bytes.
   # Allowed: 1KiB to 63MiB.
   message_max: "1048588B"
-  # The limit of unanswered requests on a connection. At the limit, the broker stops reading from it.
+  # How many requests of a connection may be unanswered before reading pauses.
   # Allowed: 1 to 10000.
   in_flight: 1000
-  # The limit of request and response bytes in flight on a connection. At the limit, the broker stops reading
-  # from it. A single larger request is still accepted.
+  # How many request and response bytes of a connection may be in flight before reading pauses. A single larger
+  # request is still accepted.
   # Allowed: 256KiB to 1TiB.
   connection_memory: 128MiB
   # The memory for decoding the requests of all connections. Each request reserves its worst case, and further
@@ -242,24 +239,23 @@ kafka:
   # The limit of fetch sessions of all connections. The oldest are evicted.
   # Allowed: 1 to 1048576.
   fetch_sessions: 1000
-  # How long a connection may send no request before it is closed.
+  # How long a connection may send no request.
   # Allowed: 1s to 36500d, or 0: never.
   idle_timeout: 10m
   # How long a Kafka client may take to log in with SASL.
   # Allowed: 100ms to 24h.
   login_timeout: 10s
-  # How long a connection may stall in the middle of a request, or leave a response unread, before it is closed.
+  # How long a connection may stall in the middle of a request, or leave a response unread.
   # Allowed: 100ms to 24h.
   stall_timeout: 1m
-  # How long a partition remembers an idempotent producer that does not write to it. A batch that is sent again
-  # after that time is stored twice.
+  # How long a partition remembers an idle idempotent producer. A batch that is resent later is stored twice.
   # Allowed: 1m to 36500d.
   producer_retention: 24h
   # The longest transaction timeout that a producer may ask for. An open transaction holds up the consumers of
   # its partitions for that long.
   # Allowed: 1s to 24d.
   transaction_timeout_max: 15m
-  # How long an unused transactional id is remembered. Its producer must initialize again after that time.
+  # How long an unused transactional id is remembered. Its producer must then initialize again.
   # Allowed: 1m to 36500d.
   transactional_id_retention: 7d
   # How many recent batches of idempotent producers are cached, so that a duplicate is answered without reading
@@ -268,8 +264,7 @@ kafka:
   producer_batches: 16384
 
 mqtt:
-  # The address for MQTT clients. If this key is not set and the port is taken, the broker warns and starts
-  # without MQTT.
+  # The address for MQTT clients. If the default port is taken, the broker warns and starts without MQTT.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: 127.0.0.1:1883
   # The address for MQTT over TLS (mqtts), like :8883.
@@ -279,10 +274,10 @@ mqtt:
   # their own they may do everything in the vhost /.
   # Allowed: none, local, all.
   anonymous: local
-  # The limit of connections for each MQTT listener. Further ones are closed at once.
+  # The connection limit of each MQTT listener. Further ones are closed.
   # Allowed: 1 to 1048576.
   connections: 10000
-  # The number of partitions of a topic that an MQTT publish creates.
+  # The partition count of a topic that an MQTT publish creates.
   # Allowed: 1 to 10000.
   partitions: 1
   # Rules that store the publishes that match a filter in one topic, instead of the topic of their first level.
@@ -291,7 +286,7 @@ mqtt:
   # The largest packet that a client may send.
   # Allowed: 1KiB to 63MiB.
   packet_max: 16MiB
-  # The receive maximum that is sent to clients of version 5: how many of their publishes may be unacknowledged.
+  # The receive maximum sent to clients of version 5: how many of their publishes may be unacknowledged.
   # Allowed: 1 to 65535.
   receive_max: 1024
   # How many messages to a client may be unacknowledged, unless its receive maximum is lower.
@@ -353,7 +348,7 @@ websocket:
   # the broker through that user's browser.
   # Allowed: origins like https://app.example.com, separated by commas, or *.
   origins: ""
-  # The limit of connections for each WebSocket listener. Further ones are closed at once.
+  # The connection limit of each WebSocket listener. Further ones are closed.
   # Allowed: 1 to 1048576.
   connections: 10000
 
@@ -382,14 +377,14 @@ schemas:
   listen_tls: ""
 
 tls:
-  # The broker's certificate for every listen_tls, followed by its intermediate certificates. All files of TLS
-  # are read again when they change.
+  # The broker's certificate for every listen_tls, followed by its intermediate certificates. All TLS files are
+  # reloaded when they change.
   # Allowed: a PEM file, or "".
   cert: ""
   # The private key of tls.cert, without a password.
   # Allowed: a PEM file, or "".
   key: ""
-  # The authorities that sign client certificates. Without it, clients are not asked for one.
+  # The CAs that sign client certificates. Without it, clients are not asked for one.
   # Allowed: a PEM file, or "".
   client_ca: ""
   # Whether the handshake refuses a client without a certificate. HTTPS never asks for one.
@@ -419,7 +414,7 @@ oauth:
   # Where the issuer publishes its keys.
   # Allowed: an https:// URL, or "".
   jwks_url: ""
-  # The authorities that are trusted for oauth.jwks_url, instead of the system's.
+  # The CAs trusted for oauth.jwks_url, instead of the system's.
   # Allowed: a PEM file, or "".
   ca: ""
   # The issuer's public keys as a JSON Web Key Set or in PEM format, instead of oauth.jwks_url.
@@ -433,7 +428,7 @@ oauth:
   scope_claim: scope
 
 limits:
-  # The limit of connections of all protocols together. Further ones are closed at once.
+  # The connection limit of all protocols together. Further ones are closed.
   # Allowed: 1 to 1048576.
   connections: 10000
   # The memory for all clients together. From three quarters on, large messages wait. It is also the garbage
@@ -461,7 +456,7 @@ queue:
   counter_headers: auto
 
 undelivered:
-  # How long the queue __undelivered keeps a message that the broker has accepted and has found no place for.
+  # How long the queue __undelivered keeps an accepted message that found no place.
   # Allowed: 1s to 36500d, or 0: nothing is kept.
   time: 7d
   # How much the queues __undelivered of all vhosts hold together, and at most a twentieth of the disk. The
@@ -470,10 +465,10 @@ undelivered:
   bytes: 1GiB
 
 group:
-  # The shortest session timeout that a member of a consumer group may ask for.
+  # The shortest session timeout that a group member may ask for.
   # Allowed: 10ms to 24h.
   session_timeout_min: 6s
-  # The longest session timeout that a member of a consumer group may ask for.
+  # The longest session timeout that a group member may ask for.
   # Allowed: 10ms to 30d.
   session_timeout_max: 30m
   # How often a member of a group with the new protocol (KIP-848) or of a share group sends a heartbeat.
@@ -526,14 +521,14 @@ tier:
   # The region of the S3 bucket.
   # Allowed: a name, or "": the server is asked.
   region: ""
-  # The id of the key with which requests to the S3 server are signed.
+  # The id of the key that signs S3 requests.
   # Allowed: any text.
   access_key: ""
   # The secret of tier.access_key.
   # Allowed: any text.
   secret_key: ""
-  # What signs the requests to the S3 server. keys: tier.access_key and tier.secret_key. instance: the AWS role
-  # of the machine, container or pod.
+  # What signs S3 requests. keys: tier.access_key and tier.secret_key. instance: the AWS role of the machine,
+  # container or pod.
   # Allowed: keys, instance.
   credentials: keys
   # Where requests name the bucket. path: HOST/BUCKET. virtual: BUCKET.HOST. auto: virtual for the servers of
@@ -549,7 +544,7 @@ tier:
   # The smallest object. Fewer due bytes of a partition stay local. Each object costs requests and memory.
   # Allowed: 1B to 16MiB.
   object_min: 4MiB
-  # How much memory holds records that were downloaded from the bucket. It is part of limits.memory.
+  # The memory for downloaded records, part of limits.memory.
   # Allowed: 4MiB to 1TiB.
   cache: 64MiB
   # How long an object stays in the bucket after its last record is deleted. A backup is complete for that long.
@@ -561,7 +556,7 @@ tier:
   snapshot_interval: 15m
 
 problems:
-  # The kinds of problems that you have chosen to live with, such as sync. They are neither shown nor alerted.
+  # The kinds of problems that are neither shown nor alerted, such as sync.
   # Allowed: kinds of problems, separated by commas.
   accept: ""
 
@@ -571,14 +566,14 @@ shutdown:
   # Allowed: 100ms to 1h.
   timeout: 30s
 
-# The vhosts that always exist, beside those that are added to the running broker.
+# The vhosts that always exist, beside those added at run time.
 vhosts:
   - /
 
-# The users that always exist, beside those that are added to the running broker. Each has a name; a password
-# or a password_hash (bcrypt); vhosts, in which it has all rights (default ["*"]: all, unless it has
-# permissions); permissions, each with vhost, configure, write and read; tags; and loopback_only, whether it
-# may connect only from this machine (the default for guest alone).
+# The users that always exist, beside those added at run time. Each has a name; a password or a password_hash
+# (bcrypt); vhosts, in which it has all rights (default ["*"]: all, unless it has permissions); permissions,
+# each with vhost, configure, write and read; tags; and loopback_only, whether it may connect only from this
+# machine (the default for guest alone).
 users:
   - name: guest
     password: guest

@@ -16,7 +16,7 @@ var losable = []topic.Reason{
 // The ends of each queue are in /metrics/per-object, because every queue in use has some.
 
 var endsOfNode = row{
-	Description{"polylog_messages_ended_total", "Messages that ended, by why they did and what became of them.", Counter, []string{"reason", "outcome"}},
+	Description{"polylog_messages_ended_total", "Messages that ended, by reason and outcome.", Counter, []string{"reason", "outcome"}},
 	func(s *Snapshot, out func(float64, ...string)) {
 		for _, e := range s.Ends {
 			out(float64(e.Messages), e.Reason.String(), e.Outcome.String())
@@ -30,7 +30,7 @@ var endsOfNode = row{
 }
 
 var endsOfQueues = objectRow{
-	Description{"polylog_queue_messages_ended_total", "Messages that ended, by why they did and what became of them.", Counter, []string{"vhost", "queue", "reason", "outcome"}},
+	Description{"polylog_queue_messages_ended_total", "Messages that ended, by reason and outcome.", Counter, []string{"vhost", "queue", "reason", "outcome"}},
 	func(o *Objects, out func(int64, ...string)) {
 		for _, q := range o.Queues {
 			for _, e := range q.Topic.Ends() {

@@ -17,7 +17,7 @@ var memoryRows = []row{
 		func(s *Snapshot) int64 { return s.Memory.State }),
 	gauge("polylog_memory_state_limit_bytes", "The state at which new queues, topics, bindings, subscriptions and groups are refused.",
 		func(s *Snapshot) int64 { return s.Memory.StateLimit }),
-	counter("polylog_memory_state_refusals_total", "Requests that were refused because the state was at its limit.",
+	counter("polylog_memory_state_refusals_total", "Requests refused at the state's limit.",
 		func(s *Snapshot) int64 { return s.Memory.StateRefusals }),
 	gauge("polylog_memory_waiting", "Requests and deliveries that wait for memory.",
 		func(s *Snapshot) int64 { return s.Memory.Waiting }),

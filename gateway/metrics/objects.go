@@ -96,7 +96,7 @@ var objectRows = []objectRow{
 	perEvent("rabbitmq_queue_get_total", "Messages got without acknowledgement.", topic.GotNoAck),
 	perEvent("rabbitmq_queue_get_empty_total", "Gets that found the queue empty.", topic.GotNothing),
 	perEvent("rabbitmq_queue_messages_acked_total", "Messages acknowledged.", topic.Acknowledged),
-	perEvent("rabbitmq_queue_messages_redelivered_total", "Deliveries that were marked as redelivered.", topic.Redelivered),
+	perEvent("rabbitmq_queue_messages_redelivered_total", "Deliveries marked as redelivered.", topic.Redelivered),
 	perEvent("polylog_queue_fetched_records_total", "Records sent to Kafka consumers.", topic.Fetched),
 	endsOfQueues,
 	perExchange("rabbitmq_exchange_messages_published_total", "Messages published.", func(c exchange.Count) int64 { return c.In }),

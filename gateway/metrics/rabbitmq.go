@@ -88,7 +88,7 @@ func deliveredByOthers(s *Snapshot, out func(float64, ...string)) {
 }
 
 var identity = Description{
-	"rabbitmq_identity_info", "Always 1; RabbitMQ's boards take the names of node and cluster from it.", Gauge,
+	"rabbitmq_identity_info", "Always 1; RabbitMQ's dashboards take the names of node and cluster from it.", Gauge,
 	[]string{"rabbitmq_node", "rabbitmq_cluster", "rabbitmq_endpoint"},
 }
 
@@ -161,9 +161,9 @@ var nodeRows = []row{
 	splitOff(messages("confirmed", "Messages confirmed or refused to publishers.", func(s *Snapshot) int64 { return s.AMQP.Confirmed + s.AMQP.Refused }, nil),
 		func(f *amqp10.Figures) int64 { return f.Confirmed + f.Refused }),
 	messages("routed", "Copies of published messages in queues.", func(s *Snapshot) int64 { return s.Node.Inflow.Routed }, nil),
-	splitOff(messages("unroutable_dropped", "Unroutable messages that were dropped.", func(s *Snapshot) int64 { return s.AMQP.Unroutable - s.AMQP.Returned }, nil),
+	splitOff(messages("unroutable_dropped", "Unroutable messages dropped.", func(s *Snapshot) int64 { return s.AMQP.Unroutable - s.AMQP.Returned }, nil),
 		func(f *amqp10.Figures) int64 { return f.Unroutable - f.Returned }),
-	splitOff(messages("unroutable_returned", "Unroutable messages that were returned.", func(s *Snapshot) int64 { return s.AMQP.Returned }, nil),
+	splitOff(messages("unroutable_returned", "Unroutable messages returned.", func(s *Snapshot) int64 { return s.AMQP.Returned }, nil),
 		func(f *amqp10.Figures) int64 { return f.Returned }),
 	messages("delivered", "Messages sent to clients of all protocols.", func(s *Snapshot) int64 { return s.Node.Topics.Out() }, deliveredByOthers),
 	messages("delivered_consume_manual_ack", "Messages sent to consumers that acknowledge.", event(topic.Delivered), nil),
@@ -171,7 +171,7 @@ var nodeRows = []row{
 	messages("delivered_get_manual_ack", "Messages got, to be acknowledged.", event(topic.Got), nil),
 	messages("delivered_get_auto_ack", "Messages got without acknowledgement.", event(topic.GotNoAck), nil),
 	messages("get_empty", "Gets that found their queue empty.", event(topic.GotNothing), nil),
-	messages("redelivered", "Deliveries that were marked as redelivered.", event(topic.Redelivered), nil),
+	messages("redelivered", "Deliveries marked as redelivered.", event(topic.Redelivered), nil),
 	splitOff(messages("acknowledged", "Messages acknowledged by consumers.", func(s *Snapshot) int64 { return s.AMQP.Acknowledged }, nil),
 		func(f *amqp10.Figures) int64 { return f.Acknowledged }),
 }

@@ -60,6 +60,6 @@ var tierRows = []row{
 		func(t *Tier) int64 { return t.Requests.UploadedBytes }),
 	ofTier(Counter, "polylog_tier_downloaded_bytes_total", "Bytes read from the bucket, with the read-back of each upload.",
 		func(t *Tier) int64 { return t.Requests.DownloadedBytes }),
-	ofTier(Gauge, "polylog_tier_cache_bytes", "Memory that holds downloaded records.",
+	ofTier(Gauge, "polylog_tier_cache_bytes", "Memory of downloaded records.",
 		func(t *Tier) int64 { return t.Reads.CacheBytes }),
 }

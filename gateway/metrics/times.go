@@ -39,13 +39,13 @@ var histograms = []histogram{
 		func(s *Snapshot) []distribution { return []distribution{inSeconds(s.Times.Syncs)} },
 	},
 	{
-		Description{"rabbitmq_message_size_bytes", "Sizes of the bodies that were published by AMQP.", Histogram, []string{"protocol"}},
+		Description{"rabbitmq_message_size_bytes", "Sizes of the bodies published by AMQP.", Histogram, []string{"protocol"}},
 		messageSizes,
 	},
 }
 
 var busyRow = row{
-	Description{"polylog_busy_seconds_total", "Time for which a stage that all writes pass was busy: ordering, writing, syncing, and in a cluster replicating.", Counter, []string{"stage"}},
+	Description{"polylog_busy_seconds_total", "Busy time of each stage of a write: ordering, writing, syncing, and in a cluster replicating.", Counter, []string{"stage"}},
 	func(s *Snapshot, out func(float64, ...string)) {
 		out(s.Times.Ordering.Seconds(), "ordering")
 		out(s.Times.Writing.Seconds(), "writing")

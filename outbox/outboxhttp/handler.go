@@ -65,7 +65,7 @@ func Guarded(box Outbox, allow func(*http.Request) bool) http.Handler {
 			change(box, w, r)
 		default:
 			h.Set("Allow", "GET, HEAD, POST")
-			http.Error(w, "only GET and POST are served", http.StatusMethodNotAllowed)
+			http.Error(w, "only GET and POST are supported", http.StatusMethodNotAllowed)
 		}
 	}))
 }

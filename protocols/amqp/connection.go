@@ -127,7 +127,7 @@ func (r *socketReader) Read(p []byte) (int, error) {
 }
 
 // errClosed means that the client was told goodbye, and there is nothing more to say.
-var errClosed = errors.New("the connection was closed in order")
+var errClosed = errors.New("the connection was closed cleanly")
 
 // run serves the connection until it ends.
 func (c *connection) run() {

@@ -23,7 +23,7 @@ var requestCodes = map[string]uint64{"amqp:declare:list": codeDeclare, "amqp:dis
 // transactionsMax bounds the open transactions of one coordinator link.
 const transactionsMax = 16
 
-var errXA = raise(wire.NotImplemented, "distributed transactions (XA) are not served")
+var errXA = raise(wire.NotImplemented, "distributed transactions (XA) are not supported")
 
 // coordinator is the broker's end of a link that declares and discharges transactions. They roll
 // back when the link ends.

@@ -124,7 +124,7 @@ func (sel *selection) checkFor(name string, streams, browses bool) error {
 		return raise(wire.PreconditionFailed, "the filter %s needs a stream, or %s on a topic whose ack.policy is retain, and '%s' is read as a queue",
 			sel.streamOnly, filterOffset, name)
 	case len(sel.selectors) > 0 && !browses:
-		return raise(wire.NotImplemented, "a selector or SQL filter is not served for the consumers of a queue; browse '%s', "+
+		return raise(wire.NotImplemented, "a selector or SQL filter is not supported for the consumers of a queue; browse '%s', "+
 			"bind a queue with %s, or read a stream or a Kafka topic with the filter %s", name, exchange.ArgSelector, filterOffset)
 	}
 	return nil
@@ -155,7 +155,7 @@ func selectionOf(a *wire.Attach, start string) (sel selection, err error) {
 		case code == codePropertiesFilter, code == codeApplicationFilter:
 			sel.streamOnly, err = string(kind), sel.expression.add(filter, code)
 		case argument == "":
-			err = raise(wire.NotImplemented, "the filter '%.100s' is not served", name)
+			err = raise(wire.NotImplemented, "the filter '%.100s' is not supported", name)
 		case !addArgument(&b, argument, filter, true):
 			err = raise(wire.InvalidField, "the filter %s has a value of the wrong type", kind)
 		default:

@@ -113,7 +113,7 @@ func isBareProton(open *wire.Open) bool {
 func (c *connection) admit(open *wire.Open) error {
 	limits := &c.srv.limits
 	if !c.srv.o.Store.AllHaveRevision(revision.AMQP10) {
-		return raise(wire.NotImplemented, "AMQP 1.0 is served once all members of the cluster are upgraded, and storage.downgradable is off")
+		return raise(wire.NotImplemented, "AMQP 1.0 is supported once all members of the cluster are upgraded, and storage.downgradable is off")
 	}
 	if open.MaxFrameSize < wire.MinMaxFrameSize {
 		return raise(wire.InvalidField, "max-frame-size is %d, but must be at least %d", open.MaxFrameSize, wire.MinMaxFrameSize)

@@ -173,9 +173,9 @@ func (in *inbound) identify(t *wire.Transfer) error {
 	d := &in.arrival
 	switch {
 	case t.Resume:
-		return raise(wire.NotImplemented, "link resumption is not served")
+		return raise(wire.NotImplemented, "link resumption is not supported")
 	case t.MessageFormat.Value != 0:
-		return raise(wire.NotImplemented, "message-format %d is not served", t.MessageFormat.Value)
+		return raise(wire.NotImplemented, "message-format %d is not supported", t.MessageFormat.Value)
 	case in.arriving && t.DeliveryID.Set && t.DeliveryID.Value != d.id:
 		return raise(wire.InvalidField, "delivery %d begins before delivery %d is complete", t.DeliveryID.Value, d.id)
 	case in.arriving:

@@ -67,7 +67,7 @@ func (s *session) attach(a *wire.Attach) error {
 func (l *link) connect(a *wire.Attach) error {
 	switch {
 	case a.Unsettled.Len() > 0 || a.IncompleteUnsettled:
-		return raise(wire.NotImplemented, "link resumption is not served; attach without unsettled deliveries")
+		return raise(wire.NotImplemented, "link resumption is not supported; attach without unsettled deliveries")
 	case a.Role == wire.Sender && a.Target != nil && a.Target.Address == managementAddress,
 		a.Role == wire.Receiver && a.Source != nil && a.Source.Address == managementAddress:
 		return l.attachManagement(a)

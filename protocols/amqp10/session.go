@@ -201,7 +201,7 @@ func (s *session) flow(f *wire.Flow) error {
 		return err
 	}
 	if !f.Properties.Get("txn-id").IsNull() {
-		return l.fail(raise(wire.NotImplemented, "transactional acquisition is not served; settle within the transaction instead"))
+		return l.fail(raise(wire.NotImplemented, "transactional acquisition is not supported; settle within the transaction instead"))
 	}
 	return l.fail(l.end.flow(f))
 }

@@ -100,7 +100,7 @@ func (c *connection) manage(method, target string, body amqptype.Value) (reply, 
 			return reply{status: statusNoContent}, c.renew(string(token))
 		}
 	}
-	return reply{}, raise(wire.NotImplemented, "the request %.*q is not served", nameShown, method+" "+target)
+	return reply{}, raise(wire.NotImplemented, "the request %.*q is not supported", nameShown, method+" "+target)
 }
 
 // readBody reads the map of a request into fields, which point to booleans, strings and tables. It

@@ -145,9 +145,9 @@ func (s *session) settleIn(d *wire.Disposition) error {
 	case d.State.Kind == wire.NoState && !d.Settled:
 		return nil
 	case tx.session != nil && tx.session != s:
-		return raise(wire.NotImplemented, "a transaction that settles the deliveries of several sessions is not served")
+		return raise(wire.NotImplemented, "a transaction that settles the deliveries of several sessions is not supported")
 	case d.State.UndeliverableHere && d.State.Annotations.Len() > 0:
-		return raise(wire.NotImplemented, "annotations of a modified message are not served within a transaction")
+		return raise(wire.NotImplemented, "annotations of a modified message are not supported within a transaction")
 	}
 	entries, err := s.takeUnsettled(d.First, d.Last)
 	if is[sessionError](err) {

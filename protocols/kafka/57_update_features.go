@@ -39,7 +39,7 @@ func (s *Server) checkLevel(name string, level int16) error {
 		}
 	}
 	if level != current {
-		return fmt.Errorf("%s is at level %d, the highest that all nodes serve, and cannot be changed", name, current)
+		return fmt.Errorf("%s is at level %d, the highest that all nodes support, and cannot be changed", name, current)
 	}
 	return nil
 }

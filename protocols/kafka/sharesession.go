@@ -51,7 +51,7 @@ func onShareGroup(right access.Right) need {
 func (c *connection) allowShareGroup(right access.Right, name string) error {
 	err := c.allowGroup(right, name)
 	if err == nil && c.server.opts.Queues == nil {
-		return &wishError{codeUnsupportedVersion, "this broker serves no share groups"}
+		return &wishError{codeUnsupportedVersion, "this broker does not support share groups"}
 	}
 	return err
 }

@@ -32,7 +32,7 @@ func (s *Server) servesTransactions() bool {
 // withCoordinator calls f, unless this server has no coordinator.
 func (c *call) withCoordinator(f func(context.Context, *transaction.Coordinator) error) error {
 	if c.server.opts.Transactions == nil {
-		return &wishError{codeUnsupportedVersion, "this broker serves no transactions"}
+		return &wishError{codeUnsupportedVersion, "this broker does not support transactions"}
 	}
 	ctx, cancel := c.commitContext()
 	defer cancel()

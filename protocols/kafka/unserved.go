@@ -23,14 +23,14 @@ func unservedAPI(key, version int16, size int) (*api, error) {
 	case version < 0 || version > req.MaxVersion():
 		return nil, requestErrorf("version %d of %s is not known", version, kmsg.NameForKey(key))
 	case size > unservedBytesMax:
-		return nil, requestErrorf("%s v%d is not served, and %d bytes are too many to refuse item by item", kmsg.NameForKey(key), version, size)
+		return nil, requestErrorf("%s v%d is not supported, and %d bytes are too many to refuse item by item", kmsg.NameForKey(key), version, size)
 	}
 	return &api{key, version, version, (*call).refuse, anyLogin}, nil
 }
 
 // refuse answers a request that is not served.
 func (c *call) refuse() {
-	r := refusal{codeUnsupportedVersion, fmt.Sprintf("%s v%d is not served", kmsg.NameForKey(c.api.key), c.version)}
+	r := refusal{codeUnsupportedVersion, fmt.Sprintf("%s v%d is not supported", kmsg.NameForKey(c.api.key), c.version)}
 	c.server.complain("kafka: refused a request of %s (client id %q): %s", c.conn.remote, c.conn.clientID, r.message)
 	c.respondWith(r)
 }

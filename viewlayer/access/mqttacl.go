@@ -96,7 +96,7 @@ func (m *mqttRow) index(g *grants, add bool) {
 func (acl MQTTACL) rows(vhost string) (rows []*mqttRow, _ error) {
 	switch {
 	case len(acl) > mqttPrincipalsMax:
-		return nil, invalid("the rules name %d users, at most %d are allowed; a pattern with %%u serves any number",
+		return nil, invalid("the rules name %d users, at most %d are allowed; a pattern with %%u covers any number",
 			len(acl), mqttPrincipalsMax)
 	case len(acl[Everyone]) > mqttPatternsMax:
 		return nil, invalid("there are %d patterns, at most %d are allowed", len(acl[Everyone]), mqttPatternsMax)

@@ -58,7 +58,7 @@ func invalidPattern(pattern string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return invalid("%s is no regular expression that can be served: %s", quote(pattern), quote(err.Error()))
+	return invalid("%s is not a supported regular expression: %s", quote(pattern), quote(err.Error()))
 }
 
 // CheckPatternsAreRead refuses an expression that an older member of the cluster would misread.

@@ -87,7 +87,7 @@ func (r *Router) admitBinding(t Type, b *Binding) ([]byte, error) {
 		return nil, err
 	}
 	if c != nil && !r.store.AllHaveRevision(revision.Selectors) {
-		return nil, &ArgumentError{"use of a selector or of noLocal", "they are served once all members of the cluster are upgraded"}
+		return nil, &ArgumentError{"use of a selector or of noLocal", "they are supported once all members of the cluster are upgraded"}
 	}
 	raw, err := encodeBinding(t, b, c != nil)
 	if err != nil {

@@ -98,7 +98,7 @@ func isUnknown(err error) bool { return errors.As(err, new(*UnknownError)) }
 
 func (r *Router) create(ctx context.Context, d *Declaration) error {
 	if t := d.namedType(); t == FederationUpstream && !r.store.AllHaveRevision(revision.FederationUpstream) || t == LocalRandom && !r.store.AllHaveRevision(revision.LocalRandom) {
-		return &ArgumentError{"exchange type '" + string(t) + "'", "it is served once all members of the cluster are upgraded"}
+		return &ArgumentError{"exchange type '" + string(t) + "'", "it is supported once all members of the cluster are upgraded"}
 	}
 	if d.Type == Delayed {
 		if _, err := CreateDelayInbox(ctx, r.store); err != nil {

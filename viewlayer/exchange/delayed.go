@@ -55,7 +55,7 @@ func (r *Router) DelayInbox() (inbox logstore.Shard, exists bool) { return publi
 func CreateDelayInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, error) {
 	inbox, err := publish.CreateInbox(ctx, s)
 	if errors.Is(err, publish.ErrNotUpgraded) {
-		return 0, &ArgumentError{"use of delayed messages", "they are served once all members of the cluster have joined and are upgraded"}
+		return 0, &ArgumentError{"use of delayed messages", "they are supported once all members of the cluster have joined and are upgraded"}
 	}
 	return inbox, err
 }

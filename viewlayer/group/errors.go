@@ -152,7 +152,7 @@ func (e *UnavailableError) Unwrap() error { return e.Err }
 type CorruptValueError = stored.CorruptValueError
 
 // ErrNotUpgraded means that a node of the cluster could not read a managed group.
-var ErrNotUpgraded = errors.New("the new group protocols are served once all nodes of the cluster are upgraded")
+var ErrNotUpgraded = errors.New("the new group protocols are supported once all nodes of the cluster are upgraded")
 
 // HeartbeatError means that a heartbeat breaks the rules of the protocol.
 type HeartbeatError struct{ What string }
@@ -166,7 +166,7 @@ type TypeError struct {
 }
 
 func (e *TypeError) Error() string {
-	return fmt.Sprintf("group '%s' has the type %v, which does not serve this request", e.Group, e.Type)
+	return fmt.Sprintf("group '%s' has the type %v, which does not support this request", e.Group, e.Type)
 }
 
 // FencedEpochError means that a member must give up its partitions and join again.

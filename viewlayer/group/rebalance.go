@@ -294,7 +294,7 @@ func (g *classic) joinDeadline(now time.Time) {
 func (g *classic) begin(now time.Time) {
 	for _, m := range slices.Clone(g.members) {
 		if m.join == nil && m.instance == "" {
-			g.note("group '%s' goes on without member %s, which did not join anew in time", g.name, m.id)
+			g.note("group '%s' goes on without member %s, which did not rejoin in time", g.name, m.id)
 			g.count.membersLost.Add(1)
 			g.remove(m)
 		}

@@ -70,7 +70,7 @@ func (c *Coordinator) settingRules() map[string]settingRule {
 		shareLock:  {"30000", "How long a member may hold a record without acknowledging or renewing it.", 1000, 3_600_000, nil},
 		shareStart: {standard: "latest", about: "Where the group begins to read a topic: latest, earliest, or by_duration: and an age such as PT1H.",
 			valid: func(v string) bool { _, ok := parseAge(v); return ok || v == "latest" || v == "earliest" }},
-		shareIsolation: {standard: "read_committed", about: "Only read_committed is served: records of open and aborted transactions are never delivered.",
+		shareIsolation: {standard: "read_committed", about: "Only read_committed is supported: records of open and aborted transactions are never delivered.",
 			valid: func(v string) bool { return v == "read_committed" }},
 	}
 }

@@ -27,7 +27,7 @@ var sourceName, connectionName, clientName = []byte("source"), []byte("connectio
 
 // ErrNotUpgraded refuses a delayed message while an older node could lead the cluster, because that
 // node would not release it.
-var ErrNotUpgraded = errors.New("delayed messages are served once all members of the cluster have joined and are upgraded")
+var ErrNotUpgraded = errors.New("delayed messages are supported once all members of the cluster have joined and are upgraded")
 
 // FindInbox returns the shard that takes new delayed messages, if it exists.
 func FindInbox(s *logstore.Store) (inbox logstore.Shard, exists bool) {

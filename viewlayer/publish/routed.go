@@ -46,7 +46,7 @@ func (g *Gathering) giveBack() {
 // route adds the messages that a batch's records become in other topics.
 func (a *Appender) route(ctx context.Context, p *Produced, g *Gathering) ([]logstore.Condition, error) {
 	if a.Router == nil {
-		return nil, &RouteError{p.Topic.Name, "this broker serves no exchanges"}
+		return nil, &RouteError{p.Topic.Name, "this broker does not support exchanges"}
 	}
 	g.source = []record.RecordHeader{{Key: sourceName, Value: p.Topic.ID[:]}}
 	return a.Router.RouteBatch(ctx, p, g, a.Now().UnixMilli())

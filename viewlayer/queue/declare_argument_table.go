@@ -98,7 +98,7 @@ func supportOf(f message.Field) support {
 	return row.support
 }
 
-const needsUpgrade = "it is served once all members of the cluster have joined and are upgraded"
+const needsUpgrade = "it is supported once all members of the cluster have joined and are upgraded"
 
 // checkUpgraded refuses the arguments that an older member of the cluster would get wrong.
 func (v *View) checkUpgraded(d Declaration) error {

@@ -351,7 +351,7 @@ func (p *parser) name(t token) *node {
 	switch {
 	case t.kind == tokenName && p.take("("):
 		if p.dialect != SQL || !strings.EqualFold(t.text, "UTC") {
-			p.fail(t.at, "the function %.40q is not served", t.text)
+			p.fail(t.at, "the function %.40q is not supported", t.text)
 		}
 		p.expect(")")
 		n.field, isField = fieldNow, true
@@ -371,7 +371,7 @@ func (p *parser) name(t token) *node {
 		if !isSection {
 			p.fail(t.at, "%.40q is not header, properties or application_properties; a name with a dot must stand in brackets", t.text)
 		} else if fields != nil && !isField {
-			p.fail(t.at, "the field %.40q of %s is not served", n.name, t.text)
+			p.fail(t.at, "the field %.40q of %s is not supported", n.name, t.text)
 		}
 	}
 	if isField {

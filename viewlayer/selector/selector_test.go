@@ -183,7 +183,7 @@ func TestErrorsNameThePlaceAndTheCause(t *testing.T) {
 			"a + 'x' = 1": "expected a number", "1 = 'x'": "expected a number", "a > TRUE": "no order", "(a = 1) BETWEEN b AND c": "no order",
 			"a = NULL": "use IS NULL", "a IS 1": "expected NULL", "a NOT 1": "BETWEEN, IN or LIKE", "a IN ()": "a name or a value", "a BETWEEN 1": "expected AND",
 			"a LIKE b": "a text in quotes", "a LIKE 'x' ESCAPE 'ab'": "one character", "a LIKE 'x!' ESCAPE '!'": "ends with its escape",
-			"order-id = 'x'": "hyphen", "p.subject = 'x'": "double quotes", "UTC() > 1": "not served", "[a] = 1": "no meaning",
+			"order-id = 'x'": "hyphen", "p.subject = 'x'": "double quotes", "UTC() > 1": "not supported", "[a] = 1": "no meaning",
 			strings.Repeat(" ", LengthMax+1):                           "at most 8192",
 			strings.Repeat("(", depthMax+1) + "a":                      "100 deep",
 			strings.Repeat("NOT ", depthMax+1) + "a":                   "100 deep",
@@ -192,8 +192,8 @@ func TestErrorsNameThePlaceAndTheCause(t *testing.T) {
 			strings.Repeat("a LIKE '%b%' OR ", passesMax+1) + "absent": "64 parts",
 		},
 		SQL: {
-			"m.x = 1": "is not header, properties", "h.ttl = 1": `"ttl" of h is not served`, "p.colour = 1": "not served", "p. = 1": "expected a name",
-			"LOWER(a) = 'x'": `"LOWER" is not served`, "a = 0x123": "no number", "a = 5L": "no number", "[a = 1": "closing ] is missing",
+			"m.x = 1": "is not header, properties", "h.ttl = 1": `"ttl" of h is not supported`, "p.colour = 1": "not supported", "p. = 1": "expected a name",
+			"LOWER(a) = 'x'": `"LOWER" is not supported`, "a = 0x123": "no number", "a = 5L": "no number", "[a = 1": "closing ] is missing",
 		},
 	} {
 		for text, want := range cases {

@@ -54,8 +54,8 @@ var schemaSettings = []Setting{
 	{Name: ConfigSchemaFormats, Values: booleans, Default: "true", About: "Whether the keyword format of a JSON Schema is checked."},
 	{Name: configValueValidation, Values: booleans, Default: "false", About: "Confluent's name for schema.validation=id."},
 	{Name: configKeyValidation, Values: booleans, Default: "false", About: "Whether each key must name a version of the subject TOPIC-key."},
-	{Name: configValueStrategy, Values: strategies, Default: topicNameStrategy, About: "How the subject of the values is named. Only the default is served."},
-	{Name: configKeyStrategy, Values: strategies, Default: topicNameStrategy, About: "How the subject of the keys is named. Only the default is served."},
+	{Name: configValueStrategy, Values: strategies, Default: topicNameStrategy, About: "How the subject of the values is named. Only the default is supported."},
+	{Name: configKeyStrategy, Values: strategies, Default: topicNameStrategy, About: "How the subject of the keys is named. Only the default is supported."},
 }
 
 // SchemaRevision returns the revision that all members of a cluster need for a setting of schemas.

@@ -132,7 +132,7 @@
     {{- $exists := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
     {{- if $exists }}{{ $kept = add1 $kept }}{{ end }}
     {{- if and $exists (ge $index $new) }}
-      {{- fail (printf "replicas is %d, but the claim %s is left from a larger cluster: continue with that cluster's replicas, or delete all its claims to begin anew" $new $claim) }}
+      {{- fail (printf "replicas is %d, but the claim %s is left from a larger cluster: continue with that cluster's replicas, or delete all its claims to start again" $new $claim) }}
     {{- end }}
   {{- end }}
   {{- /* A claim may be empty, so three of them do not show that three nodes have the data. */}}

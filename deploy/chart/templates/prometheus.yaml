@@ -11,7 +11,7 @@ spec:
       {{- /* Argo CD may overwrite the label app.kubernetes.io/instance. */}}
       {{- include "polylog.selector" . | nindent 6 }}
       app.kubernetes.io/component: nodes
-  # The alerts and the board expect these names of jobs. The pod's name outlasts its address.
+  # The alerts and the dashboard expect these names of jobs. The pod's name outlasts its address.
   endpoints:
     - port: http
       interval: {{ .Values.serviceMonitor.interval }}

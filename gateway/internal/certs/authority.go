@@ -32,21 +32,21 @@ type Authority struct{ own *tls.Certificate }
 func NewAuthority(until time.Time) (Pair, error) {
 	return issue(nil, &x509.Certificate{
 		// Clients look an authority up by its name, so two authorities must not share one.
-		Subject:  pkix.Name{CommonName: "Polylog trial authority " + rand.Text()[:8]},
+		Subject:  pkix.Name{CommonName: "Polylog trial CA " + rand.Text()[:8]},
 		NotAfter: until, IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	})
 }
 
 // OpenAuthority reads the authority that was saved under stem.
 func OpenAuthority(stem string) (*Authority, error) {
-	const what = "the authority"
+	const what = "the CA"
 	s, err := Open(Files{Cert: File{what, stem + ".pem"}, Key: File{what, stem + ".key"}}, nil, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	own := s.Current().Certificate
 	if !own.Leaf.IsCA {
-		return nil, errors.New(stem + ".pem is not the certificate of an authority")
+		return nil, errors.New(stem + ".pem is not the certificate of a CA")
 	}
 	return &Authority{own}, nil
 }

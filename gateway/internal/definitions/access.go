@@ -92,7 +92,7 @@ func ReadVhost(c *api.Call, name string, f *api.Fields) (access.Vhost, error) {
 		f.Refuse("default_queue_type", "must be classic, quorum or stream")
 	}
 	if f.Flag("tracing", false) {
-		f.Refuse("tracing", "is not served")
+		f.Refuse("tracing", "is not supported")
 	}
 	return v, cmp.Or(f.Err, metadata.Err)
 }

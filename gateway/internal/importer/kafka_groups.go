@@ -45,7 +45,7 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 			k.warnOnce("the state of share group %q is not copied", name)
 		default:
 			if g.GroupType == "streams" {
-				k.warnOnce("group %q uses the protocol streams, which is not served; start it here with group.protocol=classic", name)
+				k.warnOnce("group %q uses the protocol streams, which is not supported; start it here with group.protocol=classic", name)
 			}
 			if k.groups[name] == nil {
 				k.groups[name] = &kafkaGroup{written: map[string][]importapi.Offset{}}

@@ -10,7 +10,7 @@ var kinds = []Kind{
 	{
 		Name: "majority", Alert: "PolylogNoMajority", Manual: "recovery.md#recover-from-a-lost-majority",
 		Says: "This node takes no writes, because it reaches no majority.",
-		Step: "Start the stopped nodes, or mend the network. If a majority of them is lost for good, stop all nodes and see 'polylog cluster recover -h'.",
+		Step: "Start the stopped nodes, or fix the network. If a majority of them is lost for good, stop all nodes and see 'polylog cluster recover -h'.",
 	},
 	{
 		Name: "tolerance", Alert: "PolylogNoFailureTolerated", Manual: "cluster.md#the-next-failure",
@@ -20,7 +20,7 @@ var kinds = []Kind{
 	{
 		Name: "cluster", Manual: "cluster.md#operate",
 		Says: "The nodes differ in a setting, a link is cut, a clock is wrong, a write was torn, or a log was set aside.",
-		Step: "Put it right on one node at a time, and check with 'polylog cluster status'.",
+		Step: "Fix it on one node at a time, and check with 'polylog cluster status'.",
 	},
 	{
 		Name: "disk", Alert: "PolylogDiskFull", Manual: "troubleshooting.md#polylogdiskfull",
@@ -173,7 +173,7 @@ var kinds = []Kind{
 	{
 		Name: "undelivered", Acceptable: true, IsLogged: true, Manual: "undelivered.md",
 		Says: "The broker has found no place for {messages} in vhost {vhost}, and keeps them in the queue __undelivered.",
-		Step: "See the cause under Failed on the page, mend it, and run 'polylog queue redrive __undelivered'.",
+		Step: "See the cause under Failed on the page, fix it, and run 'polylog queue redrive __undelivered'.",
 	},
 	{
 		Name: "lost", Acceptable: true, Manual: "undelivered.md#limits",

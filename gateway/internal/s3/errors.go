@@ -40,7 +40,7 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {
 		if unknown, is := errors.AsType[x509.UnknownAuthorityError](err); is {
-			return fmt.Errorf("%s is not trusted: %s; set SSL_CERT_FILE to a file with the authority's certificate", server, b.quote(unknown.Error()))
+			return fmt.Errorf("%s is not trusted: %s; set SSL_CERT_FILE to a file with the CA's certificate", server, b.quote(unknown.Error()))
 		}
 		if errors.As(err, new(*net.DNSError)) || errors.As(err, new(x509.HostnameError)) {
 			if b.opts.Addressing == "virtual" {

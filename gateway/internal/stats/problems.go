@@ -52,7 +52,7 @@ func ProblemsOf(reports []Report, t *Tolerance) []Problem {
 	}
 	if t != nil && t.Failures < 1 && len(reports) > 1 {
 		all = append(all, Problem{Kind: "tolerance", Severity: SeverityWarning,
-			Problem:  "The cluster cannot bear a further failure: " + strings.Join(t.Reasons, "; ") + ".",
+			Problem:  "The cluster cannot tolerate a further failure: " + strings.Join(t.Reasons, "; ") + ".",
 			NextStep: step("Stop no node now. Bring back the missing ones, or add nodes until there are three.")})
 	}
 	for i := range all {

@@ -96,7 +96,7 @@ func (t *translation) addAtom(text string) {
 	t.steps++
 }
 
-func (t *translation) unserved() error { return fmt.Errorf("%.8q is not served", t.rest) }
+func (t *translation) unserved() error { return fmt.Errorf("%.8q is not supported", t.rest) }
 
 // literal writes a character so that it means itself, inside a class and outside.
 func literal(r rune) string {

@@ -73,7 +73,7 @@ func TestLaterEditionsAreRefusedByName(t *testing.T) {
 		changed(t, served, func(d *descriptorpb.FileDescriptorProto) { d.Edition = descriptorpb.Edition_EDITION_2024.Enum() }),
 	} {
 		_, err := protobuf.Parse(text, nil)
-		wantError(t, text, err, "edition 2024 is not served")
+		wantError(t, text, err, "edition 2024 is not supported")
 	}
 }
 

@@ -130,7 +130,7 @@ func (c *call) findRoute(routes []route, parts []string) (*route, error) {
 			status = http.StatusMethodNotAllowed
 		}
 	}
-	return nil, httpcall.Refuse(status, "the registry does not serve %s on this path", c.request.Method)
+	return nil, httpcall.Refuse(status, "the registry does not support %s on this path", c.request.Method)
 }
 
 // matches sets c.path if the parts are the route's path.

@@ -37,7 +37,7 @@ func configure(c *call) (any, error) {
 	}
 	for _, name := range UnservedSettings {
 		if value := string(all[name]); value != "" && value != "null" && value != `""` {
-			return nil, schema.Refuse(schema.NotPermitted, "the setting %s is not served", name)
+			return nil, schema.Refuse(schema.NotPermitted, "the setting %s is not supported", name)
 		}
 	}
 	err := c.registry.Configure(c.ctx, c.path["subject"], schema.Settings(wanted))

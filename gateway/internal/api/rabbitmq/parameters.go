@@ -42,7 +42,7 @@ func (c *call) getParameter() (any, error) {
 func (c *call) putParameter() (any, error) {
 	component := c.Path["component"]
 	if component != definitions.ComponentOperatorPolicy && component != definitions.ComponentLimits {
-		return nil, api.BadRequest("the component %.255q is not served: the broker runs no shovels and no federation links, "+
+		return nil, api.BadRequest("the component %.255q is not supported: the broker runs no shovels and no federation links, "+
 			"and its components are %s and %s", component, definitions.ComponentOperatorPolicy, definitions.ComponentLimits)
 	}
 	f, err := c.Fields()

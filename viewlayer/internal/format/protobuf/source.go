@@ -90,7 +90,7 @@ func dropCustomOptions(m protoreflect.Message) {
 }
 
 func unservedEdition(name string) error {
-	return fmt.Errorf("edition %s is not served; register the file with edition 2023, proto3 or proto2", format.Shorten(name))
+	return fmt.Errorf("edition %s is not supported; register the file with edition 2023, proto3 or proto2", format.Shorten(name))
 }
 
 func isMapEntryOption(e ast.MessageElement) bool {

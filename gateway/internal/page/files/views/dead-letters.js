@@ -18,13 +18,13 @@ export const counted = { queues: 8, records: 10_000 }
 /** The queue in which the broker keeps the messages that have found no place. */
 const undelivered = '__undelivered'
 
-/** What each reason of an undelivered message means, and what mends it. @type {Record<string, string>} */
+/** What each reason of an undelivered message means, and what fixes it. @type {Record<string, string>} */
 const causes = {
   unroutable: 'The dead-letter exchange is missing or has no matching binding. Declare and bind it.',
   target_full: 'A dead-letter queue was full. Consume from it, or raise its limit.',
   full: 'The queue was full. Consume from it, or raise its limit.',
   no_queue: 'The delayed message was due without a queue. Declare and bind the exchange.',
-  delivery_limit: 'It has used up the default 20 deliveries. Mend the consumer.',
+  delivery_limit: 'It has used up the default 20 deliveries. Fix the consumer.',
 }
 
 /**

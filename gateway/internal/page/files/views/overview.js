@@ -143,12 +143,12 @@ function plots({ protocols = {}, history, backlog = 0, nodes = [], fullest_node 
  */
 function nodesCard(nodes, tolerates) {
   const size = (/** @type {number | undefined} */ n) => (n === undefined ? '–' : bytes(n))
-  const bears = tolerates?.failures ?? 0
+  const failures = tolerates?.failures ?? 0
   const verdict = !tolerates
     ? badge('a single node')
-    : bears > 0
-      ? badge(`bears ${count(bears, 'failure')}`, 'good')
-      : badge('bears no failure', 'warn')
+    : failures > 0
+      ? badge(`tolerates ${count(failures, 'failure')}`, 'good')
+      : badge('tolerates no failure', 'warn')
   const rows = table(nodes, [
     { title: 'Node', look: 'name', cell: n => n.name },
     {
