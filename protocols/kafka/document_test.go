@@ -1,13 +1,17 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var documentedAPI = regexp.MustCompile(`(?m)^\| (\d+) \| (\w+) \| (\d+)–(\d+) \|`)
+var documentedAPI = regexp.MustCompile(`(\w+) (\d+)(?:–(\d+))?`)
 
 // docs/kafka.md names exactly the requests and versions that are served.
 func TestDocumentNamesWhatIsServed(t *testing.T) {
@@ -16,12 +20,14 @@ func TestDocumentNamesWhatIsServed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, table, _ := strings.Cut(string(text), "| requests and versions |")
+	table, _, _ = strings.Cut(table, "\n\n")
 	documented := map[string]bool{}
-	for _, m := range documentedAPI.FindAllStringSubmatch(string(text), -1) {
-		documented[fmt.Sprintf("%s: %s-%s", m[1], m[3], m[4])] = true
+	for _, m := range documentedAPI.FindAllStringSubmatch(table, -1) {
+		documented[fmt.Sprintf("%s: %s-%s", strings.ToLower(m[1]), m[2], cmp.Or(m[3], m[2]))] = true
 	}
 	for _, a := range apis() {
-		line := fmt.Sprintf("%d: %d-%d", a.key, a.minVersion, a.maxVersion)
+		line := fmt.Sprintf("%s: %d-%d", strings.ToLower(kmsg.NameForKey(a.key)), a.minVersion, a.maxVersion)
 		if !documented[line] {
 			t.Errorf("%s is served and not documented so", line)
 		}
