@@ -15,7 +15,7 @@ func TestPoliciesAreCheckedAndShown(t *testing.T) {
 		`{"pattern":"a"}`:                                                                "'definition' is missing",
 		`{"definition":{"expires":1}}`:                                                   "'pattern' is missing",
 		`{"pattern":"a","definition":{}}`:                                                "the definition is empty",
-		`{"pattern":"(","definition":{"expires":1}}`:                                     "no regular expression",
+		`{"pattern":"(","definition":{"expires":1}}`:                                     "not a supported regular expression",
 		`{"pattern":"a","definition":{"expires":0}}`:                                     "'expires': it must be from 1",
 		`{"pattern":"a","definition":{"expires":null}}`:                                  "has no value",
 		`{"pattern":"a","definition":{"x-expires":1}}`:                                   "its keys are alternate-exchange, message-ttl",
