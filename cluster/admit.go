@@ -37,6 +37,12 @@ func (p *Peer) admit() (err error) {
 	if err != nil {
 		return err
 	}
+	isNamesake := func(g greeting) bool { return g.Node == p.home.Node && g.Roll != nil }
+	if p.home.Epoch == 0 && slices.ContainsFunc(others, isNamesake) { // opening the log takes time
+		if at, err := peek(o.Dir); err == nil { // without the epoch, the start is refused too
+			p.home.recallEpoch(at.roster)
+		}
+	}
 	for _, g := range others {
 		if err := g.objection(o, p.home); err != nil {
 			return p.noteReplaced(err)

@@ -88,7 +88,7 @@ type home struct {
 	Replaced bool   `json:"replaced,omitempty"`
 	Epoch    uint64 `json:"epoch,omitempty"`
 
-	server string // the content of nameFile; "": no server has run here
+	server string // the content of nameFile before this start; "": no server has run here
 }
 
 func readHome(dir string) (h home, err error) {

@@ -107,37 +107,55 @@ func (g *greeting) dismissal(o *Options, h home) error {
 	return nil
 }
 
-// checkDismissal is dismissal for a log that has caught up. was is the member as the log had it
-// before. Only a process that has had the name counts as replaced: a new one may be on a disk that
-// the operator has put back.
-func (n *Node) checkDismissal(ctx context.Context, was Member) error {
+// recallEpoch gives a home that an earlier release has written the epoch that the directory's log
+// has. A log that names another server has followed past the join of a successor.
+func (h *home) recallEpoch(r *roster) {
+	m, is := r.members[h.Node]
+	if h.Epoch != 0 || !is {
+		return
+	}
+	h.Epoch = m.Epoch
+	if m.Server != h.server {
+		h.Epoch--
+	}
+}
+
+// checkDismissal is dismissal for a log that has caught up. Only a process that has had the name
+// counts as replaced: a new one may be on a disk that the operator has put back.
+func (n *Node) checkDismissal(ctx context.Context) error {
+	p := n.p
 	now, is, err := n.storedMember(n.o.Node)
 	_, wasEver := n.store.Get(writerPrefix + n.o.Node)
-	switch own, epoch := n.p.b.name, n.p.lastEpoch.Load(); {
-	case err != nil || !wasEver || !n.p.home.hasJoined(n.o, n.s.identity):
+	hasJoined := wasEver && p.home.hasJoined(n.o, n.s.identity)
+	keptServer := p.b.name != "" && p.b.name == p.home.server // admit has not set it aside
+	switch epoch := p.lastEpoch.Load(); {
+	case err != nil:
 		return err
-	case !is:
+	case hasJoined && !is:
 		return &dismissedError{n.o.Node, n.o.Name, false}
-	case epoch != 0 && now.Epoch > epoch:
+	case hasJoined && epoch != 0 && now.Epoch > epoch:
 		return &dismissedError{n.o.Node, n.o.Name, true}
-	case own != "" && was.Server == own && now.Server != own:
-		return retry(ctx, n.o, "asking whether this disk still has its vote", n.p.checkVote)
+	case keptServer && now.Server != p.b.name: // the leader removes such a server while it is down
+		return retry(ctx, n.o, "asking whether this disk still has its vote", func(ctx context.Context) error {
+			return p.checkVote(ctx, hasJoined)
+		})
 	}
 	return nil
 }
 
 // checkVote ends the Peer with a fault if its server has lost its vote, which admit has missed if
-// no member took writes then. The next admit makes the node a new voter.
-func (p *Peer) checkVote(ctx context.Context) error {
+// no member took writes then. The next admit makes the node a new voter. A node that has never
+// joined does not wait for a member, because the cluster may have none yet.
+func (p *Peer) checkVote(ctx context.Context, hasJoined bool) error {
 	all, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
 	switch {
 	case err != nil:
 		return err
-	case !slices.ContainsFunc(all, func(g greeting) bool { return g.Roll != nil }):
-		return errors.New("no other node takes writes yet")
 	case lostItsVote(p.b.name, all):
-		p.b.fail("its server has lost its vote to another disk of this node")
+		p.b.fail("its server belongs to no member, and has lost its vote")
 		return &permanentError{p.Fault()}
+	case hasJoined && !slices.ContainsFunc(all, func(g greeting) bool { return g.Roll != nil }):
+		return errors.New("no other node takes writes yet")
 	}
 	return nil
 }

@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -34,23 +36,28 @@ func (p *Peer) greetAs(name string) {
 	p.self.Node = name
 }
 
-// The old process follows the log past its successor's join, and the successor is not there to
-// tell.
+// replaceRunning starts a successor of n3, whose process follows the log past that join.
+func (c *trio) replaceRunning(t *testing.T) (successor *member) {
+	old := c.nodes[2]
+	old.p.greetAs("") // a paused process does not defend its name
+	successor = &member{t: c, i: 2, name: old.name, dir: t.TempDir(), listen: seed.FreeAddress(t)}
+	t.Cleanup(successor.stop)
+	must(t, successor.start(limited(t)))
+	c.await("the old log has the successor's join", func() bool {
+		m, _, _ := old.n.storedMember(old.name)
+		return m.Server == successor.p.b.name
+	})
+	return successor
+}
+
+// The successor is not there to tell.
 func TestAReplacedNodeLearnsOfThatFromTheLog(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	old := c.nodes[2]
-	old.p.greetAs("") // a paused process does not defend its name
-	successor := &member{t: c, i: 2, name: old.name, dir: t.TempDir(), listen: seed.FreeAddress(t)}
-	defer successor.stop()
-	must(t, successor.start(limited(t)))
-	c.await("the old log has the successor's join", func() bool {
-		m, _, _ := old.n.storedMember(old.name)
-		return m.Server == successor.p.b.name
-	})
-	successor.stop()
+	c.replaceRunning(t).stop()
 	must(t, old.n.Close())
 	wantError(t, old.join(limited(t)), "was replaced")
 }
@@ -92,12 +99,64 @@ func (c *trio) replaceLast(t *testing.T) (oldDir string) {
 	last.stop()
 	last.dir = t.TempDir()
 	must(t, last.start(limited(t)))
-	c.await("the old disk has no vote", func() bool {
+	c.awaitNoVote(server)
+	c.awaitOwnVoters()
+	return oldDir
+}
+
+func (c *trio) awaitNoVote(server string) {
+	c.await(server+" has no vote", func() bool {
 		a, b := c.nodes[0].n.roll(), c.nodes[1].n.roll()
 		return a != nil && b != nil && lostItsVote(server, []greeting{{Roll: a}, {Roll: b}})
 	})
-	c.awaitOwnVoters()
-	return oldDir
+}
+
+// forgetEpoch leaves a directory as an earlier release does.
+func forgetEpoch(t *testing.T, dir string) {
+	h, err := readHome(dir)
+	must(t, err)
+	h.Epoch = 0
+	must(t, h.write(dir))
+}
+
+// A service manager starts the old directory again and again, also while the successor is down.
+func TestAReplacedDirectoryOfAnEarlierReleaseStaysOut(t *testing.T) {
+	t.Parallel()
+	for name, sawSuccessor := range map[string]bool{"stopped before": false, "followed past the join": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sim.Test(t)
+			c := newTrio(t)
+			c.start()
+			old, successor := c.nodes[2], c.nodes[2]
+			if sawSuccessor {
+				successor = c.replaceRunning(t)
+				old.stop()
+			} else {
+				old = &member{t: c, name: old.name, dir: c.replaceLast(t), listen: seed.FreeAddress(t)}
+				defer old.stop()
+			}
+			forgetEpoch(t, old.dir)
+			old.scoutLimit = time.Minute
+			c.await("the successor takes writes", func() bool { return successor.n.roll() != nil })
+			wantError(t, old.start(limited(t)), "was replaced")
+			successor.stop()
+			wantError(t, old.start(limited(t)), "was replaced")
+		})
+	}
+}
+
+func TestAReplacedDirectoryOfAnEarlierReleaseStaysOutOfAnOutsideServer(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	url, dir := outsideServer(t), t.TempDir()
+	_, stop := mustJoin(t, url, "n1", dir)
+	mustJoin(t, url, "n2", t.TempDir())
+	stop()
+	forgetEpoch(t, dir)
+	mustJoin(t, url, "n1", t.TempDir())
+	_, _, err := tryJoin(t, url, "n1", dir)
+	wantError(t, err, "was replaced")
 }
 
 func TestAWokenPredecessorKeepsItsSuccessorOutOnlyForNow(t *testing.T) {
@@ -157,12 +216,39 @@ func TestADiskThatIsPutBackWhileAllNodesStartGetsAVote(t *testing.T) {
 // The other servers have run all the time, so they remember the removal of the disk's server.
 func TestADiskThatIsPutBackWhileNoMemberAnswersGetsAVote(t *testing.T) {
 	t.Parallel()
-	sim.Test(t)
-	c := newTrio(t)
-	c.start()
-	oldDir, last := c.replaceLast(t), c.nodes[2]
+	for name, replace := range map[string]func(*testing.T, *trio) (oldDir string){
+		"it was stopped before": func(t *testing.T, c *trio) string { return c.replaceLast(t) },
+		"it has never joined": func(t *testing.T, c *trio) string {
+			dir := c.replaceLast(t)
+			must(t, os.Remove(filepath.Join(OrderDir(dir), homeFile)))
+			return dir
+		},
+		"its log has the successor's join": func(t *testing.T, c *trio) string {
+			old, server := c.nodes[2], c.nodes[2].p.b.name
+			successor := c.replaceRunning(t)
+			old.stop()
+			c.awaitNoVote(server)
+			successor.stop()
+			return old.dir
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sim.Test(t)
+			c := newTrio(t)
+			c.start()
+			c.putBackUnanswered(t, replace(t, c))
+			c.awaitOwnVoters()
+			c.equal()
+		})
+	}
+}
+
+// putBackUnanswered starts n3 in a directory, while the others do not greet as members.
+func (c *trio) putBackUnanswered(t *testing.T, dir string) {
+	last := c.nodes[2]
 	last.stop()
-	last.dir = oldDir
+	last.dir = dir
 	answer := func(asMember bool) {
 		for _, m := range c.nodes[:2] {
 			m.p.mu.Lock()
@@ -179,6 +265,4 @@ func TestADiskThatIsPutBackWhileNoMemberAnswersGetsAVote(t *testing.T) {
 	must(t, err)
 	answer(true)
 	last.joinOrRestart(t)
-	c.awaitOwnVoters()
-	c.equal()
 }

@@ -98,6 +98,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if err != nil {
 		return nil, err
 	}
+	p.home.recallEpoch(at.roster)
 	p.mu.Lock()
 	p.self.Last, p.self.Identity, p.self.Ready = at.last, at.identity, !at.unfinished
 	p.mu.Unlock()
@@ -138,7 +139,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		n.tasks.Go(func() { n.bodies.sendAll(n.ctx) })
 	}
 	if err = n.catchUp(ctx); err == nil {
-		err = n.checkDismissal(ctx, at.roster.members[p.o.Node])
+		err = n.checkDismissal(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, n.Close())

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -45,6 +46,11 @@ func look(so logstore.Options) (at position, err error) {
 		at.detached, err = strconv.ParseUint(string(v), 10, 64)
 	}
 	return at, errors.Join(err, s.Close())
+}
+
+// peek is look, and writes nothing.
+func peek(dir string) (position, error) {
+	return look(logstore.Options{Dir: dir, FS: dryfs.New(), Offline: true, CleanRate: 1})
 }
 
 // origin describes the log with which a replicated log begins. Its length alone would not do: any

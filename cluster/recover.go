@@ -58,7 +58,7 @@ func (s *Survivor) examine() error {
 	if err != nil {
 		return err
 	}
-	switch s.at, err = look(logstore.Options{Dir: s.Dir, FS: dryfs.New(), Offline: true, CleanRate: 1}); {
+	switch s.at, err = peek(s.Dir); {
 	case err != nil:
 		return err
 	case s.at.unfinished:
