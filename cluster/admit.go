@@ -89,7 +89,7 @@ func nameTaken(node string) error {
 func otherReplicatedLog(o *Options, own, theirs string) error {
 	return fmt.Errorf("the log in %s follows another replicated log (%s) than that of cluster '%s' (%s): it belongs "+
 		"to another cluster, or this one was created again; correct cluster.seeds and cluster.name, or give "+
-		"the node an empty data directory", o.Dir, own, o.Name, theirs)
+		"the node an empty data directory%s", o.Dir, own, o.Name, theirs, o.refoundingAdvice())
 }
 
 // lostItsVote reports whether members have answered and none of them counts the server as a voter.

@@ -8,6 +8,17 @@ import "context"
 // recoverAdvice ends the messages about states that a cluster may not leave by itself.
 const recoverAdvice = "stop all nodes and see 'polylog cluster recover -h'"
 
+// refoundingAdvice ends the refusal of a log that is foreign to the replicated log. With an
+// external NATS, that log may be the one that matters, because an empty node can found a cluster
+// alone.
+func (o *Options) refoundingAdvice() string {
+	if len(o.External) == 0 {
+		return ""
+	}
+	return "; but if an empty node has founded the cluster before this one ran, keep this log, and see " +
+		"\"Mistakes\" in docs/recovery.md"
+}
+
 // whyUnanswered explains that JetStream is silent.
 func (o *Options) whyUnanswered(ctx context.Context) string {
 	if o.lacksMajority != nil && o.lacksMajority(ctx) {

@@ -68,6 +68,36 @@ func TestAnEmptyNodeLeavesTheFoundingOnAnOutsideNATSToOneWithData(t *testing.T) 
 	must(t, n.Close())
 }
 
+// NATS loses the stream while its only member is paused, and an empty node founds another one.
+func TestAMemberConfirmsNothingThroughAStreamThatWasFoundedAgain(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	url, dir := outsideServer(t), t.TempDir()
+	old, stop := mustJoin(t, url, "n1", dir)
+	put(t, old.store, "kept", nil)
+	old.p.greetAs("")
+	must(t, old.s.js.DeleteStream(t.Context(), old.o.streamName()))
+	founder, _ := mustJoin(t, url, "n2", t.TempDir())
+	for range 10 { // the new stream outgrows the old one
+		put(t, founder.store, "new", nil)
+	}
+	if _, err := old.store.Commit(limited(t), logstore.Txn{Do: []logstore.Op{logstore.Put("lost", nil)}}); err == nil {
+		t.Error("the old member has confirmed a write that the cluster ignores")
+	}
+	if has(old.store, "new") {
+		t.Fatal("the old log has entries of the new stream")
+	}
+	seed.Await(t, "the old member ends", func() bool { return errors.Is(old.replicated.whyLost(), errStreamReplaced) })
+	stop()
+	_, _, err := tryJoin(t, url, "n1", dir)
+	wantError(t, err, "keep this log")
+	serveAlone(t, dir, func(s *logstore.Store) {
+		if !has(s, "kept") {
+			t.Error("the refused log has lost its data")
+		}
+	})
+}
+
 // One disk is lost, and the cluster grows, while the two nodes that have the replicated log are
 // down.
 func TestEmptyNodesElectNoLeaderWhileTheMembersAreDown(t *testing.T) {

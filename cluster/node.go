@@ -243,8 +243,8 @@ func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
 // it does counts any more: its connections are to be dropped, and it may begin anew with Peer.Open.
 func (n *Node) Over() <-chan struct{} { return n.over }
 
-// Err returns why Over is closed: ErrGone, a *BehindError, a *VersionError, a *FaultError or
-// a *logstore.CorruptError.
+// Err returns why Over is closed: ErrGone, a *BehindError, a *VersionError, a *FaultError,
+// a *logstore.CorruptError, or an error that says that the replicated log was replaced.
 func (n *Node) Err() error { return n.overErr }
 
 // Changed has a value when the members, or who leads, may have changed since it was last read.

@@ -59,7 +59,7 @@ type replicatedLog struct {
 	description []byte
 	isIn        bool
 	joined      chan struct{}
-	lost        error // a *BehindError, *VersionError or *FaultError: this node cannot follow any more
+	lost        error // why this node cannot follow any more; see Node.Err
 }
 
 // event is something of the replicated log that the membership must know at once.
@@ -139,7 +139,7 @@ func (r *replicatedLog) Follow(ctx context.Context, after uint64, deliver func(u
 		}
 		return err
 	})
-	if errors.As(err, new(*BehindError)) || errors.As(err, new(*VersionError)) {
+	if errors.As(err, new(*BehindError)) || errors.As(err, new(*VersionError)) || errors.Is(err, errStreamReplaced) {
 		r.lose(err)
 		<-ctx.Done() // it would fail in the same way each time
 	}

@@ -116,6 +116,18 @@ func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
 	return query(ctx, s.disks, func(ctx context.Context) (*jetstream.StreamInfo, error) { return s.s.Info(ctx) })
 }
 
+// errStreamReplaced ends a node that was paused or cut off while another one founded the cluster
+// anew. It would take the new entries for the sequel of its log, and confirm what only it accepts.
+var errStreamReplaced = errors.New("the replicated log that this node follows was deleted, and another one has its name")
+
+// checkIdentity returns errStreamReplaced if an answer is about another stream of this one's name.
+func (s *stream) checkIdentity(info *jetstream.StreamInfo) error {
+	if info.Config.Metadata[metaIdentity] != s.identity {
+		return errStreamReplaced
+	}
+	return nil
+}
+
 // retry calls try until it succeeds or ctx ends. It logs what it waits for every tellEvery.
 func retry(ctx context.Context, o *Options, what string, try func(ctx context.Context) error) error {
 	told := time.Now()

@@ -91,12 +91,27 @@ func (r *replicatedLog) subscribe(ctx context.Context, from uint64) (*subscripti
 	}
 	c := &subscription{r: r, name: consumer.CachedInfo().Name, server: serverOf(consumer)}
 	c.silence, c.stay = r.pace.times(2, pullSilence, 4*pullSilence), r.pace.times(10, pullSilence, avoidFor)
-	c.it, err = consumer.Messages(jetstream.PullMaxBytes(pullBytes), jetstream.PullHeartbeat(c.silence/2), jetstream.PullExpiry(30*time.Second))
+	if err = r.checkExternalStream(ctx); err == nil {
+		c.it, err = consumer.Messages(jetstream.PullMaxBytes(pullBytes), jetstream.PullHeartbeat(c.silence/2), jetstream.PullExpiry(30*time.Second))
+	}
 	if err != nil {
 		r.removeConsumer(c.name)
 		return nil, fmt.Errorf("following the replicated log from %d: %w", from, err)
 	}
 	return c, nil
+}
+
+// checkExternalStream makes sure that a new consumer reads this node's stream, with which it ends.
+// Embedded servers found no stream without each seed, so their failover is spared this round trip.
+func (r *replicatedLog) checkExternalStream(ctx context.Context) error {
+	if len(r.o.External) == 0 {
+		return nil
+	}
+	info, err := r.s.info(ctx)
+	if err != nil {
+		return err
+	}
+	return r.s.checkIdentity(info)
 }
 
 // placeConsumer makes consumers until one is on a preferred server. It keeps each until it has the

@@ -57,6 +57,10 @@ func (n *Node) keepTrimmed() {
 		if err != nil {
 			return
 		}
+		if err := n.s.checkIdentity(info); err != nil {
+			n.replicated.lose(err)
+			return
+		}
 		if leads {
 			n.streamBytes.Store(int64(info.State.Bytes) + n.bodyBytes())
 		}
