@@ -26,6 +26,8 @@ type apiCall struct {
 	name           string // as typed after polylog, such as "user add"
 	arguments      string // their names; the last may be optional, as [USER], or repeated, as [SETTING=VALUE]...
 	summary, about string
+	// dashedPaths says that an argument may begin with a dash if it has a slash, as an object's name.
+	dashedPaths bool
 	// define adds the command's own flags, and returns what the command does.
 	define func(fs *flag.FlagSet) apiAction
 
@@ -83,6 +85,7 @@ func (c apiCall) run(ctx context.Context, env Env, args []string) int {
 		define = r.definePassing
 	}
 	act := define(fs)
+	env.dashedPaths = c.dashedPaths
 	given, code, ok := env.parseMixed(fs, args)
 	if !ok {
 		return code

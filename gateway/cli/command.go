@@ -42,6 +42,8 @@ type Env struct {
 	path  string // the words typed so far: "polylog check"
 	usage string // Usage of the command that runs
 	offer *offer // if set, it gets the commands and flags that a usage lists
+
+	dashedPaths bool // see apiCall
 }
 
 // Run executes the command that args (without the program's name) ask for, and returns the exit
@@ -133,7 +135,10 @@ func (env Env) Parse(fs *flag.FlagSet, args []string) (code int, ok bool) {
 // All that follows "--" is an argument.
 func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, code int, ok bool) {
 	for {
-		end := firstPath(fs, args)
+		end := len(args)
+		if env.dashedPaths {
+			end = firstPath(fs, args)
+		}
 		if code, ok := env.Parse(fs, args[:end]); !ok {
 			return nil, code, false
 		}
@@ -147,7 +152,7 @@ func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, 
 }
 
 // firstPath returns the index of the first word that begins like a flag and has a slash in its
-// name, or len(args). No flag has one, but the name of a bucket's object may begin with a dash.
+// name, which no flag has. Without such a word it returns len(args).
 func firstPath(fs *flag.FlagSet, args []string) int {
 	for i := 0; i < len(args); i++ {
 		name, _, hasValue := strings.Cut(args[i], "=")

@@ -47,7 +47,7 @@ func tierCalls() []apiCall {
 				"checksums. It changes no object. The exit status is 1 if an object is missing or damaged.",
 		},
 		{
-			name: "tier give-up", arguments: "OBJECT", summary: "delete the records of a lost object", define: tierGiveUp,
+			name: "tier give-up", arguments: "OBJECT", dashedPaths: true, summary: "delete the records of a lost object", define: tierGiveUp,
 			about: "Deletes the records of an object that 'polylog tier check' has named, so that their readers go on.\n" +
 				"It says which records go, and refuses an object that can be read. Putting the object back\n" +
 				"afterwards does not bring them back.",
