@@ -127,9 +127,8 @@ func (n *Node) afterFailedOpen(so logstore.Options, err error) error {
 }
 
 // damagedMembers returns the live members that have failed to heal their log, ordered by name.
-func (n *Node) damagedMembers() []string {
-	isDamaged := func(p peerState) bool { return p.Live && p.beatIsCurrent() && p.beat.Damaged }
-	return n.situation(time.Now()).names(isDamaged)
+func (s situation) damagedMembers() []string {
+	return s.names(func(p peerState) bool { return p.Live && p.beatIsCurrent() && p.beat.Damaged })
 }
 
 // watchDamage ends this node's epoch if its log stays damaged and can be replaced. Nodes do that
@@ -142,7 +141,7 @@ func (n *Node) watchDamage() {
 			since = time.Now()
 			return
 		}
-		damaged, live, members := n.damagedMembers(), len(n.Live()), len(n.Members())
+		damaged, live, members := n.situation(time.Now()).damagedMembers(), len(n.Live()), len(n.Members())
 		if time.Since(since) < replaceAfter || n.store.Available() != nil || 2*(live-1) <= members ||
 			len(damaged) == 0 || damaged[0] != n.o.Node || len(damaged) == live {
 			return

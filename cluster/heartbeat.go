@@ -106,11 +106,12 @@ func (n *Node) publishBeat(b *beat) {
 	if err != nil {
 		panic("a beat has no JSON form: " + err.Error())
 	}
-	n.p.b.nc.Publish(n.o.subject("beat"), data) // if it is not sent, the node is not heard, which is the truth
+	n.p.b.nc.Publish(n.o.subject("beat"), data) // a node that cannot send it should count as silent
 }
 
-// need returns the lowest sequence of the stream that this node may read again. It needs the
-// entries that are not durable here, those behind a copy that it serves, and incomplete proposals.
+// need returns the lowest sequence of the stream that this node may read again. After a crash it
+// reads what its log had not synced, and the first pieces of incomplete proposals. A node that is
+// copying its log goes on from the end of that copy, so those entries count too.
 func (n *Node) need() uint64 {
 	end := n.store.DurableSeq()
 	if held := n.p.copies.held(); held != 0 {
@@ -119,7 +120,7 @@ func (n *Node) need() uint64 {
 	return n.replicated.neededFrom(end)
 }
 
-// speak is the goroutine that has this node heard, from the time on at which its log follows.
+// speak sends heartbeats. It begins as soon as the log follows, before the node has joined.
 func (n *Node) speak() {
 	t := time.NewTicker(beatEvery)
 	defer t.Stop()

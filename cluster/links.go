@@ -33,7 +33,8 @@ func linkOf(a, b string) link { return link{min(a, b), max(a, b)} }
 
 func (l link) has(node string) bool { return l[0] == node || l[1] == node }
 
-// hearsDirectly is peerState.isNeighbour for any node. The lock is held.
+// hearsDirectly reports whether a direct beat of a node has come lately. Relaying needs that of
+// nodes that are no members yet, which a situation lacks. The lock is held.
 func (v *clusterView) hearsDirectly(name string, now time.Time) bool {
 	return v.age(name, v.contact(name).direct, now) < missAfter
 }
@@ -67,14 +68,15 @@ func (v *clusterView) shouldRelay(b *beat, now time.Time) bool {
 func (v *clusterView) noteCuts(now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	isRunning := func(name string) bool {
+	// The limit is shorter than that of peerState.isRunning, so that a death is not taken for a cut.
+	wasJustHeard := func(name string) bool {
 		c := v.contacts[name]
 		return c != nil && now.Sub(c.heard) < quietAfter/2 && !c.hasEnded()
 	}
 	cuts := map[link]time.Time{}
 	for name, c := range v.contacts {
 		for _, missed := range c.beat.Misses {
-			if l := linkOf(name, missed); isRunning(name) && isRunning(missed) {
+			if l := linkOf(name, missed); wasJustHeard(name) && wasJustHeard(missed) {
 				cuts[l] = cmp.Or(v.cuts[l], now)
 			}
 		}
@@ -156,8 +158,8 @@ func (n *Node) tryWritingWhileCut() {
 	})
 }
 
-func (n *Node) linkWarnings() (warnings []string) {
-	for _, l := range n.situation(time.Now()).cuts {
+func (s situation) linkWarnings() (warnings []string) {
+	for _, l := range s.cuts {
 		warnings = append(warnings, fmt.Sprintf("the nodes '%s' and '%s' are running and do not reach each other: "+
 			"fix the network between them", l[0], l[1]))
 	}

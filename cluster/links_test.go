@@ -86,7 +86,7 @@ func TestOneCutLinkTakesNoNodeOut(t *testing.T) {
 				m.run(2 * meshGoneAfter)
 				m.expect(t, "n1", 3)
 				for _, n := range m.nodes {
-					if w := n.linkWarnings(); len(w) != 1 || !strings.Contains(w[0], "'n1' and 'n2'") {
+					if w := n.situation(time.Now()).linkWarnings(); len(w) != 1 || !strings.Contains(w[0], "'n1' and 'n2'") {
 						t.Errorf("%s warns: %q", n.o.Node, w)
 					}
 				}
@@ -94,7 +94,7 @@ func TestOneCutLinkTakesNoNodeOut(t *testing.T) {
 				m.run(time.Second)
 				before := m.nodes[2].replicated.last.Load()
 				m.run(2 * tryEvery)
-				if n := m.nodes[2]; len(n.linkWarnings()) > 0 || n.replicated.last.Load() != before {
+				if n := m.nodes[2]; len(n.situation(time.Now()).linkWarnings()) > 0 || n.replicated.last.Load() != before {
 					t.Error("a node still warns or tries the order after the link was mended")
 				}
 			})

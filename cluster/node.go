@@ -39,8 +39,8 @@ type Node struct {
 	held        *heldCopy     // until this node has joined
 	deadVoters  []voterID     // found by the last round of removeServers
 
-	tolerates   atomic.Int64 // see watchTolerance
-	meantCopies atomic.Int32 // of the replicated log, as of the last status; 0: not known yet
+	tolerates   atomic.Int64 // see watchStanding
+	meantCopies atomic.Int32 // likewise; 0: not known yet
 
 	ctx   context.Context
 	stop  context.CancelFunc
@@ -208,7 +208,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	if err := n.startMembership(epoch); err != nil {
 		return 0, err
 	}
-	n.tasks.Go(n.watchTolerance)
+	n.tasks.Go(n.watchStanding)
 	if n.held != nil {
 		n.held.close()
 		n.held = nil

@@ -166,14 +166,14 @@ func (r *memberRoom) alarmText() string {
 }
 
 // diskWarnings tells of the members with a disk alarm or with damage.
-func (n *Node) diskWarnings() (warnings []string) {
-	rooms, _ := n.situation(time.Now()).rooms(n.store.Room())
+func (s situation) diskWarnings(own logstore.Room) (warnings []string) {
+	rooms, _ := s.rooms(own)
 	for _, r := range rooms {
 		if r.Alarm {
 			warnings = append(warnings, r.alarmText())
 		}
 	}
-	for _, name := range n.damagedMembers() {
+	for _, name := range s.damagedMembers() {
 		warnings = append(warnings, fmt.Sprintf("the log of node '%s' is damaged, and no other node has sent "+
 			"sound data yet; its log names the file", name))
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -60,14 +62,15 @@ const statusWait = 3 * apiTry
 
 // Status asks the stream and returns what this node knows.
 func (n *Node) Status(ctx context.Context) Status {
-	st := n.standing(ctx)
+	st, _ := n.standing(ctx)
 	st.Order.BodyBytes = n.bodyBytes()
 	st.Warnings = append(n.Warnings(), n.o.disks.warnings(n.Members())...)
 	return st
 }
 
-// standing is the part of the status from which the tolerance follows.
-func (n *Node) standing(ctx context.Context) Status {
+// standing returns the part of the status from which the tolerance follows, and the stream's
+// answer, or nil if none has come.
+func (n *Node) standing(ctx context.Context) (Status, *jetstream.StreamInfo) {
 	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), SharesBatches: n.replicated.CanShare()}
 	wait := statusWait
 	if err := n.store.Available(); err != nil {
@@ -85,14 +88,13 @@ func (n *Node) standing(ctx context.Context) Status {
 			st.Order.Leader, st.Order.Behind = c.Leader, copyQuorum(info, st.Members).missing
 			st.Order.Holders = holdersOf(info, st.Members)
 		}
-		n.meantCopies.Store(int32(meantCopies(&info.Config)))
 	}
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
 	if cuts := len(n.situation(time.Now()).cuts); cuts > 0 { // the nodes that remain may be a link's ends
 		st.Tolerates.Failures = max(0, st.Tolerates.Failures-cuts)
 		st.Tolerates.Reasons = append(st.Tolerates.Reasons, fmt.Sprintf("links that are cut: %d", cuts))
 	}
-	return st
+	return st, info
 }
 
 func (n *Node) memberStatuses() (all []MemberStatus) {

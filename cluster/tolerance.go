@@ -43,7 +43,7 @@ func (q quorum) String() string {
 func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]string, embedded bool) Tolerance {
 	nodes := majorityOf(len(st.Members), "nodes are live")
 	for _, m := range st.Members {
-		if !m.Live || !m.isHeard() {
+		if !m.Live || !m.IsHeard() {
 			nodes.missing = append(nodes.missing, m.Name)
 		}
 	}
@@ -69,7 +69,8 @@ func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]st
 	return t
 }
 
-func (m *MemberStatus) isHeard() bool { return m.SilentMillis < quietAfter.Milliseconds() }
+// IsHeard reports whether the member was heard lately enough to count for a majority.
+func (m *MemberStatus) IsHeard() bool { return m.SilentMillis < quietAfter.Milliseconds() }
 
 func voterQuorum(voters map[voterID]string, members []MemberStatus) quorum {
 	q := majorityOf(len(voters), "voting servers are heard")
@@ -77,7 +78,7 @@ func voterQuorum(voters map[voterID]string, members []MemberStatus) quorum {
 		i := slices.IndexFunc(members, func(m MemberStatus) bool { return voterOf(m.Server) == id })
 		if i < 0 {
 			q.missing = append(q.missing, cmp.Or(name, string(id)))
-		} else if !members[i].isHeard() {
+		} else if !members[i].IsHeard() {
 			q.missing = append(q.missing, members[i].Server)
 		}
 	}
@@ -123,9 +124,16 @@ func isServer(f *jetstream.PeerInfo, name string) bool {
 	return name != "" && (f.Name == name || strings.Contains(f.Name, string(voterOf(name))))
 }
 
-// watchTolerance keeps Figures.Tolerates up to date, because a scrape must not wait for the stream.
-func (n *Node) watchTolerance() {
-	note := func() { n.tolerates.Store(int64(n.standing(n.ctx).Tolerates.Failures)) }
+// watchStanding keeps Figures.Tolerates and the warning about copies up to date, because a scrape
+// and the list of problems must not wait for the stream.
+func (n *Node) watchStanding() {
+	note := func() {
+		st, info := n.standing(n.ctx)
+		n.tolerates.Store(int64(st.Tolerates.Failures))
+		if info != nil {
+			n.meantCopies.Store(int32(meantCopies(&info.Config)))
+		}
+	}
 	note()
 	n.every(quietAfter, note)
 }

@@ -65,16 +65,19 @@ const warningLife = 15 * time.Minute
 
 // Warnings returns what the operator should put right although the node works.
 func (n *Node) Warnings() []string {
-	return slices.Concat(n.situation(time.Now()).hungWarnings(), n.diskWarnings(), n.SetupWarnings())
+	s := n.situation(time.Now())
+	return slices.Concat(s.hungWarnings(), s.diskWarnings(n.store.Room()), n.setupWarnings(s))
 }
 
 // SetupWarnings is Warnings without hung disks, full disks and damage.
-func (n *Node) SetupWarnings() []string {
-	warnings := slices.Concat(differingSettings(n.Members()), n.copiesWarnings(), n.linkWarnings())
+func (n *Node) SetupWarnings() []string { return n.setupWarnings(n.situation(time.Now())) }
+
+func (n *Node) setupWarnings(s situation) []string {
+	warnings := slices.Concat(differingSettings(n.Members()), n.copiesWarnings(), s.linkWarnings())
 	for _, node := range n.p.clock.wrong() {
 		warnings = append(warnings, n.p.clockWarning(node))
 	}
-	if time.Now().Before(n.p.b.tornUntil) {
+	if s.now.Before(n.p.b.tornUntil) {
 		warnings = append(warnings, tornWarning(n.o.Node))
 	}
 	entries, _ := os.ReadDir(n.o.Dir) // the log reports a directory that cannot be read

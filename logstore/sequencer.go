@@ -64,9 +64,9 @@ func (s *Store) WaitsForRoom() bool {
 	return s.stuck.Load() != nil || pending > 0 && s.diskFull.Load()
 }
 
-// CatchUp returns when everything that was ordered before the call can be read here, whichever
-// store has answered it. With a Sequencer that takes a round trip through the replicated log. The
-// errors are those of Commit.
+// CatchUp waits until this store can read every transaction that any node has committed before the
+// call. In a cluster it makes a round trip through the replicated log, and a single node returns at
+// once. The errors are those of Commit.
 func (s *Store) CatchUp(ctx context.Context) error {
 	if s.follower == nil {
 		return nil

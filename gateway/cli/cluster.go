@@ -112,9 +112,6 @@ func runClusterStatus(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// silentMillis is after how much silence a node does not count for a majority.
-const silentMillis = 2000
-
 // printStatus prints a status for people.
 func printStatus(out io.Writer, st *cluster.Status) error {
 	fmt.Fprintf(out, "cluster %s, as node %s sees it\n", st.Cluster, st.Node) // the flush at the end tells
@@ -159,7 +156,7 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 			state = "stopped"
 		case !m.Live:
 			state = "gone"
-		case st.Unavailable != "" && m.SilentMillis >= silentMillis:
+		case st.Unavailable != "" && !m.IsHeard():
 			state = "silent" // without a majority, nobody declares it gone
 		case m.Name == st.Leader:
 			state = "leads"

@@ -24,11 +24,7 @@ func diskCommand() Command {
 					return err
 				}
 				defer printWarnings(r.Stderr, answer)
-				if *asJSON {
-					_, err = r.Stdout.Write(answer)
-					return err
-				}
-				return decoded(printDisks)(r.Stdout, answer)
+				return r.printAnswer(*asJSON, answer, decoded(printDisks))
 			}
 		},
 	}.command()
