@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 )
 
 // roll is what a member that takes writes tells a starting process about the cluster.
@@ -13,7 +14,8 @@ type roll struct {
 	Voters  []voterID `json:"voters"`  // the meta group and the members' servers
 	Removed []string  `json:"removed"` // nodes that were members once
 	Log     *logSize  `json:"log,omitempty"`
-	Epoch   uint64    `json:"epoch,omitempty"` // of the member that tells
+	Epoch   uint64    `json:"epoch,omitempty"`   // of the member that tells
+	Running []string  `json:"running,omitempty"` // the live members that it hears
 }
 
 // admit decides whether the embedded server may start in the data directory. It comes first,
@@ -111,6 +113,9 @@ func (n *Node) roll() *roll {
 		return nil
 	}
 	r := &roll{Voters: slices.Collect(maps.Keys(n.p.b.voters())), Epoch: n.Epoch()}
+	r.Running = n.situation(time.Now()).names(func(p peerState) bool {
+		return p.Live && !p.heard.IsZero() && p.isRunning()
+	})
 	n.store.Scan(writerPrefix, func(key string, _ []byte) bool {
 		r.Removed = append(r.Removed, strings.TrimPrefix(key, writerPrefix))
 		return true

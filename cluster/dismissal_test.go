@@ -119,7 +119,8 @@ func forgetEpoch(t *testing.T, dir string) {
 	must(t, h.write(dir))
 }
 
-// A service manager starts the old directory again and again, also while the successor is down.
+// A service manager starts the old directory again and again, also while the successor is down. In
+// the second case the successor is no seed, so the old directory's process does not dial it.
 func TestAReplacedDirectoryOfAnEarlierReleaseStaysOut(t *testing.T) {
 	t.Parallel()
 	for name, sawSuccessor := range map[string]bool{"stopped before": false, "followed past the join": true} {

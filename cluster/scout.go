@@ -59,7 +59,10 @@ func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	others := map[string]greeting{}
-	for wait := scoutRound; len(others) < max(running, srv.NumRemotes()) && ctx.Err() == nil; wait += scoutRound {
+	awaitsMore := func() bool {
+		return len(others) < max(running, srv.NumRemotes()) || lacksNamesake(p.o.Node, others)
+	}
+	for wait := scoutRound; awaitsMore() && ctx.Err() == nil; wait += scoutRound {
 		tell(nc)
 		answers, err := sayHello(ctx, nc, &p.o, wait)
 		if err != nil {
@@ -71,6 +74,18 @@ func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 		delete(others, p.id)
 	}
 	return slices.Collect(maps.Values(others)), nil
+}
+
+// lacksNamesake reports whether a member hears a process with this node's name that has not greeted
+// yet. A successor that is no seed reaches its predecessor's address only once a second.
+func lacksNamesake(node string, others map[string]greeting) (isHeard bool) {
+	for _, g := range others {
+		if g.Node == node {
+			return false
+		}
+		isHeard = isHeard || g.Roll != nil && slices.Contains(g.Roll.Running, node)
+	}
+	return isHeard
 }
 
 // countListening returns how many of the addresses accept a connection. If none does and one is
