@@ -14,9 +14,10 @@ import (
 // disk is the state of a host's disk. A change to a file's bytes or size is durable after a sync
 // of the file. Names are durable at once; the log's tests on vfs.Mem cover the other case.
 type disk struct {
-	fault DiskFault
-	cured signal
-	dirty []*dirtyFile
+	fault  DiskFault
+	cured  signal
+	opened signal // a file, for writing
+	dirty  []*dirtyFile
 }
 
 // DiskFault is what is wrong with a disk. The zero value is a sound disk.
@@ -32,6 +33,13 @@ func (h *Host) SetDisk(f DiskFault) {
 	defer mu.Unlock()
 	h.fault = f
 	h.cured.wake()
+}
+
+// NextFile returns a channel that is closed when the host next opens a file for writing.
+func (h *Host) NextFile() <-chan struct{} {
+	mu.Lock()
+	defer mu.Unlock()
+	return h.opened.next()
 }
 
 // wait lets an operation take its time. The caller has mu, which is released meanwhile.
@@ -83,8 +91,11 @@ func (files) Open(path string, flags int, open func() (int, error)) (int, error)
 	if err := reachMount(path, flags); err != nil {
 		return -1, err
 	}
-	if flags&(os.O_WRONLY|os.O_RDWR) != 0 && p.host.fault.Writes {
-		p.host.wait(0)
+	if flags&(os.O_WRONLY|os.O_RDWR) != 0 {
+		if p.host.fault.Writes {
+			p.host.wait(0)
+		}
+		p.host.opened.wake()
 	}
 	var st unix.Stat_t
 	if flags&os.O_TRUNC != 0 && unix.Stat(path, &st) == nil {

@@ -2,10 +2,11 @@ package history
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -27,11 +28,29 @@ type message struct {
 // objection says which rule is broken if a message is seen, and why.
 type objection struct{ rule, why string }
 
-// body is JSON, so that a schema can judge it.
+// body is JSON, so that a schema can judge it. Where there is none, binary data follows.
 func (m *message) body() []byte {
-	padding := bytes.Repeat([]byte{'a' + byte(m.number%26)}, m.size)
-	return fmt.Appendf(nil, `{"number":%d,"fits":%v,"padding":"%s"}`, m.number, !m.misfit, padding)
+	const format = bodyStart + `,"fits":%v,"padding":"%s"}`
+	if m.by.flow.reaches("schema") {
+		return fmt.Appendf(nil, format, m.number, !m.misfit, bytes.Repeat([]byte{'a' + byte(m.number%26)}, m.size))
+	}
+	return append(fmt.Appendf(nil, format, m.number, true, ""), binaryData()[m.number%largest:][:m.size]...)
 }
+
+const bodyStart = `{"number":%d`
+
+// largest bounds the size of a message, and bulkBytes that of all messages of a history in bulk.
+const largest, bulkBytes = 300_000, 40 << 20
+
+// binaryData is mostly zeros and small numbers, as the broker's own formats are. Text could never
+// be taken for one of them.
+var binaryData = sync.OnceValue(func() []byte {
+	r, data := rand.New(rand.NewPCG(0, 0)), make([]byte, 2*largest)
+	for i := 0; i < len(data); i += 1 + r.IntN(5) {
+		data[i] = byte(r.IntN(2 << r.IntN(8)))
+	}
+	return data
+})
 
 // schema is what the bodies fit unless they are misfits.
 const schema = `{"type":"object","properties":{"fits":{"const":true}},"required":["fits"]}`
@@ -90,9 +109,13 @@ func (v *visit) compose() *message {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	m := &message{number: len(v.messages), size: v.rand.IntN(200), flows: v.flow.targets(), by: v, sent: time.Now()}
-	if v.rand.IntN(40) == 0 {
+	switch {
+	case v.script.has("bulk") && v.faulty.Load() && v.padded < bulkBytes && v.rand.IntN(4) > 0:
+		m.size = v.rand.IntN(largest)
+	case v.rand.IntN(40) == 0:
 		m.size = 30_000 + v.rand.IntN(60_000)
 	}
+	v.padded += m.size
 	if v.flow.has("schema") && !v.kind.delays && !v.kind.isBound && !v.kind.replies && v.rand.IntN(40) == 0 {
 		m.misfit, m.hidden = true, &objection{"forged", "it does not fit the schema"}
 	}
@@ -100,6 +123,7 @@ func (v *visit) compose() *message {
 		m.delay = between(v.rand, time.Millisecond, pick(v.rand, 50*time.Millisecond, 20*time.Second)).Truncate(time.Millisecond)
 	}
 	v.messages = append(v.messages, m)
+	v.cue(cueWrite, v.node)
 	return m
 }
 
@@ -142,11 +166,11 @@ func (w *world) checkRight(v *visit, m *message, did string) {
 func (v *visit) see(body []byte) *message {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	var said struct{ Number int }
-	if json.Unmarshal(body, &said) != nil || said.Number < 0 || said.Number >= len(v.messages) {
+	var number int
+	if _, err := fmt.Fscanf(bytes.NewReader(body), bodyStart, &number); err != nil || number < 0 || number >= len(v.messages) {
 		v.wrong("forged", "%s got %.100q", v.name, body)
 	}
-	m := v.messages[said.Number]
+	m := v.messages[number]
 	v.note("delivered", "%s: got %d", v.name, m.number)
 	switch waited := time.Since(m.sent); {
 	case !bytes.Equal(body, m.body()) || !slices.Contains(m.flows, v.flow):
@@ -272,11 +296,12 @@ func (w *world) checkOrder(f *flow) {
 
 // commitWhole notes that a writer is about to commit messages. If it never learns the outcome and
 // one of them is seen, all are owed.
-func (w *world) commitWhole(ms []*message) {
-	w.hide(nil, ms...)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.commits = append(w.commits, ms)
+func (v *visit) commitWhole(ms []*message) {
+	v.hide(nil, ms...)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.commits = append(v.commits, ms)
+	v.cue(cueCommit, v.node)
 }
 
 // completeCommits counts the messages of a transaction as confirmed if one of them was seen.

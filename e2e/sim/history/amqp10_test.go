@@ -55,6 +55,9 @@ func receive(v *visit) error {
 	if v.flow.isSubscription() && v.user != restricted { // that user has no right to amq.topic
 		address, options.Name = v.flow.boundKey(), strings.TrimPrefix(v.from, subscriptionPrefix)+"|global"
 		options.SourceDurability, options.SourceCapabilities = amqp10.DurabilityUnsettledState, []string{"topic", "shared", "global"}
+		if v.flow.has("selector") {
+			options.Filters = []amqp10.LinkFilter{amqp10.NewSelectorFilter(selector)}
+		}
 	}
 	link, err := session.NewReceiver(v.ctx, address, &options)
 	for err == nil {

@@ -53,22 +53,23 @@ func (v *visit) post(ch *amqp.Channel, m *message, id string) (*amqp.DeferredCon
 	return ch.PublishWithDeferredConfirm(exchange, v.flow.name, false, false, p)
 }
 
+// publish goes on while a few confirms are missing, or many.
 func publish(v *visit) error {
 	ch, err := v.confirmingChannel()
+	window := make(chan struct{}, pick(v.rand, 3, 100))
 	for err == nil && v.goesOn() {
-		ms := v.burst()
-		var answers []*amqp.DeferredConfirmation
-		for _, m := range ms {
+		for _, m := range v.burst() {
+			window <- struct{}{}
 			answer, err := v.post(ch, m, "")
 			if err != nil {
 				return err
 			}
-			answers = append(answers, answer)
-		}
-		for i, answer := range answers {
-			if ok, _ := answer.WaitContext(v.ctx); ok {
-				v.confirm(ms[i])
-			}
+			go func() {
+				if ok, _ := answer.WaitContext(v.ctx); ok {
+					v.confirm(m)
+				}
+				<-window
+			}()
 		}
 	}
 	return err

@@ -95,6 +95,9 @@ type client struct {
 	requeues int           // percent of its deliveries
 	served   time.Time     // when it last had a confirm, under mu
 
+	at     *harness.Broker    // the node of its last visit, under mu
+	hangUp context.CancelFunc // ends that visit, under mu
+
 	unconfirmed []*message   // to be sent again
 	session     *state.State // of MQTT
 	request     *kgo.Record  // whose headers it copies
@@ -115,9 +118,9 @@ func (w *world) newClient(verb string, f *flow, kindName string, kind clientKind
 	w.named[c.name]++
 	c.name += fmt.Sprint("-", w.named[c.name])
 	c.rand = w.newRand(c.name)
-	c.pace, c.requeues = pick(c.rand, 100*time.Millisecond, 400*time.Millisecond, 1500*time.Millisecond), pick(c.rand, 0, 10, 50)
+	c.pace, c.requeues = pick(c.rand, 200*time.Millisecond, 500*time.Millisecond, 1500*time.Millisecond), pick(c.rand, 0, 10, 50)
 	if w.isCluster() { // a message costs ten times as much there, and the faults matter more
-		c.pace *= 2
+		c.pace *= 3
 	}
 	switch {
 	case verb == "write":
@@ -157,6 +160,9 @@ func (c *client) visitOnce(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	v := c.newVisit(ctx)
+	c.mu.Lock()
+	c.at, c.hangUp = v.node, cancel
+	c.mu.Unlock()
 	c.note("", "%s: connects to %s", c.name, v.node.Name)
 	return c.kind.visit(v)
 }
@@ -164,14 +170,37 @@ func (c *client) visitOnce(ctx context.Context) error {
 // dial returns a socket that is closed when the visit ends.
 func (v *visit) dial(address string) (net.Conn, error) {
 	socket, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(v.ctx, "tcp", address)
-	if err == nil {
-		context.AfterFunc(v.ctx, func() { socket.Close() })
+	if err != nil {
+		return nil, err
 	}
-	return socket, err
+	if v.drawsLossy() {
+		socket = v.newLossy(socket)
+	}
+	context.AfterFunc(v.ctx, func() { socket.Close() })
+	return socket, nil
 }
 
 // goesOn pauses between two actions of a writer, and reports whether the visit goes on.
-func (v *visit) goesOn() bool { return sleep(v.ctx, between(v.rand, 0, v.pace)) }
+func (v *visit) goesOn() bool {
+	hurry := v.flow.hurry
+	if v.flow.rushes.Load() > 0 {
+		hurry = nil
+	}
+	select {
+	case <-v.ctx.Done():
+	case <-hurry:
+	case <-time.After(v.pause()):
+	}
+	return v.ctx.Err() == nil
+}
+
+// pause returns a time between two actions.
+func (v *visit) pause() time.Duration {
+	if v.flow.rushes.Load() > 0 {
+		return between(v.rand, 0, rushPace*time.Duration(v.nodes))
+	}
+	return between(v.rand, 0, v.pace)
+}
 
 // burst returns one to three new messages.
 func (v *visit) burst() (ms []*message) {
@@ -201,10 +230,11 @@ const (
 
 // work takes a moment, and decides on a message. Once the writers have stopped, it accepts all.
 func (v *visit) work(m *message) verdict {
-	sleep(v.ctx, between(v.rand, 0, v.pace/50))
+	sleep(v.ctx, v.pause()/50)
+	v.cue(cueAnswer, v.node)
 	switch luck := v.rand.IntN(100); {
 	case v.writing.Err() != nil:
-	case luck < v.requeues:
+	case luck < v.requeues, luck < 50 && v.flow.rushes.Load() > 0:
 		return pick(v.rand, giveBack, fail)
 	case luck >= 95 && v.kind.takes && v.from == v.flow.name && v.flow.hasDeadLetters():
 		return reject

@@ -156,7 +156,7 @@ func restore(w *world, hold time.Duration) {
 	w.withoutClients(func() {
 		w.named["backup"]++
 		backup, first := filepath.Join(os.TempDir(), fmt.Sprint("backup-", w.named["backup"])), w.cluster.Nodes[0]
-		time.Sleep(time.Second) // for the last bytes of the clients
+		time.Sleep(lastBytes)
 		_, err := w.run("backup", "-http", w.victim("leader").HTTP, backup)
 		w.must(err)
 		// The broker lives on after its backup, so the restore takes it back in time. Only the

@@ -21,6 +21,9 @@ import (
 // each protocol again.
 const resumeLimit = 30 * time.Second
 
+// wholeLimit is the time after that within which the cluster can bear the next failure.
+const wholeLimit = 15 * time.Second
+
 // probes write one message each. A Kafka client asks its node for the partition's leader.
 var probes = map[string]func(*visit) error{
 	"AMQP": func(v *visit) error {
@@ -81,10 +84,11 @@ func (w *world) heal() {
 		}
 	}
 	probing.Wait()
+	resumed := time.Now()
+	w.await("stuck", wholeLimit, "the cluster is whole", w.checkWhole)
 	w.journal.Lock()
-	w.journal.resume = max(w.journal.resume, time.Since(began))
+	w.journal.resume, w.journal.whole = max(w.journal.resume, resumed.Sub(began)), max(w.journal.whole, time.Since(resumed))
 	w.journal.Unlock()
-	w.await("stuck", patience, "the cluster is whole", w.checkWhole)
 	w.note("", "healed")
 	w.mu.Lock()
 	defer w.mu.Unlock()

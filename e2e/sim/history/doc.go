@@ -2,8 +2,8 @@
 //
 // A seed draws a script: one node or three, a few queues and topics with a random part of their
 // features, real clients of all protocols that write and read them, and faults and operators'
-// commands at random times. The seed also decides the schedule, so a history repeats exactly.
-// The checks know only these rules:
+// commands. Those come at random times, or wait for work under way (cues_test.go). The seed also
+// decides the schedule, so a history repeats exactly. The checks know only these rules:
 //
 //	lost     A confirmed message reaches each reader that was there before it, unless a purge took
 //	         it. For a queue, an acknowledgement of the message or of its dead letter counts.
@@ -13,15 +13,17 @@
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
 //	         confirmed, or hands one out twice without saying so. No producer id is given twice.
 //	forged   Nobody sees a message that was not sent to that topic, is changed, has another
-//	         offset than before, is in an open or aborted transaction, or breaks its schema.
-//	         Headers that a Kafka program has copied claim no user-id, and route nothing.
+//	         offset than before, is in an open or aborted transaction, or breaks its schema
+//	         or selector. Headers that a Kafka program has copied claim no user-id, and route
+//	         nothing.
 //	order    The messages of one connection are stored in their order, as far as a Kafka client
 //	         has seen their offsets. A queue delivers what it has adopted by priority.
 //	flushed  No Kafka transaction whose records were all acknowledged is refused at its commit.
 //	early    No delayed message comes before its time.
 //	rights   A user without a right neither writes nor reads.
-//	stuck    Every node confirms writes within resumeLimit of the last fault. Then every writer
-//	         gets confirms again, and queues drain to nothing.
+//	stuck    Every node confirms writes within resumeLimit of the last fault, and the cluster
+//	         can bear the next within wholeLimit. Then every writer gets confirms again, and queues
+//	         drain to nothing.
 //	nodes    No node exits by itself, and in the end all have equal state and sound files.
 //
 // A history that fails is shrunk to the steps that it needs. docs/testing.md has the commands.

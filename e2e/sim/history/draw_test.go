@@ -1,16 +1,18 @@
 package history
 
 import (
+	"cmp"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 )
 
 // settings are those of which a script may take one in each row. Small sizes and short times make
 // the broker's rare work happen within a minute.
 var settings = [][]string{
-	{"storage.segment_bytes=128KiB", "storage.segment_bytes=4MiB"},
+	{"storage.segment_bytes=128KiB", "storage.segment_bytes=2MiB", "storage.segment_bytes=4MiB"},
 	{"storage.checkpoint_bytes=1MiB"},
 	{"retention.interval=1s", "retention.interval=10s"},
 	{"cluster.gone_after=3s"},
@@ -45,17 +47,28 @@ func drawNodes(seed uint64) int { return pick(rand.New(rand.NewPCG(seed, 1)), 1,
 
 func draw(seed uint64, nodes int) script {
 	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), nodes: nodes, subscribes: seed%4 == 0}
-	length := time.Duration(15+d.IntN(45)) * time.Second
-	d.add("for", length.String())
+	// Many short histories try more mixtures than a few long ones. A cluster needs time for its
+	// elections, and pays more for each message.
+	length, flows, bulkEvery := between(d.Rand, 4*time.Second, 20*time.Second), 1+d.IntN(3), 4
+	if nodes > 1 {
+		length, flows, bulkEvery = between(d.Rand, 15*time.Second, 35*time.Second), pick(d.Rand, 1, 1, 2), 12
+	}
+	d.add("for", length.Round(time.Second).String())
 	if d.IntN(4) > 0 {
 		d.add("overtake")
 	}
+	if d.IntN(2) == 0 {
+		d.add("lossy")
+	}
+	if d.IntN(bulkEvery) == 0 {
+		d.add("bulk")
+	}
 	for _, row := range settings {
-		if d.IntN(3) == 0 {
+		if d.IntN(3) == 0 || d.has("bulk") && strings.HasPrefix(row[0], "storage.") {
 			d.add("set", pick(d.Rand, row...))
 		}
 	}
-	for _, name := range []string{"a", "b", "c"}[:1+d.IntN(3)] {
+	for _, name := range []string{"a", "b", "c"}[:flows] {
 		d.addFlow(name)
 	}
 	if d.IntN(3) == 0 {
@@ -76,6 +89,14 @@ func some[T any](r *rand.Rand, table map[string]T) []string {
 	return all
 }
 
+// few returns one or two of some names.
+func (d *drawer) few(all []string) []string {
+	d.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all[:min(len(all), 1+d.IntN(2))]
+}
+
+// addFlow chooses aspects first and then their features. Otherwise the many ways to end a message
+// would crowd out the rest, and most pairs of features would be rare.
 func (d *drawer) addFlow(name string) {
 	isQueue := d.IntN(4) > 0
 	if isQueue && d.subscribes {
@@ -84,18 +105,32 @@ func (d *drawer) addFlow(name string) {
 	f := newFlow(name, isQueue)
 	d.flows = append(d.flows, f)
 	d.add(f.kind(), name)
-	for _, feature := range some(d.Rand, features)[:d.IntN(7)] {
-		if f.turnOn(feature) {
-			d.add("with", name, feature)
+	aspects := map[string][]string{}
+	for _, feature := range names(features) {
+		aspect := cmp.Or(features[feature].aspect, feature)
+		aspects[aspect] = append(aspects[aspect], feature)
+	}
+	for _, aspect := range some(d.Rand, aspects)[:d.IntN(len(aspects))] {
+		for _, feature := range d.few(aspects[aspect]) {
+			if f.turnOn(feature) {
+				d.add("with", name, feature)
+			}
 		}
 	}
+	count := 1 + d.IntN(3)
 	for _, feature := range f.with {
 		if kind := features[feature].writer; kind != "" {
 			d.add("write", name, kind)
+			count--
 		}
 	}
-	d.addClients("write", writers, f, 1+d.IntN(3))
-	d.addClients("read", readers, f, 1+d.IntN(4))
+	d.addClients("write", writers, f, max(1, count))
+	if isQueue && d.IntN(4) > 0 { // most of a queue's features need a worker
+		workers := maps.Clone(readers)
+		maps.DeleteFunc(workers, func(_ string, kind clientKind) bool { return !kind.takes })
+		d.addClients("read", workers, f, 1)
+	}
+	d.addClients("read", readers, f, 1+d.IntN(3))
 	if f.isSubscription() {
 		d.add("read", name, "amqp10")
 	}
@@ -118,32 +153,78 @@ func (d *drawer) addClients(verb string, table map[string]clientKind, f *flow, c
 	}
 }
 
-// addFaults draws faults of a few kinds, some of which overlap.
-func (d *drawer) addFaults(length time.Duration) {
-	kinds := slices.DeleteFunc(some(d.Rand, faults), func(name string) bool {
-		f := faults[name]
-		return f.rare || f.needsCluster && d.nodes == 1 || len(d.targets(f)) == 0
-	})
-	kinds = kinds[:min(len(kinds), 1+d.IntN(6))]
+// faultKinds returns a few kinds of a few families, so that each comes often in its history.
+func (d *drawer) faultKinds() (kinds []string) {
+	families := map[string][]string{}
+	for _, name := range names(faults) {
+		if f := faults[name]; f.family != "" && (!f.needsCluster || d.nodes > 1) && len(d.targets(f)) > 0 {
+			families[f.family] = append(families[f.family], name)
+		}
+	}
+	chosen := some(d.Rand, families)[:1+d.IntN(3)]
+	switch {
+	case d.IntN(8) == 0:
+	case d.has("bulk"): // a start has to read the files that the bulk has left
+		chosen[0] = "crash"
+	case d.nodes > 1: // a cluster is too dear to be played without a failure
+		chosen[0] = pick(d.Rand, "crash", "stall", "cut", "cut", "recovery")
+	}
+	for _, family := range chosen {
+		kinds = append(kinds, d.few(families[family])...)
+	}
 	if slices.ContainsFunc(d.script, func(s step) bool { return s.arg(2) == restricted }) {
 		kinds = append(kinds, "grant")
 	}
-	gap := pick(d.Rand, 3*time.Second, 8*time.Second, 15*time.Second)
+	return kinds
+}
+
+// addFault returns the time at which the fault ends.
+func (d *drawer) addFault(name string, at time.Duration, targets ...string) time.Duration {
+	f := faults[name]
+	if f.onNode != nil && d.nodes == 1 { // no other node has anything to do meanwhile
+		f.most /= 2
+	}
+	s := step{at: at.Round(time.Millisecond), verb: name}
+	s.hold = between(d.Rand, 0, pick(d.Rand, f.most/8, f.most/2, f.most)).Round(time.Millisecond)
+	if targets == nil {
+		targets = d.targets(f)
+	}
+	if target := pick(d.Rand, targets...); target != "" {
+		s.args = []string{target}
+	}
+	d.script = append(d.script, s)
+	return at + s.hold
+}
+
+// addFaults draws faults, of which some overlap, meet a rush, or hit the recovery from another.
+func (d *drawer) addFaults(length time.Duration) {
+	kinds := d.faultKinds()
+	gap := pick(d.Rand, length/16, length/8, length/3)
+	for range d.IntN(3) {
+		d.addFault("rush", between(d.Rand, 0, length))
+	}
 	for at := between(d.Rand, 0, gap); at < length; at += between(d.Rand, 0, gap) {
 		name := pick(d.Rand, kinds...)
-		f := faults[name]
-		s := step{at: at.Round(time.Millisecond), verb: name}
-		s.hold = between(d.Rand, 0, pick(d.Rand, f.most/8, f.most/2, f.most)).Round(time.Millisecond)
-		if target := pick(d.Rand, d.targets(f)...); target != "" {
-			s.args = []string{target}
+		end := d.addFault(name, at)
+		if faults[name].alone {
+			continue
 		}
-		if f.onNode != nil && !f.alone && d.nodes > 1 && d.IntN(4) == 0 { // the majority may go
-			second := s
-			second.at, second.args = s.at+between(d.Rand, 0, s.hold).Round(time.Millisecond), []string{pick(d.Rand, nodeNames...)}
-			d.script = append(d.script, second)
+		if d.IntN(3) == 0 {
+			d.addFault("rush", max(0, at-between(d.Rand, 0, 100*time.Millisecond)))
 		}
-		if d.script = append(d.script, s); d.IntN(3) > 0 && !f.alone {
-			at += s.hold
+		switch other := pick(d.Rand, kinds...); {
+		case faults[other].alone:
+		case d.IntN(4) == 0: // the majority may go
+			d.addFault(other, between(d.Rand, at, end))
+		case d.IntN(3) == 0 && faults[other].onNode != nil:
+			end = d.addFault(other, end+time.Millisecond, cueLine)
+		}
+		switch d.IntN(3) {
+		case 0: // a later fault, such as a restart, could hide what this one has left behind
+			d.addFault("calm", end)
+			fallthrough
+		case 1:
+			at = end
 		}
 	}
 	// Three nodes tick too often for a week to be cheap.
@@ -156,8 +237,8 @@ func (d *drawer) addFaults(length time.Duration) {
 }
 
 // weekEvery is how many histories of one node there are for one that lasts a week,
-// which costs as much as a hundred others.
-const weekEvery = 300
+// which costs as much as some hundred others.
+const weekEvery = 1000
 
 // targets returns the words that may follow a fault's verb.
 func (d *drawer) targets(f fault) (all []string) {
@@ -172,7 +253,7 @@ func (d *drawer) targets(f fault) (all []string) {
 	case f.onNode == nil:
 		return []string{""}
 	case d.nodes == 1:
-		return []string{"n1"}
+		return append([]string{"n1"}, cueNames...)
 	}
 	return nodeNames
 }

@@ -16,10 +16,10 @@ import (
 // fault is something that happens to the broker: a failure, or an operator's command. One of its
 // three functions is set, and returns when the fault is over.
 type fault struct {
+	family       string        // of faults that hurt alike; "" if it is drawn by a rule of its own
 	most         time.Duration // the longest time for which it is drawn
 	needsCluster bool
 	alone        bool // the cluster heals before and after it, and later faults are put off that long
-	rare         bool // it is drawn by a rule of its own
 	mild         bool // it is no reason for an election
 
 	onNode func(w *world, b *harness.Broker, hold time.Duration)
@@ -34,60 +34,69 @@ var faults map[string]fault
 func init() {
 	const short, long = 8 * time.Second, 25 * time.Second
 	faults = map[string]fault{
-		"kill":  {most: long, onNode: restart((*harness.Broker).Kill)},
-		"stop":  {most: short, onNode: restart(stop)},
-		"power": {most: long, onNode: restart((*harness.Broker).CutPower)},
-		"pause": {most: long, onNode: pause},
-		"crawl": {most: short, onNode: crawl, mild: true},
-		"clock": {most: long, onNode: wrongClock, mild: true},
+		"kill":  {family: "crash", most: long, onNode: restart((*harness.Broker).Kill)},
+		"stop":  {family: "crash", most: short, onNode: restart(stop)},
+		"power": {family: "crash", most: long, onNode: restart((*harness.Broker).CutPower)},
+		"pause": {family: "stall", most: long, onNode: pause},
+		"crawl": {family: "slowness", most: short, onNode: crawl, mild: true},
+		"clock": {family: "slowness", most: long, onNode: wrongClock, mild: true},
 
-		"slow":   {most: long, onNode: sickDisk(sim.DiskFault{Delay: 300 * time.Millisecond}), mild: true},
-		"hang":   {most: long, onNode: sickDisk(sim.DiskFault{Hung: true})},
-		"freeze": {most: long, onNode: sickDisk(sim.DiskFault{Hung: true, Writes: true})},
+		"slow":   {family: "slowness", most: long, onNode: sickDisk(sim.DiskFault{Delay: 300 * time.Millisecond}), mild: true},
+		"hang":   {family: "stall", most: long, onNode: sickDisk(sim.DiskFault{Hung: true})},
+		"freeze": {family: "stall", most: long, onNode: sickDisk(sim.DiskFault{Hung: true, Writes: true})},
 
-		"unplug":  {most: long, onNode: cut(theClients, true, true), mild: true},
-		"isolate": {most: long, onNode: cut(otherNodes, true, true), needsCluster: true},
-		"mute":    {most: long, onNode: cut(otherNodes, true, false), needsCluster: true},
-		"deafen":  {most: long, onNode: cut(otherNodes, false, true), needsCluster: true},
-		"sever":   {most: long, onNode: cut(nextNode, true, true), needsCluster: true},
-		"oneway":  {most: long, onNode: cut(nextNode, true, false), needsCluster: true},
-		"thin":    {most: long, onNode: thin, needsCluster: true, mild: true},
+		"unplug":  {family: "slowness", most: long, onNode: cut(theClients, true, true), mild: true},
+		"isolate": {family: "cut", most: long, onNode: cut(otherNodes, true, true), needsCluster: true},
+		"mute":    {family: "cut", most: long, onNode: cut(otherNodes, true, false), needsCluster: true},
+		"deafen":  {family: "cut", most: long, onNode: cut(otherNodes, false, true), needsCluster: true},
+		"sever":   {family: "cut", most: long, onNode: cut(nextNode, true, true), needsCluster: true},
+		"oneway":  {family: "cut", most: long, onNode: cut(nextNode, true, false), needsCluster: true},
+		"thin":    {family: "slowness", most: long, onNode: thin, needsCluster: true, mild: true},
 
-		"relapse": {most: long, onNode: relapse},
-		"adopt":   {most: short, onNode: adopt},
+		"drop":    {family: "client", most: 20 * time.Millisecond, onNode: dropClients, mild: true},
+		"relapse": {family: "recovery", most: long, onNode: relapse},
+		"adopt":   {family: "command", most: short, onNode: adopt},
 
-		"blackout": {most: short, onAll: restartAll((*harness.Broker).Kill), needsCluster: true},
-		"outage":   {most: short, onAll: restartAll((*harness.Broker).CutPower), needsCluster: true},
-		"idle":     {onAll: idle, alone: true, rare: true},
+		"blackout": {family: "crash", most: short, onAll: restartAll((*harness.Broker).Kill), needsCluster: true},
+		"outage":   {family: "crash", most: short, onAll: restartAll((*harness.Broker).CutPower), needsCluster: true},
+		"calm":     {onAll: func(*world, time.Duration) {}, mild: true}, // playFaults heals
+		"idle":     {onAll: idle, alone: true},
 
-		"bucket":      {most: long, onFlow: loseBucket, fits: isTiered},
-		"slow-bucket": {most: long, onFlow: sickBucket(sim.MountFault{Delay: 2 * time.Second}), fits: isTiered},
-		"hung-bucket": {most: long, onFlow: sickBucket(sim.MountFault{Hung: true}), fits: isTiered},
-		"full-bucket": {most: long, onFlow: sickBucket(sim.MountFault{Full: true}), fits: isTiered},
+		"bucket":      {family: "bucket", most: long, onFlow: loseBucket, fits: isTiered},
+		"slow-bucket": {family: "bucket", most: long, onFlow: sickBucket(sim.MountFault{Delay: 2 * time.Second}), fits: isTiered},
+		"hung-bucket": {family: "bucket", most: long, onFlow: sickBucket(sim.MountFault{Hung: true}), fits: isTiered},
+		"full-bucket": {family: "bucket", most: long, onFlow: sickBucket(sim.MountFault{Full: true}), fits: isTiered},
 
-		"wipe":    {most: long, onNode: restart(wipe), needsCluster: true, alone: true},
-		"replace": {most: short, onNode: replace, needsCluster: true, alone: true},
-		"restore": {most: short, onAll: restore, alone: true},
+		"wipe":    {family: "repair", most: long, onNode: restart(wipe), needsCluster: true, alone: true},
+		"replace": {family: "repair", most: short, onNode: replace, needsCluster: true, alone: true},
+		"restore": {family: "repair", most: short, onAll: restore, alone: true},
 
-		"move":    {most: long, onFlow: move, fits: isMovable},
-		"purge":   {onFlow: purge, fits: isQueue},
-		"redrive": {onFlow: redrive, fits: keeps},
-		"grow":    {onFlow: grow, fits: func(f *flow) bool { return !f.has("priority") }},
-		"hold":    {most: short, onFlow: pauseQueue, fits: isQueue},
-		"policy":  {most: long, onFlow: applyPolicy, fits: func(f *flow) bool { return f.has("policy") }},
-		"grant":   {most: long, onFlow: grant, fits: anyFlow, rare: true},
+		"move":    {family: "handover", most: long, onFlow: move, fits: isMovable},
+		"purge":   {family: "command", onFlow: purge, fits: isQueue},
+		"redrive": {family: "command", onFlow: redrive, fits: keeps},
+		"grow":    {family: "command", onFlow: grow, fits: func(f *flow) bool { return !f.has("priority") }},
+		"hold":    {family: "handover", most: short, onFlow: pauseQueue, fits: isQueue},
+		"policy":  {family: "command", most: long, onFlow: applyPolicy, fits: func(f *flow) bool { return f.has("policy") }},
+		"rush":    {most: 2 * time.Second, onFlow: rush, fits: anyFlow},
+		"grant":   {most: long, onFlow: grant, fits: anyFlow},
 	}
 }
 
 // playFaults returns when the script's time and all faults are over, and the cluster has healed.
 func (w *world) playFaults() {
 	var running sync.WaitGroup
+	w.faulty.Store(true)
+	defer w.faulty.Store(false)
 	began := time.Now()
 	await := func(at time.Duration) { time.Sleep(time.Until(began.Add(at))) }
 	for _, s := range w.script.all(names(faults)...) {
 		switch f := faults[s.verb]; {
 		case f.needsCluster && !w.isCluster():
 			w.ignore(s)
+		case s.verb == "calm":
+			running.Wait()
+			w.heal()
+			began = time.Now().Add(-s.at)
 		case f.alone:
 			running.Wait()
 			w.heal()
@@ -117,10 +126,16 @@ func (w *world) inject(s step) {
 			w.ignore(s)
 			return
 		}
-		do, free = func() { f.onFlow(w, target, s.hold) }, w.reserveFlow(target)
+		do, free = func() { f.onFlow(w, target, s.hold) }, func() {}
+		if s.verb != "rush" {
+			free = w.reserveFlow(target)
+		}
 	case f.onNode != nil:
 		b := w.victim(s.arg(0))
 		do, free = func() { f.onNode(w, b, s.hold) }, w.reserveNodes(b)
+		if free != nil && rand.IntN(2) == 0 { // applications give up on a node that does not answer
+			dropClients(w, b, min(s.hold, 4*time.Second))
+		}
 		s.args = []string{b.Name}
 	default:
 		do, free = func() { f.onAll(w, s.hold) }, w.reserveNodes(w.cluster.Nodes...)
@@ -165,8 +180,11 @@ func (w *world) reserveNodes(nodes ...*harness.Broker) (free func()) {
 	}
 }
 
-// victim returns the node of a name, the cluster's leader, or the leader of the replicated log.
+// victim returns the node of a name or a cue, the cluster's leader, or that of the replicated log.
 func (w *world) victim(who string) *harness.Broker {
+	if slices.Contains(cueNames, who) {
+		return w.awaitCue(who)
+	}
 	for _, b := range w.cluster.Nodes {
 		w.mu.Lock()
 		isSick := w.sick[b]
@@ -201,24 +219,11 @@ func restartAll(end func(*harness.Broker) error) func(*world, time.Duration) {
 	}
 }
 
-// startLines is about how many lines a node prints until it serves.
-const startLines = 12
-
-// relapse kills a node, and hits it again while it starts. The phases of a start are too short to
-// be met by a random time, so the second fault begins when the node has printed a random line.
+// relapse kills a node, and hits it again while it starts.
 func relapse(w *world, b *harness.Broker, hold time.Duration) {
 	w.must(b.Kill())
-	select {
-	case <-w.printed[b.Name]: // that line was the last process's
-	default:
-	}
 	w.must(b.Begin())
-	for range 1 + rand.IntN(startLines) {
-		select {
-		case <-w.printed[b.Name]:
-		case <-time.After(10 * time.Second):
-		}
-	}
+	w.awaitPhase(b)
 	second := []string{"kill", "power", "hang"}[rand.IntN(3)]
 	if w.isCluster() && rand.IntN(3) > 0 {
 		second = "isolate"
@@ -232,6 +237,18 @@ func relapse(w *world, b *harness.Broker, hold time.Duration) {
 func stop(b *harness.Broker) error {
 	_ = b.Stop()
 	return nil
+}
+
+// dropClients makes the clients of a node close their connections within a time, whatever they
+// are waiting for.
+func dropClients(w *world, b *harness.Broker, within time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, c := range w.clients {
+		if c.at == b {
+			time.AfterFunc(rand.N(within+1), c.hangUp)
+		}
+	}
 }
 
 func wipe(b *harness.Broker) error {

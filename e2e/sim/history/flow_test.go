@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -30,10 +31,14 @@ type flow struct {
 	grants  []*period // of the restricted user's rights
 
 	operator sync.Mutex // held while a command is under way
+
+	rushes atomic.Int32  // under way
+	hurry  chan struct{} // ends the pause of a client when a rush begins
 }
 
 // feature is a way to declare a flow.
 type feature struct {
+	aspect   string   // which it shares with other features; "" if it has its own
 	topics   bool     // a topic can have it too
 	excludes []string // these hold in both directions
 	writer   string   // the feature does nothing without a writer of this kind
@@ -44,30 +49,32 @@ type feature struct {
 // The reasons for exclusions are limits that the manual states.
 var features = map[string]feature{
 	"quorum":        {declare: arguments("x-queue-type", "quorum")},
-	"priority":      {excludes: []string{"partitions"}, declare: declarePriorities},
-	"partitions":    {topics: true, declare: arguments("x-partitions", 3)},
-	"tail":          {declare: arguments("x-requeue", "tail")},
-	"retry":         {declare: arguments("x-delayed-retry-type", "all", "x-delayed-retry-min", 200, "x-delayed-retry-max", 3000)},
+	"priority":      {aspect: "lanes", excludes: []string{"partitions"}, declare: declarePriorities},
+	"partitions":    {aspect: "lanes", topics: true, declare: arguments("x-partitions", 3)},
+	"tail":          {aspect: "requeue", declare: arguments("x-requeue", "tail")},
+	"retry":         {aspect: "requeue", declare: arguments("x-delayed-retry-type", "all", "x-delayed-retry-min", 200, "x-delayed-retry-max", 3000)},
 	"single":        {declare: arguments("x-single-active-consumer", true)},
 	"retain":        {declare: arguments("x-ack-policy", "retain")},
-	"dead":          {declare: deadLetters()},
-	"dead-missing":  {excludes: []string{"dead-unbound"}, declare: deadLetters()}, // see kept_test.go
-	"dead-unbound":  {declare: deadLetters()},
-	"dead-full":     {declare: deadLetters()},
-	"at-least-once": {declare: deadLetters("x-dead-letter-strategy", "at-least-once")},
-	"ttl":           {declare: deadLetters("x-message-ttl", 1500)},
-	"deliveries":    {declare: deadLetters("x-delivery-limit", 1)},
-	"drop-head":     {declare: deadLetters("x-max-length", 10)},
-	"reject":        {excludes: []string{"drop-head"}, declare: arguments("x-max-length", 30, "x-overflow", "reject-publish")},
-	"policy":        {excludes: []string{"reject"}, declare: deadLetters()}, // see the fault of this name
-	"dedup":         {writer: "amqp-ids", declare: arguments("x-message-deduplication", true)},
+	"dead":          {aspect: "letters", declare: deadLetters()},
+	"dead-missing":  {aspect: "letters", excludes: []string{"dead-unbound"}, declare: deadLetters()}, // see kept_test.go
+	"dead-unbound":  {aspect: "letters", declare: deadLetters()},
+	"dead-full":     {aspect: "letters", declare: deadLetters()},
+	"at-least-once": {aspect: "letters", declare: deadLetters("x-dead-letter-strategy", "at-least-once")},
+	"ttl":           {aspect: "limits", declare: deadLetters("x-message-ttl", 1500)},
+	"deliveries":    {aspect: "limits", declare: deadLetters("x-delivery-limit", 1)},
+	"drop-head":     {aspect: "limits", declare: deadLetters("x-max-length", 10)},
+	"reject":        {aspect: "limits", excludes: []string{"drop-head"}, declare: arguments("x-max-length", 30, "x-overflow", "reject-publish")},
+	"policy":        {aspect: "limits", excludes: []string{"reject"}, declare: deadLetters()}, // see the fault of this name
+	"dedup":         {aspect: "ids", writer: "amqp-ids", declare: arguments("x-message-deduplication", true)},
 	// The queue forgets an id as soon as its message has left.
 	"brief-dedup": {
+		aspect:   "ids",
 		excludes: append([]string{"dedup", "dead", "at-least-once", "ttl", "deliveries", "drop-head", "policy"}, obstacles...),
 		writer:   "amqp-ids",
 		declare:  arguments("x-message-deduplication", true, "x-cache-ttl", 1),
 	},
-	"schema": {topics: true, declare: setting("schema.validation", "payload")},
+	"selector": {writer: "mqtt-bound", declare: declareSelector},
+	"schema":   {topics: true, declare: setting("schema.validation", "payload")},
 	"tier": {topics: true, declare: func(f *flow, args amqp.Table) {
 		setting("remote.storage.enable", true)(f, args)
 		setting("local.retention.ms", 0)(f, args)
@@ -108,8 +115,25 @@ func declarePriorities(f *flow, args amqp.Table) {
 	}
 }
 
+// selector is on the queue's binding to amq.topic, so only the writer "mqtt-bound" meets it.
+const selector = "amount > 100"
+
+func declareSelector(f *flow, args amqp.Table) {
+	if f.isSubscription() {
+		args["x-subscription-selector"] = selector
+	}
+}
+
+// bindingArguments are those of the binding with boundKey.
+func (f *flow) bindingArguments() amqp.Table {
+	if f.has("selector") {
+		return amqp.Table{"x-selector": selector}
+	}
+	return nil
+}
+
 func newFlow(name string, isQueue bool) *flow {
-	f := &flow{name: name, isQueue: isQueue}
+	f := &flow{name: name, isQueue: isQueue, hurry: make(chan struct{})}
 	if isQueue {
 		f.queue = f.reader("the queue", true)
 	}

@@ -104,7 +104,7 @@ func TestTheRestrictedUserWorksDuringAGrant(t *testing.T) {
 func TestASubscriptionIsReadThroughAKill(t *testing.T) {
 	t.Parallel()
 	sim.Needed(t)
-	steps := strings.ReplaceAll("for 8s; queue Q; write Q mqtt-bound; write Q amqp10; read Q amqp10; read Q amqp10; 3s+1s kill n1", "Q", subscriptionPrefix+"a")
+	steps := strings.ReplaceAll("for 8s; queue Q; with Q selector; write Q mqtt-bound; write Q amqp10; read Q amqp10; read Q amqp10; 3s+1s kill n1", "Q", subscriptionPrefix+"a")
 	if o := (history{1, 3, mustParse(t, steps)}).run(t.Context()); o.rule != "" || !strings.Contains(o.log, "amqp10-2: got ") {
 		t.Error(o)
 	}
@@ -133,14 +133,20 @@ func TestEachKindOfEndAddsUp(t *testing.T) {
 }
 
 // The rules would hold for nothing if these steps never did what they are there for.
-func TestStepsOfKafkaProgramsTakeEffect(t *testing.T) {
+func TestStepsTakeEffect(t *testing.T) {
 	t.Parallel()
 	sim.Needed(t)
 	for steps, want := range map[string]string{
-		"write a kafka-step; read a session":        "has a copied envelope",
-		"write a kafka-reply":                       "has a copied envelope",
-		"with a quorum; write a amqp; 1s+0s grow a": "a grows: <nil>",
-		"1s+1s adopt n1":                            "adopted-0: got ",
+		"write a kafka-step; read a session":                    "has a copied envelope",
+		"write a kafka-reply":                                   "has a copied envelope",
+		"with a quorum; write a amqp; 1s+0s grow a":             "a grows: <nil>",
+		"with a selector; write a mqtt-bound; 0s+1s rush a":     "too small for the selector",
+		"write a amqp; 1s+1s kill writing":                      "n1 is writing",
+		"write a amqp-tx; 0s+1s rush a; 0s+1s pause committing": "n1 is committing",
+		"write a amqp; read a amqp; 1s+1s power answering":      "n1 is answering",
+		"bulk; write a amqp; 0s+1s rush a; 0s+1s kill filing":   "n1 is filing",
+		"1s+1s relapse n1":                                      "n1 is logging",
+		"1s+1s adopt n1":                                        "adopted-0: got ",
 	} {
 		o := history{1, 1, mustParse(t, "for 3s; queue a; "+steps)}.run(t.Context())
 		if o.rule != "" || !strings.Contains(o.log, want) {

@@ -51,8 +51,8 @@ func (v *visit) producerHabits() (opts []kgo.Opt) {
 	if v.rand.IntN(2) == 0 {
 		opts = append(opts, kgo.MaxVersions(kversion.V3_9_0()))
 	}
-	if v.rand.IntN(3) == 0 {
-		opts = append(opts, kgo.Dialer(dialLossy))
+	if v.drawsLossy() {
+		opts = append(opts, kgo.Dialer(v.dialLossy))
 		opts = append(opts, kgo.RequestTimeoutOverhead(time.Second), kgo.ProduceRequestTimeout(time.Second))
 	}
 	return opts
@@ -141,7 +141,7 @@ func (v *visit) transactOnce(c *kgo.Client) error {
 	if err := v.write(c, ms, func(*message) {}); err != nil {
 		return err
 	}
-	if !sleep(v.ctx, between(v.rand, 0, v.pace/2)) {
+	if !sleep(v.ctx, v.pause()/2) {
 		return nil
 	}
 	if v.rand.IntN(4) == 0 {

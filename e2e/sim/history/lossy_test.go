@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,18 +15,30 @@ import (
 // it never lets a new one overtake an old one.
 type lossy struct {
 	net.Conn
+	faulty *atomic.Bool // it loses nothing once the faults are over
+	every  int          // writes for one that is lost
+
 	mu   sync.Mutex
 	sent chan struct{} // closed when all that was written so far has left
 }
 
-func dialLossy(ctx context.Context, network, address string) (net.Conn, error) {
+// drawsLossy decides on the link of a visit. Operators and probes have a sound one.
+func (v *visit) drawsLossy() bool {
+	return v.script.has("lossy") && v.flow.name != probeQueue && v.rand.IntN(3) > 0
+}
+
+func (w *world) newLossy(socket net.Conn) net.Conn {
+	c := &lossy{Conn: socket, faulty: &w.faulty, every: 6 << rand.IntN(3), sent: make(chan struct{})}
+	close(c.sent)
+	return c
+}
+
+func (w *world) dialLossy(ctx context.Context, network, address string) (net.Conn, error) {
 	socket, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	c := &lossy{Conn: socket, sent: make(chan struct{})}
-	close(c.sent)
-	return c, nil
+	return w.newLossy(socket), nil
 }
 
 // later does something after a delay, and after all that was put off before.
@@ -43,7 +56,7 @@ func (c *lossy) later(delay time.Duration, do func()) {
 
 func (c *lossy) Write(p []byte) (int, error) {
 	var delay time.Duration
-	if rand.IntN(20) == 0 {
+	if c.faulty.Load() && rand.IntN(c.every) == 0 {
 		delay = rand.N(4 * time.Second)
 	}
 	p = bytes.Clone(p)

@@ -58,7 +58,14 @@ func publishMQTT(v *visit) error {
 	return v.withMQTT(nil, func(c *paho.Client, _ *paho.Connack) error {
 		for v.goesOn() {
 			m := v.compose()
-			answer, err := c.Publish(v.ctx, &paho.Publish{Topic: name, QoS: qos, Payload: m.body()})
+			amount := "4000"
+			if v.kind.isBound && v.flow.has("selector") && v.rand.IntN(3) == 0 {
+				amount = "7"
+				v.note("unselected", "%s: %d is too small for the selector", v.name, m.number)
+				v.hide(&objection{"forged", "the selector leaves it out"}, m)
+			}
+			properties := &paho.PublishProperties{User: paho.UserProperties{{Key: "amount", Value: amount}}}
+			answer, err := c.Publish(v.ctx, &paho.Publish{Topic: name, QoS: qos, Payload: m.body(), Properties: properties})
 			switch {
 			case answer == nil:
 				return err

@@ -15,12 +15,15 @@ import (
 //
 //	for 1m                 how long the clients work at least
 //	overtake               goroutines are overtaken
+//	lossy                  some connections of clients lose packets, so that requests come late
+//	bulk                   many messages are large, so that segments fill and are used again
 //	set KEY=VALUE          a setting of all nodes
 //	queue a; topic b       the flows
 //	with a ttl             a feature of a flow
 //	write a mqtt [ann]     a client that writes, as guest or as a user with few rights
 //	read a share [ann]     a client that reads
 //	12s+4s kill leader     a fault or a command: when it begins, how long it lasts, and its target
+//	16s+0s calm            later faults wait until the cluster has healed
 //
 // Every part of a script is a script too. A step that does not fit the rest is ignored, and the
 // log says so.
@@ -34,7 +37,8 @@ type step struct {
 
 // arity is the least and the most number of words that follow a verb other than a fault's.
 var arity = map[string][2]int{
-	"for": {1, 1}, "overtake": {0, 0}, "set": {1, 1}, "queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3},
+	"for": {1, 1}, "overtake": {0, 0}, "lossy": {0, 0}, "bulk": {0, 0}, "set": {1, 1},
+	"queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3},
 }
 
 func (s step) isFault() bool {
@@ -73,7 +77,9 @@ func (s script) all(verbs ...string) script {
 	return slices.DeleteFunc(slices.Clone(s), func(st step) bool { return !slices.Contains(verbs, st.verb) })
 }
 
-func (s script) has(verbs ...string) bool { return len(s.all(verbs...)) > 0 }
+func (s script) has(verbs ...string) bool {
+	return slices.ContainsFunc(s, func(st step) bool { return slices.Contains(verbs, st.verb) })
+}
 
 // length returns the time that the step "for" names, or 0.
 func (s script) length() (d time.Duration) {
@@ -151,8 +157,8 @@ func parseStep(words []string) (s step, err error) {
 	return s, err
 }
 
-// nodeNames are the words by which a fault names its node.
-var nodeNames = []string{"n1", "n2", "n3", "leader", "order"}
+// nodeNames are the words by which a fault names its node. cues_test.go explains the last ones.
+var nodeNames = append([]string{"n1", "n2", "n3", "leader", "order"}, cueNames...)
 
 func (s step) checkFault() error {
 	switch f := faults[s.verb]; {

@@ -96,7 +96,7 @@ func (w *world) declare(ch *amqp.Channel) (err error) {
 			queue(f.deadQueue(), nil)
 		}
 		if err == nil && f.isQueue {
-			err = errors.Join(w.obstruct(ch, f), ch.QueueBind(f.name, f.boundKey(), "amq.topic", false, nil))
+			err = errors.Join(w.obstruct(ch, f), ch.QueueBind(f.name, f.boundKey(), "amq.topic", false, f.bindingArguments()))
 		}
 		for _, b := range [][2]string{{everyFlow, ""}, {delayedExchange, f.name}, {delayedExchange, everyFlow}} {
 			if err == nil {

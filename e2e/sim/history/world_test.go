@@ -1,6 +1,7 @@
 package history
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"hash"
@@ -11,6 +12,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -43,7 +45,8 @@ type world struct {
 
 	elections elections
 
-	printed map[string]chan struct{} // by node; it holds a token after each line
+	cues   map[string]chan *harness.Broker // by name; only a fault that waits for one takes it
+	faulty atomic.Bool                     // the faults are being played
 
 	writing, reading         context.Context
 	stopWriting, stopReading context.CancelFunc
@@ -58,6 +61,7 @@ type world struct {
 
 	mu       sync.Mutex // guards the account: what follows, and the messages, readers and periods
 	messages []*message
+	padded   int // bytes of all messages
 	commits  [][]*message
 	stored   map[place]*message
 	places   map[copyOf]place
@@ -76,6 +80,7 @@ type world struct {
 		hash   hash.Hash64 // of what the clients saw, and when
 		counts map[string]int
 		resume time.Duration // the longest wait for writes after faults
+		whole  time.Duration // and from then until the cluster could bear the next
 	}
 }
 
@@ -85,7 +90,11 @@ func play(seed uint64, nodes int, s script) {
 		seed: seed, nodes: nodes, script: s, began: time.Now(), named: map[string]int{},
 		stored: map[place]*message{}, places: map[copyOf]place{}, sick: map[*harness.Broker]bool{},
 	}
-	w.printed, w.producers = map[string]chan struct{}{}, map[int64]*client{}
+	w.producers = map[int64]*client{}
+	w.cues = map[string]chan *harness.Broker{}
+	for _, name := range cueNames {
+		w.cues[name] = make(chan *harness.Broker)
+	}
 	w.journal.hash, w.journal.counts = fnv.New64a(), map[string]int{}
 	w.writing, w.stopWriting = context.WithCancel(context.Background())
 	w.reading, w.stopReading = context.WithCancel(context.Background())
@@ -168,7 +177,7 @@ func (w *world) startNodes() {
 	w.must(err)
 	for _, b := range w.cluster.Nodes {
 		b.Single(!w.isCluster())
-		b.Echo, w.printed[b.Name] = nodeLog{w, b.Name}, make(chan struct{}, 1)
+		b.Echo = nodeLog{w, b}
 	}
 	w.must(w.cluster.Start())
 }
@@ -176,15 +185,14 @@ func (w *world) startNodes() {
 // nodeLog puts what a node prints between the events of the history.
 type nodeLog struct {
 	*world
-	name string
+	node *harness.Broker
 }
 
 func (l nodeLog) Write(line []byte) (int, error) {
-	_, err := fmt.Printf("%s %s %s", l.clock(), l.name, line)
+	_, err := fmt.Printf("%s %s %s", l.clock(), l.node.Name, line)
 	l.elections.note(line)
-	select {
-	case l.printed[l.name] <- struct{}{}:
-	default:
+	if !bytes.Contains(line, []byte("\tconnection ")) { // clients come and go all the time
+		l.cue(cueLine, l.node)
 	}
 	return len(line), err
 }
@@ -227,7 +235,8 @@ func (w *world) summarize() {
 		text += fmt.Sprintf(", %d %s", w.journal.counts[kind], kind)
 	}
 	text += w.elections.String()
-	fmt.Printf("%s%s, writes resumed within %v\n", summaryPrefix, text, w.journal.resume.Round(100*time.Millisecond))
+	const tenth = 100 * time.Millisecond
+	fmt.Printf("%s%s, writes resumed within %v, whole %v later\n", summaryPrefix, text, w.journal.resume.Round(tenth), w.journal.whole.Round(tenth))
 }
 
 // await breaks a rule if a condition does not hold within a time. The log then has the state of
