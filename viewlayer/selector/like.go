@@ -5,7 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// passesMax bounds how often the patterns of one selector may go over a text.
+// passesMax bounds how often one selector may go over a text of the message: for its patterns, and
+// to compare two names. A comparison with a literal ends with the literal.
 const passesMax = 64
 
 // pattern is the operand of LIKE, split at each %. The first part must begin the text, and the last

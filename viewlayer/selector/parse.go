@@ -240,6 +240,9 @@ func (p *parser) pair(left, right *node) {
 		p.fail(left.at, "a difference is compared with a text; a name with a hyphen must be quoted")
 	}
 	p.require(right, left.yields())
+	if left.yields() == kindUnknown && right.yields() == kindUnknown {
+		p.spend(1, left.at)
+	}
 	if left.op == opField && (left.field == fieldJMSMessageID || left.field == fieldJMSCorrelationID) {
 		right.value.text = strings.TrimPrefix(right.value.text, plainIDPrefix)
 	}
@@ -280,10 +283,15 @@ func (p *parser) like(left *node) *node {
 		p.fail(at, "the pattern ends with its escape character")
 	}
 	p.nodes += n.pattern.pieces()
-	if p.passes += n.pattern.passes(); p.passes > passesMax {
-		p.fail(at, "the patterns search for more than %d parts between two %%, and a part with _ counts once for each character", passesMax)
-	}
+	p.spend(n.pattern.passes(), at)
 	return n
+}
+
+// spend counts passes over a text of the message.
+func (p *parser) spend(passes, at int) {
+	if p.passes += passes; p.passes > passesMax {
+		p.fail(at, "it has more than %d parts between two %% and comparisons of two names; a part with _ counts once for each character", passesMax)
+	}
 }
 
 func (p *parser) textLiteral() string {

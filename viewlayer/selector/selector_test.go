@@ -184,12 +184,15 @@ func TestErrorsNameThePlaceAndTheCause(t *testing.T) {
 			"a = NULL": "use IS NULL", "a IS 1": "expected NULL", "a NOT 1": "BETWEEN, IN or LIKE", "a IN ()": "a name or a value", "a BETWEEN 1": "expected AND",
 			"a LIKE b": "a text in quotes", "a LIKE 'x' ESCAPE 'ab'": "one character", "a LIKE 'x!' ESCAPE '!'": "ends with its escape",
 			"order-id = 'x'": "hyphen", "p.subject = 'x'": "double quotes", "UTC() > 1": "not supported", "[a] = 1": "no meaning",
-			strings.Repeat(" ", LengthMax+1):                           "at most 8192",
-			strings.Repeat("(", depthMax+1) + "a":                      "100 deep",
-			strings.Repeat("NOT ", depthMax+1) + "a":                   "100 deep",
-			strings.Repeat("-", depthMax+1) + "a = 1":                  "100 deep",
-			"a LIKE '%" + strings.Repeat("a_", passesMax/2) + "b%'":    "64 parts",
-			strings.Repeat("a LIKE '%b%' OR ", passesMax+1) + "absent": "64 parts",
+			strings.Repeat(" ", LengthMax+1):                                      "at most 8192",
+			strings.Repeat("(", depthMax+1) + "a":                                 "100 deep",
+			strings.Repeat("NOT ", depthMax+1) + "a":                              "100 deep",
+			strings.Repeat("-", depthMax+1) + "a = 1":                             "100 deep",
+			"a LIKE '%" + strings.Repeat("a_", passesMax/2) + "b%'":               "64 parts",
+			strings.Repeat("a LIKE '%b%' OR ", passesMax+1) + "absent":            "64 parts",
+			strings.Repeat("a < b OR ", passesMax+1) + "absent":                   "comparisons of two names",
+			"JMSType IN (" + strings.Repeat("b, ", passesMax) + "b)":              "comparisons of two names",
+			strings.Repeat("a BETWEEN b AND c OR ", passesMax/2) + "a LIKE '%b%'": "comparisons of two names",
 		},
 		SQL: {
 			"m.x = 1": "is not header, properties", "h.ttl = 1": `"ttl" of h is not supported`, "p.colour = 1": "not supported", "p. = 1": "expected a name",
@@ -201,6 +204,9 @@ func TestErrorsNameThePlaceAndTheCause(t *testing.T) {
 				t.Errorf("%.60s: got %v, want %q", text, err, want)
 			}
 		}
+	}
+	if _, err := Parse(strings.Repeat("a = b OR a = 'b' OR a < b + 1 OR ", passesMax)+"absent", JMS); err != nil {
+		t.Errorf("a selector at the limit is refused: %v", err)
 	}
 	if s, err := Parse(" \n", JMS); s != nil || err != nil || !s.Selects(nil) {
 		t.Errorf("a blank selector is %v, %v", s, err)
