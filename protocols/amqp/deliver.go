@@ -124,13 +124,7 @@ func (c *consumer) appendDelivery(b []byte, d *queue.Delivery, tag uint64) []byt
 
 // convert makes ch.delivered what the client gets of a message. The channel's out is held.
 func (ch *channel) convert(d *queue.Delivery, o message.Origin) {
-	o.Partition, o.Offset = d.Partition, d.Offset
-	o.Annotations = d.Annotations()
-	if d.Acquired > 0 && d.Queue.ShowsCounters() {
-		o.Acquired, o.Failed = d.Acquired, d.Failed
-	}
-	o.Partitioned = o.Streamed && len(d.Queue.Topic().Shards) > 1 // the topic may have grown
-	if err := ch.converter.ToAMQP(d.Record, d.Timestamp, o, &ch.delivered); err != nil {
+	if err := ch.converter.ToAMQP(d.Record, d.Timestamp, d.Origin(o), &ch.delivered); err != nil {
 		panic("amqp: a queue's name is no routing key: " + err.Error()) // names are short strings: they came in as such, or Kafka bounds them
 	}
 }

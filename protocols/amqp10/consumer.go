@@ -166,13 +166,12 @@ func (to *consumer) Deliver(ds []queue.Delivery) int {
 // appendDeliveries appends the frames of messages, up to one that the client cannot get. The
 // session's lock and the writer's are held.
 func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, took, bytes int, err error) {
-	o, origin := &to.s.outgoing, to.origin
-	origin.Partitioned = origin.Streamed && len(ds[0].Queue.Topic().Shards) > 1 // the topic may have grown
+	o := &to.s.outgoing
 	var m message.Delivered10
 	for i := range ds {
 		d := &ds[i]
-		origin.Partition, origin.Offset, origin.Acquired, origin.Failed = d.Partition, d.Offset, d.Acquired, d.Failed
-		origin.Annotations = d.Annotations()
+		origin := d.Origin(to.origin)
+		origin.Acquired, origin.Failed = d.Acquired, d.Failed // the header has them in every queue
 		if d.Redelivered {
 			origin.Acquired = max(d.Acquired, 1) // after a crash, the count may be unknown
 		}

@@ -45,7 +45,10 @@ func (s *session) disposition(d *wire.Disposition) error {
 		return nil
 	}
 	how := outcomeOf(&d.State)
-	annotations, err := s.annotationsOf(&d.State)
+	annotations, err := annotationsOf(&d.State)
+	if err == nil && !annotations.IsEmpty() {
+		err = s.awaitSettled() // so at most one table waits in memory
+	}
 	if err != nil {
 		return err
 	}
@@ -72,26 +75,16 @@ func (s *session) disposition(d *wire.Disposition) error {
 	return nil
 }
 
-// annotationsMax bounds the annotations of an outcome, which are compared with each header of each
-// dead letter.
-const annotationsMax = 64
-
 // annotationsOf returns what a state adds to its messages, or to their dead letters.
-func (s *session) annotationsOf(state *wire.State) (message.Table, error) {
+func annotationsOf(state *wire.State) (message.Table, error) {
 	if state.Annotations.Len() == 0 {
 		return message.Table{}, nil
-	}
-	if state.Annotations.Len() > 2*annotationsMax {
-		return message.Table{}, raise(wire.InvalidField, "modified has at most %d annotations", annotationsMax)
 	}
 	annotations, err := message.AnnotationsTable(state.Annotations)
 	if err != nil {
 		return annotations, raise(wire.InvalidField, "the annotations of a modified message are not usable: %v", err)
 	}
-	if !state.UndeliverableHere && len(annotations.Bytes()) > queue.AnnotationsMax {
-		return annotations, raise(wire.InvalidField, "the annotations of a message that goes back have at most %d bytes", queue.AnnotationsMax)
-	}
-	return annotations.Clone(), s.awaitSettled() // so at most one table waits in memory
+	return annotations.Clone(), nil
 }
 
 // takeUnsettled removes a range of deliveries from the ledger, and the caller ends their leases.

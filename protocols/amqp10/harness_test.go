@@ -80,6 +80,7 @@ func startOn(t testing.TB, lo logstore.Options, change ...func(*Options)) *broke
 	}
 	b.queues, err = queue.Open(context.Background(), queue.Options{
 		Node: node, Shared: lo.Sequencer != nil, Store: b.store, Topics: b.topics, Router: b.router, Now: time.Now, After: time.After, Go: func(f func()) { go f() },
+		Undelivered: queue.Keeping{Time: time.Hour, Bytes: 1 << 20},
 		Logf: func(format string, args ...any) {
 			if strings.Contains(fmt.Sprintf(format, args...), "group-id") {
 				b.groupWarnings.Add(1)

@@ -32,14 +32,8 @@ type batch struct {
 	done        chan struct{}      // if not nil, the batch is empty and is closed in its turn
 }
 
-// settle ends the leases of messages that are out of the ledger.
-func (s *session) settle(how outcome, entries []unsettled) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.settleLocked(how, entries)
-}
-
-// settleLocked is settle with the session's lock held. It copies the entries.
+// settleLocked ends the leases of messages that are out of the ledger. It copies the entries. The
+// session's lock is held.
 func (s *session) settleLocked(how outcome, entries []unsettled) {
 	if len(entries) > 0 {
 		s.enqueue(batch{outcome: how, entries: entries})

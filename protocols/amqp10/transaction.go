@@ -1,6 +1,8 @@
 package amqp10
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -17,20 +19,23 @@ import (
 // uncommittedMax bounds the bytes in all transactions of a connection.
 const uncommittedMax = 128 << 20
 
+var errUncommitted = raise(wire.ResourceLimitExceeded, "the open transactions of a connection hold at most %d bytes; commit more often", uncommittedMax)
+
 // transaction is what a client has published and settled under one txn-id. It is in memory only,
 // and belongs to the reader.
 type transaction struct {
 	of        *coordinator
 	published amqpconn.Spool[bool] // with whether the message needs no queue
-	bytes     int                  // of published, as the limits count them
+	bytes     int                  // of published and annotated, as the limits count them
 	failure   error                // the first reason for which the transaction can only roll back
 
 	// One holder commits atomically, so all settled deliveries are of one session. They are out of its
 	// ledger, and count as unsettled until the transaction ends.
-	session  *session
-	settled  map[outcome][]unsettled
-	streamed map[partitionOf]numbers // the lowest and highest offsets that it has settled in streams
-	answers  []wire.Disposition      // to the dispositions that the client has left unsettled
+	session   *session
+	settled   map[outcome][]unsettled
+	annotated map[queue.Lease]message.Table // of those that are modified
+	streamed  map[partitionOf]numbers       // the lowest and highest offsets that it has settled in streams
+	answers   []wire.Disposition            // to the dispositions that the client has left unsettled
 }
 
 // partitionOf is a partition of the stream that a link reads.
@@ -77,7 +82,7 @@ func (ts *transactions) abandon(s *session) {
 	for id, tx := range ts.open {
 		if tx.session == s {
 			ts.doom([]byte(id), raise(wire.IllegalState, "the session of its deliveries has ended"))
-			tx.session, tx.settled, tx.streamed, tx.answers = nil, nil, nil, nil
+			tx.session, tx.settled, tx.annotated, tx.streamed, tx.answers = nil, nil, nil, nil, nil
 		}
 	}
 }
@@ -114,7 +119,7 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	case tx.bytes+size > publish.GatheringMax:
 		return p.refuse(d, raise(wire.ResourceLimitExceeded, "a transaction publishes at most %d bytes; commit more often", publish.GatheringMax))
 	case c.transactions.bytes+size > uncommittedMax:
-		return p.refuse(d, raise(wire.ResourceLimitExceeded, "the open transactions of a connection hold at most %d bytes; commit more often", uncommittedMax))
+		return p.refuse(d, errUncommitted)
 	}
 	tx.bytes += size
 	c.transactions.bytes += size
@@ -146,8 +151,10 @@ func (s *session) settleIn(d *wire.Disposition) error {
 		return nil
 	case tx.session != nil && tx.session != s:
 		return raise(wire.NotImplemented, "a transaction that settles the deliveries of several sessions is not supported")
-	case d.State.UndeliverableHere && d.State.Annotations.Len() > 0:
-		return raise(wire.NotImplemented, "annotations of a modified message are not supported within a transaction")
+	}
+	annotations, err := annotationsOf(&d.State)
+	if err != nil {
+		return err
 	}
 	entries, err := s.takeUnsettled(d.First, d.Last)
 	if is[sessionError](err) {
@@ -162,12 +169,34 @@ func (s *session) settleIn(d *wire.Disposition) error {
 	}
 	how := outcomeOf(&d.State)
 	tx.noteStreamed(entries)
-	tx.settled[how] = append(tx.settled[how], leased(entries)...)
+	entries = leased(entries)
+	tx.settled[how] = append(tx.settled[how], entries...)
 	if !d.Settled {
 		state := wire.State{Kind: d.State.Kind, DeliveryFailed: d.State.DeliveryFailed, UndeliverableHere: d.State.UndeliverableHere}
 		tx.answers = append(tx.answers, wire.Disposition{Role: wire.Sender, First: d.First, Last: d.Last, Settled: true, State: state})
 	}
-	return nil
+	return tx.annotate(entries, annotations)
+}
+
+// annotate keeps the annotations of an outcome, which may be empty, until the commit.
+func (tx *transaction) annotate(entries []unsettled, annotations message.Table) error {
+	if annotations.IsEmpty() || len(entries) == 0 {
+		return nil
+	}
+	c, size := tx.session.c, len(annotations.Bytes())
+	if c.transactions.bytes+size > uncommittedMax {
+		tx.failure = cmp.Or(tx.failure, errUncommitted)
+		return nil
+	}
+	if tx.annotated == nil {
+		tx.annotated = map[queue.Lease]message.Table{}
+	}
+	for _, e := range entries {
+		tx.annotated[e.lease] = annotations
+	}
+	tx.bytes += size
+	c.transactions.bytes += size
+	return c.awaitMemory()
 }
 
 func (tx *transaction) noteStreamed(entries []unsettled) {
@@ -241,7 +270,7 @@ func (tx *transaction) commit() error {
 	}
 	accepts, rejects := tx.settled[outcome{kind: accepted}], tx.settled[outcome{kind: discarded}]
 	if messages.Len()+len(accepts)+len(rejects) > 0 {
-		err = s.holder().Commit(c.Waits, leasesOf(accepts), leasesOf(rejects), messages)
+		err = s.holder().CommitWith(c.Waits, leasesOf(accepts), leasesOf(rejects), tx.annotated, messages)
 	}
 	if errors.Is(err, logstore.ErrConflict) {
 		return raise(wire.PreconditionFailed, "%v", err)
@@ -253,7 +282,7 @@ func (tx *transaction) commit() error {
 	// Requeueing may follow the commit, because a crash in between requeues too.
 	for how, entries := range tx.settled {
 		if how.kind == requeued {
-			s.settle(how, entries)
+			tx.requeue(how, entries)
 		}
 	}
 	s.freeRoom(slices.Concat(accepts, rejects))
@@ -261,6 +290,21 @@ func (tx *transaction) commit() error {
 		s.send(&d)
 	}
 	return nil
+}
+
+// requeue hands messages to the settler, with one batch for each run that has the same annotations.
+func (tx *transaction) requeue(how outcome, entries []unsettled) {
+	s := tx.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(entries) > 0 {
+		annotations, n := tx.annotated[entries[0].lease], 1
+		for n < len(entries) && bytes.Equal(tx.annotated[entries[n].lease].Bytes(), annotations.Bytes()) {
+			n++
+		}
+		s.enqueue(batch{outcome: how, entries: entries[:n], annotations: annotations})
+		entries = entries[n:]
+	}
 }
 
 func leasesOf(entries []unsettled) []queue.Lease {

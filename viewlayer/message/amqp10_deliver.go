@@ -74,11 +74,12 @@ type headersSeen struct {
 	// added are the other annotations behind SectionsHeader, which a consumer gave to a dead letter.
 	added   []Field
 	isAdded map[string]bool
-	// milliseconds has the exact times of annotations, by their names; see millisecondsOf.
-	milliseconds map[string]int64
+	// exact has the encodings of annotations, by their names; see exactOf.
+	exact map[string]amqptype.Value
 }
 
 func (s *headersSeen) read(headers Table) {
+	var parser amqptype.Parser
 	for it := headers.Fields(); it.Next(); {
 		switch name, v := it.field.Name, it.field.Value; {
 		case isSections(name, v.Type()):
@@ -90,11 +91,8 @@ func (s *headersSeen) read(headers Table) {
 		case !isAnnotation(name):
 		case string(name) == HeaderDeath:
 			s.deaths, _ = v.Array()
-		case bytes.HasPrefix(name, []byte(millisecondsOf)):
-			if s.milliseconds == nil {
-				s.milliseconds = map[string]int64{}
-			}
-			s.milliseconds[string(name[len(millisecondsOf):])], _ = v.Int()
+		case bytes.HasPrefix(name, []byte(exactOf)):
+			s.readExact(it.field, &parser)
 		default:
 			s.readAnnotation(it.field)
 		}
@@ -119,13 +117,29 @@ func (s *headersSeen) readAnnotation(f Field) {
 	}
 }
 
-// appendAnnotation appends a header as an annotation. Its milliseconds count only if they fit,
+// readExact ignores a header that holds no value, because any publisher can write one.
+func (s *headersSeen) readExact(f Field, parser *amqptype.Parser) {
+	text, _ := f.Value.Text()
+	encoded, err := ownEncoding.AppendDecode(nil, text)
+	if err != nil {
+		return
+	}
+	if v, _, err := parser.Parse(encoded); err == nil {
+		if s.exact == nil {
+			s.exact = map[string]amqptype.Value{}
+		}
+		s.exact[string(f.Name[len(exactOf):])] = v
+	}
+}
+
+// appendAnnotation appends a header as an annotation. Its exact encoding counts only if it fits,
 // because a client of another protocol may have changed the header.
 func (s *headersSeen) appendAnnotation(dst []byte, f Field) []byte {
 	dst = amqptype.AppendSymbol(dst, validText(f.Name))
-	if ms := s.milliseconds[string(f.Name)]; ms > 0 && f.Value.Type() == TypeTimestamp {
-		if seconds, _ := f.Value.Timestamp(); seconds == uint64(ms/1000) && seconds <= lastFormable {
-			return amqptype.AppendTimestamp(dst, ms)
+	if v, ok := s.exact[string(f.Name)]; ok {
+		delete(s.exact, string(f.Name)) // or a header that repeats its name would repeat the work
+		if bytes.Equal(appendFieldValue(nil, v, 1), f.Value.raw) {
+			return v.AppendTo(dst)
 		}
 	}
 	return f.Value.appendAMQP10(dst)
@@ -144,7 +158,7 @@ func (s *headersSeen) replaces(name []byte) bool {
 		return s.hasDied()
 	}
 	i := changingIndex(name)
-	return i >= 0 && !s.changed[i].IsZero() || s.isAdded[string(name)] || bytes.HasPrefix(name, []byte(millisecondsOf))
+	return i >= 0 && !s.changed[i].IsZero() || s.isAdded[string(name)] || bytes.HasPrefix(name, []byte(exactOf))
 }
 
 func beginSection(dst []byte, code uint64) (out []byte, mark int) {

@@ -24,24 +24,48 @@ func TableOf(entries amqptype.Value) (Table, error) {
 	return t, err
 }
 
-// millisecondsOf and the name of an annotation that is a timestamp name a header with that time in
-// milliseconds, because a field table has only seconds.
-const millisecondsOf = HeaderTimestampMs + ":"
+const (
+	// exactOf and the name of an annotation name a header with the annotation's encoding in base64. It
+	// stands beside a value that a field table changes, such as a uuid or a time in milliseconds.
+	exactOf = "x-amqp1:"
+	// exactMax bounds such a value, so that a large one does not take its room twice.
+	exactMax = 1 << 10
+	// annotationsAtOnce bounds the annotations of one outcome, which are compared with each header of
+	// each dead letter.
+	annotationsAtOnce = 64
+)
 
-// AnnotationsTable is TableOf for message annotations. It keeps only those whose names begin with
-// x-.
+// AnnotationsTable is TableOf for the annotations that a consumer adds. It keeps only those whose
+// names begin with x-. If they are too many, it leaves out the last ones and adds a mark.
 func AnnotationsTable(annotations amqptype.Value) (Table, error) {
-	table := beginSized(nil, TypeTable)
+	table, count := beginSized(nil, TypeTable), 0
 	for key, v := range annotations.Entries() {
-		if name, _ := key.Text(); isAnnotation(name) && len(name) <= FieldNameMax {
-			table = appendFieldValue(appendShort(table, name), v, 1)
-			if ms, ok := v.Timestamp(); ok && len(millisecondsOf)+len(name) <= FieldNameMax {
-				table = appendInt64(table, millisecondsOf+string(name), ms)
-			}
+		name, _ := key.Text()
+		if !isAnnotation(name) || len(name) > FieldNameMax {
+			continue
+		}
+		if count++; count > annotationsAtOnce {
+			table = appendFixed(appendShort(table, []byte(headerOmittedAnnotations)), TypeBool, 1)
+			break
+		}
+		table = appendFieldValue(appendShort(table, name), v, 1)
+		if mayChangeInTable(v) && v.Size() <= exactMax && len(exactOf)+len(name) <= FieldNameMax {
+			table = appendShort(table, append([]byte(exactOf), name...))
+			table = endSized(ownEncoding.AppendEncode(beginSized(table, TypeText), v.AppendTo(nil)), len(table))
 		}
 	}
 	t, _, err := ParseTable(endSized(table, 0)[1:])
 	return t, err
+}
+
+// mayChangeInTable reports whether a value may come back from a field table as another one.
+func mayChangeInTable(v amqptype.Value) bool {
+	switch v.Kind() {
+	case amqptype.Null, amqptype.Bool, amqptype.Float, amqptype.Double, amqptype.String,
+		amqptype.Ubyte, amqptype.Ushort, amqptype.Uint, amqptype.Byte, amqptype.Short, amqptype.Int, amqptype.Long:
+		return !v.Descriptor().IsNull()
+	}
+	return true
 }
 
 func hasFieldNames(entries amqptype.Value) bool {

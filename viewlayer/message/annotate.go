@@ -1,6 +1,13 @@
 package message
 
-import "slices"
+import (
+	"bytes"
+	"cmp"
+	"slices"
+)
+
+// headerOmittedAnnotations is true in a message that has not got all annotations of its consumers.
+const headerOmittedAnnotations = "x-omitted-annotations"
 
 // describing are the headers that a delivery takes from its record and its queue.
 var describing = []string{
@@ -19,23 +26,42 @@ func (t Table) has(name []byte) bool {
 
 // Annotate returns the annotations of a requeued message: the earlier ones, which may be nil, and
 // those that a consumer adds or replaces. The same names count as for Death.Annotations, apart from
-// those that describe the record.
-func Annotate(earlier *Table, added Table) (Table, error) {
-	var b TableBuilder
+// those that describe the record. If they take more than so many bytes, the new ones go before the
+// earlier ones and the small before the large, and a mark says that some are left out.
+func Annotate(earlier *Table, added Table, room int) (Table, error) {
+	fields := annotationsIn(added, Table{})
 	if earlier != nil {
-		for it := earlier.Fields(); it.Next(); {
-			if f := it.Field(); !added.has(f.Name) {
-				b.Value(string(f.Name), f.Value)
-			}
-		}
+		fields = append(fields, annotationsIn(*earlier, added)...)
 	}
-	for it := added.Fields(); it.Next(); {
-		if f := it.Field(); mayAnnotate(f.Name) && !slices.Contains(describing, string(f.Name)) {
-			b.Value(string(f.Name), f.Value)
+	var b TableBuilder
+	omits := false
+	for _, f := range fields {
+		if string(f.Name) == headerOmittedAnnotations || f.size() > room {
+			omits = true
+			continue
 		}
+		room -= f.size()
+		b.Value(string(f.Name), f.Value)
+	}
+	if omits {
+		b.Bool(headerOmittedAnnotations, true)
 	}
 	return b.Table()
 }
+
+// annotationsIn returns the fields that count as annotations and are not replaced, smallest first.
+func annotationsIn(t, replacing Table) (fields []Field) {
+	for it := t.Fields(); it.Next(); {
+		f := it.Field()
+		if mayAnnotate(f.Name) && !slices.Contains(describing, string(f.Name)) && !replacing.has(bytes.TrimPrefix(f.Name, []byte(exactOf))) {
+			fields = append(fields, f)
+		}
+	}
+	slices.SortStableFunc(fields, func(a, b Field) int { return cmp.Compare(a.size(), b.size()) })
+	return fields
+}
+
+func (f Field) size() int { return 1 + len(f.Name) + len(f.Value.raw) }
 
 // appendAnnotations adds entries to the headers table.
 func (c *Converter) appendAnnotations(annotations Table) {

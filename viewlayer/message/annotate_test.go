@@ -11,7 +11,7 @@ import (
 
 func TestAnnotationsOfARequeueShowOnEveryKindOfRecord(t *testing.T) {
 	earlier := mappingcases.Table(f("x-why", "old"), f("x-step", "1"))
-	all, err := message.Annotate(&earlier, mappingcases.Table(f("x-why", "new"), f("x-death", "no"), f("x-partition", "no"), f("plain", "no")))
+	all, err := message.Annotate(&earlier, mappingcases.Table(f("x-why", "new"), f("x-death", "no"), f("x-partition", "no"), f("plain", "no")), 100)
 	if err != nil || all.Len() != 2 {
 		t.Fatalf("the annotations are %v, %v", all.Describe(), err)
 	}
@@ -34,6 +34,23 @@ func TestAnnotationsOfARequeueShowOnEveryKindOfRecord(t *testing.T) {
 		}
 		if got := received10(t, rec, o).Annotations; got["x-why"] != "new" || got["x-step"] != "1" {
 			t.Errorf("%s: 1.0 gets the annotations %v", name, got)
+		}
+	}
+}
+
+func TestAnExactEncodingCountsOnlyWhileItsHeaderAgrees(t *testing.T) {
+	const symbolTea = "owN0ZWE" // sym8 "tea"
+	for _, c := range []struct {
+		header, exact string
+		isSymbol      bool
+	}{{"tea", symbolTea, true}, {"coffee", symbolTea, false}, {"tea", symbolTea[:4], false}, {"tea", "?", false}} {
+		rec := stored(t, withFields(t, message.Properties{}, f("x-drink", c.header), f("x-amqp1:x-drink", c.exact)))
+		var d message.Delivered10
+		if err := new(message.AMQP10).FromRecord(rec, 1, message.Origin{}, &d); err != nil {
+			t.Fatal(err)
+		}
+		if head := string(d.Head); strings.Contains(head, "x-drink\xa3") != c.isSymbol || !strings.Contains(head, c.header) || strings.Contains(head, "x-amqp1") {
+			t.Errorf("%+v is delivered as %q", c, head)
 		}
 	}
 }

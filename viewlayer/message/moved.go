@@ -14,6 +14,7 @@ import (
 //	uvarint  first offset: where the record was before it was ever moved
 //	uvarint  how often it was returned
 //	uvarint  how often its delivery failed
+//	table    its consumers' annotations; only if it has some
 const MovedHeader = "_moved"
 
 var movedName = []byte(MovedHeader)
@@ -23,6 +24,8 @@ type Moved struct {
 	First    int64  // the offset it first had, 0 or more
 	Acquired uint32 // times it was returned
 	Failed   uint32 // times its delivery failed
+	// Annotations are the bytes of a table from Annotate, or empty.
+	Annotations string
 }
 
 // AppendMoved appends a record as it is, but for the mark m in place of an earlier one. The error
@@ -32,6 +35,7 @@ func (c *Converter) AppendMoved(b *record.Builder, rec record.Record, ts int64, 
 	c.meta = binary.AppendUvarint(c.meta, uint64(m.First))
 	c.meta = binary.AppendUvarint(c.meta, uint64(m.Acquired))
 	c.meta = binary.AppendUvarint(c.meta, uint64(m.Failed))
+	c.meta = append(c.meta, m.Annotations...)
 	c.headers = append(c.headers[:0], record.RecordHeader{Key: movedName, Value: c.ownValue()})
 	it := rec.Headers()
 	for first := true; it.Next(); first = false {
@@ -69,8 +73,13 @@ func parseMoved(h record.RecordHeader) (m Moved, copied, ok bool) {
 		return Moved{}, false, false
 	}
 	first, acquired, failed := r.uvarint(), r.uvarint(), r.uvarint()
-	if r.bad || len(r.b) > 0 || first > math.MaxInt64 || acquired > math.MaxUint32 || failed > math.MaxUint32 {
+	if r.bad || !isSized(r.b) || first > math.MaxInt64 || acquired > math.MaxUint32 || failed > math.MaxUint32 {
 		return Moved{}, false, false
 	}
-	return Moved{int64(first), uint32(acquired), uint32(failed)}, copied, true
+	return Moved{int64(first), uint32(acquired), uint32(failed), string(r.b)}, copied, true
+}
+
+// isSized reports whether the end of a layout is empty, or begins with the length of its rest.
+func isSized(b []byte) bool {
+	return len(b) == 0 || len(b) > 4 && int64(binary.BigEndian.Uint32(b)) == int64(len(b)-4)
 }

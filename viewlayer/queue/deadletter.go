@@ -82,7 +82,7 @@ func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, pa
 	}
 	if it != nil && (letters.exchange != nil || reason == message.DeliveryLimit) {
 		p := d.open(q.v)
-		p.requeuedWith = q.annotationsAt(Position{part, it.offset})
+		p.requeuedWith = q.annotationsOf(it.rec, Position{part, it.offset})
 		defer func() { p.requeuedWith = nil }()
 	}
 	f := fateNoExchange
@@ -143,8 +143,8 @@ func (d *deaths) open(v *View) *post {
 	if d.post == nil {
 		d.post = v.openPost()
 		d.post.finder.memory, d.post.finder.patient = d.memory, d.whole
-		d.post.annotations = d.annotations
 	}
+	d.post.annotations = d.annotations
 	return d.post
 }
 
@@ -199,6 +199,9 @@ func (h *Holder) planRejects(ctx context.Context, end *claimEnd, how *settlement
 	for k, i := range c.touched {
 		if !how.discard && !how.rejected[Lease{c, i}] {
 			continue
+		}
+		if !how.discard {
+			h.deaths.annotations = how.annotated[Lease{c, i}]
 		}
 		switch err := h.deaths.addHeld(ctx, c, c.held[i].offset, message.Rejected); {
 		case err == nil:

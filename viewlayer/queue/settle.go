@@ -52,6 +52,7 @@ type settlement struct {
 	rejected map[Lease]bool
 	// annotations are for dead letters, and for the messages of a requeue.
 	annotations message.Table
+	annotated   map[Lease]message.Table // replaces annotations in a client's transaction
 }
 
 // end ends what is touched of the claims. The acting lock is held. Whatever happens, nothing is

@@ -1,12 +1,14 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -15,11 +17,12 @@ import (
 // A requeued message stays where it is in the log, so the annotations that its consumer gives it
 // are kept in a key, and are added at each delivery. The key goes with the message's settlement.
 // The Expirer removes the keys of messages that have ended in another way.
+// A message that moves to the tail takes them along in its copy instead (message.Moved).
 
 const (
 	annotatedPrefix = "annotated/"
 	// AnnotationsMax bounds the bytes of a requeued message's annotations, which every node holds in
-	// memory.
+	// memory. message.Annotate chooses among larger ones.
 	AnnotationsMax = 8 << 10
 	// annotatedAtOnce bounds the keys that one transaction changes.
 	annotatedAtOnce = 512
@@ -40,27 +43,54 @@ func (q *Queue) annotationsAt(at Position) *message.Table {
 	return nil
 }
 
-// Annotations returns what consumers have added when they requeued the message, or nil.
-func (d *Delivery) Annotations() *message.Table {
-	if d.Acquired == 0 {
-		return nil
+// annotationsOf returns the annotations in a message's record and in its key, or nil.
+func (q *Queue) annotationsOf(rec record.Record, at Position) *message.Table {
+	later := q.annotationsAt(at)
+	moved, _ := message.MovedOf(rec)
+	if moved.Annotations == "" {
+		return later
 	}
-	return d.Queue.annotationsAt(Position{int(d.Partition), d.Offset})
+	carried, _, err := message.ParseTable([]byte(moved.Annotations))
+	if err != nil {
+		return later
+	}
+	return withAnnotations(&carried, *cmp.Or(later, &message.Table{}))
 }
 
-// annotate plans the key of a message that is requeued in its place. New annotations replace all
-// earlier ones if both together are too large. The message goes back without them if memory is
-// short.
+// withAnnotations adds to the earlier annotations of a message, which may be nil. It returns nil
+// if there are none.
+func withAnnotations(earlier *message.Table, added message.Table) *message.Table {
+	all, err := message.Annotate(earlier, added, AnnotationsMax)
+	if err != nil || all.IsEmpty() {
+		return nil
+	}
+	return &all
+}
+
+// Origin adds to what all deliveries of a consumer share that which the queue knows of this one:
+// its place, its counters if the queue shows them, and what consumers have added at a requeue.
+func (d *Delivery) Origin(o message.Origin) message.Origin {
+	o.Partition, o.Offset = d.Partition, d.Offset
+	o.Partitioned = o.Streamed && len(d.Queue.Topic().Shards) > 1 // the topic may have grown
+	if d.Acquired == 0 {
+		return o
+	}
+	if d.Queue.ShowsCounters() {
+		o.Acquired, o.Failed = d.Acquired, d.Failed
+	}
+	o.Annotations = d.Queue.annotationsOf(d.Record, Position{int(d.Partition), d.Offset})
+	return o
+}
+
+// annotate plans the key of a message that is requeued in its place. The message goes back without
+// the new annotations if memory is short.
 func (h *Holder) annotate(q *Queue, at Position, added message.Table) {
 	if added.IsEmpty() || !h.v.store.AllHaveRevision(revision.Annotations) {
 		return
 	}
-	all, err := message.Annotate(q.annotationsAt(at), added)
-	if len(all.Bytes()) > AnnotationsMax {
-		all, err = message.Annotate(nil, added)
-	}
+	all := withAnnotations(q.annotationsAt(at), added)
 	key := annotatedKey(q.t.ID, at)
-	if err == nil && h.v.store.Memory().AdmitState(2*(len(key)+len(all.Bytes()))) == nil {
+	if all != nil && h.v.store.Memory().AdmitState(2*(len(key)+len(all.Bytes()))) == nil {
 		h.annotating = append(h.annotating, logstore.Put(key, all.Bytes()))
 	}
 }

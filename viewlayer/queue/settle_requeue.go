@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -51,8 +51,8 @@ func (h *Holder) Requeue(ctx context.Context, ls []Lease, why Why) error {
 	return h.RequeueWith(ctx, ls, why, message.Table{})
 }
 
-// RequeueWith is Requeue with annotations of at most AnnotationsMax bytes, which later deliveries
-// of the messages show, unless the messages move to the tail. The holder may keep the table.
+// RequeueWith is Requeue with annotations, which later deliveries of the messages show as far as
+// AnnotationsMax allows. The holder may keep the table.
 func (h *Holder) RequeueWith(ctx context.Context, ls []Lease, why Why, annotations message.Table) error {
 	err := h.requeue(ctx, ls, &settlement{requeue: true, why: why, annotations: annotations})
 	for _, l := range ls {
@@ -150,7 +150,7 @@ messages:
 			h.retries.add(c.q, retry{c.part, m.offset, acquired, failed})
 			c.q.noteReturn(Position{c.part, m.offset}, acquired, false)
 		case tail:
-			wasFirst, err := h.mover.move(c.q, c.shard, m.offset, acquired, failed)
+			wasFirst, err := h.mover.move(c, m.offset, acquired, failed, how.annotations)
 			if partition.IsCold(err) && h.mover.moved.Bytes() > 0 {
 				c.postpone(k)
 				break messages
@@ -209,8 +209,8 @@ const moveBytes = 4 << 20
 
 // move adds a copy of the record at exactly this offset, unless the record was deleted. It reports
 // whether the record is no copy itself.
-func (m *mover) move(q *Queue, sh logstore.Shard, offset int64, acquired, failed uint32) (wasFirst bool, err error) {
-	s := q.v.store
+func (m *mover) move(c *claim, offset int64, acquired, failed uint32, added message.Table) (wasFirst bool, err error) {
+	q, sh, s := c.q, c.shard, c.q.v.store
 	it, err := m.finder.find(s, sh, offset)
 	if it == nil {
 		return false, err
@@ -219,8 +219,13 @@ func (m *mover) move(q *Queue, sh logstore.Shard, offset int64, acquired, failed
 	if !ok || moved.First >= offset {
 		moved.First = offset
 	}
-	moved.Acquired, moved.Failed = acquired, failed
-	q.noteReturn(Position{slices.Index(q.Topic().Shards, sh), moved.First}, acquired, true)
+	moved.Acquired, moved.Failed, moved.Annotations = acquired, failed, ""
+	if s.AllHaveRevision(revision.Annotations) {
+		if all := withAnnotations(q.annotationsOf(it.rec, Position{c.part, offset}), added); all != nil {
+			moved.Annotations = string(all.Bytes())
+		}
+	}
+	q.noteReturn(Position{c.part, moved.First}, acquired, true)
 	m.ids = dedup.AppendMoved(m.ids, s, q.Topic(), it.rec, offset)
 	m.moved.Log = s
 	return moved.First == offset, m.moved.AddMoved(sh, it.rec, it.ts, moved)

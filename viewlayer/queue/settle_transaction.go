@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/dedup"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
@@ -16,10 +17,15 @@ import (
 // processed its message: nothing takes effect then, and the error matches logstore.ErrConflict.
 // Nothing takes effect either if a queue is full, and the error is an *publish.OverflowError.
 func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *publish.Gathering) error {
+	return h.CommitWith(ctx, settled, discarded, nil, published)
+}
+
+// CommitWith is Commit with annotations for the dead letters of some discarded messages.
+func (h *Holder) CommitWith(ctx context.Context, settled, discarded []Lease, annotated map[Lease]message.Table, published *publish.Gathering) error {
 	if err := h.downloadRejected(ctx, discarded); err != nil {
 		return err
 	}
-	how := &settlement{rejected: map[Lease]bool{}}
+	how := &settlement{rejected: map[Lease]bool{}, annotated: annotated}
 	for _, l := range discarded {
 		how.rejected[l] = true
 	}

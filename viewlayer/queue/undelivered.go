@@ -106,11 +106,18 @@ func (p *post) keep(ctx context.Context, k kept, m *message.Published) (fate, er
 
 // keepStored is keep for a record whose place is q itself: q has given it up, or has refused it.
 func (p *post) keepStored(ctx context.Context, q *Queue, part int, it *item, reason string, otherwise fate) (fate, error) {
-	m, err := p.converter.Again(it.rec, it.ts, message.Origin{Topic: q.t.Name, Partition: int32(part)})
-	if err != nil {
-		return otherwise, nil
+	keep := func(annotations *message.Table) (fate, error) {
+		m, err := p.converter.Again(it.rec, it.ts, message.Origin{Topic: q.t.Name, Partition: int32(part), Annotations: annotations})
+		if err != nil {
+			return otherwise, nil
+		}
+		return p.keep(ctx, keptFrom(q, reason, q.t.Name, otherwise), &m)
 	}
-	return p.keep(ctx, keptFrom(q, reason, q.t.Name, otherwise), &m)
+	annotations := withAnnotations(p.requeuedWith, p.annotations)
+	if f, err := keep(annotations); f != fateTooLarge || annotations == nil {
+		return f, err
+	}
+	return keep(nil) // a message without them is better than none
 }
 
 // keepUnrouted is keep for a delayed message that is due without a queue.

@@ -83,11 +83,10 @@ func peek(p *httpcall.Parameters) queueAction {
 			if peeked.More = page.Full(); peeked.More {
 				return false
 			}
+			origin := d.Origin(message.Origin{Topic: d.Queue.Topic().Name, Counted: d.Queue.Counted()})
+			origin.Acquired, origin.Failed = d.Acquired, d.Failed // an operator sees them in every queue
 			var m Message
-			m, undescribed = page.Describe(d.Record, d.Timestamp, message.Origin{
-				Topic: d.Queue.Topic().Name, Partition: d.Partition, Offset: d.Offset,
-				Counted: d.Queue.Counted(), Acquired: d.Acquired, Failed: d.Failed, Annotations: d.Annotations(),
-			})
+			m, undescribed = page.Describe(d.Record, d.Timestamp, origin)
 			peeked.Messages = append(peeked.Messages, m)
 			return undescribed == nil
 		})

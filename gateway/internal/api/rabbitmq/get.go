@@ -34,11 +34,7 @@ func (g *getting) isFull() bool { return g.left == 0 || g.bytes >= gotBytesMax |
 
 func (g *getting) add(d *queue.Delivery) {
 	t := d.Queue.Topic()
-	origin := message.Origin{Topic: t.Name, Partition: d.Partition, Offset: d.Offset, Retained: !t.IsQueue(), Counted: d.Queue.Counted()}
-	origin.Annotations = d.Annotations()
-	if d.Queue.ShowsCounters() {
-		origin.Acquired, origin.Failed = d.Acquired, d.Failed
-	}
+	origin := d.Origin(message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: d.Queue.Counted()})
 	var m message.Delivered
 	var properties message.Properties
 	if g.err = g.converter.ToAMQP(d.Record, d.Timestamp, origin, &m); g.err == nil {
