@@ -1,17 +1,15 @@
 package amqp
 
 import (
-	"strings"
-
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // replyToName is the pseudo-queue of RabbitMQ's direct reply-to. Consuming from it creates a hidden
 // queue that lives as long as the consumer, and requests carry that queue's name. So a reply is
 // routed like any message, from any node.
-const replyToName = amqpconn.ReplyToName
+const replyToName = topic.ReplyToName
 
 // replyConsumer is a channel's consumer of direct replies. The zero value is none.
 type replyConsumer struct {
@@ -48,7 +46,7 @@ func (ch *channel) addressReplies() (properties []byte, err error) {
 }
 
 func isReplyName(name string) bool {
-	return name == replyToName || strings.HasPrefix(name, replyToName+".")
+	return name == replyToName || topic.IsReplyName(name)
 }
 
 // probeReplyName answers queue.declare of a reply name, and creates nothing. Clients declare the

@@ -132,7 +132,7 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 	if to.browses {
 		to.needs = access.Read
 	}
-	if isReplyQueue(to.l.ownQueue) {
+	if topic.IsReplyName(to.l.ownQueue) {
 		to.needs = 0
 	}
 	if err := c.rights().Allow(to.needs, access.Topic(t)); err != nil {
@@ -186,8 +186,12 @@ func (to *consumer) fail(err error, why queue.Why) {
 
 // Cancelled detaches the link of a queue that was deleted.
 func (to *consumer) Cancelled(string) {
-	t := to.source.Topic()
-	to.fail(raise(wire.ResourceDeleted, "%v", &queue.GoneError{Namespace: t.Namespace, Name: t.Name}), queue.BrokerClosed)
+	to.fail(errDeleted(to.source), queue.BrokerClosed)
+}
+
+func errDeleted(q *queue.Queue) error {
+	t := q.Topic()
+	return &queue.GoneError{Namespace: t.Namespace, Name: t.Name}
 }
 
 // Failed detaches a link that has met damage in the log.

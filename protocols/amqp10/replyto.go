@@ -2,10 +2,8 @@ package amqp10
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -19,12 +17,22 @@ func asksForReplies(src *wire.Source) bool {
 	return src.Dynamic && slices.Contains(src.Capabilities, capabilityVolatile)
 }
 
-func isReplyQueue(name string) bool { return strings.HasPrefix(name, amqpconn.ReplyToName+".") }
+// replyLinksMax bounds the links for direct replies in a session. Their queues do not count towards
+// max-queues, so max-channels bounds them with this number.
+const replyLinksMax = 256
 
 // declareReplyQueue declares the queue for direct replies, which ends with the link.
 func (l *link) declareReplyQueue() (name string, err error) {
-	c := l.s.c
-	name, c.hasOwn = drawName(amqpconn.ReplyToName+"."), true
+	c, links := l.s.c, 0
+	for _, other := range l.s.links {
+		if topic.IsReplyName(other.ownQueue) {
+			links++
+		}
+	}
+	if links >= replyLinksMax {
+		return "", raise(wire.ResourceLimitExceeded, "a session has at most %d links for direct replies", replyLinksMax)
+	}
+	name, c.hasOwn = drawName(topic.ReplyToName+"."), true
 	_, err = c.srv.o.Queues.Declare(c.Waits, queue.Declaration{Namespace: c.vhost, Name: name, Exclusive: true, ServerNamed: true, Owner: c.owner})
 	if err == nil {
 		l.ownQueue = name

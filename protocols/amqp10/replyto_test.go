@@ -7,6 +7,7 @@ import (
 	"github.com/Azure/go-amqp"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
 func TestDirectRepliesNeedNoRightAndEndWithTheirLink(t *testing.T) {
@@ -32,4 +33,29 @@ func TestDirectRepliesNeedNoRightAndEndWithTheirLink(t *testing.T) {
 	b.refused(err, wire.ResourceLocked)
 	b.check(r.Close(b.ctx))
 	m.ask("GET", r.Address(), nil, "404")
+}
+
+func TestDirectRepliesHaveALimitOfTheirOwn(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.check(b.router.Policies().SetLimit(b.ctx, policy.Holder{Name: "/"}, policy.MaxQueues, 1))
+	b.permit("ann", "", "", "")
+	s := b.begin(b.dialAs("ann"))
+	attach := func() (*amqp.Receiver, error) {
+		return s.NewReceiver(b.ctx, "", &amqp.ReceiverOptions{DynamicAddress: true, SourceCapabilities: []string{capabilityVolatile}})
+	}
+	first, err := attach()
+	b.check(err)
+	b.declare("the only place is free", nil)
+	for range replyLinksMax - 1 {
+		_, err = attach()
+		b.check(err)
+	}
+	_, err = attach()
+	b.refused(err, wire.ResourceLimitExceeded)
+	b.check(first.Close(b.ctx))
+	_, err = attach()
+	b.check(err)
+	_, err = b.session().NewSender(b.ctx, "second", nil)
+	b.refused(err, wire.ResourceLimitExceeded)
 }

@@ -75,7 +75,7 @@ func (c *connection) manage(method, target string, body amqptype.Value) (reply, 
 	}
 	switch route {
 	case "GET /queues/*":
-		if isReplyQueue(name) {
+		if topic.IsReplyName(name) {
 			return c.describeReplyQueue(name)
 		}
 		return c.declareQueue(queue.Declaration{Name: name, Passive: true})

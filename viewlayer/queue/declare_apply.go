@@ -38,7 +38,7 @@ func (v *View) govern(s *topic.Spec, d Declaration, waiting bool) error {
 		return err
 	}
 	table := v.router.Policies()
-	if most, limited := table.Limit(policy.Holder{Name: d.Namespace}, policy.MaxQueues); limited {
+	if most, limited := table.Limit(policy.Holder{Name: d.Namespace}, policy.MaxQueues); limited && !topic.IsReplyName(d.Name) {
 		alone, stamp := table.NextQueue(d.Namespace)
 		s.With.If, s.With.Do = append(s.With.If, alone), append(s.With.Do, stamp)
 		full, err := v.topics.HasDeclared(d.Namespace, most)
