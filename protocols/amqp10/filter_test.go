@@ -123,3 +123,27 @@ func BenchmarkThousandSelectors(t *testing.B) {
 	b.check(<-sent)
 	t.ReportMetric(float64(t.N)/t.Elapsed().Seconds(), "msg/s")
 }
+
+func TestRefusedReceiverDeclaresNoQueue(t *testing.T) {
+	t.Parallel()
+	first, selector := amqp.NewLinkFilter(filterOffset, 0, "first"), amqp.NewSelectorFilter("n = 1")
+	for _, c := range []struct {
+		defaultType, read, condition string
+		filters                      []amqp.LinkFilter
+	}{
+		{"", ".*", wire.NotImplemented, []amqp.LinkFilter{selector}},
+		{"", ".*", wire.NotImplemented, []amqp.LinkFilter{amqp.NewLinkFilter(filterNoLocal, 0, []any{})}},
+		{"", ".*", wire.PreconditionFailed, []amqp.LinkFilter{first}},
+		{"", "", wire.UnauthorizedAccess, nil},
+		{"stream", ".*", wire.PreconditionFailed, []amqp.LinkFilter{amqp.NewLinkFilter(filterOffset, 0, "soon")}},
+		{"stream", ".*", "", []amqp.LinkFilter{first, selector}},
+	} {
+		b := startBroker(t, func(o *Options) { o.Queues.AttachDefaultType(func(string) string { return c.defaultType }) })
+		b.permit("ann", ".*", ".*", c.read)
+		_, err := b.begin(b.dialAs("ann")).NewReceiver(b.ctx, "new", &amqp.ReceiverOptions{Filters: c.filters})
+		b.refused(err, c.condition)
+		if _, missing := b.topics.Find("/", "new"); (missing == nil) != (err == nil) {
+			t.Errorf("the receiver has got %v, and looking for its queue %v", err, missing)
+		}
+	}
+}

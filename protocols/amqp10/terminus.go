@@ -1,10 +1,12 @@
 package amqp10
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -33,7 +35,7 @@ func (c *connection) declare(d queue.Declaration) (queue.Status, error) {
 func (c *connection) findQueue(a address) error {
 	_, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner)
 	if a.declares && is[*topic.UnknownError](err) {
-		_, err = c.declare(queue.Declaration{Name: a.key, Durable: true})
+		_, err = c.declare(c.declarationOf(a))
 	}
 	if is[*topic.UnknownError](err) && c.srv.o.Router.IsReplyAddress(c.rights(), c.vhost, a.key) {
 		return nil // a server attaches to the reply-to of an MQTT caller
@@ -62,9 +64,34 @@ func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err e
 	case !a.isQueue():
 		return l.subscribe(a, src, sel)
 	case a.declares:
-		err = l.s.c.findQueue(a)
+		if err = l.s.c.checkNewSource(a, src, sel); err == nil {
+			err = l.s.c.findQueue(a)
+		}
 	}
 	return a.key, err
+}
+
+// declarationOf returns the queue that a plain name asks for.
+func (c *connection) declarationOf(a address) queue.Declaration {
+	return queue.Declaration{Namespace: c.vhost, Name: a.key, Durable: true}
+}
+
+// checkNewSource refuses a receiver of a missing queue for what would refuse it once the queue is
+// declared, so that the refusal leaves no queue behind.
+func (c *connection) checkNewSource(a address, src *wire.Source, sel *selection) error {
+	queues, d := c.srv.o.Queues, c.declarationOf(a)
+	if _, err := queues.Find(c.vhost, a.key, c.owner); !is[*topic.UnknownError](err) {
+		return nil
+	}
+	if err := queues.AllowDeclare(c.rights(), &d); err != nil {
+		return err
+	}
+	streams, err := queues.WouldStream(d, sel.arguments)
+	browses, needs := src.DistributionMode == distributionCopy, access.Consume
+	if streams || browses {
+		needs = access.Read
+	}
+	return cmp.Or(queues.Allow(c.rights(), needs, a.key), err, sel.checkFor(a.key, streams, browses))
 }
 
 // subscribe binds a queue of the link's own to an exchange.

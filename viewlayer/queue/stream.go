@@ -28,8 +28,30 @@ func (e *StreamError) Error() string {
 // Streams reports whether a consumer with these arguments reads the queue as a stream. Such a
 // consumer takes nothing away, and its deliveries have the zero Lease.
 func (q *Queue) Streams(consumerArguments message.Table) bool {
+	return q.rules().stream || startsIn(q.Topic(), consumerArguments)
+}
+
+func startsIn(t *topic.Topic, consumerArguments message.Table) bool {
 	_, hasStart := consumerArguments.Get(argStreamOffset)
-	return q.rules().stream || hasStart && q.Topic().AckPolicy == topic.Retain
+	return hasStart && t.AckPolicy == topic.Retain
+}
+
+// WouldStream is Streams for the queue that a declaration would create, and creates nothing. The
+// error is the one that the declaration, or such a reader of a stream, would get.
+func (v *View) WouldStream(d Declaration, consumerArguments message.Table) (bool, error) {
+	d, err := v.withDefaultType(d)
+	if err != nil {
+		return false, err
+	}
+	s, err := v.specOf(d)
+	if err == nil {
+		err = v.govern(&s, d, false)
+	}
+	if err != nil || !declaresStream(d.Arguments) && !startsIn(s.Preview(), consumerArguments) {
+		return false, err
+	}
+	_, _, err = v.parseStreamConsumer(d.Name, s.Partitions, consumerArguments)
+	return true, err
 }
 
 // consumeStream is Consume for a consumer of a stream.
@@ -37,7 +59,7 @@ func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, e
 	if s.NoAck {
 		return nil, &StreamError{q.t.Namespace, q.t.Name, "automatic acknowledgement"}
 	}
-	start, filter, err := q.parseStreamConsumer(s.Arguments)
+	start, filter, err := q.v.parseStreamConsumer(q.t.Name, len(q.Topic().Shards), s.Arguments)
 	if err != nil {
 		return nil, err
 	}
@@ -56,16 +78,16 @@ func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, e
 	return &Consumer{q: q, sub: s, reg: reg, streamer: st}, nil
 }
 
-func (q *Queue) parseStreamConsumer(args message.Table) (stream.Start, stream.Filter, error) {
-	a := arguments{queue: q.t.Name, table: args}
-	v, _ := args.Get(argStreamOffset)
-	start, err := stream.ParseStart(v, len(q.Topic().Shards), q.v.now().UnixMilli())
+func (v *View) parseStreamConsumer(name string, partitions int, args message.Table) (stream.Start, stream.Filter, error) {
+	a := arguments{queue: name, table: args}
+	value, _ := args.Get(argStreamOffset)
+	start, err := stream.ParseStart(value, partitions, v.now().UnixMilli())
 	if err != nil {
 		a.refuse(argStreamOffset, err.Error())
 	}
 	_, unfiltered := args.Get(argStreamUnfiltered)
-	v, _ = args.Get(argStreamFilter)
-	filter, err := stream.ParseFilter(v, unfiltered && a.flag(argStreamUnfiltered))
+	value, _ = args.Get(argStreamFilter)
+	filter, err := stream.ParseFilter(value, unfiltered && a.flag(argStreamUnfiltered))
 	if err != nil {
 		a.refuse(argStreamFilter, err.Error())
 	}
