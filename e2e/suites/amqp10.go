@@ -46,9 +46,7 @@ func withSetupSpecs(known map[string]string) map[string]string {
 	return known
 }
 
-var rabbitAMQPKnown = withSetupSpecs(map[string]string{
-	"AMQP publisher : Send a message to a deleted queue should fail": "the message is released before its link is detached",
-})
+var rabbitAMQPKnown = withSetupSpecs(map[string]string{})
 
 var rabbitAMQPKnownOfPeer = withSetupSpecs(map[string]string{
 	"AMQP publisher : NewPublisher should fail to a not existing exchange": "it gets no error from RabbitMQ 4.2",

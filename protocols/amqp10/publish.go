@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -116,12 +117,29 @@ func (l *link) attachPublisher(a *wire.Attach) error {
 			}
 			p.noteFound()
 			p.check = func() error { return c.allowTarget(to) }
+			p.watchQueue(l)
 		}
 	}
 	p.l, p.take, p.publishes = l, p.publish, true
 	c.countPublishers(1)
 	p.accept(a, &wire.Attach{Target: &reply})
 	return nil
+}
+
+// watchQueue detaches the link when the queue of its address is deleted. The sender to an exclusive
+// queue learns that only with its next message: it has answered a caller who may leave at any time,
+// and some clients fail their whole connection for a detach that they do not expect.
+func (p *producer) watchQueue(l *link) {
+	if !p.target.isQueue() {
+		return
+	}
+	c := l.s.c
+	q, err := c.srv.o.Queues.Find(c.vhost, p.target.key, "")
+	if err != nil {
+		return
+	}
+	stop := q.AfterDeleted(func() { c.Post(func() error { return l.fail(errDeleted(q)) }) })
+	p.ended = func(queue.Why) { stop() }
 }
 
 func (c *connection) countPublishers(delta int64) {

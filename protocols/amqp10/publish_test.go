@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -213,16 +214,33 @@ func TestFullQueueIsNamedInTheRejection(t *testing.T) {
 	b.ready("roomy", 8)
 }
 
-func TestDeletedTargetReleasesTheMessageAndEndsTheLink(t *testing.T) {
+func TestDeletedQueueDetachesItsSendersAtOnce(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	b.declare("q", nil)
-	b.check(b.router.Declare(b.ctx, exchange.Declaration{Namespace: "/", Name: "x", Type: exchange.Fanout}))
+	b.declare("other", nil)
+	p := b.peer()
+	p.attachSender(0, targetAt("/queues/q"))
+	p.attachSender(1, targetAt("/queues/other"))
+	_, err := b.queues.Delete(b.ctx, "/", "q", "", false, false)
+	b.check(err)
+	p.told(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
+	p.transfer(wire.Transfer{}, dataSection("crosses the detach, and gets no outcome"))
+	id := p.transfer(wire.Transfer{Handle: 1}, dataSection("body"))
+	if d := expect[*wire.Disposition](p); d.First != id || d.State.Kind != wire.Accepted {
+		t.Errorf("the next outcome is %+v", d)
+	}
+}
+
+func TestOtherDeletedTargetsReleaseTheMessageAndEndTheLink(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	_, err := b.queues.Declare(b.ctx, queue.Declaration{Namespace: "/", Name: "q", Exclusive: true, Owner: "caller"})
+	b.check(errors.Join(err, b.router.Declare(b.ctx, exchange.Declaration{Namespace: "/", Name: "x", Type: exchange.Fanout})))
 	p := b.peer()
 	p.attachSender(0, targetAt("/queues/q"))
 	p.attachSender(1, targetAt("/exchanges/x"))
-	_, err := b.queues.Delete(b.ctx, "/", "q", "", false, false)
-	b.check(errors.Join(err, b.router.Delete(b.ctx, "/", "x", false)))
+	b.check(errors.Join(b.queues.OwnerGone(b.ctx, "caller"), b.router.Delete(b.ctx, "/", "x", false)))
 	for handle := range uint32(2) {
 		p.transfer(wire.Transfer{Handle: handle}, dataSection("body"))
 		if d := expect[*wire.Disposition](p); d.State.Kind != wire.Released {
@@ -326,10 +344,9 @@ func TestALinkDoesNotDeclareItsQueueAgain(t *testing.T) {
 	b.check(errors.Join(relay.Send(b.ctx, addressedTo("q"), nil), relay.Send(b.ctx, addressedTo("other"), nil)))
 	_, err := b.queues.Delete(b.ctx, "/", "q", "", false, false)
 	b.check(err)
-	for _, l := range []*amqp.Sender{relay, addressed} {
-		if got := b.outcomeFor(l, addressedTo("q")); got != "released" {
-			t.Errorf("the outcome is %s", got)
-		}
+	b.refused(addressed.Send(b.ctx, addressedTo("q"), nil), wire.ResourceDeleted)
+	if got := b.outcomeFor(relay, addressedTo("q")); got != "released" {
+		t.Errorf("the outcome is %s", got)
 	}
 	b.declare("q", map[string]any{"x-queue-type": "stream"})
 	if got := b.outcomeFor(relay, addressedTo("q")); got != "accepted" {

@@ -138,6 +138,7 @@ func TestDeletedQueueRollsTheWholeTransactionBack(t *testing.T) {
 	id := w.work()
 	_, err := w.queues.Delete(w.ctx, "/", "out", "", false, false)
 	w.check(err)
+	w.told(expect[*wire.Detach](w.peer).Error, wire.ResourceDeleted)
 	w.told(w.discharge(id, false).Error, rolledBack)
 	w.ready("in", 1)
 }

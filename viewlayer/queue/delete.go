@@ -145,8 +145,9 @@ func (v *View) OwnerGone(ctx context.Context, owner string) error {
 	return cmp.Or(errs...)
 }
 
-// Deleted implements topic.Dependent: consumers are told.
+// Deleted implements topic.Dependent: consumers and watchers are told.
 func (v *View) Deleted(t *topic.Topic) {
+	v.deletions.tell(t.ID)
 	if q, records := v.dismiss(t); q != nil {
 		v.forget(q, records)
 	}

@@ -237,6 +237,7 @@ func (q *Queue) prune(part int) {
 
 // deletedElsewhere tells the consumers of a queue that it is gone.
 func (v *View) deletedElsewhere(id topic.ID) {
+	v.deletions.tell(id)
 	v.mu.Lock()
 	q := v.queues[id]
 	v.mu.Unlock()
@@ -250,8 +251,8 @@ func (v *View) deletedElsewhere(id topic.ID) {
 
 // lookForDeleted tells the consumers of all queues that are gone.
 func (v *View) lookForDeleted() {
+	ids := v.deletions.queues()
 	v.mu.Lock()
-	var ids []topic.ID
 	for id := range v.queues {
 		ids = append(ids, id)
 	}

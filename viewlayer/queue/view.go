@@ -82,6 +82,7 @@ type View struct {
 	keeping    keeper
 	counts     counts
 	groupLocks groupLocks
+	deletions  deletionWatchers
 	counter    partition.Counter // of the messages behind the cursors
 	finders    sync.Pool         // of *finder
 	posts      sync.Pool         // of *post
