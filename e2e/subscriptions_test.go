@@ -1,13 +1,19 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"net"
 	"testing"
+	"time"
 
 	amqp10 "github.com/Azure/go-amqp"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 )
 
 // jmsSubscriber is a receiver of the client id "shop" that asks for a topic as Qpid JMS does.
@@ -90,5 +96,57 @@ func TestSubscriptionsSurviveTheKillOfTheirNode(t *testing.T) {
 	pair := subscribe(n[2], volatile("pair|volatile3"))
 	for _, body := range []string{"a", "b", "c"} {
 		pair.take(body)
+	}
+}
+
+// openWithClientID opens a connection as Qpid JMS does for a client id, which go-amqp cannot. It
+// reports whether the broker has admitted the connection.
+func openWithClientID(t *testing.T, b *harness.Broker, id string) (isAdmitted bool) {
+	t.Helper()
+	sock, err := net.Dial("tcp", b.AMQP)
+	must(t, err)
+	t.Cleanup(func() { sock.Close() })
+	must(t, sock.SetReadDeadline(time.Now().Add(patience)))
+	open := &wire.Open{ContainerID: id, MaxFrameSize: 1 << 16, Desired: []string{"sole-connection-for-container"}}
+	_, err = sock.Write(wire.AppendFrame([]byte(wire.HeaderAMQP), 0, open))
+	must(t, err)
+	start := make([]byte, len(wire.HeaderAMQP)+wire.FrameHeaderSize)
+	_, err = io.ReadFull(sock, start)
+	must(t, err)
+	h, err := wire.ParseFrameHeader(start[len(wire.HeaderAMQP):], open.MaxFrameSize)
+	must(t, err)
+	answer := make([]byte, h.Size-wire.FrameHeaderSize)
+	_, err = io.ReadFull(sock, answer)
+	if must(t, err); bytes.Contains(answer, []byte("amqp:connection-establishment-failed")) {
+		sock.Close()
+		return false
+	}
+	go func() { // a silent connection would lose its id
+		for err := error(nil); err == nil; time.Sleep(time.Second) {
+			_, err = sock.Write(wire.AppendFrame(nil, 0, nil))
+		}
+	}()
+	return true
+}
+
+func TestAClientIDIsRefusedOnAllNodesUntilItsNodeDies(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
+	var id string
+	attempts := 0
+	await(t, "a refusal by both other nodes", func() error { // a node that answers late has no clients
+		attempts++
+		id = fmt.Sprint("shop", attempts)
+		if !openWithClientID(t, n[0], id) {
+			t.Fatalf("the new id %s is refused", id)
+		}
+		if openWithClientID(t, n[1], id) || openWithClientID(t, n[2], id) {
+			return errors.New("a second connection is admitted")
+		}
+		return nil
+	})
+	must(t, n[0].Kill())
+	if !openWithClientID(t, n[1], id) {
+		t.Error("the client is locked out after its node has died")
 	}
 }

@@ -11,8 +11,6 @@ import (
 )
 
 var jmsKnown = map[string]string{
-	"Polylog: a client id serves one connection": "only the second subscriber of an unshared subscription is refused",
-
 	"Artemis: a subscription in use is neither ended nor changed":            "it reports no error",
 	"Artemis: a shared subscription cannot take the name of an unshared one": "it reports no error",
 }

@@ -31,6 +31,7 @@ type connection struct {
 	sender message.Sender
 
 	streamed atomic.Int64 // see ledger
+	alive    atomic.Int64 // the timing.Instant of the last noteAlive
 
 	early   []byte // was read before the connection was handed over
 	in      *stream.Reader

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -145,7 +146,10 @@ func (c *connection) admit(open *wire.Open) error {
 		return raise(wire.UnauthorizedAccess, "%v", err)
 	}
 	c.meter = c.srv.o.Quotas.Meter(c.identity.Name)
-	if err := c.register(); err != nil {
+	c.claimID(open)
+	if err := c.register(); errors.Is(err, stream.ErrIDInUse) {
+		return c.errIDInUse()
+	} else if err != nil {
 		return raise(wire.ResourceLimitExceeded, "%v", err)
 	}
 	return nil
@@ -177,7 +181,10 @@ func (c *connection) answerOpen(refuses bool) *wire.Open {
 	o, limits := &c.srv.o, &c.srv.limits
 	open := &wire.Open{
 		ContainerID: o.Node, MaxFrameSize: uint32(limits.FrameMax), ChannelMax: c.channelMax,
-		IdleTimeout: uint32(limits.Heartbeat.Milliseconds()), Offered: capabilities,
+		IdleTimeout: uint32(c.idleTimeout().Milliseconds()), Offered: capabilities,
+	}
+	if c.listed.SoleID != "" {
+		open.Offered = slices.Concat(capabilities, []string{capabilitySole})
 	}
 	properties := [][2]string{
 		{"product", dialectProduct}, {"version", dialectVersion}, {"node", o.Node}, {"cluster_name", o.Node},

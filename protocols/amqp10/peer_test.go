@@ -40,6 +40,11 @@ func (b *broker) peer() *peer {
 // peerAs is peer for a user that permit has made.
 func (b *broker) peerAs(user string) *peer {
 	b.t.Helper()
+	return b.loginAs(user).open()
+}
+
+func (b *broker) loginAs(user string) *peer {
+	b.t.Helper()
 	p := b.connect()
 	p.raw([]byte(wire.HeaderSASL))
 	p.header(wire.HeaderSASL)
@@ -48,7 +53,7 @@ func (b *broker) peerAs(user string) *peer {
 	expect[*wire.SASLChallenge](p)
 	p.send(&wire.SASLResponse{Response: []byte("\x00" + user + "\x00sesame")})
 	expect[*wire.SASLOutcome](p)
-	return p.open()
+	return p
 }
 
 func (p *peer) open() *peer {

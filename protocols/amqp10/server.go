@@ -21,6 +21,7 @@ type Server struct {
 	serial atomic.Uint64 // of connections, which makes their names unique
 	roster *stream.Roster[*connection]
 
+	soleIdle      time.Duration
 	gatherAcksFor time.Duration // 0 on a single node
 	// refillPatience says how long a publisher waits after a commit that took so long; nil: never.
 	refillPatience func(commit time.Duration) time.Duration
@@ -38,7 +39,7 @@ func New(o Options) (*Server, error) {
 		o.Inflow = new(stream.Inflow)
 	}
 	o.log = logging.To(o.Logger, nil)
-	s := &Server{o: o, limits: o.Limits.withDefaults(), roster: stream.NewRoster[*connection]()}
+	s := &Server{o: o, limits: o.Limits.withDefaults(), roster: stream.NewRoster[*connection](), soleIdle: soleIdle}
 	if o.Store.IsFollowing() {
 		s.gatherAcksFor, s.refillPatience = amqpconn.GatherAcksFor, amqpconn.RefillPatience
 	}

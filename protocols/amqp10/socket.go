@@ -45,9 +45,12 @@ func (r *socketReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// noteAlive keeps the writer from giving up a client that sends, or whose frames are not being
+// noteAlive keeps the broker from giving up a client that sends, or whose frames are not being
 // read.
-func (c *connection) noteAlive() { c.out.Alive(2 * c.srv.limits.Heartbeat) }
+func (c *connection) noteAlive() {
+	c.alive.Store(int64(timing.Now()))
+	c.out.Alive(2 * c.srv.limits.Heartbeat)
+}
 
 // charge counts bytes against the user's quota. The reader pauses before the next frame.
 func (c *connection) charge(kind quota.Kind, bytes int) {

@@ -15,6 +15,12 @@ type Client struct {
 	Conn        net.Conn // for its addresses
 	Since       int64    // Unix ms; the registry sets it
 
+	// SoleID is an id that no other connection of the user in the vhost may have, or empty.
+	SoleID string
+	// IsSilent reports whether a client with a SoleID seems to be gone, so that another may take the
+	// id. It does not block, and any goroutine may call it.
+	IsSilent func() bool
+
 	// Close ends the connection, and tells the client the reason if the protocol can. It does not
 	// block, and any goroutine may call it.
 	Close func(reason string)

@@ -18,6 +18,7 @@ type Registry struct {
 	clients []*Client
 	byUser  map[string]usage
 	byVhost map[string]usage
+	byID    map[soleID]*Client
 	churn   Churn
 }
 
@@ -29,13 +30,17 @@ type Counts struct{ VhostConnections, UserConnections, UserChannels int }
 // Churn counts the connections and channels since the start.
 type Churn struct{ ConnectionsOpened, ConnectionsClosed, ChannelsOpened, ChannelsClosed int64 }
 
-// Add takes a client in, unless Admit refuses it.
+// Add takes a client in, unless another has its SoleID, which is ErrIDInUse, or Admit refuses it.
 func (r *Registry) Add(c *Client) error {
 	if r == nil {
 		return nil
 	}
 	c.Since = time.Now().UnixMilli()
 	r.mu.Lock()
+	if !r.takeID(c) {
+		r.mu.Unlock()
+		return ErrIDInUse
+	}
 	r.clients = append(r.clients, c)
 	c.place = len(r.clients)
 	r.churn.ConnectionsOpened++
@@ -64,6 +69,9 @@ func (r *Registry) Remove(c *Client) {
 	defer r.mu.Unlock()
 	if c.place == 0 {
 		return
+	}
+	if r.byID[c.soleID()] == c {
+		delete(r.byID, c.soleID())
 	}
 	end := len(r.clients) - 1
 	last := r.clients[end]

@@ -3,6 +3,7 @@ package stats
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
@@ -10,7 +11,7 @@ import (
 
 // Admit refuses a new connection or channel that would exceed a limit of its vhost or user. here is
 // what this node has, with the new one. Other nodes are asked only if a limit is set and this node
-// alone stays within it.
+// alone stays within it. It also refuses a connection whose SoleID a client of another node keeps.
 func (st *Stats) Admit(ctx context.Context, c *stream.Client, isChannel bool, here stream.Counts) error {
 	var elsewhere *stream.Counts
 	check := func(h policy.Holder, limit string, count func(stream.Counts) int) error {
@@ -37,5 +38,24 @@ func (st *Stats) Admit(ctx context.Context, c *stream.Client, isChannel bool, he
 	if err := check(policy.Holder{Name: c.Vhost}, policy.MaxConnections, func(n stream.Counts) int { return n.VhostConnections }); err != nil {
 		return err
 	}
-	return check(user, policy.MaxConnections, func(n stream.Counts) int { return n.UserConnections })
+	if err := check(user, policy.MaxConnections, func(n stream.Counts) int { return n.UserConnections }); err != nil {
+		return err
+	}
+	return st.contestID(ctx, c)
+}
+
+// soleID is the id that a new connection wants.
+type soleID struct{ User, Vhost, ID string }
+
+// contestID asks the other nodes for a client's id, which this node has given it already. So of two
+// that come at once, at most one gets it. A node that does not answer has no clients.
+func (st *Stats) contestID(ctx context.Context, c *stream.Client) error {
+	if c.SoleID == "" {
+		return nil
+	}
+	reports := st.askOthers(ctx, Question{ContestID: &soleID{c.User, c.Vhost, c.SoleID}})()
+	if slices.ContainsFunc(reports, func(r Report) bool { return r.KeepsID }) {
+		return stream.ErrIDInUse
+	}
+	return nil
 }

@@ -110,6 +110,7 @@ type Question struct {
 	Followed *followedQuestion `json:",omitempty"`
 
 	QueueHistory *topic.ID `json:",omitempty"`
+	ContestID    *soleID   `json:",omitempty"`
 
 	DeleteGroup   *GroupName `json:",omitempty"`
 	DescribeGroup *GroupName `json:",omitempty"`
@@ -130,6 +131,7 @@ type Report struct {
 	Readings []placedReading `json:",omitzero"`
 	Closed   int             `json:",omitzero"`
 	Counts   stream.Counts   `json:",omitzero"`
+	KeepsID  bool            `json:",omitzero"`
 	Account  Account         `json:",omitzero"`
 
 	Holders []HolderConnection `json:",omitzero"`
@@ -173,6 +175,8 @@ func (st *Stats) Report(q Question) Report {
 		r.Closed = st.closeHere(q.Close)
 	case q.Counts != nil:
 		r.Counts = st.Cluster.Clients.Counts(q.Counts.User, q.Counts.Vhost)
+	case q.ContestID != nil:
+		r.KeepsID = st.Cluster.Clients.ContestID(q.ContestID.User, q.ContestID.Vhost, q.ContestID.ID)
 	case q.Account != nil:
 		r.Account = st.ownAccount(*q.Account)
 	case q.QueueHistory != nil:

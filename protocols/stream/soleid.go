@@ -1,0 +1,48 @@
+package stream
+
+import "errors"
+
+// ErrIDInUse refuses a client whose SoleID another connection has.
+var ErrIDInUse = errors.New("another connection has this client id")
+
+// soleID includes the user, so that no user can lock another one out.
+type soleID struct{ user, vhost, id string }
+
+func (c *Client) soleID() soleID { return soleID{c.User, c.Vhost, c.SoleID} }
+
+// ContestID reports whether a client of this node keeps an id that a new connection wants. A client
+// that is silent loses the id, and is closed.
+func (r *Registry) ContestID(user, vhost, id string) (isKept bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.contest(soleID{user, vhost, id})
+}
+
+// contest is ContestID with the lock held.
+func (r *Registry) contest(id soleID) (isKept bool) {
+	holder := r.byID[id]
+	if holder == nil {
+		return false
+	}
+	if !holder.IsSilent() {
+		return true
+	}
+	delete(r.byID, id)
+	holder.Close("it was silent, and a new connection has its client id")
+	return false
+}
+
+// takeID reports false if another client keeps the client's id. The lock is held.
+func (r *Registry) takeID(c *Client) bool {
+	if c.SoleID == "" {
+		return true
+	}
+	if r.contest(c.soleID()) {
+		return false
+	}
+	if r.byID == nil {
+		r.byID = map[soleID]*Client{}
+	}
+	r.byID[c.soleID()] = c
+	return true
+}
