@@ -20,13 +20,13 @@ const (
 	// drawnIDPrefix begins the id that a JMS library draws if the application sets none.
 	drawnIDPrefix = "ID:"
 
-	// soleIdle is the idle timeout that a client with such an id is told, so that it sends often. After
-	// twice that silence it gives way to a new connection, which is probably its own.
+	// soleIdle is the idle timeout that a client with such an id is told, so that it sends often.
+	// After twice that silence it gives way to a new connection, which is probably its own.
 	soleIdle = 5 * time.Second
 )
 
 // claimID notes the id that the registry is to keep for the connection, if the client asks for
-// that. A drawn id is unique anyway, and could only lock its own client out after a lost connection.
+// that. A drawn id is unique anyway, and could only lock its own client out.
 func (c *connection) claimID(open *wire.Open) {
 	policy, _ := open.Properties.Get(propertySolePolicy).Uint()
 	if slices.Contains(open.Desired, capabilitySole) && policy == 0 && !strings.HasPrefix(open.ContainerID, drawnIDPrefix) {
@@ -44,8 +44,8 @@ func (c *connection) idleTimeout() time.Duration {
 	return min(cmp.Or(heartbeat, c.srv.soleIdle), c.srv.soleIdle)
 }
 
-// isSilent reports whether the client seems to be gone. The frames of a blocked one may wait unread.
-// Any goroutine may call it.
+// isSilent reports whether the client seems to be gone. The frames of a blocked one may wait
+// unread. Any goroutine may call it.
 func (c *connection) isSilent() bool {
 	return timing.Instant(c.alive.Load()).Elapsed() > 2*c.idleTimeout() && !c.listed.Blocked.Load()
 }

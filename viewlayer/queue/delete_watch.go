@@ -35,7 +35,8 @@ func (q *Queue) AfterDeleted(f func()) (stop func()) {
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if delete(w.waiting[id], &f); len(w.waiting[id]) == 0 {
+		delete(w.waiting[id], &f)
+		if len(w.waiting[id]) == 0 {
 			delete(w.waiting, id)
 		}
 	}
