@@ -58,9 +58,16 @@ func peerTrio(launch func(int, ...string) (*harness.PeerCluster, error)) (*trio,
 	if err != nil {
 		return nil, err
 	}
-	t := &trio{amqp: c.Addresses(), kafka: c.Addresses(), ready: c.AwaitListening, close: c.Close}
+	t := &trio{amqp: c.Addresses(), kafka: c.Addresses(), ready: c.AwaitListening}
 	for _, p := range c.Nodes {
 		t.nodes = append(t.nodes, p)
+	}
+	// A Kafka that is still starting waits for a quorum before it ends, and the others have left.
+	t.close = func() (err error) {
+		for _, p := range c.Nodes {
+			err = errors.Join(err, p.Kill())
+		}
+		return errors.Join(err, c.Close())
 	}
 	return t, nil
 }
