@@ -90,7 +90,12 @@ func (p *pace) times(factor, least, most time.Duration) time.Duration {
 }
 
 // waits returns when a request is repeated and when it is given up. Both grow with each timeout.
-func (p *pace) waits() (every, limit time.Duration) {
+// While a member is missed, a request is repeated sooner: JetStream may have given it to that one.
+func (p *pace) waits(missesMember bool) (every, limit time.Duration) {
 	limit = min(apiSlow<<min(p.timeouts, 2), answerLimit)
-	return p.times(2, max(2*apiTry, limit/8), answerLimit/2), limit
+	least := max(2*apiTry, limit/8)
+	if missesMember && p.timeouts == 0 {
+		least = beatEvery
+	}
+	return p.times(2, least, answerLimit/2), limit
 }

@@ -146,3 +146,21 @@ func TestRecoveryIsAdvisedOnlyWithoutAMajority(t *testing.T) {
 	c.nodes[2].stop()
 	c.await("the advice", func() bool { return strings.Contains(o.whyUnanswered(t.Context()), recoverAdvice) })
 }
+
+func TestAConsumerIsSoonAskedForAgainWhileAMemberIsMissed(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		pace   pace
+		misses bool
+		want   time.Duration
+	}{
+		{pace{}, false, time.Second},
+		{pace{}, true, beatEvery},
+		{pace{timeouts: 1}, true, 1250 * time.Millisecond},
+		{pace{roundTrip: time.Second, measured: time.Now()}, true, 2 * time.Second},
+	} {
+		if every, _ := c.pace.waits(c.misses); every != c.want {
+			t.Errorf("%+v: the request is repeated after %v", c, every)
+		}
+	}
+}

@@ -323,7 +323,8 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 	if o.tried.After(o.progress) {
 		after *= 2 // a disk that is slow does not get faster by more to write
 	}
-	if o.elected.After(o.progress) { // a leader may be announced before it listens
+	// A leader may be announced before it listens, and still commit what its predecessor took.
+	if o.elected.After(o.progress) || now.Sub(o.elected) < o.resendAfter {
 		after = min(after, max(o.tried.Sub(o.elected), 0)+o.resendPause+slow)
 	}
 	if since := now.Sub(o.tried); len(o.inFlight) > 0 && (since >= after || o.again && since >= o.resendPause) {

@@ -75,3 +75,24 @@ func TestChunksAreSoonSentAgainToALeaderThatDidNotListenYet(t *testing.T) {
 		}
 	})
 }
+
+func TestAChunkFromBeforeAnElectionDoesNotShowThatTheNewLeaderListens(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		out := newSender("n1", 1, func([]byte) error { return nil }, nil, resendAfter, resendPause)
+		defer out.close()
+		out.begin(1, nil)
+		if err := out.propose(t.Context(), []byte("lost")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * resendPause)
+		out.resendToNewLeader(time.Now())
+		time.Sleep(resendPause / 10)
+		out.seen(1, 1, time.Now())
+		before := out.resent.Load()
+		time.Sleep(resendAfter / 2)
+		if out.resent.Load() == before {
+			t.Errorf("the second chunk was not sent again within %v", resendAfter/2)
+		}
+	})
+}

@@ -118,7 +118,7 @@ func (r *replicatedLog) checkExternalStream(ctx context.Context) error {
 // next, because the preferred server may be the one that never answers. In a slow cluster it makes
 // do with another server, because nothing is applied meanwhile.
 func (r *replicatedLog) placeConsumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
-	every, limit := r.pace.waits()
+	every, limit := r.pace.waits(r.missesMember())
 	kept, err := r.consumer(ctx, from, every, limit, syncsPerConsumer)
 	if err != nil {
 		if errors.Is(err, context.DeadlineExceeded) {
@@ -126,7 +126,7 @@ func (r *replicatedLog) placeConsumer(ctx context.Context, from uint64) (jetstre
 		}
 		return nil, err
 	}
-	every, _ = r.pace.waits()
+	every, _ = r.pace.waits(r.missesMember())
 	end := time.Now().Add(pullSilence - r.o.disks.times(syncsPerConsumer))
 	for try := 1; try < pinTries && time.Now().Before(end) && !r.prefers(serverOf(kept)); try++ {
 		next, err := r.consumer(ctx, from, every, every, 0)
@@ -138,6 +138,8 @@ func (r *replicatedLog) placeConsumer(ctx context.Context, from uint64) (jetstre
 	}
 	return kept, nil
 }
+
+func (r *replicatedLog) missesMember() bool { return r.missesLive != nil && r.missesLive() }
 
 func serverOf(c jetstream.Consumer) string {
 	if placed := c.CachedInfo().Cluster; placed != nil {
@@ -260,7 +262,7 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 			goal, late = r.known.Load(), 0
 		}
 		limit := c.silence + r.o.disks.times(syncsPerWrite)
-		if silent >= limit && c.server == r.b.name && r.missesLive != nil && r.missesLive() {
+		if silent >= limit && c.server == r.b.name && r.missesMember() {
 			limit += pullSilence // the leader may be behind a cut link, and is about to hand over
 		}
 		switch {

@@ -25,6 +25,9 @@ const (
 	turnsPerPause = 4
 	// steerEvery is how often a node looks at a group that needs a leader.
 	steerEvery = 25 * time.Millisecond
+	// listenFirst is how long a server that was away waits before it stands. It covers a heartbeat
+	// of Raft. The server's log is behind, so its call would only depose a leader that works.
+	listenFirst = 1500 * time.Millisecond
 	// unelectableSync is so slow that a vote may outlast Raft's timers, and no election ends.
 	unelectableSync = time.Second
 )
@@ -66,6 +69,7 @@ func (n *Node) steerElections() {
 		return
 	}
 	successions := map[string]succession{}
+	var away time.Time // when this node last stood still, or saw no majority
 	for wait, news := beatEvery, n.view.nextNews(); ; {
 		slept := time.Now()
 		select {
@@ -79,11 +83,13 @@ func (n *Node) steerElections() {
 		f := n.situation(time.Now()).fitness()
 		if len(f.fit) == 0 || time.Since(slept) > leapAfter { // a node that stood still has heard nobody
 			clear(successions)
+			away = time.Now()
 			continue
 		}
 		pause := electionPause + n.o.disks.times(syncsPerElection)
 		for _, group := range raftGroups(n.p.b.srv) {
 			s := successions[group.Group()]
+			s.away = away
 			calls := s.failures
 			if s.steer(group, f, pause, time.Now()) {
 				wait = steerEvery
@@ -101,11 +107,12 @@ type succession struct {
 	term     uint64
 	since    time.Time // when this node last acted, or saw the lead fall vacant or an election begin
 	failures int       // elections that have brought no fit leader
+	away     time.Time // when this node was last out of touch with the others
 }
 
-// steer takes the next step, if one is due, and reports whether the lead is vacant. Each failure
-// doubles the pause, so that a slow election is not interrupted for ever.
-func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration, now time.Time) (isVacant bool) {
+// steer takes the next step, if one is due, and reports whether the group waits for a leader. Each
+// failure doubles the pause, so that a slow election is not interrupted for ever.
+func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration, now time.Time) (waits bool) {
 	leader := voterID(group.GroupLeader())
 	pause <<= min(s.failures, pauseDoublings)
 	switch {
@@ -118,7 +125,18 @@ func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration
 	case now.Sub(s.since) >= pause:
 		s.depose(group, f, now)
 	}
-	return false
+	return urgeFollowers(group)
+}
+
+// urgeFollowers sends a heartbeat if this server was elected and has yet to apply its first entry,
+// and reports whether it did. A follower that gets that entry while it catches up acknowledges it
+// only at the next heartbeat. Raft sends that after 1 or 2 s, and nothing can be proposed before.
+func urgeFollowers(group server.RaftNode) bool {
+	if group.State() != server.Leader || group.Leader() {
+		return false
+	}
+	group.SendHeartbeat()
+	return true
 }
 
 // stand calls an election when it is this server's turn.
@@ -130,7 +148,7 @@ func (s *succession) stand(group server.RaftNode, f fitness, pause time.Duration
 	able := slices.DeleteFunc(slices.Clone(f.fit), func(id voterID) bool { return !slices.Contains(voters, string(id)) })
 	turns := slices.Index(able, voterID(group.ID()))
 	switch {
-	case turns < 0:
+	case turns < 0, now.Sub(s.away) < listenFirst:
 		return
 	case group.GroupLeader() != "" && s.failures == 0: // no election has begun
 	case hasVoted(group):

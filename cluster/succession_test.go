@@ -19,6 +19,7 @@ type stuckGroup struct {
 
 	self, leader string
 	isNew        bool
+	isUnproven   bool // it has been elected, and its first entry is not applied
 	began, now   time.Time
 	acts         []string
 }
@@ -31,6 +32,16 @@ func (g *stuckGroup) IsFollowerCaughtUp(id string) bool { return id == "second" 
 func (g *stuckGroup) PeerNames() []string               { return []string{"first", "second", "end", "dead"} }
 func (g *stuckGroup) Campaign() error                   { return g.act("") }
 func (g *stuckGroup) StepDown(heirs ...string) error    { return g.act(" to " + heirs[0]) }
+
+func (g *stuckGroup) Leader() bool   { return g.self == g.leader && !g.isUnproven }
+func (g *stuckGroup) SendHeartbeat() { g.acts = append(g.acts, "heartbeat") }
+
+func (g *stuckGroup) State() server.RaftState {
+	if g.self == g.leader {
+		return server.Leader
+	}
+	return server.Follower
+}
 
 func (g *stuckGroup) act(what string) error {
 	g.vote, g.acts = g.self, append(g.acts, g.now.Sub(g.began).String()+what)
@@ -65,6 +76,32 @@ func TestOnlyFitServersCallElectionsInTurnAndEverMoreSlowly(t *testing.T) {
 		if got := strings.Join(g.acts, ", "); got != c.want {
 			t.Errorf("case %d: the server acts after %q, want %q", i, got, c.want)
 		}
+	}
+}
+
+func TestAServerThatWasAwayListensBeforeItStands(t *testing.T) {
+	t.Parallel()
+	g := &stuckGroup{self: "first", began: time.Now()}
+	s := succession{away: g.began}
+	for g.now = g.began; len(g.acts) == 0; g.now = g.now.Add(steerEvery) {
+		s.steer(g, fitness{fit: []voterID{"first", "second"}}, electionPause, g.now)
+	}
+	if g.acts[0] != "1.5s" {
+		t.Errorf("the server stands after %s, want 1.5s", g.acts[0])
+	}
+}
+
+func TestANewLeaderSendsHeartbeatsUntilItsFirstEntryIsApplied(t *testing.T) {
+	t.Parallel()
+	f := fitness{fit: []voterID{"first", "second"}}
+	g, s := &stuckGroup{self: "first", leader: "first"}, succession{}
+	for _, g.isUnproven = range []bool{true, true, false} {
+		if waits := s.steer(g, f, electionPause, time.Now()); waits != g.isUnproven {
+			t.Errorf("the group waits: %v, want %v", waits, g.isUnproven)
+		}
+	}
+	if got := strings.Join(g.acts, ", "); got != "heartbeat, heartbeat" {
+		t.Errorf("the leader's acts are %q, want two heartbeats", got)
 	}
 }
 
