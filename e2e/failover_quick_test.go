@@ -88,7 +88,7 @@ func TestWritesGoOnSoonAfterANodeFailsAndWhenItReturns(t *testing.T) {
 	for kind, limit := range map[string]time.Duration{"kill": afterKill, "pause": afterSilence, "isolate": afterSilence} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			if kind != "kill" { // some schedules miss these times, as docs/cluster.md says
+			if kind != "kill" { // a stall in the catch-up of NATS can make a rare schedule miss these times
 				seed.Soak(t)
 			}
 			sim.Only(t, seed.Of(t))

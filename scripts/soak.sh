@@ -8,7 +8,7 @@
 #   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
 #   sick      hung and slow disks, starved processors, thin and cut links, a flipped bit in any file, while clients work
 #   rolling   no client waits over half a second in a rolling restart; needs an idle machine
-#   failover  how long writes wait after a freeze, a cut and a return; some schedules miss the times
+#   failover  how long writes wait after a freeze, a cut and a return
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
 #   disks     disks of equal size that fill and drain, nodes without room, bytes that flip on any node
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
