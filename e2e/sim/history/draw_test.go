@@ -40,6 +40,9 @@ type drawer struct {
 	flows []*flow
 	// subscribes makes the first queue a subscription of JMS.
 	subscribes bool
+	// lean is one flow with the fewest clients. Features and faults cost little and clients much,
+	// so such a history tries a mixture for a fifth of the price.
+	lean bool
 }
 
 // drawNodes returns the number of nodes of a seed for which none was chosen.
@@ -52,6 +55,9 @@ func draw(seed uint64, nodes int) script {
 	length, flows, bulkEvery := between(d.Rand, 4*time.Second, 20*time.Second), 1+d.IntN(3), 4
 	if nodes > 1 {
 		length, flows, bulkEvery = between(d.Rand, 15*time.Second, 35*time.Second), pick(d.Rand, 1, 1, 2), 12
+	}
+	if d.lean = d.IntN(4) > 0; d.lean {
+		flows = 1
 	}
 	d.add("for", length.Round(time.Second).String())
 	if d.IntN(4) > 0 {
@@ -71,7 +77,7 @@ func draw(seed uint64, nodes int) script {
 	for _, name := range []string{"a", "b", "c"}[:flows] {
 		d.addFlow(name)
 	}
-	if d.IntN(3) == 0 {
+	if !d.lean && d.IntN(3) == 0 {
 		d.addClients("write", writers, &flow{name: everyFlow, members: d.flows}, 1+d.IntN(2))
 	}
 	d.addFaults(length)
@@ -117,7 +123,10 @@ func (d *drawer) addFlow(name string) {
 			}
 		}
 	}
-	count := 1 + d.IntN(3)
+	count, further := 1+d.IntN(3), 1+d.IntN(3)
+	if d.lean {
+		count, further = 1, d.IntN(2)
+	}
 	for _, feature := range f.with {
 		if kind := features[feature].writer; kind != "" {
 			d.add("write", name, kind)
@@ -129,8 +138,10 @@ func (d *drawer) addFlow(name string) {
 		workers := maps.Clone(readers)
 		maps.DeleteFunc(workers, func(_ string, kind clientKind) bool { return !kind.takes })
 		d.addClients("read", workers, f, 1)
+	} else {
+		further = max(1, further)
 	}
-	d.addClients("read", readers, f, 1+d.IntN(3))
+	d.addClients("read", readers, f, further)
 	if f.isSubscription() {
 		d.add("read", name, "amqp10")
 	}
@@ -200,7 +211,7 @@ func (d *drawer) addFault(name string, at time.Duration, targets ...string) time
 func (d *drawer) addFaults(length time.Duration) {
 	kinds := d.faultKinds()
 	gap := pick(d.Rand, length/16, length/8, length/3)
-	for range d.IntN(3) {
+	for range 1 + d.IntN(2) {
 		d.addFault("rush", between(d.Rand, 0, length))
 	}
 	for at := between(d.Rand, 0, gap); at < length; at += between(d.Rand, 0, gap) {
