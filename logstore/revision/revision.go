@@ -72,6 +72,6 @@ const (
 	BinaryIDs       = 5 // a record has the bytes of a correlation id that AMQP has in its text form
 	FlawedSchemas   = 5 // the registry has schemas with a format.Flaw
 	Selectors       = 5 // a binding has a selector, or leaves out the messages of a sender
-	Annotations     = 5 // a key has the annotations of a requeued message
+	Annotations     = 5 // a key, or _moved, has the annotations of a requeued message
 	SchemaPins      = 5 // the settings schema.version and schema.formats
 )
