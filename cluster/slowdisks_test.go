@@ -87,6 +87,31 @@ func TestTheOnlySlowNodeReadsAnotherCopy(t *testing.T) {
 	})
 }
 
+// All disks are slow. The node's own copy gains entries as fast as the others, but later.
+func TestASlowNodeReadsAnotherCopyOnlyIfItsOwnStaysFarBehind(t *testing.T) {
+	t.Parallel()
+	const sync = 250 * time.Millisecond
+	for behind, want := range map[uint64]error{20: nil, 60: errSilent} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &replicatedLog{o: &Options{Node: "n1", disks: &slowDisks{hangsAfter: 8 * time.Second}}, b: &broker{}}
+			for i := range uint64(120) {
+				time.AfterFunc(time.Duration(i)*sync, func() {
+					r.o.disks.note("n1", sync)
+					r.o.disks.note("n2", sync)
+					r.last.Store(i)
+					r.know(i + behind)
+				})
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 120*sync)
+			defer cancel()
+			c := &subscription{r: r, silence: pullSilence}
+			if err := c.watch(ctx, avoidance{}); !errors.Is(err, want) {
+				t.Errorf("%d syncs behind, the subscription ends with %v", behind, err)
+			}
+		})
+	}
+}
+
 // Every chunk that is sent again is one more entry for the slow disks to sync.
 func TestAWriteWaitsForSlowDisks(t *testing.T) {
 	t.Parallel()

@@ -257,16 +257,21 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 			last, silent = at, 0
 		}
 		late += beatEvery
-		// A slow follower goes on delivering, but falls ever further behind a quick majority.
-		if last >= goal || c.busy.Load() || c.server != r.b.name || !r.o.disks.isOnly(r.o.Node) {
+		// A slow follower goes on delivering, but falls ever further behind a quick majority. Even
+		// among slow nodes, it does not make up for a stall while the load lasts.
+		if last >= goal || c.busy.Load() || c.server != r.b.name || r.o.disks.of(r.o.Node) == 0 {
 			goal, late = r.known.Load(), 0
+		}
+		lateLimit := 2 * c.silence
+		if !r.o.disks.isOnly(r.o.Node) { // then every follower trails its leader
+			lateLimit += r.o.disks.times(syncsPerWrite)
 		}
 		limit := c.silence + r.o.disks.times(syncsPerWrite)
 		if silent >= limit && c.server == r.b.name && r.missesMember() {
 			limit += pullSilence // the leader may be behind a cut link, and is about to hand over
 		}
 		switch {
-		case late >= 2*c.silence, silent >= limit:
+		case late >= lateLimit, silent >= limit:
 			return errSilent
 		case r.o.disks.times(1) > 0: // a new subscription would hold up this node for long
 		case c.server != r.b.name && time.Since(began) >= c.stay && !avoid.covers(r.b.name) && r.hasCurrentCopy():
