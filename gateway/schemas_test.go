@@ -263,10 +263,13 @@ func TestImportCopiesARegistryWithItsIDs(t *testing.T) {
 	}
 }
 
-func (b registryBroker) importSchemas(source, vhost string, dryRun bool) (added any, left []string) {
+// importSchemas expects the warnings in their order.
+func (b registryBroker) importSchemas(source, vhost string, dryRun bool, warnings ...string) (added any, left []string) {
 	job := &importer.Job{DryRun: dryRun, Say: func(string) {}}
 	job.Warn = func(line string) {
-		if !strings.HasPrefix(line, "these subjects are here and not at the source") {
+		if len(warnings) > 0 && strings.Contains(line, warnings[0]) {
+			warnings = warnings[1:]
+		} else if !strings.HasPrefix(line, "these subjects are here and not at the source") {
 			b.t.Error(line)
 		}
 	}
@@ -280,6 +283,9 @@ func (b registryBroker) importSchemas(source, vhost string, dryRun bool) (added 
 	s := importer.Schemas{Job: job, Vhost: vhost, URL: source, User: "guest", Password: "guest", Client: http.DefaultClient}
 	summary, err := s.Run(b.t.Context())
 	b.must(err)
+	if len(warnings) > 0 {
+		b.t.Errorf("the import has not warned of %q", warnings)
+	}
 	return summary[1][2], job.Left()
 }
 
@@ -292,7 +298,7 @@ func TestImportForeseesWhatItLeavesAndKeepsItsIDsFree(t *testing.T) {
 	}{"by its versions": {"", 10}, "by the source's count": {`{"maxId":20}`, 21}} {
 		versions := map[string]string{
 			"a-user": fmt.Sprintf(refersTo, 2, "b-type"), "b-type": `{"id":1,"schema":"{\"type\":\"fixed\",\"name\":\"T\",\"size\":1}"}`,
-			"c-user": fmt.Sprintf(refersTo, 8, "d-broken"), "d-broken": `{"id":9,"schema":"\"Unknown\""}`,
+			"c-user": fmt.Sprintf(refersTo, 8, "d-broken"), "d-broken": `{"id":9,"schemaType":"XML","schema":"<a/>"}`,
 		}
 		source := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch parts := strings.Split(r.URL.Path, "/")[1:]; {
@@ -321,9 +327,12 @@ func TestImportForeseesWhatItLeavesAndKeepsItsIDsFree(t *testing.T) {
 		if id := b.register(b.client("guest", ""), "new", sr.Schema{Schema: `"int"`}).ID; id != c.next {
 			t.Errorf("%s: a new schema has the id %d, want %d", name, id, c.next)
 		}
-		versions["d-broken"] = strings.Replace(versions["b-type"], `"id":1`, `"id":9`, 1)
-		if added, left := b.importSchemas(source.URL, "/", false); added != int64(2) || left != nil {
-			t.Errorf("%s: the second import has added %v and left %q", name, added, left)
+		versions["d-broken"] = `{"id":9,"schema":"\"Unknown\""}`
+		for _, dryRun := range []bool{true, false} {
+			added, left := b.importSchemas(source.URL, "/", dryRun, `"d-broken" keeps its id and text`, `"c-user" keeps its id and text`)
+			if added != int64(2) || left != nil {
+				t.Errorf("%s: the second import has added %v and left %q", name, added, left)
+			}
 		}
 	}
 }

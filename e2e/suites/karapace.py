@@ -20,6 +20,20 @@ import urllib.request
 HERE = pathlib.Path(__file__).parent
 GUEST = "Basic Z3Vlc3Q6Z3Vlc3Q="
 PATIENCE = 180  # seconds for a start
+# Polylog takes these only in an import. Those that Karapace holds must be copied unchanged.
+FLAWED = [
+    ("PROTOBUF", 'syntax = "proto3"; message M { google.protobuf.Timestamp at = 1; }'),
+    ("PROTOBUF", 'syntax = "proto3"; enum A { NONE = 0; } enum B { NONE = 0; } message M { A a = 1; }'),
+    ("PROTOBUF", 'syntax = "proto3"; enum A { FIRST = 1; } message M { A a = 1; }'),
+    ("PROTOBUF", 'syntax = "proto3"; import "google/api/annotations.proto"; message M { int32 a = 1; }'),
+    ("PROTOBUF", 'syntax = "proto3"; message M { int32 a = 1; string b = 1; }'),
+    ("PROTOBUF", 'syntax = "proto3"; message M { int32 a = 1 [(own.mark) = true]; }'),
+    ("JSON", '{"properties":{"a":{"required":true,"type":"string"}}}'),
+    ("JSON", '{"$ref":"#/definitions/missing"}'),
+    ("JSON", '{"$ref":"other.json"}'),
+    ("AVRO", '{"type":"record","name":"R","fields":[{"name":"a-b","type":"int"}]}'),
+    ("AVRO", '{"type":"enum","name":"E","symbols":["not set"]}'),
+]
 
 
 def changes():
@@ -110,13 +124,26 @@ def compare(ours, theirs):
 
 def copy(polylog, http, ours, theirs):
     """Imports Karapace's registry into a new vhost, and returns the number of failures."""
+    held = {}
+    for number, (kind, text) in enumerate(FLAWED):
+        status, answer = call(f"{theirs}/subjects/flawed-{number}/versions", {"schemaType": kind, "schema": text})
+        if status == 200:
+            held[answer["id"]] = kind
     for line in ("vhost add copy", "permission set guest .* .* .* -vhost copy", f"import schemas {theirs} -vhost copy"):
         subprocess.run([polylog, *line.split(), "-http", http], check=True)
     source, copied = ({(s["subject"], s["version"], s["id"]) for s in call(f"{r}/schemas")[1]} for r in (theirs, f"{ours}/vhosts/copy"))
     if not source or source != copied:
         print(f"FAIL  the import differs in {sorted(source ^ copied)[:10]}")
         return 1
-    return 0
+    changed = 0
+    for number, kind in held.items():
+        texts = [call(f"{registry}/schemas/ids/{number}")[1]["schema"] for registry in (theirs, f"{ours}/vhosts/copy")]
+        there, here = texts if kind == "PROTOBUF" else map(json.loads, texts)
+        if there != here:
+            changed += 1
+            print(f"FAIL  the import has made {here!r} of {there!r}")
+    print(f"Karapace holds {len(held)} of {len(FLAWED)} flawed schemas, and {len(held) - changed} are imported unchanged")
+    return changed if held else 1
 
 
 def main(polylog, folder):

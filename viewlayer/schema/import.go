@@ -11,7 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// Import is Register in the mode Import, whatever the subject's mode is. It also copies x.Deleted.
+// Import is Register in the mode Import, whatever the subject's mode is. It also copies x.Deleted,
+// and takes a schema that cannot be parsed.
 func (v Vhost) Import(ctx context.Context, x Version, s Schema) (isNew bool, err error) {
 	err = v.change(ctx, func(c *change) (err error) {
 		isNew, err = c.copyVersion(ctx, x, s)

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -42,7 +43,7 @@ func (v Vhost) lookUp(ctx context.Context, subject string, s *Schema, withDelete
 	if ok || ctx.Err() != nil {
 		return x, ctx.Err()
 	}
-	return Version{}, Refuse(NoSchema, "the schema is not found in this subject")
+	return Version{}, cmp.Or(refuseOpaque(parsed), Refuse(NoSchema, "the schema is not found in this subject"))
 }
 
 // newestEqual returns the newest of the versions to which a schema would add nothing. A schema with

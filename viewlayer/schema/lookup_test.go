@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -64,6 +65,56 @@ func TestOnlyAnImportBringsAGraveFlaw(t *testing.T) {
 		t.Errorf("its producer gets %+v", x)
 	}
 	f.wantVerdict(topic.SchemaRule{Subject: "s", Payloads: true}, topic.Contents{Value: prefixed(7, "\x02")}, "")
+}
+
+func TestAnImportKeepsASchemaThatCannotBeParsed(t *testing.T) {
+	f := newFixture(t)
+	good := map[Type]string{Avro: `"int"`, JSON: `{}`, Protobuf: `syntax = "proto3"; message M {}`}
+	for i, c := range []struct {
+		Schema
+		reason string
+	}{
+		{Schema{Type: Protobuf, Text: "syntax = \"proto3\";\r\nenum A { NONE = 0; } enum B { NONE = 0; }"}, "already defined"},
+		{Schema{Type: Protobuf, Text: `syntax = "proto3"; import "google/api/http.proto"; message M {}`}, "not among"},
+		{Schema{Type: Protobuf, Text: `syntax = "proto3"; import "a.proto";`, References: []Reference{{"a.proto", "s0", 1}}}, "already defined"},
+		{Schema{Type: Protobuf, Text: `edition = "2024"; message M {}`}, "edition 2024"},
+		{Schema{Type: JSON, Text: `{"properties": {"a": {"required": true}}}`}, "got boolean"},
+		{Schema{Type: JSON, Text: `{"$ref": "other.json"}`}, "not among"},
+		{Schema{Type: Avro, Text: `["int", "int"]`}, "union"},
+		{Schema{Type: Avro, Text: `{"type": "int", "doc": "` + strings.Repeat("a", TextMax) + `"}`}, "at most"},
+	} {
+		subject, s, imported := fmt.Sprint("s", i), c.Schema, c.Schema
+		imported.ID = 100 * (i + 1)
+		f.refuses(InvalidSchema, subject, s)
+		for _, wantNew := range []bool{true, false} {
+			if isNew, err := f.Import(t.Context(), Version{Subject: subject, Number: 1}, imported); isNew != wantNew || err != nil {
+				t.Fatalf("%s: the import returns %v, %v", subject, isNew, err)
+			}
+		}
+		stored, err := f.Schema(imported.ID)
+		f.must(err)
+		if why, err := f.WhyOpaque(t.Context(), s, nil); stored.Text != s.Text || !strings.Contains(why, c.reason) {
+			t.Errorf("%s is stored as %.80q, because %q (%v)", subject, stored.Text, why, err)
+		}
+		if x := f.add(subject, s); x.ID != imported.ID {
+			t.Errorf("%s: its producer gets %+v", subject, x)
+		}
+		record := topic.Contents{Value: prefixed(imported.ID, "\x00")}
+		f.wantVerdict(topic.SchemaRule{Subject: subject}, record, "")
+		f.wantVerdict(topic.SchemaRule{Subject: subject, Payloads: true}, record, "no payload fits")
+		f.wantVerdict(topic.SchemaRule{Subject: subject, Payloads: true}, topic.Contents{Value: []byte("{}")}, "no payload fits")
+		if d := f.Decode(t.Context(), record.Value, nil, subject, func(string) bool { return true }); d != nil {
+			t.Errorf("%s: a record is decoded as %s", subject, d.JSON)
+		}
+		if _, err := f.Serialized(t.Context(), stored); s.Type == Protobuf {
+			f.wantCode(InvalidSchema, err)
+		}
+		_, err = f.Lookup(t.Context(), subject, Schema{Type: s.Type, Text: "{"}, false)
+		f.wantCode(InvalidSchema, err)
+		f.refuses(Incompatible, subject, Schema{Type: s.Type, Text: good[s.Type]})
+		f.setLevel(subject, None)
+		f.add(subject, Schema{Type: s.Type, Text: good[s.Type]})
+	}
 }
 
 func TestBareAvroIsBlamedOnItsField(t *testing.T) {

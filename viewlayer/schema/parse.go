@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"crypto/sha256"
@@ -132,7 +133,7 @@ func (c *sources) add(s *Schema) error {
 
 var errSources = Refuse(InvalidSchema, "a schema refers to at most %d others, of %d KiB together", sourcesMax, sourceBytesMax>>10)
 
-// parse returns a schema's parsed form, from the cache if it is there.
+// parse returns a schema's parsed form, from the cache if it is there. The form may be an *opaque.
 func (v Vhost) parse(ctx context.Context, s *Schema) (format.Schema, error) {
 	return v.parseFor(ctx, s, false)
 }
@@ -171,7 +172,7 @@ func (v Vhost) parseFor(ctx context.Context, s *Schema, ignoresFormats bool) (fo
 			return nil, Refuse(InvalidSchema, "the type is %q, and must be AVRO, JSON or PROTOBUF", format.Shorten(string(s.Type)))
 		}
 		if err != nil {
-			return nil, Refuse(InvalidSchema, "invalid %s schema: %v", s.Type, err)
+			return newOpaque(s, err), nil
 		}
 		return parsed, nil
 	})
@@ -183,7 +184,7 @@ func (v Vhost) Serialized(ctx context.Context, s *Schema) (string, error) {
 		return s.Text, nil
 	}
 	parsed, err := v.parse(ctx, s)
-	if err != nil {
+	if err = cmp.Or(err, refuseOpaque(parsed)); err != nil {
 		return "", err
 	}
 	return protobuf.Serialized(parsed), nil

@@ -123,7 +123,7 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 		return Version{}, err
 	}
 	mode := c.Mode(subject)
-	if mode == Import {
+	if mode == Import && refuseOpaque(parsed) == nil {
 		return c.importVersion(subject, &s, parsed, wanted)
 	}
 	live := c.All(subject+"\x00", false)
@@ -131,7 +131,9 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 		return x, nil
 	}
 	next := c.nextNumber(subject)
-	switch {
+	switch err := refuseOpaque(parsed); {
+	case err != nil:
+		return Version{}, err
 	case mode != ReadWrite:
 		return Version{}, readOnly(subject)
 	case s.ID > 0:
@@ -261,6 +263,8 @@ func (v Vhost) compare(ctx context.Context, subject string, s *Schema, parsed fo
 		old, err := v.parse(ctx, earlier)
 		if err != nil {
 			return nil, err
+		} else if o, is := old.(*opaque); is {
+			return []string{fmt.Sprintf("version %d was imported and cannot be parsed, so only the level NONE lets another follow it: %v", x.Number, o.reason)}, nil
 		}
 		note := func(what string, found []string) {
 			for _, problem := range found {

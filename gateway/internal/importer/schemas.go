@@ -124,7 +124,7 @@ func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *
 	}
 	s.seen[v] = true
 	var d confluent.Document
-	var result struct{ New bool }
+	var result confluent.Imported
 	err := s.fetch(ctx, "/subjects/"+url.PathEscape(v.subject)+"/versions/"+strconv.Itoa(v.version)+"?deleted=true", &d)
 	if err == nil && !strings.HasPrefix(v.subject, ":.") { // a context has its own ids
 		err = s.reserve(ctx, d.ID)
@@ -150,6 +150,9 @@ func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *
 		err = s.ask(ctx, http.MethodPost, "import", d, &result)
 	}
 	s.Done.Add(1)
+	if result.Opaque != "" {
+		s.warnOnce("%v keeps its id and text, but cannot be parsed here, so schema.validation=payload REFUSES its records: %s", v, result.Opaque)
+	}
 	if err == nil && result.New && !wasSeen {
 		s.added++
 	} else if err == nil && !wasSeen {

@@ -159,6 +159,7 @@ func TestFlawsOfOtherRegistriesAreMendedAndTold(t *testing.T) {
 		{parseJSON, `{"required":["a","a"],"properties":{"title":{"description":null,"examples":1,"type":["null","null"]}}}`, `{"a":1}`, `{"a":1,"title":1}`, false},
 		{parseJSON, `{"$schema":"http://json-schema.org/draft-04/schema#","required":[],"enum":[1,1]}`, `1`, `2`, false},
 		{protobuf.Parse, `syntax = "proto3"; message M { string a = 1 [(own.mark) = 1, json_name = "b"]; map<int32, M> m = 2; }`, "\x0a\x00", "\x08\x01", true},
+		{protobuf.Parse, `syntax = "proto3"; message M { google.protobuf.Timestamp at = 1; map<int32, .google.protobuf.Value> m = 2; }`, "\x0a\x02\x08\x01", "\x0a\x02\x0a\x00", true},
 	} {
 		s := mustParse(t, c.parse, c.text)
 		if flaw := s.Flaw(); flaw == nil || flaw.IsGrave != c.isGrave || s.Text() != c.text {

@@ -8,16 +8,25 @@ func (d *Document) version() schema.Version {
 	return schema.Version{Subject: d.Subject, Number: d.Version, Deleted: d.Deleted}
 }
 
+// Imported is the answer to the import of a version.
+type Imported struct {
+	New    bool   `json:"new"`
+	Opaque string `json:"opaque,omitempty"` // why the schema cannot be parsed
+}
+
 func importVersion(c *call) (any, error) {
 	d, err := c.readDocument()
 	if err != nil {
 		return nil, err
 	}
 	isNew, err := c.registry.Import(c.ctx, d.version(), d.schema())
-	if isNew && err == nil {
+	if err != nil {
+		return nil, err
+	} else if isNew {
 		c.logChange("imported a version of the subject", d.Subject)
 	}
-	return map[string]bool{"new": isNew}, err
+	why, err := c.registry.WhyOpaque(c.ctx, d.schema(), nil)
+	return Imported{isNew, why}, err
 }
 
 // Foreseen asks what the import of a version would answer.
@@ -43,7 +52,11 @@ func foreseeImport(c *call) (any, error) {
 		assumed = append(assumed, schema.Assumed{Subject: a.Subject, Version: a.Version, Schema: a.schema()})
 	}
 	isNew, err := c.registry.Foresee(c.ctx, d.version(), d.schema(), assumed)
-	return map[string]bool{"new": isNew}, err
+	if err != nil {
+		return nil, err
+	}
+	why, err := c.registry.WhyOpaque(c.ctx, d.schema(), assumed)
+	return Imported{isNew, why}, err
 }
 
 func reserveIDs(c *call) (any, error) {

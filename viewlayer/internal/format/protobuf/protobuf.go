@@ -90,10 +90,10 @@ func Parse(text string, sources []format.Source) (_ format.Schema, err error) {
 
 // compile links the file ownName with its imports. That file is the descriptor, or else the last
 // source. It also returns the nodes of all syntax trees, which are 0 if one could not be read.
-func compile(own *descriptorpb.FileDescriptorProto, sources []format.Source, dropsOptions bool) (_ protoreflect.FileDescriptor, nodes int, err error) {
+func compile(own *descriptorpb.FileDescriptorProto, sources []format.Source, isLax bool) (_ protoreflect.FileDescriptor, nodes int, err error) {
 	files := map[string]protocompile.SearchResult{}
 	for _, source := range sources {
-		if files[source.Name], err = read(source.Name, source.Text, &nodes, dropsOptions); err != nil {
+		if files[source.Name], err = read(source.Name, source.Text, &nodes, isLax); err != nil {
 			return nil, 0, readable(err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/reporter"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
@@ -22,8 +23,9 @@ const metaFile = "confluent/meta.proto"
 //
 // It takes two things that protoc refuses, because Confluent's Java libraries write them: a map as
 // a message with the option map_entry, and the options of metaFile without its import.
-// With dropsOptions it leaves out the custom options, which other registries do not resolve.
-func read(name, text string, nodes *int, dropsOptions bool) (none protocompile.SearchResult, err error) {
+// With isLax it leaves out the custom options and imports the well-known types that the file uses,
+// because other registries resolve neither.
+func read(name, text string, nodes *int, isLax bool) (none protocompile.SearchResult, err error) {
 	if err := checkTokens(text, nodesMax-*nodes); err != nil {
 		return none, err
 	}
@@ -50,7 +52,7 @@ func read(name, text string, nodes *int, dropsOptions bool) (none protocompile.S
 	})
 	if err != nil {
 		return none, err
-	} else if len(entries) == 0 && !usesMeta && !dropsOptions {
+	} else if len(entries) == 0 && !usesMeta && !isLax {
 		return protocompile.SearchResult{AST: tree}, nil
 	}
 	result, err := parser.ResultFromAST(tree, true, reporter.NewHandler(nil))
@@ -61,14 +63,29 @@ func read(name, text string, nodes *int, dropsOptions bool) (none protocompile.S
 	if usesMeta && !slices.Contains(file.Dependency, metaFile) {
 		file.Dependency = append(file.Dependency, metaFile)
 	}
-	if dropsOptions {
+	if isLax {
 		dropCustomOptions(file.ProtoReflect())
+		importWellKnown(file)
 	} else if len(entries) == 0 {
 		return protocompile.SearchResult{ParseResult: result}, nil
 	}
 	// The linker lets a field name the entry of a map only in a descriptor without a syntax tree.
 	markEntries(result, file.MessageType, entries)
 	return protocompile.SearchResult{Proto: file}, nil
+}
+
+// importWellKnown takes a descriptor whose names are not resolved yet.
+func importWellKnown(file *descriptorpb.FileDescriptorProto) {
+	var paths []string
+	eachMessage(file.ProtoReflect(), func(m protoreflect.Message) {
+		field, _ := m.Interface().(*descriptorpb.FieldDescriptorProto)
+		used, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.TrimPrefix(field.GetTypeName(), ".")))
+		if err == nil && strings.HasPrefix(used.ParentFile().Path(), wellKnownFolder) && !slices.Contains(file.Dependency, used.ParentFile().Path()) {
+			paths = append(paths, used.ParentFile().Path())
+		}
+	})
+	slices.Sort(paths) // the digest covers their order, and that of eachMessage is not fixed
+	file.Dependency = append(file.Dependency, slices.Compact(paths)...)
 }
 
 // dropCustomOptions takes a descriptor whose options are not interpreted yet.
