@@ -33,11 +33,16 @@ func (s rabbitSide) session10() *amqp10.Session {
 // isOf10 says which of the mixed messages are published by AMQP 1.0.
 func isOf10(i int) bool { return i%7 == 2 || i%7 == 3 || i%7 == 5 }
 
+// messageOf10 has a uuid unless i is 0. RabbitMQ ends a connection of 0-9-1 that would get one.
 func messageOf10(i int) *amqp10.Message {
+	var customer any = amqp10.UUID{byte(i)}
+	if i == 0 {
+		customer = "none"
+	}
 	return &amqp10.Message{
 		Header: &amqp10.MessageHeader{Durable: true, Priority: 4}, Data: [][]byte{[]byte(strconv.Itoa(i))},
 		Properties:            &amqp10.MessageProperties{MessageID: uint64(i), Subject: new("placed"), GroupSequence: new(uint32(i))},
-		ApplicationProperties: map[string]any{"customer": amqp10.UUID{byte(i)}},
+		ApplicationProperties: map[string]any{"customer": customer},
 	}
 }
 
@@ -60,30 +65,35 @@ func (s rabbitSide) publishMixed(ch *amqp.Channel, queue string, n int) {
 	}
 }
 
-// wantMixed takes each message by the protocol of its publisher.
-func (s rabbitSide) wantMixed(queue string, n int) {
+// wantMessage takes a queue's next message by the protocol of its publisher.
+func (s rabbitSide) wantMessage(queue string, i int, by10 bool) {
 	s.t.Helper()
+	if !by10 {
+		d := get(s.t, s.channel(), queue)
+		if string(d.Body) != strconv.Itoa(i) || !reflect.DeepEqual(d.Headers, headersOf091(i)) {
+			s.t.Fatalf("message %d of %s is %q with the headers %v", i, queue, d.Body, d.Headers)
+		}
+		must(s.t, d.Ack(false))
+		return
+	}
 	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
 	defer cancel()
-	ch := s.channel()
 	receiver, err := s.session10().NewReceiver(ctx, "/queues/"+queue, &amqp10.ReceiverOptions{Credit: -1})
 	must(s.t, err)
-	for i := range n {
-		if !isOf10(i) {
-			d := get(s.t, ch, queue)
-			if string(d.Body) != strconv.Itoa(i) || !reflect.DeepEqual(d.Headers, headersOf091(i)) {
-				s.t.Fatalf("message %d of %s is %q with the headers %v", i, queue, d.Body, d.Headers)
-			}
-			must(s.t, d.Ack(false))
-			continue
-		}
-		must(s.t, receiver.IssueCredit(1))
-		got, err := receiver.Receive(ctx, nil)
-		must(s.t, err)
-		if want := messageOf10(i); !reflect.DeepEqual([]any{got.Data, got.Properties, got.ApplicationProperties}, []any{want.Data, want.Properties, want.ApplicationProperties}) {
-			s.t.Fatalf("message %d of %s is %q with %+v and %v", i, queue, got.Data, got.Properties, got.ApplicationProperties)
-		}
-		must(s.t, receiver.AcceptMessage(ctx, got))
+	must(s.t, receiver.IssueCredit(1))
+	got, err := receiver.Receive(ctx, nil)
+	must(s.t, err)
+	if want := messageOf10(i); !reflect.DeepEqual([]any{got.Data, got.Properties, got.ApplicationProperties}, []any{want.Data, want.Properties, want.ApplicationProperties}) {
+		s.t.Fatalf("message %d of %s is %q with %+v and %v", i, queue, got.Data, got.Properties, got.ApplicationProperties)
+	}
+	must(s.t, receiver.AcceptMessage(ctx, got))
+}
+
+// wantMixed takes these messages of publishMixed.
+func (s rabbitSide) wantMixed(queue string, numbers ...int) {
+	s.t.Helper()
+	for _, i := range numbers {
+		s.wantMessage(queue, i, isOf10(i))
 	}
 }
 
@@ -97,7 +107,7 @@ func importMixed(t *testing.T, there rabbitSide, b *harness.Broker, flags string
 	const n = 15
 	here := rabbitSide{t, b.AMQP, b.HTTP}
 	ch := there.furnish(map[string]amqp.Table{
-		"jobs": nil, "safe": {"x-queue-type": "quorum"}, "again": {"x-queue-type": "quorum"}, "touchy": quorumWithLimit(1),
+		"jobs": nil, "safe": {"x-queue-type": "quorum"}, "again": {"x-queue-type": "quorum"}, "touchy": quorumWithLimit(1), "tired": quorumWithLimit(2),
 	})
 	for _, queue := range []string{"jobs", "safe", "again"} {
 		there.publishMixed(ch, queue, n)
@@ -109,18 +119,28 @@ func importMixed(t *testing.T, there rabbitSide, b *harness.Broker, flags string
 	get(t, other, "again")
 	must(t, other.Close())
 	awaitReady(t, ch, "again", n)
+	// The first two of these survive just one more return.
+	there.publishMixed(ch, "tired", 5)
+	other = there.channel()
+	get(t, other, "tired")
+	get(t, other, "tired")
+	must(t, other.Close())
+	awaitReady(t, ch, "tired", 5)
 
 	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http + " -vhosts shop"
 	importSays(t, b, line+flags, 1, "shop jobs 15 0 15 0 15", "shop safe 15 0 15 0 15", "shop again 15 0 15 2 15",
 		"left: queue 'touchy' in vhost 'shop': its delivery limit is below 2", "has left 1 object")
 	for _, queue := range []string{"jobs", "safe", "again"} {
-		here.wantMixed(queue, n)
+		for i := range n {
+			here.wantMixed(queue, i)
+		}
 	}
+	here.wantMixed("tired", 0, 1, 2, 3, 4)
 	importSays(t, b, line+" -read-by 1.0", 0, "shop touchy 2 0 2 0 2")
 	here.wantNumbered("touchy", 0, 2, nil)
 }
 
-func TestAnImportLosesNothingInSilenceWhenAQueueShifts(t *testing.T) {
+func TestAnImportLosesNothingWhenAQueueShifts(t *testing.T) {
 	t.Parallel()
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
@@ -145,10 +165,59 @@ func TestAnImportLosesNothingInSilenceWhenAQueueShifts(t *testing.T) {
 		_, err := local.QueuePurge(queue, false)
 		must(t, err)
 	}
-	run.ends(t, 1, "left: some properties of queue 'far' in vhost 'shop': it has changed its order")
-	for _, i := range []int{0, 1, 3, 4, 5, 6, 7, 8, 9, 10, 11} {
-		if d := get(t, local, "near"); string(d.Body) != strconv.Itoa(i) || !isOf10(i) && !reflect.DeepEqual(d.Headers, headersOf091(i)) {
-			t.Fatalf("message %d is %q with the headers %v", i, d.Body, d.Headers)
+	run.ends(t, 1, "shop far 12 0 5 0 5", "shop near 12 0 11 0 11", "7 of its 12 messages are neither here nor at the source", "has left 2 objects")
+	here.wantMixed("near", 0, 1, 3, 4, 5, 6, 7, 8, 9, 10, 11)
+	here.wantMixed("far", 0, 1, 9, 10, 11)
+}
+
+func TestAnImportLooksAtMessagesThatOvertake(t *testing.T) {
+	t.Parallel()
+	source := harness.Start(t, harness.Options{Alone: true})
+	importOvertaken(t, rabbitSide{t, source.AMQP, source.HTTP}, harness.Start(t, harness.Options{}))
+}
+
+// importOvertaken publishes an urgent message by AMQP 1.0 between the two readings of a queue. It
+// comes in the place of a message of 0-9-1, or of one of 1.0. All have the same body.
+func importOvertaken(t *testing.T, there rabbitSide, b *harness.Broker) {
+	here := rabbitSide{t, b.AMQP, b.HTTP}
+	kinds := map[string]string{"second": "010", "third": "01100"} // 1 is published by AMQP 1.0
+	ranked, full := amqp.Table{"x-max-priority": int32(9)}, amqp.Table{"x-max-length": int32(8), "x-overflow": "reject-publish"}
+	ch, local := there.furnish(map[string]amqp.Table{"second": ranked, "third": ranked}), here.furnish(map[string]amqp.Table{"second": full, "third": full})
+	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
+	session := there.session10()
+	send := func(queue string, priority uint8) {
+		sender, err := session.NewSender(t.Context(), "/queues/"+queue, nil)
+		must(t, err)
+		m := messageOf10(0)
+		m.Header.Priority = priority
+		must(t, sender.Send(t.Context(), m, nil))
+	}
+	for queue, of := range kinds {
+		for i, kind := range of {
+			if kind == '1' {
+				send(queue, 1)
+			} else {
+				must(t, ch.Publish("", queue, false, false, amqp.Publishing{Body: []byte("0"), Priority: 1, Headers: headersOf091(0)}))
+			}
+			awaitReady(t, ch, queue, i+1)
+		}
+	}
+	// The import waits for room with the second message of one queue, and the first of the other.
+	must(t, errors.Join(publishNumbered(local, "second", 0, 7), publishNumbered(local, "third", 0, 8)))
+	run := startImport(t, b, fmt.Sprintf("rabbitmq http://mover:%s@%s -vhosts shop -queues second|third -definitions=false -read-by both -follow", sourcePassword, there.http))
+	for queue, fillers := range map[string]int{"second": 7, "third": 8} {
+		await(t, "the wait for room", func() error { return run.says("'" + queue + "' in vhost 'shop': the queue is at its length limit") })
+		send(queue, 9)
+		for range fillers {
+			must(t, get(t, local, queue).Ack(false))
+		}
+		awaitReady(t, local, queue, len(kinds[queue])+1)
+	}
+	run.cancel()
+	run.ends(t, 0, "shop second 3 0 4 0 4", "shop third 5 0 6 0 6")
+	for queue, want := range map[string]string{"second": "0110", "third": "011100"} {
+		for _, kind := range want {
+			here.wantMessage(queue, 0, kind == '1')
 		}
 	}
 }
@@ -157,6 +226,7 @@ func TestRealRabbitMQMovesInByBothProtocols(t *testing.T) {
 	there, _ := startRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
 	importMixed(t, there, b, "")
+	importOvertaken(t, there, harness.Start(t, harness.Options{}))
 
 	// RabbitMQ fails when it gives a decimal to AMQP 1.0, and a stream's uuid to 0-9-1.
 	here, price := rabbitSide{t, b.AMQP, b.HTTP}, amqp.Table{"price": amqp.Decimal{Scale: 2, Value: 199}}
@@ -166,10 +236,14 @@ func TestRealRabbitMQMovesInByBothProtocols(t *testing.T) {
 	}
 	there.publishMixed(ch, "log", 3)
 	must(t, publishNumbered(ch, "worn", 0, 1))
-	must(t, get(t, ch, "worn").Reject(true))
+	for range 2 {
+		must(t, get(t, ch, "worn").Reject(true))
+	}
 	awaitReady(t, ch, "worn", 1)
-	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -vhosts shop -finish", 1, "3 stream, finished", "shop worn 1 0 1 1 1",
-		"left: some headers of queue 'worn'", "left: some properties of queue 'safe'", "has left 2 objects")
+	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http + " -vhosts shop -finish"
+	importSays(t, b, line, 1, "3 stream, finished", "shop worn 1 0 1 1 1", "shop safe 7 7 0 0 0",
+		"left: a part of a message of queue 'worn'", "left: queue 'safe'", "such as a decimal header", "has left 2 objects")
+	importSays(t, b, line+" -queues safe -read-by 0-9-1", 0, "shop safe 7 0 7")
 	for _, queue := range []string{"jobs", "safe"} {
 		local := here.channel()
 		for i, want := range []string{"0", "1", "2", "", "3", "4", "5"} {

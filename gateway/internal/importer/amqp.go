@@ -36,6 +36,7 @@ type amqpConn struct {
 	prefetch  int // of the last one
 	// These are the delivery tags up to which the node has the messages, and the source knows it.
 	stored, acknowledged uint64
+	unwanted             []uint64 // the tags of deliveries that are not stored, and go back
 }
 
 // amqpEvent is a method of the source, and the content of a delivery.
@@ -149,8 +150,14 @@ func (c *amqpConn) consume(queue string, prefetch int, arguments message.Table) 
 // consumerTag is new for each consumer, because a quorum queue would revive a cancelled one.
 func (c *amqpConn) consumerTag() []byte { return fmt.Appendf(nil, "polylog-import-%d", c.consumers) }
 
-// acknowledge tells the source of all messages that the node has stored.
+// acknowledge tells the source of all messages that the node has stored. It returns the unwanted
+// ones first, because the acknowledgement would cover them too.
 func (c *amqpConn) acknowledge() error {
+	for ; len(c.unwanted) > 0; c.unwanted = c.unwanted[1:] {
+		if err := c.send(onlyChannel, &wire.BasicNack{DeliveryTag: c.unwanted[0], Requeue: true}); err != nil {
+			return err
+		}
+	}
 	if c.acknowledged == c.stored {
 		return nil
 	}

@@ -27,18 +27,37 @@ const deathsAnnotation = "x-opt-deaths"
 // returnCounts are the names under which a quorum queue tells how often it has got a message back.
 var returnCounts = []string{"x-delivery-count", message.HeaderAcquiredCount}
 
-// sighting is what a delivery by AMQP 1.0 shows of a message.
+// sighting is what a delivery shows of a message.
 type sighting struct {
 	// isPlain says that the message has nothing that 0-9-1 would lose. It may then have been
 	// published by 0-9-1, and have headers that AMQP 1.0 omits.
 	isPlain     bool
-	isGuess     bool // the source has failed to show the message, or one near it
+	isGuess     bool // the source has failed to show the message by AMQP 1.0
 	redelivered bool
 	returns     int64  // as a quorum queue counts them
-	bodySum     uint32 // of a plain message
+	bodySum     uint32 // of its last data section
 }
 
-// sight reads a message without checking it.
+// repeats reports whether this can be the delivery of a message that was seen and returned.
+func (s sighting) repeats(seen sighting) bool {
+	return s.redelivered && (seen.isGuess || s.bodySum == seen.bodySum)
+}
+
+// sight091 reads a delivery by 0-9-1, which does not show whether the message is plain.
+func sight091(m importapi.Message, redelivered, isQuorum bool) sighting {
+	s := sighting{redelivered: redelivered, bodySum: crc32.ChecksumIEEE(m.Body)}
+	var p message.Properties
+	if isQuorum && redelivered && p.Parse(m.Properties) == nil {
+		for _, name := range returnCounts {
+			count, _ := p.Headers.Get(name)
+			n, _ := count.Int()
+			s.returns = max(s.returns, n)
+		}
+	}
+	return s
+}
+
+// sight reads a delivery by AMQP 1.0 without checking it.
 func sight(payload []byte, isQuorum bool) (s sighting) {
 	s.isPlain = true
 	bodies, isFirst := 0, false

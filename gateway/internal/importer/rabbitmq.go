@@ -49,9 +49,10 @@ type rabbitQueue struct {
 	busy        bool   // the stream was written at the end of its copy, or later
 	consumers   uint32 // at the source when it was last asked
 
-	deliveryLimit int64      // the lowest that it may have
-	known         []sighting // its first messages, which the import has looked at and returned
-	suspects      int        // so many of its next messages may include one that the source cannot convert
+	deliveryLimit int64          // the lowest that it may have
+	known         []sighting     // its first messages, which the import has looked at and returned
+	suspects      int            // so many of its next messages may include one that the source cannot convert
+	ownReturns    map[uint32]int // by bodySum, the messages that nobody but the import has returned
 
 	withheld  error     // why the import gets nothing from it, as known when the command began
 	otherExit string    // by what else messages leave it at the source, if the source tells

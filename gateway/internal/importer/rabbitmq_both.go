@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"time"
 
@@ -27,19 +26,47 @@ const (
 )
 
 const (
-	// returnsNeeded is how many returns a message must survive: the import's own, and that of a
+	// returnsNeeded is how many returns a message should survive: the import's own, and that of a
 	// crash.
 	returnsNeeded = 2
+	// shortLook is how many messages are looked at after the queue has shifted. A long look would be
+	// outdated again by the next message with a high priority.
+	shortLook = 16
 	// pollTime is how often an empty queue is asked for its length while it has its turn.
 	pollTime = 100 * time.Millisecond
 )
 
-var errLowLimit = fmt.Errorf("its delivery limit is below %d, so the import cannot try both protocols on its messages; "+
-	"name that of its publishers with -read-by %s or -read-by %s", returnsNeeded, ReadBy091, ReadBy10)
+const nameTheProtocol = "name the protocol of its publishers with -read-by " + ReadBy091 + " or -read-by " + ReadBy10
 
-// mayReturn reports whether a message that was returned so often can be given back to a queue.
-func (q *rabbitQueue) mayReturn(returns int64) bool {
-	return !q.isQuorum || returns+returnsNeeded <= q.deliveryLimit
+var (
+	errLowLimit = fmt.Errorf("its delivery limit is below %d, so the import cannot try both protocols on its messages; %s", returnsNeeded, nameTheProtocol)
+	errWorn     = errors.New("its messages are taken or expire while the import reads them, and more readings would bring them to their " +
+		"delivery limit; stop its consumers, or " + nameTheProtocol)
+)
+
+// survives reports whether the queue keeps a message that is returned so often in all.
+func (q *rabbitQueue) survives(returns int64) bool { return !q.isQuorum || returns <= q.deliveryLimit }
+
+// noteReturn remembers a message that the import is the first to return.
+func (q *rabbitQueue) noteReturn(s sighting) {
+	if q.ownReturns == nil || len(q.ownReturns) > 2*prefetch { // other consumers have taken them
+		q.ownReturns = map[uint32]int{}
+	}
+	if !s.redelivered {
+		q.ownReturns[s.bodySum]++
+	}
+}
+
+// isRepeat reports whether a message that is about to be stored may be here already. The import's
+// own return makes no repeat.
+func (q *rabbitQueue) isRepeat(s sighting) bool {
+	if !s.redelivered || q.isQuorum && s.returns > 1 || q.ownReturns[s.bodySum] == 0 {
+		return s.redelivered
+	}
+	if q.ownReturns[s.bodySum]--; q.ownReturns[s.bodySum] == 0 {
+		delete(q.ownReturns, s.bodySum)
+	}
+	return false
 }
 
 // bothMove is a queueMove that has a connection of AMQP 1.0 too. It holds no message between its
@@ -48,10 +75,11 @@ type bothMove struct {
 	*queueMove
 	c10       *amqp10Conn // nil until it is needed
 	converter message.AMQP10
+	reach     int // bounds the messages of the next look
 }
 
 func (m *queueMove) moveByBoth(ctx context.Context) error {
-	b := &bothMove{queueMove: m}
+	b := &bothMove{queueMove: m, reach: prefetch}
 	err := b.run(ctx)
 	if b.c10 != nil {
 		b.c10.close()
@@ -70,7 +98,7 @@ func (m *bothMove) run(ctx context.Context) error {
 		}
 		before, isEmpty := m.q.moved, length.MessageCount == 0
 		if isEmpty {
-			m.q.known = nil
+			m.q.known, m.q.ownReturns = nil, nil
 		} else {
 			err = m.awaitRoom(ctx)
 		}
@@ -104,20 +132,22 @@ func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 		if q.isQuorum && m.room != nil {
 			most = int(min(int64(most), *m.room))
 		}
+		// A message that the look has brought to its limit comes alone, so that a crash costs only one.
 		first := q.known[0]
-		n := slices.IndexFunc(q.known[:most], func(s sighting) bool { return s.isPlain != first.isPlain || first.isGuess })
+		n := slices.IndexFunc(q.known[:most], func(s sighting) bool {
+			return s.isPlain != first.isPlain || !q.survives(s.returns+returnsNeeded)
+		})
 		if n < 0 {
 			n = most
 		}
-		run, moved := q.known[:max(n, 1)], q.moved
+		run, take := q.known[:max(n, 1)], m.takeAgainBy10
 		q.known = q.known[len(run):]
 		if first.isPlain {
-			err = m.takeBy091(ctx, run)
-		} else {
-			err = m.takeAgainBy10(ctx, run)
+			take = m.takeBy091
 		}
-		if int(q.moved-moved) < len(run) { // the others may be gone too
-			q.known = nil
+		var isAsSeen bool
+		if isAsSeen, err = take(ctx, run); err == nil && !isAsSeen {
+			err = m.forget()
 		}
 	}
 	if err != nil {
@@ -126,22 +156,34 @@ func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 	return withAdvice(err, q)
 }
 
+// forget prepares another look at a queue that has shifted since the last one. It gives the queue
+// up while its known messages can still be read twice by a later run.
+func (m *bothMove) forget() error {
+	isWorn := slices.ContainsFunc(m.q.known, func(s sighting) bool { return !m.q.survives(s.returns + 2*returnsNeeded) })
+	m.q.known, m.isFresh, m.reach = nil, false, shortLook
+	if isWorn {
+		return lasting{errWorn}
+	}
+	return nil
+}
+
 // look stores the next messages if they need AMQP 1.0, and otherwise makes them known.
 func (m *bothMove) look(ctx context.Context, length uint32) (err error) {
-	q, window := m.q, max(m.window(), 1)
+	q, window := m.q, min(max(m.window(), 1), m.reach)
+	m.reach = min(2*m.reach, prefetch)
 	if q.suspects > 0 {
 		window, q.suspects = 1, q.suspects-1
 	}
-	q.known, err = m.takeBy10(ctx, window)
-	if !errors.Is(err, errSourceFailed) || m.ReadBy != ReadByBoth {
-		return err
-	}
+	_, q.known, err = m.takeBy10(ctx, window)
 	// RabbitMQ cannot give some headers of 0-9-1 to AMQP 1.0, such as a decimal. A classic queue is
 	// searched for that message one by one. In a quorum queue the search would change the order.
-	if window = min(window, int(length)); window > 1 && !q.isQuorum {
+	if !errors.Is(err, errSourceFailed) || m.ReadBy != ReadByBoth || q.isQuorum {
+		return err
+	}
+	if window = min(window, int(length)); window > 1 {
 		q.suspects = window
 	} else {
-		q.known = slices.Repeat([]sighting{{isPlain: true, isGuess: true, redelivered: true}}, window)
+		q.known = []sighting{{isPlain: true, isGuess: true}}
 	}
 	return m.awaitReturn(ctx, length)
 }
@@ -152,7 +194,7 @@ func withAdvice(err error, q *rabbitQueue) error {
 	if !errors.Is(err, errSourceFailed) {
 		return err
 	}
-	err = local{fmt.Errorf("%w; if it cannot convert a message, choose another protocol with -read-by", err)}
+	err = local{fmt.Errorf("%w; if it cannot convert a message, such as a decimal header to 1.0 or a uuid to 0-9-1, %s", err, nameTheProtocol)}
 	if q.isQuorum {
 		return lasting{err}
 	}
@@ -175,33 +217,22 @@ func (m *bothMove) awaitReturn(ctx context.Context, length uint32) error {
 
 // takeAgainBy10 stores messages that were returned only because plain ones came before them. If
 // the queue has shifted meanwhile, a plain one may come in their place, and is returned as ever.
-func (m *bothMove) takeAgainBy10(ctx context.Context, seen []sighting) error {
-	moved, redelivered, wasFresh := m.q.moved, m.q.redelivered, !seen[len(seen)-1].redelivered
-	returned, err := m.takeBy10(ctx, len(seen))
-	if len(returned) > 0 {
-		m.q.known = nil
-	} else if int(m.q.moved-moved) == len(seen) { // the import's own return makes no repeat
-		for _, s := range seen {
-			if s.redelivered {
-				redelivered++
-			}
-		}
-		m.q.redelivered, m.isFresh = redelivered, wasFresh
-	}
-	return err
+func (m *bothMove) takeAgainBy10(ctx context.Context, seen []sighting) (isAsSeen bool, err error) {
+	stored, _, err := m.takeBy10(ctx, len(seen))
+	return slices.EqualFunc(stored, seen, sighting.repeats), err
 }
 
 // takeBy10 takes at most so many messages. With ReadByBoth it returns the first plain one to the
 // queue, and for their order all that follow it.
-func (m *bothMove) takeBy10(ctx context.Context, most int) (returned []sighting, err error) {
+func (m *bothMove) takeBy10(ctx context.Context, most int) (stored, returned []sighting, err error) {
 	if m.c10 == nil {
 		if m.c10, err = m.dial10(ctx, m.q.vhost); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	if err = m.c10.attach(m.q.name, amqptype.Value{}); err == nil {
 		m.q.visited = time.Now()
-		returned, err = m.receive10(ctx, most, m.ReadBy == ReadByBoth)
+		stored, returned, err = m.receive10(ctx, most, m.ReadBy == ReadByBoth)
 	}
 	var storing storeError
 	if errors.As(err, &storing) { // the source must still get the outcomes of what is stored
@@ -213,9 +244,9 @@ func (m *bothMove) takeBy10(ctx context.Context, most int) (returned []sighting,
 	if err != nil {
 		m.c10.drop()
 		m.c10 = nil
-		return nil, err
+		return nil, nil, err
 	}
-	return returned, nil
+	return stored, returned, nil
 }
 
 // storeError is the failure of a step that has left the source's link intact.
@@ -223,9 +254,9 @@ type storeError struct{ error }
 
 func (e storeError) Unwrap() error { return e.error }
 
-func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (returned []sighting, err error) {
+func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (stored, returned []sighting, err error) {
 	if err := m.c10.grant(most); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var returning []uint32
 	d, size := deliveries{hasSections: true}, 0
@@ -241,9 +272,9 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (returne
 		id, payload, err := m.c10.receive()
 		if isLasting(err) && !errors.As(err, new(local)) && m.c10.isAttached {
 			d.refused = err
-			return nil, flush()
+			return nil, nil, flush()
 		} else if err != nil {
-			return nil, err
+			return nil, nil, err
 		} else if payload == nil && !wantsMore {
 			break
 		} else if payload == nil {
@@ -251,90 +282,93 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (returne
 				err = m.c10.grant(1)
 			}
 			if err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 			continue
 		}
 		s := sight(payload, m.q.isQuorum)
-		isReturned := looks && m.q.mayReturn(s.returns) && (s.isPlain || len(returned) > 0)
+		isReturned := looks && m.q.survives(s.returns+1) && (s.isPlain || len(returned) > 0)
 		// A quorum queue puts a returned message behind those that were returned before. They keep
 		// their order only if all are taken and returned together.
 		wantsMore = m.q.isQuorum && s.redelivered && (isReturned || len(returned) > 0)
 		if isReturned {
 			returned, returning = append(returned, s), append(returning, id)
+			m.q.noteReturn(s)
 			continue
 		}
-		stored, err := imported(&m.converter, payload, s.isPlain, m.q)
+		taken, err := imported(&m.converter, payload, s.isPlain, m.q)
 		d.refused = err
 		if err != nil {
-			return nil, flush()
+			return nil, nil, flush()
 		}
 		if looks && s.isPlain {
-			m.leave("some headers of "+m.q.object(), errNearLimit)
+			m.leaveAtLimit("1.0", "the headers that are tables or arrays")
 		}
-		stored.Offset = 0
-		d.messages, d.ids, d.redelivered = append(d.messages, stored), append(d.ids, id), append(d.redelivered, s.redelivered)
+		taken.Offset, stored = 0, append(stored, s)
+		d.messages, d.ids, d.redelivered = append(d.messages, taken), append(d.ids, id), append(d.redelivered, m.q.isRepeat(s))
 		if size += len(payload); size >= batchBytes {
 			if err := flush(); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		}
 	}
 	if err := flush(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return returned, m.c10.settle(returning, wire10.Released)
+	return stored, returned, m.c10.settle(returning, wire10.Released)
 }
 
-// leaveUnseen names a queue of which messages may have come by the wrong protocol.
-func (m *bothMove) leaveUnseen(cause string) {
-	m.leave("some properties of "+m.q.object(), errors.New(cause+" have come by 0-9-1 unseen; they are here, "+
-		"but any that was published by AMQP 1.0 lacks what only that can say"))
+// leaveAtLimit names a queue of which a message had to be stored as its only reading showed it.
+func (m *bothMove) leaveAtLimit(protocol, omitted string) {
+	m.leave("a part of a message of "+m.q.object(), fmt.Errorf("it came for the last time that its delivery limit allows, so a return "+
+		"would have dropped it; it is here as AMQP %s shows it, which omits %s", protocol, omitted))
 }
 
-var errNearLimit = errors.New("a message was too near its delivery limit to be read twice; it is here, " +
-	"but as AMQP 1.0 shows it, which omits the headers that are tables or arrays")
-
-// takeBy091 takes the messages that were seen, and no more.
-func (m *bothMove) takeBy091(ctx context.Context, seen []sighting) error {
-	c := m.c
-	if err := c.consume(m.q.name, len(seen), message.Table{}); err != nil {
-		return err
+// takeBy091 asks for as many messages as were seen, and stores the seen ones. It returns any
+// other, such as a new one with a higher priority, because that may need AMQP 1.0.
+func (m *bothMove) takeBy091(ctx context.Context, seen []sighting) (isAsSeen bool, err error) {
+	c, coming, missing := m.c, len(seen), len(seen)
+	if err := c.consume(m.q.name, coming, message.Table{}); err != nil {
+		return false, err
 	}
 	for cancelled := (time.Time{}); ; {
-		d, err := c.gather(batchBytes)
+		got, err := c.gather(batchBytes)
 		if err != nil {
-			return err
+			return false, err
 		}
-		for i := range min(len(d.messages), len(seen)) {
-			if seen[i].isGuess && m.q.isQuorum {
-				m.leaveUnseen("it has a message that the source cannot give to AMQP 1.0, so those around it")
-			} else if !seen[i].isGuess && seen[i].bodySum != crc32.ChecksumIEEE(d.messages[i].Body) {
-				m.leaveUnseen("it has changed its order during the move, so some messages")
-				m.q.known = nil
+		d := deliveries{refused: got.refused}
+		for i, taken := range got.messages {
+			s := sight091(taken, got.redelivered[i], m.q.isQuorum)
+			if at := slices.IndexFunc(seen, s.repeats); at >= 0 {
+				seen, missing = seen[at+1:], missing-1
+			} else if m.q.survives(s.returns + 1) {
+				c.unwanted = append(c.unwanted, got.tags[i])
+				m.q.noteReturn(s)
+				continue
+			} else {
+				m.leaveAtLimit("0-9-1", "what only 1.0 can say")
 			}
-			d.redelivered[i] = seen[i].redelivered
 			if m.q.isQuorum {
-				if d.messages[i].Properties, err = editHeaders(d.messages[i].Properties, returnCounts, nil); err != nil {
-					return err
+				if taken.Properties, err = editHeaders(taken.Properties, returnCounts, nil); err != nil {
+					return false, err
 				}
 			}
+			d.messages, d.tags, d.redelivered = append(d.messages, taken), append(d.tags, got.tags[i]), append(d.redelivered, m.q.isRepeat(s))
 		}
-		seen = seen[min(len(d.messages), len(seen)):]
 		// An acknowledgement before the consumer's end would bring further messages.
 		if err := m.store091(ctx, &d, false); err != nil {
-			return err
+			return false, err
 		}
-		switch {
-		case d.cancelled:
-			return c.acknowledge()
-		case cancelled.IsZero() && (len(seen) == 0 || len(d.messages) == 0):
+		switch coming -= len(got.messages); {
+		case got.cancelled:
+			return missing == 0, c.acknowledge()
+		case cancelled.IsZero() && (coming <= 0 || len(got.messages) == 0):
 			cancelled = time.Now()
 			if err := c.send(onlyChannel, &wire.BasicCancel{ConsumerTag: c.consumerTag()}); err != nil {
-				return err
+				return false, err
 			}
-		case !cancelled.IsZero() && len(d.messages) == 0 && time.Since(cancelled) > answerTimeout:
-			return errSilent
+		case !cancelled.IsZero() && len(got.messages) == 0 && time.Since(cancelled) > answerTimeout:
+			return false, errSilent
 		}
 	}
 }

@@ -131,7 +131,7 @@ func (r *RabbitMQ) foresee(ctx context.Context) error {
 		if ms, has := f.limit("expires"); has {
 			q.visitEvery = max(time.Duration(ms)*time.Millisecond/4, idleTime)
 		}
-		if r.ReadBy == ReadByBoth && !q.mayReturn(0) && (q.left > 0 || r.Follow) {
+		if r.ReadBy == ReadByBoth && !q.survives(returnsNeeded) && (q.left > 0 || r.Follow) {
 			r.leaveQueue(q, errLowLimit)
 			continue
 		}
