@@ -152,10 +152,17 @@ const (
 	idleLeader = time.Second     // between two looks whether this node leads now
 )
 
-// ifLeading makes a round that only the leader does.
-func (g *Gateway) ifLeading(round round) round {
+// canLead reports whether this node leads, and can commit.
+func (g *Gateway) canLead() bool { return g.leads() && g.store.Available() == nil }
+
+// ifLeading makes a round that only the leader does. Another node calls rest in its place, which
+// may be nil.
+func (g *Gateway) ifLeading(round round, rest func()) round {
 	return func(ctx context.Context) (time.Duration, error) {
-		if !g.leads() || g.store.Available() != nil {
+		if !g.canLead() {
+			if rest != nil {
+				rest()
+			}
 			return idleLeader, nil
 		}
 		return round(ctx)
@@ -197,7 +204,7 @@ func (g *Gateway) reapWhen(ctx context.Context, told <-chan struct{}) {
 		case <-told:
 		case <-t.C:
 		}
-		if !g.leads() || g.store.Available() != nil {
+		if !g.canLead() {
 			continue
 		}
 		if err := g.views.queues.Reap(ctx, g.node.Dead); err != nil && ctx.Err() == nil {

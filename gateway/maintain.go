@@ -24,7 +24,7 @@ func (g *Gateway) maintain(ctx context.Context) <-chan error {
 	for _, t := range g.tasks(failed) {
 		switch {
 		case t.runsOn == theLeader:
-			g.loop(ctx, t.name, g.ifLeading(t.round))
+			g.loop(ctx, t.name, g.ifLeading(t.round, nil))
 		case t.runsOn == everyNode || g.node != nil:
 			g.loop(ctx, t.name, t.round)
 		}

@@ -88,12 +88,9 @@ func (g *Gateway) diskPressure() func() bool {
 	}
 }
 
-func (g *Gateway) upload(ctx context.Context) (time.Duration, error) {
-	if !g.leads() || g.store.Available() != nil {
-		g.tier.uploader.Rest()
-		return idleLeader, nil
-	}
-	return g.tier.uploader.Round(ctx), nil
+func (g *Gateway) upload() round {
+	u := g.tier.uploader
+	return g.ifLeading(func(ctx context.Context) (time.Duration, error) { return u.Round(ctx), nil }, u.Rest)
 }
 
 func (g *Gateway) vouchForBucket(ctx context.Context) (time.Duration, error) {
