@@ -241,9 +241,9 @@ func TestRealRabbitMQMovesInByBothProtocols(t *testing.T) {
 	}
 	awaitReady(t, ch, "worn", 1)
 	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http + " -vhosts shop -finish"
-	importSays(t, b, line, 1, "3 stream, finished", "shop worn 1 0 1 1 1", "shop safe 7 7 0 0 0",
+	importSays(t, b, line, 1, "3 stream, finished", "shop worn 1 0 1 1 1", "shop safe 7 6 1 0 1",
 		"left: a part of a message of queue 'worn'", "left: queue 'safe'", "such as a decimal header", "has left 2 objects")
-	importSays(t, b, line+" -queues safe -read-by 0-9-1", 0, "shop safe 7 0 7")
+	importSays(t, b, line+" -queues safe -read-by 0-9-1", 0, "shop safe 6 0 6")
 	for _, queue := range []string{"jobs", "safe"} {
 		local := here.channel()
 		for i, want := range []string{"0", "1", "2", "", "3", "4", "5"} {
