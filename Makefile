@@ -21,7 +21,7 @@ BUILDFLAGS := -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 # The packages whose files change with the tag portable. go vet sees those files with PLATFORMS.
 PORTABLE = $(sort $(dir $(shell find . -name '*_portable*.go' -not -path './outbox/*' -not -path './bin/*')))
 
-.PHONY: help build package image run cluster test test-full vulnerabilities chaos soak sim ci fuzz lint bench demo conformance peers clean
+.PHONY: help build package image run cluster test test-full vulnerabilities chaos soak sim ci fuzz lint bench demo conformance peers suites clean
 .DEFAULT_GOAL := help
 
 help: ## list the targets
@@ -108,6 +108,9 @@ peers: ## install RabbitMQ, Apache Kafka and Mosquitto and run the same clients 
 	scripts/peers.sh
 	scripts/clients.sh
 	go run ./e2e/clients -peers $(ARGS)
+
+suites: ## run the test suites of public clients, and print the results beside RabbitMQ's, Kafka's and Mosquitto's; ARGS=-h lists the flags
+	@scripts/suites.sh $(ARGS)
 
 clean: ## remove what was built, and the clients that were downloaded
 	rm -rf bin

@@ -30,7 +30,7 @@ type Options struct {
 	Args   []string // further arguments of polylog serve
 	Env    []string // further environment, NAME=value
 
-	// DefaultPorts serves AMQP and HTTP at RabbitMQ's ports. It is for one node in a network
+	// DefaultPorts serves AMQP, MQTT and HTTP at their usual ports. It is for one node in a network
 	// namespace.
 	DefaultPorts bool
 }
@@ -92,7 +92,7 @@ func Launch(o Options) (*Broker, error) {
 		}
 	}
 	if o.DefaultPorts {
-		b.AMQP, b.HTTP = "127.0.0.1:5672", "127.0.0.1:15672"
+		b.AMQP, b.MQTT, b.HTTP = "127.0.0.1:5672", "127.0.0.1:1883", "127.0.0.1:15672"
 	}
 	b.args = append([]string{binary, "serve", "--data", b.Dir, "--amqp", b.AMQP, "--kafka", b.Kafka, "--mqtt", b.MQTT, "--http", b.HTTP}, o.Args...)
 	if o.TLS {

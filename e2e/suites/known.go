@@ -18,13 +18,3 @@ var saramaKnown = map[string]string{
 	"TestFuncAdminAlterPartitionReassignments": wantsCluster,
 	"TestConsumerFetchFollowerFailover":        wantsCluster,
 }
-
-// saramaKnownOfPeer are those that a single Kafka fails.
-var saramaKnownOfPeer = map[string]string{
-	"TestFuncAdminListConsumerGroupOffsets":    wantsDocker,
-	"TestFuncTxnProduceWithBrokerFailure":      wantsDocker,
-	"TestFuncIdempotentBufferedSequence":       wantsDocker,
-	"TestFuncAdminDescribeLogDirs":             wantsCluster,
-	"TestFuncAdminAlterPartitionReassignments": wantsCluster,
-	"TestConsumerFetchFollowerFailover":        wantsCluster,
-}

@@ -1,9 +1,8 @@
 package main
 
 const (
-	noPlugin       = "it needs shovels or federation"
-	lateStatistics = "it does not wait for the statistics, which RabbitMQ collects every 5 s"
-	noSamples      = "it asks for a queue's past depths (lengths_age), and only the overview has a history"
+	noPlugin  = "it needs shovels or federation"
+	noSamples = "it asks for a queue's past depths (lengths_age), and only the overview has a history"
 )
 
 // withPluginSpecs adds the specs that fail on any broker without those two plugins.
@@ -35,14 +34,4 @@ var rabbitHoleKnown = withPluginSpecs(map[string]string{
 	"GET /queues/{vhost} with arguments: returns decoded response":                 noSamples,
 	"feature flags: lists deprecated feature flags":                                "it wants the list not to be empty",
 	"Global parameters: GET /api/global-parameters: returns all global parameters": "it counts the parameters that RabbitMQ keeps for itself",
-})
-
-var rabbitHoleKnownOfPeer = withPluginSpecs(map[string]string{
-	"GET /api/federation-links: when there are no links: returns an empty response":         noPlugin,
-	"GET /api/federation-links/{vhost}: when there are no links: returns an empty response": noPlugin,
-
-	"ProtocolPorts: returns a map of enabled protocols => ports": "the peer listens on a free port beside 5672",
-
-	"GET /queues with arguments: returns decoded response":         lateStatistics,
-	"GET /queues/{vhost} with arguments: returns decoded response": lateStatistics,
 })

@@ -1,16 +1,14 @@
-// The command suites runs the test suites of public Go clients against a broker: those of
-// github.com/rabbitmq/amqp091-go, of rabbit-hole, of franz-go's kgo and of IBM/sarama. For AMQP 1.0
-// it runs those of Azure/go-amqp and of RabbitMQ's Go client. It also runs Kafka Connect,
-// MirrorMaker 2, Kafka Streams, Debezium, Flink and JMS applications (scenario.go).
+// The command suites runs the test suites of public clients against a broker, and prints one table
+// of its results beside those of RabbitMQ, Apache Kafka or Mosquitto: `make suites`. It also runs
+// Kafka Connect, MirrorMaker 2, Kafka Streams, Debezium, Flink and JMS applications (scenario.go).
 //
-// The suites come from the module cache and are run as they are published; nothing of them is kept
-// here. Some ask for what Polylog does not do yet, or for a cluster: known.go names each test that
-// fails, with the reason. A test that fails and is not named, or is named and passes, makes the
-// exit status 1, so that the list stays true. docs/conformance.md is the list for people.
+// The suites come from package registries, and nothing of them is kept here. They use fixed names
+// for queues and topics, so each gets a fresh Polylog. The flag -peers starts the other brokers
+// instead, and -record keeps their results in reference.json. A broker can also be given by its
+// addresses (given.go).
 //
-// Without arguments all suites run against a Polylog that is started for each; -peers takes
-// RabbitMQ and Apache Kafka instead, which is how one learns what the suites ask for. The suites
-// use fixed names for queues and topics, so each is given a fresh broker.
+// Each run has a list of the tests that may fail: the known failures for Polylog, and the
+// reference's for any other broker. verdict.go holds a run to its list.
 package main
 
 import (
@@ -18,172 +16,144 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
-
-	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-func main() {
-	peers := flag.Bool("peers", false, "run against RabbitMQ and Apache Kafka")
-	verbose := flag.Bool("v", false, "print the output of tests that fail as known, too")
-	only := flag.String("run", "", "run only tests that match this `REGEXP`; lists of known failures are then not held to be complete")
-	flag.Usage = func() {
-		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [SUITE]...\nsuites: %s\n", suiteNames())
-		flag.PrintDefaults()
-	}
-	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	r := &runner{peers: *peers, verbose: *verbose, only: *only}
-	err := r.runAll(ctx, flag.Args())
-	stop()
-	if err == nil && isInside() {
-		if err = r.reportToParent(); err == nil {
-			return
-		}
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "suites:", err)
-	}
-	fmt.Printf("\n%d passed, %d failed, %d skipped\n", r.passed, r.failed, r.skipped)
-	if err != nil || r.failed > 0 {
-		os.Exit(1)
-	}
+// options are the command's flags. The exported fields also reach the process in a namespace.
+type options struct {
+	Peers          bool
+	Only           string
+	Checkout       string
+	Given          map[service]string // the addresses of a broker that the command does not start
+	User, Password string
+
+	record, verbose bool
+	named           bool // the suites were chosen by name
 }
 
-func suiteNames() string {
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	status := command(ctx)
+	stop()
+	os.Exit(status)
+}
+
+func command(ctx context.Context) (status int) {
+	if folder := os.Getenv(insideEnv); folder != "" {
+		return statusOf(runInside(ctx, folder), 1)
+	}
+	o, chosen, err := parse(os.Args[1:], os.Stderr)
+	if errors.Is(err, flag.ErrHelp) {
+		return 0
+	} else if err != nil {
+		return statusOf(err, 2)
+	}
+	rows, err := o.runAll(ctx, chosen)
+	if len(rows) > 0 {
+		fmt.Print("\n", table(rows))
+	}
+	if err == nil && !succeeded(rows) {
+		return 1
+	}
+	return statusOf(err, 1)
+}
+
+// statusOf prints an error, and returns the given exit status if there is one.
+func statusOf(err error, status int) int {
+	if err == nil {
+		return 0
+	}
+	fmt.Fprintln(os.Stderr, "suites:", err)
+	return status
+}
+
+var errDestructive = errors.New("the suites create, purge and delete queues, topics, users and vhosts, also those that " +
+	"they did not make. They close other clients' connections, and leave administrators with known passwords behind. " +
+	"Add -destroy-data if this broker can be thrown away")
+
+// parse returns the options and the suites that the arguments ask for.
+func parse(args []string, help io.Writer) (o options, chosen []suite, err error) {
+	f := flag.NewFlagSet("suites", flag.ContinueOnError)
+	f.SetOutput(io.Discard)
+	all := f.Bool("all", false, "run the programs too")
+	f.BoolVar(&o.Peers, "peers", false, "run against RabbitMQ, Apache Kafka and Mosquitto, which are installed and started")
+	f.BoolVar(&o.record, "record", false, "with -peers: keep the results in "+referenceFile)
+	f.BoolVar(&o.verbose, "v", false, "print the output of expected failures too")
+	f.StringVar(&o.Only, "run", "", "run only the tests that match this `PATTERN`: a regular expression, or pytest's -k in Python")
+	f.StringVar(&o.Checkout, "checkout", "", "the `FOLDER` with the repository of a suite that no registry has")
+	o.Given = map[service]string{}
+	for _, s := range services {
+		f.Func(string(s), "test the broker that serves this at `HOST:PORT`, and start none", func(address string) error {
+			o.Given[s] = address
+			return checkAddress(address)
+		})
+	}
+	f.StringVar(&o.User, "user", "", "log in at each given address with this `NAME` (default: guest, and no login for Kafka and MQTT)")
+	f.StringVar(&o.Password, "password", "", "the `PASSWORD` of -user (default: $"+passwordEnv+")")
+	destroy := f.Bool("destroy-data", false, "allow the suites to delete anything in the given broker")
+	if err = f.Parse(args); errors.Is(err, flag.ErrHelp) {
+		fmt.Fprintf(help, "usage: suites [flags] [SUITE]...\nsuites: %s\nprograms: %s\n", suiteNames(true), suiteNames(false))
+		f.SetOutput(help)
+		f.PrintDefaults()
+	}
+	if err != nil {
+		return o, nil, err
+	}
+	o.named = f.NArg() > 0
+	if err := o.check(*destroy); err != nil {
+		return o, nil, err
+	}
+	if o.Password == "" {
+		o.Password = os.Getenv(passwordEnv)
+	}
+	chosen, err = choose(f.Args(), *all)
+	return o, chosen, err
+}
+
+// check refuses flags that contradict each other.
+func (o options) check(mayDestroy bool) error {
+	switch {
+	case o.isGiven() && o.Peers:
+		return errors.New("-peers starts its own brokers, so it takes no address")
+	case o.isGiven() && !mayDestroy:
+		return errDestructive
+	case o.User != "" && !o.isGiven():
+		return errors.New("-user is for a broker at a given address")
+	case o.Password != "" && o.User == "":
+		return errors.New("-password needs -user")
+	case o.record && (!o.Peers || o.Only != ""):
+		return errors.New("-record keeps whole runs of the other brokers, so it needs -peers and takes no -run")
+	}
+	_, err := regexp.Compile(o.Only)
+	return err
+}
+
+func choose(names []string, all bool) (chosen []suite, err error) {
+	for _, name := range names {
+		if _, ok := suiteNamed(name); !ok {
+			return nil, fmt.Errorf("unknown suite %q; flags come first, and there are %s, %s", name, suiteNames(true), suiteNames(false))
+		}
+	}
+	for _, s := range suites {
+		if all || slices.Contains(names, s.name) || len(names) == 0 && s.isPublic() {
+			chosen = append(chosen, s)
+		}
+	}
+	return chosen, nil
+}
+
+func suiteNames(public bool) string {
 	var names []string
 	for _, s := range suites {
-		names = append(names, s.name)
+		if s.isPublic() == public {
+			names = append(names, s.name)
+		}
 	}
 	return strings.Join(names, ", ")
-}
-
-// runner runs suites and counts tests. Tests that fail and are known to are counted as skipped:
-// they are about something else.
-type runner struct {
-	peers, verbose          bool
-	only                    string
-	passed, failed, skipped int
-}
-
-func (r *runner) runAll(ctx context.Context, names []string) error {
-	for _, n := range names {
-		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == n }) {
-			return fmt.Errorf("unknown suite %q; there are %s", n, suiteNames())
-		}
-	}
-	for _, s := range suites {
-		if len(names) > 0 && !slices.Contains(names, s.name) {
-			continue
-		}
-		run := r.runSuite
-		if s.defaultPorts && !isInside() {
-			run = r.runInNamespace
-		}
-		if err := run(ctx, s); err != nil {
-			return fmt.Errorf("%s: %w", s.name, err)
-		}
-	}
-	return ctx.Err()
-}
-
-// runSuite starts a broker, runs one suite, and holds its result against what is known.
-func (r *runner) runSuite(ctx context.Context, s suite) error {
-	address, name, end, err := r.broker(&s)
-	if err != nil {
-		return err
-	}
-	fmt.Printf("\n%s against %s at %s\n", strings.TrimSpace(s.name+" "+s.version), name, address)
-	known, excluded := s.known, s.excluded
-	if r.peers {
-		known, excluded = s.knownOfPeer, nil
-	}
-	result, err := s.run(ctx, address, r.only, excluded)
-	if err := errors.Join(err, end()); err != nil {
-		return err
-	}
-	for _, t := range result.tests {
-		reason, isKnown := known[t.name]
-		switch {
-		case t.state == passed && isKnown:
-			r.failed++
-			fmt.Printf("FAIL  %s passes; take it from the list of known failures (%s)\n", t.name, reason)
-		case t.state == passed:
-			r.passed++
-		case t.state == skipped:
-			r.skipped++
-		case isKnown || parentKnown(t.name, known):
-			r.skipped++
-			fmt.Printf("known %s: %s\n", t.name, reason)
-			if r.verbose {
-				fmt.Print(t.output())
-			}
-		default:
-			r.failed++
-			fmt.Printf("FAIL  %s\n%s", t.name, t.output())
-		}
-	}
-	if r.only == "" {
-		for _, name := range result.missing(known) {
-			r.failed++
-			fmt.Printf("FAIL  %s is a known failure and did not run\n", name)
-		}
-		for _, name := range excluded {
-			r.skipped++
-			fmt.Printf("known %s: not run: %s\n", name, s.whyExcluded)
-		}
-	}
-	if result.broken != "" {
-		r.failed++
-		fmt.Printf("FAIL  the suite did not come to its end:\n%s", result.broken)
-	}
-	if len(result.tests) == 0 {
-		return errors.New("no test ran")
-	}
-	return nil
-}
-
-// parentKnown reports whether a subtest belongs to a test that is known to fail, or has a subtest
-// that is: its failure is theirs.
-func parentKnown(name string, known map[string]string) bool {
-	for k := range known {
-		if strings.HasPrefix(name, k+"/") || strings.HasPrefix(k, name+"/") {
-			return true
-		}
-	}
-	return false
-}
-
-// broker starts what the suite is run against.
-func (r *runner) broker(s *suite) (address, name string, end func() error, err error) {
-	if !r.peers {
-		b, err := harness.Launch(harness.Options{Args: s.serveArgs, DefaultPorts: s.defaultPorts, Alone: s.defaultPorts})
-		if err != nil {
-			return "", "", nil, err
-		}
-		s.broker, address = b, b.AMQP
-		if s.speaksKafka {
-			address = b.Kafka
-		}
-		return address, "Polylog", func() error {
-			if b.Ended() {
-				fmt.Print(b.Log())
-			}
-			return b.Close()
-		}, nil
-	}
-	var p *harness.Peer
-	if s.speaksKafka {
-		p, err = harness.LaunchKafka(s.peerConfig...)
-	} else {
-		p, err = harness.LaunchRabbitMQ(s.peerConfig...)
-	}
-	if err != nil {
-		return "", "", nil, err
-	}
-	return p.Address, p.Name + " " + p.Version, p.Close, nil
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // prepareRabbitHole sets the broker up as the suite's own script does with rabbitmqctl.
-func prepareRabbitHole(ctx context.Context, module, _ string) (run string, env []string, end func() error, err error) {
+func prepareRabbitHole(ctx context.Context, module string, _ target) (run string, env []string, end func() error, err error) {
 	return module, nil, nothing, putAll(ctx, [][2]string{
 		{"users/policymaker", `{"password":"policymaker","tags":"policymaker"}`}, {"permissions/%2F/policymaker", allRights},
 		{"vhosts/rabbit%2Fhole", `{}`}, {"permissions/rabbit%2Fhole/guest", allRights},
@@ -29,16 +29,17 @@ const allRights = `{"configure":".*","write":".*","read":".*"}`
 // putAll sends paths and bodies to the management API.
 func putAll(ctx context.Context, puts [][2]string) error {
 	for _, put := range puts {
+		url := "http://guest:guest@" + defaultAddress[managementService] + "/api/" + put[0]
 		// RabbitMQ serves HTTP a moment after AMQP.
-		if err := harness.Await(time.Minute, "PUT "+put[0], func() error { return putByAPI(ctx, put[0], put[1]) }); err != nil {
+		if err := harness.Await(time.Minute, "PUT "+put[0], func() error { return callAPI(ctx, http.MethodPut, url, put[1]) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func putByAPI(ctx context.Context, path, body string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://guest:guest@127.0.0.1:15672/api/"+path, strings.NewReader(body))
+func callAPI(ctx context.Context, method, url, body string) error {
+	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return err
 	}

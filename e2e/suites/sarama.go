@@ -28,7 +28,7 @@ const (
 	saramaProxied = "127.0.0.1:29091" // proxyFirst: what the broker tells clients
 )
 
-func prepareSarama(ctx context.Context, module, address string) (run string, env []string, end func() error, err error) {
+func prepareSarama(ctx context.Context, module string, at target) (run string, env []string, end func() error, err error) {
 	temp, err := os.MkdirTemp("", "polylog-sarama-")
 	if err != nil {
 		return "", nil, nil, err
@@ -37,7 +37,7 @@ func prepareSarama(ctx context.Context, module, address string) (run string, env
 	if err := oneCopy(module, run); err != nil {
 		return "", nil, nil, errors.Join(err, os.RemoveAll(temp))
 	}
-	api, stop, err := startProxy(ctx, temp, address)
+	api, stop, err := startProxy(ctx, temp, at.address)
 	end = func() error { return errors.Join(stop(), os.RemoveAll(temp)) }
 	if err != nil {
 		return "", nil, nil, errors.Join(err, end())

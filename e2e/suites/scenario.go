@@ -122,7 +122,7 @@ func compileJava(ctx context.Context, peer, source, temp string) (classpath stri
 	jars := filepath.Join(root, "bin", "peers", peer, "*")
 	javac := exec.CommandContext(ctx, "javac", "-proc:none", "-cp", jars, "-d", temp, filepath.Join(root, "e2e", "suites", source))
 	if text, err := javac.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("compiling %s, which needs what scripts/suites.sh installs: %w: %.2000s", source, err, text)
+		return "", fmt.Errorf("compiling %s: %w: %.2000s", source, err, text)
 	}
 	return jars + string(filepath.ListSeparator) + temp, nil
 }

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -35,9 +37,6 @@ func TestResultsOfTestsAreRead(t *testing.T) {
 	if !strings.Contains(r.broken, "TestC did not end") || !strings.Contains(r.broken, "it died") {
 		t.Errorf("what is said of the end: %q", r.broken)
 	}
-	if m := r.missing(map[string]string{"TestA": "", "TestX": "", "TestD": ""}); len(m) != 2 || m[0] != "TestD" || m[1] != "TestX" {
-		t.Errorf("missing are %v", m)
-	}
 }
 
 func TestSubtestsOfKnownFailuresAreKnown(t *testing.T) {
@@ -46,6 +45,42 @@ func TestSubtestsOfKnownFailuresAreKnown(t *testing.T) {
 	for name, want := range map[string]bool{"TestA/sub": true, "TestAB": false, "TestB": true, "TestB/two": false} {
 		if got := parentKnown(name, known); got != want {
 			t.Errorf("%s is known: %v, want %v", name, got, want)
+		}
+	}
+}
+
+func TestReportsOfPytestAreRead(t *testing.T) {
+	t.Parallel()
+	r := &result{byName: map[string]*test{}}
+	err := r.readJUnit([]byte(`<testsuites><testsuite>
+<testcase classname="tests.a" name="good"/>
+<testcase classname="tests.a" name="left"><skipped message="no TLS"/></testcase>
+<testcase classname="tests.a" name="bad"><failure>1 is not 2</failure></testcase>
+<testcase classname="tests.a" name="bad"><error>in the teardown</error></testcase>
+<testcase classname="" name="tests.b"><error>no such module</error></testcase>
+</testsuite></testsuites>`))
+	if err != nil || len(r.tests) != 4 {
+		t.Fatalf("it has %d tests: %v", len(r.tests), err)
+	}
+	for name, want := range map[string]state{"a.good": passed, "a.left": skipped, "a.bad": failed, "b": failed} {
+		if got := r.byName[name]; got == nil || got.state != want {
+			t.Fatalf("%s is %+v, want state %d", name, got, want)
+		}
+	}
+	if o := r.byName["a.bad"].output(); !strings.Contains(o, "1 is not 2") {
+		t.Errorf("the output is %q", o)
+	}
+}
+
+func TestPythonSuitesInstallTheVersionThatTheyName(t *testing.T) {
+	t.Parallel()
+	for _, s := range suites {
+		if s.python == nil {
+			continue
+		}
+		list, err := os.ReadFile(filepath.Join("python", s.name+".txt"))
+		if want := "\n" + s.module + "==" + s.version + "\n"; err != nil || !strings.Contains(string(list), want) {
+			t.Errorf("the list of %s lacks %q: %v", s.name, want, err)
 		}
 	}
 }
