@@ -172,6 +172,7 @@ func (v *visit) see(body []byte) *message {
 	}
 	m := v.messages[number]
 	v.note("delivered", "%s: got %d", v.name, m.number)
+	v.cue(cueRead, v.node)
 	switch waited := time.Since(m.sent); {
 	case !bytes.Equal(body, m.body()) || !slices.Contains(m.flows, v.flow):
 		v.wrong("forged", "%s got %d, which is changed or was not sent there: %.100q", v.name, m.number, body)

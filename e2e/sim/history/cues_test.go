@@ -13,12 +13,13 @@ import (
 const (
 	cueWrite  = "writing"    // a client is about to send a message
 	cueCommit = "committing" // a client is about to commit a transaction
+	cueRead   = "reading"    // a client has just got a message
 	cueAnswer = "answering"  // a worker is about to answer a delivery
 	cueFile   = "filing"     // the node opens a file for writing
 	cueLine   = "logging"    // the node prints a line, as in a start or an election
 )
 
-var cueNames = []string{cueWrite, cueCommit, cueAnswer, cueFile, cueLine}
+var cueNames = []string{cueWrite, cueCommit, cueRead, cueAnswer, cueFile, cueLine}
 
 // cueLimit is how long a fault waits for its cue. It then takes any node.
 const cueLimit = 5 * time.Second
@@ -48,7 +49,8 @@ func (w *world) awaitCue(name string) *harness.Broker {
 		return b
 	}
 	w.note("cues", "%s is %s", b.Name, name)
-	time.Sleep(rand.N(time.Duration(w.nodes) * time.Millisecond)) // about one commit
+	// Some windows close at once, and others open only after a commit or two.
+	time.Sleep(rand.N(time.Duration(w.nodes) * 4 * time.Millisecond >> rand.IntN(7)))
 	return b
 }
 
