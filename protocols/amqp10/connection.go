@@ -64,6 +64,8 @@ type connection struct {
 	trusts   bool                // the client has sent a message for which it wants no outcome
 	doubt    *wire.Error         // why the client's outcomes may not be on disk
 
+	replyLinks int // that have a queue for direct replies
+
 	publisher    amqpconn.Publisher[origin]
 	intake       intake
 	consuming    consuming

@@ -17,25 +17,21 @@ func asksForReplies(src *wire.Source) bool {
 	return src.Dynamic && slices.Contains(src.Capabilities, capabilityVolatile)
 }
 
-// replyLinksMax bounds the links for direct replies in a session. Their queues do not count towards
-// max-queues, so max-channels bounds them with this number.
+// replyLinksMax bounds a connection's links for direct replies. Their queues need no right and do
+// not count towards max-queues, so max-connections bounds them with this number.
 const replyLinksMax = 256
 
 // declareReplyQueue declares the queue for direct replies, which ends with the link.
 func (l *link) declareReplyQueue() (name string, err error) {
-	c, links := l.s.c, 0
-	for _, other := range l.s.links {
-		if topic.IsReplyName(other.ownQueue) {
-			links++
-		}
-	}
-	if links >= replyLinksMax {
-		return "", raise(wire.ResourceLimitExceeded, "a session has at most %d links for direct replies", replyLinksMax)
+	c := l.s.c
+	if c.replyLinks >= replyLinksMax {
+		return "", raise(wire.ResourceLimitExceeded, "a connection has at most %d links for direct replies", replyLinksMax)
 	}
 	name, c.hasOwn = drawName(topic.ReplyToName+"."), true
 	_, err = c.srv.o.Queues.Declare(c.Waits, queue.Declaration{Namespace: c.vhost, Name: name, Exclusive: true, ServerNamed: true, Owner: c.owner})
 	if err == nil {
 		l.ownQueue = name
+		c.replyLinks++
 	}
 	return name, err
 }

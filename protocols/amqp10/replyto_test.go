@@ -40,7 +40,8 @@ func TestDirectRepliesHaveALimitOfTheirOwn(t *testing.T) {
 	b := startBroker(t)
 	b.check(b.router.Policies().SetLimit(b.ctx, policy.Holder{Name: "/"}, policy.MaxQueues, 1))
 	b.permit("ann", "", "", "")
-	s := b.begin(b.dialAs("ann"))
+	conn := b.dialAs("ann")
+	s := b.begin(conn)
 	attach := func() (*amqp.Receiver, error) {
 		return s.NewReceiver(b.ctx, "", &amqp.ReceiverOptions{DynamicAddress: true, SourceCapabilities: []string{capabilityVolatile}})
 	}
@@ -51,9 +52,14 @@ func TestDirectRepliesHaveALimitOfTheirOwn(t *testing.T) {
 		_, err = attach()
 		b.check(err)
 	}
+	former := s
+	s = b.begin(conn) // another session has no places of its own
 	_, err = attach()
 	b.refused(err, wire.ResourceLimitExceeded)
 	b.check(first.Close(b.ctx))
+	_, err = attach()
+	b.check(err)
+	b.check(former.Close(b.ctx))
 	_, err = attach()
 	b.check(err)
 	_, err = b.session().NewSender(b.ctx, "second", nil)

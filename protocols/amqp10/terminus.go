@@ -131,6 +131,9 @@ func (l *link) deleteOwnQueue() {
 		return
 	}
 	l.ownQueue = ""
+	if topic.IsReplyName(name) {
+		c.replyLinks--
+	}
 	if _, err := c.srv.o.Queues.Delete(c.Waits, c.vhost, name, c.owner, false, false); err != nil {
 		c.srv.o.log.Warnf("connection %s: queue '%s' stays until the connection ends: %v", c.name, name, err)
 	}
