@@ -57,8 +57,9 @@ func (c *connection) flushInflow() {
 // producer is the broker's end of a link that publishes.
 type producer struct {
 	inbound
-	relays bool // the link has no address, and each message names its own
-	target target
+	relays  bool // the link has no address, and each message names its own
+	watches bool // the link ends when its queue is deleted
+	target  target
 	// lastTo and lastIsTopic are what the target of a relay was read from.
 	lastTo      string
 	lastIsTopic bool
@@ -139,7 +140,7 @@ func (p *producer) watchQueue(l *link) {
 		return
 	}
 	stop := q.AfterDeleted(func() { c.Post(func() error { return l.fail(errDeleted(q)) }) })
-	p.ended = func(queue.Why) { stop() }
+	p.watches, p.ended = true, func(queue.Why) { stop() }
 }
 
 func (c *connection) countPublishers(delta int64) {
@@ -372,6 +373,9 @@ func (p *producer) giveBack(d *arrival, reason error) error {
 func (p *producer) refuse(d *arrival, err error) error {
 	p.l.s.c.transactions.doom(d.txn, err)
 	if !p.relays && (is[*topic.UnknownError](err) || is[*exchange.UnknownError](err)) {
+		// A message that has overtaken the news of the deletion gets no outcome, like one that crosses
+		// the detach, because some clients take released for a success.
+		d.settled = d.settled || p.watches
 		return p.giveBack(d, raise(wire.ResourceDeleted, "%s", explain(err).Description))
 	}
 	e := explain(err)

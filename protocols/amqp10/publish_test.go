@@ -232,6 +232,22 @@ func TestDeletedQueueDetachesItsSendersAtOnce(t *testing.T) {
 	}
 }
 
+func TestAMessageThatOvertakesTheNewsOfADeletionGetsNoOutcome(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	_, err := b.queues.Declare(b.ctx, queue.Declaration{Namespace: "/", Name: "q", AutoDelete: true})
+	b.check(err)
+	p := b.peer()
+	p.attachSender(0, targetAt("/queues/q"))
+	p.send(&wire.Attach{Name: "last", Handle: 1, Role: wire.Receiver, Source: &wire.Source{Terminus: wire.Terminus{Address: "/queues/q"}}})
+	expect[*wire.Attach](p)
+	// The broker reads both frames at once, and the first deletes the queue.
+	transfer := wire.Transfer{DeliveryID: wire.Some(0), DeliveryTag: []byte{0}}
+	p.raw(append(wire.AppendFrame(nil, 0, &wire.Detach{Handle: 1, Closed: true}), frameOf(transfer.AppendTo(nil), dataSection("body"))...))
+	expect[*wire.Detach](p)
+	p.told(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
+}
+
 func TestOtherDeletedTargetsReleaseTheMessageAndEndTheLink(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
