@@ -10,6 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // withNumber returns a message that has a number as its body and as its property n.
@@ -122,6 +124,14 @@ func BenchmarkThousandSelectors(t *testing.B) {
 	t.StopTimer()
 	b.check(<-sent)
 	t.ReportMetric(float64(t.N)/t.Elapsed().Seconds(), "msg/s")
+}
+
+func TestAReceiverAwaitsUndeliveredMessagesInAFullVhost(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.check(b.router.Policies().SetLimit(b.ctx, policy.Holder{Name: "/"}, policy.MaxQueues, 0))
+	_, err := b.session().NewReceiver(b.ctx, topic.UndeliveredName, nil)
+	b.check(err)
 }
 
 func TestRefusedReceiverDeclaresNoQueue(t *testing.T) {

@@ -48,7 +48,7 @@ type partitionOf struct {
 type transactions struct {
 	open  map[string]*transaction // by id
 	drawn uint64                  // the number of ids so far
-	bytes int                     // that they have published
+	bytes int                     // of them all
 }
 
 func (ts *transactions) declare(of *coordinator) (id []byte) {

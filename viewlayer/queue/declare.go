@@ -105,7 +105,7 @@ func (q *Queue) declared(ctx context.Context) (Status, error) {
 }
 
 func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) {
-	if d.Name == topic.UndeliveredName && v.store.AllHaveRevision(revision.Undelivered) {
+	if v.asksForUndelivered(d) {
 		return v.topics.Create(ctx, undeliveredSpec(d.Namespace)) // a consumer has come before the first message
 	}
 	s, err := v.specOf(d)
@@ -118,6 +118,12 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	t, err := v.topics.Create(ctx, s)
 	v.noteOwner(d, t, err)
 	return t, err
+}
+
+// asksForUndelivered reports whether a declaration creates the broker's own queue, which has no
+// part in the vhost's limit and default type.
+func (v *View) asksForUndelivered(d Declaration) bool {
+	return d.Name == topic.UndeliveredName && v.store.AllHaveRevision(revision.Undelivered)
 }
 
 // specOf checks a declaration, and returns the topic that it asks for.

@@ -39,6 +39,9 @@ func startsIn(t *topic.Topic, consumerArguments message.Table) bool {
 // WouldStream is Streams for the queue that a declaration would create, and creates nothing. The
 // error is the one that the declaration, or such a reader of a stream, would get.
 func (v *View) WouldStream(d Declaration, consumerArguments message.Table) (bool, error) {
+	if v.asksForUndelivered(d) {
+		return false, nil
+	}
 	d, err := v.withDefaultType(d)
 	if err != nil {
 		return false, err
