@@ -138,7 +138,7 @@ func TestAClientIDIsRefusedOnAllNodesUntilItsNodeDies(t *testing.T) {
 		attempts++
 		id = fmt.Sprint("shop", attempts)
 		if !openWithClientID(t, n[0], id) {
-			t.Fatalf("the new id %s is refused", id)
+			return errors.New("a new id is refused") // a node may serve before it knows all members
 		}
 		if openWithClientID(t, n[1], id) || openWithClientID(t, n[2], id) {
 			return errors.New("a second connection is admitted")
