@@ -117,6 +117,21 @@ func TestAnImportKeepsASchemaThatCannotBeParsed(t *testing.T) {
 	}
 }
 
+func TestAReferenceDoesNotLeadPastTheLimits(t *testing.T) {
+	f := newFixture(t)
+	for i, fields := range []string{
+		`{"name":"` + strings.Repeat("a", 10_000) + `","type":"int"}`,
+		`{"name":"a","type":` + strings.Repeat(`{"type":"array","items":`, 150) + `"int"` + strings.Repeat("}", 151),
+	} {
+		subject, s := fmt.Sprint("s", i), avroRecord(fields)
+		f.refuses(InvalidSchema, subject, s)
+		s.ID = 100 * (i + 1)
+		_, err := f.Import(t.Context(), Version{Subject: subject, Number: 1}, s)
+		f.must(err)
+		f.refuses(InvalidSchema, subject+"-user", Schema{Text: `["null","R"]`, References: []Reference{{"R", subject, 1}}})
+	}
+}
+
 func TestBareAvroIsBlamedOnItsField(t *testing.T) {
 	f := newFixture(t)
 	f.add("s", avroRecord(`{"name":"a","type":"float"},{"name":"b","type":"double"}`))

@@ -36,13 +36,23 @@ type forms struct {
 // reparsing guards the forms of all schemas, so that only one at a time is made again.
 var reparsing sync.Mutex
 
+var errLongName = fmt.Errorf("a name or a namespace has more than %d bytes", nameMax)
+
 // Parse parses a schema, which may use the named types of its sources.
 func Parse(text string, sources []format.Source) (format.Schema, error) {
 	text, document, err := format.CompactJSON(text)
 	if err != nil {
 		return nil, err
 	} else if hasLongName(document) {
-		return nil, fmt.Errorf("a name or a namespace has more than %d bytes", nameMax)
+		return nil, errLongName
+	}
+	for _, source := range sources { // an import also stores texts that are beyond the limits
+		if _, document, err = format.CompactJSON(source.Text); err == nil && hasLongName(document) {
+			err = errLongName
+		}
+		if err != nil {
+			return nil, fmt.Errorf("the reference %s: %w", source.Name, err)
+		}
 	}
 	var flaw *format.Flaw
 	for degree := range laxNames + 1 {
