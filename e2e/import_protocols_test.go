@@ -170,6 +170,48 @@ func TestAnImportLosesNothingWhenAQueueShifts(t *testing.T) {
 	here.wantMixed("far", 0, 1, 9, 10, 11)
 }
 
+func (s rabbitSide) send10(queue string, priority uint8) {
+	sender, err := s.session10().NewSender(s.t.Context(), "/queues/"+queue, nil)
+	must(s.t, err)
+	m := messageOf10(0)
+	m.Header.Priority = priority
+	must(s.t, sender.Send(s.t.Context(), m, nil))
+}
+
+// publishAlike fills a queue with equal bodies. Each 1 among the kinds is published by AMQP 1.0.
+func (s rabbitSide) publishAlike(ch *amqp.Channel, queue, kinds string) {
+	for i, kind := range kinds {
+		if kind == '1' {
+			s.send10(queue, 1)
+		} else {
+			must(s.t, ch.Publish("", queue, false, false, amqp.Publishing{Body: []byte("0"), Priority: 1, Headers: headersOf091(0)}))
+		}
+		awaitReady(s.t, ch, queue, i+1)
+	}
+}
+
+func TestAnImportWarnsWhenAMessageCanPassForAnother(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
+	ch := there.furnish(map[string]amqp.Table{"alike": nil})
+	local := here.furnish(map[string]amqp.Table{"alike": {"x-max-length": int32(5), "x-overflow": "reject-publish"}})
+	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
+	there.publishAlike(ch, "alike", "01011")
+	must(t, publishNumbered(local, "alike", 0, 5))
+	run := startImport(t, b, fmt.Sprintf("rabbitmq http://mover:%s@%s -vhosts shop -definitions=false -read-by both -patience 5m", sourcePassword, there.http))
+	// The import holds the first message while another consumer takes two. Then the last one comes in
+	// the place of the third.
+	await(t, "the wait for room", func() error { return run.says("the queue is at its length limit") })
+	awaitReady(t, ch, "alike", 4)
+	for range 2 {
+		must(t, get(t, ch, "alike").Ack(false))
+	}
+	_, err := local.QueuePurge("alike", false)
+	must(t, err)
+	run.ends(t, 1, "shop alike 5 0 3 0 3", "one of AMQP 1.0 may have come by 0-9-1")
+}
+
 func TestAnImportLooksAtMessagesThatOvertake(t *testing.T) {
 	t.Parallel()
 	source := harness.Start(t, harness.Options{Alone: true})
@@ -180,34 +222,19 @@ func TestAnImportLooksAtMessagesThatOvertake(t *testing.T) {
 // comes in the place of a message of 0-9-1, or of one of 1.0. All have the same body.
 func importOvertaken(t *testing.T, there rabbitSide, b *harness.Broker) {
 	here := rabbitSide{t, b.AMQP, b.HTTP}
-	kinds := map[string]string{"second": "010", "third": "01100"} // 1 is published by AMQP 1.0
+	kinds := map[string]string{"second": "010", "third": "01100"}
 	ranked, full := amqp.Table{"x-max-priority": int32(9)}, amqp.Table{"x-max-length": int32(8), "x-overflow": "reject-publish"}
 	ch, local := there.furnish(map[string]amqp.Table{"second": ranked, "third": ranked}), here.furnish(map[string]amqp.Table{"second": full, "third": full})
 	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
-	session := there.session10()
-	send := func(queue string, priority uint8) {
-		sender, err := session.NewSender(t.Context(), "/queues/"+queue, nil)
-		must(t, err)
-		m := messageOf10(0)
-		m.Header.Priority = priority
-		must(t, sender.Send(t.Context(), m, nil))
-	}
 	for queue, of := range kinds {
-		for i, kind := range of {
-			if kind == '1' {
-				send(queue, 1)
-			} else {
-				must(t, ch.Publish("", queue, false, false, amqp.Publishing{Body: []byte("0"), Priority: 1, Headers: headersOf091(0)}))
-			}
-			awaitReady(t, ch, queue, i+1)
-		}
+		there.publishAlike(ch, queue, of)
 	}
 	// The import waits for room with the second message of one queue, and the first of the other.
 	must(t, errors.Join(publishNumbered(local, "second", 0, 7), publishNumbered(local, "third", 0, 8)))
 	run := startImport(t, b, fmt.Sprintf("rabbitmq http://mover:%s@%s -vhosts shop -queues second|third -definitions=false -read-by both -follow", sourcePassword, there.http))
 	for queue, fillers := range map[string]int{"second": 7, "third": 8} {
 		await(t, "the wait for room", func() error { return run.says("'" + queue + "' in vhost 'shop': the queue is at its length limit") })
-		send(queue, 9)
+		there.send10(queue, 9)
 		for range fillers {
 			must(t, get(t, local, queue).Ack(false))
 		}

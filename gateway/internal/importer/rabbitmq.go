@@ -51,6 +51,7 @@ type rabbitQueue struct {
 
 	deliveryLimit int64          // the lowest that it may have
 	known         []sighting     // its first messages, which the import has looked at and returned
+	hasTwins      bool           // the last look has found equal bodies from both protocols
 	suspects      int            // so many of its next messages may include one that the source cannot convert
 	ownReturns    map[uint32]int // by bodySum, the messages that nobody but the import has returned
 

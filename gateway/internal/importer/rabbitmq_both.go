@@ -98,6 +98,9 @@ func (m *bothMove) run(ctx context.Context) error {
 		}
 		before, isEmpty := m.q.moved, length.MessageCount == 0
 		if isEmpty {
+			if len(m.q.known) > 0 {
+				m.warnOfTwins()
+			}
 			m.q.known, m.q.ownReturns = nil, nil
 		} else {
 			err = m.awaitRoom(ctx)
@@ -160,11 +163,34 @@ func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 // up while its known messages can still be read twice by a later run.
 func (m *bothMove) forget() error {
 	isWorn := slices.ContainsFunc(m.q.known, func(s sighting) bool { return !m.q.survives(s.returns + 2*returnsNeeded) })
+	m.warnOfTwins()
 	m.q.known, m.isFresh, m.reach = nil, false, shortLook
 	if isWorn {
 		return lasting{errWorn}
 	}
 	return nil
+}
+
+// hasTwins reports whether a message that needs AMQP 1.0 follows a plain one with the same body.
+// Nothing that 0-9-1 shows need differ between them, so the second can pass for the first.
+func hasTwins(known []sighting) bool {
+	isPlain := map[uint32]bool{}
+	for _, s := range known {
+		if s.isPlain {
+			isPlain[s.bodySum] = true
+		} else if isPlain[s.bodySum] {
+			return true
+		}
+	}
+	return false
+}
+
+// warnOfTwins is called for a queue that has shifted since the last look.
+func (m *bothMove) warnOfTwins() {
+	if m.q.hasTwins {
+		m.warnOnce("%v has changed while it was read, and had equal bodies from both protocols: if it has lost messages to a consumer "+
+			"or a TTL, one of AMQP 1.0 may have come by 0-9-1, WITHOUT its subject and the types of its ids", m.q)
+	}
 }
 
 // look stores the next messages if they need AMQP 1.0, and otherwise makes them known.
@@ -175,6 +201,7 @@ func (m *bothMove) look(ctx context.Context, length uint32) (err error) {
 		window, q.suspects = 1, q.suspects-1
 	}
 	_, q.known, err = m.takeBy10(ctx, window)
+	q.hasTwins = hasTwins(q.known)
 	// RabbitMQ cannot give some headers of 0-9-1 to AMQP 1.0, such as a decimal. A classic queue is
 	// searched for that message one by one. In a quorum queue the search would change the order.
 	if !errors.Is(err, errSourceFailed) || m.ReadBy != ReadByBoth || q.isQuorum {
