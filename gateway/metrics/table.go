@@ -270,7 +270,7 @@ var rows = append([]row{
 	endsOfNode,
 	ofMisfits("polylog_topic_invalid_messages_total", "Messages that did not fit their topic's schema, and were refused, diverted or only counted."),
 	ofDeaths("polylog_queue_dead_lettered_total", "Messages that became dead letters, parked ones included.", func(c queue.DeathCount) int64 { return c.DeadLettered }),
-	ofDeaths("polylog_queue_dropped_total", "Messages that a queue removed or refused without a dead letter.", func(c queue.DeathCount) int64 { return c.Dropped }),
+	ofDeaths("polylog_queue_dropped_total", "Messages that a queue removed or refused, and did not dead-letter or keep.", func(c queue.DeathCount) int64 { return c.Dropped }),
 	counter("polylog_queues_expired_total", "Queues deleted by x-expires.", func(s *Snapshot) int64 { return s.Queues.ExpiredQueues }),
 	counter("polylog_queue_timed_out_total", "Messages held longer than their queue's consumer timeout.", func(s *Snapshot) int64 { return s.Queues.TimedOut }),
 	counter("polylog_queue_duplicates_total", "Messages left out by deduplication.", func(s *Snapshot) int64 { return s.Queues.Duplicates }),

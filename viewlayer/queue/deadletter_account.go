@@ -189,7 +189,7 @@ type DeathCount struct {
 	Namespace, Queue string
 	Reason           message.Reason
 	DeadLettered     int64 // stored in at least one target, or parked
-	Dropped          int64
+	Dropped          int64 // not those that are kept in __undelivered
 }
 
 // DeathCounts returns the counts of all existing queues in which messages have died.
@@ -212,7 +212,7 @@ func (a *account) appendCounts(all []DeathCount) []DeathCount {
 		c := DeathCount{Namespace: a.t.Namespace, Queue: a.t.Name, Reason: reason}
 		for _, t := range a.tallies {
 			switch {
-			case t.reason != reason:
+			case t.reason != reason, t.fate == fateKept:
 			case t.fate < fateNoExchange:
 				c.DeadLettered += t.n
 			default:

@@ -109,6 +109,9 @@ func TestADeadLetterWithoutATargetIsKeptUntilItHasOne(t *testing.T) {
 	if kept, lost := s.ended(topic.Kept), s.ended(topic.Lost); kept != 2 || lost != 0 {
 		t.Errorf("%d are counted as kept and %d as lost", kept, lost)
 	}
+	if counts := s.v.DeathCounts(); slices.ContainsFunc(counts, func(c DeathCount) bool { return c.Dropped > 0 }) {
+		t.Errorf("kept messages are counted as dropped: %+v", counts)
+	}
 }
 
 func TestARedriveFollowsAPolicyThatWasMended(t *testing.T) {
