@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 func checkCommand() Command {
@@ -88,7 +89,7 @@ func (c *logCheck) repair(ctx context.Context) error {
 	// left it.
 	s, err := logstore.Open(logstore.Options{Dir: c.dir, Repair: true, Offline: true, CleanRate: 1})
 	if err != nil {
-		return fmt.Errorf("repairing: %w", err)
+		return repairError(err)
 	}
 	recovery := s.Recovery
 	c.repaired, c.names = &recovery, nameShards(s)
@@ -104,6 +105,14 @@ func (c *logCheck) repair(ctx context.Context) error {
 		return err
 	}
 	return c.print(func(w io.Writer) { writeAfter(w, c.dir, c.after) })
+}
+
+func repairError(err error) error {
+	if vfs.IsNoSpace(err) {
+		return fmt.Errorf("repairing: %w; a repair needs room for a copy of the damaged file, so free some, "+
+			"or repair a copy of the directory on a larger disk", err)
+	}
+	return fmt.Errorf("repairing: %w", err)
 }
 
 // print writes a part of the result for people.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -251,5 +252,15 @@ func TestProgressIsALineOnATerminalAndSilentElsewhereAtFirst(t *testing.T) {
 	p.end()
 	if want := "\r\x1b[Kreading: 0 B of 0 B (100 %)\r\x1b[K"; w.String() != want {
 		t.Errorf("on a terminal it says %q, want %q", w.String(), want)
+	}
+}
+
+func TestARepairWithoutRoomNamesTheNextStep(t *testing.T) {
+	t.Parallel()
+	full := &os.PathError{Op: "write", Path: "segment", Err: syscall.ENOSPC}
+	for err, want := range map[error]bool{full: true, os.ErrPermission: false} {
+		if got := repairError(err).Error(); strings.Contains(got, "larger disk") != want {
+			t.Errorf("the error is %q", got)
+		}
 	}
 }
