@@ -43,7 +43,19 @@ func rabbitAMQPKnown() map[string]string {
 	return known
 }
 
+// The tests of asyncio can crash the client. The others fail if the first message arrives with the
+// answer to the attach, and can then hang later tests. The last three do so on RabbitMQ too.
+var rabbitPythonLeftOut = []string{
+	"--ignore=tests/asyncio",
+	"--deselect=tests/test_consumer.py::test_consumer_async_queue_with_requeue_with_invalid_annotations",
+	"--deselect=tests/test_streams.py::test_stream_read_from_offset_zero",
+	"--deselect=tests/test_streams.py::test_stream_read_from_offset_first",
+	"--deselect=tests/test_streams.py::test_stream_read_from_offset_ten",
+}
+
 var rabbitPythonKnown = map[string]string{
+	"test_streams.test_stream_reconnection": "the client calls a method that it lacks when it reconnects to a stream",
+
 	"test_connection.test_connection_ssl": noCertificates,
 	"test_publisher.test_publish_ssl":     noCertificates,
 

@@ -140,8 +140,7 @@ var suites = []suite{
 	{
 		name: "rabbitmq-amqp-python", module: "rabbitmq-amqp-python-client", version: "0.6.0", protocol: amqpOne, limit: 30 * time.Minute,
 		managed: true, defaultPorts: true, logins: onlyGuest, peerConfig: rabbitDefaultPorts, known: rabbitPythonKnown,
-		// The tests of asyncio can crash the client.
-		python: &pytest{args: []string{"--ignore=tests/asyncio"}, repository: "rabbitmq/rabbitmq-amqp-python-client"},
+		python: &pytest{args: rabbitPythonLeftOut, repository: "rabbitmq/rabbitmq-amqp-python-client"},
 	},
 	{
 		name: "kgo", module: "github.com/twmb/franz-go", version: "v1.22.3", protocol: kafkaProtocol, limit: 9 * time.Minute,
