@@ -138,6 +138,7 @@ func (p *Peer) noteJoined(n *Node) error {
 	p.member, p.self.Identity, p.self.Ready = n, n.s.identity, true
 	p.mu.Unlock()
 	p.b.joined.Store(true)
+	p.b.takeOverVotes()
 	h := &p.home
 	h.Cluster, h.Node, h.Identity = p.o.Name, p.o.Node, n.s.identity
 	h.Epoch, h.Replaced = n.Epoch(), false

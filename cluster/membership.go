@@ -94,6 +94,7 @@ func (n *Node) startMembership(epoch uint64) error {
 	n.tasks.Go(n.resendAfterElections)
 	n.tasks.Go(n.tryWritingWhileCut)
 	n.tasks.Go(n.steerElections)
+	n.tasks.Go(n.giveVotes)
 	n.tasks.Go(n.sendMarks)
 	n.tasks.Go(func() {
 		n.tick()

@@ -87,6 +87,7 @@ func Start(o Options) (*Peer, error) {
 	}
 	p.self.Server = p.b.name
 	p.b.joined.Store(p.home.Identity != "")
+	p.b.takeOverVotes()
 	p.o.lacksMajority, p.o.othersServe = p.lacksMajority, p.othersServe
 	p.b.disk = vfs.Watch(o.watched, OrderDir(o.Dir), o.DiskTimeout)
 	if p.b.srv != nil {

@@ -74,6 +74,19 @@ func hasVoted(group server.RaftNode) bool {
 	return *vote != ""
 }
 
+// setManaged sets whether a group's leader leaves it to others to add voters, as that of a stream
+// does. It reports whether it could.
+func setManaged(group server.RaftNode, to bool) bool {
+	mu, managed := fieldOf[sync.RWMutex](group, "RWMutex"), fieldOf[bool](group, "managed")
+	if mu == nil || managed == nil {
+		return false
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	*managed = to
+	return true
+}
+
 // fieldOf returns a field of the struct to which owner points, or nil if that has none of this name
 // and type.
 func fieldOf[T any](owner any, name string) *T {

@@ -49,8 +49,9 @@ type broker struct {
 
 	hangUps chan hangUp // see watchHangUps
 
-	joined   atomic.Bool // now or earlier, so the server knows the voters
-	heldBack atomic.Bool // see holdBackIfBlank
+	joined     atomic.Bool // now or earlier, so the server knows the voters
+	heldBack   atomic.Bool // see holdBackIfBlank
+	givesVotes atomic.Bool // see takeOverVotes
 
 	tornUntil time.Time // see tornWarning; it does not change after the start
 
