@@ -14,6 +14,9 @@ import (
 // Remove makes a node that was stopped, or is gone, no member any more, for good. A live one is not
 // removed. After an error nothing was changed, unless the error says otherwise.
 func (n *Node) Remove(ctx context.Context, name string) error {
+	if tie := n.tieWarnings(); tie != nil {
+		return fmt.Errorf("node '%s' was not removed: %s", name, tie[0])
+	}
 	// The sender never gives up a chunk, so it gets none until a write has shown a majority.
 	if err := n.proveMajority(ctx); err != nil {
 		return fmt.Errorf("node '%s' was not removed, because that needs a majority of the nodes (%w): "+

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -85,6 +86,16 @@ func setManaged(group server.RaftNode, to bool) bool {
 	defer mu.Unlock()
 	*managed = to
 	return true
+}
+
+// setHadLeader makes a group, which may be nil, believe that it has met a leader since its start.
+func setHadLeader(group server.RaftNode) {
+	if group == nil {
+		return
+	}
+	if had := fieldOf[atomic.Bool](group, "pleader"); had != nil {
+		had.Store(true)
+	}
 }
 
 // fieldOf returns a field of the struct to which owner points, or nil if that has none of this name

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -64,7 +65,7 @@ const statusWait = 3 * apiTry
 func (n *Node) Status(ctx context.Context) Status {
 	st, _ := n.standing(ctx)
 	st.Order.BodyBytes = n.bodyBytes()
-	st.Warnings = append(n.Warnings(), n.o.disks.warnings(n.Members())...)
+	st.Warnings = slices.Concat(n.Warnings(), n.tieWarnings(), n.o.disks.warnings(n.Members()))
 	return st
 }
 

@@ -65,13 +65,18 @@ func (b *broker) connected() (map[voterID]bool, error) {
 // the voters: a node that has lost its disk answers, and has no vote.
 func (b *broker) reachesMajority(seeds int, voters map[voterID]string) bool {
 	connected, _ := b.connected() // without an answer, no server counts
-	reached := 0
+	return 2*len(connected) > seeds && 2*b.countReached(voters) > len(voters)
+}
+
+// countReached returns to how many voters the embedded server has a route, and counts itself too.
+func (b *broker) countReached(voters map[voterID]string) (reached int) {
+	connected, _ := b.connected() // without an answer, no server counts
 	for id := range voters {
 		if connected[id] {
 			reached++
 		}
 	}
-	return 2*len(connected) > seeds && 2*reached > len(voters)
+	return reached
 }
 
 // streamFollowers returns the servers, except the stream's leader, that vote on the stream.

@@ -51,3 +51,35 @@ func (n *Node) giveVotes() {
 		}
 	})
 }
+
+// keepQuorum stops NATS from guessing the size of a meta group that it knows. Until a server has
+// met a leader, NATS takes a scout for a sign that not all seeds have JetStream, and makes the
+// number of those that it has seen the group's size. Two of five servers would then be a majority.
+// A group that may be tied is left to that guess, because nothing else gives it a leader again.
+func (b *broker) keepQuorum(seeds int) {
+	if b.givesVotes.Load() && !mayBeTied(len(b.voters()), seeds) {
+		setHadLeader(b.metaNode())
+	}
+}
+
+// mayBeTied reports whether there may be a surplus voter, which a leader of an earlier release has
+// admitted, and which makes a majority of the nodes only half of the voters.
+func mayBeTied(voters, seeds int) bool { return voters > seeds && voters%2 == 0 }
+
+// isTied reports whether the embedded server reaches just half of the voters of such a group.
+func (b *broker) isTied(seeds int) bool {
+	voters := b.voters()
+	return mayBeTied(len(voters), seeds) && 2*b.countReached(voters) == len(voters)
+}
+
+// tieAdvice says how a tied meta group gets a leader again.
+const tieAdvice = "restart a running node, and then start the missing node with an empty data directory"
+
+// tieWarnings says that servers of no member keep the nodes from a majority of the votes.
+func (n *Node) tieWarnings() []string {
+	b := n.p.b
+	if !b.isTied(len(n.o.Seeds)) || len(b.voters()) <= len(n.Members()) {
+		return nil
+	}
+	return []string{"half of the votes are missing, because a server that never joined has kept its vote: " + tieAdvice}
+}

@@ -1,12 +1,16 @@
 package cluster
 
 import (
+	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // loseDisk stops the node and empties its directory.
@@ -89,4 +93,75 @@ func TestTwoNodesOutliveAThirdThatIsRefusedAtACommonStart(t *testing.T) {
 		t.Errorf("the voters are %v", voters)
 	}
 	c.nodes[1].put("two", nil)
+}
+
+func TestScoutsDoNotShrinkTheMajorityOfServersThatStart(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	c := newTrio(t)
+	for i := 3; i < 5; i++ {
+		c.seeds = append(c.seeds, seed.FreeAddress(t))
+		c.nodes = append(c.nodes, &member{t: c, i: i, name: fmt.Sprint("n", i+1), dir: t.TempDir()})
+	}
+	c.start()
+	c.await("all servers know five voters", func() bool {
+		return !slices.ContainsFunc(c.nodes, func(m *member) bool { return len(m.p.b.voters()) < 5 })
+	})
+	for _, m := range c.nodes {
+		m.stop()
+	}
+	for i, m := range c.nodes {
+		var err error
+		if i < 2 {
+			m.p, err = Start(m.options())
+		} else {
+			scout := &Peer{id: m.name}
+			scout.o, err = m.options().withDefaults()
+			must(t, err)
+			_, err = scout.scout()
+		}
+		must(t, err)
+	}
+	meta := c.nodes[0].p.b.metaNode()
+	term := meta.Term()
+	c.await("two elections have begun", func() bool { return meta.Term() > term+1 || !meta.Leaderless() })
+	if needed := meta.QuorumNeeded(); needed != 3 {
+		t.Errorf("%d of five servers are a majority", needed)
+	}
+}
+
+func TestAVoteThatAnEarlierReleaseGaveIsNamedAndTheAdviceHelps(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	c := newTrio(t)
+	c.start()
+	first, second, lost := c.nodes[0], c.nodes[1], c.nodes[2]
+	for _, m := range c.nodes {
+		c.await("the node gives the votes", m.p.b.givesVotes.Load)
+		setManaged(m.p.b.metaNode(), false)
+	}
+	lost.loseDisk()
+	must(t, second.n.Close()) // so that no node takes the vote away in time
+	second.n = nil
+	c.await("writes are refused", func() bool { return first.n.store.Available() != nil })
+	lost.comeAndGo()
+	for _, m := range c.nodes[:2] {
+		c.await("the votes are tied", func() bool { return m.p.b.isTied(3) && m.p.b.metaNode().Leaderless() })
+	}
+	wantError(t, first.n.Remove(t.Context(), lost.name), tieAdvice)
+	second.stop()
+	var err error
+	second.p, err = Start(second.options())
+	must(t, err)
+	c.await("the nodes advise an empty node", func() bool {
+		return strings.Contains(second.p.o.whyUnanswered(t.Context()), tieAdvice) &&
+			strings.Contains(fmt.Sprint(first.n.tieWarnings()), tieAdvice)
+	})
+	var joining sync.WaitGroup
+	defer joining.Wait()
+	joining.Go(func() { wantError(t, second.join(limited(t)), "") })
+	lost.loseDisk()
+	must(t, lost.start(limited(t)))
+	joining.Wait()
+	c.awaitOwnVoters()
 }
