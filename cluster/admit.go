@@ -71,17 +71,39 @@ func (g *greeting) objection(o *Options, h home) error {
 	case g.Node == o.Node:
 		return nameTaken(o.Node)
 	case h.Identity == "" && h.Replaces != "" && g.Identity == h.Replaces:
-		return fmt.Errorf("node '%s' still follows the replicated log that 'polylog cluster recover' has replaced: "+
-			"stop it and give it an empty data directory, then start both nodes", g.Node)
+		return g.notReplaced(o.Dir)
 	case h.Identity == "":
 		return nil
 	case g.Replaces == h.Identity:
-		return fmt.Errorf("the data directory %s follows the replicated log that 'polylog cluster recover' has "+
-			"replaced on node '%s': move it away, and start this node with an empty one", o.Dir, g.Node)
+		return g.hasReplaced(o.Dir)
 	case g.Roll != nil && g.Identity != h.Identity:
 		return otherReplicatedLog(o, h.Identity, g.Identity)
 	}
 	return nil
+}
+
+// notReplaced refuses a restored or recovered directory, because the greeting's node follows the
+// former replicated log. Only a node that takes writes proves that the directory is not needed.
+func (g *greeting) notReplaced(dir string) error {
+	state := "so the other nodes may hold newer data. If most of them still have their disks, the harmless step is"
+	if g.Roll != nil {
+		state = "and takes writes, so the other nodes hold newer data. The harmless step is"
+	}
+	return fmt.Errorf("%s was restored or recovered, but node '%s' still follows the replicated log from before, %s "+
+		"to move THIS node's data directory away, and to start it with an empty one. Emptying the other nodes instead "+
+		"takes the cluster back to that backup or recovery, and loses what was confirmed since", dir, g.Node, state)
+}
+
+// hasReplaced refuses a member's directory, because the greeting's node was restored or recovered.
+func (g *greeting) hasReplaced(dir string) error {
+	harmless := ""
+	if g.Identity == "" { // no cluster has begun with that node's log yet
+		harmless = fmt.Sprintf("If most nodes still have their disks, the harmless step is to start '%s' with an "+
+			"empty data directory, and this node as it is. ", g.Node)
+	}
+	return fmt.Errorf("node '%s' was restored or recovered, and %s follows the replicated log from before, so it may "+
+		"hold newer data. %sTo go on from that backup or recovery, and lose what was confirmed since, move this "+
+		"directory away, and start this node with an empty one", g.Node, dir, harmless)
 }
 
 func nameTaken(node string) error {
@@ -91,7 +113,8 @@ func nameTaken(node string) error {
 func otherReplicatedLog(o *Options, own, theirs string) error {
 	return fmt.Errorf("the log in %s follows another replicated log (%s) than that of cluster '%s' (%s): it belongs "+
 		"to another cluster, or this one was created again; correct cluster.seeds and cluster.name, or give "+
-		"the node an empty data directory%s", o.Dir, own, o.Name, theirs, o.refoundingAdvice())
+		"the node an empty data directory and keep this one, whose messages the cluster may lack%s",
+		o.Dir, own, o.Name, theirs, o.refoundingAdvice())
 }
 
 // lostItsVote reports whether members have answered and none of them counts the server as a voter.

@@ -31,6 +31,11 @@ func TestGreetingsThatKeepANodeOut(t *testing.T) {
 		"removed and emptied":     {home{}, removed, ""},
 		"not emptied":             {member, greeting{Replaces: "old"}, "start this node with an empty one"},
 		"another was not emptied": {recovered, greeting{Identity: "old"}, "still follows the replicated log"},
+		"the others may be sound": {recovered, greeting{Identity: "old"}, "If most of them still have their disks, the harmless step"},
+		"the others are sound":    {recovered, greeting{Identity: "old", Roll: &roll{}}, "hold newer data. The harmless step is to move THIS"},
+		"the cost of going back":  {recovered, greeting{Identity: "old", Roll: &roll{}}, "loses what was confirmed since"},
+		"a restored node waits":   {member, greeting{Node: "n3", Replaces: "old"}, "harmless step is to start 'n3' with an empty"},
+		"a restored cluster runs": {member, greeting{Identity: "new", Replaces: "old"}, "may hold newer data. To go on from that backup"},
 		"recovered long ago":      {home{Identity: "new", Replaces: "old"}, greeting{Identity: "old"}, ""},
 	} {
 		t.Run(name, func(t *testing.T) { wantError(t, c.other.objection(&Options{Node: "n1"}, c.own), c.want) })

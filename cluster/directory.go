@@ -135,7 +135,8 @@ func (h home) write(dir string) error {
 func (h home) check(o *Options) error {
 	if h.Cluster != "" && h.Cluster != o.Name {
 		return fmt.Errorf("the data directory %s belongs to the cluster '%s', and cluster.name is '%s': "+
-			"set cluster.name=%[2]s, or give the node an empty directory", o.Dir, h.Cluster, o.Name)
+			"set cluster.name=%[2]s, or give the node an empty directory and keep this one, whose messages '%[3]s' lacks",
+			o.Dir, h.Cluster, o.Name)
 	}
 	if h.Replaced {
 		return &dismissedError{h.Node, h.Cluster, true}

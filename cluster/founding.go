@@ -131,7 +131,8 @@ func chooseFounder(all []greeting) (string, error) {
 	}
 	if len(all) > 1 && all[1].Last > 0 {
 		return "", &permanentError{fmt.Errorf("the nodes '%s' and '%s' both have data of their own, and a new cluster can take "+
-			"the data of only one node: move the other data directories away", all[0].Node, all[1].Node)}
+			"the data of only one node: choose it, and move the other data directories away; the cluster will lack their messages",
+			all[0].Node, all[1].Node)}
 	}
 	if i := slices.IndexFunc(all, func(g greeting) bool { return !g.Ready }); i >= 0 {
 		return "", fmt.Errorf("node '%s' has not read its log yet", all[i].Node)
@@ -152,7 +153,8 @@ func (p *Peer) checkSeeds(ctx context.Context, all []greeting) error {
 		}
 		if err != nil { // it is not wrapped, because retry would take a timeout for one of JetStream
 			return fmt.Errorf("no running node has a replicated log, and a new one needs all nodes of cluster.seeds, but %s is "+
-				"missing (%v): start that node with the cluster's settings", seed, err)
+				"missing (%v): start that node with the cluster's settings, or, if it was removed from the cluster, "+
+				"correct cluster.seeds on all nodes", seed, err)
 		}
 	}
 	return nil

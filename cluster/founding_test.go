@@ -134,3 +134,12 @@ func TestEmptyNodesElectNoLeaderWhileTheMembersAreDown(t *testing.T) {
 		t.Error("the cluster has lost its data")
 	}
 }
+
+func TestAMissingSeedMayHaveBeenRemoved(t *testing.T) {
+	t.Parallel()
+	address, _ := closedPort(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	p := &Peer{o: Options{Seeds: []string{address}}}
+	wantError(t, p.checkSeeds(ctx, nil), "if it was removed from the cluster, correct cluster.seeds")
+}

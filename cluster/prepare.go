@@ -52,7 +52,8 @@ func (n *Node) checkOrigin(at *position) error {
 		return otherReplicatedLog(n.o, at.identity, n.s.identity)
 	case at.identity == "" && at.last > 0 && at.origin() != n.s.origin:
 		return fmt.Errorf("the log in %s has data of its own, and the cluster '%s' began with other data: "+
-			"move that data away, or give the node another directory%s", n.o.Dir, n.o.Name, n.o.refoundingAdvice())
+			"move that data away, or give the node another directory; the cluster will lack its messages%s",
+			n.o.Dir, n.o.Name, n.o.refoundingAdvice())
 	}
 	return nil
 }

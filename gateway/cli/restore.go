@@ -18,6 +18,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
+// startRestoredCluster is the step after the restore of a cluster's log.
+const startRestoredCluster = "if most nodes still have their disks, they hold newer data; to keep it, leave them as they are, " +
+	"and empty this directory.\nTo go back to the backup, start all nodes, the others with empty data directories"
+
 func restoreCommand() Command {
 	return Command{
 		Name: "restore", Summary: "make a data directory from a backup",
@@ -25,7 +29,8 @@ func restoreCommand() Command {
 
 Copies the directory BACKUP to the data directory, verifies the copy, and makes it ready for a
 start. BACKUP is what 'polylog backup' has written, or the directory of a stopped node. It stays as
-it is. What the broker confirmed after the backup is lost.
+it is. What the broker confirmed after the backup is lost. A cluster that has lost only one node
+needs no restore: start that node with an empty data directory.
 
   1. Stop all nodes, and move their data directories away.
   2. Run the command on one node. Its data directory must be new or empty.
@@ -96,7 +101,7 @@ func restoreBackup(ctx context.Context, env Env, backup, dir string) error {
 		return fmt.Errorf("the backup is damaged. Restore another one, or run 'polylog check -repair %[1]s', "+
 			"and for a cluster then 'polylog cluster recover -apply %[1]s'", dir)
 	}
-	start := "start all nodes, the others with empty data directories"
+	start := startRestoredCluster
 	if err := beginOrder(ctx, dir); errors.Is(err, cluster.ErrNoOrder) {
 		start = "start the broker"
 	} else if err != nil {

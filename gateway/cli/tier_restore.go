@@ -182,7 +182,7 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 		if err := beginOrder(ctx, dir); err != nil {
 			return fmt.Errorf("%w; delete %s, and run the command again", err, dir)
 		}
-		start = "start all nodes, the others with empty data directories"
+		start = startRestoredCluster
 	}
 	fmt.Fprintf(env.Stdout, "%s has the broker as it was at %s, and is verified.\nNext: %s, and run 'polylog tier adopt'.\n", dir, stamp(s.Time), start)
 	if errors.As(remoteErr, new(*tier.IncompleteError)) {
