@@ -154,7 +154,7 @@ func serverOptions(o *Options, name string) (*server.Options, error) {
 		MaxPayload: payloadMax, MaxPending: 256 << 20, MaxControlLine: 4 << 10, WriteDeadline: 10 * time.Second,
 		JetStreamMaxStore: storeMax, JetStreamMaxMemory: 256 << 20, SyncAlways: true, DisableJetStreamBanner: true,
 		Cluster: server.ClusterOpts{
-			Name: o.Name, Host: host, Port: port, Advertise: o.Advertise, Username: clientUser, Password: o.Secret, PoolSize: 1,
+			Name: o.Name, Host: host, Port: port, Advertise: o.advertised(), Username: clientUser, Password: o.Secret, PoolSize: 1,
 			PingInterval: 2 * time.Second, MaxPingsOut: 2, Compression: server.CompressionOpts{Mode: server.CompressionOff},
 			ConnectRetries: routeRetries,
 		},
@@ -167,6 +167,16 @@ func serverOptions(o *Options, name string) (*server.Options, error) {
 		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats", Host: seed, User: url.UserPassword(clientUser, o.Secret)})
 	}
 	return opts, nil
+}
+
+// advertised returns the address at which the other nodes are told to reach this one. It is "" for
+// a server on all interfaces, and NATS then tells the address from which its connection came.
+func (o *Options) advertised() string {
+	host, _, _ := net.SplitHostPort(o.Listen) // serverOptions reports a bad address
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		return o.Advertise
+	}
+	return cmp.Or(o.Advertise, o.Listen)
 }
 
 // closeClientPort makes the server refuse every client but those of this process. The port itself

@@ -15,6 +15,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
+// anyPort makes NATS choose a port.
+const anyPort = "127.0.0.1:-1"
+
 // closedPort reserves an address that accepts no connections until open is called.
 func closedPort(t *testing.T) (address string, open func() net.Listener) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
@@ -68,9 +71,8 @@ func TestNodesThatAreNoSeedsTryAgainToReachEachOther(t *testing.T) {
 	t.Parallel()
 	var failed atomic.Int32
 	start := func(name, advertise string, seeds ...string) *server.Server {
-		opts, err := serverOptions(&Options{Name: "test", Listen: "127.0.0.1:1", Advertise: advertise, Secret: "secret", Seeds: seeds}, name)
+		opts, err := serverOptions(&Options{Name: "test", Listen: anyPort, Advertise: advertise, Secret: "secret", Seeds: seeds}, name)
 		must(t, err)
-		opts.Cluster.Port = server.RANDOM_PORT
 		s, err := server.NewServer(opts)
 		must(t, err)
 		s.SetLogger(failedRoutes{&natsLog{errorf: t.Errorf, fail: func(string) {}}, &failed}, false, false)
@@ -90,4 +92,25 @@ func TestNodesThatAreNoSeedsTryAgainToReachEachOther(t *testing.T) {
 	seed.Await(t, "the failure of both routes", func() bool { return failed.Load() >= 2 })
 	go forward(open(), late.ClusterAddr().String())
 	seed.Await(t, "the link", func() bool { return early.NumRemotes() == 2 && late.NumRemotes() == 2 })
+}
+
+// A machine with several addresses may dial from another one than it listens on.
+func TestANodeAdvertisesTheHostOnWhichItListens(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ listen, advertise, want string }{
+		{"192.0.2.4:7000", "", "192.0.2.4:7000"},
+		{"[2001:db8::4]:7000", "", "[2001:db8::4]:7000"},
+		{"n4.example:7000", "", "n4.example:7000"},
+		{"192.0.2.4:7000", "n4.example:7001", "n4.example:7001"},
+		{":7000", "n4.example:7001", "n4.example:7001"},
+		{":7000", "", ""},
+		{"0.0.0.0:7000", "", ""},
+		{"[::]:7000", "", ""},
+	} {
+		opts, err := serverOptions(&Options{Name: "test", Listen: c.listen, Advertise: c.advertise}, "n4")
+		must(t, err)
+		if got := opts.Cluster.Advertise; got != c.want {
+			t.Errorf("%+v: the others are told %q", c, got)
+		}
+	}
 }
