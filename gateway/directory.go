@@ -64,19 +64,20 @@ func (g *Gateway) detach(ctx context.Context, dir string) error {
 	return nil
 }
 
-// checkNotAboveALog refuses to begin an empty log above a backup. `cp -R` puts a backup one folder
-// too deep if the data directory exists. Any other log there may be another broker's, and is only
-// named.
+// These bound the search below a data directory, which may be the root of a large tree.
+const (
+	searchDepth   = 4
+	searchFolders = 500
+	searchEntries = 1000 // of each folder
+)
+
+// checkNotAboveALog refuses to begin an empty log above a backup. `cp -R` puts a backup too deep if
+// the data directory exists. Any other log there may be another broker's, and is only named.
 func checkNotAboveALog(dir string, log *zap.Logger) error {
 	if logstore.CheckHoldsLog(dir) == nil {
 		return nil
 	}
-	entries, _ := os.ReadDir(dir) // the log reports a directory that cannot be read
-	for _, e := range entries {
-		below := filepath.Join(dir, e.Name())
-		if !e.IsDir() || strings.HasPrefix(e.Name(), "aside-") || logstore.CheckHoldsLog(below) != nil {
-			continue
-		}
+	for _, below := range logsBelow(dir) {
 		if restored.IsMarked(below) {
 			return fmt.Errorf("the data directory %s has no log, but %s holds a backup: move that folder out of it, "+
 				"and to restore it run 'polylog restore'", dir, below)
@@ -84,4 +85,43 @@ func checkNotAboveALog(dir string, log *zap.Logger) error {
 		log.Warn("the data directory has no log, but a folder in it has one that is not served", zap.String("folder", below))
 	}
 	return nil
+}
+
+// logsBelow returns the folders with a log, the nearest first.
+func logsBelow(dir string) (logs []string) {
+	level, left := []string{dir}, searchFolders
+	for range searchDepth {
+		var next []string
+		for _, parent := range level {
+			for _, folder := range foldersIn(parent) {
+				if left == 0 {
+					return logs
+				}
+				left--
+				if logstore.CheckHoldsLog(folder) == nil {
+					logs = append(logs, folder)
+				} else {
+					next = append(next, folder)
+				}
+			}
+		}
+		level = next
+	}
+	return logs
+}
+
+// foldersIn leaves out links, and what a node has set aside.
+func foldersIn(dir string) (folders []string) {
+	d, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return nil // the log reports a data directory that cannot be read
+	}
+	defer d.Close()                        // nothing was written
+	entries, _ := d.ReadDir(searchEntries) // it returns those before an error
+	for _, e := range entries {
+		if e.IsDir() && !strings.HasPrefix(e.Name(), "aside-") {
+			folders = append(folders, filepath.Join(dir, e.Name()))
+		}
+	}
+	return folders
 }
