@@ -38,8 +38,8 @@ type Survivor struct {
 
 var errUnfinished = errors.New("it holds an unfinished copy of another log")
 
-// ErrNoOrder is the error of Examine for the log of a single node.
-var ErrNoOrder = errors.New("its log follows no replicated log, so a cluster can begin with it as it is")
+// ErrNoOrder matches the error of Examine for a log that is empty, recovered, or a single node's.
+var ErrNoOrder = errors.New("its log follows no replicated log")
 
 // Examine locks a directory and finds out how far it has come. It writes nothing.
 func Examine(dir string) (_ *Survivor, err error) {
@@ -64,7 +64,7 @@ func (s *Survivor) examine() error {
 	case s.at.unfinished:
 		return errUnfinished
 	case s.at.identity == "":
-		return ErrNoOrder
+		return noOrderError(h, s.at.last)
 	}
 	s.Node, s.Order, s.Detached = cmp.Or(h.Node, s.at.roster.nodeOf(h.server)), s.at.identity, s.at.detached != 0
 	s.Members = slices.Sorted(maps.Keys(s.at.roster.members))
@@ -90,6 +90,16 @@ func (s *Survivor) examine() error {
 	s.Beyond, s.Stranded = reached-end, max(highest, reached)-reached
 	s.Position += s.Beyond
 	return err
+}
+
+func noOrderError(h home, last uint64) error {
+	switch {
+	case last == 0:
+		return fmt.Errorf("%w, and is empty; leave it out, and examine the nodes that still have their logs", ErrNoOrder)
+	case h.Replaces != "":
+		return fmt.Errorf("%w, because it was recovered or restored already; go on with the next step", ErrNoOrder)
+	}
+	return fmt.Errorf("%w, so a cluster can begin with it as it is", ErrNoOrder)
 }
 
 // readOn visits the entries that following would read next, without a gap and each once. It returns

@@ -106,3 +106,21 @@ func TestTheFurthestSurvivorIsOfOneOrder(t *testing.T) {
 	_, err := Furthest([]*Survivor{whole, {Order: "other"}})
 	wantError(t, err, "different orders")
 }
+
+func TestExamineSaysWhyThereIsNothingToRecover(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	want := func(text string) {
+		t.Helper()
+		_, err := Examine(dir)
+		if wantError(t, err, text); !errors.Is(err, ErrNoOrder) {
+			t.Errorf("%v is no ErrNoOrder", err)
+		}
+	}
+	serveAlone(t, dir, func(*logstore.Store) {})
+	want("is empty; leave it out")
+	serveAlone(t, dir, func(s *logstore.Store) { put(t, s, "key", []byte("value")) })
+	want("a cluster can begin with it")
+	must(t, errors.Join(os.MkdirAll(OrderDir(dir), 0o750), home{Replaces: "old"}.write(dir)))
+	want("recovered or restored already")
+}

@@ -80,6 +80,7 @@ func runRecover(ctx context.Context, env Env, args []string) int {
 		fmt.Fprintf(env.Stdout, "That copy is now in %s; delete it when the cluster works.\n", aside)
 	}
 	fmt.Fprintln(env.Stdout, "Next: move the data directories of all other nodes away, and start all nodes.")
+	fmt.Fprintln(env.Stdout, "Keep those directories until the cluster works: one that was not examined may hold newer data.")
 	return ExitOK
 }
 
@@ -88,6 +89,8 @@ func examineError(dir string, err error) error {
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
 		return fmt.Errorf("%s is in use: stop all nodes first, and name each directory once", dir)
+	case errors.Is(err, cluster.ErrNoOrder):
+		return fmt.Errorf("there is nothing to recover in %s: %w", dir, err)
 	case errors.As(err, new(*logstore.CorruptError)):
 		return fmt.Errorf("%s: %w; leave it out, or run 'polylog check -repair %[1]s' first", dir, err)
 	}
