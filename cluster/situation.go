@@ -60,6 +60,12 @@ func (p peerState) isNeighbour() bool { return p.directSilence < missAfter && !p
 // beatIsCurrent reports whether the last beat is from the member's latest epoch.
 func (p peerState) beatIsCurrent() bool { return p.beat.Epoch == p.Epoch }
 
+// isStarting reports whether the member's epoch goes on, while a process that has not joined speaks
+// under its name. That lasts if no majority is left to end the epoch.
+func (p peerState) isStarting() bool {
+	return p.Live && p.isRunning() && !p.heard.IsZero() && p.beat.Epoch == 0
+}
+
 // names returns the members of which something is true.
 func (s situation) names(is func(peerState) bool) (names []string) {
 	for _, p := range s.peers {

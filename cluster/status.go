@@ -36,6 +36,9 @@ type MemberStatus struct {
 	LogFormat    int    `json:"log_format"`      // the highest that it reads
 	// Disk is as of the member's last heartbeat. A member of an older release does not report it.
 	Disk logstore.Room `json:"disk,omitzero"`
+	// Phase is set for a live member that does not serve. It is "starting" if only a new process is
+	// heard, which has not joined, and "stopping" during a clean shutdown.
+	Phase string `json:"phase,omitempty"`
 
 	paused bool // beat.Paused
 }
@@ -107,6 +110,12 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 		s := MemberStatus{Member: p.withoutFormat(), LogFormat: p.format(), SilentMillis: p.directSilence.Milliseconds(), Last: p.beat.Last}
 		s.Lag, s.ClockMillis = last-s.Last+p.beat.Pending, n.p.clock.offset(p.Name).Milliseconds()
 		s.Disk, s.paused = p.beat.Disk, p.beat.Paused
+		switch {
+		case p.Name != n.o.Node && p.isStarting():
+			s.Phase = "starting"
+		case p.Live && n.isStopping(p.Member):
+			s.Phase = "stopping"
+		}
 		all = append(all, s)
 	}
 	return all

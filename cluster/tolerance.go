@@ -43,7 +43,7 @@ func (q quorum) String() string {
 func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]string, embedded bool) Tolerance {
 	nodes := majorityOf(len(st.Members), "nodes are live")
 	for _, m := range st.Members {
-		if !m.Live || !m.IsHeard() {
+		if !m.Live || !m.IsHeard() || m.Phase != "" {
 			nodes.missing = append(nodes.missing, m.Name)
 		}
 	}

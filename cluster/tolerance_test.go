@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
@@ -29,6 +30,7 @@ func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
 		"all is well":           {func(*scene) {}, 1, "3 of 3 nodes are live, 2 needed"},
 		"a node is silent":      {func(s *scene) { s.Members[1].SilentMillis = 3000 }, 0, "live, 2 needed; missing: n2"},
 		"a node catches up":     {func(s *scene) { s.Members[1].Live = false }, 0, "live, 2 needed; missing: n2"},
+		"a node shuts down":     {func(s *scene) { s.Members[1].Phase = "stopping" }, 0, "live, 2 needed; missing: n2"},
 		"a dead voter":          {func(s *scene) { s.voters["id"] = "" }, 0, "3 of 4 voting servers are heard, 3 needed; missing: id"},
 		"entries are in flight": {func(s *scene) { s.copy3.Current, s.copy3.Lag = false, 5 }, 1, "3 of 3 copies"},
 		"a copy is far behind":  {func(s *scene) { s.copy3.Current, s.copy3.Lag = false, 5000 }, 0, behind},
@@ -55,6 +57,25 @@ func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
 			t.Errorf("%s: got %+v, want %d because of %q", name, got, c.failures, c.reason)
 		}
 	}
+}
+
+func TestANodeThatShutsDownOrStartsDoesNotCount(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	c := newTrio(t)
+	c.goneAfter = time.Minute
+	c.start()
+	first, last := c.nodes[0].n, c.nodes[2].n
+	seed.Await(t, "a tolerated failure", func() bool { return first.Figures().Tolerates == 1 })
+	_, err := last.Withdraw(t.Context())
+	must(t, err)
+	seed.Await(t, "the end of the tolerance", func() bool {
+		return first.Figures().Tolerates == 0 && first.memberStatuses()[2].Phase == "stopping"
+	})
+	seed.Await(t, "the beat of a new process", func() bool {
+		first.hear(&beat{Node: c.nodes[1].name})
+		return first.memberStatuses()[1].Phase == "starting"
+	})
 }
 
 // NATS pauses a replica in this way while it fetches the entries before a snapshot.

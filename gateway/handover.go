@@ -15,14 +15,17 @@ import (
 const handOverLimit = 2 * time.Second
 
 // handOver gives this node's partitions and groups to the other nodes, and sends its Kafka clients
-// there. All listeners still serve meanwhile.
+// there. All listeners still serve meanwhile. The others stop counting on this node.
 func (g *Gateway) handOver(ctx context.Context) {
-	if g.node == nil || g.kafka == nil || g.store.Available() != nil {
+	if g.node == nil || g.store.Available() != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(handOverLimit, g.plan.drain/2))
 	defer cancel()
 	withdrawn, err := g.node.Withdraw(ctx)
+	if g.kafka == nil {
+		return // after an error, the others learn of the shutdown when this node leaves
+	}
 	if err != nil {
 		g.log.Info("Kafka clients could not be sent to other nodes, and will look for them by themselves", zap.Error(err))
 	}

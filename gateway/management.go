@@ -99,7 +99,8 @@ func (g *Gateway) managedCluster() stats.Cluster {
 	}
 	c.Tolerates = func(ctx context.Context) stats.Tolerance {
 		st := g.node.Status(ctx)
-		return stats.Tolerance{Failures: st.Tolerates.Failures, Reasons: st.Tolerates.Reasons, Holders: st.Order.Holders}
+		return stats.Tolerance{Failures: st.Tolerates.Failures, Reasons: st.Tolerates.Reasons, Holders: st.Order.Holders,
+			FewReplicas: g.opts.Config.Cluster.Replicas < 3 && len(g.opts.Config.Cluster.NATS) == 0}
 	}
 	return c
 }

@@ -128,7 +128,7 @@ func (g *Gateway) problems() []stats.Problem {
 	}
 	l.node = ""
 	for _, warning := range g.node.SetupWarnings() {
-		l.add("cluster", false, warning+".", "Put it right on one node at a time, and check with 'polylog cluster status'.")
+		l.add("cluster", false, warning+".", problem.Find("cluster").Step)
 	}
 	return l.all
 }

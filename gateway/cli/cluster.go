@@ -158,6 +158,8 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 			state = "gone"
 		case st.Unavailable != "" && !m.IsHeard():
 			state = "silent" // without a majority, nobody declares it gone
+		case m.Phase != "":
+			state = m.Phase
 		case m.Name == st.Leader:
 			state = "leads"
 		}

@@ -38,3 +38,12 @@ func TestAChangeWithoutAnAnswerMayStillTakeEffect(t *testing.T) {
 		t.Error("a request without an answer is described wrongly")
 	}
 }
+
+func TestStatusDoesNotLetAStartingNodeLead(t *testing.T) {
+	var out strings.Builder
+	n2 := cluster.MemberStatus{Member: cluster.Member{Name: "n2", Live: true}, Phase: "starting"}
+	err := printStatus(&out, &cluster.Status{Leader: "n2", Members: []cluster.MemberStatus{n2}})
+	if got := out.String(); err != nil || !strings.Contains(got, "starting") || strings.Contains(got, "leads") {
+		t.Errorf("got %v and\n%s", err, got)
+	}
+}

@@ -29,6 +29,20 @@ type Tolerance struct {
 	Failures int      `json:"failures"`
 	Reasons  []string `json:"reasons"`
 	Holders  []string `json:"holders,omitempty"` // of a copy of the replicated log
+	// FewReplicas says that cluster.replicas lets no node fail, however many there are.
+	FewReplicas bool `json:"-"`
+}
+
+// nextStep says how a cluster of so many nodes comes to tolerate a failure.
+func (t *Tolerance) nextStep(nodes int) string {
+	step := problem.Find("tolerance").Step
+	if t.FewReplicas {
+		step = "Set cluster.replicas to 3 on all nodes, and restart them one at a time."
+	}
+	if nodes < 3 {
+		step += " Add nodes until there are three."
+	}
+	return step
 }
 
 // ProblemsOf returns the problems of all nodes, errors first. The first report is this node's.
@@ -53,7 +67,7 @@ func ProblemsOf(reports []Report, t *Tolerance) []Problem {
 	if t != nil && t.Failures < 1 && len(reports) > 1 {
 		all = append(all, Problem{Kind: "tolerance", Severity: SeverityWarning,
 			Problem:  "The cluster cannot tolerate a further failure: " + strings.Join(t.Reasons, "; ") + ".",
-			NextStep: step("Stop no node now. Bring back the missing ones, or add nodes until there are three.")})
+			NextStep: step(t.nextStep(len(reports)))})
 	}
 	for i := range all {
 		if page := problem.Find(all[i].Kind).Manual; page != "" {
