@@ -22,8 +22,7 @@ func (o *Options) refoundingAdvice() string {
 // whyUnanswered explains that JetStream is silent.
 func (o *Options) whyUnanswered(ctx context.Context) string {
 	if o.isTied != nil && o.isTied() {
-		return "no answer yet; only half of the voters run: start the stopped nodes; if a replacement has ended before it joined, " +
-			tieAdvice + "; if half of all nodes are lost for good, " + recoverAdvice
+		return "no answer yet; only half of the voters run: " + tieAdvice + "; if half of all nodes are lost for good, " + recoverAdvice
 	}
 	if o.lacksMajority != nil && o.lacksMajority(ctx) {
 		return "no answer yet; a majority of the nodes must be running and elect a leader; if it is lost for good, " + recoverAdvice

@@ -69,7 +69,7 @@ func (n *Node) steerElections() {
 		return
 	}
 	successions := map[string]succession{}
-	var away time.Time // when this node last stood still, or saw no majority
+	away := time.Now() // when this node last began, stood still, or saw no majority
 	for wait, news := beatEvery, n.view.nextNews(); ; {
 		slept := time.Now()
 		select {
@@ -116,7 +116,7 @@ func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration
 	leader := voterID(group.GroupLeader())
 	pause <<= min(s.failures, pauseDoublings)
 	switch {
-	case leader == "" && !group.HadPreviousLeader(): // a server that starts has yet to hear the leader
+	case leader == "" && !group.HadPreviousLeader(): // a new group has yet to hear its leader
 	case leader == "", slices.Contains(f.lost, leader):
 		s.stand(group, f, pause, now)
 		return true

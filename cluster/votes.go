@@ -1,6 +1,10 @@
 package cluster
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
 
 // NATS gives a vote in the meta group to every server that connects. The successor of a lost disk
 // would be the fourth voter of three nodes, and if it ended then, the two sound nodes would lack
@@ -14,14 +18,18 @@ func (b *broker) takeOverVotes() {
 	if b.srv == nil || !b.joined.Load() || b.givesVotes.Load() {
 		return
 	}
-	meta := b.metaNode()
-	if meta != nil && !isBlank(meta) && slices.Contains(meta.PeerNames(), meta.ID()) {
+	if meta := b.metaNode(); isVoter(meta) && !isBlank(meta) {
 		b.givesVotes.Store(setManaged(meta, true))
 	}
 }
 
+// isVoter reports whether the embedded server has a vote in a group, which may be nil.
+func isVoter(group server.RaftNode) bool {
+	return group != nil && slices.Contains(group.PeerNames(), group.ID())
+}
+
 // giveVotes makes voters of the members' servers, whenever the embedded server leads the meta
-// group.
+// group. It also corrects a size that NATS has guessed too low; see keepQuorum.
 func (n *Node) giveVotes() {
 	b := n.p.b
 	if b.srv == nil {
@@ -42,12 +50,16 @@ func (n *Node) giveVotes() {
 			id := voterOf(m.Server)
 			return m.Live && !slices.Contains(voters, id) && meta.IsFollowerCaughtUp(string(id))
 		})
-		if next < 0 {
+		isTooSmall := meta.ClusterSize() < len(voters) && !meta.MembershipChangeInProgress()
+		if next < 0 && !isTooSmall {
 			return
 		}
-		connected, err := b.connected()
-		if err == nil && len(deadVoters(voters, members, connected)) == 0 {
-			meta.ProposeAddPeer(string(voterOf(members[next].Server))) // the next round does it again
+		switch connected, err := b.connected(); {
+		case err != nil, len(deadVoters(voters, members, connected)) > 0:
+		case isTooSmall:
+			meta.AdjustClusterSize(len(voters)) // the next round does it again
+		default:
+			meta.ProposeAddPeer(string(voterOf(members[next].Server))) // likewise
 		}
 	})
 }
@@ -68,12 +80,16 @@ func mayBeTied(voters, seeds int) bool { return voters > seeds && voters%2 == 0 
 
 // isTied reports whether the embedded server reaches just half of the voters of such a group.
 func (b *broker) isTied(seeds int) bool {
+	if b.srv == nil || !isVoter(b.metaNode()) { // a server that awaits its vote counts one too many
+		return false
+	}
 	voters := b.voters()
 	return mayBeTied(len(voters), seeds) && 2*b.countReached(voters) == len(voters)
 }
 
 // tieAdvice says how a tied meta group gets a leader again.
-const tieAdvice = "restart a running node, and then start the missing node with an empty data directory"
+const tieAdvice = "start the stopped nodes as they are; if that does not help, restart a running node, " +
+	"and then start the node that has lost its disk with an empty data directory"
 
 // tieWarnings says that servers of no member keep the nodes from a majority of the votes.
 func (n *Node) tieWarnings() []string {

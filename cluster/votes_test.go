@@ -165,3 +165,17 @@ func TestAVoteThatAnEarlierReleaseGaveIsNamedAndTheAdviceHelps(t *testing.T) {
 	joining.Wait()
 	c.awaitOwnVoters()
 }
+
+func TestASizeThatWasGuessedTooLowIsCorrected(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	c := newTrio(t)
+	c.start()
+	c.awaitOwnVoters()
+	c.await("the leader takes a wrong size", func() bool {
+		return slices.ContainsFunc(c.nodes, func(m *member) bool { return m.p.b.metaNode().AdjustClusterSize(2) == nil })
+	})
+	c.await("all servers count three voters", func() bool {
+		return !slices.ContainsFunc(c.nodes, func(m *member) bool { return m.p.b.metaNode().ClusterSize() != 3 })
+	})
+}
