@@ -69,7 +69,7 @@ func (n *Node) steerElections() {
 		return
 	}
 	successions := map[string]succession{}
-	away := time.Now() // when this node last began, stood still, or saw no majority
+	var away time.Time // when this node last stood still, or saw no majority
 	for wait, news := beatEvery, n.view.nextNews(); ; {
 		slept := time.Now()
 		select {
@@ -148,7 +148,10 @@ func (s *succession) stand(group server.RaftNode, f fitness, pause time.Duration
 	able := slices.DeleteFunc(slices.Clone(f.fit), func(id voterID) bool { return !slices.Contains(voters, string(id)) })
 	turns := slices.Index(able, voterID(group.ID()))
 	switch {
-	case turns < 0, now.Sub(s.away) < listenFirst:
+	case turns < 0:
+		return
+	case now.Sub(s.away) < listenFirst:
+		s.since = now // the turns begin afterwards, or all that were away would stand at once
 		return
 	case group.GroupLeader() != "" && s.failures == 0: // no election has begun
 	case hasVoted(group):

@@ -86,8 +86,8 @@ func TestAServerThatWasAwayListensBeforeItStands(t *testing.T) {
 	for g.now = g.began; len(g.acts) == 0; g.now = g.now.Add(steerEvery) {
 		s.steer(g, fitness{fit: []voterID{"first", "second"}}, electionPause, g.now)
 	}
-	if g.acts[0] != "1.5s" {
-		t.Errorf("the server stands after %s, want 1.5s", g.acts[0])
+	if g.acts[0] != "1.575s" {
+		t.Errorf("the server stands after %s, want a turn after it has last listened", g.acts[0])
 	}
 }
 
