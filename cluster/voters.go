@@ -40,7 +40,9 @@ func (b *broker) voters() map[voterID]string {
 		return all
 	}
 	for _, groups := range *accounts {
-		all[voterID(groups[metaGroup].ID)] = b.name
+		if isVoter(b.metaNode()) { // a new server joins before it has a vote
+			all[voterID(groups[metaGroup].ID)] = b.name
+		}
 		for id, peer := range groups[metaGroup].Peers {
 			all[voterID(id)] = peer.Name
 		}

@@ -50,14 +50,15 @@ func (n *Node) giveVotes() {
 			id := voterOf(m.Server)
 			return m.Live && !slices.Contains(voters, id) && meta.IsFollowerCaughtUp(string(id))
 		})
-		isTooSmall := meta.ClusterSize() < len(voters) && !meta.MembershipChangeInProgress()
-		if next < 0 && !isTooSmall {
+		// The size is read first, so that a removal in between cannot make it seem too small.
+		size, peers := meta.ClusterSize(), len(meta.PeerNames())
+		if next < 0 && size >= peers {
 			return
 		}
 		switch connected, err := b.connected(); {
 		case err != nil, len(deadVoters(voters, members, connected)) > 0:
-		case isTooSmall:
-			meta.AdjustClusterSize(len(voters)) // the next round does it again
+		case size < peers:
+			meta.AdjustClusterSize(peers) // the next round does it again
 		default:
 			meta.ProposeAddPeer(string(voterOf(members[next].Server))) // likewise
 		}
@@ -80,16 +81,13 @@ func mayBeTied(voters, seeds int) bool { return voters > seeds && voters%2 == 0 
 
 // isTied reports whether the embedded server reaches just half of the voters of such a group.
 func (b *broker) isTied(seeds int) bool {
-	if b.srv == nil || !isVoter(b.metaNode()) { // a server that awaits its vote counts one too many
-		return false
-	}
 	voters := b.voters()
 	return mayBeTied(len(voters), seeds) && 2*b.countReached(voters) == len(voters)
 }
 
 // tieAdvice says how a tied meta group gets a leader again.
-const tieAdvice = "start the stopped nodes as they are; if that does not help, restart a running node, " +
-	"and then start the node that has lost its disk with an empty data directory"
+const tieAdvice = "start the stopped nodes as they are; if that does not help and a replacement " +
+	"has ended before it joined, restart a running node, and then start the replacement with an empty data directory"
 
 // tieWarnings says that servers of no member keep the nodes from a majority of the votes.
 func (n *Node) tieWarnings() []string {

@@ -20,7 +20,8 @@ func (m *member) loseDisk() {
 }
 
 // comeAndGo starts the node's server, and ends it when the meta group's leader has reached it.
-func (m *member) comeAndGo() {
+// It returns the voters that the server knew then.
+func (m *member) comeAndGo() map[voterID]string {
 	var err error
 	m.p, err = Start(m.options())
 	must(m.t.t, err)
@@ -28,7 +29,8 @@ func (m *member) comeAndGo() {
 		_, commit, _ := m.p.b.metaNode().Progress()
 		return commit > 0 && m.p.b.metaNode().Current()
 	})
-	m.stop()
+	defer m.stop()
+	return m.p.b.voters()
 }
 
 // startTogether starts some nodes, and returns when they have joined.
@@ -43,9 +45,8 @@ func TestTwoNodesOutliveAReplacementThatNeverJoins(t *testing.T) {
 	c.start()
 	first, second, lost := c.nodes[0], c.nodes[1], c.nodes[2]
 	lost.loseDisk()
-	lost.comeAndGo()
-	if voters := first.p.b.voters(); len(voters) != 3 {
-		t.Fatalf("the voters are %v", voters)
+	if known, voters := lost.comeAndGo(), first.p.b.voters(); len(voters) != 3 || len(known) > 3 {
+		t.Fatalf("the voters are %v, and the replacement counts %v", voters, known)
 	}
 	first.stop()
 	second.stop()
