@@ -91,16 +91,23 @@ func isMovable(f *flow) bool { return f.isQueue }
 
 // move hands a queue to a Kafka group, which works for a while, and takes it back.
 func move(w *world, f *flow, hold time.Duration) {
-	c := w.newClient("read", f, "moved", clientKind{visit: readAsGroup, takes: true})
-	if _, err := w.command("move", f.name, "-to-group", c.group(), "-timeout", "5s"); err == nil {
+	c := w.newMovedClient(f)
+	if _, err := w.command("move", f.name, "-to-group", f.movedGroup(), "-timeout", "5s"); err == nil {
 		w.note("moves", "%s is moved", f.name)
 		_ = within(hold, func(ctx context.Context) error { c.run(ctx); return nil })
 	}
 	w.moveBack(f)
 }
 
+func (f *flow) movedGroup() string { return f.name + "-moved" }
+
+// newMovedClient returns a member of that group.
+func (w *world) newMovedClient(f *flow) *client {
+	return w.newClient("read", f, "moved", clientKind{visit: readAsGroup, takes: true})
+}
+
 func (w *world) moveBack(f *flow) {
-	w.repeat("move "+f.name+" -from-group "+f.name+"-moved", "is not moved")
+	w.repeat("move "+f.name+" -from-group "+f.movedGroup(), "is not moved")
 }
 
 // undoCommands reverses what a command that failed may have done later.

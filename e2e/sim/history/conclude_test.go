@@ -135,21 +135,17 @@ func (w *world) conclude() {
 		w.restartCounts()
 		w.await("stuck", patience, "all clients get on after a rest", func() error { return w.checkClients(w.countedSince) })
 	}
+	moveBack := w.moveForGood()
 	w.stopWriting()
 	w.awaitEnd("the writers", &w.writers)
 	w.sendKeptOn()
 	for _, f := range w.flows {
 		for _, r := range f.readers {
-			w.await("lost", patience, r.name+" of "+f.name+" has all its messages", func() error {
-				w.completeCommits()
-				if numbers := w.missing(r); len(numbers) > 0 {
-					return fmt.Errorf("%d are missing, the first of which are %v", len(numbers), numbers[:min(len(numbers), 10)])
-				}
-				return nil
-			})
+			w.awaitAll(r)
 		}
 		w.checkOrder(f)
 	}
+	moveBack()
 	for _, a := range w.adoptions {
 		w.checkAdoption(a)
 	}
@@ -162,6 +158,7 @@ func (w *world) conclude() {
 		}
 	}
 	w.await("ends", patience, "the ends of what was kept add up", w.checkKept)
+	w.rewind()
 	w.checkNoneLost()
 	w.stopReading()
 	w.awaitEnd("the readers", &w.readers)
@@ -169,6 +166,17 @@ func (w *world) conclude() {
 	for _, b := range w.cluster.Nodes {
 		w.checkFiles(b)
 	}
+}
+
+// awaitAll waits until a reader has handled all that it is owed.
+func (w *world) awaitAll(r *reader) {
+	w.await("lost", patience, r.name+" of "+r.flow.name+" has all its messages", func() error {
+		w.completeCommits()
+		if numbers := w.missing(r); len(numbers) > 0 {
+			return fmt.Errorf("%d are missing, the first of which are %v", len(numbers), numbers[:min(len(numbers), 10)])
+		}
+		return nil
+	})
 }
 
 func (w *world) awaitEnd(who string, clients *sync.WaitGroup) {
@@ -203,7 +211,7 @@ func (w *world) checkDrained(ctx context.Context) error {
 		}
 		wanted := []string{"0 ready, 0 unacknowledged"}
 		// The group of a move remains a reader, and nobody reads for it any more.
-		if policy := f.declaration()["x-ack-policy"]; policy == nil || policy == "until-read" && !w.script.has("move") {
+		if policy := f.declaration()["x-ack-policy"]; policy == nil || policy == "until-read" && !w.script.hasMoves() {
 			wanted = append(wanted, "log 0 records")
 		}
 		out, err := w.command("topic", "show", f.name)

@@ -145,6 +145,11 @@ func (d *drawer) addFlow(name string) {
 	if f.isSubscription() {
 		d.add("read", name, "amqp10")
 	}
+	for _, way := range names(endings) {
+		if endings[way](f) && d.IntN(3) == 0 {
+			d.add("end", name, way)
+		}
+	}
 }
 
 func (d *drawer) addClients(verb string, table map[string]clientKind, f *flow, count int) {

@@ -145,6 +145,8 @@ func TestStepsTakeEffect(t *testing.T) {
 		"write a amqp-tx; 0s+1s rush a; 0s+1s pause committing": "n1 is committing",
 		"write a amqp; read a amqp; 1s+1s power answering":      "n1 is answering",
 		"bulk; write a amqp; 0s+1s rush a; 0s+1s kill filing":   "n1 is filing",
+		"write a amqp; end a moved":                             "read-a-moved-1: got ",
+		"with a retain; write a amqp; end a rewound":            "a is rewound",
 		"1s+1s relapse n1":                                      "n1 is logging",
 		"1s+1s adopt n1":                                        "adopted-0: got ",
 	} {
@@ -183,7 +185,7 @@ func TestScriptsAreReadAsTheyAreWrittenAndUseEverything(t *testing.T) {
 			used[st.verb], used[st.verb+" "+st.arg(1)] = true, true
 		}
 	}
-	for prefix, all := range map[string][]string{"": names(faults), "with ": names(features), "write ": names(writers), "read ": names(readers)} {
+	for prefix, all := range map[string][]string{"": names(faults), "with ": names(features), "write ": names(writers), "read ": names(readers), "end ": names(endings)} {
 		for _, name := range all {
 			if !used[prefix+name] {
 				t.Errorf("no script has %s%s", prefix, name)

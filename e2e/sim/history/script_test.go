@@ -24,6 +24,7 @@ import (
 //	read a share [ann]     a client that reads
 //	12s+4s kill leader     a fault or a command: when it begins, how long it lasts, and its target
 //	16s+0s calm            later faults wait until the cluster has healed
+//	end a moved            how a queue ends, after the faults; see ending_test.go
 //
 // Every part of a script is a script too. A step that does not fit the rest is ignored, and the
 // log says so.
@@ -38,7 +39,7 @@ type step struct {
 // arity is the least and the most number of words that follow a verb other than a fault's.
 var arity = map[string][2]int{
 	"for": {1, 1}, "overtake": {0, 0}, "lossy": {0, 0}, "bulk": {0, 0}, "set": {1, 1},
-	"queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3},
+	"queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3}, "end": {2, 2},
 }
 
 func (s step) isFault() bool {
@@ -151,6 +152,8 @@ func parseStep(words []string) (s step, err error) {
 		err = unknown("writer", writers)
 	case s.verb == "read" && readers[s.arg(1)].visit == nil:
 		err = unknown("reader", readers)
+	case s.verb == "end" && endings[s.arg(1)] == nil:
+		err = unknown("ending", endings)
 	case s.arg(2) != "" && s.arg(2) != restricted:
 		err = errors.New("the only user with a name is " + restricted)
 	}

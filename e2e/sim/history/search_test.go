@@ -34,8 +34,9 @@ var (
 // The variables that tell a child process its history.
 const nodesVar, stepsVar = "POLYLOG_SIM_NODES", "POLYLOG_SIM_STEPS"
 
-// realLimit ends a history in which a goroutine computes for ever.
-const realLimit = 10 * time.Minute
+// realLimit ends a history in which a goroutine computes for ever. A week takes minutes even on
+// an idle machine, and gets weekLimit.
+const realLimit, weekLimit = 10 * time.Minute, time.Hour
 
 // history is all that decides a run, apart from the binary and the kind of file system.
 type history struct {
@@ -78,7 +79,11 @@ var (
 
 // run plays the history in a child process.
 func (h history) run(ctx context.Context) outcome {
-	ctx, cancel := context.WithTimeout(ctx, realLimit)
+	limit := realLimit
+	if h.has("idle") {
+		limit = weekLimit
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	env := []string{fmt.Sprint(nodesVar, "=", h.nodes), stepsVar + "=" + h.script.String()}
 	log, err := sim.Child{Test: "TestHistoriesKeepThePromises", Seed: h.seed, Limit: 365 * 24 * time.Hour, Env: env}.Run(ctx)
@@ -88,6 +93,8 @@ func (h history) run(ctx context.Context) outcome {
 	}
 	if found := wrongLine.FindStringSubmatch(log); found != nil {
 		o.rule, o.wrong = found[1], found[2]
+	} else if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		o.rule, o.wrong = "stuck", fmt.Sprintf("it has not ended within %v of real time", limit)
 	} else if err != nil || o.summary == "" {
 		o.rule, o.wrong = "crash", fmt.Sprint(err, ": ", crashLine.FindString(log))
 	}

@@ -1,0 +1,87 @@
+package history
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// A later step can make up for a fault: a move back sends what a moved queue has kept, and a new
+// message wakes a consumer that has missed old ones. An ending is a step that none follows.
+const (
+	endMoved   = "moved"   // the queue stays with a Kafka group until all has arrived
+	endRewound = "rewound" // the drained queue is set back, and owes all its messages again
+)
+
+// endings say which flows can end in each way.
+var endings = map[string]func(*flow) bool{
+	// Writers keep several priorities waiting, and then a move is refused.
+	endMoved: func(f *flow) bool { return f.isQueue && !f.has("priority") },
+	// A requeue at the tail stores a message a second time.
+	endRewound: func(f *flow) bool { return f.has("retain") && !f.has("tail") },
+}
+
+// hasMoves reports whether a queue may forget what it has delivered.
+func (s script) hasMoves() bool { return s.has("move", "end") }
+
+// endingFlows returns the flows that end in one way.
+func (w *world) endingFlows(way string) (flows []*flow) {
+	for _, s := range w.script.all("end") {
+		switch f := w.flow(s.arg(0)); {
+		case s.arg(1) != way:
+		case f == nil || !endings[way](f) || slices.Contains(flows, f):
+			w.ignore(s)
+		default:
+			flows = append(flows, f)
+		}
+	}
+	return flows
+}
+
+func (w *world) moveToGroup(f *flow) {
+	w.repeat("move "+f.name+" -to-group "+f.movedGroup())
+}
+
+// moveForGood hands queues to their groups. It returns a function that takes them back.
+func (w *world) moveForGood() (back func()) {
+	flows := w.endingFlows(endMoved)
+	working, stop := context.WithCancel(w.reading)
+	var groups sync.WaitGroup
+	for _, f := range flows {
+		w.moveToGroup(f)
+		c := w.newMovedClient(f)
+		groups.Go(func() { c.run(working) })
+		time.Sleep(time.Second) // the writers leave something for the group
+	}
+	return func() {
+		stop()
+		w.awaitEnd("the groups", &groups)
+		for _, f := range flows {
+			w.moveBack(f)
+		}
+	}
+}
+
+// rewind is called when the queues are drained. Retention has taken messages after a long rest.
+func (w *world) rewind() {
+	flows := w.endingFlows(endRewound)
+	if len(flows) == 0 || w.script.has("idle") {
+		return
+	}
+	w.withoutClients(func() {
+		time.Sleep(lastBytes)
+		for _, f := range flows {
+			w.moveToGroup(f)
+			w.repeat("group reset " + f.movedGroup() + " " + f.name + " -to earliest")
+			w.moveBack(f)
+			w.note("rewinds", "%s is rewound", f.name)
+			w.mu.Lock()
+			clear(f.queue.receipts)
+			w.mu.Unlock()
+		}
+	})
+	for _, f := range flows {
+		w.awaitAll(f.queue)
+	}
+}
