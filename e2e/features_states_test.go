@@ -52,12 +52,18 @@ var featureStates = map[string]func(*meeting){
 		m.sendAll("abc")
 		objects, err := filepath.Glob(filepath.Join(m.bucket, "*", "objects", "*"))
 		must(m.t, err)
+		var refusals []error // a former leader may have left an upload that nobody needs
 		for _, file := range objects {
 			if data, _ := os.ReadFile(file); strings.Contains(string(data), lost) {
 				must(m.t, os.Remove(file))
-				loginSays(m.t, m.b, "tier give-up "+strings.TrimPrefix(file, m.bucket+"/"), 0, "deleted 1 record")
+				err := checkLogin(m.t, m.b, "tier give-up "+strings.TrimPrefix(file, m.bucket+"/"), 0, "deleted 1 record")
+				if err == nil {
+					return
+				}
+				refusals = append(refusals, err)
 			}
 		}
+		m.t.Fatalf("no object is given up: %v", refusals)
 	},
 	"exclusive": func(m *meeting) {
 		m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {

@@ -88,8 +88,8 @@ func rollUnderLoad(t *testing.T) (longest time.Duration) {
 	epoch := leaderEpochAt(t, c.Nodes[0])
 	for _, b := range c.Nodes {
 		must(t, b.Restart())
-		if s, err := b.Status(); seed.Soaking() && (err != nil || s.Tolerates.Failures == 0) { // on a busy machine a copy may lag at any time
-			t.Errorf("%s is ready before the next node may stop: %v (%v)", b.Name, s.Tolerates.Reasons, err)
+		if seed.Soaking() { // on a busy machine a copy may lag at any time
+			checkNextMayStop(t, b)
 		}
 		must(t, awaitSettled(c))
 		clients[0].awaitRounds(t, rollingPause)
@@ -106,6 +106,21 @@ func rollUnderLoad(t *testing.T) (longest time.Duration) {
 	}
 	must(t, c.AwaitEqual(patience))
 	return longest
+}
+
+// checkNextMayStop asks up to three times without a pause. NATS reports a follower that it has
+// heard in the same instant as one that it has never heard, and simulated time has few instants.
+func checkNextMayStop(t *testing.T, b *harness.Broker) {
+	var reasons []string
+	for range 3 {
+		s, err := b.Status()
+		must(t, err)
+		if s.Tolerates.Failures > 0 {
+			return
+		}
+		reasons = s.Tolerates.Reasons
+	}
+	t.Errorf("%s is ready before the next node may stop: %v", b.Name, reasons)
 }
 
 func leaderEpochAt(t *testing.T, b *harness.Broker) int32 {
