@@ -169,7 +169,7 @@ func (v *visit) worker() (*worker, error) {
 
 func (w *worker) answer(d amqp.Delivery) error {
 	// A dead letter is a new message, and a move forgets what was delivered.
-	isFirst := !d.Redelivered && w.from == w.flow.name && !w.script.hasMoves()
+	isFirst := !d.Redelivered && w.from == w.flow.name && !w.flow.hasMoved.Load()
 	m := w.take(d.Body, isFirst)
 	w.checkUserID(d.UserId)
 	if _, isTyped := d.Headers[typedHeader].(int32); isTyped {

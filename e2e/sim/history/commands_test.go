@@ -92,6 +92,7 @@ func isMovable(f *flow) bool { return f.isQueue }
 // move hands a queue to a Kafka group, which works for a while, and takes it back.
 func move(w *world, f *flow, hold time.Duration) {
 	c := w.newMovedClient(f)
+	f.hasMoved.Store(true)
 	if _, err := w.command("move", f.name, "-to-group", f.movedGroup(), "-timeout", "5s"); err == nil {
 		w.note("moves", "%s is moved", f.name)
 		_ = within(hold, func(ctx context.Context) error { c.run(ctx); return nil })

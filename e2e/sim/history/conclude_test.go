@@ -212,7 +212,7 @@ func (w *world) checkDrained(ctx context.Context) error {
 		}
 		wanted := []string{"0 ready, 0 unacknowledged"}
 		// The group of a move remains a reader, and nobody reads for it any more.
-		if policy := f.declaration()["x-ack-policy"]; policy == nil || policy == "until-read" && !w.script.hasMoves() {
+		if policy := f.declaration()["x-ack-policy"]; policy == nil || policy == "until-read" && !f.hasMoved.Load() {
 			wanted = append(wanted, "log 0 records")
 		}
 		out, err := w.command("topic", "show", f.name)

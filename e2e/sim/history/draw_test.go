@@ -66,6 +66,9 @@ func draw(seed uint64, nodes int) script {
 	if d.IntN(2) == 0 {
 		d.add("lossy")
 	}
+	if d.IntN(2) == 0 { // as on a network volume
+		d.add("syncs", pick(d.Rand, "3ms", "10ms", "20ms"))
+	}
 	if d.IntN(bulkEvery) == 0 {
 		d.add("bulk")
 	}

@@ -22,9 +22,6 @@ var endings = map[string]func(*flow) bool{
 	endRewound: func(f *flow) bool { return f.has("retain") && !f.has("tail") },
 }
 
-// hasMoves reports whether a queue may forget what it has delivered.
-func (s script) hasMoves() bool { return s.has("move", "end") }
-
 // endingFlows returns the flows that end in one way.
 func (w *world) endingFlows(way string) (flows []*flow) {
 	for _, s := range w.script.all("end") {
@@ -40,7 +37,8 @@ func (w *world) endingFlows(way string) (flows []*flow) {
 }
 
 func (w *world) moveToGroup(f *flow) {
-	w.repeat("move "+f.name+" -to-group "+f.movedGroup())
+	f.hasMoved.Store(true)
+	w.repeat("move " + f.name + " -to-group " + f.movedGroup())
 }
 
 // moveForGood hands queues to their groups. It returns a function that takes them back.

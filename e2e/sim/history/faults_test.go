@@ -288,12 +288,14 @@ func wrongClock(w *world, b *harness.Broker, hold time.Duration) {
 }
 
 func sickDisk(f sim.DiskFault) func(*world, *harness.Broker, time.Duration) {
-	return func(_ *world, b *harness.Broker, hold time.Duration) {
+	return func(w *world, b *harness.Broker, hold time.Duration) {
 		b.Host().SetDisk(f)
 		time.Sleep(hold)
-		b.Host().SetDisk(sim.DiskFault{})
+		b.Host().SetDisk(w.usualDisk())
 	}
 }
+
+func (w *world) usualDisk() sim.DiskFault { return sim.DiskFault{Delay: w.script.duration("syncs")} }
 
 // thin leaves a node the 2 Mbit/s to each other node that the manual asks for.
 func thin(_ *world, b *harness.Broker, hold time.Duration) {

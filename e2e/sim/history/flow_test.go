@@ -30,7 +30,8 @@ type flow struct {
 	purges  []*period
 	grants  []*period // of the restricted user's rights
 
-	operator sync.Mutex // held while a command is under way
+	operator sync.Mutex  // held while a command is under way
+	hasMoved atomic.Bool // a move has been tried, which forgets what was delivered
 
 	rushes atomic.Int32  // under way
 	hurry  chan struct{} // ends the pause of a client when a rush begins

@@ -261,7 +261,7 @@ func share(v *visit) error {
 		for records := v.poll(c.PollFetches); len(records) > 0; records = v.poll(c.PollFetches) {
 			var accepted []*message
 			for _, r := range records {
-				m := v.take(r.Value, r.DeliveryCount() == 1 && !v.script.hasMoves())
+				m := v.take(r.Value, r.DeliveryCount() == 1 && !v.flow.hasMoved.Load())
 				verdict := v.work(m)
 				r.Ack([]kgo.AckStatus{accept: kgo.AckAccept, giveBack: kgo.AckRelease, fail: kgo.AckRelease, reject: kgo.AckReject}[verdict])
 				if verdict == accept {

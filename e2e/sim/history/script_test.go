@@ -17,6 +17,7 @@ import (
 //	overtake               goroutines are overtaken
 //	lossy                  some connections of clients lose packets, so that requests come late
 //	bulk                   many messages are large, so that segments fill and are used again
+//	syncs 10ms             each sync takes that much longer, so more happens before it ends
 //	set KEY=VALUE          a setting of all nodes
 //	queue a; topic b       the flows
 //	with a ttl             a feature of a flow
@@ -38,7 +39,7 @@ type step struct {
 
 // arity is the least and the most number of words that follow a verb other than a fault's.
 var arity = map[string][2]int{
-	"for": {1, 1}, "overtake": {0, 0}, "lossy": {0, 0}, "bulk": {0, 0}, "set": {1, 1},
+	"for": {1, 1}, "overtake": {0, 0}, "lossy": {0, 0}, "bulk": {0, 0}, "syncs": {1, 1}, "set": {1, 1},
 	"queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3}, "end": {2, 2},
 }
 
@@ -82,9 +83,11 @@ func (s script) has(verbs ...string) bool {
 	return slices.ContainsFunc(s, func(st step) bool { return slices.Contains(verbs, st.verb) })
 }
 
-// length returns the time that the step "for" names, or 0.
-func (s script) length() (d time.Duration) {
-	for _, st := range s.all("for") {
+func (s script) length() time.Duration { return s.duration("for") }
+
+// duration returns the time that the step with this verb names, or 0.
+func (s script) duration(verb string) (d time.Duration) {
+	for _, st := range s.all(verb) {
 		d, _ = time.ParseDuration(st.arg(0)) // parseStep has checked it
 	}
 	return d
@@ -139,7 +142,7 @@ func parseStep(words []string) (s step, err error) {
 		return s, fmt.Errorf("%w; a fault is like 12s+4s kill n1", unknown("verb", arity))
 	case len(s.args) < n[0] || len(s.args) > n[1]:
 		return s, fmt.Errorf("it has %d words after its verb", len(s.args))
-	case s.verb == "for":
+	case s.verb == "for", s.verb == "syncs":
 		_, err = time.ParseDuration(s.arg(0))
 	case s.isFlow() && !isLetter(strings.TrimPrefix(s.arg(0), subscriptionPrefix)):
 		err = errors.New("the name of a flow is one small letter, which may follow " + subscriptionPrefix)

@@ -178,6 +178,7 @@ func (w *world) startNodes() {
 	for _, b := range w.cluster.Nodes {
 		b.Single(!w.isCluster())
 		b.Echo = nodeLog{w, b}
+		b.Host().SetDisk(w.usualDisk())
 	}
 	w.must(w.cluster.Start())
 }
