@@ -116,7 +116,7 @@ func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration
 	leader := voterID(group.GroupLeader())
 	pause <<= min(s.failures, pauseDoublings)
 	switch {
-	case leader == "" && !group.HadPreviousLeader(): // a new or restarted group has yet to hear it
+	case leader == "" && !group.HadPreviousLeader(): // the group has yet to hear its first leader
 	case leader == "", slices.Contains(f.lost, leader):
 		s.stand(group, f, pause, now)
 		return true

@@ -70,7 +70,7 @@ func (b *broker) reachesMajority(seeds int, voters map[voterID]string) bool {
 	return 2*len(connected) > seeds && 2*b.countReached(voters) > len(voters)
 }
 
-// countReached returns to how many voters the embedded server has a route, and counts itself too.
+// countReached returns how many voters are the embedded server or have a route to it.
 func (b *broker) countReached(voters map[voterID]string) (reached int) {
 	connected, _ := b.connected() // without an answer, no server counts
 	for id := range voters {
