@@ -39,6 +39,8 @@ func (m *message) body() []byte {
 
 const bodyStart = `{"number":%d`
 
+const longestDelay = 20 * time.Second
+
 // largest bounds the size of a message, and bulkBytes that of all messages of a history in bulk.
 const largest, bulkBytes = 300_000, 40 << 20
 
@@ -120,7 +122,7 @@ func (v *visit) compose() *message {
 		m.misfit, m.hidden = true, &objection{"forged", "it does not fit the schema"}
 	}
 	if v.kind.delays {
-		m.delay = between(v.rand, time.Millisecond, pick(v.rand, 50*time.Millisecond, 20*time.Second)).Truncate(time.Millisecond)
+		m.delay = between(v.rand, time.Millisecond, pick(v.rand, 50*time.Millisecond, longestDelay)).Truncate(time.Millisecond)
 	}
 	v.messages = append(v.messages, m)
 	v.cue(cueWrite, v.node)

@@ -210,16 +210,18 @@ func (w *world) checkDrained(ctx context.Context) error {
 		if !f.isQueue {
 			continue
 		}
-		wanted := []string{"0 ready, 0 unacknowledged"}
+		const drained = "0 ready, 0 unacknowledged"
+		wanted := []string{drained}
 		// The group of a move remains a reader, and nobody reads for it any more.
 		if policy := f.declaration()["x-ack-policy"]; policy == nil || policy == "until-read" && !f.hasMoved.Load() {
 			wanted = append(wanted, "log 0 records")
 		}
-		out, err := w.command("topic", "show", f.name)
-		for _, words := range wanted {
-			if !strings.Contains(strings.Join(strings.Fields(out), " "), " "+words) {
-				return errors.Join(fmt.Errorf("%q is missing in: %s", words, out), err)
-			}
+		err := w.checkShows(f.name, wanted...)
+		if err == nil && f.hasDeadLetters() {
+			err = w.checkShows(f.deadQueue(), drained)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	const claims = "__claims"
@@ -235,6 +237,16 @@ func (w *world) checkDrained(ctx context.Context) error {
 		}
 		return nil
 	})
+}
+
+func (w *world) checkShows(queue string, wanted ...string) error {
+	out, err := w.command("topic", "show", queue)
+	for _, words := range wanted {
+		if !strings.Contains(strings.Join(strings.Fields(out), " "), " "+words) {
+			return errors.Join(fmt.Errorf("%q is missing in: %s", words, out), err)
+		}
+	}
+	return nil
 }
 
 func (w *world) checkFiles(b *harness.Broker) {

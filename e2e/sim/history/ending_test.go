@@ -27,7 +27,10 @@ func (w *world) endingFlows(way string) (flows []*flow) {
 	for _, s := range w.script.all("end") {
 		switch f := w.flow(s.arg(0)); {
 		case s.arg(1) != way:
-		case f == nil || !endings[way](f) || slices.Contains(flows, f):
+		case f == nil || !endings[way](f) || slices.Contains(flows, f),
+			// The writers to all flows give a quorum queue the priorities of another queue.
+			way == endMoved && f.has("quorum") && w.flow(everyFlow).reaches("priority"),
+			way == endRewound && time.Since(w.began) > 24*time.Hour: // retention may take messages
 			w.ignore(s)
 		default:
 			flows = append(flows, f)
@@ -48,6 +51,7 @@ func (w *world) moveForGood() (back func()) {
 	var groups sync.WaitGroup
 	for _, f := range flows {
 		w.moveToGroup(f)
+		w.note("moves", "%s is moved", f.name)
 		c := w.newMovedClient(f)
 		groups.Go(func() { c.run(working) })
 		time.Sleep(time.Second) // the writers leave something for the group
@@ -61,12 +65,15 @@ func (w *world) moveForGood() (back func()) {
 	}
 }
 
-// rewind is called when the queues are drained. Retention has taken messages after a long rest.
+// rewind is called when the writers have stopped.
 func (w *world) rewind() {
 	flows := w.endingFlows(endRewound)
-	if len(flows) == 0 || w.script.has("idle") {
+	if len(flows) == 0 {
 		return
 	}
+	// A delayed message that was never confirmed is owed to nobody, and may come all the same.
+	time.Sleep(longestDelay + lastBytes)
+	w.insist("nothing is left before a rewind", w.checkDrained)
 	w.withoutClients(func() {
 		time.Sleep(lastBytes)
 		for _, f := range flows {

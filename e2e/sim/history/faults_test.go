@@ -140,15 +140,17 @@ func (w *world) inject(s step) {
 	default:
 		do, free = func() { f.onAll(w, s.hold) }, w.reserveNodes(w.cluster.Nodes...)
 	}
-	if free != nil {
-		defer free()
-		if f.onFlow == nil && !f.mild {
-			defer w.elections.excuse()()
-		}
-		w.note("faults", "FAULT %v", s)
-		do()
-		w.note("", "FAULT %v is over", s)
+	if free == nil {
+		w.note("skipped", "FAULT %v is skipped, because its target has another", s)
+		return
 	}
+	defer free()
+	if f.onFlow == nil && !f.mild {
+		defer w.elections.excuse()()
+	}
+	w.note("faults", "FAULT %v", s)
+	do()
+	w.note("", "FAULT %v is over", s)
 }
 
 // reserveFlow returns nil if another command is under way.

@@ -147,6 +147,7 @@ func TestStepsTakeEffect(t *testing.T) {
 		"bulk; write a amqp; 0s+1s rush a; 0s+1s kill filing":   "n1 is filing",
 		"write a amqp; end a moved":                             "read-a-moved-1: got ",
 		"with a retain; write a amqp; end a rewound":            "a is rewound",
+		"1s+2s slow n1; 2s+0s kill n1":                          "kill n1 is skipped",
 		"1s+1s relapse n1":                                      "n1 is logging",
 		"1s+1s adopt n1":                                        "adopted-0: got ",
 	} {
@@ -200,7 +201,7 @@ func TestAWrongStepIsRefusedWithItsCause(t *testing.T) {
 		"kill n1": "a fault is like", "1s+1s melt n1": "its fault is none of", "1x+1s kill n1": "unknown unit", "for ever": "invalid duration",
 		"queue": "0 words", "with a wings": "its feature is none of", "write a fax": "its writer is none of", "read a amqp bob": "only user",
 		"queue a; topic a": "two flows", "queue all": "one small letter", "set nonsense=1": "nonsense", "1s+-4s blackout": "negative",
-		"1s+1s kill n9": "its node is none of", "1s+1s move": "0 words",
+		"1s+1s kill n9": "its node is none of", "1s+1s move": "0 words", "syncs -1s": "negative", "end a well": "its ending is none of",
 	} {
 		if _, err := parseScript(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q gives %v, want %q", text, err, want)

@@ -28,7 +28,7 @@ import (
 //	end a moved            how a queue ends, after the faults; see ending_test.go
 //
 // Every part of a script is a script too. A step that does not fit the rest is ignored, and the
-// log says so.
+// log says so. The rules do not know what a setting changes, so some settings break them.
 type script []step
 
 type step struct {
@@ -143,7 +143,9 @@ func parseStep(words []string) (s step, err error) {
 	case len(s.args) < n[0] || len(s.args) > n[1]:
 		return s, fmt.Errorf("it has %d words after its verb", len(s.args))
 	case s.verb == "for", s.verb == "syncs":
-		_, err = time.ParseDuration(s.arg(0))
+		if d, bad := time.ParseDuration(s.arg(0)); bad != nil || d < 0 {
+			err = cmp.Or(bad, errNegative)
+		}
 	case s.isFlow() && !isLetter(strings.TrimPrefix(s.arg(0), subscriptionPrefix)):
 		err = errors.New("the name of a flow is one small letter, which may follow " + subscriptionPrefix)
 	case s.verb == "set":
@@ -166,10 +168,12 @@ func parseStep(words []string) (s step, err error) {
 // nodeNames are the words by which a fault names its node. cues_test.go explains the last ones.
 var nodeNames = append([]string{"n1", "n2", "n3", "leader", "order"}, cueNames...)
 
+var errNegative = errors.New("a time is negative")
+
 func (s step) checkFault() error {
 	switch f := faults[s.verb]; {
 	case s.at < 0 || s.hold < 0:
-		return errors.New("a time is negative")
+		return errNegative
 	case f.onNode != nil && (len(s.args) != 1 || !slices.Contains(nodeNames, s.arg(0))):
 		return fmt.Errorf("its node is none of %s", strings.Join(nodeNames, ", "))
 	case f.onFlow != nil && len(s.args) != 1, f.onAll != nil && len(s.args) != 0:

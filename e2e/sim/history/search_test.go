@@ -22,7 +22,7 @@ import (
 
 // The flags of scripts/sim.sh play.
 var (
-	playFor    = flag.Duration("play", 0, "play new seeds for this long")
+	playFor    = flag.Duration("play", 0, "play new seeds for this long, like 10m")
 	playSeed   = flag.String("seed", "", "play this seed; with -play, begin there and count up")
 	playNodes  = flag.Int("nodes", 0, "1 or 3; 0 leaves it to the seed")
 	playSteps  = flag.String("steps", "", "the script, in place of the one that the seed draws")
@@ -33,10 +33,6 @@ var (
 
 // The variables that tell a child process its history.
 const nodesVar, stepsVar = "POLYLOG_SIM_NODES", "POLYLOG_SIM_STEPS"
-
-// realLimit ends a history in which a goroutine computes for ever. A week takes minutes even on
-// an idle machine, and gets weekLimit.
-const realLimit, weekLimit = 10 * time.Minute, time.Hour
 
 // history is all that decides a run, apart from the binary and the kind of file system.
 type history struct {
@@ -50,6 +46,15 @@ func historyOf(seed uint64, nodes int) history {
 		nodes = drawNodes(seed)
 	}
 	return history{seed, nodes, draw(seed, nodes)}
+}
+
+// limit is the real time after which a goroutine counts as computing for ever. A week takes
+// minutes even on an idle machine.
+func (h history) limit() time.Duration {
+	if h.has("idle") {
+		return time.Hour
+	}
+	return 10 * time.Minute
 }
 
 // command returns the command that repeats the history.
@@ -79,11 +84,7 @@ var (
 
 // run plays the history in a child process.
 func (h history) run(ctx context.Context) outcome {
-	limit := realLimit
-	if h.has("idle") {
-		limit = weekLimit
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, h.limit())
 	defer cancel()
 	env := []string{fmt.Sprint(nodesVar, "=", h.nodes), stepsVar + "=" + h.script.String()}
 	log, err := sim.Child{Test: "TestHistoriesKeepThePromises", Seed: h.seed, Limit: 365 * 24 * time.Hour, Env: env}.Run(ctx)
@@ -94,7 +95,7 @@ func (h history) run(ctx context.Context) outcome {
 	if found := wrongLine.FindStringSubmatch(log); found != nil {
 		o.rule, o.wrong = found[1], found[2]
 	} else if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		o.rule, o.wrong = "stuck", fmt.Sprintf("it has not ended within %v of real time", limit)
+		o.rule, o.wrong = "stuck", fmt.Sprintf("it has not ended within %v of real time", h.limit())
 	} else if err != nil || o.summary == "" {
 		o.rule, o.wrong = "crash", fmt.Sprint(err, ": ", crashLine.FindString(log))
 	}
@@ -152,7 +153,13 @@ func search(next func() history, limit time.Duration, out io.Writer) (failed *ou
 			for failed == nil && (played == 0 || time.Since(began) < limit) {
 				h := next()
 				mu.Unlock()
+				slow := time.AfterFunc(time.Minute, func() {
+					mu.Lock()
+					defer mu.Unlock()
+					fmt.Fprintf(out, "This has run for a minute, and may take %v: %s\n", h.limit(), h.command())
+				})
 				o := h.run(ctx)
+				slow.Stop()
 				if mu.Lock(); failed != nil {
 					return
 				}
@@ -180,6 +187,13 @@ var errBroken = errors.New("a rule is broken")
 
 // isPlaying reports whether the flags ask for make sim, and not for the tests.
 func isPlaying() (is bool) {
+	flag.Usage = func() { // the flags of package testing would bury the error
+		flag.VisitAll(func(f *flag.Flag) {
+			if !strings.HasPrefix(f.Name, "test.") {
+				fmt.Fprintf(os.Stderr, "  -%-7s %s\n", f.Name, f.Usage)
+			}
+		})
+	}
 	flag.Parse()
 	flag.Visit(func(f *flag.Flag) { is = is || f.Name == "play" || f.Name == "seed" })
 	return is
@@ -210,8 +224,11 @@ func playByFlags(out io.Writer) error {
 	ctx, cancel := context.WithTimeout(context.Background(), *shrinkTime)
 	defer cancel()
 	o := shrink(ctx, *failed, func(h history) outcome { return h.run(ctx) })
+	if ctx.Err() != nil {
+		fmt.Fprintln(out, "The time is over, and fewer steps may do; -shrink gives more")
+	}
 	fmt.Fprintf(out, "%s\n%v\n", o.script.lines(), o)
-	return errors.Join(errBroken, o.keep(fmt.Sprint(failed.seed, "-shrunk.log"), out))
+	return errors.Join(errBroken, o.keep(fmt.Sprint(o.seed, "-shrunk.log"), out))
 }
 
 func (s script) lines() string { return "  " + strings.ReplaceAll(s.String(), "; ", "\n  ") }
