@@ -31,13 +31,14 @@ public class SpringClient implements AutoCloseable {
             if (wanted.length > 0 && Arrays.stream(wanted).noneMatch(check.getKey()::contains)) continue;
             try (var client = new SpringClient()) {
                 check.getValue().run(client);
-                System.out.println("ok " + check.getKey());
             } catch (Exception | AssertionError e) {
                 status = 1;
                 Throwable cause = e;
                 while (cause.getCause() != null) cause = cause.getCause();
                 System.out.println("FAIL " + check.getKey() + ": " + cause.toString().replace('\n', ' '));
+                continue;
             }
+            System.out.println("ok " + check.getKey());
         }
         System.exit(status);
     }
@@ -111,9 +112,16 @@ public class SpringClient implements AutoCloseable {
         var queue = queue();
         admin.declareBinding(BindingBuilder.bind(queue).to(new DirectExchange("amq.direct")).withQueueName());
         CorrelationData routed = new CorrelationData(), returned = new CorrelationData();
-        template.convertAndSend("amq.direct", queue.getName(), "body", routed);
-        template.convertAndSend("amq.direct", fresh(), "body", returned);
-        for (var sent : List.of(routed, returned)) equal(sent.getFuture().get(PATIENCE, TimeUnit.SECONDS).ack(), true, "the confirm");
+        // The check keeps its channel until both confirms have come. Otherwise another thread of
+        // Spring would put it into the cache, through which factory.destroy goes without a lock.
+        template.invoke(operations -> {
+            template.convertAndSend("amq.direct", queue.getName(), "body", routed);
+            template.convertAndSend("amq.direct", fresh(), "body", returned);
+            for (var sent : List.of(routed, returned)) {
+                equal(sent.getFuture().orTimeout(PATIENCE, TimeUnit.SECONDS).join().ack(), true, "the confirm");
+            }
+            return null;
+        });
         equal(routed.getReturned(), null, "the return of the routed message");
         equal(returned.getReturned().getReplyCode(), 312, "the code of the return");
     }
