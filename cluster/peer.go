@@ -90,7 +90,7 @@ func Start(o Options) (*Peer, error) {
 	p.b.takeOverVotes()
 	p.b.keepQuorum(len(o.Seeds))
 	p.o.lacksMajority, p.o.othersServe = p.lacksMajority, p.othersServe
-	p.o.isTied = func() bool { return p.b.isTied(len(o.Seeds)) }
+	p.o.isTied = func() bool { return p.b.isTied(len(o.Seeds), p.b.voters()) }
 	p.b.disk = vfs.Watch(o.watched, OrderDir(o.Dir), o.DiskTimeout)
 	if p.b.srv != nil {
 		go p.b.supervise(o.DiskTimeout)

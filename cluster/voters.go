@@ -67,12 +67,11 @@ func (b *broker) connected() (map[voterID]bool, error) {
 // the voters: a node that has lost its disk answers, and has no vote.
 func (b *broker) reachesMajority(seeds int, voters map[voterID]string) bool {
 	connected, _ := b.connected() // without an answer, no server counts
-	return 2*len(connected) > seeds && 2*b.countReached(voters) > len(voters)
+	return 2*len(connected) > seeds && 2*countReached(voters, connected) > len(voters)
 }
 
-// countReached returns how many voters are the embedded server or have a route to it.
-func (b *broker) countReached(voters map[voterID]string) (reached int) {
-	connected, _ := b.connected() // without an answer, no server counts
+// countReached returns how many voters are connected.
+func countReached(voters map[voterID]string, connected map[voterID]bool) (reached int) {
 	for id := range voters {
 		if connected[id] {
 			reached++

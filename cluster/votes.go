@@ -80,9 +80,12 @@ func (b *broker) keepQuorum(seeds int) {
 func mayBeTied(voters, seeds int) bool { return voters > seeds && voters%2 == 0 }
 
 // isTied reports whether the embedded server reaches just half of the voters of such a group.
-func (b *broker) isTied(seeds int) bool {
-	voters := b.voters()
-	return mayBeTied(len(voters), seeds) && 2*b.countReached(voters) == len(voters)
+func (b *broker) isTied(seeds int, voters map[voterID]string) bool {
+	if !mayBeTied(len(voters), seeds) {
+		return false
+	}
+	connected, _ := b.connected() // without an answer, no server counts
+	return 2*countReached(voters, connected) == len(voters)
 }
 
 // tieAdvice says how a tied meta group gets a leader again.
@@ -92,7 +95,7 @@ const tieAdvice = "start the stopped nodes as they are; if that does not help an
 // tieWarnings says that servers of no member keep the nodes from a majority of the votes.
 func (n *Node) tieWarnings() []string {
 	b := n.p.b
-	if !b.isTied(len(n.o.Seeds)) || len(b.voters()) <= len(n.Members()) {
+	if voters := b.voters(); !b.isTied(len(n.o.Seeds), voters) || len(voters) <= len(n.Members()) {
 		return nil
 	}
 	return []string{"half of the votes are missing, because a server that never joined has kept its vote: " + tieAdvice}

@@ -147,7 +147,7 @@ func TestAVoteThatAnEarlierReleaseGaveIsNamedAndTheAdviceHelps(t *testing.T) {
 	c.await("writes are refused", func() bool { return first.n.store.Available() != nil })
 	lost.comeAndGo()
 	for _, m := range c.nodes[:2] {
-		c.await("the votes are tied", func() bool { return m.p.b.isTied(3) && m.p.b.metaNode().Leaderless() })
+		c.await("the votes are tied", func() bool { return m.p.b.isTied(3, m.p.b.voters()) && m.p.b.metaNode().Leaderless() })
 	}
 	wantError(t, first.n.Remove(t.Context(), lost.name), tieAdvice)
 	second.stop()
