@@ -29,6 +29,6 @@
 // heal.go and damaged.go with damage, and clock.go with time. body.go has the formats of bodies;
 // ship.go sends them, and bodies.go and bodystore.go keep them. ended.go tells dead nodes from
 // silent ones, and succession.go calls elections. links.go deals with cut links, and window.go and
-// marks.go with full ones. slowdisks.go stretches the waits for JetStream. raftgroups.go reads what
-// NATS does not export.
+// marks.go with full ones. slowdisks.go stretches the waits for JetStream, and lagging.go helps a
+// replica to catch up. raftgroups.go reads what NATS does not export.
 package cluster

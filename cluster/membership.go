@@ -72,6 +72,7 @@ func (n *Node) listen() error {
 	n.p.listener.Store(n)
 	n.view.begin(0)
 	n.tasks.Go(n.rescueFollowers)
+	n.tasks.Go(n.snapshotForLaggingFollowers)
 	n.tasks.Go(n.watchHangUps)
 	n.tasks.Go(func() {
 		n.keepTrimmed()

@@ -110,6 +110,18 @@ func TestASubscriptionIsReadThroughAKill(t *testing.T) {
 	}
 }
 
+// These writers keep the leader of the replicated log syncing, so a node that synced each missed
+// entry by itself would never catch up.
+func TestANodeWithASlowDiskCatchesUpUnderLoad(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	steps := "syncs 20ms; queue a; queue b; topic c; read a amqp; read b amqp; " +
+		strings.Repeat("write a amqp; write b amqp; write c kafka; ", 3) + "1s+30s kill n2"
+	if o := (history{seed.Of(t), 3, mustParse(t, steps)}).run(t.Context()); o.rule != "" {
+		t.Error(o)
+	}
+}
+
 // The rule about ends would hold for little if no history had ends of each kind.
 func TestEachKindOfEndAddsUp(t *testing.T) {
 	t.Parallel()
