@@ -166,11 +166,14 @@ func (n *Node) tick() {
 func (n *Node) judge(now time.Time) {
 	var why *logstore.UnavailableError
 	s := n.situation(now)
-	err := s.refusal(writing{
+	w := writing{
 		stuck: n.replicated.out.stuckFor(now), slow: n.o.disks.times(syncsPerWrite),
 		isDisconnected: s.isExternal && !n.p.b.nc.IsConnected(), isRefused: n.replicated.Available() != nil,
-	})
-	if err != nil {
+	}
+	if s.whyCutOff(w) != nil {
+		n.view.noteCutOff(now)
+	}
+	if err := s.refusal(w); err != nil {
 		why = &logstore.UnavailableError{Err: err}
 	}
 	was := n.replicated.unavailable.Swap(why)

@@ -2,11 +2,13 @@ package e2e
 
 import (
 	"crypto/rand"
+	"maps"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -28,6 +30,29 @@ func TestSickLinkThatIsCutTakesNoNodeOut(t *testing.T) {
 		p.awaitConfirms(time.Now().Add(4*goneAfter), nil)
 		must(t, mend())
 	})
+}
+
+// After an outage of the network, the leader hears one node before the other.
+func TestSickLinksThatReturnOneByOneTakeNoNodeOut(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
+	const goneAfter = 10 * time.Second
+	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true})
+	before, err := c.AwaitWhole(patience)
+	must(t, err)
+	leader := rolesOf(t, c).leader
+	mendFirst, err := c.Net.Sever(leader, (leader+1)%3)
+	must(t, err)
+	mendRest, err := c.Net.Isolate((leader + 2) % 3)
+	must(t, err)
+	time.Sleep(2 * goneAfter)
+	must(t, mendFirst())
+	time.Sleep(goneAfter / 2)
+	must(t, mendRest())
+	time.Sleep(goneAfter)
+	if after, err := c.AwaitWhole(patience); err != nil || !maps.Equal(before, after) {
+		t.Errorf("the epochs %v became %v (%v)", before, after, err)
+	}
 }
 
 // Raft alone would need one or more elections, each after 4 to 9 s.
