@@ -163,7 +163,7 @@ func (w *world) conclude() {
 	w.stopReading()
 	w.awaitEnd("the readers", &w.readers)
 	w.awaitEqual()
-	defer w.elections.excuse()() // the nodes are stopped one after the other
+	defer w.elections.excuse(aftermath)() // the nodes are stopped one after the other
 	for _, b := range w.cluster.Nodes {
 		w.checkFiles(b)
 	}

@@ -24,7 +24,8 @@
 //	stuck    Every node confirms writes within resumeLimit of the last fault, and the cluster
 //	         can bear the next within wholeLimit. Then every writer gets confirms again, and queues
 //	         drain to nothing.
-//	nodes    No node exits by itself, and in the end all have equal state and sound files.
+//	nodes    No node exits by itself, and none is declared gone without a fault of its own. In the
+//	         end all have equal state and sound files.
 //	crash    Nothing panics.
 //
 // A history that fails is shrunk to the steps that it needs. docs/testing.md has the commands.

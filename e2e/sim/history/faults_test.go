@@ -21,6 +21,7 @@ type fault struct {
 	needsCluster bool
 	alone        bool // the cluster heals before and after it, and later faults are put off that long
 	mild         bool // it is no reason for an election
+	onLink       bool // it hurts the next node as much
 
 	onNode func(w *world, b *harness.Broker, hold time.Duration)
 	onAll  func(w *world, hold time.Duration)
@@ -49,8 +50,8 @@ func init() {
 		"isolate": {family: "cut", most: long, onNode: cut(otherNodes, true, true), needsCluster: true},
 		"mute":    {family: "cut", most: long, onNode: cut(otherNodes, true, false), needsCluster: true},
 		"deafen":  {family: "cut", most: long, onNode: cut(otherNodes, false, true), needsCluster: true},
-		"sever":   {family: "cut", most: long, onNode: cut(nextNode, true, true), needsCluster: true},
-		"oneway":  {family: "cut", most: long, onNode: cut(nextNode, true, false), needsCluster: true},
+		"sever":   {family: "cut", most: long, onNode: cut(nextNode, true, true), needsCluster: true, onLink: true},
+		"oneway":  {family: "cut", most: long, onNode: cut(nextNode, true, false), needsCluster: true, onLink: true},
 		"thin":    {family: "slowness", most: long, onNode: thin, needsCluster: true, mild: true},
 
 		"drop":    {family: "client", most: 20 * time.Millisecond, onNode: dropClients, mild: true},
@@ -91,7 +92,7 @@ func (w *world) playFaults() {
 	await := func(at time.Duration) { time.Sleep(time.Until(began.Add(at))) }
 	for _, s := range w.script.all(names(faults)...) {
 		switch f := faults[s.verb]; {
-		case f.needsCluster && !w.isCluster():
+		case !w.isCluster() && (f.needsCluster || s.arg(0) == "n2" || s.arg(0) == "n3"):
 			w.ignore(s)
 		case s.verb == "calm":
 			running.Wait()
@@ -119,6 +120,7 @@ func (w *world) inject(s step) {
 	f := faults[s.verb]
 	var do func()
 	var free func()
+	var hurt []*harness.Broker
 	switch {
 	case f.onFlow != nil:
 		target := w.flow(s.arg(0))
@@ -136,9 +138,13 @@ func (w *world) inject(s step) {
 		if free != nil && rand.IntN(2) == 0 { // applications give up on a node that does not answer
 			dropClients(w, b, min(s.hold, 4*time.Second))
 		}
-		s.args = []string{b.Name}
+		s.args, hurt = []string{b.Name}, []*harness.Broker{b}
+		if f.onLink {
+			hurt = append(hurt, w.after(b, 1))
+		}
 	default:
 		do, free = func() { f.onAll(w, s.hold) }, w.reserveNodes(w.cluster.Nodes...)
+		hurt = w.cluster.Nodes
 	}
 	if free == nil {
 		w.note("skipped", "FAULT %v is skipped, because its target has another", s)
@@ -146,7 +152,10 @@ func (w *world) inject(s step) {
 	}
 	defer free()
 	if f.onFlow == nil && !f.mild {
-		defer w.elections.excuse()()
+		defer w.elections.excuse(aftermath)()
+	}
+	for _, b := range hurt {
+		defer w.hurt[b].excuse(resumeLimit)()
 	}
 	w.note("faults", "FAULT %v", s)
 	do()
@@ -311,11 +320,15 @@ func theClients(*world, *harness.Broker) []*sim.Host { return []*sim.Host{sim.Cl
 func nextNode(w *world, b *harness.Broker) []*sim.Host { return otherNodes(w, b)[:1] }
 
 func otherNodes(w *world, b *harness.Broker) (hosts []*sim.Host) {
-	nodes := w.cluster.Nodes
-	for i := 1; i < len(nodes); i++ {
-		hosts = append(hosts, nodes[(slices.Index(nodes, b)+i)%len(nodes)].Host())
+	for i := 1; i < w.nodes; i++ {
+		hosts = append(hosts, w.after(b, i).Host())
 	}
 	return hosts
+}
+
+// after returns the node that is some places after another, in a ring.
+func (w *world) after(b *harness.Broker, places int) *harness.Broker {
+	return w.cluster.Nodes[(slices.Index(w.cluster.Nodes, b)+places)%w.nodes]
 }
 
 // cut holds back what a node sends to some hosts, what it receives from them, or both.

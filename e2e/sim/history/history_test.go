@@ -160,6 +160,7 @@ func TestStepsTakeEffect(t *testing.T) {
 		"write a amqp; end a moved":                             "read-a-moved-1: got ",
 		"with a retain; write a amqp; end a rewound":            "a is rewound",
 		"1s+2s slow n1; 2s+0s kill n1":                          "kill n1 is skipped",
+		"1s+0s kill n3":                                         ignoredPrefix + "1s+0s kill n3",
 		"1s+1s relapse n1":                                      "n1 is logging",
 		"1s+1s adopt n1":                                        "adopted-0: got ",
 	} {

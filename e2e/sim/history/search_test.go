@@ -242,6 +242,9 @@ func historiesByFlags() (func() history, error) {
 	if err != nil {
 		return nil, err
 	}
+	if *playSteps != "" && len(steps) == 0 {
+		return nil, fmt.Errorf("STEPS is %q, which has no step", *playSteps)
+	}
 	seed := rand.Uint64N(1e9)
 	if *playSeed != "" {
 		if seed, err = strconv.ParseUint(*playSeed, 10, 64); err != nil {

@@ -44,6 +44,7 @@ type world struct {
 	named   map[string]int // how often a name was given
 
 	elections elections
+	hurt      map[*harness.Broker]*excuses // the map itself never changes
 
 	cues   map[string]chan *harness.Broker // by name; only a fault that waits for one takes it
 	faulty atomic.Bool                     // the faults are being played
@@ -175,7 +176,9 @@ func (w *world) startNodes() {
 	var err error
 	w.cluster, err = harness.LaunchCluster(harness.ClusterOptions{Nodes: w.nodes, Apart: true, Idle: true, Env: env, Args: args})
 	w.must(err)
+	w.hurt = map[*harness.Broker]*excuses{}
 	for _, b := range w.cluster.Nodes {
+		w.hurt[b] = &excuses{}
 		b.Single(!w.isCluster())
 		b.Echo = nodeLog{w, b}
 		b.Host().SetDisk(w.usualDisk())
@@ -192,6 +195,7 @@ type nodeLog struct {
 func (l nodeLog) Write(line []byte) (int, error) {
 	_, err := fmt.Printf("%s %s %s", l.clock(), l.node.Name, line)
 	l.elections.note(line)
+	l.checkStays(l.node, line)
 	if !bytes.Contains(line, []byte("\tconnection ")) { // clients come and go all the time
 		l.cue(cueLine, l.node)
 	}
