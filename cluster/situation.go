@@ -32,7 +32,7 @@ type peerState struct {
 	silence       time.Duration // anything of its process
 	directSilence time.Duration // the same, without a relay
 	// absence ignores a process that only catches up, so that what the process before it held does
-	// not wait for it. It counts only since this node was last cut off.
+	// not wait for it.
 	absence  time.Duration
 	stall    time.Duration // progress in the replicated log
 	slowSync time.Duration // its longest sync of late
@@ -88,29 +88,21 @@ type writing struct {
 	isRefused      bool          // so far
 }
 
-// whyCutOff returns why this node cannot tell who lives, or nil.
-func (s situation) whyCutOff(w writing) error {
-	switch heard := len(s.names(peerState.isHeard)); {
+// refusal returns why this node must refuse writes, or nil.
+func (s situation) refusal(w writing) error {
+	heard := len(s.names(peerState.isHeard))
+	// The election that a leaving node causes begins only after the disk timeout, which has used up
+	// most of stuckAfter.
+	awaitsSuccessor := !w.isRefused && s.sinceResigned < stuckAfter
+	switch {
 	case w.isDisconnected:
 		return errors.New("the connection to NATS is lost")
 	case !s.isExternal && !s.isMajority(heard):
 		return fmt.Errorf("no majority: %d of %d nodes are heard", heard, len(s.peers))
-	}
-	return nil
-}
-
-// refusal returns why this node must refuse writes, or nil.
-func (s situation) refusal(w writing) error {
-	if err := s.whyCutOff(w); err != nil {
-		return err
-	}
-	// The election that a leaving node causes begins only after the disk timeout, which has used up
-	// most of stuckAfter.
-	awaitsSuccessor := !w.isRefused && s.sinceResigned < stuckAfter
-	if w.stuck > stuckAfter+w.slow && !awaitsSuccessor {
+	case w.stuck > stuckAfter+w.slow && !awaitsSuccessor:
 		return fmt.Errorf("no write has been replicated for %v, although %d of %d nodes are heard; "+
 			"the replicated log is slow or full, or has no leader that this node reaches",
-			w.stuck.Round(time.Second), len(s.names(peerState.isHeard)), len(s.peers))
+			w.stuck.Round(time.Second), heard, len(s.peers))
 	}
 	return nil
 }
