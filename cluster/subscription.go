@@ -40,6 +40,7 @@ const (
 
 var (
 	errSilent  = errors.New("the stream has stopped delivering although it has more entries; subscribing again")
+	errDropped = errors.New("entries of the stream were lost on their way to this node; subscribing again")
 	errOwnCopy = errors.New("this node's own copy of the stream is up to date again")
 )
 
@@ -205,6 +206,7 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 		cancel(c.watch(ctx, avoid))
 		c.it.Stop()
 	}()
+	var delivered uint64
 	for missed := time.Duration(0); ; {
 		m, err := c.it.Next()
 		if errors.Is(err, jetstream.ErrNoHeartbeat) && c.excuses(missed) {
@@ -220,6 +222,10 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 		meta, err := m.Metadata()
 		if err != nil {
 			return fmt.Errorf("following the replicated log: %w", err)
+		}
+		// What was sent over a connection that broke is not sent again, and must not pass for damage.
+		if delivered++; meta.Sequence.Consumer != delivered {
+			return errDropped
 		}
 		missed = 0
 		c.busy.Store(true)
