@@ -145,11 +145,17 @@ func (s situation) fenced() (epochs []leaderRef) {
 	return epochs
 }
 
+// mayBeUnableToWrite reports whether a link is cut, or that to an external NATS may be.
+func (s situation) mayBeUnableToWrite() bool {
+	isMissed := func(p peerState) bool { return p.Live && !p.isHeard() }
+	return len(s.cuts) > 0 || s.isExternal && slices.ContainsFunc(s.peers, isMissed)
+}
+
 // tryWritingWhileCut makes an idle node find out whether it can still write.
 func (n *Node) tryWritingWhileCut() {
 	n.every(tryEvery, func() {
 		now := time.Now()
-		if len(n.situation(now).cuts) == 0 || n.replicated.out.stuckFor(now) > 0 {
+		if !n.situation(now).mayBeUnableToWrite() || n.replicated.out.stuckFor(now) > 0 {
 			return
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, tryEvery)

@@ -151,9 +151,13 @@ func (n *Node) tick() {
 			n.view.since = now
 			n.view.mu.Unlock()
 		}
-		last = now
 		n.view.noteCuts(now)
 		n.judge(now)
+		// Links return one by one after an outage, and the node that is heard last has done no wrong.
+		if n.situation(now).isCutOff(n.writing(now)) {
+			n.view.discount(now.Sub(last), now)
+		}
+		last = now
 		received := n.replicated.last.Load()
 		n.unapplied.Store(received - min(received, n.replicated.applied(n.store)))
 		if n.store.Available() == nil {
@@ -162,18 +166,17 @@ func (n *Node) tick() {
 	}
 }
 
+func (n *Node) writing(now time.Time) writing {
+	return writing{
+		stuck: n.replicated.out.stuckFor(now), slow: n.o.disks.times(syncsPerWrite),
+		isDisconnected: len(n.o.External) > 0 && !n.p.b.nc.IsConnected(), isRefused: n.replicated.Available() != nil,
+	}
+}
+
 // judge decides whether proposals are taken.
 func (n *Node) judge(now time.Time) {
 	var why *logstore.UnavailableError
-	s := n.situation(now)
-	w := writing{
-		stuck: n.replicated.out.stuckFor(now), slow: n.o.disks.times(syncsPerWrite),
-		isDisconnected: s.isExternal && !n.p.b.nc.IsConnected(), isRefused: n.replicated.Available() != nil,
-	}
-	if s.whyCutOff(w) != nil {
-		n.view.noteCutOff(now)
-	}
-	if err := s.refusal(w); err != nil {
+	if err := n.situation(now).refusal(n.writing(now)); err != nil {
 		why = &logstore.UnavailableError{Err: err}
 	}
 	was := n.replicated.unavailable.Swap(why)

@@ -32,7 +32,7 @@ type peerState struct {
 	silence       time.Duration // anything of its process
 	directSilence time.Duration // the same, without a relay
 	// absence ignores a process that only catches up, so that what the process before it held does
-	// not wait for it.
+	// not wait for it. It leaves out the time for which this node was cut off.
 	absence  time.Duration
 	stall    time.Duration // progress in the replicated log
 	slowSync time.Duration // its longest sync of late
@@ -105,6 +105,15 @@ func (s situation) refusal(w writing) error {
 			w.stuck.Round(time.Second), heard, len(s.peers))
 	}
 	return nil
+}
+
+// isCutOff reports whether this node cannot tell who lives. With an external NATS it needs no
+// majority, so only its own writes can tell that.
+func (s situation) isCutOff(w writing) bool {
+	if s.isExternal {
+		return w.isDisconnected || w.stuck >= quietAfter+w.slow
+	}
+	return !s.isMajority(len(s.names(peerState.isHeard)))
 }
 
 // whyGone completes "node 'n1' ..." for a member whose epoch should end, and is "" for the others.

@@ -21,7 +21,6 @@ type clusterView struct {
 	leader   leaderRef
 	contacts map[string]*contact // also of nodes that are no members
 	since    time.Time           // silence counts from here on
-	cutOff   time.Time           // when this node last could not tell who lives; absence counts from here on
 	resigned time.Time           // when a node last said that it leaves, because its disk hangs
 
 	lastBeats map[leaderRef]time.Time // when the last beat of a node's recent epochs arrived
@@ -91,12 +90,13 @@ func (v *clusterView) begin(epoch uint64) {
 	v.own, v.since = epoch, time.Now()
 }
 
-// noteCutOff makes the others' absence count anew. Links return one by one, and the node that is
-// heard last must not be blamed for the time in which this node heard nobody.
-func (v *clusterView) noteCutOff(now time.Time) {
+// discount takes a time off the absence of all nodes.
+func (v *clusterView) discount(d time.Duration, now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.cutOff = now
+	for name, c := range v.contacts {
+		c.lived = now.Add(-max(0, v.age(name, c.lived, now)-d))
+	}
 }
 
 func (v *clusterView) epoch() uint64 {
@@ -149,7 +149,7 @@ func (v *clusterView) at(now time.Time) situation {
 		s.peers = append(s.peers, peerState{
 			Member: m, contact: *c,
 			silence: v.age(m.Name, c.heard, now), directSilence: v.age(m.Name, c.direct, now),
-			absence: min(v.age(m.Name, c.lived, now), now.Sub(v.cutOff)), stall: v.age(m.Name, c.advanced, now),
+			absence: v.age(m.Name, c.lived, now), stall: v.age(m.Name, c.advanced, now),
 		})
 	}
 	return s

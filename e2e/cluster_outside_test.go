@@ -3,8 +3,10 @@ package e2e
 import (
 	"crypto/tls"
 	"errors"
+	"maps"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // startOutsideNATS starts a NATS server as docs/cluster.md asks for one, and returns its URL.
@@ -31,10 +34,7 @@ func startOutsideNATSWith(t *testing.T, secure *tls.Config) string {
 	return s.ClientURL()
 }
 
-func TestManualRecoversOnAnOutsideNATS(t *testing.T) {
-	t.Parallel()
-	sim.Test(t)
-	url := startOutsideNATS(t)
+func startClusterOn(t *testing.T, url string) *harness.Cluster {
 	c := harness.StartCluster(t, harness.ClusterOptions{Idle: true, Env: []string{
 		"POLYLOG_CLUSTER_NATS=" + url, "POLYLOG_CLUSTER_NAME=shop", "POLYLOG_CLUSTER_REPLICAS=1", "POLYLOG_CLUSTER_STREAM_BYTES=256MiB",
 	}})
@@ -42,6 +42,36 @@ func TestManualRecoversOnAnOutsideNATS(t *testing.T) {
 		b.Single(true) // This drops the flags of the embedded server.
 	}
 	must(t, c.Start())
+	return c
+}
+
+// No connection is closed, so the nodes notice the outage only after cluster.gone_after.
+func TestAnOutageOfAnOutsideNATSTakesNoNodeOut(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
+	c := startClusterOn(t, startOutsideNATS(t))
+	before, err := c.AwaitWhole(patience)
+	must(t, err)
+	var mends []func()
+	for _, b := range c.Nodes {
+		mends = append(mends, b.Host().Cut(sim.Clients())) // NATS runs there
+	}
+	time.Sleep(20 * time.Second)
+	for _, mend := range mends {
+		mend()
+		time.Sleep(time.Second)
+	}
+	time.Sleep(10 * time.Second)
+	if after, err := c.AwaitWhole(patience); err != nil || !maps.Equal(before, after) {
+		t.Errorf("the epochs %v became %v (%v)", before, after, err)
+	}
+}
+
+func TestManualRecoversOnAnOutsideNATS(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	url := startOutsideNATS(t)
+	c := startClusterOn(t, url)
 	survivor := c.Nodes[1]
 	bodies := publishAndHold(t, c.Nodes[0])
 	must(t, c.AwaitEqual(patience))

@@ -55,6 +55,30 @@ func TestSickLinksThatReturnOneByOneTakeNoNodeOut(t *testing.T) {
 	}
 }
 
+// The time for which a node has been absent adds up between the moments without a majority.
+func TestSickLinkThatComesAndGoesKeepsNoLostNodeIn(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
+	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true, Args: []string{"--set", "cluster.gone_after=30s"}})
+	leader := rolesOf(t, c).leader
+	lost := c.Nodes[(leader+2)%3]
+	must(t, lost.CutPower())
+	for range 4 {
+		mend, err := c.Net.Sever(leader, (leader+1)%3)
+		must(t, err)
+		time.Sleep(3 * time.Second)
+		must(t, mend())
+		time.Sleep(12 * time.Second)
+	}
+	s, err := c.Nodes[leader].Status()
+	must(t, err)
+	for _, m := range s.Members {
+		if m.Live == (m.Name == lost.Name) {
+			t.Errorf("%s is live: %v", m.Name, m.Live)
+		}
+	}
+}
+
 // Raft alone would need one or more elections, each after 4 to 9 s.
 func TestSickLinkOfTheOrdersLeaderHoldsUpWritesForAtMost3Seconds(t *testing.T) {
 	seed.Soak(t)
