@@ -108,8 +108,10 @@ func (files) Open(path string, flags int, open func() (int, error)) (int, error)
 	return fd, err
 }
 
+// Write takes no lock for the standard streams. A process could be stopped while it waits for one,
+// and would keep the lock of os.Stdout from all others.
 func (f files) Write(fd int, offset int64, size int) {
-	if f.change(fd, offset, int64(size)) {
+	if fd > unix.Stderr && f.change(fd, offset, int64(size)) {
 		f.Sync(fd)
 	}
 }

@@ -88,6 +88,25 @@ func TestAKillStopsGoroutinesThatAreReadyToRun(t *testing.T) {
 	}
 }
 
+// All processes share the lock of os.Stdout.
+func TestAKilledProcessKeepsNobodyFromPrinting(t *testing.T) {
+	simulated(t)
+	for range 100 {
+		stop := Overtake()
+		p := new(Host).Start(nil, func(context.Context) int {
+			for {
+				os.Stdout.Write(nil)
+				time.Sleep(time.Microsecond)
+			}
+		})
+		time.Sleep(time.Millisecond)
+		p.Kill()
+		stop()
+	}
+	_, err := os.Stdout.Write(nil)
+	ok(t, err)
+}
+
 func TestAProcessHasItsOwnEnvironmentClockAndStatus(t *testing.T) {
 	simulated(t)
 	var h Host
