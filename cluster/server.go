@@ -72,7 +72,11 @@ func startBroker(o *Options) (_ *broker, err error) {
 	if len(o.External) > 0 {
 		where = strings.Join(o.External, ",")
 		options = append(options, o.TLS.secureExternal()...)
-		options = append(options, nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { o.log.Warnf("the connection to NATS is lost: %v", err) }))
+		options = append(options, nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
+			if err != nil { // otherwise this node has closed it
+				o.log.Warnf("the connection to NATS is lost: %v", err)
+			}
+		}))
 	} else {
 		if err := b.startServer(o); err != nil {
 			return nil, err
