@@ -18,6 +18,7 @@ type situation struct {
 	cuts   []link // the links that are cut, sorted
 
 	listened      time.Duration // since this node began to listen, or last stood still
+	sinceOwnBeat  time.Duration // since a beat of this node last came back from NATS
 	sinceResigned time.Duration // since a node last said that it leaves
 
 	goneAfter, diskTimeout time.Duration // as in Options
@@ -107,13 +108,14 @@ func (s situation) refusal(w writing) error {
 	return nil
 }
 
-// isCutOff reports whether this node cannot tell who lives. With an external NATS it needs no
-// majority, so only its own writes can tell that.
+// isCutOff reports whether this node cannot tell who lives. It says so before the shortest
+// cluster.gone_after is over. With an external NATS a node needs no majority, so it goes by its own
+// beats, and by its writes, which alone show a split among the servers.
 func (s situation) isCutOff(w writing) bool {
 	if s.isExternal {
-		return w.isDisconnected || w.stuck >= quietAfter+w.slow
+		return s.sinceOwnBeat >= missAfter || w.stuck >= quietAfter+w.slow
 	}
-	return !s.isMajority(len(s.names(peerState.isHeard)))
+	return !s.isMajority(len(s.names(func(p peerState) bool { return p.silence < missAfter })))
 }
 
 // whyGone completes "node 'n1' ..." for a member whose epoch should end, and is "" for the others.

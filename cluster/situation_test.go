@@ -69,6 +69,30 @@ func (s *scene) decisions() string {
 	return strings.Join(all, "; ")
 }
 
+func TestWhenANodeCannotTellWhoLives(t *testing.T) {
+	t.Parallel()
+	alone := func(s *scene) { s.b.fallSilent(missAfter); s.c.fallSilent(missAfter) }
+	for _, c := range []struct {
+		name               string
+		change             func(*scene)
+		embedded, external bool
+	}{
+		{"one is silent", func(s *scene) { s.b.fallSilent(time.Hour) }, false, false},
+		{"two are silent", alone, true, false},
+		{"so is this node", func(s *scene) { alone(s); s.sinceOwnBeat = missAfter }, true, true},
+		{"its writes are stuck", func(s *scene) { s.stuck = quietAfter }, false, true},
+		{"they are only slow", func(s *scene) { s.stuck, s.slow = quietAfter, time.Second }, false, false},
+	} {
+		for isExternal, want := range map[bool]bool{false: c.embedded, true: c.external} {
+			s := calmScene()
+			s.isExternal = isExternal
+			if c.change(s); s.isCutOff(s.writing) != want {
+				t.Errorf("%s, with an external NATS %v: want %v", c.name, isExternal, want)
+			}
+		}
+	}
+}
+
 func TestWhatANodeDecides(t *testing.T) {
 	t.Parallel()
 	const hung, gone = 8 * time.Second, 10 * time.Second

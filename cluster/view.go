@@ -143,6 +143,7 @@ func (v *clusterView) at(now time.Time) situation {
 	s := situation{
 		now: now, self: leaderRef{v.self, v.own}, leader: v.leader, cuts: v.cutLinks(now),
 		listened: now.Sub(v.since), sinceResigned: now.Sub(v.resigned),
+		sinceOwnBeat: now.Sub(v.contact(v.self).heard),
 	}
 	for _, m := range v.members {
 		c := v.contact(m.Name)

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -21,31 +20,22 @@ import (
 func startOutsideNATS(t *testing.T) string { return startOutsideNATSWith(t, nil) }
 
 func startOutsideNATSWith(t *testing.T, secure *tls.Config) string {
-	s, err := server.NewServer(&server.Options{
-		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoLog: true, NoSigs: true, TLSConfig: secure, TLSTimeout: patience.Seconds(),
-		JetStream: true, StoreDir: t.TempDir(), SyncAlways: true, MaxPayload: 2 << 20,
-	})
+	s, err := harness.StartNATS(t.TempDir(), secure)
 	must(t, err)
-	s.Start()
 	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
-	if !s.ReadyForConnections(patience) {
-		t.Fatal("NATS did not start")
-	}
 	return s.ClientURL()
 }
 
 func startClusterOn(t *testing.T, url string) *harness.Cluster {
-	c := harness.StartCluster(t, harness.ClusterOptions{Idle: true, Env: []string{
-		"POLYLOG_CLUSTER_NATS=" + url, "POLYLOG_CLUSTER_NAME=shop", "POLYLOG_CLUSTER_REPLICAS=1", "POLYLOG_CLUSTER_STREAM_BYTES=256MiB",
-	}})
+	c := harness.StartCluster(t, harness.ClusterOptions{Idle: true, Env: append(harness.OutsideEnv(url), "POLYLOG_CLUSTER_NAME=shop")})
 	for _, b := range c.Nodes {
-		b.Single(true) // This drops the flags of the embedded server.
+		b.Single(true)
 	}
 	must(t, c.Start())
 	return c
 }
 
-// No connection is closed, so the nodes notice the outage only after cluster.gone_after.
+// No connection is closed, so NATS's client notices the outage only after cluster.gone_after.
 func TestAnOutageOfAnOutsideNATSTakesNoNodeOut(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, seed.Of(t))
