@@ -103,8 +103,8 @@ func (w *world) checkWhole() error {
 		if err := b.Ready(); err != nil {
 			return fmt.Errorf("%s: %w", b.Name, err)
 		}
-		if !w.isCluster() {
-			return nil
+		if !w.isCluster() || w.outside != nil { // one copy of the replicated log bears no failure
+			continue
 		}
 		if s, err := b.Status(); err != nil || s.Tolerates.Failures < 1 {
 			return errors.Join(fmt.Errorf("%s bears no failure: %q", b.Name, s.Tolerates.Reasons), err)

@@ -69,6 +69,9 @@ func draw(seed uint64, nodes int) script {
 	if d.IntN(2) == 0 { // as on a network volume
 		d.add("syncs", pick(d.Rand, "3ms", "10ms", "20ms"))
 	}
+	if nodes > 1 && d.IntN(6) == 0 {
+		d.add("outside")
+	}
 	if d.IntN(bulkEvery) == 0 {
 		d.add("bulk")
 	}

@@ -94,6 +94,8 @@ func (w *world) playFaults() {
 		switch f := faults[s.verb]; {
 		case !w.isCluster() && (f.needsCluster || s.arg(0) == "n2" || s.arg(0) == "n3"):
 			w.ignore(s)
+		case w.outside != nil && s.verb == "restore": // its operator would have to delete the stream
+			w.ignore(s)
 		case s.verb == "calm":
 			running.Wait()
 			w.heal()
@@ -322,6 +324,9 @@ func nextNode(w *world, b *harness.Broker) []*sim.Host { return otherNodes(w, b)
 func otherNodes(w *world, b *harness.Broker) (hosts []*sim.Host) {
 	for i := 1; i < w.nodes; i++ {
 		hosts = append(hosts, w.after(b, i).Host())
+	}
+	if w.outside != nil { // they are reached through it
+		hosts = append(hosts, w.outside)
 	}
 	return hosts
 }

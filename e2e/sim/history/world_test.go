@@ -38,7 +38,8 @@ type world struct {
 	script  script
 	began   time.Time
 	cluster *harness.Cluster
-	bucket  string // "" without tiered storage
+	outside *sim.Host // of the NATS server; nil if each node embeds one
+	bucket  string    // "" without tiered storage
 	flows   []*flow
 	clients []*client
 	named   map[string]int // how often a name was given
@@ -169,6 +170,13 @@ func (w *world) startNodes() {
 		w.must(os.Mkdir(w.bucket, 0o700))
 		env = append(env, "POLYLOG_TIER_URL="+w.bucket, "POLYLOG_TIER_OBJECT_MIN=4KiB")
 	}
+	for _, s := range w.script.all("outside") {
+		if !w.isCluster() || w.outside != nil {
+			w.ignore(s)
+			continue
+		}
+		env = append(env, harness.OutsideEnv(w.startNATS())...)
+	}
 	var args []string
 	for _, s := range w.script.all("set") {
 		args = append(args, "--set", s.arg(0))
@@ -179,11 +187,26 @@ func (w *world) startNodes() {
 	w.hurt = map[*harness.Broker]*excuses{}
 	for _, b := range w.cluster.Nodes {
 		w.hurt[b] = &excuses{}
-		b.Single(!w.isCluster())
+		b.Single(!w.isCluster() || w.outside != nil)
 		b.Echo = nodeLog{w, b}
 		b.Host().SetDisk(w.usualDisk())
 	}
 	w.must(w.cluster.Start())
+}
+
+// startNATS returns the URL of a new server.
+func (w *world) startNATS() string {
+	w.outside = &sim.Host{}
+	w.outside.SetDisk(w.usualDisk())
+	url := make(chan string)
+	w.outside.Start(nil, func(ctx context.Context) int {
+		s, err := harness.StartNATS(filepath.Join(os.TempDir(), "nats"), nil)
+		w.must(err)
+		url <- s.ClientURL()
+		<-ctx.Done()
+		return 0
+	})
+	return <-url
 }
 
 // nodeLog puts what a node prints between the events of the history.
