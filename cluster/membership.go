@@ -153,7 +153,7 @@ func (n *Node) tick() {
 		}
 		n.view.noteCuts(now)
 		n.judge(now)
-		// Links return one by one after an outage, and the node that is heard last has done no wrong.
+		// Links return one by one after an outage, and the node that is heard last is sound too.
 		if n.situation(now).isCutOff(n.writing(now)) {
 			n.view.discount(now.Sub(last), now)
 		}

@@ -108,9 +108,9 @@ func (s situation) refusal(w writing) error {
 	return nil
 }
 
-// isCutOff reports whether this node cannot tell who lives. It says so before the shortest
-// cluster.gone_after is over. With an external NATS a node needs no majority, so it goes by its own
-// beats, and by its writes, which alone show a split among the servers.
+// isCutOff reports whether this node cannot tell who lives. With an external NATS it needs no
+// majority, so it goes by its own beats. Only its writes show a split among those servers, and that
+// takes up to 5 s.
 func (s situation) isCutOff(w writing) bool {
 	if s.isExternal {
 		return s.sinceOwnBeat >= missAfter || w.stuck >= quietAfter+w.slow

@@ -93,6 +93,19 @@ func TestWhenANodeCannotTellWhoLives(t *testing.T) {
 	}
 }
 
+func TestOnlyAnExternalNATSIsTriedWhenAMemberIsSilent(t *testing.T) {
+	t.Parallel()
+	s := calmScene()
+	s.b.fallSilent(quietAfter)
+	embedded := s.mayBeUnableToWrite()
+	s.isExternal = true
+	external := s.mayBeUnableToWrite()
+	s.b.Live = false
+	if gone := s.mayBeUnableToWrite(); embedded || !external || gone {
+		t.Errorf("a write is tried: embedded %v, external %v, once the member is gone %v", embedded, external, gone)
+	}
+}
+
 func TestWhatANodeDecides(t *testing.T) {
 	t.Parallel()
 	const hung, gone = 8 * time.Second, 10 * time.Second

@@ -223,7 +223,7 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 		if err != nil {
 			return fmt.Errorf("following the replicated log: %w", err)
 		}
-		// What was sent over a connection that broke is not sent again, and must not pass for damage.
+		// NATS does not repeat what a broken connection has lost, and that gap is no damage.
 		if delivered++; meta.Sequence.Consumer != delivered {
 			return errDropped
 		}
