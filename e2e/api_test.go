@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -263,7 +264,7 @@ func resumeSession(t *testing.T, b *harness.Broker, id string) (c *paho.Client, 
 	conn, err := net.Dial("tcp", b.MQTT)
 	must(t, err)
 	t.Cleanup(func() { conn.Close() })
-	c = paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: time.Minute})
+	c = paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: time.Minute})
 	ack, err := c.Connect(t.Context(), &paho.Connect{
 		ClientID: id, Username: "guest", UsernameFlag: true, Password: []byte("guest"), PasswordFlag: true,
 		Properties:  &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))},

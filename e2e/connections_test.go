@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -64,7 +65,7 @@ func TestAnyNodeListsAndClosesTheClientsOfAllProtocols(t *testing.T) {
 	must(t, err)
 	defer socket.Close()
 	told := make(chan *paho.Disconnect, 1)
-	device := paho.NewClient(paho.ClientConfig{Conn: socket, PacketTimeout: patience, OnServerDisconnect: func(d *paho.Disconnect) { told <- d }})
+	device := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(socket), PacketTimeout: patience, OnServerDisconnect: func(d *paho.Disconnect) { told <- d }})
 	_, err = device.Connect(t.Context(), &paho.Connect{ClientID: "sensor-7", CleanStart: true, KeepAlive: 600})
 	must(t, err)
 	produce(t, kafkaClient(t, n[1], kgo.ClientID("ledger")), &kgo.Record{Topic: "jobs"})

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -145,7 +146,7 @@ func comeAndGoMQTT(t *testing.T, nodes [3]*harness.Broker, name string) {
 		conn, err := net.Dial("tcp", b.MQTT)
 		must(t, err)
 		t.Cleanup(func() { conn.Close() })
-		client := paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: patience})
+		client := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: patience})
 		_, err = client.Connect(t.Context(), c)
 		must(t, err)
 		return client

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	paho3 "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -37,7 +38,7 @@ func connectPaho(t *testing.T, b *harness.Broker, request *paho.Connect) *pahoCl
 	t.Cleanup(func() { conn.Close() })
 	c := &pahoClient{t: t, messages: make(chan *paho.Publish, 100), ended: make(chan *paho.Disconnect, 1)}
 	c.Client = paho.NewClient(paho.ClientConfig{
-		Conn: conn, PacketTimeout: time.Minute,
+		Conn: packets.NewThreadSafeConn(conn), PacketTimeout: time.Minute,
 		OnServerDisconnect: func(d *paho.Disconnect) { c.ended <- d },
 		OnPublishReceived: []func(paho.PublishReceived) (bool, error){func(r paho.PublishReceived) (bool, error) {
 			c.messages <- r.Packet

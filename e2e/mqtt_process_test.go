@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	"github.com/eclipse/paho.golang/paho/session/state"
 	"github.com/eclipse/paho.golang/paho/store/file"
@@ -193,7 +194,7 @@ func (p *deviceProcess) connect(address string) error {
 		return err
 	}
 	p.client = paho.NewClient(paho.ClientConfig{
-		Conn: conn, Session: state.New(outgoing, incoming), PacketTimeout: mqttPatience,
+		Conn: packets.NewThreadSafeConn(conn), Session: state.New(outgoing, incoming), PacketTimeout: mqttPatience,
 		OnPublishReceived: []func(paho.PublishReceived) (bool, error){p.receive},
 	})
 	_, err = p.client.Connect(context.Background(), &paho.Connect{

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	amqp10 "github.com/Azure/go-amqp"
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -50,7 +51,7 @@ func newProber(t *testing.T, b *harness.Broker, vhost, user, password string) *p
 	conn, err := net.Dial("tcp", b.MQTT)
 	must(t, err)
 	t.Cleanup(func() { conn.Close() })
-	p.mqtt = paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: patience})
+	p.mqtt = paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: patience})
 	_, err = p.mqtt.Connect(t.Context(), &paho.Connect{
 		ClientID: user, CleanStart: true, Username: login, UsernameFlag: true, Password: []byte(password), PasswordFlag: true,
 	})

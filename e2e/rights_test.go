@@ -11,6 +11,7 @@ import (
 	"time"
 
 	amqp10 "github.com/Azure/go-amqp"
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -81,7 +82,7 @@ func (c rightsClient) publishByMQTT() error {
 	conn, err := net.Dial("tcp", c.b.MQTT)
 	must(c.t, err)
 	defer conn.Close()
-	client := paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: time.Minute})
+	client := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: time.Minute})
 	_, err = client.Connect(c.t.Context(), &paho.Connect{
 		ClientID: c.user, CleanStart: true, Username: c.user, UsernameFlag: true, Password: []byte("sesame"), PasswordFlag: true,
 	})

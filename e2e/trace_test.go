@@ -11,6 +11,7 @@ import (
 	"time"
 
 	amqp10 "github.com/Azure/go-amqp"
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -227,7 +228,7 @@ func TestTraceSumsUpMQTTSessions(t *testing.T) {
 		conn, err := net.Dial("tcp", b.MQTT)
 		must(t, err)
 		t.Cleanup(func() { conn.Close() })
-		c := paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: time.Minute, EnableManualAcknowledgment: !acknowledges})
+		c := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: time.Minute, EnableManualAcknowledgment: !acknowledges})
 		_, err = c.Connect(t.Context(), &paho.Connect{ClientID: id, Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))}})
 		must(t, err)
 		_, err = c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 1}}})

@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 )
 
@@ -17,7 +18,7 @@ func (s *subject) withMQTT(receive func(body []byte), f func(*paho.Client) error
 		return err
 	}
 	defer conn.Close()
-	config, connect := paho.ClientConfig{Conn: conn, PacketTimeout: patience}, paho.Connect{CleanStart: true}
+	config, connect := paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: patience}, paho.Connect{CleanStart: true}
 	if receive != nil {
 		connect = paho.Connect{ClientID: s.name, Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))}}
 		config.OnPublishReceived = append(config.OnPublishReceived, func(r paho.PublishReceived) (bool, error) {
