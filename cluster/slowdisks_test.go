@@ -69,6 +69,25 @@ func TestASubscriptionOutlastsSlowSyncs(t *testing.T) {
 	}
 }
 
+func TestASubscriptionLeavesAServerThatHasEndedAtOnce(t *testing.T) {
+	t.Parallel()
+	for server, want := range map[string]error{"n2-x": errSilent, "n3-x": nil} {
+		synctest.Test(t, func(t *testing.T) {
+			n := &Node{o: &Options{}}
+			n.view.init("n1")
+			n.view.members = []Member{{Name: "n2", Server: "n2-x"}, {Name: "n3", Server: "n3-x"}}
+			n.view.contact("n2").ended = time.Now()
+			r := &replicatedLog{o: n.o, b: &broker{}, hasEnded: n.hasEnded}
+			ctx, cancel := context.WithTimeout(t.Context(), pullSilence/4)
+			defer cancel()
+			c := &subscription{r: r, server: server, silence: pullSilence}
+			if err := c.watch(ctx, avoidance{}); !errors.Is(err, want) {
+				t.Errorf("the subscription on %s ends with %v", server, err)
+			}
+		})
+	}
+}
+
 func TestTheOnlySlowNodeReadsAnotherCopy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -277,7 +277,7 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 			limit += pullSilence // the leader may be behind a cut link, and is about to hand over
 		}
 		switch {
-		case late >= lateLimit, silent >= limit:
+		case late >= lateLimit, silent >= limit, r.hasEnded != nil && r.hasEnded(c.server):
 			return errSilent
 		case r.o.disks.times(1) > 0: // a new subscription would hold up this node for long
 		case c.server != r.b.name && time.Since(began) >= c.stay && !avoid.covers(r.b.name) && r.hasCurrentCopy():
