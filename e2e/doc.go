@@ -1,6 +1,5 @@
-// Package e2e holds the tests that speak of Polylog as a whole: that the source keeps the order of
-// the house (tidy_test.go), and that the real binary does for clients that are not ours what the
-// documents promise. Each file is named by its promise:
+// Package e2e holds the tests that speak of Polylog as a whole: the real binary does for clients
+// that are not ours what the documents promise. Each file is named by its promise:
 //
 //	crash_test.go       nothing is lost or forged when the broker is killed, again and again
 //	crossing*_test.go   what goes in by one protocol comes out by each as the table says
@@ -14,12 +13,11 @@
 //	mqtt_*_test.go      MQTT keeps its QoS under kills, scales to many sessions, and works over WebSocket
 //	install_test.go     go install from a git repository gives a broker that works
 //	rerun_test.go       running failed tests again hides no broken test
-//	promises_test.go    the tests that documents name exist
 //
 // Beside it: harness (starts, kills and restarts the binary), sim (simulated time, and the random
 // histories of make sim), clients (clients in other languages: make conformance), suites (public
-// test suites), demo (make demo), peerbench (load beside other brokers) and growth (the cost of ten
-// times the work).
+// test suites), demo (make demo), peerbench (load beside other brokers), growth (the cost of ten
+// times the work) and tidy (rules for the source).
 //
 // It promises nothing to other packages and nobody imports it. It may import all of them.
 package e2e

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -21,18 +22,18 @@ func TestAReleaseGetsEveryFileThatTheManualNames(t *testing.T) {
 // wantWholeManual checks that dir has the manual, and each file that it links to or deploys with.
 func wantWholeManual(t *testing.T, dir string) {
 	t.Helper()
-	s, err := readSource(os.DirFS(dir))
-	must(t, err)
 	names := []string{"README.md", "docs/kubernetes.md", "deploy/debian/polylog.service", "docker-compose.yml"}
-	for _, page := range s.texts {
-		if filepath.Ext(page.name) != ".md" {
-			continue
+	must(t, fs.WalkDir(os.DirFS(dir), ".", func(page string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(page) != ".md" {
+			return err
 		}
-		names = append(names, regexp.MustCompile(`\b(deploy/[\w/-]+\.\w+|scripts/[\w-]+\.sh)`).FindAllString(string(page.text), -1)...)
-		for _, link := range regexp.MustCompile(`\]\(([^):#]+)[)#]`).FindAllSubmatch(page.text, -1) {
-			names = append(names, filepath.Join(filepath.Dir(page.name), string(link[1])))
+		text, err := os.ReadFile(filepath.Join(dir, page))
+		names = append(names, regexp.MustCompile(`\b(deploy/[\w/-]+\.\w+|scripts/[\w-]+\.sh)`).FindAllString(string(text), -1)...)
+		for _, link := range regexp.MustCompile(`\]\(([^):#]+)[)#]`).FindAllSubmatch(text, -1) {
+			names = append(names, filepath.Join(filepath.Dir(page), string(link[1])))
 		}
-	}
+		return err
+	}))
 	if len(names) < 100 {
 		t.Errorf("the manual in %s names only %q", dir, names)
 	}

@@ -1,4 +1,4 @@
-package e2e
+package tidy
 
 import (
 	"bytes"
@@ -434,7 +434,7 @@ func deadLinks(s *source) []string {
 // checkTree runs a check over the project itself.
 func checkTree(t *testing.T, check func(*source) []string) {
 	t.Helper()
-	s, err := readSource(os.DirFS(".."))
+	s, err := readSource(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -519,4 +519,11 @@ func TestProjectSpeaksOnlyOfItself(t *testing.T) { checkTree(t, foreignText) }
 
 func TestOnePlaceDecidesWhoIsLocal(t *testing.T) {
 	checkTree(t, func(s *source) []string { return forbiddenCalls(s, localCalls) })
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -1,4 +1,4 @@
-package e2e
+package tidy
 
 import (
 	"go/ast"
@@ -16,7 +16,7 @@ var namedTest = regexp.MustCompile(`\b(?:Test|Benchmark|Fuzz)[A-Z][A-Za-z0-9]+\b
 // TestPromisedTestsExist sees that tests which documents and comments name as holding a promise are
 // there, so that none is renamed or removed and leaves the promise without its test.
 func TestPromisedTestsExist(t *testing.T) {
-	s, err := readSource(os.DirFS(".."))
+	s, err := readSource(os.DirFS("../.."))
 	must(t, err)
 	there := map[string]bool{}
 	for _, f := range s.files {
