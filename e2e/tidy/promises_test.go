@@ -3,7 +3,6 @@ package tidy
 import (
 	"go/ast"
 	"maps"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -16,7 +15,7 @@ var namedTest = regexp.MustCompile(`\b(?:Test|Benchmark|Fuzz)[A-Z][A-Za-z0-9]+\b
 // TestPromisedTestsExist sees that tests which documents and comments name as holding a promise are
 // there, so that none is renamed or removed and leaves the promise without its test.
 func TestPromisedTestsExist(t *testing.T) {
-	s, err := readSource(os.DirFS("../.."))
+	s, err := project()
 	must(t, err)
 	there := map[string]bool{}
 	for _, f := range s.files {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -132,12 +133,15 @@ const linesMax = 800
 
 // foreign is text that has no place in the project: paths of somebody's machine, promises instead
 // of work, tests that do not run. (The patterns are written so that this file does not match them.)
-var foreign = []*regexp.Regexp{
-	regexp.MustCompile(`/[w]ork/`),
-	regexp.MustCompile(`/[f]arm\b`),
-	regexp.MustCompile(`\b[T]ODO\b`),
-	regexp.MustCompile(`\b[F]IXME\b`),
-	skipped,
+var foreign = []struct {
+	*regexp.Regexp
+	part string // every match has this text, which is far quicker to look for
+}{
+	{regexp.MustCompile(`/[w]ork/`), "ork/"},
+	{regexp.MustCompile(`/[f]arm\b`), "arm"},
+	{regexp.MustCompile(`\b[T]ODO\b`), "ODO"},
+	{regexp.MustCompile(`\b[F]IXME\b`), "IXME"},
+	{skipped, "kip"},
 }
 
 // skipped matches a call that skips a test. Only seed.Soak may make one.
@@ -397,7 +401,10 @@ func foreignText(s *source) []string {
 	for _, t := range s.texts {
 		for i, line := range bytes.Split(t.text, []byte("\n")) {
 			for _, re := range foreign {
-				if re == skipped && module+"/"+path.Dir(t.name) == forTests {
+				if !bytes.Contains(line, []byte(re.part)) {
+					continue
+				}
+				if re.Regexp == skipped && module+"/"+path.Dir(t.name) == forTests {
 					continue
 				}
 				if m := re.Find(line); m != nil {
@@ -431,10 +438,13 @@ func deadLinks(s *source) []string {
 	return found
 }
 
+// project is the project's tree, which all tests share.
+var project = sync.OnceValues(func() (*source, error) { return readSource(os.DirFS("../..")) })
+
 // checkTree runs a check over the project itself.
 func checkTree(t *testing.T, check func(*source) []string) {
 	t.Helper()
-	s, err := readSource(os.DirFS("../.."))
+	s, err := project()
 	if err != nil {
 		t.Fatal(err)
 	}
