@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
 
-var update = flag.Bool("update", false, "regenerate the tables of docs/configuration.md, metrics.md, monitoring.md and problems.md")
+var update = flag.Bool("update", false, "regenerate the tables in docs/reference")
 
 // cell makes text fit for a cell of a table.
 func cell(text string) string { return strings.ReplaceAll(text, "|", `\|`) }
@@ -59,7 +59,7 @@ func problemTable() string {
 	var b strings.Builder
 	b.WriteString("| kind | what it says | next step | alert |\n| --- | --- | --- | --- |\n")
 	for _, k := range problem.All() {
-		name := fmt.Sprintf("[`%s`](%s)", k.Name, k.Manual)
+		name := fmt.Sprintf("[`%s`](%s)", k.Name, strings.TrimPrefix("../"+k.Manual, "../reference/"))
 		if !k.Acceptable {
 			name += " †"
 		}
@@ -70,13 +70,13 @@ func problemTable() string {
 
 // checkTable compares the table between the marks of a page with the given one. With -update it
 // rewrites the page.
-func checkTable(t *testing.T, page, table string) {
+func checkTable(t *testing.T, page, subject, table string) {
 	t.Helper()
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
-	const begin, end = "-update` -->\n", "<!-- end -->"
+	begin, end := "<!-- table of "+subject+": made by `go test ./gateway -run Operating -update` -->\n", "<!-- end -->"
 	before, rest, _ := strings.Cut(string(text), begin)
 	found, after, marked := strings.Cut(rest, end)
 	switch {
@@ -95,8 +95,8 @@ func checkTable(t *testing.T, page, table string) {
 // The reference pages list every key and every metric, and no others.
 func TestOperatingDocumentIsComplete(t *testing.T) {
 	t.Parallel()
-	checkTable(t, "../docs/configuration.md", keyTable())
-	checkTable(t, "../docs/problems.md", problemTable())
-	checkTable(t, "../docs/metrics.md", figureTable(metrics.Table()))
-	checkTable(t, "../docs/monitoring.md", figureTable(metrics.ObjectTable()))
+	checkTable(t, "../docs/reference/configuration.md", "keys", keyTable())
+	checkTable(t, "../docs/reference/problems.md", "problems", problemTable())
+	checkTable(t, "../docs/reference/metrics.md", "figures", figureTable(metrics.Table()))
+	checkTable(t, "../docs/reference/metrics.md", "series", figureTable(metrics.ObjectTable()))
 }

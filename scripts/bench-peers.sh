@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures Polylog beside other brokers on this machine and prints the tables of docs/benchmarks.md; progress goes to stderr. It takes about an hour and a
+# Measures Polylog beside other brokers on this machine and prints the tables of docs/reference/benchmarks.md; progress goes to stderr. It takes about an hour and a
 # half, during which nothing else should run. What it needs is installed first (scripts/peers.sh); what it starts is ended, and its data removed, at the end.
 #
 #   scripts/bench-peers.sh                               all

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds and runs what needs the simulation (docs/testing.md).
+# Builds and runs what needs the simulation (docs/design/testing.md).
 #
 #   scripts/sim.sh test [ARGUMENT]...   go test, with the tests that call sim.Test in simulated time
 #   scripts/sim.sh flag                 prints the flag for that, or fails and says why not

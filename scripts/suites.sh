@@ -2,7 +2,7 @@
 # Runs the test suites of public clients against Polylog or another broker, and prints their results
 # beside those of RabbitMQ, Apache Kafka and Mosquitto: `make suites`. It also runs Kafka Connect,
 # MirrorMaker 2, Kafka Streams, Debezium, Flink and JMS applications.
-# See docs/conformance.md; -h lists the flags.
+# See docs/reference/conformance.md; -h lists the flags.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh

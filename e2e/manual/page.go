@@ -21,9 +21,13 @@ type step struct {
 
 // readPages returns the pages that have a session.
 func readPages(tree fs.FS) ([]page, error) {
-	names, err := fs.Glob(tree, "docs/*.md")
-	if err != nil {
-		return nil, err
+	var names []string
+	for _, pattern := range []string{"docs/*.md", "docs/reference/*.md"} {
+		found, err := fs.Glob(tree, pattern)
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, found...)
 	}
 	var pages []page
 	for _, name := range append([]string{"README.md"}, names...) {

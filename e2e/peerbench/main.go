@@ -1,6 +1,6 @@
 // Command peerbench starts Polylog and the brokers it is compared with on this machine, one node of
-// each or three, puts the same loads on both in turn, and prints the tables of docs/benchmarks.md.
-// scripts/bench-peers.sh installs what it needs and runs it.
+// each or three, puts the same loads on both in turn, and prints the tables of
+// docs/reference/benchmarks.md. scripts/bench-peers.sh installs what it needs and runs it.
 package main
 
 import (

@@ -13,5 +13,5 @@
 //   - Each goroutine and timer belongs to a Process on a Host, which can be paused and killed.
 //
 // Computing takes no time and nothing runs in parallel, so overload and races between atomic
-// operations do not show. docs/testing.md has the commands. Start reading at test.go and host.go.
+// operations do not show. docs/design/testing.md has the commands. Start at test.go and host.go.
 package sim

@@ -32,7 +32,7 @@ func TestPromisedTestsExist(t *testing.T) {
 		}
 	}
 	for _, text := range s.texts {
-		if path.Ext(text.name) == ".md" && !strings.HasPrefix(text.name, "docs/conformance") { // which names tests of others
+		if path.Ext(text.name) == ".md" && !strings.HasPrefix(text.name, "docs/reference/conformance") { // which names tests of others
 			note(text.name, string(text.text))
 		}
 	}

@@ -14,5 +14,5 @@
 //
 // Start reading at load.go (the parameters) and run.go (one round). broker.go has the interface
 // that amqp.go, kafka.go and mqtt.go implement. compare.go alternates between two brokers.
-// docs/benchmarks.md explains the results.
+// docs/reference/benchmarks.md explains the results.
 package bench

@@ -38,7 +38,7 @@ func benchLogCommand() Command {
 		Usage: `polylog bench log [flags]
 
 Measures the log and prints one line for each result: the figure, what it is held against, their ratio, and what the ratio should be.
-Progress goes to stderr. Rates are medians of rounds in which the two sides take turns. docs/testing.md explains each line.
+Progress goes to stderr. Rates are medians of rounds in which the two sides take turns. docs/design/testing.md explains each line.
 
 A full run takes about eight minutes, writes what the disk takes in that time, needs up to 20 GiB of disk and 4 GiB of memory, and must
 have a real disk and the machine to itself. It works in a new directory under the current one (or DIR), which is removed at the end.

@@ -21,7 +21,7 @@ Every message carries its number and the time, so the result says also what was 
 processor time and memory are shown (as far as this user may see them). Progress goes to stderr.
 
 With -against the same load is put on a second broker, in turns of -rounds rounds each after -warmup rounds, and the medians are compared; then again at
-a rate that both can do (-steady), for the latencies. -producers and -consumers can be lists then, as 1,2,4. docs/benchmarks.md says what the rows mean.
+a rate that both can do (-steady), for the latencies. -producers and -consumers can be lists then, as 1,2,4. docs/reference/benchmarks.md says what the rows mean.
 
 A broker of several nodes is given by all their addresses, with commas between: connections are spread over them in turn, those of consumers shifted by one, and the processor
 time and memory are those of all. (Clients of Kafka find the nodes, and the one to talk to, by themselves.)

@@ -3,7 +3,7 @@
 //
 // Each key is a row of the table in table.go, with its field of Config, its allowed values and its
 // help. Parsing, environment variables, checks, `polylog config`, example.yaml and
-// docs/configuration.md are all derived from that table, so they cannot disagree.
+// docs/reference/configuration.md are all derived from that table, so they cannot disagree.
 //
 // Load returns a valid Config, or an error that names every wrong value, its source and what is
 // allowed. An unknown key is an error that suggests the nearest known one. Load reads the output of

@@ -159,8 +159,9 @@ func TestWhatTheManualSaysToAlertOnHasAnAlert(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("the pages are %q, %v", pages, err)
 	}
-	for _, page := range pages {
-		sentences := advice.FindAllString(readShipped(t, "docs/"+filepath.Base(page)), -1)
+	reference, _ := filepath.Glob("../../docs/reference/*.md") // the pattern is valid
+	for _, page := range append(pages, reference...) {
+		sentences := advice.FindAllString(readShipped(t, strings.TrimPrefix(page, "../../")), -1)
 		for _, name := range metricName.FindAllString(strings.Join(sentences, " "), -1) {
 			if !strings.Contains(alerts, name) {
 				t.Errorf("%s says to alert on %s, and no alert does", page, name)

@@ -1,6 +1,6 @@
 // Package metrics serves the broker's metrics to Prometheus.
 //
-// The table in table.go describes each metric once, for /metrics and for docs/metrics.md. The other
+// table.go describes each metric once, for /metrics and for docs/reference/metrics.md. The other
 // packages count in plain numbers, which are read at each scrape, and do not import Prometheus.
 //
 // A name is polylog_<part>_<what>. It ends in its unit (_bytes, _seconds), and a counter in _total.

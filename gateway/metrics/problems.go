@@ -8,7 +8,7 @@ import (
 
 // problemsByKind has a series for every kind, so that a query tells "none" from "not scraped".
 var problemsByKind = row{
-	Description{"polylog_problems_by_kind", "Problems of this node, of the kinds in docs/problems.md.", Gauge, []string{"kind"}},
+	Description{"polylog_problems_by_kind", "Problems of this node, of the kinds in docs/reference/problems.md.", Gauge, []string{"kind"}},
 	func(s *Snapshot, out func(float64, ...string)) {
 		counts := map[string]int64{}
 		for _, k := range problem.All() {

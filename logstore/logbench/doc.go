@@ -9,5 +9,5 @@
 // The log is measured through its public API with its default options. The package leaves nothing
 // in the directory that it was given.
 //
-// Start with run.go, which lists the measurements. docs/testing.md explains the rows.
+// Start with run.go, which lists the measurements. docs/design/testing.md explains the rows.
 package logbench

@@ -17,8 +17,8 @@
 //   - A client that sends garbage, stops in the middle of a frame, or takes nothing, harms its own
 //     connection only, and what it makes the broker hold is bounded.
 //
-// What it does not do: docs/amqp.md lists what is answered with 540 NOT_IMPLEMENTED, and where it
-// deviates from RabbitMQ.
+// What it does not do: docs/amqp.md lists what is answered with 540 NOT_IMPLEMENTED, and
+// docs/reference/compatibility.md where it deviates from RabbitMQ.
 //
 // A connection has these goroutines, and each of them one thing to do:
 //

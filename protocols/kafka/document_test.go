@@ -13,10 +13,10 @@ import (
 
 var documentedAPI = regexp.MustCompile(`(\w+) (\d+)(?:–(\d+))?`)
 
-// docs/kafka.md names exactly the requests and versions that are served.
+// docs/reference/compatibility.md names exactly the requests and versions that are served.
 func TestDocumentNamesWhatIsServed(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/kafka.md")
+	text, err := os.ReadFile("../../docs/reference/compatibility.md")
 	if err != nil {
 		t.Fatal(err)
 	}

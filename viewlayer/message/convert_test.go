@@ -12,7 +12,7 @@ import (
 )
 
 // TestReservedHeaderIsSmall holds the cost of a message over its body and the record's framing to
-// what docs/mapping.md says.
+// what docs/reference/mapping.md says.
 func TestReservedHeaderIsSmall(t *testing.T) {
 	t.Parallel()
 	var c message.Converter

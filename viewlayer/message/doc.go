@@ -1,6 +1,6 @@
 // Package message converts the messages of AMQP and MQTT to records of the log, and records to such
-// messages. docs/mapping.md describes the conversion, and package mappingcases holds its test
-// cases.
+// messages. docs/reference/mapping.md describes the conversion, and package mappingcases holds its
+// test cases.
 //
 // It promises:
 //

@@ -61,11 +61,12 @@ func TestDefaultsAreValidSettings(t *testing.T) {
 
 func TestDocumentSaysWhichSettingsHaveNoEffect(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/topics.md")
+	text, err := os.ReadFile("../../docs/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	with, without, _ := strings.Cut(string(text), "## Settings without effect")
+	_, tables, _ := strings.Cut(string(text), "## Topic settings")
+	with, without, _ := strings.Cut(tables, "## Settings without effect")
 	for _, s := range settings {
 		part := with
 		if s.Ignored {

@@ -28,7 +28,7 @@
 //	         end all have equal state and sound files.
 //	crash    Nothing panics.
 //
-// A history that fails is shrunk to the steps that it needs. docs/testing.md has the commands.
+// A history that fails is shrunk to the steps that it needs (docs/design/testing.md).
 //
 // Start with script_test.go and account_test.go. A new feature, client or fault is a row in the
 // tables of flow_test.go, clients_test.go or faults_test.go.

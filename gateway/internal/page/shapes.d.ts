@@ -1,4 +1,4 @@
-// The fields that the page reads of the broker's answers (docs/management.md). Times are Unix ms.
+// The fields that the page reads of the broker's answers (docs/reference/management.md). Times are Unix ms.
 
 declare namespace Api {
   type Table = Record<string, unknown>

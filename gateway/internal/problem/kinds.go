@@ -43,7 +43,7 @@ var kinds = []Kind{
 		Step: "Look for clients that do not read, delete what is unused, or raise limits.memory.",
 	},
 	{
-		Name: "connections", Alert: "PolylogConnectionsRefused", Manual: "configuration.md",
+		Name: "connections", Alert: "PolylogConnectionsRefused", Manual: "reference/configuration.md",
 		Says: "Nine tenths of a limit of connections are in use.",
 		Step: "Look for a client that leaks connections, or raise the limit.",
 	},
@@ -107,7 +107,7 @@ var kinds = []Kind{
 		Step: "Check that this CA signs for no other servers.",
 	},
 	{
-		Name: "old-rights", Acceptable: true, Manual: "upgrading.md#from-030",
+		Name: "old-rights", Acceptable: true, Manual: "reference/upgrading-older.md#from-030",
 		Says: "The log has {users} from 0.3.0, which may have left some rights wider than they were meant.",
 		Step: "Check the four things that the manual lists.",
 	},

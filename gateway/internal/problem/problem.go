@@ -1,6 +1,6 @@
 // Package problem is the table of all kinds of problems: what each says, the step that fixes it,
 // and its page in the manual. The overview, the metric polylog_problems_by_kind, the alert
-// PolylogProblem, the setting problems.accept and docs/problems.md all follow from the table.
+// PolylogProblem, the setting problems.accept and docs/reference/problems.md follow from the table.
 //
 // The package finds no problems. gateway/problems.go does, and is the place to start reading.
 package problem

@@ -1,6 +1,6 @@
 // Package mappingcases is the table that says what a message of AMQP or Kafka is to a client of
 // AMQP and of Kafka: messages with everything that a protocol has, and what comes out, written out
-// by hand. docs/mapping.md is the same table in words.
+// by hand. docs/reference/mapping.md is the same table in words.
 //
 // It is a package and not a test so that it can be held against the converter as well as against a
 // running broker with real clients. Only tests import it. What is expected is encoded here

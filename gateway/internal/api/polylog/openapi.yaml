@@ -898,7 +898,7 @@ components:
         misses: {type: array, items: {$ref: "#/components/schemas/Miss"}, description: Summed as the ends are.}
         groupless: {type: array, items: {type: string}, description: "The client ids of recent Kafka consumers without a group, for which the queue keeps no acknowledged message."}
     End:
-      description: The messages that have ended in one way. monitoring.md lists the reasons and outcomes.
+      description: The messages that have ended in one way. docs/reference/metrics.md lists the reasons and outcomes.
       type: object
       required: [reason, outcome, messages]
       properties:
