@@ -143,6 +143,27 @@ func TestDescriptorOfGeneratedCodeEqualsItsText(t *testing.T) {
 	}
 }
 
+func TestDescriptorKeepsNamesThatAreShadowed(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{
+		`syntax = "proto3"; package io.confluent.developer; import "confluent/meta.proto";
+		message User { string email = 1 [(.confluent.field_meta) = {tags: "[.PII"}]; }`,
+		`syntax = "proto3"; package com.google.shop; import "google/protobuf/timestamp.proto";
+		message Order { .google.protobuf.Timestamp at = 1; }`,
+		`syntax = "proto3"; package shop; message Item { int32 a = 1; }
+		message Order { message Item { string b = 1; } .shop.Item outer = 1; Item inner = 2; }`,
+		`syntax = "proto2"; package com.google; import "google/protobuf/descriptor.proto";
+		message Rule { extensions 1 to 9; } extend Rule { optional int32 low = 1; optional int32 high = 2; }
+		extend .google.protobuf.FieldOptions { optional Rule rule = 5000; }
+		message M { optional int32 a = 1 [(rule) = {[com.google.low]: 1 [com.google.high]: 2}]; }`,
+	} {
+		want := mustParse(t, protobuf.Parse, text)
+		if got := mustParse(t, protobuf.Parse, protobuf.Serialized(want)); got.Identity() != want.Identity() {
+			t.Errorf("the descriptor of\n%s\nhas become\n%s", text, got.Text())
+		}
+	}
+}
+
 func nested(open, middle, end string, n int) string {
 	return strings.Repeat(open, n) + middle + strings.Repeat(end, n)
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -51,17 +52,43 @@ func nameFields(fields []*descriptorpb.FieldDescriptorProto, messages []*descrip
 	}
 }
 
-// printDescriptor returns the text of a descriptor, so that the registry holds one form only.
-func printDescriptor(descriptor *descriptorpb.FileDescriptorProto, sources []format.Source) (text string, err error) {
+// parseDescriptor parses the text of a descriptor, so that the registry holds one form only.
+//
+// The printer shortens names without regard to what shadows them, so a short name may mean another
+// type or option, or none. The text then has full names.
+func parseDescriptor(descriptor *descriptorpb.FileDescriptorProto, sources []format.Source) (*schema, error) {
+	file, err := linkDescriptor(descriptor, sources)
+	if err != nil {
+		return nil, err
+	}
+	parse := func(hasFullNames bool) (*schema, error) {
+		text, err := printFile(file, hasFullNames)
+		if err != nil {
+			return nil, err
+		}
+		return parseText(text, sources)
+	}
+	s, err := parse(false)
+	if full, fullErr := parse(true); fullErr == nil && full.flaw == nil && (err != nil || s.Identity() != full.Identity()) {
+		s, err = full, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s, checkIndexes(descriptor.GetMessageType(), s.file.Messages())
+}
+
+// linkDescriptor resolves a descriptor's imports, and orders its declarations for the printer.
+func linkDescriptor(descriptor *descriptorpb.FileDescriptorProto, sources []format.Source) (protoreflect.FileDescriptor, error) {
 	if left := nodesMax / 4; !isModest(descriptor.ProtoReflect(), &left) {
-		return "", errTooLarge
+		return nil, errTooLarge
 	}
 	if edition := descriptor.GetEdition(); edition > descriptorpb.Edition_EDITION_2023 {
-		return "", unservedEdition(strings.TrimPrefix(edition.String(), "EDITION_"))
+		return nil, unservedEdition(strings.TrimPrefix(edition.String(), "EDITION_"))
 	}
 	linked, _, err := compile(proto.CloneOf(descriptor), sources, false)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	// The compiler trusts a descriptor more than the printer can.
 	r := rebuilder{sources: sources}
@@ -74,15 +101,26 @@ func printDescriptor(descriptor *descriptorpb.FileDescriptorProto, sources []for
 		file, err = protodesc.NewFile(arranged, &r.files)
 	}
 	if err != nil {
-		return "", errors.New(format.Shorten(err.Error()))
+		return nil, errors.New(format.Shorten(err.Error()))
 	}
+	return file, nil
+}
+
+// dottedExtension finds the leading dot of an extension in an option's value, which the printer
+// writes and the grammar forbids. It matches strings too, so that nothing within them is found.
+var dottedExtension = regexp.MustCompile(`("(?:[^"\\]|\\.)*")|(\[)\.`)
+
+func printFile(file protoreflect.FileDescriptor, hasFullNames bool) (text string, err error) {
 	defer func() {
 		if failure := recover(); failure != nil {
 			err = fmt.Errorf("the descriptor is not that of a .proto file: %v", failure)
 		}
 	}()
-	if text, err = (&protoprint.Printer{Compact: true}).PrintProtoToString(file); err != nil {
+	if text, err = (&protoprint.Printer{Compact: true, ForceFullyQualifiedNames: hasFullNames}).PrintProtoToString(file); err != nil {
 		return "", err
+	}
+	if hasFullNames {
+		text = dottedExtension.ReplaceAllString(text, "$1$2")
 	}
 	return format.Clean(text)
 }

@@ -52,12 +52,19 @@ func Parse(text string, sources []format.Source) (_ format.Schema, err error) {
 	if text, err = format.Clean(text); err != nil {
 		return nil, err
 	}
-	descriptor := decodeDescriptor(text)
-	if descriptor != nil {
-		if text, err = printDescriptor(descriptor, sources); err != nil {
-			return nil, err
-		}
+	var s *schema
+	if descriptor := decodeDescriptor(text); descriptor != nil {
+		s, err = parseDescriptor(descriptor, sources)
+	} else {
+		s, err = parseText(text, sources)
 	}
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func parseText(text string, sources []format.Source) (*schema, error) {
 	s := &schema{text: text, messages: map[protoreflect.MessageDescriptor]*message{}}
 	all := append(slices.Clip(sources), format.Source{Name: ownName, Text: text})
 	linked, nodes, err := compile(nil, all, false)
@@ -73,9 +80,6 @@ func Parse(text string, sources []format.Source) (_ format.Schema, err error) {
 	r := &rebuilder{sources: sources}
 	if s.file, err = r.rebuild(linked); err != nil {
 		return nil, errors.New(format.Shorten(err.Error()))
-	}
-	if err := checkIndexes(descriptor.GetMessageType(), s.file.Messages()); err != nil {
-		return nil, err
 	}
 	r.sources = nil // the types keep the rebuilder
 	s.types, s.size = dynamicpb.NewTypes(&r.files), 4*len(text)+128*nodes+r.standardBytes+4<<10
