@@ -298,14 +298,18 @@ func TestRoutesAnswerAsRecorded(t *testing.T) {
 	b.send("guest", "PUT /api/users/monitor", `{"tags":"monitoring","password":"guest"}`)
 	b.setScene()
 	usual := map[string]string{
-		"nobody": `401 (WWW-Authenticate: Basic realm="Polylog") not_authorised: ` +
-			"a login is needed: a user's name and password, or a bearer token",
 		"secret":   "401 not_authorised: the login was refused; the broker's log says why",
 		"no-vhost": "404 Object Not Found: Not Found",
 	}
 	got := map[string]string{}
 	var all []string
 	for _, route := range allRoutes() {
+		realm := "Polylog"
+		if strings.Contains(route, " /api/") && !strings.Contains(route, " /api/polylog/") {
+			realm = "RabbitMQ Management"
+		}
+		usual["nobody"] = `401 (WWW-Authenticate: Basic realm="` + realm + `") not_authorised: ` +
+			"a login is needed: a user's name and password, or a bearer token"
 		got[route] = b.tryRoute(route, usual)
 		all = append(all, route+"\n"+got[route])
 	}

@@ -125,7 +125,7 @@ func (g *Gateway) describeSelf(withFiles bool) stats.Node {
 	metrics.Read(samples)
 	memory := g.store.Memory().Figures()
 	n := stats.Node{
-		UptimeMillis: time.Since(g.began).Milliseconds(), PID: os.Getpid(), Processors: runtime.GOMAXPROCS(0),
+		UptimeMillis: time.Since(g.began).Milliseconds(), PID: os.Getpid(), Processors: runtime.GOMAXPROCS(0), Goroutines: runtime.NumGoroutine(),
 		MemoryUsed: int64(samples[0].Value.Uint64() - samples[1].Value.Uint64()), MemoryMax: debug.SetMemoryLimit(-1), MemoryAlarm: memory.Waiting > 0,
 		Draining: !g.accepting.Load(), Disk: g.store.Room(), DiskUsed: g.store.Stats().SegmentBytes, Leads: g.leads(),
 	}

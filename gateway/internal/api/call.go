@@ -112,7 +112,11 @@ func (b *Broker) Handler(routes []Route) http.HandlerFunc {
 			if text := c.explainAbsent(err); text != "" {
 				w.Header().Set(AbsentHeader, printable.Line(text))
 			}
-			WriteError(w, err)
+			realm := rabbitMQRealm
+			if strings.HasPrefix(r.URL.Path, Prefix+"polylog/") {
+				realm = ownRealm
+			}
+			writeErrorIn(realm, w, err)
 		}
 	}
 }

@@ -109,11 +109,16 @@ var errorNames = map[int]string{
 	http.StatusServiceUnavailable:    "service_unavailable",
 }
 
+// Some of RabbitMQ's monitoring scripts send their password only to RabbitMQ's realm.
+const ownRealm, rabbitMQRealm = "Polylog", "RabbitMQ Management"
+
 // WriteError answers with an error in the API's form.
-func WriteError(w http.ResponseWriter, err error) {
+func WriteError(w http.ResponseWriter, err error) { writeErrorIn(ownRealm, w, err) }
+
+func writeErrorIn(realm string, w http.ResponseWriter, err error) {
 	status, _ := StatusOf(err)
 	if errors.Is(err, httpcall.ErrNoLogin) {
-		w.Header().Set("WWW-Authenticate", `Basic realm="Polylog"`)
+		w.Header().Set("WWW-Authenticate", `Basic realm="`+realm+`"`)
 	}
 	writeJSON(w, status, object{"error": errorNames[status], "reason": err.Error()})
 }

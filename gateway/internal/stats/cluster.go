@@ -72,6 +72,7 @@ type Cluster struct {
 type Node struct {
 	UptimeMillis          int64
 	PID, Processors       int
+	Goroutines            int
 	FilesUsed, FilesMax   int64
 	MemoryUsed, MemoryMax int64
 	MemoryAlarm, Draining bool

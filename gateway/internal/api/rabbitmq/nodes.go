@@ -1,7 +1,11 @@
 package rabbitmq
 
 import (
+	"math"
+	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
@@ -12,12 +16,17 @@ func describeNode(r stats.Report) object {
 	if r.Err != nil {
 		return object{"name": r.Name, "type": "disc", "running": false}
 	}
+	sockets := int64(len(n.Listeners))
+	for _, count := range n.Connections {
+		sockets += count
+	}
 	o := object{
 		"name": r.Name, "type": "disc", "running": true, "being_drained": n.Draining, "partitions": []string{},
 		"uptime": n.UptimeMillis, "os_pid": strconv.Itoa(n.PID), "processors": n.Processors, "rates_mode": "basic",
 		"fd_used": n.FilesUsed, "fd_total": n.FilesMax, "mem_used": n.MemoryUsed, "mem_limit": n.MemoryMax, "mem_alarm": n.MemoryAlarm,
 		"disk_free": n.Disk.Free, "disk_free_limit": n.Disk.Min, "disk_free_alarm": n.Disk.Alarm,
-		"run_queue": 0, "proc_used": 0, "proc_total": 0, "enabled_plugins": []string{},
+		"run_queue": 0, "enabled_plugins": []string{}, "sockets_used": sockets, "sockets_total": n.FilesMax,
+		"proc_used": n.Goroutines, "proc_total": math.MaxInt32, // Go has no limit, and checks divide by it
 	}
 	for _, name := range churnNames {
 		stats.WithRate(o, name, n.Counters[name], r.Rates[name])
@@ -29,12 +38,17 @@ func (c *call) listNodes() (any, error) {
 	return api.ListOf(c.Ask(stats.Question{Files: true}), describeNode), nil
 }
 
-// findNode returns the report of the node that the path names.
+// findNode returns the report of the node that the path names. Monitoring scripts ask for
+// rabbit@NAME, and take the name from the host that they call, which is then this node.
 func (c *call) findNode() (stats.Report, error) {
-	for _, r := range c.Ask(stats.Question{Files: true}) {
-		if r.Name == c.Path["node"] {
-			return r, nil
-		}
+	question := stats.Question{Files: true}
+	name, isRabbits := strings.CutPrefix(c.Path["node"], "rabbit@")
+	reports := c.Ask(question)
+	if i := slices.IndexFunc(reports, func(r stats.Report) bool { return r.Name == c.Path["node"] || r.Name == name }); i >= 0 {
+		return reports[i], nil
+	}
+	if called := (&url.URL{Host: c.Request.Host}).Hostname(); isRabbits && strings.HasPrefix(called+".", name+".") {
+		return c.Stats.Report(question), nil
 	}
 	return stats.Report{}, api.ErrNotFound
 }
