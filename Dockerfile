@@ -10,7 +10,8 @@ LABEL org.opencontainers.image.title="Polylog" \
       org.opencontainers.image.source="https://github.com/polylog-broker/polylog" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}"
-# This brings the public root certificates, and /data, which every user may write to. The default user is root, who owns older volumes.
+# This brings the public root certificates, the links for RabbitMQ's health checks, and /data, which every user may write to.
+# The default user is root, who owns older volumes.
 COPY bin/image/root/ /
 COPY ${BINARY} /polylog
 # 5672 AMQP, 9092 Kafka, 1883 MQTT, 15672 management API, metrics and health, 7000 between the nodes of a cluster.

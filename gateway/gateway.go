@@ -113,6 +113,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	for _, w := range o.Config.Warnings {
 		g.log.Warn(w)
 	}
+	g.reportOldImage()
 	g.discoverBridges()
 	g.openBudget()
 	if g.all.max, err = g.connectionsMax(); err != nil {
@@ -279,8 +280,8 @@ func (g *Gateway) Run(ctx context.Context) error {
 		return errors.Join(err, g.Close())
 	}
 	g.loops.Go(g.warnOfUnservedVhosts)
-	if g.opts.NotifySocket != "" {
-		g.loops.Go(func() { g.tellSystemdWhenReady(loops) })
+	if g.opts.NotifySocket != "" || g.isImage() {
+		g.loops.Go(func() { g.tellWhenReady(loops) })
 	}
 	var over <-chan struct{}
 	if g.node != nil {

@@ -28,8 +28,8 @@ func (o Options) limitSystemdsWait() (stop func() bool) {
 	return time.AfterFunc(aloneAtMost, func() { o.tellSystemd("READY=1") }).Stop
 }
 
-// tellSystemdWhenReady waits until /readyz would answer 200.
-func (g *Gateway) tellSystemdWhenReady(ctx context.Context) {
+// tellWhenReady waits until /readyz would answer 200, and tells whoever has started the broker.
+func (g *Gateway) tellWhenReady(ctx context.Context) {
 	for g.ready() != nil {
 		select {
 		case <-ctx.Done():
@@ -38,4 +38,7 @@ func (g *Gateway) tellSystemdWhenReady(ctx context.Context) {
 		}
 	}
 	g.opts.tellSystemd("READY=1\nSTATUS=") // Nothing would keep a later status true.
+	if g.isImage() {
+		g.log.Info(startupComplete)
+	}
 }

@@ -71,7 +71,7 @@ manifests=() images=()
 for binary in "$@"; do
 	platform="\"os\":\"linux\",\"architecture\":\"${binary%%=*}\""
 	install -m 755 "${binary#*=}" "$root/polylog"
-	pack "$root" "$work/layer.tar" data etc polylog
+	pack "$root" "$work/layer.tar" data etc polylog usr
 	layer=$(gzip -n "-${GZIP_LEVEL:-6}" <"$work/layer.tar" | blob layer.v1.tar+gzip)
 	config=$(echo "{$platform,\"config\":{$settings},\"rootfs\":{\"type\":\"layers\",\"diff_ids\":[\"sha256:$(digest <"$work/layer.tar")\"]}}" | blob config.v1+json)
 	manifest=$(echo "{\"schemaVersion\":2,\"mediaType\":\"application/vnd.oci.image.manifest.v1+json\",\"config\":{$config},\"layers\":[{$layer}]}" | blob manifest.v1+json)

@@ -30,6 +30,7 @@
 #   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills
 #   s3        the contract of a bucket, and a restore from one, with Garage and SeaweedFS, which it installs
 #   package   a release for this machine is built, unpacked and run; needs dpkg-deb
+#   docker    the image in the place of RabbitMQ's and Kafka's, with Docker, Compose, Testcontainers and Nagios's checks, which it installs; needs root
 #   kubernetes  the chart on a real Kubernetes, which it installs: upgraded, grown, shrunk and drained under load; needs root
 #   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing;
 #             definitions that go from RabbitMQ to Polylog and back
@@ -53,7 +54,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='sim schedules chaos sick disks rolling failover second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import s3 package kubernetes peers'
+parts='sim schedules chaos sick disks rolling failover second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import s3 package docker kubernetes peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -115,6 +116,7 @@ part() {
 	import) scripts/peers.sh rabbitmq kafka mosquitto && go test -count=1 -timeout 30m -run 'TestReal.*MovesIn' ./e2e ;;
 	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' go test -count=1 -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e ;;
 	package) go test -count=1 -timeout 30m -run PackagedBroker ./e2e ;;
+	docker) scripts/docker.sh ;;
 	kubernetes) go test -count=1 -timeout 60m -v -run OnKubernetes ./e2e/kubernetes ;;
 	peers) scripts/peers.sh kafka rabbitmq && go test -count=1 -p 1 -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ;;
 	esac
@@ -136,7 +138,7 @@ for name in "$@"; do
 			cat "$printed"
 			printf '%s: FAILED after %d s\n' "$name" "$((SECONDS - began))"
 		fi
-		[[ $name != peers && $name != package && $name != kubernetes && $name != scale && $name != memory && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
+		[[ $name != peers && $name != package && $name != docker && $name != kubernetes && $name != scale && $name != memory && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
 	done
 done
 printf '%d runs, %d failed\n' "$runs" "$failed"

@@ -6,6 +6,8 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway"
@@ -36,6 +38,9 @@ type Env struct {
 	Stdin          io.Reader // nil: that of the process
 	Stdout, Stderr io.Writer
 	Version        string // of this build; empty if the build was not told
+	// Program is the name by which the process was started. The image links to the binary under the
+	// names of RabbitMQ's tools.
+	Program string
 	// Ends is told how the messages of a broker end. It may be nil.
 	Ends gateway.EndObserver
 
@@ -51,6 +56,10 @@ type Env struct {
 func Run(ctx context.Context, env Env, args []string) int {
 	env.path, env.usage = "polylog", ""
 	env.Stdout = printable.NewWriter(env.Stdout) // results hold names and messages from clients
+	if tool := filepath.Base(env.Program); slices.Contains(rabbitMQTools, tool) {
+		env.path = tool
+		return runRabbitMQCheck(ctx, env, args)
+	}
 	if len(args) > 0 && (args[0] == "-version" || args[0] == "--version") {
 		args = append([]string{"version"}, args[1:]...)
 	}

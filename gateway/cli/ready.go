@@ -72,10 +72,13 @@ func readyAddress(given, file string) (string, error) {
 	return net.JoinHostPort(host, port), err
 }
 
+// healthClient returns a client that uses no proxy.
+func healthClient(address string) *nodeClient {
+	return &nodeClient{address: address, client: http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: readyTimeout}}
+}
+
 func askReady(ctx context.Context, address string) error {
-	direct := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: readyTimeout} // It uses no proxy.
-	node := nodeClient{address: address, client: direct}
-	_, err := node.ask(ctx, http.MethodGet, "/readyz")
+	_, err := healthClient(address).ask(ctx, http.MethodGet, "/readyz")
 	if refused, ok := errors.AsType[*statusError](err); ok {
 		return fmt.Errorf("%s answers %d: %.300s", address, refused.status, refused.text)
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -44,6 +45,45 @@ func TestReadyAnswersWithOneLineAndItsStatus(t *testing.T) {
 		code := Run(t.Context(), Env{Stdout: &out, Stderr: &out}, []string{"ready", c.flag})
 		if code != c.code || !strings.HasPrefix(out.String(), c.want) || strings.Count(out.String(), "\n") != 1 {
 			t.Errorf("%s: status %d and %q, want %d and %q", c.flag, code, &out, c.code, c.want)
+		}
+	}
+}
+
+func TestRabbitMQsHealthChecksAskTheBroker(t *testing.T) {
+	var failures atomic.Int32
+	var asked atomic.Value
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		user, _, _ := r.BasicAuth()
+		asked.Store(user + r.URL.Path)
+		if failures.Add(-1) >= 0 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	defer s.Close()
+	t.Setenv("POLYLOG_HTTP_LISTEN", s.Listener.Addr().String())
+	t.Setenv("RABBITMQ_DEFAULT_USER", "app")
+	for _, c := range []struct {
+		line     string
+		failures int32
+		code     int
+		asks     string
+	}{
+		{"/usr/bin/rabbitmq-diagnostics -q ping", 0, ExitOK, "/readyz"},
+		{"rabbitmq-diagnostics check_running --quiet --timeout 5", 1, ExitFailed, "/readyz"},
+		{"rabbitmq-diagnostics check_local_alarms", 1, ExitFailed, "app/api/health/checks/local-alarms"},
+		{"rabbitmq-diagnostics check_port_listener 5672", 0, ExitOK, "app/api/health/checks/port-listener/5672"},
+		{"rabbitmq-diagnostics check_port_listener", 0, ExitUsage, ""},
+		{"rabbitmqctl await_startup", 2, ExitOK, "/readyz"},
+		{"rabbitmqctl await_startup -t 0", 9, ExitFailed, "/readyz"},
+		{"rabbitmqctl add_user a b", 0, ExitUsage, ""},
+		{"rabbitmqctl", 0, ExitUsage, ""},
+	} {
+		failures.Store(c.failures)
+		asked.Store("")
+		var out strings.Builder
+		words := strings.Fields(c.line)
+		if code := Run(t.Context(), Env{Stdout: &out, Stderr: &out, Program: words[0]}, words[1:]); code != c.code || asked.Load() != c.asks {
+			t.Errorf("%s asked %q, said %q and ended with %d; want %q and %d", c.line, asked.Load(), &out, code, c.asks, c.code)
 		}
 	}
 }

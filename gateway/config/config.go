@@ -50,6 +50,8 @@ type Config struct {
 	// Warnings are things that were accepted and are probably not what was meant. The gateway logs
 	// them.
 	Warnings []string
+	// Followed names the variables of RabbitMQ's and Kafka's images that have taken effect.
+	Followed []string
 }
 
 // Cluster says with which other nodes this one is one broker.

@@ -1,0 +1,102 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// imageKafkaListen is the Dockerfile's kafka.listen, which counts as a default.
+const imageKafkaListen = ":9092"
+
+// readListeners follows the listeners of Kafka's images, except those of the controller. It also
+// leaves out those with TLS or SASL, which would be open to everybody here.
+func (e imageEnv) readListeners() {
+	listen, advertise := e.kafkaName("LISTENERS"), e.kafkaName("ADVERTISED_LISTENERS")
+	protocols, controllers := e.kafkaName("LISTENER_SECURITY_PROTOCOL_MAP"), e.kafkaName("CONTROLLER_LISTENER_NAMES")
+	all := []string{listen, advertise, protocols, controllers}
+	if key := e.ownListenerKey(); key != "" {
+		e.ignore(key+" is set", all...)
+		return
+	}
+	given, advertised := splitEndpoints(e.values[listen]), splitEndpoints(e.values[advertise])
+	if given == nil { // Kafka's images then listen on the advertised ports
+		listen = advertise
+		for _, a := range advertised {
+			given = append(given, endpoint{a.name, a.port()})
+		}
+	}
+	var listeners, addresses []string
+	for _, l := range given {
+		if slices.Contains(e.list(controllers), l.name) {
+			continue
+		}
+		if protocolOf(l.name, e.list(protocols)) != "plaintext" {
+			e.c.Warnings = append(e.c.Warnings, fmt.Sprintf("the listener %q of %s was ignored, because it is not PLAINTEXT: "+
+				"kafka.listen_tls encrypts, and kafka.anonymous demands a login", strings.ToUpper(l.name), listen))
+			continue
+		}
+		listeners = append(listeners, l.name+"://"+l.address)
+		for _, a := range advertised {
+			if a.name == l.name && a.address != a.port() { // without a host, the broker chooses one
+				addresses = append(addresses, a.name+"://"+a.address)
+			}
+		}
+	}
+	if listeners == nil {
+		e.ignore("no PLAINTEXT listener for clients is named", all...)
+		return
+	}
+	// The port that the image exposes stays open, unless the variables have a use for it.
+	if e.c.Kafka.Listen == imageKafkaListen && !slices.ContainsFunc(given, func(l endpoint) bool { return l.port() == imageKafkaListen }) {
+		listeners = append(listeners, "polylog://"+imageKafkaListen)
+	}
+	at, as := strings.Join(listeners, ","), strings.Join(addresses, ",")
+	if err := cmp.Or(checkValue("kafka.listen", at), checkValue("kafka.advertise", as)); err != nil {
+		e.ignore("an entry is wrong: "+err.Error(), all...)
+		return
+	}
+	e.c.Kafka.Listen, e.c.sources["kafka.listen"] = at, listen
+	if as != "" {
+		e.c.Kafka.Advertise, e.c.sources["kafka.advertise"] = as, advertise
+	}
+	e.follow(all...)
+}
+
+// ownListenerKey returns a key about Kafka's listeners that the operator has set, or "".
+func (e imageEnv) ownListenerKey() string {
+	for _, key := range []string{"kafka.listen", "kafka.advertise", "kafka.listen_tls"} {
+		isImages := e.c.sources[key] == EnvPrefix+"KAFKA_LISTEN" && e.c.Kafka.Listen == imageKafkaListen
+		if e.c.sources[key] != "" && !isImages {
+			return key
+		}
+	}
+	return ""
+}
+
+// kafkaName returns the name under which a variable of Kafka's is set.
+func (e imageEnv) kafkaName(suffix string) string {
+	if e.values[bitnamiPrefix+suffix] != "" {
+		return bitnamiPrefix + suffix
+	}
+	return "KAFKA_" + suffix
+}
+
+// list returns the entries of a variable, in lower case and without spaces.
+func (e imageEnv) list(name string) []string {
+	return strings.Split(strings.ToLower(strings.Join(strings.Fields(e.values[name]), "")), ",")
+}
+
+// protocolOf looks a listener up among NAME:PROTOCOL. Without an entry, its name is its protocol.
+func protocolOf(listener string, entries []string) string {
+	for _, entry := range entries {
+		if protocol, found := strings.CutPrefix(entry, listener+":"); found {
+			return protocol
+		}
+	}
+	return listener
+}
+
+// port returns the address from its last colon on.
+func (e endpoint) port() string { return e.address[max(0, strings.LastIndex(e.address, ":")):] }

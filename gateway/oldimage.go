@@ -1,0 +1,68 @@
+package gateway
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+)
+
+// startupComplete is the line of RabbitMQ's log that Testcontainers waits for.
+const startupComplete = "Server startup complete"
+
+// The images of RabbitMQ, Kafka and Mosquitto have these paths. Ours has none of them, so a path
+// that exists was mounted for the old broker.
+var (
+	oldSettings = []string{
+		"/etc/rabbitmq/*.conf", "/etc/rabbitmq/*.config", "/etc/rabbitmq/*.json", "/etc/rabbitmq/conf.d/*.conf",
+		"/etc/kafka/*.properties", "/mnt/shared/config/*.properties", "/mosquitto/config/*.conf",
+	}
+	oldData = []string{
+		"/var/lib/rabbitmq", "/var/lib/kafka", "/bitnami", "/kafka", "/tmp/kafka-logs", "/tmp/kraft-combined-logs", "/mosquitto/data",
+	}
+)
+
+// isImage reports whether the broker runs from the image, which sets container.guess.
+func (g *Gateway) isImage() bool { return g.opts.Config.Set()["container.guess"] != "" }
+
+// reportOldImage logs what a container still has of the broker whose image this one replaces.
+func (g *Gateway) reportOldImage() {
+	if !g.isImage() {
+		return
+	}
+	c, root := g.opts.Config, os.DirFS("/")
+	if c.Followed != nil {
+		g.log.Info("following variables of another broker's image", zap.Strings("variables", c.Followed))
+	}
+	for _, file := range unusedPaths(root, oldSettings, c.Definitions) {
+		g.log.Warn("this file of another broker is not read: POLYLOG_* variables hold the settings, and POLYLOG_DEFINITIONS names a file of definitions",
+			zap.String("file", file))
+	}
+	volumes := slices.Concat(oldData, strings.Split(os.Getenv("KAFKA_LOG_DIRS"), ","), []string{os.Getenv("RABBITMQ_MNESIA_BASE")})
+	for _, dir := range unusedPaths(root, volumes, c.Data) {
+		g.log.Warn("this volume of another broker is neither read nor written: mount a volume at the data directory, or messages go with the container",
+			zap.String("volume", dir), zap.String("data", c.Data))
+	}
+}
+
+// unusedPaths returns the paths that match a pattern, unless the path in use lies in them or holds
+// them. Of nested paths it returns the first.
+func unusedPaths(root fs.FS, patterns []string, used string) []string {
+	found := []string{filepath.Clean(used)}
+	for _, pattern := range patterns {
+		names, _ := fs.Glob(root, strings.Trim(pattern, "/")) // a malformed pattern matches nothing
+		for _, name := range names {
+			name = "/" + name
+			isNested := func(other string) bool {
+				return strings.HasPrefix(other+"/", name+"/") || strings.HasPrefix(name, other+"/")
+			}
+			if !slices.ContainsFunc(found, isNested) {
+				found = append(found, name)
+			}
+		}
+	}
+	return found[1:]
+}
