@@ -13,19 +13,7 @@ import (
 // with them.
 func TestRollingUpgradeFromTheFourthRelease(t *testing.T) {
 	u := startUpgrade(t, harness.FourthRelease, "a", "b", "crossing", "sections")
-	commandSays(t, u.Nodes[0], "topic create clicks remote.storage.enable=true local.retention.ms=0", 0)
-	var clicks []string
-	offload := func(b *harness.Broker) {
-		click := fmt.Sprint("click ", len(clicks))
-		clicks = append(clicks, click)
-		produce(t, kafkaClient(t, b), &kgo.Record{Topic: "clicks", Value: []byte(click)})
-		commandSoonSays(t, b, "topic show clicks", fmt.Sprintf("bucket %d record", len(clicks)), "; 0 B local")
-		must(t, u.AwaitEqual(patience))
-		for _, reader := range u.Nodes {
-			expectFetched(t, reader, "clicks", 0, clicks)
-		}
-	}
-	offload(u.Nodes[0])
+	offload := u.startOffloading()
 	u.rollUnderLoad(func(restarted *harness.Broker) {
 		offload(restarted)
 		if restarted == u.Nodes[0] { // an older node would let every user read the queue
@@ -51,4 +39,24 @@ func (u *upgrade) crossNodesByAMQP10() {
 		sameBareMessage(u.t, to.next(receiver), crossingOrder())
 		must(u.t, receiver.Close(to.ctx))
 	}
+}
+
+// startOffloading creates a tiered topic. The function sends a record through a node, waits until
+// only the bucket has it, and reads the topic from each node.
+func (u *upgrade) startOffloading() func(*harness.Broker) {
+	t := u.t
+	commandSays(t, u.Nodes[0], "topic create clicks remote.storage.enable=true local.retention.ms=0", 0)
+	var clicks []string
+	offload := func(b *harness.Broker) {
+		click := fmt.Sprint("click ", len(clicks))
+		clicks = append(clicks, click)
+		produce(t, kafkaClient(t, b), &kgo.Record{Topic: "clicks", Value: []byte(click)})
+		commandSoonSays(t, b, "topic show clicks", fmt.Sprintf("bucket %d record", len(clicks)), "; 0 B local")
+		must(t, u.AwaitEqual(patience))
+		for _, reader := range u.Nodes {
+			expectFetched(t, reader, "clicks", 0, clicks)
+		}
+	}
+	offload(u.Nodes[0])
+	return offload
 }

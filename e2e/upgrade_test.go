@@ -58,7 +58,7 @@ func startUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 	if release != harness.FirstRelease { // the first release refuses this setting
 		o.Env = []string{httpSecretEnv}
 	}
-	if release == harness.FourthRelease { // earlier releases have no tiers
+	if release == harness.FourthRelease || release == harness.FifthRelease { // earlier releases have no tiers
 		o.Env = append(o.Env, "POLYLOG_TIER_URL="+t.TempDir(), "POLYLOG_TIER_OBJECT_MIN=1")
 	}
 	c := harness.StartCluster(t, o)

@@ -14,10 +14,11 @@ const (
 	SecondRelease = "689fee4"
 	ThirdRelease  = "4f92ea3"
 	FourthRelease = "33a6c214"
+	FifthRelease  = "5ac2bcca"
 )
 
-// LastRelease is the newest release. scripts/apidiff.sh and scripts/chaos.sh name it too.
-const LastRelease = FourthRelease
+// LastRelease is the newest release. scripts/release.txt and scripts/chaos.sh name it too.
+const LastRelease = FifthRelease
 
 // FindRelease returns an error if the checkout lacks the history with a release.
 func FindRelease(commit string) error {
