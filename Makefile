@@ -1,6 +1,6 @@
 # Everything one does with the project. `make` alone lists the targets.
 
-VERSION   ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION   ?= $(shell scripts/describe.sh)
 FUZZTIME  ?= 5s
 SOAK      ?= 30m
 PARTS     ?=
