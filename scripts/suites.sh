@@ -27,7 +27,11 @@ need_python_compiler() {
 }
 
 case ${1:-} in
-karapace) exec scripts/karapace.sh "${@:2}" ;;
+karapace)
+	url=${2:?give the URL of a running Karapace with an empty registry}
+	[ -n "${POLYLOG-}" ] || make --no-print-directory build
+	exec python3 e2e/suites/karapace.py "${POLYLOG:-bin/polylog}" "$url" "${@:3}"
+	;;
 install) install_list suites fill_with_suite "e2e/suites/python/$2.txt" "bin/suites/$2" ;; # e2e/suites calls this
 *)
 	if have_all apt-get && ! have_all ip; then apt_install iproute2; fi

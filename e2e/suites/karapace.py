@@ -1,15 +1,16 @@
 """Asks Karapace and Polylog about the same changes of schemas, and imports Karapace's registry in the end.
 
-    karapace.py POLYLOG [-v]
+    karapace.py POLYLOG URL [-v]
+
+URL is that of a running Karapace. Its registry must be empty, because the run leaves subjects behind.
 
 The changes are those of viewlayer/schema/testdata/changes.txt, each in both directions. The run fails if the two
-differ where karapace.txt gives no reason, or agree where it gives one. scripts/karapace.sh runs it.
+differ where karapace.txt gives no reason, or agree where it gives one. scripts/suites.sh runs it.
 """
 
 import contextlib
 import json
 import pathlib
-import socket
 import subprocess
 import sys
 import tempfile
@@ -146,20 +147,20 @@ def copy(polylog, http, ours, theirs):
     return changed if held else 1
 
 
-def main(polylog, folder):
+def main(polylog, theirs, folder):
+    try:
+        status, subjects = call(f"{theirs}/subjects")
+    except (OSError, ValueError) as e:
+        sys.exit(f"there is no registry at {theirs}: {e}")
+    if status != 200 or subjects:
+        sys.exit(f"the registry at {theirs} must be empty, and answers {status}: {subjects!r:.200}")
     listeners = [arg for name in ("amqp", "kafka", "mqtt", "http", "schemas") for arg in ("--set", f"{name}.listen=127.0.0.1:0")]
     with running(folder / "polylog.log", polylog, "serve", "--data", folder / "data", "--addresses", folder / "addresses", *listeners):
         at = until("Polylog", lambda: json.loads((folder / "addresses").read_text()))
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
-        settings = {"bootstrap_uri": at["kafka"], "host": "127.0.0.1", "port": port, "advertised_hostname": "127.0.0.1"}
-        (folder / "karapace.json").write_text(json.dumps(settings | {"karapace_registry": True, "log_level": "WARNING"}))
-        with running(folder / "karapace.log", sys.executable, "-m", "karapace.karapace_all", folder / "karapace.json"):
-            ours, theirs = f"http://{at['schemas']}", f"http://127.0.0.1:{port}"
-            until("Karapace", lambda: call(f"{theirs}/subjects/first/versions", {"schema": '"int"'})[0] == 200)
-            return compare(ours, theirs) + copy(polylog, at["http"], ours, theirs)
+        ours = f"http://{at['schemas']}"
+        return compare(ours, theirs) + copy(polylog, at["http"], ours, theirs)
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
-        sys.exit(1 if main(sys.argv[1], pathlib.Path(temporary)) else 0)
+        sys.exit(1 if main(sys.argv[1], sys.argv[2].rstrip("/"), pathlib.Path(temporary)) else 0)
