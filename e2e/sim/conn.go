@@ -129,7 +129,7 @@ func (c *conn) send(data []byte) {
 	}
 	leaves := departure(c.process.host, to.process.host, len(data))
 	c.sendAt = leaves.Add(-thinQueue)
-	to.in = append(to.in, packet{leaves.Add(latency()), data})
+	to.in = append(to.in, packet{leaves.Add(packetTime()), data})
 	to.unread += len(data)
 	if len(to.in) == 1 {
 		to.readable.wake()

@@ -52,8 +52,6 @@ func (d *disk) wait(takes time.Duration) {
 	}
 }
 
-func syncTime() time.Duration { return between(200*time.Microsecond, 1200*time.Microsecond) }
-
 // dirtyFile is a file with changes that are not durable, oldest first.
 type dirtyFile struct {
 	inode   uint64

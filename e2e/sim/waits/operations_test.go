@@ -1,0 +1,211 @@
+package waits
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// operation does something once or several times, and returns how long each took.
+type operation func() []time.Duration
+
+func timed(do func()) operation {
+	return func() []time.Duration {
+		began := time.Now()
+		do()
+		return []time.Duration{time.Since(began)}
+	}
+}
+
+// stand is what one row of the table works with.
+type stand struct {
+	*testing.T
+	node *harness.Broker
+	id   int32  // of the node; -1 if it is alone
+	name string // of the row's queue or topic
+}
+
+func (s *stand) must(err error) {
+	if err != nil {
+		s.Helper()
+		s.Fatal(err)
+	}
+}
+
+func (s *stand) channel() *amqp.Channel {
+	conn, err := amqp.Dial("amqp://guest:guest@" + s.node.AMQP)
+	s.must(err)
+	s.Cleanup(func() { conn.Close() })
+	ch, err := conn.Channel()
+	s.must(err)
+	return ch
+}
+
+// queue returns a channel that has declared the row's queue, and published some messages to it.
+func (s *stand) queue(backlog int) *amqp.Channel {
+	ch := s.channel()
+	_, err := ch.QueueDeclare(s.name, true, false, false, false, nil)
+	s.must(err)
+	for range backlog {
+		s.publish(ch)
+	}
+	return ch
+}
+
+// publish waits for the confirm, if the channel has asked for confirms.
+func (s *stand) publish(ch *amqp.Channel) {
+	answer, err := ch.PublishWithDeferredConfirm("", s.name, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent})
+	if err != nil || answer != nil && !answer.Wait() {
+		s.Errorf("a message to %s is refused: %v", s.name, err)
+	}
+}
+
+func (s *stand) consume(ch *amqp.Channel, queue string, autoAck bool) <-chan amqp.Delivery {
+	deliveries, err := ch.Consume(queue, "", autoAck, false, false, false, nil)
+	s.must(err)
+	return deliveries
+}
+
+func confirm(s *stand) operation {
+	ch := s.queue(0)
+	s.must(ch.Confirm(false))
+	return timed(func() { s.publish(ch) })
+}
+
+// confirmAmongTwelve has each publisher send its next message when the last one is confirmed.
+func confirmAmongTwelve(s *stand) operation {
+	publishers := make([]operation, 12)
+	for i := range publishers {
+		publishers[i] = confirm(s)
+	}
+	return func() []time.Duration {
+		var all sync.WaitGroup
+		took := make([][]time.Duration, len(publishers))
+		for i, publish := range publishers {
+			all.Go(func() {
+				time.Sleep(time.Duration(i) * unit / 5)
+				for range 15 {
+					took[i] = append(took[i], publish()...)
+				}
+			})
+		}
+		all.Wait()
+		sorted := slices.Sorted(slices.Values(slices.Concat(took...)))
+		return slices.Repeat(sorted[len(sorted)/2:][:1], samples) // one run has enough for a median
+	}
+}
+
+func commitPublish(s *stand) operation {
+	ch := s.queue(0)
+	s.must(ch.Tx())
+	return timed(func() {
+		s.publish(ch)
+		s.must(ch.TxCommit())
+	})
+}
+
+func deliver(s *stand) operation {
+	ch := s.queue(0)
+	deliveries := s.consume(s.channel(), s.name, false)
+	return timed(func() {
+		s.publish(ch)
+		s.must((<-deliveries).Ack(false))
+	})
+}
+
+// deliverNext is a slow worker with a prefetch of 1 and a backlog.
+func deliverNext(s *stand) operation {
+	ch := s.queue(2*samples + 1)
+	s.must(ch.Qos(1, 0, false))
+	deliveries := s.consume(ch, s.name, false)
+	held := <-deliveries
+	return timed(func() {
+		s.must(held.Ack(false))
+		held = <-deliveries
+	})
+}
+
+func get(s *stand) operation {
+	ch := s.queue(2 * samples)
+	return timed(func() {
+		d, _, err := ch.Get(s.name, false)
+		s.must(errors.Join(err, d.Ack(false))) // the ack fails if the queue was empty
+	})
+}
+
+// call is a request and its reply, both transient and without confirms or acknowledgements.
+func call(s *stand) operation {
+	listen := func() (*amqp.Channel, string, <-chan amqp.Delivery) {
+		ch := s.channel()
+		q, err := ch.QueueDeclare("", false, false, true, false, nil)
+		s.must(err)
+		return ch, q.Name, s.consume(ch, q.Name, true)
+	}
+	server, service, requests := listen()
+	caller, replyTo, replies := listen()
+	return timed(func() {
+		s.must(caller.Publish("", service, false, false, amqp.Publishing{ReplyTo: replyTo}))
+		s.must(server.Publish("", (<-requests).ReplyTo, false, false, amqp.Publishing{}))
+		<-replies
+	})
+}
+
+func (s *stand) isNode(id int32) bool { return s.id < 0 || id == s.id }
+
+// topic creates the row's topic, and returns a client and a partition that the node leads.
+func (s *stand) topic(more ...kgo.Opt) (*kgo.Client, int32) {
+	c, err := kgo.NewClient(append(more, kgo.SeedBrokers(s.node.Kafka), kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	s.must(err)
+	s.Cleanup(c.Close)
+	admin := kadm.NewClient(c)
+	_, err = admin.CreateTopic(s.Context(), 48, -1, nil, s.name)
+	s.must(err)
+	time.Sleep(unit) // all nodes hear of it
+	topics, err := admin.ListTopics(s.Context(), s.name)
+	s.must(err)
+	return c, int32(slices.IndexFunc(topics[s.name].Partitions.Sorted(), func(p kadm.PartitionDetail) bool { return s.isNode(p.Leader) }))
+}
+
+func produce(s *stand) operation {
+	c, partition := s.topic()
+	return timed(func() {
+		s.must(c.ProduceSync(s.Context(), &kgo.Record{Topic: s.name, Partition: partition}).FirstErr())
+	})
+}
+
+// produceTen sends requests without waiting for answers, as librdkafka does by default.
+func produceTen(s *stand) operation {
+	c, partition := s.topic(kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(10))
+	return timed(func() {
+		first := kgo.AbortingFirstErrPromise(c)
+		for range 10 {
+			c.Produce(s.Context(), &kgo.Record{Topic: s.name, Partition: partition}, first.Promise())
+			time.Sleep(10 * time.Microsecond) // each record gets a request of its own
+		}
+		s.must(first.Err())
+	})
+}
+
+func commitOffset(s *stand) operation {
+	c, partition := s.topic()
+	admin, group := kadm.NewClient(c), s.name
+	for i := 0; !s.isNode(admin.FindGroupCoordinators(s.Context(), group)[group].NodeID); i++ {
+		group = fmt.Sprint(s.name, "-", i)
+	}
+	var at int64
+	return timed(func() {
+		var offsets kadm.Offsets
+		at++
+		offsets.AddOffset(s.name, partition, at, -1)
+		s.must(admin.CommitAllOffsets(s.Context(), group, offsets))
+	})
+}

@@ -1,0 +1,106 @@
+package waits
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/e2e/sim/polylog"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+func TestMain(m *testing.M) { polylog.Main(m) }
+
+// waits are those of one operation. The round trips include the client's own.
+type waits struct{ syncs, trips float64 }
+
+// In a cluster, the clients use a node that does not lead the replicated log. A figure that is too
+// low fails as well, because a sync may be missing. Where requests meet each other, their waits
+// depend on the schedule, and the figures are upper limits.
+var table = []struct {
+	name       string
+	prepare    func(*stand) operation
+	one, three waits
+	isLimit    bool
+}{
+	{"a confirm", confirm, waits{1, 1}, waits{2, 3}, false},
+	{"a confirm among twelve publishers", confirmAmongTwelve, waits{2, 1}, waits{7, 4}, true},
+	{"a produce", produce, waits{1, 1}, waits{2, 3}, false},
+	{"ten produce requests at once", produceTen, waits{2, 1}, waits{20, 21}, true},
+	{"a commit of an offset", commitOffset, waits{1, 1}, waits{2, 3}, false},
+	{"a commit of an AMQP transaction", commitPublish, waits{1, 1}, waits{4, 5}, false},
+	{"a delivery, from its publish", deliver, waits{1, 1}, waits{4, 5}, false},
+	{"a delivery, from the previous ack", deliverNext, waits{0, 1}, waits{4, 3}, true},
+	{"a get", get, waits{1, 1}, waits{2, 3}, false},
+	{"a call through exclusive queues", call, waits{2, 2}, waits{8, 10}, false},
+}
+
+// unit is the time of the sync or the round trip that is counted. It is long beside the
+// milliseconds for which the broker gathers work, and short beside its timeouts.
+const unit = 40 * time.Millisecond
+
+// samples is how often an operation is done.
+const samples = 7
+
+func TestOperationsWaitAsTheTableSays(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			t.Parallel()
+			sim.Only(t, seed.Of(t))
+			sim.Overtake()() // a soak has turned it on, and its stalls would count as waits
+			node, id := startFollower(t, nodes)
+			for i, row := range table {
+				do := row.prepare(&stand{t, node, id, fmt.Sprint("row-", i)})
+				got := waits{
+					syncs: math.Round(count(do, sim.Costs{Sync: unit, Packet: time.Microsecond})),
+					trips: math.Round(2*count(do, sim.Costs{Sync: time.Microsecond, Packet: unit / 2})) / 2,
+				}
+				t.Logf("%-36s %2v syncs, %4v round trips", row.name, got.syncs, got.trips)
+				want := map[int]waits{1: row.one, 3: row.three}[nodes]
+				if got.syncs > want.syncs || got.trips > want.trips || got != want && !row.isLimit {
+					t.Errorf("%s waits for %+v, and the table says %+v", row.name, got, want)
+				}
+			}
+		})
+	}
+}
+
+// count returns the wait of an operation, in units. It takes the lower quartile, because some
+// samples meet the periodic work of the nodes.
+func count(do operation, costs sim.Costs) float64 {
+	sim.SetCosts(costs)
+	defer sim.SetCosts(sim.Costs{})
+	var all []time.Duration
+	for len(all) < samples {
+		time.Sleep(10*unit + rand.N(5*unit)) // the last one's work ends, and no timer keeps step
+		all = append(all, do()...)
+	}
+	slices.Sort(all)
+	return float64(all[len(all)/4]) / float64(unit)
+}
+
+// startFollower returns the node for the clients, and its Kafka id, which is -1 if it is alone.
+func startFollower(t *testing.T, nodes int) (*harness.Broker, int32) {
+	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: nodes, Apart: true, Idle: true})
+	c.Nodes[0].Single(nodes == 1)
+	s := stand{T: t}
+	if s.must(c.Start()); nodes == 1 {
+		return c.Nodes[0], -1
+	}
+	_, err := c.AwaitWhole(time.Minute)
+	s.must(err)
+	status, err := c.Nodes[0].Status()
+	s.must(err)
+	at := 0
+	if strings.HasPrefix(status.Order.Leader, c.Nodes[0].Name) {
+		at = 1
+	}
+	return c.Nodes[at], status.Members[at].ID
+}
