@@ -35,6 +35,11 @@ type produced struct {
 	out  *kmsg.ProduceResponseTopicPartition
 	// duplicate is set when the batch is in the log already.
 	duplicate *producer.Duplicate
+
+	// These are set for an idempotent batch.
+	preceding *produced         // the producer's batch before it in the partition, in the same write
+	begun     *logstore.Txn     // the last attempt that has accepted its sequence
+	decision  producer.Decision // of that attempt
 }
 
 // produce appends the batches that can be appended and answers, when the client wants an answer,
@@ -42,27 +47,25 @@ type produced struct {
 func (c *call) produce() {
 	req := c.req.(*kmsg.ProduceRequest)
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
-	acks := req.Acks
 	c.began = timing.Now()
-	now := c.server.opts.Now()
-	c.conn.retries.expire(now)
 	c.meter.Charge(quota.Produce, float64(len(c.frame.bytes)))
-	parts := c.checkProduce(req, resp, now.UnixMilli())
-	if l := c.conn.successors(); l != nil && acks != 0 { // Without an answer, a refusal would be a loss.
-		l.redirectProduce(parts, resp)
-		parts = nil
-	} else if c.server.isCutOff() {
-		for _, p := range parts {
-			p.fail(errCutOff)
-		}
-		parts = nil
-	}
-	ctx, cancel := c.produceContext(req)
-	seq := c.appendProduced(ctx, parts)
-	cancel()
-	c.conn.retries.note(req, resp, c.server.opts.Now)
+	parts := c.checkProduce(req, resp, c.server.opts.Now().UnixMilli())
+	isQuick := !c.server.isClustered() && !slices.ContainsFunc(parts, mayAwaitDisk)
+	c.conn.submit(newProduceWrite(checkedProduce{c, req, resp, parts}, isQuick), isQuick)
+}
+
+// mayAwaitDisk reports whether a queue may have to be measured for the batch, which waits until its
+// earlier messages are readable.
+func mayAwaitDisk(p produced) bool {
+	return p.Topic.IsRouted() || p.Topic.Overflow == topic.RejectPublish
+}
+
+// answer answers a request whose batches have their outcomes, once transaction seq is durable.
+func (r checkedProduce) answer(seq uint64) {
+	c, resp, parts := r.call, r.resp, r.parts
+	c.conn.retries.note(r.req, resp, c.server.opts.Now)
 	switch {
-	case acks == 0:
+	case r.req.Acks == 0:
 		if err := firstError(resp); err != nil {
 			c.hangUp(err) // the protocol has no other way to say it
 			return
@@ -221,32 +224,17 @@ func (s *Server) newAppender() *publish.Appender {
 	return &publish.Appender{Store: s.opts.Store, Gate: s.opts.Gate, Router: s.opts.Router, Now: s.opts.Now, Reserve: reserve}
 }
 
-// appendProduced stores the batches and fills in their answers. It returns the number of the last
-// transaction, or 0 if nothing was appended.
-func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64) {
-	batches := make([]*publish.Produced, len(parts))
-	for i := range parts {
-		c.server.opts.Topics.Rely(ctx, parts[i].Topic, topic.OnTopic)
-		batches[i] = &parts[i].Produced
-		if parts[i].Batch.ProducerID() >= 0 {
-			parts[i].Sequence = &parts[i]
+// noteOutcome fills in the answer for a batch that the appender has seen.
+func (p *produced) noteOutcome() {
+	p.preceding, p.begun, p.decision = nil, nil, producer.Decision{}
+	if p.Err != nil {
+		p.fail(p.Err)
+		if errors.As(p.Err, new(*publish.RouteError)) || errors.As(p.Err, new(*publish.TransactionError)) { // many clients show only the error's code
+			p.call.server.complain("kafka: refused a batch: %v", p.Err)
 		}
+	} else if p.Stored {
+		p.call.placed(p, p.Base)
 	}
-	if slices.ContainsFunc(batches, func(p *publish.Produced) bool { return p.Topic.IsRouted() }) {
-		ctx = c.conn.asProducer(ctx)
-	}
-	seq = c.server.appender.Append(ctx, batches)
-	for i := range parts {
-		if p := &parts[i]; p.Err != nil {
-			p.fail(p.Err)
-			if errors.As(p.Err, new(*publish.RouteError)) || errors.As(p.Err, new(*publish.TransactionError)) { // many clients show only the error's code
-				c.server.complain("kafka: refused a batch: %v", p.Err)
-			}
-		} else if p.Stored {
-			c.placed(p, p.Base)
-		}
-	}
-	return seq
 }
 
 // Begin implements publish.Sequence with the producer's state (KIP-98).
@@ -256,11 +244,11 @@ func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool,
 	if err := p.joinTransaction(ctx, &write); err != nil {
 		return false, err
 	}
-	d, err := c.judge(p)
+	d, err := c.judge(p, txn)
 	if isGap(err) && c.server.isClustered() {
 		// Another node may have stored the batch before, and this node may not know it yet.
 		if err = c.server.catchUp(ctx); err == nil {
-			d, err = c.judge(p)
+			d, err = c.judge(p, txn)
 		}
 	}
 	if err != nil {
@@ -269,6 +257,7 @@ func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool,
 	if p.duplicate = d.Duplicate; p.duplicate != nil {
 		return true, nil
 	}
+	p.begun, p.decision = txn, d
 	txn.If, txn.Do = append(append(txn.If, write.If...), d.Conditions...), append(append(txn.Do, write.Do...), d.Ops...)
 	return false, nil
 }
@@ -306,21 +295,45 @@ func (p *produced) relocation() transaction.Relocation {
 	return transaction.Relocation{Named: p.Shard, Sequence: p.Batch.BaseSequence(), Topic: t, To: partitions}
 }
 
-// judge decides on a batch by what is known of its producer here.
-func (c *call) judge(p *produced) (d producer.Decision, err error) {
+// judge decides on a batch by what is known of its producer here, and by the batches that txn has.
+func (c *call) judge(p *produced, txn *logstore.Txn) (d producer.Decision, err error) {
 	b := p.Batch
 	_, next, err := c.server.opts.Store.Bounds(p.Shard)
 	if err != nil {
 		return d, err
 	}
-	d, err = c.server.opts.Producers.Begin(producer.Batch{
+	d, err = c.server.opts.Producers.BeginAfter(p.precedingIn(txn), producer.Batch{
 		Shard: p.Shard, Next: next,
 		ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseSequence(), Count: b.LastOffsetDelta() + 1,
 	})
-	if want, due := c.conn.retries.before(p.in, p.out.Partition, b); due && d.Unknown {
+	if !d.Unknown {
+		return d, err
+	}
+	if want, due := p.awaitedRetry(); due {
 		return d, &producer.OutOfOrderSequenceError{ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), Got: b.BaseSequence(), Want: want}
 	}
 	return d, err
+}
+
+// precedingIn returns the decision on the producer's last batch for the partition in txn, if any.
+func (p *produced) precedingIn(txn *logstore.Txn) producer.Decision {
+	for e := p.preceding; e != nil; e = e.preceding {
+		if e.begun == txn {
+			return e.decision
+		}
+	}
+	return producer.Decision{}
+}
+
+// awaitedRetry returns the sequence of a failed batch that must be stored before this one. The
+// connection's retries do not know the failures of the current write yet.
+func (p *produced) awaitedRetry() (sequence int32, ok bool) {
+	for e := p.preceding; e != nil; e = e.preceding {
+		if b := e.Batch; e.Err != nil && isRetried(code(e.Err), b) && producer.SequenceAfter(p.Batch.BaseSequence(), b.BaseSequence()) {
+			return b.BaseSequence(), true
+		}
+	}
+	return p.call.conn.retries.before(p.in, p.out.Partition, p.Batch)
 }
 
 // isGap reports whether a batch was refused because earlier sequences are missing.

@@ -55,9 +55,12 @@ func (c *call) offsetCommit() {
 			out = append(out, answer)
 		}
 	}
-	ctx, cancel := c.commitContext()
-	refused, err := c.server.opts.Groups.Commit(ctx, move)
-	cancel()
+	c.conn.submit(&offsetsWrite{[]checkedCommit{{c, move, resp, out}}, len(out)}, !c.server.isClustered())
+}
+
+// answer takes the results of group.Coordinator.Commit.
+func (r checkedCommit) answer(refused []error, err error) {
+	c, resp, out := r.call, r.resp, r.out
 	if err != nil {
 		for i := range resp.Topics {
 			for j := range resp.Topics[i].Partitions {

@@ -22,7 +22,8 @@ import (
 )
 
 // connection is one client. Its reading goroutine (serve) decodes requests and runs their handlers,
-// its writing goroutine (write) sends the answers in the order of the requests.
+// its writing goroutine (write) sends the answers in the order of the requests. A third one may
+// commit what the handlers have checked (writes.go).
 type connection struct {
 	server   *Server
 	net      net.Conn
@@ -38,6 +39,7 @@ type connection struct {
 	// that goes on elsewhere takes it along.
 	clientID string
 	retries  retries
+	writes   writes
 	throttle throttle
 	accounts accounts
 
@@ -98,7 +100,9 @@ func (c *connection) serve() {
 	err := c.read()
 	c.server.opts.Clients.Remove(&c.shown)
 	c.accounts.receiving.Set(0)
-	if errors.Is(err, errDrain) || c.login.failure != nil {
+	answers := errors.Is(err, errDrain) || c.login.failure != nil
+	c.finishWrites(!answers)
+	if answers {
 		c.settle()
 	}
 	c.fail(err)
@@ -195,7 +199,7 @@ func (c *connection) awaitRoom() error {
 			return errDrain
 		}
 		c.mu.Lock()
-		full := len(c.queue) >= l.Inflight || c.held >= int64(l.ConnectionBytes) || c.accounts.isFull(l.ConnectionBytes)
+		full := len(c.queue) >= l.Inflight || c.held >= int64(l.ConnectionBytes) || c.accounts.isFull(l.ConnectionBytes) || c.writes.isFull()
 		c.mu.Unlock()
 		if !full {
 			return nil
@@ -343,6 +347,9 @@ func (c *connection) handle(f *frame) error {
 	}
 	cl.req, cl.frame = req, f
 	c.enqueue(cl, held)
+	if h.Key != int16(kmsg.Produce) && h.Key != int16(kmsg.OffsetCommit) {
+		c.writes.done.Wait() // a request sees what the requests before it have written
+	}
 	if err := a.needs(cl); err != nil {
 		cl.respondWith(refusal{code(err), *errorMessage(err)})
 	} else {

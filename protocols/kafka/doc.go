@@ -22,7 +22,9 @@
 //
 // Where to begin: server.go and connection.go (frames in, answers out, in order), call.go (one
 // request), then one file for each request, named by its key. fetchread.go and fetchsession.go are
-// what a fetch reads and remembers; brokers.go (who leads and coordinates what) and catchup.go are
-// about several nodes; errors.go is the one table from the views' errors to Kafka's codes. Package
-// wire has the parts of the format that are decoded or encoded by hand.
+// what a fetch reads and remembers; brokers.go (who leads and coordinates what), catchup.go and
+// writes.go (requests that share a commit) are about several nodes; errors.go is the one table from
+// the views' errors to Kafka's codes.
+//
+// Package wire has the parts of the format that are decoded or encoded by hand.
 package kafka

@@ -13,7 +13,7 @@ import (
 // retries are the batches of idempotent producers that failed on one connection and that the
 // client will send again. A partition accepts any sequence from a producer that it does not know,
 // so a batch in flight behind a failed one would be stored first, and the retry would then be
-// refused as out of order. The connection's reading goroutine owns the retries.
+// refused as out of order. The goroutine that commits the connection's writes owns the retries.
 type retries struct {
 	due   map[retryKey]int32 // the lowest sequence that failed
 	seed  maphash.Seed

@@ -51,7 +51,7 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 		rr.route.Publisher, _ = ctx.Value(producerKey{}).(*access.Principal)
 	}
 	caughtUp := p.IsCounted() // an earlier routing of the batch has caught up
-	version, err := r.prepare(ctx, rr)
+	version, err := r.prepare(ctx, p, rr)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 		err := rr.routeRecord(r, &it)
 		if err == nil && rr.route.Missed && len(rr.exchange) == 0 && len(rr.route.Message.RoutingKey) > 0 && !caughtUp {
 			caughtUp = true // another node may have just declared the queue
-			if err = r.CatchUp(ctx); err == nil {
+			if err = p.CatchUpOnce(ctx, r.CatchUp); err == nil {
 				err = rr.routeRecord(r, &it)
 			}
 		}
@@ -92,12 +92,12 @@ func (rr *recordRouter) begin(t *topic.Topic) {
 
 // prepare brings the routing table up to date, and returns its version. If the exchange is missing,
 // another node may just have declared it.
-func (r *Router) prepare(ctx context.Context, rr *recordRouter) (*Version, error) {
+func (r *Router) prepare(ctx context.Context, p *publish.Produced, rr *recordRouter) (*Version, error) {
 	if r.IsOutdated(r.table.Load().version) {
 		r.Refresh()
 	}
 	if len(rr.exchange) > 0 && rr.route.lookUp(r.table.Load(), rr.topic.Namespace, rr.exchange) == nil {
-		if err := r.CatchUp(ctx); err != nil {
+		if err := p.CatchUpOnce(ctx, r.CatchUp); err != nil {
 			return nil, err
 		}
 	}

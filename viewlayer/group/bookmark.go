@@ -45,7 +45,8 @@ const commitTries = 10
 func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []error, err error) {
 	now := c.opts.Now()
 	var ops []logstore.Op
-	var keys []string // of ops
+	var keys []string                // of ops
+	opOf := map[TopicPartition]int{} // only a partition's last offset is stored
 	n, added := groupName{r.Namespace, r.Group}, 0
 	place := c.commits.enter(n, r.Bookmarks) // first, because even reading the store may wait
 	defer c.commits.leave(place)
@@ -63,7 +64,8 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 			b.Expires = now.Add(r.Retention).UnixMilli()
 		}
 		key, value := n.bookmarkKey(b.TopicPartition), b.encode()
-		if _, exists := c.opts.Store.Get(key); !exists {
+		at, repeated := opOf[b.TopicPartition]
+		if _, exists := c.opts.Store.Get(key); !exists && !repeated {
 			added += entryBytes + len(key) + len(value)
 		}
 		if r.Transaction != nil {
@@ -72,6 +74,11 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		if bounded, is := r.Transaction.(Bounded); is {
 			bounded.Announce(key, len(value))
 		}
+		if repeated {
+			ops[at] = logstore.Put(key, value)
+			continue
+		}
+		opOf[b.TopicPartition] = len(ops)
 		ops, keys = append(ops, logstore.Put(key, value)), append(keys, key)
 	}
 	if added > 0 {

@@ -63,6 +63,8 @@ type Decision struct {
 	Ops        []logstore.Op
 	Duplicate  *Duplicate
 	Unknown    bool // the shard has no state of the producer, so any sequence is accepted
+
+	state []byte // that Ops store
 }
 
 // Duplicate is a batch that is stored already.
@@ -92,18 +94,30 @@ type Batch struct {
 // have expired, or its topic may have been recreated.
 //
 // The error is *OutOfOrderSequenceError, *InvalidEpochError or *CorruptValueError.
-func (p *Producers) Begin(in Batch) (Decision, error) {
+func (p *Producers) Begin(in Batch) (Decision, error) { return p.BeginAfter(Decision{}, in) }
+
+// BeginAfter is Begin for a transaction that already has the decision on the producer's preceding
+// batch in the shard. That decision's conditions cover this batch too.
+func (p *Producers) BeginAfter(preceding Decision, in Batch) (Decision, error) {
 	sh, producerID, epoch, first := in.Shard, in.ProducerID, in.Epoch, in.First
 	if producerID < 0 || epoch < 0 || first < 0 || in.Count < 1 {
 		return Decision{}, &OutOfOrderSequenceError{producerID, epoch, first, 0}
 	}
 	key := producerKey(sh, producerID)
-	raw, known := p.opts.Store.Get(key)
+	var conditions []logstore.Condition
+	raw := preceding.state
+	if raw == nil {
+		raw, _ = p.opts.Store.Get(key)
+		conditions = []logstore.Condition{logstore.KeyUnchanged(key, raw)}
+	}
+	accept := func(s *producerState) (Decision, error) {
+		state := s.encode()
+		return Decision{Unknown: raw == nil, Conditions: conditions, Ops: []logstore.Op{logstore.Put(key, state)}, state: state}, nil
+	}
 	now := p.opts.Now()
 	b := batchRange{first, advance(first, in.Count-1), in.Next}
-	if !known {
-		s := producerState{epoch: epoch, at: now.UnixMilli(), batches: []batchRange{b}}
-		return Decision{Unknown: true, Conditions: []logstore.Condition{logstore.KeyAbsent(key)}, Ops: []logstore.Op{logstore.Put(key, s.encode())}}, nil
+	if raw == nil {
+		return accept(&producerState{epoch: epoch, at: now.UnixMilli(), batches: []batchRange{b}})
 	}
 	s, err := decodeProducer(key, raw)
 	if err != nil {
@@ -116,7 +130,7 @@ func (p *Producers) Begin(in Batch) (Decision, error) {
 		return Decision{}, err
 	}
 	s.at = now.UnixMilli()
-	return Decision{Conditions: []logstore.Condition{logstore.KeyIs(key, raw)}, Ops: []logstore.Op{logstore.Put(key, s.encode())}}, nil
+	return accept(&s)
 }
 
 // Appended tells the offset that a batch was given, so that a duplicate of it need not be looked

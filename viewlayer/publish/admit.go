@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -61,17 +62,53 @@ func admitWhole(ctx context.Context, a Admission, queue *topic.Topic, b record.B
 		return nil
 	}
 	var scratch record.Scratch
+	var messages, bytes int64 // that the queue has taken
 	takes := true
 	for it := b.Iter(&scratch); takes && it.Next(); {
-		takes, err = a.Takes(ctx, queue, len(it.Record().Value))
+		size := len(it.Record().Value)
+		if takes, err = a.Takes(ctx, queue, size); takes {
+			messages, bytes = messages+1, bytes+int64(size)
+		}
 	}
 	if takes || err != nil {
 		return err
 	}
+	giveRoomBack(a, queue, messages, bytes)
 	for it := b.Iter(&scratch); it.Next(); {
 		a.Refuse(ctx, queue, it.Record(), it.Timestamp())
 	}
 	return &OverflowError{queue.Namespace, queue.Name}
+}
+
+// giveRoomBack leaves the room that a part of a refused batch has taken to the batches after it.
+func giveRoomBack(a Admission, queue *topic.Topic, messages, bytes int64) {
+	if e, expects := a.(Expecting); expects && refuses(queue) {
+		e.Expect(queue, -messages, -bytes)
+	}
+}
+
+// wholeBatch follows the candidates of one Kafka batch after another through an admission.
+type wholeBatch struct {
+	index   int
+	refused bool
+	stored  []*candidate
+}
+
+// moveTo begins the next batch if the candidate belongs to it.
+func (w *wholeBatch) moveTo(l *limits, c *candidate) {
+	if c.message < l.batchEnds[w.index] {
+		return
+	}
+	for i := 0; w.refused && i < len(w.stored); i++ {
+		giveRoomBack(l.admission, w.stored[i].queue, 1, int64(w.stored[i].bytes))
+	}
+	*w = wholeBatch{index: l.batchOf(c.message), stored: w.stored[:0]}
+}
+
+// batchOf returns the index of the Kafka batch from which a message was routed.
+func (l *limits) batchOf(message int) int {
+	i, _ := slices.BinarySearch(l.batchEnds, message+1)
+	return i
 }
 
 func refuses(t *topic.Topic) bool { return t.Overflow == topic.RejectPublish }
@@ -88,6 +125,7 @@ type limits struct {
 	refused    []refusal // by ascending number
 	missed     int       // refused candidates that are to be kept
 	unrouted   []Envelope
+	batchEnds  []int // the number of messages after each Kafka batch that is routed together
 
 	keys       int          // candidates with a key
 	ids        *dedup.Check // nil outside an admission, and without keys
@@ -115,7 +153,7 @@ func (l *limits) areSet() bool { return len(l.queues)+l.keys+len(l.unrouted) > 0
 
 func (l *limits) reset() {
 	clear(l.known)
-	l.keys, l.unrouted = 0, nil
+	l.keys, l.unrouted, l.batchEnds = 0, nil, l.batchEnds[:0]
 	l.queues, l.candidates, l.refused = l.queues[:0], l.candidates[:0], l.refused[:0]
 }
 
@@ -198,7 +236,12 @@ func (g *Gathering) admitOnce(ctx context.Context) (full *topic.Topic, err error
 			l.ids.Repeat(raced)
 		}
 	}
-	for _, c := range l.candidates {
+	var whole wholeBatch
+	hasBatches := len(l.batchEnds) > 1
+	for i, c := range l.candidates {
+		if hasBatches {
+			whole.moveTo(l, &c)
+		}
 		stored, err := l.judge(ctx, &c)
 		if err != nil {
 			g.endAdmission(ctx, false)
@@ -207,13 +250,15 @@ func (g *Gathering) admitOnce(ctx context.Context) (full *topic.Topic, err error
 		if c.duplicate {
 			c.batch.refused, l.duplicates = append(c.batch.refused, c), l.duplicates+1
 		} else if !stored {
-			full, c.batch.refused = c.queue, append(c.batch.refused, c)
+			full, whole.refused, c.batch.refused = c.queue, true, append(c.batch.refused, c)
 			if c.keeps {
 				l.missed++
 			}
 			if n := len(l.refused); n == 0 || l.refused[n-1].message != c.message {
 				l.refused = append(l.refused, refusal{c.message, c.queue})
 			}
+		} else if hasBatches {
+			whole.stored = append(whole.stored, &l.candidates[i])
 		}
 	}
 	return full, nil

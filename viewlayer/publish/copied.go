@@ -66,11 +66,10 @@ func (p *Produced) sealMarks() {
 	}
 }
 
-// rewritingBytes returns the memory that the records take when they are decompressed, rewritten and
-// compressed again.
-func (p *Produced) rewritingBytes() int64 {
+// checkedBytes returns the size of the decompressed records that the check has seen.
+func (p *Produced) checkedBytes() int64 {
 	const framing = 32
-	return 3 * (int64(p.claims.bytes) + framing*int64(p.Batch.Count()))
+	return int64(p.claims.bytes) + framing*int64(p.Batch.Count())
 }
 
 // rewriter holds the memory of a rewritten batch.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -27,17 +28,22 @@ type Produced struct {
 	Base     int64 // the offset of the stored batch, or UnknownOffset
 	Repeated bool  // the batch was stored earlier
 	Err      error
+	Worked   time.Duration // that Append has spent on copying and routing the records
 
-	rules        recordRules
-	claims       claims
-	schemaCheck  topic.SchemaCheck // nil unless the topic has a schema
-	misfitsFrom  int64             // the records before this index have been counted if they do not fit
-	delayed      bool              // a record has asked for a delay
-	misplaced    bool              // a record belongs in another partition by its priority
-	parts        []logstore.Op     // store the batch, if it is split
-	shards       []logstore.Shard  // of the topic, to which parts append
-	routedBefore bool              // an earlier attempt has routed the records
-	atCommit     bool              // the batch is stored, and its transaction commits
+	rules       recordRules
+	claims      claims
+	schemaCheck topic.SchemaCheck // nil unless the topic has a schema
+	misfitsFrom int64             // the records before this index have been counted if they do not fit
+	delayed     bool              // a record has asked for a delay
+	misplaced   bool              // a record belongs in another partition by its priority
+	parts       []logstore.Op     // store the batch, if it is split
+	shards      []logstore.Shard  // of the topic, to which parts append
+	counted     bool              // an earlier attempt has routed the records
+	reported    bool              // an earlier attempt has counted the misfits among its routed messages
+	conflicted  bool              // an earlier attempt had a conflict; see requireOnce
+	caughtUp    *bool             // shared by the batches of one Append; see CatchUpOnce
+	appendAt    int               // its place among the appends of the transaction
+	atCommit    bool              // the batch is stored, and its transaction commits
 }
 
 // UnknownOffset is the offset of a batch that was split, whose records have no consecutive offsets.
@@ -46,7 +52,8 @@ const UnknownOffset = -1
 // Sequence makes a batch idempotent.
 type Sequence interface {
 	// Begin adds to a transaction the conditions and operations that record the batch's sequence,
-	// unless the batch is repeated or refused. It is called again after a conflict.
+	// unless the batch is repeated or refused. The transaction may already have the producer's
+	// preceding batches for the partition. Each further attempt calls Begin with a new transaction.
 	Begin(ctx context.Context, txn *logstore.Txn) (repeated bool, err error)
 }
 
@@ -60,26 +67,35 @@ type Appender struct {
 	Reserve func(bytes int64) (release func())
 }
 
-// appendBytes bounds the batches of one transaction, so that one request does not hold up all other
-// writers. A larger batch is alone in its transaction.
-const appendBytes = 8 << 20
+const (
+	// appendBytes bounds the batches of one transaction, so that one request does not hold up all
+	// other writers. A larger batch is alone in its transaction.
+	appendBytes = 8 << 20
+	// copiedBytes bounds the decompressed records that are copied for one transaction, so that they
+	// and one copy of them make a portion.
+	copiedBytes = portionBytes / 2
+)
 
-// Append stores the batches in as few transactions as it can, without waiting for the disk. It
-// returns the number of the last transaction, or 0 if it has stored nothing.
+// Append stores the batches in as few transactions as it can, without waiting for the disk. Each
+// batch is stored or refused as a whole, and those of a partition keep their order. Append returns
+// the number of the last transaction, or 0 if it has stored nothing.
 func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64) {
+	caughtUp := false
 	for _, p := range batches {
 		p.sealMarks()
+		p.caughtUp, p.Err = &caughtUp, cmp.Or(p.Topic.CheckWritable(), p.checkTransactional())
 	}
-	for len(batches) > 0 {
-		n := together(batches)
-		if err := cmp.Or(batches[0].Topic.CheckWritable(), batches[0].checkTransactional()); err != nil { // such a batch is alone
-			batches[0].Err = err
-		} else if batches[0].isCopied() {
-			seq = max(seq, a.appendCopied(ctx, batches[:1]))
-		} else {
-			seq = max(seq, a.appendInPortions(ctx, batches[:n]))
+	for batches = stillOpen(batches); len(batches) > 0; {
+		some := batches[:together(batches)]
+		switch {
+		case slices.ContainsFunc(some, (*Produced).isCopied):
+			seq = max(seq, a.appendCopied(ctx, some))
+		case slices.ContainsFunc(some, (*Produced).needsAdmission):
+			seq = max(seq, a.appendTogether(ctx, some))
+		default:
+			seq = max(seq, a.appendInPortions(ctx, some))
 		}
-		batches = batches[n:]
+		batches = batches[len(some):]
 	}
 	return seq
 }
@@ -89,36 +105,66 @@ func (p *Produced) isSplit() bool { return p.delayed || p.misplaced }
 // isCopied reports whether storing the batch takes copies of its records.
 func (p *Produced) isCopied() bool { return p.isSplit() || p.isRewritten() || p.Topic.IsRouted() }
 
-// isAlone reports whether the batch needs a transaction of its own, so that it can be refused
-// alone.
-func (p *Produced) isAlone() bool {
-	return p.isCopied() || p.Topic.Overflow != topic.Unlimited || p.Topic.Importing
+// needsAdmission reports whether a queue with a length limit may get the batch's records.
+func (p *Produced) needsAdmission() bool {
+	return p.Topic.IsRouted() || p.Topic.Overflow != topic.Unlimited
 }
 
-// isOpen reports whether nothing has been decided about the batch yet.
-func (p *Produced) isOpen() bool { return p.Err == nil && !p.Repeated }
+// isAlone reports whether the batch needs a transaction of its own, because it replaces a key of
+// its Kafka transaction that the next batch must read.
+func (p *Produced) isAlone() bool {
+	return p.Batch.Transactional() && (p.Topic.IsRouted() || p.isSplit())
+}
+
+// isDecided reports whether the batch is repeated or refused.
+func (p *Produced) isDecided() bool { return p.Err != nil || p.Repeated }
+
+// stillOpen returns the batches that are not decided. It does not change its argument.
+func stillOpen(batches []*Produced) []*Produced {
+	if !slices.ContainsFunc(batches, (*Produced).isDecided) {
+		return batches
+	}
+	return slices.DeleteFunc(slices.Clone(batches), (*Produced).isDecided)
+}
 
 // together returns how many of the first batches can share a transaction: at least one.
 func together(batches []*Produced) int {
 	if len(batches) == 1 || batches[0].isAlone() {
 		return 1
 	}
-	size, sequenced := 0, map[logstore.Shard]bool{}
+	size, copied, sequenced := 0, int64(0), map[logstore.Shard]*Produced{}
 	for i, p := range batches {
 		size += p.Batch.Len()
-		// The sequence of a second batch for a shard depends on that of the first.
-		if i > 0 && (p.isAlone() || size > appendBytes || p.Sequence != nil && sequenced[p.Shard]) {
+		if p.isCopied() {
+			copied += p.plainBytes()
+		}
+		if i > 0 && (p.isAlone() || size > appendBytes || copied > copiedBytes) {
 			return i
 		}
-		if p.Sequence != nil {
-			sequenced[p.Shard] = true
+		if p.Sequence == nil {
+			continue
 		}
+		// Any other batch may repeat one of this transaction, so its answer depends on the outcome.
+		if last := sequenced[p.Shard]; last != nil && !continues(p.Batch, last.Batch) {
+			return i
+		}
+		sequenced[p.Shard] = p
 	}
 	return len(batches)
 }
 
+// continues reports whether b is the batch that a producer sends after last.
+func continues(b, last record.Batch) bool {
+	return b.ProducerID() == last.ProducerID() && b.ProducerEpoch() == last.ProducerEpoch() &&
+		b.BaseSequence() == last.BaseSequence()+last.LastOffsetDelta()+1
+}
+
 // routedOverhead is about how much larger than its record a routed message is.
 const routedOverhead = 128
+
+func overheadOfRouting(b record.Batch) int64 {
+	return min(routedOverhead*int64(b.Count()), GatheringMax)
+}
 
 // copyBytes returns the memory that a batch's records and their copies take.
 func copyBytes(b record.Batch) int64 {
@@ -128,117 +174,148 @@ func copyBytes(b record.Batch) int64 {
 	return 4 * SplitMax
 }
 
-// copyingBytes returns the memory that appendCopied takes.
+// plainBytes returns about the size of the decompressed batch.
+func (p *Produced) plainBytes() int64 {
+	switch {
+	case p.Batch.Codec() == record.None:
+		return int64(p.Batch.Len())
+	case p.claims.bytes > 0:
+		return min(p.checkedBytes(), SplitMax)
+	}
+	return SplitMax
+}
+
+// copyingBytes returns the memory that appendCopied takes for the batch.
 func (p *Produced) copyingBytes() (size int64) {
+	if p.Topic.IsRouted() || p.isSplit() {
+		size = 4 * p.plainBytes()
+	}
 	if p.Topic.IsRouted() {
-		size = RoutingBytes(p.Batch)
-	} else if p.isSplit() {
-		size = copyBytes(p.Batch)
+		size += overheadOfRouting(p.Batch)
 	}
 	if p.isRewritten() {
-		size += p.rewritingBytes()
+		size += 3 * p.checkedBytes() // decompressed, rewritten, and compressed again
 	}
 	return size
 }
 
-// appendCopied stores one batch that is rewritten, split or routed. The sequence of a split batch
-// stays with the named partition, so a repeated batch is still recognized.
-func (a *Appender) appendCopied(ctx context.Context, one []*Produced) (seq uint64) {
-	p := one[0]
-	var inbox logstore.Shard
-	if p.delayed {
-		if inbox, p.Err = CreateInbox(ctx, a.Store); p.Err != nil {
-			return 0
-		}
-	}
-	defer a.Reserve(p.copyingBytes())()
-	if p.isRewritten() {
-		w, sent := rewriters.Get().(*rewriter), p.Batch
-		defer func() { p.Batch = sent; w.giveBack() }()
-		if p.Batch, p.Err = w.rewrite(sent, &p.claims); p.Err != nil {
-			return 0
-		}
-	}
-	if p.isSplit() {
-		defer func() { p.parts = nil }()
-		if p.parts, p.shards, p.Err = split(p.Batch, p.Topic, p.Partition, inbox, a.Now().UnixMilli()); p.Err != nil {
-			return 0
-		}
-	}
-	return a.appendTogether(ctx, one)
-}
-
-// appendTogether appends in one transaction. If one of the batches makes that fail, it tries them
-// one by one.
-func (a *Appender) appendTogether(ctx context.Context, batches []*Produced) (seq uint64) {
-	for {
-		txn, appends := logstore.Txn{Do: make([]logstore.Op, 0, 2*len(batches)), Wait: logstore.Relaxed}, 0
-		for _, p := range batches {
-			if p.addTo(ctx, &txn) {
-				appends++
-			}
-		}
-		if appends == 0 {
-			return 0
-		}
-		res, err := a.commit(ctx, txn, batches[0])
-		switch {
-		case err == nil || isFinal(err) || len(batches) == 1 && !errors.Is(err, logstore.ErrConflict):
-			return finish(batches, &res, err)
-		case len(batches) > 1:
-			for i, p := range batches {
-				if p.isOpen() {
-					seq = max(seq, a.appendTogether(ctx, batches[i:i+1]))
-				}
-			}
-			return seq
-		}
-		// The producer's state has changed since Begin.
-	}
-}
-
-// addTo makes the batch part of a transaction, unless it is repeated or refused.
-func (p *Produced) addTo(ctx context.Context, txn *logstore.Txn) bool {
-	if p.Sequence != nil {
-		p.Repeated, p.Err = p.Sequence.Begin(ctx, txn)
-		if !p.isOpen() {
-			return false
-		}
-	}
-	if p.isSplit() {
-		txn.Do = append(txn.Do, p.parts...)
-	} else {
-		txn.Do = append(txn.Do, logstore.AppendBatch(p.Shard, p.Batch))
-	}
-	return true
-}
-
-// commit commits the transaction that begins with a batch, if the batch's queue has room for it.
-func (a *Appender) commit(ctx context.Context, txn logstore.Txn, first *Produced) (logstore.Result, error) {
-	if first.Topic.IsRouted() {
-		return a.commitRouted(ctx, txn, first)
-	}
-	if a.Gate != nil && first.Topic.Overflow != topic.Unlimited {
-		admission, err := AdmitBatch(ctx, a.Gate, first.Topic, first.Batch)
-		if err != nil {
-			return logstore.Result{}, err
-		}
-		defer admission.End(ctx)
-	}
-	return a.Store.Commit(ctx, txn)
-}
-
-// finish gives the open batches the outcome of their transaction, and returns its number or 0.
-func finish(batches []*Produced, res *logstore.Result, err error) (seq uint64) {
-	appends := 0
+// appendCopied is appendTogether for batches of which some are rewritten, split or routed. The
+// sequence of a split batch stays with the named partition, so a repeated batch is still
+// recognized.
+func (a *Appender) appendCopied(ctx context.Context, batches []*Produced) (seq uint64) {
+	var memory int64
 	for _, p := range batches {
-		if !p.isOpen() {
-			continue
+		memory += p.copyingBytes()
+		if p.delayed {
+			_, p.Err = CreateInbox(ctx, a.Store)
 		}
+	}
+	defer a.Reserve(memory)()
+	for _, p := range stillOpen(batches) {
+		began := a.Now()
+		if p.isRewritten() {
+			w, sent := rewriters.Get().(*rewriter), p.Batch
+			defer func() { p.Batch = sent; w.giveBack() }()
+			if rewritten, err := w.rewrite(sent, &p.claims); err != nil {
+				p.Err = err
+			} else {
+				p.Batch = rewritten
+			}
+		}
+		if p.Err == nil && p.isSplit() {
+			defer func() { p.parts = nil }()
+			inbox, _ := FindInbox(a.Store)
+			p.parts, p.shards, p.Err = split(p.Batch, p.Topic, p.Partition, inbox, began.UnixMilli())
+		}
+		p.Worked += a.Now().Sub(began)
+	}
+	return a.appendTogether(ctx, batches)
+}
+
+// errSomeRefused means that nothing was committed, because some batches have got their errors.
+var errSomeRefused = errors.New("some batches of the transaction are refused")
+
+// appendTogether appends in one transaction. If some batches are refused, it tries again without
+// them. If it cannot tell which batch has made the transaction fail, it tries each half.
+func (a *Appender) appendTogether(ctx context.Context, batches []*Produced) (seq uint64) {
+	for conflicts := 0; ; {
+		txn := beginAll(ctx, stillOpen(batches))
+		if batches = stillOpen(batches); len(batches) == 0 {
+			return 0
+		}
+		res, err := a.commit(ctx, txn, batches)
+		if errors.Is(err, logstore.ErrConflict) { // a producer's state or a binding has changed
+			for _, p := range batches {
+				p.conflicted = true
+			}
+			if conflicts++; conflicts == 1 || len(batches) == 1 {
+				continue
+			}
+		}
+		switch {
+		case errors.Is(err, errSomeRefused) || a.refuseDeleted(batches, err):
+		case err == nil || isFinal(err) || len(batches) == 1:
+			return finish(stillOpen(batches), &res, err)
+		default:
+			half := len(batches) / 2
+			return max(a.appendTogether(ctx, batches[:half]), a.appendTogether(ctx, batches[half:]))
+		}
+	}
+}
+
+// beginAll returns the transaction that stores the batches, except the repeated and refused ones.
+func beginAll(ctx context.Context, batches []*Produced) logstore.Txn {
+	txn, appends := logstore.Txn{Do: make([]logstore.Op, 0, 2*len(batches)), Wait: logstore.Relaxed}, 0
+	for _, p := range batches {
+		if p.Sequence != nil {
+			p.Repeated, p.Err = p.Sequence.Begin(ctx, &txn)
+		}
+		switch {
+		case p.isDecided():
+		case p.isSplit():
+			txn.Do, appends = append(txn.Do, p.parts...), appends+len(p.parts)
+		default:
+			txn.Do, p.appendAt = append(txn.Do, logstore.AppendBatch(p.Shard, p.Batch)), appends
+			appends++
+		}
+	}
+	return txn
+}
+
+// commit commits the transaction of the batches, if their queues have room for them.
+func (a *Appender) commit(ctx context.Context, txn logstore.Txn, batches []*Produced) (logstore.Result, error) {
+	if !slices.ContainsFunc(batches, (*Produced).needsAdmission) {
+		return a.Store.Commit(ctx, txn)
+	}
+	g := a.takeGathering()
+	defer g.giveBack()
+	for _, p := range batches {
+		g.SetAside(p.Batch.Len())
+	}
+	if batches[0].isAlone() {
+		return a.commitPromising(ctx, txn, batches[0], g)
+	}
+	return a.commitAdmitted(ctx, txn, batches, g)
+}
+
+// refuseDeleted refuses the batches of deleted topics if a commit has failed for one, and reports
+// whether there were any.
+func (a *Appender) refuseDeleted(batches []*Produced, failure error) bool {
+	if _, unknown := errors.AsType[*logstore.UnknownShardError](failure); !unknown {
+		return false
+	}
+	for _, p := range stillOpen(batches) {
+		_, p.Err = a.Store.Live(p.Shard)
+	}
+	return slices.ContainsFunc(batches, (*Produced).isDecided)
+}
+
+// finish gives the batches the outcome of their transaction, and returns its number or 0.
+func finish(batches []*Produced, res *logstore.Result, err error) (seq uint64) {
+	for _, p := range batches {
 		if p.Stored, p.Base, p.Err = err == nil, UnknownOffset, err; p.Stored && !p.isSplit() {
-			p.Base = res.Base(appends)
+			p.Base = res.Base(p.appendAt)
 		}
-		appends++
 	}
 	if err != nil {
 		return 0
@@ -251,6 +328,7 @@ func isFinal(err error) bool {
 	_, failed := errors.AsType[*logstore.FailedError](err)
 	_, unknown := errors.AsType[*logstore.UnknownOutcomeError](err)
 	_, unavailable := errors.AsType[*logstore.UnavailableError](err)
-	return failed || unknown || unavailable || errors.Is(err, logstore.ErrClosed) ||
+	_, full := errors.AsType[*logstore.DiskFullError](err)
+	return failed || unknown || unavailable || full || errors.Is(err, logstore.ErrClosed) ||
 		errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }

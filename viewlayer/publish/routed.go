@@ -2,6 +2,7 @@ package publish
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -49,39 +50,112 @@ func (a *Appender) route(ctx context.Context, p *Produced, g *Gathering) ([]logs
 		return nil, &RouteError{p.Topic.Name, "this broker does not support exchanges"}
 	}
 	g.source = []record.RecordHeader{{Key: sourceName, Value: p.Topic.ID[:]}}
-	return a.Router.RouteBatch(ctx, p, g, a.Now().UnixMilli())
+	began := a.Now()
+	unchanged, err := a.Router.RouteBatch(ctx, p, g, began.UnixMilli())
+	p.counted, p.Worked = p.counted || err == nil, p.Worked+a.Now().Sub(began)
+	return unchanged, err
 }
 
-// commitRouted commits the transaction that stores a batch, together with the messages that its
-// records become in other topics. Either all topics have room, or none gets anything.
-func (a *Appender) commitRouted(ctx context.Context, txn logstore.Txn, p *Produced) (logstore.Result, error) {
-	g := a.takeGathering()
-	defer g.giveBack()
-	g.bytes = p.Batch.Len()
-	if p.Batch.Transactional() {
-		return a.commitPromising(ctx, txn, p, g)
+// routeAll adds the messages of all routed batches, and returns the conditions for storing them.
+// It goes on after a refused batch, so that one more attempt is enough for the others.
+func (a *Appender) routeAll(ctx context.Context, batches []*Produced, g *Gathering) (conditions []logstore.Condition, err error) {
+	for _, p := range batches {
+		if p.Topic.IsRouted() {
+			unchanged, failure := a.routeConforming(ctx, p, g)
+			_, full := errors.AsType[*FullError](failure)
+			switch {
+			case full || isFinal(failure):
+				return nil, failure
+			case failure != nil:
+				p.Err, err = failure, errSomeRefused
+				g.Reset()
+			case conditions == nil: // the first batch has seen the oldest bindings
+				conditions = p.requireOnce(nil, unchanged)
+			}
+		}
+		g.limits.addQueue(p.Topic) // one admission for all queues, which takes their locks in order
+		g.limits.batchEnds = append(g.limits.batchEnds, g.messages)
 	}
+	return conditions, err
+}
+
+// routeConforming is route, and fails if a schema refuses one of the messages.
+func (a *Appender) routeConforming(ctx context.Context, p *Produced, g *Gathering) ([]logstore.Condition, error) {
+	s := &g.schemas
+	earlier := len(s.misfits)
 	unchanged, err := a.route(ctx, p, g)
+	if err != nil {
+		return nil, err
+	}
+	if err := g.firstMisfit(); err != nil {
+		s.misfits = s.misfits[earlier:]
+		g.ReportMisfits()
+		return nil, err
+	}
+	if p.reported {
+		s.misfits = s.misfits[:earlier]
+	}
+	return unchanged, nil
+}
+
+// commitAdmitted commits the transaction that stores the batches, together with the messages that
+// their records become in other topics. Either all topics have room for a batch, or none gets
+// anything of it. One admission finds all batches without room. g is empty.
+func (a *Appender) commitAdmitted(ctx context.Context, txn logstore.Txn, batches []*Produced, g *Gathering) (logstore.Result, error) {
+	unchanged, err := a.routeAll(ctx, batches, g)
 	if err != nil {
 		return logstore.Result{}, err
 	}
-	txn.If = p.requireOnce(txn.If, unchanged)
-	g.limits.addQueue(p.Topic) // one admission for all queues, which takes their locks in order
-	own := func(admission Admission) error { return admitWhole(ctx, admission, p.Topic, p.Batch) }
+	txn.If = append(txn.If, unchanged...)
+	own := func(admission Admission) error { return admitEach(ctx, admission, batches) }
+	hasMisfits := len(g.schemas.misfits) > 0
 	err = g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: StoreNone.Always, Admit: own})
+	for _, p := range batches {
+		p.reported = p.reported || hasMisfits && len(g.schemas.misfits) == 0
+	}
+	if _, full := errors.AsType[*OverflowError](err); full {
+		for number, why := range g.Refusals() {
+			batches[g.limits.batchOf(number)].Err, err = why, errSomeRefused
+		}
+	}
 	return g.result, err
 }
 
-// requireOnce adds the condition of unchanged bindings to a batch's first attempt. After a
-// conflict this node has applied all bindings that were confirmed before the request. The second
-// attempt therefore needs no condition, and bindings that keep changing starve nobody.
+// admitEach admits the batches to their own topics.
+func admitEach(ctx context.Context, admission Admission, batches []*Produced) (refused error) {
+	for _, p := range batches {
+		err := admitWhole(ctx, admission, p.Topic, p.Batch)
+		if _, full := errors.AsType[*OverflowError](err); full {
+			p.Err, refused = err, errSomeRefused
+		} else if err != nil {
+			return err
+		}
+	}
+	return refused
+}
+
+// requireOnce adds the condition of unchanged bindings until the batch has had a conflict. This
+// node has then applied all bindings that were confirmed before the request. The next attempt
+// therefore needs no condition, and bindings that keep changing starve nobody.
 func (p *Produced) requireOnce(conditions, unchanged []logstore.Condition) []logstore.Condition {
-	if p.routedBefore {
+	if p.conflicted {
 		return conditions
 	}
-	p.routedBefore = true
 	return append(conditions, unchanged...)
 }
 
 // IsCounted reports whether the exchange has counted the records, because they were routed before.
-func (p *Produced) IsCounted() bool { return p.routedBefore || p.atCommit }
+func (p *Produced) IsCounted() bool { return p.counted || p.atCommit }
+
+// CatchUpOnce calls catchUp, unless that has succeeded for a batch of the same Append. All those
+// batches had arrived by then, so one round trip through the replicated log serves them all.
+func (p *Produced) CatchUpOnce(ctx context.Context, catchUp func(context.Context) error) (err error) {
+	if p.caughtUp == nil {
+		return catchUp(ctx)
+	}
+	if !*p.caughtUp {
+		err = catchUp(ctx)
+		*p.caughtUp = err == nil
+	}
+	return err
+}

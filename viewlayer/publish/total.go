@@ -124,7 +124,8 @@ func (t *routedTotal) excess() string {
 
 // Expecting is an Admission that can count messages which are not stored yet.
 type Expecting interface {
-	// Expect counts so many messages against the limit of a queue, even if they exceed it.
+	// Expect counts so many messages against the limit of a queue, even if they exceed it. Negative
+	// numbers take back messages that were counted.
 	Expect(queue *topic.Topic, messages, bytes int64)
 }
 

@@ -50,7 +50,7 @@ func (p *Produced) Relocated() (t *topic.Topic, partitions []int32) {
 
 // RoutingBytes returns about how much memory routing a batch takes.
 func RoutingBytes(b record.Batch) int64 {
-	return copyBytes(b) + min(routedOverhead*int64(b.Count()), GatheringMax)
+	return copyBytes(b) + overheadOfRouting(b)
 }
 
 // Routable is the batches of a Kafka transaction in topics with route.exchange.

@@ -32,7 +32,7 @@ var table = []struct {
 	{"a confirm", confirm, waits{1, 1}, waits{2, 3}, false},
 	{"a confirm among twelve publishers", confirmAmongTwelve, waits{2, 1}, waits{7, 4}, true},
 	{"a produce", produce, waits{1, 1}, waits{2, 3}, false},
-	{"ten produce requests at once", produceTen, waits{2, 1}, waits{20, 21}, true},
+	{"ten produce requests at once", produceTen, waits{2, 1}, waits{4, 5}, true},
 	{"a commit of an offset", commitOffset, waits{1, 1}, waits{2, 3}, false},
 	{"a commit of an AMQP transaction", commitPublish, waits{1, 1}, waits{4, 5}, false},
 	{"a delivery, from its publish", deliver, waits{1, 1}, waits{4, 5}, false},

@@ -1,0 +1,90 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+	"sync"
+)
+
+// A commit in a cluster takes a round trip through the replicated log. A client that sends without
+// waiting would overrun a connection that commits each request alone. So the reading goroutine only
+// checks such requests, and those that arrive during one commit share the next. Commits do not
+// overlap, because the replicated log lets a small one overtake a large one.
+
+// pendingWrite is one or more requests of a kind that are committed together.
+type pendingWrite interface {
+	// absorb adds the single request that follows, or reports false.
+	absorb(next pendingWrite) bool
+	// commit commits the requests, and has them answered.
+	commit()
+	// refuse answers the requests with an error.
+	refuse(err error)
+	// isAnswered reports whether the client waits for answers, and so repeats what has none.
+	isAnswered() bool
+}
+
+// writes are a connection's requests that wait for their commit. connection.mu guards the fields.
+type writes struct {
+	waiting  []pendingWrite
+	running  bool // a goroutine commits them
+	deserted bool // the client will get no more answers
+	// done lets the reading goroutine wait until nothing is running.
+	done sync.WaitGroup
+}
+
+// isFull reports whether the next commit takes no more requests, so that reading on would only take
+// memory.
+func (w *writes) isFull() bool { return len(w.waiting) > 1 }
+
+// submit commits a request after all earlier ones. The reading goroutine does that itself if the
+// commit is quick and nothing waits.
+func (c *connection) submit(next pendingWrite, isQuick bool) {
+	w := &c.writes
+	c.mu.Lock()
+	wasRunning := w.running
+	if n := len(w.waiting); wasRunning && (n == 0 || !w.waiting[n-1].absorb(next)) {
+		w.waiting = append(w.waiting, next)
+	}
+	w.running = wasRunning || !isQuick
+	c.mu.Unlock()
+	switch {
+	case wasRunning:
+	case isQuick:
+		next.commit()
+	default:
+		w.done.Go(func() {
+			next.commit()
+			c.commitWaiting()
+		})
+	}
+}
+
+// commitWaiting commits until no request waits.
+func (c *connection) commitWaiting() {
+	w := &c.writes
+	for {
+		c.mu.Lock()
+		if w.running = len(w.waiting) > 0; !w.running {
+			c.mu.Unlock()
+			return
+		}
+		next, deserted := w.waiting[0], w.deserted
+		w.waiting = slices.Delete(w.waiting, 0, 1)
+		c.mu.Unlock()
+		wake(c.room)
+		// A client that has gone may have repeated the requests elsewhere, and sent newer ones.
+		if c.ctx.Err() != nil || deserted && next.isAnswered() {
+			next.refuse(context.Canceled)
+		} else {
+			next.commit()
+		}
+	}
+}
+
+// finishWrites waits for the writes of a connection that is read no more.
+func (c *connection) finishWrites(deserted bool) {
+	c.mu.Lock()
+	c.writes.deserted = deserted
+	c.mu.Unlock()
+	c.writes.done.Wait()
+}
