@@ -1,11 +1,9 @@
 package kafka
 
 import (
-	"encoding/binary"
 	"net"
 	"slices"
-
-	"github.com/cespare/xxhash/v2"
+	"sync"
 
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -33,7 +31,7 @@ func (s *Server) brokers(conn net.Conn) []Broker {
 // behind.
 func (s *Server) isClustered() bool { return s.opts.Brokers != nil }
 
-// layout is who leads what.
+// layout is who leads what. It is made for one answer.
 type layout struct {
 	epoch    int32 // of all leaders
 	brokers  []Broker
@@ -42,6 +40,9 @@ type layout struct {
 	topics   *topic.Catalog
 
 	coordinators []int32 // ids, and the brokers that are unreachable
+
+	mu    sync.Mutex
+	dealt map[topic.ID][]int32 // the leaders of the topics that were asked for; see leaders.go
 }
 
 func (s *Server) layout(conn net.Conn) *layout {
@@ -84,23 +85,6 @@ func (l *layout) leadBy(ids []int32) {
 
 // has reports whether the broker can lead or coordinate.
 func (l *layout) has(id int32) bool { return l.replicas[id] != nil }
-
-// leader returns who leads a partition. Every node gives every client the same answer, as long as
-// they know of the same live nodes, and leadership is spread evenly.
-//
-// The partitions of a queue with priorities have one leader. A share consumer asks each leader for
-// its own partitions, and would otherwise get low priorities while higher ones wait.
-func (l *layout) leader(t topic.ID, partition int32) int32 {
-	if partition > 0 && len(l.ids) > 1 {
-		if found, err := l.topics.FindID(t); err == nil && found.Priorities != nil {
-			partition = 0
-		}
-	}
-	var key [len(t) + 4]byte
-	copy(key[:], t[:])
-	binary.BigEndian.PutUint32(key[len(t):], uint32(partition))
-	return group.Elect(l.ids, xxhash.Sum64(key[:]))
-}
 
 // coordinator returns who coordinates a group.
 func (l *layout) coordinator(namespace, key string) Broker {

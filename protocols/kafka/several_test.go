@@ -37,7 +37,7 @@ func TestLeadershipIsSpread(t *testing.T) {
 		}
 	}
 	for id := range int32(3) {
-		if leads[id] < n/3-n/10 || leads[id] > n/3+n/10 {
+		if leads[id] != n/3 {
 			t.Errorf("node %d leads %d of %d partitions", id, leads[id], n)
 		}
 	}
