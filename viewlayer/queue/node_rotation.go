@@ -146,6 +146,7 @@ func (q *Queue) beginTurn(priority int64) (may bool, err error) {
 	}
 	r := q.ring(priority)
 	if len(r.members) < 2 || r.self.consumers == 0 || r.self.isOut() {
+		q.race.rivals = r.all > int64(r.self.consumers)
 		return true, nil
 	}
 	raw, _ := q.v.store.Get(rot.key)

@@ -48,6 +48,7 @@ type Queue struct {
 	readAhead  *budget.Account // of taker; nil while that is small
 	turn       int             // the consumer, and the partition, to begin with
 	rotation   rotation
+	race       race
 	anyBlocked bool // a consumer of this node may be marked as blocked
 	// retired says that the view has forgotten this Queue, since nothing was going on in it; another
 	// one may be in its place. It changes with mu held too.

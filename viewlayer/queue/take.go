@@ -245,6 +245,8 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 			p.read = false
 			if conflict.Condition != 0 {
 				t.ahead = t.ahead[:0]
+			} else if q.isRacing(live) {
+				return 0, errLostRace
 			}
 			continue
 		}

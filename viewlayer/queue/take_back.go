@@ -78,6 +78,9 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 				used = without(used, i) // somebody else took this one
 			}
 			putBack(used)
+			if q.isRacing(live) {
+				return 0, errLostRace
+			}
 			continue
 		}
 		if err != nil {
