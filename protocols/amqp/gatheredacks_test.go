@@ -7,6 +7,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // patientWorkers starts a node of a cluster that gathers acknowledgements until a client waits for
@@ -98,5 +100,47 @@ func TestAnAckDoesNotLetAMessageOvertakeARequeuedOne(t *testing.T) {
 	order.Release()
 	if d := next(t, ds); string(d.Body) != "a" {
 		t.Errorf("%q came before the requeued message", d.Body)
+	}
+}
+
+func TestAlternatingSettlementsShareTheirCommits(t *testing.T) {
+	t.Parallel()
+	order, nodes := newCluster(t, 1)
+	b, conn := nodes[0], nodes[0].dial()
+	const messages = 24
+	publisher := b.open()
+	declare(t, publisher, "q")
+	put(t, publisher, "q", make([]string, messages)...)
+	var channels [2]*client.Channel
+	var held [messages]client.Delivery
+	var err error
+	for i := 0; i < len(channels) && err == nil; i++ {
+		channels[i], err = conn.Channel()
+	}
+	for i := 0; i < messages && err == nil; i++ {
+		held[i], _, err = channels[i/2%2].Get("q", false)
+	}
+	order.Hold()
+	defer order.Release()
+	for i := 0; i < messages && err == nil; i += 2 {
+		err = errors.Join(held[i].Nack(false, true), held[i+1].Ack(false))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	seed.Await(t, "all settlements have arrived", func() bool {
+		n := 0
+		b.server.roster.Each(func(c *connection) {
+			c.settler.mu.Lock()
+			defer c.settler.mu.Unlock()
+			n += c.settler.pending
+		})
+		return n == messages
+	})
+	order.Release()
+	q, err := channels[0].QueueDeclarePassive("q", true, false, false, false, nil)
+	// The settler takes its work twice, each time two kinds of two channels at most.
+	if commits := b.server.counts.settleCommits.Load(); err != nil || q.Messages != messages/2 || commits > 8 {
+		t.Errorf("%d messages are back after %d commits: %v", q.Messages, commits, err)
 	}
 }

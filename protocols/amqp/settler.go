@@ -24,7 +24,7 @@ const (
 // together while it is at work is one transaction for each channel and each run of the same kind,
 // in the order in which it came. The credit of an acknowledged message is free when the settler
 // takes it up, so that many acknowledgements make the queue look once. A node of a cluster treats
-// acknowledgements apart (gatheredacks.go).
+// acknowledgements apart (gatheredacks.go), and makes longer runs (batchFor).
 type settler struct {
 	c *connection
 
@@ -107,19 +107,36 @@ func (s *settler) add(ch *channel, how settlement, es []entry) {
 
 // enqueue adds entries to those that wait, and copies them. The lock is held.
 func (s *settler) enqueue(ch *channel, how settlement, es []entry) {
-	n := len(s.waiting)
-	if n == 0 || s.waiting[n-1].ch != ch || s.waiting[n-1].how != how {
-		var spare []entry // of an earlier batch in this place
-		if n < cap(s.waiting) {
-			spare = s.waiting[:n+1][n].entries
-		}
-		s.waiting = append(s.waiting, batch{ch: ch, holder: ch.holder, how: how, entries: spare})
-		n++
-	}
-	s.waiting[n-1].entries = append(s.waiting[n-1].entries, es...)
+	b := s.batchFor(ch, how)
+	b.entries = append(b.entries, es...)
 	if how.goesBack() {
 		s.goingBack += len(es)
 	}
+}
+
+// batchesPassed bounds the search for a waiting batch.
+const batchesPassed = 256
+
+// batchFor returns the waiting batch that a settlement joins, which may be a new one. In a cluster
+// each batch takes a round trip, so a settlement passes those of other channels, and its own
+// channel's acknowledgements. The lock is held.
+func (s *settler) batchFor(ch *channel, how settlement) *batch {
+	n := len(s.waiting)
+	for i := n - 1; i >= max(n-batchesPassed, 0); i-- {
+		b := &s.waiting[i]
+		if b.ch == ch && b.how == how {
+			return b
+		}
+		if b.ch == ch && b.how != acknowledged || !s.c.s.o.Store.IsFollowing() {
+			break
+		}
+	}
+	var spare []entry // of an earlier batch in this place
+	if n < cap(s.waiting) {
+		spare = s.waiting[:n+1][n].entries
+	}
+	s.waiting = append(s.waiting, batch{ch: ch, holder: ch.holder, how: how, entries: spare})
+	return &s.waiting[n]
 }
 
 // run is the goroutine.

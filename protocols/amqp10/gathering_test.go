@@ -61,3 +61,30 @@ func TestASendersWindowSharesOneCommit(t *testing.T) {
 		t.Errorf("the second commit has the deliveries %d to %d, want 1 to 4", d.First, d.Last)
 	}
 }
+
+func TestAlternatingOutcomesShareTheirCommits(t *testing.T) {
+	t.Parallel()
+	order := logtest.New()
+	b := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
+	var held [20]*amqp.Message
+	b.stock("q", len(held), nil)
+	s := b.session()
+	r := b.receiverOn(s, "q", amqp.ReceiverOptions{Credit: int32(len(held))})
+	for i := range held {
+		held[i] = b.expectBody(r, i)
+	}
+	order.Hold()
+	defer order.Release()
+	for i := 0; i < len(held); i += 2 {
+		b.check(r.RejectMessage(b.ctx, held[i], nil))
+		b.check(r.AcceptMessage(b.ctx, held[i+1]))
+	}
+	_, err := s.NewSender(b.ctx, "", nil) // its answer shows that the outcomes have been read
+	b.check(err)
+	order.Release()
+	b.check(r.Close(b.ctx))
+	counts := &b.server.counts
+	if commits, acks, rejects := counts.settleCommits.Load(), counts.acknowledged.Load(), counts.rejected.Load(); commits > 4 || acks != 10 || rejects != 10 {
+		t.Errorf("%d commits of %d accepted and %d rejected messages", commits, acks, rejects)
+	}
+}

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// settler hands a session's outcomes to the queues, in their order. Equal outcomes that come while
+// settler hands a session's outcomes to the queues, mostly in order. Equal outcomes that come while
 // it commits share the next transaction. Its goroutine runs only while there is work. The session's
 // lock guards it.
 type settler struct {
@@ -46,10 +46,15 @@ func (s *session) enqueue(b batch) {
 	if b.kind == requeued {
 		t.goingBack += len(b.entries)
 	}
-	if n := len(t.batches); n == 0 || !t.batches[n-1].joins(&b) {
-		t.batches = append(t.batches, batch{outcome: b.outcome, annotations: b.annotations, done: b.done})
+	at := len(t.batches) - 1
+	// Outcomes that alternate would each take a round trip in a cluster, so others pass accepted ones.
+	if at > 0 && b.kind != accepted && t.batches[at].kind == accepted && t.batches[at].done == nil && s.c.srv.o.Store.IsFollowing() {
+		at--
 	}
-	last := &t.batches[len(t.batches)-1]
+	if at < 0 || !t.batches[at].joins(&b) {
+		at, t.batches = len(t.batches), append(t.batches, batch{outcome: b.outcome, annotations: b.annotations, done: b.done})
+	}
+	last := &t.batches[at]
 	last.entries, last.answers = append(last.entries, b.entries...), append(last.answers, b.answers...)
 	if !t.running {
 		t.running = true
