@@ -60,3 +60,50 @@ func TestDeliveryTimeHoldsAMessageBackAcrossAPowerCut(t *testing.T) {
 		}
 	}
 }
+
+func TestADelayDoesNotCarryATTLBeyondTheAbsoluteExpiryTime(t *testing.T) {
+	t.Parallel()
+	// The release lies ahead, so that nothing expires by the real clock.
+	began := time.Now().Truncate(time.Second)
+	b := startBroker(t, func(o *Options) { o.Now = func() time.Time { return began } })
+	l := b.sender(b.session(), "q")
+	cases := []struct{ ttl, expiry, want time.Duration }{{5, 5, 3}, {5, 9, 5}, {1, 1, 0}, {5, 0, 5}, {0, 5, 0}} // in hours
+	for _, c := range cases {
+		m := amqp.NewMessage([]byte("offer"))
+		m.Header, m.Annotations = &amqp.MessageHeader{TTL: c.ttl * time.Hour}, amqp.Annotations{"x-opt-delivery-time": began.Add(time.Hour)}
+		if c.expiry > 0 {
+			m.Properties = &amqp.MessageProperties{AbsoluteExpiryTime: new(began.Add(c.expiry * time.Hour))}
+		}
+		b.check(l.Send(b.ctx, m, nil))
+	}
+	b.releaseAt(began.Add(2 * time.Hour)) // an hour late
+	r := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{Credit: 5})
+	for _, c := range cases {
+		if got := b.expectBody(r, "offer").Header.TTL; got != c.want*time.Hour {
+			t.Errorf("%d: the TTL is %v", c, got)
+		}
+	}
+}
+
+func TestAWaitingReceiverGetsNoMessageThatExpiredDuringItsDelay(t *testing.T) {
+	t.Parallel()
+	sent := time.Now().Add(-time.Hour)
+	b := startBroker(t, func(o *Options) { o.Now = func() time.Time { return sent } })
+	l := b.sender(b.session(), "q")
+	r := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{Credit: 2})
+	for _, ttl := range []time.Duration{time.Minute, 5 * time.Hour} {
+		m := amqp.NewMessage([]byte(ttl.String()))
+		m.Header, m.Properties = &amqp.MessageHeader{TTL: ttl}, &amqp.MessageProperties{AbsoluteExpiryTime: new(sent.Add(ttl))}
+		m.Annotations = amqp.Annotations{"x-opt-delivery-time": sent.Add(2 * time.Minute)}
+		b.check(l.Send(b.ctx, m, nil))
+	}
+	b.releaseAt(time.Now())
+	b.expectBody(r, 5*time.Hour)
+}
+
+// releaseAt routes the delayed messages that are due at a time.
+func (b *broker) releaseAt(now time.Time) {
+	b.t.Helper()
+	o := delay.Options{Topics: b.topics, Router: b.router, After: time.After, Now: func() time.Time { return now }}
+	b.check(delay.NewScheduler(o).Release(b.ctx))
+}

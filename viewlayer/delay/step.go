@@ -254,6 +254,9 @@ func (st *step) open(envelope record.Record, now int64) (routed bool, err error)
 		return false, err
 	}
 	if len(st.route.Queues) > 0 {
+		if err := st.route.Message.ShortenTTL(now); err != nil {
+			return false, err
+		}
 		return true, st.messages.Add(st.route.Queues, &st.route.Message, now)
 	}
 	e, err := publish.OpenEnvelope(envelope)

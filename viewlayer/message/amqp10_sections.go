@@ -45,6 +45,7 @@ type Sections struct {
 
 	priority, ttl, created                amqptype.Value
 	contentType, contentEncoding, groupID []byte
+	expiry                                int64 // the absolute-expiry-time, or 0
 
 	properties, footer amqptype.Value
 	seen               uint16 // a bit for each kind of section
@@ -176,7 +177,7 @@ func (s *Sections) takeProperties(v amqptype.Value) bool {
 	s.To, s.Subject, s.ReplyTo = f.text(), f.text(), f.text()
 	s.CorrelationID = f.next(amqptype.Ubyte, amqptype.Symbol)
 	s.contentType, s.contentEncoding = f.text(), f.text()
-	f.next(amqptype.Timestamp, amqptype.Timestamp) // absolute-expiry-time
+	s.expiry, _ = f.next(amqptype.Timestamp, amqptype.Timestamp).Timestamp()
 	s.created = f.next(amqptype.Timestamp, amqptype.Timestamp)
 	s.groupID = f.text()
 	f.number(math.MaxUint32) // group-sequence

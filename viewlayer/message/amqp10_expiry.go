@@ -1,0 +1,44 @@
+package message
+
+import (
+	"bytes"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// A TTL counts from a message's arrival in its queue, which a delay puts off. JMS counts it from
+// the send, and gives the message that end as its absolute-expiry-time.
+
+// ShortenTTL lowers the TTL of a message whose delay is over, so that it ends no later than the
+// message's absolute-expiry-time. A message that lacks either stays as it is.
+func (m *Published) ShortenTTL(nowMillis int64) (err error) {
+	var p Properties
+	if !bytes.Contains(m.Properties, sectionsEntry) || p.Parse(m.Properties) != nil || !p.Has(FlagExpiration) {
+		return nil
+	}
+	var seen headersSeen
+	var kept keptSections
+	if seen.read(p.Headers); !kept.open(seen.sections, nil, &p, m.Body) {
+		return nil
+	}
+	ttl, _ := ParseExpiration(p.Expiration)
+	if kept.expiresBy(nowMillis + ttl) {
+		p.Expiration = strconv.AppendInt(nil, max(0, kept.expiry-nowMillis), 10)
+		m.Properties, err = p.AppendTo(nil)
+	}
+	return err
+}
+
+// ArrivedExpired reports whether a record has no TTL left because its absolute-expiry-time had
+// passed when it was stored. Any other TTL of 0 still lets a waiting consumer have the message.
+func ArrivedExpired(rec record.Record, ts int64) bool {
+	if ttl, ok := ExpirationOf(rec); !ok || ttl > 0 {
+		return false
+	}
+	var c AMQP10
+	return c.FromRecord(rec, ts, Origin{}, new(Delivered10)) == nil && c.isKept && c.kept.expiresBy(ts)
+}
+
+// expiresBy takes an absolute-expiry-time of 0 for none, as JMS does.
+func (s *Sections) expiresBy(millis int64) bool { return s.expiry > 0 && s.expiry <= millis }
