@@ -4,7 +4,7 @@
 package revision
 
 // Latest is the revision of this program.
-const Latest = 5
+const Latest = 6
 
 // First adds dead letters, length limits, priorities, delays, deduplication and streams.
 // Store.AllUpgraded asks for it.
@@ -74,4 +74,9 @@ const (
 	Selectors       = 5 // a binding has a selector, or leaves out the messages of a sender
 	Annotations     = 5 // a key, or _moved, has the annotations of a requeued message
 	SchemaPins      = 5 // the settings schema.version and schema.formats
+)
+
+// Revision 6.
+const (
+	LinkQueues = 6 // the queues of AMQP 1.0 links have their own defaults, and plain names more forms
 )

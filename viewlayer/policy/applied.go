@@ -102,7 +102,7 @@ func (a Applied) Rank(name string, kind Kind, argument message.Value) (ranked []
 	if kind == Stream && k.precedence == lowerWins {
 		k.precedence = policyWins // a stream's size is its retention, which a policy may also raise
 	}
-	offer(Choice{argument, FromArgument, ""}, k.precedence != policyWins || kind == Classic)
+	offer(Choice{argument, FromArgument, ""}, k.precedence != policyWins || kind&classics != 0)
 	return ranked
 }
 

@@ -14,14 +14,18 @@ const (
 	Quorum
 	Stream
 	Exchange
+	// Subscription is a classic queue that the broker has declared for a subscriber of AMQP 1.0. It
+	// takes a delivery limit from a policy, because it can get none in another way.
+	Subscription
 
-	queues = Classic | Quorum | Stream
+	classics = Classic | Subscription
+	queues   = classics | Quorum | Stream
 )
 
 // scopes are the values of a policy's apply-to.
 var scopes = map[string]Kind{
 	"all": queues | Exchange, "queues": queues, "exchanges": Exchange,
-	"classic_queues": Classic, "quorum_queues": Quorum, "streams": Stream,
+	"classic_queues": classics, "quorum_queues": Quorum, "streams": Stream,
 }
 
 // precedence says which value holds when a queue's argument and a policy both have a key.
@@ -58,11 +62,11 @@ var keys = []key{
 	{"consumer-timeout", lowerAboveZero, 0, false},
 	{"dead-letter-exchange", argumentWins, Stream, false},
 	{"dead-letter-routing-key", argumentWins, Stream, false},
-	{"dead-letter-strategy", argumentWins, Classic | Stream, false},
+	{"dead-letter-strategy", argumentWins, classics | Stream, false},
 	{"delayed-retry-type", argumentWins, Stream, false},
 	{"delayed-retry-min", argumentWins, Stream, false},
 	{"delayed-retry-max", argumentWins, Stream, false},
-	{"max-age", policyWins, Classic | Quorum, false},
+	{"max-age", policyWins, classics | Quorum, false},
 
 	// RabbitMQ does not have these.
 	{"undelivered", argumentWins, 0, false},
@@ -90,13 +94,13 @@ var keys = []key{
 	{"ha-promote-on-failure", unserved, Quorum | Stream, false},
 	{"queue-master-locator", unserved, Quorum | Stream, true},
 	{"queue-leader-locator", unserved, 0, false},
-	{"initial-cluster-size", unserved, Classic | Quorum, false},
-	{"target-group-size", unserved, Classic | Stream, true},
+	{"initial-cluster-size", unserved, classics | Quorum, false},
+	{"target-group-size", unserved, classics | Stream, true},
 	{"queue-mode", unserved, Quorum | Stream, false},
 	{"queue-version", unserved, 0, true},
-	{"max-in-memory-length", unserved, Classic | Stream, true},
-	{"max-in-memory-bytes", unserved, Classic | Stream, true},
-	{"stream-max-segment-size-bytes", unserved, Classic | Quorum, false},
+	{"max-in-memory-length", unserved, classics | Stream, true},
+	{"max-in-memory-bytes", unserved, classics | Stream, true},
+	{"stream-max-segment-size-bytes", unserved, classics | Quorum, false},
 	{"stream-filter-size-bytes", unserved, 0, false},
 
 	{"federation-upstream", unserved, 0, false},

@@ -76,6 +76,7 @@ type account struct {
 
 	endlessReported atomic.Bool // see reportEndless
 	groupsReported  atomic.Bool // see NoteGroup
+	topicReported   atomic.Bool // see MeetTopic
 
 	loop atomic.Pointer[loop] // see noteReturn
 

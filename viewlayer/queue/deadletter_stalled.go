@@ -42,12 +42,12 @@ func isDiskFull(err error) bool {
 }
 
 // copies reports whether the settlement appends a copy of the message.
-func (how *settlement) copies(q *Queue, m *held) bool {
+func (how *settlement) copies(h *Holder, q *Queue, m *held) bool {
 	_, failed := how.why.counters(m.acquired, m.failed)
 	if how.discard || how.requeue && q.rules().isOverLimit(failed) {
 		return q.rules().letters.exchange != nil || !how.discard && q.keepsAtLimit()
 	}
-	return how.requeue && q.requeuesAtTail() && !q.rules().retry.delays(how.why)
+	return how.requeue && q.requeuesAtTail() && !h.delays(q, how.why, failed)
 }
 
 // stall takes the messages that need a copy out of the current settlement, and reports whether
@@ -62,12 +62,12 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
 		floor := h.v.store.Floor(c.shard)
-		isRemote := func(i int32) bool { return c.held[i].offset < floor && how.copies(c.q, &c.held[i]) }
+		isRemote := func(i int32) bool { return c.held[i].offset < floor && how.copies(h, c.q, &c.held[i]) }
 		waits[c.q] = waits[c.q] || isDiskFull(cause) || slices.ContainsFunc(c.touched, isRemote)
 	}
 	for _, c := range claims {
 		for _, i := range c.touched {
-			if m := &c.held[i]; waits[c.q] && !m.stalled && how.copies(c.q, m) {
+			if m := &c.held[i]; waits[c.q] && !m.stalled && how.copies(h, c.q, m) {
 				m.stalled, s.leases = true, append(s.leases, Lease{c, i})
 			}
 		}

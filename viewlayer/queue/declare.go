@@ -20,7 +20,8 @@ type Declaration struct {
 	AutoDelete      bool
 	ServerNamed     bool // the name was drawn by the broker, and may have its prefix
 	Arguments       message.Table
-	Owner           string // the connection; of an exclusive queue, its owner
+	Owner           string  // the connection; of an exclusive queue, its owner
+	Purpose         Purpose // set if the broker declares the queue for a link
 
 	closedToMQTT bool // see AllowDeclare
 }
@@ -39,6 +40,9 @@ type Status struct {
 func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 	asSent := d
 	d, err := v.withDefaultType(d)
+	if err == nil {
+		d, err = v.withPurpose(d)
+	}
 	if err != nil {
 		return Status{}, err
 	}

@@ -70,6 +70,7 @@ func parseRules(queue string, args message.Table, standard Placement) (rules, er
 	if r.stream = declaresStream(args); r.stream {
 		return r, nil // its arguments are settings of the topic, see streamConfig
 	}
+	r.retry.backsOff = purposeIn(args) != "" || isSubscription(args)
 	a := arguments{queue: queue, table: args}
 	for _, row := range queueArguments {
 		if v, ok := args.Get(row.name); ok && !v.IsVoid() {

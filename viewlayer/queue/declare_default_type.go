@@ -17,11 +17,16 @@ func (v *View) withDefaultType(d Declaration) (_ Declaration, err error) {
 	if kind == "" {
 		return d, nil
 	}
+	d.Arguments, err = withText(d.Arguments, argType, kind)
+	return d, err
+}
+
+// withText returns the arguments with one more.
+func withText(args message.Table, name, text string) (message.Table, error) {
 	var b message.TableBuilder
-	for it := d.Arguments.Fields(); it.Next(); {
+	for it := args.Fields(); it.Next(); {
 		b.Value(string(it.Field().Name), it.Field().Value)
 	}
-	b.Text(argType, kind)
-	d.Arguments, err = b.Table()
-	return d, err
+	b.Text(name, text)
+	return b.Table()
 }

@@ -41,6 +41,9 @@ func kindOf(args message.Table) policy.Kind {
 	case typeStream:
 		return policy.Stream
 	}
+	if purposeIn(args) == ForSubscription {
+		return policy.Subscription
+	}
 	return policy.Classic
 }
 

@@ -145,7 +145,7 @@ messages:
 			if !end.retains {
 				*deleted = append(*deleted, one(m.offset))
 			}
-		case c.q.rules().retry.delays(why):
+		case h.delays(c.q, why, failed):
 			h.annotate(c.q, Position{c.part, m.offset}, how.annotations)
 			h.retries.add(c.q, retry{c.part, m.offset, acquired, failed})
 			c.q.noteReturn(Position{c.part, m.offset}, acquired, false)

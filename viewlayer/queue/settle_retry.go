@@ -23,6 +23,7 @@ const argRetryMin = "x-delayed-retry-min"
 type retryRules struct {
 	failed, returned bool // requeues that raise the delivery count; all others
 	min, max         int64
+	backsOff         bool // nobody has chosen a type, and settle_backoff.go decides
 }
 
 func readRetryMin(a *arguments, name string, r *rules) {
@@ -37,6 +38,7 @@ func readRetryMax(a *arguments, name string, r *rules) {
 func readRetryType(a *arguments, name string, r *rules) {
 	kind := a.word(name, "disabled", "all", "failed", "returned")
 	r.retry.failed, r.retry.returned = kind == "all" || kind == "failed", kind == "all" || kind == "returned"
+	r.retry.backsOff = false
 	if r.retry.enabled() && r.retry.min == 0 {
 		a.refuse(argRetryMin, "it must be at least 1 if "+name+" is '"+kind+"'")
 	}
@@ -53,8 +55,11 @@ func (r *retryRules) delays(why Why) bool {
 	return r.returned && acquired > 0
 }
 
-// delay returns min(r.min * max(1, failed), r.max) without overflow.
+// delay returns min(r.min * max(1, failed), r.max) without overflow, or the backoff.
 func (r *retryRules) delay(failed uint32) int64 {
+	if r.backsOff {
+		return backoff(failed)
+	}
 	// r.min is 0 if a policy has ended the delays since the caller decided on one.
 	if steps := int64(max(1, failed)); steps <= r.max/max(r.min, 1) {
 		return steps * r.min
@@ -119,7 +124,7 @@ func (v *View) countWaiting(prefix string) (n int64) {
 
 // Delayed returns how many messages wait for a retry. They are neither ready nor unacknowledged.
 func (q *Queue) Delayed() int64 {
-	if r := q.rules(); !r.retry.enabled() && r.topic.Imposed() == nil { // a former policy may have delayed some
+	if r := q.rules(); !r.retry.enabled() && !r.retry.backsOff && r.topic.Imposed() == nil { // a former policy may have delayed some
 		return 0
 	}
 	return q.v.countWaiting(ofTopic(retryPrefix, q.t.ID))

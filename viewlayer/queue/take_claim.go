@@ -62,7 +62,8 @@ type Holder struct {
 	// went back; nil: nobody is told.
 	expired func(q *Queue, c *Consumer)
 
-	share atomic.Pointer[ShareSession] // nil unless the holder is a member of a share group
+	share    atomic.Pointer[ShareSession] // nil unless the holder is a member of a share group
+	backsOff bool                         // see BackOff
 
 	acting  turn // one settlement at a time
 	w       entryWriter
