@@ -8,12 +8,15 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 const (
 	managementAddress = "/management"
 	// topicExchange has the topics of JMS, and those of the form /topic/KEY.
 	topicExchange = message.TopicExchange
+	// drawnPrefix begins the names that the broker draws for queues, in 0-9-1 too.
+	drawnPrefix = "amq.gen-"
 	// nameMax bounds names and routing keys, as in AMQP 0-9-1.
 	nameMax = 255
 )
@@ -27,6 +30,20 @@ type address struct {
 	isTopic bool
 	// bySubject says that each message's subject is its routing key, as in RabbitMQ 3's /exchange/X.
 	bySubject bool
+
+	feed      string // the topic to which a receiver binds the queue, if the name has one
+	isGuess   bool   // the client has not said that it means a queue
+	mayChange bool   // the meaning depends on the queues and subscriptions that exist
+}
+
+func topicAddress(key string) address {
+	return address{exchange: topicExchange, key: key, isTopic: true}
+}
+
+// isTemporary reports whether an address names a queue that ends with its client. Only the broker
+// draws such names, so a missing queue will never come back.
+func (a address) isTemporary() bool {
+	return a.isQueue() && (strings.HasPrefix(a.key, drawnPrefix) || topic.IsReplyName(a.key))
 }
 
 func (a address) isQueue() bool { return a.exchange == "" }
@@ -36,7 +53,7 @@ func isTopic(t *wire.Terminus) bool {
 	return slices.Contains(t.Capabilities, "topic") || slices.Contains(t.Capabilities, "temporary-topic")
 }
 
-// parseAddress reads the address of a source, a target or a message.
+// parseAddress reads the address of a source, a target or a message as it is written.
 func parseAddress(text string, isTopic bool) (address, error) {
 	a, ok := splitAddress(text, isTopic)
 	switch {
@@ -59,7 +76,7 @@ func splitAddress(text string, isTopic bool) (address, bool) {
 		a, ok := message.ParseAddress10(text)
 		return address{exchange: a.Exchange, key: a.Key, declares: a.Declares, bySubject: a.BySubject}, ok
 	case isTopic:
-		return address{exchange: topicExchange, key: text}, true
+		return topicAddress(text), true
 	}
 	return address{key: text, declares: true}, true
 }

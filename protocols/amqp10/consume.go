@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -97,6 +98,9 @@ func (l *link) consume(a *wire.Attach, sel selection) (*consumer, error) {
 		return nil, cmp.Or(c.srv.o.Queues.Allow(c.rights(), access.Read, name), err)
 	}
 	copies := a.Source.DistributionMode == distributionCopy
+	if isTopic(&a.Source.Terminus) && !strings.HasPrefix(a.Source.Address, "/") {
+		copies = false // JMS asks for copies of a topic's messages, and the queue holds those
+	}
 	if copies && q.Streams(sel.arguments) && !isTopic(&a.Source.Terminus) { // a browser shows what is there
 		if sel, err = selectionOf(a, "first"); err != nil {
 			return nil, err
@@ -157,6 +161,7 @@ func (s *session) holder() *queue.Holder {
 	c, o := s.c, &s.outgoing
 	if o.holder == nil {
 		holder := c.srv.o.Queues.NewHolder(fmt.Sprintf("amqp %v session %d", c.sock.RemoteAddr(), s.channel), s.expired)
+		holder.BackOff()
 		s.mu.Lock()
 		o.holder, o.consumers, o.waiting = holder, map[*queue.Consumer]*consumer{}, map[*consumer]struct{}{}
 		s.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 // The arguments in which the queue of a durable or shared subscription keeps its definition.
 const (
 	argShared   = "x-subscription-shared"
-	argExchange = "x-subscription-exchange"
+	argExchange = queue.ArgSubscriptionExchange
 	argKey      = "x-subscription-key"
 	argSelector = "x-subscription-selector"
 	argSQL      = "x-subscription-sql-filter"

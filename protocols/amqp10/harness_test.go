@@ -46,6 +46,7 @@ type broker struct {
 	clients stream.Registry
 
 	groupWarnings atomic.Int64 // of the queues
+	topicWarnings atomic.Int64 // of names that are a queue and a topic
 	tuning        sync.Mutex   // orders a change of the server's fields before the next connection
 }
 
@@ -84,6 +85,9 @@ func startOn(t testing.TB, lo logstore.Options, change ...func(*Options)) *broke
 		Logf: func(format string, args ...any) {
 			if strings.Contains(fmt.Sprintf(format, args...), "group-id") {
 				b.groupWarnings.Add(1)
+			}
+			if strings.Contains(fmt.Sprintf(format, args...), "a topic with subscribers") {
+				b.topicWarnings.Add(1)
 			}
 		},
 	})

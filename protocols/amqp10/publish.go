@@ -1,7 +1,6 @@
 package amqp10
 
 import (
-	"hash/maphash"
 	"slices"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
@@ -19,10 +18,17 @@ type intake struct {
 	sections  message.Sections
 	converter message.AMQP10
 	route     exchange.Route
+	names     exchange.Names
 	wanting   map[*inbound]struct{} // links that wait for credit
 
 	inflow    stream.PendingInflow
 	exchanges exchange.Tally
+}
+
+func (c *connection) names() *exchange.Names {
+	n := &c.intake.names
+	n.Router, n.Namespace = c.srv.o.Router, c.vhost
+	return n
 }
 
 func (t *intake) want(in *inbound) {
@@ -60,38 +66,14 @@ type producer struct {
 	relays  bool // the link has no address, and each message names its own
 	watches bool // the link ends when its queue is deleted
 	target  target
-	// lastTo and lastIsTopic are what the target of a relay was read from.
-	lastTo      string
-	lastIsTopic bool
+	named   naming // what the target was read from
+	kind    kind   // what a relay's own terminus says of the addresses of its messages
+	// resolved has the names whose meaning may change, by their hashes.
+	resolved map[uint64]earlier
 	// known has the hashes of the plain names for which a relay has found a queue. The link does not
 	// declare such a queue again, because the queue would lose its type and arguments.
 	known map[uint64]struct{}
 }
-
-// knownMax bounds the names that a relay remembers.
-const knownMax = 256
-
-var knownSeed = maphash.MakeSeed()
-
-// noteFound notes that the target's queue exists.
-func (p *producer) noteFound() {
-	p.target.declares = false
-	if !p.relays {
-		return
-	}
-	if p.known == nil || len(p.known) >= knownMax {
-		p.known = map[uint64]struct{}{}
-	}
-	p.known[maphash.String(knownSeed, p.target.key)] = struct{}{}
-}
-
-// target is an address with its names as messages carry them.
-type target struct {
-	address
-	exchangeBytes, keyBytes []byte
-}
-
-func newTarget(a address) target { return target{a, []byte(a.exchange), []byte(a.key)} }
 
 func (l *link) attachPublisher(a *wire.Attach) error {
 	c, p := l.s.c, &producer{}
@@ -105,19 +87,21 @@ func (l *link) attachPublisher(a *wire.Attach) error {
 			return err
 		}
 	}
-	if p.relays = reply.Address == ""; !p.relays {
-		to, err := parseAddress(reply.Address, isTopic(&reply.Terminus))
-		if err != nil {
+	p.relays, p.kind = reply.Address == "", kindOfTerminus(&reply.Terminus)
+	if p.relays && p.kind == saysTopic {
+		p.kind = hintsTopic
+	}
+	if !p.relays {
+		if err := p.aim(c, naming{text: reply.Address, kind: p.kind}); err != nil {
 			return err
 		}
 		// JMS makes a temporary queue with a link that never sends, and may lack the right to.
-		p.target = newTarget(to)
 		if !reply.Dynamic {
-			if err := c.openTarget(to); err != nil {
+			if err := c.openTarget(p.target.address); err != nil {
 				return err
 			}
 			p.noteFound()
-			p.check = func() error { return c.allowTarget(to) }
+			p.check = func() error { return c.allowTarget(p.target.address) }
 			p.watchQueue(l)
 		}
 	}
@@ -131,10 +115,10 @@ func (l *link) attachPublisher(a *wire.Attach) error {
 // queue learns that only with its next message: it has answered a caller who may leave at any time,
 // and some clients fail their whole connection for a detach that they do not expect.
 func (p *producer) watchQueue(l *link) {
-	if !p.target.isQueue() {
+	c := l.s.c
+	if !p.target.isQueue() || c.mayAnswerLate(p.target.address) {
 		return
 	}
-	c := l.s.c
 	q, err := c.srv.o.Queues.Find(c.vhost, p.target.key, "")
 	if err != nil {
 		return
@@ -153,19 +137,25 @@ func (l *link) makeTarget(t *wire.Terminus) (string, error) {
 	if slices.Contains(t.Capabilities, "temporary-topic") {
 		return "/exchanges/" + topicExchange + "/" + drawName("temporary-"), nil
 	}
-	name, err := l.declareOwnQueue(t)
+	name, err := l.declareOwnQueue(t, queue.ForLink)
 	return queueAddress(name), err
 }
 
 // openTarget checks that a target exists and that the client may publish to it.
 func (c *connection) openTarget(a address) error {
-	if err := c.allowTarget(a); err != nil {
+	if err := c.allowTarget(a); err != nil || c.mayAnswerLate(a) {
 		return err
 	}
 	if a.isQueue() {
-		return c.findQueue(a)
+		return c.findQueue(a, queue.ForLink)
 	}
 	return c.srv.o.Router.Check(c.Waits, c.vhost, a.exchange)
+}
+
+// mayAnswerLate reports whether a link does not need its queue. A JMS server attaches a link for
+// each answer, and rolls its transaction back if the link is refused.
+func (c *connection) mayAnswerLate(a address) bool {
+	return a.isTemporary() && len(c.transactions.open) > 0
 }
 
 // allowTarget checks the right that all messages to a target need. Routing checks each message too.
@@ -181,9 +171,14 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 	c := p.l.s.c
 	c.charge(quota.Produce, len(payload))
 	var m message.Published
-	err := p.prepare(payload, &m)
-	if err == nil && slices.ContainsFunc(c.intake.route.Queues, needsPriority) {
-		err = c.namePriority(&m)
+	err := p.read(payload)
+	if err == nil {
+		err = p.prepare(d, &m)
+	}
+	if err == nil && c.meetsTopic(p.target.address) && p.relays {
+		if err = p.copyToTopic(*d); err == nil {
+			err = p.prepare(d, &m) // the copy has used the intake's memory
+		}
 	}
 	if err != nil {
 		return p.refuse(d, err)
@@ -204,16 +199,23 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 	return nil
 }
 
-// prepare converts a message, and routes it into the intake's route.
-func (p *producer) prepare(payload []byte, m *message.Published) error {
+// read parses a message into the intake's sections, and finds its target.
+func (p *producer) read(payload []byte) error {
 	c := p.l.s.c
-	s, to := &c.intake.sections, &c.intake.route
+	s := &c.intake.sections
 	if err := s.Parse(payload); err != nil {
 		return raise(wire.DecodeError, "%v", err)
 	}
 	if s.UserID != nil && !c.rights().MaySendAs(s.UserID) {
 		return raise(wire.UnauthorizedAccess, "user_id property set to '%.*s' but authenticated user was '%s'", nameShown, s.UserID, c.identity.Name)
 	}
+	return p.aimAt(s)
+}
+
+// prepare converts the intake's message, and routes it into the intake's route.
+func (p *producer) prepare(d *arrival, m *message.Published) error {
+	c := p.l.s.c
+	s, to := &c.intake.sections, &c.intake.route
 	if err := p.address(s, m); err != nil {
 		return err
 	}
@@ -231,15 +233,18 @@ func (p *producer) prepare(payload []byte, m *message.Published) error {
 			return err
 		}
 	}
-	err := p.route(m)
+	err := p.route(d, m)
 	if err == nil && p.target.declares && len(to.Queues) > 0 {
 		p.noteFound()
+	}
+	if err == nil && slices.ContainsFunc(to.Queues, needsPriority) {
+		err = c.namePriority(m)
 	}
 	return err
 }
 
 // route routes a message into the intake's route, and declares its queue if the address says so.
-func (p *producer) route(m *message.Published) error {
+func (p *producer) route(d *arrival, m *message.Published) error {
 	c := p.l.s.c
 	if err := c.findRoute(m); err != nil || !p.target.isQueue() {
 		return err
@@ -248,10 +253,14 @@ func (p *producer) route(m *message.Published) error {
 		return nil
 	}
 	// The queue is missing. A relay gives the message back, unless it may declare the queue.
-	if p.relays && !p.target.declares {
+	if p.relays && !p.target.declares || d.txn != nil && p.target.isTemporary() {
 		return nil
 	}
-	if err := c.findQueue(p.target.address); err != nil {
+	why := queue.ForLink
+	if p.relays && p.target.isGuess {
+		why = queue.ForMessage
+	}
+	if err := c.findQueue(p.target.address, why); err != nil {
 		return err
 	}
 	return c.findRoute(m)
@@ -274,56 +283,6 @@ func (c *connection) namePriority(m *message.Published) error {
 		return err
 	}
 	return c.findRoute(m)
-}
-
-// The values of the annotation x-opt-jms-dest that mean a topic.
-const jmsTopic, jmsTemporaryTopic = 1, 3
-
-// kindOfDestination reports whether a message says that its address is a topic, and otherwise
-// whether it may be the name of a new queue. A message that the broker has delivered before still
-// has the annotation for its former address, unless a JMS client has sent it on.
-func (p *producer) kindOfDestination(s *message.Sections) (isTopic, mayDeclare bool) {
-	kind, _ := s.MessageAnnotations.Get("x-opt-jms-dest").Int()
-	if kind != jmsTopic && kind != jmsTemporaryTopic {
-		return false, true
-	}
-	formerKey, isForwarded := s.MessageAnnotations.Get(message.HeaderRoutingKey).Text()
-	formerExchange, _ := s.MessageAnnotations.Get(message.HeaderExchange).Text()
-	staysInTopic := string(formerExchange) == topicExchange && string(formerKey) == string(s.To)
-	return !isForwarded || p.l.s.c.isJMS || staysInTopic, false
-}
-
-// address sets the exchange and the routing key of a message.
-func (p *producer) address(s *message.Sections, m *message.Published) error {
-	if p.relays {
-		if len(s.To) == 0 {
-			return raise(wire.PreconditionFailed, "a message on a link without an address needs the property to")
-		}
-		isTopic, mayDeclare := p.kindOfDestination(s)
-		if string(s.To) != p.lastTo || isTopic != p.lastIsTopic {
-			text := string(s.To)
-			a, err := parseAddress(text, isTopic)
-			if err != nil {
-				return err
-			}
-			p.target, p.lastTo, p.lastIsTopic = newTarget(a), text, isTopic
-			if a.declares {
-				_, known := p.known[maphash.String(knownSeed, a.key)]
-				p.target.declares = !known
-			}
-		}
-		if p.target.declares && !mayDeclare {
-			p.target.declares, p.lastTo = false, ""
-		}
-	}
-	m.Exchange, m.RoutingKey, m.Sender = p.target.exchangeBytes, p.target.keyBytes, &p.l.s.c.sender
-	if p.target.bySubject {
-		m.RoutingKey = s.Subject
-		if len(s.Subject) > nameMax {
-			return raise(wire.InvalidField, "a subject that is the routing key has at most %d bytes", nameMax)
-		}
-	}
-	return nil
 }
 
 // findRoute routes a message into the intake's route. The route keeps its version only if it is

@@ -146,6 +146,7 @@ func (l *link) declareSubscription() (*queue.Queue, error) {
 		return nil, err
 	}
 	d := queue.Declaration{Name: name, Durable: !sub.volatile || c.srv.o.Store.IsFollowing(), AutoDelete: sub.volatile, Arguments: arguments}
+	d.Purpose = queue.ForSubscription
 	if _, err := c.declare(d); err != nil {
 		return nil, err
 	}

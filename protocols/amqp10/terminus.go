@@ -32,10 +32,10 @@ func (c *connection) declare(d queue.Declaration) (queue.Status, error) {
 
 // findQueue checks that the queue of an address exists, and declares it if the address says so.
 // Another connection's exclusive queue counts, because everyone may publish to it.
-func (c *connection) findQueue(a address) error {
+func (c *connection) findQueue(a address, why queue.Purpose) error {
 	_, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner)
 	if a.declares && is[*topic.UnknownError](err) {
-		_, err = c.declare(c.declarationOf(a))
+		_, err = c.declare(c.declarationOf(a, why))
 	}
 	if is[*topic.UnknownError](err) && c.srv.o.Router.IsReplyAddress(c.rights(), c.vhost, a.key) {
 		return nil // a server attaches to the reply-to of an MQTT caller
@@ -53,9 +53,10 @@ func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err e
 		return l.declareReplyQueue()
 	}
 	if src.Dynamic {
-		return l.declareOwnQueue(&src.Terminus)
+		return l.declareOwnQueue(&src.Terminus, queue.ForLink)
 	}
-	a, err := parseAddress(src.Address, isTopic(&src.Terminus))
+	c := l.s.c
+	a, err := c.resolve(naming{text: src.Address, kind: kindOfTerminus(&src.Terminus), isSource: true}, unseen)
 	switch {
 	case err != nil:
 		return "", err
@@ -64,27 +65,63 @@ func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err e
 	case !a.isQueue():
 		return l.subscribe(a, src, sel)
 	case a.declares:
-		if err = l.s.c.checkNewSource(a, src, sel); err == nil {
-			err = l.s.c.findQueue(a)
+		if err = c.checkNewSource(a, src, sel); err == nil {
+			err = c.findQueue(a, queue.ForLink)
+		}
+		if err == nil {
+			c.meetsTopic(a)
+			err = c.bindFeed(a)
 		}
 	}
 	return a.key, err
 }
 
+func (c *connection) feedOf(a address) exchange.Binding {
+	return exchange.Binding{Namespace: c.vhost, Source: topicExchange, Destination: a.key, Key: a.feed}
+}
+
+// bindFeed binds a queue to the topic in its name, if the broker has declared it for that. Each
+// receiver looks, because a sender or a crash may have left the queue without its binding.
+func (c *connection) bindFeed(a address) error {
+	if a.feed == "" {
+		return nil
+	}
+	o := &c.srv.o
+	q, err := o.Queues.Find(c.vhost, a.key, c.owner)
+	if err != nil || o.Router.IsBound(q.Topic()) {
+		return nil // the attach reports the error
+	}
+	if queue.PurposeOf(q.Topic()) != queue.ForSubscription {
+		return nil
+	}
+	if err := o.Router.AllowBinding(c.Waits, c.rights(), c.feedOf(a)); err != nil {
+		return err
+	}
+	return o.Router.Bind(c.Waits, c.feedOf(a))
+}
+
 // declarationOf returns the queue that a plain name asks for.
-func (c *connection) declarationOf(a address) queue.Declaration {
-	return queue.Declaration{Namespace: c.vhost, Name: a.key, Durable: true}
+func (c *connection) declarationOf(a address, why queue.Purpose) queue.Declaration {
+	if a.feed != "" {
+		why = queue.ForSubscription
+	}
+	return queue.Declaration{Namespace: c.vhost, Name: a.key, Durable: true, Purpose: why}
 }
 
 // checkNewSource refuses a receiver of a missing queue for what would refuse it once the queue is
 // declared, so that the refusal leaves no queue behind.
 func (c *connection) checkNewSource(a address, src *wire.Source, sel *selection) error {
-	queues, d := c.srv.o.Queues, c.declarationOf(a)
+	queues, d := c.srv.o.Queues, c.declarationOf(a, queue.ForLink)
 	if _, err := queues.Find(c.vhost, a.key, c.owner); !is[*topic.UnknownError](err) {
 		return nil
 	}
 	if err := queues.AllowDeclare(c.rights(), &d); err != nil {
 		return err
+	}
+	if a.feed != "" {
+		if err := c.srv.o.Router.AllowBinding(c.Waits, c.rights(), c.feedOf(a)); err != nil {
+			return err
+		}
 	}
 	streams, err := queues.WouldStream(d, sel.arguments)
 	browses, needs := src.DistributionMode == distributionCopy, access.Consume
@@ -96,7 +133,7 @@ func (c *connection) checkNewSource(a address, src *wire.Source, sel *selection)
 
 // subscribe binds a queue of the link's own to an exchange.
 func (l *link) subscribe(a address, src *wire.Source, sel *selection) (name string, err error) {
-	if name, err = l.declareOwnQueue(&src.Terminus); err != nil {
+	if name, err = l.declareOwnQueue(&src.Terminus, queue.ForSubscription); err != nil {
 		return "", err
 	}
 	c := l.s.c
@@ -112,12 +149,12 @@ func (l *link) subscribe(a address, src *wire.Source, sel *selection) (name stri
 }
 
 // declareOwnQueue declares the exclusive queue that ends with the link.
-func (l *link) declareOwnQueue(t *wire.Terminus) (name string, err error) {
+func (l *link) declareOwnQueue(t *wire.Terminus, why queue.Purpose) (name string, err error) {
 	if t.Dynamic && t.Address != "" {
 		return "", raise(wire.InvalidField, "a dynamic terminus has no address")
 	}
-	name = drawName("amq.gen-")
-	if _, err := l.s.c.declare(queue.Declaration{Name: name, Exclusive: true, ServerNamed: true}); err != nil {
+	name = drawName(drawnPrefix)
+	if _, err := l.s.c.declare(queue.Declaration{Name: name, Exclusive: true, ServerNamed: true, Purpose: why}); err != nil {
 		return "", err
 	}
 	l.ownQueue = name

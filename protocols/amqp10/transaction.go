@@ -103,7 +103,9 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	if err != nil {
 		return p.refuse(d, err)
 	}
-	if to := &c.intake.route; len(to.Queues) == 0 && !p.target.isTopic {
+	// A server cannot know that its caller has left, and a rollback would only bring the request back.
+	needsNoQueue := p.target.isTopic || p.target.isTemporary()
+	if to := &c.intake.route; len(to.Queues) == 0 && !needsNoQueue {
 		if to.Version != nil {
 			if err := c.routeSurely(m); err != nil {
 				return p.refuse(d, err)
@@ -123,7 +125,7 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	}
 	tx.bytes += size
 	c.transactions.bytes += size
-	tx.published.Add(m, p.target.isTopic)
+	tx.published.Add(m, needsNoQueue)
 	if p.partial == nil { // otherwise the transaction inherits the memory of the message's frames
 		if err := c.awaitMemory(); err != nil {
 			return err
@@ -325,11 +327,11 @@ func (c *connection) routeAll(published *amqpconn.Spool[bool]) (messages *publis
 	}
 	messages = &publish.Gathering{Log: o.Store, Gate: o.Router.Gate()}
 	to, now := exchange.Route{Publisher: c.rights()}, o.Now().UnixMilli()
-	for m, isTopic := range published.All {
+	for m, needsNoQueue := range published.All {
 		if err := o.Router.Route(c.vhost, m, &to); err != nil {
 			return nil, 0, err
 		}
-		if len(to.Queues) == 0 && !isTopic {
+		if len(to.Queues) == 0 && !needsNoQueue {
 			return nil, 0, noQueueFor(m)
 		}
 		if len(to.Queues) == 0 {

@@ -1,0 +1,179 @@
+package amqp10
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// An address without a leading slash may mean a queue or a topic. A topic that is taken for a new
+// queue starves its subscribers, so this file weighs all that the client and the broker know.
+
+// kind is what a client says of a plain name, beside the name itself.
+type kind uint8
+
+const (
+	unsaid kind = iota
+	saysQueue
+	saysTopic
+	hintsTopic // a topic, unless a queue has the name
+)
+
+func kindOfTerminus(t *wire.Terminus) kind {
+	switch {
+	case isTopic(t):
+		return saysTopic
+	case slices.Contains(t.Capabilities, "queue"), slices.Contains(t.Capabilities, "temporary-queue"):
+		return saysQueue
+	case slices.Contains(t.Capabilities, capabilityShared):
+		return hintsTopic
+	}
+	return unsaid
+}
+
+// naming is an address as a client has given it.
+type naming struct {
+	text     string
+	kind     kind
+	isSource bool
+}
+
+// earlier is what the same link has made of a name before.
+type earlier uint8
+
+const (
+	unseen earlier = iota
+	wasQueue
+	wasTopic // the name stays a topic while its subscribers are away
+)
+
+const virtualTopics = "VirtualTopic."
+
+// resolve returns what an address means now. A name that is in use as it is written keeps its
+// meaning, whatever its form says.
+func (c *connection) resolve(n naming, before earlier) (address, error) {
+	a, err := parseAddress(n.text, n.kind == saysTopic)
+	if err != nil || strings.HasPrefix(n.text, "/") {
+		return a, err
+	}
+	meant, err := n.read()
+	if err == nil && meant == a && n.kind != unsaid {
+		return a, nil
+	}
+	a.mayChange, meant.mayChange = true, true
+	a.isGuess = a.isQueue() && (n.kind == unsaid || n.kind == hintsTopic)
+	// An older node reads every name as it is written, and senders and receivers must agree.
+	if !c.srv.o.Store.AllHaveRevision(revision.LinkQueues) {
+		return a, nil
+	}
+	if before == unseen && !c.isInUse(a) {
+		if err := c.srv.o.Router.CatchUp(c.Waits); err != nil {
+			return a, err
+		}
+	}
+	switch names := c.names(); {
+	case c.isInUse(a):
+		if a.isQueue() {
+			a.feed = meant.feed
+		}
+		return a, nil
+	case err != nil:
+		return a, err
+	case meant.feed != "":
+		return c.preferBoundQueue(meant), nil
+	case !meant.isQueue() || meant.key != a.key:
+		return meant, nil
+	case before == wasTopic || names.IsKey(a.key) || names.Reaches(a.key, queue.IsSubscription):
+		if before != wasTopic {
+			c.srv.o.log.Infof("connection %s: %.*q is taken for a topic, because it has subscribers and no queue", c.name, nameShown, a.key)
+		}
+		a = topicAddress(a.key)
+		a.mayChange = true
+	}
+	return a, nil
+}
+
+// isInUse reports whether a queue has the name of an address, or a subscription that of its topic.
+func (c *connection) isInUse(a address) bool {
+	names := c.names()
+	if a.isQueue() {
+		return names.HasQueue(a.key)
+	}
+	return names.IsKey(a.key) || strings.Contains(a.key, "://") && names.HasSubscribers(a.key)
+}
+
+// preferBoundQueue turns TOPIC::QUEUE into QUEUE if a queue of that name is bound to the topic.
+func (c *connection) preferBoundQueue(a address) address {
+	_, name, _ := strings.Cut(a.key, "::")
+	if names := c.names(); !names.HasQueue(a.key) && names.Reaches(a.feed, func(t *topic.Topic) bool { return t.Name == name }) {
+		return address{key: name}
+	}
+	return a
+}
+
+// read returns what a plain name means by its form, as Artemis and ActiveMQ Classic have them.
+func (n naming) read() (address, error) {
+	name, k := cutScheme(n.text, n.kind)
+	if name == "" || name != n.text && strings.ContainsAny(name, ",?") || strings.Contains(name, ",topic://") {
+		return address{}, raise(wire.NotImplemented,
+			"the address %.*q must name one queue or topic; lists of destinations and options are not supported", nameShown, n.text)
+	}
+	if of, q, _ := strings.Cut(name, "::"); of != "" && q == of { // Artemis's full name of a plain queue
+		return address{key: q, declares: true}, nil
+	} else if of != "" && q != "" {
+		return address{key: name, declares: true, feed: of}, nil
+	}
+	if k == unsaid && (strings.HasPrefix(name, virtualTopics) || strings.HasPrefix(name, "jms.topic.") || n.isSource && hasWildcard(name)) {
+		k = hintsTopic
+	}
+	if k == saysTopic || k == hintsTopic {
+		if n.isSource {
+			name = asPattern(name)
+		}
+		return topicAddress(name), nil
+	}
+	a := address{key: name, declares: true}
+	if rest, ok := strings.CutPrefix(name, "Consumer."); ok {
+		if _, of, _ := strings.Cut(rest, "."); strings.HasPrefix(of, virtualTopics) {
+			a.feed = asPattern(of)
+		}
+	}
+	return a, nil
+}
+
+// cutScheme removes a prefix such as topic://, which overrides what the client says otherwise.
+func cutScheme(text string, k kind) (string, kind) {
+	switch scheme, name, ok := strings.Cut(text, "://"); {
+	case ok && (scheme == "topic" || scheme == "temp-topic" || scheme == "multicast"):
+		return name, saysTopic
+	case ok && (scheme == "queue" || scheme == "anycast"):
+		return name, saysQueue
+	}
+	return text, k
+}
+
+func hasWildcard(name string) bool {
+	return slices.ContainsFunc(strings.Split(asPattern(name), "."), func(word string) bool { return word == "*" || word == "#" })
+}
+
+// asPattern translates ActiveMQ Classic's wildcard for the rest of a name.
+func asPattern(name string) string {
+	if name == ">" || strings.HasSuffix(name, ".>") {
+		return name[:len(name)-1] + "#"
+	}
+	return name
+}
+
+// meetsTopic reports whether the subscribers of a topic get the messages for a queue of its name
+// too. The queue warns of such a pair.
+func (c *connection) meetsTopic(a address) bool {
+	if names := c.names(); !a.isGuess || !names.HasSubscribers(a.key) || !names.HasQueue(a.key) {
+		return false
+	}
+	q, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner)
+	return err == nil && q.MeetTopic()
+}

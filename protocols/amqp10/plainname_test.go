@@ -1,0 +1,234 @@
+package amqp10
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/Azure/go-amqp"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logtest"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+)
+
+// relay sends a body on a link, with an address of its own, and expects it to be accepted.
+func (b *broker) relay(l *amqp.Sender, to, body string, annotations amqp.Annotations) {
+	b.t.Helper()
+	m := amqp.NewMessage([]byte(body))
+	m.Properties, m.Annotations = &amqp.MessageProperties{To: &to}, annotations
+	if got := b.outcomeFor(l, m); got != "accepted" {
+		b.t.Fatalf("the outcome for %s is %s", to, got)
+	}
+}
+
+func (b *broker) lacksQueues(names ...string) {
+	b.t.Helper()
+	for _, name := range names {
+		if b.hasQueue(name) {
+			b.t.Errorf("there is a queue %s", name)
+		}
+	}
+}
+
+func TestANameWithSubscribersIsATopicForEveryLink(t *testing.T) {
+	t.Parallel()
+	for _, pattern := range []string{"prices.tea", "prices.*", "prices.#", "prices.>", "topic://prices.tea"} {
+		b := startBroker(t)
+		first := b.jmsClient("a").subscribe(pattern, durably("list"))
+		second := b.jmsClient("b").subscribe("prices.tea", amqp.ReceiverOptions{})
+		links := []*amqp.Sender{b.sender(b.session(), ""), b.sender(b.session(), "prices.tea")}
+		for _, l := range links {
+			b.relay(l, "prices.tea", "3", nil)
+			first.takes("3")
+			second.takes("3")
+		}
+		b.check(first.Close(b.ctx))
+		b.check(second.Close(b.ctx))
+		for _, l := range links {
+			b.relay(l, "prices.tea", "for nobody", nil)
+		}
+		b.lacksQueues("prices.tea")
+		b.declare("prices.tea", nil)
+		for _, l := range links {
+			b.relay(l, "prices.tea", "for the queue", nil)
+		}
+		b.ready("prices.tea", 2)
+	}
+}
+
+func TestASubscriberWithASelectorMakesANameATopic(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.jmsClient("a").subscribe("prices.*", filtered(durably("list"), amqp.NewSelectorFilter("word = 'x'")))
+	b.relay(b.sender(b.session(), ""), "prices.tea", "3", nil)
+	b.lacksQueues("prices.tea")
+}
+
+func TestEveryWayToNameATopicDeclaresNoQueue(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		to, topic   string
+		annotations amqp.Annotations
+		link        []string
+	}{
+		{to: "topic://a", topic: "a"},
+		{to: "topic://a", topic: "a", annotations: amqp.Annotations{"x-opt-jms-dest": int8(jmsTopic)}},
+		{to: "multicast://a", topic: "a"},
+		{to: "jms.topic.a", topic: "jms.topic.a"},
+		{to: "VirtualTopic.a", topic: "VirtualTopic.a"},
+		{to: "a", topic: "a", annotations: amqp.Annotations{"x-opt-routing-type": int8(multicast)}},
+		{to: "a", topic: "a", annotations: amqp.Annotations{"x-opt-to-type": "topic"}},
+		{to: "a", topic: "a", link: []string{"topic"}},
+	} {
+		b := startBroker(t)
+		l, err := b.session().NewSender(b.ctx, "", &amqp.SenderOptions{TargetCapabilities: c.link})
+		b.check(err)
+		b.relay(l, c.to, "early", c.annotations)
+		s := b.jmsClient("a").subscribe(c.topic, fleetingly("s"))
+		b.relay(l, c.to, "later", c.annotations)
+		s.takes("later")
+		b.lacksQueues(c.to, c.topic)
+	}
+}
+
+func TestEveryWayToSubscribeGetsTheTopicsMessages(t *testing.T) {
+	t.Parallel()
+	for source, capabilities := range map[string]string{
+		"topic://VirtualTopic.a": "", "multicast://VirtualTopic.>": "", "*.a": "", "VirtualTopic.a": "",
+		"VirtualTopic.a::one": "", "VirtualTopic.a::two": "topic", "VirtualTopic.a::three": "queue",
+		"Consumer.A.VirtualTopic.a": "queue", "queue://Consumer.A.VirtualTopic.>": "",
+	} {
+		c := startBroker(t).jmsClient("a")
+		s := c.subscribe(source, amqp.ReceiverOptions{SourceCapabilities: strings.Fields(capabilities)})
+		c.publish("VirtualTopic.a", source)
+		s.takes(source)
+	}
+}
+
+func TestJMSTakesTheMessagesOfAQueueThatItNamesAsATopic(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	r := b.rawSession(100)
+	r.attach(0, "", func(a *wire.Attach) {
+		a.Source.Address, a.Source.Capabilities, a.Source.DistributionMode = "prices::list", []string{"topic"}, distributionCopy
+	})
+	b.jmsClient("a").publish("prices", "3")
+	r.flow(0, 0, 1)
+	r.expectBodies("3")
+	b.ready("prices::list", 0)
+}
+
+func TestEveryWayToNameAQueueLeavesTheTopicAlone(t *testing.T) {
+	t.Parallel()
+	for to, annotations := range map[string]amqp.Annotations{
+		"queue://a": nil, "anycast://a": nil, "a::a": nil, "/queue/a": nil, "a": {"x-opt-jms-dest": int8(0)},
+	} {
+		b := startBroker(t)
+		b.declare("subscriber", nil)
+		b.bind(topicExchange, "a", "subscriber")
+		l := b.sender(b.session(), "")
+		b.relay(l, to, "1", annotations)
+		b.relay(l, "a", "2", nil)
+		b.relay(l, "a::subscriber", "3", nil)
+		if q, s, warnings := b.count("a"), b.count("subscriber"), b.topicWarnings.Load(); q != 2 || s != 1 || warnings != 1 {
+			t.Errorf("%s: the queue has %d messages and the subscriber %d, after %d warnings", to, q, s, warnings)
+		}
+	}
+}
+
+func TestNamesInUseKeepTheirMeaning(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	c, l := b.jmsClient("a"), b.sender(b.session(), "")
+	for _, name := range []string{"topic://a", "queue://a", "a::a", "a::b", "VirtualTopic.a", "a.*", "topic://a,b"} {
+		b.declare(name, nil)
+		s := c.subscribe(name, amqp.ReceiverOptions{})
+		c.publish("a", "for the topic")
+		b.relay(l, name, name, nil)
+		s.takes(name)
+	}
+	b.declare("subscriber", nil)
+	b.bind(topicExchange, "topic://old", "subscriber")
+	c.publish("topic://old", "1")
+	b.ready("subscriber", 1)
+}
+
+func TestAWatcherOfManyTopicsTakesNoNameFromAQueue(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.jmsClient("a").subscribe("#", durably("all"))
+	b.declare("audit", nil)
+	b.bind(topicExchange, "orders.#", "audit")
+	for _, name := range []string{"jobs", "orders.new"} {
+		b.relay(b.sender(b.session(), ""), name, "1", nil)
+		b.ready(name, 1)
+	}
+	b.ready("audit", 1)
+}
+
+func TestSubscribersThatComeAfterTheFirstMessageGetTheLaterOnes(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	l := b.sender(b.session(), "")
+	b.relay(l, "prices", "1", nil)
+	s := b.jmsClient("a").subscribe("prices", durably("list"))
+	b.permit("ann", "", "^amq.default$", "")
+	b.relay(b.sender(b.begin(b.dialAs("ann")), ""), "prices", "without the right to the topic", nil)
+	b.relay(l, "prices", "2", nil)
+	if after := b.afterPowerCut(); after.count("prices") != 3 || after.count("jms.client.a.list") != 1 {
+		t.Error("the accepted message is not on disk for both")
+	}
+	_, err := b.queues.Delete(b.ctx, "/", "prices", "", false, false)
+	b.check(err)
+	b.relay(l, "prices", "3", nil)
+	s.takes("2", "3")
+	if b.lacksQueues("prices"); b.topicWarnings.Load() != 1 {
+		t.Errorf("there are %d warnings", b.topicWarnings.Load())
+	}
+}
+
+func TestTheCopyForATopicBelongsToTheTransaction(t *testing.T) {
+	t.Parallel()
+	const relay = 3
+	w := startWorker(t, nil)
+	w.relay(w.sender(w.session(), ""), "prices", "1", nil)
+	w.bind(topicExchange, "prices", "out")
+	w.attachSender(relay, &wire.Target{})
+	for _, fails := range []bool{true, false} {
+		id := w.declareTxn()
+		w.transfer(wire.Transfer{Handle: relay, State: wire.State{TxnID: id}}, w.sentTo("prices", nil))
+		w.discharge(id, fails)
+	}
+	if q, s := w.count("prices"), w.count("out"); q != 2 || s != 1 {
+		t.Errorf("the queue has %d messages and the subscriber %d", q, s)
+	}
+}
+
+func TestRefusedFormsDeclareNoQueue(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.permit("bob", ".*", ".*", "^prices")
+	for _, name := range []string{"topic://", "topic://a,topic://b", "a,topic://b", "queue://a?consumer.exclusive=true"} {
+		b.jmsClient("a").isRefused(name, amqp.ReceiverOptions{}, wire.NotImplemented)
+		b.lacksQueues(name)
+	}
+	b.jmsClientAs("bob", "sesame", "b").isRefused("prices::list", amqp.ReceiverOptions{}, wire.UnauthorizedAccess)
+	b.lacksQueues("prices::list")
+}
+
+func TestLaggingNodeKnowsTheLatestTopicsAndQueues(t *testing.T) {
+	t.Parallel()
+	order := logtest.New()
+	current := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
+	behind := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: &lagging{Order: order, proposed: make(chan struct{}, 1)}})
+	l := behind.sender(behind.session(), "")
+	current.declare("subscriber", nil)
+	current.bind(topicExchange, "prices", "subscriber")
+	behind.relay(l, "prices", "1", nil)
+	current.declare("topic://q", nil)
+	behind.relay(l, "topic://q", "1", nil)
+	current.ready("subscriber", 1)
+	current.ready("topic://q", 1)
+	current.lacksQueues("prices")
+}
