@@ -4,7 +4,8 @@
 # conda-forge; without micromamba, mamba or conda, Debian's RabbitMQ takes its place. e2e/harness
 # starts them. The arguments name some of rabbitmq, kafka, mosquitto, mochi and perftest, which is
 # RabbitMQ's load driver; the default is these. rabbitmq-debian names Debian's RabbitMQ.
-# Only scripts/suites.sh needs flink, jms and debezium, which comes with Debian's PostgreSQL.
+# Only scripts/suites.sh needs flink, jms, joram, springjms, maven and debezium, which comes with
+# Debian's PostgreSQL.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
@@ -41,15 +42,13 @@ java_program() {
 kafka() { java_program e2e/clients/java/pom.xml bin/peers/kafka; }
 perftest() { java_program e2e/peerbench/perftest/pom.xml bin/peers/perftest; }
 
-flink() {
-	have_all javac || apt_install default-jdk-headless # the job is compiled
-	java_program e2e/suites/flink/pom.xml bin/peers/flink
+# suite_jars NAME: the jars with which the program in e2e/suites/NAME is compiled.
+suite_jars() {
+	have_all javac || apt_install default-jdk-headless
+	java_program "e2e/suites/$1/pom.xml" "bin/peers/$1"
 }
 
-jms() {
-	have_all javac || apt_install default-jdk-headless # the checks are compiled
-	java_program e2e/suites/jms/pom.xml bin/peers/jms
-}
+maven() { have_all javac mvn || apt_install default-jdk-headless maven; }
 
 debezium() {
 	if ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then debian_service postgresql; fi
@@ -61,9 +60,10 @@ for peer in "$@"; do
 	case $peer in
 	rabbitmq-debian) debian_service rabbitmq-server ;;
 	mosquitto) debian_service mosquitto ;;
-	rabbitmq | kafka | mochi | perftest | flink | jms | debezium) "$peer" ;;
+	flink | jms | joram | springjms) suite_jars "$peer" ;;
+	rabbitmq | kafka | mochi | perftest | maven | debezium) "$peer" ;;
 	*)
-		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi, perftest, flink, jms and debezium are known\n' "$peer" >&2
+		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi, perftest, flink, jms, joram, springjms, maven and debezium are known\n' "$peer" >&2
 		exit 2
 		;;
 	esac

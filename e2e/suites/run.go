@@ -99,6 +99,8 @@ func (o options) runSuite(ctx context.Context, s suite) (*report, error) {
 	case s.scenario != nil:
 		played := steps{broker: at.polylog}
 		result, err = &played.result, s.scenario(ctx, at.address, &played)
+	case s.java != nil:
+		result, err = s.java(ctx, at, o.Only)
 	case s.python != nil:
 		result, err = s.runPytest(ctx, at, o)
 	default:

@@ -32,7 +32,7 @@ func (p protocol) service() service {
 	return amqpService
 }
 
-// suite is the tests of a Go module or a Python package, or a scenario.
+// suite is the tests of a Go module, a Python package or a jar, or a scenario.
 type suite struct {
 	name, module, version string
 	protocol              protocol
@@ -63,8 +63,9 @@ type suite struct {
 	// environment; end undoes it.
 	prepare func(ctx context.Context, module string, at target) (run string, env []string, end func() error, err error)
 
-	// One of these two is run instead of a Go module's tests, if it is set.
+	// One of these is run instead of a Go module's tests, if it is set.
 	python   *pytest
+	java     func(ctx context.Context, at target, only string) (*result, error)
 	scenario scenario
 }
 
@@ -142,6 +143,7 @@ var suites = []suite{
 		managed: true, defaultPorts: true, logins: onlyGuest, peerConfig: rabbitDefaultPorts, known: rabbitPythonKnown,
 		python: &pytest{args: rabbitPythonLeftOut, repository: "rabbitmq/rabbitmq-amqp-python-client"},
 	},
+	{name: "joram", version: "1.0", protocol: amqpOne, installs: []string{"joram"}, java: runJoram, known: joramKnown()},
 	{
 		name: "kgo", module: "github.com/twmb/franz-go", version: "v1.22.3", protocol: kafkaProtocol, limit: 9 * time.Minute,
 		serveArgs: []string{"--set", groupsAtOnce}, folder: "pkg/kgo",
@@ -188,4 +190,6 @@ var suites = []suite{
 	{name: "debezium", protocol: kafkaProtocol, installs: []string{"kafka", "debezium"}, serveArgs: []string{"--set", groupsAtOnce}, scenario: debeziumScenario},
 	{name: "flink", protocol: kafkaProtocol, installs: []string{"flink"}, scenario: flinkScenario},
 	{name: "jms", protocol: amqpOne, installs: []string{"jms"}, scenario: jmsScenario, known: jmsKnown},
+	{name: "spring-jms", protocol: amqpOne, installs: []string{"springjms"}, scenario: springScenario},
+	{name: "quarkus", protocol: amqpOne, installs: []string{"maven"}, scenario: quarkusScenario},
 }
