@@ -53,7 +53,8 @@ func (p *producer) aim(c *connection, n naming) error {
 	if _, known := p.known[maphash.String(knownSeed, a.key)]; known {
 		a.declares = false
 	}
-	if p.named = n; a != p.target.address {
+	p.named = n
+	if a != p.target.address {
 		p.target = newTarget(a)
 	}
 	return nil
@@ -112,7 +113,8 @@ func (p *producer) aimAt(s *message.Sections) error {
 		if len(s.To) == 0 {
 			return raise(wire.PreconditionFailed, "a message on a link without an address needs the property to")
 		}
-		if n.kind, mayDeclare = p.kindOfDestination(s); string(s.To) != n.text {
+		n.kind, mayDeclare = p.kindOfDestination(s)
+		if string(s.To) != n.text {
 			n.text = string(s.To)
 		}
 	}

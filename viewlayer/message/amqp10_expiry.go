@@ -19,7 +19,8 @@ func (m *Published) ShortenTTL(nowMillis int64) (err error) {
 	}
 	var seen headersSeen
 	var kept keptSections
-	if seen.read(p.Headers); !kept.open(seen.sections, nil, &p, m.Body) {
+	seen.read(p.Headers)
+	if !kept.open(seen.sections, nil, &p, m.Body) {
 		return nil
 	}
 	ttl, _ := ParseExpiration(p.Expiration)
