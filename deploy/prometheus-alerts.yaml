@@ -206,7 +206,11 @@ groups:
   - name: polylog-messages
     rules:
       - alert: PolylogQueueWithoutConsumers
-        expr: polylog_queue_backlog_messages > 0 and rabbitmq_queue_consumers == 0
+        # A delay queue needs no consumer, and a worker that polls with basic.get counts as none.
+        expr: >-
+          polylog_queue_backlog_messages > 0 and rabbitmq_queue_consumers == 0 unless polylog_queue_is_delay
+          unless on (namespace, service, vhost, queue)
+          (increase(rabbitmq_queue_get_ack_total[5m]) > 0 and increase(rabbitmq_queue_messages_acked_total[5m]) > 0 or increase(rabbitmq_queue_get_total[5m]) > 0)
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -214,7 +218,7 @@ groups:
           description: Start its consumers. If it holds dead letters, look at them with 'polylog queue peek'.
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylogqueuewithoutconsumers
       - alert: PolylogQueueGrows
-        expr: polylog_queue_backlog_messages > 10000 and deriv(polylog_queue_backlog_messages[15m]) > 0
+        expr: polylog_queue_backlog_messages > 10000 and deriv(polylog_queue_backlog_messages[15m]) > 0 unless polylog_queue_is_delay
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -237,7 +241,7 @@ groups:
           description: "'kafka-transactions.sh list' names it. Restart its producer, or abort it."
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylogtransactionstaysopen
       - alert: PolylogMessagesUnroutable
-        expr: increase(rabbitmq_global_messages_unroutable_dropped_total[5m]) > 0
+        expr: increase(polylog_amqp_unbound_total[5m]) > 0 or increase(rabbitmq_global_messages_unroutable_dropped_total{protocol="amqp10"}[5m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops messages that no queue is bound for."

@@ -171,7 +171,7 @@ func TestTraceTellsOfEveryReaderOnAnyNode(t *testing.T) {
 	get(t, ch, "orders")
 	for _, node := range nodes {
 		commandSoonSays(t, node, "trace order-4711", "exchange later delayed until", "rejected in orders (message-id) the queue ready, no consumer",
-			`the queue settled group audit read share group workers held by "packer" for`, `the queue held by "billing-3" for`,
+			`the queue settled group audit passed, committed beyond it, no fetch of it is known share group workers held by "packer" for`, `the queue held by "billing-3" for`,
 			"delivered 2 times group audit not read yet, no member", "parks parked until a dead-letter target takes it, rejected in parks", "found 5")
 		a.says(200, "GET topics/%2F/orders/offsets", `"connection_name":"billing-3"`, `"deliveries_max":2`)
 	}

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -37,7 +38,8 @@ type incidentName struct{ vhost, name string }
 
 type recentIncident struct {
 	problem.Facts
-	last time.Time
+	last  time.Time
+	since int64 // Unix ms: the count has the incidents from then on
 }
 
 // collectIncidents is the round of a loop.
@@ -79,12 +81,13 @@ func (r *recentIncidents) collect(taken []topic.Incident, now, brokerTime time.T
 	if !r.collected.IsZero() && jump.Abs() >= clockJump {
 		taken = append(taken, topic.Incident{Kind: "clock", Detail: describeJump(jump)})
 	}
+	since := cmp.Or(r.wall, brokerTime.UnixNano()) / int64(time.Millisecond)
 	r.collected, r.wall = now, brokerTime.UnixNano()
 	for _, ofKind := range r.byKind {
 		maps.DeleteFunc(ofKind, func(_ incidentName, in recentIncident) bool { return now.Sub(in.last) >= incidentLife })
 	}
 	for _, in := range taken {
-		r.add(in, now)
+		r.add(in, now, since)
 	}
 }
 
@@ -96,7 +99,7 @@ func describeJump(jump time.Duration) string {
 	return "ahead by " + by
 }
 
-func (r *recentIncidents) add(in topic.Incident, now time.Time) {
+func (r *recentIncidents) add(in topic.Incident, now time.Time, since int64) {
 	if r.byKind == nil {
 		r.byKind = map[topic.IncidentKind]map[incidentName]recentIncident{}
 	}
@@ -106,8 +109,24 @@ func (r *recentIncidents) add(in topic.Incident, now time.Time) {
 	ofKind, name := r.byKind[in.Kind], incidentName{in.Namespace, in.Name}
 	if earlier, known := ofKind[name]; known || len(ofKind) < topic.IncidentsMax {
 		facts := problem.Facts{Vhost: in.Namespace, Name: in.Name, Detail: in.Detail, Count: earlier.Count + in.Count}
-		ofKind[name] = recentIncident{facts, now}
+		ofKind[name] = recentIncident{facts, now, cmp.Or(earlier.since, since)}
 	}
+}
+
+// forget drops the incidents of a deleted vhost.
+func (r *recentIncidents) forget(vhost string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, ofKind := range r.byKind {
+		maps.DeleteFunc(ofKind, func(name incidentName, _ recentIncident) bool { return name.vhost == vhost })
+	}
+}
+
+// keptPurged has the words of parked-purged for messages that waited in __undelivered.
+var keptPurged = problem.Kind{
+	Name: string(topic.IncidentParkedPurged),
+	Says: "A purge of the queue {name} in vhost {vhost} has also dropped {messages} from __undelivered, which its answer did not count.",
+	Step: "Before the next purge, run 'polylog queue purge -dry-run', and take the messages that you need from __undelivered.",
 }
 
 func (r *recentIncidents) report(l *problemList) {
@@ -115,7 +134,14 @@ func (r *recentIncidents) report(l *problemList) {
 	defer r.mu.Unlock()
 	for kind, ofKind := range r.byKind {
 		for _, in := range ofKind {
-			l.report(string(kind), in.Facts)
+			k, before := problem.Find(string(kind)), len(l.all)
+			if kind == topic.IncidentKeptPurged {
+				k = keptPurged
+			}
+			l.add(k.Name, false, k.Say(in.Facts), k.Step)
+			if len(l.all) > before && in.Count > 0 {
+				l.all[before].CountedSince = in.since
+			}
 		}
 	}
 }

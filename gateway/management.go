@@ -36,10 +36,11 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		Version: g.opts.Version, MessageMax: int(g.opts.Config.AMQP.MessageMax),
 		Defaults:    topicDefaults(g.opts.Config),
 		IsKafkaOpen: func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
-		NodesNaming: g.nodesNaming,
-		Now:         time.Now, Logger: partLogger(g.log, "http"),
+		NodesNaming: g.nodesNaming, Started: g.now().UnixMilli(),
+		Now: time.Now, Logger: partLogger(g.log, "http"),
 	})
 	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster(), Tier: g.operateTier(ctx)}
+	broker.Table.OnVhostDeleted(g.forgetVhost)
 	g.api = broker.Handler(slices.Concat(rabbitmq.Routes(g.stats), polylog.Routes(g.stats)))
 	g.registry.api = &confluent.API{Broker: broker}
 	v.queues.AttachDefaultType(func(namespace string) string {

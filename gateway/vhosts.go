@@ -59,3 +59,13 @@ func (g *Gateway) nodesNaming(vhost string) (nodes []string) {
 	}
 	return nodes
 }
+
+// forgetVhost drops what this node's memory holds under the name of a deleted vhost. All else is
+// held under the ids of topics and exchanges, which a new vhost does not share.
+func (g *Gateway) forgetVhost(name string) {
+	g.views.topics.ForgetIncidents(name)
+	g.incidents.forget(name)
+	g.views.router.ForgetCounts(name)
+	g.views.schemas.ForgetVhost(name)
+	g.stats.ForgetVhost(name)
+}

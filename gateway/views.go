@@ -130,6 +130,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	g.openDelays()
 	g.openSessions()
 	v.attachReaders()
+	v.topics.AttachOvertaken(v.sessions.CountOvertaken)
 	g.publishLeftWills(ctx)
 	return nil
 }

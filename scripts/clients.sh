@@ -48,6 +48,20 @@ if [ ! -e bin/clients/rabbitmqadmin/rabbitmqadmin ]; then
 	)
 fi
 
+# promtool runs the alerts. Debian 12 has it in the package of the server, which is only unpacked.
+if [ ! -e bin/clients/promtool/promtool ]; then
+	mkdir -p bin/clients/promtool
+	(
+		cd bin/clients/promtool
+		download() { apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus; }
+		download 2>/dev/null || { as_root apt-get update -q >/dev/null && download; }
+		dpkg-deb --fsys-tarfile prom*.deb | tar -xO ./usr/bin/promtool >unpacked
+		rm prom*.deb
+		chmod +x unpacked
+		mv unpacked promtool
+	)
+fi
+
 install_jars clients e2e/clients/spring/pom.xml bin/clients/spring
 install_jars clients e2e/clients/boot/pom.xml bin/clients/boot
 install_jars clients e2e/clients/jms/pom.xml bin/clients/jms

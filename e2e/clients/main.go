@@ -172,7 +172,7 @@ func run(ctx context.Context, o options) (ok bool, err error) {
 	}
 	end()
 	if s.broker != nil {
-		err = s.runLogins(ctx)
+		err = errors.Join(s.runLogins(ctx), s.runHealthy(ctx))
 	}
 	return s.report.close(), errors.Join(err, ctx.Err())
 }

@@ -129,3 +129,58 @@ scene('retrying and delayed messages are shown with their due time', async tab =
   await tab.go('failed', 'delayed')
   await tab.sees('in 5 h later reminder wake up')
 })
+
+scene('jobs that have passed a delay queue are no failures', async tab => {
+  const channel = await amqp()
+  const toChores = { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'chores' }
+  await fill(channel, 'chores', [])
+  await channel.cancel((await channel.consume('chores', () => {})).consumerTag)
+  await fill(channel, 'countdown', [], { ...toChores, 'x-message-ttl': 1 })
+  channel.sendToQueue('countdown', Buffer.from('healthy'), { messageId: 'chore-1' })
+  await until('the job', async () => (await depth(channel, 'chores')) === 1)
+  await tab.go('failed', { vhost: '/' })
+  await tab.sees(/^(?!.*chores).*Failed and delayed/)
+  await tab.go('trace', { id: 'chore-1' })
+  await tab.sees('after a delay in countdown', tab.card('chores'))
+  await tab.press('0:0', tab.card('chores'))
+  await tab.sees(/^(?!.*(Redrive|died)).*It has waited in the delay queue countdown/)
+
+  await fill(channel, 'choosy', ['broken'], toChores)
+  channel.reject(await take(channel, 'choosy'), false)
+  await until('the letter', async () => (await depth(channel, 'chores')) === 2)
+  await tab.go('topics', '/', 'chores', 'failed')
+  await tab.sees(/^(?!.*(countdown|healthy)).*choosy ?rejected 1/)
+  await tab.go('topics', '/', 'countdown')
+  await tab.sees(/counted since .*\d/, tab.card('Ended messages'))
+  await channel.deleteQueue('chores')
+})
+
+scene('a purge and a deletion say beforehand what they destroy outside the queue', async tab => {
+  const channel = await amqp()
+  await fill(channel, 'unpaid', numbered(3), { 'x-dead-letter-exchange': 'nowhere' })
+  for (let i = 0; i < 2; i++) channel.reject(await take(channel, 'unpaid'), false)
+  const kept = async () =>
+    (await api('POST', ['polylog', 'topics', '/', 'unpaid', 'purge'], undefined, { 'dry-run': true })).undelivered
+  await until('the kept letters', async () => (await kept()) === 2)
+  await tab.go('topics', '/', 'unpaid')
+  await tab.press('Delete')
+  await tab.sees('also destroys 2 messages kept in __undelivered', tab.dialog)
+  await tab.press('Cancel', tab.dialog)
+  await tab.press('Purge')
+  await tab.sees(/1 ready message.*also destroys 2 messages kept in __undelivered/, tab.dialog)
+  await tab.submit('Purge')
+  await tab.sees('purged of 1 message and 2 messages kept in __undelivered', tab.page.locator('body'))
+  equal(await kept(), undefined, 'the kept letters')
+})
+
+scene('a problem says since when it has counted', async tab => {
+  const channel = await amqp()
+  await fill(channel, 'unsent', ['no'], { 'x-dead-letter-exchange': 'nowhere' })
+  channel.reject(await take(channel, 'unsent'), false)
+  await until('the problem', async () => {
+    await channel.purgeQueue('unsent')
+    return (await api('GET', ['overview'])).polylog.problems.some(p => p.kind === 'parked-purged')
+  })
+  await tab.go('')
+  await tab.seesSoon(/dropped 1 message from __undelivered, which its answer did not count. Counted since/)
+})

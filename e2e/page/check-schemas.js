@@ -27,4 +27,5 @@ scene('a subject shows what a version has changed, and its topic shows records a
   await tab.go('topics', '/', 'checked')
   await tab.press('Invalid')
   await tab.sees('refused field room: has a length of 63', tab.card('Messages that did not fit'))
+  await tab.sees(/Counted at this node since .*\d/)
 })

@@ -30,3 +30,13 @@ scene('a trace finds a message by its id, and leads to it and to its holder', as
   await tab.go('trace', { id: 'order-4711', since: 'never' })
   await tab.sees("'since' must be all, or a duration", tab.card('Search'))
 })
+
+scene('a trace does not call a message read that a group has only passed', async tab => {
+  const channel = await amqp()
+  await fill(channel, 'leapt', [])
+  channel.sendToQueue('leapt', Buffer.from('unseen'), { messageId: 'order-4712' })
+  await channel.waitForConfirms()
+  await commit(await kafka('admin'), 'leapers', 'leapt', 1)
+  await tab.go('trace', { id: 'order-4712' })
+  await tab.sees('group leapers passed committed beyond it', tab.card('leapt'))
+})

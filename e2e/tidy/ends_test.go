@@ -27,6 +27,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/delete_purge.go purgeRecords":   {countedIn: "purge"},
 	"viewlayer/queue/settle_retrier.go purgeRetries": {countedIn: "purge"},
 	"viewlayer/topic/catalog.go DeleteWith":          {countedIn: "DeleteWith"},
+	"viewlayer/delay/namespace.go deleteOf":          {countedIn: "deleteOf"},
 	"viewlayer/topic/removal.go trim":                {countedIn: "trim"},
 	"viewlayer/topic/removal.go RemoveRange":         {countedIn: "RemoveRange"},
 	"viewlayer/topic/sweep.go compact":               {countedIn: "compact"},

@@ -473,6 +473,7 @@ var logCalls = []callRule{
 	{"gateway", []string{"Read", "ReadFrom"}, nil, "a view, which reads through viewlayer/internal/partition"},
 	{"viewlayer", []string{"Read", "ReadFrom"}, []string{
 		"viewlayer/internal/partition",
+		"viewlayer/delay/namespace.go",   // envelopes
 		"viewlayer/delay/step.go",        // envelopes
 		"viewlayer/delay/waiting.go",     // envelopes
 		"viewlayer/queue/node_reap.go",   // the index topic

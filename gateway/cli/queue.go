@@ -47,7 +47,9 @@ func queueCommands() []Command {
 		}.command(),
 		apiCall{
 			name: "queue drop-letters", arguments: "QUEUE", summary: "remove dead letters", print: decoded(printDropped),
-			about: "Removes the ready dead letters in QUEUE, without asking. Other messages stay in place.", flags: letters,
+			about: "Removes the ready dead letters in QUEUE, without asking. Other messages stay in place.\n" +
+				"So do jobs that have only passed a delay queue, unless -origin or -offset names them.",
+			flags: letters,
 		}.command(),
 		apiCall{
 			name: "queue replay", arguments: "QUEUE OFFSET", summary: "deliver a settled message of a retained topic once more",
@@ -59,8 +61,10 @@ func queueCommands() []Command {
 		}.command(),
 		apiCall{
 			name: "queue purge", arguments: "QUEUE", summary: "remove all waiting messages", print: decoded(printPurged),
-			about: "Removes the messages that are ready or wait for a retry, and parked dead letters, without asking.\n" +
+			about: "Removes the messages that are ready or wait for a retry, parked dead letters, and the queue's\n" +
+				"messages in __undelivered, without asking.\n" +
 				"Messages that consumers hold stay, and so do those that x-delay holds back.",
+			flags: map[string]string{"dry-run": "say what would be removed, and change nothing"},
 		}.command(),
 		apiCall{
 			name: "queue pause", arguments: "QUEUE", summary: "stop delivering new messages", print: decoded(printPaused),
@@ -111,7 +115,17 @@ func printDropped(w io.Writer, d *struct{ Dropped int64 }) error {
 }
 
 func printPurged(w io.Writer, p *polylog.Purged) error {
-	_, err := fmt.Fprintln(w, "purged", counted(p.Purged, "message"))
+	verb, what := "purged", counted(p.Purged, "message")
+	if p.DryRun {
+		verb = "would purge"
+	}
+	if p.Parked > 0 {
+		what += " and " + counted(p.Parked, "parked dead letter")
+	}
+	if p.Undelivered > 0 {
+		what += " and " + counted(p.Undelivered, "message") + " kept in __undelivered"
+	}
+	_, err := fmt.Fprintln(w, verb, what)
 	return err
 }
 

@@ -200,6 +200,9 @@ func showInvalid(fs *flag.FlagSet) apiAction {
 		for _, m := range invalid.Recent {
 			fmt.Fprintf(r.Stdout, "%s %s: %s\n", time.UnixMilli(m.Time).UTC().Format(time.RFC3339), m.Outcome, printable.Line(m.Reason))
 		}
+		if invalid.Since > 0 {
+			fmt.Fprintln(r.Stdout, "counted at this node since", timeInUTC(invalid.Since))
+		}
 		return err
 	}
 }

@@ -131,6 +131,9 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 	for _, m := range s.Misses {
 		row("missed", counted(m.Messages, "message")+" by "+cmp.Or(readerTexts[m.Reader], word(m.Reader)))
 	}
+	if len(s.Ends)+len(s.Misses) > 0 && s.CountedSince > 0 {
+		row("", "counted since "+timeInUTC(s.CountedSince))
+	}
 	if len(s.Groupless) > 0 {
 		row("warning", "no acknowledged message is kept for Kafka consumers without a group: "+words(s.Groupless))
 		row("", "to keep them until retention ends, set ack.policy=retain")

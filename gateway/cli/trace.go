@@ -172,7 +172,9 @@ func printTraced(w *strings.Builder, m *polylog.TracedMessage) {
 	default:
 		fmt.Fprintf(w, "%s %d:%d  stored %s by %s", word(m.Topic), m.Partition, m.Offset, at, m.Protocol)
 	}
-	if m.Death != nil {
+	if m.Death != nil && m.Waited {
+		fmt.Fprintf(w, ", after a delay in %s", word(m.Death.Queue))
+	} else if m.Death != nil {
 		fmt.Fprintf(w, ", %s in %s", word(m.Death.Reason), word(m.Death.Queue))
 	}
 	if m.Header == nil {

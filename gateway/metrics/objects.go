@@ -22,8 +22,9 @@ type Objects struct {
 
 // Queue is a queue or topic.
 type Queue struct {
-	Topic *topic.Topic
-	Depth *queue.Depth // nil unless this node leads
+	Topic   *topic.Topic
+	Depth   *queue.Depth // nil unless this node leads
+	IsDelay bool         // it has messages that wait for their TTL, and not for a consumer
 }
 
 // Group is a Kafka group.
@@ -90,6 +91,7 @@ var objectRows = []objectRow{
 		}
 		return q.Depth.Messages(), true
 	}),
+	perQueue(Gauge, "polylog_queue_is_delay", "1 for a delay queue that has messages.", func(q Queue) (int64, bool) { return 1, q.IsDelay }),
 	perEvent("rabbitmq_queue_messages_delivered_ack_total", "Messages sent to consumers that acknowledge.", topic.Delivered),
 	perEvent("rabbitmq_queue_messages_delivered_total", "Messages sent to consumers that do not acknowledge.", topic.DeliveredNoAck),
 	perEvent("rabbitmq_queue_get_ack_total", "Messages got, to be acknowledged.", topic.Got),

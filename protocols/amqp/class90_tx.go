@@ -156,6 +156,7 @@ type routedTx struct {
 	messages publish.Gathering
 	returns  amqpconn.Spool[struct{}] // unroutable and mandatory
 	dropped  int64                    // unroutable and not mandatory
+	unbound  int64                    // the dropped messages that were meant for a queue
 }
 
 // routeTx routes a transaction's messages by the current bindings.
@@ -178,6 +179,9 @@ func (c *connection) routeTx(tx *transaction) (*routedTx, error) {
 			r.returns.Add(&to.Message, struct{}{})
 		default:
 			r.dropped++
+			if exchange.ExpectsQueue(m) {
+				r.unbound++
+			}
 		}
 		if err != nil {
 			return nil, err
@@ -192,6 +196,7 @@ func (c *connection) countTx(tx *transaction, r *routedTx) {
 	counts.acknowledged.Add(acks)
 	counts.rejected.Add(rejects)
 	c.s.countUnroutable(topic.Dropped, r.dropped)
+	counts.unbound.Add(r.unbound)
 	if acks+rejects > 0 {
 		counts.settleCommits.Add(1)
 	}

@@ -13,3 +13,10 @@ func (s *Server) countUnroutable(how topic.EndOutcome, n int64) {
 // countRefused counts messages whose publisher gets a nack or an exception. Full queues and schemas
 // count their refusals themselves.
 func (s *Server) countRefused(n int64) { s.o.Queues.CountUnstored(topic.EndRefused, topic.Told, n) }
+
+// countUnbound counts a dropped unroutable message once more, if it was meant for a queue.
+func (s *Server) countUnbound(expectsQueue bool) {
+	if expectsQueue {
+		s.counts.unbound.Add(1)
+	}
+}

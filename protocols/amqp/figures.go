@@ -25,6 +25,7 @@ type Figures struct {
 	Confirmed         int64 // basic.ack to publishers, counted in messages
 	Refused           int64 // basic.nack to publishers, counted in messages
 	Unroutable        int64 // messages that no queue was for
+	Unbound           int64 // unroutable messages that were dropped; see exchange.ExpectsQueue
 	Returned          int64 // of these, sent back with basic.return
 	Delivered         int64 // messages sent to consumers
 	Got               int64 // messages sent in answer to basic.get
@@ -42,7 +43,7 @@ type counters struct {
 	connections, channels, consumers                                         atomic.Int64
 	accepted, handshakesFailed, loginsRefused, heartbeatsMissed, slowClients atomic.Int64
 	connectionErrors, channelErrors, bytesRead, bytesWritten                 atomic.Int64
-	published, confirmed, refused, unroutable, returned                      atomic.Int64
+	published, confirmed, refused, unroutable, unbound, returned             atomic.Int64
 	delivered, got, gotNothing, acknowledged, requeued, rejected             atomic.Int64
 	publishCommits, settleCommits, publishersBlocked                         atomic.Int64
 
@@ -58,6 +59,7 @@ func (s *Server) Figures() Figures {
 		HeartbeatsMissed: c.heartbeatsMissed.Load(), SlowClients: c.slowClients.Load(), ConnectionErrors: c.connectionErrors.Load(),
 		ChannelErrors: c.channelErrors.Load(), BytesRead: c.bytesRead.Load(), BytesWritten: c.bytesWritten.Load(),
 		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Refused: c.refused.Load(), Unroutable: c.unroutable.Load(), Returned: c.returned.Load(),
+		Unbound:   c.unbound.Load(),
 		Delivered: c.delivered.Load(), Got: c.got.Load(), GotNothing: c.gotNothing.Load(),
 		Acknowledged: c.acknowledged.Load(), Requeued: c.requeued.Load(), Rejected: c.rejected.Load(),
 		PublishCommits: c.publishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.publishersBlocked.Load(),

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -182,6 +183,7 @@ func (ch *channel) published(properties, body []byte) error {
 		}
 	case to.Version == nil:
 		c.s.countUnroutable(topic.Dropped, 1)
+		c.s.countUnbound(exchange.ExpectsQueue(&m.Published))
 	}
 	return ch.handOn(&m, to)
 }

@@ -12,9 +12,10 @@ import (
 
 // origin says how a message was published.
 type origin struct {
-	ch        *channel
-	sequence  uint64 // of its confirm; 0 if none is due
-	mandatory bool
+	ch           *channel
+	sequence     uint64 // of its confirm; 0 if none is due
+	mandatory    bool
+	expectsQueue bool // set only for an unroutable message
 }
 
 type receipt = amqpconn.Receipt[origin]
@@ -44,6 +45,7 @@ func (c *connection) initPublisher() {
 // handOn gives a routed message to the publisher, and counts it for the confirms of its channel.
 func (ch *channel) handOn(m *publication, to *exchange.Route) error {
 	c, from := ch.c, origin{ch: ch, mandatory: m.mandatory}
+	from.expectsQueue = len(to.Queues) == 0 && exchange.ExpectsQueue(&m.Published)
 	if ch.confirming {
 		from.sequence = ch.sequence.Add(1)
 	}
@@ -70,6 +72,7 @@ func (f *confirmer) Committed(all []receipt, waited time.Duration, err error) er
 	for i := range all {
 		if all[i].Unroutable {
 			unroutable++
+			c.s.countUnbound(all[i].From.expectsQueue)
 		}
 		if all[i].Wanted {
 			f.noteDue(&all[i])
@@ -143,7 +146,7 @@ func (f *confirmer) Reroute(r *receipt, m *message.Published, to *exchange.Route
 	case r.From.mandatory:
 		r.From.ch.sendBack(&to.Message)
 	default:
-		r.Unroutable = true
+		r.Unroutable, r.From.expectsQueue = true, exchange.ExpectsQueue(m)
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
+	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -39,6 +40,7 @@ type fetch struct {
 // however many fetches it sends; the answers have to be in order anyway.
 func (c *call) fetch() {
 	req := c.req.(*kmsg.FetchRequest)
+	c.clientID = c.conn.clientID
 	f := &fetch{
 		call: c, minBytes: int(req.MinBytes), maxBytes: min(int(req.MaxBytes), c.server.opts.Limits.ResponseBytes),
 		reader: fetchReader{conn: c.conn, version: c.version, noEmptyBatch: misreadsEmptyBatch(req), committed: req.IsolationLevel == readCommitted},
@@ -239,6 +241,8 @@ func (f *fetch) answer() {
 		if r.sent > 0 {
 			r.topic.Count(topic.Fetched, r.sent)
 			c.server.opts.Topics.NoteFetch(c.conn.ctx, r.topic)
+			p := group.TopicPartition{Topic: r.topic.ID, Partition: t.partition}
+			c.server.opts.Groups.NoteFetched(c.conn.forGroups(c.clientID), p, t.offset, r.next)
 		}
 		if n := len(topics); n == 0 || topics[n-1].Name != t.name || topics[n-1].ID != t.id {
 			topics = append(topics, wire.FetchTopic{Name: t.name, ID: t.id})

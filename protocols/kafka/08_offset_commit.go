@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,6 +25,7 @@ func (c *call) offsetCommit() {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	move := &group.CommitRequest{
 		Namespace: c.conn.namespace, Group: req.Group, MemberID: req.MemberID, InstanceID: text(req.InstanceID), Generation: req.Generation, Retention: -1,
+		By: c.conn.forGroups(c.conn.clientID),
 	}
 	if req.Version <= 4 && req.RetentionTimeMillis >= 0 {
 		move.Retention = time.Duration(min(req.RetentionTimeMillis, retentionMax)) * time.Millisecond
@@ -81,6 +83,12 @@ func (r checkedCommit) answer(refused []error, err error) {
 		}
 		c.respond(resp)
 	})
+}
+
+// forGroups describes the connection to the groups, which match its fetches with commits.
+func (c *connection) forGroups(clientID string) group.Connection {
+	host := c.remote[:max(strings.LastIndexByte(c.remote, ':'), 0)] // this allocates nothing
+	return group.Connection{ClientID: clientID, Host: host, Serial: c.serial, Opened: c.opened}
 }
 
 // commitPatience is how long a commit may take where several nodes agree on it. It is shorter than

@@ -22,7 +22,7 @@ func (c *call) txnOffsetCommit() {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	move := &group.CommitRequest{
 		Namespace: c.conn.namespace, Group: req.Group, MemberID: req.MemberID, InstanceID: text(req.InstanceID),
-		Generation: req.Generation, Retention: -1,
+		Generation: req.Generation, Retention: -1, By: c.conn.forGroups(c.conn.clientID),
 	}
 	var codes []*int16 // of each bookmark
 	resp.Topics = make([]kmsg.TxnOffsetCommitResponseTopic, len(req.Topics))

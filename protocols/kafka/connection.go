@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"os"
 	"sync"
@@ -28,6 +29,8 @@ type connection struct {
 	server   *Server
 	net      net.Conn
 	remote   string
+	serial   uint64 // random, so that it differs from those of other nodes
+	opened   int64  // Unix ms
 	accepted presence
 	// namespace is where the topics and groups of the client are. The login sets it and account.
 	namespace string
@@ -72,7 +75,7 @@ type connection struct {
 func newConnection(s *Server, nc net.Conn) *connection {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	return &connection{
-		server: s, net: nc, remote: nc.RemoteAddr().String(),
+		server: s, net: nc, remote: nc.RemoteAddr().String(), serial: rand.Uint64(), opened: s.opts.Now().UnixMilli(),
 		reviews: reviews{changed: make(chan struct{}, 1)},
 		in:      bufio.NewReaderSize(nc, readBuffer),
 		ctx:     ctx, cancel: cancel,

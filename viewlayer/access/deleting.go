@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -11,6 +12,29 @@ import (
 func (t *Table) WhileDeleting(name string) (_ logstore.Condition, ok bool) {
 	t.read(func(r *rows) { ok = r.vhosts[name] != nil && r.vhosts[name].Deleting && !t.fixed.vhosts[name] })
 	return logstore.KeyIs(vhostPrefix+name, encode(Vhost{Deleting: true})), ok
+}
+
+// WhileAbsent returns the condition that no vhost has a name. It reports false if one has.
+func (t *Table) WhileAbsent(name string) (_ logstore.Condition, ok bool) {
+	_, found := t.Vhost(name)
+	return logstore.KeyAbsent(vhostPrefix + name), !found
+}
+
+// OnVhostDeleted has every node call forget when a deletion begins, and again when it frees the
+// name. No caller of the table sees a new vhost of that name earlier. forget must not use the
+// table.
+func (t *Table) OnVhostDeleted(forget func(name string)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.forgetVhost = forget
+}
+
+// noteDeletion is told of each change after it is applied. The caller holds t.mu.
+func (t *Table) noteDeletion(e logstore.Event) {
+	name, isVhost := strings.CutPrefix(e.Key, vhostPrefix)
+	if v := t.rows.vhosts[name]; isVhost && t.forgetVhost != nil && (v == nil || v.Deleting) {
+		t.forgetVhost(name)
+	}
 }
 
 // UnmarkFixedVhosts ends the deletion of each vhost that the settings file names, and leaves what

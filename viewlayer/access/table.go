@@ -50,6 +50,7 @@ type Table struct {
 	rows *rows
 	// passwordChanges has an entry for each user at most; see passwords.go.
 	passwordChanges map[string]time.Time
+	forgetVhost     func(name string) // see OnVhostDeleted
 
 	shared      atomic.Uint64 // counts the changes that may concern every principal
 	generations [stripes]atomic.Uint64
@@ -138,6 +139,7 @@ func (t *Table) readChanges() map[int]bool {
 		if err != nil {
 			t.log.Errorf("only users of the settings file are admitted, because the key %q is unreadable: %v", e.Key, err)
 		}
+		t.noteDeletion(e)
 		if principal == Everyone {
 			changed[allStripes] = true
 		} else if principal != "" {

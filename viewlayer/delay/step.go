@@ -52,10 +52,11 @@ func newStep(s *Scheduler, limit int) *step {
 	return st
 }
 
-// isOvertaken reports whether the step failed because another scheduler was faster.
+// isOvertaken reports whether the step failed because another scheduler was faster, or
+// DeleteNamespace was.
 func (st *step) isOvertaken(err error) bool {
 	c, _ := readClock(st.store)
-	return errors.Is(err, logstore.ErrConflict) || c.steps != st.clock.steps
+	return errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.OffsetRangeError)) || c.steps != st.clock.steps
 }
 
 func (st *step) run(ctx context.Context, inbox logstore.Shard) error {

@@ -109,6 +109,11 @@ func (r *Router) Counts(exists func(namespace string) bool) (all []Count) {
 	return all
 }
 
+// ForgetCounts drops the counts of a deleted namespace.
+func (r *Router) ForgetCounts(namespace string) {
+	r.Counts(func(other string) bool { return other != namespace })
+}
+
 // CountExchanges returns how many exchanges Exchanges would return, without reading them.
 func (r *Router) CountExchanges(namespace string) int {
 	n := 1 + r.store.Count(exchangeKey(namespace, ""))

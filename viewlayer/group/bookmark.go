@@ -29,6 +29,7 @@ type CommitRequest struct {
 	Retention            time.Duration // that the client asks for; negative: as the broker is configured
 	Bookmarks            []Bookmark
 	Transaction          Transaction // if set, the bookmarks move when it commits
+	By                   Connection  // zero unless a Kafka client commits
 }
 
 // commitTries is how often a commit is tried whose group changes in between; each change is
@@ -89,7 +90,11 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 	if len(n.group) > NameMax { // the empty name is allowed here: clients that only keep bookmarks used it
 		return nil, n.check()
 	}
+	by := r.By
 	check := func(g *group) error {
+		if m := g.byID[r.MemberID]; m != nil && r.Transaction != nil {
+			by.ClientID = m.clientID // a producer commits for the consumer
+		}
 		if r.Generation >= 0 && !g.exists() {
 			return &IllegalGenerationError{n.group, r.Generation, g.generation}
 		}
@@ -116,6 +121,7 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		c.counters.bookmarksMoved.Add(int64(len(some)))
 		ops, keys = ops[len(some):], keys[len(some):]
 	}
+	c.noteCommitted(r, by, now.UnixMilli())
 	return refused, nil
 }
 

@@ -125,11 +125,12 @@ type Coordinator struct {
 	taking sync.Mutex // guards taken; held while groups are taken over
 	taken  uint64     // the term whose groups are in memory
 
-	sweeping  sweepPlace
-	commits   commitOrder
-	committed offsetIndex
-	groupless groupless
-	journal   *topic.Journal // for patterns
+	sweeping   sweepPlace
+	commits    commitOrder
+	committed  offsetIndex
+	activities activities
+	groupless  groupless
+	journal    *topic.Journal // for patterns
 }
 
 // group is a group with its lock and what is known of its stored state.

@@ -11,33 +11,77 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Purge deletes the messages that wait, and returns how many there were. Those that are out stay.
-// The error matches *InUseError if messages lie behind a Kafka transaction that stays open.
+// Purged counts all that a purge removes.
+type Purged struct {
+	Waiting int64 // ready, or waiting for a retry
+	Parked  int64 // dead letters that no target has taken
+	Kept    int64 // the queue's messages in __undelivered
+}
+
+// Purge is PurgeAll for a protocol that can tell only of the waiting messages. The operator learns
+// of the others as a problem.
 func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64, error) {
 	q, err := v.Find(namespace, name, owner)
 	if err != nil {
 		return 0, err
 	}
+	p, err := q.PurgeAll(ctx)
+	v.topics.NoteIncident(topic.IncidentParkedPurged, namespace, name, p.Parked, nil)
+	v.topics.NoteIncident(topic.IncidentKeptPurged, namespace, name, p.Kept, nil)
+	return p.Waiting, err
+}
+
+// PurgeAll deletes the messages that no consumer holds, and counts them, also after an error. The
+// error matches *InUseError if messages lie behind a Kafka transaction that stays open.
+func (q *Queue) PurgeAll(ctx context.Context) (p Purged, err error) {
+	if err := q.preparePurge(ctx); err != nil {
+		return p, err
+	}
+	if p.Waiting, err = q.purge(ctx); err != nil {
+		return p, err
+	}
+	parked := q.v.countParked(q.t)
+	if err := q.purgeParked(ctx); err != nil {
+		return p, err
+	}
+	p.Parked = parked
+	q.v.topics.End(topic.EndPurged, topic.Dropped, parked) // for the queue, they ended when they were parked
+	p.Kept, err = q.v.purgeKept(ctx, q.t)
+	return p, err
+}
+
+// CountPurge returns what PurgeAll would return now, and deletes nothing.
+func (q *Queue) CountPurge(ctx context.Context) (p Purged, err error) {
+	if err := q.preparePurge(ctx); err != nil {
+		return p, err
+	}
+	ready, err := q.Ready()
+	if err != nil {
+		return p, err
+	}
+	p.Waiting, p.Parked = ready+q.Delayed(), q.v.countParked(q.t)
+	p.Kept, err = q.v.countKept(ctx, q.t)
+	return p, err
+}
+
+// preparePurge returns when all waiting messages can be counted, or says why there is no purge.
+func (q *Queue) preparePurge(ctx context.Context) error {
 	if q.rules().stream {
-		return 0, &StreamError{namespace, name, "queue.purge"}
+		return &StreamError{q.t.Namespace, q.t.Name, "queue.purge"}
 	}
 	if _, err := q.refuseIfMoving(); err != nil {
-		return 0, err
+		return err
 	}
 	if q.requeuesAtTail() { // such a requeue returns before its message can be read
-		if err := v.awaitReadable(ctx); err != nil {
-			return 0, err
+		if err := q.v.awaitReadable(ctx); err != nil {
+			return err
 		}
 	}
 	if err := q.awaitTransactions(ctx); err != nil {
-		return 0, err
+		return err
 	}
 	q.findMarkers()
-	n, err := q.purge(ctx)
-	if err == nil {
-		err = v.purgeKept(ctx, q.t)
-	}
-	return n, err
+	return nil
 }
 
 // transactionWait is how long a purge waits for open transactions. Most last a tenth of it.
@@ -98,12 +142,6 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 			break
 		}
 	}
-	parked := q.v.countParked(q.t)
-	if err := q.purgeParked(ctx); err != nil {
-		return n, err
-	}
-	q.v.topics.NoteIncident(topic.IncidentParkedPurged, q.t.Namespace, q.t.Name, parked, nil)
-	q.v.topics.End(topic.EndPurged, topic.Dropped, parked) // for the queue, they ended when they were parked
 	return n, nil
 }
 

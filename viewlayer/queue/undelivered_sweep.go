@@ -123,7 +123,8 @@ func (v *View) dropKeptOfDeleted(ctx context.Context) (err error) {
 		}
 	}
 	for namespace, origins := range byVhost {
-		err = errors.Join(err, v.dropKept(ctx, namespace, origins, topic.EndDeleted))
+		_, failed := v.dropKept(ctx, namespace, origins, topic.EndDeleted)
+		err = errors.Join(err, failed)
 	}
 	return err
 }
@@ -142,18 +143,39 @@ func (v *View) sparingKept(t *topic.Topic) []logstore.Op {
 	return spareKept(t)
 }
 
-// purgeKept removes what was kept from a queue.
-func (v *View) purgeKept(ctx context.Context, t *topic.Topic) error {
+// countKept returns how many messages purgeKept would remove.
+func (v *View) countKept(ctx context.Context, t *topic.Topic) (n int64, err error) {
+	_, has := v.store.Get(ofTopic(keptFromPrefix, t.ID))
+	kept, err := v.topics.Find(t.Namespace, topic.UndeliveredName)
+	if !has || isUnknown(err) {
+		return 0, nil
+	} else if err != nil || !kept.Undelivered {
+		return 0, err
+	}
+	id := hex.EncodeToString(t.ID[:])
+	// Unlike Peek, a removal that chooses nothing lets consumers take between its steps.
+	_, err = v.removeKept(ctx, kept, redrive{chosen: func(it *item) bool {
+		if message.UndeliveredOf(it.rec).FromID == id {
+			n++
+		}
+		return false
+	}})
+	return n, err
+}
+
+// purgeKept removes what was kept from a queue, and returns the number of messages.
+func (v *View) purgeKept(ctx context.Context, t *topic.Topic) (int64, error) {
 	value, has := v.store.Get(ofTopic(keptFromPrefix, t.ID))
 	if !has {
-		return nil
+		return 0, nil
 	}
 	return v.dropKept(ctx, t.Namespace, map[topic.ID][]byte{t.ID: value}, topic.EndPurged)
 }
 
 // dropKept removes the messages from some topics of a vhost, and then the topics' keys if those
 // still have the given values.
-func (v *View) dropKept(ctx context.Context, namespace string, origins map[topic.ID][]byte, why topic.Reason) error {
+func (v *View) dropKept(ctx context.Context, namespace string, origins map[topic.ID][]byte, why topic.Reason) (int64, error) {
+	var done Redriven
 	ids := map[string]bool{}
 	for id := range origins {
 		ids[hex.EncodeToString(id[:])] = true
@@ -161,24 +183,23 @@ func (v *View) dropKept(ctx context.Context, namespace string, origins map[topic
 	t, err := v.topics.Find(namespace, topic.UndeliveredName)
 	if err == nil && t.Undelivered {
 		chosen := func(it *item) bool { return ids[message.UndeliveredOf(it.rec).FromID] }
-		var done Redriven
 		done, err = v.removeKept(ctx, t, redrive{chosen: chosen, why: why, how: topic.Dropped})
 		if done.Moved > 0 {
 			v.log.Warnf("%d messages of '%s' in vhost '%s' are dropped, because their queue was %s", done.Moved, t.Name, namespace, why)
 		}
 		if live, _ := v.store.Live(t.Shards[0]); err == nil && why == topic.EndPurged && live > done.OtherOrigin {
-			return nil // a consumer holds some, which a later purge may find ready
+			return done.Moved, nil // a consumer holds some, which a later purge may find ready
 		}
 	}
 	if err != nil && !isUnknown(err) {
-		return err
+		return done.Moved, err
 	}
 	for id, value := range origins {
 		key := ofTopic(keptFromPrefix, id)
 		txn := logstore.Txn{If: []logstore.Condition{logstore.KeyIs(key, value)}, Do: []logstore.Op{logstore.Remove(key)}, Wait: logstore.Relaxed}
 		if _, err := v.store.Commit(ctx, txn); err != nil && !errors.Is(err, logstore.ErrConflict) {
-			return err
+			return done.Moved, err
 		}
 	}
-	return nil
+	return done.Moved, nil
 }

@@ -77,3 +77,12 @@ func (r *Registry) Tallies() (all []Tally) {
 	}
 	return all
 }
+
+// ForgetVhost drops the tallies of a deleted vhost, and the versions that its topics were checked
+// against. The registry of a new vhost gives out the same ids.
+func (r *Registry) ForgetVhost(vhost string) {
+	r.contracts.forget()
+	r.tallies.mu.Lock()
+	defer r.tallies.mu.Unlock()
+	maps.DeleteFunc(r.tallies.all, func(key contractKey, _ *Tally) bool { return key.vhost == vhost })
+}

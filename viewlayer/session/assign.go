@@ -338,7 +338,7 @@ func (a *assignment) give(i int, src source, e *entry) {
 
 func (a *assignment) add(p *portion, src source, e *entry) {
 	a.given++
-	f := flight{location: location{src.shard, e.offset}, name: src.topic, checked: true}
+	f := flight{location: location{src.shard, e.offset}, name: src.topic, checked: true, shared: true}
 	p.sub.apply(e, &f)
 	if f.qos > 0 {
 		f.claim = p.s.id.key(claimPart + f.location.text() + string(a.g.id))

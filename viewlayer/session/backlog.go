@@ -87,6 +87,9 @@ func (v *View) forgetDeletedHorizons() {
 const (
 	beyondBacklog = "they are beyond the limits mqtt.backlog_*"
 	leftTheLog    = "retention or an AMQP consumer has removed them"
+	// These two are no incidents; see overtaken.go.
+	leftWhileOffline = leftTheLog + ", whether or not they were for this client"
+	notForIt         = beyondBacklog + ", and none was for this client"
 )
 
 // loss is a run of records that a reader has to skip.

@@ -25,6 +25,7 @@ type cursor struct {
 	hurried bool // the cursor is in Session.hurried
 	busy    bool // the last page had a message for the session, so summaries would not help
 	cold    bool // it waits for the bucket; see putOff
+	hasRead bool // the pump has offered it a page
 
 	// These let QoS 0 messages overtake a full window (pass.go).
 	passed       int64 // those between next and this offset were sent
@@ -175,6 +176,10 @@ func (s *Session) catchUp() error {
 		return nil
 	}
 	p, from, allowed, err := s.readAhead(c, c.next)
+	var skipped loss
+	if err == nil {
+		skipped = s.backlogLoss(c, allowed)
+	}
 	switch {
 	case is[*logstore.UnknownShardError](err):
 		s.closeCursor(c)
@@ -183,7 +188,7 @@ func (s *Session) catchUp() error {
 	case err != nil:
 		return err
 	case s.isOpen(c):
-		s.lose(loss{c.feed.topic, allowed - c.next, beyondBacklog})
+		s.lose(skipped)
 		before := s.flights.serial
 		s.offerPage(c, p, from)
 		s.loseHoles(c, p, from)
@@ -217,7 +222,7 @@ func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int
 }
 
 func (s *Session) offerPage(c *cursor, p *page, from int64) {
-	s.lose(loss{c.feed.topic, p.removedSince(from), leftTheLog})
+	s.loseRemoved(c, p.removedSince(from))
 	c.busy = false
 	now, entries := s.v.now(), p.since(from)
 	for i := range entries {

@@ -19,6 +19,7 @@ type flight struct {
 	released      bool // PUBREC has come
 	dup           bool // an earlier connection may have sent it
 	checked       bool // the principal may read it; this is not stored
+	shared        bool // it comes from a shared subscription; this is not stored
 	unsaved       bool // it must be on the disk before it is sent
 }
 

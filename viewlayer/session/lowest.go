@@ -64,6 +64,9 @@ func (v *View) CountUnread(t *topic.Topic) (report func()) {
 			if s, _ := v.stored(id); s == nil || s.owner != "" || f.share != "" || seen[id] {
 				continue // the saved cursor of a connected session lags
 			}
+			if !takesAll(f.pattern, t.Name) && v.store.Floor(t.Shards[0]) == 0 {
+				continue // CountOvertaken has seen the records
+			}
 			seen[id] = true
 			for _, sh := range t.Shards {
 				next, _ := v.store.Next(sh) // a deleted topic has no records

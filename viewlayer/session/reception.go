@@ -11,7 +11,8 @@ import (
 // Reception counts the sessions whose filters match one message, by what they have last saved. A
 // shared subscription counts as one session.
 type Reception struct {
-	Past           int  `json:"past"` // they got it, or subscribed later
+	Past           int  `json:"past"` // they got it, skipped it, or subscribed later
+	Sent           int  `json:"sent"` // the caller sums View.SentTo over the nodes, if Past is not 0
 	Unacknowledged int  `json:"unacknowledged"`
 	Waiting        int  `json:"waiting"`
 	Offline        int  `json:"offline"` // among the waiting sessions

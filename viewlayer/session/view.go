@@ -107,6 +107,8 @@ type View struct {
 	fullQueueLog atomic.Int64 // Unix ms: until when the log says no more about full queues
 
 	published, delivered, dropped, expired, overtaken, skipped, recordsRead, subscriptions atomic.Int64
+
+	sent sentCounts
 }
 
 type sessionSet map[*Session]struct{}

@@ -59,7 +59,8 @@ type Catalog struct {
 	mu    sync.RWMutex
 	known map[place]*Topic // decoded topics; one is used only while the store has the very same value
 
-	incidents incidents
+	incidents      incidents
+	countOvertaken func(context.Context, *Topic, logstore.Shard, int64) func() // see AttachOvertaken
 
 	schemas  Schemas
 	spread   atomic.Pointer[Spread]

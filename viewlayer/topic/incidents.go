@@ -1,6 +1,7 @@
 package topic
 
 import (
+	"maps"
 	"strings"
 	"sync"
 )
@@ -21,6 +22,7 @@ const (
 	IncidentUnsubscribed   IncidentKind = "unsubscribed" // of an MQTT client
 	IncidentShareGaveUp    IncidentKind = "share-gave-up"
 	IncidentParkedPurged   IncidentKind = "parked-purged"
+	IncidentKeptPurged     IncidentKind = "kept-purged" // shown as IncidentParkedPurged
 	IncidentUnsorted       IncidentKind = "unsorted"
 	IncidentIDsForgotten   IncidentKind = "ids-forgotten"
 	IncidentSchemaBypassed IncidentKind = "schema-bypassed"
@@ -88,6 +90,15 @@ func (c *Catalog) TakeIncidents() (taken []Incident) {
 	}
 	all.byKind = nil
 	return taken
+}
+
+// ForgetIncidents drops the incidents of a deleted namespace.
+func (c *Catalog) ForgetIncidents(namespace string) {
+	c.incidents.mu.Lock()
+	defer c.incidents.mu.Unlock()
+	for _, ofKind := range c.incidents.byKind {
+		maps.DeleteFunc(ofKind, func(p place, _ *Incident) bool { return p.namespace == namespace })
+	}
 }
 
 // missIncident tells a miss that a longer retention would prevent from one that until-read would.

@@ -28,6 +28,13 @@ func (c *Catalog) RemoveRange(ctx context.Context, t *Topic, sh logstore.Shard, 
 	return n, nil
 }
 
+// AttachOvertaken has count look at the records below an offset before retention or Truncate
+// removes them. The catalog calls its result once they are gone. It is called before the catalog is
+// used.
+func (c *Catalog) AttachOvertaken(count func(ctx context.Context, t *Topic, sh logstore.Shard, below int64) (report func())) {
+	c.countOvertaken = count
+}
+
 func (c *Catalog) trim(ctx context.Context, t *Topic, sh logstore.Shard, before int64, wait logstore.Durability, why Reason, how EndOutcome) error {
 	n, err := c.store.LiveBetween(sh, 0, before)
 	if err != nil {
@@ -37,7 +44,12 @@ func (c *Catalog) trim(ctx context.Context, t *Topic, sh logstore.Shard, before 
 	if n > 0 {
 		txn.Do = []logstore.Op{logstore.TrimBefore(sh, before)}
 	}
+	report := func() {}
+	if n > 0 && c.countOvertaken != nil {
+		report = c.countOvertaken(ctx, t, sh, before)
+	}
 	if _, err = c.store.Commit(ctx, txn); err == nil {
+		report()
 		t.End(why, how, n)
 	}
 	return err

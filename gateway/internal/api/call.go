@@ -63,6 +63,7 @@ type Options struct {
 
 	Version    string // of the broker
 	MessageMax int    // bounds the bytes of a published body
+	Started    int64  // Unix ms: when the counters of this node began at 0
 	Now        func() time.Time
 	Logger     *logging.Logger
 }
@@ -82,6 +83,9 @@ type Broker struct {
 func NewBroker(o Options) *Broker {
 	return &Broker{Options: o, Table: o.Logins.Table(), Store: o.Topics.Store(), Log: logging.To(o.Logger, nil), bulky: make(chan struct{}, 1)}
 }
+
+// CountedSince returns when this node's counts of a topic began, in Unix ms.
+func (b *Broker) CountedSince(t *topic.Topic) int64 { return max(b.Started, t.Created) }
 
 // Policies returns the table of policies, limits and parameters.
 func (b *Broker) Policies() *policy.Table { return b.Router.Policies() }

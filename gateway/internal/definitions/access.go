@@ -102,6 +102,9 @@ func SetVhost(c *api.Call, v access.Vhost) (created bool, err error) {
 	if err := finishDeletion(c.Ctx, c.Broker, v.Name); err != nil {
 		return false, err
 	}
+	if err := dropLeftDelayed(c.Ctx, c.Broker, v.Name); err != nil {
+		return false, err
+	}
 	return c.Table.SetVhost(c.Ctx, c.By(), v)
 }
 

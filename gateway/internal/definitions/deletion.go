@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -98,7 +99,10 @@ func removeContents(ctx context.Context, b *api.Broker, name string, marked logs
 	if err := b.Transactions.DeleteNamespace(ctx, name, marked); err != nil {
 		return err
 	}
-	return b.Groups.DeleteNamespace(ctx, name, marked)
+	if err := b.Groups.DeleteNamespace(ctx, name, marked); err != nil {
+		return err
+	}
+	return delay.DeleteNamespace(ctx, b.Topics, name, marked)
 }
 
 // finishDeletion empties a vhost that is marked as deleted, and frees its name.
@@ -110,6 +114,25 @@ func finishDeletion(ctx context.Context, b *api.Broker, name string) error {
 		return err
 	}
 	return b.Table.ForgetVhost(ctx, name)
+}
+
+// dropLeftDelayed removes the delayed messages that earlier releases have left of a deleted vhost.
+// An unserved vhost still has its topics or exchanges, and keeps its messages.
+func dropLeftDelayed(ctx context.Context, b *api.Broker, name string) error {
+	absent, ok := b.Table.WhileAbsent(name)
+	if !ok || slices.Contains(b.Router.Namespaces(), name) {
+		return nil
+	}
+	topics, err := b.Topics.List(name)
+	if err == nil && len(topics) == 0 {
+		err = delay.DeleteNamespace(ctx, b.Topics, name, absent)
+	}
+	// A conflict means that another call has created the vhost. The store reports damage, which must
+	// not stop all new vhosts.
+	if errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.CorruptError)) {
+		return nil
+	}
+	return err
 }
 
 // NewVhostSweeper returns a round that finishes the deletion of vhosts, also after a crash. The

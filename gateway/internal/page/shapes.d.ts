@@ -19,7 +19,14 @@ declare namespace Api {
 
   type Protocol = 'amqp' | 'kafka' | 'mqtt'
   type Listener = { protocol: string; port: number }
-  type Problem = { severity: 'error' | 'warning'; node?: string; problem: string; next_step: string; manual?: string }
+  type Problem = {
+    severity: 'error' | 'warning'
+    node?: string
+    problem: string
+    next_step: string
+    manual?: string
+    counted_since_ms?: number
+  }
   type Node = { name: string; running: boolean; leader?: boolean } & Partial<
     Record<'mem_used' | 'disk_used' | 'disk_free', number>
   >
@@ -90,8 +97,11 @@ declare namespace Api {
     remote?: { records: number; bytes: number; objects: number; local_bytes: number; stays_local?: string }
     ends?: { reason: string; outcome: string; messages: number }[]
     misses?: { reader: string; messages: number }[]
+    counted_since_ms?: number
     groupless?: string[]
   }
+
+  type Purged = { purged: number; parked?: number; undelivered?: number }
   type Offsets = { partition_count: number; partitions: Partition[]; holders: Holder[] }
   type Holder = Holding & {
     messages: number
@@ -137,6 +147,7 @@ declare namespace Api {
   type Invalid = Record<'refused' | 'diverted' | 'counted', number> & {
     subject: string
     diverts_to: string
+    counted_since_ms: number
     recent: InvalidMessage[]
   }
   type Searched = { messages: Found[]; scanned: number; remaining: number; done: boolean; next: string }
@@ -145,6 +156,7 @@ declare namespace Api {
     reason: string
     messages: number
     deaths_max: number
+    waited?: boolean
     first_ms: number
     last_ms: number
   }
@@ -168,6 +180,7 @@ declare namespace Api {
     due_ms?: number
     failures?: number
     death?: { queue: string; reason: string; count: number; time_ms: number }
+    waited?: boolean
   }
 
   /** Who holds a message. The connection is absent if it has ended, or is not the user's to see. */
@@ -194,6 +207,7 @@ declare namespace Api {
     protocol: string
     header?: string
     death?: Found['death']
+    waited?: boolean
     readers: ReaderState[]
   }
 

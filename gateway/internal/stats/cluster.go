@@ -108,6 +108,7 @@ type Question struct {
 	Counts   *account          `json:",omitempty"`
 	Account  *topic.ID         `json:",omitempty"`
 	Holders  *holdersQuestion  `json:",omitempty"`
+	Sent     *SentQuestion     `json:",omitempty"`
 	Followed *followedQuestion `json:",omitempty"`
 
 	QueueHistory *topic.ID `json:",omitempty"`
@@ -135,6 +136,7 @@ type Report struct {
 	KeepsID  bool            `json:",omitzero"`
 	Account  Account         `json:",omitzero"`
 
+	Sent    Sent               `json:",omitzero"`
 	Holders []HolderConnection `json:",omitzero"`
 
 	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
@@ -182,6 +184,8 @@ func (st *Stats) Report(q Question) Report {
 		r.Account = st.ownAccount(*q.Account)
 	case q.QueueHistory != nil:
 		r.QueueHistory = st.samples.rounds.of(*q.QueueHistory)
+	case q.Sent != nil:
+		r.Sent = st.sentHere(q.Sent)
 	case q.Holders != nil:
 		r.Holders = st.holdersHere(q.Holders)
 	case q.Readings != nil:

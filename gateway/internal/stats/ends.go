@@ -12,6 +12,8 @@ import (
 type Account struct {
 	Ends   []End  `json:"ends,omitempty"`
 	Misses []Miss `json:"misses,omitempty"`
+	// CountedSince is the time, in Unix ms, from which on all nodes that have answered have counted.
+	CountedSince int64 `json:"counted_since_ms,omitempty"`
 	// Groupless are the client ids of the Kafka consumers for which the topic does not wait.
 	Groupless []string `json:"groupless,omitempty"`
 }
@@ -33,6 +35,7 @@ type Miss struct {
 // release that does not count ends, adds nothing.
 func (c *Reader) AccountOf(t *topic.Topic) (sum Account) {
 	for _, r := range c.Ask(Question{Account: &t.ID}) {
+		sum.CountedSince = max(sum.CountedSince, r.Account.CountedSince)
 		sum.Groupless = append(sum.Groupless, r.Account.Groupless...)
 		for _, e := range r.Account.Ends {
 			isSame := func(o End) bool { return o.Reason == e.Reason && o.Outcome == e.Outcome }
@@ -69,6 +72,6 @@ func (st *Stats) ownAccount(id topic.ID) (a Account) {
 	for _, m := range st.Topics.MissesOf(t) {
 		a.Misses = append(a.Misses, Miss{m.Reader, m.Records})
 	}
-	a.Groupless = st.Groups.Groupless(t)
+	a.Groupless, a.CountedSince = st.Groups.Groupless(t), st.CountedSince(t)
 	return a
 }

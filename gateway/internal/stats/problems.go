@@ -16,6 +16,8 @@ type Problem struct {
 	Problem  string `json:"problem"`
 	NextStep string `json:"next_step"`
 	Manual   string `json:"manual,omitempty"` // the page that explains it, such as docs/tls.md
+	// CountedSince is when the sentence's count of past losses began, in Unix ms.
+	CountedSince int64 `json:"counted_since_ms,omitempty"`
 }
 
 // A problem is an error if clients or messages suffer from it now.

@@ -127,6 +127,17 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 	return min(max(samplingRest*st.Now().Sub(began), SampleStep), sampleStepMax), nil
 }
 
+// ForgetVhost takes a deleted vhost out of the last sample.
+func (st *Stats) ForgetVhost(name string) {
+	if old := st.samples.totals.Load(); old != nil {
+		rest := *old
+		rest.byVhost, rest.figures = maps.Clone(old.byVhost), maps.Clone(old.figures)
+		delete(rest.byVhost, name)
+		delete(rest.figures, name)
+		st.samples.totals.CompareAndSwap(old, &rest)
+	}
+}
+
 func (st *Stats) ExchangeCounts() []exchange.Count {
 	st.Router.Refresh()
 	vhosts := map[string]bool{}

@@ -17,6 +17,7 @@ type Invalid struct {
 	Diverted int64            `json:"diverted"`
 	Counted  int64            `json:"counted"`
 	Recent   []InvalidMessage `json:"recent"` // the newest first
+	Since    int64            `json:"counted_since_ms"`
 }
 
 // InvalidMessage is one of those messages.
@@ -41,6 +42,7 @@ func listInvalid(c *call) (any, error) {
 	}
 	tally := c.Schemas.TallyOf(t)
 	answer := Invalid{Refused: tally.Counts[topic.Refused], Diverted: tally.Counts[topic.Diverted], Counted: tally.Counts[topic.Counted], Recent: []InvalidMessage{}}
+	answer.Since = c.CountedSince(t)
 	if rule := t.SchemaRule(); rule != nil {
 		answer.Subject, answer.Aside = rule.Subject, rule.Aside
 	}

@@ -33,6 +33,7 @@ type Origin struct {
 	DeathsMax int64  `json:"deaths_max"`
 	First     int64  `json:"first_ms"` // when the first letter arrived
 	Last      int64  `json:"last_ms"`
+	Waited    bool   `json:"waited,omitempty"` // the origin is a delay queue, so nothing has failed
 }
 
 func countLetters(p *httpcall.Parameters) topicAction {
@@ -53,7 +54,7 @@ func countLetters(p *httpcall.Parameters) topicAction {
 			}
 			key := [2]string{death.Queue, death.Reason}
 			if origins[key] == nil {
-				origins[key] = &Origin{Queue: death.Queue, Reason: death.Reason, First: m.Timestamp}
+				origins[key] = &Origin{Queue: death.Queue, Reason: death.Reason, First: m.Timestamp, Waited: c.Queues.HasOnlyWaited(t, death)}
 			}
 			o := origins[key]
 			o.Messages, o.DeathsMax = o.Messages+1, max(o.DeathsMax, death.Count)
@@ -113,16 +114,29 @@ func findLetters(p *httpcall.Parameters) action {
 	}
 }
 
+// waitedMax bounds the delayed jobs at each end of a queue behind which a dead letter is found.
+const waitedMax = 100
+
 // readyIfLetters counts the ready messages of a queue whose oldest or newest record is a dead
-// letter.
+// letter. It looks past the jobs that have only passed a delay queue.
 func (c *call) readyIfLetters(t *topic.Topic) (ready int64, bytesRead int, err error) {
 	var converter message.Converter
 	hasLetters := false
 	for _, backward := range []bool{true, false} {
+		waited, passed := 0, 0
 		s := stream.Search{
-			Store: c.Store, Topic: t, Backward: backward, Passed: func(int) bool { return false },
+			Store: c.Store, Topic: t, Backward: backward,
+			Passed: func(int) bool {
+				passed++
+				return !hasLetters && passed <= min(waited, waitedMax) && bytesRead < shownBytesMax
+			},
 			Match: func(m *stream.Message) bool {
-				hasLetters, bytesRead = hasLetters || deathOf(&converter, t, m) != nil, bytesRead+len(m.Record.Value)
+				if death := deathOf(&converter, t, m); c.Queues.HasOnlyWaited(t, death) {
+					waited++
+				} else if death != nil {
+					hasLetters = true
+				}
+				bytesRead += len(m.Record.Value)
 				return false
 			},
 		}

@@ -43,6 +43,7 @@ type Found struct {
 	Returns  uint32                `json:"returns,omitempty"`
 	Failures uint32                `json:"failures,omitempty"`
 	Death    *message.DeathSummary `json:"death,omitempty"`
+	Waited   bool                  `json:"waited,omitempty"` // the death was only the end of a delay
 }
 
 // browser looks at the messages of one topic during one call.
@@ -80,8 +81,10 @@ func deathOf(converter *message.Converter, t *topic.Topic, m *stream.Message) *m
 func (b *browser) describe(page *messagePage, m *stream.Message) (*Found, error) {
 	shown, err := b.describeMessage(page, b.topic, m)
 	run := b.layouts[m.Partition].At(m.Offset)
+	death := deathOf(&b.converter, b.topic, m)
 	return &Found{
-		KeyedMessage: shown, State: run.State, Holder: run.Holder, Returns: run.Acquired, Failures: run.Failed, Death: deathOf(&b.converter, b.topic, m),
+		KeyedMessage: shown, State: run.State, Holder: run.Holder, Returns: run.Acquired, Failures: run.Failed,
+		Death: death, Waited: b.Queues.HasOnlyWaited(b.topic, death),
 	}, err
 }
 
@@ -156,7 +159,7 @@ func showMessage(p *httpcall.Parameters) topicAction {
 		}
 		readers := readerFinder{call: c, topic: t, layouts: map[string][]queue.Layout{"": b.layouts}}
 		all, err := readers.of(t, queue.Position{Partition: part, Offset: offset}, moved)
-		readers.nameHolders()
+		readers.finish()
 		v.Readers = api.OrEmpty(all)
 		return v, cmp.Or(err, b.addRetries(v.Found))
 	}

@@ -44,6 +44,7 @@ func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads bool) e
 				return err
 			}
 			q.Depth = new(census.Of(t))
+			q.IsDelay = q.Depth.Ready > 0 && c.Queues.IsDelayQueue(t)
 		}
 		o.Queues = append(o.Queues, q)
 	}

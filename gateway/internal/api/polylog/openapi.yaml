@@ -331,6 +331,8 @@ paths:
     post:
       operationId: purge
       summary: Remove all waiting messages
+      parameters:
+        - $ref: "#/components/parameters/dry-run"
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Purged"}}}}
         default: {$ref: "#/components/responses/Error"}
@@ -896,6 +898,7 @@ components:
         remote: {$ref: "#/components/schemas/Remote"}
         ends: {type: array, items: {$ref: "#/components/schemas/End"}, description: Summed over the running nodes since each started.}
         misses: {type: array, items: {$ref: "#/components/schemas/Miss"}, description: Summed as the ends are.}
+        counted_since_ms: {type: integer, format: int64, description: "From when on all running nodes have counted ends and misses."}
         groupless: {type: array, items: {type: string}, description: "The client ids of recent Kafka consumers without a group, for which the queue keeps no acknowledged message."}
     End:
       description: The messages that have ended in one way. docs/reference/metrics.md lists the reasons and outcomes.
@@ -1086,6 +1089,7 @@ components:
         returns: {type: integer, format: int64}
         failures: {type: integer, format: int64}
         death: {$ref: "#/components/schemas/Death"}
+        waited: {type: boolean, description: The death was only the end of a wait in a delay queue.}
     Death:
       description: Where and why a dead letter died last.
       type: object
@@ -1126,12 +1130,13 @@ components:
         protocol: {type: string, description: In whose form the message is stored.}
         header: {type: string, description: That has the id. Absent if the key has it.}
         death: {$ref: "#/components/schemas/Death"}
+        waited: {type: boolean, description: The death was only the end of a wait in a delay queue.}
         readers: {type: array, items: {$ref: "#/components/schemas/ReaderState"}}
     Unsearched:
       type: object
       required: [reason, text]
       properties:
-        reason: {type: string, enum: [rights, exclusive, bucket, transaction, damage]}
+        reason: {type: string, enum: [rights, exclusive, bucket, transaction, damage, schema]}
         topic: {type: string}
         text: {type: string}
     ReaderState:
@@ -1141,7 +1146,7 @@ components:
       properties:
         kind: {type: string, enum: [queue, group, share group, MQTT]}
         name: {type: string, description: Of a group.}
-        state: {type: string, enum: [ready, held, retrying, settled, moved, read, not read yet, unknown]}
+        state: {type: string, enum: [ready, held, retrying, settled, moved, read, passed, not read yet, unknown]}
         detail: {type: string, description: The other fields in words. It continues the state and the holder's name.}
         holder: {type: string}
         node: {type: string}
@@ -1161,7 +1166,8 @@ components:
       type: object
       required: [past, unacknowledged, waiting, offline, refused, unsaved, more]
       properties:
-        past: {type: integer, format: int64, description: "They got it, or subscribed later."}
+        past: {type: integer, format: int64, description: "They got it, skipped it, or subscribed later."}
+        sent: {type: integer, format: int64, description: "If some are past it: to how many the running nodes remember to have sent it."}
         unacknowledged: {type: integer, format: int64}
         waiting: {type: integer, format: int64}
         offline: {type: integer, format: int64, description: Among the waiting.}
@@ -1283,6 +1289,7 @@ components:
         reason: {type: string}
         messages: {type: integer, format: int64}
         deaths_max: {type: integer, format: int64}
+        waited: {type: boolean, description: "The origin is a delay queue, so these messages have not failed."}
         first_ms: {type: integer, format: int64}
         last_ms: {type: integer, format: int64}
     Redriven:
@@ -1316,7 +1323,10 @@ components:
       type: object
       required: [purged]
       properties:
-        purged: {type: integer, format: int64}
+        purged: {type: integer, format: int64, description: "Ready, or waiting for a retry."}
+        parked: {type: integer, format: int64, description: Dead letters that no target had taken.}
+        undelivered: {type: integer, format: int64, description: The queue's messages in __undelivered.}
+        dry_run: {type: boolean}
         warnings: {type: array, items: {type: string}}
     History:
       type: object

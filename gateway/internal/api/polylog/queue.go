@@ -50,17 +50,31 @@ func (c *call) resume(q *queue.Queue) (any, error) {
 
 // Purged is the answer to purge.
 type Purged struct {
-	Purged   int64    `json:"purged"`
-	Warnings []string `json:"warnings,omitempty"`
+	Purged      int64    `json:"purged"`                // ready, or waiting for a retry
+	Parked      int64    `json:"parked,omitempty"`      // dead letters that no target had taken
+	Undelivered int64    `json:"undelivered,omitempty"` // the queue's messages in __undelivered
+	DryRun      bool     `json:"dry_run,omitempty"`
+	Warnings    []string `json:"warnings,omitempty"`
 }
 
-func (c *call) purge(q *queue.Queue) (any, error) {
-	t := q.Topic()
-	n, err := c.Queues.Purge(c.Ctx, t.Namespace, t.Name, "")
-	if errors.As(err, new(*queue.InUseError)) {
-		return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
+func purge(p *httpcall.Parameters) queueAction {
+	dryRun := p.IsDryRun()
+	return func(c *call, q *queue.Queue) (any, error) { return c.purge(q, dryRun) }
+}
+
+func (c *call) purge(q *queue.Queue, dryRun bool) (any, error) {
+	t, do := q.Topic(), q.PurgeAll
+	if dryRun {
+		do = q.CountPurge
 	}
-	p := Purged{Purged: n}
+	n, err := do(c.Ctx)
+	switch {
+	case errors.As(err, new(*queue.InUseError)):
+		return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
+	case !dryRun:
+		err = after(n.Waiting+n.Parked+n.Kept, "purged", err)
+	}
+	p := Purged{Purged: n.Waiting, Parked: n.Parked, Undelivered: n.Kept, DryRun: dryRun}
 	if kept := c.records(t); kept > 0 && t.AckPolicy != topic.Delete {
 		p.Warnings = []string{fmt.Sprintf("ack.policy=%s keeps purged messages on the disk, which has %d of this topic; "+
 			"to free it, lower retention.ms or set ack.policy=delete", t.AckPolicy, kept)}

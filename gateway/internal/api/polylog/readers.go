@@ -39,6 +39,7 @@ type ReaderState struct {
 // The states of a ReaderState besides those of queue.State.
 const (
 	stateRead     = "read"
+	statePassed   = "passed" // the reader is beyond the message, and no node knows that it got it
 	stateUnread   = "not read yet"
 	stateRetrying = "retrying"
 	stateMoved    = "moved"
@@ -53,6 +54,9 @@ type readerFinder struct {
 	topic   *topic.Topic
 	layouts map[string][]queue.Layout // of that topic, by share group; "" is its own queue
 	held    []*ReaderState
+
+	question stats.SentQuestion
+	passed   []func(*stats.Sent) // each turns a state from passed to read, if the answer says so
 }
 
 // groupsOf returns a topic's visible groups. It lists the vhost's groups once for each call.
@@ -106,8 +110,7 @@ func movedReturns(m *stream.Message) uint32 {
 	return 0
 }
 
-// of returns the state of a message for each reader that the caller may see. nameHolders completes
-// them.
+// of returns the state of a message for each reader that the caller may see. finish completes them.
 func (f *readerFinder) of(t *topic.Topic, at queue.Position, movedReturns uint32) (all []*ReaderState, err error) {
 	layouts, err := f.layoutsOf(t, "")
 	if err != nil {
@@ -134,13 +137,13 @@ func (f *readerFinder) of(t *topic.Topic, at queue.Position, movedReturns uint32
 	}
 	r, err := f.Sessions.ReceptionOf(f.Ctx, t, t.Shards[at.Partition], at.Offset, f.maySeeSession)
 	if r != (session.Reception{}) {
-		all = append(all, ofSessions(r))
+		all = append(all, f.ofSessions(r, t, at))
 	}
 	return all, err
 }
 
 func (f *readerFinder) ofGroup(g *group.Summary, t *topic.Topic, at queue.Position, movedReturns uint32) (*ReaderState, error) {
-	s := &ReaderState{Kind: "group", Name: g.Name, State: stateRead}
+	s := &ReaderState{Kind: "group", Name: g.Name, State: statePassed}
 	if g.Type == group.Share {
 		s.Kind = "share group"
 		layouts, err := f.layoutsOf(t, g.Name)
@@ -157,6 +160,13 @@ func (f *readerFinder) ofGroup(g *group.Summary, t *topic.Topic, at queue.Positi
 	}
 	committed := f.progress(g, t).Partitions[at.Partition].Committed
 	if committed > at.Offset {
+		s.Detail = ", committed beyond it, no fetch of it is known"
+		i := f.question.AddPartition(group.TopicPartition{Topic: t.ID, Partition: int32(at.Partition)})
+		f.passed = append(f.passed, func(sent *stats.Sent) {
+			if sent.Partitions[i].HasRead(g.Name, at.Offset) {
+				s.State, s.Detail = stateRead, ""
+			}
+		})
 		return s, nil
 	}
 	s.State = stateUnread
@@ -215,12 +225,22 @@ func (f *readerFinder) setBehind(s *ReaderState, t *topic.Topic, at queue.Positi
 	}
 }
 
-func ofSessions(r session.Reception) *ReaderState {
+func (f *readerFinder) ofSessions(r session.Reception, t *topic.Topic, at queue.Position) *ReaderState {
 	s := &ReaderState{Kind: "MQTT", State: stateUnknown, Sessions: &r}
 	if r.Waiting+r.Unacknowledged+r.Refused > 0 {
 		s.State = stateUnread
 	} else if r.Past > 0 {
-		s.State = stateRead
+		s.State = statePassed
+	}
+	if r.Past > 0 {
+		i := f.question.AddRecord(t.Shards[at.Partition], at.Offset)
+		f.passed = append(f.passed, func(sent *stats.Sent) {
+			if r.Sent = sent.Sessions[i]; s.State == statePassed && r.Sent >= r.Past {
+				s.State = stateRead
+			} else if s.State == statePassed {
+				s.Detail += fmt.Sprintf(", %d known to have got it", r.Sent)
+			}
+		})
 	}
 	var parts []string
 	for _, part := range []struct {
@@ -239,6 +259,17 @@ func ofSessions(r session.Reception) *ReaderState {
 	}
 	s.Detail = ", sessions: " + strings.Join(parts, ", ")
 	return s
+}
+
+// finish adds what only the nodes' memories know to all states that were found.
+func (f *readerFinder) finish() {
+	f.nameHolders()
+	if len(f.passed) > 0 {
+		sent := f.AskSent(&f.question)
+		for _, decide := range f.passed {
+			decide(&sent)
+		}
+	}
 }
 
 // nameHolders adds the connections of all holders that were found, with one question to the

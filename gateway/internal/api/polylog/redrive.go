@@ -53,7 +53,7 @@ func (c *call) allowRedrive(q *queue.Queue, origin string) error {
 
 func dropLetters(p *httpcall.Parameters) queueAction {
 	return onLetters(p, func(c *call, q *queue.Queue, which queue.Letters) (any, error) {
-		n, err := q.DropLetters(c.Ctx, which)
+		n, err := q.DropFailed(c.Ctx, which)
 		return map[string]int64{"dropped": n}, after(n, "dropped", err)
 	})
 }

@@ -52,7 +52,7 @@ func Routes(s *stats.Stats) []api.Route {
 		{Method: post, Path: topicPath + "/redrive", Tag: anyUser, Needs: api.On("topic", access.Consume), Serve: with(onQueue(redrive)), Long: true},
 		{Method: post, Path: topicPath + "/replay", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(onQueue(onOneMessage("replayed", (*queue.Queue).Replay)))},
 		{Method: post, Path: topicPath + "/drop", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(onQueue(onOneMessage("dropped", (*queue.Queue).Drop)))},
-		{Method: post, Path: topicPath + "/purge", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(onQueue(plain((*call).purge))), Long: true},
+		{Method: post, Path: topicPath + "/purge", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(onQueue(purge)), Long: true, DryRun: true},
 		{Method: post, Path: topicPath + "/pause", Tag: anyUser, Needs: api.On("topic", access.Alter), Serve: with(onQueue(plain((*call).pause)))},
 		{Method: post, Path: topicPath + "/resume", Tag: anyUser, Needs: api.On("topic", access.Alter), Serve: with(onQueue(plain((*call).resume)))},
 		{Method: post, Path: topicPath + "/move", Tag: anyUser, Needs: api.On("topic", access.Take|access.Alter), Serve: with(onQueue(move)), Long: true, DryRun: true},

@@ -1,7 +1,6 @@
 package polylog
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -48,6 +48,7 @@ type TracedMessage struct {
 	// Header names the header that matched. It is absent if the key matched.
 	Header  *string               `json:"header,omitempty"`
 	Death   *message.DeathSummary `json:"death,omitempty"`
+	Waited  bool                  `json:"waited,omitempty"` // the death was only the end of a delay
 	Readers []*ReaderState        `json:"readers"`
 }
 
@@ -91,7 +92,7 @@ func parseTracePlace(text string) (p tracePlace, ok bool) {
 type tracer struct {
 	*call
 	*bound
-	id, uuid     []byte // AMQP 1.0's uuids are stored with a prefix
+	id           *soughtID
 	header, only string // if set, the one header and the one topic that are searched
 	withBucket   bool
 	count        int
@@ -108,7 +109,7 @@ type tracer struct {
 func trace(p *httpcall.Parameters) action {
 	id := p.Required("id")
 	t := &tracer{
-		bound: readBound(p), id: []byte(id), uuid: []byte("urn:uuid:" + strings.ToLower(id)), header: p.Text("header"), only: p.Text("topic"),
+		bound: readBound(p), id: newSoughtID(id), header: p.Text("header"), only: p.Text("topic"),
 		withBucket: p.Choice("bucket", "true", "false") == "true", count: int(p.Number("count", 1, 100, 50)), reasons: map[string]int{},
 	}
 	age, ok := parseAge(cmp.Or(p.Text("since"), "1h"))
@@ -126,7 +127,7 @@ func trace(p *httpcall.Parameters) action {
 		}
 		t.answer = Traced{Messages: []*TracedMessage{}, Unsearched: []Unsearched{}, Since: t.at.since}
 		err := t.run()
-		t.readers.nameHolders()
+		t.readers.finish()
 		return t.answer, err
 	}
 }
@@ -250,13 +251,43 @@ func (t *tracer) survive(err error, topicName string) bool {
 // match compares the id with a record's key and the values of its headers. The mapping of each
 // protocol stores ids as plain headers, so no record has to be converted, and no body is looked at.
 func (t *tracer) match(rec record.Record) (header *string, ok bool) {
+	contents := topic.Contents{Key: rec.Key}
 	for it := rec.Headers(); it.Next(); {
 		h := it.Header()
-		if (bytes.Equal(h.Value, t.id) || bytes.Equal(h.Value, t.uuid)) && (t.header == "" || t.header == string(h.Key)) {
+		contents.NoteHeader(h.Key, h.Value)
+		if isAmong(t.id.whole, h.Value) && (t.header == "" || t.header == string(h.Key)) {
 			return new(string(h.Key[:min(len(h.Key), message.FieldNameMax)])), true
 		}
 	}
-	return nil, t.header == "" && bytes.Equal(rec.Key, t.id)
+	return nil, t.header == "" && t.matchKey(rec.Key, contents.KeyID)
+}
+
+// matchKey reports whether the id is a key or one of its fields. A header may name the key's
+// schema.
+func (t *tracer) matchKey(key, schemaHeader []byte) bool {
+	switch {
+	case isAmong(t.id.whole, key):
+		return true
+	case !t.id.mayBeIn(key):
+		return false
+	case t.id.isFieldOf(key):
+		return true
+	}
+	rest, isFramed := cutSchemaID(key)
+	if !isFramed && schemaHeader == nil {
+		return false
+	}
+	if t.Schemas != nil {
+		sees := func(subject string) bool { return confluent.Sees(t.Principal, subject) }
+		if d := t.Schemas.In(t.Vhost).DecodeBy(t.Ctx, key, schemaHeader, nil, sees); d != nil {
+			return t.id.isFieldOf(d.JSON)
+		}
+	}
+	if isAmong(t.id.framed, rest) || t.id.isFieldOf(rest) {
+		return true
+	}
+	t.leaveOut("schema", "", "the fields of binary keys whose schema is not in this registry, or that the user may not read")
+	return false
 }
 
 // judge returns nil for a message that does not have the id.
@@ -414,7 +445,7 @@ func (t *tracer) searchPartition(ranges *traceRanges, part int) error {
 		hit := t.judge(one, m)
 		if hit != nil {
 			hit.Place, hit.Topic, hit.Partition, hit.Offset = PlaceTopic, one.Name, part, m.Offset
-			moved = movedReturns(m)
+			hit.Waited, moved = t.Queues.HasOnlyWaited(one, hit.Death), movedReturns(m)
 		}
 		return hit
 	}

@@ -28,12 +28,17 @@ const causes = {
 }
 
 /**
- * Counts the letters among a queue's oldest ready messages.
+ * Counts the letters among a queue's oldest ready messages. Jobs that have only passed a delay
+ * queue have not failed, and are left out.
  * @param {Queue} queue
  * @param {number} scan how many records to read at most
  * @returns {Promise<Api.DeadLetters>}
  */
-export const loadOrigins = (queue, scan) => get(`${topicPath(queue)}/dead-letters`, { scan })
+export async function loadOrigins(queue, scan) {
+  /** @type {Api.DeadLetters} */
+  const letters = await get(`${topicPath(queue)}/dead-letters`, { scan })
+  return { ...letters, origins: letters.origins.filter(o => !o.waited) }
+}
 
 /**
  * @param {Queue} queue

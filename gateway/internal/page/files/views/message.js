@@ -28,7 +28,7 @@ export async function messageView({ parts: [, vhost, name, , partition, offset] 
       beside: stateBadge(m.state),
       actions: canBeTaken(t) && [
         m.state === 'ready' && button('Drop', () => dropOne(t, m, leave), 'danger'),
-        m.state === 'ready' && m.death && button('Redrive', () => redriveOne(t, m, leave), 'primary'),
+        m.state === 'ready' && m.death && !m.waited && button('Redrive', () => redriveOne(t, m, leave), 'primary'),
         m.state === 'settled' && button('Replay', () => replay(t, m), 'primary'),
       ],
     }),
@@ -69,7 +69,9 @@ const story = m =>
   [
     `Written at ${moment(m.time_ms)}.`,
     m.failures && `Its delivery has failed ${count(m.failures, 'time')}.`,
+    m.waited && `It has waited in the delay queue ${m.death?.queue}.`,
     m.death &&
+      !m.waited &&
       `It died ${count(m.death.count, 'time')} in ${m.death.queue} (${m.death.reason}), ${relative(m.death.time_ms)}.`,
   ]
     .filter(Boolean)

@@ -3,7 +3,7 @@
 import { address } from '../app/address.js'
 import { get } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { bytes, count, number, rate, short, sum } from '../app/format.js'
+import { bytes, count, moment, number, rate, short, sum } from '../app/format.js'
 import { badge, card, figures, heading, notice, topicLink } from '../parts/blocks.js'
 import { icon } from '../parts/icons.js'
 import { plot } from '../parts/plot.js'
@@ -89,7 +89,9 @@ function clockProblems(time, asked, answered) {
 /** @param {Api.Problem} p */
 function problem(p) {
   const manual = p.manual && [' See ', h('code', p.manual), '.']
-  return notice(p.severity === 'error' ? 'bad' : 'warn', [p.node && `${p.node}: `, p.problem], [p.next_step, manual])
+  const since = p.counted_since_ms !== undefined && ` Counted since ${moment(p.counted_since_ms)}.`
+  const what = [p.node && `${p.node}: `, p.problem, since]
+  return notice(p.severity === 'error' ? 'bad' : 'warn', what, [p.next_step, manual])
 }
 
 /** @param {Api.Overview['polylog']} figures */

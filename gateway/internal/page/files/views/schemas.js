@@ -3,7 +3,7 @@
 import { address, changed } from '../app/address.js'
 import { get, path } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { bytes, number } from '../app/format.js'
+import { bytes, moment, number } from '../app/format.js'
 import { badge, card, empty, figures, heading, none, tabs, topicLink, trail, when } from '../parts/blocks.js'
 import { indented, preview } from '../parts/body.js'
 import { difference } from '../parts/difference.js'
@@ -124,6 +124,7 @@ export async function invalidView({ parts: [, vhost, name] }) {
       ['Diverted', number(invalid.diverted), invalid.diverted > 0 && ['to ', topicLink(vhost, invalid.diverts_to)]],
       ['Counted', number(invalid.counted), 'and stored all the same'],
     ),
+    h('p.muted', `Counted at this node since ${moment(invalid.counted_since_ms)}.`),
     card(
       'Messages that did not fit',
       invalid.recent.length === 0

@@ -1,7 +1,7 @@
 // Pausing, purging, deleting a topic, and changing its settings. Each question has fresh figures.
 
 import { address, go } from '../app/address.js'
-import { get, operate, path, send } from '../app/api.js'
+import { get, ifAllowed, operate, Refusal } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { count, sum } from '../app/format.js'
 import { perform } from '../parts/dialog.js'
@@ -20,10 +20,40 @@ export const setPaused = (t, paused) =>
     return paused ? `${t.name} is paused. Consumers still hold ${count(held, 'message')}.` : `${t.name} delivers again.`
   })
 
+/**
+ * @param {Api.Topic} t
+ * @param {boolean} dryRun
+ * @returns {Promise<Api.Purged>}
+ */
+const callPurge = (t, dryRun) => operate('POST', `${topicPath(t)}/purge`, dryRun ? { 'dry-run': true } : {})
+
+/** Names a queue's messages that lie outside it, or returns ''. @param {Api.Purged} [p] */
+const setAside = p =>
+  [
+    p?.parked && count(p.parked, 'parked dead letter'),
+    p?.undelivered && `${count(p.undelivered, 'message')} kept in __undelivered`,
+  ]
+    .filter(Boolean)
+    .join(' and ')
+
+/** @param {Api.Purged} [plan] absent if the broker would not count */
+const alsoDestroyed = plan =>
+  plan
+    ? setAside(plan) && ['It also destroys ', h('strong', setAside(plan)), '. ']
+    : 'It also destroys any parked dead letters, and the queue’s messages in __undelivered. '
+
+/** A queue that cannot be purged now, or not by this user, may still be deleted. @param {Error} error */
+function uncounted(error) {
+  if (error instanceof Refusal) return undefined
+  throw error
+}
+
 /** @param {Api.Topic} topic */
 export const purge = topic =>
   perform(async () => {
     const t = await loadTopic(topic.vhost, topic.name)
+    const plan = await ifAllowed(callPurge(t, true))
+    const others = `${count(t.groups.length, 'group')} and ${count(t.sessions, 'MQTT session')}`
     const ready = count(t.queue?.ready ?? 0, 'ready message')
     const retrying = t.queue?.delayed ? `, ${count(t.queue.delayed, 'message')} waiting for a retry` : ''
     return {
@@ -33,14 +63,16 @@ export const purge = topic =>
         'This removes ',
         h('strong', ready),
         retrying,
-        ', any dead letters that wait for a target, and what arrives until you confirm. ',
+        ', and what arrives until you confirm. ',
+        alsoDestroyed(plan),
+        t.ack_policy === 'delete' && t.groups.length + t.sessions > 0 && `Its ${others} lose these messages too. `,
         'Messages that consumers hold stay, and so do those that x-delay holds back.',
       ),
       verb: 'Purge',
       destroys: true,
       async submit() {
-        await send('DELETE', path`queues/${t.vhost}/${t.name}/contents`)
-        return `${t.name} is purged.`
+        const done = await callPurge(t, false)
+        return `${t.name} is purged of ${[count(done.purged, 'message'), setAside(done)].filter(Boolean).join(' and ')}.`
       },
     }
   })
@@ -49,6 +81,7 @@ export const purge = topic =>
 export const deleteTopic = topic =>
   perform(async () => {
     const t = await loadTopic(topic.vhost, topic.name)
+    const aside = t.kind === 'queue' && alsoDestroyed(await callPurge(t, true).catch(uncounted))
     const readers = `${count(t.queue?.consumers ?? 0, 'consumer')}, ${count(t.groups.length, 'group')} and ${count(t.sessions, 'MQTT session')}`
     return {
       title: `Delete ${t.name}?`,
@@ -57,7 +90,8 @@ export const deleteTopic = topic =>
         'This deletes ',
         h('strong', count(t.records, 'record')),
         ` for all protocols, and cannot be undone. It has ${readers}. `,
-        'Records that x-delay holds back for it go too, as do dead letters that wait for a target.',
+        aside,
+        'Records that x-delay holds back for it go too.',
       ),
       verb: 'Delete',
       destroys: true,

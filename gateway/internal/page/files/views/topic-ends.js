@@ -1,7 +1,7 @@
 // How the messages of a topic have ended, and which readers have missed some.
 
 import { h } from '../app/dom.js'
-import { number } from '../app/format.js'
+import { moment, number } from '../app/format.js'
 import { badge, card } from '../parts/blocks.js'
 import { table } from '../parts/table.js'
 
@@ -43,7 +43,7 @@ const readers = {
 }
 
 /** @param {Api.Topic} t */
-export const endsCard = ({ ends, misses }) =>
+export const endsCard = ({ ends, misses, counted_since_ms }) =>
   (ends || misses) &&
   card(
     'Ended messages',
@@ -60,5 +60,5 @@ export const endsCard = ({ ends, misses }) =>
           { title: 'Messages', look: 'number', cell: m => number(m.messages) },
         ]),
     ],
-    h('span.muted', 'since each node started'),
+    counted_since_ms !== undefined && h('span.muted', `counted since ${moment(counted_since_ms)}`),
   )

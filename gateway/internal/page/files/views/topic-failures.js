@@ -32,7 +32,7 @@ export async function topicFailuresView({ parts: [, vhost, name] }) {
     letters.origins.length > 0 ? oldest('ready') : [],
     waiting > 0 ? oldest('delayed') : [],
   ])
-  const dead = ready.filter(m => m.death)
+  const dead = ready.filter(m => m.death && !m.waited)
 
   return () => [
     topicHead(t, 'failed'),

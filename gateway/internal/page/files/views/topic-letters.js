@@ -67,7 +67,11 @@ export function lettersElsewhere(vhost, { exchange, holders, isAll }) {
     const why =
       exchange === undefined
         ? isAll && 'The queue has no dead-letter exchange, so messages that die in it are dropped.'
-        : ['Messages that die in this queue go to ', exchangeLink(vhost, exchange), '. None was found waiting.']
+        : [
+            'Messages that die in this queue go to ',
+            exchangeLink(vhost, exchange),
+            '. None was found waiting after a failure.',
+          ]
     return card('Died here', none(why, more))
   }
   return [

@@ -170,7 +170,12 @@ function tracedCard(vhost, m) {
     h(
       'header',
       h('h2', place, m.place === 'topic' && [' ', h('a', { href }, `${partition}:${offset}`)]),
-      h('p.muted', story, death && `, ${death.reason} in ${death.queue}`, ` (${m.header ?? 'key'})`),
+      h(
+        'p.muted',
+        story,
+        death && `, ${m.waited ? 'after a delay' : death.reason} in ${death.queue}`,
+        ` (${m.header ?? 'key'})`,
+      ),
     ),
     m.place === 'topic' && readersTable(vhost, m.readers),
   )

@@ -1,0 +1,147 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// The devices of a fleet share a topic of the log, and each subscribes to a small part of it. One
+// that sleeps for long skips many records, and has mostly lost nothing. Its loss is an incident
+// only if it would have got one of them, which can be told only while the records exist. A session
+// that subscribes to the whole topic needs no such look.
+
+// judgedMax bounds the records that one look reads, to about a second.
+const judgedMax = 2 << 20
+
+// takesAll reports whether a pattern matches whatever is published below a first level.
+func takesAll(pattern, level string) bool { return covers(pattern, level+"/+/#") }
+
+// waitsForOffline reports whether a session that connects now would get the message, if a filter
+// matches.
+func (e *entry) waitsForOffline(now int64) bool {
+	_, expired := e.lifeLeft(now)
+	return e.QoS > 0 && !expired
+}
+
+// sleeper is the offline session of a pattern that is furthest behind.
+type sleeper struct {
+	id   sessionID
+	from int64
+}
+
+// CountOvertaken counts the messages below an offset that wait for offline sessions which subscribe
+// to a part of a topic. The caller reports them once it has removed them.
+func (v *View) CountOvertaken(ctx context.Context, t *topic.Topic, sh logstore.Shard, below int64) (report func()) {
+	var lost int64
+	var example sessionID
+	var p page
+	var matched []*sleeper
+	sleepers, from := v.sleepersBelow(t, sh, below)
+	for end, now := min(below, from+judgedMax), v.now(); from < end && ctx.Err() == nil; from = p.next {
+		if v.read(source{shard: sh, topic: t.Name, of: t, since: maxOffset}, from, &p) != nil || p.next <= from {
+			break // the store reports damage
+		}
+		for i := 0; i < len(p.entries) && p.entries[i].offset < end; i++ {
+			e := &p.entries[i]
+			matched = sleepers.match(matched[:0], e.Topic)
+			if k := slices.IndexFunc(matched, func(s *sleeper) bool { return s.from <= e.offset }); k >= 0 && e.waitsForOffline(now) {
+				lost, example = lost+1, matched[k].id
+			}
+		}
+	}
+	return func() {
+		v.topics.NoteIncident(topic.IncidentOvertaken, t.Namespace, t.Name, lost, func() string {
+			return fmt.Sprintf("client %.64q", example.client())
+		})
+	}
+}
+
+// sleepersBelow returns the sessions that CountOvertaken is about, and the lowest offset that one
+// of them needs. It returns none for records in the bucket, which are not downloaded for this.
+func (v *View) sleepersBelow(t *topic.Topic, sh logstore.Shard, below int64) (all *trie[sleeper], lowest int64) {
+	all, lowest = new(trie[sleeper]), below
+	first, _, _ := v.store.Bounds(sh) // the read of a deleted topic fails
+	rs, err := v.rules()
+	if err != nil || v.store.Floor(sh) > 0 || !v.anyUnder(duePrefix) {
+		return all, lowest
+	}
+	for id, f := range v.subscriptionsTo(t, rs) {
+		if s, _ := v.stored(id); s == nil || s.owner != "" || f.share != "" || takesAll(f.pattern, t.Name) {
+			continue
+		}
+		if from := max(first, v.lowestOfSession(id, sh, rs.startOf(f, t, sh))); from < below {
+			if n := all.node(f.pattern); n.value == nil || from < n.value.from {
+				n.value, lowest = &sleeper{id, from}, min(lowest, from)
+			}
+		}
+	}
+	return all, lowest
+}
+
+// partialPatterns returns the session's patterns in a cursor's topic. ok is false if one of them
+// takes all. The caller holds s.mu, as for the other methods of Session in this file.
+func (s *Session) partialPatterns(c *cursor) (patterns []string, ok bool) {
+	patterns = s.patternsIn(c.feed.topic)
+	return patterns, !slices.ContainsFunc(patterns, func(p string) bool { return takesAll(p, c.feed.topic) })
+}
+
+// loseRemoved reports the records that have left the log ahead of a cursor. CountOvertaken has
+// judged those that left while the session was offline.
+func (s *Session) loseRemoved(c *cursor, records int64) {
+	l, isFirst := loss{c.feed.topic, records, leftTheLog}, !c.hasRead
+	c.hasRead = true
+	if records == 0 {
+		return
+	}
+	if _, ok := s.partialPatterns(c); ok && isFirst && c.next < c.resumed && !c.feed.hasHoles() && s.v.store.Floor(c.feed.shard) == 0 {
+		l.cause = leftWhileOffline
+	}
+	s.lose(l)
+}
+
+// backlogLoss returns the loss of a cursor that the backlog limits move to an offset. It releases
+// s.mu meanwhile.
+func (s *Session) backlogLoss(c *cursor, allowed int64) loss {
+	l, skipped := loss{c.feed.topic, allowed - c.next, beyondBacklog}, logstore.Range{From: c.next, To: allowed}
+	if l.records <= 0 || l.records > judgedMax || c.hasRead || allowed > c.resumed {
+		return l
+	}
+	if patterns, ok := s.partialPatterns(c); ok {
+		s.unlocked(func() {
+			if !c.feed.mayWaitFor(patterns, skipped) {
+				l.cause = notForIt
+			}
+		})
+	}
+	return l
+}
+
+// mayWaitFor reports whether a range has a message for an offline session with these patterns, or
+// cannot be read from the local disk.
+func (f *feed) mayWaitFor(patterns []string, within logstore.Range) bool {
+	if within.From < f.v.store.Floor(f.shard) {
+		return true
+	}
+	for now := f.v.now(); within.From < within.To; {
+		from, err := f.skip(patterns, within.From, within.To)
+		if err != nil || from >= within.To {
+			return err != nil
+		}
+		p, err := f.v.pageAt(f.source, from)
+		if err != nil || p.next <= from {
+			return true
+		}
+		for _, e := range p.since(from) {
+			matches := func(pattern string) bool { return matchesTopic(pattern, e.Topic) }
+			if e.offset < within.To && e.waitsForOffline(now) && slices.ContainsFunc(patterns, matches) {
+				return true
+			}
+		}
+		within.From = p.next
+	}
+	return false
+}
