@@ -138,7 +138,8 @@ func (ch *channel) commitTx(tx *transaction) error {
 // storeTx commits a routed transaction. A full disk blocks it, as it blocks any publisher.
 func (ch *channel) storeTx(tx *transaction, messages *publish.Gathering) error {
 	c, acks, rejects := ch.c, tx.leases(acknowledged), tx.leases(rejected)
-	err := ch.holder.Commit(c.Waits, acks, rejects, messages)
+	commit := func() error { return ch.holder.Commit(c.Waits, acks, rejects, messages) }
+	err := c.AwaitBucket(c.noteAlive, commit)
 	if !is[*logstore.DiskFullError](err) {
 		return err
 	}
@@ -146,7 +147,7 @@ func (ch *channel) storeTx(tx *transaction, messages *publish.Gathering) error {
 	c.block("low on disk")
 	defer c.unblock()
 	for is[*logstore.DiskFullError](err) && c.Pause(amqpconn.RetryEvery) {
-		err = ch.holder.Commit(c.Waits, acks, rejects, messages)
+		err = c.AwaitBucket(c.noteAlive, commit)
 	}
 	return err
 }

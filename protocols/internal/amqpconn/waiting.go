@@ -1,9 +1,11 @@
 package amqpconn
 
 import (
+	"errors"
 	"net"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
@@ -59,6 +61,18 @@ func (c *Conn) Pause(d time.Duration) bool {
 		return true
 	case <-c.gone:
 		return false
+	}
+}
+
+// AwaitBucket repeats a transaction's commit while the bucket withholds a message that it rejects.
+// It calls alive in between, because the client's heartbeats are not read.
+func (c *Conn) AwaitBucket(alive func(), commit func() error) error {
+	for {
+		err := commit()
+		if _, failed := errors.AsType[*logstore.BucketError](err); !failed || !c.Pause(RetryEvery) {
+			return err
+		}
+		alive()
 	}
 }
 
