@@ -216,6 +216,21 @@ func TestLostRightsEndWhatReliedOnThemOnAnyNode(t *testing.T) {
 	})
 }
 
+func TestALateWillNeedsItsTokenOnlyAtItsDueTime(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		b.connect("in time", user("t", "token"), persistent, will("t/will", 30)).drop()
+		b.connect("too late", user("t", "token"), persistent, will("t/will", 90)).drop()
+		synctest.Wait()
+		b.stop()
+		time.Sleep(2 * time.Minute)
+		b.start()
+		time.Sleep(time.Second)
+		wills, err := b.store.Live(b.shard("t"))
+		must(t, err)
+		equal(t, "wills", wills, 1)
+	}, withRights)
+}
+
 func TestSessionBelongsToItsUser(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		b.rules("ann read a/#", "ann read b/#", "bob read b/#", "eve read #")

@@ -439,3 +439,21 @@ func TestAFailedTakeoverIsRetriedWithPauses(t *testing.T) {
 		t.Errorf("Wake was called %d times, and the next tick is in %v", wakes, next.Sub(f.now()))
 	}
 }
+
+func TestAnOffsetDoesNotExpireUnderAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	f := newOffice(t, newOrder(), true, func(o *Options) { o.OffsetsRetention = time.Hour })
+	open := make(gate)
+	close(open)
+	err := f.commit(t.Context(), "g", nobody, 1)
+	if err == nil {
+		_, err = f.c.Commit(t.Context(), &CommitRequest{Namespace: "/", Group: "g", Generation: -1, Retention: -1, Transaction: open, Bookmarks: []Bookmark{{Offset: 2}}})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.clock.Add(int64(2 * time.Hour))
+	if _, err := f.c.Sweep(); err != nil || f.bookmark("g") != 1 {
+		t.Errorf("an abort would leave the offset %d: %v", f.bookmark("g"), err)
+	}
+}

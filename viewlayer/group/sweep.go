@@ -66,6 +66,7 @@ func (c *Coordinator) sweepGroup(n groupName) error {
 	due := g.expiry(now, c.opts.OffsetsRetention)
 	unchanged := g.condition() // else somebody uses the group
 	c.unlockLater(g)
+	pending := c.Pending(n.namespace, n.group) // an abort falls back on the committed offset
 
 	var topicID topic.ID // of the last bookmark; they come topic by topic
 	exists := c.opts.TopicExists(topicID)
@@ -94,7 +95,7 @@ func (c *Coordinator) sweepGroup(n groupName) error {
 		if b.Topic != topicID {
 			topicID, exists = b.Topic, c.opts.TopicExists(b.Topic)
 		}
-		if exists && (!due(&b) || c.movedQueue(n, b.Topic) != nil) {
+		if exists && (!due(&b) || pending[b.TopicPartition] || c.movedQueue(n, b.Topic) != nil) {
 			left = true
 			return true
 		}

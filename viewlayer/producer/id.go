@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
@@ -103,6 +104,7 @@ const (
 func (p *Producers) Sweep() (next time.Duration, err error) {
 	ctx := context.Background() // a commit ends soon, or with the loss of the majority
 	var txn logstore.Txn
+	var damaged error
 	flush := func() {
 		if len(txn.Do) > 0 && err == nil {
 			if _, e := p.opts.Store.Commit(ctx, txn); e != nil && !errors.Is(e, logstore.ErrConflict) { // a conflict: one appended just now; the next sweep sees the others
@@ -122,17 +124,17 @@ func (p *Producers) Sweep() (next time.Duration, err error) {
 		}
 		seen++
 		p.swept = key
-		sh, _, ok := parseProducer(key)
+		sh, id, ok := parseProducer(key)
 		s, e := decodeProducer(key, v)
 		if e != nil || !ok {
-			err = errors.Join(err, e) // Begin says so too when that producer comes
+			damaged = errors.Join(damaged, e) // Begin says so too when that producer comes
 			return true
 		}
 		if sh != shard {
 			_, _, e := p.opts.Store.Bounds(sh)
 			shard, gone = sh, errors.As(e, new(*logstore.UnknownShardError))
 		}
-		if gone || s.at <= old {
+		if _, open := partition.OpenSince(p.opts.Store, sh, id); gone || s.at <= old && !open {
 			txn.If, txn.Do = append(txn.If, logstore.KeyIs(key, v)), append(txn.Do, logstore.Remove(key))
 			if len(txn.Do) == sweepTxn {
 				flush()
@@ -141,7 +143,7 @@ func (p *Producers) Sweep() (next time.Duration, err error) {
 		return true
 	})
 	flush()
-	if more {
+	if err = errors.Join(err, damaged); more {
 		return time.Second, err
 	}
 	p.swept = ""

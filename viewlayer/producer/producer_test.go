@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // shop is a store with a shard, and producers that append to it.
@@ -404,6 +405,25 @@ func BenchmarkBegin(b *testing.B) {
 	for b.Loop() {
 		if _, err := s.p.Begin(Batch{Shard: s.sh, Next: 100, ProducerID: id, First: 1, Count: 10}); err != nil {
 			b.Fatal(err)
+		}
+	}
+}
+
+func TestAProducerIsNotForgottenDuringItsTransaction(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	id := s.newID()
+	var begin logstore.Txn
+	_, _, err := s.produce(id, 0, 0, 1, true)
+	if err = errors.Join(err, partition.Open(s.store, &begin, s.sh, id)); err != nil {
+		t.Fatal(err)
+	}
+	s.now = s.now.Add(30 * time.Hour)
+	for i, txn := range []logstore.Txn{begin, {Do: []logstore.Op{partition.Close(s.sh, id)}}} {
+		_, failed := s.store.Commit(t.Context(), txn)
+		_, err := s.p.Sweep()
+		if _, known := s.store.Get(producerKey(s.sh, id)); known != (i == 0) || errors.Join(failed, err) != nil {
+			t.Errorf("after step %d the producer is known: %v (%v, %v)", i, known, failed, err)
 		}
 	}
 }

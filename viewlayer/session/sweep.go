@@ -66,7 +66,7 @@ func (v *View) Sweep() (next time.Duration, err error) {
 		v.groupsSwept.Store(now)
 		err = cmp.Or(err, v.dropEmptyGroups())
 	}
-	if len(ids) >= sweepMax {
+	if len(ids) >= sweepMax && err == nil {
 		return 0, err
 	}
 	return sweepEvery, err

@@ -48,12 +48,16 @@ func (v *View) endingOf(process string) ending {
 	return ending{end.UnixMilli(), writerOf(process)}
 }
 
+// willDue returns when the will is due, in Unix ms. A token must be valid then, however late the
+// will is published.
+func (h *header) willDue() int64 { return h.after(min(h.willDelay, h.expiry)) }
+
 // lateEnding reports whether a will that is due is late, and which values it must then not replace.
 func (h *header) lateEnding(now int64) (_ ending, late bool) {
 	if h.lost != (ending{}) {
 		return h.lost, true
 	}
-	due := h.after(min(h.willDelay, h.expiry))
+	due := h.willDue()
 	return ending{since: due}, now-due > willSlack.Milliseconds()
 }
 
@@ -71,7 +75,7 @@ func (v *View) commitWithWill(s *stored, txn logstore.Txn) error {
 		will.Publisher = publisherOf(s.id.client())
 	}
 	p := v.rightsOf(s.id)
-	if err = p.Err(); !errors.Is(err, access.ErrExpired) {
+	if err = p.Err(); !errors.Is(err, access.ErrExpired) || s.willDue() < p.Identity().Token.Expires.UnixMilli() {
 		err = p.AllowMQTTPublish(will.Topic)
 	}
 	if err == nil {
