@@ -14,7 +14,7 @@ const (
 	failureStep = 100 * time.Millisecond // between two looks whether the log has failed
 	sweepMin    = 10 * time.Millisecond  // between two rounds of a loop
 	sweepMax    = time.Minute
-	sweepRetry  = 5 * time.Second // after a round that failed
+	sweepRetry  = 5 * time.Second // the longest pause after a round that failed, and between its warnings
 )
 
 // maintain starts the tasks and the watchers, which end with ctx. Each has a goroutine, so that a
@@ -53,7 +53,7 @@ func (g *Gateway) watchLog(failed chan<- error) round {
 func (g *Gateway) sweepQueues(ctx context.Context) (time.Duration, error) {
 	next, err := g.views.queues.Sweep(ctx)
 	if errors.As(err, new(*logstore.UnavailableError)) {
-		err = nil // the cluster has logged it, and messages must not wait for sweepRetry
+		err = nil // the cluster has logged it
 	}
 	return min(next, sweepMax), err
 }
@@ -83,6 +83,7 @@ func (g *Gateway) loop(ctx context.Context, name string, round round) {
 	g.loops.Go(func() {
 		t := time.NewTimer(sweepMin)
 		defer t.Stop()
+		var warned time.Time
 		for {
 			select {
 			case <-ctx.Done():
@@ -93,9 +94,12 @@ func (g *Gateway) loop(ctx context.Context, name string, round round) {
 			if ctx.Err() != nil {
 				return
 			}
-			if err != nil {
-				g.log.Warn(name+" failed and is tried again", zap.Error(err), zap.Duration("in", sweepRetry))
+			if err != nil && (next <= 0 || next > sweepRetry) {
 				next = sweepRetry
+			}
+			if err != nil && time.Since(warned) >= sweepRetry {
+				warned = time.Now()
+				g.log.Warn(name+" failed and is tried again", zap.Error(err))
 			}
 			t.Reset(max(next, sweepMin))
 		}

@@ -49,7 +49,7 @@ func (g *Gateway) retention() round {
 		if time.Since(swept) >= g.retentionPause() || g.isRetentionUrgent(swept) {
 			err := v.topics.SweepRetention(ctx, defaults)
 			if err = errors.Join(err, v.queues.RemoveAbandoned(ctx, defaults, v.groups.Readers)); err != nil {
-				return 0, err
+				return g.retentionPause(), err
 			}
 			swept = time.Now()
 		}

@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -108,23 +109,18 @@ func (r *Router) deleteTransient(ctx context.Context) error {
 // Sweep removes the bindings whose source or destination is gone, and the auto-delete exchanges
 // that have lost their last binding. It finds any only after a deletion was interrupted or was
 // made by a node of a version without exchanges, or after a topic has ceased to route.
-func (r *Router) Sweep(ctx context.Context) error {
+func (r *Router) Sweep(ctx context.Context) (failed error) {
 	r.forgetRoutes() // every node sweeps, while only one deletes a vhost
 	for _, id := range r.deletedEnds() {
-		if err := r.removeBindings(ctx, r.bindingsOf(id)); err != nil {
-			return err
-		}
+		failed = cmp.Or(failed, r.removeBindings(ctx, r.bindingsOf(id)))
 	}
 	t := r.table.Load()
 	for id := range t.byID.all {
-		if t.tries.get(id) != nil {
-			continue
-		}
-		if err := r.autoDelete(ctx, id); err != nil {
-			return err
+		if t.tries.get(id) == nil {
+			failed = cmp.Or(failed, r.autoDelete(ctx, id))
 		}
 	}
-	return nil
+	return failed
 }
 
 // deletedEnds returns the ids of the exchanges and queues that are gone and still have bindings.

@@ -23,11 +23,12 @@ func (v *View) SweepUndelivered(ctx context.Context) (next time.Duration, err er
 	queues := v.Undelivered()
 	sizes := make([]int64, len(queues))
 	for i, t := range queues {
-		if sizes[i], err = v.store.Size(ctx, t.Shards[0]); err != nil && v.exists(t) {
-			return undeliveredSweepEvery, err
+		var failed error
+		if sizes[i], failed = v.store.Size(ctx, t.Shards[0]); failed != nil && v.exists(t) {
+			err = errors.Join(err, failed)
 		}
 	}
-	err = v.dropKeptOfDeleted(ctx)
+	err = errors.Join(err, v.dropKeptOfDeleted(ctx))
 	if len(queues) == 0 {
 		return undeliveredSweepEvery, err
 	}
