@@ -11,7 +11,8 @@ import (
 // bindingsStep lies between two looks for bindings that a failed node has left behind.
 const bindingsStep = 5 * time.Second
 
-// round does what is due, and returns the pause until the next round.
+// round does what is due, and returns the pause until the next round. A round that has failed for
+// some of its topics returns its usual pause with the error, so that the others are not delayed.
 type round = func(context.Context) (time.Duration, error)
 
 // scope says which nodes run a task.
@@ -47,7 +48,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"removing settled records", theLeader, g.removeSettled()},
 		{"consumer timeouts", everyNode, g.sweepQueues},
 		{"expiry", everyNode, g.expiry()}, // it must notice when the node no longer leads
-		{"delayed retries", theLeader, v.queues.NewRetrier().Round},
+		{"delayed retries", theLeader, v.queues.NewRetrier().StartRound},
 		{"moved queues", theLeader, v.queues.NewMoveKeeper().Round},
 		{"bounding undelivered messages", theLeader, v.queues.SweepUndelivered},
 		{"releasing delayed messages", theLeader, g.releaseDelayed},

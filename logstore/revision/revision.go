@@ -78,5 +78,6 @@ const (
 
 // Revision 6.
 const (
-	LinkQueues = 6 // the queues of AMQP 1.0 links have their own defaults, and plain names more forms
+	LinkQueues     = 6 // the queues of AMQP 1.0 links have their own defaults, and plain names more forms
+	RedrivenQueues = 6 // a key keeps a queue with redriven messages from expiring
 )

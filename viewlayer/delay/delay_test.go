@@ -330,3 +330,19 @@ func TestMessagesWaitInOrderForTheEndOfAnImport(t *testing.T) {
 		t.Error("a shard of held records is left")
 	}
 }
+
+func TestASchedulerIsBehindUntilItHasReleasedWhatWasDue(t *testing.T) {
+	s := newStand(t)
+	deadline := s.now.Load() + 2000
+	s.publish(1, func() int64 { return 1000 })
+	s.publish(1, func() int64 { return 3_600_000 })
+	for _, ms := range []int64{0, 5000} { // in the inbox, and then in a bucket
+		if !s.IsBehind(deadline) {
+			t.Errorf("it is not behind before the release after %d ms", ms)
+		}
+		s.releaseAfter(ms)
+	}
+	if s.IsBehind(deadline) {
+		t.Error("it is behind for a later message")
+	}
+}

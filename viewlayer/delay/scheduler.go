@@ -97,6 +97,21 @@ func (s *Scheduler) Release(ctx context.Context) error {
 	}
 }
 
+// IsBehind reports whether messages may wait that were due before a time in Unix milliseconds. Any
+// goroutine may call it.
+func (s *Scheduler) IsBehind(millis int64) bool {
+	inbox, ok := s.opts.Router.DelayInbox()
+	if !ok {
+		return false
+	}
+	c, _ := readClock(s.store)
+	if unsorted, _ := s.store.Live(inbox); unsorted > 0 && c.tick < tickAt(millis) {
+		return true
+	}
+	b, err := nextBucket(s.store, 0) // Release reports the error
+	return err == nil && b.start <= tickAt(millis)
+}
+
 // isTooLarge reports whether a step's messages, with all their queues, exceed one transaction.
 func isTooLarge(err error) bool {
 	_, full := errors.AsType[*publish.FullError](err)

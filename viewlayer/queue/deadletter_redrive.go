@@ -41,6 +41,8 @@ type redrive struct {
 
 	part int
 	left logstore.Range // the offsets of the partition that are still to be looked at
+
+	targets map[topic.ID]*topic.Topic // of the current step
 }
 
 // Redrive moves up to limit ready dead letters to the tails of the queues in which they died last.
@@ -109,6 +111,7 @@ func (r *redrive) step(ctx context.Context, q *Queue) error {
 	var d deaths
 	defer d.reset()
 	before := r.Moved
+	r.targets = map[topic.ID]*topic.Topic{}
 	w, err := r.gather(ctx, q, d.open(q.v))
 	if err != nil || len(w) == 0 {
 		return err
@@ -117,7 +120,7 @@ func (r *redrive) step(ctx context.Context, q *Queue) error {
 	if err != nil {
 		return err
 	}
-	if err = q.withdraw(ctx, r.part, w, appends); err == nil {
+	if err = q.withdraw(ctx, r.part, w, r.keepTargets(q.v, appends)); err == nil {
 		d.committed()
 		q.end(r.why, r.how, r.Moved-before)
 	} else if d.mustRepeat(err) {
@@ -218,6 +221,9 @@ func (r *redrive) addFor(ctx context.Context, p *post, to []*topic.Topic, m *mes
 	}
 	if f, err := p.add(to, m, fateSent); err != nil || f != fateSent {
 		return &r.OriginFull, err
+	}
+	for _, t := range to {
+		r.targets[t.ID] = t
 	}
 	return &r.Moved, nil
 }

@@ -50,7 +50,7 @@ func (q *Queue) latestRules() *rules {
 			return old
 		}
 		if q.current.CompareAndSwap(old, &r) {
-			q.announceShortTTL()
+			q.v.expiries.noteRules(&r)
 			return &r
 		}
 	}

@@ -40,11 +40,13 @@
 // change while it runs (declare_rules.go).
 //
 // A take removes the expired messages that it meets (expiry_ttl.go). The Expirer does so for queues
-// that nobody takes from (expiry_expirer.go, expiry_head.go), and deletes queues that are unused
-// (expiry_unused.go). Messages that leave unacknowledged become dead letters (deadletter.go). A
-// length limit drops the oldest messages (limit_drop_head.go) or refuses new ones
-// (limit_reject.go). On a full disk, dead letters wait for room (deadletter_stalled.go). A message
-// that would be lost unasked and untold is kept (undelivered.go).
+// that nobody takes from (expiry_expirer.go, expiry_visit.go, timetable.go), and deletes queues
+// that are unused (expiry_unused.go) once they owe no dead letter (expiry_order.go).
+//
+// Messages that leave unacknowledged become dead letters (deadletter.go). A length limit drops the
+// oldest messages (limit_drop_head.go) or refuses new ones (limit_reject.go). On a full disk, dead
+// letters wait for room (deadletter_stalled.go). A message that would be lost unasked and untold is
+// kept (undelivered.go).
 //
 // A take may find its messages in the bucket, and then nobody waits under a lock (take_cold.go).
 //
@@ -79,7 +81,8 @@
 //	u/<topic id><epoch><serial><node>  a consumer (consumer_standing.go)
 //	n/<topic id>             1 for an auto-delete queue, else 0, then the newest consumer's key
 //	x/<topic id>             the key of the queue's exclusive consumer, if any
-//	used/<topic id>          with x-expires: changes with every declaration and Get
+//	used/<topic id>          with x-expires: changes with every declaration, Get and redrive
+//	used/<topic id>redriven  the queue has not been empty since a redrive, and does not expire
 //	parked/<topic id>        the shard of dead letters that wait for a target (deadletter_parked.go)
 //	annotated/<topic id><partition><offset>  a field table: the annotations of a requeued message
 //	ticket/<topic id>        a counter, once consumers have priorities or only one is active

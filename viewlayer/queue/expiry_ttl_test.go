@@ -85,18 +85,24 @@ func TestMessagesExpireWithoutAConsumerAndOverARestart(t *testing.T) {
 	}
 }
 
-func TestAShortTTLWithDeadLettersIsCheckedMoreOften(t *testing.T) {
+func TestThePauseOfExpiryEndsAtTheNextDeadline(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
 	e := s.v.NewExpirer()
-	s.declare("no dead letters", argMessageTTL, 1)
-	for ttl, want := range map[int]int64{0: 10, 300: 30, 60_000: 100} {
+	for i := range 100 {
+		s.declare("idle"+strconv.Itoa(i), argMessageTTL, 1)
+	}
+	for ttl, want := range map[int]int64{1: 10, 30: 30, 60_000: 100} {
 		s.declare("q", lettersTo("dead", argMessageTTL, ttl)...)
+		s.publish("q", "m")
 		if pause, err := e.Round(t.Context()); err != nil || pause.Milliseconds() != want {
 			t.Errorf("with a TTL of %d ms the pause is %v, want %d ms: %v", ttl, pause, want, err)
 		}
 		_, err := s.v.Delete(t.Context(), "/", "q", "", false, false)
 		s.check(err)
+	}
+	if s.expireAfter(e, 0); len(e.expiry.times.slots) > 0 {
+		t.Errorf("%d idle or deleted queues are still visited", len(e.expiry.times.slots))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -44,31 +45,76 @@ func (u lastUse) equal(o lastUse) bool {
 	return bytes.Equal(u.consumer, o.consumer) && bytes.Equal(u.other, o.other)
 }
 
-// expireUnused deletes a queue that has been idle for its x-expires, unless it has readers. Those
-// change no key and are dear to find, so they are looked for once a period. The queue goes when two
-// looks in a row have found none. Parked dead letters keep it too, because they must arrive.
-func (e *Expirer) expireUnused(ctx context.Context, w *watch) error {
-	if e.v.countParked(w.t) > 0 {
-		w.idleSince = e.v.now()
-		return e.expireMessages(ctx, w) // every round may find the queue unused
+// idleness is what the expiry knows of a queue's use.
+type idleness struct {
+	expires time.Duration // 0: the queue does not expire
+	use     lastUse
+	since   time.Time    // zero while the queue has consumers
+	wasRead bool         // the last look for readers has found some
+	last    *lastLetters // nil until the queue is overdue
+}
+
+func (i *idleness) restart(at time.Time) { i.since, i.last = at, nil }
+
+// tendUnused deletes a queue that has been idle for its x-expires, and returns when to look again.
+func (x *expiry) tendUnused(ctx context.Context, w *watch) (next int64, err error) {
+	idle := &w.idle
+	if idle.expires == 0 {
+		return never, nil
 	}
-	u, err := e.v.usersOf(w.t)
+	use := x.v.lastUseOf(w.t.ID) // first, so that a later consumer or redrive changes it
+	redriven, err := x.keepsRedriven(ctx, w)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	if read := u.others() != "" || u.workers; read || w.wasRead { // a new consumer breaks the deletion's conditions
-		w.wasRead, w.idleSince = read, e.v.now()
-		return nil
+	u, now := x.v.takersOf(w.t), x.v.now()
+	if next = never; u.shares || redriven { // share members and acks change no key of the queue
+		next = now.UnixMilli() + min(recheckSoon, idle.expires.Milliseconds())
 	}
-	return e.v.deleteExpired(ctx, w.t, w.use)
+	if u.some() || redriven {
+		idle.restart(time.Time{})
+		return next, nil
+	}
+	if idle.since.IsZero() || !use.equal(idle.use) {
+		idle.use = use
+		idle.restart(now)
+	}
+	if left := idle.expires - now.Sub(idle.since); left > 0 {
+		return min(next, now.Add(left).UnixMilli()), nil
+	}
+	return x.expireUnused(ctx, w)
+}
+
+// expireUnused deletes an overdue queue, unless it has readers or owes dead letters. Readers change
+// no key and are dear to find, so they are looked for once a period. The queue goes when two looks
+// in a row have found none.
+func (x *expiry) expireUnused(ctx context.Context, w *watch) (next int64, err error) {
+	u, err := x.v.usersOf(w.t)
+	if err != nil {
+		return 0, err
+	}
+	if read := u.others() != "" || u.workers; read || w.idle.wasRead { // a new consumer breaks the deletion's conditions
+		w.idle.wasRead = read
+		w.idle.restart(x.v.now())
+		return nextRound, nil
+	}
+	again, only, err := x.sendLastLetters(ctx, w)
+	if again != never || err != nil {
+		return again, err
+	}
+	if x.v.countParked(w.t) > 0 {
+		return x.v.now().UnixMilli() + recheckSoon, nil
+	}
+	return nextRound, x.deleteExpired(ctx, w.t, w.idle.use, only...)
 }
 
 // deleteExpired deletes a queue, unless it was used after u, has changed or is deleted already.
-func (v *View) deleteExpired(ctx context.Context, t *topic.Topic, u lastUse) error {
+func (x *expiry) deleteExpired(ctx context.Context, t *topic.Topic, u lastUse, only ...logstore.Condition) error {
+	v := x.v
 	look := v.lookAgain(t, true, false)
-	err := v.topics.Delete(ctx, t, t.Unchanged(),
+	err := v.topics.Delete(ctx, t, append(only, t.Unchanged(),
 		logstore.KeyUnchanged(ofTopic(latestPrefix, t.ID), u.consumer),
-		logstore.KeyUnchanged(ofTopic(usePrefix, t.ID), u.other))
+		logstore.KeyUnchanged(ofTopic(usePrefix, t.ID), u.other))...)
 	if err == nil {
 		v.counts.expiredQueues.Add(1)
 		look(ctx)

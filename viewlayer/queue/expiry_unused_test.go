@@ -50,9 +50,10 @@ func TestAUseOnAnyNodeKeepsAQueue(t *testing.T) {
 			e := a.v.NewExpirer()
 			a.expireAfter(e, 0)
 			a.clock.Add(1000)
-			due := e.findDue([]*topic.Topic{a.find("q").t})
+			due := a.find("q").t
+			use := a.v.lastUseOf(due.ID)
 			c.do(b)
-			a.check(e.expireAll(t.Context(), due))
+			a.check(e.expiry.deleteExpired(t.Context(), due, use))
 			a.expireAfter(e, 0)
 			a.expireAfter(e, 999)
 			a.expectQueue("q", c.isUse)

@@ -65,7 +65,7 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 		ops = append(ops, logstore.Remove(ofTopic(undeliveredPrefix, t.ID)))
 	}
 	if hasRules(t) {
-		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)))
+		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)), logstore.Remove(redrivenKey(t.ID)))
 		ops = append(ops, v.deletingParked(t)...)
 	}
 	if !t.Durable || t.Owner != "" { // a queue that has come to outlive a restart still has the key

@@ -274,6 +274,7 @@ func (q *Queue) comeBack(part int, rs []*returnedRecord) *Queue {
 				q.returnedTo(part).add(r)
 			}
 			q.mu.Unlock()
+			q.v.expiries.noteRequeue(q.t.ID)
 			return q
 		}
 		q.mu.Unlock()

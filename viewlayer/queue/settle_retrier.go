@@ -5,18 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 const (
-	// A round looks at every retry shard, so the pause after it grows with their number.
-	retryPause         = 50 * time.Millisecond
-	retryPausePerShard = 50 * time.Microsecond
+	// retryPause is the longest pause between two rounds, and so until a new retry is noticed.
+	retryPause = 50 * time.Millisecond
 	// retrySteps bounds the transactions of one shard in a round, so that it holds up no other.
 	retrySteps = 16
 	// retryReadBytes is enough for retriesAtOnce records, even if each has a batch of its own.
@@ -29,57 +28,90 @@ const (
 // longer needed. One node of a cluster runs it; two at once requeue nothing twice. A Retrier
 // belongs to one goroutine.
 type Retrier struct {
-	v       *View
-	watches map[retryShard]*retryWatch
-	round   uint64
+	v         *View
+	times     *timetable[retryShard, retryWatch] // nil before the first round
+	shards    *prefix.Feed
+	deletions *prefix.Feed // of latestPrefix, whose key goes only with its queue
 }
 
-// retryWatch is what the Retrier remembers of a retry shard between two rounds.
+// retryWatch is what the Retrier remembers of a retry shard between two visits.
 type retryWatch struct {
 	retryShard
-	round uint64 // the last round that found the shard
-	first int64  // the shard's first offset
+	first int64 // the shard's first offset
 	empty bool
 	due   int64 // Unix ms: when the first record is due, or the empty shard is dropped; 0: not read
 }
 
 // NewRetrier returns a Retrier for all queues of the log.
-func (v *View) NewRetrier() *Retrier { return &Retrier{v: v, watches: map[retryShard]*retryWatch{}} }
-
-// Round requeues what is due, and returns the pause before the next round.
-func (r *Retrier) Round(ctx context.Context) (pause time.Duration, err error) {
-	now := r.v.now().UnixMilli()
-	due := r.findDue(now)
-	err = logstore.TryInParallel(r.v.spawn, expiryWorkers, len(due), func(i int) error { return r.tend(ctx, due[i], now) })
-	if !slices.ContainsFunc(due, func(w *retryWatch) bool { return w.due <= now }) {
-		pause = retryPause
-	}
-	return pause + time.Duration(len(r.watches))*retryPausePerShard, err
+func (v *View) NewRetrier() *Retrier {
+	return &Retrier{v: v, shards: prefix.NewFeed(v.store, retryPrefix), deletions: prefix.NewFeed(v.store, latestPrefix)}
 }
 
-// findDue updates the watches and returns those with work to do. It reads nothing from the disk.
-func (r *Retrier) findDue(now int64) (due []*retryWatch) {
-	r.round++
-	for _, s := range r.v.retryShards(retryPrefix) {
-		first, next, err := r.v.store.Bounds(s.shard)
-		if err != nil {
-			continue // another Retrier has dropped it
-		}
-		w := r.watches[s]
-		if empty := first == next; w == nil || w.first != first || w.empty != empty {
-			w = &retryWatch{retryShard: s, first: first, empty: empty}
-			if empty {
-				w.due = now + retryShardIdle
+// Round requeues what is due, and returns the pause before the next round. The pause holds after an
+// error too, because a shard that has failed waits by itself.
+func (r *Retrier) Round(ctx context.Context) (pause time.Duration, err error) {
+	r.start(ctx)
+	r.times.await()
+	if r.times.pause(r.v.now().UnixMilli(), retryPause) > 0 {
+		pause = retryPause
+	}
+	return pause, cmp.Or(r.times.takeFailure(), ctx.Err())
+}
+
+// StartRound is Round without the wait for the work, so that a slow queue delays no other. A later
+// call returns the errors.
+func (r *Retrier) StartRound(ctx context.Context) (pause time.Duration, err error) {
+	r.start(ctx)
+	return max(r.times.pause(r.v.now().UnixMilli(), retryPause), expiryPauseLeast), r.times.takeFailure()
+}
+
+func (r *Retrier) start(ctx context.Context) {
+	if r.times == nil {
+		r.times = newTimetable(r.v.spawn, nil, r.visit)
+		r.v.store.FollowGrowth(r.times.grew)
+	}
+	r.deletions.Poll(r.shards.Stop, func(e logstore.Event) {
+		if e.Removed {
+			for _, s := range r.v.retryShards(retryPrefix + e.Key[len(latestPrefix):]) {
+				r.times.mark(s)
 			}
-			r.watches[s] = w
 		}
-		w.round = r.round
-		if _, err := r.v.topics.FindID(s.queueID()); err != nil || now >= w.due {
-			due = append(due, w)
+	})
+	r.shards.Poll(func() {}, func(e logstore.Event) {
+		if sh, err := logstore.ParseShardValue(e.Value); err == nil { // a removed key has no value
+			r.times.follow(retryShard{e.Key, sh}, false, sh)
+			r.times.mark(retryShard{e.Key, sh})
+		}
+	})
+	r.times.forgetDropped(r.v.store)
+	r.times.start(ctx, r.v.now().UnixMilli())
+}
+
+// visit does what is due in a retry shard, and returns the time of its next visit.
+func (r *Retrier) visit(ctx context.Context, s retryShard, w *retryWatch) (next int64, err error) {
+	first, end, err := r.v.store.Bounds(s.shard)
+	if err != nil {
+		return never, nil // the shard was dropped
+	}
+	now := r.v.now().UnixMilli()
+	if empty := first == end; w.retryShard != s || w.first != first || w.empty != empty {
+		if *w = (retryWatch{retryShard: s, first: first, empty: empty}); empty {
+			w.due = now + retryShardIdle
 		}
 	}
-	maps.DeleteFunc(r.watches, func(_ retryShard, w *retryWatch) bool { return w.round != r.round })
-	return due
+	if _, err := r.v.findID(s.queueID()); err == nil && now < w.due {
+		if ordered, _ := r.v.store.Next(s.shard); end < ordered { // records wait for a sync
+			return nextRound, nil
+		}
+		return min(w.due, now+recheckIdle), nil
+	}
+	if err := r.tend(ctx, w, now); err != nil {
+		return now + recheckSoon, err
+	}
+	if w.due == never { // the shard has become empty
+		return nextRound, nil
+	}
+	return min(max(w.due, now), now+recheckIdle), nil
 }
 
 // tend drops the shard if it is idle or its queue is deleted, and otherwise requeues what is due.

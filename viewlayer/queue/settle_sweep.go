@@ -17,7 +17,8 @@ import (
 // deletes the records later (docs/design/queues.md#sweeps).
 
 const (
-	// The pause after a round grows with the number of topics and with the time that the round took.
+	// The pause after a round grows with the number of topics and shares that the round looks at, and
+	// with the time that it took.
 	settledPause         = 500 * time.Millisecond
 	settledPausePerTopic = 200 * time.Microsecond
 	settledPausePerWork  = 4
@@ -38,11 +39,17 @@ type SettledSweeper struct {
 	retentionStep time.Duration
 	retentionDue  time.Time
 	quietUntil    map[*topic.Topic]time.Time // by version of the topic; see leftoverPause
+
+	changes *topic.Changes
+	topics  map[string]*topic.Topic // those that may have settled records to delete
 }
 
 // NewSettledSweeper returns a SettledSweeper that applies the retention of queues at an interval.
 func (v *View) NewSettledSweeper(d topic.Defaults, retentionInterval time.Duration) *SettledSweeper {
-	return &SettledSweeper{v: v, defaults: d, retentionStep: retentionInterval, quietUntil: map[*topic.Topic]time.Time{}}
+	return &SettledSweeper{
+		v: v, defaults: d, retentionStep: retentionInterval, quietUntil: map[*topic.Topic]time.Time{},
+		changes: v.topics.NewChanges(), topics: map[string]*topic.Topic{},
+	}
 }
 
 // MakeRetentionDue has the next round apply retention, although the interval has not passed.
@@ -61,19 +68,22 @@ type removal struct {
 // Round deletes what is due, and returns the pause before the next round.
 func (s *SettledSweeper) Round(ctx context.Context) (pause time.Duration, err error) {
 	begun := s.v.now()
-	topics, err := s.v.topics.All()
-	if err != nil {
-		return 0, err
-	}
+	s.changes.Poll(func() { clear(s.topics) }, func(key string, t *topic.Topic) {
+		if t != nil && t.MayHoldSettled() && (t.AckPolicy != topic.Retain || t.IsQueue()) {
+			s.topics[key] = t
+		} else {
+			delete(s.topics, key)
+		}
+	})
 	withRetention := !begun.Before(s.retentionDue)
 	if withRetention {
 		s.retentionDue = begun.Add(s.retentionStep)
 	}
 	maps.DeleteFunc(s.quietUntil, func(_ *topic.Topic, until time.Time) bool { return !begun.Before(until) })
 	var removals []*removal
-	for _, t := range topics {
+	for _, t := range s.topics {
 		_, quiet := s.quietUntil[t]
-		if t.MayHoldSettled() && !quiet && (t.AckPolicy != topic.Retain || t.IsQueue() && withRetention) {
+		if !quiet && (t.AckPolicy != topic.Retain || withRetention) {
 			if !withRetention && s.v.isBare(t) { // retention also looks at empty queues, to reset their clocks
 				continue
 			}
@@ -85,7 +95,8 @@ func (s *SettledSweeper) Round(ctx context.Context) (pause time.Duration, err er
 		}
 	}
 	err = cmp.Or(s.sweep(ctx, removals, withRetention), s.v.sweepShares(ctx), err)
-	pause = settledPause + time.Duration(len(topics))*settledPausePerTopic + settledPausePerWork*max(s.v.now().Sub(begun), 0)
+	seen := len(s.topics) + s.v.store.Count(shareIDPrefix)
+	pause = settledPause + time.Duration(seen)*settledPausePerTopic + settledPausePerWork*max(s.v.now().Sub(begun), 0)
 	return min(pause, settledPauseMax), err
 }
 

@@ -89,7 +89,7 @@ type View struct {
 
 	lingering sync.Map // the last consumers of auto-delete queues that wait for other users
 
-	shortTTL chan struct{} // holds one token: a queue needs the Expirer soon
+	expiries expiries
 
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
@@ -146,7 +146,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{}, accounts: map[topic.ID]*account{},
 		owned: map[string]map[topic.ID]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
-	v.follower.v, v.shortTTL = v, make(chan struct{}, 1)
+	v.follower.v, v.expiries.wake = v, make(chan struct{}, 1)
 	v.alwaysShowCounters = o.AlwaysShowCounters
 	v.finders.New = func() any { return new(finder) }
 	v.log = logging.To(o.Logger, o.Logf)
@@ -280,6 +280,6 @@ func (v *View) queue(t *topic.Topic) (*Queue, error) {
 		return nil, err
 	}
 	v.queues[t.ID] = q
-	q.announceShortTTL()
+	v.expiries.noteRules(q.rules())
 	return q, nil
 }

@@ -1,4 +1,4 @@
-// Package prefix surveys and removes the keys that share a prefix, however many there are.
+// Package prefix surveys, follows and removes the keys that share a prefix, however many.
 package prefix
 
 import (

@@ -1,0 +1,189 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// These times are in milliseconds.
+const (
+	// expiryRetry is how long a queue is left alone after a failure.
+	expiryRetry = 30_000
+	// recheckSoon is the time until a visit that waits for something unannounced, such as room on the
+	// disk or the take of a requeued message.
+	recheckSoon = 1000
+)
+
+// watch is what the expiry remembers of a queue between two visits.
+type watch struct {
+	t            *topic.Topic
+	parts        []partWatch
+	isShortTimer bool
+	retryAt      int64 // Unix ms
+	resendAt     int64 // Unix ms
+	idle         idleness
+}
+
+// partWatch is what the expiry remembers of a partition.
+type partWatch struct {
+	cursor  cursor
+	outlook outlook // due is 0 until the heads have been read
+}
+
+// update makes the watch follow a version of its queue. A change of policies restarts the watch.
+func (w *watch) update(t *topic.Topic, requeue Placement) {
+	if w.t == nil || w.t != t && !w.t.Imposed().Equal(t.Imposed()) {
+		*w = watch{}
+		if r, err := rulesOf(t, requeue); err == nil { // every use of the queue reports the error
+			w.idle.expires, w.isShortTimer = r.expires, r.isShortTimer()
+		}
+	}
+	for w.t = t; len(w.parts) < len(t.Shards); {
+		w.parts = append(w.parts, partWatch{newCursor(t.ID, len(w.parts)), outlook{noHeads, never}})
+	}
+}
+
+// visit does what is due in a queue, and returns the time of its next visit.
+func (x *expiry) visit(ctx context.Context, id topic.ID, w *watch) (next int64, err error) {
+	t, err := x.v.topics.FindID(id)
+	if err != nil || !t.IsQueue() { // in other topics, takes and counts skip what has expired
+		return never, nil
+	}
+	w.update(t, x.v.requeue)
+	now := x.v.now().UnixMilli()
+	if next = w.retryAt; now >= next || next > now+expiryRetry { // or the clock was set back
+		if next, err = x.tendMessages(ctx, w, now); err != nil {
+			next, err = x.backOff(w, err)
+			w.retryAt = next
+		}
+	}
+	// A queue without dead letters expires even if its messages cannot be read.
+	end, failed := x.tendUnused(ctx, w)
+	if failed != nil {
+		end, failed = x.backOff(w, failed)
+	}
+	if err == nil {
+		err = failed
+	}
+	return min(next, end), err
+}
+
+// backOff returns when to try a queue again, and the error if it is worth a line in the log.
+func (x *expiry) backOff(w *watch, err error) (next int64, _ error) {
+	now := x.v.now().UnixMilli()
+	switch {
+	case isDeleted(err) || errors.Is(err, logstore.ErrNotYet):
+		return nextRound, nil
+	case isDiskFull(err): // the store has logged it, and expiry in other queues makes room
+		return now + recheckSoon, nil
+	case errors.As(err, new(*logstore.UnavailableError)) || errors.As(err, new(*logstore.UnknownOutcomeError)):
+		next = now + recheckSoon // the fault is not the queue's
+	default:
+		next = now + expiryRetry
+	}
+	return next, fmt.Errorf("queue '%s' in vhost '%s': %w", w.t.Name, w.t.Namespace, err)
+}
+
+// tendMessages sends parked letters and removes dead messages. A moved queue removes none.
+func (x *expiry) tendMessages(ctx context.Context, w *watch, now int64) (next int64, err error) {
+	resend, err := x.tendParked(ctx, w, now)
+	if err != nil || w.t.MovedTo != "" || !x.v.hasRecords(w.t) {
+		return resend, err
+	}
+	x.v.mu.Lock()
+	q := x.v.queues[w.t.ID]
+	x.v.mu.Unlock()
+	if next = resend; q != nil {
+		next = min(next, now+recheckSoon)
+	}
+	unsure := x.hasUnreadable(w.t) // before the heads are read, so that no record slips between
+	if over := x.isOverLimit(w.t); x.isHeadDue(w, q, now) || over {
+		if err := x.expireHeads(ctx, w); err != nil {
+			return 0, err
+		}
+		unsure = unsure || over // messages on their way to a consumer were spared
+	}
+	for _, p := range w.parts {
+		if p.outlook.heads != noHeads {
+			next = min(next, p.outlook.due, now+recheckIdle)
+		}
+	}
+	switch {
+	case next > now && !unsure:
+		return next, nil
+	case w.isShortTimer:
+		return now, nil
+	}
+	return nextRound, nil
+}
+
+func (x *expiry) tendParked(ctx context.Context, w *watch, now int64) (next int64, err error) {
+	if x.v.countParked(w.t) == 0 {
+		return never, nil
+	}
+	if now >= w.resendAt {
+		q, err := x.v.queue(w.t)
+		if err == nil {
+			err = q.resendParked(ctx)
+		}
+		if err != nil {
+			return 0, err
+		}
+		w.resendAt = x.v.now().UnixMilli() + parkedPause + x.v.countParked(w.t)/parkedPerMilli
+	}
+	return w.resendAt, nil
+}
+
+// hasUnreadable reports whether records wait for a sync or for the end of a Kafka transaction. They
+// become readable without any growth of their shard.
+func (x *expiry) hasUnreadable(t *topic.Topic) bool {
+	return slices.ContainsFunc(t.Shards, func(sh logstore.Shard) bool {
+		next, _ := x.v.store.Next(sh) // a deleted queue has none
+		end, _ := partition.End(x.v.store, sh)
+		return end < next
+	})
+}
+
+// isHeadDue reports whether a queue's heads have expired or have to be read. Heads that consumers
+// are moving are not read: their takes remove the expired messages. q may be nil.
+func (x *expiry) isHeadDue(w *watch, q *Queue, now int64) (due bool) {
+	for i, sh := range w.t.Shards {
+		p := &w.parts[i]
+		h, err := x.v.headsOf(q, i, sh, p.cursor)
+		switch {
+		case err != nil:
+			return true // expireHeads meets the error again and reports it
+		case h != p.outlook.heads:
+			p.outlook = outlook{heads: h}
+			due = due || h != noHeads && x.v.countConsumers(w.t.ID) == 0
+		case h != noHeads && now >= p.outlook.due:
+			due = true
+		}
+	}
+	return due
+}
+
+func (x *expiry) isOverLimit(t *topic.Topic) bool {
+	l, err := x.v.overLimit(t)
+	return l.messages > 0 || err != nil
+}
+
+// expireHeads removes the dead messages of a queue, and notes the deadlines of its new heads.
+func (x *expiry) expireHeads(ctx context.Context, w *watch) error {
+	q, err := x.v.lockQueue(ctx, w.t)
+	if err != nil {
+		return err
+	}
+	defer q.taking.unlock()
+	err = q.expireHeads(ctx)
+	for i := range min(len(w.parts), len(q.parts)) {
+		w.parts[i].outlook = q.parts[i].outlook
+	}
+	return err
+}

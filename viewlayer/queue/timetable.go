@@ -1,0 +1,259 @@
+package queue
+
+import (
+	"cmp"
+	"container/heap"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+const (
+	// expiryWorkers is how many queues are worked on at once, so that they share disk syncs.
+	expiryWorkers = 16
+	// nextRound is the time of a visit that has no deadline, and so shortens no pause.
+	nextRound = 0
+	// recheckIdle is the longest time in milliseconds between two visits of waiting messages. It
+	// covers the deletions of records, which the store does not announce.
+	recheckIdle = 60_000
+)
+
+// timetable visits keys when their deadlines have come or their shards have grown. Its cost follows
+// the visits, and not the number of keys. Visits run on workers, so a slow or failing key delays no
+// other. A key has one visit at a time, which owns the key's state S.
+//
+// One goroutine calls start and await. Any goroutine may call the other methods.
+type timetable[K comparable, S any] struct {
+	// visit returns the time of the key's next visit in Unix ms. With never, the state is dropped.
+	visit   func(context.Context, K, *S) (next int64, err error)
+	spawn   func(func())
+	wake    chan<- struct{} // is signalled if a round is needed before the pause is over; may be nil
+	workers sync.WaitGroup
+
+	mu      sync.Mutex // the log's writer waits for it, so no holder calls the store
+	shards  map[logstore.Shard]shardOwner[K]
+	checked int               // how many shards forgetDropped has left
+	slots   map[K]*slot[K, S] // each is in one of marked, timed, ready and running
+	marked  []*slot[K, S]     // for the next round
+	timed   slotHeap[K, S]
+	ready   []*slot[K, S] // wait for a worker
+	running map[*slot[K, S]]struct{}
+	active  int   // workers
+	began   int64 // the time of the last round
+	planned int64 // the time of the next round
+	failure error // the first one since takeFailure
+}
+
+// shardOwner is the key that a shard's growth marks.
+type shardOwner[K any] struct {
+	key    K
+	urgent bool // the growth ends the pause
+}
+
+type slot[K comparable, S any] struct {
+	key   K
+	state S
+	due   int64
+	index int  // in timetable.timed, or -1
+	again bool // the key was marked after its visit began
+}
+
+func newTimetable[K comparable, S any](spawn func(func()), wake chan<- struct{}, visit func(context.Context, K, *S) (int64, error)) *timetable[K, S] {
+	return &timetable[K, S]{
+		visit: visit, spawn: spawn, wake: wake,
+		shards: map[logstore.Shard]shardOwner[K]{}, slots: map[K]*slot[K, S]{}, running: map[*slot[K, S]]struct{}{},
+	}
+}
+
+// follow makes the growth of shards mark a key.
+func (t *timetable[K, S]) follow(key K, urgent bool, shards ...logstore.Shard) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, sh := range shards {
+		t.shards[sh] = shardOwner[K]{key, urgent}
+	}
+}
+
+// forgetDropped stops following the shards that were dropped. It looks at all shards, so it does
+// nothing until their number has doubled.
+func (t *timetable[K, S]) forgetDropped(store *logstore.Store) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.shards) <= 2*t.checked {
+		return
+	}
+	shards := slices.Collect(maps.Keys(t.shards))
+	t.mu.Unlock()
+	dropped := slices.DeleteFunc(shards, func(sh logstore.Shard) bool {
+		_, err := store.Live(sh)
+		return err == nil
+	})
+	t.mu.Lock()
+	for _, sh := range dropped {
+		delete(t.shards, sh)
+	}
+	t.checked = len(t.shards)
+}
+
+// grew is the callback of Store.FollowGrowth.
+func (t *timetable[K, S]) grew(shards []logstore.Shard) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i, sh := range shards {
+		if i > 0 && sh == shards[i-1] {
+			continue
+		}
+		if owner, ok := t.shards[sh]; ok {
+			if t.markLocked(owner.key); owner.urgent {
+				notify(t.wake)
+			}
+		}
+	}
+}
+
+// mark has the next round visit a key.
+func (t *timetable[K, S]) mark(key K) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.markLocked(key)
+}
+
+func (t *timetable[K, S]) markLocked(key K) {
+	switch s := t.slots[key]; {
+	case s == nil:
+		s = &slot[K, S]{key: key, index: -1}
+		t.slots[key], t.marked = s, append(t.marked, s)
+	case s.index >= 0:
+		heap.Remove(&t.timed, s.index)
+		t.marked = append(t.marked, s)
+	default:
+		s.again = true
+	}
+}
+
+// start begins a round: it hands the due keys to workers, soonest first, and then the marked ones.
+func (t *timetable[K, S]) start(ctx context.Context, now int64) {
+	t.mu.Lock()
+	setBack := now < t.began // times that were counted from the old clock would come late
+	for len(t.timed) > 0 && (t.timed[0].due <= now || setBack) {
+		t.ready = append(t.ready, heap.Pop(&t.timed).(*slot[K, S]))
+	}
+	t.ready, t.marked = append(t.ready, t.marked...), nil
+	t.began, t.planned = now, 0
+	more := min(len(t.ready), expiryWorkers-t.active)
+	t.active += more
+	t.mu.Unlock()
+	t.workers.Add(more)
+	for range more {
+		t.spawn(func() { t.work(ctx) })
+	}
+}
+
+func (t *timetable[K, S]) work(ctx context.Context) {
+	defer t.workers.Done()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for len(t.ready) > 0 && ctx.Err() == nil {
+		s := t.ready[0]
+		if t.ready = t.ready[1:]; len(t.ready) == 0 {
+			t.ready = nil
+		}
+		s.again, t.running[s] = false, struct{}{}
+		t.mu.Unlock()
+		next, err := t.visit(ctx, s.key, &s.state)
+		t.mu.Lock()
+		delete(t.running, s)
+		s.due, t.failure = next, cmp.Or(t.failure, err)
+		t.file(s)
+	}
+	t.active--
+}
+
+// file puts a slot back after its visit. The lock is held.
+func (t *timetable[K, S]) file(s *slot[K, S]) {
+	switch {
+	case s.again || s.due == nextRound:
+		t.marked = append(t.marked, s)
+	case s.due == never:
+		delete(t.slots, s.key)
+	default:
+		heap.Push(&t.timed, s)
+	}
+	if s.due != nextRound && s.due < t.planned {
+		notify(t.wake)
+	}
+}
+
+// await returns when the visits that were started have ended.
+func (t *timetable[K, S]) await() { t.workers.Wait() }
+
+// abandon drops the visits that have not begun. The timetable is not started again.
+func (t *timetable[K, S]) abandon() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.ready = nil
+}
+
+// pause returns the time until the next deadline, up to a limit.
+func (t *timetable[K, S]) pause(now int64, most time.Duration) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.planned = now + most.Milliseconds()
+	if len(t.timed) > 0 {
+		t.planned = min(t.planned, t.timed[0].due)
+	}
+	for _, s := range t.marked {
+		if s.due != nextRound {
+			t.planned = min(t.planned, s.due)
+		}
+	}
+	return millis(max(t.planned-now, 0))
+}
+
+// takeFailure returns the first error of the visits that have ended since the last call.
+func (t *timetable[K, S]) takeFailure() (err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	err, t.failure = t.failure, nil
+	return err
+}
+
+// isBusyBefore reports whether another key's visit is under way that was due before a time.
+func (t *timetable[K, S]) isBusyBefore(deadline int64, except K) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for s := range t.running {
+		if s.key != except && s.due != nextRound && s.due < deadline {
+			return true
+		}
+	}
+	return false
+}
+
+// slotHeap implements heap.Interface, with the soonest slot first.
+type slotHeap[K comparable, S any] []*slot[K, S]
+
+func (h slotHeap[K, S]) Len() int           { return len(h) }
+func (h slotHeap[K, S]) Less(i, j int) bool { return h[i].due < h[j].due }
+
+func (h slotHeap[K, S]) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
+}
+
+func (h *slotHeap[K, S]) Push(x any) {
+	s := x.(*slot[K, S])
+	s.index, *h = len(*h), append(*h, s)
+}
+
+func (h *slotHeap[K, S]) Pop() any {
+	last := len(*h) - 1
+	s := (*h)[last]
+	(*h)[last], s.index = nil, -1
+	*h = (*h)[:last]
+	return s
+}
