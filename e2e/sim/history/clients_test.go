@@ -49,6 +49,7 @@ var writers = map[string]clientKind{
 	"amqp":        {visit: publish, fits: anyFlow, logsIn: true},
 	"amqp-tx":     {visit: publishInTransactions, fits: anyFlow},
 	"amqp-delay":  {visit: publish, fits: anyFlow, delays: true},
+	"amqp-ttl":    {visit: publishToDelayQueues, fits: takesLetters, delays: true},
 	"amqp-ids":    {visit: publishWithIDs, fits: func(f *flow) bool { return f.has("dedup", "brief-dedup") }, resends: true},
 	"amqp10":      {visit: send, fits: hasQueue, logsIn: true},
 	"mqtt":        {visit: publishMQTT, fits: oneFlow, logsIn: true},
