@@ -10,7 +10,13 @@ func (g *Gateway) expiry() round {
 	expirer := g.views.queues.NewExpirer()
 	expirer.WaitFor(g.views.delays)
 	return g.ifLeading(func(ctx context.Context) (time.Duration, error) {
-		pause, err := expirer.StartRound(ctx)
+		pause, err := expirer.StartRound(ctx, g.loops.Go)
 		return expirer.Rest(ctx, pause), err
 	}, expirer.Reset)
+}
+
+// retries returns the round that requeues the messages whose delayed retry is due.
+func (g *Gateway) retries() round {
+	retrier := g.views.queues.NewRetrier()
+	return func(ctx context.Context) (time.Duration, error) { return retrier.StartRound(ctx, g.loops.Go) }
 }

@@ -48,7 +48,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"removing settled records", theLeader, g.removeSettled()},
 		{"consumer timeouts", everyNode, g.sweepQueues},
 		{"expiry", everyNode, g.expiry()}, // it must notice when the node no longer leads
-		{"delayed retries", theLeader, v.queues.NewRetrier().StartRound},
+		{"delayed retries", theLeader, g.retries()},
 		{"moved queues", theLeader, v.queues.NewMoveKeeper().Round},
 		{"bounding undelivered messages", theLeader, v.queues.SweepUndelivered},
 		{"releasing delayed messages", theLeader, g.releaseDelayed},

@@ -59,23 +59,23 @@ func (e *Expirer) Reset() {
 // Round expires what is due, and returns the pause before the next round. The pause holds after an
 // error too, because a queue that has failed waits by itself.
 func (e *Expirer) Round(ctx context.Context) (pause time.Duration, err error) {
-	err = e.start(ctx)
+	err = e.start(ctx, e.v.spawn)
 	e.expiry.times.await()
 	return e.outcome(cmp.Or(err, ctx.Err()))
 }
 
 // StartRound is Round without the wait for the work, so that a slow queue delays no other. A later
-// call returns the errors.
-func (e *Expirer) StartRound(ctx context.Context) (pause time.Duration, err error) {
-	return e.outcome(e.start(ctx))
+// call returns the errors. The caller waits for the goroutines of spawn before it closes the view.
+func (e *Expirer) StartRound(ctx context.Context, spawn func(func())) (pause time.Duration, err error) {
+	return e.outcome(e.start(ctx, spawn))
 }
 
-func (e *Expirer) start(ctx context.Context) error {
+func (e *Expirer) start(ctx context.Context, spawn func(func())) error {
 	if e.expiry == nil {
 		e.expiry = newExpiry(e.v, e.delays)
 	}
 	e.expiry.markChanged()
-	e.expiry.times.start(ctx, e.v.now().UnixMilli())
+	e.expiry.times.start(ctx, spawn, e.v.now().UnixMilli())
 	if !e.tidied {
 		if err := e.v.removeStrayUses(ctx); err != nil {
 			return fmt.Errorf("removing keys of deleted queues: %w", err)
@@ -104,8 +104,8 @@ func (e *Expirer) Rest(ctx context.Context, pause time.Duration) time.Duration {
 	return min(pause, expiryPauseLeast)
 }
 
-// expiry is an Expirer's state between two resets. The Expirer's goroutine owns the feeds.
-// The workers of the timetable run the visits (expiry_visit.go).
+// expiry is an Expirer's state between two resets. The Expirer's goroutine owns the feeds. The
+// workers of the timetable run the visits (expiry_visit.go).
 type expiry struct {
 	v      *View
 	delays Delays
@@ -121,7 +121,7 @@ var expiryKeys = [...]string{cursorPrefix, consumerPrefix, usePrefix, sharePrefi
 
 func newExpiry(v *View, delays Delays) *expiry {
 	x := &expiry{v: v, delays: delays, topics: v.topics.NewChanges()}
-	x.times = newTimetable(v.spawn, v.expiries.wake, x.visit)
+	x.times = newTimetable(v.expiries.wake, x.visit)
 	for i, p := range expiryKeys {
 		x.keys[i] = prefix.NewFeed(v.store, p)
 	}

@@ -148,7 +148,7 @@ func TestASlowQueueDelaysNoOther(t *testing.T) {
 		for range 3 {
 			s.publish("quick", "m")
 			s.clock.Add(1)
-			_, err := e.StartRound(t.Context())
+			_, err := e.StartRound(t.Context(), s.v.spawn)
 			s.check(err)
 			synctest.Wait()
 			s.expectStored("quick", 0)

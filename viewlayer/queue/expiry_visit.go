@@ -43,6 +43,9 @@ func (w *watch) update(t *topic.Topic, requeue Placement) {
 		if r, err := rulesOf(t, requeue); err == nil { // every use of the queue reports the error
 			w.idle.expires, w.isShortTimer = r.expires, r.isShortTimer()
 		}
+		if w.idle.expires > 0 { // a shorter period could end before the declaration is answered
+			w.idle.expires = max(w.idle.expires, expiryPause)
+		}
 	}
 	for w.t = t; len(w.parts) < len(t.Shards); {
 		w.parts = append(w.parts, partWatch{newCursor(t.ID, len(w.parts)), outlook{noHeads, never}})

@@ -50,7 +50,7 @@ func (v *View) NewRetrier() *Retrier {
 // Round requeues what is due, and returns the pause before the next round. The pause holds after an
 // error too, because a shard that has failed waits by itself.
 func (r *Retrier) Round(ctx context.Context) (pause time.Duration, err error) {
-	r.start(ctx)
+	r.start(ctx, r.v.spawn)
 	r.times.await()
 	if r.times.pause(r.v.now().UnixMilli(), retryPause) > 0 {
 		pause = retryPause
@@ -59,15 +59,15 @@ func (r *Retrier) Round(ctx context.Context) (pause time.Duration, err error) {
 }
 
 // StartRound is Round without the wait for the work, so that a slow queue delays no other. A later
-// call returns the errors.
-func (r *Retrier) StartRound(ctx context.Context) (pause time.Duration, err error) {
-	r.start(ctx)
+// call returns the errors. The caller waits for the goroutines of spawn before it closes the view.
+func (r *Retrier) StartRound(ctx context.Context, spawn func(func())) (pause time.Duration, err error) {
+	r.start(ctx, spawn)
 	return max(r.times.pause(r.v.now().UnixMilli(), retryPause), expiryPauseLeast), r.times.takeFailure()
 }
 
-func (r *Retrier) start(ctx context.Context) {
+func (r *Retrier) start(ctx context.Context, spawn func(func())) {
 	if r.times == nil {
-		r.times = newTimetable(r.v.spawn, nil, r.visit)
+		r.times = newTimetable(nil, r.visit)
 		r.v.store.FollowGrowth(r.times.grew)
 	}
 	r.deletions.Poll(r.shards.Stop, func(e logstore.Event) {
@@ -84,7 +84,7 @@ func (r *Retrier) start(ctx context.Context) {
 		}
 	})
 	r.times.forgetDropped(r.v.store)
-	r.times.start(ctx, r.v.now().UnixMilli())
+	r.times.start(ctx, spawn, r.v.now().UnixMilli())
 }
 
 // visit does what is due in a retry shard, and returns the time of its next visit.

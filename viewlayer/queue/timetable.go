@@ -30,7 +30,6 @@ const (
 type timetable[K comparable, S any] struct {
 	// visit returns the time of the key's next visit in Unix ms. With never, the state is dropped.
 	visit   func(context.Context, K, *S) (next int64, err error)
-	spawn   func(func())
 	wake    chan<- struct{} // is signalled if a round is needed before the pause is over; may be nil
 	workers sync.WaitGroup
 
@@ -62,9 +61,9 @@ type slot[K comparable, S any] struct {
 	again bool // the key was marked after its visit began
 }
 
-func newTimetable[K comparable, S any](spawn func(func()), wake chan<- struct{}, visit func(context.Context, K, *S) (int64, error)) *timetable[K, S] {
+func newTimetable[K comparable, S any](wake chan<- struct{}, visit func(context.Context, K, *S) (int64, error)) *timetable[K, S] {
 	return &timetable[K, S]{
-		visit: visit, spawn: spawn, wake: wake,
+		visit: visit, wake: wake,
 		shards: map[logstore.Shard]shardOwner[K]{}, slots: map[K]*slot[K, S]{}, running: map[*slot[K, S]]struct{}{},
 	}
 }
@@ -136,7 +135,7 @@ func (t *timetable[K, S]) markLocked(key K) {
 }
 
 // start begins a round: it hands the due keys to workers, soonest first, and then the marked ones.
-func (t *timetable[K, S]) start(ctx context.Context, now int64) {
+func (t *timetable[K, S]) start(ctx context.Context, spawn func(func()), now int64) {
 	t.mu.Lock()
 	setBack := now < t.began // times that were counted from the old clock would come late
 	for len(t.timed) > 0 && (t.timed[0].due <= now || setBack) {
@@ -149,7 +148,7 @@ func (t *timetable[K, S]) start(ctx context.Context, now int64) {
 	t.mu.Unlock()
 	t.workers.Add(more)
 	for range more {
-		t.spawn(func() { t.work(ctx) })
+		spawn(func() { t.work(ctx) })
 	}
 }
 
