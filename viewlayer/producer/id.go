@@ -143,7 +143,8 @@ func (p *Producers) Sweep() (next time.Duration, err error) {
 		return true
 	})
 	flush()
-	if err = errors.Join(err, damaged); more {
+	err = errors.Join(err, damaged)
+	if more {
 		return time.Second, err
 	}
 	p.swept = ""

@@ -146,7 +146,8 @@ func (x *expiry) markChanged() {
 	for i, feed := range x.keys {
 		feed.Poll(x.topics.Stop, func(e logstore.Event) {
 			var id topic.ID
-			if copy(id[:], e.Key[len(expiryKeys[i]):]); e.Seq > 0 {
+			copy(id[:], e.Key[len(expiryKeys[i]):])
+			if e.Seq > 0 {
 				x.times.mark(id)
 			}
 		})

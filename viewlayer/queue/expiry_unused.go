@@ -68,7 +68,8 @@ func (x *expiry) tendUnused(ctx context.Context, w *watch) (next int64, err erro
 		return 0, err
 	}
 	u, now := x.v.takersOf(w.t), x.v.now()
-	if next = never; u.shares || redriven { // share members and acks change no key of the queue
+	next = never
+	if u.shares || redriven { // share members and acks change no key of the queue
 		next = now.UnixMilli() + min(recheckSoon, idle.expires.Milliseconds())
 	}
 	if u.some() || redriven {

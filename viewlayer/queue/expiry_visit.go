@@ -102,7 +102,8 @@ func (x *expiry) tendMessages(ctx context.Context, w *watch, now int64) (next in
 	x.v.mu.Lock()
 	q := x.v.queues[w.t.ID]
 	x.v.mu.Unlock()
-	if next = resend; q != nil {
+	next = resend
+	if q != nil {
 		next = min(next, now+recheckSoon)
 	}
 	unsure := x.hasUnreadable(w.t) // before the heads are read, so that no record slips between

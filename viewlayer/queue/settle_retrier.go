@@ -95,7 +95,8 @@ func (r *Retrier) visit(ctx context.Context, s retryShard, w *retryWatch) (next 
 	}
 	now := r.v.now().UnixMilli()
 	if empty := first == end; w.retryShard != s || w.first != first || w.empty != empty {
-		if *w = (retryWatch{retryShard: s, first: first, empty: empty}); empty {
+		*w = retryWatch{retryShard: s, first: first, empty: empty}
+		if empty {
 			w.due = now + retryShardIdle
 		}
 	}

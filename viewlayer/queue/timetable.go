@@ -107,7 +107,8 @@ func (t *timetable[K, S]) grew(shards []logstore.Shard) {
 			continue
 		}
 		if owner, ok := t.shards[sh]; ok {
-			if t.markLocked(owner.key); owner.urgent {
+			t.markLocked(owner.key)
+			if owner.urgent {
 				notify(t.wake)
 			}
 		}
