@@ -272,7 +272,9 @@ func (tx *transaction) commit() error {
 	}
 	accepts, rejects := tx.settled[outcome{kind: accepted}], tx.settled[outcome{kind: discarded}]
 	if messages.Len()+len(accepts)+len(rejects) > 0 {
-		err = s.holder().CommitWith(c.Waits, leasesOf(accepts), leasesOf(rejects), tx.annotated, messages)
+		err = c.AwaitBucket(c.noteAlive, func() error {
+			return s.holder().CommitWith(c.Waits, leasesOf(accepts), leasesOf(rejects), tx.annotated, messages)
+		})
 	}
 	if errors.Is(err, logstore.ErrConflict) {
 		return raise(wire.PreconditionFailed, "%v", err)
