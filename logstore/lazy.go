@@ -43,6 +43,8 @@ type lazyRecords struct {
 	written atomic.Uint64 // the position up to which only such records are not synced
 	hurry   chan struct{} // asks the writer to sync now, because an ordinary reader waits
 
+	transient map[Shard]bool // see MarkTransient; the store's lock guards it
+
 	mu        sync.Mutex
 	shards    map[Shard]struct{} // those that have such records
 	end       position           // of the last such record
@@ -62,14 +64,19 @@ func (l *lazyRecords) changeFollowers(change func(map[*func([]Shard)]struct{})) 
 // publishUnsynced lets readers of unsynced records see a group that needs no more syncs.
 func (s *Store) publishUnsynced(g *group) {
 	l := &s.lazy
-	if len(g.grown) == 0 {
+	if len(g.grown)+len(g.transient) == 0 {
 		return
 	}
 	l.written.Store(uint64(g.end()))
 	l.tellFollowers(g.grown)
+	l.tellFollowers(g.transient)
+	s.growth.tell(g.transient)
 }
 
 func (l *lazyRecords) tellFollowers(shards []Shard) {
+	if len(shards) == 0 {
+		return
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for f := range l.followers {

@@ -39,8 +39,10 @@ type group struct {
 	records int        // that clients have sent; a durable transaction counts at least once
 	sync    bool       // somebody waits for it to be on the disk
 	prompt  bool       // it has a transaction that is not Lazy
-	force   bool       // whatever the policy
-	last    bool       // of its segment: seal it
+	// transient has the transient shards that have grown, which grown leaves out.
+	transient []Shard
+	force     bool // whatever the policy
+	last      bool // of its segment: seal it
 
 	began timing.Instant // when the ordering of its first request began
 }
@@ -53,7 +55,7 @@ func (g *group) end() position { return at(g.seg.id, g.pos+uint32(len(g.buf))) }
 // reset makes an empty group of a used one, and lets go of what an unusual entry needed.
 func (g *group) reset() {
 	clear(g.waiters)
-	*g = group{buf: g.buf[:0], waiters: g.waiters[:0], grown: g.grown[:0]}
+	*g = group{buf: g.buf[:0], waiters: g.waiters[:0], grown: g.grown[:0], transient: g.transient[:0]}
 	if cap(g.buf) > 2*groupBytes {
 		g.buf = nil
 	}
@@ -385,6 +387,8 @@ func (o *orderer) enter(r *request) {
 		if op.kind != opAppend {
 			if op.isTouch() {
 				g.grown = append(g.grown, op.shard)
+			} else if op.kind == opDropShard {
+				delete(s.lazy.transient, op.shard)
 			}
 			continue
 		}
@@ -400,7 +404,11 @@ func (o *orderer) enter(r *request) {
 		tail := &s.st.shards.own(op.shard).local
 		tail.advance(uint32(seg.id))
 		seg.index.AppendEnding(&tail.chain, locOf(op.shard, base, op.batch, pos), seg.pos+uint32(len(g.buf)-start))
-		g.grown = append(g.grown, op.shard)
+		if s.lazy.transient[op.shard] {
+			g.transient = append(g.transient, op.shard)
+		} else {
+			g.grown = append(g.grown, op.shard)
+		}
 	}
 	unsynced := segment.Unsynced(seq, s.durableSeq.Load())
 	if unsynced > segment.UnsyncedUnknown/2 {
@@ -409,14 +417,15 @@ func (o *orderer) enter(r *request) {
 	segment.FinishEntry(g.buf[start:], seg.salt, seq, unsynced, segment.KindTxn, meta)
 	seg.pos += uint32(len(g.buf) - start)
 	seg.lastSeq, g.lastSeq = seq, seq
-	if t.Wait != Lazy {
+	wait := s.durabilityOf(t)
+	if wait != Lazy {
 		g.prompt = true
 		g.sync = g.sync || appends > 0 // nobody may read them before
 	}
 	switch {
-	case t.Wait == Durable:
+	case wait == Durable:
 		g.records += max(records, 1)
-	case t.Wait == Relaxed && !t.MakesRoom: // claims get fewer when syncs do, whatever the clients' rate
+	case wait == Relaxed && !t.MakesRoom: // claims get fewer when syncs do, whatever the clients' rate
 		g.records += records
 	}
 	r.res.take(&o.out)

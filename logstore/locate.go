@@ -46,7 +46,9 @@ type step struct {
 
 // visibleNext is the offset behind the shard's last batch that may be read. The store's lock is
 // held.
-func (s *Store) visibleNext(p *shard) int64 { return s.nextBefore(p, s.readLimit(false)) }
+func (s *Store) visibleNext(sh Shard, p *shard) int64 {
+	return s.nextBefore(p, s.readLimit(s.lazy.transient[sh]))
+}
 
 // nextBefore is the offset behind the shard's last batch before a position. The store's lock is
 // held.
@@ -87,7 +89,7 @@ func (s *Store) locate(sh Shard, from int64, max int, strict bool, buf *Buffer) 
 		return step{}, &UnknownShardError{sh}
 	}
 	p = buf.view(p)
-	next := s.nextBefore(p, s.readLimit(buf.Unsynced))
+	next := s.nextBefore(p, s.readLimit(buf.Unsynced || s.lazy.transient[sh]))
 	first := min(p.first, next)
 	if strict && (from < first || from > next) {
 		s.mu.RUnlock()

@@ -9,7 +9,7 @@ func (s *Store) NextLive(sh Shard, from int64) (int64, error) {
 	if p == nil {
 		return 0, &UnknownShardError{sh}
 	}
-	end := s.visibleNext(p)
+	end := s.visibleNext(sh, p)
 	if from >= end {
 		return from, nil
 	}

@@ -148,7 +148,7 @@ func (s *Store) Bounds(sh Shard) (first, next int64, err error) {
 	if p == nil {
 		return 0, 0, &UnknownShardError{sh}
 	}
-	next = s.visibleNext(p)
+	next = s.visibleNext(sh, p)
 	return min(p.first, next), next, nil
 }
 

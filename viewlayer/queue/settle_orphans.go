@@ -53,6 +53,9 @@ func (r *reaping) readOwnClaims(ctx context.Context) error {
 	if err := v.store.CatchUp(ctx); err != nil {
 		return err
 	}
+	if err := v.awaitReadable(ctx); err != nil { // the claims of lazy queues start no sync
+		return err
+	}
 	from, next, err := v.store.Bounds(v.index)
 	if err != nil {
 		return err

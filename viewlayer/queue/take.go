@@ -366,6 +366,9 @@ func (q *Queue) commitTake(ctx context.Context, txn logstore.Txn, part int, item
 		txn.Do = append(txn.Do, op)
 	}
 	txn.Do = q.rotation.appendPass(txn.Do, t.grants)
+	if q.v.isLazy(q.t) && len(t.deaths.runs) == 0 {
+		txn.Wait = logstore.Lazy
+	}
 	txn.Patient = len(t.grants) > 0 // only a take that delivers must learn its outcome
 	txn.MakesRoom = true            // a message can leave a full disk only if it can be taken
 	res, err := q.proposeTake(ctx, txn, part, items)

@@ -111,6 +111,9 @@ func (h *Holder) planAndCommit(ctx context.Context, claims []*claim, how *settle
 			h.deaths.reset()
 		} else {
 			e = planned
+			if h.v.settlesLazily(claims, how) {
+				e.txn.Wait = logstore.Lazy
+			}
 			res, err = h.v.commit(ctx, e.txn)
 		}
 		h.mover.finder.memory, h.deaths.memory = nil, nil

@@ -39,6 +39,7 @@ func (q *Queue) grow() error {
 	if t == q.partsOf {
 		return nil
 	}
+	q.v.markIfLazy(t)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.partsOf != nil && q.partsOf.Implicit != t.Implicit { // the adoption may sort what was read

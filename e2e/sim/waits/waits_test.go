@@ -38,7 +38,7 @@ var table = []struct {
 	{"a delivery, from its publish", deliver, waits{1, 1}, waits{4, 5}, false},
 	{"a delivery, from the previous ack", deliverNext, waits{0, 1}, waits{4, 3}, true},
 	{"a get", get, waits{1, 1}, waits{2, 3}, false},
-	{"a call through exclusive queues", call, waits{2, 2}, waits{8, 10}, false},
+	{"a call through exclusive queues", call, waits{0, 2}, waits{8, 10}, false},
 }
 
 // unit is the time of the sync or the round trip that is counted. It is long beside the
