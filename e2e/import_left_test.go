@@ -138,7 +138,7 @@ func TestAQueueDoesNotExpireAtTheSourceWhileItWaitsForItsTurn(t *testing.T) {
 	sim.OrSoak(t)
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
-	// Each turn lasts half a second, so the last of these queues would have theirs too late.
+	// With few channels the queues take turns of half a second, and the last would come too late.
 	expiring, lasting := map[string]amqp.Table{}, map[string]amqp.Table{}
 	for i := range 64 {
 		name := fmt.Sprint("q", i)
@@ -152,12 +152,13 @@ func TestAQueueDoesNotExpireAtTheSourceWhileItWaitsForItsTurn(t *testing.T) {
 	for name := range expiring {
 		must(t, publishNumbered(ch, name, 0, 1))
 	}
+	there.put("user-limits/mover/max-channels", `{"value": 30}`)
 	follower := startImport(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -vhosts shop -definitions=false -follow")
 	for name := range expiring {
 		awaitReady(t, local, name, 1)
 	}
 	follower.cancel()
-	follower.ends(t, 0, "'q1' in vhost 'shop' has a TTL of 10m0s")
+	follower.ends(t, 0, "their messages can EXPIRE at the source")
 }
 
 func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {

@@ -304,7 +304,7 @@ func TestRealRabbitMQMovesInOverFewConnections(t *testing.T) {
 }
 
 func followMany(t *testing.T, there, here rabbitSide, b *harness.Broker) {
-	// The queues that are full here outnumber the turns, and must not hold up the others.
+	// The queues that are full here must not hold up the others.
 	queues, full := map[string]amqp.Table{}, map[string]amqp.Table{}
 	for i := range 20 {
 		queues[fmt.Sprint("q", i)] = nil
@@ -329,7 +329,8 @@ func followMany(t *testing.T, there, here rabbitSide, b *harness.Broker) {
 			awaitReady(t, local, fmt.Sprint("q", i), round+1)
 		}
 	}
-	declare(t, there.channel(), "late", nil)
+	_, err := ch.QueueDeclare("late", true, true, false, false, nil) // no follower takes up an auto-delete queue
+	must(t, err)
 	await(t, "the source's list of queues", func() error { return there.get("queues/shop/late", new(any)) })
 	follower.cancel()
 	follower.ends(t, 1, "left: queue 'late' in vhost 'shop'", "has left 1 object")

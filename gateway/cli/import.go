@@ -106,6 +106,10 @@ func addPattern(fs *flag.FlagSet, names string, p *importer.Pattern) {
 	fs.Func("except-"+names, "not the "+names+" whose whole name matches this `REGEXP`", into(&p.Except))
 }
 
+// importConnections bounds an import's connections to the node. They stay open, because hundreds of
+// queues with a new one for each request would use up the machine's ports.
+const importConnections = 32
+
 // run runs an import with a progress line that counts in this unit, and prints its summary.
 func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) (importer.Summary, error)) error {
 	job := &f.job
@@ -115,6 +119,13 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 	if err := r.node.trust(); err != nil { // the first request would do it, and there are several at once
 		return err
 	}
+	transport, isOwn := r.node.client.Transport.(*http.Transport)
+	if !isOwn {
+		transport = http.DefaultTransport.(*http.Transport).Clone()
+	}
+	transport.MaxConnsPerHost, transport.MaxIdleConnsPerHost = importConnections, importConnections
+	r.node.client.Transport = transport
+	defer transport.CloseIdleConnections()
 	out := &importOutput{progress: r.progress(unit), job: job}
 	r.Stderr = out.to(r.Stderr)
 	stdout := out.to(r.Stdout)

@@ -1,8 +1,6 @@
 package importer
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,26 +9,16 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// The source is read with the broker's own codec, because client libraries decode the properties:
-// they lose the order of headers, and cannot tell an absent priority from priority 0.
-
-const (
-	onlyChannel = 1
-	frameMax    = 128 << 10
-)
-
-// amqpConn is a connection to the source with one channel. It belongs to one goroutine.
-type amqpConn struct {
-	conn   net.Conn
-	events chan amqpEvent
-	closed chan struct{}
-	err    error // why events was closed
+// amqpChannel is a channel to the source with at most one consumer. It belongs to one goroutine.
+type amqpChannel struct {
+	*remote.Channel
+	isShared bool // other queues have channels on its connection
 
 	consumers int // how many it has started
 	prefetch  int // of the last one
@@ -39,122 +27,92 @@ type amqpConn struct {
 	unwanted             []uint64 // the tags of deliveries that are not stored, and go back
 }
 
-// amqpEvent is a method of the source, and the content of a delivery.
-type amqpEvent struct {
-	method  wire.Method
-	content importapi.Message
-	size    uint64 // of the body; the content has none if it is over record.MaxBatchSize
+func (r *RabbitMQ) dialer() remote.Dialer {
+	return remote.Dialer{
+		Name: "polylog import", User: r.User, Password: r.Password,
+		Connect: func(ctx context.Context) (net.Conn, error) { return dial(ctx, r.AMQP, r.AMQPTLS) },
+		Check: func(server message.Table) error {
+			if !r.source.isServer(server) { // Polylog itself may have taken the port of a stopped source
+				return fmt.Errorf("that is not the broker of %s", r.Management)
+			}
+			return nil
+		},
+	}
 }
 
-func (r *RabbitMQ) dial(ctx context.Context, vhost string) (*amqpConn, error) {
-	conn, err := dial(ctx, r.AMQP, r.AMQPTLS)
-	if err == nil {
-		c := &amqpConn{conn: conn, events: make(chan amqpEvent), closed: make(chan struct{})}
-		go c.read()
-		defer context.AfterFunc(ctx, func() { conn.Close() })()
-		if err = c.open(r, vhost); err == nil {
-			return c, nil
-		}
-		c.drop()
-	}
-	return nil, fmt.Errorf("connecting to vhost %q at %s: %w", vhost, r.AMQP, err)
+// dial returns a channel on a connection of its own.
+func (r *RabbitMQ) dial(ctx context.Context, vhost string) (*amqpChannel, error) {
+	return r.openChannel(ctx, vhost, false)
 }
 
-func (c *amqpConn) open(r *RabbitMQ, vhost string) error {
-	var b message.TableBuilder
-	b.Text("connection_name", "polylog import")
-	b.OpenTable("capabilities")
-	b.Bool("consumer_cancel_notify", true)
-	b.Bool("authentication_failure_close", true)
-	b.Close()
-	properties, _ := b.Table() // it is well formed
-	if _, err := c.conn.Write([]byte(wire.Header0091)); err != nil {
-		return err
+func (r *RabbitMQ) openChannel(ctx context.Context, vhost string, isShared bool) (*amqpChannel, error) {
+	open := r.dialer().Open
+	if isShared {
+		open = r.shared.Open
 	}
-	start, err := answerOf[*wire.ConnectionStart](c, 0, nil)
+	ch, err := open(ctx, vhost)
+	c := &amqpChannel{Channel: ch, isShared: isShared}
 	if err != nil {
+		return nil, fmt.Errorf("connecting to vhost %q at %s: %w", vhost, r.AMQP, c.explain(err))
+	}
+	return c, nil
+}
+
+var (
+	errSilent = errors.New("the source does not answer")
+	// errAnyQueue is a failure of which any queue on a shared connection may be the cause.
+	errAnyQueue = errors.New("the source has closed the connection of several queues")
+)
+
+// explain says of a channel's error whom it concerns, and whether it lasts.
+func (c *amqpChannel) explain(err error) error {
+	e, isClosed := errors.AsType[*remote.CloseError](err)
+	switch {
+	case errors.Is(err, remote.ErrSilent):
+		return errSilent
+	case errors.Is(err, remote.ErrCancelled):
+		return local{errors.New("the source has cancelled the consumer")}
+	case !isClosed:
 		return err
+	case c.isShared && e.Scope == remote.OfConnection && e.Code != wire.ConnectionForced:
+		return fmt.Errorf("%w with %v", errAnyQueue, e)
 	}
-	// Another broker must not get the password. Polylog itself may have taken the port of a stopped
-	// source.
-	if server, _, _ := message.ParseTable(start.ServerProperties); !r.source.isServer(server) { // an unreadable table is empty
-		return fmt.Errorf("that is not the broker of %s", r.Management)
+	// A source that refuses a vhost may admit the user to others.
+	if err = closedBy(e); e.Scope == remote.OfChannel || e.Scope == remote.OfVhost && isLasting(err) {
+		return local{err}
 	}
-	tune, err := answerOf[*wire.ConnectionTune](c, 0, &wire.ConnectionStartOk{
-		ClientProperties: properties.Bytes(), Mechanism: []byte("PLAIN"), Response: []byte("\x00" + r.User + "\x00" + r.Password), Locale: []byte("en_US"),
-	})
-	if err != nil {
-		return err
-	}
-	// Without heartbeats the connection outlasts a long wait for the node. An idle consumer asks for
-	// its queue's length instead, which shows whether the source lives.
-	if err := c.send(0, &wire.ConnectionTuneOk{ChannelMax: onlyChannel, FrameMax: min(cmp.Or(tune.FrameMax, frameMax), frameMax)}); err != nil {
-		return err
-	}
-	if _, err := answerOf[*wire.ConnectionOpenOk](c, 0, &wire.ConnectionOpen{VirtualHost: []byte(vhost)}); isLasting(err) {
-		return local{err} // the source refuses this vhost, and may admit the user to others
-	} else if err != nil {
-		return err
-	}
-	_, err = answerOf[*wire.ChannelOpenOk](c, onlyChannel, &wire.ChannelOpen{})
 	return err
 }
 
-func (c *amqpConn) send(channel uint16, m wire.Method) error {
-	if err := c.conn.SetWriteDeadline(time.Now().Add(answerTimeout)); err != nil {
-		return err
-	}
-	_, err := c.conn.Write(m.AppendFrame(nil, channel))
-	return err
-}
+func (c *amqpChannel) send(m wire.Method) error { return c.explain(c.Send(m)) }
 
-var errSilent = errors.New("the source does not answer")
-
-// answerOf sends a request, unless that is nil, and waits for a method of the type M. It drops the
-// deliveries before it, which the source requeues when the connection ends.
-func answerOf[M wire.Method](c *amqpConn, channel uint16, request wire.Method) (answer M, err error) {
-	if request != nil {
-		if err := c.send(channel, request); err != nil {
-			return answer, err
-		}
-	}
-	for late := time.After(answerTimeout); ; {
-		select {
-		case e, open := <-c.events:
-			if !open {
-				return answer, c.err
-			}
-			if answer, is := e.method.(M); is {
-				return answer, nil
-			}
-		case <-late:
-			return answer, errSilent
-		}
-	}
+func answerOf[M wire.Method](c *amqpChannel, request wire.Method) (M, error) {
+	answer, err := remote.Call[M](c.Channel, request)
+	return answer, c.explain(err)
 }
 
 func askLength(queue string) wire.Method {
 	return &wire.QueueDeclare{Queue: []byte(queue), Passive: true}
 }
 
-// consume starts the connection's consumer. The arguments are a field table as on the wire.
-func (c *amqpConn) consume(queue string, prefetch int, arguments message.Table) error {
-	if _, err := answerOf[*wire.BasicQosOk](c, onlyChannel, &wire.BasicQos{PrefetchCount: uint16(prefetch)}); err != nil {
+// consume starts the channel's consumer. The arguments are a field table as on the wire.
+func (c *amqpChannel) consume(queue string, prefetch int, arguments message.Table) error {
+	if _, err := answerOf[*wire.BasicQosOk](c, &wire.BasicQos{PrefetchCount: uint16(prefetch)}); err != nil {
 		return err
 	}
 	c.consumers, c.prefetch = c.consumers+1, prefetch
 	// A delivery that overtook consume-ok would be dropped by answerOf, so no answer is asked for.
-	return c.send(onlyChannel, &wire.BasicConsume{Queue: []byte(queue), ConsumerTag: c.consumerTag(), NoWait: true, Arguments: arguments.Bytes()})
+	return c.send(&wire.BasicConsume{Queue: []byte(queue), ConsumerTag: c.consumerTag(), NoWait: true, Arguments: arguments.Bytes()})
 }
 
 // consumerTag is new for each consumer, because a quorum queue would revive a cancelled one.
-func (c *amqpConn) consumerTag() []byte { return fmt.Appendf(nil, "polylog-import-%d", c.consumers) }
+func (c *amqpChannel) consumerTag() []byte { return fmt.Appendf(nil, "polylog-import-%d", c.consumers) }
 
 // acknowledge tells the source of all messages that the node has stored. It returns the unwanted
 // ones first, because the acknowledgement would cover them too.
-func (c *amqpConn) acknowledge() error {
+func (c *amqpChannel) acknowledge() error {
 	for ; len(c.unwanted) > 0; c.unwanted = c.unwanted[1:] {
-		if err := c.send(onlyChannel, &wire.BasicNack{DeliveryTag: c.unwanted[0], Requeue: true}); err != nil {
+		if err := c.send(&wire.BasicNack{DeliveryTag: c.unwanted[0], Requeue: true}); err != nil {
 			return err
 		}
 	}
@@ -162,99 +120,30 @@ func (c *amqpConn) acknowledge() error {
 		return nil
 	}
 	c.acknowledged = c.stored
-	return c.send(onlyChannel, &wire.BasicAck{DeliveryTag: c.stored, Multiple: true})
+	return c.send(&wire.BasicAck{DeliveryTag: c.stored, Multiple: true})
 }
 
-// close ends the connection when the source has taken all acknowledgements.
-func (c *amqpConn) close() error {
-	_, err := answerOf[*wire.ChannelCloseOk](c, onlyChannel, &wire.ChannelClose{ReplyCode: uint16(wire.Success)})
-	if err == nil {
-		_, err = answerOf[*wire.ConnectionCloseOk](c, 0, &wire.ConnectionClose{ReplyCode: uint16(wire.Success)})
-	}
-	return err
-}
+func (c *amqpChannel) close() error { return c.explain(c.Close()) }
 
 // giveBack requeues the consumer's messages. A connection that just breaks would count as a failed
 // delivery for each message, and might lose the last acknowledgements.
-func (c *amqpConn) giveBack() error {
-	if _, err := answerOf[*wire.BasicCancelOk](c, onlyChannel, &wire.BasicCancel{ConsumerTag: c.consumerTag()}); err != nil {
+func (c *amqpChannel) giveBack() error {
+	if _, err := answerOf[*wire.BasicCancelOk](c, &wire.BasicCancel{ConsumerTag: c.consumerTag()}); err != nil {
 		return err
 	}
 	if err := c.acknowledge(); err != nil {
 		return err
 	}
-	return c.send(onlyChannel, &wire.BasicNack{Multiple: true, Requeue: true})
-}
-
-// drop frees the connection. It is called once, also after close.
-func (c *amqpConn) drop() {
-	close(c.closed)
-	c.conn.Close()
-}
-
-// read passes on one event at a time, so that what the node has no room for waits at the source.
-func (c *amqpConn) read() {
-	defer close(c.events)
-	frames := wire.NewReader(stream.NewReader(c.conn, frameMax+wire.FrameOverhead), frameMax+wire.FrameOverhead)
-	for {
-		e, err := readEvent(frames)
-		if c.err = err; err != nil {
-			return
-		}
-		select {
-		case c.events <- e:
-		case <-c.closed:
-			return
-		}
-	}
-}
-
-func nextFrame(frames *wire.Reader, kind byte) ([]byte, error) {
-	for {
-		switch f, err := frames.Next(); {
-		case err != nil:
-			return nil, fmt.Errorf("reading from the source: %w", err)
-		case f.Type == kind:
-			return f.Payload, nil
-		case f.Type != wire.FrameHeartbeat:
-			return nil, fmt.Errorf("the source sent a frame of type %d in place of type %d", f.Type, kind)
-		}
-	}
-}
-
-func readEvent(frames *wire.Reader) (e amqpEvent, err error) {
-	payload, err := nextFrame(frames, wire.FrameMethod)
-	if err != nil {
-		return e, err
-	}
-	id, args, err := wire.SplitMethod(payload)
-	if e.method = wire.New(id); err != nil || e.method == nil {
-		return e, errors.New("the source does not speak AMQP 0-9-1")
-	}
-	if err := e.method.Decode(bytes.Clone(args)); err != nil {
-		return e, err
-	}
-	switch m := e.method.(type) {
-	case *wire.ConnectionClose:
-		err = closedBy(m.ReplyCode, m.ReplyText)
-	case *wire.ChannelClose:
-		err = local{closedBy(m.ReplyCode, m.ReplyText)}
-	case *wire.BasicCancel:
-		err = local{errors.New("the source has cancelled the consumer")}
-	case *wire.BasicDeliver:
-		e.content, e.size, err = readContent(frames)
-		e.content.Exchange, e.content.RoutingKey = m.Exchange, m.RoutingKey
-	}
-	return e, err
+	return c.send(&wire.BasicNack{Multiple: true, Requeue: true})
 }
 
 // closedBy tells refusals from failures that may pass. A queue whose node is down gives 404.
-func closedBy(code uint16, text []byte) error {
-	err := fmt.Errorf("the source says %d %s", code, text)
-	if isAtConnectionLimit(string(text)) {
+func closedBy(e *remote.CloseError) error {
+	err := fmt.Errorf("the source says %v", e)
+	if isAtLimit(e.Text) {
 		return err
 	}
-	if c := wire.Code(code); c == wire.AccessRefused || c == wire.NotAllowed || c == wire.ResourceLocked || c == wire.NotImplemented {
+	if c := e.Code; c == wire.AccessRefused || c == wire.NotAllowed || c == wire.ResourceLocked || c == wire.NotImplemented {
 		return lasting{err}
 	} else if c == wire.InternalError {
 		return fmt.Errorf("%w: %w", errSourceFailed, err)
@@ -262,34 +151,10 @@ func closedBy(code uint16, text []byte) error {
 	return err
 }
 
-// isAtConnectionLimit finds a refusal that passes when other clients leave. It has no code of its
-// own.
-func isAtConnectionLimit(text string) bool {
-	return strings.Contains(text, "connection limit") || strings.Contains(text, "limit max-connections")
-}
-
-func readContent(frames *wire.Reader) (m importapi.Message, size uint64, err error) {
-	payload, err := nextFrame(frames, wire.FrameHeader)
-	if err != nil {
-		return m, 0, err
-	}
-	h, err := wire.ParseHeader(payload)
-	if err != nil {
-		return m, 0, err
-	}
-	m.Properties = bytes.Clone(h.Properties)
-	fits := h.BodySize <= record.MaxBatchSize
-	if fits {
-		m.Body = make([]byte, 0, h.BodySize)
-	}
-	for size < h.BodySize && err == nil {
-		payload, err = nextFrame(frames, wire.FrameBody)
-		size += uint64(len(payload))
-		if fits {
-			m.Body = append(m.Body, payload...)
-		}
-	}
-	return m, size, err
+// isAtLimit finds a refusal of a connection or channel that passes when other clients leave. It
+// has no code of its own.
+func isAtLimit(text string) bool {
+	return strings.Contains(text, "connection limit") || strings.Contains(text, "limit max-") || strings.Contains(text, "number of channels")
 }
 
 // deliveries is a run of messages, and what else the source has said meanwhile.
@@ -316,34 +181,36 @@ const (
 
 // gather collects messages up to about maxBytes, and half the prefetch: the source sends the other
 // half while the node stores these. It returns what it has got together with an error.
-func (c *amqpConn) gather(maxBytes int) (d deliveries, err error) {
+func (c *amqpChannel) gather(maxBytes int) (d deliveries, err error) {
+	c.Release()
 	timer := time.NewTimer(idleTime)
 	defer timer.Stop()
 	for maxBytes > 0 && len(d.messages) < max(c.prefetch/2, 1) && !d.cancelled {
-		select {
-		case <-timer.C:
-			d.paused = true
-			return d, nil
-		case e, open := <-c.events:
-			if !open {
-				return d, c.err
+		e, err := c.Next(timer.C)
+		if err != nil {
+			return d, c.explain(err)
+		}
+		switch m := e.Method.(type) {
+		case nil:
+			if d.paused = !c.Lags(); d.paused || len(d.messages) > 0 {
+				return d, nil
 			}
-			switch m := e.method.(type) {
-			case *wire.BasicDeliver:
-				if len(d.messages) == 0 {
-					timer.Reset(gatherTime)
-				}
-				if e.size > record.MaxBatchSize {
-					d.refused = lastingf("a message has %d bytes, and the log takes at most %d", e.size, record.MaxBatchSize)
-					return d, nil
-				}
-				d.messages, d.tags, d.redelivered = append(d.messages, e.content), append(d.tags, m.DeliveryTag), append(d.redelivered, m.Redelivered)
-				maxBytes -= len(e.content.Body) + len(e.content.Properties)
-			case *wire.QueueDeclareOk:
-				d.length = m
-			case *wire.BasicCancelOk:
-				d.cancelled = true
+			timer.Reset(idleTime)
+		case *wire.BasicDeliver:
+			if len(d.messages) == 0 {
+				timer.Reset(gatherTime)
 			}
+			if e.Size > record.MaxBatchSize {
+				d.refused = lastingf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)
+				return d, nil
+			}
+			d.messages = append(d.messages, importapi.Message{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: e.Properties, Body: e.Body})
+			d.tags, d.redelivered = append(d.tags, m.DeliveryTag), append(d.redelivered, m.Redelivered)
+			maxBytes -= len(e.Body) + len(e.Properties)
+		case *wire.QueueDeclareOk:
+			d.length = m
+		case *wire.BasicCancelOk:
+			d.cancelled = true
 		}
 	}
 	return d, nil
@@ -353,15 +220,15 @@ func (c *amqpConn) gather(maxBytes int) (d deliveries, err error) {
 type liveness struct{ heard time.Time }
 
 // check is called after each gather. It asks an idle source for the queue's length.
-func (l *liveness) check(c *amqpConn, queue string, d *deliveries) error {
+func (l *liveness) check(c *amqpChannel, queue string, d *deliveries) error {
 	if l.heard.IsZero() || len(d.messages) > 0 || d.length != nil {
 		l.heard = time.Now()
 	}
 	if len(d.messages) > 0 {
 		return nil
 	}
-	if time.Since(l.heard) > answerTimeout {
+	if c.IsSilent(l.heard) {
 		return errSilent
 	}
-	return c.send(onlyChannel, askLength(queue))
+	return c.send(askLength(queue))
 }

@@ -21,10 +21,11 @@ import (
 )
 
 // amqp10Conn is an AMQP 1.0 connection to the source, with one session and at most one link. It
-// belongs to one goroutine. It uses the broker's own codec, because a client library would decode
+// has one user at a time. It uses the broker's own codec, because a client library would decode
 // the messages, and could not say when the source has used up its credit.
 type amqp10Conn struct {
 	conn    net.Conn
+	vhost   string
 	in      *bufio.Reader
 	frame   []byte
 	decoder wire.Decoder
@@ -36,6 +37,8 @@ type amqp10Conn struct {
 	isAttached    bool
 }
 
+const frameMax = 128 << 10
+
 // sessionWindow is so wide that only the link's credit limits the source.
 const sessionWindow = math.MaxInt32
 
@@ -43,7 +46,7 @@ const sessionWindow = math.MaxInt32
 func (r *RabbitMQ) dial10(ctx context.Context, vhost string) (*amqp10Conn, error) {
 	conn, err := dial(ctx, r.AMQP, r.AMQPTLS)
 	if err == nil {
-		c := &amqp10Conn{conn: conn, in: bufio.NewReaderSize(conn, 64<<10), closed: make(chan struct{})}
+		c := &amqp10Conn{conn: conn, vhost: vhost, in: bufio.NewReaderSize(conn, 64<<10), closed: make(chan struct{})}
 		defer context.AfterFunc(ctx, func() { conn.Close() })()
 		if err = c.logIn(r.User, r.Password); err == nil {
 			err = c.open(vhost)
@@ -178,7 +181,7 @@ func endedBy(e *wire.Error) error {
 	}
 	text, _, _ := strings.Cut(e.Description, "\n") // a stack trace follows
 	err := fmt.Errorf("the source says %s %.300s", e.Condition, text)
-	if isAtConnectionLimit(text) {
+	if isAtLimit(text) {
 		return err
 	}
 	switch e.Condition {

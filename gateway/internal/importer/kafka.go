@@ -168,7 +168,7 @@ func (k *Kafka) finish(ctx context.Context) error {
 	var open []*kafkaTopic
 	for _, t := range k.sortedTopics() {
 		if t.state.Finished {
-			if slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { return p.end > p.next }) {
+			if t.isWrittenLate() {
 				k.leave(topicObject(t.name), errors.New("it "+writtenLate+", and -except-topics leaves it out"))
 			}
 			continue

@@ -109,17 +109,27 @@ func (k *Kafka) nameGoneGroups(ctx context.Context) error {
 
 // offsetsOf returns a group's offsets in the imported topics. An offset that lies beyond the copied
 // records is lowered to their end, and exact is false then, as it is if one of the group's topics
-// is left at the source.
+// is not copied, or has more at the source than it can get here.
 func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 	exact = true
+	var unchosen []string
 	for name, committed := range k.groups[group].committed {
 		t := k.topics[name]
 		if t == nil {
 			if _, rests := k.resting[name]; rests || k.isLeft(topicObject(name)) {
 				exact = false
 				k.warnOnce("group %q also reads topic '%s', which is not being copied", group, name)
+			} else if !k.Topics.matches(name) {
+				exact, unchosen = false, append(unchosen, "'"+name+"'")
 			}
 			continue
+		}
+		if t.isWrittenLate() {
+			exact = false
+			k.warnOnce("group %q also reads topic '%s', which %s", group, name, writtenLate)
+		}
+		for _, o := range committed {
+			exact = exact && o.Err == nil
 		}
 		in := importapi.Offsets{Group: group, Topic: t.wish.Name}
 		for _, p := range t.partitions[:min(len(t.partitions), len(t.state.Ends))] { // a finished topic grows no more
@@ -134,6 +144,10 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 		if len(in.Offsets) > 0 {
 			all = append(all, in)
 		}
+	}
+	if len(all) > 0 && len(unchosen) > 0 {
+		k.warnOnce("group %q also reads topics that are not chosen, so its offsets in them are NOT copied; "+
+			"choose them too, even if they are finished, before it moves: %s", group, someOf(unchosen))
 	}
 	return all, exact
 }

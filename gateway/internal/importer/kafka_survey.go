@@ -54,6 +54,11 @@ func (t *kafkaTopic) behind() (n int64) {
 	return n
 }
 
+// isWrittenLate reports whether the source has got records since the topic was finished.
+func (t *kafkaTopic) isWrittenLate() bool {
+	return t.state.Finished && slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { return p.end > p.next })
+}
+
 func (t *kafkaTopic) setState(s importapi.State) {
 	t.state = s
 	for i, p := range t.partitions {

@@ -71,12 +71,17 @@ const namesShown = 20
 
 // warnOfOnlyHere names objects of one kind that the node has and the source lacks.
 func (j *Job) warnOfOnlyHere(kind string, names []string) {
-	if len(names) == 0 {
-		return
+	if len(names) > 0 {
+		j.warnOnce("these %s are here and not at the source, and STAY; if they were removed there, delete them here: %s", kind, someOf(names))
 	}
+}
+
+// someOf lists the first distinct names, and counts the others.
+func someOf(names []string) string {
 	slices.Sort(names)
+	names = slices.Compact(names)
 	if more := len(names) - namesShown; more > 0 {
 		names = append(names[:namesShown], fmt.Sprintf("and %d more", more))
 	}
-	j.warnOnce("these %s are here and not at the source, and STAY; if they were removed there, delete them here: %s", kind, strings.Join(names, ", "))
+	return strings.Join(names, ", ")
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -29,11 +30,15 @@ type RabbitMQ struct {
 	Definitions    bool
 	ReadBy         string // the protocols by which messages are read; if empty, the source decides
 
-	source                  overview
-	queues                  []*rabbitQueue
-	unread                  []*rabbitQueue     // the chosen queues whose messages stay
-	defined                 map[[2]string]bool // all queues of the definitions, by vhost and name
-	queueTurns, streamTurns *turns
+	source  overview
+	queues  []*rabbitQueue
+	unread  []*rabbitQueue     // the chosen queues whose messages stay
+	defined map[[2]string]bool // all queues of the definitions, by vhost and name
+
+	queueTurns *turns
+	ownTurns   *turns // for the connections of streams, and of followed queues that cannot share one
+	shared     *remote.Pool
+	lender     *lender
 }
 
 // rabbitQueue is a queue or stream of the source.
@@ -47,6 +52,7 @@ type rabbitQueue struct {
 	redelivered int64  // of the moved ones
 	finished    bool   // the stream takes all writers
 	busy        bool   // the stream was written at the end of its copy, or later
+	hasRequests bool   // one of its messages had a reply-to
 	consumers   uint32 // at the source when it was last asked
 
 	deliveryLimit int64          // the lowest that it may have
@@ -59,7 +65,10 @@ type rabbitQueue struct {
 	otherExit string    // by what else messages leave it at the source, if the source tells
 	served    time.Time // when the source last delivered from it, or had nothing
 
-	// These are for its turns (rabbitmq_turns.go).
+	// These are for its turns (rabbitmq_turns.go, rabbitmq_channels.go).
+	isUrgent   bool // it has a short TTL at the source
+	isSuspect  bool // it was on a shared connection that the source has closed
+	wasFull    bool // it has given way because it was full here, and has stored nothing since
 	isResting  atomic.Bool
 	woken      chan struct{}
 	visitEvery time.Duration // 0 if it does not expire at the source
@@ -111,6 +120,11 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if r.DryRun {
 		r.foreseeUnreadable(file)
 	}
+	r.shared = remote.NewPool(r.dialer(), r.channelsAllowed(file), sharedBytes)
+	r.warnOfFederation(file)
+	if err := r.leaveMisfits(ctx, file); err != nil {
+		return nil, err
+	}
 	if err := r.writeDefinitions(ctx, file); err != nil {
 		return nil, err
 	}
@@ -127,7 +141,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if r.DryRun {
 		return r.plan(), r.leaveUnread(ctx)
 	}
-	err = r.transferAll(ctx)
+	err = r.transferAll(ctx, file, k)
 	transferred := time.Now()
 	if err == nil && !r.Follow {
 		err = cmp.Or(r.leaveShortQueues(ctx), r.leaveShortStreams(ctx, began), r.leaveUnread(ctx))
@@ -151,18 +165,37 @@ func (r *RabbitMQ) checkNode(a importapi.Abilities) error {
 	return lastingf("the node of -http is too old to import by AMQP 1.0; upgrade it, or use -read-by %s", ReadBy091)
 }
 
-func (r *RabbitMQ) transferAll(ctx context.Context) error {
-	r.queueTurns, r.streamTurns = newTurns(), newTurns()
-	queues := r.open()
-	watching, stop := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	defer stop()
-	watcher.Go(func() { r.watch(watching, queues) })
+func (r *RabbitMQ) transferAll(ctx context.Context, file definitions, k *keeper) error {
+	r.ownTurns, r.lender = newTurns(turnsMax), &lender{turns: newTurns(lenderMax), dial: r.dial10}
+	defer r.lender.close()
+	var watched atomic.Pointer[[]*rabbitQueue]
+	watched.Store(new(r.open()))
+	ctx, stop := context.WithCancelCause(ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop(nil)
+	running.Go(func() { r.watch(ctx, &watched) })
 	if !r.Follow {
-		return each(ctx, 2*turnsMax, queues, r.transfer)
+		r.queueTurns = newTurns(turnsMax)
+		return each(ctx, 2*turnsMax, r.open(), r.transfer)
 	}
-	return each(ctx, max(len(queues), 1), queues, r.transfer)
+	r.queueTurns = newTurns(channelsMax)
+	start := func(queues []*rabbitQueue) {
+		watched.Store(new(r.open()))
+		for _, q := range queues {
+			running.Go(func() {
+				if len(queues) > fewQueues && q.before == 0 && q.visitEvery == 0 && !q.isUrgent && q.rest(ctx, false) != nil {
+					return
+				}
+				if err := r.transfer(ctx, q); err != nil {
+					stop(err)
+				}
+			})
+		}
+	}
+	start(r.open())
+	r.newNewcomers(file, k).run(ctx, start)
+	return context.Cause(ctx)
 }
 
 func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
@@ -212,9 +245,9 @@ func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue
 	if err != nil {
 		return 0, fmt.Errorf("%w; -amqp names another address, and -vhosts leaves vhosts out", err)
 	}
-	defer c.drop()
+	defer c.Drop()
 	for i, q := range queues {
-		length, err := answerOf[*wire.QueueDeclareOk](c, onlyChannel, askLength(q.name))
+		length, err := answerOf[*wire.QueueDeclareOk](c, askLength(q.name))
 		if errors.As(err, new(local)) {
 			refused(q, err)
 			return i + 1, nil
@@ -247,7 +280,7 @@ func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 			r.leaveQueue(q, q.withheld)
 		default:
 			var answer importapi.Stored
-			if answer, err = r.checkQueue(ctx, q); err == nil {
+			if answer, err = r.checkQueue(ctx, q, r.DryRun); err == nil {
 				r.Total.Add(q.before)
 				err = r.checkNode(answer.Abilities)
 			}

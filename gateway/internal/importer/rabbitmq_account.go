@@ -32,7 +32,7 @@ func (r *RabbitMQ) leaveUnread(ctx context.Context) error {
 		switch {
 		case r.defined[key], !r.Vhosts.matches(f.Vhost), !r.Queues.matches(f.Name):
 		case q.isStream && r.source.Product == polylog: // checkForPolylog names the topics
-		case q.isStream, r.Finish && !f.Exclusive && f.Unacknowledged > 0:
+		case q.isStream, r.Finish && !f.Exclusive && r.checkAllReady(f) != nil:
 			r.leaveQueue(q, errUndefined)
 		case !f.Exclusive:
 			unread = append(unread, q)

@@ -69,22 +69,16 @@ func (q *rabbitQueue) isRepeat(s sighting) bool {
 	return false
 }
 
-// bothMove is a queueMove that has a connection of AMQP 1.0 too. It holds no message between its
-// rounds.
+// bothMove is a queueMove that reads by AMQP 1.0 too. It holds no message between its rounds.
 type bothMove struct {
 	*queueMove
-	c10       *amqp10Conn // nil until it is needed
 	converter message.AMQP10
 	reach     int // bounds the messages of the next look
 }
 
 func (m *queueMove) moveByBoth(ctx context.Context) error {
 	b := &bothMove{queueMove: m, reach: prefetch}
-	err := b.run(ctx)
-	if b.c10 != nil {
-		b.c10.close()
-	}
-	return err
+	return b.run(ctx)
 }
 
 func (m *bothMove) run(ctx context.Context) error {
@@ -92,7 +86,7 @@ func (m *bothMove) run(ctx context.Context) error {
 	storing, cancel := withGrace(ctx)
 	defer cancel()
 	for !m.isDone && ctx.Err() == nil {
-		length, err := answerOf[*wire.QueueDeclareOk](m.c, onlyChannel, askLength(m.q.name))
+		length, err := answerOf[*wire.QueueDeclareOk](m.c, askLength(m.q.name))
 		if err != nil {
 			return err
 		}
@@ -117,10 +111,18 @@ func (m *bothMove) run(ctx context.Context) error {
 		}
 		m.noteProgress(isEmpty, isIdle)
 		if isIdle && !m.isDone {
-			_ = pause(ctx, pollTime) // the loop ends with ctx
+			_ = pause(ctx, m.pollPause()) // the loop ends with ctx
 		}
 	}
 	return nil
+}
+
+// pollPause is longer for a quiet queue among many, so that the source is not kept busy.
+func (m *bothMove) pollPause() time.Duration {
+	if m.isCrowded() && time.Since(m.active) > lingerTime {
+		return idleTime
+	}
+	return pollTime
 }
 
 // round looks at the next messages of a queue of this length, unless it knows some. Then it takes
@@ -234,7 +236,7 @@ func (m *bothMove) awaitReturn(ctx context.Context, length uint32) error {
 		if err := pause(ctx, gatherTime); err != nil {
 			return err
 		}
-		now, err := answerOf[*wire.QueueDeclareOk](m.c, onlyChannel, askLength(m.q.name))
+		now, err := answerOf[*wire.QueueDeclareOk](m.c, askLength(m.q.name))
 		if err != nil || now.MessageCount >= length && now.ConsumerCount == 0 {
 			return err
 		}
@@ -252,25 +254,22 @@ func (m *bothMove) takeAgainBy10(ctx context.Context, seen []sighting) (isAsSeen
 // takeBy10 takes at most so many messages. With ReadByBoth it returns the first plain one to the
 // queue, and for their order all that follow it.
 func (m *bothMove) takeBy10(ctx context.Context, most int) (stored, returned []sighting, err error) {
-	if m.c10 == nil {
-		if m.c10, err = m.dial10(ctx, m.q.vhost); err != nil {
-			return nil, nil, err
+	err = m.lender.lend(ctx, m.q.vhost, func(c *amqp10Conn) (err error) {
+		m.c10 = c
+		defer func() { m.c10 = nil }()
+		if err = c.attach(m.q.name, amqptype.Value{}); err == nil {
+			m.q.visited = time.Now()
+			stored, returned, err = m.receive10(ctx, most, m.ReadBy == ReadByBoth)
 		}
-	}
-	if err = m.c10.attach(m.q.name, amqptype.Value{}); err == nil {
-		m.q.visited = time.Now()
-		stored, returned, err = m.receive10(ctx, most, m.ReadBy == ReadByBoth)
-	}
-	var storing storeError
-	if errors.As(err, &storing) { // the source must still get the outcomes of what is stored
-		_ = m.c10.detach()
-		m.warnOfReturn()
-	} else if err == nil {
-		err = m.c10.detach()
-	}
+		if errors.As(err, new(storeError)) { // the source must still get the outcomes of what is stored
+			_ = c.detach()
+			m.warnOfReturn()
+		} else if err == nil {
+			err = c.detach()
+		}
+		return err
+	})
 	if err != nil {
-		m.c10.drop()
-		m.c10 = nil
 		return nil, nil, err
 	}
 	return stored, returned, nil
@@ -391,10 +390,10 @@ func (m *bothMove) takeBy091(ctx context.Context, seen []sighting) (isAsSeen boo
 			return missing == 0, c.acknowledge()
 		case cancelled.IsZero() && (coming <= 0 || len(got.messages) == 0):
 			cancelled = time.Now()
-			if err := c.send(onlyChannel, &wire.BasicCancel{ConsumerTag: c.consumerTag()}); err != nil {
+			if err := c.send(&wire.BasicCancel{ConsumerTag: c.consumerTag()}); err != nil {
 				return false, err
 			}
-		case !cancelled.IsZero() && len(got.messages) == 0 && time.Since(cancelled) > answerTimeout:
+		case !cancelled.IsZero() && len(got.messages) == 0 && c.IsSilent(cancelled):
 			return false, errSilent
 		}
 	}

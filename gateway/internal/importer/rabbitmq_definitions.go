@@ -164,6 +164,14 @@ type entry struct {
 	Name, Vhost, User string
 	AutoDelete        bool `json:"auto_delete"`
 	Arguments         json.RawMessage
+
+	Source, Destination string
+	DestinationType     string `json:"destination_type"`
+}
+
+func (d definitions) entries(section string) (all []entry) {
+	_ = json.Unmarshal(d[section], &all) // an absent section has none
+	return all
 }
 
 // filter keeps the entries of a section that keep accepts. It leaves alone what is not a list.
@@ -178,8 +186,8 @@ func (d definitions) filter(section string, keep func(entry) bool) {
 	}))
 }
 
-// readDefinitions returns the definitions of the chosen vhosts, and finds the chosen queues.
-func (r *RabbitMQ) readDefinitions(ctx context.Context) (file definitions, err error) {
+// fetchDefinitions returns the definitions of the chosen vhosts.
+func (r *RabbitMQ) fetchDefinitions(ctx context.Context) (file definitions, err error) {
 	if err := r.ask(ctx, "definitions", &file); err != nil {
 		return nil, err
 	}
@@ -191,30 +199,58 @@ func (r *RabbitMQ) readDefinitions(ctx context.Context) (file definitions, err e
 			return e.Vhost == "" || r.Vhosts.matches(e.Vhost)
 		})
 	}
+	return file, nil
+}
+
+// isOfClient reports whether a queue belongs to a connection or an MQTT session.
+func isOfClient(name string) bool {
+	return strings.HasPrefix(name, "amq.") || strings.HasPrefix(name, "mqtt-subscription-")
+}
+
+func queueOf(e entry) *rabbitQueue {
+	var arguments struct {
+		Type          string `json:"x-queue-type"`
+		DeliveryLimit any    `json:"x-delivery-limit"`
+	}
+	_ = json.Unmarshal(e.Arguments, &arguments) // RabbitMQ may write an empty table as []
+	q := &rabbitQueue{
+		vhost: e.Vhost, name: e.Name, isStream: arguments.Type == "stream", isQuorum: arguments.Type == "quorum",
+		deliveryLimit: deliveryLimitOf(arguments.DeliveryLimit), woken: make(chan struct{}, 1),
+	}
+	if isOfClient(e.Name) {
+		q.withheld = errOfClient
+	} else if e.AutoDelete {
+		q.withheld = errAutoDelete
+	}
+	return q
+}
+
+func sortQueues(queues []*rabbitQueue) {
+	slices.SortFunc(queues, func(a, b *rabbitQueue) int { return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.name, b.name)) })
+}
+
+// readDefinitions is fetchDefinitions that also finds the chosen queues.
+func (r *RabbitMQ) readDefinitions(ctx context.Context) (definitions, error) {
+	file, err := r.fetchDefinitions(ctx)
+	if err != nil {
+		return nil, err
+	}
 	r.defined = map[[2]string]bool{}
-	file.filter("queues", func(e entry) bool {
+	for _, e := range file.entries("queues") {
 		r.defined[[2]string{e.Vhost, e.Name}] = true
-		var arguments struct {
-			Type          string `json:"x-queue-type"`
-			DeliveryLimit any    `json:"x-delivery-limit"`
-		}
-		_ = json.Unmarshal(e.Arguments, &arguments) // RabbitMQ may write an empty table as []
-		switch q := (&rabbitQueue{vhost: e.Vhost, name: e.Name, isStream: arguments.Type == "stream"}); {
+		switch q := queueOf(e); {
 		case !r.Queues.matches(e.Name):
-		case strings.HasPrefix(e.Name, "amq."), strings.HasPrefix(e.Name, "mqtt-subscription-"):
-			q.withheld, r.unread = errOfClient, append(r.unread, q)
-		case e.AutoDelete:
-			r.warnOnce("the messages of %v stay at the source: %v", q, errAutoDelete)
-			q.withheld, r.unread = errAutoDelete, append(r.unread, q)
-		default:
-			q.isQuorum, q.deliveryLimit = arguments.Type == "quorum", deliveryLimitOf(arguments.DeliveryLimit)
-			q.woken = make(chan struct{}, 1)
+		case q.withheld == nil:
 			r.queues = append(r.queues, q)
+		default:
+			if q.withheld == errAutoDelete {
+				r.warnOnce("the messages of %v stay at the source: %v", q, errAutoDelete)
+			}
+			r.unread = append(r.unread, q)
 		}
-		return true
-	})
+	}
 	r.lowerLimits(file)
-	slices.SortFunc(r.queues, func(a, b *rabbitQueue) int { return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.name, b.name)) })
+	sortQueues(r.queues)
 	if len(r.queues) == 0 && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
 		return nil, errors.New("the source has no queue that matches")
 	}
@@ -235,6 +271,7 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 		return err
 	}
 	r.warnOfBinaryArguments(file)
+	r.warnOfUnchosen(file)
 	// The source's user of the same name could lock the command out halfway.
 	for _, section := range []string{"users", "permissions", "topic_permissions"} {
 		file.filter(section, func(e entry) bool {
@@ -253,21 +290,30 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 		r.sayf("definitions to import: %s", file.counts())
 		return err
 	}
-	// The creator of a vhost gets all rights in it, which the messages need.
-	file.filter("vhosts", func(e entry) bool {
-		path := "/api/vhosts/" + url.PathEscape(e.Name)
-		if err == nil && hasStatus(r.get(ctx, path, new(struct{})), http.StatusNotFound) {
-			_, err = r.Call(ctx, http.MethodPut, path, nil)
-		}
-		return true
-	})
-	if err == nil {
+	var vhosts []string
+	for _, e := range file.entries("vhosts") {
+		vhosts = append(vhosts, e.Name)
+	}
+	if err = r.createVhosts(ctx, vhosts); err == nil {
 		err = r.postDefinitions(ctx, body, false)
 	}
 	if err == nil {
 		r.sayf("definitions imported: %s", file.counts())
 	}
 	return err
+}
+
+// createVhosts creates the missing vhosts one by one, because their creator then gets all rights in
+// them, which the messages need.
+func (r *RabbitMQ) createVhosts(ctx context.Context, names []string) error {
+	for _, name := range names {
+		if path := "/api/vhosts/" + url.PathEscape(name); hasStatus(r.get(ctx, path, new(struct{})), http.StatusNotFound) {
+			if _, err := r.Call(ctx, http.MethodPut, path, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // notUTF8 begins the text that RabbitMQ's API shows in place of a value that JSON cannot hold.

@@ -13,13 +13,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// queueMove moves the messages of one queue over one connection to the source.
+// queueMove moves the messages of one queue over one channel to the source.
 type queueMove struct {
 	*RabbitMQ
-	q *rabbitQueue
-	c *amqpConn
+	q   *rabbitQueue
+	c   *amqpChannel
+	c10 *amqp10Conn // while one is borrowed
 
 	began   time.Time
+	active  time.Time // when it began, or last moved a message
 	isDone  bool
 	gaveWay bool // it is done only for this turn
 	// These decide how many messages of a quorum queue may be held (rabbitmq_quorum.go).
@@ -27,18 +29,18 @@ type queueMove struct {
 	room    *int64 // as the node last told it
 }
 
-// moveQueue takes as many messages as the queue had at the start, or with Follow all that come. It
+// moveOver takes as many messages as the queue had at the start, or with Follow all that come. It
 // acknowledges a message when the node has it on its disk.
 //
 // After Ctrl-C it cancels its consumer and stores what it holds. A message that went back would
 // count towards the queue's delivery limit, and could not be told from one that is here already.
-func (r *RabbitMQ) moveQueue(ctx context.Context, q *rabbitQueue) error {
-	c, err := r.dial(ctx, q.vhost)
+func (r *RabbitMQ) moveOver(ctx context.Context, q *rabbitQueue, isShared bool) error {
+	c, err := r.openChannel(ctx, q.vhost, isShared)
 	if err != nil {
 		return err
 	}
-	defer c.drop()
-	m := &queueMove{RabbitMQ: r, q: q, c: c, began: time.Now()}
+	defer c.Drop()
+	m := &queueMove{RabbitMQ: r, q: q, c: c, began: time.Now(), active: time.Now()}
 	if q.served.IsZero() || !r.Follow {
 		q.served = m.began
 	}
@@ -86,7 +88,10 @@ func (m *queueMove) checkServed(isServed bool) error {
 
 // noteProgress decides whether the move or its turn is over.
 func (m *queueMove) noteProgress(isEmpty, isIdle bool) {
-	m.gaveWay = m.gaveWay || m.Follow && m.queueTurns.isWanted(m.began, isIdle)
+	if !isIdle {
+		m.active = time.Now()
+	}
+	m.gaveWay = m.gaveWay || m.Follow && m.endsTurn(isEmpty, isIdle)
 	// Repeats after a lost connection must not count, or the last messages would stay behind.
 	m.isDone = m.isDone || m.gaveWay || !m.Follow && (isEmpty || m.q.moved-m.q.redelivered >= m.q.before)
 }
@@ -129,7 +134,7 @@ func (m *queueMove) runConsumer(ctx context.Context) error {
 			err = c.acknowledge()
 		} else if !cancelled && m.mayCancel(&d, stopping) {
 			cancelled = true
-			err = c.send(onlyChannel, &wire.BasicCancel{ConsumerTag: c.consumerTag()})
+			err = c.send(&wire.BasicCancel{ConsumerTag: c.consumerTag()})
 		}
 		if err != nil {
 			return err
@@ -160,8 +165,9 @@ func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importa
 			return nil
 		}
 		// A quorum queue must not get back what is held.
-		if m.Follow && m.queueTurns.isWanted(m.began, true) && (len(d.messages) == 0 || !m.q.isQuorum) {
+		if m.Follow && m.holdsOthersUp() && (len(d.messages) == 0 || !m.q.isQuorum) {
 			m.warnOnce("%v: %v", m.q, full)
+			m.q.wasFull = true
 			return lasting{errGaveWay}
 		}
 		return local{fmt.Errorf("%v: %w", m.q, full)}
@@ -179,6 +185,7 @@ func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importa
 // store091 stores deliveries of the consumer. If the node takes only a part of them, the rest may
 // wait for long, and acksParts acknowledges that part meanwhile.
 func (m *queueMove) store091(ctx context.Context, d *deliveries, acksParts bool) error {
+	defer m.c.Release()
 	err := m.store(ctx, d, func(_, to int) error {
 		m.c.stored = d.tags[to-1]
 		if acksParts && to < len(d.messages) {
@@ -207,6 +214,8 @@ func (m *queueMove) store(ctx context.Context, d *deliveries, settle func(from, 
 		if err != nil {
 			return err
 		}
+		m.q.wasFull = false
+		m.warnOfRequests(m.q, rest.messages[:stored.Messages])
 		if stored.Oversized {
 			m.warnOnce("%v has a message over amqp.message_max, which was moved all the same: its return could have dropped it at the source", m.q)
 		}

@@ -19,18 +19,24 @@ import (
 
 // window returns how many messages may be held.
 func (m *queueMove) window() int {
+	most := prefetch
+	if m.q.wasFull {
+		most = 1
+	} else if m.isCrowded() {
+		most = crowdedPrefetch
+	}
 	switch {
 	case !m.q.isQuorum:
-		return prefetch
+		return most
 	case m.room != nil && *m.room <= 0:
 		return 0
 	// A queue delivers its returned messages first, so the ones behind a fresh one are fresh too.
 	case m.q.deliveryLimit == 0 || !m.isFresh:
 		return 1
 	case m.room != nil:
-		return int(min(*m.room, prefetch))
+		return int(min(*m.room, int64(most)))
 	}
-	return prefetch
+	return most
 }
 
 // needsOtherWindow reports whether the consumer's prefetch is too large, or much too small. A
@@ -46,7 +52,7 @@ func (m *queueMove) awaitRoom(ctx context.Context) error {
 		return nil
 	}
 	if m.c.consumers > 0 && !m.Follow && m.ReadBy == ReadBy091 { // the last message may have filled the queue
-		length, err := answerOf[*wire.QueueDeclareOk](m.c, onlyChannel, askLength(m.q.name))
+		length, err := answerOf[*wire.QueueDeclareOk](m.c, askLength(m.q.name))
 		if err != nil {
 			return err
 		}

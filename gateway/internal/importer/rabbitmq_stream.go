@@ -115,7 +115,7 @@ func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue,
 			return err
 		}
 		// Until the source is heard, a message may be on its way, which each turn would begin anew.
-		if isHeard := isQuiet || len(d.messages) > 0; r.Follow && isHeard && r.streamTurns.isWanted(began, isQuiet) {
+		if isHeard := isQuiet || len(d.messages) > 0; r.Follow && isHeard && r.ownTurns.isWanted(began, isQuiet) {
 			return errGaveWay
 		}
 		if next <= last || r.Follow {

@@ -49,9 +49,9 @@ func (s *slowStream) read(int) (d deliveries, isQuiet bool, err error) {
 
 func TestAStreamKeepsItsTurnWhileAMessageIsOnItsWay(t *testing.T) {
 	t.Parallel()
-	r, q := &RabbitMQ{Job: answering("{}").Job, streamTurns: newTurns()}, &rabbitQueue{name: "log", isStream: true}
+	r, q := &RabbitMQ{Job: answering("{}").Job, ownTurns: newTurns(turnsMax)}, &rabbitQueue{name: "log", isStream: true}
 	r.Follow = true
-	r.streamTurns.askers.Store(turnsMax + 1)
+	r.ownTurns.askers.Store(turnsMax + 1)
 	if err := r.copyFrom(t.Context(), &slowStream{silences: 3}, q, 0, -1); !errors.Is(err, errGaveWay) || q.moved != 1 {
 		t.Errorf("the turn ends after %d messages with %v", q.moved, err)
 	}

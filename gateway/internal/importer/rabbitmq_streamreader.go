@@ -98,7 +98,7 @@ func (s *streamReader10) close() {
 }
 
 type streamReader091 struct {
-	c         *amqpConn
+	c         *amqpChannel
 	name      string
 	alive     liveness
 	hasFailed bool
@@ -117,7 +117,7 @@ func (r *RabbitMQ) readStream091(ctx context.Context, q *rabbitQueue, from int64
 		return nil, err
 	}
 	if err := c.consume(q.name, prefetch, arguments); err != nil {
-		c.drop()
+		c.Drop()
 		return nil, err
 	}
 	return &streamReader091{c: c, name: q.name}, nil
@@ -136,12 +136,12 @@ func (s *streamReader091) read(maxBytes int) (d deliveries, isQuiet bool, err er
 
 // stored acknowledges, which in a stream removes nothing, and only gives credit.
 func (s *streamReader091) stored(d *deliveries) error {
-	return s.c.send(onlyChannel, &wire.BasicAck{DeliveryTag: d.tags[len(d.tags)-1], Multiple: true})
+	return s.c.send(&wire.BasicAck{DeliveryTag: d.tags[len(d.tags)-1], Multiple: true})
 }
 
 func (s *streamReader091) close() {
 	if !s.hasFailed {
 		_ = s.c.close() // the stream is only read
 	}
-	s.c.drop()
+	s.c.Drop()
 }

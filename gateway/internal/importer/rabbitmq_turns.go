@@ -9,16 +9,17 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
-// A source may allow few connections, and its publishers still need theirs. So only some queues and
-// streams are read at a time. With Follow they take turns, and an empty queue rests until a watcher
-// finds a message in it.
+// A source may allow few connections, and its publishers still need theirs. So only a few queues
+// and streams have connections of their own at a time, and the others wait for their turns. With
+// Follow, the queues share a connection (rabbitmq_channels.go), so hundreds are read at once. An
+// empty queue rests until a watcher finds a message in it.
 //
 // A queue with x-expires must not be deleted at the source while it waits. The watcher's question
 // renews a classic queue. Only a consumer renews a quorum queue, so that one skips the line in
 // time.
 
 const (
-	// turnsMax is how many queues are read at a time, and with Follow as many streams.
+	// turnsMax is how many queues, or streams, are read over connections of their own.
 	turnsMax = 4
 	// turnTime is how long a busy queue is read while others wait.
 	turnTime = 2 * time.Second
@@ -36,7 +37,7 @@ type turns struct {
 	askers atomic.Int64 // those that wait or have a turn
 }
 
-func newTurns() *turns { return &turns{places: make(chan struct{}, turnsMax)} }
+func newTurns(places int) *turns { return &turns{places: make(chan struct{}, places)} }
 
 // with runs a step when it has a place, or without one when it is overdue.
 func (t *turns) with(ctx context.Context, overdue <-chan time.Time, step func() error) error {
@@ -54,14 +55,14 @@ func (t *turns) with(ctx context.Context, overdue <-chan time.Time, step func() 
 
 // isWanted reports whether a turn that began at some time should end.
 func (t *turns) isWanted(began time.Time, isIdle bool) bool {
-	return t.askers.Load() > turnsMax && (isIdle || time.Since(began) > turnTime)
+	return t.askers.Load() > int64(cap(t.places)) && (isIdle || time.Since(began) > turnTime)
 }
 
 // inTurns repeats a step for as long as it gives way to others.
 func (r *RabbitMQ) inTurns(ctx context.Context, q *rabbitQueue, step func(context.Context, *rabbitQueue) error) error {
 	t := r.queueTurns
 	if q.isStream {
-		t = r.streamTurns
+		t = r.ownTurns
 	}
 	for {
 		moved := q.moved
@@ -112,13 +113,14 @@ func (q *rabbitQueue) needsVisit() bool {
 // watch wakes the resting queues that have messages, until ctx ends. It also wakes one that the
 // source does not tell of, so that its turn meets the error. It asks the queues with x-expires
 // even if they do not rest.
-func (r *RabbitMQ) watch(ctx context.Context, queues []*rabbitQueue) {
-	conns := map[string]*amqpConn{}
+func (r *RabbitMQ) watch(ctx context.Context, followed *atomic.Pointer[[]*rabbitQueue]) {
+	conns := map[string]*amqpChannel{}
 	forget := func(vhost string) {
-		conns[vhost].drop()
+		conns[vhost].Drop()
 		delete(conns, vhost)
 	}
 	for pause(ctx, idleTime) == nil {
+		queues := *followed.Load()
 		for i, q := range queues {
 			if isResting := q.isResting.Load(); (isResting || q.visitEvery > 0) && ctx.Err() == nil {
 				isEmpty, err := r.isEmpty(ctx, conns, q)
@@ -142,7 +144,7 @@ func (r *RabbitMQ) watch(ctx context.Context, queues []*rabbitQueue) {
 	}
 }
 
-func (r *RabbitMQ) isEmpty(ctx context.Context, conns map[string]*amqpConn, q *rabbitQueue) (bool, error) {
+func (r *RabbitMQ) isEmpty(ctx context.Context, conns map[string]*amqpChannel, q *rabbitQueue) (bool, error) {
 	if conns[q.vhost] == nil {
 		c, err := r.dial(ctx, q.vhost)
 		if err != nil {
@@ -150,7 +152,7 @@ func (r *RabbitMQ) isEmpty(ctx context.Context, conns map[string]*amqpConn, q *r
 		}
 		conns[q.vhost] = c
 	}
-	length, err := answerOf[*wire.QueueDeclareOk](conns[q.vhost], onlyChannel, askLength(q.name))
+	length, err := answerOf[*wire.QueueDeclareOk](conns[q.vhost], askLength(q.name))
 	return err == nil && length.MessageCount == 0, err
 }
 

@@ -11,7 +11,7 @@ func TestOnlyAQuorumQueueThatWouldExpireSkipsTheLine(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const expires = time.Minute
-		r := &RabbitMQ{queueTurns: newTurns()}
+		r := &RabbitMQ{queueTurns: newTurns(turnsMax)}
 		for range turnsMax {
 			go r.queueTurns.with(t.Context(), nil, func() error { return pause(t.Context(), 100*expires) })
 		}

@@ -107,7 +107,6 @@ func (r *RabbitMQ) foresee(ctx context.Context) error {
 		return err
 	}
 	facts, factsHere := r.readFacts(ctx), byName(allHere)
-	takeTurns := r.Follow && len(slices.DeleteFunc(r.open(), func(q *rabbitQueue) bool { return q.isStream })) > turnsMax
 	for _, q := range r.open() {
 		if q.isStream && r.source.servesStreamClients() {
 			r.warnOnce("the offsets that stream clients have stored at the source are NOT copied, because AMQP does not show them")
@@ -122,11 +121,7 @@ func (r *RabbitMQ) foresee(ctx context.Context) error {
 		}
 		q.isQuorum = q.isQuorum || f.Type == "quorum"
 		if ms, hasTTL := f.limit("message-ttl"); hasTTL {
-			q.otherExit = "a TTL"
-			if takeTurns {
-				r.warnOnce("%v has a TTL of %v, so messages can EXPIRE at the source while it waits for its turn; "+
-					"a command of its own (-queues) reads it without a pause", q, time.Duration(ms)*time.Millisecond)
-			}
+			q.otherExit, q.isUrgent = "a TTL", ms < urgentTTL.Milliseconds()
 		}
 		if ms, has := f.limit("expires"); has {
 			q.visitEvery = max(time.Duration(ms)*time.Millisecond/4, idleTime)
@@ -226,7 +221,7 @@ func (r *RabbitMQ) foreseeUnreadable(file definitions) {
 // interval at which those report.
 const countsLag = 6 * time.Second
 
-// leaveUnacknowledged names the queues of which other clients hold messages at the source. It
+// leaveUnacknowledged names the queues that have other messages than ready ones at the source. It
 // believes only counts that are newer than the end of the transfers. An older one may have the
 // import's own messages, and lack those of others.
 func (r *RabbitMQ) leaveUnacknowledged(ctx context.Context, transferred time.Time) error {
@@ -242,11 +237,11 @@ func (r *RabbitMQ) leaveUnacknowledged(ctx context.Context, transferred time.Tim
 		if err != nil {
 			return err
 		}
-		count := func(q *rabbitQueue) int64 { return counts[[2]string{q.vhost, q.name}].Unacknowledged }
-		held := slices.DeleteFunc(slices.Clone(queues), func(q *rabbitQueue) bool { return count(q) == 0 })
+		why := func(q *rabbitQueue) error { return r.checkAllReady(counts[[2]string{q.vhost, q.name}]) }
+		held := slices.DeleteFunc(slices.Clone(queues), func(q *rabbitQueue) bool { return why(q) == nil })
 		if len(held) == 0 || !lags || time.Since(transferred) >= 2*countsLag { // a busy source reports late
 			for _, q := range held {
-				r.leaveQueue(q, fmt.Errorf("it has %d unacknowledged messages at the source by its last count; stop its consumers there", count(q)))
+				r.leaveQueue(q, why(q))
 			}
 			return nil
 		}
@@ -256,11 +251,24 @@ func (r *RabbitMQ) leaveUnacknowledged(ctx context.Context, transferred time.Tim
 	}
 }
 
+// checkAllReady returns an error if a queue counts messages that no consumer can get. A quorum
+// queue that dead-letters at least once keeps each letter until its targets have confirmed it.
+func (r *RabbitMQ) checkAllReady(f queueFacts) error {
+	switch others := f.Messages - f.Ready; {
+	case f.Unacknowledged > 0:
+		return fmt.Errorf("it has %d unacknowledged messages at the source by its last count; stop its consumers there", f.Unacknowledged)
+	case others > 0 && r.source.Product != polylog: // checkForPolylog names the retries
+		return fmt.Errorf("it holds %d messages at the source that are not ready, such as dead letters that no queue has taken; "+
+			"give them a target there, and run this command again", others)
+	}
+	return nil
+}
+
 // checkQueue asks whether the node takes a queue's messages. That counts as a use of the queue,
 // unless it is a dry run.
-func (r *RabbitMQ) checkQueue(ctx context.Context, q *rabbitQueue) (answer importapi.Stored, err error) {
+func (r *RabbitMQ) checkQueue(ctx context.Context, q *rabbitQueue, dryRun bool) (answer importapi.Stored, err error) {
 	route := "messages"
-	if r.DryRun {
+	if dryRun {
 		route += "?dry_run=true"
 	}
 	err = r.post(ctx, q.vhost, route, importapi.Messages{Queue: q.name, Token: make([]byte, 16)}.Encode(), &answer)
@@ -279,7 +287,7 @@ func (k *keeper) keep(r *RabbitMQ, q *rabbitQueue, expires time.Duration) {
 	k.running.Go(func() {
 		for pause(k.ctx, min(max(expires/4, 20*time.Millisecond), time.Minute)) == nil {
 			k.slots <- struct{}{}
-			_, err := r.checkQueue(k.ctx, q)
+			_, err := r.checkQueue(k.ctx, q, r.DryRun)
 			<-k.slots
 			if hasStatus(err, http.StatusNotFound) { // the transfer tells of other failures
 				r.leave(q.object(), err)

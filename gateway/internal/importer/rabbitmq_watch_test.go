@@ -39,6 +39,30 @@ func TestHeldMessagesAreCountedByTheQueuesAndAfterTheTransfers(t *testing.T) {
 	}
 }
 
+func TestFinishNamesDeadLettersThatAQueueStillHolds(t *testing.T) {
+	t.Parallel()
+	r := RabbitMQ{Job: &Job{}, queues: []*rabbitQueue{{vhost: "/", name: "delay"}, {vhost: "/", name: "jobs"}}}
+	r.Management = managementAPI(t, map[string]string{countsQuery: `[{"vhost": "/", "name": "delay", "messages": 7, "messages_ready": 2},
+		{"vhost": "/", "name": "jobs", "messages": 2, "messages_ready": 2}]`})
+	err := r.leaveUnacknowledged(t.Context(), time.Now().Add(-2*countsLag))
+	if left := r.Left(); err != nil || len(left) != 1 || !strings.Contains(left[0], "'delay' in vhost '/': it holds 5 messages") {
+		t.Errorf("%q are left (%v)", left, err)
+	}
+}
+
+func TestAFederationThatAppearsIsNamedOnceAndWithoutItsAddress(t *testing.T) {
+	t.Parallel()
+	var warnings string
+	n := (&RabbitMQ{Job: &Job{Warn: func(line string) { warnings += line }}}).newNewcomers(nil, nil)
+	file := definitions{"parameters": json.RawMessage(`[{"vhost": "/", "component": "vhost-limits", "name": "limits"},
+		{"vhost": "/", "component": "federation-upstream", "name": "new", "value": {"uri": "amqp://me:secret@new"}}]`)}
+	for range 2 {
+		if err := n.look(t.Context(), file, nil); err != nil || strings.Count(warnings, "TWICE") != 1 || strings.Contains(warnings, "secret") {
+			t.Errorf("the warnings are %q (%v)", warnings, err)
+		}
+	}
+}
+
 // managementAPI answers by the request's query, and refuses the queries that it has no answer for.
 func managementAPI(t *testing.T, answers map[string]string) *url.URL {
 	source := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -111,21 +135,23 @@ func serveLengths(t *testing.T) (address string) {
 		frames := wire.NewReader(stream.NewReader(conn, frameMax), frameMax)
 		conn.Write(new(wire.ConnectionStart).AppendFrame(nil, 0))
 		for {
-			switch e, _ := readEvent(frames); e.method.(type) {
+			f, err := frames.Next()
+			if err != nil {
+				return
+			}
+			switch id, _, _ := wire.SplitMethod(f.Payload); wire.New(id).(type) {
 			case *wire.ConnectionStartOk:
 				conn.Write(new(wire.ConnectionTune).AppendFrame(nil, 0))
 			case *wire.ConnectionOpen:
 				conn.Write(new(wire.ConnectionOpenOk).AppendFrame(nil, 0))
 			case *wire.ChannelOpen:
-				conn.Write(new(wire.ChannelOpenOk).AppendFrame(nil, onlyChannel))
+				conn.Write(new(wire.ChannelOpenOk).AppendFrame(nil, f.Channel))
 			case *wire.QueueDeclare:
-				conn.Write((&wire.QueueDeclareOk{MessageCount: 1}).AppendFrame(nil, onlyChannel))
+				conn.Write((&wire.QueueDeclareOk{MessageCount: 1}).AppendFrame(nil, f.Channel))
 			case *wire.ChannelClose:
-				conn.Write(new(wire.ChannelCloseOk).AppendFrame(nil, onlyChannel))
+				conn.Write(new(wire.ChannelCloseOk).AppendFrame(nil, f.Channel))
 			case *wire.ConnectionClose:
 				conn.Write(new(wire.ConnectionCloseOk).AppendFrame(nil, 0))
-			case nil:
-				return
 			}
 		}
 	}

@@ -1,0 +1,52 @@
+package remote
+
+import (
+	"sync"
+	"time"
+)
+
+// lagTime is how long after a wait for the budget a reader may still be behind the broker.
+const lagTime = 500 * time.Millisecond
+
+// budget bounds the bytes of the deliveries that were read and not released. A prefetch cannot do
+// that, because it counts messages. Each connection may exceed the budget by one message.
+type budget struct {
+	mu       sync.Mutex
+	free     int
+	room     chan struct{} // is closed when free is no longer negative; nil unless it is
+	refilled time.Time     // when room was last closed
+}
+
+func newBudget(bytes int) *budget { return &budget{free: bytes} }
+
+// add changes the free bytes.
+func (b *budget) add(bytes int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch b.free += bytes; {
+	case b.free < 0 && b.room == nil:
+		b.room = make(chan struct{})
+	case b.free >= 0 && b.room != nil:
+		close(b.room)
+		b.room, b.refilled = nil, time.Now()
+	}
+}
+
+func (b *budget) awaitRoom(stop <-chan struct{}) {
+	b.mu.Lock()
+	room := b.room
+	b.mu.Unlock()
+	if room != nil {
+		select {
+		case <-room:
+		case <-stop:
+		}
+	}
+}
+
+// wasSpent reports whether the budget was used up at any moment within the last span of time.
+func (b *budget) wasSpent(within time.Duration) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.room != nil || time.Since(b.refilled) < within
+}

@@ -1,0 +1,219 @@
+package remote
+
+import (
+	"cmp"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+)
+
+// ErrCancelled means that the broker has cancelled the channel's consumer.
+var ErrCancelled = errors.New("the broker has cancelled the consumer")
+
+// Event is a method of the broker, and the content of a delivery.
+type Event struct {
+	Method           wire.Method
+	Properties, Body []byte // Body is nil if Size is over record.MaxBatchSize
+	Size             uint64 // of the body
+}
+
+// cost returns what the event counts in the budget.
+func (e *Event) cost() int {
+	const overhead = 256 // about the event and its method
+	if _, isDelivery := e.Method.(*wire.BasicDeliver); !isDelivery {
+		return 0
+	}
+	return overhead + len(e.Properties) + len(e.Body)
+}
+
+// Channel belongs to one goroutine, which must call Drop in the end. Its deliveries count in the
+// budget from their arrival until Release. So a slow owner holds up the connection's other channels
+// only when the budget is used up.
+type Channel struct {
+	c       *conn
+	id      uint16
+	arrived chan struct{}
+
+	// These belong to the owner.
+	taken   int // the cost of the events that Next has returned since Release
+	hasLeft bool
+	onLeave func() // may be nil
+
+	// These belong to the connection's reader.
+	expected byte // the type of the next frame
+	partial  Event
+	received uint64 // of the partial event's body
+
+	isClosing bool // either side has sent channel.close; guarded by conn.writing
+
+	mu    sync.Mutex
+	inbox []Event
+	err   error // why no further event comes
+}
+
+func newChannel(c *conn, id uint16) *Channel {
+	return &Channel{c: c, id: id, arrived: make(chan struct{}, 1), expected: wire.FrameMethod}
+}
+
+func (ch *Channel) put(e Event) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if ch.err == nil {
+		ch.inbox = append(ch.inbox, e)
+		ch.c.budget.add(-e.cost())
+		ch.wake()
+	}
+}
+
+// fail also drops the deliveries in the inbox. They cannot be acknowledged, so the broker delivers
+// them again.
+func (ch *Channel) fail(why error) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	var answers []Event
+	for _, e := range ch.inbox {
+		if cost := e.cost(); cost > 0 {
+			ch.c.budget.add(cost)
+		} else {
+			answers = append(answers, e)
+		}
+	}
+	ch.inbox, ch.err = answers, cmp.Or(ch.err, why)
+	ch.wake()
+}
+
+func (ch *Channel) wake() {
+	select {
+	case ch.arrived <- struct{}{}:
+	default:
+	}
+}
+
+func (ch *Channel) failure() error {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return ch.err
+}
+
+// Next returns the next event, or one without a method if late fires first.
+func (ch *Channel) Next(late <-chan time.Time) (Event, error) {
+	for {
+		if e, err := ch.take(); e.Method != nil || err != nil {
+			return e, err
+		}
+		select {
+		case <-ch.arrived:
+		case <-late:
+			return Event{}, nil
+		}
+	}
+}
+
+func (ch *Channel) take() (e Event, err error) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if len(ch.inbox) == 0 {
+		return e, ch.err
+	}
+	e, ch.inbox[0] = ch.inbox[0], Event{}
+	ch.inbox, ch.taken = ch.inbox[1:], ch.taken+e.cost()
+	return e, nil
+}
+
+// Release gives the deliveries that Next has returned back to the budget.
+func (ch *Channel) Release() {
+	ch.c.budget.add(ch.taken)
+	ch.taken = 0
+}
+
+// Lags reports whether the budget holds the connection up, so that silence says nothing of the
+// broker.
+func (ch *Channel) Lags() bool { return ch.c.budget.wasSpent(lagTime) }
+
+// IsSilent reports whether the broker has had its time for a request that was sent then.
+func (ch *Channel) IsSilent(sent time.Time) bool {
+	return time.Since(sent) >= answerTimeout && !ch.c.budget.wasSpent(answerTimeout)
+}
+
+// Send sends a method, unless the channel has failed.
+func (ch *Channel) Send(m wire.Method) error {
+	ch.c.writing.Lock()
+	defer ch.c.writing.Unlock()
+	if err := ch.failure(); err != nil {
+		return err
+	}
+	if err := ch.c.write(m.AppendFrame(nil, ch.id)); err != nil {
+		return cmp.Or(ch.failure(), err)
+	}
+	return nil
+}
+
+// Call sends a request, and waits for a method of the type M. It calls Release, and drops the
+// deliveries before the answer, which the broker requeues when the channel ends.
+func Call[M wire.Method](ch *Channel, request wire.Method) (answer M, err error) {
+	if err := ch.Send(request); err != nil {
+		return answer, err
+	}
+	return await[M](ch)
+}
+
+func await[M wire.Method](ch *Channel) (M, error) {
+	sent, late := time.Now(), time.NewTicker(answerTimeout)
+	defer late.Stop()
+	for {
+		ch.Release()
+		e, err := ch.Next(late.C)
+		answer, is := e.Method.(M)
+		if is || err != nil {
+			return answer, err
+		}
+		if e.Method == nil && ch.IsSilent(sent) {
+			return answer, ErrSilent
+		}
+	}
+}
+
+func (ch *Channel) sendClose() {
+	ch.c.writing.Lock()
+	defer ch.c.writing.Unlock()
+	if !ch.isClosing {
+		ch.isClosing = true
+		_ = ch.c.write((&wire.ChannelClose{ReplyCode: uint16(wire.Success)}).AppendFrame(nil, ch.id)) // a failure ends the channel too
+	}
+}
+
+// Close ends the channel when the broker has taken all acknowledgements.
+func (ch *Channel) Close() error {
+	ch.sendClose()
+	_, err := await[*wire.ChannelCloseOk](ch)
+	if err == nil && ch.leave() {
+		_, err = Call[*wire.ConnectionCloseOk](ch.c.control, &wire.ConnectionClose{ReplyCode: uint16(wire.Success)})
+		ch.c.fail(errEnded)
+	}
+	return err
+}
+
+// Drop ends the channel without waiting for the broker. It does nothing after a successful Close.
+func (ch *Channel) Drop() {
+	if ch.leave() {
+		ch.c.fail(errEnded)
+	} else {
+		ch.sendClose()
+	}
+}
+
+// leave frees what the channel holds, and reports whether the caller must end the connection.
+func (ch *Channel) leave() (wasLast bool) {
+	if ch.hasLeft {
+		return false
+	}
+	ch.hasLeft = true
+	ch.fail(errEnded)
+	ch.Release()
+	if ch.onLeave != nil {
+		ch.onLeave()
+	}
+	return ch.c.leave()
+}

@@ -1,0 +1,219 @@
+// Package remote is an AMQP 0-9-1 client of another broker. Many goroutines can each have a channel
+// on one connection, and their deliveries share one budget of memory.
+//
+// It uses the broker's own codec, because client libraries decode the properties: they lose the
+// order of headers, and cannot tell an absent priority from priority 0. It does not reconnect, and
+// leaves it to the caller which failures are worth another try.
+//
+// Start with channel.go. Dialer.Open gives a channel a connection of its own, and Pool.Open a
+// shared one.
+package remote
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+const (
+	frameMax      = 128 << 10
+	answerTimeout = 30 * time.Second
+	// ownBytes is the budget of a connection with one channel.
+	ownBytes = 8 << 20
+)
+
+var (
+	// ErrSilent means that the broker has not answered in time.
+	ErrSilent = errors.New("the broker does not answer")
+	// ErrNoChannel means that the broker allows no further channel on a shared connection.
+	ErrNoChannel = errors.New("the broker allows no further channel")
+)
+
+// Scope says what the broker has closed or refused.
+type Scope int
+
+// The scopes of a CloseError.
+const (
+	OfConnection Scope = iota
+	OfVhost
+	OfChannel
+)
+
+// CloseError is the broker's reason for closing a connection or a channel.
+type CloseError struct {
+	Scope Scope
+	Code  wire.Code
+	Text  string
+}
+
+func (e *CloseError) Error() string { return fmt.Sprintf("%d %s", e.Code, e.Text) }
+
+// Dialer says how to reach a broker and log in.
+type Dialer struct {
+	Connect func(context.Context) (net.Conn, error)
+	// Check gets the server's properties. After an error the server does not get the password.
+	Check          func(server message.Table) error
+	Name           string // of the connections, for the broker's operator
+	User, Password string
+}
+
+// Open returns a channel on a new connection.
+func (d Dialer) Open(ctx context.Context, vhost string) (*Channel, error) {
+	c, err := d.dial(ctx, vhost, newBudget(ownBytes))
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { c.fail(ctx.Err()) })()
+	return c.open()
+}
+
+// conn is a connection. It ends with its last channel.
+type conn struct {
+	socket     net.Conn
+	budget     *budget
+	control    *Channel // channel 0
+	channelMax uint16
+	failed     chan struct{}
+
+	writing sync.Mutex // is taken before mu
+
+	mu       sync.Mutex
+	channels map[uint16]*Channel // also those whose close the broker has yet to confirm
+	lastID   uint16
+	users    int   // the channels that their owners have not closed or dropped
+	err      error // why the connection takes no further channel
+}
+
+func (d Dialer) dial(ctx context.Context, vhost string, b *budget) (*conn, error) {
+	socket, err := d.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c := &conn{socket: socket, budget: b, failed: make(chan struct{})}
+	c.control = newChannel(c, 0)
+	c.channels = map[uint16]*Channel{0: c.control}
+	go c.read()
+	defer context.AfterFunc(ctx, func() { c.fail(ctx.Err()) })()
+	if err := d.logIn(c, vhost); err != nil {
+		c.fail(err)
+		return nil, err
+	}
+	return c, nil
+}
+
+func (d Dialer) logIn(c *conn, vhost string) error {
+	var b message.TableBuilder
+	b.Text("connection_name", d.Name)
+	b.OpenTable("capabilities")
+	b.Bool("consumer_cancel_notify", true)
+	b.Bool("authentication_failure_close", true)
+	b.Close()
+	properties, _ := b.Table() // it is well formed
+	if err := c.write([]byte(wire.Header0091)); err != nil {
+		return err
+	}
+	start, err := await[*wire.ConnectionStart](c.control)
+	if err != nil {
+		return err
+	}
+	server, _, _ := message.ParseTable(start.ServerProperties) // an unreadable table is empty
+	if err := d.Check(server); err != nil {
+		return err
+	}
+	tune, err := Call[*wire.ConnectionTune](c.control, &wire.ConnectionStartOk{
+		ClientProperties: properties.Bytes(), Mechanism: []byte("PLAIN"), Response: []byte("\x00" + d.User + "\x00" + d.Password), Locale: []byte("en_US"),
+	})
+	if err != nil {
+		return err
+	}
+	// Without heartbeats the connection outlasts a long time in which the budget lets it read nothing.
+	c.channelMax = cmp.Or(tune.ChannelMax, math.MaxUint16)
+	if err := c.control.Send(&wire.ConnectionTuneOk{ChannelMax: c.channelMax, FrameMax: min(cmp.Or(tune.FrameMax, frameMax), frameMax)}); err != nil {
+		return err
+	}
+	_, err = Call[*wire.ConnectionOpenOk](c.control, &wire.ConnectionOpen{VirtualHost: []byte(vhost)})
+	if e, ok := errors.AsType[*CloseError](err); ok {
+		return &CloseError{OfVhost, e.Code, e.Text}
+	}
+	return err
+}
+
+// open returns a new channel, or errEnded if the connection has ended before.
+func (c *conn) open() (*Channel, error) {
+	ch, err := c.add()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := Call[*wire.ChannelOpenOk](ch, &wire.ChannelOpen{}); err != nil {
+		if errors.Is(err, ErrSilent) { // no queue can be the cause, so the connection is dead
+			c.fail(err)
+		}
+		ch.Drop()
+		return nil, err
+	}
+	return ch, nil
+}
+
+var errEnded = errors.New("the connection has ended")
+
+func (c *conn) add() (*Channel, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.err != nil:
+		return nil, errEnded
+	case len(c.channels) > int(c.channelMax):
+		return nil, ErrNoChannel
+	}
+	// The ids go round, so that a late frame of a closed channel meets no new one.
+	for c.lastID = c.lastID%c.channelMax + 1; c.channels[c.lastID] != nil; {
+		c.lastID = c.lastID%c.channelMax + 1
+	}
+	ch := newChannel(c, c.lastID)
+	c.channels[ch.id], c.users = ch, c.users+1
+	return ch, nil
+}
+
+// leave counts a user off, and reports whether the caller must end the connection.
+func (c *conn) leave() (wasLast bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.users--; c.users == 0 {
+		c.err = errEnded
+	}
+	return c.users == 0
+}
+
+func (c *conn) write(frames []byte) error {
+	err := c.socket.SetWriteDeadline(time.Now().Add(answerTimeout))
+	if err == nil {
+		_, err = c.socket.Write(frames)
+	}
+	if err != nil { // a part of a frame may have been sent
+		c.fail(err)
+	}
+	return err
+}
+
+// fail ends the connection and its channels. The first reason counts.
+func (c *conn) fail(why error) {
+	c.mu.Lock()
+	channels := c.channels
+	c.channels, c.err = nil, why
+	for _, ch := range channels {
+		ch.fail(why)
+	}
+	c.mu.Unlock()
+	if channels != nil {
+		close(c.failed)
+		c.socket.Close()
+	}
+}
