@@ -14,7 +14,7 @@ func moveCommand() Command {
 		name: "queue move", arguments: "QUEUE", print: decoded(printMoved),
 		flags: map[string]string{
 			"to-group":   "hand the queue from its AMQP consumers to this Kafka `GROUP`",
-			"from-group": "take the queue back from this `GROUP`",
+			"from-group": "let AMQP consumers go on where this `GROUP` has stopped",
 			"timeout":    "give up if the AMQP consumers have not finished after this `DURATION` (default 30s)",
 			"dry-run":    "say what would happen, and change nothing",
 		},
@@ -26,6 +26,7 @@ func moveCommand() Command {
 With -to-group the queue stops delivering new messages. Once its consumers have settled what they
 hold, the group's offsets are set to where they stopped. Start the group's members then.
 With -from-group the AMQP consumers continue at the group's committed offsets. Stop the members first.
+That works for any group that reads the queue or topic, also without an earlier -to-group.
 Members that do not subscribe to the queue may run all the time.
 
 ` + needsSecret,
@@ -43,6 +44,8 @@ func printMoved(w io.Writer, m *polylog.Moved) error {
 	var text strings.Builder
 	if m.ToGroup != "" {
 		fmt.Fprintf(&text, "queue %q %s moved to group %q\n", m.Queue, verb, m.ToGroup)
+	} else if m.TakenOver {
+		fmt.Fprintf(&text, "queue %q %s moved from group %q\n", m.Queue, verb, m.FromGroup)
 	} else {
 		fmt.Fprintf(&text, "queue %q %s moved back from group %q\n", m.Queue, verb, m.FromGroup)
 	}

@@ -18,7 +18,7 @@ import (
 
 // MoveFromGroup makes the queue's consumers continue at the offsets that the group has committed,
 // durably. It waits up to Move.Timeout for offsets in open transactions. Its errors are those of
-// MoveToGroup.
+// MoveToGroup. The queue need not have been moved to the group (move_from.go).
 func (q *Queue) MoveFromGroup(ctx context.Context, m Move) (done Moved, err error) {
 	ended, interrupted := q.v.poll(ctx, m.Timeout, func() bool {
 		for err = logstore.ErrConflict; errors.Is(err, logstore.ErrConflict); {
@@ -40,8 +40,10 @@ func (q *Queue) MoveFromGroup(ctx context.Context, m Move) (done Moved, err erro
 func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 	p, t := q.pause(), q.latestRules().topic
 	switch {
-	case t.MovedTo == "" || q.v.groups == nil:
+	case q.v.groups == nil:
 		return Moved{}, q.refuseMove("is not moved to a group; its AMQP consumers have it")
+	case t.MovedTo == "":
+		return q.tryTakeOver(ctx, m, p, t)
 	case t.MovedTo != m.Group:
 		return Moved{}, q.refuseMove(fmt.Sprintf("is moved to group %.255q, not to %.255q", t.MovedTo, m.Group))
 	}

@@ -44,6 +44,19 @@ func stakesOfMove(t *topic.Topic, returned []surveyedRecord) (warnings []string)
 	return warnings
 }
 
+// stakesOfRewind warns if the group has read further than the queue's consumers.
+func stakesOfRewind(parts []MovedPartition) []string {
+	var back int64
+	for _, p := range parts {
+		back += max(p.Previous-p.Offset, 0)
+	}
+	if back == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the move sets the group's offsets BACK by %d in all, to where the AMQP consumers have stopped, "+
+		"so the group gets those records again", back)}
+}
+
 // stakesOfReturn says which of the waiting messages the queue's own rules remove once it is back
 // from its group.
 func (q *Queue) stakesOfReturn(t *topic.Topic, parts []MovedPartition) (warnings []string) {

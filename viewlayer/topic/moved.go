@@ -1,7 +1,9 @@
 package topic
 
 import (
+	"cmp"
 	"context"
+	"strconv"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -36,6 +38,32 @@ func (t *Topic) Unmoved() *Topic {
 	back := *t
 	back.moveTo("")
 	return &back
+}
+
+// ForWorkers returns the topic as it shall be once AMQP consumers take over from one of its groups,
+// for MarkMoved to store. Their acknowledgements then remove nothing that other readers need. With
+// adoptable, a topic that is no queue becomes implicit, so that the workers can declare it with
+// their arguments. The error is a *ConfigError.
+func (c *Catalog) ForWorkers(t *Topic, adoptable bool) (*Topic, error) {
+	next, policy := *t, t.AckPolicy
+	if policy == Delete {
+		policy = UntilRead
+	}
+	changes := []Change{{Set, ConfigAckPolicy, policy.String()}}
+	switch {
+	case adoptable && !t.IsQueue(): // the adoption would change the defaults of both settings
+		next.Implicit = cmp.Or(t.Implicit, ImplicitKafka)
+		changes = append(changes, Change{Set, configDelay, strconv.FormatBool(t.Delays())})
+	case policy == t.AckPolicy:
+		return t, nil
+	}
+	config, err := c.Validate(t, changes)
+	if err != nil {
+		return nil, err
+	}
+	next.configure(config)
+	next.policyChanged = t.policyChanged || policy != t.AckPolicy
+	return &next, nil
 }
 
 // MarkMoved commits a transaction that also sets the topic's MovedTo to a group, or to "". The

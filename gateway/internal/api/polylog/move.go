@@ -44,6 +44,11 @@ func move(p *httpcall.Parameters) queueAction {
 		if err := c.Principal.Allow(access.Read, access.Group(m.Group)); err != nil {
 			return nil, err
 		}
+		if t := q.Topic().Latest(); answer.FromGroup != "" && t.MovedTo == "" { // such a move changes settings
+			if err := c.Principal.Allow(access.AlterConfigs, access.Topic(t)); err != nil {
+				return nil, err
+			}
+		}
 		answer.Queue = q.Topic().Name
 		answer.Moved, err = direction(q, c.Ctx, m)
 		if errors.As(err, new(*logstore.UnknownOutcomeError)) {

@@ -1394,6 +1394,7 @@ components:
         from_group: {type: string}
         dry_run: {type: boolean}
         already: {type: boolean}
+        taken_over: {type: boolean, description: The queue had not been moved to the group that it is taken from.}
         partitions: {type: array, items: {$ref: "#/components/schemas/MovedPartition"}}
         unsettled: {$ref: "#/components/schemas/Unsettled"}
         paused_ms: {type: integer, format: int64}

@@ -1,0 +1,150 @@
+package queue
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// AMQP consumers can also take over from a group to which nothing was moved. The group was one
+// reader among others, so the cursors only move forward, and the log keeps what the others need.
+
+// tryTakeOver is tryReturn for a queue or topic that is not moved.
+func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic) (Moved, error) {
+	v := q.v
+	// This is asked before the offsets are read, and reported only if there is something to take over.
+	unread, hasMembers := v.unreadBy(m.Group, t)
+	pending := v.hasPending(m.Group, t)
+	committed, unchanged, err := v.groups.Committed(m.Group, t)
+	if err != nil {
+		return Moved{}, err
+	}
+	txn := v.changePause(p, 0)
+	txn.If = append(append(txn.If, unread), unchanged...)
+	offsets, isAhead, err := v.advanceTo(t, committed, &txn)
+	switch {
+	case err != nil:
+		return Moved{}, err
+	case slices.Max(committed) < 0:
+		return Moved{}, q.refuseMove(fmt.Sprintf("is not moved to a group, and group %.255q has committed no offset in it", m.Group))
+	case !isAhead:
+		return Moved{}, q.refuseMove(fmt.Sprintf("is not moved to a group; its AMQP consumers have it, and are not behind group %.255q", m.Group))
+	case hasMembers != nil:
+		return Moved{}, hasMembers
+	case pending && !m.DryRun:
+		return Moved{}, errPending
+	}
+	if err := q.checkTakeOver(p, t); err != nil {
+		return Moved{}, err
+	}
+	obstacle := v.obstacleToAdoption(t)
+	next, err := v.topics.ForWorkers(t, obstacle == "")
+	if err != nil {
+		return Moved{}, err
+	}
+	done, err := v.describeMove(next, offsets, committed)
+	if err != nil {
+		return Moved{}, err
+	}
+	done.TakenOver = true
+	done.Warnings = append(done.Warnings, stakesOfTakeOver(t, done.Partitions, obstacle)...)
+	var passed int64
+	if t.IsQueue() {
+		if passed = v.countBefore(t, offsets); passed > 0 {
+			done.Warnings = append(done.Warnings, fmt.Sprintf("%d ready messages count as acknowledged, because the group has read them", passed))
+		}
+	}
+	if pending {
+		done.Warnings = append(done.Warnings, pendingWarning())
+	}
+	if m.DryRun {
+		return done, nil
+	}
+	if err := v.topics.MarkMoved(ctx, next, "", txn); err != nil {
+		return Moved{}, err
+	}
+	t.End(topic.EndAcknowledged, topic.Handled, passed)
+	v.logf("queue '%s' in vhost '%s' is moved from group '%s'", t.Name, t.Namespace, m.Group)
+	return done, nil
+}
+
+// advanceTo adds to txn that the cursors move up to a group's offsets, and returns where they stand
+// then. isAhead is false if that changes nothing, as when a move is repeated.
+func (v *View) advanceTo(t *topic.Topic, committed []int64, txn *logstore.Txn) (offsets []int64, isAhead bool, err error) {
+	cursors, err := v.readCursors(t)
+	if err != nil {
+		return nil, false, err
+	}
+	offsets = positions(cursors)
+	for i, c := range cursors {
+		next, err := v.store.Next(t.Shards[i])
+		if err != nil {
+			return nil, false, err
+		}
+		txn.If = append(txn.If, c.unchanged())
+		if to := min(committed[i], next); to > c.at || to == 0 && c.raw == nil && !t.IsQueue() {
+			move, _ := c.move(to)
+			offsets[i], txn.Do, isAhead = to, append(txn.Do, move), true
+		}
+	}
+	return offsets, isAhead, nil
+}
+
+// checkTakeOver also refuses a queue whose consumers are at work. They may be another service than
+// the group, and would then miss messages.
+func (q *Queue) checkTakeOver(p pause, t *topic.Topic) error {
+	switch err := q.checkMovable(t); {
+	case err != nil:
+		return err
+	case p.has(pausedForMove):
+		return q.refuseMove("is being moved to a group")
+	case q.Consumers() > 0 && !p.has(pausedByOperator):
+		return q.refuseMove("is not moved to a group, and has consumers, which would skip what the group has read; " +
+			"if they replace the group, stop them or pause the queue first")
+	}
+	return nil
+}
+
+// obstacleToAdoption says why a topic must not become a queue, or returns "".
+func (v *View) obstacleToAdoption(t *topic.Topic) string {
+	switch {
+	case t.Compacts():
+		return "it is compacted"
+	case topic.CheckAMQPName(t.Name) != nil:
+		return "no queue can have its name"
+	case t.Implicit == topic.Explicit && v.namesakeShare(t) != nil:
+		return "the share group of its name would lose messages to the workers"
+	}
+	return ""
+}
+
+// stakesOfTakeOver says where the workers do not begin at the group's offset, and what becomes of a
+// topic.
+func stakesOfTakeOver(t *topic.Topic, parts []MovedPartition, obstacle string) (warnings []string) {
+	var uncommitted, further int
+	for _, p := range parts {
+		if p.Previous < 0 && p.Waiting > 0 {
+			uncommitted++
+		} else if p.Previous >= 0 && p.Offset > p.Previous {
+			further++
+		}
+	}
+	if uncommitted > 0 {
+		warnings = append(warnings, fmt.Sprintf("the group has no offset in %d of the partitions, so the workers get all that waits there", uncommitted))
+	}
+	if further > 0 {
+		warnings = append(warnings, fmt.Sprintf("AMQP consumers have taken more than the group in %d of the partitions, and go on from there", further))
+	}
+	switch {
+	case t.IsQueue():
+	case obstacle != "":
+		warnings = append(warnings, "the topic cannot become a queue, so its workers have no delayed retries or dead letters: "+obstacle)
+	default:
+		warnings = append(warnings, "the next declaration makes the topic a queue with that declaration's arguments; "+
+			"producers with limited rights then need the right to write to that queue")
+	}
+	return warnings
+}
