@@ -143,6 +143,7 @@ var programs = []program{
 	{"amqp-tools", needAMQP, []string{bash, "e2e/clients/tools/amqp_tools.sh"}},
 	{"crossing: pika, confluent-kafka", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/crossing.py"}},
 	{"crossing: one queue for pika and share consumers", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/one_queue.py"}},
+	{"crossing: spring's replies", needAMQP | needKafka | needMQTT | needOneLog, []string{bash, "e2e/clients/spring/run.sh", "e2e/clients/spring/Replies.java"}},
 	{"crossing: faststream", needAMQP | needKafka | needMQTT | needOneLog, []string{python, "e2e/clients/python/faststream_client.py"}},
 	{"crossing: amqplib, kafkajs", needAMQP | needKafka | needOneLog, []string{node, "e2e/clients/node/crossing.js"}},
 	{"crossing: amqp-tools, kcat", needAMQP | needKafka | needOneLog, []string{bash, "e2e/clients/tools/crossing.sh"}},

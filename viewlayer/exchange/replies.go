@@ -20,6 +20,9 @@ type Callers func(namespace string, responseTopic []byte) bool
 // used.
 func (r *Router) AttachCallers(c Callers) { r.callers = c }
 
+// AttachExactCallers is AttachCallers for the sessions whose filter is the very topic.
+func (r *Router) AttachExactCallers(c Callers) { r.exactCallers = c }
+
 // IsReplyAddress reports whether the default exchange takes a principal's key further if no queue
 // has that name. A missing right is logged.
 func (r *Router) IsReplyAddress(p *access.Principal, namespace, replyTo string) bool {
@@ -52,10 +55,33 @@ func (r *Router) routeReply(namespace string, m *message.Published, to *Route) e
 	if to.Publisher == nil {
 		return nil
 	}
-	answer, ok := *m, false
-	if answer.Exchange, answer.RoutingKey, ok = r.resolveReply(namespace, m.RoutingKey); !ok {
-		return nil
+	if exchange, key, ok := r.resolveReply(namespace, m.RoutingKey); ok {
+		return r.routeAs(namespace, exchange, key, m, to)
 	}
+	if key, ok := r.rejoinReply(namespace, m, to); ok { // the response topic begins with a slash
+		return r.routeAs(namespace, topicExchange, key, m, to)
+	}
+	return nil
+}
+
+// rejoinReply returns the key in amq.topic for an answer whose server has split the response topic
+// at its first slash into an exchange and a routing key, as Spring AMQP does. No wildcard counts,
+// because that would hide a missing exchange. The server needs the rights for the whole reply-to.
+func (r *Router) rejoinReply(namespace string, m *message.Published, to *Route) (key []byte, ok bool) {
+	if r.exactCallers == nil || to.Publisher == nil || len(to.keys) != 1 || to.deadLetter {
+		return nil, false
+	}
+	to.buffer = append(append(append(to.buffer[:0], m.Exchange...), '/'), m.RoutingKey...)
+	if len(to.buffer) > nameMax || !r.exactCallers(namespace, to.buffer) || allowPut(to.Publisher, nil, to.buffer) != nil {
+		return nil, false
+	}
+	return message.AppendSwapped(nil, to.buffer), true
+}
+
+// routeAs routes an answer by the exchange and the key that its address stands for.
+func (r *Router) routeAs(namespace string, exchange, key []byte, m *message.Published, to *Route) error {
+	answer := *m
+	answer.Exchange, answer.RoutingKey = exchange, key
 	err := r.Route(namespace, &answer, to)
 	if leadsNowhere(err) {
 		to.Queues, err = to.Queues[:0], nil
@@ -63,7 +89,7 @@ func (r *Router) routeReply(namespace string, m *message.Published, to *Route) e
 	if len(to.Queues) == 0 { // a return shows the message as it was published
 		to.Message.Exchange, to.Message.RoutingKey = m.Exchange, m.RoutingKey
 	}
-	to.Missed = true // another node may have just declared a queue of that name
+	to.Missed = true // another node may have just declared a queue or exchange of that name
 	return err
 }
 

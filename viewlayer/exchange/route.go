@@ -64,6 +64,11 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 	}
 	t := r.table.Load()
 	x := to.lookUp(t, namespace, m.Exchange)
+	if x == nil {
+		if key, ok := r.rejoinReply(namespace, m, to); ok {
+			return r.routeAs(namespace, topicExchange, key, m, to)
+		}
+	}
 	if checked != nil {
 		if err := allowPublish(checked, x, to); err != nil {
 			return err

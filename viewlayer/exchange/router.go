@@ -31,11 +31,12 @@ type Router struct {
 	newID  func() topic.ID
 	log    logging.Printer
 
-	policies    *policy.Table
-	subscribers Subscribers
-	callers     Callers
-	gate        publish.Gate
-	deadLetters DeadLetters
+	policies     *policy.Table
+	subscribers  Subscribers
+	callers      Callers
+	exactCallers Callers
+	gate         publish.Gate
+	deadLetters  DeadLetters
 
 	table  atomic.Pointer[table]
 	mirror mirror

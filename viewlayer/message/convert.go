@@ -219,6 +219,7 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 		return &PropertiesError{At: -1, Reason: fmt.Sprintf("exchange and routing key have %d and %d bytes; at most %d are allowed",
 			len(p.Exchange), len(p.RoutingKey), shortStringMax)}
 	}
+	props.answerFramework()
 	c.text = c.text[:0]
 	key, addressed := c.findKey(p)
 

@@ -23,6 +23,7 @@ type foreign struct {
 
 	correlation []byte // the property correlation-id
 	textForm    []byte
+	replyTo     []byte // the property, if a framework's header gives it
 }
 
 // foreignHeader is a header of such a record.
@@ -37,7 +38,7 @@ type foreignHeader struct {
 // gather takes the headers of the record and finds out what becomes of each.
 func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (properties uint16) {
 	f.headers, f.byName, f.names = f.headers[:0], f.byName[:0], f.names[:0]
-	f.priority, f.expiration = NoPriority, nil
+	f.priority, f.expiration, f.replyTo = NoPriority, nil, nil
 	for it.Next() {
 		h := it.Header()
 		if priority := parsePriority(h); priority != NoPriority {
@@ -77,6 +78,9 @@ func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (prop
 func (f *foreign) property(flag uint16) []byte {
 	if flag == FlagCorrelationID {
 		return f.correlation
+	}
+	if flag == FlagReplyTo && f.replyTo != nil {
+		return f.replyTo
 	}
 	for i := range f.headers {
 		if f.headers[i].property == flag {
@@ -155,6 +159,9 @@ func (c *Converter) abroad(rec record.Record, e *envelope, ts int64, o *Origin, 
 	})
 	if c.foreign.correlate(o.Exclusive && len(d.Exchange) == 0 && c.isAnswer(flags), c.omit.answerHeader) {
 		flags |= FlagCorrelationID
+	}
+	if e.source != fromMQTT {
+		flags |= c.foreign.addressFramework(e.plain)
 	}
 	if ts >= 0 && ts/1000 <= lastFormable { // the dates of Python and .NET end with the year 9999
 		flags |= FlagTimestamp

@@ -89,7 +89,7 @@ func (c *Converter) AppendMQTT(b *record.Builder, now int64, m *MQTT) error {
 		c.meta = binary.AppendUvarint(c.meta, m.Publisher)
 	}
 	c.headers = append(c.headers[:0], record.RecordHeader{Key: mqttHeaderName})
-	c.headers = append(c.headers, m.User...)
+	c.headers = appendFrameworkHeader(append(c.headers, m.User...), m.CorrelationData)
 	for i, value := range m.named() {
 		if *value != nil {
 			c.meta[1] |= 1 << i

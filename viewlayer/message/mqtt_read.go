@@ -78,6 +78,9 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 	}
 	m.Topic, m.Payload = a.keep(m.Topic), a.keep(rec.Value)
 	m.readHeaders(e.plain, e.count, userOnly, isText, a)
+	if e.source != fromMQTT && e.source != fromAMQP {
+		m.addressFramework(&c.foreign, e.plain, a)
+	}
 	if e.source != fromMQTT {
 		m.addressResponse(a)
 	}

@@ -66,6 +66,11 @@ func (v *View) awaitsAnswers(namespace string, name []byte) bool {
 	return v.isSubscribed(root+level+"/", rest, true)
 }
 
+// hasExactFilter reports whether a session subscribes to a topic without a wildcard.
+func (v *View) hasExactFilter(namespace string, name []byte) bool {
+	return v.anyUnder(filterPrefix) && checkTopic(name) == nil && v.anyUnder(filterPrefix+scoped(namespace, "")+string(name)+"\x00")
+}
+
 // isSubscribed walks the sorted keys of all filters like a trie. parent is the key up to the level
 // that name begins with.
 func (v *View) isSubscribed(parent, name string, wildcards bool) bool {

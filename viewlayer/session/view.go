@@ -145,6 +145,7 @@ func Open(o Options) *View {
 	v.spawn(v.followRules)
 	o.Router.AttachSubscribers(v.bridgeFor)
 	o.Router.AttachCallers(v.awaitsAnswers)
+	o.Router.AttachExactCallers(v.hasExactFilter)
 	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // it ends with the view
 	v.spawn(func() {
 		deleted := func(id topic.ID) {

@@ -9,12 +9,15 @@ import os
 
 import paho.mqtt.publish
 import pika
+from confluent_kafka.admin import AdminClient, NewTopic
+from faststream import Response
 from faststream.kafka import KafkaBroker, KafkaMessage
+from faststream.rabbit import RabbitBroker, RabbitQueue
 from paho.mqtt.client import MQTTv5
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
-from checks import KAFKA, amqp_host_port, check, equal, name, run, until
+from checks import AMQP, KAFKA, amqp_host_port, check, equal, name, run, until
 
 
 def handled(topic, count):
@@ -88,6 +91,61 @@ def mqtt_messages():
     paho.mqtt.publish.multiple(messages, host, int(port), protocol=MQTTv5)
     got = [(e, key.decode(), h["unit"]) for e, key, h in handled(topic, 10)]
     equal(got, [({"n": n}, f"{topic}/{n}", "°C") for n in range(10)], "event")
+
+
+def create_topic(kind, settings):
+    topic, admin = name(kind), AdminClient({"bootstrap.servers": KAFKA})
+    admin.create_topics([NewTopic(topic, 1, config=settings)])[topic].result(30)
+    return topic
+
+
+def with_both(call):
+    """Returns what call makes of a broker of each protocol."""
+
+    async def both():
+        async with KafkaBroker(KAFKA, logger=None) as kafka, RabbitBroker(f"amqp://guest:guest@{AMQP}", logger=None) as rabbit:
+            return await asyncio.wait_for(call(kafka, rabbit), 40)
+
+    return asyncio.run(both())
+
+
+@check("FastStream's AMQP server answers its Kafka caller")
+def kafka_caller():
+    prices, inbox = name("prices"), create_topic("answers", {})
+
+    async def call(kafka, rabbit):
+        answers = asyncio.Queue()
+
+        @rabbit.subscriber(RabbitQueue(prices, durable=True))
+        async def price(item: str):
+            return "re: " + item
+
+        @kafka.subscriber(inbox, auto_offset_reset="earliest")
+        async def hear(answer: str, message: KafkaMessage):
+            answers.put_nowait((answer, message.correlation_id))
+
+        await asyncio.gather(rabbit.start(), kafka.start())
+        await kafka.publish("tea", prices, reply_to=inbox, correlation_id="42")
+        return await answers.get()
+
+    equal(with_both(call), ("re: tea", "42"), "answer")
+
+
+@check("FastStream's Kafka server answers its AMQP caller")
+def kafka_server():
+    prices, replies = create_topic("prices", {}), create_topic("replies", {"route.exchange": "amq.default", "route.key": "header:reply-to"})
+
+    async def call(kafka, rabbit):
+        @kafka.subscriber(prices, auto_offset_reset="earliest")
+        @kafka.publisher(replies)
+        async def price(item: str, message: KafkaMessage):
+            return Response("re: " + item, headers={k: v for k, v in message.headers.items() if k in ("reply-to", "correlation-id")})
+
+        await asyncio.gather(rabbit.start(), kafka.start())
+        answer = await rabbit.request("tea", prices, correlation_id="42")
+        return await answer.decode(), answer.correlation_id
+
+    equal(with_both(call), ("re: tea", "42"), "answer")
 
 
 run()
