@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/kafkatxn"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -129,8 +130,10 @@ func TestOffsetsMoveWithTheirTransaction(t *testing.T) {
 	defer s.Close()
 	admin := kadm.NewClient(plain)
 	for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
-		must(t, s.PollFetches(t.Context()).Err())
+		fetches := s.PollFetches(t.Context())
+		must(t, fetches.Err())
 		transact(t, s.Client(), fmt.Sprint(end), "out")
+		must(t, kafkatxn.SendOffset(t.Context(), s.Client(), "a", "g", fetches.Records()[0]))
 		_, err := s.End(t.Context(), end)
 		must(t, err)
 		offsets, err := admin.FetchOffsets(t.Context(), "g")
