@@ -12,17 +12,19 @@ import (
 
 // message is what the account knows of one message. Numbers count up over all flows.
 type message struct {
-	number int
-	size   int
-	misfit bool // its body breaks the schema
-	flows  []*flow
-	by     *visit
-	sent   time.Time
-	delay  time.Duration
+	number   int
+	size     int
+	misfit   bool // its body breaks the schema
+	flows    []*flow
+	by       *visit
+	sent     time.Time
+	delay    time.Duration
+	priority uint8 // 0 stands for none
 
-	confirmed bool
-	seen      bool
-	hidden    *objection // nil: it may be seen
+	confirmed   bool
+	confirmedAt time.Time // zero if its writer was never told
+	seen        bool
+	hidden      *objection // nil: it may be seen
 }
 
 // objection says which rule is broken if a message is seen, and why.
@@ -64,14 +66,17 @@ type reader struct {
 	flow     *flow
 	since    time.Time // it is owed what is sent from then on; zero: nothing yet
 	receipts map[*message]*receipt
+	served   time.Time // when one of its clients last got a message
+	latest   sequence  // of a session
 
 	subscribes bool // to the MQTT names of the flow, which a bound message does not have
 }
 
 type receipt struct {
-	handled bool
-	fresh   int       // deliveries that were marked as the first
-	settled time.Time // when the broker confirmed its acknowledgement
+	handled  bool
+	rejected bool
+	fresh    int       // deliveries that were marked as the first
+	settled  time.Time // when the broker confirmed its acknowledgement
 
 	// These say when a worker last got it from the queue and from the dead-letter queue.
 	taken, lettered time.Time
@@ -112,7 +117,7 @@ func (v *visit) compose() *message {
 	defer v.mu.Unlock()
 	m := &message{number: len(v.messages), size: v.rand.IntN(200), flows: v.flow.targets(), by: v, sent: time.Now()}
 	switch {
-	case v.script.has("bulk") && v.faulty.Load() && v.padded < bulkBytes && v.rand.IntN(4) > 0:
+	case (v.script.has("bulk") || v.isHeavy.Load()) && v.faulty.Load() && v.padded < bulkBytes && v.rand.IntN(4) > 0:
 		m.size = v.rand.IntN(largest)
 	case v.rand.IntN(40) == 0:
 		m.size = 30_000 + v.rand.IntN(60_000)
@@ -120,6 +125,9 @@ func (v *visit) compose() *message {
 	v.padded += m.size
 	if v.flow.has("schema") && !v.kind.delays && !v.kind.isBound && !v.kind.replies && v.rand.IntN(40) == 0 {
 		m.misfit, m.hidden = true, &objection{"forged", "it does not fit the schema"}
+	}
+	if v.flow.reaches("priority") && !strings.HasPrefix(v.kindName, "mqtt") {
+		m.priority = uint8(v.rand.IntN(4))
 	}
 	if v.kind.delays {
 		m.delay = between(v.rand, time.Millisecond, pick(v.rand, 50*time.Millisecond, longestDelay)).Truncate(time.Millisecond)
@@ -139,8 +147,9 @@ func (v *visit) confirm(ms ...*message) {
 			v.wrong("forged", "%s was confirmed %d, which does not fit the schema", v.name, m.number)
 		}
 		v.checkRight(m.by, m, "wrote")
-		m.confirmed, v.served = true, time.Now()
+		m.confirmed, m.confirmedAt, v.served = true, time.Now(), time.Now()
 	}
+	v.cue(cueConfirm, v.node)
 }
 
 // hide notes that nobody may see, or have seen, these messages. nil lifts that.
@@ -159,9 +168,16 @@ func (w *world) hide(o *objection, ms ...*message) {
 
 // checkRight is for a client that has written or read a message just now.
 func (w *world) checkRight(v *visit, m *message, did string) {
-	if v.user == restricted && !anyOverlaps(v.flow.grants, m.sent, time.Now()) {
-		w.wrong("rights", "%s %s %d, and has had no right since that was sent", v.name, did, m.number)
+	if v.user != restricted {
+		return
 	}
+	w.judged(checkGranted)
+	for _, b := range w.cluster.Nodes {
+		if (b == v.node || v.roams.Load()) && anyOverlaps(w.grants[b], m.sent, time.Now()) {
+			return
+		}
+	}
+	w.wrong("rights", "%s %s %d, and has had no right since that was sent", v.name, did, m.number)
 }
 
 // see checks a body that a client has got, and returns its message.
@@ -175,12 +191,14 @@ func (v *visit) see(body []byte) *message {
 	m := v.messages[number]
 	v.note("delivered", "%s: got %d", v.name, m.number)
 	v.cue(cueRead, v.node)
+	v.judged(checkBody)
+	v.reader.served = time.Now()
 	switch waited := time.Since(m.sent); {
 	case !bytes.Equal(body, m.body()) || !slices.Contains(m.flows, v.flow):
 		v.wrong("forged", "%s got %d, which is changed or was not sent there: %.100q", v.name, m.number, body)
 	case m.hidden != nil:
 		v.wrong(m.hidden.rule, "%s got %d, but %s", v.name, m.number, m.hidden.why)
-	case waited < m.delay && !v.script.has("clock"):
+	case m.delay > 0 && v.judges(checkDelay, v.wasSkewed(m.sent)) && waited < m.delay:
 		v.wrong("early", "%s got %d after %v, and its delay is %v", v.name, m.number, waited, m.delay)
 	}
 	v.checkRight(m.by, m, "wrote")
@@ -188,23 +206,6 @@ func (v *visit) see(body []byte) *message {
 	v.noteSight(m)
 	if m.seen = true; v.reader.since.IsZero() && v.kind.startsLate {
 		v.reader.since = time.Now()
-	}
-	return m
-}
-
-// take is see for a delivery from a queue or a share group, which may say that it is the first.
-func (v *visit) take(body []byte, isFirst bool) *message {
-	m := v.see(body)
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	r := v.reader.receipt(m)
-	if !r.settled.IsZero() && r.settled.Before(v.began) {
-		v.wrong("twice", "%s got %d, whose acknowledgement was confirmed before it connected", v.name, m.number)
-	}
-	if isFirst {
-		if r.fresh++; r.fresh > 1 {
-			v.wrong("twice", "%s got %d, and two deliveries say that they are the first", v.name, m.number)
-		}
 	}
 	return m
 }
@@ -223,7 +224,7 @@ func (v *visit) settle(ms ...*message) {
 	for _, m := range ms {
 		v.note("settled", "%s: %d is settled", v.name, m.number)
 		r := v.reader.receipt(m)
-		if !r.settled.IsZero() {
+		if v.judged(checkSettled); !r.settled.IsZero() {
 			v.wrong("twice", "%s has settled %d, which was settled before", v.name, m.number)
 		}
 		r.settled = time.Now()
@@ -238,7 +239,7 @@ func (v *visit) locate(m *message, at place) {
 		v.wrong("forged", "%s finds %d at %v, where %d was", v.name, m.number, at, other.number)
 	}
 	key := copyOf{m, at.topic}
-	if known, is := v.places[key]; is && known != at && !v.flow.has("tail") {
+	if known, is := v.places[key]; is && v.judges(checkStored, v.flow.has("tail")) && known != at {
 		v.wrong("twice", "%s finds %d at %v, and it is at %v too", v.name, m.number, at, known)
 	}
 	v.stored[at], v.places[key] = m, at
@@ -260,16 +261,31 @@ type copyOf struct {
 	topic string
 }
 
+func (r *reader) isOwed(m *message) bool {
+	isInTime := !r.since.IsZero() && !m.sent.Before(r.since)
+	return m.confirmed && m.hidden == nil && slices.Contains(m.flows, r.flow) && isInTime && !(r.subscribes && m.by.kind.isBound)
+}
+
 // missing returns the numbers of the messages that a reader is owed and has not handled.
 func (w *world) missing(r *reader) (numbers []int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	var handled, purged int64
+	purges := purgeExcuses{}
 	for _, m := range w.messages {
-		isOwed := m.confirmed && m.hidden == nil && slices.Contains(m.flows, r.flow) && !r.since.IsZero() && !m.sent.Before(r.since)
-		isPurged := (r == r.flow.queue || r.flow.mayKeep(m)) && anyOverlaps(r.flow.purges, m.sent, time.Now())
-		if isOwed && !isPurged && !(r.subscribes && m.by.kind.isBound) && !r.receipt(m).handled {
+		switch {
+		case !r.isOwed(m):
+		case r.receipt(m).handled:
+			handled++
+		case purges.excuse(r, m):
+			purged++
+		default:
 			numbers = append(numbers, m.number)
 		}
+	}
+	if len(numbers) == 0 { // the caller asks until then
+		w.tally[checkArrived].judged.Add(handled)
+		w.tally[checkArrived].excused.Add(purged)
 	}
 	return numbers
 }
@@ -285,9 +301,7 @@ func (w *world) checkOrder(f *flow) {
 	last := map[lane]int64{}
 	for _, m := range w.messages {
 		at, isKnown := w.places[copyOf{m, f.name}]
-		// A Kafka producer keeps the order within its own partition, which a priority overrides.
-		isRerouted := f.has("priority", "quorum") && strings.HasPrefix(m.by.kindName, "kafka")
-		if !isKnown || !m.confirmed || m.delay > 0 || f.has("tail") || m.by.kind.resends || isRerouted {
+		if !isKnown || !m.confirmed || m.delay > 0 || m.by.kind.resends || f.isRerouted(m) || !w.judges(checkOffsets, f.has("tail")) {
 			continue
 		}
 		if before, is := last[lane{m.by, at.partition}]; is && at.offset < before {

@@ -32,7 +32,7 @@ func send(v *visit) error {
 	for err == nil && v.goesOn() {
 		m := v.compose()
 		out := amqp10.NewMessage(m.body())
-		out.Header = &amqp10.MessageHeader{Durable: true, Priority: v.priority()}
+		out.Header = &amqp10.MessageHeader{Durable: true, Priority: m.priority}
 		var receipt amqp10.SendReceipt
 		if receipt, err = link.SendWithReceipt(v.ctx, out, nil); err != nil {
 			return err
@@ -59,18 +59,27 @@ func receive(v *visit) error {
 			options.Filters = []amqp10.LinkFilter{amqp10.NewSelectorFilter(selector)}
 		}
 	}
+	isConfirmed := v.rand.IntN(2) == 0
+	if isConfirmed { // the broker answers an outcome when that is on disk
+		options.SettlementMode = amqp10.ReceiverSettleModeSecond.Ptr()
+	}
 	link, err := session.NewReceiver(v.ctx, address, &options)
 	for err == nil {
 		var in *amqp10.Message
-		if in, err = link.Receive(v.ctx, nil); err != nil {
+		stop := v.watchWaiting()
+		in, err = link.Receive(v.ctx, nil)
+		if stop(); err != nil {
 			return err
 		}
 		if in.Properties != nil {
 			v.checkUserID(string(in.Properties.UserID))
 		}
-		switch v.work(v.take(in.GetData(), false)) {
+		m := v.take(in.GetData(), in.Header != nil && in.Header.FirstAcquirer)
+		switch v.work(m) {
 		case accept:
-			err = link.AcceptMessage(v.ctx, in)
+			if err = link.AcceptMessage(v.ctx, in); err == nil && isConfirmed {
+				v.settle(m)
+			}
 		case giveBack:
 			err = link.ReleaseMessage(v.ctx, in)
 		case fail:

@@ -41,9 +41,25 @@ func (v *visit) confirmingChannel() (*amqp.Channel, error) {
 	return ch, ch.Confirm(false)
 }
 
+// publishConfirmed sends a message that the account does not know.
+func (v *visit) publishConfirmed(queue, body string) error {
+	ch, err := v.confirmingChannel()
+	if err != nil {
+		return err
+	}
+	answer, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)})
+	if err != nil {
+		return err
+	}
+	if ok, err := answer.WaitContext(v.ctx); !ok {
+		return errors.Join(errors.New("no confirm"), err)
+	}
+	return nil
+}
+
 // post publishes a message, with an id unless that is "".
 func (v *visit) post(ch *amqp.Channel, m *message, id string) (*amqp.DeferredConfirmation, error) {
-	p := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: v.priority(), MessageId: id, Body: m.body()}
+	p := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: m.priority, MessageId: id, Body: m.body()}
 	exchange := ""
 	if m.delay > 0 {
 		exchange, p.Headers = delayedExchange, amqp.Table{"x-delay": m.delay.Milliseconds()}
@@ -145,14 +161,16 @@ func publishWithIDs(v *visit) error {
 
 // remembers reports whether the queue must still know the id of a message for its age alone.
 func (v *visit) remembers(m *message) bool {
-	return v.flow.has("dedup") && time.Since(m.sent) < idMemory && !v.script.has("clock")
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.flow.has("dedup") && time.Since(m.sent) < idMemory && !v.wasSkewed(m.sent)
 }
 
 // isWaiting reports whether a confirmed message must still be in its queue.
 func (v *visit) isWaiting(m *message) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return !v.flow.hasDeadLetters() && len(v.flow.purges) == 0 && !v.flow.queue.receipt(m).handled
+	return !v.flow.hasDeadLetters() && !v.flow.mayBePurged(m) && !v.flow.queue.receipt(m).handled
 }
 
 // worker answers deliveries on one channel.
@@ -168,9 +186,10 @@ func (v *visit) worker() (*worker, error) {
 }
 
 func (w *worker) answer(d amqp.Delivery) error {
-	// A dead letter is a new message, and a move forgets what was delivered.
-	isFirst := !d.Redelivered && w.from == w.flow.name && !w.flow.hasMoved.Load()
-	m := w.take(d.Body, isFirst)
+	m := w.take(d.Body, !d.Redelivered)
+	if w.from == w.flow.deadQueue() {
+		w.checkLetter(m, d.Headers["x-last-death-reason"])
+	}
 	w.checkUserID(d.UserId)
 	if _, isTyped := d.Headers[typedHeader].(int32); isTyped {
 		w.note("", "%s: %d has a copied envelope", w.name, m.number)
@@ -210,7 +229,12 @@ func (w *worker) consume(after func() error) error {
 	if err != nil {
 		return err
 	}
-	for d := range deliveries {
+	for {
+		stop := w.watchWaiting()
+		d, isOpen := <-deliveries
+		if stop(); !isOpen {
+			return errors.New("the consumer has ended")
+		}
 		if err := w.answer(d); err != nil {
 			return err
 		}
@@ -218,7 +242,6 @@ func (w *worker) consume(after func() error) error {
 			return err
 		}
 	}
-	return errors.New("the consumer has ended")
 }
 
 func consume(v *visit) error {

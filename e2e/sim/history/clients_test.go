@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/eclipse/paho.golang/paho/session/state"
@@ -29,6 +30,9 @@ type clientKind struct {
 	takes      bool // it competes for the queue's messages
 	startsLate bool // it is owed only what is sent after its first delivery
 	owedNone   bool // nothing waits for it, so only what it sees is checked
+	hasLocks   bool // it holds messages for a time, and not for as long as its connection
+	transacts  bool // by Kafka, so that readers wait for it
+	isExact    bool // it subscribes with QoS 2
 	delays     bool
 	resends    bool
 	isBound    bool // its messages reach the queue through amq.topic
@@ -56,7 +60,8 @@ var writers = map[string]clientKind{
 	"mqtt-qos2":   {visit: publishMQTT, fits: oneFlow, prepare: keepSession, resends: true},
 	"mqtt-bound":  {visit: publishMQTT, fits: isQueue, prepare: keepSession, resends: true, isBound: true},
 	"kafka":       {visit: produce, fits: anyFlow, logsIn: true},
-	"kafka-txn":   {visit: transact, fits: takesTransactions},
+	"kafka-txn":   {visit: transact, fits: takesTransactions, transacts: true},
+	"kafka-rival": {visit: transactAsRivals, fits: takesTransactions, transacts: true},
 	"kafka-delay": {visit: produce, fits: isQueue, delays: true},
 	"kafka-step":  {visit: produce, fits: anyFlow, prepare: startCopyingHeaders, derives: true},
 	"kafka-reply": {visit: reply, fits: isQueue, prepare: startCopyingHeaders, derives: true, replies: true},
@@ -67,17 +72,19 @@ var readers = map[string]clientKind{
 	"amqp-tx": {visit: consumeInTransactions, fits: isQueue, takes: true},
 	"get":     {visit: get, fits: isQueue, takes: true, logsIn: true},
 	"amqp10":  {visit: receive, fits: isQueue, takes: true, company: 1, logsIn: true},
-	"worker":  {visit: share, fits: func(f *flow) bool { return f.isQueue && !f.has("single") }, takes: true, company: 1},
+	"worker":  {visit: share, fits: func(f *flow) bool { return f.isQueue && !f.has("single") }, takes: true, hasLocks: true, company: 1},
 
 	"classic":  {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
 	"consumer": {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
-	"share":    {visit: share, fits: anyFlow, prepare: startShareGroup, startsLate: true, company: 1},
+	"share":    {visit: share, fits: anyFlow, prepare: startShareGroup, startsLate: true, hasLocks: true, company: 1},
 	"copier":   {visit: copyOnce, fits: isTopic, prepare: startCopying, company: 1},
 	"fetch":    {visit: fetch, fits: anyFlow, owedNone: true, logsIn: true},
 
-	"session":    {visit: subscribe, fits: anyFlow, prepare: startSession},
-	"shared":     {visit: subscribe, fits: anyFlow, prepare: startSession, company: 1},
-	"subscriber": {visit: subscribe, fits: anyFlow, owedNone: true, logsIn: true},
+	"session":      {visit: subscribe, fits: anyFlow, prepare: startSession},
+	"shared":       {visit: subscribe, fits: anyFlow, prepare: startSession, company: 1},
+	"session-qos2": {visit: subscribe, fits: anyFlow, prepare: startSession, isExact: true},
+	"shared-qos2":  {visit: subscribe, fits: anyFlow, prepare: startSession, isExact: true, company: 1},
+	"subscriber":   {visit: subscribe, fits: anyFlow, owedNone: true, logsIn: true},
 }
 
 // client is an application. It has one visit at a time.
@@ -110,6 +117,12 @@ type visit struct {
 	ctx   context.Context // ends when the visit is to drop its connection
 	began time.Time
 	node  *harness.Broker
+
+	roams   atomic.Bool // it is a Kafka client, which uses the other nodes too
+	isLossy bool
+	taking  *period             // among its flow's takers
+	latest  sequence            // of its first deliveries, under mu
+	answers map[*message]answer // under mu
 }
 
 func (w *world) newClient(verb string, f *flow, kindName string, kind clientKind) *client {
@@ -165,6 +178,9 @@ func (c *client) visitOnce(ctx context.Context) error {
 	c.at, c.hangUp = v.node, cancel
 	c.mu.Unlock()
 	c.note("", "%s: connects to %s", c.name, v.node.Name)
+	if c.kind.takes && c.from == c.flow.name {
+		defer v.noteTaking()()
+	}
 	return c.kind.visit(v)
 }
 
@@ -175,7 +191,7 @@ func (v *visit) dial(address string) (net.Conn, error) {
 		return nil, err
 	}
 	if v.drawsLossy() {
-		socket = v.newLossy(socket)
+		socket, v.isLossy = v.newLossy(socket), true
 	}
 	context.AfterFunc(v.ctx, func() { socket.Close() })
 	return socket, nil
@@ -211,14 +227,6 @@ func (v *visit) burst() (ms []*message) {
 	return ms
 }
 
-// priority returns that of a new message. 0 stands for none.
-func (v *visit) priority() uint8 {
-	if v.flow.reaches("priority") {
-		return uint8(v.rand.IntN(4))
-	}
-	return 0
-}
-
 // verdict is what a worker does with a delivery.
 type verdict int
 
@@ -233,15 +241,16 @@ const (
 func (v *visit) work(m *message) verdict {
 	sleep(v.ctx, v.pause()/50)
 	v.cue(cueAnswer, v.node)
+	decided := accept
 	switch luck := v.rand.IntN(100); {
 	case v.writing.Err() != nil:
 	case luck < v.requeues, luck < 50 && v.flow.rushes.Load() > 0:
-		return pick(v.rand, giveBack, fail)
+		decided = pick(v.rand, giveBack, fail)
 	case luck >= 95 && v.kind.takes && v.from == v.flow.name && v.flow.hasDeadLetters():
-		return reject
+		decided = reject
 	}
-	v.handle(m)
-	return accept
+	v.noteAnswer(m, decided)
+	return decided
 }
 
 // sleep reports whether ctx has outlasted the time.

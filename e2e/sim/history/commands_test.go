@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -50,17 +51,28 @@ func (w *world) repeat(line string, enough ...string) {
 }
 
 func purge(w *world, f *flow, _ time.Duration) {
-	p := w.begin(&f.purges)
-	w.end(p, within(20*time.Second, func(ctx context.Context) error {
+	p, count := &purging{&period{from: time.Now()}, -1}, 0
+	w.mu.Lock()
+	f.purges = append(f.purges, p)
+	w.mu.Unlock()
+	err := within(20*time.Second, func(ctx context.Context) error {
 		ch, err := w.operator(ctx).channel()
 		if err == nil {
-			_, err = ch.QueuePurge(f.name, false)
+			count, err = ch.QueuePurge(f.name, false)
 		}
 		return err
-	}))
+	})
+	if w.note("", "%s is purged of %d: %v", f.name, count, err); err != nil {
+		w.end(p.period, err)
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p.until, p.count = time.Now(), count
 }
 
 func grow(w *world, f *flow, _ time.Duration) {
+	f.hasGrown.Store(true)
 	err := within(20*time.Second, func(ctx context.Context) error {
 		return w.operator(ctx).withKafka(func(c *kgo.Client) error {
 			res, err := kadm.NewClient(c).CreatePartitions(ctx, 1, f.name)
@@ -71,16 +83,39 @@ func grow(w *world, f *flow, _ time.Duration) {
 }
 
 func pauseQueue(w *world, f *flow, hold time.Duration) {
-	_, _ = w.command("queue", "pause", f.name) // it may fail
+	p := w.begin(&f.pauses)
+	_, err := w.command("queue", "pause", f.name)
+	if err == nil {
+		w.setClosure(f, closure{since: time.Now()})
+	}
 	time.Sleep(hold)
+	w.setClosure(f, closure{})
 	w.resume(f)
+	w.endUndone(p, err)
+}
+
+// endUndone ends the period of a command that has been reversed. If the command has failed during
+// a fault, it may still take effect, and its period lasts until undoCommands.
+func (w *world) endUndone(p *period, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if p.until.IsZero() && (err == nil || !w.wasTroubled(p.from)) {
+		p.until = time.Now()
+	}
+}
+
+// endCommands is called when a queue is surely neither moved nor paused.
+func (w *world) endCommands(f *flow) {
+	for _, p := range slices.Concat(f.moves, f.pauses) {
+		w.endUndone(p, nil)
+	}
 }
 
 func (w *world) resume(f *flow) { w.repeat("queue resume " + f.name) }
 
 // applyPolicy gives a queue a TTL and a length limit for a while.
 func applyPolicy(w *world, f *flow, hold time.Duration) {
-	_, _ = w.command("policy", "set", f.name, "^"+f.name+"$", "message-ttl=700,max-length=5") // it may fail
+	_, _ = w.command("policy", "set", f.name, "^"+f.name+"$", fmt.Sprint("max-length=5,message-ttl=", policyTTL.Milliseconds())) // it may fail
 	time.Sleep(hold)
 	w.clearPolicy(f)
 }
@@ -93,11 +128,15 @@ func isMovable(f *flow) bool { return f.isQueue }
 func move(w *world, f *flow, hold time.Duration) {
 	c := w.newMovedClient(f)
 	f.hasMoved.Store(true)
-	if _, err := w.command("move", f.name, "-to-group", f.movedGroup(), "-timeout", "5s"); err == nil {
+	p := w.begin(&f.moves)
+	_, err := w.command("move", f.name, "-to-group", f.movedGroup(), "-timeout", "5s")
+	if err == nil {
+		w.setClosure(f, closure{time.Now(), true})
 		w.note("moves", "%s is moved", f.name)
 		_ = within(hold, func(ctx context.Context) error { c.run(ctx); return nil })
 	}
 	w.moveBack(f)
+	w.endUndone(p, err)
 }
 
 func (f *flow) movedGroup() string { return f.name + "-moved" }
@@ -108,6 +147,7 @@ func (w *world) newMovedClient(f *flow) *client {
 }
 
 func (w *world) moveBack(f *flow) {
+	w.setClosure(f, closure{})
 	w.repeat("move "+f.name+" -from-group "+f.movedGroup(), "is not moved")
 }
 
@@ -118,6 +158,7 @@ func (w *world) undoCommands(f *flow) {
 			map[string]func(*flow){"move": w.moveBack, "hold": w.resume, "policy": w.clearPolicy}[s.verb](f)
 		}
 	}
+	w.endCommands(f)
 }
 
 // setRights gives the restricted user all rights on some flows, and none on the others.
@@ -138,16 +179,37 @@ func grant(w *world, f *flow, hold time.Duration) {
 	}
 	defer w.granting.Unlock()
 	// The right to write to the default exchange opens all flows.
-	var periods []*period
-	for _, other := range w.flows {
-		periods = append(periods, w.begin(&other.grants))
+	periods := map[*harness.Broker]*period{}
+	w.mu.Lock()
+	for _, b := range w.cluster.Nodes {
+		periods[b] = &period{from: time.Now()}
+		w.grants[b] = append(w.grants[b], periods[b])
 	}
+	w.mu.Unlock()
 	granted := w.setRights(f)
 	time.Sleep(hold)
 	w.await("stuck", w.script.longest()+patience, "the rights are revoked", func() error { return w.setRights() })
-	for _, p := range periods {
-		w.end(p, granted)
+	for _, b := range w.cluster.Nodes {
+		w.endGrant(b, periods[b], granted)
 	}
+}
+
+// endGrant lets faults excuse only a node that may not have heard of a revocation. A node that
+// confirms a later write has heard of it.
+func (w *world) endGrant(b *harness.Broker, p *period, granted error) {
+	w.end(p, granted)
+	ctx, cancel := context.WithTimeout(context.Background(), promptLimit)
+	v := w.operator(ctx)
+	v.node = b
+	go func() {
+		defer cancel()
+		hasHeard := granted == nil && probes["AMQP"](v) == nil
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if hasHeard && p.until.IsZero() {
+			p.until = time.Now().Add(time.Second) // its connections follow the log a little later
+		}
+	}()
 }
 
 // replace removes a node from the cluster, and adds an empty one of its name.

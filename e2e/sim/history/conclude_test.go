@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/eclipse/paho.golang/paho"
-	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -26,20 +25,7 @@ const wholeLimit = 15 * time.Second
 
 // probes write one message each. A Kafka client asks its node for the partition's leader.
 var probes = map[string]func(*visit) error{
-	"AMQP": func(v *visit) error {
-		ch, err := v.confirmingChannel()
-		if err != nil {
-			return err
-		}
-		answer, err := ch.PublishWithDeferredConfirm("", probeQueue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent})
-		if err != nil {
-			return err
-		}
-		if ok, err := answer.WaitContext(v.ctx); !ok {
-			return errors.Join(errors.New("no confirm"), err)
-		}
-		return nil
-	},
+	"AMQP": func(v *visit) error { return v.publishConfirmed(probeQueue, "") },
 	"MQTT": func(v *visit) error {
 		return v.withMQTT(nil, func(c *paho.Client, _ *paho.Connack) error {
 			_, err := c.Publish(v.ctx, &paho.Publish{Topic: probeQueue, QoS: 1})
@@ -84,6 +70,7 @@ func (w *world) heal() {
 		}
 	}
 	probing.Wait()
+	w.judged(checkResumed)
 	resumed := time.Now()
 	w.await("stuck", wholeLimit, "the cluster is whole", w.checkWhole)
 	w.journal.Lock()
@@ -93,8 +80,11 @@ func (w *world) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.doubtful {
-		p.until = time.Now()
+		if p.until.IsZero() {
+			p.until = time.Now()
+		}
 	}
+	w.endTroubles()
 	w.doubtful, w.upset = nil, false
 }
 
@@ -132,6 +122,7 @@ func (w *world) conclude() {
 	}
 	w.await("stuck", patience, "all clients get on", func() error { return w.checkClients(began) })
 	if w.mayHaveForgotten() {
+		w.judges(checkCounted, true) // the ends so far
 		w.restartCounts()
 		w.await("stuck", patience, "all clients get on after a rest", func() error { return w.checkClients(w.countedSince) })
 	}
@@ -149,11 +140,16 @@ func (w *world) conclude() {
 	for _, a := range w.adoptions {
 		w.checkAdoption(a)
 	}
+	for _, queue := range w.expiries {
+		w.checkExpiry(queue)
+	}
+	w.checkWakings()
 	w.insist("nothing is left", w.checkDrained)
 	w.insist("the queue that a copied CC names is empty", w.checkNoCC)
 	for _, f := range w.flows {
 		if f.isQueue {
 			w.await("ends", patience, "the ends of "+f.name+" add up", func() error { return w.checkEnds(f) })
+			w.judged(checkCounted)
 			w.note("", "the ends of %s are%v", f.name, w.ends[f.name])
 		}
 	}
@@ -250,6 +246,7 @@ func (w *world) checkShows(queue string, wanted ...string) error {
 }
 
 func (w *world) checkFiles(b *harness.Broker) {
+	w.judged(checkSound)
 	w.must(b.Stop())
 	_, err := w.run("check", b.Dir)
 	w.must(err)

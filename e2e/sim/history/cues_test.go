@@ -11,15 +11,16 @@ import (
 // A node is idle nearly all the time, so a fault at a random time seldom meets work under way. A
 // cue names a fault's node by what happens there next, and the fault waits for that.
 const (
-	cueWrite  = "writing"    // a client is about to send a message
-	cueCommit = "committing" // a client is about to commit a transaction
-	cueRead   = "reading"    // a client has just got a message
-	cueAnswer = "answering"  // a worker is about to answer a delivery
-	cueFile   = "filing"     // the node opens a file for writing
-	cueLine   = "logging"    // the node prints a line, as in a start or an election
+	cueWrite   = "writing"    // a client is about to send a message
+	cueCommit  = "committing" // a client is about to commit a transaction
+	cueConfirm = "confirming" // a client has just got a confirm
+	cueRead    = "reading"    // a client has just got a message
+	cueAnswer  = "answering"  // a worker is about to answer a delivery
+	cueFile    = "filing"     // the node opens a file for writing
+	cueLine    = "logging"    // the node prints a line, as in a start or an election
 )
 
-var cueNames = []string{cueWrite, cueCommit, cueRead, cueAnswer, cueFile, cueLine}
+var cueNames = []string{cueWrite, cueCommit, cueConfirm, cueRead, cueAnswer, cueFile, cueLine}
 
 // cueLimit is how long a fault waits for its cue. It then takes any node.
 const cueLimit = 5 * time.Second
@@ -92,4 +93,18 @@ func rush(w *world, f *flow, hold time.Duration) {
 		}
 	}
 	time.Sleep(hold)
+}
+
+// surge cuts the power of all nodes at one instant, while all clients hurry. Only then is a
+// message lost whose confirm did not wait for every sync.
+func surge(w *world, hold time.Duration) {
+	lasts := time.Duration(w.nodes) * (30*time.Millisecond + rand.N(100*time.Millisecond))
+	w.isHeavy.Store(rand.IntN(3) > 0)
+	for _, f := range w.flows {
+		go rush(w, f, lasts+100*time.Millisecond)
+	}
+	time.Sleep(lasts)
+	w.awaitCue(cueConfirm)
+	w.isHeavy.Store(false)
+	restartAll((*harness.Broker).CutPower)(w, hold)
 }

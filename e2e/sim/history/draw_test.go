@@ -225,6 +225,11 @@ func (d *drawer) addFaults(length time.Duration) {
 	for range 1 + d.IntN(2) {
 		d.addFault("rush", between(d.Rand, 0, length))
 	}
+	if d.IntN(3) == 0 { // it needs all nodes, so it comes where no other fault lasts
+		at := between(d.Rand, 0, length)
+		d.addFault("calm", at)
+		d.addFault("surge", at)
+	}
 	for at := between(d.Rand, 0, gap); at < length; at += between(d.Rand, 0, gap) {
 		name := pick(d.Rand, kinds...)
 		end := d.addFault(name, at)

@@ -49,7 +49,7 @@ func (e *elections) String() string {
 
 // checkStays breaks a rule if a sound node prints that the others have declared it gone.
 func (w *world) checkStays(b *harness.Broker, line []byte) {
-	if bytes.Contains(line, []byte(cluster.ErrGone.Error())) && !w.hurt[b].isExcused() {
+	if bytes.Contains(line, []byte(cluster.ErrGone.Error())) && w.judges(checkGone, w.hurt[b].isExcused()) {
 		w.wrong("nodes", "%s is declared gone, although it had no fault", b.Name)
 	}
 }

@@ -41,7 +41,9 @@ func (w *world) endingFlows(way string) (flows []*flow) {
 
 func (w *world) moveToGroup(f *flow) {
 	f.hasMoved.Store(true)
+	w.begin(&f.moves)
 	w.repeat("move " + f.name + " -to-group " + f.movedGroup())
+	w.setClosure(f, closure{time.Now(), true})
 }
 
 // moveForGood hands queues to their groups. It returns a function that takes them back.
@@ -61,6 +63,7 @@ func (w *world) moveForGood() (back func()) {
 		w.awaitEnd("the groups", &groups)
 		for _, f := range flows {
 			w.moveBack(f)
+			w.endCommands(f)
 		}
 	}
 }
@@ -80,6 +83,7 @@ func (w *world) rewind() {
 			w.moveToGroup(f)
 			w.repeat("group reset " + f.movedGroup() + " " + f.name + " -to earliest")
 			w.moveBack(f)
+			w.endCommands(f)
 			w.note("rewinds", "%s is rewound", f.name)
 			w.mu.Lock()
 			clear(f.queue.receipts)

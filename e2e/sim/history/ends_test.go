@@ -21,7 +21,7 @@ import (
 // equation therefore covers only the time from a rest of all clients on.
 
 // forgetting are the faults after which a single node's counts may be off.
-var forgetting = []string{"kill", "stop", "power", "relapse", "adopt", "restore"}
+var forgetting = []string{"kill", "stop", "power", "surge", "relapse", "adopt", "restore"}
 
 // lastBytes is longer than anything that a client has sent stays on its way.
 const lastBytes = 10 * time.Second
@@ -139,7 +139,7 @@ func (w *world) expectedEnds(f *flow) (all, letters, handled bounds) {
 		r := f.queue.receipt(m)
 		taken := r.taken.After(w.countedSince)
 		// A purge also drops what was parked, and what was kept from the queue.
-		mayBePurged := w.countedSince.IsZero() && m.hidden == nil && anyOverlaps(f.purges, m.sent, time.Now())
+		mayBePurged := w.countedSince.IsZero() && m.hidden == nil && f.mayBePurged(m)
 		if mayBePurged && r.lettered.IsZero() && f.has(obstacles...) {
 			letters.add(false)
 		}

@@ -52,6 +52,7 @@ func init() {
 		"deafen":  {family: "cut", most: long, onNode: cut(otherNodes, false, true), needsCluster: true},
 		"sever":   {family: "cut", most: long, onNode: cut(nextNode, true, true), needsCluster: true, onLink: true},
 		"oneway":  {family: "cut", most: long, onNode: cut(nextNode, true, false), needsCluster: true, onLink: true},
+		"expire":  {family: "cut", most: time.Second, onNode: expire, needsCluster: true},
 		"thin":    {family: "slowness", most: long, onNode: thin, needsCluster: true, mild: true},
 
 		"drop":    {family: "client", most: 20 * time.Millisecond, onNode: dropClients, mild: true},
@@ -60,6 +61,7 @@ func init() {
 
 		"blackout": {family: "crash", most: short, onAll: restartAll((*harness.Broker).Kill), needsCluster: true},
 		"outage":   {family: "crash", most: short, onAll: restartAll((*harness.Broker).CutPower), needsCluster: true},
+		"surge":    {most: time.Second, onAll: surge},
 		"calm":     {onAll: func(*world, time.Duration) {}, mild: true}, // playFaults heals
 		"idle":     {onAll: idle, alone: true},
 
@@ -88,6 +90,9 @@ func (w *world) playFaults() {
 	var running sync.WaitGroup
 	w.faulty.Store(true)
 	defer w.faulty.Store(false)
+	if w.script.has("lossy") {
+		defer w.during(&w.losses, lastBytes)()
+	}
 	began := time.Now()
 	await := func(at time.Duration) { time.Sleep(time.Until(began.Add(at))) }
 	for _, s := range w.script.all(names(faults)...) {
@@ -158,6 +163,9 @@ func (w *world) inject(s step) {
 	}
 	for _, b := range hurt {
 		defer w.hurt[b].excuse(resumeLimit)()
+	}
+	if f.onFlow == nil || f.family == "bucket" {
+		defer w.during(&w.troubles, resumeLimit+wholeLimit)()
 	}
 	w.note("faults", "FAULT %v", s)
 	do()
@@ -295,7 +303,9 @@ func wrongClock(w *world, b *harness.Broker, hold time.Duration) {
 	if w.isCluster() {
 		errors = append(errors, time.Hour)
 	}
-	b.Host().SetClock(errors[rand.IntN(len(errors))] * time.Duration(1-2*rand.IntN(2)))
+	skew := errors[rand.IntN(len(errors))]
+	defer w.during(&w.skews, skew+aftermath)() // the true time has to pass the times that were stored
+	b.Host().SetClock(skew * time.Duration(1-2*rand.IntN(2)))
 	time.Sleep(hold)
 	b.Host().SetClock(0)
 }

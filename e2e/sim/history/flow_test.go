@@ -27,11 +27,15 @@ type flow struct {
 
 	queue   *reader // nil for a topic
 	readers []*reader
-	purges  []*period
-	grants  []*period // of the restricted user's rights
+	purges  []*purging
+	moves   []*period // in which a group may have had the queue
+	pauses  []*period
+	takers  []*period // of the connections that compete for its messages
+	closed  closure
 
 	operator sync.Mutex  // held while a command is under way
-	hasMoved atomic.Bool // a move has been tried, which forgets what was delivered
+	hasMoved atomic.Bool // a move has been tried
+	hasGrown atomic.Bool // it may have got another partition
 
 	rushes atomic.Int32  // under way
 	hurry  chan struct{} // ends the pause of a client when a rush begins
@@ -53,7 +57,7 @@ var features = map[string]feature{
 	"priority":      {aspect: "lanes", excludes: []string{"partitions"}, declare: declarePriorities},
 	"partitions":    {aspect: "lanes", topics: true, declare: arguments("x-partitions", 3)},
 	"tail":          {aspect: "requeue", declare: arguments("x-requeue", "tail")},
-	"retry":         {aspect: "requeue", declare: arguments("x-delayed-retry-type", "all", "x-delayed-retry-min", 200, "x-delayed-retry-max", 3000)},
+	"retry":         {aspect: "requeue", declare: arguments("x-delayed-retry-type", "all", "x-delayed-retry-min", retryDelay.Milliseconds(), "x-delayed-retry-max", 3000)},
 	"single":        {declare: arguments("x-single-active-consumer", true)},
 	"retain":        {declare: arguments("x-ack-policy", "retain")},
 	"dead":          {aspect: "letters", declare: deadLetters()},
@@ -61,7 +65,7 @@ var features = map[string]feature{
 	"dead-unbound":  {aspect: "letters", declare: deadLetters()},
 	"dead-full":     {aspect: "letters", declare: deadLetters()},
 	"at-least-once": {aspect: "letters", declare: deadLetters("x-dead-letter-strategy", "at-least-once")},
-	"ttl":           {aspect: "limits", declare: deadLetters("x-message-ttl", 1500)},
+	"ttl":           {aspect: "limits", declare: deadLetters("x-message-ttl", queueTTL.Milliseconds())},
 	"deliveries":    {aspect: "limits", declare: deadLetters("x-delivery-limit", 1)},
 	"drop-head":     {aspect: "limits", declare: deadLetters("x-max-length", 10)},
 	"reject":        {aspect: "limits", excludes: []string{"drop-head"}, declare: arguments("x-max-length", 30, "x-overflow", "reject-publish")},

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/e2e/sim/polylog"
@@ -85,6 +86,57 @@ func TestALossIsFoundAndShrunk(t *testing.T) {
 	}
 	if o := shrink(t.Context(), failed, run); o.rule != "lost" || !o.has("set") || !o.has("power") || run(o.history).summary != o.summary {
 		t.Errorf("it shrinks to %v", o)
+	}
+}
+
+// Only a loss of all power shows that a cluster confirms too early. Small messages wait for the
+// syncs of JetStream, and large ones for those of their bodies too.
+func TestConfirmsOutlastAnOutageDuringARush(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	for _, steps := range []string{"1s+300ms rush a; 1200ms+1s outage", "bulk; 1s+100ms rush a; 1080ms+1s outage"} {
+		if o := (history{seed.Of(t), 3, mustParse(t, "for 2s; queue a; write a amqp; "+steps)}).run(t.Context()); o.rule != "" {
+			t.Error(o)
+		}
+	}
+}
+
+// A check would hold for nothing if an excuse always applied.
+func TestEveryCheckJudges(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	sum := newTally()
+	for steps, nodes := range map[string]int{
+		"for 3s; queue a; with a retry; write a amqp-delay; write a kafka; read a amqp10; read a amqp; 1s+500ms rush a": 1,
+		"for 3s; topic a; write a kafka-rival; read a session-qos2; read a classic":                                     1,
+		"for 30s; queue a; with a ttl; write a amqp ann; queue b; read b amqp; read b amqp10; 0s+20s grant a":           1,
+		"1s+0s expire n2": 3,
+	} {
+		o := history{1, nodes, mustParse(t, steps)}.run(t.Context())
+		if sum.add(o.log); o.rule != "" {
+			t.Error(o)
+		}
+	}
+	for _, c := range checks {
+		if sum[c].judged.Load() == 0 && c != checkGone { // that one judges only what is wrong
+			t.Errorf("%s never judges:\n%v", c, sum)
+		}
+	}
+}
+
+func TestAPurgeExcusesOnlyAsManyMessagesAsItCounted(t *testing.T) {
+	t.Parallel()
+	f, w := newFlow("a", true), &world{tally: newTally()}
+	f.queue.since = time.Unix(1, 0)
+	for i, sent := range []int64{1, 2, 3, 11, 21} {
+		w.messages = append(w.messages, &message{number: i, flows: []*flow{f}, sent: time.Unix(sent, 0), confirmed: true})
+	}
+	at := func(second int64) *period { return &period{time.Unix(second, 0), time.Unix(second, 0)} }
+	for counts, want := range map[[2]int][]int{{3, 1}: {4}, {1, 1}: {2, 3, 4}, {9, 0}: {3, 4}, {0, -1}: {4}} {
+		f.purges = []*purging{{at(10), counts[0]}, {at(20), counts[1]}}
+		if got := w.missing(f.queue); !slices.Equal(got, want) {
+			t.Errorf("after purges of %v, %v are missing, want %v", counts, got, want)
+		}
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"github.com/polylog-broker/polylog/e2e/kafkatxn"
 )
 
 // sessionTimeout is how long a group waits for a member that has dropped its connection.
@@ -26,6 +28,7 @@ const leavingTime = 5 * time.Second
 
 // kafkaOptions returns options for a client, and a function that closes it within leavingTime.
 func (v *visit) kafkaOptions(more ...kgo.Opt) (_ []kgo.Opt, leave func(closeClient func())) {
+	v.roams.Store(true)
 	ctx, drop := context.WithCancel(context.Background())
 	opts := []kgo.Opt{
 		kgo.WithContext(ctx), kgo.SeedBrokers(v.node.Kafka), kgo.DialTimeout(3 * time.Second), kgo.MetadataMinAge(500 * time.Millisecond),
@@ -70,8 +73,8 @@ func (v *visit) withKafka(f func(*kgo.Client) error, more ...kgo.Opt) error {
 
 func (v *visit) record(m *message) *kgo.Record {
 	r := &kgo.Record{Topic: v.flow.name, Value: m.body()}
-	if priority := v.priority(); priority > 0 {
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: "x-priority", Value: fmt.Append(nil, priority)})
+	if m.priority > 0 {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: "x-priority", Value: fmt.Append(nil, m.priority)})
 	}
 	if m.delay > 0 {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: "x-delay", Value: fmt.Append(nil, m.delay.Milliseconds())})
@@ -86,7 +89,12 @@ func placeOf(r *kgo.Record) place { return place{r.Topic, r.Partition, r.Offset}
 
 // write produces messages, and calls stored for each that the broker has acknowledged. It returns
 // when all are answered, or when the visit ends.
-func (v *visit) write(c *kgo.Client, ms []*message, stored func(*message)) (err error) {
+func (v *visit) write(c *kgo.Client, ms []*message, stored func(*message)) error {
+	return v.beginWrite(c, ms, stored)()
+}
+
+// beginWrite is write, but leaves the waiting to its result.
+func (v *visit) beginWrite(c *kgo.Client, ms []*message, stored func(*message)) (wait func() error) {
 	answers := make(chan error, len(ms))
 	for _, m := range ms {
 		c.Produce(v.ctx, v.record(m), func(r *kgo.Record, err error) {
@@ -99,28 +107,55 @@ func (v *visit) write(c *kgo.Client, ms []*message, stored func(*message)) (err 
 				v.identify(r.ProducerID)
 				stored(m)
 			}
+			v.checkAnswer(err)
 			answers <- err
 		})
 	}
-	for range ms {
-		select {
-		case answer := <-answers:
-			err = errors.Join(err, answer)
-		case <-v.ctx.Done():
-			return v.ctx.Err()
-		}
-	}
-	return err
-}
-
-// produce is an idempotent producer.
-func produce(v *visit) error {
-	return v.withKafka(func(c *kgo.Client) (err error) {
-		for err == nil && v.goesOn() {
-			err = v.write(c, v.burst(), func(m *message) { v.confirm(m) })
+	return func() (err error) {
+		for range ms {
+			select {
+			case answer := <-answers:
+				err = errors.Join(err, answer)
+			case <-v.ctx.Done():
+				return v.ctx.Err()
+			}
 		}
 		return err
-	})
+	}
+}
+
+// mayBeRefused reports whether the broker can have a reason to refuse a writer's records.
+func (v *visit) mayBeRefused() bool {
+	return v.user == restricted || v.flow.reaches("schema", "reject")
+}
+
+// checkAnswer judges the outcome of a record. No fault of the broker is a reason for an error that
+// a client does not retry, except that a transaction may have ended meanwhile.
+func (v *visit) checkAnswer(err error) {
+	refusal, is := errors.AsType[*kerr.Error](err)
+	isFatal := is && !refusal.Retriable
+	isExplained := v.mayBeRefused() || v.ctx.Err() != nil || v.kind.transacts && refusal != kerr.OutOfOrderSequenceNumber
+	if v.judges(checkProducer, isFatal && isExplained) && isFatal {
+		v.wrong("fatal", "%s has done nothing wrong, and gets %v", v.name, err)
+	}
+}
+
+// produce is an idempotent producer. Most have several requests under way, and repeat them all
+// after a lost connection.
+func produce(v *visit) error {
+	ahead, opts := 0, []kgo.Opt(nil)
+	if !v.mayBeRefused() { // by default, franz-go hides a broken sequence by beginning a new one
+		ahead, opts = pick(v.rand, 0, 4, 20), append(opts, kgo.StopProducerOnDataLossDetected(), kgo.ProducerLinger(0))
+	}
+	return v.withKafka(func(c *kgo.Client) (err error) {
+		var waits []func() error
+		for err == nil && v.goesOn() {
+			if waits = append(waits, v.beginWrite(c, v.burst(), func(m *message) { v.confirm(m) })); len(waits) > ahead {
+				err, waits = waits[0](), waits[1:]
+			}
+		}
+		return err
+	}, opts...)
 }
 
 func transact(v *visit) error {
@@ -150,7 +185,7 @@ func (v *visit) transactOnce(c *kgo.Client) error {
 	}
 	v.commitWhole(ms)
 	err := c.EndTransaction(v.ctx, kgo.TryCommit)
-	if err == nil {
+	if v.judged(checkCommit); err == nil {
 		v.confirm(ms...)
 	} else if slices.ContainsFunc(commitRefusals, func(refusal error) bool { return errors.Is(err, refusal) }) {
 		v.wrong("flushed", "%s cannot commit %d, whose records were all acknowledged: %v", v.name, ms[0].number, err)
@@ -261,7 +296,7 @@ func share(v *visit) error {
 		for records := v.poll(c.PollFetches); len(records) > 0; records = v.poll(c.PollFetches) {
 			var accepted []*message
 			for _, r := range records {
-				m := v.take(r.Value, r.DeliveryCount() == 1 && !v.flow.hasMoved.Load())
+				m := v.take(r.Value, r.DeliveryCount() == 1)
 				verdict := v.work(m)
 				r.Ack([]kgo.AckStatus{accept: kgo.AckAccept, giveBack: kgo.AckRelease, fail: kgo.AckRelease, reject: kgo.AckReject}[verdict])
 				if verdict == accept {
@@ -314,9 +349,22 @@ func copyOnce(v *visit) error {
 		if err := s.Client().Flush(v.ctx); err != nil {
 			return err
 		}
+		if first.Err() == nil && v.writing.Err() == nil && v.rand.IntN(8) == 0 {
+			return v.abortWithOffset(s, records[len(records)-1])
+		}
 		if _, err := s.End(v.ctx, kgo.TransactionEndTry(first.Err() == nil && v.rand.IntN(8) > 0)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// abortWithOffset ends a visit, so that the next one begins at the offsets that the broker has.
+func (v *visit) abortWithOffset(s *kgo.GroupTransactSession, after *kgo.Record) error {
+	if err := kafkatxn.SendOffset(v.ctx, s.Client(), v.name, v.group(), after); err != nil {
+		return err
+	}
+	v.note("", "%s: aborts with an offset", v.name)
+	_, err := s.End(v.ctx, kgo.TryAbort)
+	return err
 }

@@ -2,7 +2,9 @@ package history
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"io"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -38,7 +40,21 @@ func (w *world) dialLossy(ctx context.Context, network, address string) (net.Con
 	if err != nil {
 		return nil, err
 	}
-	return w.newLossy(socket), nil
+	return unanswered{w.newLossy(socket), &w.faulty}, nil
+}
+
+// unanswered is a connection that may lose all further answers, while its requests still arrive.
+type unanswered struct {
+	net.Conn
+	faulty *atomic.Bool
+}
+
+func (c unanswered) Read(p []byte) (int, error) {
+	if c.faulty.Load() && rand.IntN(40) == 0 {
+		_, err := io.Copy(io.Discard, c.Conn) // until the client gives up
+		return 0, cmp.Or(err, io.EOF)
+	}
+	return c.Conn.Read(p)
 }
 
 // later does something after a delay, and after all that was put off before.

@@ -82,7 +82,11 @@ func (v *visit) addSubscription(c *paho.Client) error {
 	if v.kind.company > 0 {
 		filter = "$share/" + v.kindName + "/" + filter
 	}
-	_, err := c.Subscribe(v.ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 1}}})
+	qos := byte(1)
+	if v.kind.isExact {
+		qos = 2
+	}
+	_, err := c.Subscribe(v.ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: qos}}})
 	return err
 }
 
@@ -97,7 +101,7 @@ func startSession(c *client) {
 
 func subscribe(v *visit) error {
 	received := func(r paho.PublishReceived) (bool, error) {
-		v.handle(v.see(r.Packet.Payload))
+		v.hear(r.Packet.Payload, r.Packet.QoS)
 		return true, nil
 	}
 	return v.withMQTT(received, func(c *paho.Client, answer *paho.Connack) error {

@@ -44,11 +44,13 @@ type world struct {
 	clients []*client
 	named   map[string]int // how often a name was given
 
+	tally     tally
 	elections elections
 	hurt      map[*harness.Broker]*excuses // the map itself never changes
 
-	cues   map[string]chan *harness.Broker // by name; only a fault that waits for one takes it
-	faulty atomic.Bool                     // the faults are being played
+	cues    map[string]chan *harness.Broker // by name; only a fault that waits for one takes it
+	faulty  atomic.Bool                     // the faults are being played
+	isHeavy atomic.Bool                     // most messages are large for a moment
 
 	writing, reading         context.Context
 	stopWriting, stopReading context.CancelFunc
@@ -74,6 +76,13 @@ type world struct {
 	producers map[int64]*client // by producer id, under mu
 	adoptions []*adoption       // under mu
 
+	// These are under mu too.
+	troubles []*period                     // of the faults of nodes, links and the bucket, with the recovery
+	skews    []*period                     // of wrong clocks
+	losses   []*period                     // in which lossy connections are late
+	grants   map[*harness.Broker][]*period // in which a node may give the restricted user rights
+	expiries []string                      // the queues of the fault "expire"
+
 	ends         map[string]*endCounts // by queue; the map itself never changes
 	countedSince time.Time             // zero: ends has the whole history
 
@@ -92,7 +101,7 @@ func play(seed uint64, nodes int, s script) {
 		seed: seed, nodes: nodes, script: s, began: time.Now(), named: map[string]int{},
 		stored: map[place]*message{}, places: map[copyOf]place{}, sick: map[*harness.Broker]bool{},
 	}
-	w.producers = map[int64]*client{}
+	w.producers, w.grants, w.tally = map[int64]*client{}, map[*harness.Broker][]*period{}, newTally()
 	w.cues = map[string]chan *harness.Broker{}
 	for _, name := range cueNames {
 		w.cues[name] = make(chan *harness.Broker)
@@ -265,6 +274,7 @@ func (w *world) summarize() {
 	text += w.elections.String()
 	const tenth = 100 * time.Millisecond
 	fmt.Printf("%s%s, writes resumed within %v, whole %v later\n", summaryPrefix, text, w.journal.resume.Round(tenth), w.journal.whole.Round(tenth))
+	fmt.Print(w.tally)
 }
 
 // await breaks a rule if a condition does not hold within a time. The log then has the state of

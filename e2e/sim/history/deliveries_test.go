@@ -1,0 +1,187 @@
+package history
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// The checks of this file judge each delivery when it comes. Later deliveries could make up for a
+// wrong one, so the state at the end says too little.
+
+// These are the times of the features "ttl" and "retry", and of the fault "policy".
+const (
+	queueTTL   = 1500 * time.Millisecond
+	policyTTL  = 700 * time.Millisecond
+	retryDelay = 200 * time.Millisecond
+)
+
+// stampError is how early a time may end, because the broker stores whole milliseconds.
+const stampError = time.Millisecond
+
+// take is see for a delivery from a queue or a share group, which may say that it is the first.
+func (v *visit) take(body []byte, isFirst bool) *message {
+	m := v.see(body)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	r := v.reader.receipt(m)
+	if !r.settled.IsZero() && r.settled.Before(v.began) {
+		v.wrong("twice", "%s got %d, whose acknowledgement was confirmed before it connected", v.name, m.number)
+	}
+	if v.from != v.flow.name { // a dead letter is a new message
+		return m
+	}
+	// A group may hand the queue back at an earlier offset.
+	wasMoved := anyOverlaps(v.flow.moves, m.sent, time.Now())
+	if isFirst && v.judges(checkFirst, wasMoved) {
+		if r.fresh++; r.fresh > 1 {
+			v.wrong("twice", "%s got %d, and two deliveries say that they are the first", v.name, m.number)
+		}
+	}
+	if v.kind.takes {
+		v.checkOpen(m)
+	}
+	if v.kind.takes && !v.kind.hasLocks {
+		// A node may give back what it could not commit, and keep the connection.
+		isInDoubt := wasMoved || v.isCluster() && v.wasTroubled(m.sent)
+		v.checkReturn(m, isInDoubt)
+		if isFirst {
+			v.checkSequence(&v.latest, m, isInDoubt || v.hadRival(m.sent))
+		}
+	}
+	return m
+}
+
+// answer is what a worker has done with a delivery.
+type answer struct {
+	verdict verdict
+	at      time.Time
+}
+
+// noteAnswer is called before the answer is sent.
+func (v *visit) noteAnswer(m *message, verdict verdict) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.answers == nil {
+		v.answers = map[*message]answer{}
+	}
+	v.answers[m] = answer{verdict, time.Now()}
+	r := v.reader.receipt(m)
+	r.handled, r.rejected = r.handled || verdict == accept, r.rejected || verdict == reject
+}
+
+// checkReturn judges a delivery by the connection's last answer to it. The caller holds mu.
+func (v *visit) checkReturn(m *message, isInDoubt bool) {
+	last, has := v.answers[m]
+	if v.judges(checkAcked, isInDoubt) && has && (last.verdict == accept || last.verdict == reject) {
+		v.wrong("twice", "%s got %d, which it has acknowledged or rejected on this connection", v.name, m.number)
+	}
+	if waited := time.Since(last.at); has && v.flow.has("retry") && v.judges(checkRetry, isInDoubt || v.wasSkewed(last.at)) && waited < retryDelay-stampError {
+		v.wrong("early", "%s got %d again after %v, and a retry waits %v", v.name, m.number, waited, retryDelay)
+	}
+}
+
+// hadRival reports whether another connection may have taken from the queue since a time. What was
+// claimed for it and never sent comes back late, as a first delivery. The caller holds mu.
+func (v *visit) hadRival(since time.Time) bool {
+	return slices.ContainsFunc(v.flow.takers, func(p *period) bool { return p != v.taking && p.overlaps(since, time.Now()) })
+}
+
+// noteTaking notes that a visit competes for its queue. The result is called when it has ended.
+func (v *visit) noteTaking() (end func()) {
+	v.taking = v.begin(&v.flow.takers)
+	return func() {
+		lingers := time.Second
+		if v.isLossy || v.kind.hasLocks {
+			lingers = lastBytes
+		}
+		time.AfterFunc(lingers, func() { v.end(v.taking, nil) })
+	}
+}
+
+// lane is a run of messages that keep their order.
+type lane struct {
+	by       *visit
+	priority uint8
+}
+
+// sequence has the number of the latest message that has come by each lane.
+type sequence map[lane]int
+
+// isRerouted is true if a priority overrides the partition within which a producer keeps the order.
+func (f *flow) isRerouted(m *message) bool {
+	return f.has("priority", "quorum") && strings.HasPrefix(m.by.kindName, "kafka")
+}
+
+// checkSequence judges the order of first deliveries. The caller holds mu.
+func (v *visit) checkSequence(latest *sequence, m *message, isExcused bool) {
+	f := v.flow
+	if f.has("partitions") || f.hasGrown.Load() || f.isRerouted(m) || m.delay > 0 || m.by.kind.resends {
+		return // no order is promised
+	}
+	if *latest == nil {
+		*latest = sequence{}
+	}
+	l := lane{m.by, m.priority}
+	if later := (*latest)[l]; v.judges(checkDelivered, isExcused) && m.number < later && m.confirmed {
+		v.wrong("order", "%s got %d for the first time after %d, which %s sent later", v.name, m.number, later, m.by.name)
+	}
+	(*latest)[l] = max((*latest)[l], m.number)
+}
+
+// closure is the time from which a queue is known to be moved or paused.
+type closure struct {
+	since   time.Time // zero: it may be open
+	isMoved bool
+}
+
+func (w *world) setClosure(f *flow, c closure) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f.closed = c
+}
+
+// checkOpen judges a delivery to a worker. A move has waited until the workers held nothing, but a
+// pause holds back only the messages that were not claimed yet. The caller holds mu.
+func (v *visit) checkOpen(m *message) {
+	c := v.flow.closed
+	if c.since.IsZero() {
+		v.judged(checkClosed)
+		return
+	}
+	isNew := m.sent.After(c.since) || c.isMoved && (v.began.After(c.since) || !v.kind.hasLocks && !v.mayBeDropped())
+	if v.judges(checkClosed, !isNew) {
+		v.wrong("closed", "%s got %d, although %s was moved or paused %v ago", v.name, m.number, v.flow.name, time.Since(c.since))
+	}
+}
+
+// checkLetter asks whether the reason that a dead letter gives can be true.
+func (v *visit) checkLetter(m *message, reason any) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	f, age := v.flow, time.Since(m.sent)+stampError
+	isTrue := map[any]bool{
+		"expired":        f.has("ttl") && age >= queueTTL || f.has("policy") && age >= policyTTL,
+		"rejected":       v.reader.receipt(m).rejected,
+		"maxlen":         f.has("drop-head", "policy"),
+		"delivery_limit": f.has("deliveries"),
+	}
+	if v.judges(checkDeath, reason == "expired" && v.wasSkewed(m.sent)) && !isTrue[reason] {
+		v.wrong("early", "%d is a dead letter after %v, and its reason %v cannot be true", m.number, age, reason)
+	}
+}
+
+// hear is see for a subscriber of MQTT.
+func (v *visit) hear(body []byte, qos byte) {
+	m := v.see(body)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	r, isCopied := v.reader.receipt(m), v.flow.has("tail") // a requeue stores the message again
+	if qos == 2 && v.judges(checkQoS2, isCopied) && r.handled {
+		v.wrong("twice", "%s got %d twice with QoS 2", v.name, m.number)
+	}
+	if !r.handled && v.session != nil && v.kind.company == 0 {
+		v.checkSequence(&v.reader.latest, m, isCopied)
+	}
+	r.handled = true
+}
