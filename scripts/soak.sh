@@ -25,6 +25,7 @@
 #   memory    the growth cases, and the largest input of each route and login, with limits.memory at 512 MiB
 #   nodes     all end-to-end tests, with brokers of three real processes
 #   random    the random tests of all packages, with ten times as many histories
+#   omissions  each sync and each condition of a transaction is left out once, and a test must fail; runs only when named
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
 #   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills
@@ -54,8 +55,8 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='sim schedules chaos sick disks rolling failover second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import s3 package docker kubernetes peers'
-[ $# -gt 0 ] || set -- ${parts/ scale/}
+parts='sim schedules chaos sick disks rolling failover second kills mistakes clock leaks ledger seams tiers moving outbox scale omissions memory nodes random fuzz upgrade import s3 package docker kubernetes peers'
+[ $# -gt 0 ] || set -- ${parts/ scale omissions/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
 done
@@ -111,6 +112,7 @@ part() {
 	memory) go run ./e2e/growth -memory 512MiB && go test -count=1 -timeout 60m -run TestLargest ./e2e ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
+	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests ./protocols/... ./logstore ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
 	import) scripts/peers.sh rabbitmq kafka mosquitto && go test -count=1 -timeout 30m -run 'TestReal.*MovesIn' ./e2e ;;
@@ -138,7 +140,7 @@ for name in "$@"; do
 			cat "$printed"
 			printf '%s: FAILED after %d s\n' "$name" "$((SECONDS - began))"
 		fi
-		[[ $name != peers && $name != package && $name != docker && $name != kubernetes && $name != scale && $name != memory && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
+		[[ $name != peers && $name != package && $name != docker && $name != kubernetes && $name != scale && $name != omissions && $name != memory && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
 	done
 done
 printf '%d runs, %d failed\n' "$runs" "$failed"
