@@ -109,6 +109,7 @@ type client struct {
 	unconfirmed []*message   // to be sent again
 	session     *state.State // of MQTT
 	request     *kgo.Record  // whose headers it copies
+	hasAborted  bool         // a transaction with an offset
 }
 
 // visit is one connection of a client, or the life of one Kafka client.

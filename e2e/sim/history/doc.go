@@ -5,21 +5,28 @@
 // commands. Those come at random times, or wait for work under way (cues_test.go). The seed also
 // decides the schedule, so a history repeats exactly. The checks know only these rules:
 //
-//	lost     A confirmed message reaches each reader that was there before it, unless a purge took
-//	         it. For a queue, an acknowledgement of the message or of its dead letter counts.
+//	lost     A confirmed message reaches each reader that was there before it, unless a purge
+//	         counted it. For a queue, an acknowledgement of the message or its dead letter counts.
 //	         A message that has found no place is kept, and arrives after a redrive.
 //	ends     The nodes have counted one end for each message that entered a queue, and have lost
 //	         none. ends_test.go says how exact that is after a crash.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
 //	         confirmed, or hands one out twice without saying so. No producer id is given twice.
+//	         No subscriber gets a message twice with QoS 2.
 //	forged   Nobody sees a message that was not sent to that topic, is changed, has another
 //	         offset than before, is in an open or aborted transaction, or breaks its schema
 //	         or selector. Headers that a Kafka program has copied claim no user-id, and route
 //	         nothing.
 //	order    The messages of one connection are stored in their order, as far as a Kafka client
-//	         has seen their offsets. A queue delivers what it has adopted by priority.
+//	         has seen their offsets. Workers and sessions get them in that order for the first time.
+//	         A queue delivers what it has adopted by priority.
 //	flushed  No Kafka transaction whose records were all acknowledged is refused at its commit.
-//	early    No delayed message comes before its time.
+//	fatal    A Kafka producer that does nothing wrong gets no error that it cannot retry.
+//	fenced   Nothing takes effect that a replaced producer or an expired node still sends.
+//	early    No delayed message and no retry comes before its time. Each dead letter has a reason
+//	         that can be true, so nothing expires before its TTL.
+//	late     While no fault lasts, a waiting consumer gets a ready message within promptLimit.
+//	closed   No worker gets a message from a moved queue, or a new one from a paused queue.
 //	rights   A user without a right neither writes nor reads.
 //	stuck    Every node confirms writes within resumeLimit of the last fault, and the cluster
 //	         can bear the next within wholeLimit. Then every writer gets confirms again, and queues
@@ -28,8 +35,11 @@
 //	         end all have equal state and sound files.
 //	crash    Nothing panics.
 //
+// An excuse covers only the messages and the time that it explains (excuses_test.go). The summary
+// says how often each check of a rule has judged, and how often it was excused.
+//
 // A history that fails is shrunk to the steps that it needs (docs/design/testing.md).
 //
-// Start with script_test.go and account_test.go. A new feature, client or fault is a row in the
-// tables of flow_test.go, clients_test.go or faults_test.go.
+// Start with script_test.go, account_test.go and deliveries_test.go. A new feature, client or fault
+// is a row in the tables of flow_test.go, clients_test.go or faults_test.go.
 package history

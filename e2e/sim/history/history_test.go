@@ -214,6 +214,8 @@ func TestStepsTakeEffect(t *testing.T) {
 		"1s+2s slow n1; 2s+0s kill n1":                          "kill n1 is skipped",
 		"1s+0s kill n3":                                         ignoredPrefix + "1s+0s kill n3",
 		"1s+1s relapse n1":                                      "n1 is logging",
+		"write a amqp; 1s+0s surge":                             "n1 is confirming",
+		"topic b; write b kafka; read b copier; for 20s":        "aborts with an offset",
 		"1s+1s adopt n1":                                        "adopted-0: got ",
 	} {
 		o := history{1, 1, mustParse(t, "for 3s; queue a; "+steps)}.run(t.Context())

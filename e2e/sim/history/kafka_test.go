@@ -349,7 +349,7 @@ func copyOnce(v *visit) error {
 		if err := s.Client().Flush(v.ctx); err != nil {
 			return err
 		}
-		if first.Err() == nil && v.writing.Err() == nil && v.rand.IntN(8) == 0 {
+		if first.Err() == nil && v.writing.Err() == nil && (!v.hasAborted || v.rand.IntN(16) == 0) {
 			return v.abortWithOffset(s, records[len(records)-1])
 		}
 		if _, err := s.End(v.ctx, kgo.TransactionEndTry(first.Err() == nil && v.rand.IntN(8) > 0)); err != nil {
@@ -364,6 +364,7 @@ func (v *visit) abortWithOffset(s *kgo.GroupTransactSession, after *kgo.Record) 
 	if err := kafkatxn.SendOffset(v.ctx, s.Client(), v.name, v.group(), after); err != nil {
 		return err
 	}
+	v.hasAborted = true
 	v.note("", "%s: aborts with an offset", v.name)
 	_, err := s.End(v.ctx, kgo.TryAbort)
 	return err

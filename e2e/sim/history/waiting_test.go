@@ -38,6 +38,8 @@ func (v *visit) mayWait(since time.Time) bool {
 		// A Kafka client that has dropped its connection leaves locks or an open transaction behind.
 		return slices.Contains(c.flow.targets(), f) && (c.kind.hasLocks && c.kind.takes || c.kind.transacts)
 	})
+	// A connection that ends with an unread delivery begins another delay.
+	isHeld = isHeld || f.has("retry") && v.hadRival(since)
 	return isHeld || f.has(obstacles...) || v.wasTroubled(since) || anyOverlaps(slices.Concat(f.moves, f.pauses, v.losses), since, now)
 }
 
