@@ -75,6 +75,7 @@ type reader struct {
 type receipt struct {
 	handled  bool
 	rejected bool
+	missedBy *visit    // has waited too long while it was ready
 	fresh    int       // deliveries that were marked as the first
 	settled  time.Time // when the broker confirmed its acknowledgement
 

@@ -2,6 +2,7 @@ package history
 
 import (
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -84,27 +85,62 @@ const rushPace = 10 * time.Millisecond
 // rush makes the clients of a flow hurry for a moment, so that their requests meet each other. A
 // whole history at that pace would cost as much as fifty others.
 func rush(w *world, f *flow, hold time.Duration) {
+	w.beginRush(f)
+	time.Sleep(hold)
+	f.rushes.Add(-1)
+}
+
+func (w *world) beginRush(f *flow) {
 	f.rushes.Add(1)
-	defer f.rushes.Add(-1)
 	for range w.clients {
 		select {
 		case f.hurry <- struct{}{}:
 		default:
 		}
 	}
-	time.Sleep(hold)
 }
 
 // surge cuts the power of all nodes at one instant, while all clients hurry. Only then is a
 // message lost whose confirm did not wait for every sync.
 func surge(w *world, hold time.Duration) {
-	lasts := time.Duration(w.nodes) * (30*time.Millisecond + rand.N(100*time.Millisecond))
-	w.isHeavy.Store(rand.IntN(3) > 0)
+	w.isHeavy.Store(rand.IntN(4) > 0)
 	for _, f := range w.flows {
-		go rush(w, f, lasts+100*time.Millisecond)
+		w.beginRush(f)
 	}
-	time.Sleep(lasts)
-	w.awaitCue(cueConfirm)
+	lasts := time.Duration(w.nodes) * (30*time.Millisecond + rand.N(100*time.Millisecond))
+	if !awaitCheckpoint(w.cluster.Nodes[rand.IntN(w.nodes)], lasts) {
+		select {
+		case b := <-w.cues[cueConfirm]:
+			w.note("cues", "%s is %s", b.Name, cueConfirm)
+		case <-time.After(lasts):
+		}
+	}
 	w.isHeavy.Store(false)
+	for _, f := range w.flows {
+		f.rushes.Add(-1)
+	}
 	restartAll((*harness.Broker).CutPower)(w, hold)
+}
+
+// awaitCheckpoint reports whether a node has written a checkpoint within a time. It returns as soon
+// as the file has its name, when a start would rely on it.
+func awaitCheckpoint(b *harness.Broker, limit time.Duration) bool {
+	isWriting := func() bool {
+		time.Sleep(100 * time.Microsecond)
+		found, _ := filepath.Glob(filepath.Join(b.Dir, "*.ckpt.tmp")) // the pattern is sound
+		return len(found) > 0
+	}
+	for over := time.After(limit); !isWriting(); {
+		select {
+		case <-b.Host().NextFile():
+		case <-over:
+			return false
+		}
+	}
+	for end := time.Now().Add(limit); time.Now().Before(end); {
+		if !isWriting() {
+			return true
+		}
+	}
+	return false
 }

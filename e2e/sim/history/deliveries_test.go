@@ -28,6 +28,9 @@ func (v *visit) take(body []byte, isFirst bool) *message {
 	if !r.settled.IsZero() && r.settled.Before(v.began) {
 		v.wrong("twice", "%s got %d, whose acknowledgement was confirmed before it connected", v.name, m.number)
 	}
+	if r.missedBy != nil {
+		v.wrong("late", "%s got %d, which was ready while %s waited %v and no worker got anything", v.name, m.number, r.missedBy.name, promptLimit)
+	}
 	if v.from != v.flow.name { // a dead letter is a new message
 		return m
 	}

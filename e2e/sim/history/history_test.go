@@ -94,7 +94,7 @@ func TestALossIsFoundAndShrunk(t *testing.T) {
 func TestConfirmsOutlastAnOutageDuringARush(t *testing.T) {
 	t.Parallel()
 	sim.Needed(t)
-	for _, steps := range []string{"1s+300ms rush a; 1200ms+1s outage", "bulk; 1s+100ms rush a; 1080ms+1s outage"} {
+	for _, steps := range []string{"1s+300ms rush a; 1200ms+1s outage", "bulk; 1s+1s surge"} {
 		if o := (history{seed.Of(t), 3, mustParse(t, "for 2s; queue a; write a amqp; "+steps)}).run(t.Context()); o.rule != "" {
 			t.Error(o)
 		}
@@ -214,7 +214,7 @@ func TestStepsTakeEffect(t *testing.T) {
 		"1s+2s slow n1; 2s+0s kill n1":                          "kill n1 is skipped",
 		"1s+0s kill n3":                                         ignoredPrefix + "1s+0s kill n3",
 		"1s+1s relapse n1":                                      "n1 is logging",
-		"write a amqp; 1s+0s surge":                             "n1 is confirming",
+		"write a amqp; 1s+0s power confirming":                  "n1 is confirming",
 		"topic b; write b kafka; read b copier; for 20s":        "aborts with an offset",
 		"1s+1s adopt n1":                                        "adopted-0: got ",
 	} {

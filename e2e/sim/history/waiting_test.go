@@ -25,7 +25,7 @@ func (v *visit) watchWaiting() (stop func() bool) {
 		for _, m := range v.messages {
 			isReady := m.confirmedAt.Add(m.delay).Before(since) && !m.confirmedAt.IsZero() && !f.mayKeep(m) && !v.wasSkewed(m.sent)
 			if isReady && f.queue.isOwed(m) && !f.queue.receipt(m).handled && !f.mayBePurged(m) {
-				v.wrong("late", "%s has waited %v, and no worker got %d or any other message", v.name, promptLimit, m.number)
+				f.queue.receipt(m).missedBy = v // it is late if it ever comes, and else lost
 			}
 		}
 	}).Stop
