@@ -94,12 +94,6 @@ func isListening(ctx context.Context, address string) bool {
 // hasEnded reports whether this node has seen the other's process end, and heard no further one.
 func (c contact) hasEnded() bool { return !c.ended.IsZero() && c.heard.Sub(c.ended) < lastWords }
 
-// hasEnded reports the same of the member that embeds a server.
-func (n *Node) hasEnded(server string) bool {
-	hasEnded := func(p peerState) bool { return p.Server == server && p.hasEnded() }
-	return slices.ContainsFunc(n.situation(time.Now()).peers, hasEnded)
-}
-
 // isLost reports whether a member has ended or fallen silent, and a majority misses it. One node's
 // word is not enough, because that node may be the one that was cut off or stood still.
 func (s situation) isLost(p peerState) bool {

@@ -44,11 +44,6 @@ func (s situation) missed() []string {
 	return s.names(func(p peerState) bool { return !p.isNeighbour() })
 }
 
-func (n *Node) missesLive() bool {
-	misses := func(p peerState) bool { return p.Live && !p.isNeighbour() }
-	return slices.ContainsFunc(n.situation(time.Now()).peers, misses)
-}
-
 // shouldRelay reports whether a beat has come directly, and a neighbour of this node lacks it. A
 // node of an earlier release does not say whom it misses, so the word of either end counts.
 func (v *clusterView) shouldRelay(b *beat, now time.Time) bool {

@@ -122,7 +122,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		return nil, err
 	}
 	n.replicated = newReplicatedLog(&p.o, p.b, n.s, n.events)
-	n.replicated.live, n.replicated.missesLive, n.replicated.hasEnded = n.Live, n.missesLive, n.hasEnded
+	n.replicated.live, n.replicated.situation = n.Live, n.situation
 	if n.bodies != nil {
 		n.bodies.attach(n.replicated)
 	}

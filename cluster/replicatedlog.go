@@ -48,10 +48,8 @@ type replicatedLog struct {
 
 	admission admission
 	live      func() []Member // the members that may send a batch
-	// missesLive reports whether a live member is not heard directly. It may be nil.
-	missesLive func() bool
-	// hasEnded reports whether the process of a server is known to have ended. It may be nil.
-	hasEnded func(server string) bool
+	// situation returns the cluster as the node sees it. It is nil where no node follows.
+	situation func(now time.Time) situation
 
 	refused     atomic.Int64
 	incarnation uint64 // of this process: its chunks have it

@@ -77,7 +77,7 @@ func TestASubscriptionLeavesAServerThatHasEndedAtOnce(t *testing.T) {
 			n.view.init("n1")
 			n.view.members = []Member{{Name: "n2", Server: "n2-x"}, {Name: "n3", Server: "n3-x"}}
 			n.view.contact("n2").ended = time.Now()
-			r := &replicatedLog{o: n.o, b: &broker{}, hasEnded: n.hasEnded}
+			r := &replicatedLog{o: n.o, b: &broker{}, situation: n.situation}
 			ctx, cancel := context.WithTimeout(t.Context(), pullSilence/4)
 			defer cancel()
 			c := &subscription{r: r, server: server, silence: pullSilence}

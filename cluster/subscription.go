@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -140,7 +141,19 @@ func (r *replicatedLog) placeConsumer(ctx context.Context, from uint64) (jetstre
 	return kept, nil
 }
 
-func (r *replicatedLog) missesMember() bool { return r.missesLive != nil && r.missesLive() }
+func (r *replicatedLog) hasMember(is func(peerState) bool) bool {
+	return r.situation != nil && slices.ContainsFunc(r.situation(time.Now()).peers, is)
+}
+
+// missesMember reports whether a live member is not heard directly.
+func (r *replicatedLog) missesMember() bool {
+	return r.hasMember(func(p peerState) bool { return p.Live && !p.isNeighbour() })
+}
+
+// hasEnded reports whether another node embeds a server, and seems to have ended.
+func (r *replicatedLog) hasEnded(server string) bool {
+	return server != r.b.name && r.hasMember(func(p peerState) bool { return p.Server == server && p.hasEnded() })
+}
 
 func serverOf(c jetstream.Consumer) string {
 	if placed := c.CachedInfo().Cluster; placed != nil {
@@ -277,7 +290,7 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 			limit += pullSilence // the leader may be behind a cut link, and is about to hand over
 		}
 		switch {
-		case late >= lateLimit, silent >= limit, r.hasEnded != nil && r.hasEnded(c.server):
+		case late >= lateLimit, silent >= limit, r.hasEnded(c.server):
 			return errSilent
 		case r.o.disks.times(1) > 0: // a new subscription would hold up this node for long
 		case c.server != r.b.name && time.Since(began) >= c.stay && !avoid.covers(r.b.name) && r.hasCurrentCopy():
