@@ -12,10 +12,11 @@ import (
 
 // Silence does not tell a dead node from a busy one, so it is given much time. But the kernel
 // closes the connections of a process that ends, and nothing listens at its address afterwards. A
-// node that sees both says at once that it misses the other. When a majority says so, nobody waits
-// any longer.
+// node that sees both says at once that it misses the other. When a majority says so, the other
+// loses its leads.
 //
-// None of this is needed for safety. A node that is wrongly declared gone is fenced like any other.
+// A firewall that resets connections, or a proxy that restarts, leaves the same traces. So they
+// never end an epoch: that would drop the clients of a running node, and delete its queues.
 
 const (
 	// knockLimit is how long an address may take to accept a connection. It lets TCP repeat a lost

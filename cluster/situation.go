@@ -96,7 +96,7 @@ func (s situation) refusal(w writing) error {
 	// most of stuckAfter.
 	awaitsSuccessor := !w.isRefused && s.sinceResigned < stuckAfter
 	switch {
-	case w.isDisconnected:
+	case w.isDisconnected && s.sinceOwnBeat >= quietAfter: // a refusal closes clients' connections
 		return errors.New("the connection to NATS is lost")
 	case !s.isExternal && !s.isMajority(heard):
 		return fmt.Errorf("no majority: %d of %d nodes are heard", heard, len(s.peers))
@@ -125,8 +125,6 @@ func (s situation) whyGone(p peerState) string {
 		return ""
 	case p.beat.Leaves && p.beatIsCurrent() && p.absence >= leavingPatience:
 		return "has left, because its disk hangs"
-	case p.hasEnded() && s.isLost(p):
-		return "has closed its connections, and listens no more"
 	case p.absence < s.goneAfter:
 		return ""
 	case p.beat.Stranded && p.isHeard():
@@ -139,7 +137,8 @@ func (s situation) whyGone(p peerState) string {
 // After a start, the nodes before it by name try first.
 func (s situation) shouldTakeLead() bool {
 	leads := func(p peerState) bool {
-		return s.leader == leaderRef{p.Name, p.Epoch} && p.Live && s.whyGone(p) == ""
+		seemsDead := p.hasEnded() && s.isLost(p)
+		return s.leader == leaderRef{p.Name, p.Epoch} && p.Live && !seemsDead && s.whyGone(p) == ""
 	}
 	before := s.names(func(p peerState) bool { return p.Live && p.Name < s.self.Node && p.isHeard() })
 	return !slices.ContainsFunc(s.peers, leads) && s.listened >= time.Duration(len(before))*2*beatEvery

@@ -123,7 +123,9 @@ func TestWhatANodeDecides(t *testing.T) {
 			s.c.fallSilent(quietAfter)
 			s.isExternal = true
 		}, "fit []"},
-		{"the external NATS is lost", func(s *scene) { s.isDisconnected = true }, "the connection to NATS is lost"},
+		{"the external NATS is lost", func(s *scene) { s.isDisconnected, s.sinceOwnBeat = true, quietAfter },
+			"the connection to NATS is lost"},
+		{"it was lost a moment ago", func(s *scene) { s.isDisconnected, s.sinceOwnBeat = true, time.Second }, ""},
 		{"one is silent for long", func(s *scene) { s.b.fallSilent(gone) }, "b was not heard for 10s; fit [ac]"},
 		{"it is gone already", func(s *scene) { s.b.fallSilent(gone); s.b.Live = false }, "fit [ac]"},
 		{"its next process catches up", func(s *scene) { s.b.absence = gone }, "b was not heard for 10s"},
@@ -145,7 +147,7 @@ func TestWhatANodeDecides(t *testing.T) {
 		}, "fit []"},
 		{"one has ended for this node only", func(s *scene) { s.b.end() }, "fit [ac]"},
 		{"it has ended for a majority", func(s *scene) { s.b.end(); s.c.beat.Misses = []string{"b"} },
-			"b has closed its connections, and listens no more; fit [ac]; lost [b]"},
+			"fit [ac]; lost [b]"},
 		{"it was the leader", func(s *scene) { s.b.end(); s.c.beat.Misses, s.leader.Node = []string{"b"}, "b" },
 			"takes the lead; fit [ac]; lost [b]"},
 		{"it is heard again", func(s *scene) {

@@ -105,30 +105,28 @@ func TestANewLeaderSendsHeartbeatsUntilItsFirstEntryIsApplied(t *testing.T) {
 	}
 }
 
-// This test holds raftgroups.go and hangUpNotice to the version of NATS.
-func TestANodeThatHasEndedIsNotWaitedFor(t *testing.T) {
+func TestANodeThatHasEndedLosesTheLeadAndKeepsItsEpoch(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := newTrio(t)
 	c.goneAfter = time.Hour
 	c.start()
 	var leader *member
-	c.await("the stream has a leader", func() bool {
+	c.await("the cluster has a leader", func() bool {
 		for _, m := range c.nodes {
-			if m.p.b.srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, m.p.o.streamName()) {
+			if m.n.Leads() {
 				leader = m
 			}
 		}
 		return leader != nil
 	})
-	for _, group := range raftGroups(leader.p.b.srv) {
-		if fieldOf[*time.Timer](group, "elect") == nil || fieldOf[string](group, "vote") == nil {
-			t.Error("NATS keeps its election timer or its vote elsewhere")
-		}
-	}
 	other, epoch := c.nodes[(leader.i+1)%3], leader.n.Epoch()
+	c.equal()
 	leader.stop()
-	c.await("the node is declared gone", func() bool { return other.n.Dead(leader.name, epoch) })
+	c.await("another node leads", func() bool { return other.n.Leader() != leader.name && other.n.Leader() != "" })
+	if other.put("later", nil); other.n.Dead(leader.name, epoch) {
+		t.Error("the node is declared gone before cluster.gone_after")
+	}
 }
 
 // No link is really cut here, so Raft by itself would not change its leaders.

@@ -25,7 +25,7 @@ const (
 	afterKill    = time.Second
 	afterSilence = 3 * time.Second
 	afterReturn  = time.Second
-	movedWithin  = 2 * time.Second
+	movedWithin  = 11 * time.Second // cluster.gone_after and a second
 )
 
 // impatient is a producer that soon gives up on a broker that does not answer.
