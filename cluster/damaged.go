@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -18,9 +17,6 @@ import (
 // damagedFile in OrderDir tells the next start that the embedded server has reported damage.
 const damagedFile = "damaged"
 
-// beyondRepair matches the lines in which NATS reports such damage.
-var beyondRepair = regexp.MustCompile(`(?i)snapshot corrupt|corrupt peer state`)
-
 // failDamaged ends the broker's life, and leaves the note for the next start.
 func (b *broker) failDamaged(dir, line string) {
 	// Without the note, the next server reports the damage again.
@@ -31,16 +27,13 @@ func (b *broker) failDamaged(dir, line string) {
 // damagedPeerList returns a Raft group's list of peers whose group size cannot be right, or "".
 // NATS keeps no checksum of that file. A server that takes 3 for 1 would lead by itself and commit
 // alone.
-//
-//	group size u32 | count u32 | peers
 func damagedPeerList(dir string, seeds int) string {
 	files := os.DirFS(OrderDir(dir))
-	names, _ := fs.Glob(files, "*/*/_js_/*/peers.idx") // the pattern is well formed
+	names, _ := fs.Glob(files, raftFolders+"/"+peerListFile) // the pattern is well formed
 	for _, name := range names {
 		content, _ := fs.ReadFile(files, name) // NATS reports a file that is short or unreadable
-		list := fields(content)
-		size, count := list.number(4), list.number(4)
-		if len(list) > 0 && (size < min(count, 2) || size > 2*max(count, uint64(seeds))) {
+		size, count, ok := parsePeerList(content)
+		if ok && (size < min(count, 2) || size > 2*max(count, uint64(seeds))) {
 			return name
 		}
 	}
@@ -51,7 +44,7 @@ func damagedPeerList(dir string, seeds int) string {
 // vote as if it had never acknowledged the rest.
 func checkRaftLogs(dir string) (worst string, state blockState) {
 	r := replica{files: os.DirFS(OrderDir(dir))}
-	groups, _ := fs.Glob(r.files, "*/*/_js_/*") // the pattern is well formed
+	groups, _ := fs.Glob(r.files, raftFolders) // the pattern is well formed
 	for _, group := range groups {
 		blocks := r.blocks(group)
 		for i, block := range blocks {
@@ -77,7 +70,7 @@ func tornWarning(node string) string {
 func checkStream(o *Options) error {
 	dir := filepath.Join(OrderDir(o.Dir), server.JetStreamStoreDir)
 	r := replica{files: os.DirFS(dir)}
-	for _, block := range r.blocks("*/streams/*") {
+	for _, block := range r.blocks(streamFolders) {
 		hasWrongHash, hasGap := r.checkStreamBlock(block)
 		if hasWrongHash {
 			o.log.Warnf("%s has a wrong checksum; check this node's disk, unless its machine has just crashed",
@@ -86,7 +79,7 @@ func checkStream(o *Options) error {
 		if !hasWrongHash || !hasGap {
 			continue
 		}
-		index := filepath.Join(dir, filepath.Dir(block), "index.db")
+		index := filepath.Join(dir, filepath.Dir(block), indexFile)
 		if err := os.Remove(index); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"time"
 )
@@ -30,23 +29,6 @@ const (
 type hangUp struct {
 	server  string
 	address string // at which that server listens
-}
-
-// hangUpNotice matches the line in which NATS tells of a hangUp, as it does in no other way. A
-// route that either server has given up for want of answers is closed with another reason.
-var hangUpNotice = regexp.MustCompile(
-	`^(\S+) - .*Router connection closed: (?:Client Closed|Read Error|Write Error) - Remote: (\S+), Host: (\S+)$`)
-
-func parseHangUp(line string) (h hangUp, is bool) {
-	m := hangUpNotice.FindStringSubmatch(line)
-	if m == nil {
-		return h, false
-	}
-	host, port, err := net.SplitHostPort(m[3])
-	if err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
-		host, _, err = net.SplitHostPort(m[1]) // it listens on all its addresses
-	}
-	return hangUp{m[2], net.JoinHostPort(host, port)}, err == nil
 }
 
 // watchHangUps finds out whether the members that close their routes have ended.

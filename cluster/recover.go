@@ -21,8 +21,7 @@ type Survivor struct {
 	Order   string   // the identity of the replicated log that it followed
 	Members []string // of the cluster, as the log knows them
 	// Position says how far the log and the directory's copy of the replicated log reach together.
-	// Of two directories of one replicated log, the one with the higher position has all that the
-	// other has of it.
+	// Another directory may have confirmed entries that this one lacks even so; see Combine.
 	Position uint64
 	Beyond   uint64 // entries of the replicated log that the log has not applied yet
 	Stranded uint64 // entries of the replicated log behind a gap, which cannot be applied
@@ -32,8 +31,9 @@ type Survivor struct {
 
 	lock    io.Closer
 	at      position
-	replica *replica // nil: nothing can be taken in
+	replica *replica // nil: the directory has none
 	bodies  *bodyStore
+	remains *remains // nil: nothing can be taken in
 }
 
 var errUnfinished = errors.New("it holds an unfinished copy of another log")
@@ -68,15 +68,25 @@ func (s *Survivor) examine() error {
 	}
 	s.Node, s.Order, s.Detached = cmp.Or(h.Node, s.at.roster.nodeOf(h.server)), s.at.identity, s.at.detached != 0
 	s.Members = slices.Sorted(maps.Keys(s.at.roster.members))
-	s.Position = cmp.Or(s.at.detached, s.at.last) >> placeBits
-	if s.replica = findReplica(s.Dir, s.Order); s.replica == nil {
+	if s.replica = findReplica(s.Dir, s.Order); s.replica != nil {
+		s.bodies, err = openBodyStore(bodyStoreOptions{fs: dryfs.New(), dir: bodiesDir(s.Dir), identity: s.Order, warnf: func(string, ...any) {}})
+		if err != nil {
+			return err
+		}
+	}
+	return s.measure(remainsOf(s))
+}
+
+// logEnd returns the last number that the log has from the replicated log.
+func (s *Survivor) logEnd() uint64 { return cmp.Or(s.at.detached, s.at.last) }
+
+// measure finds out how far the log gets with these remains, which may be nil.
+func (s *Survivor) measure(from *remains) error {
+	s.remains, s.Position, s.LacksBody = from, s.logEnd()>>placeBits, false
+	if from == nil {
 		return nil
 	}
-	end, _ := s.replica.split(cmp.Or(s.at.detached, s.at.last))
-	s.bodies, err = openBodyStore(bodyStoreOptions{fs: dryfs.New(), dir: bodiesDir(s.Dir), identity: s.Order, warnf: func(string, ...any) {}})
-	if err != nil {
-		return err
-	}
+	end, _ := from.split(s.logEnd())
 	trial := s.newReplicatedLog() // only a roster can tell which bodies are needed
 	defer trial.out.close()
 	trial.roster = s.at.roster.clone()
@@ -85,7 +95,7 @@ func (s *Survivor) examine() error {
 		return trial.message(context.Background(), sequence, message, func(uint64, []byte) error { return nil })
 	})
 	if s.Detached || reached < end {
-		s.replica, reached = nil, end
+		s.remains, reached = nil, end
 	}
 	s.Beyond, s.Stranded = reached-end, max(highest, reached)-reached
 	s.Position += s.Beyond
@@ -103,26 +113,14 @@ func noOrderError(h home, last uint64) error {
 }
 
 // readOn visits the entries that following would read next, without a gap and each once. It returns
-// the last sequence that it has visited, and the highest one in the replica.
+// the last sequence that it has visited, and the highest one in the remains.
 func (s *Survivor) readOn(visit visitor) (reached, highest uint64, err error) {
-	end, _ := s.replica.split(s.at.last)
-	reached = s.at.resumesAt(s.replica.numbering) - 1
-	err = s.replica.each(func(sequence uint64, message []byte) error {
-		c, err := parseChunk(message)
-		if errors.Is(err, errBadChunk) {
-			return nil // the Raft log may have it whole
-		}
-		highest = max(highest, sequence)
-		if err != nil || sequence != reached+1 || sequence == end && !s.at.endsWith(&c) {
-			return err
-		}
-		err = visit(sequence, message)
-		if s.LacksBody = errors.As(err, new(*missingBodyError)); s.LacksBody {
-			return nil // it is a gap like any other
-		}
-		reached++
-		return err
-	})
+	end, _ := s.remains.split(s.at.last)
+	fits := func(sequence uint64, c *chunk) bool { return sequence != end || s.at.endsWith(c) }
+	reached, highest, err = s.remains.readFrom(s.at.resumesAt(s.remains.numbering), fits, visit)
+	if s.LacksBody = errors.As(err, new(*missingBodyError)); s.LacksBody {
+		err = nil // it is a gap like any other
+	}
 	return reached, highest, err
 }
 
@@ -150,6 +148,30 @@ func Furthest(all []*Survivor) (*Survivor, error) {
 	return best, nil
 }
 
+// Combine returns the survivor to recover, and lets it take in the entries and bodies of all the
+// others, which must stay open. Its Position and Stranded then count those too.
+//
+// One directory may not have every confirmed entry. A replica that was catching up has new entries
+// without the old ones, and that of a former leader may end in entries that were replaced.
+func Combine(all []*Survivor) (*Survivor, error) {
+	furthest, err := Furthest(all)
+	attached := slices.DeleteFunc(slices.Clone(all), func(s *Survivor) bool { return s.Detached })
+	if err != nil || len(all) == 1 || len(attached) == 0 {
+		return furthest, err
+	}
+	// A log has only committed entries, and also those that the replicas have trimmed.
+	base := slices.MaxFunc(attached, func(a, b *Survivor) int {
+		return cmp.Or(cmp.Compare(a.logEnd(), b.logEnd()), cmp.Compare(a.Position, b.Position))
+	})
+	if err := base.measure(remainsOf(all...)); err != nil {
+		return nil, err
+	}
+	if furthest.Detached && furthest.Position > base.Position {
+		return furthest, nil
+	}
+	return base, nil
+}
+
 // Recover applies what the directory's copy of the replicated log has beyond the log, and makes the
 // log one that follows no replicated log, like a single node's. It returns the folder to which the
 // copy of the old replicated log went, if there was one. After a crash it can be done again.
@@ -157,7 +179,7 @@ func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 	if err := s.lockForWriting(); err != nil {
 		return "", err
 	}
-	if s.replica != nil {
+	if s.remains != nil {
 		if err := s.takeIn(ctx); err != nil {
 			return "", fmt.Errorf("applying the rest of the replicated log: %w", err)
 		}

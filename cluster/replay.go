@@ -30,20 +30,22 @@ func (r *replay) Follow(ctx context.Context, after uint64, deliver func(uint64, 
 	return err
 }
 
-// newReplicatedLog returns a replicated log that judges the directory's entries, and has only its
-// bodies.
+// newReplicatedLog returns a replicated log that judges the entries of the remains, and has only
+// their bodies.
 func (s *Survivor) newReplicatedLog() *replicatedLog {
-	r := newReplicatedLog(&Options{}, nil, &stream{numbering: s.replica.numbering, identity: s.Order}, nil)
+	r := newReplicatedLog(&Options{}, nil, &stream{numbering: s.remains.numbering, identity: s.Order}, nil)
 	r.findBody = func(_ context.Context, sequence uint64, c *chunk) (body, error) {
-		if b, ok, _ := s.bodies.get(c.named); ok { // a damaged body is a missing one
-			return b, nil
+		for _, store := range s.remains.bodies {
+			if b, ok, _ := store.get(c.named); ok { // a damaged body is a missing one
+				return b, nil
+			}
 		}
 		return body{}, &missingBodyError{c.named, c.writer, sequence}
 	}
 	return r
 }
 
-// takeIn applies what the directory's copy of the replicated log has beyond the log.
+// takeIn applies what the remains have beyond the log.
 func (s *Survivor) takeIn(ctx context.Context) error {
 	r := &replay{replicated: s.newReplicatedLog(), from: s, done: make(chan error, 1)}
 	defer r.replicated.out.close()

@@ -118,12 +118,6 @@ func holdersOf(stream *jetstream.StreamInfo, members []MemberStatus) []string {
 	return holders
 }
 
-// isServer reports whether a follower is the server of this name. For a server that NATS has not
-// met since its start, it gives a sentence with the id in place of the name.
-func isServer(f *jetstream.PeerInfo, name string) bool {
-	return name != "" && (f.Name == name || strings.Contains(f.Name, string(voterOf(name))))
-}
-
 // watchStanding keeps Figures.Tolerates and the warning about copies up to date, because a scrape
 // and the list of problems must not wait for the stream.
 func (n *Node) watchStanding() {

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 
@@ -10,23 +9,9 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// metaGroup is the name of the Raft group that keeps the list of streams and servers.
-const metaGroup = "_meta_"
-
 // voterID is the id under which the Raft groups of NATS know a server. They store no names: after
 // a restart, NATS knows the names of only those servers that it has met since.
 type voterID string
-
-// voterOf returns the id that NATS derives from a server's name.
-func voterOf(serverName string) voterID {
-	const base62 = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-	sum := sha256.Sum256([]byte(serverName))
-	id := sum[:8]
-	for i, b := range id {
-		id[i] = base62[int(b)%len(base62)]
-	}
-	return voterID(id)
-}
 
 // voters returns the meta group as the embedded server knows it, with the servers' names where it
 // knows them. The result is empty if there is no embedded server or its JetStream is off.

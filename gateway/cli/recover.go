@@ -18,20 +18,21 @@ import (
 func recoverCommand() Command {
 	return Command{
 		Name: "recover", Summary: "begin a new replicated log with the furthest log, after a majority was lost",
-		Usage: `polylog cluster recover [-apply] DIR...
+		Usage: `polylog cluster recover [-apply] [-accept-loss] DIR...
 
 The way back when a majority of the disks is lost for good. Each DIR is the data directory of a
 stopped node, or a backup.
 
   1. Stop all nodes.
-  2. Run the command on the directories that are left, together or on each machine. It shows their
-     positions in the replicated log and changes nothing.
-  3. Run it with -apply on the directory with the highest position, and on no other machine. Given
-     several directories, it changes only the furthest.
+  2. Copy the directories that are left to one machine, and name them all in one command. It shows
+     their positions in the replicated log and changes nothing.
+  3. Run the same with -apply, on no other machine. It changes only the furthest directory, which
+     takes in what the others have. That becomes the data directory of one node.
   4. Move the data directories of all other nodes away.
   5. Start all nodes as before. The others copy the recovered log.
 
-Messages that only the lost disks had are missing afterwards.`,
+With the directories of a majority, every confirmed message is kept, or the command refuses.
+Otherwise, messages that only the other disks had are missing afterwards.`,
 		Run: runRecover,
 	}
 }
@@ -39,6 +40,7 @@ Messages that only the lost disks had are missing afterwards.`,
 func runRecover(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
 	apply := fs.Bool("apply", false, "make the furthest directory the beginning of a new replicated log")
+	acceptLoss := fs.Bool("accept-loss", false, "apply although the directories have entries that cannot be taken in")
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}
@@ -54,16 +56,19 @@ func runRecover(ctx context.Context, env Env, args []string) int {
 		defer s.Close() // it only releases the lock
 		all = append(all, s)
 	}
-	best, err := cluster.Furthest(all)
+	best, err := cluster.Combine(all)
 	if err != nil {
 		return env.Failed(err)
 	}
 	printSurvivors(env.Stdout, all, best)
 	printMissing(env.Stdout, all, best)
 	if !*apply {
-		fmt.Fprintf(env.Stdout, "\nNothing was changed. Unless another machine shows a higher position, run:\n"+
-			"  polylog cluster recover -apply %s\n", best.Dir)
+		fmt.Fprintf(env.Stdout, "\nNothing was changed. Unless another directory is left, run:\n"+
+			"  polylog cluster recover -apply %s\n", strings.Join(fs.Args(), " "))
 		return ExitOK
+	}
+	if err := checkNothingLeftBehind(all, best); err != nil && !*acceptLoss {
+		return env.Failed(err)
 	}
 	var aside string
 	err = keepingOwner(best.Dir, func() (err error) {
@@ -82,6 +87,17 @@ func runRecover(ctx context.Context, env Env, args []string) int {
 	fmt.Fprintln(env.Stdout, "Next: move the data directories of all other nodes away, and start all nodes.")
 	fmt.Fprintln(env.Stdout, "Keep those directories until the cluster works: one that was not examined may hold newer data.")
 	return ExitOK
+}
+
+// checkNothingLeftBehind refuses to drop entries that may have been confirmed. A lone directory is
+// not expected to have them all.
+func checkNothingLeftBehind(all []*cluster.Survivor, best *cluster.Survivor) error {
+	reachesFurther := func(s *cluster.Survivor) bool { return s.Position+s.Stranded > best.Position }
+	if len(all) == 1 || !slices.ContainsFunc(all, reachesFurther) {
+		return nil
+	}
+	return fmt.Errorf("nothing was changed, because the entries after position %d cannot be applied, and may hold confirmed "+
+		"messages: name a further node's directory or a recent backup too, or give those messages up with -accept-loss", best.Position)
 }
 
 // examineError adds the next step to the reason why a directory cannot be used.
@@ -121,8 +137,7 @@ func printMissing(w io.Writer, all []*cluster.Survivor, best *cluster.Survivor) 
 			fmt.Fprintf(w, "The replicated log had reached position %d, but %s cannot apply its last entries.\n", end, s.Dir)
 		}
 		if s.LacksBody && s.Position+s.Stranded > best.Position {
-			fmt.Fprintf(w, "%s lacks a large batch that another node may have: copy the files in order/bodies of the "+
-				"other nodes into its own, and run this command again.\n", s.Dir)
+			fmt.Fprintf(w, "%s lacks a large batch that another node may have.\n", s.Dir)
 		}
 		if s.Detached {
 			fmt.Fprintf(w, "%s was served alone or repaired; no other directory has those changes.\n", s.Dir)
@@ -130,5 +145,6 @@ func printMissing(w io.Writer, all []*cluster.Survivor, best *cluster.Survivor) 
 	}
 	if len(unseen) > 0 {
 		fmt.Fprintf(w, "Not examined, and possibly further: %s.\n", strings.Join(unseen, ", "))
+		fmt.Fprintln(w, "If such a directory is left, copy it here and name it too: even with a lower position, it may have confirmed messages that these lack.")
 	}
 }

@@ -15,6 +15,23 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
+// The names of JetStream's folders and files.
+const (
+	raftFolders       = "*/*/_js_/*"   // of all Raft groups, from OrderDir
+	streamRaftFolders = "SYS/_js_/S-*" // of the streams' Raft groups, from JetStream's folder
+	streamFolders     = "*/streams/*"  // of the streams' stores, from JetStream's folder
+	peerListFile      = "peers.idx"    // in the folder of a Raft group
+	indexFile         = "index.db"     // beside the blocks of a store
+)
+
+// parsePeerList reads a peerListFile.
+//
+//	group size u32 | count u32 | peers
+func parsePeerList(list fields) (size, count uint64, ok bool) {
+	size, count = list.number(4), list.number(4)
+	return size, count, len(list) > 0
+}
+
 // replica reads the copy of the stream in the files of an embedded server. NATS offers no
 // way to do that without a majority, so this file knows its formats; the tests hold them to the
 // version in go.mod. Nothing read here is trusted before the chunk's own checksum has been checked.
@@ -27,7 +44,7 @@ type replica struct {
 // findReplica returns a data directory's copy of the replicated log with this identity, or nil.
 func findReplica(dir, identity string) *replica {
 	files := os.DirFS(filepath.Join(OrderDir(dir), server.JetStreamStoreDir))
-	names, _ := fs.Glob(files, "*/streams/*/"+server.JetStreamMetaFile) // the pattern is well formed
+	names, _ := fs.Glob(files, streamFolders+"/"+server.JetStreamMetaFile) // the pattern is well formed
 	for _, name := range names {
 		var config struct{ Metadata map[string]string }
 		text, err := fs.ReadFile(files, name)
@@ -44,16 +61,29 @@ func findReplica(dir, identity string) *replica {
 // visitor is called with a message and its sequence.
 type visitor func(sequence uint64, message []byte) error
 
-// each visits the messages of the stream's store, and then those of its Raft log. The two overlap.
-// Only the Raft log is synced before a confirm, and its last entries may not have been committed.
-func (r *replica) each(visit visitor) error {
-	for _, block := range r.blocks(r.stream) {
+// eachStored visits the messages of the stream's store, which are all committed.
+func (r *replica) eachStored(visit visitor) error { return r.eachIn(r.stream, visit) }
+
+// eachLogged visits the messages of the stream's Raft log, which overlaps the store. Only the Raft
+// log is synced before a confirm, and its last entries may not have been committed.
+func (r *replica) eachLogged(visit visitor) error {
+	return r.eachIn(streamRaftFolders, func(_ uint64, record []byte) error { return eachProposed(record, visit) })
+}
+
+// lastTerm returns the latest term in the stream's Raft log, or 0. See eachProposed for the format.
+func (r *replica) lastTerm() (term uint64) {
+	r.eachIn(streamRaftFolders, func(_ uint64, record []byte) error {
+		head := fields(record)
+		head.take(8)
+		term = head.number(8)
+		return nil
+	}) // eachLogged reports a block that is unreadable
+	return term
+}
+
+func (r *replica) eachIn(store string, visit visitor) error {
+	for _, block := range r.blocks(store) {
 		if err := r.eachRecord(block, visit); err != nil {
-			return err
-		}
-	}
-	for _, block := range r.blocks("SYS/_js_/S-*") {
-		if err := r.eachRecord(block, func(_ uint64, entry []byte) error { return eachProposed(entry, visit) }); err != nil {
 			return err
 		}
 	}
@@ -126,7 +156,7 @@ func (r *replica) eachRawRecord(name string, visit func(record fields) error) er
 
 // eachProposed visits the stream's messages in one record of a Raft log.
 //
-//	record:  leader and positions, 40 bytes | count u16 | entries (u32 length each)
+//	record:  leader u64 | term u64 | three positions u64 | count u16 | entries (u32 length each)
 //	entry:   type u8 | operation u8 | message, which may be compressed
 //	message: sequence before it u64 | time u64 | subject, reply, header (u16 length each) | body (u32 length)
 func eachProposed(record fields, visit visitor) error {

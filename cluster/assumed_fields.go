@@ -1,0 +1,168 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// The files assumed_*.go hold all that this package assumes of NATS beyond its API: unexported
+// fields here, then texts, file formats and checksums. The tests named TestNATSStill... hold each
+// assumption to the version in go.mod.
+
+// privateField is the name of an unexported field of type T.
+type privateField[T any] string
+
+// The fields of a server.
+const (
+	groupsLockField privateField[sync.RWMutex]               = "rnMu"
+	groupsField     privateField[map[string]server.RaftNode] = "raftNodes"
+)
+
+// The fields of a Raft group.
+const (
+	lockField      privateField[sync.RWMutex] = "RWMutex"
+	pausedField    privateField[bool]         = "paused"
+	timerField     privateField[*time.Timer]  = "elect"
+	voteField      privateField[string]       = "vote"
+	managedField   privateField[bool]         = "managed"
+	hadLeaderField privateField[atomic.Bool]  = "pleader"
+)
+
+// of returns the field of the struct to which owner points, or nil if that has none of this name
+// and type.
+func (name privateField[T]) of(owner any) *T {
+	f := reflect.ValueOf(owner).Elem().FieldByName(string(name))
+	if !f.IsValid() || f.Type() != reflect.TypeFor[T]() {
+		return nil
+	}
+	return (*T)(unsafe.Pointer(f.UnsafeAddr()))
+}
+
+func (name privateField[T]) missingIn(owner any) []string {
+	if name.of(owner) != nil {
+		return nil
+	}
+	return []string{string(name)}
+}
+
+// missingFields returns the fields that a server lacks, or one of its Raft groups, which may be nil.
+func missingFields(srv any, group server.RaftNode) []string {
+	missing := slices.Concat(groupsLockField.missingIn(srv), groupsField.missingIn(srv))
+	if group == nil {
+		return missing
+	}
+	return slices.Concat(missing, lockField.missingIn(group), pausedField.missingIn(group), timerField.missingIn(group),
+		voteField.missingIn(group), managedField.missingIn(group), hadLeaderField.missingIn(group))
+}
+
+// fieldWarnings is for a program that was built with another version of NATS than go.mod names.
+func fieldWarnings(missing []string) []string {
+	if len(missing) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the embedded NATS server %s lacks fields that Polylog uses (%s), so elections may be slow "+
+		"or fail: build Polylog with the version of nats-server in its go.mod", server.VERSION, strings.Join(missing, ", "))}
+}
+
+// raftGroups returns a server's Raft groups. NATS has no accessor for them, and all its ways to
+// step down first wait for locks that a hung write may hold.
+func raftGroups(srv *server.Server) []server.RaftNode {
+	mu, groups := groupsLockField.of(srv), groupsField.of(srv)
+	if mu == nil || groups == nil {
+		return nil
+	}
+	mu.RLock()
+	defer mu.RUnlock()
+	return slices.Collect(maps.Values(*groups))
+}
+
+// metaNode returns the embedded server's part of the meta group, or nil if its JetStream is off.
+func (b *broker) metaNode() server.RaftNode {
+	for _, group := range raftGroups(b.srv) {
+		if group.Group() == metaGroup {
+			return group
+		}
+	}
+	return nil
+}
+
+// streamNode returns the embedded server's part of the stream's group, or nil if it has no replica.
+func (b *broker) streamNode() server.RaftNode {
+	for _, group := range raftGroups(b.srv) {
+		if group.Group() != metaGroup {
+			return group
+		}
+	}
+	return nil
+}
+
+// isReplicaPaused reports whether the stream's replica applies no entries. Raftz tells that too,
+// but waits for the disk with the group's lock held, which delays a leader's heartbeats.
+func isReplicaPaused(srv *server.Server) bool {
+	return slices.ContainsFunc(raftGroups(srv), func(group server.RaftNode) bool {
+		mu, paused := lockField.of(group), pausedField.of(group)
+		if mu == nil || paused == nil || group.Group() == metaGroup {
+			return false
+		}
+		mu.RLock()
+		defer mu.RUnlock()
+		return *paused
+	})
+}
+
+// campaignNow is Campaign without its wait of 100 to 800 ms. CampaignImmediately would not do,
+// because it also counts the votes of servers with an empty log.
+func campaignNow(group server.RaftNode) {
+	mu, timer := lockField.of(group), timerField.of(group)
+	if group.Campaign() != nil || mu == nil || timer == nil {
+		return
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if *timer != nil {
+		(*timer).Reset(0)
+	}
+}
+
+// hasVoted reports whether the server has voted in the group's present term.
+func hasVoted(group server.RaftNode) bool {
+	mu, vote := lockField.of(group), voteField.of(group)
+	if mu == nil || vote == nil {
+		return true
+	}
+	mu.RLock()
+	defer mu.RUnlock()
+	return *vote != ""
+}
+
+// setManaged sets whether a group's leader leaves it to others to add voters, as that of a stream
+// does. It reports whether it could.
+func setManaged(group server.RaftNode, to bool) bool {
+	mu, managed := lockField.of(group), managedField.of(group)
+	if mu == nil || managed == nil {
+		return false
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	*managed = to
+	return true
+}
+
+// setHadLeader makes a group, which may be nil, believe that it has met a leader since its start.
+func setHadLeader(group server.RaftNode) {
+	if group == nil {
+		return
+	}
+	if had := hadLeaderField.of(group); had != nil {
+		had.Store(true)
+	}
+}
