@@ -105,18 +105,28 @@ func (b *broker) streamNode() server.RaftNode {
 	return nil
 }
 
-// isReplicaPaused reports whether the stream's replica applies no entries. Raftz tells that too,
-// but waits for the disk with the group's lock held, which delays a leader's heartbeats.
-func isReplicaPaused(srv *server.Server) bool {
-	return slices.ContainsFunc(raftGroups(srv), func(group server.RaftNode) bool {
-		mu, paused := lockField.of(group), pausedField.of(group)
-		if mu == nil || paused == nil || group.Group() == metaGroup {
-			return false
-		}
-		mu.RLock()
-		defer mu.RUnlock()
-		return *paused
-	})
+// isPaused reports whether a group applies no entries. Raftz tells that too, but waits for the disk
+// with the group's lock held, which delays a leader's heartbeats.
+func isPaused(group server.RaftNode) bool {
+	mu, paused := lockField.of(group), pausedField.of(group)
+	if mu == nil || paused == nil {
+		return false
+	}
+	mu.RLock()
+	defer mu.RUnlock()
+	return *paused
+}
+
+// allowCandidacy lets a replica stand for election while it fetches a snapshot's messages. Committed
+// entries then queue up behind the snapshot, and none counts as applied. ResumeApply would not do:
+// it releases the lock between entries, and skips some if NATS replays the snapshot meanwhile.
+func allowCandidacy(group server.RaftNode, commit uint64) {
+	if mu, paused := lockField.of(group), pausedField.of(group); mu != nil && paused != nil {
+		mu.Lock()
+		*paused = false
+		mu.Unlock()
+		group.Processed(commit, 0)
+	}
 }
 
 // campaignNow is Campaign without its wait of 100 to 800 ms. CampaignImmediately would not do,

@@ -30,5 +30,6 @@
 // ship.go sends them, and bodies.go and bodystore.go keep them. ended.go tells dead nodes from
 // silent ones, and succession.go calls elections. links.go deals with cut links, and window.go and
 // marks.go with full ones. slowdisks.go stretches the waits for JetStream, and lagging.go helps a
-// replica to catch up. The files assumed_*.go hold what is assumed of NATS beyond its API.
+// replica to catch up. interim.go finds a leader if the old one is lost meanwhile.
+// The files assumed_*.go hold what is assumed of NATS beyond its API.
 package cluster

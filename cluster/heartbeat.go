@@ -93,7 +93,7 @@ func (n *Node) say() {
 func (n *Node) ownBeat(now time.Time) beat {
 	s := n.situation(now)
 	b := beat{Node: n.o.Node, Epoch: n.replicated.wanted(), Last: n.replicated.last.Load(), Need: n.need(), Pending: n.unapplied.Load(),
-		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Paused: n.paused.Load(),
+		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Paused: n.p.replica.Load().isFetching(),
 		Stranded: s.isStranded(n.replicated.out.stuckFor(now)), Misses: s.missed(), Fenced: s.fenced()}
 	if n.bodies != nil {
 		b.BodiesUntil = n.bodies.store.until.Load()

@@ -35,7 +35,6 @@ type Node struct {
 	streamBytes atomic.Int64  // as the leader last saw it
 	alarmMin    atomic.Int64  // Room.Min of the disk whose alarm blocks publishers; 0: none does
 	unapplied   atomic.Uint64 // beat.Pending; a heartbeat must not wait for the log's lock
-	paused      atomic.Bool   // beat.Paused; a heartbeat must not wait for the server's locks either
 	held        *heldCopy     // until this node has joined
 	deadVoters  []voterID     // found by the last round of removeServers
 
@@ -133,7 +132,6 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		return nil, n.afterFailedOpen(so, err)
 	}
 	n.tasks.Go(n.speak)
-	n.tasks.Go(n.watchReplica)
 	if n.bodies != nil {
 		n.tasks.Go(n.watchBodies)
 		n.tasks.Go(func() { n.bodies.sendAll(n.ctx) })

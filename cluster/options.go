@@ -57,7 +57,7 @@ type Options struct {
 	disks *slowDisks
 	// These functions are the Peer's, and nil until its server runs.
 	lacksMajority, othersServe func(context.Context) bool
-	isTied                     func() bool
+	isTied, isDeadlocked       func() bool
 }
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)

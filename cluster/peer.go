@@ -33,6 +33,10 @@ type Peer struct {
 	listener   atomic.Pointer[Node] // it gets the heartbeats; nil: no Node listens now
 	lastEpoch  atomic.Uint64        // that a closed Node had or asked for; its join may arrive later
 
+	// watchReplica sets these fields, because greetings and heartbeats must not wait for NATS's locks.
+	replica    atomic.Pointer[replicaState] // nil: the node has none
+	deadlocked atomic.Bool                  // see deadlockWarning
+
 	mu        sync.Mutex
 	self      greeting
 	member    *Node // nil: this process is no member now
@@ -51,6 +55,8 @@ type greeting struct {
 	Replaces string `json:"replaces,omitempty"`  // see home
 	HeldBack bool   `json:"held_back,omitempty"` // see holdBackIfBlank
 	Roll     *roll  `json:"roll,omitempty"`
+
+	Replica *replicaState `json:"replica,omitempty"` // an earlier release does not tell
 }
 
 // Start starts the embedded server, or connects to the cluster that is operated elsewhere.
@@ -91,9 +97,11 @@ func Start(o Options) (*Peer, error) {
 	p.b.keepQuorum(len(o.Seeds))
 	p.o.lacksMajority, p.o.othersServe = p.lacksMajority, p.othersServe
 	p.o.isTied = func() bool { return p.b.isTied(len(o.Seeds), p.b.voters()) }
+	p.o.isDeadlocked = p.deadlocked.Load
 	p.b.disk = vfs.Watch(o.watched, OrderDir(o.Dir), o.DiskTimeout)
 	if p.b.srv != nil {
 		go p.b.supervise(o.DiskTimeout)
+		go p.watchReplica()
 	}
 	if p.js, err = jetstream.New(p.b.nc); err != nil {
 		return nil, errors.Join(err, p.Close())
@@ -107,7 +115,7 @@ func Start(o Options) (*Peer, error) {
 	if err := p.answer("hello", func(m *nats.Msg) {
 		p.mu.Lock()
 		g := p.self
-		g.HeldBack = p.b.heldBack.Load()
+		g.HeldBack, g.Replica = p.b.heldBack.Load(), p.replica.Load()
 		if p.member != nil {
 			g.Roll = p.member.roll()
 		}

@@ -144,7 +144,9 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 		if time.Since(told) > tellEvery {
 			told = time.Now()
 			why := err.Error()
-			if unanswered(err) {
+			if o.isDeadlocked != nil && o.isDeadlocked() {
+				why = deadlockWarning
+			} else if unanswered(err) {
 				why = o.whyUnanswered(ctx)
 			}
 			o.log.Warnf("still %s: %s", what, why)

@@ -131,12 +131,3 @@ func (n *Node) watchStanding() {
 	note()
 	n.every(quietAfter, note)
 }
-
-// watchReplica keeps beat.Paused up to date. A replica that fetches older entries acknowledges new
-// ones meanwhile, so its leader may take it for current. But it cannot lead, and damage in the
-// leader's copy prolongs that until the stream is trimmed.
-func (n *Node) watchReplica() {
-	if n.p.b.srv != nil {
-		n.every(beatEvery, func() { n.paused.Store(isReplicaPaused(n.p.b.srv)) })
-	}
-}

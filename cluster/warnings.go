@@ -77,6 +77,9 @@ func (n *Node) setupWarnings(s situation) []string {
 	for _, node := range n.p.clock.wrong() {
 		warnings = append(warnings, n.p.clockWarning(node))
 	}
+	if n.p.deadlocked.Load() {
+		warnings = append(warnings, deadlockWarning)
+	}
 	if s.now.Before(n.p.b.tornUntil) {
 		warnings = append(warnings, tornWarning(n.o.Node))
 	}
