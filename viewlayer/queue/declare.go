@@ -83,6 +83,11 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 			if err := wanted.matches(t); err != nil {
 				return Status{}, err
 			}
+			if err := v.noteRedeclared(ctx, t); errors.Is(err, logstore.ErrConflict) {
+				continue
+			} else if err != nil {
+				return Status{}, err
+			}
 		}
 		q, err := v.queue(t)
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 
 // A queue that is exclusive, or not durable, goes with the node on which it was declared, as with
 // RabbitMQ. Which one that is, and which epoch of it, stands under a key that appears and
-// disappears with the queue.
+// disappears with the queue. node_redeclared.go adds further nodes.
 
 // origin is a node in one of its epochs.
 type origin struct {
@@ -70,6 +70,9 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	}
 	if !t.Durable || t.Owner != "" { // a queue that has come to outlive a restart still has the key
 		ops = append(ops, logstore.Remove(ofTopic(boundPrefix, t.ID)))
+	}
+	if mayBeRedeclared(t) {
+		ops = append(ops, logstore.Remove(ofTopic(redeclaredPrefix, t.ID)))
 	}
 	n := 0
 	v.store.Scan(ofTopic(consumerPrefix, t.ID), func(key string, _ []byte) bool {

@@ -135,7 +135,16 @@ func (r *reaping) bound(ctx context.Context) error {
 		return err
 	}
 	var ts []*topic.Topic
+	unchanged := map[topic.ID]logstore.Condition{}
 	for _, id := range ids {
+		others, still, err := v.redeclarers(id)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(others, func(o origin) bool { return !r.dead(o) }) {
+			continue
+		}
+		unchanged[id] = still
 		t, err := v.topics.FindID(id)
 		if err == nil && isBound(t) { // a move has left the key in place
 			ts = append(ts, t)
@@ -146,7 +155,13 @@ func (r *reaping) bound(ctx context.Context) error {
 	if ts, err = v.spareLetterTargets(ctx, ts); err != nil {
 		return err
 	}
-	if err := cmp.Or(v.deleteTopics(ctx, ts)...); err != nil || !r.opening {
+	errs := make([]error, len(ts))
+	logstore.InParallel(v.spawn, deletedAtOnce, len(ts), func(i int) {
+		if err := v.deleteTopic(ctx, ts[i], unchanged[ts[i].ID]); !errors.Is(err, logstore.ErrConflict) {
+			errs[i] = err
+		}
+	})
+	if err := cmp.Or(errs...); err != nil || !r.opening {
 		return err
 	}
 	// Earlier versions did not write down what such a queue goes with. It was the process.

@@ -9,18 +9,19 @@ import (
 )
 
 const (
-	cursorPrefix    = "q/"
-	epochPrefix     = "e/"
-	closedPrefix    = "c/"
-	doubtPrefix     = "d/"
-	boundPrefix     = "b/"
-	consumerPrefix  = "u/"
-	latestPrefix    = "n/"
-	exclusivePrefix = "x/"
-	usePrefix       = "used/"
-	ticketPrefix    = "ticket/"
-	replayPrefix    = "replay/"
-	retryPrefix     = "retry/"
+	cursorPrefix     = "q/"
+	epochPrefix      = "e/"
+	closedPrefix     = "c/"
+	doubtPrefix      = "d/"
+	boundPrefix      = "b/"
+	redeclaredPrefix = "redeclared/"
+	consumerPrefix   = "u/"
+	latestPrefix     = "n/"
+	exclusivePrefix  = "x/"
+	usePrefix        = "used/"
+	ticketPrefix     = "ticket/"
+	replayPrefix     = "replay/"
+	retryPrefix      = "retry/"
 )
 
 // cursor is how far the messages of one partition have been taken, as last read. It is only a guess
