@@ -5,8 +5,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
@@ -21,13 +24,7 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 	c := newTrio(t)
 	c.startWithBodies()
 	m := c.nodes[0]
-	var early bytes.Buffer
-	snapshot, err := m.n.store.Snapshot(t.Context())
-	must(t, err)
-	m.p.copies.mu.Lock()
-	m.p.copies.open["keeps the order from being trimmed"] = &givenCopy{snapshot, time.Now().Add(time.Hour)}
-	m.p.copies.mu.Unlock()
-	must(t, snapshot.WriteArchive(&early))
+	survivor := survivorsOf(t, m)
 	large := bytes.Repeat([]byte("compressed, and sent in pieces "), 20_000)
 	c.await("a body is kept", func() bool {
 		before := m.n.Figures()
@@ -45,19 +42,6 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 	}
 	end, _ := m.n.store.Following()
 
-	// survivor has the early log, and the blocks that match a pattern. They are copied while the
-	// server runs, because it empties its Raft log when it stops.
-	survivor := func(blocks, bodies string) *Survivor {
-		dir := t.TempDir()
-		must(t, logstore.RestoreArchive(nil, dir, bytes.NewReader(early.Bytes())))
-		for _, pattern := range []string{homeFile, "jetstream/*/streams/*/meta.inf", "jetstream/" + blocks + "/msgs/*.blk", bodies} {
-			copyMatching(t, OrderDir(m.dir), OrderDir(dir), pattern)
-		}
-		s, err := Examine(dir)
-		must(t, err)
-		t.Cleanup(func() { s.Close() })
-		return s
-	}
 	bare := survivor("none", "none")
 	c.await("a missing body stops a survivor", func() bool {
 		s := survivor("*/streams/*", "none")
@@ -87,6 +71,105 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 			t.Errorf("%s: the old epochs go on: %+v", blocks, n.Members())
 		}
 	}
+}
+
+// survivorsOf returns a function that makes a survivor. That has the member's log as it is now, and
+// the files that match two patterns then. They are copied while the server runs, because it empties
+// its Raft log when it stops.
+func survivorsOf(t *testing.T, m *member) func(blocks, bodies string) *Survivor {
+	var early bytes.Buffer
+	snapshot, err := m.n.store.Snapshot(t.Context())
+	must(t, err)
+	m.p.copies.mu.Lock()
+	m.p.copies.open["keeps the order from being trimmed"] = &givenCopy{snapshot, time.Now().Add(time.Hour)}
+	m.p.copies.mu.Unlock()
+	must(t, snapshot.WriteArchive(&early))
+	return func(blocks, bodies string) *Survivor {
+		dir := t.TempDir()
+		must(t, logstore.RestoreArchive(nil, dir, bytes.NewReader(early.Bytes())))
+		for _, pattern := range []string{homeFile, "jetstream/*/streams/*/meta.inf", "jetstream/" + blocks + "/msgs/*.blk", bodies} {
+			copyMatching(t, OrderDir(m.dir), OrderDir(dir), pattern)
+		}
+		s, err := Examine(dir)
+		must(t, err)
+		t.Cleanup(func() { s.Close() })
+		return s
+	}
+}
+
+// A replica that fetches a snapshot's messages has only the entries after them.
+func TestRecoveryCombinesOldAndNewEntries(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	c := newTrio(t)
+	c.start()
+	m := c.nodes[0]
+	survivor := survivorsOf(t, m)
+	withKey := func(key, blocks string) (s *Survivor) {
+		m.put(key, nil)
+		end, _ := m.n.store.Following()
+		c.await("the entry is in "+blocks, func() bool {
+			s = survivor(blocks, "none")
+			return s.Position+s.Stranded >= end>>placeBits
+		})
+		return s
+	}
+	withKey("old", streamFolders)
+	c.await("a snapshot is taken", func() bool {
+		return m.p.b.srv.JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, m.p.o.streamName()) == nil
+	})
+	stopped, fetching := withKey("middle", streamFolders), withKey("new", streamRaftFolders)
+	if best, err := Combine([]*Survivor{fetching, survivor("none", "none")}); err != nil || best.Stranded == 0 {
+		t.Fatalf("without the old entries, the result is %+v, %v", best, err)
+	}
+	best, err := Combine([]*Survivor{fetching, stopped})
+	must(t, err)
+	_, err = best.Recover(t.Context())
+	must(t, errors.Join(err, best.Close()))
+	serveAlone(t, best.Dir, func(s *logstore.Store) {
+		if !has(s, "old") || !has(s, "new") || best.Stranded > 0 {
+			t.Errorf("confirmed writes are missing in %+v", best)
+		}
+	})
+}
+
+// The former leader has the higher position, but only by entries that were never committed.
+func TestRecoveryPrefersTheRaftLogOfTheLatestTerm(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	c := newTrio(t)
+	c.start()
+	c.equal()
+	at := slices.IndexFunc(c.nodes, func(m *member) bool { return m.p.b.streamNode().Leader() })
+	former, others := c.nodes[at], &trio{t: t, nodes: slices.Delete(slices.Clone(c.nodes), at, at+1)}
+	survivor := survivorsOf(t, former)
+	for _, m := range others.nodes {
+		m.stop()
+	}
+	for range 50 {
+		must(t, former.p.b.nc.Publish(former.p.o.subject("order"), strayChunk(1)))
+	}
+	time.Sleep(time.Second)
+	outdated := survivor(streamRaftFolders, "none")
+	former.stop()
+	others.start()
+	others.nodes[0].put("confirmed", nil)
+	dir := former.dir
+	former.dir = others.nodes[0].dir // the same log, with the other node's Raft log
+	latest := survivor(streamRaftFolders, "none")
+	former.dir = dir
+	if outdated.Position <= latest.Position+latest.Stranded {
+		t.Fatalf("the former leader is not ahead: %+v, %+v", outdated, latest)
+	}
+	best, err := Combine([]*Survivor{outdated, latest})
+	must(t, err)
+	_, err = best.Recover(t.Context())
+	must(t, errors.Join(err, best.Close()))
+	serveAlone(t, best.Dir, func(s *logstore.Store) {
+		if !has(s, "confirmed") {
+			t.Error("the confirmed write is missing")
+		}
+	})
 }
 
 func copyMatching(t *testing.T, from, to, pattern string) {

@@ -29,6 +29,7 @@ var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 // links is the state of the links from one host to the others.
 type links struct {
 	cuts    []*Host // a host stands here once for each cut
+	resets  []*Host // a host stands here once for each Reset
 	in, out way     // from and to other nodes
 }
 
@@ -39,12 +40,34 @@ func (h *Host) reaches(to *Host) bool { return !h.off && !to.off && !slices.Cont
 func (h *Host) Cut(to *Host) (heal func()) {
 	mu.Lock()
 	defer mu.Unlock()
-	h.cuts = append(h.cuts, to)
+	return addUntilHealed(&h.cuts, to)
+}
+
+// Reset breaks the connections between h and another host, and refuses new ones until heal is
+// called, as a firewall or a proxy may.
+func (h *Host) Reset(other *Host) (heal func()) {
+	mu.Lock()
+	defer mu.Unlock()
+	for _, c := range conns {
+		if c.process.host == h && c.peer.process.host == other {
+			for _, end := range []*conn{c, c.peer} {
+				end.discard()
+				end.finish()
+			}
+		}
+	}
+	wakeSockets()
+	return addUntilHealed(&h.resets, other)
+}
+
+// addUntilHealed puts a host on a list. The caller has mu.
+func addUntilHealed(list *[]*Host, h *Host) (heal func()) {
+	*list = append(*list, h)
 	return sync.OnceFunc(func() {
 		mu.Lock()
 		defer mu.Unlock()
-		at := slices.Index(h.cuts, to)
-		h.cuts = slices.Delete(h.cuts, at, at+1)
+		at := slices.Index(*list, h)
+		*list = slices.Delete(*list, at, at+1)
 		wakeSockets()
 	})
 }
@@ -211,7 +234,7 @@ func connect(at netip.AddrPort) (net.Conn, error) {
 	switch {
 	case to != nil && !(p.host.reaches(to) && to.reaches(p.host)):
 		return nil, nil
-	case l == nil:
+	case l == nil, slices.Contains(to.resets, p.host), slices.Contains(p.host.resets, to):
 		return nil, socketError("dial", at, os.NewSyscallError("connect", syscall.ECONNREFUSED))
 	}
 	near, far := &conn{process: p, at: freePort(loopback)}, &conn{process: l.process, at: at}
