@@ -75,7 +75,7 @@ cluster:
   # Allowed: true, false.
   serve_alone: true
   # How long a node may be silent before it is declared gone. Its unacknowledged messages are then requeued, and
-  # its exclusive and auto-delete queues are deleted. A node whose process has ended is not waited for.
+  # its exclusive and auto-delete queues are deleted.
   # Allowed: 1s to 1h.
   gone_after: 10s
 

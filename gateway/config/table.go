@@ -64,7 +64,7 @@ func (c *Config) settings() []setting {
 		{"cluster.serve_alone", yes{&c.Cluster.ServeAlone},
 			"Whether a node without cluster.listen and cluster.nats may serve a log that belongs to a cluster. That cluster never gets what the node confirms meanwhile. The Helm chart and the package turn it off."},
 		{"cluster.gone_after", duration{to: &c.Cluster.GoneAfter, min: time.Second, max: time.Hour},
-			"How long a node may be silent before it is declared gone. Its unacknowledged messages are then requeued, and its exclusive and auto-delete queues are deleted. A node whose process has ended is not waited for."},
+			"How long a node may be silent before it is declared gone. Its unacknowledged messages are then requeued, and its exclusive and auto-delete queues are deleted."},
 
 		{"container.guess", yes{&c.Container.Guess},
 			"Whether to recognize clients on the host and in neighboring containers, on a default network of Docker or Podman. They count as local unless users is set, and a single node advertises 127.0.0.1 to Kafka clients on the host. The image turns this on."},
