@@ -87,6 +87,7 @@ func draw(seed uint64, nodes int) script {
 		d.addClients("write", writers, &flow{name: everyFlow, members: d.flows}, 1+d.IntN(2))
 	}
 	d.addFaults(length)
+	d.addFailovers(length)
 	return d.script
 }
 

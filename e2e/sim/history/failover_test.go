@@ -17,6 +17,16 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
+// addFailovers draws each of these faults at most once, because the cluster must heal around them.
+func (d *drawer) addFailovers(length time.Duration) {
+	for _, name := range []string{"reset", "desert"} {
+		if d.nodes > 1 && d.IntN(5) == 0 {
+			d.addFault(name, between(d.Rand, 0, length))
+		}
+	}
+	d.sort()
+}
+
 // resetLinks is a firewall that resets a node's connections to the cluster for a moment. That is no
 // reason to end any epoch.
 func resetLinks(w *world, b *harness.Broker, hold time.Duration) {

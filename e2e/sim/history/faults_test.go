@@ -70,8 +70,8 @@ func init() {
 		"hung-bucket": {family: "bucket", most: long, onFlow: sickBucket(sim.MountFault{Hung: true}), fits: isTiered},
 		"full-bucket": {family: "bucket", most: long, onFlow: sickBucket(sim.MountFault{Full: true}), fits: isTiered},
 
-		"reset":  {family: "cut", most: time.Second, onNode: resetLinks, needsCluster: true, alone: true},
-		"desert": {family: "recovery", most: long, onAll: desert, needsCluster: true, alone: true},
+		"reset":  {most: time.Second, onNode: resetLinks, needsCluster: true, alone: true},
+		"desert": {most: long, onAll: desert, needsCluster: true, alone: true},
 
 		"wipe":    {family: "repair", most: long, onNode: restart(wipe), needsCluster: true, alone: true},
 		"replace": {family: "repair", most: short, onNode: replace, needsCluster: true, alone: true},
