@@ -54,7 +54,7 @@ func (name privateField[T]) missingIn(owner any) []string {
 	return []string{string(name)}
 }
 
-// missingFields returns the fields that a server lacks, or one of its Raft groups, which may be nil.
+// missingFields returns the fields that a server or its Raft group lacks. The group may be nil.
 func missingFields(srv any, group server.RaftNode) []string {
 	missing := slices.Concat(groupsLockField.missingIn(srv), groupsField.missingIn(srv))
 	if group == nil {
@@ -117,7 +117,7 @@ func isPaused(group server.RaftNode) bool {
 	return *paused
 }
 
-// allowCandidacy lets a replica stand for election while it fetches a snapshot's messages. Committed
+// allowCandidacy lets a replica stand while it fetches a snapshot's messages. Committed
 // entries then queue up behind the snapshot, and none counts as applied. ResumeApply would not do:
 // it releases the lock between entries, and skips some if NATS replays the snapshot meanwhile.
 func allowCandidacy(group server.RaftNode, commit uint64) {

@@ -40,7 +40,7 @@ type stretch struct {
 	source      int
 }
 
-// readFrom visits the whole entries that fit, in their order from a sequence up to the first gap. It
+// readFrom visits the whole entries that fit, in order from a sequence up to the first gap. It
 // returns the last sequence that it has visited, and the highest one in any source.
 func (r *remains) readFrom(first uint64, fits func(uint64, *chunk) bool, visit visitor) (reached, highest uint64, err error) {
 	read := func(source int, visit visitor) error {
@@ -49,7 +49,8 @@ func (r *remains) readFrom(first uint64, fits func(uint64, *chunk) bool, visit v
 			if errors.Is(err, errBadChunk) {
 				return nil // another source may have it whole
 			}
-			if highest = max(highest, sequence); err != nil || !fits(sequence, &c) {
+			highest = max(highest, sequence)
+			if err != nil || !fits(sequence, &c) {
 				return err
 			}
 			return visit(sequence, message)

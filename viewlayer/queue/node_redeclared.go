@@ -12,7 +12,7 @@ import (
 )
 
 // A client whose declaration has succeeded has no reason to repeat it while its node runs. So a
-// transient queue is deleted only with the last node on which it was declared. A key lists the nodes
+// transient queue is deleted with the last node on which it was declared. A key lists the nodes
 // after the first, each with the last epoch in which it declared the queue.
 //
 //	value: origins (length uvarint each)
@@ -37,8 +37,8 @@ func (v *View) redeclarers(id topic.ID) (all []origin, unchanged logstore.Condit
 	return all, logstore.KeyUnchanged(key, raw), nil
 }
 
-// noteRedeclared makes a transient queue last as long as this node's epoch. It returns a conflict if
-// the queue was deleted meanwhile, or declared on yet another node.
+// noteRedeclared makes a transient queue last as long as this node's epoch. It returns a conflict
+// if the queue was deleted meanwhile, or declared on yet another node.
 func (v *View) noteRedeclared(ctx context.Context, t *topic.Topic) error {
 	if !v.shared || !mayBeRedeclared(t) || !isBound(t) || !v.store.AllHaveRevision(revision.Redeclarations) {
 		return nil
