@@ -117,18 +117,6 @@ func isPaused(group server.RaftNode) bool {
 	return *paused
 }
 
-// allowCandidacy lets a replica stand while it fetches a snapshot's messages. Committed
-// entries then queue up behind the snapshot, and none counts as applied. ResumeApply would not do:
-// it releases the lock between entries, and skips some if NATS replays the snapshot meanwhile.
-func allowCandidacy(group server.RaftNode, commit uint64) {
-	if mu, paused := lockField.of(group), pausedField.of(group); mu != nil && paused != nil {
-		mu.Lock()
-		*paused = false
-		mu.Unlock()
-		group.Processed(commit, 0)
-	}
-}
-
 // campaignNow is Campaign without its wait of 100 to 800 ms. CampaignImmediately would not do,
 // because it also counts the votes of servers with an empty log.
 func campaignNow(group server.RaftNode) {

@@ -19,6 +19,26 @@ const (
 	snapshotRetry = 20 * time.Millisecond
 )
 
+// rescueFollowers takes a snapshot whenever the embedded server leads the stream and a follower is
+// stuck. The meta group is left alone: it has few entries, and a snapshot that is asked for from
+// outside may miss one that is being applied.
+func (n *Node) rescueFollowers() {
+	b := n.p.b
+	if b.srv == nil {
+		return
+	}
+	watch := followerWatch{node: n.o.Node, disks: n.o.disks, group: b.ledGroup}
+	n.every(divergedAfter, func() {
+		stuck := watch.needsSnapshot(time.Now())
+		for end := time.Now().Add(divergedAfter); stuck && n.ctx.Err() == nil && time.Now().Before(end); {
+			if b.srv.JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, n.o.streamName()) == nil {
+				return
+			}
+			time.Sleep(snapshotRetry)
+		}
+	})
+}
+
 // followerWatch compares samples of the Raft group that a node leads.
 type followerWatch struct {
 	node  string
@@ -33,7 +53,7 @@ type followerWatch struct {
 // snapshot holds up writes and Raft's heartbeats for several syncs. So a slow follower must not
 // pass for a stuck one, and a leader with a very slow disk would lose its lead.
 func (w *followerWatch) needsSnapshot(now time.Time) bool {
-	if now.Sub(w.lastAt) < max(divergedAfter, w.disks.times(syncsPerWrite)) || w.disks.of(w.node) >= unelectableSync {
+	if now.Sub(w.lastAt) < w.disks.times(syncsPerWrite) || w.disks.of(w.node) >= unelectableSync {
 		return false
 	}
 	before := w.last

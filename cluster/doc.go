@@ -29,7 +29,7 @@
 // heal.go and damaged.go with damage, and clock.go with time. body.go has the formats of bodies;
 // ship.go sends them, and bodies.go and bodystore.go keep them. ended.go tells dead nodes from
 // silent ones, and succession.go calls elections. links.go deals with cut links, and window.go and
-// marks.go with full ones. slowdisks.go stretches the waits for JetStream, and lagging.go helps a
-// replica to catch up. interim.go finds a leader if the old one is lost meanwhile.
+// marks.go with full ones. slowdisks.go stretches the waits for JetStream. deadlock.go notices
+// when a replica that catches up blocks an election.
 // The files assumed_*.go hold what is assumed of NATS beyond its API.
 package cluster

@@ -71,7 +71,7 @@ func (n *Node) listen() error {
 	}
 	n.p.listener.Store(n)
 	n.view.begin(0)
-	go n.snapshotForFollowers() // closing does not wait for it, since the server may hang
+	n.tasks.Go(n.rescueFollowers)
 	n.tasks.Go(n.watchHangUps)
 	n.tasks.Go(func() {
 		n.keepTrimmed()

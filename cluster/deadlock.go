@@ -1,0 +1,86 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// A replica that is behind the leader's snapshot fetches the older messages from the leader, and
+// acknowledges new entries meanwhile. If the leader is lost then, NATS may elect nobody: the
+// fetching replica does not stand, and refuses its vote to a replica that lacks its last entries.
+// The API of NATS has no way out of that, so the nodes tell the operator.
+
+// deadlockAfter is how long a majority may lack a leader before the operator is told. It outlasts
+// two elections by Raft's own timers.
+const deadlockAfter = 20 * time.Second
+
+const deadlockWarning = "the replicated log has lost its leader while a copy was catching up, and no running node " +
+	"has all entries: start the node that is missing; if it is lost for good, " + recoverAdvice
+
+// replicaState is a server's part in the stream's Raft group.
+type replicaState struct {
+	// Fetching says that the replica lacks older messages, although its leader may take it for
+	// current. Damage in the leader's copy prolongs that until the stream is trimmed.
+	Fetching   bool `json:"fetching,omitempty"`
+	Leaderless bool `json:"leaderless,omitempty"`
+}
+
+func (r *replicaState) isFetching() bool { return r != nil && r.Fetching }
+
+// watchReplica keeps Peer.replica and Peer.deadlocked up to date. It runs from the start, because a
+// node cannot join without a leader.
+func (p *Peer) watchReplica() {
+	asked := time.Now() // when the other replicas were last asked, or the group last had a leader
+	electable := asked  // when no fetching replica last stood in the way of an election
+	for {
+		select {
+		case <-p.b.life.Done():
+			return
+		case <-time.After(beatEvery):
+		}
+		group := p.b.streamNode()
+		own, now := p.b.stateIn(group), time.Now()
+		p.replica.Store(own)
+		if own == nil || !own.Leaderless {
+			asked, electable = now, now
+		} else if now.Sub(asked) >= quietAfter {
+			asked = now
+			if !p.isBlocked(group) {
+				electable = now
+			}
+		}
+		is := asked.Sub(electable) >= deadlockAfter+p.o.disks.times(4*syncsPerElection)
+		if was := p.deadlocked.Swap(is); is && !was {
+			p.o.Errorf("%s", deadlockWarning)
+		}
+	}
+}
+
+// stateIn returns nil if the server has no replica, and so no group.
+func (b *broker) stateIn(group server.RaftNode) *replicaState {
+	if group == nil {
+		return nil
+	}
+	own := &replicaState{Fetching: isPaused(group), Leaderless: group.Leaderless()}
+	if own.Fetching && !own.Leaderless { // a replica that never stands never forgets its leader
+		connected, err := b.connected()
+		own.Leaderless = err == nil && !connected[voterID(group.GroupLeader())]
+	}
+	return own
+}
+
+// isBlocked reports whether a majority runs without a leader, and has a fetching replica.
+func (p *Peer) isBlocked(group server.RaftNode) bool {
+	all, _ := p.greet(p.b.life) // without a connection, no node answers
+	voters := group.VotingPeerNames()
+	all = slices.DeleteFunc(all, func(g greeting) bool {
+		hasLeader := g.Roll != nil // an earlier release tells only that it takes writes
+		if g.Replica != nil {
+			hasLeader = !g.Replica.Leaderless
+		}
+		return hasLeader || !slices.Contains(voters, string(voterOf(g.Server)))
+	})
+	return len(all) >= group.QuorumNeeded() && slices.ContainsFunc(all, func(g greeting) bool { return g.Replica.isFetching() })
+}
