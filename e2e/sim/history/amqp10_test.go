@@ -75,7 +75,7 @@ func receive(v *visit) error {
 			v.checkUserID(string(in.Properties.UserID))
 		}
 		m := v.take(in.GetData(), in.Header != nil && in.Header.FirstAcquirer)
-		switch v.work(m) {
+		switch v.workOrFail(m, in.Header) {
 		case accept:
 			if err = link.AcceptMessage(v.ctx, in); err == nil && isConfirmed {
 				v.settle(m)
@@ -89,4 +89,18 @@ func receive(v *visit) error {
 		}
 	}
 	return err
+}
+
+// workOrFail fails every sixteenth message of a subscription until the broker makes it wait. It
+// then accepts the message, because longer pauses would exceed promptLimit.
+func (v *visit) workOrFail(m *message, h *amqp10.MessageHeader) verdict {
+	if m == nil || m.number%16 != 0 || !v.flow.isSubscription() || v.flow.has("retry") || v.writing.Err() != nil {
+		return v.work(m)
+	}
+	decided := accept
+	if h.DeliveryCount < 10 {
+		decided = fail
+	}
+	v.noteAnswer(m, decided)
+	return decided
 }
