@@ -241,7 +241,7 @@ groups:
           description: "'kafka-transactions.sh list' names it. Restart its producer, or abort it."
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylogtransactionstaysopen
       - alert: PolylogMessagesUnroutable
-        expr: increase(polylog_amqp_unbound_total[5m]) > 0 or increase(rabbitmq_global_messages_unroutable_dropped_total{protocol="amqp10"}[5m]) > 0
+        expr: increase(polylog_amqp_unbound_total[5m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops messages that no queue is bound for."

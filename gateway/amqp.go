@@ -85,6 +85,7 @@ func (f *amqpFront) figuresWith(v1 amqp10.Figures) amqp.Figures {
 	sum.Confirmed += v1.Confirmed
 	sum.Refused += v1.Refused
 	sum.Unroutable += v1.Unroutable
+	sum.Unbound += v1.Unbound
 	sum.Returned += v1.Returned
 	sum.Delivered += v1.Delivered
 	sum.Acknowledged += v1.Acknowledged

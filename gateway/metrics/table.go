@@ -300,7 +300,7 @@ var rows = append([]row{
 	ofAMQP(Counter, "polylog_amqp_confirmed_total", "Messages confirmed to publishers.", func(f *amqp.Figures) int64 { return f.Confirmed }),
 	ofAMQP(Counter, "polylog_amqp_refused_total", "Messages refused to publishers (basic.nack).", func(f *amqp.Figures) int64 { return f.Refused }),
 	ofAMQP(Counter, "polylog_amqp_unroutable_total", "Messages routed to no queue.", func(f *amqp.Figures) int64 { return f.Unroutable }),
-	ofAMQP(Counter, "polylog_amqp_unbound_total", "Unroutable messages of AMQP 0-9-1 dropped, without late replies and Celery's events.",
+	ofAMQP(Counter, "polylog_amqp_unbound_total", "Unroutable messages dropped, without late replies, Celery's events and JMS topics.",
 		func(f *amqp.Figures) int64 { return f.Unbound }),
 	ofAMQP(Counter, "polylog_amqp_unroutable_returned_total", "Unroutable messages returned (basic.return).", func(f *amqp.Figures) int64 { return f.Returned }),
 	ofAMQP(Counter, "polylog_amqp_delivered_total", "Messages sent to consumers.", func(f *amqp.Figures) int64 { return f.Delivered }),

@@ -22,6 +22,8 @@ func (s *Server) countUnroutableOf(receipts []receipt) {
 			all++
 			if r.Wanted && stateOf(r).Kind == wire.Released {
 				released++
+			} else if !r.From.isTopic {
+				s.counts.unbound.Add(1)
 			}
 		}
 	}

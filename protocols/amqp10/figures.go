@@ -24,6 +24,7 @@ type Figures struct {
 	Confirmed         int64 // messages with the outcome accepted
 	Refused           int64 // messages with the outcome rejected
 	Unroutable        int64 // messages that were routed to no queue
+	Unbound           int64 // unroutable messages that were dropped, except those of a topic
 	Returned          int64 // unroutable messages with the outcome released
 	Delivered         int64 // messages sent to consumers
 	Acknowledged      int64 // messages that consumers accepted
@@ -39,7 +40,7 @@ type counters struct {
 	handshakesFailed, loginsRefused, heartbeatsMissed, slowClients atomic.Int64
 	connectionErrors, sessionErrors, linkErrors                    atomic.Int64
 	bytesRead, bytesWritten                                        atomic.Int64
-	published, confirmed, refused, unroutable, returned            atomic.Int64
+	published, confirmed, refused, unroutable, unbound, returned   atomic.Int64
 	delivered, acknowledged, requeued, rejected                    atomic.Int64
 	publishCommits, settleCommits, publishersBlocked               atomic.Int64
 
@@ -57,7 +58,7 @@ func (s *Server) Figures() Figures {
 		ConnectionErrors: c.connectionErrors.Load(), SessionErrors: c.sessionErrors.Load(), LinkErrors: c.linkErrors.Load(),
 		BytesRead: c.bytesRead.Load(), BytesWritten: c.bytesWritten.Load(),
 		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Refused: c.refused.Load(),
-		Unroutable: c.unroutable.Load(), Returned: c.returned.Load(),
+		Unroutable: c.unroutable.Load(), Unbound: c.unbound.Load(), Returned: c.returned.Load(),
 		Delivered: c.delivered.Load(), Acknowledged: c.acknowledged.Load(), Requeued: c.requeued.Load(), Rejected: c.rejected.Load(),
 		PublishCommits: c.publishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.publishersBlocked.Load(),
 	}

@@ -318,6 +318,9 @@ func (p *producer) giveBack(d *arrival, reason error) error {
 		c.srv.countUnroutable(1, 1)
 	} else {
 		c.srv.countUnroutable(1, 0)
+		if kind == wire.Released {
+			c.srv.counts.unbound.Add(1)
+		}
 	}
 	if !d.settled {
 		c.countOutcomes(kind, 1, c.arrived.Elapsed())
