@@ -53,8 +53,15 @@ func (v *View) CountOvertaken(ctx context.Context, t *topic.Topic, sh logstore.S
 			}
 		}
 	}
+	var unjudged int64 // these count as lost, because nobody can look at them later
+	if from < below {
+		unjudged, _ = v.store.LiveBetween(sh, from, below) // a deleted topic has none
+	}
 	return func() {
-		v.topics.NoteIncident(topic.IncidentOvertaken, t.Namespace, t.Name, lost, func() string {
+		v.topics.NoteIncident(topic.IncidentOvertaken, t.Namespace, t.Name, lost+unjudged, func() string {
+			if unjudged > 0 {
+				return fmt.Sprintf("%d of them may have been for other clients", unjudged)
+			}
 			return fmt.Sprintf("client %.64q", example.client())
 		})
 	}
