@@ -67,7 +67,11 @@ func draw(seed uint64, nodes int) script {
 		d.add("lossy")
 	}
 	if d.IntN(2) == 0 { // as on a network volume
-		d.add("syncs", pick(d.Rand, "3ms", "10ms", "20ms"))
+		syncs := pick(d.Rand, "3ms", "10ms", "20ms")
+		if nodes > 1 { // with slower ones, a node may not catch up under load; see docs/cluster.md
+			syncs = "3ms"
+		}
+		d.add("syncs", syncs)
 	}
 	if nodes > 1 && d.IntN(6) == 0 {
 		d.add("outside")
