@@ -23,12 +23,12 @@ func (o options) runAll(ctx context.Context, chosen []suite) (rows []row, err er
 	if err != nil {
 		return nil, err
 	}
-	for _, s := range chosen {
+	for i, s := range chosen {
 		if why := o.obstacle(s); why != "" {
 			rows = append(rows, notRun(s, recorded.of(s), why, o.named))
 			continue
 		}
-		fmt.Printf("\n%s\n", s.title())
+		fmt.Printf("\n%s (%d of %d)\n", s.title(), i+1, len(chosen))
 		got, err := o.play(ctx, root, s)
 		if ctx.Err() != nil {
 			return append(rows, notRun(s, recorded.of(s), "it was interrupted", true)), nil
@@ -44,6 +44,9 @@ func (o options) runAll(ctx context.Context, chosen []suite) (rows []row, err er
 			}
 		}
 		rows = append(rows, o.judge(s, got, recorded.of(s), os.Stdout))
+		if len(chosen) > 1 {
+			fmt.Print(table(rows[i:]))
+		}
 	}
 	return rows, nil
 }
