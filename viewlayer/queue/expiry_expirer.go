@@ -67,6 +67,9 @@ func (e *Expirer) Round(ctx context.Context) (pause time.Duration, err error) {
 // StartRound is Round without the wait for the work, so that a slow queue delays no other. A later
 // call returns the errors. The caller waits for the goroutines of spawn before it closes the view.
 func (e *Expirer) StartRound(ctx context.Context, spawn func(func())) (pause time.Duration, err error) {
+	if e.expiry != nil {
+		e.expiry.stalls.noteRound(e.v.now())
+	}
 	return e.outcome(e.start(ctx, spawn))
 }
 
@@ -110,6 +113,7 @@ type expiry struct {
 	v      *View
 	delays Delays
 	times  *timetable[topic.ID, watch]
+	stalls stallClock
 
 	topics     *topic.Changes
 	keys       [len(expiryKeys)]*prefix.Feed

@@ -13,7 +13,8 @@ import (
 // that letter up (docs/design/timers.md#the-order-of-deadlines).
 
 // lastLetters bounds the messages that an overdue queue waits for, so that publishers cannot keep
-// the queue for ever. It is set when the overdue queue is first found with messages.
+// the queue for ever. It is set when the overdue queue is first found with messages. Only a delay
+// queue also waits for later ones.
 type lastLetters struct {
 	ends  map[logstore.Shard]int64
 	dueBy int64 // Unix ms
@@ -36,22 +37,24 @@ func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, on
 		return nextRound, nil, nil // the earlier work may bring messages to this queue
 	}
 	now, ends := x.v.now().UnixMilli(), q.ends()
-	if !x.v.hasRecords(w.t) {
+	r, isEmpty := q.rules(), !x.v.hasRecords(w.t)
+	if isEmpty || r.isDelayQueue() {
 		for _, sh := range w.t.Shards[:min(len(w.t.Shards), logstore.MaxConditions/2)] {
 			only = append(only, logstore.NextIs(sh, ends[sh]))
 		}
-		return never, only, nil
 	}
-	if w.idle.last == nil {
+	switch {
+	case isEmpty:
+		return never, only, nil
+	case r.isDelayQueue(): // a message that has come late has begun its TTL late
+		w.idle.last = &lastLetters{ends, now + r.expires.Milliseconds()}
+	case w.idle.last == nil:
 		w.idle.last = &lastLetters{ends, now}
-		if r := q.rules(); r.isDelayQueue() { // a message that has come late has begun its TTL late
-			w.idle.last.dueBy += r.ttl
-		}
 	}
 	if owes, err := x.owesLetters(ctx, w); owes || err != nil {
 		return now + recheckSoon, nil, err
 	}
-	return never, nil, nil
+	return never, only, nil
 }
 
 // owesLetters expires what it can, and reports whether dead letters are still to come. It looks at

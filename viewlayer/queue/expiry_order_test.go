@@ -90,18 +90,33 @@ func TestAMessagePassesAChainOfDelayQueuesAfterAStall(t *testing.T) {
 	s.expectStored("work", 1)
 }
 
-func TestLaterDeadlinesDoNotKeepAnUnusedQueue(t *testing.T) {
+func TestLaterDeadlinesKeepOnlyADelayQueue(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
 	e := s.delayQueue()
 	s.declare("long", lettersTo("work", argMessageTTL, 60_000, argExpires, 2000)...)
 	s.publish("long", "m")
-	for range 6 {
+	for range 12 {
 		s.publish("timer", "job")
 		s.expireAfter(e, 500)
 	}
-	s.expectQueue("timer", false)
 	s.expectQueue("long", false)
+	s.expireAfter(e, 500)
+	s.expectQueue("timer", false)
+	s.expectStored("work", 12)
+}
+
+func TestAStallDoesNotCountAsUnusedTime(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	e := s.delayQueue()
+	for i, ms := range []int64{500, 60_000, 500, 500, 500} {
+		s.clock.Add(ms)
+		_, err := e.StartRound(t.Context(), s.v.spawn)
+		s.check(err)
+		e.expiry.times.await()
+		s.expectQueue("timer", i < 4)
+	}
 }
 
 func TestAFailingBucketHoldsUpOnlyItsOwnQueue(t *testing.T) {

@@ -49,9 +49,10 @@ func (u lastUse) equal(o lastUse) bool {
 type idleness struct {
 	expires time.Duration // 0: the queue does not expire
 	use     lastUse
-	since   time.Time    // zero while the queue has consumers
-	wasRead bool         // the last look for readers has found some
-	last    *lastLetters // nil until the queue is overdue
+	since   time.Time     // zero while the queue has consumers
+	stalled time.Duration // the length of all stalls at the last visit
+	wasRead bool          // the last look for readers has found some
+	last    *lastLetters  // nil until the queue is overdue
 }
 
 func (i *idleness) restart(at time.Time) { i.since, i.last = at, nil }
@@ -76,6 +77,11 @@ func (x *expiry) tendUnused(ctx context.Context, w *watch) (next int64, err erro
 		idle.restart(time.Time{})
 		return next, nil
 	}
+	stalled := x.stalls.until(now)
+	if !idle.since.IsZero() {
+		idle.since = idle.since.Add(stalled - idle.stalled)
+	}
+	idle.stalled = stalled
 	if idle.since.IsZero() || !use.equal(idle.use) {
 		idle.use = use
 		idle.restart(now)
