@@ -152,10 +152,10 @@ func TestDescriptorKeepsNamesThatAreShadowed(t *testing.T) {
 		message Order { .google.protobuf.Timestamp at = 1; }`,
 		`syntax = "proto3"; package shop; message Item { int32 a = 1; }
 		message Order { message Item { string b = 1; } .shop.Item outer = 1; Item inner = 2; }`,
-		`syntax = "proto2"; package com.google; import "google/protobuf/descriptor.proto";
+		`syntax = "proto2"; package com.google.com; import "google/protobuf/descriptor.proto";
 		message Rule { extensions 1 to 9; } extend Rule { optional int32 low = 1; optional int32 high = 2; }
 		extend .google.protobuf.FieldOptions { optional Rule rule = 5000; }
-		message M { optional int32 a = 1 [(rule) = {[com.google.low]: 1 [com.google.high]: 2}]; }`,
+		message M { optional int32 a = 1 [(rule) = {[low]: 1 [high]: 2}]; }`,
 	} {
 		want := mustParse(t, protobuf.Parse, text)
 		if got := mustParse(t, protobuf.Parse, protobuf.Serialized(want)); got.Identity() != want.Identity() {

@@ -106,9 +106,9 @@ func linkDescriptor(descriptor *descriptorpb.FileDescriptorProto, sources []form
 	return file, nil
 }
 
-// dottedExtension finds the leading dot of an extension in an option's value, which the printer
-// writes and the grammar forbids. It matches strings too, so that nothing within them is found.
-var dottedExtension = regexp.MustCompile(`("(?:[^"\\]|\\.)*")|(\[)\.`)
+// dottedExtension finds an extension in an option's value, whose leading dot the printer writes and
+// the grammar forbids. It matches strings too, so that nothing within them is found.
+var dottedExtension = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\[\.[\w.]+`)
 
 func printFile(file protoreflect.FileDescriptor, hasFullNames bool) (text string, err error) {
 	defer func() {
@@ -120,7 +120,12 @@ func printFile(file protoreflect.FileDescriptor, hasFullNames bool) (text string
 		return "", err
 	}
 	if hasFullNames {
-		text = dottedExtension.ReplaceAllString(text, "$1$2")
+		text = dottedExtension.ReplaceAllStringFunc(text, func(found string) string {
+			if name, ok := strings.CutPrefix(found, "[."); ok { // the file's own package is searched first
+				return "[" + strings.TrimPrefix(name, string(file.Package())+".")
+			}
+			return found
+		})
 	}
 	return format.Clean(text)
 }
