@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/polylog-broker/polylog/gateway/config"
 )
 
 // rabbitMQTools are the names under which the binary answers RabbitMQ's health checks.
@@ -38,6 +41,9 @@ func runRabbitMQCheck(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
 	for _, name := range []string{"q", "quiet", "s", "silent"} {
 		fs.Bool(name, false, "ignored: the answer is one line")
+	}
+	for _, name := range []string{"n", "node"} {
+		fs.String(name, "", "ignored: the broker in this container is asked, whatever its `NAME`")
 	}
 	seconds := fs.Int("timeout", 300, "let await_startup wait for this many `SECONDS`")
 	fs.IntVar(seconds, "t", *seconds, "short for -timeout")
@@ -79,6 +85,9 @@ func askHealthCheck(ctx context.Context, env Env, address, route string) error {
 	}
 	node.login.isDefault = false // the hint for guest names a flag that these tools lack
 	_, err := node.ask(ctx, http.MethodGet, "/api/health/checks/"+route)
+	if refused, ok := errors.AsType[*statusError](err); ok && refused.status == http.StatusUnauthorized {
+		return fmt.Errorf("%w; set %s and %s, or use ping, which needs no login", err, config.ClientUserEnv, config.ClientPasswordEnv)
+	}
 	return err
 }
 

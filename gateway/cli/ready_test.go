@@ -68,7 +68,7 @@ func TestRabbitMQsHealthChecksAskTheBroker(t *testing.T) {
 		code     int
 		asks     string
 	}{
-		{"/usr/bin/rabbitmq-diagnostics -q ping", 0, ExitOK, "/readyz"},
+		{"/usr/bin/rabbitmq-diagnostics -q -n rabbit@localhost ping", 0, ExitOK, "/readyz"},
 		{"rabbitmq-diagnostics check_running --quiet --timeout 5", 1, ExitFailed, "/readyz"},
 		{"rabbitmq-diagnostics check_local_alarms", 1, ExitFailed, "app/api/health/checks/local-alarms"},
 		{"rabbitmq-diagnostics check_port_listener 5672", 0, ExitOK, "app/api/health/checks/port-listener/5672"},

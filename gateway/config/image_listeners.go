@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 )
@@ -37,15 +38,20 @@ func (e imageEnv) readListeners() {
 				"kafka.listen_tls encrypts, and kafka.anonymous demands a login", strings.ToUpper(l.name), listen))
 			continue
 		}
-		listeners = append(listeners, l.name+"://"+l.address)
+		if slices.ContainsFunc(listeners, func(other string) bool { return strings.HasSuffix(other, l.port()) }) {
+			e.ignore("two listeners have the same port", all...)
+			return
+		}
+		listeners = append(listeners, l.name+"://"+l.bindable())
 		for _, a := range advertised {
-			if a.name == l.name && a.address != a.port() { // without a host, the broker chooses one
+			// Without a host, or with a placeholder that another image fills in, the broker chooses one.
+			if a.name == l.name && a.address != a.port() && !strings.Contains(a.address, "{") {
 				addresses = append(addresses, a.name+"://"+a.address)
 			}
 		}
 	}
 	if listeners == nil {
-		e.ignore("no PLAINTEXT listener for clients is named", all...)
+		e.ignore("no PLAINTEXT listener for clients is named; kafka.listen stays open without TLS, as kafka.anonymous allows", all...)
 		return
 	}
 	// The port that the image exposes stays open, unless the variables have a use for it.
@@ -96,6 +102,14 @@ func protocolOf(listener string, entries []string) string {
 		}
 	}
 	return listener
+}
+
+// bindable leaves out the name of a container, which need not be that of this one.
+func (e endpoint) bindable() string {
+	if host, _, err := net.SplitHostPort(e.address); err == nil && host != "localhost" && net.ParseIP(host) == nil {
+		return e.port()
+	}
+	return e.address
 }
 
 // port returns the address from its last colon on.

@@ -47,6 +47,8 @@ func TestTheImageFollowsKafkasListeners(t *testing.T) {
 			"in://:9092,out://:9094", "out://localhost:9094", ""},
 		{one + ",OUT://example.org:9092 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=OUT:SASL_SSL",
 			"plaintext://:29092", "plaintext://localhost:29092", `"OUT"`},
+		{"KAFKA_LISTENERS=PLAINTEXT://old:9092 KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://_{COMMAND}:9092", "plaintext://:9092", "", ""},
+		{one + ",B://b:29092 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=B:PLAINTEXT", ":9092", "", "the same port"},
 		{"KAFKA_LISTENERS=SSL://:9093", ":9092", "", "not PLAINTEXT"},
 		{"KAFKA_LISTENERS=PLAINTEXT://nowhere", ":9092", "", "an entry is wrong"},
 		{one + " POLYLOG_KAFKA_LISTEN=", "", "", "kafka.listen is set"},
