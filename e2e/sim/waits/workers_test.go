@@ -21,7 +21,8 @@ func TestWorkersGetTheirShareOnEveryNode(t *testing.T) {
 	s.must(err)
 	one, three := finishJobs(t, "together", c.Nodes[:1])[0], finishJobs(t, "spread", c.Nodes)
 	t.Logf("the workers finish %d jobs on one node, and %v on three", one, three)
-	if 100*(three[0]+three[1]+three[2]) < 50*one || 3*slices.Min(three) < slices.Max(three) {
+	// If the winner of a take does not pause, three nodes finish about 100, and one of them about 10.
+	if three[0]+three[1]+three[2] < 120 || slices.Min(three) < 18 {
 		t.Error("that is too few, or too uneven")
 	}
 }
