@@ -57,7 +57,7 @@ func TestProgramsExist(t *testing.T) {
 	}
 	named := map[string]bool{}
 	var sources string // a program names the files that it runs in turn, such as node/drain.js
-	for _, p := range slices.Concat(programs, loginPrograms, []program{overRestart}) {
+	for _, p := range slices.Concat(programs, loginPrograms, []program{overRestart, healthy}) {
 		file := p.argv[len(p.argv)-1]
 		if p.argv[0] == "go" { // it names a package
 			file += "/main.go"
@@ -83,6 +83,7 @@ func TestProgramsExist(t *testing.T) {
 		}
 		program := slices.Contains([]string{".py", ".js", ".sh", ".rb", ".java"}, filepath.Ext(name))
 		helper := strings.Contains(sources, strings.TrimPrefix(name, "e2e/clients/")) ||
+			strings.Contains(sources, `"`+filepath.Base(name)+`", cwd=here`) ||
 			strings.Contains(sources, "$here/"+filepath.Base(name)) ||
 			strings.Contains(sources, "from "+strings.TrimSuffix(filepath.Base(name), ".py")+" import")
 		if program && !helper && !strings.HasPrefix(filepath.Base(name), "checks.") && !named[filepath.ToSlash(name)] {
