@@ -86,7 +86,7 @@ func startOn(t testing.TB, lo logstore.Options, change ...func(*Options)) *broke
 			if strings.Contains(fmt.Sprintf(format, args...), "group-id") {
 				b.groupWarnings.Add(1)
 			}
-			if strings.Contains(fmt.Sprintf(format, args...), "a topic with subscribers") {
+			if strings.Contains(fmt.Sprintf(format, args...), "is a queue and a topic") {
 				b.topicWarnings.Add(1)
 			}
 		},

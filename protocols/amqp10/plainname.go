@@ -122,9 +122,11 @@ func (n naming) read() (address, error) {
 		return address{}, raise(wire.NotImplemented,
 			"the address %.*q must name one queue or topic; lists of destinations and options are not supported", nameShown, n.text)
 	}
-	if of, q, _ := strings.Cut(name, "::"); of != "" && q == of { // Artemis's full name of a plain queue
+	switch of, q, _ := strings.Cut(name, "::"); {
+	case of == "" || q == "" || k == saysTopic: // a topic's own name may have two colons
+	case q == of: // Artemis's full name of a plain queue
 		return address{key: q, declares: true}, nil
-	} else if of != "" && q != "" {
+	default:
 		return address{key: name, declares: true, feed: of}, nil
 	}
 	if k == unsaid && (strings.HasPrefix(name, virtualTopics) || strings.HasPrefix(name, "jms.topic.") || n.isSource && hasWildcard(name)) {
@@ -176,4 +178,15 @@ func (c *connection) meetsTopic(a address) bool {
 	}
 	q, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner)
 	return err == nil && q.MeetTopic()
+}
+
+// meetQueue is called for a message that has found no subscriber. A receiver that has not said what
+// it means may wait for it in a queue of the topic's name, which then warns.
+func (c *connection) meetQueue(a address) {
+	if !a.isTopic || !c.names().HasQueue(a.key) {
+		return
+	}
+	if q, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner); err == nil && queue.PurposeOf(q.Topic()) == queue.ForLink {
+		q.MeetTopic()
+	}
 }

@@ -33,7 +33,7 @@ func (b *broker) lacksQueues(names ...string) {
 
 func TestANameWithSubscribersIsATopicForEveryLink(t *testing.T) {
 	t.Parallel()
-	for _, pattern := range []string{"prices.tea", "prices.*", "prices.#", "prices.>", "topic://prices.tea"} {
+	for _, pattern := range []string{"prices.tea", "prices.*", "prices.#", "prices.>", "*.tea", "topic://prices.tea"} {
 		b := startBroker(t)
 		first := b.jmsClient("a").subscribe(pattern, durably("list"))
 		second := b.jmsClient("b").subscribe("prices.tea", amqp.ReceiverOptions{})
@@ -96,7 +96,7 @@ func TestEveryWayToSubscribeGetsTheTopicsMessages(t *testing.T) {
 	t.Parallel()
 	for source, capabilities := range map[string]string{
 		"topic://VirtualTopic.a": "", "multicast://VirtualTopic.>": "", "*.a": "", "VirtualTopic.a": "",
-		"VirtualTopic.a::one": "", "VirtualTopic.a::two": "topic", "VirtualTopic.a::three": "queue",
+		"VirtualTopic.a::one": "", "VirtualTopic.a::three": "queue",
 		"Consumer.A.VirtualTopic.a": "queue", "queue://Consumer.A.VirtualTopic.>": "",
 	} {
 		c := startBroker(t).jmsClient("a")
@@ -111,7 +111,7 @@ func TestJMSTakesTheMessagesOfAQueueThatItNamesAsATopic(t *testing.T) {
 	b := startBroker(t)
 	r := b.rawSession(100)
 	r.attach(0, "", func(a *wire.Attach) {
-		a.Source.Address, a.Source.Capabilities, a.Source.DistributionMode = "prices::list", []string{"topic"}, distributionCopy
+		a.Source.Address, a.Source.Capabilities, a.Source.DistributionMode = "queue://prices::list", []string{"topic"}, distributionCopy
 	})
 	b.jmsClient("a").publish("prices", "3")
 	r.flow(0, 0, 1)
@@ -208,13 +208,37 @@ func TestTheCopyForATopicBelongsToTheTransaction(t *testing.T) {
 func TestRefusedFormsDeclareNoQueue(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
-	b.permit("bob", ".*", ".*", "^prices")
 	for _, name := range []string{"topic://", "topic://a,topic://b", "a,topic://b", "queue://a?consumer.exclusive=true"} {
 		b.jmsClient("a").isRefused(name, amqp.ReceiverOptions{}, wire.NotImplemented)
 		b.lacksQueues(name)
 	}
-	b.jmsClientAs("bob", "sesame", "b").isRefused("prices::list", amqp.ReceiverOptions{}, wire.UnauthorizedAccess)
-	b.lacksQueues("prices::list")
+}
+
+func TestOrdinaryNamesMayHaveTwoColons(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	c := b.jmsClient("a")
+	first, second := c.subscribe("app::news", fleetingly("1")), c.subscribe("app::news", fleetingly("2"))
+	c.publish("app::news", "for both")
+	first.takes("for both")
+	second.takes("for both")
+
+	b.permit("bob", "^app", "^app", "^app")
+	worker := b.jmsClientAs("bob", "sesame", "b").subscribe("app::jobs", amqp.ReceiverOptions{})
+	c.publish("app", "not for bob")
+	b.relay(b.sender(b.session(), ""), "app::jobs", "job", nil)
+	worker.takes("job")
+}
+
+func TestAReceiverThatWaitsInAQueueForATopicIsWarnedOf(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	c := b.jmsClient("a")
+	c.subscribe("prices", amqp.ReceiverOptions{})
+	c.publish("prices", "3")
+	if n := b.topicWarnings.Load(); n != 1 {
+		t.Errorf("there are %d warnings", n)
+	}
 }
 
 func TestLaggingNodeKnowsTheLatestTopicsAndQueues(t *testing.T) {

@@ -185,6 +185,9 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 	}
 	t, o := &c.intake, &c.srv.o
 	to := &t.route
+	if len(to.Queues) == 0 {
+		c.meetQueue(p.target.address)
+	}
 	t.inflow.Add(len(m.Body), len(to.Queues), !d.settled)
 	t.exchanges.Add(o.Router, c.vhost, m.Exchange, len(to.Queues))
 	if d.txn != nil {

@@ -94,7 +94,11 @@ func (c *connection) bindFeed(a address) error {
 	if queue.PurposeOf(q.Topic()) != queue.ForSubscription {
 		return nil
 	}
-	if err := o.Router.AllowBinding(c.Waits, c.rights(), c.feedOf(a)); err != nil {
+	if err := o.Router.AllowBinding(c.Waits, c.rights(), c.feedOf(a)); is[*access.RefusedError](err) {
+		// The name may be that of an ordinary queue, which needs no such right.
+		o.log.Warnf("connection %s: the queue %.*q gets nothing of the topic in its name: %v", c.name, nameShown, a.key, err)
+		return nil
+	} else if err != nil {
 		return err
 	}
 	return o.Router.Bind(c.Waits, c.feedOf(a))
@@ -117,11 +121,6 @@ func (c *connection) checkNewSource(a address, src *wire.Source, sel *selection)
 	}
 	if err := queues.AllowDeclare(c.rights(), &d); err != nil {
 		return err
-	}
-	if a.feed != "" {
-		if err := c.srv.o.Router.AllowBinding(c.Waits, c.rights(), c.feedOf(a)); err != nil {
-			return err
-		}
 	}
 	streams, err := queues.WouldStream(d, sel.arguments)
 	browses, needs := src.DistributionMode == distributionCopy, access.Consume

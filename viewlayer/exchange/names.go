@@ -11,8 +11,8 @@ import (
 // Names finds out whether a plain name of AMQP 1.0 is in use as a queue, or as a topic, which is a
 // routing key of amq.topic. It answers by what this node knows, and belongs to one goroutine.
 //
-// A pattern that begins with a wildcard never counts. Its subscriber watches all topics, and would
-// otherwise turn every name into one.
+// A pattern counts only if it begins with a word, or * and a word. Otherwise its subscriber may
+// watch all topics, and would turn every name into one.
 type Names struct {
 	Router    *Router
 	Namespace string
@@ -62,8 +62,14 @@ func (n *Names) root() *node {
 
 // matches reports whether one of the nodes counts that match a key.
 func (n *Names) matches(key string, counts func(*node) bool) bool {
+	root := n.root()
+	_, rest, hasRest := strings.Cut(key, ".")
+	return n.matchesBelow(root, key, counts) || hasRest && root != nil && n.matchesBelow(root.star, rest, counts)
+}
+
+// matchesBelow is matches for the patterns that continue a node with the key's first word.
+func (n *Names) matchesBelow(at *node, key string, counts func(*node) bool) bool {
 	first, rest, _ := strings.Cut(key, ".")
-	at := n.root()
 	if at != nil {
 		at = at.children.get(first)
 	}

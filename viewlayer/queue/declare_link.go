@@ -62,21 +62,22 @@ func (v *View) withPurpose(d Declaration) (_ Declaration, err error) {
 }
 
 // MeetTopic is called when a client has not said whether it means the queue or the topic of the
-// same name, which has subscribers. It reports whether they get the client's messages too. They do
-// if the queue exists only because a message came before the first subscriber. A node warns once.
+// same name. It reports whether the topic's subscribers get the client's messages too. They do
+// if the queue exists only because a message came before the first subscriber, or from an MQTT
+// client. A node warns once.
 func (q *Queue) MeetTopic() (shares bool) {
 	t := q.Topic()
 	if q.v.router.IsBound(t) { // somebody has set the queue up, and it may be the subscriber itself
 		return false
 	}
-	shares = PurposeOf(t) == ForMessage
+	shares = PurposeOf(t) == ForMessage || !t.IsQueue() && t.Implicit == topic.ImplicitMQTT
 	if !q.v.accountOf(t).topicReported.Swap(true) {
 		effect := "only the queue is used"
 		if shares {
 			effect = "both get the messages of links without an address"
 		}
-		q.v.log.Warnf("'%s' in vhost '%s' is a queue and a topic with subscribers, and a client of AMQP 1.0 does not say which it means, "+
-			"so %s; put queue:// or topic:// before the address, and delete the queue if nobody reads it", t.Name, t.Namespace, effect)
+		q.v.log.Warnf("'%s' in vhost '%s' is a queue and a topic; a client of AMQP 1.0 may not say which it means, "+
+			"and then %s; put queue:// or topic:// before the address, and delete the queue if nobody reads it", t.Name, t.Namespace, effect)
 	}
 	return shares
 }
