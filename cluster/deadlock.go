@@ -46,10 +46,10 @@ func (p *Peer) watchReplica() {
 		if own == nil || !own.Leaderless {
 			asked, electable = now, now
 		} else if now.Sub(asked) >= quietAfter {
-			asked = now
-			if !p.isBlocked(group) {
+			if stoodStill := now.Sub(asked) >= deadlockAfter/2; stoodStill || !p.isBlocked(group) {
 				electable = now
 			}
+			asked = now
 		}
 		is := asked.Sub(electable) >= deadlockAfter+p.o.disks.times(4*syncsPerElection)
 		if was := p.deadlocked.Swap(is); is && !was {
@@ -71,7 +71,8 @@ func (b *broker) stateIn(group server.RaftNode) *replicaState {
 	return own
 }
 
-// isBlocked reports whether a majority runs without a leader, and has a fetching replica.
+// isBlocked reports whether a majority runs without a leader, lacks a node, and has a fetching
+// replica.
 func (p *Peer) isBlocked(group server.RaftNode) bool {
 	all, _ := p.greet(p.b.life) // without a connection, no node answers
 	voters := group.VotingPeerNames()
@@ -82,5 +83,6 @@ func (p *Peer) isBlocked(group server.RaftNode) bool {
 		}
 		return hasLeader || !slices.Contains(voters, string(voterOf(g.Server)))
 	})
-	return len(all) >= group.QuorumNeeded() && slices.ContainsFunc(all, func(g greeting) bool { return g.Replica.isFetching() })
+	return len(all) >= group.QuorumNeeded() && len(all) < len(voters) &&
+		slices.ContainsFunc(all, func(g greeting) bool { return g.Replica.isFetching() })
 }
