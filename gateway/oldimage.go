@@ -41,7 +41,10 @@ func (g *Gateway) reportOldImage() {
 		g.log.Warn("this file of another broker is not read: POLYLOG_* variables hold the settings, and POLYLOG_DEFINITIONS names a file of definitions",
 			zap.String("file", file))
 	}
-	volumes := slices.Concat(oldData, strings.Split(os.Getenv("KAFKA_LOG_DIRS"), ","), []string{os.Getenv("RABBITMQ_MNESIA_BASE")})
+	volumes := slices.Clone(oldData)
+	for _, name := range []string{"KAFKA_LOG_DIRS", "KAFKA_CFG_LOG_DIRS", "RABBITMQ_MNESIA_BASE", "RABBITMQ_MNESIA_DIR"} {
+		volumes = append(volumes, strings.Split(os.Getenv(name), ",")...)
+	}
 	for _, dir := range unusedPaths(root, volumes, c.Data) {
 		g.log.Warn("this volume of another broker is neither read nor written: mount a volume at the data directory, or messages go with the container",
 			zap.String("volume", dir), zap.String("data", c.Data))
