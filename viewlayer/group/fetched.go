@@ -176,6 +176,13 @@ func (a *Activity) causes(c commitRun, mark commitMark) []uint64 {
 	if newer == nil && c.IsMember {
 		return older
 	}
+	// A script that sets offsets is no member, and another group's consumer may look like it.
+	isRival := func(o commitRun) bool {
+		return o.Group != c.Group && o.Client == c.Client && o.Opened >= c.Opened && o.Opened <= mark.Time
+	}
+	if !c.IsMember && slices.ContainsFunc(a.Commits, isRival) {
+		return nil
+	}
 	return newer
 }
 

@@ -17,10 +17,12 @@ func TestOnlyWhatAGroupsOwnClientFetchedIsRead(t *testing.T) {
 	commit := func(by Connection, group string, generation int32, offset int64) {
 		c.noteCommitted(&CommitRequest{Group: group, Generation: generation, Bookmarks: []Bookmark{{Offset: offset}}}, by, now)
 	}
+	script := connect("rdkafka")
 	early := connect("rdkafka")
 	c.NoteFetched(early, p, 0, 2)
 	c.NoteFetched(early, p, 2, 4)
 	commit(early, "early", 1, 4)
+	commit(script, "skip", -1, 4)
 	late := connect("rdkafka")
 	c.NoteFetched(connect("rdkafka"), p, 0, 4) // an operator looks at the topic
 	c.NoteFetched(late, p, 3, 4)
@@ -32,7 +34,7 @@ func TestOnlyWhatAGroupsOwnClientFetchedIsRead(t *testing.T) {
 	commit(connect("seeker"), "seeker", 1, 3)
 
 	a := c.ActivityOf(p)
-	for group, want := range map[string]string{"early": "rrrr", "late": "---r", "reset": "----", "seeker": "r-r-"} {
+	for group, want := range map[string]string{"early": "rrrr", "late": "---r", "reset": "----", "skip": "----", "seeker": "r-r-"} {
 		for offset, state := range want {
 			if got := a.HasRead(group, int64(offset)); got != (state == 'r') {
 				t.Errorf("the group %s has read offset %d: %t", group, offset, got)

@@ -13,14 +13,14 @@ import (
 // failed. No argument marks a delay queue, so this file judges by how the two queues are used.
 
 // delayName matches what frameworks and their users call such queues.
-var delayName = regexp.MustCompile(`(?i)delay|retry|wait`)
+var delayName = regexp.MustCompile(`(?i:delay|retry)|(^|[^aA])(?i:wait)`)
 
-// hasHadWorkers reports whether a queue has ever had a consumer, or a client polls it on this node.
-// An operator who gets messages and requeues them is no worker.
+// hasHadWorkers reports whether a queue has ever had a consumer, or a client has settled its
+// messages on this node. An operator who gets messages and requeues them is no worker.
 func (v *View) hasHadWorkers(t *topic.Topic) bool {
 	_, hadConsumer := v.noneCame(t.ID)
 	n := t.Counts()
-	return hadConsumer || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck]+n[topic.GotNothing] > 0
+	return hadConsumer || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0
 }
 
 // IsDelayQueue reports whether a queue's messages wait for their TTL, and not for a consumer.
@@ -43,7 +43,8 @@ func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool 
 	if origin, err := v.topics.Find(in.Namespace, death.Queue); err == nil && v.hasHadWorkers(origin) {
 		return false
 	}
-	return v.hasHadWorkers(in) || delayName.MatchString(death.Queue) || v.IsDelayQueue(in)
+	isPolled := in.Counts()[topic.GotNothing] > 0
+	return isPolled || v.hasHadWorkers(in) || delayName.MatchString(death.Queue) || v.IsDelayQueue(in)
 }
 
 // DropFailed is DropLetters, but spares the messages that have only passed a delay queue, unless
