@@ -145,6 +145,7 @@ func printMissing(w io.Writer, all []*cluster.Survivor, best *cluster.Survivor) 
 	}
 	if len(unseen) > 0 {
 		fmt.Fprintf(w, "Not examined, and possibly further: %s.\n", strings.Join(unseen, ", "))
-		fmt.Fprintln(w, "If such a directory is left, copy it here and name it too: even with a lower position, it may have confirmed messages that these lack.")
+		fmt.Fprintln(w, "The directories of a majority of the replicas have every confirmed message. "+
+			"With fewer, copy any other that is left here and name it too, even if its position is lower.")
 	}
 }
