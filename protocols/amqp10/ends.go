@@ -22,7 +22,7 @@ func (s *Server) countUnroutableOf(receipts []receipt) {
 			all++
 			if r.Wanted && stateOf(r).Kind == wire.Released {
 				released++
-			} else if !r.From.isTopic {
+			} else if !r.From.isTopic && !r.From.isReply {
 				s.counts.unbound.Add(1)
 			}
 		}

@@ -321,7 +321,7 @@ func (p *producer) giveBack(d *arrival, reason error) error {
 		c.srv.countUnroutable(1, 1)
 	} else {
 		c.srv.countUnroutable(1, 0)
-		if kind == wire.Released {
+		if kind == wire.Released && !p.target.isTemporary() {
 			c.srv.counts.unbound.Add(1)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/base64"
+	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -94,7 +95,7 @@ func (c *connection) bindFeed(a address) error {
 	if queue.PurposeOf(q.Topic()) != queue.ForSubscription {
 		return nil
 	}
-	if err := o.Router.AllowBinding(c.Waits, c.rights(), c.feedOf(a)); is[*access.RefusedError](err) {
+	if err := o.Router.AllowBinding(c.Waits, c.rights(), c.feedOf(a)); is[*access.RefusedError](err) && strings.Contains(a.key, "::") {
 		// The name may be that of an ordinary queue, which needs no such right.
 		o.log.Warnf("connection %s: the queue %.*q gets nothing of the topic in its name: %v", c.name, nameShown, a.key, err)
 		return nil
