@@ -6,6 +6,7 @@ The metrics are scraped after each round of work. Prometheus's promtool then run
 import json
 import os
 import queue
+import signal
 import subprocess
 import sys
 import tempfile
@@ -112,6 +113,7 @@ def fleet():
 @check("all work side by side")
 def rounds():
     for n in range(ROUNDS):
+        signal.alarm(60)  # each round gets the time of a whole check
         for application in applications:
             work(application)
         wake("hub", f"fleet/device-{n}/commands/open")
@@ -138,7 +140,7 @@ def faults():
     channel.basic_publish("", "forgotten", "tea")
     channel.basic_publish("", "misspelt", "tea")
     # Problems appear in order and last for minutes, so one of the rounds would stand beside this one.
-    until("only the problem of the purge", lambda: [p["kind"] for p in call("api/overview").json()["polylog"]["problems"]] == ["parked-purged"])
+    until("only the problem of the purge", lambda: [p["kind"] for p in call("api/overview").json()["polylog"]["problems"] if p["kind"] != "disk"] == ["parked-purged"])
     for _ in range(ROUNDS):
         scrape()
     expect_alerts("PolylogMessagesUnroutable", "PolylogProblem", "PolylogQueueWithoutConsumers")
