@@ -9,6 +9,7 @@ import (
 func (g *Gateway) expiry() round {
 	expirer := g.views.queues.NewExpirer()
 	expirer.WaitFor(g.views.delays)
+	expirer.PauseWhile(func() bool { return g.node != nil && len(g.node.Unreachable()) > 0 })
 	return g.ifLeading(func(ctx context.Context) (time.Duration, error) {
 		pause, err := expirer.StartRound(ctx, g.loops.Go)
 		return expirer.Rest(ctx, pause), err

@@ -26,9 +26,10 @@ const (
 // deadline. One node of a cluster runs it; two at once remove nothing twice. An Expirer belongs to
 // one goroutine, and follows the log from its first round until Reset.
 type Expirer struct {
-	v      *View
-	delays Delays  // may be nil
-	expiry *expiry // nil before the first round
+	v        *View
+	delays   Delays      // may be nil
+	isPaused func() bool // may be nil
+	expiry   *expiry     // nil before the first round
 
 	tidied    bool   // removeStrayUses has succeeded
 	annotated string // where removeStrayAnnotations goes on
@@ -46,6 +47,10 @@ func (v *View) NewExpirer() *Expirer { return &Expirer{v: v} }
 // WaitFor keeps queues from expiring before the delayed messages that were due first. It is called
 // before the first round.
 func (e *Expirer) WaitFor(d Delays) { e.delays = d }
+
+// PauseWhile makes StartRound count no time towards x-expires while a node is out of reach, because
+// its clients cannot use their queues then.
+func (e *Expirer) PauseWhile(isOutOfReach func() bool) { e.isPaused = isOutOfReach }
 
 // Reset restarts the x-expires period of every queue. The caller resets the Expirer while the node
 // does not lead or has no majority, because clients may be unable to use their queues then.
@@ -68,7 +73,7 @@ func (e *Expirer) Round(ctx context.Context) (pause time.Duration, err error) {
 // call returns the errors. The caller waits for the goroutines of spawn before it closes the view.
 func (e *Expirer) StartRound(ctx context.Context, spawn func(func())) (pause time.Duration, err error) {
 	if e.expiry != nil {
-		e.expiry.stalls.noteRound(e.v.now())
+		e.expiry.stalls.noteRound(e.v.now(), e.isPaused != nil && e.isPaused())
 	}
 	return e.outcome(e.start(ctx, spawn))
 }

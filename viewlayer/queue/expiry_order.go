@@ -38,7 +38,8 @@ func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, on
 	}
 	now, ends := x.v.now().UnixMilli(), q.ends()
 	r, isEmpty := q.rules(), !x.v.hasRecords(w.t)
-	if isEmpty || r.isDelayQueue() {
+	isDelay := r.isDelayQueue() && !x.v.hasHadWorkers(w.t) // an abandoned subscriber's queue must go
+	if isEmpty || isDelay {
 		for _, sh := range w.t.Shards[:min(len(w.t.Shards), logstore.MaxConditions/2)] {
 			only = append(only, logstore.NextIs(sh, ends[sh]))
 		}
@@ -46,10 +47,13 @@ func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, on
 	switch {
 	case isEmpty:
 		return never, only, nil
-	case r.isDelayQueue(): // a message that has come late has begun its TTL late
+	case isDelay: // a message that has come late has begun its TTL late
 		w.idle.last = &lastLetters{ends, now + r.expires.Milliseconds()}
 	case w.idle.last == nil:
 		w.idle.last = &lastLetters{ends, now}
+		if r.isDelayQueue() {
+			w.idle.last.dueBy += r.ttl
+		}
 	}
 	if owes, err := x.owesLetters(ctx, w); owes || err != nil {
 		return now + recheckSoon, nil, err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // delayQueue declares "timer", which passes its messages to "work", and begins its x-expires.
@@ -96,11 +97,18 @@ func TestLaterDeadlinesKeepOnlyADelayQueue(t *testing.T) {
 	e := s.delayQueue()
 	s.declare("long", lettersTo("work", argMessageTTL, 60_000, argExpires, 2000)...)
 	s.publish("long", "m")
+	s.declare("dead")
+	s.declare("abandoned", lettersTo("dead", argMessageTTL, 1000, argExpires, 2000)...)
+	s.find("abandoned").t.Count(topic.Acknowledged, 1)
 	for range 12 {
+		if _, err := s.v.Find("/", "abandoned", ""); err == nil {
+			s.publish("abandoned", "m")
+		}
 		s.publish("timer", "job")
 		s.expireAfter(e, 500)
 	}
 	s.expectQueue("long", false)
+	s.expectQueue("abandoned", false)
 	s.expireAfter(e, 500)
 	s.expectQueue("timer", false)
 	s.expectStored("work", 12)
@@ -110,12 +118,13 @@ func TestAStallDoesNotCountAsUnusedTime(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
 	e := s.delayQueue()
-	for i, ms := range []int64{500, 60_000, 500, 500, 500} {
+	for i, ms := range []int64{500, 60_000, 500, 900, 900, 500, 500} {
+		e.PauseWhile(func() bool { return ms == 900 })
 		s.clock.Add(ms)
 		_, err := e.StartRound(t.Context(), s.v.spawn)
 		s.check(err)
 		e.expiry.times.await()
-		s.expectQueue("timer", i < 4)
+		s.expectQueue("timer", i < 6)
 	}
 }
 

@@ -16,9 +16,12 @@ type stallClock struct {
 	ended time.Duration
 }
 
-func (s *stallClock) noteRound(now time.Time) {
+func (s *stallClock) noteRound(now time.Time, isPaused bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if isPaused && !s.round.IsZero() {
+		s.ended, s.round = s.ended+max(now.Sub(s.round), 0), now
+	}
 	s.ended, s.round = s.ended+s.current(now), now
 }
 
