@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -180,6 +181,35 @@ func TestASlowQueueDelaysNoOther(t *testing.T) {
 		q.taking.unlock()
 		s.expireAfter(e, 0)
 		s.expectStored("slow", 0)
+	})
+}
+
+func TestMoreSlowQueuesThanWorkersDelayNoOther(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newStand(t)
+		const waves = 3
+		for i := range waves * expiryWorkers {
+			name := fmt.Sprint("slow", i)
+			s.declare(name, argMessageTTL, 1)
+			s.publish(name, "m")
+			q, err := s.find(name).lock(t.Context())
+			s.check(err)
+			defer q.taking.unlock()
+		}
+		s.declare("quick", argMessageTTL, 1)
+		e := s.v.NewExpirer()
+		defer e.Reset()
+		for round := range 2 * waves {
+			s.publish("quick", "m")
+			s.clock.Add(slowVisit)
+			_, err := e.StartRound(t.Context(), s.v.spawn)
+			s.check(err)
+			synctest.Wait()
+			if round >= waves {
+				s.expectStored("quick", 0)
+			}
+		}
 	})
 }
 

@@ -15,6 +15,11 @@ import (
 const (
 	// expiryWorkers is how many queues are worked on at once, so that they share disk syncs.
 	expiryWorkers = 16
+	// slowVisit is the time in milliseconds after which a visit's worker is replaced, so that queues
+	// that wait for a lock or for memory leave the others their workers.
+	slowVisit = 100
+	// expiryWorkersMax bounds the workers, the replaced ones included.
+	expiryWorkersMax = 1024
 	// nextRound is the time of a visit that has no deadline, and so shortens no pause.
 	nextRound = 0
 	// recheckIdle is the longest time in milliseconds between two visits of waiting messages. It
@@ -39,12 +44,13 @@ type timetable[K comparable, S any] struct {
 	slots   map[K]*slot[K, S] // each is in one of marked, timed, ready and running
 	marked  []*slot[K, S]     // for the next round
 	timed   slotHeap[K, S]
-	ready   []*slot[K, S] // wait for a worker
-	running map[*slot[K, S]]struct{}
-	active  int   // workers
-	began   int64 // the time of the last round
-	planned int64 // the time of the next round
-	failure error // the first one since takeFailure
+	ready   []*slot[K, S]         // wait for a worker
+	running map[*slot[K, S]]int64 // the time of the last round before the visit began
+	active  int                   // workers
+	wanted  int                   // workers, as of the last round
+	began   int64                 // the time of the last round
+	planned int64                 // the time of the next round
+	failure error                 // the first one since takeFailure
 }
 
 // shardOwner is the key that a shard's growth marks.
@@ -64,7 +70,7 @@ type slot[K comparable, S any] struct {
 func newTimetable[K comparable, S any](wake chan<- struct{}, visit func(context.Context, K, *S) (int64, error)) *timetable[K, S] {
 	return &timetable[K, S]{
 		visit: visit, wake: wake,
-		shards: map[logstore.Shard]shardOwner[K]{}, slots: map[K]*slot[K, S]{}, running: map[*slot[K, S]]struct{}{},
+		shards: map[logstore.Shard]shardOwner[K]{}, slots: map[K]*slot[K, S]{}, running: map[*slot[K, S]]int64{},
 	}
 }
 
@@ -144,7 +150,8 @@ func (t *timetable[K, S]) start(ctx context.Context, spawn func(func()), now int
 	}
 	t.ready, t.marked = append(t.ready, t.marked...), nil
 	t.began, t.planned = now, 0
-	more := min(len(t.ready), expiryWorkers-t.active)
+	t.wanted = min(expiryWorkers+t.countSlow(now), expiryWorkersMax)
+	more := max(min(len(t.ready), t.wanted-t.active), 0)
 	t.active += more
 	t.mu.Unlock()
 	t.workers.Add(more)
@@ -153,16 +160,26 @@ func (t *timetable[K, S]) start(ctx context.Context, spawn func(func()), now int
 	}
 }
 
+// countSlow returns how many visits have lasted for slowVisit. The lock is held.
+func (t *timetable[K, S]) countSlow(now int64) (n int) {
+	for _, began := range t.running {
+		if now-began >= slowVisit {
+			n++
+		}
+	}
+	return n
+}
+
 func (t *timetable[K, S]) work(ctx context.Context) {
 	defer t.workers.Done()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for len(t.ready) > 0 && ctx.Err() == nil {
+	for len(t.ready) > 0 && t.active <= t.wanted && ctx.Err() == nil {
 		s := t.ready[0]
 		if t.ready = t.ready[1:]; len(t.ready) == 0 {
 			t.ready = nil
 		}
-		s.again, t.running[s] = false, struct{}{}
+		s.again, t.running[s] = false, t.began
 		t.mu.Unlock()
 		next, err := t.visit(ctx, s.key, &s.state)
 		t.mu.Lock()
