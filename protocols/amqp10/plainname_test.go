@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // relay sends a body on a link, with an address of its own, and expects it to be accepted.
@@ -186,6 +187,20 @@ func TestSubscribersThatComeAfterTheFirstMessageGetTheLaterOnes(t *testing.T) {
 	if b.lacksQueues("prices"); b.topicWarnings.Load() != 1 {
 		t.Errorf("there are %d warnings", b.topicWarnings.Load())
 	}
+}
+
+func TestSubscribersGetTheMessagesForATopicThatMQTTHasCreated(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	home, err := b.topics.Create(b.ctx, topic.Spec{
+		Namespace: "/", Name: "prices", Partitions: 1, AckPolicy: topic.Retain, Durable: true, Implicit: topic.ImplicitMQTT,
+	})
+	b.check(err)
+	b.router.AttachSubscribers(func(string, []byte) (*topic.Topic, error) { return home, nil })
+	s := b.jmsClient("a").subscribe("prices", durably("list"))
+	b.relay(b.sender(b.session(), ""), "prices", "3", nil)
+	s.takes("3")
+	b.ready("prices", 1)
 }
 
 func TestTheCopyForATopicBelongsToTheTransaction(t *testing.T) {

@@ -3,6 +3,7 @@ package amqp10
 import (
 	"bytes"
 	"hash/maphash"
+	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -144,7 +145,9 @@ func (p *producer) address(s *message.Sections, m *message.Published) error {
 // copyToTopic publishes the intake's message to the topic that has the name of its queue. The copy
 // goes first and has no outcome, so the outcome of the message says that both are stored.
 func (p *producer) copyToTopic(d arrival) error {
-	defer func(queue target) { p.target = queue }(p.target)
+	to := &p.l.s.c.intake.route
+	defer func(queue target) { p.target, to.FromMQTT = queue, false }(p.target)
+	to.FromMQTT = !strings.Contains(p.target.key, ".") // MQTT's subscribers of one word read the queue
 	p.target, d.settled = newTarget(topicAddress(p.target.key)), true
 	var m message.Published
 	switch err := p.prepare(&d, &m); {
@@ -155,7 +158,7 @@ func (p *producer) copyToTopic(d arrival) error {
 	case d.txn != nil:
 		return p.publishIn(&d, &m)
 	}
-	if to := &p.l.s.c.intake.route; len(to.Queues) > 0 {
+	if len(to.Queues) > 0 {
 		return p.handOn(&d, &m, to)
 	}
 	return nil

@@ -63,13 +63,13 @@ func (v *View) withPurpose(d Declaration) (_ Declaration, err error) {
 
 // MeetTopic is called when a client has not said whether it means the queue or the topic of the
 // same name. It reports whether the topic's subscribers get the client's messages too. They do
-// if the queue exists only because a message came before the first subscriber. A node warns once.
+// unless somebody has asked for a queue or a stream of the name. A node warns once.
 func (q *Queue) MeetTopic() (shares bool) {
 	t := q.Topic()
 	if q.v.router.IsBound(t) { // somebody has set the queue up, and it may be the subscriber itself
 		return false
 	}
-	shares = PurposeOf(t) == ForMessage
+	shares = PurposeOf(t) == ForMessage || !t.IsQueue() && !q.rules().stream
 	if !q.v.accountOf(t).topicReported.Swap(true) {
 		effect := "only the queue is used"
 		if shares {
