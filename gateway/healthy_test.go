@@ -10,6 +10,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -86,7 +87,10 @@ func TestPurgeTellsOfAllThatItDestroys(t *testing.T) {
 
 	var shown polylog.Shown
 	b.must(json.Unmarshal([]byte(b.manage("GET", "polylog/topics/%2F/keeps", "")), &shown))
-	for _, since := range []int64{shown.CountedSince, b.problem("parked-purged").CountedSince} {
+	var queue, overview struct{ Polylog stats.Account }
+	b.must(json.Unmarshal([]byte(b.manage("GET", "queues/%2F/keeps", "")), &queue))
+	b.must(json.Unmarshal([]byte(b.manage("GET", "overview", "")), &overview))
+	for _, since := range []int64{shown.CountedSince, b.problem("parked-purged").CountedSince, queue.Polylog.CountedSince, overview.Polylog.CountedSince} {
 		if since < began || since > b.now().UnixMilli() {
 			t.Errorf("a count begins at %d, and the test at %d", since, began)
 		}

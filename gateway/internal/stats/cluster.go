@@ -36,6 +36,7 @@ type Reader struct {
 	Stats     *Stats
 	census    *queue.Census       // nil until it is needed
 	elsewhere map[Place][]reading // of the other nodes; see fetchReadings
+	restarted int64               // the latest Report.Started that has come with the readings
 }
 
 // Reader returns the Reader of a call.
@@ -122,6 +123,8 @@ type Question struct {
 type Report struct {
 	Name string `json:"-"`
 	Err  error  `json:"-"` // the node is not running, or is silent
+	// Started is when the node's counts began, in Unix ms. It is 0 from a release that does not tell.
+	Started int64 `json:",omitzero"`
 
 	Node     Node                 `json:",omitzero"`
 	Rates    map[string]float64   `json:",omitzero"` // of the Node's counters
@@ -162,7 +165,7 @@ func (st *Stats) Answer(text []byte) []byte {
 }
 
 func (st *Stats) Report(q Question) Report {
-	r := Report{Name: st.Cluster.Node}
+	r := Report{Name: st.Cluster.Node, Started: st.Started}
 	switch {
 	case q.AccessVersion:
 		r.AccessVersion = new(st.Table.Version())

@@ -38,7 +38,9 @@ func (c *Reader) FetchReadings(exchanges bool, rows []api.Row) {
 
 func (c *Reader) askForReadings(q readingsQuestion) {
 	c.elsewhere = map[Place][]reading{}
-	for _, r := range c.Stats.askOthers(c.Ctx, Question{Readings: &q})() {
+	reports := c.Stats.askOthers(c.Ctx, Question{Readings: &q})()
+	c.restarted = LatestStart(reports)
+	for _, r := range reports {
 		for _, found := range r.Readings {
 			c.elsewhere[found.Place] = append(c.elsewhere[found.Place], found.Reading)
 		}
@@ -107,6 +109,17 @@ func (c *Reader) QueueReading(t *topic.Topic, d queue.Depth) reading {
 		r.add(other, FigureCounts)
 	}
 	return r
+}
+
+// ReadingSince returns the time from which on all nodes have counted for QueueReading, in Unix ms.
+func (c *Reader) ReadingSince(t *topic.Topic) int64 { return max(c.CountedSince(t), c.restarted) }
+
+// LatestStart returns the time from which on all nodes that have answered have counted, in Unix ms.
+func LatestStart(reports []Report) (millis int64) {
+	for _, r := range reports {
+		millis = max(millis, r.Started)
+	}
+	return millis
 }
 
 // VhostReading returns the sums of a vhost's queues on all nodes, as of each node's last sample.

@@ -37,7 +37,7 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 		"memory": 0, // that of the queue's Erlang process
 		"polylog": object{
 			"partitions": len(t.Shards), "ack_policy": t.AckPolicy.String(), "paused": c.Queues.IsPaused(t), "messages_delayed": d.Delayed,
-			"moved_to": t.MovedTo, "open_transaction": c.Queues.HasOpenTransaction(t),
+			"moved_to": t.MovedTo, "open_transaction": c.Queues.HasOpenTransaction(t), "counted_since_ms": c.ReadingSince(t),
 		},
 	}
 	addPolicies(o, queue.AppliedTo(t))
