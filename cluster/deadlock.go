@@ -19,6 +19,18 @@ const deadlockAfter = 20 * time.Second
 const deadlockWarning = "the replicated log has lost its leader while a copy was catching up, and no running node " +
 	"has all entries: start the node that is missing; if it is lost for good, " + recoverAdvice
 
+// externalDeadlockWarning names the same state as a possible cause, because the replicas of an
+// external NATS cannot be asked.
+const externalDeadlockWarning = "the servers of cluster.nats answer, but replicate no write: if the stream has no leader, " +
+	"start the server that is missing, also if a majority runs, because a copy that was catching up cannot lead; " +
+	"if that server is lost for good, " + recoverAdvice
+
+// mayBeDeadlocked reports whether an external NATS is reached, and has taken no write for as long
+// as a deadlock needs to show.
+func (s situation) mayBeDeadlocked(w writing) bool {
+	return s.isExternal && !w.isDisconnected && w.stuck >= deadlockAfter+w.slow
+}
+
 // replicaState is a server's part in the stream's Raft group.
 type replicaState struct {
 	// Fetching says that the replica lacks older messages, although its leader may take it for

@@ -34,3 +34,23 @@ func TestTheStatusNamesTheWayOutWhenNoReplicaCanLead(t *testing.T) {
 	must(t, <-joined)
 	c.await("the warning ends", func() bool { return !warns() })
 }
+
+func TestTheStatusNamesTheWayOutWhenAnExternalNATSTakesNoWrite(t *testing.T) {
+	t.Parallel()
+	external := situation{isExternal: true}
+	for name, c := range map[string]struct {
+		situation situation
+		writing   writing
+		warns     bool
+	}{
+		"no write for long":  {external, writing{stuck: deadlockAfter}, true},
+		"an election":        {external, writing{stuck: deadlockAfter / 2}, false},
+		"slow disks":         {external, writing{stuck: deadlockAfter, slow: time.Second}, false},
+		"no connection":      {external, writing{stuck: deadlockAfter, isDisconnected: true}, false},
+		"an embedded server": {situation{}, writing{stuck: deadlockAfter}, false},
+	} {
+		if got := c.situation.mayBeDeadlocked(c.writing); got != c.warns {
+			t.Errorf("with %s, the status warns: %t", name, got)
+		}
+	}
+}

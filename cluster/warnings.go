@@ -80,6 +80,9 @@ func (n *Node) setupWarnings(s situation) []string {
 	if n.p.deadlocked.Load() {
 		warnings = append(warnings, deadlockWarning)
 	}
+	if s.mayBeDeadlocked(n.writing(s.now)) {
+		warnings = append(warnings, externalDeadlockWarning)
+	}
 	if s.now.Before(n.p.b.tornUntil) {
 		warnings = append(warnings, tornWarning(n.o.Node))
 	}
