@@ -47,6 +47,7 @@ open-record 1:abcd  1:abcd     1:abcd 2:gone no:bcd   2:gone    ok:gone no:abcd 
 open-offset 3:bcd   no:bcd     3:bcd  3:gone no:bcd   no:bcd    ok:bcd  no:bcd  ok:cd   -:bcd      ok:bcd    -:bcde    ok:bcd  no:bcd    no:bcd       no:bcd       ok:bcd      ok:bcd  ok:bcd
 markers     3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 retrying    2:bcd   (declared) 2:bcd  3:gone no:d     3:gone    ok:gone 3:d     ok:cd   b:cd       ok:bcd    e:bcd     no:bcd  no:bcd    none:bcd     none:bcd     ok:bcd      ok:bcd  ok:bcd
+redriven    3:abcd  (declared) 3:abcd 3:gone 0:gone   3:gone    ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 routed      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 schema      3:abcd  (declared) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 mqtt-level  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd

@@ -143,6 +143,16 @@ var featureStates = map[string]func(*meeting){
 		must(m.t, get(m.t, m.channel(), m.queue).Reject(true))
 		commandSoonSays(m.t, m.b, "topic show "+m.queue, "1 waiting for a retry")
 	},
+	"redriven": func(m *meeting) { // a, b and c have come back from a dead-letter queue, so x-expires waits
+		declare(m.t, m.channel(), m.queue+"-failed", nil)
+		m.make(true, false, amqp.Table{"x-expires": 3_600_000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": m.queue + "-failed"})
+		m.sendAll("abc")
+		for ch, left := m.channel(), 3; left > 0; left-- {
+			must(m.t, get(m.t, ch, m.queue).Reject(false))
+		}
+		commandSoonSays(m.t, m.b, m.expand("topic show Q-failed"), " 3 ready")
+		m.mustRun("queue redrive Q-failed")
+	},
 	"schema": (*meeting).makeChecked,
 	"routed": func(m *meeting) { // by the route.exchange of another topic
 		m.make(true, false, nil).bindToTransient()
