@@ -80,5 +80,6 @@ const (
 const (
 	LinkQueues     = 6 // the queues of AMQP 1.0 links have their own defaults, and plain names more forms
 	RedrivenQueues = 6 // a key keeps a queue with redriven messages from expiring
+	PolledQueues   = 6 // a key says that workers poll a queue
 	Redeclarations = 6 // a key lists the further nodes that have declared a transient queue
 )

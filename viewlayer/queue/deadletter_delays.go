@@ -16,11 +16,14 @@ import (
 var delayName = regexp.MustCompile(`(?i:delay|retry)|(^|[^aA])(?i:wait)`)
 
 // hasHadWorkers reports whether a queue has ever had a consumer, or a client has settled its
-// messages on this node. An operator who gets messages and requeues them is no worker.
+// messages. An operator who gets messages and requeues them is no worker.
 func (v *View) hasHadWorkers(t *topic.Topic) bool {
-	_, hadConsumer := v.noneCame(t.ID)
-	n := t.Counts()
-	return hadConsumer || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0
+	return v.hasHadConsumer(t) || t.MovedTo != "" || t.Counts()[topic.Acknowledged] > 0 || v.pollingOf(t) == polledWork
+}
+
+func (v *View) hasHadConsumer(t *topic.Topic) bool {
+	_, had := v.noneCame(t.ID)
+	return had
 }
 
 // IsDelayQueue reports whether a queue's messages wait for their TTL, and not for a consumer.
@@ -43,7 +46,7 @@ func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool 
 	if origin, err := v.topics.Find(in.Namespace, death.Queue); err == nil && v.hasHadWorkers(origin) {
 		return false
 	}
-	isPolled := in.Counts()[topic.GotNothing] > 0
+	isPolled := v.pollingOf(in) != neverPolled
 	return isPolled || v.hasHadWorkers(in) || delayName.MatchString(death.Queue) || v.IsDelayQueue(in)
 }
 

@@ -20,3 +20,37 @@ func TestADelayQueueIsKnownByItsNameAfterAnEmptyGet(t *testing.T) {
 		}
 	}
 }
+
+func TestAWorkerThatPollsIsKnownAfterARestart(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		isWorker bool
+		use      func(*stand, *Holder)
+	}{
+		"an empty get": {true, func(s *stand, h *Holder) { s.tryGet("work", h) }},
+		"an ack": {true, func(s *stand, h *Holder) {
+			s.publish("work", "job")
+			s.check(h.Settle(s.t.Context(), []Lease{s.get("work", h).lease}))
+		}},
+		"an operator's look": {false, func(s *stand, h *Holder) {
+			s.publish("work", "job")
+			s.get("work", h)
+			s.check(h.Close(s.t.Context(), ChannelClosed))
+		}},
+	} {
+		s := newStand(t)
+		s.declare("work")
+		c.use(s, s.holder("worker"))
+		_, err := s.v.Sweep(t.Context())
+		s.check(err)
+
+		_, restarted := s.open("n2")
+		death := &message.DeathSummary{Queue: "timer", Reason: message.Expired.String()}
+		if got := restarted.HasOnlyWaited(findIn(t, restarted, "work").t, death); got != c.isWorker {
+			t.Errorf("after %s, a job has only waited: %t", name, got)
+		}
+		_, err = s.v.Delete(t.Context(), "/", "work", "", false, false)
+		s.check(err)
+		s.expectNoUseKeys()
+	}
+}

@@ -20,8 +20,8 @@ type lastLetters struct {
 	dueBy int64 // Unix ms
 }
 
-// isDelayQueue reports whether the queue is declared to pass its messages on before it expires.
-func (r *rules) isDelayQueue() bool {
+// emptiesBeforeExpiry reports whether the queue's TTL passes its messages on before it expires.
+func (r *rules) emptiesBeforeExpiry() bool {
 	return r.letters.exchange != nil && r.ttl < r.expires.Milliseconds()
 }
 
@@ -38,7 +38,7 @@ func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, on
 	}
 	now, ends := x.v.now().UnixMilli(), q.ends()
 	r, isEmpty := q.rules(), !x.v.hasRecords(w.t)
-	isDelay := r.isDelayQueue() && !x.v.hasHadWorkers(w.t) // an abandoned subscriber's queue must go
+	isDelay := r.emptiesBeforeExpiry() && !x.v.hasHadWorkers(w.t) // an abandoned subscriber's queue must go
 	if isEmpty || isDelay {
 		for _, sh := range w.t.Shards[:min(len(w.t.Shards), logstore.MaxConditions/2)] {
 			only = append(only, logstore.NextIs(sh, ends[sh]))
@@ -51,7 +51,7 @@ func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, on
 		w.idle.last = &lastLetters{ends, now + r.expires.Milliseconds()}
 	case w.idle.last == nil:
 		w.idle.last = &lastLetters{ends, now}
-		if r.isDelayQueue() {
+		if r.emptiesBeforeExpiry() {
 			w.idle.last.dueBy += r.ttl
 		}
 	}

@@ -25,7 +25,7 @@ func (r *redrive) keepTargets(v *View, ops []logstore.Op) []logstore.Op {
 			continue
 		}
 		ops = append(ops, logstore.Put(ofTopic(usePrefix, id), v.uniqueValue()))
-		if !target.isDelayQueue() && v.store.AllHaveRevision(revision.RedrivenQueues) {
+		if !target.emptiesBeforeExpiry() && v.store.AllHaveRevision(revision.RedrivenQueues) {
 			ops = append(ops, logstore.Put(redrivenKey(id), v.uniqueValue()))
 		}
 	}

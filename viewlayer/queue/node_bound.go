@@ -55,7 +55,7 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 		ops = append(ops, logstore.Remove(newCursor(t.ID, i).key), logstore.Remove(doubtKey(t.ID, i)))
 	}
 	ops = append(ops, logstore.Remove(ofTopic(exclusivePrefix, t.ID)), logstore.Remove(ofTopic(latestPrefix, t.ID)))
-	ops = append(ops, logstore.Remove(ofTopic(rotationPrefix, t.ID)))
+	ops = append(ops, logstore.Remove(ofTopic(rotationPrefix, t.ID)), logstore.Remove(polledKey(t.ID)))
 	ops = append(ops, logstore.Remove(ofTopic(ticketPrefix, t.ID)), logstore.Remove(ofTopic(pausePrefix, t.ID)))
 	if t.MayHoldSettled() {
 		ops = append(ops, logstore.Remove(ofTopic(replayPrefix, t.ID)))
