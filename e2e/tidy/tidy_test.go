@@ -66,6 +66,7 @@ var importRules = []importRule{
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"cluster", []string{"internal", "logstore"}},
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
+	{"internal/upgrade", []string{"logstore"}},
 	{"logstore", []string{"logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
@@ -79,6 +80,9 @@ var importRules = []importRule{
 	{"logstore/timing", nil},
 	{"logstore/seed", nil},
 }
+
+// forViews are small packages that every view and every protocol may import.
+var forViews = []string{"internal/upgrade"}
 
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{
@@ -273,6 +277,7 @@ func importsAgainstTheOrder(s *source) []string {
 			to, _ := ruleFor(dir)
 			switch {
 			case to.from == rule.from: // the same room
+			case belowAny(dir, forViews) && belowAny(f.dir, []string{"viewlayer", "protocols"}):
 			case belowAny(dir, rule.to), f.isTest && belowAny(dir, testImports[rule.from]):
 			default:
 				found = append(found, fmt.Sprintf("%s imports %s; packages in %s may import %v", f.name, p, rule.from, rule.to))

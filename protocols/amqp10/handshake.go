@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -113,8 +114,8 @@ func isBareProton(open *wire.Open) bool {
 // admit agrees on limits, and lets the client into its vhost. The client is told a *wire.Error.
 func (c *connection) admit(open *wire.Open) error {
 	limits := &c.srv.limits
-	if !c.srv.o.Store.AllHaveRevision(revision.AMQP10) {
-		return raise(wire.NotImplemented, "AMQP 1.0 is supported once all members of the cluster are upgraded, and storage.downgradable is off")
+	if obstacle := upgrade.Obstacle(c.srv.o.Store, revision.AMQP10); obstacle != "" {
+		return raise(wire.NotImplemented, "AMQP 1.0 is supported once %s", obstacle)
 	}
 	if open.MaxFrameSize < wire.MinMaxFrameSize {
 		return raise(wire.InvalidField, "max-frame-size is %d, but must be at least %d", open.MaxFrameSize, wire.MinMaxFrameSize)

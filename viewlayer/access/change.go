@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
@@ -45,8 +46,8 @@ func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) e
 			caughtUp = true
 			continue
 		}
-		if !t.opts.Store.AllHaveRevision(revision.StoredAccess) {
-			return ErrNotUpgraded
+		if err := upgrade.Check(t.opts.Store, revision.StoredAccess, ErrNotUpgraded); err != nil {
+			return err
 		}
 		if _, err = t.opts.Store.Commit(ctx, e.txn(version)); errors.Is(err, logstore.ErrConflict) {
 			continue

@@ -3,6 +3,8 @@ package access
 import (
 	"errors"
 	"fmt"
+
+	"github.com/polylog-broker/polylog/internal/upgrade"
 )
 
 var (
@@ -14,8 +16,7 @@ var (
 	// ErrExpired means that the token with which a principal logged in has expired.
 	ErrExpired = errors.New("the token has expired")
 	// ErrNotUpgraded refuses a change that an older member of the cluster would not enforce.
-	ErrNotUpgraded = errors.New("users, vhosts and permissions can be changed once all members " +
-		"of the cluster are upgraded, and storage.downgradable is off")
+	ErrNotUpgraded = errors.New("users, vhosts and permissions can be changed once " + upgrade.Members)
 )
 
 // RefusedError means that a principal lacks a right. Its text begins as RabbitMQ's does.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
@@ -64,13 +65,13 @@ func invalidPattern(pattern string, err error) error {
 // CheckPatternsAreRead refuses an expression that an older member of the cluster would misread.
 // The error is an *InvalidError.
 func CheckPatternsAreRead(store *logstore.Store, patterns ...string) error {
-	if store.AllHaveRevision(revision.Expressions) {
+	obstacle := upgrade.Obstacle(store, revision.Expressions)
+	if obstacle == "" {
 		return nil
 	}
 	for _, pattern := range patterns {
 		if _, isRewritten, _ := expression.PCRE(pattern); isRewritten {
-			return invalid("the syntax of %s can be used once all members of the cluster are upgraded, "+
-				"and storage.downgradable is off", quote(pattern))
+			return invalid("the syntax of %s can be used once %s", quote(pattern), obstacle)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
@@ -102,7 +103,7 @@ func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool,
 			return nil
 		}
 		if v.Protected && !old.Protected && !t.CanProtect() {
-			return errCannotProtect
+			return t.cannotProtect()
 		}
 		e.put(vhostPrefix+v.Name, v)
 		if found {
@@ -121,7 +122,9 @@ func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool,
 // ErrProtected refuses to delete a protected vhost.
 var ErrProtected = errors.New("protected from deletion")
 
-var errCannotProtect = invalid("a vhost can be protected once all members of the cluster have joined and are upgraded")
+func (t *Table) cannotProtect() error {
+	return invalid("a vhost can be protected once %s", upgrade.Obstacle(t.opts.Store, revision.ProtectedVhosts))
+}
 
 // CanProtect reports whether every member of the cluster would refuse to delete a protected vhost.
 func (t *Table) CanProtect() bool { return t.opts.Store.AllHaveRevision(revision.ProtectedVhosts) }
@@ -136,7 +139,7 @@ func (t *Table) ProtectVhost(ctx context.Context, by, name string, protected boo
 		case v.Protected == protected:
 			return nil
 		case protected && !t.CanProtect():
-			return errCannotProtect
+			return t.cannotProtect()
 		}
 		v.Protected = protected
 		e.put(vhostPrefix+name, v)

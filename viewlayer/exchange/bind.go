@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -86,8 +87,8 @@ func (r *Router) admitBinding(t Type, b *Binding) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c != nil && !r.store.AllHaveRevision(revision.Selectors) {
-		return nil, &ArgumentError{"use of a selector or of noLocal", "they are supported once all members of the cluster are upgraded"}
+	if obstacle := upgrade.Obstacle(r.store, revision.Selectors); c != nil && obstacle != "" {
+		return nil, &ArgumentError{"use of a selector or of noLocal", "they are supported once " + obstacle}
 	}
 	raw, err := encodeBinding(t, b, c != nil)
 	if err != nil {

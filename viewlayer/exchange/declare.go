@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
@@ -96,9 +97,14 @@ func (r *Router) find(namespace, name string) (*exchange, error) {
 
 func isUnknown(err error) bool { return errors.As(err, new(*UnknownError)) }
 
+// laterTypes has the revision that an exchange type waits for.
+var laterTypes = map[Type]int{FederationUpstream: revision.FederationUpstream, LocalRandom: revision.LocalRandom}
+
 func (r *Router) create(ctx context.Context, d *Declaration) error {
-	if t := d.namedType(); t == FederationUpstream && !r.store.AllHaveRevision(revision.FederationUpstream) || t == LocalRandom && !r.store.AllHaveRevision(revision.LocalRandom) {
-		return &ArgumentError{"exchange type '" + string(t) + "'", "it is supported once all members of the cluster are upgraded"}
+	if needed, isLater := laterTypes[d.namedType()]; isLater {
+		if obstacle := upgrade.Obstacle(r.store, needed); obstacle != "" {
+			return &ArgumentError{"exchange type '" + string(d.namedType()) + "'", "it is supported once " + obstacle}
+		}
 	}
 	if d.Type == Delayed {
 		if _, err := CreateDelayInbox(ctx, r.store); err != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -55,7 +56,7 @@ func (r *Router) DelayInbox() (inbox logstore.Shard, exists bool) { return publi
 func CreateDelayInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, error) {
 	inbox, err := publish.CreateInbox(ctx, s)
 	if errors.Is(err, publish.ErrNotUpgraded) {
-		return 0, &ArgumentError{"use of delayed messages", "they are supported once all members of the cluster have joined and are upgraded"}
+		return 0, &ArgumentError{"use of delayed messages", "they are supported once " + upgrade.Members}
 	}
 	return inbox, err
 }

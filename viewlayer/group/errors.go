@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
@@ -152,7 +153,7 @@ func (e *UnavailableError) Unwrap() error { return e.Err }
 type CorruptValueError = stored.CorruptValueError
 
 // ErrNotUpgraded means that a node of the cluster could not read a managed group.
-var ErrNotUpgraded = errors.New("the new group protocols are supported once all nodes of the cluster are upgraded")
+var ErrNotUpgraded = errors.New("the new group protocols are supported once " + upgrade.Members)
 
 // HeartbeatError means that a heartbeat breaks the rules of the protocol.
 type HeartbeatError struct{ What string }

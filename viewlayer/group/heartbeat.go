@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -78,13 +79,17 @@ func (c *Coordinator) ServesManaged() bool {
 	return c.opts.Store.AllHaveRevision(revision.ManagedGroups)
 }
 
+func (c *Coordinator) checkManaged() error {
+	return upgrade.Check(c.opts.Store, revision.ManagedGroups, ErrNotUpgraded)
+}
+
 // MemberHeartbeat lets a member of a managed group join, stay or leave.
 func (c *Coordinator) MemberHeartbeat(r *HeartbeatRequest) (HeartbeatResult, error) {
 	if err := r.check(); err != nil {
 		return HeartbeatResult{}, err
 	}
-	if r.Epoch == JoinEpoch && !c.ServesManaged() {
-		return HeartbeatResult{}, ErrNotUpgraded
+	if err := c.checkManaged(); err != nil && r.Epoch == JoinEpoch {
+		return HeartbeatResult{}, err
 	}
 	g, err := c.lockNamed(groupName{r.Namespace, r.Group})
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
@@ -157,7 +158,7 @@ func (c *Coordinator) CheckSettings(changes []topic.Change) error {
 		case !known:
 			return &SettingError{change.Name, "there is none of this name; there are " + strings.Join(slices.Sorted(maps.Keys(c.settings)), ", ")}
 		case change.Op == topic.Set && slices.Contains(laterSettings, change.Name) && !c.opts.Store.AllHaveRevision(revision.GroupSettings):
-			return &SettingError{change.Name, "it can be set once all nodes of the cluster are upgraded"}
+			return &SettingError{change.Name, "it can be set once " + upgrade.Obstacle(c.opts.Store, revision.GroupSettings)}
 		case change.Op == topic.Set:
 			if err := rule.check(change.Name, change.Value); err != nil {
 				return err
@@ -172,8 +173,8 @@ func (c *Coordinator) CheckSettings(changes []topic.Change) error {
 // Alter changes settings of a group, durably. With replace, all others are reset.
 func (c *Coordinator) Alter(ctx context.Context, namespace, group string, changes []topic.Change, replace bool) error {
 	n := groupName{namespace, group}
-	if !c.ServesManaged() {
-		return ErrNotUpgraded
+	if err := c.checkManaged(); err != nil {
+		return err
 	}
 	return c.commitOnce(ctx, n, func() (logstore.Txn, error) {
 		set, unchanged, err := c.storedSettings(n)

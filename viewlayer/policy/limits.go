@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -96,8 +97,8 @@ func (t *Table) ClearLimits(ctx context.Context, h Holder) error {
 }
 
 func (t *Table) put(ctx context.Context, key string, value []byte) error {
-	if !t.store.AllHaveRevision(Revision) {
-		return ErrNotUpgraded
+	if err := upgrade.Check(t.store, Revision, ErrNotUpgraded); err != nil {
+		return err
 	}
 	return t.write(ctx, logstore.Put(key, value))
 }

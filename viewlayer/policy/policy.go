@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"unicode/utf8"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -40,8 +41,7 @@ var (
 	// ErrNotFound means that there is no such policy, limit or parameter.
 	ErrNotFound = errors.New("there is no such policy, limit or parameter")
 	// ErrNotUpgraded means that a member of the cluster would ignore the change.
-	ErrNotUpgraded = errors.New("policies, limits and parameters can be set once all members of " +
-		"the cluster have joined and are upgraded")
+	ErrNotUpgraded = errors.New("policies, limits and parameters can be set once " + upgrade.Members)
 )
 
 func checkName(what, name string) error {

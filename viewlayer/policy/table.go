@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -132,8 +133,8 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 	if err := t.Check(p); err != nil {
 		return false, err
 	}
-	if !t.store.AllHaveRevision(Revision) {
-		return false, ErrNotUpgraded
+	if err := upgrade.Check(t.store, Revision, ErrNotUpgraded); err != nil {
+		return false, err
 	}
 	key, value := vhostKey(p.Vhost, p.id()), p.encode()
 	old, exists := t.store.Get(key)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -27,7 +28,7 @@ var sourceName, connectionName, clientName = []byte("source"), []byte("connectio
 
 // ErrNotUpgraded refuses a delayed message while an older node could lead the cluster, because that
 // node would not release it.
-var ErrNotUpgraded = errors.New("delayed messages are supported once all members of the cluster have joined and are upgraded")
+var ErrNotUpgraded = errors.New("delayed messages are supported once " + upgrade.Members)
 
 // FindInbox returns the shard that takes new delayed messages, if it exists.
 func FindInbox(s *logstore.Store) (inbox logstore.Shard, exists bool) {

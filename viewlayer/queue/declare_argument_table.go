@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -21,14 +22,13 @@ const (
 	argMaxPriority   = "x-max-priority"
 )
 
-// support says how older nodes of a cluster cope with an argument.
-type support uint8
+// support says how older nodes of a cluster cope with an argument. A positive value is a revision:
+// the argument is hidden from the first release, and refused until all members have the revision.
+type support int
 
 const (
-	allNodes       support = iota // the first release serves the argument
-	olderIgnore                   // hidden from the first release, which does no harm without it
-	upgradedNodes                 // hidden likewise, and refused until all members are upgraded
-	secondRevision                // hidden likewise, and refused until all members have revision 2
+	allNodes    support = 0  // the first release serves the argument
+	olderIgnore support = -1 // hidden from the first release, which does no harm without it
 )
 
 // queueArgument is an argument of queue.declare that has a meaning.
@@ -55,25 +55,25 @@ var queueArguments = []queueArgument{
 
 	{"x-undelivered", allNodes, readUndelivered}, // nothing is kept while a node would ignore it
 
-	{"x-dead-letter-exchange", upgradedNodes, readLetterExchange},
-	{"x-dead-letter-routing-key", upgradedNodes, readLetterKey},
-	{"x-dead-letter-strategy", upgradedNodes, readLetterStrategy},
+	{"x-dead-letter-exchange", revision.First, readLetterExchange},
+	{"x-dead-letter-routing-key", revision.First, readLetterKey},
+	{"x-dead-letter-strategy", revision.First, readLetterStrategy},
 
-	{"x-max-length", upgradedNodes, whole(0, never, func(r *rules, n int64) { r.length.most.messages = n })},
-	{argMaxBytes, upgradedNodes, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
-	{"x-overflow", upgradedNodes, readOverflow},
+	{"x-max-length", revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.messages = n })},
+	{argMaxBytes, revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
+	{"x-overflow", revision.First, readOverflow},
 
-	{argMaxPriority, upgradedNodes, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
-	{"x-single-active-consumer", upgradedNodes, func(a *arguments, name string, r *rules) { r.singleActive = a.flag(name) }},
+	{argMaxPriority, revision.First, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
+	{"x-single-active-consumer", revision.First, func(a *arguments, name string, r *rules) { r.singleActive = a.flag(name) }},
 
-	{argRetryMin, upgradedNodes, readRetryMin},
-	{"x-delayed-retry-max", upgradedNodes, readRetryMax},
-	{"x-delayed-retry-type", upgradedNodes, readRetryType},
+	{argRetryMin, revision.First, readRetryMin},
+	{"x-delayed-retry-max", revision.First, readRetryMax},
+	{"x-delayed-retry-type", revision.First, readRetryType},
 
-	{argDedup, upgradedNodes, readDedup},
+	{argDedup, revision.First, readDedup},
 
-	{argMaxAge, upgradedNodes, onlyStreams},
-	{argSegmentBytes, upgradedNodes, onlyStreams},
+	{argMaxAge, revision.First, onlyStreams},
+	{argSegmentBytes, revision.First, onlyStreams},
 }
 
 // findArgument returns the row of an argument, if the argument has a meaning.
@@ -83,8 +83,11 @@ func findArgument(name string) (queueArgument, bool) {
 			return row, true
 		}
 	}
-	if _, ok := topic.SettingOfArgument(name); ok || name == argPartitions {
-		return queueArgument{name: name, support: secondRevision}, true // see declare_settings.go and declare_partitions.go
+	switch setting, ok := topic.SettingOfArgument(name); { // see declare_settings.go and declare_partitions.go
+	case topic.IsSchemaSetting(setting):
+		return queueArgument{name: name, support: support(topic.SchemaRevision(setting))}, true
+	case ok || name == argPartitions:
+		return queueArgument{name: name, support: revision.TopicSettings}, true
 	}
 	return queueArgument{}, false
 }
@@ -92,22 +95,21 @@ func findArgument(name string) (queueArgument, bool) {
 // supportOf returns how older nodes cope with one argument of a declaration.
 func supportOf(f message.Field) support {
 	if string(f.Name) == argType && isStreamType(f.Value) {
-		return upgradedNodes
+		return revision.First
 	}
 	row, _ := findArgument(string(f.Name))
 	return row.support
 }
 
-const needsUpgrade = "it is supported once all members of the cluster have joined and are upgraded"
+func (v *View) needsUpgrade(needed int) string {
+	return "it is supported once " + upgrade.Obstacle(v.store, needed)
+}
 
 // checkUpgraded refuses the arguments that an older member of the cluster would get wrong.
 func (v *View) checkUpgraded(d Declaration) error {
 	for it := d.Arguments.Fields(); it.Next(); {
-		s := supportOf(it.Field())
-		setting, _ := topic.SettingOfArgument(string(it.Field().Name))
-		if topic.IsSchemaSetting(setting) && !v.store.AllHaveRevision(topic.SchemaRevision(setting)) ||
-			s == upgradedNodes && !v.store.AllUpgraded() || s == secondRevision && !v.store.AllHaveRevision(revision.TopicSettings) {
-			return &ArgumentError{d.Name, string(it.Field().Name), needsUpgrade}
+		if needed := int(supportOf(it.Field())); needed > 0 && !v.store.AllHaveRevision(needed) {
+			return &ArgumentError{d.Name, string(it.Field().Name), v.needsUpgrade(needed)}
 		}
 	}
 	return nil

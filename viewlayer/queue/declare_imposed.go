@@ -194,7 +194,7 @@ func (v *View) CheckPolicy(definition message.Table) error {
 		key := string(it.Field().Name)
 		switch setting, _ := topic.SettingOfArgument(argumentPrefix + key); {
 		case topic.SchemaRevision(setting) == revision.SchemaPins && !v.store.AllHaveRevision(revision.SchemaPins):
-			return fmt.Errorf("'%s': %s", key, needsUpgrade)
+			return fmt.Errorf("'%s': %s", key, v.needsUpgrade(revision.SchemaPins))
 		case argumentPrefix+key == argMaxAge:
 			ofStream.Value(argMaxAge, it.Field().Value)
 		case policy.IsQueueKey(key):

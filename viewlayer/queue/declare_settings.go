@@ -86,7 +86,7 @@ func (v *View) addDefaultPolicy(d Declaration, s *topic.Spec) error {
 		return nil
 	}
 	if !v.store.AllHaveRevision(revision.TopicSettings) {
-		return &ArgumentError{d.Name, argAckPolicy, "the broker's queue.ack_policy asks for it, and " + needsUpgrade}
+		return &ArgumentError{d.Name, argAckPolicy, "the broker's queue.ack_policy asks for it, and " + v.needsUpgrade(revision.TopicSettings)}
 	}
 	return s.Set(topic.ConfigAckPolicy, v.ackPolicy.String())
 }

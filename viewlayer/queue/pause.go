@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -111,8 +112,8 @@ func (q *Queue) checkPausable(operation string) error {
 	if q.rules().stream {
 		return &StreamError{q.t.Namespace, q.t.Name, operation}
 	}
-	if !q.v.store.AllHaveRevision(revision.Pauses) { // an older node would go on delivering
-		return q.refuseMove("cannot be paused or moved until all members of the cluster have joined and are upgraded")
+	if obstacle := upgrade.Obstacle(q.v.store, revision.Pauses); obstacle != "" { // an older node would go on delivering
+		return q.refuseMove("cannot be paused or moved until " + obstacle)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
@@ -101,12 +102,12 @@ func Check(e Entity, changes []Change) error {
 const entitiesMax = 10_000
 
 // ErrNotUpgraded refuses a change that some nodes would ignore.
-var ErrNotUpgraded = errors.New("quotas can be set once all members of the cluster have joined and are upgraded")
+var ErrNotUpgraded = errors.New("quotas can be set once " + upgrade.Members)
 
 // Alter changes the rates of an entity durably, all or none. Meters follow after Refresh.
 func (t *Table) Alter(ctx context.Context, e Entity, changes []Change) error {
-	if !t.opts.Store.AllHaveRevision(revision.Quotas) {
-		return ErrNotUpgraded
+	if err := upgrade.Check(t.opts.Store, revision.Quotas, ErrNotUpgraded); err != nil {
+		return err
 	}
 	if err := Check(e, changes); err != nil {
 		return err

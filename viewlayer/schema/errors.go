@@ -3,6 +3,8 @@ package schema
 import (
 	"errors"
 	"fmt"
+
+	"github.com/polylog-broker/polylog/internal/upgrade"
 )
 
 // Code is the number that Confluent's registry gives an error. Clients branch on it.
@@ -50,7 +52,7 @@ func Is(err error, code Code) bool {
 }
 
 // ErrNotUpgraded refuses a change while an older node, which knows no schemas, is in the cluster.
-var ErrNotUpgraded = Refuse(NotPermitted, "schemas can be stored once all members of the cluster have joined and are upgraded")
+var ErrNotUpgraded = Refuse(NotPermitted, "schemas can be stored once %s", upgrade.Members)
 
 func noSubject(subject string) error {
 	return Refuse(NoSubject, "the subject '%s' is not found", subject)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
@@ -30,8 +31,8 @@ type Assumed struct {
 
 // Foresee returns what Import would return after the assumed versions, and changes nothing.
 func (v Vhost) Foresee(ctx context.Context, x Version, s Schema, assumed []Assumed) (isNew bool, err error) {
-	if !v.r.Store.AllHaveRevision(revision.Schemas) {
-		return false, ErrNotUpgraded
+	if err := upgrade.Check(v.r.Store, revision.Schemas, ErrNotUpgraded); err != nil {
+		return false, err
 	}
 	v.assumed = &assumed
 	return (&change{Vhost: v}).copyVersion(ctx, x, s)

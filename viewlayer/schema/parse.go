@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format/avro"
@@ -70,7 +71,7 @@ func (v Vhost) checkFlaw(s *Schema, parsed format.Schema, isImport bool) error {
 	case flaw.IsGrave && !isImport:
 		return Refuse(InvalidSchema, "invalid %s schema: %v", s.Type, flaw.Reason)
 	case !v.r.Store.AllHaveRevision(revision.FlawedSchemas):
-		return Refuse(InvalidSchema, "this %s schema is taken once all members of the cluster have joined and are upgraded: %v", s.Type, flaw.Reason)
+		return Refuse(InvalidSchema, "this %s schema is taken once %s: %v", s.Type, upgrade.Obstacle(v.r.Store, revision.FlawedSchemas), flaw.Reason)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
@@ -47,8 +48,8 @@ func (c *change) remove(key string) {
 // change calls plan, and commits its operations durably unless the registry has changed meanwhile.
 // In that case it starts again. In a cluster it returns once the other nodes have the change too.
 func (v Vhost) change(ctx context.Context, plan func(*change) error) error {
-	if !v.r.Store.AllHaveRevision(revision.Schemas) {
-		return ErrNotUpgraded
+	if err := upgrade.Check(v.r.Store, revision.Schemas, ErrNotUpgraded); err != nil {
+		return err
 	}
 	for {
 		seq, err := v.try(ctx, plan)

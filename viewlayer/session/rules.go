@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -112,9 +113,9 @@ func (v *View) storeRules() error {
 	if err != nil || slices.Equal(old.current, v.opts.Rules) {
 		return err
 	}
-	if !v.store.AllHaveRevision(revision.MQTTRules) {
+	if obstacle := upgrade.Obstacle(v.store, revision.MQTTRules); obstacle != "" {
 		if !v.rulesWait.Swap(true) {
-			v.opts.log.Warnf("mqtt.rules take effect when all nodes of the cluster are upgraded")
+			v.opts.log.Warnf("mqtt.rules take effect once %s", obstacle)
 		}
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
@@ -24,8 +25,8 @@ func (e *IncompleteError) Error() string {
 // Without force, the error is an *IncompleteError if objects are missing, since the bucket may then
 // be the wrong one.
 func (o *Owner) Adopt(ctx context.Context, force bool) error {
-	if !o.store.AllHaveRevision(revision.Tiers) {
-		return ErrNotUpgraded
+	if err := upgrade.Check(o.store, revision.Tiers, ErrNotUpgraded); err != nil {
+		return err
 	}
 	if force || o.store.CountAllObjects().Live == 0 {
 		if err := o.initBucket(ctx); err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -21,8 +22,7 @@ var (
 	ErrNoRound = errors.New("the bucket has nothing of this broker yet")
 
 	// ErrNotUpgraded means that a program may read this log that knows nothing of the bucket.
-	ErrNotUpgraded = errors.New("the bucket is used once all members of the cluster have joined and are upgraded, " +
-		"and without storage.downgradable")
+	ErrNotUpgraded = errors.New("the bucket is used once " + upgrade.Members)
 
 	errOtherBucket = errors.New("this is not the bucket that the broker has used before")
 )
@@ -143,8 +143,8 @@ func (o *Owner) note(err error) {
 
 // compare reads both rounds. m is empty if the bucket has none and this log may write the first.
 func (o *Owner) compare(ctx context.Context) (r round, m mark, err error) {
-	if !o.store.AllHaveRevision(revision.Tiers) {
-		return r, m, ErrNotUpgraded
+	if err := upgrade.Check(o.store, revision.Tiers, ErrNotUpgraded); err != nil {
+		return r, m, err
 	}
 	m, markErr := o.readMark(ctx)
 	absent := errors.Is(markErr, bucket.ErrNotFound) || errors.Is(markErr, bucket.ErrNoBucket)

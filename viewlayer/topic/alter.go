@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
@@ -144,7 +145,7 @@ func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error
 		case t.IsReadOnly():
 			return nil, &ConfigError{change.Name, change.Value, "the topic is the broker's own"}
 		case t.IsQueue() && !c.store.AllHaveRevision(revision.TopicSettings): // an older node applies no setting to a queue
-			return nil, &ConfigError{change.Name, change.Value, needsUpgrade}
+			return nil, &ConfigError{change.Name, change.Value, c.needsUpgrade(revision.TopicSettings)}
 		case t.Importing && change.Name == ConfigAckPolicy && cmp.Or(config[ConfigAckPolicy], Retain.String()) != Retain.String():
 			return nil, &ConfigError{change.Name, change.Value, "the topic is being imported, and keeps its records until that is finished"}
 		}
@@ -159,7 +160,9 @@ func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error
 	return config, c.CheckUpgraded(added)
 }
 
-const needsUpgrade = "it can be set once all members of the cluster have joined and are upgraded"
+func (c *Catalog) needsUpgrade(needed int) string {
+	return "it can be set once " + upgrade.Obstacle(c.store, needed)
+}
 
 // CheckUpgraded returns a *ConfigError for a setting that an older member of the cluster ignores,
 // or that needs a bucket when there is none.
@@ -179,7 +182,7 @@ func (c *Catalog) CheckUpgraded(config map[string]string) error {
 			needed = revision.GroupKeys
 		}
 		if value, set := config[s.Name]; set && !c.store.AllHaveRevision(needed) {
-			return &ConfigError{s.Name, value, needsUpgrade}
+			return &ConfigError{s.Name, value, c.needsUpgrade(needed)}
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
@@ -51,9 +52,10 @@ func (c *Catalog) CheckGrowth(t *Topic, partitions int) error {
 		return fixed("a stream has one partition")
 	case t.MovedTo != "" && partitions > MovedPartitionsMax:
 		return fixed(fmt.Sprintf("a moved queue has at most %d", MovedPartitionsMax))
-	case !c.store.AllHaveRevision(revision.QueuePartitions), // an older node would go on with the partitions that it knows
-		t.Priorities != nil && !c.store.AllHaveRevision(revision.QuorumGrowth):
-		return fixed("that is possible once all members of the cluster have joined and are upgraded")
+	case !c.store.AllHaveRevision(revision.QueuePartitions): // an older node would go on with the partitions that it knows
+		return fixed("that is possible once " + upgrade.Obstacle(c.store, revision.QueuePartitions))
+	case t.Priorities != nil && !c.store.AllHaveRevision(revision.QuorumGrowth):
+		return fixed("that is possible once " + upgrade.Obstacle(c.store, revision.QuorumGrowth))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
@@ -42,8 +43,8 @@ func (c *Catalog) ImportSource(t *Topic) string {
 
 // CanImport returns an *ImportError if an older member of the cluster would ignore an import.
 func (c *Catalog) CanImport(name string) error {
-	if !c.store.AllHaveRevision(revision.Imports) {
-		return &ImportError{name, "can be imported once all members of the cluster have joined and are upgraded"}
+	if obstacle := upgrade.Obstacle(c.store, revision.Imports); obstacle != "" {
+		return &ImportError{name, "can be imported once " + obstacle}
 	}
 	return nil
 }

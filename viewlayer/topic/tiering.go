@@ -41,7 +41,7 @@ func (c *Catalog) CheckBucket(config map[string]string) error {
 	case c.store.Bucket() == nil:
 		return &ConfigError{ConfigRemoteStorage, "true", "the broker has no bucket; set tier.url"}
 	case !c.store.AllHaveRevision(revision.Tiers):
-		return &ConfigError{ConfigRemoteStorage, "true", needsUpgrade + ", and without storage.downgradable"}
+		return &ConfigError{ConfigRemoteStorage, "true", c.needsUpgrade(revision.Tiers)}
 	}
 	return nil
 }

@@ -3,11 +3,13 @@ package transaction
 import (
 	"errors"
 	"fmt"
+
+	"github.com/polylog-broker/polylog/internal/upgrade"
 )
 
 // These are the reasons for which a request is refused. Nothing was changed then.
 var (
-	ErrNotUpgraded = errors.New("transactions are supported once all members of the cluster have joined and are upgraded")
+	ErrNotUpgraded = errors.New("transactions are supported once " + upgrade.Members)
 	ErrInvalidID   = fmt.Errorf("a transactional id has 1 to %d bytes", idMax)
 	ErrTimeout     = errors.New("the transaction timeout is out of range")
 	ErrUnknownID   = errors.New("the transactional id is unknown, has expired, or belongs to another producer id")

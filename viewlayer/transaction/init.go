@@ -4,15 +4,18 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // Init gives a transactional id to a producer, aborts the id's open transaction and fences every
 // earlier producer. A producer that names its session goes on only if no other has taken the id
 // (KIP-360). The result is durable.
 func (c *Coordinator) Init(ctx context.Context, p Producer, timeout time.Duration) (s Session, err error) {
-	switch {
-	case !c.IsServed():
-		return NoSession, ErrNotUpgraded
+	switch err := upgrade.Check(c.store, revision.Transactions, ErrNotUpgraded); {
+	case err != nil:
+		return NoSession, err
 	case p.ID == "" || len(p.ID) > idMax:
 		return NoSession, ErrInvalidID
 	case timeout <= 0 || timeout > c.opts.TimeoutMax:

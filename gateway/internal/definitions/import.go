@@ -17,6 +17,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
@@ -160,8 +161,8 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 		return loaded, nil
 	}
 	// Without this check, the queues of a file could be created and its policies refused.
-	if !c.Store.AllHaveRevision(policy.Revision) {
-		return none, fmt.Errorf("%w: all members of the cluster must have joined and be upgraded", ErrUnfinished)
+	if obstacle := upgrade.Obstacle(c.Store, policy.Revision); obstacle != "" {
+		return none, fmt.Errorf("%w: it goes on once %s", ErrUnfinished, obstacle)
 	}
 	if err := im.applyAll(steps); err != nil {
 		return none, fmt.Errorf("%w: %w", ErrUnfinished, err)

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -25,7 +27,7 @@ func (im *importing) readVhost(f *api.Fields) (func() error, error) {
 	v, err := ReadVhost(im.Call, f.Required("name"), f)
 	if old, _ := im.Table.Vhost(v.Name); v.Protected && !old.Protected && !im.Table.CanProtect() {
 		v.Protected = false
-		im.warn("the vhost %.255q is NOT protected from deletion: all members of the cluster must be upgraded first", v.Name)
+		im.warn("the vhost %.255q is NOT protected from deletion, which is possible once %s", v.Name, upgrade.Obstacle(im.Store, revision.ProtectedVhosts))
 	}
 	im.vhosts[v.Name] = v
 	return im.withLimits(LimitsOfVhost(v.Name), f, func() error { return second(SetVhost(im.Call, v)) }, cmp.Or(err, v.Check()))

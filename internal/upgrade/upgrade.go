@@ -1,0 +1,52 @@
+// Package upgrade words the refusal of a feature that not every reader of the log knows yet. All
+// features refuse through it, so that each refusal names the true cause.
+package upgrade
+
+import (
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+// These obstacles each end a sentence such as "quotas can be set once".
+const (
+	// Members is the obstacle during a rolling upgrade.
+	Members      = "all members of the cluster have joined and are upgraded"
+	ownSetting   = "storage.downgradable is off"
+	otherSetting = Members + ", and " + ownSetting + " on each"
+)
+
+// Obstacle returns what must happen before the features of a revision can be used, or "".
+func Obstacle(s *logstore.Store, needed int) string {
+	switch {
+	case s.AllHaveRevision(needed):
+		return ""
+	case s.Revision() < needed:
+		return ownSetting
+	case s.AllUpgraded() && !s.AllHaveRevision(revision.First+1): // the setting announces the first
+		return otherSetting
+	}
+	return Members
+}
+
+// Check returns nil if the features of a revision can be used. Otherwise the error wraps kind,
+// whose text must name Members, and names the present obstacle in its place.
+func Check(s *logstore.Store, needed int, kind error) error {
+	switch obstacle := Obstacle(s, needed); obstacle {
+	case "":
+		return nil
+	case Members:
+		return kind
+	default:
+		return refusal{kind, obstacle}
+	}
+}
+
+type refusal struct {
+	kind     error
+	obstacle string
+}
+
+func (r refusal) Error() string { return strings.Replace(r.kind.Error(), Members, r.obstacle, 1) }
+func (r refusal) Unwrap() error { return r.kind }
