@@ -87,6 +87,8 @@ var forViews = []string{"internal/upgrade"}
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{
 	"viewlayer/queue":   {"viewlayer/delay", "viewlayer/group"}, // for the model test and for moves
+	"viewlayer/topic":   {"viewlayer/queue"},                    // to check its optional methods
+	"viewlayer/group":   {"viewlayer/queue"},                    // the same
 	"viewlayer/session": {"viewlayer/dedup"},                    // a publish.Gate names its Check
 	"protocols/amqp":    loginsForTests,
 	"protocols/amqp10":  loginsForTests,

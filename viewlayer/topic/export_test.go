@@ -1,0 +1,7 @@
+package topic
+
+// QueueView has the methods that the catalog finds by type assertion.
+type QueueView interface {
+	grower
+	settler
+}
