@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -75,7 +76,7 @@ func (r *Router) autoDelete(ctx context.Context, id string) error {
 	if x == nil || !x.AutoDelete {
 		return nil
 	}
-	return untilNoConflict(func() error {
+	return update.Run(ctx, r.store, update.CallerCaughtUp, func() error {
 		stamp, inUse := r.usage(x)
 		now, err := r.find(x.Namespace, x.Name) // a policy may have changed its value
 		if stamp == nil || inUse || err != nil || now.id != id {

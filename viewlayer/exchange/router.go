@@ -2,11 +2,11 @@ package exchange
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -81,22 +81,11 @@ func (r *Router) CatchUp(ctx context.Context) error {
 // It then waits until the state is durable, even if the request changed nothing: the client may
 // rely on an equal request that is not on the disk yet.
 func (r *Router) update(ctx context.Context, try func() error) error {
-	if err := r.store.CatchUp(ctx); err != nil {
-		return err
-	}
 	defer r.Refresh()
-	if err := untilNoConflict(try); err != nil {
+	if err := update.Run(ctx, r.store, update.CatchUpFirst, try); err != nil {
 		return err
 	}
 	return r.store.AwaitDurable(ctx)
-}
-
-func untilNoConflict(try func() error) error {
-	for {
-		if err := try(); !errors.Is(err, logstore.ErrConflict) {
-			return err
-		}
-	}
 }
 
 // commit changes exchanges or bindings, without waiting for the disk. The version is the last

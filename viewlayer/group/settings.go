@@ -16,6 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -204,15 +205,13 @@ func (c *Coordinator) commitOnce(ctx context.Context, n groupName, plan func() (
 	if err := n.check(); err != nil {
 		return err
 	}
-	for {
+	return update.Run(ctx, c.opts.Store, update.CallerCaughtUp, func() error {
 		txn, err := plan()
-		if err != nil {
-			return err
+		if err == nil {
+			_, err = c.opts.Store.Commit(ctx, txn)
 		}
-		if _, err = c.opts.Store.Commit(ctx, txn); !errors.Is(err, logstore.ErrConflict) {
-			return err
-		}
-	}
+		return err
+	})
 }
 
 // values returns a function that gives the value of a group's setting. Settings that cannot be

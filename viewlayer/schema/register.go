@@ -17,6 +17,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
 const (
@@ -51,18 +52,18 @@ func (v Vhost) change(ctx context.Context, plan func(*change) error) error {
 	if err := upgrade.Check(v.r.Store, revision.Schemas, ErrNotUpgraded); err != nil {
 		return err
 	}
-	for {
-		seq, err := v.try(ctx, plan)
-		if errors.Is(err, logstore.ErrConflict) {
-			continue
-		} else if err != nil {
-			return err
-		}
-		if err := v.r.Store.AwaitDurable(ctx); err != nil || seq == 0 {
-			return err
-		}
-		return v.r.awaitOtherNodes(ctx, seq)
+	var seq uint64
+	err := update.Run(ctx, v.r.Store, update.CallerCaughtUp, func() (err error) {
+		seq, err = v.try(ctx, plan)
+		return err
+	})
+	if err != nil {
+		return err
 	}
+	if err := v.r.Store.AwaitDurable(ctx); err != nil || seq == 0 {
+		return err
+	}
+	return v.r.awaitOtherNodes(ctx, seq)
 }
 
 // try returns the number of its transaction, or 0 if the plan changes nothing.

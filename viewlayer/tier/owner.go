@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
 var (
@@ -115,13 +116,13 @@ func (o *Owner) withRound(ctx context.Context, step func(context.Context) (round
 		return round{}, err
 	}
 	defer o.rounds.release()
-	for {
-		r, err := step(ctx)
-		if !errors.Is(err, logstore.ErrConflict) {
-			o.note(err)
-			return r, err
-		}
-	}
+	var r round
+	err := update.Run(ctx, o.store, update.CallerCaughtUp, func() (err error) {
+		r, err = step(ctx)
+		return err
+	})
+	o.note(err)
+	return r, err
 }
 
 func (o *Owner) note(err error) {

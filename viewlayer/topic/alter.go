@@ -3,7 +3,6 @@ package topic
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
 // Operation is what a Change does to its setting. The numbers are Kafka's (KIP-339).
@@ -110,7 +110,7 @@ func (c Change) applyTo(list string) string {
 // Alter applies all the changes or none, durably. Concurrent changes to other settings are kept.
 // The error is a *ConfigError, an *UnknownError if the topic is gone, or the store's.
 func (c *Catalog) Alter(ctx context.Context, t *Topic, changes []Change) error {
-	for {
+	return c.update(ctx, t, func(t *Topic) error {
 		config, err := c.Validate(t, changes)
 		if err != nil {
 			return err
@@ -120,18 +120,27 @@ func (c *Catalog) Alter(ctx context.Context, t *Topic, changes []Change) error {
 		altered.policyChanged = t.policyChanged || altered.AckPolicy != t.AckPolicy
 		put := logstore.Put(t.key, altered.encode(len(t.Shards)))
 		res, err := c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}, MakesRoom: true})
-		if err == nil {
-			c.changed(t)
-			c.spreadRules(ctx, res.Seq, t)
-			return nil
-		}
-		if !errors.Is(err, logstore.ErrConflict) {
+		if err != nil {
 			return fmt.Errorf("changing the settings of topic '%s': %w", t.Name, err)
 		}
-		if t, err = c.Current(t); err != nil {
-			return err
+		c.changed(t)
+		c.spreadRules(ctx, res.Seq, t)
+		return nil
+	})
+}
+
+// update calls try with a version of a topic, and after each conflict with the current one.
+func (c *Catalog) update(ctx context.Context, t *Topic, try func(*Topic) error) error {
+	isFirst := true
+	return update.Run(ctx, c.store, update.CallerCaughtUp, func() (err error) {
+		if !isFirst {
+			if t, err = c.Current(t); err != nil {
+				return err
+			}
 		}
-	}
+		isFirst = false
+		return try(t)
+	})
 }
 
 // Validate returns the settings that Alter would store, or the *ConfigError that it would return.

@@ -2,11 +2,11 @@ package topic
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
 // A Kafka consumer without a group stores its position elsewhere. A queue that adopts an implicit
@@ -47,7 +47,7 @@ func (c *Catalog) WasFetched(t *Topic) (never logstore.Condition, fetched bool) 
 }
 
 func (c *Catalog) storeFetched(ctx context.Context, t *Topic) error {
-	for {
+	return update.Run(ctx, c.store, update.CallerCaughtUp, func() error {
 		t, err := c.Current(t)
 		if err != nil || t.Implicit == Explicit {
 			return nil // the topic is deleted or adopted
@@ -56,10 +56,8 @@ func (c *Catalog) storeFetched(ctx context.Context, t *Topic) error {
 			If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{logstore.Put(t.fetchedKey(), []byte{1})},
 			Wait: logstore.Relaxed, MakesRoom: true,
 		})
-		if !errors.Is(err, logstore.ErrConflict) {
-			return err
-		}
-	}
+		return err
+	})
 }
 
 // storeNotedFetches stores the keys that NoteFetch could not.

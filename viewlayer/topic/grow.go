@@ -2,7 +2,6 @@ package topic
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/internal/upgrade"
@@ -64,22 +63,17 @@ func (c *Catalog) CheckGrowth(t *Topic, partitions int) error {
 // priorities by that. The error is a *GrowthError, a *PartitionsError, a *FixedPartitionsError, an
 // *UnknownError if the topic is gone, or the store's.
 func (c *Catalog) Grow(ctx context.Context, t *Topic, partitions int) error {
-	for {
+	return c.update(ctx, t, func(t *Topic) error {
 		txn, err := c.growth(t, partitions)
 		if err != nil {
 			return err
 		}
-		if _, err = c.store.Commit(ctx, txn); err == nil {
-			c.changed(t)
-			return nil
-		}
-		if !errors.Is(err, logstore.ErrConflict) {
+		if _, err = c.store.Commit(ctx, txn); err != nil {
 			return fmt.Errorf("adding partitions to topic '%s': %w", t.Name, err)
 		}
-		if t, err = c.Current(t); err != nil {
-			return err
-		}
-	}
+		c.changed(t)
+		return nil
+	})
 }
 
 func (c *Catalog) growth(t *Topic, partitions int) (txn logstore.Txn, err error) {

@@ -2,7 +2,6 @@ package topic
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
 // Producers and plain fetches leave no key behind that says who depends on a topic. So their first
@@ -92,7 +92,10 @@ func (c *Catalog) StoreReliances(ctx context.Context) error {
 
 // storeMarks leaves out deleted topics, and all while a member of the cluster cannot read the mark.
 func (c *Catalog) storeMarks(ctx context.Context, topics []*Topic) error {
-	for c.store.AllHaveRevision(revision.ImplicitTopics) {
+	if !c.store.AllHaveRevision(revision.ImplicitTopics) {
+		return nil
+	}
+	return update.Run(ctx, c.store, update.CallerCaughtUp, func() error {
 		txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}
 		var unmarked []*Topic
 		for _, t := range topics {
@@ -105,13 +108,9 @@ func (c *Catalog) storeMarks(ctx context.Context, topics []*Topic) error {
 			return nil
 		}
 		_, err := c.store.Commit(ctx, txn)
-		if errors.Is(err, logstore.ErrConflict) {
-			continue
-		}
 		for _, t := range unmarked {
 			c.changed(t)
 		}
 		return err
-	}
-	return nil
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -87,21 +88,13 @@ var errAgain = errors.New("the next step is due")
 // retry repeats an attempt after conflicts. In a cluster it catches up before it believes a
 // refusal.
 func (c *Coordinator) retry(ctx context.Context, attempt func() error) error {
-	for current := !c.store.IsFollowing(); ; {
-		switch err := attempt(); {
-		case errors.Is(err, logstore.ErrConflict) || errors.Is(err, errAgain):
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-		case !current && dependsOnState(err):
-			if err := c.store.CatchUp(ctx); err != nil {
-				return err
-			}
-			current = true
-		default:
-			return err
+	return update.Run(ctx, c.store, update.CatchUpToRefuse(dependsOnState), func() error {
+		err := attempt()
+		if errors.Is(err, errAgain) {
+			return logstore.ErrConflict
 		}
-	}
+		return err
+	})
 }
 
 func (c *Coordinator) now() int64 { return c.opts.Now().UnixMilli() }
