@@ -4,8 +4,9 @@ import (
 	"context"
 	"net"
 	"sync"
-	"sync/atomic"
+	"time"
 
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -29,7 +30,7 @@ type Server struct {
 
 	txnConnections txnConnections
 
-	complained atomic.Int64 // when something was last complained of, Unix seconds
+	complaints loglimit.Limiter
 
 	redirecting chan struct{} // closed when Redirect begins
 	redirect    sync.Once
@@ -90,10 +91,9 @@ func (s *Server) Drain(ctx context.Context) error {
 	return s.roster.Drain(ctx, (*connection).drain, func(c *connection) { c.cut(context.Cause(ctx)) })
 }
 
-// complain tells the operator of what comes again as often as clients try again: once in a second.
+// complain logs a warning at most once a second, because clients repeat its cause.
 func (s *Server) complain(format string, args ...any) {
-	now := s.opts.Now().Unix()
-	if last := s.complained.Load(); last != now && s.complained.CompareAndSwap(last, now) {
+	if s.complaints.Due(s.opts.Now(), time.Second) {
 		s.opts.log.Warnf(format, args...)
 	}
 }

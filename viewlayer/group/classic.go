@@ -213,7 +213,7 @@ func (g *classic) checkGeneration(memberID, instanceID string, generation int32)
 	return m, nil
 }
 
-// alive puts the member's session off.
+// alive extends the member's session timeout.
 func (m *member) alive(now time.Time) { m.deadline = now.Add(m.session) }
 
 // expires says when the member is taken for dead; false: it waits for an answer and lives.

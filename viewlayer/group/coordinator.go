@@ -11,6 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
@@ -120,7 +121,7 @@ type Coordinator struct {
 	cutOff time.Time // when Tick found that there is no majority; zero: there is one
 	closed bool
 
-	refusalLogged time.Time // see admitGroup
+	refusals loglimit.Limiter // see admitGroup
 
 	taking sync.Mutex // guards taken; held while groups are taken over
 	taken  uint64     // the term whose groups are in memory
@@ -485,7 +486,7 @@ func (c *Coordinator) Heartbeat(namespace, group, memberID, instanceID string, g
 	return g.heartbeat(c.opts.Now(), memberID, instanceID, generation)
 }
 
-// noticed puts the member's session off, though it cannot be told how its group is.
+// noticed extends the session timeout of a member whose heartbeat cannot be answered now.
 func (c *Coordinator) noticed(n groupName, memberID, instanceID string, generation int32) {
 	c.mu.Lock()
 	g := c.groups[n]

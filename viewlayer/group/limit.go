@@ -1,6 +1,8 @@
 package group
 
-import "time"
+import (
+	"time"
+)
 
 // refusalsLoggedEvery bounds the log lines of clients that keep joining over the limit.
 const refusalsLoggedEvery = time.Minute
@@ -15,8 +17,7 @@ func (c *Coordinator) admitGroup(name string) error {
 		return nil
 	}
 	err := &TooManyGroupsError{name, c.opts.GroupsMax}
-	if now.Sub(c.refusalLogged) >= refusalsLoggedEvery {
-		c.refusalLogged = now
+	if c.refusals.Due(now, refusalsLoggedEvery) {
 		c.opts.log.Warnf("%v", err)
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -53,7 +54,7 @@ type keeper struct {
 	Keeping
 	pausedUntil atomic.Int64 // Unix ms
 	// Each of three warnings is not repeated before its time, in Unix ms.
-	quietOfName, quietOfBound, quietOfDelayed atomic.Int64
+	quietOfName, quietOfBound, quietOfDelayed loglimit.Limiter
 }
 
 func readUndelivered(a *arguments, name string, r *rules) {
@@ -138,10 +139,7 @@ func (p *post) keepUnrouted(ctx context.Context, e *publish.Envelope) (fate, err
 func (k *keeper) hasVhost(name string) bool { return k.HasVhost == nil || k.HasVhost(name) }
 
 // mayWarn reports whether a warning is due, and then keeps it quiet for a while.
-func (v *View) mayWarn(quietUntil *atomic.Int64) bool {
-	now, quiet := v.now().UnixMilli(), quietUntil.Load()
-	return now >= quiet && quietUntil.CompareAndSwap(quiet, now+deathLogPause)
-}
+func (v *View) mayWarn(l *loglimit.Limiter) bool { return l.Due(v.now(), millis(deathLogPause)) }
 
 // mayKeep reports whether undelivered messages are kept at present.
 func (v *View) mayKeep() bool {

@@ -68,12 +68,10 @@ func (v Vhost) change(ctx context.Context, plan func(*change) error) error {
 
 // try returns the number of its transaction, or 0 if the plan changes nothing.
 func (v Vhost) try(ctx context.Context, plan func(*change) error) (seq uint64, err error) {
-	select {
-	case v.r.changing <- struct{}{}:
-		defer func() { <-v.r.changing }()
-	case <-ctx.Done():
-		return 0, ctx.Err()
+	if err := v.r.changing.LockContext(ctx); err != nil {
+		return 0, err
 	}
+	defer v.r.changing.Unlock()
 	head, _ := v.r.Store.Get(v.headKey())
 	before := numberAtEnd(head[:max(len(head)-4, 0)])
 	c := &change{Vhost: v, lastID: numberAtEnd(head), bytes: before}

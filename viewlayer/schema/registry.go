@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -63,8 +64,8 @@ type Options struct {
 // Registry holds the schemas of all vhosts. Its methods may be called from any goroutine.
 type Registry struct {
 	Options
-	// changing has a token while this node makes a change, so that its own changes do not conflict.
-	changing  chan struct{}
+	// changing is held while this node makes a change, so that its own changes do not conflict.
+	changing  waitlock.Lock
 	parsed    *cache
 	contracts contracts
 	tallies   tallies
@@ -73,7 +74,7 @@ type Registry struct {
 
 // Open returns the registry that a store holds.
 func Open(o Options) *Registry {
-	r := &Registry{Options: o, changing: make(chan struct{}, 1), tallies: tallies{all: map[contractKey]*Tally{}}}
+	r := &Registry{Options: o, changing: waitlock.New(), tallies: tallies{all: map[contractKey]*Tally{}}}
 	r.parsed = newCache(r.contracts.forget)
 	return r
 }

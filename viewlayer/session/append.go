@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -154,8 +155,7 @@ func (a *appender) noteMissed(packets []Incoming) {
 	if err == nil {
 		return
 	}
-	if quietUntil := a.v.fullQueueLog.Load(); a.now >= quietUntil &&
-		a.v.fullQueueLog.CompareAndSwap(quietUntil, a.now+lossLogEvery.Milliseconds()) {
+	if a.v.fullQueueLog.Due(time.UnixMilli(a.now), lossLogEvery) {
 		a.v.opts.log.Warnf("a queue that is bound to amq.topic misses MQTT messages: %q", err)
 	}
 }

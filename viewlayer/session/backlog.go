@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -100,7 +101,7 @@ type loss struct {
 }
 
 // lossLog limits the lines about one reader, which loses records all the time if it stays too slow.
-type lossLog struct{ quietUntil int64 } // Unix ms
+type lossLog struct{ loglimit.Limiter }
 
 const lossLogEvery = time.Minute
 
@@ -115,8 +116,7 @@ func (log *lossLog) note(v *View, namespace string, l loss, reader func() string
 	}
 	v.overtaken.Add(1)
 	v.skipped.Add(l.records)
-	if now := v.now(); now >= log.quietUntil {
-		log.quietUntil = now + lossLogEvery.Milliseconds()
+	if log.Due(time.UnixMilli(v.now()), lossLogEvery) {
 		v.opts.log.Warnf("%s skipped %d records of topic '%s': %s", reader(), l.records, l.topic, l.cause)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -104,7 +105,7 @@ type View struct {
 	horizons     sync.Map // logstore.Shard to *horizon
 	retainedPass retainedPass
 	groupsSwept  atomic.Int64 // Unix ms
-	fullQueueLog atomic.Int64 // Unix ms: until when the log says no more about full queues
+	fullQueueLog loglimit.Limiter
 
 	published, delivered, dropped, expired, overtaken, skipped, recordsRead, subscriptions atomic.Int64
 

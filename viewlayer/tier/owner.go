@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
+	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
 )
 
 var (
@@ -60,18 +61,18 @@ type Owner struct {
 	opts   OwnerOptions
 	log    logging.Printer
 
-	rounds   turn // is held while the round is compared or changed
-	sweeping turn
+	rounds   waitlock.Lock // is held while the round is compared or changed
+	sweeping waitlock.Lock
 	swept    bool // this process has begun a round for a sweep; sweeping guards it
 
-	taking   turn // is held while snapshots are made or deleted, and guards the fields below it
+	taking   waitlock.Lock // is held while snapshots are made or deleted, and guards the fields below it
 	pieces   pieceCache
 	failed   string // the token of this process's last snapshot that failed
 	failedAt time.Time
 
 	kept keptTotals
 
-	trying turn
+	trying waitlock.Lock
 	full   atomic.Bool // the bucket has refused a write for lack of room since the last sweep
 
 	mu       sync.Mutex
@@ -80,25 +81,11 @@ type Owner struct {
 	foreign  bool  // the last look that had an answer found another owner
 }
 
-// turn is a lock whose waiters can give up, because its holder may be waiting for the bucket.
-type turn chan struct{}
-
-func (t turn) take(ctx context.Context) error {
-	select {
-	case t <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (t turn) release() { <-t }
-
 // NewOwner returns the Owner for a store that has a bucket. It makes no request.
 func NewOwner(store *logstore.Store, opts OwnerOptions) *Owner {
 	return &Owner{
 		store: store, bucket: store.Bucket(), opts: opts, log: logging.To(opts.Logger, nil),
-		rounds: make(turn, 1), sweeping: make(turn, 1), taking: make(turn, 1), trying: make(turn, 1),
+		rounds: waitlock.New(), sweeping: waitlock.New(), taking: waitlock.New(), trying: waitlock.New(),
 	}
 }
 
@@ -112,10 +99,10 @@ func (o *Owner) Confirm(ctx context.Context) (Round, error) {
 // withRound runs a step that compares or changes the round, and notes its outcome. It repeats the
 // step if another node has changed the round meanwhile.
 func (o *Owner) withRound(ctx context.Context, step func(context.Context) (round, error)) (round, error) {
-	if err := o.rounds.take(ctx); err != nil {
+	if err := o.rounds.LockContext(ctx); err != nil {
 		return round{}, err
 	}
-	defer o.rounds.release()
+	defer o.rounds.Unlock()
 	var r round
 	err := update.Run(ctx, o.store, update.CallerCaughtUp, func() (err error) {
 		r, err = step(ctx)

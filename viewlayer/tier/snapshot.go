@@ -50,10 +50,10 @@ type pieceCache struct {
 // since the last one began. It repeats only its own failed attempt sooner, because another node's
 // may still be under way.
 func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err error) {
-	if err := o.taking.take(ctx); err != nil {
+	if err := o.taking.LockContext(ctx); err != nil {
 		return 0, err
 	}
-	defer o.taking.release()
+	defer o.taking.Unlock()
 	var state snapshotState
 	if _, err := o.load(snapshotKey, &state); err != nil || o.opts.SnapshotInterval == 0 {
 		return snapshotPause, err
@@ -79,10 +79,10 @@ func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err erro
 // snapshot has everything that was confirmed before the call. Pieces that the bucket has already
 // are not uploaded again.
 func (o *Owner) TakeSnapshot(ctx context.Context, progress Progress) (*Snapshot, error) {
-	if err := o.taking.take(ctx); err != nil {
+	if err := o.taking.LockContext(ctx); err != nil {
 		return nil, err
 	}
-	defer o.taking.release()
+	defer o.taking.Unlock()
 	return o.takeSnapshot(ctx, progress)
 }
 
@@ -367,10 +367,10 @@ func (o *Owner) expireSnapshots(ctx context.Context) (err error) {
 	if o.opts.SnapshotInterval > 0 {
 		return nil
 	}
-	if err := o.taking.take(ctx); err != nil {
+	if err := o.taking.LockContext(ctx); err != nil {
 		return err
 	}
-	defer o.taking.release()
+	defer o.taking.Unlock()
 	a := &attempt{o: o}
 	if a.stored, err = o.load(snapshotKey, &a.state); err != nil {
 		return err

@@ -41,10 +41,10 @@ type death struct {
 // that have been so for Keep and that no snapshot needs, and reports missing objects. It does
 // nothing for a copy of the log.
 func (o *Owner) Sweep(ctx context.Context) (next time.Duration, err error) {
-	if err := o.sweeping.take(ctx); err != nil {
+	if err := o.sweeping.LockContext(ctx); err != nil {
 		return 0, err
 	}
-	defer o.sweeping.release()
+	defer o.sweeping.Unlock()
 	missing, err := o.sweep(ctx)
 	if errors.Is(err, ErrNotOwner) {
 		o.noteSweep(nil)

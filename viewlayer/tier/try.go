@@ -18,10 +18,10 @@ func (o *Owner) Try(ctx context.Context, node string, isOwner bool) error {
 	// All requests share one limit, because an operator waits.
 	ctx, cancel := context.WithTimeout(ctx, requestLimit)
 	defer cancel()
-	if err := o.trying.take(ctx); err != nil {
+	if err := o.trying.LockContext(ctx); err != nil {
 		return fmt.Errorf("an earlier trial of the bucket has not ended: %w", err)
 	}
-	defer o.trying.release()
+	defer o.trying.Unlock()
 	prefix := trialsOf(o.opts.Cluster)
 	if err := o.bucket.List(ctx, prefix, func(bucket.Entry) error { return nil }); err != nil || !isOwner {
 		return err

@@ -40,3 +40,11 @@ func (l Lock) LockUntil(ctx context.Context, timeout <-chan time.Time) bool {
 	}
 	return false
 }
+
+// LockContext waits for the lock, and returns the error of ctx if that ends first.
+func (l Lock) LockContext(ctx context.Context) error {
+	if l.LockUntil(ctx, nil) {
+		return nil
+	}
+	return ctx.Err()
+}
