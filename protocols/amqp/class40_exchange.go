@@ -45,7 +45,7 @@ func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 		Namespace: c.vhost, Name: string(m.Exchange), Type: exchange.Type(m.Type),
 		Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: args.Clone(),
 	}
-	if err := c.s.o.Router.AllowDeclare(c.rights(), d, m.Passive); err != nil {
+	if err := c.s.o.Router.AllowDeclare(c.Rights(), d, m.Passive); err != nil {
 		return err
 	}
 	return ch.perform(wire.ExchangeDeclareID, m.NoWait, func() (wire.Method, error) {
@@ -62,7 +62,7 @@ func (ch *channel) deleteExchange(m *wire.ExchangeDelete) error {
 		return err
 	}
 	name := string(m.Exchange)
-	if err := c.rights().Allow(access.Delete, access.Exchange(name)); err != nil {
+	if err := c.Rights().Allow(access.Delete, access.Exchange(name)); err != nil {
 		return err
 	}
 	return ch.perform(wire.ExchangeDeleteID, m.NoWait, func() (wire.Method, error) {
@@ -93,7 +93,7 @@ func (ch *channel) changeBinding(change bindingChange, b exchange.Binding, argum
 		return err
 	}
 	b.Namespace, b.Arguments = ch.c.vhost, b.Arguments.Clone()
-	if err := ch.c.s.o.Router.AllowBinding(ch.c.Waits, ch.c.rights(), b); err != nil {
+	if err := ch.c.s.o.Router.AllowBinding(ch.c.Waits, ch.c.Rights(), b); err != nil {
 		return err
 	}
 	return ch.perform(change.id, change.noWait, func() (wire.Method, error) {

@@ -112,7 +112,7 @@ func (ch *channel) declare(m *wire.QueueDeclare) error {
 	if d.Name == "" {
 		d.Name, d.ServerNamed = drawName("amq.gen-"), true
 	}
-	if err := cmp.Or(c.settled(), c.s.o.Queues.AllowDeclare(c.rights(), &d)); err != nil {
+	if err := cmp.Or(c.settled(), c.s.o.Queues.AllowDeclare(c.Rights(), &d)); err != nil {
 		return err
 	}
 	c.hasOwn = c.hasOwn || m.Exclusive && !m.Passive
@@ -133,7 +133,7 @@ func (ch *channel) purge(m *wire.QueuePurge) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(ch.c.settled(), ch.c.s.o.Queues.Allow(ch.c.rights(), access.Take, name)); err != nil {
+	if err := cmp.Or(ch.c.settled(), ch.c.s.o.Queues.Allow(ch.c.Rights(), access.Take, name)); err != nil {
 		return err
 	}
 	return ch.perform(wire.QueuePurgeID, m.NoWait, func() (wire.Method, error) {
@@ -147,7 +147,7 @@ func (ch *channel) deleteQueue(m *wire.QueueDelete) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(ch.c.settled(), ch.c.s.o.Queues.Allow(ch.c.rights(), access.Delete, name)); err != nil {
+	if err := cmp.Or(ch.c.settled(), ch.c.s.o.Queues.Allow(ch.c.Rights(), access.Delete, name)); err != nil {
 		return err
 	}
 	return ch.perform(wire.QueueDeleteID, m.NoWait, func() (wire.Method, error) {

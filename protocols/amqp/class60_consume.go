@@ -42,7 +42,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	}
 	q, err := c.s.o.Queues.Find(c.vhost, name, c.owner)
 	if err != nil {
-		return cmp.Or(c.s.o.Queues.Allow(c.rights(), access.Read, name), err)
+		return cmp.Or(c.s.o.Queues.Allow(c.Rights(), access.Read, name), err)
 	}
 	to := &consumer{ch: ch, tag: []byte(tag), noAck: m.NoAck, origin: originOf(q), limit: ch.prefetch, source: q}
 	if !isReply {
@@ -51,7 +51,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 			to.needs |= q.RightsToExclude()
 		}
 	}
-	if err := c.rights().Allow(to.needs, access.Topic(q.Topic())); err != nil {
+	if err := c.Rights().Allow(to.needs, access.Topic(q.Topic())); err != nil {
 		return err
 	}
 	if to.origin.Streamed = q.Streams(args); to.origin.Streamed && to.limit == 0 && !m.NoAck {
@@ -118,9 +118,9 @@ func (ch *channel) get(m *wire.BasicGet) error {
 	}
 	q, err := c.s.o.Queues.Find(c.vhost, name, c.owner)
 	if err != nil {
-		return cmp.Or(c.s.o.Queues.Allow(c.rights(), access.Consume, name), err)
+		return cmp.Or(c.s.o.Queues.Allow(c.Rights(), access.Consume, name), err)
 	}
-	if err := c.rights().Allow(access.Consume, access.Topic(q.Topic())); err != nil {
+	if err := c.Rights().Allow(access.Consume, access.Topic(q.Topic())); err != nil {
 		return err
 	}
 	var g got
@@ -147,7 +147,7 @@ func (ch *channel) get(m *wire.BasicGet) error {
 		return ch.reply(&wire.BasicGetEmpty{})
 	}
 	c.s.counts.got.Add(1)
-	c.charge(quota.Fetch, len(g.content))
+	c.Charge(quota.Fetch, len(g.content))
 	g.MessageCount = clamp(left)
 	if err := ch.syncAcks(); err != nil {
 		return err

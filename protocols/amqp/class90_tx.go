@@ -169,7 +169,7 @@ func (c *connection) routeTx(tx *transaction) (*routedTx, error) {
 			return nil, err
 		}
 	}
-	to := exchange.Route{Publisher: c.rights()}
+	to := exchange.Route{Publisher: c.Rights()}
 	for m, mandatory := range tx.published.All {
 		err := router.Route(c.vhost, m, &to)
 		switch {

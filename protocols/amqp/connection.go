@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -20,7 +19,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
-	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // connection is one client. Its reader, the goroutine of Handle, owns all fields but those that say
@@ -51,16 +49,7 @@ type connection struct {
 	opened     bool
 	handedOver []byte // what was read from a client that asks for AMQP 1.0
 
-	// principal is set once the vhost is open. Any goroutine may load it.
-	principal    atomic.Pointer[access.Principal]
-	stopWatching func()      // of the principal's rights; nil before the vhost is open
-	recheckDue   atomic.Bool // the reader has yet to look at a change of rights
-	cutDue       atomic.Bool // the principal has lost the vhost, and a timer will end the connection
-
 	listed stream.Client // see listing.go
-
-	meter     *quota.Meter // set once the vhost is open; any goroutine may use it
-	overQuota []quota.Kind // that the reader has yet to pause for
 
 	channels map[uint16]*channel // changes through show
 	last     *channel            // that the last frame was for
@@ -102,7 +91,7 @@ func newConnection(s *Server, sock net.Conn) *connection {
 		frameMax: frameMaxBeforeTune,
 	}
 	c.owner = fmt.Sprintf("%s/%d %s #%d", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
-	c.Init(sock, s.o.Store)
+	c.Init(sock, s.o.Store, c, s.limits.CloseTimeout)
 	c.in = stream.NewReader((*socketReader)(c), 0)
 	c.frames = wire.NewReader(c.in, c.frameMax)
 	c.initPublisher()
@@ -146,7 +135,7 @@ func (c *connection) run() {
 		err = c.serve()
 		c.flushInflow()
 		c.s.o.Clients.Remove(&c.listed)
-		c.stopWatching()
+		c.StopWatchingRights()
 	} else {
 		c.s.counts.handshakesFailed.Add(1)
 	}
@@ -234,8 +223,8 @@ func (c *connection) serve() error {
 		} else if errors.Is(err, amqpconn.ErrEvents) {
 			err = c.RunEvents()
 		}
-		if err == nil && len(c.overQuota) > 0 {
-			err = c.awaitQuota()
+		if err == nil && c.IsOverQuota() {
+			err = c.AwaitQuota(c.noteAlive, c.RunEvents)
 		}
 		if err != nil {
 			var told *wire.FrameError

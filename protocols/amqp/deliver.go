@@ -65,7 +65,7 @@ func (c *consumer) Reserve(n int) int {
 			return 0
 		}
 	}
-	return ch.ledger.reserve(c, min(n, 1+ch.c.meter.Portion(quota.Fetch, room)/int(ch.size.Load())))
+	return ch.ledger.reserve(c, min(n, 1+ch.c.Meter.Portion(quota.Fetch, room)/int(ch.size.Load())))
 }
 
 // cancel ends the consumer at its queue in the given way, and logs a failure.
@@ -102,7 +102,7 @@ func (c *consumer) Deliver(ds []queue.Delivery) int {
 	size := int64((len(b) - before) / len(ds))
 	ch.size.Store(max(sizeLeast, size, (3*ch.size.Load()+size)/4))
 	ch.c.out.End(b)
-	ch.c.meter.Charge(quota.Fetch, float64(len(b)-before))
+	ch.c.Meter.Charge(quota.Fetch, float64(len(b)-before))
 	ch.c.s.counts.delivered.Add(int64(len(ds)))
 	if c.noAck {
 		c.source.CountDeliveries(topic.DeliveredNoAck, ds)

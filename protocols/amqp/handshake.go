@@ -48,7 +48,7 @@ func (c *connection) handshake() error {
 		return explainIf(raise(wire.NotAllowed, "%v", err), wire.ConnectionOpenID)
 	}
 	if err := c.register(); err != nil {
-		c.stopWatching()
+		c.StopWatchingRights()
 		return explainIf(raise(wire.NotAllowed, "%v", err), wire.ConnectionOpenID)
 	}
 	c.opened = true

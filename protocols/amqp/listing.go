@@ -3,9 +3,7 @@ package amqp
 import (
 	"maps"
 	"slices"
-	"time"
 
-	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
@@ -15,18 +13,8 @@ func (c *connection) register() error {
 	about.Heartbeat, about.ChannelMax, about.FrameMax = c.heartbeat, int32(c.channelMax), int32(c.frameMax)
 	l.SetAbout(about)
 	l.Protocol, l.User, l.Vhost, l.Conn = "AMQP 0-9-1", c.identity.Name, c.vhost, c.sock
-	l.Close, l.Channels = c.closeForOperator, c.describeChannels
+	l.Close, l.Channels = c.CloseForOperator, c.describeChannels
 	return c.s.o.Clients.Add(l)
-}
-
-func (c *connection) closeForOperator(reason string) {
-	c.Post(func() error { return raise(wire.ConnectionForced, "%s", reason) })
-	// The reader may be waiting for room on the disk, or for a client that does not read.
-	time.AfterFunc(2*c.s.limits.CloseTimeout, func() {
-		if c.Waits.Err() == nil {
-			c.Cut()
-		}
-	})
 }
 
 // show makes a change that describeChannels may see. Only the reader changes these fields, so it

@@ -68,10 +68,11 @@ func (c *connection) enter(id access.Identity) (err error) {
 		return err
 	}
 	c.identity = id
-	if c.rights() == nil {
-		c.meter = c.s.o.Quotas.Meter(id.Name)
+	if c.Rights() == nil {
+		c.Meter = c.s.o.Quotas.Meter(id.Name)
 	}
-	c.adopt(p)
+	c.route.Publisher = p
+	c.Adopt(p)
 	return nil
 }
 
@@ -88,6 +89,6 @@ func (c *connection) renew(secret string) error {
 	if err := c.enter(id); err != nil {
 		return err
 	}
-	c.rightsChanged()
+	c.RightsChanged()
 	return nil
 }

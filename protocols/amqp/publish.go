@@ -155,7 +155,7 @@ func (ch *channel) contentBody(payload []byte) error {
 // published takes a message that is complete.
 func (ch *channel) published(properties, body []byte) error {
 	c, t := ch.c, &ch.content
-	c.charge(quota.Produce, len(t.names)+len(properties)+len(body))
+	c.Charge(quota.Produce, len(t.names)+len(properties)+len(body))
 	properties, err := ch.checkProperties(message.WithoutSections(properties))
 	if err != nil {
 		c.s.countRefused(1)
@@ -198,7 +198,7 @@ func (ch *channel) checkProperties(raw []byte) ([]byte, error) {
 	if err := p.Parse(raw); err != nil {
 		return nil, err
 	}
-	if p.Has(message.FlagUserID) && !c.rights().MaySendAs(p.UserID) {
+	if p.Has(message.FlagUserID) && !c.Rights().MaySendAs(p.UserID) {
 		return nil, raise(wire.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, c.identity.Name)
 	}
 	if p.Has(message.FlagExpiration) {

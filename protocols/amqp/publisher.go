@@ -139,7 +139,7 @@ func (f *confirmer) Reroute(r *receipt, m *message.Published, to *exchange.Route
 		to.Queues, to.Message = nil, message.Published{}
 		return nil
 	}
-	to.Publisher = f.c.rights() // the key may stand for something else by now
+	to.Publisher = f.c.Rights() // the key may stand for something else by now
 	err := f.c.s.o.Router.Route(f.c.vhost, m, to)
 	switch {
 	case err != nil || len(to.Queues) > 0:

@@ -15,7 +15,6 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
-	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // connection is one client. Its reader owns all fields but those that say otherwise.
@@ -49,14 +48,7 @@ type connection struct {
 	isQpidJMS  bool
 	isJMS      bool // Qpid JMS, or its sibling for .NET
 
-	principal    atomic.Pointer[access.Principal] // set once the vhost is open
-	stopWatching func()                           // the principal's rights; nil before the vhost is open
-	recheckDue   atomic.Bool                      // the reader has yet to look at a change of rights
-	cutDue       atomic.Bool                      // a timer will end the connection, which has lost its vhost
-
-	listed    stream.Client
-	meter     *quota.Meter // set once the vhost is open; any goroutine may use it
-	overQuota []quota.Kind // that the reader has yet to pause for
+	listed stream.Client
 
 	sessions map[uint16]*session // changes through show
 	last     *session            // that the last frame was for
@@ -85,7 +77,7 @@ func newConnection(s *Server, sock net.Conn, read []byte) *connection {
 		inMax:   frameMaxBeforeOpen, frameMax: wire.MinMaxFrameSize, sessions: map[uint16]*session{},
 	}
 	c.owner = fmt.Sprintf("%s/%d %s #%d (1.0)", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
-	c.Init(sock, s.o.Store)
+	c.Init(sock, s.o.Store, c, s.limits.CloseTimeout)
 	c.in = stream.NewReader((*socketReader)(c), max(frameMaxBeforeOpen, s.limits.FrameMax))
 	c.initPublisher()
 	return c
@@ -110,9 +102,7 @@ func (c *connection) run() {
 	} else {
 		c.srv.counts.handshakesFailed.Add(1)
 	}
-	if c.stopWatching != nil {
-		c.stopWatching()
-	}
+	c.StopWatchingRights()
 	c.end(err)
 }
 
@@ -125,8 +115,8 @@ func (c *connection) serve() error {
 		} else if errors.Is(err, amqpconn.ErrEvents) {
 			err = c.runEvents()
 		}
-		if err == nil && len(c.overQuota) > 0 {
-			err = c.awaitQuota()
+		if err == nil && c.IsOverQuota() {
+			err = c.AwaitQuota(c.noteAlive, c.runEvents)
 		}
 		if err != nil {
 			return err

@@ -95,7 +95,7 @@ func (l *link) consume(a *wire.Attach, sel selection) (*consumer, error) {
 	}
 	q, err := l.findSource(name)
 	if err != nil {
-		return nil, cmp.Or(c.srv.o.Queues.Allow(c.rights(), access.Read, name), err)
+		return nil, cmp.Or(c.srv.o.Queues.Allow(c.Rights(), access.Read, name), err)
 	}
 	copies := a.Source.DistributionMode == distributionCopy
 	if isTopic(&a.Source.Terminus) && !strings.HasPrefix(a.Source.Address, "/") {
@@ -139,7 +139,7 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 	if topic.IsReplyName(to.l.ownQueue) {
 		to.needs = 0
 	}
-	if err := c.rights().Allow(to.needs, access.Topic(t)); err != nil {
+	if err := c.Rights().Allow(to.needs, access.Topic(t)); err != nil {
 		return err
 	}
 	if err := sel.checkFor(t.Name, streams, to.browses); err != nil {
@@ -206,9 +206,9 @@ func (to *consumer) Failed(err error) {
 
 func (to *consumer) recheck() error {
 	c := to.s.c
-	err := c.rights().Allow(to.needs, access.Topic(to.source.Topic()))
+	err := c.Rights().Allow(to.needs, access.Topic(to.source.Topic()))
 	if b := to.l.binding; b != nil && err == nil {
-		err = c.srv.o.Router.AllowReading(c.rights(), *b)
+		err = c.srv.o.Router.AllowReading(c.Rights(), *b)
 	}
 	if err != nil {
 		to.blame = new(queue.BrokerClosed)

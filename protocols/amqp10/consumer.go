@@ -100,7 +100,7 @@ func (to *consumer) Reserve(n int) int {
 		to.heldBack, o.waiting[to] = true, struct{}{}
 		return 0
 	}
-	n = int(min(int64(n), int64(s.remoteWindow), int64(1+c.meter.Portion(quota.Fetch, room)/to.size)))
+	n = int(min(int64(n), int64(s.remoteWindow), int64(1+c.Meter.Portion(quota.Fetch, room)/to.size)))
 	to.reserved += n
 	return n
 }
@@ -111,11 +111,11 @@ func (to *consumer) isOver() bool { return to.broken || to.l.silent || to.s.sile
 // isAllowed reports whether the link may still get messages. The reader may be too busy to detach
 // it.
 func (to *consumer) isAllowed() bool {
-	p, b := to.s.c.rights(), to.l.binding
+	p, b := to.s.c.Rights(), to.l.binding
 	if p.MayUse(to.needs, to.source.Topic()) && (b == nil || to.s.c.srv.o.Router.MayRead(p, *b)) {
 		return true
 	}
-	to.s.c.rightsChanged() // the queue's settings may have changed, and not the table
+	to.s.c.RightsChanged() // the queue's settings may have changed, and not the table
 	return false
 }
 
@@ -153,7 +153,7 @@ func (to *consumer) Deliver(ds []queue.Delivery) int {
 	}
 	if sent := int(to.credit.count - count); sent > 0 {
 		to.size = max(sizeLeast, bytes/sent, (3*to.size+bytes/sent)/4)
-		c.meter.Charge(quota.Fetch, float64(bytes))
+		c.Meter.Charge(quota.Fetch, float64(bytes))
 		c.srv.counts.delivered.Add(int64(sent))
 		if !to.browses {
 			to.source.CountDeliveries(topic.Delivered, ds[:sent]) // a queue's consumer passes none over
@@ -251,9 +251,9 @@ func (g *consuming) forget(s *session) {
 // writerRoom returns how many bytes the session may add. If that is none, drained will wake it.
 func (s *session) writerRoom() int {
 	c := s.c
-	if pause := c.meter.Pause(quota.Fetch); pause > 0 {
+	if pause := c.Meter.Pause(quota.Fetch); pause > 0 {
 		c.consuming.starve(s)
-		c.meter.Remind(pause, c.drained)
+		c.Meter.Remind(pause, c.drained)
 		return 0
 	}
 	if room := c.out.Room(); room > 0 {

@@ -146,7 +146,7 @@ func (c *connection) admit(open *wire.Open) error {
 		}
 		return raise(wire.UnauthorizedAccess, "%v", err)
 	}
-	c.meter = c.srv.o.Quotas.Meter(c.identity.Name)
+	c.Meter = c.srv.o.Quotas.Meter(c.identity.Name)
 	c.claimID(open)
 	if err := c.register(); errors.Is(err, stream.ErrIDInUse) {
 		return c.errIDInUse()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -14,18 +13,9 @@ import (
 func (c *connection) register() error {
 	l := &c.listed
 	l.Protocol, l.User, l.Vhost, l.Conn = "AMQP 1-0", c.identity.Name, c.vhost, c.sock
-	l.Close, l.Channels = c.closeForOperator, c.describeSessions
+	l.Close = func(reason string) { c.CloseForOperator("Connection forced: " + reason) }
+	l.Channels = c.describeSessions
 	return c.srv.o.Clients.Add(l)
-}
-
-func (c *connection) closeForOperator(reason string) {
-	c.Post(func() error { return raise(wire.ConnectionForced, "Connection forced: %s", reason) })
-	// The reader may be waiting for room on the disk, or for a client that does not read.
-	time.AfterFunc(2*c.srv.limits.CloseTimeout, func() {
-		if c.Waits.Err() == nil {
-			c.Cut()
-		}
-	})
 }
 
 // show makes a change that describeSessions may see. Only the reader changes these fields, so it

@@ -98,15 +98,8 @@ func (c *connection) enter(id access.Identity) error {
 	if err != nil {
 		return err
 	}
-	if c.stopWatching != nil {
-		c.stopWatching()
-	}
 	c.identity = id
-	c.principal.Store(p)
-	c.stopWatching = p.Watch(c.rightsChanged)
-	if p.Err() != nil {
-		c.rightsChanged()
-	}
+	c.Adopt(p)
 	return nil
 }
 
@@ -125,38 +118,18 @@ func (c *connection) renew(secret string) error {
 	if err != nil {
 		return raise(wire.UnauthorizedAccess, "%v", err)
 	}
-	c.rightsChanged()
+	c.RightsChanged()
 	return nil
 }
 
-// rights returns the principal of an open connection. Any goroutine may call it.
-func (c *connection) rights() *access.Principal { return c.principal.Load() }
+// Forced implements amqpconn.Dialect.
+func (c *connection) Forced(reason string) error { return raise(wire.ConnectionForced, "%s", reason) }
 
-// rightsChanged has the reader check the connection again. Any goroutine may call it.
-func (c *connection) rightsChanged() {
-	if !c.recheckDue.Swap(true) {
-		c.Post(c.recheck)
-	}
-	if c.rights().Err() != nil && !c.cutDue.Swap(true) {
-		// The reader may be waiting for room on the disk, or for a client that does not read.
-		time.AfterFunc(2*c.srv.limits.CloseTimeout, func() {
-			c.cutDue.Store(false)
-			if c.Waits.Err() == nil && c.rights().Err() != nil {
-				c.Cut()
-			}
-		})
-	}
-}
+// Expired implements amqpconn.Dialect.
+func (c *connection) Expired() error { return raise(wire.UnauthorizedAccess, "credential expired") }
 
-// recheck closes a connection that has lost its vhost, and detaches the links that have lost a
-// right.
-func (c *connection) recheck() error {
-	c.recheckDue.Store(false)
-	if err := c.rights().Err(); errors.Is(err, access.ErrExpired) {
-		return raise(wire.UnauthorizedAccess, "credential expired")
-	} else if err != nil {
-		return raise(wire.ConnectionForced, "%v", err)
-	}
+// RecheckConsumers implements amqpconn.Dialect.
+func (c *connection) RecheckConsumers() error {
 	for _, s := range c.sessions {
 		for _, l := range s.links {
 			if l.silent {

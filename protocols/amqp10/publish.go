@@ -161,15 +161,15 @@ func (c *connection) mayAnswerLate(a address) bool {
 // allowTarget checks the right that all messages to a target need. Routing checks each message too.
 func (c *connection) allowTarget(a address) error {
 	if a.isQueue() {
-		return c.srv.o.Queues.Allow(c.rights(), access.Put, a.key)
+		return c.srv.o.Queues.Allow(c.Rights(), access.Put, a.key)
 	}
-	return c.rights().Allow(access.Publish, access.Exchange(a.exchange))
+	return c.Rights().Allow(access.Publish, access.Exchange(a.exchange))
 }
 
 // publish takes a message that is complete.
 func (p *producer) publish(d *arrival, payload []byte) error {
 	c := p.l.s.c
-	c.charge(quota.Produce, len(payload))
+	c.Charge(quota.Produce, len(payload))
 	var m message.Published
 	err := p.read(payload)
 	if err == nil {
@@ -209,7 +209,7 @@ func (p *producer) read(payload []byte) error {
 	if err := s.Parse(payload); err != nil {
 		return raise(wire.DecodeError, "%v", err)
 	}
-	if s.UserID != nil && !c.rights().MaySendAs(s.UserID) {
+	if s.UserID != nil && !c.Rights().MaySendAs(s.UserID) {
 		return raise(wire.UnauthorizedAccess, "user_id property set to '%.*s' but authenticated user was '%s'", nameShown, s.UserID, c.identity.Name)
 	}
 	return p.aimAt(s)
@@ -292,7 +292,7 @@ func (c *connection) namePriority(m *message.Published) error {
 // provisional: it may be outdated, and the commit has to check it.
 func (c *connection) findRoute(m *message.Published) error {
 	router, to := c.srv.o.Router, &c.intake.route
-	to.Publisher = c.rights()
+	to.Publisher = c.Rights()
 	err := router.Route(c.vhost, m, to)
 	if !c.srv.o.Store.IsFollowing() {
 		to.Version = nil

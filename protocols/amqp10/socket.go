@@ -1,13 +1,11 @@
 package amqp10
 
 import (
-	"net"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
-	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // runEvents does the work that was posted, and turns its error into what the client is told.
@@ -50,28 +48,6 @@ func (r *socketReader) Read(p []byte) (int, error) {
 func (c *connection) noteAlive() {
 	c.alive.Store(int64(timing.Now()))
 	c.out.Alive(2 * c.srv.limits.Heartbeat)
-}
-
-// charge counts bytes against the user's quota. The reader pauses before the next frame.
-func (c *connection) charge(kind quota.Kind, bytes int) {
-	if c.meter.Charge(kind, float64(bytes)) {
-		c.overQuota = append(c.overQuota, kind)
-	}
-}
-
-// awaitQuota waits until what was charged fits the quota.
-func (c *connection) awaitQuota() error {
-	for pause := c.meter.Pause(c.overQuota...); pause > 0; pause = c.meter.Pause(c.overQuota...) {
-		if !c.Pause(min(pause, quota.Step)) {
-			return net.ErrClosed
-		}
-		c.noteAlive()
-		if err := c.runEvents(); err != nil {
-			return err
-		}
-	}
-	c.overQuota = c.overQuota[:0]
-	return nil
 }
 
 // A pulse beats at most and at least so often, whatever idle timeout the client has.

@@ -44,7 +44,7 @@ func (l *link) recoverSubscription(a *wire.Attach) error {
 	c := l.s.c
 	id := l.subscriptionID(slices.Contains(a.Desired, capabilityGlobal), a.Desired)
 	name := id.queueName()
-	if err := c.srv.o.Queues.Allow(c.rights(), access.Consume, name); err != nil && !c.mayUnsubscribe(name) {
+	if err := c.srv.o.Queues.Allow(c.Rights(), access.Consume, name); err != nil && !c.mayUnsubscribe(name) {
 		return err
 	}
 	q, err := c.srv.o.Queues.Find(c.vhost, name, c.owner)
@@ -95,7 +95,7 @@ func (l *link) openSubscription(a address, src *wire.Source, sel *selection) (st
 	if err := o.Router.CatchUp(c.Waits); err != nil { // the last consumer may have left another node
 		return "", err
 	}
-	if err := cmp.Or(o.Queues.Allow(c.rights(), access.Consume, name), o.Router.AllowReading(c.rights(), *l.binding)); err != nil {
+	if err := cmp.Or(o.Queues.Allow(c.Rights(), access.Consume, name), o.Router.AllowReading(c.Rights(), *l.binding)); err != nil {
 		return "", err
 	}
 	q, err := o.Queues.Find(c.vhost, name, c.owner)
@@ -121,7 +121,7 @@ func (l *link) openSubscription(a address, src *wire.Source, sel *selection) (st
 	case sub.shared && !has.shared:
 		return "", raise(wire.PreconditionFailed, "%v is not shared; unsubscribe first, or take another name", sub.subscriptionID)
 	}
-	if err := cmp.Or(o.Queues.Allow(c.rights(), access.Create, name), l.allowBinding()); err != nil {
+	if err := cmp.Or(o.Queues.Allow(c.Rights(), access.Create, name), l.allowBinding()); err != nil {
 		return "", err
 	}
 	return "", cmp.Or(l.deleteSubscription("get another topic or filter"), errReplaced)
@@ -130,7 +130,7 @@ func (l *link) openSubscription(a address, src *wire.Source, sel *selection) (st
 // allowBinding checks that the link's binding can be made.
 func (l *link) allowBinding() error {
 	c, router := l.s.c, l.s.c.srv.o.Router
-	if err := router.AllowBinding(c.Waits, c.rights(), *l.binding); err != nil {
+	if err := router.AllowBinding(c.Waits, c.Rights(), *l.binding); err != nil {
 		return err
 	}
 	return router.CheckBinding(c.Waits, *l.binding)
@@ -157,7 +157,7 @@ func (l *link) declareSubscription() (*queue.Queue, error) {
 // queue is in use. The purpose is for the error.
 func (l *link) deleteSubscription(purpose string) error {
 	c, sub := l.s.c, l.subscription
-	if err := c.rights().Allow(access.Delete, access.Topic(sub.queue.Topic())); err != nil {
+	if err := c.Rights().Allow(access.Delete, access.Topic(sub.queue.Topic())); err != nil {
 		return err
 	}
 	err := sub.queue.DeleteUnused(c.Waits)
@@ -200,7 +200,7 @@ func (l *link) unsubscribe() error {
 }
 
 func (c *connection) mayUnsubscribe(name string) bool {
-	return c.srv.o.Queues.Allow(c.rights(), access.Delete, name) == nil
+	return c.srv.o.Queues.Allow(c.Rights(), access.Delete, name) == nil
 }
 
 // mayOnlyUnsubscribe reports whether an attach without a source has failed for a right that ending

@@ -24,7 +24,7 @@ func drawName(prefix string) string {
 // declare declares a queue in the connection's vhost, if the client may.
 func (c *connection) declare(d queue.Declaration) (queue.Status, error) {
 	d.Namespace, d.Owner = c.vhost, c.owner
-	if err := c.srv.o.Queues.AllowDeclare(c.rights(), &d); err != nil {
+	if err := c.srv.o.Queues.AllowDeclare(c.Rights(), &d); err != nil {
 		return queue.Status{}, err
 	}
 	c.hasOwn = c.hasOwn || d.Exclusive && !d.Passive
@@ -38,7 +38,7 @@ func (c *connection) findQueue(a address, why queue.Purpose) error {
 	if a.declares && is[*topic.UnknownError](err) {
 		_, err = c.declare(c.declarationOf(a, why))
 	}
-	if is[*topic.UnknownError](err) && c.srv.o.Router.IsReplyAddress(c.rights(), c.vhost, a.key) {
+	if is[*topic.UnknownError](err) && c.srv.o.Router.IsReplyAddress(c.Rights(), c.vhost, a.key) {
 		return nil // a server attaches to the reply-to of an MQTT caller
 	}
 	if is[*queue.LockedError](err) || is[*queue.InequivalentError](err) {
@@ -95,7 +95,7 @@ func (c *connection) bindFeed(a address) error {
 	if queue.PurposeOf(q.Topic()) != queue.ForSubscription {
 		return nil
 	}
-	if err := o.Router.AllowBinding(c.Waits, c.rights(), c.feedOf(a)); is[*access.RefusedError](err) && strings.Contains(a.key, "::") {
+	if err := o.Router.AllowBinding(c.Waits, c.Rights(), c.feedOf(a)); is[*access.RefusedError](err) && strings.Contains(a.key, "::") {
 		// The name may be that of an ordinary queue, which needs no such right.
 		o.log.Warnf("connection %s: the queue %.*q gets nothing of the topic in its name: %v", c.name, nameShown, a.key, err)
 		return nil
@@ -120,7 +120,7 @@ func (c *connection) checkNewSource(a address, src *wire.Source, sel *selection)
 	if _, err := queues.Find(c.vhost, a.key, c.owner); !is[*topic.UnknownError](err) {
 		return nil
 	}
-	if err := queues.AllowDeclare(c.rights(), &d); err != nil {
+	if err := queues.AllowDeclare(c.Rights(), &d); err != nil {
 		return err
 	}
 	streams, err := queues.WouldStream(d, sel.arguments)
@@ -128,7 +128,7 @@ func (c *connection) checkNewSource(a address, src *wire.Source, sel *selection)
 	if streams || browses {
 		needs = access.Read
 	}
-	return cmp.Or(queues.Allow(c.rights(), needs, a.key), err, sel.checkFor(a.key, streams, browses))
+	return cmp.Or(queues.Allow(c.Rights(), needs, a.key), err, sel.checkFor(a.key, streams, browses))
 }
 
 // subscribe binds a queue of the link's own to an exchange.
@@ -141,7 +141,7 @@ func (l *link) subscribe(a address, src *wire.Source, sel *selection) (name stri
 	if b.Arguments, err = sel.moveToBinding(message.Sender{Connection: c.owner}); err != nil {
 		return "", err
 	}
-	if err := c.srv.o.Router.AllowBinding(c.Waits, c.rights(), b); err != nil {
+	if err := c.srv.o.Router.AllowBinding(c.Waits, c.Rights(), b); err != nil {
 		return "", err
 	}
 	l.binding = &b

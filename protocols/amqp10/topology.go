@@ -188,14 +188,14 @@ func (c *connection) describeQueue(t *topic.Topic, status queue.Status, kind str
 }
 
 func (c *connection) deleteQueue(name string) (reply, error) {
-	if err := c.srv.o.Queues.Allow(c.rights(), access.Delete, name); err != nil {
+	if err := c.srv.o.Queues.Allow(c.Rights(), access.Delete, name); err != nil {
 		return reply{}, err
 	}
 	return countReply(c.srv.o.Queues.Delete(c.Waits, c.vhost, name, c.owner, false, false))
 }
 
 func (c *connection) purgeQueue(name string) (reply, error) {
-	if err := c.srv.o.Queues.Allow(c.rights(), access.Take, name); err != nil {
+	if err := c.srv.o.Queues.Allow(c.Rights(), access.Take, name); err != nil {
 		return reply{}, err
 	}
 	return countReply(c.srv.o.Queues.Purge(c.Waits, c.vhost, name, c.owner))
@@ -214,14 +214,14 @@ func (c *connection) putExchange(name string, body amqptype.Value) error {
 		return err
 	}
 	d.Type = exchange.Type(kind)
-	if err := c.srv.o.Router.AllowDeclare(c.rights(), d, false); err != nil {
+	if err := c.srv.o.Router.AllowDeclare(c.Rights(), d, false); err != nil {
 		return err
 	}
 	return c.srv.o.Router.Declare(c.Waits, d)
 }
 
 func (c *connection) deleteExchange(name string) error {
-	if err := c.rights().Allow(access.Delete, access.Exchange(name)); err != nil {
+	if err := c.Rights().Allow(access.Delete, access.Exchange(name)); err != nil {
 		return err
 	}
 	return c.srv.o.Router.Delete(c.Waits, c.vhost, name, false)
@@ -241,7 +241,7 @@ func (c *connection) allowedBinding(ends bindingEnds) (exchange.Binding, error) 
 	case b.Source == "":
 		return b, &exchange.ReservedError{}
 	}
-	if err := c.srv.o.Router.AllowBinding(c.Waits, c.rights(), b); err != nil || b.ToExchange {
+	if err := c.srv.o.Router.AllowBinding(c.Waits, c.Rights(), b); err != nil || b.ToExchange {
 		return b, err
 	}
 	// Find refuses another connection's exclusive queue. The router decides about a missing one.

@@ -328,7 +328,7 @@ func (c *connection) routeAll(published *amqpconn.Spool[bool]) (messages *publis
 		}
 	}
 	messages = &publish.Gathering{Log: o.Store, Gate: o.Router.Gate()}
-	to, now := exchange.Route{Publisher: c.rights()}, o.Now().UnixMilli()
+	to, now := exchange.Route{Publisher: c.Rights()}, o.Now().UnixMilli()
 	for m, needsNoQueue := range published.All {
 		if err := o.Router.Route(c.vhost, m, &to); err != nil {
 			return nil, 0, err

@@ -3,6 +3,7 @@
 // A connection has one reader, the goroutine that owns its state. Other goroutines post work to the
 // reader (events.go). Whoever waits for the disk, for memory or for a majority of the cluster stops
 // when the connection is given up (waiting.go). A pulse sends the heartbeats (pulse.go).
+// The connection follows its user's rights (rights.go) and quota (quota.go).
 //
 // A Publisher gathers the messages of a connection (publisher.go), and commits them (commit.go).
 // The protocol turns their receipts into confirms or dispositions.
@@ -16,7 +17,18 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
+
+// Dialect is what a protocol does in its own way. The reader calls the methods.
+type Dialect interface {
+	// Forced returns the error that closes a connection at the broker's wish.
+	Forced(reason string) error
+	// Expired returns the error that closes a connection whose token has expired.
+	Expired() error
+	// RecheckConsumers ends the consumers and links that have lost a right.
+	RecheckConsumers() error
+}
 
 // Conn is embedded in a protocol's connection. Any goroutine may call the methods that do not say
 // otherwise.
@@ -26,8 +38,15 @@ type Conn struct {
 	Waits    context.Context
 	EndWaits context.CancelFunc
 
-	sock  net.Conn
-	store *logstore.Store
+	// Meter is set by the reader once the vhost is open.
+	Meter     *quota.Meter
+	overQuota []quota.Kind // that the reader has yet to pause for
+
+	sock         net.Conn
+	store        *logstore.Store
+	dialect      Dialect
+	closeTimeout time.Duration // for a client's answer to a close
+	rights       rights
 
 	gone     chan struct{} // closed when the client is gone or was cut off
 	goneOnce sync.Once
@@ -38,8 +57,8 @@ type Conn struct {
 }
 
 // Init comes before all other methods.
-func (c *Conn) Init(sock net.Conn, store *logstore.Store) {
-	c.sock, c.store, c.gone = sock, store, make(chan struct{})
+func (c *Conn) Init(sock net.Conn, store *logstore.Store, d Dialect, closeTimeout time.Duration) {
+	c.sock, c.store, c.dialect, c.closeTimeout, c.gone = sock, store, d, closeTimeout, make(chan struct{})
 	c.Waits, c.EndWaits = context.WithCancel(context.Background())
 }
 

@@ -1,0 +1,36 @@
+package amqpconn
+
+import (
+	"net"
+
+	"github.com/polylog-broker/polylog/viewlayer/quota"
+)
+
+// AMQP has no throttle time. A connection that publishes more than its user's quota is not read for
+// a while, and the consumers of one that gets more are given nothing.
+
+// Charge counts bytes that the reader has taken or sent. The reader pauses before the next frame.
+func (c *Conn) Charge(kind quota.Kind, bytes int) {
+	if c.Meter.Charge(kind, float64(bytes)) {
+		c.overQuota = append(c.overQuota, kind)
+	}
+}
+
+// IsOverQuota reports whether the reader must call AwaitQuota before the next frame.
+func (c *Conn) IsOverQuota() bool { return len(c.overQuota) > 0 }
+
+// AwaitQuota waits until what was charged fits the quota. After each step of the wait it notes that
+// the client is alive, and runs the events.
+func (c *Conn) AwaitQuota(noteAlive func(), runEvents func() error) error {
+	for pause := c.Meter.Pause(c.overQuota...); pause > 0; pause = c.Meter.Pause(c.overQuota...) {
+		if !c.Pause(min(pause, quota.Step)) {
+			return net.ErrClosed
+		}
+		noteAlive()
+		if err := runEvents(); err != nil {
+			return err
+		}
+	}
+	c.overQuota = c.overQuota[:0]
+	return nil
+}

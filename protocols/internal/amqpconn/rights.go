@@ -1,0 +1,78 @@
+package amqpconn
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// rights follows the principal of a connection.
+type rights struct {
+	principal    atomic.Pointer[access.Principal]
+	stopWatching func()      // belongs to the reader; nil before the vhost is open
+	recheckDue   atomic.Bool // the reader has yet to look at a change of rights
+	cutDue       atomic.Bool // the principal has lost the vhost, and a timer will end the connection
+}
+
+// Rights returns the principal, or nil before the vhost is open.
+func (c *Conn) Rights() *access.Principal { return c.rights.principal.Load() }
+
+// Adopt makes p the principal, and follows the changes of its rights. The reader calls it.
+func (c *Conn) Adopt(p *access.Principal) {
+	c.StopWatchingRights()
+	c.rights.principal.Store(p)
+	c.rights.stopWatching = p.Watch(c.RightsChanged)
+	if p.Err() != nil {
+		c.RightsChanged()
+	}
+}
+
+// StopWatchingRights is called by the reader when the connection ends.
+func (c *Conn) StopWatchingRights() {
+	if c.rights.stopWatching != nil {
+		c.rights.stopWatching()
+	}
+}
+
+// RightsChanged has the reader check the connection again.
+func (c *Conn) RightsChanged() {
+	if !c.rights.recheckDue.Swap(true) {
+		c.Post(c.recheck)
+	}
+	if c.Rights().Err() != nil && !c.rights.cutDue.Swap(true) {
+		c.cutLater(func() bool {
+			c.rights.cutDue.Store(false)
+			return c.Rights().Err() != nil
+		})
+	}
+}
+
+// recheck closes a connection that has lost its vhost, and otherwise ends what has lost a right.
+func (c *Conn) recheck() error {
+	c.rights.recheckDue.Store(false)
+	switch err := c.Rights().Err(); {
+	case errors.Is(err, access.ErrExpired):
+		return c.dialect.Expired()
+	case err != nil:
+		return c.dialect.Forced(err.Error())
+	}
+	return c.dialect.RecheckConsumers()
+}
+
+// CloseForOperator has the reader close the connection, and tell the client the reason.
+func (c *Conn) CloseForOperator(reason string) {
+	c.Post(func() error { return c.dialect.Forced(reason) })
+	c.cutLater(func() bool { return true })
+}
+
+// cutLater cuts the connection off if the reader has not ended it in time, and that is still wanted.
+// The reader may be waiting for room on the disk, or for a client that does not read.
+func (c *Conn) cutLater(isWanted func() bool) {
+	time.AfterFunc(2*c.closeTimeout, func() {
+		if isWanted() && c.Waits.Err() == nil {
+			c.Cut()
+		}
+	})
+}
