@@ -56,6 +56,7 @@ func (s *Store) CompactKeysWithout(ctx context.Context, sh Shard, how Compaction
 		end = min(end, how.End)
 	}
 	c := &compactor{s: s, sh: sh, how: how, isVoid: isVoid, newest: make(map[keyHash]int64)}
+	c.buf.KeepDeleted = true
 	for from := max(first, how.From); ; {
 		clear(c.newest)
 		passEnd := end
@@ -109,6 +110,7 @@ func (c *compactor) each(ctx context.Context, from, end int64, f func(it *record
 		if err != nil {
 			return err
 		}
+		deleted := chunk.Deleted
 		for _, b := range chunk.Batches {
 			void := c.isVoid(b)
 			if b.Control() && !void {
@@ -116,7 +118,11 @@ func (c *compactor) each(ctx context.Context, from, end int64, f func(it *record
 			}
 			it := b.Iter(&c.buf.scratch)
 			for it.Next() {
-				if it.Offset() < from || it.Record().Key == nil && !void {
+				for len(deleted) > 0 && deleted[0].To <= it.Offset() {
+					deleted = deleted[1:]
+				}
+				isDeleted := len(deleted) > 0 && deleted[0].From <= it.Offset()
+				if isDeleted || it.Offset() < from || it.Record().Key == nil && !void {
 					continue
 				}
 				if it.Offset() >= end || !f(&it, void) {

@@ -95,6 +95,9 @@ func (s *Store) locate(sh Shard, from int64, max int, strict bool, buf *Buffer) 
 		s.mu.RUnlock()
 		return step{}, &OffsetRangeError{sh, from, first, next}
 	}
+	if buf.excludes(next) {
+		next = buf.Before
+	}
 	if from < p.first {
 		from = p.first
 	}
@@ -201,7 +204,7 @@ func (s *Store) fromSealed(sealed []*sealedSegment, sh Shard, from int64, max in
 		if size == 0 && l.Base > from {
 			return step{}, s.missing(sh, from)
 		}
-		if size > 0 && size+int(l.Size) > max {
+		if size > 0 && (size+int(l.Size) > max || buf.excludes(l.Base)) {
 			break
 		}
 		size += int(l.Size)

@@ -18,6 +18,8 @@ type Chunk struct {
 	Batches []record.Batch
 	// Next is the offset to go on from. It may be beyond the last batch, when what follows is deleted.
 	Next int64
+	// Deleted has the deleted offsets within Batches, in ascending order; see Buffer.KeepDeleted.
+	Deleted []Range
 }
 
 // Buffer is memory that Read uses again from call to call. The zero value is ready. It belongs to
@@ -33,11 +35,17 @@ type Buffer struct {
 	NoDownload bool
 	// Borrow makes Read take memory from shared pools, until the next Read or Release.
 	Borrow bool
+	// KeepDeleted makes Read return a batch that has lost records as it is stored. That saves a copy
+	// and a compression. The caller must skip the offsets in Chunk.Deleted.
+	KeepDeleted bool
+	// Before, if above 0, makes Read leave out the batches that begin at this offset or later.
+	Before int64
 
 	bytes   []byte
 	batches []record.Batch
 	items   []located
 	runs    []Range
+	deleted []Range
 	cursor  segment.Cursor
 	scratch record.Scratch
 	hint    uint64 // id of the segment that the last step was in
@@ -51,28 +59,6 @@ type Buffer struct {
 // Size returns how many bytes of memory the buffer and what Read last returned hold, spare room
 // included.
 func (b *Buffer) Size() int { return b.held + b.scratch.Size() }
-
-// readAhead sees when a file is read from front to back in large pieces, and has the next piece
-// fetched while the last one is looked at: the system's own read-ahead is shorter than a piece.
-type readAhead struct {
-	file *cachedFile
-	end  int64 // of the last piece
-}
-
-// largePiece is from what size on a piece is worth a hint.
-const largePiece = 128 << 10
-
-// indexAhead is how much of a segment's index is fetched ahead by one who reads on in it: eight
-// blocks, for some thousands of batches.
-const indexAhead = 32 << 10
-
-func (r *readAhead) read(f *cachedFile, pos, size int64) {
-	goesOn := r.file == f && pos >= r.end && pos-r.end <= gapBytes
-	r.file, r.end = f, pos+size
-	if goesOn && size >= largePiece {
-		f.prefetch(r.end, size)
-	}
-}
 
 // keptBytes is how much memory a Buffer keeps whatever is asked for: a batch of published messages
 // is often larger than what a reader asks for at a time.
@@ -93,7 +79,8 @@ func (b *Buffer) reset(max int) {
 		b.Release()
 	}
 	clear(b.batches) // they may point into memory that is dropped
-	b.bytes, b.batches = b.bytes[:0], b.batches[:0]
+	b.bytes, b.batches, b.deleted = b.bytes[:0], b.batches[:0], b.deleted[:0]
+	b.ahead.announced = 0
 	if cap(b.bytes) > 4*max && cap(b.bytes) > keptBytes {
 		b.bytes = nil // one large batch does not make every reader keep its size
 	}
@@ -182,6 +169,9 @@ func (s *Store) read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) 
 		}
 	}
 	c.Batches = buf.batches
+	if len(buf.deleted) > 0 {
+		c.Deleted = buf.deleted
+	}
 	return c, nil
 }
 
@@ -215,38 +205,49 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 
 // loadFrom is load for batches of a file that is open.
 func (s *Store) loadFrom(f *cachedFile, st *step, items []located, buf *Buffer, got *int, max int) error {
-	for i := 0; i < len(items); {
-		j, total, gaps := i, 0, int64(0)
-		for ; j < len(items); j++ {
-			it := &items[j]
-			if *got+total > 0 && *got+total+int(it.Size) > max {
-				break
-			}
-			if j > i {
-				before := &items[j-1]
-				gap := int64(it.Pos) - int64(before.Pos) - int64(before.Size)
-				if gaps += gap; gap < 0 || gap > gapBytes || gaps > gapsMax {
-					break
-				}
-			}
-			total += int(it.Size)
-		}
-		if j == i {
-			st.end = items[i].Base
+	for len(items) > 0 {
+		n, size := nextRun(items, *got, max)
+		if n == 0 {
+			st.end = items[0].Base
 			return nil
 		}
-		if err := s.loadRun(f, st.sealed, items[i:j], total, buf); err != nil {
+		waited, err := s.loadRun(f, st.sealed, items[:n], size, buf)
+		if err != nil {
 			return err
 		}
-		*got += total
-		i = j
+		*got += size
+		if last := &items[n-1]; waited && *got+segment.EntryHeaderSize <= max {
+			s.announce(Shard(last.Shard), last.End(), max-*got, buf)
+		}
+		items = items[n:]
 	}
 	return nil
 }
 
-// loadRun reads neighbouring batches of size bytes with one call. Behind the end of a file that
-// still grows there is nothing to fetch ahead but space that was put aside.
-func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, buf *Buffer) error {
+// nextRun returns how many of the first batches one call reads, and their size. A read that has got
+// bytes already must stay within max.
+func nextRun(items []located, got, max int) (n, size int) {
+	for gaps := int64(0); n < len(items); n++ {
+		it := &items[n]
+		if got+size > 0 && got+size+int(it.Size) > max {
+			break
+		}
+		if n > 0 {
+			before := &items[n-1]
+			gap := int64(it.Pos) - int64(before.Pos) - int64(before.Size)
+			if gaps += gap; gap < 0 || gap > gapBytes || gaps > gapsMax {
+				break
+			}
+		}
+		size += int(it.Size)
+	}
+	return n, size
+}
+
+// loadRun reads neighbouring batches of size bytes with one call, and reports whether that call has
+// waited for the disk. Behind the end of a file that still grows there is nothing to fetch ahead
+// but space that was put aside.
+func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, buf *Buffer) (waited bool, err error) {
 	name := f.name
 	start := items[0].Pos
 	last := &items[len(items)-1]
@@ -259,12 +260,13 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, b
 	} else {
 		p = buf.take(span)
 	}
-	if n, err := f.ReadAt(p, int64(start)); n < len(p) {
+	n, waited, err := f.readTimed(p, int64(start))
+	if n < len(p) {
 		if err == nil || err == io.EOF {
 			err = io.ErrUnexpectedEOF
-			return s.corruptRead(name, int64(start), err)
+			return false, s.corruptRead(name, int64(start), err)
 		}
-		return unreadable(name, int64(start), fmt.Errorf("reading %d bytes at %d of %s: %w", len(p), start, name, err))
+		return false, unreadable(name, int64(start), fmt.Errorf("reading %d bytes at %d of %s: %w", len(p), start, name, err))
 	}
 	if sealed {
 		buf.ahead.read(f, int64(start), int64(len(p)))
@@ -278,22 +280,24 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, b
 		}
 		b, err := parseStored(raw, &it.Loc)
 		if err != nil {
-			return s.corruptRead(name, int64(it.Pos), err)
+			return false, s.corruptRead(name, int64(it.Pos), err)
 		}
 		if it.whole {
 			buf.batches = append(buf.batches, b)
 		} else if err := buf.addLive(b, it); errors.Is(err, budget.ErrShort) {
-			return err
+			return false, err
 		} else if err != nil {
-			return undecodableError{s.corruptRead(name, int64(it.Pos), err)}
+			return false, undecodableError{s.corruptRead(name, int64(it.Pos), err)}
 		}
 	}
-	return nil
+	return waited, nil
 }
 
 // addLive adds a batch to what the read returns, without its deleted records.
 func (b *Buffer) addLive(batch record.Batch, it *located) (err error) {
-	if !it.whole {
+	if !it.whole && b.KeepDeleted {
+		b.noteDeleted(it)
+	} else if !it.whole {
 		runs, at := b.runs[it.from:it.to], 0
 		batch, _, err = batch.Filter(func(o int64) bool {
 			for at < len(runs) && runs[at].To <= o {
@@ -312,6 +316,23 @@ func (b *Buffer) addLive(batch record.Batch, it *located) (err error) {
 	b.batches = append(b.batches, batch)
 	return nil
 }
+
+// noteDeleted adds the offsets between a batch's live runs to Chunk.Deleted.
+func (b *Buffer) noteDeleted(it *located) {
+	from := it.Base
+	for _, live := range b.runs[it.from:it.to] {
+		if from < live.From {
+			b.deleted = append(b.deleted, Range{from, live.From})
+		}
+		from = live.To
+	}
+	if from < it.End() {
+		b.deleted = append(b.deleted, Range{from, it.End()})
+	}
+}
+
+// excludes reports whether Before leaves out a batch that begins at an offset.
+func (b *Buffer) excludes(base int64) bool { return b.Before > 0 && base >= b.Before }
 
 // parseStored checks a batch that was read from the log against its index entry. A shared batch
 // gets the base offset of the entry's shard, in raw.

@@ -136,7 +136,7 @@ func (s *Store) locateInBlock(sh Shard, batches []record.Batch, from int64, max 
 	i := sort.Search(len(batches), func(i int) bool { return batches[i].LastOffset() >= from })
 	for size := 0; i < len(batches) && len(buf.items) < stepBatches; i++ {
 		b := batches[i]
-		if size > 0 && size+b.Len() > max {
+		if size > 0 && (size+b.Len() > max || buf.excludes(b.BaseOffset())) {
 			break
 		}
 		size += b.Len()

@@ -38,3 +38,21 @@ func (s *Store) LocalSize(ctx context.Context, sh Shard) (int64, error) {
 	all, err := s.LiveBetween(sh, first, math.MaxInt64)
 	return int64(float64(size) / float64(sampled) * float64(all)), err
 }
+
+// Measure returns about how many bytes Read would return from an offset to the end of the shard, or
+// to buf.Before. It reads indexes only, so a batch that has lost records counts as it is stored.
+// all is false if there are more than limit bytes, and wherever only Read can tell: in the bucket,
+// and after an error.
+func (s *Store) Measure(sh Shard, from int64, limit int, buf *Buffer) (bytes int, all bool) {
+	for bytes <= limit {
+		st, err := s.locateAgain(sh, from, limit-bytes, false, buf)
+		if err != nil || st.object != nil {
+			break
+		}
+		if st.name == "" {
+			return bytes, true
+		}
+		bytes, from = bytes+locatedBytes(buf.items), st.end
+	}
+	return bytes, false
+}

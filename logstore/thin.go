@@ -33,8 +33,10 @@ func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Bat
 		return out, err
 	}
 	t.out = out.Bytes()
-	// A small gain is not worth changing the batch that the producer sent.
-	if live*4 > span*3 && out.Len()*4 > batch.Len()*3 {
+	// A small gain is not worth changing the batch that the producer sent, unless the batch is
+	// compressed. Each fetch would have to compress such a batch again.
+	isSmallGain := live*4 > span*3 && out.Len()*4 > batch.Len()*3
+	if isSmallGain && (batch.Codec() == record.None || out.Len() >= batch.Len()) {
 		return batch, nil
 	}
 	return out, nil

@@ -1,6 +1,12 @@
 package record
 
 import (
+	"encoding/binary"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 )
@@ -9,7 +15,7 @@ import (
 type compressor struct {
 	lz4w *lz4.Writer
 	zstw *zstd.Encoder
-	sink []byte // where lz4w writes
+	sink []byte // where a streaming encoder writes
 }
 
 // Write makes the compressor the sink of its streaming encoder.
@@ -18,12 +24,51 @@ func (c *compressor) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// compress appends the compressed src to dst. The codec is LZ4 or Zstd.
+// compress appends the compressed src to dst. The codec is not None.
 func (c *compressor) compress(codec Codec, dst, src []byte) ([]byte, error) {
-	if codec == LZ4 {
+	switch codec {
+	case Gzip:
+		return c.compressGzip(dst, src)
+	case Snappy:
+		return compressSnappy(dst, src), nil
+	case LZ4:
 		return c.compressLZ4(dst, src)
 	}
 	return c.compressZstd(dst, src)
+}
+
+// gzipWriters are shared, because each has about a megabyte of tables.
+var gzipWriters = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
+func (c *compressor) compressGzip(dst, src []byte) ([]byte, error) {
+	w := gzipWriters.Get().(*gzip.Writer)
+	c.sink = dst
+	w.Reset(c)
+	_, err := w.Write(src)
+	if err == nil {
+		err = w.Close()
+	}
+	w.Reset(nil) // the pool must not keep the compressor's buffers alive
+	gzipWriters.Put(w)
+	dst, c.sink = c.sink, nil
+	return dst, err
+}
+
+// snappyChunk is the size of the chunks that Java clients write.
+const snappyChunk = 32 << 10
+
+// compressSnappy writes the framing of snappy-java. Kafka's brokers write it too when they compact,
+// so every client reads it.
+func compressSnappy(dst, src []byte) []byte {
+	const version = 1
+	dst = append(dst, snappyFrame[:]...)
+	dst = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(dst, version), version)
+	for chunk := range slices.Chunk(src, snappyChunk) {
+		dst = slices.Grow(dst, 4+s2.MaxEncodedLen(len(chunk)))
+		block := s2.EncodeSnappy(dst[len(dst)+4:cap(dst)], chunk)
+		dst = append(binary.BigEndian.AppendUint32(dst, uint32(len(block))), block...)
+	}
+	return dst
 }
 
 // compressLZ4 writes what Java clients write: independent blocks of 64 KiB, which is all a consumer

@@ -43,7 +43,7 @@
 //     keeps.
 //   - It starts no goroutine and reads no clock.
 //
-// It does not read older formats or write gzip or snappy. The caller interprets control records,
+// It reads no older formats and builds no gzip or snappy. The caller interprets control records,
 // sequences and transactions.
 //
 // Start with batch.go, then iter.go (reading), builder.go (writing) and filter.go (cleaning). The

@@ -13,15 +13,15 @@ import "math"
 // timestamp is b's. Otherwise the max timestamp is the largest of the kept records, or b's with log
 // append time.
 //
-// Records that were lz4 or zstd are compressed so again. Those that were gzip or snappy come out
-// uncompressed, which can exceed MaxBatchSize; the error is ErrTooLarge then.
+// The kept records are compressed again with b's codec. The error is ErrTooLarge if they then
+// exceed MaxBatchSize, which happens only where b's writer compressed better.
 func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out Batch, kept int, err error) {
 	if s == nil {
 		s = borrowScratch()
 		defer s.giveBack()
 	}
 	codec := b.Codec()
-	recompress := codec == LZ4 || codec == Zstd
+	recompress := codec != None
 	start, gathered := len(dst), dst
 	if recompress {
 		gathered = s.kept[:0]
@@ -65,8 +65,6 @@ func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out
 	case recompress:
 		h.Attributes &^= codecMask
 		gathered = appendHeaderRoom(dst)
-	default:
-		h.Attributes &^= codecMask
 	}
 	if err != nil {
 		return Batch{}, 0, failure(ErrMalformed, h.BaseOffset, "%v failed: %v", codec, err)

@@ -2,9 +2,15 @@ package record
 
 import (
 	"bytes"
+	"compress/gzip"
 	"fmt"
+	"io"
 	"math"
+	"math/rand/v2"
 	"testing"
+
+	"github.com/klauspost/compress/snappy/xerial"
+	"github.com/klauspost/compress/zstd"
 
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -39,8 +45,7 @@ func checkFiltered(t testing.TB, b Batch, before []message, keep func(int64) boo
 	sameMessages(t, read(t, parsed), want)
 
 	h := decodeHeader(b.raw)
-	codec := h.Codec()
-	if codec == Gzip || codec == Snappy || kept == 0 {
+	if kept == 0 {
 		h.Attributes &^= codecMask
 	}
 	if !b.LogAppendTime() && kept > 0 {
@@ -86,6 +91,40 @@ func TestFilterAgreesWithTheNaiveOne(t *testing.T) {
 			if err != nil || n != kept || !bytes.Equal(again.Bytes(), out.Bytes()) {
 				t.Fatalf("%s: the second time %d are kept, %v", where, n, err)
 			}
+		}
+	}
+}
+
+func TestFilterKeepsTheCompression(t *testing.T) {
+	t.Parallel()
+	builder := NewBuilder()
+	for i := range 3000 {
+		builder.Append(1, nil, fmt.Appendf(nil, `{"order": %d, "state": "paid", "currency": "EUR"}`, i*7919), nil)
+	}
+	plain, err := builder.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	keep := func(offset int64) bool { return offset%100 != 0 }
+	want, _, _ := plain.Filter(keep, nil, nil)
+	for _, f := range framings() {
+		b := repack(t, plain, f)
+		out, _, err := b.Filter(keep, nil, nil)
+		if err != nil || out.Codec() != f.codec || out.Len() > b.Len()*5/4 {
+			t.Fatalf("%s: %d bytes have become %d of %v (%v)", f.name, b.Len(), out.Len(), out.Codec(), err)
+		}
+		records := want.Payload()
+		switch f.codec { // other decoders than ours read what only Filter writes
+		case Snappy:
+			records, err = xerial.Decode(out.Payload())
+		case Gzip:
+			var z *gzip.Reader
+			if z, err = gzip.NewReader(bytes.NewReader(out.Payload())); err == nil {
+				records, err = io.ReadAll(z)
+			}
+		}
+		if err != nil || !bytes.Equal(records, want.Payload()) {
+			t.Errorf("%s: another decoder gives %d bytes, want %d (%v)", f.name, len(records), len(want.Payload()), err)
 		}
 	}
 }
@@ -158,10 +197,13 @@ func TestFilterToNothingKeepsOffsetsAndProducer(t *testing.T) {
 
 func TestFilterRefusesToGrowPastTheLargestBatch(t *testing.T) {
 	t.Parallel()
-	// 70 MiB that gzip makes small: without gzip the batch would be over the limit.
-	records := rawRecord(0, 0, nil, make([]byte, 70<<20), nil)
+	// 70 MiB that repeat at a distance which only the producer's larger window spans.
+	period := make([]byte, zstdWindow+zstdWindow/4)
+	rand.NewChaCha8([32]byte{}).Read(period)
+	records := rawRecord(0, 0, nil, bytes.Repeat(period, 56), nil)
 	records = append(records, rawRecord(1, 0, nil, nil, nil)...)
-	b, _, err := Parse(assemble(Header{LastOffsetDelta: 1, Count: 2, Attributes: int16(Gzip)}, packGzip(t, records)))
+	z, _ := zstd.NewWriter(nil, zstd.WithWindowSize(4*zstdWindow), zstd.WithEncoderConcurrency(1)) // the options are valid
+	b, _, err := Parse(assemble(Header{LastOffsetDelta: 1, Count: 2, Attributes: int16(Zstd)}, z.EncodeAll(records, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

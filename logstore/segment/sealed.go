@@ -242,11 +242,7 @@ type Cursor struct {
 // Seek places c before the first batch of the shard that ends behind offset, or before the next
 // shard's first if there is none.
 func (s *Sealed) Seek(c *Cursor, r io.ReaderAt, shard uint64, offset int64) error {
-	i := sort.Search(len(s.blocks), func(i int) bool {
-		b := &s.blocks[i]
-		return b.shard > shard || b.shard == shard && b.base > offset
-	})
-	*c = Cursor{s: s, r: r, buf: c.buf, blk: max(i-1, 0) - 1, MinTime: c.MinTime}
+	*c = Cursor{s: s, r: r, buf: c.buf, blk: s.seekBlock(shard, offset) - 1, MinTime: c.MinTime}
 	for {
 		l, err := c.Next()
 		if err == io.EOF {
@@ -260,6 +256,22 @@ func (s *Sealed) Seek(c *Cursor, r io.ReaderAt, shard uint64, offset int64) erro
 			return nil
 		}
 	}
+}
+
+// seekBlock returns the number of the block at which Seek begins.
+func (s *Sealed) seekBlock(shard uint64, offset int64) int {
+	i := sort.Search(len(s.blocks), func(i int) bool {
+		b := &s.blocks[i]
+		return b.shard > shard || b.shard == shard && b.base > offset
+	})
+	return max(i-1, 0)
+}
+
+// SeekReads returns the part of the file that Seek may read. The segment must have the shard.
+func (s *Sealed) SeekReads(shard uint64, offset int64) (pos, size int64) {
+	i := s.seekBlock(shard, offset)
+	first, last := &s.blocks[i], &s.blocks[min(i+1, len(s.blocks)-1)]
+	return int64(first.pos), int64(last.pos) + int64(last.size) - int64(first.pos)
 }
 
 // NextBlock is the position in the file of the index block that Next will read when it is through
