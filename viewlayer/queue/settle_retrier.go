@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -20,6 +21,8 @@ const (
 	retrySteps = 16
 	// retryReadBytes is enough for retriesAtOnce records, even if each has a batch of its own.
 	retryReadBytes = 96 << 10
+	// retryFirstBytes is the first piece that is read of a shard. Four steps lead to retryReadBytes.
+	retryFirstBytes = retryReadBytes >> 8
 	// retryShardIdle is how many milliseconds an empty retry shard is kept for the next message.
 	retryShardIdle = 10_000
 )
@@ -154,9 +157,21 @@ func (v *View) readRetries(shard logstore.Shard, asOf int64) (h retryHead, err e
 	defer v.recycle(m)
 	m.items = m.items[:0] // they point into the buffer
 	it := &m.reader
-	if more, err := it.Load(v.store, shard, 0, retryReadBytes); err != nil || !more {
-		return retryHead{nextDue: never}, err
+	// Often one record of many is due, so the pieces begin small.
+	for from, piece := int64(0), retryFirstBytes; piece <= retryReadBytes; from, piece = it.Resume(), 4*piece {
+		more, err := it.Load(v.store, shard, from, piece)
+		if err != nil || !more && len(h.retries) == 0 {
+			return retryHead{nextDue: never}, err
+		}
+		if done, err := h.addDue(it, asOf); done || err != nil || !more {
+			return h, err
+		}
 	}
+	return h, nil
+}
+
+// addDue adds the due records of a piece, and reports whether the head ends within it.
+func (h *retryHead) addDue(it *partition.Reader, asOf int64) (done bool, err error) {
 	for it.NextBatch(true) {
 		for it.Next() {
 			if len(h.retries) == 0 {
@@ -164,16 +179,16 @@ func (v *View) readRetries(shard logstore.Shard, asOf int64) (h retryHead, err e
 			}
 			if it.Timestamp() > asOf || len(h.retries) == retriesAtOnce {
 				h.nextDue = it.Timestamp()
-				return h, nil
+				return true, nil
 			}
 			r, err := parseRetry(it.Record().Value)
 			if err != nil {
-				return h, err
+				return true, err
 			}
 			h.retries, h.end = append(h.retries, r), it.Offset()+1
 		}
 	}
-	return h, it.Err()
+	return false, it.Err()
 }
 
 // removal returns the transaction that removes the records, unless somebody else has done so.

@@ -54,6 +54,7 @@ type taker struct {
 	ahead  []item // read from partition part, behind its cursor; the end of space
 	space  []item
 	part   int
+	aside  []setAside // read from other partitions; see take_aside.go
 
 	back struct { // for what has come back, so that ahead stays
 		reader partition.Reader
@@ -282,7 +283,7 @@ func (q *Queue) dropShortReadAhead(part, want int) {
 // taken.
 func (q *Queue) fill(part, piece int) error {
 	p, t := &q.parts[part], &q.taker
-	if len(t.ahead) > 0 {
+	if len(t.ahead) > 0 || q.takeUp(part) {
 		return nil
 	}
 	clear(t.space) // the items may point into a large buffer that the next read drops

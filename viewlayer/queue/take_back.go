@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // takeReturned takes from what has come back.
@@ -105,7 +106,7 @@ func leadingRedeliveries(spans []span) []span {
 
 // readBack reads the messages of the spans, as far as one piece of the log has them, into
 // taker.back. cut is the offset up to which that is all of them: what is not there has been
-// deleted.
+// deleted. It reads nothing behind the spans, and nothing at all if they lie in the last batch.
 func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error) {
 	b := &q.taker.back
 	clear(b.items)
@@ -115,31 +116,46 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 		end = max(end, sp.end)
 	}
 	r := &b.reader
-	r.NoWait = true
-	more, err := r.Load(q.v.store, sh, spans[0].first, r.Memory.Restart(readBytes))
-	if err != nil {
-		return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
-	}
-	if !more {
-		return end, nil
-	}
-	next := 0 // of spans, the one that may have the next offset
-	for r.Resume() < end && r.NextBatch(len(b.items) == 0) {
-		for r.Next() {
-			o := r.Offset()
-			for next < len(spans) && spans[next].end <= o {
-				next++
-			}
-			if next < len(spans) && spans[next].first <= o {
-				b.items = append(b.items, item{rec: r.Record(), ts: r.Timestamp(), offset: o})
-				b.items[len(b.items)-1].countFrom(q, &spans[next])
-			}
+	if r.Revisit(sh, logstore.Range{From: spans[0].first, To: end}) {
+		q.collectBack(spans, end)
+		b.items = slices.DeleteFunc(b.items, func(it item) bool {
+			has, err := partition.Has(q.v.store, sh, it.offset)
+			return !has && err == nil // after an error the take's condition decides
+		})
+	} else {
+		r.NoWait, r.Before = true, end
+		more, err := r.Load(q.v.store, sh, spans[0].first, r.Memory.Restart(readBytes))
+		if err != nil {
+			return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
+		}
+		if !more {
+			return end, nil
+		}
+		for r.Resume() < end && r.NextBatch(len(b.items) == 0) {
+			spans = q.collectBack(spans, end)
 		}
 	}
 	if err := r.Err(); err != nil {
 		return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 	}
 	return min(r.Resume(), end), nil
+}
+
+// collectBack adds the messages of the spans that the current batch has to taker.back, and returns
+// the spans that later batches may have. It leaves the batch at end, where the next take may go on.
+func (q *Queue) collectBack(spans []span, end int64) []span {
+	b := &q.taker.back
+	for r, o := &b.reader, int64(-1); o+1 < end && r.Next(); {
+		o = r.Offset()
+		for len(spans) > 0 && spans[0].end <= o {
+			spans = spans[1:]
+		}
+		if len(spans) > 0 && spans[0].first <= o {
+			b.items = append(b.items, item{rec: r.Record(), ts: r.Timestamp(), offset: o})
+			b.items[len(b.items)-1].countFrom(q, &spans[0])
+		}
+	}
+	return spans
 }
 
 // commitReturned puts a take of taker.back.items into the order: used are the records that they are

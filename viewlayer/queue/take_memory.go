@@ -55,7 +55,11 @@ func (t *taker) pieceForTrip(want int) int {
 // size returns the memory of what was read.
 func (t *taker) size() int {
 	n := t.reader.Size() + t.back.reader.Size()
-	return n + (cap(t.space)+cap(t.back.items))*int(unsafe.Sizeof(item{}))
+	items := cap(t.space) + cap(t.back.items)
+	for i := range t.aside {
+		n, items = n+t.aside[i].reader.Size(), items+cap(t.aside[i].space)
+	}
+	return n + items*int(unsafe.Sizeof(item{}))
 }
 
 // countReadAhead counts what the queue keeps between takes, or drops it if the budget has no room.

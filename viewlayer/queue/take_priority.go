@@ -43,7 +43,7 @@ func (q *Queue) grow() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.partsOf != nil && q.partsOf.Implicit != t.Implicit { // the adoption may sort what was read
-		q.taker.ahead = q.taker.ahead[:0]
+		q.taker.ahead, q.taker.aside = q.taker.ahead[:0], nil
 	}
 	for i := range q.parts { // a move may have set the cursors back
 		q.parts[i].read, q.parts[i].from = false, 0
@@ -136,14 +136,14 @@ func (q *Queue) takePriority(ctx context.Context, part int, d demand) (int, erro
 	return q.takeFresh(ctx, part, d)
 }
 
-// turnTo reports whether a take from behind a partition's cursor is worth trying. It drops the
-// messages that were read ahead in another partition only if this one has messages of its own.
+// turnTo reports whether a take from behind a partition's cursor is worth trying. It sets the
+// messages that were read ahead in another partition aside only if this one has messages of its own.
 func (q *Queue) turnTo(part int) (bool, error) {
-	if t := &q.taker; t.part != part {
+	if q.taker.part != part {
 		if some, err := q.hasFresh(part); !some {
 			return false, err
 		}
-		t.ahead = t.ahead[:0]
+		q.putAside()
 	}
 	return true, nil
 }

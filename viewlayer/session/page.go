@@ -105,6 +105,7 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 	d.reader.ReadUnsynced() // QoS 0 waits for no sync
 	clear(p.entries)        // they may hold large payloads
 	p.from, p.entries, p.foreign, p.trimmed = from, p.entries[:0], p.foreign[:0], false
+	d.reader.Before = min(blockEnd(from), src.pageEnd(from))
 	err := d.load(v.store, src, p, r.Restart(pageBytes))
 	if outside, ok := errors.AsType[*logstore.OffsetRangeError](err); ok {
 		p.next, p.trimmed = max(from, min(outside.First, src.pageEnd(from))), from < outside.First
@@ -113,7 +114,7 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 	if err != nil {
 		return err
 	}
-	p.next = min(blockEnd(from), src.pageEnd(from))
+	p.next = d.reader.Before
 	p.reserve(d.reader.Pending())
 	for p.arena.Size() < pageBytes && d.reader.Resume() < p.next && d.reader.NextBatch(true) {
 		d.decode(src, p)

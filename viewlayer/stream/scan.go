@@ -24,14 +24,12 @@ func Readable(s *logstore.Store, t *topic.Topic) (all []logstore.Range, err erro
 // returns the first offset that it has not looked at. A message is valid only during its visit, and
 // the visit must not block.
 func Scan(ctx context.Context, s *logstore.Store, t *topic.Topic, part int, within logstore.Range, visit func(*Message) bool) (resume int64, err error) {
-	var r partition.Reader
+	r := partition.Reader{Before: within.To}
 	var m Message
 	goOn := true
 	visitPiece := func(memory *budget.Reservation) error {
-		const usualRecordBytes = 1 << 10 // a short range needs no whole piece
-		size := int(min(within.To-within.From, readBytes/usualRecordBytes)) * usualRecordBytes
 		r.Memory = memory
-		if more, err := r.Load(s, t.Shards[part], within.From, memory.Restart(size)); err != nil {
+		if more, err := r.Load(s, t.Shards[part], within.From, memory.Restart(readBytes)); err != nil {
 			return err
 		} else if !more {
 			within.From = within.To

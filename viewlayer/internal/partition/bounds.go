@@ -61,7 +61,7 @@ func Count(s *logstore.Store, sh logstore.Shard, from, to int64) (int64, error) 
 	}
 	var n int64
 	err = s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) (err error) {
-		n, err = countByReading(&Reader{Memory: memory, NoWait: true}, s, sh, from, min(to, end))
+		n, err = countByReading(&Reader{Memory: memory, NoWait: true, Before: to}, s, sh, from, min(to, end))
 		return err
 	})
 	if IsCold(err) {

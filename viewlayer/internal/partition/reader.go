@@ -37,15 +37,28 @@ type Reader struct {
 	// PassOpen hides the batches of open transactions, where a load would otherwise end. The caller
 	// then never sees those batches, so it must not be one that delivers messages.
 	PassOpen bool
+	// Before, if above 0, makes a load leave out the batches that begin at this offset or later.
+	Before int64
 
 	buffer  logstore.Buffer
 	scratch []*record.Scratch
 	used    int            // how many of scratch hold a batch of this piece
 	pending []record.Batch // the batches that have not begun
 	hidden  []logstore.Range
+	deleted []logstore.Range // the records that Next skips; see logstore.Buffer.KeepDeleted
 	records record.Iter
+	current begunBatch
 	from    int64
 	end     int64 // of the piece
+}
+
+// begunBatch is the current batch as NextBatch has begun it.
+type begunBatch struct {
+	shard   logstore.Shard
+	offsets logstore.Range // empty if there is no current batch
+	records record.Iter
+	deleted []logstore.Range
+	passed  int64 // Next has not come to this offset yet
 }
 
 // ReadUnsynced makes the reader return lazy records before they are on the disk; see logstore.Lazy.
@@ -81,6 +94,7 @@ func (r *Reader) LoadWithDeleted(s *logstore.Store, sh logstore.Shard, from int6
 
 func (r *Reader) prepare() {
 	r.buffer.Memory, r.buffer.NoWait, r.buffer.NoDownload = r.Memory, r.NoWait, r.NoDownload
+	r.buffer.KeepDeleted, r.buffer.Before = true, r.Before
 }
 
 // start begins a piece, and reports whether an open transaction has cut it short. Only batches of
@@ -88,6 +102,7 @@ func (r *Reader) prepare() {
 func (r *Reader) start(s *logstore.Store, sh logstore.Shard, chunk logstore.Chunk, from int64) (held bool) {
 	r.buffer.Memory = nil // the reservation may go back to a pool
 	r.pending, r.records, r.used = chunk.Batches[:0], record.Iter{}, 0
+	r.deleted, r.current = chunk.Deleted, begunBatch{shard: sh}
 	r.from, r.end, r.hidden = from, max(chunk.Next, from), r.hidden[:0]
 	for _, b := range chunk.Batches {
 		open := b.Transactional() && !b.Control() && isOpen(s, sh, b)
@@ -114,7 +129,8 @@ func (r *Reader) NextBatch(mayDecompress bool) bool {
 	if len(r.pending) == 0 || r.Err() != nil {
 		return false
 	}
-	switch b := r.pending[0]; {
+	b := r.pending[0]
+	switch {
 	case b.Codec() == record.None:
 		r.records = b.Iter(nil)
 	case mayDecompress:
@@ -123,6 +139,24 @@ func (r *Reader) NextBatch(mayDecompress bool) bool {
 		return false
 	}
 	r.pending = r.pending[1:]
+	r.current = begunBatch{
+		shard: r.current.shard, offsets: logstore.Range{From: b.BaseOffset(), To: b.LastOffset() + 1}, records: r.records, deleted: r.deleted,
+	}
+	return true
+}
+
+// Revisit moves to the beginning of some offsets, if the current batch has them all. That saves
+// reading and decompressing the batch again. Next then returns the messages as they were at the
+// load, so some may have been deleted since.
+func (r *Reader) Revisit(sh logstore.Shard, offsets logstore.Range) bool {
+	c := &r.current
+	if c.shard != sh || offsets.From < c.offsets.From || offsets.To > c.offsets.To || r.Err() != nil {
+		return false
+	}
+	if offsets.From < c.passed {
+		r.records, r.deleted, c.passed = c.records, c.deleted, 0
+	}
+	r.from = offsets.From
 	return true
 }
 
@@ -142,7 +176,12 @@ func (r *Reader) decompress(b record.Batch) {
 // Next moves to the next message of the current batch, and reports whether there is one.
 func (r *Reader) Next() bool {
 	for r.records.Next() {
-		if r.records.Offset() >= r.from {
+		offset := r.records.Offset()
+		r.current.passed = offset + 1
+		for len(r.deleted) > 0 && r.deleted[0].To <= offset {
+			r.deleted = r.deleted[1:]
+		}
+		if offset >= r.from && (len(r.deleted) == 0 || offset < r.deleted[0].From) {
 			return true
 		}
 	}
@@ -169,7 +208,8 @@ func (r *Reader) Resume() int64 {
 	return r.end
 }
 
-// Pending returns the stored bytes and the records of the batches that have not begun.
+// Pending returns the stored bytes and the records, deleted ones included, of the batches that have
+// not begun.
 func (r *Reader) Pending() (bytes, records int64) {
 	for _, b := range r.pending {
 		bytes, records = bytes+int64(b.Len()), records+int64(b.Count())

@@ -85,3 +85,55 @@ func TestOnlyLoadAtReportsTrimmedOffsets(t *testing.T) {
 		t.Errorf("Load returned %v and offset %d, want offset 8", err, r.Offset())
 	}
 }
+
+func offsetsOf(r *Reader) (offsets []int64) {
+	for r.Next() {
+		offsets = append(offsets, r.Offset())
+	}
+	return offsets
+}
+
+// Every protocol but Kafka's fetch delivers through a Reader.
+func TestReaderSkipsDeletedRecordsWithoutCompressing(t *testing.T) {
+	s, sh := sample(t)
+	stored, err := s.Read(sh, 4, 1, nil)
+	must(t, err)
+	_, err = s.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Delete(sh, logstore.Range{From: 5, To: 7}, logstore.Range{From: 9, To: 10})}})
+	must(t, err)
+	var r Reader
+	_, err = r.Load(s, sh, 4, 1<<20)
+	must(t, err)
+	if r.pending[0].CRC() != stored.Batches[0].CRC() {
+		t.Error("the batch that has lost a record was compressed again")
+	}
+	var got []int64
+	for r.NextBatch(true) {
+		got = append(got, offsetsOf(&r)...)
+	}
+	if want := []int64{4, 7, 8}; !slices.Equal(got, want) || r.Err() != nil {
+		t.Errorf("got %v, want %v (%v)", got, want, r.Err())
+	}
+}
+
+func TestReaderRevisitsOnlyItsCurrentBatch(t *testing.T) {
+	s, sh := sample(t)
+	_, err := s.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Delete(sh, logstore.Range{From: 6, To: 7})}})
+	must(t, err)
+	r := Reader{Before: 8}
+	_, err = r.Load(s, sh, 7, 1<<20)
+	must(t, err)
+	if r.Revisit(sh, logstore.Range{From: 7, To: 8}) {
+		t.Error("a batch that has not begun is revisited")
+	}
+	if !r.NextBatch(true) || r.Resume() != 8 || r.NextBatch(true) {
+		t.Fatalf("the piece ends at %d, want 8", r.Resume())
+	}
+	for range 2 {
+		if !r.Revisit(sh, logstore.Range{From: 6, To: 8}) || !slices.Equal(offsetsOf(&r), []int64{7}) {
+			t.Error("the batch does not give its live record")
+		}
+	}
+	if r.Revisit(sh, logstore.Range{From: 5, To: 7}) || r.Revisit(sh, logstore.Range{From: 7, To: 9}) || r.Revisit(sh+1, logstore.Range{From: 7, To: 8}) {
+		t.Error("offsets of another batch are revisited")
+	}
+}
