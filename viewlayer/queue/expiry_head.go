@@ -143,7 +143,7 @@ func (q *Queue) takeDead(ctx context.Context, part int, d demand) error {
 	}
 	t.grants = t.grants[:0]
 	if t.part != part {
-		t.ahead = t.ahead[:0]
+		q.putAside()
 	}
 	if _, err := q.takeReturned(ctx, part, d); err != nil {
 		return err
