@@ -59,7 +59,7 @@ func (c *call) fetch() {
 	f.reader.memory.reservation = c.conn.accounts.fetching
 	f.results = make([]fetchResult, len(f.targets))
 	f.reader.current.Store(!c.server.isClustered())
-	f.reader.read(f.targets, f.results, f.maxBytes)
+	f.read(req.MaxWaitMillis > 0)
 	c.findGroupless(f.results)
 	wait := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	if f.reader.ahead {
@@ -88,11 +88,25 @@ func (f *fetch) isEnough() bool {
 // needsMemory reports whether the fetch has no records only because the budget had no room.
 func (f *fetch) needsMemory() bool { return f.reader.refused && f.reader.bytes == 0 }
 
+// read fills in the results. A fetch that may wait for its minimum size asks the indexes first, and
+// reads no record until they show enough. So it reads its records once, however often they grow.
+func (f *fetch) read(mayWait bool) {
+	r := &f.reader
+	measures := mayWait && f.minBytes > 1
+	if measures {
+		if r.measure(f.targets, f.results, f.maxBytes, f.minBytes); !f.isEnough() {
+			return
+		}
+	}
+	r.read(f.targets, f.results, f.maxBytes)
+	r.partial = r.partial || measures // the indexes count deleted records too
+}
+
 // readInTurn reads, and waits for memory if it must. It may outlast the client's wait, because an
 // empty answer would cost the client its turn.
-func (f *fetch) readInTurn() {
+func (f *fetch) readInTurn(mayWait bool) {
 	for {
-		f.reader.read(f.targets, f.results, f.maxBytes)
+		f.read(mayWait)
 		if !f.needsMemory() || f.reader.memory.reservation.Await(f.call.conn.ctx) != nil {
 			return
 		}
@@ -137,8 +151,8 @@ func (f *fetch) begin(req *kmsg.FetchRequest) (code int16) {
 	return code
 }
 
-// Re-reading for a fetch that wants more than there is: each time that something was appended, but
-// with growing pauses, since what there is is read anew.
+// A fetch that wants more than there is looks again each time that something was appended. Its
+// pauses grow, because each look goes through all its partitions.
 const (
 	rereadPause     = time.Millisecond
 	rereadPauseMost = 50 * time.Millisecond
@@ -161,7 +175,7 @@ func (f *fetch) wait() {
 	pause, redirecting := time.Duration(0), c.server.redirecting
 	for over := false; ; {
 		c.conn.accounts.requests.EndIO(0)
-		f.readInTurn()
+		f.readInTurn(!over)
 		if over || f.isEnough() {
 			f.answer()
 			return

@@ -22,6 +22,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -41,6 +42,7 @@ type broker struct {
 	addr    string
 	dir     string        // of the log
 	bucket  bucket.Bucket // of the log; may be nil
+	disk    vfs.FS        // of the log; may be nil
 	serving sync.WaitGroup
 	pass    func(time.Duration) // puts the clock of the groups forward, if startGroups started the broker
 }
@@ -77,7 +79,7 @@ func (b *broker) prepare(change func(*Options)) {
 	t := b.t
 	t.Helper()
 	b.dir = t.TempDir()
-	store, err := logstore.Open(logstore.Options{Dir: b.dir, Sync: logstore.SyncOS, SegmentBytes: 8 << 20, Memory: budget.New(testMemory), Bucket: b.bucket})
+	store, err := logstore.Open(logstore.Options{Dir: b.dir, FS: b.disk, Sync: logstore.SyncOS, SegmentBytes: 8 << 20, Memory: budget.New(testMemory), Bucket: b.bucket})
 	if err != nil {
 		t.Fatal(err)
 	}
