@@ -30,6 +30,7 @@
 // ship.go sends them, and bodies.go and bodystore.go keep them. ended.go tells dead nodes from
 // silent ones, and succession.go calls elections. links.go deals with cut links, and window.go and
 // marks.go with full ones. slowdisks.go stretches the waits for JetStream. deadlock.go notices
-// when a replica that catches up blocks an election.
+// when a replica that catches up blocks an election. rounds.go and notices.go let writers share
+// their syncs.
 // The files assumed_*.go hold what is assumed of NATS beyond its API.
 package cluster

@@ -96,6 +96,7 @@ func (n *Node) startMembership(epoch uint64) error {
 	n.tasks.Go(n.steerElections)
 	n.tasks.Go(n.giveVotes)
 	n.tasks.Go(n.sendMarks)
+	n.tasks.Go(n.shareRounds)
 	n.tasks.Go(func() {
 		n.tick()
 		stopGiving()

@@ -98,7 +98,7 @@ func Start(o Options) (*Peer, error) {
 	p.o.lacksMajority, p.o.othersServe = p.lacksMajority, p.othersServe
 	p.o.isTied = func() bool { return p.b.isTied(len(o.Seeds), p.b.voters()) }
 	p.o.isDeadlocked = p.deadlocked.Load
-	p.b.disk = vfs.Watch(o.watched, OrderDir(o.Dir), o.DiskTimeout)
+	p.b.disk = vfs.Watch(timedFS{o.watched, &p.b.syncTime}, OrderDir(o.Dir), o.DiskTimeout)
 	if p.b.srv != nil {
 		go p.b.supervise(o.DiskTimeout)
 		go p.watchReplica()

@@ -287,9 +287,11 @@ func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *chunk, de
 			return err
 		}
 	}
+	now := time.Now()
 	if mine {
-		r.out.seen(c.epoch, c.number, time.Now())
+		r.out.seen(c.epoch, c.number, now)
 	}
+	r.out.noteOrdered(c, now)
 	switch c.kind {
 	case kindJoin, kindGone, kindLeave, kindForget:
 		r.changed(c, mine)

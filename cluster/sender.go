@@ -23,7 +23,7 @@ const (
 	// quickMax is the largest proposal that goes before larger ones.
 	quickMax = 16 << 10
 	// smallBytes is a chunk that is not worth its own sync: there are no more than smallWindow of
-	// those on their way, and what comes meanwhile gathers.
+	// those on their way, and what comes meanwhile gathers. On slow disks see rounds.go.
 	smallBytes  = 32 << 10
 	smallWindow = 2
 	// senderBytes bounds what waits to be sent in each lane; who proposes more waits.
@@ -43,6 +43,7 @@ type flying struct {
 	number uint64
 	bytes  []byte
 	named  int // the size of the body that it names; 0: it is no name
+	sent   time.Time
 }
 
 // lane is chunks that wait to be sent, the last of them perhaps still being filled.
@@ -75,6 +76,7 @@ type sender struct {
 	inFlight    []flying // ascending numbers
 	flightBytes int
 	link        linkWindow
+	rounds      rounds
 	saturation  saturation
 	next        uint64
 	progress    time.Time // when something of what is in flight was last seen, or flight began
@@ -95,6 +97,7 @@ func newSender(name string, incarnation uint64, publish func([]byte) error, disk
 	}
 	o.room.L = &o.mu
 	o.link.paths, o.link.markDue = map[markPath]*pathState{}, make(chan struct{}, 1)
+	o.rounds.ordered, o.rounds.awaited = map[string]chunkRef{}, map[string]chunkRef{}
 	go o.run()
 	return o
 }
@@ -231,6 +234,7 @@ func (o *sender) seen(epoch, number uint64, now time.Time) {
 		o.flightBytes -= len(o.inFlight[n].bytes)
 		o.bodies.bytes -= o.inFlight[n].named
 		o.link.ordered += int64(len(o.inFlight[n].bytes) + o.inFlight[n].named)
+		o.rounds.trip = now.Sub(o.inFlight[n].sent)
 		o.inFlight[n] = flying{}
 		n++
 	}
@@ -256,6 +260,7 @@ func (o *sender) resend() {
 func (o *sender) resendToNewLeader(now time.Time) {
 	o.mu.Lock()
 	o.again, o.elected = true, now
+	clear(o.rounds.awaited) // the old leader may have been a writer
 	o.mu.Unlock()
 	o.wake()
 }
@@ -293,7 +298,6 @@ func (o *sender) close() {
 	<-o.done
 }
 
-// run sends.
 func (o *sender) run() {
 	defer close(o.done)
 	t := time.NewTimer(resendPause)
@@ -304,7 +308,7 @@ func (o *sender) run() {
 				break // the connection is down or full; the timer comes back to it
 			}
 		}
-		t.Reset(o.resendPause)
+		t.Reset(o.nextLook(time.Now()))
 		select {
 		case <-o.stop:
 			return
@@ -335,6 +339,7 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 		o.tried, o.again = now, false
 	}
 	small := 0
+	o.rounds.wakeAt = time.Time{}
 	for _, f := range o.inFlight {
 		if len(f.bytes) < smallBytes && f.named == 0 {
 			small++
@@ -345,11 +350,12 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 	send := func(l *lane, fits func(size int) bool) {
 		for len(l.chunks) > 0 {
 			size := len(l.chunks[0])
-			if !fits(size) || size < smallBytes && small >= smallWindow || !o.admits(l, now) {
+			if !fits(size) || size < smallBytes && !o.rounds.admits(small, now) || !o.admits(l, now) {
 				return
 			}
 			if size < smallBytes {
 				small++
+				o.rounds.sent(o.name, chunkRef{o.incarnation, o.next}, now)
 			}
 			bs = append(bs, o.launch(l.take(), 0, now))
 		}
@@ -388,7 +394,7 @@ func (o *sender) launch(b []byte, named int, now time.Time) []byte {
 	if len(o.inFlight) == 0 {
 		o.progress, o.tried = now, now
 	}
-	o.inFlight = append(o.inFlight, flying{o.next, b, named})
+	o.inFlight = append(o.inFlight, flying{o.next, b, named, now})
 	o.flightBytes += len(b)
 	o.next++
 	return b

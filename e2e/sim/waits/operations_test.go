@@ -3,6 +3,7 @@ package waits
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
@@ -32,6 +33,7 @@ type stand struct {
 	node *harness.Broker
 	id   int32  // of the node; -1 if it is alone
 	name string // of the row's queue or topic
+	all  []*harness.Broker
 }
 
 func (s *stand) must(err error) {
@@ -81,11 +83,18 @@ func confirm(s *stand) operation {
 	return timed(func() { s.publish(ch) })
 }
 
-// confirmAmongTwelve has each publisher send its next message when the last one is confirmed.
-func confirmAmongTwelve(s *stand) operation {
+func confirmAmongTwelve(s *stand) operation { return confirmAmong(s, []*harness.Broker{s.node}, 0) }
+
+func confirmOnAllNodes(s *stand) operation { return confirmAmong(s, s.all, 0) }
+
+func confirmAfterPauses(s *stand) operation { return confirmAmong(s, s.all, 6*unit) }
+
+// confirmAmong has each of twelve publishers send its next message when the last one is confirmed,
+// and a random part of the pause is over. It returns their mean wait.
+func confirmAmong(s *stand, nodes []*harness.Broker, pause time.Duration) operation {
 	publishers := make([]operation, 12)
 	for i := range publishers {
-		publishers[i] = confirm(s)
+		publishers[i] = confirm(&stand{T: s.T, node: nodes[i%len(nodes)], name: s.name})
 	}
 	return func() []time.Duration {
 		var all sync.WaitGroup
@@ -95,12 +104,16 @@ func confirmAmongTwelve(s *stand) operation {
 				time.Sleep(time.Duration(i) * unit / 5)
 				for range 15 {
 					took[i] = append(took[i], publish()...)
+					time.Sleep(rand.N(pause + 1))
 				}
 			})
 		}
 		all.Wait()
-		sorted := slices.Sorted(slices.Values(slices.Concat(took...)))
-		return slices.Repeat(sorted[len(sorted)/2:][:1], samples) // one run has enough for a median
+		waits, sum := slices.Concat(took...), time.Duration(0)
+		for _, wait := range waits {
+			sum += wait
+		}
+		return slices.Repeat([]time.Duration{sum / time.Duration(len(waits))}, samples) // one run is enough
 	}
 }
 

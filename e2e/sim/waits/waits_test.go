@@ -30,13 +30,15 @@ var table = []struct {
 	isLimit    bool
 }{
 	{"a confirm", confirm, waits{1, 1}, waits{2, 3}, false},
-	{"a confirm among twelve publishers", confirmAmongTwelve, waits{2, 1}, waits{7, 4}, true},
+	{"a confirm among twelve publishers", confirmAmongTwelve, waits{2, 1}, waits{3, 4}, true},
+	{"the same, spread over the nodes", confirmOnAllNodes, waits{2, 1}, waits{3, 4}, true},
+	{"the same, with random pauses", confirmAfterPauses, waits{2, 1}, waits{4, 4}, true},
 	{"a produce", produce, waits{1, 1}, waits{2, 3}, false},
 	{"ten produce requests at once", produceTen, waits{2, 1}, waits{4, 5}, true},
 	{"a commit of an offset", commitOffset, waits{1, 1}, waits{2, 3}, false},
 	{"a commit of an AMQP transaction", commitPublish, waits{1, 1}, waits{4, 5}, false},
 	{"a delivery, from its publish", deliver, waits{1, 1}, waits{4, 5}, false},
-	{"a delivery, from the previous ack", deliverNext, waits{0, 1}, waits{4, 3}, true},
+	{"a delivery, from the previous ack", deliverNext, waits{0, 1}, waits{3, 3}, true},
 	{"a get", get, waits{1, 1}, waits{2, 3}, false},
 	{"a call through exclusive queues", call, waits{0, 2}, waits{8, 10}, false},
 }
@@ -55,14 +57,13 @@ func TestOperationsWaitAsTheTableSays(t *testing.T) {
 			t.Parallel()
 			sim.Only(t, seed.Of(t))
 			sim.Overtake()() // a soak has turned it on, and its stalls would count as waits
-			node, id := startFollower(t, nodes)
+			all, node, id := startFollower(t, nodes)
 			for i, row := range table {
-				do := row.prepare(&stand{t, node, id, fmt.Sprint("row-", i)})
-				got := waits{
-					syncs: math.Round(count(do, sim.Costs{Sync: unit, Packet: time.Microsecond})),
-					trips: math.Round(2*count(do, sim.Costs{Sync: time.Microsecond, Packet: unit / 2})) / 2,
-				}
-				t.Logf("%-36s %2v syncs, %4v round trips", row.name, got.syncs, got.trips)
+				do := row.prepare(&stand{t, node, id, fmt.Sprint("row-", i), all})
+				syncs := count(do, sim.Costs{Sync: unit, Packet: time.Microsecond})
+				trips := count(do, sim.Costs{Sync: time.Microsecond, Packet: unit / 2})
+				t.Logf("%-36s %.1f syncs, %4.1f round trips", row.name, syncs, trips)
+				got := waits{math.Round(syncs), math.Round(2*trips) / 2}
 				want := map[int]waits{1: row.one, 3: row.three}[nodes]
 				if got.syncs > want.syncs || got.trips > want.trips || got != want && !row.isLimit {
 					t.Errorf("%s waits for %+v, and the table says %+v", row.name, got, want)
@@ -77,6 +78,7 @@ func TestOperationsWaitAsTheTableSays(t *testing.T) {
 func count(do operation, costs sim.Costs) float64 {
 	sim.SetCosts(costs)
 	defer sim.SetCosts(sim.Costs{})
+	time.Sleep(time.Second) // the nodes measure their disks
 	var all []time.Duration
 	for len(all) < samples {
 		time.Sleep(10*unit + rand.N(5*unit)) // the last one's work ends, and no timer keeps step
@@ -86,13 +88,13 @@ func count(do operation, costs sim.Costs) float64 {
 	return float64(all[len(all)/4]) / float64(unit)
 }
 
-// startFollower returns the node for the clients, and its Kafka id, which is -1 if it is alone.
-func startFollower(t *testing.T, nodes int) (*harness.Broker, int32) {
+// startFollower returns all nodes, the one for the clients, and its Kafka id, or -1 if it is alone.
+func startFollower(t *testing.T, nodes int) ([]*harness.Broker, *harness.Broker, int32) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: nodes, Apart: true, Idle: true})
 	c.Nodes[0].Single(nodes == 1)
 	s := stand{T: t}
 	if s.must(c.Start()); nodes == 1 {
-		return c.Nodes[0], -1
+		return c.Nodes, c.Nodes[0], -1
 	}
 	_, err := c.AwaitWhole(time.Minute)
 	s.must(err)
@@ -102,5 +104,5 @@ func startFollower(t *testing.T, nodes int) (*harness.Broker, int32) {
 	if strings.HasPrefix(status.Order.Leader, c.Nodes[0].Name) {
 		at = 1
 	}
-	return c.Nodes[at], status.Members[at].ID
+	return c.Nodes, c.Nodes[at], status.Members[at].ID
 }

@@ -1,0 +1,179 @@
+package cluster
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// roundTrip is how long the first chunk of a roundsStand takes.
+const roundTrip = 20 * time.Millisecond
+
+// roundsStand is the sender of node n1, and what it has sent since its join.
+type roundsStand struct {
+	*sender
+	t       *testing.T
+	sent    sync.Mutex
+	chunks  []chunk
+	notices []notice
+}
+
+func withRounds(t *testing.T, syncTime time.Duration, test func(s *roundsStand)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &roundsStand{t: t}
+		s.sender = newSender("n1", 1, func(b []byte) error {
+			s.sent.Lock()
+			defer s.sent.Unlock()
+			s.chunks = append(s.chunks, splitChunk(b))
+			return nil
+		}, nil, resendAfter, resendPause)
+		defer s.close()
+		s.useRounds(func() time.Duration { return syncTime }, func(n notice) { s.notices = append(s.notices, n) })
+		s.begin(1, nil)
+		time.Sleep(roundTrip)
+		s.order("n1", 1)
+		test(s)
+	})
+}
+
+func (s *roundsStand) order(writer string, number uint64) {
+	if writer == "n1" {
+		s.seen(1, number, time.Now())
+	}
+	s.noteOrdered(&chunk{writer: writer, incarnation: 1, number: number}, time.Now())
+}
+
+func (s *roundsStand) hear(writer string, number uint64, opens bool) {
+	n, ok := parseNotice(notice{writer, chunkRef{1, number}, opens}.encode())
+	if !ok {
+		s.t.Fatal("a notice cannot be read")
+	}
+	s.noticed(n, time.Now())
+}
+
+func (s *roundsStand) write(size int) {
+	must(s.t, s.propose(s.t.Context(), make([]byte, size)))
+	synctest.Wait()
+}
+
+// writeLate proposes when a round of n2 can no longer be joined.
+func (s *roundsStand) writeLate(size int) {
+	s.hear("n2", 7, true)
+	time.Sleep(roundTrip / 2)
+	s.write(size)
+}
+
+func (s *roundsStand) expect(chunks int, when string) {
+	s.t.Helper()
+	synctest.Wait()
+	s.sent.Lock()
+	defer s.sent.Unlock()
+	if got := len(s.chunks) - 1; got != chunks {
+		s.t.Fatalf("%s, %d chunks were sent in place of %d", when, got, chunks)
+	}
+}
+
+func TestALoneWriterNeverWaitsForARound(t *testing.T) {
+	t.Parallel()
+	withRounds(t, roundTrip/2, func(s *roundsStand) {
+		for i := 1; i <= 5; i++ {
+			s.write(10)
+			s.expect(i, "after a proposal")
+			if n := s.notices[i-1]; !n.opens || n.chunk.number != s.chunks[i].number {
+				s.t.Errorf("the notice of chunk %d is %+v", s.chunks[i].number, n)
+			}
+			time.Sleep(roundTrip)
+			s.order("n1", uint64(i+1))
+		}
+	})
+}
+
+func TestAllThatComesEarlyInARoundJoinsIt(t *testing.T) {
+	t.Parallel()
+	withRounds(t, roundTrip/2, func(s *roundsStand) {
+		s.hear("n2", 7, true)
+		for range 10 {
+			s.write(10)
+		}
+		s.expect(smallWindow, "while the round is open")
+		time.Sleep(roundTrip / joinsPerTrip)
+		s.expect(smallWindow+1, "when the round closes")
+		if waiting := s.waitingBytes() - int64(s.flightBytes); waiting > 0 {
+			s.t.Errorf("%d bytes have missed the round", waiting)
+		}
+		s.write(10)
+		s.expect(smallWindow+1, "after the round has closed")
+	})
+}
+
+func TestALateChunkWaitsForAllWritersOfTheRound(t *testing.T) {
+	t.Parallel()
+	withRounds(t, roundTrip/2, func(s *roundsStand) {
+		s.writeLate(10)
+		s.hear("n3", 4, false)
+		s.order("n2", 7)
+		s.order("n3", 3)
+		s.expect(0, "before the round's last chunk")
+		s.order("n3", 4)
+		s.expect(1, "after the round's last chunk")
+	})
+}
+
+func TestAChunkWaitsNoLongerOnceItsRoundIsPointless(t *testing.T) {
+	t.Parallel()
+	for event, happen := range map[string]func(s *roundsStand){
+		"the writer's death": func(*roundsStand) { time.Sleep(tripsPerRound * roundTrip) },
+		"an election":        func(s *roundsStand) { s.resendToNewLeader(time.Now()) },
+		"the next round":     func(s *roundsStand) { s.hear("n3", 4, true) },
+		"a large chunk": func(s *roundsStand) {
+			s.noteOrdered(&chunk{writer: "n3", body: make([]byte, smallBytes)}, time.Now())
+		},
+	} {
+		withRounds(t, roundTrip/2, func(s *roundsStand) {
+			s.writeLate(10)
+			s.expect(0, "before "+event)
+			happen(s)
+			s.expect(1, "after "+event)
+		})
+	}
+}
+
+func TestALargeChunkWaitsForNoRound(t *testing.T) {
+	t.Parallel()
+	withRounds(t, roundTrip/2, func(s *roundsStand) {
+		s.writeLate(smallBytes)
+		s.expect(1, "during a round")
+	})
+}
+
+func TestANoticeThatComesAfterItsChunkHoldsNothingUp(t *testing.T) {
+	t.Parallel()
+	withRounds(t, roundTrip/2, func(s *roundsStand) {
+		s.order("n2", 7)
+		s.writeLate(10)
+		s.expect(1, "after the notice")
+	})
+}
+
+func TestThereAreNoRoundsUnlessSyncsMakeUpTheTrip(t *testing.T) {
+	t.Parallel()
+	for _, syncTime := range []time.Duration{0, roundSyncMin / 2, roundTrip / (roundSyncsMax + 1)} {
+		withRounds(t, syncTime, func(s *roundsStand) {
+			s.writeLate(10)
+			s.expect(1, "with syncs of "+syncTime.String())
+			if len(s.notices) > 0 {
+				s.t.Errorf("notices were sent with syncs of %v", syncTime)
+			}
+		})
+	}
+}
+
+func TestANoticeThatIsCutOffIsIgnored(t *testing.T) {
+	t.Parallel()
+	for size := range noticeHeader + 1 {
+		if n, ok := parseNotice(make([]byte, size)); ok {
+			t.Errorf("%d bytes were taken for %+v", size, n)
+		}
+	}
+}
