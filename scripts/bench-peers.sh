@@ -22,6 +22,8 @@
 #   kafka-cluster-synced  the same, but each copy is on its disk then
 # Three nodes of each, one broker at a time:
 #   failover              RabbitMQ and Kafka: the longest wait for a confirm after each node is killed or frozen; -- -rounds N
+# One node and three, with 0 and 4 ms more for each sync of every broker; Linux only:
+#   everyday              RabbitMQ, Kafka and Mosquitto: common clients with their defaults; -- -h lists its flags
 # Polylog alone:
 #   permissions           a user whose permission has expressions, among 10,000, beside guest
 #   lag                   how long after one of three nodes' acknowledgement the others have a record
@@ -36,9 +38,11 @@ needed=()
 case $only in *,amqp,* | *,amqp-* | *,exchanges,* | *,features,*) needed+=(rabbitmq) ;; esac
 case $only in *,kafka,* | *,kafka-*) needed+=(kafka) ;; esac
 case $only in *,failover,*) needed+=(rabbitmq kafka) ;; esac
+case $only in *,everyday,*) needed+=(rabbitmq kafka mosquitto) ;; esac
 case $only in *,perftest,*) needed+=(rabbitmq perftest) ;; esac
 case $only in *,mqtt,*) needed+=(mosquitto mochi) ;; esac
 if [ ${#needed[@]} -gt 0 ]; then scripts/peers.sh "${needed[@]}" >&2; elif [[ $only != ,lag, && $only != ,permissions, ]]; then scripts/peers.sh >&2; fi
+if [[ $only == *,everyday,* || " $* " != *" -only "* ]]; then scripts/clients.sh drivers >&2; fi
 make --no-print-directory build >&2
 
 # The data of all lies beside each other on the disk of this folder: a temporary folder might be in memory.

@@ -1,20 +1,24 @@
 #!/usr/bin/env bash
 # Installs the clients in other languages that `make conformance` runs, on Debian 12 or alike: Debian packages where commands are missing, and Python, Java and
 # JavaScript packages of fixed versions under bin/clients (which git ignores and `make clean` removes). Where all is there it does nothing, in well under a second.
+# With the argument `drivers` it installs only Java and the Python packages, which scripts/bench-peers.sh needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
+wanted=${1:-all}
 
 missing=()
-have_all curl || missing+=(curl)
-have_all kcat || missing+=(kcat)
-have_all amqp-publish amqp-get amqp-consume amqp-declare-queue || missing+=(amqp-tools)
-have_all mosquitto_pub mosquitto_sub mosquitto_rr || missing+=(mosquitto-clients)
+if [ "$wanted" != drivers ]; then
+	have_all curl || missing+=(curl)
+	have_all kcat || missing+=(kcat)
+	have_all amqp-publish amqp-get amqp-consume amqp-declare-queue || missing+=(amqp-tools)
+	have_all mosquitto_pub mosquitto_sub mosquitto_rr || missing+=(mosquitto-clients)
+	have_all node || missing+=(nodejs)
+	have_all npm || missing+=(npm)
+	ruby -e 'require "bunny"' 2>/dev/null || missing+=(ruby ruby-bunny)
+fi
 have_all python3 || missing+=(python3)
-have_all node || missing+=(nodejs)
-have_all npm || missing+=(npm)
 have_all javac || missing+=(default-jdk-headless)
-ruby -e 'require "bunny"' 2>/dev/null || missing+=(ruby ruby-bunny)
 # Debian's python3 comes without what makes virtual environments.
 if have_all python3 && python3 -c 'import ensurepip, venv' 2>/dev/null; then :; else missing+=(python3-venv); fi
 # Proton has no wheel for Linux, so pip compiles it.
@@ -32,6 +36,7 @@ fill_with_python() {
 	"$2/bin/pip" install --quiet --disable-pip-version-check --requirement "$1"
 }
 install_python e2e/clients/python/requirements.txt bin/clients/python
+[ "$wanted" != drivers ] || exit 0
 install_python e2e/clients/python/requirements-celery56.txt bin/clients/celery56
 
 install_node clients e2e/clients/node/package-lock.json bin/clients/node

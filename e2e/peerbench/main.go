@@ -69,6 +69,8 @@ var comparisons = []comparison{
 	{name: "failover", part: "failover"}, // see failover.go
 	// Ours alone: acknowledged by the one node, read at each.
 	{"lag", "lag", beside(3, nil), []string{"-producers", "2"}},
+	// It comes last, because its filter of syncs stays on whatever is started later; see everyday.go.
+	{name: "everyday", part: "everyday"},
 }
 
 // synced gives Kafka the promise that Polylog makes: nothing is acknowledged that is not on the
@@ -94,11 +96,11 @@ var kafkaClusterLoads = kafkaLoads("5", clusterTargets...)
 
 // contestant is a broker that runs, of one node or several.
 type contestant struct {
-	name        string
-	amqp, kafka []string // addresses of the nodes; of a broker that is not ours, those of its protocol
-	mqtt        string   // the address of a single node
-	close       func() error
-	flags       []string // that polylog bench needs to reach it
+	name              string
+	amqp, kafka, mqtt []string // addresses of the nodes; of a peer, those of its protocol
+	groups            []int    // the process groups of the nodes
+	close             func() error
+	flags             []string // that polylog bench needs to reach it
 }
 
 func one(launch func(...string) (*harness.Peer, error), config ...string) func() (*contestant, error) {
@@ -107,7 +109,8 @@ func one(launch func(...string) (*harness.Peer, error), config ...string) func()
 		if err != nil {
 			return nil, err
 		}
-		return &contestant{p.Name, []string{p.Address}, []string{p.Address}, p.Address, p.Close, nil}, nil
+		at := []string{p.Address}
+		return &contestant{name: p.Name, amqp: at, kafka: at, mqtt: at, groups: []int{p.Pid()}, close: p.Close}, nil
 	}
 }
 
@@ -117,7 +120,11 @@ func several(launch func(int, ...string) (*harness.PeerCluster, error), config .
 		if err != nil {
 			return nil, err
 		}
-		return &contestant{c.Name, c.Addresses(), c.Addresses(), "", c.Close, nil}, nil
+		them := &contestant{name: c.Name, amqp: c.Addresses(), kafka: c.Addresses(), close: c.Close}
+		for _, p := range c.Nodes {
+			them.groups = append(them.groups, p.Pid())
+		}
+		return them, nil
 	}
 }
 
@@ -139,17 +146,22 @@ func polylog(nodes int, serve []string) (*contestant, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &contestant{"Polylog", []string{b.AMQP}, []string{b.Kafka}, b.MQTT, b.Close, nil}, nil
+		return polylogOf(b.Close, b), nil
 	}
 	c, err := harness.LaunchCluster(harness.ClusterOptions{Nodes: nodes, Args: serve})
 	if err != nil {
 		return nil, err
 	}
-	us := &contestant{name: "Polylog", close: c.Close}
-	for _, b := range c.Nodes {
-		us.amqp, us.kafka = append(us.amqp, b.AMQP), append(us.kafka, b.Kafka)
+	return polylogOf(c.Close, c.Nodes...), nil
+}
+
+func polylogOf(close func() error, nodes ...*harness.Broker) *contestant {
+	us := &contestant{name: "Polylog", close: close}
+	for _, b := range nodes {
+		us.amqp, us.kafka, us.mqtt = append(us.amqp, b.AMQP), append(us.kafka, b.Kafka), append(us.mqtt, b.MQTT)
+		us.groups = append(us.groups, b.Pid())
 	}
-	return us, nil
+	return us
 }
 
 // between returns which brokers `polylog bench` drives. theirs may be nil.
@@ -229,6 +241,8 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 	switch c.part {
 	case "mqtt":
 		return compareMQTT(ctx, serve, more)
+	case "everyday":
+		return compareEveryday(ctx, serve, more)
 	case "failover":
 		return compareFailover(ctx, serve, more)
 	case "perftest":

@@ -94,7 +94,7 @@ func (l mqttLoad) compare(ctx context.Context, serve, more []string) (rates []fl
 	rounds := make([][]float64, len(brokers))
 	for range mqttRounds {
 		for i, b := range brokers {
-			r, err := l.measure(ctx, b.mqtt, more)
+			r, err := l.measure(ctx, b.mqtt[0], more)
 			// A peer that drops messages is rated by those that arrived. Polylog may drop none.
 			if err != nil && (i == 0 || r.Missing == 0) {
 				return nil, fmt.Errorf("%s: %w", b.name, err)
