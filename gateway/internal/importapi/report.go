@@ -1,0 +1,78 @@
+package importapi
+
+import "time"
+
+// Report is what a running import knows of a move in one vhost. The command posts it to the route
+// report at least every ReportEvery. The node keeps the last one of each kind, shows it in `polylog
+// import status` and on the page, and has a problem when it is older than ReportLate. A report with
+// Ended removes it.
+type Report struct {
+	Kind   string `json:"kind"`   // KindRabbitMQ or KindKafka
+	Source string `json:"source"` // the old broker's address, without a login
+	Ended  bool   `json:"ended,omitempty"`
+	// LookMillis is how long the command takes to notice a change in an idle queue or topic.
+	LookMillis int64 `json:"look_ms,omitempty"`
+
+	Rows        []Row    `json:"rows"`
+	MoreRows    int      `json:"more_rows,omitempty"` // that were cut off
+	Clients     []Client `json:"clients"`             // at the old broker
+	MoreClients int      `json:"more_clients,omitempty"`
+
+	// The node sets these.
+	Vhost     string `json:"vhost"`
+	AgeMillis int64  `json:"age_ms"`
+	IsLate    bool   `json:"late"`
+}
+
+// The kinds of a Report.
+const (
+	KindRabbitMQ = "rabbitmq"
+	KindKafka    = "kafka"
+)
+
+// The times and bounds of a Report.
+const (
+	ReportEvery = 15 * time.Second
+	ReportLate  = time.Minute
+	RowsMax     = 5000
+	ClientsMax  = 1000
+)
+
+// Row is a queue, a topic or a group. "Here" is Polylog, and "there" the old broker.
+type Row struct {
+	Kind           string `json:"kind"` // queue, topic or group
+	Name           string `json:"name"`
+	ConsumersHere  int64  `json:"consumers_here"` // without the command's own
+	ConsumersThere int64  `json:"consumers_there"`
+	Flow           string `json:"flow"`    // FlowsHere, FlowsThere, or "" if nothing crosses
+	Waiting        int64  `json:"waiting"` // the messages that have yet to cross
+	// These count the messages that have crossed since the command started.
+	CrossedHere  int64 `json:"crossed_here"`
+	CrossedThere int64 `json:"crossed_there"`
+	// Trouble says why messages do not cross, or what differs between the sides.
+	Trouble string `json:"trouble,omitempty"`
+}
+
+// The directions in which the messages of a Row cross.
+const (
+	FlowsHere  = "here"
+	FlowsThere = "there"
+)
+
+// Client stands for the connections, or a group's members, that have the same name, user and host.
+type Client struct {
+	Name        string `json:"name"`
+	User        string `json:"user"`
+	Host        string `json:"host"`
+	Connections int    `json:"connections"`
+}
+
+// Cut drops the rows and clients beyond the bounds, so the caller puts the important ones first.
+func (r *Report) Cut() {
+	if more := len(r.Rows) - RowsMax; more > 0 {
+		r.Rows, r.MoreRows = r.Rows[:RowsMax], r.MoreRows+more
+	}
+	if more := len(r.Clients) - ClientsMax; more > 0 {
+		r.Clients, r.MoreClients = r.Clients[:ClientsMax], r.MoreClients+more
+	}
+}
