@@ -82,8 +82,9 @@ func (g *Gateway) lastingProblems() []stats.Problem {
 	g.findOpenKafka(l)
 	g.incidents.report(l)
 	g.findLoops(l)
+	l.node = ""
+	g.findStoppedImports(l)
 	if g.node != nil {
-		l.node = ""
 		findMixedReleases(l, g.node.Members())
 	}
 	if surveyed := g.surveyed.Load(); surveyed != nil {

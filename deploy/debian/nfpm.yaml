@@ -13,6 +13,7 @@ depends: [passwd]
 contents:
   - {src: "${STAGE}/polylog", dst: /usr/bin/polylog, expand: true, file_info: {mode: 0755}}
   - {src: deploy/debian/polylog.service, dst: /usr/lib/systemd/system/polylog.service, file_info: {mode: 0644}}
+  - {src: deploy/debian/polylog-import.service, dst: /usr/lib/systemd/system/polylog-import.service, file_info: {mode: 0644}}
   - {src: deploy/debian/polylog.yaml, dst: /etc/polylog/polylog.yaml, type: config|noreplace, file_info: {mode: 0640}}
   - {src: "${STAGE}/completion/polylog.bash", dst: /usr/share/bash-completion/completions/polylog, expand: true, file_info: {mode: 0644}}
   - {src: "${STAGE}/completion/polylog.zsh", dst: /usr/share/zsh/vendor-completions/_polylog, expand: true, file_info: {mode: 0644}}

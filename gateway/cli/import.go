@@ -21,7 +21,7 @@ import (
 // importCalls are the commands of polylog import. Any other word behind it names a definitions
 // file.
 func importCalls() []apiCall {
-	return []apiCall{kafkaImport, rabbitMQImport, mosquittoImport, schemasImport, importList, importEnd}
+	return []apiCall{kafkaImport, rabbitMQImport, mosquittoImport, schemasImport, importStatus, importList, importEnd, importForget}
 }
 
 func importsCommand() Command {
@@ -78,6 +78,8 @@ never follow, because new ones take their offsets. While the source runs, use -f
 type importFlags struct {
 	job    importer.Job
 	source sourceFlags
+	// isService says that the command runs for weeks, and would fill a log with progress lines.
+	isService bool
 }
 
 func (f *importFlags) addTo(fs *flag.FlagSet) {
@@ -92,18 +94,20 @@ func (f *importFlags) addFollowing(fs *flag.FlagSet, closed string) {
 	fs.BoolVar(&f.job.Finish, "finish", false, "check that the source has nothing left, and open the "+closed+" to all writers")
 }
 
+// wholeMatch returns the setter of a flag whose expression must match a whole name.
+func wholeMatch(re **regexp.Regexp) func(string) error {
+	return func(text string) (err error) {
+		if _, err = regexp.Compile(text); err == nil {
+			*re, err = regexp.Compile("^(?s:" + text + ")$")
+		}
+		return err
+	}
+}
+
 // addPattern adds the flags -NAMES and -except-NAMES.
 func addPattern(fs *flag.FlagSet, names string, p *importer.Pattern) {
-	into := func(re **regexp.Regexp) func(string) error {
-		return func(text string) (err error) {
-			if _, err = regexp.Compile(text); err == nil {
-				*re, err = regexp.Compile("^(?s:" + text + ")$")
-			}
-			return err
-		}
-	}
-	fs.Func(names, "only the "+names+" whose whole name matches this `REGEXP`", into(&p.Only))
-	fs.Func("except-"+names, "not the "+names+" whose whole name matches this `REGEXP`", into(&p.Except))
+	fs.Func(names, "only the "+names+" whose whole name matches this `REGEXP`", wholeMatch(&p.Only))
+	fs.Func("except-"+names, "not the "+names+" whose whole name matches this `REGEXP`", wholeMatch(&p.Except))
 }
 
 // importConnections bounds an import's connections to the node. They stay open, because hundreds of
@@ -140,7 +144,10 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 		}
 		return answer, err
 	}
-	stop := out.showProgress()
+	stop := func() {}
+	if !f.isService {
+		stop = out.showProgress()
+	}
 	summary, err := run(r.ctx)
 	stop()
 	if err := printSummary(r.Stdout, summary); err != nil {

@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"crypto/tls"
 	"errors"
 	"flag"
 	"fmt"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/certs"
 	"github.com/polylog-broker/polylog/gateway/internal/importer"
 )
 
@@ -17,6 +19,9 @@ waiting messages of its queues: each is removed there when it is on the disk her
 the same command goes on; a crash can leave messages here twice.
 
 Streams are copied with their offsets, and take other writers only after -finish.
+
+With -follow -both the two brokers act as one, and each client can change its address at any time: messages
+cross to the side that has their consumers. 'polylog import status' shows how the move stands.
 
 ` + needsSource,
 }
@@ -37,7 +42,18 @@ func importRabbitMQ(fs *flag.FlagSet) apiAction {
 		return nil
 	})
 	amqp := fs.String("amqp", "", "the source's AMQP `ADDRESS`: amqp://HOST:PORT or amqps://HOST:PORT (default: what its API names)")
+	fs.BoolVar(&m.Both, "both", false, "with -follow: let messages and declarations cross both ways, so that clients move one at a time")
+	fs.Func("here", "with -both: the queues whose whole name matches this `REGEXP` always flow here", wholeMatch(&m.Here))
+	fs.Func("there", "with -both: those that match this `REGEXP` always flow to the source; with -finish: send them back and give the move up", wholeMatch(&m.There))
+	fs.StringVar(&m.Metrics, "metrics", "", "with -both: serve /metrics and /readyz at this `ADDRESS`")
+	amqpHere := fs.String("amqp-here", "", "with -both: the AMQP `ADDRESS` of the node, as for -amqp (default: what its API names)")
 	return func(r *apiRequest) (err error) {
+		if err := checkJoining(m); err != nil {
+			return err
+		}
+		if m.Node, err = nodeAMQP(&r.node, *amqpHere); err != nil {
+			return err
+		}
 		if m.Management, m.Password, err = f.source.login(r.Env, r.arguments[0], "http", "15672", "15671"); err != nil {
 			return err
 		}
@@ -63,6 +79,54 @@ func importRabbitMQ(fs *flag.FlagSet) apiAction {
 		if secureAMQP {
 			m.AMQPTLS = m.TLS
 		}
+		f.isService = m.Both
 		return f.run(r, "messages", m.Run)
 	}
+}
+
+// checkJoining refuses the flags that contradict each other. -both reads by 0-9-1, because looking
+// by 1.0 returns messages to their queue.
+func checkJoining(m *importer.RabbitMQ) error {
+	switch {
+	case m.Both && m.Finish:
+		return errors.New("stop the command with -both, and then use -finish without it")
+	case m.Both && !m.Follow && !m.DryRun:
+		return errors.New("-both needs -follow")
+	case m.Both && m.ReadBy != "" && m.ReadBy != importer.ReadBy091:
+		return errors.New("-both reads messages only by " + importer.ReadBy091)
+	case !m.Both && (m.Here != nil || m.Metrics != "" || m.There != nil && !m.Finish):
+		return errors.New("-here, -there and -metrics need -both")
+	case m.Both:
+		m.ReadBy = importer.ReadBy091
+	}
+	return nil
+}
+
+// nodeAMQP returns how to reach the node of -http by AMQP, with the same login and authority.
+func nodeAMQP(node *nodeClient, address string) (n importer.NodeAMQP, err error) {
+	n.User, n.Password = node.login.user, node.login.password
+	if n.User == "" {
+		n.Password = node.secret
+	}
+	isSecure := strings.HasPrefix(node.address, "https://")
+	if at, err := parseSource(node.address, "http", "80", "443"); err == nil { // else the first request tells
+		n.Host = at.Hostname()
+	}
+	if address != "" {
+		at, err := parseSource(address, "amqp", "5672", "5671")
+		if err == nil && at.User != nil {
+			err = errors.New("the login is that of -user")
+		}
+		if err != nil {
+			return n, fmt.Errorf("-amqp-here: %w", err)
+		}
+		n.Address, isSecure = at.Host, at.Scheme == "amqps"
+	}
+	if isSecure {
+		n.TLS = &tls.Config{}
+		if node.authority != "" {
+			n.TLS.RootCAs, err = certs.ReadAuthorities(certs.File{Setting: "-ca", Path: node.authority})
+		}
+	}
+	return n, err
 }

@@ -82,4 +82,5 @@ const (
 	RedrivenQueues = 6 // a key keeps a queue with redriven messages from expiring
 	PolledQueues   = 6 // a key says that workers poll a queue
 	Redeclarations = 6 // a key lists the further nodes that have declared a transient queue
+	Moves          = 6 // keys hold the report of a running import, and the topology that it has joined
 )

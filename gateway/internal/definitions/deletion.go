@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/moves"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
@@ -100,6 +101,9 @@ func removeContents(ctx context.Context, b *api.Broker, name string, marked logs
 		return err
 	}
 	if err := b.Groups.DeleteNamespace(ctx, name, marked); err != nil {
+		return err
+	}
+	if err := moves.Forget(ctx, b.Store, name, marked); err != nil {
 		return err
 	}
 	return delay.DeleteNamespace(ctx, b.Topics, name, marked)

@@ -23,6 +23,8 @@ type Messages struct {
 	// Taken says that the messages could be lost if they went back to the source. A queue stores them
 	// beyond its length limit and amqp.message_max, and answers with its room.
 	Taken bool `json:"taken,omitempty"`
+	// ForClient says that the queue may be a client's exclusive one.
+	ForClient bool `json:"for_client,omitempty"`
 	// HasSections says that the properties were converted from AMQP 1.0, and keep its sections.
 	HasSections bool      `json:"has_sections,omitempty"`
 	From        int64     `json:"from,omitempty"` // where a stream ends

@@ -40,7 +40,7 @@ const (
 
 // Row is a queue, a topic or a group. "Here" is Polylog, and "there" the old broker.
 type Row struct {
-	Kind           string `json:"kind"` // queue, topic or group
+	Kind           string `json:"kind"` // queue, topic, group, temporary (queues) or conflict
 	Name           string `json:"name"`
 	ConsumersHere  int64  `json:"consumers_here"` // without the command's own
 	ConsumersThere int64  `json:"consumers_there"`

@@ -27,9 +27,12 @@ type amqpChannel struct {
 	unwanted             []uint64 // the tags of deliveries that are not stored, and go back
 }
 
+// connectionName tells the command's connections from those of other clients.
+const connectionName = "polylog import"
+
 func (r *RabbitMQ) dialer() remote.Dialer {
 	return remote.Dialer{
-		Name: "polylog import", User: r.User, Password: r.Password,
+		Name: connectionName, User: r.User, Password: r.Password,
 		Connect: func(ctx context.Context) (net.Conn, error) { return dial(ctx, r.AMQP, r.AMQPTLS) },
 		Check: func(server message.Table) error {
 			if !r.source.isServer(server) { // Polylog itself may have taken the port of a stopped source

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
@@ -44,19 +45,28 @@ const sessionWindow = math.MaxInt32
 
 // dial10 must follow a dial by 0-9-1, which has checked who listens at the address.
 func (r *RabbitMQ) dial10(ctx context.Context, vhost string) (*amqp10Conn, error) {
-	conn, err := dial(ctx, r.AMQP, r.AMQPTLS)
-	if err == nil {
-		c := &amqp10Conn{conn: conn, vhost: vhost, in: bufio.NewReaderSize(conn, 64<<10), closed: make(chan struct{})}
-		defer context.AfterFunc(ctx, func() { conn.Close() })()
-		if err = c.logIn(r.User, r.Password); err == nil {
-			err = c.open(vhost)
-		}
-		if err == nil {
-			return c, nil
-		}
-		c.drop()
+	c, err := dial10(ctx, r.dialer(), vhost)
+	if err != nil {
+		return nil, fmt.Errorf("connecting to vhost %q at %s by AMQP 1.0: %w", vhost, r.AMQP, err)
 	}
-	return nil, fmt.Errorf("connecting to vhost %q at %s by AMQP 1.0: %w", vhost, r.AMQP, err)
+	return c, nil
+}
+
+func dial10(ctx context.Context, d remote.Dialer, vhost string) (*amqp10Conn, error) {
+	conn, err := d.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c := &amqp10Conn{conn: conn, vhost: vhost, in: bufio.NewReaderSize(conn, 64<<10), closed: make(chan struct{})}
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	if err = c.logIn(d.User, d.Password); err == nil {
+		err = c.open(vhost)
+	}
+	if err != nil {
+		c.drop()
+		return nil, err
+	}
+	return c, nil
 }
 
 func (c *amqp10Conn) greet(header string) error {
@@ -88,7 +98,7 @@ func (c *amqp10Conn) open(vhost string) error {
 	if err := c.greet(wire.HeaderAMQP); err != nil {
 		return err
 	}
-	opened, err := answerOf10[*wire.Open](c, &wire.Open{ContainerID: "polylog-import-" + rand.Text(), Hostname: "vhost:" + vhost, MaxFrameSize: frameMax})
+	opened, err := answerOf10[*wire.Open](c, &wire.Open{ContainerID: linkName(), Hostname: "vhost:" + vhost, MaxFrameSize: frameMax, Properties: ownProperties()})
 	if err != nil {
 		return err
 	}
@@ -100,6 +110,13 @@ func (c *amqp10Conn) open(vhost string) error {
 		c.nextTransfer = begun.NextOutgoingID
 	}
 	return err
+}
+
+// ownProperties name the connection, as for AMQP 0-9-1.
+func ownProperties() amqptype.Value {
+	b, mark := amqptype.Begin(nil)
+	b = amqptype.AppendString(amqptype.AppendSymbol(b, "connection_name"), connectionName)
+	return amqptype.MustParse(amqptype.EndMap(b, mark))
 }
 
 // beat keeps the connection open during a long wait for the node.
@@ -205,13 +222,18 @@ func answerOf10[P wire.Performative](c *amqp10Conn, request wire.Performative) (
 	return answer, err
 }
 
+func queueAddress(queue string) string {
+	return "/queues/" + strings.ReplaceAll(url.QueryEscape(queue), "+", "%20")
+}
+
+func linkName() string { return "polylog-import-" + rand.Text() }
+
 // attach starts a link from a queue, without credit. The filter may be null.
 func (c *amqp10Conn) attach(queue string, filter amqptype.Value) error {
-	address := "/queues/" + strings.ReplaceAll(url.QueryEscape(queue), "+", "%20")
 	c.isAttached = true
 	attached, err := answerOf10[*wire.Attach](c, &wire.Attach{
-		Name: "polylog-import-" + rand.Text(), Role: wire.Receiver, SendMode: wire.SendUnsettled,
-		Source: &wire.Source{Terminus: wire.Terminus{Address: address}, Filter: filter}, Target: &wire.Target{},
+		Name: linkName(), Role: wire.Receiver, SendMode: wire.SendUnsettled,
+		Source: &wire.Source{Terminus: wire.Terminus{Address: queueAddress(queue)}, Filter: filter}, Target: &wire.Target{},
 	})
 	for err == nil && attached.Source == nil { // the refusal follows
 		_, _, err = c.next()

@@ -62,6 +62,9 @@ type StatusError struct {
 
 func (e *StatusError) Error() string { return e.Err.Error() }
 
+// HTTPStatus serves package bridge.
+func (e *StatusError) HTTPStatus() int { return e.Status }
+
 func hasStatus(err error, status int) bool {
 	e, ok := errors.AsType[*StatusError](err)
 	return ok && e.Status == status

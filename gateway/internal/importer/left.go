@@ -25,18 +25,22 @@ func (e local) Unwrap() error { return e.error }
 
 // leave notes that an object stays at the source. The first reason counts.
 func (j *Job) leave(object string, why error) {
+	if j.leaveQuietly(object, why) && j.Follow { // the list comes only after Ctrl-C
+		j.Warn(fmt.Sprintf("not imported: %s: %v", object, why))
+	}
+}
+
+func (j *Job) leaveQuietly(object string, why error) (isNew bool) {
 	j.leftMu.Lock()
 	defer j.leftMu.Unlock()
 	if _, known := j.left[object]; known {
-		return
+		return false
 	}
 	if j.left == nil {
 		j.left = map[string]error{}
 	}
 	j.left[object] = why
-	if j.Follow { // the list comes only after Ctrl-C
-		j.Warn(fmt.Sprintf("not imported: %s: %v", object, why))
-	}
+	return true
 }
 
 // orLeave leaves an object if the error of its step is the object's own, and returns other errors.

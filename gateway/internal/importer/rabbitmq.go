@@ -21,6 +21,7 @@ import (
 // RabbitMQ copies definitions and streams, and moves the messages of queues.
 type RabbitMQ struct {
 	*Job
+	Joining
 	Management     *url.URL    // of the source's management API, without a login
 	TLS            *tls.Config // for Management; may be nil
 	AMQP           string      // HOST:PORT; if empty, the listener that the API names
@@ -106,6 +107,26 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if err := r.meet(ctx); err != nil {
 		return nil, err
 	}
+	switch {
+	case r.Both:
+		return r.runBoth(ctx)
+	case !r.Finish:
+		return r.runOneWay(ctx, began)
+	case r.There != nil:
+		return r.giveUp(ctx)
+	}
+	joined, err := r.dismantle(ctx)
+	if err != nil {
+		return nil, err
+	}
+	summary, err := r.runOneWay(ctx, began)
+	if err == nil && !r.DryRun {
+		err = r.part(ctx, joined)
+	}
+	return summary, err
+}
+
+func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (Summary, error) {
 	file, err := r.readDefinitions(ctx)
 	if err != nil {
 		return nil, err
@@ -141,7 +162,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if r.DryRun {
 		return r.plan(), r.leaveUnread(ctx)
 	}
-	err = r.transferAll(ctx, file, k)
+	err = r.transferAll(ctx, file, k, nil)
 	transferred := time.Now()
 	if err == nil && !r.Follow {
 		err = cmp.Or(r.leaveShortQueues(ctx), r.leaveShortStreams(ctx, began), r.leaveUnread(ctx))
@@ -165,7 +186,8 @@ func (r *RabbitMQ) checkNode(a importapi.Abilities) error {
 	return lastingf("the node of -http is too old to import by AMQP 1.0; upgrade it, or use -read-by %s", ReadBy091)
 }
 
-func (r *RabbitMQ) transferAll(ctx context.Context, file definitions, k *keeper) error {
+// transferAll calls onDefinitions, unless that is nil, whenever Follow has read them anew.
+func (r *RabbitMQ) transferAll(ctx context.Context, file definitions, k *keeper, onDefinitions func(context.Context, definitions) error) error {
 	r.ownTurns, r.lender = newTurns(turnsMax), &lender{turns: newTurns(lenderMax), dial: r.dial10}
 	defer r.lender.close()
 	var watched atomic.Pointer[[]*rabbitQueue]
@@ -194,7 +216,7 @@ func (r *RabbitMQ) transferAll(ctx context.Context, file definitions, k *keeper)
 		}
 	}
 	start(r.open())
-	r.newNewcomers(file, k).run(ctx, start)
+	r.newNewcomers(file, k).run(ctx, start, onDefinitions)
 	return context.Cause(ctx)
 }
 

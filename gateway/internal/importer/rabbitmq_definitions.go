@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/bridge"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -80,6 +81,11 @@ func (r *RabbitMQ) ask(ctx context.Context, path string, answer any) error {
 	})
 }
 
+// sourceClient follows no redirect, so that the password stays with the source's address.
+func sourceClient(t *http.Transport) *http.Client {
+	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
 func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
@@ -92,11 +98,7 @@ func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 		return err
 	}
 	req.SetBasicAuth(r.User, r.Password)
-	client := http.Client{
-		Transport:     &http.Transport{TLSClientConfig: r.TLS, DisableKeepAlives: true},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // the password stays with this address
-	}
-	res, err := client.Do(req)
+	res, err := sourceClient(&http.Transport{TLSClientConfig: r.TLS, DisableKeepAlives: true}).Do(req)
 	if err != nil {
 		return fmt.Errorf("%w; the URL is that of RabbitMQ's management API, such as http://HOST:15672", err)
 	}
@@ -143,17 +145,25 @@ func (r *RabbitMQ) meet(ctx context.Context) error {
 	if r.AMQP != "" {
 		return nil
 	}
+	var err error
+	if r.AMQP, err = r.source.listener(r.Management.Hostname(), r.AMQPTLS != nil); err != nil {
+		return fmt.Errorf("the source %w; give its address with -amqp", err)
+	}
+	return nil
+}
+
+// listener returns the AMQP address of the node that has given the overview at this host.
+func (o *overview) listener(host string, isSecure bool) (string, error) {
 	protocol := "amqp"
-	if r.AMQPTLS != nil {
+	if isSecure {
 		protocol = "amqp/ssl"
 	}
-	for _, l := range r.source.Listeners {
-		if l.Protocol == protocol && l.Node == r.source.Node {
-			r.AMQP = net.JoinHostPort(r.Management.Hostname(), l.Port.String())
-			return nil
+	for _, l := range o.Listeners {
+		if l.Protocol == protocol && l.Node == o.Node {
+			return net.JoinHostPort(host, l.Port.String()), nil
 		}
 	}
-	return fmt.Errorf("the source names no listener for %s; give its address with -amqp", protocol)
+	return "", fmt.Errorf("names no listener for %s", protocol)
 }
 
 // definitions is a definitions file. Its entries stay as the source wrote them.
@@ -186,7 +196,7 @@ func (d definitions) filter(section string, keep func(entry) bool) {
 	}))
 }
 
-// fetchDefinitions returns the definitions of the chosen vhosts.
+// fetchDefinitions returns the definitions of the chosen vhosts, without the objects of -both.
 func (r *RabbitMQ) fetchDefinitions(ctx context.Context) (file definitions, err error) {
 	if err := r.ask(ctx, "definitions", &file); err != nil {
 		return nil, err
@@ -196,7 +206,9 @@ func (r *RabbitMQ) fetchDefinitions(ctx context.Context) (file definitions, err 
 			if section == "vhosts" {
 				e.Vhost = e.Name
 			}
-			return e.Vhost == "" || r.Vhosts.matches(e.Vhost)
+			isTopology := section == "queues" || section == "exchanges" || section == "bindings"
+			isOwn := isTopology && slices.ContainsFunc([]string{e.Name, e.Source, e.Destination}, bridge.IsOwn)
+			return !isOwn && (e.Vhost == "" || r.Vhosts.matches(e.Vhost))
 		})
 	}
 	return file, nil
@@ -239,7 +251,7 @@ func (r *RabbitMQ) readDefinitions(ctx context.Context) (definitions, error) {
 	for _, e := range file.entries("queues") {
 		r.defined[[2]string{e.Vhost, e.Name}] = true
 		switch q := queueOf(e); {
-		case !r.Queues.matches(e.Name):
+		case !r.Queues.matches(e.Name), r.Both && !q.isStream:
 		case q.withheld == nil:
 			r.queues = append(r.queues, q)
 		default:
@@ -251,7 +263,7 @@ func (r *RabbitMQ) readDefinitions(ctx context.Context) (definitions, error) {
 	}
 	r.lowerLimits(file)
 	sortQueues(r.queues)
-	if len(r.queues) == 0 && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
+	if len(r.queues) == 0 && !r.Both && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
 		return nil, errors.New("the source has no queue that matches")
 	}
 	return file, nil
@@ -271,36 +283,54 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 		return err
 	}
 	r.warnOfBinaryArguments(file)
-	r.warnOfUnchosen(file)
-	// The source's user of the same name could lock the command out halfway.
-	for _, section := range []string{"users", "permissions", "topic_permissions"} {
-		file.filter(section, func(e entry) bool {
-			if cmp.Or(e.User, e.Name) != caller.Name {
-				return true
-			}
-			r.warnOnce("the user %q runs this import, and keeps the password and the permissions that it has here", caller.Name)
-			return false
-		})
+	if r.Both { // what is left out is not declared here
+		isChosen := func(name string) bool { return r.Queues.matches(name) && !isOfClient(name) }
+		file.filter("queues", func(e entry) bool { return isChosen(e.Name) })
+		file.filter("bindings", func(e entry) bool { return e.DestinationType != "queue" || isChosen(e.Destination) })
 	}
+	r.warnOfUnchosen(file)
+	r.withoutCaller(file, caller.Name)
 	body, err := json.Marshal(file)
 	if err != nil {
 		return err
 	}
+	counts := file.counts()
 	if err := r.postDefinitions(ctx, body, true); err != nil || r.DryRun {
-		r.sayf("definitions to import: %s", file.counts())
+		r.sayf("definitions to import: %s", counts)
 		return err
 	}
-	var vhosts []string
-	for _, e := range file.entries("vhosts") {
-		vhosts = append(vhosts, e.Name)
+	if r.Both {
+		r.onlyStreams(file)
+		body, _ = json.Marshal(file) // it has just been encoded
 	}
-	if err = r.createVhosts(ctx, vhosts); err == nil {
+	if err = r.createVhosts(ctx, file.vhostNames()); err == nil {
 		err = r.postDefinitions(ctx, body, false)
 	}
 	if err == nil {
-		r.sayf("definitions imported: %s", file.counts())
+		r.sayf("definitions imported: %s", counts)
 	}
 	return err
+}
+
+// withoutCaller leaves out the source's user of the caller's name, which could lock the command out
+// halfway.
+func (r *RabbitMQ) withoutCaller(file definitions, caller string) {
+	for _, section := range []string{"users", "permissions", "topic_permissions"} {
+		file.filter(section, func(e entry) bool {
+			if cmp.Or(e.User, e.Name) != caller {
+				return true
+			}
+			r.warnOnce("the user %q runs this import, and keeps the password and the permissions that it has here", caller)
+			return false
+		})
+	}
+}
+
+func (d definitions) vhostNames() (names []string) {
+	for _, e := range d.entries("vhosts") {
+		names = append(names, e.Name)
+	}
+	return names
 }
 
 // createVhosts creates the missing vhosts one by one, because their creator then gets all rights in

@@ -37,12 +37,15 @@ func (r *RabbitMQ) newNewcomers(atStart definitions, k *keeper) *newcomers {
 }
 
 // run passes the new queues to start, until ctx ends.
-func (n *newcomers) run(ctx context.Context, start func([]*rabbitQueue)) {
+func (n *newcomers) run(ctx context.Context, start func([]*rabbitQueue), onDefinitions func(context.Context, definitions) error) {
 	var warned time.Time
 	for wait := roundTime; pause(ctx, wait) == nil; {
 		began := time.Now()
 		file, err := n.fetchDefinitions(ctx)
 		wait = min(max(roundTime, 10*time.Since(began)), time.Minute) // a large source is asked less often
+		if err == nil && onDefinitions != nil {
+			err = onDefinitions(ctx, file)
+		}
 		if err == nil {
 			err = n.look(ctx, file, start)
 		}
@@ -95,7 +98,7 @@ func (n *newcomers) choose(ctx context.Context, file definitions) ([]*rabbitQueu
 	seen := map[[2]string]bool{}
 	for _, e := range file.entries("queues") {
 		key, q := [2]string{e.Vhost, e.Name}, queueOf(e)
-		if n.defined[key] || !n.Queues.matches(q.name) || q.withheld != nil {
+		if n.defined[key] || !n.Queues.matches(q.name) || q.withheld != nil || n.Both && !q.isStream {
 			continue
 		}
 		seen[key] = true

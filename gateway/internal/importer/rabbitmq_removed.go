@@ -104,6 +104,9 @@ func (r *RabbitMQ) warnOfRemoved(ctx context.Context, file definitions, caller s
 	}
 	matters := func(user, vhost string) bool { return isImported[vhost] && user != caller && user != access.GuestName }
 	for _, section := range []string{"users", "vhosts", "permissions", "topic_permissions", "policies", "parameters", "global_parameters", "exchanges", "queues", "bindings"} {
+		if r.Both && (section == "exchanges" || section == "queues" || section == "bindings") { // these go both ways
+			continue
+		}
 		r.warnOfOnlyHere(section, onlyHere(here.identities(section), file.identities(section), func(id identity) bool {
 			switch section {
 			case "users":

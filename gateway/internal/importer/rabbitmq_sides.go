@@ -16,7 +16,7 @@ import (
 // and could not tell by one whether the upstream is this broker.
 func (r *RabbitMQ) warnOfFederation(file definitions) {
 	for _, p := range file.identities("parameters") {
-		if p.Component == "federation-upstream" && r.source.Product != polylog { // a Polylog runs none
+		if p.Component == "federation-upstream" && r.source.Product != polylog && !r.Both { // a Polylog runs none, and -both checks
 			r.warnOnce("the source has the federation upstream %v; if that is this broker, the import brings back what was "+
 				"published here, so messages come TWICE or more: remove the federation, or unbind the imported queues there", p)
 		}
@@ -29,7 +29,7 @@ func (r *RabbitMQ) warnOfRequests(q *rabbitQueue, messages []importapi.Message) 
 		var p message.Properties
 		if q.hasRequests = p.Parse(messages[i].Properties) == nil && len(p.ReplyTo) > 0; q.hasRequests {
 			r.warnOnce("%v has messages with a reply-to, and answers that are published here do NOT reach callers at the source; "+
-				"move a server together with its callers", q)
+				"use -both, or move a server together with its callers", q)
 		}
 	}
 }

@@ -66,6 +66,31 @@ declare namespace Api {
     warnings?: string[]
   }
 
+  interface Move {
+    vhost: string
+    kind: 'rabbitmq' | 'kafka'
+    source: string
+    age_ms: number
+    late: boolean
+    look_ms?: number
+    rows: MoveRow[]
+    more_rows?: number
+    clients: { name: string; user: string; host: string; connections: number }[]
+    more_clients?: number
+  }
+
+  interface MoveRow {
+    kind: string
+    name: string
+    consumers_here: number
+    consumers_there: number
+    flow: 'here' | 'there' | ''
+    waiting: number
+    crossed_here: number
+    crossed_there: number
+    trouble?: string
+  }
+
   // Topics and queues.
 
   type State = 'ready' | 'held' | 'delayed' | 'settled'

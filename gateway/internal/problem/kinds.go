@@ -176,6 +176,11 @@ var kinds = []Kind{
 		Step: "See the cause under Failed on the page, fix it, and run 'polylog queue redrive __undelivered'.",
 	},
 	{
+		Name: "import-stopped", Acceptable: true, Manual: "from-rabbitmq.md#run-it-as-a-service",
+		Says: "No 'polylog import {detail}' has joined vhost {vhost} with the old broker for over a minute, so messages wait on the side where they were published.",
+		Step: "Start the command again, or read in its output which side is away. If the move is over, end it with -finish, or else with 'polylog import forget'.",
+	},
+	{
 		Name: "lost", Acceptable: true, Manual: "undelivered.md#limits",
 		Says: "The broker has lost {undelivered messages}, because it could not keep them.",
 		Step: "Make room on the disk, raise undelivered.bytes, or finish the upgrade. The log has the details.",

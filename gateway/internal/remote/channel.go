@@ -12,7 +12,7 @@ import (
 // ErrCancelled means that the broker has cancelled the channel's consumer.
 var ErrCancelled = errors.New("the broker has cancelled the consumer")
 
-// Event is a method of the broker, and the content of a delivery.
+// Event is a method of the broker, and the content of a delivery or a return.
 type Event struct {
 	Method           wire.Method
 	Properties, Body []byte // Body is nil if Size is over record.MaxBatchSize
@@ -100,7 +100,7 @@ func (ch *Channel) failure() error {
 // Next returns the next event, or one without a method if late fires first.
 func (ch *Channel) Next(late <-chan time.Time) (Event, error) {
 	for {
-		if e, err := ch.take(); e.Method != nil || err != nil {
+		if e, err := ch.Poll(); e.Method != nil || err != nil {
 			return e, err
 		}
 		select {
@@ -111,7 +111,8 @@ func (ch *Channel) Next(late <-chan time.Time) (Event, error) {
 	}
 }
 
-func (ch *Channel) take() (e Event, err error) {
+// Poll is Next that does not wait.
+func (ch *Channel) Poll() (e Event, err error) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	if len(ch.inbox) == 0 {
@@ -137,14 +138,41 @@ func (ch *Channel) IsSilent(sent time.Time) bool {
 	return time.Since(sent) >= answerTimeout && !ch.c.budget.wasSpent(answerTimeout)
 }
 
-// Send sends a method, unless the channel has failed.
-func (ch *Channel) Send(m wire.Method) error {
+// Arrived signals that Poll may have something.
+func (ch *Channel) Arrived() <-chan struct{} { return ch.arrived }
+
+// IsBlocked reports whether an alarm keeps the broker from reading the connection.
+func (ch *Channel) IsBlocked() bool { return ch.c.isBlocked.Load() }
+
+// Sibling returns a new channel on the same connection. Any goroutine may call it.
+func (ch *Channel) Sibling() (*Channel, error) { return ch.c.open() }
+
+// Abort ends the whole connection at once. Any goroutine may call it.
+func (ch *Channel) Abort() { ch.c.fail(errEnded) }
+
+// AppendPublish appends the frames of a message, for SendFrames.
+func (ch *Channel) AppendPublish(frames []byte, m *wire.BasicPublish, properties, body []byte) []byte {
+	ch.c.hasPublished.Store(true)
+	return wire.AppendContent(m.AppendFrame(frames, ch.id), ch.id, properties, body, ch.c.frameMax)
+}
+
+// Send sends methods, unless the channel has failed.
+func (ch *Channel) Send(methods ...wire.Method) error {
+	var frames []byte
+	for _, m := range methods {
+		frames = m.AppendFrame(frames, ch.id)
+	}
+	return ch.SendFrames(frames)
+}
+
+// SendFrames sends whole frames of the channel, unless it has failed.
+func (ch *Channel) SendFrames(frames []byte) error {
 	ch.c.writing.Lock()
 	defer ch.c.writing.Unlock()
 	if err := ch.failure(); err != nil {
 		return err
 	}
-	if err := ch.c.write(m.AppendFrame(nil, ch.id)); err != nil {
+	if err := ch.c.write(frames); err != nil {
 		return cmp.Or(ch.failure(), err)
 	}
 	return nil
@@ -156,10 +184,11 @@ func Call[M wire.Method](ch *Channel, request wire.Method) (answer M, err error)
 	if err := ch.Send(request); err != nil {
 		return answer, err
 	}
-	return await[M](ch)
+	return Await[M](ch)
 }
 
-func await[M wire.Method](ch *Channel) (M, error) {
+// Await is Call for a request that was sent before.
+func Await[M wire.Method](ch *Channel) (M, error) {
 	sent, late := time.Now(), time.NewTicker(answerTimeout)
 	defer late.Stop()
 	for {
@@ -187,7 +216,7 @@ func (ch *Channel) sendClose() {
 // Close ends the channel when the broker has taken all acknowledgements.
 func (ch *Channel) Close() error {
 	ch.sendClose()
-	_, err := await[*wire.ChannelCloseOk](ch)
+	_, err := Await[*wire.ChannelCloseOk](ch)
 	if err == nil && ch.leave() {
 		_, err = Call[*wire.ConnectionCloseOk](ch.c.control, &wire.ConnectionClose{ReplyCode: uint16(wire.Success)})
 		ch.c.fail(errEnded)

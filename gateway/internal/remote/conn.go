@@ -17,6 +17,7 @@ import (
 	"math"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -35,6 +36,8 @@ var (
 	ErrSilent = errors.New("the broker does not answer")
 	// ErrNoChannel means that the broker allows no further channel on a shared connection.
 	ErrNoChannel = errors.New("the broker allows no further channel")
+	// ErrBlocked means that the broker reads nothing from the connection, because of an alarm.
+	ErrBlocked = errors.New("the broker blocks publishers, because it is short of memory or disk space")
 )
 
 // Scope says what the broker has closed or refused.
@@ -63,6 +66,9 @@ type Dialer struct {
 	Check          func(server message.Table) error
 	Name           string // of the connections, for the broker's operator
 	User, Password string
+	// Heartbeat makes each side end a connection whose other side is silent for a few times as long.
+	// It is whole seconds, or 0 for none. With it, a write may take as long as the broker blocks it.
+	Heartbeat time.Duration
 }
 
 // Open returns a channel on a new connection.
@@ -81,7 +87,11 @@ type conn struct {
 	budget     *budget
 	control    *Channel // channel 0
 	channelMax uint16
+	frameMax   int
+	heartbeat  time.Duration
 	failed     chan struct{}
+	// An alarm blocks only a connection that has published.
+	hasPublished, isBlocked atomic.Bool
 
 	writing sync.Mutex // is taken before mu
 
@@ -97,7 +107,7 @@ func (d Dialer) dial(ctx context.Context, vhost string, b *budget) (*conn, error
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{socket: socket, budget: b, failed: make(chan struct{})}
+	c := &conn{socket: socket, budget: b, heartbeat: d.Heartbeat, failed: make(chan struct{})}
 	c.control = newChannel(c, 0)
 	c.channels = map[uint16]*Channel{0: c.control}
 	go c.read()
@@ -106,7 +116,25 @@ func (d Dialer) dial(ctx context.Context, vhost string, b *budget) (*conn, error
 		c.fail(err)
 		return nil, err
 	}
+	if c.heartbeat > 0 {
+		go c.beat()
+	}
 	return c, nil
+}
+
+func (c *conn) beat() {
+	ticker := time.NewTicker(c.heartbeat / 2)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-c.failed:
+			return
+		case <-ticker.C:
+			c.writing.Lock()
+			_ = c.write(wire.HeartbeatFrame) // a failure ends the connection
+			c.writing.Unlock()
+		}
+	}
 }
 
 func (d Dialer) logIn(c *conn, vhost string) error {
@@ -115,12 +143,13 @@ func (d Dialer) logIn(c *conn, vhost string) error {
 	b.OpenTable("capabilities")
 	b.Bool("consumer_cancel_notify", true)
 	b.Bool("authentication_failure_close", true)
+	b.Bool("connection.blocked", true)
 	b.Close()
 	properties, _ := b.Table() // it is well formed
 	if err := c.write([]byte(wire.Header0091)); err != nil {
 		return err
 	}
-	start, err := await[*wire.ConnectionStart](c.control)
+	start, err := Await[*wire.ConnectionStart](c.control)
 	if err != nil {
 		return err
 	}
@@ -134,9 +163,8 @@ func (d Dialer) logIn(c *conn, vhost string) error {
 	if err != nil {
 		return err
 	}
-	// Without heartbeats the connection outlasts a long time in which the budget lets it read nothing.
-	c.channelMax = cmp.Or(tune.ChannelMax, math.MaxUint16)
-	if err := c.control.Send(&wire.ConnectionTuneOk{ChannelMax: c.channelMax, FrameMax: min(cmp.Or(tune.FrameMax, frameMax), frameMax)}); err != nil {
+	c.channelMax, c.frameMax = cmp.Or(tune.ChannelMax, math.MaxUint16), int(min(cmp.Or(tune.FrameMax, frameMax), frameMax))
+	if err := c.control.Send(&wire.ConnectionTuneOk{ChannelMax: c.channelMax, FrameMax: uint32(c.frameMax), Heartbeat: uint16(c.heartbeat / time.Second)}); err != nil {
 		return err
 	}
 	_, err = Call[*wire.ConnectionOpenOk](c.control, &wire.ConnectionOpen{VirtualHost: []byte(vhost)})
@@ -148,12 +176,15 @@ func (d Dialer) logIn(c *conn, vhost string) error {
 
 // open returns a new channel, or errEnded if the connection has ended before.
 func (c *conn) open() (*Channel, error) {
+	if c.isBlocked.Load() && !c.hasFailed() {
+		return nil, ErrBlocked
+	}
 	ch, err := c.add()
 	if err != nil {
 		return nil, err
 	}
 	if _, err := Call[*wire.ChannelOpenOk](ch, &wire.ChannelOpen{}); err != nil {
-		if errors.Is(err, ErrSilent) { // no queue can be the cause, so the connection is dead
+		if errors.Is(err, ErrSilent) && !c.isBlocked.Load() { // no queue can be the cause, so the connection is dead
 			c.fail(err)
 		}
 		ch.Drop()
@@ -192,8 +223,19 @@ func (c *conn) leave() (wasLast bool) {
 	return c.users == 0
 }
 
-func (c *conn) write(frames []byte) error {
-	err := c.socket.SetWriteDeadline(time.Now().Add(answerTimeout))
+func (c *conn) hasFailed() bool {
+	select {
+	case <-c.failed:
+		return true
+	default:
+		return false
+	}
+}
+
+func (c *conn) write(frames []byte) (err error) {
+	if c.heartbeat == 0 {
+		err = c.socket.SetWriteDeadline(time.Now().Add(answerTimeout))
+	}
 	if err == nil {
 		_, err = c.socket.Write(frames)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -14,6 +15,9 @@ import (
 func (c *conn) read() {
 	frames := wire.NewReader(stream.NewReader(c.socket, frameMax+wire.FrameOverhead), frameMax+wire.FrameOverhead)
 	for {
+		if c.heartbeat > 0 { // the time in which the budget lets it read nothing does not count
+			_ = c.socket.SetReadDeadline(time.Now().Add(3 * c.heartbeat)) // the read tells of a closed socket
+		}
 		f, err := frames.Next()
 		if err != nil {
 			c.fail(fmt.Errorf("reading from the broker: %w", err))
@@ -54,7 +58,11 @@ func (c *conn) readMethod(ch *Channel, payload []byte) error {
 		return c.confirmClose(ch, &CloseError{OfChannel, wire.Code(m.ReplyCode), string(m.ReplyText)})
 	case *wire.BasicCancel:
 		ch.fail(ErrCancelled)
-	case *wire.BasicDeliver:
+	case *wire.ConnectionBlocked:
+		c.isBlocked.Store(c.hasPublished.Load())
+	case *wire.ConnectionUnblocked:
+		c.isBlocked.Store(false)
+	case *wire.BasicDeliver, *wire.BasicReturn:
 		ch.partial, ch.received, ch.expected = Event{Method: m}, 0, wire.FrameHeader
 	case *wire.ChannelCloseOk:
 		c.forget(ch)
@@ -84,8 +92,8 @@ func (c *conn) forget(ch *Channel) {
 	delete(c.channels, ch.id)
 }
 
-// readContent adds a header or a body frame to a delivery. It waits for the budget only behind a
-// whole one, because nobody could release a part.
+// readContent adds a header or a body frame to a delivery or a return. It waits for the budget
+// only behind a whole one, because nobody could release a part.
 func (c *conn) readContent(ch *Channel, payload []byte) error {
 	e := &ch.partial
 	if ch.expected == wire.FrameHeader {

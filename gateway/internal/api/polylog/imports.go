@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/moves"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -32,6 +33,13 @@ func importRoutes(with binder) []api.Route {
 		withDryRun(importRoute(with, "messages", (*call).importMessages)),
 		importRoute(with, "retained", (*call).importRetained),
 		importRoute(with, "finish", despiteDenies((*call).finishImport)),
+
+		{Method: get, Path: "polylog/moves", Tag: admin, Serve: with((*call).listMoves)},
+		{Method: del, Path: "polylog/moves/{vhost}", Tag: admin, Serve: with((*call).forgetMoves), Enters: true},
+		{Method: get, Path: "polylog/imports/{vhost}/topology", Tag: admin, Serve: with((*call).showTopology), Enters: true},
+		{Method: get, Path: "polylog/imports/{vhost}/agreed", Tag: admin, Serve: with((*call).showAgreed), Enters: true},
+		importRoute(with, "agreed", (*call).changeAgreed),
+		importRoute(with, "report", (*call).saveReport),
 	}
 }
 
@@ -47,7 +55,7 @@ func importRoute(with binder, name string, serve action) api.Route {
 			switch {
 			case errors.Is(err, logstore.ErrConflict):
 				err = httpcall.Refuse(http.StatusPreconditionFailed, "%v", err)
-			case httpcall.IsAny(err, new(*topic.ImportError), new(*topic.FixedPartitionsError), new(*logstore.LimitError)):
+			case httpcall.IsAny(err, new(*topic.ImportError), new(*topic.FixedPartitionsError), new(*logstore.LimitError)), errors.Is(err, moves.ErrRefused):
 				err = api.BadRequest("%v", err)
 			}
 			return answer, err

@@ -71,7 +71,7 @@ func (c *call) importMessages() (any, error) {
 		return nil, api.BadRequest("a token has 16 bytes")
 	case t.IsReadOnly():
 		return nil, api.BadRequest("'%s' is an internal topic of the broker", t.Name)
-	case t.Owner != "":
+	case t.Owner != "" && !in.ForClient:
 		return nil, api.BadRequest("'%s' is an exclusive queue of a client here", t.Name)
 	case !t.IsQueue() && !isAdoptable:
 		return nil, api.BadRequest("'%s' is a queue at the source, but a stream or topic here, which keeps what is acknowledged; "+

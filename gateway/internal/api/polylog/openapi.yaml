@@ -768,6 +768,58 @@ paths:
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/ImportState"}}}}
         default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/topology:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: getImportTopology
+      summary: "For polylog import: list the queues with their consumers, the exchanges and the bindings"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/agreed:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: getImportAgreed
+      summary: "For polylog import: list the checksums of the objects that both brokers have had"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: changeImportAgreed
+      summary: "For polylog import: add and remove such checksums"
+      requestBody: {content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/report:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: reportMove
+      summary: "For polylog import: say how a move stands, or that it is over"
+      requestBody: {content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /moves:
+    get:
+      operationId: listMoves
+      summary: List what the imports that run beside an old broker have last reported
+      parameters: [{name: brief, in: query, description: "Leave out the source, the rows and the clients.", schema: {type: boolean}}]
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/ImportReport"}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /moves/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    delete:
+      operationId: forgetMoves
+      summary: Forget the reports of a vhost, and which broker it was joined with
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
 
 components:
   securitySchemes:
@@ -1622,6 +1674,45 @@ components:
       required: [file]
       properties:
         file: {type: string}
+    ImportReport:
+      type: object
+      description: A move in one vhost. "Here" is Polylog, and "there" the old broker.
+      required: [vhost, kind, source, age_ms, late, rows, clients]
+      properties:
+        vhost: {type: string}
+        kind: {type: string, enum: [rabbitmq, kafka]}
+        source: {type: string}
+        age_ms: {type: integer, format: int64}
+        late: {type: boolean, description: No import has reported for over a minute.}
+        look_ms: {type: integer, format: int64, description: How long the import takes to notice a change in an idle queue or topic.}
+        rows:
+          type: array
+          items:
+            type: object
+            required: [kind, name, consumers_here, consumers_there, flow, waiting, crossed_here, crossed_there]
+            properties:
+              kind: {type: string, description: "queue, topic, group, temporary or conflict"}
+              name: {type: string}
+              consumers_here: {type: integer, format: int64}
+              consumers_there: {type: integer, format: int64}
+              flow: {type: string, description: "here, there, or empty if nothing crosses"}
+              waiting: {type: integer, format: int64, description: The messages that have yet to cross.}
+              crossed_here: {type: integer, format: int64}
+              crossed_there: {type: integer, format: int64}
+              trouble: {type: string}
+        more_rows: {type: integer}
+        clients:
+          type: array
+          description: At the old broker.
+          items:
+            type: object
+            required: [name, user, host, connections]
+            properties:
+              name: {type: string}
+              user: {type: string}
+              host: {type: string}
+              connections: {type: integer}
+        more_clients: {type: integer}
     ImportState:
       type: object
       required: [name, source, ends, records, finished]

@@ -9,6 +9,7 @@ import { icon } from '../parts/icons.js'
 import { plot } from '../parts/plot.js'
 import { table } from '../parts/table.js'
 import { firstMessage } from './first-message.js'
+import { briefMoves, movesCard } from './moves.js'
 import { stateBadges } from './topics.js'
 
 /** Finding the longest queues costs a look at each, so a broker with more has only the link. */
@@ -26,6 +27,7 @@ export async function overviewView() {
   const { backlog, protocols, nodes } = o.polylog
   const problems = [...o.polylog.problems, ...clockProblems(o.polylog.time, asked, Date.now())]
   const longest = backlog && queues <= rankedMax ? await longestQueues() : []
+  const moves = await briefMoves()
   const link = (/** @type {string} */ path, /** @type {number | undefined} */ n, /** @type {Query} */ query = {}) =>
     h('a', { href: address([path], query) }, number(n))
 
@@ -42,6 +44,7 @@ export async function overviewView() {
       ['Consumers', number(consumers), 'of queues'],
       connections !== undefined && ['Clients', link('clients', connections), 'connected'],
     ),
+    moves.length > 0 && movesCard(moves),
     protocols && plots(o.polylog),
     h('div.columns', nodes && nodesCard(nodes, o.polylog.tolerates), longest.length > 0 && longestCard(longest)),
     h(

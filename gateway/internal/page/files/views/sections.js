@@ -8,6 +8,7 @@ import { deadLettersView, delayedView, retryingView } from './failed.js'
 import { groupsView, groupView } from './groups.js'
 import { messageView } from './message.js'
 import { messagesView } from './messages.js'
+import { movesView } from './moves.js'
 import { retainedMessageView, retainedView, sessionsView, sessionView } from './mqtt.js'
 import { overviewView } from './overview.js'
 import { policiesView } from './policies.js'
@@ -22,7 +23,7 @@ import { vhostsView } from './vhosts.js'
 
 /** A `*` in an address stands for a name, which the view reads from its visit. @type {Section[]} */
 export const sections = [
-  { title: 'Overview', icon: 'pulse', views: { '': overviewView, disk: diskView } },
+  { title: 'Overview', icon: 'pulse', views: { '': overviewView, disk: diskView, moves: movesView } },
   {
     title: 'Topics',
     icon: 'log',

@@ -1,0 +1,115 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+var importStatus = apiCall{
+	name: "import status", summary: "show where the consumers are, what crosses, and who is still at the old broker",
+	about: `Shows what each import that runs beside an old broker has last reported. "Here" is Polylog, and "there" the old
+broker. The status is 1 if such an import has been silent for over a minute.
+
+` + needsAdministrator,
+	define: func(fs *flag.FlagSet) apiAction {
+		vhost := fs.String("vhost", "", "only this `VHOST`")
+		asJSON := fs.Bool("json", false, "print JSON")
+		return func(r *apiRequest) error {
+			answer, err := r.send(http.MethodGet, apiPath("polylog", "moves"), nil)
+			if err != nil {
+				return err
+			}
+			return decoded(func(w io.Writer, all *[]importapi.Report) error {
+				reports := slices.DeleteFunc(*all, func(m importapi.Report) bool { return *vhost != "" && m.Vhost != *vhost })
+				return cmp.Or(printMoves(w, reports, *asJSON), checkMoves(reports))
+			})(r.Stdout, answer)
+		}
+	},
+}
+
+var importForget = apiCall{
+	name: "import forget", summary: "forget a move whose old broker is lost or was reset",
+	about: `Removes what the imports beside an old broker have stored of a vhost, and with it the problem that none runs.
+It deletes no queue and no message. Stop the import first. While the old broker runs, use -finish instead.
+
+` + needsAdministrator,
+	define: func(fs *flag.FlagSet) apiAction {
+		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
+		return func(r *apiRequest) error {
+			return r.change(http.MethodDelete, apiPath("polylog", "moves", *vhost), nil, "vhost "+word(*vhost)+" is joined with no broker")
+		}
+	},
+}
+
+func checkMoves(reports []importapi.Report) error {
+	for _, m := range reports {
+		if m.IsLate {
+			return fmt.Errorf("no import %s joins vhost %s now, so these figures are old and messages wait", word(m.Kind), word(m.Vhost))
+		}
+	}
+	return nil
+}
+
+func printMoves(w io.Writer, reports []importapi.Report, asJSON bool) error {
+	if asJSON {
+		return json.NewEncoder(w).Encode(reports)
+	}
+	if len(reports) == 0 {
+		return printRows(w, [][]any{{"no import runs beside an old broker"}})
+	}
+	var rows [][]any
+	for _, m := range reports {
+		rows = append(append(rows, []any{""}), moveRows(m)...)
+	}
+	return printRows(w, rows[1:])
+}
+
+func moveRows(m importapi.Report) [][]any {
+	heading := fmt.Sprintf("vhost %s and %s at %s, %v ago", word(m.Vhost), word(m.Kind), word(m.Source), (time.Duration(m.AgeMillis) * time.Millisecond).Round(time.Second))
+	if m.LookMillis > 1000 {
+		heading += fmt.Sprintf("; idle queues are looked at every %v", time.Duration(m.LookMillis)*time.Millisecond)
+	}
+	rows := [][]any{{heading}, {""}, {"KIND", "NAME", "CONSUMERS HERE", "THERE", "FLOWS", "WAITING", "CROSSED HERE", "THERE"}}
+	var notes [][]any
+	for _, r := range m.Rows {
+		if r.Kind == "conflict" {
+			notes = append(notes, []any{printable.Line(r.Name + ": " + r.Trouble)})
+			continue
+		}
+		if r.Trouble != "" {
+			notes = append(notes, []any{word(r.Kind) + " " + word(r.Name) + ": " + printable.Line(r.Trouble)})
+		}
+		rows = append(rows, []any{
+			word(r.Kind), word(r.Name), thousands(r.ConsumersHere), thousands(r.ConsumersThere), word(cmp.Or(r.Flow, "-")),
+			thousands(r.Waiting), thousands(r.CrossedHere), thousands(r.CrossedThere),
+		})
+	}
+	if m.MoreRows > 0 {
+		rows = append(rows, []any{"and " + counted(m.MoreRows, "more idle one")})
+	}
+	if len(notes) > 0 {
+		rows = slices.Concat(rows, [][]any{{""}}, notes)
+	}
+	rows = append(rows, []any{""})
+	if len(m.Clients) == 0 {
+		return append(rows, []any{"the old broker tells of no client"})
+	}
+	rows = append(rows, []any{"STILL THERE", "USER", "HOST", "CONNECTIONS"})
+	for _, c := range m.Clients {
+		rows = append(rows, []any{word(cmp.Or(c.Name, "-")), word(cmp.Or(c.User, "-")), word(cmp.Or(c.Host, "-")), thousands(c.Connections)})
+	}
+	if m.MoreClients > 0 {
+		rows = append(rows, []any{"and " + counted(m.MoreClients, "more client")})
+	}
+	return rows
+}

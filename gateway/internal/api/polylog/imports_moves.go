@@ -1,0 +1,157 @@
+package polylog
+
+import (
+	"encoding/json"
+	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/moves"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// These routes serve an import that runs beside its old broker (docs/design/side-by-side.md).
+
+// listMoves returns the last reports of the vhosts that the caller sees.
+func (c *call) listMoves() (any, error) {
+	reports, sees := []importapi.Report{}, map[string]bool{}
+	for _, p := range c.Visible() {
+		sees[p.Vhost()] = true
+	}
+	for _, stamp := range moves.Stamps(c.Store, c.Now()) {
+		if sees[stamp.Vhost] {
+			r, err := stamp.Report(c.Query.Get("brief") == "true")
+			if err != nil {
+				return nil, err
+			}
+			reports = append(reports, r)
+		}
+	}
+	return reports, nil
+}
+
+func (c *call) saveReport() (any, error) {
+	var r importapi.Report
+	if err := c.decodeBody(&r); err != nil {
+		return nil, err
+	}
+	return nil, moves.SaveReport(c.Ctx, c.Store, c.Vhost, r, c.Now())
+}
+
+func (c *call) forgetMoves() (any, error) {
+	return c.Done(moves.Forget(c.Ctx, c.Store, c.Vhost), "forgot the moves of the vhost", c.Vhost)
+}
+
+func (c *call) showAgreed() (any, error) {
+	if err := moves.CheckUpgraded(c.Store); err != nil {
+		return nil, api.BadRequest("%v", err)
+	}
+	return moves.Agreed(c.Store, c.Vhost), nil
+}
+
+func (c *call) changeAgreed() (any, error) {
+	var change importapi.Agreed
+	if err := c.decodeBody(&change); err != nil {
+		return nil, err
+	}
+	return nil, moves.Agree(c.Ctx, c.Store, c.Vhost, change)
+}
+
+// showTopology is asked twice a second. Unlike RabbitMQ's lists it loads no queue, and asks no
+// other node. It refuses a caller who sees only a part, which the import would take for deletions.
+func (c *call) showTopology() (any, error) {
+	if !c.Principal.IsUnrestricted() {
+		return nil, httpcall.Refuse(http.StatusForbidden, "the user needs all permissions in the vhost, and no ACL may deny it anything")
+	}
+	all := importapi.Topology{Exchanges: []importapi.Exchange{}, Bindings: []importapi.Binding{}}
+	for _, b := range c.Router.Bindings(c.Vhost) {
+		kind := "queue"
+		if b.ToExchange {
+			kind = "exchange"
+		}
+		all.Bindings = append(all.Bindings, importapi.Binding{
+			Source: b.Source, Destination: b.Destination, DestinationType: kind, Key: b.Key,
+			Arguments: argumentsAsJSON(b.Arguments), PropertiesKey: definitions.PropertiesKey(b),
+		})
+	}
+	for _, x := range c.ExchangesOf(c.Principal) {
+		all.Exchanges = append(all.Exchanges, importapi.Exchange{
+			Name: x.Name, Type: string(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal,
+			Arguments: argumentsAsJSON(x.Arguments),
+		})
+	}
+	var err error
+	all.Queues, err = c.queuesForImport()
+	return all, err
+}
+
+func argumentsAsJSON(t message.Table) json.RawMessage {
+	if t.IsEmpty() {
+		return nil
+	}
+	text, _ := json.Marshal(t.Describe()) // the fields are JSON already
+	return text
+}
+
+func (c *call) queuesForImport() ([]importapi.Queue, error) {
+	topics, err := c.QueuesOf(c.Principal)
+	if err != nil {
+		return nil, err
+	}
+	census, err := c.QueueCensus()
+	if err != nil {
+		return nil, err
+	}
+	members, err := c.takingMembers(topics)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]importapi.Queue, 0, len(topics))
+	for _, t := range topics {
+		if t.Undelivered || !t.IsQueue() && t.Implicit != topic.Explicit {
+			continue
+		}
+		d, err := c.Queues.DescribeBy(census, t)
+		if err != nil {
+			return nil, err
+		}
+		applied := queue.AppliedTo(t)
+		has := func(key string) bool {
+			argument, _ := d.Arguments.Get("x-" + key)
+			return len(applied.Rank(key, policy.Classic, argument)) > 0
+		}
+		all = append(all, importapi.Queue{
+			Name: t.Name, Type: d.Type, Durable: t.Durable, AutoDelete: t.AutoDelete, Exclusive: t.Owner != "",
+			Arguments: argumentsAsJSON(d.Arguments), Consumers: d.Consumers + members[t.ID], Ready: d.Ready,
+			Expires: has("expires"), HasTTL: has("message-ttl"), DropsReturned: d.DeliveryLimit == 0,
+		})
+	}
+	return all, nil
+}
+
+// takingMembers counts the members of the groups that do the work of a queue's consumers: the group
+// that it was moved to, and share groups. Other groups only read along.
+func (c *call) takingMembers(topics []*topic.Topic) (map[topic.ID]int64, error) {
+	groups, err := c.Groups.Summaries(c.Vhost)
+	members, sizes := map[topic.ID]int64{}, map[string]int64{}
+	for _, g := range groups {
+		sizes[g.Name] = int64(len(g.Members))
+		for _, b := range g.Offsets {
+			if g.Type == group.Share {
+				members[b.Topic] = max(members[b.Topic], sizes[g.Name])
+			}
+		}
+	}
+	for _, t := range topics {
+		if t.MovedTo != "" {
+			members[t.ID] += sizes[t.MovedTo]
+		}
+	}
+	return members, err
+}

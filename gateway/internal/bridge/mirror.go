@@ -1,0 +1,175 @@
+package bridge
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+const (
+	// changesAtOnce is how many changes the brokers get at a time. They share the syncs.
+	changesAtOnce = 16
+	// refusedPause is how long a change that a broker has refused is not tried again.
+	refusedPause = 10 * time.Second
+)
+
+// refusal is why a broker did not take a change.
+type refusal struct {
+	object, reason string
+	at             time.Time
+}
+
+// mirror makes the changes that one side has and the other lacks. It adds the queues that it has
+// declared to the views. A refused change is no error, and becomes a conflict.
+func (s *session) mirror(ctx context.Context, views [2]*view) error {
+	p := s.planner.plan(views, time.Now(), s.usageOf)
+	// The plan has taken the bindings of a restored queue out of the agreed state. If that were not
+	// stored first, a crash would make them look deleted.
+	if err := s.planner.agreed.save(ctx); err != nil {
+		return err
+	}
+	wasRefused := s.refusals
+	s.refusals = map[item]refusal{}
+	var failure error
+	step := func(changes []change, do func(context.Context, change) error, done func(change)) {
+		changes = slices.DeleteFunc(changes, func(c change) bool {
+			r, was := wasRefused[c.item]
+			if was = was && (failure != nil || time.Since(r.at) < refusedPause); was {
+				s.refusals[c.item] = r
+			}
+			return was || failure != nil
+		})
+		errs := make([]error, len(changes))
+		logstore.InParallel(nil, changesAtOnce, len(changes), func(i int) { errs[i] = do(ctx, changes[i]) })
+		for i, c := range changes {
+			switch status := statusOf(errs[i]); {
+			case errs[i] == nil:
+				done(c)
+			case status == http.StatusNotFound: // one of its ends has just gone
+			case status == 0, status == http.StatusServiceUnavailable:
+				failure = cmp.Or(failure, errs[i])
+			default:
+				s.refusals[c.item] = refusal{c.name(s.name), fmt.Sprintf("it is refused %v: %v", c.on, errs[i]), time.Now()}
+			}
+		}
+	}
+	agree := func(c change) {
+		// A broker may list a binding's arguments otherwise than it was given them. The copy would then
+		// seem deleted, so such a binding waits until a look shows it on both sides.
+		if c.binding == nil || canonical(c.binding.Arguments, "") == "{}" {
+			s.planner.agreed.add(c.item, c.isDurable)
+		}
+	}
+	step(p.exchanges, s.create, agree)
+	step(p.queues, s.create, func(c change) {
+		agree(c)
+		s.noteCreated(c, views[c.on])
+	})
+	step(p.bindings, s.create, agree)
+	step(p.twinBindings, s.bindTwin, func(change) {})
+	step(p.twinUnbinds, s.delete, func(change) {})
+	deletions, err := s.withoutDownQueues(p.deletions)
+	failure = cmp.Or(failure, err)
+	step(deletions, s.delete, func(c change) { s.planner.agreed.remove(c.item) })
+	for _, c := range deletions {
+		if _, isRefused := s.refusals[c.item]; isRefused && c.binding == nil { // it is in use after all
+			s.planner.restored[c.item] = c.queue != nil
+			delete(s.refusals, c.item)
+		}
+	}
+	return cmp.Or(failure, s.planner.agreed.save(ctx))
+}
+
+// withoutDownQueues keeps the bindings of a queue that the source cannot reach. While a queue's
+// node is down, RabbitMQ may list the queue without them.
+func (s *session) withoutDownQueues(deletions []change) ([]change, error) {
+	var sure, doubtful []change
+	var names []string
+	for _, c := range deletions {
+		if c.on == here && c.binding != nil && c.binding.DestinationType == "queue" {
+			doubtful, names = append(doubtful, c), append(names, c.binding.Destination)
+		} else {
+			sure = append(sure, c)
+		}
+	}
+	counts, err := s.counter.count(names)
+	for i, n := range counts {
+		if n.exists {
+			sure = append(sure, doubtful[i])
+		}
+	}
+	return sure, err
+}
+
+// asTable mends RabbitMQ's [] for an empty table.
+func asTable(arguments json.RawMessage) json.RawMessage {
+	if len(arguments) == 0 || arguments[0] != '{' {
+		return json.RawMessage("{}")
+	}
+	return arguments
+}
+
+// create uses the API, which takes the arguments as the other side's API has given them.
+func (s *session) create(ctx context.Context, c change) error {
+	type fields = map[string]any
+	side := s.sides[c.on]
+	if x := c.exchange; x != nil {
+		return side.ask(ctx, http.MethodPut, side.path("exchanges", x.Name),
+			fields{"type": x.Type, "durable": x.Durable, "auto_delete": x.AutoDelete, "internal": x.Internal, "arguments": asTable(x.Arguments)}, nil)
+	}
+	if q := c.queue; q != nil {
+		return side.ask(ctx, http.MethodPut, side.path("queues", q.Name),
+			fields{"durable": q.Durable, "auto_delete": q.AutoDelete, "arguments": asTable(q.Arguments)}, nil)
+	}
+	b := c.binding
+	return side.ask(ctx, http.MethodPost, side.bindingsPath(b), fields{"routing_key": b.Key, "arguments": asTable(b.Arguments)}, nil)
+}
+
+func (s side) bindingsPath(b *importapi.Binding, more ...string) string {
+	kind := "q"
+	if b.DestinationType == "exchange" {
+		kind = "e"
+	}
+	return s.path("bindings", append([]string{"e", b.Source, kind, b.Destination}, more...)...)
+}
+
+// delete lets the broker check again that the object is unused. RabbitMQ cannot do that for a
+// quorum queue, which was counted in this look.
+func (s *session) delete(ctx context.Context, c change) error {
+	side := s.sides[c.on]
+	switch q := c.queue; {
+	case c.exchange != nil:
+		return side.remove(ctx, side.path("exchanges", c.exchange.Name)+"?if-unused=true")
+	case q == nil:
+		return side.remove(ctx, side.bindingsPath(c.binding, c.binding.PropertiesKey))
+	case q.Type == "quorum" && c.on == there:
+		return side.remove(ctx, side.path("queues", q.Name))
+	default:
+		return side.remove(ctx, fmt.Sprintf("%s?if-unused=true&if-empty=%t", side.path("queues", q.Name), !q.AutoDelete))
+	}
+}
+
+// noteConflicts warns of those that are new.
+func (s *session) noteConflicts(views [2]*view) {
+	conflicts := conflictsOf(views, s.name)
+	for _, r := range s.refusals {
+		conflicts[r.object] = r.reason
+	}
+	s.mu.Lock()
+	known := s.conflicts
+	s.conflicts = conflicts
+	s.mu.Unlock()
+	for _, object := range slices.Sorted(maps.Keys(conflicts)) {
+		if known[object] != conflicts[object] {
+			s.Warn(object + ": " + conflicts[object])
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package bridge
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// These are the names of the command's own objects.
+const (
+	// lockName is an exclusive queue on each side, which belongs to the copy that works.
+	lockName = "polylog.lock"
+	// twinPrefix begins the name of a queue that stands for a private one of the other side.
+	twinPrefix = "polylog.for."
+	// inletPrefix begins the name of a fanout exchange at the source that leads to one queue.
+	inletPrefix = "polylog.to."
+	// exchangeHeader has the exchange of a message that has gone through an inlet.
+	exchangeHeader = "x-polylog-exchange"
+
+	nameMax = 255
+)
+
+// IsOwn reports whether a queue or exchange belongs to the command.
+func IsOwn(name string) bool {
+	return name == lockName || strings.HasPrefix(name, twinPrefix) || strings.HasPrefix(name, inletPrefix)
+}
+
+// A twin's name has no slash, which the address of a direct reply can have. Spring would read such
+// a reply-to as an exchange and a key.
+var (
+	escapeSlash   = strings.NewReplacer("%", "%25", "/", "%2F")
+	unescapeSlash = strings.NewReplacer("%25", "%", "%2F", "/")
+)
+
+// twinName may be longer than nameMax.
+func twinName(original string) string { return twinPrefix + escapeSlash.Replace(original) }
+
+func originalOf(name string) (original string, isTwin bool) {
+	escaped, isTwin := strings.CutPrefix(name, twinPrefix)
+	return unescapeSlash.Replace(escaped), isTwin
+}
+
+func inletName(queue string) string {
+	if len(inletPrefix)+len(queue) > nameMax {
+		sum := sha256.Sum256([]byte(queue))
+		queue = hex.EncodeToString(sum[:])
+	}
+	return inletPrefix + queue
+}
+
+// isServerNamed reports whether a broker has chosen the name for one client.
+func isServerNamed(name string) bool {
+	return strings.HasPrefix(name, "amq.gen-") || topic.IsReplyName(name)
+}
+
+func isOfMQTT(queue string) bool { return strings.HasPrefix(queue, "mqtt-subscription-") }

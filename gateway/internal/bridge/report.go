@@ -1,0 +1,147 @@
+package bridge
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+)
+
+// clientsEvery is how often the source's clients are listed. Its statistics are no faster.
+const clientsEvery = 5 * time.Second
+
+// temporaryRow names the row that stands for all twins.
+const temporaryRow = "*"
+
+// report tells the node how the move stands, until the session ends. It is silent while looks fail,
+// so that the node shows a problem.
+func (s *session) report() {
+	var last importapi.Report
+	var clients []importapi.Client
+	var sent, listed, warned time.Time
+	for wait := lookEvery; pause(s.ctx, wait) == nil; {
+		if began := time.Now(); began.After(listed) {
+			clients, _ = s.clients(s.ctx) // a source without statistics tells of none
+			s.listConsumers()
+			listed = time.Now().Add(max(clientsEvery, 10*time.Since(began)))
+		}
+		r := importapi.Report{Kind: importapi.KindRabbitMQ, Source: s.Source, Rows: s.rows(), Clients: clients}
+		s.mu.Lock()
+		isCurrent := s.state == joined && time.Since(s.looked) < blindMax
+		r.LookMillis = s.idleLook.Round(lookEvery).Milliseconds()
+		s.mu.Unlock()
+		r.Cut()
+		if !isCurrent || reflect.DeepEqual(r, last) && time.Since(sent) < importapi.ReportEvery-2*wait {
+			continue
+		}
+		wait = 2*time.Second + time.Duration(len(r.Rows))*time.Millisecond/2
+		if err := s.sides[here].ask(s.ctx, http.MethodPost, s.sides[here].importPath("report"), r, nil); err == nil {
+			last, sent = r, time.Now()
+		} else if isRefusal(err) && time.Since(warned) > warnEvery {
+			warned = time.Now()
+			s.Warn("the node refuses the report of the move: " + err.Error())
+		}
+	}
+}
+
+// listConsumers asks the API which queues have consumers at the source.
+func (s *session) listConsumers() {
+	var consumers []struct{ Queue struct{ Name string } }
+	var consumed map[string]bool
+	s.mu.Lock()
+	isNeeded := slices.ContainsFunc(slices.Collect(maps.Values(s.queues)), func(q *queue) bool { return q.expires })
+	s.mu.Unlock()
+	if !isNeeded || s.sides[there].get(s.ctx, s.sides[there].path("consumers")+"?columns=queue", &consumers) == nil {
+		consumed = map[string]bool{}
+	}
+	for _, c := range consumers {
+		if consumed != nil {
+			consumed[c.Queue.Name] = true
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.consumed = consumed
+}
+
+// clients returns the source's connections, without those of the command.
+func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
+	var connections []struct {
+		User       string
+		Host       any `json:"peer_host"` // a direct connection has none
+		Properties any `json:"client_properties"`
+	}
+	source := v.sides[there]
+	if err := source.get(ctx, source.path("vhosts", "connections"), &connections); err != nil {
+		return nil, err
+	}
+	counts := map[importapi.Client]int{}
+	for _, c := range connections {
+		properties, _ := c.Properties.(map[string]any)
+		name, _ := properties["connection_name"].(string)
+		product, _ := properties["product"].(string)
+		if host, _ := c.Host.(string); name != source.Dialer.Name {
+			counts[importapi.Client{Name: cut(cmp.Or(name, product)), User: cut(c.User), Host: host}]++
+		}
+	}
+	var clients []importapi.Client
+	for c, n := range counts {
+		c.Connections = n
+		clients = append(clients, c)
+	}
+	slices.SortFunc(clients, func(a, b importapi.Client) int {
+		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Name, b.Name))
+	})
+	return clients, nil
+}
+
+func cut(text string) string { return text[:min(len(text), nameMax)] }
+
+// rows returns the troubles first, then the queues with consumers or messages, then the others.
+func (v *vhost) rows() (rows []importapi.Row) {
+	v.mu.Lock()
+	conflicts := maps.Clone(v.conflicts)
+	for name, q := range v.queues {
+		object := importapi.Object("queue", name, v.name)
+		row := q.row("queue", name)
+		row.ConsumersHere, row.ConsumersThere, row.Flow = q.counts[here].consumers, q.counts[there].consumers, q.flow.to()
+		row.Trouble = cmp.Or(q.trouble, conflicts[object])
+		if q.flow.isOn {
+			row.Waiting = q.counts[q.flow.from].ready
+		}
+		rows = append(rows, row)
+		delete(conflicts, object)
+	}
+	v.mu.Unlock()
+	for object, reason := range conflicts {
+		rows = append(rows, importapi.Row{Kind: "conflict", Name: object, Trouble: reason})
+	}
+	if row := v.temporary.row("temporary", temporaryRow); row.CrossedHere+row.CrossedThere > 0 {
+		rows = append(rows, row)
+	}
+	rank := func(r importapi.Row) int {
+		return slices.Index([]bool{r.Trouble != "", r.Waiting+r.CrossedHere+r.CrossedThere > 0, r.ConsumersHere+r.ConsumersThere > 0, true}, true)
+	}
+	slices.SortFunc(rows, func(a, b importapi.Row) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Name, b.Name)) })
+	return rows
+}
+
+func (t *tally) row(kind, name string) importapi.Row {
+	return importapi.Row{Kind: kind, Name: name, CrossedHere: t.crossed[here].Load(), CrossedThere: t.crossed[there].Load()}
+}
+
+// Rows returns how a vhost stood at its last look.
+func (b *Bridge) Rows(vhost string) []importapi.Row { return b.vhost(vhost).rows() }
+
+// Conflicts returns what differed in a vhost at its last look, with the reasons.
+func (b *Bridge) Conflicts(vhost string) map[string]string {
+	v := b.vhost(vhost)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return maps.Clone(v.conflicts)
+}

@@ -1,0 +1,190 @@
+package bridge
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+)
+
+// class is what the command does with a queue.
+type class int
+
+const (
+	absent   class = iota
+	shared         // both sides have it under its name
+	private        // it belongs to one client, and gets a twin on the other side
+	twin           // it stands for a private queue of the other side
+	unjoined       // a stream, an MQTT session, the lock, or a queue that was not chosen
+)
+
+// item is the checksum by which the agreed state names an object.
+type item string
+
+func itemOf(parts ...string) item {
+	sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
+	return item(base64.RawURLEncoding.EncodeToString(sum[:12]))
+}
+
+func queueItem(name string) item    { return itemOf("queue", name) }
+func exchangeItem(name string) item { return itemOf("exchange", name) }
+
+func bindingItem(b *importapi.Binding) item {
+	return itemOf("binding", b.Source, b.DestinationType, b.Destination, b.Key, canonical(b.Arguments, ""))
+}
+
+// canonical returns arguments as a text that is the same from both brokers.
+func canonical(arguments json.RawMessage, without string) string {
+	var table map[string]any
+	if len(arguments) <= len("{}") || json.Unmarshal(arguments, &table) != nil {
+		return "{}"
+	}
+	delete(table, without)
+	text, _ := json.Marshal(table) // it came from JSON
+	return string(text)
+}
+
+// object is an exchange, a queue or a binding. One of the three pointers is set.
+type object struct {
+	exchange *importapi.Exchange
+	queue    *importapi.Queue
+	binding  *importapi.Binding
+	// isDurable says that a restart of its broker keeps it.
+	isDurable bool
+}
+
+func (o object) name(vhost string) string {
+	switch {
+	case o.exchange != nil:
+		return importapi.Object("exchange", o.exchange.Name, vhost)
+	case o.queue != nil:
+		return importapi.Object("queue", o.queue.Name, vhost)
+	}
+	b := o.binding
+	return fmt.Sprintf("binding of '%s' to '%s' by '%s' in vhost '%s'", b.Source, b.Destination, b.Key, vhost)
+}
+
+// shape returns what a second declaration of a queue or an exchange must repeat.
+func (o object) shape() string {
+	if q := o.queue; q != nil { // RabbitMQ adds the type to the arguments
+		return fmt.Sprintf("%s, durable=%t, auto-delete=%t, %s", q.Type, q.Durable, q.AutoDelete, canonical(q.Arguments, "x-queue-type"))
+	}
+	x := o.exchange
+	return fmt.Sprintf("%s, durable=%t, auto-delete=%t, internal=%t, %s", x.Type, x.Durable, x.AutoDelete, x.Internal, canonical(x.Arguments, ""))
+}
+
+// view is the topology of one side at one look. Once a session has published it, nobody changes it.
+type view struct {
+	began   time.Time
+	queues  map[string]*importapi.Queue
+	classes map[string]class
+	objects map[item]object // all that both sides should have
+	// forTwins are the bindings of the private queues, as their twins should have them. ofTwins are
+	// the bindings that the twins on this side have.
+	forTwins, ofTwins map[item]*importapi.Binding
+	sources           map[string]bool // the exchanges that have bindings
+}
+
+func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) *view {
+	v := &view{
+		began: began, queues: make(map[string]*importapi.Queue, len(t.Queues)), classes: make(map[string]class, len(t.Queues)),
+		objects: make(map[item]object, len(t.Queues)+len(t.Bindings)), sources: map[string]bool{},
+		forTwins: map[item]*importapi.Binding{}, ofTwins: map[item]*importapi.Binding{},
+	}
+	isTransient := map[string]bool{}
+	for i := range t.Exchanges {
+		if x := &t.Exchanges[i]; !isBuiltIn(x.Name) && !IsOwn(x.Name) {
+			v.objects[exchangeItem(x.Name)], isTransient[x.Name] = object{exchange: x, isDurable: x.Durable}, !x.Durable
+		}
+	}
+	for i := range t.Queues {
+		q := &t.Queues[i]
+		q.Type = cmp.Or(q.Type, "classic")
+		v.add(q, classify(q, isChosen))
+	}
+	for i := range t.Bindings {
+		b := &t.Bindings[i]
+		v.sources[b.Source] = true
+		// Each broker writes its own events to the exchanges amq.rabbitmq.*.
+		if b.Source == "" || IsOwn(b.Source) || strings.HasPrefix(b.Source, "amq.rabbitmq.") {
+			continue
+		}
+		switch class := v.classes[b.Destination]; {
+		case b.DestinationType == "exchange":
+			v.objects[bindingItem(b)] = object{binding: b, isDurable: !isTransient[b.Source] && !isTransient[b.Destination]}
+		case class == shared:
+			v.objects[bindingItem(b)] = object{binding: b, isDurable: !isTransient[b.Source] && v.queues[b.Destination].Durable}
+		case class == private:
+			copied := *b
+			copied.Destination = twinName(b.Destination)
+			v.forTwins[bindingItem(&copied)] = &copied
+		case class == twin:
+			v.ofTwins[bindingItem(b)] = b
+		}
+	}
+	return v
+}
+
+func (v *view) add(q *importapi.Queue, c class) {
+	v.queues[q.Name], v.classes[q.Name] = q, c
+	if c == shared {
+		v.objects[queueItem(q.Name)] = object{queue: q, isDurable: q.Durable}
+	}
+}
+
+func (v *view) has(i item) bool {
+	_, has := v.objects[i]
+	return has
+}
+
+func (v *view) hasExchange(name string) bool { return isBuiltIn(name) || v.has(exchangeItem(name)) }
+
+func isBuiltIn(exchange string) bool { return exchange == "" || strings.HasPrefix(exchange, "amq.") }
+
+func classify(q *importapi.Queue, isChosen func(string) bool) class {
+	switch {
+	case strings.HasPrefix(q.Name, twinPrefix):
+		return twin
+	case IsOwn(q.Name), isOfMQTT(q.Name), q.Type != "classic" && q.Type != "quorum":
+		return unjoined
+	case q.Exclusive, strings.HasPrefix(q.Name, "amq."):
+		return private
+	case !isChosen(q.Name):
+		return unjoined
+	}
+	return shared
+}
+
+func hasSingleActiveConsumer(q *importapi.Queue) bool {
+	var arguments struct {
+		Is bool `json:"x-single-active-consumer"`
+	}
+	return bytes.Contains(q.Arguments, []byte("x-single")) && json.Unmarshal(q.Arguments, &arguments) == nil && arguments.Is
+}
+
+// conflictsOf names the objects whose declarations differ, so that a client that moves would be
+// refused.
+func conflictsOf(views [2]*view, vhost string) map[string]string {
+	conflicts := map[string]string{}
+	for i, o := range views[there].objects {
+		if mine, has := views[here].objects[i]; has && o.binding == nil && mine.shape() != o.shape() {
+			conflicts[o.name(vhost)] = fmt.Sprintf("it is (%s) here and (%s) at the source, so a client that moves cannot declare it; "+
+				"delete the wrong one", mine.shape(), o.shape())
+		}
+	}
+	for _, w := range bothSides {
+		for name, c := range views[w].classes {
+			if opposite := views[w.other()].classes[name]; c == shared && opposite != shared && opposite != absent {
+				conflicts[importapi.Object("queue", name, vhost)] = fmt.Sprintf("%v its name belongs to a stream, a topic or an exclusive queue, "+
+					"so its messages do not cross", w.other())
+			}
+		}
+	}
+	return conflicts
+}

@@ -1,0 +1,65 @@
+package importapi
+
+import "encoding/json"
+
+// Topology is the answer of the route topology. Its lists have the fields of RabbitMQ's.
+type Topology struct {
+	Queues    []Queue    `json:"queues"`
+	Exchanges []Exchange `json:"exchanges"`
+	Bindings  []Binding  `json:"bindings"` // without those of the default exchange
+}
+
+// Queue is a queue. A topic that no queue can adopt has the type stream.
+type Queue struct {
+	Name       string          `json:"name"`
+	Type       string          `json:"type"`
+	Durable    bool            `json:"durable,omitempty"`
+	AutoDelete bool            `json:"auto_delete,omitempty"`
+	Exclusive  bool            `json:"exclusive,omitempty"`
+	Arguments  json.RawMessage `json:"arguments,omitempty"` // RabbitMQ may write an empty table as []
+
+	// Only the route topology has these.
+	Consumers int64 `json:"takers,omitempty"` // with the members of groups that take from it
+	Ready     int64 `json:"ready,omitempty"`
+	Expires   bool  `json:"expires,omitempty"` // when it is unused
+	HasTTL    bool  `json:"has_ttl,omitempty"`
+	// DropsReturned says that its delivery limit is 0.
+	DropsReturned bool `json:"drops_returned,omitempty"`
+}
+
+// Exchange is an exchange.
+type Exchange struct {
+	Name       string          `json:"name"`
+	Type       string          `json:"type"`
+	Durable    bool            `json:"durable"`
+	AutoDelete bool            `json:"auto_delete"`
+	Internal   bool            `json:"internal"`
+	Arguments  json.RawMessage `json:"arguments,omitempty"`
+}
+
+// Binding leads from an exchange to a queue or an exchange.
+type Binding struct {
+	Source          string          `json:"source"`
+	Destination     string          `json:"destination"`
+	DestinationType string          `json:"destination_type"`
+	Key             string          `json:"routing_key"`
+	Arguments       json.RawMessage `json:"arguments,omitempty"`
+	PropertiesKey   string          `json:"properties_key"` // names it in a path
+}
+
+// Agreed names the exchanges, queues and bindings that both sides have had, by checksums. It tells
+// an object that one side has deleted from one that the other side has created.
+//
+// A request adds Items and takes Removed away. An answer has all items.
+type Agreed struct {
+	Source  string   `json:"source"` // the id of the other broker; empty before the first request
+	Items   []string `json:"items,omitempty"`
+	Removed []string `json:"removed,omitempty"`
+}
+
+// The bounds of Agreed.
+const (
+	ItemBytesMax  = 32
+	ChangesMax    = 10_000  // in one request
+	AgreedItemMax = 500_000 // in one vhost
+)

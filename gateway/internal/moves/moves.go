@@ -1,0 +1,176 @@
+// Package moves keeps in the log what an import that runs beside its old broker must remember: its
+// last report, and the topology that both sides have agreed on. So every node shows the same, and
+// the command needs no files.
+//
+// The keys are:
+//
+//	moves/report/<vhost>\x00<kind>   the time in Unix ms as 8 bytes, and the report as deflated JSON
+//	moves/agreed/<vhost>\x00         the id of the old broker
+//	moves/agreed/<vhost>\x00<item>   one byte
+package moves
+
+import (
+	"bytes"
+	"compress/flate"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+const (
+	reportPrefix, agreedPrefix = "moves/report/", "moves/agreed/"
+	timeBytes                  = 8
+	sourceMax                  = 1024
+)
+
+// ErrRefused is the cause of the errors that the request itself has.
+var ErrRefused = errors.New("the node cannot keep that")
+
+func refuse(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
+}
+
+func inVhost(prefix, vhost string) string { return prefix + vhost + "\x00" }
+
+// CheckUpgraded returns an error if a member of the cluster would not delete the keys with their
+// vhost.
+func CheckUpgraded(s *logstore.Store) error {
+	if !s.AllHaveRevision(revision.Moves) {
+		return refuse("all members of its cluster must be upgraded, and storage.downgradable must be off")
+	}
+	return nil
+}
+
+// SaveReport replaces the vhost's report of the same kind, or ends the move.
+func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importapi.Report, now time.Time) error {
+	if r.Kind != importapi.KindRabbitMQ && r.Kind != importapi.KindKafka {
+		return refuse("a report is of the kind %s or %s", importapi.KindRabbitMQ, importapi.KindKafka)
+	}
+	key := inVhost(reportPrefix, vhost) + r.Kind
+	if r.Ended && r.Kind == importapi.KindRabbitMQ {
+		return remove(ctx, s, nil, inVhost(agreedPrefix, vhost), key)
+	}
+	if r.Ended {
+		return remove(ctx, s, nil, key)
+	}
+	if err := CheckUpgraded(s); err != nil {
+		return err
+	}
+	r.Cut()
+	value := bytes.NewBuffer(binary.BigEndian.AppendUint64(nil, uint64(now.UnixMilli())))
+	w, _ := flate.NewWriter(value, flate.BestSpeed) // the level is valid
+	if err := errors.Join(json.NewEncoder(w).Encode(r), w.Close()); err != nil {
+		return err
+	}
+	_, err := s.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(key, value.Bytes())}, Wait: logstore.Relaxed})
+	return err
+}
+
+// Stamp says when a move was last reported.
+type Stamp struct {
+	Vhost, Kind string
+	Age         time.Duration
+	deflated    []byte
+}
+
+// IsLate reports whether no copy of the command seems to work.
+func (s Stamp) IsLate() bool { return s.Age > importapi.ReportLate }
+
+// Stamps lists the moves of all vhosts, without reading their reports.
+func Stamps(s *logstore.Store, now time.Time) (all []Stamp) {
+	s.Scan(reportPrefix, func(key string, value []byte) bool {
+		if at := strings.LastIndexByte(key, 0); at >= 0 && len(value) >= timeBytes {
+			age := now.Sub(time.UnixMilli(int64(binary.BigEndian.Uint64(value))))
+			all = append(all, Stamp{key[len(reportPrefix):at], key[at+1:], max(age, 0), value[timeBytes:]})
+		}
+		return true
+	})
+	return all
+}
+
+// Report returns the move's last report. A brief one has only what the stamp says.
+func (s Stamp) Report(isBrief bool) (r importapi.Report, err error) {
+	if !isBrief {
+		err = json.NewDecoder(flate.NewReader(bytes.NewReader(s.deflated))).Decode(&r)
+	}
+	r.Vhost, r.Kind, r.AgeMillis, r.IsLate = s.Vhost, s.Kind, s.Age.Milliseconds(), s.IsLate()
+	r.Rows, r.Clients = append([]importapi.Row{}, r.Rows...), append([]importapi.Client{}, r.Clients...) // never null
+	return r, err
+}
+
+// Agreed returns all items of a vhost.
+func Agreed(s *logstore.Store, vhost string) (a importapi.Agreed) {
+	prefix := inVhost(agreedPrefix, vhost)
+	s.Scan(prefix, func(key string, value []byte) bool {
+		if key == prefix {
+			a.Source = string(value)
+		} else {
+			a.Items = append(a.Items, key[len(prefix):])
+		}
+		return true
+	})
+	return a
+}
+
+// Agree changes the items of a vhost. It refuses another old broker than the first.
+func Agree(ctx context.Context, s *logstore.Store, vhost string, change importapi.Agreed) error {
+	prefix := inVhost(agreedPrefix, vhost)
+	source, _ := s.Get(prefix)
+	isOdd := func(item string) bool { return item == "" || len(item) > importapi.ItemBytesMax }
+	switch all := slices.Concat(change.Items, change.Removed); {
+	case change.Source == "" || len(change.Source) > sourceMax || len(all) > importapi.ChangesMax || slices.ContainsFunc(all, isOdd):
+		return refuse("a change has a source, and at most %d items of 1 to %d bytes", importapi.ChangesMax, importapi.ItemBytesMax)
+	case source != nil && string(source) != change.Source:
+		return refuse("the vhost is joined with another broker")
+	case len(change.Items) > 0 && s.Count(prefix)+len(change.Items) > importapi.AgreedItemMax:
+		return refuse("the vhost has more than %d exchanges, queues and bindings", importapi.AgreedItemMax)
+	}
+	if err := CheckUpgraded(s); err != nil {
+		return err
+	}
+	ops := map[string]logstore.Op{"": logstore.Put(prefix, []byte(change.Source))}
+	for _, item := range change.Items {
+		ops[item] = logstore.Put(prefix+item, []byte{1})
+	}
+	for _, item := range change.Removed {
+		ops[item] = logstore.Remove(prefix + item)
+	}
+	txn := logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(prefix, source)}}
+	for _, op := range ops {
+		txn.Do = append(txn.Do, op)
+	}
+	_, err := s.Commit(ctx, txn)
+	return err
+}
+
+// Forget removes all keys of a vhost, while the conditions hold.
+func Forget(ctx context.Context, s *logstore.Store, vhost string, only ...logstore.Condition) error {
+	return remove(ctx, s, only, inVhost(agreedPrefix, vhost), inVhost(reportPrefix, vhost))
+}
+
+// remove takes the id of the old broker away after its items, so that no other broker inherits any.
+func remove(ctx context.Context, s *logstore.Store, only []logstore.Condition, prefixes ...string) error {
+	for _, prefix := range prefixes {
+		var ops []logstore.Op
+		s.Scan(prefix, func(key string, _ []byte) bool {
+			ops = append(ops, logstore.Remove(key))
+			return true
+		})
+		slices.Reverse(ops)
+		for some := range slices.Chunk(ops, importapi.ChangesMax) {
+			if _, err := s.Commit(ctx, logstore.Txn{If: only, Do: some}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

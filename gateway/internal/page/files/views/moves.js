@@ -1,0 +1,110 @@
+// How the move from an old broker stands: where the consumers are, what crosses, and who is still there.
+
+import { address } from '../app/address.js'
+import { get } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { count, duration, number } from '../app/format.js'
+import { hasTag } from '../app/user.js'
+import { badge, card, empty, groupLink, heading, none, notice, topicLink } from '../parts/blocks.js'
+import { table } from '../parts/table.js'
+
+/** The report begins with the rows that matter, and `polylog import status` has them all. */
+const rowsShown = 200
+
+/** @param {Api.Move} m */
+const oldBroker = m => (m.kind === 'kafka' ? 'Kafka' : 'RabbitMQ')
+
+/** @param {Api.Move} m */
+const title = m => `Vhost ${m.vhost} and ${oldBroker(m)}`
+
+/** @param {Api.Move} m */
+const state = m => (m.late ? badge(`silent for ${duration(m.age_ms)}`, 'bad') : badge('joined'))
+
+/** Returns none if the node cannot tell, since the rest of the overview then matters most. */
+export async function briefMoves() {
+  /** @type {Api.Move[]} */
+  const moves = hasTag('administrator') ? await get('polylog/moves', { brief: true }).catch(() => []) : []
+  return moves
+}
+
+/** @param {Api.Move[]} moves */
+export const movesCard = moves =>
+  card(
+    'Moving in',
+    table(moves, [
+      { title: 'Between', cell: m => h('a.name', { href: address(['moves']) }, title(m)) },
+      { title: 'State', cell: state },
+    ]),
+  )
+
+/** @type {View} */
+export async function movesView() {
+  /** @type {Api.Move[]} */
+  const moves = await get('polylog/moves')
+  return () => [
+    heading('Moving in', { above: h('a', { href: address([]) }, 'Overview') }),
+    moves.length === 0 && empty('No move is under way', 'An import that runs beside an old broker shows here.'),
+    moves.map(move),
+  ]
+}
+
+/** @param {Api.Move} m */
+function move(m) {
+  const rows = m.rows.filter(r => r.kind !== 'conflict')
+  const more = Math.max(rows.length - rowsShown, 0) + (m.more_rows ?? 0)
+  const slow = (m.look_ms ?? 0) > 1000 && ` · idle queues are looked at every ${duration(m.look_ms ?? 0)}`
+  return [
+    m.late && notice('bad', `${title(m)} are apart`, 'No import runs, so these figures are old and messages wait.'),
+    m.rows
+      .filter(r => r.trouble)
+      .slice(0, 10)
+      .map(r => notice('warn', r.name, r.trouble)),
+    card(
+      title(m),
+      rows.length > 0 ? rowsTable(m, rows.slice(0, rowsShown)) : none('There is no queue or topic.'),
+      h('span.muted', m.source, slow, more > 0 && ` · ${number(more)} more in polylog import status`),
+    ),
+    card(
+      `Still at ${oldBroker(m)}`,
+      m.clients.length > 0 ? clientsTable(m.clients) : none('It tells of no client.'),
+      m.more_clients !== undefined && h('span.muted', `and ${count(m.more_clients, 'further client')}`),
+    ),
+  ]
+}
+
+/**
+ * @param {Api.Move} m
+ * @param {Api.MoveRow} r
+ */
+function nameOf(m, r) {
+  if (r.kind === 'temporary') return 'Replies and exclusive queues'
+  return r.kind === 'group' ? groupLink(m.vhost, r.name) : topicLink(m.vhost, r.name)
+}
+
+/**
+ * @param {Api.Move} m
+ * @param {Api.MoveRow[]} rows
+ */
+function rowsTable(m, rows) {
+  const there = oldBroker(m)
+  const flow = (/** @type {Api.MoveRow} */ r) => (r.flow ? badge(r.flow === 'here' ? 'here' : `to ${there}`) : '–')
+  return table(rows, [
+    { title: 'Name', cell: r => nameOf(m, r) },
+    { title: 'Kind', look: 'wide.muted', cell: r => r.kind },
+    { title: 'Consumers here', look: 'number', cell: r => number(r.consumers_here) },
+    { title: `At ${there}`, look: 'number', cell: r => number(r.consumers_there) },
+    { title: 'Flows', cell: r => [flow(r), r.trouble && badge('trouble', 'bad')] },
+    { title: 'Waiting', look: 'number', cell: r => number(r.waiting) },
+    { title: 'Crossed here', look: 'number.wide', cell: r => number(r.crossed_here) },
+    { title: `To ${there}`, look: 'number.wide', cell: r => number(r.crossed_there) },
+  ])
+}
+
+/** @param {Api.Move['clients']} clients */
+const clientsTable = clients =>
+  table(clients, [
+    { title: 'Client', cell: c => c.name || '–' },
+    { title: 'User', cell: c => c.user || '–' },
+    { title: 'Host', look: 'wide', cell: c => c.host || '–' },
+    { title: 'Connections', look: 'number', cell: c => number(c.connections) },
+  ])
