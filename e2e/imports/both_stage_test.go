@@ -1,0 +1,197 @@
+package imports_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+const patience = time.Minute
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func await(t *testing.T, what string, condition func() error) {
+	t.Helper()
+	must(t, harness.Await(patience, what, condition))
+}
+
+// side is a broker's addresses.
+type side struct {
+	t          *testing.T
+	amqp, http string
+}
+
+func startPolylog(t *testing.T) side {
+	b := harness.Start(t, harness.Options{Alone: true})
+	return side{t, b.AMQP, b.HTTP}
+}
+
+// channel returns a channel with confirms, on a connection that leave ends.
+func (s side) channel() (ch *amqp.Channel, leave func()) {
+	c, err := amqp.Dial("amqp://guest:guest@" + s.amqp)
+	must(s.t, err)
+	leave = func() { c.Close() } // it may be closed already
+	s.t.Cleanup(leave)
+	ch, err = c.Channel()
+	must(s.t, err)
+	must(s.t, ch.Confirm(false))
+	return ch, leave
+}
+
+func (s side) do(use func(*amqp.Channel) error) error {
+	ch, leave := s.channel()
+	defer leave()
+	return use(ch)
+}
+
+func (s side) declare(queue string, arguments amqp.Table, keys ...string) {
+	must(s.t, s.do(func(ch *amqp.Channel) error {
+		_, err := ch.QueueDeclare(queue, true, false, false, false, arguments)
+		for _, key := range keys {
+			must(s.t, ch.QueueBind(queue, key, "amq.topic", false, nil))
+		}
+		return err
+	}))
+}
+
+func (s side) delete(queue string) {
+	must(s.t, s.do(func(ch *amqp.Channel) error {
+		_, err := ch.QueueDelete(queue, false, false, false)
+		return err
+	}))
+}
+
+// ready returns -1 for a queue that does not exist.
+func (s side) ready(queue string) int {
+	ch, leave := s.channel()
+	defer leave()
+	q, err := ch.QueueDeclarePassive(queue, true, false, false, false, nil)
+	if err != nil {
+		return -1
+	}
+	return q.Messages
+}
+
+func (s side) awaitReady(queue string, want int) {
+	s.t.Helper()
+	await(s.t, "the queue "+queue, func() error {
+		if n := s.ready(queue); n != want {
+			return fmt.Errorf("it has %d messages, not %d", n, want)
+		}
+		return nil
+	})
+}
+
+func (s side) publish(exchange, key string, bodies ...string) {
+	must(s.t, s.do(func(ch *amqp.Channel) error {
+		for _, body := range bodies {
+			confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte(body)})
+			if err != nil || !confirm.Wait() {
+				return fmt.Errorf("%s is not confirmed: %v", body, err)
+			}
+		}
+		return nil
+	}))
+}
+
+func (s side) consume(queue string) (deliveries <-chan amqp.Delivery, leave func()) {
+	ch, leave := s.channel()
+	deliveries, err := ch.Consume(queue, "", true, false, false, false, nil)
+	must(s.t, err)
+	return deliveries, leave
+}
+
+func next(t *testing.T, deliveries <-chan amqp.Delivery, body string) amqp.Delivery {
+	t.Helper()
+	select {
+	case d := <-deliveries:
+		if string(d.Body) != body {
+			t.Fatalf("%q has come in place of %q", d.Body, body)
+		}
+		return d
+	case <-time.After(patience):
+		t.Fatalf("%q has not come", body)
+		return amqp.Delivery{}
+	}
+}
+
+// run runs a command against the side's API.
+func (s side) run(args ...string) (output string, status int) {
+	output, status, err := harness.Command{Args: append(args, "-http", s.http)}.Run(s.t.Context())
+	must(s.t, err)
+	return strings.Join(strings.Fields(output), " "), status
+}
+
+func (s side) awaitStatus(words string) {
+	s.t.Helper()
+	await(s.t, "the status "+words, func() error {
+		if output, _ := s.run("import", "status"); !strings.Contains(output, words) {
+			return fmt.Errorf("it is %s", output)
+		}
+		return nil
+	})
+}
+
+// joiner is a copy of the command.
+type joiner struct {
+	t   *testing.T
+	cmd *exec.Cmd
+	mu  sync.Mutex
+	out bytes.Buffer
+}
+
+func startJoiner(here, there side) *joiner {
+	binary, err := harness.Binary()
+	must(here.t, err)
+	j := &joiner{t: here.t, cmd: exec.Command(binary, "import", "rabbitmq", there.http, "-http", here.http, "-follow", "-both")}
+	j.cmd.Stdout, j.cmd.Stderr = j, j
+	must(j.t, j.cmd.Start())
+	j.t.Cleanup(func() {
+		j.kill()
+		j.t.Log(j.out.String())
+	})
+	return j
+}
+
+func (j *joiner) Write(p []byte) (int, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.out.Write(p)
+}
+
+func (j *joiner) says(words string) *joiner {
+	j.t.Helper()
+	await(j.t, words, func() error {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if !strings.Contains(j.out.String(), words) {
+			return fmt.Errorf("the command says %s", &j.out)
+		}
+		return nil
+	})
+	return j
+}
+
+func (j *joiner) kill() {
+	j.cmd.Process.Kill() // it may have ended
+	j.cmd.Wait()
+}
+
+func (j *joiner) stop() {
+	must(j.t, j.cmd.Process.Signal(os.Interrupt))
+	must(j.t, j.cmd.Wait())
+}

@@ -1,0 +1,138 @@
+package imports_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+const joined = "both sides are joined"
+
+// Each scene uses names of its own, so that all can follow each other on one RabbitMQ.
+var scenes = map[string]func(t *testing.T, here, there side){
+	"a message is routed once, and its queue flows one way": routedOnce,
+	"a refused message waits, and outlives the command":     refusedWaits,
+	"a queue in use is not deleted":                         inUseStays,
+	"callers get answers, and the move ends":                callersAndEnd,
+}
+
+func TestBothSidesActAsOne(t *testing.T) {
+	t.Parallel()
+	for name, scene := range scenes {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			scene(t, startPolylog(t), startPolylog(t))
+		})
+	}
+}
+
+func TestRealRabbitMQMovesInSideBySide(t *testing.T) {
+	seed.Soak(t)
+	port, err := harness.FreePort()
+	must(t, err)
+	peer, err := harness.LaunchRabbitMQ("management.tcp.ip = 127.0.0.1", fmt.Sprint("management.tcp.port = ", port))
+	must(t, err)
+	t.Cleanup(func() { must(t, peer.Close()) })
+	for name, scene := range scenes {
+		t.Run(name, func(t *testing.T) { scene(t, startPolylog(t), side{t, peer.Address, fmt.Sprint("127.0.0.1:", port)}) })
+	}
+}
+
+func routedOnce(t *testing.T, here, there side) {
+	there.declare("orders", amqp.Table{"x-queue-type": "quorum"}, "order.*")
+	there.declare("audit", nil, "order.*")
+	j := startJoiner(here, there).says(joined)
+	old, leave := there.consume("orders")
+	here.publish("amq.topic", "order.paid", "1")
+	if d := next(t, old, "1"); d.RoutingKey != "order.paid" {
+		t.Errorf("the routing key is %q", d.RoutingKey)
+	}
+	moved, _ := here.consume("orders")
+	j.says("queue 'orders' in vhost '/' flows no more")
+	leave()
+	j.says("queue 'orders' in vhost '/' flows here")
+	there.publish("amq.topic", "order.sent", "2")
+	if d := next(t, moved, "2"); d.Exchange != "amq.topic" || d.RoutingKey != "order.sent" {
+		t.Errorf("it has come by %q and %q", d.Exchange, d.RoutingKey)
+	}
+	here.awaitStatus("queue orders 1 0 here 0 1 1")
+	if a, b := here.ready("audit"), there.ready("audit"); a != 1 || b != 1 {
+		t.Errorf("the queue without consumers has %d messages here and %d there", a, b)
+	}
+	j.stop()
+	there.delete("audit")
+}
+
+func refusedWaits(t *testing.T, here, there side) {
+	there.declare("narrow", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	ch, _ := there.channel()
+	must(t, ch.Qos(1, 0, false))
+	worker, err := ch.Consume("narrow", "", false, false, false, false, nil)
+	must(t, err)
+	there.publish("", "narrow", "1")
+	held := next(t, worker, "1")
+	there.publish("", "narrow", "2")
+	first := startJoiner(here, there).says(joined)
+	reserve := startJoiner(here, there).says("waits in reserve")
+	here.publish("", "narrow", "3")
+	first.says("the messages of queue 'narrow' in vhost '/' wait").kill()
+	reserve.says(joined)
+	must(t, held.Ack(false))
+	must(t, next(t, worker, "2").Ack(false))
+	must(t, next(t, worker, "3").Ack(false))
+	reserve.stop()
+}
+
+func inUseStays(t *testing.T, here, there side) {
+	for _, queue := range []string{"unused", "filled", "consumed"} {
+		there.declare(queue, nil, queue)
+	}
+	startJoiner(here, there).says(joined).stop()
+	here.publish("", "filled", "kept")
+	worker, _ := here.consume("consumed")
+	for _, queue := range []string{"unused", "filled", "consumed"} {
+		there.delete(queue)
+	}
+	j := startJoiner(here, there).says(joined)
+	here.awaitReady("unused", -1)
+	there.awaitReady("filled", 0)
+	here.awaitReady("filled", 1)
+	j.says("queue 'consumed' in vhost '/' flows here")
+	there.publish("amq.topic", "consumed", "by the restored binding")
+	next(t, worker, "by the restored binding")
+	j.stop()
+}
+
+func callersAndEnd(t *testing.T, here, there side) {
+	there.declare("prices", nil)
+	j := startJoiner(here, there).says(joined)
+	for _, sides := range [][2]side{{here, there}, {there, here}} {
+		requests, leaveServer := sides[0].consume("prices")
+		caller, leaveCaller := sides[1].channel()
+		inbox, err := caller.QueueDeclare("", false, true, true, false, nil)
+		must(t, err)
+		for _, replyTo := range []string{inbox.Name, "amq.rabbitmq.reply-to"} {
+			answers, err := caller.Consume(replyTo, "", true, false, false, false, nil)
+			must(t, err)
+			must(t, caller.Publish("", "prices", false, false, amqp.Publishing{ReplyTo: replyTo, Body: []byte("tea")}))
+			address := next(t, requests, "tea").ReplyTo
+			if strings.Contains(address, "/") {
+				t.Errorf("Spring would read %q as an exchange and a key", address)
+			}
+			sides[0].publish("", address, "3.20")
+			next(t, answers, "3.20")
+		}
+		leaveServer()
+		leaveCaller()
+	}
+	j.stop()
+	if output, status := here.run("import", "rabbitmq", there.http, "-finish", "-definitions=false"); status != 0 {
+		t.Fatalf("-finish ends with %d: %s", status, output)
+	}
+	here.awaitStatus("no import runs")
+}
