@@ -83,14 +83,11 @@ func (g *guide) run(words ...string) {
 
 func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
 	peer, b := startPeer(t, harness.LaunchKafka), harness.Start(t, harness.Options{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}})
-	classpath, err := harness.KafkaClasspath()
-	must(t, err)
 	// Kafka has no registry of its own, so another broker serves one.
 	registry := harness.Start(t, harness.Options{Alone: true})
 	registerSchema(t, registry, "order")
-	g := openGuide(t, b, "from-kafka.md", "old-1:9092", peer.Address, "old-2:9092", peer.Address, "polylog:9092", b.Kafka,
-		"old-registry:8081", "guest:guest@"+registry.HTTP+"/api/schemas",
-		"kafka-consumer-groups.sh", "java -cp '"+classpath+"' org.apache.kafka.tools.consumer.group.ConsumerGroupCommand")
+	g := openGuide(t, b, "from-kafka.md", "old-1:9092", peer.Address, "old-2:9092", peer.Address,
+		"old-registry:8081", "guest:guest@"+registry.HTTP+"/api/schemas")
 	there, here, seen := newKafkaSide(t, peer.Address), newKafkaSide(t, b.Kafka), map[[2]int64]int{}
 	there.create("orders", 1)
 	produce(t, there.client(), importedRecords("orders", 0, 1000)...)
@@ -105,27 +102,24 @@ func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
 	produce(t, there.client(), importedRecords("orders", 0, 500)...)
 	await(t, "the group's offsets", func() error { return follower.says(mayMove...) })
 	here.readAsGroup("billing", "orders", 500, seen)
-	follower.cancel()
-	follower.ends(t, 0)
 	g.run("orders 1 1,500 1,500", "finished")
-
-	g.run("orders 0 1200 1500")
-	g.run("billing orders 0 1200")
-	if there.readAsGroup("billing", "orders", 300, seen); len(seen) != 1500 {
-		t.Errorf("the group has read %d of 1500 records, and others twice", len(seen))
-	}
 	produce(t, here.client(), importedRecords("orders", 0, 10)...)
-	startMirrorMaker(t, "polylog", g.block()...)
-	must(t, harness.Await(4*patience, "the mirrored topic", func() error {
-		ends, err := there.ListEndOffsets(t.Context())
-		if end, _ := ends.Lookup("polylog.orders", 0); end.Offset < 1510 {
-			return errors.Join(err, fmt.Errorf("it ends at %d", end.Offset))
+	there.wantSame(here, "orders", 1510)
+	await(t, "the group's offsets", func() error {
+		offsets, err := there.FetchOffsets(t.Context(), "billing")
+		if o, _ := offsets.Lookup("orders", 0); o.At != 1200 {
+			return errors.Join(err, fmt.Errorf("it is at %d", o.At))
 		}
 		return nil
-	}))
-	if !slices.Equal(there.read("polylog.orders", 1510), here.read("orders", 1510)) {
-		t.Error("other records have come back")
+	})
+	if there.readAsGroup("billing", "orders", 310, seen); len(seen) != 1510 {
+		t.Errorf("the group has read %d of 1510 records, and others twice", len(seen))
 	}
+	g.run("start its producers at Kafka")
+	produce(t, there.client(), importedRecords("orders", 0, 10)...)
+	there.wantSame(here, "orders", 1520)
+	follower.cancel()
+	follower.ends(t, 0)
 }
 
 func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {

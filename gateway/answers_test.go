@@ -90,7 +90,7 @@ var inputs = []struct{ route, query, body string }{
 	{`policies/`, "", `{"pattern":"^q","definition":{"max-length":5}}`},
 	{`/parameters/`, "", `{"value":{"pattern":"^q","definition":{"max-length":5}}}`},
 	{`-limits/|/global-parameters/|/cluster-name`, "", `{"name":"d","value":5}`},
-	{`/imports/.*/(topic|finish)`, "", `{"name":"t","source":"s","partitions":1}`},
+	{`/imports/.*/(topic|finish|reopen|back-records)`, "", `{"name":"t","source":"s","partitions":1}`},
 	{`/imports/.*/messages`, "", `{"queue":"q","token":"AAAAAAAAAAAAAAAAAAAAAA=="}`},
 	{`/imports/`, "", `[]`},
 }

@@ -21,7 +21,7 @@ import (
 // importCalls are the commands of polylog import. Any other word behind it names a definitions
 // file.
 func importCalls() []apiCall {
-	return []apiCall{kafkaImport, rabbitMQImport, mosquittoImport, schemasImport, importStatus, importList, importEnd, importForget}
+	return []apiCall{kafkaImport, rabbitMQImport, mosquittoImport, schemasImport, importStatus, importList, importEnd, importReopen, importForget}
 }
 
 func importsCommand() Command {

@@ -1,15 +1,19 @@
 package cli
 
 import (
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
+	"net/http"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/importer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -17,10 +21,11 @@ import (
 var kafkaImport = apiCall{
 	name: "import kafka", arguments: "BROKERS", summary: "copy a Kafka's topics at their offsets, groups and ACLs", define: importKafka,
 	about: `Copies topics with their settings and each committed record at the offset that it has, the groups'
-offsets and the ACLs. BROKERS is HOST:PORT[,HOST:PORT]..., for TLS with ssl:// before it. The source is
-only read. After Ctrl-C or a crash the same command goes on.
+offsets and the ACLs. BROKERS is HOST:PORT[,HOST:PORT]..., for TLS with ssl:// before it. After Ctrl-C
+or a crash the same command goes on.
 
-The topics can be read at once. They take other writers only after -finish.
+The topics can be read at once. They take other writers only after -finish. With -follow -back, Kafka
+then gets what is written here, and groups can move either way. Without -back the source is only read.
 
 ` + needsSource,
 }
@@ -34,8 +39,12 @@ func importKafka(fs *flag.FlagSet) apiAction {
 	addPattern(fs, "groups", &k.Groups)
 	fs.StringVar(&k.Vhost, "vhost", topic.DefaultNamespace, "import into this `VHOST`")
 	fs.BoolVar(&k.ACLs, "acls", true, "copy all ACLs")
+	fs.BoolVar(&k.Back, "back", false, "with -follow: write finished topics' new records and groups' offsets to the source")
 	mechanism := fs.String("source-sasl", "SCRAM-SHA-512", "the `MECHANISM` for -source-user: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
 	return func(r *apiRequest) (err error) {
+		if k.Back && (k.Finish || !k.Follow && !k.DryRun) {
+			return errors.New("-back needs -follow or -dry-run; run -finish beside it, without -back")
+		}
 		const scheme = "ssl://"
 		given := strings.ToLower(r.arguments[0])
 		brokers := strings.ReplaceAll(given, scheme, "")
@@ -55,6 +64,49 @@ func importKafka(fs *flag.FlagSet) apiAction {
 			}
 		}
 		return f.run(r, "offsets", k.Run)
+	}
+}
+
+var importReopen = apiCall{
+	name: "import reopen", arguments: "TOPIC", summary: "let a finished topic's producers go back to Kafka",
+	about: `Closes a finished topic to writers, and waits until ` + "`polylog import kafka -follow -back`" + ` has written all
+its records to Kafka. The topic is then imported as before -finish. Stop its producers first, and start
+them at Kafka afterwards. The topic's offsets must be equal on both sides.
+
+After Ctrl-C the same command goes on, and ` + "`polylog import end`" + ` opens the topic again.
+
+` + needsAdministrator,
+	define: func(fs *flag.FlagSet) apiAction {
+		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
+		return func(r *apiRequest) error { return reopenImport(r, *vhost, r.arguments[0]) }
+	},
+}
+
+// reopenPause lets the writers that were under way finish before the topic's end is taken.
+const reopenPause = time.Second
+
+func reopenImport(r *apiRequest, vhost, name string) error {
+	for step := 0; ; step++ {
+		var state importapi.Reopened
+		answer, err := r.send(http.MethodPost, apiPath("polylog", "imports", vhost, "reopen"), importapi.Reopen{Name: name})
+		if err == nil {
+			err = json.Unmarshal(answer, &state)
+		}
+		if refused, ok := errors.AsType[*statusError](err); err != nil && (!ok || refused.status != http.StatusPreconditionFailed) {
+			return err
+		}
+		if state.Done {
+			return printLine(word(name)+" is imported again; start its producers at Kafka")(r.Stdout, nil)
+		}
+		if state.Waiting > 0 && step%10 == 0 {
+			fmt.Fprintf(r.Stderr, "%s takes no writers here, and waits until -follow -back has written %s to Kafka\n",
+				word(name), counted(int(state.Waiting), "record"))
+		}
+		select {
+		case <-time.After(reopenPause):
+		case <-r.ctx.Done():
+			return errors.New("interrupted; the same command goes on, and `polylog import end` opens the topic again")
+		}
 	}
 }
 

@@ -87,6 +87,12 @@ func (c *Catalog) EndImport(ctx context.Context, t *Topic) error {
 	return c.markImporting(ctx, t, false)
 }
 
+// ResumeImport closes a topic whose import has ended to all other writers again, durably. The error
+// matches logstore.ErrConflict if the topic has changed.
+func (c *Catalog) ResumeImport(ctx context.Context, t *Topic) error {
+	return c.markImporting(ctx, t, true)
+}
+
 func (c *Catalog) markImporting(ctx context.Context, t *Topic, importing bool, also ...logstore.Op) error {
 	marked := *t
 	marked.Importing, marked.Implicit = importing, Explicit // so that no queue adopts the topic

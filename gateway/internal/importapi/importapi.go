@@ -37,6 +37,12 @@ type State struct {
 	Records  int64    `json:"records"` // that the topic has now
 	Finished bool     `json:"finished"`
 	Warnings []string `json:"warnings,omitempty"`
+
+	// Back has the positions of the partitions that flow back to Kafka, and nil for the others.
+	Back []*Position `json:"back,omitempty"`
+	// Heads are the present ends of a finished topic, whose Ends stay those of the import.
+	Heads   []int64 `json:"heads,omitempty"`
+	Deletes bool    `json:"deletes,omitempty"` // an acknowledgement deletes its record
 }
 
 // Piece is a run of offsets in one partition. The body of the route records is one line with a JSON

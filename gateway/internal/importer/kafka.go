@@ -17,7 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 )
 
-// Kafka copies topics, groups' offsets and ACLs. It only reads from the source, and joins no group.
+// Kafka copies topics, groups' offsets and ACLs. It joins no group, and without Back it only reads
+// from the source.
 type Kafka struct {
 	*Job
 	Brokers        []string
@@ -26,11 +27,19 @@ type Kafka struct {
 	Vhost          string
 	Topics, Groups Pattern
 	ACLs           bool
+	Back           bool // with Follow: finished topics and groups' offsets flow back (kafka_back.go)
 
 	client *kgo.Client
 	admin  *kadm.Client
 	topics map[string]*kafkaTopic // by Kafka's name
 	groups map[string]*kafkaGroup
+
+	backClient *kgo.Client // its fetches do not wait behind those of client
+	groupsHere map[string]*groupHere
+	reported   kafkaReport
+	// searchesAll is set in the rounds that also translate the offsets of groups with members.
+	searchesAll       bool
+	searched, retried time.Time // see searchTime and secondChanceTime
 
 	resting map[string]rest // by topic, until a round with that topic succeeds
 
@@ -54,7 +63,8 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 		return nil, err
 	}
 	defer k.client.Close()
-	k.resting = map[string]rest{}
+	defer k.backClient.Close()
+	k.resting, k.retried = map[string]rest{}, time.Now()
 	defer k.leaveResting()
 	// All topics are checked before the first is created, so that a dry run finds each conflict.
 	if err := k.withOthers(ctx, func() error { return k.survey(ctx, true) }); err != nil {
@@ -74,17 +84,32 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 			return nil, err
 		}
 	}
+	if k.Back {
+		if err := k.persist(ctx, func() error { return k.checkBack(ctx) }); err != nil {
+			return nil, err
+		}
+		defer k.leaveWaiting()
+	}
 	if k.DryRun {
 		return k.plan(ctx)
 	}
 	for again := true; again; again = k.Follow && err == nil {
-		err = k.withOthers(ctx, func() error { return k.round(ctx) })
+		err = k.withOthers(ctx, func() error {
+			err := k.round(ctx)
+			if k.Back && ctx.Err() == nil {
+				k.report(ctx, err)
+			}
+			return err
+		})
 	}
 	if err == nil && k.Finish {
 		err = k.finish(ctx)
 	}
 	ctx, cancel := withGrace(ctx)
 	defer cancel()
+	if k.Back && k.storePositions(ctx) == nil { // otherwise the next run finds them at the source
+		k.reportEnd(ctx)
+	}
 	return k.summarize(ctx), err
 }
 
@@ -102,11 +127,16 @@ func (k *Kafka) connect(ctx context.Context) (err error) {
 	if k.client, err = kgo.NewClient(opts...); err != nil {
 		return err
 	}
+	if k.backClient, err = kgo.NewClient(opts...); err != nil {
+		k.client.Close()
+		return err
+	}
 	k.admin, k.topics, k.groups = kadm.NewClient(k.client), map[string]*kafkaTopic{}, map[string]*kafkaGroup{}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	if err := k.client.Ping(ctx); err != nil {
 		k.client.Close()
+		k.backClient.Close()
 		return fmt.Errorf("connecting to Kafka at %s: %w; check the address, ssl:// and the -source flags", strings.Join(k.Brokers, ","), err)
 	}
 	return nil
@@ -127,6 +157,9 @@ func fromKafka(err error, format string, args ...any) error {
 // round copies what the source has now. With Follow it copies for a while instead.
 func (k *Kafka) round(ctx context.Context) error {
 	began := time.Now()
+	if k.Back {
+		k.retryLeft()
+	}
 	// The groups are read first, so that their offsets lie within the records that are copied.
 	if err := k.readGroups(ctx); err != nil {
 		return err
@@ -138,16 +171,38 @@ func (k *Kafka) round(ctx context.Context) error {
 	if k.Follow { // a large cluster is asked less often
 		until = time.Now().Add(max(roundTime, 5*time.Since(began)))
 	}
-	if err := k.copyRecords(ctx, until); err != nil {
+	if err := k.copyBothWays(ctx, until); err != nil {
 		return err
 	}
 	if err := k.readStates(ctx); err != nil { // the copy may have moved the partitions' starts
 		return err
 	}
+	if err := k.translateGroups(ctx); err != nil {
+		return err
+	}
+	if k.Back {
+		if err := k.sendGroups(ctx); err != nil {
+			return err
+		}
+	}
 	if err := k.writeGroups(ctx); err != nil {
 		return err
 	}
 	return pause(ctx, time.Until(until))
+}
+
+// copyBothWays lets neither direction end the other's work, so a full side can still be read.
+func (k *Kafka) copyBothWays(ctx context.Context, until time.Time) error {
+	if !k.Back {
+		return k.copyRecords(ctx, until)
+	}
+	k.warnOfConflicts()
+	if err := k.beginBack(ctx); err != nil {
+		return err
+	}
+	back := make(chan error, 1)
+	go func() { back <- k.copyBack(ctx, until) }()
+	return cmp.Or(k.copyRecords(ctx, until), <-back, k.storePositions(ctx))
 }
 
 func (k *Kafka) sortedTopics() []*kafkaTopic {
@@ -167,7 +222,7 @@ func (k *Kafka) finish(ctx context.Context) error {
 	}
 	var open []*kafkaTopic
 	for _, t := range k.sortedTopics() {
-		if t.state.Finished {
+		if t.flowsBack() {
 			if t.isWrittenLate() {
 				k.leave(topicObject(t.name), errors.New("it "+writtenLate+", and -except-topics leaves it out"))
 			}
@@ -184,8 +239,8 @@ func (k *Kafka) finish(ctx context.Context) error {
 		open = append(open, t)
 	}
 	for _, name := range slices.Sorted(maps.Keys(k.groups)) {
-		if g := k.groups[name]; g.active && len(g.written) > 0 {
-			k.warnOnce("group %q still has members at the source, which get no further records there", name)
+		if g := k.groups[name]; g.active && len(g.written) > 0 && len(open) > 0 {
+			k.warnOnce("group %q still has members at the source, which get further records only while -follow -back runs", name)
 		}
 	}
 	return each(ctx, calls, open, func(ctx context.Context, t *kafkaTopic) error {
@@ -213,12 +268,15 @@ func (k *Kafka) plan(ctx context.Context) (Summary, error) {
 			settings = append(settings, name+"="+t.wish.Settings[name])
 		}
 		action := "created"
-		if t.state.Finished {
+		behind := t.behind()
+		if t.flowsBack() && k.Back {
+			action, behind = "copied back", t.backlog()
+		} else if t.flowsBack() {
 			action = "left alone"
 		} else if t.state.Source != "" {
 			action = "continued"
 		}
-		rows = append(rows, []any{t.name, len(t.partitions), t.behind(), action, strings.Join(settings, " ")})
+		rows = append(rows, []any{t.name, len(t.partitions), behind, action, strings.Join(settings, " ")})
 	}
 	return rows, nil
 }
@@ -232,9 +290,19 @@ func (k *Kafka) summarize(ctx context.Context) Summary {
 	for _, t := range k.sortedTopics() {
 		var there, here, copied int64
 		for _, p := range t.partitions {
-			there, here, copied = there+p.end, here+p.next, copied+p.copied
+			there, here, copied = there+p.end, here+p.next, copied+p.copied+p.sentBack
 		}
-		rows = append(rows, []any{t.name, len(t.partitions), there, here, copied, t.state.Records, stateName(t.state.Finished)})
+		state := stateName(t.state.Finished)
+		if t.state.Back != nil {
+			here, state = 0, fmt.Sprintf("%d offsets wait to flow back", t.backlog())
+			for _, head := range t.state.Heads {
+				here += head
+			}
+			if t.state.Finished {
+				state = "finished; " + state
+			}
+		}
+		rows = append(rows, []any{t.name, len(t.partitions), there, here, copied, t.state.Records, state})
 	}
 	groups := 0
 	for _, g := range k.groups {

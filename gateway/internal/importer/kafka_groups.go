@@ -22,6 +22,8 @@ type kafkaGroup struct {
 	written   map[string][]importapi.Offset // what the node has got, by topic
 	announced bool                          // the operator was told that the group may move
 	refusal   string                        // the reason of which the operator was warned, while it lasts
+	// translated has the last offsets that took a search, in the partitions that flow back.
+	translated map[topicPartition]offsetPair
 }
 
 // groupsPerCall bounds the groups of one request to either side.
@@ -48,7 +50,7 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 				k.warnOnce("group %q uses the protocol streams, which is not supported; start it here with group.protocol=classic", name)
 			}
 			if k.groups[name] == nil {
-				k.groups[name] = &kafkaGroup{written: map[string][]importapi.Offset{}}
+				k.groups[name] = &kafkaGroup{written: map[string][]importapi.Offset{}, translated: map[topicPartition]offsetPair{}}
 			}
 			k.groups[name].active, names = g.State != "Empty" && g.State != "", append(names, name)
 		}
@@ -124,7 +126,9 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 			}
 			continue
 		}
-		if t.isWrittenLate() {
+		if slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool {
+			return p.lateEnd() > 0 && (p.back == nil || committed[p.index].At < p.lateEnd())
+		}) {
 			exact = false
 			k.warnOnce("group %q also reads topic '%s', which %s", group, name, writtenLate)
 		}
@@ -134,8 +138,9 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 		in := importapi.Offsets{Group: group, Topic: t.wish.Name}
 		for _, p := range t.partitions[:min(len(t.partitions), len(t.state.Ends))] { // a finished topic grows no more
 			if o, found := committed[p.index]; found && o.Err == nil && o.At >= 0 {
-				in.Offsets = append(in.Offsets, importapi.Offset{Partition: p.index, Offset: p.inRange(o.At), Metadata: o.Metadata})
-				exact = exact && o.At <= p.next
+				here, isExact := k.groups[group].offsetHere(p, o.At)
+				in.Offsets = append(in.Offsets, importapi.Offset{Partition: p.index, Offset: here, Metadata: o.Metadata})
+				exact = exact && isExact
 				if o.At > p.end {
 					k.warnOnce("group %q has offset %d in %v, which is beyond its end at the source; here it gets the end", group, o.At, p)
 				}
@@ -170,6 +175,12 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			g := k.groups[name]
 			all, exact := k.offsetsOf(name)
 			mayMove[name] = exact && len(all) > 0 && !g.active
+			if h := k.groupsHere[name]; h != nil {
+				mayMove[name] = mayMove[name] && h.Members == 0 && !h.isUnequal
+				if h.Members > 0 || h.isAhead { // the node would refuse, and that needs no warning
+					continue
+				}
+			}
 			for _, in := range all {
 				if !slices.Equal(in.Offsets, g.written[in.Topic]) {
 					changed, g.announced = append(changed, in), false
@@ -186,6 +197,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			reason, g := refusals[in.Group], k.groups[in.Group]
 			if reason == "" {
 				g.written[in.Topic] = in.Offsets
+				k.settle(in)
 				continue
 			}
 			mayMove[in.Group] = false
@@ -199,7 +211,9 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		}
 		for _, name := range names {
 			g := k.groups[name]
-			if k.Follow && mayMove[name] && !g.announced {
+			if k.Back && mayMove[name] && !g.announced {
+				k.sayf("group %q has no members, and can start on either side", name)
+			} else if k.Follow && mayMove[name] && !g.announced {
 				k.sayf("group %q has no members at the source, and its offsets are here", name)
 			}
 			g.announced = mayMove[name]

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -31,7 +32,7 @@ const (
 func (k *Kafka) copyRecords(ctx context.Context, until time.Time) error {
 	byLeader := map[int32][]*kafkaPartition{}
 	for _, t := range k.sortedTopics() {
-		if !t.state.Finished {
+		if !t.flowsBack() {
 			for _, p := range t.partitions {
 				byLeader[p.leader] = append(byLeader[p.leader], p)
 			}
@@ -117,51 +118,78 @@ func (k *Kafka) findRefused(ctx context.Context, s *shipment, refusal error) err
 }
 
 func (k *Kafka) fetch(ctx context.Context, led []*kafkaPartition, maxBytes int32) (*shipment, error) {
-	type place struct {
-		name  string
-		id    [16]byte
-		index int32
-	}
-	asked, s := map[place]*kafkaPartition{}, &shipment{records: map[*kafkaPartition]int64{}}
+	asked, s := kafkaPlaces{}, &shipment{records: map[*kafkaPartition]int64{}}
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = int32(fetchWait.Milliseconds()), 1, maxBytes, 1
 	for _, p := range led {
 		if p.next < p.start && p.start == p.stable { // the source has removed all records
 			s.add(p, nil, p.start)
-			continue
+		} else {
+			asked.addFetch(req, p, p.from())
 		}
-		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.topic.name {
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic.name, TopicID: p.topic.id})
-		}
-		one := kmsg.NewFetchRequestTopicPartition()
-		one.Partition, one.FetchOffset, one.PartitionMaxBytes = p.index, p.from(), maxBytes
-		t := &req.Topics[len(req.Topics)-1]
-		t.Partitions = append(t.Partitions, one)
-		// An answer names a topic by its id or by its name, as its version has it.
-		asked[place{name: p.topic.name, index: p.index}], asked[place{id: p.topic.id, index: p.index}] = p, p
 	}
 	if len(asked) == 0 {
 		return s, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
-	defer cancel()
-	res, err := req.RequestWith(ctx, k.client.Broker(int(led[0].leader)))
-	if err == nil {
-		err = kerr.ErrorForCode(res.ErrorCode)
-	}
+	answers, err := asked.fetch(ctx, k.client, led[0].leader, req)
 	if err != nil {
-		return nil, fromKafka(err, "fetching from broker %d", led[0].leader)
+		return nil, err
 	}
-	for _, t := range res.Topics {
-		for i := range t.Partitions {
-			if p := asked[place{t.Topic, t.TopicID, t.Partitions[i].Partition}]; p != nil {
-				if err := s.take(p, &t.Partitions[i]); err != nil {
-					return nil, ofTopic(p.topic.name, err)
-				}
+	for _, p := range led {
+		if in := answers[p]; in != nil {
+			if err := s.take(p, in); err != nil {
+				return nil, ofTopic(p.topic.name, err)
 			}
 		}
 	}
 	return s, nil
+}
+
+// kafkaPlaces finds the partitions of a request in its answer, which names a topic by its id or its
+// name, as its version has it.
+type kafkaPlaces map[kafkaPlace]*kafkaPartition
+
+type kafkaPlace struct {
+	name  string
+	id    [16]byte
+	index int32
+}
+
+func (asked kafkaPlaces) add(p *kafkaPartition) {
+	asked[kafkaPlace{name: p.topic.name, index: p.index}], asked[kafkaPlace{id: p.topic.id, index: p.index}] = p, p
+}
+
+func (asked kafkaPlaces) addFetch(req *kmsg.FetchRequest, p *kafkaPartition, from int64) {
+	if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.topic.name {
+		req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic.name, TopicID: p.topic.id})
+	}
+	one := kmsg.NewFetchRequestTopicPartition()
+	one.Partition, one.FetchOffset, one.PartitionMaxBytes = p.index, from, req.MaxBytes
+	t := &req.Topics[len(req.Topics)-1]
+	t.Partitions = append(t.Partitions, one)
+	asked.add(p)
+}
+
+func (asked kafkaPlaces) fetch(ctx context.Context, client *kgo.Client, leader int32, req *kmsg.FetchRequest,
+) (map[*kafkaPartition]*kmsg.FetchResponseTopicPartition, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	res, err := req.RequestWith(ctx, client.Broker(int(leader)))
+	if err == nil {
+		err = kerr.ErrorForCode(res.ErrorCode)
+	}
+	if err != nil {
+		return nil, fromKafka(err, "fetching from broker %d", leader)
+	}
+	answers := map[*kafkaPartition]*kmsg.FetchResponseTopicPartition{}
+	for _, t := range res.Topics {
+		for i := range t.Partitions {
+			if p := asked[kafkaPlace{t.Topic, t.TopicID, t.Partitions[i].Partition}]; p != nil {
+				answers[p] = &t.Partitions[i]
+			}
+		}
+	}
+	return answers, nil
 }
 
 // from returns the first offset that is still to be fetched.

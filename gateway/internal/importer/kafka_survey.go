@@ -9,7 +9,9 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -28,6 +30,10 @@ type kafkaTopic struct {
 	wish       importapi.Topic
 	granted    importapi.Topic // the last wish that the node has carried out
 	state      importapi.State
+
+	messageBytes int          // the source's limit for a batch; 0 if it is not known
+	notBegun     error        // why some partitions have no position for the way back
+	warned       atomic.Int64 // when warnOfWait last did, in Unix seconds
 }
 
 type kafkaPartition struct {
@@ -37,6 +43,8 @@ type kafkaPartition struct {
 	next               int64     // the node has the offsets below it, or they are on their way
 	copied             int64     // records, by this process
 	served             time.Time // when a fetch last brought something
+	back               *wayBack  // nil unless the partition flows back, by whichever process
+	sentBack           int64     // offsets, while this process was writing
 }
 
 func (p *kafkaPartition) String() string {
@@ -45,7 +53,7 @@ func (p *kafkaPartition) String() string {
 
 // behind returns how many offsets are still to be copied.
 func (t *kafkaTopic) behind() (n int64) {
-	if t.state.Finished {
+	if t.flowsBack() {
 		return 0
 	}
 	for _, p := range t.partitions {
@@ -54,9 +62,20 @@ func (t *kafkaTopic) behind() (n int64) {
 	return n
 }
 
-// isWrittenLate reports whether the source has got records since the topic was finished.
+// isWrittenLate reports whether others have written at the source since the topic was finished.
 func (t *kafkaTopic) isWrittenLate() bool {
-	return t.state.Finished && slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { return p.end > p.next })
+	return slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { return p.lateEnd() > 0 })
+}
+
+// lateEnd returns the offset after the last record that only the source has, or 0 if there is none.
+func (p *kafkaPartition) lateEnd() int64 {
+	if p.back != nil {
+		return p.back.ForeignEnd
+	}
+	if p.topic.flowsBack() && p.end > p.next {
+		return p.end
+	}
+	return 0
 }
 
 func (t *kafkaTopic) setState(s importapi.State) {
@@ -66,6 +85,7 @@ func (t *kafkaTopic) setState(s importapi.State) {
 		if i < len(s.Ends) {
 			p.next = s.Ends[i]
 		}
+		p.adopt(s.Back)
 	}
 }
 
@@ -98,9 +118,15 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 		return err
 	}
 	k.dropAside()
+	if err := k.readAllTails(ctx); err != nil {
+		return err
+	}
 	total := k.Done.Load()
 	for _, t := range k.sortedTopics() {
 		total += t.behind()
+		if k.Back {
+			total += t.backlog()
+		}
 		if err := k.compare(t); err != nil {
 			return ofTopic(t.name, err)
 		}
@@ -113,9 +139,9 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 func (k *Kafka) compare(t *kafkaTopic) error {
 	for _, p := range t.partitions {
 		switch {
-		case t.state.Finished && p.end > p.next:
+		case p.lateEnd() > 0:
 			k.warnOnce("topic '%s' was written at the source after its import was finished; those records are NOT copied", t.name)
-		case t.state.Finished:
+		case t.flowsBack():
 		case p.end < p.next: // a second import may have been faster, so this may pass
 			return fmt.Errorf("%v ends at offset %d at the source, and at %d here: the source has lost records", p, p.end, p.next)
 		case p.next > 0 && p.start > p.next:
@@ -227,7 +253,7 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 }
 
 // sourcePrefix begins the source of each topic that comes from this cluster.
-func (k *Kafka) sourcePrefix() string { return "Kafka cluster " + k.cluster + ", topic id " }
+func (k *Kafka) sourcePrefix() string { return importapi.KafkaSource + k.cluster + ", topic id " }
 
 var errGone = errors.New("is gone at the source; `polylog import end` opens what was copied of it")
 
@@ -289,6 +315,9 @@ func (k *Kafka) readSettings(ctx context.Context) error {
 		for _, c := range d.Configs {
 			if c.Name == topic.ConfigAckPolicy && c.Value != nil && *c.Value != topic.Retain.String() { // only a Polylog has it
 				k.leave("the queue of "+topicObject(t.name), errors.New("its records come as a plain topic, without their acknowledgements and bindings"))
+			}
+			if c.Name == topic.ConfigMaxMessageBytes && c.Value != nil {
+				t.messageBytes, _ = strconv.Atoi(*c.Value)
 			}
 			if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(alwaysCopied, c.Name) ||
 				c.Source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, c.Name)) {

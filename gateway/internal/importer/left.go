@@ -26,7 +26,7 @@ func (e local) Unwrap() error { return e.error }
 // leave notes that an object stays at the source. The first reason counts.
 func (j *Job) leave(object string, why error) {
 	if j.leaveQuietly(object, why) && j.Follow { // the list comes only after Ctrl-C
-		j.Warn(fmt.Sprintf("not imported: %s: %v", object, why))
+		j.warnOnce("not imported: %s: %v", object, why)
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
@@ -44,8 +45,8 @@ func inVhost(prefix, vhost string) string { return prefix + vhost + "\x00" }
 // CheckUpgraded returns an error if a member of the cluster would not delete the keys with their
 // vhost.
 func CheckUpgraded(s *logstore.Store) error {
-	if !s.AllHaveRevision(revision.Moves) {
-		return refuse("all members of its cluster must be upgraded, and storage.downgradable must be off")
+	if obstacle := upgrade.Obstacle(s, revision.Moves); obstacle != "" {
+		return refuse("it can once %s", obstacle)
 	}
 	return nil
 }

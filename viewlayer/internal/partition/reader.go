@@ -39,6 +39,8 @@ type Reader struct {
 	PassOpen bool
 	// Before, if above 0, makes a load leave out the batches that begin at this offset or later.
 	Before int64
+	// PassesBatches makes a load take the deleted records out of its batches; see Batches.
+	PassesBatches bool
 
 	buffer  logstore.Buffer
 	scratch []*record.Scratch
@@ -94,7 +96,7 @@ func (r *Reader) LoadWithDeleted(s *logstore.Store, sh logstore.Shard, from int6
 
 func (r *Reader) prepare() {
 	r.buffer.Memory, r.buffer.NoWait, r.buffer.NoDownload = r.Memory, r.NoWait, r.NoDownload
-	r.buffer.KeepDeleted, r.buffer.Before = true, r.Before
+	r.buffer.KeepDeleted, r.buffer.Before = !r.PassesBatches, r.Before
 }
 
 // start begins a piece, and reports whether an open transaction has cut it short. Only batches of
@@ -118,6 +120,10 @@ func (r *Reader) start(s *logstore.Store, sh logstore.Shard, chunk logstore.Chun
 	}
 	return false
 }
+
+// Batches returns the piece's batches, and its end, to a caller that has set PassesBatches. The
+// first may begin before the offset that was asked for.
+func (r *Reader) Batches() (batches []record.Batch, end int64) { return r.pending, r.end }
 
 // Hidden returns the offsets of the piece's markers and aborted batches, in ascending order. With
 // PassOpen it has the open batches too.

@@ -137,3 +137,22 @@ func TestReaderRevisitsOnlyItsCurrentBatch(t *testing.T) {
 		t.Error("offsets of another batch are revisited")
 	}
 }
+
+func TestBatchesThatArePassedOnHaveNoDeletedRecord(t *testing.T) {
+	s, sh := sample(t)
+	_, err := s.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Delete(sh, logstore.Range{From: 5, To: 7})}})
+	must(t, err)
+	r := Reader{PassesBatches: true}
+	_, err = r.Load(s, sh, 0, 1<<20)
+	must(t, err)
+	batches, end := r.Batches()
+	var offsets []int64
+	for _, b := range batches {
+		for it := b.Iter(new(record.Scratch)); it.Next(); {
+			offsets = append(offsets, it.Offset())
+		}
+	}
+	if !slices.Equal(offsets, []int64{0, 1, 4, 7, 8, 9}) || end != 10 {
+		t.Errorf("the batches have the offsets %v, and end at %d", offsets, end)
+	}
+}

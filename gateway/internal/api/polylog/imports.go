@@ -115,6 +115,7 @@ func (c *call) importState(t *topic.Topic) importapi.State {
 		s.Starts = append(s.Starts, first)
 		s.Ends, s.Records = append(s.Ends, publish.ImportedEnd(c.Store, t, i)), s.Records+live
 	}
+	c.addWayBack(&s, t)
 	return s
 }
 

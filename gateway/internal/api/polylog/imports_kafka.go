@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -43,6 +44,9 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 	t, err := c.findImported(p.Topic)
 	if err != nil {
 		return err
+	}
+	if !t.Importing && c.Topics.ImportSource(t) != "" { // a copy that follows has not yet seen the -finish of another
+		return fmt.Errorf("%w: the import of topic '%s' is finished", logstore.ErrConflict, t.Name)
 	}
 	var batches []record.Batch
 	for len(raw) > 0 {
@@ -105,7 +109,7 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (further err
 		var bookmarks []group.Bookmark
 		for _, o := range in.Offsets {
 			// An offset beyond the imported ones would name another record than it does at the source.
-			if _, ok := t.Partition(o.Partition); !ok || o.Offset > publish.ImportedEnd(c.Store, t, int(o.Partition)) {
+			if _, ok := t.Partition(o.Partition); !ok || o.Offset > c.importedUpTo(t, int(o.Partition)) {
 				return api.BadRequest("offset %d of partition %d of topic '%s' is not imported", o.Offset, o.Partition, t.Name)
 			}
 			bookmarks = append(bookmarks, group.Bookmark{TopicPartition: group.TopicPartition{Partition: o.Partition}, Offset: o.Offset, Metadata: o.Metadata})

@@ -726,6 +726,45 @@ paths:
       responses:
         "200": {description: Done., content: {application/json: {schema: {type: object, additionalProperties: {type: string}}}}}
         default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/back-records:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: readImportedBack
+      summary: "For polylog import: read the committed records that are to flow back to Kafka"
+      requestBody: {content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/back-positions:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: storeBackPositions
+      summary: "For polylog import: store how far partitions have flowed back"
+      requestBody: {content: {application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}}}
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/back-groups:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: listBackGroups
+      summary: "For polylog import: list groups with their offsets in imported topics"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/reopen:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: reopenImport
+      summary: "For polylog import: take a step towards importing a finished topic again"
+      requestBody: {content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+        default: {$ref: "#/components/responses/Error"}
   /imports/{vhost}/acls:
     parameters:
       - $ref: "#/components/parameters/vhostInPath"
@@ -1725,6 +1764,9 @@ components:
         records: {type: integer, format: int64}
         finished: {type: boolean}
         warnings: {type: array, items: {type: string}}
+        back: {type: array, items: {type: object, nullable: true, additionalProperties: true}, description: How far each partition has flowed back to Kafka.}
+        heads: {type: array, items: {type: integer, format: int64}, description: The present end of each partition of a finished topic.}
+        deletes: {type: boolean, description: An acknowledgement deletes its record.}
     WriteRight:
       type: object
       required: [user, vhost, queue]

@@ -2,6 +2,7 @@ package polylog
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
@@ -84,7 +85,7 @@ func Routes(s *stats.Stats) []api.Route {
 		{Method: del, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).deleteMQTTACL)},
 		{Method: post, Path: "polylog/mosquitto-users", Tag: admin, Serve: with((*call).importPasswords), BodyMax: MosquittoFileMax, IsData: true, Long: true},
 		{Method: get, Path: "polylog/settings/{vhost}/{queue}", Tag: anyUser, Needs: api.On("queue", access.DescribeConfigs), Serve: with((*call).listSettings)},
-	}, append(importRoutes(with), tierRoutes(with)...)...)
+	}, slices.Concat(importRoutes(with), backRoutes(with), tierRoutes(with))...)
 }
 
 const (

@@ -1,0 +1,321 @@
+package kafka
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+const patience = 90 * time.Second
+
+var quickGroups = []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func await(t *testing.T, what string, condition func() error) {
+	t.Helper()
+	must(t, harness.Await(patience, what, condition))
+}
+
+// move is one topic on its way between two brokers. Its groups' names begin with the topic's.
+type move struct {
+	t           *testing.T
+	topic, http string
+	there, here *side
+	written     int // the records' values are the numbers below this one
+}
+
+// newMove creates the topic at the old broker.
+func newMove(t *testing.T, topic string, partitions int32, old string, nodes ...*harness.Broker) *move {
+	m := &move{t: t, topic: topic, http: nodes[0].HTTP}
+	var addresses []string
+	for _, n := range nodes {
+		addresses = append(addresses, n.Kafka)
+	}
+	m.there, m.here = m.newSide(old), m.newSide(addresses...)
+	_, err := m.there.CreateTopic(t.Context(), partitions, 1, nil, topic)
+	must(t, err)
+	m.there.end()
+	return m
+}
+
+// command is a process of polylog.
+type command struct {
+	t     *testing.T
+	cmd   *exec.Cmd
+	ended chan struct{}
+	mu    sync.Mutex
+	out   bytes.Buffer
+}
+
+func (c *command) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.out.Write(p)
+}
+
+func (c *command) output() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.out.String()
+}
+
+func (m *move) start(line string) *command {
+	binary, err := harness.Binary()
+	must(m.t, err)
+	c := &command{t: m.t, cmd: exec.Command(binary, strings.Fields(line+" -http "+m.http)...), ended: make(chan struct{})}
+	c.cmd.Stdout, c.cmd.Stderr = c, c
+	must(m.t, c.cmd.Start())
+	go func() {
+		c.cmd.Wait() // the status tells
+		close(c.ended)
+	}()
+	m.t.Cleanup(func() {
+		if c.kill(); m.t.Failed() {
+			m.t.Logf("polylog %s\n%s", line, c.output())
+		}
+	})
+	return c
+}
+
+func (m *move) importWith(flags string) *command {
+	return m.start(fmt.Sprintf("import kafka %s -acls=false -topics %s -groups %[2]s.* %s", m.there.addresses[0], m.topic, flags))
+}
+
+func (m *move) follow() *command { return m.importWith("-follow -back") }
+func (m *move) finish()          { m.t.Helper(); m.importWith("-finish").ends(0, "finished") }
+func (m *move) reopen() *command { return m.start("import reopen " + m.topic) }
+
+func (c *command) kill() {
+	c.cmd.Process.Kill() // it may have ended
+	<-c.ended
+}
+
+func (c *command) signal(s os.Signal) *command {
+	must(c.t, c.cmd.Process.Signal(s))
+	return c
+}
+
+func (c *command) count(words string) int {
+	return strings.Count(strings.Join(strings.Fields(c.output()), " "), words)
+}
+
+func (c *command) ends(status int, words ...string) {
+	c.t.Helper()
+	select {
+	case <-c.ended:
+	case <-time.After(patience):
+		c.t.Fatalf("%q does not end", c.cmd.Args)
+	}
+	if got := c.cmd.ProcessState.ExitCode(); got != status || slices.ContainsFunc(words, func(w string) bool { return c.count(w) == 0 }) {
+		c.t.Fatalf("%q ends with %d, and should end with %d and say %q", c.cmd.Args, got, status, words)
+	}
+}
+
+func (c *command) awaitWords(words string) { c.t.Helper(); c.awaitMore(words, 0) }
+
+func (c *command) awaitMore(words string, than int) {
+	c.t.Helper()
+	await(c.t, words, func() error {
+		if c.count(words) <= than {
+			return errors.New("the command has not said it")
+		}
+		return nil
+	})
+}
+
+// side is one of the two brokers.
+type side struct {
+	*kadm.Client
+	*move
+	addresses []string
+}
+
+func (m *move) newSide(addresses ...string) *side {
+	s := &side{move: m, addresses: addresses}
+	s.Client = kadm.NewClient(s.client())
+	return s
+}
+
+func (s *side) client(opts ...kgo.Opt) *kgo.Client {
+	c, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(s.addresses...), kgo.DefaultProduceTopic(s.topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+		kgo.MetadataMinAge(50 * time.Millisecond), kgo.FetchMaxWait(100 * time.Millisecond), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+	}, opts...)...)
+	must(s.t, err)
+	s.t.Cleanup(c.Close)
+	return c
+}
+
+// records returns the next n numbered records.
+func (m *move) records(n int) (rs []*kgo.Record) {
+	for ; n > 0; n, m.written = n-1, m.written+1 {
+		rs = append(rs, &kgo.Record{
+			Key: [][]byte{nil, {}, []byte("k")}[n%3], Value: fmt.Append(nil, m.written), Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{0xff}}},
+		})
+	}
+	return rs
+}
+
+func (s *side) send(c *kgo.Client, rs ...*kgo.Record) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	defer cancel()
+	must(s.t, c.ProduceSync(ctx, rs...).FirstErr())
+}
+
+func (s *side) write(n int, opts ...kgo.Opt) {
+	s.t.Helper()
+	c := s.client(opts...)
+	defer c.Close()
+	s.send(c, s.records(n)...)
+}
+
+// transact writes so many pairs of an aborted transaction and a committed one of n records.
+func (s *side) transact(pairs, n int) {
+	s.t.Helper()
+	c := s.client(kgo.TransactionalID(s.topic))
+	defer c.Close()
+	for range pairs {
+		must(s.t, c.BeginTransaction())
+		s.send(c, &kgo.Record{Value: []byte("aborted")})
+		must(s.t, errors.Join(c.EndTransaction(s.t.Context(), kgo.TryAbort), c.BeginTransaction()))
+		s.send(c, s.records(n)...)
+		must(s.t, c.EndTransaction(s.t.Context(), kgo.TryCommit))
+	}
+}
+
+// end returns the sum of the partitions' ends.
+func (s *side) end() (sum int64) {
+	s.t.Helper()
+	await(s.t, "the topic's end", func() error {
+		ends, err := s.ListEndOffsets(s.t.Context(), s.topic)
+		sum = 0
+		ends.Each(func(o kadm.ListedOffset) { sum += o.Offset })
+		return errors.Join(err, ends.Error())
+	})
+	return sum
+}
+
+// awaitEnd fails at once if the topic has got too much.
+func (s *side) awaitEnd(want int) {
+	s.t.Helper()
+	await(s.t, "the records", func() error {
+		end := s.end()
+		if end > int64(want) {
+			s.t.Fatalf("the topic ends at %d, beyond %d", end, want)
+		} else if end < int64(want) {
+			return fmt.Errorf("the topic ends at %d, not %d", end, want)
+		}
+		return nil
+	})
+}
+
+func (s *side) poll(c *kgo.Client, n int) (rs []*kgo.Record) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	defer cancel()
+	for len(rs) < n {
+		if rs = append(rs, c.PollRecords(ctx, n-len(rs)).Records()...); ctx.Err() != nil {
+			s.t.Fatalf("%d of %d records have come", len(rs), n)
+		}
+	}
+	return rs
+}
+
+// read returns the first n records, by partition and offset.
+func (s *side) read(n int) []*kgo.Record {
+	s.t.Helper()
+	c := s.client(kgo.ConsumeTopics(s.topic))
+	defer c.Close()
+	rs := s.poll(c, n)
+	slices.SortStableFunc(rs, func(a, b *kgo.Record) int { return int(a.Partition - b.Partition) })
+	return rs
+}
+
+// wantSame checks that both sides have each record, at the same offset.
+func (m *move) wantSame() {
+	m.t.Helper()
+	m.there.awaitEnd(m.written)
+	m.here.awaitEnd(m.written)
+	text := func(r *kgo.Record) string {
+		return fmt.Sprintf("%d:%d %d %#v %q %q", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
+	}
+	there := m.there.read(m.written)
+	for i, r := range m.here.read(m.written) {
+		if text(r) != text(there[i]) {
+			m.t.Fatalf("the record is %s here, and %s at the old broker", text(r), text(there[i]))
+		}
+	}
+}
+
+// group is a consumer group that may get no record twice.
+type group struct {
+	*move
+	name string
+	seen map[string]bool
+}
+
+func (m *move) newGroup(name string) *group {
+	return &group{m, m.topic + "-" + name, map[string]bool{}}
+}
+
+// read joins the group on one side, reads and commits n records, and leaves.
+func (g *group) read(s *side, n int) {
+	g.t.Helper()
+	c := s.client(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topic), kgo.DisableAutoCommit())
+	defer c.Close()
+	rs := s.poll(c, n)
+	must(g.t, c.CommitRecords(g.t.Context(), rs...))
+	for _, r := range rs {
+		if g.seen[string(r.Value)] {
+			g.t.Fatalf("group %s gets record %s again, at offset %d of partition %d", g.name, r.Value, r.Offset, r.Partition)
+		}
+		g.seen[string(r.Value)] = true
+	}
+}
+
+// readAndStop is read, and then waits for the line that lets the group move.
+func (g *group) readAndStop(s *side, n int, follower *command) {
+	g.t.Helper()
+	line := fmt.Sprintf("group %q has no members, and can start on either side", g.name)
+	g.read(s, n)
+	follower.awaitMore(line, follower.count(line))
+}
+
+// readRest reads what the group has not seen, which never ends if it has skipped a record.
+func (g *group) readRest(s *side) { g.t.Helper(); g.read(s, g.written-len(g.seen)) }
+
+func (s *side) set(name, value string) {
+	s.t.Helper()
+	answers, err := s.AlterTopicConfigs(s.t.Context(), []kadm.AlterConfig{{Name: name, Value: &value}}, s.topic)
+	must(s.t, err)
+	must(s.t, answers[0].Err)
+}
+
+// empty removes all records of the first partition.
+func (s *side) empty() {
+	s.t.Helper()
+	var all kadm.Offsets
+	all.AddOffset(s.topic, 0, -1, -1)
+	answers, err := s.DeleteRecords(s.t.Context(), all)
+	must(s.t, errors.Join(err, answers.Error()))
+}

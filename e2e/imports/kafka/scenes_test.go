@@ -1,0 +1,189 @@
+package kafka
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+func TestRecordsAndGroupsFlowBack(t *testing.T) {
+	t.Parallel()
+	playScenes(t, harness.Start(t, harness.Options{Alone: true, Env: quickGroups}).Kafka)
+}
+
+// playScenes gives each scene a topic of its own on the same two brokers.
+func playScenes(t *testing.T, old string) {
+	b := harness.Start(t, harness.Options{Env: quickGroups})
+	for _, scene := range []struct {
+		topic      string
+		partitions int32
+		play       func(*move)
+	}{
+		{"returns", 2, producersAndGroupsMoveAndReturn}, {"holes", 1, groupsAreTranslatedAcrossHoles},
+		{"foreign", 1, foreignRecordsAreNamedAndPassed}, {"emptied", 1, removedRecordsAreNotSentAgain},
+		{"refused", 1, refusedRecordsWait}, {"rewound", 1, aResetAtTheOldBrokerStays},
+	} {
+		t.Run(scene.topic, func(t *testing.T) {
+			t.Parallel()
+			scene.play(newMove(t, scene.topic, scene.partitions, old, b))
+		})
+	}
+}
+
+func producersAndGroupsMoveAndReturn(m *move) {
+	early, late := m.newGroup("early"), m.newGroup("late")
+	m.there.write(100)
+	m.importWith("-back").ends(1, "-back needs -follow")
+	m.importWith("-back -dry-run").ends(0, "returns 2 100 created", "nothing has changed")
+	follower := m.follow()
+	late.readAndStop(m.there, 10, follower)
+	early.readAndStop(m.there, 30, follower)
+	early.readAndStop(m.here, 30, follower)
+
+	m.finish()
+	for _, codec := range []kgo.CompressionCodec{kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
+		m.here.write(50, kgo.ProducerBatchCompression(codec))
+		m.wantSame()
+	}
+	late.readAndStop(m.there, 250, follower)
+	late.readRest(m.here)
+	early.readAndStop(m.here, 100, follower)
+	early.readRest(m.there)
+	m.finish() // what has flowed back is no late record
+
+	m.here.write(10)
+	m.reopen().ends(0, "start its producers at Kafka")
+	if err := m.here.client().ProduceSync(m.t.Context(), &kgo.Record{}).FirstErr(); !errors.Is(err, kerr.PolicyViolation) {
+		m.t.Fatalf("a producer of the reopened topic gets %v", err)
+	}
+	m.there.write(10)
+	m.finish()
+	m.here.write(10)
+	m.wantSame()
+	follower.signal(os.Interrupt).ends(0, "returns 2 330 330", "0 offsets wait")
+}
+
+func groupsAreTranslatedAcrossHoles(m *move) {
+	g := m.newGroup("g")
+	m.there.write(10)
+	m.finish()
+	copied := m.records(1)[0] // as by a program that passes headers on
+	copied.Headers = []kgo.RecordHeader{{Key: "polylog-offset", Value: []byte("999999")}}
+	m.here.send(m.here.client(), copied)
+	m.here.transact(20, 5)
+	follower := m.follow()
+	m.there.awaitEnd(m.written)
+	here := m.here.read(m.written)
+	for i, r := range m.there.read(m.written)[10:] {
+		if want := fmt.Sprint(here[10+i].Offset); string(r.Headers[len(r.Headers)-1].Value) != want || string(r.Value) != fmt.Sprint(10+i) {
+			m.t.Fatalf("record %d has the value %s and the headers %q, and is at offset %s here", 10+i, r.Value, r.Headers, want)
+		}
+	}
+	g.readAndStop(m.there, 33, follower)
+	g.readAndStop(m.here, 28, follower) // up to a marker
+	follower.kill()
+	follower = m.follow()
+	follower.awaitWords("can start on either side")
+	g.readAndStop(m.there, 17, follower)
+	g.readRest(m.here)
+	m.reopen().ends(1, "has other offsets at Kafka")
+	m.here.write(1)
+	m.there.awaitEnd(m.written)
+}
+
+func foreignRecordsAreNamedAndPassed(m *move) {
+	g := m.newGroup("g")
+	m.finish()
+	first, second := m.follow(), m.follow()
+	m.here.write(10)
+	m.there.awaitEnd(10)
+	first.kill()
+	m.there.write(3)
+	m.here.write(10)
+	g.readAndStop(m.there, 18, second)
+	g.readRest(m.here)
+	m.there.awaitEnd(23)
+	m.reopen().ends(1, "was written on both sides")
+	second.signal(os.Interrupt).ends(1, "left: topic 'foreign': it was written at the source after")
+}
+
+func removedRecordsAreNotSentAgain(m *move) {
+	m.finish()
+	follower := m.follow()
+	m.here.write(10)
+	m.there.awaitEnd(10)
+	follower.kill() // most likely before it has stored its position
+	m.there.empty()
+	m.here.write(5)
+	follower = m.follow()
+	m.there.awaitEnd(15)
+	if r := m.there.read(1)[0]; string(r.Value) != "10" {
+		m.t.Fatalf("the copy goes on with record %s", r.Value)
+	}
+	follower.signal(os.Interrupt).ends(0)
+
+	m.here.write(5)
+	m.here.empty()
+	m.here.write(1)
+	follower = m.follow()
+	m.there.awaitEnd(16)
+	follower.signal(os.Interrupt).ends(1, "the offsets 15 to 19 were removed here")
+}
+
+func refusedRecordsWait(m *move) {
+	m.finish()
+	m.there.set("max.message.bytes", "2000")
+	m.here.write(500) // one batch here, and several there
+	large := m.records(1)[0]
+	large.Key = make([]byte, 5000)
+	rand.Read(large.Key)
+	m.here.send(m.here.client(), large)
+	m.here.write(5)
+	follower := m.follow()
+	follower.awaitWords("Raise max.message.bytes")
+	m.there.awaitEnd(500)
+	m.there.set("max.message.bytes", "20000")
+	m.wantSame()
+
+	_, err := m.here.UpdatePartitions(m.t.Context(), 2, m.topic)
+	must(m.t, err)
+	m.here.write(10)
+	follower.awaitWords("has 2 partitions here and 1 at the source")
+	m.importWith("-back -dry-run").ends(1, "left: the way back of topic 'refused'", "copied back")
+	_, err = m.there.UpdatePartitions(m.t.Context(), 2, m.topic)
+	must(m.t, err)
+	m.wantSame()
+	follower.signal(os.Interrupt).ends(0)
+}
+
+func aResetAtTheOldBrokerStays(m *move) {
+	g := m.newGroup("g")
+	m.there.write(10)
+	follower := m.follow()
+	g.readAndStop(m.there, 10, follower)
+	var start kadm.Offsets
+	start.AddOffset(m.topic, 0, 2, -1)
+	must(m.t, m.there.CommitAllOffsets(m.t.Context(), g.name, start))
+	follower.awaitWords("it is further here than at the source")
+	offsets, err := m.there.FetchOffsets(m.t.Context(), g.name)
+	if o, _ := offsets.Lookup(m.topic, 0); err != nil || o.At != 2 {
+		m.t.Fatalf("the group is at offset %d (%v)", o.At, err)
+	}
+
+	for _, s := range []*side{m.there, m.here} {
+		s.client(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(m.topic))
+	}
+	follower.awaitWords("has members on both sides")
+	if out := follower.output(); strings.Count(out, "can start on either side") != 1 {
+		m.t.Fatal("the group was announced with other offsets on the two sides")
+	}
+}
