@@ -194,7 +194,7 @@ func TestADowngradableBrokerWritesNothingNew(t *testing.T) {
 	if header := fetchAll(t, b, "q")[0].Headers[0]; header.Value[0]>>4 != 1 {
 		t.Errorf("the first header is %q, which is not of version 1", header)
 	}
-	if err := trySettings(t, b, "q", "record.key=none"); err == nil || !strings.Contains(err.Error(), "upgraded") {
+	if err := trySettings(t, b, "q", "record.key=none"); err == nil || !strings.Contains(err.Error(), "storage.downgradable is off") {
 		t.Errorf("a new setting gets %v", err)
 	}
 }

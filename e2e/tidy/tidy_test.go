@@ -52,7 +52,7 @@ var importRules = []importRule{
 	{"viewlayer/policy", []string{"viewlayer/access", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/dedup", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/publish", []string{"viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore", "viewlayer/internal/partition"}},
-	{"viewlayer/exchange", []string{"viewlayer/access", "viewlayer/selector", "viewlayer/policy", "viewlayer/publish", "viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
+	{"viewlayer/exchange", []string{"viewlayer/access", "viewlayer/internal", "viewlayer/selector", "viewlayer/policy", "viewlayer/publish", "viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/stream", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/queue", []string{"viewlayer/access", "viewlayer/policy", "viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/epoch", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},

@@ -209,6 +209,9 @@ func TestTheCopyForATopicBelongsToTheTransaction(t *testing.T) {
 	w := startWorker(t, nil)
 	w.relay(w.sender(w.session(), ""), "prices", "1", nil)
 	w.bind(topicExchange, "prices", "out")
+	home, err := w.topics.Find("/", "prices")
+	w.check(err)
+	w.router.AttachSubscribers(func(string, []byte) (*topic.Topic, error) { return home, nil }) // they get no second copy
 	w.attachSender(relay, &wire.Target{})
 	for _, fails := range []bool{true, false} {
 		id := w.declareTxn()

@@ -85,7 +85,7 @@ func TestRulesWaitForTheUpgradeAndThenReachConnectedClients(t *testing.T) {
 		a, b := newBroker(t, inCluster, withRules(telemetry)), newBroker(t, inCluster, withRules(telemetry))
 		own, member := b.connect("own").subscribe("d1/#", 0), b.connect("member").subscribe("$share/g/d1/#", 0)
 		a.publish(msg("d1/telemetry=1", 1), msg("telemetry=x", 1))
-		equal(t, "log", fmt.Sprint(a.logged), "[mqtt.rules take effect when all nodes of the cluster are upgraded]")
+		equal(t, "log", fmt.Sprint(a.logged), "[mqtt.rules take effect once all members of the cluster have joined and are upgraded]")
 		order.HasOlder.Store(false)
 		time.Sleep(time.Second)
 		a.publish(msg("d1/telemetry=2", 1))

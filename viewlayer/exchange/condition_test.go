@@ -171,7 +171,7 @@ func TestSelectorsWaitForTheirRevision(t *testing.T) {
 	s.must(err)
 	s.queue("q")
 	err = s.Bind(t.Context(), Binding{Namespace: "/", Source: "amq.topic", Destination: "q", Arguments: fields(ArgSelector, "n = 1")})
-	if err == nil || !strings.Contains(err.Error(), "upgraded") || s.stored(bindingPrefix) > 0 {
+	if err == nil || !strings.Contains(err.Error(), "once storage.downgradable is off") || s.stored(bindingPrefix) > 0 {
 		t.Errorf("binding gives %v", err)
 	}
 }

@@ -200,13 +200,13 @@ func TestMoreSlowQueuesThanWorkersDelayNoOther(t *testing.T) {
 		s.declare("quick", argMessageTTL, 1)
 		e := s.v.NewExpirer()
 		defer e.Reset()
-		for round := range 2 * waves {
+		for round := range 3 * waves { // a worker is replaced in the second round after its start
 			s.publish("quick", "m")
 			s.clock.Add(slowVisit)
 			_, err := e.StartRound(t.Context(), s.v.spawn)
 			s.check(err)
 			synctest.Wait()
-			if round >= waves {
+			if round >= 2*waves {
 				s.expectStored("quick", 0)
 			}
 		}

@@ -45,7 +45,7 @@ type timetable[K comparable, S any] struct {
 	marked  []*slot[K, S]     // for the next round
 	timed   slotHeap[K, S]
 	ready   []*slot[K, S]         // wait for a worker
-	running map[*slot[K, S]]int64 // the time of the last round before the visit began
+	running map[*slot[K, S]]int64 // the time of the first round that found it running, or 0
 	active  int                   // workers
 	wanted  int                   // workers, as of the last round
 	began   int64                 // the time of the last round
@@ -160,10 +160,13 @@ func (t *timetable[K, S]) start(ctx context.Context, spawn func(func()), now int
 	}
 }
 
-// countSlow returns how many visits have lasted for slowVisit. The lock is held.
+// countSlow returns how many visits have lasted for slowVisit since a round first found them. The
+// lock is held.
 func (t *timetable[K, S]) countSlow(now int64) (n int) {
-	for _, began := range t.running {
-		if now-began >= slowVisit {
+	for s, found := range t.running {
+		if found == 0 {
+			t.running[s] = now
+		} else if now-found >= slowVisit {
 			n++
 		}
 	}
@@ -179,7 +182,7 @@ func (t *timetable[K, S]) work(ctx context.Context) {
 		if t.ready = t.ready[1:]; len(t.ready) == 0 {
 			t.ready = nil
 		}
-		s.again, t.running[s] = false, t.began
+		s.again, t.running[s] = false, 0
 		t.mu.Unlock()
 		next, err := t.visit(ctx, s.key, &s.state)
 		t.mu.Lock()

@@ -53,7 +53,7 @@ const (
 type keeper struct {
 	Keeping
 	pausedUntil atomic.Int64 // Unix ms
-	// Each of three warnings is not repeated before its time, in Unix ms.
+	// Each of three warnings has its own pause.
 	quietOfName, quietOfBound, quietOfDelayed loglimit.Limiter
 }
 

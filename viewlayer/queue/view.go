@@ -51,8 +51,8 @@ type Options struct {
 
 // View is the queues of one node. Its methods may be called from any goroutine.
 //
-// A publisher's admitting lock comes before Queue.taking and Holder.acting. Queue.taking comes before
-// View.mu, and that before Queue.mu. Holder.acting comes before Holder.mu.
+// A publisher's admitting lock comes before Queue.taking and Holder.acting. Queue.taking comes
+// before View.mu, and that before Queue.mu. Holder.acting comes before Holder.mu.
 type View struct {
 	store   *logstore.Store
 	topics  *topic.Catalog

@@ -2,6 +2,7 @@ package topic
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -108,8 +109,10 @@ func (c *Catalog) storeMarks(ctx context.Context, topics []*Topic) error {
 			return nil
 		}
 		_, err := c.store.Commit(ctx, txn)
-		for _, t := range unmarked {
-			c.changed(t)
+		if !errors.Is(err, logstore.ErrConflict) {
+			for _, t := range unmarked {
+				c.changed(t)
+			}
 		}
 		return err
 	})

@@ -67,8 +67,8 @@ func (c *Conn) CloseForOperator(reason string) {
 	c.cutLater(func() bool { return true })
 }
 
-// cutLater cuts the connection off if the reader has not ended it in time, and that is still wanted.
-// The reader may be waiting for room on the disk, or for a client that does not read.
+// cutLater cuts the connection off if the reader has not ended it in time, and that is still
+// wanted. The reader may be waiting for room on the disk, or for a client that does not read.
 func (c *Conn) cutLater(isWanted func() bool) {
 	time.AfterFunc(2*c.closeTimeout, func() {
 		if isWanted() && c.Waits.Err() == nil {
