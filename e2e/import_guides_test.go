@@ -123,50 +123,22 @@ func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
 }
 
 func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {
-	there, peer := startRabbitMQ(t)
+	there, _ := startRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
 	here, ch := rabbitSide{t, b.AMQP, b.HTTP}, there.furnish(map[string]amqp.Table{"jobs": nil})
-	g := openGuide(t, b, "from-rabbitmq.md", "admin@old:15672", "mover@"+there.http,
-		"user:password@polylog:5672", "mover:"+sourcePassword+"@"+b.AMQP, "%2F", "shop")
-	g.env = peer.Environ()
+	g := openGuide(t, b, "from-rabbitmq.md", "admin@old:15672", "mover@"+there.http)
 	must(t, publishNumbered(ch, "jobs", 0, 100))
+	must(t, ch.Close())
 
-	g.run("shop jobs 100 moved")
+	g.run("shop", "joined")
 	follower := g.start()
-	await(t, "the definitions", func() error { return follower.says("definitions imported") })
-	must(t, publishNumbered(ch, "jobs", 100, 200))
-	here.wantNumbered("jobs", 0, 200, nil)
+	await(t, "the join", func() error { return follower.says("both sides are joined in vhost 'shop'") })
+	here.wantNumbered("jobs", 0, 100, nil)
+	g.run()
 	follower.cancel()
 	follower.ends(t, 0)
-	must(t, publishNumbered(ch, "jobs", 200, 210))
-	g.run("shop jobs 10 0 10 0 10")
-	must(t, publishNumbered(here.channel(), "jobs", 210, 220))
-	declare(t, here.channel(), "newer", nil)
-
-	g.run()
-	g.run()
-	await(t, "the queue that is newer than the move", func() error {
-		_, err := there.channel().QueueDeclarePassive("newer", true, false, false, false, nil)
-		return err
-	})
-	g.run()
-	g.start().awaitSuccess(t)
-	deliveries, err := ch.Consume("jobs", "", true, false, false, false, nil)
-	must(t, err)
-	for i := 200; i < 220; i++ {
-		if d := next(t, deliveries); string(d.Body) != fmt.Sprint(i) || d.Headers["n"] != int32(i) || d.RoutingKey != "jobs" {
-			t.Fatalf("message %d has come back as %+v", i, d)
-		}
-	}
-	// The shovel is among the definitions now, with a password in its address.
-	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -dry-run", 0, `the shovel "back"`)
-}
-
-// awaitSuccess is ends for a command of another's, which may show a password.
-func (r *importRun) awaitSuccess(t *testing.T) {
-	if status := <-r.status; status != 0 {
-		t.Fatalf("%s ends with %d:\n%s", r.line, status, &r.out)
-	}
+	g.start().ends(t, 1, "still at the source") // the test's own connection is, so the move is not over
+	g.run("the move of vhost 'shop' is given up")
 }
 
 func addToMosquitto(t *testing.T, peer *harness.Peer, lines ...string) {
