@@ -47,6 +47,7 @@ type rounds struct {
 	awaited  map[string]chunkRef // the round's last chunk of each writer; empty between rounds
 	lastCall bool                // a chunk has waited for smallWindow while the round could be joined
 	wakeAt   time.Time           // when a chunk that waits may go at the latest; zero: none waits
+	ended    chan struct{}       // is closed when the round ends; nil: nobody waits for that
 }
 
 // apply reports whether small chunks are sent in rounds now.
@@ -63,6 +64,15 @@ func (r *rounds) expires() time.Time { return r.began.Add(r.trip * tripsPerRound
 
 func (r *rounds) isRunning(now time.Time) bool {
 	return len(r.awaited) > 0 && now.Before(r.expires())
+}
+
+// end forgets the current round.
+func (r *rounds) end() {
+	clear(r.awaited)
+	if r.ended != nil {
+		close(r.ended)
+		r.ended = nil
+	}
 }
 
 // admits reports whether a small chunk may be sent beside so many others in flight. The proposals
@@ -101,7 +111,7 @@ func (r *rounds) add(n notice, now time.Time) {
 		return
 	}
 	if !r.isRunning(now) || n.opens && !now.Before(r.closes()) {
-		clear(r.awaited)
+		r.end()
 		r.began, r.lastCall = now, false
 	}
 	r.awaited[n.writer] = n.chunk
@@ -135,9 +145,36 @@ func (o *sender) noteOrdered(c *chunk, now time.Time) {
 	if ref.covers(r.awaited[c.writer]) {
 		delete(r.awaited, c.writer)
 	}
-	if !r.wakeAt.IsZero() && (len(r.awaited) == 0 || now.Before(r.bulkEnds)) {
-		o.wake()
+	if len(r.awaited) == 0 || now.Before(r.bulkEnds) {
+		if r.end(); !r.wakeAt.IsZero() {
+			o.wake()
+		}
 	}
+}
+
+// AwaitRound waits while a small transaction would be held back for the next round of the
+// replicated log, and reports whether it did. A caller whose transaction depends on what other
+// nodes are writing thus decides on newer state, and loses no time. It waits for 3 s at most.
+func (n *Node) AwaitRound() bool { return n.replicated.out.awaitRound(time.Now()) }
+
+func (o *sender) awaitRound(now time.Time) bool {
+	o.mu.Lock()
+	r := &o.rounds
+	if !r.apply(now) || !r.isRunning(now) || now.Before(r.closes()) {
+		o.mu.Unlock()
+		return false
+	}
+	if r.ended == nil {
+		r.ended = make(chan struct{})
+	}
+	ended, left := r.ended, r.expires().Sub(now)
+	o.mu.Unlock()
+	select {
+	case <-ended:
+	case <-time.After(left):
+	case <-o.stop:
+	}
+	return true
 }
 
 // nextLook returns how long the sender may sleep if nothing wakes it.

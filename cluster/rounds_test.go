@@ -97,6 +97,9 @@ func TestAllThatComesEarlyInARoundJoinsIt(t *testing.T) {
 			s.write(10)
 		}
 		s.expect(smallWindow, "while the round is open")
+		if s.awaitRound(time.Now()) {
+			s.t.Error("awaitRound has waited for a round that could be joined")
+		}
 		time.Sleep(roundTrip / joinsPerTrip)
 		s.expect(smallWindow+1, "when the round closes")
 		if waiting := s.waitingBytes() - int64(s.flightBytes); waiting > 0 {
@@ -120,9 +123,10 @@ func TestALateChunkWaitsForAllWritersOfTheRound(t *testing.T) {
 	})
 }
 
-func TestAChunkWaitsNoLongerOnceItsRoundIsPointless(t *testing.T) {
+func TestAChunkWaitsNoLongerThanItsRoundLasts(t *testing.T) {
 	t.Parallel()
 	for event, happen := range map[string]func(s *roundsStand){
+		"the round's end":    func(s *roundsStand) { s.order("n2", 7) },
 		"the writer's death": func(*roundsStand) { time.Sleep(tripsPerRound * roundTrip) },
 		"an election":        func(s *roundsStand) { s.resendToNewLeader(time.Now()) },
 		"the next round":     func(s *roundsStand) { s.hear("n3", 4, true) },
@@ -132,9 +136,15 @@ func TestAChunkWaitsNoLongerOnceItsRoundIsPointless(t *testing.T) {
 	} {
 		withRounds(t, roundTrip/2, func(s *roundsStand) {
 			s.writeLate(10)
+			waited := make(chan bool, 1)
+			go func() { waited <- s.awaitRound(time.Now()) }()
 			s.expect(0, "before "+event)
+			early := len(waited)
 			happen(s)
 			s.expect(1, "after "+event)
+			if early > 0 || len(waited) == 0 || !<-waited {
+				s.t.Errorf("awaitRound did not wait until %s", event)
+			}
 		})
 	}
 }

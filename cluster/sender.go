@@ -260,7 +260,7 @@ func (o *sender) resend() {
 func (o *sender) resendToNewLeader(now time.Time) {
 	o.mu.Lock()
 	o.again, o.elected = true, now
-	clear(o.rounds.awaited) // the old leader may have been a writer
+	o.rounds.end() // the old leader may have been a writer
 	o.mu.Unlock()
 	o.wake()
 }

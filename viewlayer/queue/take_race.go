@@ -25,13 +25,17 @@ const (
 // its consumers may have credit by now.
 var errLostRace = errors.New("another node has taken the messages")
 
-// race is a dispatcher's state in the race between nodes. The taking lock guards it, but only the
-// dispatcher touches pause.
+// race is a dispatcher's state in the race between nodes.
 type race struct {
+	// The taking lock guards these fields.
 	dispatching bool // the current take is the dispatcher's
 	rivals      bool // other nodes have consumers, and this node takes without a turn
-	losses      int  // since the last win
-	pause       time.Duration
+
+	// Only the dispatcher touches these fields.
+	hadRivals bool          // at its last take
+	hasRaced  bool          // its last take has won or lost
+	hasLost   bool          // since its last win
+	pause     time.Duration // by which it lets the nodes with more losses go first
 }
 
 // isRacing reports whether the current take, of so many messages, is part of the race.
@@ -49,20 +53,29 @@ func (q *Queue) takeRacing(take func() (int, error)) (int, error) {
 	defer func() { r.dispatching = false }()
 	n, err := take()
 	pause := min(q.v.now().Sub(began)/winnersPause, racePauseMax)
-	if errors.Is(err, errLostRace) {
-		if r.losses++; r.losses == 1 {
-			r.pause = pause / 3
-		}
-	} else if q.isRacing(n) {
-		r.losses, r.pause = 0, pause
+	lost := errors.Is(err, errLostRace)
+	r.hadRivals, r.hasRaced = r.rivals, lost || q.isRacing(n)
+	switch {
+	case !r.hasRaced:
+	case !lost:
+		r.hasLost, r.pause = false, pause
+	case !r.hasLost:
+		r.hasLost, r.pause = true, pause/3
+	default:
+		r.pause = 0
 	}
 	return n, err
 }
 
-// letOthersTake makes the pause that the last take has asked for. The caller holds no lock.
+// letOthersTake waits for the moment of the dispatcher's next take. The caller holds no lock.
+//
+// A take that is made while a round of the replicated log is under way is only sent with the next
+// one. By then a rival has moved the cursor, and the dispatcher spends that round on a sure loss.
 func (q *Queue) letOthersTake() {
-	if q.race.pause >= racePauseMin {
-		<-q.v.after(q.race.pause)
+	r := &q.race
+	hasWaited := r.hadRivals && q.v.awaitRound != nil && q.v.awaitRound()
+	if (hasWaited || r.hasRaced) && r.pause >= racePauseMin {
+		<-q.v.after(r.pause)
 	}
-	q.race.pause = 0
+	r.hasRaced = false
 }

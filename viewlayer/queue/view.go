@@ -30,7 +30,10 @@ type Options struct {
 	// Shared says that other nodes use the same log: what they hold stays theirs until Reap is told
 	// otherwise, and Follow is run.
 	Shared bool
-	Now    func() time.Time
+	// AwaitRound waits while the cluster would hold a transaction back for its next round, and
+	// reports whether it did. It may be nil.
+	AwaitRound func() bool
+	Now        func() time.Time
 	// After returns a channel that gets a value when the time has passed.
 	After func(time.Duration) <-chan time.Time
 	// Go runs a function beside the caller: one for each queue that has consumers.
@@ -75,6 +78,7 @@ type View struct {
 	logf    func(format string, args ...any)
 
 	alwaysShowCounters bool
+	awaitRound         func() bool // may be nil
 	ackPolicy          topic.AckPolicy
 	readers            []Readers
 	subscribed         func(*topic.Topic) bool                            // may be nil
@@ -150,7 +154,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 		owned: map[string]map[topic.ID]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
 	v.follower.v, v.expiries.wake = v, make(chan struct{}, 1)
-	v.alwaysShowCounters = o.AlwaysShowCounters
+	v.alwaysShowCounters, v.awaitRound = o.AlwaysShowCounters, o.AwaitRound
 	v.finders.New = func() any { return new(finder) }
 	v.log = logging.To(o.Logger, o.Logf)
 	v.logf = v.log.Infof

@@ -21,8 +21,8 @@ func TestWorkersGetTheirShareOnEveryNode(t *testing.T) {
 	s.must(err)
 	one, three := finishJobs(t, "together", c.Nodes[:1])[0], finishJobs(t, "spread", c.Nodes)
 	t.Logf("the workers finish %d jobs on one node, and %v on three", one, three)
-	// If the winner of a take does not pause, three nodes finish about 100, and one of them about 10.
-	if three[0]+three[1]+three[2] < 120 || slices.Min(three) < 18 {
+	// If a node takes in the middle of a round, three nodes finish 70 %, and unevenly.
+	if 100*(three[0]+three[1]+three[2]) < 75*one || 4*slices.Min(three) < 3*slices.Max(three) {
 		t.Error("that is too few, or too uneven")
 	}
 }
