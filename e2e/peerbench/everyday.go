@@ -171,7 +171,8 @@ func (e everyday) launchPeers(loads []everydayLoad, nodes int) (peers map[string
 			p, failed := launch()
 			mu.Lock()
 			defer mu.Unlock()
-			if err = errors.Join(err, failed); failed == nil {
+			err = errors.Join(err, failed)
+			if failed == nil {
 				peers[name] = p
 			}
 		})

@@ -94,7 +94,8 @@ func (f *fetch) read(mayWait bool) {
 	r := &f.reader
 	measures := mayWait && f.minBytes > 1
 	if measures {
-		if r.measure(f.targets, f.results, f.maxBytes, f.minBytes); !f.isEnough() {
+		r.measure(f.targets, f.results, f.maxBytes, f.minBytes)
+		if !f.isEnough() {
 			return
 		}
 	}

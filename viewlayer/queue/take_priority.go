@@ -137,7 +137,7 @@ func (q *Queue) takePriority(ctx context.Context, part int, d demand) (int, erro
 }
 
 // turnTo reports whether a take from behind a partition's cursor is worth trying. It sets the
-// messages that were read ahead in another partition aside only if this one has messages of its own.
+// read-ahead of another partition aside only if this one has messages of its own.
 func (q *Queue) turnTo(part int) (bool, error) {
 	if q.taker.part != part {
 		if some, err := q.hasFresh(part); !some {
