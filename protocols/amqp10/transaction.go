@@ -25,9 +25,9 @@ var errUncommitted = raise(wire.ResourceLimitExceeded, "the open transactions of
 // and belongs to the reader.
 type transaction struct {
 	of        *coordinator
-	published amqpconn.Spool[routing] // with whether the message needs no queue
-	bytes     int                     // of published and annotated, as the limits count them
-	failure   error                   // the first reason for which the transaction can only roll back
+	published amqpconn.Spool[routing]
+	bytes     int   // of published and annotated, as the limits count them
+	failure   error // the first reason for which the transaction can only roll back
 
 	// One holder commits atomically, so all settled deliveries are of one session. They are out of its
 	// ledger, and count as unsettled until the transaction ends.
