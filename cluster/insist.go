@@ -15,8 +15,8 @@ const (
 	paceLasts = 2 * time.Minute
 )
 
-// insistence is a request that may be made several times.
-type insistence[T any] struct {
+// hedgedRequest is a request that may be made several times.
+type hedgedRequest[T any] struct {
 	every, limit time.Duration // on quick disks
 	disks        *slowDisks
 	syncs        time.Duration // how many a request takes in a row
@@ -27,7 +27,7 @@ type insistence[T any] struct {
 // do repeats the request at an interval, and returns the first answer with its round trip. After
 // the limit it returns context.DeadlineExceeded. Slow disks lengthen both times, but only for as
 // long as they count as slow: a disk that hangs looks slow at first.
-func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, err error) {
+func (in hedgedRequest[T]) do(ctx context.Context) (result T, took time.Duration, err error) {
 	type answer struct {
 		result T
 		took   time.Duration
@@ -65,7 +65,7 @@ func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, e
 
 // query makes a request that changes nothing.
 func query[T any](ctx context.Context, disks *slowDisks, request func(context.Context) (T, error)) (T, error) {
-	result, _, err := insistence[T]{
+	result, _, err := hedgedRequest[T]{
 		every: apiTry, limit: apiSlow, disks: disks, syncs: syncsPerQuery, request: request,
 	}.do(ctx)
 	return result, err

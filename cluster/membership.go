@@ -80,7 +80,7 @@ func (n *Node) listen() error {
 	return nil
 }
 
-// startMembership takes part in the membership with this epoch.
+// startMembership starts the background tasks of a member with this epoch.
 func (n *Node) startMembership(epoch uint64) error {
 	if err := n.view.refresh(n.store); err != nil {
 		return err

@@ -196,7 +196,7 @@ func (r *replicatedLog) consumer(ctx context.Context, from uint64, every, limit,
 		return c, err
 	}
 	discard := func(c jetstream.Consumer) { r.removeConsumer(c.CachedInfo().Name) }
-	c, took, err := insistence[jetstream.Consumer]{
+	c, took, err := hedgedRequest[jetstream.Consumer]{
 		every: every, limit: limit, disks: r.o.disks, syncs: syncs, request: create, discard: discard,
 	}.do(ctx)
 	if err == nil {

@@ -102,7 +102,7 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 	purge := func(ctx context.Context) (any, error) {
 		return nil, n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor))
 	}
-	_, _, err := insistence[any]{
+	_, _, err := hedgedRequest[any]{
 		every: apiSlow, limit: apiSlow, disks: n.o.disks, syncs: syncsPerWrite, request: purge,
 	}.do(n.ctx)
 	if err != nil && n.ctx.Err() == nil {

@@ -13,8 +13,8 @@ import (
 // activation is conditional on the queue's ticket counter, so two nodes cannot both succeed.
 
 // line returns the active consumer and the first in line. The key of an absent one is empty.
-func (q *Queue) line() (active, first standing) {
-	q.eachStanding(func(s standing) {
+func (q *Queue) line() (active, first consumerEntry) {
+	q.eachConsumerEntry(func(s consumerEntry) {
 		if s.state == consumerActive {
 			active = s
 		}
@@ -26,7 +26,7 @@ func (q *Queue) line() (active, first standing) {
 }
 
 // precedes orders consumers by arrival. As in RabbitMQ, only a quorum queue heeds their priorities.
-func (q *Queue) precedes(a, b standing) bool {
+func (q *Queue) precedes(a, b consumerEntry) bool {
 	if q.rules().counted && a.priority != b.priority {
 		return a.priority > b.priority
 	}
@@ -34,7 +34,7 @@ func (q *Queue) precedes(a, b standing) bool {
 }
 
 // local returns the consumer if it is on this node, and otherwise an empty slice.
-func (q *Queue) local(s standing) []*Consumer {
+func (q *Queue) local(s consumerEntry) []*Consumer {
 	consumers := q.localConsumers()
 	if i := slices.IndexFunc(consumers, func(c *Consumer) bool { return c.reg.key == s.key }); i >= 0 {
 		return consumers[i : i+1]
@@ -72,7 +72,7 @@ func (q *Queue) mayServe() ([]*Consumer, error) {
 
 // activate makes a consumer the active one. It then reads what the predecessor has requeued on
 // another node, because those messages come first.
-func (q *Queue) activate(s standing, counter cursor) error {
+func (q *Queue) activate(s consumerEntry, counter cursor) error {
 	raise, _ := counter.move(counter.at + 1)
 	txn := s.change(consumerActive)
 	txn.If, txn.Do = append(txn.If, counter.unchanged()), append(txn.Do, raise)

@@ -88,7 +88,7 @@ func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (r
 			Do:   []logstore.Op{logstore.Put(ofTopic(latestPrefix, t.ID), latestValue(r))},
 			Wait: logstore.Relaxed, MakesRoom: true, // who would empty the queue can come though the disk is full
 		}
-		if err := q.enrol(&txn, standing{key: r.key, priority: priority}); err != nil {
+		if err := q.enrol(&txn, consumerEntry{key: r.key, priority: priority}); err != nil {
 			return r, err
 		}
 		if exclusive {

@@ -36,7 +36,7 @@ func (q *Queue) rivals() rivals {
 	if _, ranked := q.v.store.Get(ofTopic(ticketPrefix, q.t.ID)); !ranked {
 		return r
 	}
-	q.eachStanding(func(s standing) {
+	q.eachConsumerEntry(func(s consumerEntry) {
 		if _, o, err := parseConsumerKey(s.key); err != nil || o == (origin{q.v.node, q.v.epoch}) {
 			return
 		}

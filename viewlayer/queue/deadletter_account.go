@@ -63,9 +63,9 @@ var deathReasons = [message.Reasons]topic.Reason{
 	message.DeliveryLimit: topic.EndDeliveryLimit,
 }
 
-// account is what a node keeps about a queue even while the Queue is not in memory. Only a queue
+// localState is what a node keeps about a queue even while the Queue is not in memory. Only a queue
 // that has a length limit, or in which messages have died, has one.
-type account struct {
+type localState struct {
 	t     *topic.Topic
 	limit atomic.Pointer[versionedLimit] // see View.limitOf
 	gauge gauge
@@ -99,12 +99,12 @@ const (
 	accountsChecked = 1024
 )
 
-func (v *View) accountOf(t *topic.Topic) *account {
+func (v *View) localStateOf(t *topic.Topic) *localState {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	a := v.accounts[t.ID]
 	if a == nil {
-		a = &account{t: t, admitting: newTurn()}
+		a = &localState{t: t, admitting: newTurn()}
 		v.accounts[t.ID] = a
 	}
 	return a
@@ -117,7 +117,7 @@ type versionedLimit struct {
 }
 
 // limitOf returns a queue's length limit in the latest version that this node has read.
-func (v *View) limitOf(a *account) *versionedLimit {
+func (v *View) limitOf(a *localState) *versionedLimit {
 	t, l := a.t.Latest(), a.limit.Load()
 	if l == nil || l.t != t {
 		l = &versionedLimit{t, noLimit}
@@ -136,7 +136,7 @@ func (v *View) exists(t *topic.Topic) bool {
 }
 
 // pruneAccounts forgets deleted queues. The map's random order gives each account its turn.
-func (v *View) pruneAccounts() {
+func (v *View) pruneLocalStates() {
 	v.counter.Prune(v.store)
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -158,7 +158,7 @@ func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
 	}
 	q.end(why, fateOutcomes[f], n)
 	v.counts.died[reason].Add(n)
-	total, due := v.accountOf(t).count(reason, f, n, v.now().UnixMilli())
+	total, due := v.localStateOf(t).count(reason, f, n, v.now().UnixMilli())
 	// A queue without a dead-letter exchange is meant to drop, but a delivery limit may be a default.
 	if due && (f != fateNoExchange && f != fateDiscarded || reason == message.DeliveryLimit) {
 		logf := v.log.Warnf
@@ -170,7 +170,7 @@ func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
 }
 
 // count raises a tally, and reports whether a log line is due.
-func (a *account) count(reason message.Reason, f fate, n, now int64) (total int64, due bool) {
+func (a *localState) count(reason message.Reason, f fate, n, now int64) (total int64, due bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	i := slices.IndexFunc(a.tallies, func(t tally) bool { return t.reason == reason && t.fate == f })
@@ -206,7 +206,7 @@ func (v *View) DeathCounts() (all []DeathCount) {
 	return all
 }
 
-func (a *account) appendCounts(all []DeathCount) []DeathCount {
+func (a *localState) appendCounts(all []DeathCount) []DeathCount {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for reason := range message.Reasons {

@@ -139,7 +139,7 @@ func (p *post) withRoom(ctx context.Context, targets []*topic.Topic) (open, full
 	open = targets[:0]
 	for _, t := range targets {
 		if t.Overflow == topic.RejectPublish && p.fills[t.ID] == nil {
-			if p.fills[t.ID], err = p.v.fillOf(ctx, p.v.accountOf(t), exactly); err != nil {
+			if p.fills[t.ID], err = p.v.fillOf(ctx, p.v.localStateOf(t), exactly); err != nil {
 				return nil, nil, err
 			}
 		}

@@ -70,7 +70,7 @@ func (q *Queue) MeetTopic() (shares bool) {
 		return false
 	}
 	shares = PurposeOf(t) == ForMessage || !t.IsQueue() && !q.rules().stream
-	if !q.v.accountOf(t).topicReported.Swap(true) {
+	if !q.v.localStateOf(t).topicReported.Swap(true) {
 		effect := "only the queue is used"
 		if shares {
 			effect = "both get the messages of links without an address"

@@ -28,25 +28,25 @@ import (
 // sortTries bounds how often a sorting begins again because producers were faster.
 const sortTries = 32
 
-// hindrance says why adopted records stay unsorted. It ends the sentence of the problem.
-type hindrance string
+// skipReason says why adopted records stay unsorted. It ends the sentence of the problem.
+type skipReason string
 
-func (h hindrance) Error() string { return string(h) }
+func (h skipReason) Error() string { return string(h) }
 
 const (
-	wasRead      hindrance = "the topic has had readers, which would get the records twice"
-	notUpgraded  hindrance = "not all members of the cluster are upgraded, or storage.downgradable is on"
-	tooWide      hindrance = "the topic has too many partitions"
-	tooLong      hindrance = "the topic has more than the 100,000 records or 16 MiB that the broker looks at"
-	tooBusy      hindrance = "new records kept arriving during the sorting"
-	behindOpen   hindrance = "those in or behind an open Kafka transaction were not looked at, and may have some"
-	notAtHand    hindrance = "those in the bucket or in a damaged file were not looked at, and may have some"
-	sortingFails hindrance = "their sorting has failed, and the log says why"
+	wasRead      skipReason = "the topic has had readers, which would get the records twice"
+	notUpgraded  skipReason = "not all members of the cluster are upgraded, or storage.downgradable is on"
+	tooWide      skipReason = "the topic has too many partitions"
+	tooLong      skipReason = "the topic has more than the 100,000 records or 16 MiB that the broker looks at"
+	tooBusy      skipReason = "new records kept arriving during the sorting"
+	behindOpen   skipReason = "those in or behind an open Kafka transaction were not looked at, and may have some"
+	notAtHand    skipReason = "those in the bucket or in a damaged file were not looked at, and may have some"
+	sortingFails skipReason = "their sorting has failed, and the log says why"
 )
 
 // planSorting adds the pause to the spec of an adoption if records need sorting. If they cannot be
 // sorted, it returns why.
-func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, hasReaders bool) (hindrance, error) {
+func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, hasReaders bool) (skipReason, error) {
 	if !v.hasRecords(t) {
 		return "", nil
 	}
@@ -87,7 +87,7 @@ func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, h
 // findUnsorted reports whether the start of a topic has a record that a queue would delay or rank.
 // Most topics have none, and their adoption must stay quick whatever the backlog. If it finds none,
 // it returns what the operator should know of the records that it has not seen.
-func (v *View) findUnsorted(t, queue *topic.Topic) (found bool, unseen hindrance) {
+func (v *View) findUnsorted(t, queue *topic.Topic) (found bool, unseen skipReason) {
 	var ranks *topic.Priorities // of the topic's partitions, which get the default priority
 	if p := queue.Priorities; p != nil {
 		ranks = &topic.Priorities{Max: p.Max, Default: p.Default}
@@ -131,7 +131,7 @@ func delayOf(queue *topic.Topic, it *item) int64 {
 	return 0
 }
 
-func (v *View) noteUnsorted(t *topic.Topic, why hindrance) {
+func (v *View) noteUnsorted(t *topic.Topic, why skipReason) {
 	if why != "" {
 		v.topics.NoteIncident(topic.IncidentUnsorted, t.Namespace, t.Name, 1, func() string { return string(why) })
 	}
@@ -151,7 +151,7 @@ func (q *Queue) sortAdopted(ctx context.Context) error {
 		if !p.has(pausedForSorting) {
 			return nil
 		}
-		var why hindrance
+		var why skipReason
 		switch err := q.sortAll(ctx, p); {
 		case err == nil || errors.As(err, &why):
 		case errors.Is(err, logstore.ErrConflict) && try < sortTries:
@@ -199,7 +199,7 @@ type sorter struct {
 	targets map[logstore.Shard]bool // the partitions that get copies
 }
 
-// sortAll sorts all records in one transaction. The error is a hindrance if some stay unsorted.
+// sortAll sorts all records in one transaction. The error is a skipReason if some stay unsorted.
 func (q *Queue) sortAll(ctx context.Context, p pause) error {
 	t := q.latestRules().topic
 	s := sorter{q: q, f: q.v.finders.Get().(*finder), targets: map[logstore.Shard]bool{}}

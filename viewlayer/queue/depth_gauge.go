@@ -75,11 +75,11 @@ type measuring struct {
 
 // measure returns the length of a queue. The bytes are 0 unless they are limited, and they leave
 // out the messages that are not readable yet.
-func (v *View) measure(a *account, limit length, p precision) (length, error) {
+func (v *View) measure(a *localState, limit length, p precision) (length, error) {
 	return v.measureWithout(omitNone, a, limit, p)
 }
 
-func (v *View) measureWithout(omits omission, a *account, limit length, p precision) (total length, err error) {
+func (v *View) measureWithout(omits omission, a *localState, limit length, p precision) (total length, err error) {
 	m := measuring{gauge: &a.gauge, v: v, precision: p, omits: omits}
 	if limit.bytes != never {
 		m.finder = v.finders.Get().(*finder)

@@ -75,7 +75,7 @@ func (h *featureHistory) start(disk *vfs.Mem) {
 	h.topics, h.v = h.open("n1", func(o *Options) { o.Now, o.Logf = h.nowAndCopy, nil })
 	h.declare("q", h.m.arguments()...)
 	// Trims in the background would make the history depend on the scheduler.
-	h.v.accountOf(h.find("q").t).trimsDue.Add(1)
+	h.v.localStateOf(h.find("q").t).trimsDue.Add(1)
 	h.holders, h.expirer, h.retrier = [2]*Holder{h.holder("0"), h.holder("1")}, h.v.NewExpirer(), h.v.NewRetrier()
 	h.startDelays()
 }

@@ -16,7 +16,7 @@ import (
 
 // fill is how full a queue with the overflow reject-publish is, during one transaction.
 type fill struct {
-	*account
+	*localState
 	most          length // the limit when the transaction began
 	stored, added length
 	credit        int64 // how many messages the queue's consumers on this node would take at once
@@ -24,8 +24,8 @@ type fill struct {
 }
 
 // fillOf measures a queue. A deleted queue is empty.
-func (v *View) fillOf(ctx context.Context, a *account, p precision) (r *fill, err error) {
-	r = &fill{account: a, most: v.limitOf(a).most}
+func (v *View) fillOf(ctx context.Context, a *localState, p precision) (r *fill, err error) {
+	r = &fill{localState: a, most: v.limitOf(a).most}
 	if r.most.bytes != never {
 		err = v.awaitReadable(ctx)
 	}
@@ -33,15 +33,15 @@ func (v *View) fillOf(ctx context.Context, a *account, p precision) (r *fill, er
 		err = r.measure(v, p)
 	}
 	if err != nil && !v.exists(a.t) {
-		return &fill{account: a, most: r.most, surveyed: true}, nil
+		return &fill{localState: a, most: r.most, surveyed: true}, nil
 	}
 	return r, err
 }
 
 // measure sets r.stored. A publisher does not wait for the bucket, so markers that are cold count.
 func (r *fill) measure(v *View, p precision) (err error) {
-	if r.stored, err = v.measure(r.account, r.most, p); partition.IsCold(err) {
-		r.stored, err = v.measure(r.account, r.most, atMost)
+	if r.stored, err = v.measure(r.localState, r.most, p); partition.IsCold(err) {
+		r.stored, err = v.measure(r.localState, r.most, atMost)
 	}
 	return err
 }
@@ -82,10 +82,10 @@ func (v *View) Admit(ctx context.Context, queues []*topic.Topic) (publish.Admiss
 	// All admissions lock in the same order, so none waits for another that waits for it.
 	slices.SortFunc(refusing, func(a, b *topic.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	for _, t := range refusing {
-		account := v.accountOf(t)
-		err := account.admitting.lock(ctx, v)
+		localState := v.localStateOf(t)
+		err := localState.admitting.lock(ctx, v)
 		if err == nil {
-			a.fills[t.ID], err = v.fillOf(ctx, account, atMost)
+			a.fills[t.ID], err = v.fillOf(ctx, localState, atMost)
 		}
 		if err != nil {
 			a.End(ctx)

@@ -31,7 +31,7 @@ type rotation struct {
 	latest []byte         // the queue's latest consumer when rings was read
 	rings  map[int64]ring // by consumer priority
 
-	own round // the turn that this node is taking; zero at other times
+	own turnState // the turn that this node is taking; zero at other times
 
 	awaited atomic.Pointer[awaitedTurn] // nil while no messages wait for another node
 }
@@ -54,37 +54,37 @@ type ring struct {
 // ringMember is a node. It is out of the rotation while its first consumer is marked as blocked.
 type ringMember struct {
 	name      string
-	first     standing
+	first     consumerEntry
 	consumers int
 }
 
 func (m *ringMember) isOut() bool { return m.first.state == consumerBlocked }
 
-// round is the value of a rotation key: the version (1), quota and left as uvarints, and the node.
-type round struct {
+// turnState is a rotation key's value: the version (1), quota and left as uvarints, and the node.
+type turnState struct {
 	node  string // the ringMember that took last
 	quota int    // messages for each consumer in this round
 	left  int    // consumers of the node that the round has not served
 }
 
-func (r round) value() []byte {
+func (r turnState) value() []byte {
 	b := binary.AppendUvarint([]byte{numberVersion}, uint64(r.quota))
 	return append(binary.AppendUvarint(b, uint64(r.left)), r.node...)
 }
 
-func parseRound(value []byte) round {
+func parseTurnState(value []byte) turnState {
 	in := bytes.NewBuffer(value)
 	version, _ := in.ReadByte()
 	quota, _ := binary.ReadUvarint(in)
 	left, err := binary.ReadUvarint(in)
 	if version != numberVersion || err != nil {
-		return round{quota: 1}
+		return turnState{quota: 1}
 	}
-	return round{in.String(), int(min(max(quota, 1), takeMax)), int(min(left, takeMax))}
+	return turnState{in.String(), int(min(max(quota, 1), takeMax)), int(min(left, takeMax))}
 }
 
 // next returns the member whose turn it is after a take, and whether that turn begins a new round.
-func (r *ring) next(last round) (m ringMember, begins bool) {
+func (r *ring) next(last turnState) (m ringMember, begins bool) {
 	for _, m := range r.members {
 		if m.name > last.node || m.name == last.node && last.left > 0 {
 			return m, last.node == ""
@@ -116,7 +116,7 @@ func (q *Queue) ring(priority int64) ring {
 
 func (q *Queue) readRing(priority int64) (r ring) {
 	nodes := map[origin]*ringMember{}
-	q.eachStanding(func(s standing) {
+	q.eachConsumerEntry(func(s consumerEntry) {
 		if _, o, err := parseConsumerKey(s.key); err == nil && s.priority == priority {
 			if nodes[o] == nil {
 				nodes[o] = &ringMember{name: string(o.value()), first: s}
@@ -150,7 +150,7 @@ func (q *Queue) beginTurn(priority int64) (may bool, err error) {
 		return true, nil
 	}
 	raw, _ := q.v.store.Get(rot.key)
-	last := parseRound(raw)
+	last := parseTurnState(raw)
 	holder, begins := r.next(last)
 	if holder.name != r.self.name {
 		if last.quota == takeMax { // a backlog that has a full take for everybody needs no turns
@@ -161,7 +161,7 @@ func (q *Queue) beginTurn(priority int64) (may bool, err error) {
 		return false, q.awaitTurn(holder, string(raw)+holder.name)
 	}
 	rot.stopWaiting()
-	own := round{node: holder.name, quota: last.quota, left: holder.consumers}
+	own := turnState{node: holder.name, quota: last.quota, left: holder.consumers}
 	if begins {
 		waiting, err := q.ready()
 		if err != nil {
@@ -223,7 +223,7 @@ func (q *Queue) limitToTurn(priority int64) error {
 		return nil
 	}
 	if !slices.ContainsFunc(t.grants, func(g grant) bool { return !g.c.isPartial() }) {
-		*own = round{}
+		*own = turnState{}
 		return q.markMember(q.ring(priority).self, consumerBlocked)
 	}
 	own.left = min(own.left, len(t.grants))

@@ -103,7 +103,7 @@ func (w *workers) expectShares(n int, want ...int) {
 
 // isOut reports whether a node's consumer has been taken out of the rotation.
 func (w *workers) isOut(node string) (out bool) {
-	w.first.find("q").eachStanding(func(s standing) {
+	w.first.find("q").eachConsumerEntry(func(s consumerEntry) {
 		_, o, _ := parseConsumerKey(s.key)
 		out = out || o.node == node && s.state == consumerBlocked
 	})

@@ -73,7 +73,7 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 		}
 		v.rest(q)
 	}
-	v.pruneAccounts()
+	v.pruneLocalStates()
 	return sweepEvery, err
 }
 

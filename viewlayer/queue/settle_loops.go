@@ -51,7 +51,7 @@ func (q *Queue) noteReturn(first Position, returns uint32, moves bool) {
 	if returns < loopFollowed {
 		return
 	}
-	followed, now := &q.v.accountOf(q.Topic()).loop, q.v.now().UnixMilli()
+	followed, now := &q.v.localStateOf(q.Topic()).loop, q.v.now().UnixMilli()
 	switch l := followed.Load(); {
 	case l == nil || l.hasEnded(now) || l.Position != first && returns/2 >= l.returns:
 		followed.Store(&loop{first, moves, returns, 1, now, now})

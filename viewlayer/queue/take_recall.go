@@ -57,7 +57,7 @@ func (q *Queue) recall(ctx context.Context) error {
 // recallKeys returns a key for each other node on which the queue has consumers.
 func (q *Queue) recallKeys() []string {
 	keys := map[string]bool{}
-	q.eachStanding(func(s standing) {
+	q.eachConsumerEntry(func(s consumerEntry) {
 		if _, o, err := parseConsumerKey(s.key); err == nil && o.node != q.v.node {
 			keys[ofTopic(recallPrefix, q.t.ID)+o.node] = true
 		}

@@ -110,7 +110,7 @@ type View struct {
 
 	mu       sync.Mutex
 	queues   map[topic.ID]*Queue
-	accounts map[topic.ID]*account
+	accounts map[topic.ID]*localState
 	holders  map[*Holder]struct{}
 	stranded map[*Holder]Why                      // closed, but what they held could not be given back yet
 	owned    map[string]map[topic.ID]*topic.Topic // exclusive queues, by the connection that they go with
@@ -150,7 +150,7 @@ type Figures struct {
 func Open(ctx context.Context, o Options) (*View, error) {
 	v := &View{
 		store: o.Store, topics: o.Topics, router: o.Router, node: o.Node, now: o.Now, after: o.After, spawn: o.Go, requeue: o.Requeue,
-		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{}, accounts: map[topic.ID]*account{},
+		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{}, accounts: map[topic.ID]*localState{},
 		owned: map[string]map[topic.ID]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
 	v.follower.v, v.expiries.wake = v, make(chan struct{}, 1)

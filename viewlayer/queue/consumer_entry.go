@@ -9,9 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// standing is what all nodes know of a consumer. It is the value of the consumer's key, which the
-// consumer's own node changes. Another node only marks it as blocked, see awaitTurn.
-type standing struct {
+// consumerEntry is what all nodes know of a consumer. It is the value of the consumer's key, which
+// the consumer's own node changes. Another node only marks it as blocked, see awaitTurn.
+type consumerEntry struct {
 	key      string
 	priority int64
 	ticket   uint64 // orders the consumers of a queue with a single active consumer by arrival
@@ -33,23 +33,23 @@ const (
 	standingSize    = 18
 )
 
-func (s standing) value() []byte {
-	if s == (standing{key: s.key}) {
+func (s consumerEntry) value() []byte {
+	if s == (consumerEntry{key: s.key}) {
 		return []byte{standingVersion}
 	}
 	b := binary.BigEndian.AppendUint64([]byte{standingVersion, byte(s.state)}, uint64(s.priority))
 	return binary.BigEndian.AppendUint64(b, s.ticket)
 }
 
-func parseStanding(key string, value []byte) standing {
+func parseConsumerEntry(key string, value []byte) consumerEntry {
 	if len(value) < standingSize {
-		return standing{key: key}
+		return consumerEntry{key: key}
 	}
-	return standing{key, int64(binary.BigEndian.Uint64(value[2:])), binary.BigEndian.Uint64(value[10:]), consumerState(value[1])}
+	return consumerEntry{key, int64(binary.BigEndian.Uint64(value[2:])), binary.BigEndian.Uint64(value[10:]), consumerState(value[1])}
 }
 
 // change returns the transaction that gives the consumer another state, unless it has left.
-func (s standing) change(to consumerState) logstore.Txn {
+func (s consumerEntry) change(to consumerState) logstore.Txn {
 	was := logstore.KeyIs(s.key, s.value())
 	s.state = to
 	return logstore.Txn{
@@ -61,7 +61,7 @@ func (s standing) change(to consumerState) logstore.Txn {
 // setState tells all nodes the state of a consumer, if the state is new.
 func (v *View) setState(key string, to consumerState) error {
 	value, ok := v.store.Get(key)
-	s := parseStanding(key, value)
+	s := parseConsumerEntry(key, value)
 	if !ok || s.state == to {
 		return nil
 	}
@@ -71,10 +71,10 @@ func (v *View) setState(key string, to consumerState) error {
 	return nil
 }
 
-// eachStanding calls f for the queue's consumers on all nodes.
-func (q *Queue) eachStanding(f func(standing)) {
+// eachConsumerEntry calls f for the queue's consumers on all nodes.
+func (q *Queue) eachConsumerEntry(f func(consumerEntry)) {
 	q.v.store.Scan(ofTopic(consumerPrefix, q.t.ID), func(key string, value []byte) bool {
-		f(parseStanding(key, value))
+		f(parseConsumerEntry(key, value))
 		return true
 	})
 }
@@ -88,7 +88,7 @@ func (q *Queue) ticketCounter() (cursor, error) {
 }
 
 // enrol adds the key of a new consumer to the transaction that registers it.
-func (q *Queue) enrol(txn *logstore.Txn, s standing) error {
+func (q *Queue) enrol(txn *logstore.Txn, s consumerEntry) error {
 	if q.rules().singleActive || s.priority != 0 {
 		counter, err := q.ticketCounter()
 		if err != nil {
