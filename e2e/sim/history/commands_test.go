@@ -99,7 +99,7 @@ func pauseQueue(w *world, f *flow, hold time.Duration) {
 func (w *world) endUndone(p *period, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if p.until.IsZero() && (err == nil || !w.wasTroubled(p.from)) {
+	if p.until.IsZero() && (err == nil || !w.wasUnhealed(p.from)) {
 		p.until = time.Now()
 	}
 }

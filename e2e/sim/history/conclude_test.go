@@ -84,7 +84,7 @@ func (w *world) heal() {
 			p.until = time.Now()
 		}
 	}
-	w.endTroubles()
+	w.noteHealing()
 	w.doubtful, w.upset = nil, false
 }
 

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"slices"
 	"strings"
 	"time"
 )
@@ -28,7 +27,8 @@ func (v *visit) take(body []byte, isFirst bool) *message {
 	if !r.settled.IsZero() && r.settled.Before(v.began) {
 		v.wrong("twice", "%s got %d, whose acknowledgement was confirmed before it connected", v.name, m.number)
 	}
-	if r.missedBy != nil {
+	// A dead letter that has found no place waits for a redrive.
+	if r.missedBy != nil && (v.from == v.flow.name || !v.flow.has(obstacles...)) {
 		v.wrong("late", "%s got %d, which was ready while %s waited %v and no worker got anything", v.name, m.number, r.missedBy.name, promptLimit)
 	}
 	if v.from != v.flow.name { // a dead letter is a new message
@@ -46,10 +46,10 @@ func (v *visit) take(body []byte, isFirst bool) *message {
 	}
 	if v.kind.takes && !v.kind.hasLocks {
 		// A node may give back what it could not commit, and keep the connection.
-		isInDoubt := wasMoved || v.isCluster() && v.wasTroubled(m.sent)
+		isInDoubt := wasMoved || v.isCluster() && v.mayHaveRefused(v.node, m.sent)
 		v.checkReturn(m, isInDoubt)
 		if isFirst {
-			v.checkSequence(&v.latest, m, isInDoubt || v.hadRival(m.sent))
+			v.checkSequence(&v.latest, m, isInDoubt || v.mayHaveComeBack(m))
 		}
 	}
 	return m
@@ -76,29 +76,12 @@ func (v *visit) noteAnswer(m *message, verdict verdict) {
 // checkReturn judges a delivery by the connection's last answer to it. The caller holds mu.
 func (v *visit) checkReturn(m *message, isInDoubt bool) {
 	last, has := v.answers[m]
-	if v.judges(checkAcked, isInDoubt) && has && (last.verdict == accept || last.verdict == reject) {
+	isSettled := has && (last.verdict == accept || last.verdict == reject)
+	if v.judges(checkAcked, isInDoubt) && isSettled {
 		v.wrong("twice", "%s got %d, which it has acknowledged or rejected on this connection", v.name, m.number)
 	}
 	if waited := time.Since(last.at); has && v.flow.has("retry") && v.judges(checkRetry, isInDoubt || v.wasSkewed(last.at)) && waited < retryDelay-stampError {
 		v.wrong("early", "%s got %d again after %v, and a retry waits %v", v.name, m.number, waited, retryDelay)
-	}
-}
-
-// hadRival reports whether another connection may have taken from the queue since a time. What was
-// claimed for it and never sent comes back late, as a first delivery. The caller holds mu.
-func (v *visit) hadRival(since time.Time) bool {
-	return slices.ContainsFunc(v.flow.takers, func(p *period) bool { return p != v.taking && p.overlaps(since, time.Now()) })
-}
-
-// noteTaking notes that a visit competes for its queue. The result is called when it has ended.
-func (v *visit) noteTaking() (end func()) {
-	v.taking = v.begin(&v.flow.takers)
-	return func() {
-		lingers := time.Second
-		if v.isLossy || v.kind.hasLocks {
-			lingers = lastBytes
-		}
-		time.AfterFunc(lingers, func() { v.end(v.taking, nil) })
 	}
 }
 
@@ -152,7 +135,7 @@ func (v *visit) checkOpen(m *message) {
 		v.judged(checkClosed)
 		return
 	}
-	isNew := m.sent.After(c.since) || c.isMoved && (v.began.After(c.since) || !v.kind.hasLocks && !v.mayBeDropped())
+	isNew := m.sent.After(c.since) || c.isMoved && (v.began.After(c.since) || !v.kind.hasLocks && !v.mayBeDropped(v.began))
 	if v.judges(checkClosed, !isNew) {
 		v.wrong("closed", "%s got %d, although %s was moved or paused %v ago", v.name, m.number, v.flow.name, time.Since(c.since))
 	}

@@ -104,28 +104,8 @@ func (w *world) during(periods *[]*period, after time.Duration) (end func()) {
 	}
 }
 
-// wasTroubled reports whether a node, a link or the bucket has had a fault since a time, or was
-// recovering from one. Any node counts, since it may lead or hold messages. The caller holds mu.
-func (w *world) wasTroubled(since time.Time) bool { return anyOverlaps(w.troubles, since, time.Now()) }
-
-// endTroubles is called when the cluster has healed. The caller holds mu.
-func (w *world) endTroubles() {
-	soon := time.Now().Add(time.Second)
-	for _, p := range w.troubles {
-		if p.until.After(soon) {
-			p.until = soon
-		}
-	}
-}
-
 // wasSkewed reports whether a clock has been wrong since a time. The caller holds mu.
 func (w *world) wasSkewed(since time.Time) bool { return anyOverlaps(w.skews, since, time.Now()) }
-
-// mayBeDropped reports whether the broker may have ended a visit's connection, and taken back the
-// deliveries that the client still has in its buffer. The caller holds mu.
-func (v *visit) mayBeDropped() bool {
-	return v.ctx.Err() != nil || v.user == restricted || v.isLossy || v.wasTroubled(v.began)
-}
 
 // purging is one purge of a queue.
 type purging struct {

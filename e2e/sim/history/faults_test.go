@@ -93,9 +93,6 @@ func (w *world) playFaults() {
 	var running sync.WaitGroup
 	w.faulty.Store(true)
 	defer w.faulty.Store(false)
-	if w.script.has("lossy") {
-		defer w.during(&w.losses, lastBytes)()
-	}
 	began := time.Now()
 	await := func(at time.Duration) { time.Sleep(time.Until(began.Add(at))) }
 	for _, s := range w.script.all(names(faults)...) {
@@ -166,9 +163,13 @@ func (w *world) inject(s step) {
 	}
 	for _, b := range hurt {
 		defer w.hurt[b].excuse(resumeLimit)()
+		defer w.trouble(b)()
+	}
+	if f.family == "bucket" {
+		defer w.during(&w.lostBuckets, resumeLimit)()
 	}
 	if f.onFlow == nil || f.family == "bucket" {
-		defer w.during(&w.troubles, resumeLimit+wholeLimit)()
+		defer w.during(&w.unhealed, resumeLimit+wholeLimit)()
 	}
 	w.note("faults", "FAULT %v", s)
 	do()

@@ -30,7 +30,7 @@ type flow struct {
 	purges  []*purging
 	moves   []*period // in which a group may have had the queue
 	pauses  []*period
-	takers  []*period // of the connections that compete for its messages
+	takers  []*visit // the connections that have competed for its messages
 	closed  closure
 
 	operator sync.Mutex  // held while a command is under way

@@ -14,24 +14,65 @@ import (
 const promptLimit = 5 * time.Second
 
 // watchWaiting judges a consumer's wait for its next delivery, until the result is called.
-func (v *visit) watchWaiting() (stop func() bool) {
-	return time.AfterFunc(promptLimit, func() {
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		f, since := v.flow, time.Now().Add(-promptLimit)
-		if v.ctx.Err() != nil || v.from != f.name || v.user == restricted || f.queue.served.After(since) || !v.judges(checkWaiting, v.mayWait(since)) {
+func (v *visit) watchWaiting() (stop func()) {
+	waiting, cancel := context.WithCancel(v.ctx)
+	timer := time.AfterFunc(promptLimit, func() {
+		if v.from != v.flow.name || v.user == restricted {
 			return
 		}
-		for _, m := range v.messages {
-			isReady := m.confirmedAt.Add(m.delay).Before(since) && !m.confirmedAt.IsZero() && !f.mayKeep(m) && !v.wasSkewed(m.sent)
-			if isReady && f.queue.isOwed(m) && !f.queue.receipt(m).handled && !f.mayBePurged(m) {
-				f.queue.receipt(m).missedBy = v // it is late if it ever comes, and else lost
+		since := time.Now().Add(-promptLimit)
+		if !v.judgeWait(waiting, since, false) {
+			return
+		}
+		// Another node's fault may have stalled this one, unless it goes on confirming writes.
+		for end := time.Now().Add(promptLimit); time.Now().Before(end) && sleep(waiting, followingTime); {
+			if !v.confirms(v.node) {
+				v.judges(checkWaiting, true)
+				return
 			}
 		}
-	}).Stop
+		v.judgeWait(waiting, since, true)
+	})
+	return func() {
+		timer.Stop()
+		cancel()
+	}
 }
 
-// mayWait reports whether anything may have held up a queue since a time. The caller holds mu.
+// judgeWait notes the messages that a consumer has missed since a time. While the cluster has not
+// healed, it first needs the proof that the consumer's node takes writes.
+func (v *visit) judgeWait(waiting context.Context, since time.Time, hasProof bool) (needsProof bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	f, isUnhealed := v.flow, v.wasUnhealed(since)
+	if waiting.Err() != nil || f.queue.served.After(since) {
+		return false
+	}
+	var missed []*receipt
+	for _, m := range v.messages {
+		isReady := m.confirmedAt.Add(m.delay).Before(since) && !m.confirmedAt.IsZero() && !f.mayKeep(m) && !v.wasSkewed(m.sent)
+		if !isReady || !f.queue.isOwed(m) || f.mayBePurged(m) {
+			continue
+		}
+		// The leader releases what is delayed or was held by a lost node, and may have the fault.
+		needsLeader := m.delay > 0 || f.has("retry", "single") || v.hadRival(m.sent, anyVisit)
+		if r := f.queue.receipt(m); !r.handled && !(isUnhealed && needsLeader) {
+			missed = append(missed, r)
+		}
+	}
+	isExcused := v.mayWait(since)
+	if !isExcused && isUnhealed && !hasProof && len(missed) > 0 {
+		return true
+	}
+	if v.judges(checkWaiting, isExcused) {
+		for _, r := range missed {
+			r.missedBy = v // it is late if it ever comes, and else lost
+		}
+	}
+	return false
+}
+
+// mayWait reports whether anything may have held up a consumer since a time. The caller holds mu.
 func (v *visit) mayWait(since time.Time) bool {
 	f, now := v.flow, time.Now()
 	isHeld := slices.ContainsFunc(v.clients, func(c *client) bool {
@@ -39,8 +80,9 @@ func (v *visit) mayWait(since time.Time) bool {
 		return slices.Contains(c.flow.targets(), f) && (c.kind.hasLocks && c.kind.takes || c.kind.transacts)
 	})
 	// A connection that ends with an unread delivery begins another delay.
-	isHeld = isHeld || f.has("retry") && v.hadRival(since)
-	return isHeld || f.has(obstacles...) || v.wasTroubled(since) || anyOverlaps(slices.Concat(f.moves, f.pauses, v.losses), since, now)
+	isHeld = isHeld || v.hadRival(since, func(r *visit) bool { return f.has("retry") || r.isLossy || v.wasTroubled(r.node, since) })
+	isCold := f.has("tier") && anyOverlaps(v.lostBuckets, since, now)
+	return isHeld || isCold || v.isLossy || v.wasTroubled(v.node, since) || anyOverlaps(slices.Concat(f.moves, f.pauses), since, now)
 }
 
 // Each new message and each new consumer wakes a queue, and so hides a wake-up that was lost. In
@@ -112,7 +154,7 @@ func (w *world) tryWaking(ctx context.Context, name string) error {
 	case <-time.After(promptLimit):
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.judges(checkWoken, w.wasTroubled(ready)) {
+		if w.judges(checkWoken, w.wasUnhealed(ready)) {
 			w.wrong("late", "%s on %s has not woken a consumer on %s within %v", name, other.node.Name, consumer.node.Name, promptLimit)
 		}
 	}

@@ -46,7 +46,7 @@ type world struct {
 
 	tally     tally
 	elections elections
-	hurt      map[*harness.Broker]*excuses // the map itself never changes
+	hurt      map[*harness.Broker]*harm // the map itself never changes
 
 	cues    map[string]chan *harness.Broker // by name; only a fault that waits for one takes it
 	faulty  atomic.Bool                     // the faults are being played
@@ -77,11 +77,11 @@ type world struct {
 	adoptions []*adoption       // under mu
 
 	// These are under mu too.
-	troubles []*period                     // of the faults of nodes, links and the bucket, with the recovery
-	skews    []*period                     // of wrong clocks
-	losses   []*period                     // in which lossy connections are late
-	grants   map[*harness.Broker][]*period // in which a node may give the restricted user rights
-	expiries []string                      // the queues of the fault "expire"
+	unhealed    []*period // from each fault of a node, a link or the bucket until the healing
+	lostBuckets []*period
+	skews       []*period                     // of wrong clocks
+	grants      map[*harness.Broker][]*period // in which a node may give the restricted user rights
+	expiries    []string                      // the queues of the fault "expire"
 
 	ends         map[string]*endCounts // by queue; the map itself never changes
 	countedSince time.Time             // zero: ends has the whole history
@@ -193,9 +193,9 @@ func (w *world) startNodes() {
 	var err error
 	w.cluster, err = harness.LaunchCluster(harness.ClusterOptions{Nodes: w.nodes, Apart: true, Idle: true, Env: env, Args: args})
 	w.must(err)
-	w.hurt = map[*harness.Broker]*excuses{}
+	w.hurt = map[*harness.Broker]*harm{}
 	for _, b := range w.cluster.Nodes {
-		w.hurt[b] = &excuses{}
+		w.hurt[b] = &harm{}
 		b.Single(!w.isCluster() || w.outside != nil)
 		b.Echo = nodeLog{w, b}
 		b.Host().SetDisk(w.usualDisk())
