@@ -163,7 +163,11 @@ func (c *client) run(ctx context.Context) {
 		stop()
 		cancel()
 		c.activity.RUnlock()
-		sleep(ctx, between(c.rand, 10*time.Millisecond, time.Second))
+		away := time.Second
+		if c.reader != nil && c.faulty.Load() && c.rand.IntN(4) == 0 { // a backlog grows meanwhile
+			away = 8 * time.Second
+		}
+		sleep(ctx, between(c.rand, 10*time.Millisecond, away))
 	}
 }
 
@@ -193,6 +197,9 @@ func (v *visit) dial(address string) (net.Conn, error) {
 	}
 	if v.drawsLossy() {
 		socket, v.isLossy = v.newLossy(socket), true
+		if v.reader == nil {
+			socket = unanswered{socket, &v.faulty}
+		}
 	}
 	context.AfterFunc(v.ctx, func() { socket.Close() })
 	return socket, nil
@@ -220,9 +227,9 @@ func (v *visit) pause() time.Duration {
 	return between(v.rand, 0, v.pace)
 }
 
-// burst returns one to three new messages.
+// burst returns a few new messages, and seldom so many that readers take a batch in parts.
 func (v *visit) burst() (ms []*message) {
-	for range 1 + v.rand.IntN(3) {
+	for range 1 + v.rand.IntN(pick(v.rand, 2, 2, 3, 8)) {
 		ms = append(ms, v.compose())
 	}
 	return ms

@@ -25,7 +25,8 @@
 //	fenced   Nothing takes effect that a replaced producer or an expired node still sends.
 //	early    No delayed message and no retry comes before its time. Each dead letter has a reason
 //	         that can be true, so nothing expires before its TTL.
-//	late     While no fault lasts, a waiting consumer gets a ready message within promptLimit.
+//	late     On a node that takes writes, a waiting consumer gets a ready message within
+//	         promptLimit.
 //	closed   No worker gets a message from a moved queue, or a new one from a paused queue.
 //	rights   A user without a right neither writes nor reads.
 //	stuck    Every node confirms writes within resumeLimit of the last fault, and the cluster
@@ -35,8 +36,9 @@
 //	         end all have equal state and sound files.
 //	crash    Nothing panics.
 //
-// An excuse covers only the messages and the time that it explains (excuses_test.go). The summary
-// says how often each check of a rule has judged, and how often it was excused.
+// An excuse covers only the messages and the time that it explains (excuses_test.go), and a fault
+// excuses only its own node (troubles_test.go). The summary says how often each check of a rule has
+// judged, and how often it was excused.
 //
 // A history that fails is shrunk to the steps that it needs (docs/design/testing.md).
 //

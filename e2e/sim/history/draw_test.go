@@ -40,21 +40,22 @@ type drawer struct {
 	flows []*flow
 	// subscribes makes the first queue a subscription of JMS.
 	subscribes bool
-	// lean is one flow with the fewest clients. Features and faults cost little and clients much,
-	// so such a history tries a mixture for a fifth of the price.
+	// lean is one flow with few clients. Features and faults cost little and messages much, so such
+	// a history tries a mixture for a part of the price.
 	lean bool
 }
 
-// drawNodes returns the number of nodes of a seed for which none was chosen.
-func drawNodes(seed uint64) int { return pick(rand.New(rand.NewPCG(seed, 1)), 1, 3) }
+// drawNodes returns the number of nodes of a seed for which none was chosen. Three nodes cost five
+// times as much as one, and so still get most of the processor's time.
+func drawNodes(seed uint64) int { return pick(rand.New(rand.NewPCG(seed, 1)), 1, 1, 1, 3) }
 
 func draw(seed uint64, nodes int) script {
 	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), nodes: nodes, subscribes: seed%4 == 0}
 	// Many short histories try more mixtures than a few long ones. A cluster needs time for its
 	// elections, and pays more for each message.
-	length, flows, bulkEvery := between(d.Rand, 4*time.Second, 20*time.Second), 1+d.IntN(3), 4
+	length, flows, bulkEvery := between(d.Rand, 4*time.Second, 20*time.Second), 1+d.IntN(3), 8
 	if nodes > 1 {
-		length, flows, bulkEvery = between(d.Rand, 15*time.Second, 35*time.Second), pick(d.Rand, 1, 1, 2), 12
+		length, flows, bulkEvery = between(d.Rand, 12*time.Second, 28*time.Second), pick(d.Rand, 1, 1, 2), 12
 	}
 	if d.lean = d.IntN(4) > 0; d.lean {
 		flows = 1
@@ -79,8 +80,10 @@ func draw(seed uint64, nodes int) script {
 	if d.IntN(bulkEvery) == 0 {
 		d.add("bulk")
 	}
-	for _, row := range settings {
-		if d.IntN(3) == 0 || d.has("bulk") && strings.HasPrefix(row[0], "storage.") {
+	for i, row := range settings {
+		if i == 0 && !d.has("bulk") && d.IntN(2) == 0 { // then a few messages fill a segment
+			d.add("set", "storage.segment_bytes=64KiB")
+		} else if d.IntN(3) == 0 || d.has("bulk") && strings.HasPrefix(row[0], "storage.") {
 			d.add("set", pick(d.Rand, row...))
 		}
 	}
@@ -135,8 +138,10 @@ func (d *drawer) addFlow(name string) {
 		}
 	}
 	count, further := 1+d.IntN(3), 1+d.IntN(3)
-	if d.lean {
-		count, further = 1, d.IntN(2)
+	if d.lean && d.nodes > 1 { // an idle cluster costs more than its clients do
+		count, further = 4, 2
+	} else if d.lean {
+		count, further = 2+d.IntN(2), 1+d.IntN(2)
 	}
 	for _, feature := range f.with {
 		if kind := features[feature].writer; kind != "" {
@@ -149,8 +154,6 @@ func (d *drawer) addFlow(name string) {
 		workers := maps.Clone(readers)
 		maps.DeleteFunc(workers, func(_ string, kind clientKind) bool { return !kind.takes })
 		d.addClients("read", workers, f, 1)
-	} else {
-		further = max(1, further)
 	}
 	d.addClients("read", readers, f, further)
 	if f.isSubscription() {
@@ -163,20 +166,16 @@ func (d *drawer) addFlow(name string) {
 	}
 }
 
+// addClients adds clients of different kinds, and sometimes one of the restricted user.
 func (d *drawer) addClients(verb string, table map[string]clientKind, f *flow, count int) {
-	hasUser := d.IntN(6) == 0
-	for count > 0 {
-		name := pick(d.Rand, names(table)...)
-		kind := table[name]
-		if !kind.fits(f) {
-			continue
-		}
-		if count--; hasUser && kind.logsIn && f.name != everyFlow {
-			d.add(verb, f.name, name, restricted)
-		}
-		for range 1 + d.IntN(2)*kind.company {
+	kinds := slices.DeleteFunc(some(d.Rand, table), func(name string) bool { return !table[name].fits(f) })
+	for _, name := range kinds[:min(count, len(kinds))] {
+		for range 1 + d.IntN(2)*table[name].company {
 			d.add(verb, f.name, name)
 		}
+	}
+	if kinds = slices.DeleteFunc(kinds, func(name string) bool { return !table[name].logsIn }); oneFlow(f) && d.IntN(6) == 0 {
+		d.add(verb, f.name, kinds[0], restricted)
 	}
 }
 
@@ -195,12 +194,17 @@ func (d *drawer) faultKinds() (kinds []string) {
 		chosen[0] = "crash"
 	case d.nodes > 1: // a cluster is too dear to be played without a failure
 		chosen[0] = pick(d.Rand, "crash", "stall", "cut", "cut", "recovery")
+	case d.IntN(2) == 0: // most of what one node promises is about a crash
+		chosen = append(chosen, "crash")
 	}
 	for _, family := range chosen {
 		kinds = append(kinds, d.few(families[family])...)
 	}
 	if slices.ContainsFunc(d.script, func(s step) bool { return s.arg(2) == restricted }) {
 		kinds = append(kinds, "grant")
+	}
+	if len(d.targets(faults["policy"])) > 0 { // the feature of that name does nothing without it
+		kinds = append(kinds, "policy")
 	}
 	return kinds
 }
@@ -209,7 +213,7 @@ func (d *drawer) faultKinds() (kinds []string) {
 func (d *drawer) addFault(name string, at time.Duration, targets ...string) time.Duration {
 	f := faults[name]
 	if f.onNode != nil && d.nodes == 1 { // no other node has anything to do meanwhile
-		f.most /= 2
+		f.most /= pick[time.Duration](d.Rand, 2, 16)
 	}
 	s := step{at: at.Round(time.Millisecond), verb: name}
 	s.hold = between(d.Rand, 0, pick(d.Rand, f.most/8, f.most/2, f.most)).Round(time.Millisecond)
@@ -230,7 +234,7 @@ func (d *drawer) addFaults(length time.Duration) {
 	for range 1 + d.IntN(2) {
 		d.addFault("rush", between(d.Rand, 0, length))
 	}
-	if d.IntN(3) == 0 { // it needs all nodes, so it comes where no other fault lasts
+	if d.IntN(2) == 0 { // it needs all nodes, so it comes where no other fault lasts
 		at := between(d.Rand, 0, length)
 		d.addFault("calm", at)
 		d.addFault("surge", at)

@@ -52,7 +52,7 @@ func init() {
 		"deafen":  {family: "cut", most: long, onNode: cut(otherNodes, false, true), needsCluster: true},
 		"sever":   {family: "cut", most: long, onNode: cut(nextNode, true, true), needsCluster: true, onLink: true},
 		"oneway":  {family: "cut", most: long, onNode: cut(nextNode, true, false), needsCluster: true, onLink: true},
-		"expire":  {family: "cut", most: time.Second, onNode: expire, needsCluster: true},
+		"expire":  {most: time.Second, onNode: expire, needsCluster: true},
 		"thin":    {family: "slowness", most: long, onNode: thin, needsCluster: true, mild: true},
 
 		"drop":    {family: "client", most: 20 * time.Millisecond, onNode: dropClients, mild: true},
@@ -83,7 +83,7 @@ func init() {
 		"grow":    {family: "command", onFlow: grow, fits: func(f *flow) bool { return !f.has("priority") }},
 		"hold":    {family: "handover", most: short, onFlow: pauseQueue, fits: isQueue},
 		"policy":  {family: "command", most: long, onFlow: applyPolicy, fits: func(f *flow) bool { return f.has("policy") }},
-		"rush":    {most: 2 * time.Second, onFlow: rush, fits: anyFlow},
+		"rush":    {most: 800 * time.Millisecond, onFlow: rush, fits: anyFlow},
 		"grant":   {most: long, onFlow: grant, fits: anyFlow},
 	}
 }

@@ -43,15 +43,17 @@ func (w *world) dialLossy(ctx context.Context, network, address string) (net.Con
 	return unanswered{w.newLossy(socket), &w.faulty}, nil
 }
 
-// unanswered is a connection that may lose all further answers, while its requests still arrive.
+// unanswered is a writer's connection that may lose all further answers, while its requests still
+// arrive. It lasts until the client gives up, or until a proxy resets it.
 type unanswered struct {
 	net.Conn
 	faulty *atomic.Bool
 }
 
 func (c unanswered) Read(p []byte) (int, error) {
-	if c.faulty.Load() && rand.IntN(40) == 0 {
-		_, err := io.Copy(io.Discard, c.Conn) // until the client gives up
+	if c.faulty.Load() && rand.IntN(30) == 0 {
+		defer time.AfterFunc(rand.N(4*time.Second), func() { c.Close() }).Stop()
+		_, err := io.Copy(io.Discard, c.Conn)
 		return 0, cmp.Or(err, io.EOF)
 	}
 	return c.Conn.Read(p)

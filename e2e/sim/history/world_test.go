@@ -77,8 +77,8 @@ type world struct {
 	adoptions []*adoption       // under mu
 
 	// These are under mu too.
-	unhealed    []*period // from each fault of a node, a link or the bucket until the healing
-	lostBuckets []*period
+	unhealed    []*period                     // from each fault of a node, a link or the bucket until the healing
+	lostBuckets []*period                     // of the faults of the bucket
 	skews       []*period                     // of wrong clocks
 	grants      map[*harness.Broker][]*period // in which a node may give the restricted user rights
 	expiries    []string                      // the queues of the fault "expire"
