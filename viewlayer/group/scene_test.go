@@ -20,7 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-var update = flag.Bool("update", false, "write what happened into the scenes of testdata, to be read before it is kept")
+var updates = flag.Bool("update", false, "write what happened into the scenes of testdata, to be read before it is kept")
 
 // stage is a coordinator on a store in memory, with a clock that a scene moves.
 type stage struct {
@@ -421,7 +421,7 @@ func TestScenes(t *testing.T) {
 				}
 				s.said = nil
 			}
-			if *update {
+			if *updates {
 				if err := os.WriteFile(file, out.Bytes(), 0o644); err != nil {
 					t.Fatal(err)
 				}
