@@ -92,6 +92,8 @@ var inputs = []struct{ route, query, body string }{
 	{`-limits/|/global-parameters/|/cluster-name`, "", `{"name":"d","value":5}`},
 	{`/imports/.*/(topic|finish|reopen|back-records)`, "", `{"name":"t","source":"s","partitions":1}`},
 	{`/imports/.*/messages`, "", `{"queue":"q","token":"AAAAAAAAAAAAAAAAAAAAAA=="}`},
+	{`/imports/.*/agreed`, "", `{"source":"s","items":["i"]}`},
+	{`/imports/.*/report`, "", `{"kind":"kafka","ended":true}`},
 	{`/imports/`, "", `[]`},
 }
 

@@ -11,7 +11,7 @@ func TestCompletionOffersCommandsAndFlags(t *testing.T) {
 		"co":                      "config completion",
 		"help top":                "topic",
 		"topic ta":                "tail",
-		"import ":                 "kafka rabbitmq mosquitto schemas status list end forget",
+		"import ":                 "kafka rabbitmq mosquitto schemas status list end reopen forget",
 		"import kafka old:1 -fol": "-follow",
 		"serve --dat":             "--data",
 		"topic delete orders ":    "",

@@ -91,11 +91,8 @@ func TestEachMessageIsSettledOnceWhicheverNodesTake(t *testing.T) {
 // leftNothing sees that all nodes have the same, and nothing of a queue.
 func (c *crowd) leftNothing(queue string) {
 	c.t.Helper()
-	hashes := map[uint64]bool{}
 	for name, s := range c.nodes {
 		c.passed(s)
-		_, hash := s.store.Hash()
-		hashes[hash] = true
 		seed.Await(c.t, "no messages are ready on "+name, func() bool {
 			_, err := s.v.Sweep(context.Background()) // which forgets what others took
 			s.check(err)
@@ -115,6 +112,12 @@ func (c *crowd) leftNothing(queue string) {
 		if n := s.find(queue).Consumers(); n != 0 {
 			c.t.Errorf("on %s the queue has %d consumers", name, n)
 		}
+	}
+	hashes := map[uint64]bool{}
+	for _, s := range c.nodes { // after all sweeps, which store that the queue was polled
+		c.passed(s)
+		_, hash := s.store.Hash()
+		hashes[hash] = true
 	}
 	if len(hashes) != 1 {
 		c.t.Error("the nodes differ")

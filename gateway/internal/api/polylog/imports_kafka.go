@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
@@ -45,7 +46,8 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	if !t.Importing && c.Topics.ImportSource(t) != "" { // a copy that follows has not yet seen the -finish of another
+	// With -back, -finish runs beside a copy that follows, and that copy must look again.
+	if !t.Importing && strings.HasPrefix(c.Topics.ImportSource(t), importapi.KafkaSource) {
 		return fmt.Errorf("%w: the import of topic '%s' is finished", logstore.ErrConflict, t.Name)
 	}
 	var batches []record.Batch
