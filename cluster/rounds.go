@@ -128,7 +128,8 @@ func (o *sender) useRounds(syncTime func() time.Duration, tell func(notice)) {
 func (o *sender) noticed(n notice, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.rounds.add(n, now); !o.rounds.wakeAt.IsZero() {
+	o.rounds.add(n, now)
+	if !o.rounds.wakeAt.IsZero() {
 		o.wake()
 	}
 }
@@ -146,7 +147,8 @@ func (o *sender) noteOrdered(c *chunk, now time.Time) {
 		delete(r.awaited, c.writer)
 	}
 	if len(r.awaited) == 0 || now.Before(r.bulkEnds) {
-		if r.end(); !r.wakeAt.IsZero() {
+		r.end()
+		if !r.wakeAt.IsZero() {
 			o.wake()
 		}
 	}

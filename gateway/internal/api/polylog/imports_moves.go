@@ -41,7 +41,7 @@ func (c *call) saveReport() (any, error) {
 	if err := c.decodeBody(&r); err != nil {
 		return nil, err
 	}
-	return nil, moves.SaveReport(c.Ctx, c.Store, c.Vhost, r, c.Now())
+	return api.NoContent, moves.SaveReport(c.Ctx, c.Store, c.Vhost, r, c.Now())
 }
 
 func (c *call) forgetMoves() (any, error) {
@@ -60,7 +60,7 @@ func (c *call) changeAgreed() (any, error) {
 	if err := c.decodeBody(&change); err != nil {
 		return nil, err
 	}
-	return nil, moves.Agree(c.Ctx, c.Store, c.Vhost, change)
+	return api.NoContent, moves.Agree(c.Ctx, c.Store, c.Vhost, change)
 }
 
 // showTopology is asked twice a second. Unlike RabbitMQ's lists it loads no queue, and asks no
