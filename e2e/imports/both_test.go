@@ -31,6 +31,23 @@ func TestBothSidesActAsOne(t *testing.T) {
 	}
 }
 
+func TestAVhostThatWasCreatedAgainDeletesNothingHere(t *testing.T) {
+	t.Parallel()
+	here, there := startPolylog(t), startPolylog(t)
+	there.declare("orders", nil)
+	startJoiner(here, there).says(joined).stop()
+	there.delete("orders")
+	must(t, there.do(func(ch *amqp.Channel) error { return ch.ExchangeDelete("polylog.joined", false, false) }))
+
+	startJoiner(here, there).says("polylog import forget")
+	if output, status := here.run("import", "forget"); status != 0 {
+		t.Fatalf("import forget ends with %d: %s", status, output)
+	}
+	startJoiner(here, there).says(joined)
+	here.awaitReady("orders", 0)
+	there.awaitReady("orders", 0)
+}
+
 func TestRealRabbitMQMovesInSideBySide(t *testing.T) {
 	seed.Soak(t)
 	port, err := harness.FreePort()

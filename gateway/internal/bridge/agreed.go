@@ -21,6 +21,11 @@ type agreed struct {
 
 var errTooOld = errors.New("the node of -http is too old for -both, or has no such vhost")
 
+func resetError(vhost string) error {
+	return fatalf("it was joined with another broker, or the source was reset, so all that the source lacks would be deleted here; "+
+		"to start afresh and delete nothing, run `polylog import forget -vhost %s`", vhost)
+}
+
 func loadAgreed(ctx context.Context, node side, source string) (*agreed, error) {
 	var stored importapi.Agreed
 	switch err := node.get(ctx, node.importPath("agreed"), &stored); {
@@ -31,8 +36,7 @@ func loadAgreed(ctx context.Context, node side, source string) (*agreed, error) 
 	case err != nil:
 		return nil, err
 	case stored.Source != "" && stored.Source != source:
-		return nil, fatalf("it was joined with another broker, or the source was reset, so all that the source lacks would be deleted here; "+
-			"to start afresh and delete nothing, run `polylog import forget -vhost %s`", node.vhost)
+		return nil, resetError(node.vhost)
 	}
 	a := &agreed{node: node, source: source, items: map[item]bool{}, changes: map[item]bool{}, isNew: stored.Source == ""}
 	for _, i := range stored.Items {

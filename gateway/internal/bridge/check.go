@@ -1,6 +1,7 @@
 package bridge
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -21,8 +22,8 @@ type Findings struct {
 	// Conflicts has the reasons for the objects whose declarations differ.
 	Conflicts map[string]string
 	// These name the objects whose messages do not cross as the others do.
-	Streams, Sessions, Unchosen, Hashing, AutoDelete []string
-	Queues                                           int // that both sides will have
+	Streams, Sessions, Unchosen, Hashing, AutoDelete, Expiring []string
+	Queues                                                     int // that both sides will have
 }
 
 // Check changes nothing. isNew allows that the node lacks the vhost so far.
@@ -63,6 +64,9 @@ func (f *Findings) note(views [2]*view, vhost string) {
 			f.Queues++
 			if q.AutoDelete {
 				f.AutoDelete = append(f.AutoDelete, named(name))
+			}
+			if bytes.Contains(q.Arguments, []byte(`"x-expires"`)) {
+				f.Expiring = append(f.Expiring, named(name))
 			}
 		case c != unjoined, IsOwn(name):
 		case isOfMQTT(name):

@@ -41,7 +41,7 @@ func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 			}
 		}
 		for _, x := range t.Exchanges {
-			if IsOwn(x.Name) {
+			if IsOwn(x.Name) && x.Name != markName { // the mark stays as long as the agreed state
 				exchanges = append(exchanges, x.Name)
 			}
 		}
@@ -73,10 +73,14 @@ func (b *Bridge) Clients(ctx context.Context, name string) ([]importapi.Client, 
 	return b.vhost(name).clients(ctx)
 }
 
-// Forget removes the report and the agreed state of a vhost from the node.
+// Forget removes the report and the agreed state of a vhost from the node, and then the mark from
+// the source.
 func (b *Bridge) Forget(ctx context.Context, name string) error {
-	node := b.vhost(name).sides[here]
-	return node.ask(ctx, http.MethodPost, node.importPath("report"), importapi.Report{Kind: importapi.KindRabbitMQ, Ended: true}, nil)
+	node, source := b.vhost(name).sides[here], b.vhost(name).sides[there]
+	if err := node.ask(ctx, http.MethodPost, node.importPath("report"), importapi.Report{Kind: importapi.KindRabbitMQ, Ended: true}, nil); err != nil {
+		return err
+	}
+	return source.remove(ctx, source.path("exchanges", markName))
 }
 
 // Drain joins a vhost until the queues that are fixed at the source are empty here. It gives up if

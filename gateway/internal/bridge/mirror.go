@@ -78,7 +78,12 @@ func (s *session) mirror(ctx context.Context, views [2]*view) error {
 	step(p.twinUnbinds, s.delete, func(change) {})
 	deletions, err := s.withoutDownQueues(p.deletions)
 	failure = cmp.Or(failure, err)
-	step(deletions, s.delete, func(c change) { s.planner.agreed.remove(c.item) })
+	step(deletions, s.delete, func(c change) {
+		s.planner.agreed.remove(c.item)
+		if c.isDurable && c.binding == nil {
+			s.Say(fmt.Sprintf("deleted %s %v, because it is gone %v", c.name(s.name), c.on, c.on.other()))
+		}
+	})
 	for _, c := range deletions {
 		if _, isRefused := s.refusals[c.item]; isRefused && c.binding == nil { // it is in use after all
 			s.planner.restored[c.item] = c.queue != nil

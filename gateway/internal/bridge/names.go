@@ -12,6 +12,8 @@ import (
 const (
 	// lockName is an exclusive queue on each side, which belongs to the copy that works.
 	lockName = "polylog.lock"
+	// markName is an exchange at the source. A vhost that has lost it was deleted and created again.
+	markName = "polylog.joined"
 	// twinPrefix begins the name of a queue that stands for a private one of the other side.
 	twinPrefix = "polylog.for."
 	// inletPrefix begins the name of a fanout exchange at the source that leads to one queue.
@@ -24,7 +26,7 @@ const (
 
 // IsOwn reports whether a queue or exchange belongs to the command.
 func IsOwn(name string) bool {
-	return name == lockName || strings.HasPrefix(name, twinPrefix) || strings.HasPrefix(name, inletPrefix)
+	return name == lockName || name == markName || strings.HasPrefix(name, twinPrefix) || strings.HasPrefix(name, inletPrefix)
 }
 
 // A twin's name has no slash, which the address of a direct reply can have. Spring would read such

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
@@ -106,6 +107,12 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 	if err := cmp.Or(pause(ctx, takeoverPause), s.loadAgreed(ctx)); err != nil {
 		return err
 	}
+	if s.planner.agreed.isNew {
+		mark := &importapi.Exchange{Name: markName, Type: "fanout", Durable: true}
+		if err := s.create(ctx, change{on: there, object: object{exchange: mark}}); err != nil {
+			return fmt.Errorf("declaring %s %v: %w", markName, there, err)
+		}
+	}
 	reporting.Go(s.report)
 	err := s.lookAgainAndAgain(isDone)
 	if ctx.Err() != nil {
@@ -126,6 +133,12 @@ func (s *session) loadAgreed(ctx context.Context) error {
 	}
 	a, err := loadAgreed(ctx, s.sides[here], id)
 	s.planner = planner{agreed: a, restored: map[item]bool{}}
+	if err == nil && !a.isNew {
+		err = s.sides[there].get(ctx, s.sides[there].path("exchanges", markName), nil)
+		if statusOf(err) == http.StatusNotFound {
+			return resetError(s.name)
+		}
+	}
 	return err
 }
 

@@ -151,7 +151,7 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (Summary, 
 		r.joins.names, plan = append(r.joins.names, v.Name), append(plan, []any{v.Name, int64(f.Queues), "joined"})
 		all.Streams, all.Sessions = append(all.Streams, f.Streams...), append(all.Sessions, f.Sessions...)
 		all.Unchosen, all.Hashing = append(all.Unchosen, f.Unchosen...), append(all.Hashing, f.Hashing...)
-		all.AutoDelete = append(all.AutoDelete, f.AutoDelete...)
+		all.AutoDelete, all.Expiring = append(all.AutoDelete, f.AutoDelete...), append(all.Expiring, f.Expiring...)
 	}
 	warn := func(names []string, text string) {
 		if len(names) > 0 {
@@ -162,6 +162,8 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (Summary, 
 	warn(all.Sessions, "MQTT sessions at the source get NOTHING that is published here")
 	warn(all.Unchosen, "the queues that are left out are not declared here, and get NOTHING that is published here")
 	warn(all.Hashing, "consistent hashing sends a key to another queue on each side, so move the publishers of these exchanges together")
+	warn(all.Expiring, "without consumers, a queue with x-expires expires on the side where no client declares it, and LOSES that side's messages; "+
+		"name the other side with -here or -there")
 	if r.bridge.There.NewHolder == nil {
 		warn(all.AutoDelete, "RabbitMQ 3 cannot hold auto-delete queues, so these can LOSE messages while their consumers move")
 	}
