@@ -48,6 +48,30 @@ func TestAVhostThatWasCreatedAgainDeletesNothingHere(t *testing.T) {
 	there.awaitReady("orders", 0)
 }
 
+func TestPoliciesFollowTheSourceUntilItIsReset(t *testing.T) {
+	t.Parallel()
+	here, there := startPolylog(t), startPolylog(t)
+	policy := func(s side, args ...string) string {
+		output, status := s.run(append([]string{"policy"}, args...)...)
+		if status != 0 {
+			t.Fatalf("policy %v ends with %d: %s", args, status, output)
+		}
+		return output
+	}
+	policy(there, "set", "first", "^a$", "max-length=1")
+	policy(there, "set", "second", "^b$", "max-length=1")
+	j := startJoiner(here, there).says(joined)
+	policy(there, "clear", "first")
+	j.says("deleted from the policies here")
+
+	must(t, there.do(func(ch *amqp.Channel) error { return ch.ExchangeDelete("polylog.joined", false, false) }))
+	policy(there, "clear", "second")
+	j.says("no longer followed")
+	if listed := policy(here, "list"); strings.Contains(listed, "first") || !strings.Contains(listed, "second") {
+		t.Errorf("the policies here are %s", listed)
+	}
+}
+
 func TestRealRabbitMQMovesInSideBySide(t *testing.T) {
 	seed.Soak(t)
 	port, err := harness.FreePort()

@@ -56,6 +56,15 @@ func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings
 	return f, nil
 }
 
+// IsIntact reports whether a vhost at the source is still the one that was joined.
+func (b *Bridge) IsIntact(ctx context.Context, name string) (bool, error) {
+	err := (&session{vhost: b.vhost(name)}).loadAgreed(ctx)
+	if errors.As(err, new(fatal)) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 func (f *Findings) note(views [2]*view, vhost string) {
 	named := func(name string) string { return fmt.Sprintf("'%s' in vhost '%s'", name, vhost) }
 	for name, q := range views[there].queues {

@@ -50,6 +50,19 @@ func (a *accessFollower) copyChanges(ctx context.Context, now definitions) error
 	if !a.Definitions || maps.EqualFunc(now, a.last, slices.Equal[json.RawMessage]) {
 		return nil
 	}
+	// This follows the reading of the definitions, so a reset cannot pass for deletions.
+	var intact []string
+	for _, name := range a.joins.names {
+		if is, err := a.bridge.IsIntact(ctx, name); err != nil {
+			return err
+		} else if is {
+			intact = append(intact, name)
+		}
+	}
+	if len(intact) == 0 {
+		a.warnOnce("the source was reset, so its users and policies are no longer followed")
+		return nil
+	}
 	var caller struct{ Name string }
 	if err := a.get(ctx, "/api/whoami", &caller); err != nil {
 		return err
@@ -77,7 +90,7 @@ func (a *accessFollower) copyChanges(ctx context.Context, now definitions) error
 			return err
 		}
 	}
-	if err := a.removeGone(ctx, now, caller.Name); err != nil {
+	if err := a.removeGone(ctx, now, intact, caller.Name); err != nil {
 		return err
 	}
 	a.last = now
@@ -85,9 +98,9 @@ func (a *accessFollower) copyChanges(ctx context.Context, now definitions) error
 }
 
 // removeGone deletes the users, permissions and policies that the source had at the last look. It
-// spares those of a vhost that is gone, whose queues stay here.
-func (a *accessFollower) removeGone(ctx context.Context, now definitions, caller string) error {
-	vhosts := now.vhostNames()
+// spares those of a vhost that is gone or was created again, whose queues stay here.
+func (a *accessFollower) removeGone(ctx context.Context, now definitions, intact []string, caller string) error {
+	vhosts := slices.DeleteFunc(now.vhostNames(), func(name string) bool { return !slices.Contains(intact, name) })
 	for _, section := range []string{"users", "permissions", "policies"} {
 		stays := map[identity]bool{}
 		for _, id := range now.identities(section) {
