@@ -16,9 +16,11 @@ import (
 var delayName = regexp.MustCompile(`(?i:delay|retry)|(^|[^aA])(?i:wait)`)
 
 // hasHadWorkers reports whether a queue has ever had a consumer, or a client has settled its
-// messages. An operator who gets messages and requeues them is no worker.
+// messages on this node. An operator who gets messages and requeues them is no worker. The key of a
+// polled queue does not count, or one job that an operator removes would end a delay queue.
 func (v *View) hasHadWorkers(t *topic.Topic) bool {
-	return v.hasHadConsumer(t) || t.MovedTo != "" || t.Counts()[topic.Acknowledged] > 0 || v.pollingOf(t) == polledWork
+	n := t.Counts()
+	return v.hasHadConsumer(t) || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0
 }
 
 func (v *View) hasHadConsumer(t *topic.Topic) bool {
@@ -46,8 +48,7 @@ func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool 
 	if origin, err := v.topics.Find(in.Namespace, death.Queue); err == nil && v.hasHadWorkers(origin) {
 		return false
 	}
-	isPolled := v.pollingOf(in) != neverPolled
-	return isPolled || v.hasHadWorkers(in) || delayName.MatchString(death.Queue) || v.IsDelayQueue(in)
+	return countsPolls(in) || v.hasPolledKey(in.ID) || v.hasHadWorkers(in) || delayName.MatchString(death.Queue) || v.IsDelayQueue(in)
 }
 
 // DropFailed is DropLetters, but spares the messages that have only passed a delay queue, unless

@@ -49,6 +49,10 @@ func TestAWorkerThatPollsIsKnownAfterARestart(t *testing.T) {
 		if got := restarted.HasOnlyWaited(findIn(t, restarted, "work").t, death); got != c.isWorker {
 			t.Errorf("after %s, a job has only waited: %t", name, got)
 		}
+		fromWork := &message.DeathSummary{Queue: "work", Reason: death.Reason}
+		if c.isWorker && !restarted.HasOnlyWaited(findIn(t, restarted, "work").t, fromWork) {
+			t.Errorf("after %s, the stored key turns a queue's delayed jobs into failures", name)
+		}
 		_, err = s.v.Delete(t.Context(), "/", "work", "", false, false)
 		s.check(err)
 		s.expectNoUseKeys()
