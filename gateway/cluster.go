@@ -251,12 +251,12 @@ func (g *Gateway) clusterHandler() http.Handler {
 		}
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := g.fault(); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
+		why := g.fault()
+		if why == nil && !g.opened.Load() {
+			why = errors.New("this node is starting and has not joined the cluster yet")
 		}
-		if !g.opened.Load() {
-			http.Error(w, "this node is starting and has not joined the cluster yet\n"+g.opts.peer.Waiting(), http.StatusServiceUnavailable)
+		if why != nil { // what the node waits for may name the way out
+			http.Error(w, why.Error()+"\n"+g.opts.peer.Waiting(), http.StatusServiceUnavailable)
 			return
 		}
 		mux.ServeHTTP(w, r)

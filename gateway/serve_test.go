@@ -3,6 +3,8 @@ package gateway
 import (
 	"context"
 	"errors"
+	"io"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -74,4 +76,27 @@ func TestNoPeerStartsBesideAServerThatHangs(t *testing.T) {
 	if got := faultToRestartAfter(errors.Join(startError(cluster.ErrServerHangs), fault)); got != nil {
 		t.Errorf("the node restarts after %v", got)
 	}
+}
+
+func TestANodeThatStartsAfterAFaultSaysWhatItWaitsFor(t *testing.T) {
+	t.Parallel()
+	own, status := seed.FreeAddress(t), seed.FreeAddress(t)
+	o := Options{Log: zap.NewNop(), fault: &cluster.FaultError{Reason: "its disk was full"}, Config: configure(t, settings{
+		"node": "n1", "data": t.TempDir(), "cluster.secret": "secret", "http.listen": status,
+		"cluster.listen": own, "cluster.seeds": own + "," + seed.FreeAddress(t),
+	})}
+	ctx, cancel := context.WithCancel(t.Context())
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer cancel()
+	serving.Go(func() { Serve(ctx, o) })
+	seed.Await(t, "the status to name the fault and the wait", func() bool {
+		res, err := http.Get("http://" + status + "/cluster")
+		if err != nil {
+			return false
+		}
+		defer res.Body.Close()
+		text, _ := io.ReadAll(res.Body)
+		return strings.Contains(string(text), "its disk was full") && strings.Contains(string(text), "looking for the replicated log")
+	})
 }
