@@ -11,10 +11,9 @@ const majorityCheck = time.Second / 2
 // acquire locks the group. The error is an *UnavailableError if the cluster has no majority,
 // because the lock's holder may then wait indefinitely for the outcome of its commit.
 func (c *Coordinator) acquire(g *group) error {
-	for !g.turn.TryLock() && !g.turn.LockUntil(context.Background(), c.opts.After(majorityCheck)) {
-		if err := c.opts.Store.Available(); err != nil {
-			return &UnavailableError{g.name.group, err}
-		}
+	pause := func() <-chan time.Time { return c.opts.After(majorityCheck) }
+	if err := g.turn.LockWhile(context.Background(), pause, c.opts.Store.Available); err != nil {
+		return &UnavailableError{g.name.group, err}
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
@@ -61,11 +62,10 @@ func (h *Holder) downloadRejected(ctx context.Context, rejected []Lease) error {
 const coldLogEvery = time.Minute
 
 // coldLog limits those lines for one goroutine.
-type coldLog struct{ quietUntil time.Time }
+type coldLog struct{ loglimit.Limiter }
 
 func (l *coldLog) note(q *Queue, err error) {
-	if now := q.v.now(); partition.Downloaded(err) == nil && !now.Before(l.quietUntil) {
-		l.quietUntil = now.Add(coldLogEvery)
+	if partition.Downloaded(err) == nil && l.Due(q.v.now(), coldLogEvery) {
 		q.v.log.Warnf("consumers of queue '%s' in vhost '%s' wait for the bucket: %v", q.t.Name, q.t.Namespace, err)
 	}
 }

@@ -21,15 +21,13 @@ func (t turn) lock(ctx context.Context, v *View) error {
 		t.mu.Lock()
 		return nil
 	}
-	for !t.tryLock() {
-		if err := v.store.Available(); err != nil || t.mu.LockUntil(ctx, v.after(turnCheck)) {
-			return err
-		}
-		if err := ctx.Err(); err != nil {
-			return err
-		}
+	if t.tryLock() {
+		return nil
 	}
-	return nil
+	if err := v.store.Available(); err != nil {
+		return err
+	}
+	return t.mu.LockWhile(ctx, func() <-chan time.Time { return v.after(turnCheck) }, v.store.Available)
 }
 
 func (t turn) tryLock() bool { return t.mu.TryLock() }

@@ -3,6 +3,7 @@
 package waitlock
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -47,4 +48,15 @@ func (l Lock) LockContext(ctx context.Context) error {
 		return nil
 	}
 	return ctx.Err()
+}
+
+// LockWhile is LockContext that also gives up with the error of available. It calls available each
+// time that a channel of pause delivers.
+func (l Lock) LockWhile(ctx context.Context, pause func() <-chan time.Time, available func() error) error {
+	for !l.TryLock() && !l.LockUntil(ctx, pause()) {
+		if err := cmp.Or(ctx.Err(), available()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
