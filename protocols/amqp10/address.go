@@ -32,7 +32,8 @@ type address struct {
 	bySubject bool
 
 	feed      string // the topic to which a receiver binds the queue, if the name has one
-	isGuess   bool   // the client has not said that it means a queue
+	isGuess   bool   // the client has not said what it means, and nothing makes the name a topic
+	isBoth    bool   // the topic's messages also go to the queue of its name
 	mayChange bool   // the meaning depends on the queues and subscriptions that exist
 }
 

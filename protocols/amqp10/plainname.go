@@ -6,12 +6,15 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // An address without a leading slash may mean a queue or a topic. A topic that is taken for a new
-// queue starves its subscribers, so this file weighs all that the client and the broker know.
+// queue starves its subscribers, so this file weighs all that the client and the broker know. The
+// rule is: a queue that a client has asked for or consumed from has the name. Otherwise subscribers
+// make it a topic, whether or not Kafka, MQTT or an earlier message has put the name into the log.
 
 // kind is what a client says of a plain name, beside the name itself.
 type kind uint8
@@ -40,6 +43,7 @@ type naming struct {
 	text     string
 	kind     kind
 	isSource bool
+	hasKey   bool // the message has a key, which MQTT takes for further levels of its topic
 }
 
 // earlier is what the same link has made of a name before.
@@ -70,12 +74,15 @@ func (c *connection) resolve(n naming, before earlier) (address, error) {
 	if !c.srv.o.Store.AllHaveRevision(revision.LinkQueues) {
 		return a, nil
 	}
-	if before == unseen && !c.isInUse(a) {
+	// A sender to an existing name does not wait, because a relay may send to thousands of them.
+	if before == unseen && (!c.isInUse(a) || n.isSource && a.isGuess) {
 		if err := c.srv.o.Router.CatchUp(c.Waits); err != nil {
 			return a, err
 		}
 	}
-	switch names := c.names(); {
+	switch {
+	case err == nil && a.isGuess && meant.key == a.key && meant.feed == "":
+		return c.weigh(a, n, before == wasTopic || !meant.isQueue()), nil
 	case c.isInUse(a):
 		if a.isQueue() {
 			a.feed = meant.feed
@@ -85,23 +92,54 @@ func (c *connection) resolve(n naming, before earlier) (address, error) {
 		return a, err
 	case meant.feed != "":
 		return c.preferBoundQueue(meant), nil
-	case !meant.isQueue() || meant.key != a.key:
-		return meant, nil
-	case before == wasTopic || names.IsKey(a.key) || names.Reaches(a.key, queue.IsSubscription):
-		if before != wasTopic {
-			c.srv.o.log.Infof("connection %s: %.*q is taken for a topic, because it has subscribers and no queue", c.name, nameShown, a.key)
-		}
-		a = topicAddress(a.key)
-		a.mayChange = true
 	}
-	return a, nil
+	return meant, nil
 }
 
-// isInUse reports whether a queue has the name of an address, or a subscription that of its topic.
+// weigh decides between a queue and the topic of its name, for a client that has not said which it
+// means. isTopic says that the name's form or the link's past speaks for the topic.
+func (c *connection) weigh(asQueue address, n naming, isTopic bool) address {
+	names, name := c.names(), asQueue.key
+	stored := names.Find(name)
+	if stored != nil && c.srv.o.Queues.IsTaken(stored) {
+		return asQueue
+	}
+	wasKnown := isTopic
+	isTopic = isTopic || names.IsKey(name) || names.Reaches(name, queue.IsSubscription)
+	asTopic := topicAddress(name)
+	asTopic.mayChange = true
+	// MQTT's subscribers of a first level read the log's topic of that name too.
+	isLevel := !strings.ContainsAny(name, "./")
+
+	// Choosing between the log's topic and the subscribers would lose messages if the choice is wrong.
+	if stored != nil && !n.isSource && c.Rights().May(access.Put, access.Topic(stored)) {
+		sessionsRead := isLevel && (stored.IsMQTT() || n.hasKey && !stored.IsClosedToMQTT())
+		isHeard := isTopic || names.HasBindings(name) || !sessionsRead && names.HasSubscribers(name)
+		if !isHeard || !c.mayPublishToTopic(name) {
+			return asQueue
+		}
+		asTopic.isBoth, asTopic.isGuess = true, !isTopic
+		return asTopic
+	}
+	if !isTopic && (n.isSource && isLevel || !names.IsFilter(name)) {
+		return asQueue
+	}
+	if !wasKnown {
+		c.srv.o.log.Infof("connection %s: %.*q is taken for a topic, because it has subscribers and no queue", c.name, nameShown, name)
+	}
+	return asTopic
+}
+
+func (c *connection) mayPublishToTopic(key string) bool {
+	p := c.Rights()
+	return p.May(access.Publish, access.Exchange(topicExchange)) && p.MayUseKey(access.Publish, topicExchange, key)
+}
+
+// isInUse reports whether the log has the name of an address, or a subscription that of its topic.
 func (c *connection) isInUse(a address) bool {
 	names := c.names()
 	if a.isQueue() {
-		return names.HasQueue(a.key)
+		return names.Find(a.key) != nil
 	}
 	return names.IsKey(a.key) || strings.Contains(a.key, "://") && names.HasSubscribers(a.key)
 }
@@ -109,7 +147,7 @@ func (c *connection) isInUse(a address) bool {
 // preferBoundQueue turns TOPIC::QUEUE into QUEUE if a queue of that name is bound to the topic.
 func (c *connection) preferBoundQueue(a address) address {
 	_, name, _ := strings.Cut(a.key, "::")
-	if names := c.names(); !names.HasQueue(a.key) && names.Reaches(a.feed, func(t *topic.Topic) bool { return t.Name == name }) {
+	if names := c.names(); names.Find(a.key) == nil && names.Reaches(a.feed, func(t *topic.Topic) bool { return t.Name == name }) {
 		return address{key: name}
 	}
 	return a
@@ -170,23 +208,27 @@ func asPattern(name string) string {
 	return name
 }
 
-// meetsTopic reports whether the subscribers of a topic get the messages for a queue of its name
-// too. The queue warns of such a pair.
-func (c *connection) meetsTopic(a address) bool {
-	if names := c.names(); !a.isGuess || !names.HasSubscribers(a.key) || !names.HasQueue(a.key) {
-		return false
+// meetTopic has a queue warn if a client may have meant the topic of the same name.
+func (c *connection) meetTopic(a address) {
+	if !a.isGuess && !a.isBoth || !c.names().HasSubscribers(a.key) {
+		return
 	}
-	q, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner)
-	return err == nil && q.MeetTopic()
+	if q, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner); err == nil {
+		q.MeetTopic()
+	}
 }
 
 // meetQueue is called for a message that has found no subscriber. A receiver that has not said what
 // it means may wait for it in a queue of the topic's name, which then warns.
 func (c *connection) meetQueue(a address) {
-	if !a.isTopic || !c.names().HasQueue(a.key) {
+	if !a.isTopic || c.names().Find(a.key) == nil {
 		return
 	}
-	if q, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner); err == nil && queue.PurposeOf(q.Topic()) == queue.ForLink {
+	q, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner)
+	if err != nil {
+		return
+	}
+	if why := queue.PurposeOf(q.Topic()); why == queue.ForLink || why == queue.ForMessage {
 		q.MeetTopic()
 	}
 }

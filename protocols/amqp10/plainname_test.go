@@ -189,29 +189,105 @@ func TestSubscribersThatComeAfterTheFirstMessageGetTheLaterOnes(t *testing.T) {
 	}
 }
 
-func TestSubscribersGetTheMessagesForATopicThatMQTTHasCreated(t *testing.T) {
-	t.Parallel()
-	b := startBroker(t)
-	home, err := b.topics.Create(b.ctx, topic.Spec{
-		Namespace: "/", Name: "prices", Partitions: 1, AckPolicy: topic.Retain, Durable: true, Implicit: topic.ImplicitMQTT,
-	})
+// useName puts a name into the log in a way that does not ask for a queue.
+func (b *broker) useName(name, by string) {
+	b.t.Helper()
+	if by == "a sender" {
+		b.sender(b.session(), name)
+		return
+	}
+	implicit := map[string]topic.Implicit{"Kafka": topic.ImplicitKafka, "MQTT": topic.ImplicitMQTT}[by]
+	_, err := b.topics.Create(b.ctx, topic.Spec{Namespace: "/", Name: name, Partitions: 1, AckPolicy: topic.Retain, Durable: true, Implicit: implicit})
 	b.check(err)
-	b.router.AttachSubscribers(func(string, []byte) (*topic.Topic, error) { return home, nil })
-	s := b.jmsClient("a").subscribe("prices", durably("list"))
-	b.relay(b.sender(b.session(), ""), "prices", "3", nil)
-	s.takes("3")
-	b.ready("prices", 1)
 }
 
-func TestTheCopyForATopicBelongsToTheTransaction(t *testing.T) {
+var usersOfNames = []string{"Kafka", "MQTT", "an operator", "a sender"}
+
+func TestSubscribersMakeATopicWhoeverHasUsedTheNameBefore(t *testing.T) {
+	t.Parallel()
+	for _, by := range usersOfNames {
+		b := startBroker(t)
+		b.useName("prices", by)
+		c := b.jmsClient("a")
+		all := []subscriber{
+			c.subscribe("prices", durably("list")), c.subscribe("prices", amqp.ReceiverOptions{}), c.subscribe("prices", amqp.ReceiverOptions{}),
+		}
+		b.permit("ann", "", "^amq.topic$", "")
+		b.permit("bob", "", "^amq.default$", "")
+		b.relay(b.sender(b.begin(b.dialAs("bob")), ""), "prices", "only for the log", nil)
+		for _, address := range []string{"", "prices"} {
+			b.relay(b.sender(b.session(), address), "prices", "for all", nil)
+			b.relay(b.sender(b.begin(b.dialAs("ann")), address), "prices", "only for subscribers", nil)
+			for _, s := range all {
+				s.takes("for all", "only for subscribers")
+			}
+		}
+		if n := b.count("prices"); n != 3 {
+			t.Errorf("after %s has used the name, the log has %d messages", by, n)
+		}
+	}
+}
+
+func TestALinkKeepsItsSubscribersWhenAnotherProtocolUsesTheName(t *testing.T) {
+	t.Parallel()
+	for name, source := range map[string]string{"prices": "topic://prices", "VirtualTopic.a": "Consumer.A.VirtualTopic.a"} {
+		b := startBroker(t)
+		s, l := b.jmsClient("a").subscribe(source, amqp.ReceiverOptions{}), b.sender(b.session(), name)
+		b.relay(l, name, "before", nil)
+		b.useName(name, "Kafka")
+		b.relay(l, name, "after", nil)
+		b.bind(topicExchange, name, name)
+		b.relay(l, name, "bound", nil)
+		s.takes("before", "after", "bound")
+		b.ready(name, 2)
+	}
+}
+
+func TestAWorkerMakesAQueueWhoeverHasUsedTheNameBefore(t *testing.T) {
+	t.Parallel()
+	for _, by := range usersOfNames {
+		b := startBroker(t)
+		b.useName("jobs", by)
+		c := b.jmsClient("a")
+		b.check(c.subscribe("jobs", amqp.ReceiverOptions{SourceCapabilities: []string{"queue"}}).Close(b.ctx))
+		b.declare("tap", nil)
+		b.bind(topicExchange, "jobs", "tap")
+		b.relay(b.sender(b.session(), ""), "jobs", "job", nil)
+		c.subscribe("jobs", amqp.ReceiverOptions{}).takes("job")
+		if n, warnings := b.count("tap"), b.topicWarnings.Load(); n != 0 || warnings != 1 {
+			t.Errorf("after %s has used the name, a subscriber has %d jobs, with %d warnings", by, n, warnings)
+		}
+	}
+}
+
+func TestReadersOfAKafkaTopicLeaveItsNameToTheSubscribers(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.useName("prices", "Kafka")
+	c, l := b.jmsClient("a"), b.sender(b.session(), "")
+	s := c.subscribe("prices", durably("list"))
+	b.relay(l, "prices", "1", nil)
+	reader := c.subscribe("prices", filtered(amqp.ReceiverOptions{}, amqp.NewLinkFilter(filterOffset, 0, "first")))
+	b.relay(l, "prices", "2", nil)
+	reader.takes("1", "2")
+	s.takes("1", "2")
+}
+
+func TestATopicThatIsBoundByItsOwnNameIsNoSubscriber(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.useName("prices", "Kafka")
+	b.bind(topicExchange, "prices", "prices")
+	b.relay(b.sender(b.session(), ""), "prices", "1", nil)
+	b.jmsClient("a").subscribe("prices", amqp.ReceiverOptions{}).takes("1")
+}
+
+func TestATransactionReachesTheQueueAndTheSubscribers(t *testing.T) {
 	t.Parallel()
 	const relay = 3
 	w := startWorker(t, nil)
 	w.relay(w.sender(w.session(), ""), "prices", "1", nil)
 	w.bind(topicExchange, "prices", "out")
-	home, err := w.topics.Find("/", "prices")
-	w.check(err)
-	w.router.AttachSubscribers(func(string, []byte) (*topic.Topic, error) { return home, nil }) // they get no second copy
 	w.attachSender(relay, &wire.Target{})
 	for _, fails := range []bool{true, false} {
 		id := w.declareTxn()
@@ -273,4 +349,11 @@ func TestLaggingNodeKnowsTheLatestTopicsAndQueues(t *testing.T) {
 	current.ready("subscriber", 1)
 	current.ready("topic://q", 1)
 	current.lacksQueues("prices")
+
+	current.useName("prices", "Kafka")
+	behind.check(behind.router.CatchUp(behind.ctx))
+	current.bind(topicExchange, "unrelated", "subscriber") // so the next message is routed again
+	behind.relay(l, "prices", "2", nil)
+	current.ready("subscriber", 2)
+	current.ready("prices", 1)
 }

@@ -147,9 +147,17 @@ func (c *connection) openTarget(a address) error {
 		return err
 	}
 	if a.isQueue() {
-		return c.findQueue(a, queue.ForLink)
+		return c.findQueue(a, a.purpose())
 	}
 	return c.srv.o.Router.Check(c.Waits, c.vhost, a.exchange)
+}
+
+// purpose returns why a sender declares the queue of an address.
+func (a address) purpose() queue.Purpose {
+	if a.isGuess {
+		return queue.ForMessage
+	}
+	return queue.ForLink
 }
 
 // mayAnswerLate reports whether a link does not need its queue. A JMS server attaches a link for
@@ -174,11 +182,6 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 	err := p.read(payload)
 	if err == nil {
 		err = p.prepare(d, &m)
-	}
-	if err == nil && c.meetsTopic(p.target.address) && p.relays {
-		if err = p.copyToTopic(*d); err == nil {
-			err = p.prepare(d, &m) // the copy has used the intake's memory
-		}
 	}
 	if err != nil {
 		return p.refuse(d, err)
@@ -259,11 +262,7 @@ func (p *producer) route(d *arrival, m *message.Published) error {
 	if p.relays && !p.target.declares || d.txn != nil && p.target.isTemporary() {
 		return nil
 	}
-	why := queue.ForLink
-	if p.relays && p.target.isGuess {
-		why = queue.ForMessage
-	}
-	if err := c.findQueue(p.target.address, why); err != nil {
+	if err := c.findQueue(p.target.address, p.target.purpose()); err != nil {
 		return err
 	}
 	return c.findRoute(m)

@@ -3,10 +3,8 @@ package amqp10
 import (
 	"bytes"
 	"hash/maphash"
-	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
-	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -47,13 +45,14 @@ func (p *producer) aim(c *connection, n naming) error {
 			p.resolved = map[uint64]earlier{}
 		}
 		p.resolved[hash] = wasTopic
-		if a.isQueue() {
+		if a.isQueue() || a.isGuess {
 			p.resolved[hash] = wasQueue
 		}
 	}
-	if _, known := p.known[maphash.String(knownSeed, a.key)]; known {
+	if _, known := p.known[maphash.String(knownSeed, a.key)]; known || p.watches {
 		a.declares = false
 	}
+	c.meetTopic(a)
 	p.named = n
 	if a != p.target.address {
 		p.target = newTarget(a)
@@ -64,7 +63,7 @@ func (p *producer) aim(c *connection, n naming) error {
 // isOutdated reports whether the target's name may have another meaning by now.
 func (p *producer) isOutdated() bool {
 	t := &p.target
-	return t.mayChange && (!t.isQueue() || p.relays && t.isGuess && p.l.s.c.names().HasSubscribers(t.key))
+	return t.mayChange && (!t.isQueue() || t.isGuess && p.l.s.c.names().HasSubscribers(t.key))
 }
 
 // The values of the annotation x-opt-jms-dest that mean a topic, and that of Artemis's
@@ -120,12 +119,21 @@ func (p *producer) aimAt(s *message.Sections) error {
 		}
 	}
 	if n != p.named || p.isOutdated() {
+		n.hasKey = s.HasKey()
 		if err := p.aim(p.l.s.c, n); err != nil {
 			return err
 		}
 	}
-	if p.target.declares && !mayDeclare {
-		p.target.declares, p.named = false, naming{}
+	switch t, c := &p.target, p.l.s.c; {
+	case t.declares && !mayDeclare:
+		t.declares, p.named = false, naming{}
+	case t.declares && t.isGuess && c.names().Find(t.key) == nil && c.names().HasSubscribers(t.key):
+		// The subscribers get the message that declares the queue too.
+		if err := c.openTarget(t.address); err != nil {
+			return err
+		}
+		p.noteFound()
+		return p.aim(c, n)
 	}
 	return nil
 }
@@ -133,33 +141,12 @@ func (p *producer) aimAt(s *message.Sections) error {
 // address sets the exchange and the routing key of a message.
 func (p *producer) address(s *message.Sections, m *message.Published) error {
 	m.Exchange, m.RoutingKey, m.Sender = p.target.exchangeBytes, p.target.keyBytes, &p.l.s.c.sender
+	m.Optional, m.AlsoByName = p.target.isTopic, p.target.isBoth
 	if p.target.bySubject {
 		m.RoutingKey = s.Subject
 		if len(s.Subject) > nameMax {
 			return raise(wire.InvalidField, "a subject that is the routing key has at most %d bytes", nameMax)
 		}
-	}
-	return nil
-}
-
-// copyToTopic publishes the intake's message to the topic that has the name of its queue. The copy
-// goes first and has no outcome, so the outcome of the message says that both are stored.
-func (p *producer) copyToTopic(d arrival) error {
-	to := &p.l.s.c.intake.route
-	defer func(queue target) { p.target, to.FromMQTT = queue, false }(p.target)
-	to.FromMQTT = !strings.Contains(p.target.key, ".") // MQTT's subscribers of one word read the queue
-	p.target, d.settled = newTarget(topicAddress(p.target.key)), true
-	var m message.Published
-	switch err := p.prepare(&d, &m); {
-	case is[*access.RefusedError](err): // the sender may use only the queue
-		return nil
-	case err != nil:
-		return err
-	case d.txn != nil:
-		return p.publishIn(&d, &m)
-	}
-	if len(to.Queues) > 0 {
-		return p.handOn(&d, &m, to)
 	}
 	return nil
 }

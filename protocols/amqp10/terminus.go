@@ -57,7 +57,11 @@ func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err e
 		return l.declareOwnQueue(&src.Terminus, queue.ForLink)
 	}
 	c := l.s.c
-	a, err := c.resolve(naming{text: src.Address, kind: kindOfTerminus(&src.Terminus), isSource: true}, unseen)
+	n := naming{text: src.Address, kind: kindOfTerminus(&src.Terminus), isSource: true}
+	if n.kind == unsaid && sel.streamOnly != "" { // no subscription can be read as a stream
+		n.kind = saysQueue
+	}
+	a, err := c.resolve(n, unseen)
 	switch {
 	case err != nil:
 		return "", err
@@ -70,7 +74,7 @@ func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err e
 			err = c.findQueue(a, queue.ForLink)
 		}
 		if err == nil {
-			c.meetsTopic(a)
+			c.meetTopic(a)
 			err = c.bindFeed(a)
 		}
 	}

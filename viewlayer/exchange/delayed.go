@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -111,7 +112,8 @@ func (r *Router) RouteDelayed(namespace, exchange string, m *message.Published, 
 		r.keepBCC(to)
 	} else if x := to.lookUp(t, namespace, []byte(exchange)); x != nil {
 		if err = r.routeFrom(t, x, to); err == nil && exchange == message.TopicExchange {
-			err = r.routeToSubscribers(strings.Clone(namespace), to)
+			namespace := strings.Clone(namespace)
+			err = cmp.Or(r.routeToNamesake(namespace, nil, to), r.routeToSubscribers(namespace, to))
 		}
 	}
 	to.Queues = without(to.Queues, source)

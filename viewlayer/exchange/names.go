@@ -20,13 +20,14 @@ type Names struct {
 	scratch Route
 }
 
-// HasQueue reports whether a queue, a stream or a topic of Kafka has the name.
-func (n *Names) HasQueue(name string) bool {
-	_, err := n.Router.topics.Find(n.Namespace, name)
-	return err == nil
+// Find returns the queue, stream or topic of the log that has the name, or nil.
+func (n *Names) Find(name string) *topic.Topic {
+	t, _ := n.Router.topics.Find(n.Namespace, name) // the use of the name reports any other error
+	return t
 }
 
-// IsKey reports whether a binding has exactly this key.
+// IsKey reports whether a binding has exactly this key. One that leads to the queue of the same
+// name does not count.
 func (n *Names) IsKey(key string) bool {
 	at := n.root()
 	for word := range strings.SplitSeq(key, ".") {
@@ -34,20 +35,33 @@ func (n *Names) IsKey(key string) bool {
 			at = at.children.get(word)
 		}
 	}
-	return at != nil && at.hasBindings()
+	if at == nil || !at.hasBindings() {
+		return false
+	}
+	return at.selecting != nil || at.targets.len() > 1 || !at.hasQueue(func(t *topic.Topic) bool { return t.Name == key })
 }
 
-// HasSubscribers reports whether a binding or an MQTT session matches the key. For a key of one
-// word the sessions do not count, because they read a queue of that name too.
+// IsFilter reports whether an MQTT session subscribes to the key by name: as NAME or NAME/#.
+func (n *Names) IsFilter(key string) bool { return n.asks(n.Router.subscribersByName, key) }
+
+// HasBindings reports whether a binding matches the key.
+func (n *Names) HasBindings(key string) bool { return n.matches(key, func(*node) bool { return true }) }
+
+// HasSubscribers reports whether a binding or an MQTT session matches the key.
 func (n *Names) HasSubscribers(key string) bool {
-	if n.matches(key, func(*node) bool { return true }) {
-		return true
+	if !strings.Contains(key, ".") {
+		return n.HasBindings(key) || n.IsFilter(key)
 	}
-	if n.Router.callers == nil || !strings.Contains(key, ".") {
+	return n.HasBindings(key) || n.asks(n.Router.callers, key)
+}
+
+// asks puts a question about a key to MQTT's sessions, if there is MQTT.
+func (n *Names) asks(sessions Callers, key string) bool {
+	if sessions == nil {
 		return false
 	}
 	n.scratch.buffer = message.AppendSwapped(n.scratch.buffer[:0], []byte(key))
-	return n.Router.callers(n.Namespace, n.scratch.buffer)
+	return sessions(n.Namespace, n.scratch.buffer)
 }
 
 // Reaches reports whether the key matches the binding of a wanted queue, whatever its selector.

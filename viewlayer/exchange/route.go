@@ -85,6 +85,9 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 	if err := r.routeFrom(t, x, to); err != nil {
 		return err
 	}
+	if err := r.routeToNamesake(namespace, checked, to); err != nil {
+		return err
+	}
 	return r.routeToSubscribers(namespace, to)
 }
 
@@ -136,6 +139,20 @@ func (r *Router) routeByName(namespace string, checked *access.Principal, to *Ro
 		}
 	}
 	return nil
+}
+
+// routeToNamesake adds the topic that the routing key names, if the message asks for that. The
+// topic's MQTT subscribers skip such a record, as they do in every queue behind amq.topic.
+func (r *Router) routeToNamesake(namespace string, checked *access.Principal, to *Route) error {
+	if !to.Message.AlsoByName {
+		return nil
+	}
+	to.Message.KeyChosen = true // with the routing key as their key, all records would share a partition
+	keys := to.keys
+	to.keys = keys[:1] // CC and BCC are keys of the exchange
+	err := r.routeByName(namespace, checked, to)
+	to.keys, to.Missed = keys, false // the subscribers get the message also if the topic was just deleted
+	return err
 }
 
 // routeThrough follows the matching bindings of one exchange, or else its alternate exchange.

@@ -31,12 +31,13 @@ type Router struct {
 	newID  func() topic.ID
 	log    logging.Printer
 
-	policies     *policy.Table
-	subscribers  Subscribers
-	callers      Callers
-	exactCallers Callers
-	gate         publish.Gate
-	deadLetters  DeadLetters
+	policies          *policy.Table
+	subscribers       Subscribers
+	callers           Callers
+	exactCallers      Callers
+	subscribersByName Callers
+	gate              publish.Gate
+	deadLetters       DeadLetters
 
 	table  atomic.Pointer[table]
 	mirror mirror

@@ -14,6 +14,10 @@ type Subscribers func(namespace string, routingKey []byte) (*topic.Topic, error)
 // the router is used.
 func (r *Router) AttachSubscribers(s Subscribers) { r.subscribers = s }
 
+// AttachSubscribersByName tells Names of the sessions whose filter is a topic, or that topic and
+// all below it. It is called before the router is used.
+func (r *Router) AttachSubscribersByName(c Callers) { r.subscribersByName = c }
+
 // SubscribersChanged returns the operations that belong into the transaction of a new
 // subscription, so that the other nodes of a cluster learn of it before they store a message.
 func (r *Router) SubscribersChanged() []logstore.Op {

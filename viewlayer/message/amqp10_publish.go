@@ -142,6 +142,11 @@ func (c *AMQP10) readMaps(s *Sections) {
 	}
 }
 
+// HasKey reports whether the message chooses its record's key.
+func (s *Sections) HasKey() bool {
+	return len(s.groupID) > 0 || !s.MessageAnnotations.Get(HeaderRecordKey).IsNull() || !s.ApplicationProperties.Get(HeaderRecordKey).IsNull()
+}
+
 func (c *AMQP10) readProperties(s *Sections) {
 	c.set(FlagContentType, s.contentType)
 	c.set(FlagContentEncoding, s.contentEncoding)

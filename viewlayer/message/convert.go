@@ -48,6 +48,10 @@ type Published struct {
 	Tombstone bool
 	// Sender is nil unless the message comes from a protocol whose subscribers can ask for noLocal.
 	Sender *Sender
+	// Optional says that the message is for whoever subscribes, so it needs no queue.
+	Optional bool
+	// AlsoByName says that the topic which the routing key names gets the message, as if it were bound.
+	AlsoByName bool
 }
 
 // Sender names the connection that has published a message, and the id that its client has given.

@@ -20,11 +20,28 @@ import (
 // has no headers, unless route.exchange has made the message of a Kafka record: the header "source"
 // then holds the id of the topic that has the record already. A message that AMQP 1.0 has sent to
 // an exchange has a source of zeros, and then its sender in the headers "connection" and "client".
+// The header "routing" follows if the message has Optional or AlsoByName, with a bit for each.
 // split.go has the envelope of a Kafka record.
 
 const inboxKey = "delay/inbox"
 
-var sourceName, connectionName, clientName = []byte("source"), []byte("connection"), []byte("client")
+var sourceName, connectionName, clientName, routingName = []byte("source"), []byte("connection"), []byte("client"), []byte("routing")
+
+// The bits of the header "routing".
+const (
+	routingOptional = 1 << iota
+	routingAlsoByName
+)
+
+func routingBits(m *message.Published) (bits byte) {
+	if m.Optional {
+		bits |= routingOptional
+	}
+	if m.AlsoByName {
+		bits |= routingAlsoByName
+	}
+	return bits
+}
 
 // ErrNotUpgraded refuses a delayed message while an older node could lead the cluster, because that
 // node would not release it.
@@ -91,6 +108,9 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 			{Key: sourceName, Value: make([]byte, len(topic.ID{}))},
 			{Key: connectionName, Value: []byte(from.Connection)}, {Key: clientName, Value: []byte(from.Client)},
 		}
+		if bits := routingBits(m); bits != 0 {
+			headers = append(headers, record.RecordHeader{Key: routingName, Value: []byte{bits}})
+		}
 	}
 	for _, t := range to {
 		if isStandIn(t) {
@@ -126,13 +146,16 @@ func OpenEnvelope(rec record.Record) (Envelope, error) {
 	}
 	m := message.Published{Exchange: names[2], RoutingKey: names[3], Properties: rest, Body: rec.Value, Tombstone: rec.Value == nil}
 	e := Envelope{Namespace: names[0], Exchange: names[1], Message: m}
-	var values [3][]byte
+	var values [4][]byte
 	for i, it := 0, rec.Headers(); i < len(values) && it.Next(); i++ {
 		values[i] = it.Header().Value
 	}
 	copy(e.Source[:], values[0])
 	if len(values[1]) > 0 {
 		e.Message.Sender = &message.Sender{Connection: string(values[1]), Client: string(values[2])}
+	}
+	if bits := values[3]; len(bits) > 0 {
+		e.Message.Optional, e.Message.AlsoByName = bits[0]&routingOptional != 0, bits[0]&routingAlsoByName != 0
 	}
 	return e, nil
 }

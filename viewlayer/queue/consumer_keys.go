@@ -23,6 +23,7 @@ type registration struct {
 	key       string
 	exclusive bool
 	known     bool // the log is known to have taken it
+	streams   bool // it takes nothing away, and neither has any earlier consumer
 }
 
 // consumerKey is <id><epoch><serial><node>, so that it needs no separators.
@@ -47,14 +48,23 @@ func ofTopic(prefix string, id topic.ID) string { return prefix + string(id[:]) 
 const (
 	latestStays = iota
 	latestAutoDelete
+	latestOnlyStreamed // it stays, and all its consumers have read it as a stream
 )
 
 func latestValue(r registration) []byte {
 	kind := byte(latestStays)
 	if r.t.AutoDelete {
 		kind = latestAutoDelete
+	} else if r.streams {
+		kind = latestOnlyStreamed
 	}
 	return append([]byte{kind}, r.key...)
+}
+
+// hasHadConsumer reports whether a queue has ever had a consumer that takes messages away.
+func (v *View) hasHadConsumer(t *topic.Topic) bool {
+	latest, _ := v.store.Get(ofTopic(latestPrefix, t.ID))
+	return len(latest) > 0 && latest[0] != latestOnlyStreamed
 }
 
 // countConsumers returns how many consumers a queue has, on all nodes.
@@ -81,6 +91,7 @@ func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (r
 	}
 	v, t := q.v, q.latestRules().topic
 	r := registration{t: t, key: consumerKey(t.ID, v.epoch, v.serial.Add(1), v.node), exclusive: exclusive}
+	r.streams = priority == streamerPriority && !v.hasHadConsumer(t)
 	only := ofTopic(exclusivePrefix, t.ID)
 	for {
 		txn := logstore.Txn{

@@ -74,9 +74,9 @@ type localState struct {
 	admitting turn
 	trimsDue  atomic.Int64 // calls of trimSoon that no finished trim has covered
 
-	endlessReported atomic.Bool // see reportEndless
-	groupsReported  atomic.Bool // see NoteGroup
-	topicReported   atomic.Bool // see MeetTopic
+	endlessReported                   atomic.Bool // see reportEndless
+	groupsReported                    atomic.Bool // see NoteGroup
+	sharingReported, starvingReported atomic.Bool // see MeetTopic
 
 	loop atomic.Pointer[loop] // see noteReturn
 

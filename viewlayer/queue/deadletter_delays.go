@@ -23,11 +23,6 @@ func (v *View) hasHadWorkers(t *topic.Topic) bool {
 	return v.hasHadConsumer(t) || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0
 }
 
-func (v *View) hasHadConsumer(t *topic.Topic) bool {
-	_, had := v.noneCame(t.ID)
-	return had
-}
-
 // IsDelayQueue reports whether a queue's messages wait for their TTL, and not for a consumer.
 func (v *View) IsDelayQueue(t *topic.Topic) bool {
 	if !t.IsQueue() || !hasRules(t) || v.hasHadWorkers(t) {

@@ -18,9 +18,9 @@ const ArgSubscriptionExchange = "x-subscription-exchange"
 type Purpose string
 
 const (
-	ForLink         Purpose = "link"         // a link or a message has asked for a queue
+	ForLink         Purpose = "link"         // a receiver has come, or a sender has asked for a queue
 	ForSubscription Purpose = "subscription" // the queue has a subscriber's messages of a topic
-	ForMessage      Purpose = "message"      // a message has not said whether it means a queue or a topic
+	ForMessage      Purpose = "message"      // a sender has not said whether it means a queue or a topic
 )
 
 // PurposeOf returns why the broker has declared a queue.
@@ -61,22 +61,27 @@ func (v *View) withPurpose(d Declaration) (_ Declaration, err error) {
 	return d, err
 }
 
+// IsTaken reports whether a name surely means the queue, and not the key of amq.topic: a client has
+// asked for a queue or a stream, or has consumed from it. A topic of Kafka or MQTT says nothing of
+// the kind. Nor does a queue that only holds the messages of a sender that has not said.
+func (v *View) IsTaken(t *topic.Topic) bool {
+	return t.IsReadOnly() || t.MovedTo != "" || v.hasHadConsumer(t) || t.IsDeclared() && PurposeOf(t) != ForMessage
+}
+
 // MeetTopic is called when a client has not said whether it means the queue or the topic of the
-// same name. It reports whether the topic's subscribers get the client's messages too. They do
-// unless somebody has asked for a queue or a stream of the name. A node warns once.
-func (q *Queue) MeetTopic() (shares bool) {
-	t := q.Topic()
-	if q.v.router.IsBound(t) { // somebody has set the queue up, and it may be the subscriber itself
-		return false
-	}
-	shares = PurposeOf(t) == ForMessage || !t.IsQueue() && !q.rules().stream
-	if !q.v.localStateOf(t).topicReported.Swap(true) {
-		effect := "only the queue is used"
-		if shares {
-			effect = "both get the messages of links without an address"
+// same name. A node warns once of a queue that may grow unread, and once of starved subscribers.
+func (q *Queue) MeetTopic() {
+	t, state := q.Topic(), q.v.localStateOf(q.t)
+	effect, reported := "only the queue is used", &state.starvingReported
+	if !q.v.IsTaken(t) {
+		if !t.IsDeclared() {
+			return // retention bounds the topic
 		}
+		effect, reported = "both get its messages", &state.sharingReported
+	}
+	// Somebody has set a bound queue up, and it may be the subscriber itself.
+	if !reported.Load() && !q.v.router.IsBound(t) && !reported.Swap(true) {
 		q.v.log.Warnf("'%s' in vhost '%s' is a queue and a topic; a client of AMQP 1.0 may not say which it means, "+
 			"and then %s; put queue:// or topic:// before the address, and delete the queue if nobody reads it", t.Name, t.Namespace, effect)
 	}
-	return shares
 }

@@ -79,7 +79,7 @@
 //	d/<topic id><partition>  after a crash or a move: below it, messages count as redelivered
 //	b/<topic id>             the node and epoch to which the queue is bound, if any
 //	u/<topic id><epoch><serial><node>  a consumer (consumer_entry.go)
-//	n/<topic id>             1 for an auto-delete queue, else 0, then the newest consumer's key
+//	n/<topic id>             1 (auto-delete), 2 (only streamed) or 0, then the newest consumer's key
 //	x/<topic id>             the key of the queue's exclusive consumer, if any
 //	used/<topic id>          with x-expires: changes with every declaration, Get and redrive
 //	used/<topic id>redriven  the queue has not been empty since a redrive, and does not expire

@@ -18,6 +18,9 @@ const (
 	argStreamUnfiltered = "x-stream-match-unfiltered"
 )
 
+// streamerPriority is the lowest, so that a stream's reader holds up no consumer that competes.
+const streamerPriority = math.MinInt64
+
 // StreamError refuses an operation that streams do not have.
 type StreamError struct{ Namespace, Name, Operation string }
 
@@ -66,9 +69,8 @@ func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, e
 	if err != nil {
 		return nil, err
 	}
-	// Registering also catches up with the cluster, so the start sees all confirmed messages. With
-	// the lowest priority the consumer holds up none of those that compete for the topic.
-	reg, err := q.register(ctx, s.Exclusive, math.MinInt64)
+	// Registering also catches up with the cluster, so the start sees all confirmed messages.
+	reg, err := q.register(ctx, s.Exclusive, streamerPriority)
 	if err != nil {
 		return nil, err
 	}

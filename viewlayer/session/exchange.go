@@ -71,6 +71,15 @@ func (v *View) hasExactFilter(namespace string, name []byte) bool {
 	return v.anyUnder(filterPrefix) && checkTopic(name) == nil && v.anyUnder(filterPrefix+scoped(namespace, "")+string(name)+"\x00")
 }
 
+// isSubscribedByName reports whether a session's filter is the topic, or the topic and "/#".
+func (v *View) isSubscribedByName(namespace string, name []byte) bool {
+	if !v.anyUnder(filterPrefix) || checkTopic(name) != nil {
+		return false
+	}
+	key := filterPrefix + scoped(namespace, "") + string(name)
+	return v.anyUnder(key+"\x00") || v.anyUnder(key+"/#")
+}
+
 // isSubscribed walks the sorted keys of all filters like a trie. parent is the key up to the level
 // that name begins with.
 func (v *View) isSubscribed(parent, name string, wildcards bool) bool {

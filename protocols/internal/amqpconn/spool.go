@@ -14,11 +14,13 @@ type spoolEntry[T any] struct {
 	due     int64
 	sender  *message.Sender
 	note    T
+
+	optional, alsoByName bool
 }
 
 // Add copies a message.
 func (s *Spool[T]) Add(m *message.Published, note T) {
-	e := spoolEntry[T]{note: note, due: m.Due, sender: m.Sender}
+	e := spoolEntry[T]{note: note, due: m.Due, sender: m.Sender, optional: m.Optional, alsoByName: m.AlsoByName}
 	for i, part := range [...][]byte{m.Exchange, m.RoutingKey, m.Properties, m.Body} {
 		s.bytes, e.lengths[i] = append(s.bytes, part...), len(part)
 	}
@@ -37,7 +39,7 @@ func (s *Spool[T]) All(yield func(*message.Published, T) bool) {
 			n := e.lengths[i]
 			*part, rest = rest[:n:n], rest[n:]
 		}
-		m.Due, m.Sender = e.due, e.sender
+		m.Due, m.Sender, m.Optional, m.AlsoByName = e.due, e.sender, e.optional, e.alsoByName
 		if !yield(&m, e.note) {
 			return
 		}

@@ -1,0 +1,129 @@
+package gateway
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	amqp10 "github.com/Azure/go-amqp"
+	"github.com/eclipse/paho.golang/paho"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// sendPlain sends a body of AMQP 1.0 as Quarkus does: on a link without an address.
+func (b *strictBroker) sendPlain(to, body string, annotations amqp10.Annotations) {
+	ctx := b.t.Context()
+	conn, err := amqp10.Dial(ctx, "amqp://guest:guest@"+b.Addresses()["amqp"], nil)
+	b.must(err)
+	defer conn.Close()
+	session, err := conn.NewSession(ctx, nil)
+	b.must(err)
+	sender, err := session.NewSender(ctx, "", nil)
+	b.must(err)
+	m := amqp10.NewMessage([]byte(body))
+	m.Properties, m.Annotations = &amqp10.MessageProperties{To: &to}, annotations
+	b.must(sender.Send(ctx, m, nil))
+}
+
+// listen subscribes by MQTT. The result checks that the next payloads are these, in any order.
+func (b *strictBroker) listen(connect *paho.Connect, filter string) (expect func(...string)) {
+	received := make(chan *paho.Publish, 16)
+	c, _ := b.mqtt5(connect, received)
+	_, err := c.Subscribe(b.t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 1}}})
+	b.must(err)
+	return func(want ...string) {
+		b.t.Helper()
+		var got []string
+		for range want {
+			select {
+			case m := <-received:
+				got = append(got, string(m.Payload))
+			case <-time.After(patience):
+				b.t.Fatalf("%s has got only %q of %q", filter, got, want)
+			}
+		}
+		if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+			b.t.Fatalf("%s has got %q, want %q", filter, got, want)
+		}
+	}
+}
+
+func (b *strictBroker) createKafkaTopic(name string) {
+	_, err := b.views.topics.Create(b.t.Context(), topic.Spec{
+		Namespace: "/", Name: name, Partitions: 1, AckPolicy: topic.Retain, Durable: true, Implicit: topic.ImplicitKafka,
+	})
+	b.must(err)
+}
+
+func TestAPlainNameReachesEachProtocolOnce(t *testing.T) {
+	b := launchConnected(t, nil)
+	for _, c := range []struct {
+		name, filter string
+		annotations  amqp10.Annotations
+	}{
+		{"plain", "plain", nil}, {"late", "late", amqp10.Annotations{"x-opt-delivery-delay": 1}}, {"shop.orders", "#", nil},
+	} {
+		b.createKafkaTopic(c.name)
+		b.declare("for-"+c.name, nil)
+		b.must(b.channel().QueueBind("for-"+c.name, c.name, "amq.topic", false, nil))
+		expect := b.listen(&paho.Connect{}, c.filter)
+		b.sendPlain(c.name, "price", c.annotations)
+		b.wantBodies("for-"+c.name, "price")
+		b.wantBodies(c.name, "price")
+		// A session reads each topic in order, so a second copy would come before one of these.
+		b.must(b.produce(&kgo.Record{Topic: c.name, Value: []byte("end of the topic")}))
+		b.sendPlain("topic://"+c.name, "end of amq.topic", nil)
+		expect("price", "end of the topic", "end of amq.topic")
+
+		fetched := b.kafka(kgo.ConsumeTopics(c.name)).PollRecords(t.Context(), 1)
+		if b.must(fetched.Err()); fetched.Records()[0].Key != nil {
+			t.Errorf("the record in %s has the key %q", c.name, fetched.Records()[0].Key)
+		}
+	}
+}
+
+// permitDevice returns the login of a user who has rights on amq.topic only.
+func (b *strictBroker) permitDevice() *paho.Connect {
+	b.manage("PUT", "users/device", `{"password":"secret","tags":""}`)
+	b.manage("PUT", "permissions/%2F/device", `{"configure":"","write":"^amq.topic$","read":"^amq.topic$"}`)
+	return &paho.Connect{Username: "device", UsernameFlag: true, Password: []byte("secret"), PasswordFlag: true}
+}
+
+func TestAPlainNameOfDevicesDeclaresNoQueue(t *testing.T) {
+	b := launchConnected(t, nil)
+	for _, c := range [][3]string{{"alerts", "alerts", "alerts"}, {"news", "news/#", "news/eu"}, {"dev.cmd", "dev/cmd", "dev/cmd"}} {
+		name, filter, published := c[0], c[1], c[2]
+		expect := b.listen(b.permitDevice(), filter)
+		b.sendPlain(name, "1", nil)
+		if _, err := b.views.topics.Find("/", name); err == nil {
+			t.Errorf("there is a queue %s", name)
+		}
+		b.publishMQTT(published, "2")
+		b.sendPlain(name, "3", nil)
+		expect("1", "2", "3")
+	}
+}
+
+func TestAPlainNameReachesADeviceWithoutARightOnALaterKafkaTopic(t *testing.T) {
+	b := launchConnected(t, nil)
+	device := b.listen(b.permitDevice(), "cmd")
+	b.createKafkaTopic("cmd")
+	lamp := b.listen(&paho.Connect{}, "cmd/lamp")
+	b.sendPlain("cmd", "for all", nil)
+	b.sendPlain("cmd", "for the lamp", amqp10.Annotations{"x-record-key": "lamp"})
+	device("for all")
+	lamp("for the lamp")
+	b.wantBodies("cmd", "for all", "for the lamp")
+}
+
+func TestAPlainNameReachesDevicesBesideATopicThatIsClosedToThem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.createKafkaTopic("prices")
+	b.alter("prices", topic.ConfigMQTT, new("false"))
+	expect := b.listen(&paho.Connect{}, "prices")
+	b.sendPlain("prices", "3", nil)
+	expect("3")
+	b.wantBodies("prices", "3")
+}
