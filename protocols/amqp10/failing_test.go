@@ -41,23 +41,37 @@ func TestAFailingMessageLetsTheOthersPassInEveryQueueOfALink(t *testing.T) {
 	}
 }
 
+func TestAFailingMessageLetsTheOthersPassWhoeverHasUsedTheNameBefore(t *testing.T) {
+	t.Parallel()
+	for _, by := range usersOfNames {
+		b := startBroker(t)
+		b.useName("x", by)
+		l := b.sender(b.session(), "x")
+		b.relay(l, "x", "bad", nil)
+		b.relay(l, "x", "good", nil)
+		b.jmsClient("a").subscribe("x", oneByOne(amqp.ReceiverOptions{SourceCapabilities: []string{"queue"}})).passes(10)
+	}
+}
+
 func TestAPolicyGivesASubscriptionADeliveryLimit(t *testing.T) {
 	t.Parallel()
-	b := startBroker(t)
-	b.declare("dead", nil)
-	b.bind("amq.fanout", "", "dead")
-	c := b.jmsClient("a")
-	s := c.subscribe("x", oneByOne(durably("s")))
-	var keys message.TableBuilder
-	keys.Int64("delivery-limit", 2)
-	keys.Text("dead-letter-exchange", "amq.fanout")
-	definition, err := keys.Table()
-	b.check(err)
-	_, err = b.router.Policies().Put(b.ctx, policy.Policy{Vhost: "/", Name: "p", Pattern: "^jms", ApplyTo: "queues", Definition: definition})
-	b.check(err)
-	c.publish("x", "bad", "good")
-	s.passes(3)
-	b.ready("dead", 1)
+	for _, o := range []amqp.ReceiverOptions{durably("s"), fleetingly("s")} {
+		b := startBroker(t)
+		b.declare("dead", nil)
+		b.bind("amq.fanout", "", "dead")
+		c := b.jmsClient("a")
+		s := c.subscribe("x", oneByOne(o))
+		var keys message.TableBuilder
+		keys.Int64("delivery-limit", 2)
+		keys.Text("dead-letter-exchange", "amq.fanout")
+		definition, err := keys.Table()
+		b.check(err)
+		_, err = b.router.Policies().Put(b.ctx, policy.Policy{Vhost: "/", Name: "p", Pattern: `^(amq\.gen-)?jms\.`, ApplyTo: "queues", Definition: definition})
+		b.check(err)
+		c.publish("x", "bad", "good")
+		s.passes(3)
+		b.ready("dead", 1)
+	}
 }
 
 func TestAnAnswerToAVanishedTemporaryQueueCommits(t *testing.T) {

@@ -157,7 +157,11 @@ func (l *link) declareOwnQueue(t *wire.Terminus, why queue.Purpose) (name string
 	if t.Dynamic && t.Address != "" {
 		return "", raise(wire.InvalidField, "a dynamic terminus has no address")
 	}
-	name = drawName(drawnPrefix)
+	prefix := drawnPrefix
+	if why == queue.ForSubscription {
+		prefix += "jms." // so that a policy can tell it from the temporary queues
+	}
+	name = drawName(prefix)
 	if _, err := l.s.c.declare(queue.Declaration{Name: name, Exclusive: true, ServerNamed: true, Purpose: why}); err != nil {
 		return "", err
 	}

@@ -57,6 +57,7 @@ func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
 	}
 	r, err := parseImposed(t.Name, args, AppliedTo(t), standard)
 	r.topic = t
+	r.retry.backsOff = r.retry.backsOff || !t.IsDeclared() // no argument or policy could choose
 	if t.Imposed() != nil {
 		r.earlierTTLs = parseTTLSteps(t.Imposed().TTLs)
 	}

@@ -5,6 +5,7 @@ import "github.com/polylog-broker/polylog/logstore/revision"
 // A requeued message comes before all others, so one that always fails would stop its consumer for
 // good. JMS applications count on their broker to prevent that. In a queue that the broker has
 // declared for a link, such a message therefore becomes a delayed retry, which loses nothing.
+// The same holds in a topic of Kafka or MQTT, whose producer may have come before the link.
 
 const (
 	// backoffAfter is the number of failures after which Artemis ends a message.
@@ -15,7 +16,7 @@ const (
 )
 
 // BackOff makes the messages wait that keep failing at this holder, in the queues that the broker
-// has declared for links. It is called before the holder is used.
+// has declared for links, and in topics. It is called before the holder is used.
 func (h *Holder) BackOff() { h.backsOff = true }
 
 // delays reports whether a requeued message waits for a retry. failed includes this return.

@@ -1,6 +1,10 @@
 package queue
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
 
 func (s *stand) declareFor(why Purpose, name string, args ...any) {
 	s.t.Helper()
@@ -67,6 +71,25 @@ func TestOnlyTheQueuesAndHoldersOfLinksBackOff(t *testing.T) {
 			t.Errorf("%s: %d messages wait", name, got)
 		}
 	}
+}
+
+func TestAMessageThatWaitsInATopicSurvivesItsAdoption(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	_, err := s.topics.Create(t.Context(), topic.Spec{
+		Namespace: "/", Name: "q", Partitions: 1, AckPolicy: topic.Retain, Durable: true, Implicit: topic.ImplicitKafka,
+	})
+	s.check(err)
+	s.publish("q", "bad")
+	h := s.holder("h")
+	h.BackOff()
+	s.returnFirst(h, Rejected, 10)
+	s.declare("q")
+	if n := s.find("q").Delayed(); n != 1 {
+		t.Errorf("%d messages wait", n)
+	}
+	s.retryAfter(s.v.NewRetrier(), 1001)
+	s.expectWaiting(1, 0)
 }
 
 func TestOnlyANewSubscriptionTakesADeliveryLimitFromAPolicy(t *testing.T) {

@@ -124,7 +124,8 @@ func (v *View) countWaiting(prefix string) (n int64) {
 
 // Delayed returns how many messages wait for a retry. They are neither ready nor unacknowledged.
 func (q *Queue) Delayed() int64 {
-	if r := q.rules(); !r.retry.enabled() && !r.retry.backsOff && r.topic.Imposed() == nil { // a former policy may have delayed some
+	// Some may wait from the time of a former policy, or from before an adoption.
+	if r := q.rules(); !r.retry.enabled() && !r.retry.backsOff && r.topic.Imposed() == nil && !r.topic.Adopted {
 		return 0
 	}
 	return q.v.countWaiting(ofTopic(retryPrefix, q.t.ID))
