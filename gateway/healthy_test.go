@@ -37,6 +37,9 @@ func TestJobsThatHavePassedADelayQueueAreNoFailures(t *testing.T) {
 	}{
 		{"timer", "jobs", "jobs", false},
 		{"mail.delay.5000", "mail", "", false},
+		{"later", "no-worker-yet", "", false},
+		{"drained.delay", "invoices", "drained.delay", false},
+		{"retry-payments", "payments.dlq", "retry-payments", true},
 		{"slow", "too-late", "slow too-late", true},
 		{"never-started", "dead", "", true},
 	} {
@@ -60,6 +63,18 @@ func TestJobsThatHavePassedADelayQueueAreNoFailures(t *testing.T) {
 	b.awaitAnswer("GET", "polylog/dead-letters/%2F", `"name":"jobs"`)
 	b.manage("DELETE", "polylog/topics/%2F/jobs/dead-letters", "")
 	b.wantBodies("jobs", "job", "job")
+}
+
+func TestAJobThatAnOperatorRemovesMakesNoOtherAFailure(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.declare("work", nil)
+	b.declare("timer", amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"})
+	b.confirmed("", "timer", text("unwanted"))
+	b.manage("POST", "queues/%2F/timer/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`)
+	b.confirmed("", "timer", amqp091.Publishing{Body: []byte("job"), Expiration: "1"})
+	b.messages("work", 1)
+	b.manage("DELETE", "polylog/topics/%2F/work/dead-letters", "")
+	b.wantBodies("work", "job")
 }
 
 func TestPurgeTellsOfAllThatItDestroys(t *testing.T) {

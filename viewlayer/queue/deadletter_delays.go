@@ -15,12 +15,15 @@ import (
 // delayName matches what frameworks and their users call such queues.
 var delayName = regexp.MustCompile(`(?i:delay|retry)|(^|[^aA])(?i:wait)`)
 
+// failureName matches what users call a queue for dead letters.
+var failureName = regexp.MustCompile(`(?i)(^|[^a-z])(dead|dl[qx]|errors?|fail(ed|ures?)|expired|poison|parking|morgue)([^a-z]|$)|(?i:deadletter)|[a-z](?-i:DL[QX]|Dl[qx])`)
+
 // hasHadWorkers reports whether a queue has ever had a consumer, or a client has settled its
-// messages on this node. An operator who gets messages and requeues them is no worker. The key of a
-// polled queue does not count, or one job that an operator removes would end a delay queue.
+// messages on this node. That client may be an operator who removes a job, so it does not count in
+// a queue that is named like a delay queue.
 func (v *View) hasHadWorkers(t *topic.Topic) bool {
 	n := t.Counts()
-	return v.hasHadConsumer(t) || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0
+	return v.hasHadConsumer(t) || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0 && !delayName.MatchString(t.Name)
 }
 
 // IsDelayQueue reports whether a queue's messages wait for their TTL, and not for a consumer.
@@ -32,18 +35,26 @@ func (v *View) IsDelayQueue(t *topic.Topic) bool {
 	return err == nil && r.letters.exchange != nil && (r.ttl != never || delayName.MatchString(t.Name))
 }
 
-// HasOnlyWaited reports whether the last death of a message in a queue was the end of a delay. A
-// message that has expired because its workers never started has failed. It lies in a queue
-// without workers, which tells it from a delayed job.
+// HasOnlyWaited reports whether the last death of a message in a queue may have been the end of a
+// delay. Failures get dropped, so an expiry counts as one only on evidence: the origin has had a
+// consumer, or the message lies in a queue that is named for failures and that nobody works on.
 func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool {
 	if death == nil || in.Undelivered || death.Reason != message.Expired.String() {
 		return false
 	}
-	// A delay queue with x-expires is soon deleted.
-	if origin, err := v.topics.Find(in.Namespace, death.Queue); err == nil && v.hasHadWorkers(origin) {
-		return false
+	isForFailures, isNamedDelay := failureName.MatchString(in.Name), delayName.MatchString(death.Queue)
+	// A delay queue with x-expires is soon deleted. An operator may have drained one with a consumer.
+	if origin, err := v.topics.Find(in.Namespace, death.Queue); err == nil && (v.hasHadConsumer(origin) || origin.MovedTo != "") {
+		return isNamedDelay && !isForFailures
 	}
-	return countsPolls(in) || v.hasPolledKey(in.ID) || v.hasHadWorkers(in) || delayName.MatchString(death.Queue) || v.IsDelayQueue(in)
+	if !isForFailures || isNamedDelay {
+		return true
+	}
+	if countsPolls(in) || v.hasPolledKey(in.ID) || v.hasHadWorkers(in) || v.IsDelayQueue(in) {
+		return true
+	}
+	isRead, err := v.hasReaders(in)
+	return isRead || err != nil
 }
 
 // DropFailed is DropLetters, but spares the messages that have only passed a delay queue, unless
@@ -53,13 +64,21 @@ func (q *Queue) DropFailed(ctx context.Context, which Letters) (int64, error) {
 		return q.DropLetters(ctx, which)
 	}
 	var converter message.Converter
+	var judged message.DeathSummary // most letters have the origin and the reason of the one before
+	var waited bool
 	hasFailed := func(it *item) bool {
 		var letter message.Delivered
 		if converter.ToAMQP(it.rec, it.ts, message.Origin{}, &letter) != nil {
 			return false
 		}
 		death, isLetter := message.LastDeath(&letter)
-		return isLetter && death.Matches("", which.Reason) && !q.v.HasOnlyWaited(q.Topic(), &death)
+		if !isLetter || !death.Matches("", which.Reason) {
+			return false
+		}
+		if death.Queue != judged.Queue || death.Reason != judged.Reason {
+			judged, waited = death, q.v.HasOnlyWaited(q.Topic(), &death)
+		}
+		return !waited
 	}
 	done, err := redrive{Letters: which, drops: true, chosen: hasFailed, why: topic.EndRemoved, how: topic.Dropped}.run(ctx, q, "drop")
 	return done.Moved, err

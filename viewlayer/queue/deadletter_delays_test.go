@@ -10,13 +10,34 @@ import (
 func TestADelayQueueIsKnownByItsNameAfterAnEmptyGet(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
-	s.declare("target")
+	s.declare("dead")
 	for origin, want := range map[string]bool{"jobs.delay": true, "wait-5s": true, "awaiting-payment": false} {
-		s.declare(origin, lettersTo("target", argMessageTTL, 1)...)
+		s.declare(origin, lettersTo("dead", argMessageTTL, 1)...)
 		s.find(origin).t.Count(topic.GotNothing, 1)
 		death := &message.DeathSummary{Queue: origin, Reason: message.Expired.String()}
-		if got := s.v.HasOnlyWaited(s.find("target").t, death); got != want {
+		if got := s.v.HasOnlyWaited(s.find("dead").t, death); got != want {
 			t.Errorf("a message from %s has only waited: %t", origin, got)
+		}
+	}
+}
+
+func TestAnExpiryIsAFailureOnlyOnEvidence(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.v.AttachReaders(func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+		if topics[0].Name == "errors-of-a-group" {
+			need(topics[0], 0, 0)
+		}
+		return nil
+	})
+	death := &message.DeathSummary{Queue: "timer", Reason: message.Expired.String()}
+	for in, want := range map[string]bool{
+		"work": true, "deadlines": true, "handlx": true, "errors-of-a-group": true,
+		"dead": false, "orders.DLQ": false, "ordersDLQ": false, "orders_error": false, "myDeadLetters": false,
+	} {
+		s.declare(in)
+		if got := s.v.HasOnlyWaited(s.find(in).t, death); got != want {
+			t.Errorf("a message in %s has only waited: %t", in, got)
 		}
 	}
 }
@@ -27,33 +48,33 @@ func TestAWorkerThatPollsIsKnownAfterARestart(t *testing.T) {
 		isWorker bool
 		use      func(*stand, *Holder)
 	}{
-		"an empty get": {true, func(s *stand, h *Holder) { s.tryGet("work", h) }},
+		"an empty get": {true, func(s *stand, h *Holder) { s.tryGet("failed-payments", h) }},
 		"an ack": {true, func(s *stand, h *Holder) {
-			s.publish("work", "job")
-			s.check(h.Settle(s.t.Context(), []Lease{s.get("work", h).lease}))
+			s.publish("failed-payments", "job")
+			s.check(h.Settle(s.t.Context(), []Lease{s.get("failed-payments", h).lease}))
 		}},
 		"an operator's look": {false, func(s *stand, h *Holder) {
-			s.publish("work", "job")
-			s.get("work", h)
+			s.publish("failed-payments", "job")
+			s.get("failed-payments", h)
 			s.check(h.Close(s.t.Context(), ChannelClosed))
 		}},
 	} {
 		s := newStand(t)
-		s.declare("work")
+		s.declare("failed-payments")
 		c.use(s, s.holder("worker"))
 		_, err := s.v.Sweep(t.Context())
 		s.check(err)
 
 		_, restarted := s.open("n2")
 		death := &message.DeathSummary{Queue: "timer", Reason: message.Expired.String()}
-		if got := restarted.HasOnlyWaited(findIn(t, restarted, "work").t, death); got != c.isWorker {
+		if got := restarted.HasOnlyWaited(findIn(t, restarted, "failed-payments").t, death); got != c.isWorker {
 			t.Errorf("after %s, a job has only waited: %t", name, got)
 		}
-		fromWork := &message.DeathSummary{Queue: "work", Reason: death.Reason}
-		if c.isWorker && !restarted.HasOnlyWaited(findIn(t, restarted, "work").t, fromWork) {
+		fromWork := &message.DeathSummary{Queue: "failed-payments", Reason: death.Reason}
+		if c.isWorker && !restarted.HasOnlyWaited(findIn(t, restarted, "failed-payments").t, fromWork) {
 			t.Errorf("after %s, the stored key turns a queue's delayed jobs into failures", name)
 		}
-		_, err = s.v.Delete(t.Context(), "/", "work", "", false, false)
+		_, err = s.v.Delete(t.Context(), "/", "failed-payments", "", false, false)
 		s.check(err)
 		s.expectNoUseKeys()
 	}
