@@ -8,6 +8,7 @@ import (
 	"github.com/Azure/go-amqp"
 
 	"github.com/polylog-broker/polylog/viewlayer/delay"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func TestDeliveryTimeHoldsAMessageBackAcrossAPowerCut(t *testing.T) {
@@ -67,7 +68,7 @@ func TestADelayDoesNotCarryATTLBeyondTheAbsoluteExpiryTime(t *testing.T) {
 	began := time.Now().Truncate(time.Second)
 	b := startBroker(t, func(o *Options) { o.Now = func() time.Time { return began } })
 	l := b.sender(b.session(), "q")
-	cases := []struct{ ttl, expiry, want time.Duration }{{5, 5, 3}, {5, 9, 5}, {1, 1, 0}, {5, 0, 5}, {0, 5, 0}} // in hours
+	cases := []struct{ ttl, expiry, want time.Duration }{{5, 5, 3}, {5, 9, 5}, {1, 1, 0}, {5, 0, 5}, {0, 5, 3}, {0, 0, 0}} // in hours
 	for _, c := range cases {
 		m := amqp.NewMessage([]byte("offer"))
 		m.Header, m.Annotations = &amqp.MessageHeader{TTL: c.ttl * time.Hour}, amqp.Annotations{"x-opt-delivery-time": began.Add(time.Hour)}
@@ -77,7 +78,7 @@ func TestADelayDoesNotCarryATTLBeyondTheAbsoluteExpiryTime(t *testing.T) {
 		b.check(l.Send(b.ctx, m, nil))
 	}
 	b.releaseAt(began.Add(2 * time.Hour)) // an hour late
-	r := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{Credit: 5})
+	r := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{Credit: 6})
 	for _, c := range cases {
 		if got := b.expectBody(r, "offer").Header.TTL; got != c.want*time.Hour {
 			t.Errorf("%d: the TTL is %v", c, got)
@@ -91,14 +92,26 @@ func TestAWaitingReceiverGetsNoMessageThatExpiredDuringItsDelay(t *testing.T) {
 	b := startBroker(t, func(o *Options) { o.Now = func() time.Time { return sent } })
 	l := b.sender(b.session(), "q")
 	r := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{Credit: 2})
-	for _, ttl := range []time.Duration{time.Minute, 5 * time.Hour} {
-		m := amqp.NewMessage([]byte(ttl.String()))
-		m.Header, m.Properties = &amqp.MessageHeader{TTL: ttl}, &amqp.MessageProperties{AbsoluteExpiryTime: new(sent.Add(ttl))}
+	for _, c := range []struct{ ttl, life time.Duration }{{time.Minute, time.Minute}, {0, time.Minute}, {5 * time.Hour, 5 * time.Hour}} {
+		m := amqp.NewMessage([]byte(c.life.String()))
+		m.Header, m.Properties = &amqp.MessageHeader{TTL: c.ttl}, &amqp.MessageProperties{AbsoluteExpiryTime: new(sent.Add(c.life))}
 		m.Annotations = amqp.Annotations{"x-opt-delivery-time": sent.Add(2 * time.Minute)}
 		b.check(l.Send(b.ctx, m, nil))
 	}
 	b.releaseAt(time.Now())
 	b.expectBody(r, 5*time.Hour)
+}
+
+func TestADelayedMessageForATopicNeedsNoSubscriber(t *testing.T) {
+	t.Parallel()
+	for to, isKept := range map[string]bool{"topic://news": false, "/exchanges/amq.topic/news": true} {
+		b := startBroker(t)
+		b.relay(b.sender(b.session(), ""), to, "late", amqp.Annotations{"x-opt-delivery-delay": 1000})
+		b.releaseAt(time.Now().Add(time.Hour))
+		if b.hasQueue(topic.UndeliveredName) != isKept {
+			t.Errorf("the message for %s is kept: %t", to, !isKept)
+		}
+	}
 }
 
 // releaseAt routes the delayed messages that are due at a time.

@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -38,7 +39,8 @@ type step struct {
 	moved map[string]*record.Builder // by the key of their next shard
 	// deleted and unstorable count the due envelopes whose topic is gone, or which have an error.
 	deleted, unstorable int64
-	held                int // due envelopes that have to wait for an import
+	unheard             int64 // due envelopes that need no queue, and have none
+	held                int   // due envelopes that have to wait for an import
 	messages            publish.Gathering
 	route               exchange.Route
 	headers             []record.RecordHeader
@@ -78,6 +80,7 @@ func (st *step) run(ctx context.Context, inbox logstore.Shard) error {
 	st.released.Add(int64(released))
 	st.dropped.Add(int64(st.due.Len() - released - st.held))
 	st.opts.Topics.End(topic.EndDeleted, topic.Dropped, st.deleted)
+	st.opts.Topics.End(topic.EndNoQueue, topic.Dropped, st.unheard)
 	st.opts.Topics.End(topic.EndRefused, topic.Lost, st.unstorable)
 	return nil
 }
@@ -261,6 +264,10 @@ func (st *step) open(envelope record.Record, now int64) (routed bool, err error)
 		return true, st.messages.Add(st.route.Queues, &st.route.Message, now)
 	}
 	e, err := publish.OpenEnvelope(envelope)
+	if e.Message.Optional && bytes.Equal(e.Exchange, e.Message.Exchange) { // a topic has no subscribers
+		st.unheard++
+		return false, nil
+	}
 	e.Message = st.route.Message
 	if e.Message.WithBCC != nil {
 		e.Message.Properties = e.Message.WithBCC // a redrive routes by those keys too

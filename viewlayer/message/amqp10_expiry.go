@@ -10,11 +10,11 @@ import (
 // A TTL counts from a message's arrival in its queue, which a delay puts off. JMS counts it from
 // the send, and gives the message that end as its absolute-expiry-time.
 
-// ShortenTTL lowers the TTL of a message whose delay is over, so that it ends no later than the
-// message's absolute-expiry-time. A message that lacks either stays as it is.
+// ShortenTTL gives a message whose delay is over a TTL that ends no later than its
+// absolute-expiry-time. A message without that time stays as it is.
 func (m *Published) ShortenTTL(nowMillis int64) (err error) {
 	var p Properties
-	if !bytes.Contains(m.Properties, sectionsEntry) || p.Parse(m.Properties) != nil || !p.Has(FlagExpiration) {
+	if !bytes.Contains(m.Properties, sectionsEntry) || p.Parse(m.Properties) != nil {
 		return nil
 	}
 	var seen headersSeen
@@ -23,8 +23,12 @@ func (m *Published) ShortenTTL(nowMillis int64) (err error) {
 	if !kept.open(seen.sections, nil, &p, m.Body) {
 		return nil
 	}
-	ttl, _ := ParseExpiration(p.Expiration)
+	ttl := int64(TTLMax)
+	if p.Has(FlagExpiration) {
+		ttl, _ = ParseExpiration(p.Expiration)
+	}
 	if kept.expiresBy(nowMillis + ttl) {
+		p.Flags |= FlagExpiration
 		p.Expiration = strconv.AppendInt(nil, max(0, kept.expiry-nowMillis), 10)
 		m.Properties, err = p.AppendTo(nil)
 	}
