@@ -94,6 +94,8 @@ type Gateway struct {
 	surveyed  atomic.Pointer[[]stats.Problem] // nil before the first survey
 	logged    loggedProblems
 
+	localLoginLogged atomic.Bool // see findLocalLogins
+
 	loops     sync.WaitGroup // of maintain.go
 	stopLoops context.CancelFunc
 }

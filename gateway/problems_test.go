@@ -214,7 +214,7 @@ func TestGuestThroughAProxyIsAProblem(t *testing.T) {
 	b.awaitProblem("proxy", `the loopback-only user "guest"`)
 }
 
-func TestLocalLoginBesideOpenDefaultsIsAProblem(t *testing.T) {
+func TestLocalLoginBesideOpenDefaultsIsToldOf(t *testing.T) {
 	t.Parallel()
 	const ann = "[{name: ann, password: ann}]"
 	for _, c := range []struct {
@@ -240,10 +240,18 @@ func TestLocalLoginBesideOpenDefaultsIsAProblem(t *testing.T) {
 				b.must(b.kafka().Ping(t.Context()))
 			}
 			b.awaitNoProblems()
-			if b.dial("ann:ann"); c.ways != "" {
+			b.dial("ann:ann")
+			if c.ways != "" && c.set["users"] != "" {
 				b.awaitProblem("local-login", c.ways)
-			} else if b.look(); len(b.problems()) > 0 {
+				return
+			}
+			b.look()
+			if b.look(); len(b.problems()) > 0 {
 				t.Errorf("the problems are %+v", b.problems())
+			}
+			warnings := b.logs.FilterMessageSnippet("connects from this machine").FilterMessageSnippet(c.ways).Len()
+			if warnings != min(len(c.ways), 1) {
+				t.Errorf("the log has %d warnings", warnings)
 			}
 		})
 	}

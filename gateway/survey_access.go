@@ -40,6 +40,9 @@ func (g *Gateway) findOldPasswords(l *problemList) {
 // findLocalLogins finds a client that may have come through a TCP proxy, while local clients need
 // no secret. Nothing in AMQP or MQTT gives such a proxy away. But a client that is really local has
 // no need to log in as a user.
+//
+// Many do so anyway, so with the default guest the log says it once. An operator who has replaced
+// guest expects every client to need a secret, and gets a problem.
 func (g *Gateway) findLocalLogins(l *problemList) {
 	ways := g.defaultLocalLogins()
 	if len(ways) == 0 || len(g.plan.proxies) > 0 {
@@ -48,10 +51,17 @@ func (g *Gateway) findLocalLogins(l *problemList) {
 	near := g.nearIf(g.plan.guess.guest)
 	for _, c := range g.clients.Clients() {
 		hasSecret := !slices.Contains([]string{"", access.GuestName, access.AnonymousName}, c.User)
-		if hasSecret && stream.IsLocal(c.Conn.RemoteAddr(), near) {
-			l.report("local-login", problem.Facts{Name: c.User, Detail: strings.Join(ways, ", or ")})
-			return
+		if !hasSecret || !stream.IsLocal(c.Conn.RemoteAddr(), near) {
+			continue
 		}
+		facts := problem.Facts{Name: c.User, Detail: strings.Join(ways, ", or ")}
+		if !g.views.logins.HasDefaultGuest() {
+			l.report("local-login", facts)
+		} else if !slices.Contains(l.accepted, "local-login") && !g.localLoginLogged.Swap(true) {
+			k := problem.Find("local-login")
+			g.log.Warn(k.Say(facts) + " " + k.Step)
+		}
+		return
 	}
 }
 
