@@ -67,14 +67,14 @@ func TestJobsThatHavePassedADelayQueueAreNoFailures(t *testing.T) {
 
 func TestAJobThatAnOperatorRemovesMakesNoOtherAFailure(t *testing.T) {
 	b := launchConnected(t, nil)
-	b.declare("work", nil)
-	b.declare("timer", amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"})
+	b.declare("jobs", nil)
+	b.declare("timer", amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "jobs"})
 	b.confirmed("", "timer", text("unwanted"))
 	b.manage("POST", "queues/%2F/timer/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`)
 	b.confirmed("", "timer", amqp091.Publishing{Body: []byte("job"), Expiration: "1"})
-	b.messages("work", 1)
-	b.manage("DELETE", "polylog/topics/%2F/work/dead-letters", "")
-	b.wantBodies("work", "job")
+	b.messages("jobs", 1)
+	b.manage("DELETE", "polylog/topics/%2F/jobs/dead-letters", "")
+	b.wantBodies("jobs", "job")
 }
 
 func TestPurgeTellsOfAllThatItDestroys(t *testing.T) {

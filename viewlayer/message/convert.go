@@ -50,7 +50,7 @@ type Published struct {
 	Sender *Sender
 	// Optional says that the message is for whoever subscribes, so it needs no queue.
 	Optional bool
-	// AlsoByName says that the topic which the routing key names gets the message, as if it were bound.
+	// AlsoByName says that the topic named like the routing key gets the message, as if it were bound.
 	AlsoByName bool
 }
 
