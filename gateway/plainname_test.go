@@ -97,7 +97,7 @@ func TestAPlainNameOfDevicesDeclaresNoQueue(t *testing.T) {
 		name, filter, published := c[0], c[1], c[2]
 		expect := b.listen(b.permitDevice(), filter)
 		b.sendPlain(name, "1", nil)
-		if _, err := b.views.topics.Find("/", name); err == nil {
+		if found, err := b.views.topics.Find("/", name); err == nil && !found.IsMQTT() {
 			t.Errorf("there is a queue %s", name)
 		}
 		b.publishMQTT(published, "2")

@@ -82,7 +82,7 @@ func (c *connection) resolve(n naming, before earlier) (address, error) {
 	}
 	switch {
 	case err == nil && a.isGuess && meant.key == a.key && meant.feed == "":
-		return c.weigh(a, n, before == wasTopic || !meant.isQueue()), nil
+		return c.weigh(a, n, before == wasTopic || !meant.isQueue())
 	case c.isInUse(a):
 		if a.isQueue() {
 			a.feed = meant.feed
@@ -98,11 +98,11 @@ func (c *connection) resolve(n naming, before earlier) (address, error) {
 
 // weigh decides between a queue and the topic of its name, for a client that has not said which it
 // means. isTopic says that the name's form or the link's past speaks for the topic.
-func (c *connection) weigh(asQueue address, n naming, isTopic bool) address {
+func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, error) {
 	names, name := c.names(), asQueue.key
 	stored := names.Find(name)
 	if stored != nil && c.srv.o.Queues.IsTaken(stored) {
-		return asQueue
+		return asQueue, nil
 	}
 	wasKnown := isTopic
 	isTopic = isTopic || names.IsKey(name) || names.Reaches(name, queue.IsSubscription)
@@ -116,18 +116,29 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) address {
 		sessionsRead := isLevel && (stored.IsMQTT() || n.hasKey && !stored.IsClosedToMQTT())
 		isHeard := isTopic || names.HasBindings(name) || !sessionsRead && names.HasSubscribers(name)
 		if !isHeard || !c.mayPublishToTopic(name) {
-			return asQueue
+			return asQueue, nil
 		}
 		asTopic.isBoth, asTopic.isGuess = true, !isTopic
-		return asTopic
+		return asTopic, nil
 	}
 	if !isTopic && (n.isSource && isLevel || !names.IsFilter(name)) {
-		return asQueue
+		return asQueue, nil
+	}
+	// The subscriber may only watch a queue to come, so the message is stored for a later receiver.
+	// A queue would lock devices out of its first level, and MQTT's own topic does not.
+	if !isTopic && stored == nil && isLevel && c.Rights().May(access.Create|access.Put, access.QueueNamed(name)) {
+		if !c.mayPublishToTopic(name) {
+			return asQueue, nil
+		}
+		if err := names.CreateForMQTT(name); err != nil || names.Find(name) == nil {
+			return asQueue, err
+		}
+		return c.weigh(asQueue, n, false)
 	}
 	if !wasKnown {
 		c.srv.o.log.Infof("connection %s: %.*q is taken for a topic, because it has subscribers and no queue", c.name, nameShown, name)
 	}
-	return asTopic
+	return asTopic, nil
 }
 
 func (c *connection) mayPublishToTopic(key string) bool {

@@ -44,6 +44,12 @@ func (n *Names) IsKey(key string) bool {
 // IsFilter reports whether an MQTT session subscribes to the key by name: as NAME or NAME/#.
 func (n *Names) IsFilter(key string) bool { return n.asks(n.Router.subscribersByName, key) }
 
+// CreateForMQTT creates the topic of a first level as a publish of MQTT would. It follows IsFilter.
+func (n *Names) CreateForMQTT(name string) error {
+	_, err := n.Router.createForMQTT(n.Namespace, []byte(name))
+	return err
+}
+
 // HasBindings reports whether a binding matches the key.
 func (n *Names) HasBindings(key string) bool { return n.matches(key, func(*node) bool { return true }) }
 

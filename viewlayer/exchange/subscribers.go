@@ -15,8 +15,10 @@ type Subscribers func(namespace string, routingKey []byte) (*topic.Topic, error)
 func (r *Router) AttachSubscribers(s Subscribers) { r.subscribers = s }
 
 // AttachSubscribersByName tells Names of the sessions whose filter is a topic, or that topic and
-// all below it. It is called before the router is used.
-func (r *Router) AttachSubscribersByName(c Callers) { r.subscribersByName = c }
+// all below it, and how MQTT creates a topic of the log. It is called before the router is used.
+func (r *Router) AttachSubscribersByName(c Callers, create func(namespace string, name []byte) (*topic.Topic, error)) {
+	r.subscribersByName, r.createForMQTT = c, create
+}
 
 // SubscribersChanged returns the operations that belong into the transaction of a new
 // subscription, so that the other nodes of a cluster learn of it before they store a message.
