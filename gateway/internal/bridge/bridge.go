@@ -135,6 +135,7 @@ type vhost struct {
 	mu        sync.Mutex
 	state     state
 	looked    time.Time         // when the last whole look ended
+	heard     time.Time         // when the node last told how its queues are used
 	queues    map[string]*queue // the shared ones
 	temporary tally             // of all twins
 	conflicts map[string]string // the reasons of the last look, by object
@@ -178,6 +179,13 @@ func fatalf(format string, args ...any) error { return fatal{fmt.Errorf(format, 
 func (b *Bridge) Run(ctx context.Context, name string) error {
 	v := b.vhost(name)
 	defer v.releaseAll()
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	for _, w := range bothSides {
+		renewing.Go(func() { v.keepAlive(ctx, w) })
+	}
 	var warned, lockedSince time.Time
 	for {
 		err := v.join(ctx, nil)

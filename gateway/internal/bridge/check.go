@@ -1,7 +1,6 @@
 package bridge
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -74,7 +73,7 @@ func (f *Findings) note(views [2]*view, vhost string) {
 			if q.AutoDelete {
 				f.AutoDelete = append(f.AutoDelete, named(name))
 			}
-			if bytes.Contains(q.Arguments, []byte(`"x-expires"`)) {
+			if expiresArgument(q) > 0 {
 				f.Expiring = append(f.Expiring, named(name))
 			}
 		case c != unjoined, IsOwn(name):

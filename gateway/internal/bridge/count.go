@@ -1,7 +1,7 @@
 package bridge
 
 import (
-	"bytes"
+	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -29,10 +29,11 @@ type queue struct {
 	name string
 	*tally
 	traits
+	lease
 	counts  [2]count // without the command's own consumers
 	isFresh [2]bool  // the count is of the last look
 	counted time.Time
-	active  time.Time // when it was new, or last had consumers
+	active  time.Time // when it was new, last had consumers, or was last used here
 
 	own             [2]own
 	flow            flow
@@ -53,7 +54,8 @@ type queue struct {
 // traits are what the declaration and the policies of a queue mean for its pump.
 type traits struct {
 	isQuorum, isAutoDelete, isSingleActive bool
-	expires, hasTTL, dropsReturned         bool
+	expires                                time.Duration // 0 if it does not
+	hasTTL, dropsReturned                  bool
 	isUnread                               bool // the node has yet to tell the last three
 }
 
@@ -73,6 +75,9 @@ func (o *own) settle(at time.Time) {
 // note takes a count that began at a time. It keeps the last number of consumers if the command's
 // own may have changed since.
 func (q *queue) note(w where, n count, began time.Time) {
+	if n.consumers > 0 || n.exists && w == there { // the source takes a count for a use
+		q.noteRenewal(w, began)
+	}
 	o := q.own[w]
 	q.isFresh[w] = !n.exists || !o.isChanging && !began.Before(o.settled)
 	for _, isOwn := range []bool{o.consumes, o.holds} {
@@ -92,12 +97,8 @@ func (q *queue) note(w where, n count, began time.Time) {
 // count brings the shared queues up to date, and returns those whose counts are new on both sides.
 func (s *session) count(views [2]*view) ([]*queue, error) {
 	counted, asked := s.chooseCounts(views)
-	names := make([]string, len(asked))
-	for i, q := range asked {
-		names[i] = q.name
-	}
 	began := time.Now()
-	counts, err := s.counter.count(names)
+	counts, err := s.counter.count(namesOf(asked))
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +106,7 @@ func (s *session) count(views [2]*view) ([]*queue, error) {
 	defer s.mu.Unlock()
 	s.idleLook = lookEvery
 	for i, q := range asked {
-		if !q.expires && q.counted.After(s.began) {
+		if q.expires == 0 && q.counted.After(s.began) {
 			s.idleLook = max(s.idleLook, began.Sub(q.counted))
 		}
 		q.note(there, counts[i], began)
@@ -126,9 +127,11 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 			}
 		}
 	}
+	s.heard = views[here].began
 	var idle []*queue
 	for name, q := range s.queues {
 		s.noteLostHolds(q)
+		q.noteUse(views)
 		hadConsumers := q.counts[here].consumers > 0
 		q.isFresh[there] = false
 		if listed := views[here].queues[name]; views[here].classes[name] == shared {
@@ -137,7 +140,7 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 		} else {
 			q.note(here, count{}, views[here].began)
 			if listed := views[there].queues[name]; listed != nil {
-				q.expires = q.expires || bytes.Contains(listed.Arguments, []byte(`"x-expires"`))
+				q.expires = cmp.Or(q.expires, expiresArgument(listed))
 			}
 		}
 		switch {
@@ -147,8 +150,7 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 			if !q.counts[here].exists && q.pump == nil && !q.own[here].holds && !q.own[there].holds {
 				delete(s.queues, name)
 			}
-		// A count would keep it from expiring, so the API's late list must show a consumer first.
-		case q.expires && time.Since(q.active) > youngTime && q.pump == nil && s.consumed != nil && !s.consumed[name]:
+		case s.isLeftToExpire(q):
 			q.counts[there].exists, q.counts[there].consumers = true, 0
 			known = append(known, q)
 		case q.pump != nil && !q.pump.isIdle(), q.isAutoDelete, q.counts[here].ready > 0, !q.counts[here].exists, q.counted.Before(s.began),
@@ -162,11 +164,19 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 	return known, append(asked, idle[:min(len(idle), idleCounts)]...)
 }
 
+// isLeftToExpire reports whether the source must not be asked about a queue. A count would keep it
+// from expiring, so the API's late list must show a consumer first. A queue that a client has just
+// deleted here needs a count for its deletion.
+func (s *session) isLeftToExpire(q *queue) bool {
+	return q.expires > 0 && time.Since(q.active) > youngTime && (q.pump == nil || q.pump.from == here) &&
+		s.consumed != nil && !s.consumed[q.name] && (q.counts[here].exists || q.mayHaveExpired(here))
+}
+
 // traitsOf reads a queue of the node, whose policies are those of the source.
 func traitsOf(q *importapi.Queue) traits {
 	return traits{
 		isQuorum: q.Type == "quorum", isAutoDelete: q.AutoDelete, isSingleActive: hasSingleActiveConsumer(q),
-		expires: q.Expires, hasTTL: q.HasTTL, dropsReturned: q.DropsReturned,
+		expires: time.Duration(q.ExpiresMillis) * time.Millisecond, hasTTL: q.HasTTL, dropsReturned: q.DropsReturned,
 	}
 }
 
@@ -184,7 +194,10 @@ func (s *session) usageOf(w where, name string) usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := s.queues[name]
-	return usage{q.counts[w], q.isFresh[w] && q.pump == nil && !q.own[w].holds, q.expires}
+	return usage{
+		count: q.counts[w], isKnown: q.isFresh[w] && q.pump == nil && !q.own[w].holds,
+		hasExpired: q.mayHaveExpired(w.other()), isUsed: w == there || q.used.After(q.listed),
+	}
 }
 
 // noteCreated lets a queue that the mirror has just declared be steered in the same look.

@@ -28,7 +28,9 @@ type plan struct {
 type usage struct {
 	count
 	isKnown bool // it was counted in this look, and the command has no consumer on it
-	expires bool
+	// hasExpired says that the other copy may have expired. isUsed then says that this one is wanted:
+	// the source still has it, or a client here has used it since the source last had it.
+	hasExpired, isUsed bool
 }
 
 // planner compares the sides with what they have agreed on. It does no I/O.
@@ -122,9 +124,9 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change) {
 // settleQueue decides of a queue that the other side has deleted.
 func (g *planning) settleQueue(c change, u usage) {
 	switch {
-	case u.consumers > 0:
+	case u.consumers > 0, u.hasExpired && u.isUsed:
 		g.createQueue(c)
-	case u.expires: // each side's copy expires by itself, because a client may still declare it
+	case u.hasExpired: // this copy is renewed no more, and a client can still use it until it expires
 	case !u.isKnown || !u.exists:
 	case u.ready > 0 && !c.queue.AutoDelete:
 		g.createQueue(c)

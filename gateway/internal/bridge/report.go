@@ -54,7 +54,7 @@ func (s *session) listConsumers() {
 	var consumers []struct{ Queue struct{ Name string } }
 	var consumed map[string]bool
 	s.mu.Lock()
-	isNeeded := slices.ContainsFunc(slices.Collect(maps.Values(s.queues)), func(q *queue) bool { return q.expires })
+	isNeeded := slices.ContainsFunc(slices.Collect(maps.Values(s.queues)), func(q *queue) bool { return q.expires > 0 })
 	s.mu.Unlock()
 	if !isNeeded || s.sides[there].get(s.ctx, s.sides[there].path("consumers")+"?columns=queue", &consumers) == nil {
 		consumed = map[string]bool{}

@@ -42,6 +42,8 @@ func (b *Bridge) chooseFlow(q *queue) flow {
 	switch {
 	case !q.counts[here].exists || !q.counts[there].exists:
 		return flow{}
+	case b.IsHere(q.name) && q.isAbandoned(): // a pump would keep the source's copy for ever
+		return flow{}
 	case b.IsHere(q.name):
 		return flow{true, there}
 	case b.IsThere(q.name):
@@ -66,7 +68,7 @@ func (s *session) steer(counted []*queue) {
 	starved := 0
 	for _, q := range counted {
 		was := q.flow
-		if q.flow = s.chooseFlow(q); q.flow != was && s.state == joined && !q.isAutoDelete && !q.expires {
+		if q.flow = s.chooseFlow(q); q.flow != was && s.state == joined && !q.isAutoDelete && q.expires == 0 {
 			lines = append(lines, s.describeFlow(q))
 		}
 		if q.flow != was {
@@ -107,7 +109,7 @@ func (s *session) describeFlow(q *queue) string {
 // steerPump reports false if the queue needs a pump and no channel is free. A pump starts only when
 // the one before has ended, so a queue never flows both ways.
 func (s *session) steerPump(q *queue) bool {
-	isUrgent := q.isSingleActive || q.expires || q.hasTTL || q.isAutoDelete || q.original != ""
+	isUrgent := q.isSingleActive || q.expires > 0 || q.hasTTL || q.isAutoDelete || q.original != ""
 	isNeeded := isUrgent || q.counts[q.flow.from].ready > 0
 	switch p := q.pump; {
 	case p != nil:

@@ -89,13 +89,14 @@ type view struct {
 	// the bindings that the twins on this side have.
 	forTwins, ofTwins map[item]*importapi.Binding
 	sources           map[string]bool // the exchanges that have bindings
+	policyExpires     bool            // only the node tells
 }
 
 func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) *view {
 	v := &view{
 		began: began, queues: make(map[string]*importapi.Queue, len(t.Queues)), classes: make(map[string]class, len(t.Queues)),
 		objects: make(map[item]object, len(t.Queues)+len(t.Bindings)), sources: map[string]bool{},
-		forTwins: map[item]*importapi.Binding{}, ofTwins: map[item]*importapi.Binding{},
+		forTwins: map[item]*importapi.Binding{}, ofTwins: map[item]*importapi.Binding{}, policyExpires: t.PolicyExpires,
 	}
 	isTransient := map[string]bool{}
 	for i := range t.Exchanges {

@@ -7,6 +7,8 @@ type Topology struct {
 	Queues    []Queue    `json:"queues"`
 	Exchanges []Exchange `json:"exchanges"`
 	Bindings  []Binding  `json:"bindings"` // without those of the default exchange
+	// PolicyExpires says that a policy of the vhost lets queues expire.
+	PolicyExpires bool `json:"policy_expires,omitempty"`
 }
 
 // Queue is a queue. A topic that no queue can adopt has the type stream.
@@ -21,8 +23,10 @@ type Queue struct {
 	// Only the route topology has these.
 	Consumers int64 `json:"takers,omitempty"` // with the members of groups that take from it
 	Ready     int64 `json:"ready,omitempty"`
-	Expires   bool  `json:"expires,omitempty"` // when it is unused
 	HasTTL    bool  `json:"has_ttl,omitempty"`
+	// ExpiresMillis is how long it may be unused. UseStamp then changes with each use by a client.
+	ExpiresMillis int64  `json:"expires_ms,omitempty"`
+	UseStamp      string `json:"use_stamp,omitempty"`
 	// DropsReturned says that its delivery limit is 0.
 	DropsReturned bool `json:"drops_returned,omitempty"`
 }

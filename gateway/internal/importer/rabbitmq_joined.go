@@ -162,8 +162,7 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (Summary, 
 	warn(all.Sessions, "MQTT sessions at the source get NOTHING that is published here")
 	warn(all.Unchosen, "the queues that are left out are not declared here, and get NOTHING that is published here")
 	warn(all.Hashing, "consistent hashing sends a key to another queue on each side, so move the publishers of these exchanges together")
-	warn(all.Expiring, "without consumers, a queue with x-expires expires on the side where no client declares it, and LOSES that side's messages; "+
-		"name the other side with -here or -there")
+	warn(all.Expiring, "if no copy of this command runs for a queue's x-expires, the side on which no client uses that queue LOSES its messages")
 	if r.bridge.There.NewHolder == nil {
 		warn(all.AutoDelete, "RabbitMQ 3 cannot hold auto-delete queues, so these can LOSE messages while their consumers move")
 	}

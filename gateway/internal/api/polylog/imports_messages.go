@@ -13,8 +13,8 @@ import (
 )
 
 // importMessages appends AMQP messages to a queue, or stores them at their offsets in a stream that
-// is being imported. Without messages it only checks that the caller could. Each call counts as a
-// use of the queue.
+// is being imported. Without messages it only checks that the caller could. Each call restarts the
+// queue's x-expires.
 func (c *call) importMessages() (any, error) {
 	in, err := importapi.DecodeMessages(c.Body)
 	if err != nil {
@@ -80,7 +80,7 @@ func (c *call) importMessages() (any, error) {
 	if dryRun {
 		return importapi.Stored{Abilities: importAbilities}, nil
 	}
-	expires, err := c.Queues.NoteImport(c.Ctx, t)
+	expires, err := c.Queues.Renew(c.Ctx, t)
 	if err != nil {
 		return nil, err
 	}

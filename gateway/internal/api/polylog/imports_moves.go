@@ -86,6 +86,11 @@ func (c *call) showTopology() (any, error) {
 			Arguments: argumentsAsJSON(x.Arguments),
 		})
 	}
+	for _, p := range append(c.Policies().List(c.Vhost, false), c.Policies().List(c.Vhost, true)...) {
+		if _, expires := p.Definition.Get("expires"); expires {
+			all.PolicyExpires = true
+		}
+	}
 	var err error
 	all.Queues, err = c.queuesForImport()
 	return all, err
@@ -121,15 +126,13 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 		if err != nil {
 			return nil, err
 		}
-		applied := queue.AppliedTo(t)
-		has := func(key string) bool {
-			argument, _ := d.Arguments.Get("x-" + key)
-			return len(applied.Rank(key, policy.Classic, argument)) > 0
-		}
+		ttl, _ := d.Arguments.Get("x-message-ttl")
+		expires, stamp := c.Queues.UseStamp(t)
 		all = append(all, importapi.Queue{
 			Name: t.Name, Type: d.Type, Durable: t.Durable, AutoDelete: t.AutoDelete, Exclusive: t.Owner != "",
 			Arguments: argumentsAsJSON(d.Arguments), Consumers: d.Consumers + members[t.ID], Ready: d.Ready,
-			Expires: has("expires"), HasTTL: has("message-ttl"), DropsReturned: d.DeliveryLimit == 0,
+			HasTTL: len(queue.AppliedTo(t).Rank("message-ttl", policy.Classic, ttl)) > 0, DropsReturned: d.DeliveryLimit == 0,
+			ExpiresMillis: expires.Milliseconds(), UseStamp: stamp,
 		})
 	}
 	return all, nil
