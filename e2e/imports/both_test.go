@@ -46,6 +46,9 @@ func TestAVhostThatWasCreatedAgainDeletesNothingHere(t *testing.T) {
 	startJoiner(here, there).says(joined)
 	here.awaitReady("orders", 0)
 	there.awaitReady("orders", 0)
+	if output, status := here.run("import", "forget"); status != 1 || !strings.Contains(output, "stop all its copies") {
+		t.Errorf("beside a running copy, import forget ends with %d: %s", status, output)
+	}
 }
 
 func TestPoliciesFollowTheSourceUntilItIsReset(t *testing.T) {

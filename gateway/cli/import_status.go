@@ -40,7 +40,7 @@ broker. The status is 1 if such an import has been silent for over a minute.
 var importForget = apiCall{
 	name: "import forget", summary: "forget a move whose old broker is lost or was reset",
 	about: `Removes what the imports beside an old broker have stored of a vhost, and with it the problem that none runs.
-It deletes no queue and no message. Stop the import first. While the old broker runs, use -finish instead.
+It deletes no queue and no message, and refuses while an import runs. If the old broker is intact, use -finish.
 
 ` + needsAdministrator,
 	define: func(fs *flag.FlagSet) apiAction {

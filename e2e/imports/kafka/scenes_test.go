@@ -183,6 +183,7 @@ func aResetAtTheOldBrokerStays(m *move) {
 		s.client(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(m.topic))
 	}
 	follower.awaitWords("has members on both sides")
+	m.start("import forget").ends(1, "an import from Kafka has just reported")
 	if out := follower.output(); strings.Count(out, "can start on either side") != 1 {
 		m.t.Fatal("the group was announced with other offsets on the two sides")
 	}

@@ -5,13 +5,13 @@ import (
 	"encoding/hex"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // These are the names of the command's own objects.
 const (
-	// lockName is an exclusive queue on each side, which belongs to the copy that works.
-	lockName = "polylog.lock"
+	lockName = importapi.LockQueue
 	// markName is an exchange at the source. A vhost that has lost it was deleted and created again.
 	markName = "polylog.joined"
 	// twinPrefix begins the name of a queue that stands for a private one of the other side.

@@ -2,6 +2,9 @@ package importapi
 
 import "encoding/json"
 
+// LockQueue is an exclusive queue on each side, which belongs to the copy of -both that works.
+const LockQueue = "polylog.lock"
+
 // Topology is the answer of the route topology. Its lists have the fields of RabbitMQ's.
 type Topology struct {
 	Queues    []Queue    `json:"queues"`

@@ -44,7 +44,17 @@ func (c *call) saveReport() (any, error) {
 	return api.NoContent, moves.SaveReport(c.Ctx, c.Store, c.Vhost, r, c.Now())
 }
 
+// forgetMoves refuses while an import works. That import would go on with what it remembers, and
+// store only its later changes.
 func (c *call) forgetMoves() (any, error) {
+	if lock, err := c.Topics.Find(c.Vhost, importapi.LockQueue); err == nil && lock.Owner != "" {
+		return nil, api.BadRequest("an import from RabbitMQ joins the vhost now; stop all its copies first")
+	}
+	for _, s := range moves.Stamps(c.Store, c.Now()) { // an import from Kafka has no lock
+		if s.Vhost == c.Vhost && s.Kind == importapi.KindKafka && s.Age < importapi.ReportEvery {
+			return nil, api.BadRequest("an import from Kafka has just reported; stop all its copies, and wait for %v", importapi.ReportEvery)
+		}
+	}
 	return c.Done(moves.Forget(c.Ctx, c.Store, c.Vhost), "forgot the moves of the vhost", c.Vhost)
 }
 
