@@ -54,6 +54,7 @@ type rabbitQueue struct {
 	finished    bool   // the stream takes all writers
 	busy        bool   // the stream was written at the end of its copy, or later
 	hasRequests bool   // one of its messages had a reply-to
+	isFederated bool   // one of its messages had come by a federation
 	consumers   uint32 // at the source when it was last asked
 
 	deliveryLimit int64          // the lowest that it may have
@@ -172,6 +173,7 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (Summary, err
 	}
 	ctx, cancel := withGrace(ctx)
 	defer cancel()
+	r.warnOfLateFederation(ctx)
 	if r.Follow {
 		_ = r.leaveUnread(ctx) // the source may be away, and -finish asks again
 	}

@@ -203,6 +203,7 @@ func (m *queueMove) store091(ctx context.Context, d *deliveries, acksParts bool)
 // store holds on to the messages until the node has them, and calls settle for each run that it
 // has.
 func (m *queueMove) store(ctx context.Context, d *deliveries, settle func(from, to int) error) error {
+	m.warnOfMessages(m.q, d.messages)
 	for done := 0; done < len(d.messages); {
 		rest := deliveries{messages: d.messages[done:], hasSections: d.hasSections}
 		stored, err := m.offer(ctx, &rest, func(s importapi.Stored) error {
@@ -215,7 +216,6 @@ func (m *queueMove) store(ctx context.Context, d *deliveries, settle func(from, 
 			return err
 		}
 		m.q.wasFull = false
-		m.warnOfRequests(m.q, rest.messages[:stored.Messages])
 		if stored.Oversized {
 			m.warnOnce("%v has a message over amqp.message_max, which was moved all the same: its return could have dropped it at the source", m.q)
 		}

@@ -2,6 +2,7 @@ package importer
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 
@@ -23,13 +24,35 @@ func (r *RabbitMQ) warnOfFederation(file definitions) {
 	}
 }
 
-// warnOfRequests names a queue when the first of its messages asks for an answer.
-func (r *RabbitMQ) warnOfRequests(q *rabbitQueue, messages []importapi.Message) {
-	for i := 0; i < len(messages) && !q.hasRequests; i++ {
+// warnOfLateFederation names the upstreams that have appeared since the definitions were last read.
+func (r *RabbitMQ) warnOfLateFederation(ctx context.Context) {
+	var parameters json.RawMessage
+	if r.askOnce(ctx, "parameters", &parameters) == nil { // the source may be away, and the next run asks again
+		file := definitions{"parameters": parameters}
+		file.filter("parameters", func(e entry) bool { return r.Vhosts.matches(e.Vhost) })
+		r.warnOfFederation(file)
+	}
+}
+
+// federatedHeader is in each message that a federation has carried.
+const federatedHeader = "x-received-from"
+
+// warnOfMessages names a queue before the first of its messages is stored that asks for an answer,
+// or that a federation has brought.
+func (r *RabbitMQ) warnOfMessages(q *rabbitQueue, messages []importapi.Message) {
+	for _, m := range messages {
 		var p message.Properties
-		if q.hasRequests = p.Parse(messages[i].Properties) == nil && len(p.ReplyTo) > 0; q.hasRequests {
+		if p.Parse(m.Properties) != nil {
+			continue
+		}
+		if !q.hasRequests && len(p.ReplyTo) > 0 {
+			q.hasRequests = true
 			r.warnOnce("%v has messages with a reply-to, and answers that are published here do NOT reach callers at the source; "+
 				"use -both, or move a server together with its callers", q)
+		}
+		if _, isFederated := p.Headers.Get(federatedHeader); isFederated && !q.isFederated {
+			q.isFederated = true
+			r.warnOnce("%v has messages that a federation has brought; if its upstream is this broker, they come TWICE or more", q)
 		}
 	}
 }

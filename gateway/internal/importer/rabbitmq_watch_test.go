@@ -8,12 +8,15 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 func TestHeldMessagesAreCountedByTheQueuesAndAfterTheTransfers(t *testing.T) {
@@ -60,6 +63,26 @@ func TestAFederationThatAppearsIsNamedOnceAndWithoutItsAddress(t *testing.T) {
 		if err := n.look(t.Context(), file, nil); err != nil || strings.Count(warnings, "TWICE") != 1 || strings.Contains(warnings, "secret") {
 			t.Errorf("the warnings are %q (%v)", warnings, err)
 		}
+	}
+}
+
+func TestAFederationIsNamedByItsFirstMessageAndAtTheEnd(t *testing.T) {
+	t.Parallel()
+	var warnings []string
+	r := RabbitMQ{Job: &Job{Warn: func(line string) { warnings = append(warnings, line) }}, Vhosts: Pattern{Only: regexp.MustCompile("shop")}}
+	r.Management = managementAPI(t, map[string]string{"?": `[{"vhost": "shop", "component": "federation-upstream", "name": "new"},
+		{"vhost": "other", "component": "federation-upstream", "name": "far"}]`})
+	for _, header := range []string{"x-other", federatedHeader} {
+		var b message.TableBuilder
+		b.Text(header, "new")
+		headers, _ := b.Table()
+		p := message.Properties{Flags: message.FlagHeaders, Headers: headers}
+		properties, _ := p.AppendTo(nil)
+		r.warnOfMessages(&rabbitQueue{name: header}, []importapi.Message{{Properties: properties}})
+	}
+	r.warnOfLateFederation(t.Context())
+	if len(warnings) != 2 || !strings.Contains(warnings[0], federatedHeader) || !strings.Contains(warnings[1], "'new' in vhost 'shop'") {
+		t.Errorf("the warnings are %q", warnings)
 	}
 }
 
