@@ -40,10 +40,14 @@ func importKafka(fs *flag.FlagSet) apiAction {
 	fs.StringVar(&k.Vhost, "vhost", topic.DefaultNamespace, "import into this `VHOST`")
 	fs.BoolVar(&k.ACLs, "acls", true, "copy all ACLs")
 	fs.BoolVar(&k.Back, "back", false, "with -follow: write finished topics' new records and groups' offsets to the source")
+	fs.StringVar(&k.Metrics, "metrics", "", "with -follow: serve /metrics and /readyz at this `ADDRESS`")
 	mechanism := fs.String("source-sasl", "SCRAM-SHA-512", "the `MECHANISM` for -source-user: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
 	return func(r *apiRequest) (err error) {
 		if k.Back && (k.Finish || !k.Follow && !k.DryRun) {
 			return errors.New("-back needs -follow or -dry-run; run -finish beside it, without -back")
+		}
+		if k.Metrics != "" && !k.Follow && !k.DryRun {
+			return errors.New("-metrics needs -follow")
 		}
 		const scheme = "ssl://"
 		given := strings.ToLower(r.arguments[0])

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"slices"
@@ -139,6 +141,23 @@ func (c *command) awaitMore(words string, than int) {
 			return errors.New("the command has not said it")
 		}
 		return nil
+	})
+}
+
+// awaitPage waits until a page of the command has these lines.
+func (m *move) awaitPage(address string, lines ...string) {
+	m.t.Helper()
+	await(m.t, address, func() error {
+		res, err := http.Get("http://" + address)
+		if err != nil {
+			return err
+		}
+		defer res.Body.Close()
+		text, err := io.ReadAll(res.Body)
+		if slices.ContainsFunc(lines, func(line string) bool { return !bytes.Contains(text, []byte(line+"\n")) }) {
+			return fmt.Errorf("it is %s", text)
+		}
+		return err
 	})
 }
 

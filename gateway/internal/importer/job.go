@@ -40,6 +40,7 @@ type Job struct {
 	Finish bool // check that nothing is left, and open the topics to all writers
 	// Patience is how long a side may stay away before the job fails. With Follow there is no limit.
 	Patience time.Duration
+	Metrics  string // the address at which to serve them; may be empty
 
 	// Done and Total count messages or offsets for a progress line. Total is 0 while it is not known.
 	Done, Total atomic.Int64
@@ -190,6 +191,20 @@ func (j *Job) persist(ctx context.Context, step func() error) error {
 			return err
 		}
 	}
+}
+
+// serveMetrics does nothing without Metrics.
+func (j *Job) serveMetrics(handler http.Handler) (stop func(), err error) {
+	if j.Metrics == "" || j.DryRun {
+		return func() {}, nil
+	}
+	l, err := net.Listen("tcp", j.Metrics)
+	if err != nil {
+		return nil, fmt.Errorf("-metrics: %w", err)
+	}
+	server := &http.Server{Handler: handler, ReadTimeout: answerTimeout, WriteTimeout: answerTimeout, IdleTimeout: nodeTimeout}
+	go server.Serve(l) // it ends with Close
+	return func() { server.Close() }, nil
 }
 
 // dial connects to a source, with TLS unless secure is nil.

@@ -9,12 +9,15 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importmetrics"
 )
 
 // Kafka copies topics, groups' offsets and ACLs. It joins no group, and without Back it only reads
@@ -37,6 +40,7 @@ type Kafka struct {
 	backClient *kgo.Client // its fetches do not wait behind those of client
 	groupsHere map[string]*groupHere
 	reported   kafkaReport
+	figures    atomic.Pointer[kafkaFigures] // nil before the first round
 	// searchesAll is set in the rounds that also translate the offsets of groups with members.
 	searchesAll       bool
 	searched, retried time.Time // see searchTime and secondChanceTime
@@ -64,6 +68,11 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 	}
 	defer k.client.Close()
 	defer k.backClient.Close()
+	stopServing, err := k.serveMetrics(importmetrics.Handler(k.fillMetrics, k.isReady))
+	if err != nil {
+		return nil, err
+	}
+	defer stopServing()
 	k.resting, k.retried = map[string]rest{}, time.Now()
 	defer k.leaveResting()
 	// All topics are checked before the first is created, so that a dry run finds each conflict.
@@ -96,6 +105,7 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 	for again := true; again; again = k.Follow && err == nil {
 		err = k.withOthers(ctx, func() error {
 			err := k.round(ctx)
+			k.publishFigures(err)
 			if k.Back && ctx.Err() == nil {
 				k.report(ctx, err)
 			}

@@ -27,7 +27,6 @@ type Joining struct {
 	Both bool
 	// Here and There fix on which side the consumers of the matching queues are. They may be nil.
 	Here, There *regexp.Regexp
-	Metrics     string // the address at which to serve them; may be empty
 	Node        NodeAMQP
 
 	bridge *bridge.Bridge
@@ -78,7 +77,7 @@ func (r *RabbitMQ) runBoth(ctx context.Context) (Summary, error) {
 	if len(r.joins.names) == 0 && !r.DryRun {
 		return nil, errNoVhost
 	}
-	stopServing, err := r.serveMetrics()
+	stopServing, err := r.serveMetrics(r.bridge.Handler())
 	if err != nil {
 		return nil, err
 	}
@@ -267,19 +266,6 @@ func (r *RabbitMQ) findNodeListener(ctx context.Context) (err error) {
 		return fmt.Errorf("the node %w; give its address with -amqp-here", err)
 	}
 	return nil
-}
-
-func (r *RabbitMQ) serveMetrics() (stop func(), err error) {
-	if r.Metrics == "" || r.DryRun {
-		return func() {}, nil
-	}
-	l, err := net.Listen("tcp", r.Metrics)
-	if err != nil {
-		return nil, fmt.Errorf("-metrics: %w", err)
-	}
-	server := &http.Server{Handler: r.bridge.Handler(), ReadTimeout: answerTimeout, WriteTimeout: answerTimeout, IdleTimeout: nodeTimeout}
-	go server.Serve(l) // it ends with Close
-	return func() { server.Close() }, nil
 }
 
 // crossings lists the queues whose messages have crossed, and leaves what still differs.
