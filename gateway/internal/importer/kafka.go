@@ -127,9 +127,7 @@ func (k *Kafka) connect(ctx context.Context) (err error) {
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(k.Brokers...), kgo.ClientID("polylog-import"), kgo.MetadataMinAge(retryPause / 2),
 		kgo.RequestRetries(2), // persist tries again, and tells of it
-	}
-	if k.TLS != nil {
-		opts = append(opts, kgo.DialTLSConfig(k.TLS))
+		kgo.Dialer(k.dial),
 	}
 	if k.SASL != nil {
 		opts = append(opts, kgo.SASL(k.SASL))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strconv"
 	"sync"
@@ -64,9 +65,24 @@ func (p *kafkaPartition) adopt(all []*importapi.Position) {
 	p.back.stored = stored
 }
 
-// isFresh also asks the wall clock, because the monotonic one stops while a machine is suspended.
-func (b *wayBack) isFresh(within time.Duration) bool {
-	return time.Since(b.seen) < within && time.Since(b.seen.Round(0)) < within
+func (b *wayBack) isFresh(within time.Duration) bool { return isWithin(b.seen, within) }
+
+// isWithin also asks the wall clock, because the monotonic one stops while a machine is suspended.
+func isWithin(at time.Time, d time.Duration) bool {
+	return time.Since(at) < d && time.Since(at.Round(0)) < d
+}
+
+// lookKey gives the context of a write the time of the oldest look at Kafka that it relies on.
+type lookKey struct{}
+
+// dial refuses a new connection to a write whose look has grown old. A copy can be frozen after
+// its last check, but Kafka closes its idle connections long before it forgets a producer id.
+func (k *Kafka) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	conn, err := dial(ctx, address, k.TLS)
+	if seen, isWrite := ctx.Value(lookKey{}).(time.Time); err == nil && isWrite && !isWithin(seen, freshTime) {
+		return nil, errors.Join(errors.New("the last look at its end is too old for a write"), conn.Close())
+	}
+	return conn, err
 }
 
 // backlog returns how many offsets are still to flow back.
@@ -348,7 +364,8 @@ func (k *Kafka) produce(ctx context.Context, led []*kafkaPartition, batches map[
 		t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: p.index, Records: batches[p]})
 		asked.add(p)
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	oldest := slices.MinFunc(led, func(a, b *kafkaPartition) int { return a.back.seen.Compare(b.back.seen) })
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, lookKey{}, oldest.back.seen), answerTimeout)
 	defer cancel()
 	refusals := map[*kafkaPartition]error{}
 	res, err := req.RequestWith(ctx, k.backClient.Broker(int(led[0].leader)))
