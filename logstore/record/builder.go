@@ -67,8 +67,7 @@ func (b *Builder) SetControl(on bool) { b.setBit(controlBit, on) }
 // SetLogAppendTime makes the largest timestamp the time of all records.
 func (b *Builder) SetLogAppendTime(on bool) { b.setBit(logAppendTimeBit, on) }
 
-// SetCodec sets how Build compresses: None, LZ4 or Zstd. Others are read but not written, and fail
-// in Build.
+// SetCodec sets how Build compresses. An unknown codec fails in Build.
 func (b *Builder) SetCodec(c Codec) { b.codec = c }
 
 func (b *Builder) setBit(bit int16, on bool) {
@@ -222,8 +221,8 @@ func (b *Builder) check() error {
 		return failure(ErrMalformed, -1, "base offset %d is negative", b.h.BaseOffset)
 	case b.h.BaseOffset > math.MaxInt64-int64(b.h.LastOffsetDelta):
 		return failure(ErrMalformed, b.h.BaseOffset, "last offset delta %d leads past the largest offset", b.h.LastOffsetDelta)
-	case b.codec != None && b.codec != LZ4 && b.codec != Zstd:
-		return failure(ErrCodec, b.h.BaseOffset, "%v is not written, only none, lz4 and zstd", b.codec)
+	case b.codec > Zstd:
+		return failure(ErrCodec, b.h.BaseOffset, "codec %d, at most %d is known", uint8(b.codec), uint8(Zstd))
 	}
 	b.h.Attributes = b.h.Attributes&^codecMask | int16(b.codec)
 	return nil

@@ -43,7 +43,7 @@ func TestScratchServesAllCodecsInTurn(t *testing.T) {
 func TestBuilderCompresses(t *testing.T) {
 	t.Parallel()
 	bl := NewBuilder()
-	for _, codec := range []Codec{LZ4, Zstd, None, Zstd, LZ4} {
+	for _, codec := range []Codec{LZ4, Zstd, None, Gzip, Snappy, Zstd, LZ4} {
 		bl.Reset()
 		bl.SetCodec(codec)
 		want := []message{}
@@ -189,8 +189,6 @@ func TestBuilderRefuses(t *testing.T) {
 			b.Append(0, nil, nil, nil)
 			b.Append(0, nil, nil, nil)
 		}, ErrMalformed},
-		{"gzip", func(b *Builder) { b.SetCodec(Gzip); b.Append(0, nil, nil, nil) }, ErrCodec},
-		{"snappy", func(b *Builder) { b.SetCodec(Snappy); b.Append(0, nil, nil, nil) }, ErrCodec},
 		{"codec 8", func(b *Builder) { b.SetCodec(8); b.Append(0, nil, nil, nil) }, ErrCodec},
 		{"a record over the limit", func(b *Builder) { b.Append(0, nil, big, nil) }, ErrTooLarge},
 		{"a header over the limit", func(b *Builder) { b.Append(0, nil, nil, []RecordHeader{{Key: big}}) }, ErrTooLarge},

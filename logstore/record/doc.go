@@ -43,8 +43,7 @@
 //     keeps.
 //   - It starts no goroutine and reads no clock.
 //
-// It reads no older formats and builds no gzip or snappy. The caller interprets control records,
-// sequences and transactions.
+// It reads no older formats. The caller interprets control records, sequences and transactions.
 //
 // Start with batch.go, then iter.go (reading), builder.go (writing) and filter.go (cleaning). The
 // codecs are in compress.go, decompress.go, unlz4.go, unsnappy.go and unzstd.go.

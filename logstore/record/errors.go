@@ -12,7 +12,7 @@ var (
 	ErrMagic     = errors.New("unsupported batch magic") // not format v2
 	ErrMalformed = errors.New("malformed batch")         // contradicts itself or the format
 	ErrTooLarge  = errors.New("batch too large")         // over MaxBatchSize, or over the limit once decompressed
-	ErrCodec     = errors.New("unsupported codec")       // a codec that does not exist, or that is not written here
+	ErrCodec     = errors.New("unsupported codec")       // a codec that does not exist
 )
 
 // Error says what is wrong with one batch.

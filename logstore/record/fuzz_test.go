@@ -167,7 +167,7 @@ func FuzzRoundTrip(f *testing.F) {
 	f.Add(uint8(4), bytes.Repeat([]byte{0, 255, 1, 7}, 100), int64(math.MaxInt64))
 	bl := NewBuilder()
 	f.Fuzz(func(t *testing.T, codec uint8, script []byte, ts int64) {
-		codecs := []Codec{None, LZ4, Zstd}
+		codecs := []Codec{None, LZ4, Zstd, Gzip, Snappy}
 		bl.Reset()
 		bl.SetCodec(codecs[int(codec)%len(codecs)])
 		bl.SetBaseOffset(1000)

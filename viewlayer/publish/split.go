@@ -81,7 +81,7 @@ func newPart(b record.Batch) *record.Builder {
 // beginPart is newPart with an empty builder.
 func beginPart(part *record.Builder, b record.Batch) {
 	part.SetLogAppendTime(b.LogAppendTime())
-	if c := b.Codec(); c != record.Gzip && c != record.Snappy { // a Builder writes neither
+	if c := b.Codec(); c != record.Gzip && c != record.Snappy { // their parts stay uncompressed
 		part.SetCodec(c)
 	}
 	if b.Transactional() {
