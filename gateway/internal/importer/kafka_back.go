@@ -1,7 +1,6 @@
 package importer
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,11 +8,9 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -290,43 +287,17 @@ func (b *wayBack) nextBatch(raw []byte, limit int) ([]byte, error) {
 	if out.Len() == 0 {
 		return nil, nil
 	}
-	plain, err := out.Build()
-	if err != nil {
-		return nil, err
-	}
-	return compressBatch(plain, codec)
+	return compressBatch(out, codec)
 }
 
-// batchCompressors has the client library's, because package record writes neither gzip nor snappy.
-var batchCompressors = sync.OnceValue(func() map[record.Codec]kgo.Compressor {
-	all := map[record.Codec]kgo.Compressor{}
-	for codec, c := range map[record.Codec]kgo.CompressionCodec{
-		record.Gzip: kgo.GzipCompression(), record.Snappy: kgo.SnappyCompression(), record.LZ4: kgo.Lz4Compression(), record.Zstd: kgo.ZstdCompression(),
-	} {
-		all[codec], _ = kgo.DefaultCompressor(c) // it fails only for an unknown codec
-	}
-	return all
-})
-
 // compressBatch leaves a batch as it is unless the codec makes it smaller.
-func compressBatch(plain record.Batch, codec record.Codec) ([]byte, error) {
-	compressor := batchCompressors()[codec]
-	if compressor == nil {
-		return plain.Bytes(), nil
+func compressBatch(b *record.Builder, codec record.Codec) ([]byte, error) {
+	b.SetCodec(codec)
+	if packed, err := b.AppendTo(nil); err == nil && (codec == record.None || len(packed) < b.Size()) {
+		return packed, nil
 	}
-	packed, used := compressor.Compress(new(bytes.Buffer), plain.Payload())
-	saved := len(plain.Payload()) - len(packed)
-	if used <= kgo.CodecNone || saved <= 0 {
-		return plain.Bytes(), nil
-	}
-	var b kmsg.RecordBatch
-	if err := b.ReadFrom(plain.Bytes()); err != nil {
-		return nil, err
-	}
-	b.Records, b.Length, b.Attributes = packed, b.Length-int32(saved), b.Attributes|int16(used)
-	raw := b.AppendTo(nil)
-	record.SetMaxTimestamp(raw, b.MaxTimestamp) // for the CRC
-	return raw, nil
+	b.SetCodec(record.None)
+	return b.AppendTo(nil)
 }
 
 // sendBack writes batches to one leader, and reads what has become of them.
