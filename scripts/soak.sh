@@ -115,7 +115,7 @@ part() {
 	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests ./protocols/... ./logstore ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
-	import) scripts/peers.sh rabbitmq kafka mosquitto && go test -count=1 -timeout 30m -p 1 -run 'TestReal.*MovesIn' ./e2e ./e2e/imports/... ;;
+	import) scripts/peers.sh rabbitmq kafka mosquitto && go test -count=1 -timeout 30m -p 1 -run 'TestReal.*MovesIn' ./e2e ./e2e/imports ;;
 	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' go test -count=1 -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e ;;
 	package) go test -count=1 -timeout 30m -run PackagedBroker ./e2e ;;
 	docker) scripts/docker.sh ;;

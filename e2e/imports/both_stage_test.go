@@ -1,12 +1,8 @@
 package imports_test
 
 import (
-	"bytes"
 	"fmt"
-	"os"
-	"os/exec"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -14,20 +10,6 @@ import (
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
-
-const patience = time.Minute
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func await(t *testing.T, what string, condition func() error) {
-	t.Helper()
-	must(t, harness.Await(patience, what, condition))
-}
 
 // side is a broker's addresses.
 type side struct {
@@ -146,52 +128,7 @@ func (s side) awaitStatus(words string) {
 	})
 }
 
-// joiner is a copy of the command.
-type joiner struct {
-	t   *testing.T
-	cmd *exec.Cmd
-	mu  sync.Mutex
-	out bytes.Buffer
-}
-
-func startJoiner(here, there side) *joiner {
-	binary, err := harness.Binary()
-	must(here.t, err)
-	j := &joiner{t: here.t, cmd: exec.Command(binary, "import", "rabbitmq", there.http, "-http", here.http, "-follow", "-both")}
-	j.cmd.Stdout, j.cmd.Stderr = j, j
-	must(j.t, j.cmd.Start())
-	j.t.Cleanup(func() {
-		j.kill()
-		j.t.Log(j.out.String())
-	})
-	return j
-}
-
-func (j *joiner) Write(p []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.out.Write(p)
-}
-
-func (j *joiner) says(words string) *joiner {
-	j.t.Helper()
-	await(j.t, words, func() error {
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		if !strings.Contains(j.out.String(), words) {
-			return fmt.Errorf("the command says %s", &j.out)
-		}
-		return nil
-	})
-	return j
-}
-
-func (j *joiner) kill() {
-	j.cmd.Process.Kill() // it may have ended
-	j.cmd.Wait()
-}
-
-func (j *joiner) stop() {
-	must(j.t, j.cmd.Process.Signal(os.Interrupt))
-	must(j.t, j.cmd.Wait())
+// startJoiner starts a copy of the command.
+func startJoiner(here, there side, flags ...string) *command {
+	return startCommand(here.t, "import rabbitmq "+there.http+" -follow -both -http "+here.http+" "+strings.Join(flags, " "))
 }

@@ -1,4 +1,4 @@
-package kafka
+package imports_test
 
 import (
 	"context"
@@ -58,13 +58,13 @@ func missingRightsAreNamed(m *move) {
 	g.read(m.here, 10)
 	m.importWith("-back -dry-run").ends(1, "topic 'rights': the source's user lacks the right Write", `"rights-g": the source's user lacks the right Read`)
 	follower := m.follow()
-	follower.awaitWords("will wait: the source's user lacks the right Write")
-	follower.awaitWords("The user needs the right Write")
+	follower.says("will wait: the source's user lacks the right Write")
+	follower.says("The user needs the right Write")
 	allow(kadm.NewACLs().Topics(m.topic), kadm.OpWrite)
 	m.wantSame()
-	follower.awaitWords(`the offsets of group "rights-g" do not go back`)
+	follower.says(`the offsets of group "rights-g" do not go back`)
 	allow(kadm.NewACLs().Groups(g.name), kadm.OpRead)
-	follower.awaitWords("can start on either side")
+	follower.says("can start on either side")
 	g.readRest(m.there)
 	follower.signal(os.Interrupt).ends(0)
 }
@@ -102,7 +102,7 @@ func anExpiredProducerGoesOn(m *move) {
 }
 
 // keepWriting writes on one side until stop is called.
-func (s *side) keepWriting() (stop func()) {
+func (s *kafkaSide) keepWriting() (stop func()) {
 	c := s.client()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var writing sync.WaitGroup
@@ -128,7 +128,7 @@ func (s *side) keepWriting() (stop func()) {
 func moveUnderKills(m *move, peer *harness.Peer, nodes []*harness.Broker) {
 	t, random := m.t, seed.Rand(m.t)
 	aWhile := func() { time.Sleep(time.Duration(300+random.IntN(1500)) * time.Millisecond) }
-	groups, sides := []*group{m.newGroup("a"), m.newGroup("b")}, []*side{m.there, m.here}
+	groups, sides := []*group{m.newGroup("a"), m.newGroup("b")}, []*kafkaSide{m.there, m.here}
 	m.there.write(300)
 	m.importWith("").ends(0)
 	m.http = nodes[1].HTTP
@@ -180,7 +180,7 @@ func moveUnderKills(m *move, peer *harness.Peer, nodes []*harness.Broker) {
 func (g *group) awaitEqualOffsets() {
 	await(g.t, "equal offsets", func() error {
 		var sums [2]int64
-		for i, s := range []*side{g.there, g.here} {
+		for i, s := range []*kafkaSide{g.there, g.here} {
 			offsets, err := s.FetchOffsets(g.t.Context(), g.name)
 			if err != nil {
 				return err

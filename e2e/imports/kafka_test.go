@@ -1,4 +1,4 @@
-package kafka
+package imports_test
 
 import (
 	"crypto/rand"
@@ -92,7 +92,7 @@ func groupsAreTranslatedAcrossHoles(m *move) {
 	g.readAndStop(m.here, 28, follower) // up to a marker
 	follower.kill()
 	follower = m.follow()
-	follower.awaitWords("can start on either side")
+	follower.says("can start on either side")
 	g.readAndStop(m.there, 17, follower)
 	g.readRest(m.here)
 	m.reopen().ends(1, "has other offsets at Kafka")
@@ -151,10 +151,10 @@ func refusedRecordsWait(m *move) {
 	address, err := harness.FreeAddress()
 	must(m.t, err)
 	follower := m.importWith("-follow -back -metrics " + address)
-	follower.awaitWords("Raise max.message.bytes")
+	follower.says("Raise max.message.bytes")
 	m.there.awaitEnd(500)
-	m.awaitPage(address+"/readyz", "ready")
-	m.awaitPage(address+"/metrics", `polylog_import_joined{vhost="/"} 1`, `polylog_import_conflicts{vhost="/"} 1`,
+	awaitPage(m.t, address+"/readyz", "ready")
+	awaitPage(m.t, address+"/metrics", `polylog_import_joined{vhost="/"} 1`, `polylog_import_conflicts{vhost="/"} 1`,
 		`polylog_import_waiting_messages{vhost="/",topic="refused",to="there"} 6`, `polylog_import_crossed_total{vhost="/",topic="refused",to="there"} 500`)
 	m.there.set("max.message.bytes", "20000")
 	m.wantSame()
@@ -162,7 +162,7 @@ func refusedRecordsWait(m *move) {
 	_, err = m.here.UpdatePartitions(m.t.Context(), 2, m.topic)
 	must(m.t, err)
 	m.here.write(10)
-	follower.awaitWords("has 2 partitions here and 1 at the source")
+	follower.says("has 2 partitions here and 1 at the source")
 	m.importWith("-back -dry-run").ends(1, "left: the way back of topic 'refused'", "copied back")
 	_, err = m.there.UpdatePartitions(m.t.Context(), 2, m.topic)
 	must(m.t, err)
@@ -178,16 +178,16 @@ func aResetAtTheOldBrokerStays(m *move) {
 	var start kadm.Offsets
 	start.AddOffset(m.topic, 0, 2, -1)
 	must(m.t, m.there.CommitAllOffsets(m.t.Context(), g.name, start))
-	follower.awaitWords("it is further here than at the source")
+	follower.says("it is further here than at the source")
 	offsets, err := m.there.FetchOffsets(m.t.Context(), g.name)
 	if o, _ := offsets.Lookup(m.topic, 0); err != nil || o.At != 2 {
 		m.t.Fatalf("the group is at offset %d (%v)", o.At, err)
 	}
 
-	for _, s := range []*side{m.there, m.here} {
+	for _, s := range []*kafkaSide{m.there, m.here} {
 		s.client(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(m.topic))
 	}
-	follower.awaitWords("has members on both sides")
+	follower.says("has members on both sides")
 	m.start("import forget").ends(1, "an import from Kafka has just reported")
 	if out := follower.output(); strings.Count(out, "can start on either side") != 1 {
 		m.t.Fatal("the group was announced with other offsets on the two sides")

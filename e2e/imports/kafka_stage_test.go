@@ -1,17 +1,10 @@
-package kafka
+package imports_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"os"
-	"os/exec"
 	"slices"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,27 +14,13 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-const patience = 90 * time.Second
-
 var quickGroups = []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func await(t *testing.T, what string, condition func() error) {
-	t.Helper()
-	must(t, harness.Await(patience, what, condition))
-}
 
 // move is one topic on its way between two brokers. Its groups' names begin with the topic's.
 type move struct {
 	t           *testing.T
 	topic, http string
-	there, here *side
+	there, here *kafkaSide
 	written     int // the records' values are the numbers below this one
 }
 
@@ -59,44 +38,7 @@ func newMove(t *testing.T, topic string, partitions int32, old string, nodes ...
 	return m
 }
 
-// command is a process of polylog.
-type command struct {
-	t     *testing.T
-	cmd   *exec.Cmd
-	ended chan struct{}
-	mu    sync.Mutex
-	out   bytes.Buffer
-}
-
-func (c *command) Write(p []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.out.Write(p)
-}
-
-func (c *command) output() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.out.String()
-}
-
-func (m *move) start(line string) *command {
-	binary, err := harness.Binary()
-	must(m.t, err)
-	c := &command{t: m.t, cmd: exec.Command(binary, strings.Fields(line+" -http "+m.http)...), ended: make(chan struct{})}
-	c.cmd.Stdout, c.cmd.Stderr = c, c
-	must(m.t, c.cmd.Start())
-	go func() {
-		c.cmd.Wait() // the status tells
-		close(c.ended)
-	}()
-	m.t.Cleanup(func() {
-		if c.kill(); m.t.Failed() {
-			m.t.Logf("polylog %s\n%s", line, c.output())
-		}
-	})
-	return c
-}
+func (m *move) start(line string) *command { return startCommand(m.t, line+" -http "+m.http) }
 
 func (m *move) importWith(flags string) *command {
 	return m.start(fmt.Sprintf("import kafka %s -acls=false -topics %s -groups %[2]s.* %s", m.there.addresses[0], m.topic, flags))
@@ -106,75 +48,20 @@ func (m *move) follow() *command { return m.importWith("-follow -back") }
 func (m *move) finish()          { m.t.Helper(); m.importWith("-finish").ends(0, "finished") }
 func (m *move) reopen() *command { return m.start("import reopen " + m.topic) }
 
-func (c *command) kill() {
-	c.cmd.Process.Kill() // it may have ended
-	<-c.ended
-}
-
-func (c *command) signal(s os.Signal) *command {
-	must(c.t, c.cmd.Process.Signal(s))
-	return c
-}
-
-func (c *command) count(words string) int {
-	return strings.Count(strings.Join(strings.Fields(c.output()), " "), words)
-}
-
-func (c *command) ends(status int, words ...string) {
-	c.t.Helper()
-	select {
-	case <-c.ended:
-	case <-time.After(patience):
-		c.t.Fatalf("%q does not end", c.cmd.Args)
-	}
-	if got := c.cmd.ProcessState.ExitCode(); got != status || slices.ContainsFunc(words, func(w string) bool { return c.count(w) == 0 }) {
-		c.t.Fatalf("%q ends with %d, and should end with %d and say %q", c.cmd.Args, got, status, words)
-	}
-}
-
-func (c *command) awaitWords(words string) { c.t.Helper(); c.awaitMore(words, 0) }
-
-func (c *command) awaitMore(words string, than int) {
-	c.t.Helper()
-	await(c.t, words, func() error {
-		if c.count(words) <= than {
-			return errors.New("the command has not said it")
-		}
-		return nil
-	})
-}
-
-// awaitPage waits until a page of the command has these lines.
-func (m *move) awaitPage(address string, lines ...string) {
-	m.t.Helper()
-	await(m.t, address, func() error {
-		res, err := http.Get("http://" + address)
-		if err != nil {
-			return err
-		}
-		defer res.Body.Close()
-		text, err := io.ReadAll(res.Body)
-		if slices.ContainsFunc(lines, func(line string) bool { return !bytes.Contains(text, []byte(line+"\n")) }) {
-			return fmt.Errorf("it is %s", text)
-		}
-		return err
-	})
-}
-
-// side is one of the two brokers.
-type side struct {
+// kafkaSide is one of the two brokers.
+type kafkaSide struct {
 	*kadm.Client
 	*move
 	addresses []string
 }
 
-func (m *move) newSide(addresses ...string) *side {
-	s := &side{move: m, addresses: addresses}
+func (m *move) newSide(addresses ...string) *kafkaSide {
+	s := &kafkaSide{move: m, addresses: addresses}
 	s.Client = kadm.NewClient(s.client())
 	return s
 }
 
-func (s *side) client(opts ...kgo.Opt) *kgo.Client {
+func (s *kafkaSide) client(opts ...kgo.Opt) *kgo.Client {
 	c, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(s.addresses...), kgo.DefaultProduceTopic(s.topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 		kgo.MetadataMinAge(50 * time.Millisecond), kgo.FetchMaxWait(100 * time.Millisecond), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
@@ -194,14 +81,14 @@ func (m *move) records(n int) (rs []*kgo.Record) {
 	return rs
 }
 
-func (s *side) send(c *kgo.Client, rs ...*kgo.Record) {
+func (s *kafkaSide) send(c *kgo.Client, rs ...*kgo.Record) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
 	defer cancel()
 	must(s.t, c.ProduceSync(ctx, rs...).FirstErr())
 }
 
-func (s *side) write(n int, opts ...kgo.Opt) {
+func (s *kafkaSide) write(n int, opts ...kgo.Opt) {
 	s.t.Helper()
 	c := s.client(opts...)
 	defer c.Close()
@@ -209,7 +96,7 @@ func (s *side) write(n int, opts ...kgo.Opt) {
 }
 
 // transact writes so many pairs of an aborted transaction and a committed one of n records.
-func (s *side) transact(pairs, n int) {
+func (s *kafkaSide) transact(pairs, n int) {
 	s.t.Helper()
 	c := s.client(kgo.TransactionalID(s.topic))
 	defer c.Close()
@@ -223,7 +110,7 @@ func (s *side) transact(pairs, n int) {
 }
 
 // end returns the sum of the partitions' ends.
-func (s *side) end() (sum int64) {
+func (s *kafkaSide) end() (sum int64) {
 	s.t.Helper()
 	await(s.t, "the topic's end", func() error {
 		ends, err := s.ListEndOffsets(s.t.Context(), s.topic)
@@ -235,7 +122,7 @@ func (s *side) end() (sum int64) {
 }
 
 // awaitEnd fails at once if the topic has got too much.
-func (s *side) awaitEnd(want int) {
+func (s *kafkaSide) awaitEnd(want int) {
 	s.t.Helper()
 	await(s.t, "the records", func() error {
 		end := s.end()
@@ -248,7 +135,7 @@ func (s *side) awaitEnd(want int) {
 	})
 }
 
-func (s *side) poll(c *kgo.Client, n int) (rs []*kgo.Record) {
+func (s *kafkaSide) poll(c *kgo.Client, n int) (rs []*kgo.Record) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
 	defer cancel()
@@ -261,7 +148,7 @@ func (s *side) poll(c *kgo.Client, n int) (rs []*kgo.Record) {
 }
 
 // read returns the first n records, by partition and offset.
-func (s *side) read(n int) []*kgo.Record {
+func (s *kafkaSide) read(n int) []*kgo.Record {
 	s.t.Helper()
 	c := s.client(kgo.ConsumeTopics(s.topic))
 	defer c.Close()
@@ -298,7 +185,7 @@ func (m *move) newGroup(name string) *group {
 }
 
 // read joins the group on one side, reads and commits n records, and leaves.
-func (g *group) read(s *side, n int) {
+func (g *group) read(s *kafkaSide, n int) {
 	g.t.Helper()
 	c := s.client(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topic), kgo.DisableAutoCommit())
 	defer c.Close()
@@ -313,7 +200,7 @@ func (g *group) read(s *side, n int) {
 }
 
 // readAndStop is read, and then waits for the line that lets the group move.
-func (g *group) readAndStop(s *side, n int, follower *command) {
+func (g *group) readAndStop(s *kafkaSide, n int, follower *command) {
 	g.t.Helper()
 	line := fmt.Sprintf("group %q has no members, and can start on either side", g.name)
 	g.read(s, n)
@@ -321,9 +208,9 @@ func (g *group) readAndStop(s *side, n int, follower *command) {
 }
 
 // readRest reads what the group has not seen, which never ends if it has skipped a record.
-func (g *group) readRest(s *side) { g.t.Helper(); g.read(s, g.written-len(g.seen)) }
+func (g *group) readRest(s *kafkaSide) { g.t.Helper(); g.read(s, g.written-len(g.seen)) }
 
-func (s *side) set(name, value string) {
+func (s *kafkaSide) set(name, value string) {
 	s.t.Helper()
 	answers, err := s.AlterTopicConfigs(s.t.Context(), []kadm.AlterConfig{{Name: name, Value: &value}}, s.topic)
 	must(s.t, err)
@@ -331,7 +218,7 @@ func (s *side) set(name, value string) {
 }
 
 // empty removes all records of the first partition.
-func (s *side) empty() {
+func (s *kafkaSide) empty() {
 	s.t.Helper()
 	var all kadm.Offsets
 	all.AddOffset(s.topic, 0, -1, -1)
