@@ -22,6 +22,15 @@ func startPolylog(t *testing.T) side {
 	return side{t, b.AMQP, b.HTTP}
 }
 
+func startRabbitMQ(t *testing.T, config ...string) (*harness.Peer, side) {
+	port, err := harness.FreePort()
+	must(t, err)
+	peer, err := harness.LaunchRabbitMQ(append(config, "management.tcp.ip = 127.0.0.1", fmt.Sprint("management.tcp.port = ", port))...)
+	must(t, err)
+	t.Cleanup(func() { must(t, peer.Close()) })
+	return peer, side{t, peer.Address, fmt.Sprint("127.0.0.1:", port)}
+}
+
 // channel returns a channel with confirms, on a connection that leave ends.
 func (s side) channel() (ch *amqp.Channel, leave func()) {
 	c, err := amqp.Dial("amqp://guest:guest@" + s.amqp)

@@ -7,7 +7,6 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -18,6 +17,7 @@ var scenes = map[string]func(t *testing.T, here, there side){
 	"a message is routed once, and its queue flows one way": routedOnce,
 	"a refused message waits, and outlives the command":     refusedWaits,
 	"a queue in use is not deleted":                         inUseStays,
+	"each auto-delete queue is held":                        allAreHeld,
 	"callers get answers, and the move ends":                callersAndEnd,
 }
 
@@ -77,13 +77,9 @@ func TestPoliciesFollowTheSourceUntilItIsReset(t *testing.T) {
 
 func TestRealRabbitMQMovesInSideBySide(t *testing.T) {
 	seed.Soak(t)
-	port, err := harness.FreePort()
-	must(t, err)
-	peer, err := harness.LaunchRabbitMQ("management.tcp.ip = 127.0.0.1", fmt.Sprint("management.tcp.port = ", port))
-	must(t, err)
-	t.Cleanup(func() { must(t, peer.Close()) })
+	_, there := startRabbitMQ(t)
 	for name, scene := range scenes {
-		t.Run(name, func(t *testing.T) { scene(t, startPolylog(t), side{t, peer.Address, fmt.Sprint("127.0.0.1:", port)}) })
+		t.Run(name, func(t *testing.T) { scene(t, startPolylog(t), side{t, there.amqp, there.http}) })
 	}
 }
 
@@ -149,6 +145,37 @@ func inUseStays(t *testing.T, here, there side) {
 	j.says("queue 'consumed' in vhost '/' flows here")
 	there.publish("amq.topic", "consumed", "by the restored binding")
 	next(t, worker, "by the restored binding")
+	j.stop()
+}
+
+// The copy without a client has two consumers: one carries its messages, and one holds it.
+func allAreHeld(t *testing.T, here, there side) {
+	j := startJoiner(here, there).says(joined)
+	for way, sides := range [][2]side{{here, there}, {there, here}} {
+		subscriber, leave := sides[0].channel()
+		var queues []string
+		for i := range 3 {
+			queues = append(queues, fmt.Sprintf("cache.%d.%d", way, i))
+			_, err := subscriber.QueueDeclare(queues[i], true, true, false, false, nil)
+			must(t, err)
+			_, err = subscriber.Consume(queues[i], "", true, false, false, false, nil)
+			must(t, err)
+		}
+		await(t, "all holds at once", func() error {
+			return sides[1].do(func(ch *amqp.Channel) error {
+				for _, name := range queues {
+					if q, err := ch.QueueDeclarePassive(name, true, true, false, false, nil); err != nil || q.Consumers != 2 {
+						return fmt.Errorf("%s has %d consumers: %v", name, q.Consumers, err)
+					}
+				}
+				return nil
+			})
+		})
+		leave()
+		for _, name := range queues {
+			sides[1].awaitReady(name, -1)
+		}
+	}
 	j.stop()
 }
 

@@ -105,7 +105,7 @@ func (c *amqp10Conn) open(vhost string) error {
 	if opened.IdleTimeout > 0 {
 		go c.beat(time.Duration(opened.IdleTimeout) * time.Millisecond / 2)
 	}
-	begun, err := answerOf10[*wire.Begin](c, &wire.Begin{IncomingWindow: sessionWindow, OutgoingWindow: sessionWindow})
+	begun, err := answerOf10[*wire.Begin](c, &wire.Begin{IncomingWindow: sessionWindow, OutgoingWindow: sessionWindow, HandleMax: linksMax - 1})
 	if err == nil {
 		c.nextTransfer = begun.NextOutgoingID
 	}
