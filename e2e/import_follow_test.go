@@ -136,7 +136,7 @@ func followNew(t *testing.T, there rabbitSide) {
 	follower.soonSays(t, "queue 'late' in vhost 'shop' is new", "stream 'log' in vhost 'shop' is new", "once it has no consumers there")
 	here.wantNumbered("late", 0, 3, nil)
 	here.wantNumbered("log", 0, 3, amqp.Table{"x-stream-offset": "first"})
-	for _, name := range []string{"other2", "used"} {
+	for _, name := range []string{"other", "other2", "used"} {
 		if here.get("queues/shop/"+name, new(any)) == nil {
 			t.Errorf("the queue %s is here, although it is not followed", name)
 		}
@@ -155,7 +155,7 @@ func followNew(t *testing.T, there rabbitSide) {
 		return nil
 	})
 	follower.cancel()
-	follower.ends(t, 0, "shop late 3 0 3", "that never will: 'other' in vhost 'shop'")
+	follower.ends(t, 0, "shop late 3 0 3", "dead-lettered here: 'other' in vhost 'shop'")
 }
 
 func TestRealRabbitMQMovesInWithNewAndHarmfulQueues(t *testing.T) {

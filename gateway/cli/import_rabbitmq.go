@@ -33,7 +33,7 @@ func importRabbitMQ(fs *flag.FlagSet) apiAction {
 	f.addFollowing(fs, "streams")
 	addPattern(fs, "vhosts", &m.Vhosts)
 	addPattern(fs, "queues", &m.Queues)
-	fs.BoolVar(&m.Definitions, "definitions", true, "import all users, and all definitions of the vhosts, whichever queues are chosen")
+	fs.BoolVar(&m.Definitions, "definitions", true, "import all users, and the definitions of the vhosts without the queues that are left out")
 	fs.Func("read-by", "read messages by this `VERSION` of AMQP: 0-9-1, 1.0 or both (default: both from RabbitMQ 4, else 0-9-1)", func(text string) error {
 		m.ReadBy = text
 		if text != importer.ReadBy091 && text != importer.ReadBy10 && text != importer.ReadByBoth {

@@ -282,13 +282,8 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 	if err := r.warnOfRemoved(ctx, file, caller.Name); err != nil {
 		return err
 	}
+	r.dropUnchosen(file)
 	r.warnOfBinaryArguments(file)
-	if r.Both { // what is left out is not declared here
-		isChosen := func(name string) bool { return r.Queues.matches(name) && !isOfClient(name) }
-		file.filter("queues", func(e entry) bool { return isChosen(e.Name) })
-		file.filter("bindings", func(e entry) bool { return e.DestinationType != "queue" || isChosen(e.Destination) })
-	}
-	r.warnOfUnchosen(file)
 	r.withoutCaller(file, caller.Name)
 	body, err := json.Marshal(file)
 	if err != nil {

@@ -159,7 +159,7 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (Summary, 
 	}
 	warn(all.Streams, "streams are only copied here, and refuse what is published here until -finish, so their publishers move together and last")
 	warn(all.Sessions, "MQTT sessions at the source get NOTHING that is published here")
-	warn(all.Unchosen, "the queues that are left out are not declared here, and get NOTHING that is published here")
+	warn(all.Unchosen, unchosenWarning)
 	warn(all.Hashing, "consistent hashing sends a key to another queue on each side, so move the publishers of these exchanges together")
 	warn(all.Expiring, "if no copy of this command runs for a queue's x-expires, the side on which no client uses that queue LOSES its messages")
 	if r.bridge.There.NewHolder == nil {

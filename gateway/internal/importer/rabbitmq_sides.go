@@ -57,20 +57,24 @@ func (r *RabbitMQ) warnOfMessages(q *rabbitQueue, messages []importapi.Message) 
 	}
 }
 
-// warnOfUnchosen names the bound queues that are created here although their messages do not come.
-// Without them, what is published here would be lost to their consumers.
-func (r *RabbitMQ) warnOfUnchosen(file definitions) {
+// dropUnchosen takes the queues that are left out, and their bindings, out of the file. Nobody
+// would read them here, so they would only fill the disk.
+func (r *RabbitMQ) dropUnchosen(file definitions) {
+	isChosen := func(name string) bool { return r.Queues.matches(name) && !(r.Both && isOfClient(name)) }
 	var names []string
-	for _, b := range file.entries("bindings") {
-		if b.DestinationType == "queue" && !r.Queues.matches(b.Destination) && !isOfClient(b.Destination) {
-			names = append(names, identity{Vhost: b.Vhost, Name: b.Destination}.String())
+	file.filter("queues", func(e entry) bool {
+		if !isChosen(e.Name) && !isOfClient(e.Name) {
+			names = append(names, identity{Vhost: e.Vhost, Name: e.Name}.String())
 		}
-	}
-	if len(names) > 0 {
-		r.warnOnce("these queues are not chosen, but are bound here too, and keep what is published here until their consumers move; "+
-			"delete those here that never will: %s", someOf(names))
+		return isChosen(e.Name)
+	})
+	file.filter("bindings", func(e entry) bool { return e.DestinationType != "queue" || isChosen(e.Destination) })
+	if len(names) > 0 && !r.Both { // checkVhosts names them
+		r.warnOnce("%s: %s", unchosenWarning, someOf(names))
 	}
 }
+
+const unchosenWarning = "the queues that are left out are not declared here by this run, and then get NOTHING that is published or dead-lettered here"
 
 // leaveMisfits leaves the queues whose names belong to a topic, stream or exclusive queue here.
 // It takes their bindings out of the file, which would otherwise feed that stranger.
