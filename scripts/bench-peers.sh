@@ -22,6 +22,8 @@
 #   kafka-cluster-synced  the same, but each copy is on its disk then
 # Three nodes of each, one broker at a time:
 #   failover              RabbitMQ and Kafka: the longest wait for a confirm after each node is killed or frozen; -- -rounds N
+# Three nodes of each, without clients; Linux only:
+#   idle                  RabbitMQ: processor time; -- -seconds N
 # One node and three, with 0 and 4 ms more for each sync of every broker; Linux only:
 #   everyday              RabbitMQ, Kafka and Mosquitto: common clients with their defaults; -- -h lists its flags
 # Polylog alone:
@@ -35,7 +37,7 @@ only=" $* "
 only=${only##* -only }
 only=,${only%% *},
 needed=()
-case $only in *,amqp,* | *,amqp-* | *,exchanges,* | *,features,*) needed+=(rabbitmq) ;; esac
+case $only in *,amqp,* | *,amqp-* | *,exchanges,* | *,features,* | *,idle,*) needed+=(rabbitmq) ;; esac
 case $only in *,kafka,* | *,kafka-*) needed+=(kafka) ;; esac
 case $only in *,failover,*) needed+=(rabbitmq kafka) ;; esac
 case $only in *,everyday,*) needed+=(rabbitmq kafka mosquitto) ;; esac

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/syncgate"
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 
@@ -106,7 +107,7 @@ func compareEveryday(ctx context.Context, serve, more []string) error {
 	} else if err != nil {
 		return err
 	}
-	gate, err := openSyncGate()
+	gate, err := syncgate.Open()
 	if err != nil {
 		return err
 	}
@@ -118,7 +119,7 @@ func compareEveryday(ctx context.Context, serve, more []string) error {
 	return err
 }
 
-func (e everyday) compare(ctx context.Context, gate *syncGate, nodes int, serve []string) (err error) {
+func (e everyday) compare(ctx context.Context, gate *syncgate.Gate, nodes int, serve []string) (err error) {
 	loads := slices.DeleteFunc(slices.Clone(e.loads), func(l everydayLoad) bool { return l.nodes != 0 && l.nodes != nodes })
 	// Groups form at once on both, as the harness sets it for Kafka.
 	ours, err := polylog(nodes, append([]string{"--set", "group.initial_delay=0s"}, serve...))
@@ -203,7 +204,7 @@ func together(names []string, peers map[string]*contestant) *contestant {
 }
 
 // compareLoad returns a load's lines of the table. theirs may be nil.
-func (e everyday) compareLoad(ctx context.Context, gate *syncGate, l everydayLoad, ours, theirs *contestant) (rows [][]string, err error) {
+func (e everyday) compareLoad(ctx context.Context, gate *syncgate.Gate, l everydayLoad, ours, theirs *contestant) (rows [][]string, err error) {
 	var results [2][]outcome
 	beside := ""
 	for i, b := range []*contestant{ours, theirs} {

@@ -9,6 +9,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/prometheus/procfs"
+
+	"github.com/polylog-broker/polylog/e2e/syncgate"
 )
 
 const (
@@ -131,6 +135,23 @@ type cost struct {
 	processor float64 // seconds
 }
 
+// spent returns the broker's cost so far.
+func (b *contestant) spent(gate *syncgate.Gate) (cost, error) {
+	processor, err := b.processorTime()
+	return cost{gate.Syncs(b.groups...), processor}, err
+}
+
+// processorTime returns how many seconds the broker's processes have computed. It needs Linux.
+func (b *contestant) processorTime() (seconds float64, err error) {
+	all, err := procfs.AllProcs()
+	for _, p := range all {
+		if stat, err := p.Stat(); err == nil && slices.Contains(b.groups, stat.PGRP) {
+			seconds += stat.CPUTime()
+		}
+	}
+	return seconds, err
+}
+
 // period is a time in which a load was measured, in Unix microseconds.
 type period struct {
 	from, to int64
@@ -146,13 +167,13 @@ type outcome struct {
 
 // measure runs a load, and returns an outcome for each delay. A message that does not arrive is an
 // error.
-func (e everyday) measure(ctx context.Context, gate *syncGate, l everydayLoad, b *contestant, isPeer bool) (outcomes []outcome, err error) {
+func (e everyday) measure(ctx context.Context, gate *syncgate.Gate, l everydayLoad, b *contestant, isPeer bool) (outcomes []outcome, err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	sending, stop := context.WithCancel(ctx)
 	t := &trial{contestant: b, name: fmt.Sprintf("%s-%d", l.name, time.Now().UnixMilli()), rate: e.rate, isPeer: isPeer, sending: sending, fail: fail}
 	var running sync.WaitGroup
 	running.Go(func() { fail(errors.Join(errors.New("the load has ended early"), l.run(ctx, t))) })
-	defer func() { stop(); fail(nil); running.Wait(); gate.slow(0) }()
+	defer func() { stop(); fail(nil); running.Wait(); gate.Slow(0) }()
 
 	expect := func(what string, condition func(confirmed, delivered int64) bool) error {
 		limit, cancel := context.WithTimeout(ctx, trialPatience)
@@ -169,13 +190,13 @@ func (e everyday) measure(ctx context.Context, gate *syncGate, l everydayLoad, b
 	sleep(ctx, e.warmup/4)
 	var periods []period
 	for _, delay := range e.delays {
-		gate.slow(delay)
+		gate.Slow(delay)
 		sleep(ctx, afterChange)
-		before, err1 := gate.spent(b.groups)
+		before, err1 := b.spent(gate)
 		from := time.Now().UnixMicro()
 		sleep(ctx, e.length)
 		to := time.Now().UnixMicro()
-		after, err2 := gate.spent(b.groups)
+		after, err2 := b.spent(gate)
 		if err := errors.Join(err1, err2); err != nil {
 			return nil, err
 		}

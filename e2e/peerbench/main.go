@@ -67,6 +67,7 @@ var comparisons = []comparison{
 	{"kafka-cluster", "kafka", beside(3, several(harness.LaunchKafkaCluster, deletesAtOnce)), kafkaClusterLoads},
 	{"kafka-cluster-synced", "kafka", beside(3, named("Kafka, synced", several(harness.LaunchKafkaCluster, deletesAtOnce, synced))), kafkaClusterLoads},
 	{name: "failover", part: "failover"}, // see failover.go
+	{name: "idle", part: "idle"},         // see idle.go
 	// Ours alone: acknowledged by the one node, read at each.
 	{"lag", "lag", beside(3, nil), []string{"-producers", "2"}},
 	// It comes last, because its filter of syncs stays on whatever is started later; see everyday.go.
@@ -245,6 +246,8 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 		return compareEveryday(ctx, serve, more)
 	case "failover":
 		return compareFailover(ctx, serve, more)
+	case "idle":
+		return compareIdle(ctx, serve, more)
 	case "perftest":
 		return comparePerfTest(ctx, serve, more)
 	case "transactions":

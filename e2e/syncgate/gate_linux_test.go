@@ -1,6 +1,6 @@
 //go:build linux && !portable
 
-package main
+package syncgate
 
 import (
 	"os"
@@ -13,7 +13,7 @@ import (
 )
 
 // syncsVar makes the test binary a child that syncs a file, and has the file's name.
-const syncsVar = "PEERBENCH_SYNCS"
+const syncsVar = "SYNCGATE_FILE"
 
 func TestAChildsSyncsAreCountedAndDelayed(t *testing.T) {
 	const syncs, delay = 3, 100 * time.Millisecond
@@ -27,10 +27,10 @@ func TestAChildsSyncsAreCountedAndDelayed(t *testing.T) {
 		}
 		return
 	}
-	gate, err := openSyncGate()
+	gate, err := Open()
 	seed.Needs(t, "a seccomp listener", err)
-	gate.slow(delay)
-	defer gate.slow(0)
+	gate.Slow(delay)
+	defer gate.Slow(0)
 	child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env, child.SysProcAttr = append(os.Environ(), syncsVar+"="+t.TempDir()+"/file"), harness.OwnGroup()
 	began := time.Now()
@@ -38,7 +38,7 @@ func TestAChildsSyncsAreCountedAndDelayed(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	took := time.Since(began)
-	if c, err := gate.spent([]int{child.Process.Pid}); err != nil || c.syncs != syncs || took < syncs*delay {
-		t.Errorf("%d syncs are counted in %v, want %d (%v)", c.syncs, took, syncs, err)
+	if n := gate.Syncs(child.Process.Pid); n != syncs || took < syncs*delay {
+		t.Errorf("%d syncs are counted in %v, want %d", n, took, syncs)
 	}
 }

@@ -1,23 +1,20 @@
 //go:build linux && !portable
 
-package main
+package syncgate
 
 import (
 	"fmt"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 	"unsafe"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
-// syncGate counts and delays each fsync and fdatasync of the processes that this one starts. It is
-// a seccomp filter, so it treats Go, Java and Erlang alike and stops no other system call.
-type syncGate struct {
+// Gate holds each sync of this process and its children for the current delay.
+type Gate struct {
 	listener uintptr
 	delay    atomic.Int64 // a time.Duration
 
@@ -40,8 +37,8 @@ type (
 	}
 )
 
-// openSyncGate installs the filter, which stays until this process ends. It needs Linux 5.19.
-var openSyncGate = sync.OnceValues(func() (*syncGate, error) {
+// Open installs the filter, which stays until this process ends.
+var Open = sync.OnceValues(func() (*Gate, error) {
 	const isCall = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the call's number
@@ -64,12 +61,12 @@ var openSyncGate = sync.OnceValues(func() (*syncGate, error) {
 	if errno != 0 {
 		return nil, fmt.Errorf("installing the seccomp filter that delays syncs, which needs Linux 5.19: %w", errno)
 	}
-	g := &syncGate{listener: listener, counts: map[int]int64{}}
+	g := &Gate{listener: listener, counts: map[int]int64{}}
 	go g.serve()
 	return g, nil
 })
 
-func (g *syncGate) serve() {
+func (g *Gate) serve() {
 	for {
 		var call syncCall
 		_, _, errno := unix.Syscall(unix.SYS_IOCTL, g.listener, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&call)))
@@ -93,7 +90,7 @@ func (g *syncGate) serve() {
 
 // resume lets a sync go on. It sleeps in the kernel, because Go's timers are late by up to a
 // millisecond.
-func (g *syncGate) resume(id uint64, delay int64) {
+func (g *Gate) resume(id uint64, delay int64) {
 	for rest := unix.NsecToTimespec(delay); delay > 0 && unix.Nanosleep(&rest, &rest) == unix.EINTR; {
 	}
 	answer := syncAnswer{id: id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
@@ -102,21 +99,15 @@ func (g *syncGate) resume(id uint64, delay int64) {
 	}
 }
 
-// slow makes each sync from now on take so much longer.
-func (g *syncGate) slow(delay time.Duration) { g.delay.Store(int64(delay)) }
+// Slow makes each sync from now on take so much longer.
+func (g *Gate) Slow(delay time.Duration) { g.delay.Store(int64(delay)) }
 
-// spent returns what the processes of some groups have spent so far.
-func (g *syncGate) spent(groups []int) (c cost, err error) {
+// Syncs returns how many syncs the processes of some process groups have begun.
+func (g *Gate) Syncs(groups ...int) (n int64) {
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	for _, group := range groups {
-		c.syncs += g.counts[group]
+		n += g.counts[group]
 	}
-	g.mu.Unlock()
-	all, err := procfs.AllProcs()
-	for _, p := range all {
-		if stat, err := p.Stat(); err == nil && slices.Contains(groups, stat.PGRP) {
-			c.processor += stat.CPUTime()
-		}
-	}
-	return c, err
+	return n
 }
