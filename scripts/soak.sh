@@ -22,7 +22,7 @@
 #   moving    a shop changes protocols and back while nodes are killed, also during polylog move
 #   outbox    the module outbox under kills, with PostgreSQL, MariaDB and RabbitMQ, which it installs
 #   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues, a million aborted transactions; runs only when named
-#   memory    the growth cases, and the largest input of each route and login, with limits.memory at 512 MiB
+#   memory    the growth cases, clients that outrun slow disks, and the largest input of each route and login, with limits.memory at 512 MiB
 #   nodes     all end-to-end tests, with brokers of three real processes
 #   random    the random tests of all packages, with ten times as many histories
 #   omissions  each sync and each condition of a transaction is left out once, and a test must fail; runs only when named
@@ -109,7 +109,7 @@ part() {
 	tiers) simulated -timeout 30m -run '^TestTiered' ./e2e ;;
 	moving) simulated -timeout 30m -run Killed ./e2e/shop ;;
 	outbox) scripts/outbox.sh soak ;;
-	memory) go run ./e2e/growth -memory 512MiB && go test -count=1 -timeout 60m -run TestLargest ./e2e ;;
+	memory) go run ./e2e/growth -memory 512MiB && go test -count=1 -timeout 60m -run 'TestLargest|TestMemoryHolds' ./e2e ./e2e/growth ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests ./protocols/... ./logstore ./cluster ./viewlayer/... ;;
