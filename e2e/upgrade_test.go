@@ -48,8 +48,13 @@ type upgrade struct {
 // startUpgrade begins a soak test with three nodes that run a release and have these queues.
 func startUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 	seed.Soak(t)
-	seed.Needs(t, "the git history", harness.FindRelease(release))
 	t.Parallel()
+	return launchUpgrade(t, release, queues...)
+}
+
+// launchUpgrade is startUpgrade for a test that must run alone.
+func launchUpgrade(t *testing.T, release string, queues ...string) *upgrade {
+	seed.Needs(t, "the git history", harness.FindRelease(release))
 	released, err := harness.BuildReleased(t.TempDir(), release)
 	must(t, err)
 	current, err := harness.Binary()
