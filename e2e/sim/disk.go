@@ -25,9 +25,12 @@ type DiskFault struct {
 	Delay  time.Duration // of each sync
 	Hung   bool          // syncs wait until the fault ends
 	Writes bool          // writes are delayed or wait too
+	// ReadOnly makes writes fail, as on a file system that has met an error. A file that has refused
+	// one stays so until it is opened again.
+	ReadOnly bool
 }
 
-// SetDisk makes the host's disk slow, hung or sound.
+// SetDisk makes the host's disk slow, hung, read-only or sound.
 func (h *Host) SetDisk(f DiskFault) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -90,6 +93,9 @@ func (files) Open(path string, flags int, open func() (int, error)) (int, error)
 		return -1, err
 	}
 	if flags&(os.O_WRONLY|os.O_RDWR) != 0 {
+		if p.host.fault.ReadOnly {
+			return -1, unix.EROFS
+		}
 		if p.host.fault.Writes {
 			p.host.wait(0)
 		}
@@ -125,9 +131,15 @@ func (files) change(fd int, offset, size int64) (isSync bool) {
 	if !known {
 		return false
 	}
-	h := d.process.host
+	h, path := d.process.host, fmt.Sprint("/proc/self/fd/", fd)
 	if h.fault.Writes {
 		h.wait(0)
+	}
+	if h.fault.ReadOnly {
+		reading := must(unix.Open(path, os.O_RDONLY|unix.O_CLOEXEC, 0))
+		must(0, unix.Dup2(reading, fd))
+		unix.RawSyscall(unix.SYS_CLOSE, uintptr(reading), 0, 0) // Close would wait for mu
+		return false
 	}
 	var st unix.Stat_t
 	if isSync = d.flags&os.O_SYNC != 0; isSync || unix.Fstat(fd, &st) != nil {
@@ -138,7 +150,7 @@ func (files) change(fd int, offset, size int64) (isSync bool) {
 	} else if offset < 0 {
 		offset = must(unix.Seek(fd, 0, io.SeekCurrent))
 	}
-	h.note(fmt.Sprint("/proc/self/fd/", fd), &st, offset, size)
+	h.note(path, &st, offset, size)
 	return false
 }
 

@@ -199,7 +199,7 @@ func (v *visit) see(body []byte) *message {
 		v.wrong("forged", "%s got %d, which is changed or was not sent there: %.100q", v.name, m.number, body)
 	case m.hidden != nil:
 		v.wrong(m.hidden.rule, "%s got %d, but %s", v.name, m.number, m.hidden.why)
-	case m.delay > 0 && v.judges(checkDelay, v.wasSkewed(m.sent)) && waited < m.delay:
+	case m.delay > 0 && v.judges(checkDelay, m.by.mayBeEarly(m.sent)) && waited < m.delay:
 		v.wrong("early", "%s got %d after %v, and its delay is %v", v.name, m.number, waited, m.delay)
 	}
 	v.checkRight(m.by, m, "wrote")

@@ -222,7 +222,8 @@ func (w *worker) passBarrier() error {
 
 // consume calls after for each delivery that it has answered.
 func (w *worker) consume(after func() error) error {
-	if err := w.ch.Qos(pick(w.rand, 1, 8, 100), 0, false); err != nil {
+	w.prefetch = pick(w.rand, 1, 1, 8, 100)
+	if err := w.ch.Qos(w.prefetch, 0, false); err != nil {
 		return err
 	}
 	deliveries, err := w.ch.Consume(w.from, "", false, false, false, false, nil)

@@ -124,6 +124,9 @@ type visit struct {
 	taking  *period             // among its flow's takers
 	latest  sequence            // of its first deliveries, under mu
 	answers map[*message]answer // under mu
+
+	prefetch             int      // of a consumer of AMQP 0-9-1
+	givenBack, overtaker *message // see checkPlace; under mu
 }
 
 func (w *world) newClient(verb string, f *flow, kindName string, kind clientKind) *client {

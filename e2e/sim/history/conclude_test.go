@@ -20,7 +20,8 @@ import (
 // each protocol again.
 const resumeLimit = 30 * time.Second
 
-// wholeLimit is the time after that within which the cluster can bear the next failure.
+// wholeLimit is the time after that within which the cluster can bear the next failure, unless
+// its disks are slow (replayTime).
 const wholeLimit = 15 * time.Second
 
 // probes write one message each. A Kafka client asks its node for the partition's leader.
@@ -72,7 +73,9 @@ func (w *world) heal() {
 	probing.Wait()
 	w.judged(checkResumed)
 	resumed := time.Now()
-	w.await("stuck", wholeLimit, "the cluster is whole", w.checkWhole)
+	replay := w.replayTime()
+	w.prolongUnhealed(began, replay)
+	w.await("stuck", wholeLimit+replay, "the cluster is whole", w.checkWhole)
 	w.journal.Lock()
 	w.journal.resume, w.journal.whole = max(w.journal.resume, resumed.Sub(began)), max(w.journal.whole, time.Since(resumed))
 	w.journal.Unlock()
@@ -86,6 +89,21 @@ func (w *world) heal() {
 	}
 	w.noteHealing()
 	w.doubtful, w.upset = nil, false
+}
+
+// replayTime is how long slow disks may add to wholeLimit. A new replica replays all Raft entries
+// since the last snapshot of NATS, and syncs each of them in its Raft log and in the stream.
+func (w *world) replayTime() time.Duration {
+	each := w.script.duration("syncs")
+	if !w.isCluster() || each == 0 {
+		return 0
+	}
+	var entries uint64
+	for _, b := range w.cluster.Nodes {
+		s, _ := b.Status() // it has no entries after an error
+		entries = max(entries, s.Order.Last)
+	}
+	return 2 * each * time.Duration(entries)
 }
 
 func (w *world) checkWhole() error {
@@ -140,8 +158,8 @@ func (w *world) conclude() {
 	for _, a := range w.adoptions {
 		w.checkAdoption(a)
 	}
-	for _, queue := range w.expiries {
-		w.checkExpiry(queue)
+	for _, check := range w.lastChecks {
+		check()
 	}
 	w.checkWakings()
 	w.insist("nothing is left", w.checkDrained)

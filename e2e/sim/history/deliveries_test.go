@@ -48,6 +48,7 @@ func (v *visit) take(body []byte, isFirst bool) *message {
 		// A node may give back what it could not commit, and keep the connection.
 		isInDoubt := wasMoved || v.isCluster() && v.mayHaveRefused(v.node, m.sent)
 		v.checkReturn(m, isInDoubt)
+		v.checkPlace(m, isFirst, isInDoubt)
 		if isFirst {
 			v.checkSequence(&v.latest, m, isInDoubt || v.mayHaveComeBack(m))
 		}
@@ -69,6 +70,9 @@ func (v *visit) noteAnswer(m *message, verdict verdict) {
 		v.answers = map[*message]answer{}
 	}
 	v.answers[m] = answer{verdict, time.Now()}
+	if (verdict == giveBack || verdict == fail) && v.overtaker == nil {
+		v.givenBack = m
+	}
 	r := v.reader.receipt(m)
 	r.handled, r.rejected = r.handled || verdict == accept, r.rejected || verdict == reject
 }
@@ -80,8 +84,25 @@ func (v *visit) checkReturn(m *message, isInDoubt bool) {
 	if v.judges(checkAcked, isInDoubt) && isSettled {
 		v.wrong("twice", "%s got %d, which it has acknowledged or rejected on this connection", v.name, m.number)
 	}
-	if waited := time.Since(last.at); has && v.flow.has("retry") && v.judges(checkRetry, isInDoubt || v.wasSkewed(last.at)) && waited < retryDelay-stampError {
+	if waited := time.Since(last.at); has && v.flow.has("retry") && v.judges(checkRetry, isInDoubt || v.mayBeEarly(last.at)) && waited < retryDelay-stampError {
 		v.wrong("early", "%s got %d again after %v, and a retry waits %v", v.name, m.number, waited, retryDelay)
+	}
+}
+
+// checkPlace judges a worker that takes one message at a time. No new message may overtake the one
+// that it has given back, unless that was out of the queue meanwhile. The caller holds mu.
+func (v *visit) checkPlace(m *message, isFirst, isInDoubt bool) {
+	f := v.flow
+	if v.prefetch != 1 || f.has("tail", "retry", "partitions", "priority", "quorum") || f.hasGrown.Load() || f.isSubscription() {
+		return
+	}
+	if m == v.givenBack {
+		if v.judges(checkRequeued, isInDoubt || v.hadRival(v.answers[m].at, anyVisit)) && v.overtaker != nil {
+			v.wrong("order", "%s got %d for the first time, and only then %d, which it had given back before", v.name, v.overtaker.number, m.number)
+		}
+		v.givenBack, v.overtaker = nil, nil
+	} else if isFirst && v.givenBack != nil {
+		v.overtaker = m
 	}
 }
 

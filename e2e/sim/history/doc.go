@@ -7,7 +7,8 @@
 //
 //	lost     A confirmed message reaches each reader that was there before it, unless a purge
 //	         counted it. For a queue, an acknowledgement of the message or its dead letter counts.
-//	         A message that has found no place is kept, and arrives after a redrive.
+//	         A message that has found no place is kept, and arrives after a redrive. A binding
+//	         holds on all nodes once it is answered.
 //	ends     The nodes have counted one end for each message that entered a queue, and have lost
 //	         none. ends_test.go says how exact that is after a crash.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
@@ -19,7 +20,7 @@
 //	         nothing.
 //	order    The messages of one connection are stored in their order, as far as a Kafka client
 //	         has seen their offsets. Workers and sessions get them in that order for the first time.
-//	         A queue delivers what it has adopted by priority.
+//	         A requeued message keeps its place. A queue delivers what it has adopted by priority.
 //	flushed  No Kafka transaction whose records were all acknowledged is refused at its commit.
 //	fatal    A Kafka producer that does nothing wrong gets no error that it cannot retry.
 //	fenced   Nothing takes effect that a replaced producer or an expired node still sends.
@@ -30,8 +31,8 @@
 //	closed   No worker gets a message from a moved queue, or a new one from a paused queue.
 //	rights   A user without a right neither writes nor reads.
 //	stuck    Every node confirms writes within resumeLimit of the last fault, and the cluster
-//	         can bear the next within wholeLimit. Then every writer gets confirms again, and queues
-//	         drain to nothing.
+//	         can bear the next within wholeLimit, plus the time that a new replica needs on slow
+//	         disks. Then every writer gets confirms again, and queues drain to nothing.
 //	nodes    No node exits by itself, and none is declared gone without a fault of its own. In the
 //	         end all have equal state and sound files.
 //	crash    Nothing panics.

@@ -160,7 +160,7 @@ func (d *drawer) addFlow(name string) {
 		d.add("read", name, "amqp10")
 	}
 	for _, way := range names(endings) {
-		if endings[way](f) && d.IntN(3) == 0 {
+		if endings[way](f) && d.IntN(2) == 0 {
 			d.add("end", name, way)
 		}
 	}
@@ -238,6 +238,9 @@ func (d *drawer) addFaults(length time.Duration) {
 		at := between(d.Rand, 0, length)
 		d.addFault("calm", at)
 		d.addFault("surge", at)
+	}
+	if d.nodes == 1 && d.IntN(3) == 0 { // in a cluster, the loss of the majority fails commits
+		d.addFault("remount", between(d.Rand, 0, length))
 	}
 	for at := between(d.Rand, 0, gap); at < length; at += between(d.Rand, 0, gap) {
 		name := pick(d.Rand, kinds...)

@@ -2,6 +2,7 @@ package history
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -52,6 +53,9 @@ func (w *world) moveForGood() (back func()) {
 	working, stop := context.WithCancel(w.reading)
 	var groups sync.WaitGroup
 	for _, f := range flows {
+		// The workers of a calm queue hold and requeue little that a move could forget.
+		go rush(w, f, 200*time.Millisecond)
+		time.Sleep(rand.N(200 * time.Millisecond))
 		w.moveToGroup(f)
 		w.note("moves", "%s is moved", f.name)
 		c := w.newMovedClient(f)

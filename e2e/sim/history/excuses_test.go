@@ -14,6 +14,7 @@ type check string
 
 const (
 	checkArrived   check = "lost/arrived"
+	checkRouted    check = "lost/routed"
 	checkCounted   check = "ends/counted"
 	checkFirst     check = "twice/first"
 	checkAcked     check = "twice/acked"
@@ -23,6 +24,7 @@ const (
 	checkBody      check = "forged/body"
 	checkOffsets   check = "order/offsets"
 	checkDelivered check = "order/delivered"
+	checkRequeued  check = "order/requeued"
 	checkCommit    check = "flushed/commit"
 	checkProducer  check = "fatal/producer"
 	checkDelay     check = "early/delay"
@@ -42,7 +44,7 @@ const (
 var checks = []check{
 	checkArrived, checkCounted, checkFirst, checkAcked, checkSettled, checkStored, checkQoS2, checkBody, checkOffsets, checkDelivered,
 	checkCommit, checkProducer, checkDelay, checkRetry, checkDeath, checkClosed, checkEpoch, checkRival, checkGranted, checkWaiting,
-	checkWoken, checkResumed, checkGone, checkSound,
+	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued,
 }
 
 // tally says how often each check has judged, and how often it was excused, so that a check that
@@ -103,9 +105,6 @@ func (w *world) during(periods *[]*period, after time.Duration) (end func()) {
 		p.until = time.Now().Add(after)
 	}
 }
-
-// wasSkewed reports whether a clock has been wrong since a time. The caller holds mu.
-func (w *world) wasSkewed(since time.Time) bool { return anyOverlaps(w.skews, since, time.Now()) }
 
 // purging is one purge of a queue.
 type purging struct {

@@ -24,10 +24,13 @@ func (d *drawer) addFailovers(length time.Duration) {
 			d.addFault(name, between(d.Rand, 0, length))
 		}
 	}
-	if d.nodes > 1 && d.IntN(2) == 0 { // few other faults last until a node that lives is expired
+	if d.nodes > 1 && d.IntN(4) > 0 { // few other faults last until a node that lives is expired
 		at := between(d.Rand, 0, length)
 		d.addFault("calm", at)
 		d.addFault("calm", d.addFault("expire", at))
+	}
+	if d.nodes > 1 && d.IntN(2) == 0 {
+		d.addFault("bind", between(d.Rand, 0, length))
 	}
 	d.sort()
 }

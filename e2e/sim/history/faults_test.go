@@ -46,6 +46,8 @@ func init() {
 		"hang":   {family: "stall", most: long, onNode: sickDisk(sim.DiskFault{Hung: true})},
 		"freeze": {family: "stall", most: long, onNode: sickDisk(sim.DiskFault{Hung: true, Writes: true})},
 
+		"remount": {most: 8 * time.Second, onNode: remount},
+
 		"unplug":  {family: "slowness", most: long, onNode: cut(theClients, true, true), mild: true},
 		"isolate": {family: "cut", most: long, onNode: cut(otherNodes, true, true), needsCluster: true},
 		"mute":    {family: "cut", most: long, onNode: cut(otherNodes, true, false), needsCluster: true},
@@ -53,6 +55,7 @@ func init() {
 		"sever":   {family: "cut", most: long, onNode: cut(nextNode, true, true), needsCluster: true, onLink: true},
 		"oneway":  {family: "cut", most: long, onNode: cut(nextNode, true, false), needsCluster: true, onLink: true},
 		"expire":  {most: time.Second, onNode: expire, needsCluster: true},
+		"bind":    {most: 400 * time.Millisecond, onNode: bindElsewhere, needsCluster: true},
 		"thin":    {family: "slowness", most: long, onNode: thin, needsCluster: true, mild: true},
 
 		"drop":    {family: "client", most: 20 * time.Millisecond, onNode: dropClients, mild: true},
@@ -308,7 +311,7 @@ func wrongClock(w *world, b *harness.Broker, hold time.Duration) {
 		errors = append(errors, time.Hour)
 	}
 	skew := errors[rand.IntN(len(errors))]
-	defer w.during(&w.skews, skew+aftermath)() // the true time has to pass the times that were stored
+	defer w.during(&w.hurt[b].skews, skew+aftermath)() // the true time has to pass the times that were stored
 	b.Host().SetClock(skew * time.Duration(1-2*rand.IntN(2)))
 	time.Sleep(hold)
 	b.Host().SetClock(0)
@@ -320,6 +323,19 @@ func sickDisk(f sim.DiskFault) func(*world, *harness.Broker, time.Duration) {
 		time.Sleep(hold)
 		b.Host().SetDisk(w.usualDisk())
 	}
+}
+
+// remount makes a disk read-only while all clients hurry, so that commits fail on connections that
+// live on. The node then needs a restart.
+func remount(w *world, b *harness.Broker, hold time.Duration) {
+	b.Host().SetDisk(sim.DiskFault{ReadOnly: true})
+	for _, f := range w.flows {
+		go rush(w, f, 20*time.Millisecond)
+	}
+	time.Sleep(hold)
+	_ = b.Kill() // it may have given up by itself
+	b.Host().SetDisk(w.usualDisk())
+	w.must(b.Begin())
 }
 
 func (w *world) usualDisk() sim.DiskFault { return sim.DiskFault{Delay: w.script.duration("syncs")} }

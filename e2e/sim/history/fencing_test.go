@@ -93,7 +93,7 @@ func expire(w *world, b *harness.Broker, hold time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.judges(checkEpoch, err != nil) {
-		w.expiries = append(w.expiries, queue)
+		w.lastChecks = append(w.lastChecks, func() { w.checkExpiry(queue) })
 	}
 }
 

@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ const (
 type harm struct {
 	excuses            // for being declared gone
 	troubles []*period // under mu
+	skews    []*period // of its clock, under mu
+	hasLed   atomic.Bool
 }
 
 // confirms reports whether a node confirms a write within probeLimit.
@@ -73,9 +76,35 @@ func (w *world) mayHaveRefused(b *harness.Broker, since time.Time) bool {
 	return w.wasTroubled(b, since) || others > w.nodes/2 || others > 0 && time.Since(since) >= stallLimit
 }
 
+// wasSkewed reports whether any clock has been wrong since a time. That excuses what any node may
+// do, such as expiring a message or forgetting its id. The caller holds mu.
+func (w *world) wasSkewed(since time.Time) bool {
+	return slices.ContainsFunc(w.cluster.Nodes, func(b *harness.Broker) bool { return anyOverlaps(w.hurt[b].skews, since, time.Now()) })
+}
+
+// mayBeEarly reports whether a wrong clock has timed a delay that a visit began at a time. Only the
+// visit's node and the leader time it. The caller holds mu.
+func (v *visit) mayBeEarly(since time.Time) bool {
+	return slices.ContainsFunc(v.cluster.Nodes, func(b *harness.Broker) bool {
+		h := v.hurt[b]
+		return (b == v.node || v.roams.Load() || h.hasLed.Load()) && anyOverlaps(h.skews, since, time.Now())
+	})
+}
+
 // wasUnhealed reports whether the cluster has had any fault since a time, or had not healed from
 // one. That alone excuses no delivery. The caller holds mu.
 func (w *world) wasUnhealed(since time.Time) bool { return anyOverlaps(w.unhealed, since, time.Now()) }
+
+// prolongUnhealed gives the faults more time that had not healed at a moment.
+func (w *world) prolongUnhealed(at time.Time, by time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.unhealed {
+		if p.until.After(at.Add(followingTime)) {
+			p.until = p.until.Add(by)
+		}
+	}
+}
 
 // noteHealing is called when the cluster has healed. The caller holds mu.
 func (w *world) noteHealing() {

@@ -79,9 +79,8 @@ type world struct {
 	// These are under mu too.
 	unhealed    []*period                     // from each fault of a node, a link or the bucket until the healing
 	lostBuckets []*period                     // of the faults of the bucket
-	skews       []*period                     // of wrong clocks
 	grants      map[*harness.Broker][]*period // in which a node may give the restricted user rights
-	expiries    []string                      // the queues of the fault "expire"
+	lastChecks  []func()                      // of faults, for the time when all are over
 
 	ends         map[string]*endCounts // by queue; the map itself never changes
 	countedSince time.Time             // zero: ends has the whole history
@@ -228,6 +227,9 @@ func (l nodeLog) Write(line []byte) (int, error) {
 	_, err := fmt.Printf("%s %s %s", l.clock(), l.node.Name, line)
 	l.elections.note(line)
 	l.checkStays(l.node, line)
+	if bytes.Contains(line, []byte("this node leads the cluster")) {
+		l.hurt[l.node].hasLed.Store(true)
+	}
 	if !bytes.Contains(line, []byte("\tconnection ")) { // clients come and go all the time
 		l.cue(cueLine, l.node)
 	}
