@@ -14,7 +14,8 @@ const (
 	// BackupStall is how long either side of a backup waits for the other. While a backup lasts, the
 	// log keeps the files that it would otherwise remove.
 	BackupStall = 2 * time.Minute
-	// backupCatchUp is how long a backup waits for the order, which covers an election.
+	// backupCatchUp is how long a backup waits for the replicated log. It is long enough for an
+	// election.
 	backupCatchUp = 20 * time.Second
 )
 

@@ -41,7 +41,7 @@ func startPeer(o Options) (*cluster.Peer, error) {
 	return peer, withDirectoryAdvice(dir, err)
 }
 
-// membershipError means that this node's membership has ended, and that it can begin anew.
+// membershipError means that this node's membership has ended, and that it can join again.
 type membershipError struct{ err error }
 
 func (e *membershipError) Error() string {
@@ -169,9 +169,9 @@ func (g *Gateway) ifLeading(round round, rest func()) round {
 	}
 }
 
-// mindMembers does what is to be done when the members change: groups go to the nodes that are
-// there, and the leader brings back what the others held. Each has a goroutine of its own, since
-// one may wait for the order while the other must not.
+// mindMembers reacts to changes of the members: groups move to the live nodes, and the leader
+// requeues the messages that lost nodes held. Each job has its own goroutine, because one may wait
+// for the replicated log while the other must not.
 func (g *Gateway) mindMembers(ctx context.Context) {
 	reap := make(chan struct{}, 1)
 	g.loops.Go(func() { g.reapWhen(ctx, reap) })
@@ -213,8 +213,8 @@ func (g *Gateway) reapWhen(ctx context.Context, told <-chan struct{}) {
 	}
 }
 
-// clusterHandler tells of the cluster, and removes nodes for who knows the cluster's secret. nil:
-// this node is alone.
+// clusterHandler serves the cluster's status, and removes nodes for callers with the cluster's
+// secret. It returns nil on a single node.
 func (g *Gateway) clusterHandler() http.Handler {
 	if g.opts.peer == nil {
 		return nil
@@ -227,8 +227,8 @@ func (g *Gateway) clusterHandler() http.Handler {
 		e.Encode(g.node.Status(r.Context())) // the client is gone
 	})
 	mux.HandleFunc("GET /cluster/hash", func(w http.ResponseWriter, _ *http.Request) {
-		// Nodes that have applied the same part of the order have the same hash. It costs a walk over all
-		// keys and shards.
+		// Nodes that have applied the same entries of the replicated log have the same hash. It
+		// costs a walk over all keys and shards.
 		seq, hash := g.store.Hash()
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprintf(w, "{\"seq\": %d, \"hash\": \"%016x\"}\n", seq, hash) // the client is gone

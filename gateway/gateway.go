@@ -37,7 +37,7 @@ type EndObserver interface {
 	Ended(*topic.Topic, topic.EndCount)
 }
 
-// Options are what a Gateway is made of.
+// Options configure a Gateway.
 type Options struct {
 	Config  *config.Config
 	Version string

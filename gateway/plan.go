@@ -19,8 +19,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// plan is what a configuration decides, in the words of the code that does it. What only the
-// running process knows (the open log, clocks, connections) is filled in later.
+// plan holds the options that a configuration gives to each part of the broker. The open log,
+// clocks and connections are filled in later.
 type plan struct {
 	store     logstore.Options
 	topics    topic.Defaults

@@ -17,9 +17,9 @@ import (
 const anewPause = time.Second
 
 // Serve runs a broker until ctx ends. A node of a cluster drops its connections and starts again
-// when it was declared gone, cannot follow the order any more, or could not write to its disk. If
-// its NATS server cannot be stopped, Serve fails without closing the node, and the process must
-// exit.
+// when it has been expired, can no longer follow the replicated log, or could not write to its
+// disk. If its NATS server cannot be stopped, Serve fails without closing the node, and the process
+// must exit.
 func Serve(ctx context.Context, o Options) error {
 	if err := checkNotAboveALog(o.Config.Data, o.Log); err != nil {
 		return startError(err)

@@ -48,8 +48,8 @@ func (g *Gateway) settle(ctx context.Context) {
 	}
 }
 
-// stillSettling reports whether the cluster could bear a stop if it were not for this node's copy
-// of the order and its links, or for those of other nodes.
+// stillSettling reports what keeps the cluster from tolerating a stop: this node's replica and
+// links (own), or those of other nodes (others).
 func stillSettling(st *cluster.Status, cuts [][2]string) (own, others bool) {
 	if st.Tolerates.Failures > 0 {
 		return false, false

@@ -84,8 +84,8 @@ func (g *Gateway) defaultLocalLogins() (ways []string) {
 	return ways
 }
 
-// findOldRights finds the users that 0.3.0 has stored. What that release left open cannot be told
-// from what an operator has chosen, so the users stand for all of it.
+// findOldRights finds the users that 0.3.0 has stored. The rights that 0.3.0 left open look like
+// rights that an operator has chosen, so any such user raises the problem.
 func (g *Gateway) findOldRights(l *problemList) {
 	var n int64
 	for _, u := range g.views.logins.Table().Users() {

@@ -7,9 +7,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// aloneAtMost is how long a node of a cluster keeps `systemctl start` waiting. Whoever starts the
-// nodes one after the other would otherwise wait for ever, because the first is never ready alone.
-// It exceeds the minute for which a restarted node waits until the next one may stop.
+// aloneAtMost is how long a node of a cluster keeps `systemctl start` waiting. An operator who
+// starts the nodes one after the other would otherwise wait for ever, because the first is never
+// ready alone. It exceeds the minute for which a restarted node waits until the next one may stop.
 const aloneAtMost = 90 * time.Second
 
 // tellSystemd sends a state to the service manager, if one listens.

@@ -26,7 +26,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// views are what the log's content means to clients.
+// views holds the views through which clients use the log.
 type views struct {
 	logins   *auth.Logins
 	topics   *topic.Catalog

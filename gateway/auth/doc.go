@@ -1,5 +1,5 @@
-// Package auth checks who a client is: by a password, SCRAM, a token or a certificate. What the
-// client may then do is the matter of viewlayer/access. Start with logins.go.
+// Package auth checks who a client is: by a password, SCRAM, a token or a certificate. Package
+// viewlayer/access decides on the client's rights. Start with logins.go.
 //
 // A check takes the same time whether or not the user exists, and however much of the password is
 // right. A refusal does not say which was wrong; as in RabbitMQ, it does say if a user may connect

@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// Options are what Logins are made of.
+// Options configure Logins.
 type Options struct {
 	Store  *logstore.Store
 	Config *config.Config

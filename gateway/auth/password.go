@@ -118,7 +118,7 @@ func readHash(hashed, algorithm string) (secret, error) {
 	}
 	h := rabbitHashes[algorithm]
 	if h == nil {
-		return secret{}, fmt.Errorf("the hashing algorithm %.64q is none of %s, %s, %s, %s and %s",
+		return secret{}, fmt.Errorf("the hashing algorithm %.64q is unknown; use %s, %s, %s, %s or %s",
 			algorithm, RabbitSHA256, RabbitSHA512, RabbitMD5, Mosquitto, Bcrypt)
 	}
 	raw, err := base64.StdEncoding.DecodeString(hashed)

@@ -179,7 +179,7 @@ func (p *amqpProducer) read() error {
 			return fmt.Errorf("the broker sent %v to a producer", m.ID())
 		}
 		if tag == 0 || tag > p.window.sent.Load() {
-			return fmt.Errorf("the broker confirmed message %d of %d", tag, p.window.sent.Load())
+			return fmt.Errorf("the broker confirmed message %d, but only messages 1 to %d were sent", tag, p.window.sent.Load())
 		}
 		first, n := tag-1, 0 // tags count from 1, messages from 0
 		if multiple {
@@ -204,8 +204,8 @@ func (p *amqpProducer) read() error {
 func (p *amqpProducer) finish(context.Context) error { return nil }
 func (p *amqpProducer) close()                       { p.s.conn.Close() }
 
-// amqpConsumer consumes its share of the queues. What it acknowledges is written when nothing more
-// has arrived.
+// amqpConsumer consumes its share of the queues. It sends its acknowledgements when no further
+// delivery is waiting.
 type amqpConsumer struct {
 	r    *round
 	a    *AMQP

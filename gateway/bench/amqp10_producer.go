@@ -176,7 +176,7 @@ func (p *producer10) settle(d *wire.Disposition, latency *Histogram) error {
 	first := sent - uint64(uint32(sent)-d.First)
 	last := first + uint64(d.Last-d.First)
 	if first >= sent || last >= sent {
-		return fmt.Errorf("the broker settled the deliveries %d to %d of %d", d.First, d.Last, sent)
+		return fmt.Errorf("the broker settled the deliveries %d to %d, but only %d were sent", d.First, d.Last, sent)
 	}
 	counter, n := &p.r.refused, 0
 	if d.State.Kind == wire.Accepted {

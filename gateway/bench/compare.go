@@ -124,8 +124,8 @@ func (c *Comparison) inTurn(ctx context.Context, load Load, warmup int, logf Log
 	return nil
 }
 
-// rowsOf makes rows of the medians, the rate first. What one of the two has no figure for is left
-// out.
+// rowsOf makes rows of the medians, the rate first. It leaves out a figure that either broker
+// lacks.
 func (c *Comparison) rowsOf(name, is string, ours, theirs *tally) []logbench.Row {
 	row := func(what string, unit logbench.Unit, a, b []float64) logbench.Row {
 		return logbench.Row{

@@ -117,8 +117,8 @@ func (b *lagging) producer(_ context.Context, r *round, index int) (client, erro
 	return p, nil
 }
 
-// lagReader fetches from the one node, whoever leads. What it needs of a client is one connection:
-// a Kafka client's own consumer would go to the leader.
+// lagReader fetches from one node, whichever node leads. It uses a bare connection, because a Kafka
+// client's consumer would go to the leader.
 type lagReader struct {
 	r       *round
 	meter   *lagMeter

@@ -17,8 +17,8 @@ type Load struct {
 	// Rate is how many messages a second all producers together send, each at its time, from which its
 	// latencies then count. 0: as many as the broker takes.
 	Rate float64
-	// Messages is how many are sent by all producers together, Time for how long they send. What ends
-	// first ends the sending; 0: it does not.
+	// Messages is how many are sent by all producers together, Time for how long they send. Sending
+	// ends at the first of the two limits, and 0 is no limit.
 	Messages int64
 	Time     time.Duration
 	// Patience is how long nothing may move before the round gives up on what it waits for; default 15

@@ -45,8 +45,8 @@ func newRound(l Load) *round {
 // now is the time since the round began.
 func (r *round) now() time.Duration { return time.Since(r.begun) }
 
-// over reports whether nothing more may be sent. What has its own time may be late: it counts as
-// late, and would be missing among the slow ones if it were left out.
+// over reports whether nothing more may be sent. A message with a scheduled time is sent even when
+// it is late, or it would be missing from the slow ones.
 func (r *round) over() bool {
 	select {
 	case <-r.halted:
@@ -68,7 +68,7 @@ func (r *round) sent(producer int, below uint64) {
 	r.published.Add(int64(below - before))
 }
 
-// settled notes what a producer has been told of n messages, at the time now.
+// settled records the broker's answer to n messages, at the time now.
 func (r *round) settled(counter *atomic.Int64, n int, now time.Duration) {
 	counter.Add(int64(n))
 	r.moved.Store(int64(now))

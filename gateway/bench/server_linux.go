@@ -70,8 +70,8 @@ func (s *server) spentSince(before time.Duration) float64 {
 	return (s.processorTime() - before).Seconds()
 }
 
-// memory returns the resident memory of the processes and those below them, in bytes, or 0. What
-// several share, such as the program, counts for each.
+// memory returns the resident memory of the processes and those below them, in bytes, or 0. Shared
+// memory, such as the program's code, counts for each process.
 func (s *server) memory() (sum int64) {
 	if s == nil {
 		return 0

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// window is what a producer has sent and not been told about yet. One goroutine sends, another one
-// settles. The newest message is less than the window's length ahead of the oldest that is
-// unsettled.
+// window holds the messages that a producer has sent and that have no answer yet. One goroutine
+// sends, and another settles. The newest message is less than the window's length ahead of the
+// oldest unsettled one.
 type window struct {
 	at   []atomic.Int64 // of message n at n modulo the length: when it was sent, plus 1; 0: it is settled
 	sent atomic.Uint64  // all messages below this number have been sent

@@ -27,8 +27,8 @@ and it counts when its dead letter arrives. "priority" gives the messages five p
 	}
 }
 
-// What should be reached beside the broker that is compared with: at least so many times its rate,
-// at most so many times its 99th percentiles.
+// The targets, as multiples of the other broker's figures: the lowest rate, and the highest 99th
+// percentiles.
 const (
 	amqpTarget        = 4
 	amqpLatencyTarget = 1

@@ -21,9 +21,8 @@ processor time that cost. The topic is made for it and deleted at the end.
 	}
 }
 
-// What should be reached beside the broker that is compared with: its rate, while every
-// acknowledgement is on the disk. Latencies have no target: one that does not wait for the disk has
-// an easier life.
+// The target is the other broker's rate, with every acknowledged record on disk. Latencies have no
+// target, because the other broker does not wait for its disk.
 const (
 	kafkaTarget        = 1
 	kafkaLatencyTarget = 0

@@ -111,7 +111,8 @@ func runBenchLag(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// tooLong says at which readers the 99th percentile is longer than the limit. 0 is none.
+// tooLong returns an error that names the readers whose 99th percentile exceeds the limit. A limit
+// of 0 allows any.
 func tooLong(results []bench.LagResult, limit time.Duration) (err error) {
 	for _, r := range results {
 		if limit > 0 && r.Lag.P99 > limit.Seconds() {

@@ -43,7 +43,7 @@ func (c *nodeClient) addSecretTo(fs *flag.FlagSet, key string) {
 	c.secret = os.Getenv(variable)
 }
 
-// statusError is an answer whose status tells of a failure.
+// statusError is an answer with an error status.
 type statusError struct {
 	status int
 	text   string
@@ -71,7 +71,7 @@ func (c *nodeClient) newRequest(ctx context.Context, method, path string, body i
 	return req, err
 }
 
-// do sends a request. Without an error the status tells of success, and the caller closes the body.
+// do sends a request. An error status becomes an error. Otherwise the caller closes the body.
 func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 	if err := c.trust(); err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (c *nodeClient) trust() error {
 	return nil
 }
 
-// open is do for a request without a body.
+// open sends a request without a body. The caller closes the answer's body.
 func (c *nodeClient) open(ctx context.Context, method, path string) (*http.Response, error) {
 	req, err := c.newRequest(ctx, method, path, nil)
 	if err != nil {

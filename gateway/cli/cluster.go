@@ -62,7 +62,7 @@ If it fails, nothing was changed, unless it says that the removal may still take
 	}
 }
 
-// askCluster is ask for the routes that only a node of a cluster has.
+// askCluster calls a route that only a node of a cluster has, and returns the whole answer.
 func (c *nodeClient) askCluster(ctx context.Context, method, path string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -167,7 +167,6 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 		if m.SilentMillis >= 1000 {
 			heard = fmt.Sprintf("%ds ago", m.SilentMillis/1000)
 		}
-		// likewise
 		fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", m.Name, m.ID, state, m.Epoch, heard, m.Lag, orDash(m.Serves["amqp"]), orDash(m.Serves["kafka"]), orDash(m.Serves["http"]), orDash(m.Version))
 	}
 	return w.Flush()

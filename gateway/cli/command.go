@@ -33,7 +33,7 @@ type Command struct {
 	Run func(ctx context.Context, env Env, args []string) int
 }
 
-// Env is what a command has of the world besides its arguments.
+// Env holds a command's inputs and outputs, apart from its arguments.
 type Env struct {
 	Stdin          io.Reader // nil: that of the process
 	Stdout, Stderr io.Writer

@@ -63,7 +63,7 @@ func registryPath(fs *flag.FlagSet) func(parts ...string) string {
 	}
 }
 
-// exchange is send for an answer in JSON.
+// exchange sends a request, and decodes its JSON answer.
 func (r *apiRequest) exchange(method, path string, body, answer any) error {
 	text, err := r.send(method, path, body)
 	if err != nil {

@@ -69,7 +69,7 @@ func listVhosts(fs *flag.FlagSet) apiAction {
 		if err := list(r); err != nil {
 			return err
 		}
-		// Only an administrator gets an answer, and none from a node of an earlier release.
+		// The call fails for other users than administrators, and on nodes of earlier releases.
 		var unserved []string
 		if r.exchange(http.MethodGet, apiPath("polylog", "unserved-vhosts"), nil, &unserved) == nil {
 			for _, name := range unserved {

@@ -140,7 +140,7 @@ func (l *loader) setNode(s setting, n *yaml.Node, file, where string) {
 	case isNull(n):
 		l.took(s, errors.New("to take the default remove the line"), "without a value", where)
 	case n.Kind != yaml.ScalarNode:
-		l.took(s, errors.New("it is one value"), "a list or several keys", where)
+		l.took(s, errors.New("it takes a single value"), "a list or several keys", where)
 	default:
 		l.took(s, s.to.parse(n.Value), fmt.Sprintf("%q", n.Value), where)
 	}

@@ -128,9 +128,9 @@ const (
 
 var commandVariables = []string{ClientUserEnv, ClientPasswordEnv, ClientTokenEnv, NewPasswordEnv, SourcePasswordEnv}
 
-// readEnv takes the variables that set keys. One that nearly names a key is an error. Others with
-// the prefix are only a warning, since they may have come about without anybody's doing: in
-// Kubernetes, a service named polylog gives POLYLOG_PORT and its like to every container.
+// readEnv takes the variables that set keys. A variable that nearly names a key is an error. Other
+// variables with the prefix only cause a warning, because Kubernetes gives POLYLOG_PORT and similar
+// ones to every container if a service is named polylog.
 func (l *loader) readEnv(env map[string]string) {
 	known := []string{strings.TrimPrefix(FileEnv, EnvPrefix)}
 	for _, s := range l.rows {

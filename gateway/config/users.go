@@ -58,7 +58,7 @@ func checkNames(list []string) error {
 	return nil
 }
 
-// passwordMax is what bcrypt takes, bytes.
+// passwordMax is the longest password that bcrypt takes, in bytes.
 const passwordMax = 72
 
 // users is the list of those who may log in.
@@ -115,7 +115,7 @@ func (v users) parseNode(n *yaml.Node, file string) error {
 
 var userKeys = []string{"name", "password", "password_hash", "vhosts", "permissions", "tags", "loopback_only"}
 
-// parseUser reads one user. What is not given is as for a user of that name by default.
+// parseUser reads one user. Missing keys get the defaults for a user of that name.
 func parseUser(n *yaml.Node, file string) (User, error) {
 	u := User{Vhosts: []string{AnyVhost}}
 	if n.Kind != yaml.MappingNode {

@@ -24,7 +24,8 @@ type Options struct {
 	// Origins are the web pages that may connect besides those from localhost, each in the form
 	// "https://host" or "https://host:port". "*" allows all pages.
 	Origins []string
-	// OriginRefused is told of each page that is refused, because browsers do not show the reason.
+	// OriginRefused is called for each page that is refused, because browsers do not show the
+	// reason.
 	OriginRefused func(origin string)
 }
 

@@ -80,8 +80,8 @@ func originOf(q *queue.Queue) message.Origin {
 	return message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted(), Exclusive: t.Owner != ""}
 }
 
-// cancel acts on basic.cancel. What was delivered stays the channel's until it is settled; a tag
-// that nobody has is no error.
+// cancel acts on basic.cancel. Delivered messages stay with the channel until they are settled. An
+// unknown tag is no error.
 func (ch *channel) cancel(m *wire.BasicCancel) error {
 	tag := string(m.ConsumerTag)
 	if to := ch.consumers[tag]; to != nil {

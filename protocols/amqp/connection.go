@@ -210,8 +210,8 @@ func (c *connection) linger() {
 	}
 }
 
-// lingerMax is how long the broker keeps a socket for a client that was told goodbye and does not
-// close.
+// lingerMax is how long the broker waits for a client to close its socket after the closing
+// handshake.
 const lingerMax = time.Second
 
 // serve reads frames and acts on them until the connection ends.
@@ -288,7 +288,8 @@ func (c *connection) takeGeneral(f wire.Frame) error {
 	return explainIf(c.general(id, args), id)
 }
 
-// explainIf is explain for an error, which is about the method.
+// explainIf turns an error of the method id into an exception. It returns nil and errClosed
+// unchanged.
 func explainIf(err error, id wire.MethodID) error {
 	if err == nil || errors.Is(err, errClosed) {
 		return err
@@ -355,8 +356,7 @@ func (c *connection) starve(to *consumer) {
 	}
 }
 
-// settled waits until what the connection published and acknowledged so far has its place in the
-// order.
+// settled waits until the connection's publishes and acknowledgements so far are ordered.
 func (c *connection) settled() error {
 	if err := c.publisher.Flush(); err != nil {
 		return err

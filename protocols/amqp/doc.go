@@ -1,6 +1,6 @@
 // Package amqp serves AMQP 0-9-1 as RabbitMQ speaks it: it turns frames into calls on the views and
-// what the views hand out into frames. No rule about messages lives here: which queue gets a
-// message is package exchange's to say, who gets it and what becomes of it package queue's.
+// what the views hand out into frames. No rule about messages lives here: package exchange decides
+// which queue gets a message, and package queue which consumer gets it and how it ends.
 //
 // What it promises:
 //
@@ -17,8 +17,7 @@
 //   - A client that sends garbage, stops in the middle of a frame, or takes nothing, harms its own
 //     connection only, and what it makes the broker hold is bounded.
 //
-// What it does not do: docs/amqp.md lists what is answered with 540 NOT_IMPLEMENTED, and
-// docs/reference/compatibility.md where it deviates from RabbitMQ.
+// docs/reference/compatibility.md lists what is refused, and what differs from RabbitMQ.
 //
 // A connection has these goroutines, and each of them one thing to do:
 //
@@ -27,8 +26,8 @@
 //	publisher   (amqpconn)       commits what was published; publisher.go confirms it
 //	settler     (settler.go)     hands acknowledgements to the queues, likewise in groups; from the first acknowledgement on
 //
-// and the queues' own goroutines call it to deliver (deliver.go). What others have to tell the
-// reader they leave with Post.
+// and the queues' own goroutines call it to deliver (deliver.go). Other goroutines hand work to the
+// reader with Post.
 //
 // Locks, in the order in which they are taken: channel.out (what is written for a channel, and in
 // which order), ledger.mu (delivery tags and credit), then the writer's own. The reader holds none

@@ -65,7 +65,7 @@ func isOutOfTouch(err error) bool {
 	return is[*logstore.UnavailableError](err) || is[*logstore.UnknownOutcomeError](err) && !errors.Is(err, logstore.ErrClosed)
 }
 
-// explain is the one table from errors of the views and the codec to reply codes. What is not in it
+// explain is the one table from errors of the views and the codec to reply codes. Any other error
 // is the broker's own failure.
 func explain(err error) *exception {
 	var known *exception

@@ -79,7 +79,7 @@ func (c *connection) version() error {
 		c.out.Write([]byte(wire.Header0091))
 		return fmt.Errorf("%w: it asked for protocol version %d-%d-%d-%d, 0-9-1 is spoken", errRefused, got[4], got[5], got[6], got[7])
 	}
-	return fmt.Errorf("what it sent first is no AMQP: %q", got)
+	return fmt.Errorf("its first bytes are not an AMQP header: %q", got)
 }
 
 // await reads the method that must come now.

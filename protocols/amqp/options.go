@@ -26,7 +26,7 @@ type Authenticator interface {
 	OpenVhost(user, vhost string) error
 }
 
-// Options are what the front-end needs.
+// Options configure the front-end.
 type Options struct {
 	Store  *logstore.Store
 	Router *exchange.Router

@@ -11,7 +11,8 @@ import (
 // routed like any message, from any node.
 const replyToName = topic.ReplyToName
 
-// replyConsumer is a channel's consumer of direct replies. The zero value is none.
+// replyConsumer is a channel's consumer of direct replies. The zero value means that there is no
+// consumer.
 type replyConsumer struct {
 	tag   string
 	queue []byte

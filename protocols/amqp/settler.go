@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// settlement is what a client can do with a message.
+// settlement is a way in which a client settles a message.
 type settlement uint8
 
 const (
@@ -20,11 +20,11 @@ const (
 	recovered               // back to the queue, by basic.recover
 )
 
-// settler hands to the queues what clients acknowledged, rejected and gave back. What comes
-// together while it is at work is one transaction for each channel and each run of the same kind,
-// in the order in which it came. The credit of an acknowledged message is free when the settler
-// takes it up, so that many acknowledgements make the queue look once. A node of a cluster treats
-// acknowledgements apart (gatheredacks.go), and makes longer runs (batchFor).
+// settler hands the clients' acknowledgements, rejections and requeues to the queues. Those that
+// arrive while it is busy keep their order, and share one transaction for each channel and each run
+// of one kind. The credit of an acknowledged message is free when the settler takes it up, so that
+// many acknowledgements make the queue look once. A node of a cluster treats acknowledgements apart
+// (gatheredacks.go), and makes longer runs (batchFor).
 type settler struct {
 	c *connection
 
@@ -253,8 +253,8 @@ func (s *settler) settle(b *batch, leases []queue.Lease) error {
 	}
 }
 
-// flush waits until everything that was handed in has its place in the order. Without a majority of
-// the cluster it does not wait; what was handed in is settled later.
+// flush waits until all settlements so far are ordered. Without a majority it does not wait, and
+// they are committed later.
 func (s *settler) flush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

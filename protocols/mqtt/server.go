@@ -36,7 +36,7 @@ const (
 	AnonymousAll   Anonymous = "all"
 )
 
-// Options are what a Server is made of.
+// Options configure a Server.
 type Options struct {
 	Sessions *session.View
 	// Logins admits clients, and its table has their rights; Sessions must have that table too.

@@ -10,12 +10,11 @@
 //     gathered to the connection in one write. It says how much waits, tells once when there is
 //     room again, and gives up on a peer that takes nothing and shows no sign of life.
 //   - Writer counts what waits in the memory budget, if it is given an account.
-//   - Roster knows the connections of a server, and sees to it that all of them end.
+//   - Roster knows the connections of a server, and waits until all of them have ended.
 //   - An idle connection keeps a small read buffer and no write buffer.
 //
-// The bound of what waits for a peer is kept by those who write: they ask Writer.Room before they
-// add what they could hold back (deliveries), and Writer.Await before they read on from a peer
-// whose answers pile up.
+// Callers keep the output for a peer bounded. They ask Writer.Room before they add deliveries,
+// which can wait, and Writer.Await before they read on from a peer whose answers pile up.
 //
 // Start with reader.go, then writer.go.
 package stream

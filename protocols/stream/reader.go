@@ -18,7 +18,8 @@ func (e *TooLongError) Error() string {
 	return fmt.Sprintf("%d bytes in one piece; at most %d are taken", e.Bytes, e.Max)
 }
 
-// Reader reads from a connection. What it returns lies in its buffer. It belongs to one goroutine.
+// Reader reads from a connection. The bytes that it returns lie in its buffer. A Reader belongs to
+// one goroutine.
 type Reader struct {
 	src      io.Reader
 	buf      []byte

@@ -19,8 +19,8 @@ func NewRoster[C comparable]() *Roster[C] {
 	return &Roster[C]{members: map[C]struct{}{}, empty: make(chan struct{})}
 }
 
-// Enter takes a connection in; it reports false when none are taken any more. Who entered must
-// Leave.
+// Enter adds a connection, or reports false if no more are accepted. After true, the caller must
+// call Leave.
 func (r *Roster[C]) Enter(c C) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -159,7 +159,8 @@ func (w *Writer) Waiting() int {
 	return w.waiting()
 }
 
-// Room returns how many bytes are left up to the limit. When it is none, drained will be called.
+// Room returns how many bytes are left up to the limit. If there is no room, drained will be
+// called.
 func (w *Writer) Room() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -29,7 +29,7 @@ func (t *Table) OnVhostDeleted(forget func(name string)) {
 	t.forgetVhost = forget
 }
 
-// noteDeletion is told of each change after it is applied. The caller holds t.mu.
+// noteDeletion is called after each change is applied. The caller holds t.mu.
 func (t *Table) noteDeletion(e logstore.Event) {
 	name, isVhost := strings.CutPrefix(e.Key, vhostPrefix)
 	if v := t.rows.vhosts[name]; isVhost && t.forgetVhost != nil && (v == nil || v.Deleting) {

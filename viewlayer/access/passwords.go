@@ -10,7 +10,7 @@ import (
 )
 
 // A new password ends no connection, as in RabbitMQ and Kafka. The table remembers when it saw the
-// change, so that the operator can be told of connections that are older.
+// change, so that the operator can be warned of older connections.
 
 // usersBefore returns the existing users that some events are about to change. The caller holds
 // t.mu.

@@ -153,7 +153,8 @@ func (p *Principal) Err() error {
 }
 
 // May reports whether the principal has all of the rights on a resource. It logs nothing, so it
-// suits lists that leave out what is refused. It does not look at the clock: Watch tells of expiry.
+// suits lists that leave out what is refused. It does not look at the clock: Watch reports the
+// expiry.
 func (p *Principal) May(rights Right, r Resource) bool {
 	return p.table == nil || p.missing(rights, r) == 0
 }

@@ -2,8 +2,8 @@ package access
 
 import "github.com/polylog-broker/polylog/logstore/revision"
 
-// A name can be given again after its user was deleted. What the former user has left, such as an
-// MQTT session or an open connection, must not pass to the new one. User.Serial tells them apart.
+// A name can be given again after its user was deleted. The former user's MQTT sessions and open
+// connections must not pass to the new user. User.Serial distinguishes the two.
 
 // serialOf returns the serial of a user that the change stores. A new user has no old row.
 func (e *edit) serialOf(old *User) uint64 {

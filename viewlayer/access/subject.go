@@ -6,8 +6,8 @@ import (
 )
 
 // Subject returns the resource that decides on a right to a subject of the schema registry. The
-// topic with the subject's name covers it, and the topic T covers T-key and T-value. One that
-// denies the right decides, else one that allows it.
+// topic with the subject's name covers it, and the topic T covers T-key and T-value. Of these
+// topics, it returns the first that denies the right, or else the first that allows it.
 func (p *Principal) Subject(right Right, subject string) Resource {
 	all := []Resource{TopicNamed(subject)}
 	for _, suffix := range []string{"-key", "-value"} {

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logging"
 )
 
-// Options are what a Table is made of.
+// Options configure a Table.
 type Options struct {
 	Store *logstore.Store
 	// File names the settings file in errors. Vhosts, Users and Permissions are those of that file.

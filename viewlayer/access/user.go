@@ -26,8 +26,9 @@ type User struct {
 	Hash      string                 `json:"hash,omitempty"`
 	Algorithm string                 `json:"algorithm,omitempty"`
 	Verifiers map[Mechanism]Verifier `json:"verifiers,omitempty"`
-	// Serial tells the user from earlier ones of the same name. The table sets it to the version that
-	// creates the user. It is 0 for users from before revision 4, and for those outside the log.
+	// Serial distinguishes the user from earlier ones of the same name. The table sets it to the
+	// version that creates the user. It is 0 for users from before revision 4, and for those
+	// outside the log.
 	Serial uint64 `json:"serial,omitempty"`
 	// Fixed marks a user of the settings file. The table does not know its password.
 	Fixed bool `json:"-"`

@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Options are what a scheduler needs. All must be set.
+// Options configure a scheduler. All must be set.
 type Options struct {
 	Topics *topic.Catalog
 	Router *exchange.Router

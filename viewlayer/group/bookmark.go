@@ -36,10 +36,9 @@ type CommitRequest struct {
 // somebody else's progress.
 const commitTries = 10
 
-// Commit moves the bookmarks, all of them or, of very many, in several steps. The errors are those
-// of the single bookmarks, nil if none is refused; err is the error of all. When it returns the
-// commit has its place in the order: it holds after a crash once an empty durable transaction was
-// committed after it.
+// Commit stores the offsets, in several transactions if there are very many. It returns an error
+// for each offset, or nil if none is refused; err concerns them all. The commit is then ordered,
+// and survives a crash once a later durable transaction has been committed.
 //
 // Commits of one partition take effect in the order of the calls, or not at all. A commit is not
 // proposed once ctx has ended.

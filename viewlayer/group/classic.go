@@ -73,13 +73,13 @@ type SyncRequest struct {
 	Assignments            []Assignment
 }
 
-// Assignment is what a member is to do, in the words of the protocol.
+// Assignment is a member's assignment, encoded by the group's protocol.
 type Assignment struct {
 	MemberID   string
 	Assignment []byte
 }
 
-// SyncResult is what the member is to do.
+// SyncResult holds a member's assignment.
 type SyncResult struct {
 	ProtocolType, Protocol string
 	Assignment             []byte
@@ -106,7 +106,7 @@ type member struct {
 // 5 minutes or so, without a word.
 const newMemberPatience = 5 * time.Minute
 
-// rules are what is the same for all groups.
+// rules are the settings that all groups share.
 type rules struct {
 	initialDelay           time.Duration
 	sessionMin, sessionMax time.Duration
@@ -146,7 +146,7 @@ type classic struct {
 	out  []func()
 }
 
-// surroundings are what a machine has from outside.
+// surroundings are the dependencies of a group's state machine.
 type surroundings struct {
 	rules *rules
 	count *counters
@@ -154,7 +154,7 @@ type surroundings struct {
 	// save stores the group as it is, so that it comes back after a restart. When it fails, what it
 	// was to store has not happened.
 	save func() error
-	// note is told what somebody may ask later: why the members joined anew.
+	// note records why the members had to rejoin.
 	note func(format string, args ...any)
 }
 
@@ -383,7 +383,7 @@ func (g *classic) next() time.Time {
 	return next
 }
 
-// idle reports whether nothing would be lost if the machine were made anew from what is stored.
+// idle reports whether nothing would be lost if the machine were rebuilt from what is stored.
 func (g *classic) idle() bool {
 	return g.state == Empty && len(g.members) == 0 && len(g.pending) == 0
 }

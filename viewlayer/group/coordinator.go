@@ -18,7 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Options are what a Coordinator works with.
+// Options configure a Coordinator.
 type Options struct {
 	Store *logstore.Store
 	// Topics has the topics whose partitions managed groups assign. Default: a catalog of Store.
@@ -136,7 +136,7 @@ type Coordinator struct {
 
 // group is a group with its lock and what is known of its stored state.
 type group struct {
-	turn waitlock.Lock // guards what follows, save for what says otherwise
+	turn waitlock.Lock // guards the fields below, unless they say otherwise
 	name groupName
 	c    *Coordinator
 	classic
@@ -180,8 +180,8 @@ func Open(opts Options) (*Coordinator, error) {
 // before a bookmark is moved under it.
 func (c *Coordinator) drawOwner() { c.owner.Store(xxhash.Sum64String(c.opts.NewID()) | 1) }
 
-// lock returns the group, locked, made from the store if it is not in memory, if it is this
-// coordinator's to serve. unlock must follow.
+// lock locks and returns a group that this node coordinates, and reads it from the store if it is
+// not in memory. The caller must call unlock.
 func (c *Coordinator) lock(n groupName) (*group, error) {
 	if err := c.serves(n); err != nil {
 		return nil, err
@@ -189,7 +189,7 @@ func (c *Coordinator) lock(n groupName) (*group, error) {
 	return c.take(n)
 }
 
-// take is lock without the question of whose group it is.
+// take locks a group without checking that this node coordinates it.
 func (c *Coordinator) take(n groupName) (*group, error) {
 	for {
 		c.mu.Lock()
@@ -235,8 +235,8 @@ func (c *Coordinator) newGroup(n groupName) *group {
 // unlock gives the group back, sees to its next tick, and calls what it has to answer.
 func (c *Coordinator) unlock(g *group) { c.release(g, true) }
 
-// unlockLater is unlock after calls that put deadlines off at most: the next tick comes too early
-// then, and costs nothing here.
+// unlockLater unlocks a group without rescheduling its tick. It is for calls that can only extend
+// deadlines, after which a tick that comes too early is harmless.
 func (c *Coordinator) unlockLater(g *group) { c.release(g, false) }
 
 func (c *Coordinator) release(g *group, reschedule bool) {
@@ -277,7 +277,8 @@ func (c *Coordinator) unload(g *group) {
 	c.mu.Unlock()
 }
 
-// lose gives the group up: another coordinator has it, or had it and it is to be read anew.
+// lose gives the group up, because another coordinator has it or has changed it. It must be read
+// again.
 func (g *group) lose() error {
 	err := &NotCoordinatorError{g.name.group}
 	g.reload(err)
@@ -376,9 +377,9 @@ func (g *group) saveHead(ops []logstore.Op) error {
 
 // write orders a change of the group, on condition that its head is as it is known here.
 func (g *group) write(ops []logstore.Op) error {
-	// Relaxed: it waits for its place in the order and not for the disk, since the group is locked.
-	// Who answers a client because of it waits for the disk then. Patient: what is not known to have
-	// happened could not be taken back here.
+	// Relaxed does not wait for the disk, because the group is locked. The caller waits for the
+	// disk before it answers a client. Patient waits for the outcome, because a change with an
+	// unknown outcome could not be undone in memory.
 	_, err := g.c.opts.Store.Commit(g.c.ctx, logstore.Txn{If: []logstore.Condition{g.condition()}, Do: ops, Wait: logstore.Relaxed, Patient: true})
 	switch {
 	case err == nil:
@@ -523,7 +524,7 @@ func (c *Coordinator) Leave(namespace, group string, who []Leaver) ([]error, err
 	return errs, nil
 }
 
-// lockNamed is lock for a group that members are in: it must have a name.
+// lockNamed locks a group for a member's request, and refuses an invalid name.
 func (c *Coordinator) lockNamed(n groupName) (*group, error) {
 	if err := n.check(); err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ func (e *InconsistentProtocolError) Error() string {
 	return fmt.Sprintf("group '%s': %s", e.Group, e.What)
 }
 
-// UnknownMemberError means that the group has no such member (any more). The client joins anew,
+// UnknownMemberError means that the group has no such member (any more). The client joins again,
 // without a member id.
 type UnknownMemberError struct{ Group, MemberID, InstanceID string }
 
@@ -69,7 +69,7 @@ func (e *IllegalGenerationError) Error() string {
 	return fmt.Sprintf("generation %d of group '%s' is not the current one, %d; join again", e.Got, e.Group, e.Want)
 }
 
-// RebalanceInProgressError means that the members are about to join anew.
+// RebalanceInProgressError means that the members are about to rejoin.
 type RebalanceInProgressError struct{ Group string }
 
 func (e *RebalanceInProgressError) Error() string {
@@ -123,8 +123,8 @@ func (e *MetadataTooLargeError) Error() string {
 }
 
 // NotCoordinatorError means that this coordinator is not the group's (any more), or that another
-// one changed the group. Nothing was changed by what was asked. The group is read anew when it is
-// next asked for here.
+// one changed the group. The request has changed nothing. The next request here reads the group
+// again.
 type NotCoordinatorError struct{ Group string }
 
 func (e *NotCoordinatorError) Error() string {

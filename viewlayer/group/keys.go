@@ -10,7 +10,7 @@ import (
 // NameMax is the longest name of a group in bytes. It keeps every key far below logstore.MaxKey.
 const NameMax = 8 << 10
 
-// What the keys of this view begin with. The table of keys is in the package comment.
+// The prefixes of this view's keys. The table of keys is in the package comment.
 const (
 	headPrefix     = "g/h/"
 	memberPrefix   = "g/m/"
@@ -80,8 +80,8 @@ func parsePartition(rest string) (p TopicPartition, ok bool) {
 	return p, true
 }
 
-// TopicPartition is a partition of a topic, by the topic's identity: a topic that is made anew
-// under an old name is another one.
+// TopicPartition names a partition by its topic's identity, so a topic that is created again under
+// an old name has other partitions.
 type TopicPartition struct {
 	Topic     topic.ID
 	Partition int32

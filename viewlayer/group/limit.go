@@ -26,7 +26,7 @@ func (c *Coordinator) admitGroup(name string) error {
 const (
 	// entryBytes is about the memory of a key or a member, beside its content.
 	entryBytes = 256
-	// usualMemberBytes is what a consumer says of itself if it reads some dozen topics.
+	// usualMemberBytes is the size of the metadata of a consumer that reads some dozen topics.
 	usualMemberBytes = 4 << 10
 )
 

@@ -52,7 +52,7 @@ func (c *Coordinator) List(namespace string) (all []Listing, err error) {
 	return all, nil
 }
 
-// Description is what can be told of a group.
+// Description holds a group's state and members.
 type Description struct {
 	State                  State
 	ProtocolType, Protocol string // Protocol: the assignor; of a classic group in Stable only
@@ -61,8 +61,8 @@ type Description struct {
 	Epoch                  int32 // of a managed group
 }
 
-// Member is a member in a description. What it was given and said of itself is only there while a
-// classic group is stable.
+// Member is a member in a description. It has its assignment and metadata only while a classic
+// group is stable.
 type Member struct {
 	ID, InstanceID, ClientID, Host string
 	Metadata, Assignment           []byte // as in a classic group, whatever the group's type
@@ -75,7 +75,7 @@ type Member struct {
 	Assigned, Target []TopicPartition // sorted
 }
 
-// Describe tells of a group. One that does not exist is Dead.
+// Describe returns a group's description. A group that does not exist is Dead.
 func (c *Coordinator) Describe(namespace, group string) (Description, error) {
 	g, err := c.lock(groupName{namespace, group})
 	if err != nil {

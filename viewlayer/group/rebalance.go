@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// joinAnswer is what a joining client waits for.
+// joinAnswer carries the answer for which a joining client waits.
 type joinAnswer = func(JoinResult, error)
 
 // joinGroup takes in a new member or one that comes again. The answer may come at once or when the
@@ -50,8 +50,8 @@ func (g *classic) admit(now time.Time, r *JoinRequest, answer joinAnswer) error 
 	return nil
 }
 
-// What members may say of themselves, in bytes: one, and all of a group together. A group is stored
-// as one transaction, one member as one value.
+// The limits of the metadata of one member and of a whole group, in bytes. A member is stored as
+// one value, and a group in one transaction.
 const (
 	sayMax    = 512 << 10
 	allSayMax = 32 << 20
@@ -69,13 +69,13 @@ func (r *JoinRequest) size() int {
 
 func (g *classic) fitsSize(size int, known *member) error {
 	if size > sayMax {
-		return &logstore.LimitError{What: "bytes that a member of group '" + g.name + "' says of itself", Got: size, Max: sayMax}
+		return &logstore.LimitError{What: "bytes of metadata of a member of group '" + g.name + "'", Got: size, Max: sayMax}
 	}
 	if known != nil {
 		size -= known.size()
 	}
 	if all := g.said + size; all > allSayMax {
-		return &logstore.LimitError{What: "bytes that all members of group '" + g.name + "' say of themselves", Got: all, Max: allSayMax}
+		return &logstore.LimitError{What: "bytes of metadata of all members of group '" + g.name + "'", Got: all, Max: allSayMax}
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (g *classic) admitNew(now time.Time, r *JoinRequest, answer joinAnswer) err
 	return nil
 }
 
-// add takes in a new member, and everybody joins anew.
+// add admits a new member, and starts a rebalance.
 func (g *classic) add(now time.Time, id string, r *JoinRequest, answer joinAnswer) {
 	if len(g.members) == 0 {
 		g.protocolType = r.ProtocolType
@@ -183,8 +183,8 @@ func (g *classic) rejoin(now time.Time, m *member, r *JoinRequest, answer joinAn
 	g.rebalance(now, "member "+m.id+" joined again"+because(r.Reason))
 }
 
-// replace puts a static member that comes back, in a new process, in the old one's place. If
-// nothing changes for the others they do not join anew.
+// replace gives a restarted static member the place of its predecessor. The others need not rejoin
+// if nothing changes for them.
 func (g *classic) replace(now time.Time, m *member, id string, r *JoinRequest, answer joinAnswer) {
 	fenced := &FencedInstanceError{g.name, m.instance}
 	g.answerJoin(m, JoinResult{}, fenced)
@@ -227,7 +227,7 @@ func (g *classic) replace(now time.Time, m *member, id string, r *JoinRequest, a
 	g.later(func() { answer(res, nil) })
 }
 
-// rebalance has all members join anew.
+// rebalance makes all members rejoin.
 func (g *classic) rebalance(now time.Time, why string) {
 	switch g.state {
 	case PreparingRebalance:
@@ -368,7 +368,7 @@ func (g *classic) resultFor(m *member) JoinResult {
 	return r
 }
 
-// metadata is what the member has to say in the protocol.
+// metadata returns the member's metadata for a protocol.
 func (m *member) metadata(protocol string) []byte {
 	for _, p := range m.protocols {
 		if p.Name == protocol {

@@ -157,7 +157,7 @@ func (c *Coordinator) CheckSettings(changes []topic.Change) error {
 		rule, known := c.settings[change.Name]
 		switch {
 		case !known:
-			return &SettingError{change.Name, "there is none of this name; there are " + strings.Join(slices.Sorted(maps.Keys(c.settings)), ", ")}
+			return &SettingError{change.Name, "it is unknown; the settings are " + strings.Join(slices.Sorted(maps.Keys(c.settings)), ", ")}
 		case change.Op == topic.Set && slices.Contains(laterSettings, change.Name) && !c.opts.Store.AllHaveRevision(revision.GroupSettings):
 			return &SettingError{change.Name, "it can be set once " + upgrade.Obstacle(c.opts.Store, revision.GroupSettings)}
 		case change.Op == topic.Set:

@@ -63,12 +63,11 @@ func subscribedTopics(b []byte, f func([]byte)) bool {
 	return true
 }
 
-// sameTopics reports whether two things that a member says of itself are about the same topics.
-// What else they say, as of the partitions that it had, is no reason to share out anew when a
-// static member comes back.
+// sameTopics reports whether two subscriptions name the same topics. Their other fields, such as
+// the owned partitions, are no reason for a rebalance when a static member returns.
 //
-// DEVIATES: Kafka does not look, so that a static member that comes back with other topics goes
-// without them until something else makes the members join.
+// DEVIATES: Kafka does not compare them, so a static member that returns with other topics does not
+// get those until the next rebalance.
 func (g *classic) sameTopics(a, b []byte) bool {
 	if g.protocolType != consumerType {
 		return true

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// syncAnswer is what a member waits for that wants its assignment.
+// syncAnswer carries the assignment for which a member waits.
 type syncAnswer = func(SyncResult, error)
 
 // syncGroup gives the member its assignment when the leader has brought it.
@@ -45,8 +45,8 @@ func (g *classic) checkSync(r *SyncRequest) (*member, error) {
 	return m, nil
 }
 
-// assign takes the leader's word on who does what, stores it, and tells all who wait for it. Who
-// comes later asks a stable group.
+// assign stores the leader's assignment, and answers the members that wait for it. Later members
+// find the group stable.
 func (g *classic) assign(now time.Time, as []Assignment) {
 	given := make(map[string][]byte, len(as))
 	for _, a := range as {

@@ -7,16 +7,15 @@ import (
 	"time"
 )
 
-// Several coordinators, each on a store of its own that follows one order, share the groups:
-// Options.Mine says which. What keeps them apart:
+// Several coordinators share the groups, as Options.Mine says. Each has its own store, and all
+// stores follow one replicated log. These rules keep the coordinators apart:
 //
 //   - Every change of a group has the condition that the head is as the coordinator knows it, and a
-//     coordinator moves bookmarks only under a head that it wrote itself (claim). So from the first
-//     change that one makes, nothing that another has checked before can take effect.
-//   - A store may be a little behind the order. When Mine changes, a coordinator reads nothing of a
-//     group before its store has caught up with the order (catchUp). If another one changes a group
-//     after that, the head in the store is not as it is known here, which is looked at each time a
-//     group is locked.
+//     coordinator moves bookmarks only under a head that it wrote itself (claim). So after a
+//     coordinator's first change, no change that its predecessor had prepared can take effect.
+//   - A store may lag behind the replicated log. When Mine changes, a coordinator reads no group
+//     before its store has caught up (catchUp). It notices later changes by another coordinator
+//     because it compares the stored head with its own each time it locks the group.
 //   - Bookmarks are read after CatchUp, so that no reader goes back behind a commit that was
 //     answered, whoever took it.
 
@@ -34,8 +33,8 @@ func (c *Coordinator) serves(n groupName) error {
 	return nil
 }
 
-// CatchUp returns when the store has applied all that had its place in the order before the call.
-// Who then reads bookmarks sees every commit that was answered before.
+// CatchUp returns when the store has applied all transactions that were ordered before the call.
+// The caller then sees every offset commit that was answered before.
 func (c *Coordinator) CatchUp(ctx context.Context) error {
 	if err := c.opts.Store.CatchUp(ctx); err != nil {
 		return &UnavailableError{Err: err}
@@ -43,7 +42,7 @@ func (c *Coordinator) CatchUp(ctx context.Context) error {
 	return nil
 }
 
-// catchUp sees to it that the store is at least as new as the last change of who coordinates what.
+// catchUp waits until the store has caught up with the last reassignment of groups.
 func (c *Coordinator) catchUp() error {
 	term := c.term.Load()
 	if c.passed.Load() >= term {
@@ -60,11 +59,11 @@ func (c *Coordinator) catchUp() error {
 	}
 }
 
-// Reassigned is called at once when Options.Mine answers otherwise than before. Groups that are not
-// this coordinator's any more are given up: nothing is stored, and who waits in them is told to
-// look for the coordinator. Groups with members that are its own now are read, once the store has
-// caught up; their sessions begin anew, so that members that went down with their coordinator are
-// missed. It waits for the order; what cannot be had for want of a majority is made up for by Tick.
+// Reassigned must be called as soon as the answers of Options.Mine change. It gives up the groups
+// that have moved away, stores nothing of them, and sends their waiting members to the new
+// coordinator. Once the store has caught up, it reads the groups with members that have moved here.
+// Their session timeouts restart, so members that died with their coordinator expire. It waits for
+// the replicated log. Without a majority, Tick finishes the work later.
 func (c *Coordinator) Reassigned() {
 	c.term.Add(1)
 	for _, g := range c.loaded() {
@@ -146,8 +145,8 @@ func (c *Coordinator) read(n groupName) error {
 	return nil
 }
 
-// readLost reads the groups anew that were lost to another coordinator and are still this one's:
-// their members may never come back, and are to be missed then.
+// readLost reads those groups again that another coordinator has changed and that still belong
+// here. Otherwise members that never return would never expire.
 func (c *Coordinator) readLost() {
 	c.mu.Lock()
 	lost := c.lost
@@ -171,9 +170,9 @@ func (g *group) giveUp(err error) {
 // outageLook is how often Tick looks whether there is a majority again.
 const outageLook = time.Second
 
-// sitOut is Tick while there is no majority. Time stands still for the groups: who is not heard of
-// may have been told to go elsewhere, and nothing could be stored. Who waits is told, and may find
-// a coordinator that can be reached by others.
+// sitOut replaces Tick while there is no majority. Time stands still for the groups, because a
+// silent member may have been sent elsewhere and nothing can be stored. Waiting members get an
+// error, so that they can look for another coordinator.
 func (c *Coordinator) sitOut(now time.Time, cause error) (next time.Time) {
 	c.mu.Lock()
 	if c.cutOff.IsZero() {

@@ -38,10 +38,9 @@ func (t *timers) take(g *group) {
 	}
 }
 
-// schedule sees to it that the group, which is locked, is ticked in time. Sessions are put off all
-// the time, so what stands there is only moved when it is too late: a tick that comes too early
-// finds nothing to do and says when to come again. It reports whether Tick must be called earlier
-// than it last said.
+// schedule plans the next tick of a locked group. Heartbeats extend deadlines all the time, so a
+// planned tick is only ever moved earlier. A tick that comes too early does nothing, and plans the
+// next. schedule reports whether Tick must be called earlier than it last said.
 func (c *Coordinator) schedule(g *group) (wake bool) {
 	next := g.next()
 	c.mu.Lock()
@@ -62,17 +61,17 @@ func (c *Coordinator) schedule(g *group) (wake bool) {
 	return true
 }
 
-// ticksMost bounds the groups that one call of Tick looks after. Each may wait for its place in the
-// order.
+// ticksMost bounds the groups that one call of Tick looks after. Each may wait for the replicated
+// log.
 const ticksMost = 256
 
 // busyPause is after what time Tick looks again for a group that somebody else has.
 const busyPause = 50 * time.Millisecond
 
-// Tick does what has become due by now: sessions that end, rebalances that wait no longer. It
-// returns when it wants to be called again, the zero time for never; Options.Wake tells when that
-// changes. It does a bounded number of things, one after another, and each may wait for its place
-// in the order; while there is no majority it does none, and the groups have that time more.
+// Tick ends the sessions and rebalances whose time is up. It returns the time for its next call, or
+// the zero time for never; Options.Wake announces a change of that time. One call handles a bounded
+// number of groups, and may wait for the replicated log for each. Without a majority it handles
+// none, and their deadlines are extended.
 func (c *Coordinator) Tick(now time.Time) (next time.Time) {
 	if err := c.opts.Store.Available(); err != nil {
 		return c.sitOut(now, err)

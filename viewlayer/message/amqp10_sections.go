@@ -65,7 +65,7 @@ func (s *Sections) Parse(payload []byte) error {
 		}
 		code, _ := v.Code(sectionCodes)
 		if code < sectionHeader || code > sectionFooter {
-			return errors.New("a part of the message is no known section")
+			return errors.New("the message has an unknown section")
 		}
 		size := len(payload) - len(rest)
 		switch isBody := code >= sectionData && code <= sectionValue; {

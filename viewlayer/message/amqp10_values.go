@@ -78,7 +78,7 @@ func hasFieldNames(entries amqptype.Value) bool {
 }
 
 // appendFieldValue appends a value of AMQP 1.0 as that of a field, which lies in depth tables and
-// arrays. What a table cannot hold stays encoded, as a byte array.
+// arrays. A value that a table cannot hold stays encoded, as a byte array.
 func appendFieldValue(dst []byte, v amqptype.Value, depth int) []byte {
 	n, fits := v.Int()
 	content, _ := v.Bytes()

@@ -16,9 +16,9 @@ import (
 //	b.Close()
 //	t, err := b.Table()
 //
-// Inside an array the names are not written and may be anything. What goes wrong is kept and
-// returned by Table: a name over FieldNameMax bytes, a table over TableBytesMax bytes, nesting over
-// TableDepthMax, Close without something open, something left open.
+// Inside an array the names are not written and may be anything. Table returns the builder's error:
+// a name over FieldNameMax bytes, a table over TableBytesMax bytes, nesting over TableDepthMax,
+// Close without something open, something left open.
 type TableBuilder struct {
 	buf  []byte
 	open []nesting // the tables and arrays that are not closed, outermost first; the table itself is the first
@@ -154,10 +154,10 @@ func (b *TableBuilder) Value(name string, v Value) {
 	}
 }
 
-// OpenTable begins a nested table. What follows goes into it, until Close.
+// OpenTable begins a nested table. Later fields go into it, until Close.
 func (b *TableBuilder) OpenTable(name string) { b.nest(name, TypeTable) }
 
-// OpenArray begins a nested array. What follows goes into it, until Close.
+// OpenArray begins a nested array. Later values go into it, until Close.
 func (b *TableBuilder) OpenArray(name string) { b.nest(name, TypeArray) }
 
 func (b *TableBuilder) nest(name string, letter FieldType) {

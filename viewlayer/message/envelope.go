@@ -84,8 +84,8 @@ func IsFromKafka(rec record.Record) bool {
 	return e.source == fromKafka || e.copied
 }
 
-// matchAMQP is judge for a ReservedHeader, behind which plain walks count headers. It returns how
-// many of those hold entries and properties, or -1 if the header does not match.
+// matchAMQP checks a ReservedHeader against the count headers that follow it, which plain walks. It
+// returns how many of those hold entries and properties, or -1 if the header does not match.
 func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIter, count int, c *Converter, o *Origin) (e amqpEnvelope, own int) {
 	r, first := openReserved(reserved, space)
 	if first&amqpStamped != 0 {
@@ -201,7 +201,7 @@ func (c *Converter) put(b ...byte) {
 	}
 }
 
-// putShort is put for a short string.
+// putShort adds a short string to the property list, as put does.
 func (c *Converter) putShort(text []byte) {
 	if c != nil {
 		c.out = appendShort(c.out, text)

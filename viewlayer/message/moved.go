@@ -49,9 +49,9 @@ func (c *Converter) AppendMoved(b *record.Builder, rec record.Record, ts int64, 
 	return ChainOf(rec).mark(b, appendRecord(b, ts, rec.Key, rec.Value, c.headers))
 }
 
-// MovedOf returns the mark of a record that was moved. One that a Screen has marked does not count.
-// Of a Kafka producer's from before revision 5, First at or above the record's own offset tells,
-// and the counters do not.
+// MovedOf returns the mark of a record that was moved. A mark that a Screen has flagged as copied
+// does not count. Before revision 5, a mark that a Kafka producer copied has no flag. It can be
+// recognized only if First is at or above the record's own offset, and not by its counters.
 func MovedOf(rec record.Record) (m Moved, ok bool) {
 	it := rec.Headers()
 	if !it.Next() {

@@ -30,8 +30,8 @@ type MQTT struct {
 	Stamp []byte
 }
 
-// Routed tells where the record of an MQTT message has the topic from which AMQP consumers get
-// their routing key. With the zero value they get the queue's name.
+// Routed says which part of an MQTT message's record holds the MQTT topic, from which AMQP
+// consumers get their routing key. With the zero value they get the queue's name.
 type Routed uint8
 
 // The places of the MQTT topic in a record.

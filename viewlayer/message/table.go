@@ -68,8 +68,8 @@ type Table struct {
 	raw []byte // with the length in front; nil: empty
 }
 
-// Value is a value of a field table: a view of its bytes, type letter included. The zero Value is
-// none.
+// Value is a value of a field table: a view of its bytes, type letter included. The zero Value
+// stands for a missing value.
 type Value struct {
 	raw []byte
 }
@@ -338,7 +338,7 @@ func (v Value) Int() (n int64, ok bool) {
 	return 0, false
 }
 
-// Bool returns the value of a boolean. An integer is none.
+// Bool returns the value of a boolean. An integer does not count as a boolean.
 func (v Value) Bool() (b, ok bool) {
 	if v.Type() != TypeBool {
 		return false, false

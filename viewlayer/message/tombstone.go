@@ -17,7 +17,7 @@ func (m *Published) IsTombstone() bool {
 	return v.Type() == TypeBool && v.raw[1] == 1
 }
 
-// isTombstoneEntry reports whether an entry of the headers table, with its plain text, tells of a
+// isTombstoneEntry reports whether an entry of the headers table, with its plain text, marks a
 // tombstone.
 func isTombstoneEntry(name []byte, letter FieldType, text []byte) bool {
 	return letter == TypeBool && string(name) == HeaderTombstone && string(text) == "true"

@@ -29,7 +29,7 @@ type UndeliveredWriter struct {
 	properties []byte
 }
 
-// Mark returns a message with the headers that tell of u, in place of any that a publisher has
+// Mark returns a message with the headers that describe u, in place of any that a publisher has
 // written. The error is a *PropertiesError or a *TableError.
 func (w *UndeliveredWriter) Mark(m Published, u Undelivered) (Published, error) {
 	return w.withOwnHeaders(m, func(b *TableBuilder) {

@@ -71,8 +71,8 @@ func (t *Table) Limits(h Holder) map[string]int64 {
 	return limits
 }
 
-// SetLimit stores a limit, durably. What exceeds it already stays. The error is an *InvalidError,
-// ErrNotUpgraded or the store's.
+// SetLimit stores a limit, durably. Objects that already exceed it stay. The error is an
+// *InvalidError, ErrNotUpgraded or the store's.
 func (t *Table) SetLimit(ctx context.Context, h Holder, name string, most int64) error {
 	if err := h.CheckLimit(name); err != nil {
 		return err

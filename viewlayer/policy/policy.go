@@ -69,7 +69,7 @@ func (p *Policy) Unserved() (names []string) {
 	return names
 }
 
-// check checks all but the values of the definition, which the views know.
+// check validates a policy. The views validate the values of its definition.
 func (p *Policy) check() error {
 	if err := cmp.Or(checkName("vhost", p.Vhost), checkName(p.Title(), p.Name)); err != nil {
 		return err
@@ -97,7 +97,7 @@ func (p *Policy) check() error {
 	return nil
 }
 
-// id tells a policy from the others of its vhost, and ends its keys.
+// id identifies a policy within its vhost, and is the last part of its keys.
 func (p *Policy) id() string {
 	if p.Operator {
 		return "o" + p.Name

@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// Skips counts what a policy's pattern and apply-to cover, and what gets nothing from it all the
-// same.
+// Skips counts the queues and topics that match a policy's pattern and apply-to, but get nothing
+// from it.
 type Skips struct {
 	Queues int      // whose type lacks a key
 	Keys   []string // those keys, sorted
 	Topics int      // that Kafka or MQTT made
 }
 
-// Skips looks at queues and topics, each with its name and kind.
+// Skips counts the queues and topics in all that the policy matches but skips.
 func (p Policy) Skips(all iter.Seq2[string, Kind]) (s Skips) {
 	c, err := compile(p)
 	if err != nil {

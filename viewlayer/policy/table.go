@@ -53,7 +53,7 @@ type Target interface {
 	ApplyPolicies(ctx context.Context, c *Change) error
 }
 
-// Options are what a table needs of the world.
+// Options configure a table.
 type Options struct {
 	Store  *logstore.Store
 	NewID  func() topic.ID // a random one; two are never equal

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Options are what Producers work with.
+// Options configure Producers.
 type Options struct {
 	Store *logstore.Store
 	Now   func() time.Time // required
@@ -76,7 +76,7 @@ type Duplicate struct {
 	hint        int64 // its offset is this one or a higher one
 }
 
-// Batch is what somebody wants to append.
+// Batch describes a batch that is to be appended.
 type Batch struct {
 	Shard      logstore.Shard
 	Next       int64 // the shard's next offset as it is known, which may be too low
@@ -86,9 +86,9 @@ type Batch struct {
 	Count      int32 // of the records: the batch's last offset delta + 1
 }
 
-// Begin decides on a batch. Whoever appends it commits with the decision's conditions and
-// operations, once for each batch, calls Begin again when the commit is a conflict, and tells
-// Appended when it is ordered.
+// Begin decides on a batch. The caller appends the batch in a transaction with the decision's
+// conditions and operations, once for each batch. It calls Begin again after a conflict, and
+// Appended once the batch is ordered.
 //
 // A producer that the shard does not know may start at any sequence, as in Kafka: its state may
 // have expired, or its topic may have been recreated.

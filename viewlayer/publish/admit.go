@@ -157,7 +157,7 @@ func (l *limits) reset() {
 	l.queues, l.candidates, l.refused = l.queues[:0], l.candidates[:0], l.refused[:0]
 }
 
-// limitedQueue tells the versions of a queue apart as far as an admission treats them differently.
+// limitedQueue distinguishes those versions of a queue that an admission treats differently.
 type limitedQueue struct {
 	id       topic.ID
 	overflow topic.Overflow

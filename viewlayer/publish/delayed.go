@@ -73,7 +73,7 @@ func CreateInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, error)
 	return 0, err
 }
 
-// isStandIn tells stand-ins from queues in a route, which has no other internal topics.
+// isStandIn reports whether a topic in a route is a stand-in. A route has no other internal topics.
 func isStandIn(t *topic.Topic) bool { return t.Internal }
 
 // addDelayed is Add for a route with stand-ins.

@@ -17,8 +17,9 @@ type Plan struct {
 	// Txn is committed together with the messages.
 	Txn logstore.Txn
 	// OnRefusal decides what a refusal means for the other messages. It gets the *SchemaError or
-	// *OverflowError that Store returns if nothing is stored, and may look at Refusals. After a race
-	// for an id the messages are admitted anew, so it may be called again. Nil means StoreOthers.
+	// *OverflowError that Store returns if nothing is stored, and may look at Refusals. After a
+	// race for an id the messages are admitted again, so it may be called again. Nil means
+	// StoreOthers.
 	OnRefusal func(error) Choice
 	// Admit admits the messages of Txn itself, if the gathering has a queue with a length limit.
 	Admit func(Admission) error
@@ -27,7 +28,7 @@ type Plan struct {
 	Commit func(logstore.Txn) error
 }
 
-// Choice is what a publisher makes of an admission that has refused some of its messages.
+// Choice is a publisher's decision after an admission has refused some of its messages.
 type Choice uint8
 
 const (

@@ -40,7 +40,8 @@ type backlog struct{ messages, bytes int64 }
 
 const (
 	totalVersion = 1
-	// topicsKept bounds the stored topics without a backlog. Further ones count anew in each batch.
+	// topicsKept bounds the stored topics without a backlog. Further topics are counted again in
+	// each batch.
 	topicsKept = 1024
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// Options are what a Table works with. All must be set.
+// Options configure a Table. All must be set.
 type Options struct {
 	Store     *logstore.Store
 	Now       func() time.Time

@@ -16,9 +16,9 @@ type Decoded struct {
 	JSON json.RawMessage `json:"json"`
 }
 
-// Decode returns a key or value as JSON, by the schema that its prefix or its header names. One
-// that names none is tried with the newest version of the subject, which may be "". The result is
-// nil if no schema fits, or if mayRead allows none of the schema's subjects.
+// Decode returns a key or value as JSON, by the schema that its prefix or its header names. A
+// payload that names no schema is tried with the newest version of the subject, which may be "".
+// The result is nil if no schema fits, or if mayRead allows none of the schema's subjects.
 func (v Vhost) Decode(ctx context.Context, payload, header []byte, subject string, mayRead func(subject string) bool) *Decoded {
 	return v.DecodeBy(ctx, payload, header, &topic.SchemaRule{Subject: subject}, mayRead)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // A serializer sends its schema as a library prints it, which is seldom the text that was
-// registered. An equal schema is found by its digest. One that only means the same is found by
+// registered. An equal schema is found by its digest. A schema that only means the same is found by
 // parsing.
 
 // comparedMax bounds the versions of a subject that one search parses, beginning with the newest.

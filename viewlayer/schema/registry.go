@@ -53,7 +53,7 @@ type Version struct {
 // Latest stands for the highest version of a subject.
 const Latest = -1
 
-// Options are what a Registry needs of the world. All must be set.
+// Options configure a Registry. All must be set.
 type Options struct {
 	Store *logstore.Store
 	Now   func() time.Time

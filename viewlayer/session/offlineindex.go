@@ -24,8 +24,8 @@ const (
 	indexFiltersMax = 1 << 18 // of a node
 	indexLevelBytes = 200     // the memory of a filter, for each level at most
 	indexPause      = 50 * time.Millisecond
-	// The subscriptions are listed again after so many records for each, so that listing costs a
-	// record the same for any number of them.
+	// indexRelist is how many records pass for each subscription before the subscriptions are
+	// listed again. So listing costs the same for each record, however many there are.
 	indexRelist = 4
 )
 

@@ -9,10 +9,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The devices of a fleet share a topic of the log, and each subscribes to a small part of it. One
-// that sleeps for long skips many records, and has mostly lost nothing. Its loss is an incident
-// only if it would have got one of them, which can be told only while the records exist. A session
-// that subscribes to the whole topic needs no such look.
+// The devices of a fleet share a topic of the log, and each subscribes to a small part of it. A
+// device that sleeps for long skips many records, and has mostly lost nothing. Its loss is an
+// incident only if it would have got one of them, which can be checked only while the records
+// exist. A session that subscribes to the whole topic needs no such look.
 
 // judgedMax bounds the records that one look reads, to about a second.
 const judgedMax = 2 << 20

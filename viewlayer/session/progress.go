@@ -86,7 +86,7 @@ func (s *Session) commit(txn logstore.Txn) error {
 	return err
 }
 
-// durability is what a change of the session needs before the client is told of it.
+// durability returns how durable a change of the session must be before the client is answered.
 func (s *Session) durability() logstore.Durability {
 	if s.persistent {
 		return logstore.Durable

@@ -83,8 +83,8 @@ func (v *View) eachGroup(namespace, name string, f func(*group)) {
 	}
 }
 
-// noteOutdated makes the group look up its topics again. One that begins with a wildcard need not,
-// because the wildcardFeeds follow the topics.
+// noteOutdated makes the group look up its topics again. A group whose filter begins with a
+// wildcard need not, because the wildcardFeeds follow the topics.
 func (g *group) noteOutdated() {
 	if g.home != anyHome {
 		g.outdated.Store(true)

@@ -18,7 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Options are what the view needs of the world.
+// Options configure the view.
 type Options struct {
 	Topics *topic.Catalog
 	Router *exchange.Router

@@ -149,7 +149,7 @@ func (e *entry) named(name string) *entry {
 	return &own
 }
 
-// stamp tells a retained message from those that replace it. It is never 0.
+// stamp distinguishes a retained message from those that replace it. It is never 0.
 func (e *entry) stamp() uint32 { return uint32(xxhash.Sum64(e.Payload)+uint64(e.time)<<1) | 1 }
 
 // retainedAgain returns the retained message of a queued flight, or nil if it was replaced or

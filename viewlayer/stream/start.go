@@ -53,7 +53,7 @@ func ParseStart(v message.Value, partitions int, nowMillis int64) (Start, error)
 		f := it.Field()
 		i, err := strconv.Atoi(string(f.Name))
 		if err != nil || i < 0 || i >= partitions {
-			return nil, fmt.Errorf("the partitions are 0 to %d, and '%s' is none of them", partitions-1, f.Name)
+			return nil, fmt.Errorf("there is no partition '%s'; the partitions are 0 to %d", f.Name, partitions-1)
 		}
 		if start[i], err = parsePosition(f.Value, nowMillis); err != nil {
 			return nil, err

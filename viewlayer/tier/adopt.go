@@ -78,7 +78,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 	return nil
 }
 
-// noteNewestSnapshot makes Status tell of the bucket's newest snapshot. A restored log knows only
+// noteNewestSnapshot makes Status report the bucket's newest snapshot. A restored log knows only
 // the one before its own.
 func (o *Owner) noteNewestSnapshot(ctx context.Context) (err error) {
 	a := &attempt{o: o}

@@ -8,8 +8,8 @@ import (
 )
 
 // totalsAgePerObject is how long each entry of the manifest lets its totals be used again. It is
-// many times what counting an entry takes. So a short manifest is always counted anew, and one of a
-// million entries every 20 s at most, however often the metrics are scraped.
+// many times what counting an entry takes. So a short manifest is always counted again, and one of
+// a million entries every 20 s at most, however often the metrics are scraped.
 const totalsAgePerObject = 20 * time.Microsecond
 
 type keptTotals struct {

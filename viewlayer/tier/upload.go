@@ -28,7 +28,7 @@ const (
 	pressureLogEvery = time.Hour
 )
 
-// UploaderOptions are what an Uploader needs of the world.
+// UploaderOptions configure an Uploader.
 type UploaderOptions struct {
 	Topics   *topic.Catalog
 	Defaults topic.Defaults

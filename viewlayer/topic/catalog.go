@@ -18,7 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// Options are what a catalog needs of the world.
+// Options configure a catalog.
 type Options struct {
 	Store *logstore.Store
 	Now   func() time.Time
@@ -110,9 +110,9 @@ func shardKey(id ID, partition int) string {
 	return shardPrefix + hex.EncodeToString(id[:]) + "/" + strconv.Itoa(partition)
 }
 
-// Find returns the topic of this name, or an *UnknownError. It sees every change that has its place
-// in the order, though the change may not be on the disk yet. It costs two map look-ups when the
-// topic has not changed since the last call.
+// Find returns the topic of this name, or an *UnknownError. It sees every ordered change, even if
+// that is not on the disk yet. It costs two map look-ups when the topic has not changed since the
+// last call.
 func (c *Catalog) Find(namespace, name string) (*Topic, error) {
 	c.mu.RLock()
 	t := c.known[place{namespace, name}]

@@ -101,7 +101,8 @@ func (c *Catalog) ForgetIncidents(namespace string) {
 	}
 }
 
-// missIncident tells a miss that a longer retention would prevent from one that until-read would.
+// missIncident returns the kind of a miss: IncidentMissed if until-read would have prevented it, or
+// IncidentOvertaken if a longer retention would have.
 func (t *Topic) missIncident() IncidentKind {
 	if t.AckPolicy == Delete {
 		return IncidentMissed

@@ -71,8 +71,8 @@ func (c *Catalog) Rely(ctx context.Context, t *Topic, r Reliance) {
 // marksAtOnce keeps a transaction small enough to be accepted on a full disk.
 const marksAtOnce = 64
 
-// StoreReliances marks the topics that were noted on this node. It does not wait for the disk. What
-// fails stays noted.
+// StoreReliances marks the topics that were noted on this node. It does not wait for the disk. A
+// topic that cannot be marked stays noted.
 func (c *Catalog) StoreReliances(ctx context.Context) error {
 	all := &c.reliances
 	all.mu.Lock()

@@ -42,7 +42,7 @@ const PartitionsMax = 10_000
 // ID is a topic's identity, which no other topic has or had.
 type ID [16]byte
 
-// Topic is what there is to know of a topic. It is never changed: a change makes a new one.
+// Topic describes a topic. It is never changed: a change makes a new one.
 type Topic struct {
 	ID              ID
 	Namespace, Name string
@@ -117,7 +117,7 @@ func (t *Topic) Exists() logstore.Condition {
 	return logstore.KeyIs(idPrefix+string(t.ID[:]), []byte(t.key))
 }
 
-// Spec is what a topic shall be.
+// Spec describes a topic that is to be created.
 type Spec struct {
 	Namespace, Name               string
 	Partitions                    int       // 1 to PartitionsMax

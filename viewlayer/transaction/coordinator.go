@@ -18,7 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Options are what a Coordinator works with. All but the durations, Mine and Logger must be set.
+// Options configure a Coordinator. All but the durations, Mine and Logger must be set.
 type Options struct {
 	Store     *logstore.Store
 	Topics    *topic.Catalog
@@ -71,10 +71,10 @@ type Producer struct {
 	Session
 }
 
-// checkMine refuses a request at a node that is not its coordinator. The producer has moved on from
-// such a node, and without KIP-890 nothing in a late request tells it from one of the next
-// transaction. Each attempt checks after it has read the state, because a node that lags learns of
-// the new coordinator and of the next transaction together.
+// checkMine refuses a request if this node is not the producer's coordinator. Without KIP-890, a
+// late request at the former coordinator looks like one of the next transaction. Each attempt
+// checks after it has read the state, because a lagging node learns of the new coordinator and of
+// the next transaction together.
 func (c *Coordinator) checkMine(p Producer) error {
 	if c.opts.Mine != nil && !c.opts.Mine(p.Namespace, p.ID) {
 		return ErrNotCoordinator

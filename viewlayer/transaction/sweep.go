@@ -68,7 +68,7 @@ func (c *Coordinator) abortIfOverdue(ctx context.Context, name string) error {
 	return err
 }
 
-// openTransaction tells the transactions of one id apart.
+// openTransaction identifies one transaction among those of a transactional id.
 type openTransaction struct {
 	name    string
 	started int64

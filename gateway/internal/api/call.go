@@ -38,13 +38,13 @@ const Prefix = "/api/"
 // WarningHeader is set in the answer to a call that has an effect beyond what it asked for.
 const WarningHeader = "Polylog-Warning"
 
-// KafkaClosed tells of the end of kafka.anonymous=auto.
+// KafkaClosed warns that kafka.anonymous=auto now demands a login.
 const KafkaClosed = "Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all admits them without"
 
 // longTimeout is how long a route may take whose work follows the size of a vhost or a file.
 const longTimeout = 15 * time.Minute
 
-// Options are what the API works on.
+// Options configure the API.
 type Options struct {
 	Logins   access.Logins
 	Topics   *topic.Catalog
@@ -228,7 +228,7 @@ func (c *Call) LogChange(what, name string) {
 // DialectVersion is the release of RabbitMQ whose API is served. Tools choose their calls by it.
 const DialectVersion = "4.2.0"
 
-// ProductName tells the broker's own definitions files from RabbitMQ's.
+// ProductName distinguishes the broker's own definitions files from RabbitMQ's.
 const ProductName = "Polylog"
 
 // Workers bounds the transactions that one call has under way. They share the disk's syncs.

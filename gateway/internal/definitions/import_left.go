@@ -12,8 +12,8 @@ import (
 )
 
 // leavers are the values of the parameter leave. Each says for which errors an entry is passed
-// over. A file that a person wrote may be wrong, and then changes nothing. One that a running
-// broker has just given out is not wrong, so any error means that this broker differs.
+// over. A file that a person wrote may be wrong, and then changes nothing. A file that a running
+// broker has just exported is not wrong, so any error means that this broker differs.
 var leavers = map[string]func(error) bool{
 	"": nil,
 	"unserved": func(err error) bool {

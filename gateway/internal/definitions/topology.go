@@ -40,7 +40,7 @@ func ReadQueue(vhost, name string, f *api.Fields) (queue.Declaration, error) {
 	return d, f.Err
 }
 
-// argumentsHash tells the bindings of two ends and one key apart. It is empty without arguments.
+// argumentsHash distinguishes bindings that have the same source, destination and key.
 func argumentsHash(b exchange.Binding) string {
 	if b.Arguments.IsEmpty() {
 		return ""

@@ -74,8 +74,8 @@ func (p *Pool) tryOpen(ctx context.Context, vhost string) (*Channel, error) {
 		return ch, nil
 	}
 	p.free()
-	// A broker tells of a user's or a node's limit only by closing the whole connection. The pool then
-	// stays well below that limit, which other clients may share.
+	// A broker reports a user's or a node's limit only by closing the whole connection. The pool
+	// then stays well below that limit, which other clients may share.
 	if e, ok := errors.AsType[*CloseError](err); ok && e.Code == wire.NotAllowed && s.err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()

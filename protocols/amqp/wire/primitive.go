@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// shortStringMax is what the length octet of a short string can say.
+// shortStringMax is the longest string that a length octet allows.
 const shortStringMax = 255
 
 // arguments reads the fields of a method one after another. After what does not decode it gives

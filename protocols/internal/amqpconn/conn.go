@@ -1,9 +1,9 @@
 // Package amqpconn is what the connections of AMQP 0-9-1 and AMQP 1.0 do alike. It knows no frames.
 //
 // A connection has one reader, the goroutine that owns its state. Other goroutines post work to the
-// reader (events.go). Whoever waits for the disk, for memory or for a majority of the cluster stops
-// when the connection is given up (waiting.go). A pulse sends the heartbeats (pulse.go).
-// The connection follows its user's rights (rights.go) and quota (quota.go).
+// reader (events.go). A wait for the disk, for memory or for a majority of the cluster ends when
+// the connection is given up (waiting.go). A pulse sends the heartbeats (pulse.go). The connection
+// follows its user's rights (rights.go) and quota (quota.go).
 //
 // A Publisher gathers the messages of a connection (publisher.go), and commits them (commit.go).
 // The protocol turns their receipts into confirms or dispositions.

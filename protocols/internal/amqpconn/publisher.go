@@ -29,7 +29,7 @@ type Client[T any] interface {
 	Committed(all []Receipt[T], waited time.Duration, err error) error
 }
 
-// PublisherOptions are what a Publisher needs.
+// PublisherOptions configure a Publisher.
 type PublisherOptions struct {
 	Router  *exchange.Router
 	Now     func() time.Time
@@ -159,8 +159,8 @@ func (p *Publisher[T]) capacity() int {
 	return p.storing.Window(p.o.Bytes)
 }
 
-// Room returns the bytes for which the client may get credit. After it has returned 0, GrantCredit
-// follows.
+// Room returns the bytes for which the client may get credit. If it returns 0, the publisher calls
+// GrantCredit once there is room again.
 func (p *Publisher[T]) Room() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -19,7 +19,8 @@ type Schema interface {
 	Text() string
 	// Identity returns a text that equal schemas share. The log has its digest, so it never changes.
 	Identity() string
-	// Meaning tells more spellings of one schema than Identity does, and covers the sources too.
+	// Meaning recognizes more spellings of one schema than Identity does, and covers the sources
+	// too.
 	Meaning() Meaning
 	// Flaw returns nil unless the schema had to be mended beyond what all releases do.
 	Flaw() *Flaw
@@ -35,7 +36,7 @@ type Schema interface {
 	Reads(writer Schema) (problems []string)
 }
 
-// Meaning has the digests by which a schema is found although a library has printed it anew.
+// Meaning has the digests by which a schema is found although a library has printed it differently.
 type Meaning struct {
 	// Whole covers all that the author has said.
 	Whole [sha256.Size]byte

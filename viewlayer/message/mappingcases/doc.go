@@ -3,7 +3,7 @@
 // by hand. docs/reference/mapping.md is the same table in words.
 //
 // It is a package and not a test so that it can be held against the converter as well as against a
-// running broker with real clients. Only tests import it. What is expected is encoded here
+// running broker with real clients. Only tests import it. The expected bytes are encoded here
 // (field.go) and not by package message, so that an error there cannot hide.
 //
 // Start with FromAMQP (amqp.go) and FromKafka (kafka.go).

@@ -132,8 +132,9 @@ func lookUp(c *call) (any, error) {
 	return c.versionDocument(x)
 }
 
-// register gives a caller who may only read the version that has the schema already. Serializers
-// register their schema at each start, and should not need the right to change it.
+// register adds a schema to a subject. If the subject has the schema already, it returns that
+// version, even to a caller who may only read. Serializers register their schema at each start, and
+// should not need the right to change it.
 func register(c *call) (any, error) {
 	subject := c.path["subject"]
 	d, err := c.readDocument()

@@ -65,7 +65,7 @@ func plain[A any](act A) func(*httpcall.Parameters) A {
 	return func(*httpcall.Parameters) A { return act }
 }
 
-// onTopic is strict for a call on the topic that the path names.
+// onTopic makes an action that refuses unknown parameters, and finds the topic that the path names.
 func onTopic(read func(*httpcall.Parameters) topicAction) action {
 	return strict(func(p *httpcall.Parameters) action {
 		act := read(p)
@@ -79,7 +79,7 @@ func onTopic(read func(*httpcall.Parameters) topicAction) action {
 	})
 }
 
-// onMessages is onTopic for a call that reads messages.
+// onMessages works like onTopic, and also refuses a topic whose messages may not be read.
 func onMessages(read func(*httpcall.Parameters) topicAction) action {
 	return onTopic(func(p *httpcall.Parameters) topicAction {
 		act := read(p)

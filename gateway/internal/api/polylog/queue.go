@@ -15,7 +15,7 @@ import (
 // queueAction is an action on the queue that the path names.
 type queueAction = func(*call, *queue.Queue) (answer any, err error)
 
-// onQueue is strict for a call on the queue that the path names.
+// onQueue makes an action that refuses unknown parameters, and finds the queue that the path names.
 func onQueue(read func(*httpcall.Parameters) queueAction) action {
 	return strict(func(p *httpcall.Parameters) action {
 		act := read(p)

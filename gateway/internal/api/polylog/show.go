@@ -85,7 +85,7 @@ func (c *call) summarize(t *topic.Topic) Topic {
 	return s
 }
 
-// records counts the records of a topic. One that has just been deleted has none.
+// records counts the records of a topic. A topic that has just been deleted has none.
 func (c *call) records(t *topic.Topic) (sum int64) {
 	for _, sh := range t.Shards {
 		if n, err := c.Store.Live(sh); err == nil {

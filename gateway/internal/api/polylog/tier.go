@@ -25,7 +25,7 @@ func tierRoutes(with binder) []api.Route {
 	}
 }
 
-// onTier is strict for a call that needs a bucket.
+// onTier makes an action that refuses unknown parameters, and fails if the node has no bucket.
 func onTier(read func(*httpcall.Parameters) action) action {
 	return strict(func(p *httpcall.Parameters) action {
 		act := read(p)

@@ -345,7 +345,7 @@ func (t *tracer) scan(sh logstore.Shard, within logstore.Range, judge func(*stre
 	return err
 }
 
-// scanWhole is scan for a shard of the broker's own. The shard may have been dropped.
+// scanWhole scans all of an internal shard, which may have been dropped.
 func (t *tracer) scanWhole(sh logstore.Shard, judge func(*stream.Message) *TracedMessage) error {
 	first, end, err := t.Store.Bounds(sh)
 	if err == nil {

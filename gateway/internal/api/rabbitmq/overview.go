@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
-// overviewWait bounds each wait for the cluster, because the overview must tell of a lost majority.
+// overviewWait bounds each wait for the cluster, because the overview must report a lost majority.
 const overviewWait = 2 * time.Second
 
 // These are the names in Node.Counters. A protocol P has P_in, P_out, P_bytes_in and P_bytes_out.

@@ -128,7 +128,8 @@ type evaluation struct {
 	claims      []claim       // of the readers
 }
 
-// with returns the evaluation for the values that also pass a part of the reader.
+// with returns a copy of e that is narrowed to the values that also pass r, a subschema of the
+// reader.
 func (e evaluation) with(r *lib.Schema) evaluation {
 	if r == nil {
 		return e

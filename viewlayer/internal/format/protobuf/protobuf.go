@@ -133,8 +133,8 @@ func readable(err error) error {
 	return errors.New(format.Shorten(text))
 }
 
-// rebuilder registers files anew. The compiler's own descriptors keep their syntax trees, which
-// take far more memory.
+// rebuilder builds the descriptors of files again. The compiler's own descriptors keep their syntax
+// trees, which take far more memory.
 type rebuilder struct {
 	sources       []format.Source
 	files         protoregistry.Files
