@@ -164,7 +164,7 @@ func (v *View) leave(ctx context.Context, r registration) error {
 // other users, the sweep deletes it after them.
 func (v *View) deleteUnused(ctx context.Context, t *topic.Topic) error {
 	for {
-		last := v.lastUseOf(t.ID).consumer
+		last := v.expiries.lastUseOf(t.ID).consumer
 		done, err := v.deleteAfter(ctx, t, last)
 		if !done && err == nil {
 			v.deleteLater(t, last)
@@ -197,7 +197,7 @@ func (v *View) deleteLater(t *topic.Topic, last []byte) {
 func (v *View) deleteAfter(ctx context.Context, t *topic.Topic, last []byte) (done bool, err error) {
 	u, err := v.usersOf(t)
 	switch {
-	case last == nil || u.consumers > 0 || !bytes.Equal(last, v.lastUseOf(t.ID).consumer):
+	case last == nil || u.consumers > 0 || !bytes.Equal(last, v.expiries.lastUseOf(t.ID).consumer):
 		return true, nil
 	case err != nil || u.some():
 		return false, err

@@ -141,7 +141,7 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 
 func (d *deaths) open(v *View) *post {
 	if d.post == nil {
-		d.post = v.openPost()
+		d.post = v.letters.openPost()
 		d.post.finder.memory, d.post.finder.patient = d.memory, d.whole
 	}
 	d.post.annotations = d.annotations
@@ -164,7 +164,7 @@ func (d *deaths) mustRepeat(err error) bool {
 		return false
 	}
 	if isDiskFull(err) && len(p.origins) > 0 {
-		p.v.pauseKeeping()
+		p.v.keeping.pause()
 		return true
 	}
 	_, unknown := errors.AsType[*logstore.UnknownShardError](err)

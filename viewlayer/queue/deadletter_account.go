@@ -95,19 +95,33 @@ type tally struct {
 const (
 	// deathLogPause is the least number of milliseconds between two log lines of one tally.
 	deathLogPause = 60_000
-	// accountsChecked is how many accounts one sweep checks for a deleted queue.
-	accountsChecked = 1024
+	// statesChecked is how many states one sweep checks for a deleted queue.
+	statesChecked = 1024
 )
 
-func (v *View) localStateOf(t *topic.Topic) *localState {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	a := v.accounts[t.ID]
+// localStates holds the localState of each queue that has one. No lock is taken under mu but the
+// store's.
+type localStates struct {
+	v  *View
+	mu sync.Mutex
+	by map[topic.ID]*localState
+}
+
+func (s *localStates) of(t *topic.Topic) *localState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a := s.by[t.ID]
 	if a == nil {
 		a = &localState{t: t, admitting: newTurn()}
-		v.accounts[t.ID] = a
+		s.by[t.ID] = a
 	}
 	return a
+}
+
+func (s *localStates) all() []*localState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.by))
 }
 
 // versionedLimit is the length limit that one version of a topic has.
@@ -132,19 +146,19 @@ func (v *View) limitOf(a *localState) *versionedLimit {
 // exists reports whether a topic has not been deleted.
 func (v *View) exists(t *topic.Topic) bool {
 	_, err := v.store.Live(t.Shards[0])
-	return err == nil && !v.isDeletedShare(t)
+	return err == nil && !v.shares.isDeleted(t)
 }
 
-// pruneAccounts forgets deleted queues. The map's random order gives each account its turn.
-func (v *View) pruneLocalStates() {
-	v.counter.Prune(v.store)
-	v.mu.Lock()
-	defer v.mu.Unlock()
+// prune forgets deleted queues. The map's random order gives each state its turn.
+func (s *localStates) prune() {
+	s.v.counter.Prune(s.v.store)
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	kept := 0
-	for id, a := range v.accounts {
-		if !v.exists(a.t) {
-			delete(v.accounts, id)
-		} else if kept++; kept == accountsChecked {
+	for id, a := range s.by {
+		if !s.v.exists(a.t) {
+			delete(s.by, id)
+		} else if kept++; kept == statesChecked {
 			return
 		}
 	}
@@ -158,7 +172,7 @@ func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
 	}
 	q.end(why, fateOutcomes[f], n)
 	v.counts.died[reason].Add(n)
-	total, due := v.localStateOf(t).count(reason, f, n, v.now().UnixMilli())
+	total, due := v.states.of(t).count(reason, f, n, v.now().UnixMilli())
 	// A queue without a dead-letter exchange is meant to drop, but a delivery limit may be a default.
 	if due && (f != fateNoExchange && f != fateDiscarded || reason == message.DeliveryLimit) {
 		logf := v.log.Warnf
@@ -195,10 +209,7 @@ type DeathCount struct {
 
 // DeathCounts returns the counts of all existing queues in which messages have died.
 func (v *View) DeathCounts() (all []DeathCount) {
-	v.mu.Lock()
-	accounts := slices.Collect(maps.Values(v.accounts))
-	v.mu.Unlock()
-	for _, a := range accounts {
+	for _, a := range v.states.all() {
 		if v.exists(a.t) {
 			all = a.appendCounts(all)
 		}

@@ -21,14 +21,14 @@ var failureName = regexp.MustCompile(`(?i)(^|[^a-z])(dead|dl[qx]|errors?|fail(ed
 // hasHadWorkers reports whether a queue has ever had a consumer, or a client has settled its
 // messages on this node. That client may be an operator who removes a job, so it does not count in
 // a queue that is named like a delay queue.
-func (v *View) hasHadWorkers(t *topic.Topic) bool {
+func (d *deadLetters) hasHadWorkers(t *topic.Topic) bool {
 	n := t.Counts()
-	return v.hasHadConsumer(t) || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0 && !delayName.MatchString(t.Name)
+	return d.v.hasHadConsumer(t) || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0 && !delayName.MatchString(t.Name)
 }
 
 // IsDelayQueue reports whether a queue's messages wait for their TTL, and not for a consumer.
 func (v *View) IsDelayQueue(t *topic.Topic) bool {
-	if !t.IsQueue() || !hasRules(t) || v.hasHadWorkers(t) {
+	if !t.IsQueue() || !hasRules(t) || v.letters.hasHadWorkers(t) {
 		return false
 	}
 	r, err := rulesOf(t, v.requeue)
@@ -50,7 +50,7 @@ func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool 
 	if !isForFailures || isNamedDelay {
 		return true
 	}
-	if countsPolls(in) || v.hasPolledKey(in.ID) || v.hasHadWorkers(in) || v.IsDelayQueue(in) {
+	if countsPolls(in) || v.hasPolledKey(in.ID) || v.letters.hasHadWorkers(in) || v.IsDelayQueue(in) {
 		return true
 	}
 	isRead, err := v.hasReaders(in)

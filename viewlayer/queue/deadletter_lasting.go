@@ -23,18 +23,18 @@ func DeadLettersOf(t *topic.Topic) (exchange, routingKey []byte) {
 // NoteReliance is Catalog.NoteReliance for the queue's topic.
 func (q *Queue) NoteReliance(r topic.Reliance) { q.v.topics.NoteReliance(q.Topic(), r) }
 
-// spareLetterTargets returns the transient queues that go with their node. It makes those lasting
+// spareTargets returns the transient queues that go with their node. It makes those lasting
 // that get the dead letters of a queue whose readers cannot declare them.
-func (v *View) spareLetterTargets(ctx context.Context, transient []*topic.Topic) ([]*topic.Topic, error) {
+func (d *deadLetters) spareTargets(ctx context.Context, transient []*topic.Topic) ([]*topic.Topic, error) {
 	named := slices.DeleteFunc(slices.Clone(transient), func(t *topic.Topic) bool { return t.Hidden })
-	targets, err := v.router.AwaitingLetters(named)
+	targets, err := d.v.router.AwaitingLetters(named)
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range targets {
-		if _, err := v.topics.MakeLasting(ctx, t); err != nil && !errors.As(err, new(*topic.UnknownError)) {
+		if _, err := d.v.topics.MakeLasting(ctx, t); err != nil && !errors.As(err, new(*topic.UnknownError)) {
 			return nil, err
 		}
 	}
-	return slices.DeleteFunc(transient, func(t *topic.Topic) bool { return !isBound(v.latest(t)) }), nil
+	return slices.DeleteFunc(transient, func(t *topic.Topic) bool { return !isBound(d.v.latest(t)) }), nil
 }

@@ -21,23 +21,23 @@ const (
 )
 
 // creatingParked returns the operation that creates the shard, if the queue needs one.
-func (v *View) creatingParked(t *topic.Topic) []logstore.Op {
-	if r, err := rulesOf(t, v.requeue); err != nil || !r.letters.atLeastOnce {
+func (d *deadLetters) creatingParked(t *topic.Topic) []logstore.Op {
+	if r, err := rulesOf(t, d.v.requeue); err != nil || !r.letters.atLeastOnce {
 		return nil
 	}
 	return []logstore.Op{logstore.CreateShard(ofTopic(parkedPrefix, t.ID))}
 }
 
-func (v *View) deletingParked(t *topic.Topic) []logstore.Op {
-	sh, ok := v.parkedShard(t)
+func (d *deadLetters) deletingParked(t *topic.Topic) []logstore.Op {
+	sh, ok := d.parkedShard(t)
 	if !ok {
 		return nil
 	}
 	return []logstore.Op{logstore.DropShard(sh), logstore.Remove(ofTopic(parkedPrefix, t.ID))}
 }
 
-func (v *View) parkedShard(t *topic.Topic) (sh logstore.Shard, ok bool) {
-	raw, ok := v.store.Get(ofTopic(parkedPrefix, t.ID))
+func (d *deadLetters) parkedShard(t *topic.Topic) (sh logstore.Shard, ok bool) {
+	raw, ok := d.v.store.Get(ofTopic(parkedPrefix, t.ID))
 	if !ok {
 		return 0, false
 	}
@@ -46,16 +46,16 @@ func (v *View) parkedShard(t *topic.Topic) (sh logstore.Shard, ok bool) {
 }
 
 // countParked returns how many dead letters a queue has parked.
-func (v *View) countParked(t *topic.Topic) (n int64) {
-	if sh, ok := v.parkedShard(t); ok {
-		n, _ = v.store.Live(sh) // a deleted queue has none
+func (d *deadLetters) countParked(t *topic.Topic) (n int64) {
+	if sh, ok := d.parkedShard(t); ok {
+		n, _ = d.v.store.Live(sh) // a deleted queue has none
 	}
 	return n
 }
 
 // park adds p.letter to the parked letters of its queue.
 func (p *post) park(q *Queue) (fate, error) {
-	sh, ok := p.v.parkedShard(q.t)
+	sh, ok := p.v.letters.parkedShard(q.t)
 	if !ok {
 		return fateUnroutable, nil // the queue was deleted, which the commit reports
 	}
@@ -64,7 +64,7 @@ func (p *post) park(q *Queue) (fate, error) {
 
 // purgeParked drops a queue's parked letters.
 func (q *Queue) purgeParked(ctx context.Context) error {
-	sh, ok := q.v.parkedShard(q.t)
+	sh, ok := q.v.letters.parkedShard(q.t)
 	if !ok {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (q *Queue) purgeParked(ctx context.Context) error {
 
 // resendParked tries each parked letter once.
 func (q *Queue) resendParked(ctx context.Context) error {
-	sh, ok := q.v.parkedShard(q.t)
+	sh, ok := q.v.letters.parkedShard(q.t)
 	if !ok {
 		return nil
 	}

@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -37,13 +38,19 @@ type post struct {
 	origins        map[topic.ID]string     // of the messages that are kept, with their vhosts
 }
 
-func (v *View) openPost() *post {
-	p, _ := v.posts.Get().(*post)
+// deadLetters is a view's part for dead letters.
+type deadLetters struct {
+	v     *View
+	posts sync.Pool // of *post
+}
+
+func (d *deadLetters) openPost() *post {
+	p, _ := d.posts.Get().(*post)
 	if p == nil {
-		p = &post{v: v, letters: publish.Gathering{Log: v.store, Holds: true}, fills: map[topic.ID]*fill{}}
+		p = &post{v: d.v, letters: publish.Gathering{Log: d.v.store, Holds: true}, fills: map[topic.ID]*fill{}}
 		p.undelivered, p.origins = map[string]*topic.Topic{}, map[topic.ID]string{}
 	}
-	p.now, p.caughtUp = v.now().UnixMilli(), !v.shared
+	p.now, p.caughtUp = d.v.now().UnixMilli(), !d.v.shared
 	return p
 }
 
@@ -55,7 +62,7 @@ func (p *post) close() {
 	p.refusals, p.annotations = refusals{}, message.Table{}
 	p.finder.memory, p.finder.patient = nil, false
 	if p.finder.size()+p.letters.Cap() <= 2*copyKept {
-		p.v.posts.Put(p)
+		p.v.letters.posts.Put(p)
 	}
 }
 
@@ -139,7 +146,7 @@ func (p *post) withRoom(ctx context.Context, targets []*topic.Topic) (open, full
 	open = targets[:0]
 	for _, t := range targets {
 		if t.Overflow == topic.RejectPublish && p.fills[t.ID] == nil {
-			if p.fills[t.ID], err = p.v.fillOf(ctx, p.v.localStateOf(t), exactly); err != nil {
+			if p.fills[t.ID], err = p.v.fillOf(ctx, p.v.states.of(t), exactly); err != nil {
 				return nil, nil, err
 			}
 		}

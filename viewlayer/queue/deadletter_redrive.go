@@ -208,7 +208,7 @@ func (r *redrive) addFor(ctx context.Context, p *post, to []*topic.Topic, m *mes
 	for _, t := range to {
 		// A drop-head queue counts as full too: the letters would push other messages out.
 		if t.Overflow != topic.Unlimited && p.fills[t.ID] == nil {
-			if p.fills[t.ID], err = p.v.fillOf(ctx, p.v.localStateOf(t), exactly); err != nil {
+			if p.fills[t.ID], err = p.v.fillOf(ctx, p.v.states.of(t), exactly); err != nil {
 				return nil, err
 			}
 		}

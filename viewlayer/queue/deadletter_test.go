@@ -69,8 +69,8 @@ func TestDeathsAreCountedAndLoggedPerQueueAndReason(t *testing.T) {
 	}
 	_, err := s.v.Delete(t.Context(), "/", "q", "", false, false)
 	s.check(err)
-	if _, err = s.v.Sweep(t.Context()); err != nil || len(s.v.accounts) > 0 {
-		t.Errorf("%d accounts outlive their queues: %v", len(s.v.accounts), err)
+	if _, err = s.v.Sweep(t.Context()); err != nil || len(s.v.states.all()) > 0 {
+		t.Errorf("%d accounts outlive their queues: %v", len(s.v.states.all()), err)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestAtLeastOnceKeepsDeadLettersUntilTheTargetTakesThem(t *testing.T) {
 	s.expireAfter(e, parkedPause)
 	s.expectAll("dead")
 
-	parked, _ := s.v.parkedShard(s.find("q").t)
+	parked, _ := s.v.letters.parkedShard(s.find("q").t)
 	_, err = s.v.Delete(t.Context(), "/", "q", "", false, false)
 	s.check(err)
 	if _, err := s.store.Live(parked); !errors.As(err, new(*logstore.UnknownShardError)) {

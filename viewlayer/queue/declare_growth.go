@@ -14,13 +14,13 @@ type extender interface {
 // Without an offset, a member that starts at the latest one would skip the messages that arrive
 // before it notices the partitions. Other topics grow as they do in Kafka.
 func (v *View) Growing(t *topic.Topic, partitions int) (txn logstore.Txn, err error) {
-	if groups, ok := v.groups.(extender); ok && (t.IsQueue() || t.Unmoved().AckPolicy == topic.UntilRead) {
+	if groups, ok := v.moves.groups.(extender); ok && (t.IsQueue() || t.Unmoved().AckPolicy == topic.UntilRead) {
 		txn, err = groups.Extending(t, partitions)
 	}
-	if err != nil || t.MovedTo == "" || v.groups == nil {
+	if err != nil || t.MovedTo == "" || v.moves.groups == nil {
 		return txn, err
 	}
-	moved, err := v.groups.Committing(t.MovedTo, t, len(t.Shards), make([]int64, partitions-len(t.Shards)))
+	moved, err := v.moves.groups.Committing(t.MovedTo, t, len(t.Shards), make([]int64, partitions-len(t.Shards)))
 	txn.If, txn.Do = append(txn.If, moved.If...), append(txn.Do, moved.Do...)
 	return txn, err
 }

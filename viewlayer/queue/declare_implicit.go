@@ -45,7 +45,7 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 	if err != nil {
 		return nil, err
 	}
-	adopted, err := v.adoptWithShare(ctx, t, s)
+	adopted, err := v.shares.adoptWith(ctx, t, s)
 	v.noteOwner(d, adopted, err)
 	if err == nil {
 		v.logf("queue '%s' in vhost '%s' has adopted the topic that a client of %s created implicitly; its %s is %v",

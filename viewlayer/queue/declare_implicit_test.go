@@ -138,7 +138,7 @@ func TestOnlyAbandonedTopicsOfMQTTAreRemoved(t *testing.T) {
 	s.check(s.v.router.Bind(t.Context(), exchange.Binding{Namespace: "/", Source: "amq.fanout", Destination: "bound"}))
 	s.set("configured", topic.ConfigMaxMessageBytes, "1000")
 	s.declare("declared")
-	share, err := s.v.beginShare(s.find("shared").Topic(), "g", []int64{0, 0}) // as an earlier release left it
+	share, err := s.v.shares.begin(s.find("shared").Topic(), "g", []int64{0, 0}) // as an earlier release left it
 	s.check(err)
 	s.commitOps(share.Do...)
 	d := topic.Defaults{Retention: time.Minute, RetentionBytes: -1}

@@ -71,7 +71,7 @@ func (v *View) IsTaken(t *topic.Topic) bool {
 // MeetTopic is called when a client has not said whether it means the queue or the topic of the
 // same name. A node warns once of a queue that may grow unread, and once of starved subscribers.
 func (q *Queue) MeetTopic() {
-	t, state := q.Topic(), q.v.localStateOf(q.t)
+	t, state := q.Topic(), q.v.states.of(q.t)
 	effect, reported := "only the queue is used", &state.starvingReported
 	if !q.v.IsTaken(t) {
 		if !t.IsDeclared() {

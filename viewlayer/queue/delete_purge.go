@@ -40,13 +40,13 @@ func (q *Queue) PurgeAll(ctx context.Context) (p Purged, err error) {
 	if p.Waiting, err = q.purge(ctx); err != nil {
 		return p, err
 	}
-	parked := q.v.countParked(q.t)
+	parked := q.v.letters.countParked(q.t)
 	if err := q.purgeParked(ctx); err != nil {
 		return p, err
 	}
 	p.Parked = parked
 	q.v.topics.End(topic.EndPurged, topic.Dropped, parked) // for the queue, they ended when they were parked
-	p.Kept, err = q.v.purgeKept(ctx, q.t)
+	p.Kept, err = q.v.keeping.purge(ctx, q.t)
 	return p, err
 }
 
@@ -59,8 +59,8 @@ func (q *Queue) CountPurge(ctx context.Context) (p Purged, err error) {
 	if err != nil {
 		return p, err
 	}
-	p.Waiting, p.Parked = ready+q.Delayed(), q.v.countParked(q.t)
-	p.Kept, err = q.v.countKept(ctx, q.t)
+	p.Waiting, p.Parked = ready+q.Delayed(), q.v.letters.countParked(q.t)
+	p.Kept, err = q.v.keeping.count(ctx, q.t)
 	return p, err
 }
 

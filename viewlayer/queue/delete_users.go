@@ -70,7 +70,7 @@ type shareGroups interface {
 // hasWorkers leaves out the queues that go with their connection or have the broker's name for
 // them.
 func (v *View) hasWorkers(t *topic.Topic) bool {
-	groups, ok := v.groups.(shareGroups)
+	groups, ok := v.moves.groups.(shareGroups)
 	return ok && t.IsQueue() && !t.Hidden && slices.ContainsFunc([]string{t.Name, topic.KafkaName(t.Name)}, func(name string) bool {
 		_, err := groups.IsShareGroup(t.Namespace, name)
 		return err == nil

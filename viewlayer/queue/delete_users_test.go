@@ -33,11 +33,11 @@ var otherUsers = map[string]func(s *stand) (leave func()){
 	},
 	"share group": func(s *stand) func() {
 		t := s.find("q").Topic()
-		txn, err := s.v.beginShare(t, "audit", []int64{0})
+		txn, err := s.v.shares.begin(t, "audit", []int64{0})
 		s.check(err)
 		_, err = s.store.Commit(s.t.Context(), txn)
 		s.check(err)
-		share, err := s.v.takenBy(t, "audit")
+		share, err := s.v.shares.takenBy(t, "audit")
 		s.check(err)
 		q, err := s.v.queue(share)
 		s.check(err)

@@ -108,7 +108,7 @@ func (v *View) measureWithout(omits omission, a *localState, limit length, p pre
 		}
 	}
 	// Parked letters hold publishers back, as in RabbitMQ. They must not push other messages out.
-	if sh, ok := v.parkedShard(t); ok && t.Overflow == topic.RejectPublish {
+	if sh, ok := v.letters.parkedShard(t); ok && t.Overflow == topic.RejectPublish {
 		if err := m.addShard(&total, sh, 0, parts); err != nil {
 			return total, err
 		}

@@ -96,7 +96,7 @@ func (q *Queue) owedInLog() (o owed, err error) {
 	if o.ready, err = q.undelivered(); err != nil {
 		return o, err
 	}
-	o.parked = v.countParked(t)
+	o.parked = v.letters.countParked(t)
 	o.unread, err = v.countUnread(t)
 	return o, q.goneOr(err)
 }
@@ -104,7 +104,7 @@ func (q *Queue) owedInLog() (o owed, err error) {
 // AtStake names the messages that go with a topic although they are not among its records. The
 // deletion does not depend on it, so what cannot be counted is said too.
 func (v *View) AtStake(ctx context.Context, t *topic.Topic) (lines []string) {
-	parts := []owed{{parked: v.countParked(t)}}
+	parts := []owed{{parked: v.letters.countParked(t)}}
 	if v.countHeldBack != nil {
 		n, err := v.countHeldBack(ctx, t)
 		if err != nil {

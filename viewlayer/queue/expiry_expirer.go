@@ -85,7 +85,7 @@ func (e *Expirer) start(ctx context.Context, spawn func(func())) error {
 	e.expiry.markChanged()
 	e.expiry.times.start(ctx, spawn, e.v.now().UnixMilli())
 	if !e.tidied {
-		if err := e.v.removeStrayUses(ctx); err != nil {
+		if err := e.v.expiries.removeStrayUses(ctx); err != nil {
 			return fmt.Errorf("removing keys of deleted queues: %w", err)
 		}
 		e.tidied = true
@@ -176,7 +176,7 @@ func (x *expiry) track(t *topic.Topic) {
 		r, _ = rulesOf(t, x.v.requeue) // every use of the queue reports the error
 	}
 	x.times.follow(t.ID, r.isShortTimer(), t.Shards...)
-	parked, parks := x.v.parkedShard(t) // it outlives the policy that asked for it
+	parked, parks := x.v.letters.parkedShard(t) // it outlives the policy that asked for it
 	if parks {
 		x.times.follow(t.ID, false, parked)
 	}
@@ -191,20 +191,21 @@ func (r *rules) isShortTimer() bool { return r.letters.exchange != nil && r.ttl 
 
 // expiries tells the Expirers of a view what they cannot see in the log in time.
 type expiries struct {
+	v       *View
 	wake    chan struct{} // holds one token, which ends a Rest
 	running sync.Map      // the keys are *expiry
 }
 
 // noteRules is called when a queue gets its rules.
-func (all *expiries) noteRules(r *rules) {
+func (e *expiries) noteRules(r *rules) {
 	if r.isShortTimer() {
-		notify(all.wake)
+		notify(e.wake)
 	}
 }
 
 // noteRequeue is called when messages have come back to a queue.
-func (all *expiries) noteRequeue(id topic.ID) {
-	for x := range all.running.Range {
+func (e *expiries) noteRequeue(id topic.ID) {
+	for x := range e.running.Range {
 		x.(*expiry).times.mark(id)
 	}
 }

@@ -96,7 +96,7 @@ func (q *Queue) deadlineAt(part int, offset int64) (deadline int64, found bool, 
 // length limit, and updates the outlooks. The taking lock is held.
 func (q *Queue) expireHeads(ctx context.Context) error {
 	if t := q.Topic(); t.MovedTo != "" { // its heads move only with its group
-		return q.goneOr(q.v.followGroup(ctx, t))
+		return q.goneOr(q.v.moves.followGroup(ctx, t))
 	}
 	if err := q.trim(ctx); err != nil {
 		return err

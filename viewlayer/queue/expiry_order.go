@@ -38,7 +38,7 @@ func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, on
 	}
 	now, ends := x.v.now().UnixMilli(), q.ends()
 	r, isEmpty := q.rules(), !x.v.hasRecords(w.t)
-	isDelay := r.emptiesBeforeExpiry() && !x.v.hasHadWorkers(w.t) // an abandoned subscriber's queue must go
+	isDelay := r.emptiesBeforeExpiry() && !x.v.letters.hasHadWorkers(w.t) // an abandoned subscriber's queue must go
 	if isEmpty || isDelay {
 		for _, sh := range w.t.Shards[:min(len(w.t.Shards), logstore.MaxConditions/2)] {
 			only = append(only, logstore.NextIs(sh, ends[sh]))

@@ -35,9 +35,9 @@ func (q *Queue) noteUse(ctx context.Context) error {
 // lastUse holds the values of the two keys that a use of a queue changes; nil for an absent key.
 type lastUse struct{ consumer, other []byte }
 
-func (v *View) lastUseOf(id topic.ID) (u lastUse) {
-	u.consumer, _ = v.store.Get(ofTopic(latestPrefix, id))
-	u.other, _ = v.store.Get(ofTopic(usePrefix, id))
+func (e *expiries) lastUseOf(id topic.ID) (u lastUse) {
+	u.consumer, _ = e.v.store.Get(ofTopic(latestPrefix, id))
+	u.other, _ = e.v.store.Get(ofTopic(usePrefix, id))
 	return u
 }
 
@@ -63,7 +63,7 @@ func (x *expiry) tendUnused(ctx context.Context, w *watch) (next int64, err erro
 	if idle.expires == 0 {
 		return never, nil
 	}
-	use := x.v.lastUseOf(w.t.ID) // first, so that a later consumer or redrive changes it
+	use := x.v.expiries.lastUseOf(w.t.ID) // first, so that a later consumer or redrive changes it
 	redriven, err := x.keepsRedriven(ctx, w)
 	if err != nil {
 		return 0, err
@@ -109,7 +109,7 @@ func (x *expiry) expireUnused(ctx context.Context, w *watch) (next int64, err er
 	if again != never || err != nil {
 		return again, err
 	}
-	if x.v.countParked(w.t) > 0 {
+	if x.v.letters.countParked(w.t) > 0 {
 		return x.v.now().UnixMilli() + recheckSoon, nil
 	}
 	return nextRound, x.deleteExpired(ctx, w.t, w.idle.use, only...)
@@ -134,10 +134,10 @@ func (x *expiry) deleteExpired(ctx context.Context, t *topic.Topic, u lastUse, o
 
 // removeStrayUses removes the use keys of deleted queues. During a rolling upgrade, a node of a
 // release without expiry leaves the key behind when it deletes a queue.
-func (v *View) removeStrayUses(ctx context.Context) error {
+func (e *expiries) removeStrayUses(ctx context.Context) error {
 	var ops []logstore.Op
-	v.store.Scan(usePrefix, func(key string, _ []byte) bool {
-		_, err := v.topics.FindID(topic.ID([]byte(key[len(usePrefix):])))
+	e.v.store.Scan(usePrefix, func(key string, _ []byte) bool {
+		_, err := e.v.topics.FindID(topic.ID([]byte(key[len(usePrefix):])))
 		if _, gone := errors.AsType[*topic.UnknownIDError](err); gone {
 			ops = append(ops, logstore.Remove(key))
 		}
@@ -146,6 +146,6 @@ func (v *View) removeStrayUses(ctx context.Context) error {
 	if len(ops) == 0 {
 		return nil
 	}
-	_, err := v.store.Commit(ctx, logstore.Txn{Do: ops, Wait: logstore.Relaxed})
+	_, err := e.v.store.Commit(ctx, logstore.Txn{Do: ops, Wait: logstore.Relaxed})
 	return err
 }

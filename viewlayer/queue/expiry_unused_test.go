@@ -51,7 +51,7 @@ func TestAUseOnAnyNodeKeepsAQueue(t *testing.T) {
 			a.expireAfter(e, 0)
 			a.clock.Add(1000)
 			due := a.find("q").t
-			use := a.v.lastUseOf(due.ID)
+			use := a.v.expiries.lastUseOf(due.ID)
 			c.do(b)
 			a.check(e.expiry.deleteExpired(t.Context(), due, use))
 			a.expireAfter(e, 0)

@@ -128,7 +128,7 @@ func (x *expiry) tendMessages(ctx context.Context, w *watch, now int64) (next in
 }
 
 func (x *expiry) tendParked(ctx context.Context, w *watch, now int64) (next int64, err error) {
-	if x.v.countParked(w.t) == 0 {
+	if x.v.letters.countParked(w.t) == 0 {
 		return never, nil
 	}
 	if now >= w.resendAt {
@@ -139,7 +139,7 @@ func (x *expiry) tendParked(ctx context.Context, w *watch, now int64) (next int6
 		if err != nil {
 			return 0, err
 		}
-		w.resendAt = x.v.now().UnixMilli() + parkedPause + x.v.countParked(w.t)/parkedPerMilli
+		w.resendAt = x.v.now().UnixMilli() + parkedPause + x.v.letters.countParked(w.t)/parkedPerMilli
 	}
 	return w.resendAt, nil
 }

@@ -75,7 +75,7 @@ func (h *featureHistory) start(disk *vfs.Mem) {
 	h.topics, h.v = h.open("n1", func(o *Options) { o.Now, o.Logf = h.nowAndCopy, nil })
 	h.declare("q", h.m.arguments()...)
 	// Trims in the background would make the history depend on the scheduler.
-	h.v.localStateOf(h.find("q").t).trimsDue.Add(1)
+	h.v.states.of(h.find("q").t).trimsDue.Add(1)
 	h.holders, h.expirer, h.retrier = [2]*Holder{h.holder("0"), h.holder("1")}, h.v.NewExpirer(), h.v.NewRetrier()
 	h.startDelays()
 }
@@ -133,7 +133,7 @@ func (h *featureHistory) eachStored(store *logstore.Store, f func(place string, 
 			shards[name] = t.Shards
 		}
 	}
-	if sh, ok := h.v.parkedShard(h.find("q").t); ok {
+	if sh, ok := h.v.letters.parkedShard(h.find("q").t); ok {
 		shards["parked"] = []logstore.Shard{sh}
 	}
 	queue, err := topic.Open(topic.Options{Store: store}).Find("/", "q")

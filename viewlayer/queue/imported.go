@@ -28,7 +28,7 @@ func (v *View) RoomForImport(ctx context.Context, t *topic.Topic) (messages int6
 			return 0, true, err
 		}
 	}
-	r, err := v.fillOf(ctx, v.localStateOf(t), atMost)
+	r, err := v.fillOf(ctx, v.states.of(t), atMost)
 	if err == nil {
 		err = (&admission{v: v}).survey(ctx, r)
 	}

@@ -46,7 +46,7 @@ func (v *View) UseStamp(t *topic.Topic) (expires time.Duration, stamp string) {
 	if err != nil || r.expires == 0 {
 		return 0, ""
 	}
-	u := v.lastUseOf(t.ID)
+	u := v.expiries.lastUseOf(t.ID)
 	return r.expires, hex.EncodeToString(digest(slices.Concat(t.ID[:], clientsUse(u.other), u.consumer)))
 }
 

@@ -47,7 +47,7 @@ func (v *View) overLimitWithout(omits omission, t *topic.Topic) (l length, err e
 	if t.Overflow != topic.DropHead {
 		return length{}, nil
 	}
-	a := v.localStateOf(t)
+	a := v.states.of(t)
 	limit := v.limitOf(a)
 	if limit.t.Overflow != topic.DropHead { // a policy has just changed it
 		return length{}, nil
@@ -145,7 +145,7 @@ func (v *View) trimSoon(queues ...*topic.Topic) {
 		if t.Overflow != topic.DropHead {
 			continue
 		}
-		a := v.localStateOf(t)
+		a := v.states.of(t)
 		if a.trimsDue.Add(1) > 1 {
 			continue
 		}

@@ -31,7 +31,7 @@ func TestTheGaugeIsExactOverManyPieces(t *testing.T) {
 	t.Parallel()
 	s, r := newStand(t), seed.Rand(t)
 	s.declare("q", "x-max-length-bytes", 1<<30, "x-overflow", "reject-publish")
-	h, a := s.holder("h"), s.v.localStateOf(s.find("q").t)
+	h, a := s.holder("h"), s.v.states.of(s.find("q").t)
 	var want length
 	for step := range 30 {
 		bodies := make([]string, r.IntN(400))
@@ -77,7 +77,7 @@ func TestNodesThatTrimAtOnceDropEachMessageOnce(t *testing.T) {
 	}
 	wg.Wait()
 	for _, s := range c.nodes {
-		seed.Await(t, "the trims to end", func() bool { return s.v.localStateOf(s.find("q").t).trimsDue.Load() == 0 })
+		seed.Await(t, "the trims to end", func() bool { return s.v.states.of(s.find("q").t).trimsDue.Load() == 0 })
 	}
 	c.passed(a)
 	var bodies []string

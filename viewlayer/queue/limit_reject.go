@@ -82,7 +82,7 @@ func (v *View) Admit(ctx context.Context, queues []*topic.Topic) (publish.Admiss
 	// All admissions lock in the same order, so none waits for another that waits for it.
 	slices.SortFunc(refusing, func(a, b *topic.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	for _, t := range refusing {
-		localState := v.localStateOf(t)
+		localState := v.states.of(t)
 		err := localState.admitting.lock(ctx, v)
 		if err == nil {
 			a.fills[t.ID], err = v.fillOf(ctx, localState, atMost)

@@ -40,18 +40,18 @@ func (q *Queue) MoveFromGroup(ctx context.Context, m Move) (done Moved, err erro
 func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 	p, t := q.pause(), q.latestRules().topic
 	switch {
-	case q.v.groups == nil:
+	case q.v.moves.groups == nil:
 		return Moved{}, q.refuseMove("is not moved to a group; its AMQP consumers have it")
 	case t.MovedTo == "":
 		return q.tryTakeOver(ctx, m, p, t)
 	case t.MovedTo != m.Group:
 		return Moved{}, q.refuseMove(fmt.Sprintf("is moved to group %.255q, not to %.255q", t.MovedTo, m.Group))
 	}
-	unread, err := q.v.unreadBy(m.Group, t)
+	unread, err := q.v.moves.unreadBy(m.Group, t)
 	if err != nil {
 		return Moved{}, err
 	}
-	pending := q.v.hasPending(m.Group, t)
+	pending := q.v.moves.hasPending(m.Group, t)
 	if pending && !m.DryRun {
 		return Moved{}, errPending
 	}
@@ -83,29 +83,29 @@ func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 
 // planReturn returns the transaction that sets a moved queue's cursors to the group's offsets.
 func (q *Queue) planReturn(t *topic.Topic) (Moved, logstore.Txn, error) {
-	committed, unchanged, err := q.v.groups.Committed(t.MovedTo, t)
+	committed, unchanged, err := q.v.moves.groups.Committed(t.MovedTo, t)
 	if err != nil {
 		return Moved{}, logstore.Txn{}, err
 	}
-	offsets, txn, err := q.v.followOffsets(t, committed)
+	offsets, txn, err := q.v.moves.followOffsets(t, committed)
 	if err != nil {
 		return Moved{}, txn, err
 	}
 	txn.If = append(txn.If, unchanged...)
-	done, err := q.v.describeMove(t, offsets, committed)
+	done, err := q.v.moves.describe(t, offsets, committed)
 	return done, txn, err
 }
 
 // followOffsets returns the transaction that sets the cursors to a group's offsets, and where they
 // stand then. A cursor stays where the group has no offset, and never passes the partition's end.
-func (v *View) followOffsets(t *topic.Topic, committed []int64) (offsets []int64, txn logstore.Txn, err error) {
-	cursors, err := v.readCursors(t)
+func (m *moves) followOffsets(t *topic.Topic, committed []int64) (offsets []int64, txn logstore.Txn, err error) {
+	cursors, err := m.v.readCursors(t)
 	if err != nil {
 		return nil, txn, err
 	}
 	offsets = positions(cursors)
 	for i, sh := range t.Shards {
-		next, err := v.store.Next(sh) // the group may have read records elsewhere that are not readable here
+		next, err := m.v.store.Next(sh) // the group may have read records elsewhere that are not readable here
 		if err != nil {
 			return nil, txn, err
 		}
@@ -119,21 +119,21 @@ func (v *View) followOffsets(t *topic.Topic, committed []int64) (offsets []int64
 }
 
 // followGroup brings the cursors of a moved queue up to date.
-func (v *View) followGroup(ctx context.Context, t *topic.Topic) error {
-	if t.MovedTo == "" || v.groups == nil {
+func (m *moves) followGroup(ctx context.Context, t *topic.Topic) error {
+	if t.MovedTo == "" || m.groups == nil {
 		return nil
 	}
-	committed, _, err := v.groups.Committed(t.MovedTo, t)
+	committed, _, err := m.groups.Committed(t.MovedTo, t)
 	if err != nil {
 		return err
 	}
-	offsets, txn, err := v.followOffsets(t, committed)
+	offsets, txn, err := m.followOffsets(t, committed)
 	if err != nil || len(txn.Do) == 0 {
 		return err
 	}
 	txn.If, txn.Wait, txn.MakesRoom = append(txn.If, t.Unchanged()), logstore.Relaxed, true
-	passed := v.countBefore(t, offsets)
-	if _, err = v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
+	passed := m.v.countBefore(t, offsets)
+	if _, err = m.v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
 		return nil // another caller was quicker, or the queue has moved back
 	} else if err == nil {
 		t.End(topic.EndAcknowledged, topic.Handled, passed)
@@ -143,35 +143,35 @@ func (v *View) followGroup(ctx context.Context, t *topic.Topic) error {
 
 // restoreOffsets gives the group of a moved queue its offsets back. An earlier release lets them be
 // deleted or expire, and a member that starts at the latest offset would then skip the backlog.
-func (v *View) restoreOffsets(ctx context.Context, t *topic.Topic) error {
-	if t.MovedTo == "" || v.groups == nil {
+func (m *moves) restoreOffsets(ctx context.Context, t *topic.Topic) error {
+	if t.MovedTo == "" || m.groups == nil {
 		return nil
 	}
-	committed, unchanged, err := v.groups.Committed(t.MovedTo, t)
+	committed, unchanged, err := m.groups.Committed(t.MovedTo, t)
 	if err != nil || slices.Max(committed) >= 0 {
 		return err
 	}
-	unread, err := v.unreadBy(t.MovedTo, t)
+	unread, err := m.unreadBy(t.MovedTo, t)
 	if err != nil {
 		return nil // its members have chosen their positions already
 	}
-	offsets, _, err := v.followOffsets(t, committed)
+	offsets, _, err := m.followOffsets(t, committed)
 	if err != nil {
 		return err
 	}
 	for i, sh := range t.Shards {
-		first, _, _ := v.store.Bounds(sh)   // the commit fails for a deleted topic
+		first, _, _ := m.v.store.Bounds(sh) // the commit fails for a deleted topic
 		offsets[i] = max(offsets[i], first) // a lower offset would be out of range for the group
 	}
-	txn, err := v.groups.Committing(t.MovedTo, t, 0, offsets)
+	txn, err := m.groups.Committing(t.MovedTo, t, 0, offsets)
 	if err != nil {
 		return nil // the name is a share group's now, which has no offsets
 	}
 	txn.If, txn.MakesRoom = append(append(txn.If, unchanged...), unread, t.Unchanged()), true
-	if _, err = v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
+	if _, err = m.v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
 		return nil
 	} else if err == nil {
-		v.log.Warnf("group '%s' had lost its offsets in the moved queue '%s' in vhost '%s', and has them again", t.MovedTo, t.Name, t.Namespace)
+		m.v.log.Warnf("group '%s' had lost its offsets in the moved queue '%s' in vhost '%s', and has them again", t.MovedTo, t.Name, t.Namespace)
 	}
 	return err
 }
@@ -233,10 +233,10 @@ func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
 		return q.sortAdopted(ctx)
 	}
 	if !p.has(pausedForMove) {
-		if err := v.followGroup(ctx, t); err != nil {
+		if err := v.moves.followGroup(ctx, t); err != nil {
 			return err
 		}
-		return v.restoreOffsets(ctx, t)
+		return v.moves.restoreOffsets(ctx, t)
 	}
 	if !bytes.Equal(last.raw, p.raw) {
 		last = sighting{raw: p.raw, since: v.now()}
@@ -245,7 +245,7 @@ func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
 	if v.now().Sub(last.since) < moveAbandoned {
 		return nil
 	}
-	if err = v.abandonMove(ctx, p); err == nil {
+	if err = v.moves.abandon(ctx, p); err == nil {
 		v.log.Warnf("the move of queue '%s' in vhost '%s' was interrupted; the queue stays with its AMQP consumers", t.Name, t.Namespace)
 	}
 	return err

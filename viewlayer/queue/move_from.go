@@ -16,15 +16,15 @@ import (
 func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic) (Moved, error) {
 	v := q.v
 	// This is asked before the offsets are read, and reported only if there is something to take over.
-	unread, hasMembers := v.unreadBy(m.Group, t)
-	pending := v.hasPending(m.Group, t)
-	committed, unchanged, err := v.groups.Committed(m.Group, t)
+	unread, hasMembers := v.moves.unreadBy(m.Group, t)
+	pending := v.moves.hasPending(m.Group, t)
+	committed, unchanged, err := v.moves.groups.Committed(m.Group, t)
 	if err != nil {
 		return Moved{}, err
 	}
 	txn := v.changePause(p, 0)
 	txn.If = append(append(txn.If, unread), unchanged...)
-	offsets, isAhead, err := v.advanceTo(t, committed, &txn)
+	offsets, isAhead, err := v.moves.advanceTo(t, committed, &txn)
 	switch {
 	case err != nil:
 		return Moved{}, err
@@ -40,12 +40,12 @@ func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic
 	if err := q.checkTakeOver(p, t); err != nil {
 		return Moved{}, err
 	}
-	obstacle := v.obstacleToAdoption(t)
+	obstacle := v.moves.obstacleToAdoption(t)
 	next, err := v.topics.ForWorkers(t, obstacle == "")
 	if err != nil {
 		return Moved{}, err
 	}
-	done, err := v.describeMove(next, offsets, committed)
+	done, err := v.moves.describe(next, offsets, committed)
 	if err != nil {
 		return Moved{}, err
 	}
@@ -73,14 +73,14 @@ func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic
 
 // advanceTo adds to txn that the cursors move up to a group's offsets, and returns where they stand
 // then. isAhead is false if that changes nothing, as when a move is repeated.
-func (v *View) advanceTo(t *topic.Topic, committed []int64, txn *logstore.Txn) (offsets []int64, isAhead bool, err error) {
-	cursors, err := v.readCursors(t)
+func (m *moves) advanceTo(t *topic.Topic, committed []int64, txn *logstore.Txn) (offsets []int64, isAhead bool, err error) {
+	cursors, err := m.v.readCursors(t)
 	if err != nil {
 		return nil, false, err
 	}
 	offsets = positions(cursors)
 	for i, c := range cursors {
-		next, err := v.store.Next(t.Shards[i])
+		next, err := m.v.store.Next(t.Shards[i])
 		if err != nil {
 			return nil, false, err
 		}
@@ -109,13 +109,13 @@ func (q *Queue) checkTakeOver(p pause, t *topic.Topic) error {
 }
 
 // obstacleToAdoption says why a topic must not become a queue, or returns "".
-func (v *View) obstacleToAdoption(t *topic.Topic) string {
+func (m *moves) obstacleToAdoption(t *topic.Topic) string {
 	switch {
 	case t.Compacts():
 		return "it is compacted"
 	case topic.CheckAMQPName(t.Name) != nil:
 		return "no queue can have its name"
-	case t.Implicit == topic.Explicit && v.namesakeShare(t) != nil:
+	case t.Implicit == topic.Explicit && m.v.shares.namesake(t) != nil:
 		return "the share group of its name would lose messages to the workers"
 	}
 	return ""

@@ -20,8 +20,8 @@ type pendingGroups interface {
 
 // hasPending is asked after the group was found without subscribers, and before its offsets are
 // read.
-func (v *View) hasPending(group string, t *topic.Topic) bool {
-	groups, ok := v.groups.(pendingGroups)
+func (m *moves) hasPending(group string, t *topic.Topic) bool {
+	groups, ok := m.groups.(pendingGroups)
 	return ok && groups.HasPending(group, t)
 }
 

@@ -33,7 +33,7 @@ func isBound(t *topic.Topic) bool { return !t.OutlivesRestart() }
 
 // Creating implements topic.Dependent: a queue that goes with this node says so.
 func (v *View) Creating(t *topic.Topic) []logstore.Op {
-	ops := v.creatingParked(t)
+	ops := v.letters.creatingParked(t)
 	if t.Undelivered {
 		ops = append(ops, logstore.Put(ofTopic(undeliveredPrefix, t.ID), nil))
 	}
@@ -60,13 +60,13 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	if t.MayHoldSettled() {
 		ops = append(ops, logstore.Remove(ofTopic(replayPrefix, t.ID)))
 	}
-	ops = append(ops, v.sparingKept(t)...)
+	ops = append(ops, v.keeping.sparing(t)...)
 	if t.Undelivered {
 		ops = append(ops, logstore.Remove(ofTopic(undeliveredPrefix, t.ID)))
 	}
 	if hasRules(t) {
 		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)), logstore.Remove(redrivenKey(t.ID)))
-		ops = append(ops, v.deletingParked(t)...)
+		ops = append(ops, v.letters.deletingParked(t)...)
 	}
 	if !t.Durable || t.Owner != "" { // a queue that has come to outlive a restart still has the key
 		ops = append(ops, logstore.Remove(ofTopic(boundPrefix, t.ID)))

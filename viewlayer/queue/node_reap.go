@@ -152,7 +152,7 @@ func (r *reaping) bound(ctx context.Context) error {
 			return err
 		}
 	}
-	if ts, err = v.spareLetterTargets(ctx, ts); err != nil {
+	if ts, err = v.letters.spareTargets(ctx, ts); err != nil {
 		return err
 	}
 	errs := make([]error, len(ts))

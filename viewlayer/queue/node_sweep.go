@@ -60,7 +60,7 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 			err = errors.Join(err, h.expire(ctx))
 		}
 		for _, q := range queues {
-			if v.isDeletedShare(q.t) {
+			if v.shares.isDeleted(q.t) {
 				v.Deleted(q.t)
 			}
 		}
@@ -73,7 +73,7 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 		}
 		v.rest(q)
 	}
-	v.pruneLocalStates()
+	v.states.prune()
 	return sweepEvery, err
 }
 

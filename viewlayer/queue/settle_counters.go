@@ -13,7 +13,7 @@ const endlessRequeues = 1000
 // reportEndless logs a message that has come back endlessRequeues times without a failure. A node
 // does so once for each queue, since a consumer that requeues one message often requeues them all.
 func (q *Queue) reportEndless(part int, offset int64) {
-	if !q.v.localStateOf(q.Topic()).endlessReported.Swap(true) {
+	if !q.v.states.of(q.Topic()).endlessReported.Swap(true) {
 		q.v.log.Warnf("queue '%s' in vhost '%s': the message at offset %d of partition %d was requeued %d times in ways that "+
 			"x-delivery-limit does not count, such as basic.nack; to give up on such messages, use basic.reject and a limit",
 			q.t.Name, q.t.Namespace, offset, part, endlessRequeues)

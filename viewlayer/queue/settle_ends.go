@@ -58,5 +58,5 @@ func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
 			n += live
 		}
 	}
-	return n + v.countParked(t)
+	return n + v.letters.countParked(t)
 }

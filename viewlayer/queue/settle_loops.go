@@ -2,7 +2,6 @@ package queue
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 )
@@ -51,7 +50,7 @@ func (q *Queue) noteReturn(first Position, returns uint32, moves bool) {
 	if returns < loopFollowed {
 		return
 	}
-	followed, now := &q.v.localStateOf(q.Topic()).loop, q.v.now().UnixMilli()
+	followed, now := &q.v.states.of(q.Topic()).loop, q.v.now().UnixMilli()
 	switch l := followed.Load(); {
 	case l == nil || l.hasEnded(now) || l.Position != first && returns/2 >= l.returns:
 		followed.Store(&loop{first, moves, returns, 1, now, now})
@@ -64,10 +63,7 @@ func (q *Queue) noteReturn(first Position, returns uint32, moves bool) {
 // for minutes. The most often returned comes first.
 func (v *View) Loops() (all []Loop) {
 	now := v.now().UnixMilli()
-	v.mu.Lock()
-	accounts := slices.Collect(maps.Values(v.accounts))
-	v.mu.Unlock()
-	for _, a := range accounts {
+	for _, a := range v.states.all() {
 		l := a.loop.Load()
 		if l == nil || l.returns < loopReturns || l.last-l.first < loopMillis || l.hasEnded(now) {
 			continue

@@ -30,6 +30,12 @@ const (
 	shareBytes = 256
 )
 
+// shares is a view's part for share groups.
+type shares struct {
+	v     *View
+	locks groupLocks
+}
+
 // Competes reports whether a share group takes from the topic's own queue, as AMQP consumers do.
 func Competes(t *topic.Topic, group string) bool {
 	return t.IsQueue() && hasNameOf(t, group)
@@ -53,14 +59,14 @@ func parseShareKey(key string) (id topic.ID, group string) {
 // A stand-in is the only internal topic that has an owner, which is the key of its share.
 func isShare(t *topic.Topic) bool { return t.Internal && t.Owner != "" }
 
-// shareAt returns the stand-in of the share with this key, or a *topic.UnknownIDError.
-func (v *View) shareAt(key string) (*topic.Topic, error) {
+// at returns the stand-in of the share with this key, or a *topic.UnknownIDError.
+func (s *shares) at(key string) (*topic.Topic, error) {
 	source, group := parseShareKey(key)
-	id, _ := v.store.Get(key)
+	id, _ := s.v.store.Get(key)
 	if len(id) != len(source) {
 		return nil, &topic.UnknownIDError{ID: source}
 	}
-	t, err := v.topics.FindID(source)
+	t, err := s.v.topics.FindID(source)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +86,7 @@ func (v *View) findID(id topic.ID) (*topic.Topic, error) {
 	if !ok {
 		return v.topics.FindID(id)
 	}
-	t, err := v.shareAt(string(key))
+	t, err := v.shares.at(string(key))
 	if err == nil && t.ID != id {
 		return nil, &topic.UnknownIDError{ID: id}
 	}
@@ -107,40 +113,40 @@ func stillThere(t *topic.Topic) logstore.Condition {
 	return t.Exists()
 }
 
-// isDeletedShare reports whether t is the stand-in of a share that is gone.
-func (v *View) isDeletedShare(t *topic.Topic) bool {
+// isDeleted reports whether t is the stand-in of a share that is gone.
+func (s *shares) isDeleted(t *topic.Topic) bool {
 	if !isShare(t) {
 		return false
 	}
-	if id, _ := v.store.Get(t.Owner); !slices.Equal(id, t.ID[:]) {
+	if id, _ := s.v.store.Get(t.Owner); !slices.Equal(id, t.ID[:]) {
 		return true
 	}
 	source, _ := parseShareKey(t.Owner)
-	_, err := v.topics.FindID(source)
+	_, err := s.v.topics.FindID(source)
 	return errors.As(err, new(*topic.UnknownIDError))
 }
 
 // takenBy returns the topic whose queue a group takes from: t itself or a stand-in. The error is a
 // *topic.UnknownIDError if the group has not begun to read t.
-func (v *View) takenBy(t *topic.Topic, group string) (*topic.Topic, error) {
+func (s *shares) takenBy(t *topic.Topic, group string) (*topic.Topic, error) {
 	if Competes(t, group) {
 		return t, nil
 	}
-	return v.shareAt(shareKey(t.ID, group))
+	return s.at(shareKey(t.ID, group))
 }
 
-// beginShare returns the transaction that gives a group a new share of t, with these cursors.
-func (v *View) beginShare(t *topic.Topic, group string, starts []int64) (logstore.Txn, error) {
-	_, txn, err := v.newShare(t, group, starts, starts)
+// begin returns the transaction that gives a group a new share of t, with these cursors.
+func (s *shares) begin(t *topic.Topic, group string, starts []int64) (logstore.Txn, error) {
+	_, txn, err := s.create(t, group, starts, starts)
 	return txn, err
 }
 
-// newShare is beginShare for a share that may have begun before its cursors. began is nil if that
+// create is shares.begin for a share that may have begun before its cursors. began is nil if that
 // is not known.
-func (v *View) newShare(t *topic.Topic, group string, starts, began []int64) (*topic.Topic, logstore.Txn, error) {
+func (s *shares) create(t *topic.Topic, group string, starts, began []int64) (*topic.Topic, logstore.Txn, error) {
 	key := shareKey(t.ID, group)
-	old, _ := v.store.Get(key)
-	sum := sha256.Sum256(fmt.Appendf(v.uniqueValue(), "%s%d", key, v.now().UnixNano()))
+	old, _ := s.v.store.Get(key)
+	sum := sha256.Sum256(fmt.Appendf(s.v.uniqueValue(), "%s%d", key, s.v.now().UnixNano()))
 	id := topic.ID(sum[:len(t.ID)])
 	txn := logstore.Txn{
 		If: []logstore.Condition{logstore.KeyUnchanged(key, old), t.Exists()},
@@ -149,8 +155,8 @@ func (v *View) newShare(t *topic.Topic, group string, starts, began []int64) (*t
 	for part, start := range starts {
 		txn.Do = append(txn.Do, logstore.Put(newCursor(id, part).key, number(uint64(start))))
 	}
-	v.noteBeginning(&txn, t, group, id, began)
-	return standIn(id, t, group), txn, v.store.Memory().AdmitState(shareBytes*(1+len(starts)) + 2*len(key))
+	s.noteBeginning(&txn, t, group, id, began)
+	return standIn(id, t, group), txn, s.v.store.Memory().AdmitState(shareBytes*(1+len(starts)) + 2*len(key))
 }
 
 // SharePosition says how far a share group is in a partition.
@@ -162,14 +168,18 @@ type SharePosition struct {
 // SharePositions returns a group's position in each partition of the topics that it has begun to
 // read, on all nodes.
 func (v *View) SharePositions(ctx context.Context, namespace, group string) (map[topic.ID][]SharePosition, error) {
+	return v.shares.positionsOf(ctx, namespace, group)
+}
+
+func (s *shares) positionsOf(ctx context.Context, namespace, group string) (map[topic.ID][]SharePosition, error) {
 	var ids []topic.ID
 	var queues []*topic.Topic
-	for _, t := range v.sharedTopics(namespace, group)[group] {
-		if from, err := v.takenBy(t, group); err == nil {
+	for _, t := range s.topicsOf(namespace, group)[group] {
+		if from, err := s.takenBy(t, group); err == nil {
 			ids, queues = append(ids, t.ID), append(queues, from)
 		}
 	}
-	positions, err := v.positions(ctx, queues)
+	positions, err := s.positions(ctx, queues)
 	all := map[topic.ID][]SharePosition{}
 	for i := range positions {
 		all[ids[i]] = positions[i]
@@ -191,17 +201,21 @@ func (v *View) EachShareStart(ctx context.Context, namespace, group string, f fu
 // EachShareStartIn is EachShareStart for many groups of a namespace. It scans the shares and reads
 // the index topic only once.
 func (v *View) EachShareStartIn(ctx context.Context, namespace string, groups []string, f func(group string, id topic.ID, partition int, start int64)) error {
+	return v.shares.eachStartIn(ctx, namespace, groups, f)
+}
+
+func (s *shares) eachStartIn(ctx context.Context, namespace string, groups []string, f func(group string, id topic.ID, partition int, start int64)) error {
 	var readers []string
 	var ids []topic.ID
 	var queues []*topic.Topic
-	for group, topics := range v.sharedTopics(namespace, groups...) {
+	for group, topics := range s.topicsOf(namespace, groups...) {
 		for _, t := range topics {
-			if from, err := v.takenBy(t, group); err == nil {
+			if from, err := s.takenBy(t, group); err == nil {
 				readers, ids, queues = append(readers, group), append(ids, t.ID), append(queues, from)
 			}
 		}
 	}
-	positions, err := v.positions(ctx, queues)
+	positions, err := s.positions(ctx, queues)
 	for i := range positions {
 		for part, p := range positions[i] {
 			f(readers[i], ids[i], part, p.Start)
@@ -210,19 +224,19 @@ func (v *View) EachShareStartIn(ctx context.Context, namespace string, groups []
 	return err
 }
 
-// sharedTopics returns for each group the topics that it has a share of, and its namesake queue.
-func (v *View) sharedTopics(namespace string, groups ...string) map[string][]*topic.Topic {
+// topicsOf returns for each group the topics that it has a share of, and its namesake queue.
+func (s *shares) topicsOf(namespace string, groups ...string) map[string][]*topic.Topic {
 	all := make(map[string][]*topic.Topic, len(groups))
 	for _, group := range groups {
 		all[group] = nil
-		if t, err := v.topics.FindKafka(namespace, group); err == nil && Competes(t, group) {
+		if t, err := s.v.topics.FindKafka(namespace, group); err == nil && Competes(t, group) {
 			all[group] = []*topic.Topic{t}
 		}
 	}
-	v.store.Scan(sharePrefix, func(key string, _ []byte) bool {
+	s.v.store.Scan(sharePrefix, func(key string, _ []byte) bool {
 		id, group := parseShareKey(key)
 		if topics, wanted := all[group]; wanted {
-			t, err := v.topics.FindID(id)
+			t, err := s.v.topics.FindID(id)
 			if err == nil && t.Namespace == namespace && (len(topics) == 0 || topics[0].ID != id) {
 				all[group] = append(topics, t)
 			}
@@ -232,52 +246,52 @@ func (v *View) sharedTopics(namespace string, groups ...string) map[string][]*to
 	return all
 }
 
-func (v *View) positions(ctx context.Context, queues []*topic.Topic) ([][]SharePosition, error) {
+func (s *shares) positions(ctx context.Context, queues []*topic.Topic) ([][]SharePosition, error) {
 	if len(queues) == 0 {
 		return nil, nil
 	}
-	backlogs, err := v.unsettled(ctx, queues...)
+	backlogs, err := s.v.unsettled(ctx, queues...)
 	if err != nil {
 		return nil, err
 	}
 	all := make([][]SharePosition, len(queues))
 	for i, t := range queues {
 		for part, b := range backlogs[t.ID] {
-			all[i] = append(all[i], v.position(t.Shards[part], &b))
+			all[i] = append(all[i], s.position(t.Shards[part], &b))
 		}
 	}
 	return all, nil
 }
 
 // position counts nothing in a partition that has just been deleted.
-func (v *View) position(sh logstore.Shard, b *partitionBacklog) SharePosition {
-	first, _, _ := v.store.Bounds(sh)
+func (s *shares) position(sh logstore.Shard, b *partitionBacklog) SharePosition {
+	first, _, _ := s.v.store.Bounds(sh)
 	// No take moves the cursor past a marker that no message follows, and the lag must still reach 0.
-	start, _ := partition.SkipHidden(v.store, sh, max(b.cursor, first)) // an error leaves it lower
+	start, _ := partition.SkipHidden(s.v.store, sh, max(b.cursor, first)) // an error leaves it lower
 	p := SharePosition{Start: start}
-	p.Lag, _ = v.store.LiveBetween(sh, p.Start, maxOffset)
+	p.Lag, _ = s.v.store.LiveBetween(sh, p.Start, maxOffset)
 	for _, r := range b.below {
-		if live, _ := v.store.LiveBetween(sh, r.From, r.To); live > 0 {
-			lowest, _ := v.store.NextLive(sh, r.From)
+		if live, _ := s.v.store.LiveBetween(sh, r.From, r.To); live > 0 {
+			lowest, _ := s.v.store.NextLive(sh, r.From)
 			p.Start, p.Lag = min(p.Start, lowest), p.Lag+live
 		}
 	}
 	return p
 }
 
-// shareReaders implements Readers: a share needs the records that it has not settled.
-func (v *View) shareReaders(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+// readers implements Readers: a share needs the records that it has not settled.
+func (s *shares) readers(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
 	var sources, shares []*topic.Topic
 	for _, t := range topics {
-		v.store.Scan(ofTopic(sharePrefix, t.ID), func(key string, _ []byte) bool {
+		s.v.store.Scan(ofTopic(sharePrefix, t.ID), func(key string, _ []byte) bool {
 			_, group := parseShareKey(key)
-			if share, err := v.shareAt(key); err == nil && !Competes(t, group) {
+			if share, err := s.at(key); err == nil && !Competes(t, group) {
 				sources, shares = append(sources, t), append(shares, share)
 			}
 			return true
 		})
 	}
-	positions, err := v.positions(context.Background(), shares)
+	positions, err := s.positions(context.Background(), shares)
 	for i, t := range sources[:len(positions)] {
 		for part, p := range positions[i][:len(t.Shards)] {
 			need(t, part, p.Start)
@@ -294,7 +308,11 @@ func (v *View) RemovingShare(t *topic.Topic, group string) (logstore.Op, error) 
 // RemovingShares returns the operations that make a group forget its position in all topics. It
 // implements group.Shares.
 func (v *View) RemovingShares(namespace, group string) (ops []logstore.Op) {
-	for _, t := range v.sharedTopics(namespace, group)[group] {
+	return v.shares.removing(namespace, group)
+}
+
+func (s *shares) removing(namespace, group string) (ops []logstore.Op) {
+	for _, t := range s.topicsOf(namespace, group)[group] {
 		ops = append(ops, logstore.Remove(shareKey(t.ID, group)))
 	}
 	return ops
@@ -308,13 +326,13 @@ func canShare(t *topic.Topic, group string) error {
 	return usable(t, "")
 }
 
-// sweepShares removes the keys of the shares that were removed or replaced, or whose topic is gone.
-func (v *View) sweepShares(ctx context.Context) (err error) {
-	v.store.Scan(shareIDPrefix, func(key string, value []byte) bool {
+// sweep removes the keys of the shares that were removed or replaced, or whose topic is gone.
+func (s *shares) sweep(ctx context.Context) (err error) {
+	s.v.store.Scan(shareIDPrefix, func(key string, value []byte) bool {
 		var id topic.ID
 		copy(id[:], key[len(shareIDPrefix):])
-		if _, e := v.findID(id); errors.As(e, new(*topic.UnknownIDError)) {
-			if e := v.removeShareKeys(ctx, id, string(value)); !errors.Is(e, logstore.ErrConflict) {
+		if _, e := s.v.findID(id); errors.As(e, new(*topic.UnknownIDError)) {
+			if e := s.removeKeys(ctx, id, string(value)); !errors.Is(e, logstore.ErrConflict) {
 				err = e
 			}
 		}
@@ -323,28 +341,28 @@ func (v *View) sweepShares(ctx context.Context) (err error) {
 	return err
 }
 
-func (v *View) removeShareKeys(ctx context.Context, id topic.ID, key string) error {
-	now, _ := v.store.Get(key)
+func (s *shares) removeKeys(ctx context.Context, id topic.ID, key string) error {
+	now, _ := s.v.store.Get(key)
 	unchanged := logstore.KeyUnchanged(key, now)
 	if slices.Equal(now, id[:]) { // the topic is gone; no take may write a cursor behind the sweep
-		_, err := v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{unchanged}, Do: []logstore.Op{logstore.Remove(key)}, MakesRoom: true})
+		_, err := s.v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{unchanged}, Do: []logstore.Op{logstore.Remove(key)}, MakesRoom: true})
 		if err != nil {
 			return err
 		}
 		unchanged = logstore.KeyAbsent(key)
 	}
 	for _, kind := range []string{cursorPrefix, doubtPrefix, consumerPrefix, latestPrefix, rotationPrefix, shareBeganPrefix, shareClosingPrefix, shareIDPrefix} {
-		if err := prefix.Remove(ctx, v.store, ofTopic(kind, id), unchanged, nil); err != nil {
+		if err := prefix.Remove(ctx, s.v.store, ofTopic(kind, id), unchanged, nil); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// allShares returns the stand-ins of all shares.
-func (v *View) allShares() (all []*topic.Topic) {
-	v.store.Scan(sharePrefix, func(key string, _ []byte) bool {
-		if t, err := v.shareAt(key); err == nil {
+// all returns the stand-ins of all shares.
+func (s *shares) all() (all []*topic.Topic) {
+	s.v.store.Scan(sharePrefix, func(key string, _ []byte) bool {
+		if t, err := s.at(key); err == nil {
 			all = append(all, t)
 		}
 		return true

@@ -25,22 +25,22 @@ type progress struct {
 }
 
 // progressOf returns a share's progress in each partition, as of one point of the log.
-func (v *View) progressOf(ctx context.Context, share *topic.Topic) ([]progress, error) {
+func (s *shares) progressOf(ctx context.Context, share *topic.Topic) ([]progress, error) {
 	var parts []progress
-	err := v.atMoment(ctx, func(m *logstore.Moment) (err error) {
-		parts, err = v.progressAt(ctx, m, share)
+	err := s.v.atMoment(ctx, func(m *logstore.Moment) (err error) {
+		parts, err = s.progressAt(ctx, m, share)
 		return err
 	})
 	return parts, err
 }
 
-func (v *View) progressAt(ctx context.Context, m *logstore.Moment, share *topic.Topic) ([]progress, error) {
+func (s *shares) progressAt(ctx context.Context, m *logstore.Moment, share *topic.Topic) ([]progress, error) {
 	backlogs, err := cursorsAndRetries(ctx, m, share) // a share has no retries
 	if err != nil {
 		return nil, err
 	}
 	parts := make([]progress, len(backlogs))
-	err = v.eachEntry(ctx, m, onlyQueue(share.ID), func(e indexRecord) error {
+	err = s.v.eachEntry(ctx, m, onlyQueue(share.ID), func(e indexRecord) error {
 		for i := 0; e.Kind == kindClaim && i < len(e.spans); i++ {
 			sp := &e.spans[i]
 			sp.acquired, sp.failed = BrokerClosed.counters(sp.acquired, sp.failed)
@@ -125,8 +125,8 @@ const (
 )
 
 // noteBeginning adds to a new share's transaction where the share begins, if that may matter.
-func (v *View) noteBeginning(txn *logstore.Txn, t *topic.Topic, group string, share topic.ID, offsets []int64) {
-	if offsets == nil || t.Implicit == topic.Explicit || !hasNameOf(t, group) || !v.store.AllHaveRevision(revision.ShareBeginnings) {
+func (s *shares) noteBeginning(txn *logstore.Txn, t *topic.Topic, group string, share topic.ID, offsets []int64) {
+	if offsets == nil || t.Implicit == topic.Explicit || !hasNameOf(t, group) || !s.v.store.AllHaveRevision(revision.ShareBeginnings) {
 		return
 	}
 	var value []byte
@@ -137,8 +137,8 @@ func (v *View) noteBeginning(txn *logstore.Txn, t *topic.Topic, group string, sh
 }
 
 // beginningOf returns where a share began in each partition, or nil if that is not known.
-func (v *View) beginningOf(share *topic.Topic) ([]int64, error) {
-	raw, ok := v.store.Get(ofTopic(shareBeganPrefix, share.ID))
+func (s *shares) beginningOf(share *topic.Topic) ([]int64, error) {
+	raw, ok := s.v.store.Get(ofTopic(shareBeganPrefix, share.ID))
 	if !ok {
 		return nil, nil
 	}
@@ -153,35 +153,35 @@ func (v *View) beginningOf(share *topic.Topic) ([]int64, error) {
 	return offsets, nil
 }
 
-// adoptWithShare is Catalog.Adopt. If a share group is going to take from the adopted queue, the
+// adoptWith is Catalog.Adopt. If a share group is going to take from the adopted queue, the
 // messages that the group has settled stay settled.
-func (v *View) adoptWithShare(ctx context.Context, t *topic.Topic, s topic.Spec) (adopted *topic.Topic, err error) {
-	share := v.namesakeShare(t)
-	if share == nil || !s.Preview().IsQueue() {
-		return v.topics.Adopt(ctx, t, s)
+func (s *shares) adoptWith(ctx context.Context, t *topic.Topic, spec topic.Spec) (adopted *topic.Topic, err error) {
+	share := s.namesake(t)
+	if share == nil || !spec.Preview().IsQueue() {
+		return s.v.topics.Adopt(ctx, t, spec)
 	}
 	defer func() {
 		if err != nil && !errors.Is(err, logstore.ErrConflict) && !errors.As(err, new(*logstore.UnknownOutcomeError)) {
-			v.reopenShare(ctx, share)
+			s.reopen(ctx, share)
 		}
 	}()
 	var c carry
-	txn := logstore.Txn{If: s.With.If, Do: s.With.Do}
-	if err := v.planAdoption(ctx, t, share, &c, &txn); err != nil {
+	txn := logstore.Txn{If: spec.With.If, Do: spec.With.Do}
+	if err := s.planAdoption(ctx, t, share, &c, &txn); err != nil {
 		return nil, err
 	}
-	s.With.If, s.With.Do = txn.If, txn.Do
-	err = c.commit(ctx, v, func(ctx context.Context) error {
-		adopted, err = v.topics.Adopt(ctx, t, s)
+	spec.With.If, spec.With.Do = txn.If, txn.Do
+	err = c.commit(ctx, s.v, func(ctx context.Context) error {
+		adopted, err = s.v.topics.Adopt(ctx, t, spec)
 		return err
 	})
 	return adopted, err
 }
 
-// namesakeShare returns the share of the group that has the topic's name, or nil.
-func (v *View) namesakeShare(t *topic.Topic) *topic.Topic {
+// namesake returns the share of the group that has the topic's name, or nil.
+func (s *shares) namesake(t *topic.Topic) *topic.Topic {
 	for _, group := range []string{topic.KafkaName(t.Name), t.Name} {
-		if share, err := v.shareAt(shareKey(t.ID, group)); err == nil {
+		if share, err := s.at(shareKey(t.ID, group)); err == nil {
 			return share
 		}
 	}
@@ -190,25 +190,25 @@ func (v *View) namesakeShare(t *topic.Topic) *topic.Topic {
 
 // planAdoption moves the cursors of t to those of the share. Below its own cursors the queue keeps
 // what AMQP consumers have made of the messages.
-func (v *View) planAdoption(ctx context.Context, t, share *topic.Topic, c *carry, txn *logstore.Txn) error {
-	began, err := v.beginningOf(share)
+func (s *shares) planAdoption(ctx context.Context, t, share *topic.Topic, c *carry, txn *logstore.Txn) error {
+	began, err := s.beginningOf(share)
 	if began == nil {
 		return err // the share may have skipped any record, so the queue delivers all
 	}
-	if err := v.closeShare(ctx, share); err != nil {
+	if err := s.close(ctx, share); err != nil {
 		return err
 	}
-	parts, err := v.progressOf(ctx, share)
+	parts, err := s.progressOf(ctx, share)
 	if err != nil {
 		return err
 	}
-	cursors, err := v.readCursors(t)
+	cursors, err := s.v.readCursors(t)
 	if err != nil {
 		return err
 	}
 	parts = parts[:len(cursors)]
 	for part, own := range cursors {
-		first, _, err := v.store.Bounds(t.Shards[part])
+		first, _, err := s.v.store.Bounds(t.Shards[part])
 		if err != nil {
 			return err
 		}
@@ -220,7 +220,7 @@ func (v *View) planAdoption(ctx context.Context, t, share *topic.Topic, c *carry
 		}
 	}
 	txn.If, txn.Do = append(txn.If, stillThere(share)), append(txn.Do, logstore.Remove(share.Owner))
-	return c.plan(v, t, parts, txn)
+	return c.plan(s.v, t, parts, txn)
 }
 
 // owe makes the messages below began unsettled, and leaves out those below from. The cursor goes

@@ -13,11 +13,11 @@ func TestEveryNodeServesWhatAnAdoptionCarriesOver(t *testing.T) {
 	worker, declarer, other := c.nodes["n1"], c.nodes["n2"], c.nodes["n3"]
 	tp := worker.createAs(topic.ImplicitKafka, "q", 1)
 	worker.publish("q", "skipped", "accepted", "held", "waiting")
-	txn, err := worker.v.beginShare(tp, "q", []int64{1})
+	txn, err := worker.v.shares.begin(tp, "q", []int64{1})
 	worker.check(err)
 	_, err = worker.store.Commit(t.Context(), txn)
 	worker.check(err)
-	share, err := worker.v.takenBy(tp, "q")
+	share, err := worker.v.shares.takenBy(tp, "q")
 	worker.check(err)
 	q, err := worker.v.queue(share)
 	worker.check(err)
@@ -44,15 +44,15 @@ func TestAShareStaysClosedOnlyWhileAnAdoptionMayBeUnderWay(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
 	tp := s.createAs(topic.ImplicitKafka, "q", 1)
-	txn, err := s.v.beginShare(tp, "q", []int64{0})
+	txn, err := s.v.shares.begin(tp, "q", []int64{0})
 	s.check(err)
 	s.commitOps(txn.Do...)
-	share := s.v.namesakeShare(tp)
-	s.check(s.v.planAdoption(t.Context(), tp, share, new(carry), new(logstore.Txn))) // and the node dies
-	if !s.v.isClosedShare(share) {
+	share := s.v.shares.namesake(tp)
+	s.check(s.v.shares.planAdoption(t.Context(), tp, share, new(carry), new(logstore.Txn))) // and the node dies
+	if !s.v.shares.isClosed(share) {
 		t.Error("the share is open although its progress has been read")
 	}
-	if s.clock.Add(shareClosingFor.Milliseconds()); s.v.isClosedShare(share) {
+	if s.clock.Add(shareClosingFor.Milliseconds()); s.v.shares.isClosed(share) {
 		t.Error("the share stays closed")
 	}
 }
@@ -74,7 +74,7 @@ func TestRestartingAShareGoesBackToItsStartOffset(t *testing.T) {
 	}
 	restart(nil, SharePosition{Start: 3})
 	restart(map[int]int64{0: 1}, SharePosition{Start: 1, Lag: 2})
-	share, err := s.v.takenBy(tp, "g")
+	share, err := s.v.shares.takenBy(tp, "g")
 	s.check(err)
 	q, err := s.v.queue(share)
 	s.check(err)

@@ -19,27 +19,27 @@ const (
 	shareClosingFor = 30 * time.Second
 )
 
-// closeShare announces that a share's progress is about to be read for the last time.
-func (v *View) closeShare(ctx context.Context, share *topic.Topic) error {
-	_, err := v.store.Commit(ctx, logstore.Txn{
+// close announces that a share's progress is about to be read for the last time.
+func (s *shares) close(ctx context.Context, share *topic.Topic) error {
+	_, err := s.v.store.Commit(ctx, logstore.Txn{
 		If: []logstore.Condition{stillThere(share)},
-		Do: []logstore.Op{logstore.Put(ofTopic(shareClosingPrefix, share.ID), number(uint64(v.now().UnixMilli())))},
+		Do: []logstore.Op{logstore.Put(ofTopic(shareClosingPrefix, share.ID), number(uint64(s.v.now().UnixMilli())))},
 	})
 	return err
 }
 
-// reopenShare takes closeShare back. If that fails, the key's time runs out.
-func (v *View) reopenShare(ctx context.Context, share *topic.Topic) {
+// reopen takes shares.close back. If that fails, the key's time runs out.
+func (s *shares) reopen(ctx context.Context, share *topic.Topic) {
 	remove := logstore.Remove(ofTopic(shareClosingPrefix, share.ID))
-	_, _ = v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{remove}, Wait: logstore.Relaxed, MakesRoom: true})
+	_, _ = s.v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{remove}, Wait: logstore.Relaxed, MakesRoom: true})
 }
 
-// isClosedShare reports whether the verdicts that a share has just stored may be lost with it.
-func (v *View) isClosedShare(share *topic.Topic) bool {
-	if raw, ok := v.store.Get(ofTopic(shareClosingPrefix, share.ID)); ok {
-		if since, err := parseNumber(raw); err == nil && v.now().UnixMilli()-int64(since) < shareClosingFor.Milliseconds() {
+// isClosed reports whether the verdicts that a share has just stored may be lost with it.
+func (s *shares) isClosed(share *topic.Topic) bool {
+	if raw, ok := s.v.store.Get(ofTopic(shareClosingPrefix, share.ID)); ok {
+		if since, err := parseNumber(raw); err == nil && s.v.now().UnixMilli()-int64(since) < shareClosingFor.Milliseconds() {
 			return true
 		}
 	}
-	return v.isDeletedShare(share) // after the key, which is removed only after the share
+	return s.isDeleted(share) // after the key, which is removed only after the share
 }

@@ -158,7 +158,7 @@ type shareSink struct {
 // serves reports whether the sink still consumes from the queue through which its group reads t.
 func (k *shareSink) serves(t *topic.Topic) bool {
 	from := k.consumer.q.t
-	return !k.cancelled.Load() && isShare(from) != Competes(t, k.s.group) && !k.s.v.isDeletedShare(from)
+	return !k.cancelled.Load() && isShare(from) != Competes(t, k.s.group) && !k.s.v.shares.isDeleted(from)
 }
 
 func (k *shareSink) Cancelled(string) { k.cancelled.Store(true) }

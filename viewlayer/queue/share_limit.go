@@ -86,7 +86,7 @@ func (s *ShareSession) lockRoom(p sharePartition, most int) int {
 	if most <= 0 {
 		return math.MaxInt
 	}
-	all, key := &s.v.groupLocks, groupPartition{s.group, p}
+	all, key := &s.v.shares.locks, groupPartition{s.group, p}
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	n := all.in[key].n
@@ -102,7 +102,7 @@ func (s *ShareSession) countLocks(p sharePartition, added int) {
 	if added == 0 {
 		return
 	}
-	all, key := &s.v.groupLocks, groupPartition{s.group, p}
+	all, key := &s.v.shares.locks, groupPartition{s.group, p}
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.in == nil {

@@ -20,13 +20,17 @@ type ShareGroups interface {
 // durably. The other partitions keep their state. If the group has not read t yet, they begin where
 // its settings say.
 func (v *View) ResetShare(ctx context.Context, groups ShareGroups, t *topic.Topic, group string, starts map[int]int64) error {
+	return v.shares.reset(ctx, groups, t, group, starts)
+}
+
+func (s *shares) reset(ctx context.Context, groups ShareGroups, t *topic.Topic, group string, starts map[int]int64) error {
 	if err := canShare(t, group); err != nil {
 		return err
 	}
 	var c carry
-	return c.commit(ctx, v, func(ctx context.Context) error {
+	return c.commit(ctx, s.v, func(ctx context.Context) error {
 		return groups.ChangeShareGroup(ctx, t.Namespace, group, func() (logstore.Txn, error) {
-			return v.planReset(ctx, groups.ShareBeginning, t, group, starts, &c)
+			return s.planReset(ctx, groups.ShareBeginning, t, group, starts, &c)
 		})
 	})
 }
@@ -37,12 +41,16 @@ func (v *View) ResetShare(ctx context.Context, groups ShareGroups, t *topic.Topi
 //
 // Deprecated: use ResetShare, which also keeps what is settled above a start offset.
 func (v *View) RestartingShare(ctx context.Context, t *topic.Topic, group string, starts map[int]int64) (logstore.Txn, error) {
+	return v.shares.restarting(ctx, t, group, starts)
+}
+
+func (s *shares) restarting(ctx context.Context, t *topic.Topic, group string, starts map[int]int64) (logstore.Txn, error) {
 	if err := canShare(t, group); err != nil {
 		return logstore.Txn{}, err
 	}
 	atTheEnd := func(_ context.Context, _ string, t *topic.Topic) (ends []int64, err error) {
 		for _, sh := range t.Shards {
-			_, end, err := v.store.Bounds(sh)
+			_, end, err := s.v.store.Bounds(sh)
 			if err != nil {
 				return nil, err
 			}
@@ -50,7 +58,7 @@ func (v *View) RestartingShare(ctx context.Context, t *topic.Topic, group string
 		}
 		return ends, nil
 	}
-	return v.planReset(ctx, atTheEnd, t, group, starts, nil)
+	return s.planReset(ctx, atTheEnd, t, group, starts, nil)
 }
 
 // shareBeginning is ShareGroups.ShareBeginning.
@@ -58,20 +66,20 @@ type shareBeginning func(ctx context.Context, group string, t *topic.Topic) ([]i
 
 // planReset returns the transaction that replaces a group's share. Without a carry, a partition
 // goes back to its first unsettled message.
-func (v *View) planReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string, starts map[int]int64, c *carry) (txn logstore.Txn, err error) {
-	if t, err = v.topics.FindID(t.ID); err != nil {
+func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string, starts map[int]int64, c *carry) (txn logstore.Txn, err error) {
+	if t, err = s.v.topics.FindID(t.ID); err != nil {
 		return txn, err
 	}
 	key := shareKey(t.ID, group)
-	old, _ := v.store.Get(key)
-	parts, began, err := v.progressBeforeReset(ctx, beginning, t, group)
+	old, _ := s.v.store.Get(key)
+	parts, began, err := s.progressBeforeReset(ctx, beginning, t, group)
 	if err != nil {
 		return txn, err
 	}
 	cursors := make([]int64, len(t.Shards))
 	for part, sh := range t.Shards {
 		if start, given := starts[part]; given {
-			_, end, err := v.store.Bounds(sh)
+			_, end, err := s.v.store.Bounds(sh)
 			if err != nil {
 				return txn, err
 			}
@@ -84,21 +92,21 @@ func (v *View) planReset(ctx context.Context, beginning shareBeginning, t *topic
 			began[part] = min(began[part], cursors[part])
 		}
 	}
-	share, txn, err := v.newShare(t, group, cursors, began)
+	share, txn, err := s.create(t, group, cursors, began)
 	if err != nil {
 		return txn, err
 	}
 	txn.If = append(txn.If, logstore.KeyUnchanged(key, old), t.Unchanged())
 	txn.MakesRoom = true // the returned records replace those of the old share
 	if c != nil {
-		err = c.plan(v, share, parts[:len(cursors)], &txn)
+		err = c.plan(s.v, share, parts[:len(cursors)], &txn)
 	}
 	return txn, err
 }
 
 // progressBeforeReset returns a group's progress in t, and the result of beginningOf.
-func (v *View) progressBeforeReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string) (parts []progress, began []int64, err error) {
-	share, err := v.shareAt(shareKey(t.ID, group))
+func (s *shares) progressBeforeReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string) (parts []progress, began []int64, err error) {
+	share, err := s.at(shareKey(t.ID, group))
 	if errors.As(err, new(*topic.UnknownIDError)) {
 		began, err = beginning(ctx, group, t)
 		for _, offset := range began {
@@ -107,10 +115,10 @@ func (v *View) progressBeforeReset(ctx context.Context, beginning shareBeginning
 		return parts, began, err
 	}
 	if err == nil {
-		began, err = v.beginningOf(share)
+		began, err = s.beginningOf(share)
 	}
 	if err == nil {
-		parts, err = v.progressOf(ctx, share)
+		parts, err = s.progressOf(ctx, share)
 	}
 	return parts, began, err
 }

@@ -115,7 +115,7 @@ func (s *ShareSession) queueOf(ctx context.Context, t *topic.Topic, start ShareS
 		return nil, err
 	}
 	for {
-		from, err := s.v.takenBy(t, s.group)
+		from, err := s.v.shares.takenBy(t, s.group)
 		if err == nil {
 			return s.v.queue(from)
 		}
@@ -126,7 +126,7 @@ func (s *ShareSession) queueOf(ctx context.Context, t *topic.Topic, start ShareS
 		if err != nil {
 			return nil, err
 		}
-		txn, err := s.v.beginShare(t, s.group, starts)
+		txn, err := s.v.shares.begin(t, s.group, starts)
 		if err == nil {
 			txn.If = append(txn.If, allowed, logstore.KeyAbsent(shareKey(t.ID, s.group)))
 			_, err = s.v.store.Commit(ctx, txn)
@@ -237,7 +237,7 @@ func (s *ShareSession) Acknowledge(ctx context.Context, parts []PartitionAcknowl
 func (s *ShareSession) isSuperseded(share *topic.Topic) bool {
 	source, _ := parseShareKey(share.Owner)
 	t, err := s.v.topics.FindID(source)
-	return err == nil && (Competes(t, s.group) || hasNameOf(t, s.group) && s.v.isClosedShare(share))
+	return err == nil && (Competes(t, s.group) || hasNameOf(t, s.group) && s.v.shares.isClosed(share))
 }
 
 // unlock renews locks, and removes those with another verdict. It adds their leases to leases.

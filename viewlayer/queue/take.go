@@ -237,7 +237,7 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 		_, err = q.commitTake(ctx, txn, part, items, true)
 		var conflict *logstore.ConflictError
 		if errors.As(err, &conflict) {
-			if q.v.isDeletedShare(q.t) {
+			if q.v.shares.isDeleted(q.t) {
 				return 0, &GoneError{q.t.Namespace, q.t.Name}
 			}
 			// Another node was quicker, or the messages were deleted by retention, and what was read with

@@ -56,7 +56,7 @@ func (v *View) doubtWaiting(ctx context.Context) error {
 		ops = ops[:0]
 		return nil
 	}
-	for _, t := range append(all, v.allShares()...) {
+	for _, t := range append(all, v.shares.all()...) {
 		for i, sh := range t.Shards {
 			_, next, err := v.store.Bounds(sh)
 			if err != nil {

@@ -52,6 +52,7 @@ const (
 // keeper is what a view knows about keeping undelivered messages.
 type keeper struct {
 	Keeping
+	v           *View
 	pausedUntil atomic.Int64 // Unix ms
 	// Each of three warnings has its own pause.
 	quietOfName, quietOfBound, quietOfDelayed loglimit.Limiter
@@ -139,24 +140,24 @@ func (p *post) keepUnrouted(ctx context.Context, e *publish.Envelope) (fate, err
 func (k *keeper) hasVhost(name string) bool { return k.HasVhost == nil || k.HasVhost(name) }
 
 // mayWarn reports whether a warning is due, and then keeps it quiet for a while.
-func (v *View) mayWarn(l *loglimit.Limiter) bool { return l.Due(v.now(), millis(deathLogPause)) }
+func (k *keeper) mayWarn(l *loglimit.Limiter) bool { return l.Due(k.v.now(), millis(deathLogPause)) }
 
 // mayKeep reports whether undelivered messages are kept at present.
-func (v *View) mayKeep() bool {
-	return v.keeping.Time > 0 && v.now().UnixMilli() >= v.keeping.pausedUntil.Load() &&
-		v.store.AllHaveRevision(revision.Undelivered) && !v.store.Room().Alarm
+func (k *keeper) mayKeep() bool {
+	return k.Time > 0 && k.v.now().UnixMilli() >= k.pausedUntil.Load() &&
+		k.v.store.AllHaveRevision(revision.Undelivered) && !k.v.store.Room().Alarm
 }
 
-// pauseKeeping lets messages end without being kept for a while, so that nothing waits for a full
+// pause lets messages end without being kept for a while, so that nothing waits for a full
 // disk.
-func (v *View) pauseKeeping() { v.keeping.pausedUntil.Store(v.now().UnixMilli() + keepingPause) }
+func (k *keeper) pause() { k.pausedUntil.Store(k.v.now().UnixMilli() + keepingPause) }
 
 // undeliveredIn returns the queue of a vhost, or nil if nothing can be kept there now. A post asks
 // once for each vhost.
 func (p *post) undeliveredIn(ctx context.Context, namespace string) (t *topic.Topic, err error) {
 	t, known := p.undelivered[namespace]
-	if !known && p.v.mayKeep() {
-		t, err = p.v.createUndelivered(ctx, namespace)
+	if !known && p.v.keeping.mayKeep() {
+		t, err = p.v.keeping.createQueue(ctx, namespace)
 	}
 	if err == nil {
 		p.undelivered[namespace] = t
@@ -171,27 +172,27 @@ func undeliveredSpec(namespace string) topic.Spec {
 	}
 }
 
-// createUndelivered finds or creates the queue of a vhost. It returns nil if there can be none.
-func (v *View) createUndelivered(ctx context.Context, namespace string) (*topic.Topic, error) {
-	t, err := v.topics.Find(namespace, topic.UndeliveredName)
+// createQueue finds or creates the queue of a vhost. It returns nil if there can be none.
+func (k *keeper) createQueue(ctx context.Context, namespace string) (*topic.Topic, error) {
+	t, err := k.v.topics.Find(namespace, topic.UndeliveredName)
 	if isUnknown(err) {
-		if !v.keeping.hasVhost(namespace) {
+		if !k.hasVhost(namespace) {
 			return nil, nil
 		}
-		t, err = v.topics.Create(ctx, undeliveredSpec(namespace))
+		t, err = k.v.topics.Create(ctx, undeliveredSpec(namespace))
 	}
 	if exists, ok := errors.AsType[*topic.ExistsError](err); ok {
 		t, err = exists.Topic, nil
 	}
 	switch {
 	case isDiskFull(err), errors.Is(err, budget.ErrFull):
-		v.pauseKeeping()
+		k.pause()
 		return nil, nil
 	case err != nil || t.Undelivered:
 		return t, err
 	}
-	if v.mayWarn(&v.keeping.quietOfName) {
-		v.log.Warnf("undelivered messages of vhost '%s' are dropped, because a client's topic has the name '%s'", namespace, t.Name)
+	if k.mayWarn(&k.quietOfName) {
+		k.v.log.Warnf("undelivered messages of vhost '%s' are dropped, because a client's topic has the name '%s'", namespace, t.Name)
 	}
 	return nil, nil
 }
@@ -280,7 +281,7 @@ func (a *admission) EndKeeping(outcome error) (again bool) {
 	}
 	a.missed.committed()
 	for f, n := range a.unrouted {
-		if fateOutcomes[f] == topic.Lost && n > 0 && a.v.mayWarn(&a.v.keeping.quietOfDelayed) {
+		if fateOutcomes[f] == topic.Lost && n > 0 && a.v.keeping.mayWarn(&a.v.keeping.quietOfDelayed) {
 			a.v.log.Warnf("%d delayed messages were due without a queue, and could not be kept", n)
 		}
 		a.v.topics.End(topic.EndNoQueue, fateOutcomes[f], n)

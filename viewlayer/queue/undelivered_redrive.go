@@ -33,7 +33,7 @@ func (r *redrive) offerAgain(ctx context.Context, q *Queue, p *post, it *item) (
 		return nil, err
 	}
 	if u.Reason == keptUnroutable {
-		q.v.readdress(&m, q.t.Namespace, u.From)
+		q.v.keeping.readdress(&m, q.t.Namespace, u.From)
 		_, err = q.v.router.RouteDeadLetter(q.t.Namespace, &m, &p.route)
 	} else {
 		var origin topic.ID
@@ -50,12 +50,12 @@ func (r *redrive) offerAgain(ctx context.Context, q *Queue, p *post, it *item) (
 // readdress gives a dead letter the dead-letter exchange and routing key that its queue has now, if
 // it has any, because a wrong name in a policy is mended there. It goes by the queue's name,
 // because a wrong argument is mended by declaring the queue anew.
-func (v *View) readdress(letter *message.Published, namespace, queue string) {
-	t, err := v.topics.Find(namespace, queue)
+func (k *keeper) readdress(letter *message.Published, namespace, queue string) {
+	t, err := k.v.topics.Find(namespace, queue)
 	if err != nil {
 		return
 	}
-	if r, err := rulesOf(t, v.requeue); err == nil && r.letters.exchange != nil {
+	if r, err := rulesOf(t, k.v.requeue); err == nil && r.letters.exchange != nil {
 		letter.Exchange = r.letters.exchange
 		if r.letters.routingKey != nil {
 			letter.RoutingKey = r.letters.routingKey

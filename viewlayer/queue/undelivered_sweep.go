@@ -20,29 +20,33 @@ const undeliveredSweepEvery = time.Second
 // SweepUndelivered removes the undelivered messages that are too old or too many, and those of
 // deleted queues. One node of a cluster runs it. It returns when it is due again.
 func (v *View) SweepUndelivered(ctx context.Context) (next time.Duration, err error) {
-	queues := v.Undelivered()
+	return v.keeping.sweep(ctx)
+}
+
+func (k *keeper) sweep(ctx context.Context) (next time.Duration, err error) {
+	queues := k.queues()
 	sizes := make([]int64, len(queues))
 	for i, t := range queues {
 		var failed error
-		if sizes[i], failed = v.store.Size(ctx, t.Shards[0]); failed != nil && v.exists(t) {
+		if sizes[i], failed = k.v.store.Size(ctx, t.Shards[0]); failed != nil && k.v.exists(t) {
 			err = errors.Join(err, failed)
 		}
 	}
-	err = errors.Join(err, v.dropKeptOfDeleted(ctx))
+	err = errors.Join(err, k.dropOfDeleted(ctx))
 	if len(queues) == 0 {
 		return undeliveredSweepEvery, err
 	}
-	most := fairShare(sizes, v.keeping.Bytes)
+	most := fairShare(sizes, k.Bytes)
 	for i, t := range queues {
-		if v.keeping.Time > 0 {
-			before := v.now().Add(-v.keeping.Time).UnixMilli()
-			err = errors.Join(err, v.trimUndelivered(ctx, t, logstore.Retention{Before: before}, topic.EndExpired, topic.Dropped))
+		if k.Time > 0 {
+			before := k.v.now().Add(-k.Time).UnixMilli()
+			err = errors.Join(err, k.trim(ctx, t, logstore.Retention{Before: before}, topic.EndExpired, topic.Dropped))
 		}
-		if sizes[i] > most && v.keeping.Bytes > 0 {
-			if v.mayWarn(&v.keeping.quietOfBound) {
-				v.log.Warnf("queue '%s' in vhost '%s' has more than %d bytes, and loses its oldest messages", t.Name, t.Namespace, most)
+		if sizes[i] > most && k.Bytes > 0 {
+			if k.mayWarn(&k.quietOfBound) {
+				k.v.log.Warnf("queue '%s' in vhost '%s' has more than %d bytes, and loses its oldest messages", t.Name, t.Namespace, most)
 			}
-			err = errors.Join(err, v.trimUndelivered(ctx, t, logstore.Retention{MaxBytes: max(most, 1)}, topic.EndMaxLength, topic.Lost))
+			err = errors.Join(err, k.trim(ctx, t, logstore.Retention{MaxBytes: max(most, 1)}, topic.EndMaxLength, topic.Lost))
 		}
 	}
 	return undeliveredSweepEvery, err
@@ -50,8 +54,12 @@ func (v *View) SweepUndelivered(ctx context.Context) (next time.Duration, err er
 
 // Undelivered returns the queues __undelivered of all vhosts that have one.
 func (v *View) Undelivered() (queues []*topic.Topic) {
-	for id := range v.keysByID(undeliveredPrefix) {
-		if t, err := v.topics.FindID(id); err == nil { // it may just have been deleted
+	return v.keeping.queues()
+}
+
+func (k *keeper) queues() (queues []*topic.Topic) {
+	for id := range k.keysByID(undeliveredPrefix) {
+		if t, err := k.v.topics.FindID(id); err == nil { // it may just have been deleted
 			queues = append(queues, t)
 		}
 	}
@@ -59,9 +67,9 @@ func (v *View) Undelivered() (queues []*topic.Topic) {
 }
 
 // keysByID returns the values of the keys that consist of a prefix and a topic's id.
-func (v *View) keysByID(prefix string) map[topic.ID][]byte {
+func (k *keeper) keysByID(prefix string) map[topic.ID][]byte {
 	values := map[topic.ID][]byte{}
-	v.store.Scan(prefix, func(key string, value []byte) bool {
+	k.v.store.Scan(prefix, func(key string, value []byte) bool {
 		var id topic.ID
 		copy(id[:], key[len(prefix):])
 		values[id] = value
@@ -82,25 +90,25 @@ func fairShare(sizes []int64, total int64) int64 {
 	return never
 }
 
-// trimUndelivered removes the ready messages that a retention would not keep.
-func (v *View) trimUndelivered(ctx context.Context, t *topic.Topic, keep logstore.Retention, why topic.Reason, how topic.EndOutcome) error {
-	first, _, err := v.store.Bounds(t.Shards[0])
+// trim removes the ready messages that a retention would not keep.
+func (k *keeper) trim(ctx context.Context, t *topic.Topic, keep logstore.Retention, why topic.Reason, how topic.EndOutcome) error {
+	first, _, err := k.v.store.Bounds(t.Shards[0])
 	var cut int64
 	if err == nil {
-		cut, err = v.store.FirstKept(ctx, t.Shards[0], keep)
+		cut, err = k.v.store.FirstKept(ctx, t.Shards[0], keep)
 	}
 	if err == nil && cut > first {
-		_, err = v.removeKept(ctx, t, redrive{below: cut, chosen: func(*item) bool { return true }, why: why, how: how})
+		_, err = k.remove(ctx, t, redrive{below: cut, chosen: func(*item) bool { return true }, why: why, how: how})
 	}
-	if !v.exists(t) {
+	if !k.v.exists(t) {
 		return nil
 	}
 	return err
 }
 
-// removeKept removes the ready messages of __undelivered that r chooses.
-func (v *View) removeKept(ctx context.Context, t *topic.Topic, r redrive) (done Redriven, err error) {
-	q, err := v.queue(t)
+// remove removes the ready messages of __undelivered that r chooses.
+func (k *keeper) remove(ctx context.Context, t *topic.Topic, r redrive) (done Redriven, err error) {
+	q, err := k.v.queue(t)
 	if err == nil {
 		r.drops, r.Limit = true, never
 		done, err = r.run(ctx, q, "drop")
@@ -111,11 +119,11 @@ func (v *View) removeKept(ctx context.Context, t *topic.Topic, r redrive) (done 
 	return done, err
 }
 
-// dropKeptOfDeleted removes what was kept from the topics that have been deleted since.
-func (v *View) dropKeptOfDeleted(ctx context.Context) (err error) {
+// dropOfDeleted removes what was kept from the topics that have been deleted since.
+func (k *keeper) dropOfDeleted(ctx context.Context) (err error) {
 	byVhost := map[string]map[topic.ID][]byte{}
-	for id, value := range v.keysByID(keptFromPrefix) {
-		if _, unknown := v.topics.FindID(id); errors.As(unknown, new(*topic.UnknownIDError)) {
+	for id, value := range k.keysByID(keptFromPrefix) {
+		if _, unknown := k.v.topics.FindID(id); errors.As(unknown, new(*topic.UnknownIDError)) {
 			namespace := string(value[min(8, len(value)):])
 			if byVhost[namespace] == nil {
 				byVhost[namespace] = map[topic.ID][]byte{}
@@ -124,7 +132,7 @@ func (v *View) dropKeptOfDeleted(ctx context.Context) (err error) {
 		}
 	}
 	for namespace, origins := range byVhost {
-		_, failed := v.dropKept(ctx, namespace, origins, topic.EndDeleted)
+		_, failed := k.drop(ctx, namespace, origins, topic.EndDeleted)
 		err = errors.Join(err, failed)
 	}
 	return err
@@ -135,19 +143,19 @@ func spareKept(t *topic.Topic) []logstore.Op {
 	return []logstore.Op{logstore.Remove(ofTopic(keptFromPrefix, t.ID))}
 }
 
-// sparingKept is spareKept for a queue that can go by itself. Nobody has asked to lose its
+// sparing is spareKept for a queue that can go by itself. Nobody has asked to lose its
 // messages.
-func (v *View) sparingKept(t *topic.Topic) []logstore.Op {
-	if r, _ := rulesOf(t, v.requeue); !hasRules(t) || t.OutlivesRestart() && !t.AutoDelete && r.expires == 0 {
+func (k *keeper) sparing(t *topic.Topic) []logstore.Op {
+	if r, _ := rulesOf(t, k.v.requeue); !hasRules(t) || t.OutlivesRestart() && !t.AutoDelete && r.expires == 0 {
 		return nil // a queue without rules has had nothing to keep
 	}
 	return spareKept(t)
 }
 
-// countKept returns how many messages purgeKept would remove.
-func (v *View) countKept(ctx context.Context, t *topic.Topic) (n int64, err error) {
-	_, has := v.store.Get(ofTopic(keptFromPrefix, t.ID))
-	kept, err := v.topics.Find(t.Namespace, topic.UndeliveredName)
+// count returns how many messages keeper.purge would remove.
+func (k *keeper) count(ctx context.Context, t *topic.Topic) (n int64, err error) {
+	_, has := k.v.store.Get(ofTopic(keptFromPrefix, t.ID))
+	kept, err := k.v.topics.Find(t.Namespace, topic.UndeliveredName)
 	if !has || isUnknown(err) {
 		return 0, nil
 	} else if err != nil || !kept.Undelivered {
@@ -155,7 +163,7 @@ func (v *View) countKept(ctx context.Context, t *topic.Topic) (n int64, err erro
 	}
 	id := hex.EncodeToString(t.ID[:])
 	// Unlike Peek, a removal that chooses nothing lets consumers take between its steps.
-	_, err = v.removeKept(ctx, kept, redrive{chosen: func(it *item) bool {
+	_, err = k.remove(ctx, kept, redrive{chosen: func(it *item) bool {
 		if message.UndeliveredOf(it.rec).FromID == id {
 			n++
 		}
@@ -164,31 +172,31 @@ func (v *View) countKept(ctx context.Context, t *topic.Topic) (n int64, err erro
 	return n, err
 }
 
-// purgeKept removes what was kept from a queue, and returns the number of messages.
-func (v *View) purgeKept(ctx context.Context, t *topic.Topic) (int64, error) {
-	value, has := v.store.Get(ofTopic(keptFromPrefix, t.ID))
+// purge removes what was kept from a queue, and returns the number of messages.
+func (k *keeper) purge(ctx context.Context, t *topic.Topic) (int64, error) {
+	value, has := k.v.store.Get(ofTopic(keptFromPrefix, t.ID))
 	if !has {
 		return 0, nil
 	}
-	return v.dropKept(ctx, t.Namespace, map[topic.ID][]byte{t.ID: value}, topic.EndPurged)
+	return k.drop(ctx, t.Namespace, map[topic.ID][]byte{t.ID: value}, topic.EndPurged)
 }
 
-// dropKept removes the messages from some topics of a vhost, and then the topics' keys if those
+// drop removes the messages from some topics of a vhost, and then the topics' keys if those
 // still have the given values.
-func (v *View) dropKept(ctx context.Context, namespace string, origins map[topic.ID][]byte, why topic.Reason) (int64, error) {
+func (k *keeper) drop(ctx context.Context, namespace string, origins map[topic.ID][]byte, why topic.Reason) (int64, error) {
 	var done Redriven
 	ids := map[string]bool{}
 	for id := range origins {
 		ids[hex.EncodeToString(id[:])] = true
 	}
-	t, err := v.topics.Find(namespace, topic.UndeliveredName)
+	t, err := k.v.topics.Find(namespace, topic.UndeliveredName)
 	if err == nil && t.Undelivered {
 		chosen := func(it *item) bool { return ids[message.UndeliveredOf(it.rec).FromID] }
-		done, err = v.removeKept(ctx, t, redrive{chosen: chosen, why: why, how: topic.Dropped})
+		done, err = k.remove(ctx, t, redrive{chosen: chosen, why: why, how: topic.Dropped})
 		if done.Moved > 0 {
-			v.log.Warnf("%d messages of '%s' in vhost '%s' are dropped, because their queue was %s", done.Moved, t.Name, namespace, why)
+			k.v.log.Warnf("%d messages of '%s' in vhost '%s' are dropped, because their queue was %s", done.Moved, t.Name, namespace, why)
 		}
-		if live, _ := v.store.Live(t.Shards[0]); err == nil && why == topic.EndPurged && live > done.OtherOrigin {
+		if live, _ := k.v.store.Live(t.Shards[0]); err == nil && why == topic.EndPurged && live > done.OtherOrigin {
 			return done.Moved, nil // a consumer holds some, which a later purge may find ready
 		}
 	}
@@ -198,7 +206,7 @@ func (v *View) dropKept(ctx context.Context, namespace string, origins map[topic
 	for id, value := range origins {
 		key := ofTopic(keptFromPrefix, id)
 		txn := logstore.Txn{If: []logstore.Condition{logstore.KeyIs(key, value)}, Do: []logstore.Op{logstore.Remove(key)}, Wait: logstore.Relaxed}
-		if _, err := v.store.Commit(ctx, txn); err != nil && !errors.Is(err, logstore.ErrConflict) {
+		if _, err := k.v.store.Commit(ctx, txn); err != nil && !errors.Is(err, logstore.ErrConflict) {
 			return done.Moved, err
 		}
 	}

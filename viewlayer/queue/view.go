@@ -60,7 +60,6 @@ type View struct {
 	store   *logstore.Store
 	topics  *topic.Catalog
 	router  *exchange.Router
-	groups  Groups // nil: queues cannot be moved
 	node    string
 	epoch   uint64
 	counted bool // the epoch was given by the view itself
@@ -86,17 +85,20 @@ type View struct {
 	countHeldBack      func(context.Context, *topic.Topic) (int64, error) // may be nil
 	defaultType        func(namespace string) string
 
-	keeping    keeper
-	counts     counts
-	groupLocks groupLocks
-	deletions  deletionWatchers
-	counter    partition.Counter // of the messages behind the cursors
-	finders    sync.Pool         // of *finder
-	posts      sync.Pool         // of *post
+	// These parts have their own state and locks.
+	shares   shares
+	moves    moves
+	letters  deadLetters
+	keeping  keeper
+	expiries expiries
+	states   localStates
+
+	counts    counts
+	deletions deletionWatchers
+	counter   partition.Counter // of the messages behind the cursors
+	finders   sync.Pool         // of *finder
 
 	lingering sync.Map // the last consumers of auto-delete queues that wait for other users
-
-	expiries expiries
 
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
@@ -110,7 +112,6 @@ type View struct {
 
 	mu       sync.Mutex
 	queues   map[topic.ID]*Queue
-	accounts map[topic.ID]*localState
 	holders  map[*Holder]struct{}
 	stranded map[*Holder]Why                      // closed, but what they held could not be given back yet
 	owned    map[string]map[topic.ID]*topic.Topic // exclusive queues, by the connection that they go with
@@ -150,16 +151,18 @@ type Figures struct {
 func Open(ctx context.Context, o Options) (*View, error) {
 	v := &View{
 		store: o.Store, topics: o.Topics, router: o.Router, node: o.Node, now: o.Now, after: o.After, spawn: o.Go, requeue: o.Requeue,
-		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{}, accounts: map[topic.ID]*localState{},
+		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{},
 		owned: map[string]map[topic.ID]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
-	v.follower.v, v.expiries.wake = v, make(chan struct{}, 1)
+	v.follower.v, v.shares.v, v.moves.v, v.letters.v, v.keeping.v = v, v, v, v, v
+	v.expiries.v, v.expiries.wake = v, make(chan struct{}, 1)
+	v.states.v, v.states.by = v, map[topic.ID]*localState{}
 	v.alwaysShowCounters, v.awaitRound = o.AlwaysShowCounters, o.AwaitRound
 	v.finders.New = func() any { return new(finder) }
 	v.log = logging.To(o.Logger, o.Logf)
 	v.logf = v.log.Infof
 	v.ackPolicy, v.keeping.Keeping = o.AckPolicy, o.Undelivered
-	v.AttachReaders(v.shareReaders)
+	v.AttachReaders(v.shares.readers)
 	v.topics.Attach(v)
 	v.router.AttachGate(v)
 	v.router.Policies().Attach(v)
