@@ -172,7 +172,7 @@ func printTraced(w *strings.Builder, m *polylog.TracedMessage) {
 	default:
 		fmt.Fprintf(w, "%s %d:%d  stored %s by %s", word(m.Topic), m.Partition, m.Offset, at, m.Protocol)
 	}
-	if m.Death != nil && m.Waited {
+	if m.Death != nil && m.Waited && m.Death.Reason == "expired" {
 		fmt.Fprintf(w, ", after a delay in %s", word(m.Death.Queue))
 	} else if m.Death != nil {
 		fmt.Fprintf(w, ", %s in %s", word(m.Death.Reason), word(m.Death.Queue))

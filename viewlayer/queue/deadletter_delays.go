@@ -13,7 +13,7 @@ import (
 // failed. No argument marks a delay queue, so this file judges by how the two queues are used.
 
 // delayName matches what frameworks and their users call such queues.
-var delayName = regexp.MustCompile(`(?i:delay|retry)|(^|[^aA])(?i:wait)`)
+var delayName = regexp.MustCompile(`(?i:delay|retry|retries)|(^|[^aA])(?i:wait)`)
 
 // failureName matches what users call a queue for dead letters.
 var failureName = regexp.MustCompile(`(?i)(^|[^a-z])(dead|dl[qx]|errors?|fail(ed|ures?)|expired|poison|parking|morgue)([^a-z]|$)|(?i:deadletter)|[a-z](?-i:DL[QX]|Dl[qx])`)
@@ -35,14 +35,21 @@ func (v *View) IsDelayQueue(t *topic.Topic) bool {
 	return err == nil && r.letters.exchange != nil && (r.ttl != never || delayName.MatchString(t.Name))
 }
 
-// HasOnlyWaited reports whether the last death of a message in a queue may have been the end of a
-// delay. Failures get dropped, so an expiry counts as one only on evidence: the origin has had a
-// consumer, or the message lies in a queue that is named for failures and that nobody works on.
+// HasOnlyWaited reports whether a dead letter in a queue may be a job that is still to be done: it
+// is on its way to another try, or its last death was the end of a delay. Failures get dropped, so
+// an expiry counts as one only on evidence: the origin has had a consumer, or the message lies in a
+// queue that is named for failures and that nobody works on.
 func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool {
-	if death == nil || in.Undelivered || death.Reason != message.Expired.String() {
+	if death == nil || in.Undelivered {
 		return false
 	}
 	isForFailures, isNamedDelay := failureName.MatchString(in.Name), delayName.MatchString(death.Queue)
+	if !isForFailures && (death.Queue == in.Name || delayName.MatchString(in.Name) && v.IsDelayQueue(in)) {
+		return true // it was redriven, or goes round a retry loop
+	}
+	if death.Reason != message.Expired.String() {
+		return false
+	}
 	// A delay queue with x-expires is soon deleted. An operator may have drained one with a consumer.
 	if origin, err := v.topics.Find(in.Namespace, death.Queue); err == nil && (v.hasHadConsumer(origin) || origin.MovedTo != "") {
 		return isNamedDelay && !isForFailures
@@ -57,8 +64,8 @@ func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool 
 	return isRead || err != nil
 }
 
-// DropFailed is DropLetters, but spares the messages that have only passed a delay queue, unless
-// the caller names their origin or position.
+// DropFailed is DropLetters, but spares the messages of HasOnlyWaited, unless the caller names
+// their origin or position.
 func (q *Queue) DropFailed(ctx context.Context, which Letters) (int64, error) {
 	if which.Origin != "" || which.At != nil || q.t.Undelivered {
 		return q.DropLetters(ctx, which)

@@ -42,6 +42,26 @@ func TestAnExpiryIsAFailureOnlyOnEvidence(t *testing.T) {
 	}
 }
 
+func TestALetterOnItsWayToAnotherTryIsNoFailure(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("mail")
+	s.declare("mail.rejected")
+	s.declare("mail.retry-by-hand")
+	for _, name := range []string{"mail.retry", "mail.retries", "mail.retry.dlq"} {
+		s.declare(name, lettersTo("mail", argMessageTTL, 60_000)...)
+	}
+	death := &message.DeathSummary{Queue: "mail", Reason: message.Rejected.String()}
+	for in, want := range map[string]bool{
+		"mail": true, "mail.retry": true, "mail.retries": true,
+		"mail.rejected": false, "mail.retry-by-hand": false, "mail.retry.dlq": false,
+	} {
+		if got := s.v.HasOnlyWaited(s.find(in).t, death); got != want {
+			t.Errorf("a rejected message in %s is spared: %t", in, got)
+		}
+	}
+}
+
 func TestAWorkerThatPollsIsKnownAfterARestart(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -69,7 +69,10 @@ const story = m =>
   [
     `Written at ${moment(m.time_ms)}.`,
     m.failures && `Its delivery has failed ${count(m.failures, 'time')}.`,
-    m.waited && `It has waited in the delay queue ${m.death?.queue}.`,
+    m.waited &&
+      (m.death?.reason === 'expired'
+        ? `It has waited in the delay queue ${m.death.queue}.`
+        : `It has failed in ${m.death?.queue}, and waits for another try.`),
     m.death &&
       !m.waited &&
       `It died ${count(m.death.count, 'time')} in ${m.death.queue} (${m.death.reason}), ${relative(m.death.time_ms)}.`,

@@ -173,7 +173,7 @@ function tracedCard(vhost, m) {
       h(
         'p.muted',
         story,
-        death && `, ${m.waited ? 'after a delay' : death.reason} in ${death.queue}`,
+        death && `, ${m.waited && death.reason === 'expired' ? 'after a delay' : death.reason} in ${death.queue}`,
         ` (${m.header ?? 'key'})`,
       ),
     ),
