@@ -106,6 +106,14 @@ func TestAPlainNameOfDevicesDeclaresNoQueue(t *testing.T) {
 	}
 }
 
+func TestAPlainNameReachesADeviceWhoseFilterBeginsWithAWildcard(t *testing.T) {
+	b := launchConnected(t, nil)
+	expect := b.listen(&paho.Connect{}, "+/alarm")
+	b.sendPlain("hall.alarm", "fire", nil)
+	expect("fire")
+	b.wantBodies("hall.alarm", "fire")
+}
+
 func TestAPlainNameReachesADeviceWithoutARightOnALaterKafkaTopic(t *testing.T) {
 	b := launchConnected(t, nil)
 	device := b.listen(b.permitDevice(), "cmd")

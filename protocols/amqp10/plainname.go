@@ -135,7 +135,10 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 		}
 		return c.weigh(asQueue, n, false)
 	}
-	if !wasKnown {
+	if stored != nil && n.isSource {
+		c.srv.o.log.Warnf("connection %s: a receiver subscribes to the topic %.*q, and gets nothing that is written only to the "+
+			"queue or Kafka topic of that name; put queue:// or topic:// before the address", c.name, nameShown, name)
+	} else if !wasKnown {
 		c.srv.o.log.Infof("connection %s: %.*q is taken for a topic, because it has subscribers and no queue", c.name, nameShown, name)
 	}
 	return asTopic, nil

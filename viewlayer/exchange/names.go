@@ -58,7 +58,7 @@ func (n *Names) HasSubscribers(key string) bool {
 	if !strings.Contains(key, ".") {
 		return n.HasBindings(key) || n.IsFilter(key)
 	}
-	return n.HasBindings(key) || n.asks(n.Router.callers, key)
+	return n.HasBindings(key) || n.asks(n.Router.listeners, key)
 }
 
 // asks puts a question about a key to MQTT's sessions, if there is MQTT.

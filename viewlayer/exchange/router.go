@@ -36,6 +36,7 @@ type Router struct {
 	callers           Callers
 	exactCallers      Callers
 	subscribersByName Callers
+	listeners         Callers
 	createForMQTT     func(namespace string, name []byte) (*topic.Topic, error)
 	gate              publish.Gate
 	deadLetters       DeadLetters

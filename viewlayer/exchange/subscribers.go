@@ -15,9 +15,10 @@ type Subscribers func(namespace string, routingKey []byte) (*topic.Topic, error)
 func (r *Router) AttachSubscribers(s Subscribers) { r.subscribers = s }
 
 // AttachSubscribersByName tells Names of the sessions whose filter is a topic, or that topic and
-// all below it, and how MQTT creates a topic of the log. It is called before the router is used.
-func (r *Router) AttachSubscribersByName(c Callers, create func(namespace string, name []byte) (*topic.Topic, error)) {
-	r.subscribersByName, r.createForMQTT = c, create
+// all below it, of those whose filter matches it and does more than watch all topics, and how MQTT
+// creates a topic of the log. It is called before the router is used.
+func (r *Router) AttachSubscribersByName(byName, listeners Callers, create func(namespace string, name []byte) (*topic.Topic, error)) {
+	r.subscribersByName, r.listeners, r.createForMQTT = byName, listeners, create
 }
 
 // SubscribersChanged returns the operations that belong into the transaction of a new

@@ -82,6 +82,6 @@ func (q *Queue) MeetTopic() {
 	// Somebody has set a bound queue up, and it may be the subscriber itself.
 	if !reported.Load() && !q.v.router.IsBound(t) && !reported.Swap(true) {
 		q.v.log.Warnf("'%s' in vhost '%s' is a queue and a topic; a client of AMQP 1.0 may not say which it means, "+
-			"and then %s; put queue:// or topic:// before the address, and delete the queue if nobody reads it", t.Name, t.Namespace, effect)
+			"and then %s; put queue:// or topic:// before the address, and delete the queue if no client of any protocol needs it", t.Name, t.Namespace, effect)
 	}
 }

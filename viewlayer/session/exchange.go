@@ -80,6 +80,14 @@ func (v *View) isSubscribedByName(namespace string, name []byte) bool {
 	return v.anyUnder(key+"\x00") || v.anyUnder(key+"/#")
 }
 
+// isHeard reports whether a session subscribes to a topic by a filter that names one of its first
+// two levels. Any other filter only watches.
+func (v *View) isHeard(namespace string, name []byte) bool {
+	_, rest, more := strings.Cut(string(name), "/")
+	return v.awaitsAnswers(namespace, name) ||
+		more && checkTopic(name) == nil && v.isSubscribed(filterPrefix+scoped(namespace, "")+"+/", rest, false)
+}
+
 // isSubscribed walks the sorted keys of all filters like a trie. parent is the key up to the level
 // that name begins with.
 func (v *View) isSubscribed(parent, name string, wildcards bool) bool {

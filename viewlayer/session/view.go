@@ -147,7 +147,7 @@ func Open(o Options) *View {
 	o.Router.AttachSubscribers(v.bridgeFor)
 	o.Router.AttachCallers(v.awaitsAnswers)
 	o.Router.AttachExactCallers(v.hasExactFilter)
-	o.Router.AttachSubscribersByName(v.isSubscribedByName, v.findOrCreate)
+	o.Router.AttachSubscribersByName(v.isSubscribedByName, v.isHeard, v.findOrCreate)
 	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // it ends with the view
 	v.spawn(func() {
 		deleted := func(id topic.ID) {
