@@ -206,9 +206,10 @@ func (s *session) noteCreated(c change, v *view) {
 	defer s.mu.Unlock()
 	v.add(c.queue, shared)
 	q := s.queues[c.queue.Name]
-	q.counts[c.on] = count{exists: true}
+	q.counts[c.on], q.isOnBoth = count{exists: true}, true
 	if c.on == here {
+		expires := q.expires // the source may be away before the next look tells it again
 		q.traits = traitsOf(c.queue)
-		q.isUnread = true
+		q.expires, q.isUnread = expires, true
 	}
 }
