@@ -40,6 +40,7 @@ grown       3:abcd  (declared) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     
 until-read  3:abcd  3:abcd     3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   ok:abcd      ok:abcd      ok:abcd     ok:abcd ok:abcd
 paused      3:abcd  3:abcd     3:abcd 3:gone no:abcd  3:gone    ok:gone 3:d     ok:cd   -:abcd     ok:abcd   -:abcde   ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 moved       3:abcd  no:abcd    3:abcd 3:gone no:abcd  no:abcd   ok:abcd no:abcd ok:cd   -:abcd     ok:abcd   -:abcde   ok:abcd ok:abcd   no:abcd      no:abcd      ok:d        ok:abcd ok:abcd
+taken-over  3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   ok:abcd      ok:abcd      ok:abcd     ok:abcd ok:abcd
 shared      3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 worked      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    no:abcd no:abcd   ok:abcd      (share)      no:abcd     ok:abcd ok:abcd
 requeued    3:abcd  (declared) 3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd

@@ -153,6 +153,14 @@ var featureStates = map[string]func(*meeting){
 		commandSoonSays(m.t, m.b, m.expand("topic show Q-failed"), " 3 ready")
 		m.mustRun("queue redrive Q-failed")
 	},
+	"taken-over": func(m *meeting) { // from the group that has read z in a Kafka topic
+		m.mustRun("topic create Q")
+		m.send = m.producerTo(m.queue)
+		m.sendAll("zabc")
+		m.mustRun("group reset Q Q -to 1")
+		m.mustRun("move Q -from-group Q")
+		m.make(true, false, nil)
+	},
 	"schema": (*meeting).makeChecked,
 	"routed": func(m *meeting) { // by the route.exchange of another topic
 		m.make(true, false, nil).bindToTransient()
