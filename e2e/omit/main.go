@@ -2,15 +2,17 @@
 // that no test misses. Each of them needs a test, or is needless.
 //
 //	go run ./e2e/omit ./viewlayer/queue
-//	go run ./e2e/omit -only take.go -tests ./protocols/amqp ./viewlayer/queue
+//	go run ./e2e/omit -only take.go -run Overtaken -tests ./protocols/amqp ./viewlayer/queue
 //	go run ./e2e/omit "$(scripts/sim.sh flag)" ./cluster
 //
 // The tests are compiled once, with an overlay in which each such site has a switch (sites.go).
-// Each test then runs alone, which shows the sites that it reaches. Last, each site is switched
-// off for those tests, until one fails (trial.go). A broker that a test builds has no switches.
+// Each test then runs alone with -short, which shows the syncs that it reaches and the conditions
+// that fail in it. No other test can miss them. Last, each site is switched off for those tests,
+// until one fails (trial.go). A broker that a test builds has no switches.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -19,8 +21,10 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -29,18 +33,22 @@ type options struct {
 	packages []string
 	tests    string
 	only     string
+	run      string
+	jobs     int
 	overlay  string
 	effort   time.Duration
 }
 
 func main() {
 	var o options
-	flag.StringVar(&o.tests, "tests", "", "further `packages` whose tests count, separated by spaces")
+	flag.StringVar(&o.tests, "tests", "", "the `packages` whose tests count, separated by spaces; by default those with the sites")
 	flag.StringVar(&o.only, "only", "", "leave out only the sites whose line of the report matches this `expression`")
+	flag.StringVar(&o.run, "run", "", "count only the tests whose name matches this `expression`")
+	flag.IntVar(&o.jobs, "jobs", runtime.NumCPU(), "how many tests run at once")
 	flag.StringVar(&o.overlay, "overlay", "", "build on the overlay in this `file`, such as the simulation's")
-	flag.DurationVar(&o.effort, "effort", time.Minute, "the processor `time` for the tests of one site")
+	flag.DurationVar(&o.effort, "effort", 20*time.Second, "the processor `time` for the tests of one site")
 	flag.Parse()
-	if o.packages = flag.Args(); len(o.packages) == 0 {
+	if o.packages = flag.Args(); len(o.packages) == 0 || o.jobs < 1 || o.effort < time.Second {
 		fmt.Fprintln(os.Stderr, "usage: omit [FLAG]... PACKAGE...")
 		os.Exit(2)
 	}
@@ -63,29 +71,27 @@ func run(ctx context.Context, o options, out io.Writer) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	sites, err := writeOverlay(ctx, dir, o, only)
+	sites, err := writeOverlay(ctx, dir, o)
 	if err != nil {
 		return err
 	}
-	if len(sites) == 0 {
+	if sites = slices.DeleteFunc(sites, func(s site) bool { return !only.MatchString(s.text) }); len(sites) == 0 {
 		return errors.New("no sync and no condition matches")
 	}
-	t := trial{dir: dir, effort: o.effort, out: out}
-	if err := t.survey(ctx, slices.Concat(o.packages, strings.Fields(o.tests))); err != nil {
+	t := trial{options: o, dir: dir, out: out}
+	if err := t.survey(ctx, strings.Fields(cmp.Or(o.tests, strings.Join(o.packages, " ")))); err != nil {
 		return err
 	}
-	unnoticed := 0
-	for _, s := range sites {
+	var unnoticed atomic.Int64
+	err = each(sites, o.jobs, func(s site) error {
 		isNoticed, err := t.leaveOut(ctx, s)
-		if err != nil {
-			return err
-		}
 		if !isNoticed {
-			unnoticed++
+			unnoticed.Add(1)
 		}
+		return err
+	})
+	if err == nil && unnoticed.Load() > 0 {
+		return fmt.Errorf("%d of %d omissions went unnoticed", unnoticed.Load(), len(sites))
 	}
-	if unnoticed > 0 {
-		return fmt.Errorf("%d of %d omissions went unnoticed", unnoticed, len(sites))
-	}
-	return nil
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/importer"
@@ -14,15 +15,15 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 )
 
 // site is a call that syncs, or that makes a condition.
 type site struct {
-	id   string
+	id   int    // from 1
 	dir  string // of its package
 	text string // its place and its code
 }
@@ -30,45 +31,84 @@ type site struct {
 // syncs are the names of the methods that wait for the disk.
 var syncs = []string{"Sync", "SyncDir", "AwaitDurable", "sync", "durable"}
 
-// The files in the temporary folder. A file chooses the site because a simulation's child process
-// inherits no environment.
-const overlayFile, chosenFile, reachedFile = "overlay.json", "chosen", "reached"
+const overlayFile = "overlay.json"
 
-// switches is added to each package. Its verbs are the package's name and the last two files.
-const switches = `package %s
+// These files lie beside a test's binary, because a simulation's child process inherits no
+// environment. Their absolute paths would keep the build cache from serving the next run.
+const chosenFile, reachedFile = "chosen", "reached"
 
-import ("os"; "sync/atomic"; "syscall")
+// switchesPackage is added to the module, with the text switches.
+const switchesPackage = "internal/omitted"
 
-var omitChosen, _ = os.ReadFile(%q)
-var omitReached, _ = syscall.Open(%q, syscall.O_WRONLY|syscall.O_APPEND|syscall.O_CLOEXEC, 0)
-var omitSeen [1 << 12]atomic.Bool
+const switches = `package omitted
 
-func omits(index int, id string) bool {
-	if !omitSeen[index].Swap(true) {
-		syscall.Write(omitReached, []byte(id+"\n"))
+import ("os"; "path/filepath"; "strconv"; "sync/atomic"; "syscall")
+
+var (
+	binary, _ = os.Executable()
+	text, _ = os.ReadFile(filepath.Join(filepath.Dir(binary), "` + chosenFile + `"))
+	chosen, _ = strconv.Atoi(string(text))
+	reached, _ = syscall.Open(filepath.Join(filepath.Dir(binary), "` + reachedFile + `"), syscall.O_WRONLY|syscall.O_APPEND|syscall.O_CLOEXEC, 0)
+	noted [sites + 1]atomic.Bool
+	made [sites + 1][64]atomic.Uint64 // for each site, a set of the hashes of its conditions
+)
+
+func note(id int) {
+	if !noted[id].Swap(true) {
+		syscall.Write(reached, []byte(strconv.Itoa(id)+"\n"))
 	}
-	return id == string(omitChosen)
 }
 
-func omitSync(index int, id string, do func() error) error {
-	if omits(index, id) {
+func Sync(id int, do func() error) error {
+	if note(id); id == chosen {
 		return nil
 	}
 	return do()
 }
-`
 
-// conditionSwitch puts a condition that always holds in the place of another, because callers tell
-// conflicts apart by their index. Its verbs are the package's name and its import of the log.
-const conditionSwitch = `package %s
+func Make(id int, hash uint64) (isOmitted bool) {
+	made[id][hash>>58].Or(1 << (hash >> 52 & 63))
+	if id == chosen {
+		note(id)
+	}
+	return id == chosen
+}
 
-%s
+func Fail(hash uint64) {
+	for id := range made {
+		if made[id][hash>>58].Load()&(1<<(hash>>52&63)) != 0 {
+			note(id)
+		}
+	}
+}
 
-func omitCondition(index int, id string, c logstore.Condition) logstore.Condition {
-	if omits(index, id) {
-		return logstore.KeyAbsent("omitted")
+const sites = `
+
+// conditionMethods is added to the log, with the import of the switches as its verb. A condition
+// that always holds takes the place of another, because callers tell conflicts apart by their
+// index. A failure is traced to its site by a hash, because a cluster judges a decoded copy.
+const conditionMethods = `package logstore
+
+import %q
+
+func (c Condition) Omit(id int) Condition {
+	if omitted.Make(id, c.omitHash()) {
+		return KeyAbsent("omitted")
 	}
 	return c
+}
+
+func (c Condition) omitFailed() Condition {
+	omitted.Fail(c.omitHash())
+	return c
+}
+
+func (c Condition) omitHash() uint64 {
+	hash := uint64(c.shard)<<32 + uint64(c.offset) + 1
+	for i := range len(c.key) {
+		hash = hash*131 + uint64(c.key[i])
+	}
+	return hash * 0x9e3779b97f4a7c15
 }
 `
 
@@ -102,30 +142,38 @@ func list(ctx context.Context, args ...string) (all []listed, err error) {
 
 // rewriter gives sites their switches.
 type rewriter struct {
-	dir   string
-	only  *regexp.Regexp
-	files *token.FileSet
-	sites []site
-	texts map[string]string // by the path that each replaces
+	dir       string
+	files     *token.FileSet
+	sites     []site
+	texts     map[string]string // by the path that each replaces
+	conflicts int               // the places at which the log reports a failed condition
 }
 
 // writeOverlay returns the sites to which it has given switches.
-func writeOverlay(ctx context.Context, dir string, o options, only *regexp.Regexp) ([]site, error) {
+func writeOverlay(ctx context.Context, dir string, o options) ([]site, error) {
 	packages, err := list(ctx, append([]string{"-export", "-deps"}, o.packages...)...)
 	if err != nil {
 		return nil, err
 	}
-	r, exports := rewriter{dir: dir, only: only, files: token.NewFileSet(), texts: map[string]string{}}, map[string]string{}
-	imports := importer.ForCompiler(r.files, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	r, exports := rewriter{dir: dir, files: token.NewFileSet(), texts: map[string]string{}}, map[string]string{}
+	imports := importer.ForCompiler(r.files, "gc", func(name string) (io.ReadCloser, error) { return os.Open(exports[name]) })
+	var log listed
 	for _, p := range packages { // each comes after its imports
 		exports[p.ImportPath] = p.Export
-		if p.DepOnly {
+		if p.ImportPath == p.Module.Path+"/logstore" {
+			log = p
+		} else if p.DepOnly {
 			continue
 		}
 		if err := r.addPackage(p, imports); err != nil {
 			return nil, err
 		}
 	}
+	if r.conflicts == 0 {
+		return nil, errors.New("the packages use no log that names a failed condition in a ConflictError")
+	}
+	r.texts[filepath.Join(log.Dir, "omit.go")] = fmt.Sprintf(conditionMethods, path.Join(log.Module.Path, switchesPackage))
+	r.texts[filepath.Join(log.Module.Dir, switchesPackage, "omitted.go")] = fmt.Sprint(switches, len(r.sites))
 	return r.sites, r.write(o.overlay)
 }
 
@@ -155,26 +203,35 @@ func (r *rewriter) addFile(p listed, f *ast.File, info *types.Info) error {
 	file, log := r.files.File(f.Pos()), p.Module.Path+"/logstore"
 	isCondition := func(e ast.Expr) bool { return fmt.Sprint(info.TypeOf(e)) == log+".Condition" }
 	inserts := map[int]string{} // by offset
-	wrap := func(call *ast.CallExpr, before, after string) bool {
+	add := func(call *ast.CallExpr) (id int) {
 		text := fmt.Sprintf("%s:%d: %s", strings.TrimPrefix(file.Name(), p.Module.Dir+"/"), file.Line(call.Pos()), types.ExprString(call))
-		if !r.only.MatchString(text) {
-			return false
-		}
-		s := site{fmt.Sprint(len(r.sites)), p.Dir, text}
-		r.sites = append(r.sites, s)
-		inserts[file.Offset(call.Pos())] += fmt.Sprintf(before, s.id, s.id)
-		inserts[file.Offset(call.End())] += after
-		return true
+		r.sites = append(r.sites, site{len(r.sites) + 1, p.Dir, text})
+		return len(r.sites)
 	}
 	ast.Inspect(f, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.ReturnStmt: // each caller of such a function is a site of its own
 			return len(n.Results) != 1 || !isCondition(n.Results[0])
+		case *ast.CompositeLit:
+			if fmt.Sprint(info.TypeOf(n)) != log+".ConflictError" {
+				break
+			}
+			for part := range ast.Preorder(n) {
+				if name, is := part.(*ast.Ident); is && strings.TrimPrefix(fmt.Sprint(info.TypeOf(name)), "*") == log+".Condition" && p.ImportPath == log {
+					inserts[file.Offset(name.End())] += ".omitFailed()"
+					r.conflicts++
+				}
+			}
+			return false
 		case *ast.CallExpr:
-			if method, is := n.Fun.(*ast.SelectorExpr); is && slices.Contains(syncs, method.Sel.Name) && fmt.Sprint(info.TypeOf(n)) == "error" {
-				wrap(n, "omitSync(%s, %q, func() error { return ", " })")
-			} else if isCondition(n) && wrap(n, "omitCondition(%s, %q, ", ")") {
-				r.addConditionSwitch(p, log)
+			switch method, _ := n.Fun.(*ast.SelectorExpr); {
+			case p.DepOnly:
+			case method != nil && slices.Contains(syncs, method.Sel.Name) && fmt.Sprint(info.TypeOf(n)) == "error":
+				inserts[file.Offset(f.Name.End())] = fmt.Sprintf("; import %q", path.Join(p.Module.Path, switchesPackage))
+				inserts[file.Offset(n.Pos())] += fmt.Sprintf("omitted.Sync(%d, func() error { return ", add(n))
+				inserts[file.Offset(n.End())] += " })"
+			case isCondition(n):
+				inserts[file.Offset(n.End())] += fmt.Sprintf(".Omit(%d)", add(n))
 			}
 		}
 		return true
@@ -190,16 +247,7 @@ func (r *rewriter) addFile(p listed, f *ast.File, info *types.Info) error {
 		text = slices.Insert(text, at, []byte(inserts[at])...)
 	}
 	r.texts[file.Name()] = string(text)
-	r.texts[filepath.Join(p.Dir, "omit_switches.go")] = fmt.Sprintf(switches, p.Name, filepath.Join(r.dir, chosenFile), filepath.Join(r.dir, reachedFile))
 	return nil
-}
-
-func (r *rewriter) addConditionSwitch(p listed, log string) {
-	text := fmt.Sprintf(conditionSwitch, p.Name, fmt.Sprintf("import %q", log))
-	if p.ImportPath == log {
-		text = strings.ReplaceAll(fmt.Sprintf(conditionSwitch, p.Name, ""), "logstore.", "")
-	}
-	r.texts[filepath.Join(p.Dir, "omit_condition.go")] = text
 }
 
 // write stores the overlay, together with another one unless base is "".
@@ -214,9 +262,9 @@ func (r *rewriter) write(base string) error {
 			return fmt.Errorf("reading the overlay: %w", err)
 		}
 	}
-	for i, path := range slices.Sorted(maps.Keys(r.texts)) {
-		overlay.Replace[path] = filepath.Join(r.dir, fmt.Sprint(i, "-", filepath.Base(path)))
-		if err := os.WriteFile(overlay.Replace[path], []byte(r.texts[path]), 0o644); err != nil {
+	for i, name := range slices.Sorted(maps.Keys(r.texts)) {
+		overlay.Replace[name] = filepath.Join(r.dir, fmt.Sprint(i, "-", filepath.Base(name)))
+		if err := os.WriteFile(overlay.Replace[name], []byte(r.texts[name]), 0o644); err != nil {
 			return err
 		}
 	}
