@@ -67,6 +67,7 @@ var importRules = []importRule{
 	{"cluster", []string{"internal", "logstore"}},
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
 	{"internal/upgrade", []string{"logstore"}},
+	{"internal/racetest", []string{"logstore"}},
 	{"logstore", []string{"logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
@@ -82,7 +83,7 @@ var importRules = []importRule{
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"internal/loglimit", "internal/upgrade"}
+var forViews = []string{"internal/loglimit", "internal/racetest", "internal/upgrade"}
 
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{
