@@ -12,15 +12,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
+func (b *strictBroker) plainSession() *amqp10.Session {
+	conn, err := amqp10.Dial(b.t.Context(), "amqp://guest:guest@"+b.Addresses()["amqp"], nil)
+	b.must(err)
+	b.t.Cleanup(func() { conn.Close() })
+	session, err := conn.NewSession(b.t.Context(), nil)
+	b.must(err)
+	return session
+}
+
 // sendPlain sends a body of AMQP 1.0 as Quarkus does: on a link without an address.
 func (b *strictBroker) sendPlain(to, body string, annotations amqp10.Annotations) {
 	ctx := b.t.Context()
-	conn, err := amqp10.Dial(ctx, "amqp://guest:guest@"+b.Addresses()["amqp"], nil)
-	b.must(err)
-	defer conn.Close()
-	session, err := conn.NewSession(ctx, nil)
-	b.must(err)
-	sender, err := session.NewSender(ctx, "", nil)
+	sender, err := b.plainSession().NewSender(ctx, "", nil)
 	b.must(err)
 	m := amqp10.NewMessage([]byte(body))
 	m.Properties, m.Annotations = &amqp10.MessageProperties{To: &to}, annotations
@@ -112,6 +116,21 @@ func TestAPlainNameReachesADeviceWhoseFilterBeginsWithAWildcard(t *testing.T) {
 	b.sendPlain("hall.alarm", "fire", nil)
 	expect("fire")
 	b.wantBodies("hall.alarm", "fire")
+}
+
+func TestAPlainReceiverTakesNothingFromDevices(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.listen(&paho.Connect{}, "site/#")
+	receiver, err := b.plainSession().NewReceiver(t.Context(), "site", nil)
+	b.must(err)
+	b.publishMQTT("site/7", "on")
+	m, err := receiver.Receive(t.Context(), nil)
+	b.must(err)
+	b.must(receiver.AcceptMessage(t.Context(), m))
+	found, err := b.views.topics.Find("/", "site")
+	if b.must(err); !found.IsMQTT() || found.AckPolicy == topic.Delete {
+		t.Errorf("the receiver has made a topic that loses a sleeping device's messages: %v", found.AckPolicy)
+	}
 }
 
 func TestAPlainNameReachesADeviceWithoutARightOnALaterKafkaTopic(t *testing.T) {

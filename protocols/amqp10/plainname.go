@@ -121,7 +121,14 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 		asTopic.isBoth, asTopic.isGuess = true, !isTopic
 		return asTopic, nil
 	}
-	if !isTopic && (n.isSource && isLevel || !names.IsFilter(name)) {
+	if !isTopic && !names.IsFilter(name) {
+		return asQueue, nil
+	}
+	// A new queue would delete what the sessions have yet to read, and MQTT's own topic does not.
+	if !isTopic && n.isSource && isLevel {
+		if stored == nil && c.Rights().May(access.Create|access.Take, access.QueueNamed(name)) {
+			return asQueue, names.CreateForMQTT(name)
+		}
 		return asQueue, nil
 	}
 	// The subscriber may only watch a queue to come, so the message is stored for a later receiver.
