@@ -113,7 +113,9 @@ func (v *View) AtStake(ctx context.Context, t *topic.Topic) (lines []string) {
 		parts = append(parts, owed{heldBack: n})
 	}
 	for _, o := range parts {
-		if o.some() {
+		if o.heldBack > 0 { // an AMQP message is routed by the name when it is due
+			lines = append(lines, "further messages go with it: "+o.others()+"; those from AMQP can still reach a new queue of its name")
+		} else if o.some() {
 			lines = append(lines, "further messages go with it: "+o.others())
 		}
 	}
