@@ -13,11 +13,21 @@ import (
 // retries are the batches of idempotent producers that failed on one connection and that the
 // client will send again. A partition accepts any sequence from a producer that it does not know,
 // so a batch in flight behind a failed one would be stored first, and the retry would then be
-// refused as out of order. The goroutine that commits the connection's writes owns the retries.
+// refused as out of order, or never sent: librdkafka takes the later answer for both. The goroutine
+// that commits the connection's writes owns the retries.
 type retries struct {
-	due   map[retryKey]int32 // the lowest sequence that failed
+	due   map[retryKey]retry
 	seed  maphash.Seed
 	until time.Time // when all retries are forgotten
+	// isIncomplete says that a failure has found no room, so any producer may owe its first batch.
+	isIncomplete bool
+}
+
+// retry is the lowest sequence that has failed in a producer's latest epoch. librdkafka may begin
+// a new epoch after each failure.
+type retry struct {
+	epoch    int16
+	sequence int32
 }
 
 // retryKey names a producer's sequences in a partition, which need not exist.
@@ -25,7 +35,6 @@ type retryKey struct {
 	topic     uint64 // a hash, because the name in a request can be of any length
 	producer  int64
 	partition int32
-	epoch     int16
 }
 
 const (
@@ -38,23 +47,25 @@ const (
 
 func (r *retries) key(rt *kmsg.ProduceRequestTopic, partition int32, b record.Batch) retryKey {
 	name := maphash.String(r.seed, rt.Topic) ^ maphash.Bytes(r.seed, rt.TopicID[:])
-	return retryKey{name, b.ProducerID(), partition, b.ProducerEpoch()}
+	return retryKey{name, b.ProducerID(), partition}
 }
 
 // expire forgets the retries if no batch has failed for retryWait.
 func (r *retries) expire(now time.Time) {
 	if now.After(r.until) {
-		r.due = nil
+		r.due, r.isIncomplete = nil, false
 	}
 }
 
 // before returns the sequence of a failed batch that must be stored before b.
 func (r *retries) before(rt *kmsg.ProduceRequestTopic, partition int32, b record.Batch) (sequence int32, ok bool) {
-	if len(r.due) == 0 {
+	if r.due == nil {
 		return 0, false
 	}
-	sequence, ok = r.due[r.key(rt, partition, b)]
-	return sequence, ok && producer.SequenceAfter(b.BaseSequence(), sequence)
+	if failed, ok := r.due[r.key(rt, partition, b)]; ok && failed.epoch == b.ProducerEpoch() {
+		return failed.sequence, producer.SequenceAfter(b.BaseSequence(), failed.sequence)
+	}
+	return 0, r.isIncomplete && b.BaseSequence() != 0
 }
 
 // note records the outcome of each batch of a request.
@@ -80,11 +91,17 @@ func (r *retries) note(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse, now
 
 func (r *retries) add(rt *kmsg.ProduceRequestTopic, partition int32, b record.Batch, now time.Time) {
 	if r.due == nil {
-		r.due, r.seed = map[retryKey]int32{}, maphash.MakeSeed()
+		r.due, r.seed = map[retryKey]retry{}, maphash.MakeSeed()
 	}
 	r.until = now.Add(retryWait)
-	if _, earlier := r.before(rt, partition, b); !earlier && len(r.due) < retriesMax {
-		r.due[r.key(rt, partition, b)] = b.BaseSequence()
+	key := r.key(rt, partition, b)
+	_, isKnown := r.due[key]
+	switch _, isBehind := r.before(rt, partition, b); {
+	case isBehind:
+	case isKnown || len(r.due) < retriesMax:
+		r.due[key] = retry{b.ProducerEpoch(), b.BaseSequence()}
+	default:
+		r.isIncomplete = true
 	}
 }
 

@@ -56,3 +56,31 @@ func TestBatchDoesNotOvertakeAFailedFirstBatch(t *testing.T) {
 		r.expectSequence(dropped, 2, codeNone)
 	})
 }
+
+func TestNoBatchOvertakesAfterManyFailures(t *testing.T) {
+	t.Parallel()
+	for name, nth := range map[string]func(n int) (producer int64, epoch int16){
+		"of one producer with new epochs": func(n int) (int64, int16) { return 7, int16(n) },
+		"of many producers":               func(n int) (int64, int16) { return int64(n), 0 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, nil, func(t *testing.T, b *broker) {
+				r, tp := b.dial(), &topic.Topic{Name: "late"}
+				expect := func(n int, sequence int32, want int16) {
+					t.Helper()
+					id, epoch := nth(n)
+					if p := r.produce(tp, 0, sequenced(t, id, epoch, sequence, "v")); p.ErrorCode != want {
+						t.Fatalf("sequence %d after %d failures: error %d, want %d", sequence, n, p.ErrorCode, want)
+					}
+				}
+				for n := range retriesMax + 1 {
+					expect(n, 0, codeUnknownTopicOrPartition)
+				}
+				tp = b.topic("late", nil)
+				expect(retriesMax, 1, codeOutOfOrderSequenceNumber)
+				expect(retriesMax, 0, codeNone)
+				expect(retriesMax, 1, codeNone)
+			})
+		})
+	}
+}
