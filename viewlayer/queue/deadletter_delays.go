@@ -44,7 +44,7 @@ func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool 
 		return false
 	}
 	isForFailures, isNamedDelay := failureName.MatchString(in.Name), delayName.MatchString(death.Queue)
-	if !isForFailures && (death.Queue == in.Name || delayName.MatchString(in.Name) && v.IsDelayQueue(in)) {
+	if !isForFailures && (death.Queue == in.Name || v.IsDelayQueue(in)) {
 		return true // it was redriven, or goes round a retry loop
 	}
 	if death.Reason != message.Expired.String() {

@@ -48,12 +48,12 @@ func TestALetterOnItsWayToAnotherTryIsNoFailure(t *testing.T) {
 	s.declare("mail")
 	s.declare("mail.rejected")
 	s.declare("mail.retry-by-hand")
-	for _, name := range []string{"mail.retry", "mail.retries", "mail.retry.dlq"} {
+	for _, name := range []string{"mail.retry", "mail.later", "mail.retry.dlq"} {
 		s.declare(name, lettersTo("mail", argMessageTTL, 60_000)...)
 	}
 	death := &message.DeathSummary{Queue: "mail", Reason: message.Rejected.String()}
 	for in, want := range map[string]bool{
-		"mail": true, "mail.retry": true, "mail.retries": true,
+		"mail": true, "mail.retry": true, "mail.later": true,
 		"mail.rejected": false, "mail.retry-by-hand": false, "mail.retry.dlq": false,
 	} {
 		if got := s.v.HasOnlyWaited(s.find(in).t, death); got != want {
