@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-func (b *strictBroker) plainSession() *amqp10.Session {
-	conn, err := amqp10.Dial(b.t.Context(), "amqp://guest:guest@"+b.Addresses()["amqp"], nil)
+func (b *strictBroker) plainSession(login string) *amqp10.Session {
+	conn, err := amqp10.Dial(b.t.Context(), "amqp://"+login+"@"+b.Addresses()["amqp"], nil)
 	b.must(err)
 	b.t.Cleanup(func() { conn.Close() })
 	session, err := conn.NewSession(b.t.Context(), nil)
@@ -24,7 +24,7 @@ func (b *strictBroker) plainSession() *amqp10.Session {
 // sendPlain sends a body of AMQP 1.0 as Quarkus does: on a link without an address.
 func (b *strictBroker) sendPlain(to, body string, annotations amqp10.Annotations) {
 	ctx := b.t.Context()
-	sender, err := b.plainSession().NewSender(ctx, "", nil)
+	sender, err := b.plainSession("guest:guest").NewSender(ctx, "", nil)
 	b.must(err)
 	m := amqp10.NewMessage([]byte(body))
 	m.Properties, m.Annotations = &amqp10.MessageProperties{To: &to}, annotations
@@ -121,7 +121,7 @@ func TestAPlainNameReachesADeviceWhoseFilterBeginsWithAWildcard(t *testing.T) {
 func TestAPlainReceiverTakesNothingFromDevices(t *testing.T) {
 	b := launchConnected(t, nil)
 	b.listen(&paho.Connect{}, "site/#")
-	receiver, err := b.plainSession().NewReceiver(t.Context(), "site", nil)
+	receiver, err := b.plainSession("guest:guest").NewReceiver(t.Context(), "site", nil)
 	b.must(err)
 	b.publishMQTT("site/7", "on")
 	m, err := receiver.Receive(t.Context(), nil)
@@ -130,6 +130,18 @@ func TestAPlainReceiverTakesNothingFromDevices(t *testing.T) {
 	found, err := b.views.topics.Find("/", "site")
 	if b.must(err); !found.IsMQTT() || found.AckPolicy == topic.Delete {
 		t.Errorf("the receiver has made a topic that loses a sleeping device's messages: %v", found.AckPolicy)
+	}
+}
+
+func TestASenderWithoutTheKeyLocksNoDeviceOut(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.manage("PUT", "users/app", `{"password":"secret","tags":""}`)
+	b.manage("PUT", "permissions/%2F/app", `{"configure":".*","write":".*","read":".*"}`)
+	b.manage("PUT", "topic-permissions/%2F/app", `{"exchange":"amq.topic","write":"^other","read":"^other"}`)
+	b.listen(b.permitDevice(), "cmd")
+	_, _ = b.plainSession("app:secret").NewSender(t.Context(), "cmd", nil) // it may be refused
+	if found, err := b.views.topics.Find("/", "cmd"); err != nil || !found.IsMQTT() {
+		t.Errorf("the name is not MQTT's: %v", err)
 	}
 }
 

@@ -134,9 +134,6 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 	// The subscriber may only watch a queue to come, so the message is stored for a later receiver.
 	// A queue would lock devices out of its first level, and MQTT's own topic does not.
 	if !isTopic && stored == nil && isLevel && c.Rights().May(access.Create|access.Put, access.QueueNamed(name)) {
-		if !c.mayPublishToTopic(name) {
-			return asQueue, nil
-		}
 		if err := names.CreateForMQTT(name); err != nil || names.Find(name) == nil {
 			return asQueue, err
 		}

@@ -113,7 +113,7 @@ var kinds = []Kind{
 	},
 	{
 		Name: "device-topic", Acceptable: true, Manual: "mqtt-access.md#topics-of-the-log",
-		Says: "An MQTT publish has created the topic {name} in vhost {vhost}, and other protocols use it. MQTT clients need no right on the topic itself.",
+		Says: "The topic {name} in vhost {vhost} was created for MQTT, and other protocols use it. MQTT clients need no right on the topic itself.",
 		Step: "Choose with 'polylog topic set': mqtt.topic=true if it is meant for devices, and false if not.",
 	},
 	{
