@@ -159,6 +159,10 @@ func (q *Queue) purgePart(ctx context.Context, part int) (int64, error) {
 // purgeFresh deletes what lies behind the cursor.
 func (q *Queue) purgeFresh(ctx context.Context, part int) (int64, error) {
 	p, s := &q.parts[part], q.v.store
+	unmoved, err := q.refuseIfMoving() // a move leaves the cursor as it is
+	if err != nil {
+		return 0, err
+	}
 	if err := q.load(part); err != nil {
 		return 0, err
 	}
@@ -175,7 +179,7 @@ func (q *Queue) purgeFresh(ctx context.Context, part int) (int64, error) {
 		return 0, err
 	}
 	move, moved := p.cursor.move(next)
-	txn := logstore.Txn{If: []logstore.Condition{p.cursor.unchanged()}, Do: p.passing([]logstore.Op{move}, q, part, next)}
+	txn := logstore.Txn{If: []logstore.Condition{p.cursor.unchanged(), unmoved}, Do: p.passing([]logstore.Op{move}, q, part, next)}
 	if p.cursor.at < next && !q.retains() {
 		txn.Do = append(txn.Do, logstore.Delete(p.shard, logstore.Range{From: p.cursor.at, To: next}))
 	}

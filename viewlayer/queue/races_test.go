@@ -75,7 +75,7 @@ func TestOvertakenDeclarationsAndDeletionsAreSerial(t *testing.T) {
 func TestOvertakenMovesAreSerial(t *testing.T) {
 	t.Parallel()
 	racetest.Run(t, openRacer,
-		overtaking{Before: withTwoReady, Slow: "get | drop | pause | move", Quick: "move", After: "offsets; back; drain"},
+		overtaking{Before: withTwoReady, Slow: "get | purge | drop | pause | move", Quick: "move", After: "offsets; back; drain"},
 		overtaking{Before: withTwoRequeued, Slow: "get", Quick: "move", After: "offsets; back; drain"},
 		overtaking{Before: withTwoReady, Slow: "move", Quick: "take | delete", After: "offsets; back; drain"},
 		overtaking{Before: withMove, Slow: "keep", Quick: "commit 2; keep | commit 0; back | delete", After: "drain; ready"},
