@@ -266,7 +266,7 @@ func TestNamesThatDevicesTookFirstAreProblemsOnceThereAreUsers(t *testing.T) {
 	b.must(b.produce(&kgo.Record{Topic: "commands"}))
 	b.awaitNoProblems()
 	b.manage("PUT", "users/ann", `{"password":"ann","tags":""}`)
-	b.awaitProblem("device-topic", `created the topic "commands"`)
+	b.awaitProblem("device-topic", `"commands" in vhost "/" was created for MQTT`)
 	b.alter("commands", topic.ConfigMQTT, new("true"))
 	b.awaitNoProblems()
 	b.declare("orders", nil)
