@@ -215,7 +215,7 @@ func apiMendsDeadLetters(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "DELETE "+dead+"dead-letters?origin=mail&count=1", `"dropped":1`)
 	expectFields(t, "no letter,jobs 2,mail 3|jobs 3,jobs 1", a.collect("GET "+dead+"messages?count=9"), a.collect("GET topics/%2F/jobs/messages?count=9"))
 	a.says(200, "DELETE "+dead+"dead-letters", `"dropped":2`)
-	a.says(200, "GET dead-letters/%2F", `"queues":[{"name":"jobs","ready":2},{"name":"mail","ready":1}]`)
+	a.says(200, "GET dead-letters/%2F", `"queues":[]`) // a redriven job has not failed again
 }
 
 func apiListsDelayed(t *testing.T, a apiClient, b *harness.Broker) {
