@@ -329,7 +329,12 @@ func apiKeepsToRights(t *testing.T, a apiClient, b *harness.Broker) {
 	watcher.says(200, "GET topics/%2F/sensors/offsets", "away/1")
 	watcher.says(200, "GET sessions/%2F", "away/1")
 
-	app.says(200, "GET dead-letters/%2F", `"queues":[{"name":"mail","ready":1}]`)
+	died := amqp.Table{"x-death": []any{amqp.Table{"queue": "elsewhere", "reason": "rejected", "count": int64(1)}}}
+	for _, queue := range []string{"dead", "mail"} {
+		publishVia(t, dialAMQP(t, b), "", queue, died, 1, []string{"letter"})
+	}
+	a.soonSays("GET dead-letters/%2F", `"queues":[{"name":"dead","ready":2},{"name":"mail","ready":2}]`)
+	app.soonSays("GET dead-letters/%2F", `"queues":[{"name":"mail","ready":2}]`)
 	app.says(200, "GET delayed/%2F", `"messages":[]`)
 	app.says(200, "GET retained/%2F?page=1", `"total_count":0`)
 	app.says(404, "GET retained/%2F/doors%2F1")
@@ -348,7 +353,7 @@ func commandsUseTheAPI(t *testing.T, _ apiClient, b *harness.Broker) {
 		{"topic list -json", `{"topics":[{"ack_policy":"retain","kind":"topic","name":"a/b",`}, {"topic delete a/b", "deleted"},
 		{"topic tail events -from earliest -count 1 -bytes 1", "key"},
 		{"group reset g events -to 1", "0 - 1 2"}, {"group list", "g 0 4"}, {"group show g", "events 1 1 3 2"}, {"group delete g", "deleted"},
-		{"queue peek jobs", "2 shown"}, {"queue drop-letters jobs -reason maxlen", "dropped 1 dead letter"},
+		{"queue peek jobs", "2 shown"}, {"queue drop-letters jobs -origin jobs -reason maxlen", "dropped 1 dead letter"},
 		{"queue redrive jobs -origin mail", "moved 0"}, {"queue drop dead 0", "dropped"}, {"queue replay orders 3", "ready again"},
 		{"queue pause jobs", "is paused"}, {"queue resume jobs", "not paused"}, {"move jobs -to-group g", "is moved"},
 	} {
