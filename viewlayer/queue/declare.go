@@ -60,7 +60,8 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 		if errors.As(err, &unknown) && !d.Passive {
 			t, err = v.create(ctx, d)
 			var there *topic.ExistsError
-			if errors.As(err, &there) || errors.Is(err, logstore.ErrConflict) {
+			// The queue is unknown if it was deleted or has expired right after its creation.
+			if errors.As(err, &there) || errors.Is(err, logstore.ErrConflict) || isUnknown(err) {
 				continue
 			}
 		}

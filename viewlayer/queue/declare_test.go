@@ -2,7 +2,9 @@ package queue
 
 import (
 	"context"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -230,5 +232,23 @@ func TestConsumersLeaveNoKeys(t *testing.T) {
 		if after := count(); i > 0 && after != before {
 			t.Errorf("%d keys have become %d", before, after)
 		}
+	}
+}
+
+func TestADeclarationOutlastsDeletionsBesideIt(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	ctx, stop := context.WithCancel(t.Context())
+	var deleting sync.WaitGroup
+	defer deleting.Wait()
+	defer stop()
+	deleting.Go(func() {
+		for ctx.Err() == nil {
+			_, _ = s.v.Delete(t.Context(), "/", "q", "", false, false) // it is often missing
+			runtime.Gosched()
+		}
+	})
+	for range 300 {
+		s.declare("q")
 	}
 }
