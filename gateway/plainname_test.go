@@ -23,12 +23,15 @@ func (b *strictBroker) plainSession(login string) *amqp10.Session {
 
 // sendPlain sends a body of AMQP 1.0 as Quarkus does: on a link without an address.
 func (b *strictBroker) sendPlain(to, body string, annotations amqp10.Annotations) {
-	ctx := b.t.Context()
-	sender, err := b.plainSession("guest:guest").NewSender(ctx, "", nil)
-	b.must(err)
 	m := amqp10.NewMessage([]byte(body))
 	m.Properties, m.Annotations = &amqp10.MessageProperties{To: &to}, annotations
-	b.must(sender.Send(ctx, m, nil))
+	b.sendOnLink("", m)
+}
+
+func (b *strictBroker) sendOnLink(address string, m *amqp10.Message) {
+	sender, err := b.plainSession("guest:guest").NewSender(b.t.Context(), address, nil)
+	b.must(err)
+	b.must(sender.Send(b.t.Context(), m, nil))
 }
 
 // listen subscribes by MQTT. The result checks that the next payloads are these, in any order.
@@ -97,7 +100,7 @@ func (b *strictBroker) permitDevice() *paho.Connect {
 
 func TestAPlainNameOfDevicesDeclaresNoQueue(t *testing.T) {
 	b := launchConnected(t, nil)
-	for _, c := range [][3]string{{"alerts", "alerts", "alerts"}, {"news", "news/#", "news/eu"}, {"dev.cmd", "dev/cmd", "dev/cmd"}} {
+	for _, c := range [][3]string{{"alerts", "alerts", "alerts"}, {"news", "news/#", "news/eu"}, {"dev.cmd", "dev/cmd", "dev/cmd"}, {"__cmd", "__cmd", "__cmd"}} {
 		name, filter, published := c[0], c[1], c[2]
 		expect := b.listen(b.permitDevice(), filter)
 		b.sendPlain(name, "1", nil)
@@ -120,16 +123,57 @@ func TestAPlainNameReachesADeviceWhoseFilterBeginsWithAWildcard(t *testing.T) {
 
 func TestAPlainReceiverTakesNothingFromDevices(t *testing.T) {
 	b := launchConnected(t, nil)
-	b.listen(&paho.Connect{}, "site/#")
-	receiver, err := b.plainSession("guest:guest").NewReceiver(t.Context(), "site", nil)
+	for _, filter := range []string{"site/#", "hall/7", "yard/+/temp"} {
+		name := filter[:4]
+		b.listen(&paho.Connect{}, filter)
+		receiver, err := b.plainSession("guest:guest").NewReceiver(t.Context(), name, nil)
+		b.must(err)
+		b.publishMQTT(name+"/7", "on")
+		m, err := receiver.Receive(t.Context(), nil)
+		b.must(err)
+		b.must(receiver.AcceptMessage(t.Context(), m))
+		found, err := b.views.topics.Find("/", name)
+		if b.must(err); !found.IsMQTT() || found.AckPolicy == topic.Delete {
+			t.Errorf("beside %s the receiver has made a topic that loses a sleeping device's messages: %v", filter, found.AckPolicy)
+		}
+	}
+}
+
+func TestAPlainSenderLocksNoDeviceOutOfItsLevel(t *testing.T) {
+	b := launchConnected(t, nil)
+	pump := b.listen(b.permitDevice(), "commands/pump-2/#")
+	b.sendPlain("commands", "stop", amqp10.Annotations{"x-record-key": "pump-2"})
+	b.publishMQTT("commands/pump-2/valve", "open")
+	pump("stop", "open")
+}
+
+func TestAGroupKeepsNoMessageFromTheDevicesOfAPlainName(t *testing.T) {
+	b := launchConnected(t, nil)
+	exact, below := b.listen(b.permitDevice(), "cmd"), b.listen(b.permitDevice(), "cmd/#")
+	for _, address := range []string{"", "cmd"} {
+		m := amqp10.NewMessage([]byte("by " + address))
+		m.Properties = &amqp10.MessageProperties{To: new("cmd"), GroupID: new("g1")}
+		b.sendOnLink(address, m)
+	}
+	// A session reads each topic in order, so a second copy would come before one of these.
+	b.publishMQTT("cmd", "end of the topic")
+	b.sendPlain("topic://cmd", "end of amq.topic", nil)
+	exact("by ", "by cmd", "end of the topic", "end of amq.topic")
+	below("by ", "by cmd", "end of the topic", "end of amq.topic")
+}
+
+func TestAReceiverWithKeyRulesSubscribesBesideDevices(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.manage("PUT", "users/app", `{"password":"secret","tags":""}`)
+	b.manage("PUT", "permissions/%2F/app", `{"configure":".*","write":".*","read":".*"}`)
+	b.manage("PUT", "topic-permissions/%2F/app", `{"exchange":"amq.topic","write":"^site","read":"^site"}`)
+	b.listen(b.permitDevice(), "site")
+	receiver, err := b.plainSession("app:secret").NewReceiver(t.Context(), "site", nil)
 	b.must(err)
-	b.publishMQTT("site/7", "on")
+	b.publishMQTT("site", "on")
 	m, err := receiver.Receive(t.Context(), nil)
-	b.must(err)
-	b.must(receiver.AcceptMessage(t.Context(), m))
-	found, err := b.views.topics.Find("/", "site")
-	if b.must(err); !found.IsMQTT() || found.AckPolicy == topic.Delete {
-		t.Errorf("the receiver has made a topic that loses a sleeping device's messages: %v", found.AckPolicy)
+	if b.must(err); string(m.GetData()) != "on" {
+		t.Errorf("the receiver has got %q", m.GetData())
 	}
 }
 

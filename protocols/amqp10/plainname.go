@@ -3,10 +3,12 @@ package amqp10
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -44,6 +46,7 @@ type naming struct {
 	kind     kind
 	isSource bool
 	hasKey   bool // the message has a key, which MQTT takes for further levels of its topic
+	hasGroup bool // the message has a group-id, which is its key if it has no other
 }
 
 // earlier is what the same link has made of a name before.
@@ -108,44 +111,56 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 	isTopic = isTopic || names.IsKey(name) || names.Reaches(name, queue.IsSubscription)
 	asTopic := topicAddress(name)
 	asTopic.mayChange = true
-	// MQTT's subscribers of a first level read the log's topic of that name too.
-	isLevel := !strings.ContainsAny(name, "./")
+	right := access.Put
+	if n.isSource {
+		right = access.Take
+	}
+	// A new queue would delete what sessions have yet to read, and lock devices out of its level.
+	// So the name becomes what it would be if a device had published first.
+	if stored == nil && !isTopic && isFirstLevel(name) && names.IsLevelOfFilter(name) &&
+		c.Rights().May(access.Create|right, access.QueueNamed(name)) {
+		var err error
+		if stored, err = names.CreateForMQTT(name); err != nil {
+			return asQueue, err
+		}
+	}
+	mayUse := stored != nil && c.Rights().May(right, access.Topic(stored))
 
 	// Choosing between the log's topic and the subscribers would lose messages if the choice is wrong.
-	if stored != nil && !n.isSource && c.Rights().May(access.Put, access.Topic(stored)) {
-		sessionsRead := isLevel && (stored.IsMQTT() || n.hasKey && !stored.IsClosedToMQTT())
-		isHeard := isTopic || names.HasBindings(name) || !sessionsRead && names.HasSubscribers(name)
+	if mayUse && !n.isSource {
+		isHeard := isTopic || names.HasBindings(name) || !c.sessionsRead(stored, n) && names.HasSubscribers(name)
 		if !isHeard || !c.mayPublishToTopic(name) {
 			return asQueue, nil
 		}
 		asTopic.isBoth, asTopic.isGuess = true, !isTopic
 		return asTopic, nil
 	}
-	if !isTopic && !names.IsFilter(name) {
+	if !isTopic && (!names.IsFilter(name) || mayUse && isFirstLevel(name)) {
 		return asQueue, nil
 	}
-	// A new queue would delete what the sessions have yet to read, and MQTT's own topic does not.
-	if !isTopic && n.isSource && isLevel {
-		if stored == nil && c.Rights().May(access.Create|access.Take, access.QueueNamed(name)) {
-			return asQueue, names.CreateForMQTT(name)
+	if stored == nil || !n.isSource {
+		if !wasKnown {
+			c.srv.o.log.Infof("connection %s: %.*q is taken for a topic, because it has subscribers and no queue", c.name, nameShown, name)
 		}
-		return asQueue, nil
-	}
-	// The subscriber may only watch a queue to come, so the message is stored for a later receiver.
-	// A queue would lock devices out of its first level, and MQTT's own topic does not.
-	if !isTopic && stored == nil && isLevel && c.Rights().May(access.Create|access.Put, access.QueueNamed(name)) {
-		if err := names.CreateForMQTT(name); err != nil || names.Find(name) == nil {
-			return asQueue, err
-		}
-		return c.weigh(asQueue, n, false)
-	}
-	if stored != nil && n.isSource {
+	} else if c.srv.shadowedLog.Due(time.Now(), time.Minute) {
 		c.srv.o.log.Warnf("connection %s: a receiver subscribes to the topic %.*q, and gets nothing that is written only to the "+
 			"queue or Kafka topic of that name; put queue:// or topic:// before the address", c.name, nameShown, name)
-	} else if !wasKnown {
-		c.srv.o.log.Infof("connection %s: %.*q is taken for a topic, because it has subscribers and no queue", c.name, nameShown, name)
 	}
 	return asTopic, nil
+}
+
+// isFirstLevel reports whether MQTT stores the messages of a name in the log's topic of that name.
+func isFirstLevel(name string) bool {
+	return !strings.Contains(name, ".") && string(message.HomeOf([]byte(name))) == name
+}
+
+// sessionsRead reports whether MQTT's subscribers find a message in the log's topic of its name.
+func (c *connection) sessionsRead(t *topic.Topic, n naming) bool {
+	// A key adds a level, but a sender who only names a group still means the subscribers of NAME.
+	if !isFirstLevel(t.Name) || n.hasGroup && !n.hasKey && c.names().IsExactFilter(t.Name) {
+		return false
+	}
+	return t.IsMQTT() || (n.hasKey || n.hasGroup) && !t.IsClosedToMQTT()
 }
 
 func (c *connection) mayPublishToTopic(key string) bool {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
@@ -20,6 +21,8 @@ type Server struct {
 	counts counters
 	serial atomic.Uint64 // of connections, which makes their names unique
 	roster *stream.Roster[*connection]
+
+	shadowedLog loglimit.Limiter // of receivers whose topic has the name of a queue
 
 	soleIdle      time.Duration
 	gatherAcksFor time.Duration // 0 on a single node

@@ -42,12 +42,18 @@ func (n *Names) IsKey(key string) bool {
 }
 
 // IsFilter reports whether an MQTT session subscribes to the key by name: as NAME or NAME/#.
-func (n *Names) IsFilter(key string) bool { return n.asks(n.Router.subscribersByName, key) }
+func (n *Names) IsFilter(key string) bool { return n.asks(n.Router.sessions.ByName, key) }
 
-// CreateForMQTT creates the topic of a first level as a publish of MQTT would. It follows IsFilter.
-func (n *Names) CreateForMQTT(name string) error {
-	_, err := n.Router.createForMQTT(n.Namespace, []byte(name))
-	return err
+// IsExactFilter reports whether an MQTT session subscribes to the key without a wildcard.
+func (n *Names) IsExactFilter(key string) bool { return n.asks(n.Router.sessions.Exact, key) }
+
+// IsLevelOfFilter reports whether the filter of an MQTT session begins with this first level.
+func (n *Names) IsLevelOfFilter(name string) bool { return n.asks(n.Router.sessions.InLevel, name) }
+
+// CreateForMQTT creates the topic of a first level as a publish of MQTT would. It follows
+// IsLevelOfFilter.
+func (n *Names) CreateForMQTT(name string) (*topic.Topic, error) {
+	return n.Router.sessions.Create(n.Namespace, []byte(name))
 }
 
 // HasBindings reports whether a binding matches the key.
@@ -58,7 +64,7 @@ func (n *Names) HasSubscribers(key string) bool {
 	if !strings.Contains(key, ".") {
 		return n.HasBindings(key) || n.IsFilter(key)
 	}
-	return n.HasBindings(key) || n.asks(n.Router.listeners, key)
+	return n.HasBindings(key) || n.asks(n.Router.sessions.Heard, key)
 }
 
 // asks puts a question about a key to MQTT's sessions, if there is MQTT.

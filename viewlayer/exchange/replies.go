@@ -20,9 +20,6 @@ type Callers func(namespace string, responseTopic []byte) bool
 // used.
 func (r *Router) AttachCallers(c Callers) { r.callers = c }
 
-// AttachExactCallers is AttachCallers for the sessions whose filter is the very topic.
-func (r *Router) AttachExactCallers(c Callers) { r.exactCallers = c }
-
 // IsReplyAddress reports whether the default exchange takes a principal's key further if no queue
 // has that name. A missing right is logged.
 func (r *Router) IsReplyAddress(p *access.Principal, namespace, replyTo string) bool {
@@ -68,11 +65,11 @@ func (r *Router) routeReply(namespace string, m *message.Published, to *Route) e
 // at its first slash into an exchange and a routing key, as Spring AMQP does. No wildcard counts,
 // because that would hide a missing exchange. The server needs the rights for the whole reply-to.
 func (r *Router) rejoinReply(namespace string, m *message.Published, to *Route) (key []byte, ok bool) {
-	if r.exactCallers == nil || to.Publisher == nil || len(to.keys) != 1 || to.deadLetter {
+	if r.sessions.Exact == nil || to.Publisher == nil || len(to.keys) != 1 || to.deadLetter {
 		return nil, false
 	}
 	to.buffer = append(append(append(to.buffer[:0], m.Exchange...), '/'), m.RoutingKey...)
-	if len(to.buffer) > nameMax || !r.exactCallers(namespace, to.buffer) || allowPut(to.Publisher, nil, to.buffer) != nil {
+	if len(to.buffer) > nameMax || !r.sessions.Exact(namespace, to.buffer) || allowPut(to.Publisher, nil, to.buffer) != nil {
 		return nil, false
 	}
 	return message.AppendSwapped(nil, to.buffer), true

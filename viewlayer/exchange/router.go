@@ -31,15 +31,12 @@ type Router struct {
 	newID  func() topic.ID
 	log    logging.Printer
 
-	policies          *policy.Table
-	subscribers       Subscribers
-	callers           Callers
-	exactCallers      Callers
-	subscribersByName Callers
-	listeners         Callers
-	createForMQTT     func(namespace string, name []byte) (*topic.Topic, error)
-	gate              publish.Gate
-	deadLetters       DeadLetters
+	policies    *policy.Table
+	subscribers Subscribers
+	callers     Callers
+	sessions    Sessions
+	gate        publish.Gate
+	deadLetters DeadLetters
 
 	table  atomic.Pointer[table]
 	mirror mirror

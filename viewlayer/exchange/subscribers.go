@@ -14,12 +14,18 @@ type Subscribers func(namespace string, routingKey []byte) (*topic.Topic, error)
 // the router is used.
 func (r *Router) AttachSubscribers(s Subscribers) { r.subscribers = s }
 
-// AttachSubscribersByName tells Names of the sessions whose filter is a topic, or that topic and
-// all below it, of those whose filter matches it and does more than watch all topics, and how MQTT
-// creates a topic of the log. It is called before the router is used.
-func (r *Router) AttachSubscribersByName(byName, listeners Callers, create func(namespace string, name []byte) (*topic.Topic, error)) {
-	r.subscribersByName, r.listeners, r.createForMQTT = byName, listeners, create
+// Sessions answers questions about the filters of MQTT's sessions, online or not.
+type Sessions struct {
+	Exact   Callers // a filter is the very topic
+	ByName  Callers // a filter is the topic, or the topic and "/#"
+	InLevel Callers // a filter begins with this first level
+	Heard   Callers // a filter matches the topic, and does more than watch all topics
+	// Create returns the topic of the log for a first level, which it creates as a publish would.
+	Create func(namespace string, level []byte) (*topic.Topic, error)
 }
+
+// AttachSessions is called before the router is used.
+func (r *Router) AttachSessions(s Sessions) { r.sessions = s }
 
 // SubscribersChanged returns the operations that belong into the transaction of a new
 // subscription, so that the other nodes of a cluster learn of it before they store a message.

@@ -142,9 +142,12 @@ func (c *AMQP10) readMaps(s *Sections) {
 	}
 }
 
-// HasKey reports whether the message chooses its record's key.
+// HasGroup reports whether the message has a group-id, which is its record's key unless HasKey.
+func (s *Sections) HasGroup() bool { return len(s.groupID) > 0 }
+
+// HasKey reports whether the message names its record's key.
 func (s *Sections) HasKey() bool {
-	return len(s.groupID) > 0 || !s.MessageAnnotations.Get(HeaderRecordKey).IsNull() || !s.ApplicationProperties.Get(HeaderRecordKey).IsNull()
+	return !s.MessageAnnotations.Get(HeaderRecordKey).IsNull() || !s.ApplicationProperties.Get(HeaderRecordKey).IsNull()
 }
 
 func (c *AMQP10) readProperties(s *Sections) {

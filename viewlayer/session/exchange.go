@@ -80,6 +80,11 @@ func (v *View) isSubscribedByName(namespace string, name []byte) bool {
 	return v.anyUnder(key+"\x00") || v.anyUnder(key+"/#")
 }
 
+// hasFilterInLevel reports whether a session's filter begins with a first level.
+func (v *View) hasFilterInLevel(namespace string, level []byte) bool {
+	return v.hasExactFilter(namespace, level) || checkTopic(level) == nil && v.anyUnder(filterPrefix+scoped(namespace, "")+string(level)+"/")
+}
+
 // isHeard reports whether a session subscribes to a topic by a filter that names one of its first
 // two levels. Any other filter only watches.
 func (v *View) isHeard(namespace string, name []byte) bool {

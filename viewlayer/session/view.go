@@ -146,8 +146,9 @@ func Open(o Options) *View {
 	v.spawn(v.followRules)
 	o.Router.AttachSubscribers(v.bridgeFor)
 	o.Router.AttachCallers(v.awaitsAnswers)
-	o.Router.AttachExactCallers(v.hasExactFilter)
-	o.Router.AttachSubscribersByName(v.isSubscribedByName, v.isHeard, v.findOrCreate)
+	o.Router.AttachSessions(exchange.Sessions{
+		Exact: v.hasExactFilter, ByName: v.isSubscribedByName, InLevel: v.hasFilterInLevel, Heard: v.isHeard, Create: v.findOrCreate,
+	})
 	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // it ends with the view
 	v.spawn(func() {
 		deleted := func(id topic.ID) {
