@@ -100,7 +100,7 @@ const (
 )
 
 // localStates holds the localState of each queue that has one. No lock is taken under mu but the
-// store's.
+// catalog's and the store's.
 type localStates struct {
 	v  *View
 	mu sync.Mutex
