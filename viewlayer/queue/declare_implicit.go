@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -23,14 +24,17 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 		return t, nil // the group has no offsets in partitions that the adoption would add
 	}
 	s, err := v.specOf(d)
-	if err == nil {
-		err = v.govern(&s, d, v.hasRecords(t))
-	}
 	if err != nil {
 		return nil, err
 	}
 	read, err := v.hasReaders(t)
 	if err != nil {
+		return nil, err
+	}
+	if v.prefersPartitions(t, &s, read) {
+		s.Priorities = nil
+	}
+	if err := v.govern(&s, d, v.hasRecords(t)); err != nil {
 		return nil, err
 	}
 	if (d.Exclusive || d.AutoDelete) && (read || v.hasRecords(t)) {
@@ -53,6 +57,15 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 		v.noteUnsorted(t, unsorted)
 	}
 	return adopted, err
+}
+
+// prefersPartitions reports whether a quorum queue gives up its priorities for the partitions of
+// the topic that it adopts. Priorities would send all records to one partition, and so break the
+// order of each key for the topic's readers, here or at the Kafka that it came from. A queue with
+// x-max-priority has asked for them, and lists them from the start.
+func (v *View) prefersPartitions(t *topic.Topic, s *topic.Spec, hasReaders bool) bool {
+	return len(t.Shards) > 1 && s.Priorities != nil && len(s.Priorities.Of) == 0 &&
+		(hasReaders || v.topics.ImportSource(t) != "") && v.store.AllHaveRevision(revision.QuorumGrowth)
 }
 
 // adoptedPolicy returns the ack policy that replaces the default one of an adopting declaration.

@@ -75,6 +75,27 @@ func TestAdoptedQueueObeysItsArguments(t *testing.T) {
 	}
 }
 
+func TestAQuorumQueueKeepsThePartitionsOfATopicThatIsRead(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.readerAt(0)
+	for name, c := range map[string]struct {
+		partitions    int
+		args          []any
+		hasPriorities bool
+	}{
+		"keyed": {3, []any{argType, "quorum"}, false}, "single": {1, []any{argType, "quorum"}, true},
+		"ranked": {3, []any{"x-max-priority", 2}, true},
+	} {
+		s.createAs(topic.ImplicitKafka, name, c.partitions)
+		s.declare(name, c.args...)
+		s.declare(name, c.args...)
+		if now := s.find(name).Topic(); (now.Priorities != nil) != c.hasPriorities || len(now.Shards) < c.partitions {
+			t.Errorf("%s has %d partitions, and the priorities %v", name, len(now.Shards), now.Priorities)
+		}
+	}
+}
+
 func TestAdoptionKeepsReaders(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
