@@ -9,7 +9,10 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -202,9 +205,44 @@ func (g *group) read(s *kafkaSide, n int) {
 // readAndStop is read, and then waits for the line that lets the group move.
 func (g *group) readAndStop(s *kafkaSide, n int, follower *command) {
 	g.t.Helper()
-	line := fmt.Sprintf("group %q has no members, and can start on either side", g.name)
 	g.read(s, n)
-	follower.awaitMore(line, follower.count(line))
+	follower.awaitMore(g.readyLine(), follower.count(g.readyLine()))
+}
+
+func (g *group) readyLine() string {
+	return fmt.Sprintf("group %q has no members, and can start on either side", g.name)
+}
+
+// commit sets the group's offset in the first partition, as an operator would.
+func (g *group) commit(s *kafkaSide, offset int64) {
+	g.t.Helper()
+	var at kadm.Offsets
+	at.AddOffset(g.topic, 0, offset, -1)
+	must(g.t, s.CommitAllOffsets(g.t.Context(), g.name, at))
+}
+
+// commitInTransaction is commit, but takes effect when its result is called.
+func (g *group) commitInTransaction(s *kafkaSide, offset int64) (end func()) {
+	g.t.Helper()
+	ctx, c := g.t.Context(), s.client(kgo.TransactionalID(g.name), kgo.TransactionTimeout(5*time.Minute), kgo.MaxVersions(kversion.V3_6_0()))
+	id, epoch, err := c.ProducerID(ctx)
+	must(g.t, err)
+	added, err := (&kmsg.AddOffsetsToTxnRequest{TransactionalID: g.name, ProducerID: id, ProducerEpoch: epoch, Group: g.name}).RequestWith(ctx, c)
+	must(g.t, err)
+	must(g.t, kerr.ErrorForCode(added.ErrorCode))
+	sent, err := (&kmsg.TxnOffsetCommitRequest{
+		TransactionalID: g.name, ProducerID: id, ProducerEpoch: epoch, Group: g.name, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+			Topic: g.topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}},
+		}},
+	}).RequestWith(ctx, c)
+	must(g.t, err)
+	must(g.t, kerr.ErrorForCode(sent.Topics[0].Partitions[0].ErrorCode))
+	return func() {
+		ended, err := (&kmsg.EndTxnRequest{TransactionalID: g.name, ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(ctx, c)
+		must(g.t, err)
+		must(g.t, kerr.ErrorForCode(ended.ErrorCode))
+	}
 }
 
 // readRest reads what the group has not seen, which never ends if it has skipped a record.

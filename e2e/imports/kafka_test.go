@@ -1,18 +1,22 @@
 package imports_test
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/record"
 )
 
 func TestRecordsAndGroupsFlowBack(t *testing.T) {
@@ -22,7 +26,7 @@ func TestRecordsAndGroupsFlowBack(t *testing.T) {
 
 // playScenes gives each scene a topic of its own on the same two brokers.
 func playScenes(t *testing.T, old string) {
-	b := harness.Start(t, harness.Options{Env: quickGroups})
+	b := harness.Start(t, harness.Options{Env: append([]string{"POLYLOG_RETENTION_INTERVAL=1s"}, quickGroups...)})
 	for _, scene := range []struct {
 		topic      string
 		partitions int32
@@ -31,6 +35,10 @@ func playScenes(t *testing.T, old string) {
 		{"returns", 2, producersAndGroupsMoveAndReturn}, {"holes", 1, groupsAreTranslatedAcrossHoles},
 		{"foreign", 1, foreignRecordsAreNamedAndPassed}, {"emptied", 1, removedRecordsAreNotSentAgain},
 		{"refused", 1, refusedRecordsWait}, {"rewound", 1, aResetAtTheOldBrokerStays},
+		{"keyless", 1, keylessRecordsPassIntoACompactedTopic}, {"settled", 1, deletingPoliciesAreNamed},
+		{"pending", 1, aGroupIsReadyOnlyAfterItsTransaction}, {"replayed", 1, aNewCopyTellsOfAnUndoneReset},
+		{"narrow", 1, aLeftTopicStaysInSight}, {"purged", 1, removedTombstonesAreNamed},
+		{"rewritten", 1, aRewrittenSourceIsNamed}, {"unsent", 1, reopenNamesWhatHasNotFlowedBack},
 	} {
 		t.Run(scene.topic, func(t *testing.T) {
 			t.Parallel()
@@ -170,14 +178,112 @@ func refusedRecordsWait(m *move) {
 	follower.signal(os.Interrupt).ends(0)
 }
 
+func keylessRecordsPassIntoACompactedTopic(m *move) {
+	m.finish()
+	m.there.set("cleanup.policy", "compact")
+	m.here.write(6)
+	follower := m.follow()
+	m.there.awaitEnd(6)
+	follower.signal(os.Interrupt).ends(0)
+}
+
+func deletingPoliciesAreNamed(m *move) {
+	m.finish()
+	m.here.set("ack.policy", "until-read")
+	m.follow().says("set ack.policy=retain")
+}
+
+func aGroupIsReadyOnlyAfterItsTransaction(m *move) {
+	g, last := m.newGroup("g"), m.newGroup("z") // a round announces its groups by name
+	m.there.write(10)
+	g.commit(m.there, 1)
+	last.commit(m.there, 1)
+	for i, s := range []*kafkaSide{m.there, m.here} {
+		end := g.commitInTransaction(s, int64(3+i))
+		follower := m.follow().says(last.readyLine())
+		if follower.count(g.readyLine()) > 0 {
+			m.t.Fatal("the group is announced while its offsets are in a transaction")
+		}
+		end()
+		follower.says(g.readyLine()).stop()
+	}
+
+	_, err := m.here.CreateTopic(m.t.Context(), 1, 1, nil, m.topic+"-new")
+	must(m.t, err)
+	var start kadm.Offsets
+	start.AddOffset(m.topic+"-new", 0, 0, -1)
+	must(m.t, m.here.CommitAllOffsets(m.t.Context(), g.name, start))
+	m.follow().says("can start only here, because the source does not get these of its topics: pending-new")
+}
+
+func aNewCopyTellsOfAnUndoneReset(m *move) {
+	g := m.newGroup("g")
+	m.there.write(10)
+	g.commit(m.there, 10)
+	m.follow().says(g.readyLine()).stop()
+	g.commit(m.there, 2)
+	m.follow().says("goes on at the source at offset 10 of partition 0 of topic 'replayed' instead of 2")
+}
+
+func aLeftTopicStaysInSight(m *move) {
+	_, err := m.here.CreateTopic(m.t.Context(), 2, 1, nil, m.topic)
+	must(m.t, err)
+	address, err := harness.FreeAddress()
+	must(m.t, err)
+	m.importWith("-follow -back -metrics " + address).says("not imported: topic 'narrow'")
+	awaitPage(m.t, address+"/metrics", `polylog_import_conflicts{vhost="/"} 1`)
+}
+
+func removedTombstonesAreNamed(m *move) {
+	m.there.set("cleanup.policy", "compact")
+	m.finish()
+	m.here.set("delete.retention.ms", "1")
+	m.here.set("segment.ms", "1")
+	m.here.send(m.here.client(), &kgo.Record{Key: []byte("deleted")}, &kgo.Record{Key: []byte("kept"), Value: []byte("1")})
+	await(m.t, "the tombstone goes", func() error {
+		if m.here.read(1)[0].Value == nil {
+			return errors.New("it is still there")
+		}
+		return nil
+	})
+	m.follow().says("keys that were deleted there may live on").signal(os.Interrupt).ends(1, "left: the way back of partition 0")
+}
+
+// The node gets a record that the old broker lacks, as if that had lost it.
+func aRewrittenSourceIsNamed(m *move) {
+	m.there.write(3)
+	m.importWith("").ends(0)
+	b := record.NewBuilder()
+	b.SetBaseOffset(3)
+	b.Append(time.Now().UnixMilli(), nil, []byte("lost"), nil)
+	batch, err := b.AppendTo(nil)
+	must(m.t, err)
+	body := fmt.Appendf(nil, "[{\"topic\":%q,\"from\":3,\"to\":4,\"bytes\":%d}]\n%s", m.topic, len(batch), batch)
+	res, err := http.Post("http://guest:guest@"+m.http+"/api/polylog/imports/%2F/records", "application/octet-stream", bytes.NewReader(body))
+	must(m.t, err)
+	if res.Body.Close(); res.StatusCode != http.StatusNoContent {
+		m.t.Fatal(res.Status)
+	}
+	m.there.write(3)
+	m.importWith("-finish").ends(1, "has another record at offset 3 at the source")
+}
+
+func reopenNamesWhatHasNotFlowedBack(m *move) {
+	m.finish()
+	m.here.transact(1, 2)
+	follower := m.follow()
+	m.there.awaitEnd(2)
+	follower.stop()
+	m.here.write(3)
+	m.reopen().ends(1, "do not delete it yet")
+}
+
 func aResetAtTheOldBrokerStays(m *move) {
 	g := m.newGroup("g")
 	m.there.write(10)
 	follower := m.follow()
 	g.readAndStop(m.there, 10, follower)
-	var start kadm.Offsets
-	start.AddOffset(m.topic, 0, 2, -1)
-	must(m.t, m.there.CommitAllOffsets(m.t.Context(), g.name, start))
+	g.commit(m.there, 2)
 	follower.says("it is further here than at the source")
 	offsets, err := m.there.FetchOffsets(m.t.Context(), g.name)
 	if o, _ := offsets.Lookup(m.topic, 0); err != nil || o.At != 2 {

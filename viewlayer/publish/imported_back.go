@@ -110,6 +110,7 @@ func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (w
 	s, flowing := topics.Store(), 0
 	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}, MakesRoom: true}
 	var obstacle string
+	var unsent int64
 	for i, sh := range t.Shards {
 		next, err := s.Next(sh) // before the keys, which an import may move on meanwhile
 		if err != nil {
@@ -125,7 +126,7 @@ func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (w
 		if reason := p.whyUnequal(s, sh, next); reason != "" {
 			obstacle = fmt.Sprintf("partition %d %s", i, reason)
 		}
-		flowing, waiting = flowing+1, waiting+next-p.Equal
+		flowing, waiting, unsent = flowing+1, waiting+next-p.Equal, unsent+next-p.Here
 		txn.If = append(txn.If, logstore.NextIs(sh, next))
 		txn.Do = append(txn.Do, logstore.Put(t.ImportKey(i), binary.AppendUvarint(nil, uint64(next))), logstore.Remove(backKey(t, i)))
 	}
@@ -141,6 +142,9 @@ func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (w
 			if err := topics.EndImport(ctx, t); err != nil {
 				return 0, false, err
 			}
+		}
+		if unsent > 0 {
+			obstacle += fmt.Sprintf("; do not delete it yet, because %d offsets have not flowed back", unsent)
 		}
 		return 0, false, &topic.ImportError{Name: t.Name, Reason: "cannot be imported again: " + obstacle}
 	case !t.Importing: // writers that are under way still append, so this step is never the last

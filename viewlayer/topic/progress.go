@@ -32,6 +32,12 @@ type progress struct {
 	arrivals   timeline // for an adoption (arrivals.go); left out if empty, as earlier releases do
 }
 
+// TombstonesFrom returns the offset below which compaction has removed a partition's tombstones.
+func TombstonesFrom(s *logstore.Store, sh logstore.Shard) int64 {
+	stored, _ := s.Get(progressKey(sh))
+	return decodeProgress(stored).purged
+}
+
 // encode returns nil if there is nothing to remember.
 func (p *progress) encode() []byte {
 	if p.active == 0 && p.activeSince == 0 && len(p.retention)+len(p.arrivals) == 0 {

@@ -4,7 +4,9 @@ package importapi
 
 import (
 	"fmt"
+	"hash/crc32"
 
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -42,7 +44,7 @@ type State struct {
 	Back []*Position `json:"back,omitempty"`
 	// Heads are the present ends of a finished topic, whose Ends stay those of the import.
 	Heads   []int64 `json:"heads,omitempty"`
-	Deletes bool    `json:"deletes,omitempty"` // an acknowledgement deletes its record
+	Deletes bool    `json:"deletes,omitempty"` // an acknowledgement can delete its record
 }
 
 // Piece is a run of offsets in one partition. The body of the route records is one line with a JSON
@@ -53,6 +55,23 @@ type Piece struct {
 	From      int64  `json:"from"`
 	To        int64  `json:"to"`
 	Bytes     int    `json:"bytes"`
+	// Before is the Checksum of the source's record at From-1, if the import has looked at it.
+	Before *uint32 `json:"before,omitempty"`
+}
+
+// Checksum returns that of the value at an offset, or nil if the batches have no such record.
+func Checksum(batches []record.Batch, offset int64) *uint32 {
+	for _, b := range batches {
+		if b.Control() || offset < b.BaseOffset() || offset > b.LastOffset() {
+			continue
+		}
+		for it := b.Iter(new(record.Scratch)); it.Next(); {
+			if it.Offset() == offset {
+				return new(crc32.ChecksumIEEE(it.Record().Value))
+			}
+		}
+	}
+	return nil
 }
 
 // Offsets are what a group has committed in one topic.

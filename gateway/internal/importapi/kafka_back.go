@@ -34,7 +34,9 @@ type BackPiece struct {
 	To      int64  `json:"to"`
 	Batches []byte `json:"batches,omitempty"` // the first may begin before the offset
 	Error   string `json:"error,omitempty"`
-	IsOver  bool   `json:"over,omitempty"` // the topic was reopened, so the Position is void
+	// Purged counts the first offsets, among which compaction has removed any tombstones.
+	Purged int64 `json:"purged,omitempty"`
+	IsOver bool  `json:"over,omitempty"` // the topic was reopened, so the Position is void
 }
 
 // Group is a consumer group of the node, with its offsets in the topics that were imported. The
@@ -43,6 +45,10 @@ type Group struct {
 	Name    string    `json:"name"`
 	Members int       `json:"members"`
 	Topics  []Offsets `json:"topics"`
+	// IsPending says that an open transaction may yet move its offsets.
+	IsPending bool `json:"pending,omitempty"`
+	// OnlyHere has the topics that it reads, and that were not imported.
+	OnlyHere []string `json:"only_here,omitempty"`
 }
 
 // Reopen asks for a step towards importing a finished topic again. The answer is a Reopened.

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/importmetrics"
 )
 
@@ -105,6 +106,12 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 	for again := true; again; again = k.Follow && err == nil {
 		err = k.withOthers(ctx, func() error {
 			err := k.round(ctx)
+			if err != nil {
+				k.forgetLastRecords()
+			}
+			if err != nil && k.Back {
+				_ = k.readStates(ctx) // what waits here goes on growing while the source is away
+			}
 			k.publishFigures(err)
 			if k.Back && ctx.Err() == nil {
 				k.report(ctx, err)
@@ -176,8 +183,8 @@ func (k *Kafka) round(ctx context.Context) error {
 		return err
 	}
 	var until time.Time
-	if k.Follow { // a large cluster is asked less often
-		until = time.Now().Add(max(roundTime, 5*time.Since(began)))
+	if k.Follow {
+		until = time.Now().Add(copyTime(time.Since(began)))
 	}
 	if err := k.copyBothWays(ctx, until); err != nil {
 		return err
@@ -197,6 +204,12 @@ func (k *Kafka) round(ctx context.Context) error {
 		return err
 	}
 	return pause(ctx, time.Until(until))
+}
+
+// copyTime returns for how long a round copies after a survey, so that a large cluster is asked
+// less often. A survey is also slow while a side restarts, and that must not silence the reports.
+func copyTime(survey time.Duration) time.Duration {
+	return min(max(roundTime, 5*survey), importapi.ReportEvery)
 }
 
 // copyBothWays lets neither direction end the other's work, so a full side can still be read.

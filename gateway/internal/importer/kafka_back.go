@@ -211,7 +211,7 @@ func (k *Kafka) stepBack(ctx context.Context, led []*kafkaPartition, wait time.D
 			p.back.retry = p.served.Add(refusedPause)
 		} else if piece.Error != "" {
 			k.hold(ctx, p, lastingf("reading %v here: %s", p, piece.Error))
-		} else if !p.back.isFresh(freshTime/5) || piece.Removed > 0 {
+		} else if !p.back.isFresh(freshTime/5) || piece.Removed+piece.Purged > 0 {
 			stale = append(stale, p)
 		}
 	}
@@ -226,7 +226,11 @@ func (k *Kafka) stepBack(ctx context.Context, led []*kafkaPartition, wait time.D
 			k.leave(fmt.Sprintf("the way back of %v", p),
 				fmt.Errorf("the offsets %d to %d were removed here before they could flow back", from, from+piece.Removed-1))
 		}
-		switch batch, err := p.back.nextBatch(piece.Batches, p.topic.batchBytes()); {
+		if piece.Purged > 0 {
+			k.leave(fmt.Sprintf("the way back of %v", p), fmt.Errorf("the offsets %d to %d have waited for longer than delete.retention.ms, "+
+				"so keys that were deleted there may live on at the source", from, from+piece.Purged-1))
+		}
+		switch batch, err := p.back.nextBatch(piece.Batches, p.topic); {
 		case err != nil:
 			k.hold(ctx, p, lastingf("reading %v here: %v", p, err))
 		case batch == nil:
@@ -249,8 +253,8 @@ func (t *kafkaTopic) batchBytes() int {
 // nextBatch builds the batch that continues Kafka's log, or returns nil if there is no record. Only
 // a batch of one record exceeds the limit. The codec is one that the producers have used, because
 // the consumers may know no other.
-func (b *wayBack) nextBatch(raw []byte, limit int) ([]byte, error) {
-	out := record.NewBuilder()
+func (b *wayBack) nextBatch(raw []byte, t *kafkaTopic) ([]byte, error) {
+	out, limit := record.NewBuilder(), t.batchBytes()
 	out.SetProducer(b.Producer, 0, int32(b.Sequence))
 	var codec record.Codec
 	var scratch record.Scratch
@@ -274,6 +278,9 @@ func (b *wayBack) nextBatch(raw []byte, limit int) ([]byte, error) {
 			// An application may have copied the header from another record, and it must not mislead.
 			if _, hasOne := offsetInHeader(headers); hasOne || it.Offset() != b.impliedOffset(b.There+n, b.Sequence+n) {
 				headers = append(headers, record.RecordHeader{Key: []byte(offsetHeader), Value: strconv.AppendInt(nil, it.Offset(), 10)})
+			}
+			if r.Key == nil && t.isCompacted { // Kafka would refuse it for good, and all behind it would wait
+				r.Key = []byte{}
 			}
 			out.Append(it.Timestamp(), r.Key, r.Value, headers)
 			if isFull = out.Size() > limit; isFull && n > 0 {
@@ -362,6 +369,8 @@ func withProduceAdvice(err error) error {
 		return fmt.Errorf("%w The user needs the right Write", err)
 	case errors.Is(err, kerr.MessageTooLarge):
 		return fmt.Errorf("%w Raise max.message.bytes of the topic there", err)
+	case errors.Is(err, kerr.InvalidTimestamp):
+		return fmt.Errorf("%w Raise message.timestamp.after.max.ms and message.timestamp.before.max.ms of the topic there", err)
 	}
 	return err
 }

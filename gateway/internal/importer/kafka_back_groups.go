@@ -25,6 +25,7 @@ type groupHere struct {
 	// settled has the offsets here that the source was seen to have reached. If it has lower ones
 	// later, an operator has reset or deleted the group there, and the command does not undo that.
 	settled   map[topicPartition]int64
+	hasRun    bool   // this process has seen it with members here
 	isAhead   bool   // the source is still to get some of its offsets
 	isUnequal bool   // the source lacks some of its offsets, for whatever reason
 	onBoth    int    // the rounds in a row in which it had members on both sides
@@ -112,7 +113,7 @@ func (k *Kafka) readGroupsHere(ctx context.Context) error {
 	for _, in := range listed {
 		if k.Groups.matches(in.Name) && !k.isLeft(groupObject(in.Name)) {
 			h := cmp.Or(k.groupsHere[in.Name], &groupHere{settled: map[topicPartition]int64{}})
-			h.Group, present[in.Name] = in, h
+			h.Group, h.hasRun, present[in.Name] = in, h.hasRun || in.Members > 0, h
 		}
 	}
 	k.groupsHere = present
@@ -206,6 +207,11 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 			if err == nil && exact && pair.there > at && pair.here > reached {
 				offsets.Add(kadm.Offset{Topic: p.topic.name, Partition: p.index, At: pair.there, LeaderEpoch: -1, Metadata: o.Metadata})
 				pairs[p.key()] = pair
+				// The offset here may be one that an earlier process has copied before a reset.
+				if _, isKnown := h.settled[p.key()]; found && !isKnown && !h.hasRun {
+					k.warnOnce("group %q is further here, and goes on at the source at offset %d of %v instead of %d; "+
+						"to repeat a replay, reset it on both sides, here first", h.Name, pair.there, p, at)
+				}
 			}
 		}
 	}

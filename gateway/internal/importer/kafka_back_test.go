@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kfake"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
@@ -40,5 +41,12 @@ func TestAFrozenCopyWritesNothingOverANewConnection(t *testing.T) {
 		if end, _ := ends.Lookup("orders", 0); err != nil || end.Offset != int64(want) {
 			t.Fatalf("%v after its look, the copy has written %d records (%v, %v)", age, end.Offset, refusal, err)
 		}
+	}
+}
+
+func TestAFrozenSurveyMakesNoReportLate(t *testing.T) {
+	t.Parallel()
+	if quick, frozen := copyTime(time.Millisecond), copyTime(time.Hour); quick != roundTime || frozen > importapi.ReportLate/2 {
+		t.Errorf("a round copies for %v, and for %v after a freeze", quick, frozen)
 	}
 }

@@ -20,6 +20,7 @@ type kafkaGroup struct {
 	active    bool // it has members there
 	committed kadm.OffsetResponses
 	written   map[string][]importapi.Offset // what the node has got, by topic
+	refused   map[string][]importapi.Offset // what it has last refused
 	announced bool                          // the operator was told that the group may move
 	refusal   string                        // the reason of which the operator was warned, while it lasts
 	// translated has the last offsets that took a search, in the partitions that flow back.
@@ -39,7 +40,7 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 	maps.DeleteFunc(k.groups, func(name string, _ *kafkaGroup) bool {
 		return listed[name].Group != name || k.isLeft(groupObject(name))
 	})
-	var names []string
+	var active, idle []string
 	for name, g := range listed {
 		switch {
 		case !k.Groups.matches(name), k.isLeft(groupObject(name)):
@@ -50,11 +51,25 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 				k.warnOnce("group %q uses the protocol streams, which is not supported; start it here with group.protocol=classic", name)
 			}
 			if k.groups[name] == nil {
-				k.groups[name] = &kafkaGroup{written: map[string][]importapi.Offset{}, translated: map[topicPartition]offsetPair{}}
+				k.groups[name] = &kafkaGroup{
+					written: map[string][]importapi.Offset{}, refused: map[string][]importapi.Offset{}, translated: map[topicPartition]offsetPair{},
+				}
 			}
-			k.groups[name].active, names = g.State != "Empty" && g.State != "", append(names, name)
+			if k.groups[name].active = g.State != "Empty" && g.State != ""; k.groups[name].active {
+				active = append(active, name)
+			} else {
+				idle = append(idle, name)
+			}
 		}
 	}
+	if err := k.readOffsets(ctx, active); err != nil {
+		return err
+	}
+	// An offset that an open transaction may yet move comes as an error, so its group is not ready.
+	return k.readOffsets(kadm.RequireStable(ctx), idle)
+}
+
+func (k *Kafka) readOffsets(ctx context.Context, names []string) error {
 	for some := range slices.Chunk(names, groupsPerCall) {
 		fetched := k.admin.FetchManyOffsets(ctx, some...)
 		for _, name := range some {
@@ -176,7 +191,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			all, exact := k.offsetsOf(name)
 			mayMove[name] = exact && len(all) > 0 && !g.active
 			if h := k.groupsHere[name]; h != nil {
-				mayMove[name] = mayMove[name] && h.Members == 0 && !h.isUnequal
+				mayMove[name] = mayMove[name] && h.Members == 0 && !h.isUnequal && !h.IsPending
 				if h.Members > 0 || h.isAhead { // the node would refuse, and that needs no warning
 					continue
 				}
@@ -204,6 +219,8 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			delete(g.written, in.Topic)
 			if reason != importapi.HasMembers && reason != importapi.IsFurther {
 				k.leave(groupObject(in.Group), errors.New(reason))
+			} else if k.Back && k.Follow && !slices.Equal(in.Offsets, g.refused[in.Topic]) {
+				g.refused[in.Topic] = in.Offsets // a second copy may have stored newer ones meanwhile
 			} else if g.refusal != reason {
 				g.refusal = reason
 				k.Warn(fmt.Sprintf("the offsets of group %q are not copied: %s", in.Group, reason))
@@ -211,10 +228,8 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		}
 		for _, name := range names {
 			g := k.groups[name]
-			if k.Back && mayMove[name] && !g.announced {
-				k.sayf("group %q has no members, and can start on either side", name)
-			} else if k.Follow && mayMove[name] && !g.announced {
-				k.sayf("group %q has no members at the source, and its offsets are here", name)
+			if mayMove[name] && !g.announced {
+				k.announce(name)
 			}
 			g.announced = mayMove[name]
 			if refusals[name] == "" {
@@ -223,4 +238,16 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// announce tells the operator where a group can start.
+func (k *Kafka) announce(name string) {
+	switch h := k.groupsHere[name]; {
+	case h != nil && len(h.OnlyHere) > 0:
+		k.sayf("group %q has no members, and can start only here, because the source does not get these of its topics: %s", name, someOf(h.OnlyHere))
+	case k.Back:
+		k.sayf("group %q has no members, and can start on either side", name)
+	case k.Follow:
+		k.sayf("group %q has no members at the source, and its offsets are here", name)
+	}
 }

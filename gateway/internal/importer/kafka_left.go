@@ -5,11 +5,34 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
 func topicObject(name string) string { return fmt.Sprintf("topic '%s'", name) }
 func groupObject(name string) string { return fmt.Sprintf("group %q", name) }
+
+// leftRows returns the topics and groups that are left, so that the status and the metrics show
+// them although nothing of them crosses.
+func (k *Kafka) leftRows() (rows []importapi.Row) {
+	k.leftMu.Lock()
+	defer k.leftMu.Unlock()
+	for _, object := range slices.Sorted(maps.Keys(k.left)) {
+		kind, quoted, _ := strings.Cut(object, " ")
+		row := importapi.Row{Kind: kind, Name: strings.Trim(quoted, "'"), Trouble: k.left[object].Error()}
+		if kind == "group" {
+			row.Name, _ = strconv.Unquote(quoted) // groupObject has quoted it
+		}
+		if kind == "group" || kind == "topic" {
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
 
 // topicError is the failure of one topic in a step that serves all topics.
 type topicError struct {

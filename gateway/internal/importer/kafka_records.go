@@ -125,7 +125,7 @@ func (k *Kafka) fetch(ctx context.Context, led []*kafkaPartition, maxBytes int32
 		if p.next < p.start && p.start == p.stable { // the source has removed all records
 			s.add(p, nil, p.start)
 		} else {
-			asked.addFetch(req, p, p.from())
+			asked.addFetch(req, p, p.fetchFrom())
 		}
 	}
 	if len(asked) == 0 {
@@ -203,6 +203,7 @@ func (s *shipment) take(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition)
 	if err := kerr.ErrorForCode(in.ErrorCode); err != nil {
 		return fromKafka(err, "fetching %v", p)
 	}
+	p.noteLast(in)
 	batches, next, err := committed(in, p.from())
 	if errors.Is(err, record.ErrMagic) {
 		return lastingf("%v has records in the format before Kafka 0.11, which cannot be imported: %v", p, err)
@@ -218,6 +219,9 @@ func (s *shipment) take(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition)
 
 func (s *shipment) add(p *kafkaPartition, batches []record.Batch, next int64) {
 	piece := importapi.Piece{Topic: p.topic.wish.Name, Partition: int(p.index), From: p.next, To: next}
+	if p.last.offset == p.next-1 {
+		piece.Before = p.last.checksum
+	}
 	var raw [][]byte
 	for _, b := range batches {
 		raw, piece.Bytes = append(raw, b.Bytes()), piece.Bytes+b.Len()

@@ -95,7 +95,17 @@ func (k *Kafka) newReport(failure error) importapi.Report {
 		topics[name] = &importapi.Row{Kind: "topic", Name: name, Trouble: rest.why.Error()}
 	}
 	var groups []importapi.Row
+	for _, row := range k.leftRows() {
+		if row.Kind == "group" {
+			groups = append(groups, row)
+		} else if t := topics[row.Name]; t == nil {
+			topics[row.Name] = &row
+		}
+	}
 	for _, name := range k.groupsOfTopics() {
+		if k.isLeft(groupObject(name)) {
+			continue
+		}
 		row, reads := importapi.Row{Kind: "group", Name: name}, map[string]bool{}
 		if g := k.groups[name]; g != nil {
 			for t := range g.committed {

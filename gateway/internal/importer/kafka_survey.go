@@ -32,6 +32,7 @@ type kafkaTopic struct {
 	state      importapi.State
 
 	messageBytes int          // the source's limit for a batch; 0 if it is not known
+	isCompacted  bool         // at the source
 	notBegun     error        // why some partitions have no position for the way back
 	warned       atomic.Int64 // when warnOfWait last did, in Unix seconds
 }
@@ -45,6 +46,7 @@ type kafkaPartition struct {
 	served             time.Time // when a fetch last brought something
 	back               *wayBack  // nil unless the partition flows back, by whichever process
 	sentBack           int64     // offsets, while this process was writing
+	last               lastRecord
 }
 
 func (p *kafkaPartition) String() string {
@@ -239,7 +241,7 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 		}
 		for _, p := range in.Partitions {
 			if p.Partition >= 0 && int(p.Partition) < len(t.partitions) {
-				t.partitions[p.Partition].leader = p.Leader
+				t.partitions[p.Partition].setLeader(p.Leader, p.LeaderEpoch)
 			}
 		}
 	}
@@ -315,6 +317,9 @@ func (k *Kafka) readSettings(ctx context.Context) error {
 		for _, c := range d.Configs {
 			if c.Name == topic.ConfigAckPolicy && c.Value != nil && *c.Value != topic.Retain.String() { // only a Polylog has it
 				k.leave("the queue of "+topicObject(t.name), errors.New("its records come as a plain topic, without their acknowledgements and bindings"))
+			}
+			if c.Name == topic.ConfigCleanupPolicy && c.Value != nil {
+				t.isCompacted = strings.Contains(*c.Value, "compact")
 			}
 			if c.Name == topic.ConfigMaxMessageBytes && c.Value != nil {
 				t.messageBytes, _ = strconv.Atoi(*c.Value)

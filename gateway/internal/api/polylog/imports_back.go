@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -48,7 +49,7 @@ func (c *call) addWayBack(s *importapi.State, t *topic.Topic) {
 			_, next, _ := c.Store.Bounds(sh) // a deleted topic has none
 			s.Heads = append(s.Heads, next)
 		}
-		s.Deletes = t.AckPolicy == topic.Delete
+		s.Deletes = t.AckPolicy != topic.Retain // until-read does not wait for the way back
 	}
 }
 
@@ -153,7 +154,9 @@ func (c *call) readPiece(t *topic.Topic, partition int, from int64, bytes int) (
 			to = it.Offset()
 		}
 	}
-	if !t.Compacts() {
+	if t.Compacts() {
+		piece.Purged = max(topic.TombstonesFrom(c.Store, sh)-from, 0)
+	} else {
 		piece.Removed = max(min(first, to)-from, 0)
 	}
 	return piece, err
@@ -184,16 +187,21 @@ func (c *call) listBackGroups() (any, error) {
 		g := importapi.Group{Name: s.Name, Members: len(s.Members)}
 		for _, b := range s.Offsets {
 			t, err := c.Topics.FindID(b.Topic)
-			if err != nil || b.Offset < 0 || c.Topics.ImportSource(t) == "" || c.Principal.Allow(access.Read, access.Topic(t)) != nil {
+			if err != nil || b.Offset < 0 || c.Principal.Allow(access.Read, access.Topic(t)) != nil {
+				continue
+			}
+			if c.Topics.ImportSource(t) == "" {
+				g.OnlyHere = append(g.OnlyHere, t.Name)
 				continue
 			}
 			if n := len(g.Topics); n == 0 || g.Topics[n-1].Topic != t.Name {
 				g.Topics = append(g.Topics, importapi.Offsets{Group: s.Name, Topic: t.Name})
+				g.IsPending = g.IsPending || c.Groups.HasPending(s.Name, t)
 			}
 			in := &g.Topics[len(g.Topics)-1]
 			in.Offsets = append(in.Offsets, importapi.Offset{Partition: b.Partition, Offset: b.Offset, Metadata: b.Metadata})
 		}
-		if g.Members > 0 || len(g.Topics) > 0 {
+		if g.OnlyHere = slices.Compact(g.OnlyHere); g.Members > 0 || len(g.Topics) > 0 {
 			groups = append(groups, g)
 		}
 	}
