@@ -198,6 +198,7 @@ func aGroupIsReadyOnlyAfterItsTransaction(m *move) {
 	m.there.write(10)
 	g.commit(m.there, 1)
 	last.commit(m.there, 1)
+	m.importWith("").ends(0)
 	for i, s := range []*kafkaSide{m.there, m.here} {
 		end := g.commitInTransaction(s, int64(3+i))
 		follower := m.follow().says(last.readyLine())
@@ -206,6 +207,12 @@ func aGroupIsReadyOnlyAfterItsTransaction(m *move) {
 		}
 		end()
 		follower.says(g.readyLine()).stop()
+		for _, side := range []*kafkaSide{m.there, m.here} {
+			offsets, err := side.FetchOffsets(m.t.Context(), g.name)
+			if o, _ := offsets.Lookup(m.topic, 0); err != nil || o.At != int64(3+i) {
+				m.t.Fatalf("the group is at offset %d, and its transaction has committed %d (%v)", o.At, 3+i, err)
+			}
+		}
 	}
 
 	_, err := m.here.CreateTopic(m.t.Context(), 1, 1, nil, m.topic+"-new")
@@ -271,6 +278,7 @@ func aRewrittenSourceIsNamed(m *move) {
 func reopenNamesWhatHasNotFlowedBack(m *move) {
 	m.finish()
 	m.here.transact(1, 2)
+	m.reopen().ends(1, "do not delete it yet")
 	follower := m.follow()
 	m.there.awaitEnd(2)
 	follower.stop()

@@ -118,7 +118,8 @@ func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (w
 		}
 		p := BackPositionOf(s, t, i)
 		if p == nil {
-			if next > ImportedEnd(s, t, i) {
+			if end := ImportedEnd(s, t, i); next > end {
+				unsent += next - end
 				obstacle = fmt.Sprintf("partition %d has records that must first flow back, by `polylog import kafka -follow -back`", i)
 			}
 			continue

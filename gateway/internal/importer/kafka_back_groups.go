@@ -146,6 +146,10 @@ func (k *Kafka) sendGroups(ctx context.Context) error {
 		} else if h.onBoth == 2 { // the two sides are read at different times, so one round proves nothing
 			k.Warn(fmt.Sprintf("group %q has members on both sides, and each side reads every record; stop one of them", h.Name))
 		}
+		if g != nil && g.isPending { // Kafka would keep this commit, and drop the transaction's
+			h.isUnequal = true
+			return nil
+		}
 		offsets, pairs := k.offsetsToSend(ctx, g, h)
 		h.refusal = ""
 		if len(offsets) == 0 {

@@ -18,6 +18,7 @@ import (
 // kafkaGroup is a consumer group of the source.
 type kafkaGroup struct {
 	active    bool // it has members there
+	isPending bool // an open transaction there may yet move its offsets
 	committed kadm.OffsetResponses
 	written   map[string][]importapi.Offset // what the node has got, by topic
 	refused   map[string][]importapi.Offset // what it has last refused
@@ -40,7 +41,7 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 	maps.DeleteFunc(k.groups, func(name string, _ *kafkaGroup) bool {
 		return listed[name].Group != name || k.isLeft(groupObject(name))
 	})
-	var active, idle []string
+	var idle, rest []string
 	for name, g := range listed {
 		switch {
 		case !k.Groups.matches(name), k.isLeft(groupObject(name)):
@@ -55,18 +56,28 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 					written: map[string][]importapi.Offset{}, refused: map[string][]importapi.Offset{}, translated: map[topicPartition]offsetPair{},
 				}
 			}
-			if k.groups[name].active = g.State != "Empty" && g.State != ""; k.groups[name].active {
-				active = append(active, name)
-			} else {
+			if k.groups[name].active = g.State != "Empty" && g.State != ""; !k.groups[name].active {
 				idle = append(idle, name)
 			}
 		}
 	}
-	if err := k.readOffsets(ctx, active); err != nil {
+	// An offset that an open transaction may yet move comes as an error, and is then read as it is.
+	if err := k.readOffsets(kadm.RequireStable(ctx), idle); err != nil {
 		return err
 	}
-	// An offset that an open transaction may yet move comes as an error, so its group is not ready.
-	return k.readOffsets(kadm.RequireStable(ctx), idle)
+	for name, g := range k.groups {
+		g.isPending = false
+		g.committed.Each(func(o kadm.OffsetResponse) {
+			g.isPending = g.isPending || errors.Is(o.Err, kerr.UnstableOffsetCommit)
+		})
+		if g.isPending && !k.Follow {
+			k.warnOnce("group %q has offsets in an open transaction at the source; copy again when that has ended", name)
+		}
+		if g.active || g.isPending {
+			rest = append(rest, name)
+		}
+	}
+	return k.readOffsets(ctx, rest)
 }
 
 func (k *Kafka) readOffsets(ctx context.Context, names []string) error {
@@ -189,7 +200,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		for _, name := range names {
 			g := k.groups[name]
 			all, exact := k.offsetsOf(name)
-			mayMove[name] = exact && len(all) > 0 && !g.active
+			mayMove[name] = exact && len(all) > 0 && !g.active && !g.isPending
 			if h := k.groupsHere[name]; h != nil {
 				mayMove[name] = mayMove[name] && h.Members == 0 && !h.isUnequal && !h.IsPending
 				if h.Members > 0 || h.isAhead { // the node would refuse, and that needs no warning

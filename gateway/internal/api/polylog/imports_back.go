@@ -176,7 +176,7 @@ func (c *call) storeBackPositions() (any, error) {
 	})
 }
 
-// listBackGroups lists the groups that have members, or offsets in an imported topic.
+// listBackGroups lists the groups that have members or offsets.
 func (c *call) listBackGroups() (any, error) {
 	all, err := c.Groups.Summaries(c.Vhost)
 	groups := []importapi.Group{}
@@ -201,7 +201,7 @@ func (c *call) listBackGroups() (any, error) {
 			in := &g.Topics[len(g.Topics)-1]
 			in.Offsets = append(in.Offsets, importapi.Offset{Partition: b.Partition, Offset: b.Offset, Metadata: b.Metadata})
 		}
-		if g.OnlyHere = slices.Compact(g.OnlyHere); g.Members > 0 || len(g.Topics) > 0 {
+		if g.OnlyHere = slices.Compact(g.OnlyHere); g.Members > 0 || len(g.Topics)+len(g.OnlyHere) > 0 {
 			groups = append(groups, g)
 		}
 	}
