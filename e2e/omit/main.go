@@ -37,6 +37,7 @@ type options struct {
 	jobs     int
 	overlay  string
 	effort   time.Duration
+	list     bool
 }
 
 func main() {
@@ -47,6 +48,7 @@ func main() {
 	flag.IntVar(&o.jobs, "jobs", runtime.NumCPU(), "how many tests run at once")
 	flag.StringVar(&o.overlay, "overlay", "", "build on the overlay in this `file`, such as the simulation's")
 	flag.DurationVar(&o.effort, "effort", 20*time.Second, "the processor `time` for the tests of one site")
+	flag.BoolVar(&o.list, "list", false, "print the sites, and run no test")
 	flag.Parse()
 	if o.packages = flag.Args(); len(o.packages) == 0 || o.jobs < 1 || o.effort < time.Second {
 		fmt.Fprintln(os.Stderr, "usage: omit [FLAG]... PACKAGE...")
@@ -79,6 +81,12 @@ func run(ctx context.Context, o options, out io.Writer) error {
 		return errors.New("no sync and no condition matches")
 	}
 	t := trial{options: o, dir: dir, out: out}
+	if o.list {
+		for _, s := range sites {
+			t.say("%s", s.text)
+		}
+		return nil
+	}
 	if err := t.survey(ctx, strings.Fields(cmp.Or(o.tests, strings.Join(o.packages, " ")))); err != nil {
 		return err
 	}

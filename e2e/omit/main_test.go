@@ -56,3 +56,18 @@ ok        view/view.go:5: f.Sync(): TestWrite fails
 		t.Errorf("the error is %v, and the report:\n%s", err, &out)
 	}
 }
+
+func TestAListNamesTheSitesAndRunsNoTest(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.CopyFS(".", module); err != nil {
+		t.Fatal(err)
+	}
+	const want = `view/view.go:5: absent("holds")
+view/view.go:5: f.Sync()
+`
+	var out strings.Builder
+	err := run(t.Context(), options{packages: []string{"./view"}, only: "holds|Sync", list: true}, &out)
+	if out.String() != want || err != nil {
+		t.Errorf("the error is %v, and the list:\n%s", err, &out)
+	}
+}
