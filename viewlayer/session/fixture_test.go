@@ -28,6 +28,7 @@ type testCluster struct {
 	rules  []Rule
 	epoch  uint64 // of all nodes
 	bucket bucket.Bucket
+	fault  func(vfs.Op) error // of all disks; may be nil
 }
 
 // coldCache is the cache of a node with a bucket.
@@ -57,7 +58,7 @@ func (c *testCluster) start() {
 	epoch, newID := c.epoch, func() topic.ID { return topic.ID([]byte(rand.Text())) }
 	for i, n := range c.nodes {
 		store, err := logstore.Open(logstore.Options{
-			Dir: "log", FS: n.disk, SegmentBytes: 256 << 10, Sequencer: c.order, Bucket: c.bucket, RemoteCache: coldCache,
+			Dir: "log", FS: vfs.NewFault(n.disk, c.fault), SegmentBytes: 256 << 10, Sequencer: c.order, Bucket: c.bucket, RemoteCache: coldCache,
 		})
 		must(c.t, err)
 		synctest.Wait() // until it has followed the order
