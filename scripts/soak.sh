@@ -112,7 +112,7 @@ part() {
 	memory) go run ./e2e/growth -memory 512MiB && go test -count=1 -timeout 60m -run 'TestLargest|TestMemoryHolds' ./e2e ./e2e/growth ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
-	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./cluster ./viewlayer/... ./protocols/...' ./logstore ./cluster ./viewlayer/... ;;
+	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./logstore/vfs ./cluster ./viewlayer/... ./protocols/... ./e2e/sim' ./logstore ./logstore/bucket ./logstore/vfs ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
 	import) scripts/peers.sh rabbitmq kafka mosquitto && go test -count=1 -timeout 30m -p 1 -run 'TestReal.*MovesIn' ./e2e ./e2e/imports ;;

@@ -183,6 +183,7 @@ func (files) Sync(fd int) {
 	for _, own := range syncFile(fd) {
 		unix.Close(own)
 	}
+	noteSync(fd)
 }
 
 // syncFile returns the descriptors of the files that are no longer dirty.
