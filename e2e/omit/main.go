@@ -77,7 +77,7 @@ func run(ctx context.Context, o options, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if sites = slices.DeleteFunc(sites, func(s site) bool { return !only.MatchString(s.text) }); len(sites) == 0 {
+	if sites = slices.DeleteFunc(sites, func(s site) bool { return s.isExempt() || !only.MatchString(s.text) }); len(sites) == 0 {
 		return errors.New("no sync and no condition matches")
 	}
 	t := trial{options: o, dir: dir, out: out}

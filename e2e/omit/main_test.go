@@ -21,6 +21,10 @@ func Commit(present string, all ...Condition) *ConflictError {
 	return nil
 }
 `)},
+	"logstore/sequencer.go": {Data: []byte(`package logstore
+const nobodysKey = "-"
+var exempt, other = KeyAbsent(nobodysKey), KeyAbsent("nobody")
+`)},
 	"view/view.go": {Data: []byte(`package view
 import "example/logstore"
 func absent(key string) logstore.Condition { return logstore.KeyAbsent(key) }
@@ -62,11 +66,12 @@ func TestAListNamesTheSitesAndRunsNoTest(t *testing.T) {
 	if err := os.CopyFS(".", module); err != nil {
 		t.Fatal(err)
 	}
-	const want = `view/view.go:5: absent("holds")
+	const want = `logstore/sequencer.go:3: KeyAbsent("nobody")
+view/view.go:5: absent("holds")
 view/view.go:5: f.Sync()
 `
 	var out strings.Builder
-	err := run(t.Context(), options{packages: []string{"./view"}, only: "holds|Sync", list: true}, &out)
+	err := run(t.Context(), options{packages: []string{"./..."}, only: "nobody|holds|Sync", list: true}, &out)
 	if out.String() != want || err != nil {
 		t.Errorf("the error is %v, and the list:\n%s", err, &out)
 	}

@@ -17,6 +17,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -30,6 +31,19 @@ type site struct {
 
 // syncs are the names of the methods that wait for the disk.
 var syncs = []string{"Sync", "SyncDir", "AwaitDurable", "sync", "durable"}
+
+// exempt are the sites that no test can miss, each as its file and its code.
+var exempt = []string{
+	// This condition always holds. It only sends its transaction through the replicated log, as the
+	// one in its place does too.
+	"logstore/sequencer.go: KeyAbsent(nobodysKey)",
+}
+
+var lineNumber = regexp.MustCompile(`:\d+:`)
+
+func (s site) isExempt() bool {
+	return slices.Contains(exempt, lineNumber.ReplaceAllString(s.text, ":"))
+}
 
 const overlayFile = "overlay.json"
 
