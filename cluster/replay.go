@@ -56,7 +56,7 @@ func (s *Survivor) takeIn(ctx context.Context) error {
 	return errors.Join(r.await(ctx, store), store.Close())
 }
 
-// await returns when the log has everything on its disk.
+// await returns when the log has applied everything. Closing it then puts that on its disk.
 func (r *replay) await(ctx context.Context, s *logstore.Store) error {
 	for delivered := false; ; {
 		select {
@@ -71,7 +71,7 @@ func (r *replay) await(ctx context.Context, s *logstore.Store) error {
 		}
 		switch _, pending := s.Following(); {
 		case delivered && pending == 0:
-			return s.Sync(ctx)
+			return nil
 		case s.WaitsForRoom():
 			return errors.New("the disk is full: make room and run the command again")
 		}

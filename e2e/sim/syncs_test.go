@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -30,4 +31,13 @@ func TestAnObjectInADirectoryIsDurableBeforeAndAfterItGetsItsName(t *testing.T) 
 	must(0, d.Init(t.Context()))
 	ExpectSyncs(t, func() error { return d.Put(t.Context(), "objects/first", []byte("12345")) },
 		"mount: .polylog-bucket objects", "first.partial-*: 5 bytes", "objects: first")
+}
+
+// The file "restoring" keeps a part of the copy from being opened.
+func TestACopiedLogIsMarkedDurablyUntilItIsWhole(t *testing.T) {
+	simulated(t)
+	dir := newFolder(t, "root/log")
+	fill := func() error { return os.WriteFile(filepath.Join(dir, "copy"), nil, 0o600) }
+	ExpectSyncs(t, func() error { return logstore.RestoreCopy(dir, fill) },
+		"root: log", "restoring: 0 bytes", "log: lock restoring", "log: lock restoring", "log: copy lock")
 }

@@ -133,7 +133,7 @@ func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
 // writeMark puts the round into the bucket, and reads it back.
 func (o *Owner) writeMark(ctx context.Context, r round) error {
 	// A round that a power loss took back from the log would look like that of another copy.
-	if err := errors.Join(o.store.AwaitDurable(ctx), o.store.Sync(ctx)); err != nil {
+	if err := o.store.Sync(ctx); err != nil {
 		return err
 	}
 	if err := o.rewrite(ctx, markOf(o.opts.Cluster), seal(r.mark)); err != nil {
