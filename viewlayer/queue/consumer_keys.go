@@ -91,9 +91,10 @@ func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (r
 	}
 	v, t := q.v, q.latestRules().topic
 	r := registration{t: t, key: consumerKey(t.ID, v.epoch, v.serial.Add(1), v.node), exclusive: exclusive}
-	r.streams = priority == streamerPriority && !v.hasHadConsumer(t)
 	only := ofTopic(exclusivePrefix, t.ID)
 	for {
+		none, _ := v.noneCame(t.ID) // first, so that it guards what is read of the consumers
+		r.streams = priority == streamerPriority && !v.hasHadConsumer(t)
 		txn := logstore.Txn{
 			If:   []logstore.Condition{stillThere(t), logstore.KeyAbsent(only)},
 			Do:   []logstore.Op{logstore.Put(ofTopic(latestPrefix, t.ID), latestValue(r))},
@@ -103,11 +104,13 @@ func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (r
 			return r, err
 		}
 		if exclusive {
-			none, _ := v.noneCame(t.ID)
 			if q.rules().singleActive || v.countConsumers(t.ID) > 0 {
 				return r, &ExclusiveError{t.Namespace, t.Name}
 			}
-			txn.If, txn.Do = append(txn.If, none), append(txn.Do, logstore.Put(only, []byte(r.key)))
+			txn.Do = append(txn.Do, logstore.Put(only, []byte(r.key)))
+		}
+		if exclusive || r.streams {
+			txn.If = append(txn.If, none)
 		}
 		_, err := v.store.Commit(ctx, txn)
 		var conflict *logstore.ConflictError
