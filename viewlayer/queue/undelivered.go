@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"sync/atomic"
@@ -198,13 +197,12 @@ func (k *keeper) createQueue(ctx context.Context, namespace string) (*topic.Topi
 }
 
 // appendOrigins appends the operations that note which topics have messages in __undelivered. The
-// value differs each time, so that the removal of a key conflicts with a message that it has not
-// seen.
+// value differs each time and on each node, so that the removal of a key conflicts with a message
+// that it has not seen.
 func (p *post) appendOrigins(ops []logstore.Op) []logstore.Op {
 	for id, namespace := range p.origins {
 		if id != (topic.ID{}) {
-			value := binary.BigEndian.AppendUint64(nil, uint64(p.now)<<16+p.v.serial.Add(1))
-			ops = append(ops, logstore.Put(ofTopic(keptFromPrefix, id), append(value, namespace...)))
+			ops = append(ops, logstore.Put(ofTopic(keptFromPrefix, id), append(digest(p.v.uniqueValue()), namespace...)))
 		}
 	}
 	return ops
