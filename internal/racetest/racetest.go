@@ -28,6 +28,12 @@ type Race struct {
 	Slow   string // one step
 	Quick  string // overtakes it
 	After  string // shows the state, and repeats the background work that a conflict may cut short
+	// Ends, if set, is what the last step of After gives in every order. A race needs it if only the
+	// condition makes the serial order right.
+	Ends string
+	// OnlyFirst overtakes no later proposal. For one thing, a bubble of testing/synctest hangs at a
+	// proposal that is made under a sync.Mutex for which another goroutine waits.
+	OnlyFirst bool
 }
 
 // Steps are those of one node, by verb. A result is compared as it prints, but all errors are
@@ -55,7 +61,7 @@ func Run(t *testing.T, open Open, races ...Race) {
 			for quick := range strings.SplitSeq(r.Quick, " | ") {
 				t.Run(fmt.Sprintf("%s: %s against %s", r.Before, slow, quick), func(t *testing.T) {
 					t.Parallel()
-					Race{r.Before, slow, quick, r.After}.check(t, open)
+					Race{r.Before, slow, quick, r.After, r.Ends, r.OnlyFirst}.check(t, open)
 				})
 			}
 		}
@@ -76,7 +82,7 @@ func (r Race) check(t *testing.T, open Open) {
 		}
 		return serial[place]
 	}
-	for passed := 0; !t.Failed(); passed++ {
+	for passed := 0; !t.Failed() && (passed == 0 || !r.OnlyFirst); passed++ {
 		var wasHeld, hadEffect bool
 		got := r.play(t, open, func(p *pair) (slow string, results []string) {
 			_, before := p.store.Hash()
@@ -119,7 +125,11 @@ func (r Race) play(t *testing.T, open Open, race func(*pair) (slow string, quick
 			t.Fatalf("the steps before the race give %q", results)
 		}
 		slow, quick := race(p)
-		seen = fmt.Sprintf("slow %q, quick %q, after %q, %s", slow, quick, p.doAll(p.slow, split(r.After)), census(p.store))
+		after := p.doAll(p.slow, split(r.After))
+		seen = fmt.Sprintf("slow %q, quick %q, after %q, %s", slow, quick, after, census(p.store))
+		if r.Ends != "" && len(quick) > 0 && after[len(after)-1] != r.Ends {
+			t.Errorf("the last step does not give %q: %s", r.Ends, seen)
+		}
 	})
 	return seen
 }

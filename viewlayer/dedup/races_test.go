@@ -17,6 +17,11 @@ func TestOvertakenSweepsForgetNoID(t *testing.T) {
 	)
 }
 
+func TestAnOvertakenLocatorReadsNoMessageAgain(t *testing.T) {
+	t.Parallel()
+	racetest.Run(t, openRacer, racetest.Race{Before: "plain", Slow: "locate", Quick: "plain; locate", After: "located", Ends: "2"})
+}
+
 func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 	s := &stand{t: t, store: store}
 	s.topics = topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { return topic.ID{1} }})
@@ -35,6 +40,14 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 			next, err := store.Next(s.queue.Shards[0])
 			s.remove(next - 1)
 			return err
+		},
+		"plain": func([]string) any { // a message without an id
+			return racetest.ErrorOf(store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{s.appendOf("")}}))
+		},
+		"locate": func([]string) any { return locate(t.Context(), store, s.queue) },
+		"located": func([]string) any {
+			raw, _ := store.Get(readPrefix + string(numbers(int64(s.queue.Shards[0]))))
+			return number(raw, 0)
 		},
 		"sweep": func([]string) any { return racetest.ErrorOf(Sweep(t.Context(), s.topics, time.Now().UnixMilli())) },
 	}

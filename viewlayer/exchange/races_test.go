@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"slices"
@@ -9,7 +10,9 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/racetest"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -24,6 +27,16 @@ func TestOvertakenChangesOfRoutesAreSerial(t *testing.T) {
 		racetest.Race{Before: two, Slow: "delete x unused", Quick: "bind x q", After: "show x"},
 		racetest.Race{Before: "queue q; queue r; declare x fanout auto; bind x q", Slow: "unbind x q", Quick: "bind x r", After: "show x"},
 		racetest.Race{Before: two, Slow: "policy a", Quick: "delete x | policy b", After: "show x"},
+		racetest.Race{Before: two, Slow: "policy a", Quick: "store b | unpolicy", After: "apply; show x"},
+		racetest.Race{Before: two, Slow: "bind x q a b", Quick: "bind x q b a", After: "arguments x"},
+	)
+}
+
+func TestOvertakenRoutedRecordsAreSerial(t *testing.T) {
+	t.Parallel()
+	racetest.Run(t, openRacer,
+		racetest.Race{Before: "queue q; sink", Slow: "produce plain", Quick: "bind amq.topic q", After: "queued q", Ends: "1"},
+		racetest.Race{Before: "queue q; sink; bind amq.topic q", Slow: "produce", Quick: "produce", After: "total"},
 	)
 }
 
@@ -34,8 +47,15 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 	if err != nil {
 		t.Fatal(err)
 	}
-	binding := func(ends []string) Binding {
-		return Binding{Namespace: "/", Source: ends[0], Destination: ends[1], ToExchange: ends[1] == "y"}
+	binding := func(w []string) Binding { // its ends, and perhaps the names of two arguments
+		b := Binding{Namespace: "/", Source: w[0], Destination: w[1], ToExchange: w[1] == "y", Key: "#"}
+		if len(w) > 2 {
+			b.Arguments = fields(w[2], "", w[3], "")
+		}
+		return b
+	}
+	alternate := func(name string) policy.Policy {
+		return policy.Policy{Vhost: "/", Name: "p", Pattern: "^x$", ApplyTo: "exchanges", Definition: fields("alternate-exchange", name)}
 	}
 	return racetest.Steps{
 		"queue": func(w []string) any {
@@ -51,17 +71,58 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 		"declare": func(w []string) any {
 			return r.Declare(ctx, Declaration{Namespace: "/", Name: w[0], Type: Type(w[1]), Durable: true, AutoDelete: slices.Contains(w, "auto")})
 		},
-		"delete": func(w []string) any { return r.Delete(ctx, "/", w[0], slices.Contains(w, "unused")) },
-		"bind":   func(w []string) any { return r.Bind(ctx, binding(w)) },
-		"unbind": func(w []string) any { return r.Unbind(ctx, binding(w)) },
-		"policy": func(w []string) any {
-			p := policy.Policy{Vhost: "/", Name: "p", Pattern: "^x$", ApplyTo: "exchanges", Definition: fields("alternate-exchange", w[0])}
-			return racetest.ErrorOf(r.Policies().Put(ctx, p))
+		"delete":   func(w []string) any { return r.Delete(ctx, "/", w[0], slices.Contains(w, "unused")) },
+		"bind":     func(w []string) any { return r.Bind(ctx, binding(w)) },
+		"unbind":   func(w []string) any { return r.Unbind(ctx, binding(w)) },
+		"policy":   func(w []string) any { return racetest.ErrorOf(r.Policies().Put(ctx, alternate(w[0]))) },
+		"store":    func(w []string) any { return racetest.ErrorOf(r.Policies().Store(ctx, alternate(w[0]))) },
+		"apply":    func([]string) any { return r.Policies().Apply(ctx, "/") },
+		"unpolicy": func([]string) any { return r.Policies().Delete(ctx, alternate("")) },
+		"arguments": func(w []string) any {
+			r.Refresh()
+			return r.BindingsFrom("/", w[0])[0].Arguments
+		},
+		"sink": func([]string) any {
+			routed := map[string]string{topic.ConfigRouteExchange: "amq.topic"}
+			return racetest.ErrorOf(topics.Create(ctx, topic.Spec{Namespace: "/", Name: "results", Partitions: 1, Config: routed}))
+		},
+		"produce": func(w []string) any { return produceResult(ctx, r, !slices.Contains(w, "plain")) },
+		"total": func([]string) any {
+			total, _ := store.Get("total")
+			return total
+		},
+		"queued": func(w []string) any {
+			q, err := topics.Find("/", w[0])
+			if err != nil {
+				return err
+			}
+			return racetest.Or(store.Live(q.Shards[0]))
 		},
 		"show": func(w []string) any {
 			r.Refresh()
 			d, err := r.Exchange("/", w[0])
-			return racetest.Or(fmt.Sprint(d.Type, len(r.BindingsFrom("/", w[0])), r.AppliedTo("/", w[0])), err)
+			return racetest.Or(fmt.Sprint(d.Type, len(r.BindingsFrom("/", w[0])), r.AppliedTo("/", w[0]), r.Policies().List("/", false)), err)
 		},
 	}
+}
+
+// produceResult appends a Kafka record to the routed topic.
+func produceResult(ctx context.Context, r *Router, isTransactional bool) error {
+	results, err := r.topics.Find("/", "results")
+	if err != nil {
+		return err
+	}
+	b, p := record.NewBuilder(), &publish.Produced{Topic: results, Shard: results.Shards[0]}
+	if isTransactional {
+		b.SetProducer(1, 0, 0)
+		b.SetTransactional(true)
+		p.TotalKey = "total"
+	}
+	b.Append(0, []byte("paid"), nil, nil)
+	if p.Batch, err = b.Build(); err != nil {
+		return err
+	}
+	a := publish.Appender{Store: r.store, Router: r, Now: time.Now, Reserve: func(int64) func() { return func() {} }}
+	a.Append(ctx, []*publish.Produced{p})
+	return p.Err
 }

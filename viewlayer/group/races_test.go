@@ -14,6 +14,9 @@ func TestOvertakenChangesOfAGroupAreSerial(t *testing.T) {
 	t.Parallel()
 	racetest.Run(t, openRacer,
 		racetest.Race{Before: "commit 1; wait 2s", Slow: "sweep", Quick: "commit 2 | import 2", After: "fetch"},
+		racetest.Race{Before: "there commit 1; wait 2s", Slow: "sweep", Quick: "commit 2 | join", After: "fetch"},
+		racetest.Race{Slow: "commit 1", Quick: "join; fetch", After: "fetch"},
+		racetest.Race{Before: "commit 1", Slow: "follow", Quick: "commit 2"},
 		racetest.Race{Before: "commit 1", Slow: "import 2", Quick: "commit 3 | import 3 | join", After: "fetch"},
 		racetest.Race{Before: "commit 1", Slow: "mirror", Quick: "commit 2; mirror", After: "mirrored"},
 		racetest.Race{Slow: "set " + shareLimit, Quick: "set " + shareLock, After: "settings"},
@@ -49,6 +52,13 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 		"fetch": func([]string) any {
 			b, _, err := c.Fetch("/", "g", at)
 			return racetest.Or(b.Offset, err)
+		},
+		"follow": func([]string) any { // as the cursor of a moved queue does
+			offsets, unchanged, err := c.Committed("g", orders)
+			if err == nil {
+				_, err = store.Commit(ctx, logstore.Txn{If: unchanged, Do: []logstore.Op{logstore.Put("cursor", nil)}})
+			}
+			return racetest.Or(offsets, err)
 		},
 		"mirror": func([]string) any {
 			encode := func(group string, b Bookmark) (key, value []byte) { return []byte(group), []byte{byte(b.Offset)} }

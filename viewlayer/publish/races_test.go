@@ -3,6 +3,7 @@ package publish
 import (
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"strconv"
 	"testing"
 	"time"
@@ -16,11 +17,14 @@ import (
 
 func TestOvertakenImportsAreSerial(t *testing.T) {
 	t.Parallel()
-	const flowing = "begin; import 1; finish; append; flow 1; flow 2"
+	const finished = "begin; import 1; finish"
+	const flowing = finished + "; append; flow 1; flow 2"
 	racetest.Run(t, openRacer,
 		racetest.Race{Before: "begin", Slow: "import 1", Quick: "import 1 | finish | append", After: "end"},
 		racetest.Race{Slow: "enqueue", Quick: "enqueue | delete"},
 		racetest.Race{Before: flowing + "; append; append", Slow: "flow 3", Quick: "flow 4 | delete", After: "position"},
+		racetest.Race{Before: finished, Slow: "flow 1", Quick: "delete | reopen", After: "position"},
+		racetest.Race{Before: flowing + "; reopen", Slow: "reopen", Quick: "append | finish", After: "end"},
 		racetest.Race{Slow: "divert", Quick: "delete"},
 	)
 }
@@ -70,6 +74,10 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 			})(words)
 			return nil // "position" tells
 		},
-		"position": on(func(tp *topic.Topic, _ int64) any { return BackPositionOf(store, tp, 0).Here }),
+		"reopen": on(func(tp *topic.Topic, _ int64) any {
+			waiting, isDone, err := ReopenImport(ctx, topics, tp)
+			return racetest.Or(fmt.Sprint(waiting, isDone), err)
+		}),
+		"position": on(func(tp *topic.Topic, _ int64) any { return BackPositionOf(store, tp, 0) }),
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/racetest"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -25,6 +26,7 @@ type racer struct {
 	worker   *Holder
 	leases   []Lease
 	consumer *Consumer
+	useStamp string
 }
 
 func newRacer(t *testing.T, store *logstore.Store, name string) *racer {
@@ -34,7 +36,8 @@ func newRacer(t *testing.T, store *logstore.Store, name string) *racer {
 	var err error
 	r.v, err = Open(r.ctx, Options{
 		Store: store, Topics: r.topics, Router: routerOf(t, r.topics), Node: name, Shared: true,
-		Now: time.Now, After: time.After, Go: func(f func()) { go f() }, Logf: t.Logf,
+		Undelivered: Keeping{Time: time.Hour, Bytes: 1 << 30},
+		Now:         time.Now, After: time.After, Go: func(f func()) { go f() }, Logf: t.Logf,
 	})
 	r.check(err)
 	r.worker = r.holder("worker")
@@ -54,7 +57,7 @@ func openRacer(t *testing.T, store *logstore.Store, name string) racetest.Steps 
 
 func (r *racer) steps() racetest.Steps {
 	all := r.messageSteps()
-	for _, more := range []racetest.Steps{r.queueSteps(), r.jobSteps(), r.groupSteps()} {
+	for _, more := range []racetest.Steps{r.queueSteps(), r.consumerSteps(), r.sortingSteps(), r.jobSteps(), r.groupSteps()} {
 		maps.Copy(all, more)
 	}
 	return all
@@ -104,20 +107,32 @@ func (r *racer) messageSteps() racetest.Steps {
 			r.publish("q", bodies...)
 			return nil
 		},
-		"produce": r.on(func(q *Queue, ranks []string) any { r.produceWith(q.t.Shards[0], "x-priority", ranks...); return nil }),
-		"get":     r.on(func(q *Queue, _ []string) any { return r.takeOne(q, false) }),
-		"take":    r.on(func(q *Queue, _ []string) any { return r.takeOne(q, true) }),
-		"ack":     r.answer(r.worker.Settle),
-		"reject":  r.answer(r.worker.Discard),
-		"nack":    r.answer(func(ctx context.Context, ls []Lease) error { return r.worker.Requeue(ctx, ls, Nacked) }),
-		"drop":    r.on(func(q *Queue, _ []string) any { return q.Drop(r.ctx, Position{}) }),
-		"replay":  r.on(func(q *Queue, _ []string) any { return q.Replay(r.ctx, Position{}) }),
-		"merge":   r.on(func(q *Queue, _ []string) any { return q.mergeReturned(r.ctx) }),
-		"ready":   r.on(func(q *Queue, _ []string) any { return racetest.Or(q.Ready()) }),
-		"purge":   func([]string) any { return racetest.Or(r.v.Purge(r.ctx, "/", "q", "")) },
+		"produce":      r.on(func(q *Queue, ranks []string) any { r.produceWith(q.t.Shards[0], "x-priority", ranks...); return nil }),
+		"produce-last": func(bodies []string) any { r.produce("q", 1, bodies...); return nil },
+		"get":          r.on(func(q *Queue, _ []string) any { return r.takeOne(q, false) }),
+		"take":         r.on(func(q *Queue, _ []string) any { return r.takeOne(q, true) }),
+		"ack":          r.answer(r.worker.Settle),
+		"reject":       r.answer(r.worker.Discard),
+		"nack":         r.answer(func(ctx context.Context, ls []Lease) error { return r.worker.Requeue(ctx, ls, Nacked) }),
+		"drop":         r.on(func(q *Queue, _ []string) any { return q.Drop(r.ctx, Position{}) }),
+		"replay":       r.on(func(q *Queue, _ []string) any { return q.Replay(r.ctx, Position{}) }),
+		"merge":        r.on(func(q *Queue, _ []string) any { return q.mergeReturned(r.ctx) }),
+		"ready":        r.on(func(q *Queue, _ []string) any { return racetest.Or(q.Ready()) }),
+		"purge":        func([]string) any { return racetest.Or(r.v.Purge(r.ctx, "/", "q", "")) },
 		"truncate": r.on(func(q *Queue, words []string) any { // as retention does
 			return racetest.ErrorOf(r.store.Commit(r.ctx, logstore.Txn{Do: []logstore.Op{logstore.TrimBefore(q.t.Shards[0], offsetIn(words))}}))
 		}),
+		"skip": r.on(func(q *Queue, words []string) any { // as a purge of release 0.5.0 does, which heeds no pause
+			c := newCursor(q.t.ID, 0)
+			move, _ := c.move(offsetIn(words))
+			r.commitOps(move)
+			return nil
+		}),
+		"cursor": r.on(func(q *Queue, _ []string) any {
+			cursors, err := r.v.readCursors(q.t)
+			return racetest.Or(positions(cursors), err)
+		}),
+		"redrive": func([]string) any { return racetest.Or(r.find("dead").Redrive(r.ctx, "", 1)) },
 		"drain": func(words []string) any {
 			q, err := r.v.Find("/", append(words, "q")[0], "")
 			var bodies []any
@@ -167,17 +182,13 @@ func (r *racer) queueSteps() racetest.Steps {
 		"fetch":   r.on(func(q *Queue, _ []string) any { r.topics.NoteFetch(r.ctx, q.t); return nil }),
 		"pause":   r.on(func(q *Queue, _ []string) any { return q.Pause(r.ctx) }),
 		"resume":  r.on(func(q *Queue, _ []string) any { return q.Resume(r.ctx) }),
-		"cancel":  func([]string) any { return r.consumer.Cancel(r.ctx) },
-		"consume": r.on(func(q *Queue, words []string) any {
-			c, err := q.Consume(r.ctx, Subscription{Holder: r.worker, Sink: newSink(1), Exclusive: slices.Contains(words, "exclusive")})
-			if r.consumer = c; err == nil {
-				r.t.Cleanup(func() { _ = c.Cancel(context.Background()) }) // its queue may be gone
-			}
-			return err
-		}),
-		"tickets": r.on(func(q *Queue, _ []string) any {
-			counter, err := q.ticketCounter()
-			return racetest.Or(counter.at, err)
+		"limit":   func([]string) any { return r.policies().SetLimit(r.ctx, policy.Holder{Name: "/"}, policy.MaxQueues, 1) },
+		"grow":    r.on(func(q *Queue, _ []string) any { return r.topics.Grow(r.ctx, q.Topic(), 2) }),
+		"renew":   r.on(func(q *Queue, _ []string) any { return racetest.Or(r.v.Renew(r.ctx, q.t)) }),
+		"used": r.on(func(q *Queue, _ []string) any { // by a client, since this step was last taken
+			before := r.useStamp
+			_, r.useStamp = r.v.UseStamp(q.t)
+			return r.useStamp != before
 		}),
 		"declarers": r.on(func(q *Queue, _ []string) any {
 			all, _, err := r.v.redeclarers(q.t.ID)
@@ -189,16 +200,58 @@ func (r *racer) queueSteps() racetest.Steps {
 	}
 }
 
+func (r *racer) consumerSteps() racetest.Steps {
+	recallKey := func(q *Queue) string { return ofTopic(recallPrefix, q.t.ID) + "ghost" } // only the step answers it
+	return racetest.Steps{
+		"cancel": func([]string) any { return r.consumer.Cancel(r.ctx) },
+		"consume": r.on(func(q *Queue, words []string) any {
+			c, err := q.Consume(r.ctx, Subscription{Holder: r.worker, Sink: newSink(1), Exclusive: slices.Contains(words, "exclusive")})
+			if r.consumer = c; err == nil {
+				r.t.Cleanup(func() { _ = c.Cancel(context.Background()) }) // its queue may be gone
+			}
+			return err
+		}),
+		"tickets": r.on(func(q *Queue, _ []string) any {
+			counter, err := q.ticketCounter()
+			return racetest.Or(counter.at, err)
+		}),
+		"stream":       r.on(func(q *Queue, _ []string) any { return racetest.ErrorOf(q.register(r.ctx, false, streamerPriority)) }),
+		"was-consumed": r.on(func(q *Queue, _ []string) any { return r.v.hasHadConsumer(q.t) }),
+		"block":        func([]string) any { return r.v.setState(r.consumer.reg.key, consumerBlocked) },
+		"recall": r.on(func(q *Queue, words []string) any {
+			r.commitOps(logstore.Put(recallKey(q), []byte(words[0])))
+			return nil
+		}),
+		"answer": r.on(func(q *Queue, _ []string) any {
+			recall, _ := r.store.Get(recallKey(q))
+			return racetest.Or(string(recall), r.v.answerRecall(r.ctx, logstore.Event{Key: recallKey(q), Value: recall}))
+		}),
+	}
+}
+
+// sortingSteps concern a queue with the priorities up to 2.
+func (r *racer) sortingSteps() racetest.Steps {
+	return racetest.Steps{
+		"adopt": r.on(func(q *Queue, _ []string) any {
+			return racetest.ErrorOf(r.v.adopt(r.ctx, q.Topic(), declarationOf([]string{"x-max-priority=2"})))
+		}),
+		"urgent":  r.on(func(q *Queue, bodies []string) any { return r.publishWithPriority(q.Topic(), 2, bodies[0]) }),
+		"sort":    r.on(func(q *Queue, _ []string) any { return q.sortAdopted(r.ctx) }),
+		"give-up": r.on(func(q *Queue, _ []string) any { return q.endSorting(r.ctx) }),
+	}
+}
+
 func (r *racer) jobSteps() racetest.Steps {
 	job := func(round func(context.Context) (time.Duration, error)) func([]string) any {
 		return func([]string) any { return errors.Join(racetest.ErrorOf(round(r.ctx)), racetest.ErrorOf(round(r.ctx))) }
 	}
 	return racetest.Steps{
-		"expire": job(r.v.NewExpirer().Round),
-		"retry":  job(r.v.NewRetrier().Round),
-		"keep":   job(r.v.NewMoveKeeper().Round),
-		"retain": job(r.v.NewSettledSweeper(topic.StandardDefaults, time.Second).Round),
-		"sweep":  job(r.v.Sweep),
+		"expire":       job(r.v.NewExpirer().Round),
+		"retry":        job(r.v.NewRetrier().Round),
+		"keep":         job(r.v.NewMoveKeeper().Round),
+		"retain":       job(r.v.NewSettledSweeper(topic.StandardDefaults, time.Second).Round),
+		"sweep":        job(r.v.Sweep),
+		"sweep-shares": func([]string) any { return r.v.shares.sweep(r.ctx) },
 		"reap": func(dead []string) any {
 			return r.v.Reap(r.ctx, func(node string, _ uint64) bool { return node == dead[0] })
 		},
@@ -212,17 +265,31 @@ func (r *racer) groupSteps() racetest.Steps {
 		"move":   r.on(func(q *Queue, _ []string) any { return racetest.ErrorOf(q.MoveToGroup(r.ctx, move)) }),
 		"back":   r.on(func(q *Queue, _ []string) any { return racetest.ErrorOf(q.MoveFromGroup(r.ctx, move)) }),
 		"commit": func(words []string) any { movingStand{r.stand, r.groups}.commitOffset(offsetIn(words)); return nil },
+		"follow": func([]string) any { return racetest.ErrorOf(r.v.NewMoveKeeper().Round(r.ctx)) },
+		"forget": func([]string) any { // the group's offset expires, as in release 0.5.0
+			key, _, _ := r.store.Seek("g/b/")
+			r.commitOps(logstore.Remove(key))
+			return nil
+		},
+		"starts": r.on(func(q *Queue, _ []string) any {
+			all, err := r.v.SharePositions(r.ctx, "/", "q")
+			return racetest.Or(all[q.t.ID], err)
+		}),
 		"offsets": r.on(func(q *Queue, _ []string) any {
 			offsets, _, err := r.groups.Committed("g", q.t)
 			return racetest.Or(offsets, err)
 		}),
 		"share": r.on(func(q *Queue, words []string) any {
-			return racetest.ErrorOf(r.v.OpenShareSession("q", "member").queueOf(r.ctx, q.t, func(*topic.Topic) ([]int64, logstore.Condition, error) {
-				return []int64{offsetIn(words)}, logstore.KeyAbsent("none"), nil
+			return racetest.ErrorOf(r.v.OpenShareSession("q", "member").queueOf(r.ctx, q.t, func(t *topic.Topic) ([]int64, logstore.Condition, error) {
+				return slices.Repeat([]int64{offsetIn(words)}, len(t.Shards)), logstore.KeyAbsent("none"), nil
 			}))
 		}),
 		"reset": r.on(func(q *Queue, words []string) any {
-			txn, err := r.v.RestartingShare(r.ctx, q.t, "q", map[int]int64{0: offsetIn(words)})
+			part := 0
+			if slices.Contains(words, "last") {
+				part = 1
+			}
+			txn, err := r.v.RestartingShare(r.ctx, q.t, "q", map[int]int64{part: offsetIn(words)})
 			if err != nil {
 				return err
 			}

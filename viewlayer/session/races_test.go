@@ -1,21 +1,11 @@
 package session
 
 import (
-	"crypto/rand"
-	"fmt"
 	"runtime"
-	"slices"
-	"strconv"
-	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/polylog-broker/polylog/internal/racetest"
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func TestOvertakenChangesOfASessionAreSerial(t *testing.T) {
@@ -28,6 +18,7 @@ func TestOvertakenChangesOfASessionAreSerial(t *testing.T) {
 		racetest.Race{Before: "there connect ann", Slow: "bury", Quick: "delete ann", After: look},
 		racetest.Race{Before: "there connect ann", Slow: "connect ann", Quick: "close ann; delete ann", After: look},
 		racetest.Race{Before: offline, Slow: "wipe", Quick: "connect ann", After: look},
+		racetest.Race{Before: "connect ann; send ann a 0", Slow: "send ann a 1", Quick: "connect ann", After: "send ann a 2", Ends: "error"},
 	)
 }
 
@@ -37,6 +28,56 @@ func TestOvertakenChangesOfASharedSubscriptionAreSerial(t *testing.T) {
 	racetest.Run(t, openRacer,
 		racetest.Race{Before: both, Slow: "subscribe ann" + group, Quick: "subscribe bob" + group + "; publish a 1; read bob", After: "wait 2s; read ann; there read bob"},
 		racetest.Race{Before: both + "; subscribe ann" + group, Slow: "unsubscribe ann" + group, Quick: "subscribe bob" + group, After: "publish a 1; wait 2s; there read bob"},
+	)
+}
+
+// A narrow member has room for one message. The member cid is offline, and keeps the group's backlog.
+func TestOvertakenAssignmentsGiveEachMessageToOneMember(t *testing.T) {
+	t.Parallel()
+	const (
+		narrow   = "connect ann narrow; there connect bob narrow; "
+		bothFull = narrow + "join ann; publish a 1; there join bob; publish a 2; "
+		returned = "connect cid; join cid; publish a 3; close cid; delete cid"
+		backlog  = narrow + "connect cid; join cid; close cid; publish a 1 once"
+		annBusy  = "; subscribe ann b/c; publish b/c 8"
+		bobBusy  = "; there subscribe bob c/d; publish c/d 9"
+		read     = "read ann; there read bob"
+	)
+	racetest.Run(t, openRacer,
+		racetest.Race{Before: bothFull + "publish a 3; publish a 4", Slow: "ack ann", Quick: "ack bob", After: read},
+		racetest.Race{Before: bothFull + returned, Slow: "ack ann", Quick: "ack bob", After: read},
+		racetest.Race{
+			Before: narrow + "join ann; publish a 1; " + returned,
+			Slow:   "unsubscribe ann " + sharedFilter, Quick: "join bob", After: read, OnlyFirst: true,
+		},
+		racetest.Race{Before: narrow + "publish a 0", Slow: "join ann", Quick: "join bob", After: "turns"},
+
+		// A message with QoS 0 overtakes for a member that has no room.
+		racetest.Race{Before: backlog + bobBusy, Slow: "join ann", Quick: "join bob", After: read},
+		racetest.Race{Before: backlog + annBusy + bobBusy, Slow: "join ann", Quick: "join bob", After: read},
+
+		// The cursors of more than 64 shards lie in chunks.
+		racetest.Race{Before: "create a 65; " + bothFull + "publish a 3; publish a 4", Slow: "ack ann", Quick: "ack bob", After: read},
+		racetest.Race{Before: "create a 65; " + backlog + annBusy, Slow: "join ann", Quick: "join bob", After: read},
+		racetest.Race{Before: "create a 64; " + bothFull + "publish b 3; publish b 4", Slow: "ack ann", Quick: "ack bob", After: read},
+		racetest.Race{Before: "create a 65; there connect bob; there join bob; remove a", Slow: "sweep-groups", Quick: "publish b 1", After: "sweep-groups; publish b 2; there read bob"},
+	)
+}
+
+func TestOvertakenPublishesAndRulesAreSerial(t *testing.T) {
+	t.Parallel()
+	racetest.Run(t, openRacer,
+		racetest.Race{Before: "publish a 0", Slow: "publish a 1", Quick: "bind q", After: "queued q", Ends: "1"},
+		racetest.Race{Slow: "rule a", Quick: "rule b", After: "rule a; rules"},
+	)
+}
+
+func TestALateWillReplacesNoValueThatOvertakesIt(t *testing.T) {
+	t.Parallel()
+	const late = "connect ann will; lose ann; wait 3s"
+	racetest.Run(t, openRacer,
+		racetest.Race{Before: "publish a 1; " + late, Slow: "sweep", Quick: "retain a 2", After: "retained a", Ends: "2"},
+		racetest.Race{Before: "retain a 1; " + late, Slow: "sweep", Quick: "retain a 2", After: "retained a", Ends: "2"},
 	)
 }
 
@@ -73,70 +114,4 @@ func TestAPositionDoesNotPassWhatTheFeedHasYetToOffer(t *testing.T) {
 		reader.close()
 		source.close()
 	})
-}
-
-func openRacer(t *testing.T, store *logstore.Store, name string) racetest.Steps {
-	ctx, newID, isOtherDead := t.Context(), func() topic.ID { return topic.ID([]byte(rand.Text())) }, new(atomic.Bool)
-	o := Options{
-		Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID}), Node: name, Epoch: 1,
-		Dead:  func(string, uint64) bool { return isOtherDead.Load() },
-		NewID: rand.Text, Now: time.Now, After: time.After, Go: func(f func()) { go f() }, Logf: t.Logf,
-	}
-	var err error
-	o.Router, err = exchange.Open(ctx, exchange.Options{Topics: o.Topics, NewID: newID})
-	must(t, err)
-	v, clients := Open(o), map[string]*client{}
-	t.Cleanup(func() {
-		store.Close() // first, so that the view writes nothing more
-		v.Close()
-	})
-	connect := func(id string, expiry uint32) (isPresent bool, err error) {
-		c := &client{t: t, expiry: expiry, ended: make(chan error, 1)}
-		if c.s, isPresent, err = v.Connect(Request{Namespace: "/", ClientID: id, Expiry: expiry, Sink: c}); err == nil {
-			clients[id] = c
-			c.s.Resume()
-		}
-		return isPresent, err
-	}
-	send := func(w []string, isRetained bool) any {
-		if clients[name] == nil {
-			must(t, racetest.ErrorOf(connect(name, 0)))
-		}
-		n, err := strconv.Atoi(w[1])
-		m := reading(w[0], n, 1)
-		if m.Retain, m.Expires, m.Expiry = isRetained, slices.Contains(w, "brief"), 1; slices.Contains(w, "large") {
-			m.ContentType = []byte(strings.Repeat("x", inlineMax))
-		}
-		clients[name].publish(m)
-		return err
-	}
-	retained := func(w []string) any {
-		e, err := v.retained("/", w[0])
-		if e == nil {
-			return err
-		}
-		return string(e.Payload)
-	}
-	return racetest.Steps{
-		"connect":     func(w []string) any { return racetest.Or(connect(w[0], 10)) },
-		"close":       func(w []string) any { clients[w[0]].close(); return nil },
-		"subscribe":   func(w []string) any { clients[w[0]].subscribe(Subscription{Filter: w[1], QoS: 1}); return nil },
-		"unsubscribe": func(w []string) any { clients[w[0]].unsubscribe(w[1]); return nil },
-		"read":        func(w []string) any { time.Sleep(2 * time.Second); return clients[w[0]].drain() },
-		"publish":     func(w []string) any { return send(w, false) },
-		"retain":      func(w []string) any { return send(w, true) },
-		"retained":    retained,
-		"visit":       func(w []string) any { retained(w); return nil },
-		"delete":      func(w []string) any { return v.Delete(ctx, "/", w[0]) },
-		"wipe":        func([]string) any { return v.DeleteNamespace(ctx, "/", logstore.KeyAbsent("none")) },
-		"sweep":       func([]string) any { return racetest.ErrorOf(v.Sweep()) },
-		"bury": func([]string) any {
-			isOtherDead.Store(true)
-			return racetest.ErrorOf(v.Sweep())
-		},
-		"show": func(w []string) any {
-			d, err := v.Describe("/", w[0])
-			return racetest.Or(fmt.Sprint(d.Node, d.Online, d.SubscriptionCount), err)
-		},
-	}
 }

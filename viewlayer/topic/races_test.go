@@ -20,12 +20,15 @@ func TestOvertakenChangesOfATopicAreSerial(t *testing.T) {
 		racetest.Race{Before: "create mqtt", Slow: "adopt | rely | fetch", Quick: "set retention.bytes | delete", After: "show"},
 		racetest.Race{Before: "create mqtt; wait 2ms", Slow: "abandon", Quick: "append | rely", After: "show"},
 		racetest.Race{Before: "create transient", Slow: "last", Quick: "set retention.bytes | delete", After: "show"},
-		racetest.Race{Before: "create ranked", Slow: "rank 1", Quick: "rank 2", After: "show"},
+		racetest.Race{Before: "create ranked", Slow: "rank 1", Quick: "rank 2 | set retention.bytes | delete", After: "show"},
+		racetest.Race{Before: "fast-clock", Slow: "create mqtt", Quick: "create mqtt", After: "yields", Ends: "true", OnlyFirst: true},
+		racetest.Race{Before: "create; append", Slow: "sweep", Quick: "wait 10m; append; sweep", After: "progress"},
 	)
 }
 
 func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
-	c, ctx := openCatalog(store, time.Now), t.Context()
+	var ahead time.Duration
+	c, ctx := openCatalog(store, func() time.Time { return time.Now().Add(ahead) }), t.Context()
 	spec := Spec{Namespace: "/", Name: "t", Partitions: 1, Durable: true}
 	on := func(do func(t *Topic, word string) any) func([]string) any {
 		return func(words []string) any {
@@ -88,6 +91,13 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 				return c.Delete(ctx, t, still...)
 			}
 			return nil
+		}),
+		"fast-clock": func([]string) any { ahead = time.Second; return nil },
+		"yields":     on(func(t *Topic, _ string) any { return c.YieldsToCreation(t) }),
+		"sweep":      func([]string) any { return c.SweepRetention(ctx, Defaults{Retention: time.Hour, RetentionBytes: -1}) },
+		"progress": on(func(t *Topic, _ string) any {
+			stored, _ := store.Get(progressKey(t.Shards[0]))
+			return decodeProgress(stored)
 		}),
 		"show": on(func(t *Topic, _ string) any {
 			return fmt.Sprint(t.Config, len(t.Shards), t.Importing, t.MovedTo, t.Implicit, t.isLasting())
