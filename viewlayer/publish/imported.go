@@ -40,7 +40,6 @@ type Import struct {
 	topic *topic.Topic
 	shard logstore.Shard
 	key   string
-	value []byte // of the key; nil if the key is absent
 
 	stored, end int64 // end includes ops
 	ops         []logstore.Op
@@ -63,8 +62,8 @@ func OpenImport(ctx context.Context, s *logstore.Store, t *topic.Topic, partitio
 	}
 	im := &Import{store: s, topic: t, shard: t.Shards[partition], key: t.ImportKey(partition)}
 	next, err := s.Next(im.shard) // before the key, which another import may move on meanwhile
-	im.value, _ = s.Get(im.key)
-	switch im.decode(); {
+	value, _ := s.Get(im.key)
+	switch im.decode(value); {
 	case err != nil:
 		return nil, err
 	case next > im.end:
@@ -192,21 +191,21 @@ func (im *Import) deleteHoles(ctx context.Context) error {
 	return im.note(ctx, txn, nil)
 }
 
-// note commits a transaction together with the key's new value.
+// note commits a transaction together with the key's new value. The key needs no condition: its end
+// moves only with the shard's, and two imports that delete the same holes write the same value.
 func (im *Import) note(ctx context.Context, txn logstore.Txn, holes []logstore.Range) error {
 	value, last := binary.AppendUvarint(nil, uint64(im.end)), int64(0)
 	for _, h := range holes {
 		value, last = binary.AppendUvarint(binary.AppendUvarint(value, uint64(h.From-last)), uint64(h.To-h.From)), h.To
 	}
-	txn.If = []logstore.Condition{im.topic.Unchanged(), logstore.NextIs(im.shard, im.stored), logstore.KeyUnchanged(im.key, im.value)}
+	txn.If = []logstore.Condition{im.topic.Unchanged(), logstore.NextIs(im.shard, im.stored)}
 	txn.Do, txn.Wait = append(txn.Do, logstore.Put(im.key, value)), logstore.Relaxed
 	_, err := im.store.Commit(ctx, txn)
-	im.value, im.stored = value, im.end
+	im.stored = im.end
 	return err
 }
 
-func (im *Import) decode() {
-	rest := im.value
+func (im *Import) decode(rest []byte) {
 	number := func() int64 {
 		v, n := binary.Uvarint(rest)
 		rest = rest[min(max(n, 1), len(rest)):]

@@ -144,11 +144,11 @@ func (q *Queue) updatePause(ctx context.Context, wait logstore.Durability, remov
 func (q *Queue) refuseIfMoving() (logstore.Condition, error) {
 	switch p := q.pause(); {
 	case p.has(pausedAsMoved):
-		return p.unchanged(), q.movedError()
+		return logstore.Condition{}, q.movedError()
 	case p.has(pausedForMove):
-		return p.unchanged(), q.refuseMove("is being moved to a group")
+		return logstore.Condition{}, q.refuseMove("is being moved to a group")
 	case p.has(pausedForSorting):
-		return p.unchanged(), q.sortingError()
+		return logstore.Condition{}, q.sortingError()
 	default:
 		return p.unchanged(), nil
 	}

@@ -135,7 +135,8 @@ func (s *shares) takenBy(t *topic.Topic, group string) (*topic.Topic, error) {
 	return s.at(shareKey(t.ID, group))
 }
 
-// begin returns the transaction that gives a group a new share of t, with these cursors.
+// begin returns the transaction that gives a group a new share of t, with these cursors. The
+// caller adds the condition that the group's share is still the one that it has seen.
 func (s *shares) begin(t *topic.Topic, group string, starts []int64) (logstore.Txn, error) {
 	_, txn, err := s.create(t, group, starts, starts)
 	return txn, err
@@ -145,11 +146,10 @@ func (s *shares) begin(t *topic.Topic, group string, starts []int64) (logstore.T
 // is not known.
 func (s *shares) create(t *topic.Topic, group string, starts, began []int64) (*topic.Topic, logstore.Txn, error) {
 	key := shareKey(t.ID, group)
-	old, _ := s.v.store.Get(key)
 	sum := sha256.Sum256(fmt.Appendf(s.v.uniqueValue(), "%s%d", key, s.v.now().UnixNano()))
 	id := topic.ID(sum[:len(t.ID)])
 	txn := logstore.Txn{
-		If: []logstore.Condition{logstore.KeyUnchanged(key, old), t.Exists()},
+		If: []logstore.Condition{t.Exists()},
 		Do: []logstore.Op{logstore.Put(key, id[:]), logstore.Put(ofTopic(shareIDPrefix, id), []byte(key))},
 	}
 	for part, start := range starts {

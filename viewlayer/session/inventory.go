@@ -114,7 +114,7 @@ func (v *View) Delete(ctx context.Context, namespace, client string) error {
 	for err == nil {
 		s.hasWill = false
 		if s.owner != "" {
-			err = v.deleteSession(ctx, s.id, s.unchanged())
+			err = v.deleteStored(ctx, s)
 		} else if err = v.advance(s, true); err == nil {
 			return nil
 		}

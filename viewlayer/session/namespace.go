@@ -54,19 +54,24 @@ func (v *View) deleteSession(ctx context.Context, id sessionID, only logstore.Co
 	if s == nil {
 		return prefix.Remove(ctx, v.store, id.key(""), only, nil)
 	}
-	txn := logstore.Txn{If: []logstore.Condition{only, s.unchanged()}, Wait: logstore.Relaxed, MakesRoom: true}
+	return v.deleteStored(ctx, s, only)
+}
+
+// deleteStored is deleteSession for a session that is still as it was read.
+func (v *View) deleteStored(ctx context.Context, s *stored, only ...logstore.Condition) error {
+	txn := logstore.Txn{If: append(only, s.unchanged()), Wait: logstore.Relaxed, MakesRoom: true}
 	if s.owner != "" {
 		s.hasWill = false
-		txn.Do = v.suspendOps(id, s.header)
+		txn.Do = v.suspendOps(s.id, s.header)
 	} else {
 		txn.Do, _ = v.cleanupOps(s, true)
-		txn.Do = append(txn.Do, logstore.Remove(id.dueKey(s.due)))
+		txn.Do = append(txn.Do, logstore.Remove(s.id.dueKey(s.due)))
 	}
 	if _, err := v.store.Commit(ctx, txn); err != nil {
 		return err
 	}
 	v.mu.RLock()
-	connected := v.online[id]
+	connected := v.online[s.id]
 	v.mu.RUnlock()
 	if connected != nil {
 		connected.checkOwner() // other nodes follow the owner keys
