@@ -37,6 +37,9 @@ var exempt = []string{
 	// This condition always holds. It only sends its transaction through the replicated log, as the
 	// one in its place does too.
 	"logstore/sequencer.go: KeyAbsent(nobodysKey)",
+	// These only serve prefix.Remove, which needs a condition. No id of a share comes again.
+	"viewlayer/queue/share.go: logstore.KeyUnchanged(key, now)",
+	"viewlayer/queue/share.go: logstore.KeyAbsent(key)",
 }
 
 var lineNumber = regexp.MustCompile(`:\d+:`)
