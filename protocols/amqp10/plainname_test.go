@@ -357,3 +357,38 @@ func TestLaggingNodeKnowsTheLatestTopicsAndQueues(t *testing.T) {
 	current.ready("subscriber", 2)
 	current.ready("prices", 1)
 }
+
+func TestLaggingNodeKnowsTheFirstSubscriberOfANameInUse(t *testing.T) {
+	t.Parallel()
+	for _, by := range usersOfNames {
+		for _, address := range []string{"", "prices"} {
+			order := logtest.New()
+			current := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
+			behind := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: &lagging{Order: order, proposed: make(chan struct{}, 1)}})
+			current.useName("prices", by)
+			l := behind.sender(behind.session(), address)
+			behind.relay(l, "prices", "1", nil)
+			current.declare("subscriber", nil)
+			current.bind(topicExchange, "prices", "subscriber")
+			behind.relay(l, "prices", "2", nil)
+			if q, s := behind.count("prices"), behind.count("subscriber"); q != 2 || s != 1 {
+				t.Errorf("after %s, by the link to %q, the log has %d messages and the subscriber %d", by, address, q, s)
+			}
+		}
+	}
+}
+
+func TestATransactionReachesTheFirstSubscriberThatItsCommitKnows(t *testing.T) {
+	t.Parallel()
+	const relay = 3
+	w := startWorker(t, nil)
+	w.attachSender(relay, &wire.Target{})
+	id := w.declareTxn()
+	w.transfer(wire.Transfer{Handle: relay, State: wire.State{TxnID: id}}, w.sentTo("prices", nil))
+	expect[*wire.Disposition](w.peer)
+	w.bind(topicExchange, "prices", "out")
+	w.discharge(id, false)
+	if q, s := w.count("prices"), w.count("out"); q != 1 || s != 1 {
+		t.Errorf("the queue has %d messages and the subscriber %d", q, s)
+	}
+}

@@ -19,6 +19,7 @@ type intake struct {
 	converter message.AMQP10
 	route     exchange.Route
 	names     exchange.Names
+	probe     exchange.Route        // only its version is used
 	wanting   map[*inbound]struct{} // links that wait for credit
 
 	inflow    stream.PendingInflow

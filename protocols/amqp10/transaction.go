@@ -25,9 +25,9 @@ var errUncommitted = raise(wire.ResourceLimitExceeded, "the open transactions of
 // and belongs to the reader.
 type transaction struct {
 	of        *coordinator
-	published amqpconn.Spool[bool] // the note says that the message needs no queue
-	bytes     int                  // of published and annotated, as the limits count them
-	failure   error                // the first reason for which the transaction can only roll back
+	published amqpconn.Spool[routing]
+	bytes     int   // of published and annotated, as the limits count them
+	failure   error // the first reason for which the transaction can only roll back
 
 	// One holder commits atomically, so all settled deliveries are of one session. They are out of its
 	// ledger, and count as unsettled until the transaction ends.
@@ -95,6 +95,12 @@ func (c *connection) forgetTransaction(id string, tx *transaction) {
 	c.countReceived()
 }
 
+// routing is what the commit needs to know of a message's address.
+type routing struct {
+	needsNoQueue bool
+	guess        guess
+}
+
 // publishIn adds a message that was just routed to the transaction of its delivery. The route has
 // only shown that the message is valid, and the commit routes it again.
 func (p *producer) publishIn(d *arrival, m *message.Published) error {
@@ -125,7 +131,7 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	}
 	tx.bytes += size
 	c.transactions.bytes += size
-	tx.published.Add(m, needsNoQueue)
+	tx.published.Add(m, routing{needsNoQueue, p.guess()})
 	if p.partial == nil { // otherwise the transaction inherits the memory of the message's frames
 		if err := c.awaitMemory(); err != nil {
 			return err
@@ -320,7 +326,7 @@ func leasesOf(entries []unsettled) []queue.Lease {
 }
 
 // routeAll routes a transaction's messages by the current bindings and rights.
-func (c *connection) routeAll(published *amqpconn.Spool[bool]) (messages *publish.Gathering, unroutable int, err error) {
+func (c *connection) routeAll(published *amqpconn.Spool[routing]) (messages *publish.Gathering, unroutable int, err error) {
 	o := &c.srv.o
 	if published.Len() > 0 && o.Store.IsFollowing() {
 		if err := o.Router.CatchUp(c.Waits); err != nil {
@@ -329,11 +335,12 @@ func (c *connection) routeAll(published *amqpconn.Spool[bool]) (messages *publis
 	}
 	messages = &publish.Gathering{Log: o.Store, Gate: o.Router.Gate()}
 	to, now := exchange.Route{Publisher: c.Rights()}, o.Now().UnixMilli()
-	for m, needsNoQueue := range published.All {
+	for m, how := range published.All {
+		c.weighAgain(how.guess, m)
 		if err := o.Router.Route(c.vhost, m, &to); err != nil {
 			return nil, 0, err
 		}
-		if len(to.Queues) == 0 && !needsNoQueue {
+		if len(to.Queues) == 0 && !how.needsNoQueue {
 			return nil, 0, noQueueFor(m)
 		}
 		if len(to.Queues) == 0 {

@@ -1,0 +1,66 @@
+package amqp10
+
+import (
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A sender to a name in use does not wait for its node to catch up, so the node may not have heard
+// of the name's first subscriber. The commit then routes the message again, and weighs the name too.
+
+// guess is what a message keeps of its address until then.
+type guess struct {
+	isQueue bool // the client has not said what it means, and the node has chosen the queue
+	hasKey  bool
+}
+
+// guess is for the message that the intake has.
+func (p *producer) guess() guess {
+	if !p.target.isGuess || !p.target.isQueue() {
+		return guess{}
+	}
+	return guess{isQueue: true, hasKey: p.l.s.c.intake.sections.HasKey()}
+}
+
+// makeProvisional has the commit check the bindings, which a route to a queue otherwise does not need.
+func (c *connection) makeProvisional(g guess, m *message.Published) error {
+	o, t := &c.srv.o, &c.intake
+	if !g.isQueue || !o.Store.IsFollowing() || len(t.route.Queues) != 1 || o.Queues.IsTaken(t.route.Queues[0]) {
+		return nil
+	}
+	o.Router.HasTopicBindings(c.vhost, &t.probe)
+	t.route.Version = t.probe.Version
+	if c.weighAgain(g, m) { // that version may be newer than the guess
+		return c.findRoute(m)
+	}
+	return nil
+}
+
+// weighAgain addresses a message to the subscribers too if weigh would do so by now, and reports
+// whether it has. Any goroutine may call it.
+func (c *connection) weighAgain(g guess, m *message.Published) bool {
+	o := &c.srv.o
+	if !g.isQueue || !o.Store.AllHaveRevision(revision.LinkQueues) {
+		return false
+	}
+	names := exchange.Names{Router: o.Router, Namespace: c.vhost}
+	stored := names.Find(string(m.RoutingKey))
+	if stored == nil || o.Queues.IsTaken(stored) || !hasOtherReaders(&names, stored, g.hasKey) ||
+		!c.Rights().May(access.Put, access.Topic(stored)) || !c.mayPublishToTopic(stored.Name) {
+		return false
+	}
+	m.Exchange, m.Optional, m.AlsoByName = []byte(topicExchange), true, true
+	return true
+}
+
+// hasOtherReaders reports whether a name has subscribers that would miss a message which goes only
+// to the log's topic of that name. MQTT's subscribers of a first level may read that topic.
+func hasOtherReaders(names *exchange.Names, stored *topic.Topic, hasKey bool) bool {
+	sessionsRead := !strings.ContainsAny(stored.Name, "./") && (stored.IsMQTT() || hasKey && !stored.IsClosedToMQTT())
+	return names.HasBindings(stored.Name) || !sessionsRead && names.HasSubscribers(stored.Name)
+}
