@@ -213,6 +213,22 @@ func (v *View) forget(q *Queue, records []logstore.Range) {
 	}
 }
 
+// forgetLate has the sweep delete index records that were on their way when the queue was deleted.
+func (q *Queue) forgetLate(rs []*returnedRecord) {
+	if len(rs) == 0 {
+		return
+	}
+	var records []logstore.Range
+	for _, r := range rs {
+		records = append(records, one(r.rec))
+	}
+	txn := logstore.Txn{Do: []logstore.Op{logstore.Delete(q.v.index, mergeRanges(records)...)}, Wait: logstore.Relaxed}
+	q.v.later(func(ctx context.Context) (bool, error) {
+		_, err := q.v.store.Commit(ctx, txn)
+		return true, err
+	})
+}
+
 // leave ends the holder's claims on a queue that was deleted.
 func (h *Holder) leave(ctx context.Context, q *Queue) error {
 	if err := h.acting.lock(ctx, h.v); err != nil {

@@ -225,18 +225,21 @@ func (e *ending) done(res *logstore.Result) {
 	for i := range e.ends {
 		end := &e.ends[i]
 		c, q := end.c, end.c.q
-		if q.isGone() {
-			// Nobody asks for the rest of it any more.
-			c.lose()
-			continue
-		}
-		n := int64(len(c.touched))
 		if end.narrowed >= 0 {
 			c.rec = base + int64(end.narrowed)
 		}
 		for _, r := range end.returned {
 			r.rec += base
 		}
+		if q.isGone() {
+			// Nobody asks for the rest of it any more.
+			if q.forgetLate(end.returned); end.narrowed >= 0 {
+				q.forgetLate([]*returnedRecord{{rec: c.rec}})
+			}
+			c.lose()
+			continue
+		}
+		n := int64(len(c.touched))
 		c.finish()
 		if e.how.requeue {
 			q.comeBack(c.part, end.returned)
@@ -269,6 +272,11 @@ func (q *Queue) isGone() bool {
 func (q *Queue) comeBack(part int, rs []*returnedRecord) *Queue {
 	for {
 		q.mu.Lock()
+		if q.gone {
+			q.mu.Unlock()
+			q.forgetLate(rs)
+			return q
+		}
 		if !q.retired {
 			for _, r := range rs {
 				q.returnedTo(part).add(r)
