@@ -18,12 +18,32 @@ var delayName = regexp.MustCompile(`(?i:delay|retry|retries)|(^|[^aA])(?i:wait)`
 // failureName matches what users call a queue for dead letters.
 var failureName = regexp.MustCompile(`(?i)(^|[^a-z])(dead|dl[qx]|errors?|fail(ed|ures?)|expired|poison|parking|morgue)([^a-z]|$)|(?i:deadletter)|[a-z](?-i:DL[QX]|Dl[qx])`)
 
+// lettersOnlyName matches the names among those that cannot mean a kind of job, as "failed-payments" can.
+var lettersOnlyName = regexp.MustCompile(`(?i)dlq|dead.?letter`)
+
 // hasHadWorkers reports whether a queue has ever had a consumer, or a client has settled its
 // messages on this node. That client may be an operator who removes a job, so it does not count in
 // a queue that is named like a delay queue.
 func (d *deadLetters) hasHadWorkers(t *topic.Topic) bool {
 	n := t.Counts()
 	return d.v.hasHadConsumer(t) || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0 && !delayName.MatchString(t.Name)
+}
+
+// isGivenUp reports whether a client must have put a job of a delay queue into a queue for dead
+// letters, as a worker does after its last try. Some applications deliver their delayed jobs to a
+// queue of such a name, so the delay queue must have no way there.
+func (d *deadLetters) isGivenUp(origin, in *topic.Topic) bool {
+	if !lettersOnlyName.MatchString(in.Name) || !origin.IsQueue() {
+		return false
+	}
+	r, err := rulesOf(origin, d.v.requeue)
+	switch {
+	case err != nil || r.letters.exchange == nil || string(r.letters.routingKey) == in.Name:
+		return false
+	case len(r.letters.exchange) == 0:
+		return r.letters.routingKey != nil
+	}
+	return !d.v.router.IsBound(in)
 }
 
 // IsDelayQueue reports whether a queue's messages wait for their TTL, and not for a consumer.
@@ -44,17 +64,18 @@ func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool 
 		return false
 	}
 	isForFailures, isNamedDelay := failureName.MatchString(in.Name), delayName.MatchString(death.Queue)
-	if !isForFailures && (death.Queue == in.Name || v.IsDelayQueue(in)) {
+	if death.Queue == in.Name || !isForFailures && v.IsDelayQueue(in) {
 		return true // it was redriven, or goes round a retry loop
 	}
 	if death.Reason != message.Expired.String() {
 		return false
 	}
 	// A delay queue with x-expires is soon deleted. An operator may have drained one with a consumer.
-	if origin, err := v.topics.Find(in.Namespace, death.Queue); err == nil && (v.hasHadConsumer(origin) || origin.MovedTo != "") {
+	origin, err := v.topics.Find(in.Namespace, death.Queue)
+	if err == nil && (v.hasHadConsumer(origin) || origin.MovedTo != "") {
 		return isNamedDelay && !isForFailures
 	}
-	if !isForFailures || isNamedDelay {
+	if !isForFailures || isNamedDelay && (err != nil || !v.letters.isGivenUp(origin, in)) {
 		return true
 	}
 	if countsPolls(in) || v.hasPolledKey(in.ID) || v.letters.hasHadWorkers(in) || v.IsDelayQueue(in) {

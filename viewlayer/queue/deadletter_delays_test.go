@@ -3,6 +3,7 @@ package queue
 import (
 	"testing"
 
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -58,6 +59,50 @@ func TestALetterOnItsWayToAnotherTryIsNoFailure(t *testing.T) {
 	} {
 		if got := s.v.HasOnlyWaited(s.find(in).t, death); got != want {
 			t.Errorf("a rejected message in %s is spared: %t", in, got)
+		}
+	}
+}
+
+func TestARedrivenJobIsNoFailureWhateverItsQueueIsCalled(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("payment.failed")
+	death := &message.DeathSummary{Queue: "payment.failed", Reason: message.Rejected.String()}
+	if !s.v.HasOnlyWaited(s.find("payment.failed").t, death) {
+		t.Error("it counts as failed")
+	}
+}
+
+func TestAJobThatItsWorkerHasGivenUpHasFailed(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	for _, name := range []string{"d", "d.dlq", "bound.dlq", "polled.dlq", "failed-payments"} {
+		s.declare(name)
+	}
+	s.check(s.v.router.Bind(t.Context(), exchange.Binding{Namespace: "/", Source: "amq.fanout", Destination: "bound.dlq"}))
+	s.find("polled.dlq").t.Count(topic.Acknowledged, 1)
+	s.declare("d.retry", lettersTo("d", argMessageTTL, 1)...)
+	s.declare("delay-to-dlq", lettersTo("d.dlq", argMessageTTL, 1)...)
+	s.declare("delay-by-exchange", "x-dead-letter-exchange", "amq.fanout")
+	s.declare("delay-by-own-key", "x-dead-letter-exchange", "")
+	for _, c := range []struct {
+		origin, in string
+		hasFailed  bool
+	}{
+		{"d.retry", "d.dlq", true},
+		{"d.retry", "bound.dlq", true},
+		{"delay-by-exchange", "d.dlq", true},
+		{"d.retry", "d", false},
+		{"d.retry", "polled.dlq", false},
+		{"d.retry", "failed-payments", false},
+		{"delay-to-dlq", "d.dlq", false},
+		{"delay-by-exchange", "bound.dlq", false},
+		{"delay-by-own-key", "d.dlq", false},
+		{"deleted-delay", "d.dlq", false},
+	} {
+		death := &message.DeathSummary{Queue: c.origin, Reason: message.Expired.String()}
+		if waited := s.v.HasOnlyWaited(s.find(c.in).t, death); waited == c.hasFailed {
+			t.Errorf("a job of %s in %s has only waited: %t", c.origin, c.in, waited)
 		}
 	}
 }
