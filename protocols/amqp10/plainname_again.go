@@ -11,7 +11,7 @@ import (
 )
 
 // A sender to a name in use does not wait for its node to catch up, so the node may not have heard
-// of the name's first subscriber. The commit then routes the message again, and weighs the name too.
+// of the name's first subscriber. The commit then routes the message and weighs its name again.
 
 // guess is what a message keeps of its address until then.
 type guess struct {
@@ -27,7 +27,7 @@ func (p *producer) guess() guess {
 	return guess{isQueue: true, hasKey: p.l.s.c.intake.sections.HasKey()}
 }
 
-// makeProvisional has the commit check the bindings, which a route to a queue otherwise does not need.
+// makeProvisional has the commit check the bindings, which other routes to a queue do not need.
 func (c *connection) makeProvisional(g guess, m *message.Published) error {
 	o, t := &c.srv.o, &c.intake
 	if !g.isQueue || !o.Store.IsFollowing() || len(t.route.Queues) != 1 || o.Queues.IsTaken(t.route.Queues[0]) {

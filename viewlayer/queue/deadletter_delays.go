@@ -18,7 +18,7 @@ var delayName = regexp.MustCompile(`(?i:delay|retry|retries)|(^|[^aA])(?i:wait)`
 // failureName matches what users call a queue for dead letters.
 var failureName = regexp.MustCompile(`(?i)(^|[^a-z])(dead|dl[qx]|errors?|fail(ed|ures?)|expired|poison|parking|morgue)([^a-z]|$)|(?i:deadletter)|[a-z](?-i:DL[QX]|Dl[qx])`)
 
-// lettersOnlyName matches the names among those that cannot mean a kind of job, as "failed-payments" can.
+// lettersOnlyName matches names that cannot mean a kind of job, as "failed-payments" can.
 var lettersOnlyName = regexp.MustCompile(`(?i)dlq|dead.?letter`)
 
 // hasHadWorkers reports whether a queue has ever had a consumer, or a client has settled its

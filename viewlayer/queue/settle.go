@@ -233,7 +233,8 @@ func (e *ending) done(res *logstore.Result) {
 		}
 		if q.isGone() {
 			// Nobody asks for the rest of it any more.
-			if q.forgetLate(end.returned); end.narrowed >= 0 {
+			q.forgetLate(end.returned)
+			if end.narrowed >= 0 {
 				q.forgetLate([]*returnedRecord{{rec: c.rec}})
 			}
 			c.lose()
