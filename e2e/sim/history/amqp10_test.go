@@ -12,19 +12,24 @@ func (v *visit) session10() (*amqp10.Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := amqp10.NewConn(v.ctx, socket, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(v.user, v.user), IdleTimeout: 12 * time.Second})
+	conn, err := amqp10.NewConn(v.ctx, socket, &amqp10.ConnOptions{
+		SASLType: amqp10.SASLTypePlain(v.user, v.user), IdleTimeout: 12 * time.Second, ContainerID: v.name,
+	})
 	if err != nil {
 		return nil, err
 	}
 	return conn.NewSession(v.ctx, nil)
 }
 
+// addressOf often returns the plain name, which means the same whoever subscribes to it by MQTT.
+func (v *visit) addressOf(queue string) string { return pick(v.rand, "/queues/", "") + queue }
+
 func send(v *visit) error {
 	session, err := v.session10()
 	if err != nil {
 		return err
 	}
-	address := "/queues/" + v.flow.name
+	address := v.addressOf(v.flow.name)
 	if v.flow.name == everyFlow {
 		address = "/exchanges/" + everyFlow + "/" + everyFlow
 	}
@@ -51,7 +56,7 @@ func receive(v *visit) error {
 	if err != nil {
 		return err
 	}
-	address, options := "/queues/"+v.from, amqp10.ReceiverOptions{Credit: pick[int32](v.rand, 1, 8, 100)}
+	address, options := v.addressOf(v.from), amqp10.ReceiverOptions{Credit: pick[int32](v.rand, 1, 8, 100)}
 	if v.flow.isSubscription() && v.user != restricted { // that user has no right to amq.topic
 		address, options.Name = v.flow.boundKey(), strings.TrimPrefix(v.from, subscriptionPrefix)+"|global"
 		options.SourceDurability, options.SourceCapabilities = amqp10.DurabilityUnsettledState, []string{"topic", "shared", "global"}

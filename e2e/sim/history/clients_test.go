@@ -40,11 +40,10 @@ type clientKind struct {
 	replies    bool // its records reach the queue through the default exchange
 }
 
-func anyFlow(*flow) bool    { return true }
-func oneFlow(f *flow) bool  { return f.name != everyFlow }
-func isQueue(f *flow) bool  { return f.isQueue }
-func hasQueue(f *flow) bool { return f.isQueue || f.name == everyFlow }
-func isTopic(f *flow) bool  { return !f.isQueue }
+func anyFlow(*flow) bool   { return true }
+func oneFlow(f *flow) bool { return f.name != everyFlow }
+func isQueue(f *flow) bool { return f.isQueue }
+func isTopic(f *flow) bool { return !f.isQueue }
 
 // takesTransactions is false for a queue with a length limit, unless the records are routed to it.
 func takesTransactions(f *flow) bool { return !f.has("drop-head", "reject") }
@@ -55,7 +54,7 @@ var writers = map[string]clientKind{
 	"amqp-delay":  {visit: publish, fits: anyFlow, delays: true},
 	"amqp-ttl":    {visit: publishToDelayQueues, fits: takesLetters, delays: true},
 	"amqp-ids":    {visit: publishWithIDs, fits: func(f *flow) bool { return f.has("dedup", "brief-dedup") }, resends: true},
-	"amqp10":      {visit: send, fits: hasQueue, logsIn: true},
+	"amqp10":      {visit: send, fits: anyFlow, logsIn: true},
 	"mqtt":        {visit: publishMQTT, fits: oneFlow, logsIn: true},
 	"mqtt-qos2":   {visit: publishMQTT, fits: oneFlow, prepare: keepSession, resends: true},
 	"mqtt-bound":  {visit: publishMQTT, fits: isQueue, prepare: keepSession, resends: true, isBound: true},
@@ -78,6 +77,7 @@ var readers = map[string]clientKind{
 	"consumer": {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
 	"share":    {visit: share, fits: anyFlow, prepare: startShareGroup, startsLate: true, hasLocks: true, company: 1},
 	"copier":   {visit: copyOnce, fits: isTopic, prepare: startCopying, company: 1},
+	"convert":  {visit: convert, fits: isTopic, prepare: startGroup},
 	"fetch":    {visit: fetch, fits: anyFlow, owedNone: true, logsIn: true},
 
 	"session":      {visit: subscribe, fits: anyFlow, prepare: startSession},
@@ -110,6 +110,7 @@ type client struct {
 	session     *state.State // of MQTT
 	request     *kgo.Record  // whose headers it copies
 	hasAborted  bool         // a transaction with an offset
+	phase       phase        // of the reader "convert"; its own goroutine writes it under mu
 }
 
 // visit is one connection of a client, or the life of one Kafka client.

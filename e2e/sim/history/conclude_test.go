@@ -211,6 +211,9 @@ func (w *world) checkClients(since time.Time) error {
 		isFed := slices.ContainsFunc(w.clients, func(writer *client) bool {
 			return writer.reader == nil && writer.user != restricted && slices.Contains(writer.flow.targets(), c.flow)
 		})
+		if c.kindName == "convert" && c.phase != asWorker {
+			return fmt.Errorf("%s is no worker yet", c.name)
+		}
 		if c.kind.startsLate && isFed && c.reader.since.IsZero() {
 			return fmt.Errorf("%s has got nothing", c.name)
 		}

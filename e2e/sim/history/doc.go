@@ -8,12 +8,14 @@
 //	lost     A confirmed message reaches each reader that was there before it, unless a purge
 //	         counted it. For a queue, an acknowledgement of the message or its dead letter counts.
 //	         A message that has found no place is kept, and arrives after a redrive. A binding
-//	         holds on all nodes once it is answered.
+//	         holds on all nodes once it is answered. A message to a plain name of AMQP 1.0 reaches
+//	         each subscriber, whichever protocol has used the name first.
 //	ends     The nodes have counted one end for each message that entered a queue, and have lost
 //	         none. ends_test.go says how exact that is after a crash.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
 //	         confirmed, or hands one out twice without saying so. No producer id is given twice.
-//	         No subscriber gets a message twice with QoS 2.
+//	         No subscriber gets a message twice with QoS 2. Workers that take over from a Kafka
+//	         group get nothing that the group has committed.
 //	forged   Nobody sees a message that was not sent to that topic, is changed, has another
 //	         offset than before, is in an open or aborted transaction, or breaks its schema
 //	         or selector. Headers that a Kafka program has copied claim no user-id, and route
@@ -25,9 +27,10 @@
 //	fatal    A Kafka producer that does nothing wrong gets no error that it cannot retry.
 //	fenced   Nothing takes effect that a replaced producer or an expired node still sends.
 //	early    No delayed message and no retry comes before its time. Each dead letter has a reason
-//	         that can be true, so nothing expires before its TTL.
+//	         that can be true, so nothing expires before its TTL. A message that keeps failing in
+//	         the queue of a link waits with growing pauses.
 //	late     On a node that takes writes, a waiting consumer gets a ready message within
-//	         promptLimit.
+//	         promptLimit. A message that keeps failing lets the others pass.
 //	closed   No worker gets a message from a moved queue, or a new one from a paused queue.
 //	rights   A user without a right neither writes nor reads.
 //	stuck    Every node confirms writes within resumeLimit of the last fault, and the cluster
@@ -44,5 +47,6 @@
 // A history that fails is shrunk to the steps that it needs (docs/design/testing.md).
 //
 // Start with script_test.go, account_test.go and deliveries_test.go. A new feature, client or fault
-// is a row in the tables of flow_test.go, clients_test.go or faults_test.go.
+// is a row in the tables of flow_test.go, clients_test.go or faults_test.go. A feature that needs
+// a new name is a scene (scenes_test.go).
 package history

@@ -67,7 +67,8 @@ func (c *endCounts) String() (text string) {
 
 func (w *world) mayHaveForgotten() bool {
 	return slices.ContainsFunc(w.script, func(s step) bool {
-		return slices.Contains(forgetting, s.verb) || w.isCluster() && s.isFault() && faults[s.verb].onFlow == nil && s.verb != "calm"
+		f := faults[s.verb]
+		return slices.Contains(forgetting, s.verb) || w.isCluster() && (f.onNode != nil || f.onAll != nil) && s.verb != "calm"
 	})
 }
 

@@ -15,6 +15,7 @@ type check string
 const (
 	checkArrived   check = "lost/arrived"
 	checkRouted    check = "lost/routed"
+	checkNamed     check = "lost/named"
 	checkCounted   check = "ends/counted"
 	checkFirst     check = "twice/first"
 	checkAcked     check = "twice/acked"
@@ -29,6 +30,7 @@ const (
 	checkProducer  check = "fatal/producer"
 	checkDelay     check = "early/delay"
 	checkRetry     check = "early/retry"
+	checkPaused    check = "early/pause"
 	checkDeath     check = "early/death"
 	checkClosed    check = "closed/queue"
 	checkEpoch     check = "fenced/epoch"
@@ -36,6 +38,7 @@ const (
 	checkGranted   check = "rights/granted"
 	checkWaiting   check = "late/waiting"
 	checkWoken     check = "late/woken"
+	checkPassed    check = "late/passed"
 	checkResumed   check = "stuck/resumed"
 	checkGone      check = "nodes/gone"
 	checkSound     check = "nodes/files"
@@ -44,7 +47,7 @@ const (
 var checks = []check{
 	checkArrived, checkCounted, checkFirst, checkAcked, checkSettled, checkStored, checkQoS2, checkBody, checkOffsets, checkDelivered,
 	checkCommit, checkProducer, checkDelay, checkRetry, checkDeath, checkClosed, checkEpoch, checkRival, checkGranted, checkWaiting,
-	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued,
+	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued, checkNamed, checkPaused, checkPassed,
 }
 
 // tally says how often each check has judged, and how often it was excused, so that a check that

@@ -13,8 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// fault is something that happens to the broker: a failure, or an operator's command. One of its
-// three functions is set, and returns when the fault is over.
+// fault is something that happens to the broker: a failure, an operator's command, or a scene. One
+// of its four functions is set, and returns when the fault is over.
 type fault struct {
 	family       string        // of faults that hurt alike; "" if it is drawn by a rule of its own
 	most         time.Duration // the longest time for which it is drawn
@@ -26,7 +26,8 @@ type fault struct {
 	onNode func(w *world, b *harness.Broker, hold time.Duration)
 	onAll  func(w *world, hold time.Duration)
 	onFlow func(w *world, f *flow, hold time.Duration)
-	fits   func(*flow) bool
+	scene  func(s scene, hold time.Duration)
+	fits   func(*flow) bool // the flows of onFlow
 }
 
 var faults map[string]fault
@@ -88,6 +89,9 @@ func init() {
 		"policy":  {family: "command", most: long, onFlow: applyPolicy, fits: func(f *flow) bool { return f.has("policy") }},
 		"rush":    {most: 800 * time.Millisecond, onFlow: rush, fits: anyFlow},
 		"grant":   {most: long, onFlow: grant, fits: anyFlow},
+
+		"name":   {most: short, scene: shareName},
+		"poison": {scene: poison},
 	}
 }
 
@@ -132,6 +136,9 @@ func (w *world) inject(s step) {
 	var free func()
 	var hurt []*harness.Broker
 	switch {
+	case f.scene != nil:
+		w.playScene(s)
+		return
 	case f.onFlow != nil:
 		target := w.flow(s.arg(0))
 		if target == nil || !oneFlow(target) || !f.fits(target) {

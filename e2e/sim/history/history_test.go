@@ -108,7 +108,7 @@ func TestEveryCheckJudges(t *testing.T) {
 	sum := newTally()
 	for steps, nodes := range map[string]int{
 		"for 3s; queue a; with a retry; write a amqp-delay; write a kafka; read a amqp10; read a amqp; 1s+500ms rush a":       1,
-		"for 3s; topic a; write a kafka-rival; read a session-qos2; read a classic":                                           1,
+		"for 3s; topic a; write a kafka-rival; read a session-qos2; read a classic; 0s+0s name; 0s+0s poison":                 1,
 		"for 30s; queue a; with a ttl; write a amqp ann; queue b; read b amqp; read b amqp10; 0s+20s grant a":                 1,
 		"for 1s; queue a; queue b; write a amqp; write b amqp; read a amqp; read b amqp-tx; 0s+300ms rush a; 0s+300ms rush b": 1,
 		"1s+0s expire n2; 1s+0s calm; 1s+200ms bind n3":                                                                       3,
@@ -216,6 +216,7 @@ func TestStepsTakeEffect(t *testing.T) {
 		"1s+1s relapse n1":                                      "n1 is logging",
 		"write a amqp; 1s+0s power confirming":                  "n1 is confirming",
 		"topic b; write b kafka; read b copier; for 20s":        "aborts with an offset",
+		"topic b; write b amqp10; read b convert; for 12s":      "goes on as a worker",
 		"write a amqp10; 1s+1s remount n1":                      "bad file descriptor",
 		"1s+1s adopt n1":                                        "adopted-0: got ",
 	} {

@@ -25,6 +25,7 @@ import (
 //	write a mqtt [ann]     a client that writes, as guest or as a user with few rights
 //	read a share [ann]     a client that reads
 //	12s+4s kill leader     a fault or a command: when it begins, how long it lasts, and its target
+//	3s+2s name             a scene, which uses a name of its own; see scenes_test.go
 //	16s+0s calm            later faults wait until the cluster has healed
 //	end a moved            how a queue ends, after the faults; see ending_test.go
 //
@@ -177,7 +178,7 @@ func (s step) checkFault() error {
 		return errNegative
 	case f.onNode != nil && (len(s.args) != 1 || !slices.Contains(nodeNames, s.arg(0))):
 		return fmt.Errorf("its node is none of %s", strings.Join(nodeNames, ", "))
-	case f.onFlow != nil && len(s.args) != 1, f.onAll != nil && len(s.args) != 0:
+	case f.onFlow != nil && len(s.args) != 1, (f.onAll != nil || f.scene != nil) && len(s.args) != 0:
 		return fmt.Errorf("it has %d words after its verb", len(s.args))
 	}
 	return nil

@@ -17,7 +17,7 @@ const promptLimit = 5 * time.Second
 func (v *visit) watchWaiting() (stop func()) {
 	waiting, cancel := context.WithCancel(v.ctx)
 	timer := time.AfterFunc(promptLimit, func() {
-		if v.from != v.flow.name || v.user == restricted {
+		if v.from != v.flow.name || v.user == restricted || !v.flow.isQueue {
 			return
 		}
 		since := time.Now().Add(-promptLimit)

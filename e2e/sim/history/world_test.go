@@ -75,6 +75,7 @@ type world struct {
 
 	producers map[int64]*client // by producer id, under mu
 	adoptions []*adoption       // under mu
+	scenes    int               // that have begun, under mu
 
 	// These are under mu too.
 	unhealed    []*period                     // from each fault of a node, a link or the bucket until the healing
