@@ -128,6 +128,28 @@ func TestAnExpiringQueueOutlastsASideThatIsAway(t *testing.T) {
 	}
 }
 
+func TestAQueueThatAPolicyLetsExpireOutlastsASourceThatGoesAtOnce(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"early": nil, "late": nil})
+	expire := func(s rabbitSide, queue string) {
+		s.put("policies/shop/"+queue, fmt.Sprintf(`{"pattern": %q, "definition": {"expires": %d}}`, queue, joinedExpiry.Milliseconds()))
+	}
+	expire(j.there, "early")
+	defer j.join("")()
+	must(t, j.source.Kill()) // before the second look
+	expire(j.here, "late")   // as if the command had copied it at the last moment
+	ch := j.here.channel()
+	must(t, errors.Join(publishNumbered(ch, "early", 0, 1), publishNumbered(ch, "late", 0, 1)))
+	forPeriods(4, func() {})
+	for _, queue := range []string{"early", "late"} {
+		if err := j.here.get("queues/shop/"+queue, new(any)); err != nil {
+			t.Errorf("the queue %s has expired with its message: %v", queue, err)
+		}
+	}
+	must(t, j.source.Start())
+}
+
 func TestAnExpiredCopyReturnsAndADeletedOneDoesNot(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)

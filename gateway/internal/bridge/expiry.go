@@ -79,8 +79,13 @@ func expiresArgument(q *importapi.Queue) time.Duration {
 // side that is away or hangs must not cost the other side its queues.
 func (v *vhost) keepAlive(ctx context.Context, w where) {
 	renew := [...]func(context.Context, []*queue) []bool{v.renewHere, v.renewThere}[w]
+	var readAfter time.Time
 	for wait := lookEvery / 2; pause(ctx, wait) == nil; {
 		wait = lookEvery / 2
+		if began := time.Now(); w == here && began.After(readAfter) && v.missesLooks() {
+			v.readExpiries(ctx)
+			readAfter = time.Now().Add(max(retryPause, 10*time.Since(began)))
+		}
 		due, began := v.dueRenewals(w), time.Now()
 		if len(due) == 0 {
 			continue
@@ -95,6 +100,29 @@ func (v *vhost) keepAlive(ctx context.Context, w where) {
 			}
 		}
 		v.mu.Unlock()
+	}
+}
+
+// missesLooks reports whether this copy should work, and no look has read the node of late.
+func (v *vhost) missesLooks() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.state != inReserve && len(v.queues) > 0 && time.Since(v.heard) > 2*lookEvery
+}
+
+// readExpiries asks the node which queues expire. A look needs the source too, so it cannot tell of
+// a queue or a policy that has come here just before the source went away.
+func (v *vhost) readExpiries(ctx context.Context) {
+	t, err := v.sides[here].list(ctx)
+	if err != nil { // the sessions tell of a side that is away
+		return
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for i := range t.Queues {
+		if q := v.queues[t.Queues[i].Name]; q != nil {
+			q.expires = traitsOf(&t.Queues[i]).expires
+		}
 	}
 }
 
