@@ -75,6 +75,25 @@ func TestPoliciesFollowTheSourceUntilItIsReset(t *testing.T) {
 	}
 }
 
+func TestConflictsAndMissingRightsAreNamedBeforeAMove(t *testing.T) {
+	t.Parallel()
+	here, there := startPolylog(t), startPolylog(t)
+	here.declare("orders", nil)
+	there.declare("orders", amqp.Table{"x-max-length": 5})
+	there.declare("mail", nil)
+	dryRun := "import rabbitmq " + there.http + " -both -dry-run -http " + here.http
+	startCommand(t, dryRun).ends(1, "left: queue 'orders'", `{"x-max-length":5}) at the source`)
+	here.awaitReady("mail", -1)
+	startJoiner(here, there).says("a client that moves cannot declare it").kill()
+
+	if output, status := there.run("permission", "set", "guest", ".*", "^mail$", ".*"); status != 0 {
+		t.Fatal(output)
+	}
+	const lacking = "needs the permission .* for write at the source"
+	startCommand(t, dryRun).ends(1, lacking)
+	startJoiner(here, there).ends(1, lacking)
+}
+
 func TestRealRabbitMQMovesInSideBySide(t *testing.T) {
 	seed.Soak(t)
 	_, there := startRabbitMQ(t)

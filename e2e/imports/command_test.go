@@ -119,12 +119,14 @@ func (c *command) says(words string) *command {
 
 func (c *command) awaitMore(words string, than int) {
 	c.t.Helper()
-	await(c.t, words, func() error {
-		if c.count(words) <= than {
-			return errors.New("the command has not said it")
-		}
-		return nil
-	})
+	await(c.t, words, func() error { return c.hasSaid(words, than) })
+}
+
+func (c *command) hasSaid(words string, moreOftenThan int) error {
+	if c.count(words) <= moreOftenThan {
+		return errors.New("the command has not said it")
+	}
+	return nil
 }
 
 // readPage asks the address of -metrics.
