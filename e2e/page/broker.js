@@ -14,8 +14,8 @@ async function closeClients() {
 }
 
 /** Returns a channel with confirms, on a connection of its own. */
-async function amqp(name = 'checks', vhost = '/') {
-  const connection = await amqplib.connect(`amqp://guest:guest@${AMQP}/${encodeURIComponent(vhost)}`, {
+async function amqp(name = 'checks', vhost = '/', broker = AMQP) {
+  const connection = await amqplib.connect(`amqp://guest:guest@${broker}/${encodeURIComponent(vhost)}`, {
     clientProperties: { connection_name: name },
     noDelay: true,
   })

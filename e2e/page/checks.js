@@ -10,6 +10,7 @@ require('./check-failed')
 require('./check-schemas')
 require('./check-routing')
 require('./check-clients')
+require('./check-moves')
 require('./check-access')
 require('./check-safety')
 

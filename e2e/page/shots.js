@@ -18,6 +18,7 @@ const lists = [
   'users',
   'vhosts',
   'disk',
+  'moves',
 ]
 const pause = ms => new Promise(resolve => setTimeout(resolve, ms))
 
@@ -99,6 +100,37 @@ async function buildShop() {
   return { channel, admin }
 }
 
+/** Tells the node of two moves, as the running imports would. */
+async function reportMoves() {
+  const row = (kind, name, consumers_here, consumers_there, flow, more) => ({
+    kind,
+    name,
+    consumers_here,
+    consumers_there,
+    flow,
+    ...more,
+  })
+  const trouble = 'the queue is at its length limit here, or the disk is full'
+  await api('POST', ['polylog', 'imports', '/', 'report'], {
+    kind: 'rabbitmq',
+    source: 'http://old:15672',
+    look_ms: 5000,
+    rows: [
+      row('queue', 'orders', 2, 0, 'here', { waiting: 1200, crossed_here: 1_250_000, trouble }),
+      row('queue', 'invoices', 0, 3, 'there', { crossed_there: 4711 }),
+      row('temporary', '*', 0, 0, '', { crossed_here: 980, crossed_there: 310 }),
+      row('queue', 'mail', 1, 1, ''),
+    ],
+    clients: [{ name: 'invoicing', user: 'shop', host: '10.0.3.17', connections: 3 }],
+  })
+  await api('POST', ['polylog', 'imports', '/', 'report'], {
+    kind: 'kafka',
+    source: 'old:9092',
+    rows: [row('topic', 'clicks', 1, 2, 'there', { crossed_there: 88_000 }), row('group', 'warehouse', 0, 2, 'here')],
+    clients: [{ name: 'warehouse', host: '10.0.3.21', connections: 2 }],
+  })
+}
+
 /** Sends waves of messages with each protocol until the process ends. */
 async function keepBusy(channel) {
   const [producer, sensor, reader] = await Promise.all([
@@ -134,6 +166,7 @@ async function main() {
   void keepBusy(channel)
   await pause(3000)
   await commit(admin, 'warehouse', 'clicks', 10, 40, 0)
+  await reportMoves()
   await tour(tab, 'busy', [
     ['topic', 'topics', '/', 'orders'],
     ['small-topic', 'topics', '/', 'invoices'],

@@ -23,6 +23,7 @@ type stage struct {
 	issuer  *harness.Issuer
 	worker  *kgo.Client      // a member of a share group, which kafkajs cannot be; may be nil
 	cluster *harness.Cluster // nil until a check asks for one
+	move    *move            // nil unless one runs
 }
 
 func (s *stage) routes() http.Handler {
@@ -47,6 +48,8 @@ func (s *stage) routes() http.Handler {
 		"/cluster/stop-n2": func() (any, error) { return nil, s.cluster.Nodes[1].Kill() },
 		"/cluster/stop-n3": func() (any, error) { return nil, s.cluster.Nodes[2].Kill() },
 		"/cluster/close":   func() (any, error) { return nil, s.closeCluster() },
+		"/move/start":      s.startMove,
+		"/move/finish":     func() (any, error) { return nil, s.finishMove() },
 	} {
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, _ *http.Request) {
 			s.mu.Lock()
@@ -95,5 +98,5 @@ func (s *stage) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.leaveShareGroup()
-	return errors.Join(s.closeCluster(), s.broker.Close())
+	return errors.Join(s.closeCluster(), s.finishMove(), s.broker.Close())
 }

@@ -58,7 +58,7 @@ function move(m) {
     m.rows
       .filter(r => r.trouble)
       .slice(0, 10)
-      .map(r => notice('warn', r.name, r.trouble)),
+      .map(r => notice('warn', r.kind === 'conflict' ? r.name : `${r.kind} ${r.name}`, r.trouble)),
     card(
       title(m),
       rows.length > 0 ? rowsTable(m, rows.slice(0, rowsShown)) : none('There is no queue or topic.'),
@@ -93,8 +93,8 @@ function rowsTable(m, rows) {
     { title: 'Kind', look: 'wide.muted', cell: r => r.kind },
     { title: 'Consumers here', look: 'number', cell: r => number(r.consumers_here) },
     { title: `At ${there}`, look: 'number', cell: r => number(r.consumers_there) },
-    { title: 'Flows', cell: r => [flow(r), r.trouble && badge('trouble', 'bad')] },
-    { title: 'Waiting', look: 'number', cell: r => number(r.waiting) },
+    { title: 'Flows', look: 'wide', cell: r => [flow(r), r.trouble && badge('trouble', 'bad')] },
+    { title: 'Waiting', look: 'number.wide', cell: r => number(r.waiting) },
     { title: 'Crossed here', look: 'number.wide', cell: r => number(r.crossed_here) },
     { title: `To ${there}`, look: 'number.wide', cell: r => number(r.crossed_there) },
   ])
