@@ -30,7 +30,8 @@ scene('a move shows where the consumers are, what crosses and who is left, until
 })
 
 scene('a move from Kafka shows its troubles, and leads to its groups', async tab => {
-  const report = more => api('POST', ['polylog', 'imports', '/', 'report'], { kind: 'kafka', source: 'old:9092', ...more })
+  const report = more =>
+    api('POST', ['polylog', 'imports', '/', 'report'], { kind: 'kafka', source: 'old:9092', ...more })
   await report({
     rows: [{ kind: 'group', name: 'halved', consumers_here: 1, consumers_there: 2, trouble: '<b>on both sides' }],
     more_rows: 7,
