@@ -11,8 +11,8 @@ import (
 )
 
 // peerReadyLimit is how long another broker may take to start. Both need about 5 s on an idle
-// machine.
-const peerReadyLimit = 120 * time.Second
+// machine, and minutes on a busy one.
+const peerReadyLimit = 5 * time.Minute
 
 // NotInstalledError says that a broker to compare with is not on this machine.
 type NotInstalledError struct {

@@ -9,8 +9,19 @@ import (
 	"syscall"
 )
 
-// Kill ends the peer as a crash does. Its data stays.
-func (p *Peer) Kill() error { return p.main.kill() }
+// Kill ends the peer as a crash does. Its data stays. It waits until the port is closed, because
+// RabbitMQ outlasts its start script for a moment, and a new one would find its name taken.
+func (p *Peer) Kill() error {
+	if err := p.main.kill(); err != nil {
+		return err
+	}
+	return Await(stopLimit, "the end of "+p.Name, func() error {
+		if dialable(p.Address) == nil {
+			return errors.New("it still listens")
+		}
+		return nil
+	})
+}
 
 // Pause stops the peer where it is (SIGSTOP).
 func (p *Peer) Pause() error { return p.main.send(syscall.SIGSTOP) }
