@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -45,8 +46,27 @@ type naming struct {
 	text     string
 	kind     kind
 	isSource bool
-	hasKey   bool // the message has a key, which MQTT takes for further levels of its topic
-	hasGroup bool // the message has a group-id, which is its key if it has no other
+	key      keying // of the message
+}
+
+// keying says where the key of a message's record comes from. MQTT takes that key for further
+// levels of its topic.
+type keying uint8
+
+const (
+	noKey keying = iota
+	groupKey
+	ownKey
+)
+
+func keyingOf(s *message.Sections) keying {
+	switch {
+	case s.HasKey():
+		return ownKey
+	case s.HasGroup():
+		return groupKey
+	}
+	return noKey
 }
 
 // earlier is what the same link has made of a name before.
@@ -128,8 +148,7 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 
 	// Choosing between the log's topic and the subscribers would lose messages if the choice is wrong.
 	if mayUse && !n.isSource {
-		isHeard := isTopic || names.HasBindings(name) || !c.sessionsRead(stored, n) && names.HasSubscribers(name)
-		if !isHeard || !c.mayPublishToTopic(name) {
+		if !isTopic && !hasOtherReaders(names, stored, n.key) || !c.mayPublishToTopic(name) {
 			return asQueue, nil
 		}
 		asTopic.isBoth, asTopic.isGuess = true, !isTopic
@@ -154,13 +173,12 @@ func isFirstLevel(name string) bool {
 	return !strings.Contains(name, ".") && string(message.HomeOf([]byte(name))) == name
 }
 
-// sessionsRead reports whether MQTT's subscribers find a message in the log's topic of its name.
-func (c *connection) sessionsRead(t *topic.Topic, n naming) bool {
-	// A key adds a level, but a sender who only names a group still means the subscribers of NAME.
-	if !isFirstLevel(t.Name) || n.hasGroup && !n.hasKey && c.names().IsExactFilter(t.Name) {
-		return false
-	}
-	return t.IsMQTT() || (n.hasKey || n.hasGroup) && !t.IsClosedToMQTT()
+// hasOtherReaders reports whether a name has subscribers that would miss a message which goes only
+// to the log's topic of that name. MQTT's subscribers of a first level may read that topic.
+func hasOtherReaders(names *exchange.Names, t *topic.Topic, key keying) bool {
+	sessionsRead := isFirstLevel(t.Name) && (t.IsMQTT() || key != noKey && !t.IsClosedToMQTT())
+	// A sender who only names a group still means the subscribers of the very name.
+	return names.HasBindings(t.Name) || !sessionsRead && names.HasSubscribers(t.Name) || key == groupKey && names.IsExactFilter(t.Name)
 }
 
 func (c *connection) mayPublishToTopic(key string) bool {

@@ -1,13 +1,10 @@
 package amqp10
 
 import (
-	"strings"
-
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // A sender to a name in use does not wait for its node to catch up, so the node may not have heard
@@ -16,7 +13,7 @@ import (
 // guess is what a message keeps of its address until then.
 type guess struct {
 	isQueue bool // the client has not said what it means, and the node has chosen the queue
-	hasKey  bool
+	key     keying
 }
 
 // guess is for the message that the intake has.
@@ -24,7 +21,7 @@ func (p *producer) guess() guess {
 	if !p.target.isGuess || !p.target.isQueue() {
 		return guess{}
 	}
-	return guess{isQueue: true, hasKey: p.l.s.c.intake.sections.HasKey()}
+	return guess{isQueue: true, key: keyingOf(&p.l.s.c.intake.sections)}
 }
 
 // makeProvisional has the commit check the bindings, which other routes to a queue do not need.
@@ -50,17 +47,10 @@ func (c *connection) weighAgain(g guess, m *message.Published) bool {
 	}
 	names := exchange.Names{Router: o.Router, Namespace: c.vhost}
 	stored := names.Find(string(m.RoutingKey))
-	if stored == nil || o.Queues.IsTaken(stored) || !hasOtherReaders(&names, stored, g.hasKey) ||
+	if stored == nil || o.Queues.IsTaken(stored) || !hasOtherReaders(&names, stored, g.key) ||
 		!c.Rights().May(access.Put, access.Topic(stored)) || !c.mayPublishToTopic(stored.Name) {
 		return false
 	}
 	m.Exchange, m.Optional, m.AlsoByName = []byte(topicExchange), true, true
 	return true
-}
-
-// hasOtherReaders reports whether a name has subscribers that would miss a message which goes only
-// to the log's topic of that name. MQTT's subscribers of a first level may read that topic.
-func hasOtherReaders(names *exchange.Names, stored *topic.Topic, hasKey bool) bool {
-	sessionsRead := !strings.ContainsAny(stored.Name, "./") && (stored.IsMQTT() || hasKey && !stored.IsClosedToMQTT())
-	return names.HasBindings(stored.Name) || !sessionsRead && names.HasSubscribers(stored.Name)
 }

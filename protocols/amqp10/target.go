@@ -119,7 +119,7 @@ func (p *producer) aimAt(s *message.Sections) error {
 		}
 	}
 	if n != p.named || p.isOutdated() {
-		n.hasKey, n.hasGroup = s.HasKey(), s.HasGroup()
+		n.key = keyingOf(s)
 		if err := p.aim(p.l.s.c, n); err != nil {
 			return err
 		}
