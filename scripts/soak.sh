@@ -28,7 +28,7 @@
 #   omissions  each sync and each condition of a transaction is left out once, and a test must fail; runs only when named
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
-#   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills
+#   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills; with Spring and Celery
 #   s3        the contract of a bucket, and a restore from one, with Garage and SeaweedFS, which it installs
 #   package   a release for this machine is built, unpacked and run; needs dpkg-deb
 #   docker    the image in the place of RabbitMQ's and Kafka's, with Docker, Compose, Testcontainers and Nagios's checks, which it installs; needs root
@@ -115,7 +115,7 @@ part() {
 	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./logstore/vfs ./cluster ./viewlayer/... ./protocols/... ./e2e/sim' ./logstore ./logstore/bucket ./logstore/vfs ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
-	import) scripts/peers.sh rabbitmq kafka mosquitto && go test -count=1 -timeout 30m -p 1 -run 'TestReal.*MovesIn' ./e2e ./e2e/imports ;;
+	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && go test -count=1 -timeout 30m -p 1 -run 'TestReal.*MovesIn' ./e2e ./e2e/imports ;;
 	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' go test -count=1 -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e ;;
 	package) go test -count=1 -timeout 30m -run PackagedBroker ./e2e ;;
 	docker) scripts/docker.sh ;;
