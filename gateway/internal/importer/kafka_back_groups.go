@@ -243,9 +243,12 @@ func (k *Kafka) offsetThere(ctx context.Context, p *kafkaPartition, here int64, 
 func (k *Kafka) commitThere(ctx context.Context, g *kafkaGroup, name string, offsets kadm.Offsets) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	committed, err := k.admin.FetchOffsets(ctx, name)
+	committed, err := k.admin.FetchOffsets(kadm.RequireStable(ctx), name)
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 		return fromKafka(err, "reading its offsets")
+	}
+	if hasPending(committed) {
+		return errors.New("it has offsets in an open transaction at the source")
 	}
 	if committed == nil {
 		committed = kadm.OffsetResponses{}

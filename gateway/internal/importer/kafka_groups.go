@@ -66,11 +66,7 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 		return err
 	}
 	for name, g := range k.groups {
-		g.isPending = false
-		g.committed.Each(func(o kadm.OffsetResponse) {
-			g.isPending = g.isPending || errors.Is(o.Err, kerr.UnstableOffsetCommit)
-		})
-		if g.isPending && !k.Follow {
+		if g.isPending = hasPending(g.committed); g.isPending && !k.Follow {
 			k.warnOnce("group %q has offsets in an open transaction at the source; copy again when that has ended", name)
 		}
 		if g.active || g.isPending {
@@ -78,6 +74,12 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 		}
 	}
 	return k.readOffsets(ctx, rest)
+}
+
+// hasPending takes offsets that were fetched with kadm.RequireStable.
+func hasPending(offsets kadm.OffsetResponses) (found bool) {
+	offsets.Each(func(o kadm.OffsetResponse) { found = found || errors.Is(o.Err, kerr.UnstableOffsetCommit) })
+	return found
 }
 
 func (k *Kafka) readOffsets(ctx context.Context, names []string) error {

@@ -185,6 +185,7 @@ func (c *call) listBackGroups() (any, error) {
 			continue
 		}
 		g := importapi.Group{Name: s.Name, Members: len(s.Members)}
+		var latest []int64 // in the topic of the offset
 		for _, b := range s.Offsets {
 			t, err := c.Topics.FindID(b.Topic)
 			if err != nil || b.Offset < 0 || c.Principal.Allow(access.Read, access.Topic(t)) != nil {
@@ -197,7 +198,9 @@ func (c *call) listBackGroups() (any, error) {
 			if n := len(g.Topics); n == 0 || g.Topics[n-1].Topic != t.Name {
 				g.Topics = append(g.Topics, importapi.Offsets{Group: s.Name, Topic: t.Name})
 				g.IsPending = g.IsPending || c.Groups.HasPending(s.Name, t)
+				latest, _, _ = c.Groups.Committed(s.Name, t) // a transaction may have ended since the summary
 			}
+			g.IsPending = g.IsPending || int(b.Partition) < len(latest) && latest[b.Partition] != b.Offset
 			in := &g.Topics[len(g.Topics)-1]
 			in.Offsets = append(in.Offsets, importapi.Offset{Partition: b.Partition, Offset: b.Offset, Metadata: b.Metadata})
 		}
