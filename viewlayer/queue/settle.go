@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
@@ -148,15 +149,21 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 	h.deaths.reset()
 	h.deaths.whole, h.deaths.annotations = how.rejected != nil, how.annotations
 	var records []logstore.Range // of the index topic, to be deleted
+	var postponing []*Queue      // their further claims wait too, so that the copies keep their order
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
 		e.txn.If = append(e.txn.If, logstore.Live(h.v.index, c.rec))
 		end := claimEnd{c: c, retains: c.q.retains(), narrowed: -1}
 		gone := c.q.isGone()
 		var deleted []logstore.Range // of the queue's shard
-		if !gone {                   // else nothing is left to settle but the claim itself
+		if slices.Contains(postponing, c.q) {
+			c.postpone(0)
+		} else if !gone { // else nothing is left to settle but the claim itself
 			if err := h.planMessages(ctx, &end, how, &deleted); err != nil {
 				return nil, err
+			}
+			if len(c.later) > 0 {
+				postponing = append(postponing, c.q)
 			}
 		}
 		if len(c.touched) == 0 {

@@ -267,6 +267,35 @@ func TestAColdMessageIsCopiedOnceItIsDownloaded(t *testing.T) {
 	})
 }
 
+func TestNoCopyOvertakesThatOfAColdMessage(t *testing.T) {
+	withBucket(t, func(s coldStand) {
+		s.declare("dead")
+		s.declare("rejecting", lettersTo("dead")...)
+		s.declare("tail", "x-requeue", "tail")
+		h := s.holder("h")
+		leases := map[string][]Lease{}
+		for _, name := range []string{"rejecting", "tail"} {
+			for _, body := range []string{"a", "b", "c"} {
+				s.publish(name, body)
+				leases[name] = append(leases[name], s.get(name, h).lease)
+				if body != "c" {
+					s.offload(name, 0)
+				}
+			}
+			sh := s.find(name).Topic().Shards[0]
+			_, err := (&finder{patient: true}).find(s.store, sh, 0) // only b is cold now
+			s.check(err)
+		}
+		s.bucket.Set(buckettest.Hang)
+		s.check(h.Discard(s.t.Context(), leases["rejecting"]))
+		s.check(h.Requeue(s.t.Context(), leases["tail"], Nacked))
+		s.bucket.Set(buckettest.None)
+		s.sweepFor(80)
+		s.expectAll("dead", "a", "b", "c")
+		s.expectAll("tail", "a", "b", "c")
+	})
+}
+
 func TestOperatorsWorkOnRemoteMessages(t *testing.T) {
 	withBucket(t, func(s coldStand) {
 		s.declare("dead")
