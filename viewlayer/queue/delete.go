@@ -215,18 +215,16 @@ func (v *View) forget(q *Queue, records []logstore.Range) {
 
 // forgetLate has the sweep delete index records that were on their way when the queue was deleted.
 func (q *Queue) forgetLate(rs []*returnedRecord) {
-	if len(rs) == 0 {
-		return
-	}
 	var records []logstore.Range
 	for _, r := range rs {
 		records = append(records, one(r.rec))
 	}
-	txn := logstore.Txn{Do: []logstore.Op{logstore.Delete(q.v.index, mergeRanges(records)...)}, Wait: logstore.Relaxed}
-	q.v.later(func(ctx context.Context) (bool, error) {
-		_, err := q.v.store.Commit(ctx, txn)
-		return true, err
-	})
+	for some := range slices.Chunk(mergeRanges(records), purgedRanges) {
+		q.v.later(func(ctx context.Context) (bool, error) {
+			_, err := q.v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Delete(q.v.index, some...)}, Wait: logstore.Relaxed})
+			return true, err
+		})
+	}
 }
 
 // leave ends the holder's claims on a queue that was deleted.
