@@ -72,6 +72,10 @@ func TestProgramsExist(t *testing.T) {
 			t.Errorf("%s needs one log and not both protocols", p.name)
 		}
 	}
+	shop, err := os.ReadFile(filepath.Join(root, "e2e/imports/shop_test.go")) // it runs its own services
+	if err != nil {
+		t.Fatal(err)
+	}
 	found, err := filepath.Glob(filepath.Join(root, "e2e/clients/*/*"))
 	if err != nil {
 		t.Fatal(err)
@@ -84,6 +88,7 @@ func TestProgramsExist(t *testing.T) {
 		program := slices.Contains([]string{".py", ".js", ".sh", ".rb", ".java"}, filepath.Ext(name))
 		helper := strings.Contains(sources, strings.TrimPrefix(name, "e2e/clients/")) ||
 			strings.Contains(sources, `"`+filepath.Base(name)+`", cwd=here`) ||
+			strings.Contains(string(shop), `"`+filepath.Base(name)) ||
 			strings.Contains(sources, "$here/"+filepath.Base(name)) ||
 			strings.Contains(sources, "from "+strings.TrimSuffix(filepath.Base(name), ".py")+" import")
 		if program && !helper && !strings.HasPrefix(filepath.Base(name), "checks.") && !named[filepath.ToSlash(name)] {
