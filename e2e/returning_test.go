@@ -288,10 +288,14 @@ func TestMessageThatBreaksItsConsumersIsDeadLettered(t *testing.T) {
 	if string(d.Body) != "good" {
 		t.Errorf("behind it came %q", d.Body)
 	}
-	if n := ready(t, ch, "dead"); n != 1 {
-		t.Errorf("the dead-letter queue has %d messages", n)
-	}
 	must(t, d.Ack(false))
+	// The last break changes no count of jobs, so the loop has not waited for it.
+	await(t, "the dead letter", func() error {
+		if n := ready(t, ch, "dead"); n != 1 {
+			return fmt.Errorf("the dead-letter queue has %d messages", n)
+		}
+		return nil
+	})
 	expectEmpty(t, ch, "jobs")
 	awaitNoClaims(t, b)
 	if n, err := figure(b, "polylog_queue_over_limit_total"); err != nil || n != 1 {
