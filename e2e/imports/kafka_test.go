@@ -3,10 +3,12 @@ package imports_test
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +24,36 @@ import (
 func TestRecordsAndGroupsFlowBack(t *testing.T) {
 	t.Parallel()
 	playScenes(t, harness.Start(t, harness.Options{Alone: true, Env: quickGroups}).Kafka)
+}
+
+func TestImportsOfOtherTopicsKeepTheirOwnReports(t *testing.T) {
+	t.Parallel()
+	old, b := harness.Start(t, harness.Options{Alone: true}).Kafka, harness.Start(t, harness.Options{})
+	orders, bills := newMove(t, "orders", 1, old, b), newMove(t, "bills", 1, old, b)
+	awaitReports := func(want ...string) {
+		t.Helper()
+		await(t, "the reports", func() error {
+			var reports []struct{ Rows []struct{ Name string } }
+			text, err := readPage("guest:guest@" + b.HTTP + "/api/polylog/moves")
+			must(t, errors.Join(err, json.Unmarshal([]byte(text), &reports)))
+			var got []string
+			for _, r := range reports {
+				got = append(got, fmt.Sprint(r.Rows))
+			}
+			if slices.Sort(got); !slices.Equal(got, want) {
+				return fmt.Errorf("they have the rows %q, not %q", got, want)
+			}
+			return nil
+		})
+	}
+	bills.finish()
+	crashing, ending := orders.follow(), bills.follow()
+	awaitReports("[{bills}]", "[{orders}]")
+	crashing.kill()
+	ending.stop()
+	awaitReports("[{orders}]")
+	orders.importWith("-follow -back -topics orders|bills")
+	awaitReports("[{bills} {orders}]")
 }
 
 // playScenes gives each scene a topic of its own on the same two brokers.

@@ -3,13 +3,16 @@ package importapi
 import "time"
 
 // Report is what a running import knows of a move in one vhost. The command posts it to the route
-// report at least every ReportEvery. The node keeps the last one of each kind, shows it in `polylog
+// report at least every ReportEvery. The node keeps the last one of each job, shows it in `polylog
 // import status` and on the page, and has a problem when it is older than ReportLate. A report with
 // Ended removes it.
 type Report struct {
 	Kind   string `json:"kind"`   // KindRabbitMQ or KindKafka
 	Source string `json:"source"` // the old broker's address, without a login
 	Ended  bool   `json:"ended,omitempty"`
+	// Job tells apart the imports from Kafka that serve other clusters or topics in one vhost. The
+	// copies of one command have the same.
+	Job uint32 `json:"job,omitempty"`
 	// LookMillis is how long the command takes to notice a change in an idle queue or topic.
 	LookMillis int64 `json:"look_ms,omitempty"`
 

@@ -3,6 +3,8 @@ package importer
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"hash/crc32"
 	"maps"
 	"reflect"
 	"slices"
@@ -87,6 +89,7 @@ func (k *Kafka) describeMembers(ctx context.Context) {
 
 func (k *Kafka) newReport(failure error) importapi.Report {
 	r := importapi.Report{Kind: importapi.KindKafka, Source: strings.Join(k.Brokers, ","), LookMillis: roundTime.Milliseconds()}
+	r.Job = crc32.ChecksumIEEE(fmt.Appendln(nil, k.cluster, k.Topics.Only, k.Topics.Except))
 	topics, clients := map[string]*importapi.Row{}, map[importapi.Client]int{}
 	for name, t := range k.topics {
 		topics[name] = t.row(failure)

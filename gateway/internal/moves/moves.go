@@ -4,9 +4,9 @@
 //
 // The keys are:
 //
-//	moves/report/<vhost>\x00<kind>   the time in Unix ms as 8 bytes, and the report as deflated JSON
-//	moves/agreed/<vhost>\x00         the id of the old broker
-//	moves/agreed/<vhost>\x00<item>   one byte
+//	moves/report/<vhost>\x00<kind>[/<job>]   Unix ms as 8 bytes, and the report as deflated JSON
+//	moves/agreed/<vhost>\x00                 the id of the old broker
+//	moves/agreed/<vhost>\x00<item>           one byte
 package moves
 
 import (
@@ -42,6 +42,14 @@ func refuse(format string, args ...any) error {
 
 func inVhost(prefix, vhost string) string { return prefix + vhost + "\x00" }
 
+func reportKey(vhost string, r importapi.Report) string {
+	key := inVhost(reportPrefix, vhost) + r.Kind
+	if r.Job != 0 {
+		key += fmt.Sprintf("/%08x", r.Job)
+	}
+	return key
+}
+
 // CheckUpgraded returns an error if a member of the cluster would not delete the keys with their
 // vhost.
 func CheckUpgraded(s *logstore.Store) error {
@@ -51,17 +59,22 @@ func CheckUpgraded(s *logstore.Store) error {
 	return nil
 }
 
-// SaveReport replaces the vhost's report of the same kind, or ends the move.
+// SaveReport replaces the last report of the same job, or ends that job's move.
 func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importapi.Report, now time.Time) error {
 	if r.Kind != importapi.KindRabbitMQ && r.Kind != importapi.KindKafka {
 		return refuse("a report is of the kind %s or %s", importapi.KindRabbitMQ, importapi.KindKafka)
 	}
-	key := inVhost(reportPrefix, vhost) + r.Kind
+	key := reportKey(vhost, r)
 	if r.Ended && r.Kind == importapi.KindRabbitMQ {
 		return remove(ctx, s, nil, inVhost(agreedPrefix, vhost), key)
 	}
+	var ops []logstore.Op
+	if _, isKnown := s.Get(key); !isKnown {
+		ops = removePredecessors(s, vhost, r)
+	}
 	if r.Ended {
-		return remove(ctx, s, nil, key)
+		_, err := s.Commit(ctx, logstore.Txn{Do: append(ops, logstore.Remove(key))})
+		return err
 	}
 	if err := CheckUpgraded(s); err != nil {
 		return err
@@ -72,14 +85,38 @@ func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importap
 	if err := errors.Join(json.NewEncoder(w).Encode(r), w.Close()); err != nil {
 		return err
 	}
-	_, err := s.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(key, value.Bytes())}, Wait: logstore.Relaxed})
+	_, err := s.Commit(ctx, logstore.Txn{Do: append(ops, logstore.Put(key, value.Bytes())), Wait: logstore.Relaxed})
 	return err
+}
+
+// removePredecessors returns the removals of the reports that share a topic with r, or have none.
+// Otherwise a command that is restarted with another choice of topics would count as stopped.
+func removePredecessors(s *logstore.Store, vhost string, r importapi.Report) (ops []logstore.Op) {
+	isTopic := func(row importapi.Row) bool { return row.Kind == "topic" }
+	topics := map[string]bool{}
+	for _, row := range r.Rows {
+		if isTopic(row) {
+			topics[row.Name] = true
+		}
+	}
+	isShared := func(row importapi.Row) bool { return isTopic(row) && topics[row.Name] }
+	for _, stamp := range Stamps(s, time.Time{}) {
+		if stamp.Vhost != vhost || stamp.Kind != r.Kind || stamp.key == reportKey(vhost, r) {
+			continue
+		}
+		old, _ := stamp.Report(false) // a report that cannot be read has no topics
+		if !slices.ContainsFunc(old.Rows, isTopic) || slices.ContainsFunc(old.Rows, isShared) {
+			ops = append(ops, logstore.Remove(stamp.key))
+		}
+	}
+	return ops
 }
 
 // Stamp says when a move was last reported.
 type Stamp struct {
 	Vhost, Kind string
 	Age         time.Duration
+	key         string
 	deflated    []byte
 }
 
@@ -91,7 +128,8 @@ func Stamps(s *logstore.Store, now time.Time) (all []Stamp) {
 	s.Scan(reportPrefix, func(key string, value []byte) bool {
 		if at := strings.LastIndexByte(key, 0); at >= 0 && len(value) >= timeBytes {
 			age := now.Sub(time.UnixMilli(int64(binary.BigEndian.Uint64(value))))
-			all = append(all, Stamp{key[len(reportPrefix):at], key[at+1:], max(age, 0), value[timeBytes:]})
+			kind, _, _ := strings.Cut(key[at+1:], "/")
+			all = append(all, Stamp{key[len(reportPrefix):at], kind, max(age, 0), key, value[timeBytes:]})
 		}
 		return true
 	})

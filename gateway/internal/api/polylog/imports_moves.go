@@ -51,8 +51,8 @@ func (c *call) forgetMoves() (any, error) {
 		return nil, api.BadRequest("an import from RabbitMQ joins the vhost now; stop all its copies first")
 	}
 	for _, s := range moves.Stamps(c.Store, c.Now()) { // an import from Kafka has no lock
-		if s.Vhost == c.Vhost && s.Kind == importapi.KindKafka && s.Age < importapi.ReportEvery {
-			return nil, api.BadRequest("an import from Kafka has just reported; stop all its copies, and wait for %v", importapi.ReportEvery)
+		if s.Vhost == c.Vhost && s.Kind == importapi.KindKafka && !s.IsLate() {
+			return nil, api.BadRequest("an import from Kafka has just reported; stop all its copies, and wait for %.0f s", importapi.ReportLate.Seconds())
 		}
 	}
 	return c.Done(moves.Forget(c.Ctx, c.Store, c.Vhost), "forgot the moves of the vhost", c.Vhost)
