@@ -66,7 +66,7 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 		last, _, _ := publish.ReadCommitted(c.Store, t.Shards[p.Partition], p.From-1, 1) // a record that is gone proves nothing
 		if own := importapi.Checksum(last, p.From-1); own != nil && *own != *p.Before {
 			return api.BadRequest("partition %d of topic '%s' has another record at offset %d at the source, which has lost records; "+
-				"delete the topic here to import it afresh", p.Partition, t.Name, p.From-1)
+				"only the topic here still has those, so save them before you delete it and import it afresh", p.Partition, t.Name, p.From-1)
 		}
 	}
 	return im.Store(c.Ctx, batches, p.To)
