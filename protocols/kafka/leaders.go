@@ -41,39 +41,46 @@ const seatsMax = 16
 // dealLeaders returns the leader of each partition of a topic. The brokers' shares differ by at
 // most one. ids are ascending, and key is a hash of the topic.
 //
-// Nothing is stored, so it replays how a cluster comes to have these brokers: they join with the
-// ids 1, 2, 3 and so on, and then the missing ones leave. No step moves more partitions than it
-// must. So only a broker's own partitions move when it joins or leaves a cluster that lacks no
-// other.
+// Nothing is stored, so it replays how a cluster comes to have these brokers: it begins with the
+// ids 1 to 3, the next ids join, and then the missing ones leave. No step moves more partitions than
+// it must. So only a broker's own partitions move when it joins or leaves a cluster that lacks no
+// other. The first three take turns, so that among them a new partition moves no older one.
 func dealLeaders(ids []int32, key uint64, partitions int) []int32 {
-	seated := slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return id < 1 || id > seatsMax })
-	leaders := slices.Repeat([]int32{-1}, partitions)
-	if len(seated) > 0 {
-		var joined []int32
-		for id := range slices.Max(seated) {
-			joined = append(joined, id+1)
+	joined := []int32{1, 2, 3}
+	leaders := slices.Repeat(electFirst(joined, key, len(joined)), partitions/len(joined)+1)[:partitions]
+	if seated := slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return id < 1 || id > seatsMax }); len(seated) > 0 {
+		for id := int32(len(joined)) + 1; id <= slices.Max(seated); id++ {
+			joined = append(joined, id)
 			rebalance(leaders, joined, key)
 		}
 		rebalance(leaders, seated, key)
 	}
 	rebalance(leaders, ids, key)
-	// Otherwise the first broker would lead partition 0 of all topics.
-	first := key % uint64(partitions)
-	return slices.Concat(leaders[first:], leaders[:first])
+	return leaders
+}
+
+// electFirst returns the n brokers that the key prefers, the best first.
+func electFirst(ids []int32, key uint64, n int) (winners []int32) {
+	for others := slices.Clone(ids); len(winners) < n; {
+		winner := group.Elect(others, key)
+		winners, others = append(winners, winner), slices.DeleteFunc(others, func(id int32) bool { return id == winner })
+	}
+	return winners
 }
 
 // rebalance gives each of the brokers its share of the partitions, with the fewest moves. The key
-// decides which brokers get one more, so that small topics are spread too.
+// decides which brokers get one more, and which partitions stay. So small topics are spread too, and
+// so is partition 0.
 func rebalance(leaders, ids []int32, key uint64) {
-	room, others := slices.Repeat([]int{len(leaders) / len(ids)}, len(ids)), slices.Clone(ids)
-	for range len(leaders) % len(ids) {
-		winner := group.Elect(others, key)
-		room[slices.Index(ids, winner)]++
-		others = slices.DeleteFunc(others, func(id int32) bool { return id == winner })
+	room := slices.Repeat([]int{len(leaders) / len(ids)}, len(ids))
+	for _, id := range electFirst(ids, key, len(leaders)%len(ids)) {
+		room[slices.Index(ids, id)]++
 	}
 	var moving []int
-	for p, id := range leaders {
-		if i := slices.Index(ids, id); i >= 0 && room[i] > 0 {
+	first := int(key % uint64(len(leaders)))
+	for n := range leaders {
+		p := (first + n) % len(leaders)
+		if i := slices.Index(ids, leaders[p]); i >= 0 && room[i] > 0 {
 			room[i]--
 		} else {
 			moving = append(moving, p)

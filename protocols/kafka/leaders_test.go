@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
 func TestLeadersAreEvenAndOnlyThoseOfALostBrokerMove(t *testing.T) {
@@ -45,6 +47,21 @@ func TestFirstPartitionsAreSpreadOverTheBrokers(t *testing.T) {
 		}
 		if slices.Min(leads[:]) < 250 {
 			t.Errorf("the brokers lead the first of %d partitions in %v topics", partitions, leads)
+		}
+	}
+}
+
+func TestNewPartitionsMoveNoLeaderAmongThreeBrokers(t *testing.T) {
+	t.Parallel()
+	for key := range uint64(20) {
+		grown := dealLeaders([]int32{1, 2, 3}, key, 64)
+		if first := group.Elect([]int32{1, 2, 3}, key); grown[0] != first {
+			t.Fatalf("a single partition moves from %d to %d", first, grown[0])
+		}
+		for partitions := 2; partitions < len(grown); partitions++ {
+			if before := dealLeaders([]int32{1, 2, 3}, key, partitions); !slices.Equal(before, grown[:partitions]) {
+				t.Fatalf("the leaders %v become %v", before, grown)
+			}
 		}
 	}
 }
