@@ -23,6 +23,7 @@ const stalledMax = 64 << 10
 type stalls struct {
 	waiting  []stall
 	messages int
+	cold     map[*Queue]bool // the queues whose settlements wait for a download
 }
 
 type stall struct {
@@ -53,11 +54,9 @@ func (how *settlement) copies(h *Holder, q *Queue, m *held) bool {
 // stall takes the messages that need a copy out of the current settlement, and reports whether
 // there were any. The acting lock is held.
 func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
-	if how.resumed || h.stalls.messages >= stalledMax {
+	if !h.mayStall(how) {
 		return false
 	}
-	s := stall{how: *how}
-	s.how.resumed = true
 	waits := map[*Queue]bool{}
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
@@ -65,6 +64,38 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 		isRemote := func(i int32) bool { return c.held[i].offset < floor && how.copies(h, c.q, &c.held[i]) }
 		waits[c.q] = waits[c.q] || isDiskFull(cause) || slices.ContainsFunc(c.touched, isRemote)
 	}
+	isFirst := len(h.stalls.waiting) == 0
+	if !h.stallCopies(claims, how, waits) {
+		return false
+	}
+	if isFirst {
+		h.stalls.cold = map[*Queue]bool{}
+		if isDiskFull(cause) { // the store logs a failing bucket
+			h.v.log.Warnf("dead letters or requeued messages of '%s' wait for room on the disk", h.name)
+		}
+		h.v.later(h.resume)
+	}
+	for q, isWaiting := range waits {
+		if isWaiting && !isDiskFull(cause) {
+			h.stalls.cold[q] = true
+		}
+	}
+	return true
+}
+
+// stallBehindCold is stall for the copies that would overtake an earlier one of their queue.
+func (h *Holder) stallBehindCold(claims []*claim, how *settlement) bool {
+	return len(h.stalls.cold) > 0 && h.mayStall(how) && h.stallCopies(claims, how, h.stalls.cold)
+}
+
+func (h *Holder) mayStall(how *settlement) bool {
+	return !how.resumed && h.stalls.messages < stalledMax
+}
+
+// stallCopies stalls the messages of the given queues that need a copy, if there are any.
+func (h *Holder) stallCopies(claims []*claim, how *settlement, waits map[*Queue]bool) bool {
+	s := stall{how: *how}
+	s.how.resumed = true
 	for _, c := range claims {
 		for _, i := range c.touched {
 			if m := &c.held[i]; waits[c.q] && !m.stalled && how.copies(h, c.q, m) {
@@ -75,12 +106,6 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 	}
 	if len(s.leases) == 0 {
 		return false
-	}
-	if len(h.stalls.waiting) == 0 {
-		if isDiskFull(cause) { // the store logs a failing bucket
-			h.v.log.Warnf("dead letters or requeued messages of '%s' wait for room on the disk", h.name)
-		}
-		h.v.later(h.resume)
 	}
 	h.stalls.waiting = append(h.stalls.waiting, s)
 	h.stalls.messages += s.weight()
@@ -117,6 +142,6 @@ func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 			return false, err
 		}
 	}
-	h.stalls.waiting = left
+	h.stalls.waiting, h.stalls.cold = left, cold
 	return len(left) == 0, nil
 }

@@ -62,6 +62,9 @@ func (h *Holder) end(ctx context.Context, claims []*claim, how *settlement) erro
 	for _, c := range claims {
 		c.order()
 	}
+	if h.stallBehindCold(claims, how) {
+		claims = stillTouched(claims)
+	}
 	for len(claims) > 0 {
 		n := min(len(claims), settleMax)
 		if err := h.endSome(ctx, claims[:n], how); err != nil {
@@ -241,7 +244,7 @@ func (e *ending) done(res *logstore.Result) {
 		if q.isGone() {
 			// Nobody asks for the rest of it any more.
 			q.forgetLate(end.returned)
-			if end.narrowed >= 0 {
+			if len(c.touched) < c.left {
 				q.forgetLate([]*returnedRecord{{rec: c.rec}})
 			}
 			c.lose()

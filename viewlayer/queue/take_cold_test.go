@@ -289,9 +289,14 @@ func TestNoCopyOvertakesThatOfAColdMessage(t *testing.T) {
 		s.bucket.Set(buckettest.Hang)
 		s.check(h.Discard(s.t.Context(), leases["rejecting"]))
 		s.check(h.Requeue(s.t.Context(), leases["tail"], Nacked))
+		for _, body := range []string{"d", "e"} { // before and after the stall is tried again
+			s.publish("rejecting", body)
+			s.check(h.Discard(s.t.Context(), []Lease{s.get("rejecting", h).lease}))
+			s.sweepFor(1)
+		}
 		s.bucket.Set(buckettest.None)
 		s.sweepFor(80)
-		s.expectAll("dead", "a", "b", "c")
+		s.expectAll("dead", "a", "b", "c", "d", "e")
 		s.expectAll("tail", "a", "b", "c")
 	})
 }
