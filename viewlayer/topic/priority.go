@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
 // Priorities describe a topic that keeps each message priority in a partition of its own.
@@ -111,8 +112,12 @@ func (c *Catalog) AddPriority(t *Topic, priority int) error {
 func (c *Catalog) OnGrowth(f func(*Topic)) { c.OnChange(f) }
 
 // addPriority gives a priority a partition, unless it has one.
-func (c *Catalog) addPriority(t *Topic, level uint8) (err error) {
-	for c.store.AllUpgraded() {
+func (c *Catalog) addPriority(t *Topic, level uint8) error {
+	ctx := context.Background()
+	return update.Run(ctx, c.store, update.CallerCaughtUp, func() (err error) {
+		if !c.store.AllUpgraded() {
+			return nil
+		}
 		if t, err = c.Current(t); err != nil || t.Priorities == nil || slices.Contains(t.Priorities.Of, level) {
 			return err
 		}
@@ -123,13 +128,11 @@ func (c *Catalog) addPriority(t *Topic, level uint8) (err error) {
 		if err != nil {
 			return err
 		}
-		if _, err = c.store.Commit(context.Background(), txn); errors.Is(err, logstore.ErrConflict) {
-			continue
+		if _, err = c.store.Commit(ctx, txn); !errors.Is(err, logstore.ErrConflict) {
+			c.changed(t)
 		}
-		c.changed(t)
 		return err
-	}
-	return nil
+	})
 }
 
 // addition returns the transaction that gives a priority the next partition. It need not be
