@@ -141,7 +141,7 @@ func (ch *channel) syncAcks() error {
 		return err
 	}
 	ch.unsynced = false
-	return ch.c.makeDurable()
+	return ch.c.MakeDurable()
 }
 
 // silence makes sure that nothing more is delivered or confirmed.
@@ -155,7 +155,7 @@ func (ch *channel) silence() {
 // fail ends the channel for an error: channel.close, after the confirms that are due.
 func (ch *channel) fail(e *exception) error {
 	ch.c.s.counts.channelErrors.Add(1)
-	ch.c.s.o.Logf("connection %s: closing channel %d: %v", ch.c.name, ch.id, e)
+	ch.c.s.o.Logf("connection %s: closing channel %d: %v", ch.c.Name, ch.id, e)
 	if err := ch.c.publisher.Flush(); err != nil {
 		return explain(err)
 	}
@@ -202,7 +202,7 @@ func (ch *channel) release(why queue.Why) {
 	ch.takeTx()
 	ch.c.countReceived()
 	if err := ch.holder.Close(ch.c.Waits, why); err != nil {
-		ch.c.s.o.log.Warnf("connection %s: messages of channel %d go back later: %v", ch.c.name, ch.id, err)
+		ch.c.s.o.log.Warnf("connection %s: messages of channel %d go back later: %v", ch.c.Name, ch.id, err)
 	}
 	ch.holder = nil
 }
@@ -210,7 +210,7 @@ func (ch *channel) release(why queue.Why) {
 // forget frees the channel's number.
 func (ch *channel) forget() {
 	ch.c.show(func() { delete(ch.c.channels, ch.id) })
-	ch.c.s.o.Clients.CloseChannel(&ch.c.listed)
+	ch.c.s.o.Clients.CloseChannel(&ch.c.Listed)
 	ch.c.last = nil
 	ch.c.s.counts.channels.Add(-1)
 }

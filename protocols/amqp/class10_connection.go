@@ -13,7 +13,7 @@ func (c *connection) general(id wire.MethodID, args []byte) error {
 			return err
 		}
 		if m.ReplyCode != uint16(wire.Success) && m.ReplyCode != 0 {
-			c.s.o.Logf("connection %s: the client closes it: %d %s", c.name, m.ReplyCode, m.ReplyText)
+			c.s.o.Logf("connection %s: the client closes it: %d %s", c.Name, m.ReplyCode, m.ReplyText)
 		}
 		return errClosed
 	case wire.ConnectionUpdateSecretID:

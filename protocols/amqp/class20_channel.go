@@ -17,7 +17,7 @@ func (c *connection) openChannel(id uint16, args []byte) error {
 	if err := c.admitChannel(); err != nil {
 		return raise(wire.ResourceError, "%v", err)
 	}
-	if err := c.s.o.Clients.OpenChannel(&c.listed); err != nil {
+	if err := c.s.o.Clients.OpenChannel(&c.Listed); err != nil {
 		return raise(wire.NotAllowed, "%v", err)
 	}
 	ch := newChannel(c, id)

@@ -130,7 +130,7 @@ func (ch *channel) commitTx(tx *transaction) error {
 	err = c.settler.flush()
 	wake(ch.ledger.free(slices.Concat(tx.settled[acknowledged], tx.settled[rejected]), nil))
 	if err == nil { // the messages count from tx.commit, because the client has not waited before
-		c.s.counts.confirmTimes.Add(c.arrived.Elapsed(), tx.published.Len())
+		c.s.counts.confirmTimes.Add(c.Arrived.Elapsed(), tx.published.Len())
 	}
 	return err
 }
@@ -139,15 +139,15 @@ func (ch *channel) commitTx(tx *transaction) error {
 func (ch *channel) storeTx(tx *transaction, messages *publish.Gathering) error {
 	c, acks, rejects := ch.c, tx.leases(acknowledged), tx.leases(rejected)
 	commit := func() error { return ch.holder.Commit(c.Waits, acks, rejects, messages) }
-	err := c.AwaitBucket(c.noteAlive, commit)
+	err := c.AwaitBucket(commit)
 	if !is[*logstore.DiskFullError](err) {
 		return err
 	}
-	c.s.o.log.Warnf("connection %s: a transaction waits: %v", c.name, err)
-	c.block("low on disk")
-	defer c.unblock()
+	c.s.o.log.Warnf("connection %s: a transaction waits: %v", c.Name, err)
+	c.Block("low on disk")
+	defer c.Unblock()
 	for is[*logstore.DiskFullError](err) && c.Pause(amqpconn.RetryEvery) {
-		err = c.AwaitBucket(c.noteAlive, commit)
+		err = c.AwaitBucket(commit)
 	}
 	return err
 }
@@ -202,6 +202,6 @@ func (c *connection) countTx(tx *transaction, r *routedTx) {
 		counts.settleCommits.Add(1)
 	}
 	if r.messages.Len() > 0 {
-		counts.publishCommits.Add(1)
+		counts.PublishCommits.Add(1)
 	}
 }

@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
-	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -28,7 +26,6 @@ type connection struct {
 
 	s    *Server
 	sock net.Conn
-	name string // the two addresses, and what the client calls itself; for people
 	// owner names the connection among all there ever were on all nodes: exclusive queues belong to
 	// it.
 	owner string
@@ -37,8 +34,6 @@ type connection struct {
 	frames *wire.Reader
 	out    *stream.Writer
 	pulse  *amqpconn.Pulse
-	// arrived is the time of the last read. The frame that is being handled became complete then.
-	arrived timing.Instant
 
 	frameMax   int // agreed on; a frame's bytes in whole
 	channelMax uint16
@@ -48,8 +43,6 @@ type connection struct {
 	heartbeat  time.Duration // agreed on, 0: none
 	opened     bool
 	handedOver []byte // what was read from a client that asks for AMQP 1.0
-
-	listed stream.Client // see listing.go
 
 	channels map[uint16]*channel // changes through show
 	last     *channel            // that the last frame was for
@@ -70,9 +63,7 @@ type connection struct {
 	uncommitted int     // bytes of messages in the transactions of all channels
 	reserved    int     // full sizes of the half-received messages that have reserved memory
 
-	receiving *budget.Account // of reserved and uncommitted
-	getting   *budget.Account // of the answer to basic.get, until the writer has it
-	blocked   blockage
+	getting *budget.Account // of the answer to basic.get, until the writer has it
 
 	mu      sync.Mutex  // guards starved, and what changes through show
 	starved []*consumer // refused for lack of room in the writer
@@ -87,11 +78,14 @@ type capabilities struct {
 
 func newConnection(s *Server, sock net.Conn) *connection {
 	c := &connection{
-		s: s, sock: sock, name: fmt.Sprintf("%v -> %v", sock.RemoteAddr(), sock.LocalAddr()), channels: map[uint16]*channel{},
+		s: s, sock: sock, channels: map[uint16]*channel{},
 		frameMax: frameMaxBeforeTune,
 	}
-	c.owner = fmt.Sprintf("%s/%d %s #%d", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
-	c.Init(sock, s.o.Store, c, s.limits.CloseTimeout)
+	c.Init(sock, c, amqpconn.Options{
+		Store: s.o.Store, Log: s.o.log, Counters: &s.counts.Counters, CloseTimeout: s.limits.CloseTimeout,
+		HandshakeTimeout: s.limits.HandshakeTimeout, WriteTimeout: s.limits.WriteTimeout, WriteBytes: s.limits.WriteBytes,
+	})
+	c.owner = fmt.Sprintf("%s/%d %s #%d", s.o.Node, s.o.Epoch, c.Name, s.serial.Add(1))
 	c.in = stream.NewReader((*socketReader)(c), 0)
 	c.frames = wire.NewReader(c.in, c.frameMax)
 	c.initPublisher()
@@ -105,14 +99,7 @@ type socketReader connection
 func (r *socketReader) Read(p []byte) (int, error) {
 	c := (*connection)(r)
 	c.flushInflow()
-	n, err := c.Receive(p, c.receiving)
-	if n > 0 {
-		c.arrived = timing.Now()
-		c.s.counts.bytesRead.Add(int64(n))
-		c.listed.BytesRead.Add(int64(n))
-		c.noteAlive() // a client behind a slow handler sends, but does not read
-	}
-	return n, err
+	return c.Receive(p)
 }
 
 // errClosed means that the client was told goodbye, and there is nothing more to say.
@@ -121,9 +108,8 @@ var errClosed = errors.New("the connection was closed cleanly")
 // run serves the connection until it ends.
 func (c *connection) run() {
 	defer c.EndWaits()
-	counted := c.CountingWrites(&c.s.counts.bytesWritten, &c.listed.BytesWritten)
-	c.out = stream.NewWriter(counted, c.s.limits.WriteBytes, c.s.limits.WriteTimeout, c.drained)
-	c.openAccounts()
+	c.out = c.Open(c.drained)
+	c.getting = c.s.o.Store.Memory().Account(budget.Outgoing, nil)
 	err := c.handshake()
 	if c.handedOver != nil {
 		c.out.Close() // nothing was written
@@ -134,7 +120,7 @@ func (c *connection) run() {
 		c.SetSilence(2 * c.heartbeat)
 		err = c.serve()
 		c.flushInflow()
-		c.s.o.Clients.Remove(&c.listed)
+		c.s.o.Clients.Remove(&c.Listed)
 		c.StopWatchingRights()
 	} else {
 		c.s.counts.handshakesFailed.Add(1)
@@ -154,22 +140,23 @@ func (c *connection) run() {
 		c.sayGoodbye(told)
 	case errors.Is(writeErr, os.ErrDeadlineExceeded): // closeSocket says it
 	case writeErr != nil:
-		c.s.o.Logf("connection %s: lost: %v", c.name, writeErr)
+		c.s.o.Logf("connection %s: lost: %v", c.Name, writeErr)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
 		c.s.counts.heartbeatsMissed.Add(1)
-		c.s.o.Logf("connection %s: closed, nothing came from the client for %v, two heartbeats", c.name, 2*c.heartbeat)
+		c.s.o.Logf("connection %s: closed, nothing came from the client for %v, two heartbeats", c.Name, 2*c.heartbeat)
 	case errors.Is(err, io.EOF) && !c.opened: // a port scan, a health check
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		c.s.o.Logf("connection %s: closed, it was not opened within %v", c.name, c.s.limits.HandshakeTimeout)
+		c.s.o.Logf("connection %s: closed, it was not opened within %v", c.Name, c.s.limits.HandshakeTimeout)
 	case errors.Is(err, amqpconn.ErrEvents): // the broker shuts down, and the client is not in yet
 	case errors.Is(err, errLogged):
 	case errors.Is(err, errRefused):
-		c.s.o.log.Warnf("connection %s: %v", c.name, err)
+		c.s.o.log.Warnf("connection %s: %v", c.Name, err)
 	default:
-		c.s.o.Logf("connection %s: lost: %v", c.name, err)
+		c.s.o.Logf("connection %s: lost: %v", c.Name, err)
 	}
 	c.takeDown(why)
-	c.closeAccounts()
+	c.SetReceived(0)
+	c.publisher.Release()
 	if errors.Is(err, errClosed) {
 		c.write(&wire.ConnectionCloseOk{})
 	}
@@ -179,11 +166,7 @@ func (c *connection) run() {
 // closeSocket writes what waits and closes. A client that may still be sending gets a moment to
 // read it: a socket that is closed with unread bytes takes what was written back.
 func (c *connection) closeSocket(err error) {
-	if writeErr := c.out.Close(); writeErr != nil {
-		if errors.Is(writeErr, os.ErrDeadlineExceeded) {
-			c.s.counts.slowClients.Add(1)
-			c.s.o.log.Warnf("connection %s: closed, the client took nothing for %v", c.name, c.s.limits.WriteTimeout)
-		}
+	if !c.CloseWriter() {
 		return
 	}
 	if !is[*exception](err) && !errors.Is(err, errClosed) && !errors.Is(err, errRefused) {
@@ -224,7 +207,7 @@ func (c *connection) serve() error {
 			err = c.RunEvents()
 		}
 		if err == nil && c.IsOverQuota() {
-			err = c.AwaitQuota(c.noteAlive, c.RunEvents)
+			err = c.AwaitQuota(c.RunEvents)
 		}
 		if err != nil {
 			var told *wire.FrameError
@@ -362,9 +345,4 @@ func (c *connection) settled() error {
 		return err
 	}
 	return c.settler.flush()
-}
-
-// makeDurable waits until everything that was committed so far is on the disk.
-func (c *connection) makeDurable() error {
-	return c.s.o.Store.AwaitDurable(context.Background())
 }

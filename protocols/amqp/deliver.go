@@ -72,7 +72,7 @@ func (c *consumer) Reserve(n int) int {
 func (c *consumer) cancel(how func(*queue.Consumer, context.Context) error) error {
 	err := how(c.queue.Load(), c.ch.c.Waits)
 	if err != nil {
-		c.ch.c.s.o.Logf("connection %s: cancelling consumer '%s': %v", c.ch.c.name, c.tag, err)
+		c.ch.c.s.o.Logf("connection %s: cancelling consumer '%s': %v", c.ch.c.Name, c.tag, err)
 	}
 	return err
 }

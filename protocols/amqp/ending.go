@@ -22,7 +22,7 @@ func (c *connection) sayGoodbye(e *exception) {
 	if e.code == wire.InternalError || e.code == wire.ResourceError {
 		logf = c.s.o.log.Errorf
 	}
-	logf("connection %s: closing: %v", c.name, e)
+	logf("connection %s: closing: %v", c.Name, e)
 	c.publisher.Flush() // it has told the publisher's channels
 	for _, ch := range c.channels {
 		ch.silence()
@@ -83,16 +83,16 @@ func (c *connection) takeDown(why queue.Why) {
 		c.GiveUp()
 	}
 	if err := c.publisher.Finish(); err != nil {
-		c.s.o.log.Warnf("connection %s: messages published at the end, which were not confirmed, are lost: %v", c.name, err)
+		c.s.o.log.Warnf("connection %s: messages published at the end, which were not confirmed, are lost: %v", c.Name, err)
 	}
 	if c.hasOwn {
 		if err := c.s.o.Queues.OwnerGone(c.Waits, c.owner); err != nil {
-			c.s.o.log.Warnf("connection %s: its exclusive queues could not be deleted: %v", c.name, err)
+			c.s.o.log.Warnf("connection %s: its exclusive queues could not be deleted: %v", c.Name, err)
 		}
 	}
 	if unsynced && why != queue.ConnectionLost {
-		if err := c.makeDurable(); err != nil {
-			c.s.o.log.Warnf("connection %s: acknowledgements at the end may be lost: %v", c.name, err)
+		if err := c.MakeDurable(); err != nil {
+			c.s.o.log.Warnf("connection %s: acknowledgements at the end may be lost: %v", c.Name, err)
 		}
 	}
 	c.s.counts.channels.Add(-int64(len(c.channels)))

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore/timing"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
 // Figures are what the front-end has done since it was made, and what it has now.
@@ -40,12 +41,13 @@ type Figures struct {
 
 // counters are the figures that only grow, and those that are counted up and down.
 type counters struct {
-	connections, channels, consumers                                         atomic.Int64
-	accepted, handshakesFailed, loginsRefused, heartbeatsMissed, slowClients atomic.Int64
-	connectionErrors, channelErrors, bytesRead, bytesWritten                 atomic.Int64
-	published, confirmed, refused, unroutable, unbound, returned             atomic.Int64
-	delivered, got, gotNothing, acknowledged, requeued, rejected             atomic.Int64
-	publishCommits, settleCommits, publishersBlocked                         atomic.Int64
+	amqpconn.Counters
+
+	connections, channels, consumers                                            atomic.Int64
+	accepted, handshakesFailed, loginsRefused, heartbeatsMissed                 atomic.Int64
+	connectionErrors, channelErrors                                             atomic.Int64
+	published, confirmed, refused, unroutable, unbound, returned                atomic.Int64
+	delivered, got, gotNothing, acknowledged, requeued, rejected, settleCommits atomic.Int64
 
 	confirmTimes timing.Histogram
 }
@@ -56,13 +58,13 @@ func (s *Server) Figures() Figures {
 	return Figures{
 		Connections: c.connections.Load(), Channels: c.channels.Load(), Consumers: c.consumers.Load(),
 		Accepted: c.accepted.Load(), HandshakesFailed: c.handshakesFailed.Load(), LoginsRefused: c.loginsRefused.Load(),
-		HeartbeatsMissed: c.heartbeatsMissed.Load(), SlowClients: c.slowClients.Load(), ConnectionErrors: c.connectionErrors.Load(),
-		ChannelErrors: c.channelErrors.Load(), BytesRead: c.bytesRead.Load(), BytesWritten: c.bytesWritten.Load(),
+		HeartbeatsMissed: c.heartbeatsMissed.Load(), SlowClients: c.SlowClients.Load(), ConnectionErrors: c.connectionErrors.Load(),
+		ChannelErrors: c.channelErrors.Load(), BytesRead: c.BytesRead.Load(), BytesWritten: c.BytesWritten.Load(),
 		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Refused: c.refused.Load(), Unroutable: c.unroutable.Load(), Returned: c.returned.Load(),
 		Unbound:   c.unbound.Load(),
 		Delivered: c.delivered.Load(), Got: c.got.Load(), GotNothing: c.gotNothing.Load(),
 		Acknowledged: c.acknowledged.Load(), Requeued: c.requeued.Load(), Rejected: c.rejected.Load(),
-		PublishCommits: c.publishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.publishersBlocked.Load(),
+		PublishCommits: c.PublishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.PublishersBlocked.Load(),
 	}
 }
 

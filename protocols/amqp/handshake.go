@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"runtime"
 	"time"
 
@@ -131,22 +130,15 @@ func (c *connection) login(start *wire.ConnectionStartOk) error {
 	about := stream.About{Properties: properties.Bytes()}
 	if v, ok := properties.Get("connection_name"); ok {
 		if name, ok := v.Text(); ok {
-			c.name += fmt.Sprintf(" (%.*q)", nameShown, name)
+			c.Name += fmt.Sprintf(" (%.*q)", nameShown, name)
 			about.Name = string(name)
 		}
 	}
-	c.listed.SetAbout(about)
+	c.Listed.SetAbout(about)
 	return c.authenticate(string(start.Mechanism), start.Response)
 }
 
-// isPresent reports whether the client is still connected after its login has waited. That wait
-// does not count for the handshake's timeout.
-func (c *connection) isPresent() bool {
-	c.sock.SetReadDeadline(time.Now().Add(stream.PresenceWait)) // the read fails too
-	err := c.frames.Await()
-	c.sock.SetReadDeadline(time.Now().Add(c.s.limits.HandshakeTimeout)) // the read fails too
-	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
-}
+func (c *connection) isPresent() bool { return c.IsStillConnected(c.frames.Await) }
 
 // tune agrees on limits: the lower of what both sides offer, where 0 offers no limit (4.2.3, 4.9).
 // The heartbeat is the client's choice, as with RabbitMQ.

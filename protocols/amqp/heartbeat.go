@@ -10,9 +10,9 @@ import (
 // startPulse sends two heartbeats in each interval (4.2.7). It sends them even after other traffic,
 // because some clients give up after a single interval of silence.
 func (c *connection) startPulse(interval time.Duration) *amqpconn.Pulse {
-	return c.StartPulse(interval/2, c.out, wire.HeartbeatFrame, c.publisher.Rest)
+	return c.StartPulse(interval/2, wire.HeartbeatFrame, c.publisher.Rest)
 }
 
-// noteAlive keeps the writer from giving up a client that sends, or whose frames are not being
+// NoteAlive keeps the writer from giving up a client that sends, or whose frames are not being
 // read.
-func (c *connection) noteAlive() { c.out.Alive(2 * c.heartbeat) }
+func (c *connection) NoteAlive() { c.out.Alive(2 * c.heartbeat) }

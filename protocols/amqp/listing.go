@@ -9,7 +9,7 @@ import (
 
 // register shows an opened connection to operators. The error is a limit's refusal.
 func (c *connection) register() error {
-	l, about := &c.listed, c.listed.About()
+	l, about := &c.Listed, c.Listed.About()
 	about.Heartbeat, about.ChannelMax, about.FrameMax = c.heartbeat, int32(c.channelMax), int32(c.frameMax)
 	l.SetAbout(about)
 	l.Protocol, l.User, l.Vhost, l.Conn = "AMQP 0-9-1", c.identity.Name, c.vhost, c.sock

@@ -37,8 +37,7 @@ type due struct {
 func (c *connection) initPublisher() {
 	s := c.s
 	c.publisher.Init(&c.Conn, &confirmer{c: c}, amqpconn.PublisherOptions{
-		Router: s.o.Router, Now: s.o.Now, Bytes: s.limits.PublishBytes,
-		Commits: &s.counts.publishCommits, Patience: s.refillPatience,
+		Router: s.o.Router, Now: s.o.Now, Bytes: s.limits.PublishBytes, Patience: s.refillPatience,
 	})
 }
 
@@ -50,19 +49,12 @@ func (ch *channel) handOn(m *publication, to *exchange.Route) error {
 		from.sequence = ch.sequence.Add(1)
 	}
 	c.provisional = c.provisional || to.Version != nil
-	err := c.publisher.Add(&m.Published, to, from, ch.confirming, c.arrived)
+	err := c.publisher.Add(&m.Published, to, from, ch.confirming, c.Arrived)
 	if err != nil && ch.confirming {
 		ch.sequence.Store(from.sequence - 1)
 	}
 	return err
 }
-
-func (f *confirmer) Blocked(reason string, cause error) {
-	f.c.s.o.log.Warnf("connection %s: publishing waits: %v", f.c.name, cause)
-	f.c.block(reason)
-}
-
-func (f *confirmer) Unblocked() { f.c.unblock() }
 
 // Committed confirms or nacks the messages. A cluster without a majority does not end the
 // connection: a client with confirms may try again, and to others nothing was promised.
@@ -92,7 +84,7 @@ func (f *confirmer) Committed(all []receipt, waited time.Duration, err error) er
 		c.Post(func() error { return explain(err) })
 		return err
 	case !confirms:
-		c.s.o.log.Warnf("connection %s: %d messages that were published without confirms may be lost: %v", c.name, len(all), err)
+		c.s.o.log.Warnf("connection %s: %d messages that were published without confirms may be lost: %v", c.Name, len(all), err)
 	}
 	return nil
 }

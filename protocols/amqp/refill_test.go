@@ -63,7 +63,7 @@ func TestAPublishersWindowSharesOneCommit(t *testing.T) {
 	t.Parallel()
 	b, ch, _ := splitWindow(t, time.Hour, 1)
 	expectConfirm(t, publishDeferred(t, ch, "5"), true)
-	if n := b.server.counts.publishCommits.Load(); n != 2 {
+	if n := b.server.counts.PublishCommits.Load(); n != 2 {
 		t.Errorf("%d commits, want one for the first message and one for the window", n)
 	}
 }

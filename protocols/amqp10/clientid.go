@@ -30,15 +30,15 @@ const (
 func (c *connection) claimID(open *wire.Open) {
 	policy, _ := open.Properties.Get(propertySolePolicy).Uint()
 	if slices.Contains(open.Desired, capabilitySole) && policy == 0 && !strings.HasPrefix(open.ContainerID, drawnIDPrefix) {
-		c.listed.SoleID, c.listed.IsSilent = c.sender.Client, c.isSilent
-		c.noteAlive() // the login may have taken long
+		c.Listed.SoleID, c.Listed.IsSilent = c.sender.Client, c.isSilent
+		c.NoteAlive() // the login may have taken long
 	}
 }
 
 // idleTimeout returns how often the client is asked to send something, or 0.
 func (c *connection) idleTimeout() time.Duration {
 	heartbeat := c.srv.limits.Heartbeat
-	if c.listed.SoleID == "" {
+	if c.Listed.SoleID == "" {
 		return heartbeat
 	}
 	return min(cmp.Or(heartbeat, c.srv.soleIdle), c.srv.soleIdle)
@@ -47,12 +47,12 @@ func (c *connection) idleTimeout() time.Duration {
 // isSilent reports whether the client seems to be gone. The frames of a blocked one may wait
 // unread. Any goroutine may call it.
 func (c *connection) isSilent() bool {
-	return timing.Instant(c.alive.Load()).Elapsed() > 2*c.idleTimeout() && !c.listed.Blocked.Load()
+	return timing.Instant(c.alive.Load()).Elapsed() > 2*c.idleTimeout() && !c.Listed.Blocked.Load()
 }
 
 // errIDInUse returns the refusal that JMS reports as an InvalidClientIDException.
 func (c *connection) errIDInUse() error {
-	e := wire.Errorf(wire.InvalidField, "another connection of this user has the client id %.*q", nameShown, c.listed.SoleID)
+	e := wire.Errorf(wire.InvalidField, "another connection of this user has the client id %.*q", nameShown, c.Listed.SoleID)
 	b, mark := amqptype.Begin(nil)
 	b = amqptype.AppendSymbol(amqptype.AppendSymbol(b, "invalid-field"), "container-id")
 	e.Info = amqptype.MustParse(amqptype.EndMap(b, mark))

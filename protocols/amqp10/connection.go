@@ -1,15 +1,12 @@
 package amqp10
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
 
-	"github.com/polylog-broker/polylog/logstore/budget"
-	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -23,19 +20,17 @@ type connection struct {
 
 	srv  *Server
 	sock net.Conn
-	name string // for the log: the two addresses, and the client's own name
 	// owner is unique among all connections of all nodes. Exclusive queues belong to it.
 	owner string
 	// sender has the owner and the container id, by which no-local knows the connection's messages.
 	sender message.Sender
 
 	streamed atomic.Int64 // see ledger
-	alive    atomic.Int64 // the timing.Instant of the last noteAlive
+	alive    atomic.Int64 // the timing.Instant of the last NoteAlive
 
 	early   []byte // was read before the connection was handed over
 	in      *stream.Reader
-	arrived timing.Instant // of the last read, which completed the frame that is being handled
-	inMax   uint32         // the largest frame that the client may send
+	inMax   uint32 // the largest frame that the client may send
 	decoder wire.Decoder
 	out     *stream.Writer
 	pulse   *amqpconn.Pulse
@@ -47,8 +42,6 @@ type connection struct {
 	opened     bool
 	isQpidJMS  bool
 	isJMS      bool // Qpid JMS, or its sibling for .NET
-
-	listed stream.Client
 
 	sessions map[uint16]*session // changes through show
 	last     *session            // that the last frame was for
@@ -63,21 +56,21 @@ type connection struct {
 	consuming    consuming
 	transactions transactions
 
-	unfinished int             // bytes of messages that are half received, over all links
-	receiving  *budget.Account // of unfinished and of the transactions
-	blocked    blockage
+	unfinished int // bytes of messages that are half received, over all links
 
 	mu sync.Mutex // guards what changes through show
 }
 
 func newConnection(s *Server, sock net.Conn, read []byte) *connection {
 	c := &connection{
-		srv: s, sock: sock, name: fmt.Sprintf("%v -> %v", sock.RemoteAddr(), sock.LocalAddr()), early: read,
-		arrived: timing.Now(),
-		inMax:   frameMaxBeforeOpen, frameMax: wire.MinMaxFrameSize, sessions: map[uint16]*session{},
+		srv: s, sock: sock, early: read,
+		inMax: frameMaxBeforeOpen, frameMax: wire.MinMaxFrameSize, sessions: map[uint16]*session{},
 	}
-	c.owner = fmt.Sprintf("%s/%d %s #%d (1.0)", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
-	c.Init(sock, s.o.Store, c, s.limits.CloseTimeout)
+	c.Init(sock, c, amqpconn.Options{
+		Store: s.o.Store, Log: s.o.log, Counters: &s.counts.Counters, CloseTimeout: s.limits.CloseTimeout,
+		HandshakeTimeout: s.limits.HandshakeTimeout, WriteTimeout: s.limits.WriteTimeout, WriteBytes: s.limits.WriteBytes,
+	})
+	c.owner = fmt.Sprintf("%s/%d %s #%d (1.0)", s.o.Node, s.o.Epoch, c.Name, s.serial.Add(1))
 	c.in = stream.NewReader((*socketReader)(c), max(frameMaxBeforeOpen, s.limits.FrameMax))
 	c.initPublisher()
 	return c
@@ -90,15 +83,13 @@ var errClosed = errors.New("the client has closed the connection")
 func (c *connection) run() {
 	defer c.EndWaits()
 	defer c.sock.Close()
-	counted := c.CountingWrites(&c.srv.counts.bytesWritten, &c.listed.BytesWritten)
-	c.out = stream.NewWriter(counted, c.srv.limits.WriteBytes, c.srv.limits.WriteTimeout, c.drained)
-	c.openAccounts()
+	c.out = c.Open(c.drained)
 	err := c.handshake()
 	if err == nil {
 		c.SetSilence(2 * c.srv.limits.Heartbeat)
 		err = c.serve()
 		c.flushInflow()
-		c.srv.o.Clients.Remove(&c.listed)
+		c.srv.o.Clients.Remove(&c.Listed)
 	} else {
 		c.srv.counts.handshakesFailed.Add(1)
 	}
@@ -116,7 +107,7 @@ func (c *connection) serve() error {
 			err = c.runEvents()
 		}
 		if err == nil && c.IsOverQuota() {
-			err = c.AwaitQuota(c.noteAlive, c.runEvents)
+			err = c.AwaitQuota(c.runEvents)
 		}
 		if err != nil {
 			return err
@@ -161,7 +152,7 @@ func (c *connection) take(f frame) error {
 	switch p := f.performative.(type) {
 	case *wire.Close:
 		if p.Error != nil {
-			c.srv.o.log.Infof("connection %s: the client closes it: %.300q", c.name, p.Error.Error())
+			c.srv.o.log.Infof("connection %s: the client closes it: %.300q", c.Name, p.Error.Error())
 		}
 		for _, s := range c.sessions {
 			s.leaves = p.Error == nil
@@ -183,10 +174,4 @@ func (c *connection) take(f frame) error {
 // write sends a frame that belongs to no session.
 func (c *connection) write(p wire.Performative) {
 	c.out.End(wire.AppendFrame(c.out.Begin(), 0, p))
-}
-
-// makeDurable waits until everything that was committed so far is on disk. Any goroutine may call
-// it.
-func (c *connection) makeDurable() error {
-	return c.srv.o.Store.AwaitDurable(context.Background())
 }

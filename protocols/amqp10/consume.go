@@ -254,7 +254,7 @@ func (to *consumer) release(why queue.Why) {
 		c.doubtOutcomes(err)
 	}
 	if err = cmp.Or(err, cancelErr); err != nil && !errors.Is(err, context.Canceled) {
-		c.srv.o.log.Warnf("connection %s: messages of link '%s' may be delivered again: %v", c.name, to.l.name, err)
+		c.srv.o.log.Warnf("connection %s: messages of link '%s' may be delivered again: %v", c.Name, to.l.name, err)
 	}
 }
 
@@ -281,7 +281,7 @@ func (s *session) releaseDeliveries(why queue.Why) {
 	}
 	_ = s.awaitSettled() // closing the holder requeues what could not be settled
 	if err := holder.Close(c.Waits, why); err != nil {
-		c.srv.o.log.Warnf("connection %s: the messages of session %d go back later: %v", c.name, s.channel, err)
+		c.srv.o.log.Warnf("connection %s: the messages of session %d go back later: %v", c.Name, s.channel, err)
 	}
 }
 

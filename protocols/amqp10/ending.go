@@ -39,7 +39,8 @@ func (c *connection) end(err error) {
 		c.takeDown(queue.ConnectionLost)
 		c.pulse.Stop()
 	}
-	c.closeAccounts()
+	c.SetReceived(0)
+	c.publisher.Release()
 	c.closeSocket(errors.Is(err, errClosed) || errors.Is(err, errRefused) || is[*wire.Error](err))
 }
 
@@ -48,17 +49,17 @@ func (c *connection) logLoss(err error) {
 	switch writeErr := c.out.Err(); {
 	case errors.Is(writeErr, os.ErrDeadlineExceeded): // closeSocket logs it
 	case writeErr != nil:
-		log.Infof("connection %s: lost: %v", c.name, writeErr)
+		log.Infof("connection %s: lost: %v", c.Name, writeErr)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
 		c.srv.counts.heartbeatsMissed.Add(1)
-		log.Infof("connection %s: closed, nothing came from the client for %v, two heartbeats", c.name, 2*c.srv.limits.Heartbeat)
+		log.Infof("connection %s: closed, nothing came from the client for %v, two heartbeats", c.Name, 2*c.srv.limits.Heartbeat)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		log.Infof("connection %s: closed, it was not opened within %v", c.name, c.srv.limits.HandshakeTimeout)
+		log.Infof("connection %s: closed, it was not opened within %v", c.Name, c.srv.limits.HandshakeTimeout)
 	case errors.Is(err, io.EOF) && !c.opened, errors.Is(err, amqpconn.ErrEvents), errors.Is(err, errLogged):
 	case errors.Is(err, errRefused):
-		log.Warnf("connection %s: %v", c.name, err)
+		log.Warnf("connection %s: %v", c.Name, err)
 	default:
-		log.Infof("connection %s: lost: %v", c.name, err)
+		log.Infof("connection %s: lost: %v", c.Name, err)
 	}
 }
 
@@ -71,7 +72,7 @@ func (c *connection) sayGoodbye(e *wire.Error) {
 	if e.Condition == wire.InternalError {
 		logf = c.srv.o.log.Errorf
 	}
-	logf("connection %s: closing: %v", c.name, e)
+	logf("connection %s: closing: %v", c.Name, e)
 	c.publisher.Flush() // the connection ends anyway
 	for _, s := range c.sessions {
 		s.silence()
@@ -105,11 +106,11 @@ func (c *connection) takeDown(why queue.Why) {
 		c.GiveUp()
 	}
 	if err := c.publisher.Finish(); err != nil {
-		c.srv.o.log.Warnf("connection %s: messages published at the end, which were not accepted, may be lost: %v", c.name, err)
+		c.srv.o.log.Warnf("connection %s: messages published at the end, which were not accepted, may be lost: %v", c.Name, err)
 	}
 	if c.hasOwn {
 		if err := c.srv.o.Queues.OwnerGone(c.Waits, c.owner); err != nil {
-			c.srv.o.log.Warnf("connection %s: its exclusive queues could not be deleted: %v", c.name, err)
+			c.srv.o.log.Warnf("connection %s: its exclusive queues could not be deleted: %v", c.Name, err)
 		}
 	}
 	c.srv.counts.sessions.Add(-int64(len(c.sessions)))
@@ -126,11 +127,7 @@ func (c *connection) waitsInVain() bool {
 // closeSocket writes what waits. A client that was told goodbye gets a moment to read it, because
 // closing a socket with unread bytes takes back what was written.
 func (c *connection) closeSocket(told bool) {
-	if err := c.out.Close(); err != nil {
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			c.srv.counts.slowClients.Add(1)
-			c.srv.o.log.Warnf("connection %s: closed, the client took nothing for %v", c.name, c.srv.limits.WriteTimeout)
-		}
+	if !c.CloseWriter() {
 		return
 	}
 	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && told && !c.IsGone() && half.CloseWrite() == nil {

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore/timing"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
 // Figures are what the front-end has now, and what it has done since it was made.
@@ -36,13 +37,13 @@ type Figures struct {
 }
 
 type counters struct {
-	connections, sessions, links, publishers, consumers            atomic.Int64
-	handshakesFailed, loginsRefused, heartbeatsMissed, slowClients atomic.Int64
-	connectionErrors, sessionErrors, linkErrors                    atomic.Int64
-	bytesRead, bytesWritten                                        atomic.Int64
-	published, confirmed, refused, unroutable, unbound, returned   atomic.Int64
-	delivered, acknowledged, requeued, rejected                    atomic.Int64
-	publishCommits, settleCommits, publishersBlocked               atomic.Int64
+	amqpconn.Counters
+
+	connections, sessions, links, publishers, consumers          atomic.Int64
+	handshakesFailed, loginsRefused, heartbeatsMissed            atomic.Int64
+	connectionErrors, sessionErrors, linkErrors                  atomic.Int64
+	published, confirmed, refused, unroutable, unbound, returned atomic.Int64
+	delivered, acknowledged, requeued, rejected, settleCommits   atomic.Int64
 
 	confirmTimes timing.Histogram
 }
@@ -54,13 +55,13 @@ func (s *Server) Figures() Figures {
 		Connections: c.connections.Load(), Sessions: c.sessions.Load(), Links: c.links.Load(),
 		Publishers: c.publishers.Load(), Consumers: c.consumers.Load(),
 		HandshakesFailed: c.handshakesFailed.Load(), LoginsRefused: c.loginsRefused.Load(),
-		HeartbeatsMissed: c.heartbeatsMissed.Load(), SlowClients: c.slowClients.Load(),
+		HeartbeatsMissed: c.heartbeatsMissed.Load(), SlowClients: c.SlowClients.Load(),
 		ConnectionErrors: c.connectionErrors.Load(), SessionErrors: c.sessionErrors.Load(), LinkErrors: c.linkErrors.Load(),
-		BytesRead: c.bytesRead.Load(), BytesWritten: c.bytesWritten.Load(),
+		BytesRead: c.BytesRead.Load(), BytesWritten: c.BytesWritten.Load(),
 		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Refused: c.refused.Load(),
 		Unroutable: c.unroutable.Load(), Unbound: c.unbound.Load(), Returned: c.returned.Load(),
 		Delivered: c.delivered.Load(), Acknowledged: c.acknowledged.Load(), Requeued: c.requeued.Load(), Rejected: c.rejected.Load(),
-		PublishCommits: c.publishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.publishersBlocked.Load(),
+		PublishCommits: c.PublishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.PublishersBlocked.Load(),
 	}
 }
 

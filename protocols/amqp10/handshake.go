@@ -124,9 +124,9 @@ func (c *connection) admit(open *wire.Open) error {
 	c.channelMax = min(open.ChannelMax, uint16(limits.ChannelMax-1))
 	about := c.describeClient(open)
 	if about.Name != "" {
-		c.name += fmt.Sprintf(" (%.*q)", nameShown, about.Name)
+		c.Name += fmt.Sprintf(" (%.*q)", nameShown, about.Name)
 	}
-	c.listed.SetAbout(about)
+	c.Listed.SetAbout(about)
 	c.sender = message.Sender{Connection: c.owner, Client: open.ContainerID}
 	if len(open.ContainerID) > nameMax { // each delayed message stores it
 		c.sender.Client = fmt.Sprintf("%x", sha256.Sum256([]byte(open.ContainerID)))
@@ -184,7 +184,7 @@ func (c *connection) answerOpen(refuses bool) *wire.Open {
 		ContainerID: o.Node, MaxFrameSize: uint32(limits.FrameMax), ChannelMax: c.channelMax,
 		IdleTimeout: uint32(c.idleTimeout().Milliseconds()), Offered: capabilities,
 	}
-	if c.listed.SoleID != "" {
+	if c.Listed.SoleID != "" {
 		open.Offered = slices.Concat(capabilities, []string{capabilitySole})
 	}
 	properties := [][2]string{

@@ -207,7 +207,7 @@ func (in *inbound) keep(payload []byte) error {
 		return raise(wire.ResourceLimitExceeded, "the links of the connection have more than %d bytes of messages half sent", limit)
 	}
 	c.unfinished += len(payload)
-	if err := c.awaitMemory(); err != nil {
+	if err := c.AwaitMemory(c.received()); err != nil {
 		c.unfinished -= len(payload)
 		return err
 	}

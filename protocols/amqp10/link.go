@@ -129,7 +129,7 @@ func (l *link) detach(err error) {
 	}
 	c, e := l.s.c, explain(err)
 	c.srv.counts.linkErrors.Add(1)
-	c.srv.o.log.Infof("connection %s: link %.*q is detached: %v", c.name, nameShown, l.name, e)
+	c.srv.o.log.Infof("connection %s: link %.*q is detached: %v", c.Name, nameShown, l.name, e)
 	l.close(requeueReason(e))
 	l.s.send(&wire.Detach{Handle: l.handle, Closed: true, Error: c.fitting(e)})
 }
@@ -147,7 +147,7 @@ func (s *session) detach(d *wire.Detach) error {
 			if err := l.unsubscribe(); err != nil && isBrokers(explain(err)) {
 				return err
 			} else if err != nil {
-				s.c.srv.o.log.Infof("connection %s: link %.*q is closed, and its subscription stays: %v", s.c.name, nameShown, l.name, err)
+				s.c.srv.o.log.Infof("connection %s: link %.*q is closed, and its subscription stays: %v", s.c.Name, nameShown, l.name, err)
 				answer.Error = s.c.fitting(explain(err))
 			}
 		}

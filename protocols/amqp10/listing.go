@@ -11,7 +11,7 @@ import (
 
 // register shows the connection to operators. The error is a limit's refusal.
 func (c *connection) register() error {
-	l := &c.listed
+	l := &c.Listed
 	l.Protocol, l.User, l.Vhost, l.Conn = "AMQP 1-0", c.identity.Name, c.vhost, c.sock
 	l.Close = func(reason string) { c.CloseForOperator("Connection forced: " + reason) }
 	l.Channels = c.describeSessions

@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os"
-	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
-	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -82,13 +79,11 @@ func (c *connection) client() access.Client {
 	return access.Client{Remote: c.sock.RemoteAddr(), Present: c.isPresent}
 }
 
-// isPresent reports whether the client is still connected after its login has waited. That wait
-// does not count for the handshake's timeout.
 func (c *connection) isPresent() bool {
-	c.sock.SetReadDeadline(time.Now().Add(stream.PresenceWait)) // the read fails too
-	_, err := c.in.Peek(1)
-	c.sock.SetReadDeadline(time.Now().Add(c.srv.limits.HandshakeTimeout)) // the read fails too
-	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
+	return c.IsStillConnected(func() error {
+		_, err := c.in.Peek(1)
+		return err
+	})
 }
 
 // enter gives the connection the rights that an identity has in its vhost, and follows their

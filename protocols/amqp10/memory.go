@@ -1,8 +1,6 @@
 package amqp10
 
 import (
-	"sync"
-
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 )
@@ -15,54 +13,19 @@ const (
 	sessionBytes, linkBytes = 2 << 10, 2 << 10
 )
 
-// openAccounts makes the connection count what it holds in the broker's memory budget.
-func (c *connection) openAccounts() {
-	b := c.srv.o.Store.Memory()
-	c.receiving = b.Account(budget.Incoming, func() {
-		c.Post(func() error { return raise(wire.ResourceLimitExceeded, "%v", budget.ErrEvicted) })
-	})
-	c.out.Charge(b.Account(budget.Outgoing, func() {
-		c.srv.o.log.Warnf("connection %s: closed: %v", c.name, budget.ErrEvicted)
-		c.Cut()
-	}))
-}
-
-// closeAccounts follows the end of the publisher's goroutine and of the pulse.
-func (c *connection) closeAccounts() {
-	c.receiving.Set(0)
-	c.publisher.Release()
-}
-
 // received returns the memory that the messages need which the reader holds.
 func (c *connection) received() int { return budget.ForIncoming(c.unfinished + c.transactions.bytes) }
 
-func (c *connection) countReceived() { c.receiving.Set(c.received()) }
+func (c *connection) countReceived() { c.SetReceived(c.received()) }
 
-// awaitMemory stops reading until the budget has granted what the connection has received.
-func (c *connection) awaitMemory() error {
-	return c.AwaitMemory(c.receiving, c.received(), c.block, c.noteAlive, c.unblock)
+func (c *connection) Evicted() error {
+	return raise(wire.ResourceLimitExceeded, "%v", budget.ErrEvicted)
 }
 
-// blockage counts the reasons for which a connection is shown as blocked. The reader can wait for
-// memory while the publisher waits for the disk.
-type blockage struct {
-	mu      sync.Mutex
-	reasons int
-}
+// AMQP 1.0 has no frame that tells a client that it is blocked.
 
-func (c *connection) block() {
-	c.srv.counts.publishersBlocked.Add(1)
-	c.countBlockage(1)
-}
-
-func (c *connection) unblock() { c.countBlockage(-1) }
-
-func (c *connection) countBlockage(delta int) {
-	c.blocked.mu.Lock()
-	defer c.blocked.mu.Unlock()
-	c.blocked.reasons += delta
-	c.listed.Blocked.Store(c.blocked.reasons > 0)
-}
+func (c *connection) TellBlocked(string) {}
+func (c *connection) TellUnblocked()     {}
 
 // admitSession counts a new session as a channel, unless a limit refuses it.
 func (c *connection) admitSession() error {
@@ -71,7 +34,7 @@ func (c *connection) admitSession() error {
 			return err
 		}
 	}
-	return c.srv.o.Clients.OpenChannel(&c.listed)
+	return c.srv.o.Clients.OpenChannel(&c.Listed)
 }
 
 func (s *session) admitLink(a *wire.Attach) error {

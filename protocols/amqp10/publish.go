@@ -326,7 +326,7 @@ func (p *producer) giveBack(d *arrival, reason error) error {
 		}
 	}
 	if !d.settled {
-		c.countOutcomes(kind, 1, c.arrived.Elapsed())
+		c.countOutcomes(kind, 1, c.Arrived.Elapsed())
 	}
 	p.settle(d, wire.State{Kind: kind})
 	return reason

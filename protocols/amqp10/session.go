@@ -133,7 +133,7 @@ func (s *session) fail(err error) error {
 		return e
 	}
 	s.c.srv.counts.sessionErrors.Add(1)
-	s.c.srv.o.log.Infof("connection %s: session %d ends: %v", s.c.name, s.channel, e)
+	s.c.srv.o.log.Infof("connection %s: session %d ends: %v", s.c.Name, s.channel, e)
 	s.end(e)
 	return nil
 }
@@ -160,7 +160,7 @@ func (s *session) forget() {
 	c.show(func() { delete(c.sessions, s.channel) })
 	c.last = nil
 	c.srv.counts.sessions.Add(-1)
-	c.srv.o.Clients.CloseChannel(&c.listed)
+	c.srv.o.Clients.CloseChannel(&c.Listed)
 }
 
 // silence stops the frames of the session.

@@ -148,7 +148,7 @@ func (s *session) commitOutcome(b *batch) (err error) {
 			count, err = &c.srv.counts.requeued, holder.RequeueWith(ctx, leases, b.why, b.annotations)
 		}
 		if err == nil && len(b.answers) > 0 {
-			err = c.makeDurable()
+			err = c.MakeDurable()
 		}
 		if err == nil {
 			count.Add(int64(len(leases)))
@@ -221,7 +221,7 @@ func (s *session) syncOutcomes() error {
 	if !unsynced {
 		return nil
 	}
-	return s.c.makeDurable()
+	return s.c.MakeDurable()
 }
 
 // settled waits until all that the connection has published and settled so far is committed. Only

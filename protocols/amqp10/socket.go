@@ -26,26 +26,19 @@ func (r *socketReader) Read(p []byte) (int, error) {
 		if c.early = c.early[n:]; len(c.early) == 0 {
 			c.early = nil
 		}
-		c.listed.BytesRead.Add(int64(n))
+		c.Listed.BytesRead.Add(int64(n))
 		return n, nil
 	}
 	c.flushInflow()
 	if err := c.out.Await(); err != nil { // a client that takes no answers is not read on
 		return 0, err
 	}
-	n, err := c.Receive(p, c.receiving)
-	if n > 0 {
-		c.arrived = timing.Now()
-		c.srv.counts.bytesRead.Add(int64(n))
-		c.listed.BytesRead.Add(int64(n))
-		c.noteAlive()
-	}
-	return n, err
+	return c.Receive(p)
 }
 
-// noteAlive keeps the broker from giving up a client that sends, or whose frames are not being
+// NoteAlive keeps the broker from giving up a client that sends, or whose frames are not being
 // read.
-func (c *connection) noteAlive() {
+func (c *connection) NoteAlive() {
 	c.alive.Store(int64(timing.Now()))
 	c.out.Alive(2 * c.srv.limits.Heartbeat)
 }
@@ -59,5 +52,5 @@ func (c *connection) startPulse(idle time.Duration) *amqpconn.Pulse {
 	if idle > 0 {
 		every = min(max(idle/2, pulseMin), pulseMax)
 	}
-	return c.StartPulse(every, c.out, wire.AppendFrame(nil, 0, nil), c.publisher.Rest)
+	return c.StartPulse(every, wire.AppendFrame(nil, 0, nil), c.publisher.Rest)
 }

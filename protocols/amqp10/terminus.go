@@ -101,7 +101,7 @@ func (c *connection) bindFeed(a address) error {
 	}
 	if err := o.Router.AllowBinding(c.Waits, c.Rights(), c.feedOf(a)); is[*access.RefusedError](err) && strings.Contains(a.key, "::") {
 		// The name may be that of an ordinary queue, which needs no such right.
-		o.log.Warnf("connection %s: the queue %.*q gets nothing of the topic in its name: %v", c.name, nameShown, a.key, err)
+		o.log.Warnf("connection %s: the queue %.*q gets nothing of the topic in its name: %v", c.Name, nameShown, a.key, err)
 		return nil
 	} else if err != nil {
 		return err
@@ -180,6 +180,6 @@ func (l *link) deleteOwnQueue() {
 		c.replyLinks--
 	}
 	if _, err := c.srv.o.Queues.Delete(c.Waits, c.vhost, name, c.owner, false, false); err != nil {
-		c.srv.o.log.Warnf("connection %s: queue '%s' stays until the connection ends: %v", c.name, name, err)
+		c.srv.o.log.Warnf("connection %s: queue '%s' stays until the connection ends: %v", c.Name, name, err)
 	}
 }

@@ -133,7 +133,7 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	c.transactions.bytes += size
 	tx.published.Add(m, routing{needsNoQueue, p.guess()})
 	if p.partial == nil { // otherwise the transaction inherits the memory of the message's frames
-		if err := c.awaitMemory(); err != nil {
+		if err := c.AwaitMemory(c.received()); err != nil {
 			return err
 		}
 	}
@@ -204,7 +204,7 @@ func (tx *transaction) annotate(entries []unsettled, annotations message.Table) 
 	}
 	tx.bytes += size
 	c.transactions.bytes += size
-	return c.awaitMemory()
+	return c.AwaitMemory(c.received())
 }
 
 func (tx *transaction) noteStreamed(entries []unsettled) {
@@ -278,7 +278,7 @@ func (tx *transaction) commit() error {
 	}
 	accepts, rejects := tx.settled[outcome{kind: accepted}], tx.settled[outcome{kind: discarded}]
 	if messages.Len()+len(accepts)+len(rejects) > 0 {
-		err = c.AwaitBucket(c.noteAlive, func() error {
+		err = c.AwaitBucket(func() error {
 			return s.holder().CommitWith(c.Waits, leasesOf(accepts), leasesOf(rejects), tx.annotated, messages)
 		})
 	}
@@ -356,12 +356,12 @@ func (c *connection) routeAll(published *amqpconn.Spool[routing]) (messages *pub
 func (c *connection) countCommit(published, unroutable, accepts, rejects int) {
 	counts := &c.srv.counts
 	counts.confirmed.Add(int64(published))
-	counts.confirmTimes.Add(c.arrived.Elapsed(), published) // since the discharge
+	counts.confirmTimes.Add(c.Arrived.Elapsed(), published) // since the discharge
 	c.srv.countUnroutable(int64(unroutable), 0)
 	counts.acknowledged.Add(int64(accepts))
 	counts.rejected.Add(int64(rejects))
 	if published > unroutable {
-		counts.publishCommits.Add(1)
+		counts.PublishCommits.Add(1)
 	}
 	if accepts+rejects > 0 {
 		counts.settleCommits.Add(1)

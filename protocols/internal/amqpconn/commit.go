@@ -75,11 +75,12 @@ func (p *Publisher[T]) commit(g *gathering[T], receipts []Receipt[T], txn logsto
 		return nil
 	}
 	for blocked := false; ; blocked = true {
-		err := g.messages.Commit(context.Background(), p.c.store, txn)
+		err := g.messages.Commit(context.Background(), p.c.o.Store, txn)
 		if reason := reasonToWait(err, txn.Wait); reason != "" {
 			if !blocked {
-				p.client.Blocked(reason, err)
-				defer p.client.Unblocked()
+				p.c.o.Log.Warnf("connection %s: publishing waits: %v", p.c.Name, err)
+				p.c.Block(reason)
+				defer p.c.Unblock()
 				defer p.setBlocked(nil)
 			}
 			p.setBlocked(err)
@@ -88,7 +89,7 @@ func (p *Publisher[T]) commit(g *gathering[T], receipts []Receipt[T], txn logsto
 			}
 		}
 		if err == nil {
-			p.o.Commits.Add(1)
+			p.c.o.Counters.PublishCommits.Add(1)
 			g.noteRefusals(receipts)
 		}
 		return err

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"os"
 	"time"
-
-	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
 // ErrEvents means that another goroutine has left work for the reader.
@@ -21,8 +19,8 @@ func (c *Conn) Post(f func() error) {
 }
 
 // Receive reads from the socket, or returns ErrEvents if there is work for the reader, which calls
-// it. The account learns how long the client takes to send.
-func (c *Conn) Receive(p []byte, receiving *budget.Account) (int, error) {
+// it. The budget learns how long the client takes to send.
+func (c *Conn) Receive(p []byte) (int, error) {
 	c.mu.Lock()
 	if len(c.events) > 0 {
 		c.mu.Unlock()
@@ -32,15 +30,18 @@ func (c *Conn) Receive(p []byte, receiving *budget.Account) (int, error) {
 		c.sock.SetReadDeadline(time.Now().Add(c.silence)) // the read fails too
 	}
 	c.mu.Unlock()
-	receiving.BeginIO()
+	c.receiving.BeginIO()
 	n, err := c.sock.Read(p)
-	receiving.EndIO(n)
+	c.receiving.EndIO(n)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.mu.Lock()
 		if len(c.events) > 0 {
 			err = ErrEvents
 		}
 		c.mu.Unlock()
+	}
+	if n > 0 {
+		c.noteRead(n)
 	}
 	return n, err
 }

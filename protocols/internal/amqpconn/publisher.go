@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -17,9 +16,6 @@ import (
 
 // Client is the protocol's side of a Publisher, whose goroutine calls it without holding a lock.
 type Client[T any] interface {
-	// Blocked says that a commit waits for the disk or for a majority. Unblocked follows.
-	Blocked(reason string, cause error)
-	Unblocked()
 	// Reroute routes a message again after a change of bindings, and sets r.Unroutable.
 	Reroute(r *Receipt[T], m *message.Published, to *exchange.Route) error
 	// Refused says that a message has failed when it was routed again. An error fails the commit.
@@ -31,10 +27,9 @@ type Client[T any] interface {
 
 // PublisherOptions configure a Publisher.
 type PublisherOptions struct {
-	Router  *exchange.Router
-	Now     func() time.Time
-	Bytes   int           // that are published and not yet committed
-	Commits *atomic.Int64 // counts the transactions
+	Router *exchange.Router
+	Now    func() time.Time
+	Bytes  int // that are published and not yet committed
 	// Patience says how long to wait for the client's window after a commit that took so long. Nil
 	// means not at all. See refill.go.
 	Patience func(commit time.Duration) time.Duration
@@ -78,8 +73,8 @@ type Publisher[T any] struct {
 func (p *Publisher[T]) Init(c *Conn, client Client[T], o PublisherOptions) {
 	p.c, p.client, p.o, p.done = c, client, o, make(chan struct{})
 	p.work.L, p.idle.L = &p.mu, &p.mu
-	p.storing = c.store.Memory().Account(budget.Incoming, nil)
-	p.keeping = c.store.Memory().Account(budget.Spare, nil)
+	p.storing = c.o.Store.Memory().Account(budget.Incoming, nil)
+	p.keeping = c.o.Store.Memory().Account(budget.Spare, nil)
 }
 
 // Release gives the publisher's memory back to the budget. It follows Finish and the last Rest.
@@ -89,7 +84,7 @@ func (p *Publisher[T]) Release() {
 }
 
 func (p *Publisher[T]) newGathering() *gathering[T] {
-	return &gathering[T]{messages: publish.Gathering{Log: p.c.store, Gate: p.o.Router.Gate()}}
+	return &gathering[T]{messages: publish.Gathering{Log: p.c.o.Store, Gate: p.o.Router.Gate()}}
 }
 
 // Add gives a routed message to its queues, and waits while too much has gathered. The route has a
@@ -112,7 +107,7 @@ func (p *Publisher[T]) Add(m *message.Published, to *exchange.Route, from T, wan
 	if err := p.place(g, &r, to); err != nil {
 		return err
 	}
-	if !dropped && p.c.store.IsFollowing() {
+	if !dropped && p.c.o.Store.IsFollowing() {
 		g.spool.Add(m, int32(g.count()))
 		if g.version == nil {
 			g.version = to.Version
@@ -271,7 +266,7 @@ func (p *Publisher[T]) recycle(g *gathering[T]) *gathering[T] {
 func (p *Publisher[T]) Flush() error {
 	relaxed, err := p.awaitCommitted()
 	if err == nil && relaxed {
-		err = p.c.store.AwaitDurable(context.Background())
+		err = p.c.o.Store.AwaitDurable(context.Background())
 	}
 	return err
 }

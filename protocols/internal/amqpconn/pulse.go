@@ -3,8 +3,6 @@ package amqpconn
 import (
 	"sync"
 	"time"
-
-	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // Pulse sends heartbeats, and notices a lost client while the reader waits for something else.
@@ -15,8 +13,8 @@ type Pulse struct {
 }
 
 // StartPulse writes the heartbeat frame at each beat, and then calls rest, which frees unused
-// memory. It cuts the connection off once out has failed.
-func (c *Conn) StartPulse(every time.Duration, out *stream.Writer, heartbeat []byte, rest func()) *Pulse {
+// memory. It cuts the connection off once the writer has failed.
+func (c *Conn) StartPulse(every time.Duration, heartbeat []byte, rest func()) *Pulse {
 	p := new(Pulse)
 	beat := func() {
 		p.mu.Lock()
@@ -24,12 +22,12 @@ func (c *Conn) StartPulse(every time.Duration, out *stream.Writer, heartbeat []b
 		if p.stopped {
 			return
 		}
-		if out.Err() != nil {
+		if c.out.Err() != nil {
 			c.Cut()
 			return
 		}
-		if out.Waiting() == 0 { // a client that takes nothing needs no further sign of life
-			out.Write(heartbeat)
+		if c.out.Waiting() == 0 { // a client that takes nothing needs no further sign of life
+			c.out.Write(heartbeat)
 		}
 		rest()
 		p.timer.Reset(every)

@@ -21,12 +21,12 @@ func (c *Conn) IsOverQuota() bool { return len(c.overQuota) > 0 }
 
 // AwaitQuota waits until what was charged fits the quota. After each step of the wait it notes that
 // the client is alive, and runs the events.
-func (c *Conn) AwaitQuota(noteAlive func(), runEvents func() error) error {
+func (c *Conn) AwaitQuota(runEvents func() error) error {
 	for pause := c.Meter.Pause(c.overQuota...); pause > 0; pause = c.Meter.Pause(c.overQuota...) {
 		if !c.Pause(min(pause, quota.Step)) {
 			return net.ErrClosed
 		}
-		noteAlive()
+		c.dialect.NoteAlive()
 		if err := runEvents(); err != nil {
 			return err
 		}

@@ -70,7 +70,7 @@ func (c *Conn) CloseForOperator(reason string) {
 // cutLater cuts the connection off if the reader has not ended it in time, and that is still
 // wanted. The reader may be waiting for room on the disk, or for a client that does not read.
 func (c *Conn) cutLater(isWanted func() bool) {
-	time.AfterFunc(2*c.closeTimeout, func() {
+	time.AfterFunc(2*c.o.CloseTimeout, func() {
 		if isWanted() && c.Waits.Err() == nil {
 			c.Cut()
 		}

@@ -1,21 +1,16 @@
 package amqpconn
 
 import (
+	"context"
 	"errors"
-	"net"
+	"sync"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
-const (
-	// RetryEvery is how often a commit is tried again while the disk is full or the majority is
-	// missing.
-	RetryEvery = 100 * time.Millisecond
-	// blockedAfter is how long a publisher waits for memory before it counts as blocked.
-	blockedAfter = time.Second
-)
+// RetryEvery is how often a commit is repeated while the disk is full or the majority is missing.
+const RetryEvery = 100 * time.Millisecond
 
 // GiveUp ends all waiting for memory, for room on the disk, or for a majority of the cluster.
 func (c *Conn) GiveUp() { c.goneOnce.Do(func() { close(c.gone) }) }
@@ -42,7 +37,7 @@ func (c *Conn) Cut() {
 func (c *Conn) watchMajority() {
 	t := time.NewTicker(RetryEvery)
 	defer t.Stop()
-	for c.store.Available() == nil {
+	for c.o.Store.Available() == nil {
 		select {
 		case <-t.C:
 		case <-c.Waits.Done():
@@ -65,43 +60,44 @@ func (c *Conn) Pause(d time.Duration) bool {
 }
 
 // AwaitBucket repeats a transaction's commit while the bucket withholds a message that it rejects.
-// It calls alive in between, because the client's heartbeats are not read.
-func (c *Conn) AwaitBucket(alive func(), commit func() error) error {
+// The client counts as alive meanwhile, because its heartbeats are not read.
+func (c *Conn) AwaitBucket(commit func() error) error {
 	for {
 		err := commit()
 		if _, failed := errors.AsType[*logstore.BucketError](err); !failed || !c.Pause(RetryEvery) {
 			return err
 		}
-		alive()
+		c.dialect.NoteAlive()
 	}
 }
 
-// AwaitMemory waits until the budget has granted the account so many bytes. A long wait begins with
-// block and ends with unblock. It calls alive in between, because the client's heartbeats are not
-// read.
-func (c *Conn) AwaitMemory(account *budget.Account, bytes int, block, alive, unblock func()) error {
-	if account.TrySet(bytes) {
-		return nil
+// MakeDurable waits until everything that was committed so far is on disk.
+func (c *Conn) MakeDurable() error { return c.o.Store.AwaitDurable(context.Background()) }
+
+// blockage counts the reasons for which a connection is blocked. The reader can wait for memory
+// while the publisher waits for the disk.
+type blockage struct {
+	mu      sync.Mutex
+	reasons int
+}
+
+// Block shows the client and operators that publishing waits, until each Block has had its Unblock.
+func (c *Conn) Block(reason string) {
+	c.o.Counters.PublishersBlocked.Add(1)
+	c.blocked.mu.Lock()
+	defer c.blocked.mu.Unlock()
+	c.Listed.Blocked.Store(true)
+	if c.blocked.reasons++; c.blocked.reasons == 1 {
+		c.dialect.TellBlocked(reason)
 	}
-	granted := make(chan bool)
-	go func() { granted <- account.Await(bytes, c.gone) }()
-	tick := time.NewTicker(blockedAfter)
-	defer tick.Stop()
-	for blocked := false; ; blocked = true {
-		select {
-		case ok := <-granted:
-			if blocked {
-				unblock()
-			}
-			if !ok {
-				return net.ErrClosed
-			}
-			return nil
-		case <-tick.C:
-			alive()
-			if !blocked {
-				block()
-			}
-		}
+}
+
+// Unblock ends the wait of one Block.
+func (c *Conn) Unblock() {
+	c.blocked.mu.Lock()
+	defer c.blocked.mu.Unlock()
+	if c.blocked.reasons--; c.blocked.reasons == 0 {
+		c.Listed.Blocked.Store(false)
+		c.dialect.TellUnblocked()
 	}
 }
