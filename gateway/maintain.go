@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -83,7 +84,7 @@ func (g *Gateway) loop(ctx context.Context, name string, round round) {
 	g.loops.Go(func() {
 		t := time.NewTimer(sweepMin)
 		defer t.Stop()
-		var warned time.Time
+		var warnings loglimit.Limiter
 		for {
 			select {
 			case <-ctx.Done():
@@ -97,8 +98,7 @@ func (g *Gateway) loop(ctx context.Context, name string, round round) {
 			if err != nil && (next <= 0 || next > sweepRetry) {
 				next = sweepRetry
 			}
-			if err != nil && time.Since(warned) >= sweepRetry {
-				warned = time.Now()
+			if err != nil && warnings.Due(time.Now(), sweepRetry) {
 				g.log.Warn(name+" failed and is tried again", zap.Error(err))
 			}
 			t.Reset(max(next, sweepMin))

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
@@ -59,12 +60,12 @@ func defaultMemory(sources ...memlimit.Provider) int64 {
 func (g *Gateway) watchMemory() round {
 	memory, step := g.plan.store.Memory, min(g.plan.stall/10, time.Second)
 	var waits int64
-	var warned time.Time
+	var warnings loglimit.Limiter
 	return func(context.Context) (time.Duration, error) {
 		memory.Sweep(step, g.plan.stall)
-		if n := memory.Figures().Waits; n > waits && g.now().Sub(warned) >= time.Minute {
+		if n := memory.Figures().Waits; n > waits && warnings.Due(g.now(), time.Minute) {
 			g.log.Warn("clients had to wait for memory; see limits.memory", zap.Int64("waits", n-waits))
-			waits, warned = n, g.now()
+			waits = n
 		}
 		return step, nil
 	}

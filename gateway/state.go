@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/internal/loglimit"
 )
 
 const (
@@ -38,7 +39,8 @@ func (g *Gateway) measureState() round {
 	}
 	var cycles uint64
 	var refusals int64
-	var rested, logged time.Time
+	var rested time.Time
+	var refusalLog loglimit.Limiter
 	measure := func(context.Context) (time.Duration, error) {
 		f := memory.Figures()
 		// A broker that refuses allocates little, and would not notice for minutes that state is gone.
@@ -52,10 +54,10 @@ func (g *Gateway) measureState() round {
 			cycles, live = samples[0].Value.Uint64(), int64(samples[1].Value.Uint64()+samples[2].Value.Uint64())
 		}
 		memory.Measure(live, limit)
-		if f.StateRefusals > refusals && time.Since(logged) >= time.Minute {
+		if f.StateRefusals > refusals && refusalLog.Due(time.Now(), time.Minute) {
 			g.log.Error("new queues, topics, bindings, subscriptions and groups were refused for lack of memory; see limits.memory",
 				zap.Int64("refused", f.StateRefusals-refusals), zap.String("state_max", config.FormatSize(limit)))
-			refusals, logged = f.StateRefusals, time.Now()
+			refusals = f.StateRefusals
 		}
 		return measureEvery, nil
 	}

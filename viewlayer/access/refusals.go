@@ -4,6 +4,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/polylog-broker/polylog/internal/loglimit"
 )
 
 // refusal returns the error for rights that the principal lacks.
@@ -38,9 +40,9 @@ const refusalsPerSecond = 10
 // refusalLog counts refusals, and logs them at a bounded rate.
 type refusalLog struct {
 	mu      sync.Mutex
-	second  time.Time // when the current second began
-	logged  int       // in that second
-	omitted int       // since the last line
+	second  loglimit.Limiter // is due when a new second begins
+	logged  int              // in the current second
+	omitted int              // since the last line
 	total   int64
 }
 
@@ -48,8 +50,8 @@ func (l *refusalLog) log(t *Table, format string, args ...any) {
 	now := t.opts.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.Sub(l.second).Abs() >= time.Second {
-		l.second, l.logged = now, 0
+	if l.second.Due(now, time.Second) {
+		l.logged = 0
 	}
 	l.total++
 	if l.logged >= refusalsPerSecond {
