@@ -193,7 +193,7 @@ func (p *amqpProducer) read() error {
 			n++
 			if counter == &p.r.confirmed {
 				latency.Add(p.s.heard - at)
-				p.r.accounts[p.index].confirmed.add(i)
+				p.r.ledgers[p.index].confirmed.add(i)
 			}
 		}
 		p.r.settled(counter, n, p.s.heard)

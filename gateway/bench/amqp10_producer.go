@@ -190,7 +190,7 @@ func (p *producer10) settle(d *wire.Disposition, latency *Histogram) error {
 		n++
 		if d.State.Kind == wire.Accepted {
 			latency.Add(p.l.heard - at)
-			p.r.accounts[p.index].confirmed.add(i)
+			p.r.ledgers[p.index].confirmed.add(i)
 		}
 	}
 	p.r.settled(counter, n, p.l.heard)

@@ -195,7 +195,7 @@ func (p *kafkaProducer) run(ctx context.Context) error {
 			}
 		default:
 			latency.Add(now - at)
-			p.r.accounts[p.index].confirmed.add(n)
+			p.r.ledgers[p.index].confirmed.add(n)
 			p.r.settled(&p.r.confirmed, 1, now)
 			if p.confirmed != nil {
 				p.confirmed(n, now)

@@ -60,9 +60,9 @@ func (b *book) without(other *book) (n int64) {
 	return n
 }
 
-// account is what is known of one producer's messages: each has a number, in the order in which
+// ledger is what is known of one producer's messages: each has a number, in the order in which
 // they were sent.
-type account struct {
+type ledger struct {
 	sent      atomic.Uint64 // how many: the numbers below it
 	confirmed numbers
 	arrived   []numbers // one set for each copy: see Load.copyIn

@@ -89,7 +89,7 @@ func (p *mqttPublisher) write(ctx context.Context) error {
 
 func (p *mqttPublisher) append(out []byte, s stamp) []byte {
 	if p.message.QoS == 0 {
-		p.r.accounts[p.index].confirmed.add(s.number)
+		p.r.ledgers[p.index].confirmed.add(s.number)
 	} else {
 		p.window.send(s.at)
 	}
@@ -136,7 +136,7 @@ func (p *mqttPublisher) settle(f wire.Frame) error {
 		p.r.settled(&p.r.refused, 1, p.heard)
 	default:
 		p.latency.Add(p.heard - at)
-		p.r.accounts[p.index].confirmed.add(number)
+		p.r.ledgers[p.index].confirmed.add(number)
 		p.r.settled(&p.r.confirmed, 1, p.heard)
 	}
 	return nil

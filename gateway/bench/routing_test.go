@@ -23,7 +23,7 @@ func TestLedgerChecksEachQueueOfAnExchange(t *testing.T) {
 		{"in a wrong queue too", topic, []int{2, 0}, []int64{0, 0, 1}},
 	} {
 		r := newRound(Load{Producers: 1, Queues: 3, Routing: c.routing})
-		r.accounts[0].confirmed.add(7)
+		r.ledgers[0].confirmed.add(7)
 		body := make([]byte, stampBytes)
 		stamp{round: r.id, number: 7}.put(body)
 		for _, q := range c.queues {

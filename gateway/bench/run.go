@@ -20,7 +20,7 @@ type round struct {
 	id    uint64
 	begun time.Time // when the first message could be sent
 
-	accounts []account // by producer
+	ledgers []ledger // by producer
 
 	published, confirmed, refused                                 atomic.Int64 // of producers
 	delivered, acknowledged, duplicates, redelivered, unexplained atomic.Int64 // of consumers
@@ -34,9 +34,9 @@ type round struct {
 }
 
 func newRound(l Load) *round {
-	r := &round{load: l, id: rand.Uint64(), accounts: make([]account, l.Producers), halted: make(chan struct{})}
-	for i := range r.accounts {
-		r.accounts[i].arrived = make([]numbers, l.copies())
+	r := &round{load: l, id: rand.Uint64(), ledgers: make([]ledger, l.Producers), halted: make(chan struct{})}
+	for i := range r.ledgers {
+		r.ledgers[i].arrived = make([]numbers, l.copies())
 	}
 	r.begun = time.Now()
 	return r
@@ -64,7 +64,7 @@ func (r *round) halt() { r.haltOnce.Do(func() { close(r.halted) }) }
 
 // sent notes that a producer has sent all its messages below the number.
 func (r *round) sent(producer int, below uint64) {
-	before := r.accounts[producer].sent.Swap(below)
+	before := r.ledgers[producer].sent.Swap(below)
 	r.published.Add(int64(below - before))
 }
 
@@ -84,14 +84,14 @@ func (r *round) arrived(body []byte, again bool, now time.Duration, h *Histogram
 func (r *round) arrivedIn(queue int, body []byte, again bool, now time.Duration, h *Histogram) (s stamp, fresh bool) {
 	s, ok := stampOf(body)
 	which, routed := r.load.copyIn(queue, s)
-	if !ok || !routed || s.round != r.id || int(s.producer) >= len(r.accounts) || s.number >= numbersMax {
+	if !ok || !routed || s.round != r.id || int(s.producer) >= len(r.ledgers) || s.number >= numbersMax {
 		r.unexplained.Add(1)
 		return s, false
 	}
 	if again {
 		r.redelivered.Add(1)
 	}
-	if !r.accounts[s.producer].arrived[which].add(s.number) {
+	if !r.ledgers[s.producer].arrived[which].add(s.number) {
 		r.duplicates.Add(1)
 		return s, false
 	}
@@ -119,8 +119,8 @@ func (r *round) distinct() int64 {
 
 // missing counts the copies of confirmed messages that have not arrived.
 func (r *round) missing() (n int64) {
-	for i := range r.accounts {
-		a := &r.accounts[i]
+	for i := range r.ledgers {
+		a := &r.ledgers[i]
 		for which := range a.arrived {
 			n += a.confirmed.without(&a.arrived[which])
 		}

@@ -71,7 +71,7 @@ func (p *liarsProducer) run(context.Context) error {
 			if f.refuse {
 				p.r.settled(&p.r.refused, 1, p.r.now())
 			} else {
-				p.r.accounts[p.index].confirmed.add(s.number)
+				p.r.ledgers[p.index].confirmed.add(s.number)
 				p.r.settled(&p.r.confirmed, 1, p.r.now())
 				latency.Add(p.r.now() - s.at)
 			}

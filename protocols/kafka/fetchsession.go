@@ -186,7 +186,7 @@ func (s *fetchSessions) use(req *kmsg.FetchRequest, changed []fetchTarget, user 
 	for i := range changed {
 		f.add(&changed[i])
 	}
-	if !s.account(f) {
+	if !s.recount(f) {
 		return nil, nil, codeFetchSessionIDNotFound // the client begins with a full fetch
 	}
 	targets := make([]fetchTarget, len(f.order))
@@ -197,9 +197,9 @@ func (s *fetchSessions) use(req *kmsg.FetchRequest, changed []fetchTarget, user 
 	return f, targets, codeNone
 }
 
-// account makes the sum of partitions right after a session has changed, and drops the session if
+// recount makes the sum of partitions right after a session has changed, and drops the session if
 // it became too large. The session's lock is held.
-func (s *fetchSessions) account(f *fetchSession) bool {
+func (s *fetchSessions) recount(f *fetchSession) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byID[f.id] != f {

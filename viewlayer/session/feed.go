@@ -87,9 +87,9 @@ func (f *feed) dispatch() (more bool, err error) {
 	if err != nil || end <= from || f.skipUnread(end) {
 		return false, err
 	}
-	r := rounds.Get().(*round)
-	defer rounds.Put(r)
-	p := &r.page
+	m := matchings.Get().(*matching)
+	defer matchings.Put(m)
+	p := &m.page
 	if f.trailed.Swap(false) {
 		p, err = f.v.pageAt(f.source, from)
 	} else {
@@ -101,18 +101,18 @@ func (f *feed) dispatch() (more bool, err error) {
 	f.lose(loss{f.topic, p.removedSince(from), leftTheLog})
 	f.begun.Store(p.next)
 	entries := p.since(from)
-	r.match(f.v, f.namespace, entries)
+	m.match(f.v, f.namespace, entries)
 	now := f.v.now()
-	for s, h := range r.bySession {
+	for s, h := range m.bySession {
 		s.offerLive(f, entries, h.inOrder(), now)
 	}
-	clear(r.bySession)
+	clear(m.bySession)
 	f.done.Store(p.next)
 	return from < p.next && p.next < end, nil
 }
 
-// round is the memory of one dispatch. It is pooled, so a feed at rest holds none.
-type round struct {
+// matching is the memory of one dispatch. It is pooled, so a feed at rest holds none.
+type matching struct {
 	page      page
 	matched   []*sessionSet
 	byFilter  map[*sessionSet]int // indexes into lists
@@ -120,8 +120,8 @@ type round struct {
 	bySession map[*Session]hits
 }
 
-var rounds = sync.Pool{New: func() any {
-	return &round{byFilter: map[*sessionSet]int{}, bySession: map[*Session]hits{}}
+var matchings = sync.Pool{New: func() any {
+	return &matching{byFilter: map[*sessionSet]int{}, bySession: map[*Session]hits{}}
 }}
 
 // hits are the indexes of the entries that match a session's filters. Sessions with one matching
@@ -148,7 +148,7 @@ func (h hits) inOrder() []int32 {
 
 // match fills bySession. Its cost is that of the entries plus that of the subscribers, not their
 // product.
-func (r *round) match(v *View, namespace string, entries []entry) {
+func (m *matching) match(v *View, namespace string, entries []entry) {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	filters := v.filters[namespace]
@@ -156,27 +156,27 @@ func (r *round) match(v *View, namespace string, entries []entry) {
 		return
 	}
 	for i := range entries {
-		r.matched = filters.match(r.matched[:0], entries[i].Topic)
-		for _, subscribers := range r.matched {
-			n := r.listOf(subscribers)
-			r.lists[n] = append(r.lists[n], int32(i))
+		m.matched = filters.match(m.matched[:0], entries[i].Topic)
+		for _, subscribers := range m.matched {
+			n := m.listOf(subscribers)
+			m.lists[n] = append(m.lists[n], int32(i))
 		}
 	}
-	for subscribers, n := range r.byFilter {
+	for subscribers, n := range m.byFilter {
 		for s := range *subscribers {
-			r.bySession[s] = r.bySession[s].with(r.lists[n])
+			m.bySession[s] = m.bySession[s].with(m.lists[n])
 		}
 	}
-	clear(r.byFilter)
+	clear(m.byFilter)
 }
 
-func (r *round) listOf(subscribers *sessionSet) int {
-	n, ok := r.byFilter[subscribers]
+func (m *matching) listOf(subscribers *sessionSet) int {
+	n, ok := m.byFilter[subscribers]
 	if !ok {
-		if n = len(r.byFilter); n == len(r.lists) {
-			r.lists = append(r.lists, nil)
+		if n = len(m.byFilter); n == len(m.lists) {
+			m.lists = append(m.lists, nil)
 		}
-		r.byFilter[subscribers], r.lists[n] = n, r.lists[n][:0]
+		m.byFilter[subscribers], m.lists[n] = n, m.lists[n][:0]
 	}
 	return n
 }
