@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -177,8 +178,8 @@ func (r *roster) nodeOf(server string) string {
 // A replaced log or copy of the replicated log is kept in a folder of the data directory whose name
 // begins so.
 const (
-	asideLog     = "aside-log-"
-	asideReplica = "aside-order-"
+	asideLog     = datadir.AsidePrefix + "log-"
+	asideReplica = datadir.AsidePrefix + "order-"
 )
 
 func asideName(prefix string) string { return prefix + time.Now().UTC().Format("20060102T150405.000Z") }

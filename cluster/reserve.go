@@ -6,13 +6,14 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // The embedded server cannot run on a full disk, and without it no consumer can make room. So a
 // file in OrderDir reserves disk space, which a node releases after a fault or at a start.
 const (
-	reserveFile = "reserve"
+	reserveFile = datadir.Reserve
 	reserveMax  = 16 << 20
 )
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -93,9 +94,9 @@ func logBytes(fsys vfs.FS, dir string) (total int64) {
 	names, _ := fsys.List(dir) // what cannot be listed cannot be freed either
 	for _, name := range names {
 		info, _ := fsys.Stat(filepath.Join(dir, name))
-		if strings.HasSuffix(name, ".seg") || strings.HasSuffix(name, ".ckpt") {
+		if strings.HasSuffix(name, datadir.SegmentSuffix) || strings.HasSuffix(name, datadir.CheckpointSuffix) {
 			total += info.Size
-		} else if name == "reserve-cleaning" {
+		} else if name == datadir.CleaningReserve {
 			total += info.Allocated // it is sparse where space cannot be reserved
 		}
 	}

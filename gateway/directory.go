@@ -15,6 +15,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -119,7 +120,7 @@ func foldersIn(dir string) (folders []string) {
 	defer d.Close()                        // nothing was written
 	entries, _ := d.ReadDir(searchEntries) // it returns those before an error
 	for _, e := range entries {
-		if e.IsDir() && !strings.HasPrefix(e.Name(), "aside-") {
+		if e.IsDir() && !strings.HasPrefix(e.Name(), datadir.AsidePrefix) {
 			folders = append(folders, filepath.Join(dir, e.Name()))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -57,13 +58,13 @@ func measureDirectory(dir string) *stats.DiskFiles {
 func partOf(f *stats.DiskFiles, name string) *int64 {
 	top, _, isNested := strings.Cut(name, "/")
 	switch order := cluster.OrderDir(""); {
-	case strings.HasPrefix(top, "aside-"):
+	case strings.HasPrefix(top, datadir.AsidePrefix):
 		return &f.SetAside
-	case name == "reserve" || name == "reserve-cleaning" || name == path.Join(order, "reserve"):
+	case name == datadir.Reserve || name == datadir.CleaningReserve || name == path.Join(order, datadir.Reserve):
 		return &f.Reserves
 	case top == order:
 		return &f.Replicated
-	case !isNested && (path.Ext(name) == ".seg" || path.Ext(name) == ".spare"):
+	case !isNested && (path.Ext(name) == datadir.SegmentSuffix || path.Ext(name) == datadir.SpareSuffix):
 		return &f.Segments
 	}
 	return &f.Other

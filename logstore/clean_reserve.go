@@ -7,11 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // cleaningReserveName is a file of zeros that nobody reads, like the reserve for deletions.
-const cleaningReserveName = "reserve-cleaning"
+const cleaningReserveName = datadir.CleaningReserve
 
 // cleaningReserve is disk space that a store puts aside as its log grows. The cleaner needs room
 // for a copy before it can give any back, so a few live records in each segment would otherwise

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -15,10 +16,10 @@ import (
 // File names in the directory of a store.
 const (
 	lockName         = "lock"
-	segmentSuffix    = ".seg"
-	checkpointSuffix = ".ckpt"
+	segmentSuffix    = datadir.SegmentSuffix
+	checkpointSuffix = datadir.CheckpointSuffix
 	tmpSuffix        = ".tmp"
-	spareSuffix      = ".spare"
+	spareSuffix      = datadir.SpareSuffix
 )
 
 // segmentName is <segment id>-<generation>.seg, the id in 16 hex digits so that names sort.

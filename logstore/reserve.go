@@ -6,12 +6,13 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // reserveName is a file of zeros that nobody reads. Its disk space is put aside for a full disk:
 // what makes room there, deletions and checkpoints, needs a little room itself.
-const reserveName = "reserve"
+const reserveName = datadir.Reserve
 
 // reserveBytes is room for three of the smallest segments: one is filled with deletions while those
 // before it wait for the checkpoints that let them go.

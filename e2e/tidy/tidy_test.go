@@ -68,7 +68,7 @@ var importRules = []importRule{
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
-	{"logstore", []string{"logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"internal/datadir", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
 	{"logstore/segment", []string{"logstore/record", "logstore/vfs", "logstore/seed"}},
@@ -80,6 +80,7 @@ var importRules = []importRule{
 	{"logstore/revision", nil},
 	{"logstore/timing", nil},
 	{"logstore/seed", nil},
+	{"internal/datadir", nil},
 }
 
 // forViews are small packages that every view and every protocol may import.

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -126,7 +127,7 @@ func copyDataDirectory(ctx context.Context, env Env, from, to string) error {
 		switch {
 		case err != nil:
 			return err
-		case e.IsDir() && (name == "lost+found" || strings.HasPrefix(name, "aside-") || os.SameFile(info, target)):
+		case e.IsDir() && (name == "lost+found" || strings.HasPrefix(name, datadir.AsidePrefix) || os.SameFile(info, target)):
 			return fs.SkipDir
 		case e.IsDir():
 			folders = append(folders, name)

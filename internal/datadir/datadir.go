@@ -1,0 +1,18 @@
+// Package datadir has the names in a data directory that more than one package must recognize.
+// Releases have stored them, so they cannot change (docs/design/log-format.md).
+package datadir
+
+const (
+	// These suffixes end the names of the log's files.
+	SegmentSuffix    = ".seg"
+	SpareSuffix      = ".spare"
+	CheckpointSuffix = ".ckpt"
+
+	// Reserve holds space for a full disk. The log and the replicated log have one each.
+	Reserve = "reserve"
+	// CleaningReserve holds the space in which the log rewrites a segment.
+	CleaningReserve = "reserve-cleaning"
+
+	// AsidePrefix begins the name of a folder with data that a node has replaced.
+	AsidePrefix = "aside-"
+)
