@@ -152,9 +152,9 @@ func (n *Node) tick() {
 			n.view.mu.Unlock()
 		}
 		n.view.noteCuts(now)
-		n.judge(now)
+		isCutOff := n.judge(now)
 		// Links return one by one after an outage, and the node that is heard last is sound too.
-		if n.situation(now).isCutOff(n.writing(now)) {
+		if isCutOff {
 			n.view.discount(now.Sub(last), now)
 		}
 		last = now
@@ -173,10 +173,11 @@ func (n *Node) writing(now time.Time) writing {
 	}
 }
 
-// judge decides whether proposals are taken.
-func (n *Node) judge(now time.Time) {
+// judge decides whether proposals are taken, and reports whether this node is cut off.
+func (n *Node) judge(now time.Time) (isCutOff bool) {
+	s, w := n.situation(now), n.writing(now)
 	var why *logstore.UnavailableError
-	if err := n.situation(now).refusal(n.writing(now)); err != nil {
+	if err := s.refusal(w); err != nil {
 		why = &logstore.UnavailableError{Err: err}
 	}
 	was := n.replicated.unavailable.Swap(why)
@@ -191,6 +192,7 @@ func (n *Node) judge(now time.Time) {
 		}
 		n.nudge()
 	}
+	return s.isCutOff(w)
 }
 
 // lead sees to it that somebody leads, and does the leader's part of the membership.

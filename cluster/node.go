@@ -39,7 +39,7 @@ type Node struct {
 	deadVoters  []voterID     // found by the last round of removeServers
 
 	tolerates   atomic.Int64 // see watchStanding
-	meantCopies atomic.Int32 // likewise; 0: not known yet
+	meantCopies atomic.Int32 // is set by watchStanding; 0: not known yet
 
 	ctx   context.Context
 	stop  context.CancelFunc
