@@ -43,6 +43,7 @@ func (f *fixture) must(err error) {
 func (f *fixture) open() {
 	store, err := logstore.Open(f.disk)
 	f.must(err)
+	f.must(store.CatchUp(f.t.Context())) // another node may have created the topics
 	now := func() time.Time { return time.UnixMilli(f.clock.Load()) }
 	topics := topic.Open(topic.Options{Store: store, Now: now, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) }})
 	producers, err := producer.New(producer.Options{Store: store, Now: now})
