@@ -392,8 +392,7 @@ func (k *Kafka) hold(ctx context.Context, p *kafkaPartition, why error) {
 
 // warnOfWait warns once a minute for each topic.
 func (k *Kafka) warnOfWait(t *kafkaTopic, why error) {
-	last, now := t.warned.Load(), time.Now().Unix()
-	if now-last >= 60 && t.warned.CompareAndSwap(last, now) {
+	if t.waitWarnings.Due(time.Now(), time.Minute) {
 		k.Warn(fmt.Sprintf("the way back of topic '%s' waits, and is tried again: %v", t.name, why))
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -19,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -31,10 +31,10 @@ type kafkaTopic struct {
 	granted    importapi.Topic // the last wish that the node has carried out
 	state      importapi.State
 
-	messageBytes int          // the source's limit for a batch; 0 if it is not known
-	isCompacted  bool         // at the source
-	notBegun     error        // why some partitions have no position for the way back
-	warned       atomic.Int64 // when warnOfWait last did, in Unix seconds
+	messageBytes int   // the source's limit for a batch; 0 if it is not known
+	isCompacted  bool  // at the source
+	notBegun     error // why some partitions have no position for the way back
+	waitWarnings loglimit.Limiter
 }
 
 type kafkaPartition struct {
