@@ -18,6 +18,7 @@ const barrier = "amq.direct"
 
 func (v *visit) channel() (*amqp.Channel, error) {
 	conn, err := amqp.DialConfig("amqp://"+v.user+":"+v.user+"@"+v.node.AMQP, amqp.Config{
+		Vhost:     v.vhost,
 		Heartbeat: 4 * time.Second,
 		Dial: func(_, address string) (net.Conn, error) {
 			socket, err := v.dial(address)

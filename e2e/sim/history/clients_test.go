@@ -96,6 +96,7 @@ type client struct {
 	flow     *flow
 	from     string // the queue or topic that it reads, if that is not the flow's own
 	user     string
+	vhost    string  // of AMQP 0-9-1; "" is the default one
 	reader   *reader // nil for a writer
 	rand     *rand.Rand
 

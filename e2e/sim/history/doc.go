@@ -9,13 +9,16 @@
 //	         counted it. For a queue, an acknowledgement of the message or its dead letter counts.
 //	         A message that has found no place is kept, and arrives after a redrive. A binding
 //	         holds on all nodes once it is answered. A message to a plain name of AMQP 1.0 reaches
-//	         each subscriber, whichever protocol has used the name first.
+//	         each subscriber, whichever protocol has used the name first. While an import joins
+//	         the nodes with an old broker, a worker or a group that changes sides misses nothing,
+//	         and the old broker gets each acknowledged record of a finished topic.
 //	ends     The nodes have counted one end for each message that entered a queue, and have lost
 //	         none. ends_test.go says how exact that is after a crash.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
 //	         confirmed, or hands one out twice without saying so. No producer id is given twice.
 //	         No subscriber gets a message twice with QoS 2. Workers that take over from a Kafka
-//	         group get nothing that the group has committed.
+//	         group get nothing that the group has committed. No record flows back to an old broker
+//	         twice, and a joined queue repeats a message only after a fault.
 //	forged   Nobody sees a message that was not sent to that topic, is changed, has another
 //	         offset than before, is in an open or aborted transaction, or breaks its schema
 //	         or selector. Headers that a Kafka program has copied claim no user-id, and route
@@ -23,6 +26,7 @@
 //	order    The messages of one connection are stored in their order, as far as a Kafka client
 //	         has seen their offsets. Workers and sessions get them in that order for the first time.
 //	         A requeued message keeps its place. A queue delivers what it has adopted by priority.
+//	         Records flow back to an old broker in their order.
 //	flushed  No Kafka transaction whose records were all acknowledged is refused at its commit.
 //	fatal    A Kafka producer that does nothing wrong gets no error that it cannot retry.
 //	fenced   Nothing takes effect that a replaced producer or an expired node still sends.
@@ -48,5 +52,5 @@
 //
 // Start with script_test.go, account_test.go and deliveries_test.go. A new feature, client or fault
 // is a row in the tables of flow_test.go, clients_test.go or faults_test.go. A feature that needs
-// a new name is a scene (scenes_test.go).
+// a new name is a scene (scenes_test.go), and so is one that needs an old broker (imports_test.go).
 package history

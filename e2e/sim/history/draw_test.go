@@ -96,6 +96,7 @@ func draw(seed uint64, nodes int) script {
 	d.addFaults(length)
 	d.addFailovers(length)
 	d.addScenes()
+	d.addImports()
 	return d.script
 }
 

@@ -16,16 +16,20 @@ const (
 	checkArrived   check = "lost/arrived"
 	checkRouted    check = "lost/routed"
 	checkNamed     check = "lost/named"
+	checkCrossed   check = "lost/crossed"
+	checkSkipped   check = "lost/skipped"
 	checkCounted   check = "ends/counted"
 	checkFirst     check = "twice/first"
 	checkAcked     check = "twice/acked"
 	checkSettled   check = "twice/settled"
 	checkStored    check = "twice/stored"
 	checkQoS2      check = "twice/qos2"
+	checkCarried   check = "twice/carried"
 	checkBody      check = "forged/body"
 	checkOffsets   check = "order/offsets"
 	checkDelivered check = "order/delivered"
 	checkRequeued  check = "order/requeued"
+	checkBack      check = "order/back"
 	checkCommit    check = "flushed/commit"
 	checkProducer  check = "fatal/producer"
 	checkDelay     check = "early/delay"
@@ -48,6 +52,7 @@ var checks = []check{
 	checkArrived, checkCounted, checkFirst, checkAcked, checkSettled, checkStored, checkQoS2, checkBody, checkOffsets, checkDelivered,
 	checkCommit, checkProducer, checkDelay, checkRetry, checkDeath, checkClosed, checkEpoch, checkRival, checkGranted, checkWaiting,
 	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued, checkNamed, checkPaused, checkPassed,
+	checkCrossed, checkSkipped, checkCarried, checkBack,
 }
 
 // tally says how often each check has judged, and how often it was excused, so that a check that

@@ -22,6 +22,7 @@ type fault struct {
 	alone        bool // the cluster heals before and after it, and later faults are put off that long
 	mild         bool // it is no reason for an election
 	onLink       bool // it hurts the next node as much
+	imports      bool // it is a scene with an old broker
 
 	onNode func(w *world, b *harness.Broker, hold time.Duration)
 	onAll  func(w *world, hold time.Duration)
@@ -92,6 +93,8 @@ func init() {
 
 		"name":   {most: short, scene: shareName},
 		"poison": {scene: poison},
+		"both":   {most: long, scene: joinBothSides, imports: true},
+		"back":   {scene: flowBack, imports: true},
 	}
 }
 

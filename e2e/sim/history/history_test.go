@@ -111,6 +111,7 @@ func TestEveryCheckJudges(t *testing.T) {
 		"for 3s; topic a; write a kafka-rival; read a session-qos2; read a classic; 0s+0s name; 0s+0s poison":                 1,
 		"for 30s; queue a; with a ttl; write a amqp ann; queue b; read b amqp; read b amqp10; 0s+20s grant a":                 1,
 		"for 1s; queue a; queue b; write a amqp; write b amqp; read a amqp; read b amqp-tx; 0s+300ms rush a; 0s+300ms rush b": 1,
+		"0s+5s both; 0s+0s back; 3s+1s kill confirming":                                                                       1,
 		"1s+0s expire n2; 1s+0s calm; 1s+200ms bind n3":                                                                       3,
 	} {
 		o := history{1, nodes, mustParse(t, steps)}.run(t.Context())
@@ -219,6 +220,7 @@ func TestStepsTakeEffect(t *testing.T) {
 		"topic b; write b amqp10; read b convert; for 12s":      "goes on as a worker",
 		"write a amqp10; 1s+1s remount n1":                      "bad file descriptor",
 		"1s+1s adopt n1":                                        "adopted-0: got ",
+		"0s+0s back":                                            "read 0 records again here",
 	} {
 		o := history{1, 1, mustParse(t, "for 3s; queue a; "+steps)}.run(t.Context())
 		if o.rule != "" || !strings.Contains(o.log, want) {

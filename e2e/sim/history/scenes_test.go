@@ -24,7 +24,7 @@ const foreign = "foreign"
 func (d *drawer) addScenes() {
 	others := d.all(names(faults)...)
 	for _, name := range names(faults) {
-		if faults[name].scene != nil && d.IntN(4) == 0 {
+		if faults[name].scene != nil && !faults[name].imports && d.IntN(4) == 0 {
 			d.addFault(name, max(0, pick(d.Rand, others...).at-between(d.Rand, 0, 2*time.Second)))
 		}
 	}
@@ -67,15 +67,19 @@ func (s scene) remove(queue string) {
 // produceForeign has Kafka make a topic.
 func produceForeign(v *visit, topic string) error {
 	return v.withKafka(func(c *kgo.Client) error {
-		answer := make(chan error, 1) // a record in flight outlasts its context
-		c.Produce(v.ctx, &kgo.Record{Topic: topic, Value: []byte(foreign)}, func(_ *kgo.Record, err error) { answer <- err })
-		select {
-		case err := <-answer:
-			return err
-		case <-v.ctx.Done():
-			return v.ctx.Err()
-		}
+		return produceOne(v.ctx, c, &kgo.Record{Topic: topic, Value: []byte(foreign)})
 	}, kgo.AllowAutoTopicCreation())
+}
+
+func produceOne(ctx context.Context, c *kgo.Client, r *kgo.Record) error {
+	answer := make(chan error, 1) // a record in flight outlasts its context
+	c.Produce(ctx, r, func(_ *kgo.Record, err error) { answer <- err })
+	select {
+	case err := <-answer:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // plainSender sends to a scene's name without saying what that is. It keeps its link as long as it
