@@ -4,12 +4,13 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
 )
 
 func TestCommandsNameTheObjectThatIsAbsent(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	loginSays(t, b, "user add app", 0)
+	admin.LoginSays(t, b, "user add app", 0)
 	for object, lines := range map[string][]string{
 		"vhost 'v'": {
 			"vhost delete v", "vhost protect v", "vhost unprotect v", "export -vhost v", "topic list -vhost v",
@@ -29,7 +30,7 @@ func TestCommandsNameTheObjectThatIsAbsent(t *testing.T) {
 		`vhost 'é\u0001'`:                        {"vhost delete é\x01"},
 	} {
 		for _, line := range lines {
-			loginSays(t, b, line, 1, "there is no "+object)
+			admin.LoginSays(t, b, line, 1, "there is no "+object)
 		}
 	}
 }

@@ -14,53 +14,25 @@ import (
 	amqp10 "github.com/Azure/go-amqp"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
-// dial10 opens a connection of AMQP 1.0 with a session, whose beginning shows that the broker has
-// admitted the client.
-func dial10(t *testing.T, address string, o *amqp10.ConnOptions) (*amqp10.Conn, *amqp10.Session, error) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	conn, err := amqp10.Dial(ctx, address, o)
-	if err != nil {
-		return nil, nil, err
-	}
-	t.Cleanup(func() { conn.Close() })
-	s, err := conn.NewSession(ctx, nil)
-	return conn, s, err
-}
-
-// send10 sends a message on a new link. The error is errNoRight if a right is missing.
-func send10(ctx context.Context, s *amqp10.Session, address string, body []byte) error {
-	l, err := s.NewSender(ctx, address, nil)
-	if err == nil {
-		err = l.Send(ctx, amqp10.NewMessage(body), nil)
-	}
-	return orNoRight10(err)
-}
-
-// attach10 attaches a receiver without credit. The error is errNoRight if a right is missing.
+// attach10 attaches a receiver without credit. A missing right gives client.ErrNoRight.
 func attach10(ctx context.Context, s *amqp10.Session, address string) error {
 	l, err := s.NewReceiver(ctx, address, &amqp10.ReceiverOptions{Credit: -1})
 	if err == nil {
 		err = l.Close(ctx)
 	}
-	return orNoRight10(err)
-}
-
-func orNoRight10(err error) error {
-	if e, ok := errors.AsType[*amqp10.Error](err); ok && e.Condition == amqp10.ErrCondUnauthorizedAccess {
-		return errNoRight
-	}
-	return err
+	return client.OrNoRight10(err)
 }
 
 func TestAMQP10ShowsInTheAPIAndTheMetricsAndEndsInOrder(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Alone: true})
-	conn, s, err := dial10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{ContainerID: "shop"})
+	conn, s, err := client.DialAMQP10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{ContainerID: "shop"})
 	must(t, err)
-	must(t, send10(t.Context(), s, "orders", nil))
+	must(t, client.SendAMQP10(t.Context(), s, "orders", nil))
 	shows := func(path string, parts ...string) (text string) {
 		t.Helper()
 		res, err := http.Get("http://guest:guest@" + b.HTTP + "/api/" + path)
@@ -84,7 +56,7 @@ func TestAMQP10ShowsInTheAPIAndTheMetricsAndEndsInOrder(t *testing.T) {
 		`polylog_amqp_connections{version="1.0"}`, "polylog_amqp_links", "polylog_amqp_channels", "polylog_amqp_confirmed_total",
 	} {
 		await(t, metric, func() error {
-			n, err := figureOf(b, metric)
+			n, err := admin.ReadMetric(b, metric)
 			if err == nil && n != 1 {
 				err = fmt.Errorf("it is %v", n)
 			}

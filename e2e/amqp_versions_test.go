@@ -16,6 +16,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // The tests in this file compare the two front-ends of AMQP. A feature that one of them gains gets
@@ -68,10 +70,10 @@ var versionFeatures = map[string]func(s versionScene){
 		_, err := s.observer.QueueDelete(s.queue, false, false, false)
 		must(s, err)
 		s.isRefused(send(plainMessage{}))
-		declare(s, s.observer, s.queue, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 5})
+		client.Declare(s, s.observer, s.queue, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 5})
 	},
 	"a rejected message is a dead letter": func(s versionScene) {
-		declare(s, s.observer, s.queue+"-dead", nil)
+		client.Declare(s, s.observer, s.queue+"-dead", nil)
 		must(s, s.withQueue(amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": s.queue + "-dead"})(plainMessage{body: "bad"}))
 		must(s, s.gets(s.connect().receiver(s.queue, nil), "bad", false).reject())
 		s.gets(s.connect().receiver(s.queue+"-dead", nil), "bad", false)
@@ -186,30 +188,30 @@ func TestAMQP10ExplainsEveryErrorThat091Does(t *testing.T) {
 }
 
 func newVersionScene(t *testing.T, b *harness.Broker, version, name string) versionScene {
-	s := versionScene{T: t, b: b, version: version, queue: name, observer: openChannel(t, dialAMQP(t, b))}
-	callAPI(t, b.HTTP, "PUT users/"+name, `{"password":"sesame","tags":""}`)
+	s := versionScene{T: t, b: b, version: version, queue: name, observer: client.OpenChannel(t, client.DialAMQP(t, b))}
+	admin.CallAPI(t, b.HTTP, "PUT users/"+name, `{"password":"sesame","tags":""}`)
 	s.permit(".*")
 	return s
 }
 
 func (s versionScene) permit(read string) {
-	callAPI(s.T, s.b.HTTP, "PUT permissions/%2F/"+s.queue, fmt.Sprintf(`{"configure":".*","write":".*","read":%q}`, read))
+	admin.CallAPI(s.T, s.b.HTTP, "PUT permissions/%2F/"+s.queue, fmt.Sprintf(`{"configure":".*","write":".*","read":%q}`, read))
 }
 
 // closeConnections closes the connections of the scene's user, as an operator does.
 func (s versionScene) closeConnections() {
 	var all []struct{ Name, User string }
-	must(s, json.Unmarshal([]byte(callAPI(s.T, s.b.HTTP, "GET connections", "")), &all))
+	must(s, json.Unmarshal([]byte(admin.CallAPI(s.T, s.b.HTTP, "GET connections", "")), &all))
 	for _, c := range all {
 		if c.User == s.queue {
-			callAPI(s.T, s.b.HTTP, "DELETE connections/"+url.PathEscape(c.Name), "")
+			admin.CallAPI(s.T, s.b.HTTP, "DELETE connections/"+url.PathEscape(c.Name), "")
 		}
 	}
 }
 
 // withQueue declares the scene's queue, and returns a sender for it.
 func (s versionScene) withQueue(arguments amqp.Table) func(plainMessage) error {
-	declare(s, s.observer, s.queue, arguments)
+	client.Declare(s, s.observer, s.queue, arguments)
 	return s.connect().sender(s.queue)
 }
 
@@ -248,14 +250,14 @@ func (s versionScene) ends(next func() (plainMessage, error)) {
 func (s versionScene) connect() speaker {
 	address := "amqp://" + s.queue + ":sesame@" + s.b.AMQP
 	if s.version == "1.0" {
-		_, session, err := dial10(s.T, address, nil)
+		_, session, err := client.DialAMQP10(s.T, address, nil)
 		must(s, err)
 		return speaker10{s, session}
 	}
 	conn, err := amqp.Dial(address)
 	must(s, err)
 	s.Cleanup(func() { conn.Close() })
-	return speaker091{s, openChannel(s, conn)}
+	return speaker091{s, client.OpenChannel(s, conn)}
 }
 
 type speaker091 struct {

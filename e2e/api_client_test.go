@@ -15,6 +15,8 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // apiClient calls /api/polylog/ at one node after the other, and holds each request and answer to
@@ -34,7 +36,7 @@ type apiTarget struct {
 }
 
 func newAPIClient(t *testing.T, nodes []*harness.Broker) apiClient {
-	described, err := openapi3.NewLoader().LoadFromData([]byte(callAPI(t, nodes[0].HTTP, "GET polylog/openapi.json", ``)))
+	described, err := openapi3.NewLoader().LoadFromData([]byte(admin.CallAPI(t, nodes[0].HTTP, "GET polylog/openapi.json", ``)))
 	must(t, err)
 	must(t, described.Validate(t.Context()))
 	return apiClient{t: t, login: "guest:guest", apiTarget: &apiTarget{nodes: nodes, described: described, succeeded: map[*openapi3.Operation]bool{}}}
@@ -75,7 +77,7 @@ func (a apiClient) try(status int, line string, texts ...string) (string, error)
 	}
 	path, rawQuery, _ := strings.Cut(target, "?")
 	op := a.operation(method, path)
-	err := errors.Join(expectText(answer, texts...), checkAnswer(op, status, answer))
+	err := errors.Join(client.ExpectText(answer, texts...), checkAnswer(op, status, answer))
 	if err == nil && status < 300 {
 		err = a.checkParameters(op, method, path, rawQuery)
 	}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"net"
 	"net/url"
@@ -18,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -54,8 +57,8 @@ func apiOperatesTheBucket(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(204, "DELETE tier/job")
 
 	a.says(201, "PUT topics/%2F/tiered?setting=remote.storage.enable=true&setting=local.retention.ms=0")
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "tiered", Value: []byte("lost")})
-	awaitRemote(t, b, "tiered")
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "tiered", Value: []byte("lost")})
+	client.AwaitRemote(t, b, "tiered")
 	var status struct{ URL string }
 	must(t, json.Unmarshal([]byte(a.says(200, "GET tier")), &status))
 	objects, err := filepath.Glob(filepath.Join(status.URL, "*", "objects", "*"))
@@ -81,7 +84,7 @@ func apiChangesTopics(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(400, "DELETE topics/%2F/a%2Fb?force=true", "no parameter")
 	a.says(404, "GET topics/absent/a%2Fb", "no vhost")
 
-	_, err := openChannel(t, dialAMQP(t, b)).QueueDeclare("mine", false, false, true, false, nil)
+	_, err := client.OpenChannel(t, client.DialAMQP(t, b)).QueueDeclare("mine", false, false, true, false, nil)
 	must(t, err)
 	a.says(200, "GET topics/%2F?page=1", `"total_count":1`)
 	a.says(200, "GET topics?hidden=true&page=1&page_size=1&sort=partitions", `"kind":"exclusive queue"`, `"page_count":2`)
@@ -94,9 +97,9 @@ func apiChangesTopics(t *testing.T, a apiClient, b *harness.Broker) {
 func apiSearches(t *testing.T, a apiClient, b *harness.Broker) {
 	const events = "GET topics/%2F/events/"
 	a.says(201, "PUT topics/%2F/events?partitions=2&setting=retention.ms=-1")
-	client := kafkaClient(t, b, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	c := client.Kafka(t, b, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	for i, body := range []string{"a", "b", "Ärger", "d", "e"} {
-		produce(t, client, &kgo.Record{
+		client.Produce(t, c, &kgo.Record{
 			Topic: "events", Partition: int32(i % 2), Timestamp: time.UnixMilli(int64(1000 * (i + 1))), Key: []byte{"xyz"[i%3]},
 			Value: []byte(body), Headers: []kgo.RecordHeader{{Key: "trace", Value: []byte("id-" + body)}, {Key: "null"}},
 		})
@@ -118,20 +121,20 @@ func apiSearches(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, events+"messages/1/0", `"body":"b"`, `"key":"y"`, `{"key":"null","value":null}`, `"topic":"events/y"`, `{"name":"trace","value":"id-b"}`)
 	a.says(404, events+"messages/1/2")
 
-	produce(t, client, &kgo.Record{Topic: "events", Partition: 1, Value: []byte{0xff}})
+	client.Produce(t, c, &kgo.Record{Topic: "events", Partition: 1, Value: []byte{0xff}})
 	a.says(200, events+"messages?next=3,2", `"body":"/w==","body_encoding":"base64"`, `"next":"3,3"`)
 	a.says(200, events+"tail?next=3,2", `"key":null`, `"next":"3,3"`)
 }
 
 func apiShowsStates(t *testing.T, a apiClient, b *harness.Broker) {
 	const orders = "topics/%2F/orders/"
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "orders", amqp.Table{
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "orders", amqp.Table{
 		"x-queue-type": "quorum", "x-ack-policy": "retain", "x-delayed-retry-type": "failed", "x-delayed-retry-min": 3_600_000,
 	})
-	publishConfirmed(t, conn, "orders", "settled", "held", "delayed", "requeued", "new")
-	taken := []amqp.Delivery{get(t, ch, "orders"), get(t, ch, "orders"), get(t, ch, "orders"), get(t, ch, "orders")}
+	client.PublishConfirmed(t, conn, "orders", "settled", "held", "delayed", "requeued", "new")
+	taken := []amqp.Delivery{client.Get(t, ch, "orders"), client.Get(t, ch, "orders"), client.Get(t, ch, "orders"), client.Get(t, ch, "orders")}
 	must(t, taken[0].Ack(false))
 	must(t, taken[2].Reject(true))
 	must(t, taken[3].Nack(false, true))
@@ -168,7 +171,7 @@ func apiManagesGroups(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "GET topics?page=1&page_size=1&sort=records", `"name":"orders"`)
 
 	anyNode := kgo.Dialer(new(net.Dialer).DialContext) // b need not be the group's coordinator
-	member := kafkaClient(t, b, anyNode, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("events"), kgo.ClientID("till"), kgo.DisableAutoCommit())
+	member := client.Kafka(t, b, anyNode, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("events"), kgo.ClientID("till"), kgo.DisableAutoCommit())
 	must(t, member.PollFetches(t.Context()).Err())
 	a.says(200, "GET groups/%2F/readers", `"client_id":"till"`, `"type":"classic"`)
 	for range a.nodes { // only one of them is the coordinator
@@ -189,17 +192,17 @@ func apiManagesGroups(t *testing.T, a apiClient, b *harness.Broker) {
 
 func apiMendsDeadLetters(t *testing.T, a apiClient, b *harness.Broker) {
 	const dead = "topics/%2F/dead/"
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "dead", nil)
-	publishConfirmed(t, conn, "dead", "no letter")
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "dead", nil)
+	client.PublishConfirmed(t, conn, "dead", "no letter")
 	for i, queue := range []string{"jobs", "mail"} {
-		declare(t, ch, queue, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-max-length": 2})
-		publishConfirmed(t, conn, queue, queue+" 1", queue+" 2", queue+" 3")
-		awaitAppended(t, b, "dead", int64(3*i+2))
-		must(t, get(t, ch, queue).Reject(false))
-		must(t, get(t, ch, queue).Reject(false))
-		awaitAppended(t, b, "dead", int64(3*i+4))
+		client.Declare(t, ch, queue, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-max-length": 2})
+		client.PublishConfirmed(t, conn, queue, queue+" 1", queue+" 2", queue+" 3")
+		client.AwaitAppended(t, b, "dead", int64(3*i+2))
+		must(t, client.Get(t, ch, queue).Reject(false))
+		must(t, client.Get(t, ch, queue).Reject(false))
+		client.AwaitAppended(t, b, "dead", int64(3*i+4))
 	}
 	a.says(200, "GET dead-letters/%2F", `"queues":[{"name":"dead","ready":7}],"done":true`)
 	a.says(200, "GET dead-letters/%2F?scan=1", `"done":false,"next":"dead"`)
@@ -213,29 +216,29 @@ func apiMendsDeadLetters(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(400, "POST "+dead+"redrive?partition=0", "'offset' is missing")
 	a.says(200, "POST "+dead+"redrive?reason=maxlen", `"moved":2,"no_origin":1,"other_origin":3`)
 	a.says(200, "DELETE "+dead+"dead-letters?origin=mail&count=1", `"dropped":1`)
-	expectFields(t, "no letter,jobs 2,mail 3|jobs 3,jobs 1", a.collect("GET "+dead+"messages?count=9"), a.collect("GET topics/%2F/jobs/messages?count=9"))
+	client.ExpectFields(t, "no letter,jobs 2,mail 3|jobs 3,jobs 1", a.collect("GET "+dead+"messages?count=9"), a.collect("GET topics/%2F/jobs/messages?count=9"))
 	a.says(200, "DELETE "+dead+"dead-letters", `"dropped":2`)
 	a.says(200, "GET dead-letters/%2F", `"queues":[]`) // a redriven job has not failed again
 }
 
 func apiListsDelayed(t *testing.T, a apiClient, b *harness.Broker) {
-	conn := dialAMQP(t, b)
-	declareDelayed(t, openChannel(t, conn), "reminders")
+	conn := client.DialAMQP(t, b)
+	client.DeclareDelayed(t, client.OpenChannel(t, conn), "reminders")
 	for body, hours := range map[string]int{"third": 100, "first": 1, "fourth": 101} {
 		publishVia(t, conn, "later", "reminders", amqp.Table{"x-delay": hours * 3_600_000}, 1, []string{body})
 	}
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "reminders", Value: []byte("second"), Headers: []kgo.RecordHeader{{Key: "x-delay", Value: []byte("7200000")}}})
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "reminders", Value: []byte("second"), Headers: []kgo.RecordHeader{{Key: "x-delay", Value: []byte("7200000")}}})
 	await(t, "the scheduler to sort the messages", func() error {
-		return expectText(a.collect("GET delayed/%2F?count=3"), "first,second,third")
+		return client.ExpectText(a.collect("GET delayed/%2F?count=3"), "first,second,third")
 	})
 	a.soonSays("GET delayed/%2F?count=1", `"held_by":"later","exchange":"later","routing_key":"reminders"`, `"more":true`)
 	a.soonSays("GET delayed/%2F", `"topic":"reminders"`, `"more":false`)
 	from := strconv.FormatInt(time.Now().Add(100*time.Hour+30*time.Minute).UnixMilli(), 10)
-	await(t, "only the last message", func() error { return expectText("["+a.collect("GET delayed/%2F?from_ms="+from)+"]", "[fourth]") })
+	await(t, "only the last message", func() error { return client.ExpectText("["+a.collect("GET delayed/%2F?from_ms="+from)+"]", "[fourth]") })
 }
 
 func apiTriesRoutes(t *testing.T, a apiClient, b *harness.Broker) {
-	ch := openChannel(t, dialAMQP(t, b))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	must(t, ch.ExchangeDeclare("shop", "topic", true, false, false, false, amqp.Table{"alternate-exchange": "amq.fanout"}))
 	must(t, ch.QueueBind("jobs", "order.*", "shop", false, nil))
 	must(t, ch.QueueBind("jobs", "refund.*", "shop", false, nil))
@@ -254,7 +257,7 @@ func apiTriesRoutes(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "GET exchanges/%2F/later/route?headers="+url.QueryEscape(`{"x-delay":5}`), `"delayed_by":["later"]`)
 	a.says(400, shop+"a&headers=region", "JSON object")
 	a.says(404, "GET exchanges/%2F/absent/route")
-	if n := ready(t, ch, "jobs"); n != 2 {
+	if n := client.Ready(t, ch, "jobs"); n != 2 {
 		t.Errorf("the trials have left %d messages", n)
 	}
 }
@@ -280,9 +283,9 @@ func apiManagesMQTT(t *testing.T, a apiClient, b *harness.Broker) {
 	away, _ := resumeSession(t, b, "away/1")
 	must(t, away.Disconnect(&paho.Disconnect{}))
 	a.soonSays("GET sessions/%2F/away%2F1", `"connected":false`, `"expires_ms":`, `"subscriptions":[{"filter":"sensors/#","qos":1}]`)
-	watcher := dialPaho(t, b, "sensors/will")
+	watcher := client.DialPaho(t, b, "sensors/will")
 	for _, name := range []string{"sensors/1/temp", "sensors/2/temp", "doors/1"} {
-		watcher.publish(&paho.Publish{
+		watcher.Send(&paho.Publish{
 			Topic: name, Payload: slices.Repeat([]byte("21 "), 2000), QoS: 1, Retain: true, Properties: &paho.PublishProperties{ContentType: "text/plain"},
 		})
 	}
@@ -303,21 +306,21 @@ func apiManagesMQTT(t *testing.T, a apiClient, b *harness.Broker) {
 		}
 		a.says(200, "GET sessions?page=1&name=here", `"connected":true`, `"has_will":true`, `"user":"guest"`)
 		a.says(204, "DELETE sessions/%2F/here")
-		arrival(t, here.Done())
+		client.Arrival(t, here.Done())
 	}
-	watcher.publish(&paho.Publish{Topic: "sensors/will", Payload: []byte("no will before this")})
-	watcher.expect("sensors/will|no will before this|0||||[]|false")
+	watcher.Send(&paho.Publish{Topic: "sensors/will", Payload: []byte("no will before this")})
+	watcher.Expect("sensors/will|no will before this|0||||[]|false")
 	a.says(404, "DELETE sessions/%2F/here")
 	a.says(404, "GET sessions/%2F/away%2F1%00f")
 }
 
 func apiKeepsToRights(t *testing.T, a apiClient, b *harness.Broker) {
-	loginSays(t, b, "user add app -tags management", 0)
-	loginSays(t, b, "permission set app ^mail$ ^mail$ ^mail$", 0)
-	loginSays(t, b, "user add watcher -tags monitoring", 0)
+	admin.LoginSays(t, b, "user add app -tags management", 0)
+	admin.LoginSays(t, b, "permission set app ^mail$ ^mail$ ^mail$", 0)
+	admin.LoginSays(t, b, "user add watcher -tags monitoring", 0)
 	app, watcher := a.as("app"), a.as("watcher")
 	await(t, "all nodes to know the users", func() error {
-		return expectText(callAPI(t, a.nodes[1].HTTP, "GET users", ``)+callAPI(t, a.nodes[2].HTTP, "GET users", ``), "watcher")
+		return client.ExpectText(admin.CallAPI(t, a.nodes[1].HTTP, "GET users", ``)+admin.CallAPI(t, a.nodes[2].HTTP, "GET users", ``), "watcher")
 	})
 	for _, route := range []string{"messages", "messages/0/2", "tail", "ready", "dead-letters"} {
 		app.says(401, "GET topics/%2F/jobs/"+route)
@@ -331,7 +334,7 @@ func apiKeepsToRights(t *testing.T, a apiClient, b *harness.Broker) {
 
 	died := amqp.Table{"x-death": []any{amqp.Table{"queue": "elsewhere", "reason": "rejected", "count": int64(1)}}}
 	for _, queue := range []string{"dead", "mail"} {
-		publishVia(t, dialAMQP(t, b), "", queue, died, 1, []string{"letter"})
+		publishVia(t, client.DialAMQP(t, b), "", queue, died, 1, []string{"letter"})
 	}
 	a.soonSays("GET dead-letters/%2F", `"queues":[{"name":"dead","ready":2},{"name":"mail","ready":2}]`)
 	app.soonSays("GET dead-letters/%2F", `"queues":[{"name":"mail","ready":2}]`)
@@ -357,26 +360,26 @@ func commandsUseTheAPI(t *testing.T, _ apiClient, b *harness.Broker) {
 		{"queue redrive jobs -origin mail", "moved 0"}, {"queue drop dead 0", "dropped"}, {"queue replay orders 3", "ready again"},
 		{"queue pause jobs", "is paused"}, {"queue resume jobs", "not paused"}, {"move jobs -to-group g", "is moved"},
 	} {
-		loginSays(t, b, c[0], 0, c[1])
+		admin.LoginSays(t, b, c[0], 0, c[1])
 	}
-	loginSays(t, b, "topic list -vhost absent", 1, "no vhost 'absent'")
+	admin.LoginSays(t, b, "topic list -vhost absent", 1, "no vhost 'absent'")
 }
 
 func apiFreesTheDisk(t *testing.T, a apiClient, b *harness.Broker) {
-	conn, body := dialAMQP(t, b), strings.Repeat("x", 100<<10)
-	declare(t, openChannel(t, conn), "ballast", nil)
-	publishConfirmed(t, conn, "ballast", body, body, body)
+	conn, body := client.DialAMQP(t, b), strings.Repeat("x", 100<<10)
+	client.Declare(t, client.OpenChannel(t, conn), "ballast", nil)
+	client.PublishConfirmed(t, conn, "ballast", body, body, body)
 	a.soonSays("GET disk?count=1", `"name":"n1"`, `"name":"n2"`, `"name":"n3"`, `"replicated_log":`,
 		`"topics":[{"vhost":"/","name":"ballast","kind":"queue","ack_policy":"delete","records":3,`)
 	await(t, "the answers of all nodes", func() error {
-		return checkLogin(t, b, "disk -count 1", 0, "ok ok ok", "dead bytes", "3 / ballast queue delete", "further topics")
+		return admin.CheckLogin(t, b, "disk -count 1", 0, "ok ok ok", "dead bytes", "3 / ballast queue delete", "further topics")
 	})
 	a.as("watcher").says(200, "GET disk")
 	a.as("app").says(401, "GET disk")
 	a.as("app").says(401, "POST topics/%2F/ballast/purge")
 	a.as("watcher").says(401, "POST topics/%2F/ballast/purge")
 
-	loginSays(t, b, "queue purge ballast", 0, "purged 3 messages")
+	admin.LoginSays(t, b, "queue purge ballast", 0, "purged 3 messages")
 	if answer := a.says(200, "POST topics/%2F/ballast/purge", `"purged":0`); strings.Contains(answer, "warnings") {
 		t.Errorf("a purge that frees the disk answers %s", answer)
 	}
@@ -395,4 +398,35 @@ func apiImportsUsers(_ *testing.T, a apiClient, _ *harness.Broker) {
 	a.with("user device\ntopic read a/#\n").says(200, "PUT mosquitto-acl/%2F", `"imported":1`)
 	a.says(200, "GET mosquitto-acl/%2F", "a/#")
 	a.says(204, "DELETE mosquitto-acl/%2F")
+}
+
+// apiImportsTopics is a step of TestOwnAPIAnswersAsDescribedOnAnyNode.
+func apiImportsTopics(_ *testing.T, a apiClient, _ *harness.Broker) {
+	const in = "POST imports/%2F/"
+	a.with(`{"name":"old","source":"s","partitions":1}`).says(200, in+"topic", `"finished":false`)
+	a.with(`[{"topic":"old","to":5000000000}]`).says(204, in+"records")
+	atOffset := string(binary.AppendUvarint(nil, 5_000_000_002))
+	a.with(`{"queue":"old","from":5000000000}`+"\n"+atOffset+"\x00\x00\x02\x00\x00\x01a").says(200, in+"messages", `"messages":1`)
+	a.with(`[{"group":"g","topic":"old","offsets":[{"offset":5000000001}]}]`).says(200, in+"offsets")
+	a.says(200, "GET imports/%2F", `"ends":[5000000003],"records":1`)
+	a.with(`{"name":"old"}`).says(200, in+"finish", `"finished":true`)
+	a.with(`{"name":"k","source":"Kafka cluster c","partitions":1}`).says(200, in+"topic")
+	a.with(`{"name":"k"}`).says(200, in+"finish")
+	a.with(`[{"topic":"k","producer":7}]`).says(204, in+"back-positions")
+	a.with(`[{"topic":"k","producer":8}]`).says(204, in+"back-positions")
+	a.says(200, "GET imports/%2F", `"back":[{"producer":7,`)
+	a.with(`{"reads":[{"topic":"k","partition":1}]}`).says(200, in+"back-records", "has no partition 1")
+	a.says(200, in+"back-groups", `"offset":5000000001`)
+	a.with(`{"name":"k"}`).says(200, in+"reopen", `"done":false`)
+	a.with(`{"name":"k"}`).says(200, in+"reopen", `"done":true`)
+	a.says(200, "GET imports/%2F/topology", `"name":"amq.topic"`)
+	a.with(`{"source":"old","items":["i"]}`).says(204, in+"agreed")
+	a.with(`{"source":"another"}`).says(400, in+"agreed", "joined with another broker")
+	a.says(200, "GET imports/%2F/agreed", `"items":["i"]`)
+	a.with(`{"kind":"rabbitmq","source":"old:15672","rows":[{"kind":"queue","name":"q","flow":"here"}]}`).says(204, in+"report")
+	a.soonSays("GET moves", `"flow":"here"`, `"late":false`)
+	a.says(204, "DELETE moves/%2F")
+	a.says(200, "GET imports/%2F/agreed", `"source":""`)
+	a.with(`[]`).says(200, in+"acls")
+	a.with(`[{"Topic":"Iw==","Payload":"YQ=="}]`).says(200, in+"retained", "is left out")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -106,7 +107,7 @@ func idsOfQueued(ms []queued) (ids []string) {
 
 // reader reads every topic, those of the queues too, by way of one node, whoever leads what.
 func (w *chaosWorld) reader(b *harness.Broker) {
-	c, err := newKafkaClient(b, kgo.ConsumeTopics(append([]string{chaosEvents}, chaosQueueNames...)...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	c, err := client.NewKafka(b, kgo.ConsumeTopics(append([]string{chaosEvents}, chaosQueueNames...)...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.RequestTimeoutOverhead(2*time.Second), kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }))
 	if err != nil {
 		w.t.Error(err)
@@ -123,7 +124,7 @@ func (w *chaosWorld) reader(b *harness.Broker) {
 
 // watcher asks a node for the group's bookmarks all the while.
 func (w *chaosWorld) watcher(b *harness.Broker) {
-	c, err := newKafkaClient(b, kgo.RequestTimeoutOverhead(2*time.Second))
+	c, err := client.NewKafka(b, kgo.RequestTimeoutOverhead(2*time.Second))
 	if err != nil {
 		w.t.Error(err)
 		return

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
 )
 
 // diskBytes returns the size of the disks that a script needs, or 0 if it fills none. Such disks
@@ -107,9 +108,9 @@ func (w *chaosWorld) suffer(f fault, befallen []int) {
 // heal waits until all nodes serve and each says that one may fail, and reports whether they do.
 func (w *chaosWorld) heal() bool {
 	began := time.Now()
-	err := awaitSettled(w.c)
+	err := admin.AwaitSettled(w.c)
 	if err == nil {
-		err = awaitTolerance(1, w.c.Nodes...)
+		err = admin.AwaitTolerance(1, w.c.Nodes...)
 	}
 	if err != nil {
 		w.t.Errorf("the cluster does not heal by itself: %v", err)
@@ -136,7 +137,7 @@ func (w *chaosWorld) goesOnWithout(lost *harness.Broker) {
 			if b == lost {
 				continue
 			}
-			if err := writes(b); err != nil {
+			if err := admin.Writes(b); err != nil {
 				return fmt.Errorf("%s does not write: %w", b.Name, err)
 			}
 		}

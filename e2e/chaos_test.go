@@ -13,6 +13,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -113,9 +115,9 @@ func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
 	}})
 	seed.Needs(t, "the right to make networks", w.c.Alone)
 	w.prepare(t, w, chaosPlan())
-	createTopic(t, w.c.Nodes[0], chaosEvents, chaosPartitions)
+	client.CreateTopic(t, w.c.Nodes[0], chaosEvents, chaosPartitions)
 	for i, name := range chaosQueueNames {
-		declare(t, openChannel(t, dialAMQP(t, w.c.Nodes[i%len(w.c.Nodes)])), name, chaosQueues[name])
+		client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, w.c.Nodes[i%len(w.c.Nodes)])), name, chaosQueues[name])
 	}
 	must(t, w.c.AwaitEqual(patience)) // so that every node has all of them
 	fork := func() *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), r.Uint64())) }
@@ -184,13 +186,13 @@ func (w *chaosWorld) conclude() {
 		must(w.t, b.Kill()) // all that was acknowledged was covered by a reply, so that nothing comes back
 	}
 	for _, b := range w.c.Nodes {
-		checkLog(w.t, b)
+		admin.CheckLog(w.t, b)
 	}
-	must(w.t, errors.Join(w.c.Start(), awaitSettled(w.c)))
+	must(w.t, errors.Join(w.c.Start(), admin.AwaitSettled(w.c)))
 	for _, b := range w.c.Nodes {
-		ch := openChannel(w.t, dialAMQP(w.t, b))
+		ch := client.OpenChannel(w.t, client.DialAMQP(w.t, b))
 		for _, name := range chaosQueueNames {
-			expectEmpty(w.t, ch, name)
+			client.ExpectEmpty(w.t, ch, name)
 		}
 	}
 	w.checkEnd()
@@ -208,7 +210,7 @@ func (w *chaosWorld) await(what string, condition func() error) {
 // on each node.
 func (w *chaosWorld) checkClaims() {
 	for _, b := range w.c.Nodes {
-		conn, err := connectAMQP(b.AMQP)
+		conn, err := client.ConnectAMQP(b.AMQP)
 		must(w.t, err)
 		defer conn.Close() // what it holds comes back
 		for _, queue := range chaosQueueNames {
@@ -228,7 +230,7 @@ func (w *chaosWorld) checkClaims() {
 					}
 					k.take(d)
 				case <-time.After(300 * time.Millisecond): // there may be no more
-					idle = ready(w.t, ch, queue) == 0
+					idle = client.Ready(w.t, ch, queue) == 0
 				}
 			}
 		}
@@ -238,9 +240,9 @@ func (w *chaosWorld) checkClaims() {
 	}
 	for _, b := range w.c.Nodes {
 		covered := map[string]string{}
-		cs := claims(w.t, b)
+		cs := client.Claims(w.t, b)
 		for _, c := range cs {
-			for _, o := range c.offsets() {
+			for _, o := range c.Offsets() {
 				at := fmt.Sprintf("%s/%d offset %d", c.Queue, c.Partition, o)
 				if is := fmt.Sprintf("%s of %s, epoch %d", c.Kind, c.Node, c.Epoch); covered[at] != "" {
 					w.ledger.mu.Lock()
@@ -258,7 +260,7 @@ func (w *chaosWorld) checkClaims() {
 // drain takes and settles everything that is left in the queues.
 func (w *chaosWorld) drain() {
 	w.await("the claims of the closed consumers to come back", func() error { // a sweep may be needed
-		for _, c := range claims(w.t, w.c.Nodes[0]) {
+		for _, c := range client.Claims(w.t, w.c.Nodes[0]) {
 			if c.Kind == "claim" {
 				return fmt.Errorf("%+v is left", c)
 			}
@@ -269,8 +271,8 @@ func (w *chaosWorld) drain() {
 	for i, queue := range chaosQueueNames {
 		b := w.c.Nodes[i%len(w.c.Nodes)]
 		dialled := time.Now()
-		conn := dialAMQP(w.t, b)
-		ch := openChannel(w.t, conn)
+		conn := client.DialAMQP(w.t, b)
+		ch := client.OpenChannel(w.t, conn)
 		must(w.t, ch.Qos(300, 0, false))
 		ds, err := ch.Consume(queue, "", false, false, false, false, nil)
 		must(w.t, err)
@@ -291,7 +293,7 @@ func (w *chaosWorld) drain() {
 			case <-time.After(200 * time.Millisecond):
 				must(w.t, k.ack(true))
 				must(w.t, k.sync())
-				calm = ready(w.t, ch, queue) == 0 && len(missing) == 0 || time.Now().After(deadline)
+				calm = client.Ready(w.t, ch, queue) == 0 && len(missing) == 0 || time.Now().After(deadline)
 			}
 		}
 		w.t.Logf("queue %s: %d messages were left", queue, n)
@@ -303,7 +305,7 @@ func (w *chaosWorld) drain() {
 // checkEnd compares what every node has with the others, and with what clients were told.
 func (w *chaosWorld) checkEnd() {
 	w.await("the index topic to be empty", func() error {
-		if cs := claims(w.t, w.c.Nodes[0]); len(cs) > 0 {
+		if cs := client.Claims(w.t, w.c.Nodes[0]); len(cs) > 0 {
 			return fmt.Errorf("it has %d records, of which the first is %+v", len(cs), cs[0])
 		}
 		return nil
@@ -314,16 +316,16 @@ func (w *chaosWorld) checkEnd() {
 	coordinators := 0
 	for _, b := range w.c.Nodes {
 		for _, queue := range chaosQueueNames {
-			if first, next := bounds(w.t, b, queue); first[0] != next[0] {
+			if first, next := client.Bounds(w.t, b, queue); first[0] != next[0] {
 				w.t.Errorf("%s: queue %s is drained and its topic still has records from offset %d to %d", b.Name, queue, first[0], next[0])
 			}
 		}
 		all := map[recordAt]value{}
-		for _, rec := range fetchAll(w.t, b, chaosEvents) {
+		for _, rec := range client.FetchAll(w.t, b, chaosEvents) {
 			all[recordAt{rec.Topic, rec.Partition, rec.Offset}] = valueOf(rec.Value)
 		}
 		w.ledger.holds(b.Name, all)
-		c := kafkaClient(w.t, b)
+		c := client.Kafka(w.t, b)
 		err := harness.Await(patience, "the bookmarks", func() error {
 			err := w.bookmarks(w.t.Context(), c, b.Name, true)
 			if errors.Is(err, errElsewhere) {

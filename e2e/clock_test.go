@@ -10,6 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/gateway/cli"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -21,29 +23,29 @@ func TestWrongClockIsShownAndDecidesNothing(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, seed.Of(t))
 	c := harness.StartCluster(t, harness.ClusterOptions{})
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	const halfAnHour = 30 * 60 * 1000
-	ch := openChannel(t, dialAMQP(t, c.Nodes[0]))
-	declare(t, ch, "jobs", amqp.Table{"x-message-ttl": halfAnHour})
-	declare(t, ch, "payments", amqp.Table{"x-message-deduplication": true, "x-cache-ttl": halfAnHour})
-	declareDelayed(t, ch, "reminders")
+	ch := client.OpenChannel(t, client.DialAMQP(t, c.Nodes[0]))
+	client.Declare(t, ch, "jobs", amqp.Table{"x-message-ttl": halfAnHour})
+	client.Declare(t, ch, "payments", amqp.Table{"x-message-deduplication": true, "x-cache-ttl": halfAnHour})
+	client.DeclareDelayed(t, ch, "reminders")
 	sent := 0
 	sendThroughAll := func() {
 		for _, b := range c.Nodes {
-			ch := confirmer{openChannel(t, dialAMQP(t, b)), t}
+			ch := client.NewConfirmer(t, client.OpenChannel(t, client.DialAMQP(t, b)))
 			must(t, ch.Confirm(false))
-			ch.sends("", "jobs", amqp.Publishing{Body: fmt.Append(nil, sent)}, true)
-			ch.sends("later", "reminders", amqp.Publishing{Headers: amqp.Table{"x-delay": halfAnHour}}, true)
+			ch.Sends("", "jobs", amqp.Publishing{Body: fmt.Append(nil, sent)}, true)
+			ch.Sends("later", "reminders", amqp.Publishing{Headers: amqp.Table{"x-delay": halfAnHour}}, true)
 			_, err := ch.PublishWithDeferredConfirm("", "payments", false, false, amqp.Publishing{MessageId: "order-17"})
 			must(t, err)
 			sent++
-			ch.holds("payments", 1)
+			ch.Holds("payments", 1)
 		}
 		for _, b := range c.Nodes {
-			ch := confirmer{openChannel(t, dialAMQP(t, b)), t}
-			must(t, get(t, ch.Channel, "jobs").Nack(false, true))
-			ch.holds("jobs", sent)
-			ch.holds("reminders", 0)
+			ch := client.NewConfirmer(t, client.OpenChannel(t, client.DialAMQP(t, b)))
+			must(t, client.Get(t, ch.Channel, "jobs").Nack(false, true))
+			ch.Holds("jobs", sent)
+			ch.Holds("reminders", 0)
 		}
 	}
 	sendThroughAll()
@@ -59,7 +61,7 @@ func TestWrongClockIsShownAndDecidesNothing(t *testing.T) {
 	for i, ahead := range offsets {
 		b := c.Nodes[i%len(c.Nodes)]
 		restart(b, ahead)
-		must(t, awaitSettled(c))
+		must(t, admin.AwaitSettled(c))
 		sendThroughAll()
 		await(t, "the wrong clock to show", func() error { return showsClock(t, c, b, ahead) })
 		if i < len(offsets)-1 {
@@ -69,7 +71,7 @@ func TestWrongClockIsShownAndDecidesNothing(t *testing.T) {
 	if seed.Soaking() { // it leads when both others have been restarted after it
 		for _, b := range c.Nodes[:2] {
 			must(t, b.Restart())
-			must(t, awaitSettled(c))
+			must(t, admin.AwaitSettled(c))
 			sendThroughAll()
 		}
 	}
@@ -84,7 +86,7 @@ func showsClock(t *testing.T, c *harness.Cluster, wrong *harness.Broker, ahead t
 			return fmt.Errorf("the status of %s is\n%s", b.Name, &status)
 		}
 	}
-	offset, err := figureOf(wrong, "polylog_cluster_clock_offset_seconds")
+	offset, err := admin.ReadMetric(wrong, "polylog_cluster_clock_offset_seconds")
 	if err != nil || math.Abs(offset-ahead.Seconds()) > 1 || !strings.Contains(wrong.Log(), warning) {
 		return fmt.Errorf("the metric is %v (%v), and the log must have %q", offset, err, warning)
 	}

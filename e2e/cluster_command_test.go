@@ -6,17 +6,9 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
-
-// polylogCluster runs `polylog cluster` with arguments, and returns what it printed and its exit
-// status.
-func polylogCluster(t testing.TB, args ...string) (out string, status int) {
-	t.Helper()
-	return runCommand(t, harness.Command{
-		Args: append([]string{"cluster"}, args...), Env: []string{"POLYLOG_CLUSTER_SECRET=" + harness.ClusterSecret},
-	})
-}
 
 // TestOperatorSeesAndChangesTheCluster goes through what `polylog cluster` does: status, the
 // removal of a node that lives (refused) and of one that was stopped, and how one is added.
@@ -29,7 +21,7 @@ func TestOperatorSeesAndChangesTheCluster(t *testing.T) {
 	first, last := c.Nodes[0], c.Nodes[2]
 	says := func(want int, words []string, args ...string) {
 		t.Helper()
-		out, status := polylogCluster(t, args...)
+		out, status := admin.RunCluster(t, args...)
 		for _, w := range words {
 			if !strings.Contains(out, w) {
 				t.Errorf("polylog cluster %s does not say %q:\n%s", strings.Join(args, " "), w, out)
@@ -42,11 +34,11 @@ func TestOperatorSeesAndChangesTheCluster(t *testing.T) {
 	says(0, []string{"n1", "n2", "n3", "leads", "live", "3 copies", first.AMQP, last.Kafka}, "status", "--http", first.HTTP)
 	says(0, []string{`"members"`, `"order"`}, "status", "--http", first.HTTP, "--json")
 	for _, name := range []string{"live_nodes", "leader", "available", "last_entry", "lag_entries", "lag_proposals", "waiting_bytes", "needed_entry", "order_bytes", "resent_total", "refused_total"} {
-		if _, err := figureOf(first, "polylog_cluster_"+name); err != nil {
+		if _, err := admin.ReadMetric(first, "polylog_cluster_"+name); err != nil {
 			t.Error(err)
 		}
 	}
-	if n, err := figureOf(last, "polylog_cluster_live_nodes"); err != nil || n != 3 {
+	if n, err := admin.ReadMetric(last, "polylog_cluster_live_nodes"); err != nil || n != 3 {
 		t.Errorf("%v live nodes, %v", n, err)
 	}
 	says(1, []string{"is live"}, "remove", "--http", first.HTTP, last.Name)
@@ -65,7 +57,7 @@ func TestOperatorSeesAndChangesTheCluster(t *testing.T) {
 	})
 	says(0, []string{"stopped"}, "status", "--http", first.HTTP)
 	says(0, []string{"n3 is no longer a member"}, "remove", "--http", first.HTTP, last.Name)
-	if out, _ := polylogCluster(t, "status", "--http", first.HTTP); strings.Contains(out, "n3 ") {
+	if out, _ := admin.RunCluster(t, "status", "--http", first.HTTP); strings.Contains(out, "n3 ") {
 		t.Errorf("n3 is still there:\n%s", out)
 	}
 	alone := harness.Start(t, harness.Options{Alone: true})

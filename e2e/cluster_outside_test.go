@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"crypto/tls"
 	"errors"
 	"maps"
 	"os"
@@ -12,19 +11,14 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // startOutsideNATS starts a NATS server as docs/cluster.md asks for one, and returns its URL.
-func startOutsideNATS(t *testing.T) string { return startOutsideNATSWith(t, nil) }
-
-func startOutsideNATSWith(t *testing.T, secure *tls.Config) string {
-	s, err := harness.StartNATS(t.TempDir(), secure)
-	must(t, err)
-	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
-	return s.ClientURL()
-}
+func startOutsideNATS(t *testing.T) string { return admin.StartOutsideNATS(t, nil) }
 
 func startClusterOn(t *testing.T, url string) *harness.Cluster {
 	c := harness.StartCluster(t, harness.ClusterOptions{Idle: true, Env: append(harness.OutsideEnv(url), "POLYLOG_CLUSTER_NAME=shop")})
@@ -63,7 +57,7 @@ func TestManualRecoversOnAnOutsideNATS(t *testing.T) {
 	url := startOutsideNATS(t)
 	c := startClusterOn(t, url)
 	survivor := c.Nodes[1]
-	bodies := publishAndHold(t, c.Nodes[0])
+	bodies := traffic.PublishAndHold(t, c.Nodes[0])
 	must(t, c.AwaitEqual(patience))
 	for _, b := range c.Nodes {
 		if b != survivor {
@@ -72,7 +66,7 @@ func TestManualRecoversOnAnOutsideNATS(t *testing.T) {
 	}
 	must(t, survivor.Stop())
 
-	newOperator(t, c.Nodes...).run(survivor, "polylog cluster recover -apply /var/lib/polylog")
+	admin.NewOperator(t, c.Nodes...).Run(survivor, "polylog cluster recover -apply /var/lib/polylog")
 	conn, err := nats.Connect(url)
 	must(t, err)
 	defer conn.Close()

@@ -16,20 +16,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
-
-// awaitAPI waits until the answer to a GET has the texts.
-func awaitAPI(t *testing.T, b *harness.Broker, path string, texts ...string) {
-	t.Helper()
-	await(t, path, func() error { return expectText(callAPI(t, b.HTTP, "GET "+path, ``), texts...) })
-}
 
 // closeByAPI closes the first connection that matches a text.
 func closeByAPI(t *testing.T, b *harness.Broker, text string) (name string) {
 	t.Helper()
 	var page struct{ Items []struct{ Name string } }
-	must(t, json.Unmarshal([]byte(callAPI(t, b.HTTP, "GET connections?page=1&name="+text, ``)), &page))
+	must(t, json.Unmarshal([]byte(admin.CallAPI(t, b.HTTP, "GET connections?page=1&name="+text, ``)), &page))
 	if len(page.Items) == 0 {
 		t.Fatalf("no connection matches %q", text)
 	}
@@ -52,9 +48,9 @@ func TestAnyNodeListsAndClosesTheClientsOfAllProtocols(t *testing.T) {
 	conn, err := amqp.DialConfig("amqp://guest:guest@"+n[0].AMQP, amqp.Config{Properties: amqp.Table{"connection_name": "billing"}})
 	must(t, err)
 	closed := conn.NotifyClose(make(chan *amqp.Error, 1))
-	ch := openChannel(t, conn)
-	declare(t, ch, "jobs", amqp.Table{"x-single-active-consumer": true})
-	publishConfirmed(t, dialAMQP(t, n[2]), "jobs", "a", "b", "c")
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "jobs", amqp.Table{"x-single-active-consumer": true})
+	client.PublishConfirmed(t, client.DialAMQP(t, n[2]), "jobs", "a", "b", "c")
 	must(t, ch.Qos(2, 0, false))
 	for _, tag := range []string{"first", "second"} {
 		_, err = ch.Consume("jobs", tag, false, false, false, false, nil)
@@ -68,51 +64,51 @@ func TestAnyNodeListsAndClosesTheClientsOfAllProtocols(t *testing.T) {
 	device := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(socket), PacketTimeout: patience, OnServerDisconnect: func(d *paho.Disconnect) { told <- d }})
 	_, err = device.Connect(t.Context(), &paho.Connect{ClientID: "sensor-7", CleanStart: true, KeepAlive: 600})
 	must(t, err)
-	produce(t, kafkaClient(t, n[1], kgo.ClientID("ledger")), &kgo.Record{Topic: "jobs"})
+	client.Produce(t, client.Kafka(t, n[1], kgo.ClientID("ledger")), &kgo.Record{Topic: "jobs"})
 
-	awaitAPI(t, n[2], "connections?page=1&name=billing", `"connection_name":"billing"`, `"node":"n1"`, `"channels":1`, `"user":"guest"`)
-	awaitAPI(t, n[2], "connections?page=1&name=sensor", `"protocol":"MQTT 5-0"`, `"client_id":"sensor-7"`, `"timeout":600`)
-	awaitAPI(t, n[0], "connections?page=1&name=ledger", `"protocol":"Kafka"`, `"product":"kgo"`, `"user":"anonymous"`)
-	awaitAPI(t, n[1], "channels?page=1&name=on+n1", `"consumer_count":2`, `"messages_unacknowledged":2`, `"prefetch_count":2`)
-	awaitAPI(t, n[1], "consumers?page=1&columns=consumer_tag,activity_status",
+	admin.AwaitAPI(t, n[2], "connections?page=1&name=billing", `"connection_name":"billing"`, `"node":"n1"`, `"channels":1`, `"user":"guest"`)
+	admin.AwaitAPI(t, n[2], "connections?page=1&name=sensor", `"protocol":"MQTT 5-0"`, `"client_id":"sensor-7"`, `"timeout":600`)
+	admin.AwaitAPI(t, n[0], "connections?page=1&name=ledger", `"protocol":"Kafka"`, `"product":"kgo"`, `"user":"anonymous"`)
+	admin.AwaitAPI(t, n[1], "channels?page=1&name=on+n1", `"consumer_count":2`, `"messages_unacknowledged":2`, `"prefetch_count":2`)
+	admin.AwaitAPI(t, n[1], "consumers?page=1&columns=consumer_tag,activity_status",
 		`{"activity_status":"single_active","consumer_tag":"first"},{"activity_status":"waiting","consumer_tag":"second"}`)
 
 	closeByAPI(t, n[2], "billing")
-	if e := arrival(t, closed); e == nil || e.Code != amqp.ConnectionForced || e.Reason != "CONNECTION_FORCED - moving house" {
+	if e := client.Arrival(t, closed); e == nil || e.Code != amqp.ConnectionForced || e.Reason != "CONNECTION_FORCED - moving house" {
 		t.Errorf("the AMQP client was told %v", e)
 	}
-	awaitAPI(t, n[1], "queues/%2F/jobs", `"messages_ready":4`, `"consumers":0`)
+	admin.AwaitAPI(t, n[1], "queues/%2F/jobs", `"messages_ready":4`, `"consumers":0`)
 	closeByAPI(t, n[2], "sensor")
-	if d := arrival(t, told); d.ReasonCode != 0x98 || d.Properties.ReasonString != "moving house" {
+	if d := client.Arrival(t, told); d.ReasonCode != 0x98 || d.Properties.ReasonString != "moving house" {
 		t.Errorf("the MQTT client was told %#x, %q", d.ReasonCode, d.Properties.ReasonString)
 	}
-	awaitAPI(t, n[0], "connections/"+closeByAPI(t, n[0], "ledger"), "Object Not Found")
+	admin.AwaitAPI(t, n[0], "connections/"+closeByAPI(t, n[0], "ledger"), "Object Not Found")
 }
 
 func TestAnyNodeCountsTheTrafficOfAllAndTellsOfALostMajority(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	n := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
-	ch := openChannel(t, dialAMQP(t, n[0]))
-	declare(t, ch, "jobs", nil)
+	ch := client.OpenChannel(t, client.DialAMQP(t, n[0]))
+	client.Declare(t, ch, "jobs", nil)
 	must(t, ch.QueueBind("jobs", "devices.*", "amq.topic", false, nil))
-	publishConfirmed(t, dialAMQP(t, n[1]), "jobs", "a", "b")
-	dialPaho(t, n[1], "none").publish(&paho.Publish{Topic: "devices/1", QoS: 1})
-	produce(t, kafkaClient(t, n[2]), &kgo.Record{Topic: "jobs"})
-	fetchAll(t, n[2], "jobs")
-	must(t, get(t, openChannel(t, dialAMQP(t, n[1])), "jobs").Ack(false))
+	client.PublishConfirmed(t, client.DialAMQP(t, n[1]), "jobs", "a", "b")
+	client.DialPaho(t, n[1], "none").Send(&paho.Publish{Topic: "devices/1", QoS: 1})
+	client.Produce(t, client.Kafka(t, n[2]), &kgo.Record{Topic: "jobs"})
+	client.FetchAll(t, n[2], "jobs")
+	must(t, client.Get(t, client.OpenChannel(t, client.DialAMQP(t, n[1])), "jobs").Ack(false))
 	deliveries, err := ch.Consume("jobs", "worker", false, false, false, false, nil)
 	must(t, err)
-	must(t, next(t, deliveries).Ack(false))
+	must(t, client.Next(t, deliveries).Ack(false))
 
-	awaitAPI(t, n[2], "queues/%2F/jobs", `"publish":4,`, `"deliver":3,`, `"get":1,`, `"deliver_get":4,`, `"ack":2,`,
+	admin.AwaitAPI(t, n[2], "queues/%2F/jobs", `"publish":4,`, `"deliver":3,`, `"get":1,`, `"deliver_get":4,`, `"ack":2,`,
 		`"messages_unacknowledged":2,`, `"consumer_tag":"worker"`)
-	awaitAPI(t, n[2], "exchanges/%2F/amq.default", `"publish_in":2,`, `"publish_out":2,`)
-	awaitAPI(t, n[2], "exchanges?page=1&name=amq.topic", `"publish_in":1,`, `"publish_out":1,`)
-	awaitAPI(t, n[0], "overview?columns=polylog.protocols.amqp.out,polylog.protocols.kafka.in,polylog.protocols.mqtt.in,churn_rates.queue_declared",
+	admin.AwaitAPI(t, n[2], "exchanges/%2F/amq.default", `"publish_in":2,`, `"publish_out":2,`)
+	admin.AwaitAPI(t, n[2], "exchanges?page=1&name=amq.topic", `"publish_in":1,`, `"publish_out":1,`)
+	admin.AwaitAPI(t, n[0], "overview?columns=polylog.protocols.amqp.out,polylog.protocols.kafka.in,polylog.protocols.mqtt.in,churn_rates.queue_declared",
 		`"amqp":{"out":4},"kafka":{"in":1},"mqtt":{"in":1}`, `"queue_declared":1`)
 	await(t, "a count of fetched records", func() error {
-		if text := callAPI(t, n[0].HTTP, "GET queues/%2F/jobs?columns=message_stats.fetch", ``); expectText(text, `"fetch":0`) == nil {
+		if text := admin.CallAPI(t, n[0].HTTP, "GET queues/%2F/jobs?columns=message_stats.fetch", ``); client.ExpectText(text, `"fetch":0`) == nil {
 			return errors.New(text)
 		}
 		return nil
@@ -122,7 +118,7 @@ func TestAnyNodeCountsTheTrafficOfAllAndTellsOfALostMajority(t *testing.T) {
 		var past struct {
 			Out []float64 `json:"out_rate"`
 		}
-		text := callAPI(t, n[2].HTTP, "GET polylog/topics/%2F/jobs/history", ``)
+		text := admin.CallAPI(t, n[2].HTTP, "GET polylog/topics/%2F/jobs/history", ``)
 		if json.Unmarshal([]byte(text), &past) == nil && len(past.Out) > 0 && slices.Max(past.Out) > 0 {
 			return nil
 		}
@@ -131,22 +127,22 @@ func TestAnyNodeCountsTheTrafficOfAllAndTellsOfALostMajority(t *testing.T) {
 		return errors.New(text)
 	})
 
-	stuck := openChannel(t, dialAMQP(t, n[0]))
-	declare(t, stuck, "stuck", nil)
-	publishConfirmed(t, dialAMQP(t, n[0]), "stuck", "a")
+	stuck := client.OpenChannel(t, client.DialAMQP(t, n[0]))
+	client.Declare(t, stuck, "stuck", nil)
+	client.PublishConfirmed(t, client.DialAMQP(t, n[0]), "stuck", "a")
 	must(t, errors.Join(n[1].Kill(), n[2].Kill()))
 	// The transaction of this get holds the queue, and its connection, until the node is gone.
 	go stuck.Get("stuck", false)
 	defer n[0].Kill()
-	awaitAPI(t, n[0], "overview", `"kind":"majority"`, "Node n2 is not running", `"failures":0`, `"queues":3`)
-	awaitAPI(t, n[0], "queues", "service_unavailable")
+	admin.AwaitAPI(t, n[0], "overview", `"kind":"majority"`, "Node n2 is not running", `"failures":0`, `"queues":3`)
+	admin.AwaitAPI(t, n[0], "queues", "service_unavailable")
 	for path, want := range map[string]string{
 		"queues": `"messages_ready":1`, "polylog/topics": `"ready":1`, "polylog/topics/%2F/stuck": `"ready":1`,
 		"polylog/topics/%2F/stuck/messages": `"body":"a"`, "exchanges": "amq.topic", "schemas/subjects": "[]",
 	} {
-		must(t, expectText(staleAnswer(t, n[0], path), want))
+		must(t, client.ExpectText(staleAnswer(t, n[0], path), want))
 	}
-	loginSays(t, n[0], "disk", 0, "n1 n2 n3", "ok no answer no answer", "/ stuck queue")
+	admin.LoginSays(t, n[0], "disk", 0, "n1 n2 n3", "ok no answer no answer", "/ stuck queue")
 }
 
 // staleAnswer returns the answer to a GET that allows a stale one. The node must call it stale.

@@ -20,6 +20,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -103,12 +104,12 @@ func (v visitor) expectAdmitted(t *testing.T, want bool) {
 func (v visitor) expectKafka(t *testing.T, want ...string) {
 	t.Helper()
 	topic := "from-" + v.host
-	client := kafkaClient(t, &harness.Broker{Kafka: v.host + ":9092"}, kgo.Dialer(v.dial), kgo.AllowAutoTopicCreation(),
+	c := client.Kafka(t, &harness.Broker{Kafka: v.host + ":9092"}, kgo.Dialer(v.dial), kgo.AllowAutoTopicCreation(),
 		kgo.UnknownTopicRetries(-1), kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	await(t, "the brokers' addresses", func() error {
-		brokers, err := kadm.NewClient(client).ListBrokers(ctx)
+		brokers, err := kadm.NewClient(c).ListBrokers(ctx)
 		var told []string
 		for _, b := range brokers {
 			told = append(told, fmt.Sprint(b.Host, ":", b.Port))
@@ -118,8 +119,8 @@ func (v visitor) expectKafka(t *testing.T, want ...string) {
 		}
 		return nil
 	})
-	produce(t, client, oneRecord(topic, 0, "hello"))
-	for client.PollFetches(ctx).NumRecords() == 0 {
+	client.Produce(t, c, client.Record(topic, 0, "hello"))
+	for c.PollFetches(ctx).NumRecords() == 0 {
 		must(t, ctx.Err())
 	}
 }
@@ -163,14 +164,14 @@ func otherNetworks(t *testing.T, e *harness.Engine, image *harness.Image) {
 // oldVolume opens a volume that only root can use, as the first release's image left it.
 func oldVolume(t *testing.T, e *harness.Engine, image *harness.Image) {
 	old := harness.Start(t, harness.Options{Alone: true})
-	declare(t, openChannel(t, dialAMQP(t, old)), "orders", nil)
-	publishConfirmed(t, dialAMQP(t, old), "orders", "kept")
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, old)), "orders", nil)
+	client.PublishConfirmed(t, client.DialAMQP(t, old), "orders", "kept")
 	must(t, old.Stop())
 	c := e.Run(harness.Container{Image: image, Network: e.Attach("broker"), Volume: old.Dir})
 	must(t, c.AwaitHealthy())
 	conn, err := visitor{e.Host.Dial, "broker"}.asGuest(t)
 	must(t, err)
-	if d := get(t, openChannel(t, conn), "orders"); string(d.Body) != "kept" {
+	if d := client.Get(t, client.OpenChannel(t, conn), "orders"); string(d.Body) != "kept" {
 		t.Errorf("the queue has %q", d.Body)
 	}
 	must(t, c.Stop())

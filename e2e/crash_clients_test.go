@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 var crashPlan = workPlan{
@@ -19,7 +21,7 @@ var crashPlan = workPlan{
 func (w *crashWorld) visits(ctx context.Context, _ *rand.Rand, f func(v *visit)) {
 	for ctx.Err() == nil {
 		life := w.ledger.life()
-		conn, err := connectAMQP(w.b.AMQP)
+		conn, err := client.ConnectAMQP(w.b.AMQP)
 		if err != nil {
 			w.pause(ctx, 10*time.Millisecond)
 			continue
@@ -32,7 +34,7 @@ func (w *crashWorld) visits(ctx context.Context, _ *rand.Rand, f func(v *visit))
 }
 
 func (w *crashWorld) kafkaClient(opts ...kgo.Opt) (*kgo.Client, error) {
-	return newKafkaClient(w.b, opts...)
+	return client.NewKafka(w.b, opts...)
 }
 
 func (w *crashWorld) publishing(_ *visit, m queued)            { w.ledger.publishing(m) }
@@ -57,8 +59,8 @@ func (w *crashWorld) produced(id string, at recordAt, v value) {
 
 // reader reads every topic, those of the queues too, and the index topic.
 func (w *crashWorld) reader() {
-	topics := append([]string{claimsTopic}, crashTaken...)
-	c, err := newKafkaClient(w.b, kgo.ConsumeTopics(topics...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	topics := append([]string{client.ClaimsTopic}, crashTaken...)
+	c, err := client.NewKafka(w.b, kgo.ConsumeTopics(topics...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		w.t.Error(err)
 		return

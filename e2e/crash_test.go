@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -75,10 +77,10 @@ func crashRun(t *testing.T, b *harness.Broker, kills int) {
 	w := &crashWorld{b: b, ledger: newCrashLedger()}
 	w.prepare(t, w, crashPlan)
 	defer w.stop()
-	createTopic(t, b, crashEvents, int32(crashPlan.partitions))
-	ch := openChannel(t, dialAMQP(t, b))
+	client.CreateTopic(t, b, crashEvents, int32(crashPlan.partitions))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	for name, args := range crashQueues {
-		declare(t, ch, name, args)
+		client.Declare(t, ch, name, args)
 	}
 	w.begin(r)
 	for range kills - 1 {
@@ -101,13 +103,13 @@ func crashRun(t *testing.T, b *harness.Broker, kills int) {
 	// All acknowledgements were covered by a reply, so that another crash brings nothing back.
 	must(t, b.Kill())
 	must(t, b.Start())
-	ch = openChannel(t, dialAMQP(t, b))
+	ch = client.OpenChannel(t, client.DialAMQP(t, b))
 	for _, name := range crashTaken {
-		expectEmpty(t, ch, name)
+		client.ExpectEmpty(t, ch, name)
 	}
-	awaitNoClaims(t, b)
+	client.AwaitNoClaims(t, b)
 	must(t, b.Stop())
-	checkLog(t, b)
+	admin.CheckLog(t, b)
 }
 
 // crashTaken is what AMQP consumes from.
@@ -216,7 +218,7 @@ func (w *crashWorld) kill(r *rand.Rand) {
 // checkBookmarks sees that the group's bookmarks are not behind what was answered.
 func (w *crashWorld) checkBookmarks() {
 	least := w.ledger.bookmarks()
-	c, err := newKafkaClient(w.b)
+	c, err := client.NewKafka(w.b)
 	must(w.t, err)
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
@@ -237,11 +239,11 @@ func (w *crashWorld) checkBookmarks() {
 
 // drain takes and settles everything that is left in the queues.
 func (w *crashWorld) drain() {
-	conn := dialAMQP(w.t, w.b)
+	conn := client.DialAMQP(w.t, w.b)
 	defer conn.Close()
 	deadline := time.Now().Add(2 * patience)
 	for _, queue := range crashTaken {
-		ch := openChannel(w.t, conn)
+		ch := client.OpenChannel(w.t, conn)
 		must(w.t, ch.Qos(500, 0, false))
 		ds, err := ch.Consume(queue, "", false, false, false, false, nil)
 		must(w.t, err)
@@ -268,7 +270,7 @@ func (w *crashWorld) drain() {
 			case <-time.After(200 * time.Millisecond):
 				must(w.t, k.ack(true))
 				must(w.t, k.sync())
-				calm = ready(w.t, ch, queue) == 0 && len(missing) == 0 || time.Now().After(deadline)
+				calm = client.Ready(w.t, ch, queue) == 0 && len(missing) == 0 || time.Now().After(deadline)
 			}
 		}
 		w.t.Logf("queue %s: %d messages were left", queue, len(came))
@@ -284,14 +286,14 @@ func (w *crashWorld) drain() {
 // settleAccounts compares what the log holds with what it should hold.
 func (w *crashWorld) settleAccounts() {
 	w.checkBookmarks()
-	awaitNoClaims(w.t, w.b)
+	client.AwaitNoClaims(w.t, w.b)
 	for queue := range crashQueues { // of which what is settled leaves the log
-		if first, next := bounds(w.t, w.b, queue); first[0] != next[0] {
+		if first, next := client.Bounds(w.t, w.b, queue); first[0] != next[0] {
 			w.t.Errorf("queue %s is drained and its topic still has records from offset %d to %d", queue, first[0], next[0])
 		}
 	}
 	times := map[value]int{}
-	for _, rec := range fetchAll(w.t, w.b, crashEvents) {
+	for _, rec := range client.FetchAll(w.t, w.b, crashEvents) {
 		v := valueOf(rec.Value)
 		w.ledger.seen(recordAt{rec.Topic, rec.Partition, rec.Offset}, v, false)
 		times[v]++

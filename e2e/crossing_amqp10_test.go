@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/message/mappingcases"
 )
@@ -89,9 +91,9 @@ func TestWhatAMQP10SendsComesOutByEachProtocol(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
-	ch, c, device := openChannel(t, dialAMQP(t, b)), newCrosser(t, b), dialPaho(t, b, "shop/#")
+	ch, c, device := client.OpenChannel(t, client.DialAMQP(t, b)), newCrosser(t, b), client.DialPaho(t, b, "shop/#")
 	for _, queue := range []string{"new", "old", "log"} {
-		declare(t, ch, queue, nil)
+		client.Declare(t, ch, queue, nil)
 		must(t, ch.QueueBind(queue, "shop.*", "amq.topic", false, nil))
 	}
 	l := c.receiver("new")
@@ -110,17 +112,17 @@ func TestWhatAMQP10SendsComesOutByEachProtocol(t *testing.T) {
 		c.send("/exchanges/amq.topic/shop.north", sent)
 		sameBareMessage(t, c.next(l), sent)
 
-		d := get(t, ch, "old")
+		d := client.Get(t, ch, "old")
 		got := fmt.Sprintf("%q %s %s %s %d %s", d.Body, d.Type, d.MessageId, d.ContentType, d.DeliveryMode, spell(d.Headers))
 		if want := fmt.Sprintf(`%q %s 7 text/plain 2 {"count":int64 3 "x-record-key":string "ann"}`, k.want, k.kind); got != want {
 			t.Errorf("0-9-1 gets %s, want %s", got, want)
 		}
-		r := fetchAll(t, b, "log")[i]
+		r := client.FetchAll(t, b, "log")[i]
 		hasCount := slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == "count" && string(h.Value) == "3" })
 		if string(r.Value) != k.want || string(r.Key) != "ann" || !hasCount {
 			t.Errorf("Kafka gets %q with the key %q and %q", r.Value, r.Key, r.Headers)
 		}
-		m := arrival(t, device.messages)
+		m := client.Arrival(t, device.Messages)
 		if user := m.Properties.User; m.Topic != "shop/north" || string(m.Payload) != k.want || user.Get("count") != "3" || user.Get(message.SectionsHeader) != "" {
 			t.Errorf("MQTT gets %q on %s with %v", m.Payload, m.Topic, user)
 		}
@@ -131,8 +133,8 @@ func TestWhatAMQP10SendsComesOutByEachProtocol(t *testing.T) {
 func TestWhatEachProtocolSendsComesOutByAMQP10(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch, c, k := openChannel(t, dialAMQP(t, b)), newCrosser(t, b), kafkaClient(t, b)
-	declare(t, ch, mappingcases.Topic, nil)
+	ch, c, k := client.OpenChannel(t, client.DialAMQP(t, b)), newCrosser(t, b), client.Kafka(t, b)
+	client.Declare(t, ch, mappingcases.Topic, nil)
 	l := c.receiver(mappingcases.Topic)
 	for _, row := range mappingcases.FromAMQP() {
 		if !row.OnlyRaw && row.In.Exchange == "" {
@@ -148,10 +150,10 @@ func TestWhatEachProtocolSendsComesOutByAMQP10(t *testing.T) {
 		for _, h := range row.In.Headers {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value})
 		}
-		produce(t, k, r)
+		client.Produce(t, k, r)
 		sameInAMQP10(t, "Kafka, "+row.Name, c.next(l), row.AMQP)
 	}
-	dialPaho(t, b, "none").publish(&paho.Publish{
+	client.DialPaho(t, b, "none").Send(&paho.Publish{
 		Topic: mappingcases.Topic + "/7", QoS: 1, Payload: []byte("tea"),
 		Properties: &paho.PublishProperties{ContentType: "text/plain", User: paho.UserProperties{{Key: "shop", Value: "north"}}},
 	})
@@ -201,10 +203,10 @@ func sameInAMQP10(t *testing.T, name string, m *amqp10.Message, want mappingcase
 
 func TestAMQP10KeepsItsBytesWhenDelayedParkedAndRedriven(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	ch, c := openChannel(t, dialAMQP(t, b)), newCrosser(t, b)
-	declareDelayed(t, ch)
-	declare(t, ch, "jobs", amqp.Table{
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	ch, c := client.OpenChannel(t, client.DialAMQP(t, b)), newCrosser(t, b)
+	client.DeclareDelayed(t, ch)
+	client.Declare(t, ch, "jobs", amqp.Table{
 		"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-strategy": "at-least-once",
 		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
 	})
@@ -217,9 +219,9 @@ func TestAMQP10KeepsItsBytesWhenDelayedParkedAndRedriven(t *testing.T) {
 	must(t, err)
 	sameBareMessage(t, m, sent)
 	must(t, l.RejectMessage(c.ctx, m, nil))
-	awaitMetric(t, "polylog_queue_parked_messages", 1, b)
-	declare(t, ch, "dead", nil)
-	awaitReady(t, ch, "dead", 1)
+	admin.AwaitMetric(t, "polylog_queue_parked_messages", 1, b)
+	client.Declare(t, ch, "dead", nil)
+	client.AwaitReady(t, ch, "dead", 1)
 	queueSays(t, b, "redrive dead", 0, "moved 1")
 	m = c.next(l)
 	sameBareMessage(t, m, sent)
@@ -231,16 +233,16 @@ func TestAMQP10KeepsItsBytesWhenDelayedParkedAndRedriven(t *testing.T) {
 func TestOnlyAMQP10SetsTheSectionsOfAMessage(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch, c := openChannel(t, dialAMQP(t, b)), newCrosser(t, b)
-	declare(t, ch, "q", nil)
+	ch, c := client.OpenChannel(t, client.DialAMQP(t, b)), newCrosser(t, b)
+	client.Declare(t, ch, "q", nil)
 	c.send("/queues/q", &amqp10.Message{Properties: &amqp10.MessageProperties{Subject: new("tea")}, Value: "tea"})
-	headers := fetchAll(t, b, "q")[0].Headers
+	headers := client.FetchAll(t, b, "q")[0].Headers
 	if len(headers) != 2 || headers[1].Key != message.SectionsHeader {
 		t.Fatalf("the headers are %q", headers)
 	}
 	sections := headers[1]
 	must(t, ch.Publish("", "q", false, false, amqp.Publishing{Headers: amqp.Table{sections.Key: sections.Value}, Body: []byte("tea")}))
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "q", Value: []byte("tea"), Headers: headers[1:]})
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "q", Value: []byte("tea"), Headers: headers[1:]})
 	l := c.receiver("q")
 	for i := range 3 {
 		if m := c.next(l); (m.Value == "tea") != (i == 0) {

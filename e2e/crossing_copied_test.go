@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // kafkaStep is what a Kafka program does to a record whose headers it passes on.
@@ -58,8 +60,8 @@ var kafkaSteps = []kafkaStep{
 // publishByEach returns the records of one message of each protocol in the queue events. Those of
 // AMQP come first, and have a typed header and the priority 5.
 func publishByEach(t *testing.T, b *harness.Broker) []*kgo.Record {
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "events", nil)
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "events", nil)
 	must(t, ch.QueueBind("events", "events.#", "amq.topic", false, nil))
 	must(t, ch.Confirm(false))
 	confirmed, err := ch.PublishWithDeferredConfirm("amq.topic", "events.a", false, false, amqp.Publishing{
@@ -72,7 +74,7 @@ func publishByEach(t *testing.T, b *harness.Broker) []*kgo.Record {
 		Value: "tea", Header: &amqp10.MessageHeader{Priority: 5}, Properties: &amqp10.MessageProperties{ContentType: new("text/plain")},
 		Annotations: amqp10.Annotations{"x-step": "first"}, ApplicationProperties: map[string]any{"count": int32(3), "shop": "north"},
 	})
-	connectPaho(t, b, &paho.Connect{CleanStart: true}).publish(&paho.Publish{
+	client.ConnectPaho(t, b, &paho.Connect{CleanStart: true}).Send(&paho.Publish{
 		Topic: "events/c", Payload: []byte("tea"), QoS: 1, Retain: true, Properties: &paho.PublishProperties{
 			ContentType: "text/plain", User: paho.UserProperties{{Key: "count", Value: "3"}, {Key: "shop", Value: "north"}, {Key: "x-step", Value: "first"}},
 		},
@@ -81,8 +83,8 @@ func publishByEach(t *testing.T, b *harness.Broker) []*kgo.Record {
 	for pair := range slices.Chunk([]string{"content-type", "text/plain", "count", "3", "shop", "north", "x-step", "first"}, 2) {
 		addHeader(pair[0], pair[1])(r)
 	}
-	produce(t, kafkaClient(t, b), r)
-	events := fetchAll(t, b, "events")
+	client.Produce(t, client.Kafka(t, b), r)
+	events := client.FetchAll(t, b, "events")
 	if len(events) != 4 {
 		t.Fatalf("%d of 4 messages are stored", len(events))
 	}
@@ -93,10 +95,10 @@ func TestWhatAKafkaProgramPassesOnComesOutByEachProtocol(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
 	events := publishByEach(t, b)
-	ch, c, till := openChannel(t, dialAMQP(t, b)), newCrosser(t, b), dialPaho(t, b, "cmd/#")
-	declare(t, ch, "cmd", amqp.Table{"x-dead-letter-exchange": "amq.direct"})
+	ch, c, till := client.OpenChannel(t, client.DialAMQP(t, b)), newCrosser(t, b), client.DialPaho(t, b, "cmd/#")
+	client.Declare(t, ch, "cmd", amqp.Table{"x-dead-letter-exchange": "amq.direct"})
 	for queue, key := range map[string]string{"cmd10": "none", "dead": "cmd", "payroll": "payroll"} {
-		declare(t, ch, queue, nil)
+		client.Declare(t, ch, queue, nil)
 		must(t, ch.QueueBind(queue, key, "amq.direct", false, nil))
 	}
 	link := c.receiver("cmd10")
@@ -117,10 +119,10 @@ func TestWhatAKafkaProgramPassesOnComesOutByEachProtocol(t *testing.T) {
 				results = append(results, result{r, fmt.Sprintf("from %s, a program that %s", protocol, step.name), i < 2 && !step.breaks})
 			}
 		}
-		produce(t, kafkaClient(t, b, kgo.ProducerBatchCompression(codec)), batch...)
+		client.Produce(t, client.Kafka(t, b, kgo.ProducerBatchCompression(codec)), batch...)
 	}
 
-	stored := fetchAll(t, b, "cmd")
+	stored := client.FetchAll(t, b, "cmd")
 	if len(stored) != len(results) {
 		t.Fatalf("%d of %d records are stored", len(stored), len(results))
 	}
@@ -145,11 +147,11 @@ func TestWhatAKafkaProgramPassesOnComesOutByEachProtocol(t *testing.T) {
 		check("Kafka", []any{
 			string(k.Value), lastHeader(k, "content-type"), lastHeader(k, "shop"), lastHeader(k, "x-step"), lastHeader(k, "worker"), k.Key, k.Offset,
 		}, append(all, r.Key, r.Offset))
-		m := arrival(t, till.messages)
+		m := client.Arrival(t, till.Messages)
 		user := m.Properties.User
 		check("MQTT", []any{string(m.Payload), m.Properties.ContentType, user.Get("shop"), user.Get("x-step"), user.Get("worker"), m.Topic},
 			append(all, "cmd/"+string(r.Key)))
-		d := get(t, ch, "cmd")
+		d := client.Get(t, ch, "cmd")
 		check("0-9-1", []any{
 			string(d.Body), d.ContentType, text(d.Headers["shop"]), d.Headers["x-step"], text(d.Headers["worker"]),
 			d.Headers["x-record-key"], d.Headers["count"], d.Priority, d.UserId,
@@ -174,33 +176,33 @@ func TestWhatAKafkaProgramPassesOnComesOutByEachProtocol(t *testing.T) {
 	if slices.Sort(deadKeys); !slices.Equal(deadKeys, keys) {
 		t.Errorf("the dead letters have the keys %q, want %q", deadKeys, keys)
 	}
-	expectEmpty(t, ch, "payroll")
+	client.ExpectEmpty(t, ch, "payroll")
 }
 
 func TestAKeyAndAnExpiryCountBehindACopiedEnvelope(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch, till := openChannel(t, dialAMQP(t, b)), dialPaho(t, b, "out/#")
+	ch, till := client.OpenChannel(t, client.DialAMQP(t, b)), client.DialPaho(t, b, "out/#")
 	for _, queue := range []string{"in", "out", "dead"} {
-		declare(t, ch, queue, nil)
+		client.Declare(t, ch, queue, nil)
 	}
-	declare(t, ch, "work", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	client.Declare(t, ch, "work", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 	must(t, ch.QueueBind("out", "results", "amq.direct", false, nil))
 	routedTopic(t, b, "results", "amq.direct")
 	must(t, trySettings(t, b, "results", "route.key=topic"))
 	must(t, ch.Publish("", "in", false, false, amqp.Publishing{Body: []byte("tea")}))
 	awaitRecords(t, b, "in", 1)
-	connectPaho(t, b, &paho.Connect{CleanStart: true}).publish(&paho.Publish{
+	client.ConnectPaho(t, b, &paho.Connect{CleanStart: true}).Send(&paho.Publish{
 		Topic: "in/a", Payload: []byte("tea"), QoS: 1, Properties: &paho.PublishProperties{MessageExpiry: new(uint32(3600))},
 	})
 	inputs, expirations := awaitRecords(t, b, "in", 2), []string{"", "3600000"}
 	for _, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression()} {
-		producer := kafkaClient(t, b, kgo.ProducerBatchCompression(codec))
+		producer := client.Kafka(t, b, kgo.ProducerBatchCompression(codec))
 		for i, in := range inputs {
 			for _, topic := range []string{"results", "work"} {
-				produce(t, producer, &kgo.Record{Topic: topic, Key: []byte("ann"), Value: make([]byte, 1000), Headers: in.Headers})
+				client.Produce(t, producer, &kgo.Record{Topic: topic, Key: []byte("ann"), Value: make([]byte, 1000), Headers: in.Headers})
 			}
-			topic, routed, direct := arrival(t, till.messages).Topic, get(t, ch, "out"), get(t, ch, "work")
+			topic, routed, direct := client.Arrival(t, till.Messages).Topic, client.Get(t, ch, "out"), client.Get(t, ch, "work")
 			got := []any{topic, routed.Headers["x-record-key"], direct.Headers["x-record-key"], routed.Expiration}
 			if want := []any{"out/ann", "ann", "ann", expirations[i]}; !slices.Equal(got, want) {
 				t.Errorf("with the headers %q: got %q, want %q", in.Headers, got, want)
@@ -219,7 +221,7 @@ func TestAKeyAndAnExpiryCountBehindACopiedEnvelope(t *testing.T) {
 func awaitRecords(t *testing.T, b *harness.Broker, topic string, n int) (rs []*kgo.Record) {
 	t.Helper()
 	await(t, fmt.Sprint(n, " records in ", topic), func() error {
-		if rs = fetchAll(t, b, topic); len(rs) != n {
+		if rs = client.FetchAll(t, b, topic); len(rs) != n {
 			return fmt.Errorf("it has %d", len(rs))
 		}
 		return nil
@@ -229,11 +231,11 @@ func awaitRecords(t *testing.T, b *harness.Broker, topic string, n int) (rs []*k
 
 func TestATombstoneStaysOneOnEveryWay(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	ch := openChannel(t, dialAMQP(t, b))
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	must(t, ch.ExchangeDeclare("slow", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}))
-	declare(t, ch, "jobs", amqp.Table{"x-dead-letter-exchange": "amq.fanout"})
-	declare(t, ch, "failed", nil)
+	client.Declare(t, ch, "jobs", amqp.Table{"x-dead-letter-exchange": "amq.fanout"})
+	client.Declare(t, ch, "failed", nil)
 	must(t, ch.QueueBind("jobs", "", "slow", false, nil))
 	routedTopic(t, b, "customers", "slow")
 	isTombstoneIn := func(queue, after string) {
@@ -243,9 +245,9 @@ func TestATombstoneStaysOneOnEveryWay(t *testing.T) {
 		}
 	}
 
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "customers", Key: []byte("ann"), Headers: []kgo.RecordHeader{{Key: "x-delay", Value: []byte("1")}}})
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "customers", Key: []byte("ann"), Headers: []kgo.RecordHeader{{Key: "x-delay", Value: []byte("1")}}})
 	isTombstoneIn("jobs", "routing with a delay")
-	must(t, get(t, ch, "jobs").Reject(false))
+	must(t, client.Get(t, ch, "jobs").Reject(false))
 	awaitKept(t, b, 1)
 	must(t, ch.QueueBind("failed", "", "amq.fanout", false, nil))
 	queueSays(t, b, "redrive "+undelivered, 0, "moved 1")

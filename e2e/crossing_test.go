@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/message/mappingcases"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -32,9 +33,9 @@ func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, mappingcases.Topic, nil)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, mappingcases.Topic, nil)
 	must(t, ch.Confirm(false))
 	var cases []mappingcases.AMQPCase
 	began := time.Now().Add(-time.Second)
@@ -59,7 +60,7 @@ func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
 	if len(cases) < 40 {
 		t.Fatalf("only %d cases of the table were sent", len(cases))
 	}
-	records := fetchAll(t, b, mappingcases.Topic)
+	records := client.FetchAll(t, b, mappingcases.Topic)
 	if len(records) != len(cases) {
 		t.Fatalf("Kafka reads %d records of %d messages", len(records), len(cases))
 	}
@@ -87,11 +88,11 @@ func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
 		})
 	}
 	for _, c := range cases {
-		d := get(t, ch, mappingcases.Topic)
+		d := client.Get(t, ch, mappingcases.Topic)
 		t.Run("AMQP/"+c.Name, func(t *testing.T) { sameDelivery(t, d, c.In) })
 		must(t, d.Ack(false))
 	}
-	expectEmpty(t, ch, mappingcases.Topic)
+	client.ExpectEmpty(t, ch, mappingcases.Topic)
 }
 
 // sameJSON reports whether two values are the same JSON but for the order of fields.
@@ -106,18 +107,18 @@ func TestWhatKafkaProducesComesOutByEachProtocol(t *testing.T) {
 	harness.SimulateCluster(t)
 	for _, retained := range []bool{false, true} {
 		b := harness.Start(t, harness.Options{})
-		conn := dialAMQP(t, b)
-		ch := openChannel(t, conn)
-		k := kafkaClient(t, b)
+		conn := client.DialAMQP(t, b)
+		ch := client.OpenChannel(t, conn)
+		k := client.Kafka(t, b)
 		partition, offset, what := int32(0), 0, "queue"
 		if retained { // a topic made by Kafka, where the record lies just where the table says
-			createTopic(t, b, mappingcases.Topic, mappingcases.Partition+1)
+			client.CreateTopic(t, b, mappingcases.Topic, mappingcases.Partition+1)
 			for range mappingcases.Offset {
-				produce(t, k, &kgo.Record{Topic: mappingcases.Topic, Partition: mappingcases.Partition, Value: []byte("before")})
+				client.Produce(t, k, &kgo.Record{Topic: mappingcases.Topic, Partition: mappingcases.Partition, Value: []byte("before")})
 			}
 			partition, offset, what = mappingcases.Partition, mappingcases.Offset, "topic"
 		} else {
-			declare(t, ch, mappingcases.Topic, nil)
+			client.Declare(t, ch, mappingcases.Topic, nil)
 		}
 		var cases []mappingcases.KafkaCase
 		for _, c := range mappingcases.FromKafka() {
@@ -128,13 +129,13 @@ func TestWhatKafkaProducesComesOutByEachProtocol(t *testing.T) {
 			for _, h := range c.In.Headers {
 				r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value})
 			}
-			produce(t, k, r)
+			client.Produce(t, k, r)
 			cases = append(cases, c)
 		}
 		if len(cases) == 0 {
 			t.Fatalf("the table has no records for a %s", what)
 		}
-		records := fetchAll(t, b, mappingcases.Topic)
+		records := client.FetchAll(t, b, mappingcases.Topic)
 		if len(records) != offset+len(cases) {
 			t.Fatalf("Kafka reads %d records of %d", len(records), offset+len(cases))
 		}
@@ -142,10 +143,10 @@ func TestWhatKafkaProducesComesOutByEachProtocol(t *testing.T) {
 			t.Run("Kafka/"+what+"/"+c.Name, func(t *testing.T) { sameRecord(t, records[offset+i], c.In) })
 		}
 		for range offset {
-			must(t, get(t, ch, mappingcases.Topic).Ack(false))
+			must(t, client.Get(t, ch, mappingcases.Topic).Ack(false))
 		}
 		for _, c := range cases {
-			d := get(t, ch, mappingcases.Topic)
+			d := client.Get(t, ch, mappingcases.Topic)
 			t.Run("AMQP/"+what+"/"+c.Name, func(t *testing.T) {
 				if _, has := d.Headers["x-partition"]; has && !retained {
 					if d.Headers["x-partition"] != int64(0) {
@@ -157,7 +158,7 @@ func TestWhatKafkaProducesComesOutByEachProtocol(t *testing.T) {
 			})
 			must(t, d.Ack(false))
 		}
-		expectEmpty(t, ch, mappingcases.Topic)
+		client.ExpectEmpty(t, ch, mappingcases.Topic)
 	}
 }
 
@@ -326,33 +327,33 @@ func sameRecord(t *testing.T, got *kgo.Record, want mappingcases.Record) {
 func TestSameNameIsTheSameTopic(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	k := kafkaClient(t, b)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	k := client.Kafka(t, b)
 	names := []string{"orders", "a.b_c-d", "größe/1 of 2", "with.dots and spaces", strings.Repeat("long", 59) + "name that is long", "%", "~x", "..."}
 	for _, name := range names {
-		declare(t, ch, name, nil)
+		client.Declare(t, ch, name, nil)
 		inKafka := topic.KafkaName(name)
-		publishConfirmed(t, conn, name, "by AMQP")
-		produce(t, k, &kgo.Record{Topic: inKafka, Value: []byte("by Kafka")})
+		client.PublishConfirmed(t, conn, name, "by AMQP")
+		client.Produce(t, k, &kgo.Record{Topic: inKafka, Value: []byte("by Kafka")})
 		var got []string
-		for _, r := range fetchAll(t, b, inKafka) {
+		for _, r := range client.FetchAll(t, b, inKafka) {
 			got = append(got, string(r.Value))
 		}
 		if fmt.Sprint(got) != "[by AMQP by Kafka]" {
 			t.Errorf("queue %q is topic %q to Kafka, which reads %q of it", name, inKafka, got)
 		}
 		for _, want := range []string{"by AMQP", "by Kafka"} {
-			d := get(t, ch, name)
+			d := client.Get(t, ch, name)
 			if string(d.Body) != want || d.RoutingKey != name {
 				t.Errorf("queue %q: got %q with routing key %q, expected %q", name, d.Body, d.RoutingKey, want)
 			}
 			must(t, d.Ack(false))
 		}
 	}
-	createTopic(t, b, "made.by-kafka", 1)
-	publishConfirmed(t, conn, "made.by-kafka", "by AMQP")
-	if rs := fetchAll(t, b, "made.by-kafka"); len(rs) != 1 || string(rs[0].Value) != "by AMQP" {
+	client.CreateTopic(t, b, "made.by-kafka", 1)
+	client.PublishConfirmed(t, conn, "made.by-kafka", "by AMQP")
+	if rs := client.FetchAll(t, b, "made.by-kafka"); len(rs) != 1 || string(rs[0].Value) != "by AMQP" {
 		t.Errorf("Kafka reads %d records of its own topic that AMQP has published to", len(rs))
 	}
 	// Queues that are somebody's own are nobody else's to see.

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -19,10 +21,10 @@ func TestSickLinksOfANodeSendItsKafkaClientsToTheOthers(t *testing.T) {
 	sim.OrSoak(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true})
 	seed.Needs(t, "the right to make networks", c.Alone)
-	must(t, awaitSettled(c))
-	createTopic(t, c.Nodes[0], "events", 1)
+	must(t, admin.AwaitSettled(c))
+	client.CreateTopic(t, c.Nodes[0], "events", 1)
 	must(t, c.AwaitEqual(patience))
-	meta, err := kadm.NewClient(kafkaClient(t, c.Nodes[0])).Metadata(t.Context(), "events")
+	meta, err := kadm.NewClient(client.Kafka(t, c.Nodes[0])).Metadata(t.Context(), "events")
 	must(t, err)
 	leader := -1
 	for _, b := range meta.Brokers {
@@ -46,7 +48,7 @@ func TestSickLinksOfANodeSendItsKafkaClientsToTheOthers(t *testing.T) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 		defer cancel()
-		producer.Produce(ctx, oneRecord("events", 0, value), nil)
+		producer.Produce(ctx, client.Record("events", 0, value), nil)
 		for ctx.Err() == nil {
 			if got := consumer.PollRecords(ctx, 1).Records(); len(got) > 0 {
 				if string(got[0].Value) != value {
@@ -62,6 +64,6 @@ func TestSickLinksOfANodeSendItsKafkaClientsToTheOthers(t *testing.T) {
 	must(t, err)
 	pass("during the cut")
 	must(t, mend())
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	pass("after the cut")
 }

@@ -21,6 +21,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -61,13 +63,13 @@ var smallSegments = []string{"--set", "storage.segment_bytes=256KiB", "--set", "
 
 // storeOrders stores 600 messages in batches of at most 50, and returns them.
 func storeOrders(t *testing.T, b *harness.Broker) (orders []string) {
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "orders", nil)
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
 	for i := range 600 {
 		orders = append(orders, fmt.Sprintf("order-%04d %s", i, strings.Repeat(".", 1500)))
 	}
 	for batch := range slices.Chunk(orders, 50) {
-		publishConfirmed(t, conn, "orders", batch...)
+		client.PublishConfirmed(t, conn, "orders", batch...)
 	}
 	return orders
 }
@@ -77,24 +79,24 @@ func TestASingleNodeTellsOfDamageAndTheRepairNamesTheQueue(t *testing.T) {
 	b := harness.Start(t, harness.Options{Alone: true, Args: smallSegments})
 	orders := storeOrders(t, b)
 	damageMessage(t, b, orders[320])
-	ch := openChannel(t, dialAMQP(t, b))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 	must(t, ch.Qos(20, 0, false))
 	ds, err := ch.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
 	for range 300 {
-		must(t, next(t, ds).Ack(false))
+		must(t, client.Next(t, ds).Ack(false))
 	}
-	if why := arrival(t, closed); !strings.Contains(why.Reason, "log is damaged") || !strings.Contains(why.Reason, "orders") {
+	if why := client.Arrival(t, closed); !strings.Contains(why.Reason, "log is damaged") || !strings.Contains(why.Reason, "orders") {
 		t.Errorf("the consumer is told %v", why)
 	}
-	if status, text := answerOf(b, "/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(text, "check -repair") {
+	if status, text := admin.Get(b, "/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(text, "check -repair") {
 		t.Errorf("/healthz says %d %s", status, text)
 	}
-	if status, text := answerOf(b, "/healthz?damage=ignore"); status != http.StatusOK {
+	if status, text := admin.Get(b, "/healthz?damage=ignore"); status != http.StatusOK {
 		t.Errorf("the liveness probe gets %d %s", status, text)
 	}
-	awaitAPI(t, b, "overview", `"kind":"damage"`, "check -repair")
+	admin.AwaitAPI(t, b, "overview", `"kind":"damage"`, "check -repair")
 	must(t, b.Ready())
 	if !regexp.MustCompile(`"level":"error".*log is damaged`).MatchString(b.Log()) {
 		t.Error("the damage is not logged as an error")
@@ -107,7 +109,7 @@ func TestASingleNodeTellsOfDamageAndTheRepairNamesTheQueue(t *testing.T) {
 		t.Errorf("the repair ends with %v and says %s", err, out)
 	}
 	must(t, b.Start())
-	if n := ready(t, openChannel(t, dialAMQP(t, b)), "orders"); n < 250 {
+	if n := client.Ready(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders"); n < 250 {
 		t.Errorf("%d messages are left after the repair", n)
 	}
 }
@@ -122,21 +124,21 @@ func TestMembersHealEachOtherAndANewNodeGetsASoundCopy(t *testing.T) {
 	for i, b := range c.Nodes {
 		damageMessage(t, b, orders[100+200*i])
 	}
-	expectFetched(t, c.Nodes[0], "orders", 0, orders)
-	awaitMetric(t, "polylog_log_healed_files_total", 1, c.Nodes[0])
+	client.ExpectFetched(t, c.Nodes[0], "orders", 0, orders)
+	admin.AwaitMetric(t, "polylog_log_healed_files_total", 1, c.Nodes[0])
 	// A node reads the head of a queue by itself, and would heal damage there before it sends a copy.
 	damageMessage(t, c.Nodes[0], orders[420])
 
 	third := c.Nodes[2]
-	must(t, awaitTolerance(1, c.Nodes...))
+	must(t, admin.AwaitTolerance(1, c.Nodes...))
 	must(t, third.Stop())
 	must(t, os.WriteFile(filepath.Join(third.Dir, "restoring"), nil, 0o600)) // it needs a copy, and keeps its vote
 	must(t, third.Start())
 	if !strings.Contains(third.Log(), "is refused: corrupt data") {
 		t.Error("the node has not refused a copy")
 	}
-	expectConsumed(t, dialAMQP(t, third), "orders", orders)
-	awaitMetric(t, "polylog_log_healed_files_total", 0, third)
+	client.ExpectConsumed(t, client.DialAMQP(t, third), "orders", orders)
+	admin.AwaitMetric(t, "polylog_log_healed_files_total", 0, third)
 }
 
 func TestAMemberThatHasLostASegmentTakesACopy(t *testing.T) {
@@ -153,7 +155,7 @@ func TestAMemberThatHasLostASegmentTakesACopy(t *testing.T) {
 		}
 		return b.Ready()
 	}))
-	expectConsumed(t, dialAMQP(t, b), "orders", orders)
+	client.ExpectConsumed(t, client.DialAMQP(t, b), "orders", orders)
 }
 
 // flipAnywhere flips a random byte in the segments, the checkpoints or the order of a node.
@@ -202,11 +204,11 @@ func (w *chaosWorld) awaitScrubs() {
 	const passes = "polylog_log_scrubs_total"
 	var before []float64
 	for _, b := range w.c.Nodes {
-		before = append(before, diskMetric(b, passes))
+		before = append(before, admin.Metric(b, passes))
 	}
 	for i, b := range w.c.Nodes {
 		err := harness.Await(4*patience, b.Name+" to heal its log", func() error {
-			n, damaged := diskMetric(b, passes), diskMetric(b, "polylog_log_damaged_files")
+			n, damaged := admin.Metric(b, passes), admin.Metric(b, "polylog_log_damaged_files")
 			if before[i] = min(before[i], n); n < before[i]+2 || damaged != 0 { // a restart counts from 0
 				return fmt.Errorf("it has %v damaged files after %v passes", damaged, n)
 			}

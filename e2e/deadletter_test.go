@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -20,7 +22,7 @@ import (
 func storedIn(t *testing.T, b *harness.Broker, queues ...string) (bodies []string) {
 	t.Helper()
 	for _, queue := range queues {
-		for _, r := range fetchAll(t, b, queue) {
+		for _, r := range client.FetchAll(t, b, queue) {
 			bodies = append(bodies, string(r.Value))
 		}
 	}
@@ -30,20 +32,20 @@ func storedIn(t *testing.T, b *harness.Broker, queues ...string) (bodies []strin
 func TestRejectedMessagesAreInTheSourceOrTheTargetAfterAKill(t *testing.T) {
 	t.Parallel()
 	b, r := harness.Start(t, harness.Options{}), seed.Rand(t)
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "dead", nil)
-	declare(t, openChannel(t, conn), "jobs", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-	ids := numbered("job", 10_000)
-	publishConfirmed(t, conn, "jobs", ids...)
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "dead", nil)
+	client.Declare(t, client.OpenChannel(t, conn), "jobs", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	ids := client.Numbered("job", 10_000)
+	client.PublishConfirmed(t, conn, "jobs", ids...)
 	slices.Sort(ids)
 	for kill := range 3 {
-		ch := openChannel(t, dialAMQP(t, b))
+		ch := client.OpenChannel(t, client.DialAMQP(t, b))
 		must(t, ch.Qos(500, 0, false))
 		deliveries, err := ch.Consume("jobs", "", false, false, false, false, nil)
 		must(t, err)
 		for i := range 2000 + r.IntN(1300) {
-			if must(t, next(t, deliveries).Reject(false)); i == 0 {
-				must(t, get(t, ch, "dead").Nack(false, true)) // at least one dead letter is on the disk
+			if must(t, client.Next(t, deliveries).Reject(false)); i == 0 {
+				must(t, client.Get(t, ch, "dead").Nack(false, true)) // at least one dead letter is on the disk
 			}
 		}
 		must(t, b.Kill())
@@ -53,24 +55,24 @@ func TestRejectedMessagesAreInTheSourceOrTheTargetAfterAKill(t *testing.T) {
 		}
 	}
 	must(t, b.Stop())
-	checkLog(t, b)
+	admin.CheckLog(t, b)
 }
 
 // A refusal would make the publisher repeat a message that the subscribers must get only once.
 func TestFullQueueRefusesQoS2OnlyUnderItsOwnName(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Alone: true})
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "full", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "full", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
 	must(t, ch.QueueBind("full", "bound", "amq.topic", false, nil))
-	mqtt, subscriber := dialPaho(t, b, "unused"), dialPaho(t, b, "bound")
-	mqtt.publish(&paho.Publish{Topic: "full", QoS: 1, Payload: []byte("a")})
+	mqtt, subscriber := client.DialPaho(t, b, "unused"), client.DialPaho(t, b, "bound")
+	mqtt.Send(&paho.Publish{Topic: "full", QoS: 1, Payload: []byte("a")})
 	for topic, want := range map[string]byte{"full": 0x97, "bound": 0} {
 		if ack, err := mqtt.Publish(t.Context(), &paho.Publish{Topic: topic, QoS: 2, Payload: []byte("b")}); ack == nil || ack.ReasonCode != want {
 			t.Errorf("publishing to %s: %+v, %v", topic, ack, err)
 		}
 	}
-	subscriber.expect("bound|b|2||||[]|false")
+	subscriber.Expect("bound|b|2||||[]|false")
 	if got := fmt.Sprint(storedIn(t, b, "full")); got != "[a]" {
 		t.Errorf("the queue has %s", got)
 	}
@@ -79,32 +81,32 @@ func TestFullQueueRefusesQoS2OnlyUnderItsOwnName(t *testing.T) {
 func TestLengthLimitsHoldForKafkaAndMQTT(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "dead", nil)
-	declare(t, ch, "ring", amqp.Table{"x-max-length-bytes": 2})
-	declare(t, ch, "full", amqp.Table{
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "dead", nil)
+	client.Declare(t, ch, "ring", amqp.Table{"x-max-length-bytes": 2})
+	client.Declare(t, ch, "full", amqp.Table{
 		"x-max-length": 2, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
 	})
 	must(t, ch.QueueBind("full", "bound", "amq.topic", false, nil))
-	kafka, mqtt, subscriber := kafkaClient(t, b), dialPaho(t, b, "unused"), dialPaho(t, b, "bound")
+	kafka, mqtt, subscriber := client.Kafka(t, b), client.DialPaho(t, b, "unused"), client.DialPaho(t, b, "bound")
 	for _, queue := range []string{"ring", "full"} {
-		produce(t, kafka, &kgo.Record{Topic: queue, Value: []byte("a")})
-		mqtt.publish(&paho.Publish{Topic: queue, QoS: 1, Payload: []byte("b")})
+		client.Produce(t, kafka, &kgo.Record{Topic: queue, Value: []byte("a")})
+		mqtt.Send(&paho.Publish{Topic: queue, QoS: 1, Payload: []byte("b")})
 	}
 	for _, result := range kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "ring", Value: []byte("c")}, &kgo.Record{Topic: "full", Value: []byte("c")}) {
 		if errors.Is(result.Err, kerr.PolicyViolation) != (result.Record.Topic == "full") {
 			t.Errorf("producing to %s: %v", result.Record.Topic, result.Err)
 		}
 	}
-	mqtt.publish(&paho.Publish{Topic: "full", Payload: []byte("d")})
+	mqtt.Send(&paho.Publish{Topic: "full", Payload: []byte("d")})
 	for _, topic := range []string{"full", "bound"} {
 		if ack, err := mqtt.Publish(t.Context(), &paho.Publish{Topic: topic, QoS: 1, Payload: []byte("e")}); ack == nil || ack.ReasonCode != 0x97 {
 			t.Errorf("publishing to %s: %+v, %v", topic, ack, err)
 		}
 	}
-	subscriber.expect("bound|e|1||||[]|false") // the full queue takes nothing from it
-	must(t, get(t, ch, "full").Ack(false))
-	produce(t, kafka, &kgo.Record{Topic: "full", Value: []byte("f")})
+	subscriber.Expect("bound|e|1||||[]|false") // the full queue takes nothing from it
+	must(t, client.Get(t, ch, "full").Ack(false))
+	client.Produce(t, kafka, &kgo.Record{Topic: "full", Value: []byte("f")})
 	await(t, "the queues to settle", func() error {
 		if got := fmt.Sprint(storedIn(t, b, "ring"), storedIn(t, b, "full"), storedIn(t, b, "dead")); got != "[b c] [b f] [c d e e]" {
 			return fmt.Errorf("they have %s", got)
@@ -113,7 +115,7 @@ func TestLengthLimitsHoldForKafkaAndMQTT(t *testing.T) {
 	})
 	var counted float64
 	for _, node := range b.All() { // only the nodes that refused a message have the series
-		n, _ := figureOf(node, `polylog_queue_dead_lettered_total{queue="full",reason="maxlen",vhost="/"}`)
+		n, _ := admin.ReadMetric(node, `polylog_queue_dead_lettered_total{queue="full",reason="maxlen",vhost="/"}`)
 		counted += n
 	}
 	if counted != 4 {
@@ -125,16 +127,16 @@ func TestLengthLimitsHoldForKafkaAndMQTT(t *testing.T) {
 func TestKafkaSetsATTLAndReadsTheDeadLetter(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	createTopic(t, b, "dead", 1)
-	declare(t, openChannel(t, dialAMQP(t, b)), "jobs", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-	kafka := kafkaClient(t, b)
-	produce(t, kafka, &kgo.Record{Topic: "jobs", Key: []byte("k"), Value: []byte("kafka"), Headers: []kgo.RecordHeader{
+	client.CreateTopic(t, b, "dead", 1)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "jobs", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	kafka := client.Kafka(t, b)
+	client.Produce(t, kafka, &kgo.Record{Topic: "jobs", Key: []byte("k"), Value: []byte("kafka"), Headers: []kgo.RecordHeader{
 		{Key: "trace", Value: []byte("7")}, {Key: "x-message-ttl", Value: []byte("50")},
 	}})
-	dialPaho(t, b, "unused").publish(&paho.Publish{Topic: "jobs", QoS: 1, Payload: []byte("mqtt"), Properties: &paho.PublishProperties{MessageExpiry: new(uint32(1))}})
-	produce(t, kafka, &kgo.Record{Topic: "jobs", Value: []byte("stays")})
+	client.DialPaho(t, b, "unused").Send(&paho.Publish{Topic: "jobs", QoS: 1, Payload: []byte("mqtt"), Properties: &paho.PublishProperties{MessageExpiry: new(uint32(1))}})
+	client.Produce(t, kafka, &kgo.Record{Topic: "jobs", Value: []byte("stays")})
 	await(t, "two messages to expire", func() error {
-		if _, next := bounds(t, b, "dead"); next[0] < 2 {
+		if _, next := client.Bounds(t, b, "dead"); next[0] < 2 {
 			return fmt.Errorf("%d have", next[0])
 		}
 		return nil
@@ -142,7 +144,7 @@ func TestKafkaSetsATTLAndReadsTheDeadLetter(t *testing.T) {
 	if got := fmt.Sprint(storedIn(t, b, "jobs"), storedIn(t, b, "dead")); got != "[stays] [kafka mqtt]" {
 		t.Fatalf("the topics have %s", got)
 	}
-	letter, headers := fetchAll(t, b, "dead")[0], map[string]string{}
+	letter, headers := client.FetchAll(t, b, "dead")[0], map[string]string{}
 	for _, h := range letter.Headers {
 		headers[h.Key] = string(h.Value)
 	}

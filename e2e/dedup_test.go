@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // publishIDs publishes the ids 0 to n-1, with confirms or in transactions, and calls midway
@@ -42,11 +43,11 @@ func TestRacingPublishersLeaveOneCopyAcrossAKill(t *testing.T) {
 	t.Parallel()
 	const n = 6000
 	b := harness.Start(t, harness.Options{})
-	declare(t, openChannel(t, dialAMQP(t, b)), "q", amqp.Table{"x-message-deduplication": true})
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "q", amqp.Table{"x-message-deduplication": true})
 	race := func(midway func()) (errs [4]error) {
 		var channels [len(errs)]*amqp.Channel
 		for i := range channels {
-			channels[i] = openChannel(t, dialAMQP(t, b))
+			channels[i] = client.OpenChannel(t, client.DialAMQP(t, b))
 		}
 		var publishers sync.WaitGroup
 		for i, ch := range channels {
@@ -63,7 +64,7 @@ func TestRacingPublishersLeaveOneCopyAcrossAKill(t *testing.T) {
 		must(t, err)
 	}
 	must(t, b.Settle())
-	records, seen := fetchAll(t, b, "q"), map[string]bool{}
+	records, seen := client.FetchAll(t, b, "q"), map[string]bool{}
 	for _, r := range records {
 		seen[string(r.Value)] = true
 	}
@@ -72,102 +73,81 @@ func TestRacingPublishersLeaveOneCopyAcrossAKill(t *testing.T) {
 	}
 }
 
-// confirmer is a channel that waits for the confirm of each message.
-type confirmer struct {
-	*amqp.Channel
-	t *testing.T
-}
-
-func (c confirmer) sends(exchange, key string, m amqp.Publishing, wantAck bool) {
-	c.t.Helper()
-	confirm, err := c.PublishWithDeferredConfirm(exchange, key, false, false, m)
-	if must(c.t, err); confirm.Wait() != wantAck {
-		c.t.Fatalf("message %q: the confirm is not %v", m.MessageId, wantAck)
-	}
-}
-
-func (c confirmer) holds(queue string, want int) {
-	c.t.Helper()
-	if got := ready(c.t, c.Channel, queue); got != want {
-		c.t.Fatalf("queue %s has %d messages, want %d", queue, got, want)
-	}
-}
-
 func TestDeduplicationAppliesToPublishesOnly(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
+	conn := client.DialAMQP(t, b)
 	id := func(id string) amqp.Publishing { return amqp.Publishing{MessageId: id} }
-	declareDelayed(t, openChannel(t, conn))
-	on := func(queue string, args amqp.Table, test func(t *testing.T, c confirmer, queue string)) {
+	client.DeclareDelayed(t, client.OpenChannel(t, conn))
+	on := func(queue string, args amqp.Table, test func(t *testing.T, c client.Confirmer, queue string)) {
 		t.Run(queue, func(t *testing.T) {
-			c := confirmer{openChannel(t, conn), t}
+			c := client.NewConfirmer(t, client.OpenChannel(t, conn))
 			must(t, c.Confirm(false))
 			args["x-message-deduplication"] = true
-			declare(t, c.Channel, queue, args)
+			client.Declare(t, c.Channel, queue, args)
 			must(t, c.QueueBind(queue, queue, "later", false, nil))
 			test(t, c, queue)
 		})
 	}
-	on("ids", amqp.Table{"x-max-priority": 9}, func(t *testing.T, c confirmer, q string) {
-		declare(t, c.Channel, "plain", nil)
+	on("ids", amqp.Table{"x-max-priority": 9}, func(t *testing.T, c client.Confirmer, q string) {
+		client.Declare(t, c.Channel, "plain", nil)
 		must(t, c.QueueBind("plain", q, "later", false, nil))
 		for i, m := range []amqp.Publishing{
 			id("7"), {}, {}, {MessageId: "7", Headers: amqp.Table{"x-deduplication-header": "8"}}, // the rest are duplicates
 			id("7"), id("8"), {MessageId: "9", Headers: amqp.Table{"x-deduplication-header": 7}},
 		} {
 			m.Priority, m.Body = uint8(i), make([]byte, i%2*8000)
-			c.sends("later", q, m, true)
-			c.holds(q, min(i+1, 4))
+			c.Sends("later", q, m, true)
+			c.Holds(q, min(i+1, 4))
 		}
-		c.holds("plain", 7)
+		c.Holds("plain", 7)
 	})
-	on("mqtt", amqp.Table{}, func(t *testing.T, c confirmer, q string) {
+	on("mqtt", amqp.Table{}, func(t *testing.T, c client.Confirmer, q string) {
 		must(t, c.QueueBind(q, "bound", "amq.topic", false, nil))
-		client := dialPaho(t, b, "nothing")
+		client := client.DialPaho(t, b, "nothing")
 		for _, topic := range []string{q, q, "bound"} {
 			user := paho.UserProperties{{Key: "x-deduplication-header", Value: "a"}}
-			client.publish(&paho.Publish{Topic: topic, QoS: 1, Properties: &paho.PublishProperties{User: user}})
-			c.holds(q, 1)
+			client.Send(&paho.Publish{Topic: topic, QoS: 1, Properties: &paho.PublishProperties{User: user}})
+			c.Holds(q, 1)
 		}
 	})
-	on("waiting", amqp.Table{"x-cache-ttl": 1, "x-requeue": "tail"}, func(t *testing.T, c confirmer, q string) {
+	on("waiting", amqp.Table{"x-cache-ttl": 1, "x-requeue": "tail"}, func(t *testing.T, c client.Confirmer, q string) {
 		for range 5 {
-			c.sends("", q, id("a"), true)
-			c.holds(q, 1)
-			must(t, get(t, c.Channel, q).Nack(false, true))
+			c.Sends("", q, id("a"), true)
+			c.Holds(q, 1)
+			must(t, client.Get(t, c.Channel, q).Nack(false, true))
 		}
-		must(t, get(t, c.Channel, q).Ack(false))
-		c.holds(q, 0)
-		c.sends("", q, id("a"), true)
-		c.holds(q, 1)
+		must(t, client.Get(t, c.Channel, q).Ack(false))
+		c.Holds(q, 0)
+		c.Sends("", q, id("a"), true)
+		c.Holds(q, 1)
 	})
-	on("full", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}, func(t *testing.T, c confirmer, q string) {
-		c.sends("", q, id("a"), true)
-		c.sends("", q, id("a"), true)
-		c.sends("", q, id("b"), false)
-		must(t, get(t, c.Channel, q).Ack(false))
-		c.holds(q, 0)
-		c.sends("", q, id("a"), true)
-		c.sends("", q, id("b"), true)
-		c.holds(q, 1)
+	on("full", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}, func(t *testing.T, c client.Confirmer, q string) {
+		c.Sends("", q, id("a"), true)
+		c.Sends("", q, id("a"), true)
+		c.Sends("", q, id("b"), false)
+		must(t, client.Get(t, c.Channel, q).Ack(false))
+		c.Holds(q, 0)
+		c.Sends("", q, id("a"), true)
+		c.Sends("", q, id("b"), true)
+		c.Holds(q, 1)
 	})
-	on("retried", amqp.Table{"x-dead-letter-exchange": "later"}, func(t *testing.T, c confirmer, q string) {
-		c.sends("", q, amqp.Publishing{MessageId: "a", Headers: amqp.Table{"x-delay": 1}}, true)
+	on("retried", amqp.Table{"x-dead-letter-exchange": "later"}, func(t *testing.T, c client.Confirmer, q string) {
+		c.Sends("", q, amqp.Publishing{MessageId: "a", Headers: amqp.Table{"x-delay": 1}}, true)
 		for copies := range int64(2) { // the first dead letter is delayed, and the second is not
-			must(t, get(t, c.Channel, q).Reject(false))
-			awaitAppended(t, b, q, copies+2)
+			must(t, client.Get(t, c.Channel, q).Reject(false))
+			client.AwaitAppended(t, b, q, copies+2)
 		}
 	})
 	on("delayed", amqp.Table{"x-max-length": 2, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "over"},
-		func(t *testing.T, c confirmer, q string) {
-			declare(t, c.Channel, "over", nil)
+		func(t *testing.T, c client.Confirmer, q string) {
+			client.Declare(t, c.Channel, "over", nil)
 			for _, id := range []string{"a", "a", "b", "c"} {
-				c.sends("later", q, amqp.Publishing{MessageId: id, Headers: amqp.Table{"x-delay": 1}}, true)
+				c.Sends("later", q, amqp.Publishing{MessageId: id, Headers: amqp.Table{"x-delay": 1}}, true)
 			}
-			awaitAppended(t, b, "over", 1)
-			if got := get(t, c.Channel, q).MessageId + get(t, c.Channel, q).MessageId + get(t, c.Channel, "over").MessageId; got != "abc" {
+			client.AwaitAppended(t, b, "over", 1)
+			if got := client.Get(t, c.Channel, q).MessageId + client.Get(t, c.Channel, q).MessageId + client.Get(t, c.Channel, "over").MessageId; got != "abc" {
 				t.Errorf("got %s", got)
 			}
 		})
@@ -175,7 +155,7 @@ func TestDeduplicationAppliesToPublishesOnly(t *testing.T) {
 		"waiting":  {"x-message-deduplication": true, "x-cache-ttl": 2, "x-requeue": "tail"},
 		"negative": {"x-message-deduplication": true, "x-cache-ttl": -1},
 	} {
-		if _, err := openChannel(t, conn).QueueDeclare(queue, true, false, false, false, args); !strings.Contains(fmt.Sprint(err), "arg 'x-cache-ttl'") {
+		if _, err := client.OpenChannel(t, conn).QueueDeclare(queue, true, false, false, false, args); !strings.Contains(fmt.Sprint(err), "arg 'x-cache-ttl'") {
 			t.Errorf("%v: got %v", args, err)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -48,24 +50,24 @@ func TestDefinitionsComeFromRabbitMQAndGoBack(t *testing.T) {
 	defer rabbit.Close()
 	api := fmt.Sprint("127.0.0.1:", port)
 	for _, call := range shopSetup {
-		callAPI(t, api, call[0], call[1])
+		admin.CallAPI(t, api, call[0], call[1])
 	}
 	runShop(t, rabbit.Address)
-	original, policies := callAPI(t, api, "GET definitions", ``), policiesOfQueues(t, api)
+	original, policies := admin.CallAPI(t, api, "GET definitions", ``), policiesOfQueues(t, api)
 
 	b := harness.Start(t, harness.Options{Alone: true})
-	t.Logf("the export of RabbitMQ %s gives %s", rabbit.Version, callAPI(t, b.HTTP, "POST definitions", original))
+	t.Logf("the export of RabbitMQ %s gives %s", rabbit.Version, admin.CallAPI(t, b.HTTP, "POST definitions", original))
 	runShop(t, b.AMQP)
 	if ours := policiesOfQueues(t, b.HTTP); ours != policies {
 		t.Errorf("the queues have\n%s\nand in RabbitMQ\n%s", ours, policies)
 	}
 
 	for _, request := range []string{"DELETE vhosts/shop", "DELETE users/app", "DELETE global-parameters/owner"} {
-		callAPI(t, api, request, ``)
+		admin.CallAPI(t, api, request, ``)
 	}
-	callAPI(t, api, "POST definitions", callAPI(t, b.HTTP, "GET definitions", ``))
+	admin.CallAPI(t, api, "POST definitions", admin.CallAPI(t, b.HTTP, "GET definitions", ``))
 	runShop(t, rabbit.Address)
-	before, after := definitionEntries(t, original), definitionEntries(t, callAPI(t, api, "GET definitions", ``))
+	before, after := definitionEntries(t, original), definitionEntries(t, admin.CallAPI(t, api, "GET definitions", ``))
 	if !slices.Equal(before, after) {
 		t.Errorf("RabbitMQ had\n%s\nand has now\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
 	}
@@ -77,13 +79,13 @@ func runShop(t *testing.T, address string) {
 	conn, err := amqp.Dial("amqp://app:s%C3%A9same@" + address + "/shop")
 	must(t, err)
 	defer conn.Close()
-	ch := openChannel(t, conn)
-	declare(t, ch, "jobs", amqp.Table{"x-message-ttl": 600_000})
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "jobs", amqp.Table{"x-message-ttl": 600_000})
 	for _, key := range []string{"order.new.1", "order.new.2", "order.unknown"} {
 		must(t, ch.Publish("orders", key, false, false, amqp.Publishing{Body: []byte(key)}))
 	}
-	await(t, "a dead letter and an unroutable message", func() error { return expectText(fmt.Sprint(ready(t, ch, "dead")), "2") })
-	if d := get(t, ch, "jobs"); string(d.Body) != "order.new.2" {
+	await(t, "a dead letter and an unroutable message", func() error { return client.ExpectText(fmt.Sprint(client.Ready(t, ch, "dead")), "2") })
+	if d := client.Get(t, ch, "jobs"); string(d.Body) != "order.new.2" {
 		t.Errorf("the queue has kept %q", d.Body)
 	}
 }
@@ -95,7 +97,7 @@ func policiesOfQueues(t *testing.T, api string) string {
 		Name, Policy string
 		Operator     string `json:"operator_policy"`
 	}
-	must(t, json.Unmarshal([]byte(callAPI(t, api, "GET queues/shop?disable_stats=true", ``)), &queues))
+	must(t, json.Unmarshal([]byte(admin.CallAPI(t, api, "GET queues/shop?disable_stats=true", ``)), &queues))
 	return fmt.Sprint(queues)
 }
 

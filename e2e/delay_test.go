@@ -12,39 +12,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
-
-// declareDelayed declares the direct exchange "later", and queues that are bound by their names.
-func declareDelayed(t *testing.T, ch *amqp.Channel, queues ...string) {
-	t.Helper()
-	must(t, ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "direct"}))
-	for _, q := range queues {
-		declare(t, ch, q, nil)
-		must(t, ch.QueueBind(q, q, "later", false, nil))
-	}
-}
-
-// awaitAppended waits until a topic's first partition has had at least n records.
-func awaitAppended(t *testing.T, b *harness.Broker, topic string, n int64) {
-	t.Helper()
-	c := kafkaClient(t, b)
-	await(t, fmt.Sprint(n, " records in ", topic), func() error {
-		if _, next, err := tryBounds(t.Context(), c, topic); err != nil || next[0] < n {
-			return errors.Join(err, fmt.Errorf("there are %d", next[0]))
-		}
-		return nil
-	})
-	must(t, b.Settle())
-}
 
 func TestDelayedMessagesArriveOnceAndNeverEarlyAcrossKills(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	const n = 10_000
 	b := harness.Start(t, harness.Options{})
-	ch := openChannel(t, dialAMQP(t, b))
-	declareDelayed(t, ch, "q")
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.DeclareDelayed(t, ch, "q")
 	must(t, ch.Confirm(false))
 	confirms, start := ch.NotifyPublish(make(chan amqp.Confirmation, n)), time.Now().UnixMilli()+2000
 	due := func(i int) int64 { return start + int64(i%1000) }
@@ -60,10 +38,10 @@ func TestDelayedMessagesArriveOnceAndNeverEarlyAcrossKills(t *testing.T) {
 	for _, released := range []int64{n / 10, n} {
 		must(t, b.Kill())
 		must(t, b.Start())
-		awaitAppended(t, b, "q", released)
+		client.AwaitAppended(t, b, "q", released)
 	}
 	var seen [n]bool
-	for _, r := range fetchAll(t, b, "q") {
+	for _, r := range client.FetchAll(t, b, "q") {
 		i, err := strconv.Atoi(string(r.Value))
 		must(t, err)
 		if seen[i] || r.Timestamp.UnixMilli() < due(i) {
@@ -76,10 +54,10 @@ func TestDelayedMessagesArriveOnceAndNeverEarlyAcrossKills(t *testing.T) {
 func TestDelayedExchangeRoutesLikeRabbitMQs(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
-	conn := dialAMQP(t, harness.Start(t, harness.Options{}))
-	ch := openChannel(t, conn)
-	declareDelayed(t, ch, "q", "blind")
-	declare(t, ch, "prompt", nil)
+	conn := client.DialAMQP(t, harness.Start(t, harness.Options{}))
+	ch := client.OpenChannel(t, conn)
+	client.DeclareDelayed(t, ch, "q", "blind")
+	client.Declare(t, ch, "prompt", nil)
 	must(t, ch.ExchangeBind("later", "", "amq.fanout", false, nil))
 	must(t, ch.QueueBind("prompt", "", "amq.fanout", false, nil))
 	returns := ch.NotifyReturn(make(chan amqp.Return, 16))
@@ -87,7 +65,7 @@ func TestDelayedExchangeRoutesLikeRabbitMQs(t *testing.T) {
 	must(t, err)
 
 	must(t, ch.Publish("amq.fanout", "q", true, false, amqp.Publishing{Headers: amqp.Table{"x-delay": 3_600_000}}))
-	if d := get(t, ch, "prompt"); d.Headers["x-delay"] != int32(3_600_000) {
+	if d := client.Get(t, ch, "prompt"); d.Headers["x-delay"] != int32(3_600_000) {
 		t.Errorf("an ordinary exchange delivers the headers %v", d.Headers)
 	}
 	for _, c := range []struct{ sent, got any }{
@@ -96,7 +74,7 @@ func TestDelayedExchangeRoutesLikeRabbitMQs(t *testing.T) {
 	} {
 		headers := amqp.Table{"x-delay": c.sent, "BCC": []any{"blind"}}
 		must(t, ch.Publish("later", "q", true, false, amqp.Publishing{Headers: headers, MessageId: "id", Body: []byte("b")}))
-		for _, d := range []amqp.Delivery{next(t, ds), get(t, ch, "blind")} {
+		for _, d := range []amqp.Delivery{client.Next(t, ds), client.Get(t, ch, "blind")} {
 			if d.Headers["x-delay"] != c.got || len(d.Headers) != 1 || d.Exchange+d.RoutingKey+d.MessageId+string(d.Body) != "laterqidb" {
 				t.Errorf("x-delay %#v: got %+v", c.sent, d)
 			}
@@ -105,12 +83,12 @@ func TestDelayedExchangeRoutesLikeRabbitMQs(t *testing.T) {
 	must(t, ch.Tx())
 	must(t, ch.Publish("amq.fanout", "q", true, false, amqp.Publishing{Headers: amqp.Table{"x-delay": 1}}))
 	must(t, ch.TxCommit())
-	if d := next(t, ds); d.Exchange != "amq.fanout" || ready(t, ch, "prompt") != 1 || len(returns) > 0 {
+	if d := client.Next(t, ds); d.Exchange != "amq.fanout" || client.Ready(t, ch, "prompt") != 1 || len(returns) > 0 {
 		t.Errorf("through another exchange: got %+v and %d returns", d, len(returns))
 	}
 
 	for name, kind := range map[string]any{"later": "topic", "a": nil, "b": "x-delayed-message", "c": "nonsense", "d": 1} {
-		err := openChannel(t, conn).ExchangeDeclare(name, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": kind})
+		err := client.OpenChannel(t, conn).ExchangeDeclare(name, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": kind})
 		if e, ok := errors.AsType[*amqp.Error](err); !ok || e.Code != amqp.PreconditionFailed {
 			t.Errorf("x-delayed-type %v: got %v, want 406", kind, err)
 		}
@@ -121,9 +99,9 @@ func TestKafkaProducerDelaysByHeader(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	b := harness.Start(t, harness.Options{})
-	c := kafkaClient(t, b, kgo.ProducerBatchCompression(kgo.GzipCompression()))
-	declare(t, openChannel(t, dialAMQP(t, b)), "queue", nil)
-	createTopic(t, b, "plain", 1)
+	c := client.Kafka(t, b, kgo.ProducerBatchCompression(kgo.GzipCompression()))
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "queue", nil)
+	client.CreateTopic(t, b, "plain", 1)
 	_, err := kadm.NewClient(c).CreateTopic(t.Context(), 1, 1, map[string]*string{"delay.enable": new("true")}, "enabled")
 	must(t, err)
 	for topic, want := range map[string]string{
@@ -134,11 +112,11 @@ func TestKafkaProducerDelaysByHeader(t *testing.T) {
 			return &kgo.Record{Topic: topic, Key: []byte(key), Headers: headers}
 		}
 		due := time.Now().Add(time.Second)
-		produce(t, c, rec("a", "3600000"), rec("b", "0"))
-		produce(t, c, rec("d", "x"), rec("c", "1000"))
-		awaitAppended(t, b, topic, 3)
+		client.Produce(t, c, rec("a", "3600000"), rec("b", "0"))
+		client.Produce(t, c, rec("d", "x"), rec("c", "1000"))
+		client.AwaitAppended(t, b, topic, 3)
 		var got []string
-		for _, r := range fetchAll(t, b, topic) {
+		for _, r := range client.FetchAll(t, b, topic) {
 			got = append(got, fmt.Sprintf("%s:%s", r.Key, r.Headers[0].Value))
 			if r.Value != nil || r.Headers[0].Value[0] == '-' && r.Timestamp.Before(due) {
 				t.Errorf("topic %s has %+v, due at %v", topic, r, due)

@@ -8,6 +8,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -17,14 +19,14 @@ func TestRetriesAndPrioritiesSurviveAKill(t *testing.T) {
 		b := harness.Start(t, harness.Options{})
 		retryAcrossKill(t, b, func() *harness.Broker { must(t, b.Start()); return b })
 		must(t, b.Stop())
-		checkLog(t, b)
+		admin.CheckLog(t, b)
 	})
 	t.Run("three nodes", func(t *testing.T) {
 		sim.Test(t)
 		c := harness.StartCluster(t, harness.ClusterOptions{})
-		must(t, awaitSettled(c))
+		must(t, admin.AwaitSettled(c))
 		retryAcrossKill(t, c.Nodes[0], func() *harness.Broker {
-			await(t, "the others to go on", func() error { return writes(c.Nodes[1]) })
+			await(t, "the others to go on", func() error { return admin.Writes(c.Nodes[1]) })
 			return c.Nodes[1]
 		})
 	})
@@ -34,8 +36,8 @@ func TestRetriesAndPrioritiesSurviveAKill(t *testing.T) {
 // node, and expects each of them once and not early from the survivor.
 func retryAcrossKill(t *testing.T, b *harness.Broker, survivor func() *harness.Broker) {
 	const messages, delay = 30, 3 * time.Second
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "jobs", amqp.Table{
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "jobs", amqp.Table{
 		"x-queue-type": "quorum", "x-single-active-consumer": true,
 		"x-delayed-retry-type": "failed", "x-delayed-retry-min": delay.Milliseconds(),
 	})
@@ -46,7 +48,7 @@ func retryAcrossKill(t *testing.T, b *harness.Broker, survivor func() *harness.B
 	must(t, err)
 	var held []amqp.Delivery
 	for i := range messages {
-		if held = append(held, next(t, ds)); int(held[i].Priority) != messages-i {
+		if held = append(held, client.Next(t, ds)); int(held[i].Priority) != messages-i {
 			t.Fatalf("delivery %d has priority %d", i, held[i].Priority)
 		}
 	}
@@ -55,19 +57,19 @@ func retryAcrossKill(t *testing.T, b *harness.Broker, survivor func() *harness.B
 	for _, d := range held {
 		must(t, d.Reject(true))
 	}
-	ready(t, ch, "jobs") // its answer makes the rejections durable
+	client.Ready(t, ch, "jobs") // its answer makes the rejections durable
 	must(t, b.Kill())
 
-	ch = openChannel(t, dialAMQP(t, survivor()))
+	ch = client.OpenChannel(t, client.DialAMQP(t, survivor()))
 	ds, err = ch.Consume("jobs", "", true, false, false, false, nil)
 	must(t, err)
 	seen := map[uint8]bool{}
 	for range messages {
-		d := next(t, ds)
+		d := client.Next(t, ds)
 		if time.Now().Before(due) || seen[d.Priority] || d.Headers["x-delivery-count"] != int64(1) {
 			t.Fatalf("message %s with %v came %v after its due time; seen before: %v", d.Body, d.Headers, time.Since(due), seen[d.Priority])
 		}
 		seen[d.Priority] = true
 	}
-	expectEmpty(t, ch, "jobs")
+	client.ExpectEmpty(t, ch, "jobs")
 }

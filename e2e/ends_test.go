@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -18,7 +20,7 @@ func awaitEnded(t *testing.T, b *harness.Broker, reason, outcome string, want fl
 	await(t, series, func() error {
 		var sum float64
 		for _, node := range b.All() {
-			n, _ := figureOf(node, series) // a node that has counted none lacks the series
+			n, _ := admin.ReadMetric(node, series) // a node that has counted none lacks the series
 			sum += n
 		}
 		if sum != want {
@@ -43,25 +45,25 @@ func getWithoutAck(t *testing.T, ch *amqp.Channel, queue string, n int) {
 func TestTheEndsOfAQueueAreSummedOverTheNodes(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{httpSecretEnv}}).Nodes
-	conn := dialAMQP(t, nodes[0])
-	declare(t, openChannel(t, conn), "orders", nil)
-	publishConfirmed(t, conn, "orders", numbered("order", 5)...)
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{admin.SecretEnv}}).Nodes
+	conn := client.DialAMQP(t, nodes[0])
+	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("order", 5)...)
 	for _, b := range nodes {
-		getWithoutAck(t, openChannel(t, dialAMQP(t, b)), "orders", 1)
+		getWithoutAck(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", 1)
 	}
-	_, err := openChannel(t, conn).QueuePurge("orders", false)
+	_, err := client.OpenChannel(t, conn).QueuePurge("orders", false)
 	must(t, err)
 	for _, b := range nodes {
-		commandSoonSays(t, b, "topic show orders", "ended 3 messages: acknowledged, handled", "ended 2 messages: purged, dropped")
+		admin.CommandSoonSays(t, b, "topic show orders", "ended 3 messages: acknowledged, handled", "ended 2 messages: purged, dropped")
 	}
 }
 
 func TestMessagesThatNoTopicTakesAreCounted(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 	must(t, ch.Confirm(false))
 	must(t, ch.Publish("amq.direct", "nobody", false, false, amqp.Publishing{}))
 	must(t, ch.Publish("amq.direct", "nobody", true, false, amqp.Publishing{}))
@@ -72,28 +74,28 @@ func TestMessagesThatNoTopicTakesAreCounted(t *testing.T) {
 	must(t, ch.Publish("missing", "", false, false, amqp.Publishing{}))
 	awaitEnded(t, b, "refused", "told", 1)
 
-	commandSays(t, b, "topic create small max.message.bytes=10", 0)
-	if kafkaClient(t, b).ProduceSync(t.Context(), &kgo.Record{Topic: "small"}).FirstErr() == nil {
+	admin.CommandSays(t, b, "topic create small max.message.bytes=10", 0)
+	if client.Kafka(t, b).ProduceSync(t.Context(), &kgo.Record{Topic: "small"}).FirstErr() == nil {
 		t.Fatal("a batch that is too large was stored")
 	}
-	commandSoonSays(t, b, "topic show small", "ended 1 message: refused, told")
+	admin.CommandSoonSays(t, b, "topic show small", "ended 1 message: refused, told")
 }
 
 func TestMissesOfAShareGroupAreCounted(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "orders", nil)
-	join := func() *kgo.Client { return kafkaClient(t, b, kgo.ShareGroup("audit"), kgo.ConsumeTopics("orders")) }
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
+	join := func() *kgo.Client { return client.Kafka(t, b, kgo.ShareGroup("audit"), kgo.ConsumeTopics("orders")) }
 	first := join()
-	commandSoonSays(t, b, "group show audit", "orders 0 0 0 0")
+	admin.CommandSoonSays(t, b, "group show audit", "orders 0 0 0 0")
 	first.Close()
-	commandSoonSays(t, b, "topic show orders", "group audit: lag 0, 0 members")
-	commandSoonSays(t, b, "group reset audit orders -to 0") // no fetch of the first member outlives this
+	admin.CommandSoonSays(t, b, "topic show orders", "group audit: lag 0, 0 members")
+	admin.CommandSoonSays(t, b, "group reset audit orders -to 0") // no fetch of the first member outlives this
 
-	publishConfirmed(t, conn, "orders", numbered("order", 5)...)
-	getWithoutAck(t, openChannel(t, conn), "orders", 5)
-	publishConfirmed(t, conn, "orders", "last")
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("order", 5)...)
+	getWithoutAck(t, client.OpenChannel(t, conn), "orders", 5)
+	client.PublishConfirmed(t, conn, "orders", "last")
 	second := join()
 	got := second.PollRecords(t.Context(), 1).Records()
 	if len(got) != 1 || string(got[0].Value) != "last" {
@@ -103,7 +105,7 @@ func TestMissesOfAShareGroupAreCounted(t *testing.T) {
 	must(t, second.FlushAcks(t.Context()))
 	awaitEnded(t, b, "acknowledged", "handled", 6)
 	// The queue still has the message that the group has accepted.
-	commandSoonSays(t, b, "topic show orders", "missed 5 messages by share groups", "ended 5 messages: acknowledged, handled")
+	admin.CommandSoonSays(t, b, "topic show orders", "missed 5 messages by share groups", "ended 5 messages: acknowledged, handled")
 	if n := missed(b, "kafka", "orders"); n != 5 {
 		t.Errorf("the metric has %v misses, want 5", n)
 	}
@@ -111,29 +113,29 @@ func TestMissesOfAShareGroupAreCounted(t *testing.T) {
 
 func TestMissesOfAStreamsConsumerAreCounted(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "events", amqp.Table{"x-queue-type": "stream"})
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "events", amqp.Table{"x-queue-type": "stream"})
 	must(t, ch.Qos(1, 0, false))
 	deliveries, err := ch.Consume("events", "", false, false, false, false, nil)
 	must(t, err)
-	publishConfirmed(t, conn, "events", "first")
-	held := next(t, deliveries)
+	client.PublishConfirmed(t, conn, "events", "first")
+	held := client.Next(t, deliveries)
 	// The consumer has no credit, and reads at most one piece ahead.
 	for range 6 {
-		publishConfirmed(t, conn, "events", string(make([]byte, 200<<10)))
+		client.PublishConfirmed(t, conn, "events", string(make([]byte, 200<<10)))
 	}
 	var before kadm.Offsets
 	before.AddOffset("events", 0, 7, -1)
-	deleted, err := kadm.NewClient(kafkaClient(t, b)).DeleteRecords(t.Context(), before)
+	deleted, err := kadm.NewClient(client.Kafka(t, b)).DeleteRecords(t.Context(), before)
 	must(t, err)
 	must(t, deleted.Error())
-	publishConfirmed(t, conn, "events", "last")
+	client.PublishConfirmed(t, conn, "events", "last")
 	unseen := 7
-	for ; string(held.Body) != "last"; held = next(t, deliveries) {
+	for ; string(held.Body) != "last"; held = client.Next(t, deliveries) {
 		must(t, held.Ack(false))
 		unseen--
 	}
-	commandSoonSays(t, b, "topic show events", fmt.Sprintf("missed %d messages by consumers of the stream", unseen), "ended 7 messages: purged, dropped")
+	admin.CommandSoonSays(t, b, "topic show events", fmt.Sprintf("missed %d messages by consumers of the stream", unseen), "ended 7 messages: purged, dropped")
 }

@@ -9,6 +9,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -17,14 +19,14 @@ const idleTopics = 100_000
 // BenchmarkTimerBesideIdleTopics measures how late a TTL of 1 s ends, from the publish to the
 // delivery of the dead letter.
 func BenchmarkTimerBesideIdleTopics(b *testing.B) {
-	ch := openChannel(b, dialAMQP(b, brokerWithIdleTopics(b, "")))
-	declare(b, ch, "due", nil)
+	ch := client.OpenChannel(b, client.DialAMQP(b, brokerWithIdleTopics(b, "")))
+	client.Declare(b, ch, "due", nil)
 	letters, err := ch.Consume("due", "", true, false, false, false, nil)
 	must(b, err)
 	var late []float64
 	for b.Loop() {
 		name := fmt.Sprint("delay", len(late))
-		declare(b, ch, name, amqp.Table{"x-message-ttl": 1000, "x-expires": 2000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "due"})
+		client.Declare(b, ch, name, amqp.Table{"x-message-ttl": 1000, "x-expires": 2000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "due"})
 		due := time.Now().Add(time.Second)
 		must(b, ch.Publish("", name, false, false, amqp.Publishing{}))
 		select {
@@ -35,7 +37,7 @@ func BenchmarkTimerBesideIdleTopics(b *testing.B) {
 		late = append(late, 1000*time.Since(due).Seconds())
 	}
 	b.ReportMetric(slices.Max(late), "ms-late-at-most")
-	reportMedian(b, late, "ms-late")
+	traffic.ReportMedian(b, late, "ms-late")
 }
 
 // BenchmarkIdleTopicsBesideRelease compares an idle broker's processor time and memory with those
@@ -67,8 +69,8 @@ func brokerWithIdleTopics(b *testing.B, binary string) *harness.Broker {
 	channels := make([]*amqp.Channel, 100) // their declarations share syncs
 	connections := make([]*amqp.Connection, len(channels))
 	for i := range channels {
-		connections[i] = dialAMQP(b, broker)
-		channels[i] = openChannel(b, connections[i])
+		connections[i] = client.DialAMQP(b, broker)
+		channels[i] = client.OpenChannel(b, connections[i])
 	}
 	must(b, logstore.TryInParallel(nil, len(channels), len(channels), func(i int) (err error) {
 		defer connections[i].Close()

@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -36,11 +38,11 @@ var impatient = []kgo.Opt{
 
 // addOtherProtocols adds publishers of AMQP 1.0 and MQTT to a node, until stop is called.
 func (p *pulse) addOtherProtocols(b *harness.Broker) (stop func()) {
-	conn, session, err := dial10(p.t, "amqp://"+b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain("guest", "guest")})
+	conn, session, err := client.DialAMQP10(p.t, "amqp://"+b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain("guest", "guest")})
 	must(p.t, err)
 	sender, err := session.NewSender(p.t.Context(), "/queues/orders", nil)
 	must(p.t, err)
-	device := connectPaho(p.t, b, &paho.Connect{CleanStart: true})
+	device := client.ConnectPaho(p.t, b, &paho.Connect{CleanStart: true})
 	ctx, cancel := context.WithCancel(p.t.Context())
 	var clients sync.WaitGroup
 	for name, send := range map[string]func(context.Context) error{
@@ -126,19 +128,19 @@ func TestWhatAKilledNodeHeldMovesSoon(t *testing.T) {
 	sim.Only(t, seed.Of(t))
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	for _, role := range []string{"order", "leader"} {
-		must(t, awaitSettled(c))
-		must(t, awaitTolerance(1, c.Nodes...))
+		must(t, admin.AwaitSettled(c))
+		must(t, admin.AwaitTolerance(1, c.Nodes...))
 		i := (&chaosWorld{workload: workload{t: t}, c: c}).victim(role)
 		victim, other := c.Nodes[i], c.Nodes[(i+1)%3]
 		consume := func(b *harness.Broker) <-chan amqp.Delivery {
-			deliveries, err := openChannel(t, dialAMQP(t, b)).Consume(role, "", false, false, false, false, nil)
+			deliveries, err := client.OpenChannel(t, client.DialAMQP(t, b)).Consume(role, "", false, false, false, false, nil)
 			must(t, err)
 			return deliveries
 		}
-		declare(t, openChannel(t, dialAMQP(t, other)), role, nil)
-		publishConfirmed(t, dialAMQP(t, other), role, "held")
-		arrival(t, consume(victim))
-		waiting, asked := consume(other), kafkaClient(t, other)
+		client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, other)), role, nil)
+		client.PublishConfirmed(t, client.DialAMQP(t, other), role, "held")
+		client.Arrival(t, consume(victim))
+		waiting, asked := consume(other), client.Kafka(t, other)
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		for g := range 20 {
 			find.CoordinatorKeys = append(find.CoordinatorKeys, fmt.Sprint("group", g))
@@ -154,7 +156,7 @@ func TestWhatAKilledNodeHeldMovesSoon(t *testing.T) {
 		}
 		before, began := coordinators(), time.Now()
 		must(t, victim.Kill())
-		d := arrival(t, waiting)
+		d := client.Arrival(t, waiting)
 		if took, after := time.Since(began), coordinators(); took > movedWithin || !d.Redelivered || before != 3 || after != 2 {
 			t.Errorf("the %s is killed: after %v the message comes (redelivered: %v), and %d of %d nodes have groups",
 				role, took, d.Redelivered, after, before)

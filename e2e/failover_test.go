@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -70,7 +72,7 @@ func rolesOf(t testing.TB, c *harness.Cluster) (r roles) {
 func confirming(b *harness.Broker, queue string) (time.Duration, error) {
 	began := time.Now()
 	err := harness.Await(2*patience, "a confirm from "+b.Name, func() error {
-		conn, err := connectAMQP(b.AMQP)
+		conn, err := client.ConnectAMQP(b.AMQP)
 		if err != nil {
 			return err
 		}
@@ -113,8 +115,8 @@ func TestWritingGoesOnWhenANodeEnds(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
-	must(t, awaitSettled(c))
-	declare(t, openChannel(t, dialAMQP(t, c.Nodes[0])), "orders", nil)
+	must(t, admin.AwaitSettled(c))
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, c.Nodes[0])), "orders", nil)
 	must(t, c.AwaitEqual(patience))
 	machine := watchStalls(t)
 	for _, step := range []struct {
@@ -150,7 +152,7 @@ func TestWritingGoesOnWhenANodeEnds(t *testing.T) {
 			}
 		}
 		must(t, c.Nodes[ends].Start())
-		must(t, awaitSettled(c))
+		must(t, admin.AwaitSettled(c))
 	}
 	must(t, c.AwaitEqual(patience))
 }
@@ -194,7 +196,7 @@ type gap struct {
 // longestGap publishes over one connection until stop is closed and a confirm has come after it.
 func longestGap(b *harness.Broker, queue string, begun chan<- error, stop <-chan struct{}) (g gap) {
 	g.node = b.Name
-	conn, err := connectAMQP(b.AMQP)
+	conn, err := client.ConnectAMQP(b.AMQP)
 	if err != nil {
 		begun <- err
 		return g
@@ -239,21 +241,21 @@ func TestAMinorityRefusesAndCatchesUp(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true})
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	alone := c.Nodes[2]
-	createTopic(t, c.Nodes[0], "events", 1)
-	produce(t, kafkaClient(t, c.Nodes[0]), oneRecord("events", 0, "old"))
-	declare(t, openChannel(t, dialAMQP(t, c.Nodes[0])), "orders", nil)
-	publishConfirmed(t, dialAMQP(t, c.Nodes[0]), "orders", "old")
+	client.CreateTopic(t, c.Nodes[0], "events", 1)
+	client.Produce(t, client.Kafka(t, c.Nodes[0]), client.Record("events", 0, "old"))
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, c.Nodes[0])), "orders", nil)
+	client.PublishConfirmed(t, client.DialAMQP(t, c.Nodes[0]), "orders", "old")
 	must(t, c.AwaitEqual(patience))
 	machine := watchStalls(t)
 
 	refuses := func(t *testing.T, cut func(), heal func()) {
-		conn := dialAMQP(t, alone)
-		ch := openChannel(t, conn)
+		conn := client.DialAMQP(t, alone)
+		ch := client.OpenChannel(t, conn)
 		must(t, ch.Confirm(false))
-		producer := kafkaClient(t, alone, kgo.RecordRetries(0), kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.AllISRAcks()))
-		produce(t, producer, oneRecord("events", 0, "before"))
+		producer := client.Kafka(t, alone, kgo.RecordRetries(0), kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.AllISRAcks()))
+		client.Produce(t, producer, client.Record("events", 0, "before"))
 		cut()
 		machine.allowance() // what was before does not count
 		began := time.Now()
@@ -268,14 +270,14 @@ func TestAMinorityRefusesAndCatchesUp(t *testing.T) {
 		if took := time.Since(began); ok || err != nil || took > time.Second+machine.allowance() {
 			t.Errorf("the next publish was answered after %v: confirmed %v, %v; it should be refused at once", took, ok, err)
 		}
-		err = producer.ProduceSync(t.Context(), oneRecord("events", 0, "never")).FirstErr()
+		err = producer.ProduceSync(t.Context(), client.Record("events", 0, "never")).FirstErr()
 		var code *kerr.Error
 		if !errors.As(err, &code) || !code.Retriable {
 			t.Errorf("producing in a minority gave %v; it should be an error that is tried again after", err)
 		}
 		t.Logf("producing gives %v", err)
 		// Where the end is, a minority does not say, but what is there it gives.
-		reader := kafkaClient(t, alone, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"events": {0: kgo.NewOffset().At(0)}}))
+		reader := client.Kafka(t, alone, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"events": {0: kgo.NewOffset().At(0)}}))
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		if rs := reader.PollRecords(ctx, 1).Records(); len(rs) != 1 || string(rs[0].Value) != "old" {
@@ -286,7 +288,7 @@ func TestAMinorityRefusesAndCatchesUp(t *testing.T) {
 		}
 		began = time.Now()
 		heal()
-		must(t, awaitSettled(c))
+		must(t, admin.AwaitSettled(c))
 		t.Logf("all was well again after %v", time.Since(began).Round(time.Millisecond))
 		must(t, c.AwaitEqual(patience))
 		if _, err := confirming(alone, "orders"); err != nil {
@@ -316,19 +318,15 @@ func TestAMinorityRefusesAndCatchesUp(t *testing.T) {
 	})
 }
 
-func oneRecord(topic string, partition int32, value string) *kgo.Record {
-	return &kgo.Record{Topic: topic, Partition: partition, Value: []byte(value)}
-}
-
 func TestMinorityStopsWithoutWaitingForItsRequeues(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "shutdown.timeout=10m"}})
-	conn := dialAMQP(t, c.Nodes[0])
-	ch := openChannel(t, conn)
-	declare(t, ch, "q", nil)
-	publishConfirmed(t, conn, "q", "held")
-	get(t, ch, "q")
+	conn := client.DialAMQP(t, c.Nodes[0])
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "q", nil)
+	client.PublishConfirmed(t, conn, "q", "held")
+	client.Get(t, ch, "q")
 	must(t, c.Nodes[1].Kill())
 	must(t, c.Nodes[2].Kill())
 	go ch.Close() // its requeue is proposed before the node has missed the others

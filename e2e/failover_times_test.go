@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -15,7 +16,7 @@ func TestFailoverTimes(t *testing.T) {
 	seed.Soak(t)
 	const rounds = 5
 	w := &chaosWorld{workload: workload{t: t}, c: harness.StartCluster(t, harness.ClusterOptions{})}
-	declare(t, openChannel(t, dialAMQP(t, w.c.Nodes[0])), "orders", nil)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, w.c.Nodes[0])), "orders", nil)
 	table := fmt.Sprintf("| failure | median of %d | longest |\n| --- | --- | --- |\n", rounds)
 	for _, row := range []struct {
 		what, kind string

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // Each feature works alone; this table says what happens where two meet. A row is a state of a
@@ -90,14 +92,14 @@ var featureOperations = map[string]func(*meeting) string{
 	"adopt": func(m *meeting) string { // the state has begun in an implicit topic; "stays" if it is one still
 		answer := m.declareAndCount()
 		must(m.t, m.b.Settle())
-		if shown, _ := runAtNode(m.t.Context(), m.b, "topic show "+m.queue); answer != "no" && strings.Contains(shown, "implicit topic") {
+		if shown, _ := admin.RunAtNode(m.t.Context(), m.b, "topic show "+m.queue); answer != "no" && strings.Contains(shown, "implicit topic") {
 			return "stays"
 		}
 		return answer
 	},
 	"count": func(m *meeting) string {
 		m.beforeReading()
-		return fmt.Sprint(ready(m.t, m.channel(), m.queue))
+		return fmt.Sprint(client.Ready(m.t, m.channel(), m.queue))
 	},
 	"priority": func(m *meeting) string { // e has a new, highest priority; the answer is the next message
 		ch := m.channel()
@@ -115,17 +117,17 @@ var featureOperations = map[string]func(*meeting) string{
 	"if-unused": func(m *meeting) string { return m.answer(m.channel().QueueDelete(m.queue, true, false, false)) },
 	"purge":     func(m *meeting) string { return m.answer(m.channel().QueuePurge(m.queue, false)) },
 	"limit": func(m *meeting) string {
-		loginSays(m.t, m.b, m.expand("policy set Q ^Q$ max-length=2"), 0)
+		admin.LoginSays(m.t, m.b, m.expand("policy set Q ^Q$ max-length=2"), 0)
 		return "ok"
 	},
 	"expires": func(m *meeting) string { // once two idle queues have expired in turn, this one was due too
-		loginSays(m.t, m.b, m.expand("policy set Q ^Q(-idle)?$ expires=1"), 0)
+		admin.LoginSays(m.t, m.b, m.expand("policy set Q ^Q(-idle)?$ expires=1"), 0)
 		for range 2 {
-			declare(m.t, m.channel(), m.queue+"-idle", nil)
+			client.Declare(m.t, m.channel(), m.queue+"-idle", nil)
 			must(m.t, m.b.Settle())
-			await(m.t, "an idle queue to expire", func() error { return checkCommand(m.t, m.b, m.expand("topic show Q-idle"), 1) })
+			await(m.t, "an idle queue to expire", func() error { return admin.CheckCommand(m.t, m.b, m.expand("topic show Q-idle"), 1) })
 		}
-		loginSays(m.t, m.b, m.expand("policy clear Q"), 0)
+		admin.LoginSays(m.t, m.b, m.expand("policy clear Q"), 0)
 		return "ok"
 	},
 	"ack-policy": func(m *meeting) string { // the answer is the message that is taken under retain, then back to delete
@@ -143,7 +145,7 @@ var featureOperations = map[string]func(*meeting) string{
 	"move-back":   func(m *meeting) string { return m.move("-from-group") },
 	"reset-group": func(m *meeting) string { return m.run("group reset Q Q -to latest") },
 	"delete-group": func(m *meeting) string {
-		_, err := kadm.NewClient(kafkaClient(m.t, m.b)).DeleteGroup(m.t.Context(), m.queue)
+		_, err := kadm.NewClient(client.Kafka(m.t, m.b)).DeleteGroup(m.t.Context(), m.queue)
 		switch {
 		case errors.Is(err, kerr.GroupIDNotFound):
 			return "none"
@@ -173,7 +175,7 @@ func TestWhereFeaturesMeet(t *testing.T) {
 			if len(cells) != len(columns) {
 				t.Fatalf("the row has %d cells for %d operations", len(cells), len(columns))
 			}
-			env, bucket := []string{httpSecretEnv}, ""
+			env, bucket := []string{admin.SecretEnv}, ""
 			if state == "remote" || state == "given-up" {
 				bucket = t.TempDir()
 				env = append(env, harness.EagerTiers(bucket)...)
@@ -185,9 +187,9 @@ func TestWhereFeaturesMeet(t *testing.T) {
 						t.Log(why)
 						return
 					}
-					m := &meeting{t: t, b: b, conn: dialAMQP(t, b), queue: fmt.Sprint("q", i), bucket: bucket, operation: operation}
+					m := &meeting{t: t, b: b, conn: client.DialAMQP(t, b), queue: fmt.Sprint("q", i), bucket: bucket, operation: operation}
 					m.beforeReading, m.end = func() {}, func() {}
-					m.send = func(body string) { publishConfirmed(t, m.conn, m.queue, body) }
+					m.send = func(body string) { client.PublishConfirmed(t, m.conn, m.queue, body) }
 					featureStates[state](m)
 					must(t, b.Settle())
 					answer := featureOperations[operation](m)
@@ -200,7 +202,7 @@ func TestWhereFeaturesMeet(t *testing.T) {
 	}
 }
 
-func (m *meeting) channel() *amqp.Channel { return openChannel(m.t, m.conn) }
+func (m *meeting) channel() *amqp.Channel { return client.OpenChannel(m.t, m.conn) }
 
 func (m *meeting) answer(n int, err error) string {
 	if e, ok := errors.AsType[*amqp.Error](err); ok && (e.Code == amqp.PreconditionFailed || e.Code == amqp.ResourceLocked) {
@@ -229,7 +231,7 @@ func (m *meeting) expireGroup() string {
 		})
 		return offsets.Lookup(name, 0)
 	}
-	old := kafkaClient(m.t, m.b, kgo.MaxVersions(kversion.V2_0_0())) // later versions have no retention time
+	old := client.Kafka(m.t, m.b, kgo.MaxVersions(kversion.V2_0_0())) // later versions have no retention time
 	commit := func(name string, offset int64) {
 		res, err := (&kmsg.OffsetCommitRequest{Group: name, Generation: -1, RetentionTimeMillis: 1, Topics: []kmsg.OffsetCommitRequestTopic{{
 			Topic: name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}},
@@ -246,7 +248,7 @@ func (m *meeting) expireGroup() string {
 	m.mustRun("topic create Q-later")
 	commit(later, 0)
 	m.startAgain(m.b.Stop)
-	c := kafkaClient(m.t, m.b)
+	c := client.Kafka(m.t, m.b)
 	await(m.t, "the expiry of another group", func() error {
 		if _, has := offsetOf(c, later); has {
 			return errors.New("it has its offset")
@@ -264,7 +266,7 @@ func (m *meeting) expand(line string) string { return strings.ReplaceAll(line, "
 
 // run runs a command line in which Q stands for the queue.
 func (m *meeting) run(line string) string {
-	out, status := runAtNode(m.t.Context(), m.b, m.expand(line))
+	out, status := admin.RunAtNode(m.t.Context(), m.b, m.expand(line))
 	must(m.t, m.b.Settle())
 	if status != 0 {
 		m.t.Log(out)
@@ -275,14 +277,14 @@ func (m *meeting) run(line string) string {
 
 func (m *meeting) mustRun(line string) {
 	m.t.Helper()
-	commandSays(m.t, m.b, m.expand(line), 0)
+	admin.CommandSays(m.t, m.b, m.expand(line), 0)
 	must(m.t, m.b.Settle())
 }
 
 // move gives up at once if the move has something to wait for, and otherwise has all the time.
 func (m *meeting) move(direction string) string {
 	line := "move Q " + direction + " Q"
-	if plan, _ := runAtNode(m.t.Context(), m.b, m.expand(line+" -dry-run")); strings.Contains(plan, "would wait") {
+	if plan, _ := admin.RunAtNode(m.t.Context(), m.b, m.expand(line+" -dry-run")); strings.Contains(plan, "would wait") {
 		line += " -timeout 10ms"
 	}
 	return m.run(line)
@@ -291,7 +293,7 @@ func (m *meeting) move(direction string) string {
 func (m *meeting) startAgain(stop func() error) string {
 	must(m.t, stop())
 	must(m.t, m.b.Start())
-	m.conn = dialAMQP(m.t, m.b)
+	m.conn = client.DialAMQP(m.t, m.b)
 	return "ok"
 }
 
@@ -338,7 +340,7 @@ func (m *meeting) rest(wanted string) string {
 	must(m.t, m.b.Settle())
 	m.send("d")
 	m.end()
-	if shown, _ := runAtNode(m.t.Context(), m.b, "topic show "+m.queue); strings.Contains(shown, "moved to group") {
+	if shown, _ := admin.RunAtNode(m.t.Context(), m.b, "topic show "+m.queue); strings.Contains(shown, "moved to group") {
 		m.mustRun("move Q -from-group Q")
 	}
 	return m.take(10)

@@ -18,6 +18,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // featureStates are the rows of featureTable. Each makes a queue that has got a, b and c.
@@ -35,20 +38,20 @@ var featureStates = map[string]func(*meeting){
 		m.make(false, false, nil)
 	},
 	"sorted": func(m *meeting) { // by its adoption: c has a priority, and z is due long after the test
-		c := kafkaClient(m.t, m.b, kgo.AllowAutoTopicCreation())
+		c := client.Kafka(m.t, m.b, kgo.AllowAutoTopicCreation())
 		for _, r := range [][3]string{{"z", "x-delay", "3600000"}, {"a", "x-priority", "0"}, {"b", "x-priority", "0"}, {"c", "x-priority", "2"}} {
-			produce(m.t, c, &kgo.Record{Topic: m.queue, Value: []byte(r[0]), Headers: []kgo.RecordHeader{{Key: r[1], Value: []byte(r[2])}}})
+			client.Produce(m.t, c, &kgo.Record{Topic: m.queue, Value: []byte(r[0]), Headers: []kgo.RecordHeader{{Key: r[1], Value: []byte(r[2])}}})
 		}
 		m.make(true, false, amqp.Table{"x-max-priority": 2})
 	},
 	"remote": func(m *meeting) { // a, b and c are in the bucket, and later messages follow them
 		m.make(true, false, nil).sendAll("abc")
-		commandSoonSays(m.t, m.b, "topic show "+m.queue, "bucket 3 records")
+		admin.CommandSoonSays(m.t, m.b, "topic show "+m.queue, "bucket 3 records")
 	},
 	"given-up": func(m *meeting) { // the message before a was in an object that the bucket has lost
 		lost := "the lost message of " + m.queue + "."
 		m.make(true, false, nil).send(lost)
-		commandSoonSays(m.t, m.b, "topic show "+m.queue, "bucket 1 record")
+		admin.CommandSoonSays(m.t, m.b, "topic show "+m.queue, "bucket 1 record")
 		m.sendAll("abc")
 		objects, err := filepath.Glob(filepath.Join(m.bucket, "*", "objects", "*"))
 		must(m.t, err)
@@ -56,7 +59,7 @@ var featureStates = map[string]func(*meeting){
 		for _, file := range objects {
 			if data, _ := os.ReadFile(file); strings.Contains(string(data), lost) {
 				must(m.t, os.Remove(file))
-				err := checkLogin(m.t, m.b, "tier give-up "+strings.TrimPrefix(file, m.bucket+"/"), 0, "deleted 1 record")
+				err := admin.CheckLogin(m.t, m.b, "tier give-up "+strings.TrimPrefix(file, m.bucket+"/"), 0, "deleted 1 record")
 				if err == nil {
 					return
 				}
@@ -78,15 +81,15 @@ var featureStates = map[string]func(*meeting){
 	"quorum": func(m *meeting) { m.make(true, false, amqp.Table{"x-queue-type": "quorum"}).sendAll("abc") },
 	"spread": func(m *meeting) { // a quorum queue that has given up its priorities for a second partition
 		m.make(true, false, amqp.Table{"x-queue-type": "quorum"}).sendAll("abc")
-		commandSays(m.t, m.b, m.expand("topic set Q -partitions 2"), 0, "ignores message priorities")
+		admin.CommandSays(m.t, m.b, m.expand("topic set Q -partitions 2"), 0, "ignores message priorities")
 	},
 	"grown": func(m *meeting) { // a quorum queue that has got a second priority
 		m.make(true, false, amqp.Table{"x-queue-type": "quorum"}).sendRanked(map[string]uint8{"a": 9})
 	},
 	"shared": func(m *meeting) { // a member of a share group reads along
 		m.make(true, false, nil)
-		member := kafkaClient(m.t, m.b, kgo.ShareGroup("beside-"+m.queue), kgo.ConsumeTopics(m.queue))
-		commandSoonSays(m.t, m.b, m.expand("group show beside-Q"), m.expand("Q 0 0 0 0"))
+		member := client.Kafka(m.t, m.b, kgo.ShareGroup("beside-"+m.queue), kgo.ConsumeTopics(m.queue))
+		admin.CommandSoonSays(m.t, m.b, m.expand("group show beside-Q"), m.expand("Q 0 0 0 0"))
 		m.sendAll("abc")
 		ctx, cancel := context.WithTimeout(m.t.Context(), patience)
 		defer cancel()
@@ -96,11 +99,11 @@ var featureStates = map[string]func(*meeting){
 		m.make(true, false, nil).bindToTransient()
 		m.send = func(body string) { publishVia(m.t, m.conn, m.queue, "", nil, 1, []string{body}) }
 		member := joinShareGroup(m.t, m.b, m.queue, m.queue)
-		commandSoonSays(m.t, m.b, m.expand("group show Q"), m.expand("Q 0 0 0 0"))
+		admin.CommandSoonSays(m.t, m.b, m.expand("group show Q"), m.expand("Q 0 0 0 0"))
 		m.sendAll("x")
 		acceptNext(m.t, member, "x")
 		member.Close()
-		commandSoonSays(m.t, m.b, "topic show "+m.queue, " 0 consumers")
+		admin.CommandSoonSays(m.t, m.b, "topic show "+m.queue, " 0 consumers")
 		m.sendAll("abc")
 	},
 	"requeued": func(m *meeting) { // a has gone to the tail, and its first record stays for an offline session
@@ -121,8 +124,8 @@ var featureStates = map[string]func(*meeting){
 	},
 	"open-record": func(m *meeting) { // b is in a transaction that commits in the end
 		m.make(true, false, nil).sendAll("a")
-		c := kafkaClient(m.t, m.b, kgo.TransactionalID(m.queue))
-		transact(m.t, c, "b", m.queue)
+		c := client.Kafka(m.t, m.b, kgo.TransactionalID(m.queue))
+		client.Transact(m.t, c, "b", m.queue)
 		m.sendAll("c")
 		m.end = func() { must(m.t, c.EndTransaction(m.t.Context(), kgo.TryCommit)) }
 	},
@@ -131,26 +134,26 @@ var featureStates = map[string]func(*meeting){
 		m.end = m.commitInTransaction(1)
 	},
 	"markers": func(m *meeting) { // the queue adopts a topic with committed and aborted transactions
-		c := kafkaClient(m.t, m.b, kgo.TransactionalID(m.queue), kgo.AllowAutoTopicCreation())
+		c := client.Kafka(m.t, m.b, kgo.TransactionalID(m.queue), kgo.AllowAutoTopicCreation())
 		for _, body := range []string{"a", "b", "aborted", "c"} {
-			transact(m.t, c, body, m.queue)
+			client.Transact(m.t, c, body, m.queue)
 			must(m.t, c.EndTransaction(m.t.Context(), body != "aborted"))
 		}
 		m.make(true, false, nil)
 	},
 	"retrying": func(m *meeting) { // a comes back long after the test
 		m.make(true, false, amqp.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000}).sendAll("abc")
-		must(m.t, get(m.t, m.channel(), m.queue).Reject(true))
-		commandSoonSays(m.t, m.b, "topic show "+m.queue, "1 waiting for a retry")
+		must(m.t, client.Get(m.t, m.channel(), m.queue).Reject(true))
+		admin.CommandSoonSays(m.t, m.b, "topic show "+m.queue, "1 waiting for a retry")
 	},
 	"redriven": func(m *meeting) { // a, b and c have come back from a dead-letter queue, so x-expires waits
-		declare(m.t, m.channel(), m.queue+"-failed", nil)
+		client.Declare(m.t, m.channel(), m.queue+"-failed", nil)
 		m.make(true, false, amqp.Table{"x-expires": 3_600_000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": m.queue + "-failed"})
 		m.sendAll("abc")
 		for ch, left := m.channel(), 3; left > 0; left-- {
-			must(m.t, get(m.t, ch, m.queue).Reject(false))
+			must(m.t, client.Get(m.t, ch, m.queue).Reject(false))
 		}
-		commandSoonSays(m.t, m.b, m.expand("topic show Q-failed"), " 3 ready")
+		admin.CommandSoonSays(m.t, m.b, m.expand("topic show Q-failed"), " 3 ready")
 		m.mustRun("queue redrive Q-failed")
 	},
 	"taken-over": func(m *meeting) { // from the group that has read z in a Kafka topic
@@ -173,7 +176,7 @@ var featureStates = map[string]func(*meeting){
 		must(m.t, m.channel().QueueBind(m.queue, m.queue+".#", "amq.topic", false, nil))
 		must(m.t, m.b.Settle())
 		m.send = func(body string) {
-			dialPaho(m.t, m.b, "other").publish(&paho.Publish{Topic: m.queue + "/x", QoS: 1, Payload: []byte(body)})
+			client.DialPaho(m.t, m.b, "other").Send(&paho.Publish{Topic: m.queue + "/x", QoS: 1, Payload: []byte(body)})
 		}
 		m.sendAll("abc")
 	},
@@ -201,9 +204,9 @@ func (m *meeting) create() {
 		return
 	}
 	ask := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &m.queue}}, AllowAutoTopicCreation: true}
-	_, err := ask.RequestWith(m.t.Context(), kafkaClient(m.t, m.b))
+	_, err := ask.RequestWith(m.t.Context(), client.Kafka(m.t, m.b))
 	must(m.t, errors.Join(err, m.b.Settle()))
-	commandSays(m.t, m.b, "topic show "+m.queue, 0, "implicit topic")
+	admin.CommandSays(m.t, m.b, "topic show "+m.queue, 0, "implicit topic")
 }
 
 // makeClaimedAhead has a consumer with a prefetch of 1 prove that it is fast, and then stall on a.
@@ -211,9 +214,9 @@ func (m *meeting) create() {
 // single node claims nothing ahead, and must give the same answers.
 func (m *meeting) makeClaimedAhead() {
 	m.make(true, false, nil)
-	publishConfirmed(m.t, m.conn, m.queue, append(numbered("fast", 24), "a", "b", "c")...)
-	conn := dialAMQP(m.t, m.b) // to another node
-	ch := openChannel(m.t, conn)
+	client.PublishConfirmed(m.t, m.conn, m.queue, append(client.Numbered("fast", 24), "a", "b", "c")...)
+	conn := client.DialAMQP(m.t, m.b) // to another node
+	ch := client.OpenChannel(m.t, conn)
 	must(m.t, errors.Join(m.b.Settle(), ch.Qos(1, 0, false)))
 	deliveries, err := ch.Consume(m.queue, "", false, false, false, false, nil)
 	must(m.t, err)
@@ -227,12 +230,12 @@ func (m *meeting) makeClaimedAhead() {
 			m.t.Fatal("the consumer gets nothing")
 		}
 	}
-	declare(m.t, ch, m.queue+"-synced", nil) // takes the acks to the disk, so that a kill undoes none
-	m.beforeReading = func() { commandSoonSays(m.t, m.b, "topic show "+m.queue, " 1 unacknowledged") }
+	client.Declare(m.t, ch, m.queue+"-synced", nil) // takes the acks to the disk, so that a kill undoes none
+	m.beforeReading = func() { admin.CommandSoonSays(m.t, m.b, "topic show "+m.queue, " 1 unacknowledged") }
 	m.end = func() {
 		conn.Close() // a restart may have ended it
 		m.beforeReading = func() {}
-		commandSoonSays(m.t, m.b, "topic show "+m.queue, " 0 unacknowledged")
+		admin.CommandSoonSays(m.t, m.b, "topic show "+m.queue, " 0 unacknowledged")
 	}
 }
 
@@ -278,7 +281,7 @@ func (m *meeting) makeImporting() {
 	}
 	send := m.send
 	m.send = func(body string) {
-		err := kafkaClient(m.t, m.b).ProduceSync(m.t.Context(), &kgo.Record{Topic: m.queue, Value: []byte(body)}).FirstErr()
+		err := client.Kafka(m.t, m.b).ProduceSync(m.t.Context(), &kgo.Record{Topic: m.queue, Value: []byte(body)}).FirstErr()
 		if err == nil {
 			m.t.Error("the topic takes a record during its import")
 		}
@@ -309,7 +312,7 @@ func (m *meeting) sendRanked(priorities map[string]uint8) {
 
 // makeChecked has a schema that takes one byte. A longer message is sent before each of the others.
 func (m *meeting) makeChecked() {
-	callAPI(m.t, m.b.HTTP, "POST schemas/subjects/"+m.queue+"-value/versions", `{"schema":"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1}"}`)
+	admin.CallAPI(m.t, m.b.HTTP, "POST schemas/subjects/"+m.queue+"-value/versions", `{"schema":"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1}"}`)
 	m.make(true, false, amqp.Table{"x-schema-validation": "payload", "x-schema-stamp": true})
 	send := m.send
 	m.send = func(body string) {
@@ -340,14 +343,14 @@ func (m *meeting) bindToTransient() {
 }
 
 func (m *meeting) producerTo(topic string, opts ...kgo.Opt) func(string) {
-	c := kafkaClient(m.t, m.b, opts...)
-	return func(body string) { produce(m.t, c, &kgo.Record{Topic: topic, Value: []byte(body)}) }
+	c := client.Kafka(m.t, m.b, opts...)
+	return func(body string) { client.Produce(m.t, c, &kgo.Record{Topic: topic, Value: []byte(body)}) }
 }
 
 // commitInTransaction commits the group's offset in a transaction, and returns what commits that.
 func (m *meeting) commitInTransaction(offset int64) (commit func()) {
 	ctx := m.t.Context()
-	c := kafkaClient(m.t, m.b, kgo.MaxVersions(kversion.V3_0_0()))
+	c := client.Kafka(m.t, m.b, kgo.MaxVersions(kversion.V3_0_0()))
 	start := kmsg.NewPtrInitProducerIDRequest()
 	start.TransactionalID, start.TransactionTimeoutMillis = &m.queue, 600_000
 	p, err := start.RequestWith(ctx, c)

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 )
 
 // fetchLoad is the records of 1 KiB that each broker holds.
@@ -29,8 +31,8 @@ func BenchmarkFetchBesideRelease(b *testing.B) {
 					took, cost := timeFetches(b, now)
 					rates, costs = append(rates, tookBefore.Seconds()/took.Seconds()), append(costs, cost.Seconds()/costBefore.Seconds())
 				}
-				reportMedian(b, rates, "of-the-rate")
-				reportMedian(b, costs, "of-the-cpu")
+				traffic.ReportMedian(b, rates, "of-the-rate")
+				traffic.ReportMedian(b, costs, "of-the-cpu")
 			})
 		}
 	}
@@ -40,14 +42,14 @@ func BenchmarkFetchBesideRelease(b *testing.B) {
 func loadedBroker(b *testing.B, binary string, batchBytes int32, partitions int) *harness.Broker {
 	env := []string{"POLYLOG_SYNC_POLICY=os", fmt.Sprint("POLYLOG_KAFKA_PARTITIONS=", partitions)}
 	broker := harness.Start(b, harness.Options{Alone: true, Binary: binary, Env: env})
-	c := kafkaClient(b, broker, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.AllowAutoTopicCreation(),
+	c := client.Kafka(b, broker, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.AllowAutoTopicCreation(),
 		kgo.ProducerBatchMaxBytes(batchBytes), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	defer c.Close()
 	records, value := make([]*kgo.Record, fetchLoad), make([]byte, 1024)
 	for i := range records {
 		records[i] = &kgo.Record{Topic: "load", Value: value}
 	}
-	produce(b, c, records...)
+	client.Produce(b, c, records...)
 	return broker
 }
 
@@ -57,7 +59,7 @@ func timeFetches(b *testing.B, broker *harness.Broker) (took, processor time.Dur
 	before, err := broker.Usage()
 	must(b, err)
 	for range 4 {
-		took += consumeLoad(b, broker, "load", fetchLoad)
+		took += traffic.TimeConsumer(b, broker, "load", fetchLoad)
 	}
 	after, err := broker.Usage()
 	must(b, err)

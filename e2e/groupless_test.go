@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -20,7 +22,7 @@ func awaitGrouplessProblem(t *testing.T, nodes []*harness.Broker, want bool) {
 	await(t, "the problem groupless", func() error {
 		var sum float64
 		for _, node := range nodes {
-			n, err := figureOf(node, `polylog_problems_by_kind{kind="groupless"}`)
+			n, err := admin.ReadMetric(node, `polylog_problems_by_kind{kind="groupless"}`)
 			if err != nil {
 				return err
 			}
@@ -36,13 +38,13 @@ func awaitGrouplessProblem(t *testing.T, nodes []*harness.Broker, want bool) {
 func TestOperatorIsWarnedOfAConsumerWithoutAGroup(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{httpSecretEnv}}).Nodes
-	conn := dialAMQP(t, nodes[0])
-	declare(t, openChannel(t, conn), "orders", amqp.Table{"x-ack-policy": "until-read"})
-	publishConfirmed(t, conn, "orders", "first")
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{admin.SecretEnv}}).Nodes
+	conn := client.DialAMQP(t, nodes[0])
+	client.Declare(t, client.OpenChannel(t, conn), "orders", amqp.Table{"x-ack-policy": "until-read"})
+	client.PublishConfirmed(t, conn, "orders", "first")
 	read := func(clientID string, options ...kgo.Opt) *kgo.Client {
 		options = append(options, kgo.ClientID(clientID), kgo.ConsumeTopics("orders"), kgo.FetchMaxWait(time.Second/4))
-		c := clusterClient(t, nodes[0], options...)
+		c := client.ClusterKafka(t, nodes[0], options...)
 		must(t, c.PollFetches(t.Context()).Err())
 		return c
 	}
@@ -52,7 +54,7 @@ func TestOperatorIsWarnedOfAConsumerWithoutAGroup(t *testing.T) {
 	read("polylog-probe")
 	job := read("polylog->old")
 	for _, b := range nodes {
-		commandSoonSays(t, b, "topic show orders", "without a group: polylog->old to keep", "set ack.policy=retain")
+		admin.CommandSoonSays(t, b, "topic show orders", "without a group: polylog->old to keep", "set ack.policy=retain")
 	}
 	awaitGrouplessProblem(t, nodes, true)
 
@@ -61,16 +63,16 @@ func TestOperatorIsWarnedOfAConsumerWithoutAGroup(t *testing.T) {
 	must(t, kadm.NewClient(job).CommitAllOffsets(t.Context(), "job", position))
 	awaitSilence := func() {
 		await(t, "the end of the warning", func() error {
-			if out, _ := runAtNode(t.Context(), nodes[0], "topic show orders"); strings.Contains(out, "warning") {
+			if out, _ := admin.RunAtNode(t.Context(), nodes[0], "topic show orders"); strings.Contains(out, "warning") {
 				return errors.New(out)
 			}
 			return nil
 		})
 	}
 	awaitSilence()
-	commandSays(t, nodes[0], "topic set orders ack.policy=delete", 0)
-	commandSoonSays(t, nodes[0], "topic show orders", "without a group: polylog->old to keep")
-	commandSays(t, nodes[0], "topic set orders ack.policy=retain", 0)
+	admin.CommandSays(t, nodes[0], "topic set orders ack.policy=delete", 0)
+	admin.CommandSoonSays(t, nodes[0], "topic show orders", "without a group: polylog->old to keep")
+	admin.CommandSays(t, nodes[0], "topic set orders ack.policy=retain", 0)
 	awaitSilence()
 	awaitGrouplessProblem(t, nodes, false)
 }

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -113,14 +114,14 @@ func TestHostileClientsHarmNobodyElse(t *testing.T) { // not beside others: it m
 	}
 	// All attackers are gone: everybody can connect again.
 	await(t, "new clients to be served", func() error {
-		conn, err := connectAMQP(b.AMQP)
+		conn, err := client.ConnectAMQP(b.AMQP)
 		if err != nil {
 			return err
 		}
 		return conn.Close()
 	})
-	publishConfirmed(t, dialAMQP(t, b), "victim", "last")
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "victim", Value: []byte("last")})
+	client.PublishConfirmed(t, client.DialAMQP(t, b), "victim", "last")
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "victim", Value: []byte("last")})
 }
 
 // bystander is a client that minds its own business.
@@ -130,8 +131,8 @@ type bystander struct {
 }
 
 func newBystander(t testing.TB, b *harness.Broker) *bystander {
-	v := &bystander{openChannel(t, dialAMQP(t, b)), kafkaClient(t, b, kgo.ProducerLinger(0))}
-	declare(t, v.ch, "victim", nil)
+	v := &bystander{client.OpenChannel(t, client.DialAMQP(t, b)), client.Kafka(t, b, kgo.ProducerLinger(0))}
+	client.Declare(t, v.ch, "victim", nil)
 	must(t, v.ch.Confirm(false))
 	return v
 }
@@ -168,31 +169,13 @@ func median(ds []time.Duration) time.Duration {
 // figure returns a figure of the broker's metrics.
 func figure(b *harness.Broker, name string) (sum float64, err error) {
 	for _, n := range b.All() {
-		v, err := figureOf(n, name)
+		v, err := admin.ReadMetric(n, name)
 		if err != nil {
 			return 0, err
 		}
 		sum += v
 	}
 	return sum, nil
-}
-
-func figureOf(b *harness.Broker, name string) (float64, error) {
-	res, err := http.Get("http://" + b.HTTP + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	defer res.Body.Close() // all of it is read
-	text, err := io.ReadAll(res.Body)
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(text)) {
-		if rest, is := strings.CutPrefix(line, name+" "); is {
-			return strconv.ParseFloat(strings.TrimSpace(rest), 64)
-		}
-	}
-	return 0, fmt.Errorf("there is no figure %s", name)
 }
 
 // mute opens a connection, says a little, and is silent for as long as the test lasts.
@@ -341,7 +324,7 @@ func dialDeaf(t testing.TB, b *harness.Broker) (*amqp.Channel, *deaf) {
 	}})
 	must(t, err)
 	t.Cleanup(func() { d.Close() })
-	return openChannel(t, conn), d
+	return client.OpenChannel(t, conn), d
 }
 
 // stop makes it read nothing any more, but for a read that waits already.
@@ -378,11 +361,11 @@ func (d *deaf) Close() error {
 // deafSubscribers subscribe to a large backlog and then read nothing: with AMQP without a prefetch
 // limit, with Kafka by asking for more and more.
 func deafSubscribers(t *testing.T, b *harness.Broker, _ *rand.Rand) {
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "backlog", nil)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "backlog", nil)
 	for range 10 {
-		publishConfirmed(t, conn, "backlog", slices.Repeat([]string{strings.Repeat("x", 16<<10)}, 800)...) // 128 MiB in all
+		client.PublishConfirmed(t, conn, "backlog", slices.Repeat([]string{strings.Repeat("x", 16<<10)}, 800)...) // 128 MiB in all
 	}
 	for i := range 60 {
 		ch, d := dialDeaf(t, b)
@@ -435,7 +418,7 @@ func allConnections(t *testing.T, b *harness.Broker, _ *rand.Rand) {
 	}
 	awaitConnections(t, b, "amqp", hostileAMQP, 40)
 	awaitConnections(t, b, "kafka", hostileKafka, 40)
-	if conn, err := connectAMQP(b.AMQP); err == nil {
+	if conn, err := client.ConnectAMQP(b.AMQP); err == nil {
 		conn.Close() // it should not be there
 		t.Error("one more client could connect")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // Streams and Connect keep their state in topics of their own, which they write in transactions and
@@ -66,7 +67,7 @@ func TestRealKafkaMovesInWithAStreamsApplication(t *testing.T) {
 			records = append(records, &kgo.Record{Topic: "words", Partition: int32(written % 2), Value: fmt.Append(nil, "word", written%distinct)})
 			written++
 		}
-		produce(t, s.client(), records...)
+		client.Produce(t, s.client(), records...)
 	}
 	// A lost state would begin at 1 again, and a lost offset would count beyond a word's share.
 	count := func(s *kafkaSide, address, state string) {

@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // These tests import over TLS from the real brokers, and kill each in the middle of it.
@@ -69,7 +71,7 @@ func TestRealKafkaMovesInOverTLSAfterItWasAway(t *testing.T) {
 	for _, r := range records {
 		r.Value = append(r.Value, strings.Repeat("x", 25_000)...)
 	}
-	produce(t, writer, records...)
+	client.Produce(t, writer, records...)
 
 	address, login := "kafka ssl://"+peer.TLSAddress, " -source-user mover -source-password-file "
 	line := address + secure + login + fileWith(t, sourcePassword)
@@ -82,7 +84,7 @@ func TestRealKafkaMovesInOverTLSAfterItWasAway(t *testing.T) {
 	}
 
 	killSourceMidway(t, b, peer, line, func() bool {
-		_, text := answerOf(&harness.Broker{HTTP: "guest:guest@" + b.HTTP}, "/api/polylog/imports/%2F")
+		_, text := admin.Get(&harness.Broker{HTTP: "guest:guest@" + b.HTTP}, "/api/polylog/imports/%2F")
 		return strings.Contains(text, "orders") && !strings.Contains(text, `"records":0`)
 	}).ends(t, 1, "at the source", "the same command goes on", "orders 1 2,000")
 	must(t, peer.Begin())
@@ -90,7 +92,7 @@ func TestRealKafkaMovesInOverTLSAfterItWasAway(t *testing.T) {
 	importSays(t, b, line+" -finish", 0, "orders 1 2,000 2,000", "2,000 finished")
 	there.wantSame(here, "orders", n)
 	must(t, b.Stop())
-	checkLog(t, b)
+	admin.CheckLog(t, b)
 }
 
 func TestRealRabbitMQMovesInOverTLSAfterItWasAway(t *testing.T) {
@@ -116,7 +118,7 @@ func TestRealRabbitMQMovesInOverTLSAfterItWasAway(t *testing.T) {
 	importSays(t, b, address+" -source-ca "+certs.CA, 1, amqps, "certificate required")
 	importSays(t, b, address+secure+" -amqp "+b.AMQP, 1, "is not the broker of")
 	killSourceMidway(t, b, peer, address+secure, func() bool {
-		status, text := answerOf(&harness.Broker{HTTP: "guest:guest@" + b.HTTP}, "/api/queues/shop/jobs?columns=messages")
+		status, text := admin.Get(&harness.Broker{HTTP: "guest:guest@" + b.HTTP}, "/api/queues/shop/jobs?columns=messages")
 		return status == 200 && !strings.Contains(text, ":0")
 	}).ends(t, 1, "'jobs' in vhost 'shop'", "the same command goes on", "shop jobs 50,000 ?")
 	must(t, peer.Begin())
@@ -136,11 +138,11 @@ func TestRealRabbitMQMovesInOverTLSAfterItWasAway(t *testing.T) {
 // wantAllInOrder takes the messages of the queue jobs, and returns how many have come twice.
 func wantAllInOrder(t *testing.T, b *harness.Broker, written int) (repeats int) {
 	ch := rabbitSide{t, b.AMQP, b.HTTP}.channel()
-	waiting, due := ready(t, ch, "jobs"), 0
+	waiting, due := client.Ready(t, ch, "jobs"), 0
 	deliveries, err := ch.Consume("jobs", "", true, false, false, false, nil)
 	must(t, err)
 	for range waiting {
-		if n, _ := strconv.Atoi(string(next(t, deliveries).Body)); n > due {
+		if n, _ := strconv.Atoi(string(client.Next(t, deliveries).Body)); n > due {
 			t.Fatalf("message %d came before message %d", n, due)
 		} else if n == due {
 			due++
@@ -156,9 +158,9 @@ func wantAllInOrder(t *testing.T, b *harness.Broker, written int) (repeats int) 
 func TestImportFromMosquittoFailsWhenTheSourceGoesAway(t *testing.T) {
 	t.Parallel()
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
-	there := dialPaho(t, source, "nothing")
+	there := client.DialPaho(t, source, "nothing")
 	for i := range 20 {
-		there.publish(&paho.Publish{Topic: fmt.Sprint("fleet/", i), Payload: make([]byte, 10_000), QoS: 1, Retain: true})
+		there.Send(&paho.Publish{Topic: fmt.Sprint("fleet/", i), Payload: make([]byte, 10_000), QoS: 1, Retain: true})
 	}
 	relay, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -175,7 +177,7 @@ func TestImportFromMosquittoFailsWhenTheSourceGoesAway(t *testing.T) {
 			}()
 		}
 	}()
-	passwords := " -passwords " + fileWith(t, mosquittoPasswords)
+	passwords := " -passwords " + fileWith(t, client.MosquittoPasswords)
 	importSays(t, b, "mosquitto "+relay.Addr().String()+passwords, 1, "reading from "+relay.Addr().String(), "the same command starts again")
 	importSays(t, b, "mosquitto "+source.MQTT+passwords, 0, "retained messages 20 20 users 2 2")
 }

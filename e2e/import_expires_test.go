@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -84,8 +85,8 @@ func TestAQueueThatOneSideUsesExpiresOnNeither(t *testing.T) {
 		}
 	}
 	forPeriods(6, func() {
-		declare(t, there, "declared-there", expiring)
-		declare(t, here, "declared-here", expiring)
+		client.Declare(t, there, "declared-there", expiring)
+		client.Declare(t, here, "declared-here", expiring)
 		poll()
 		for name, ch := range map[string]*amqp.Channel{"declared-there": here, "polled-there": here, "declared-here": there, "polled-here": there} {
 			must(t, publishNumbered(ch, name, sent, sent+1))
@@ -95,7 +96,7 @@ func TestAQueueThatOneSideUsesExpiresOnNeither(t *testing.T) {
 	if poll(); polled != 2*sent {
 		t.Errorf("the workers have polled %d of %d messages", polled, 2*sent)
 	}
-	if a, b := ready(t, here, "declared-there"), ready(t, there, "declared-here"); a != sent || b != sent {
+	if a, b := client.Ready(t, here, "declared-there"), client.Ready(t, there, "declared-here"); a != sent || b != sent {
 		t.Errorf("of %d messages, %d are left here and %d at the source", sent, a, b)
 	}
 	// Messages that cross are no use, as a publish is none on one broker.
@@ -120,11 +121,11 @@ func TestAnExpiringQueueOutlastsASideThatIsAway(t *testing.T) {
 		must(t, publishNumbered(ch, "jobs", 0, 1))
 		must(t, away.Kill())
 		forPeriods(4, func() {})
-		if n := ready(t, ch, "jobs"); n != 1 {
+		if n := client.Ready(t, ch, "jobs"); n != 1 {
 			t.Fatalf("the queue has %d messages", n)
 		}
 		must(t, away.Start())
-		forPeriods(1, func() { ready(t, ch, "jobs") })
+		forPeriods(1, func() { client.Ready(t, ch, "jobs") })
 	}
 }
 
@@ -158,8 +159,8 @@ func TestAnExpiredCopyReturnsAndADeletedOneDoesNot(t *testing.T) {
 	j.join("")()
 	there, here := j.there.channel(), j.here.channel()
 	use := func() {
-		ready(t, there, "used-there")
-		ready(t, here, "used-here")
+		client.Ready(t, there, "used-there")
+		client.Ready(t, here, "used-here")
 	}
 	forPeriods(2, use)
 	use()
@@ -172,13 +173,13 @@ func TestAnExpiredCopyReturnsAndADeletedOneDoesNot(t *testing.T) {
 	})
 	await(t, "the bindings", func() error {
 		must(t, errors.Join(publishNumbered(here, "used-there", 0, 1), publishNumbered(there, "used-here", 0, 1)))
-		if ready(t, here, "used-there") == 0 || ready(t, there, "used-here") == 0 {
+		if client.Ready(t, here, "used-there") == 0 || client.Ready(t, there, "used-here") == 0 {
 			return errors.New("they lead nowhere")
 		}
 		return nil
 	})
 
-	declare(t, there, "daily", amqp.Table{"x-expires": (24 * time.Hour).Milliseconds()})
+	client.Declare(t, there, "daily", amqp.Table{"x-expires": (24 * time.Hour).Milliseconds()})
 	j.here.awaitQueues(true, "daily")
 	forPeriods(2, func() {})
 	_, err := here.QueueDelete("daily", false, false, false)
@@ -197,9 +198,9 @@ func TestADelayQueueReleasesEachJobOnceOnEitherSide(t *testing.T) {
 	must(t, err)
 	for i, s := range []rabbitSide{j.here, j.there, j.here} {
 		ch, job := s.channel(), fmt.Sprint(i)
-		declare(t, ch, "delay", amqp.Table{"x-message-ttl": 4000, "x-expires": 8000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "jobs"})
+		client.Declare(t, ch, "delay", amqp.Table{"x-message-ttl": 4000, "x-expires": 8000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "jobs"})
 		must(t, ch.Publish("", "delay", false, false, amqp.Publishing{Body: []byte(job)}))
-		if d := next(t, worker); string(d.Body) != job {
+		if d := client.Next(t, worker); string(d.Body) != job {
 			t.Fatalf("job %s has come in place of %s", d.Body, job)
 		}
 		j.there.awaitQueues(false, "delay") // the next job finds only the copy here

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // exportOddObjects fills the vhost back with objects that RabbitMQ would refuse, and returns the
@@ -30,7 +31,7 @@ func exportOddObjects(t *testing.T, b *harness.Broker) (file string) {
 	{"vhost": "back", "source": "rpc", "destination": "history", "destination_type": "queue"},
 	{"vhost": "back", "source": "rpc", "destination": "amq.topic", "destination_type": "exchange"},
 	{"vhost": "back", "source": "amq.match", "destination": "nulls", "destination_type": "queue", "arguments": {"present": null}}]}`), 0)
-	startCommand(t, b, "user import "+fileWith(t, mosquittoPasswords)).ends(t, 0)
+	startCommand(t, b, "user import "+fileWith(t, client.MosquittoPasswords)).ends(t, 0)
 	rabbitSide{t, b.AMQP, b.HTTP}.put("vhost-limits/back/max-queues", `{"value": 1}`)
 
 	file = fileWith(t, "")

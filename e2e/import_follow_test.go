@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -106,10 +107,10 @@ func TestAFullQueueDoesNotKeepTheFollowersMemory(t *testing.T) {
 	for range n {
 		must(t, ch.Publish("", "full", false, false, amqp.Publishing{Body: make([]byte, 1<<20)}))
 	}
-	awaitReady(t, ch, "full", n)
+	client.AwaitReady(t, ch, "full", n)
 	follower := there.follow(b, "")
 	follower.soonSays(t, "at its length limit")
-	awaitReady(t, ch, "full", n-2) // one is here, and the follower holds one
+	client.AwaitReady(t, ch, "full", n-2) // one is here, and the follower holds one
 	must(t, publishNumbered(ch, "jobs", 0, 3))
 	here.wantNumbered("jobs", 0, 3, nil)
 	follower.cancel()
@@ -128,7 +129,7 @@ func followNew(t *testing.T, there rabbitSide) {
 	here, ch := rabbitSide{t, b.AMQP, b.HTTP}, there.furnish(map[string]amqp.Table{"jobs": nil, "other": nil})
 	follower := there.follow(b, "-except-queues other.*")
 	worker := there.channel()
-	declare(t, worker, "used", nil)
+	client.Declare(t, worker, "used", nil)
 	_, err := worker.Consume("used", "", false, false, false, false, nil)
 	must(t, err)
 	there.furnish(map[string]amqp.Table{"other2": nil, "used": nil, "late": {"x-queue-type": "quorum"}, "log": {"x-queue-type": "stream"}})
@@ -149,7 +150,7 @@ func followNew(t *testing.T, there rabbitSide) {
 	here.wantNumbered("used", 0, 3, nil)
 	local := here.channel()
 	await(t, "the binding", func() error {
-		if must(t, publishNumbered(local, "far", 0, 1)); ready(t, local, "late") == 0 {
+		if must(t, publishNumbered(local, "far", 0, 1)); client.Ready(t, local, "late") == 0 {
 			return errors.New("it leads nowhere")
 		}
 		return nil
@@ -169,7 +170,7 @@ func TestRealRabbitMQMovesInWithNewAndHarmfulQueues(t *testing.T) {
 	round := func(i int) {
 		for name := range numberedQueues(5, nil) {
 			must(t, publishNumbered(ch, name, i, i+1))
-			awaitReady(t, rabbitSide{t, b.AMQP, b.HTTP}.channel(), name, i+1)
+			client.AwaitReady(t, rabbitSide{t, b.AMQP, b.HTTP}.channel(), name, i+1)
 		}
 	}
 	round(0)
@@ -187,10 +188,10 @@ func TestAQueueThatIsLeftGivesItsBindingsToNoStream(t *testing.T) {
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
 	there.furnish(map[string]amqp.Table{"log": nil})
 	local := here.furnish(nil)
-	declare(t, local, "log", amqp.Table{"x-queue-type": "stream"})
+	client.Declare(t, local, "log", amqp.Table{"x-queue-type": "stream"})
 	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
 	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http, 1, "'log' is a queue at the source, but a stream")
-	if must(t, publishNumbered(local, "log", 0, 1)); ready(t, local, "log") > 0 {
+	if must(t, publishNumbered(local, "log", 0, 1)); client.Ready(t, local, "log") > 0 {
 		t.Error("the stream gets the messages of the queue that was left")
 	}
 }
@@ -202,7 +203,7 @@ func TestAGroupIsNotAnnouncedWhileItReadsAnUnchosenTopic(t *testing.T) {
 	there := newKafkaSide(t, source.Kafka)
 	for _, name := range []string{"orders", "refunds"} {
 		there.create(name, 1)
-		produce(t, there.client(), importedRecords(name, 0, 10)...)
+		client.Produce(t, there.client(), importedRecords(name, 0, 10)...)
 		there.commit("both", name, 5)
 		there.commit("only-"+name, name, 5)
 	}

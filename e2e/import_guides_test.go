@@ -16,6 +16,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // These tests give the indented lines of the three guides to a shell, with the real brokers as
@@ -85,25 +87,25 @@ func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
 	peer, b := startPeer(t, harness.LaunchKafka), harness.Start(t, harness.Options{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}})
 	// Kafka has no registry of its own, so another broker serves one.
 	registry := harness.Start(t, harness.Options{Alone: true})
-	registerSchema(t, registry, "order")
+	admin.RegisterSchema(t, registry, "order")
 	g := openGuide(t, b, "from-kafka.md", "old-1:9092", peer.Address, "old-2:9092", peer.Address,
 		"old-registry:8081", "guest:guest@"+registry.HTTP+"/api/schemas")
 	there, here, seen := newKafkaSide(t, peer.Address), newKafkaSide(t, b.Kafka), map[[2]int64]int{}
 	there.create("orders", 1)
-	produce(t, there.client(), importedRecords("orders", 0, 1000)...)
+	client.Produce(t, there.client(), importedRecords("orders", 0, 1000)...)
 	there.readAsGroup("billing", "orders", 700, seen)
 
 	g.run("orders 1 1,000 created")
 	g.run()
-	if subjects := callAPI(t, b.HTTP, "GET schemas/subjects", ""); !strings.Contains(subjects, `"order"`) {
+	if subjects := admin.CallAPI(t, b.HTTP, "GET schemas/subjects", ""); !strings.Contains(subjects, `"order"`) {
 		t.Errorf("the imported subjects are %s", subjects)
 	}
 	follower, mayMove := g.start(), g.block()
-	produce(t, there.client(), importedRecords("orders", 0, 500)...)
+	client.Produce(t, there.client(), importedRecords("orders", 0, 500)...)
 	await(t, "the group's offsets", func() error { return follower.says(mayMove...) })
 	here.readAsGroup("billing", "orders", 500, seen)
 	g.run("orders 1 1,500 1,500", "finished")
-	produce(t, here.client(), importedRecords("orders", 0, 10)...)
+	client.Produce(t, here.client(), importedRecords("orders", 0, 10)...)
 	there.wantSame(here, "orders", 1510)
 	await(t, "the group's offsets", func() error {
 		offsets, err := there.FetchOffsets(t.Context(), "billing")
@@ -116,7 +118,7 @@ func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
 		t.Errorf("the group has read %d of 1510 records, and others twice", len(seen))
 	}
 	g.run("start its producers at Kafka")
-	produce(t, there.client(), importedRecords("orders", 0, 10)...)
+	client.Produce(t, there.client(), importedRecords("orders", 0, 10)...)
 	there.wantSame(here, "orders", 1520)
 	follower.cancel()
 	follower.ends(t, 0)
@@ -152,11 +154,11 @@ func TestRealMosquittoMovesInAndBackByTheGuide(t *testing.T) {
 	g := openGuide(t, b, "from-mosquitto.md", "old:1883", peer.Address, "polylog:1883", b.MQTT, "/etc/mosquitto", etc,
 		"/var/lib/mosquitto", etc, "username admin", "username guest", "password secret", "password guest")
 	acl := filepath.Join(etc, "acl")
-	must(t, errors.Join(os.WriteFile(filepath.Join(etc, "passwd"), []byte(mosquittoPasswords), 0o600),
+	must(t, errors.Join(os.WriteFile(filepath.Join(etc, "passwd"), []byte(client.MosquittoPasswords), 0o600),
 		os.WriteFile(acl, []byte("topic readwrite #\npattern readwrite dev/%u/#\n"), 0o600)))
-	there := dialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
+	there := client.DialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
 	for i := range 30_000 {
-		there.publish(&paho.Publish{Topic: fmt.Sprint("fleet/", i%100, "/", i), Payload: make([]byte, 2000), QoS: byte(i % 2), Retain: true})
+		there.Send(&paho.Publish{Topic: fmt.Sprint("fleet/", i%100, "/", i), Payload: make([]byte, 2000), QoS: byte(i % 2), Retain: true})
 	}
 	g.start().ends(t, 1, "the import is incomplete", "max_queued_messages 0")
 
@@ -169,7 +171,7 @@ func TestRealMosquittoMovesInAndBackByTheGuide(t *testing.T) {
 	must(t, peer.Restart())
 	g.run("retained messages 30,000 30,000 rules 2 2 users 2 2")
 
-	dialPaho(t, b, "nothing").publish(&paho.Publish{
+	client.DialPaho(t, b, "nothing").Send(&paho.Publish{
 		Topic: "dev/pump/rpm", Payload: []byte("900"), QoS: 2, Retain: true, Properties: &paho.PublishProperties{ContentType: "text/plain"},
 	})
 	g.run()
@@ -180,5 +182,5 @@ func TestRealMosquittoMovesInAndBackByTheGuide(t *testing.T) {
 		<-run.status
 		return run.says("retained messages 1 0")
 	})
-	dialPaho(t, &harness.Broker{MQTT: peer.Address}, "dev/#").expect("dev/pump/rpm|900|2|text/plain|||[]|false")
+	client.DialPaho(t, &harness.Broker{MQTT: peer.Address}, "dev/#").Expect("dev/pump/rpm|900|2|text/plain|||[]|false")
 }

@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -22,6 +21,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/gateway/cli"
 )
 
@@ -178,7 +179,7 @@ func (s *kafkaSide) transact(topic string, n int, outcomes ...kgo.TransactionEnd
 	c := s.client(kgo.TransactionalID("writer of " + topic))
 	for _, outcome := range outcomes {
 		must(s.t, c.BeginTransaction())
-		produce(s.t, c, importedRecords(topic, 0, n)...)
+		client.Produce(s.t, c, importedRecords(topic, 0, n)...)
 		must(s.t, c.EndTransaction(s.t.Context(), outcome))
 	}
 }
@@ -188,14 +189,14 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 	fake, err := kfake.NewCluster(kfake.NumBrokers(2), kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("SCRAM-SHA-512", "mover", sourcePassword))
 	must(t, err)
 	t.Cleanup(fake.Close)
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
 	there := newKafkaSide(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
 	here := newKafkaSide(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
 	ctx, writer := t.Context(), there.client(kgo.ProducerBatchCompression(kgo.GzipCompression()))
 	there.create("orders", 3, "retention.ms=-1")
 	there.create("payments", 1)
 	there.create("taken", 1)
-	produce(t, writer, slices.Concat(importedRecords("orders", 0, 100), importedRecords("orders", 2, 10))...)
+	client.Produce(t, writer, slices.Concat(importedRecords("orders", 0, 100), importedRecords("orders", 2, 10))...)
 	var cut kadm.Offsets
 	cut.AddOffset("orders", 0, 40, -1) // within a batch
 	cut.AddOffset("orders", 2, 10, -1) // all
@@ -208,7 +209,7 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 	must(t, err)
 	here.create("taken", 1)
 	here.create("orders", 1) // an unused topic is taken over
-	produce(t, here.client(), importedRecords("taken", 0, 1)...)
+	client.Produce(t, here.client(), importedRecords("taken", 0, 1)...)
 
 	login := "kafka " + fake.ListenAddrs()[0] + " -source-user mover -source-password-file "
 	importSays(t, b, login+fileWith(t, "wrong"), 1, "connecting to Kafka")
@@ -218,14 +219,14 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 	importSays(t, b, line+" -topics order", 1, "no topic that matches")
 	line += " -except-topics taken"
 	importSays(t, b, line+" -dry-run", 0, "orders 3 60 created", "retention.ms=-1", `group "billing"`, "ACLs to copy: 1", "nothing has changed")
-	commandSays(t, b, "topic show payments", 1)
+	admin.CommandSays(t, b, "topic show payments", 1)
 
 	importSays(t, b, line, 0, "orders 3 110 110 60 60 takes no other", "payments 1 30 30 10 10", `"app" has ACLs and is no user here`)
 	there.wantSame(here, "orders", 60)
 	there.wantSame(here, "payments", 10)
 	here.wantCommitted("billing", "orders", 70)
 	here.wantCommitted("ledger", "payments", 30)
-	commandSays(t, b, "topic show orders", 0, "retention.ms=-1")
+	admin.CommandSays(t, b, "topic show orders", 0, "retention.ms=-1")
 	acls, err := here.DescribeACLs(ctx, kadm.NewACLs().Allow("User:app").AllowHosts().Topics("ord").ResourcePatternType(kadm.ACLPatternPrefixed).Operations(kadm.OpRead))
 	if err != nil || len(acls) != 1 || len(acls[0].Described) != 1 {
 		t.Fatalf("the ACLs are %+v (%v)", acls, err)
@@ -233,7 +234,7 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 	if err := here.client().ProduceSync(ctx, importedRecords("orders", 1, 1)...).FirstErr(); !errors.Is(err, kerr.PolicyViolation) {
 		t.Fatalf("a producer gets %v during the import", err)
 	}
-	ch := openChannel(t, dialAMQP(t, b))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 	must(t, ch.Publish("", "orders", false, false, amqp.Publishing{}))
 	if err := <-closed; !strings.Contains(err.Reason, "is being imported") {
@@ -248,7 +249,7 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 	})
 	must(t, b.Kill())
 	there.create("late", 1)
-	produce(t, writer, slices.Concat(importedRecords("orders", 1, 20), importedRecords("late", 0, 3))...)
+	client.Produce(t, writer, slices.Concat(importedRecords("orders", 1, 20), importedRecords("late", 0, 3))...)
 	must(t, b.Start())
 	there.wantSame(here, "orders", 80)
 	there.wantSame(here, "late", 3)
@@ -258,49 +259,18 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 
 	open := there.client(kgo.TransactionalID("slow"))
 	must(t, open.BeginTransaction())
-	produce(t, open, importedRecords("payments", 0, 2)...)
+	client.Produce(t, open, importedRecords("payments", 0, 2)...)
 	importSays(t, b, line+" -finish", 1, "nothing was finished: partition 0 of topic 'payments' has an open transaction")
 	must(t, open.EndTransaction(ctx, kgo.TryCommit))
 	importSays(t, b, line+" -finish", 0, "payments 1 33 33 2 12 finished")
 	own := importedRecords("payments", 0, 1)
-	if produce(t, here.client(), own...); own[0].Offset != 33 {
+	if client.Produce(t, here.client(), own...); own[0].Offset != 33 {
 		t.Fatalf("the first record after the import has offset %d", own[0].Offset)
 	}
-	produce(t, writer, importedRecords("late", 0, 1)...)
+	client.Produce(t, writer, importedRecords("late", 0, 1)...)
 	importSays(t, b, line, 0, "'late' was written at the source after its import was finished")
 	importSays(t, b, line+" -finish", 1, "left: topic 'late': it was written at the source after its import was finished")
 	importSays(t, b, "list", 0, "payments 13 true Kafka cluster")
 	must(t, b.Stop())
-	checkLog(t, b)
-}
-
-// apiImportsTopics is a step of TestOwnAPIAnswersAsDescribedOnAnyNode.
-func apiImportsTopics(_ *testing.T, a apiClient, _ *harness.Broker) {
-	const in = "POST imports/%2F/"
-	a.with(`{"name":"old","source":"s","partitions":1}`).says(200, in+"topic", `"finished":false`)
-	a.with(`[{"topic":"old","to":5000000000}]`).says(204, in+"records")
-	atOffset := string(binary.AppendUvarint(nil, 5_000_000_002))
-	a.with(`{"queue":"old","from":5000000000}`+"\n"+atOffset+"\x00\x00\x02\x00\x00\x01a").says(200, in+"messages", `"messages":1`)
-	a.with(`[{"group":"g","topic":"old","offsets":[{"offset":5000000001}]}]`).says(200, in+"offsets")
-	a.says(200, "GET imports/%2F", `"ends":[5000000003],"records":1`)
-	a.with(`{"name":"old"}`).says(200, in+"finish", `"finished":true`)
-	a.with(`{"name":"k","source":"Kafka cluster c","partitions":1}`).says(200, in+"topic")
-	a.with(`{"name":"k"}`).says(200, in+"finish")
-	a.with(`[{"topic":"k","producer":7}]`).says(204, in+"back-positions")
-	a.with(`[{"topic":"k","producer":8}]`).says(204, in+"back-positions")
-	a.says(200, "GET imports/%2F", `"back":[{"producer":7,`)
-	a.with(`{"reads":[{"topic":"k","partition":1}]}`).says(200, in+"back-records", "has no partition 1")
-	a.says(200, in+"back-groups", `"offset":5000000001`)
-	a.with(`{"name":"k"}`).says(200, in+"reopen", `"done":false`)
-	a.with(`{"name":"k"}`).says(200, in+"reopen", `"done":true`)
-	a.says(200, "GET imports/%2F/topology", `"name":"amq.topic"`)
-	a.with(`{"source":"old","items":["i"]}`).says(204, in+"agreed")
-	a.with(`{"source":"another"}`).says(400, in+"agreed", "joined with another broker")
-	a.says(200, "GET imports/%2F/agreed", `"items":["i"]`)
-	a.with(`{"kind":"rabbitmq","source":"old:15672","rows":[{"kind":"queue","name":"q","flow":"here"}]}`).says(204, in+"report")
-	a.soonSays("GET moves", `"flow":"here"`, `"late":false`)
-	a.says(204, "DELETE moves/%2F")
-	a.says(200, "GET imports/%2F/agreed", `"source":""`)
-	a.with(`[]`).says(200, in+"acls")
-	a.with(`[{"Topic":"Iw==","Payload":"YQ=="}]`).says(200, in+"retained", "is left out")
+	admin.CheckLog(t, b)
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -50,7 +52,7 @@ func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
 	here.wantNumbered("large", 0, 2, nil)
 	here.wantNumbered("full", 0, 3, nil)
 	there.wantNumbered("full", 3, 5, nil)
-	if n := ready(t, ch, "large"); n != 3 {
+	if n := client.Ready(t, ch, "large"); n != 3 {
 		t.Errorf("the source has %d messages left, want 3", n)
 	}
 }
@@ -87,7 +89,7 @@ func TestRealRabbitMQMovesInAndNamesWhatWasTakenAMomentAgo(t *testing.T) {
 	must(t, errors.Join(err, ch.Publish("", "own", false, false, amqp.Publishing{})))
 	for _, name := range []string{"classic", "quorum"} {
 		must(t, publishNumbered(ch, name, 0, 3))
-		get(t, ch, name)
+		client.Get(t, ch, name)
 	}
 	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -finish", 1,
 		"left: queue 'classic' in vhost 'shop': it has 1 unacknowledged", "left: queue 'quorum' in vhost 'shop': it has 1 unacknowledged",
@@ -120,14 +122,14 @@ func (s rabbitSide) addClosedVhost() {
 func TestAQueueDoesNotExpireWhileItIsImported(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
 	must(t, publishNumbered(there.furnish(map[string]amqp.Table{"session": nil}), "session", 0, 5))
 	here.furnish(map[string]amqp.Table{"session": {"x-expires": int32(12_000)}})
 	follower := startImport(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -follow")
-	commandSoonSays(t, b, "topic show session -vhost shop", "5 ready")
-	declare(t, here.channel(), "unused", amqp.Table{"x-expires": int32(13_000)})
-	await(t, "the expiry of a queue that was used later", func() error { return checkCommand(t, b, "topic show unused -vhost shop", 1) })
+	admin.CommandSoonSays(t, b, "topic show session -vhost shop", "5 ready")
+	client.Declare(t, here.channel(), "unused", amqp.Table{"x-expires": int32(13_000)})
+	await(t, "the expiry of a queue that was used later", func() error { return admin.CheckCommand(t, b, "topic show unused -vhost shop", 1) })
 	here.wantNumbered("session", 0, 5, nil)
 	follower.cancel()
 	follower.ends(t, 0)
@@ -136,7 +138,7 @@ func TestAQueueDoesNotExpireWhileItIsImported(t *testing.T) {
 func TestAQueueDoesNotExpireAtTheSourceWhileItWaitsForItsTurn(t *testing.T) {
 	t.Parallel()
 	sim.OrSoak(t)
-	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
 	// With few channels the queues take turns of half a second, and the last would come too late.
 	expiring, lasting := map[string]amqp.Table{}, map[string]amqp.Table{}
@@ -155,7 +157,7 @@ func TestAQueueDoesNotExpireAtTheSourceWhileItWaitsForItsTurn(t *testing.T) {
 	there.put("user-limits/mover/max-channels", `{"value": 30}`)
 	follower := startImport(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -vhosts shop -definitions=false -follow")
 	for name := range expiring {
-		awaitReady(t, local, name, 1)
+		client.AwaitReady(t, local, name, 1)
 	}
 	follower.cancel()
 	follower.ends(t, 0, "their messages can EXPIRE at the source")
@@ -167,12 +169,12 @@ func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("SCRAM-SHA-512", "mover", sourcePassword))
 	must(t, err)
 	t.Cleanup(fake.Close)
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
 	there := newKafkaSide(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
 	here := newKafkaSide(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
 	for _, name := range []string{"amq.events", "frozen", "orders"} {
 		there.create(name, 1)
-		produce(t, there.client(), importedRecords(name, 0, 100)...)
+		client.Produce(t, there.client(), importedRecords(name, 0, 100)...)
 	}
 	_, err = there.CreateACLs(t.Context(), kadm.NewACLs().Deny("User:*").Topics("frozen").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite))
 	must(t, err)
@@ -188,8 +190,8 @@ func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 		return follower.says(`group "billing" has no members at the source`, `group "both" also reads topic 'amq.events'`,
 			`group "ahead" has offset 500 in partition 0 of topic 'orders', which is beyond its end`)
 	})
-	commandSays(t, b, "topic set orders ack.policy=delete", 1, "is being imported")
-	commandSays(t, b, "move orders -to-group g", 1, "being imported")
+	admin.CommandSays(t, b, "topic set orders ack.policy=delete", 1, "is being imported")
+	admin.CommandSays(t, b, "move orders -to-group g", 1, "being imported")
 	there.commit("billing", "orders", 10)
 	await(t, "the follower", func() error { return follower.says(`group "billing" are not copied: it is further here`) })
 	follower.cancel()
@@ -231,7 +233,7 @@ func TestImportFromKafkaCopiesNoACLThatNobodyCouldDelete(t *testing.T) {
 	there := newKafkaSide(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
 	here := newKafkaSide(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
 	there.create("orders", 1)
-	produce(t, there.client(), importedRecords("orders", 0, 10)...)
+	client.Produce(t, there.client(), importedRecords("orders", 0, 10)...)
 	there.commit("billing", "orders", 7)
 	there.lockOut()
 
@@ -253,7 +255,7 @@ func TestATopicOutOfReachHoldsUpNoOtherImport(t *testing.T) {
 	there, here := newKafkaSide(t, fake.ListenAddrs()[0]), newKafkaSide(t, b.Kafka)
 	for _, name := range []string{"offline", "orders"} {
 		there.create(name, 1)
-		produce(t, there.client(), importedRecords(name, 0, 10)...)
+		client.Produce(t, there.client(), importedRecords(name, 0, 10)...)
 	}
 	topics, err := there.ListTopics(t.Context())
 	must(t, err)
@@ -272,7 +274,7 @@ func TestATopicOutOfReachHoldsUpNoOtherImport(t *testing.T) {
 
 	line := "kafka " + fake.ListenAddrs()[0] + " -acls=false -patience 1s"
 	importSays(t, b, line, 1, "left: topic 'offline'", "orders 1 10 10 10 10")
-	produce(t, there.client(), importedRecords("orders", 0, 5)...)
+	client.Produce(t, there.client(), importedRecords("orders", 0, 5)...)
 	follower := startImport(t, b, line+" -follow")
 	there.wantSame(here, "orders", 15)
 	isBack.Store(true)
@@ -331,7 +333,7 @@ func TestImportFromKafkaLeavesAGroupThatItsUserMayNotRead(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	there, here := newKafkaSide(t, fake.ListenAddrs()[0]), newKafkaSide(t, b.Kafka)
 	there.create("orders", 1)
-	produce(t, there.client(), importedRecords("orders", 0, 10)...)
+	client.Produce(t, there.client(), importedRecords("orders", 0, 10)...)
 	there.commit("billing", "orders", 7)
 	there.commit("secret", "orders", 7)
 	api := rabbitSide{t, b.AMQP, b.HTTP}

@@ -7,6 +7,7 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 func TestImportFromMosquittoCopiesRetainedMessagesAndFiles(t *testing.T) {
@@ -16,16 +17,16 @@ func TestImportFromMosquittoCopiesRetainedMessagesAndFiles(t *testing.T) {
 
 // importFromMosquitto imports n retained messages and one that has all properties.
 func importFromMosquitto(t *testing.T, address string, b *harness.Broker, n int) {
-	there := dialPaho(t, &harness.Broker{MQTT: address}, "nothing")
+	there := client.DialPaho(t, &harness.Broker{MQTT: address}, "nothing")
 	for i := range n {
-		there.publish(&paho.Publish{Topic: fmt.Sprint("fleet/", i), Payload: make([]byte, 1+i%5000), QoS: byte(i % 3), Retain: true})
+		there.Send(&paho.Publish{Topic: fmt.Sprint("fleet/", i), Payload: make([]byte, 1+i%5000), QoS: byte(i % 3), Retain: true})
 	}
-	there.publish(&paho.Publish{Topic: "dev/pump/rpm", Payload: []byte("900"), QoS: 2, Retain: true, Properties: &paho.PublishProperties{
+	there.Send(&paho.Publish{Topic: "dev/pump/rpm", Payload: []byte("900"), QoS: 2, Retain: true, Properties: &paho.PublishProperties{
 		ContentType: "text/plain", ResponseTopic: "back", CorrelationData: []byte("c"), MessageExpiry: new(uint32(3600)),
 		User: paho.UserProperties{{Key: "a", Value: "1"}, {Key: "a", Value: "2"}},
 	}})
 	line, acl := "mosquitto mqtt://"+address, fileWith(t, "pattern readwrite dev/%u/#\ntopic read #\n")
-	all := fmt.Sprintf("%s -passwords %s -acl %s", line, fileWith(t, mosquittoPasswords), acl)
+	all := fmt.Sprintf("%s -passwords %s -acl %s", line, fileWith(t, client.MosquittoPasswords), acl)
 	count := fmt.Sprint(n + 1)
 	if n >= 1000 {
 		count = count[:len(count)-3] + "," + count[len(count)-3:]
@@ -37,6 +38,6 @@ func importFromMosquitto(t *testing.T, address string, b *harness.Broker, n int)
 	importSays(t, b, all, 0, "retained messages "+count+" "+count+" rules 2 2 users 2 2")
 	must(t, b.Kill())
 	must(t, b.Start())
-	dialPaho(t, b, "dev/#").expect("dev/pump/rpm|900|2|text/plain|back|c|[{a 1} {a 2}]|true")
-	dialPaho(t, b, "fleet/1").expect("fleet/1|\x00\x00|1||||[]|false")
+	client.DialPaho(t, b, "dev/#").Expect("dev/pump/rpm|900|2|text/plain|back|c|[{a 1} {a 2}]|true")
+	client.DialPaho(t, b, "fleet/1").Expect("fleet/1|\x00\x00|1||||[]|false")
 }

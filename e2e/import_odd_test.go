@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // These tests fill the real brokers with objects that an import cannot take, or not as they are.
@@ -82,7 +83,7 @@ func TestRealRabbitMQMovesIntoAClusterWithOddObjects(t *testing.T) {
 	}
 	here.wantNumbered("held", 1, 5, nil)
 	here.wantNumbered("log", 0, 30, amqp.Table{"x-stream-offset": "first"})
-	if n := ready(t, ch, "huge"); n != 2 {
+	if n := client.Ready(t, ch, "huge"); n != 2 {
 		t.Errorf("the source has %d messages of the queue huge, want 2", n)
 	}
 	startCommand(t, nodes[0], "vhost delete shop").ends(t, 1, "protected from deletion")
@@ -112,9 +113,9 @@ func TestRealKafkaMovesIntoAClusterWithOddObjects(t *testing.T) {
 	b, there, here := nodes[1], newKafkaSide(t, peer.Address), newKafkaSide(t, nodes[2].Kafka)
 	for _, name := range []string{"amq.events", "__claims", "orders", "huge"} {
 		there.create(name, 1, "max.message.bytes=60000000")
-		produce(t, there.client(), importedRecords(name, 0, 100)...)
+		client.Produce(t, there.client(), importedRecords(name, 0, 100)...)
 	}
-	produce(t, there.client(kgo.ProducerBatchMaxBytes(50<<20), kgo.ProducerBatchCompression(kgo.NoCompression())),
+	client.Produce(t, there.client(kgo.ProducerBatchMaxBytes(50<<20), kgo.ProducerBatchCompression(kgo.NoCompression())),
 		&kgo.Record{Topic: "huge", Value: make([]byte, 40<<20)})
 	there.commit("billing", "orders", 80)
 	there.commit("shipping", "orders", 80)
@@ -145,22 +146,22 @@ func TestRealKafkaMovesIntoAClusterWithOddObjects(t *testing.T) {
 func TestRealMosquittoMovesIntoAClusterWithOddObjects(t *testing.T) {
 	peer := startPeer(t, harness.LaunchMosquitto, "max_queued_messages 0")
 	nodes := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
-	there := dialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
+	there := client.DialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
 	odd := []string{"/", "/lead", "a//b/", "amq.events/x", "__claims/x", "ü.*/ x", strings.Repeat("l", 300) + "/x"}
 	for _, name := range append(odd, "long/"+strings.Repeat("y", 5000)) {
-		there.publish(&paho.Publish{Topic: name, Payload: []byte("1"), QoS: 1, Retain: true})
+		there.Send(&paho.Publish{Topic: name, Payload: []byte("1"), QoS: 1, Retain: true})
 	}
-	there.publish(&paho.Publish{Topic: "huge", Payload: make([]byte, 70<<20), QoS: 1, Retain: true})
+	there.Send(&paho.Publish{Topic: "huge", Payload: make([]byte, 70<<20), QoS: 1, Retain: true})
 
 	acl := fileWith(t, "topic read #\nuser nobody\ntopic read x\n")
-	run := startImport(t, nodes[1], fmt.Sprintf("mosquitto %s -passwords %s -acl %s", peer.Address, fileWith(t, mosquittoPasswords), acl))
+	run := startImport(t, nodes[1], fmt.Sprintf("mosquitto %s -passwords %s -acl %s", peer.Address, fileWith(t, client.MosquittoPasswords), acl))
 	run.ends(t, 1, `left: the retained message of "long/yyy`, `left: the retained message of "huge"`, "has left 2 objects",
 		"retained messages 9 7 rules 2 2 users 2 2", `"nobody" has rules, and is not in the password file`)
 	if run.says("do not exist yet") == nil {
 		t.Errorf("the command misses users that it then imports:\n%s", &run.out)
 	}
 	for _, name := range odd {
-		if m := arrival(t, dialPaho(t, nodes[2], name).messages); m.Topic != name || !m.Retain {
+		if m := client.Arrival(t, client.DialPaho(t, nodes[2], name).Messages); m.Topic != name || !m.Retain {
 			t.Errorf("%q has come as %q", name, m.Topic)
 		}
 	}

@@ -19,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -107,10 +109,10 @@ func (s *kafkaSide) compacted(topic string) (left int) {
 	for i := range 1000 {
 		rs = append(rs, &kgo.Record{Topic: topic, Key: fmt.Append(nil, i*i%101%50), Value: fmt.Append(nil, i)})
 	}
-	produce(s.t, writer, rs...)
+	client.Produce(s.t, writer, rs...)
 	await(s.t, "Kafka's cleaner", func() error {
 		roll := &kgo.Record{Topic: topic, Key: fmt.Append(nil, time.Now().UnixNano()), Value: []byte("closes a segment")}
-		produce(s.t, writer, roll)
+		client.Produce(s.t, writer, roll)
 		c := s.client(kgo.ConsumeTopics(topic))
 		defer c.Close()
 		left = 0
@@ -136,7 +138,7 @@ func TestRealKafkaMovesIn(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(peer.Dir, "far-0", "00000000005000000000.log"), nil, 0o644))
 	there.create("far", 1)
 	far := importedRecords("far", 0, 100)
-	if produce(t, writer, far...); far[0].Offset != 5_000_000_000 {
+	if client.Produce(t, writer, far...); far[0].Offset != 5_000_000_000 {
 		t.Fatalf("the source begins at offset %d", far[0].Offset)
 	}
 	there.create("payments", 1)
@@ -166,7 +168,7 @@ func TestRealKafkaMovesIn(t *testing.T) {
 		there.wantSame(here, topic, n)
 	}
 	must(t, b.Stop())
-	checkLog(t, b)
+	admin.CheckLog(t, b)
 	t.Logf("%d records under load, %d left of the compacted topic", written, left)
 }
 
@@ -200,7 +202,7 @@ func TestRealRabbitMQMovesIn(t *testing.T) {
 func TestRealMosquittoMovesInUnderKills(t *testing.T) {
 	peer, b := startPeer(t, harness.LaunchMosquitto, "max_queued_messages 0"), harness.Start(t, harness.Options{})
 	const before, perRound = 40_000, 20
-	there := dialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
+	there := client.DialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
 	payload := func(i int) []byte { return fmt.Appendf(nil, "%02000d", i) }
 	write := func(from, to int) (err error) {
 		for i := from; i < to && err == nil; i++ {
@@ -214,7 +216,7 @@ func TestRealMosquittoMovesInUnderKills(t *testing.T) {
 		var page struct {
 			Total int `json:"total_count"`
 		}
-		must(t, json.Unmarshal([]byte(callAPI(t, b.HTTP, "GET polylog/retained/%2F?page=1&page_size=1", ``)), &page))
+		must(t, json.Unmarshal([]byte(admin.CallAPI(t, b.HTTP, "GET polylog/retained/%2F?page=1&page_size=1", ``)), &page))
 		return page.Total
 	}
 	// awaitMore lets the next kill fall into the copy.
@@ -227,7 +229,7 @@ func TestRealMosquittoMovesInUnderKills(t *testing.T) {
 			return nil
 		})
 	}
-	line := "mosquitto " + peer.Address + " -passwords " + fileWith(t, mosquittoPasswords)
+	line := "mosquitto " + peer.Address + " -passwords " + fileWith(t, client.MosquittoPasswords)
 	kill := spawnImport(t, b, line)
 	awaitMore()
 	must(t, errors.Join(b.Kill(), b.Start()))
@@ -242,10 +244,10 @@ func TestRealMosquittoMovesInUnderKills(t *testing.T) {
 	importSays(t, b, line, 0, "users 2 2")
 	must(t, errors.Join(b.Kill(), b.Start()))
 
-	here, seen := dialPaho(t, b, "nothing"), map[string]bool{}
+	here, seen := client.DialPaho(t, b, "nothing"), map[string]bool{}
 	go here.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "fleet/#", QoS: 2}}}) // the messages tell
 	for range written {
-		m := arrival(t, here.messages)
+		m := client.Arrival(t, here.Messages)
 		i, err := strconv.Atoi(strings.TrimPrefix(m.Topic, "fleet/"))
 		if err != nil || seen[m.Topic] || m.QoS != 1 || !m.Retain || !bytes.Equal(m.Payload, payload(i)) {
 			t.Fatalf("%s has come twice or changed", m.Topic)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -28,7 +29,7 @@ func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
 		"later": {"x-queue-type": "quorum", "x-delayed-retry-type": "all", "x-delayed-retry-min": int32(3_600_000)},
 	})
 	must(t, publishNumbered(ch, "later", 0, 1))
-	must(t, get(t, ch, "later").Reject(true))
+	must(t, client.Get(t, ch, "later").Reject(true))
 	await(t, "the retry", func() error {
 		show := startCommand(t, source, "topic show -vhost shop later")
 		<-show.status
@@ -36,8 +37,8 @@ func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
 	})
 	startCommand(t, source, "topic create -vhost shop sales").ends(t, 0)
 	startCommand(t, source, "topic create clicks").ends(t, 0)
-	declare(t, openChannel(t, dialAMQP(t, source)), "jobs", nil)
-	dialPaho(t, source, "nothing").publish(&paho.Publish{Topic: "dev/pump", Payload: []byte("on"), QoS: 1, Retain: true})
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, source)), "jobs", nil)
+	client.DialPaho(t, source, "nothing").Send(&paho.Publish{Topic: "dev/pump", Payload: []byte("on"), QoS: 1, Retain: true})
 
 	for kind, c := range map[string]struct {
 		arguments string
@@ -69,15 +70,15 @@ func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
 	sim.Test(t)
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
 	rabbitSide{t, source.AMQP, source.HTTP}.furnish(nil)
-	ch := openChannel(t, dialAMQP(t, source))
-	declare(t, ch, "jobs", nil)
-	declare(t, ch, "fine", nil)
-	declare(t, ch, "log", amqp.Table{"x-queue-type": "stream"})
-	createTopic(t, source, "clicks", 1)
-	producer, others := kafkaClient(t, source, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute)), kafkaClient(t, source)
-	transact(t, producer, "aborted", "jobs", "log", "clicks")
+	ch := client.OpenChannel(t, client.DialAMQP(t, source))
+	client.Declare(t, ch, "jobs", nil)
+	client.Declare(t, ch, "fine", nil)
+	client.Declare(t, ch, "log", amqp.Table{"x-queue-type": "stream"})
+	client.CreateTopic(t, source, "clicks", 1)
+	producer, others := client.Kafka(t, source, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute)), client.Kafka(t, source)
+	client.Transact(t, producer, "aborted", "jobs", "log", "clicks")
 	for _, name := range []string{"jobs", "fine", "log", "clicks"} {
-		produce(t, others, &kgo.Record{Topic: name, Value: []byte("behind")})
+		client.Produce(t, others, &kgo.Record{Topic: name, Value: []byte("behind")})
 	}
 
 	const heldUp = " in vhost '/': an open Kafka transaction has held up its messages"
@@ -89,10 +90,10 @@ func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
 
 	must(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
 	for _, name := range []string{"jobs", "log"} {
-		expectCommitted(t, source, name, "behind")
+		client.ExpectCommitted(t, source, name, "behind")
 	}
 	importSays(t, b, line+" -finish", 0, "/ jobs 1 0 1 0 1 queue", "stream, finished")
-	expectCommitted(t, b, "log", "behind")
+	client.ExpectCommitted(t, b, "log", "behind")
 }
 
 func TestImportDoesNotFinishAStreamThatWasWrittenAfterItsCopy(t *testing.T) {
@@ -100,19 +101,19 @@ func TestImportDoesNotFinishAStreamThatWasWrittenAfterItsCopy(t *testing.T) {
 	sim.Test(t)
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
 	rabbitSide{t, source.AMQP, source.HTTP}.furnish(nil)
-	there, here := openChannel(t, dialAMQP(t, source)), openChannel(t, dialAMQP(t, b))
-	declare(t, there, "log", amqp.Table{"x-queue-type": "stream"})
-	declare(t, here, "log", amqp.Table{"x-queue-type": "stream"})
+	there, here := client.OpenChannel(t, client.DialAMQP(t, source)), client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, there, "log", amqp.Table{"x-queue-type": "stream"})
+	client.Declare(t, here, "log", amqp.Table{"x-queue-type": "stream"})
 	// The command cannot get to its end while this queue is full.
-	declare(t, there, "slow", nil)
-	declare(t, here, "slow", amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
-	writer := kafkaClient(t, source)
-	produce(t, writer, &kgo.Record{Topic: "log", Value: []byte("early")}, &kgo.Record{Topic: "slow"})
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "slow"})
+	client.Declare(t, there, "slow", nil)
+	client.Declare(t, here, "slow", amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
+	writer := client.Kafka(t, source)
+	client.Produce(t, writer, &kgo.Record{Topic: "log", Value: []byte("early")}, &kgo.Record{Topic: "slow"})
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "slow"})
 
 	line := "rabbitmq http://mover:" + sourcePassword + "@" + source.HTTP + " -vhosts / -definitions=false -patience 5m"
 	run := startImport(t, b, line+" -finish")
-	awaitAppended(t, b, "log", 1)
+	client.AwaitAppended(t, b, "log", 1)
 	await(t, "the end of the copy", func() error {
 		q, err := there.QueueDeclarePassive("log", true, false, false, false, nil)
 		if err == nil && q.Consumers > 0 {
@@ -120,22 +121,22 @@ func TestImportDoesNotFinishAStreamThatWasWrittenAfterItsCopy(t *testing.T) {
 		}
 		return err
 	})
-	producer := kafkaClient(t, source, kgo.TransactionalID("short"))
-	transact(t, producer, "late", "log")
+	producer := client.Kafka(t, source, kgo.TransactionalID("short"))
+	client.Transact(t, producer, "late", "log")
 	must(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
-	expectCommitted(t, source, "log", "early", "late")
-	must(t, get(t, here, "slow").Ack(false))
+	client.ExpectCommitted(t, source, "log", "early", "late")
+	must(t, client.Get(t, here, "slow").Ack(false))
 	run.ends(t, 1, "nothing was finished: 'log' in vhost '/' still gets messages")
 
 	// Neither a transaction's marker nor an aborted message counts as a write.
-	transact(t, producer, "aborted", "log")
+	client.Transact(t, producer, "aborted", "log")
 	must(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
-	expectCommitted(t, source, "log", "early", "late")
+	client.ExpectCommitted(t, source, "log", "early", "late")
 	importSays(t, b, line+" -finish", 0, "stream, finished")
 	importSays(t, b, line+" -finish", 0, "stream, finished")
-	expectCommitted(t, b, "log", "early", "late")
+	client.ExpectCommitted(t, b, "log", "early", "late")
 
-	produce(t, writer, &kgo.Record{Topic: "log", Value: []byte("too late")})
+	client.Produce(t, writer, &kgo.Record{Topic: "log", Value: []byte("too late")})
 	const written = "was written at the source after its import was finished"
 	importSays(t, b, line, 0, "warning: 'log' in vhost '/' "+written)
 	importSays(t, b, line+" -finish", 1, "left: stream 'log' in vhost '/': it "+written)

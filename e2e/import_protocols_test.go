@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // A source loses a part of a message when it gives it to a reader of another protocol than its
@@ -69,7 +70,7 @@ func (s rabbitSide) publishMixed(ch *amqp.Channel, queue string, n int) {
 func (s rabbitSide) wantMessage(queue string, i int, by10 bool) {
 	s.t.Helper()
 	if !by10 {
-		d := get(s.t, s.channel(), queue)
+		d := client.Get(s.t, s.channel(), queue)
 		if string(d.Body) != strconv.Itoa(i) || !reflect.DeepEqual(d.Headers, headersOf091(i)) {
 			s.t.Fatalf("message %d of %s is %q with the headers %v", i, queue, d.Body, d.Headers)
 		}
@@ -115,17 +116,17 @@ func importMixed(t *testing.T, there rabbitSide, b *harness.Broker, flags string
 	must(t, publishNumbered(ch, "touchy", 0, 2))
 	// A consumer has had the first messages of one queue before.
 	other := there.channel()
-	get(t, other, "again")
-	get(t, other, "again")
+	client.Get(t, other, "again")
+	client.Get(t, other, "again")
 	must(t, other.Close())
-	awaitReady(t, ch, "again", n)
+	client.AwaitReady(t, ch, "again", n)
 	// The first two of these survive just one more return.
 	there.publishMixed(ch, "tired", 5)
 	other = there.channel()
-	get(t, other, "tired")
-	get(t, other, "tired")
+	client.Get(t, other, "tired")
+	client.Get(t, other, "tired")
 	must(t, other.Close())
-	awaitReady(t, ch, "tired", 5)
+	client.AwaitReady(t, ch, "tired", 5)
 
 	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http + " -vhosts shop"
 	importSays(t, b, line+flags, 1, "shop jobs 15 0 15 0 15", "shop safe 15 0 15 0 15", "shop again 15 0 15 2 15",
@@ -158,9 +159,9 @@ func TestAnImportLosesNothingWhenAQueueShifts(t *testing.T) {
 	run := startImport(t, b, fmt.Sprintf("rabbitmq http://mover:%s@%s -vhosts shop -definitions=false -read-by both -patience 5m", sourcePassword, there.http))
 	for queue, shift := range shifts {
 		await(t, "the wait for room", func() error { return run.says("'" + queue + "' in vhost 'shop': the queue is at its length limit") })
-		awaitReady(t, ch, queue, n-2)
+		client.AwaitReady(t, ch, queue, n-2)
 		for range shift {
-			must(t, get(t, ch, queue).Ack(false))
+			must(t, client.Get(t, ch, queue).Ack(false))
 		}
 		_, err := local.QueuePurge(queue, false)
 		must(t, err)
@@ -186,7 +187,7 @@ func (s rabbitSide) publishAlike(ch *amqp.Channel, queue, kinds string) {
 		} else {
 			must(s.t, ch.Publish("", queue, false, false, amqp.Publishing{Body: []byte("0"), Priority: 1, Headers: headersOf091(0)}))
 		}
-		awaitReady(s.t, ch, queue, i+1)
+		client.AwaitReady(s.t, ch, queue, i+1)
 	}
 }
 
@@ -203,9 +204,9 @@ func TestAnImportWarnsWhenAMessageCanPassForAnother(t *testing.T) {
 	// The import holds the first message while another consumer takes two. Then the last one comes in
 	// the place of the third.
 	await(t, "the wait for room", func() error { return run.says("the queue is at its length limit") })
-	awaitReady(t, ch, "alike", 4)
+	client.AwaitReady(t, ch, "alike", 4)
 	for range 2 {
-		must(t, get(t, ch, "alike").Ack(false))
+		must(t, client.Get(t, ch, "alike").Ack(false))
 	}
 	_, err := local.QueuePurge("alike", false)
 	must(t, err)
@@ -236,9 +237,9 @@ func importOvertaken(t *testing.T, there rabbitSide, b *harness.Broker) {
 		await(t, "the wait for room", func() error { return run.says("'" + queue + "' in vhost 'shop': the queue is at its length limit") })
 		there.send10(queue, 9)
 		for range fillers {
-			must(t, get(t, local, queue).Ack(false))
+			must(t, client.Get(t, local, queue).Ack(false))
 		}
-		awaitReady(t, local, queue, len(kinds[queue])+1)
+		client.AwaitReady(t, local, queue, len(kinds[queue])+1)
 	}
 	run.cancel()
 	run.ends(t, 0, "shop second 3 0 4 0 4", "shop third 5 0 6 0 6")
@@ -264,9 +265,9 @@ func TestRealRabbitMQMovesInByBothProtocols(t *testing.T) {
 	there.publishMixed(ch, "log", 3)
 	must(t, publishNumbered(ch, "worn", 0, 1))
 	for range 2 {
-		must(t, get(t, ch, "worn").Reject(true))
+		must(t, client.Get(t, ch, "worn").Reject(true))
 	}
-	awaitReady(t, ch, "worn", 1)
+	client.AwaitReady(t, ch, "worn", 1)
 	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http + " -vhosts shop -finish"
 	importSays(t, b, line, 1, "3 stream, finished", "shop worn 1 0 1 1 1", "shop safe 7 6 1 0 1",
 		"left: a part of a message of queue 'worn'", "left: queue 'safe'", "such as a decimal header", "has left 2 objects")
@@ -274,7 +275,7 @@ func TestRealRabbitMQMovesInByBothProtocols(t *testing.T) {
 	for _, queue := range []string{"jobs", "safe"} {
 		local := here.channel()
 		for i, want := range []string{"0", "1", "2", "", "3", "4", "5"} {
-			if d := get(t, local, queue); string(d.Body) != want || i == 3 && d.Headers["price"] != price["price"] {
+			if d := client.Get(t, local, queue); string(d.Body) != want || i == 3 && d.Headers["price"] != price["price"] {
 				t.Fatalf("message %d of %s is %q with the headers %v", i, queue, d.Body, d.Headers)
 			}
 		}
@@ -326,7 +327,7 @@ func followMany(t *testing.T, there, here rabbitSide, b *harness.Broker) {
 			must(t, publishNumbered(ch, fmt.Sprint("q", i), round, round+1))
 		}
 		for i := range 20 {
-			awaitReady(t, local, fmt.Sprint("q", i), round+1)
+			client.AwaitReady(t, local, fmt.Sprint("q", i), round+1)
 		}
 	}
 	_, err := ch.QueueDeclare("late", true, true, false, false, nil) // no follower takes up an auto-delete queue
@@ -335,8 +336,8 @@ func followMany(t *testing.T, there, here rabbitSide, b *harness.Broker) {
 	follower.cancel()
 	follower.ends(t, 1, "left: queue 'late' in vhost 'shop'", "has left 1 object")
 	for name := range full {
-		awaitReady(t, local, name, 1)
-		awaitReady(t, ch, name, 1)
+		client.AwaitReady(t, local, name, 1)
+		client.AwaitReady(t, ch, name, 1)
 	}
 }
 
@@ -350,15 +351,15 @@ func TestAnImportAccountsForMessagesThatItDoesNotGet(t *testing.T) {
 	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
 	_, err := ch.QueueDeclare("brief", true, true, false, false, nil)
 	must(t, errors.Join(err, ch.Publish("", "brief", false, false, amqp.Publishing{}), publishNumbered(ch, "purged", 0, 3), publishNumbered(local, "purged", 0, 1)))
-	awaitReady(t, ch, "brief", 1)
+	client.AwaitReady(t, ch, "brief", 1)
 
 	run := startImport(t, b, fmt.Sprintf("rabbitmq http://mover:%s@%s -vhosts shop -patience %v", sourcePassword, there.http, 5*time.Minute))
 	await(t, "the wait for room", func() error { return run.says("at its length limit") })
-	awaitReady(t, local, "short", 3)
+	client.AwaitReady(t, local, "short", 3)
 	_, err = local.QueuePurge("short", false)
 	must(t, err)
 	_, err = ch.QueuePurge("purged", false)
-	must(t, errors.Join(err, get(t, local, "purged").Ack(false)))
+	must(t, errors.Join(err, client.Get(t, local, "purged").Ack(false)))
 	run.ends(t, 1, "left: queue 'purged' in vhost 'shop': 3 of its 3 messages are neither here nor at the source",
 		"left: queue 'brief' in vhost 'shop': its 1 messages stay at the source",
 		"left: some messages of queue 'short' in vhost 'shop': 3 were taken and 0 are here", "has left 3 objects")

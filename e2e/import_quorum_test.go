@@ -2,13 +2,13 @@ package e2e
 
 import (
 	"errors"
-	"fmt"
 	"strconv"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // RabbitMQ counts each return to a quorum queue, and drops a message that is over the delivery
@@ -23,30 +23,19 @@ func quorumWithLimit(limit int32) amqp.Table {
 func (s rabbitSide) wantNeverDelivered(queue string, from, to int) {
 	s.t.Helper()
 	ch := s.channel()
-	if n := ready(s.t, ch, queue); n != to-from {
+	if n := client.Ready(s.t, ch, queue); n != to-from {
 		s.t.Fatalf("%s has %d messages, want %d", queue, n, to-from)
 	}
 	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
 	must(s.t, err)
 	for i := from; i < to; i++ {
-		d := next(s.t, deliveries)
+		d := client.Next(s.t, deliveries)
 		if string(d.Body) != strconv.Itoa(i) || d.Redelivered {
 			s.t.Fatalf("message %d of %s is %q, redelivered: %t", i, queue, d.Body, d.Redelivered)
 		}
 		must(s.t, d.Ack(false))
 	}
 	must(s.t, ch.Close())
-}
-
-// awaitReady waits until a queue has so many ready messages.
-func awaitReady(t *testing.T, ch *amqp.Channel, queue string, want int) {
-	t.Helper()
-	await(t, "the length of "+queue, func() error {
-		if n := ready(t, ch, queue); n != want {
-			return fmt.Errorf("it is %d, want %d", n, want)
-		}
-		return nil
-	})
 }
 
 func TestAnImportReturnsNothingToAQuorumQueue(t *testing.T) {
@@ -78,17 +67,17 @@ func importReturnsNothing(t *testing.T, there rabbitSide) {
 	// Ctrl-C ends the wait for room, and then -patience does.
 	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http + " -definitions=false -read-by 0-9-1"
 	follower := startImport(t, b, line+" -follow")
-	awaitReady(t, local, "large", 6)
-	awaitReady(t, local, "full", 3)
-	awaitReady(t, local, "long", 2500)
+	client.AwaitReady(t, local, "large", 6)
+	client.AwaitReady(t, local, "full", 3)
+	client.AwaitReady(t, local, "long", 2500)
 	await(t, "the follower", func() error { return follower.says("'heavy' in vhost 'shop': the queue is at its length limit") })
 	follower.cancel()
 	follower.ends(t, 0, "'large' in vhost 'shop' has a message over amqp.message_max", "'full' in vhost 'shop' has a delivery limit of 0")
-	heavy := ready(t, local, "heavy")
+	heavy := client.Ready(t, local, "heavy")
 	for range 2 {
 		importSays(t, b, line+" -patience 0s", 1, "has left 3 objects", "left: queue 'full' in vhost 'shop': the queue is at its length limit here")
 	}
-	awaitReady(t, local, "heavy", heavy)
+	client.AwaitReady(t, local, "heavy", heavy)
 	there.wantNeverDelivered("heavy", heavy-1, 300)
 	there.wantNeverDelivered("long", 2500, 3000)
 	here.wantNumbered("long", 0, 2500, nil)
@@ -102,7 +91,7 @@ func importReturnsNothing(t *testing.T, there rabbitSide) {
 	here.wantNumbered("full", 0, 9, nil)
 	follower.cancel()
 	follower.ends(t, 0)
-	there.wantNeverDelivered("full", 20-ready(t, ch, "full"), 20)
+	there.wantNeverDelivered("full", 20-client.Ready(t, ch, "full"), 20)
 }
 
 // A message that is held when the command dies goes back. That must cost at most one of a queue.
@@ -117,10 +106,10 @@ func TestRealRabbitMQMovesInAtTheDeliveryLimitUnderKills(t *testing.T) {
 	must(t, errors.Join(publishNumbered(ch, "zero", 0, n), publishNumbered(ch, "one", 0, n)))
 	line += " -definitions=false -read-by 0-9-1"
 	for range kills {
-		before := ready(t, ch, "zero")
+		before := client.Ready(t, ch, "zero")
 		kill := spawnImport(t, b, line)
 		await(t, "the import", func() error {
-			if ready(t, ch, "zero") > before-3 {
+			if client.Ready(t, ch, "zero") > before-3 {
 				return errors.New("it has not begun")
 			}
 			return nil
@@ -137,11 +126,11 @@ func TestRealRabbitMQMovesInAtTheDeliveryLimitUnderKills(t *testing.T) {
 	}
 	local := rabbitSide{t, b.AMQP, b.HTTP}.channel()
 	for _, queue := range []string{"zero", "one"} {
-		count, seen := ready(t, local, queue), map[string]bool{}
+		count, seen := client.Ready(t, local, queue), map[string]bool{}
 		deliveries, err := local.Consume(queue, "", true, false, false, false, nil)
 		must(t, err)
 		for range count {
-			seen[string(next(t, deliveries).Body)] = true
+			seen[string(client.Next(t, deliveries).Body)] = true
 		}
 		if t.Logf("%s has %d of %d messages", queue, len(seen), n); len(seen) < n-kills {
 			t.Errorf("%d kills have cost more than one message each", kills)

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // rabbitSide is a broker that speaks AMQP and serves the management API, seen in its vhost shop.
@@ -44,7 +45,7 @@ func (s rabbitSide) furnish(queues map[string]amqp.Table) *amqp.Channel {
 	ch := s.channel()
 	must(s.t, ch.ExchangeDeclare("events", "topic", true, false, false, false, nil))
 	for name, arguments := range queues {
-		declare(s.t, ch, name, arguments)
+		client.Declare(s.t, ch, name, arguments)
 		must(s.t, ch.QueueBind(name, name+".#", "events", false, nil))
 	}
 	return ch
@@ -55,7 +56,7 @@ func (s rabbitSide) channel() *amqp.Channel {
 	conn, err := amqp.Dial("amqp://mover:" + sourcePassword + "@" + s.amqp + "/shop")
 	must(s.t, err)
 	s.t.Cleanup(func() { conn.Close() })
-	ch := openChannel(s.t, conn)
+	ch := client.OpenChannel(s.t, conn)
 	must(s.t, ch.Confirm(false))
 	must(s.t, ch.Qos(1000, 0, false))
 	return ch
@@ -87,7 +88,7 @@ func (s rabbitSide) wantNumbered(queue string, from, to int, arguments amqp.Tabl
 	deliveries, err := ch.Consume(queue, "", false, false, false, false, arguments)
 	must(s.t, err)
 	for i := from; i < to; i++ {
-		d, want := next(s.t, deliveries), numberedMessage(i)
+		d, want := client.Next(s.t, deliveries), numberedMessage(i)
 		if arguments != nil {
 			want.Headers["x-stream-offset"] = int64(i)
 		}
@@ -153,5 +154,5 @@ func importFromRabbitMQ(t *testing.T, there rabbitSide, b *harness.Broker) {
 	must(t, publishNumbered(here.channel(), "log", 41, 42))
 	here.wantNumbered("log", 39, 42, amqp.Table{"x-stream-offset": int64(39)})
 	there.wantNumbered("log", 0, 41, amqp.Table{"x-stream-offset": "first"})
-	ready(t, ch, "brief") // it still exists
+	client.Ready(t, ch, "brief") // it still exists
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 const onlyHere = " are here and not at the source, and STAY; if they were removed there, delete them here: "
@@ -56,23 +57,23 @@ func TestARepeatedImportFromKafkaFollowsStartsAndSettings(t *testing.T) {
 func TestARepeatedImportFromMosquittoNamesWhatIsGoneAndSparesWhatIsNewer(t *testing.T) {
 	t.Parallel()
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
-	there := dialPaho(t, source, "nothing")
+	there := client.DialPaho(t, source, "nothing")
 	for _, name := range []string{"dev/lost", "dev/moved", "dev/same", "dev/changed"} {
-		there.publish(&paho.Publish{Topic: name, Payload: []byte("old"), QoS: 1, Retain: true})
+		there.Send(&paho.Publish{Topic: name, Payload: []byte("old"), QoS: 1, Retain: true})
 	}
 	line := "mosquitto mqtt://" + source.MQTT + " -passwords "
-	importSays(t, b, line+fileWith(t, mosquittoPasswords), 0)
+	importSays(t, b, line+fileWith(t, client.MosquittoPasswords), 0)
 
-	there.publish(&paho.Publish{Topic: "dev/lost", QoS: 1, Retain: true})
-	there.publish(&paho.Publish{Topic: "dev/changed", Payload: []byte("new"), QoS: 1, Retain: true})
-	here := dialPaho(t, b, "nothing")
-	here.publish(&paho.Publish{Topic: "dev/moved", Payload: []byte("new"), QoS: 1, Retain: true})
-	here.publish(&paho.Publish{Topic: "dev/same", Payload: []byte("old"), QoS: 1, Retain: true})
-	pump, _, _ := strings.Cut(mosquittoPasswords, "\n")
+	there.Send(&paho.Publish{Topic: "dev/lost", QoS: 1, Retain: true})
+	there.Send(&paho.Publish{Topic: "dev/changed", Payload: []byte("new"), QoS: 1, Retain: true})
+	here := client.DialPaho(t, b, "nothing")
+	here.Send(&paho.Publish{Topic: "dev/moved", Payload: []byte("new"), QoS: 1, Retain: true})
+	here.Send(&paho.Publish{Topic: "dev/same", Payload: []byte("old"), QoS: 1, Retain: true})
+	pump, _, _ := strings.Cut(client.MosquittoPasswords, "\n")
 	importSays(t, b, line+fileWith(t, pump), 1, "users"+onlyHere+`"panel"`, "retained messages"+onlyHere+`"dev/lost"`,
 		`left: the retained message of "dev/moved": a client has published another one here`, "has left 1 object")
 	for _, name := range []string{"dev/moved", "dev/changed"} {
-		if m := arrival(t, dialPaho(t, b, name).messages); string(m.Payload) != "new" {
+		if m := client.Arrival(t, client.DialPaho(t, b, name).Messages); string(m.Payload) != "new" {
 			t.Errorf("%s has %q", name, m.Payload)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // These tests compare the rates of polylog import, and of the source's own tool on the same
@@ -95,7 +96,7 @@ func TestImportSpeedBesideMirrorMaker(t *testing.T) {
 			rs[i] = &kgo.Record{Topic: "load", Partition: int32(i % 4), Value: make([]byte, speedBytes)}
 			rand.Read(rs[i].Value)
 		}
-		produce(t, writer, rs...)
+		client.Produce(t, writer, rs...)
 	}
 	count := func(topic string) (sum int64) {
 		ends, _ := here.ListEndOffsets(t.Context()) // of all topics, since this one may not exist yet
@@ -142,10 +143,10 @@ func TestImportSpeedBesideTheShovel(t *testing.T) {
 	}
 	ours := importRate(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -queues first -read-by 0-9-1", n)
 	ch = rabbitSide{t, b.AMQP, b.HTTP}.channel()
-	if int64(ready(t, ch, "first")) != n {
+	if int64(client.Ready(t, ch, "first")) != n {
 		t.Fatal("the import has not brought all messages")
 	}
 	there.put("parameters/shovel/shop/out", fmt.Sprintf(
 		`{"value":{"src-uri":"amqp:///shop","src-queue":"second","dest-uri":"amqp://mover:%s@%s/shop","dest-queue":"second"}}`, sourcePassword, b.AMQP))
-	wantFaster(t, ours, "the shovel", n, func() int64 { return int64(ready(t, ch, "second")) })
+	wantFaster(t, ours, "the shovel", n, func() int64 { return int64(client.Ready(t, ch, "second")) })
 }

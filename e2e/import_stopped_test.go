@@ -7,6 +7,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -17,7 +18,7 @@ func TestAMoveWithoutItsCommandIsAProblem(t *testing.T) {
 	awaitProblems := func(want float64) {
 		t.Helper()
 		await(t, "the problem import-stopped", func() error {
-			n, err := figureOf(j.b, `polylog_problems_by_kind{kind="import-stopped"}`)
+			n, err := admin.ReadMetric(j.b, `polylog_problems_by_kind{kind="import-stopped"}`)
 			if err == nil && n != want {
 				return fmt.Errorf("the node has %v of them, not %v", n, want)
 			}

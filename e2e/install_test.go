@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -62,10 +63,10 @@ func TestGoInstallsFromAGitRepository(t *testing.T) {
 
 // wantOneLog publishes with AMQP and reads with Kafka.
 func wantOneLog(t *testing.T, b *harness.Broker) {
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "orders", nil)
-	publishConfirmed(t, conn, "orders", "hello")
-	if rs := fetchAll(t, b, "orders"); len(rs) != 1 || string(rs[0].Value) != "hello" {
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", "hello")
+	if rs := client.FetchAll(t, b, "orders"); len(rs) != 1 || string(rs[0].Value) != "hello" {
 		t.Errorf("Kafka reads %v", rs)
 	}
 }

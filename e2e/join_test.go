@@ -1,143 +1,31 @@
 package e2e
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // joinBytesVar, in the environment, is how much data a cluster holds when an empty node joins it.
 const joinBytesVar = "POLYLOG_JOIN_BYTES"
 
-// background load: a publisher for each node that goes to another one when its node ends, and
-// counts what was confirmed.
-type confirmedLoad struct {
-	c         *harness.Cluster
-	queue     string
-	stop      context.CancelFunc
-	all       sync.WaitGroup
-	confirmed atomic.Int64
-	mu        sync.Mutex
-	ids       map[string]bool
-	longest   time.Duration // without a confirm, by any of them
-}
-
-func startLoad(t testing.TB, c *harness.Cluster, queue string) *confirmedLoad {
-	t.Helper()
-	l := &confirmedLoad{c: c, queue: queue, ids: map[string]bool{}}
-	declare(t, openChannel(t, dialAMQP(t, c.Nodes[0])), queue, nil)
-	must(t, c.AwaitEqual(patience)) // a node that does not know of the queue yet would drop what is published to it, as to any queue that is not there
-	ctx, stop := context.WithCancel(context.Background())
-	l.stop = func() { stop(); l.all.Wait() }
-	t.Cleanup(l.stop)
-	for i := range 2 {
-		l.all.Go(func() { l.publish(ctx, i) })
-	}
-	return l
-}
-
-func (l *confirmedLoad) publish(ctx context.Context, number int) {
-	last := time.Now()
-	for turn, serial := number, 0; ctx.Err() == nil; turn++ {
-		conn, err := connectAMQP(l.c.Nodes[turn%len(l.c.Nodes)].AMQP)
-		if err != nil {
-			select {
-			case <-ctx.Done():
-			case <-time.After(20 * time.Millisecond):
-			}
-			continue
-		}
-		ch, err := conn.Channel()
-		if err == nil {
-			err = ch.Confirm(false)
-		}
-		for err == nil && ctx.Err() == nil {
-			id := fmt.Sprintf("%d-%d", number, serial)
-			serial++
-			wait, cancel := context.WithTimeout(context.Background(), patience)
-			var d *amqp.DeferredConfirmation
-			var ok bool
-			if d, err = ch.PublishWithDeferredConfirm("", l.queue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(id)}); err == nil {
-				ok, err = d.WaitContext(wait)
-			}
-			cancel()
-			if err != nil || !ok {
-				break
-			}
-			l.confirmed.Add(1)
-			l.mu.Lock()
-			l.ids[id] = true
-			l.longest = max(l.longest, time.Since(last))
-			l.mu.Unlock()
-			last = time.Now()
-			select {
-			case <-ctx.Done():
-			case <-time.After(5 * time.Millisecond):
-			}
-		}
-		conn.CloseDeadline(time.Now().Add(time.Second)) // it may be broken
-	}
-}
-
-// check stops the load and sees that all that was confirmed is there.
-func (l *confirmedLoad) check(t testing.TB, b *harness.Broker) {
-	t.Helper()
-	l.stop()
-	ch := openChannel(t, dialAMQP(t, b))
-	must(t, ch.Qos(1000, 0, false))
-	ds, err := ch.Consume(l.queue, "", false, false, false, false, nil)
-	must(t, err)
-	missing := len(l.ids) // that have not come
-	t.Logf("%d messages were confirmed; a publisher was without a confirm for at most %v", missing, l.longest.Round(time.Millisecond))
-	end := time.After(2 * patience)
-	for n := 0; missing > 0; {
-		select {
-		case d := <-ds:
-			if l.ids[string(d.Body)] {
-				delete(l.ids, string(d.Body))
-				missing--
-			}
-			if n++; n%500 == 0 || missing == 0 {
-				must(t, ch.Ack(d.DeliveryTag, true))
-			}
-		case <-end:
-			for id := range l.ids {
-				t.Fatalf("%d messages that were confirmed are not there, %s among them", missing, id)
-			}
-		}
-	}
-}
-
-// awaitMore waits until the load has got so many more confirms.
-func (l *confirmedLoad) awaitMore(t testing.TB, n int64) {
-	t.Helper()
-	from := l.confirmed.Load()
-	must(t, harness.Await(2*patience, "confirms", func() error { // there may be an election before the first
-		if now := l.confirmed.Load(); now < from+n {
-			return fmt.Errorf("there were %d", now-from)
-		}
-		return nil
-	}))
-}
-
 // fill produces so many bytes to a topic.
 func fill(t testing.TB, b *harness.Broker, topic string, bytes int) {
 	t.Helper()
-	createTopic(t, b, topic, 4)
-	c := kafkaClient(t, b, kgo.ProducerBatchMaxBytes(900_000), kgo.MaxBufferedRecords(200), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	client.CreateTopic(t, b, topic, 4)
+	c := client.Kafka(t, b, kgo.ProducerBatchMaxBytes(900_000), kgo.MaxBufferedRecords(200), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	body := []byte(strings.Repeat("0123456789abcdef", 2048)) // 32 KiB
 	for i := range bytes / len(body) {
 		c.Produce(t.Context(), &kgo.Record{Topic: topic, Partition: int32(i % 4), Value: body}, func(_ *kgo.Record, err error) {
@@ -160,12 +48,12 @@ func TestEmptyNodeJoinsUnderLoad(t *testing.T) {
 		size = n
 	}
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "shutdown.timeout=2s"}})
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	began := time.Now()
 	fill(t, c.Nodes[0], "bulk", size)
 	t.Logf("%d MiB were produced in %v", size>>20, time.Since(began).Round(time.Millisecond))
-	load := startLoad(t, c, "orders")
-	load.awaitMore(t, 50)
+	load := traffic.StartLoad(t, c, "orders")
+	load.AwaitMore(t, 50)
 
 	fourth, err := c.Add("n4")
 	must(t, err)
@@ -173,7 +61,7 @@ func TestEmptyNodeJoinsUnderLoad(t *testing.T) {
 	must(t, fourth.Begin())
 	must(t, harness.Await(time.Hour, "the new node", func() error { return ended(fourth) }))
 	t.Logf("an empty node served after %v", time.Since(began).Round(time.Millisecond))
-	load.awaitMore(t, 50)
+	load.AwaitMore(t, 50)
 
 	lost := c.Nodes[1]
 	must(t, lost.Kill())
@@ -182,12 +70,12 @@ func TestEmptyNodeJoinsUnderLoad(t *testing.T) {
 	must(t, lost.Begin())
 	must(t, harness.Await(time.Hour, "the node without its disk", func() error { return ended(lost) }))
 	t.Logf("a node that had lost its disk served after %v", time.Since(began).Round(time.Millisecond))
-	load.awaitMore(t, 50)
-	must(t, awaitSettled(c))
-	load.check(t, fourth)
+	load.AwaitMore(t, 50)
+	must(t, admin.AwaitSettled(c))
+	load.Check(t, fourth)
 	must(t, c.AwaitEqual(patience))
 	for _, b := range []*harness.Broker{fourth, lost} {
-		first, next := bounds(t, b, "bulk")
+		first, next := client.Bounds(t, b, "bulk")
 		for p := range next {
 			if n := next[p] - first[p]; n != int64(size/32768/4) {
 				t.Errorf("%s has %d records in partition %d", b.Name, n, p)
@@ -195,8 +83,8 @@ func TestEmptyNodeJoinsUnderLoad(t *testing.T) {
 		}
 	}
 	must(t, errors.Join(fourth.Stop(), lost.Stop()))
-	checkLog(t, fourth)
-	checkLog(t, lost)
+	admin.CheckLog(t, fourth)
+	admin.CheckLog(t, lost)
 }
 
 // ended says whether a node that was begun serves; one that has ended does as well, and is found
@@ -219,11 +107,11 @@ func TestSingleNodeBecomesTheFirstOfThree(t *testing.T) {
 	single := c.Nodes[0]
 	single.Single(true)
 	must(t, single.Start())
-	conn := dialAMQP(t, single)
-	declare(t, openChannel(t, conn), "orders", nil)
-	publishConfirmed(t, conn, "orders", numbered("alone", 500)...)
+	conn := client.DialAMQP(t, single)
+	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("alone", 500)...)
 	fill(t, single, "bulk", 16<<20)
-	d := get(t, openChannel(t, conn), "orders")
+	d := client.Get(t, client.OpenChannel(t, conn), "orders")
 	must(t, d.Ack(false))
 	must(t, conn.Close())
 	must(t, single.Stop())
@@ -231,26 +119,26 @@ func TestSingleNodeBecomesTheFirstOfThree(t *testing.T) {
 	began := time.Now()
 	must(t, c.Start())
 	t.Logf("it could not be used for %v", time.Since(began).Round(time.Millisecond))
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	must(t, c.AwaitEqual(patience))
 	for _, b := range c.Nodes {
-		first, next := bounds(t, b, "bulk")
+		first, next := client.Bounds(t, b, "bulk")
 		for p := range next {
 			if n := next[p] - first[p]; n != 128 {
 				t.Errorf("%s has %d records in partition %d of what was there before", b.Name, n, p)
 			}
 		}
 	}
-	ch := openChannel(t, dialAMQP(t, c.Nodes[2]))
+	ch := client.OpenChannel(t, client.DialAMQP(t, c.Nodes[2]))
 	for i := 1; i < 500; i++ {
-		if d := get(t, ch, "orders"); string(d.Body) != fmt.Sprint("alone ", i) {
+		if d := client.Get(t, ch, "orders"); string(d.Body) != fmt.Sprint("alone ", i) {
 			t.Fatalf("message %d is %q", i, d.Body)
 		} else {
 			must(t, d.Ack(false))
 		}
 	}
-	expectEmpty(t, ch, "orders")
-	publishConfirmed(t, dialAMQP(t, c.Nodes[1]), "orders", "together")
+	client.ExpectEmpty(t, ch, "orders")
+	client.PublishConfirmed(t, client.DialAMQP(t, c.Nodes[1]), "orders", "together")
 }
 
 // TestRollingRestartLosesNothing stops and starts one node after another under load, and then lets
@@ -259,21 +147,21 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "shutdown.timeout=2s", "--set", "cluster.backlog_bytes=1MiB", "--set", "cluster.gone_after=2s"}})
-	must(t, awaitSettled(c))
-	load := startLoad(t, c, "orders")
+	must(t, admin.AwaitSettled(c))
+	load := traffic.StartLoad(t, c, "orders")
 	for _, b := range c.Nodes {
-		load.awaitMore(t, 100)
+		load.AwaitMore(t, 100)
 		began := time.Now()
 		must(t, b.Stop())
 		stopped := time.Since(began)
 		must(t, b.Start())
 		t.Logf("%s stopped in %v and served again after %v", b.Name, stopped.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
-		must(t, awaitSettled(c))
+		must(t, admin.AwaitSettled(c))
 	}
 
 	away := c.Nodes[1]
 	must(t, away.Kill())
-	load.awaitMore(t, 3) // two may have been on their way, so the third is one which the killed node cannot have heard of
+	load.AwaitMore(t, 3) // two may have been on their way, so the third is one which the killed node cannot have heard of
 	var missed uint64
 	await(t, "the end of the order", func() error {
 		s, err := c.Nodes[0].Status()
@@ -297,8 +185,8 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 	if !strings.Contains(away.Log(), "copied the log") {
 		t.Errorf("it did not say that it copied another node's log")
 	}
-	must(t, awaitSettled(c))
-	load.check(t, away)
+	must(t, admin.AwaitSettled(c))
+	load.Check(t, away)
 	must(t, c.AwaitEqual(patience))
 }
 
@@ -308,7 +196,7 @@ func TestWhoDoesNotBelongIsRefused(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	refused := func(t *testing.T, b *harness.Broker, says string) {
 		t.Helper()
 		must(t, b.Begin())
@@ -346,6 +234,6 @@ func TestWhoDoesNotBelongIsRefused(t *testing.T) {
 		must(t, os.RemoveAll(b.Dir+"/order"))
 		refused(t, b, "it belongs to another cluster")
 	})
-	must(t, awaitSettled(c)) // nobody was harmed
+	must(t, admin.AwaitSettled(c)) // nobody was harmed
 	must(t, c.AwaitEqual(patience))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // txnCopy is the topic to which the copier writes.
@@ -20,7 +21,7 @@ const txnCopy = "copy"
 // offset. It aborts some, and is replaced at random and after any error, as a process that dies.
 func startCopier(t *testing.T, b *harness.Broker, rng *rand.Rand) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
-	opts := append(kafkaClient(t, b, anyNode).Opts(), kgo.TransactionalID("copier"), kgo.ConsumerGroup("copiers"), kgo.InstanceID("copier"),
+	opts := append(client.Kafka(t, b, anyNode).Opts(), kgo.TransactionalID("copier"), kgo.ConsumerGroup("copiers"), kgo.InstanceID("copier"),
 		kgo.ConsumeTopics(txnTopics[0]), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ProducerLinger(0),
 		kgo.FetchMaxWait(50*time.Millisecond), kgo.WithContext(ctx))
 	var copying sync.WaitGroup

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // flusher is a transactional producer of the topic "results", which has three partitions and is
@@ -27,15 +28,15 @@ type flusher struct {
 }
 
 func newFlusher(t *testing.T, b *harness.Broker) *flusher {
-	createTopic(t, b, "results", 3)
+	client.CreateTopic(t, b, "results", 3)
 	must(t, trySettings(t, b, "results", "route.exchange=amq.topic"))
-	c := kafkaClient(t, b, kgo.TransactionalID("sink"), kgo.MaxVersions(kversion.V3_9_0()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	c := client.Kafka(t, b, kgo.TransactionalID("sink"), kgo.MaxVersions(kversion.V3_9_0()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	must(t, c.BeginTransaction())
-	return &flusher{Client: c, t: t, b: b, ch: openChannel(t, dialAMQP(t, b))}
+	return &flusher{Client: c, t: t, b: b, ch: client.OpenChannel(t, client.DialAMQP(t, b))}
 }
 
 func (f *flusher) bind(queue, key string, args amqp.Table) {
-	declare(f.t, f.ch, queue, args)
+	client.Declare(f.t, f.ch, queue, args)
 	must(f.t, f.ch.QueueBind(queue, key, "amq.topic", false, nil))
 }
 
@@ -60,7 +61,7 @@ func (f *flusher) end(how kgo.TransactionEndTry) {
 func (f *flusher) expectReady(queue string, want int) {
 	f.t.Helper()
 	must(f.t, f.b.Settle())
-	expectFields(f.t, fmt.Sprint(queue, "|", want), queue, ready(f.t, f.ch, queue))
+	client.ExpectFields(f.t, fmt.Sprint(queue, "|", want), queue, client.Ready(f.t, f.ch, queue))
 }
 
 func (f *flusher) expectRefusal(err error, reason string) {
@@ -79,7 +80,7 @@ func (f *flusher) expectRefusal(err error, reason string) {
 // commitAnew commits as Flink does after a crash: with the producer's id and epoch alone.
 func (f *flusher) commitAnew(id int64, epoch int16) error {
 	req := kmsg.EndTxnRequest{TransactionalID: "sink", ProducerID: id, ProducerEpoch: epoch, Commit: true}
-	res, err := req.RequestWith(f.t.Context(), kafkaClient(f.t, f.b, kgo.MaxVersions(kversion.V3_9_0())))
+	res, err := req.RequestWith(f.t.Context(), client.Kafka(f.t, f.b, kgo.MaxVersions(kversion.V3_9_0())))
 	if err != nil {
 		return err
 	}
@@ -94,7 +95,7 @@ func TestABatchIsRefusedIfItsTransactionWouldNotFitAQueue(t *testing.T) {
 			harness.SimulateCluster(t)
 			f := newFlusher(t, harness.Start(t, harness.Options{}))
 			limit["x-overflow"], limit["x-dead-letter-exchange"], limit["x-dead-letter-routing-key"] = "reject-publish-dlx", "", "dead"
-			declare(t, f.ch, "dead", nil)
+			client.Declare(t, f.ch, "dead", nil)
 			f.bind("limited", "#", limit)
 			must(t, errors.Join(f.flush(6, 20), f.flush(4, 20)))
 			f.expectRefusal(f.flush(1, 20), "queue 'limited' in vhost '/' would exceed")
@@ -145,11 +146,11 @@ func TestAFlushedTransactionCommitsWhateverHappensMeanwhile(t *testing.T) {
 	id, epoch, err := f.ProducerID(t.Context())
 	must(t, err)
 	for range 6 {
-		confirmer{f.ch, t}.sends("", "limited", amqp.Publishing{DeliveryMode: amqp.Persistent}, true)
+		client.NewConfirmer(t, f.ch).Sends("", "limited", amqp.Publishing{DeliveryMode: amqp.Persistent}, true)
 	}
 	must(t, trySettings(t, f.b, "checked", "schema.validation=payload", "schema.invalid=refuse"))
 	must(t, errors.Join(f.b.Kill(), f.b.Start()))
-	f.ch = openChannel(t, dialAMQP(t, f.b))
+	f.ch = client.OpenChannel(t, client.DialAMQP(t, f.b))
 	must(t, errors.Join(f.commitAnew(id, epoch), f.commitAnew(id, epoch)))
 	f.expectReady("limited", 12)
 	f.expectReady("checked", 0)
@@ -171,7 +172,7 @@ func TestOffsetsThatTheCommitCouldNotHoldAreRefused(t *testing.T) {
 	harness.SimulateCluster(t)
 	const partitions = 100
 	f := newFlusher(t, harness.Start(t, harness.Options{}))
-	createTopic(t, f.b, "input", partitions)
+	client.CreateTopic(t, f.b, "input", partitions)
 	must(t, f.flush(1, 1))
 	id, epoch, err := f.ProducerID(t.Context())
 	must(t, err)
@@ -199,7 +200,7 @@ func TestOffsetsThatTheCommitCouldNotHoldAreRefused(t *testing.T) {
 	f.end(kgo.TryCommit)
 	stored, err := kadm.NewClient(f.Client).FetchOffsets(t.Context(), "11")
 	must(t, err)
-	expectFields(t, fmt.Sprint(partitions), len(stored["input"]))
+	client.ExpectFields(t, fmt.Sprint(partitions), len(stored["input"]))
 }
 
 // The records change their partition by their priority, and one exchange delays them.
@@ -207,8 +208,8 @@ func TestAFlushedTransactionCommitsWithPrioritiesAndDelays(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	f := newFlusher(t, harness.Start(t, harness.Options{}))
-	declare(t, f.ch, "urgent", amqp.Table{"x-max-priority": 2})
-	declare(t, f.ch, "later", nil)
+	client.Declare(t, f.ch, "urgent", amqp.Table{"x-max-priority": 2})
+	client.Declare(t, f.ch, "later", nil)
 	f.bind("limited", "#", amqp.Table{"x-max-priority": 2, "x-max-length": 3, "x-overflow": "reject-publish"})
 	must(t, errors.Join(
 		trySettings(t, f.b, "urgent", "route.exchange=amq.topic"),
@@ -225,7 +226,7 @@ func TestAFlushedTransactionCommitsWithPrioritiesAndDelays(t *testing.T) {
 	f.expectReady("limited", 3)
 	f.expectReady("urgent", 2)
 	await(t, "the delayed message", func() error {
-		if n := ready(t, f.ch, "later"); n != 3 {
+		if n := client.Ready(t, f.ch, "later"); n != 3 {
 			return fmt.Errorf("%d messages are ready", n)
 		}
 		return nil

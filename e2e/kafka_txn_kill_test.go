@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -43,7 +44,7 @@ type txnWorker struct {
 
 // replace makes a new producer take the id.
 func (w *txnWorker) replace(ctx context.Context) (err error) {
-	if w.client, err = newKafkaClient(w.b, anyNode, kgo.TransactionalID(w.id), kgo.ProducerLinger(0)); err == nil {
+	if w.client, err = client.NewKafka(w.b, anyNode, kgo.TransactionalID(w.id), kgo.ProducerLinger(0)); err == nil {
 		_, _, err = w.client.ProducerID(ctx)
 	}
 	return err
@@ -144,7 +145,7 @@ func checkerOf(t *testing.T, nodes []*harness.Broker) *txnChecker {
 
 // follow reads a topic's committed records. The function that it returns waits for txnLast.
 func (k *txnChecker) follow(topic string) func() []string {
-	c := kafkaClient(k.t, k.nodes[len(k.nodes)-1], kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	c := client.Kafka(k.t, k.nodes[len(k.nodes)-1], kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	done := make(chan []string, 1)
 	go func() {
 		var values []string
@@ -153,7 +154,7 @@ func (k *txnChecker) follow(topic string) func() []string {
 		}
 		done <- values
 	}()
-	return func() []string { return arrival(k.t, done) }
+	return func() []string { return client.Arrival(k.t, done) }
 }
 
 func hasEnded(values []string) bool { return len(values) > 0 && values[len(values)-1] == txnLast }
@@ -163,7 +164,7 @@ func (k *txnChecker) subscribe(payloads chan<- string) paho3.Client {
 	c := paho3.NewClient(paho3.NewClientOptions().AddBroker("tcp://" + k.nodes[0].MQTT).SetClientID("checker").SetCleanSession(false).
 		SetAutoReconnect(false).SetDefaultPublishHandler(func(_ paho3.Client, m paho3.Message) { payloads <- string(m.Payload()) }))
 	wait := func(token paho3.Token) {
-		arrival(k.t, token.Done())
+		client.Arrival(k.t, token.Done())
 		must(k.t, token.Error())
 	}
 	wait(c.Connect())
@@ -173,27 +174,27 @@ func (k *txnChecker) subscribe(payloads chan<- string) paho3.Client {
 
 // readOtherProtocols returns what an AMQP consumer and the MQTT session get.
 func (k *txnChecker) readOtherProtocols() (delivered, published []string) {
-	deliveries, err := openChannel(k.t, dialAMQP(k.t, k.nodes[0])).Consume(txnTopics[1], "", true, false, false, false, nil)
+	deliveries, err := client.OpenChannel(k.t, client.DialAMQP(k.t, k.nodes[0])).Consume(txnTopics[1], "", true, false, false, false, nil)
 	must(k.t, err)
 	for !hasEnded(delivered) {
-		delivered = append(delivered, string(next(k.t, deliveries).Body))
+		delivered = append(delivered, string(client.Next(k.t, deliveries).Body))
 	}
 	payloads := make(chan string, len(delivered))
 	defer k.subscribe(payloads).Disconnect(0)
 	for !hasEnded(published) {
-		published = append(published, arrival(k.t, payloads))
+		published = append(published, client.Arrival(k.t, payloads))
 	}
 	return delivered, published
 }
 
 func (k *txnChecker) run(kills int) {
 	t, rng, b := k.t, seed.Rand(k.t), k.nodes[0]
-	createTopic(t, b, txnTopics[0], 1)
-	createTopic(t, b, txnCopy, 1)
+	client.CreateTopic(t, b, txnTopics[0], 1)
+	client.CreateTopic(t, b, txnCopy, 1)
 	if k.kafkaOnly {
-		createTopic(t, b, txnTopics[1], 1)
+		client.CreateTopic(t, b, txnTopics[1], 1)
 	} else {
-		declare(t, openChannel(t, dialAMQP(t, b)), txnTopics[1], nil)
+		client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), txnTopics[1], nil)
 		k.subscribe(nil).Disconnect(uint(patience.Milliseconds()))
 	}
 	var stop atomic.Bool
@@ -223,7 +224,7 @@ func (k *txnChecker) run(kills int) {
 	}
 	stop.Store(true)
 	working.Wait()
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: txnTopics[0], Value: []byte(txnLast)}, &kgo.Record{Topic: txnTopics[1], Value: []byte(txnLast)})
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: txnTopics[0], Value: []byte(txnLast)}, &kgo.Record{Topic: txnTopics[1], Value: []byte(txnLast)})
 	readers := [][]string{log(), jobs()}
 	if copied := copies(); !slices.Equal(copied, readers[0]) {
 		k.errorf("the copy is %v\nof %v", copied, readers[0])

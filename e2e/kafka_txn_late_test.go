@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -19,7 +20,7 @@ func TestOnlyTheCoordinatorEndsATransaction(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	var asks []kmsg.Requestor
 	for _, b := range c.Nodes {
-		asks = append(asks, kafkaClient(t, b).SeedBrokers()[0])
+		asks = append(asks, client.Kafka(t, b).SeedBrokers()[0])
 	}
 	must(t, harness.Await(2*patience, "all nodes but one to refuse", func() error {
 		var answers []error

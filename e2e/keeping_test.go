@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // startKeeping starts a broker whose groups form at once, with further settings.
@@ -27,7 +29,7 @@ func startKeeping(t *testing.T, settings ...string) *harness.Broker {
 func setAckPolicy(t *testing.T, b *harness.Broker, queue, policy string) {
 	t.Helper()
 	change := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "ack.policy", Value: &policy}}
-	answers, err := kadm.NewClient(kafkaClient(t, b)).AlterTopicConfigs(t.Context(), change, queue)
+	answers, err := kadm.NewClient(client.Kafka(t, b)).AlterTopicConfigs(t.Context(), change, queue)
 	must(t, err)
 	must(t, answers[0].Err)
 }
@@ -35,14 +37,14 @@ func setAckPolicy(t *testing.T, b *harness.Broker, queue, policy string) {
 // workOff publishes n messages to a queue, and takes and acknowledges them.
 func workOff(t *testing.T, b *harness.Broker, queue string, n int) {
 	t.Helper()
-	conn := dialAMQP(t, b)
-	publishConfirmed(t, conn, queue, numbered("m", n)...)
-	ch := openChannel(t, conn)
+	conn := client.DialAMQP(t, b)
+	client.PublishConfirmed(t, conn, queue, client.Numbered("m", n)...)
+	ch := client.OpenChannel(t, conn)
 	must(t, ch.Qos(20, 0, false))
 	ds, err := ch.Consume(queue, "", false, false, false, false, nil)
 	must(t, err)
 	for range n {
-		must(t, next(t, ds).Ack(false))
+		must(t, client.Next(t, ds).Ack(false))
 	}
 	must(t, conn.Close())
 }
@@ -51,13 +53,13 @@ func workOff(t *testing.T, b *harness.Broker, queue string, n int) {
 func joinGroup(t *testing.T, b *harness.Broker, group, topic string) *kgo.Client {
 	t.Helper()
 	assigned := make(chan struct{}, 10)
-	c := kafkaClient(t, b, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(), kgo.AllowAutoTopicCreation(),
+	c := client.Kafka(t, b, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(), kgo.AllowAutoTopicCreation(),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, parts map[string][]int32) {
 			if len(parts) > 0 {
 				assigned <- struct{}{}
 			}
 		}))
-	arrival(t, assigned)
+	client.Arrival(t, assigned)
 	return c
 }
 
@@ -81,7 +83,7 @@ func pollOffsets(t *testing.T, c *kgo.Client, from, end int64) {
 func awaitStored(t *testing.T, b *harness.Broker, topic string, want int) {
 	t.Helper()
 	await(t, fmt.Sprintf("%s has %d records", topic, want), func() error {
-		if n := len(fetchAll(t, b, topic)); n != want {
+		if n := len(client.FetchAll(t, b, topic)); n != want {
 			return fmt.Errorf("it has %d", n)
 		}
 		return nil
@@ -91,7 +93,7 @@ func awaitStored(t *testing.T, b *harness.Broker, topic string, want int) {
 // awaitSweep waits until the broker has swept settled records at least once.
 func awaitSweep(t *testing.T, b *harness.Broker) {
 	t.Helper()
-	declare(t, openChannel(t, dialAMQP(t, b)), "unread", amqp.Table{"x-ack-policy": "until-read"})
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "unread", amqp.Table{"x-ack-policy": "until-read"})
 	workOff(t, b, "unread", 1)
 	awaitStored(t, b, "unread", 0)
 }
@@ -99,7 +101,7 @@ func awaitSweep(t *testing.T, b *harness.Broker) {
 func missed(b *harness.Broker, protocol, topic string) (sum float64) {
 	for _, node := range b.All() {
 		// A node on which nobody has missed anything lacks the series.
-		n, _ := figureOf(node, fmt.Sprintf(`polylog_topic_missed_messages_total{protocol=%q,topic=%q,vhost="/"}`, protocol, topic))
+		n, _ := admin.ReadMetric(node, fmt.Sprintf(`polylog_topic_missed_messages_total{protocol=%q,topic=%q,vhost="/"}`, protocol, topic))
 		sum += n
 	}
 	return sum
@@ -108,9 +110,9 @@ func missed(b *harness.Broker, protocol, topic string) (sum float64) {
 func TestUntilReadKeepsMessagesForEveryGroupAcrossARestart(t *testing.T) {
 	t.Parallel()
 	b := startKeeping(t)
-	declare(t, openChannel(t, dialAMQP(t, b)), "orders", nil)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", nil)
 	setAckPolicy(t, b, "orders", "until-read")
-	declare(t, openChannel(t, dialAMQP(t, b)), "orders", nil)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", nil)
 	billing := joinGroup(t, b, "billing", "orders")
 	workOff(t, b, "orders", 100)
 	awaitSweep(t, b)
@@ -122,18 +124,18 @@ func TestUntilReadKeepsMessagesForEveryGroupAcrossARestart(t *testing.T) {
 
 	var audited kadm.Offsets
 	audited.AddOffset("orders", 0, 150, -1)
-	must(t, kadm.NewClient(kafkaClient(t, b)).CommitAllOffsets(t.Context(), "audit", audited))
+	must(t, kadm.NewClient(client.Kafka(t, b)).CommitAllOffsets(t.Context(), "audit", audited))
 	workOff(t, b, "orders", 100)
 	must(t, b.Restart())
 	awaitSweep(t, b)
-	if n := ready(t, openChannel(t, dialAMQP(t, b)), "orders"); n != 0 {
+	if n := client.Ready(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders"); n != 0 {
 		t.Errorf("%d acknowledged messages are ready", n)
 	}
 	billing = joinGroup(t, b, "billing", "orders")
 	pollOffsets(t, billing, 60, 200)
 	must(t, billing.CommitUncommittedOffsets(t.Context()))
 	awaitStored(t, b, "orders", 50)
-	_, err := kadm.NewClient(kafkaClient(t, b)).DeleteGroup(t.Context(), "audit")
+	_, err := kadm.NewClient(client.Kafka(t, b)).DeleteGroup(t.Context(), "audit")
 	must(t, err)
 	awaitStored(t, b, "orders", 0)
 }
@@ -141,31 +143,31 @@ func TestUntilReadKeepsMessagesForEveryGroupAcrossARestart(t *testing.T) {
 func TestMissesOfKafkaConsumersAreCountedAndLogged(t *testing.T) {
 	t.Parallel()
 	b := startKeeping(t)
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "stopped", nil)
-	declare(t, ch, "slow", nil)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "stopped", nil)
+	client.Declare(t, ch, "slow", nil)
 
 	var start kadm.Offsets
 	start.AddOffset("stopped", 0, 0, -1)
-	must(t, kadm.NewClient(kafkaClient(t, b)).CommitAllOffsets(t.Context(), "billing", start))
+	must(t, kadm.NewClient(client.Kafka(t, b)).CommitAllOffsets(t.Context(), "billing", start))
 	workOff(t, b, "stopped", 30)
-	publishConfirmed(t, conn, "stopped", "left")
+	client.PublishConfirmed(t, conn, "stopped", "left")
 	for range 2 { // the same miss counts once
 		billing := joinGroup(t, b, "billing", "stopped")
 		pollOffsets(t, billing, 30, 31)
 		billing.Close()
 	}
 
-	publishConfirmed(t, conn, "slow", numbered("m", 10)...)
+	client.PublishConfirmed(t, conn, "slow", client.Numbered("m", 10)...)
 	for i := range 8 {
-		if d := get(t, ch, "slow"); i != 4 {
+		if d := client.Get(t, ch, "slow"); i != 4 {
 			must(t, d.Ack(false))
 		}
 	}
-	ready(t, ch, "slow") // a synchronous reply follows the acknowledgements
+	client.Ready(t, ch, "slow") // a synchronous reply follows the acknowledgements
 	must(t, b.Settle())
-	slow := kafkaClient(t, b, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"slow": {0: kgo.NewOffset().At(1)}}))
+	slow := client.Kafka(t, b, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"slow": {0: kgo.NewOffset().At(1)}}))
 	pollOffsets(t, slow, 4, 5)
 	pollOffsets(t, slow, 8, 10)
 
@@ -180,21 +182,21 @@ func TestMissesOfKafkaConsumersAreCountedAndLogged(t *testing.T) {
 func TestQueueAdoptsTheNameThatAConsumerOrADeviceUsedFirst(t *testing.T) {
 	t.Parallel()
 	b := startKeeping(t, "retention.time=1s", "retention.interval=100ms")
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
 	watcher := joinGroup(t, b, "watchers", "watched")
-	declare(t, ch, "watched", amqp.Table{"x-queue-type": "quorum", "x-retention-ms": int64(-1)})
+	client.Declare(t, ch, "watched", amqp.Table{"x-queue-type": "quorum", "x-retention-ms": int64(-1)})
 	workOff(t, b, "watched", 10)
 
-	device := dialPaho(t, b, "commands/#")
-	device.publish(&paho.Publish{Topic: "orders/shop1", QoS: 1, Payload: []byte("hello")})
-	declare(t, ch, "orders", amqp.Table{"x-dead-letter-exchange": "dead"})
-	publishConfirmed(t, conn, "orders", "job")
+	device := client.DialPaho(t, b, "commands/#")
+	device.Send(&paho.Publish{Topic: "orders/shop1", QoS: 1, Payload: []byte("hello")})
+	client.Declare(t, ch, "orders", amqp.Table{"x-dead-letter-exchange": "dead"})
+	client.PublishConfirmed(t, conn, "orders", "job")
 
 	// When a topic that was used later is gone, retention has passed the queue's messages too.
-	device.publish(&paho.Publish{Topic: "reply-1/rpc", QoS: 1, Payload: []byte("ok")})
+	device.Send(&paho.Publish{Topic: "reply-1/rpc", QoS: 1, Payload: []byte("ok")})
 	must(t, b.Settle())
-	admin := kadm.NewClient(kafkaClient(t, b))
+	admin := kadm.NewClient(client.Kafka(t, b))
 	await(t, "the unused topic is removed", func() error {
 		topics, err := admin.ListTopics(t.Context())
 		if err == nil && topics.Has("reply-1") {
@@ -202,8 +204,8 @@ func TestQueueAdoptsTheNameThatAConsumerOrADeviceUsedFirst(t *testing.T) {
 		}
 		return err
 	})
-	if d := get(t, ch, "orders"); string(d.Body) == "hello" { // unless retention took it before the adoption
-		get(t, ch, "orders")
+	if d := client.Get(t, ch, "orders"); string(d.Body) == "hello" { // unless retention took it before the adoption
+		client.Get(t, ch, "orders")
 	}
 	awaitSweep(t, b)
 	awaitStored(t, b, "watched", 10)
@@ -213,18 +215,18 @@ func TestQueueAdoptsTheNameThatAConsumerOrADeviceUsedFirst(t *testing.T) {
 func TestConnectedSubscriberGetsWhatAWorkerTakes(t *testing.T) {
 	t.Parallel()
 	b := startKeeping(t)
-	ch := openChannel(t, dialAMQP(t, b))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	for _, policy := range []string{"delete", "until-read"} {
-		declare(t, ch, policy, amqp.Table{"x-ack-policy": policy})
+		client.Declare(t, ch, policy, amqp.Table{"x-ack-policy": policy})
 		ds, err := ch.Consume(policy, "", true, false, false, false, nil)
 		must(t, err)
-		subscriber, device := dialPaho(t, b, policy+"/#"), dialPaho(t, b, "commands/#")
+		subscriber, device := client.DialPaho(t, b, policy+"/#"), client.DialPaho(t, b, "commands/#")
 		for i := range 200 {
-			device.publish(&paho.Publish{Topic: policy + "/door", QoS: 1, Payload: fmt.Append(nil, i)})
-			if m := arrival(t, subscriber.messages); string(m.Payload) != fmt.Sprint(i) {
+			device.Send(&paho.Publish{Topic: policy + "/door", QoS: 1, Payload: fmt.Append(nil, i)})
+			if m := client.Arrival(t, subscriber.Messages); string(m.Payload) != fmt.Sprint(i) {
 				t.Fatalf("%s: the subscriber got %s, expected %d", policy, m.Payload, i)
 			}
-			next(t, ds)
+			client.Next(t, ds)
 		}
 		awaitStored(t, b, policy, 0)
 	}

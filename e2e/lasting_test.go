@@ -8,13 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestWhatNoApplicationDeclaresAgainOutlivesARestart(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
-	ch := openChannel(t, dialAMQP(t, b))
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	transient := func(name string, arguments amqp.Table) {
 		_, err := ch.QueueDeclare(name, false, false, false, false, arguments)
 		must(t, err)
@@ -23,87 +25,87 @@ func TestWhatNoApplicationDeclaresAgainOutlivesARestart(t *testing.T) {
 	for _, name := range append(bound, "target") {
 		must(t, ch.ExchangeDeclare(name, "fanout", false, false, false, false, nil))
 	}
-	declare(t, ch, "bound", nil)
-	commandSays(t, b, "topic bind bound bound", 0)
+	client.Declare(t, ch, "bound", nil)
+	admin.CommandSays(t, b, "topic bind bound bound", 0)
 	transient("bound-transient", nil)
-	commandSays(t, b, "topic bind bound-transient bound-transient", 0)
-	declare(t, ch, "moved", nil)
-	commandSays(t, b, "move moved -to-group senders", 0)
+	admin.CommandSays(t, b, "topic bind bound-transient bound-transient", 0)
+	client.Declare(t, ch, "moved", nil)
+	admin.CommandSays(t, b, "move moved -to-group senders", 0)
 	must(t, ch.QueueBind("moved", "", "moved", false, nil))
-	commandSays(t, b, "move moved -from-group senders", 0)
+	admin.CommandSays(t, b, "move moved -from-group senders", 0)
 
 	kept := []string{"argument", "policy-before", "policy-after", "routed"}
 	transient("argument", amqp.Table{"x-ack-policy": "until-read"})
 	transient("policy-before", nil)
-	loginSays(t, b, "policy set keep ^policy ack-policy=until-read", 0)
+	admin.LoginSays(t, b, "policy set keep ^policy ack-policy=until-read", 0)
 	transient("policy-after", nil)
 	transient("routed", nil)
-	commandSays(t, b, "topic set routed route.exchange=target", 0)
+	admin.CommandSays(t, b, "topic set routed route.exchange=target", 0)
 	transient("plain", nil)
-	producer := kafkaClient(t, b)
+	producer := client.Kafka(t, b)
 	for _, name := range kept {
-		produce(t, producer, &kgo.Record{Topic: name, Value: []byte("a")})
+		client.Produce(t, producer, &kgo.Record{Topic: name, Value: []byte("a")})
 	}
 
 	must(t, b.Kill())
 	must(t, b.Start())
-	conn := dialAMQP(t, b)
+	conn := client.DialAMQP(t, b)
 	for _, name := range bound {
 		publishVia(t, conn, name, "", nil, 1, []string{"a"})
 	}
 	for _, name := range append(bound, kept...) {
-		commandSays(t, b, "topic show "+name, 0, "1 ready")
+		admin.CommandSays(t, b, "topic show "+name, 0, "1 ready")
 	}
-	commandSays(t, b, "topic show plain", 1)
+	admin.CommandSays(t, b, "topic show plain", 1)
 }
 
 func TestAlternateExchangesOnTheWayOutliveARestart(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
-	ch := openChannel(t, dialAMQP(t, b))
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	transient := func(name string, arguments amqp.Table) {
 		must(t, ch.ExchangeDeclare(name, "fanout", false, false, false, false, arguments))
 	}
 	transient("argument", amqp.Table{"alternate-exchange": "argument.rest"})
 	transient("policy", nil)
-	loginSays(t, b, "policy set rest ^policy$ alternate-exchange=policy.rest", 0)
+	admin.LoginSays(t, b, "policy set rest ^policy$ alternate-exchange=policy.rest", 0)
 	routed := []string{"argument", "policy"}
 	for _, name := range routed {
 		transient(name+".rest", nil)
-		declare(t, ch, name+".queue", nil)
+		client.Declare(t, ch, name+".queue", nil)
 		must(t, ch.QueueBind(name+".queue", "", name+".rest", false, nil))
 		routedTopic(t, b, name, name)
 	}
 	transient("middle", amqp.Table{"alternate-exchange": "middle.rest"})
 	transient("middle.rest", nil)
 	must(t, ch.ExchangeBind("middle", "", "amq.fanout", false, nil))
-	commandSays(t, b, "topic create events", 0)
-	commandSays(t, b, "topic bind events middle.rest", 0)
+	admin.CommandSays(t, b, "topic create events", 0)
+	admin.CommandSays(t, b, "topic bind events middle.rest", 0)
 	transient("unused", amqp.Table{"alternate-exchange": "argument.rest"})
 
 	must(t, b.Kill())
 	must(t, b.Start())
-	producer, conn := kafkaClient(t, b), dialAMQP(t, b)
+	producer, conn := client.Kafka(t, b), client.DialAMQP(t, b)
 	for _, name := range routed {
-		produce(t, producer, &kgo.Record{Topic: name, Value: []byte("a")})
-		commandSays(t, b, "topic show "+name+".queue", 0, "1 ready")
+		client.Produce(t, producer, &kgo.Record{Topic: name, Value: []byte("a")})
+		admin.CommandSays(t, b, "topic show "+name+".queue", 0, "1 ready")
 	}
 	publishVia(t, conn, "amq.fanout", "", nil, 1, []string{"a"})
-	commandSays(t, b, "topic show events", 0, "1 ready")
-	expectRefusal(t, openChannel(t, conn).ExchangeDeclarePassive("unused", "fanout", false, false, false, false, nil), amqp.NotFound, "unused")
+	admin.CommandSays(t, b, "topic show events", 0, "1 ready")
+	expectRefusal(t, client.OpenChannel(t, conn).ExchangeDeclarePassive("unused", "fanout", false, false, false, false, nil), amqp.NotFound, "unused")
 }
 
 func TestARouteExchangeIsInUse(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}})
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
 	exists := func(name string) error {
-		return openChannel(t, conn).ExchangeDeclarePassive(name, "fanout", true, true, false, false, nil)
+		return client.OpenChannel(t, conn).ExchangeDeclarePassive(name, "fanout", true, true, false, false, nil)
 	}
 	loseLastBinding := func(name string) {
-		declare(t, ch, "mails", nil)
+		client.Declare(t, ch, "mails", nil)
 		must(t, ch.QueueBind("mails", "", name, false, nil))
 		_, err := ch.QueueDelete("mails", false, false, false)
 		must(t, err)
@@ -113,7 +115,7 @@ func TestARouteExchangeIsInUse(t *testing.T) {
 		routedTopic(t, b, name, name)
 		loseLastBinding(name)
 		must(t, exists(name))
-		expectRefusal(t, openChannel(t, conn).ExchangeDelete(name, true, false), amqp.PreconditionFailed, "route.exchange")
+		expectRefusal(t, client.OpenChannel(t, conn).ExchangeDelete(name, true, false), amqp.PreconditionFailed, "route.exchange")
 	}
 	_, err := ch.QueueDelete("late", false, false, false)
 	must(t, err)

@@ -19,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -38,7 +40,7 @@ func TestHeapComesBackAfterEverythingIsRemoved(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{
 		"--set", "http.pprof=true", "--set", "group.initial_delay=0", "--set", "retention.interval=1s",
 	}, Env: []string{fmt.Sprint("GODEBUG=memprofilerate=", profileRate)}})
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	run := func(first, rounds int) {
 		var workers sync.WaitGroup
 		for w := range leakWorkers {
@@ -111,7 +113,7 @@ func ownObjects(t *testing.T, b *harness.Broker) (objects float64) {
 }
 
 func comeAndGoAMQP(t *testing.T, nodes [3]*harness.Broker, name string) {
-	maker, user, remover := openChannel(t, dialAMQP(t, nodes[0])), openChannel(t, dialAMQP(t, nodes[1])), openChannel(t, dialAMQP(t, nodes[2]))
+	maker, user, remover := client.OpenChannel(t, client.DialAMQP(t, nodes[0])), client.OpenChannel(t, client.DialAMQP(t, nodes[1])), client.OpenChannel(t, client.DialAMQP(t, nodes[2]))
 	dead, stream := name+".dead", name+".stream"
 	queues := map[string]amqp.Table{dead: {"x-max-priority": 2}, stream: {"x-queue-type": "stream"}, name: {
 		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead, "x-max-length": 10, "x-message-ttl": 600_000,
@@ -119,7 +121,7 @@ func comeAndGoAMQP(t *testing.T, nodes [3]*harness.Broker, name string) {
 	}}
 	must(t, maker.ExchangeDeclare(name, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "topic"}))
 	for q, arguments := range queues {
-		declare(t, maker, q, arguments)
+		client.Declare(t, maker, q, arguments)
 		must(t, maker.QueueBind(q, name+".#", name, false, nil))
 	}
 	replies, err := maker.QueueDeclare("", false, true, true, false, nil)
@@ -129,7 +131,7 @@ func comeAndGoAMQP(t *testing.T, nodes [3]*harness.Broker, name string) {
 		deliveries, err := user.Consume(q, "", false, false, false, false, nil)
 		must(t, err)
 		must(t, remover.Publish(name, name+".x", false, false, amqp.Publishing{MessageId: name, Priority: 1, Headers: amqp.Table{"x-delay": 1}}))
-		if d := next(t, deliveries); q == name {
+		if d := client.Next(t, deliveries); q == name {
 			must(t, d.Reject(false))
 		}
 	}
@@ -159,30 +161,30 @@ func comeAndGoMQTT(t *testing.T, nodes [3]*harness.Broker, name string) {
 		{Topic: name + "/+/state", QoS: 2}, {Topic: "$share/" + name + "/" + name + "/#", QoS: 1},
 	}})
 	must(t, err)
-	watcher := dialPaho(t, nodes[1], name+"/#")
+	watcher := client.DialPaho(t, nodes[1], name+"/#")
 	for _, payload := range []string{"on", ""} {
-		watcher.publish(&paho.Publish{Topic: name + "/lamp/state", Payload: []byte(payload), QoS: 2, Retain: true})
-		arrival(t, watcher.messages)
+		watcher.Send(&paho.Publish{Topic: name + "/lamp/state", Payload: []byte(payload), QoS: 2, Retain: true})
+		client.Arrival(t, watcher.Messages)
 	}
 	must(t, connect(nodes[2], &paho.Connect{ClientID: name, CleanStart: true}).Disconnect(&paho.Disconnect{}))
-	arrival(t, watcher.messages) // the will
-	_, err = openChannel(t, dialAMQP(t, nodes[2])).QueueDelete(name, false, false, false)
+	client.Arrival(t, watcher.Messages) // the will
+	_, err = client.OpenChannel(t, client.DialAMQP(t, nodes[2])).QueueDelete(name, false, false, false)
 	must(t, err)
 }
 
 func comeAndGoKafka(t *testing.T, nodes [3]*harness.Broker, name string) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	createTopic(t, nodes[0], name, 2)
+	client.CreateTopic(t, nodes[0], name, 2)
 	anyNode := kgo.Dialer(new(net.Dialer).DialContext) // a group is served by its coordinator only
 	// An idempotent producer would leave a key until the next sweep, which comes every ten minutes.
-	client := kafkaClient(t, nodes[1], anyNode, kgo.ConsumerGroup(name), kgo.ConsumeTopics(name),
+	c := client.Kafka(t, nodes[1], anyNode, kgo.ConsumerGroup(name), kgo.ConsumeTopics(name),
 		kgo.FetchMaxWait(50*time.Millisecond), kgo.DisableIdempotentWrite())
-	produce(t, client, oneRecord(name, 0, "x"))
-	must(t, client.PollFetches(ctx).Err())
-	must(t, client.CommitUncommittedOffsets(ctx))
-	must(t, client.LeaveGroupContext(ctx))
-	admin := kadm.NewClient(kafkaClient(t, nodes[2], anyNode))
+	client.Produce(t, c, client.Record(name, 0, "x"))
+	must(t, c.PollFetches(ctx).Err())
+	must(t, c.CommitUncommittedOffsets(ctx))
+	must(t, c.LeaveGroupContext(ctx))
+	admin := kadm.NewClient(client.Kafka(t, nodes[2], anyNode))
 	_, err := admin.DeleteGroup(ctx, name)
 	must(t, err)
 	_, err = admin.DeleteTopic(ctx, name)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -26,7 +28,7 @@ func awaitExit(t *testing.T, b *harness.Broker, says string) {
 func awaitToleranceMetric(t *testing.T, b *harness.Broker, want float64) {
 	t.Helper()
 	await(t, "the metric of tolerated failures", func() error {
-		got, err := figureOf(b, "polylog_cluster_tolerated_failures")
+		got, err := admin.ReadMetric(b, "polylog_cluster_tolerated_failures")
 		if err == nil && got != want {
 			err = fmt.Errorf("it is %v, not %v", got, want)
 		}
@@ -42,7 +44,7 @@ func TestARemovedNodeThatWakesStaysOut(t *testing.T) {
 	must(t, hung.Pause())
 	awaitStatus(t, first, " gone ")
 	await(t, "the removal", func() error {
-		if out, status := polylogCluster(t, "remove", "-http", first.HTTP, hung.Name); status != 0 && !strings.Contains(out, "no node") {
+		if out, status := admin.RunCluster(t, "remove", "-http", first.HTTP, hung.Name); status != 0 && !strings.Contains(out, "no node") {
 			return errors.New(out)
 		}
 		return nil
@@ -86,20 +88,20 @@ func TestWithoutAMajorityNothingIsRemovedAndTheAdviceIsToRecover(t *testing.T) {
 	awaitToleranceMetric(t, first, 0)
 	must(t, c.Nodes[1].Kill())
 	for _, name := range []string{"n3", "n2"} { // the first comes before the loss is noticed
-		out, status := polylogCluster(t, "remove", "-http", first.HTTP, name)
+		out, status := admin.RunCluster(t, "remove", "-http", first.HTTP, name)
 		if status != 1 || !strings.Contains(out, "was not removed, because that needs a majority") {
 			t.Errorf("the removal of %s ends with %d:\n%s", name, status, out)
 		}
 	}
 	awaitStatus(t, first, " silent ")
 	awaitStatus(t, first, "polylog cluster recover")
-	if overview := callAPI(t, first.HTTP, "GET overview", ""); !strings.Contains(overview, "cluster recover") || strings.Contains(overview, "cluster remove") {
+	if overview := admin.CallAPI(t, first.HTTP, "GET overview", ""); !strings.Contains(overview, "cluster recover") || strings.Contains(overview, "cluster remove") {
 		t.Errorf("the overview advises otherwise:\n%s", overview)
 	}
 	must(t, c.Nodes[1].Begin())
 	awaitStatus(t, first, "2 of 3 copies")
 	must(t, c.Start())
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 }
 
 // The seeds are the first three nodes, as in the chart. The first still runs alone when the others
@@ -111,7 +113,7 @@ func TestOneNodeGrowsToFiveAtOnceAndGainsCopies(t *testing.T) {
 	single := c.Nodes[0]
 	single.Single(true)
 	must(t, single.Start())
-	bodies := publishAndHold(t, single)
+	bodies := traffic.PublishAndHold(t, single)
 	for _, name := range []string{"n4", "n5"} {
 		_, err := c.Add(name)
 		must(t, err)
@@ -134,7 +136,7 @@ func TestOneNodeGrowsToFiveAtOnceAndGainsCopies(t *testing.T) {
 		}
 	}
 	awaitStatus(t, single, "copies are on: "+strings.Join(holders, ", ")+"\n")
-	if overview := callAPI(t, single.HTTP, "GET overview", ""); len(holders) != 3 || !strings.Contains(overview, `"holders":["`+holders[0]) {
+	if overview := admin.CallAPI(t, single.HTTP, "GET overview", ""); len(holders) != 3 || !strings.Contains(overview, `"holders":["`+holders[0]) {
 		t.Errorf("%q hold the copies, and the overview is:\n%s", holders, overview)
 	}
 

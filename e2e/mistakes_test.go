@@ -11,15 +11,18 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // busyCluster starts three nodes to which clients publish.
-func busyCluster(t *testing.T) (*harness.Cluster, *confirmedLoad) {
+func busyCluster(t *testing.T) (*harness.Cluster, *traffic.Load) {
 	c := harness.StartCluster(t, harness.ClusterOptions{})
-	load := startLoad(t, c, "orders")
-	load.awaitMore(t, 50)
+	load := traffic.StartLoad(t, c, "orders")
+	load.AwaitMore(t, 50)
 	return c, load
 }
 
@@ -33,15 +36,15 @@ func wantRefusal(t *testing.T, b *harness.Broker, says string) {
 }
 
 // wantWhole starts the stopped nodes, restarts each node, and looks for every confirmed message.
-func wantWhole(t *testing.T, c *harness.Cluster, load *confirmedLoad) {
+func wantWhole(t *testing.T, c *harness.Cluster, load *traffic.Load) {
 	t.Helper()
 	must(t, c.Start())
 	for _, b := range c.Nodes {
-		must(t, awaitSettled(c))
+		must(t, admin.AwaitSettled(c))
 		must(t, b.Restart())
 	}
-	load.awaitMore(t, 50)
-	load.check(t, c.Nodes[2])
+	load.AwaitMore(t, 50)
+	load.Check(t, c.Nodes[2])
 	must(t, c.AwaitEqual(patience))
 }
 
@@ -49,7 +52,7 @@ func wantWhole(t *testing.T, c *harness.Cluster, load *confirmedLoad) {
 func awaitStatus(t *testing.T, b *harness.Broker, says string) {
 	t.Helper()
 	await(t, "the status to say "+says, func() error {
-		if out, _ := polylogCluster(t, "status", "-http", b.HTTP); !strings.Contains(out, says) {
+		if out, _ := admin.RunCluster(t, "status", "-http", b.HTTP); !strings.Contains(out, says) {
 			return errors.New(out)
 		}
 		return nil
@@ -67,11 +70,11 @@ func TestMistakeOfServingADirectoryAlone(t *testing.T) {
 	b := c.Nodes[2]
 	must(t, b.Stop())
 	line := []string{"serve", "--data", b.Dir, "--set", "cluster.serve_alone=false", "--amqp", "127.0.0.1:0", "--kafka", "", "--mqtt", "", "--http", ""}
-	if out, status := runCommand(t, harness.Command{Args: line}); status != 1 || !strings.Contains(out, "belongs to a cluster") {
+	if out, status := admin.RunCommand(t, harness.Command{Args: line}); status != 1 || !strings.Contains(out, "belongs to a cluster") {
 		t.Fatalf("with cluster.serve_alone off, the start ends with %d:\n%s", status, out)
 	}
 	alone := harness.Start(t, harness.Options{Alone: true, Dir: b.Dir})
-	bodies := publishAndHold(t, alone)
+	bodies := traffic.PublishAndHold(t, alone)
 	if !strings.Contains(alone.Log(), "is served alone") {
 		t.Errorf("there is no warning:\n%s", alone.Log())
 	}
@@ -98,9 +101,9 @@ func TestMistakeOfServingAllDirectoriesAlone(t *testing.T) {
 		must(t, b.Begin())
 	}
 	awaitStatus(t, c.Nodes[0], "no member offers a sound copy")
-	o := newOperator(t, c.Nodes...)
-	o.survivors = c.Nodes
-	o.follow("Recover from a lost majority")
+	o := admin.NewOperator(t, c.Nodes...)
+	o.Survivors = c.Nodes
+	o.Follow("Recover from a lost majority")
 	wantWhole(t, c, load)
 }
 
@@ -144,12 +147,12 @@ func TestMistakeOfRestoringCopiesOfRunningNodes(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
 	c, load := busyCluster(t)
-	bodies := publishAndHold(t, c.Nodes[0])
+	bodies := traffic.PublishAndHold(t, c.Nodes[0])
 	for _, b := range c.Nodes {
-		load.awaitMore(t, 200)
+		load.AwaitMore(t, 200)
 		exec.Command("cp", "-R", b.Dir, b.Dir+".copy").Run() // files vanish meanwhile
 	}
-	load.stop()
+	load.Stop()
 	for _, b := range c.Nodes {
 		must(t, b.Stop())
 		exchangeDirs(t, b.Dir, b.Dir+".copy")
@@ -166,13 +169,13 @@ func TestMistakeOfRestoringCopiesOfRunningNodes(t *testing.T) {
 		return errors.Join(c.Nodes[0].Ready(), c.Nodes[1].Ready(), c.Nodes[2].Ready())
 	}))
 	if waits {
-		o := newOperator(t, c.Nodes...)
-		o.survivors = c.Nodes
-		o.follow("Recover from a lost majority")
+		o := admin.NewOperator(t, c.Nodes...)
+		o.Survivors = c.Nodes
+		o.Follow("Recover from a lost majority")
 	}
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	wantKept(t, c.Nodes[0], bodies)
-	wantWhole(t, c, startLoad(t, c, "later"))
+	wantWhole(t, c, traffic.StartLoad(t, c, "later"))
 }
 
 func TestMistakeOfGivingANodeOtherSettings(t *testing.T) {
@@ -195,10 +198,10 @@ func TestMistakeOfRepairingAMembersLog(t *testing.T) {
 	sim.OrSoak(t)
 	c, load := busyCluster(t)
 	b, body := c.Nodes[2], "the disk damages this"
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "kept", nil)
-	publishConfirmed(t, conn, "kept", body)
-	load.awaitMore(t, 50)
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "kept", nil)
+	client.PublishConfirmed(t, conn, "kept", body)
+	load.AwaitMore(t, 50)
 	must(t, b.Stop())
 	segments, _ := filepath.Glob(filepath.Join(b.Dir, "*.seg"))
 	for _, name := range segments {
@@ -206,7 +209,7 @@ func TestMistakeOfRepairingAMembersLog(t *testing.T) {
 		must(t, err)
 		must(t, os.WriteFile(name, bytes.ReplaceAll(content, []byte(body), bytes.ToUpper([]byte(body))), 0o600))
 	}
-	newOperator(t, b).run(b, "polylog check -repair /var/lib/polylog")
+	admin.NewOperator(t, b).Run(b, "polylog check -repair /var/lib/polylog")
 	wantWhole(t, c, load)
 	awaitStatus(t, b, "aside-log-")
 	wantKept(t, b, []string{body})

@@ -10,23 +10,20 @@ import (
 	"github.com/eclipse/paho.mqtt.golang/packets"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
-
-// mosquitto_passwd made these hashes of the password "sesame".
-const mosquittoPasswords = `pump:$7$101$qkLK39UfuY4MHSi+$i2sJBgBJFvpbTSpkoqzKPf2h0uzDY/u9qrhjdMy2YjjZ6mSoahFM6RDJQDmAK/t6XhovZA7yPKCGozozA2S3KA==
-panel:$6$uaXvGd9IFns9/M9s$G05uGPA058J4Dkz2NkwVLguJ6r/lMZAlLeK75JEHGfXOg5oj6U0SRXEcR3Uw9cdWa+drRd2WdFkqDTk5caRb5w==
-`
 
 func TestDevicesKeepTheirMosquittoPasswordsAndRules(t *testing.T) {
 	t.Parallel()
 	b, dir := harness.Start(t, harness.Options{}), t.TempDir()
 	passwords, acl := filepath.Join(dir, "passwd"), filepath.Join(dir, "acl")
-	must(t, os.WriteFile(passwords, []byte(mosquittoPasswords), 0o600))
+	must(t, os.WriteFile(passwords, []byte(client.MosquittoPasswords), 0o600))
 	must(t, os.WriteFile(acl, []byte("pattern readwrite dev/%u/#\nuser panel\ntopic read dev/#\n"), 0o600))
-	loginSays(t, b, "user import "+acl, 1, "line 1")
-	loginSays(t, b, "user import "+passwords, 0, "imported 2 users")
-	loginSays(t, b, "permission import "+acl, 0, "imported 2 rules")
-	loginSays(t, b, "permission list-mqtt", 0, "user panel topic read dev/#")
+	admin.LoginSays(t, b, "user import "+acl, 1, "line 1")
+	admin.LoginSays(t, b, "user import "+passwords, 0, "imported 2 users")
+	admin.LoginSays(t, b, "permission import "+acl, 0, "imported 2 rules")
+	admin.LoginSays(t, b, "permission list-mqtt", 0, "user panel topic read dev/#")
 
 	connect := func(user, password string) (paho.Client, error) {
 		c := paho.NewClient(paho.NewClientOptions().AddBroker("tcp://" + b.MQTT).SetClientID(user).
@@ -54,9 +51,9 @@ func TestDevicesKeepTheirMosquittoPasswordsAndRules(t *testing.T) {
 		if len(got) == 0 {
 			return errors.New("none has come")
 		}
-		return expectText(<-got, "dev/pump/rpm")
+		return client.ExpectText(<-got, "dev/pump/rpm")
 	})
-	loginSays(t, b, "permission clear-mqtt", 0)
+	admin.LoginSays(t, b, "permission clear-mqtt", 0)
 	await(t, "the end of the connections", func() error {
 		if pump.IsConnectionOpen() || panel.IsConnectionOpen() {
 			return errors.New("a client without rights is connected")

@@ -1,10 +1,8 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,49 +11,33 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
-	"github.com/polylog-broker/polylog/gateway/cli"
 )
-
-// runAtNode runs a command line of polylog against a broker, and returns its output and exit
-// status.
-func runAtNode(ctx context.Context, b *harness.Broker, line string) (string, int) {
-	var out bytes.Buffer
-	args := append(strings.Fields(line), "-http", b.HTTP, "-secret", httpSecret)
-	status := cli.Run(ctx, cli.Env{Stdout: &out, Stderr: &out}, args)
-	return out.String(), status
-}
-
-func moveSays(t *testing.T, b *harness.Broker, line string, want int, words ...string) {
-	t.Helper()
-	out, status := runAtNode(t.Context(), b, "move "+line)
-	if status != want || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(out, w) }) {
-		t.Fatalf("polylog move %s should end with %d and say %q. It ends with %d:\n%s", line, want, words, status, out)
-	}
-}
 
 func TestOperatorMovesAQueueToAGroupAndBack(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}, Args: []string{"--set", "group.initial_delay=0s"}})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "orders", amqp.Table{"x-max-length": 3, "x-overflow": "reject-publish"})
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}, Args: []string{"--set", "group.initial_delay=0s"}})
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "orders", amqp.Table{"x-max-length": 3, "x-overflow": "reject-publish"})
 	must(t, ch.QueueBind("orders", "", "amq.fanout", false, nil))
 	must(t, ch.Qos(1, 0, false))
 	deliveries, err := ch.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
-	publishConfirmed(t, conn, "orders", "0", "1")
-	held := next(t, deliveries)
-	moveSays(t, b, "orders -to-group billing -dry-run", 0, "would be moved", "offset 1, 1 waiting", `1 held by "amqp `)
-	moveSays(t, b, "orders -to-group billing -timeout 10ms", 1, "is not moved", `1 held by "amqp `, "channel 1")
+	client.PublishConfirmed(t, conn, "orders", "0", "1")
+	held := client.Next(t, deliveries)
+	admin.MoveSays(t, b, "orders -to-group billing -dry-run", 0, "would be moved", "offset 1, 1 waiting", `1 held by "amqp `)
+	admin.MoveSays(t, b, "orders -to-group billing -timeout 10ms", 1, "is not moved", `1 held by "amqp `, "channel 1")
 	queueSays(t, b, "pause orders", 0, "is paused", "1 held by")
 	must(t, held.Ack(false))
-	moveSays(t, b, "orders -to-group billing", 0, `is moved to group "billing"`, "offset 1, 1 waiting")
-	moveSays(t, b, "orders -to-group billing -json", 0, `"already":true`, `"offset":1`)
+	admin.MoveSays(t, b, "orders -to-group billing", 0, `is moved to group "billing"`, "offset 1, 1 waiting")
+	admin.MoveSays(t, b, "orders -to-group billing -json", 0, `"already":true`, `"offset":1`)
 	must(t, b.Settle())
 	publishVia(t, conn, "amq.fanout", "", nil, 1, []string{"2", "3", "4", "5"}) // beyond the length limit
 
-	member := kafkaClient(t, b, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("biller"),
+	member := client.Kafka(t, b, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("biller"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit())
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -66,31 +48,31 @@ func TestOperatorMovesAQueueToAGroupAndBack(t *testing.T) {
 		}
 		must(t, member.CommitRecords(ctx, rs...))
 	}
-	if n := ready(t, ch, "orders"); n != 2 {
+	if n := client.Ready(t, ch, "orders"); n != 2 {
 		t.Errorf("%d messages are ready, and the group has 2 to go", n)
 	}
-	_, err = openChannel(t, conn).QueuePurge("orders", false)
+	_, err = client.OpenChannel(t, conn).QueuePurge("orders", false)
 	if e, ok := errors.AsType[*amqp.Error](err); !ok || e.Code != amqp.PreconditionFailed {
 		t.Errorf("purging a moved queue: %v", err)
 	}
-	moveSays(t, b, "orders -from-group billing", 1, "has members", `"biller"`)
+	admin.MoveSays(t, b, "orders -from-group billing", 1, "has members", `"biller"`)
 	member.Close()
-	moveSays(t, b, "orders -from-group billing -dry-run", 0, "would be moved back", "offset 4, 2 waiting")
-	moveSays(t, b, "orders -from-group billing", 0, "is moved back", "offset 4, 2 waiting")
-	if d := next(t, deliveries); string(d.Body) != "4" || d.Redelivered {
+	admin.MoveSays(t, b, "orders -from-group billing -dry-run", 0, "would be moved back", "offset 4, 2 waiting")
+	admin.MoveSays(t, b, "orders -from-group billing", 0, "is moved back", "offset 4, 2 waiting")
+	if d := client.Next(t, deliveries); string(d.Body) != "4" || d.Redelivered {
 		t.Errorf("the consumer got %s, redelivered: %v", d.Body, d.Redelivered)
 	}
 }
 
 func TestASecondQueueMovesToARunningGroup(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}, Args: []string{"--set", "group.initial_delay=0s"}})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}, Args: []string{"--set", "group.initial_delay=0s"}})
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
 	for group, balancer := range map[string]kgo.GroupBalancer{"eager": kgo.RangeBalancer(), "cooperative": kgo.CooperativeStickyBalancer()} {
 		first, second := group+"-first", group+"-second"
-		join := func(client, queue string) *kgo.Client {
-			return kafkaClient(t, b, kgo.ConsumerGroup(group), kgo.ConsumeTopics(queue), kgo.ClientID(client), kgo.Balancers(balancer),
+		join := func(c, queue string) *kgo.Client {
+			return client.Kafka(t, b, kgo.ConsumerGroup(group), kgo.ConsumeTopics(queue), kgo.ClientID(c), kgo.Balancers(balancer),
 				kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit(), kgo.HeartbeatInterval(100*time.Millisecond))
 		}
 		expect := func(member *kgo.Client, want string) {
@@ -104,37 +86,37 @@ func TestASecondQueueMovesToARunningGroup(t *testing.T) {
 			await(t, "a commit outside a rebalance", func() error { return member.CommitRecords(ctx, rs...) })
 		}
 		for _, queue := range []string{first, second} {
-			declare(t, ch, queue, nil)
-			publishConfirmed(t, conn, queue, "0", "1", "2")
+			client.Declare(t, ch, queue, nil)
+			client.PublishConfirmed(t, conn, queue, "0", "1", "2")
 			_, _, err := ch.Get(queue, true)
 			must(t, err)
 		}
-		moveSays(t, b, first+" -to-group "+group, 0)
+		admin.MoveSays(t, b, first+" -to-group "+group, 0)
 		running := join("running", first)
 		expect(running, "1")
-		moveSays(t, b, second+" -to-group "+group, 0, "offset 1, 2 waiting")
+		admin.MoveSays(t, b, second+" -to-group "+group, 0, "offset 1, 2 waiting")
 		expect(running, "2")
 		joined := join("joined", second)
 		expect(joined, "1")
-		moveSays(t, b, second+" -from-group "+group, 1, "has members", "'"+second+`': "joined" at`)
+		admin.MoveSays(t, b, second+" -from-group "+group, 1, "has members", "'"+second+`': "joined" at`)
 		joined.Close()
-		commandSoonSays(t, b, "move "+second+" -from-group "+group, "offset 2, 1 waiting")
+		admin.CommandSoonSays(t, b, "move "+second+" -from-group "+group, "offset 2, 1 waiting")
 		must(t, b.Settle())
-		expectFields(t, "2", string(get(t, ch, second).Body))
-		moveSays(t, b, first+" -from-group "+group, 1, "has members", `"running"`)
+		client.ExpectFields(t, "2", string(client.Get(t, ch, second).Body))
+		admin.MoveSays(t, b, first+" -from-group "+group, 1, "has members", `"running"`)
 	}
 }
 
 func TestMoveRefusesBadInput(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "q", nil)
-	declare(t, ch, "ranked", amqp.Table{"x-max-priority": 2})
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "q", nil)
+	client.Declare(t, ch, "ranked", amqp.Table{"x-max-priority": 2})
 	must(t, ch.Publish("", "ranked", false, false, amqp.Publishing{Priority: 2}))
-	publishConfirmed(t, conn, "ranked", "ordinary")
-	declare(t, ch, "log", amqp.Table{"x-queue-type": "stream"})
+	client.PublishConfirmed(t, conn, "ranked", "ordinary")
+	client.Declare(t, ch, "log", amqp.Table{"x-queue-type": "stream"})
 	for line, words := range map[string]string{
 		"absent -to-group g":                       "'absent'",
 		"ranked -to-group g":                       "priorities",
@@ -148,43 +130,43 @@ func TestMoveRefusesBadInput(t *testing.T) {
 		"q -from-group g":                          "is not moved",
 		"q -to-group " + strings.Repeat("g", 9000): "group",
 	} {
-		moveSays(t, b, line, 1, words)
+		admin.MoveSays(t, b, line, 1, words)
 	}
-	moveSays(t, b, "-to-group g", 2, "QUEUE")
+	admin.MoveSays(t, b, "-to-group g", 2, "QUEUE")
 	queueSays(t, b, "pause log", 1, "stream")
-	publishConfirmed(t, conn, "q", "still served")
-	get(t, ch, "q")
+	client.PublishConfirmed(t, conn, "q", "still served")
+	client.Get(t, ch, "q")
 }
 
 func TestAMoveThatDiesWithItsNodeEnds(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "q", nil)
-	publishConfirmed(t, conn, "q", "held")
-	get(t, ch, "q")
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "q", nil)
+	client.PublishConfirmed(t, conn, "q", "held")
+	client.Get(t, ch, "q")
 	ended := make(chan int)
 	go func() {
-		_, status := runAtNode(t.Context(), b, "move q -to-group g -timeout 10m")
+		_, status := admin.RunAtNode(t.Context(), b, "move q -to-group g -timeout 10m")
 		ended <- status
 	}()
 	await(t, "the move to pause the queue", func() error {
-		publishConfirmed(t, conn, "q", "new") // it also makes the pause durable
+		client.PublishConfirmed(t, conn, "q", "new") // it also makes the pause durable
 		if _, got, err := ch.Get("q", true); got || err != nil {
 			return errors.Join(err, errors.New("it delivers"))
 		}
 		return nil
 	})
-	publishConfirmed(t, conn, "q", "last")
+	client.PublishConfirmed(t, conn, "q", "last")
 	must(t, b.Kill())
 	if status := <-ended; status != 1 {
 		t.Errorf("the command ends with %d", status)
 	}
 	must(t, b.Start())
-	deliveries, err := openChannel(t, dialAMQP(t, b)).Consume("q", "", true, false, false, false, nil)
+	deliveries, err := client.OpenChannel(t, client.DialAMQP(t, b)).Consume("q", "", true, false, false, false, nil)
 	must(t, err)
-	for string(next(t, deliveries).Body) != "last" {
+	for string(client.Next(t, deliveries).Body) != "last" {
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/gateway/queueapi"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -15,10 +17,10 @@ import (
 func TestMoveScalesToTenMillionWaitingMessages(t *testing.T) {
 	seed.Soak(t)
 	const backlog = 10_000_000
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "orders", nil)
-	producer := kafkaClient(t, b)
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "orders", nil)
+	producer := client.Kafka(t, b)
 	for range backlog {
 		producer.Produce(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("order")}, nil)
 	}
@@ -38,7 +40,7 @@ func TestMoveScalesToTenMillionWaitingMessages(t *testing.T) {
 	<-working
 	for _, direction := range []string{"-to-group", "-from-group", "-to-group", "-from-group"} {
 		began := time.Now()
-		out, _ := runAtNode(t.Context(), b, "move orders -json "+direction+" billing")
+		out, _ := admin.RunAtNode(t.Context(), b, "move orders -json "+direction+" billing")
 		took := time.Since(began)
 		var moved queueapi.Moved
 		if err := json.Unmarshal([]byte(out), &moved); err != nil {

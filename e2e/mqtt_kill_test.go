@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
@@ -70,9 +71,9 @@ type mqttFleet struct {
 // qosClient is the stored state of a client. Its methods return or send the packets that follow.
 type qosClient interface {
 	// resume repeats unfinished work on a new connection.
-	resume(*mqttLink)
+	resume(*client.MQTTLink)
 	// handle updates the state, and returns the function that sends the answer.
-	handle(wire.Frame) (answer func(*mqttLink), err error)
+	handle(wire.Frame) (answer func(*client.MQTTLink), err error)
 }
 
 func (f *mqttFleet) start() {
@@ -81,28 +82,28 @@ func (f *mqttFleet) start() {
 	for i, v := range versions {
 		s := &qosSubscriber{qos: byte(1 + i%2), next: make([]atomic.Int64, len(versions)), held: map[uint16]string{}}
 		f.subscribers = append(f.subscribers, s)
-		f.launch(fmt.Sprint("subscriber", i), v, s, func(l *mqttLink) error { return l.subscribe("+/data/#", s.qos) })
+		f.launch(fmt.Sprint("subscriber", i), v, s, func(l *client.MQTTLink) error { return l.Subscribe("+/data/#", s.qos) })
 	}
 	for i, v := range versions {
 		p := &qosPublisher{index: i, qos: byte(1 + i%2)}
 		f.publishers = append(f.publishers, p)
-		f.launch(fmt.Sprint("publisher", i), v, p, func(*mqttLink) error { return nil })
+		f.launch(fmt.Sprint("publisher", i), v, p, func(*client.MQTTLink) error { return nil })
 	}
 }
 
 // launch creates a session, and then lets its client live and die until the test ends.
-func (f *mqttFleet) launch(id string, v wire.Version, c qosClient, prepare func(*mqttLink) error) {
-	first, err := dialMQTT(nil, f.nodes[0].MQTT, id, v)
+func (f *mqttFleet) launch(id string, v wire.Version, c qosClient, prepare func(*client.MQTTLink) error) {
+	first, err := client.DialMQTT(nil, f.nodes[0].MQTT, id, v)
 	must(f.t, err)
 	must(f.t, prepare(first))
-	first.reset()
+	first.Reset()
 	ctx, random := f.t.Context(), rand.New(rand.NewPCG(f.random.Uint64(), 0))
 	f.running.Go(func() {
 		for ctx.Err() == nil {
-			var l *mqttLink
-			err := harness.Await(2*mqttPatience, "a connection", func() (err error) {
+			var l *client.MQTTLink
+			err := harness.Await(2*client.MQTTPatience, "a connection", func() (err error) {
 				if ctx.Err() == nil {
-					l, err = dialMQTT(nil, f.nodes[random.IntN(len(f.nodes))].MQTT, id, v)
+					l, err = client.DialMQTT(nil, f.nodes[random.IntN(len(f.nodes))].MQTT, id, v)
 				}
 				return err
 			})
@@ -118,10 +119,10 @@ func (f *mqttFleet) launch(id string, v wire.Version, c qosClient, prepare func(
 }
 
 // live runs a client on one connection. The end of the connection is no error.
-func (f *mqttFleet) live(l *mqttLink, c qosClient, random *rand.Rand) error {
-	defer l.reset()
-	defer context.AfterFunc(f.t.Context(), l.reset)()
-	if !l.resumed {
+func (f *mqttFleet) live(l *client.MQTTLink, c qosClient, random *rand.Rand) error {
+	defer l.Reset()
+	defer context.AfterFunc(f.t.Context(), l.Reset)()
+	if !l.Resumed {
 		return fmt.Errorf("the session is lost")
 	}
 	c.resume(l)
@@ -130,7 +131,7 @@ func (f *mqttFleet) live(l *mqttLink, c qosClient, random *rand.Rand) error {
 		packets = 1500 // A subscriber must outpace all publishers, and gets a whole window again.
 	}
 	for left := random.IntN(packets); ; left-- {
-		frame, err := l.next()
+		frame, err := l.Next()
 		if _, malformed := err.(*wire.Error); malformed {
 			return err
 		}
@@ -152,8 +153,8 @@ func (f *mqttFleet) awaitProgress() {
 	for _, p := range f.publishers {
 		goals = append(goals, p.sent.Load()+100+f.random.Int64N(100))
 	}
-	// A stalled client reconnects after mqttPatience. This wait is no longer, or it would hide that.
-	must(f.t, harness.Await(mqttPatience, "messages to arrive", func() error {
+	// A stalled client reconnects after client.MQTTPatience. A longer wait would hide that.
+	must(f.t, harness.Await(client.MQTTPatience, "messages to arrive", func() error {
 		for i, s := range f.subscribers {
 			for p, goal := range goals {
 				if got := s.next[p].Load(); got < goal && !f.t.Failed() {
@@ -185,7 +186,7 @@ type qosFlight struct {
 
 const qosWindow = 8
 
-func (p *qosPublisher) resume(l *mqttLink) {
+func (p *qosPublisher) resume(l *client.MQTTLink) {
 	for _, f := range p.flights {
 		p.send(l, f, true)
 	}
@@ -200,18 +201,18 @@ func (p *qosPublisher) add(id uint16) qosFlight {
 	return f
 }
 
-func (p *qosPublisher) send(l *mqttLink, f qosFlight, dup bool) {
+func (p *qosPublisher) send(l *client.MQTTLink, f qosFlight, dup bool) {
 	if f.received {
-		l.send(&wire.Ack{Type: wire.PUBREL, PacketID: f.id})
+		l.Send(&wire.Ack{Type: wire.PUBREL, PacketID: f.id})
 		return
 	}
-	l.send(&wire.Publish{
+	l.Send(&wire.Publish{
 		Topic: fmt.Appendf(nil, "site%d/data/%d", p.index/2, p.index), QoS: p.qos, Dup: dup, PacketID: f.id,
 		Payload: fmt.Append(nil, p.index, p.qos, f.number),
 	})
 }
 
-func (p *qosPublisher) handle(frame wire.Frame) (func(*mqttLink), error) {
+func (p *qosPublisher) handle(frame wire.Frame) (func(*client.MQTTLink), error) {
 	var ack wire.Ack
 	err := ack.Decode(frame)
 	i := slices.IndexFunc(p.flights, func(f qosFlight) bool { return f.id == ack.PacketID })
@@ -224,7 +225,7 @@ func (p *qosPublisher) handle(frame wire.Frame) (func(*mqttLink), error) {
 		p.flights = slices.Delete(p.flights, i, i+1)
 		next = p.add(ack.PacketID)
 	}
-	return func(l *mqttLink) { p.send(l, next, false) }, nil
+	return func(l *client.MQTTLink) { p.send(l, next, false) }, nil
 }
 
 // qosSubscriber checks each message as it comes.
@@ -234,11 +235,11 @@ type qosSubscriber struct {
 	held map[uint16]string // the payloads of QoS 2 messages that are not released
 }
 
-func (s *qosSubscriber) resume(*mqttLink) {}
+func (s *qosSubscriber) resume(*client.MQTTLink) {}
 
-func (s *qosSubscriber) handle(frame wire.Frame) (func(*mqttLink), error) {
+func (s *qosSubscriber) handle(frame wire.Frame) (func(*client.MQTTLink), error) {
 	var ack wire.Ack
-	answer := func(l *mqttLink) { l.send(&wire.Ack{Type: ack.Type, PacketID: ack.PacketID}) }
+	answer := func(l *client.MQTTLink) { l.Send(&wire.Ack{Type: ack.Type, PacketID: ack.PacketID}) }
 	if frame.Type == wire.PUBREL {
 		err := ack.Decode(frame)
 		ack.Type = wire.PUBCOMP

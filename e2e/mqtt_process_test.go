@@ -18,6 +18,7 @@ import (
 	"github.com/eclipse/paho.golang/paho/store/file"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -89,7 +90,7 @@ func (d *device) start(node *harness.Broker) {
 // runUntil starts the device, and waits until n new messages of each QoS have come back to it.
 func (d *device) runUntil(node *harness.Broker, n int) {
 	d.start(node)
-	must(d.t, harness.Await(mqttPatience, "the device's messages", func() error {
+	must(d.t, harness.Await(client.MQTTPatience, "the device's messages", func() error {
 		select {
 		case <-d.ended: // A node turns clients away while it has no majority.
 			d.start(node)
@@ -194,7 +195,7 @@ func (p *deviceProcess) connect(address string) error {
 		return err
 	}
 	p.client = paho.NewClient(paho.ClientConfig{
-		Conn: packets.NewThreadSafeConn(conn), Session: state.New(outgoing, incoming), PacketTimeout: mqttPatience,
+		Conn: packets.NewThreadSafeConn(conn), Session: state.New(outgoing, incoming), PacketTimeout: client.MQTTPatience,
 		OnPublishReceived: []func(paho.PublishReceived) (bool, error){p.receive},
 	})
 	_, err = p.client.Connect(context.Background(), &paho.Connect{

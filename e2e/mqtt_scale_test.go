@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 )
@@ -28,10 +29,10 @@ func TestMQTTScalesToIdleClients(t *testing.T) {
 		"--set", "mqtt.connections=101000", "--set", "limits.connections=101000",
 	}})
 	before := memory(t, b)
-	links := make([]*mqttLink, clients)
-	subscribeDevices(t, b, clients, func(i int, l *mqttLink) {
+	links := make([]*client.MQTTLink, clients)
+	subscribeDevices(t, b, clients, func(i int, l *client.MQTTLink) {
 		links[i] = l
-		t.Cleanup(l.reset)
+		t.Cleanup(l.Reset)
 	})
 	checkMemoryOfEach(t, b, before, clients, 12<<10)
 	for i := 0; i < clients; i += clients / 100 {
@@ -46,7 +47,7 @@ func TestMQTTScalesToAMillionOfflineSessions(t *testing.T) {
 	b := harness.Start(t, harness.Options{Alone: true})
 	commandDevice(t, b, 0) // This creates the topic, so that each session has a cursor.
 	before := memory(t, b)
-	subscribeDevices(t, b, sessions, func(_ int, l *mqttLink) { l.reset() })
+	subscribeDevices(t, b, sessions, func(_ int, l *client.MQTTLink) { l.Reset() })
 	checkMemoryOfEach(t, b, before, sessions, limit)
 	for i := 0; i < sessions; i += sessions / 100 {
 		commandDevice(t, b, i)
@@ -63,23 +64,23 @@ func TestMQTTScalesToAMillionOfflineSessions(t *testing.T) {
 		l, err := dialDevice(b, i)
 		must(t, err)
 		expectCommand(t, l, i)
-		l.reset()
+		l.Reset()
 	}
 }
 
 func commandTopic(device int) string { return fmt.Sprint("commands/", device) }
 
 // dialDevice spreads the devices over loopback addresses, because one has too few ports.
-func dialDevice(b *harness.Broker, i int) (*mqttLink, error) {
+func dialDevice(b *harness.Broker, i int) (*client.MQTTLink, error) {
 	var from net.Addr
 	if runtime.GOOS == "linux" {
 		from = &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(1+i%64))}
 	}
-	return dialMQTT(from, b.MQTT, fmt.Sprint("device", i), wire.V5)
+	return client.DialMQTT(from, b.MQTT, fmt.Sprint("device", i), wire.V5)
 }
 
 // subscribeDevices makes n sessions with one subscription each, and hands their links to then.
-func subscribeDevices(t *testing.T, b *harness.Broker, n int, then func(int, *mqttLink)) {
+func subscribeDevices(t *testing.T, b *harness.Broker, n int, then func(int, *client.MQTTLink)) {
 	const workers = 100
 	var all sync.WaitGroup
 	for first := range workers {
@@ -87,7 +88,7 @@ func subscribeDevices(t *testing.T, b *harness.Broker, n int, then func(int, *mq
 			for i := first; i < n && !t.Failed(); i += workers {
 				l, err := dialDevice(b, i)
 				if err == nil {
-					err = l.subscribe(commandTopic(i), 1)
+					err = l.Subscribe(commandTopic(i), 1)
 					then(i, l)
 				}
 				if err != nil {
@@ -111,16 +112,16 @@ func checkMemoryOfEach(t *testing.T, b *harness.Broker, before int64, n int, lim
 }
 
 func commandDevice(t *testing.T, b *harness.Broker, i int) {
-	l, err := dialMQTT(nil, b.MQTT, "office", wire.V5)
+	l, err := client.DialMQTT(nil, b.MQTT, "office", wire.V5)
 	must(t, err)
-	defer l.reset()
-	l.send(&wire.Publish{Topic: []byte(commandTopic(i)), QoS: 1, PacketID: 1})
-	must(t, l.expect(wire.PUBACK, new(wire.Ack).Decode))
+	defer l.Reset()
+	l.Send(&wire.Publish{Topic: []byte(commandTopic(i)), QoS: 1, PacketID: 1})
+	must(t, l.Expect(wire.PUBACK, new(wire.Ack).Decode))
 }
 
-func expectCommand(t *testing.T, l *mqttLink, i int) {
+func expectCommand(t *testing.T, l *client.MQTTLink, i int) {
 	var p wire.Publish
-	if err := l.expect(wire.PUBLISH, p.Decode); err != nil || string(p.Topic) != commandTopic(i) {
+	if err := l.Expect(wire.PUBLISH, p.Decode); err != nil || string(p.Topic) != commandTopic(i) {
 		t.Fatalf("device %d got a message of %q, %v", i, p.Topic, err)
 	}
 }

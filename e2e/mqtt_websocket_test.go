@@ -11,6 +11,7 @@ import (
 	paho "github.com/eclipse/paho.mqtt.golang"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 func TestWebSocketServesListedPagesWithoutTheTCPListener(t *testing.T) {
@@ -21,7 +22,7 @@ func TestWebSocketServesListedPagesWithoutTheTCPListener(t *testing.T) {
 		"--mqtt", "", "--websocket", address, "--set", "websocket.origins=https://app.example",
 	}})
 	await := func(token paho.Token) error {
-		if !token.WaitTimeout(mqttPatience) {
+		if !token.WaitTimeout(client.MQTTPatience) {
 			return errors.New("the broker did not answer")
 		}
 		return token.Error()
@@ -43,7 +44,7 @@ func TestWebSocketServesListedPagesWithoutTheTCPListener(t *testing.T) {
 		if !bytes.Equal(payload, sent) {
 			t.Errorf("the payload changed, from %d bytes to %d", len(sent), len(payload))
 		}
-	case <-time.After(mqttPatience):
+	case <-time.After(client.MQTTPatience):
 		t.Error("the message did not come")
 	}
 	must(t, b.Stop()) // The client is still connected.

@@ -8,6 +8,7 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // connectWithWill connects a client whose retained will is "offline".
@@ -31,10 +32,10 @@ func TestWillsOfACrashComeBeforeTheFirstClient(t *testing.T) {
 	}
 	must(t, b.Kill())
 	must(t, b.Start())
-	dashboard := dialPaho(t, b, "state/#")
+	dashboard := client.DialPaho(t, b, "state/#")
 	for range devices {
 		// In a cluster the leader publishes the wills while the nodes serve clients.
-		if m := arrival(t, dashboard.messages); !m.Retain && len(b.All()) == 1 || string(m.Payload) != "offline" {
+		if m := client.Arrival(t, dashboard.Messages); !m.Retain && len(b.All()) == 1 || string(m.Payload) != "offline" {
 			t.Fatalf("%s is %q, and was not retained when the first client came", m.Topic, m.Payload)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -24,8 +25,8 @@ func TestPackagedBrokerRunsAsItsUnitSays(t *testing.T) {
 	name := "polylog-v1.2.3-4-gabc-linux-" + runtime.GOARCH
 	execute(t, out, nil, "sha256sum", "--check", "SHA256SUMS")
 	execute(t, out, nil, "tar", "-xzf", name+".tar.gz")
-	must(t, expectText(execute(t, out, nil, filepath.Join(out, name, "polylog"), "version"), "v1.2.3-4-gabc"))
-	must(t, expectText(execute(t, out, nil, "dpkg-deb", "--field", name+".deb"), "Version: 1.2.3.4.gabc"))
+	must(t, client.ExpectText(execute(t, out, nil, filepath.Join(out, name, "polylog"), "version"), "v1.2.3-4-gabc"))
+	must(t, client.ExpectText(execute(t, out, nil, "dpkg-deb", "--field", name+".deb"), "Version: 1.2.3.4.gabc"))
 	execute(t, out, nil, "dpkg-deb", "--extract", name+".deb", system)
 	for _, file := range []string{"docs/kubernetes.md", "deploy/prometheus-alerts.yaml", "deploy/grafana-dashboard.json", "deploy/chart/values.schema.json"} {
 		execute(t, root, nil, "cmp", file, filepath.Join(out, name, file))
@@ -56,13 +57,13 @@ func wantImageAndChart(t *testing.T, root, out, binary string) {
 	rendered := execute(t, out, nil, filepath.Join(root, "bin/kubernetes/helm/bin/helm"), "template", prefix+"chart.tgz",
 		"--set", "prometheusRule.enabled=true")
 	for _, text := range []string{image, "helm.sh/chart: polylog-1.2.3_4.gabc", "alert: PolylogNodeDown"} {
-		must(t, expectText(rendered, text))
+		must(t, client.ExpectText(rendered, text))
 	}
-	must(t, expectText(execute(t, out, nil, "cat", "SHA256SUMS"), prefix+"image.tar"))
+	must(t, client.ExpectText(execute(t, out, nil, "cat", "SHA256SUMS"), prefix+"image.tar"))
 
 	layout := t.TempDir()
 	execute(t, out, nil, "tar", "-C", layout, "-xf", prefix+"image.tar")
-	must(t, expectText(execute(t, layout, nil, "cat", "index.json"), image))
+	must(t, client.ExpectText(execute(t, layout, nil, "cat", "index.json"), image))
 	type descriptor struct{ Digest string }
 	var document struct{ Manifests, Layers []descriptor }
 	path := func(d descriptor) string { return "blobs/" + strings.Replace(d.Digest, ":", "/", 1) }

@@ -12,6 +12,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -21,7 +23,7 @@ func importQueues(t *testing.T, b *harness.Broker, n int) {
 	for i := range entries {
 		entries[i] = fmt.Sprintf(`{"name":"queue-%d","durable":true}`, i)
 	}
-	callAPI(t, b.HTTP, "POST definitions/%2F", `{"queues":[`+strings.Join(entries, ",")+`]}`)
+	admin.CallAPI(t, b.HTTP, "POST definitions/%2F", `{"queues":[`+strings.Join(entries, ",")+`]}`)
 }
 
 // The leader dies while it rewrites the queues, so neither the call nor the leader can finish.
@@ -35,7 +37,7 @@ func TestNextLeaderFinishesAPolicy(t *testing.T) {
 	i := slices.IndexFunc(nodes, func(b *harness.Broker) bool { return b.Name == status.Leader })
 	leader, survivors := nodes[i], slices.Concat(nodes[:i], nodes[i+1:])
 	governed := func(b *harness.Broker) int {
-		return strings.Count(callAPI(t, b.HTTP, "GET queues?columns=policy", ``), `"policy":"all"`)
+		return strings.Count(admin.CallAPI(t, b.HTTP, "GET queues?columns=policy", ``), `"policy":"all"`)
 	}
 
 	put, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://guest:guest@"+leader.HTTP+"/api/policies/%2F/all",
@@ -46,7 +48,7 @@ func TestNextLeaderFinishesAPolicy(t *testing.T) {
 		res, err := http.DefaultClient.Do(put)
 		answered <- err == nil && res.Body.Close() == nil
 	}()
-	awaitAPI(t, survivors[0], "queues/%2F/queue-0", `"policy":"all"`)
+	admin.AwaitAPI(t, survivors[0], "queues/%2F/queue-0", `"policy":"all"`)
 	must(t, leader.Kill())
 	if <-answered {
 		t.Fatal("the policy was applied before the kill, so the test needs more queues")
@@ -55,12 +57,12 @@ func TestNextLeaderFinishesAPolicy(t *testing.T) {
 
 	for _, b := range survivors {
 		must(t, harness.Await(2*time.Minute, "the policy on all queues", func() error {
-			return expectText(fmt.Sprint(governed(b), " queues"), fmt.Sprint(queues, " queues"))
+			return client.ExpectText(fmt.Sprint(governed(b), " queues"), fmt.Sprint(queues, " queues"))
 		}))
 	}
-	conn := dialAMQP(t, survivors[1])
-	publishConfirmed(t, conn, "queue-9999", "dropped", "kept") // the last in the order of names
-	if d := get(t, openChannel(t, conn), "queue-9999"); string(d.Body) != "kept" {
+	conn := client.DialAMQP(t, survivors[1])
+	client.PublishConfirmed(t, conn, "queue-9999", "dropped", "kept") // the last in the order of names
+	if d := client.Get(t, client.OpenChannel(t, conn), "queue-9999"); string(d.Body) != "kept" {
 		t.Errorf("the queue begins with %q", d.Body)
 	}
 }
@@ -75,7 +77,7 @@ func TestPolicyScalesToManyQueues(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := start(t)
-			ch := openChannel(t, dialAMQP(t, b))
+			ch := client.OpenChannel(t, client.DialAMQP(t, b))
 			must(t, ch.Confirm(false))
 			measure := func(what string, work func()) time.Duration {
 				took, confirms, longest := publishDuring(t, ch, work)
@@ -89,10 +91,10 @@ func TestPolicyScalesToManyQueues(t *testing.T) {
 				{"changed policy", "PUT", `{"pattern":"^queue-","definition":{"message-ttl":900000}}`},
 				{"deleted policy", "DELETE", ``},
 			} {
-				if took := measure(change[0], func() { callAPI(t, b.HTTP, change[1]+" policies/%2F/all", change[2]) }); took > target {
+				if took := measure(change[0], func() { admin.CallAPI(t, b.HTTP, change[1]+" policies/%2F/all", change[2]) }); took > target {
 					t.Errorf("the %s took over %v", change[0], target)
 				}
-				if answer := callAPI(t, b.HTTP, "GET queues/%2F/queue-99999", ``); strings.Contains(answer, `"policy":"all"`) != (change[1] == "PUT") {
+				if answer := admin.CallAPI(t, b.HTTP, "GET queues/%2F/queue-99999", ``); strings.Contains(answer, `"policy":"all"`) != (change[1] == "PUT") {
 					t.Errorf("after the %s the last queue is %s", change[0], answer)
 				}
 			}

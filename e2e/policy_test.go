@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -38,28 +40,28 @@ func TestOperatorSetsPoliciesAndLimitsOnThreeNodes(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	n := harness.StartCluster(t, harness.ClusterOptions{Args: withDefinitions(t, shopDefinitions)}).Nodes
-	awaitAPI(t, n[0], "queues/%2F/dead", `"name":"dead"`)
+	admin.AwaitAPI(t, n[0], "queues/%2F/dead", `"name":"dead"`)
 
 	t.Run("policies", func(t *testing.T) {
-		conn := dialAMQP(t, n[1])
-		ch := openChannel(t, conn)
-		declare(t, ch, "jobs", nil)
-		createTopic(t, n[2], "events", 1)
-		producer := kafkaClient(t, n[2])
-		produce(t, producer, &kgo.Record{Topic: "events", Value: []byte("1")}, &kgo.Record{Topic: "events", Value: []byte("2")})
-		publishConfirmed(t, conn, "jobs", "rejected", "old", "spared")
-		must(t, get(t, ch, "jobs").Reject(false))
+		conn := client.DialAMQP(t, n[1])
+		ch := client.OpenChannel(t, conn)
+		client.Declare(t, ch, "jobs", nil)
+		client.CreateTopic(t, n[2], "events", 1)
+		producer := client.Kafka(t, n[2])
+		client.Produce(t, producer, &kgo.Record{Topic: "events", Value: []byte("1")}, &kgo.Record{Topic: "events", Value: []byte("2")})
+		client.PublishConfirmed(t, conn, "jobs", "rejected", "old", "spared")
+		must(t, client.Get(t, ch, "jobs").Reject(false))
 
-		loginSays(t, n[0], "policy set short ^jobs|^events max-length=1,message-ttl=1 -operator", 0)
-		loginSays(t, n[2], "policy explain jobs", 0, "max-length 1 operator policy short", `"dead" policy dead`)
-		loginSays(t, n[1], "policy list -operator", 0, `{"max-length":1,"message-ttl":1}`)
-		await(t, "the backlog to be cut", func() error { return expectText(fmt.Sprint(ready(t, ch, "jobs")), "1") })
-		if d := get(t, ch, "jobs"); string(d.Body) != "spared" || d.Ack(false) != nil {
+		admin.LoginSays(t, n[0], "policy set short ^jobs|^events max-length=1,message-ttl=1 -operator", 0)
+		admin.LoginSays(t, n[2], "policy explain jobs", 0, "max-length 1 operator policy short", `"dead" policy dead`)
+		admin.LoginSays(t, n[1], "policy list -operator", 0, `{"max-length":1,"message-ttl":1}`)
+		await(t, "the backlog to be cut", func() error { return client.ExpectText(fmt.Sprint(client.Ready(t, ch, "jobs")), "1") })
+		if d := client.Get(t, ch, "jobs"); string(d.Body) != "spared" || d.Ack(false) != nil {
 			t.Errorf("the queue has kept %q", d.Body)
 		}
-		produce(t, producer, &kgo.Record{Topic: "jobs", Value: []byte("expired")})
-		awaitAPI(t, n[0], "queues/%2F/dead", `"messages_ready":3`)
-		if got := len(fetchAll(t, n[0], "events")); got != 2 {
+		client.Produce(t, producer, &kgo.Record{Topic: "jobs", Value: []byte("expired")})
+		admin.AwaitAPI(t, n[0], "queues/%2F/dead", `"messages_ready":3`)
+		if got := len(client.FetchAll(t, n[0], "events")); got != 2 {
 			t.Errorf("the Kafka topic has %d records left", got)
 		}
 	})
@@ -80,21 +82,21 @@ func TestOperatorSetsPoliciesAndLimitsOnThreeNodes(t *testing.T) {
 		if code := mqttLoginCode(t, n[2], "shop:app"); code != 0x97 {
 			t.Errorf("MQTT got the reason code %#x", code)
 		}
-		kafka := kafkaClient(t, n[2], kgo.SASL(plain.Auth{User: "shop:app", Pass: "sesame"}.AsMechanism()))
+		kafka := client.Kafka(t, n[2], kgo.SASL(plain.Auth{User: "shop:app", Pass: "sesame"}.AsMechanism()))
 		if err := kafka.Ping(t.Context()); err == nil {
 			t.Error("a Kafka client was admitted")
 		}
 		kafka.Close()
-		declare(t, openChannel(t, first), "one", nil)
-		ch := openChannel(t, second)
+		client.Declare(t, client.OpenChannel(t, first), "one", nil)
+		ch := client.OpenChannel(t, second)
 		_, err = first.Channel()
 		expectRefusal(t, err, amqp.NotAllowed, "max-channels (2) of user 'app'")
 		_, err = ch.QueueDeclare("two", true, false, false, false, nil)
 		expectRefusal(t, err, amqp.PreconditionFailed, "queue limit in vhost 'shop' (1)")
 
-		loginSays(t, n[0], "limit clear max-connections -vhost shop", 0)
-		loginSays(t, n[1], "limit set max-connections 0 -of-user app", 0)
-		loginSays(t, n[2], "limit list -of-user app", 0, "app 0 - 2")
+		admin.LoginSays(t, n[0], "limit clear max-connections -vhost shop", 0)
+		admin.LoginSays(t, n[1], "limit set max-connections 0 -of-user app", 0)
+		admin.LoginSays(t, n[2], "limit list -of-user app", 0, "app 0 - 2")
 		if code := mqttLoginCode(t, n[2], "shop:app"); code != 0x97 {
 			t.Errorf("MQTT got the reason code %#x", code)
 		}
@@ -134,11 +136,11 @@ func TestDefinitionsAreLoadedAtTheStart(t *testing.T) {
 	if code := mqttLoginCode(t, b, "shop:app"); code != 0 {
 		t.Errorf("the first client got the reason code %#x", code)
 	}
-	declare(t, openChannel(t, dialAMQP(t, b)), "jobs", nil)
-	loginSays(t, b, "policy set other jobs max-length=7 -priority 1", 0)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "jobs", nil)
+	admin.LoginSays(t, b, "policy set other jobs max-length=7 -priority 1", 0)
 	must(t, b.Kill())
 	must(t, b.Start())
-	loginSays(t, b, "policy explain jobs", 0, "max-length 7 policy other")
-	loginSays(t, b, "policy clear other", 0)
-	loginSays(t, b, "policy explain jobs", 0, "policy dead")
+	admin.LoginSays(t, b, "policy explain jobs", 0, "max-length 7 policy other")
+	admin.LoginSays(t, b, "policy clear other", 0)
+	admin.LoginSays(t, b, "policy explain jobs", 0, "policy dead")
 }

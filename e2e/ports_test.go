@@ -14,6 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // Kafka is off, because it has no login. A port that this test does not know must be one of NATS.
@@ -33,7 +34,7 @@ func TestNoPortOfANodeAdmitsAClientWithoutCredentials(t *testing.T) {
 	for _, address := range addresses {
 		switch address {
 		case b.AMQP:
-			if _, err := connectAMQP(address); !errors.Is(err, amqp.ErrCredentials) {
+			if _, err := client.ConnectAMQP(address); !errors.Is(err, amqp.ErrCredentials) {
 				t.Errorf("AMQP answers guest with %v", err)
 			}
 		case b.MQTT:

@@ -12,13 +12,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/gateway/cli"
 )
 
 // polylogQueue runs `polylog queue` against a broker, and returns its output and exit status.
 func polylogQueue(t *testing.T, b *harness.Broker, line string) (string, int) {
 	var out bytes.Buffer
-	args := slices.Insert(strings.Fields("queue "+line), 2, "-http", b.HTTP, "-secret", httpSecret)
+	args := slices.Insert(strings.Fields("queue "+line), 2, "-http", b.HTTP, "-secret", admin.Secret)
 	status := cli.Run(t.Context(), cli.Env{Stdout: &out, Stderr: &out}, args)
 	return out.String(), status
 }
@@ -33,21 +35,21 @@ func queueSays(t *testing.T, b *harness.Broker, line string, want int, words ...
 
 func TestOperatorPeeksDropsAndRedrivesDeadLetters(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "dead/&", nil)
-	declare(t, ch, "jobs", amqp.Table{
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "dead/&", nil)
+	client.Declare(t, ch, "jobs", amqp.Table{
 		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead/&", "x-message-deduplication": true, "x-max-priority": 3,
 	})
 	must(t, ch.QueueBind("jobs", "mail.*", "amq.topic", false, nil))
 	for i, body := range []string{"grün", "\xff\x00", "last"} {
 		must(t, ch.Publish("amq.topic", "mail.send", false, false, amqp.Publishing{MessageId: body, Priority: uint8(i), Body: []byte(body)}))
-		must(t, get(t, ch, "jobs").Reject(false))
+		must(t, client.Get(t, ch, "jobs").Reject(false))
 	}
 	forged := amqp.Table{"x-death": []any{amqp.Table{"queue": "__claims"}}, "note": "\u009b2J\u202e"}
-	expectEmpty(t, ch, "jobs")
+	client.ExpectEmpty(t, ch, "jobs")
 	must(t, ch.Publish("", "dead/&", false, false, amqp.Publishing{Headers: forged}))
-	if n := ready(t, ch, "dead/&"); n != 4 {
+	if n := client.Ready(t, ch, "dead/&"); n != 4 {
 		t.Fatalf("%d dead letters", n)
 	}
 	queueSays(t, b, "peek -count 2 -bytes 3 dead/&", 0, `"gr"`, `"/wA="`, `"reason":"rejected"`, `"priority":1`, "2 shown, more")
@@ -61,51 +63,51 @@ func TestOperatorPeeksDropsAndRedrivesDeadLetters(t *testing.T) {
 	queueSays(t, b, "peek absent", 1, "absent")
 	queueSays(t, b, "redrive dead/&", 1, "moved 2", "1 because it is gone")
 	for _, body := range []string{"last", "grün"} {
-		if d := get(t, ch, "jobs"); string(d.Body) != body || d.Exchange != "amq.topic" || d.RoutingKey != "mail.send" || d.Headers["x-death"] == nil {
+		if d := client.Get(t, ch, "jobs"); string(d.Body) != body || d.Exchange != "amq.topic" || d.RoutingKey != "mail.send" || d.Headers["x-death"] == nil {
 			t.Errorf("want %s as it was published, got %+v", body, d)
 		}
 	}
-	expectEmpty(t, ch, "jobs")
+	client.ExpectEmpty(t, ch, "jobs")
 }
 
 func TestAReplaySurvivesAKillAndIsNotSeenByKafka(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	createTopic(t, b, "events", 1)
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "events", Value: []byte("once")})
-	ch := openChannel(t, dialAMQP(t, b))
-	d := get(t, ch, "events")
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	client.CreateTopic(t, b, "events", 1)
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "events", Value: []byte("once")})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	d := client.Get(t, ch, "events")
 	queueSays(t, b, "replay events 0", 1, "not acknowledged")
 	must(t, d.Ack(false))
 	must(t, ch.Close())
 	queueSays(t, b, "replay events 0", 0, "ready again")
 	must(t, b.Kill())
 	must(t, b.Start())
-	if d = get(t, openChannel(t, dialAMQP(t, b)), "events"); !d.Redelivered || len(storedIn(t, b, "events")) != 1 {
+	if d = client.Get(t, client.OpenChannel(t, client.DialAMQP(t, b)), "events"); !d.Redelivered || len(storedIn(t, b, "events")) != 1 {
 		t.Errorf("got %+v, and the topic has %q", d, storedIn(t, b, "events"))
 	}
 }
 
 func TestAKillDuringARedriveLosesAndDoublesNothing(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	conn := dialAMQP(t, b)
-	ch, ids := openChannel(t, conn), numbered("job", 10_000)
-	declare(t, ch, "dead", nil)
-	declare(t, ch, "jobs", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-	publishConfirmed(t, conn, "jobs", ids...)
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	conn := client.DialAMQP(t, b)
+	ch, ids := client.OpenChannel(t, conn), client.Numbered("job", 10_000)
+	client.Declare(t, ch, "dead", nil)
+	client.Declare(t, ch, "jobs", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	client.PublishConfirmed(t, conn, "jobs", ids...)
 	deliveries, err := ch.Consume("jobs", "", false, false, false, false, nil)
 	must(t, err)
 	for range ids {
-		must(t, next(t, deliveries).Reject(false))
+		must(t, client.Next(t, deliveries).Reject(false))
 	}
-	expectEmpty(t, ch, "jobs")
+	client.ExpectEmpty(t, ch, "jobs")
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		polylogQueue(t, b, "redrive dead") // it fails if the kill comes in time
 	}()
-	next(t, deliveries)
+	client.Next(t, deliveries)
 	must(t, b.Kill())
 	<-ended
 	must(t, b.Start())
@@ -122,20 +124,20 @@ func TestNoSecretOpensABrokerThatHasNone(t *testing.T) {
 
 func TestQueueCallsRefuseStrangersAndBadInput(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "q", nil)
-	declare(t, ch, "stream", amqp.Table{"x-queue-type": "stream"})
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "q", nil)
+	client.Declare(t, ch, "stream", amqp.Table{"x-queue-type": "stream"})
 	_, err := ch.QueueDeclare("private", false, false, true, false, nil)
 	must(t, err)
-	publishConfirmed(t, conn, "q", "confidential")
-	publishConfirmed(t, conn, "stream", "confidential")
+	client.PublishConfirmed(t, conn, "q", "confidential")
+	client.PublishConfirmed(t, conn, "stream", "confidential")
 	expect := func(want int, call string, change func(*http.Request)) {
 		t.Helper()
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+b.HTTP+"/queue/"+call, nil)
 		must(t, err)
-		req.Header.Set("Authorization", "Bearer "+httpSecret)
+		req.Header.Set("Authorization", "Bearer "+admin.Secret)
 		change(req)
 		res, err := http.DefaultClient.Do(req)
 		must(t, err)
@@ -166,7 +168,7 @@ func TestQueueCallsRefuseStrangersAndBadInput(t *testing.T) {
 			expect(want, call, func(*http.Request) {})
 		}
 	}
-	if d := get(t, ch, "q"); d.Redelivered {
+	if d := client.Get(t, ch, "q"); d.Redelivered {
 		t.Error("a peek counted as a delivery")
 	}
 }

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -58,10 +59,10 @@ func useQueuesOnce(t *testing.T, address string, n int) float64 {
 	var all sync.WaitGroup
 	began := time.Now()
 	for first := range clients {
-		c, err := connectAMQP(address)
+		c, err := client.ConnectAMQP(address)
 		must(t, err)
 		defer c.Close()
-		ch := openChannel(t, c)
+		ch := client.OpenChannel(t, c)
 		must(t, ch.Confirm(false))
 		all.Go(func() {
 			for i := first; i < n && !t.Failed(); i += clients {
@@ -109,9 +110,9 @@ func TestAMQPScalesToALongQueue(t *testing.T) {
 	const backlog, rounds = 10_000_000, 9
 	empty, long := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Alone: true})
 	for _, b := range []*harness.Broker{empty, long} {
-		declare(t, openChannel(t, dialAMQP(t, b)), "q", nil)
+		client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "q", nil)
 	}
-	ch := openChannel(t, dialAMQP(t, long))
+	ch := client.OpenChannel(t, client.DialAMQP(t, long))
 	must(t, ch.Confirm(false))
 	must(t, publishSmall(ch, "q", backlog))
 
@@ -129,7 +130,7 @@ func TestAMQPScalesToALongQueue(t *testing.T) {
 // passThrough returns how long it takes to publish 100,000 messages and consume as many.
 func passThrough(t *testing.T, b *harness.Broker) time.Duration {
 	const n = 100_000
-	in, out := openChannel(t, dialAMQP(t, b)), openChannel(t, dialAMQP(t, b))
+	in, out := client.OpenChannel(t, client.DialAMQP(t, b)), client.OpenChannel(t, client.DialAMQP(t, b))
 	defer out.Close()
 	must(t, in.Confirm(false))
 	must(t, out.Qos(200, 0, false))
@@ -139,7 +140,7 @@ func passThrough(t *testing.T, b *harness.Broker) time.Duration {
 	published := make(chan error, 1)
 	go func() { published <- publishSmall(in, "q", n) }()
 	for range n {
-		must(t, next(t, ds).Ack(false))
+		must(t, client.Next(t, ds).Ack(false))
 	}
 	must(t, <-published)
 	return time.Since(began)

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -14,7 +15,7 @@ func TestKafkaToolsSeeTheQuorumOfThreeNodes(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
-	cl, req := kafkaClient(t, c.Nodes[1]), kmsg.NewPtrDescribeQuorumRequest()
+	cl, req := client.Kafka(t, c.Nodes[1]), kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
 	await(t, "three voters that have the whole log", func() error {
 		resp, err := req.RequestWith(t.Context(), cl)

@@ -14,12 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func setDefaultQuota(t *testing.T, b *harness.Broker, key string, rate float64) {
 	t.Helper()
-	set, err := kadm.NewClient(kafkaClient(t, b)).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+	set, err := kadm.NewClient(client.Kafka(t, b)).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
 		Entity: kadm.ClientQuotaEntity{{Type: "user"}}, Ops: []kadm.AlterClientQuotaOp{{Key: key, Value: rate}},
 	}})
 	must(t, err)
@@ -30,22 +32,22 @@ func setDefaultQuota(t *testing.T, b *harness.Broker, key string, rate float64) 
 func TestPausedClientsDoNotHoldUpAStop(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	createTopic(t, b, "events", 1)
+	client.CreateTopic(t, b, "events", 1)
 	setDefaultQuota(t, b, "producer_byte_rate", 1)
 	body := make([]byte, 1000)
 	for _, n := range b.All() {
-		ch := openChannel(t, dialAMQP(t, n))
+		ch := client.OpenChannel(t, client.DialAMQP(t, n))
 		await(t, "a pause", func() error {
 			must(t, ch.Publish("", "nowhere", false, false, amqp.Publishing{Body: body}))
-			pauses, err := figureOf(n, "polylog_quota_pauses_total")
+			pauses, err := admin.ReadMetric(n, "polylog_quota_pauses_total")
 			if err == nil && pauses == 0 {
 				err = errors.New("there is none")
 			}
 			return err
 		})
 	}
-	dialPaho(t, b, "nothing").publish(&paho.Publish{Topic: "readings", QoS: 1, Payload: body})
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "events", Value: body})
+	client.DialPaho(t, b, "nothing").Send(&paho.Publish{Topic: "readings", QoS: 1, Payload: body})
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "events", Value: body})
 	must(t, b.Stop())
 }
 
@@ -64,17 +66,17 @@ func TestQuotasHoldInEveryProtocol(t *testing.T) {
 			const least = time.Second / 2
 			setDefaultQuota(t, b, key, 2*size)
 			must(t, errors.Join(b.Kill(), b.Start()))
-			conn := dialAMQP(t, b)
-			ch := openChannel(t, conn)
+			conn := client.DialAMQP(t, b)
+			ch := client.OpenChannel(t, conn)
 			fill := func(queue string, count int) {
-				declare(t, ch, queue, nil)
-				publishConfirmed(t, conn, queue, slices.Repeat([]string{string(body)}, count)...)
+				client.Declare(t, ch, queue, nil)
+				client.PublishConfirmed(t, conn, queue, slices.Repeat([]string{string(body)}, count)...)
 			}
 			for name, pass := range map[string]func(){
 				"basic.get": func() {
 					fill("got", count)
 					for range count {
-						get(t, ch, "got")
+						client.Get(t, ch, "got")
 					}
 				},
 				"basic.consume": func() {
@@ -83,32 +85,32 @@ func TestQuotasHoldInEveryProtocol(t *testing.T) {
 					deliveries, err := ch.Consume("consumed", "", true, false, false, false, nil)
 					must(t, err)
 					for range count {
-						next(t, deliveries)
+						client.Next(t, deliveries)
 					}
 				},
 				"AMQP 1.0": func() {
-					_, s, err := dial10(t, "amqp://"+b.AMQP, nil)
+					_, s, err := client.DialAMQP10(t, "amqp://"+b.AMQP, nil)
 					must(t, err)
 					l, err := s.NewReceiver(t.Context(), "linked", &amqp10.ReceiverOptions{Credit: count})
 					must(t, err)
 					for range count {
-						must(t, send10(t.Context(), s, "linked", body))
+						must(t, client.SendAMQP10(t.Context(), s, "linked", body))
 						_, err := l.Receive(t.Context(), nil)
 						must(t, err)
 					}
 				},
 				"MQTT": func() {
-					c := dialPaho(t, b, "readings")
+					c := client.DialPaho(t, b, "readings")
 					for range count {
-						c.publish(&paho.Publish{Topic: "readings", QoS: 1, Payload: body})
-						arrival(t, c.messages)
+						c.Send(&paho.Publish{Topic: "readings", QoS: 1, Payload: body})
+						client.Arrival(t, c.Messages)
 					}
 				},
 				"Kafka": func() {
-					createTopic(t, b, "events", 1)
-					c := kafkaClient(t, b, kgo.ConsumeTopics("events"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+					client.CreateTopic(t, b, "events", 1)
+					c := client.Kafka(t, b, kgo.ConsumeTopics("events"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 					for range count {
-						produce(t, c, &kgo.Record{Topic: "events", Value: body})
+						client.Produce(t, c, &kgo.Record{Topic: "events", Value: body})
 						must(t, c.PollFetches(t.Context()).Err())
 					}
 				},

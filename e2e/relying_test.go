@@ -12,13 +12,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // joinShareGroup returns a member whose fetches are short, because one that waits delays its
 // acknowledgements and its end.
 func joinShareGroup(t *testing.T, b *harness.Broker, group, topic string) *kgo.Client {
 	t.Helper()
-	return kafkaClient(t, b, kgo.ShareGroup(group), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(10*time.Millisecond))
+	return client.Kafka(t, b, kgo.ShareGroup(group), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(10*time.Millisecond))
 }
 
 // acceptNext has a member of a share group accept its next record, which must have this value.
@@ -36,9 +38,9 @@ func acceptNext(t *testing.T, member *kgo.Client, want string) {
 	must(t, member.FlushAcks(ctx))
 }
 
-func connectPersistent(t *testing.T, b *harness.Broker, id string) *pahoClient {
+func connectPersistent(t *testing.T, b *harness.Broker, id string) *client.Paho {
 	t.Helper()
-	return connectPaho(t, b, &paho.Connect{ClientID: id, Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))}})
+	return client.ConnectPaho(t, b, &paho.Connect{ClientID: id, Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))}})
 }
 
 // leaveSession leaves an offline session with a subscription behind.
@@ -52,60 +54,60 @@ func leaveSession(t *testing.T, b *harness.Broker, id, filter string) {
 // requeueNext returns once the requeue of the queue's next message is done.
 func requeueNext(t *testing.T, ch *amqp.Channel, queue string) {
 	t.Helper()
-	must(t, get(t, ch, queue).Nack(false, true))
-	ready(t, ch, queue)
+	must(t, client.Get(t, ch, queue).Nack(false, true))
+	client.Ready(t, ch, queue)
 }
 
 func TestATopicOfMQTTStaysOnceAnotherProtocolHasUsedIt(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
-	device, conn := dialPaho(t, b, "other"), dialAMQP(t, b)
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}})
+	device, conn := client.DialPaho(t, b, "other"), client.DialAMQP(t, b)
 	uses := map[string]func(name string){
-		"produced":  func(name string) { produce(t, kafkaClient(t, b), &kgo.Record{Topic: name}) },
-		"fetched":   func(name string) { fetchAll(t, b, name) },
-		"published": func(name string) { publishConfirmed(t, conn, name, "b") },
-		"got":       func(name string) { get(t, openChannel(t, conn), name) },
+		"produced":  func(name string) { client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: name}) },
+		"fetched":   func(name string) { client.FetchAll(t, b, name) },
+		"published": func(name string) { client.PublishConfirmed(t, conn, name, "b") },
+		"got":       func(name string) { client.Get(t, client.OpenChannel(t, conn), name) },
 		"consumed": func(name string) {
-			_, err := openChannel(t, conn).Consume(name, "", true, false, false, false, nil)
+			_, err := client.OpenChannel(t, conn).Consume(name, "", true, false, false, false, nil)
 			must(t, err)
 		},
 		"shared": func(name string) {
 			member := joinShareGroup(t, b, "pager", name)
-			commandSoonSays(t, b, "group show pager", name+" 0 ")
+			admin.CommandSoonSays(t, b, "group show pager", name+" 0 ")
 			member.Close()
 		},
 	}
 	for name, use := range uses {
-		device.publish(&paho.Publish{Topic: name + "/7", QoS: 1, Payload: []byte("a")})
+		device.Send(&paho.Publish{Topic: name + "/7", QoS: 1, Payload: []byte("a")})
 		use(name)
 	}
-	device.publish(&paho.Publish{Topic: "unused/7", QoS: 1})
-	bounds(t, b, "unused") // as a monitor does
+	device.Send(&paho.Publish{Topic: "unused/7", QoS: 1})
+	client.Bounds(t, b, "unused") // as a monitor does
 	must(t, b.Stop())
 
 	b = harness.Start(t, harness.Options{
-		Alone: true, Dir: b.Dir, Env: []string{httpSecretEnv},
+		Alone: true, Dir: b.Dir, Env: []string{admin.SecretEnv},
 		Args: []string{"--set", "retention.time=1s", "--set", "retention.interval=100ms"},
 	})
-	device = dialPaho(t, b, "other")
-	device.publish(&paho.Publish{Topic: "later/7", QoS: 1}) // it is due in a later round than all others
+	device = client.DialPaho(t, b, "other")
+	device.Send(&paho.Publish{Topic: "later/7", QoS: 1}) // it is due in a later round than all others
 	for _, name := range []string{"unused", "later"} {
-		await(t, "the end of an unused topic", func() error { return checkCommand(t, b, "topic show "+name, 1) })
+		await(t, "the end of an unused topic", func() error { return admin.CheckCommand(t, b, "topic show "+name, 1) })
 	}
 	for name := range uses {
-		commandSays(t, b, "topic show "+name, 0, "implicit topic")
+		admin.CommandSays(t, b, "topic show "+name, 0, "implicit topic")
 	}
 }
 
 func TestReadersThatCannotDeclareKeepTheExchangesOfTheirQueue(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}})
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
 	share := func(group, name string) {
 		member := joinShareGroup(t, b, group, name)
-		commandSoonSays(t, b, "group show "+group, name+" 0 0 0 0")
-		publishConfirmed(t, conn, name, "x")
+		admin.CommandSoonSays(t, b, "group show "+group, name+" 0 0 0 0")
+		client.PublishConfirmed(t, conn, name, "x")
 		acceptNext(t, member, "x")
 		member.Close()
 	}
@@ -113,20 +115,20 @@ func TestReadersThatCannotDeclareKeepTheExchangesOfTheirQueue(t *testing.T) {
 		"workers": func(name string) { share(name, name) },
 		"beside":  func(name string) { share("audit", name) },
 		"fetched": func(name string) {
-			publishConfirmed(t, conn, name, "x")
-			fetchAll(t, b, name)
+			client.PublishConfirmed(t, conn, name, "x")
+			client.FetchAll(t, b, name)
 		},
 		"amqp10": func(name string) {
-			_, s, err := dial10(t, "amqp://"+b.AMQP, nil)
+			_, s, err := client.DialAMQP10(t, "amqp://"+b.AMQP, nil)
 			must(t, err)
 			must(t, attach10(t.Context(), s, "/queues/"+name))
 		},
-		"keeping": func(name string) { commandSays(t, b, "topic set "+name+" ack.policy=until-read", 0) },
-		"plain":   func(name string) { produce(t, kafkaClient(t, b), &kgo.Record{Topic: name}) },
+		"keeping": func(name string) { admin.CommandSays(t, b, "topic set "+name+" ack.policy=until-read", 0) },
+		"plain":   func(name string) { client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: name}) },
 	}
 	// All but the queue itself is transient. Its dead letters pass a second queue on their way.
 	for name, read := range readers {
-		declare(t, ch, name, amqp.Table{"x-dead-letter-exchange": name + ".wait"})
+		client.Declare(t, ch, name, amqp.Table{"x-dead-letter-exchange": name + ".wait"})
 		_, err := ch.QueueDeclare(name+".wait", false, false, false, false, amqp.Table{
 			"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": name + ".dead",
 		})
@@ -141,55 +143,55 @@ func TestReadersThatCannotDeclareKeepTheExchangesOfTheirQueue(t *testing.T) {
 	}
 
 	must(t, b.Restart())
-	conn = dialAMQP(t, b)
-	ch = openChannel(t, conn)
+	conn = client.DialAMQP(t, b)
+	ch = client.OpenChannel(t, conn)
 	delete(readers, "plain")
 	for name := range readers {
 		_, err := ch.QueuePurge(name, false)
 		must(t, err)
 		publishVia(t, conn, name, "", nil, 1, []string{"a"})
-		must(t, get(t, ch, name).Reject(false))
+		must(t, client.Get(t, ch, name).Reject(false))
 	}
 	for name := range readers {
-		commandSoonSays(t, b, "topic show "+name+".dead", "1 ready")
+		admin.CommandSoonSays(t, b, "topic show "+name+".dead", "1 ready")
 	}
 	for _, name := range []string{"plain", "plain.wait"} {
-		expectRefusal(t, openChannel(t, conn).ExchangeDeclarePassive(name, "fanout", false, false, false, false, nil), amqp.NotFound, name)
+		expectRefusal(t, client.OpenChannel(t, conn).ExchangeDeclarePassive(name, "fanout", false, false, false, false, nil), amqp.NotFound, name)
 	}
-	commandSays(t, b, "topic show plain.dead", 1)
+	admin.CommandSays(t, b, "topic show plain.dead", 1)
 }
 
 func TestARequeueAtTheTailHidesNothingFromSessions(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	expect := func(c *pahoClient, bodies ...string) {
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	expect := func(c *client.Paho, bodies ...string) {
 		t.Helper()
 		for _, want := range bodies {
-			if got := arrival(t, c.messages); string(got.Payload) != want {
+			if got := client.Arrival(t, c.Messages); string(got.Payload) != want {
 				t.Fatalf("the session gets %q on %s, want %q", got.Payload, got.Topic, want)
 			}
 		}
 	}
 	for _, policy := range []string{"until-read", "retain"} {
-		declare(t, ch, policy, amqp.Table{"x-ack-policy": policy, "x-requeue": "tail"})
+		client.Declare(t, ch, policy, amqp.Table{"x-ack-policy": policy, "x-requeue": "tail"})
 		sessions := map[string]string{policy: policy + "/#", policy + "-member": "$share/g/" + policy + "/#"}
 		for id, filter := range sessions {
 			leaveSession(t, b, id, filter)
 		}
-		publishConfirmed(t, conn, policy, "a")
+		client.PublishConfirmed(t, conn, policy, "a")
 		for i := range 2 {
 			requeueNext(t, ch, policy)
-			declare(t, ch, fmt.Sprint(policy, i), nil) // takes the copy to the disk
+			client.Declare(t, ch, fmt.Sprint(policy, i), nil) // takes the copy to the disk
 		}
-		publishConfirmed(t, conn, policy, "b")
-		must(t, get(t, ch, policy).Ack(false))
+		client.PublishConfirmed(t, conn, policy, "b")
+		must(t, client.Get(t, ch, policy).Ack(false))
 		if policy == "retain" { // a Kafka program mirrors the copy with its headers
-			copied := fetchAll(t, b, policy)[1]
-			createTopic(t, b, "mirror", 1)
-			subscriber := dialPaho(t, b, "mirror/#")
-			produce(t, kafkaClient(t, b), &kgo.Record{Topic: "mirror", Value: copied.Value, Headers: copied.Headers})
+			copied := client.FetchAll(t, b, policy)[1]
+			client.CreateTopic(t, b, "mirror", 1)
+			subscriber := client.DialPaho(t, b, "mirror/#")
+			client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "mirror", Value: copied.Value, Headers: copied.Headers})
 			expect(subscriber, "a")
 		}
 		for id := range sessions {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -34,7 +35,7 @@ func answerTo(body []byte) []byte { return append([]byte("re: "), body...) }
 // callerByAMQP waits in an exclusive queue, which the broker names unless inbox does, or at the
 // address of direct reply-to.
 func callerByAMQP(t *testing.T, b *harness.Broker, inbox string) rpcCaller {
-	ch := openChannel(t, dialAMQP(t, b))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	if inbox != "amq.rabbitmq.reply-to" {
 		q, err := ch.QueueDeclare(inbox, false, true, true, false, nil)
 		must(t, err)
@@ -45,7 +46,7 @@ func callerByAMQP(t *testing.T, b *harness.Broker, inbox string) rpcCaller {
 	return rpcCaller{func(service string, id any, body []byte) {
 		must(t, ch.Publish("", service, false, false, amqp.Publishing{ReplyTo: inbox, CorrelationId: string(bytesOfID(id)), Body: body}))
 	}, func() (any, []byte) {
-		d := next(t, answers)
+		d := client.Next(t, answers)
 		return d.CorrelationId, d.Body
 	}}
 }
@@ -66,12 +67,12 @@ func callerByAMQP10(t *testing.T, b *harness.Broker, address string) rpcCaller {
 
 // callerByMQTT publishes to the service's own topic or, with a prefix, through amq.topic.
 func callerByMQTT(t *testing.T, b *harness.Broker, prefix, filter, responseTopic string) rpcCaller {
-	c := dialPaho(t, b, filter)
+	c := client.DialPaho(t, b, filter)
 	return rpcCaller{func(service string, id any, body []byte) {
 		properties := &paho.PublishProperties{ResponseTopic: responseTopic, CorrelationData: bytesOfID(id)}
-		c.publish(&paho.Publish{Topic: prefix + service, QoS: 1, Payload: body, Properties: properties})
+		c.Send(&paho.Publish{Topic: prefix + service, QoS: 1, Payload: body, Properties: properties})
 	}, func() (any, []byte) {
-		m := arrival(t, c.messages)
+		m := client.Arrival(t, c.Messages)
 		if m.Topic != responseTopic {
 			t.Errorf("the answer for %s has the topic %s", responseTopic, m.Topic)
 		}
@@ -80,11 +81,11 @@ func callerByMQTT(t *testing.T, b *harness.Broker, prefix, filter, responseTopic
 }
 
 func callerByKafka(t *testing.T, b *harness.Broker, replyTopic string) rpcCaller {
-	createTopic(t, b, replyTopic, 1)
+	client.CreateTopic(t, b, replyTopic, 1)
 	c, poll := kafkaPeer(t, b, replyTopic)
 	return rpcCaller{func(service string, id any, body []byte) {
 		headers := []kgo.RecordHeader{{Key: "reply-to", Value: []byte(replyTopic)}, {Key: "correlation-id", Value: bytesOfID(id)}}
-		produce(t, c, &kgo.Record{Topic: service, Value: body, Headers: headers})
+		client.Produce(t, c, &kgo.Record{Topic: service, Value: body, Headers: headers})
 	}, func() (any, []byte) {
 		r := poll()
 		return lastHeader(r, "correlation-id"), r.Value
@@ -93,7 +94,7 @@ func callerByKafka(t *testing.T, b *harness.Broker, replyTopic string) rpcCaller
 
 // kafkaPeer returns a client, and a function that waits for its next record of a topic.
 func kafkaPeer(t *testing.T, b *harness.Broker, topic string) (*kgo.Client, func() *kgo.Record) {
-	c := kafkaClient(t, b, kgo.ConsumeTopics(topic), kgo.ProducerLinger(0))
+	c := client.Kafka(t, b, kgo.ConsumeTopics(topic), kgo.ProducerLinger(0))
 	return c, func() *kgo.Record {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
@@ -107,11 +108,11 @@ func kafkaPeer(t *testing.T, b *harness.Broker, topic string) (*kgo.Client, func
 }
 
 func serverByAMQP(t *testing.T, b *harness.Broker, service string) func() {
-	ch := openChannel(t, dialAMQP(t, b))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	requests, err := ch.Consume(service, "", true, false, false, false, nil)
 	must(t, err)
 	return func() {
-		d := next(t, requests)
+		d := client.Next(t, requests)
 		// Most libraries decode the property, so only a caller of 0-9-1 may put bytes there.
 		if isRaw := !utf8.ValidString(d.CorrelationId); isRaw && !slices.Equal(d.Body[:5], []byte("0-9-1")) {
 			t.Errorf("%s: the server gets the correlation-id %q", d.Body, d.CorrelationId)
@@ -137,13 +138,13 @@ func serverByAMQP10(relays bool) rpcServer {
 }
 
 func serverByMQTT(t *testing.T, b *harness.Broker, service string) func() {
-	c := dialPaho(t, b, service)
+	c := client.DialPaho(t, b, service)
 	_, err := c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "ask/" + service, QoS: 1}}})
 	must(t, err)
 	return func() {
-		m := arrival(t, c.messages)
+		m := client.Arrival(t, c.Messages)
 		properties := &paho.PublishProperties{CorrelationData: m.Properties.CorrelationData}
-		c.publish(&paho.Publish{Topic: m.Properties.ResponseTopic, QoS: 1, Payload: answerTo(m.Payload), Properties: properties})
+		c.Send(&paho.Publish{Topic: m.Properties.ResponseTopic, QoS: 1, Payload: answerTo(m.Payload), Properties: properties})
 	}
 }
 
@@ -158,7 +159,7 @@ func serverByKafka(copiesAll bool) rpcServer {
 			if copiesAll {
 				answer.Key, answer.Headers = request.Key, request.Headers
 			}
-			produce(t, c, answer)
+			client.Produce(t, c, answer)
 		}
 	}
 }
@@ -180,7 +181,7 @@ func crossReplies(t *testing.T, here, there *harness.Broker) {
 		{"Kafka", callerByKafka(t, here, "answers")},
 	}
 	ids := []any{"7f-é", []byte("\xff\x00\x9c\x01 16 bytes \xc3("), []byte{0, 0, 0, 7}, "urn:binary:_w"}
-	ch := openChannel(t, dialAMQP(t, there))
+	ch := client.OpenChannel(t, client.DialAMQP(t, there))
 	for _, server := range []struct {
 		name  string
 		start rpcServer
@@ -188,7 +189,7 @@ func crossReplies(t *testing.T, here, there *harness.Broker) {
 		{"amqp", serverByAMQP}, {"amqp10", serverByAMQP10(false)}, {"amqp10-relay", serverByAMQP10(true)},
 		{"kafka", serverByKafka(false)}, {"mqtt", serverByMQTT}, {"kafka-copying", serverByKafka(true)},
 	} {
-		declare(t, ch, server.name, nil)
+		client.Declare(t, ch, server.name, nil)
 		must(t, ch.QueueBind(server.name, "ask."+server.name, "amq.topic", false, nil))
 		answer := server.start(t, there, server.name)
 		for _, caller := range callers {

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // replyTo returns a Kafka server's answer to a request.
@@ -35,15 +37,15 @@ func startWithReplyTopic(t *testing.T) *harness.Broker {
 }
 
 func createReplyTopic(t *testing.T, b *harness.Broker) {
-	createTopic(t, b, "replies", 1)
+	client.CreateTopic(t, b, "replies", 1)
 	must(t, trySettings(t, b, "replies", "route.exchange=amq.default", "route.key=header:reply-to"))
 }
 
 func TestAKafkaServerAnswersAMQPCallers(t *testing.T) {
 	t.Parallel()
 	b := startWithReplyTopic(t)
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "requests", nil)
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "requests", nil)
 	own, err := ch.QueueDeclare("", false, true, true, false, nil)
 	must(t, err)
 	inboxes := map[string]<-chan amqp.Delivery{}
@@ -56,7 +58,7 @@ func TestAKafkaServerAnswersAMQPCallers(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	_, session, err := dial10(t, "amqp://"+b.AMQP, nil)
+	_, session, err := client.DialAMQP10(t, "amqp://"+b.AMQP, nil)
 	must(t, err)
 	node, err := session.NewReceiver(ctx, "", &amqp10.ReceiverOptions{DynamicAddress: true})
 	must(t, err)
@@ -65,14 +67,14 @@ func TestAKafkaServerAnswersAMQPCallers(t *testing.T) {
 	properties := &amqp10.MessageProperties{ReplyTo: new(node.Address()), CorrelationID: "id 1.0"}
 	must(t, sender.Send(ctx, &amqp10.Message{Properties: properties, Data: [][]byte{[]byte("ping")}}, nil))
 
-	awaitAppended(t, b, "requests", 6)
+	client.AwaitAppended(t, b, "requests", 6)
 	var answers []*kgo.Record
-	for _, request := range fetchAll(t, b, "requests") {
+	for _, request := range client.FetchAll(t, b, "requests") {
 		answers = append(answers, replyTo(request))
 	}
-	produce(t, kafkaClient(t, b), answers...)
+	client.Produce(t, client.Kafka(t, b), answers...)
 	for address, inbox := range inboxes {
-		if d := next(t, inbox); string(d.Body) != "re: ping" || d.CorrelationId != "id "+address {
+		if d := client.Next(t, inbox); string(d.Body) != "re: ping" || d.CorrelationId != "id "+address {
 			t.Errorf("the caller at %s has got %q with the correlation %q", address, d.Body, d.CorrelationId)
 		}
 	}
@@ -85,11 +87,11 @@ func TestAKafkaServerAnswersAMQPCallers(t *testing.T) {
 func TestAKafkaServerNeedsTheRightsOfAnAMQPServer(t *testing.T) {
 	t.Parallel()
 	b := startWithReplyTopic(t)
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "payroll", nil)
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "payroll", nil)
 	for user, write := range map[string]string{"narrow": "^replies$", "server": "^(replies|amq.default)$"} {
-		callAPI(t, b.HTTP, "PUT users/"+user, `{"password":"sesame","tags":""}`)
-		callAPI(t, b.HTTP, "PUT permissions/%2F/"+user, `{"configure":"^$","read":"^$","write":"`+write+`"}`)
+		admin.CallAPI(t, b.HTTP, "PUT users/"+user, `{"password":"sesame","tags":""}`)
+		admin.CallAPI(t, b.HTTP, "PUT permissions/%2F/"+user, `{"configure":"^$","read":"^$","write":"`+write+`"}`)
 		err := rightsClient{t, b, user}.byKafka(func(ctx context.Context, c *kgo.Client) error {
 			request := &kgo.Record{Value: []byte(user), Headers: []kgo.RecordHeader{{Key: "reply-to", Value: []byte("payroll")}}}
 			return c.ProduceSync(ctx, replyTo(request)).FirstErr()
@@ -97,20 +99,20 @@ func TestAKafkaServerNeedsTheRightsOfAnAMQPServer(t *testing.T) {
 		must(t, err)
 	}
 	awaitRefusal(t, b, "payroll")
-	if d := get(t, ch, "payroll"); string(d.Body) != "re: server" {
+	if d := client.Get(t, ch, "payroll"); string(d.Body) != "re: server" {
 		t.Errorf("the queue has got %q", d.Body)
 	}
-	expectEmpty(t, ch, "payroll")
+	client.ExpectEmpty(t, ch, "payroll")
 }
 
 func TestACallerThatHasLeftFailsNoServer(t *testing.T) {
 	t.Parallel()
 	b := startWithReplyTopic(t)
-	watcher := dialPaho(t, b, "#")
-	dialPaho(t, b, "orders/#")
-	dialPaho(t, b, "+/#")
-	dialPaho(t, b, "+/left")
-	ch, producer := openChannel(t, dialAMQP(t, b)), kafkaClient(t, b)
+	watcher := client.DialPaho(t, b, "#")
+	client.DialPaho(t, b, "orders/#")
+	client.DialPaho(t, b, "+/#")
+	client.DialPaho(t, b, "+/left")
+	ch, producer := client.OpenChannel(t, client.DialAMQP(t, b)), client.Kafka(t, b)
 	must(t, ch.ExchangeDeclare("inner", "fanout", false, false, true, false, nil))
 	returns := ch.NotifyReturn(make(chan amqp.Return, 1))
 	for _, address := range []string{
@@ -118,15 +120,15 @@ func TestACallerThatHasLeftFailsNoServer(t *testing.T) {
 		"/exchanges/amq.default/replies", "/exchanges/%zz", strings.Repeat("long/", 60),
 	} {
 		answer := replyTo(&kgo.Record{Headers: []kgo.RecordHeader{{Key: "reply-to", Value: []byte(address)}}})
-		produce(t, producer, answer)
-		if m := arrival(t, watcher.messages); m.Topic != "replies" {
+		client.Produce(t, producer, answer)
+		if m := client.Arrival(t, watcher.Messages); m.Topic != "replies" {
 			t.Errorf("a subscriber of all topics gets the answer for %s as %s", address, m.Topic)
 		}
 		if len(address) > 255 {
 			continue
 		}
 		must(t, ch.Publish("", address, true, false, amqp.Publishing{}))
-		if r := arrival(t, returns); r.Exchange != "" || r.RoutingKey != address {
+		if r := client.Arrival(t, returns); r.Exchange != "" || r.RoutingKey != address {
 			t.Errorf("the answer for %s returns from %q with the key %q", address, r.Exchange, r.RoutingKey)
 		}
 	}
@@ -135,13 +137,13 @@ func TestACallerThatHasLeftFailsNoServer(t *testing.T) {
 func TestAnAnswerForADeviceNeedsTheRightsToPublishToIt(t *testing.T) {
 	t.Parallel()
 	b := startWithReplyTopic(t)
-	device := dialPaho(t, b, "site/7")
+	device := client.DialPaho(t, b, "site/7")
 	for _, user := range []struct{ name, write, keys string }{
 		{"narrow", "replies|amq.default", ".*"}, {"other", "replies|amq.default|amq.topic", "^site.8$"}, {"server", "replies|amq.default|amq.topic", "^site.7$"},
 	} {
-		callAPI(t, b.HTTP, "PUT users/"+user.name, `{"password":"sesame","tags":""}`)
-		callAPI(t, b.HTTP, "PUT permissions/%2F/"+user.name, `{"configure":"^$","read":"^$","write":"^(`+user.write+`)$"}`)
-		callAPI(t, b.HTTP, "PUT topic-permissions/%2F/"+user.name, `{"exchange":"amq.topic","read":"^$","write":"`+user.keys+`"}`)
+		admin.CallAPI(t, b.HTTP, "PUT users/"+user.name, `{"password":"sesame","tags":""}`)
+		admin.CallAPI(t, b.HTTP, "PUT permissions/%2F/"+user.name, `{"configure":"^$","read":"^$","write":"^(`+user.write+`)$"}`)
+		admin.CallAPI(t, b.HTTP, "PUT topic-permissions/%2F/"+user.name, `{"exchange":"amq.topic","read":"^$","write":"`+user.keys+`"}`)
 		c := rightsClient{t, b, user.name}
 		for _, address := range []string{"site/7", "/exchanges/amq.topic/site.7"} {
 			byKafka := c.byKafka(func(ctx context.Context, c *kgo.Client) error {
@@ -167,7 +169,7 @@ func TestAnAnswerForADeviceNeedsTheRightsToPublishToIt(t *testing.T) {
 	}
 	awaitRefusal(t, b, "amq.topic")
 	for range 4 {
-		if m := arrival(t, device.messages); string(m.Payload) != "re: server" {
+		if m := client.Arrival(t, device.Messages); string(m.Payload) != "re: server" {
 			t.Errorf("the device gets %q", m.Payload)
 		}
 	}
@@ -192,61 +194,61 @@ func answerFor(address, body string) *kgo.Record {
 // startWithServer adds the user "server", who may write to all queues, and to no named exchange.
 func startWithServer(t *testing.T) *harness.Broker {
 	b := startWithReplyTopic(t)
-	callAPI(t, b.HTTP, "PUT users/server", `{"password":"sesame","tags":""}`)
-	callAPI(t, b.HTTP, "PUT permissions/%2F/server", `{"configure":"^$","read":"^$","write":"^(replies|amq.default|txn)$"}`)
+	admin.CallAPI(t, b.HTTP, "PUT users/server", `{"password":"sesame","tags":""}`)
+	admin.CallAPI(t, b.HTTP, "PUT permissions/%2F/server", `{"configure":"^$","read":"^$","write":"^(replies|amq.default|txn)$"}`)
 	return b
 }
 
 func TestOneCallersAddressFailsNoBatch(t *testing.T) {
 	t.Parallel()
 	b := startWithServer(t)
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "good", nil)
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "good", nil)
 	must(t, rightsClient{t, b, "server"}.byKafka(func(ctx context.Context, c *kgo.Client) error {
 		return c.ProduceSync(ctx, answerFor("/exchanges/gone/k", "lost"), answerFor("/exchanges/amq.direct/k", "lost"),
 			answerFor("site/left", "lost"), answerFor("good", "fine")).FirstErr()
 	}))
-	if d := get(t, ch, "good"); string(d.Body) != "fine" {
+	if d := client.Get(t, ch, "good"); string(d.Body) != "fine" {
 		t.Errorf("the good caller has got %q", d.Body)
 	}
-	awaitAppended(t, b, "replies", 4)
+	client.AwaitAppended(t, b, "replies", 4)
 }
 
 func TestACommitJudgesWhatAnAddressHasBecome(t *testing.T) {
 	t.Parallel()
 	b := startWithServer(t)
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "good", nil)
-	declare(t, ch, "payroll", nil)
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "good", nil)
+	client.Declare(t, ch, "payroll", nil)
 	must(t, ch.QueueBind("payroll", "k", "amq.direct", false, nil))
 	const address = "/exchanges/amq.direct/k"
-	commit := func(valve, body string) (device *pahoClient) {
-		declare(t, ch, address, nil)
+	commit := func(valve, body string) (device *client.Paho) {
+		client.Declare(t, ch, address, nil)
 		must(t, rightsClient{t, b, "server"}.byKafka(func(ctx context.Context, c *kgo.Client) error {
 			must(t, c.BeginTransaction())
 			must(t, c.ProduceSync(ctx, answerFor(address, body), answerFor(valve, body), answerFor("good", body)).FirstErr())
 			_, err := ch.QueueDelete(address, false, false, false)
 			must(t, err)
-			device = dialPaho(t, b, valve)
+			device = client.DialPaho(t, b, valve)
 			return c.EndTransaction(ctx, kgo.TryCommit)
 		}, kgo.TransactionalID("txn")))
-		if d := get(t, ch, "good"); string(d.Body) != body {
+		if d := client.Get(t, ch, "good"); string(d.Body) != body {
 			t.Errorf("the good caller has got %q", d.Body)
 		}
 		return device
 	}
 
 	device := commit("valve", "forbidden")
-	expectEmpty(t, ch, "payroll")
+	client.ExpectEmpty(t, ch, "payroll")
 	must(t, ch.Publish("amq.topic", "valve", false, false, amqp.Publishing{Body: []byte("later")}))
-	if m := arrival(t, device.messages); string(m.Payload) != "later" {
+	if m := client.Arrival(t, device.Messages); string(m.Payload) != "later" {
 		t.Errorf("the device gets %q", m.Payload)
 	}
 	awaitRefusal(t, b, "amq.direct")
 
-	callAPI(t, b.HTTP, "PUT permissions/%2F/server", `{"configure":"^$","read":"^$","write":"^(replies|amq[.].*|txn)$"}`)
+	admin.CallAPI(t, b.HTTP, "PUT permissions/%2F/server", `{"configure":"^$","read":"^$","write":"^(replies|amq[.].*|txn)$"}`)
 	device = commit("pump", "allowed")
-	if d, m := get(t, ch, "payroll"), arrival(t, device.messages); string(d.Body) != "allowed" || string(m.Payload) != "allowed" {
+	if d, m := client.Get(t, ch, "payroll"), client.Arrival(t, device.Messages); string(d.Body) != "allowed" || string(m.Payload) != "allowed" {
 		t.Errorf("with the rights, the queue gets %q and the device %q", d.Body, m.Payload)
 	}
 }
@@ -254,9 +256,9 @@ func TestACommitJudgesWhatAnAddressHasBecome(t *testing.T) {
 func TestAPlainAddressDeclaresItsQueueAlthoughADeviceWaitsThere(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	dialPaho(t, b, "jobs")
+	client.DialPaho(t, b, "jobs")
 	newCrosser(t, b).send("", &amqp10.Message{Properties: &amqp10.MessageProperties{To: new("jobs")}, Value: "work"})
-	if d := get(t, openChannel(t, dialAMQP(t, b)), "jobs"); string(d.Body) != "work" {
+	if d := client.Get(t, client.OpenChannel(t, client.DialAMQP(t, b)), "jobs"); string(d.Body) != "work" {
 		t.Errorf("the queue has %q", d.Body)
 	}
 }
@@ -264,13 +266,13 @@ func TestAPlainAddressDeclaresItsQueueAlthoughADeviceWaitsThere(t *testing.T) {
 func TestALongCorrelationCrossesBetweenMQTTAndAMQP10(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	declare(t, openChannel(t, dialAMQP(t, b)), "service", nil)
-	device, answer := dialPaho(t, b, "site/7"), serverByAMQP10(true)(t, b, "service")
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "service", nil)
+	device, answer := client.DialPaho(t, b, "site/7"), serverByAMQP10(true)(t, b, "service")
 	for _, size := range []int{183, 184, 255, 256, 5000} {
 		for _, id := range []string{strings.Repeat("\xff", size), strings.Repeat("a", size)} {
-			device.publish(&paho.Publish{Topic: "service", QoS: 1, Properties: &paho.PublishProperties{ResponseTopic: "site/7", CorrelationData: []byte(id)}})
+			device.Send(&paho.Publish{Topic: "service", QoS: 1, Properties: &paho.PublishProperties{ResponseTopic: "site/7", CorrelationData: []byte(id)}})
 			answer()
-			if got := arrival(t, device.messages).Properties.CorrelationData; string(got) != id {
+			if got := client.Arrival(t, device.Messages).Properties.CorrelationData; string(got) != id {
 				t.Errorf("%d times %q comes back as %.20q", size, id[0], got)
 			}
 		}
@@ -281,10 +283,10 @@ func TestALongCorrelationCrossesBetweenMQTTAndAMQP10(t *testing.T) {
 func TestRoutingToAllQueuesNeedsTheRightToAll(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	createTopic(t, b, "replies", 1)
-	callAPI(t, b.HTTP, "PUT users/app", `{"password":"sesame","tags":""}`)
-	callAPI(t, b.HTTP, "PUT permissions/%2F/app", `{"configure":".*","read":".*","write":".*"}`)
-	admin := kadm.NewClient(kafkaClient(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
+	client.CreateTopic(t, b, "replies", 1)
+	admin.CallAPI(t, b.HTTP, "PUT users/app", `{"password":"sesame","tags":""}`)
+	admin.CallAPI(t, b.HTTP, "PUT permissions/%2F/app", `{"configure":".*","read":".*","write":".*"}`)
+	admin := kadm.NewClient(client.Kafka(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
 	created, err := admin.CreateACLs(t.Context(),
 		kadm.NewACLs().Deny("User:app").Topics("payroll").Operations(kadm.OpWrite).ResourcePatternType(kadm.ACLPatternLiteral))
 	must(t, err)
@@ -295,7 +297,7 @@ func TestRoutingToAllQueuesNeedsTheRightToAll(t *testing.T) {
 		must(t, err)
 		return answers[0].Err
 	})
-	if !errors.Is(err, errNoRight) {
+	if !errors.Is(err, client.ErrNoRight) {
 		t.Errorf("a user who may not write to one queue sets the route: %v", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // TestSweepsFollowEachTopicsSettings writes the same records, from both protocols, to topics with
@@ -19,20 +20,20 @@ import (
 func TestSweepsFollowEachTopicsSettings(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "retention.interval=100ms"}})
-	k, conn := kafkaClient(t, b), dialAMQP(t, b)
+	k, conn := client.Kafka(t, b), client.DialAMQP(t, b)
 	fill := func(name string, config map[string]*string) {
 		_, err := kadm.NewClient(k).CreateTopic(t.Context(), 1, -1, config, name)
 		must(t, err)
 		for _, v := range []string{"created", "paid", "shipped"} {
-			produce(t, k, &kgo.Record{Topic: name, Key: []byte("1"), Value: []byte(v), Timestamp: time.Now().AddDate(100, 0, 0)})
+			client.Produce(t, k, &kgo.Record{Topic: name, Key: []byte("1"), Value: []byte(v), Timestamp: time.Now().AddDate(100, 0, 0)})
 		}
-		produce(t, k, &kgo.Record{Topic: name, Key: []byte("2"), Value: []byte("x")})
-		produce(t, k, &kgo.Record{Topic: name, Key: []byte("2"), Timestamp: time.Now().AddDate(0, 0, -3)})
-		publishConfirmed(t, conn, name, "amqp", "amqp")
+		client.Produce(t, k, &kgo.Record{Topic: name, Key: []byte("2"), Value: []byte("x")})
+		client.Produce(t, k, &kgo.Record{Topic: name, Key: []byte("2"), Timestamp: time.Now().AddDate(0, 0, -3)})
+		client.PublishConfirmed(t, conn, name, "amqp", "amqp")
 	}
 	has := func(name, want string) error {
 		var records []string
-		for _, r := range fetchAll(t, b, name) {
+		for _, r := range client.FetchAll(t, b, name) {
 			records = append(records, fmt.Sprintf("%s=%s", r.Key, r.Value))
 		}
 		if got := strings.Join(records, " "); got != want {
@@ -46,7 +47,7 @@ func TestSweepsFollowEachTopicsSettings(t *testing.T) {
 	fill("stamped", map[string]*string{"retention.ms": new("200"), "message.timestamp.type": new("LogAppendTime")})
 	for _, name := range []string{"created", "stamped"} {
 		await(t, "retention", func() error {
-			if first, _ := bounds(t, b, name); first[0] != 7 {
+			if first, _ := client.Bounds(t, b, name); first[0] != 7 {
 				return fmt.Errorf("%s begins at offset %d", name, first[0])
 			}
 			return nil

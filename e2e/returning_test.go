@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -19,23 +20,23 @@ import (
 func TestDroppedSocketGivesBackAtOnce(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	waiting := openChannel(t, conn)
-	declare(t, waiting, "orders", nil)
-	publishConfirmed(t, conn, "orders", numbered("m", 20)...)
-	broken := dialToDrop(t, b)
-	ch := openChannel(t, broken.Connection)
+	conn := client.DialAMQP(t, b)
+	waiting := client.OpenChannel(t, conn)
+	client.Declare(t, waiting, "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 20)...)
+	broken := client.DialToDrop(t, b)
+	ch := client.OpenChannel(t, broken.Connection)
 	ds, err := ch.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
 	for range 20 {
-		next(t, ds)
+		client.Next(t, ds)
 	}
 	back, err := waiting.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
 	began := time.Now()
-	broken.drop()
+	broken.Drop()
 	for i := range 20 {
-		if d := next(t, back); string(d.Body) != fmt.Sprint("m ", i) || !d.Redelivered {
+		if d := client.Next(t, back); string(d.Body) != fmt.Sprint("m ", i) || !d.Redelivered {
 			t.Errorf("delivery %d is %q, redelivered %v", i, d.Body, d.Redelivered)
 		}
 	}
@@ -51,17 +52,17 @@ func TestWhatComesBackIsWhatWasGivenBack(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
 	for placement, want := range map[string][]string{
 		"original": {"m 1", "m 3", "m 4", "m 7", "m 8", "m 9"},
 		"tail":     {"m 8", "m 9", "m 3", "m 7", "m 1", "m 4"},
 	} {
-		declare(t, ch, placement, amqp.Table{"x-requeue": placement, "x-delivery-limit": 5}) // the limit shows the counter
-		publishConfirmed(t, conn, placement, numbered("m", 10)...)
+		client.Declare(t, ch, placement, amqp.Table{"x-requeue": placement, "x-delivery-limit": 5}) // the limit shows the counter
+		client.PublishConfirmed(t, conn, placement, client.Numbered("m", 10)...)
 		var ds []amqp.Delivery
 		for range 8 {
-			ds = append(ds, get(t, ch, placement))
+			ds = append(ds, client.Get(t, ch, placement))
 		}
 		must(t, ds[0].Ack(false))
 		must(t, ds[3].Nack(false, true))
@@ -72,9 +73,9 @@ func TestWhatComesBackIsWhatWasGivenBack(t *testing.T) {
 		must(t, ds[4].Nack(true, true)) // with 1
 		var came []amqp.Delivery
 		for range want {
-			came = append(came, get(t, ch, placement))
+			came = append(came, client.Get(t, ch, placement))
 		}
-		expectEmpty(t, ch, placement)
+		client.ExpectEmpty(t, ch, placement)
 		if got := texts(came); got != strings.Join(want, ", ") {
 			t.Errorf("%s: came %s, expected %s", placement, got, strings.Join(want, ", "))
 		}
@@ -87,7 +88,7 @@ func TestWhatComesBackIsWhatWasGivenBack(t *testing.T) {
 			must(t, d.Ack(false))
 		}
 	}
-	awaitNoClaims(t, b)
+	client.AwaitNoClaims(t, b)
 }
 
 // TestOrderIsKeptWhenMessagesComeBack gives messages back again and again, by every way there is,
@@ -100,26 +101,26 @@ func TestOrderIsKeptWhenMessagesComeBack(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	admin := openChannel(t, conn)
-	declare(t, admin, "orders", nil)
+	conn := client.DialAMQP(t, b)
+	admin := client.OpenChannel(t, conn)
+	client.Declare(t, admin, "orders", nil)
 	awaitAll := func(ch *amqp.Channel) {
 		t.Helper()
 		await(t, "all messages to wait", func() error {
-			if n := ready(t, ch, "orders"); n != 200 {
+			if n := client.Ready(t, ch, "orders"); n != 200 {
 				return fmt.Errorf("%d wait", n)
 			}
 			return nil
 		})
 	}
-	publishConfirmed(t, conn, "orders", numbered("m", 200)...)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 200)...)
 	for range 30 {
-		c := dialToDrop(t, b)
-		ch := openChannel(t, c.Connection)
+		c := client.DialToDrop(t, b)
+		ch := client.OpenChannel(t, c.Connection)
 		awaitAll(ch)
 		var held []amqp.Delivery
 		for range 1 + r.IntN(40) {
-			held = append(held, get(t, ch, "orders"))
+			held = append(held, client.Get(t, ch, "orders"))
 		}
 		if !slices.IsSortedFunc(held, func(x, y amqp.Delivery) int { return number(t, x) - number(t, y) }) {
 			t.Fatalf("what one channel got is not in order: %s", texts(held))
@@ -140,19 +141,19 @@ func TestOrderIsKeptWhenMessagesComeBack(t *testing.T) {
 		case 3:
 			must(t, c.Close())
 		case 4:
-			c.drop()
+			c.Drop()
 		}
 	}
 	awaitAll(admin)
 	for i := range 200 {
-		if d := get(t, admin, "orders"); number(t, d) != i {
+		if d := client.Get(t, admin, "orders"); number(t, d) != i {
 			t.Fatalf("drained in the wrong order: %q came at place %d", d.Body, i)
 		} else {
 			must(t, d.Ack(false))
 		}
 	}
-	expectEmpty(t, admin, "orders")
-	awaitNoClaims(t, b)
+	client.ExpectEmpty(t, admin, "orders")
+	client.AwaitNoClaims(t, b)
 }
 
 // number returns the number at the end of a text of numbered.
@@ -170,21 +171,21 @@ func number(t testing.TB, d amqp.Delivery) int {
 func TestSweepLeavesWhatLiveConsumersHold(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	holder := openChannel(t, conn)
-	declare(t, holder, "orders", nil)
-	declare(t, holder, "hurried", amqp.Table{"x-consumer-timeout": int32(500)})
-	publishConfirmed(t, conn, "orders", numbered("m", 10)...)
-	publishConfirmed(t, conn, "hurried", "h")
+	conn := client.DialAMQP(t, b)
+	holder := client.OpenChannel(t, conn)
+	client.Declare(t, holder, "orders", nil)
+	client.Declare(t, holder, "hurried", amqp.Table{"x-consumer-timeout": int32(500)})
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 10)...)
+	client.PublishConfirmed(t, conn, "hurried", "h")
 	ds, err := holder.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
 	var held []amqp.Delivery
 	for range 9 {
-		held = append(held, next(t, ds))
+		held = append(held, client.Next(t, ds))
 	}
 	for round := range 2 {
-		slow := openChannel(t, dialAMQP(t, b))
-		d := get(t, slow, "hurried")
+		slow := client.OpenChannel(t, client.DialAMQP(t, b))
+		d := client.Get(t, slow, "hurried")
 		if d.Redelivered != (round > 0) {
 			t.Errorf("in round %d redelivered is %v", round, d.Redelivered)
 		}
@@ -198,9 +199,9 @@ func TestSweepLeavesWhatLiveConsumersHold(t *testing.T) {
 			t.Fatal("nobody took the message away from who held it for too long")
 		}
 	}
-	held = append(held, next(t, ds))
-	other := openChannel(t, dialAMQP(t, b))
-	expectEmpty(t, other, "orders")
+	held = append(held, client.Next(t, ds))
+	other := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.ExpectEmpty(t, other, "orders")
 	for i, d := range held {
 		if number(t, d) != i || d.Redelivered {
 			t.Errorf("delivery %d is %q, redelivered %v", i, d.Body, d.Redelivered)
@@ -208,7 +209,7 @@ func TestSweepLeavesWhatLiveConsumersHold(t *testing.T) {
 		must(t, d.Ack(false))
 	}
 	await(t, "the acknowledged messages to be gone", func() error {
-		if first, end := bounds(t, b, "orders"); first[0] != 10 || end[0] != 10 {
+		if first, end := client.Bounds(t, b, "orders"); first[0] != 10 || end[0] != 10 {
 			return fmt.Errorf("the bounds are %d and %d", first[0], end[0])
 		}
 		return nil
@@ -221,13 +222,13 @@ func TestSweepLeavesWhatLiveConsumersHold(t *testing.T) {
 func TestCountersSurviveRestartAndCrash(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "jobs", amqp.Table{"x-queue-type": "quorum"})
-	declare(t, ch, "other", nil)
-	publishConfirmed(t, dialAMQP(t, b), "jobs", "m")
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "jobs", amqp.Table{"x-queue-type": "quorum"})
+	client.Declare(t, ch, "other", nil)
+	client.PublishConfirmed(t, client.DialAMQP(t, b), "jobs", "m")
 	expect := func(acquired, failed int64) amqp.Delivery {
 		t.Helper()
-		d := get(t, ch, "jobs")
+		d := client.Get(t, ch, "jobs")
 		a, _ := d.Headers["x-acquired-count"].(int64)
 		f, _ := d.Headers["x-delivery-count"].(int64)
 		if a != acquired || f != failed || d.Redelivered != (acquired > 0) {
@@ -242,15 +243,15 @@ func TestCountersSurviveRestartAndCrash(t *testing.T) {
 	//lint:ignore SA1019 clients that call it exist; it is another return that says nothing against the message
 	must(t, ch.Recover(true))
 	must(t, b.Restart())
-	ch = openChannel(t, dialAMQP(t, b))
+	ch = client.OpenChannel(t, client.DialAMQP(t, b))
 	expect(4, 2)
-	publishConfirmed(t, dialAMQP(t, b), "other", "so that the claim is on the disk")
+	client.PublishConfirmed(t, client.DialAMQP(t, b), "other", "so that the claim is on the disk")
 	must(t, b.Kill())
 	must(t, b.Start())
-	ch = openChannel(t, dialAMQP(t, b))
+	ch = client.OpenChannel(t, client.DialAMQP(t, b))
 	must(t, expect(5, 2).Ack(false))
-	expectEmpty(t, ch, "jobs")
-	awaitNoClaims(t, b)
+	client.ExpectEmpty(t, ch, "jobs")
+	client.AwaitNoClaims(t, b)
 }
 
 // A message whose consumers break off is delivered four times with a limit of 3, although the
@@ -258,46 +259,46 @@ func TestCountersSurviveRestartAndCrash(t *testing.T) {
 func TestMessageThatBreaksItsConsumersIsDeadLettered(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "jobs", amqp.Table{"x-delivery-limit": 3, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-	declare(t, openChannel(t, conn), "dead", nil)
-	publishConfirmed(t, conn, "jobs", "poison")
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "jobs", amqp.Table{"x-delivery-limit": 3, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	client.Declare(t, client.OpenChannel(t, conn), "dead", nil)
+	client.PublishConfirmed(t, conn, "jobs", "poison")
 	for i := range 4 {
 		if i == 2 {
-			publishConfirmed(t, conn, "jobs", "good") // the confirm shows that the counters are on the disk
+			client.PublishConfirmed(t, conn, "jobs", "good") // the confirm shows that the counters are on the disk
 			must(t, b.Kill())
 			must(t, b.Start())
 		}
-		c := dialToDrop(t, b)
-		d := get(t, openChannel(t, c.Connection), "jobs")
+		c := client.DialToDrop(t, b)
+		d := client.Get(t, client.OpenChannel(t, c.Connection), "jobs")
 		if string(d.Body) != "poison" || d.Redelivered != (i > 0) {
 			t.Fatalf("delivery %d is %q, redelivered %v", i, d.Body, d.Redelivered)
 		}
-		c.drop()
-		admin := openChannel(t, dialAMQP(t, b))
+		c.Drop()
+		admin := client.OpenChannel(t, client.DialAMQP(t, b))
 		await(t, "the broker to notice", func() error {
-			if n, want := ready(t, admin, "jobs"), []int{1, 1, 2, 1}[i]; n != want {
+			if n, want := client.Ready(t, admin, "jobs"), []int{1, 1, 2, 1}[i]; n != want {
 				return fmt.Errorf("%d messages wait, expected %d", n, want)
 			}
 			return nil
 		})
 		must(t, b.Settle())
 	}
-	ch := openChannel(t, dialAMQP(t, b))
-	d := get(t, ch, "jobs")
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	d := client.Get(t, ch, "jobs")
 	if string(d.Body) != "good" {
 		t.Errorf("behind it came %q", d.Body)
 	}
 	must(t, d.Ack(false))
 	// The last break changes no count of jobs, so the loop has not waited for it.
 	await(t, "the dead letter", func() error {
-		if n := ready(t, ch, "dead"); n != 1 {
+		if n := client.Ready(t, ch, "dead"); n != 1 {
 			return fmt.Errorf("the dead-letter queue has %d messages", n)
 		}
 		return nil
 	})
-	expectEmpty(t, ch, "jobs")
-	awaitNoClaims(t, b)
+	client.ExpectEmpty(t, ch, "jobs")
+	client.AwaitNoClaims(t, b)
 	if n, err := figure(b, "polylog_queue_over_limit_total"); err != nil || n != 1 {
 		t.Errorf("the counter of messages over the limit is %v, %v", n, err)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // prober is one user in one vhost, with a connection of each protocol. Its methods report whether
@@ -45,9 +46,9 @@ func newProber(t *testing.T, b *harness.Broker, vhost, user, password string) *p
 	p.dialAMQP()
 	t.Cleanup(func() { p.amqp.Close() })
 	var err error
-	p.conn10, p.amqp10, err = dial10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, password), HostName: "vhost:" + vhost})
+	p.conn10, p.amqp10, err = client.DialAMQP10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, password), HostName: "vhost:" + vhost})
 	must(t, err)
-	p.kafka = kafkaClient(t, b, namingVersions(), kgo.SASL(plain.Auth{User: login, Pass: password}.AsMechanism()))
+	p.kafka = client.Kafka(t, b, namingVersions(), kgo.SASL(plain.Auth{User: login, Pass: password}.AsMechanism()))
 	conn, err := net.Dial("tcp", b.MQTT)
 	must(t, err)
 	t.Cleanup(func() { conn.Close() })
@@ -86,7 +87,7 @@ func (p *prober) byAMQP(operation func(*amqp.Channel) error) bool {
 }
 
 func (p *prober) byAMQP10(err error) bool {
-	if !errors.Is(err, errNoRight) {
+	if !errors.Is(err, client.ErrNoRight) {
 		must(p.t, err)
 	}
 	return err == nil
@@ -104,7 +105,7 @@ func (p *prober) sendsByAMQP10(address string) bool {
 			must(p.t, closed)
 		}
 	}
-	return p.byAMQP10(orNoRight10(err))
+	return p.byAMQP10(client.OrNoRight10(err))
 }
 
 // streamsByAMQP10 attaches a reader that takes nothing.
@@ -114,7 +115,7 @@ func (p *prober) streamsByAMQP10(topic string) bool {
 	if err == nil {
 		err = l.Close(p.t.Context())
 	}
-	return p.byAMQP10(orNoRight10(err))
+	return p.byAMQP10(client.OrNoRight10(err))
 }
 
 // bindsByAMQP10 asks on a session of its own, because a refusal ends the session.
@@ -131,7 +132,7 @@ func (p *prober) bindsByAMQP10(queue, key string) bool {
 		Properties: &amqp10.MessageProperties{MessageID: key, To: new("/bindings"), Subject: new("POST"), ReplyTo: new("$me")},
 		Value:      map[string]any{"source": "amq.topic", "destination_queue": queue, "binding_key": key},
 	}, nil)
-	if !p.byAMQP10(orNoRight10(err)) {
+	if !p.byAMQP10(client.OrNoRight10(err)) {
 		return false
 	}
 	reply, err := replies.Receive(ctx, nil)

@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -122,7 +124,7 @@ func newProbedVhost(t *testing.T, b *harness.Broker, name string, used bool) (ad
 func TestRandomRightsIgnoreOrderAndNeverGrowByRevoking(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	loginSays(t, b, "user add ann -tags management", 0)
+	admin.LoginSays(t, b, "user add ann -tags management", 0)
 	for _, s := range seed.Draw(12) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			seed.Tell(t, s)
@@ -194,7 +196,7 @@ func checkProtocolsAgree(t *testing.T, may map[string]bool) {
 func TestKeyRulesHoldThroughRouteExchange(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	loginSays(t, b, "user add ann", 0)
+	admin.LoginSays(t, b, "user add ann", 0)
 	admin := newProbedVhost(t, b, "site", false)
 	apiStep("PUT", "permissions/%s/ann", `{"configure":"","write":"^routed$","read":""}`).do(admin)
 	ann := newProber(t, b, "site", "ann", "sesame")
@@ -208,7 +210,7 @@ func TestKeyRulesHoldThroughRouteExchange(t *testing.T) {
 
 	admin.vhost = "%2F"
 	apiStep("PUT", "polylog/mosquitto-acl/%s", "topic write own/#\n").do(admin)
-	anonymous := &prober{t: t, kafka: kafkaClient(t, b, namingVersions())}
+	anonymous := &prober{t: t, kafka: client.Kafka(t, b, namingVersions())}
 	_, err := kadm.NewClient(anonymous.kafka).CreateTopic(t.Context(), 1, 1, map[string]*string{"route.exchange": new("amq.topic")}, "mine")
 	must(t, err)
 	if !anonymous.produces("mine", "own.x") || anonymous.produces("mine", "other.x") {
@@ -220,7 +222,7 @@ func TestAnotherNodeHasAChangeOfRightsWhenItIsAnswered(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
-	loginSays(t, c.Nodes[0], "user add ann", 0)
+	admin.LoginSays(t, c.Nodes[0], "user add ann", 0)
 	admin := newProbedVhost(t, c.Nodes[0], "site", false)
 	permit := func(read string) {
 		apiStep(http.MethodPut, "permissions/%s/ann", `{"configure":"","write":"","read":"`+read+`"}`).do(admin)

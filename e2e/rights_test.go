@@ -20,10 +20,10 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 )
-
-// errNoRight stands for each protocol's own refusal.
-var errNoRight = errors.New("refused for lack of a right")
 
 // rightsClient acts on the queue "orders" as one user, whose password is "sesame".
 type rightsClient struct {
@@ -36,7 +36,7 @@ func (c rightsClient) byAMQP(operation func(*amqp.Channel) error) error {
 	conn, err := amqp.Dial(fmt.Sprintf("amqp://%s:sesame@%s/", c.user, c.b.AMQP))
 	must(c.t, err)
 	defer conn.Close()
-	ch := openChannel(c.t, conn)
+	ch := client.OpenChannel(c.t, conn)
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 	if operation(ch) == nil && ch.Qos(0, 0, false) == nil {
 		return nil
@@ -44,23 +44,23 @@ func (c rightsClient) byAMQP(operation func(*amqp.Channel) error) error {
 	if e := <-closed; e.Code != amqp.AccessRefused {
 		return e
 	}
-	return errNoRight
+	return client.ErrNoRight
 }
 
 func (c rightsClient) session10() *amqp10.Session {
-	_, s, err := dial10(c.t, "amqp://"+c.b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(c.user, "sesame")})
+	_, s, err := client.DialAMQP10(c.t, "amqp://"+c.b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(c.user, "sesame")})
 	must(c.t, err)
 	return s
 }
 
 func (c rightsClient) byKafka(operation func(context.Context, *kgo.Client) error, opts ...kgo.Opt) error {
-	client, err := newKafkaClient(c.b, append(opts, kgo.SASL(plain.Auth{User: c.user, Pass: "sesame"}.AsMechanism()))...)
+	kafka, err := client.NewKafka(c.b, append(opts, kgo.SASL(plain.Auth{User: c.user, Pass: "sesame"}.AsMechanism()))...)
 	must(c.t, err)
-	defer client.Close()
+	defer kafka.Close()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
-	if err = operation(ctx, client); errors.Is(err, kerr.TopicAuthorizationFailed) {
-		return errNoRight
+	if err = operation(ctx, kafka); errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return client.ErrNoRight
 	}
 	return err
 }
@@ -73,7 +73,7 @@ func (c rightsClient) byHTTP(path, body string) error {
 	case http.StatusOK:
 		return nil
 	case http.StatusUnauthorized:
-		return errNoRight
+		return client.ErrNoRight
 	}
 	return errors.New(res.Status)
 }
@@ -82,14 +82,14 @@ func (c rightsClient) publishByMQTT() error {
 	conn, err := net.Dial("tcp", c.b.MQTT)
 	must(c.t, err)
 	defer conn.Close()
-	client := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: time.Minute})
-	_, err = client.Connect(c.t.Context(), &paho.Connect{
+	device := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: time.Minute})
+	_, err = device.Connect(c.t.Context(), &paho.Connect{
 		ClientID: c.user, CleanStart: true, Username: c.user, UsernameFlag: true, Password: []byte("sesame"), PasswordFlag: true,
 	})
 	must(c.t, err)
-	answer, err := client.Publish(c.t.Context(), &paho.Publish{Topic: "orders/new", QoS: 1})
+	answer, err := device.Publish(c.t.Context(), &paho.Publish{Topic: "orders/new", QoS: 1})
 	if answer != nil && answer.ReasonCode == 0x87 {
-		return errNoRight
+		return client.ErrNoRight
 	}
 	return err
 }
@@ -101,7 +101,7 @@ func (c rightsClient) writes() map[string]error {
 			return client.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr()
 		}),
 		"MQTT":     c.publishByMQTT(),
-		"AMQP 1.0": send10(c.t.Context(), c.session10(), "/queues/orders", nil),
+		"AMQP 1.0": client.SendAMQP10(c.t.Context(), c.session10(), "/queues/orders", nil),
 		"HTTP":     c.byHTTP("exchanges/%2F/amq.default/publish", `{"routing_key":"orders","properties":{},"payload":"","payload_encoding":"string"}`),
 	}
 }
@@ -120,9 +120,9 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "orders", nil)
-	publishConfirmed(t, conn, "orders", "first")
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", "first")
 	users := []struct {
 		name, permission string
 		denied           kadm.ACLOperation
@@ -134,12 +134,12 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 		{"muted", ".* .* .*", kadm.OpWrite, false, true},
 		{"blinded", ".* .* .*", kadm.OpRead, true, false},
 	}
-	admin := kadm.NewClient(kafkaClient(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
+	adm := kadm.NewClient(client.Kafka(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
 	for _, u := range users {
-		loginSays(t, b, "user add "+u.name+" -tags management", 0)
-		loginSays(t, b, "permission set "+u.name+" "+u.permission, 0)
+		admin.LoginSays(t, b, "user add "+u.name+" -tags management", 0)
+		admin.LoginSays(t, b, "permission set "+u.name+" "+u.permission, 0)
 		if u.denied != 0 {
-			created, err := admin.CreateACLs(t.Context(),
+			created, err := adm.CreateACLs(t.Context(),
 				kadm.NewACLs().Deny("User:"+u.name).Topics("orders").Operations(u.denied).ResourcePatternType(kadm.ACLPatternLiteral))
 			must(t, err)
 			must(t, created[0].Err)
@@ -151,7 +151,7 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 		c := rightsClient{t, b, u.name}
 		check := func(action string, allowed bool, results map[string]error) {
 			for protocol, err := range results {
-				if allowed && err != nil || !allowed && !errors.Is(err, errNoRight) {
+				if allowed && err != nil || !allowed && !errors.Is(err, client.ErrNoRight) {
 					t.Errorf("%s %s by %s: %v; allowed: %v", u.name, action, protocol, err, allowed)
 				}
 			}
@@ -159,7 +159,7 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 		check("writes", u.writes, c.writes())
 		check("reads", u.reads, c.reads())
 	}
-	if n := ready(t, openChannel(t, dialAMQP(t, b)), "orders"); n != 1+2*5 {
+	if n := client.Ready(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders"); n != 1+2*5 {
 		t.Errorf("the queue has %d messages, want the first and five of each writer", n)
 	}
 }
@@ -167,12 +167,12 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 func TestADeviceDoesNotOpenAKafkaTopicByComingFirst(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	loginSays(t, b, "user add device", 0)
-	loginSays(t, b, "permission set device ^x ^amq.topic$ ^amq.topic$", 0)
+	admin.LoginSays(t, b, "user add device", 0)
+	admin.LoginSays(t, b, "permission set device ^x ^amq.topic$ ^amq.topic$", 0)
 	device := rightsClient{t, b, "device"}
 	must(t, device.publishByMQTT())
-	createTopic(t, b, "orders", 2)
-	if err := device.publishByMQTT(); !errors.Is(err, errNoRight) {
+	client.CreateTopic(t, b, "orders", 2)
+	if err := device.publishByMQTT(); !errors.Is(err, client.ErrNoRight) {
 		t.Errorf("the device publishes to the application's topic: %v", err)
 	}
 }
@@ -180,19 +180,19 @@ func TestADeviceDoesNotOpenAKafkaTopicByComingFirst(t *testing.T) {
 func TestCreatingATopicGivesNoRightOnWhatDevicesHavePublished(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	admin := kadm.NewClient(kafkaClient(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
+	adm := kadm.NewClient(client.Kafka(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
 	for _, command := range []string{
 		"user add device", "permission set device ^x ^amq.topic$ ^amq.topic$", "user add creator",
 		"user add limited", "permission set limited .* .* .*", "permission set-topic limited amq.topic ^own ^own",
 		"user add tuner", "permission set tuner .* .* .*", "permission set-topic tuner amq.topic ^own ^own",
 	} {
-		loginSays(t, b, command, 0)
+		admin.LoginSays(t, b, command, 0)
 	}
 	for user, operations := range map[string][]kadm.ACLOperation{
 		"creator": {kadm.OpCreate}, "tuner": {kadm.OpCreate, kadm.OpAlter, kadm.OpAlterConfigs},
 	} {
 		acls := kadm.NewACLs().Allow("User:" + user).Topics("orders").Operations(operations...)
-		_, err := admin.CreateACLs(t.Context(), acls.ResourcePatternType(kadm.ACLPatternLiteral))
+		_, err := adm.CreateACLs(t.Context(), acls.ResourcePatternType(kadm.ACLPatternLiteral))
 		must(t, err)
 	}
 	device := rightsClient{t, b, "device"}
@@ -206,7 +206,7 @@ func TestCreatingATopicGivesNoRightOnWhatDevicesHavePublished(t *testing.T) {
 				res, err := create(kadm.NewClient(client), ctx, 1, 1, nil, "orders")
 				return errors.Join(err, res.Error())
 			})
-			if !errors.Is(err, errNoRight) {
+			if !errors.Is(err, client.ErrNoRight) {
 				t.Errorf("%s creates the devices' topic: %v", user, err)
 			}
 		}
@@ -215,7 +215,7 @@ func TestCreatingATopicGivesNoRightOnWhatDevicesHavePublished(t *testing.T) {
 		_, err := ch.QueueDeclare("orders", true, false, false, false, nil)
 		return err
 	})
-	if !errors.Is(err, errNoRight) {
+	if !errors.Is(err, client.ErrNoRight) {
 		t.Errorf("a queue adopts records that its user may not read: %v", err)
 	}
 	must(t, device.publishByMQTT())
@@ -224,20 +224,20 @@ func TestCreatingATopicGivesNoRightOnWhatDevicesHavePublished(t *testing.T) {
 // An operator must be able to shut out the client that has filled the disks.
 func TestRightsChangeWhileTheDisksAreFull(t *testing.T) {
 	t.Parallel()
-	w := startBacklog(t)
-	declare(t, openChannel(t, dialAMQP(t, w.Nodes[0])), "orders", nil)
+	w := traffic.StartBacklog(t)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, w.Nodes[0])), "orders", nil)
 	for _, b := range w.Nodes {
-		occupy(t, b, backlogDisk*3/4)
+		traffic.Occupy(t, b, traffic.BacklogDisk*3/4)
 	}
-	awaitMetric(t, "polylog_log_disk_full", 1, w.Nodes...)
+	admin.AwaitMetric(t, "polylog_log_disk_full", 1, w.Nodes...)
 
-	loginSays(t, w.Nodes[0], "user add app", 0)
-	loginSays(t, w.Nodes[1], "permission set app ^x ^x ^orders$", 0)
+	admin.LoginSays(t, w.Nodes[0], "user add app", 0)
+	admin.LoginSays(t, w.Nodes[1], "permission set app ^x ^x ^orders$", 0)
 	app := rightsClient{t, w.Nodes[2], "app"}
 	get := func(ch *amqp.Channel) error { _, _, err := ch.Get("orders", false); return err }
 	must(t, app.byAMQP(get))
-	loginSays(t, w.Nodes[2], "permission set app ^x ^x ^x", 0)
-	if err := app.byAMQP(get); !errors.Is(err, errNoRight) {
+	admin.LoginSays(t, w.Nodes[2], "permission set app ^x ^x ^x", 0)
+	if err := app.byAMQP(get); !errors.Is(err, client.ErrNoRight) {
 		t.Errorf("a get after the right was taken away: %v", err)
 	}
 }

@@ -14,19 +14,21 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 func TestAWriteRightOpensOneQueueAndSurvivesItsAdoption(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
 	for _, user := range []string{"ann", "bob"} {
-		loginSays(t, b, "user add "+user+" -tags management", 0)
-		loginSays(t, b, "permission set "+user+" ^x ^amq.topic$ ^x", 0)
+		admin.LoginSays(t, b, "user add "+user+" -tags management", 0)
+		admin.LoginSays(t, b, "permission set "+user+" ^x ^amq.topic$ ^x", 0)
 	}
-	loginSays(t, b, "permission allow-write ann orders", 0, "allowed ann to write to orders in vhost /")
-	loginSays(t, b, "permission allow-write bob orders.*", 0)
-	loginSays(t, b, "permission allow-write absent orders", 1, "there is no user 'absent'")
-	loginSays(t, b, "permission list-write", 0, "ann / orders bob / orders.*")
+	admin.LoginSays(t, b, "permission allow-write ann orders", 0, "allowed ann to write to orders in vhost /")
+	admin.LoginSays(t, b, "permission allow-write bob orders.*", 0)
+	admin.LoginSays(t, b, "permission allow-write absent orders", 1, "there is no user 'absent'")
+	admin.LoginSays(t, b, "permission list-write", 0, "ann / orders bob / orders.*")
 	expect := func(when, user string, want error) {
 		t.Helper()
 		for protocol, err := range (rightsClient{t, b, user}).writes() {
@@ -36,43 +38,43 @@ func TestAWriteRightOpensOneQueueAndSurvivesItsAdoption(t *testing.T) {
 		}
 	}
 	guest := kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())
-	produce(t, kafkaClient(t, b, guest, kgo.AllowAutoTopicCreation()), &kgo.Record{Topic: "orders"})
+	client.Produce(t, client.Kafka(t, b, guest, kgo.AllowAutoTopicCreation()), &kgo.Record{Topic: "orders"})
 	expect("before the adoption", "ann", nil)
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "orders", amqp.Table{"x-max-length": 100})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "orders", amqp.Table{"x-max-length": 100})
 	expect("after the adoption", "ann", nil)
-	expect("with the right on another name", "bob", errNoRight)
+	expect("with the right on another name", "bob", client.ErrNoRight)
 	for protocol, err := range (rightsClient{t, b, "ann"}).reads() {
-		if !errors.Is(err, errNoRight) {
+		if !errors.Is(err, client.ErrNoRight) {
 			t.Errorf("the right lets ann read by %s: %v", protocol, err)
 		}
 	}
 
-	loginSays(t, b, "permission clear-write ann orders", 0)
-	loginSays(t, b, "permission clear-write ann orders", 1, "no write right on")
-	expect("after clear-write", "ann", errNoRight)
+	admin.LoginSays(t, b, "permission clear-write ann orders", 0)
+	admin.LoginSays(t, b, "permission clear-write ann orders", 1, "no write right on")
+	expect("after clear-write", "ann", client.ErrNoRight)
 
-	loginSays(t, b, "permission allow-write ann orders", 0)
-	loginSays(t, b, "user delete ann", 0)
-	loginSays(t, b, "user add ann -tags management", 0)
-	loginSays(t, b, "permission set ann ^x ^amq.topic$ ^x", 0)
-	expect("as a new user of the name", "ann", errNoRight)
+	admin.LoginSays(t, b, "permission allow-write ann orders", 0)
+	admin.LoginSays(t, b, "user delete ann", 0)
+	admin.LoginSays(t, b, "user add ann -tags management", 0)
+	admin.LoginSays(t, b, "permission set ann ^x ^amq.topic$ ^x", 0)
+	expect("as a new user of the name", "ann", client.ErrNoRight)
 
-	loginSays(t, b, "permission allow-write guest orders", 0)
-	loginSays(t, b, "permission clear-write guest orders", 0, "can still write")
+	admin.LoginSays(t, b, "permission allow-write guest orders", 0)
+	admin.LoginSays(t, b, "permission clear-write guest orders", 0, "can still write")
 }
 
 func TestARefusalNamesTheMissingRight(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	loginSays(t, b, "user add ann", 0)
-	admin := newProbedVhost(t, b, "site", false)
-	loginSays(t, b, "permission set ann ^x ^(orders|amq.topic)$ ^x -vhost site", 0)
+	admin.LoginSays(t, b, "user add ann", 0)
+	adm := newProbedVhost(t, b, "site", false)
+	admin.LoginSays(t, b, "permission set ann ^x ^(orders|amq.topic)$ ^x -vhost site", 0)
 	ann := newProber(t, b, "site", "ann", "sesame")
 	byAMQP := func(operation func(*amqp.Channel)) string {
 		ann.amqp.Close()
 		ann.dialAMQP()
-		ch := openChannel(t, ann.amqp)
+		ch := client.OpenChannel(t, ann.amqp)
 		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 		operation(ch)
 		return (<-closed).Reason
@@ -100,11 +102,11 @@ func TestARefusalNamesTheMissingRight(t *testing.T) {
 		})
 	}
 	expect("it needs 'polylog permission allow-write', or write on amq.default")
-	aclStep("ann", "orders", kadm.OpWrite, kmsg.ACLPermissionTypeDeny).do(admin)
-	loginSays(t, b, "permission allow-write ann orders -vhost site", 0, "a deny wins")
+	aclStep("ann", "orders", kadm.OpWrite, kmsg.ACLPermissionTypeDeny).do(adm)
+	admin.LoginSays(t, b, "permission allow-write ann orders -vhost site", 0, "a deny wins")
 	expect("an ACL denies the right put")
 
-	aclStep("ann", "orders", kadm.OpRead, kmsg.ACLPermissionTypeAllow).do(admin)
+	aclStep("ann", "orders", kadm.OpRead, kmsg.ACLPermissionTypeAllow).do(adm)
 	if text := byAMQP(func(ch *amqp.Channel) { ch.Get("orders", false) }); !strings.HasSuffix(text, "it lacks the right take") {
 		t.Errorf("a reader's get is refused with: %s", text)
 	}

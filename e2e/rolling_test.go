@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -65,8 +67,8 @@ func TestRollingRestartHoldsUpNoClient(t *testing.T) {
 // longest wait.
 func rollUnderLoad(t *testing.T) (longest time.Duration) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "group.initial_delay=0"}})
-	must(t, awaitSettled(c))
-	createTopic(t, c.Nodes[0], "events", rollingPartitions)
+	must(t, admin.AwaitSettled(c))
+	client.CreateTopic(t, c.Nodes[0], "events", rollingPartitions)
 	clients := []*steadyClient{{name: "Kafka produce, fetch and commit", round: kafkaRounds(t, c)}}
 	for i, b := range c.Nodes {
 		clients = append(clients, &steadyClient{name: "AMQP publish and consume, first at " + b.Name, round: amqpRounds(t, c, i)})
@@ -91,7 +93,7 @@ func rollUnderLoad(t *testing.T) (longest time.Duration) {
 		if seed.Soaking() { // on a busy machine a copy may lag at any time
 			checkNextMayStop(t, b)
 		}
-		must(t, awaitSettled(c))
+		must(t, admin.AwaitSettled(c))
 		clients[0].awaitRounds(t, rollingPause)
 		before := epoch
 		if epoch = leaderEpochAt(t, b); epoch < before+2 {
@@ -124,7 +126,7 @@ func checkNextMayStop(t *testing.T, b *harness.Broker) {
 }
 
 func leaderEpochAt(t *testing.T, b *harness.Broker) int32 {
-	client := kafkaClient(t, b)
+	client := client.Kafka(t, b)
 	topics, err := kadm.NewClient(client).ListTopics(t.Context(), "events")
 	must(t, err)
 	return topics["events"].Partitions[0].LeaderEpoch
@@ -185,7 +187,7 @@ func kafkaRounds(t *testing.T, c *harness.Cluster) roundTrip {
 	return func(ctx context.Context, text string) error {
 		var records []*kgo.Record
 		for p := range int32(rollingPartitions) {
-			records = append(records, oneRecord("events", p, text))
+			records = append(records, client.Record("events", p, text))
 		}
 		if err := producer.ProduceSync(ctx, records...).FirstErr(); err != nil {
 			return fmt.Errorf("producing %s: %w", text, err)
@@ -209,7 +211,7 @@ func kafkaRounds(t *testing.T, c *harness.Cluster) roundTrip {
 // connection ends. It never publishes a confirmed text again, so a lost one fails the round.
 func amqpRounds(t *testing.T, c *harness.Cluster, node int) roundTrip {
 	e := &amqpEcho{queue: "orders" + strconv.Itoa(node)}
-	declare(t, openChannel(t, dialAMQP(t, c.Nodes[node])), e.queue, nil)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, c.Nodes[node])), e.queue, nil)
 	t.Cleanup(e.close)
 	return func(ctx context.Context, text string) error {
 		for {
@@ -233,7 +235,7 @@ type amqpEcho struct {
 }
 
 func (e *amqpEcho) open(address string) (err error) {
-	if e.conn, err = connectAMQP(address); err != nil {
+	if e.conn, err = client.ConnectAMQP(address); err != nil {
 		return err
 	}
 	if e.ch, err = e.conn.Channel(); err != nil {

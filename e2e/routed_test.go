@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
@@ -25,7 +26,7 @@ func trySettings(t *testing.T, b *harness.Broker, topic string, settings ...stri
 		name, value, _ := strings.Cut(s, "=")
 		changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: &value})
 	}
-	res, err := kadm.NewClient(kafkaClient(t, b)).AlterTopicConfigs(t.Context(), changes, topic)
+	res, err := kadm.NewClient(client.Kafka(t, b)).AlterTopicConfigs(t.Context(), changes, topic)
 	must(t, errors.Join(err, b.Settle()))
 	if res[0].Err != nil {
 		return fmt.Errorf("%w: %s", res[0].Err, res[0].ErrMessage)
@@ -36,7 +37,7 @@ func trySettings(t *testing.T, b *harness.Broker, topic string, settings ...stri
 // routedTopic creates a topic whose records an exchange routes too.
 func routedTopic(t *testing.T, b *harness.Broker, topic, exchange string) {
 	t.Helper()
-	createTopic(t, b, topic, 1)
+	client.CreateTopic(t, b, topic, 1)
 	must(t, trySettings(t, b, topic, "route.exchange="+exchange))
 }
 
@@ -51,7 +52,7 @@ func produceSequence(t *testing.T, b *harness.Broker, topic string, sequence int
 	}
 	raw, err := records.AppendTo(nil)
 	must(t, err)
-	c := kafkaClient(t, b)
+	c := client.Kafka(t, b)
 	topics, err := kadm.NewClient(c).ListTopics(t.Context(), topic)
 	must(t, err)
 	req := kmsg.NewPtrProduceRequest()
@@ -71,7 +72,7 @@ func produceSequence(t *testing.T, b *harness.Broker, topic string, sequence int
 func shownRecords(t *testing.T, b *harness.Broker, topic string) (shown []string) {
 	t.Helper()
 	must(t, b.Settle())
-	for _, r := range fetchAll(t, b, topic) {
+	for _, r := range client.FetchAll(t, b, topic) {
 		shown = append(shown, fmt.Sprintf("%s %s %s", r.Key, r.Value, r.Headers[min(1, len(r.Headers)):]))
 	}
 	return shown
@@ -80,13 +81,13 @@ func shownRecords(t *testing.T, b *harness.Broker, topic string) (shown []string
 func TestRecordKeyChangesOnALiveQueue(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "orders", amqp.Table{"x-record-key-from": "json:customer.id"})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "orders", amqp.Table{"x-record-key-from": "json:customer.id"})
 	must(t, errors.Join(ch.QueueBind("orders", "#", "amq.topic", false, nil), ch.Confirm(false)))
 	send := func(body string, headers amqp.Table) {
 		t.Helper()
 		m := amqp.Publishing{Body: []byte(body), MessageId: "m", CorrelationId: "c", Headers: headers}
-		confirmer{ch, t}.sends("amq.topic", "order.paid", m, true)
+		client.NewConfirmer(t, ch).Sends("amq.topic", "order.paid", m, true)
 	}
 	const body, plain = `{"customer":{"id":17}}`, "{correlation-id c} {message-id m}"
 	const address = " {x-exchange amq.topic} {x-routing-key order.paid}]"
@@ -109,9 +110,9 @@ func TestRecordKeyChangesOnALiveQueue(t *testing.T) {
 		}
 		await(t, "the setting "+c.setting, func() error { // other nodes follow a moment later
 			send(c.body, c.headers)
-			shown, d := shownRecords(t, b, "orders"), get(t, ch, "orders")
+			shown, d := shownRecords(t, b, "orders"), client.Get(t, ch, "orders")
 			must(t, d.Ack(false))
-			expectFields(t, fmt.Sprintf("amq.topic|order.paid|%s|m|c|%#v", c.body, c.headers),
+			client.ExpectFields(t, fmt.Sprintf("amq.topic|order.paid|%s|m|c|%#v", c.body, c.headers),
 				d.Exchange, d.RoutingKey, string(d.Body), d.MessageId, d.CorrelationId, fmt.Sprintf("%#v", d.Headers))
 			if got := shown[len(shown)-1]; got != c.want {
 				return fmt.Errorf("the record is %q, want %q", got, c.want)
@@ -130,34 +131,34 @@ func TestRecordKeyChangesOnALiveQueue(t *testing.T) {
 func TestRecordKeyChoosesThePartitionThatKafkaWould(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "orders", amqp.Table{"x-record-key-from": "json:id", "x-partitions": 6})
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "orders", amqp.Table{"x-record-key-from": "json:id", "x-partitions": 6})
 	var texts []string
 	for i := range 30 {
 		texts = append(texts, fmt.Sprintf(`{"id":"customer-%d"}`, i))
 	}
-	publishConfirmed(t, conn, "orders", texts...)
+	client.PublishConfirmed(t, conn, "orders", texts...)
 	must(t, b.Settle())
-	records, partitioner := fetchAll(t, b, "orders"), kgo.StickyKeyPartitioner(nil).ForTopic("orders")
+	records, partitioner := client.FetchAll(t, b, "orders"), kgo.StickyKeyPartitioner(nil).ForTopic("orders")
 	for _, r := range records {
 		if want := partitioner.Partition(r, 6); !strings.HasPrefix(string(r.Key), "customer-") || int(r.Partition) != want {
 			t.Errorf("%s has the key %q and the partition %d, want %d", r.Value, r.Key, r.Partition, want)
 		}
 	}
-	expectFields(t, "30", len(records))
+	client.ExpectFields(t, "30", len(records))
 }
 
 func TestAKafkaProducerReachesAnExchange(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch, device := openChannel(t, dialAMQP(t, b)), dialPaho(t, b, "+/cmd")
+	ch, device := client.OpenChannel(t, client.DialAMQP(t, b)), client.DialPaho(t, b, "+/cmd")
 	routedTopic(t, b, "events", "amq.topic")
-	declare(t, ch, "billing", nil)
-	declare(t, ch, "audit", amqp.Table{"x-record-key-from": "header:tenant"})
+	client.Declare(t, ch, "billing", nil)
+	client.Declare(t, ch, "audit", amqp.Table{"x-record-key-from": "header:tenant"})
 	for queue, key := range map[string]string{"events": "#", "billing": "order.*", "audit": "order.paid"} {
 		must(t, ch.QueueBind(queue, key, "amq.topic", false, nil))
 	}
-	c, at := kafkaClient(t, b), time.UnixMilli(1764636300123)
+	c, at := client.Kafka(t, b), time.UnixMilli(1764636300123)
 	send := func(key, value string, headers ...string) {
 		t.Helper()
 		r := &kgo.Record{Topic: "events", Key: []byte(key), Value: []byte(value), Timestamp: at}
@@ -165,67 +166,67 @@ func TestAKafkaProducerReachesAnExchange(t *testing.T) {
 			name, value, _ := strings.Cut(h, "=")
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 		}
-		produce(t, c, r)
+		client.Produce(t, c, r)
 	}
 	expectDelivery := func(want string) {
 		t.Helper()
-		d := get(t, ch, "billing")
-		expectFields(t, want, d.Exchange, d.RoutingKey, string(d.Body), d.ContentType, d.Headers)
+		d := client.Get(t, ch, "billing")
+		client.ExpectFields(t, want, d.Exchange, d.RoutingKey, string(d.Body), d.ContentType, d.Headers)
 	}
 	send("order.paid", "1", "content-type=text/plain", "tenant=t", "CC=other")
 	expectDelivery("amq.topic|order.paid|1|text/plain|map[tenant:t x-timestamp-ms:1764636300123]")
-	expectFields(t, "[t 1 [{x-timestamp-ms 1764636300123} {tenant t} {content-type text/plain} {x-exchange amq.topic} {x-routing-key order.paid}]]",
+	client.ExpectFields(t, "[t 1 [{x-timestamp-ms 1764636300123} {tenant t} {content-type text/plain} {x-exchange amq.topic} {x-routing-key order.paid}]]",
 		shownRecords(t, b, "audit"))
 	send("nobody", "2")
 	send("d7.cmd", "3", "reply-to=d7/done")
-	device.expect("d7/cmd|3|2||d7/done||[{x-timestamp-ms 1764636300123}]|false")
+	device.Expect("d7/cmd|3|2||d7/done||[{x-timestamp-ms 1764636300123}]|false")
 
 	must(t, trySettings(t, b, "events", "route.key=header:to"))
 	send("customer-1", "4", "to=wrong", "to=order.new")
 	expectDelivery("amq.topic|order.new|4||map[to:[wrong order.new] x-record-key:customer-1 x-timestamp-ms:1764636300123]")
 	send("customer-1", "5", "to=d8.cmd")
-	device.expect("d8/cmd|5|2||||[{x-timestamp-ms 1764636300123} {to d8.cmd}]|false")
+	device.Expect("d8/cmd|5|2||||[{x-timestamp-ms 1764636300123} {to d8.cmd}]|false")
 	send("order.paid", "6") // its routing key is empty
 
 	must(t, errors.Join(trySettings(t, b, "events", "route.key=topic"), ch.QueueBind("billing", "events", "amq.topic", false, nil)))
 	send("k", "7")
 	expectDelivery("amq.topic|events|7||map[x-record-key:k x-timestamp-ms:1764636300123]")
-	expectEmpty(t, ch, "billing")
-	expectFetched(t, b, "events", 0, strings.Fields("1 2 3 4 5 6 7"))
+	client.ExpectEmpty(t, ch, "billing")
+	client.ExpectFetched(t, b, "events", 0, strings.Fields("1 2 3 4 5 6 7"))
 }
 
 // Kafka Streams and Connect pass a record's headers on, with the envelope that makes CC an array.
 func TestACopiedCCRoutesNothing(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch := openChannel(t, dialAMQP(t, b))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	routedTopic(t, b, "results", "amq.direct")
 	for _, queue := range []string{"jobs", "payroll", "done"} {
-		declare(t, ch, queue, nil)
+		client.Declare(t, ch, queue, nil)
 		must(t, ch.QueueBind(queue, queue, "amq.direct", false, nil))
 	}
 	headers := amqp.Table{"CC": []any{"payroll"}, "attempt": int32(1)}
-	publishVia(t, dialAMQP(t, b), "amq.direct", "jobs", headers, 1, []string{"job"})
+	publishVia(t, client.DialAMQP(t, b), "amq.direct", "jobs", headers, 1, []string{"job"})
 	must(t, b.Settle())
-	job := fetchAll(t, b, "jobs")[0]
+	job := client.FetchAll(t, b, "jobs")[0]
 	must(t, trySettings(t, b, "results", "route.key=topic"))
 	must(t, ch.QueueBind("done", "results", "amq.direct", false, nil))
-	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "results", Key: job.Key, Value: []byte("result"), Headers: job.Headers})
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "results", Key: job.Key, Value: []byte("result"), Headers: job.Headers})
 
-	result := get(t, ch, "done")
-	expectFields(t, `result|amqp091.Table{"attempt":1, "x-record-key":"jobs"}`, string(result.Body), fmt.Sprintf("%#v", result.Headers))
-	expectFields(t, "job", string(get(t, ch, "payroll").Body))
-	expectEmpty(t, ch, "payroll")
+	result := client.Get(t, ch, "done")
+	client.ExpectFields(t, `result|amqp091.Table{"attempt":1, "x-record-key":"jobs"}`, string(result.Body), fmt.Sprintf("%#v", result.Headers))
+	client.ExpectFields(t, "job", string(client.Get(t, ch, "payroll").Body))
+	client.ExpectEmpty(t, ch, "payroll")
 }
 
 func TestARoutedBatchIsStoredOnceEverywhereOrNowhere(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch := openChannel(t, dialAMQP(t, b))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	full := func(n int) amqp.Table { return amqp.Table{"x-max-length": n, "x-overflow": "reject-publish"} }
-	declare(t, ch, "events", full(4))
-	declare(t, ch, "small", full(3))
-	declare(t, ch, "large", nil)
+	client.Declare(t, ch, "events", full(4))
+	client.Declare(t, ch, "small", full(3))
+	client.Declare(t, ch, "large", nil)
 	must(t, trySettings(t, b, "events", "route.exchange=shop"))
 	expect := func(sequence int32, keys, answer, lengths string) {
 		t.Helper()
@@ -234,7 +235,7 @@ func TestARoutedBatchIsStoredOnceEverywhereOrNowhere(t *testing.T) {
 				t.Fatalf("the batch %.20q gets %q, want %q", keys, got, answer)
 			}
 		}
-		expectFields(t, lengths, ready(t, ch, "events"), ready(t, ch, "small"), ready(t, ch, "large"))
+		client.ExpectFields(t, lengths, client.Ready(t, ch, "events"), client.Ready(t, ch, "small"), client.Ready(t, ch, "large"))
 	}
 	expect(0, "a b", "POLICY_VIOLATION: the route.exchange of topic 'events' cannot take the records: no exchange 'shop'", "0|0|0")
 	must(t, ch.ExchangeDeclare("shop", "fanout", true, false, false, false, nil))
@@ -248,7 +249,7 @@ func TestARoutedBatchIsStoredOnceEverywhereOrNowhere(t *testing.T) {
 	expect(3, "d e", "POLICY_VIOLATION: queue 'events'", "3|0|3")
 
 	must(t, errors.Join(b.Kill(), b.Start()))
-	ch = openChannel(t, dialAMQP(t, b))
+	ch = client.OpenChannel(t, client.DialAMQP(t, b))
 	expect(0, "a b", "offset 0", "3|0|3")
 	must(t, ch.ExchangeDelete("shop", false, false))
 	expect(2, "c", "offset 2", "3|0|3")
@@ -260,22 +261,22 @@ func TestARoutedBatchIsStoredOnceEverywhereOrNowhere(t *testing.T) {
 func TestARoutedRecordIsDelayedAndDeduplicatedLikeAMessage(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	ch := openChannel(t, dialAMQP(t, b))
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	must(t, ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}))
 	routedTopic(t, b, "events", "later")
-	declare(t, ch, "jobs", amqp.Table{"x-message-deduplication": true})
+	client.Declare(t, ch, "jobs", amqp.Table{"x-message-deduplication": true})
 	must(t, errors.Join(ch.QueueBind("jobs", "", "later", false, nil), ch.QueueBind("events", "", "later", false, nil)))
 	job := func(id, delay string) *kgo.Record {
 		return &kgo.Record{Topic: "events", Value: []byte(id), Headers: []kgo.RecordHeader{
 			{Key: "message-id", Value: []byte(id)}, {Key: "x-delay", Value: []byte(delay)},
 		}}
 	}
-	produce(t, kafkaClient(t, b), job("now", "0"), job("now", "0"), job("late", "50"))
-	expectFields(t, "now", string(get(t, ch, "jobs").Body))
-	awaitAppended(t, b, "jobs", 2)
-	late := get(t, ch, "jobs")
-	expectFields(t, "late|-50", string(late.Body), late.Headers["x-delay"])
-	expectEmpty(t, ch, "jobs")
+	client.Produce(t, client.Kafka(t, b), job("now", "0"), job("now", "0"), job("late", "50"))
+	client.ExpectFields(t, "now", string(client.Get(t, ch, "jobs").Body))
+	client.AwaitAppended(t, b, "jobs", 2)
+	late := client.Get(t, ch, "jobs")
+	client.ExpectFields(t, "late|-50", string(late.Body), late.Headers["x-delay"])
+	client.ExpectEmpty(t, ch, "jobs")
 	must(t, b.Settle())
-	expectFetched(t, b, "events", 0, []string{"now", "now", "late"})
+	client.ExpectFetched(t, b, "events", 0, []string{"now", "now", "late"})
 }

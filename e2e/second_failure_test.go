@@ -13,6 +13,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -44,27 +46,11 @@ func TestClientsGoOnAfterASecondFailure(t *testing.T) {
 	}
 }
 
-// awaitTolerance waits until each of the nodes says that the cluster can bear this many failures.
-func awaitTolerance(failures int, nodes ...*harness.Broker) error {
-	return harness.Await(2*patience, fmt.Sprintf("the cluster to bear %d failures", failures), func() error {
-		for _, b := range nodes {
-			s, err := b.Status()
-			if err != nil {
-				return err
-			}
-			if s.Tolerates.Failures != failures {
-				return fmt.Errorf("%s says %+v", b.Name, s.Tolerates)
-			}
-		}
-		return nil
-	})
-}
-
 // awaitStatusText waits until `polylog cluster status` prints all of the words.
 func awaitStatusText(t *testing.T, b *harness.Broker, words ...string) {
 	t.Helper()
 	must(t, harness.Await(2*patience, fmt.Sprintf("the status to say %q", words), func() error {
-		out, _ := polylogCluster(t, "status", "--http", b.HTTP)
+		out, _ := admin.RunCluster(t, "status", "--http", b.HTTP)
 		for _, w := range words {
 			if !strings.Contains(out, w) {
 				return errors.New(out)
@@ -91,7 +77,7 @@ func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
 	must(t, err)
 	defer free() // only a test that has failed needs this call
 	await(t, "the node to say why it is not ready", func() error {
-		written := writes(first)
+		written := admin.Writes(first)
 		if err := third.Ready(); err == nil || !strings.Contains(err.Error(), "cannot store the replicated log") {
 			return fmt.Errorf("it says %v, after a write that ended with %v", err, written)
 		}
@@ -103,10 +89,10 @@ func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
 		t.Error("the full disk is not logged as an error")
 	}
 	must(t, free())
-	must(t, awaitTolerance(1, c.Nodes...))
+	must(t, admin.AwaitTolerance(1, c.Nodes...))
 
 	must(t, first.Stop())
-	must(t, harness.Await(2*patience, "a write without the first node", func() error { return writes(third) }))
+	must(t, harness.Await(2*patience, "a write without the first node", func() error { return admin.Writes(third) }))
 }
 
 // The order fills up behind a dead leader, long before that leader could be declared gone. It is
@@ -122,11 +108,11 @@ func TestAFullOrderIsNoSecondFailure(t *testing.T) {
 	}
 	setLimit(limit)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--config", settings}})
-	must(t, awaitTolerance(1, c.Nodes...))
+	must(t, admin.AwaitTolerance(1, c.Nodes...))
 	leader := rolesOf(t, c).leader
 	b := c.Nodes[(leader+1)%len(c.Nodes)]
-	ch := openChannel(t, dialAMQP(t, b))
-	declare(t, ch, "orders", nil)
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "orders", nil)
 	must(t, ch.Confirm(false))
 	must(t, c.Nodes[leader].Kill())
 	for range 2 * limit / body {
@@ -142,12 +128,12 @@ func TestAFullOrderIsNoSecondFailure(t *testing.T) {
 	setLimit(4 * limit)
 	must(t, b.Restart())
 	await(t, "the larger limit", func() error {
-		if out, _ := polylogCluster(t, "status", "--json", "--http", b.HTTP); !strings.Contains(out, fmt.Sprint(`"bytes_max": `, 4*limit)) {
+		if out, _ := admin.RunCluster(t, "status", "--json", "--http", b.HTTP); !strings.Contains(out, fmt.Sprint(`"bytes_max": `, 4*limit)) {
 			return errors.New(out)
 		}
 		return nil
 	})
 	must(t, c.Start())
-	must(t, awaitTolerance(1, c.Nodes...))
+	must(t, admin.AwaitTolerance(1, c.Nodes...))
 	must(t, c.AwaitEqual(patience))
 }

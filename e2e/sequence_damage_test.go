@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -57,7 +58,7 @@ func TestANodeStartsWithDamagedSequencesInItsReplica(t *testing.T) {
 	if !strings.Contains(b.Log(), warning) {
 		t.Error("the log does not name the damage")
 	}
-	expectConsumed(t, dialAMQP(t, b), "orders", orders)
+	client.ExpectConsumed(t, client.DialAMQP(t, b), "orders", orders)
 	must(t, c.AwaitEqual(patience))
 }
 
@@ -87,6 +88,6 @@ func TestANodeWhoseServerHangsOnDamageExitsAndReturns(t *testing.T) {
 		t.Error("the log does not say why the node has exited")
 	}
 	must(t, b.Start())
-	expectConsumed(t, dialAMQP(t, b), "orders", orders)
+	client.ExpectConsumed(t, client.DialAMQP(t, b), "orders", orders)
 	must(t, c.AwaitEqual(patience))
 }

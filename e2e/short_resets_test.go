@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -32,8 +33,8 @@ func TestShortResetsCostNoClientAndNoQueue(t *testing.T) {
 			for i, b := range c.Nodes {
 				_, err := c.AwaitWhole(patience)
 				must(t, err)
-				conn := dialAMQP(t, b)
-				ch := openChannel(t, conn)
+				conn := client.DialAMQP(t, b)
+				ch := client.OpenChannel(t, conn)
 				for sent := range 40 {
 					if q, err := ch.QueueDeclare(b.Name, false, false, true, false, nil); err != nil || q.Messages != sent {
 						t.Fatalf("%s has %d of %d messages: %v", b.Name, q.Messages, sent, err)
@@ -43,7 +44,7 @@ func TestShortResetsCostNoClientAndNoQueue(t *testing.T) {
 							time.AfterFunc(500*time.Millisecond, b.Host().Reset(other))
 						}
 					}
-					publishConfirmed(t, conn, b.Name, "job")
+					client.PublishConfirmed(t, conn, b.Name, "job")
 					time.Sleep(100 * time.Millisecond)
 				}
 			}

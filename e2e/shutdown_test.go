@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // TestStopTellsClientsAndLosesNothing stops a broker that is in use: AMQP clients are told why, the
@@ -21,23 +23,23 @@ func TestStopTellsClientsAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
-	idle, busy := dialAMQP(t, b), dialAMQP(t, b)
-	ch := openChannel(t, busy)
-	declare(t, ch, "orders", nil)
-	publishConfirmed(t, busy, "orders", numbered("m", 100)...)
+	idle, busy := client.DialAMQP(t, b), client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, busy)
+	client.Declare(t, ch, "orders", nil)
+	client.PublishConfirmed(t, busy, "orders", client.Numbered("m", 100)...)
 	must(t, ch.Qos(10, 0, false))
 	ds, err := ch.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
 	for range 10 { // of which the first five are settled and the others are held when the broker stops
-		if d := next(t, ds); d.DeliveryTag == 5 {
+		if d := client.Next(t, ds); d.DeliveryTag == 5 {
 			must(t, d.Ack(true))
 		}
 	}
-	k := kafkaClient(t, b, kgo.AllowAutoTopicCreation())
-	produce(t, k, &kgo.Record{Topic: "events", Value: []byte("e")})
+	k := client.Kafka(t, b, kgo.AllowAutoTopicCreation())
+	client.Produce(t, k, &kgo.Record{Topic: "events", Value: []byte("e")})
 	// Somebody publishes all the while. What is not confirmed in the end may be there or not.
-	fast := openChannel(t, dialAMQP(t, b))
-	declare(t, fast, "stream of work", nil)
+	fast := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, fast, "stream of work", nil)
 	must(t, fast.Confirm(false))
 	confirmed := make(chan int)
 	begun := make(chan struct{})
@@ -73,29 +75,29 @@ func TestStopTellsClientsAndLosesNothing(t *testing.T) {
 		}
 	}
 	n := <-confirmed
-	checkLog(t, b)
+	admin.CheckLog(t, b)
 
 	must(t, b.Start())
-	ch = openChannel(t, dialAMQP(t, b))
-	if left := ready(t, ch, "orders"); left != 95 {
+	ch = client.OpenChannel(t, client.DialAMQP(t, b))
+	if left := client.Ready(t, ch, "orders"); left != 95 {
 		t.Errorf("after the restart 95 messages should wait, %d do", left)
 	}
 	for i := 5; i < 100; i++ {
-		d, want := get(t, ch, "orders"), numbered("m", 100)[i]
+		d, want := client.Get(t, ch, "orders"), client.Numbered("m", 100)[i]
 		// The settling of five let five more go out, which may have been delivered or not.
 		if string(d.Body) != want || i < 10 && !d.Redelivered || i >= 15 && d.Redelivered {
 			t.Fatalf("after the restart came %q, redelivered %v; expected %q, redelivered %v", d.Body, d.Redelivered, want, i < 10)
 		}
 		must(t, d.Ack(false))
 	}
-	expectEmpty(t, ch, "orders")
-	if found := ready(t, ch, "stream of work"); found < n || found > n+1 {
+	client.ExpectEmpty(t, ch, "orders")
+	if found := client.Ready(t, ch, "stream of work"); found < n || found > n+1 {
 		t.Errorf("%d messages were confirmed one after another and %d are there", n, found)
 	}
-	if rs := fetchAll(t, b, "events"); len(rs) != 1 || string(rs[0].Value) != "e" {
+	if rs := client.FetchAll(t, b, "events"); len(rs) != 1 || string(rs[0].Value) != "e" {
 		t.Errorf("after the restart topic events holds %d records, expected the one that was produced", len(rs))
 	}
-	awaitNoClaims(t, b)
+	client.AwaitNoClaims(t, b)
 }
 
 // TestStopDoesNotWaitForSilentClients stops a broker whose clients do not answer: it waits no
@@ -107,7 +109,7 @@ func TestStopDoesNotWaitForSilentClients(t *testing.T) {
 		mute(t, b.AMQP, "AMQP\x00\x00\x09\x01")
 		mute(t, b.Kafka, "\x00\x00\x00\x0c")
 	}
-	conn := dialAMQP(t, b)
+	conn := client.DialAMQP(t, b)
 	closed := conn.NotifyClose(make(chan *amqp.Error, 1))
 	began := time.Now()
 	must(t, b.Stop())
@@ -124,10 +126,10 @@ func TestStopDoesNotWaitForSilentClients(t *testing.T) {
 func TestSecondProcessOnTheSameDataIsRefused(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Alone: true})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "orders", nil)
-	publishConfirmed(t, conn, "orders", "before")
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", "before")
 	binary, err := harness.Binary()
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -137,9 +139,9 @@ func TestSecondProcessOnTheSameDataIsRefused(t *testing.T) {
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(string(text), "in use") || !strings.Contains(string(text), b.Dir) {
 		t.Errorf("the second process ended with %v and said\n%s\nexpected exit status 1 and a message that names the directory", err, text)
 	}
-	publishConfirmed(t, conn, "orders", "after")
+	client.PublishConfirmed(t, conn, "orders", "after")
 	for _, want := range []string{"before", "after"} {
-		if d := get(t, ch, "orders"); string(d.Body) != want {
+		if d := client.Get(t, ch, "orders"); string(d.Body) != want {
 			t.Errorf("got %q, expected %q", d.Body, want)
 		}
 	}

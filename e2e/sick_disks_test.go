@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -47,8 +49,8 @@ func startPulseWith(t *testing.T, producer []kgo.Opt, args ...string) *pulse {
 		b.Echo = &p.elections
 	}
 	must(t, c.Start())
-	declare(t, openChannel(t, dialAMQP(t, p.c.Nodes[0])), "orders", nil)
-	createTopic(t, p.c.Nodes[0], "events", pulsePartitions)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, p.c.Nodes[0])), "orders", nil)
+	client.CreateTopic(t, p.c.Nodes[0], "events", pulsePartitions)
 	p.heal()
 	var clients sync.WaitGroup
 	t.Cleanup(clients.Wait)
@@ -63,7 +65,7 @@ func startPulseWith(t *testing.T, producer []kgo.Opt, args ...string) *pulse {
 }
 
 func (p *pulse) heal() {
-	must(p.t, errors.Join(awaitSettled(p.c), awaitTolerance(1, p.c.Nodes...)))
+	must(p.t, errors.Join(admin.AwaitSettled(p.c), admin.AwaitTolerance(1, p.c.Nodes...)))
 }
 
 // repeat sends messages until the test ends, or send fails.
@@ -88,7 +90,7 @@ func (p *pulse) repeatUntil(ctx context.Context, client string, send func(contex
 
 func (p *pulse) publish(b *harness.Broker) {
 	for ; p.t.Context().Err() == nil; time.Sleep(100 * time.Millisecond) {
-		conn, err := connectAMQP(b.AMQP)
+		conn, err := client.ConnectAMQP(b.AMQP)
 		if err != nil {
 			continue
 		}

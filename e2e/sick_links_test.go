@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -111,7 +112,7 @@ func TestSickLinkThatIsFullRefusesNoWrite(t *testing.T) {
 	rand.Read(body) // what compresses would not fill the link
 	for _, thin := range []int{first, (first + 1) % 3} {
 		p.expectUnharmed(func() {
-			ch := openChannel(t, dialAMQP(t, p.c.Nodes[first]))
+			ch := client.OpenChannel(t, client.DialAMQP(t, p.c.Nodes[first]))
 			must(t, ch.Confirm(false))
 			mend, err := p.c.Net.Thin(thin, 10_000)
 			must(t, err)

@@ -13,6 +13,8 @@ import (
 	amqp10 "github.com/Azure/go-amqp"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 )
 
@@ -29,7 +31,7 @@ func durableLink(name string) amqp10.ReceiverOptions {
 
 func subscribeAsJMS(t *testing.T, b *harness.Broker, topic string, o amqp10.ReceiverOptions) (jmsSubscriber, error) {
 	t.Helper()
-	conn, session, err := dial10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{ContainerID: "shop"})
+	conn, session, err := client.DialAMQP10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{ContainerID: "shop"})
 	must(t, err)
 	o.Credit, o.SourceCapabilities = -1, append(o.SourceCapabilities, "topic")
 	o.SettlementMode = amqp10.ReceiverSettleModeSecond.Ptr() // so that an accepted message is gone for good
@@ -81,7 +83,7 @@ func TestSubscriptionsSurviveTheKillOfTheirNode(t *testing.T) {
 	if e, ok := errors.AsType[*amqp10.Error](err); !ok || e.Condition != amqp10.ErrCondResourceLocked {
 		t.Fatalf("a second subscriber at another node got %v", err)
 	}
-	publishVia(t, dialAMQP(t, n[2]), "amq.topic", "prices", nil, 1, []string{"a", "b"})
+	publishVia(t, client.DialAMQP(t, n[2]), "amq.topic", "prices", nil, 1, []string{"a", "b"})
 	durable.take("a")
 	durable.next("b")
 
@@ -89,9 +91,9 @@ func TestSubscriptionsSurviveTheKillOfTheirNode(t *testing.T) {
 	durable = subscribe(n[1], durableLink("list"))
 	durable.take("b")
 	await(t, "the end of the subscription without consumers", func() error {
-		return checkCommand(t, n[1], "topic show jms.client-volatile.shop.alone", 1)
+		return admin.CheckCommand(t, n[1], "topic show jms.client-volatile.shop.alone", 1)
 	})
-	publishVia(t, dialAMQP(t, n[2]), "amq.topic", "prices", nil, 1, []string{"c"})
+	publishVia(t, client.DialAMQP(t, n[2]), "amq.topic", "prices", nil, 1, []string{"c"})
 	durable.take("c")
 	pair := subscribe(n[2], volatile("pair|volatile3"))
 	for _, body := range []string{"a", "b", "c"} {

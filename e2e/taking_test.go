@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // What must never happen when messages are taken from a queue, and which test would see it. Tests
@@ -53,23 +54,23 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	t.Parallel()
 	const messages, connections = 6000, 5
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "orders", nil)
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
 	// Who reads the index topic all the while sees the claims; those whose messages were settled
 	// before it came are gone, which is as well.
 	node := b.All()[len(b.All())-1] // b spreads its connections over nodes, which lag behind each other
-	index := kafkaClient(t, node, kgo.ConsumeTopics(claimsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	index := client.Kafka(t, node, kgo.ConsumeTopics(client.ClaimsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	claimed := map[int64]int64{} // offset of a message, of its claim
 	reading, stop := context.WithCancel(t.Context())
 	// In a cluster a Get takes back what was claimed ahead, and it is claimed again. The earlier
 	// record must be gone by then.
-	checker, gone := fetchClient(t, node), map[int64]bool{}
+	checker, gone := client.Fetcher(t, node), map[int64]bool{}
 	isReplaced := func(claim int64) bool {
 		if _, known := gone[claim]; !known && len(b.All()) > 1 {
 			// The later claim lies behind this one, so a fetch that works always gets past it.
 			var live []*kgo.Record
 			err := harness.Await(patience, "a fetch of the earlier claim", func() (err error) {
-				live, err = fetchOn(t.Context(), checker, claimsTopic, map[int32]int64{0: claim})
+				live, err = client.FetchOn(t.Context(), checker, client.ClaimsTopic, map[int32]int64{0: claim})
 				return err
 			})
 			if err != nil {
@@ -83,8 +84,8 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	watch.Go(func() {
 		for reading.Err() == nil {
 			index.PollFetches(reading).EachRecord(func(r *kgo.Record) {
-				c := parseClaim(t, r.Value)
-				for _, o := range c.offsets() {
+				c := client.ParseClaim(t, r.Value)
+				for _, o := range c.Offsets() {
 					if other, twice := claimed[o]; twice && other != r.Offset && !isReplaced(other) {
 						t.Errorf("offset %d is in the claims at %d and %d", o, other, r.Offset)
 					}
@@ -115,8 +116,8 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	var takers sync.WaitGroup
 	var gets, consumed atomic.Int64
 	for range connections {
-		c := dialAMQP(t, b)
-		consumes, getting := openChannel(t, c), openChannel(t, c)
+		c := client.DialAMQP(t, b)
+		consumes, getting := client.OpenChannel(t, c), client.OpenChannel(t, c)
 		must(t, consumes.Qos(20, 0, false))
 		for range 2 {
 			ds, err := consumes.Consume("orders", "", false, false, false, false, nil)
@@ -146,7 +147,9 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	}
 	var feed sync.WaitGroup
 	for p := range 3 {
-		feed.Go(func() { publishConfirmed(t, dialAMQP(t, b), "orders", numbered(fmt.Sprint("p", p), messages/3)...) })
+		feed.Go(func() {
+			client.PublishConfirmed(t, client.DialAMQP(t, b), "orders", client.Numbered(fmt.Sprint("p", p), messages/3)...)
+		})
 	}
 	feed.Wait()
 	select {
@@ -156,7 +159,7 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 		close(done)
 	}
 	takers.Wait()
-	awaitNoClaims(t, b)
+	client.AwaitNoClaims(t, b)
 	stop()
 	watch.Wait()
 	for m, n := range came {
@@ -170,10 +173,10 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	if gets.Load() == 0 || consumed.Load() == 0 {
 		t.Errorf("%d messages were got and %d consumed; both ways should have had some", gets.Load(), consumed.Load())
 	}
-	if first, next := bounds(t, b, "orders"); first[0] != messages || next[0] != messages {
+	if first, next := client.Bounds(t, b, "orders"); first[0] != messages || next[0] != messages {
 		t.Errorf("the drained queue's topic has the bounds %d and %d, expected %d", first[0], next[0], messages)
 	}
-	expectEmpty(t, openChannel(t, conn), "orders")
+	client.ExpectEmpty(t, client.OpenChannel(t, conn), "orders")
 }
 
 // TestGetAndConsumeShareProgress takes by turns with both.
@@ -181,10 +184,10 @@ func TestGetAndConsumeShareProgress(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
-	one, two := dialAMQP(t, b), dialAMQP(t, b)
-	gets, consumes := openChannel(t, one), openChannel(t, two)
-	declare(t, gets, "orders", nil)
-	publishConfirmed(t, one, "orders", numbered("m", 6)...)
+	one, two := client.DialAMQP(t, b), client.DialAMQP(t, b)
+	gets, consumes := client.OpenChannel(t, one), client.OpenChannel(t, two)
+	client.Declare(t, gets, "orders", nil)
+	client.PublishConfirmed(t, one, "orders", client.Numbered("m", 6)...)
 	must(t, consumes.Qos(1, 0, false))
 	expect := func(d amqp.Delivery, n int) {
 		t.Helper()
@@ -192,35 +195,35 @@ func TestGetAndConsumeShareProgress(t *testing.T) {
 			t.Errorf("came %q, expected %q", d.Body, want)
 		}
 	}
-	first := get(t, gets, "orders")
+	first := client.Get(t, gets, "orders")
 	expect(first, 0)
 	ds, err := consumes.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
-	d := next(t, ds)
+	d := client.Next(t, ds)
 	expect(d, 1)
-	expect(get(t, gets, "orders"), 2)
+	expect(client.Get(t, gets, "orders"), 2)
 	must(t, d.Ack(false))
-	d = next(t, ds)
+	d = client.Next(t, ds)
 	expect(d, 3)
-	expect(get(t, gets, "orders"), 4)
+	expect(client.Get(t, gets, "orders"), 4)
 	must(t, first.Nack(false, true)) // the lowest that waits now
 	// In a cluster the consumer's node learns of the requeue a moment later, and until then takes a
 	// newer message.
 	await(t, "the requeued message at the consumer's node", func() error {
-		if n := ready(t, consumes, "orders"); n != 2 {
+		if n := client.Ready(t, consumes, "orders"); n != 2 {
 			return fmt.Errorf("%d are ready", n)
 		}
 		return nil
 	})
 	must(t, d.Ack(false))
-	d = next(t, ds)
+	d = client.Next(t, ds)
 	expect(d, 0)
 	if !d.Redelivered {
 		t.Error("a message that was given back is not marked redelivered")
 	}
 	must(t, d.Ack(false))
-	expect(next(t, ds), 5)
-	expectEmpty(t, gets, "orders")
+	expect(client.Next(t, ds), 5)
+	client.ExpectEmpty(t, gets, "orders")
 }
 
 // TestCancelledConsumerKeepsWhatItHas cancels a consumer: what it has is not given to others, can
@@ -228,27 +231,27 @@ func TestGetAndConsumeShareProgress(t *testing.T) {
 func TestCancelledConsumerKeepsWhatItHas(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	other := openChannel(t, dialAMQP(t, b))
+	conn := client.DialAMQP(t, b)
+	other := client.OpenChannel(t, client.DialAMQP(t, b))
 	for _, end := range []string{"channel", "connection"} {
-		declare(t, other, end, nil)
-		publishConfirmed(t, conn, end, numbered("m", 10)...)
-		c := dialAMQP(t, b)
-		ch := openChannel(t, c)
+		client.Declare(t, other, end, nil)
+		client.PublishConfirmed(t, conn, end, client.Numbered("m", 10)...)
+		c := client.DialAMQP(t, b)
+		ch := client.OpenChannel(t, c)
 		ds, err := ch.Consume(end, "tag", false, false, false, false, nil)
 		must(t, err)
 		var held []amqp.Delivery
 		for range 10 {
-			held = append(held, next(t, ds))
+			held = append(held, client.Next(t, ds))
 		}
 		must(t, ch.Cancel("tag", false))
-		expectEmpty(t, other, end)
+		client.ExpectEmpty(t, other, end)
 		for _, d := range held[:4] {
 			must(t, d.Ack(false))
 		}
 		must(t, held[6].Ack(false))
-		publishConfirmed(t, conn, end, "late")
-		if d := get(t, other, end); string(d.Body) != "late" || d.Redelivered {
+		client.PublishConfirmed(t, conn, end, "late")
+		if d := client.Get(t, other, end); string(d.Body) != "late" || d.Redelivered {
 			t.Errorf("another one got %q, redelivered %v; expected the message that was published last", d.Body, d.Redelivered)
 		}
 		if end == "channel" {
@@ -258,11 +261,11 @@ func TestCancelledConsumerKeepsWhatItHas(t *testing.T) {
 		}
 		// Both closes are answered when what was held is available.
 		for _, want := range []string{"m 4", "m 5", "m 7", "m 8", "m 9"} {
-			if d := get(t, other, end); string(d.Body) != want || !d.Redelivered {
+			if d := client.Get(t, other, end); string(d.Body) != want || !d.Redelivered {
 				t.Errorf("after the end of the %s came %q, redelivered %v; expected %q, redelivered", end, d.Body, d.Redelivered, want)
 			}
 		}
-		expectEmpty(t, other, end)
+		client.ExpectEmpty(t, other, end)
 	}
 }
 
@@ -271,10 +274,10 @@ func TestCancelledConsumerKeepsWhatItHas(t *testing.T) {
 func TestDeliveriesWithoutAcknowledgementAreDeleted(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "orders", nil)
-	publishConfirmed(t, conn, "orders", numbered("m", 50)...)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 50)...)
 	for i := range 10 {
 		d, ok, err := ch.Get("orders", true)
 		if err != nil || !ok || string(d.Body) != fmt.Sprint("m ", i) {
@@ -284,18 +287,18 @@ func TestDeliveriesWithoutAcknowledgementAreDeleted(t *testing.T) {
 	ds, err := ch.Consume("orders", "tag", true, false, false, false, nil)
 	must(t, err)
 	for i := 10; i < 50; i++ {
-		if d := next(t, ds); string(d.Body) != fmt.Sprint("m ", i) {
+		if d := client.Next(t, ds); string(d.Body) != fmt.Sprint("m ", i) {
 			t.Fatalf("came %q, expected message %d", d.Body, i)
 		}
 	}
 	must(t, conn.Close())
-	first, end := bounds(t, b, "orders")
+	first, end := client.Bounds(t, b, "orders")
 	if first[0] != 50 || end[0] != 50 {
 		t.Errorf("the topic has the bounds %d and %d, expected 50: delivered means deleted", first[0], end[0])
 	}
-	awaitNoClaims(t, b)
+	client.AwaitNoClaims(t, b)
 	must(t, b.Restart())
-	expectEmpty(t, openChannel(t, dialAMQP(t, b)), "orders")
+	client.ExpectEmpty(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders")
 }
 
 // TestNothingIsTakenWithoutCredit has a consumer with credit for two of a hundred messages: it
@@ -303,38 +306,38 @@ func TestDeliveriesWithoutAcknowledgementAreDeleted(t *testing.T) {
 func TestNothingIsTakenWithoutCredit(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "orders", nil)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "orders", nil)
 	must(t, ch.Qos(2, 0, false))
 	ds, err := ch.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
-	publishConfirmed(t, conn, "orders", numbered("m", 100)...)
-	held := []amqp.Delivery{next(t, ds), next(t, ds)}
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 100)...)
+	held := []amqp.Delivery{client.Next(t, ds), client.Next(t, ds)}
 	var out []int64
-	for _, c := range claims(t, b) {
-		out = append(out, c.offsets()...)
+	for _, c := range client.Claims(t, b) {
+		out = append(out, c.Offsets()...)
 	}
 	slices.Sort(out)
 	if !slices.Equal(out, []int64{0, 1}) {
 		t.Errorf("the claims cover the offsets %v, expected those of the two that are out", out)
 	}
-	other := openChannel(t, dialAMQP(t, b))
-	if n := ready(t, other, "orders"); n != 98 {
+	other := client.OpenChannel(t, client.DialAMQP(t, b))
+	if n := client.Ready(t, other, "orders"); n != 98 {
 		t.Errorf("%d messages wait, expected 98", n)
 	}
 	for i := 2; i < 100; i++ {
-		if d := get(t, other, "orders"); string(d.Body) != fmt.Sprint("m ", i) {
+		if d := client.Get(t, other, "orders"); string(d.Body) != fmt.Sprint("m ", i) {
 			t.Errorf("another one got %q, expected message %d", d.Body, i)
 		} else {
 			must(t, d.Ack(false))
 		}
 	}
-	expectEmpty(t, other, "orders")
+	client.ExpectEmpty(t, other, "orders")
 	for _, d := range held {
 		must(t, d.Ack(false))
 	}
-	awaitNoClaims(t, b)
+	client.AwaitNoClaims(t, b)
 }
 
 // TestNothingIsLostUnderBackPressure has two consumers without a limit on a queue of which they get
@@ -345,18 +348,18 @@ func TestNothingIsLostUnderBackPressure(t *testing.T) {
 	t.Parallel()
 	const messages, size = 2500, 16 << 10 // 40 MiB
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "amqp.delivery_buffer=64KiB"}})
-	conn := dialAMQP(t, b)
-	admin := openChannel(t, conn)
-	declare(t, admin, "orders", nil)
+	conn := client.DialAMQP(t, b)
+	admin := client.OpenChannel(t, conn)
+	client.Declare(t, admin, "orders", nil)
 	slow, sock := dialDeaf(t, b)
 	late, err := slow.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
 	sock.stop()
-	bodies := numbered("m", messages)
+	bodies := client.Numbered("m", messages)
 	for i := range bodies {
 		bodies[i] += " " + strings.Repeat("x", size)
 	}
-	publishConfirmed(t, conn, "orders", bodies...)
+	client.PublishConfirmed(t, conn, "orders", bodies...)
 	came := map[string]bool{}
 	took := func(d amqp.Delivery, last int) int {
 		t.Helper()
@@ -370,7 +373,7 @@ func TestNothingIsLostUnderBackPressure(t *testing.T) {
 		must(t, d.Ack(false))
 		return n
 	}
-	quick, err := openChannel(t, conn).Consume("orders", "", false, false, false, false, nil)
+	quick, err := client.OpenChannel(t, conn).Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
 	last := -1
 	await(t, "the consumer that reads to have all but what the other one has", func() error {
@@ -381,7 +384,7 @@ func TestNothingIsLostUnderBackPressure(t *testing.T) {
 				continue
 			default:
 			}
-			if n := ready(t, admin, "orders"); n > 0 {
+			if n := client.Ready(t, admin, "orders"); n > 0 {
 				return fmt.Errorf("%d messages wait", n)
 			}
 			return nil
@@ -410,11 +413,20 @@ func TestNothingIsLostUnderBackPressure(t *testing.T) {
 		t.Errorf("%d of %d messages went to the consumer that did not read; expected what its sockets and 64 KiB hold", slowly, messages)
 	}
 	await(t, "the queue to be empty", func() error {
-		first, next := bounds(t, b, "orders")
+		first, next := client.Bounds(t, b, "orders")
 		if first[0] != messages || next[0] != messages {
 			return fmt.Errorf("its bounds are %d and %d", first[0], next[0])
 		}
 		return nil
 	})
-	awaitNoClaims(t, b)
+	client.AwaitNoClaims(t, b)
+}
+
+// texts returns the bodies of messages.
+func texts(ds []amqp.Delivery) string {
+	all := make([]string, len(ds))
+	for i, d := range ds {
+		all[i] = string(d.Body)
+	}
+	return strings.Join(all, ", ")
 }

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 )
 
 // These benchmarks report medians of ratios whose two sides take turns. They use the first S3
@@ -39,17 +41,12 @@ func tieredEnv(s3 *harness.S3Server, more ...string) []string {
 	return slices.Concat(s3.Env(), env, more)
 }
 
-func reportMedian(b *testing.B, all []float64, unit string) {
-	slices.Sort(all)
-	b.ReportMetric(all[len(all)/2], unit)
-}
-
 // produceLoad stores so many records of 1 KiB in a topic, and returns how long that took.
 func produceLoad(b *testing.B, broker *harness.Broker, topic string, records int) time.Duration {
-	c := kafkaClient(b, broker, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.AllowAutoTopicCreation())
+	c := client.Kafka(b, broker, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.AllowAutoTopicCreation())
 	defer c.Close()
 	value := make([]byte, 1024)
-	produce(b, c, &kgo.Record{Topic: topic, Value: value})
+	client.Produce(b, c, &kgo.Record{Topic: topic, Value: value})
 	began := time.Now()
 	for range records - 1 {
 		c.Produce(b.Context(), &kgo.Record{Topic: topic, Value: value}, func(_ *kgo.Record, err error) {
@@ -65,7 +62,7 @@ func produceLoad(b *testing.B, broker *harness.Broker, topic string, records int
 // awaitUploads waits until all but a remainder of so many records of 1 KiB are in the bucket.
 func awaitUploads(b *testing.B, broker *harness.Broker, records int) {
 	must(b, harness.Await(time.Hour, "the uploads", func() error {
-		if bytes := diskMetric(broker, "polylog_tier_bytes"); int(bytes) < records<<10-4<<20 {
+		if bytes := admin.Metric(broker, "polylog_tier_bytes"); int(bytes) < records<<10-4<<20 {
 			return fmt.Errorf("%v bytes are in the bucket", bytes)
 		}
 		return nil
@@ -80,11 +77,11 @@ func BenchmarkTieredPublish(b *testing.B) {
 	var ratios []float64
 	for turn := 1; b.Loop(); turn++ {
 		without, with := produceLoad(b, plain, "load", tieredLoad), produceLoad(b, tiered, "load", tieredLoad)
-		b.Logf("%v without a bucket and %v with it, where %.0f MiB are uploaded in all", without, with, diskMetric(tiered, "polylog_tier_bytes")/(1<<20))
+		b.Logf("%v without a bucket and %v with it, where %.0f MiB are uploaded in all", without, with, admin.Metric(tiered, "polylog_tier_bytes")/(1<<20))
 		ratios = append(ratios, without.Seconds()/with.Seconds())
 		awaitUploads(b, tiered, turn*tieredLoad)
 	}
-	reportMedian(b, ratios, "of-the-rate")
+	traffic.ReportMedian(b, ratios, "of-the-rate")
 }
 
 // BenchmarkTieredHang compares the rate at which recent records are written and read while an
@@ -93,12 +90,12 @@ func BenchmarkTieredPublish(b *testing.B) {
 func BenchmarkTieredHang(b *testing.B) {
 	s3 := benchS3(b)
 	broker := harness.Start(b, harness.Options{Alone: true, Env: tieredEnv(s3)})
-	admin := kadm.NewClient(kafkaClient(b, broker))
+	adm := kadm.NewClient(client.Kafka(b, broker))
 	localTraffic := func(topic string) time.Duration {
-		created, err := admin.CreateTopic(b.Context(), 1, 1, map[string]*string{"local.retention.ms": new("3600000")}, topic)
+		created, err := adm.CreateTopic(b.Context(), 1, 1, map[string]*string{"local.retention.ms": new("3600000")}, topic)
 		must(b, errors.Join(err, created.Err))
-		took := produceLoad(b, broker, topic, tieredLoad) + consumeLoad(b, broker, topic, tieredLoad)
-		deleted, err := admin.DeleteTopic(b.Context(), topic)
+		took := produceLoad(b, broker, topic, tieredLoad) + traffic.TimeConsumer(b, broker, topic, tieredLoad)
+		deleted, err := adm.DeleteTopic(b.Context(), topic)
 		must(b, errors.Join(err, deleted.Err))
 		return took
 	}
@@ -113,9 +110,9 @@ func BenchmarkTieredHang(b *testing.B) {
 		must(b, broker.Restart())
 		must(b, s3.Pause())
 		produceLoad(b, broker, "load", due)
-		cold := kafkaClient(b, broker, kgo.ConsumeTopics("load"))
+		cold := client.Kafka(b, broker, kgo.ConsumeTopics("load"))
 		hanging := localTraffic(fmt.Sprint("hanging", turn))
-		if waiting, read := diskMetric(broker, "polylog_tier_waiting_bytes"), cold.BufferedFetchRecords(); waiting <= 0 || read > 0 {
+		if waiting, read := admin.Metric(broker, "polylog_tier_waiting_bytes"), cold.BufferedFetchRecords(); waiting <= 0 || read > 0 {
 			b.Fatalf("the bucket does not hang: %v bytes wait for it, and %d records were read", waiting, read)
 		}
 		cold.Close()
@@ -123,7 +120,7 @@ func BenchmarkTieredHang(b *testing.B) {
 		b.Logf("%v with an idle bucket and %v with one that hangs", idle, hanging)
 		ratios = append(ratios, idle.Seconds()/hanging.Seconds())
 	}
-	reportMedian(b, ratios, "of-the-rate")
+	traffic.ReportMedian(b, ratios, "of-the-rate")
 }
 
 // BenchmarkTieredRead compares the rate at which one consumer reads remote records with that of
@@ -140,13 +137,13 @@ func BenchmarkTieredRead(b *testing.B) {
 	var ratios []float64
 	for b.Loop() {
 		must(b, broker.Restart()) // empties the cache
-		plain, consumed := downloadAll(b, direct), consumeLoad(b, broker, "load", tieredLoad)
+		plain, consumed := downloadAll(b, direct), traffic.TimeConsumer(b, broker, "load", tieredLoad)
 		usage, err := broker.Usage()
 		must(b, err)
 		b.Logf("downloading takes %v and consuming %v; the broker has used %+v", plain, consumed, usage)
 		ratios = append(ratios, plain.Seconds()/consumed.Seconds())
 	}
-	reportMedian(b, ratios, "of-a-download")
+	traffic.ReportMedian(b, ratios, "of-a-download")
 }
 
 func downloadAll(b *testing.B, c *minio.Client) time.Duration {
@@ -162,20 +159,6 @@ func downloadAll(b *testing.B, c *minio.Client) time.Duration {
 	return time.Since(began)
 }
 
-func consumeLoad(b *testing.B, broker *harness.Broker, topic string, records int) time.Duration {
-	began := time.Now()
-	c := kafkaClient(b, broker, kgo.ConsumeTopics(topic))
-	defer c.Close()
-	for records > 0 {
-		ctx, cancel := context.WithTimeout(b.Context(), patience)
-		fetches := c.PollFetches(ctx)
-		cancel()
-		must(b, fetches.Err())
-		records -= fetches.NumRecords()
-	}
-	return time.Since(began)
-}
-
 // BenchmarkTieredHistory compares how long a node takes to start, and a new one to join, in two
 // clusters of which one has ten times the remote history of the other.
 func BenchmarkTieredHistory(b *testing.B) {
@@ -187,7 +170,7 @@ func BenchmarkTieredHistory(b *testing.B) {
 		awaitUploads(b, clusters[i].Nodes[0], records)
 		for _, node := range clusters[i].Nodes {
 			must(b, harness.Await(time.Hour, "the cleaner", func() error {
-				if bytes := diskMetric(node, "polylog_log_segment_bytes"); bytes > 48<<20 {
+				if bytes := admin.Metric(node, "polylog_log_segment_bytes"); bytes > 48<<20 {
 					return fmt.Errorf("%s has %v bytes of segments", node.Name, bytes)
 				}
 				return nil
@@ -212,6 +195,6 @@ func BenchmarkTieredHistory(b *testing.B) {
 		b.Logf("seconds with the short and the long history: start %.2f, join %.2f", start, join)
 		starts, joins = append(starts, start[1]/start[0]), append(joins, join[1]/join[0])
 	}
-	reportMedian(b, starts, "times-the-start")
-	reportMedian(b, joins, "times-the-join")
+	traffic.ReportMedian(b, starts, "times-the-start")
+	traffic.ReportMedian(b, joins, "times-the-join")
 }

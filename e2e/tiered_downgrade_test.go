@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -29,7 +31,7 @@ func TestTieredLogOpensInTheThirdReleaseOnlyWithoutObjects(t *testing.T) {
 			if err := c.Start(); err != nil {
 				return err
 			}
-			return awaitSettled(c)
+			return admin.AwaitSettled(c)
 		})
 	})
 }
@@ -43,29 +45,31 @@ func leaveTheBucket(t *testing.T, released string, nodes []*harness.Broker, star
 		}
 	}
 	b := nodes[0]
-	write := func(value string) { produce(t, kafkaClient(t, b), &kgo.Record{Topic: "clicks", Value: []byte(value)}) }
-	createTopic(t, b, "clicks", 1)
+	write := func(value string) {
+		client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "clicks", Value: []byte(value)})
+	}
+	client.CreateTopic(t, b, "clicks", 1)
 	write("remote")
-	awaitMetric(t, "polylog_tier_objects", 1, nodes...)
+	admin.AwaitMetric(t, "polylog_tier_objects", 1, nodes...)
 	stop()
 	for _, b := range nodes {
 		expectRefusedAsNewer(t, released, b)
 	}
 	must(t, start())
-	expectFetched(t, b, "clicks", 0, []string{"remote"})
+	client.ExpectFetched(t, b, "clicks", 0, []string{"remote"})
 
-	commandSays(t, b, "topic set clicks remote.storage.enable=false", 0)
+	admin.CommandSays(t, b, "topic set clicks remote.storage.enable=false", 0)
 	write("local")
 	var upTo kadm.Offsets
 	upTo.AddOffset("clicks", 0, 1, -1)
-	deleted, err := kadm.NewClient(kafkaClient(t, b)).DeleteRecords(t.Context(), upTo)
+	deleted, err := kadm.NewClient(client.Kafka(t, b)).DeleteRecords(t.Context(), upTo)
 	must(t, err)
 	must(t, deleted.Error())
-	awaitMetric(t, "polylog_tier_objects", 0, nodes...)
+	admin.AwaitMetric(t, "polylog_tier_objects", 0, nodes...)
 	stop()
 	must(t, start())
 	for _, b := range nodes {
-		awaitAPI(t, b, "polylog/tier", `"unswept_objects":0`)
+		admin.AwaitAPI(t, b, "polylog/tier", `"unswept_objects":0`)
 	}
 	stop()
 	for _, b := range nodes {
@@ -76,14 +80,14 @@ func leaveTheBucket(t *testing.T, released string, nodes []*harness.Broker, star
 	write("released")
 	await(t, "all nodes to have the record", func() error {
 		for _, b := range nodes {
-			if _, end := bounds(t, b, "clicks"); end[0] != 3 {
+			if _, end := client.Bounds(t, b, "clicks"); end[0] != 3 {
 				return fmt.Errorf("the topic ends at %d on %s", end[0], b.Name)
 			}
 		}
 		return nil
 	})
 	for _, b := range nodes {
-		expectFetched(t, b, "clicks", 1, []string{"local", "released"})
+		client.ExpectFetched(t, b, "clicks", 1, []string{"local", "released"})
 	}
 }
 

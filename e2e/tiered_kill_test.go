@@ -12,6 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -37,13 +40,13 @@ func TestTieredClusterLosesNothingWhenLeadersDieDuringUploads(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: harness.EagerTiers(bucket), Args: []string{
 		"--set", "cluster.gone_after=3s", "--set", "storage.segment_bytes=1MiB", "--set", "cluster.backlog_bytes=1MiB",
 	}})
-	must(t, awaitSettled(c))
-	createTopic(t, c.Nodes[0], "bulk", 1)
-	load := startLoad(t, c, "orders")
-	sent := bodies("bulk", kills*each, 256<<10)
+	must(t, admin.AwaitSettled(c))
+	client.CreateTopic(t, c.Nodes[0], "bulk", 1)
+	load := traffic.StartLoad(t, c, "orders")
+	sent := client.Bodies("bulk", kills*each, 256<<10)
 	for round := range slices.Chunk(sent, each) {
 		i := slices.Index(c.Nodes, leaderAmong(t, c))
-		producer, before := uncompressedClient(t, c.Nodes[(i+1)%len(c.Nodes)]), largeObjects(bucket)
+		producer, before := client.UncompressedKafka(t, c.Nodes[(i+1)%len(c.Nodes)]), largeObjects(bucket)
 		for _, text := range round {
 			producer.Produce(t.Context(), &kgo.Record{Topic: "bulk", Value: []byte(text)}, func(_ *kgo.Record, err error) {
 				if err != nil {
@@ -59,12 +62,12 @@ func TestTieredClusterLosesNothingWhenLeadersDieDuringUploads(t *testing.T) {
 		must(t, c.Nodes[i].Kill())
 		must(t, producer.Flush(t.Context()))
 		producer.Close()
-		load.awaitMore(t, 20)
+		load.AwaitMore(t, 20)
 		must(t, c.Nodes[i].Start())
-		must(t, awaitSettled(c))
-		awaitRemote(t, c.Nodes[i], "bulk")
+		must(t, admin.AwaitSettled(c))
+		client.AwaitRemote(t, c.Nodes[i], "bulk")
 	}
-	load.stop()
+	load.Stop()
 	must(t, c.AwaitEqual(patience))
 
 	// A node without its disk copies the manifest, and none of the history.
@@ -83,14 +86,14 @@ func TestTieredClusterLosesNothingWhenLeadersDieDuringUploads(t *testing.T) {
 	if n := bytesIn(lost.Dir, ".seg"); n > history/5 {
 		t.Errorf("the node has joined with %d bytes of segments", n)
 	}
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	for _, b := range c.Nodes {
-		expectFetched(t, b, "bulk", 0, sent)
+		client.ExpectFetched(t, b, "bulk", 0, sent)
 	}
-	load.check(t, lost)
+	load.Check(t, lost)
 	must(t, c.AwaitEqual(patience))
 	for _, b := range c.Nodes {
 		must(t, b.Stop())
-		checkLog(t, b)
+		admin.CheckLog(t, b)
 	}
 }

@@ -11,32 +11,13 @@ import (
 
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
-
-// awaitRemote waits until all records of the topics are in the bucket.
-func awaitRemote(t *testing.T, b *harness.Broker, topics ...string) {
-	t.Helper()
-	client := kafkaClient(t, b)
-	defer client.Close()
-	for _, topic := range topics {
-		_, next := bounds(t, b, topic)
-		await(t, "topic "+topic+" to move to the bucket", func() error {
-			local, err := kadm.NewClient(client).ListLocalLogStartOffsets(t.Context(), topic)
-			err = errors.Join(err, local.Error())
-			for part, end := range next {
-				if o, _ := local.Lookup(topic, part); err == nil && o.Offset < end {
-					err = fmt.Errorf("partition %d is local from offset %d to %d", part, o.Offset, end)
-				}
-			}
-			return err
-		})
-	}
-}
 
 // bytesIn adds up the files below a directory whose names end with the suffix.
 func bytesIn(dir, suffix string) (bytes int64) {
@@ -52,9 +33,9 @@ func bytesIn(dir, suffix string) (bytes int64) {
 }
 
 // dialLasting connects an MQTT client whose session lasts.
-func dialLasting(t *testing.T, b *harness.Broker, id string) *pahoClient {
+func dialLasting(t *testing.T, b *harness.Broker, id string) *client.Paho {
 	t.Helper()
-	return connectPaho(t, b, &paho.Connect{
+	return client.ConnectPaho(t, b, &paho.Connect{
 		ClientID: id, Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600)), ReceiveMaximum: new(uint16(50))},
 	})
 }
@@ -80,20 +61,20 @@ func TestTieredReadersOutwaitAMissingBucket(t *testing.T) {
 	bucket := filepath.Join(t.TempDir(), "bucket")
 	must(t, os.Mkdir(bucket, 0o700))
 	b := harness.Start(t, harness.Options{Alone: true, Env: harness.EagerTiers(bucket), Args: []string{"--set", "storage.segment_bytes=64KiB"}})
-	sent := bodies("old", 40, 20<<10)
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "jobs", nil)
-	declare(t, openChannel(t, conn), "local", amqp.Table{"x-remote-storage-enable": false})
-	publishConfirmed(t, conn, "jobs", sent...)
-	createTopic(t, b, "events", 1)
+	sent := client.Bodies("old", 40, 20<<10)
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "jobs", nil)
+	client.Declare(t, client.OpenChannel(t, conn), "local", amqp.Table{"x-remote-storage-enable": false})
+	client.PublishConfirmed(t, conn, "jobs", sent...)
+	client.CreateTopic(t, b, "events", 1)
 	leaveDevice(t, b, "device", "fleet/#")
-	producer, sensor := uncompressedClient(t, b), dialLasting(t, b, "sensor")
+	producer, sensor := client.UncompressedKafka(t, b), dialLasting(t, b, "sensor")
 	for _, text := range sent {
-		produce(t, producer, &kgo.Record{Topic: "events", Value: []byte(text)})
-		sensor.publish(&paho.Publish{Topic: "fleet/7", QoS: 1, Payload: []byte(text)})
+		client.Produce(t, producer, &kgo.Record{Topic: "events", Value: []byte(text)})
+		sensor.Send(&paho.Publish{Topic: "fleet/7", QoS: 1, Payload: []byte(text)})
 	}
 	producer.Close()
-	awaitRemote(t, b, "jobs", "events", "fleet")
+	client.AwaitRemote(t, b, "jobs", "events", "fleet")
 	await(t, "the local copies to go", func() error {
 		if n := bytesIn(b.Dir, ".seg"); n > 600<<10 {
 			return fmt.Errorf("the segments have %d bytes", n)
@@ -101,15 +82,15 @@ func TestTieredReadersOutwaitAMissingBucket(t *testing.T) {
 		return nil
 	})
 	must(t, errors.Join(conn.Close(), sensor.Disconnect(&paho.Disconnect{}), b.Stop()))
-	checkLog(t, b)
+	admin.CheckLog(t, b)
 
 	must(t, os.Rename(bucket, bucket+".away"))
 	must(t, b.Start())
-	conn = dialAMQP(t, b)
-	ch := openChannel(t, conn)
+	conn = client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
 	jobs, err := ch.Consume("jobs", "", true, false, false, false, nil)
 	must(t, err)
-	stream, device := readStream(t, b, "events", len(sent), "first"), dialLasting(t, b, "device")
+	stream, device := client.ReadStream(t, b, "events", len(sent), "first"), dialLasting(t, b, "device")
 	await(t, "the consumers to wait", func() error {
 		for _, name := range []string{"jobs", "events"} {
 			if !strings.Contains(b.Log(), "'"+name+"' in vhost '/' wait for the bucket") {
@@ -118,20 +99,20 @@ func TestTieredReadersOutwaitAMissingBucket(t *testing.T) {
 		}
 		return nil
 	})
-	publishConfirmed(t, conn, "local", "new")
-	expectBody(t, "the local queue's consumer", get(t, ch, "local").Body, "new")
-	if n := ready(t, ch, "jobs"); n != len(sent) {
+	client.PublishConfirmed(t, conn, "local", "new")
+	expectBody(t, "the local queue's consumer", client.Get(t, ch, "local").Body, "new")
+	if n := client.Ready(t, ch, "jobs"); n != len(sent) {
 		t.Errorf("the queue counts %d messages, want %d", n, len(sent))
 	}
 
 	must(t, os.Rename(bucket+".away", bucket))
 	for _, text := range sent {
-		expectBody(t, "the queue's consumer", next(t, jobs).Body, text)
-		expectBody(t, "the stream's consumer", next(t, stream).Body, text)
-		expectBody(t, "the device", arrival(t, device.messages).Payload, text)
+		expectBody(t, "the queue's consumer", client.Next(t, jobs).Body, text)
+		expectBody(t, "the stream's consumer", client.Next(t, stream).Body, text)
+		expectBody(t, "the device", client.Arrival(t, device.Messages).Payload, text)
 	}
-	expectFetched(t, b, "events", 0, sent)
-	readAsShareGroup(t, b, "events", "workers", len(sent))
+	client.ExpectFetched(t, b, "events", 0, sent)
+	client.ReadAsShareGroup(t, b, "events", "workers", len(sent))
 }
 
 func TestTieredHistoryOfEachProtocolIsTenTimesASingleDisk(t *testing.T) {
@@ -139,7 +120,7 @@ func TestTieredHistoryOfEachProtocolIsTenTimesASingleDisk(t *testing.T) {
 	seed.NeedsDisks(t, harness.SmallDisks())
 	const disk, size = 40 << 20, 256 << 10
 	const n = 10 * disk / size
-	body := func(i int) string { return bodies(fmt.Sprint(i), 1, size)[0] }
+	body := func(i int) string { return client.Bodies(fmt.Sprint(i), 1, size)[0] }
 	// The default local retention is an hour, so only the pressure on the disk moves records.
 	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, Idle: true, DiskBytes: disk, Args: []string{
 		"--set", "tier.url=" + t.TempDir(), "--set", "tier.default=true",
@@ -151,31 +132,31 @@ func TestTieredHistoryOfEachProtocolIsTenTimesASingleDisk(t *testing.T) {
 	must(t, b.Start())
 
 	t.Run("AMQP", func(t *testing.T) {
-		conn := dialAMQP(t, b)
-		declare(t, openChannel(t, conn), "jobs", nil)
+		conn := client.DialAMQP(t, b)
+		client.Declare(t, client.OpenChannel(t, conn), "jobs", nil)
 		for i := range n {
-			publishConfirmed(t, conn, "jobs", body(i))
+			client.PublishConfirmed(t, conn, "jobs", body(i))
 		}
-		ch := openChannel(t, conn)
+		ch := client.OpenChannel(t, conn)
 		must(t, ch.Qos(20, 0, false))
 		ds, err := ch.Consume("jobs", "", false, false, false, false, nil)
 		must(t, err)
 		for i := range n {
-			d := next(t, ds)
+			d := client.Next(t, ds)
 			expectBody(t, "the consumer", d.Body, body(i))
 			must(t, d.Ack(false))
 		}
 	})
 	t.Run("Kafka", func(t *testing.T) {
-		createTopic(t, b, "events", 1)
-		producer := uncompressedClient(t, b)
+		client.CreateTopic(t, b, "events", 1)
+		producer := client.UncompressedKafka(t, b)
 		for i := range n {
-			produce(t, producer, &kgo.Record{Topic: "events", Value: []byte(body(i))})
+			client.Produce(t, producer, &kgo.Record{Topic: "events", Value: []byte(body(i))})
 		}
-		consumer, at := fetchClient(t, b), map[int32]int64{0: 0}
+		consumer, at := client.Fetcher(t, b), map[int32]int64{0: 0}
 		for at[0] < n {
 			await(t, "records", func() error {
-				rs, err := fetchOn(t.Context(), consumer, "events", at)
+				rs, err := client.FetchOn(t.Context(), consumer, "events", at)
 				for i, r := range rs {
 					expectBody(t, "the consumer", r.Value, body(int(at[0])-len(rs)+i))
 				}
@@ -193,7 +174,7 @@ func TestTieredHistoryOfEachProtocolIsTenTimesASingleDisk(t *testing.T) {
 					return err // the connection goes on
 				}
 				t.Logf("the sensor's message %d: %v", i, err)
-				if d := arrival(t, sensor.ended); d.Properties == nil || d.Properties.ReasonString != "the broker's disk is full" {
+				if d := client.Arrival(t, sensor.Ended); d.Properties == nil || d.Properties.ReasonString != "the broker's disk is full" {
 					t.Fatalf("the broker has disconnected the sensor with the code %#x and %+v", d.ReasonCode, d.Properties)
 				}
 				sensor = dialLasting(t, b, "sensor")
@@ -202,9 +183,9 @@ func TestTieredHistoryOfEachProtocolIsTenTimesASingleDisk(t *testing.T) {
 		}
 		device := dialLasting(t, b, "device")
 		for i := range n {
-			expectBody(t, "the device", arrival(t, device.messages).Payload, body(i))
+			expectBody(t, "the device", client.Arrival(t, device.Messages).Payload, body(i))
 		}
 	})
 	must(t, b.Stop())
-	checkLog(t, b)
+	admin.CheckLog(t, b)
 }

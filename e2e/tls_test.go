@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -24,9 +26,9 @@ func TestClusterSwitchesToTLS(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{TLS: true, Env: []string{"POLYLOG_CLUSTER_TLS=false"}})
-	conn, bodies := dialAMQP(t, c.Nodes[0]), numbered("m", 10)
-	declare(t, openChannel(t, conn), "kept", nil)
-	publishConfirmed(t, conn, "kept", bodies...)
+	conn, bodies := client.DialAMQP(t, c.Nodes[0]), client.Numbered("m", 10)
+	client.Declare(t, client.OpenChannel(t, conn), "kept", nil)
+	client.PublishConfirmed(t, conn, "kept", bodies...)
 	for _, b := range c.Nodes {
 		b.Setenv("POLYLOG_CLUSTER_TLS", "true")
 		must(t, b.Stop())
@@ -37,7 +39,7 @@ func TestClusterSwitchesToTLS(t *testing.T) {
 	must(t, err)
 	added.Setenv("POLYLOG_CLUSTER_TLS", "true")
 	must(t, added.Start())
-	if n := ready(t, openChannel(t, dialAMQP(t, added)), "kept"); n != len(bodies) {
+	if n := client.Ready(t, client.OpenChannel(t, client.DialAMQP(t, added)), "kept"); n != len(bodies) {
 		t.Errorf("the new node has %d messages, want %d", n, len(bodies))
 	}
 
@@ -82,7 +84,7 @@ func TestNodeReachesAnOutsideNATSWithTLS(t *testing.T) {
 	b.Single(true)
 	b.Setenv("POLYLOG_CLUSTER_TLS_CERT", cert)
 	b.Setenv("POLYLOG_CLUSTER_TLS_KEY", key)
-	b.Setenv("POLYLOG_CLUSTER_NATS", startOutsideNATSWith(t, secure))
+	b.Setenv("POLYLOG_CLUSTER_NATS", admin.StartOutsideNATS(t, secure))
 	must(t, c.Start())
 }
 

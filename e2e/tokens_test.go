@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -64,7 +65,7 @@ func (g guarded) amqp10(p proof) (*amqp10.Conn, error) {
 	if p.token == "" {
 		login = amqp10.SASLTypeExternal("")
 	}
-	conn, _, err := dial10(g.t, "amqps://"+g.Broker.TLS.AMQP, &amqp10.ConnOptions{TLSConfig: g.tls(p), SASLType: login})
+	conn, _, err := client.DialAMQP10(g.t, "amqps://"+g.Broker.TLS.AMQP, &amqp10.ConnOptions{TLSConfig: g.tls(p), SASLType: login})
 	return conn, err
 }
 
@@ -154,7 +155,7 @@ func TestScopesLimitAToken(t *testing.T) {
 	conn, err := g.amqp(p)
 	must(t, err)
 	for name, allowed := range map[string]bool{"own-1": true, "other": false} {
-		_, byAMQP := openChannel(t, conn).QueueDeclare(name+".queue", true, false, false, false, nil)
+		_, byAMQP := client.OpenChannel(t, conn).QueueDeclare(name+".queue", true, false, false, false, nil)
 		if byKafka := g.produce(p, name); (byAMQP == nil) != allowed || (byKafka == nil) != allowed {
 			t.Errorf("%s: AMQP says %v, and Kafka %v", name, byAMQP, byKafka)
 		}
@@ -187,7 +188,7 @@ func TestExpiryClosesAConnectionUnlessItsTokenIsRenewed(t *testing.T) {
 		}
 		return nil
 	})
-	declare(t, openChannel(t, renewed), "renewed", nil)
+	client.Declare(t, client.OpenChannel(t, renewed), "renewed", nil)
 	if renewed.UpdateSecret(g.Token("another", harness.AllScopes, time.Hour), "renewal") == nil {
 		t.Error("a renewal has changed the name")
 	}
@@ -200,7 +201,7 @@ func TestAKafkaClientRenewsItsTokenWithoutReconnecting(t *testing.T) {
 	g := startGuarded(t)
 	var dials, logins atomic.Int64
 	var expired atomic.Bool
-	client, err := newKafkaClient(g.Broker,
+	client, err := client.NewKafka(g.Broker,
 		kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 			dials.Add(1)
 			return new(net.Dialer).DialContext(ctx, network, address)

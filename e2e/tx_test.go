@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -52,17 +53,17 @@ type pipeline struct {
 func newPipeline(t *testing.T, tx bool) *pipeline {
 	p := &pipeline{t: t, b: harness.Start(t, harness.Options{}), tx: tx}
 	ch := p.channel()
-	declare(t, ch, "jobs", nil)
+	client.Declare(t, ch, "jobs", nil)
 	must(t, ch.ExchangeDeclare("results", "fanout", true, false, false, false, nil))
 	for _, queue := range resultQueues {
-		declare(t, ch, queue, nil)
+		client.Declare(t, ch, queue, nil)
 		must(t, ch.QueueBind(queue, "", "results", false, nil))
 	}
 	return p
 }
 
 func (p *pipeline) channel() *amqp.Channel {
-	ch := openChannel(p.t, dialAMQP(p.t, p.b))
+	ch := client.OpenChannel(p.t, client.DialAMQP(p.t, p.b))
 	if p.tx {
 		must(p.t, ch.Tx())
 	} else {
@@ -79,7 +80,7 @@ func (p *pipeline) workUntilKilled(r *rand.Rand) {
 		p.jobs++
 		ids[i] = fmt.Sprint(p.jobs)
 	}
-	publishConfirmed(p.t, dialAMQP(p.t, p.b), "jobs", ids...)
+	client.PublishConfirmed(p.t, client.DialAMQP(p.t, p.b), "jobs", ids...)
 	must(p.t, p.b.Settle())
 	var left atomic.Int64
 	left.Store(20 + r.Int64N(30))
@@ -130,7 +131,7 @@ func (p *pipeline) work(ch *amqp.Channel, beforeAck func()) error {
 // results counts the distinct ids and the messages of a queue.
 func (p *pipeline) results(queue string) (ids, messages int) {
 	must(p.t, p.b.Settle())
-	records, seen := fetchAll(p.t, p.b, queue), map[string]bool{}
+	records, seen := client.FetchAll(p.t, p.b, queue), map[string]bool{}
 	for _, r := range records {
 		seen[string(r.Value)] = true
 	}

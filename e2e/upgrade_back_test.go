@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 	"github.com/polylog-broker/polylog/e2e/syncgate"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -17,18 +20,18 @@ func TestRollingUpgradeAndBackOnSlowDisks(t *testing.T) {
 	gate, err := syncgate.Open()
 	seed.Needs(t, "a seccomp listener", err)
 	u := launchUpgrade(t, harness.FifthRelease, "a", "b", "crossing")
-	must(t, openChannel(t, dialAMQP(t, u.Nodes[0])).QueueBind("crossing", "key", "amq.direct", false, nil))
+	must(t, client.OpenChannel(t, client.DialAMQP(t, u.Nodes[0])).QueueBind("crossing", "key", "amq.direct", false, nil))
 	gate.Slow(10 * time.Millisecond)
 	defer gate.Slow(0)
-	loads := []*confirmedLoad{startLoad(t, u.Cluster, "orders"), startLoad(t, u.Cluster, "payments")}
+	loads := []*traffic.Load{traffic.StartLoad(t, u.Cluster, "orders"), traffic.StartLoad(t, u.Cluster, "payments")}
 	u.publish()
 
 	roll := func(binary string, nodes []*harness.Broker) {
 		for _, b := range nodes {
 			u.restart(b, 3, binary)
-			must(t, awaitSettled(u.Cluster))
+			must(t, admin.AwaitSettled(u.Cluster))
 			for _, l := range loads { // the large messages of publish suspend the rounds
-				l.awaitMore(t, 100)
+				l.AwaitMore(t, 100)
 			}
 			u.publish()
 			u.crossNodes()
@@ -41,8 +44,8 @@ func TestRollingUpgradeAndBackOnSlowDisks(t *testing.T) {
 	must(t, u.Nodes[2].Start())
 	roll(u.released, slices.Concat(u.Nodes[2:], u.Nodes[:2]))
 
-	expectConsumed(t, dialAMQP(t, u.Nodes[0]), "a", u.sent)
+	client.ExpectConsumed(t, client.DialAMQP(t, u.Nodes[0]), "a", u.sent)
 	for _, l := range loads {
-		l.check(t, u.Nodes[1])
+		l.Check(t, u.Nodes[1])
 	}
 }

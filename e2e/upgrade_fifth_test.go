@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // The fifth release also keeps undelivered messages, which must go on during the upgrade.
@@ -19,5 +20,5 @@ func TestRollingUpgradeFromTheFifthRelease(t *testing.T) {
 		keepOneLetter(t, restarted, "failing", letter)
 		u.crossNodesByAMQP10()
 	})
-	expectConsumed(t, dialAMQP(t, u.Nodes[2]), undelivered, kept)
+	client.ExpectConsumed(t, client.DialAMQP(t, u.Nodes[2]), undelivered, kept)
 }

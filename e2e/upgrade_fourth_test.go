@@ -7,6 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // The fourth release also has AMQP 1.0 and tiers. Each program must read what the other has written
@@ -18,13 +20,13 @@ func TestRollingUpgradeFromTheFourthRelease(t *testing.T) {
 		offload(restarted)
 		if restarted == u.Nodes[0] { // an older node would let every user read the queue
 			keepOneLetter(t, restarted, "early", "dropped")
-			commandSays(t, restarted, "topic show "+undelivered, 1)
+			admin.CommandSays(t, restarted, "topic show "+undelivered, 1)
 		}
 		u.crossNodesByAMQP10()
 	})
 	await(t, "a dead letter to be kept", func() error {
 		keepOneLetter(t, u.Nodes[0], "late", "kept")
-		_, err := openChannel(t, dialAMQP(t, u.Nodes[2])).QueueDeclarePassive(undelivered, true, false, false, false, nil)
+		_, err := client.OpenChannel(t, client.DialAMQP(t, u.Nodes[2])).QueueDeclarePassive(undelivered, true, false, false, false, nil)
 		return err
 	})
 }
@@ -45,16 +47,16 @@ func (u *upgrade) crossNodesByAMQP10() {
 // only the bucket has it, and reads the topic from each node.
 func (u *upgrade) startOffloading() func(*harness.Broker) {
 	t := u.t
-	commandSays(t, u.Nodes[0], "topic create clicks remote.storage.enable=true local.retention.ms=0", 0)
+	admin.CommandSays(t, u.Nodes[0], "topic create clicks remote.storage.enable=true local.retention.ms=0", 0)
 	var clicks []string
 	offload := func(b *harness.Broker) {
 		click := fmt.Sprint("click ", len(clicks))
 		clicks = append(clicks, click)
-		produce(t, kafkaClient(t, b), &kgo.Record{Topic: "clicks", Value: []byte(click)})
-		commandSoonSays(t, b, "topic show clicks", fmt.Sprintf("bucket %d record", len(clicks)), "; 0 B local")
+		client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "clicks", Value: []byte(click)})
+		admin.CommandSoonSays(t, b, "topic show clicks", fmt.Sprintf("bucket %d record", len(clicks)), "; 0 B local")
 		must(t, u.AwaitEqual(patience))
 		for _, reader := range u.Nodes {
-			expectFetched(t, reader, "clicks", 0, clicks)
+			client.ExpectFetched(t, reader, "clicks", 0, clicks)
 		}
 	}
 	offload(u.Nodes[0])

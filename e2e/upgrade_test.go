@@ -12,6 +12,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -23,18 +26,18 @@ func TestADirectoryOfTheFirstReleaseOpensAndGoesOn(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	must(t, os.CopyFS(dir, os.DirFS("testdata/released")))
 	b := harness.Start(t, harness.Options{Alone: true, Dir: dir})
-	conn := dialAMQP(t, b)
+	conn := client.DialAMQP(t, b)
 	bindFanout(t, conn, 2)
-	publishVia(t, conn, "amq.fanout", "", nil, 1, numbered("new", 3))
+	publishVia(t, conn, "amq.fanout", "", nil, 1, client.Numbered("new", 3))
 	must(t, b.Stop())
-	if r := checkedLog(t, b); r.Format != 2 {
+	if r := admin.CheckedLog(t, b); r.Format != 2 {
 		t.Errorf("the log has format %d", r.Format)
 	}
 	must(t, b.Start())
-	want := slices.Concat(numbered("old", 5), numbered("new", 3))
-	expectFetched(t, b, "events", 0, numbered("event", 3))
-	expectFetched(t, b, "q0", 2, want[2:])
-	expectConsumed(t, dialAMQP(t, b), "q1", want)
+	want := slices.Concat(client.Numbered("old", 5), client.Numbered("new", 3))
+	client.ExpectFetched(t, b, "events", 0, client.Numbered("event", 3))
+	client.ExpectFetched(t, b, "q0", 2, want[2:])
+	client.ExpectConsumed(t, client.DialAMQP(t, b), "q1", want)
 }
 
 // upgrade is a cluster whose nodes run a release or the current program.
@@ -61,7 +64,7 @@ func launchUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 	must(t, err)
 	o := harness.ClusterOptions{Idle: true, Args: []string{"--set", "shutdown.timeout=2s"}}
 	if release != harness.FirstRelease { // the first release refuses this setting
-		o.Env = []string{httpSecretEnv}
+		o.Env = []string{admin.SecretEnv}
 	}
 	if release == harness.FourthRelease || release == harness.FifthRelease { // earlier releases have no tiers
 		o.Env = append(o.Env, "POLYLOG_TIER_URL="+t.TempDir(), "POLYLOG_TIER_OBJECT_MIN=1")
@@ -71,10 +74,10 @@ func launchUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 		b.UseBinary(released)
 	}
 	must(t, c.Start())
-	must(t, awaitSettled(c))
-	ch := openChannel(t, dialAMQP(t, c.Nodes[0]))
+	must(t, admin.AwaitSettled(c))
+	ch := client.OpenChannel(t, client.DialAMQP(t, c.Nodes[0]))
 	for _, q := range queues {
-		declare(t, ch, q, nil)
+		client.Declare(t, ch, q, nil)
 	}
 	return &upgrade{Cluster: c, t: t, released: released, current: current}
 }
@@ -82,15 +85,15 @@ func launchUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 // publish sends messages for two queues through each node, and reads all back from each.
 func (u *upgrade) publish() {
 	u.t.Helper()
-	must(u.t, awaitSettled(u.Cluster))
+	must(u.t, admin.AwaitSettled(u.Cluster))
 	for _, b := range u.Nodes {
-		texts := bodies(fmt.Sprint(len(u.sent)), 30, 5000)
-		publishVia(u.t, dialAMQP(u.t, b), "", "a", amqp.Table{"CC": []any{"b"}}, 1, texts)
+		texts := client.Bodies(fmt.Sprint(len(u.sent)), 30, 5000)
+		publishVia(u.t, client.DialAMQP(u.t, b), "", "a", amqp.Table{"CC": []any{"b"}}, 1, texts)
 		u.sent = append(u.sent, texts...)
 	}
 	must(u.t, u.AwaitEqual(patience))
 	for _, b := range u.Nodes {
-		expectFetched(u.t, b, "b", 0, u.sent)
+		client.ExpectFetched(u.t, b, "b", 0, u.sent)
 	}
 }
 
@@ -99,7 +102,7 @@ func (u *upgrade) restart(b *harness.Broker, format int, binary string) {
 	u.t.Helper()
 	must(u.t, b.Stop())
 	// Staged bytes do not survive cleaning, so a log of format 3 may return to format 2.
-	if got := checkedLog(u.t, b).Format; got > format || got < min(format, 2) {
+	if got := admin.CheckedLog(u.t, b).Format; got > format || got < min(format, 2) {
 		u.t.Fatalf("the log of %s has format %d, want %d", b.Name, got, format)
 	}
 	b.UseBinary(binary)
@@ -151,7 +154,7 @@ func TestRollingUpgradeFromTheFirstRelease(t *testing.T) {
 	u := startUpgrade(t, harness.FirstRelease, "a", "b")
 	c, released, current := u.Cluster, u.released, u.current
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	load := startLoad(t, c, "orders")
+	load := traffic.StartLoad(t, c, "orders")
 	u.publish()
 
 	for _, b := range []*harness.Broker{n1, n2} {
@@ -159,18 +162,18 @@ func TestRollingUpgradeFromTheFirstRelease(t *testing.T) {
 		u.publish()
 	}
 	// The older program serves a quorum queue that a newer one has declared with priorities.
-	declare(t, openChannel(t, dialAMQP(t, n1)), "quorum", amqp.Table{"x-queue-type": "quorum"})
-	publishConfirmed(t, dialAMQP(t, n1), "quorum", "first")
-	expectConsumed(t, dialAMQP(t, n3), "quorum", []string{"first"})
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, n1)), "quorum", amqp.Table{"x-queue-type": "quorum"})
+	client.PublishConfirmed(t, client.DialAMQP(t, n1), "quorum", "first")
+	client.ExpectConsumed(t, client.DialAMQP(t, n3), "quorum", []string{"first"})
 	u.replaceDisk(n3) // the older program reads a copy from a newer one
 	u.publish()
 	u.restart(n3, 1, current)
 
 	// n3 misses the first shared batch, so the older program opens its log and meets it in the order.
-	must(t, awaitSettled(c))
+	must(t, admin.AwaitSettled(c))
 	must(t, n3.Stop())
-	await(t, "writes without n3", func() error { return writes(n1) })
-	publishVia(t, dialAMQP(t, n1), "", "a", amqp.Table{"CC": []any{"b"}}, 1, []string{"shared"})
+	await(t, "writes without n3", func() error { return admin.Writes(n1) })
+	publishVia(t, client.DialAMQP(t, n1), "", "a", amqp.Table{"CC": []any{"b"}}, 1, []string{"shared"})
 	u.sent = append(u.sent, "shared")
 	u.expectRefusal(n3, "a chunk of the order has version 2, this program knows 1; update this node")
 	u.publish()
@@ -185,18 +188,18 @@ func TestRollingUpgradeFromTheFirstRelease(t *testing.T) {
 	u.replaceDisk(n2)
 	u.restart(n2, 2, current)
 	u.publish()
-	expectConsumed(t, dialAMQP(t, n2), "a", u.sent)
-	load.check(t, n3)
+	client.ExpectConsumed(t, client.DialAMQP(t, n2), "a", u.sent)
+	load.Check(t, n3)
 }
 
 func TestADowngradableBrokerWritesNothingNew(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "storage.downgradable=true"}})
-	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "q", nil)
-	publishConfirmed(t, conn, "q", "m")
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "q", nil)
+	client.PublishConfirmed(t, conn, "q", "m")
 	must(t, b.Settle())
-	if header := fetchAll(t, b, "q")[0].Headers[0]; header.Value[0]>>4 != 1 {
+	if header := client.FetchAll(t, b, "q")[0].Headers[0]; header.Value[0]>>4 != 1 {
 		t.Errorf("the first header is %q, which is not of version 1", header)
 	}
 	if err := trySettings(t, b, "q", "record.key=none"); err == nil || !strings.Contains(err.Error(), "storage.downgradable is off") {

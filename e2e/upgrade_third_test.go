@@ -5,15 +5,18 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 )
 
 func TestRollingUpgradeFromTheThirdRelease(t *testing.T) {
 	u := startUpgrade(t, harness.ThirdRelease, "a", "b", "crossing")
-	loginSays(t, u.Nodes[0], "user add ann", 0)
+	admin.LoginSays(t, u.Nodes[0], "user add ann", 0)
 	u.rollUnderLoad(func(*harness.Broker) {})
 	await(t, "the leader to remind of the rights that 0.3.0 has left", func() error {
 		for _, b := range u.Nodes {
-			if n, _ := figureOf(b, `polylog_problems_by_kind{kind="old-rights"}`); n == 1 {
+			if n, _ := admin.ReadMetric(b, `polylog_problems_by_kind{kind="old-rights"}`); n == 1 {
 				return nil
 			}
 		}
@@ -27,17 +30,17 @@ func TestRollingUpgradeFromTheThirdRelease(t *testing.T) {
 func (u *upgrade) rollUnderLoad(afterStep func(*harness.Broker)) {
 	t := u.t
 	n1, n2, n3 := u.Nodes[0], u.Nodes[1], u.Nodes[2]
-	must(t, openChannel(t, dialAMQP(t, n1)).QueueBind("crossing", "key", "amq.direct", false, nil))
-	createTopic(t, n1, "large", 3)
+	must(t, client.OpenChannel(t, client.DialAMQP(t, n1)).QueueBind("crossing", "key", "amq.direct", false, nil))
+	client.CreateTopic(t, n1, "large", 3)
 	await(t, "bodies to be sent", func() error {
 		if !u.sendsBodies() {
 			return errors.New("all chunks go through the stream")
 		}
 		return nil
 	})
-	load := startLoad(t, u.Cluster, "orders")
+	load := traffic.StartLoad(t, u.Cluster, "orders")
 	u.publish()
-	commandSays(t, n1, "move a -to-group readers", 0)
+	admin.CommandSays(t, n1, "move a -to-group readers", 0)
 
 	for _, step := range []struct {
 		node   *harness.Broker
@@ -49,9 +52,9 @@ func (u *upgrade) rollUnderLoad(afterStep func(*harness.Broker)) {
 		afterStep(step.node)
 	}
 
-	commandSays(t, n2, "move a -from-group readers", 0)
-	readAsConsumerGroup(t, n2, "b", len(u.sent))
-	readAsShareGroup(t, n3, "b", "audit", len(u.sent))
-	expectConsumed(t, dialAMQP(t, n1), "a", u.sent)
-	load.check(t, n3)
+	admin.CommandSays(t, n2, "move a -from-group readers", 0)
+	client.ReadAsConsumerGroup(t, n2, "b", len(u.sent))
+	client.ReadAsShareGroup(t, n3, "b", "audit", len(u.sent))
+	client.ExpectConsumed(t, client.DialAMQP(t, n1), "a", u.sent)
+	load.Check(t, n3)
 }

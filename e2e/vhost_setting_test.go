@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/gateway/cli"
 )
@@ -19,23 +20,23 @@ func TestAVhostIsDeletedOnlyWhenNoNodeHasItInItsSettings(t *testing.T) {
 		for _, b := range nodes {
 			b.Setenv("POLYLOG_VHOSTS", "[/]")
 			must(t, b.Restart())
-			must(t, awaitSettled(c))
+			must(t, admin.AwaitSettled(c))
 		}
 	}
-	loginSays(t, c.Nodes[0], "topic create orders -vhost a,b", 0)
+	admin.LoginSays(t, c.Nodes[0], "topic create orders -vhost a,b", 0)
 
 	restartWithoutIt(c.Nodes[0])
-	loginSays(t, c.Nodes[0], "vhost delete a,b", 1, "is defined in the settings of n")
+	admin.LoginSays(t, c.Nodes[0], "vhost delete a,b", 1, "is defined in the settings of n")
 
 	restartWithoutIt(c.Nodes[1:]...)
-	loginSays(t, c.Nodes[2], "vhost delete a,b", 0, "deleted vhost")
+	admin.LoginSays(t, c.Nodes[2], "vhost delete a,b", 0, "deleted vhost")
 }
 
 func TestCommandsTellOfAnUnservedVhost(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Alone: true, Env: []string{"POLYLOG_VHOSTS=[/, old]"}})
-	loginSays(t, b, "topic create orders -vhost old", 0)
-	loginSays(t, b, "user add watcher -tags monitoring", 0)
+	admin.LoginSays(t, b, "topic create orders -vhost old", 0)
+	admin.LoginSays(t, b, "user add watcher -tags monitoring", 0)
 	b.Setenv("POLYLOG_VHOSTS", "[/]")
 	must(t, b.Restart())
 
@@ -50,15 +51,15 @@ func TestCommandsTellOfAnUnservedVhost(t *testing.T) {
 	}
 	expectList(" -json", "warning: "+unserved+"\n")
 	for _, line := range []string{"vhost protect old", "policy list -vhost old", "topic list -vhost old", "permission set watcher a b c -vhost old"} {
-		loginSays(t, b, line, 1, unserved)
+		admin.LoginSays(t, b, line, 1, unserved)
 	}
 
 	// Only an administrator learns of it.
 	const watcher = " -user watcher -password-file -"
 	expectList(watcher, "")
-	loginSays(t, b, "topic list -vhost old"+watcher, 1, "there is no vhost 'old'")
+	admin.LoginSays(t, b, "topic list -vhost old"+watcher, 1, "there is no vhost 'old'")
 
-	loginSays(t, b, "vhost add old", 0)
+	admin.LoginSays(t, b, "vhost add old", 0)
 	expectList("", "")
-	loginSays(t, b, "topic list -vhost old", 0, "orders")
+	admin.LoginSays(t, b, "topic list -vhost old", 0, "orders")
 }

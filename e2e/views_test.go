@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -23,28 +24,28 @@ import (
 func TestIndexTopicSaysWhoHasWhat(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialToDrop(t, b)
-	ch := openChannel(t, conn.Connection)
-	declare(t, ch, "orders", nil)
-	declare(t, ch, "bills", nil)
-	publishConfirmed(t, conn.Connection, "orders", numbered("m", 5)...)
-	publishConfirmed(t, conn.Connection, "bills", "b")
-	ds := []amqp.Delivery{get(t, ch, "orders"), get(t, ch, "orders"), get(t, ch, "bills")}
-	second := openChannel(t, conn.Connection)
-	ds = append(ds, get(t, second, "orders"))
+	conn := client.DialToDrop(t, b)
+	ch := client.OpenChannel(t, conn.Connection)
+	client.Declare(t, ch, "orders", nil)
+	client.Declare(t, ch, "bills", nil)
+	client.PublishConfirmed(t, conn.Connection, "orders", client.Numbered("m", 5)...)
+	client.PublishConfirmed(t, conn.Connection, "bills", "b")
+	ds := []amqp.Delivery{client.Get(t, ch, "orders"), client.Get(t, ch, "orders"), client.Get(t, ch, "bills")}
+	second := client.OpenChannel(t, conn.Connection)
+	ds = append(ds, client.Get(t, second, "orders"))
 	must(t, ds[1].Nack(false, true))
-	if n := ready(t, ch, "orders"); n != 3 { // a synchronous reply: the nack has its place
+	if n := client.Ready(t, ch, "orders"); n != 3 { // a synchronous reply: the nack has its place
 		t.Errorf("%d messages wait, expected 3", n)
 	}
-	found := map[string]claimRecord{}
-	for _, c := range claims(t, b) {
-		found[fmt.Sprint(c.Queue, c.offsets())] = c
+	found := map[string]client.Claim{}
+	for _, c := range client.Claims(t, b) {
+		found[fmt.Sprint(c.Queue, c.Offsets())] = c
 	}
 	local := strings.TrimSpace(conn.LocalAddr().String())
 	if len(b.All()) > 1 { // the address is that of what spreads connections
 		local = "127.0.0.1"
 	}
-	for place, want := range map[string]claimRecord{
+	for place, want := range map[string]client.Claim{
 		"orders[0]": {Kind: "claim", Holder: "1"}, "orders[1]": {Kind: "returned"}, "orders[2]": {Kind: "claim", Holder: "2"}, "bills[0]": {Kind: "claim", Holder: "1"},
 	} {
 		c, has := found[place]
@@ -65,21 +66,21 @@ func TestIndexTopicSaysWhoHasWhat(t *testing.T) {
 	if a, b := found["orders[0]"].Holder, found["orders[2]"].Holder; a == b || a != found["bills[0]"].Holder {
 		t.Errorf("the two channels are called %q and %q", a, b)
 	}
-	k := kafkaClient(t, b)
-	if err := k.ProduceSync(t.Context(), &kgo.Record{Topic: claimsTopic, Value: []byte("{}")}).FirstErr(); err == nil {
+	k := client.Kafka(t, b)
+	if err := k.ProduceSync(t.Context(), &kgo.Record{Topic: client.ClaimsTopic, Value: []byte("{}")}).FirstErr(); err == nil {
 		t.Error("a client could write to the index topic")
 	}
 	must(t, ds[0].Ack(false))
 	must(t, ds[2].Reject(false))
 	must(t, ds[3].Ack(false))
 	for range 4 {
-		must(t, get(t, ch, "orders").Ack(false))
-		if n := ready(t, ch, "orders"); n == 0 {
+		must(t, client.Get(t, ch, "orders").Ack(false))
+		if n := client.Ready(t, ch, "orders"); n == 0 {
 			break
 		}
 	}
-	expectEmpty(t, ch, "orders")
-	awaitNoClaims(t, b)
+	client.ExpectEmpty(t, ch, "orders")
+	client.AwaitNoClaims(t, b)
 }
 
 // TestIndexTopicHoldsOnlyWhatIsOut settles thousands of messages while one is held. The index topic
@@ -87,20 +88,20 @@ func TestIndexTopicSaysWhoHasWhat(t *testing.T) {
 func TestIndexTopicHoldsOnlyWhatIsOut(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	keeps, works := openChannel(t, conn), openChannel(t, conn)
-	declare(t, keeps, "orders", nil)
-	publishConfirmed(t, conn, "orders", numbered("m", 3000)...)
-	get(t, keeps, "orders")
+	conn := client.DialAMQP(t, b)
+	keeps, works := client.OpenChannel(t, conn), client.OpenChannel(t, conn)
+	client.Declare(t, keeps, "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 3000)...)
+	client.Get(t, keeps, "orders")
 	must(t, works.Qos(100, 0, false))
 	ds, err := works.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
 	for range 2999 {
-		must(t, next(t, ds).Ack(false))
+		must(t, client.Next(t, ds).Ack(false))
 	}
 	await(t, "the claims of settled messages to be gone", func() error {
-		cs := claims(t, b)
-		if len(cs) != 1 || !slices.Equal(cs[0].offsets(), []int64{0}) {
+		cs := client.Claims(t, b)
+		if len(cs) != 1 || !slices.Equal(cs[0].Offsets(), []int64{0}) {
 			return fmt.Errorf("the index topic has %d records", len(cs))
 		}
 		return nil
@@ -112,13 +113,13 @@ func TestIndexTopicHoldsOnlyWhatIsOut(t *testing.T) {
 func TestKafkaDoesNotSeeWhatWasSettled(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "orders", nil)
-	publishConfirmed(t, conn, "orders", numbered("m", 10)...)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 10)...)
 	read := func() string {
 		var s []string
-		for _, r := range fetchAll(t, b, "orders") {
+		for _, r := range client.FetchAll(t, b, "orders") {
 			s = append(s, fmt.Sprintf("%d:%s", r.Offset, r.Value))
 		}
 		return strings.Join(s, ", ")
@@ -128,17 +129,17 @@ func TestKafkaDoesNotSeeWhatWasSettled(t *testing.T) {
 	}
 	var ds []amqp.Delivery
 	for range 8 {
-		ds = append(ds, get(t, ch, "orders"))
+		ds = append(ds, client.Get(t, ch, "orders"))
 	}
 	for _, i := range []int{0, 1, 4, 6} {
 		must(t, ds[i].Ack(false))
 	}
 	must(t, ds[3].Nack(false, true))
-	ready(t, ch, "orders")
+	client.Ready(t, ch, "orders")
 	if got, want := read(), "2:m 2, 3:m 3, 5:m 5, 7:m 7, 8:m 8, 9:m 9"; got != want {
 		t.Errorf("Kafka reads %s, expected %s", got, want)
 	}
-	if n := ready(t, ch, "orders"); n != 3 {
+	if n := client.Ready(t, ch, "orders"); n != 3 {
 		t.Errorf("after Kafka has read, %d messages wait, expected 3: reading takes nothing", n)
 	}
 }
@@ -149,14 +150,14 @@ func TestBookmarksDoNotDeleteAndAcksDoNotMoveThem(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "group.initial_delay=0s"}})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	createTopic(t, b, "events", 1)
-	declare(t, ch, "orders", nil)
-	publishConfirmed(t, conn, "orders", numbered("m", 10)...)
-	k := kafkaClient(t, b)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.CreateTopic(t, b, "events", 1)
+	client.Declare(t, ch, "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 10)...)
+	k := client.Kafka(t, b)
 	for i := range 10 {
-		produce(t, k, &kgo.Record{Topic: "events", Value: []byte(fmt.Sprint("m ", i))})
+		client.Produce(t, k, &kgo.Record{Topic: "events", Value: []byte(fmt.Sprint("m ", i))})
 	}
 	adm := kadm.NewClient(k)
 	for _, topic := range []string{"orders", "events"} {
@@ -172,34 +173,34 @@ func TestBookmarksDoNotDeleteAndAcksDoNotMoveThem(t *testing.T) {
 		var commit kadm.Offsets
 		commit.AddOffset(topic, 0, 7, -1)
 		must(t, adm.CommitAllOffsets(t.Context(), "readers", commit))
-		if n := ready(t, ch, topic); n != 10 {
+		if n := client.Ready(t, ch, topic); n != 10 {
 			t.Errorf("%s: after a bookmark was set %d messages wait, expected 10", topic, n)
 		}
 		for i := range 9 {
-			d := get(t, ch, topic)
+			d := client.Get(t, ch, topic)
 			if number(t, d) != i {
 				t.Errorf("%s: got %q, expected message %d", topic, d.Body, i)
 			}
 			must(t, d.Ack(false))
 		}
-		if n := ready(t, ch, topic); n != 1 {
+		if n := client.Ready(t, ch, topic); n != 1 {
 			t.Errorf("%s: after nine acknowledgements %d messages wait, expected 1", topic, n)
 		}
 		if o, want := at(), map[string]int64{"events": 7, "orders": 9}[topic]; o != want {
 			t.Errorf("%s: the committed offset is %d, expected %d, the first unread message", topic, o, want)
 		}
 	}
-	if first, _ := bounds(t, b, "orders"); first[0] != 7 {
+	if first, _ := client.Bounds(t, b, "orders"); first[0] != 7 {
 		t.Errorf("the earliest offset is %d, expected 7, where the bookmark is stored", first[0])
 	}
-	if rs := fetchAll(t, b, "events"); len(rs) != 10 {
+	if rs := client.FetchAll(t, b, "events"); len(rs) != 10 {
 		t.Errorf("a topic made by Kafka holds %d of 10 records after they were settled over AMQP; it should hold all", len(rs))
 	}
-	if rs := fetchAll(t, b, "orders"); len(rs) != 1 || string(rs[0].Value) != "m 9" {
+	if rs := client.FetchAll(t, b, "orders"); len(rs) != 1 || string(rs[0].Value) != "m 9" {
 		t.Errorf("a queue holds %d records after all but one were settled", len(rs))
 	}
 	// The group goes on behind its bookmark in the one, and at the first that is left in the other.
-	g := kafkaClient(t, b, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("orders", "events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	g := client.Kafka(t, b, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("orders", "events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	var got []string
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -221,18 +222,18 @@ func TestTopicOfSeveralPartitionsKeepsCount(t *testing.T) {
 	t.Parallel()
 	const each = 100
 	b := harness.Start(t, harness.Options{})
-	createTopic(t, b, "events", 3)
-	k := kafkaClient(t, b)
+	client.CreateTopic(t, b, "events", 3)
+	k := client.Kafka(t, b)
 	var rs []*kgo.Record
 	for i := range each {
 		for p := range int32(3) {
 			rs = append(rs, &kgo.Record{Topic: "events", Partition: p, Value: []byte(fmt.Sprint(p, " ", i))})
 		}
 	}
-	produce(t, k, rs...)
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	if n := ready(t, ch, "events"); n != 3*each {
+	client.Produce(t, k, rs...)
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	if n := client.Ready(t, ch, "events"); n != 3*each {
 		t.Errorf("%d messages wait, expected %d", n, 3*each)
 	}
 	came := map[string]bool{}
@@ -248,11 +249,11 @@ func TestTopicOfSeveralPartitionsKeepsCount(t *testing.T) {
 	}
 	var held []amqp.Delivery
 	for range 60 {
-		d := get(t, ch, "events")
+		d := client.Get(t, ch, "events")
 		took(d)
 		held = append(held, d)
 	}
-	if n := ready(t, ch, "events"); n != 3*each-60 {
+	if n := client.Ready(t, ch, "events"); n != 3*each-60 {
 		t.Errorf("with 60 messages out %d wait, expected %d", n, 3*each-60)
 	}
 	for _, d := range held[:30] {
@@ -261,12 +262,12 @@ func TestTopicOfSeveralPartitionsKeepsCount(t *testing.T) {
 	for _, d := range held[30:] {
 		must(t, d.Nack(false, true))
 	}
-	if n := ready(t, ch, "events"); n != 3*each-30 {
+	if n := client.Ready(t, ch, "events"); n != 3*each-30 {
 		t.Errorf("with 30 messages settled and 30 given back %d wait, expected %d", n, 3*each-30)
 	}
 	must(t, b.Restart())
-	ch = openChannel(t, dialAMQP(t, b))
-	if n := ready(t, ch, "events"); n != 3*each-30 {
+	ch = client.OpenChannel(t, client.DialAMQP(t, b))
+	if n := client.Ready(t, ch, "events"); n != 3*each-30 {
 		t.Errorf("after a restart %d messages wait, expected %d", n, 3*each-30)
 	}
 	must(t, ch.Qos(50, 0, false))
@@ -277,7 +278,7 @@ func TestTopicOfSeveralPartitionsKeepsCount(t *testing.T) {
 		back[string(d.Body)] = true
 	}
 	for range 3*each - 30 {
-		d := next(t, ds)
+		d := client.Next(t, ds)
 		if back[string(d.Body)] != d.Redelivered {
 			t.Errorf("%q is redelivered %v; it was given back: %v", d.Body, d.Redelivered, back[string(d.Body)])
 		}
@@ -288,11 +289,11 @@ func TestTopicOfSeveralPartitionsKeepsCount(t *testing.T) {
 		}
 		must(t, d.Ack(false))
 	}
-	if n := ready(t, ch, "events"); n != 0 || len(came) != 3*each {
+	if n := client.Ready(t, ch, "events"); n != 0 || len(came) != 3*each {
 		t.Errorf("%d different messages came and %d wait, expected %d and 0", len(came), n, 3*each)
 	}
-	awaitNoClaims(t, b)
-	if rs := fetchAll(t, b, "events"); len(rs) != 3*each {
+	client.AwaitNoClaims(t, b)
+	if rs := client.FetchAll(t, b, "events"); len(rs) != 3*each {
 		t.Errorf("Kafka reads %d records of the topic, expected %d", len(rs), 3*each)
 	}
 }
@@ -315,18 +316,18 @@ func TestReaderOfDeletedOffsetsMovesOnAndWaits(t *testing.T) {
 	sim.Test(t)
 	const wait = 2 * time.Second
 	b := harness.Start(t, harness.Options{})
-	conn := dialAMQP(t, b)
-	ch := openChannel(t, conn)
-	declare(t, ch, "orders", nil)
-	publishConfirmed(t, conn, "orders", numbered("m", 1000)...)
-	get(t, ch, "orders") // the first stays, so that the offsets behind it are no bounds of the topic
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 1000)...)
+	client.Get(t, ch, "orders") // the first stays, so that the offsets behind it are no bounds of the topic
 	for range 999 {
-		must(t, get(t, ch, "orders").Ack(false))
+		must(t, client.Get(t, ch, "orders").Ack(false))
 	}
-	expectEmpty(t, ch, "orders")
+	client.ExpectEmpty(t, ch, "orders")
 	read := func(from int64) (*kgo.Client, *fetchCount) {
 		n := &fetchCount{}
-		return kafkaClient(t, b, kgo.WithHooks(n), kgo.FetchMaxWait(wait), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"orders": {0: kgo.NewOffset().At(from)}})), n
+		return client.Kafka(t, b, kgo.WithHooks(n), kgo.FetchMaxWait(wait), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"orders": {0: kgo.NewOffset().At(from)}})), n
 	}
 	c, count := read(500)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*wait)
@@ -339,7 +340,7 @@ func TestReaderOfDeletedOffsetsMovesOnAndWaits(t *testing.T) {
 		t.Errorf("%d fetches were answered in %v; each should have waited %v for a record", n, 3*wait, wait)
 	}
 	began := time.Now()
-	publishConfirmed(t, conn, "orders", "the next")
+	client.PublishConfirmed(t, conn, "orders", "the next")
 	ctx, cancel = context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	fs := c.PollFetches(ctx)

@@ -268,7 +268,7 @@ func importsAgainstTheOrder(s *source) []string {
 					found = append(found, fmt.Sprintf("%s imports %s, which only %s may", f.name, p, strings.Join(o.in, ", ")))
 				}
 			}
-			if p == forTests && !f.isTest && f.dir != "e2e/sim" {
+			if p == forTests && !f.isTest && f.dir != "e2e/sim" && !below(f.dir, "e2e/internal") {
 				found = append(found, fmt.Sprintf("%s imports %s, which only tests may", f.name, p))
 			}
 			if !below(p, module) {
