@@ -21,6 +21,9 @@ BUILDFLAGS := -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 # The packages whose files change with the tag portable. go vet sees those files with PLATFORMS.
 PORTABLE = $(sort $(dir $(shell find . -name '*_portable*.go' -not -path './outbox/*' -not -path './bin/*')))
 
+# The tests that need a server of S3.
+REAL_S3 := -run RealS3 ./gateway/internal/s3 ./e2e
+
 .PHONY: help build package image run cluster test test-full vulnerabilities chaos soak sim ci fuzz lint bench demo conformance peers suites clean
 .DEFAULT_GOAL := help
 
@@ -102,7 +105,7 @@ conformance: ## install clients in other languages and a browser, and run them a
 	$(if $(ARGS),,go run ./e2e/manual)
 	$(if $(ARGS),,scripts/page.sh browser && go run ./e2e/page)
 	$(if $(ARGS),,go test -count=1 -vet=off ./e2e/groups -all-clients)
-	$(if $(ARGS),,if scripts/buckets.sh garage; then E2E_S3=garage go test -count=1 -vet=off -run RealS3 ./gateway/internal/s3 ./e2e; else [ $$? = 3 ] && echo 'NOT TESTED: S3'; fi)
+	$(if $(ARGS),,if scripts/buckets.sh garage; then scripts/check-run.sh $(REAL_S3) && E2E_S3=garage go test -count=1 -vet=off $(REAL_S3); else [ $$? = 3 ] && echo 'NOT TESTED: S3'; fi)
 
 peers: ## install RabbitMQ, Apache Kafka and Mosquitto and run the same clients against them
 	scripts/peers.sh

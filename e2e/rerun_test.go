@@ -35,9 +35,11 @@ func TestRerunHidesNoBrokenTest(t *testing.T) {
 	for _, c := range []struct {
 		name, beside string
 		other        string // the source of a second package
+		run          string // the value of -run
 		red          string // a part of the output; "": the run is green
 	}{
-		{name: "a skip", beside: `func TestDisk(t *testing.T) { t.Log("NOT TESTED: it needs a disk") }`},
+		{name: "a -run that names a missing test", run: "Unsteady|Moved", red: "Moved matches no test"},
+		{name: "a skip", run: "Unsteady|Disk", beside: `func TestDisk(t *testing.T) { t.Log("NOT TESTED: it needs a disk") }`},
 		{name: "a test that is not listed", beside: `func TestOnce(t *testing.T) { TestUnsteady(t) }`, red: "TestOnce"},
 		{name: "two failures", beside: `func TestListed(t *testing.T) { if runs(t) <= 2 { t.Fail() } }`, red: "--- FAIL: TestListed"},
 		{name: "a crash", beside: `func TestListed(t *testing.T) { if runs(t) == 1 { panic("once") } }`, red: "panic: once"},
@@ -58,7 +60,7 @@ func TestRerunHidesNoBrokenTest(t *testing.T) {
 			} {
 				must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 			}
-			cmd := exec.Command(filepath.Join(root, "scripts", "rerun.sh"), "report", "./...")
+			cmd := exec.Command(filepath.Join(root, "scripts", "rerun.sh"), "report", "./...", "-run", c.run)
 			cmd.Dir, cmd.Env = dir, append(os.Environ(), "POLYLOG_UNSTEADY=list")
 			out, err := cmd.CombinedOutput()
 			if (err != nil) != (c.red != "") || !strings.Contains(string(out), c.red) {

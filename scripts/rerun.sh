@@ -10,6 +10,7 @@ report=$1 packages=$2
 shift 2
 
 root=$(cd "$(dirname "$0")/.." && pwd)
+"$root/scripts/check-run.sh" $packages "$@"
 events=$(mktemp)
 trap 'rm -f "$events"' EXIT
 gotestsum=$(CGO_ENABLED=0 go -C "$root" tool -n gotestsum)

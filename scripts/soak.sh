@@ -62,11 +62,14 @@ for name in "$@"; do
 done
 share=$((total / $#))
 
+# With -p 1, the brokers of one package do not compete with those of another.
+in_real_time() { scripts/check-run.sh "$@" && go test -count=1 -p 1 "$@"; }
+
 if scripts/sim.sh flag >/dev/null; then
-	simulated() { scripts/sim.sh test -count=1 "$@"; }
+	simulated() { scripts/check-run.sh "$@" && scripts/sim.sh test -count=1 -p 1 "$@"; }
 else
 	echo 'there is no simulation: tests run in real time, or are skipped'
-	simulated() { go test -count=1 "$@"; }
+	simulated() { in_real_time "$@"; }
 fi
 
 # calling PATTERN prints an expression for the end-to-end tests that have such a line. It leaves
@@ -95,32 +98,32 @@ part() {
 	schedules) schedules ;;
 	chaos) simulated -timeout 30m -run 'Chaos|Histories' ./e2e ;;
 	sick) simulated -timeout 60m -run '^TestSick' ./e2e ;;
-	rolling) go test -count=1 -run HoldsUpNoClient ./e2e ;;
+	rolling) in_real_time -run HoldsUpNoClient ./e2e ;;
 	failover) simulated -run WritesGoOnSoon ./e2e ;;
 	second) simulated -timeout 60m -run SecondFailure ./e2e ;;
 	disks) simulated -timeout 30m -run "$disks" ./e2e ;;
 	kills) simulated -timeout 30m -run 'Kill|Hostile' -skip 'TestReal.*MovesIn' ./e2e ;; # those are in import
 	mistakes) simulated -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
 	clock) simulated -run WrongClock ./e2e ;;
-	leaks) go test -count=1 -timeout 30m -run HeapComesBack ./e2e ;;
-	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ./viewlayer/transaction ;;
+	leaks) in_real_time -timeout 30m -run HeapComesBack ./e2e ;;
+	scale) in_real_time -timeout 60m -run ScalesTo ./e2e ./protocols/mqtt ./viewlayer/transaction ;;
 	ledger) simulated -timeout 30m ./e2e/ledger && E2E_NODES=3 simulated -timeout 60m ./e2e/ledger ;;
 	seams) E2E_NODES=3 simulated -timeout 30m -run WhereFeaturesMeet ./e2e ;;
 	tiers) simulated -timeout 30m -run '^TestTiered' ./e2e ;;
 	moving) simulated -timeout 30m -run Killed ./e2e/shop ;;
 	outbox) scripts/outbox.sh soak ;;
-	memory) go run ./e2e/growth -memory 512MiB && go test -count=1 -timeout 60m -run 'TestLargest|TestMemoryHolds' ./e2e ./e2e/growth ;;
-	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
+	memory) go run ./e2e/growth -memory 512MiB && in_real_time -timeout 60m -run 'TestLargest|TestMemoryHolds' ./e2e ./e2e/growth ;;
+	nodes) E2E_NODES=3 in_real_time -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./logstore/vfs ./cluster ./viewlayer/... ./protocols/... ./e2e/sim' ./logstore ./logstore/bucket ./logstore/vfs ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
-	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
-	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && go test -count=1 -timeout 30m -p 1 -run 'TestReal.*MovesIn' ./e2e ./e2e/imports ;;
-	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' go test -count=1 -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e ;;
-	package) go test -count=1 -timeout 30m -run PackagedBroker ./e2e ;;
+	upgrade) in_real_time -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
+	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e ./e2e/imports ;;
+	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e ;;
+	package) in_real_time -timeout 30m -run PackagedBroker ./e2e ;;
 	docker) scripts/docker.sh ;;
-	kubernetes) go test -count=1 -timeout 60m -v -run OnKubernetes ./e2e/kubernetes ;;
-	peers) scripts/peers.sh kafka rabbitmq && go test -count=1 -p 1 -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ;;
+	kubernetes) in_real_time -timeout 60m -v -run OnKubernetes ./e2e/kubernetes ;;
+	peers) scripts/peers.sh kafka rabbitmq && in_real_time -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ;;
 	esac
 }
 
