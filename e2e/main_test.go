@@ -1,9 +1,14 @@
 package e2e
 
 import (
+	"testing"
+
 	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/sim/polylog"
 )
 
 const patience = client.Patience
 
 var must, await = client.Must, client.Await
+
+func TestMain(m *testing.M) { polylog.Main(m) }

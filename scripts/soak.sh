@@ -81,13 +81,13 @@ calling() {
 		/seed[.]Soak[(]/ { soaks = 1 }
 		/^}/ && name ~ /^Test/ && wanted && !soaks { names = names "|" name; name = "" }
 		END { print "^(" substr(names, 2) ")$" }
-	' e2e/*_test.go e2e/{groups,shop}/*_test.go
+	' e2e/*_test.go e2e/{faults,groups,shop,tiering}/*_test.go
 }
 
 schedules() {
 	local status=0
 	simulated -timeout 30m ./cluster || status=1
-	simulated -timeout 60m -run "$(calling 'sim[.](Test|Only|OrSoak)[(]')" ./e2e ./e2e/groups ./e2e/shop || status=1
+	simulated -timeout 60m -run "$(calling 'sim[.](Test|Only|OrSoak)[(]')" ./e2e ./e2e/{faults,groups,shop,tiering} || status=1
 	E2E_NODES=3 simulated -timeout 30m -run "$(calling SimulateCluster)" ./e2e || status=1
 	return "$status"
 }
@@ -96,34 +96,34 @@ part() {
 	case $1 in
 	sim) scripts/sim.sh play "${share}s" ;;
 	schedules) schedules ;;
-	chaos) simulated -timeout 30m -run 'Chaos|Histories' ./e2e ;;
-	sick) simulated -timeout 60m -run '^TestSick' ./e2e ;;
-	rolling) in_real_time -run HoldsUpNoClient ./e2e ;;
-	failover) simulated -run WritesGoOnSoon ./e2e ;;
-	second) simulated -timeout 60m -run SecondFailure ./e2e ;;
-	disks) simulated -timeout 30m -run "$disks" ./e2e ;;
-	kills) simulated -timeout 30m -run 'Kill|Hostile' -skip 'TestReal.*MovesIn' ./e2e ;; # those are in import
-	mistakes) simulated -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
-	clock) simulated -run WrongClock ./e2e ;;
+	chaos) simulated -timeout 30m -run 'Chaos|Histories' ./e2e/faults ;;
+	sick) simulated -timeout 60m -run '^TestSick' ./e2e/faults ;;
+	rolling) in_real_time -run HoldsUpNoClient ./e2e/faults ;;
+	failover) simulated -run WritesGoOnSoon ./e2e/faults ;;
+	second) simulated -timeout 60m -run SecondFailure ./e2e/faults ;;
+	disks) simulated -timeout 30m -run "$disks" ./e2e/faults ;;
+	kills) simulated -timeout 30m -run 'Kill|Hostile' -skip 'TestReal.*MovesIn' ./e2e ./e2e/faults ;; # those are in import
+	mistakes) simulated -timeout 30m -run 'TestMistake|TestManual' ./e2e/faults ./e2e/tiering ;;
+	clock) simulated -run WrongClock ./e2e/faults ;;
 	leaks) in_real_time -timeout 30m -run HeapComesBack ./e2e ;;
 	scale) in_real_time -timeout 60m -run ScalesTo ./e2e ./protocols/mqtt ./viewlayer/transaction ;;
 	ledger) simulated -timeout 30m ./e2e/ledger && E2E_NODES=3 simulated -timeout 60m ./e2e/ledger ;;
 	seams) E2E_NODES=3 simulated -timeout 30m -run WhereFeaturesMeet ./e2e ;;
-	tiers) simulated -timeout 30m -run '^TestTiered' ./e2e ;;
+	tiers) simulated -timeout 30m -run '^TestTiered' ./e2e/tiering ;;
 	moving) simulated -timeout 30m -run Killed ./e2e/shop ;;
 	outbox) scripts/outbox.sh soak ;;
 	memory) go run ./e2e/growth -memory 512MiB && in_real_time -timeout 60m -run 'TestLargest|TestMemoryHolds' ./e2e ./e2e/growth ;;
-	nodes) E2E_NODES=3 in_real_time -timeout 30m -skip "$own_nodes" ./e2e ;;
+	nodes) E2E_NODES=3 in_real_time -timeout 30m -skip "$own_nodes" ./e2e ./e2e/{faults,tiering} ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./logstore/vfs ./cluster ./viewlayer/... ./protocols/... ./e2e/sim' ./logstore ./logstore/bucket ./logstore/vfs ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) in_real_time -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
 	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e ./e2e/imports ;;
-	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e ;;
+	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e/tiering ;;
 	package) in_real_time -timeout 30m -run PackagedBroker ./e2e ;;
 	docker) scripts/docker.sh ;;
 	kubernetes) in_real_time -timeout 60m -v -run OnKubernetes ./e2e/kubernetes ;;
-	peers) scripts/peers.sh kafka rabbitmq && in_real_time -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ;;
+	peers) scripts/peers.sh kafka rabbitmq && in_real_time -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ./e2e/faults ;;
 	esac
 }
 

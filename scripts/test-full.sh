@@ -26,7 +26,7 @@ other_builds() {
 	unset E2E_BINARY
 	link_broker
 	run 'the log and the gateway with the files for macOS and FreeBSD' './logstore/... ./gateway ./gateway/bench ./e2e/harness' -short
-	run 'end-to-end tests with those files' ./e2e -run 'ComesOutByEachProtocol|SurvivesKill|ProcessIsKilled'
+	run 'end-to-end tests with those files' './e2e ./e2e/faults' -run 'ComesOutByEachProtocol|SurvivesKill|ProcessIsKilled'
 }
 
 link_broker

@@ -12,6 +12,9 @@ import (
 
 var namedTest = regexp.MustCompile(`\b(?:Test|Benchmark|Fuzz)[A-Z][A-Za-z0-9]+\b`)
 
+// promising are the folders whose tests name other tests in their comments.
+var promising = []string{"e2e", "e2e/faults", "e2e/imports", "e2e/tiering"}
+
 // TestPromisedTestsExist sees that tests which documents and comments name as holding a promise are
 // there, so that none is renamed or removed and leaves the promise without its test.
 func TestPromisedTestsExist(t *testing.T) {
@@ -37,7 +40,7 @@ func TestPromisedTestsExist(t *testing.T) {
 		}
 	}
 	for _, f := range s.files {
-		if f.dir != "e2e" || !f.isTest {
+		if !slices.Contains(promising, f.dir) || !f.isTest {
 			continue
 		}
 		for _, c := range f.syntax.Comments {

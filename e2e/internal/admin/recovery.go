@@ -56,7 +56,7 @@ func runFileCommand(args ...string) error {
 // Follow runs the steps that stand under a heading of the page.
 func (o *Operator) Follow(heading string) {
 	o.t.Helper()
-	page, err := os.ReadFile("../docs/recovery.md")
+	page, err := os.ReadFile("../../docs/recovery.md") // a test runs in its folder below e2e
 	client.Must(o.t, err)
 	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
