@@ -84,27 +84,6 @@ func (w *chaosWorld) kafkaClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return newClusterClient(w.c, opts...)
 }
 
-func (w *chaosWorld) publishing(v *visit, m queued)           { w.ledger.publishing(m.id, v.node) }
-func (w *chaosWorld) confirmed(v *visit, m queued, is bool)   { w.ledger.confirmed(m.id, v.node, is) }
-func (w *chaosWorld) acking(v *visit, ms []queued)            { w.ledger.acking(v.node, idsOfQueued(ms)) }
-func (w *chaosWorld) settled(v *visit, ms []queued)           { w.ledger.settled(v.node, idsOfQueued(ms)) }
-func (w *chaosWorld) gaveBack(v *visit, ms []queued)          { w.ledger.gaveBack(v.node, idsOfQueued(ms)) }
-func (w *chaosWorld) producing(string)                        {}
-func (w *chaosWorld) produced(_ string, at recordAt, v value) { w.ledger.produced(at, v) }
-func (w *chaosWorld) grouped(at recordAt, v value)            { w.ledger.seen(at, v, "the group", true) }
-func (w *chaosWorld) committed(partition int32, offset int64) { w.ledger.bookmarked(partition, offset) }
-
-func (w *chaosWorld) delivered(v *visit, m queued, again bool) {
-	w.ledger.delivered(m.id, v.node, again, v.dialled)
-}
-
-func idsOfQueued(ms []queued) (ids []string) {
-	for _, m := range ms {
-		ids = append(ids, m.id)
-	}
-	return ids
-}
-
 // reader reads every topic, those of the queues too, by way of one node, whoever leads what.
 func (w *chaosWorld) reader(b *harness.Broker) {
 	c, err := client.NewKafka(b, kgo.ConsumeTopics(append([]string{chaosEvents}, chaosQueueNames...)...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

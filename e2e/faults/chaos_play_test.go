@@ -123,14 +123,9 @@ func (w *chaosWorld) heal() bool {
 // goesOnWithout waits until every other node writes and the clients of both protocols make
 // progress.
 func (w *chaosWorld) goesOnWithout(lost *harness.Broker) {
-	counts := func() chaosCounts {
-		w.ledger.mu.Lock()
-		defer w.ledger.mu.Unlock()
-		return w.ledger.counts
-	}
-	began, before := time.Now(), counts()
+	began, before := time.Now(), w.ledger.progress()
 	err := harness.Await(2*patience, "clients to go on without "+lost.Name, func() error {
-		if now := counts(); now.confirmed == before.confirmed || now.settled == before.settled || now.produced == before.produced {
+		if now := w.ledger.progress(); now.confirmed == before.confirmed || now.settled == before.settled || now.produced == before.produced {
 			return fmt.Errorf("they came from %+v to %+v", before, now)
 		}
 		for _, b := range w.c.Nodes {

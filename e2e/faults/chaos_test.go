@@ -74,7 +74,6 @@ var (
 type chaosWorld struct {
 	workload
 	c      *harness.Cluster
-	ledger *chaosLedger
 	faulty faulty
 	// faulty.mu guards these while faults are played.
 	flips       *rand.Rand
@@ -95,7 +94,7 @@ func chaosRun(t *testing.T, r *rand.Rand, s script) {
 	if !t.Failed() {
 		w.conclude()
 	}
-	t.Log(w.ledger.summary())
+	t.Logf("%+v", w.ledger.progress())
 	w.ledger.report(t)
 }
 
@@ -105,7 +104,7 @@ func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
 	if diskBytes > 0 {
 		seed.NeedsDisks(t, harness.SmallDisks())
 	}
-	w := &chaosWorld{ledger: newChaosLedger(), decayed: map[string]int{}, faulty: faulty{has: map[int]string{}}}
+	w := &chaosWorld{decayed: map[string]int{}, faulty: faulty{has: map[int]string{}}}
 	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, Args: []string{
 		"--set", "cluster.gone_after=3s", "--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s", "--set", "shutdown.timeout=2s",
 		// Small files, so that segments are sealed and cleaned and checkpoints written; and a short
@@ -154,13 +153,9 @@ func (w *chaosWorld) conclude() {
 	w.t.Logf("all nodes serve %v after the last fault", time.Since(began).Round(time.Millisecond))
 	w.endTake()
 	w.takers.Wait()
-	w.ledger.mu.Lock()
-	before := w.ledger.counts
-	w.ledger.mu.Unlock()
+	before := w.ledger.progress()
 	w.await("something to be left in the queues", func() error {
-		w.ledger.mu.Lock()
-		defer w.ledger.mu.Unlock()
-		if n := w.ledger.counts.confirmed - before.confirmed; n < 300 {
+		if n := w.ledger.progress().confirmed - before.confirmed; n < 300 {
 			return fmt.Errorf("%d messages were confirmed", n)
 		}
 		return nil
@@ -220,7 +215,7 @@ func (w *chaosWorld) checkClaims() {
 			ds, err := ch.Consume(queue, "", false, false, false, false, nil)
 			must(w.t, err)
 			v := &visit{node: b.Name, dialled: time.Now()}
-			k := &holding{w: w, v: v, queue: queue, ch: ch}
+			k := &holding{ledger: w.ledger, v: v, queue: queue, ch: ch}
 			for idle := false; !idle && len(k.held) < 5; {
 				select {
 				case d, ok := <-ds:
@@ -245,9 +240,7 @@ func (w *chaosWorld) checkClaims() {
 			for _, o := range c.Offsets() {
 				at := fmt.Sprintf("%s/%d offset %d", c.Queue, c.Partition, o)
 				if is := fmt.Sprintf("%s of %s, epoch %d", c.Kind, c.Node, c.Epoch); covered[at] != "" {
-					w.ledger.mu.Lock()
-					w.ledger.fail(chaosOneClaim, "%s says that %s is covered by a %s and a %s", b.Name, at, covered[at], is)
-					w.ledger.mu.Unlock()
+					w.ledger.broken(promiseOneClaim, "%s says that %s is covered by a %s and a %s", b.Name, at, covered[at], is)
 				} else {
 					covered[at] = is
 				}
@@ -272,32 +265,7 @@ func (w *chaosWorld) drain() {
 		b := w.c.Nodes[i%len(w.c.Nodes)]
 		dialled := time.Now()
 		conn := client.DialAMQP(w.t, b)
-		ch := client.OpenChannel(w.t, conn)
-		must(w.t, ch.Qos(300, 0, false))
-		ds, err := ch.Consume(queue, "", false, false, false, false, nil)
-		must(w.t, err)
-		missing, n := w.ledger.owed(queue), 0
-		k := &holding{w: w, v: &visit{node: b.Name, dialled: dialled}, queue: queue, ch: ch}
-		for calm := false; !calm; {
-			select {
-			case d, ok := <-ds:
-				if !ok {
-					w.t.Fatalf("the consumer of queue %s ended", queue)
-				}
-				n++
-				delete(missing, messageOf(queue, d).id)
-				k.take(d)
-				if len(k.held) >= 100 {
-					must(w.t, k.ack(true))
-				}
-			case <-time.After(200 * time.Millisecond):
-				must(w.t, k.ack(true))
-				must(w.t, k.sync())
-				calm = client.Ready(w.t, ch, queue) == 0 && len(missing) == 0 || time.Now().After(deadline)
-			}
-		}
-		w.t.Logf("queue %s: %d messages were left", queue, n)
-		w.ledger.never(missing)
+		w.drainQueue(&visit{conn: conn, node: b.Name, dialled: dialled}, queue, 300, deadline)
 		must(w.t, conn.Close())
 	}
 }
@@ -320,11 +288,7 @@ func (w *chaosWorld) checkEnd() {
 				w.t.Errorf("%s: queue %s is drained and its topic still has records from offset %d to %d", b.Name, queue, first[0], next[0])
 			}
 		}
-		all := map[recordAt]value{}
-		for _, rec := range client.FetchAll(w.t, b, chaosEvents) {
-			all[recordAt{rec.Topic, rec.Partition, rec.Offset}] = valueOf(rec.Value)
-		}
-		w.ledger.holds(b.Name, all)
+		w.ledger.holds(b.Name, client.FetchAll(w.t, b, chaosEvents))
 		c := client.Kafka(w.t, b)
 		err := harness.Await(patience, "the bookmarks", func() error {
 			err := w.bookmarks(w.t.Context(), c, b.Name, true)

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -12,22 +13,30 @@ import (
 
 var crashPlan = workPlan{
 	topic: crashEvents, group: crashGroup, partitions: 3, idle: 20 * time.Millisecond, session: 1500 * time.Millisecond,
-	size: func(r *rand.Rand) int { return r.IntN(1500) },
+	topicIsQueue: true,
+	size:         func(r *rand.Rand) int { return r.IntN(1500) },
 	// Mostly there is no gap, so that at any moment something has just been confirmed.
 	gap: func(r *rand.Rand) time.Duration { return time.Duration(max(r.IntN(100)-80, 0)) * time.Millisecond },
+}
+
+// newVisit begins a visit to the broker's present life. The caller connects afterwards.
+func (w *crashWorld) newVisit(ctx context.Context) *visit {
+	life := w.ledger.life()
+	return &visit{ctx: ctx, node: fmt.Sprint("life ", life), dialled: time.Now(), life: life}
 }
 
 // visits makes connections that each belong to one life of the broker.
 func (w *crashWorld) visits(ctx context.Context, _ *rand.Rand, f func(v *visit)) {
 	for ctx.Err() == nil {
-		life := w.ledger.life()
+		v := w.newVisit(ctx)
 		conn, err := client.ConnectAMQP(w.b.AMQP)
 		if err != nil {
 			w.pause(ctx, 10*time.Millisecond)
 			continue
 		}
-		if w.ledger.life() == life {
-			f(&visit{conn: conn, ctx: ctx, life: life})
+		if w.ledger.life() == v.life {
+			v.conn = conn
+			f(v)
 		}
 		conn.Close() // it may be broken
 	}
@@ -35,26 +44,6 @@ func (w *crashWorld) visits(ctx context.Context, _ *rand.Rand, f func(v *visit))
 
 func (w *crashWorld) kafkaClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return client.NewKafka(w.b, opts...)
-}
-
-func (w *crashWorld) publishing(_ *visit, m queued)            { w.ledger.publishing(m) }
-func (w *crashWorld) delivered(v *visit, m queued, again bool) { w.ledger.delivered(m, v.life, again) }
-func (w *crashWorld) acking(_ *visit, ms []queued)             { w.ledger.acking(ms...) }
-func (w *crashWorld) settled(v *visit, ms []queued)            { w.ledger.settled(ms, v.life) }
-func (w *crashWorld) gaveBack(*visit, []queued)                {}
-func (w *crashWorld) producing(id string)                      { w.ledger.publishing(queued{crashEvents, id}) }
-func (w *crashWorld) grouped(at recordAt, v value)             { w.ledger.seen(at, v, true) }
-func (w *crashWorld) committed(partition int32, offset int64)  { w.ledger.bookmarked(partition, offset) }
-
-func (w *crashWorld) confirmed(_ *visit, m queued, is bool) {
-	if is {
-		w.ledger.confirmed(m)
-	}
-}
-
-func (w *crashWorld) produced(id string, at recordAt, v value) {
-	w.ledger.confirmed(queued{crashEvents, id})
-	w.ledger.produced(at, v)
 }
 
 // reader reads every topic, those of the queues too, and the index topic.
@@ -68,7 +57,7 @@ func (w *crashWorld) reader() {
 	defer c.Close()
 	for w.read.Err() == nil {
 		c.PollFetches(w.read).EachRecord(func(rec *kgo.Record) {
-			w.ledger.seen(recordAt{rec.Topic, rec.Partition, rec.Offset}, valueOf(rec.Value), false)
+			w.ledger.seen(recordAt{rec.Topic, rec.Partition, rec.Offset}, valueOf(rec.Value), "the reader", false)
 		})
 	}
 }

@@ -68,14 +68,14 @@ var crashQueues = map[string]amqp.Table{
 // crashWorld is a broker and the clients that work with it.
 type crashWorld struct {
 	workload
-	b      *harness.Broker
-	ledger *crashLedger
+	b *harness.Broker
 }
 
 func crashRun(t *testing.T, b *harness.Broker, kills int) {
 	r := seed.Rand(t)
-	w := &crashWorld{b: b, ledger: newCrashLedger()}
+	w := &crashWorld{b: b}
 	w.prepare(t, w, crashPlan)
+	w.ledger.single = true
 	defer w.stop()
 	client.CreateTopic(t, b, crashEvents, int32(crashPlan.partitions))
 	ch := client.OpenChannel(t, client.DialAMQP(t, b))
@@ -91,7 +91,7 @@ func crashRun(t *testing.T, b *harness.Broker, kills int) {
 	}
 	w.awaitWork()
 	w.end(r)
-	t.Log(w.ledger.summary())
+	t.Logf("%+v", w.ledger.progress())
 	if !t.Failed() {
 		w.drain()
 		w.settleAccounts()
@@ -142,10 +142,10 @@ func (w *crashWorld) begin(r *rand.Rand) {
 func (w *crashWorld) end(r *rand.Rand) {
 	w.endTake()
 	w.takers.Wait()
-	before := w.ledger.counts()
+	before := w.ledger.progress()
 	w.await("a backlog", func() error {
-		if p := w.ledger.counts().since(before); p.confirmed < crashBacklog {
-			return fmt.Errorf("it is %d messages", p.confirmed)
+		if n := w.ledger.progress().confirmed - before.confirmed; n < crashBacklog {
+			return fmt.Errorf("it is %d messages", n)
 		}
 		return nil
 	})
@@ -183,10 +183,10 @@ func (w *crashWorld) await(what string, condition func() error) {
 // awaitWork waits until every kind of client has done something with the present process.
 func (w *crashWorld) awaitWork() {
 	w.t.Helper()
-	before := w.ledger.counts()
+	before := w.ledger.progress()
 	w.await("all clients to be at work", func() error {
-		if p := w.ledger.counts().since(before); p.least() == 0 {
-			return fmt.Errorf("since the start there were %+v", p)
+		if now := w.ledger.progress(); !now.allAhead(before) {
+			return fmt.Errorf("they came from %+v to %+v", before, now)
 		}
 		return nil
 	})
@@ -228,58 +228,21 @@ func (w *crashWorld) checkBookmarks() {
 		w.t.Errorf("asking for the bookmarks: %v", err)
 		return
 	}
-	w.ledger.mu.Lock()
-	defer w.ledger.mu.Unlock()
 	for p, o := range least {
 		if at, has := got.Lookup(crashEvents, p); !has || at.At < o {
-			w.ledger.fail(promiseBookmark, "partition %d: the broker answered for %d and now says %d", p, o, at.At)
+			w.ledger.broken(promiseBookmark, "partition %d: the broker answered for %d and now says %d", p, o, at.At)
 		}
 	}
 }
 
 // drain takes and settles everything that is left in the queues.
 func (w *crashWorld) drain() {
-	conn := client.DialAMQP(w.t, w.b)
-	defer conn.Close()
+	v := w.newVisit(w.t.Context())
+	v.conn = client.DialAMQP(w.t, w.b)
+	defer v.conn.Close()
 	deadline := time.Now().Add(2 * patience)
 	for _, queue := range crashTaken {
-		ch := client.OpenChannel(w.t, conn)
-		must(w.t, ch.Qos(500, 0, false))
-		ds, err := ch.Consume(queue, "", false, false, false, false, nil)
-		must(w.t, err)
-		missing, came := w.ledger.waiting(queue), map[queued]bool{}
-		k := &holding{w: w, v: &visit{life: w.ledger.life()}, queue: queue, ch: ch}
-		for calm := false; !calm; {
-			select {
-			case d, ok := <-ds:
-				if !ok {
-					w.t.Fatalf("the consumer of queue %s ended", queue)
-				}
-				k.take(d)
-				m := messageOf(queue, d)
-				if came[m] {
-					w.ledger.mu.Lock()
-					w.ledger.fail(promiseOnce, "%v", m)
-					w.ledger.mu.Unlock()
-				}
-				came[m] = true
-				delete(missing, m)
-				if len(k.held) >= 100 {
-					must(w.t, k.ack(true))
-				}
-			case <-time.After(200 * time.Millisecond):
-				must(w.t, k.ack(true))
-				must(w.t, k.sync())
-				calm = client.Ready(w.t, ch, queue) == 0 && len(missing) == 0 || time.Now().After(deadline)
-			}
-		}
-		w.t.Logf("queue %s: %d messages were left", queue, len(came))
-		w.ledger.mu.Lock()
-		for m := range missing {
-			w.ledger.fail(promiseDelivered, "%v", m)
-		}
-		w.ledger.mu.Unlock()
-		must(w.t, ch.Close())
+		w.drainQueue(v, queue, 500, deadline)
 	}
 }
 
@@ -292,22 +255,5 @@ func (w *crashWorld) settleAccounts() {
 			w.t.Errorf("queue %s is drained and its topic still has records from offset %d to %d", queue, first[0], next[0])
 		}
 	}
-	times := map[value]int{}
-	for _, rec := range client.FetchAll(w.t, w.b, crashEvents) {
-		v := valueOf(rec.Value)
-		w.ledger.seen(recordAt{rec.Topic, rec.Partition, rec.Offset}, v, false)
-		times[v]++
-	}
-	w.ledger.mu.Lock()
-	defer w.ledger.mu.Unlock()
-	for v, at := range w.ledger.values {
-		if n := times[v]; n != 1 {
-			w.ledger.fail(promiseIdempotent, "record %s, answered to be at %v, is there %d times", v.begins, at, n)
-		}
-	}
-	for v, n := range times {
-		if _, answered := w.ledger.values[v]; n != 1 && !answered {
-			w.ledger.fail(promiseIdempotent, "record %s, not answered, is there %d times", v.begins, n)
-		}
-	}
+	w.ledger.holds("the broker", client.FetchAll(w.t, w.b, crashEvents))
 }

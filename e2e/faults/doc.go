@@ -9,5 +9,6 @@
 //	join*, member*, rolling*  nodes come, leave and restart
 //	mistakes*, recovery*      an operator errs, or restores a broker by the manual
 //
-// The crash and chaos tests share the clients in workload_test.go. Start reading there.
+// The crash and chaos tests share the clients in workload_test.go and the rules in ledger_test.go.
+// Start reading there.
 package faults

@@ -46,7 +46,7 @@ func (w *workload) sender10(queue string, r *rand.Rand) {
 			for n := 1 + r.IntN(4); n > 0 && err == nil; n-- {
 				m := queued{queue, fmt.Sprint(queue, "-v1-", serial)}
 				serial++
-				w.world.publishing(v, m)
+				w.ledger.publishing(v, m)
 				body := amqp10.NewMessage([]byte(m.id + "." + strings.Repeat("x", w.plan.size(r))))
 				var receipt amqp10.SendReceipt
 				if receipt, err = l.SendWithReceipt(ctx, body, nil); err == nil {
@@ -56,7 +56,7 @@ func (w *workload) sender10(queue string, r *rand.Rand) {
 			for m, receipt := range waits {
 				state, failure := receipt.Wait(ctx)
 				_, accepted := state.(*amqp10.StateAccepted)
-				if w.world.confirmed(v, m, accepted); !accepted {
+				if w.ledger.confirmed(v, m, accepted); !accepted {
 					err = fmt.Errorf("the outcome is %v, %v", state, failure)
 				}
 			}
@@ -79,15 +79,15 @@ func (w *workload) receiver10(queue string, r *rand.Rand) {
 			}
 			id, _, _ := strings.Cut(string(d.GetData()), ".")
 			ms := []queued{{queue, id}}
-			w.world.delivered(v, ms[0], !d.Header.FirstAcquirer)
+			w.ledger.delivered(v, ms[0], !d.Header.FirstAcquirer)
 			switch p := r.IntN(100); {
 			case p < 88:
-				w.world.acking(v, ms)
+				w.ledger.acking(v, ms)
 				if err = l.AcceptMessage(v.ctx, d); err == nil {
-					w.world.settled(v, ms)
+					w.ledger.settled(v, ms)
 				}
 			case p < 98:
-				w.world.gaveBack(v, ms)
+				w.ledger.gaveBack(v, ms)
 				err = l.ModifyMessage(v.ctx, d, &amqp10.ModifyMessageOptions{DeliveryFailed: p%2 == 0})
 			default:
 				return

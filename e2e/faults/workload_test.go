@@ -13,14 +13,17 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // workload is the clients of the crash test and the chaos test. They publish, consume and commit at
 // random, and live through every failure of the broker.
 type workload struct {
-	t     *testing.T
-	world world
-	plan  workPlan
+	t      *testing.T
+	world  world
+	plan   workPlan
+	ledger *ledger
 
 	// The clients, which end one kind after another.
 	take, feed, read       context.Context
@@ -28,28 +31,18 @@ type workload struct {
 	takers, feeders, rest  sync.WaitGroup
 }
 
-// world connects the clients to their broker, and enters what they see into its ledger.
+// world connects the clients to their broker.
 type world interface {
 	// visits runs f with one connection after another until ctx ends.
 	visits(ctx context.Context, r *rand.Rand, f func(v *visit))
 	kafkaClient(opts ...kgo.Opt) (*kgo.Client, error)
-
-	publishing(v *visit, m queued)
-	confirmed(v *visit, m queued, is bool)
-	delivered(v *visit, m queued, redelivered bool)
-	acking(v *visit, ms []queued)
-	settled(v *visit, ms []queued)
-	gaveBack(v *visit, ms []queued)
-	producing(id string)
-	produced(id string, at recordAt, v value)
-	grouped(at recordAt, v value)
-	committed(partition int32, offset int64)
 }
 
 // workPlan says where the clients work, and how fast.
 type workPlan struct {
 	topic, group string
 	partitions   int
+	topicIsQueue bool                             // AMQP consumes the topic too, so its records are owed as messages
 	size         func(r *rand.Rand) int           // of an AMQP message
 	gap          func(r *rand.Rand) time.Duration // between two bursts of a publisher or producer
 	idle         time.Duration                    // after which a consumer settles what it holds
@@ -60,7 +53,7 @@ type workPlan struct {
 type visit struct {
 	conn    *amqp.Connection
 	ctx     context.Context
-	node    string
+	node    string    // names the node, or the life of a single broker, in a report
 	dialled time.Time // just before the connection was made
 	life    int       // of a single broker
 }
@@ -71,7 +64,7 @@ const (
 )
 
 func (w *workload) prepare(t *testing.T, in world, plan workPlan) {
-	w.t, w.world, w.plan = t, in, plan
+	w.t, w.world, w.plan, w.ledger = t, in, plan, newLedger()
 	w.take, w.endTake = context.WithCancel(t.Context())
 	w.feed, w.endFeed = context.WithCancel(t.Context())
 	w.read, w.done = context.WithCancel(t.Context())
@@ -108,7 +101,7 @@ func (w *workload) publisher(queue string, r *rand.Rand) {
 			for range 1 + r.IntN(8) {
 				m := queued{queue, fmt.Sprint(queue, "-", serial)}
 				serial++
-				w.world.publishing(v, m)
+				w.ledger.publishing(v, m)
 				d, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{
 					DeliveryMode: amqp.Persistent, Body: []byte(m.id + "." + strings.Repeat("x", w.plan.size(r))),
 				})
@@ -121,7 +114,7 @@ func (w *workload) publisher(queue string, r *rand.Rand) {
 			refused := false
 			for m, d := range waits {
 				ok, err := d.WaitContext(ctx) // a message without a confirm may be stored or not
-				w.world.confirmed(v, m, err == nil && ok)
+				w.ledger.confirmed(v, m, err == nil && ok)
 				refused = refused || err != nil || !ok
 			}
 			cancel()
@@ -141,16 +134,16 @@ func messageOf(queue string, d amqp.Delivery) queued {
 
 // holding is what a consumer has of a channel.
 type holding struct {
-	w     world
-	v     *visit
-	queue string
-	ch    *amqp.Channel
-	held  []amqp.Delivery // not settled, ascending
-	acked []queued        // since the last synchronous reply
+	ledger *ledger
+	v      *visit
+	queue  string
+	ch     *amqp.Channel
+	held   []amqp.Delivery // not settled, ascending
+	acked  []queued        // since the last synchronous reply
 }
 
 func (k *holding) take(d amqp.Delivery) {
-	k.w.delivered(k.v, messageOf(k.queue, d), d.Redelivered)
+	k.ledger.delivered(k.v, messageOf(k.queue, d), d.Redelivered)
 	k.held = append(k.held, d)
 }
 
@@ -174,7 +167,7 @@ func (k *holding) ack(all bool) error {
 		return nil
 	}
 	tag, ms := k.pop(all)
-	k.w.acking(k.v, ms)
+	k.ledger.acking(k.v, ms)
 	if err := k.ch.Ack(tag, all); err != nil {
 		return err
 	}
@@ -184,7 +177,7 @@ func (k *holding) ack(all bool) error {
 
 func (k *holding) giveBack(all bool, r *rand.Rand) error {
 	tag, ms := k.pop(all)
-	k.w.gaveBack(k.v, ms)
+	k.ledger.gaveBack(k.v, ms)
 	if !all && r.IntN(2) == 0 {
 		return k.ch.Reject(tag, true)
 	}
@@ -193,7 +186,7 @@ func (k *holding) giveBack(all bool, r *rand.Rand) error {
 
 // replied notes that a synchronous reply came.
 func (k *holding) replied() {
-	k.w.settled(k.v, k.acked)
+	k.ledger.settled(k.v, k.acked)
 	k.acked = nil
 }
 
@@ -248,7 +241,7 @@ func (w *workload) consumer(queue string, r *rand.Rand) {
 		if err != nil {
 			return
 		}
-		k := &holding{w: w.world, v: v, queue: queue, ch: ch}
+		k := &holding{ledger: w.ledger, v: v, queue: queue, ch: ch}
 		idle := time.NewTicker(w.plan.idle)
 		defer idle.Stop()
 		for err == nil {
@@ -297,7 +290,7 @@ func (w *workload) getter(queue string, r *rand.Rand) {
 		if err != nil {
 			return
 		}
-		k := &holding{w: w.world, v: v, queue: queue, ch: ch}
+		k := &holding{ledger: w.ledger, v: v, queue: queue, ch: ch}
 		for v.ctx.Err() == nil {
 			d, ok, err := ch.Get(queue, false)
 			if err != nil {
@@ -318,6 +311,42 @@ func (w *workload) getter(queue string, r *rand.Rand) {
 	})
 }
 
+// drainQueue takes and settles everything that is left in a queue. A confirmed message that has not
+// come by the deadline counts as lost.
+func (w *workload) drainQueue(v *visit, queue string, prefetch int, deadline time.Time) {
+	ch := client.OpenChannel(w.t, v.conn)
+	must(w.t, ch.Qos(prefetch, 0, false))
+	ds, err := ch.Consume(queue, "", false, false, false, false, nil)
+	must(w.t, err)
+	missing, came := w.ledger.owed(queue), map[queued]bool{}
+	k := &holding{ledger: w.ledger, v: v, queue: queue, ch: ch}
+	for calm := false; !calm; {
+		select {
+		case d, ok := <-ds:
+			if !ok {
+				w.t.Fatalf("the consumer of queue %s ended", queue)
+			}
+			k.take(d)
+			m := messageOf(queue, d)
+			if came[m] && w.ledger.single {
+				w.ledger.broken(promiseOnce, "%v", m)
+			}
+			came[m] = true
+			delete(missing, m)
+			if len(k.held) >= 100 {
+				must(w.t, k.ack(true))
+			}
+		case <-time.After(200 * time.Millisecond):
+			must(w.t, k.ack(true))
+			must(w.t, k.sync())
+			calm = client.Ready(w.t, ch, queue) == 0 && len(missing) == 0 || time.Now().After(deadline)
+		}
+	}
+	w.t.Logf("queue %s: %d messages were left", queue, len(came))
+	w.ledger.never(missing)
+	must(w.t, ch.Close())
+}
+
 // producer is an idempotent Kafka producer that lives through everything.
 func (w *workload) producer(number int, r *rand.Rand) {
 	c, err := w.world.kafkaClient(kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerLinger(500*time.Microsecond), kgo.MaxBufferedRecords(8),
@@ -327,11 +356,14 @@ func (w *workload) producer(number int, r *rand.Rand) {
 		return
 	}
 	defer c.Close()
+	byKafka := &visit{node: "Kafka"}
 	for serial := 0; w.feed.Err() == nil; {
 		for range 1 + r.IntN(20) {
 			id := fmt.Sprintf("producer%d-%d", number, serial)
 			serial++
-			w.world.producing(id)
+			if w.plan.topicIsQueue {
+				w.ledger.publishing(byKafka, queued{w.plan.topic, id})
+			}
 			rec := &kgo.Record{Partition: int32(r.IntN(w.plan.partitions)), Value: []byte(id + "." + strings.Repeat("x", r.IntN(500)))}
 			c.Produce(w.read, rec, func(rec *kgo.Record, err error) {
 				if w.read.Err() != nil { // the test has given up
@@ -341,7 +373,10 @@ func (w *workload) producer(number int, r *rand.Rand) {
 					w.t.Errorf("record %s: %v; an idempotent producer's records should all get through in the end", id, err)
 					return
 				}
-				w.world.produced(id, recordAt{w.plan.topic, rec.Partition, rec.Offset}, valueOf(rec.Value))
+				if w.plan.topicIsQueue {
+					w.ledger.confirmed(byKafka, queued{w.plan.topic, id}, true)
+				}
+				w.ledger.produced(recordAt{w.plan.topic, rec.Partition, rec.Offset}, valueOf(rec.Value))
 			})
 		}
 		w.pause(w.feed, w.plan.gap(r))
@@ -367,7 +402,7 @@ func (w *workload) member(r *rand.Rand) {
 			fs := c.PollFetches(ctx)
 			cancel()
 			fs.EachRecord(func(rec *kgo.Record) {
-				w.world.grouped(recordAt{rec.Topic, rec.Partition, rec.Offset}, valueOf(rec.Value))
+				w.ledger.seen(recordAt{rec.Topic, rec.Partition, rec.Offset}, valueOf(rec.Value), "the group", true)
 			})
 			if r.IntN(3) > 0 {
 				w.commit(c)
@@ -402,7 +437,7 @@ func (w *workload) commit(c *kgo.Client) {
 		for i, t := range resp.Topics {
 			for j, p := range t.Partitions {
 				if p.ErrorCode == 0 {
-					w.world.committed(p.Partition, req.Topics[i].Partitions[j].Offset)
+					w.ledger.bookmarked(p.Partition, req.Topics[i].Partitions[j].Offset)
 				}
 			}
 		}
