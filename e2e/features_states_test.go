@@ -14,7 +14,6 @@ import (
 
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
@@ -131,7 +130,8 @@ var featureStates = map[string]func(*meeting){
 	},
 	"open-offset": func(m *meeting) { // the group has handled a in a transaction that commits in the end
 		m.makeMoved()
-		m.end = m.commitInTransaction(1)
+		c := client.Kafka(m.t, m.b, kgo.TransactionalID(m.queue), kgo.TransactionTimeout(10*time.Minute), kgo.MaxVersions(kversion.V3_0_0()))
+		m.end = client.CommitInTransaction(m.t, c, m.queue, m.queue, 1)
 	},
 	"markers": func(m *meeting) { // the queue adopts a topic with committed and aborted transactions
 		c := client.Kafka(m.t, m.b, kgo.TransactionalID(m.queue), kgo.AllowAutoTopicCreation())
@@ -345,35 +345,4 @@ func (m *meeting) bindToTransient() {
 func (m *meeting) producerTo(topic string, opts ...kgo.Opt) func(string) {
 	c := client.Kafka(m.t, m.b, opts...)
 	return func(body string) { client.Produce(m.t, c, &kgo.Record{Topic: topic, Value: []byte(body)}) }
-}
-
-// commitInTransaction commits the group's offset in a transaction, and returns what commits that.
-func (m *meeting) commitInTransaction(offset int64) (commit func()) {
-	ctx := m.t.Context()
-	c := client.Kafka(m.t, m.b, kgo.MaxVersions(kversion.V3_0_0()))
-	start := kmsg.NewPtrInitProducerIDRequest()
-	start.TransactionalID, start.TransactionTimeoutMillis = &m.queue, 600_000
-	p, err := start.RequestWith(ctx, c)
-	must(m.t, err)
-	added, err := (&kmsg.AddOffsetsToTxnRequest{
-		TransactionalID: m.queue, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: m.queue,
-	}).RequestWith(ctx, c)
-	must(m.t, err)
-	sent, err := (&kmsg.TxnOffsetCommitRequest{
-		TransactionalID: m.queue, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: m.queue, Generation: -1,
-		Topics: []kmsg.TxnOffsetCommitRequestTopic{{
-			Topic: m.queue, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}},
-		}},
-	}).RequestWith(ctx, c)
-	must(m.t, err)
-	for _, code := range []int16{p.ErrorCode, added.ErrorCode, sent.Topics[0].Partitions[0].ErrorCode} {
-		must(m.t, kerr.ErrorForCode(code))
-	}
-	return func() {
-		ended, err := (&kmsg.EndTxnRequest{
-			TransactionalID: m.queue, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: true,
-		}).RequestWith(ctx, c)
-		must(m.t, err)
-		must(m.t, kerr.ErrorForCode(ended.ErrorCode))
-	}
 }

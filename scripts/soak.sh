@@ -46,6 +46,8 @@ cd "$(dirname "$0")/.."
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes|HangsOnDamage'
 own_nodes=$disks'|TieredHistory|TieredCluster|TieredLog|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
+# The tests of imports that run beside their old broker.
+side_by_side='BothSides|CreatedAgainDeletes|FollowTheSource|NamedBeforeAMove|FlowBack|TheirOwnReports|TheUnitRuns'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -81,13 +83,13 @@ calling() {
 		/seed[.]Soak[(]/ { soaks = 1 }
 		/^}/ && name ~ /^Test/ && wanted && !soaks { names = names "|" name; name = "" }
 		END { print "^(" substr(names, 2) ")$" }
-	' e2e/*_test.go e2e/{faults,groups,shop,tiering}/*_test.go
+	' e2e/*_test.go e2e/{faults,groups,imports,shop,tiering}/*_test.go
 }
 
 schedules() {
 	local status=0
 	simulated -timeout 30m ./cluster || status=1
-	simulated -timeout 60m -run "$(calling 'sim[.](Test|Only|OrSoak)[(]')" ./e2e ./e2e/{faults,groups,shop,tiering} || status=1
+	simulated -timeout 60m -run "$(calling 'sim[.](Test|Only|OrSoak)[(]')" ./e2e ./e2e/{faults,groups,imports,shop,tiering} || status=1
 	E2E_NODES=3 simulated -timeout 30m -run "$(calling SimulateCluster)" ./e2e || status=1
 	return "$status"
 }
@@ -113,12 +115,12 @@ part() {
 	moving) simulated -timeout 30m -run Killed ./e2e/shop ;;
 	outbox) scripts/outbox.sh soak ;;
 	memory) go run ./e2e/growth -memory 512MiB && in_real_time -timeout 60m -run 'TestLargest|TestMemoryHolds' ./e2e ./e2e/growth ;;
-	nodes) E2E_NODES=3 in_real_time -timeout 30m -skip "$own_nodes" ./e2e ./e2e/{faults,tiering} ;;
+	nodes) E2E_NODES=3 in_real_time -timeout 30m -skip "$own_nodes|$side_by_side" ./e2e ./e2e/{faults,imports,tiering} ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./logstore/vfs ./cluster ./viewlayer/... ./protocols/... ./e2e/sim' ./logstore ./logstore/bucket ./logstore/vfs ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) in_real_time -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
-	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e ./e2e/imports ;;
+	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e/imports ;;
 	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e/tiering ;;
 	package) in_real_time -timeout 30m -run PackagedBroker ./e2e ;;
 	docker) scripts/docker.sh ;;

@@ -79,7 +79,7 @@ func (s side) ready(queue string) int {
 
 func (s side) awaitReady(queue string, want int) {
 	s.t.Helper()
-	await(s.t, "the queue "+queue, func() error {
+	awaitLong(s.t, "the queue "+queue, func() error {
 		if n := s.ready(queue); n != want {
 			return fmt.Errorf("it has %d messages, not %d", n, want)
 		}
@@ -114,7 +114,7 @@ func next(t *testing.T, deliveries <-chan amqp.Delivery, body string) amqp.Deliv
 			t.Fatalf("%q has come in place of %q", d.Body, body)
 		}
 		return d
-	case <-time.After(patience):
+	case <-time.After(longPatience):
 		t.Fatalf("%q has not come", body)
 		return amqp.Delivery{}
 	}
@@ -129,7 +129,7 @@ func (s side) run(args ...string) (output string, status int) {
 
 func (s side) awaitStatus(words string) {
 	s.t.Helper()
-	await(s.t, "the status "+words, func() error {
+	awaitLong(s.t, "the status "+words, func() error {
 		if output, _ := s.run("import", "status"); !strings.Contains(output, words) {
 			return fmt.Errorf("it is %s", output)
 		}

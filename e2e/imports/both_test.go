@@ -180,7 +180,7 @@ func allAreHeld(t *testing.T, here, there side) {
 			_, err = subscriber.Consume(queues[i], "", true, false, false, false, nil)
 			must(t, err)
 		}
-		await(t, "all holds at once", func() error {
+		awaitLong(t, "all holds at once", func() error {
 			return sides[1].do(func(ch *amqp.Channel) error {
 				for _, name := range queues {
 					if q, err := ch.QueueDeclarePassive(name, true, true, false, false, nil); err != nil || q.Consumers != 2 {

@@ -18,20 +18,6 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-const patience = 90 * time.Second
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func await(t *testing.T, what string, condition func() error) {
-	t.Helper()
-	must(t, harness.Await(patience, what, condition))
-}
-
 // command is a process that ends with its test.
 type command struct {
 	t     *testing.T
@@ -102,7 +88,7 @@ func (c *command) ends(status int, words ...string) {
 	c.t.Helper()
 	select {
 	case <-c.ended:
-	case <-time.After(patience):
+	case <-time.After(longPatience):
 		c.t.Fatalf("%q does not end", c.cmd.Args)
 	}
 	if got := c.cmd.ProcessState.ExitCode(); got != status || slices.ContainsFunc(words, func(w string) bool { return c.count(w) == 0 }) {
@@ -119,7 +105,7 @@ func (c *command) says(words string) *command {
 
 func (c *command) awaitMore(words string, than int) {
 	c.t.Helper()
-	await(c.t, words, func() error { return c.hasSaid(words, than) })
+	awaitLong(c.t, words, func() error { return c.hasSaid(words, than) })
 }
 
 func (c *command) hasSaid(words string, moreOftenThan int) error {
@@ -143,7 +129,7 @@ func readPage(address string) (string, error) {
 // awaitPage waits until a page has lines that begin so.
 func awaitPage(t *testing.T, address string, lines ...string) {
 	t.Helper()
-	await(t, fmt.Sprint(lines), func() error {
+	awaitLong(t, fmt.Sprint(lines), func() error {
 		text, err := readPage(address)
 		if err == nil && slices.ContainsFunc(lines, func(line string) bool { return !strings.Contains("\n"+text, "\n"+line) }) {
 			return fmt.Errorf("the page is %s", text)

@@ -78,7 +78,7 @@ func anExpiredProducerGoesOn(m *move) {
 		}
 		m.here.send(m.here.client(), rs...)
 		m.there.awaitEnd(m.written)
-		await(m.t, "the producer's expiry", func() error {
+		awaitLong(m.t, "the producer's expiry", func() error {
 			described, err := m.there.DescribeProducers(m.t.Context(), kadm.TopicsSet{m.topic: {0: {}}})
 			if len(described.SortedProducers()) > 0 {
 				return errors.New("it is still known")
@@ -178,7 +178,7 @@ func moveUnderKills(m *move, peer *harness.Peer, nodes []*harness.Broker) {
 
 // awaitEqualOffsets does not depend on which copy of the command has carried them.
 func (g *group) awaitEqualOffsets() {
-	await(g.t, "equal offsets", func() error {
+	awaitLong(g.t, "equal offsets", func() error {
 		var sums [2]int64
 		for i, s := range []*kafkaSide{g.there, g.here} {
 			offsets, err := s.FetchOffsets(g.t.Context(), g.name)

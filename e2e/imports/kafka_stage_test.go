@@ -9,12 +9,11 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 var quickGroups = []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}
@@ -86,7 +85,7 @@ func (m *move) records(n int) (rs []*kgo.Record) {
 
 func (s *kafkaSide) send(c *kgo.Client, rs ...*kgo.Record) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), longPatience)
 	defer cancel()
 	must(s.t, c.ProduceSync(ctx, rs...).FirstErr())
 }
@@ -115,7 +114,7 @@ func (s *kafkaSide) transact(pairs, n int) {
 // end returns the sum of the partitions' ends.
 func (s *kafkaSide) end() (sum int64) {
 	s.t.Helper()
-	await(s.t, "the topic's end", func() error {
+	awaitLong(s.t, "the topic's end", func() error {
 		ends, err := s.ListEndOffsets(s.t.Context(), s.topic)
 		sum = 0
 		ends.Each(func(o kadm.ListedOffset) { sum += o.Offset })
@@ -127,7 +126,7 @@ func (s *kafkaSide) end() (sum int64) {
 // awaitEnd fails at once if the topic has got too much.
 func (s *kafkaSide) awaitEnd(want int) {
 	s.t.Helper()
-	await(s.t, "the records", func() error {
+	awaitLong(s.t, "the records", func() error {
 		end := s.end()
 		if end > int64(want) {
 			s.t.Fatalf("the topic ends at %d, beyond %d", end, want)
@@ -140,7 +139,7 @@ func (s *kafkaSide) awaitEnd(want int) {
 
 func (s *kafkaSide) poll(c *kgo.Client, n int) (rs []*kgo.Record) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), longPatience)
 	defer cancel()
 	for len(rs) < n {
 		if rs = append(rs, c.PollRecords(ctx, n-len(rs)).Records()...); ctx.Err() != nil {
@@ -224,25 +223,8 @@ func (g *group) commit(s *kafkaSide, offset int64) {
 // commitInTransaction is commit, but takes effect when its result is called.
 func (g *group) commitInTransaction(s *kafkaSide, offset int64) (end func()) {
 	g.t.Helper()
-	ctx, c := g.t.Context(), s.client(kgo.TransactionalID(g.name), kgo.TransactionTimeout(5*time.Minute), kgo.MaxVersions(kversion.V3_6_0()))
-	id, epoch, err := c.ProducerID(ctx)
-	must(g.t, err)
-	added, err := (&kmsg.AddOffsetsToTxnRequest{TransactionalID: g.name, ProducerID: id, ProducerEpoch: epoch, Group: g.name}).RequestWith(ctx, c)
-	must(g.t, err)
-	must(g.t, kerr.ErrorForCode(added.ErrorCode))
-	sent, err := (&kmsg.TxnOffsetCommitRequest{
-		TransactionalID: g.name, ProducerID: id, ProducerEpoch: epoch, Group: g.name, Generation: -1,
-		Topics: []kmsg.TxnOffsetCommitRequestTopic{{
-			Topic: g.topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}},
-		}},
-	}).RequestWith(ctx, c)
-	must(g.t, err)
-	must(g.t, kerr.ErrorForCode(sent.Topics[0].Partitions[0].ErrorCode))
-	return func() {
-		ended, err := (&kmsg.EndTxnRequest{TransactionalID: g.name, ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(ctx, c)
-		must(g.t, err)
-		must(g.t, kerr.ErrorForCode(ended.ErrorCode))
-	}
+	c := s.client(kgo.TransactionalID(g.name), kgo.TransactionTimeout(5*time.Minute), kgo.MaxVersions(kversion.V3_6_0()))
+	return client.CommitInTransaction(g.t, c, g.name, g.topic, offset)
 }
 
 // readRest reads what the group has not seen, which never ends if it has skipped a record.

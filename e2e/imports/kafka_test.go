@@ -32,7 +32,7 @@ func TestImportsOfOtherTopicsKeepTheirOwnReports(t *testing.T) {
 	orders, bills := newMove(t, "orders", 1, old, b), newMove(t, "bills", 1, old, b)
 	awaitReports := func(want ...string) {
 		t.Helper()
-		await(t, "the reports", func() error {
+		awaitLong(t, "the reports", func() error {
 			var reports []struct{ Rows []struct{ Name string } }
 			text, err := readPage("guest:guest@" + b.HTTP + "/api/polylog/moves")
 			must(t, errors.Join(err, json.Unmarshal([]byte(text), &reports)))
@@ -279,7 +279,7 @@ func removedTombstonesAreNamed(m *move) {
 	m.here.set("delete.retention.ms", "1")
 	m.here.set("segment.ms", "1")
 	m.here.send(m.here.client(), &kgo.Record{Key: []byte("deleted")}, &kgo.Record{Key: []byte("kept"), Value: []byte("1")})
-	await(m.t, "the tombstone goes", func() error {
+	awaitLong(m.t, "the tombstone goes", func() error {
 		if m.here.read(1)[0].Value == nil {
 			return errors.New("it is still there")
 		}

@@ -91,7 +91,7 @@ func TestRealRabbitMQMovesInWithSpringAndCelery(t *testing.T) {
 		t.Errorf("these calls have got another's answer: %v", wrong)
 	}
 	joiner.stop()
-	await(t, "the end of the move", func() error { // RabbitMQ's list of clients lags
+	awaitLong(t, "the end of the move", func() error { // RabbitMQ's list of clients lags
 		if output, status := s.here.run("import", "rabbitmq", there.http, "-finish", "-definitions=false"); status != 0 {
 			return errors.New(output)
 		}
@@ -172,7 +172,7 @@ func (s *shop) awaitWork() {
 	}
 	for _, word := range []string{"ordered", "paid", "answered", "queued", "mailed"} {
 		before := len(s.did(word))
-		await(s.t, "more that is "+word, func() error {
+		awaitLong(s.t, "more that is "+word, func() error {
 			if n := len(s.did(word)) - before; n < 5 {
 				return fmt.Errorf("there are %d", n)
 			}
@@ -216,7 +216,7 @@ func (s *shop) wantNoneCrossedAway(before map[string]int) {
 func (s *shop) wantHandled(confirmed, handled string) {
 	s.t.Helper()
 	wanted, repeats := s.did(confirmed), 0
-	await(s.t, "all that is "+confirmed, func() (missing error) {
+	awaitLong(s.t, "all that is "+confirmed, func() (missing error) {
 		times := s.did(handled)
 		for n := range wanted {
 			if times[n] == 0 {
@@ -244,7 +244,7 @@ func (s *shop) wantAudited() {
 		select {
 		case d := <-deliveries:
 			times[string(d.Body)]++
-		case <-time.After(patience):
+		case <-time.After(longPatience):
 			s.t.Fatalf("the queue audit has not delivered its %d orders", n)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 // These tests measure -follow -both beside a real RabbitMQ, and assert no time. They need an idle
 // machine, and -short makes them ten times smaller:
 //
-//	POLYLOG_SOAK=1 go test -v -run ImportSpeed ./e2e/imports
+//	POLYLOG_SOAK=1 go test -v -run ImportSpeedOf ./e2e/imports
 
 func scaled(n int) int {
 	if testing.Short() {
@@ -56,7 +56,7 @@ func TestImportSpeedOfACrossingAmongManyQueues(t *testing.T) {
 		must(t, err)
 	}
 	joiner := startJoiner(here, there)
-	must(t, harness.Await(10*patience, "the sides", func() error { return joiner.hasSaid(joined, 0) }))
+	must(t, harness.Await(10*longPatience, "the sides", func() error { return joiner.hasSaid(joined, 0) }))
 
 	type arrival struct {
 		way   string
@@ -87,7 +87,7 @@ func TestImportSpeedOfACrossingAmongManyQueues(t *testing.T) {
 		select {
 		case a := <-arrivals:
 			delays[a.way] = append(delays[a.way], a.delay)
-		case <-time.After(patience):
+		case <-time.After(longPatience):
 			t.Fatal("a message has not come")
 		}
 	}
@@ -126,7 +126,7 @@ func TestImportSpeedOfOneQueueBesideTheShovel(t *testing.T) {
 			defer stop()
 			start()
 			var began time.Time
-			for late, i := time.After(5*patience), 0; i < n; i++ {
+			for late, i := time.After(5*longPatience), 0; i < n; i++ {
 				select {
 				case <-deliveries:
 				case <-late:

@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"errors"
@@ -31,12 +31,12 @@ func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
 	must(t, publishNumbered(ch, "later", 0, 1))
 	must(t, client.Get(t, ch, "later").Reject(true))
 	await(t, "the retry", func() error {
-		show := startCommand(t, source, "topic show -vhost shop later")
+		show := startInProcess(t, source, "topic show -vhost shop later")
 		<-show.status
 		return show.says("1 waiting for a retry")
 	})
-	startCommand(t, source, "topic create -vhost shop sales").ends(t, 0)
-	startCommand(t, source, "topic create clicks").ends(t, 0)
+	startInProcess(t, source, "topic create -vhost shop sales").ends(t, 0)
+	startInProcess(t, source, "topic create clicks").ends(t, 0)
 	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, source)), "jobs", nil)
 	client.DialPaho(t, source, "nothing").Send(&paho.Publish{Topic: "dev/pump", Payload: []byte("on"), QoS: 1, Retain: true})
 
@@ -149,8 +149,8 @@ func TestImportFromPolylogSaysThatAQueueIsPausedOrMoved(t *testing.T) {
 	ch := rabbitSide{t, source.AMQP, source.HTTP}.furnish(map[string]amqp.Table{"resting": nil, "gone": nil})
 	must(t, publishNumbered(ch, "resting", 0, 1))
 	must(t, publishNumbered(ch, "gone", 0, 1))
-	startCommand(t, source, "queue pause -vhost shop resting").ends(t, 0)
-	startCommand(t, source, "move -vhost shop gone -to-group billing").ends(t, 0)
+	startInProcess(t, source, "queue pause -vhost shop resting").ends(t, 0)
+	startInProcess(t, source, "move -vhost shop gone -to-group billing").ends(t, 0)
 	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+source.HTTP+" -vhosts shop", 1,
 		"'resting' in vhost 'shop': it is paused at the source", `'gone' in vhost 'shop': it is moved to the group "billing"`)
 }

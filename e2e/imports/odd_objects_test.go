@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"encoding/json"
@@ -34,7 +34,7 @@ func (s rabbitSide) get(path string, answer any) error {
 }
 
 func TestRealRabbitMQMovesIntoAClusterWithOddObjects(t *testing.T) {
-	there, peer := startRabbitMQ(t, "max_message_size = 67108864", "# plugin rabbitmq_recent_history_exchange")
+	there, peer := startSourceRabbitMQ(t, "max_message_size = 67108864", "# plugin rabbitmq_recent_history_exchange")
 	nodes := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
 	b, here := nodes[1], rabbitSide{t, nodes[2].AMQP, nodes[2].HTTP}
 	ch := there.furnish(map[string]amqp.Table{
@@ -86,7 +86,7 @@ func TestRealRabbitMQMovesIntoAClusterWithOddObjects(t *testing.T) {
 	if n := client.Ready(t, ch, "huge"); n != 2 {
 		t.Errorf("the source has %d messages of the queue huge, want 2", n)
 	}
-	startCommand(t, nodes[0], "vhost delete shop").ends(t, 1, "protected from deletion")
+	startInProcess(t, nodes[0], "vhost delete shop").ends(t, 1, "protected from deletion")
 
 	// The causes are gone, so the same command brings the rest.
 	must(t, other.Close())
@@ -110,7 +110,7 @@ func TestRealRabbitMQMovesIntoAClusterWithOddObjects(t *testing.T) {
 func TestRealKafkaMovesIntoAClusterWithOddObjects(t *testing.T) {
 	peer := startPeer(t, harness.LaunchKafka, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
 	nodes := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
-	b, there, here := nodes[1], newKafkaSide(t, peer.Address), newKafkaSide(t, nodes[2].Kafka)
+	b, there, here := nodes[1], newKafkaBroker(t, peer.Address), newKafkaBroker(t, nodes[2].Kafka)
 	for _, name := range []string{"amq.events", "__claims", "orders", "huge"} {
 		there.create(name, 1, "max.message.bytes=60000000")
 		client.Produce(t, there.client(), importedRecords(name, 0, 100)...)

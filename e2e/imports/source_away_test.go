@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"errors"
@@ -60,7 +60,7 @@ func TestRealKafkaMovesInOverTLSAfterItWasAway(t *testing.T) {
 		fmt.Sprintf(module, "plain", "plain.Plain", `user_mover="`+sourcePassword+`"`),
 		fmt.Sprintf(module, "scram-sha-256", "scram.Scram", ""), fmt.Sprintf(module, "scram-sha-512", "scram.Scram", ""),
 	), harness.Start(t, harness.Options{Alone: true})
-	there, here := newKafkaSide(t, peer.Address), newKafkaSide(t, b.Kafka)
+	there, here := newKafkaBroker(t, peer.Address), newKafkaBroker(t, b.Kafka)
 	for _, mechanism := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
 		altered, err := there.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "mover", Mechanism: mechanism, Iterations: 4096, Password: sourcePassword}})
 		must(t, errors.Join(err, altered.Error()))
@@ -108,7 +108,7 @@ func TestRealRabbitMQMovesInOverTLSAfterItWasAway(t *testing.T) {
 		config = append(config, listener+"cacertfile = "+certs.CA,
 			listener+"certfile = "+filepath.Join(certs.Dir, "server.pem"), listener+"keyfile = "+filepath.Join(certs.Dir, "server.key"))
 	}
-	there, peer := startRabbitMQ(t, config...)
+	there, peer := startSourceRabbitMQ(t, config...)
 	b := harness.Start(t, harness.Options{Alone: true})
 	const n = 50_000
 	must(t, publishNumbered(there.furnish(map[string]amqp.Table{"jobs": nil}), "jobs", 0, n))

@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"bytes"
@@ -42,11 +42,11 @@ func (r *importRun) Write(p []byte) (int, error) {
 }
 
 func startImport(t *testing.T, b *harness.Broker, line string) *importRun {
-	return startCommand(t, b, "import "+line)
+	return startInProcess(t, b, "import "+line)
 }
 
-// startCommand runs a command that logs in as guest.
-func startCommand(t *testing.T, b *harness.Broker, line string) *importRun {
+// startInProcess runs a command that logs in as guest.
+func startInProcess(t *testing.T, b *harness.Broker, line string) *importRun {
 	ctx, cancel := context.WithCancel(t.Context())
 	r := &importRun{line: line, cancel: cancel, status: make(chan int, 1)}
 	go func() {
@@ -87,28 +87,28 @@ func fileWith(t *testing.T, text string) string {
 	return name
 }
 
-// kafkaSide is a broker that is imported from or to.
-type kafkaSide struct {
+// kafkaBroker is a broker that is imported from or to.
+type kafkaBroker struct {
 	*kadm.Client
 	t    *testing.T
 	opts []kgo.Opt
 }
 
-func newKafkaSide(t *testing.T, address string, opts ...kgo.Opt) *kafkaSide {
-	s := &kafkaSide{t: t, opts: append(opts, kgo.SeedBrokers(address), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+func newKafkaBroker(t *testing.T, address string, opts ...kgo.Opt) *kafkaBroker {
+	s := &kafkaBroker{t: t, opts: append(opts, kgo.SeedBrokers(address), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(20*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond), kgo.FetchIsolationLevel(kgo.ReadCommitted()))}
 	s.Client = kadm.NewClient(s.client())
 	return s
 }
 
-func (s *kafkaSide) client(opts ...kgo.Opt) *kgo.Client {
+func (s *kafkaBroker) client(opts ...kgo.Opt) *kgo.Client {
 	c, err := kgo.NewClient(slices.Concat(s.opts, opts)...)
 	must(s.t, err)
 	s.t.Cleanup(c.Close)
 	return c
 }
 
-func (s *kafkaSide) create(name string, partitions int32, settings ...string) {
+func (s *kafkaBroker) create(name string, partitions int32, settings ...string) {
 	s.t.Helper()
 	config := map[string]*string{}
 	for _, setting := range settings {
@@ -119,14 +119,14 @@ func (s *kafkaSide) create(name string, partitions int32, settings ...string) {
 	must(s.t, err)
 }
 
-func (s *kafkaSide) commit(group, topic string, at int64) {
+func (s *kafkaBroker) commit(group, topic string, at int64) {
 	s.t.Helper()
 	var offsets kadm.Offsets
 	offsets.Add(kadm.Offset{Topic: topic, At: at, LeaderEpoch: -1, Metadata: "mine"})
 	await(s.t, "a commit", func() error { return s.CommitAllOffsets(s.t.Context(), group, offsets) })
 }
 
-func (s *kafkaSide) wantCommitted(group, topic string, at int64) {
+func (s *kafkaBroker) wantCommitted(group, topic string, at int64) {
 	s.t.Helper()
 	offsets, err := s.FetchOffsets(s.t.Context(), group)
 	if o, _ := offsets.Lookup(topic, 0); err != nil || o.At != at || o.Metadata != "mine" {
@@ -135,7 +135,7 @@ func (s *kafkaSide) wantCommitted(group, topic string, at int64) {
 }
 
 // read returns the first n committed records of a topic, as sorted texts.
-func (s *kafkaSide) read(topic string, n int) (all []string) {
+func (s *kafkaBroker) read(topic string, n int) (all []string) {
 	s.t.Helper()
 	c := s.client(kgo.ConsumeTopics(topic))
 	defer c.Close()
@@ -153,7 +153,7 @@ func (s *kafkaSide) read(topic string, n int) (all []string) {
 	return all
 }
 
-func (s *kafkaSide) wantSame(other *kafkaSide, topic string, n int) {
+func (s *kafkaBroker) wantSame(other *kafkaBroker, topic string, n int) {
 	s.t.Helper()
 	a, b := s.read(topic, n), other.read(topic, n)
 	for i := range max(len(a), len(b)) {
@@ -174,7 +174,7 @@ func importedRecords(topic string, partition int32, n int) (rs []*kgo.Record) {
 }
 
 // transact writes a transaction of n records for each outcome.
-func (s *kafkaSide) transact(topic string, n int, outcomes ...kgo.TransactionEndTry) {
+func (s *kafkaBroker) transact(topic string, n int, outcomes ...kgo.TransactionEndTry) {
 	s.t.Helper()
 	c := s.client(kgo.TransactionalID("writer of " + topic))
 	for _, outcome := range outcomes {
@@ -190,8 +190,8 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 	must(t, err)
 	t.Cleanup(fake.Close)
 	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
-	there := newKafkaSide(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
-	here := newKafkaSide(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
+	there := newKafkaBroker(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
+	here := newKafkaBroker(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
 	ctx, writer := t.Context(), there.client(kgo.ProducerBatchCompression(kgo.GzipCompression()))
 	there.create("orders", 3, "retention.ms=-1")
 	there.create("payments", 1)

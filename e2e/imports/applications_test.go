@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"context"
@@ -33,7 +33,7 @@ func runProgram(t *testing.T, class string, settings []string, during func() err
 }
 
 // visit passes the first n committed records of a topic to check.
-func (s *kafkaSide) visit(topic string, n int, check func(*kgo.Record) error) error {
+func (s *kafkaBroker) visit(topic string, n int, check func(*kgo.Record) error) error {
 	c := s.client(kgo.ConsumeTopics(topic))
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(s.t.Context(), programPatience)
@@ -56,12 +56,12 @@ func (s *kafkaSide) visit(topic string, n int, check func(*kgo.Record) error) er
 func TestRealKafkaMovesInWithAStreamsApplication(t *testing.T) {
 	peer := startPeer(t, harness.LaunchKafka, "transaction.state.log.num.partitions=1")
 	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}}).Nodes
-	there, here := newKafkaSide(t, peer.Address), newKafkaSide(t, nodes[2].Kafka)
+	there, here := newKafkaBroker(t, peer.Address), newKafkaBroker(t, nodes[2].Kafka)
 	there.create("words", 2)
 	there.create("counts", 1)
 	const distinct = 7
 	written := 0
-	write := func(s *kafkaSide) {
+	write := func(s *kafkaBroker) {
 		var records []*kgo.Record
 		for range 50 * distinct {
 			records = append(records, &kgo.Record{Topic: "words", Partition: int32(written % 2), Value: fmt.Append(nil, "word", written%distinct)})
@@ -70,7 +70,7 @@ func TestRealKafkaMovesInWithAStreamsApplication(t *testing.T) {
 		client.Produce(t, s.client(), records...)
 	}
 	// A lost state would begin at 1 again, and a lost offset would count beyond a word's share.
-	count := func(s *kafkaSide, address, state string) {
+	count := func(s *kafkaBroker, address, state string) {
 		t.Helper()
 		seen := map[string]int{}
 		runProgram(t, "testdata/Counts.java", []string{
@@ -99,12 +99,12 @@ func TestRealKafkaMovesInWithAStreamsApplication(t *testing.T) {
 func TestRealKafkaMovesInWithAConnectSource(t *testing.T) {
 	peer := startPeer(t, harness.LaunchKafka, "transaction.state.log.num.partitions=1")
 	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}}).Nodes
-	there, here := newKafkaSide(t, peer.Address), newKafkaSide(t, nodes[2].Kafka)
+	there, here := newKafkaBroker(t, peer.Address), newKafkaBroker(t, nodes[2].Kafka)
 	there.create("lines", 1)
 	rest, err := harness.FreeAddress()
 	must(t, err)
 	file, written := fileWith(t, ""), 0
-	copyMore := func(s *kafkaSide, address string, begin func() error) {
+	copyMore := func(s *kafkaBroker, address string, begin func() error) {
 		t.Helper()
 		written += 5000
 		var text []byte

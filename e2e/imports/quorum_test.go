@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"errors"
@@ -45,7 +45,7 @@ func TestAnImportReturnsNothingToAQuorumQueue(t *testing.T) {
 }
 
 func TestRealRabbitMQMovesInWithoutReturns(t *testing.T) {
-	there, _ := startRabbitMQ(t)
+	there, _ := startSourceRabbitMQ(t)
 	importReturnsNothing(t, there)
 }
 
@@ -96,7 +96,7 @@ func importReturnsNothing(t *testing.T, there rabbitSide) {
 
 // A message that is held when the command dies goes back. That must cost at most one of a queue.
 func TestRealRabbitMQMovesInAtTheDeliveryLimitUnderKills(t *testing.T) {
-	there, _ := startRabbitMQ(t)
+	there, _ := startSourceRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
 	const n, kills = 6000, 3
 	ch := there.furnish(map[string]amqp.Table{"zero": {"x-queue-type": "quorum"}, "one": quorumWithLimit(1)})

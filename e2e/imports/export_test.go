@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"os"
@@ -31,11 +31,11 @@ func exportOddObjects(t *testing.T, b *harness.Broker) (file string) {
 	{"vhost": "back", "source": "rpc", "destination": "history", "destination_type": "queue"},
 	{"vhost": "back", "source": "rpc", "destination": "amq.topic", "destination_type": "exchange"},
 	{"vhost": "back", "source": "amq.match", "destination": "nulls", "destination_type": "queue", "arguments": {"present": null}}]}`), 0)
-	startCommand(t, b, "user import "+fileWith(t, client.MosquittoPasswords)).ends(t, 0)
+	startInProcess(t, b, "user import "+fileWith(t, client.MosquittoPasswords)).ends(t, 0)
 	rabbitSide{t, b.AMQP, b.HTTP}.put("vhost-limits/back/max-queues", `{"value": 1}`)
 
 	file = fileWith(t, "")
-	startCommand(t, b, "export -rabbitmq "+file).ends(t, 0, "cannot read a hash of mosquitto", `queue-version of policy "p"`,
+	startInProcess(t, b, "export -rabbitmq "+file).ends(t, 0, "cannot read a hash of mosquitto", `queue-version of policy "p"`,
 		`inner of queue "nulls"`, "x-queue-leader-locator of", "x-quorum-initial-group-size of", `max-queues of vhost "back"`,
 		`the key of the binding from "rpc" to "nulls"`, `from "rpc" to "amq.topic"`, `from "amq.match" to "nulls"`,
 		`from "rpc" to "placed"`, `from "rpc" to "history"`, `stream-max-segment-size-bytes of policy "p"`,

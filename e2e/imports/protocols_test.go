@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"context"
@@ -251,7 +251,7 @@ func importOvertaken(t *testing.T, there rabbitSide, b *harness.Broker) {
 }
 
 func TestRealRabbitMQMovesInByBothProtocols(t *testing.T) {
-	there, _ := startRabbitMQ(t)
+	there, _ := startSourceRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
 	importMixed(t, there, b, "")
 	importOvertaken(t, there, harness.Start(t, harness.Options{}))
@@ -299,7 +299,7 @@ func TestAFollowerServesManyQueuesOverFewConnections(t *testing.T) {
 }
 
 func TestRealRabbitMQMovesInOverFewConnections(t *testing.T) {
-	there, _ := startRabbitMQ(t)
+	there, _ := startSourceRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
 	followMany(t, there, rabbitSide{t, b.AMQP, b.HTTP}, b)
 }

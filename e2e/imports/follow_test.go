@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"errors"
@@ -160,7 +160,7 @@ func followNew(t *testing.T, there rabbitSide) {
 }
 
 func TestRealRabbitMQMovesInWithNewAndHarmfulQueues(t *testing.T) {
-	there, _ := startRabbitMQ(t)
+	there, _ := startSourceRabbitMQ(t)
 	followNew(t, there)
 
 	// RabbitMQ closes the whole connection that would get a uuid by 0-9-1.
@@ -200,7 +200,7 @@ func TestAGroupIsNotAnnouncedWhileItReadsAnUnchosenTopic(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
-	there := newKafkaSide(t, source.Kafka)
+	there := newKafkaBroker(t, source.Kafka)
 	for _, name := range []string{"orders", "refunds"} {
 		there.create(name, 1)
 		client.Produce(t, there.client(), importedRecords(name, 0, 10)...)

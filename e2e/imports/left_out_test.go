@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"errors"
@@ -82,7 +82,7 @@ func TestAnImportTakesNothingThatALimitHereWouldDrop(t *testing.T) {
 }
 
 func TestRealRabbitMQMovesInAndNamesWhatWasTakenAMomentAgo(t *testing.T) {
-	there, _ := startRabbitMQ(t)
+	there, _ := startSourceRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
 	ch := there.furnish(map[string]amqp.Table{"classic": nil, "quorum": {"x-queue-type": "quorum"}})
 	_, err := ch.QueueDeclare("own", false, false, true, false, nil)
@@ -170,8 +170,8 @@ func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 	must(t, err)
 	t.Cleanup(fake.Close)
 	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
-	there := newKafkaSide(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
-	here := newKafkaSide(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
+	there := newKafkaBroker(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
+	here := newKafkaBroker(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
 	for _, name := range []string{"amq.events", "frozen", "orders"} {
 		there.create(name, 1)
 		client.Produce(t, there.client(), importedRecords(name, 0, 100)...)
@@ -210,7 +210,7 @@ func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 
 // lockOut adds ACLs that deny everybody the cluster, the group billing and writing to the topic
 // orders.
-func (s *kafkaSide) lockOut() {
+func (s *kafkaBroker) lockOut() {
 	for _, acls := range []*kadm.ACLBuilder{
 		kadm.NewACLs().Deny("User:*").Clusters().Groups("billing").Operations(kadm.OpAll),
 		kadm.NewACLs().Deny("User:*").Topics("orders").Operations(kadm.OpWrite),
@@ -230,8 +230,8 @@ func TestImportFromKafkaCopiesNoACLThatNobodyCouldDelete(t *testing.T) {
 	must(t, err)
 	t.Cleanup(fake.Close)
 	b := harness.Start(t, harness.Options{})
-	there := newKafkaSide(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
-	here := newKafkaSide(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
+	there := newKafkaBroker(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
+	here := newKafkaBroker(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
 	there.create("orders", 1)
 	client.Produce(t, there.client(), importedRecords("orders", 0, 10)...)
 	there.commit("billing", "orders", 7)
@@ -252,7 +252,7 @@ func TestATopicOutOfReachHoldsUpNoOtherImport(t *testing.T) {
 	must(t, err)
 	t.Cleanup(fake.Close)
 	b := harness.Start(t, harness.Options{})
-	there, here := newKafkaSide(t, fake.ListenAddrs()[0]), newKafkaSide(t, b.Kafka)
+	there, here := newKafkaBroker(t, fake.ListenAddrs()[0]), newKafkaBroker(t, b.Kafka)
 	for _, name := range []string{"offline", "orders"} {
 		there.create(name, 1)
 		client.Produce(t, there.client(), importedRecords(name, 0, 10)...)
@@ -288,7 +288,7 @@ func TestDefinitionsLeaveOutWhatTheOtherSideDoesNotServe(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	says := func(line string, want int, words ...string) {
 		t.Helper()
-		startCommand(t, b, line).ends(t, want, words...)
+		startInProcess(t, b, line).ends(t, want, words...)
 	}
 	file := fileWith(t, `{"vhosts": [{"name": "v", "metadata": {"protected_from_deletion": true}}],
 "policies": [{"vhost": "v", "name": "own", "pattern": "^x", "apply-to": "queues", "definition": {"ack-policy": "retain"}},
@@ -331,7 +331,7 @@ func TestImportFromKafkaLeavesAGroupThatItsUserMayNotRead(t *testing.T) {
 	must(t, err)
 	t.Cleanup(fake.Close)
 	b := harness.Start(t, harness.Options{})
-	there, here := newKafkaSide(t, fake.ListenAddrs()[0]), newKafkaSide(t, b.Kafka)
+	there, here := newKafkaBroker(t, fake.ListenAddrs()[0]), newKafkaBroker(t, b.Kafka)
 	there.create("orders", 1)
 	client.Produce(t, there.client(), importedRecords("orders", 0, 10)...)
 	there.commit("billing", "orders", 7)

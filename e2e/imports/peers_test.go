@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"bytes"
@@ -85,7 +85,7 @@ func keepWriting(t *testing.T, write func(round int) error) (stop func() int) {
 }
 
 // readAsGroup reads n records as a member of a group, commits them, and counts them by their place.
-func (s *kafkaSide) readAsGroup(group, topic string, n int, seen map[[2]int64]int) {
+func (s *kafkaBroker) readAsGroup(group, topic string, n int, seen map[[2]int64]int) {
 	c := s.client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(s.t.Context(), 2*patience)
@@ -102,7 +102,7 @@ func (s *kafkaSide) readAsGroup(group, topic string, n int, seen map[[2]int64]in
 
 // compacted writes 50 keys 20 times, waits until Kafka has compacted them, and returns the records
 // left.
-func (s *kafkaSide) compacted(topic string) (left int) {
+func (s *kafkaBroker) compacted(topic string) (left int) {
 	s.create(topic, 1, "cleanup.policy=compact", "segment.ms=100", "min.cleanable.dirty.ratio=0.001")
 	writer := s.client(kgo.ProducerBatchCompression(kgo.ZstdCompression()))
 	var rs []*kgo.Record
@@ -131,7 +131,7 @@ func (s *kafkaSide) compacted(topic string) (left int) {
 func TestRealKafkaMovesIn(t *testing.T) {
 	peer := startPeer(t, harness.LaunchKafka, "log.cleaner.backoff.ms=200", "transaction.state.log.num.partitions=1")
 	b := harness.Start(t, harness.Options{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}})
-	there, here, line := newKafkaSide(t, peer.Address), newKafkaSide(t, b.Kafka), "kafka "+peer.Address
+	there, here, line := newKafkaBroker(t, peer.Address), newKafkaBroker(t, b.Kafka), "kafka "+peer.Address
 	writer := there.client()
 	// A partition begins at the offset that its first segment is named after.
 	must(t, os.Mkdir(filepath.Join(peer.Dir, "far-0"), 0o755))
@@ -172,7 +172,7 @@ func TestRealKafkaMovesIn(t *testing.T) {
 	t.Logf("%d records under load, %d left of the compacted topic", written, left)
 }
 
-func startRabbitMQ(t *testing.T, config ...string) (rabbitSide, *harness.Peer) {
+func startSourceRabbitMQ(t *testing.T, config ...string) (rabbitSide, *harness.Peer) {
 	api, err := harness.FreePort()
 	must(t, err)
 	peer := startPeer(t, harness.LaunchRabbitMQ, append(config, "management.tcp.ip = 127.0.0.1", fmt.Sprint("management.tcp.port = ", api))...)
@@ -180,7 +180,7 @@ func startRabbitMQ(t *testing.T, config ...string) (rabbitSide, *harness.Peer) {
 }
 
 func TestRealRabbitMQMovesIn(t *testing.T) {
-	there, _ := startRabbitMQ(t)
+	there, _ := startSourceRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
 	importFromRabbitMQ(t, there, b)
 

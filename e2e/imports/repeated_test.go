@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"encoding/json"
@@ -24,7 +24,7 @@ func TestARepeatedImportFromKafkaFollowsStartsAndSettings(t *testing.T) {
 	must(t, err)
 	t.Cleanup(fake.Close)
 	b := harness.Start(t, harness.Options{})
-	there, here := newKafkaSide(t, fake.ListenAddrs()[0]), newKafkaSide(t, b.Kafka)
+	there, here := newKafkaBroker(t, fake.ListenAddrs()[0]), newKafkaBroker(t, b.Kafka)
 	there.create("payments", 1, "max.message.bytes=5000", "segment.ms=60000")
 	there.create("retired", 1)
 	there.transact("payments", 3, kgo.TryAbort)
@@ -47,7 +47,7 @@ func TestARepeatedImportFromKafkaFollowsStartsAndSettings(t *testing.T) {
 	importSays(t, b, line+" -finish", 1, "left: topic 'retired': it is gone at the source", "has left 1 object", "max.message.bytes=5000 here, and not at the source: the import resets it",
 		"segment.ms=60000 here, and not at the source: it stays")
 	here.wantCommitted("billing", "payments", 8)
-	show := startCommand(t, b, "topic show payments")
+	show := startInProcess(t, b, "topic show payments")
 	show.ends(t, 0, "segment.ms=60000")
 	if show.says("max.message.bytes") == nil {
 		t.Errorf("the setting is not reset:\n%s", &show.out)
@@ -88,12 +88,12 @@ func TestTheWayFromRabbitMQAndBackChangesNoOtherUser(t *testing.T) {
 	there.put("policies/shop/short", `{"pattern": "^q", "definition": {"max-length": 1}}`)
 	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http
 	importSays(t, b, line, 0)
-	startCommand(t, source, "user delete leaver").ends(t, 0)
-	startCommand(t, source, "policy clear short -vhost shop").ends(t, 0)
+	startInProcess(t, source, "user delete leaver").ends(t, 0)
+	startInProcess(t, source, "policy clear short -vhost shop").ends(t, 0)
 	importSays(t, b, line, 0, "users"+onlyHere+"'leaver' warning:", "policies"+onlyHere+"'short' in vhost 'shop'")
 
 	file := fileWith(t, "")
-	startCommand(t, b, "export -rabbitmq "+file+" -user mover -password-file "+fileWith(t, sourcePassword)).ends(t, 0,
+	startInProcess(t, b, "export -rabbitmq "+file+" -user mover -password-file "+fileWith(t, sourcePassword)).ends(t, 0,
 		`user "guest", with its permissions, is left out`, `user "mover", with its permissions, is left out`)
 	var exported struct{ Users, Permissions []struct{ Name string } }
 	text, err := os.ReadFile(file)

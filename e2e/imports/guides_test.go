@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"errors"
@@ -34,7 +34,7 @@ type guide struct {
 var indentedBlock = regexp.MustCompile(`(?m)^\n( {4,}\S.*\n)+`)
 
 func openGuide(t *testing.T, b *harness.Broker, name string, replacements ...string) *guide {
-	page, err := os.ReadFile("../docs/" + name)
+	page, err := os.ReadFile("../../docs/" + name)
 	must(t, err)
 	g, here := &guide{t: t, b: b, env: os.Environ(), dir: t.TempDir()}, strings.NewReplacer(replacements...)
 	for _, block := range indentedBlock.FindAllString(string(page), -1) {
@@ -90,7 +90,7 @@ func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
 	admin.RegisterSchema(t, registry, "order")
 	g := openGuide(t, b, "from-kafka.md", "old-1:9092", peer.Address, "old-2:9092", peer.Address,
 		"old-registry:8081", "guest:guest@"+registry.HTTP+"/api/schemas")
-	there, here, seen := newKafkaSide(t, peer.Address), newKafkaSide(t, b.Kafka), map[[2]int64]int{}
+	there, here, seen := newKafkaBroker(t, peer.Address), newKafkaBroker(t, b.Kafka), map[[2]int64]int{}
 	there.create("orders", 1)
 	client.Produce(t, there.client(), importedRecords("orders", 0, 1000)...)
 	there.readAsGroup("billing", "orders", 700, seen)
@@ -125,7 +125,7 @@ func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
 }
 
 func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {
-	there, _ := startRabbitMQ(t)
+	there, _ := startSourceRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
 	here, ch := rabbitSide{t, b.AMQP, b.HTTP}, there.furnish(map[string]amqp.Table{"jobs": nil})
 	g := openGuide(t, b, "from-rabbitmq.md", "admin@old:15672", "mover@"+there.http)

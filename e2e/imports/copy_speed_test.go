@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"crypto/rand"
@@ -20,7 +20,7 @@ import (
 // These tests compare the rates of polylog import, and of the source's own tool on the same
 // messages into the same broker. They need an idle machine:
 //
-//	POLYLOG_SOAK=1 go test -v -run ImportSpeed ./e2e
+//	POLYLOG_SOAK=1 go test -v -run ImportSpeedBeside ./e2e/imports
 
 const speedBytes = 1000
 
@@ -87,7 +87,7 @@ func wantFaster(t *testing.T, ours float64, tool string, n int64, count func() i
 
 func TestImportSpeedBesideMirrorMaker(t *testing.T) {
 	peer, b, n := startPeer(t, harness.LaunchKafka), harness.Start(t, harness.Options{Alone: true}), speedCount(1_000_000)
-	there, here := newKafkaSide(t, peer.Address), newKafkaSide(t, b.Kafka)
+	there, here := newKafkaBroker(t, peer.Address), newKafkaBroker(t, b.Kafka)
 	there.create("load", 4)
 	writer := there.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
 	for range n / 1000 {
@@ -131,7 +131,7 @@ func startMirrorMaker(t *testing.T, ours string, settings ...string) {
 }
 
 func TestImportSpeedBesideTheShovel(t *testing.T) {
-	there, _ := startRabbitMQ(t, "# plugin rabbitmq_shovel")
+	there, _ := startSourceRabbitMQ(t, "# plugin rabbitmq_shovel")
 	b, n := harness.Start(t, harness.Options{Alone: true}), speedCount(200_000)
 	ch, body := there.furnish(map[string]amqp.Table{"first": nil, "second": nil}), make([]byte, speedBytes)
 	rand.Read(body)

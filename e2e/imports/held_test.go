@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"errors"
@@ -31,7 +31,7 @@ func leaveWill(t *testing.T, b *harness.Broker, topic, payload string) {
 func TestConfirmedMessagesWaitForTheEndOfAnImport(t *testing.T) {
 	t.Parallel()
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
-	there, line := newKafkaSide(t, source.Kafka), "kafka "+source.Kafka
+	there, line := newKafkaBroker(t, source.Kafka), "kafka "+source.Kafka
 	there.create("orders", 1)
 	client.Produce(t, there.client(), &kgo.Record{Topic: "orders", Value: []byte("first")})
 	importSays(t, b, line, 0)

@@ -1,4 +1,4 @@
-package e2e
+package imports_test
 
 import (
 	"fmt"
@@ -17,7 +17,7 @@ import (
 
 // fillOrders writes four records to each of three partitions. The group billing has read all but
 // 0-3, 1-2 and 1-3.
-func (s *kafkaSide) fillOrders() {
+func (s *kafkaBroker) fillOrders() {
 	s.create("orders", 3)
 	var records []*kgo.Record
 	var offsets kadm.Offsets
@@ -59,7 +59,7 @@ func TestAnyGroupCanBecomeAMQPWorkers(t *testing.T) {
 	t.Parallel()
 	sim.OrSoak(t)
 	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{admin.SecretEnv}}).Nodes
-	newKafkaSide(t, nodes[0].Kafka).fillOrders()
+	newKafkaBroker(t, nodes[0].Kafka).fillOrders()
 	admin.MoveSays(t, nodes[1], "orders -from-group billing -dry-run", 0, `would be moved from group "billing"`)
 	admin.MoveSays(t, nodes[1], "orders -from-group billing", 0, "partition 1: continues at offset 2, 2 waiting", "the next declaration")
 	workOffOrders(t, nodes[2])
@@ -70,7 +70,7 @@ func TestAnImportedGroupCanBecomeAMQPWorkers(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
-	newKafkaSide(t, source.Kafka).fillOrders()
+	newKafkaBroker(t, source.Kafka).fillOrders()
 	line := "kafka " + source.Kafka + " -acls=false -topics orders"
 	importSays(t, b, line, 0)
 	admin.MoveSays(t, b, "orders -from-group billing", 1, "being imported")
