@@ -59,6 +59,8 @@ claimed     2:abcd  2:abcd     2:abcd 2:gone 0:gone   no:abcd   ok:abcd 2:ad    
 remote      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 given-up    3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 importing   3:abcd  (explicit) 3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:abcd a-no:bcd   ok:abcd   (closed)  no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+crossing    3:abcd  (explicit) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+way-back    3:abcd  (explicit) 3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:abcd a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 `
 
 // cannotMeet says why a pair cannot occur.

@@ -2,11 +2,10 @@ package e2e
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/logstore/record"
 )
 
 // featureStates are the rows of featureTable. Each makes a queue that has got a, b and c.
@@ -27,6 +27,8 @@ var featureStates = map[string]func(*meeting){
 	"plain":       func(m *meeting) { m.make(true, false, nil).sendAll("abc") },
 	"transient":   func(m *meeting) { m.make(false, false, nil).sendAll("abc") },
 	"claimed":     (*meeting).makeClaimedAhead,
+	"crossing":    (*meeting).makeCrossing,
+	"way-back":    (*meeting).makeFlowingBack,
 	"importing":   (*meeting).makeImporting,
 	"auto-delete": func(m *meeting) { m.make(true, true, nil).sendAll("abc") },
 	"moved":       (*meeting).makeMoved,
@@ -259,26 +261,78 @@ func (m *meeting) makeSubscribed() {
 	}
 }
 
+// askAsImport takes one step of `polylog import`. Q stands for the queue.
+func (m *meeting) askAsImport(route, body string) (answer string) {
+	must(m.t, m.b.Settle())
+	answer = admin.CallAPI(m.t, m.b.HTTP, "POST polylog/imports/%2F/"+route, m.expand(body))
+	must(m.t, m.b.Settle())
+	return answer
+}
+
+// importMessages stores one message for each letter, with no exchange, routing key or properties.
+func (m *meeting) importMessages(request, bodies string) {
+	request += "\n"
+	for offset, body := range bodies {
+		request += fmt.Sprintf("%c\x00\x00\x02\x00\x00\x01%c", offset, body)
+	}
+	m.askAsImport("messages", request)
+}
+
+// makeCrossing feeds the queue as -both does. The last request comes again after the operation, as
+// if its answer had been lost.
+func (m *meeting) makeCrossing() {
+	cross := func(bodies string) {
+		token := fmt.Sprintf("%022x==", m.queue+bodies)
+		m.importMessages(`{"queue":"Q","taken":true,"token":"`+token+`"}`, bodies)
+	}
+	m.make(true, false, nil)
+	cross("abc")
+	send := m.send
+	m.send = func(body string) {
+		cross("abc")
+		send(body)
+	}
+}
+
+// makeFlowingBack finishes a topic of which a group stays at Kafka. Whatever the operation has
+// done, the way back must then get each record, or be told that it is gone.
+func (m *meeting) makeFlowingBack() {
+	m.askAsImport("topic", `{"name":"Q","source":"Kafka cluster old","partitions":1}`)
+	m.askAsImport("finish", `{"name":"Q"}`)
+	m.askAsImport("back-positions", `[{"topic":"Q","producer":7}]`)
+	m.askAsImport("offsets", `[{"group":"Q-there","topic":"Q","offsets":[{"offset":0}]}]`)
+	m.declare = m.declareDurable
+	m.sendAll("abc")
+	m.end = func() {
+		var pieces []struct {
+			Removed int
+			Batches []byte
+		}
+		answer := m.askAsImport("back-records", `{"reads":[{"topic":"Q","producer":7,"bytes":100000}]}`)
+		if must(m.t, json.Unmarshal([]byte(answer), &pieces)); len(pieces) != 1 {
+			m.t.Fatalf("the way back gets %s", answer)
+		}
+		known := pieces[0].Removed
+		for raw := pieces[0].Batches; len(raw) > 0; {
+			b, rest, err := record.Parse(raw)
+			must(m.t, err)
+			known, raw = known+int(b.Count()), rest
+		}
+		if known != len("abcd") && (m.operation != "partition" || known != len("abc")) { // d may be in a new one
+			m.t.Errorf("the way back learns of %d records: %s", known, answer)
+		}
+	}
+}
+
+func (m *meeting) declareDurable(ch *amqp.Channel) (amqp.Queue, error) {
+	return ch.QueueDeclare(m.queue, true, false, false, false, nil)
+}
+
 // makeImporting imports a topic. It refuses d until the import is finished.
 func (m *meeting) makeImporting() {
-	post := func(route, body string) {
-		res, err := http.Post("http://guest:guest@"+m.b.HTTP+"/api/polylog/imports/%2F/"+route, "application/json", strings.NewReader(m.expand(body)))
-		must(m.t, err)
-		defer res.Body.Close()
-		if text, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusOK {
-			m.t.Fatalf("the import's step %s: %s", route, text)
-		}
-		must(m.t, m.b.Settle())
-	}
-	post("topic", `{"name":"Q","source":"elsewhere","partitions":1}`)
-	messages := `{"queue":"Q"}` + "\n"
-	for offset, body := range "abc" { // with no exchange, routing key or properties
-		messages += fmt.Sprintf("%c\x00\x00\x02\x00\x00\x01%c", offset, body)
-	}
-	post("messages", messages)
-	m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
-		return ch.QueueDeclare(m.queue, true, false, false, false, nil)
-	}
+	m.askAsImport("topic", `{"name":"Q","source":"elsewhere","partitions":1}`)
+	m.importMessages(`{"queue":"Q"}`, "abc")
+	m.declare = m.declareDurable
 	send := m.send
 	m.send = func(body string) {
 		err := client.Kafka(m.t, m.b).ProduceSync(m.t.Context(), &kgo.Record{Topic: m.queue, Value: []byte(body)}).FirstErr()
@@ -286,7 +340,7 @@ func (m *meeting) makeImporting() {
 			m.t.Error("the topic takes a record during its import")
 		}
 		m.end = func() {
-			post("finish", `{"name":"Q"}`)
+			m.askAsImport("finish", `{"name":"Q"}`)
 			send(body)
 		}
 	}
