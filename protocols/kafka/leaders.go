@@ -42,9 +42,9 @@ const seatsMax = 16
 // most one. ids are ascending, and key is a hash of the topic.
 //
 // Nothing is stored, so it replays how a cluster comes to have these brokers: it begins with the
-// ids 1 to 3, the next ids join, and then the missing ones leave. No step moves more partitions than
-// it must. So only a broker's own partitions move when it joins or leaves a cluster that lacks no
-// other. The first three take turns, so that among them a new partition moves no older one.
+// ids 1 to 3, the next ids join, and then the missing ones leave. No step moves more partitions
+// than it must. So only a broker's own partitions move when it joins or leaves a cluster that lacks
+// no other. The first three take turns, so that among them a new partition moves no older one.
 func dealLeaders(ids []int32, key uint64, partitions int) []int32 {
 	joined := []int32{1, 2, 3}
 	leaders := slices.Repeat(electFirst(joined, key, len(joined)), partitions/len(joined)+1)[:partitions]
@@ -69,8 +69,8 @@ func electFirst(ids []int32, key uint64, n int) (winners []int32) {
 }
 
 // rebalance gives each of the brokers its share of the partitions, with the fewest moves. The key
-// decides which brokers get one more, and which partitions stay. So small topics are spread too, and
-// so is partition 0.
+// decides which brokers get one more, and which partitions stay. So small topics are spread too,
+// and so is partition 0.
 func rebalance(leaders, ids []int32, key uint64) {
 	room := slices.Repeat([]int{len(leaders) / len(ids)}, len(ids))
 	for _, id := range electFirst(ids, key, len(leaders)%len(ids)) {

@@ -12,7 +12,7 @@ import (
 
 var (
 	// ErrUnknownObject means that no live record is in an object of that name.
-	ErrUnknownObject = errors.New("the broker needs no object of that name")
+	ErrUnknownObject = errors.New("no live record is in an object of that name")
 	// ErrSoundObject means that an object can be read.
 	ErrSoundObject = errors.New("the object is neither missing nor damaged")
 	// ErrUnjudged means that the bucket fails, or is not the one that the broker has used.
