@@ -177,7 +177,13 @@ const onLoopback = "-kernel inet_dist_use_interface {127,0,0,1}"
 
 func (n *rabbit) start(config []string) (err error) {
 	p := n.peer
-	conf := append([]string{"listeners.tcp.default = " + p.Address, "loopback_users.guest = true", "log.file.level = warning"}, config...)
+	const listener = "listeners.tcp.default = "
+	conf := append([]string{"loopback_users.guest = true", "log.file.level = warning"}, config...)
+	if i := slices.IndexFunc(conf, func(line string) bool { return strings.HasPrefix(line, listener) }); i >= 0 {
+		p.Address = conf[i][len(listener):]
+	} else {
+		conf = append(conf, listener+p.Address)
+	}
 	var plugins []string
 	if slices.ContainsFunc(config, func(line string) bool { return strings.HasPrefix(line, "management.") }) {
 		plugins = append(plugins, "rabbitmq_management")

@@ -14,6 +14,14 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
+// rabbitHoleConfig gives RabbitMQ what the suite expects: its plugins, and statistics that are
+// fresh after a short wait.
+var rabbitHoleConfig = []string{
+	"# plugin rabbitmq_shovel_management", "# plugin rabbitmq_federation_management",
+	"collect_statistics_interval = 500", "management.sample_retention_policies.global.hour = 1",
+	"management.sample_retention_policies.basic.hour = 1", "management.sample_retention_policies.detailed.10 = 1",
+}
+
 // prepareRabbitHole sets the broker up as the suite's own script does with rabbitmqctl.
 func prepareRabbitHole(ctx context.Context, module string, _ target) (run string, env []string, end func() error, err error) {
 	return module, nil, nothing, putAll(ctx, [][2]string{

@@ -103,7 +103,7 @@ func nothing() error { return nil }
 const groupsAtOnce = "group.initial_delay=0s"
 
 var (
-	rabbitDefaultPorts   = []string{"listeners.tcp.1 = 127.0.0.1:5672", "management.tcp.ip = 127.0.0.1", "management.tcp.port = 15672"}
+	rabbitDefaultPorts   = []string{"listeners.tcp.default = 127.0.0.1:5672", "management.tcp.ip = 127.0.0.1", "management.tcp.port = 15672"}
 	mosquittoDefaultPort = harness.MosquittoListener(defaultAddress[mqttService])
 )
 
@@ -125,7 +125,7 @@ var suites = []suite{
 	},
 	{
 		name: "rabbit-hole", module: "github.com/michaelklishin/rabbit-hole/v3", version: "v3.5.0", protocol: managementAPI, limit: 9 * time.Minute,
-		managed: true, defaultPorts: true, logins: onlyGuest, peerConfig: rabbitDefaultPorts,
+		managed: true, defaultPorts: true, logins: onlyGuest, peerConfig: slices.Concat(rabbitDefaultPorts, rabbitHoleConfig),
 		known: rabbitHoleKnown, ginkgo: "TestRabbitHole", prepare: prepareRabbitHole,
 	},
 	{
