@@ -196,13 +196,14 @@ func (v *View) deleteLater(t *topic.Topic, last []byte) {
 }
 
 // deleteAfter deletes an auto-delete queue whose latest consumer was last, and reports false while
-// it has to wait for users that are no consumers. A newer consumer takes the duty over.
+// it has to wait for users that are no consumers, or for stalled dead letters. A newer consumer
+// takes the duty over.
 func (v *View) deleteAfter(ctx context.Context, t *topic.Topic, last []byte) (done bool, err error) {
 	u, err := v.usersOf(t)
 	switch {
 	case last == nil || u.consumers > 0 || !bytes.Equal(last, v.expiries.lastUseOf(t.ID).consumer):
 		return true, nil
-	case err != nil || u.some():
+	case err != nil || u.some() || v.stalledRejects.of(t.ID) > 0:
 		return false, err
 	}
 	look := v.lookAgain(t, true, false)

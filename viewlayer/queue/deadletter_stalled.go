@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // A full disk refuses a settlement that copies much data, to dead-letter queues or to the tail. The
@@ -16,7 +18,8 @@ import (
 // A message that must be copied stalls in the same way while it is cold, and only the
 // messages of its own queue wait with it.
 
-// stalledMax bounds the stalled messages of a holder. Beyond it, callers get the store's error.
+// stalledMax bounds the stalled messages of a holder. Beyond it, a settlement passes the others or
+// gets the store's error.
 const stalledMax = 64 << 10
 
 // stalls are the settlements of one holder that wait for room. The acting lock guards them.
@@ -35,6 +38,37 @@ type stall struct {
 func (s *stall) weight() int {
 	const leaseBytes = 16
 	return len(s.leases) + len(s.how.annotations.Bytes())/leaseBytes
+}
+
+// stalledRejects counts the rejected messages that stall on this node, by queue. Their consumers
+// take them for dead letters, so if-empty and auto-delete must not destroy them.
+type stalledRejects struct {
+	mu     sync.Mutex
+	counts map[topic.ID]int64
+}
+
+// add changes the counts by delta for each rejected message of a stall.
+func (r *stalledRejects) add(s *stall, delta int64) {
+	if !s.how.discard {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.counts == nil {
+		r.counts = map[topic.ID]int64{}
+	}
+	for _, l := range s.leases {
+		id := l.c.q.t.ID
+		if r.counts[id] += delta; r.counts[id] == 0 {
+			delete(r.counts, id)
+		}
+	}
+}
+
+func (r *stalledRejects) of(id topic.ID) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.counts[id]
 }
 
 func isDiskFull(err error) bool {
@@ -83,9 +117,10 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 	return true
 }
 
-// stallBehindCold is stall for the copies that would overtake an earlier one of their queue.
+// stallBehindCold is stall for the dead letters that would overtake an earlier one of their queue.
+// A requeue does not wait, because other consumers could work on its messages.
 func (h *Holder) stallBehindCold(claims []*claim, how *settlement) bool {
-	return len(h.stalls.cold) > 0 && h.mayStall(how) && h.stallCopies(claims, how, h.stalls.cold)
+	return len(h.stalls.cold) > 0 && how.discard && h.mayStall(how) && h.stallCopies(claims, how, h.stalls.cold)
 }
 
 func (h *Holder) mayStall(how *settlement) bool {
@@ -109,6 +144,7 @@ func (h *Holder) stallCopies(claims []*claim, how *settlement, waits map[*Queue]
 	}
 	h.stalls.waiting = append(h.stalls.waiting, s)
 	h.stalls.messages += s.weight()
+	h.v.stalledRejects.add(&s, 1)
 	return true
 }
 
@@ -129,6 +165,7 @@ func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 		switch {
 		case err == nil:
 			h.stalls.messages -= s.weight()
+			h.v.stalledRejects.add(&s, -1)
 		case partition.IsCold(err):
 			left = append(left, s)
 			for _, l := range s.leases {

@@ -167,6 +167,10 @@ func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	if q == nil {
 		return nil, nil
 	}
+	if n := v.stalledRejects.of(t.ID); n > 0 {
+		v.log.Warnf("queue '%s' in vhost '%s' was deleted with up to %d rejected messages, whose dead letters waited for the disk or the bucket",
+			t.Name, t.Namespace, n)
+	}
 	if done, _ := q.dropWhenFree(context.Background()); !done {
 		v.later(q.dropWhenFree)
 	}

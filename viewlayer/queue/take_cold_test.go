@@ -301,6 +301,32 @@ func TestNoCopyOvertakesThatOfAColdMessage(t *testing.T) {
 	})
 }
 
+func TestAStalledDeadLetterKeepsItsQueue(t *testing.T) {
+	withBucket(t, func(s coldStand) {
+		ctx := s.t.Context()
+		s.declare("dead")
+		_, err := s.v.Declare(ctx, Declaration{Namespace: "/", Name: "q", Durable: true, AutoDelete: true, Arguments: table(lettersTo("dead")...)})
+		s.check(err)
+		s.publish("q", "a")
+		h, to := s.holder("h"), newSink(0)
+		c := s.consume("q", h, to, false)
+		lease := s.expectGot(to, "a")[0].lease
+		s.offload("q", 0)
+		s.bucket.Set(buckettest.Hang)
+		s.check(h.Discard(ctx, []Lease{lease}))
+		s.check(c.Cancel(ctx))
+		if _, err := s.v.Delete(ctx, "/", "q", "", false, true); !errors.As(err, new(*NotEmptyError)) {
+			s.t.Errorf("a deletion with if-empty gets %v", err)
+		}
+		s.bucket.Set(buckettest.None)
+		s.sweepFor(80)
+		s.expectAll("dead", "a")
+		if _, err := s.topics.Find("/", "q"); err == nil {
+			s.t.Error("the auto-delete queue stays")
+		}
+	})
+}
+
 func TestOperatorsWorkOnRemoteMessages(t *testing.T) {
 	withBucket(t, func(s coldStand) {
 		s.declare("dead")

@@ -100,6 +100,8 @@ type View struct {
 
 	lingering sync.Map // the last consumers of auto-delete queues that wait for other users
 
+	stalledRejects stalledRejects
+
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
 	followers atomic.Int32 // calls of Follow: one, or none
