@@ -310,9 +310,12 @@ func compressBatch(b *record.Builder, codec record.Codec) ([]byte, error) {
 // sendBack writes batches to one leader, and reads what has become of them.
 func (k *Kafka) sendBack(ctx context.Context, batches map[*kafkaPartition][]byte) {
 	maps.DeleteFunc(batches, func(p *kafkaPartition, _ []byte) bool { return !p.back.isFresh(freshTime) })
-	if len(batches) == 0 {
+	if len(batches) == 0 || ctx.Err() != nil {
 		return
 	}
+	// After Ctrl-C the stored position and the summary must still count what Kafka has taken.
+	ctx, cancel := withGrace(ctx)
+	defer cancel()
 	led, before := slices.SortedFunc(maps.Keys(batches), byTopic), map[*kafkaPartition]int64{}
 	for _, p := range led {
 		before[p] = p.back.Here
