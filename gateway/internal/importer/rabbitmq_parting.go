@@ -37,8 +37,17 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 	return joined, nil
 }
 
+// connectionsLag is a little more than RabbitMQ's default collect_statistics_interval. Its list of
+// connections can lack a client for that long.
+const connectionsLag = 6 * time.Second
+
 // part names the clients that are still at the source. It ends the move of the vhosts without any.
 func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
+	if len(joined) > 0 && r.source.Product != polylog {
+		if err := pause(ctx, connectionsLag); err != nil {
+			return err
+		}
+	}
 	for _, vhost := range joined {
 		clients, err := r.bridge.Clients(ctx, vhost)
 		if len(clients) > 0 { // RabbitMQ's list may still have a client that has just left
@@ -55,9 +64,12 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 		}
 		if len(names) > 0 {
 			r.leave("the clients of "+vhostObject(vhost), fmt.Errorf("these are still at the source, and are now cut off from the others: %s", someOf(names)))
-		} else if err := r.bridge.Forget(ctx, vhost); err != nil {
+			continue
+		}
+		if err := r.bridge.Forget(ctx, vhost); err != nil {
 			return err
 		}
+		r.sayf("%s is no longer joined with the source", vhostObject(vhost))
 	}
 	return nil
 }
