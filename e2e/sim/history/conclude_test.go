@@ -135,6 +135,9 @@ func (w *world) conclude() {
 	for _, f := range w.flows {
 		if f.isQueue {
 			w.undoCommands(f)
+			if f.has("at-least-once") && f.has("reject") { // parked letters count towards the limit
+				w.mend(f)
+			}
 			w.start(w.newClient("read", f, "last", readers["amqp"]))
 		}
 	}
