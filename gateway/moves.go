@@ -10,8 +10,10 @@ func (g *Gateway) findStoppedImports(l *problemList) {
 	if !g.opened.Load() {
 		return
 	}
+	reported := map[[2]string]bool{} // a vhost can have several imports from Kafka
 	for _, stamp := range moves.Stamps(g.store, g.now()) {
-		if stamp.IsLate() {
+		if key := [2]string{stamp.Vhost, stamp.Kind}; stamp.IsLate() && !reported[key] {
+			reported[key] = true
 			l.report("import-stopped", problem.Facts{Vhost: stamp.Vhost, Detail: stamp.Kind})
 		}
 	}

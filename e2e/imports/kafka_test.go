@@ -47,13 +47,17 @@ func TestImportsOfOtherTopicsKeepTheirOwnReports(t *testing.T) {
 		})
 	}
 	bills.finish()
-	crashing, ending := orders.follow(), bills.follow()
-	awaitReports("[{bills}]", "[{orders}]")
+	orders.there.write(1)
+	orders.newGroup("g").commit(orders.there, 1)
+	orders.importWith("").ends(0)
+	crashing, ending := orders.follow(), bills.importWith("-follow -back -groups .*")
+	awaitReports("[{bills}]", "[{orders} {orders-g}]")
+	orders.start("import forget").ends(1, "an import from Kafka has just reported")
 	crashing.kill()
 	ending.stop()
-	awaitReports("[{orders}]")
+	awaitReports("[{orders} {orders-g}]")
 	orders.importWith("-follow -back -topics orders|bills")
-	awaitReports("[{bills} {orders}]")
+	awaitReports("[{bills} {orders} {orders-g}]")
 }
 
 // playScenes gives each scene a topic of its own on the same two brokers.
@@ -334,7 +338,6 @@ func aResetAtTheOldBrokerStays(m *move) {
 		s.client(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(m.topic))
 	}
 	follower.says("has members on both sides")
-	m.start("import forget").ends(1, "an import from Kafka has just reported")
 	if out := follower.output(); strings.Count(out, "can start on either side") != 1 {
 		m.t.Fatal("the group was announced with other offsets on the two sides")
 	}

@@ -39,14 +39,14 @@ broker. The status is 1 if such an import has been silent for over a minute.
 
 var importForget = apiCall{
 	name: "import forget", summary: "forget a move whose old broker is lost or was reset",
-	about: `Removes what the imports beside an old broker have stored of a vhost, and with it the problem that none runs.
-It deletes no queue and no message, and refuses while an import runs. If the old broker is intact, use -finish.
+	about: `Removes what the stopped imports of a vhost have stored, and with it the problem import-stopped.
+It deletes no queue and no message, and spares an import that runs. If the old broker is intact, use -finish.
 
 ` + needsAdministrator,
 	define: func(fs *flag.FlagSet) apiAction {
 		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
 		return func(r *apiRequest) error {
-			return r.change(http.MethodDelete, apiPath("polylog", "moves", *vhost), nil, "vhost "+word(*vhost)+" is joined with no broker")
+			return r.change(http.MethodDelete, apiPath("polylog", "moves", *vhost), nil, "the stopped imports of vhost "+word(*vhost)+" are forgotten")
 		}
 	},
 }
@@ -54,7 +54,7 @@ It deletes no queue and no message, and refuses while an import runs. If the old
 func checkMoves(reports []importapi.Report) error {
 	for _, m := range reports {
 		if m.IsLate {
-			return fmt.Errorf("no import %s joins vhost %s now, so these figures are old and messages wait", word(m.Kind), word(m.Vhost))
+			return fmt.Errorf("an import %s of vhost %s has stopped, so its figures are old and messages wait", word(m.Kind), word(m.Vhost))
 		}
 	}
 	return nil
@@ -76,6 +76,9 @@ func printMoves(w io.Writer, reports []importapi.Report, asJSON bool) error {
 
 func moveRows(m importapi.Report) [][]any {
 	heading := fmt.Sprintf("vhost %s and %s at %s, %v ago", word(m.Vhost), word(m.Kind), word(m.Source), (time.Duration(m.AgeMillis) * time.Millisecond).Round(time.Second))
+	if m.IsLate {
+		heading += "; STOPPED"
+	}
 	if m.LookMillis > 1000 {
 		heading += fmt.Sprintf("; idle queues are looked at every %v", time.Duration(m.LookMillis)*time.Millisecond)
 	}

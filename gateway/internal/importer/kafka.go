@@ -80,8 +80,12 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 	if err := k.withOthers(ctx, func() error { return k.survey(ctx, true) }); err != nil {
 		return nil, err
 	}
-	if len(k.topics) == 0 && !k.Follow && len(k.Left()) == 0 {
-		return nil, errors.New("the source has no topic that matches, and that its user may describe")
+	if len(k.topics)+len(k.resting)+len(k.Left()) == 0 {
+		const none = "the source has no topic that matches, and that its user may describe"
+		if !k.Follow {
+			return nil, errors.New(none)
+		}
+		k.Warn(none)
 	}
 	if err := k.nameGone(ctx); err != nil {
 		return nil, err

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func backObject(object string) string { return "the way back of " + object }
@@ -75,7 +76,9 @@ func (k *Kafka) groupsOfTopics() []string {
 		}
 	}
 	for name, h := range k.groupsHere {
-		names[name] = names[name] || len(h.Topics) > 0
+		for _, in := range h.Topics {
+			names[name] = names[name] || k.topics[topic.KafkaName(in.Topic)] != nil
+		}
 	}
 	maps.DeleteFunc(names, func(_ string, reads bool) bool { return !reads })
 	return slices.Sorted(maps.Keys(names))

@@ -40,7 +40,9 @@ func (k *Kafka) report(ctx context.Context, failure error) {
 // reportEnd tells the node that the move is over, if nothing needs the command any more.
 func (k *Kafka) reportEnd(ctx context.Context) {
 	r := k.newReport(nil)
-	r.Ended = !slices.ContainsFunc(r.Rows, func(row importapi.Row) bool { return row.ConsumersThere > 0 || row.Flow == importapi.FlowsHere })
+	r.Ended = !slices.ContainsFunc(r.Rows, func(row importapi.Row) bool {
+		return row.ConsumersThere > 0 || row.Waiting > 0 || row.Flow == importapi.FlowsHere
+	})
 	_ = k.post(ctx, k.Vhost, "report", r, nil) // the job's result does not depend on it
 }
 

@@ -89,8 +89,8 @@ func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importap
 	return err
 }
 
-// removePredecessors returns the removals of the reports that share a topic with r, or have none.
-// Otherwise a command that is restarted with another choice of topics would count as stopped.
+// removePredecessors returns the removals of the reports whose topics r has too. Otherwise a
+// command that is restarted with more topics would count as stopped.
 func removePredecessors(s *logstore.Store, vhost string, r importapi.Report) (ops []logstore.Op) {
 	isTopic := func(row importapi.Row) bool { return row.Kind == "topic" }
 	topics := map[string]bool{}
@@ -99,13 +99,13 @@ func removePredecessors(s *logstore.Store, vhost string, r importapi.Report) (op
 			topics[row.Name] = true
 		}
 	}
-	isShared := func(row importapi.Row) bool { return isTopic(row) && topics[row.Name] }
+	isOther := func(row importapi.Row) bool { return isTopic(row) && !topics[row.Name] }
 	for _, stamp := range Stamps(s, time.Time{}) {
 		if stamp.Vhost != vhost || stamp.Kind != r.Kind || stamp.key == reportKey(vhost, r) {
 			continue
 		}
 		old, _ := stamp.Report(false) // a report that cannot be read has no topics
-		if !slices.ContainsFunc(old.Rows, isTopic) || slices.ContainsFunc(old.Rows, isShared) {
+		if !slices.ContainsFunc(old.Rows, isOther) {
 			ops = append(ops, logstore.Remove(stamp.key))
 		}
 	}
@@ -195,6 +195,37 @@ func Agree(ctx context.Context, s *logstore.Store, vhost string, change importap
 func Forget(ctx context.Context, s *logstore.Store, vhost string, only ...logstore.Condition) error {
 	return remove(ctx, s, only, inVhost(agreedPrefix, vhost), inVhost(reportPrefix, vhost))
 }
+
+// ForgetStopped removes what the vhost's imports have stored, apart from those that work. Such an
+// import would go on with what it remembers, and store only its later changes. isLocked says that
+// one from RabbitMQ works. One from Kafka has no lock, and works until its report is late.
+func ForgetStopped(ctx context.Context, s *logstore.Store, vhost string, isLocked bool, now time.Time) error {
+	var stopped []string
+	var working error
+	if isLocked {
+		working = WorkingError("an import from RabbitMQ joins the vhost now; stop all its copies first")
+	} else if agreed := inVhost(agreedPrefix, vhost); s.Count(agreed) > 0 {
+		stopped = append(stopped, agreed)
+	}
+	for _, stamp := range Stamps(s, now) {
+		switch {
+		case stamp.Vhost != vhost, stamp.Kind == importapi.KindRabbitMQ && isLocked:
+		case stamp.Kind == importapi.KindKafka && !stamp.IsLate():
+			working = WorkingError("an import from Kafka has just reported; stop all its copies, and wait for a minute")
+		default:
+			stopped = append(stopped, stamp.key)
+		}
+	}
+	if len(stopped) == 0 {
+		return working
+	}
+	return remove(ctx, s, nil, stopped...)
+}
+
+// WorkingError says that ForgetStopped has found only imports that work.
+type WorkingError string
+
+func (e WorkingError) Error() string { return string(e) }
 
 // remove takes the id of the old broker away after its items, so that no other broker inherits any.
 func remove(ctx context.Context, s *logstore.Store, only []logstore.Condition, prefixes ...string) error {

@@ -177,8 +177,8 @@ var kinds = []Kind{
 	},
 	{
 		Name: "import-stopped", Acceptable: true, Manual: "from-rabbitmq.md#run-it-as-a-service",
-		Says: "No 'polylog import {detail}' has joined vhost {vhost} with the old broker for over a minute, so messages wait on the side where they were published.",
-		Step: "Start the command again, or read in its output which side is away. If the move is over, end it with -finish, or else with 'polylog import forget'.",
+		Says: "A 'polylog import {detail}' that joined vhost {vhost} with the old broker has been silent for over a minute, so messages wait on the side where they were published.",
+		Step: "Find it with 'polylog import status', and start it again or read in its output which side is away. If its move is over, run 'polylog import forget', or -finish for an intact RabbitMQ.",
 	},
 	{
 		Name: "lost", Acceptable: true, Manual: "undelivered.md#limits",

@@ -2,6 +2,7 @@ package polylog
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
@@ -44,18 +45,13 @@ func (c *call) saveReport() (any, error) {
 	return api.NoContent, moves.SaveReport(c.Ctx, c.Store, c.Vhost, r, c.Now())
 }
 
-// forgetMoves refuses while an import works. That import would go on with what it remembers, and
-// store only its later changes.
 func (c *call) forgetMoves() (any, error) {
-	if lock, err := c.Topics.Find(c.Vhost, importapi.LockQueue); err == nil && lock.Owner != "" {
-		return nil, api.BadRequest("an import from RabbitMQ joins the vhost now; stop all its copies first")
+	lock, err := c.Topics.Find(c.Vhost, importapi.LockQueue)
+	err = moves.ForgetStopped(c.Ctx, c.Store, c.Vhost, err == nil && lock.Owner != "", c.Now())
+	if errors.As(err, new(moves.WorkingError)) {
+		return nil, api.BadRequest("%v", err)
 	}
-	for _, s := range moves.Stamps(c.Store, c.Now()) { // an import from Kafka has no lock
-		if s.Vhost == c.Vhost && s.Kind == importapi.KindKafka && !s.IsLate() {
-			return nil, api.BadRequest("an import from Kafka has just reported; stop all its copies, and wait for %.0f s", importapi.ReportLate.Seconds())
-		}
-	}
-	return c.Done(moves.Forget(c.Ctx, c.Store, c.Vhost), "forgot the moves of the vhost", c.Vhost)
+	return c.Done(err, "forgot the stopped imports of the vhost", c.Vhost)
 }
 
 func (c *call) showAgreed() (any, error) {

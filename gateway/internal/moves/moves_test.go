@@ -1,0 +1,59 @@
+package moves
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+func TestAStoppedImportShowsBesideOthersUntilItIsForgotten(t *testing.T) {
+	t.Parallel()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20})
+	must(err)
+	defer s.Close()
+	ctx, now := t.Context(), time.Now()
+	report := func(job uint32, age time.Duration, topics ...string) {
+		r := importapi.Report{Kind: importapi.KindKafka, Job: job}
+		for _, name := range topics {
+			r.Rows = append(r.Rows, importapi.Row{Kind: "topic", Name: name})
+		}
+		must(SaveReport(ctx, s, "/", r, now.Add(-age)))
+	}
+	wantJobs := func(want ...uint32) {
+		t.Helper()
+		var jobs []uint32
+		for _, stamp := range Stamps(s, now) {
+			r, err := stamp.Report(false)
+			must(err)
+			jobs = append(jobs, r.Job)
+		}
+		if !slices.Equal(jobs, want) {
+			t.Fatalf("the jobs %v have reports, not %v", jobs, want)
+		}
+	}
+	must(Agree(ctx, s, "/", importapi.Agreed{Source: "old"}))
+	report(1, time.Hour, "a")
+	report(2, time.Hour, "a", "b")
+	report(3, 0, "b", "c")
+	wantJobs(2, 3)
+	must(ForgetStopped(ctx, s, "/", true, now))
+	if wantJobs(3); Agreed(s, "/").Source == "" {
+		t.Error("a working import from RabbitMQ is forgotten")
+	}
+	must(ForgetStopped(ctx, s, "/", false, now))
+	if err := ForgetStopped(ctx, s, "/", false, now); !errors.As(err, new(WorkingError)) || Agreed(s, "/").Source != "" {
+		t.Errorf("with only a working import left, the error is %v, and the node has %v", err, Agreed(s, "/"))
+	}
+	wantJobs(3)
+}
