@@ -187,10 +187,11 @@ func (m *move) newGroup(name string) *group {
 }
 
 // read joins the group on one side, reads and commits n records, and leaves.
-func (g *group) read(s *kafkaSide, n int) {
+func (g *group) read(s *kafkaSide, n int) { g.t.Helper(); g.readAndStay(s, n).Close() }
+
+func (g *group) readAndStay(s *kafkaSide, n int) (member *kgo.Client) {
 	g.t.Helper()
 	c := s.client(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topic), kgo.DisableAutoCommit())
-	defer c.Close()
 	rs := s.poll(c, n)
 	must(g.t, c.CommitRecords(g.t.Context(), rs...))
 	for _, r := range rs {
@@ -199,13 +200,16 @@ func (g *group) read(s *kafkaSide, n int) {
 		}
 		g.seen[string(r.Value)] = true
 	}
+	return c
 }
 
 // readAndStop is read, and then waits for the line that lets the group move.
 func (g *group) readAndStop(s *kafkaSide, n int, follower *command) {
 	g.t.Helper()
-	g.read(s, n)
-	follower.awaitMore(g.readyLine(), follower.count(g.readyLine()))
+	member := g.readAndStay(s, n)
+	before := follower.count(g.readyLine()) // the next line can come as soon as the member has left
+	member.Close()
+	follower.awaitMore(g.readyLine(), before)
 }
 
 func (g *group) readyLine() string {

@@ -113,7 +113,7 @@ func producersAndGroupsMoveAndReturn(m *move) {
 	m.finish()
 	m.here.write(10)
 	m.wantSame()
-	follower.signal(os.Interrupt).ends(0, "returns 2 330 330", "0 offsets wait")
+	follower.signal(os.Interrupt).ends(0, "returns 2 330 330", "; 0 offsets wait")
 }
 
 func groupsAreTranslatedAcrossHoles(m *move) {
