@@ -40,7 +40,7 @@ broker. The status is 1 if such an import has been silent for over a minute.
 var importForget = apiCall{
 	name: "import forget", summary: "forget a move whose old broker is lost or was reset",
 	about: `Removes what the stopped imports of a vhost have stored, and with it the problem import-stopped.
-It deletes no queue and no message, and spares an import that runs. If the old broker is intact, use -finish.
+It deletes no queue and no message, and spares an import that works. If the old broker is intact, use -finish.
 
 ` + needsAdministrator,
 	define: func(fs *flag.FlagSet) apiAction {

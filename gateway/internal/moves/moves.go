@@ -197,29 +197,36 @@ func Forget(ctx context.Context, s *logstore.Store, vhost string, only ...logsto
 }
 
 // ForgetStopped removes what the vhost's imports have stored, apart from those that work. Such an
-// import would go on with what it remembers, and store only its later changes. isLocked says that
-// one from RabbitMQ works. One from Kafka has no lock, and works until its report is late.
+// import would go on with what it remembers, and store only its later changes. One from Kafka works
+// until its report is late. One from RabbitMQ works while isLocked. Beside other imports it too
+// gets that time, because it may be reconnecting while the caller means another.
 func ForgetStopped(ctx context.Context, s *logstore.Store, vhost string, isLocked bool, now time.Time) error {
-	var stopped []string
+	stamps := slices.DeleteFunc(Stamps(s, now), func(stamp Stamp) bool { return stamp.Vhost != vhost })
+	var stopped []logstore.Op
 	var working error
-	if isLocked {
-		working = WorkingError("an import from RabbitMQ joins the vhost now; stop all its copies first")
-	} else if agreed := inVhost(agreedPrefix, vhost); s.Count(agreed) > 0 {
-		stopped = append(stopped, agreed)
-	}
-	for _, stamp := range Stamps(s, now) {
+	isJoined := isLocked
+	for _, stamp := range stamps {
 		switch {
-		case stamp.Vhost != vhost, stamp.Kind == importapi.KindRabbitMQ && isLocked:
+		case stamp.Kind == importapi.KindRabbitMQ && (isLocked || len(stamps) > 1 && !stamp.IsLate()):
+			isJoined = true
 		case stamp.Kind == importapi.KindKafka && !stamp.IsLate():
 			working = WorkingError("an import from Kafka has just reported; stop all its copies, and wait for a minute")
 		default:
-			stopped = append(stopped, stamp.key)
+			stopped = append(stopped, logstore.Remove(stamp.key))
+		}
+	}
+	if isJoined {
+		working = WorkingError("an import from RabbitMQ joins the vhost now; stop all its copies first")
+	} else if agreed := inVhost(agreedPrefix, vhost); s.Count(agreed) > 0 {
+		if err := remove(ctx, s, nil, agreed); err != nil || len(stopped) == 0 {
+			return err
 		}
 	}
 	if len(stopped) == 0 {
 		return working
 	}
-	return remove(ctx, s, nil, stopped...)
+	_, err := s.Commit(ctx, logstore.Txn{Do: stopped})
+	return err
 }
 
 // WorkingError says that ForgetStopped has found only imports that work.

@@ -47,10 +47,13 @@ func TestAStoppedImportShowsBesideOthersUntilItIsForgotten(t *testing.T) {
 	report(2, time.Hour, "a", "b")
 	report(3, 0, "b", "c")
 	wantJobs(2, 3)
-	must(ForgetStopped(ctx, s, "/", true, now))
-	if wantJobs(3); Agreed(s, "/").Source == "" {
-		t.Error("a working import from RabbitMQ is forgotten")
+	must(SaveReport(ctx, s, "/", importapi.Report{Kind: importapi.KindRabbitMQ}, now))
+	must(ForgetStopped(ctx, s, "/", false, now))
+	if wantJobs(3, 0); Agreed(s, "/").Source == "" {
+		t.Error("an import from RabbitMQ is forgotten while it reconnects")
 	}
+	now = now.Add(time.Hour)
+	report(3, 0, "b", "c")
 	must(ForgetStopped(ctx, s, "/", false, now))
 	if err := ForgetStopped(ctx, s, "/", false, now); !errors.As(err, new(WorkingError)) || Agreed(s, "/").Source != "" {
 		t.Errorf("with only a working import left, the error is %v, and the node has %v", err, Agreed(s, "/"))

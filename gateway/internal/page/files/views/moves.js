@@ -54,7 +54,7 @@ function move(m) {
   const more = Math.max(rows.length - rowsShown, 0) + (m.more_rows ?? 0)
   const slow = (m.look_ms ?? 0) > 1000 && ` · idle queues are looked at every ${duration(m.look_ms ?? 0)}`
   return [
-    m.late && notice('bad', `${title(m)} are apart`, 'No import runs, so these figures are old and messages wait.'),
+    m.late && notice('bad', `${title(m)} are apart`, 'This import is silent: figures are old, and messages wait.'),
     m.rows
       .filter(r => r.trouble)
       .slice(0, 10)
