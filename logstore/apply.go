@@ -129,6 +129,9 @@ func (st *state) apply(t *Txn, out *outcome) {
 			sh := st.shards.own(o.shard)
 			out.bases = append(out.bases, sh.next)
 			sh.digest = chainDigest(sh.digest, sh.next, o.batch)
+			if o.batch.IsStub() {
+				st.markStub(o.shard, sh.next, o.batch)
+			}
 			sh.next += int64(o.batch.LastOffsetDelta()) + 1
 		case opDelete:
 			st.delete(o.shard, o.ranges, out)

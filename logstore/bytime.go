@@ -50,7 +50,7 @@ const searchesAtOnce = 16
 func (s *Store) SearchEach(shards []Shard, search func(i int) error) error {
 	var remote []int
 	for i, sh := range shards {
-		if first, _, _ := s.Bounds(sh); first < s.Floor(sh) {
+		if first, _, _ := s.Bounds(sh); first < s.LocalFrom(sh) {
 			remote = append(remote, i)
 		} else if err := search(i); err != nil {
 			return err

@@ -301,6 +301,12 @@ func (s *segmentScan) checkBatches(e *segment.Entry) {
 			}
 			continue // the records were read for the first shard
 		}
+		if o.batch.IsStub() {
+			if !s.g.header.Stubs && s.g.headErr == nil {
+				r.problem(s.g.name, int64(e.Pos), "shard %d has a stub in a file of format version %d", o.shard, s.g.header.Version())
+			}
+			continue
+		}
 		err := o.batch.Validate(record.Limits{})
 		switch {
 		case errors.Is(err, record.ErrTooLarge):

@@ -25,9 +25,11 @@ const (
 	maxCheckpointBlock   = 1 << 30
 
 	// The versions have the same layout. The second is that of a state with a manifest: a program that
-	// knows only the first would take remote records for lost.
+	// knows only the first would take remote records for lost. The third is that of a state with the
+	// marks of packs, which an older program would never merge or delete.
 	checkpointVersion       = 1
 	checkpointVersionRemote = 2
+	checkpointVersionPacks  = 3
 
 	itemShard = 1
 	itemKey   = 2
@@ -40,7 +42,9 @@ func checkpointHeader(st *state) []byte {
 	h := make([]byte, checkpointHeaderSize)
 	copy(h, checkpointMagic)
 	version := uint32(checkpointVersion)
-	if st.hasManifest() {
+	if st.hasKeys(packMarkPrefix) {
+		version = checkpointVersionPacks
+	} else if st.hasKeys(objectPrefix) {
 		version = checkpointVersionRemote
 	}
 	binary.LittleEndian.PutUint32(h[8:], version)
@@ -163,8 +167,8 @@ func readCheckpointHeader(r io.ReaderAt, size int64) ([]byte, error) {
 	if got, want := segment.Checksum(h[:60]), binary.LittleEndian.Uint32(h[60:]); got != want {
 		return nil, badCheckpoint("header CRC is %08x, stored %08x", got, want)
 	}
-	if v := binary.LittleEndian.Uint32(h[8:]); v != checkpointVersion && v != checkpointVersionRemote {
-		return nil, fmt.Errorf("%w: checkpoint has version %d, this program knows %d; use a newer polylog", segment.ErrVersion, v, checkpointVersionRemote)
+	if v := binary.LittleEndian.Uint32(h[8:]); v < checkpointVersion || v > checkpointVersionPacks {
+		return nil, fmt.Errorf("%w: checkpoint has version %d, this program knows %d; use a newer polylog", segment.ErrVersion, v, checkpointVersionPacks)
 	}
 	return h, nil
 }

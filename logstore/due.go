@@ -16,7 +16,7 @@ func (s *Store) DueBytes(ctx context.Context, sh Shard, before, least int64) (in
 		if b.remote || b.End() > before {
 			return false
 		}
-		bytes, end, batches = bytes+int64(b.Size), b.End(), batches+1
+		bytes, end, batches = bytes+b.bytes(), b.End(), batches+1
 		sampled = batches >= sizeSample && bytes >= least
 		return !sampled
 	})

@@ -97,9 +97,13 @@ func encodeShared(dst []byte, sh Shard, base int64) []byte {
 
 // locOf says where a batch lies: at pos in the file, its records from offset base on.
 func locOf(sh Shard, base int64, b record.Batch, pos uint32) segment.Loc {
-	return segment.Loc{
+	l := segment.Loc{
 		Shard: uint64(sh), Base: base, MaxTime: b.MaxTimestamp(), Pos: pos, Size: uint32(b.Len()), Span: uint32(b.LastOffsetDelta()) + 1,
 	}
+	if b.IsStub() {
+		l.Packed = b.Ref().Size
+	}
+	return l
 }
 
 func appendString(dst []byte, s string) []byte {
@@ -160,7 +164,7 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 				return ops, fmt.Errorf("a batch of shard %d claims %d bytes, %d are left of the entry", o.shard, size, len(body))
 			}
 			shared := len(d.b) > 0 && opKind(d.b[0]) == opShare
-			b, rest, err := record.Parse(body[:size])
+			b, rest, err := record.ParseLogged(body[:size])
 			switch {
 			case err != nil:
 				return ops, fmt.Errorf("batch at offset %d of shard %d: %w", o.base, o.shard, err)
@@ -230,7 +234,7 @@ func (o *appliedOp) readStaged(d *decoder, e *segment.Entry, limit int) error {
 	if err := segment.ReadFull(e.File, raw, int64(pos)); err != nil {
 		return stagedReadError{err}
 	}
-	b, rest, err := record.Parse(raw)
+	b, rest, err := record.ParseLogged(raw)
 	if err == nil && (len(rest) != 0 || b.CRC() != crc || b.LeaderEpoch() != sharedEpoch || o.base >= math.MaxInt64-int64(b.LastOffsetDelta())) {
 		err = fmt.Errorf("it is not the batch of %d bytes with CRC %08x that the entry names", size, crc)
 	}

@@ -25,9 +25,9 @@ type Extent struct {
 }
 
 // Locate returns at most limit bytes of the batches from an offset on, as far as they lie in one
-// file. It returns nil where the caller must use Store.Read instead: if the batches are few, small
-// or partly deleted, on any error, and while the log has damage. Read reports damage before the
-// caller has promised the bytes to anybody.
+// file. It returns nil where the caller must use Store.Read instead: if the batches are few, small,
+// partly deleted or in packs, on any error, and while the log has damage. Read reports damage
+// before the caller has promised the bytes to anybody.
 func (s *Store) Locate(sh Shard, from int64, limit int, buf *Buffer) *Extent {
 	if limit < extentMin || s.damaged.count.Load() > 0 {
 		return nil
@@ -41,7 +41,7 @@ func (s *Store) Locate(sh Shard, from int64, limit int, buf *Buffer) *Extent {
 		return nil
 	}
 	for i := range buf.items {
-		if !buf.items[i].whole {
+		if !buf.items[i].whole || isStub(buf.items[i].Loc) {
 			return nil
 		}
 		piece = max(piece, int(buf.items[i].Size))

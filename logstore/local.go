@@ -86,6 +86,8 @@ type orderer struct {
 	sharing bool
 	// staging says that Stage was called, so that new segments get format version 3.
 	staging bool
+	// stubbing says that a stub has come, so that new segments get format version 4.
+	stubbing bool
 	// skipped says that a transaction of an outside order was not written, because the store closes.
 	// No later one may be written: the next start follows on from the last entry.
 	skipped bool
@@ -337,6 +339,12 @@ func (o *orderer) fits(r *request, squeeze bool) stop {
 			return stopRoll // the header is written, with version 1
 		}
 	}
+	if !seg.stubs && r.txn.hasStubs() {
+		o.stubbing = true
+		if seg.firstSeq != 0 {
+			return stopRoll // the header is written, with an earlier version
+		}
+	}
 	if o.staging && !seg.staged && seg.firstSeq != 0 && o.full == nil {
 		return stopRoll // the header is written, with an earlier version
 	}
@@ -370,7 +378,7 @@ func (o *orderer) enter(r *request) {
 	if len(g.buf) == 0 {
 		g.seg, g.pos = seg, seg.pos
 		if seg.firstSeq == 0 {
-			g.pos, seg.shares, seg.staged = 0, o.sharing || o.staging, o.staging
+			g.pos, seg.shares, seg.staged, seg.stubs = 0, o.sharing || o.staging || o.stubbing, o.staging, o.stubbing
 			g.buf = seg.header().AppendTo(g.buf)
 		}
 	}

@@ -23,12 +23,20 @@ type located struct {
 	from, to int
 }
 
+func (l *located) bytes() int64 { return int64(readSize(&l.Loc)) }
+
 // locatedSize is about the memory of one located.
 const locatedSize = 64
 
+func isStub(l segment.Loc) bool { return l.Packed > 0 }
+
+// readSize returns the bytes of a batch as readers get it. Limits and retention count those, and
+// not the bytes of a stub.
+func readSize(l *segment.Loc) int { return int(max(l.Size, l.Packed)) }
+
 func locatedBytes(items []located) (n int) {
 	for i := range items {
-		n += int(items[i].Size)
+		n += readSize(&items[i].Loc)
 	}
 	return n
 }
@@ -162,10 +170,10 @@ func (s *Store) fromMemory(p *shard, m *openSegment, c segment.Chain, next int64
 	size := 0
 	for i := m.index.Find(c, st.end); i != 0 && len(buf.items) < stepBatches; i = m.index.Next(i) {
 		l := m.index.Loc(i)
-		if l.Base >= next || size > 0 && size+int(l.Size) > max {
+		if l.Base >= next || size > 0 && size+readSize(&l) > max {
 			break
 		}
-		size += int(l.Size)
+		size += readSize(&l)
 		buf.items = append(buf.items, located{Loc: l})
 		st.end = l.End()
 	}
@@ -204,10 +212,10 @@ func (s *Store) fromSealed(sealed []*sealedSegment, sh Shard, from int64, max in
 		if size == 0 && l.Base > from {
 			return step{}, s.missing(sh, from)
 		}
-		if size > 0 && (size+int(l.Size) > max || buf.excludes(l.Base)) {
+		if size > 0 && (size+readSize(&l) > max || buf.excludes(l.Base)) {
 			break
 		}
-		size += int(l.Size)
+		size += readSize(&l)
 		buf.items = append(buf.items, located{Loc: l})
 		st.end = l.End()
 	}

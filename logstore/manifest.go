@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore/object"
+	"github.com/polylog-broker/polylog/logstore/record"
 )
 
 // ManifestPrefix begins the keys that say which records are in the bucket. Only the store writes
@@ -20,6 +21,7 @@ const (
 )
 
 // RemoteObject is an entry of the manifest: an object of the bucket, with offsets of one shard.
+// Store.EachPacked describes a batch of a pack in the same way.
 type RemoteObject struct {
 	Shard Shard
 	Range
@@ -32,7 +34,8 @@ type RemoteObject struct {
 	Dead bool
 
 	info   object.Info
-	values int64 // see valueBytes
+	values int64       // see valueBytes
+	ref    *record.Ref // nil unless it is a batch of a pack
 }
 
 func remoteObject(name string, info object.Info, values int64) RemoteObject {
@@ -85,6 +88,8 @@ func (st *state) put(key string, value []byte) {
 	st.kv.put(key, value)
 	if strings.HasPrefix(key, objectPrefix) {
 		st.uploads++
+	} else if strings.HasPrefix(key, packMarkPrefix) {
+		st.marked = true
 	}
 }
 
@@ -124,21 +129,21 @@ func (st *state) allObjects(f func(RemoteObject)) {
 	})
 }
 
-// hasManifest reports whether the manifest has an entry.
-func (st *state) hasManifest() (has bool) {
-	st.kv.scan(objectPrefix, func(string, []byte) bool {
+// hasKeys reports whether a key begins with the prefix.
+func (st *state) hasKeys(prefix string) (has bool) {
+	st.kv.scan(prefix, func(string, []byte) bool {
 		has = true
 		return false
 	})
 	return has
 }
 
-// hasEmptiedManifest reports whether the manifest had entries since the store was opened, and has
-// none.
+// hasEmptiedManifest reports whether the manifest had objects or marks since the store was opened,
+// and has none of that kind now.
 func (s *Store) hasEmptiedManifest() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.st.uploads > 0 && !s.st.hasManifest()
+	return s.st.uploads > 0 && !s.st.hasKeys(objectPrefix) || s.st.marked && !s.st.hasKeys(packMarkPrefix)
 }
 
 // liveIn counts the live offsets of a range. A dropped shard has none.
@@ -154,9 +159,12 @@ func (st *state) liveIn(id Shard, r Range) int64 {
 	return to - from - sh.deleted.count(from, to)
 }
 
-// remoteRecords counts the live offsets that are in objects.
+// remoteRecords counts the live offsets that are in objects, or among stubs.
 func (st *state) remoteRecords() (n int64) {
 	st.allObjects(func(o RemoteObject) { n += st.liveIn(o.Shard, o.Range) })
+	for _, m := range st.packMarks(packMarkPrefix) {
+		n += st.unmergedIn(m)
+	}
 	return n
 }
 
@@ -174,14 +182,19 @@ func (st *state) outsideObjects(sh Shard, r Range, f func(Range)) {
 	}
 }
 
-// Floor returns the offset below which the shard's live records are in the bucket, or 0.
+// Floor returns the offset below which the shard's live records are in objects, or 0. Records above
+// it may be in packs; see LocalFrom.
 func (s *Store) Floor(sh Shard) int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.st.uploads == 0 {
+	return s.st.floor(sh)
+}
+
+func (st *state) floor(sh Shard) int64 {
+	if st.uploads == 0 {
 		return 0
 	}
-	value, _ := s.st.kv.get(floorKey(sh))
+	value, _ := st.kv.get(floorKey(sh))
 	return parseFloor(value)
 }
 

@@ -114,3 +114,14 @@ func (s *Store) cleanedOr(err error, sh Shard, offset int64, buf *Buffer) error 
 	}
 	return err
 }
+
+// cleanedIfLost returns ErrCleaned if a read of the past cannot get a deleted batch from its pack,
+// and else err.
+func (s *Store) cleanedIfLost(err error, stub *located, buf *Buffer) error {
+	if _, failed := errors.AsType[*BucketError](err); failed && buf.past != nil {
+		if live, _ := s.LiveBetween(Shard(stub.Shard), stub.Base, stub.End()); live == 0 {
+			return ErrCleaned
+		}
+	}
+	return err
+}

@@ -103,10 +103,10 @@ func (s *Store) dueRange(ctx context.Context, sh Shard, floor int64, how Offload
 		}
 		if bytes == 0 {
 			due.From = max(b.Base, floor)
-		} else if full = bytes+int64(b.Size) > most || b.End()-due.From > math.MaxInt32; full {
+		} else if full = bytes+b.bytes() > most || b.End()-due.From > math.MaxInt32; full {
 			return false
 		}
-		due.To, bytes = b.End(), bytes+int64(b.Size)
+		due.To, bytes = b.End(), bytes+b.bytes()
 		return true
 	})
 	if err != nil || bytes < least && !full {
@@ -185,7 +185,13 @@ func (s *Store) VerifyObject(ctx context.Context, o RemoteObject) error {
 	}
 	reading := bucket.UntilStalled(ctx, transferStall)
 	defer reading.End()
-	if err := object.Verify(reading, s.opts.Bucket, o.Name, o.info); err != nil {
+	var err error
+	if o.ref != nil {
+		_, err = s.downloadBlock(reading, *o.ref)
+	} else {
+		err = object.Verify(reading, s.opts.Bucket, o.Name, o.info)
+	}
+	if err != nil {
 		return &BucketError{o.Name, err}
 	}
 	return nil

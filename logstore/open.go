@@ -31,7 +31,7 @@ func Open(opts Options) (*Store, error) {
 	}
 	s.checkpoints.kick = make(chan struct{}, 1)
 	s.cleaner.init(s)
-	s.spares.s = s
+	s.spares.s, s.packer.s = s, s
 	s.pins.init(s)
 	if err := s.fs.MkdirAll(s.dir); err != nil {
 		return nil, fmt.Errorf("making the directory of the log: %w", err)

@@ -11,9 +11,10 @@ import (
 // The first byte of an encoded proposal is the lowest version that can express it. An unknown one
 // is refused, so that a node never half-understands another.
 const (
-	plainProposal = 1
-	// ProposalVersion is the highest version that this program reads. Version 2 adds shared batches.
-	ProposalVersion = 2
+	plainProposal   = 1
+	sharingProposal = 2
+	// ProposalVersion is the highest version that this program reads. Version 3 adds stubs.
+	ProposalVersion = 3
 )
 
 // VersionOf returns the version of an encoded proposal, or 0 if the proposal is empty.
@@ -35,8 +36,10 @@ var errBadProposal = errors.New("bad proposal")
 // with the absent fields of a kind left out.
 func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 	version := byte(plainProposal)
-	if t.shares() {
+	if t.hasStubs() {
 		version = ProposalVersion
+	} else if t.shares() {
+		version = sharingProposal
 	}
 	dst = append(dst, version)
 	dst = binary.LittleEndian.AppendUint64(dst, id.Writer)
@@ -100,11 +103,15 @@ func decodeStaged(b []byte, at Place) (id ProposalID, t Txn, err error) {
 	t.staged = at.Segment
 	version := d.byte()
 	switch version {
-	case plainProposal, ProposalVersion:
+	case plainProposal, sharingProposal, ProposalVersion:
 	case 0: // no version, or no byte at all: no node will ever read it
 		return id, t, &InvalidError{"the proposal is empty or has no version"}
 	default:
 		return id, t, fmt.Errorf("proposal has version %d, this program knows %d; update this node", version, ProposalVersion)
+	}
+	parse := record.Parse // an older node refuses a stub in these versions, so every node must
+	if version == ProposalVersion {
+		parse = record.ParseLogged
 	}
 	id = ProposalID{Writer: d.uint64(), Number: d.uint64()}
 	n := d.uvarint()
@@ -140,7 +147,7 @@ func decodeStaged(b []byte, at Place) (id ProposalID, t Txn, err error) {
 				o.offset = int64(at.Pos) + int64(len(b)-len(d.b)-len(p))
 			}
 			var rest []byte
-			if o.batch, rest, err = record.Parse(p); err != nil {
+			if o.batch, rest, err = parse(p); err != nil {
 				return id, t, fmt.Errorf("%w: batch for shard %d: %w", errBadProposal, o.shard, err)
 			}
 			if len(rest) != 0 {

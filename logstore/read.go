@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -40,6 +41,12 @@ type Buffer struct {
 	KeepDeleted bool
 	// Before, if above 0, makes Read leave out the batches that begin at this offset or later.
 	Before int64
+	// HeadersOnly says that the caller needs no records, so that Read makes no request for the
+	// offsets from Store.Floor on. A batch may then lack its records, and count deleted ones.
+	HeadersOnly bool
+
+	stubsOnly  bool // Read leaves out all other batches
+	stubsAhead int  // the depth of the read-ahead that the last read has earned, or 0
 
 	bytes   []byte
 	batches []record.Batch
@@ -80,7 +87,7 @@ func (b *Buffer) reset(max int) {
 	}
 	clear(b.batches) // they may point into memory that is dropped
 	b.bytes, b.batches, b.deleted = b.bytes[:0], b.batches[:0], b.deleted[:0]
-	b.ahead.announced = 0
+	b.ahead.announced, b.stubsAhead = 0, 0
 	if cap(b.bytes) > 4*max && cap(b.bytes) > keptBytes {
 		b.bytes = nil // one large batch does not make every reader keep its size
 	}
@@ -126,7 +133,16 @@ func (s *Store) Read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) 
 	return c, err
 }
 
-func (s *Store) read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
+// read is one attempt of Read, which waits neither for healing nor for the bucket.
+func (s *Store) read(sh Shard, from int64, bytes int, buf *Buffer) (Chunk, error) {
+	c, err := s.readSteps(sh, from, bytes, buf)
+	if buf.stubsAhead > 0 {
+		s.readStubsAhead(sh, c.Next, max(bytes, len(buf.bytes)), buf.stubsAhead)
+	}
+	return c, err
+}
+
+func (s *Store) readSteps(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	buf.reset(max)
 	c := Chunk{Next: from}
 	got, strict := 0, true
@@ -185,6 +201,11 @@ func (s *Store) filesVersion() uint64 {
 // load reads the located batches that fit into max, verifies them and takes the deleted records
 // out. It sets st.end to where it stopped.
 func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
+	if buf.stubsOnly {
+		if buf.items = slices.DeleteFunc(buf.items, func(l located) bool { return !isStub(l.Loc) }); len(buf.items) == 0 {
+			return nil
+		}
+	}
 	if st.object != nil {
 		return s.loadRemote(st, buf, got, max)
 	}
@@ -211,7 +232,7 @@ func (s *Store) loadFrom(f *cachedFile, st *step, items []located, buf *Buffer, 
 			st.end = items[0].Base
 			return nil
 		}
-		waited, err := s.loadRun(f, st.sealed, items[:n], size, buf)
+		waited, err := s.loadRun(f, st.sealed, items[:n], buf)
 		if err != nil {
 			return err
 		}
@@ -229,7 +250,7 @@ func (s *Store) loadFrom(f *cachedFile, st *step, items []located, buf *Buffer, 
 func nextRun(items []located, got, max int) (n, size int) {
 	for gaps := int64(0); n < len(items); n++ {
 		it := &items[n]
-		if got+size > 0 && got+size+int(it.Size) > max {
+		if got+size > 0 && got+size+readSize(&it.Loc) > max {
 			break
 		}
 		if n > 0 {
@@ -239,16 +260,19 @@ func nextRun(items []located, got, max int) (n, size int) {
 				break
 			}
 		}
-		size += int(it.Size)
+		size += readSize(&it.Loc)
 	}
 	return n, size
 }
 
-// loadRun reads neighbouring batches of size bytes with one call, and reports whether that call has
-// waited for the disk. Behind the end of a file that still grows there is nothing to fetch ahead
-// but space that was put aside.
-func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, buf *Buffer) (waited bool, err error) {
-	name := f.name
+// loadRun reads neighbouring batches with one call, and reports whether that call has waited for
+// the disk. Behind the end of a file that still grows there is nothing to fetch ahead but
+// space that was put aside.
+func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, buf *Buffer) (waited bool, err error) {
+	name, size := f.name, 0
+	for i := range items {
+		size += int(items[i].Size)
+	}
 	start := items[0].Pos
 	last := &items[len(items)-1]
 	span := int(last.Pos + last.Size - start)
@@ -282,6 +306,11 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, b
 		if err != nil {
 			return false, s.corruptRead(name, int64(it.Pos), err)
 		}
+		if b.IsStub() && !buf.HeadersOnly {
+			if b, err = s.resolve(b, buf); err != nil {
+				return false, s.cleanedIfLost(err, it, buf)
+			}
+		}
 		if it.whole {
 			buf.batches = append(buf.batches, b)
 		} else if err := buf.addLive(b, it); errors.Is(err, budget.ErrShort) {
@@ -297,7 +326,7 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, b
 func (b *Buffer) addLive(batch record.Batch, it *located) (err error) {
 	if !it.whole && b.KeepDeleted {
 		b.noteDeleted(it)
-	} else if !it.whole {
+	} else if !it.whole && !batch.IsStub() {
 		runs, at := b.runs[it.from:it.to], 0
 		batch, _, err = batch.Filter(func(o int64) bool {
 			for at < len(runs) && runs[at].To <= o {
@@ -337,7 +366,7 @@ func (b *Buffer) excludes(base int64) bool { return b.Before > 0 && base >= b.Be
 // parseStored checks a batch that was read from the log against its index entry. A shared batch
 // gets the base offset of the entry's shard, in raw.
 func parseStored(raw []byte, l *segment.Loc) (record.Batch, error) {
-	b, rest, err := record.ParseTrusted(raw)
+	b, rest, err := record.ParseLogged(raw)
 	if err != nil {
 		return b, err
 	}
@@ -347,7 +376,7 @@ func parseStored(raw []byte, l *segment.Loc) (record.Batch, error) {
 	if len(rest) > 0 || b.BaseOffset() != l.Base {
 		return b, fmt.Errorf("the index says offset %d and %d bytes, the batch says offset %d and %d bytes", l.Base, len(raw), b.BaseOffset(), b.Len())
 	}
-	return b, b.VerifyCRC()
+	return b, nil
 }
 
 func (s *Store) corruptRead(name string, pos int64, err error) error {

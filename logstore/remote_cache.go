@@ -52,7 +52,7 @@ func (s *Store) RemoteStats() RemoteStats {
 	return s.remote.stats
 }
 
-// pieceID names a block of an object, or with -1 its index.
+// pieceID names a block of an object, or with -1 its index. A block of a pack has its position.
 type pieceID struct {
 	object string
 	block  int
@@ -87,6 +87,9 @@ func (p *piece) isLeft(now time.Time) bool {
 	return p.begun && !p.wanted && now.Sub(p.used) > keepWanted
 }
 
+// isFree reports whether the piece is downloaded, and reserved for no reader.
+func (p *piece) isFree() bool { return p.done && !p.wanted && p.err == nil }
+
 // remoteCache downloads and keeps the pieces of objects. None of its methods waits for the bucket.
 type remoteCache struct {
 	s        *Store
@@ -98,6 +101,8 @@ type remoteCache struct {
 
 	mu      sync.Mutex
 	pieces  map[pieceID]*piece
+	unspent map[*piece]struct{} // the blocks that makeRoom must count; most are spent
+	written writtenBlocks
 	order   list.List // the least recently used first
 	memory  *budget.Account
 	room    chan struct{} // is closed when there may be room again; nil if nobody waits
@@ -115,7 +120,7 @@ func (c *remoteCache) start(s *Store) {
 		c.capacity = min(c.capacity, s.opts.Memory.Figures().Limit/cacheShare)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.line.window, c.pieces = windowFirst, map[pieceID]*piece{}
+	c.line.window, c.pieces, c.unspent = windowFirst, map[pieceID]*piece{}, map[*piece]struct{}{}
 	c.memory = s.opts.Memory.Account(budget.ReadAhead, nil)
 	s.tasks.Go(c.run)
 }
@@ -142,8 +147,21 @@ func (c *remoteCache) close() {
 	c.running.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.dropWritten(func(*piece) bool { return true })
 	c.evict(0, func(*piece) bool { return true })
 	c.offerRoom()
+}
+
+// spawn runs a transfer on a goroutine for which the store's Close waits. It reports false if the
+// store is closed.
+func (c *remoteCache) spawn(transfer func(context.Context)) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ctx.Err() != nil {
+		return false
+	}
+	c.running.Go(func() { transfer(c.ctx) })
+	return true
 }
 
 // expire ends the reservations of readers that have not come back, and frees idle memory.
@@ -159,6 +177,7 @@ func (c *remoteCache) expire() {
 			c.remove(p)
 		}
 	}
+	c.dropWritten(func(p *piece) bool { return now.Sub(p.used) > keepWritten })
 	c.offerRoom()
 }
 
@@ -213,6 +232,9 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 		p = &piece{id: id, depth: depth, ready: make(chan struct{})}
 		p.urgent.Store(depth == demanded)
 		p.place, c.pieces[id] = c.order.PushBack(p), p
+		if id.block >= 0 {
+			c.unspent[p] = struct{}{}
+		}
 		c.resize(p, size)
 		c.running.Go(func() { c.download(p, size, fetch) })
 	}
@@ -231,24 +253,25 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 	return p, nil
 }
 
-// noteRead ends the reservation of a block.
-func (c *remoteCache) noteRead(p *piece, finished bool) {
+// noteRead ends the reservation of a block, and reports whether this was its first read.
+func (c *remoteCache) noteRead(p *piece, finished bool) (first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	first = !p.begun
 	p.wanted, p.begun, p.spent = false, true, finished
+	if finished {
+		delete(c.unspent, p)
+	} else if c.pieces[p.id] == p {
+		c.unspent[p] = struct{}{}
+	}
 	c.offerRoom()
+	return first
 }
 
 // makeRoom evicts for a new piece, and reports whether it may come in. Read-ahead displaces only
 // blocks that are spent or left, and leaves half of the cache to the readers that wait.
 func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
-	var unread int64
-	for _, p := range c.pieces {
-		if !p.spent && !p.isLeft(now) && p.id.block >= 0 {
-			unread += p.size
-		}
-	}
-	if depth != demanded && (unread+size > c.capacity/2 || c.s.opts.Memory.IsTight(budget.ReadAhead)) {
+	if depth != demanded && (c.unread(now)+size > (c.capacity-c.written.bytes)/2 || c.s.opts.Memory.IsTight(budget.ReadAhead)) {
 		return false
 	}
 	goal := c.capacity - size
@@ -257,10 +280,9 @@ func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
 	if depth != demanded {
 		return c.stats.CacheBytes <= goal
 	}
-	free := func(p *piece) bool { return p.done && !p.wanted && p.err == nil }
-	c.evict(goal, func(p *piece) bool { return free(p) && p.id.block >= 0 })
+	c.evict(goal, func(p *piece) bool { return p.isFree() && p.id.block >= 0 })
 	if size < c.capacity/2 { // dropping the indexes would hardly help a larger block
-		c.evict(goal, free)
+		c.evict(goal, (*piece).isFree)
 	}
 	if c.stats.CacheBytes <= goal {
 		return true
@@ -272,6 +294,16 @@ func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
 		}
 	}
 	return true
+}
+
+// unread returns the bytes of the blocks that readers are yet to finish.
+func (c *remoteCache) unread(now time.Time) (bytes int64) {
+	for p := range c.unspent {
+		if !p.isLeft(now) {
+			bytes += p.size
+		}
+	}
+	return bytes
 }
 
 // evict removes the least recently used pieces that may go, until the cache has at most goal bytes.
@@ -287,13 +319,18 @@ func (c *remoteCache) evict(goal int64, may func(*piece) bool) {
 
 func (c *remoteCache) remove(p *piece) {
 	delete(c.pieces, p.id)
+	delete(c.unspent, p)
 	c.order.Remove(p.place)
 	c.resize(p, 0)
 }
 
 func (c *remoteCache) resize(p *piece, size int64) {
-	c.stats.CacheBytes += size - p.size
+	c.count(size - p.size)
 	p.size = size
+}
+
+func (c *remoteCache) count(bytes int64) {
+	c.stats.CacheBytes += bytes
 	c.memory.Set(int(c.stats.CacheBytes))
 }
 

@@ -114,6 +114,7 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 		taken = slices.ContainsFunc(r.found, func(o *foundSegment) bool { return o.name == name })
 	}
 	h.Shares, h.Staged = c.shares || c.staged, c.staged // the old header may be the damage
+	h.Stubs = slices.ContainsFunc(c.locs, isStub)
 	h.LastSeq = max(h.LastSeq, c.lastSeq)
 	name := segmentName(h.ID, h.Generation)
 	var size int64

@@ -61,16 +61,16 @@ func (s *Store) FirstKept(ctx context.Context, sh Shard, keep Retention) (int64,
 			if keep.End > 0 && b.Base >= keep.End {
 				return false
 			}
-			total += int64(b.Size)
+			total += b.bytes()
 			return true
 		})
 		if err == nil && total > keep.MaxBytes {
 			err = s.walkShard(ctx, sh, cut, func(b *located) bool {
-				if b.remote && total-int64(b.Size) < keep.MaxBytes {
+				if b.remote && total-b.bytes() < keep.MaxBytes {
 					return false // an object is so large that far less than the limit could be left
 				}
 				cut = b.End()
-				total -= int64(b.Size)
+				total -= b.bytes()
 				return total > keep.MaxBytes
 			})
 		}
@@ -91,10 +91,10 @@ func (s *Store) LastPiece(ctx context.Context, sh Shard, r Range, size int64) (s
 		if b.Base >= r.To {
 			return false
 		}
-		if filled > 0 && filled+int64(b.Size) > size {
+		if filled > 0 && filled+b.bytes() > size {
 			start, filled = b.Base, 0
 		}
-		filled += int64(b.Size)
+		filled += b.bytes()
 		return true
 	})
 	return start, err

@@ -3,6 +3,7 @@ package logstore
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -54,7 +55,7 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 		if err := k.end(firstSeq); err != nil {
 			return err
 		}
-		h.Live, h.Shares = k.live, k.shares
+		h.Live, h.Shares, h.Stubs = k.live, k.shares, slices.ContainsFunc(k.locs, isStub)
 		_, err := f.WriteAt(h.AppendTo(nil), 0)
 		isComplete = true
 		return err

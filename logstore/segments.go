@@ -30,6 +30,7 @@ type openSegment struct {
 	salt     uint32 // of the entries' CRCs
 	shares   bool   // see segment.Header; decided with the first entry
 	staged   bool   // see segment.Header; decided with the first entry
+	stubs    bool   // see segment.Header; decided with the first entry
 	pos      uint32 // where the next entry goes
 	prevSeq  uint64 // the last one ordered before the segment's first entry
 	firstSeq uint64 // 0: no entry yet
@@ -40,7 +41,7 @@ type openSegment struct {
 }
 
 func (g *openSegment) header() segment.Header {
-	return segment.Header{ID: g.id, CoversTo: g.id, PrevSeq: g.prevSeq, Salt: g.salt, Shares: g.shares, Staged: g.staged}
+	return segment.Header{ID: g.id, CoversTo: g.id, PrevSeq: g.prevSeq, Salt: g.salt, Shares: g.shares, Staged: g.staged, Stubs: g.stubs}
 }
 
 // indexReserve is the room kept for the index when the segment is sealed, for each batch and in

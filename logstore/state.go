@@ -21,6 +21,8 @@ type state struct {
 	// uploads counts the objects that have entered the manifest since this process began to read the
 	// log. It is not hashed. While it is 0, nothing has to look for remote records.
 	uploads uint64
+	// marked says that the state has had a PackMark in that time. It is not hashed either.
+	marked bool
 }
 
 func newState() *state {
@@ -33,7 +35,7 @@ func (st *state) snapshot() *state {
 	st.epochs++
 	return &state{
 		seq: st.seq, nextShard: st.nextShard, kv: st.kv.snapshot(),
-		shards: st.shards.snapshot(st.epochs), epochs: st.epochs, uploads: st.uploads,
+		shards: st.shards.snapshot(st.epochs), epochs: st.epochs, uploads: st.uploads, marked: st.marked,
 	}
 }
 

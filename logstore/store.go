@@ -60,6 +60,7 @@ type Store struct {
 	room        roomWatch
 	remote      remoteCache
 	offloads    offloads
+	packer      packer
 	follower    *follower // nil: the order is made here
 	stats       counters
 
@@ -84,6 +85,16 @@ type Store struct {
 // *UnavailableError (nothing was changed). The bytes that t points to are not used after Commit
 // returns.
 func (s *Store) Commit(ctx context.Context, t Txn) (Result, error) {
+	switch {
+	case t.hasStubs(): // nothing would keep its pack
+		return Result{}, &InvalidError{"a stub cannot be appended"}
+	case t.Packed != nil:
+		return s.commitPacked(ctx, t)
+	}
+	return s.commit(ctx, t)
+}
+
+func (s *Store) commit(ctx context.Context, t Txn) (Result, error) {
 	t.copies = t.shares() && !s.CanShare()
 	r := s.intake.request(t)
 	var err error

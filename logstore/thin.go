@@ -19,7 +19,7 @@ type thinner struct {
 // offsets, counted from the base offset. The result is valid until the next call.
 func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Batch, error) {
 	base, span := batch.BaseOffset(), int64(batch.LastOffsetDelta())+1
-	if live == span {
+	if live == span || batch.IsStub() {
 		return batch, nil
 	}
 	out, kept, err := batch.Filter(func(o int64) bool {

@@ -57,6 +57,9 @@ type Txn struct {
 	// transaction that is on its way, until it comes back or the store is closed. Others end with an
 	// *UnknownOutcomeError.
 	Patient bool
+	// Packed, if not nil, has Commit store stubs in place of the batches that Store.Pack has uploaded.
+	// It serves any number of attempts.
+	Packed *Packed
 
 	copies bool // ShareBatch stores a copy, as AppendBatch does; set by Commit
 	// mayStage is set for a proposal that may be staged. Its batches are then marked for Txn.pointsAt.

@@ -3,9 +3,8 @@ package record
 // Batch is a view of one record batch. Its header has been checked and its bytes are exactly the
 // batch; the zero Batch is none.
 //
-// A Batch is a value and shares the bytes it was made from. It is made only by Parse, ParseTrusted,
-// Builder, Empty and Filter, and is safe for concurrent reading as long as nobody patches the bytes
-// (SetBase, SetLogAppendTime).
+// A Batch is a value and shares the bytes it was made from. It is made only by this package, and
+// is safe for concurrent reading as long as nobody patches the bytes (SetBase, SetLogAppendTime).
 type Batch struct{ raw []byte }
 
 // Parse takes the batch at the start of b, checks its header and CRC and returns what lies behind
@@ -22,8 +21,10 @@ func Parse(b []byte) (batch Batch, rest []byte, err error) {
 
 // ParseTrusted is Parse without the CRC, for bytes whose integrity is already known. The header is
 // checked all the same, since the accessors rely on it.
-func ParseTrusted(b []byte) (batch Batch, rest []byte, err error) {
-	size, err := checkHeader(b)
+func ParseTrusted(b []byte) (batch Batch, rest []byte, err error) { return cut(b, false) }
+
+func cut(b []byte, allowStub bool) (batch Batch, rest []byte, err error) {
+	size, err := checkHeader(b, allowStub)
 	if err != nil {
 		return Batch{}, nil, err
 	}

@@ -52,6 +52,8 @@ func (b Batch) decompressUpTo(s *Scratch, limit int) (out []byte, err error) {
 		out, err = s.unlz4(src, limit)
 	case Zstd:
 		out, err = s.unzstd(src, limit)
+	case stubCodec:
+		return nil, failure(ErrCodec, b.BaseOffset(), "a stub has no records")
 	}
 	switch {
 	case err == nil:

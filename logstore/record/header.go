@@ -76,7 +76,7 @@ func (h *Header) Codec() Codec { return Codec(h.Attributes & codecMask) }
 // ParseHeader decodes and checks the header of the batch at the start of b, of which only the first
 // HeaderSize bytes need to be there. The CRC is not checked.
 func ParseHeader(b []byte) (Header, error) {
-	if _, err := checkHeader(b); err != nil {
+	if _, err := checkHeader(b, false); err != nil {
 		return Header{}, err
 	}
 	return decodeHeader(b), nil
@@ -121,7 +121,7 @@ func (h *Header) seal(raw []byte) Batch {
 
 // checkHeader judges everything that the header alone can tell and returns the size of the whole
 // batch, which may be longer than b.
-func checkHeader(b []byte) (size int, err error) {
+func checkHeader(b []byte, allowStub bool) (size int, err error) {
 	base := int64(-1)
 	if len(b) >= posLength {
 		base = int64(be64(b, posBase))
@@ -154,7 +154,7 @@ func checkHeader(b []byte) (size int, err error) {
 		return 0, failure(ErrMalformed, base, "record count %d is negative", count)
 	case int64(count) > int64(last)+1:
 		return 0, failure(ErrMalformed, base, "record count %d, last offset delta %d has room for %d", count, last, int64(last)+1)
-	case codec > Zstd:
+	case codec > Zstd && (codec != stubCodec || !allowStub):
 		return 0, failure(ErrCodec, base, "codec %d, at most %d is known", uint8(codec), uint8(Zstd))
 	case codec == None && int(count) > (size-HeaderSize)/minRecordSize:
 		return 0, failure(ErrMalformed, base, "record count %d, %d bytes hold at most %d", count, size-HeaderSize, (size-HeaderSize)/minRecordSize)

@@ -9,7 +9,7 @@ import (
 // HeaderSize is the number of bytes before the first entry of a segment file.
 //
 //	 0  [8]  "PLOGSEG1"
-//	 8  u32  format version, 1 to 3
+//	 8  u32  format version, 1 to 4
 //	12  u32  generation: 0 as first written, one more each time cleaning rewrote it
 //	16  u64  segment id
 //	24  u64  covers to: the last segment id whose live batches this file holds (its own id unless cleaning merged several)
@@ -23,9 +23,10 @@ const HeaderSize = 64
 const (
 	// Version is the format version that adds shared batches.
 	Version = 2
-	// LatestVersion adds staged bytes. It is the highest that this code reads; a higher one is
-	// refused.
-	LatestVersion = 3
+	// stagedVersion adds staged bytes.
+	stagedVersion = 3
+	// LatestVersion adds stubs. It is the highest that this code reads; a higher one is refused.
+	LatestVersion = 4
 )
 
 var headerMagic = [8]byte{'P', 'L', 'O', 'G', 'S', 'E', 'G', '1'}
@@ -47,13 +48,17 @@ type Header struct {
 	Shares bool
 	// Staged says that the file may hold entries of KindStaged. It implies Shares.
 	Staged bool
+	// Stubs says that the file may hold stubs. It implies Staged.
+	Stubs bool
 }
 
 // Version returns the format version of the file: the lowest that can express its entries.
 func (h Header) Version() int {
 	switch {
-	case h.Staged:
+	case h.Stubs:
 		return LatestVersion
+	case h.Staged:
+		return stagedVersion
 	case h.Shares:
 		return Version
 	}
@@ -106,7 +111,8 @@ func ParseHeader(b []byte) (Header, error) {
 		Live:       binary.LittleEndian.Uint64(b[48:]),
 		Salt:       binary.LittleEndian.Uint32(b[56:]),
 		Shares:     v >= Version,
-		Staged:     v >= LatestVersion,
+		Staged:     v >= stagedVersion,
+		Stubs:      v >= LatestVersion,
 	}
 	if h.ID == 0 || h.CoversTo < h.ID || h.CoversTo > MaxID {
 		return Header{}, fmt.Errorf("%w: segment %d covers to %d (allowed: 1 to %d, ascending)", ErrBadHeader, h.ID, h.CoversTo, uint32(MaxID))

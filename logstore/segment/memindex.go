@@ -8,6 +8,8 @@ type Loc struct {
 	Pos     uint32
 	Size    uint32
 	Span    uint32 // offsets covered, at least 1; more than the batch's records when some were filtered away
+	// Packed is 0 unless the batch is a stub. Then it is the size of the batch in the pack.
+	Packed uint32
 }
 
 // End is the offset behind the last one that the batch covers.

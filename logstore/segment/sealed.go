@@ -142,6 +142,9 @@ func appendLoc(out []byte, prev, l *Loc, first bool) []byte {
 		out = binary.AppendUvarint(out, uint64(l.Base-prev.End()))
 	}
 	out = binary.AppendVarint(out, int64(l.Pos)-int64(prev.Pos)-int64(prev.Size))
+	if l.Packed > 0 { // no batch has the size 0, so that announces a stub
+		out = binary.AppendUvarint(append(out, 0), uint64(l.Packed))
+	}
 	out = binary.AppendUvarint(out, uint64(l.Size))
 	out = binary.AppendUvarint(out, uint64(l.Span))
 	return binary.AppendVarint(out, l.MaxTime-prev.MaxTime)
@@ -352,10 +355,14 @@ func decodeLoc(b []byte, prev *Loc, first bool) (l Loc, n int) {
 		base += prev.End()
 	}
 	l.Base = base
-	pos, size, span := int64(prev.Pos)+int64(prev.Size)+z(), u(), u()
-	l.Pos, l.Size, l.Span = uint32(pos), uint32(size), uint32(span)
+	pos, size, packed := int64(prev.Pos)+int64(prev.Size)+z(), u(), uint64(0)
+	if size == 0 {
+		packed, size = u(), u()
+	}
+	span := u()
+	l.Pos, l.Size, l.Span, l.Packed = uint32(pos), uint32(size), uint32(span), uint32(packed)
 	l.MaxTime = prev.MaxTime + z()
-	if bad || pos>>32 != 0 || (size|span)>>32 != 0 {
+	if bad || pos>>32 != 0 || (size|span|packed)>>32 != 0 {
 		return Loc{}, 0
 	}
 	return l, n

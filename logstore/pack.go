@@ -1,0 +1,116 @@
+package logstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+// A direct write uploads large batches in a pack, and commits a stub for each. The order then
+// carries a small part of the bytes (docs/design/direct.md). This file has the writer's side,
+// pack_upload.go makes the packs, and stub.go reads through the stubs.
+
+// packedMin is the size of the smallest batch that is worth a stub.
+const packedMin = 4 << 10
+
+// Packing lets a store write packs.
+type Packing struct {
+	// MinBytes is what the large batches of a commit must total.
+	MinBytes int
+	// Permit is called before each upload. It returns the beginning of the pack's name, and a
+	// condition for the pack's stubs. The condition must fail before the pack's folder is deleted.
+	Permit func(context.Context) (prefix string, valid Condition, err error)
+}
+
+// StartPacking makes Pack upload from now on. The store must have a bucket.
+func (s *Store) StartPacking(p Packing) { s.packer.packing.Store(&p) }
+
+// Packed has the stubs for batches that are in the bucket. See Txn.Packed.
+type Packed struct {
+	stubs map[batchID]record.Batch
+	valid Condition
+}
+
+// batchID tells a batch from all others, and from later contents of the same memory.
+type batchID struct {
+	first *byte
+	size  int
+	crc   uint32
+}
+
+func idOf(b record.Batch) batchID { return batchID{&b.Bytes()[0], b.Len(), b.CRC()} }
+
+// MayPack reports whether batches of so many bytes together can be worth a call of Pack.
+func (s *Store) MayPack(bytes int) bool {
+	p := s.packer.packing.Load()
+	return p != nil && bytes >= max(p.MinBytes, packedMin)
+}
+
+// Pack uploads the large batches of some appends, and waits for that. It returns nil if they are
+// too few, or if the bucket fails or is slow. The caller commits its batches in either case.
+func (s *Store) Pack(ctx context.Context, appends []Op) *Packed {
+	var large []Op
+	bytes := 0
+	for _, o := range appends {
+		if o.batch.Len() >= packedMin {
+			large, bytes = append(large, o), bytes+o.batch.Len()
+		}
+	}
+	if !s.MayPack(bytes) || !s.AllHaveRevision(revision.Stubs) || s.refusesMessages() {
+		return nil
+	}
+	packed := s.packer.store(ctx, large)
+	if packed == nil {
+		s.packer.fallbackBytes.Add(int64(bytes))
+	}
+	return packed
+}
+
+// commitPacked commits the stubs, or the batches themselves if the pack's permit has ended. It does
+// not try again after any other error, because the stubs may have taken effect.
+func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
+	direct, bytes := t, 0
+	direct.Do = slices.Clone(t.Do)
+	for i, o := range t.Do {
+		if o.batch.IsZero() {
+			continue
+		}
+		if stub, has := t.Packed.stubs[idOf(o.batch)]; has {
+			direct.Do[i].batch, bytes = stub, bytes+o.batch.Len()
+		}
+	}
+	if bytes > 0 && len(t.If) < MaxConditions {
+		direct.If = append(slices.Clip(t.If), t.Packed.valid)
+		res, err := s.commit(ctx, direct)
+		if conflict, is := errors.AsType[*ConflictError](err); !is || conflict.Condition != len(t.If) {
+			return res, err
+		}
+	}
+	s.packer.fallbackBytes.Add(int64(bytes))
+	return s.commit(ctx, t)
+}
+
+// hasStubs reports whether the transaction appends a stub, and so needs the formats for stubs.
+func (t *Txn) hasStubs() bool {
+	for i := range t.Do {
+		if b := t.Do[i].batch; !b.IsZero() && b.IsStub() {
+			return true
+		}
+	}
+	return false
+}
+
+// PackStats are the figures of a node's direct writes.
+type PackStats struct {
+	Packs, Bytes int64 // that were uploaded
+	// FallbackBytes were large enough for a pack, and have gone through the log.
+	FallbackBytes int64
+	// Failure says why writes go through the log at present, or is nil.
+	Failure error
+}
+
+// PackStats returns the figures of this node's direct writes.
+func (s *Store) PackStats() PackStats { return s.packer.stats() }

@@ -1,0 +1,232 @@
+package logstore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/object"
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+const (
+	// A pack gathers the batches of all writers for packLinger, or until it has packBytes. Each
+	// request costs money, and takes longer than that wait.
+	packLinger = 25 * time.Millisecond
+	packBytes  = 8 << 20
+	// Confirms wait for an upload, so it fails when it moves nothing for packStall, or takes
+	// packLimit. Kafka's clients give a request 30 s.
+	packStall = 5 * time.Second
+	packLimit = 20 * time.Second
+	// packPause lies between a failure and the next upload.
+	packPause = 5 * time.Second
+	// packFailureShown is how long a failure is reported if no write tries the bucket again.
+	packFailureShown = time.Minute
+)
+
+// packer gathers batches into packs, and uploads each pack on a goroutine of its own. After a
+// failure no writer waits for the bucket until an upload has succeeded.
+type packer struct {
+	s             *Store
+	packing       atomic.Pointer[Packing]
+	fallbackBytes atomic.Int64
+
+	mu       sync.Mutex
+	open     *pack // takes batches; nil if there is none
+	failure  error
+	failedAt time.Time
+	probing  bool
+	packs    int64
+	bytes    int64
+}
+
+// pack is one object with batches. packer.mu guards it while it is open, and then its goroutine
+// owns it until done is closed.
+type pack struct {
+	batches []*packedBatch
+	size    int
+	memory  *budget.Account
+	isProbe bool // it only finds out whether the bucket works again, and gets no stubs
+	full    chan struct{}
+	done    chan struct{}
+
+	valid Condition
+	err   error
+}
+
+type packedBatch struct {
+	shard Shard
+	batch record.Batch // a copy, because the writer may stop waiting
+	ref   record.Ref
+}
+
+// store adds the batches of some appends to a pack, and returns their stubs once it is uploaded.
+func (k *packer) store(ctx context.Context, appends []Op) *Packed {
+	may, asProbe := k.admit()
+	if !may {
+		return nil
+	}
+	copies := make([]*packedBatch, len(appends))
+	for i, o := range appends {
+		b, _, _ := record.ParseTrusted(bytes.Clone(o.batch.Bytes())) // it was a batch before
+		copies[i] = &packedBatch{shard: o.shard, batch: b}
+	}
+	p := k.add(copies, asProbe)
+	if p == nil || asProbe || !k.await(ctx, p) {
+		return nil
+	}
+	packed := &Packed{make(map[batchID]record.Batch, len(copies)), p.valid}
+	for i, c := range copies {
+		packed.stubs[idOf(appends[i].batch)] = c.batch.Stub(c.ref)
+	}
+	return packed
+}
+
+// admit decides whether a writer's batches are uploaded.
+func (k *packer) admit() (may, asProbe bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.failure == nil {
+		return true, false
+	}
+	if k.probing || time.Since(k.failedAt) < packPause {
+		return false, false
+	}
+	k.probing = true
+	return true, true
+}
+
+// add returns the pack that has taken the batches, or nil if the store is closed.
+func (k *packer) add(batches []*packedBatch, asProbe bool) *pack {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	p := k.open
+	if p == nil || asProbe {
+		p = &pack{
+			memory: k.s.opts.Memory.Account(budget.Incoming, nil), isProbe: asProbe,
+			full: make(chan struct{}), done: make(chan struct{}),
+		}
+		if !k.s.remote.spawn(func(ctx context.Context) { k.run(ctx, p) }) {
+			return nil
+		}
+	}
+	for _, b := range batches {
+		p.batches, p.size = append(p.batches, b), p.size+b.batch.Len()
+	}
+	p.memory.Set(2 * p.size) // the copies, and the body of the request
+	if k.open = p; asProbe || p.size >= packBytes {
+		k.open = nil
+		close(p.full)
+	}
+	return p
+}
+
+// await reports whether the pack is stored. A writer keeps half of its time for the commit.
+func (k *packer) await(ctx context.Context, p *pack) bool {
+	var late <-chan time.Time
+	if deadline, has := ctx.Deadline(); has {
+		late = time.After(time.Until(deadline) / 2)
+	}
+	select {
+	case <-p.done:
+		return p.err == nil
+	case <-late:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+func (k *packer) run(ctx context.Context, p *pack) {
+	defer close(p.done)
+	select {
+	case <-time.After(packLinger):
+	case <-p.full:
+	}
+	k.mu.Lock()
+	if k.open == p {
+		k.open = nil
+	}
+	k.mu.Unlock()
+	defer p.memory.Set(0)
+	if p.err = k.upload(ctx, p); ctx.Err() == nil {
+		k.noteOutcome(p)
+	}
+}
+
+func (k *packer) upload(ctx context.Context, p *pack) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, packLimit)
+	defer cancel()
+	transfer := bucket.UntilStalled(ctx, packStall)
+	defer transfer.End()
+	var name string
+	if name, p.valid, err = k.packing.Load().Permit(transfer); err != nil {
+		return err
+	}
+	name += rand.Text()
+	data, blocks := p.layOut(name)
+	if err := k.s.opts.Bucket.Put(transfer, name, data); err != nil {
+		return &BucketError{name, err}
+	}
+	if !p.isProbe {
+		k.s.remote.keepWritten(blocks)
+	}
+	return nil
+}
+
+// layOut returns the bytes and the blocks of the pack, and gives each batch its reference. A block
+// has batches of one shard, so that a reader gets them with one request.
+func (p *pack) layOut(name string) (data []byte, blocks []*piece) {
+	slices.SortStableFunc(p.batches, func(a, b *packedBatch) int { return cmp.Compare(a.shard, b.shard) })
+	data = make([]byte, 0, p.size)
+	for rest := p.batches; len(rest) > 0; {
+		n, size := 1, rest[0].batch.Len()
+		for ; n < len(rest) && rest[n].shard == rest[0].shard && size+rest[n].batch.Len() <= object.BlockSize; n++ {
+			size += rest[n].batch.Len()
+		}
+		block := &piece{id: pieceID{name, len(data)}, size: int64(size)}
+		for i, b := range rest[:n] {
+			b.ref = record.Ref{
+				Pack: name, BlockPos: uint32(block.id.block), BlockSize: uint32(size), Index: uint32(i),
+				Size: uint32(b.batch.Len()), CRC: b.batch.CRC(), Values: uint32(valueBytes(b.batch)),
+			}
+			data, block.batches = append(data, b.batch.Bytes()...), append(block.batches, b.batch)
+		}
+		blocks, rest = append(blocks, block), rest[n:]
+	}
+	return data, blocks
+}
+
+func (k *packer) noteOutcome(p *pack) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.probing = k.probing && !p.isProbe
+	if p.err != nil {
+		if k.failure == nil {
+			k.s.opts.log.Warnf("direct topics are written through the log for now: %v", p.err)
+		}
+		k.failure, k.failedAt = p.err, time.Now()
+		return
+	}
+	k.packs, k.bytes = k.packs+1, k.bytes+int64(p.size)
+	if p.isProbe {
+		k.failure = nil
+		k.s.opts.log.Infof("direct topics are written to the bucket again")
+	}
+}
+
+func (k *packer) stats() PackStats {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	stats := PackStats{Packs: k.packs, Bytes: k.bytes, FallbackBytes: k.fallbackBytes.Load()}
+	if time.Since(k.failedAt) < packFailureShown {
+		stats.Failure = k.failure
+	}
+	return stats
+}

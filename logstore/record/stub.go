@@ -1,0 +1,74 @@
+package record
+
+import (
+	"encoding/binary"
+	"math"
+)
+
+// stubCodec marks a stub. A spare bit of the attributes would not do, because producers can set
+// those. Parse refuses the codec, so no stub can come from a client.
+const stubCodec = 7
+
+// Ref is the payload of a stub. It says where in the bucket the original batch lies.
+type Ref struct {
+	Pack      string // the object's name
+	BlockPos  uint32 // where the block begins in the pack
+	BlockSize uint32
+	Index     uint32 // of the batch in the block
+	Size      uint32 // of the batch
+	CRC       uint32 // of the batch
+	Values    uint32 // bytes of the records' values
+}
+
+func (r *Ref) numbers() [6]*uint32 {
+	return [...]*uint32{&r.BlockPos, &r.BlockSize, &r.Index, &r.Size, &r.CRC, &r.Values}
+}
+
+// Stub returns a batch that has b's header, and the reference in place of the records.
+func (b Batch) Stub(r Ref) Batch {
+	raw := appendHeaderRoom(nil)
+	for _, n := range r.numbers() {
+		raw = binary.AppendUvarint(raw, uint64(*n))
+	}
+	h := decodeHeader(b.raw)
+	h.Attributes |= stubCodec
+	return h.seal(append(raw, r.Pack...))
+}
+
+// IsStub reports whether the batch stands for one in a pack. Iterating over a stub fails.
+func (b Batch) IsStub() bool { return b.Codec() == stubCodec }
+
+// Ref returns the payload of a stub.
+func (b Batch) Ref() Ref {
+	r, _ := parseRef(b.Payload()) // ParseLogged has checked it
+	return r
+}
+
+func parseRef(p []byte) (r Ref, ok bool) {
+	for _, field := range r.numbers() {
+		v, n := binary.Uvarint(p)
+		if n <= 0 || v > math.MaxUint32 {
+			return Ref{}, false
+		}
+		*field, p = uint32(v), p[n:]
+	}
+	r.Pack = string(p)
+	return r, len(p) > 0 && HeaderSize <= r.Size && r.Size <= r.BlockSize && r.BlockSize <= MaxBatchSize
+}
+
+// ParseLogged is Parse for the bytes of the log and of its proposals, where a batch may be a stub.
+// It must never get a client's bytes: a forged stub could name the records of another vhost.
+func ParseLogged(b []byte) (batch Batch, rest []byte, err error) {
+	if batch, rest, err = cut(b, true); err == nil {
+		err = batch.VerifyCRC()
+	}
+	if err != nil {
+		return Batch{}, nil, err
+	}
+	if batch.IsStub() {
+		if _, ok := parseRef(batch.Payload()); !ok {
+			return Batch{}, nil, failure(ErrMalformed, batch.BaseOffset(), "the stub names no batch of a pack")
+		}
+	}
+	return batch, rest, nil
+}

@@ -1,0 +1,135 @@
+package logstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore/object"
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+const (
+	// Read-ahead over stubs doubles with each round that the reader has used, within these bounds.
+	stubsAhead      = 2 * maxDownloads
+	stubsAheadBytes = 8 * object.BlockSize
+	stubsAheadDepth = 6
+	// stubsReadBytes is how many bytes of original batches one read of their stubs covers.
+	stubsReadBytes = 4 << 20
+)
+
+// resolve returns the batch for which a stub stands, in the buffer's memory. It does not wait: its
+// errors are those of remoteCache.get.
+func (s *Store) resolve(stub record.Batch, buf *Buffer) (record.Batch, error) {
+	ref, depth := stub.Ref(), demanded
+	if buf.NoDownload {
+		depth = cachedOnly
+	}
+	block, isOwn, err := s.packBlock(ref, depth)
+	if err != nil {
+		if errors.Is(err, ErrNotYet) {
+			buf.stubsAhead = max(buf.stubsAhead, 1)
+		}
+		return stub, err
+	}
+	if !isOwn && !buf.NoDownload && s.remote.noteRead(block, int(ref.Index) == len(block.batches)-1) {
+		buf.stubsAhead = max(buf.stubsAhead, min(block.depth+1, stubsAheadDepth))
+	}
+	original, err := originalIn(block.batches, ref)
+	if err != nil {
+		return stub, &BucketError{ref.Pack, err}
+	}
+	raw := buf.take(original.Len())
+	copy(raw, original.Bytes()) // the caller may change what it gets
+	record.SetBase(raw, stub.BaseOffset(), 0)
+	b, _, err := record.ParseTrusted(raw)
+	return b, err
+}
+
+// packBlock returns a block from this node's own packs, or else as remoteCache.get does.
+func (s *Store) packBlock(ref record.Ref, depth int) (block *piece, isOwn bool, err error) {
+	id := pieceID{ref.Pack, int(ref.BlockPos)}
+	if block = s.remote.writtenBlock(id); block != nil {
+		return block, true, nil
+	}
+	block, err = s.remote.get(id, int64(ref.BlockSize), depth, func(ctx context.Context, p *piece) (err error) {
+		p.batches, err = s.downloadBlock(ctx, ref)
+		return err
+	})
+	return block, false, err
+}
+
+// downloadBlock returns the verified batches of the block that has the referenced one.
+func (s *Store) downloadBlock(ctx context.Context, ref record.Ref) (batches []record.Batch, err error) {
+	raw := make([]byte, ref.BlockSize)
+	if n, err := s.opts.Bucket.Get(ctx, ref.Pack, int64(ref.BlockPos), raw); err != nil {
+		return nil, err
+	} else if n < len(raw) {
+		return nil, fmt.Errorf("%w: it lacks %d bytes of the block at position %d", object.ErrDamaged, len(raw)-n, ref.BlockPos)
+	}
+	for len(raw) > 0 {
+		var b record.Batch
+		if b, raw, err = record.Parse(raw); err != nil {
+			return nil, fmt.Errorf("%w: in the block at position %d: %v", object.ErrDamaged, ref.BlockPos, err)
+		}
+		batches = append(batches, b)
+	}
+	_, err = originalIn(batches, ref)
+	return batches, err
+}
+
+func originalIn(block []record.Batch, ref record.Ref) (record.Batch, error) {
+	if int(ref.Index) < len(block) {
+		if b := block[ref.Index]; b.Len() == int(ref.Size) && b.CRC() == ref.CRC {
+			return b, nil
+		}
+	}
+	return record.Batch{}, fmt.Errorf("%w: the block at position %d has other batches than were written", object.ErrDamaged, ref.BlockPos)
+}
+
+// readStubsAhead starts the downloads for a reader that goes on at an offset, and takes so many
+// bytes at a time. It ignores errors, because the reader meets them again.
+func (s *Store) readStubsAhead(sh Shard, from int64, bytes, depth int) {
+	buf := Buffer{HeadersOnly: true, stubsOnly: true, Before: s.LocalFrom(sh)}
+	chunk, _ := s.read(sh, from, min(min(bytes, stubsAheadBytes)<<depth, stubsAheadBytes), &buf)
+	for _, stub := range chunk.Batches[:min(len(chunk.Batches), stubsAhead)] {
+		if _, _, err := s.packBlock(stub.Ref(), depth); err != nil && !errors.Is(err, ErrNotYet) {
+			return
+		}
+	}
+}
+
+// EachPacked calls f for the shard's batches that have live records and are in packs, in the order
+// of their offsets, until f returns false. Name is that of the pack, and Size is the least that
+// the pack must have. EachPacked makes no request. Its errors are those of Read.
+func (s *Store) EachPacked(ctx context.Context, sh Shard, f func(RemoteObject) bool) error {
+	r := s.markedRange(sh)
+	buf := Buffer{HeadersOnly: true, stubsOnly: true, Before: r.To}
+	for bytes := 1; r.From < r.To && ctx.Err() == nil; bytes = stubsReadBytes { // many callers want only the first
+		chunk, more, err := s.ReadFrom(sh, r.From, bytes, &buf)
+		if err != nil || !more {
+			return err
+		}
+		for _, stub := range chunk.Batches {
+			ref := stub.Ref()
+			if !f(RemoteObject{
+				Shard: sh, Range: Range{stub.BaseOffset(), stub.LastOffset() + 1}, Name: ref.Pack,
+				Size: int64(ref.BlockPos) + int64(ref.BlockSize), Bytes: int64(ref.Size),
+				Records: int64(stub.Count()), MaxTime: stub.MaxTimestamp(), values: int64(ref.Values), ref: &ref,
+			}) {
+				return nil
+			}
+		}
+		r.From = chunk.Next
+	}
+	return ctx.Err()
+}
+
+// ValueBytes returns the bytes of the values of a batch that Read has returned, also with
+// Buffer.HeadersOnly. A compressed batch counts with its stored size.
+func ValueBytes(b record.Batch) int64 {
+	if b.IsStub() {
+		return int64(b.Ref().Values)
+	}
+	return valueBytes(b)
+}
