@@ -80,7 +80,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		all = append(all,
 			g.bucketTask("sweeping the bucket", g.tier.owner.Sweep),
 			g.bucketTask("uploading a snapshot", g.tier.owner.SnapshotIfDue),
-			task{"moving records to the bucket", everyNode, g.upload()}, // it must notice when the node no longer leads
+			task{"moving records to the bucket", everyNode, g.upload},
 			task{"reading the bucket", clusterNodes, g.vouchForBucket},
 			task{"looking at the bucket", everyNode, g.lookAtBucket})
 	}

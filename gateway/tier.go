@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
@@ -68,8 +69,19 @@ func (g *Gateway) openTier() {
 			}
 			return all
 		}
+		o.Nodes = g.liveNodeIDs
 	}
 	t.uploader = tier.NewUploader(o)
+	g.store.StartPacking(logstore.Packing{MinBytes: int(g.plan.tier.DirectMin), Permit: t.uploader.PermitPack})
+}
+
+func (g *Gateway) liveNodeIDs() (self int32, live []int32) {
+	for _, m := range g.node.Live() {
+		if live = append(live, m.ID); m.Name == g.opts.Config.Node {
+			self = m.ID
+		}
+	}
+	return self, live
 }
 
 // diskPressure returns a function that reports whether any node's disk nears its alarm.
@@ -88,9 +100,11 @@ func (g *Gateway) diskPressure() func() bool {
 	}
 }
 
-func (g *Gateway) upload() round {
-	u := g.tier.uploader
-	return g.ifLeading(func(ctx context.Context) (time.Duration, error) { return u.Round(ctx), nil }, u.Rest)
+func (g *Gateway) upload(ctx context.Context) (time.Duration, error) {
+	if g.canLead() {
+		return g.tier.uploader.Round(ctx), nil
+	}
+	return g.tier.uploader.Merge(ctx), nil
 }
 
 func (g *Gateway) vouchForBucket(ctx context.Context) (time.Duration, error) {

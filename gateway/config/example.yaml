@@ -544,7 +544,10 @@ tier:
   # The smallest object. Fewer due bytes of a partition stay local. Each object costs requests and memory.
   # Allowed: 1B to 16MiB.
   object_min: 4MiB
-  # The memory for downloaded records, part of limits.memory.
+  # The smallest write to direct topics that goes straight to the bucket. Its confirm waits for an upload.
+  # Allowed: 4KiB to 64MiB.
+  direct_min: 256KiB
+  # The memory for downloaded records and the node's newest packs, part of limits.memory.
   # Allowed: 4MiB to 1TiB.
   cache: 64MiB
   # How long an object stays in the bucket after its last record is deleted. A backup is complete for that long.

@@ -11,6 +11,7 @@ type Tier struct {
 	Default   bool
 	LocalTime time.Duration
 	ObjectMin int64
+	DirectMin int64
 	Cache     int64
 	Keep      time.Duration
 

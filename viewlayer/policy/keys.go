@@ -76,6 +76,7 @@ var keys = []key{
 	{"partitions", argumentWins, Stream, false},
 	{"record-key-from", argumentWins, 0, false},
 	{"remote-storage-enable", argumentWins, 0, false},
+	{"remote-write", argumentWins, 0, false},
 	{"local-retention-ms", argumentWins, 0, false},
 	{"local-retention-bytes", argumentWins, 0, false},
 	{"schema-validation", argumentWins, 0, false},

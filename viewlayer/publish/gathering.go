@@ -33,6 +33,9 @@ type Gathering struct {
 	Keeps bool
 	// Splits says that the caller tries again with fewer messages if Store returns a *FullError.
 	Splits bool
+	// Direct lets Store wait for the upload of the messages for direct topics (direct.go). The broker's
+	// own writers leave it off, because they hold locks or serve other topics too.
+	Direct bool
 
 	converter message.Converter
 	batches   batches
@@ -49,6 +52,7 @@ type Gathering struct {
 	keyed     keyed
 	schemas   schemas
 	layout    layout
+	direct    direct
 	scale     *scale          // nil unless the messages are weighed
 	result    logstore.Result // of the last commit
 }
@@ -159,6 +163,7 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 func (g *Gathering) noteAdded(to []*topic.Topic, shards []logstore.Shard, m *message.Published) {
 	g.messages++
 	for i, t := range to {
+		g.noteDirect(t, shards[i])
 		if t.IsGated() {
 			g.noteLimited(t, shards[i], len(m.Body), g.converter.DedupID())
 		}
@@ -282,6 +287,7 @@ func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQ
 	g.batches.last.required = true
 	g.bytes += b.Size() - before
 	g.messages++
+	g.noteDirect(queue, sh)
 	if queue.IsGated() {
 		g.noteLimited(queue, sh, len(m.Payload), g.converter.DedupID())
 	}
@@ -322,6 +328,7 @@ func (g *Gathering) Reset() {
 	g.batches.reset()
 	g.limits.reset()
 	g.schemas.reset()
+	g.direct.reset()
 	g.messages, g.bytes, g.runBytes = 0, 0, 0
 }
 

@@ -36,6 +36,9 @@ func portions(batches []*Produced) (all [][]*Produced) {
 			return [][]*Produced{batches}
 		}
 		shards[p.Shard] = true
+		if p.packed != nil {
+			continue // a stub is small
+		}
 		if size += p.Batch.Len(); size > portionBytes && i > from {
 			all, from, size = append(all, batches[from:i]), i, p.Batch.Len()
 		}

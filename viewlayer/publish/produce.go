@@ -38,6 +38,7 @@ type Produced struct {
 	misplaced   bool              // a record belongs in another partition by its priority
 	parts       []logstore.Op     // store the batch, if it is split
 	shards      []logstore.Shard  // of the topic, to which parts append
+	packed      *logstore.Packed  // of the batch and the others of its Append, or nil
 	counted     bool              // an earlier attempt has routed the records
 	reported    bool              // an earlier attempt has counted the misfits among its routed messages
 	conflicted  bool              // an earlier attempt had a conflict; see requireOnce
@@ -85,7 +86,9 @@ func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64)
 		p.sealMarks()
 		p.caughtUp, p.Err = &caughtUp, cmp.Or(p.Topic.CheckWritable(), p.checkTransactional())
 	}
-	for batches = stillOpen(batches); len(batches) > 0; {
+	batches = stillOpen(batches)
+	a.pack(ctx, batches)
+	for len(batches) > 0 {
 		some := batches[:together(batches)]
 		switch {
 		case slices.ContainsFunc(some, (*Produced).isCopied):
@@ -276,6 +279,7 @@ func beginAll(ctx context.Context, batches []*Produced) logstore.Txn {
 			txn.Do, appends = append(txn.Do, p.parts...), appends+len(p.parts)
 		default:
 			txn.Do, p.appendAt = append(txn.Do, logstore.AppendBatch(p.Shard, p.Batch)), appends
+			txn.Packed = cmp.Or(txn.Packed, p.packed)
 			appends++
 		}
 	}

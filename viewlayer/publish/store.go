@@ -50,6 +50,9 @@ func (g *Gathering) Store(ctx context.Context, s *logstore.Store, p Plan) error 
 	if g.limits.areSet() {
 		p.Txn.Wait = logstore.Relaxed
 	}
+	if len(g.direct.shards) > 0 {
+		p.Txn.Packed = g.pack(ctx, s)
+	}
 	err := errOutdated
 	for errors.Is(err, errOutdated) {
 		err = g.attempt(ctx, s, &p)

@@ -86,6 +86,8 @@ func findArgument(name string) (queueArgument, bool) {
 	switch setting, ok := topic.SettingOfArgument(name); { // see declare_settings.go and declare_partitions.go
 	case topic.IsSchemaSetting(setting):
 		return queueArgument{name: name, support: support(topic.SchemaRevision(setting))}, true
+	case setting == topic.ConfigRemoteWrite:
+		return queueArgument{name: name, support: revision.Stubs}, true
 	case ok || name == argPartitions:
 		return queueArgument{name: name, support: revision.TopicSettings}, true
 	}

@@ -195,6 +195,8 @@ func (v *View) CheckPolicy(definition message.Table) error {
 		switch setting, _ := topic.SettingOfArgument(argumentPrefix + key); {
 		case topic.SchemaRevision(setting) == revision.SchemaPins && !v.store.AllHaveRevision(revision.SchemaPins):
 			return fmt.Errorf("'%s': %s", key, v.needsUpgrade(revision.SchemaPins))
+		case setting == topic.ConfigRemoteWrite && !v.store.AllHaveRevision(revision.Stubs):
+			return fmt.Errorf("'%s': %s", key, v.needsUpgrade(revision.Stubs))
 		case argumentPrefix+key == argMaxAge:
 			ofStream.Value(argMaxAge, it.Field().Value)
 		case policy.IsQueueKey(key):

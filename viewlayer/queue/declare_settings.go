@@ -15,6 +15,7 @@ import (
 const (
 	argAckPolicy     = "x-ack-policy"
 	argRemoteStorage = "x-remote-storage-enable"
+	argRemoteWrite   = "x-remote-write"
 )
 
 // addSettings adds the settings that the declaration's arguments name to a new topic.
@@ -42,6 +43,9 @@ func (d *Declaration) addSettings(s *topic.Spec) error {
 // checkBucket refuses a queue that asks for tiered storage, if the broker cannot serve that.
 func (v *View) checkBucket(s *topic.Spec) error {
 	if refused, is := errors.AsType[*topic.ConfigError](v.topics.CheckBucket(s.Config)); is {
+		if refused.Key == topic.ConfigRemoteWrite {
+			return &ArgumentError{s.Name, argRemoteWrite, refused.Reason}
+		}
 		return &ArgumentError{s.Name, argRemoteStorage, refused.Reason}
 	}
 	return nil

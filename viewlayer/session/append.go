@@ -82,7 +82,7 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	if a.placer.rules, err = a.v.rulesForPublish(); err != nil {
 		return err
 	}
-	a.records.Log, a.records.Gate = a.v.store, a.v.opts.Router.Gate()
+	a.records.Log, a.records.Gate, a.records.Direct = a.v.store, a.v.opts.Router.Gate(), true
 	bound := a.v.opts.Router.HasTopicBindings(a.namespace, &a.route)
 	if checkBindings {
 		a.txn.If = append(a.txn.If, a.route.Version.Unchanged())

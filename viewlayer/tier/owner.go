@@ -70,15 +70,17 @@ type Owner struct {
 	failed   string // the token of this process's last snapshot that failed
 	failedAt time.Time
 
-	kept keptTotals
+	kept      keptTotals
+	uploading atomic.Int32 // this node's uploads of objects, without merges
 
 	trying waitlock.Lock
 	full   atomic.Bool // the bucket has refused a write for lack of room since the last sweep
 
-	mu       sync.Mutex
-	trouble  error // of the last look at the bucket's round
-	sweepErr error // of the last sweep
-	foreign  bool  // the last look that had an answer found another owner
+	mu        sync.Mutex
+	trouble   error     // of the last look at the bucket's round
+	confirmed time.Time // of the last look that found this log's round
+	sweepErr  error     // of the last sweep
+	foreign   bool      // the last look that had an answer found another owner
 }
 
 // NewOwner returns the Owner for a store that has a bucket. It makes no request.
@@ -125,7 +127,7 @@ func (o *Owner) note(err error) {
 			"make it the owner with 'polylog tier adopt'", err)
 		o.foreign = true
 	case err == nil:
-		o.foreign = false
+		o.foreign, o.confirmed = false, o.opts.Now()
 	}
 }
 

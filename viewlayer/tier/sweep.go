@@ -16,6 +16,7 @@ import (
 
 const (
 	// deadPrefix and an object's name are the key that says since when the log does not need it.
+	// The packs of a round have one key, with the name of their folder.
 	deadPrefix = "tier/dead/"
 	// missingKey has the number of objects that the last sweep has missed, if there were any.
 	missingKey = "tier/missing"
@@ -68,7 +69,7 @@ func (o *Owner) noteSweep(err error) {
 
 func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	r, err := o.withRound(ctx, o.confirm)
-	if err == nil && (!o.swept || o.opts.Now().Sub(r.Swept) >= sweepInterval) {
+	if err == nil && o.isRoundOver(r) {
 		r, err = o.advance(ctx, true)
 		o.swept = o.swept || err == nil
 	}
@@ -83,7 +84,11 @@ func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	lost := o.missingOf(objects, listed)
+	lostPacks, err := o.sweepPacks(ctx, permit)
+	if err != nil {
+		return 0, err
+	}
+	lost := append(o.missingOf(objects, listed), lostPacks...)
 	if err := o.reportMissing(ctx, lost); err != nil {
 		return 0, err
 	}
@@ -99,7 +104,10 @@ func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	if err := o.expireSnapshots(ctx); err != nil {
 		return 0, err
 	}
-	return len(lost), o.deleteDue(ctx, permit)
+	if err := o.deleteDue(ctx, permit); !errors.Is(err, errStalePlan) {
+		return len(lost), err
+	}
+	return len(lost), nil
 }
 
 func liveObjects(store *logstore.Store) []logstore.RemoteObject {
@@ -116,7 +124,11 @@ func (o *Owner) missingOf(objects []logstore.RemoteObject, listed map[string]int
 	return missing
 }
 
+// isLive reports whether a live record must be read from an object, or from a batch of a pack.
 func (o *Owner) isLive(object logstore.RemoteObject) bool {
+	if packRound(o.opts.Cluster, object.Name) > 0 {
+		object.From = max(object.From, o.store.Floor(object.Shard))
+	}
 	live, _ := o.store.LiveBetween(object.Shard, object.From, object.To) // a dropped shard has none
 	return live > 0
 }
@@ -193,10 +205,19 @@ func (o *Owner) dateUnknown(ctx context.Context, permit Round, unknown map[strin
 	var names []string
 	for name := range unknown {
 		sweep := sweepOf(strings.TrimPrefix(name, objectsOf(o.opts.Cluster)))
-		if _, dated := o.store.Get(deadPrefix + name); !dated && 0 < sweep && sweep < permit.sweep {
+		if 0 < sweep && sweep < permit.sweep {
 			names = append(names, name)
 		}
 	}
+	return o.date(ctx, permit, names)
+}
+
+// date notes that the log does not need some objects, unless that is noted already.
+func (o *Owner) date(ctx context.Context, permit Round, names []string) error {
+	names = slices.DeleteFunc(names, func(name string) bool {
+		_, dated := o.store.Get(deadPrefix + name)
+		return dated
+	})
 	for batch := range slices.Chunk(names, sweepBatch) {
 		t, err := o.dating(permit, batch)
 		if err == nil {
@@ -233,7 +254,10 @@ func (o *Owner) dueObjects(ctx context.Context, sparesKept bool) (due []string, 
 		if err = json.Unmarshal(value, &d); err != nil {
 			err = fmt.Errorf("reading the key %s: %w", key, err)
 		} else if !d.Time.After(before) && d.Round < oldest {
-			due = append(due, strings.TrimPrefix(key, deadPrefix))
+			// A merged pack has records that are not deleted, so no snapshot may lose it.
+			if name := strings.TrimPrefix(key, deadPrefix); sparesKept || packRound(o.opts.Cluster, name) == 0 {
+				due = append(due, name)
+			}
 		}
 		return err == nil
 	})
@@ -260,6 +284,17 @@ func (o *Owner) oldestSnapshot(ctx context.Context, withKept bool) (uint64, erro
 	return oldest, err
 }
 
+var errStalePlan = errors.New("another sweep or an adoption has begun")
+
+// checkPermit comes before each batch of deletions.
+func (o *Owner) checkPermit(ctx context.Context, permit Round) error {
+	now, err := o.confirmToDelete(ctx)
+	if err == nil && now.Sweep != permit.sweep {
+		return errStalePlan
+	}
+	return err
+}
+
 func (o *Owner) deleteDue(ctx context.Context, permit Round) error {
 	full := o.full.Swap(false) // the next refusal sets it again
 	due, err := o.dueObjects(ctx, true)
@@ -274,13 +309,17 @@ func (o *Owner) deleteDue(ctx context.Context, permit Round) error {
 		return err
 	}
 	for batch := range slices.Chunk(due, sweepBatch) {
-		// Another sweep or an adoption has made the plan stale if the permission has changed.
-		if now, err := o.confirmToDelete(ctx); err != nil || now.Sweep != permit.sweep {
+		if err := o.checkPermit(ctx, permit); err != nil {
 			return err
 		}
 		t := logstore.Txn{MakesRoom: true}
 		for _, name := range batch {
-			if err := remove(ctx, o.bucket, name); err != nil {
+			if packRound(o.opts.Cluster, name) > 0 {
+				err = o.removeFolder(ctx, permit, name)
+			} else {
+				err = remove(ctx, o.bucket, name)
+			}
+			if err != nil {
 				return err
 			}
 			t.Do = append(t.Do, logstore.Remove(deadPrefix+name))

@@ -87,12 +87,16 @@ func remove(ctx context.Context, b bucket.Bucket, name string) error {
 	return b.Delete(ctx, name)
 }
 
-// list returns the sizes of the objects whose names begin with the prefix.
-func list(ctx context.Context, b bucket.Bucket, prefix string) (map[string]int64, error) {
+func eachListed(ctx context.Context, b bucket.Bucket, prefix string, f func(bucket.Entry) error) error {
 	transfer := bucket.UntilStalled(ctx, transferStall)
 	defer transfer.End()
+	return b.List(transfer, prefix, f)
+}
+
+// list returns the sizes of the objects whose names begin with the prefix.
+func list(ctx context.Context, b bucket.Bucket, prefix string) (map[string]int64, error) {
 	sizes := map[string]int64{}
-	err := b.List(transfer, prefix, func(e bucket.Entry) error {
+	err := eachListed(ctx, b, prefix, func(e bucket.Entry) error {
 		sizes[e.Name] = e.Size
 		return nil
 	})

@@ -19,6 +19,8 @@ const (
 	surveyPauseMin = 250 * time.Millisecond
 	surveyPauseMax = 30 * time.Second
 	surveyShare    = 50
+	// restPause replaces surveyPauseMin on a node that neither leads nor merges.
+	restPause = time.Second
 	// uploadTime is how long uploads go on before all partitions are looked at again.
 	uploadTime = 10 * time.Second
 	// The pause after a failure doubles within these bounds.
@@ -39,6 +41,8 @@ type UploaderOptions struct {
 	// Members returns all members of the cluster, also those that are offline. It is nil for a
 	// single node.
 	Members func() []Member
+	// Nodes returns the id of this node, and those of all live members. It is nil for a single node.
+	Nodes func() (self int32, live []int32)
 	// Pressed reports whether a disk nears its alarm, so that records leave early. It may be nil.
 	Pressed func() bool
 	// Spawn runs a function on a goroutine of its own. If it is nil, one upload runs at a time.
@@ -56,7 +60,7 @@ type Uploader struct {
 	waiting atomic.Int64
 	failure atomic.Pointer[error]
 
-	// Only Round and Rest use these.
+	// Only Round, Merge and Rest use these.
 	clocks         map[logstore.Shard]*topic.ArrivalClock
 	retryPause     time.Duration
 	width          int // how many uploads may run at once
@@ -69,10 +73,14 @@ func NewUploader(o UploaderOptions) *Uploader {
 	if o.Spawn == nil {
 		o.Spawn = func(f func()) { f() }
 	}
+	if o.Nodes == nil {
+		o.Nodes = func() (int32, []int32) { return 0, nil }
+	}
 	return &Uploader{opts: o, store: o.Topics.Store(), log: logging.To(o.Logger, nil), width: 1}
 }
 
-// Waiting returns how many bytes are due and not uploaded. It is 0 on a node that does not lead.
+// Waiting returns how many bytes are due and not uploaded. A node that does not lead counts only
+// the partitions that it merges.
 func (u *Uploader) Waiting() int64 { return u.waiting.Load() }
 
 // Failure returns why the last round has left records waiting, or nil.
@@ -83,7 +91,7 @@ func (u *Uploader) Failure() error {
 	return nil
 }
 
-// Rest forgets the last round. It is called in place of Round while the node does not lead.
+// Rest forgets the last round.
 func (u *Uploader) Rest() {
 	u.waiting.Store(0)
 	u.failure.Store(nil)
@@ -92,9 +100,20 @@ func (u *Uploader) Rest() {
 
 // Round uploads what is due, for some seconds at most, and returns when to call it again. It logs
 // its failures, and the pauses after them grow. One goroutine on the leader calls it.
-func (u *Uploader) Round(ctx context.Context) (next time.Duration) {
+func (u *Uploader) Round(ctx context.Context) (next time.Duration) { return u.round(ctx, true) }
+
+// Merge is called in place of Round while the node does not lead. It uploads only the partitions
+// whose packs this node has written.
+func (u *Uploader) Merge(ctx context.Context) (next time.Duration) { return u.round(ctx, false) }
+
+func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 	began := u.opts.Now()
-	due, surveyErr := u.survey(ctx)
+	merging := u.findMerges(ctx, leads)
+	if !leads && (merging.own == 0 || u.store.Available() != nil) {
+		u.Rest()
+		return min(max(surveyShare*u.opts.Now().Sub(began), restPause), surveyPauseMax)
+	}
+	due, surveyErr := u.survey(ctx, leads, merging)
 	next = min(max(surveyShare*u.opts.Now().Sub(began), surveyPauseMin), surveyPauseMax)
 	if u.pressed {
 		next = max(next/surveyShare, surveyPauseMin)
@@ -125,10 +144,12 @@ func (u *Uploader) Round(ctx context.Context) (next time.Duration) {
 
 // duePartition is a partition with enough records for an object.
 type duePartition struct {
-	topic  *topic.Topic
-	index  int
-	before int64 // the records below this offset are due
-	bytes  int64
+	topic   *topic.Topic
+	index   int
+	before  int64 // the records below this offset are due
+	bytes   int64
+	least   int64 // the size of its smallest object
+	isMerge bool  // it has stubs
 
 	running int   // uploads
 	planned int64 // the bytes that those are expected to take
@@ -140,7 +161,7 @@ func (p *duePartition) wrap(err error) error {
 }
 
 // survey finds the partitions that are due. A partition that fails does not hide the others.
-func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed error) {
+func (u *Uploader) survey(ctx context.Context, leads bool, merging merges) (due []*duePartition, failed error) {
 	topics, err := u.opts.Topics.All()
 	if err != nil {
 		return nil, err
@@ -148,20 +169,31 @@ func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed erro
 	u.pressed = u.isPressed()
 	clocks, waiting := make(map[logstore.Shard]*topic.ArrivalClock, len(u.clocks)), int64(0)
 	for _, t := range topics {
-		if moves, _ := t.Tiering(u.opts.Defaults); !moves {
+		moves, _ := t.Tiering(u.opts.Defaults)
+		if !moves && merging.own == 0 {
 			continue
 		}
 		for i, sh := range t.Shards {
+			isOwn, stubs := leads && moves, merging.byShard[sh]
+			if stubs != nil {
+				isOwn = stubs.isOwn
+			}
+			if !isOwn {
+				continue
+			}
 			if first, next, err := u.store.Bounds(sh); err != nil || first == next {
 				continue // it is empty, or was just deleted
 			}
 			if clocks[sh] = u.clocks[sh]; clocks[sh] == nil {
 				clocks[sh] = &topic.ArrivalClock{}
 			}
-			p := duePartition{topic: t, index: i}
-			p.before, err = u.opts.Topics.FirstLocal(ctx, t, sh, u.opts.Defaults, clocks[sh], u.pressed)
-			if err == nil {
-				p.bytes, err = u.store.DueBytes(ctx, sh, p.before, u.opts.ObjectMin)
+			p := duePartition{topic: t, index: i, least: u.opts.ObjectMin}
+			var err error
+			if moves {
+				err = u.planMove(ctx, &p, clocks[sh])
+			}
+			if err == nil && stubs != nil {
+				err = u.planMerge(ctx, &p, merging)
 			}
 			if err == nil && p.bytes > 0 {
 				due, waiting = append(due, new(p)), waiting+p.bytes
@@ -173,6 +205,15 @@ func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed erro
 	u.clocks = clocks
 	u.waiting.Store(waiting)
 	return due, failed
+}
+
+// planMove makes the records due that are past their local retention.
+func (u *Uploader) planMove(ctx context.Context, p *duePartition, clock *topic.ArrivalClock) (err error) {
+	sh := p.topic.Shards[p.index]
+	if p.before, err = u.opts.Topics.FirstLocal(ctx, p.topic, sh, u.opts.Defaults, clock, u.pressed); err == nil {
+		p.bytes, err = u.store.DueBytes(ctx, sh, p.before, p.least)
+	}
+	return err
 }
 
 func (u *Uploader) isPressed() bool { return u.opts.Pressed != nil && u.opts.Pressed() }

@@ -47,7 +47,7 @@ func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool,
 		running--
 		u.finish(up)
 		moved = moved || up.moved
-		if errors.As(up.err, new(*logstore.BucketError)) {
+		if u.isOfBucket(up.err) {
 			stopped = cmp.Or(stopped, up.of.wrap(up.err))
 		} else if up.err != nil && !isOvertaken(up.err) {
 			failed = cmp.Or(failed, up.of.wrap(up.err))
@@ -55,12 +55,27 @@ func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool,
 	}
 }
 
+// isOfBucket reports whether an upload has failed as the next one would. A pack that cannot be read
+// holds up only its own partitions.
+func (u *Uploader) isOfBucket(err error) bool {
+	failed, is := errors.AsType[*logstore.BucketError](err)
+	return is && packRound(u.opts.Owner.opts.Cluster, failed.Object) == 0
+}
+
 // largest returns the partition with the most due bytes that no upload has taken, or nil. Large
-// objects move the most in a given time. A partition that is passed over grows until it wins.
+// objects move the most in a given time. A partition that is passed over grows until it wins. An
+// overdue merge does not grow, and keeps a round's packs, so it counts a whole object more.
 func (u *Uploader) largest(due []*duePartition) (found *duePartition) {
 	var most int64
 	for _, p := range due {
-		if left := p.bytes - p.planned; !p.closed && left > most && (p.running == 0 || left >= u.opts.ObjectMin) {
+		left := p.bytes - p.planned
+		if p.closed || left <= 0 || p.running > 0 && left < u.opts.ObjectMin {
+			continue
+		}
+		if p.least < u.opts.ObjectMin {
+			left += object.MaxSize
+		}
+		if left > most {
 			found, most = p, left
 		}
 	}
@@ -83,13 +98,17 @@ func (u *Uploader) begin(ctx context.Context, p *duePartition, ended chan<- *obj
 		return err
 	}
 	how := logstore.Offload{
-		Prefix: round.Prefix(), Before: p.before, MinBytes: u.opts.ObjectMin,
+		Prefix: round.Prefix(), Before: p.before, MinBytes: p.least,
 		MaxBytes: min(max(u.store.OffloadBytes()/int64(u.width), u.opts.ObjectMin), object.MaxSize),
 		If:       []logstore.Condition{round.Condition(), p.topic.Unchanged()},
 	}
 	up := &objectUpload{of: p, planned: min(p.bytes-p.planned, how.MaxBytes), began: u.opts.Now()}
 	p.running, p.planned = p.running+1, p.planned+up.planned
 	u.opts.Spawn(func() {
+		if !p.isMerge {
+			u.opts.Owner.uploading.Add(1)
+			defer u.opts.Owner.uploading.Add(-1)
+		}
 		up.object, up.moved, up.err = u.store.Offload(ctx, p.topic.Shards[p.index], how)
 		ended <- up
 	})
@@ -110,8 +129,8 @@ func (u *Uploader) finish(up *objectUpload) {
 	p.bytes -= gone
 	u.waiting.Add(-gone)
 
-	switch failed := errors.As(up.err, new(*logstore.BucketError)); {
-	case failed:
+	switch {
+	case u.isOfBucket(up.err):
 		u.opts.Owner.noteWrite(up.err)
 		u.width = 1
 	case up.moved:

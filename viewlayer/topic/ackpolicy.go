@@ -58,7 +58,7 @@ func (t *Topic) configure(own map[string]string) {
 	defer t.moveTo(t.MovedTo)
 	t.moveTo("")
 	t.AckPolicy, t.Config = t.defaultPolicy(), t.imposed.over(own)
-	t.schema = t.readSchemaRule()
+	t.schema, t.asksDirect = t.readSchemaRule(), t.Config[ConfigRemoteWrite] == writeDirect
 	if t.imposed != nil {
 		t.own = own
 	}

@@ -166,6 +166,9 @@ func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error
 	if t.OwnConfig()[ConfigRemoteStorage] == "true" { // the topic can be changed after tier.url is gone
 		delete(added, ConfigRemoteStorage)
 	}
+	if t.OwnConfig()[ConfigRemoteWrite] == writeDirect {
+		delete(added, ConfigRemoteWrite)
+	}
 	return config, c.CheckUpgraded(added)
 }
 
@@ -183,6 +186,8 @@ func (c *Catalog) CheckUpgraded(config map[string]string) error {
 		needed := revision.TopicSettings
 		if s.Name == ConfigMQTT {
 			needed = revision.MQTTTopicConfig
+		} else if s.Name == ConfigRemoteWrite {
+			needed = revision.Stubs
 		} else if IsSchemaSetting(s.Name) {
 			needed = SchemaRevision(s.Name)
 		} else if s.Name == ConfigRouteExchange && config[s.Name] == "amq.default" {

@@ -11,6 +11,7 @@ import (
 const (
 	ConfigAckPolicy     = "ack.policy"
 	ConfigRecordKey     = "record.key"
+	ConfigRemoteWrite   = "remote.write"
 	ConfigRouteExchange = "route.exchange"
 	ConfigRouteKey      = "route.key"
 
@@ -70,7 +71,7 @@ var settings = slices.SortedFunc(slices.Values(slices.Concat(kafkaSettings, ownS
 	func(a, b Setting) int { return strings.Compare(a.Name, b.Name) })
 
 // ownSettings are settings that Kafka lacks. They are listed only where they are set, and need
-// revision 2 on all members of a cluster; mqtt.topic needs revision 3, and those of schemas 4 or 5.
+// revision 2 on all members of a cluster; Catalog.CheckUpgraded names those that need a later one.
 var ownSettings = append([]Setting{
 	{
 		Name: ConfigAckPolicy, Values: oneOf("delete", "until-read", "retain"),
@@ -83,6 +84,10 @@ var ownSettings = append([]Setting{
 	{
 		Name: ConfigRecordKey, Values: recordKeys, Default: "routing-key",
 		About: "Which part of an AMQP message without the header x-record-key becomes the record's key.",
+	},
+	{
+		Name: ConfigRemoteWrite, Values: oneOf("local", writeDirect), Default: "local",
+		About: "Whether large writes are stored on every node (local), or go straight to the bucket (direct).",
 	},
 	{
 		Name: ConfigRouteExchange, Values: exchangeNames,
@@ -102,6 +107,7 @@ var argumentSettings = map[string]string{
 	"x-record-key-from": ConfigRecordKey,
 
 	"x-remote-storage-enable": ConfigRemoteStorage,
+	"x-remote-write":          ConfigRemoteWrite,
 	"x-local-retention-bytes": ConfigLocalBytes,
 	"x-local-retention-ms":    ConfigLocalMillis,
 	"x-schema-validation":     ConfigSchemaValidation,

@@ -1,6 +1,7 @@
 package topic
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -16,8 +17,14 @@ const (
 	localDefault   = -2
 )
 
+// writeDirect is the value of remote.write for a direct topic.
+const writeDirect = "direct"
+
 // checkTiering refuses the settings that Kafka refuses beside remote.storage.enable.
 func (t *Topic) checkTiering() error {
+	if t.Config[ConfigRemoteWrite] == writeDirect && t.Compacts() {
+		return &ConfigError{ConfigRemoteWrite, writeDirect, "the records of a compacted topic stay local"}
+	}
 	if t.Config[ConfigRemoteStorage] != "true" {
 		return nil
 	}
@@ -35,11 +42,14 @@ func (t *Topic) checkTiering() error {
 
 // CheckBucket returns a *ConfigError if the settings ask for tiered storage and cannot have it.
 func (c *Catalog) CheckBucket(config map[string]string) error {
+	const noBucket = "the broker has no bucket; set tier.url"
 	switch {
+	case config[ConfigRemoteWrite] == writeDirect && c.store.Bucket() == nil:
+		return &ConfigError{ConfigRemoteWrite, writeDirect, noBucket}
 	case config[ConfigRemoteStorage] != "true":
 		return nil
 	case c.store.Bucket() == nil:
-		return &ConfigError{ConfigRemoteStorage, "true", "the broker has no bucket; set tier.url"}
+		return &ConfigError{ConfigRemoteStorage, "true", noBucket}
 	case !c.store.AllHaveRevision(revision.Tiers):
 		return &ConfigError{ConfigRemoteStorage, "true", c.needsUpgrade(revision.Tiers)}
 	}
@@ -53,7 +63,7 @@ func (c *Catalog) checkCompaction(t *Topic, config map[string]string) error {
 		return nil
 	}
 	for _, sh := range t.Shards {
-		if c.store.CountObjects(sh).Live > 0 {
+		if remote, _ := c.store.LiveBetween(sh, 0, c.store.LocalFrom(sh)); remote > 0 {
 			return &ConfigError{ConfigCleanupPolicy, config[ConfigCleanupPolicy], "the topic has records in the bucket"}
 		}
 	}
@@ -61,7 +71,7 @@ func (c *Catalog) checkCompaction(t *Topic, config map[string]string) error {
 }
 
 func (t *Topic) isRemoteByDefault(d Defaults) bool {
-	return d.RemoteStorage && !t.IsReadOnly() && !t.Compacts()
+	return (d.RemoteStorage || t.asksDirect) && !t.IsReadOnly() && !t.Compacts()
 }
 
 // Tiering reports whether the topic's old records move to the bucket. If the topic asks for that
@@ -81,6 +91,26 @@ func (t *Topic) Tiering(d Defaults) (moves bool, reason string) {
 		return false, "the queue has a length limit"
 	}
 	return true, ""
+}
+
+// WritesDirect reports whether the topic's large writes go straight to the bucket.
+func (t *Topic) WritesDirect() bool { return t.asksDirect && t.DirectObstacle() == "" }
+
+// DirectObstacle returns why remote.write=direct has no effect on the topic, or "".
+func (t *Topic) DirectObstacle() string {
+	if !t.asksDirect {
+		return ""
+	}
+	moves, reason := t.Tiering(Defaults{})
+	switch {
+	case t.Compacts():
+		return "the topic is compacted"
+	case !moves:
+		return cmp.Or(reason, ConfigRemoteStorage+" is false")
+	case t.IsRouted(): // a transaction's commit reads its records, and no confirm may need the bucket
+		return "the topic has " + ConfigRouteExchange
+	}
+	return ""
 }
 
 // ArrivalClock remembers when the records of a partition arrived, for those whose timestamps are

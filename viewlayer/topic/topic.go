@@ -74,9 +74,10 @@ type Topic struct {
 	// Undelivered says that the topic is the broker's queue of undelivered messages.
 	Undelivered bool
 
-	schema  *SchemaRule // nil unless the records are checked
-	imposed *Imposed
-	own     map[string]string // see OwnConfig
+	schema     *SchemaRule // nil unless the records are checked
+	imposed    *Imposed
+	asksDirect bool              // remote.write is direct; each publish asks for it
+	own        map[string]string // see OwnConfig
 
 	arrivals []timeline // by partition, of the records that were there at AdoptedAt
 	unmoved  unmoved

@@ -84,7 +84,7 @@ func (p *Publisher[T]) Release() {
 }
 
 func (p *Publisher[T]) newGathering() *gathering[T] {
-	return &gathering[T]{messages: publish.Gathering{Log: p.c.o.Store, Gate: p.o.Router.Gate()}}
+	return &gathering[T]{messages: publish.Gathering{Log: p.c.o.Store, Gate: p.o.Router.Gate(), Direct: true}}
 }
 
 // Add gives a routed message to its queues, and waits while too much has gathered. The route has a

@@ -86,7 +86,7 @@ func (c *call) publish() (any, error) {
 	if len(to.Queues) == 0 {
 		c.Topics.End(topic.EndUnroutable, topic.Told, 1)
 	}
-	g := publish.Gathering{Log: c.Store, Gate: c.Router.Gate()}
+	g := publish.Gathering{Log: c.Store, Gate: c.Router.Gate(), Direct: true}
 	if err := g.Add(to.Queues, &to.Message, c.Now().UnixMilli()); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,76 @@
+package publish
+
+import (
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// This file chooses the batches that go straight to the bucket. They are uploaded before any
+// admission begins, so that no other publisher waits for the upload, and once for all attempts.
+
+// MayGoDirect reports whether storing the batch may wait for an upload.
+func (p *Produced) MayGoDirect() bool { return p.Topic.WritesDirect() && !p.isCopied() }
+
+// pack uploads the batches of direct topics, if they are large enough.
+func (a *Appender) pack(ctx context.Context, batches []*Produced) {
+	var appends []logstore.Op
+	for _, p := range batches {
+		if p.MayGoDirect() {
+			appends = append(appends, logstore.AppendBatch(p.Shard, p.Batch))
+		}
+	}
+	if len(appends) == 0 {
+		return
+	}
+	packed := a.Store.Pack(ctx, appends)
+	for _, p := range batches {
+		if p.MayGoDirect() {
+			p.packed = packed
+		}
+	}
+}
+
+// direct is what a gathering knows of its direct topics.
+type direct struct {
+	shards map[logstore.Shard]bool
+	packed *logstore.Packed
+	tried  bool // since the last message; a publisher that waits for room calls Store many times
+}
+
+func (d *direct) reset() {
+	clear(d.shards)
+	d.packed, d.tried = nil, false
+}
+
+// noteDirect follows the addition of a record to a topic's shard.
+func (g *Gathering) noteDirect(t *topic.Topic, sh logstore.Shard) {
+	if !g.Direct || !t.WritesDirect() {
+		return
+	}
+	if g.direct.shards == nil {
+		g.direct.shards = map[logstore.Shard]bool{}
+	}
+	g.direct.shards[sh], g.direct.tried = true, false
+}
+
+// pack uploads the batches whose topics are all direct, if they are large enough.
+func (g *Gathering) pack(ctx context.Context, s *logstore.Store) *logstore.Packed {
+	d := &g.direct
+	if d.tried || !s.MayPack(g.bytes) {
+		return d.packed
+	}
+	var appends []logstore.Op
+	for _, b := range g.batches.list[:g.batches.n] {
+		if len(b.shards) == 0 || slices.ContainsFunc(b.shards, func(sh logstore.Shard) bool { return !d.shards[sh] }) {
+			continue
+		}
+		if built, err := b.records.Build(); err == nil { // the commit meets an error again
+			appends = append(appends, logstore.AppendBatch(b.shards[0], built))
+		}
+	}
+	d.packed, d.tried = s.Pack(ctx, appends), true
+	return d.packed
+}

@@ -1,0 +1,107 @@
+package tier
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// confirmedFor is how long a node writes packs before it reads the bucket's round again.
+const confirmedFor = 10 * time.Second
+
+func packsOf(cluster string) string { return cluster + "/packs/" }
+
+// packFolder returns the beginning of the names of a round's packs.
+func (r Round) packFolder() string { return fmt.Sprintf("%s%d/", packsOf(r.cluster), r.sweep) }
+
+// packRound returns the round of a pack or of its folder, or 0 for any other name.
+func packRound(cluster, name string) uint64 {
+	rest, isPack := strings.CutPrefix(name, packsOf(cluster))
+	digits, _, inFolder := strings.Cut(rest, "/")
+	if n, err := strconv.ParseUint(digits, 10, 63); isPack && inFolder && err == nil {
+		return n
+	}
+	return 0
+}
+
+// writerOf returns the id of the node that has uploaded a pack.
+func writerOf(pack string) int32 {
+	digits, _, _ := strings.Cut(path.Base(pack), "-")
+	id, _ := strconv.ParseInt(digits, 10, 32)
+	return int32(id)
+}
+
+// PermitPack is logstore.Packing.Permit. It may be called from any goroutine.
+func (u *Uploader) PermitPack(ctx context.Context) (prefix string, valid logstore.Condition, err error) {
+	o := u.opts.Owner
+	// The readers come first. A node with a wrong tier.url could otherwise write the first round.
+	if err = u.checkReaders(); err == nil && !o.isConfirmed() {
+		_, err = o.Confirm(ctx)
+	}
+	self, _ := u.opts.Nodes()
+	r := o.currentRound()
+	return fmt.Sprintf("%s%d-", r.packFolder(), self), r.Condition(), err
+}
+
+// isConfirmed reports whether the bucket has lately had a round of this log.
+func (o *Owner) isConfirmed() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.trouble == nil && o.opts.Now().Sub(o.confirmed).Abs() < confirmedFor
+}
+
+// currentRound reads the log only.
+func (o *Owner) currentRound() Round {
+	value, _ := o.store.Get(sweepKey)
+	sweep, _ := strconv.ParseUint(string(value), 10, 63) // the condition of round 0 never holds
+	return Round{o.opts.Cluster, sweep}
+}
+
+// eachPacked calls f for the batches with live records that are in packs, until f returns false.
+func eachPacked(ctx context.Context, store *logstore.Store, f func(logstore.RemoteObject) bool) error {
+	var last logstore.Shard
+	goesOn := true
+	for _, m := range store.PackMarks() {
+		if m.Dead || m.Shard == last || !goesOn {
+			continue
+		}
+		last = m.Shard
+		err := store.EachPacked(ctx, m.Shard, func(b logstore.RemoteObject) bool {
+			goesOn = f(b)
+			return goesOn
+		})
+		if err != nil && !isOvertaken(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// neededPacksMax bounds the memory of a comparison with the bucket's list. Only merges that have
+// failed for a long time leave more packs, and Check finds the lost ones among all.
+const neededPacksMax = 100_000
+
+// neededPacks has, by the name of each pack with live records, the batch that lies last in it.
+type neededPacks map[string]logstore.RemoteObject
+
+func findNeededPacks(ctx context.Context, store *logstore.Store) (neededPacks, error) {
+	needed := neededPacks{}
+	return needed, eachPacked(ctx, store, func(b logstore.RemoteObject) bool {
+		if b.Size > needed[b.Name].Size {
+			needed[b.Name] = b
+		}
+		return len(needed) < neededPacksMax
+	})
+}
+
+// tick takes a pack off the list if the bucket has it.
+func (n neededPacks) tick(name string, size int64) {
+	if size >= n[name].Size {
+		delete(n, name)
+	}
+}
