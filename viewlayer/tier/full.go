@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
@@ -31,6 +33,44 @@ func (o *Owner) despiteFull(r round, err error) (round, error) {
 // confirmToDelete is Confirm for work that makes room.
 func (o *Owner) confirmToDelete(ctx context.Context) (round, error) {
 	return o.despiteFull(o.withRound(ctx, o.confirm))
+}
+
+// dueWhenFull returns what only the kept snapshots hold back, because the newer snapshots that
+// would release it do not fit. A snapshot keeps its packs, whose records may be merged and live.
+func (o *Owner) dueWhenFull(ctx context.Context) ([]string, error) {
+	due, err := o.dueObjects(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	isFolder := func(name string) bool { return packRound(o.opts.Cluster, name) > 0 }
+	if slices.ContainsFunc(due, isFolder) {
+		last, err := o.lastSweepOfSnapshots(ctx)
+		if err != nil {
+			return nil, err
+		}
+		unneeded := slices.DeleteFunc(slices.Clone(due), func(name string) bool { return packRound(o.opts.Cluster, name) <= last })
+		if len(unneeded) > 0 {
+			return unneeded, nil
+		}
+	}
+	if due = slices.DeleteFunc(due, isFolder); len(due) > 0 {
+		o.log.Warnf("the bucket is full, so %d objects whose records were deleted more than tier.keep ago go although "+
+			"a snapshot names them; a broker that is restored from that snapshot lacks those records", len(due))
+	}
+	return due, nil
+}
+
+// lastSweepOfSnapshots returns the last round whose packs a kept snapshot may need.
+func (o *Owner) lastSweepOfSnapshots(ctx context.Context) (last uint64, err error) {
+	kept, err := snapshotsIn(ctx, o.bucket, o.opts.Cluster)
+	for _, e := range kept {
+		if s, err := readSnapshot(ctx, o.bucket, e.Entry); err == nil {
+			last = max(last, s.Sweep)
+		} else {
+			last = math.MaxUint64 // the list may be readable at another time
+		}
+	}
+	return last, err
 }
 
 // retreat ends an attempt that did not fit. It deletes all but the newest whole snapshot, because

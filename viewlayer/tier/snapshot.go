@@ -231,6 +231,7 @@ func (a *attempt) uploadFiles(ctx context.Context) (*Snapshot, error) {
 		return nil, err
 	}
 	defer local.Close() // it only releases files
+	s.Sweep = o.currentRound().sweep
 	// A broker that is restored from the snapshot must not own the bucket before it is adopted.
 	if _, err := o.advance(ctx, false); err != nil {
 		return nil, err

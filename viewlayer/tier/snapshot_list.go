@@ -31,6 +31,8 @@ type Snapshot struct {
 	Number  uint64    `json:"number"` // the round in which it was taken
 	Time    time.Time `json:"time"`
 	Home    string    `json:"home"`
+	// Sweep is the last round whose packs the snapshot may need.
+	Sweep uint64 `json:"sweep,omitempty"`
 	// Clustered says that the log followed a replicated log.
 	Clustered bool           `json:"clustered"`
 	Files     []snapshotFile `json:"files"`

@@ -254,10 +254,7 @@ func (o *Owner) dueObjects(ctx context.Context, sparesKept bool) (due []string, 
 		if err = json.Unmarshal(value, &d); err != nil {
 			err = fmt.Errorf("reading the key %s: %w", key, err)
 		} else if !d.Time.After(before) && d.Round < oldest {
-			// A merged pack has records that are not deleted, so no snapshot may lose it.
-			if name := strings.TrimPrefix(key, deadPrefix); sparesKept || packRound(o.opts.Cluster, name) == 0 {
-				due = append(due, name)
-			}
+			due = append(due, strings.TrimPrefix(key, deadPrefix))
 		}
 		return err == nil
 	})
@@ -299,11 +296,7 @@ func (o *Owner) deleteDue(ctx context.Context, permit Round) error {
 	full := o.full.Swap(false) // the next refusal sets it again
 	due, err := o.dueObjects(ctx, true)
 	if err == nil && len(due) == 0 && full {
-		// The newer snapshots that would release these objects do not fit.
-		if due, err = o.dueObjects(ctx, false); len(due) > 0 {
-			o.log.Warnf("the bucket is full, so %d objects whose records were deleted more than tier.keep ago go although "+
-				"a snapshot names them; a broker that is restored from that snapshot lacks those records", len(due))
-		}
+		due, err = o.dueWhenFull(ctx)
 	}
 	if err != nil {
 		return err
