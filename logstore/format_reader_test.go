@@ -56,12 +56,13 @@ func (f *fields) counted() []byte { return f.take(int(f.uvarint())) }
 type readerLoc struct {
 	shard, pos, size, span uint64
 	base, newest           int64
+	packed                 uint64
 }
 
 // tellSegment reads a segment file.
 func tellSegment(b []byte) (lines []string) {
 	version := le.Uint32(b[8:])
-	insist(string(b[:8]) == "PLOGSEG1" && version >= 1 && version <= 3 && crc(b[:60]) == le.Uint32(b[60:]), "header %x", b[:64])
+	insist(string(b[:8]) == "PLOGSEG1" && version >= 1 && version <= 4 && crc(b[:60]) == le.Uint32(b[60:]), "header %x", b[:64])
 	lines = append(lines, fmt.Sprintf("segment %d generation %d covers to %d, after entry %d, up to entry %d, %d live",
 		le.Uint64(b[16:]), le.Uint32(b[12:]), le.Uint64(b[24:]), le.Uint64(b[32:]), le.Uint64(b[40:]), le.Uint64(b[48:])))
 
@@ -81,7 +82,8 @@ func tellSegment(b []byte) (lines []string) {
 		}
 		words, size := tellEntry(b, pos, le.Uint32(b[56:]), &locs)
 		insist(version >= 2 || !strings.Contains(words, "; share with "), "sharing in version 1, at %d", pos)
-		insist(version == 3 || b[pos+23] != 3, "staged bytes in version %d, at %d", version, pos)
+		insist(version == 4 || !strings.Contains(words, "codec 7"), "a stub in version %d, at %d", version, pos)
+		insist(version >= 3 || b[pos+23] != 3, "staged bytes in version %d, at %d", version, pos)
 		lines = append(lines, words)
 		pos += size
 	}
@@ -129,10 +131,12 @@ func tellOp(before []byte, meta, batches *fields, at func() int, locs *[]readerL
 			binary.BigEndian.PutUint64(batch, base)
 		}
 		words, span, newest := tellBatch(batch, int64(base), sum)
-		*locs = append(*locs, readerLoc{shard, uint64(pos), size, uint64(span), int64(base), newest})
+		stub, packed := tellStub(batch)
+		words += stub
+		*locs = append(*locs, readerLoc{shard, uint64(pos), size, uint64(span), int64(base), newest, packed})
 		for len(meta.b) > 0 && meta.b[0] == 8 {
 			meta.u8()
-			l := readerLoc{meta.uvarint(), uint64(pos), size, uint64(span), int64(meta.uvarint()), newest}
+			l := readerLoc{meta.uvarint(), uint64(pos), size, uint64(span), int64(meta.uvarint()), newest, packed}
 			*locs, epoch = append(*locs, l), 1
 			words += fmt.Sprintf("; share with %d from %d", l.shard, l.base)
 		}
@@ -204,6 +208,16 @@ func tellBatch(b []byte, base int64, sum uint32) (words string, span, newest int
 	return words, span, newest
 }
 
+// tellStub reads the payload of a batch if it is a stub, and returns the original's length.
+func tellStub(b []byte) (words string, length uint64) {
+	if b[22]&7 != 7 {
+		return "", 0
+	}
+	f := fields{b[61:]}
+	pos, size, index, length, sum, values := f.uvarint(), f.uvarint(), f.uvarint(), f.uvarint(), f.uvarint(), f.uvarint()
+	return fmt.Sprintf(": batch %d in bytes [%d,%d) of %s, %d bytes with CRC %08x, %d of values", index, pos, pos+size, f.b, length, sum, values), length
+}
+
 // nullable is a string or null, and of a long one the beginning.
 func nullable(f *fields) string {
 	n := f.varint()
@@ -237,7 +251,10 @@ func tellIndex(b []byte, entries []readerLoc) string {
 				l.base += p.base + int64(p.span)
 			}
 			l.pos = uint64(int64(p.pos+p.size) + f.varint())
-			l.size, l.span = f.uvarint(), f.uvarint()
+			if l.size = f.uvarint(); l.size == 0 {
+				l.packed, l.size = f.uvarint(), f.uvarint()
+			}
+			l.span = f.uvarint()
 			l.newest = p.newest + f.varint()
 			locs, p = append(locs, l), l
 		}
@@ -262,7 +279,7 @@ func tellIndex(b []byte, entries []readerLoc) string {
 
 // tellCheckpoint reads a checkpoint file.
 func tellCheckpoint(b []byte) (lines []string) {
-	insist(string(b[:8]) == "PLOGCKP1" && le.Uint32(b[8:]) == 1 && crc(b[:60]) == le.Uint32(b[60:]), "header %x", b[:64])
+	insist(string(b[:8]) == "PLOGCKP1" && le.Uint32(b[8:])-1 < 3 && crc(b[:60]) == le.Uint32(b[60:]), "header %x", b[:64])
 	lines = append(lines, fmt.Sprintf("state after entry %d, next shard %d", le.Uint64(b[16:]), le.Uint64(b[24:])))
 	hash := xxhash.New()
 	num := func(v uint64) { hash.Write(le.AppendUint64(nil, v)) }

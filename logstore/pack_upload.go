@@ -121,7 +121,8 @@ func (k *packer) add(batches []*packedBatch, asProbe bool) *pack {
 		p.batches, p.size = append(p.batches, b), p.size+b.batch.Len()
 	}
 	p.memory.Set(2 * p.size) // the copies, and the body of the request
-	if k.open = p; asProbe || p.size >= packBytes {
+	k.open = p
+	if asProbe || p.size >= packBytes {
 		k.open = nil
 		close(p.full)
 	}
@@ -155,7 +156,8 @@ func (k *packer) run(ctx context.Context, p *pack) {
 	}
 	k.mu.Unlock()
 	defer p.memory.Set(0)
-	if p.err = k.upload(ctx, p); ctx.Err() == nil {
+	p.err = k.upload(ctx, p)
+	if ctx.Err() == nil {
 		k.noteOutcome(p)
 	}
 }

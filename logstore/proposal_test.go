@@ -65,7 +65,7 @@ func TestBadProposalsAreToldApart(t *testing.T) {
 	}{
 		"empty":                {nil, "invalid: the proposal is empty or has no version"},
 		"zeros":                {make([]byte, 30), "invalid: the proposal is empty or has no version"},
-		"newer version":        {[]byte{7}, "proposal has version 7, this program knows 2; update this node"},
+		"newer version":        {[]byte{7}, "proposal has version 7, this program knows 3; update this node"},
 		"header only":          {head, "invalid: the proposal is truncated, or has trailing bytes"},
 		"bytes behind":         {append(long, 0), "invalid: the proposal is truncated, or has trailing bytes"},
 		"too many conditions":  {binary.AppendUvarint(head, MaxConditions+1), "conditions of a transaction: 4097, allowed at most 4096"},

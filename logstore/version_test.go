@@ -15,16 +15,16 @@ import (
 func TestNewerVersionsAreRefusedAndStay(t *testing.T) {
 	t.Parallel()
 	for name, says := range map[string]string{
-		"0000000000000001-1.seg":  "segment has version 4, this program knows 3; use a newer polylog",
-		"0000000000000002-0.seg":  "segment has version 4, this program knows 3; use a newer polylog",
-		unsealedName:              "segment has version 4, this program knows 3; use a newer polylog",
-		"000000000000000e-0.ckpt": "checkpoint has version 4, this program knows 2; use a newer polylog",
+		"0000000000000001-1.seg":  "segment has version 5, this program knows 4; use a newer polylog",
+		"0000000000000002-0.seg":  "segment has version 5, this program knows 4; use a newer polylog",
+		unsealedName:              "segment has version 5, this program knows 4; use a newer polylog",
+		"000000000000000e-0.ckpt": "checkpoint has version 5, this program knows 3; use a newer polylog",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			files := readGolden(t, formatDir)
 			b := bytes.Clone(files[name])
-			b[8] = 4
+			b[8] = 5
 			le.PutUint32(b[60:], segment.Checksum(b[:60]))
 			files[name] = b
 			disk := vfs.NewMem()

@@ -28,8 +28,9 @@ git archive --prefix release/ "$release" -- . ':!e2e' | tar -x -C "$scratch"
 sed -n '/^Compatible changes:/q; /^- /p' "$scratch/all" >"$scratch/changes"
 sed -n '/^Compatible changes:/,$s/^- \(.*\): added$/\1/p' "$scratch/all" >"$scratch/added"
 
-# The latest revision rises by design. A line whose two sides are equal is about an alias.
+# The latest revision and formats rise by design. A line whose two sides are equal is about an alias.
 if grep -v -e ': changed from \(.*\) to \1$' -e 'logstore.LatestRevision: value changed' \
+	-e 'logstore.ProposalVersion: value changed' -e 'logstore/segment.LatestVersion: value changed' \
 	-e 'logstore/revision.Latest: value changed' "$scratch/changes" >&2; then
 	echo "apidiff: these changes break programs that import release $release" >&2
 	exit 1

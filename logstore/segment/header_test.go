@@ -73,7 +73,7 @@ func TestSegmentHeadersThatCannotBeAreRefused(t *testing.T) {
 		{"empty file", func(b []byte) []byte { return nil }, ErrBadHeader, "0 bytes"},
 		{"zeros", func(b []byte) []byte { return make([]byte, HeaderSize) }, ErrBadHeader, "magic"},
 		{"another magic", func(b []byte) []byte { b[7] = '2'; return b }, ErrBadHeader, `magic is "PLOGSEG2"`},
-		{"newer version", func(b []byte) []byte { b[8] = 4; return b }, ErrVersion, "version 4, this program knows 3"},
+		{"newer version", func(b []byte) []byte { b[8] = 5; return b }, ErrVersion, "version 5, this program knows 4"},
 		{"version 0", func(b []byte) []byte { b[8] = 0; return b }, ErrVersion, "version 0"},
 		{"id 0", func(b []byte) []byte { clear(b[16:24]); return b }, ErrBadHeader, "segment 0"},
 		{"covers backwards", func(b []byte) []byte { b[24] = 6; return b }, ErrBadHeader, "segment 7 covers to 6"},

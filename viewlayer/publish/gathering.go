@@ -33,8 +33,8 @@ type Gathering struct {
 	Keeps bool
 	// Splits says that the caller tries again with fewer messages if Store returns a *FullError.
 	Splits bool
-	// Direct lets Store wait for the upload of the messages for direct topics (direct.go). The broker's
-	// own writers leave it off, because they hold locks or serve other topics too.
+	// Direct lets Store wait for the upload of the messages for direct topics (direct.go). The
+	// broker's own writers leave it off, because they hold locks or serve other topics too.
 	Direct bool
 
 	converter message.Converter

@@ -45,7 +45,8 @@ func (u *Uploader) findMerges(ctx context.Context, leads bool) (all merges) {
 				}
 				return false
 			})
-			if all.byShard[mark.Shard] = m; m.isOwn {
+			all.byShard[mark.Shard] = m
+			if m.isOwn {
 				all.own++
 			}
 		}
@@ -65,7 +66,8 @@ func (u *Uploader) planMerge(ctx context.Context, p *duePartition, all merges) e
 	}
 	before := min(m.end, partition.Held(u.store, sh))
 	bytes, err := u.store.DueBytes(ctx, sh, before, worth)
-	if p.isMerge = true; bytes > p.bytes {
+	p.isMerge = true
+	if bytes > p.bytes {
 		p.before, p.bytes, p.least = before, bytes, min(p.least, worth)
 	}
 	return err
