@@ -33,6 +33,8 @@ const (
 	pullBytes = 4 << 20
 	// pullSilence is how long a subscription may deliver nothing although the stream has more.
 	pullSilence = 2 * time.Second
+	// firstProbe is how long awaitRoute waits for its first answer: a few round trips in one site.
+	firstProbe = 5 * time.Millisecond
 	// forgetAfter is when the server forgets a consumer that nobody asks any more.
 	forgetAfter = 30 * time.Second
 	// avoidFor is how long other copies are preferred to one that stopped delivering.
@@ -93,6 +95,9 @@ func (r *replicatedLog) subscribe(ctx context.Context, from uint64) (*subscripti
 	}
 	c := &subscription{r: r, name: consumer.CachedInfo().Name, server: serverOf(consumer)}
 	c.silence, c.stay = r.pace.times(2, pullSilence, 4*pullSilence), r.pace.times(10, pullSilence, avoidFor)
+	if c.server != r.b.name {
+		c.awaitRoute(ctx)
+	}
 	if err = r.checkExternalStream(ctx); err == nil {
 		c.it, err = consumer.Messages(jetstream.PullMaxBytes(pullBytes), jetstream.PullHeartbeat(c.silence/2), jetstream.PullExpiry(30*time.Second))
 	}
@@ -101,6 +106,25 @@ func (r *replicatedLog) subscribe(ctx context.Context, from uint64) (*subscripti
 		return nil, fmt.Errorf("following the replicated log from %d: %w", from, err)
 	}
 	return c, nil
+}
+
+// awaitRoute waits until pulls reach a new consumer on another server. The answer that the consumer
+// exists takes the system account's route, and can overtake the news of the consumer's subject. A
+// pull that is sent in between is lost, and the node would apply nothing for pullSilence.
+//
+// The probe is a malformed pull, which the consumer refuses without delivering an entry. If no
+// probe is answered in time, the subscription begins anyway, because the link may only be slow.
+func (c *subscription) awaitRoute(ctx context.Context) {
+	subject := fmt.Sprintf(server.JSApiRequestNextT, c.r.o.streamName(), c.name)
+	for wait := firstProbe; wait < beatEvery; wait *= 2 {
+		probe, cancel := context.WithTimeout(ctx, wait)
+		if _, err := c.r.b.nc.RequestWithContext(probe, subject, []byte("{")); err == nil {
+			cancel()
+			return
+		}
+		<-probe.Done() // NATS may report at once that nobody listens
+		cancel()
+	}
 }
 
 // checkExternalStream makes sure that a new consumer reads this node's stream, with which it ends.

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // muteServer is a JetStream in which every other consumer is placed on a server that never answers.
@@ -58,5 +59,24 @@ func TestANodeReadsTheCopyOfTheOrderThatWorks(t *testing.T) {
 	})
 	if r.prefers(own) || !r.prefers(c.nodes[0].p.b.name) {
 		t.Error("the node prefers the copy that was silent")
+	}
+}
+
+// In the simulation, the answer that a consumer exists often overtakes the news of its subject.
+func TestEachSubscriptionToAnotherServerDelivers(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
+	c := newTrio(t)
+	c.start()
+	delivered := errors.New("an entry was delivered")
+	for _, m := range c.nodes {
+		r := newReplicatedLog(&m.p.o, m.p.b, m.n.s, nil)
+		defer r.out.close()
+		r.from, r.avoid = 1, avoidance{m.p.b.name, time.Now().Add(time.Hour)}
+		for i := range 30 {
+			if err := r.read(t.Context(), func(uint64, []byte) error { return delivered }); !errors.Is(err, delivered) {
+				t.Fatalf("subscription %d of %s: %v", i, m.p.b.name, err)
+			}
+		}
 	}
 }
