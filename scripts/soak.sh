@@ -10,6 +10,7 @@
 #   rolling   no client waits over half a second in a rolling restart; needs an idle machine
 #   failover  how long writes wait after a freeze, a cut and a return
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
+#   nine      three nodes grow to nine, which lose four at once and restart one by one, while clients work
 #   disks     disks of equal size that fill and drain, nodes without room, bytes that flip on any node
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
 #   mistakes  an operator's mistakes with three nodes, backups and recovery
@@ -45,7 +46,7 @@ cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes|HangsOnDamage'
-own_nodes=$disks'|TieredHistory|TieredCluster|TieredLog|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
+own_nodes=$disks'|TieredHistory|TieredCluster|TieredLog|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|NineNodes|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
 # The tests of imports that run beside their old broker.
 side_by_side='BothSides|CreatedAgainDeletes|FollowTheSource|NamedBeforeAMove|FlowBack|TheirOwnReports|TheUnitRuns'
 
@@ -57,7 +58,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='sim schedules chaos sick disks rolling failover second kills mistakes clock leaks ledger seams tiers moving outbox scale omissions memory nodes random fuzz upgrade import s3 package docker kubernetes peers'
+parts='sim schedules chaos sick disks rolling failover second nine kills mistakes clock leaks ledger seams tiers moving outbox scale omissions memory nodes random fuzz upgrade import s3 package docker kubernetes peers'
 [ $# -gt 0 ] || set -- ${parts/ scale omissions/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -103,6 +104,7 @@ part() {
 	rolling) in_real_time -run HoldsUpNoClient ./e2e/faults ;;
 	failover) simulated -run WritesGoOnSoon ./e2e/faults ;;
 	second) simulated -timeout 60m -run SecondFailure ./e2e/faults ;;
+	nine) simulated -timeout 30m -run NineNodes ./e2e/faults && in_real_time -timeout 30m -parallel 1 -run NineNodes ./e2e/faults ;;
 	disks) simulated -timeout 30m -run "$disks" ./e2e/faults ;;
 	kills) simulated -timeout 30m -run 'Kill|Hostile' -skip 'TestReal.*MovesIn' ./e2e ./e2e/faults ;; # those are in import
 	mistakes) simulated -timeout 30m -run 'TestMistake|TestManual' ./e2e/faults ./e2e/tiering ;;

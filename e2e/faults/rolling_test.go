@@ -82,7 +82,7 @@ func rollUnderLoad(t *testing.T) (longest time.Duration) {
 	}
 	for _, s := range clients {
 		running.Go(func() {
-			if err := s.run(ctx); err != nil {
+			if err := s.run(ctx, rollingPace); err != nil {
 				t.Errorf("%s: %v", s.name, err)
 			}
 		})
@@ -149,8 +149,8 @@ func (s *steadyClient) once(n int) error {
 	return s.round(ctx, strconv.Itoa(n))
 }
 
-func (s *steadyClient) run(ctx context.Context) (err error) {
-	for pace := time.Tick(rollingPace); ctx.Err() == nil && err == nil; <-pace {
+func (s *steadyClient) run(ctx context.Context, interval time.Duration) (err error) {
+	for pace := time.Tick(interval); ctx.Err() == nil && err == nil; <-pace {
 		began := time.Now()
 		err = s.once(int(s.rounds.Add(1)))
 		s.longest = max(s.longest, time.Since(began))

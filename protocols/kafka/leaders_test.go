@@ -24,7 +24,7 @@ func TestLeadersAreEvenAndOnlyThoseOfALostBrokerMove(t *testing.T) {
 	for partitions := 1; partitions <= 64; partitions++ {
 		key := r.Uint64()
 		deal([]int32{0, 2, 5, 1000}, key, partitions)
-		for ids := []int32{1, 2, 3, 4, 5, 6, 7}; len(ids) > 1; ids = ids[:len(ids)-1] {
+		for ids := []int32{1, 2, 3, 4, 5, 6, 7, 8, 9}; len(ids) > 1; ids = ids[:len(ids)-1] {
 			before := deal(ids, key, partitions)
 			for i, lost := range ids {
 				for p, id := range deal(slices.Concat(ids[:i], ids[i+1:]), key, partitions) {
