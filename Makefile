@@ -24,7 +24,7 @@ PORTABLE = $(sort $(dir $(shell find . -name '*_portable*.go' -not -path './outb
 # The tests that need a server of S3.
 REAL_S3 := -run RealS3 ./gateway/internal/s3 ./e2e/tiering
 
-.PHONY: help build package image run cluster test test-full vulnerabilities chaos soak sim ci fuzz lint bench demo conformance peers suites clean
+.PHONY: help build package image run cluster test test-full vulnerabilities chaos soak sim ci fuzz lint bench scale-out demo conformance peers suites clean
 .DEFAULT_GOAL := help
 
 help: ## list the targets
@@ -95,6 +95,9 @@ lint: ## gofmt, go vet, staticcheck, apidiff, tsc and Biome for the page, helm f
 
 bench: build ## measure the log on this machine: bin/polylog bench log ARGS
 	bin/polylog bench log $(ARGS)
+
+scale-out: ## measure plain and direct topics on 3, 6 and 9 throttled nodes; needs root; e.g. ARGS='-run /kafka/9 -load 1m'
+	POLYLOG_SOAK=1 go test -C e2e/scaleout -vet=off -timeout 0 $(ARGS)
 
 demo: ## send messages between AMQP, Kafka and MQTT, and see that every number adds up
 	go run ./e2e/demo $(ARGS)

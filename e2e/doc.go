@@ -16,7 +16,8 @@
 // Beside it: harness (starts, kills and restarts the binary), sim (simulated time, and the random
 // histories of make sim), clients (clients in other languages: make conformance), suites (public
 // test suites), demo (make demo), peerbench (load beside other brokers), growth (the cost of ten
-// times the work), syncgate (slow disks for real processes) and tidy (rules for the source).
+// times the work), scaleout (make scale-out), syncgate (slow disks for real processes) and tidy
+// (rules for the source).
 //
 // It promises nothing to other packages and nobody imports it. It may import all of them.
 package e2e

@@ -16,7 +16,7 @@ import (
 
 // Network is what connects the nodes of a cluster when each runs in a network namespace of its own.
 // Every node has two links: one to this process, by which clients reach it and which is never
-// touched, and one to a hub, a namespace that passes on what the nodes send each other. What is cut
+// cut, and one to a hub, a namespace that passes on what the nodes send each other. What is cut
 // is dropped there without a word, as by a broken switch: connections stay open and silent.
 //
 //	this process  --- 198.18.N.4i/30 ---  node i  --- 198.19.N.4i/30 ---  hub  --- ...  the other nodes
@@ -147,6 +147,26 @@ func (n *Network) add() (place, error) {
 		return place{}, fmt.Errorf("connecting node %d: %w", i, err)
 	}
 	return p, nil
+}
+
+// Outside returns the IP address at which a node reaches this process.
+func (n *Network) Outside(node int) string { return n.address(18, node, 1) }
+
+// Throttle limits what a real node sends on its two links together, as one network card would.
+// Packets that would wait for more than 50 ms are dropped.
+func (n *Network) Throttle(node, kilobits int) error {
+	const redirect = " egress u32 match u32 0 0 action mirred egress redirect dev card"
+	for _, command := range []string{
+		"ip link add card up type ifb",
+		fmt.Sprintf("tc qdisc add dev card root tbf rate %dkbit burst 32kb latency 50ms", kilobits),
+		"tc qdisc add dev clients clsact", "tc filter add dev clients" + redirect,
+		"tc qdisc add dev nodes clsact", "tc filter add dev nodes" + redirect,
+	} {
+		if err := ip(strings.Fields(fmt.Sprint("netns exec ", n.name, node, " ", command))...); err != nil {
+			return fmt.Errorf("throttling node %d: %w", node, err)
+		}
+	}
+	return nil
 }
 
 // rule adds or deletes what drops packets on the way from one node to another.
