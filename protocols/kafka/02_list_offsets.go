@@ -164,7 +164,7 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 			finish(err)
 			return err
 		}
-		if c.server.opts.Store.Floor(sh) > b.first {
+		if c.server.opts.Store.LocalFrom(sh) > b.first {
 			*remote = append(*remote, timeSearch{search, finish})
 		} else {
 			_ = search() // the answer has the error

@@ -42,6 +42,7 @@ type broker struct {
 	addr    string
 	dir     string        // of the log
 	bucket  bucket.Bucket // of the log; may be nil
+	cache   int64         // bytes for what the bucket has; 0: the default
 	disk    vfs.FS        // of the log; may be nil
 	serving sync.WaitGroup
 	pass    func(time.Duration) // puts the clock of the groups forward, if startGroups started the broker
@@ -79,7 +80,7 @@ func (b *broker) prepare(change func(*Options)) {
 	t := b.t
 	t.Helper()
 	b.dir = t.TempDir()
-	store, err := logstore.Open(logstore.Options{Dir: b.dir, FS: b.disk, Sync: logstore.SyncOS, SegmentBytes: 8 << 20, Memory: budget.New(testMemory), Bucket: b.bucket})
+	store, err := logstore.Open(logstore.Options{Dir: b.dir, FS: b.disk, Sync: logstore.SyncOS, SegmentBytes: 8 << 20, Memory: budget.New(testMemory), Bucket: b.bucket, RemoteCache: b.cache})
 	if err != nil {
 		t.Fatal(err)
 	}

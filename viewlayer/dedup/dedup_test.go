@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/internal/packtest"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -24,11 +26,13 @@ type stand struct {
 	topics *topic.Catalog
 	queue  *topic.Topic
 	now    int64
+	bucket *buckettest.Faulty
 }
 
 func newStand(t *testing.T) *stand {
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20})
-	s := &stand{t: t, store: store}
+	faulty := buckettest.NewFaulty(buckettest.NewMemory())
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Bucket: faulty, RemoteCache: 1})
+	s := &stand{t: t, store: store, bucket: faulty}
 	s.must(err)
 	t.Cleanup(func() { s.must(store.Close()) })
 	s.topics = topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { return topic.ID{1} }})
@@ -220,5 +224,26 @@ func TestAMoveAllocatesNoHeaders(t *testing.T) {
 	it.Next()
 	if n := testing.AllocsPerRun(100, func() { AppendMoved(nil, s.store, s.queue, it.Record(), 0) }); n > 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+// An upload that began before the queue adopted its topic can end after the first ids.
+func TestMessagesAroundAPackAreLocatedWithoutTheBucket(t *testing.T) {
+	s, b := newStand(t), record.NewBuilder()
+	packtest.Start(s.store)
+	s.publish("before")
+	b.Append(0, nil, make([]byte, packtest.Large), nil)
+	batch, err := b.Build()
+	s.must(err)
+	ops := []logstore.Op{logstore.AppendBatch(s.queue.Shards[0], batch)}
+	_, err = s.store.Commit(t.Context(), logstore.Txn{Do: ops, Packed: s.store.Pack(t.Context(), ops)})
+	s.must(err)
+	s.publish("behind")
+	s.bucket.Set(buckettest.Fail)
+	s.now += 2 * window
+	for _, id := range []string{"before", "behind"} {
+		if _, stored := s.publish(id); stored {
+			t.Errorf("the message %s the pack is stored twice", id)
+		}
 	}
 }

@@ -90,7 +90,7 @@ func (l *locator) run(ctx context.Context) error {
 // read adds the places of some messages to the transaction, and returns the offset after them.
 func (l *locator) read(from int64, memory *budget.Reservation) (next int64, err error) {
 	// Messages also wait behind an open transaction. Its own records are Kafka's, and take no ids.
-	r := partition.Reader{Memory: memory, PassOpen: true}
+	r := partition.Reader{Memory: memory, PassOpen: true, HeadersOnly: true}
 	if _, err := r.Load(l.store, l.shard, from, readBytes); err != nil {
 		return from, err
 	}

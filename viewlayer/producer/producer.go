@@ -145,8 +145,8 @@ func (p *Producers) Appended(sh logstore.Shard, producerID int64, epoch int16, f
 const lookAhead = 1 << 20
 
 // Locate returns the offset that the duplicate's original was given; -1 if the original is
-// deleted or in the bucket, for which no producer waits. It may wait for the disk: the original is
-// durable when it returns.
+// deleted or below the floor, because no producer waits for the bucket. It may wait for the disk:
+// the original is durable when it returns.
 func (p *Producers) Locate(ctx context.Context, d *Duplicate) (int64, error) {
 	if err := p.opts.Store.AwaitDurable(ctx); err != nil {
 		return -1, err
@@ -161,7 +161,7 @@ func (p *Producers) Locate(ctx context.Context, d *Duplicate) (int64, error) {
 	if err != nil {
 		return -1, err
 	}
-	var buf logstore.Buffer
+	buf := logstore.Buffer{HeadersOnly: true}
 	for at := max(first, d.hint, p.opts.Store.Floor(d.Shard)); at < next; {
 		if err := ctx.Err(); err != nil {
 			return -1, err

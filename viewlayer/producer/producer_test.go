@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/internal/packtest"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
@@ -89,6 +90,7 @@ func (s *shop) produce(id int64, epoch int16, first, count int32, remember bool)
 		return offset, true, err
 	}
 	txn := logstore.Txn{If: d.Conditions, Do: append(d.Ops, logstore.AppendBatch(s.sh, s.batch(id, epoch, first, count))), Wait: logstore.Durable}
+	txn.Packed = s.store.Pack(s.t.Context(), txn.Do[len(txn.Do)-1:]) // nil unless the test packs
 	res, err := s.store.Commit(s.t.Context(), txn)
 	if err != nil {
 		s.t.Fatal(err)
@@ -392,6 +394,24 @@ func TestADuplicateDoesNotWaitForTheBucket(t *testing.T) {
 		if offset, duplicate, err := s.produce(id, 0, int32(first), 1, false); offset != want || !duplicate || err != nil {
 			t.Errorf("sequence %d: offset %d, duplicate %v, %v", first, offset, duplicate, err)
 		}
+	}
+}
+
+func TestTheOriginalInAPackIsLocatedWithoutTheBucket(t *testing.T) {
+	t.Parallel()
+	const records = 1000
+	s, faulty := newShop(t), buckettest.NewFaulty(buckettest.NewMemory())
+	s.bucket = faulty
+	s.crash()
+	packtest.Start(s.store)
+	id := s.newID()
+	if _, _, err := s.produce(id, 0, 0, records, false); s.store.LocalFrom(s.sh) != records {
+		t.Fatalf("nothing was packed: %v", err)
+	}
+	s.crash()
+	faulty.Set(buckettest.Fail)
+	if offset, duplicate, err := s.produce(id, 0, 0, records, false); offset != 0 || !duplicate || err != nil {
+		t.Errorf("offset %d, duplicate %v, %v", offset, duplicate, err)
 	}
 }
 

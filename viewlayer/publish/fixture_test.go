@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -20,7 +21,7 @@ func newFixture(t testing.TB) *fixture { return newFixtureOn(t, nil) }
 
 func newFixtureOn(t testing.TB, order logstore.Sequencer) *fixture {
 	f, ids := &fixture{t: t}, uint64(0)
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: order})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: order, Bucket: buckettest.NewMemory()})
 	f.must(err)
 	t.Cleanup(func() { f.must(store.Close()) })
 	f.topics = topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() (id topic.ID) {

@@ -94,8 +94,8 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 	waits := map[*Queue]bool{}
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
-		floor := h.v.store.Floor(c.shard)
-		isRemote := func(i int32) bool { return c.held[i].offset < floor && how.copies(h, c.q, &c.held[i]) }
+		local := h.v.store.LocalFrom(c.shard)
+		isRemote := func(i int32) bool { return c.held[i].offset < local && how.copies(h, c.q, &c.held[i]) }
 		waits[c.q] = waits[c.q] || isDiskFull(cause) || slices.ContainsFunc(c.touched, isRemote)
 	}
 	isFirst := len(h.stalls.waiting) == 0

@@ -26,7 +26,8 @@ func (l length) exceeds(limit length) bool {
 // gauge measures the ready messages of a queue with a length limit. The log knows their number. For
 // a limit in bytes, the gauge reads each message once and keeps sums. It takes nobody's word for a
 // change, so it is right whichever node or protocol has added or removed messages. The bytes of
-// messages that have moved to the bucket before the limit was set come from the manifest.
+// messages that have moved to the bucket before the limit was set come from the manifest, or from
+// the headers of their batches.
 type gauge struct {
 	mu       sync.Mutex
 	weighs   bool // the lengths below include bytes
@@ -83,7 +84,8 @@ func (v *View) measureWithout(omits omission, a *localState, limit length, p pre
 	m := measuring{gauge: &a.gauge, v: v, precision: p, omits: omits}
 	if limit.bytes != never {
 		m.finder = v.finders.Get().(*finder)
-		m.finder.patient = true // it meets a remote record only if an upload ends meanwhile
+		m.finder.reader.HeadersOnly = true
+		m.finder.patient = true // it needs the bucket only if the floor rises meanwhile
 		defer v.recycle(m.finder)
 	}
 	m.mu.Lock()
@@ -147,11 +149,8 @@ func (m *measuring) addShard(total *length, sh logstore.Shard, from int64, parts
 	for len(w.pieces) > 0 && w.pieces[0].end <= from {
 		w.sum, w.pieces = w.sum.minus(w.pieces[0].length), w.pieces[1:]
 	}
-	for it, err := range m.finder.between(m.v.store, sh, max(from, w.end), end) {
-		if err != nil {
-			return err
-		}
-		w.add(it)
+	if err := m.each(sh, max(from, w.end), end, w.add); err != nil {
+		return err
 	}
 	if m.precision == exactly {
 		err = m.reweigh(w, sh, from)
@@ -160,7 +159,32 @@ func (m *measuring) addShard(total *length, sh logstore.Shard, from int64, parts
 	return err
 }
 
-// remoteBytes returns the bytes that a range has in the bucket, and where its local part begins.
+// each visits the messages of a range above the floor. A local message is a piece of its own. The
+// others come by the batch, and those of one batch count as equally large.
+func (m *measuring) each(sh logstore.Shard, from, end int64, visit func(piece)) error {
+	for from < end {
+		for it, err := range m.finder.between(m.v.store, sh, from, end) {
+			if err != nil {
+				return err
+			}
+			visit(piece{it.offset + 1, lengthOf(it)})
+		}
+		b, isAbsent := m.finder.reader.Absent()
+		if !isAbsent || b.BaseOffset() >= end {
+			break
+		}
+		next := min(b.LastOffset()+1, end)
+		live, err := m.v.store.LiveBetween(sh, max(from, b.BaseOffset()), next)
+		if err != nil {
+			return err
+		}
+		visit(piece{next, length{live, logstore.ValueBytes(b) * live / int64(max(b.Count(), 1))}})
+		from = next
+	}
+	return nil
+}
+
+// remoteBytes returns the bytes that a range has below the floor, and where its rest begins.
 func (m *measuring) remoteBytes(sh logstore.Shard, from, end int64) (bytes, local int64) {
 	if local = min(m.v.store.Floor(sh), end); local <= from {
 		return 0, from
@@ -178,13 +202,13 @@ func (g *gauge) weightsOf(sh logstore.Shard) *weights {
 	return g.shards[sh]
 }
 
-func (w *weights) add(it *item) {
-	l := lengthOf(it)
+func (w *weights) add(p piece) {
+	l := p.length
 	if n := len(w.pieces); n == 0 || w.pieces[n-1].plus(l).exceeds(pieceMax) {
 		w.pieces = append(w.pieces, piece{})
 	}
 	last := &w.pieces[len(w.pieces)-1]
-	w.end, w.sum = it.offset+1, w.sum.plus(l)
+	w.end, w.sum = p.end, w.sum.plus(l)
 	*last = piece{w.end, last.plus(l)}
 }
 
@@ -218,13 +242,8 @@ func (m *measuring) between(sh logstore.Shard, from, end int64) (l length, err e
 			return l, err
 		}
 	}
-	for it, err := range m.finder.between(m.v.store, sh, local, end) {
-		if err != nil {
-			return l, err
-		}
-		l = l.plus(lengthOf(it))
-	}
-	return l, nil
+	err = m.each(sh, local, end, func(p piece) { l = l.plus(p.length) })
+	return l, err
 }
 
 // addReturned adds the messages that were requeued.

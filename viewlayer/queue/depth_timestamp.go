@@ -9,17 +9,14 @@ import (
 // HeadTimestamp returns the lowest AMQP property timestamp among the first messages of a queue's
 // partitions. It reads one batch of each, and holds up no delivery. An unacknowledged message
 // counts, unless the queue keeps settled ones too. A partition that cannot be read is passed over,
-// and so is one whose first message is in the bucket.
+// and so is one whose first message is cold.
 func (v *View) HeadTimestamp(t *topic.Topic) (seconds uint64, found bool) {
-	reader := partition.Reader{NoWait: true}
+	reader := partition.Reader{NoWait: true, NoDownload: true}
 	var converter message.Converter
 	for part, sh := range t.Shards {
 		var from int64
 		if at := newCursor(t.ID, part); t.MayHoldSettled() && at.read(v.store) == nil {
 			from = at.at
-		}
-		if first, err := v.store.NextLive(sh, from); err != nil || first < v.store.Floor(sh) {
-			continue
 		}
 		if _, err := reader.Load(v.store, sh, from, 1); err != nil || !reader.NextBatch(true) || !reader.Next() {
 			continue

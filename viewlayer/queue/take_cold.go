@@ -14,14 +14,14 @@ import (
 // a client's request for some seconds. So a queue with a cold head can be counted, purged and
 // deleted (docs/design/tiering.md#cold-reads).
 
-// hasRemoteHead reports whether the first waiting message of a partition is in the bucket. The
-// taking lock is held.
+// hasRemoteHead reports whether the first waiting message of a partition may be in the bucket.
+// The taking lock is held.
 func (q *Queue) hasRemoteHead() bool {
 	for part := range q.parts {
 		p := &q.parts[part]
-		if floor := q.v.store.Floor(p.shard); floor > 0 {
+		if local := q.v.store.LocalFrom(p.shard); local > 0 {
 			h, _ := q.v.headsOf(q, part, p.shard, p.cursor) // the count reports errors
-			if h.requeued != noHead && h.requeued < floor || h.fresh != noHead && h.fresh < floor {
+			if h.requeued != noHead && h.requeued < local || h.fresh != noHead && h.fresh < local {
 				return true
 			}
 		}
@@ -42,7 +42,7 @@ func (h *Holder) downloadRejected(ctx context.Context, rejected []Lease) error {
 	remote := map[logstore.Shard][]int64{}
 	for _, l := range rejected {
 		c := l.c
-		if !c.gone && c.q.rules().letters.exchange != nil && c.held[l.i].offset < h.v.store.Floor(c.shard) {
+		if !c.gone && c.q.rules().letters.exchange != nil && c.held[l.i].offset < h.v.store.LocalFrom(c.shard) {
 			remote[c.shard] = append(remote[c.shard], c.held[l.i].offset)
 		}
 	}

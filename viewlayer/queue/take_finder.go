@@ -30,7 +30,7 @@ func (f *finder) size() int { return f.reader.Size() }
 
 // recycle returns a finder to the pool, unless it holds a large batch.
 func (v *View) recycle(f *finder) {
-	f.patient = false
+	f.patient, f.reader.HeadersOnly = false, false
 	if f.size() <= copyKept {
 		v.finders.Put(f)
 	}
@@ -60,6 +60,9 @@ func (f *finder) read(s *logstore.Store, sh logstore.Shard, offset int64, most i
 	for f.shard, f.items = sh, f.items[:0]; len(f.items) == 0; offset = r.Resume() {
 		if more, err := r.Load(s, sh, offset, 1); err != nil || !more {
 			return nil, err
+		}
+		if _, isAbsent := r.Absent(); isAbsent {
+			return nil, nil // only the gauge reads headers; see measuring.each
 		}
 		r.NextBatch(true) // at most one was loaded
 		for len(f.items) < most && r.Next() {

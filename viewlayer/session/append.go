@@ -53,6 +53,7 @@ func (v *View) append(p *access.Principal, namespace string, packets []Incoming,
 	defer appenders.Put(a)
 	isWill := len(packets) > 0 && packets[0].isWill
 	a.records.Holds, a.records.Splits, a.writer = isWill, !isWill && len(packets) > 1, v.writer
+	a.records.Direct = !isWill // the sweep and a client's next connection wait for a will
 	if isWill {
 		a.writer = 0
 	}
@@ -82,7 +83,7 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	if a.placer.rules, err = a.v.rulesForPublish(); err != nil {
 		return err
 	}
-	a.records.Log, a.records.Gate, a.records.Direct = a.v.store, a.v.opts.Router.Gate(), true
+	a.records.Log, a.records.Gate = a.v.store, a.v.opts.Router.Gate()
 	bound := a.v.opts.Router.HasTopicBindings(a.namespace, &a.route)
 	if checkBindings {
 		a.txn.If = append(a.txn.If, a.route.Version.Unchanged())

@@ -153,6 +153,7 @@ func (v *View) extendIndex(src source) (more bool) {
 	if len(index.byPattern) == 0 {
 		return false
 	}
+	index.skipTo(min(v.store.LocalFrom(src.shard), end))
 	var p page
 	var matched []*matchRanges
 	for range indexPages {
@@ -172,8 +173,22 @@ func (v *View) extendIndex(src source) (more bool) {
 	return true
 }
 
+// skipTo lets every filter match the records up to an offset, so that the index downloads nothing.
+func (x *offlineIndex) skipTo(offset int64) {
+	if offset <= x.end {
+		return
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, ranges := range x.byPattern {
+		ranges.add(x.end)
+		(*ranges)[len(*ranges)-1].To = offset
+	}
+	x.end = offset
+}
+
 // listOfflineFilters gives an index the filters of the sessions that are offline now. An index that
-// had none begins at the lowest of their cursors, but not in the bucket.
+// had none begins at the lowest of their cursors.
 func (v *View) listOfflineFilters(index *offlineIndex, src source, end int64) {
 	first, _, err := v.store.Bounds(src.shard)
 	rs, rulesErr := v.rules()
@@ -195,7 +210,7 @@ func (v *View) listOfflineFilters(index *offlineIndex, src source, end int64) {
 	index.mu.Lock()
 	defer index.mu.Unlock()
 	if fresh {
-		index.end, index.byPattern = max(first, lowest, v.store.Floor(src.shard)), map[string]*matchRanges{}
+		index.end, index.byPattern = max(first, lowest), map[string]*matchRanges{}
 	}
 	for pattern := range index.byPattern {
 		if _, ok := wanted[pattern]; !ok {

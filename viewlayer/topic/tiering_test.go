@@ -35,6 +35,23 @@ func TestWhichTopicsMoveToTheBucket(t *testing.T) {
 	}
 }
 
+func TestWhichTopicsWriteDirect(t *testing.T) {
+	t.Parallel()
+	const on = "remote.write=direct"
+	for reason, spec := range map[string]Spec{
+		"":                               {Config: configOf(on)},
+		"remote.storage.enable is false": {Config: configOf(on + ";remote.storage.enable=false")},
+		"the topic is compacted":         {Config: configOf(on + ";cleanup.policy=compact")},
+		"the topic has route.exchange":   {Config: configOf(on + ";route.exchange=x")},
+		"the queue has a length limit":   {Config: configOf(on), Overflow: DropHead},
+		"the queue deduplicates":         {Config: configOf(on), DedupWindow: 1},
+	} {
+		if p := spec.Preview(); p.WritesDirect() != (reason == "") || p.DirectObstacle() != reason {
+			t.Errorf("%+v: got %v, %q", spec, p.WritesDirect(), p.DirectObstacle())
+		}
+	}
+}
+
 func TestRemoteStorageNeedsABucket(t *testing.T) {
 	t.Parallel()
 	c := openCatalog(openStore(t), time.Now)

@@ -121,13 +121,17 @@ func (n *ending) add(ctx context.Context, m member) (err error) {
 	return nil
 }
 
-// eachBatch calls f for the transaction's batches in a partition.
+// eachBatch calls f for the transaction's batches in a partition. An abort gets only their
+// headers, so that it does not need the bucket.
 func (n *ending) eachBatch(ctx context.Context, w written, f func(record.Batch) error) error {
 	if !n.readable {
 		if err := n.store.AwaitDurable(ctx); err != nil {
 			return err
 		}
 		n.readable = true
+	}
+	if !n.commit {
+		return partition.EachHeaderOf(ctx, n.store, w.shard, n.e.ProducerID, w.Range, f)
 	}
 	return partition.EachBatchOf(ctx, n.store, w.shard, n.e.ProducerID, w.Range, f)
 }

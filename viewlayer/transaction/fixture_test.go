@@ -94,6 +94,7 @@ func (f *fixture) write(p *Producer, to Partition, size int) error {
 		return err
 	}
 	txn.Do = append(txn.Do, logstore.AppendBatch(to.shard(), batch))
+	txn.Packed = f.store.Pack(f.t.Context(), txn.Do[len(txn.Do)-1:]) // nil unless the test packs
 	_, err = f.store.Commit(f.t.Context(), txn)
 	return err
 }

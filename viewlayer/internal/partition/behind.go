@@ -17,8 +17,8 @@ type Blocked struct {
 // CountBlocked counts the blocked records within a range, as far as the reach. It reads nothing of
 // a partition without an open transaction.
 func CountBlocked(ctx context.Context, s *logstore.Store, sh logstore.Shard, r logstore.Range, reach Reach) (n Blocked, err error) {
-	buf := logstore.Buffer{KeepDeleted: true, Before: r.To}
-	r.From = max(r.From, Held(s, sh), s.Floor(sh)) // an open transaction's records are local
+	buf := logstore.Buffer{KeepDeleted: true, HeadersOnly: true, Before: r.To}
+	r.From = max(r.From, Held(s, sh), s.Floor(sh)) // the floor passes no open transaction
 	for read := 0; err == nil && r.From < r.To && read < reach.bytes(); read += pieceBytes {
 		err = s.Memory().Run(ctx, budget.Scratch, 1, func(memory *budget.Reservation) error {
 			buf.Memory = memory

@@ -61,7 +61,7 @@ func Count(s *logstore.Store, sh logstore.Shard, from, to int64) (int64, error) 
 	}
 	var n int64
 	err = s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) (err error) {
-		n, err = countByReading(&Reader{Memory: memory, NoWait: true, Before: to}, s, sh, from, min(to, end))
+		n, err = countByReading(&Reader{Memory: memory, NoWait: true, HeadersOnly: true, Before: to}, s, sh, from, min(to, end))
 		return err
 	})
 	if IsCold(err) {
@@ -94,7 +94,7 @@ func SkipHidden(s *logstore.Store, sh logstore.Shard, from int64) (int64, error)
 	}
 	const piece = 16 << 10 // one marker is the usual case
 	err := s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) error {
-		r := Reader{Memory: memory, NoWait: true}
+		r := Reader{Memory: memory, NoWait: true, HeadersOnly: true}
 		for read := 0; read < countedBytes && len(r.pending) == 0; read += piece {
 			if more, err := r.Load(s, sh, from, memory.Restart(piece)); err != nil || !more {
 				return err

@@ -205,7 +205,7 @@ func (t *tally) detail(s *logstore.Store, sh logstore.Shard, of logstore.Range, 
 // beyond the range. After a lack of memory it goes on behind the last piece that f has seen.
 func eachPiece(s *logstore.Store, sh logstore.Shard, rest logstore.Range, reach Reach, f func(*Reader) bool) error {
 	return s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) error {
-		r := &Reader{Memory: memory, NoWait: true, NoDownload: reach == AtHand}
+		r := &Reader{Memory: memory, NoWait: true, HeadersOnly: true, NoDownload: reach == AtHand}
 		for ; rest.From < rest.To; rest.From = r.end {
 			if more, err := r.Load(s, sh, rest.From, memory.Restart(stretchBytes)); err != nil || !more || !f(r) {
 				return err

@@ -34,6 +34,9 @@ type Reader struct {
 	NoWait bool
 	// NoDownload makes a load fail in the same way where it would start a download.
 	NoDownload bool
+	// HeadersOnly makes a load ask the bucket for nothing from Store.Floor on. Next then leaves out
+	// the messages that are not local, so the caller must not be one that delivers; see Absent.
+	HeadersOnly bool
 	// PassOpen hides the batches of open transactions, where a load would otherwise end. The caller
 	// then never sees those batches, so it must not be one that delivers messages.
 	PassOpen bool
@@ -96,7 +99,7 @@ func (r *Reader) LoadWithDeleted(s *logstore.Store, sh logstore.Shard, from int6
 
 func (r *Reader) prepare() {
 	r.buffer.Memory, r.buffer.NoWait, r.buffer.NoDownload = r.Memory, r.NoWait, r.NoDownload
-	r.buffer.KeepDeleted, r.buffer.Before = !r.PassesBatches, r.Before
+	r.buffer.KeepDeleted, r.buffer.Before, r.buffer.HeadersOnly = !r.PassesBatches, r.Before, r.HeadersOnly
 }
 
 // start begins a piece, and reports whether an open transaction has cut it short. Only batches of
@@ -129,6 +132,14 @@ func (r *Reader) Batches() (batches []record.Batch, end int64) { return r.pendin
 // PassOpen it has the open batches too.
 func (r *Reader) Hidden() []logstore.Range { return r.hidden }
 
+// Absent returns the next batch if HeadersOnly has left its records out.
+func (r *Reader) Absent() (header record.Batch, isAbsent bool) {
+	if len(r.pending) == 0 || !r.pending[0].IsStub() {
+		return record.Batch{}, false
+	}
+	return r.pending[0], true
+}
+
 // NextBatch begins the next batch. It returns false at the end of the piece, after an error, and
 // before a compressed batch unless mayDecompress is set.
 func (r *Reader) NextBatch(mayDecompress bool) bool {
@@ -139,6 +150,8 @@ func (r *Reader) NextBatch(mayDecompress bool) bool {
 	switch {
 	case b.Codec() == record.None:
 		r.records = b.Iter(nil)
+	case r.HeadersOnly && b.IsStub():
+		r.records = record.Iter{}
 	case mayDecompress:
 		r.decompress(b)
 	default:

@@ -140,14 +140,24 @@ func AppendMarker(s *logstore.Store, ops []logstore.Op, sh logstore.Shard, marke
 // EachBatchOf calls f for a producer's readable transactional batches in a range, whatever has
 // become of their transaction, until f returns an error. A batch is valid during the call.
 func EachBatchOf(ctx context.Context, s *logstore.Store, sh logstore.Shard, producerID int64, r logstore.Range, f func(record.Batch) error) error {
-	var buf logstore.Buffer
-	r.From = max(r.From, s.Floor(sh)) // its beginning may be noted too low, and its records are local
+	return eachBatchOf(ctx, s, sh, producerID, r, &logstore.Buffer{}, f)
+}
+
+// EachHeaderOf is EachBatchOf for a caller that needs no records. It does not ask the bucket.
+func EachHeaderOf(ctx context.Context, s *logstore.Store, sh logstore.Shard, producerID int64, r logstore.Range, f func(record.Batch) error) error {
+	return eachBatchOf(ctx, s, sh, producerID, r, &logstore.Buffer{HeadersOnly: true}, f)
+}
+
+func eachBatchOf(ctx context.Context, s *logstore.Store, sh logstore.Shard, producerID int64, r logstore.Range, buf *logstore.Buffer,
+	f func(record.Batch) error,
+) error {
+	r.From = max(r.From, s.Floor(sh)) // the floor passes no open transaction
 	for r.From < r.To {
 		var chunk logstore.Chunk
 		err := s.Memory().Run(ctx, budget.Scratch, 1, func(memory *budget.Reservation) (err error) {
 			var more bool
 			buf.Memory = memory
-			if chunk, more, err = s.ReadFrom(sh, r.From, memory.Restart(pieceBytes), &buf); !more {
+			if chunk, more, err = s.ReadFrom(sh, r.From, memory.Restart(pieceBytes), buf); !more {
 				chunk.Next = r.To
 			}
 			for _, b := range chunk.Batches {

@@ -1,0 +1,52 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
+	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func TestAPackIsReadLikeAnObjectAndItsStubCannotBeProduced(t *testing.T) {
+	t.Parallel()
+	faulty := buckettest.NewFaulty(buckettest.NewMemory())
+	b := &broker{t: t, bucket: faulty, cache: 1}
+	b.start(nil)
+	store := b.opts.Store
+	store.StartPacking(logstore.Packing{Permit: func(context.Context) (string, logstore.Condition, error) {
+		return "packs/1/", logstore.KeyAbsent("fence"), nil
+	}})
+	direct := b.topic("direct", func(s *topic.Spec) { s.Config = map[string]string{topic.ConfigRemoteWrite: "direct"} })
+	r, value := b.dial(), strings.Repeat("x", 5000)
+	r.mustProduce(direct, value)
+	chunk, err := store.Read(direct.Shards[0], 0, 1, &logstore.Buffer{HeadersOnly: true})
+	if err != nil || len(chunk.Batches) != 1 || !chunk.Batches[0].IsStub() {
+		t.Fatalf("the log has no stub: %v", err)
+	}
+	if p := r.produce(direct, 0, chunk.Batches[0].Bytes()); p.ErrorCode != codeUnsupportedCompressionType {
+		t.Errorf("a producer's stub: %+v", p)
+	}
+
+	faulty.Set(buckettest.Hang)
+	search, searcher := listRequest(7, "direct", timeMax), b.dial()
+	searched := searcher.send(search)
+	seed.Await(t, "the search makes way for local ones", func() bool { return len(b.server.searchingRemote) == 1 })
+	req := patientFetch(direct)
+	req.MinBytes = 1000
+	corr := r.send(req)
+	faulty.Set(buckettest.None)
+	fetched := r.receive(req, corr).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+	if values := valuesOf(recordsOf(t, fetched.RecordBatches)); !slices.Equal(values, []string{value}) {
+		t.Errorf("the fetch has %.20q", values)
+	}
+	if p := searcher.receive(search, searched).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]; p.ErrorCode != codeNone || p.Offset != 0 {
+		t.Errorf("the search: %+v", p)
+	}
+}
