@@ -84,5 +84,6 @@ const (
 	Redeclarations = 6 // a key lists the further nodes that have declared a transient queue
 	Moves          = 6 // keys hold the report of a running import, and the topology that it has joined
 	WayBack        = 6 // a key says how far an imported partition has flowed back to Kafka
+	StalledRejects = 6 // a key says that dead letters of a queue wait on a node
 	Stubs          = 6 // the setting remote.write, and stubs for batches that are in packs
 )

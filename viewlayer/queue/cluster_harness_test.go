@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -17,14 +18,15 @@ import (
 
 // crowd is several nodes, each with its own store, that follow one order.
 type crowd struct {
-	t     *testing.T
-	order *logtest.Order
-	clock *atomic.Int64
-	ids   *atomic.Int64
-	epoch uint64
-	after func(time.Duration) <-chan time.Time // of the nodes that start from now on
-	nodes map[string]*stand
-	ends  map[string]func() // of what runs beside a node
+	t      *testing.T
+	order  *logtest.Order
+	clock  *atomic.Int64
+	ids    *atomic.Int64
+	epoch  uint64
+	after  func(time.Duration) <-chan time.Time // of the nodes that start from now on
+	bucket bucket.Bucket                        // of the nodes that start from now on
+	nodes  map[string]*stand
+	ends   map[string]func() // of what runs beside a node
 }
 
 func newCrowd(t *testing.T, names ...string) *crowd {
@@ -41,7 +43,7 @@ func newCrowd(t *testing.T, names ...string) *crowd {
 // epoch.
 func (c *crowd) start(name string) *stand {
 	c.t.Helper()
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: c.order, Memory: scarceMemory()})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: c.order, Bucket: c.bucket, Memory: scarceMemory()})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -133,6 +133,12 @@ func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (r
 // unregister takes a consumer out of the log, and with the last consumer of an auto-delete queue
 // that.
 func (v *View) unregister(ctx context.Context, r registration) error {
+	// Other nodes must know of a stall before they find the queue unused.
+	if r.t.AutoDelete && v.stalledRejects.of(r.t.ID) > 0 {
+		if err := v.storeStalls(ctx); err != nil {
+			return err
+		}
+	}
 	if r.exclusive {
 		only := ofTopic(exclusivePrefix, r.t.ID)
 		_, err := v.store.Commit(ctx, logstore.Txn{
@@ -203,7 +209,7 @@ func (v *View) deleteAfter(ctx context.Context, t *topic.Topic, last []byte) (do
 	switch {
 	case last == nil || u.consumers > 0 || !bytes.Equal(last, v.expiries.lastUseOf(t.ID).consumer):
 		return true, nil
-	case err != nil || u.some() || v.stalledRejects.of(t.ID) > 0:
+	case err != nil || u.some() || v.countStalled(t.ID) > 0:
 		return false, err
 	}
 	look := v.lookAgain(t, true, false)

@@ -41,8 +41,11 @@ func (s *stall) weight() int {
 }
 
 // stalledRejects counts the rejected messages that stall on this node, by queue. Their consumers
-// take them for dead letters, so if-empty and auto-delete must not destroy them.
+// take them for dead letters, so if-empty and auto-delete must not destroy them. Those ask
+// View.countStalled, which knows of the other nodes too.
 type stalledRejects struct {
+	storing turn // is held while the counts become keys
+
 	mu     sync.Mutex
 	counts map[topic.ID]int64
 }
@@ -87,7 +90,7 @@ func (how *settlement) copies(h *Holder, q *Queue, m *held) bool {
 
 // stall takes the messages that need a copy out of the current settlement, and reports whether
 // there were any. The acting lock is held.
-func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
+func (h *Holder) stall(ctx context.Context, claims []*claim, how *settlement, cause error) bool {
 	if !h.mayStall(how) {
 		return false
 	}
@@ -99,7 +102,7 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 		waits[c.q] = waits[c.q] || isDiskFull(cause) || slices.ContainsFunc(c.touched, isRemote)
 	}
 	isFirst := len(h.stalls.waiting) == 0
-	if !h.stallCopies(claims, how, waits) {
+	if !h.stallCopies(ctx, claims, how, waits) {
 		return false
 	}
 	if isFirst {
@@ -119,8 +122,8 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 
 // stallBehindCold is stall for the dead letters that would overtake an earlier one of their queue.
 // A requeue does not wait, because other consumers could work on its messages.
-func (h *Holder) stallBehindCold(claims []*claim, how *settlement) bool {
-	return len(h.stalls.cold) > 0 && how.discard && h.mayStall(how) && h.stallCopies(claims, how, h.stalls.cold)
+func (h *Holder) stallBehindCold(ctx context.Context, claims []*claim, how *settlement) bool {
+	return len(h.stalls.cold) > 0 && how.discard && h.mayStall(how) && h.stallCopies(ctx, claims, how, h.stalls.cold)
 }
 
 func (h *Holder) mayStall(how *settlement) bool {
@@ -128,7 +131,7 @@ func (h *Holder) mayStall(how *settlement) bool {
 }
 
 // stallCopies stalls the messages of the given queues that need a copy, if there are any.
-func (h *Holder) stallCopies(claims []*claim, how *settlement, waits map[*Queue]bool) bool {
+func (h *Holder) stallCopies(ctx context.Context, claims []*claim, how *settlement, waits map[*Queue]bool) bool {
 	s := stall{how: *how}
 	s.how.resumed = true
 	for _, c := range claims {
@@ -145,6 +148,7 @@ func (h *Holder) stallCopies(claims []*claim, how *settlement, waits map[*Queue]
 	h.stalls.waiting = append(h.stalls.waiting, s)
 	h.stalls.messages += s.weight()
 	h.v.stalledRejects.add(&s, 1)
+	_ = h.v.storeStalls(ctx) // the sweep repeats it, and reports the error
 	return true
 }
 

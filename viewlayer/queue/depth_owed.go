@@ -17,7 +17,7 @@ type owed struct {
 	heldBack int64 // Kafka records whose x-delay has not passed; counted only if nothing else is owed
 	ready    int64 // of a moved queue: the group's lag
 	retrying int64 // wait for a delayed retry
-	stalled  int64 // rejected on this node, and their dead letters wait for the disk or the bucket
+	stalled  int64 // rejected, and their dead letters wait for the disk or the bucket; a lower bound
 	parked   int64 // dead letters that wait for a target
 	blocked  int64 // lie in or behind an open Kafka transaction
 	open     int64 // of the blocked ones, those in an open transaction, which may yet be aborted
@@ -97,7 +97,7 @@ func (q *Queue) owedInLog() (o owed, err error) {
 	if o.ready, err = q.undelivered(); err != nil {
 		return o, err
 	}
-	o.stalled = v.stalledRejects.of(t.ID)
+	o.stalled = v.countStalled(t.ID)
 	o.parked = v.letters.countParked(t)
 	o.unread, err = v.countUnread(t)
 	return o, q.goneOr(err)
@@ -219,7 +219,7 @@ func (o owed) others() string {
 	case o.retrying > 0:
 		return fmt.Sprintf("%d waiting for a delayed retry", o.retrying)
 	case o.stalled > 0:
-		return fmt.Sprintf("%d rejected and waiting for the disk or the bucket", o.stalled)
+		return fmt.Sprintf("at least %d rejected and waiting for the disk or the bucket", o.stalled)
 	case o.parked > 0:
 		return fmt.Sprintf("%d waiting for the dead-letter exchange", o.parked)
 	case o.unread > 0:

@@ -60,7 +60,7 @@ type deadClaim struct {
 func (r *reaping) run(ctx context.Context) error {
 	var full error
 	// Claims come before consumers, so that a single active consumer's successor keeps the order.
-	for _, step := range []func(context.Context) error{r.bound, r.index, r.consumers, r.unused} {
+	for _, step := range []func(context.Context) error{r.bound, r.index, r.stalls, r.consumers, r.unused} {
 		if err := step(ctx); errors.As(err, new(*logstore.DiskFullError)) {
 			full = err // dead consumers must still make way for those that can empty the disk
 		} else if err != nil {

@@ -55,7 +55,7 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 	queues := slices.Collect(maps.Values(v.queues))
 	v.mu.Unlock()
 	if v.store.Available() == nil {
-		err = errors.Join(v.repeatFailed(ctx), v.storePolling(ctx, queues))
+		err = errors.Join(v.repeatFailed(ctx), v.storeStalls(ctx), v.storePolling(ctx, queues))
 		for _, h := range holders {
 			err = errors.Join(err, h.expire(ctx))
 		}

@@ -62,7 +62,7 @@ func (h *Holder) end(ctx context.Context, claims []*claim, how *settlement) erro
 	for _, c := range claims {
 		c.order()
 	}
-	if h.stallBehindCold(claims, how) {
+	if h.stallBehindCold(ctx, claims, how) {
 		claims = stillTouched(claims)
 	}
 	for len(claims) > 0 {
@@ -85,7 +85,7 @@ func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) 
 	defer h.deaths.reset()
 	for len(claims) > 0 {
 		e, res, err := h.planAndCommit(ctx, claims, how)
-		if partition.IsCold(err) && h.stall(claims, how, err) {
+		if partition.IsCold(err) && h.stall(ctx, claims, how, err) {
 			claims = stillTouched(claims)
 			continue
 		}
@@ -112,7 +112,7 @@ func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) 
 				}
 			}
 		case isDiskFull(err) && h.deaths.mustRepeat(err):
-		case isDiskFull(err) && h.stall(claims, how, err):
+		case isDiskFull(err) && h.stall(ctx, claims, how, err):
 			claims = stillTouched(claims)
 		default:
 			return err

@@ -160,6 +160,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v.expiries.v, v.expiries.wake = v, make(chan struct{}, 1)
 	v.states.v, v.states.by = v, map[topic.ID]*localState{}
 	v.alwaysShowCounters, v.awaitRound = o.AlwaysShowCounters, o.AwaitRound
+	v.stalledRejects.storing = newTurn()
 	v.finders.New = func() any { return new(finder) }
 	v.log = logging.To(o.Logger, o.Logf)
 	v.logf = v.log.Infof
