@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
@@ -115,10 +117,10 @@ func (s *Store) cleanedOr(err error, sh Shard, offset int64, buf *Buffer) error 
 	return err
 }
 
-// cleanedIfLost returns ErrCleaned if a read of the past cannot get a deleted batch from its pack,
-// and else err.
+// cleanedIfLost returns ErrCleaned if a read of the past finds the pack of a deleted batch gone or
+// damaged, and else err.
 func (s *Store) cleanedIfLost(err error, stub *located, buf *Buffer) error {
-	if _, failed := errors.AsType[*BucketError](err); failed && buf.past != nil {
+	if buf.past != nil && (errors.Is(err, bucket.ErrNotFound) || errors.Is(err, object.ErrDamaged)) {
 		if live, _ := s.LiveBetween(Shard(stub.Shard), stub.Base, stub.End()); live == 0 {
 			return ErrCleaned
 		}

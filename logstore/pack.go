@@ -34,6 +34,11 @@ type Packed struct {
 	valid Condition
 }
 
+// Has reports whether a batch is in the pack. A nil Packed has none.
+func (p *Packed) Has(b record.Batch) bool {
+	return p != nil && !b.IsZero() && !p.stubs[idOf(b)].IsZero()
+}
+
 // batchID tells a batch from all others, and from later contents of the same memory.
 type batchID struct {
 	first *byte
@@ -75,11 +80,8 @@ func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
 	direct, bytes := t, 0
 	direct.Do = slices.Clone(t.Do)
 	for i, o := range t.Do {
-		if o.batch.IsZero() {
-			continue
-		}
-		if stub, has := t.Packed.stubs[idOf(o.batch)]; has {
-			direct.Do[i].batch, bytes = stub, bytes+o.batch.Len()
+		if t.Packed.Has(o.batch) {
+			direct.Do[i].batch, bytes = t.Packed.stubs[idOf(o.batch)], bytes+o.batch.Len()
 		}
 	}
 	if bytes > 0 && len(t.If) < MaxConditions {

@@ -249,6 +249,22 @@ func TestAnUnreadablePackIsAnErrorAndNoGap(t *testing.T) {
 	})
 }
 
+func TestADeletedBatchIsCleanedOnlyWithItsPack(t *testing.T) {
+	withPacks(t, func(t *testing.T, x packing) {
+		x.write(8, 100)
+		x.restart(onlyOwnCheckpoints)
+		mustCommit(t, x.Store, TrimBefore(x.sh, 8))
+		for _, fault := range []buckettest.Fault{buckettest.Fail, buckettest.Lose, buckettest.None} {
+			x.faulty.Set(fault)
+			time.Sleep(time.Second)
+			_, err := x.ReadWithDeleted(x.sh, 0, 1, &Buffer{})
+			if errors.Is(err, ErrCleaned) != (fault == buckettest.Lose) || (err == nil) != (fault == buckettest.None) {
+				t.Errorf("fault %d: %v", fault, err)
+			}
+		}
+	})
+}
+
 func TestRecoveryAndCleaningNeverAskTheBucket(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		other := newShard(t, x.Store, "other")

@@ -51,6 +51,7 @@ var cases = []growthCase{
 	{"connections", 200, connections, "N connections of each protocol", ""},
 	{"fetch", 5, laggingFetches, "N lagging Kafka consumers fetch 50 MiB three times", ""},
 	{"produce", 5, largeProduces, "N Kafka clients produce and fetch a batch of 16 MiB", "kafka.message_max=17MiB"},
+	{"direct", 200, direct, "50 Kafka clients write N MiB to a direct topic: produce, crash, consume", ""},
 	{"compressed", 5, compressed, "N zstd batches of 16 MiB, from Kafka to AMQP", ""},
 	{"bodies", 5, largeBodies, "N AMQP clients publish and consume 2 × 16 MiB", ""},
 	{"interleaved", 2, interleaved, "N connections publish 16 MiB on 3 channels at once", ""},

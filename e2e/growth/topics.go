@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"os"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -28,6 +29,22 @@ func partitions(t *trial) {
 	member := t.member()
 	t.poll(member, t.n)
 	t.must(member.CommitUncommittedOffsets(t.ctx))
+}
+
+func direct(t *trial) {
+	const writers, partitions = 50, 16
+	bucket, err := os.MkdirTemp("", "polylog-bucket-")
+	t.must(err)
+	defer os.RemoveAll(bucket)
+	t.broker.Setenv("POLYLOG_TIER_URL", bucket)
+	t.crash()
+	_, err = t.admin().CreateTopic(t.ctx, partitions, 1, map[string]*string{"remote.write": new("direct")}, name(0))
+	t.must(err)
+	clients := listOf(writers, func(int) *kgo.Client { return t.kafka() })
+	t.begin()
+	t.spread(t.n, writers, func(w, _ int) { t.produce(clients[w], 0, partitions, t.large[:1<<20/partitions]) })
+	t.crash()
+	t.poll(t.kafka(kgo.ConsumeTopics(name(0))), t.n*partitions)
 }
 
 func (t *trial) member() *kgo.Client {

@@ -27,7 +27,7 @@ func (a *Appender) pack(ctx context.Context, batches []*Produced) {
 	}
 	packed := a.Store.Pack(ctx, appends)
 	for _, p := range batches {
-		if p.MayGoDirect() {
+		if packed.Has(p.Batch) {
 			p.packed = packed
 		}
 	}

@@ -13,6 +13,10 @@ import (
 // above their stubs, and the packs are no longer needed. The node that has written the oldest stub
 // merges, because it has the batches in memory. The leader stands in for a node that is offline.
 
+// standInAfter is how long a past round's stubs wait before the leader merges them too. Their
+// writer may be the only node that cannot reach the bucket.
+const standInAfter = sweepInterval / 2
+
 // unmerged is a partition with live records among its stubs.
 type unmerged struct {
 	end       int64 // of its last stub
@@ -34,6 +38,8 @@ func (u *Uploader) findMerges(ctx context.Context, leads bool) (all merges) {
 	all.byShard = map[logstore.Shard]*unmerged{}
 	self, live := u.opts.Nodes()
 	current := u.opts.Owner.currentRound().packFolder()
+	r, _ := u.opts.Owner.loadRound() // the sweep reports a key that cannot be read
+	standsIn := leads && u.opts.Now().Sub(r.Swept) >= standInAfter
 	for _, mark := range marks {
 		m := all.byShard[mark.Shard]
 		if m == nil {
@@ -46,11 +52,13 @@ func (u *Uploader) findMerges(ctx context.Context, leads bool) (all merges) {
 				return false
 			})
 			all.byShard[mark.Shard] = m
-			if m.isOwn {
-				all.own++
-			}
 		}
 		m.end, m.isOverdue = max(m.end, mark.To), m.isOverdue || mark.Folder != current
+	}
+	for _, m := range all.byShard {
+		if m.isOwn = m.isOwn || standsIn && m.isOverdue; m.isOwn {
+			all.own++
+		}
 	}
 	return all
 }

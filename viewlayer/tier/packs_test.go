@@ -179,6 +179,13 @@ func TestTheWriterMergesAndTheLeaderStandsIn(t *testing.T) {
 	}
 	self = 1
 	d.expectFloor(sh, 2)
+
+	self = 3
+	d.addStub(sh)
+	d.sweepAfter(sweepInterval)
+	self = 1
+	d.pass(standInAfter) // the writer is live, and does not merge
+	d.expectFloor(sh, 3)
 }
 
 func TestStubsOfALocalTopicAreMergedAtOnce(t *testing.T) {

@@ -159,7 +159,7 @@ func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error
 			return nil, &ConfigError{change.Name, change.Value, "the topic is being imported, and keeps its records until that is finished"}
 		}
 	}
-	if err := c.checkCompaction(t, config); err != nil {
+	if err := cmp.Or(c.checkCompaction(t, config), c.checkRouting(t, config)); err != nil {
 		return nil, err
 	}
 	added := maps.Clone(config)

@@ -70,6 +70,21 @@ func (c *Catalog) checkCompaction(t *Topic, config map[string]string) error {
 	return nil
 }
 
+// checkRouting refuses to turn routing on while an open transaction may have records in packs,
+// because its commit would need the bucket.
+func (c *Catalog) checkRouting(t *Topic, config map[string]string) error {
+	if t.IsRouted() || config[ConfigRouteExchange] == "" {
+		return nil
+	}
+	for _, sh := range t.Shards {
+		if max(partition.Held(c.store, sh), c.store.Floor(sh)) < c.store.LocalFrom(sh) {
+			const reason = "an open transaction may have records in the bucket; set remote.write=local, and try again when it has ended"
+			return &ConfigError{ConfigRouteExchange, config[ConfigRouteExchange], reason}
+		}
+	}
+	return nil
+}
+
 func (t *Topic) isRemoteByDefault(d Defaults) bool {
 	return (d.RemoteStorage || t.asksDirect) && !t.IsReadOnly() && !t.Compacts()
 }

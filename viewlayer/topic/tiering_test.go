@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/internal/packtest"
 )
 
 func TestWhichTopicsMoveToTheBucket(t *testing.T) {
@@ -112,5 +113,38 @@ func TestLocalRetention(t *testing.T) {
 	}
 	if err := c.Alter(t.Context(), made, compact); err != nil {
 		t.Errorf("compaction after the remote records are gone: %v", err)
+	}
+}
+
+func TestStubsForbidSettingsThatWouldReadThem(t *testing.T) {
+	t.Parallel()
+	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), Bucket: buckettest.NewMemory()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	packtest.Start(s)
+	c := openCatalog(s, time.Now)
+	made, err := c.Create(t.Context(), Spec{Name: "t", Partitions: 1, AckPolicy: Retain})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := record.NewBuilder()
+	b.Append(1, nil, make([]byte, packtest.Large), nil)
+	batch, _ := b.Build()
+	do := []logstore.Op{logstore.AppendBatch(made.Shards[0], batch)}
+	if _, err := s.Commit(t.Context(), logstore.Txn{Do: do, Packed: s.Pack(t.Context(), do)}); err != nil {
+		t.Fatal(err)
+	}
+	release := s.Hold([]logstore.Hold{{Shard: made.Shards[0]}}) // as a Kafka transaction does
+	route := Change{Set, ConfigRouteExchange, "amq.topic"}
+	for _, change := range []Change{{Set, ConfigCleanupPolicy, "compact"}, route} {
+		if err := c.Alter(t.Context(), made, []Change{change}); !isA[*ConfigError](err) {
+			t.Errorf("%s: %v", change.Name, err)
+		}
+	}
+	release()
+	if err := c.Alter(t.Context(), made, []Change{route}); err != nil {
+		t.Errorf("routing after the transaction: %v", err)
 	}
 }
