@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
@@ -14,7 +15,15 @@ func (g *Gateway) findStoppedImports(l *problemList) {
 	for _, stamp := range moves.Stamps(g.store, g.now()) {
 		if key := [2]string{stamp.Vhost, stamp.Kind}; stamp.IsLate() && !reported[key] {
 			reported[key] = true
-			l.report("import-stopped", problem.Facts{Vhost: stamp.Vhost, Detail: stamp.Kind})
+			l.reportStopped(stamp)
 		}
+	}
+}
+
+func (l *problemList) reportStopped(stamp moves.Stamp) {
+	at := len(l.all)
+	l.report("import-stopped", problem.Facts{Vhost: stamp.Vhost, Detail: stamp.Kind})
+	if stamp.Kind == importapi.KindKafka && at < len(l.all) { // an accepted problem is not listed
+		l.all[at].Manual = "docs/from-kafka.md#steps"
 	}
 }

@@ -89,8 +89,9 @@ func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importap
 	return err
 }
 
-// removePredecessors returns the removals of the reports whose topics r has too. Otherwise a
-// command that is restarted with more topics would count as stopped.
+// removePredecessors returns the removals of the reports that share an address of the old broker
+// with r, and whose topics r has too. Otherwise a command that is restarted with more topics would
+// count as stopped.
 func removePredecessors(s *logstore.Store, vhost string, r importapi.Report) (ops []logstore.Op) {
 	isTopic := func(row importapi.Row) bool { return row.Kind == "topic" }
 	topics := map[string]bool{}
@@ -100,12 +101,13 @@ func removePredecessors(s *logstore.Store, vhost string, r importapi.Report) (op
 		}
 	}
 	isOther := func(row importapi.Row) bool { return isTopic(row) && !topics[row.Name] }
+	isShared := func(address string) bool { return slices.Contains(strings.Split(r.Source, ","), address) }
 	for _, stamp := range Stamps(s, time.Time{}) {
 		if stamp.Vhost != vhost || stamp.Kind != r.Kind || stamp.key == reportKey(vhost, r) {
 			continue
 		}
-		old, _ := stamp.Report(false) // a report that cannot be read has no topics
-		if !slices.ContainsFunc(old.Rows, isOther) {
+		old, err := stamp.Report(false)
+		if err != nil || slices.ContainsFunc(strings.Split(old.Source, ","), isShared) && !slices.ContainsFunc(old.Rows, isOther) {
 			ops = append(ops, logstore.Remove(stamp.key))
 		}
 	}

@@ -22,9 +22,9 @@ func TestAStoppedImportShowsBesideOthersUntilItIsForgotten(t *testing.T) {
 	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20})
 	must(err)
 	defer s.Close()
-	ctx, now := t.Context(), time.Now()
+	ctx, now, source := t.Context(), time.Now(), "east:9092"
 	report := func(job uint32, age time.Duration, topics ...string) {
-		r := importapi.Report{Kind: importapi.KindKafka, Job: job}
+		r := importapi.Report{Kind: importapi.KindKafka, Job: job, Source: source}
 		for _, name := range topics {
 			r.Rows = append(r.Rows, importapi.Row{Kind: "topic", Name: name})
 		}
@@ -59,4 +59,11 @@ func TestAStoppedImportShowsBesideOthersUntilItIsForgotten(t *testing.T) {
 		t.Errorf("with only a working import left, the error is %v, and the node has %v", err, Agreed(s, "/"))
 	}
 	wantJobs(3)
+
+	source = "west:9092"
+	report(4, 0, "b", "c")
+	wantJobs(3, 4)
+	source = "west:9093,west:9092"
+	report(5, 0, "b", "c", "d")
+	wantJobs(3, 5)
 }

@@ -73,7 +73,7 @@ func ProblemsOf(reports []Report, t *Tolerance) []Problem {
 	}
 	for i := range all {
 		if page := problem.Find(all[i].Kind).Manual; page != "" {
-			all[i].Manual = "docs/" + page
+			all[i].Manual = cmp.Or(all[i].Manual, "docs/"+page)
 		}
 	}
 	slices.SortFunc(all, func(a, b Problem) int {
