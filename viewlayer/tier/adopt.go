@@ -4,19 +4,55 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// IncompleteError means that a bucket lacks objects that have live records of the log.
+// IncompleteError means that a bucket lacks objects or packs that have live records of the log.
 type IncompleteError struct{ Missing, Of int }
 
 func (e *IncompleteError) Error() string {
 	return fmt.Sprintf("the bucket lacks %d of the %d objects that this broker needs", e.Missing, e.Of)
+}
+
+// needs has the objects and the packs with live records, by name.
+type needs map[string]logstore.RemoteObject
+
+func findNeeds(ctx context.Context, store *logstore.Store) (needs, error) {
+	needed, err := findNeededPacks(ctx, store) // first, because a merge moves records to an object
+	if err != nil {
+		return nil, err
+	}
+	for _, object := range liveObjects(store) {
+		needed[object.Name] = object
+	}
+	return needs(needed), nil
+}
+
+// tick takes an entry of the bucket off the list, unless it has the wrong size.
+func (n needs) tick(cluster string, e bucket.Entry) {
+	if packRound(cluster, e.Name) > 0 {
+		neededPacks(n).tick(e.Name, e.Size)
+	} else if e.Size == n[e.Name].Size {
+		delete(n, e.Name)
+	}
+}
+
+// roundInName returns the round of an object, a snapshot or a pack, or 0 for any other name.
+func roundInName(cluster, name string) uint64 {
+	if rest, is := strings.CutPrefix(name, objectsOf(cluster)); is {
+		return sweepOf(rest)
+	}
+	if number, is := snapshotNumber(cluster, name); is {
+		return number
+	}
+	return packRound(cluster, name)
 }
 
 // Adopt makes this copy of the log the owner of the bucket. The former owner notices that before it
@@ -28,7 +64,12 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 	if err := upgrade.Check(o.store, revision.Tiers, ErrNotUpgraded); err != nil {
 		return err
 	}
-	if force || o.store.CountAllObjects().Live == 0 {
+	needed, err := findNeeds(ctx, o.store)
+	if err != nil {
+		return err
+	}
+	total := len(needed)
+	if force || total == 0 {
 		if err := o.initBucket(ctx); err != nil {
 			return err
 		}
@@ -36,21 +77,18 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 	if err := reach(ctx, o.bucket); err != nil {
 		return err
 	}
-	live := liveObjects(o.store)
-	listed, err := list(ctx, o.bucket, o.opts.Cluster+"/")
+	var highest uint64 // of the rounds in names, in case the bucket has lost its round
+	err = eachListed(ctx, o.bucket, o.opts.Cluster+"/", func(e bucket.Entry) error {
+		needed.tick(o.opts.Cluster, e)
+		highest = max(highest, roundInName(o.opts.Cluster, e.Name))
+		return nil
+	})
 	if err != nil {
 		return err
 	}
-	if missing := o.missingOf(live, listed); len(missing) > 0 && !force {
-		return &IncompleteError{len(missing), len(live)}
-	}
-	var highest uint64 // of the rounds in names, in case the bucket has lost its round
-	for name := range listed {
-		if rest, is := strings.CutPrefix(name, objectsOf(o.opts.Cluster)); is {
-			highest = max(highest, sweepOf(rest))
-		} else if number, is := snapshotNumber(o.opts.Cluster, name); is {
-			highest = max(highest, number)
-		}
+	maps.DeleteFunc(needed, func(_ string, object logstore.RemoteObject) bool { return !o.isLive(object) })
+	if len(needed) > 0 && !force {
+		return &IncompleteError{len(needed), total}
 	}
 	_, err = o.withRound(ctx, func(ctx context.Context) (round, error) {
 		m, err := o.readMark(ctx)

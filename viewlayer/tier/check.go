@@ -13,11 +13,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/object"
 )
 
-// Finding is an object that is missing or damaged.
+// Finding is an object that is missing or damaged. A pack has one finding for each partition.
 type Finding struct {
 	Name    string
 	Missing bool
-	// Records is the manifest's entry, or nil for a part of a snapshot.
+	// Records is the manifest's entry, or nil for a part of a snapshot. For a pack, its range spans
+	// the partition's lost batches, between which other records may lie.
 	Records *logstore.RemoteObject
 }
 
@@ -27,23 +28,28 @@ type Report struct {
 	Bytes    int64
 	Snapshot *Snapshot // the newest, if its list is sound and all its pieces were looked at
 	Findings []Finding
+
+	PackedBytes int64 // of the batches in packs that were looked at
 }
 
 // judge adds a finding if err says that the object is lost. It returns the errors that say nothing
 // about the object, such as those of a bucket that cannot be reached.
 func (r *Report) judge(err error, name string, records *logstore.RemoteObject) error {
-	missing := errors.Is(err, bucket.ErrNotFound)
-	if !missing && !errors.Is(err, object.ErrDamaged) && !errors.Is(err, errOtherBytes) {
+	if !isLoss(err) {
 		return err
 	}
-	r.Findings = append(r.Findings, Finding{name, missing, records})
+	r.Findings = append(r.Findings, Finding{name, errors.Is(err, bucket.ErrNotFound), records})
 	return nil
 }
 
-// Check downloads and verifies every object that has live records, and the newest snapshot. It
-// changes nothing in the bucket, so a copy of the log may call it. retry is asked after a failed
-// request whether to repeat it, and may pause first. With an error, the report has what was found
-// until then.
+func isLoss(err error) bool {
+	return errors.Is(err, bucket.ErrNotFound) || errors.Is(err, object.ErrDamaged) || errors.Is(err, errOtherBytes)
+}
+
+// Check downloads and verifies every object and every block of a pack that has live records, and
+// the newest snapshot. It changes nothing in the bucket, so a copy of the log may call it. retry is
+// asked after a failed request whether to repeat it, and may pause first. For packs, several
+// goroutines call retry. With an error, the report has what was found until then.
 func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failures int) bool) (*Report, error) {
 	patiently := func(request func() error) error {
 		for failures := 1; ; failures++ {
@@ -77,7 +83,11 @@ func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failure
 		r.Objects, r.Bytes = r.Objects+1, r.Bytes+records.Size
 		progress(r.Bytes, total)
 	}
-	err := o.checkSnapshot(ctx, r, patiently, func(done, of int64) { progress(r.Bytes+done, r.Bytes+of) })
+	if err := o.checkPacks(ctx, r, patiently, func(done, of int64) { progress(r.Bytes+done, total+of) }); err != nil {
+		return r, err
+	}
+	checked := r.Bytes + r.PackedBytes
+	err := o.checkSnapshot(ctx, r, patiently, func(done, of int64) { progress(checked+done, checked+of) })
 	return r, err
 }
 

@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,45 +26,90 @@ type Loss struct {
 	Topic     *topic.Topic
 	Partition int
 	Live      int64 // of its records; markers and aborted ones count too
+	// Next is the next range of records that go with a pack, or nil.
+	Next *Loss
 }
 
-// FindLoss makes sure that an object is missing or damaged, and returns what it has held.
+// FindLoss makes sure that an object is missing or damaged, and returns what it has held. The sound
+// blocks of a damaged pack are no part of the loss.
 func (o *Owner) FindLoss(ctx context.Context, topics *topic.Catalog, name string) (*Loss, error) {
-	live := liveObjects(o.store)
-	i := slices.IndexFunc(live, func(object logstore.RemoteObject) bool { return object.Name == name })
-	if i < 0 {
-		return nil, ErrUnknownObject
+	held, err := o.heldBy(ctx, name)
+	if err != nil || len(held) == 0 {
+		return nil, cmp.Or(err, ErrUnknownObject)
 	}
-	object := &live[i]
 	if err := o.Probe(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnjudged, err)
 	}
-	var r Report
-	if err := r.judge(o.store.VerifyObject(ctx, *object), name, object); err != nil {
+	lost, err := o.lostAmong(ctx, held, func(request func() error) error { return request() })
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnjudged, err)
 	}
-	if len(r.Findings) == 0 {
+	if len(lost) == 0 {
 		return nil, ErrSoundObject
 	}
+	return o.lossOf(topics, lost)
+}
+
+// heldBy returns an object's entry of the manifest, or a pack's batches, if they have live records.
+func (o *Owner) heldBy(ctx context.Context, name string) (held []logstore.RemoteObject, err error) {
+	if packRound(o.opts.Cluster, name) == 0 {
+		return slices.DeleteFunc(liveObjects(o.store), func(object logstore.RemoteObject) bool { return object.Name != name }), nil
+	}
+	err = eachPacked(ctx, o.store, func(b logstore.RemoteObject) bool {
+		if b.Name == name {
+			held = append(held, b)
+		}
+		return true
+	})
+	return held, err
+}
+
+// lossOf joins adjacent findings, and adds their topics.
+func (o *Owner) lossOf(topics *topic.Catalog, lost []Finding) (first *Loss, err error) {
 	all, err := topics.All()
 	if err != nil {
 		return nil, err
 	}
+	topicOf := map[logstore.Shard]*topic.Topic{}
 	for _, t := range all {
-		if part := slices.Index(t.Shards, object.Shard); part >= 0 {
-			n, err := o.store.LiveBetween(object.Shard, object.From, object.To)
-			return &Loss{r.Findings[0], t, part, n}, err
+		for _, sh := range t.Shards {
+			topicOf[sh] = t
 		}
 	}
-	return nil, ErrUnknownObject // its topic was deleted meanwhile
+	for _, f := range slices.Backward(lost) {
+		r, t := f.Records, topicOf[f.Records.Shard]
+		switch live, err := o.store.LiveBetween(r.Shard, r.From, r.To); {
+		case t == nil || isOvertaken(err): // the topic was deleted meanwhile
+		case err != nil:
+			return nil, err
+		case first != nil && first.Records.Shard == r.Shard && first.Records.From == r.To:
+			first.Records.From, first.Live = r.From, first.Live+live
+		default:
+			first = &Loss{f, t, slices.Index(t.Shards, r.Shard), live, first}
+		}
+	}
+	if first == nil {
+		return nil, ErrUnknownObject
+	}
+	return first, nil
 }
 
 // GiveUp deletes the records of a lost object, so that their readers go on behind them.
 func (o *Owner) GiveUp(ctx context.Context, topics *topic.Catalog, l *Loss) (err error) {
-	if l.Live, err = topics.RemoveRange(ctx, l.Topic, l.Records.Shard, l.Records.Range); err != nil {
-		return err
+	for ; l != nil; l = l.Next {
+		r := l.Records.Range
+		if packRound(o.opts.Cluster, l.Name) > 0 { // its writer may have merged it from memory meanwhile
+			r.From = max(r.From, o.store.Floor(l.Records.Shard))
+		}
+		l.Live = 0
+		if r.From >= r.To {
+			continue
+		}
+		if l.Live, err = topics.RemoveRange(ctx, l.Topic, l.Records.Shard, r); err != nil {
+			return err
+		}
+		o.log.Warnf("the object %s was given up, and with it %d records at the offsets %d to %d in partition %d of topic '%s' in vhost '%s'",
+			l.Name, l.Live, r.From, r.To-1, l.Partition, l.Topic.Name, l.Topic.Namespace)
 	}
-	o.log.Warnf("the object %s was given up, and with it %d records at the offsets %d to %d in partition %d of topic '%s' in vhost '%s'",
-		l.Name, l.Live, l.Records.From, l.Records.To-1, l.Partition, l.Topic.Name, l.Topic.Namespace)
 	return nil
 }

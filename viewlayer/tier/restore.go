@@ -29,17 +29,20 @@ func FindSnapshots(ctx context.Context, b bucket.Bucket, cluster string) ([]Foun
 	if cluster != "" {
 		prefix = snapshotsOf(cluster)
 	}
-	sizes, err := list(ctx, b, prefix)
+	var all []Found
+	var lists []bucket.Entry
+	err := eachListed(ctx, b, prefix, func(e bucket.Entry) error {
+		id, _, _ := strings.Cut(e.Name, "/")
+		if number, ok := snapshotNumber(id, e.Name); ok {
+			all, lists = append(all, Found{Cluster: id, Number: number}), append(lists, e)
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	var all []Found
-	for name, size := range sizes {
-		id, _, _ := strings.Cut(name, "/")
-		if number, ok := snapshotNumber(id, name); ok {
-			s, err := readSnapshot(ctx, b, bucket.Entry{Name: name, Size: size})
-			all = append(all, Found{id, number, s, err})
-		}
+	for i, e := range lists {
+		all[i].Snapshot, all[i].Err = readSnapshot(ctx, b, e)
 	}
 	slices.SortFunc(all, func(a, b Found) int {
 		return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(b.Number, a.Number))
@@ -63,28 +66,27 @@ func Restore(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string, prog
 	return nil
 }
 
-// CheckRestored lists the bucket, and returns an *IncompleteError if an object with live records of
-// a restored log is missing or has the wrong size. No program may use the directory meanwhile.
+// CheckRestored lists the bucket, and returns an *IncompleteError if an object or a pack that a
+// restored log needs is missing or has the wrong size. No program may use the directory meanwhile.
 func CheckRestored(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string) error {
 	// The rate keeps the cleaner from beginning anything.
 	store, err := logstore.Open(logstore.Options{Dir: dir, Offline: true, CleanRate: 1})
 	if err != nil {
 		return err
 	}
-	live := liveObjects(store)
-	if err := store.Close(); err != nil || len(live) == 0 {
+	needed, err := findNeeds(ctx, store)
+	total := len(needed)
+	if err := errors.Join(err, store.Close()); err != nil || total == 0 {
 		return err
 	}
-	listed, err := list(ctx, b, objectsOf(s.Cluster))
-	if err != nil {
-		return err
+	err = eachListed(ctx, b, s.Cluster+"/", func(e bucket.Entry) error {
+		needed.tick(s.Cluster, e)
+		return nil
+	})
+	if err == nil && len(needed) > 0 {
+		return &IncompleteError{len(needed), total}
 	}
-	needed := len(live)
-	missing := slices.DeleteFunc(live, func(o logstore.RemoteObject) bool { return listed[o.Name] == o.Size })
-	if len(missing) > 0 {
-		return &IncompleteError{len(missing), needed}
-	}
-	return nil
+	return err
 }
 
 func download(ctx context.Context, b bucket.Bucket, s *Snapshot, r *logstore.Restoring, progress Progress) error {
