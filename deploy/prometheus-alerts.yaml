@@ -179,7 +179,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Requests of {{ $labels.instance }} to the bucket fail."
-          description: "'polylog tier status' shows the bucket's answer. Readers of remote records wait meanwhile."
+          description: "'polylog tier status' shows the bucket's answer. Readers of remote records wait meanwhile, and direct topics are written through the log."
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylogbucketfails
       - alert: PolylogObjectsMissing
         expr: polylog_tier_missing_objects > 0

@@ -77,7 +77,8 @@ func (g *Gateway) openTier() {
 
 func (g *Gateway) liveNodeIDs() (self int32, live []int32) {
 	for _, m := range g.node.Live() {
-		if live = append(live, m.ID); m.Name == g.opts.Config.Node {
+		live = append(live, m.ID)
+		if m.Name == g.opts.Config.Node {
 			self = m.ID
 		}
 	}

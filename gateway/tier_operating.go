@@ -83,7 +83,7 @@ func (g *Gateway) outdateBackup(ctx context.Context) {
 	}
 }
 
-// describeTier adds what only the leader knows to its description.
+// describeTier adds the state of the node's uploads to its description.
 func (g *Gateway) describeTier(n *stats.Node) {
 	if g.tier == nil {
 		return
@@ -91,6 +91,9 @@ func (g *Gateway) describeTier(n *stats.Node) {
 	n.TierWaiting = g.tier.uploader.Waiting()
 	if err := g.tier.uploader.Failure(); err != nil {
 		n.TierProblem = err.Error()
+	}
+	if err := tierops.DirectFailure(g.store, g.tier.owner); err != nil {
+		n.DirectProblem = err.Error()
 	}
 }
 
@@ -109,12 +112,16 @@ func (g *Gateway) findBucketProblems(l *problemList) {
 		l.add("bucket", true, fmt.Sprintf("The bucket cannot be used: %v.", s.Trouble),
 			"Check the bucket and the tier.* settings. Records stay on the disks meanwhile, and readers of remote records wait.")
 	}
-	if !g.leads() {
-		return
+	if err := tierops.DirectFailure(g.store, g.tier.owner); err != nil {
+		l.add("bucket", false, fmt.Sprintf("Direct topics are written through the log: %v.", err),
+			"Every node stores their bytes meanwhile. 'polylog tier status' tries each kind of request.")
 	}
 	if err := g.tier.uploader.Failure(); err != nil && s.Trouble == nil {
-		l.add("bucket", false, fmt.Sprintf("Records that are due stay on the disks: %v.", err),
+		l.add("bucket", false, fmt.Sprintf("Records that are due stay on the disks or in packs: %v.", err),
 			"The disks fill until that is put right. 'polylog tier status' shows how much waits.")
+	}
+	if !g.leads() {
+		return
 	}
 	if s.SweepFailure != nil && s.Trouble == nil {
 		l.add("bucket", false, fmt.Sprintf("The last sweep of the bucket has failed: %v.", s.SweepFailure),

@@ -40,6 +40,16 @@ scene('the picture of a topic shows which records are in the bucket', async tab 
   await tab.sees(/In the bucket 68\S* KiB \d+ B local/)
 })
 
+scene('a direct topic shows its packs, or why it has none', async tab => {
+  const channel = await amqp()
+  await fill(channel, 'videos', ['x'.repeat(300_000)], { 'x-remote-write': 'direct' })
+  await tab.go('topics', '/', 'videos')
+  await tab.seesSoon(/In the bucket 293\S* KiB/)
+  await fill(channel, 'clips', ['small'], { 'x-remote-write': 'direct', 'x-max-length': 5 })
+  await tab.go('topics', '/', 'clips')
+  await tab.seesSoon('They go through the log, because the queue has a length limit.')
+})
+
 scene('the broker pages, sorts and filters the list of topics', async tab => {
   const names = numbered(60, 'many-')
   await api('POST', ['definitions', '/'], { queues: names.map(name => ({ name, durable: true })) })

@@ -43,14 +43,14 @@ func tierCalls() []apiCall {
 		},
 		{
 			name: "tier check", summary: "download and verify every object", define: tierJob(tierops.Check, "checking the bucket", printChecked),
-			about: "The node downloads every object that has live records, and the newest snapshot, and verifies their\n" +
+			about: "The node downloads every object and pack with live records, and the newest snapshot, and verifies their\n" +
 				"checksums. It changes no object. The exit status is 1 if an object is missing or damaged.",
 		},
 		{
 			name: "tier give-up", arguments: "OBJECT", dashedPaths: true, summary: "delete the records of a lost object", define: tierGiveUp,
 			about: "Deletes the records of an object that 'polylog tier check' has named, so that their readers go on.\n" +
 				"It says which records go, and refuses an object that can be read. Putting the object back\n" +
-				"afterwards does not bring them back.",
+				"afterwards does not bring them back. A damaged pack loses only the records that cannot be read.",
 		},
 		{
 			name: "tier snapshot", summary: "upload a snapshot now", define: tierJob(tierops.Snapshot, "uploading the snapshot", printSnapshot),
@@ -95,8 +95,15 @@ func tierGiveUp(fs *flag.FlagSet) apiAction {
 			if g.DryRun {
 				verb = "would delete"
 			}
-			_, err := fmt.Fprintf(w, "%s %s at %s\n", verb, counted(g.Count, "record"), describeRecords(g.Records))
-			return err
+			if len(g.Parts) == 0 { // an older node has answered
+				g.Parts = []tierops.Part{{Records: *g.Records, Count: g.Count}}
+			}
+			for _, p := range g.Parts {
+				if _, err := fmt.Fprintf(w, "%s %s at %s\n", verb, counted(p.Count, "record"), describeRecords(&p.Records)); err != nil {
+					return err
+				}
+			}
+			return nil
 		}))
 	}
 }
@@ -142,7 +149,7 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 		{"bucket", word(s.URL)},
 		{"cluster id", word(s.ClusterID)},
 		{"owner", owner},
-		{"records", inBytes(s.Bytes) + " in " + counted(s.Objects, "object")},
+		{"records", inBytes(s.Bytes) + " in " + counted(s.Objects, "object") + inPacks(s.PackedBytes)},
 		{"waiting", waiting},
 		{"to be deleted", dead},
 		{"snapshot", describeSnapshot(s)},
@@ -157,6 +164,8 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 		return errors.New(printable.Line(s.Problem))
 	case s.UploadProblem != "":
 		return fmt.Errorf("records stay local: %s", printable.Line(s.UploadProblem))
+	case s.DirectProblem != "":
+		return fmt.Errorf("direct topics are written through the log: %s", printable.Line(s.DirectProblem))
 	}
 	if s.RequestProblem != "" {
 		return errors.New(printable.Line(s.RequestProblem))
@@ -165,6 +174,14 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 		return fmt.Errorf("the last sweep has missed %s; 'polylog tier check' names their topics", counted(s.MissingObjects, "object"))
 	}
 	return err
+}
+
+// inPacks continues a phrase about objects.
+func inPacks(bytes int64) string {
+	if bytes == 0 {
+		return ""
+	}
+	return ", " + inBytes(bytes) + " in packs"
 }
 
 func describeSnapshot(s *tierops.Status) string {
@@ -247,7 +264,7 @@ func printSnapshot(w io.Writer, job *tierops.Job) error {
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 func printChecked(w io.Writer, job *tierops.Job) error {
-	checked := fmt.Sprintf("%s with %s", counted(job.Objects, "object"), inBytes(job.Bytes))
+	checked := fmt.Sprintf("%s with %s", counted(job.Objects, "object"), inBytes(job.Bytes)) + inPacks(job.PackedBytes)
 	if job.Snapshot != nil {
 		checked += ", and the snapshot of " + stamp(time.UnixMilli(job.Snapshot.Time))
 	}

@@ -153,11 +153,14 @@ func endText(e stats.End) string {
 func remoteText(r *polylog.Remote) string {
 	text := "no records"
 	if r.Records > 0 {
-		text = fmt.Sprintf("%s, %s in %s", counted(r.Records, "record"), inBytes(r.Bytes), counted(r.Objects, "object"))
+		text = fmt.Sprintf("%s, %s in %s", counted(r.Records, "record"), inBytes(r.Bytes-r.PackedBytes), counted(r.Objects, "object")) + inPacks(r.PackedBytes)
 	}
 	text += "; " + inBytes(r.LocalBytes) + " local"
 	if r.StaysLocal != "" {
 		text += "; no records move, because " + r.StaysLocal
+	}
+	if r.NotDirect != "" {
+		text += "; no writes are direct, because " + r.NotDirect
 	}
 	return text
 }

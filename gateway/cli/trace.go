@@ -22,7 +22,7 @@ func traceCommand() Command {
 			"since":   "search the messages of this `DURATION`, such as 30m or 7d, or all (default 1h)",
 			"topic":   "search only this `TOPIC`",
 			"header":  "look only at the header of this `NAME`, such as message-id",
-			"bucket":  "also download and search the records that are in the bucket",
+			"bucket":  "search all records in the bucket, not only direct topics' last two hours",
 			"count":   "stop after `N` messages (default 100)",
 			"timeout": "stop after this `DURATION` (default 1m)",
 		},

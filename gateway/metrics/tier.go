@@ -11,6 +11,7 @@ import (
 type Tier struct {
 	Requests bucket.Stats
 	Reads    logstore.RemoteStats
+	Packs    logstore.PackStats
 
 	Objects, Bytes, MissingObjects int64
 	WaitingBytes                   int64
@@ -30,15 +31,15 @@ func ofTier(kind Kind, name, help string, read func(t *Tier) int64) row {
 }
 
 var tierRows = []row{
-	ofTier(Gauge, "polylog_tier_objects", "Objects in the bucket that have live records.",
+	ofTier(Gauge, "polylog_tier_objects", "Objects in the bucket that have live records, without packs.",
 		func(t *Tier) int64 { return t.Objects }),
 	ofTier(Gauge, "polylog_tier_bytes", "Size of the objects that have live records.",
 		func(t *Tier) int64 { return t.Bytes }),
-	ofTier(Gauge, "polylog_tier_missing_objects", "Objects that the last sweep did not find in the bucket.",
+	ofTier(Gauge, "polylog_tier_missing_objects", "Objects and packs that the last sweep did not find in the bucket.",
 		func(t *Tier) int64 { return t.MissingObjects }),
-	ofTier(Gauge, "polylog_tier_waiting_bytes", "Bytes that are due for the bucket and not uploaded yet, on the leader; 0 elsewhere.",
+	ofTier(Gauge, "polylog_tier_waiting_bytes", "Bytes that are due for the bucket and that this node has yet to upload.",
 		func(t *Tier) int64 { return t.WaitingBytes }),
-	ofTier(Gauge, "polylog_tier_uploads_blocked", "1 while the leader's last attempt to move records has failed.",
+	ofTier(Gauge, "polylog_tier_uploads_blocked", "1 while this node's last attempt to move or merge records has failed.",
 		func(t *Tier) int64 { return one(t.Blocked) }),
 	ofTier(Gauge, "polylog_tier_foreign_owner", "1 while another copy of this log owns the bucket, so that this one only reads it.",
 		func(t *Tier) int64 { return one(t.NotOwner) }),
@@ -60,6 +61,12 @@ var tierRows = []row{
 		func(t *Tier) int64 { return t.Requests.UploadedBytes }),
 	ofTier(Counter, "polylog_tier_downloaded_bytes_total", "Bytes read from the bucket, with the read-back of each upload.",
 		func(t *Tier) int64 { return t.Requests.DownloadedBytes }),
-	ofTier(Gauge, "polylog_tier_cache_bytes", "Memory of downloaded records.",
+	ofTier(Gauge, "polylog_tier_cache_bytes", "Memory of downloaded records, and of the node's newest packs.",
 		func(t *Tier) int64 { return t.Reads.CacheBytes }),
+	ofTier(Counter, "polylog_tier_packs_total", "Packs that this node has uploaded for direct topics.",
+		func(t *Tier) int64 { return t.Packs.Packs }),
+	ofTier(Counter, "polylog_tier_pack_bytes_total", "Bytes of the uploaded packs.",
+		func(t *Tier) int64 { return t.Packs.Bytes }),
+	ofTier(Counter, "polylog_tier_fallback_bytes_total", "Bytes that were meant for a pack and went through the log.",
+		func(t *Tier) int64 { return t.Packs.FallbackBytes }),
 }

@@ -119,7 +119,14 @@ declare namespace Api {
     importing?: boolean
     has_schema?: boolean
     priorities?: number[]
-    remote?: { records: number; bytes: number; objects: number; local_bytes: number; stays_local?: string }
+    remote?: {
+      records: number
+      bytes: number
+      objects: number
+      local_bytes: number
+      stays_local?: string
+      not_direct?: string
+    }
     ends?: { reason: string; outcome: string; messages: number }[]
     misses?: { reader: string; messages: number }[]
     counted_since_ms?: number

@@ -54,7 +54,7 @@ var kinds = []Kind{
 	},
 	{
 		Name: "bucket", Alert: "PolylogBucketFails", Manual: "tiered-storage.md",
-		Says: "The bucket fails, lacks objects, or has another owner.",
+		Says: "The bucket fails, lacks objects, or has another owner, or direct writes go through the log.",
 		Step: "Run 'polylog tier status'.",
 	},
 

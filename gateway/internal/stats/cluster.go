@@ -84,9 +84,11 @@ type Node struct {
 	Connections           map[string]int64 // for each protocol that is served
 	Counters              map[string]int64 // overview.go has their names
 
-	// The leader says how many bytes wait for the bucket, and why.
+	// Each node says how many bytes wait for its uploads, and why.
 	TierWaiting int64  `json:",omitempty"`
 	TierProblem string `json:",omitempty"`
+	// DirectProblem says why the node writes direct topics through the log.
+	DirectProblem string `json:",omitempty"`
 }
 
 // Listener is a socket for clients.

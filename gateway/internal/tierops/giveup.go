@@ -5,8 +5,16 @@ import "context"
 // GivenUp is the answer to `polylog tier give-up`.
 type GivenUp struct {
 	Finding
-	Count  int64 `json:"count"` // the live records among those offsets
+	Count  int64 `json:"count"` // the live records of all parts
 	DryRun bool  `json:"dry_run"`
+	// Parts has all ranges that go, and Records only the first. Only a pack has more than one.
+	Parts []Part `json:"parts"`
+}
+
+// Part is a range of offsets that is given up.
+type Part struct {
+	Records
+	Count int64 `json:"count"` // the live records among those offsets
 }
 
 // GiveUp deletes the records of an object that is missing or damaged. The errors are those of
@@ -19,6 +27,11 @@ func (n *Node) GiveUp(ctx context.Context, object string, dryRun bool) (*GivenUp
 	if err != nil {
 		return nil, err
 	}
-	at := &Records{Vhost: l.Topic.Namespace, Topic: l.Topic.Name, Partition: l.Partition, From: l.Records.From, To: l.Records.To}
-	return &GivenUp{Finding{l.Name, l.Missing, at}, l.Live, dryRun}, nil
+	g := &GivenUp{Finding: Finding{Object: l.Name, Missing: l.Missing}, DryRun: dryRun}
+	for ; l != nil; l = l.Next {
+		at := Records{Vhost: l.Topic.Namespace, Topic: l.Topic.Name, Partition: l.Partition, From: l.Records.From, To: l.Records.To}
+		g.Parts, g.Count = append(g.Parts, Part{at, l.Live}), g.Count+l.Live
+	}
+	g.Records = &g.Parts[0].Records
+	return g, nil
 }

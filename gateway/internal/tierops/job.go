@@ -45,9 +45,11 @@ type Job struct {
 	Bytes    int64         `json:"bytes"`              // of those objects
 	Lost     int           `json:"lost"`               // objects; Findings has the first
 	Findings []Finding     `json:"findings"`
+
+	PackedBytes int64 `json:"packed_bytes,omitempty"` // that were verified in packs
 }
 
-// Finding is an object that is missing or damaged.
+// Finding is an object that is missing or damaged. A pack has one for each partition.
 type Finding struct {
 	Object  string `json:"object"`
 	Missing bool   `json:"missing"`
@@ -105,13 +107,17 @@ func (n *Node) run(ctx context.Context, j *job, kind string) {
 		r.Snapshot, err = n.Owner.TakeSnapshot(ctx, progress)
 	}
 	findings := n.describe(r.Findings[:min(len(r.Findings), findingsMax)])
+	lost := map[string]bool{}
+	for _, f := range r.Findings {
+		lost[f.Name] = true
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	j.Done = true
 	if err != nil {
 		j.Error = err.Error()
 	}
-	j.Objects, j.Bytes, j.Lost, j.Findings = r.Objects, r.Bytes, len(r.Findings), findings
+	j.Objects, j.Bytes, j.PackedBytes, j.Lost, j.Findings = r.Objects, r.Bytes, r.PackedBytes, len(lost), findings
 	if r.Snapshot != nil {
 		j.Snapshot = n.snapshotInfo(r.Snapshot.Time, r.Snapshot.Bytes())
 	}

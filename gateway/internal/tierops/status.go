@@ -51,10 +51,12 @@ type Status struct {
 	DeadObjects    int   `json:"dead_objects"`
 	UnsweptObjects int   `json:"unswept_objects"` // the dead ones that the manifest still names
 	MissingObjects int   `json:"missing_objects"`
+	PackedBytes    int64 `json:"packed_bytes,omitempty"` // of live records in packs
 
-	// Only the leader knows these. WaitingBytes is absent if it does not answer.
+	// These come from all nodes that answer. WaitingBytes is absent if the leader does not.
 	WaitingBytes  *int64 `json:"waiting_bytes,omitempty"`
 	UploadProblem string `json:"upload_problem,omitempty"`
+	DirectProblem string `json:"direct_problem,omitempty"` // why direct writes go through the log
 
 	SnapshotIntervalMillis int64         `json:"snapshot_interval_ms"` // 0: none are taken
 	Snapshot               *SnapshotInfo `json:"snapshot,omitempty"`
@@ -78,7 +80,7 @@ func (n *Node) Status(ctx context.Context) Status {
 	s := Status{
 		URL: n.URL, ClusterID: known.Cluster, Role: RoleOwner, Round: known.Round,
 		Objects: totals.Live, Bytes: totals.Size, DeadObjects: known.DeadObjects + totals.Dead, UnsweptObjects: totals.Dead,
-		MissingObjects: known.Missing, SnapshotIntervalMillis: n.SnapshotInterval.Milliseconds(),
+		MissingObjects: known.Missing, PackedBytes: n.packedBytes(ctx), SnapshotIntervalMillis: n.SnapshotInterval.Milliseconds(),
 	}
 	if trouble != nil {
 		s.Role, s.Problem = RoleUnknown, trouble.Error()

@@ -35,7 +35,7 @@ type Partition struct {
 	First     int64 `json:"first"`
 	End       int64 `json:"end"`
 	Cursor    int64 `json:"cursor"`
-	// FirstLocal is set if the records below it are in the bucket.
+	// FirstLocal is set if the records below it are in the bucket, except small writes among packs.
 	FirstLocal int64 `json:"first_local,omitempty"`
 	States
 	Buckets  []Bucket       `json:"buckets"`
@@ -120,8 +120,8 @@ func (b *browser) describePartition(part int, buckets int64) Partition {
 		Partition: part, First: r.From, End: r.To, Cursor: b.layouts[part].Cursor, States: b.countStates(part, r),
 		Buckets: []Bucket{}, Groups: []GroupPlace{}, Sessions: []SessionPlace{},
 	}
-	if floor := b.Store.Floor(b.topic.Shards[part]); floor > r.From {
-		p.FirstLocal = min(floor, r.To)
+	if local := b.Store.LocalFrom(b.topic.Shards[part]); local > r.From {
+		p.FirstLocal = min(local, r.To)
 	}
 	length := r.To - r.From
 	buckets = min(buckets, length)

@@ -223,7 +223,7 @@ paths:
         - {name: since, in: query, schema: {type: string, default: 1h}, description: "A duration such as 30m or 7d, or all. Older messages are searched if they still wait."}
         - {name: topic, in: query, schema: {type: string}, description: "Only this topic, and the messages that exchanges delay."}
         - {name: header, in: query, schema: {type: string}, description: Only the header of this name.}
-        - {name: bucket, in: query, schema: {type: boolean, default: false}, description: Also download the records that are in the bucket.}
+        - {name: bucket, in: query, schema: {type: boolean, default: false}, description: Also download the records that are in the bucket. The last two hours of a direct topic are searched without it.}
         - {name: count, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 100, default: 50}, description: The most messages.}
         - $ref: "#/components/parameters/scan"
         - $ref: "#/components/parameters/next"
@@ -1016,6 +1016,8 @@ components:
         objects: {type: integer, format: int64}
         local_bytes: {type: integer, format: int64}
         stays_local: {type: string, description: Why no records move although the topic asks for that.}
+        packed_bytes: {type: integer, format: int64, description: The part of bytes that is in packs.}
+        not_direct: {type: string, description: Why remote.write=direct has no effect at present.}
     TopicBinding:
       type: object
       required: [exchange, key, arguments]
@@ -1077,7 +1079,7 @@ components:
         first: {type: integer, format: int64}
         end: {type: integer, format: int64}
         cursor: {type: integer, format: int64, description: The offset after the last one that AMQP consumers were given.}
-        first_local: {type: integer, format: int64, description: Only if the records below it are in the bucket.}
+        first_local: {type: integer, format: int64, description: Only if the records below it are in the bucket. Small writes to a direct topic may still be local.}
         buckets: {type: array, items: {$ref: "#/components/schemas/Bucket"}}
         groups: {type: array, items: {$ref: "#/components/schemas/GroupPlace"}}
         sessions: {type: array, items: {$ref: "#/components/schemas/SessionPlace"}, description: "The 20 furthest behind among the first 1,000 subscriptions."}
@@ -1637,8 +1639,10 @@ components:
         dead_objects: {type: integer, format: int64, description: Those that wait for their deletion.}
         unswept_objects: {type: integer, format: int64, description: The dead objects that no sweep has found yet.}
         missing_objects: {type: integer, format: int64, description: As of the last sweep.}
-        waiting_bytes: {type: integer, format: int64, description: Due and not uploaded. Absent if no leader answers.}
+        waiting_bytes: {type: integer, format: int64, description: Due and not uploaded by any node. Absent if no leader answers.}
         upload_problem: {type: string}
+        direct_problem: {type: string, description: Why a node writes direct topics through the log.}
+        packed_bytes: {type: integer, format: int64, description: Of live records in packs. They are no part of bytes.}
         request_problem: {type: string, description: The first failure when this node tried each kind of request.}
         versioned: {type: boolean, description: The bucket keeps deleted objects as versions.}
         snapshot_interval_ms: {type: integer, format: int64}
@@ -1659,6 +1663,19 @@ components:
             from: {type: integer, format: int64}
             to: {type: integer, format: int64}
         count: {type: integer, format: int64, description: The records that go.}
+        parts:
+          type: array
+          description: All ranges that go, of which records is the first. Only a pack has several.
+          items:
+            type: object
+            required: [vhost, topic, partition, from, to, count]
+            properties:
+              vhost: {type: string}
+              topic: {type: string}
+              partition: {type: integer}
+              from: {type: integer, format: int64}
+              to: {type: integer, format: int64}
+              count: {type: integer, format: int64}
         dry_run: {type: boolean}
     TierSnapshot:
       type: object
@@ -1681,10 +1698,11 @@ components:
         snapshot: {$ref: "#/components/schemas/TierSnapshot"}
         objects: {type: integer, format: int64, description: Those that a check has verified.}
         bytes: {type: integer, format: int64}
+        packed_bytes: {type: integer, format: int64, description: What a check has verified in packs.}
         lost: {type: integer, format: int64, description: Objects that are missing or damaged.}
         findings:
           type: array
-          description: The first 1,000 of the lost objects.
+          description: The first 1,000 of the lost objects. A pack is listed once for each partition.
           items:
             type: object
             required: [object, missing]

@@ -1,6 +1,13 @@
 package polylog
 
-import "github.com/polylog-broker/polylog/viewlayer/topic"
+import (
+	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const noBucket = "the broker has no tier.url"
 
 // Remote says which part of a topic is in the bucket.
 type Remote struct {
@@ -10,24 +17,47 @@ type Remote struct {
 	LocalBytes int64 `json:"local_bytes"`
 	// StaysLocal says why no records move although the topic asks for that.
 	StaysLocal string `json:"stays_local,omitempty"`
+	// PackedBytes is the part of Bytes that is in packs, and not yet in objects.
+	PackedBytes int64 `json:"packed_bytes,omitempty"`
+	// NotDirect says why large writes go through the log although the topic asks for direct ones.
+	NotDirect string `json:"not_direct,omitempty"`
 }
 
 // remoteOf returns nil for a topic that has nothing to do with the bucket.
 func (c *call) remoteOf(t *topic.Topic) (*Remote, error) {
 	moves, reason := t.Tiering(c.Defaults)
-	r := &Remote{StaysLocal: reason}
+	r := &Remote{StaysLocal: reason, NotDirect: c.whyNotDirect(t)}
 	if moves && c.Store.Bucket() == nil {
-		r.StaysLocal = "the broker has no tier.url"
+		r.StaysLocal = noBucket
 	}
 	for _, sh := range t.Shards {
 		totals := c.Store.CountObjects(sh)
 		records, _ := c.Store.LiveBetween(sh, 0, c.Store.Floor(sh)) // none, if the topic was just deleted
-		r.Objects, r.Records, r.Bytes = r.Objects+totals.Live, r.Records+records, r.Bytes+totals.LiveBytes
+		packed, bytes := tierops.CountPacked(c.Ctx, c.Store, sh)
+		r.Objects, r.Records = r.Objects+totals.Live, r.Records+records+packed
+		r.Bytes, r.PackedBytes = r.Bytes+totals.LiveBytes+bytes, r.PackedBytes+bytes
 	}
-	if !moves && reason == "" && r.Objects == 0 {
+	if !moves && *r == (Remote{}) {
 		return nil, nil
 	}
 	var err error
 	r.LocalBytes, err = c.localBytes(t)
 	return r, err
+}
+
+// whyNotDirect leaves out the bucket's answer, which is only for users with the tag monitoring.
+func (c *call) whyNotDirect(t *topic.Topic) string {
+	switch {
+	case !t.WritesDirect():
+		return t.DirectObstacle()
+	case c.Stats.Tier == nil:
+		return noBucket
+	case !c.Store.AllHaveRevision(revision.Stubs):
+		return "direct writes begin once " + upgrade.Obstacle(c.Store, revision.Stubs)
+	case c.Stats.Tier.Owner.Status().NotOwner:
+		return "the broker does not own the bucket"
+	case tierops.DirectFailure(c.Store, c.Stats.Tier.Owner) != nil:
+		return "this node's last upload has failed"
+	}
+	return ""
 }

@@ -1,6 +1,7 @@
 package polylog
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 
@@ -40,10 +41,24 @@ func onTier(read func(*httpcall.Parameters) action) action {
 
 func (c *call) tierStatus() (any, error) {
 	s := c.Stats.Tier.Status(c.Ctx)
-	for _, r := range c.Ask(stats.Question{}) {
-		if r.Err == nil && r.Node.Leads {
-			s.WaitingBytes, s.UploadProblem = &r.Node.TierWaiting, r.Node.TierProblem
+	var waiting int64
+	reports := c.Ask(stats.Question{})
+	for _, r := range reports {
+		if r.Err != nil {
+			continue
 		}
+		waiting += r.Node.TierWaiting
+		if r.Node.Leads {
+			s.WaitingBytes = &waiting
+		}
+		withNode := func(problem string) string {
+			if problem == "" || len(reports) == 1 {
+				return problem
+			}
+			return problem + " (on node " + r.Name + ")"
+		}
+		s.UploadProblem = cmp.Or(s.UploadProblem, withNode(r.Node.TierProblem))
+		s.DirectProblem = cmp.Or(s.DirectProblem, withNode(r.Node.DirectProblem))
 	}
 	return s, nil
 }

@@ -3,12 +3,17 @@ package polylog
 import (
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
+
+// directRecent is how far back a trace downloads the records of a direct topic without being asked
+// to. It exceeds the default of the parameter since, also for a search that takes many calls.
+const directRecent = 2 * time.Hour
 
 // traceRanges chooses the offsets of a topic that a trace reads: the recent ones, and those that a
 // reader still waits for. It asks for the readers only if a partition has older records.
@@ -19,7 +24,8 @@ type traceRanges struct {
 	layouts []queue.Layout // nil if nothing takes from the topic as a queue
 }
 
-// of returns ascending ranges, and notes what they leave out. No range is partly in the bucket.
+// of returns ascending ranges, and notes what they leave out. Objects, packs and the local
+// records behind them get separate ranges, because an error of the bucket ends a range.
 func (r *traceRanges) of(part int) (ranges []logstore.Range, err error) {
 	sh, name := r.topic.Shards[part], r.topic.Name
 	first, end, err := r.Store.Bounds(sh)
@@ -34,21 +40,41 @@ func (r *traceRanges) of(part int) (ranges []logstore.Range, err error) {
 		r.leaveOut("transaction", name, fmt.Sprintf("the newest records of '%s', until an open Kafka transaction ends", name))
 	}
 	wanted, err := r.wanted(part, readable[0])
+	if err != nil {
+		return nil, err
+	}
 	floor := r.Store.Floor(sh)
+	searched, err := r.searchedFrom(sh, floor)
 	for _, w := range wanted {
-		if remote := (logstore.Range{From: w.From, To: min(w.To, floor)}); remote.From < remote.To {
-			if r.withBucket {
-				ranges = append(ranges, remote)
-			} else if live, _ := r.Store.LiveBetween(sh, remote.From, remote.To); live > 0 {
+		if to := min(w.To, searched); w.From < to {
+			if live, _ := r.Store.LiveBetween(sh, w.From, to); live > 0 {
 				r.leaveOut("bucket", name, fmt.Sprintf("records of '%s' in the bucket, which is searched only on request", name))
 			}
-			w.From = remote.To
+			w.From = to
 		}
-		if w.From < w.To {
-			ranges = append(ranges, w)
+		for _, to := range []int64{floor, r.Store.LocalFrom(sh), w.To} {
+			if to = min(to, w.To); w.From < to {
+				ranges, w.From = append(ranges, logstore.Range{From: w.From, To: to}), to
+			}
 		}
 	}
 	return ranges, err
+}
+
+// searchedFrom returns the lowest offset that the trace may read. Even the newest records of a
+// direct topic may be in objects.
+func (r *traceRanges) searchedFrom(sh logstore.Shard, floor int64) (int64, error) {
+	if r.withBucket || floor == 0 {
+		return 0, nil
+	}
+	if !r.topic.WritesDirect() {
+		return floor, nil
+	}
+	recent, err := atTime(r.Now().Add(-directRecent).UnixMilli())(r.call, sh)
+	if r.survive(err, r.topic.Name) {
+		return floor, nil
+	}
+	return min(recent, floor), err
 }
 
 func (r *traceRanges) wanted(part int, all logstore.Range) (ranges []logstore.Range, err error) {

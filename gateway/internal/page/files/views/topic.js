@@ -111,6 +111,8 @@ const notices = t => [
     ]),
   t.remote?.stays_local &&
     notice('warn', 'No records move to the bucket', `They stay local, because ${t.remote.stays_local}.`),
+  t.remote?.not_direct &&
+    notice('warn', 'No writes are direct', `They go through the log, because ${t.remote.not_direct}.`),
   t.queue?.moved_to &&
     notice(
       'kafka',
