@@ -109,6 +109,8 @@ func TestDirectTopicsAreReadOnAnotherNode(t *testing.T) {
 	})
 	t.Run("AMQP 0-9-1", func(t *testing.T) {
 		sent := writeDirect(t, writer, func(body string) { client.PublishConfirmed(t, conn, "jobs", body) })
+		client.AwaitAppended(t, reader, "jobs", int64(len(sent)))
+		admin.AwaitAPI(t, reader, "polylog/topics/%2F/jobs/messages", sent[len(sent)-1][:20])
 		client.ExpectConsumed(t, client.DialAMQP(t, reader), "jobs", sent)
 	})
 	t.Run("AMQP 1.0", func(t *testing.T) {
@@ -294,6 +296,7 @@ func TestALostPackIsAnErrorUntilItIsGivenUp(t *testing.T) {
 	sent = append(sent[:at], writeDirect(t, b, publish)...)
 	admin.CommandSays(t, b, "topic show jobs", 0, "KiB in packs")
 	admin.LoginSays(t, b, "tier status", 0, "KiB in packs")
+	admin.CommandSays(t, b, "backup "+t.TempDir(), 0, "are only in the bucket")
 	admin.LoginSays(t, b, "tier snapshot", 0)
 	must(t, errors.Join(b.Stop(), os.Remove(lost)))
 	admin.CheckLog(t, b)

@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway"
@@ -58,7 +60,8 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 	if err != nil {
 		return env.Failed(err)
 	}
-	switch report, err := (&logCheck{env: env, dir: dir}).check(ctx); {
+	report, err := (&logCheck{env: env, dir: dir}).check(ctx)
+	switch {
 	case err != nil:
 		return env.Failed(err)
 	case !report.OK():
@@ -67,6 +70,9 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 		return env.Failed(fmt.Errorf("the backup in %s is usable, but may lack confirmed messages (%s): ask another node", dir, stale))
 	}
 	fmt.Fprintf(env.Stdout, "the backup in %s is complete and verified\n", dir)
+	if slices.ContainsFunc(report.Notes, func(note string) bool { return strings.Contains(note, "in the bucket") }) {
+		fmt.Fprintln(env.Stdout, "Some of its records are only in the bucket, which keeps them for at least tier.keep.")
+	}
 	return ExitOK
 }
 
