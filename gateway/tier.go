@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
@@ -72,7 +71,7 @@ func (g *Gateway) openTier() {
 		o.Nodes = g.liveNodeIDs
 	}
 	t.uploader = tier.NewUploader(o)
-	g.store.StartPacking(logstore.Packing{MinBytes: int(g.plan.tier.DirectMin), Permit: t.uploader.PermitPack})
+	t.uploader.StartPacking(int(g.plan.tier.DirectMin))
 }
 
 func (g *Gateway) liveNodeIDs() (self int32, live []int32) {

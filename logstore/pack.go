@@ -20,6 +20,9 @@ const packedMin = 4 << 10
 type Packing struct {
 	// MinBytes is what the large batches of a commit must total.
 	MinBytes int
+	// Obstacle, if set, returns why no pack may be written now. It must not wait. Unlike after a
+	// failed upload, packs resume as soon as it returns nil.
+	Obstacle func() error
 	// Permit is called before each upload. It returns the beginning of the pack's name, and a
 	// condition for the pack's stubs. The condition must fail before the pack's folder is deleted.
 	Permit func(context.Context) (prefix string, valid Condition, err error)

@@ -38,13 +38,14 @@ type packer struct {
 	packing       atomic.Pointer[Packing]
 	fallbackBytes atomic.Int64
 
-	mu       sync.Mutex
-	open     *pack // takes batches; nil if there is none
-	failure  error
-	failedAt time.Time
-	probing  bool
-	packs    int64
-	bytes    int64
+	mu        sync.Mutex
+	open      *pack // takes batches; nil if there is none
+	failure   error
+	failedAt  time.Time
+	probing   bool
+	refusedAt time.Time // when a write last met an obstacle
+	packs     int64
+	bytes     int64
 }
 
 // pack is one object with batches. packer.mu guards it while it is open, and then its goroutine
@@ -91,8 +92,13 @@ func (k *packer) store(ctx context.Context, appends []Op) *Packed {
 
 // admit decides whether a writer's batches are uploaded.
 func (k *packer) admit() (may, asProbe bool) {
+	obstacle := k.obstacle()
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if obstacle != nil {
+		k.refusedAt = time.Now()
+		return false, false
+	}
 	if k.failure == nil {
 		return true, false
 	}
@@ -101,6 +107,13 @@ func (k *packer) admit() (may, asProbe bool) {
 	}
 	k.probing = true
 	return true, true
+}
+
+func (k *packer) obstacle() error {
+	if p := k.packing.Load(); p != nil && p.Obstacle != nil {
+		return p.Obstacle()
+	}
+	return nil
 }
 
 // add returns the pack that has taken the batches, or nil if the store is closed.
@@ -224,11 +237,15 @@ func (k *packer) noteOutcome(p *pack) {
 }
 
 func (k *packer) stats() PackStats {
+	obstacle := k.obstacle()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	stats := PackStats{Packs: k.packs, Bytes: k.bytes, FallbackBytes: k.fallbackBytes.Load()}
 	if time.Since(k.failedAt) < packFailureShown {
 		stats.Failure = k.failure
+	}
+	if time.Since(k.refusedAt) < packFailureShown {
+		stats.Failure = cmp.Or(obstacle, stats.Failure)
 	}
 	return stats
 }

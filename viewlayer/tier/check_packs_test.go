@@ -13,7 +13,7 @@ import (
 // packInto uploads one pack with a batch for each of the shards. It returns the pack's name, and a
 // function that commits some of the batches.
 func (u *uploading) packInto(shards ...logstore.Shard) (name string, commit func(from, to int)) {
-	u.store.StartPacking(logstore.Packing{Permit: u.uploader.PermitPack})
+	u.uploader.StartPacking(0)
 	var ops []logstore.Op
 	for _, sh := range shards {
 		b := record.NewBuilder()

@@ -36,11 +36,26 @@ func writerOf(pack string) int32 {
 	return int32(id)
 }
 
-// PermitPack is logstore.Packing.Permit. It may be called from any goroutine.
-func (u *Uploader) PermitPack(ctx context.Context) (prefix string, valid logstore.Condition, err error) {
+// StartPacking lets the node write packs for commits of at least so many bytes.
+func (u *Uploader) StartPacking(minBytes int) {
+	u.store.StartPacking(logstore.Packing{MinBytes: minBytes, Obstacle: u.packObstacle, Permit: u.permitPack})
+}
+
+// packObstacle comes before permitPack, so a node with a wrong tier.url never writes a first round.
+func (u *Uploader) packObstacle() error {
 	o := u.opts.Owner
-	// The readers come first. A node with a wrong tier.url could otherwise write the first round.
-	if err = u.checkReaders(); err == nil && !o.isConfirmed() {
+	o.mu.Lock()
+	foreign := o.foreign
+	o.mu.Unlock()
+	if foreign {
+		return ErrNotOwner
+	}
+	return u.checkReaders()
+}
+
+func (u *Uploader) permitPack(ctx context.Context) (prefix string, valid logstore.Condition, err error) {
+	o := u.opts.Owner
+	if !o.isConfirmed() {
 		_, err = o.Confirm(ctx)
 	}
 	self, _ := u.opts.Nodes()

@@ -18,7 +18,7 @@ type directLog struct{ *uploading }
 
 func directOn(log *logCopy, change func(*UploaderOptions)) directLog {
 	d := directLog{uploadingOn(log, change)}
-	d.store.StartPacking(logstore.Packing{Permit: d.uploader.PermitPack})
+	d.uploader.StartPacking(0)
 	d.sweepAfter(0)
 	return d
 }
@@ -214,8 +214,9 @@ func TestOnlyAnOwnerWhoseNodesCanReadWritesPacks(t *testing.T) {
 	d := directOn(newSite(t).newLog(), func(o *UploaderOptions) { o.Members = func() []Member { return []Member{member} } })
 	expectPermit := func(d directLog, want bool) {
 		t.Helper()
-		if _, _, err := d.uploader.PermitPack(t.Context()); (err == nil) != want {
-			t.Fatalf("the permit ends with %v", err)
+		isPacked := d.uploaded(d.sh, 5000).Packed != nil
+		if err := d.store.PackStats().Failure; isPacked != want || (err == nil) != want {
+			t.Fatalf("packed: %v, with the failure %v", isPacked, err)
 		}
 	}
 	expectPermit(d, false)
