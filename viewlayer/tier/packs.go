@@ -9,10 +9,18 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
 // confirmedFor is how long a node writes packs before it reads the bucket's round again.
 const confirmedFor = 10 * time.Second
+
+// openPrefix and a folder of packs are a key that exists while those packs may get stubs. It is set
+// only in the folder's round, and outlasts that by one sweep. If stubs depended on the round
+// itself, each new round would send all writes that are under way through the log.
+const openPrefix = "tier/open/"
+
+var isOpen = []byte{1}
 
 func packsOf(cluster string) string { return cluster + "/packs/" }
 
@@ -56,11 +64,32 @@ func (u *Uploader) packObstacle() error {
 func (u *Uploader) permitPack(ctx context.Context) (prefix string, valid logstore.Condition, err error) {
 	o := u.opts.Owner
 	if !o.isConfirmed() {
-		_, err = o.Confirm(ctx)
+		if _, err := o.Confirm(ctx); err != nil {
+			return "", valid, err
+		}
 	}
+	folder, err := o.openFolder(ctx)
 	self, _ := u.opts.Nodes()
-	r := o.currentRound()
-	return fmt.Sprintf("%s%d-", r.packFolder(), self), r.Condition(), err
+	return fmt.Sprintf("%s%d-", folder, self), logstore.KeyIs(openPrefix+folder, isOpen), err
+}
+
+// openFolder returns the folder of the present round, once its packs may get stubs.
+func (o *Owner) openFolder(ctx context.Context) (folder string, err error) {
+	err = update.Run(ctx, o.store, update.CallerCaughtUp, func() error {
+		r := o.currentRound()
+		if folder = r.packFolder(); o.isFolderOpen(folder) {
+			return nil
+		}
+		open := logstore.Put(openPrefix+folder, isOpen)
+		_, err := o.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{r.Condition()}, Do: []logstore.Op{open}})
+		return err
+	})
+	return folder, err
+}
+
+func (o *Owner) isFolderOpen(folder string) bool {
+	_, has := o.store.Get(openPrefix + folder)
+	return has
 }
 
 // isConfirmed reports whether the bucket has lately had a round of this log.

@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// Packs are deleted a round at a time. A new round ends the stubs of the one before, merges and
-// deletions end its marks, and its folder is then dated and deleted as one object is. That also
+// Packs are deleted a round at a time. A sweep closes a past round's folder to stubs, merges and
+// deletions end its marks, and the folder is then dated and deleted as one object is. That also
 // removes the packs that never got a stub.
 
 const (
@@ -32,16 +32,28 @@ func (o *Owner) isRoundOver(r round) bool {
 		return false
 	}
 	marks, current := o.store.PackMarks(), Round{o.opts.Cluster, r.Sweep}.packFolder()
-	return len(marks) > 0 && !slices.ContainsFunc(marks, func(m logstore.PackMark) bool { return m.Folder != current })
+	return o.isFolderOpen(current) && !slices.ContainsFunc(marks, func(m logstore.PackMark) bool { return m.Folder != current })
+}
+
+// closeFolders ends the stubs for the packs of the rounds before one.
+func (o *Owner) closeFolders(ctx context.Context, before uint64) error {
+	var ops []logstore.Op
+	o.store.Scan(openPrefix, func(key string, _ []byte) bool {
+		if packRound(o.opts.Cluster, strings.TrimPrefix(key, openPrefix)) < before {
+			ops = append(ops, logstore.Remove(key))
+		}
+		return true
+	})
+	return o.commitInBatches(ctx, ops)
 }
 
 // sweepPacks dates the folders that no live record needs, and returns the packs that are missing.
 func (o *Owner) sweepPacks(ctx context.Context, permit Round) (missing []logstore.RemoteObject, err error) {
-	isPast := func(name string) bool {
-		round := packRound(o.opts.Cluster, name)
-		return 0 < round && round < permit.sweep
+	isClosed := func(folder string) bool {
+		round := packRound(o.opts.Cluster, folder)
+		return 0 < round && round < permit.sweep && !o.isFolderOpen(folder)
 	}
-	dead := slices.DeleteFunc(o.store.PackMarks(), func(m logstore.PackMark) bool { return !m.Dead || !isPast(m.Folder) })
+	dead := slices.DeleteFunc(o.store.PackMarks(), func(m logstore.PackMark) bool { return !m.Dead || !isClosed(m.Folder) })
 	for batch := range slices.Chunk(dead, sweepBatch) {
 		if err := o.store.ForgetPackMarks(ctx, batch); err != nil {
 			return nil, err
@@ -51,26 +63,26 @@ func (o *Owner) sweepPacks(ctx context.Context, permit Round) (missing []logstor
 	if err != nil {
 		return nil, err
 	}
-	unneeded := map[uint64]bool{}
+	listed := map[uint64]bool{}
 	err = eachListed(ctx, o.bucket, packsOf(o.opts.Cluster), func(e bucket.Entry) error {
 		needed.tick(e.Name, e.Size)
-		unneeded[packRound(o.opts.Cluster, e.Name)] = true
+		listed[packRound(o.opts.Cluster, e.Name)] = true
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range o.store.PackMarks() {
-		delete(unneeded, packRound(o.opts.Cluster, m.Folder))
-	}
-	var folders []string
-	for round := range unneeded {
-		if folder := (Round{o.opts.Cluster, round}).packFolder(); isPast(folder) {
-			folders = append(folders, folder)
+	unneeded := map[string]bool{}
+	for round := range listed {
+		if folder := (Round{o.opts.Cluster, round}).packFolder(); isClosed(folder) {
+			unneeded[folder] = true
 		}
 	}
+	for _, m := range o.store.PackMarks() { // last, because only a closed folder gets no more marks
+		delete(unneeded, m.Folder)
+	}
 	missing = slices.DeleteFunc(slices.Collect(maps.Values(needed)), func(b logstore.RemoteObject) bool { return !o.isLive(b) })
-	return missing, o.date(ctx, permit, folders)
+	return missing, o.date(ctx, permit, slices.Sorted(maps.Keys(unneeded)))
 }
 
 var errEnoughListed = errors.New("enough names are listed")

@@ -78,15 +78,15 @@ func TestAPackOutlastsItsStubsAndKeep(t *testing.T) {
 	d.expectPacks(2, "before tier.keep has passed")
 	d.sweepAfter(time.Second)
 	d.expectPacks(0, "after tier.keep")
-	if marks, dead := d.store.PackMarks(), d.Status().DeadObjects; len(marks)+dead > 0 {
-		t.Errorf("the marks %v and %d dated keys are left", marks, dead)
+	if marks, dead := d.store.PackMarks(), d.Status().DeadObjects+d.store.Count(openPrefix); len(marks)+dead > 0 {
+		t.Errorf("the marks %v and %d other keys are left", marks, dead)
 	}
 }
 
 func TestASweepBetweenUploadAndCommitEndsThePack(t *testing.T) {
 	d := directOn(newSite(t).newLog(), nil)
 	sh := d.directTopic()
-	late := d.uploaded(sh, 5000)
+	underWay, late := d.uploaded(sh, 5000), d.uploaded(sh, 5000)
 	for i := range packsAtOnce {
 		d.must(d.site.bucket.Put(t.Context(), fmt.Sprint(d.currentRound().packFolder(), i), []byte{1}))
 	}
@@ -94,6 +94,11 @@ func TestASweepBetweenUploadAndCommitEndsThePack(t *testing.T) {
 		t.Fatal("the packs of the present round are dated")
 	}
 	d.sweepAfter(sweepInterval)
+	if d.commitStub(sh, underWay) == "" || d.Status().DeadObjects > 0 {
+		t.Fatal("a new round has ended a write that was under way")
+	}
+	d.commit(logstore.TrimBefore(sh, 1))
+	d.sweepAfter(0)
 	d.sweepAfter(testKeep)
 	d.expectPacks(0, "without a stub")
 	if pack := d.commitStub(sh, late); late.Packed == nil || pack != "" {
@@ -113,6 +118,7 @@ func TestAPackOutlastsTheSnapshotsThatNeedIt(t *testing.T) {
 	d.addStub(sh)
 	d.expectFloor(sh, 2)
 	d.sweepAfter(sweepInterval)
+	d.sweepAfter(0)
 	d.sweepAfter(testKeep)
 	d.expectPacks(2, "with an old snapshot")
 

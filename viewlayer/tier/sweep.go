@@ -69,11 +69,15 @@ func (o *Owner) noteSweep(err error) {
 
 func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	r, err := o.withRound(ctx, o.confirm)
+	found := r.Sweep
 	if err == nil && o.isRoundOver(r) {
 		r, err = o.advance(ctx, true)
 		o.swept = o.swept || err == nil
 	}
 	if r, err = o.despiteFull(r, err); err != nil {
+		return 0, err
+	}
+	if err := o.closeFolders(ctx, found); err != nil {
 		return 0, err
 	}
 	permit := Round{o.opts.Cluster, r.Sweep}
