@@ -34,7 +34,7 @@ func (s *Store) StartPacking(p Packing) { s.packer.packing.Store(&p) }
 // Packed has the stubs for batches that are in the bucket. See Txn.Packed.
 type Packed struct {
 	stubs map[batchID]record.Batch
-	valid Condition
+	valid []Condition
 }
 
 // Has reports whether a batch is in the pack. A nil Packed has none.
@@ -59,7 +59,8 @@ func (s *Store) MayPack(bytes int) bool {
 
 // Pack uploads the large batches of some appends, and waits for that. It returns nil if they are
 // too few, or if the bucket fails or is slow. The caller commits its batches in either case.
-func (s *Store) Pack(ctx context.Context, appends []Op) *Packed {
+// They become stubs only if the conditions hold at the commit.
+func (s *Store) Pack(ctx context.Context, appends []Op, while ...Condition) *Packed {
 	var large []Op
 	bytes := 0
 	for _, o := range appends {
@@ -73,12 +74,14 @@ func (s *Store) Pack(ctx context.Context, appends []Op) *Packed {
 	packed := s.packer.store(ctx, large)
 	if packed == nil {
 		s.packer.fallbackBytes.Add(int64(bytes))
+		return nil
 	}
+	packed.valid = append(packed.valid, while...)
 	return packed
 }
 
-// commitPacked commits the stubs, or the batches themselves if the pack's permit has ended. It does
-// not try again after any other error, because the stubs may have taken effect.
+// commitPacked commits the stubs, or the batches themselves if a condition of the pack fails. It
+// does not try again after any other error, because the stubs may have taken effect.
 func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
 	direct, bytes := t, 0
 	direct.Do = slices.Clone(t.Do)
@@ -87,10 +90,10 @@ func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
 			direct.Do[i].batch, bytes = t.Packed.stubs[idOf(o.batch)], bytes+o.batch.Len()
 		}
 	}
-	if bytes > 0 && len(t.If) < MaxConditions {
-		direct.If = append(slices.Clip(t.If), t.Packed.valid)
+	if bytes > 0 && len(t.If)+len(t.Packed.valid) <= MaxConditions {
+		direct.If = slices.Concat(t.If, t.Packed.valid)
 		res, err := s.commit(ctx, direct)
-		if conflict, is := errors.AsType[*ConflictError](err); !is || conflict.Condition != len(t.If) {
+		if conflict, is := errors.AsType[*ConflictError](err); !is || conflict.Condition < len(t.If) {
 			return res, err
 		}
 	}

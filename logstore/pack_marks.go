@@ -63,10 +63,15 @@ func (st *state) unmergedIn(m PackMark) (n int64) {
 // its shard, until ForgetPackMarks removes it.
 func (s *Store) PackMarks() []PackMark {
 	s.mu.RLock()
-	defer s.mu.RUnlock()
-	marks := s.st.packMarks(packMarkPrefix)
+	has := s.st.hasKeys(packMarkPrefix)
+	s.mu.RUnlock()
+	if !has {
+		return nil
+	}
+	st := s.Moment().st
+	marks := st.packMarks(packMarkPrefix)
 	for i, m := range marks {
-		marks[i].Dead = s.st.liveIn(m.Shard, Range{max(m.From, s.st.floor(m.Shard)), m.To}) == 0
+		marks[i].Dead = st.liveIn(m.Shard, Range{max(m.From, st.floor(m.Shard)), m.To}) == 0
 	}
 	return marks
 }

@@ -140,6 +140,10 @@ func TestNoStubIsCommittedAfterItsPermit(t *testing.T) {
 		}
 		mustCommit(t, x.Store, Put("ready", []byte{1}))
 		x.finish(early)
+		changed := late
+		changed.Packed = x.Pack(t.Context(), late.Do, KeyAbsent("ready"))
+		x.finish(changed)
+		late = x.prepare(8)
 		mustCommit(t, x.Store, Put("ended", nil))
 		x.finish(late)
 		x.expectStubsAt(0)
@@ -401,4 +405,18 @@ func TestPacksStayWithinTheCache(t *testing.T) {
 			t.Errorf("an idle store holds %v", used)
 		}
 	}, func(o *Options) { o.RemoteCache, o.Memory = cache, memory })
+}
+
+func TestAColdStubHoldsNoMemoryOfItsReader(t *testing.T) {
+	withPacks(t, func(t *testing.T, x packing) {
+		x.write(500)
+		x.restart()
+		x.faulty.Set(buckettest.Hang)
+		buf := Buffer{NoWait: true, Memory: budget.New(8<<20).Reservation(budget.Outgoing, 1)}
+		for range 100 {
+			if _, err := x.Read(x.sh, 0, 1<<20, &buf); !errors.Is(err, ErrNotYet) {
+				t.Fatal(err)
+			}
+		}
+	})
 }

@@ -83,7 +83,7 @@ func (k *packer) store(ctx context.Context, appends []Op) *Packed {
 	if p == nil || asProbe || !k.await(ctx, p) {
 		return nil
 	}
-	packed := &Packed{make(map[batchID]record.Batch, len(copies)), p.valid}
+	packed := &Packed{make(map[batchID]record.Batch, len(copies)), []Condition{p.valid}}
 	for i, c := range copies {
 		packed.stubs[idOf(appends[i].batch)] = c.batch.Stub(c.ref)
 	}

@@ -221,7 +221,12 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 		return unreadable(st.name, 0, err)
 	}
 	defer s.files.release(f)
-	return s.loadFrom(f, st, buf.items, buf, got, max)
+	before := len(buf.batches)
+	err = s.loadFrom(f, st, buf.items, buf, got, max)
+	if err != nil && size > 0 { // a fetch may meet a cold stub in each of a thousand partitions
+		buf.Memory.Return(locatedBytes(buf.items[len(buf.batches)-before:]))
+	}
+	return err
 }
 
 // loadFrom is load for batches of a file that is open.

@@ -227,7 +227,7 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 			if c.room == nil {
 				c.room = make(chan struct{})
 			}
-			return nil, &NotYetError{Ready: c.room, object: id.object}
+			return nil, &NotYetError{Ready: c.room, object: id.object, lacksRoom: true}
 		}
 		p = &piece{id: id, depth: depth, ready: make(chan struct{})}
 		p.urgent.Store(depth == demanded)

@@ -47,7 +47,8 @@ type NotYetError struct {
 	// Ready is closed when the read is worth repeating.
 	Ready <-chan struct{}
 
-	object string
+	object    string
+	lacksRoom bool // no download has begun
 }
 
 func (e *NotYetError) Error() string { return ErrNotYet.Error() }

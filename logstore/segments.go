@@ -45,7 +45,7 @@ func (g *openSegment) header() segment.Header {
 }
 
 // indexReserve is the room kept for the index when the segment is sealed, for each batch and in
-// all: an index entry takes 9 bytes as a rule, 45 at worst; a shard's first one about 10 more.
+// all: an index entry takes 9 bytes as a rule, 51 at worst; a shard's first one about 10 more.
 const (
 	indexReservePerBatch = 24
 	indexReserve         = 1 << 10

@@ -93,7 +93,8 @@ func (s *Store) readStubsAhead(sh Shard, from int64, bytes, depth int) {
 	buf := Buffer{HeadersOnly: true, stubsOnly: true, Before: s.LocalFrom(sh)}
 	chunk, _ := s.read(sh, from, min(min(bytes, stubsAheadBytes)<<depth, stubsAheadBytes), &buf)
 	for _, stub := range chunk.Batches[:min(len(chunk.Batches), stubsAhead)] {
-		if _, _, err := s.packBlock(stub.Ref(), depth); err != nil && !errors.Is(err, ErrNotYet) {
+		_, _, err := s.packBlock(stub.Ref(), depth)
+		if notYet, is := errors.AsType[*NotYetError](err); err != nil && (!is || notYet.lacksRoom) {
 			return
 		}
 	}

@@ -17,15 +17,22 @@ func (p *Produced) MayGoDirect() bool { return p.Topic.WritesDirect() && !p.isCo
 // pack uploads the batches of direct topics, if they are large enough.
 func (a *Appender) pack(ctx context.Context, batches []*Produced) {
 	var appends []logstore.Op
+	var unchanged []logstore.Condition
+	var last *topic.Topic
 	for _, p := range batches {
-		if p.MayGoDirect() {
-			appends = append(appends, logstore.AppendBatch(p.Shard, p.Batch))
+		if !p.MayGoDirect() {
+			continue
+		}
+		appends = append(appends, logstore.AppendBatch(p.Shard, p.Batch))
+		// If routing began during the upload, the transaction's commit would need the bucket.
+		if p.Batch.Transactional() && p.Topic != last {
+			unchanged, last = append(unchanged, p.Topic.Unchanged()), p.Topic
 		}
 	}
 	if len(appends) == 0 {
 		return
 	}
-	packed := a.Store.Pack(ctx, appends)
+	packed := a.Store.Pack(ctx, appends, unchanged...)
 	for _, p := range batches {
 		if packed.Has(p.Batch) {
 			p.packed = packed

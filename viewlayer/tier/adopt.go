@@ -56,7 +56,8 @@ func roundInName(cluster, name string) uint64 {
 }
 
 // Adopt makes this copy of the log the owner of the bucket. The former owner notices that before it
-// next changes the bucket. Objects that only the former owner needs are deleted after Keep.
+// next deletes, and uploads for confirmedFor at most. Objects that only the former owner needs are
+// deleted after Keep.
 //
 // Without force, the error is an *IncompleteError if objects are missing, since the bucket may then
 // be the wrong one.
@@ -78,8 +79,10 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		return err
 	}
 	var highest uint64 // of the rounds in names, in case the bucket has lost its round
+	packByRound := map[uint64]string{}
 	err = eachListed(ctx, o.bucket, o.opts.Cluster+"/", func(e bucket.Entry) error {
 		needed.tick(o.opts.Cluster, e)
+		packByRound[packRound(o.opts.Cluster, e.Name)] = e.Name
 		highest = max(highest, roundInName(o.opts.Cluster, e.Name))
 		return nil
 	})
@@ -106,6 +109,9 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		}
 		return r, o.writeMark(ctx, r)
 	})
+	if err == nil { // the log does not know the former owner's folders
+		err = o.closeFolders(ctx, foldersOf(o.opts.Cluster, maps.Values(packByRound)))
+	}
 	if err != nil {
 		return err
 	}

@@ -15,12 +15,12 @@ import (
 // confirmedFor is how long a node writes packs before it reads the bucket's round again.
 const confirmedFor = 10 * time.Second
 
-// openPrefix and a folder of packs are a key that exists while those packs may get stubs. It is set
-// only in the folder's round, and outlasts that by one sweep. If stubs depended on the round
-// itself, each new round would send all writes that are under way through the log.
-const openPrefix = "tier/open/"
+// folderPrefix and a folder of packs are a key that exists until the folder is dated. Its packs may
+// get stubs while it is open. It is opened only in its round, and closed one sweep after that ends.
+// Otherwise each new round would send all writes that are under way through the log.
+const folderPrefix = "tier/folder/"
 
-var isOpen = []byte{1}
+const folderOpen, folderClosed = "open", "closed"
 
 func packsOf(cluster string) string { return cluster + "/packs/" }
 
@@ -49,7 +49,6 @@ func (u *Uploader) StartPacking(minBytes int) {
 	u.store.StartPacking(logstore.Packing{MinBytes: minBytes, Obstacle: u.packObstacle, Permit: u.permitPack})
 }
 
-// packObstacle comes before permitPack, so a node with a wrong tier.url never writes a first round.
 func (u *Uploader) packObstacle() error {
 	o := u.opts.Owner
 	o.mu.Lock()
@@ -63,14 +62,12 @@ func (u *Uploader) packObstacle() error {
 
 func (u *Uploader) permitPack(ctx context.Context) (prefix string, valid logstore.Condition, err error) {
 	o := u.opts.Owner
-	if !o.isConfirmed() {
-		if _, err := o.Confirm(ctx); err != nil {
-			return "", valid, err
-		}
+	if err := o.confirmLately(ctx); err != nil {
+		return "", valid, err
 	}
 	folder, err := o.openFolder(ctx)
 	self, _ := u.opts.Nodes()
-	return fmt.Sprintf("%s%d-", folder, self), logstore.KeyIs(openPrefix+folder, isOpen), err
+	return fmt.Sprintf("%s%d-", folder, self), logstore.KeyIs(folderPrefix+folder, []byte(folderOpen)), err
 }
 
 // openFolder returns the folder of the present round, once its packs may get stubs.
@@ -80,7 +77,7 @@ func (o *Owner) openFolder(ctx context.Context) (folder string, err error) {
 		if folder = r.packFolder(); o.isFolderOpen(folder) {
 			return nil
 		}
-		open := logstore.Put(openPrefix+folder, isOpen)
+		open := logstore.Put(folderPrefix+folder, []byte(folderOpen))
 		_, err := o.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{r.Condition()}, Do: []logstore.Op{open}})
 		return err
 	})
@@ -88,8 +85,30 @@ func (o *Owner) openFolder(ctx context.Context) (folder string, err error) {
 }
 
 func (o *Owner) isFolderOpen(folder string) bool {
-	_, has := o.store.Get(openPrefix + folder)
-	return has
+	state, _ := o.store.Get(folderPrefix + folder)
+	return string(state) == folderOpen
+}
+
+// confirmLately is Confirm for the frequent writes of all nodes. In a cluster it leaves writing the
+// round to the leader. A node whose tier.url names a copy of the bucket would keep that current.
+func (o *Owner) confirmLately(ctx context.Context) error {
+	if o.isConfirmed() {
+		return nil
+	}
+	_, err := o.withRound(ctx, func(ctx context.Context) (round, error) {
+		if o.isConfirmed() { // by the caller before this one
+			return round{}, nil
+		}
+		if !o.store.IsFollowing() {
+			return o.confirm(ctx)
+		}
+		r, m, err := o.compare(ctx)
+		if err == nil && (m.Token == "" || m.Token != r.Token && o.opts.Now().Sub(r.Time) > requestLimit) {
+			err = fmt.Errorf("the bucket lacks round %d, which the leader writes; tier.url must name the same bucket on all nodes", r.Number)
+		}
+		return r, err
+	})
+	return err
 }
 
 // isConfirmed reports whether the bucket has lately had a round of this log.

@@ -1,8 +1,11 @@
 package tier
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/object"
@@ -11,17 +14,26 @@ import (
 
 // A merge is an ordinary upload of a partition's records that are in packs. The floor then rises
 // above their stubs, and the packs are no longer needed. The node that has written the oldest stub
-// merges, because it has the batches in memory. The leader stands in for a node that is offline.
+// merges, because it has the batches in memory. The leader stands in for a node that is offline,
+// and when the disks fill.
 
 // standInAfter is how long a past round's stubs wait before the leader merges them too. Their
 // writer may be the only node that cannot reach the bucket.
 const standInAfter = sweepInterval / 2
 
+// stuckPause lies between two merges of a partition with a pack that cannot be read.
+const stuckPause = 5 * time.Second
+
 // unmerged is a partition with live records among its stubs.
 type unmerged struct {
-	end       int64 // of its last stub
-	isOverdue bool  // the packs of a past round wait for it
-	isOwn     bool  // this node merges it
+	logstore.Range       // from the first of those records to the end of the last stub
+	writer         int32 // of the oldest stub, or 0
+	isOverdue      bool  // the packs of a past round wait for it
+	isOwn          bool  // this node merges it
+
+	// The last merge has failed for a pack. That must not slow the other partitions.
+	stuck   error
+	stuckAt time.Time
 }
 
 // merges are the partitions with stubs.
@@ -30,51 +42,91 @@ type merges struct {
 	own     int // how many of them this node merges
 }
 
-func (u *Uploader) findMerges(ctx context.Context, leads bool) (all merges) {
-	marks := slices.DeleteFunc(u.store.PackMarks(), func(m logstore.PackMark) bool { return m.Dead })
-	if len(marks) == 0 {
-		return all
-	}
-	all.byShard = map[logstore.Shard]*unmerged{}
-	self, live := u.opts.Nodes()
-	current := u.opts.Owner.currentRound().packFolder()
-	r, _ := u.opts.Owner.loadRound() // the sweep reports a key that cannot be read
-	standsIn := leads && u.opts.Now().Sub(r.Swept) >= standInAfter
-	for _, mark := range marks {
-		m := all.byShard[mark.Shard]
-		if m == nil {
-			m = &unmerged{isOwn: leads}
-			// After an error the leader merges, and reports the error if it has it too.
-			_ = u.store.EachPacked(ctx, mark.Shard, func(oldest logstore.RemoteObject) bool {
-				if writer := writerOf(oldest.Name); slices.Contains(live, writer) {
-					m.isOwn = writer == self
-				}
-				return false
-			})
-			all.byShard[mark.Shard] = m
-		}
-		m.end, m.isOverdue = max(m.end, mark.To), m.isOverdue || mark.Folder != current
-	}
+// failure returns why one of the node's partitions is stuck, or nil.
+func (all merges) failure() error {
 	for _, m := range all.byShard {
-		if m.isOwn = m.isOwn || standsIn && m.isOverdue; m.isOwn {
-			all.own++
+		if m.isOwn && m.stuck != nil {
+			return m.stuck
 		}
+	}
+	return nil
+}
+
+// findUnmerged reads keys only.
+func (u *Uploader) findUnmerged() map[logstore.Shard]*unmerged {
+	all, current := map[logstore.Shard]*unmerged{}, u.opts.Owner.currentRound().packFolder()
+	for _, mark := range u.store.PackMarks() {
+		first, err := u.store.NextLive(mark.Shard, max(mark.From, u.store.Floor(mark.Shard)))
+		if err != nil || first >= mark.To {
+			continue
+		}
+		m := cmp.Or(all[mark.Shard], &unmerged{Range: logstore.Range{From: first}})
+		m.From, m.To, m.isOverdue = min(m.From, first), max(m.To, mark.To), m.isOverdue || mark.Folder != current
+		all[mark.Shard] = m
 	}
 	return all
 }
 
+// findMerges brings u.merges up to date. It reads a stub only where the oldest record has changed.
+func (u *Uploader) findMerges(ctx context.Context) {
+	before := u.merges.byShard
+	u.merges = merges{byShard: u.findUnmerged()}
+	if len(u.merges.byShard) == 0 {
+		return
+	}
+	self, live := u.opts.Nodes()
+	r, _ := u.opts.Owner.loadRound() // the sweep reports a key that cannot be read
+	isLate, isPressed := u.opts.Now().Sub(r.Swept) >= standInAfter, u.isPressed()
+	for sh, m := range u.merges.byShard {
+		if known := before[sh]; known != nil && known.From == m.From {
+			m.writer, m.stuck, m.stuckAt = known.writer, known.stuck, known.stuckAt
+		}
+		if m.writer == 0 && len(live) > 0 {
+			// After an error the leader merges, and reports the error if it has it too.
+			_ = u.store.EachPacked(ctx, sh, func(oldest logstore.RemoteObject) bool {
+				m.writer = writerOf(oldest.Name)
+				return false
+			})
+		}
+		isLive := slices.Contains(live, m.writer)
+		m.isOwn = isLive && m.writer == self || u.leads && (!isLive || isLate && m.isOverdue || isPressed && u.fillsDisk(ctx, sh))
+		if m.isOwn {
+			u.merges.own++
+		}
+	}
+}
+
+// fillsDisk reports whether a partition has enough local bytes for an object.
+func (u *Uploader) fillsDisk(ctx context.Context, sh logstore.Shard) bool {
+	bytes, _ := u.store.LocalSize(ctx, sh) // its writer reports errors
+	return bytes >= u.opts.ObjectMin
+}
+
+// isOfPack reports whether an upload has failed because it could not read a pack.
+func (u *Uploader) isOfPack(err error) bool {
+	failed, is := errors.AsType[*logstore.BucketError](err)
+	return is && packRound(u.opts.Owner.opts.Cluster, failed.Object) > 0
+}
+
+// noteStuck follows a merge that could not read a pack.
+func (u *Uploader) noteStuck(p *duePartition, err error) {
+	if p.stubs.stuck == nil {
+		u.log.Warnf("packs cannot be merged: %v", p.wrap(err))
+	}
+	p.stubs.stuck, p.stubs.stuckAt = p.wrap(err), u.opts.Now()
+}
+
 // planMerge makes a partition's stubs due if it is time. They wait for an object that is as large
 // as their share of the node's memory allows, with room for the packs that come during the upload.
-func (u *Uploader) planMerge(ctx context.Context, p *duePartition, all merges) error {
-	sh := p.topic.Shards[p.index]
-	m := all.byShard[sh]
-	worth := min(max(u.store.PackCacheBytes()/int64(2*all.own), u.opts.ObjectMin), object.MaxSize)
-	if m.isOverdue || !p.topic.WritesDirect() {
+func (u *Uploader) planMerge(ctx context.Context, p *duePartition) error {
+	sh, m := p.topic.Shards[p.index], p.stubs
+	worth := min(max(u.store.PackCacheBytes()/int64(2*u.merges.own), u.opts.ObjectMin), object.MaxSize)
+	if m.isOverdue || m.stuck != nil || !p.topic.WritesDirect() {
 		worth = 1
 	}
-	before := min(m.end, partition.Held(u.store, sh))
+	before := min(m.To, partition.Held(u.store, sh))
 	bytes, err := u.store.DueBytes(ctx, sh, before, worth)
-	p.isMerge = true
+	p.closed = m.stuck != nil && u.opts.Now().Sub(m.stuckAt).Abs() < stuckPause
 	if bytes > p.bytes {
 		p.before, p.bytes, p.least = before, bytes, min(p.least, worth)
 	}

@@ -3,6 +3,7 @@ package tier
 import (
 	"context"
 	"errors"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -19,10 +20,13 @@ const (
 	// packsAtOnce is how many names of packs are listed, and then deleted by deletesAtOnce requests.
 	packsAtOnce   = 4096
 	deletesAtOnce = 32
+	// deleteAttempts keeps one failure among a million requests from ending a sweep.
+	deleteAttempts = 3
 )
 
 // isRoundOver reports whether the sweep begins a new round. With a Keep of less than an hour, packs
-// end it sooner. It then waits for the merges and uploads that a new round would abort.
+// end it sooner. A new round aborts uploads, so it waits for those of other topics, and for the
+// merges of past rounds.
 func (o *Owner) isRoundOver(r round) bool {
 	age := o.opts.Now().Sub(r.Swept)
 	if !o.swept || age >= sweepInterval {
@@ -35,76 +39,117 @@ func (o *Owner) isRoundOver(r round) bool {
 	return o.isFolderOpen(current) && !slices.ContainsFunc(marks, func(m logstore.PackMark) bool { return m.Folder != current })
 }
 
-// closeFolders ends the stubs for the packs of the rounds before one.
-func (o *Owner) closeFolders(ctx context.Context, before uint64) error {
+// closeFolders ends the stubs for the packs of past rounds, so that a sweep can date their folders.
+func (o *Owner) closeFolders(ctx context.Context, folders []string) error {
 	var ops []logstore.Op
-	o.store.Scan(openPrefix, func(key string, _ []byte) bool {
-		if packRound(o.opts.Cluster, strings.TrimPrefix(key, openPrefix)) < before {
-			ops = append(ops, logstore.Remove(key))
-		}
-		return true
-	})
+	for _, folder := range folders {
+		ops = append(ops, logstore.Put(folderPrefix+folder, []byte(folderClosed)))
+	}
 	return o.commitInBatches(ctx, ops)
 }
 
-// sweepPacks dates the folders that no live record needs, and returns the packs that are missing.
-func (o *Owner) sweepPacks(ctx context.Context, permit Round) (missing []logstore.RemoteObject, err error) {
-	isClosed := func(folder string) bool {
-		round := packRound(o.opts.Cluster, folder)
-		return 0 < round && round < permit.sweep && !o.isFolderOpen(folder)
+// foldersBefore returns the folders of the rounds before one that are not dated. Failed uploads and
+// former owners leave packs that no key names, so it also looks at the beginning of the bucket's
+// list. The whole list can have many millions of names.
+func (o *Owner) foldersBefore(ctx context.Context, round uint64) ([]string, error) {
+	names, _, err := o.listSome(ctx, packsOf(o.opts.Cluster))
+	names = slices.DeleteFunc(foldersOf(o.opts.Cluster, slices.Values(names)), o.isDated)
+	o.store.Scan(folderPrefix, func(key string, _ []byte) bool {
+		names = append(names, strings.TrimPrefix(key, folderPrefix))
+		return true
+	})
+	names = slices.DeleteFunc(names, func(name string) bool { return packRound(o.opts.Cluster, name) >= round })
+	return foldersOf(o.opts.Cluster, slices.Values(names)), err
+}
+
+// foldersOf returns the folders of some packs, each once.
+func foldersOf(cluster string, packs iter.Seq[string]) []string {
+	folders := map[string]bool{}
+	for name := range packs {
+		if round := packRound(cluster, name); round > 0 {
+			folders[Round{cluster, round}.packFolder()] = true
+		}
 	}
-	dead := slices.DeleteFunc(o.store.PackMarks(), func(m logstore.PackMark) bool { return !m.Dead || !isClosed(m.Folder) })
+	return slices.Sorted(maps.Keys(folders))
+}
+
+// datePacks closes the folders of the rounds before one, and dates those that no record needs.
+func (o *Owner) datePacks(ctx context.Context, permit Round, before uint64) error {
+	folders, err := o.foldersBefore(ctx, before)
+	if err == nil {
+		err = o.closeFolders(ctx, folders)
+	}
+	if err != nil {
+		return err
+	}
+	dead := slices.DeleteFunc(o.store.PackMarks(), func(m logstore.PackMark) bool {
+		return !m.Dead || packRound(o.opts.Cluster, m.Folder) >= before
+	})
 	for batch := range slices.Chunk(dead, sweepBatch) {
 		if err := o.store.ForgetPackMarks(ctx, batch); err != nil {
+			return err
+		}
+	}
+	marked := map[string]bool{}
+	for _, m := range o.store.PackMarks() {
+		marked[m.Folder] = true
+	}
+	var forget []logstore.Op
+	folders = slices.DeleteFunc(folders, func(folder string) bool { return marked[folder] })
+	for _, folder := range folders {
+		forget = append(forget, logstore.Remove(folderPrefix+folder))
+	}
+	if err := o.date(ctx, permit, folders); err != nil {
+		return err
+	}
+	return o.commitInBatches(ctx, forget)
+}
+
+// missingPacks lists the folders that live records need, and returns a batch of each lost pack.
+func (o *Owner) missingPacks(ctx context.Context) ([]logstore.RemoteObject, error) {
+	needed, err := findNeededPacks(ctx, o.store)
+	if err != nil {
+		return nil, err
+	}
+	for _, folder := range foldersOf(o.opts.Cluster, maps.Keys(needed)) {
+		err := eachListed(ctx, o.bucket, folder, func(e bucket.Entry) error {
+			needed.tick(e.Name, e.Size)
+			return nil
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
-	needed, err := findNeededPacks(ctx, o.store) // before the list, which then has all that it names
-	if err != nil {
-		return nil, err
-	}
-	listed := map[uint64]bool{}
-	err = eachListed(ctx, o.bucket, packsOf(o.opts.Cluster), func(e bucket.Entry) error {
-		needed.tick(e.Name, e.Size)
-		listed[packRound(o.opts.Cluster, e.Name)] = true
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	unneeded := map[string]bool{}
-	for round := range listed {
-		if folder := (Round{o.opts.Cluster, round}).packFolder(); isClosed(folder) {
-			unneeded[folder] = true
-		}
-	}
-	for _, m := range o.store.PackMarks() { // last, because only a closed folder gets no more marks
-		delete(unneeded, m.Folder)
-	}
-	missing = slices.DeleteFunc(slices.Collect(maps.Values(needed)), func(b logstore.RemoteObject) bool { return !o.isLive(b) })
-	return missing, o.date(ctx, permit, slices.Sorted(maps.Keys(unneeded)))
+	return slices.DeleteFunc(slices.Collect(maps.Values(needed)), func(b logstore.RemoteObject) bool { return !o.isLive(b) }), nil
 }
 
-var errEnoughListed = errors.New("enough names are listed")
+// listSome returns up to packsAtOnce names, and whether the prefix may have more.
+func (o *Owner) listSome(ctx context.Context, prefix string) (names []string, more bool, err error) {
+	enough := errors.New("enough names are listed")
+	err = eachListed(ctx, o.bucket, prefix, func(e bucket.Entry) error {
+		if names = append(names, e.Name); len(names) == packsAtOnce {
+			return enough
+		}
+		return nil
+	})
+	if errors.Is(err, enough) {
+		return names, true, nil
+	}
+	return names, false, err
+}
 
 // removeFolder deletes a round's packs, of which there may be a million. The error is errStalePlan
 // if the permission has ended meanwhile.
 func (o *Owner) removeFolder(ctx context.Context, permit Round, folder string) error {
 	for {
-		var names []string
-		listErr := eachListed(ctx, o.bucket, folder, func(e bucket.Entry) error {
-			if names = append(names, e.Name); len(names) == packsAtOnce {
-				return errEnoughListed
-			}
-			return nil
-		})
-		if listErr != nil && !errors.Is(listErr, errEnoughListed) {
-			return listErr
+		names, more, err := o.listSome(ctx, folder)
+		if err == nil {
+			err = o.removeAll(ctx, names)
 		}
-		if err := o.removeAll(ctx, names); err != nil {
+		if err != nil {
 			return err
 		}
-		if listErr == nil {
+		if !more {
 			// A directory and some stores keep an empty folder. It does no harm if this fails.
 			_ = remove(ctx, o.bucket, strings.TrimSuffix(folder, "/"))
 			return nil
@@ -115,16 +160,17 @@ func (o *Owner) removeFolder(ctx context.Context, permit Round, folder string) e
 	}
 }
 
-// removeAll deletes objects side by side, until a request fails.
+// removeAll deletes objects side by side, until one cannot be deleted.
 func (o *Owner) removeAll(ctx context.Context, names []string) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	logstore.InParallel(nil, deletesAtOnce, len(names), func(i int) {
-		if ctx.Err() != nil {
-			return
-		}
-		if err := remove(ctx, o.bucket, names[i]); err != nil {
-			fail(err)
+		for attempt := 1; ctx.Err() == nil; attempt++ {
+			if err := remove(ctx, o.bucket, names[i]); err == nil {
+				return
+			} else if attempt == deleteAttempts {
+				fail(err)
+			}
 		}
 	})
 	return context.Cause(ctx)

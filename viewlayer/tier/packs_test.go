@@ -1,6 +1,8 @@
 package tier
 
 import (
+	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
@@ -9,7 +11,11 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
+	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -78,7 +84,7 @@ func TestAPackOutlastsItsStubsAndKeep(t *testing.T) {
 	d.expectPacks(2, "before tier.keep has passed")
 	d.sweepAfter(time.Second)
 	d.expectPacks(0, "after tier.keep")
-	if marks, dead := d.store.PackMarks(), d.Status().DeadObjects+d.store.Count(openPrefix); len(marks)+dead > 0 {
+	if marks, dead := d.store.PackMarks(), d.Status().DeadObjects+d.store.Count(folderPrefix); len(marks)+dead > 0 {
 		t.Errorf("the marks %v and %d other keys are left", marks, dead)
 	}
 }
@@ -192,6 +198,13 @@ func TestTheWriterMergesAndTheLeaderStandsIn(t *testing.T) {
 	self = 1
 	d.pass(standInAfter) // the writer is live, and does not merge
 	d.expectFloor(sh, 3)
+
+	self = 3
+	d.addStub(sh)
+	self, d.uploader.opts.Pressed = 1, func() bool { return true }
+	d.expectFloor(sh, 3)
+	d.add(sh, 3) // the writer has fallen back to the log
+	d.expectFloor(sh, 7)
 }
 
 func TestStubsOfALocalTopicAreMergedAtOnce(t *testing.T) {
@@ -210,6 +223,9 @@ func TestALostPackIsReportedAndHoldsUpNoOtherMerge(t *testing.T) {
 	writer.must(writer.site.bucket.Delete(t.Context(), lost))
 	d := directOn(writer.copyTo("a", writer.site.bucket), nil) // as after a restart
 	d.expectFloor(sound, 1)
+	if pause := d.expectFloor(sound, 1); pause > surveyPauseMin {
+		t.Errorf("the other partitions wait for %v", pause)
+	}
 	if d.store.Floor(broken) > 0 || d.Status().Missing != 1 || !errors.Is(d.uploader.Failure(), bucket.ErrNotFound) {
 		t.Errorf("%+v, and the uploader says: %v", d.Status(), d.uploader.Failure())
 	}
@@ -234,4 +250,97 @@ func TestOnlyAnOwnerWhoseNodesCanReadWritesPacks(t *testing.T) {
 	expectPermit(restored, true)
 	d.pass(confirmedFor)
 	expectPermit(d, false)
+}
+
+// endlessList lists none of the folders, as if a day of older packs came first.
+type endlessList struct{ bucket.Bucket }
+
+func (b endlessList) List(ctx context.Context, prefix string, each func(bucket.Entry) error) error {
+	for prefix == "id/packs/" {
+		if err := each(bucket.Entry{Name: prefix + "other"}); err != nil {
+			return err
+		}
+	}
+	return b.Bucket.List(ctx, prefix, each)
+}
+
+func TestPacksAreDeletedWithoutAWholeList(t *testing.T) {
+	former := directOn(newSite(t).newLog(), nil)
+	sh := former.directTopic()
+	d := directOn(former.copyTo("b", endlessList{former.site.bucket}), nil)
+	former.addStub(sh)
+	d.must(d.Adopt(t.Context(), false))
+	d.uploaded(sh, 5000)
+	d.expectPacks(2, "at first")
+	for range 3 {
+		d.sweepAfter(testKeep)
+	}
+	d.expectPacks(0, "in the end")
+}
+
+func TestAPackThatArrivesAfterItsRoundIsDeleted(t *testing.T) {
+	d := directOn(newSite(t).newLog(), nil)
+	d.must(d.site.bucket.Put(t.Context(), "id/packs/1/1-LATE", []byte{1}))
+	d.sweepAfter(0)
+	d.sweepAfter(testKeep)
+	d.expectPacks(0, "in the end")
+}
+
+func TestAMergeIsDurableBeforeItsPacksGo(t *testing.T) {
+	d := directOn(newSite(t).newLog(), nil)
+	d.opts.Keep = time.Second
+	sh := d.directTopic()
+	d.addStub(sh)
+	d.sweepAfter(time.Second)
+	d.expectFloor(sh, 1)
+	d.sweepAfter(0)
+	dated := d.store.LastSeq()
+	d.sweepAfter(time.Second)
+	if d.expectPacks(0, "in the end"); d.store.DurableSeq() < dated {
+		t.Errorf("entry %d is durable, and not %d", d.store.DurableSeq(), dated)
+	}
+}
+
+// node returns the owner on a node of a cluster.
+func (s *site) node(order *logtest.Order, b bucket.Bucket) *logCopy {
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), Bucket: b, Sequencer: order, SegmentBytes: 64 << 10})
+	s.must(err)
+	s.t.Cleanup(func() { store.Close() })
+	now := func() time.Time { return time.UnixMilli(s.millis.Load()) }
+	return &logCopy{site: s, Owner: NewOwner(store, OwnerOptions{Cluster: "id", Keep: testKeep, Now: now, Token: rand.Text})}
+}
+
+func TestANodeWithACopyOfTheBucketStopsWritingPacks(t *testing.T) {
+	s, order, copied := newSite(t), logtest.New(), buckettest.NewMemory()
+	leader, other := s.node(order, s.bucket), s.node(order.Node(), copied)
+	leader.sweepAfter(0)
+	mark, err := get(t.Context(), s.bucket, markOf("id"), make([]byte, markMax))
+	s.must(errors.Join(err, copied.Put(t.Context(), markOf("id"), mark)))
+	leader.sweepAfter(sweepInterval)
+	s.must(other.store.CatchUp(t.Context()))
+	s.must(other.confirmLately(t.Context())) // the leader may still be writing the round
+	s.pass(time.Minute)
+	if err := other.confirmLately(t.Context()); err == nil {
+		t.Error("the node goes on with a bucket that no other node reads")
+	}
+}
+
+func TestALaggingNodeOpensNoPastFolder(t *testing.T) {
+	s, order := newSite(t), logtest.New()
+	lagging := order.Node()
+	leader, other := s.node(order, s.bucket), s.node(lagging, s.bucket)
+	leader.sweepAfter(0)
+	s.must(other.store.CatchUp(t.Context()))
+	lagging.Hold()
+	leader.sweepAfter(sweepInterval)
+	proposals, opened := order.Len(), make(chan string)
+	go func() {
+		folder, _ := other.openFolder(t.Context())
+		opened <- folder
+	}()
+	seed.Await(t, "the proposal", func() bool { return order.Len() > proposals })
+	lagging.Release()
+	if got, want := <-opened, leader.currentRound().packFolder(); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }

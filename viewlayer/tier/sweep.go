@@ -69,15 +69,12 @@ func (o *Owner) noteSweep(err error) {
 
 func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	r, err := o.withRound(ctx, o.confirm)
-	found := r.Sweep
+	stillOpen := r.Sweep // the first round whose packs may get stubs after this sweep
 	if err == nil && o.isRoundOver(r) {
 		r, err = o.advance(ctx, true)
 		o.swept = o.swept || err == nil
 	}
 	if r, err = o.despiteFull(r, err); err != nil {
-		return 0, err
-	}
-	if err := o.closeFolders(ctx, found); err != nil {
 		return 0, err
 	}
 	permit := Round{o.opts.Cluster, r.Sweep}
@@ -88,12 +85,15 @@ func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	lostPacks, err := o.sweepPacks(ctx, permit)
-	if err != nil {
-		return 0, err
-	}
+	lostPacks, unchecked := o.missingPacks(ctx) // deleting does not depend on it
 	lost := append(o.missingOf(objects, listed), lostPacks...)
-	if err := o.reportMissing(ctx, lost); err != nil {
+	if unchecked == nil {
+		err = o.reportMissing(ctx, lost)
+	}
+	if err == nil {
+		err = o.datePacks(ctx, permit, stillOpen)
+	}
+	if err != nil {
 		return 0, err
 	}
 	if err := o.dateDead(ctx, permit, objects); err != nil {
@@ -108,10 +108,10 @@ func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	if err := o.expireSnapshots(ctx); err != nil {
 		return 0, err
 	}
-	if err := o.deleteDue(ctx, permit); !errors.Is(err, errStalePlan) {
+	if err := o.deleteDue(ctx, permit); err != nil && !errors.Is(err, errStalePlan) {
 		return len(lost), err
 	}
-	return len(lost), nil
+	return len(lost), unchecked
 }
 
 func liveObjects(store *logstore.Store) []logstore.RemoteObject {
@@ -216,12 +216,14 @@ func (o *Owner) dateUnknown(ctx context.Context, permit Round, unknown map[strin
 	return o.date(ctx, permit, names)
 }
 
+func (o *Owner) isDated(name string) bool {
+	_, dated := o.store.Get(deadPrefix + name)
+	return dated
+}
+
 // date notes that the log does not need some objects, unless that is noted already.
 func (o *Owner) date(ctx context.Context, permit Round, names []string) error {
-	names = slices.DeleteFunc(names, func(name string) bool {
-		_, dated := o.store.Get(deadPrefix + name)
-		return dated
-	})
+	names = slices.DeleteFunc(names, o.isDated)
 	for batch := range slices.Chunk(names, sweepBatch) {
 		t, err := o.dating(permit, batch)
 		if err == nil {
@@ -301,6 +303,9 @@ func (o *Owner) deleteDue(ctx context.Context, permit Round) error {
 	due, err := o.dueObjects(ctx, true)
 	if err == nil && len(due) == 0 && full {
 		due, err = o.dueWhenFull(ctx)
+	}
+	if err == nil && len(due) > 0 {
+		err = o.store.Sync(ctx) // a power loss must not take back the merge of a deleted pack
 	}
 	if err != nil {
 		return err

@@ -62,6 +62,8 @@ type Uploader struct {
 
 	// Only Round, Merge and Rest use these.
 	clocks         map[logstore.Shard]*topic.ArrivalClock
+	leads          bool
+	merges         merges
 	retryPause     time.Duration
 	width          int // how many uploads may run at once
 	pressed        bool
@@ -108,12 +110,13 @@ func (u *Uploader) Merge(ctx context.Context) (next time.Duration) { return u.ro
 
 func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 	began := u.opts.Now()
-	merging := u.findMerges(ctx, leads)
-	if !leads && (merging.own == 0 || u.store.Available() != nil) {
+	u.leads = leads
+	u.findMerges(ctx)
+	if !leads && (u.merges.own == 0 || u.store.Available() != nil) {
 		u.Rest()
 		return min(max(surveyShare*u.opts.Now().Sub(began), restPause), surveyPauseMax)
 	}
-	due, surveyErr := u.survey(ctx, leads, merging)
+	due, surveyErr := u.survey(ctx)
 	next = min(max(surveyShare*u.opts.Now().Sub(began), surveyPauseMin), surveyPauseMax)
 	if u.pressed {
 		next = max(next/surveyShare, surveyPauseMin)
@@ -124,7 +127,9 @@ func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 	}
 	moved, err := u.upload(ctx, due)
 	if err = cmp.Or(err, surveyErr); err == nil {
-		if u.failure.Swap(nil) != nil {
+		if stuck := u.merges.failure(); stuck != nil {
+			u.failure.Store(&stuck)
+		} else if u.failure.Swap(nil) != nil {
 			u.log.Infof("nothing keeps records from moving to the bucket any more")
 		}
 		u.retryPause = 0
@@ -144,12 +149,12 @@ func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 
 // duePartition is a partition with enough records for an object.
 type duePartition struct {
-	topic   *topic.Topic
-	index   int
-	before  int64 // the records below this offset are due
-	bytes   int64
-	least   int64 // the size of its smallest object
-	isMerge bool  // it has stubs
+	topic  *topic.Topic
+	index  int
+	before int64 // the records below this offset are due
+	bytes  int64
+	least  int64     // the size of its smallest object
+	stubs  *unmerged // nil unless the upload is a merge
 
 	running int   // uploads
 	planned int64 // the bytes that those are expected to take
@@ -161,7 +166,7 @@ func (p *duePartition) wrap(err error) error {
 }
 
 // survey finds the partitions that are due. A partition that fails does not hide the others.
-func (u *Uploader) survey(ctx context.Context, leads bool, merging merges) (due []*duePartition, failed error) {
+func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed error) {
 	topics, err := u.opts.Topics.All()
 	if err != nil {
 		return nil, err
@@ -170,11 +175,11 @@ func (u *Uploader) survey(ctx context.Context, leads bool, merging merges) (due 
 	clocks, waiting := make(map[logstore.Shard]*topic.ArrivalClock, len(u.clocks)), int64(0)
 	for _, t := range topics {
 		moves, _ := t.Tiering(u.opts.Defaults)
-		if !moves && merging.own == 0 {
+		if !moves && u.merges.own == 0 {
 			continue
 		}
 		for i, sh := range t.Shards {
-			isOwn, stubs := leads && moves, merging.byShard[sh]
+			isOwn, stubs := u.leads && moves, u.merges.byShard[sh]
 			if stubs != nil {
 				isOwn = stubs.isOwn
 			}
@@ -187,13 +192,13 @@ func (u *Uploader) survey(ctx context.Context, leads bool, merging merges) (due 
 			if clocks[sh] = u.clocks[sh]; clocks[sh] == nil {
 				clocks[sh] = &topic.ArrivalClock{}
 			}
-			p := duePartition{topic: t, index: i, least: u.opts.ObjectMin}
+			p := duePartition{topic: t, index: i, least: u.opts.ObjectMin, stubs: stubs}
 			var err error
 			if moves {
 				err = u.planMove(ctx, &p, clocks[sh])
 			}
 			if err == nil && stubs != nil {
-				err = u.planMerge(ctx, &p, merging)
+				err = u.planMerge(ctx, &p)
 			}
 			if err == nil && p.bytes > 0 {
 				due, waiting = append(due, new(p)), waiting+p.bytes

@@ -47,19 +47,14 @@ func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool,
 		running--
 		u.finish(up)
 		moved = moved || up.moved
-		if u.isOfBucket(up.err) {
+		if up.of.stubs != nil && u.isOfPack(up.err) {
+			u.noteStuck(up.of, up.err)
+		} else if errors.As(up.err, new(*logstore.BucketError)) {
 			stopped = cmp.Or(stopped, up.of.wrap(up.err))
 		} else if up.err != nil && !isOvertaken(up.err) {
 			failed = cmp.Or(failed, up.of.wrap(up.err))
 		}
 	}
-}
-
-// isOfBucket reports whether an upload has failed as the next one would. A pack that cannot be read
-// holds up only its own partitions.
-func (u *Uploader) isOfBucket(err error) bool {
-	failed, is := errors.AsType[*logstore.BucketError](err)
-	return is && packRound(u.opts.Owner.opts.Cluster, failed.Object) == 0
 }
 
 // largest returns the partition with the most due bytes that no upload has taken, or nil. Large
@@ -84,6 +79,10 @@ func (u *Uploader) largest(due []*duePartition) (found *duePartition) {
 
 // permit returns the round in which an object may be uploaded now.
 func (u *Uploader) permit(ctx context.Context) (Round, error) {
+	if o := u.opts.Owner; !u.leads {
+		err := cmp.Or(o.confirmLately(ctx), u.checkReaders())
+		return o.currentRound(), err
+	}
 	round, err := u.opts.Owner.Confirm(ctx)
 	if err != nil {
 		return round, err
@@ -105,7 +104,7 @@ func (u *Uploader) begin(ctx context.Context, p *duePartition, ended chan<- *obj
 	up := &objectUpload{of: p, planned: min(p.bytes-p.planned, how.MaxBytes), began: u.opts.Now()}
 	p.running, p.planned = p.running+1, p.planned+up.planned
 	u.opts.Spawn(func() {
-		if !p.isMerge {
+		if p.stubs == nil {
 			u.opts.Owner.uploading.Add(1)
 			defer u.opts.Owner.uploading.Add(-1)
 		}
@@ -130,10 +129,13 @@ func (u *Uploader) finish(up *objectUpload) {
 	u.waiting.Add(-gone)
 
 	switch {
-	case u.isOfBucket(up.err):
+	case errors.As(up.err, new(*logstore.BucketError)) && !u.isOfPack(up.err):
 		u.opts.Owner.noteWrite(up.err)
 		u.width = 1
 	case up.moved:
+		if p.stubs != nil {
+			p.stubs.stuck = nil
+		}
 		u.opts.Owner.noteWrite(nil)
 		u.adaptWidth(u.opts.Now().Sub(up.began))
 	}
