@@ -82,7 +82,15 @@ var descriptors = map[int]descriptor{}
 // the syncs come back here.
 type files struct{}
 
-func (files) Open(path string, flags int, open func() (int, error)) (int, error) {
+func (f files) Open(path string, flags int, open func() (int, error)) (int, error) {
+	fd, err := f.open(path, flags, open)
+	if err == nil {
+		tellOpened(path, flags)
+	}
+	return fd, err
+}
+
+func (files) open(path string, flags int, open func() (int, error)) (int, error) {
 	mu.Lock()
 	defer mu.Unlock()
 	p := caller()

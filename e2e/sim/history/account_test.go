@@ -122,6 +122,8 @@ func (v *visit) compose() *message {
 		m.size = v.rand.IntN(largest)
 	case v.rand.IntN(40) == 0:
 		m.size = 30_000 + v.rand.IntN(60_000)
+	case v.flow.reaches("direct") && v.rand.IntN(2) == 0:
+		m.size = packedSize + v.rand.IntN(2*packedSize)
 	}
 	v.padded += m.size
 	if v.flow.has("schema") && !v.kind.delays && !v.kind.isBound && !v.kind.replies && v.rand.IntN(40) == 0 {

@@ -179,6 +179,7 @@ func (w *world) conclude() {
 	w.checkNoneLost()
 	w.stopReading()
 	w.awaitEnd("the readers", &w.readers)
+	w.checkPacks()
 	w.awaitEqual()
 	defer w.elections.excuse(aftermath)() // the nodes are stopped one after the other
 	for _, b := range w.cluster.Nodes {

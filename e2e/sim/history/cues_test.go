@@ -19,8 +19,10 @@ const (
 	cueAnswer  = "answering"  // a worker is about to answer a delivery
 	cueFile    = "filing"     // the node opens a file for writing
 	cueLine    = "logging"    // the node prints a line, as in a start or an election
+	cuePack    = "packing"    // the node has stored a pack, and has not committed its stubs
 )
 
+// cueNames are the cues that can come in any history.
 var cueNames = []string{cueWrite, cueCommit, cueConfirm, cueRead, cueAnswer, cueFile, cueLine}
 
 // cueLimit is how long a fault waits for its cue. It then takes any node.

@@ -42,6 +42,8 @@
 //	         disks. Then every writer gets confirms again, and queues drain to nothing.
 //	nodes    No node exits by itself, and none is declared gone without a fault of its own. In the
 //	         end all have equal state and sound files.
+//	packs    After the faults each node writes direct topics to the bucket again, and the bucket has
+//	         all that the log needs. With a short tier.keep, every pack is deleted in the end.
 //	crash    Nothing panics.
 //
 // An excuse covers only the messages and the time that it explains (excuses_test.go), and a fault

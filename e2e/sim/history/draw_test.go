@@ -95,6 +95,7 @@ func draw(seed uint64, nodes int) script {
 	}
 	d.addFaults(length)
 	d.addFailovers(length)
+	d.addDirect(length)
 	d.addScenes()
 	d.addImports()
 	return d.script

@@ -46,13 +46,15 @@ const (
 	checkResumed   check = "stuck/resumed"
 	checkGone      check = "nodes/gone"
 	checkSound     check = "nodes/files"
+	checkPacking   check = "packs/resumed"
+	checkCollected check = "packs/collected"
 )
 
 var checks = []check{
 	checkArrived, checkCounted, checkFirst, checkAcked, checkSettled, checkStored, checkQoS2, checkBody, checkOffsets, checkDelivered,
 	checkCommit, checkProducer, checkDelay, checkRetry, checkDeath, checkClosed, checkEpoch, checkRival, checkGranted, checkWaiting,
 	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued, checkNamed, checkPaused, checkPassed,
-	checkCrossed, checkSkipped, checkCarried, checkBack,
+	checkCrossed, checkSkipped, checkCarried, checkBack, checkPacking, checkCollected,
 }
 
 // tally says how often each check has judged, and how often it was excused, so that a check that

@@ -75,6 +75,10 @@ func init() {
 		"hung-bucket": {family: "bucket", most: long, onFlow: sickBucket(sim.MountFault{Hung: true}), fits: isTiered},
 		"full-bucket": {family: "bucket", most: long, onFlow: sickBucket(sim.MountFault{Full: true}), fits: isTiered},
 
+		"local":  {most: short, onFlow: writeLocally, fits: isDirect},
+		"sweep":  {most: short, onNode: sweepBeforeCommit},
+		"revive": {most: long, onAll: restoreFromBucket, alone: true},
+
 		"reset":  {most: time.Second, onNode: resetLinks, needsCluster: true, alone: true},
 		"desert": {most: long, onAll: desert, needsCluster: true, alone: true},
 
@@ -109,7 +113,7 @@ func (w *world) playFaults() {
 		switch f := faults[s.verb]; {
 		case !w.isCluster() && (f.needsCluster || s.arg(0) == "n2" || s.arg(0) == "n3"):
 			w.ignore(s)
-		case w.outside != nil && s.verb == "restore": // its operator would have to delete the stream
+		case w.outside != nil && (s.verb == "restore" || s.verb == "revive"): // its operator would have to delete the stream
 			w.ignore(s)
 		case s.verb == "calm":
 			running.Wait()
@@ -220,7 +224,7 @@ func (w *world) reserveNodes(nodes ...*harness.Broker) (free func()) {
 
 // victim returns the node of a name or a cue, the cluster's leader, or that of the replicated log.
 func (w *world) victim(who string) *harness.Broker {
-	if slices.Contains(cueNames, who) {
+	if w.cues[who] != nil {
 		return w.awaitCue(who)
 	}
 	for _, b := range w.cluster.Nodes {
@@ -391,7 +395,7 @@ func cut(others func(*world, *harness.Broker) []*sim.Host, sent, received bool) 
 	}
 }
 
-func isTiered(f *flow) bool { return f.has("tier") }
+func isTiered(f *flow) bool { return f.has("tier", "direct") }
 
 // sickBucket gives the bucket a fault, which the end of another flow's may cut short.
 func sickBucket(fault sim.MountFault) func(*world, *flow, time.Duration) {

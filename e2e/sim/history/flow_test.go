@@ -80,7 +80,11 @@ var features = map[string]feature{
 	},
 	"selector": {writer: "mqtt-bound", declare: declareSelector},
 	"schema":   {topics: true, declare: setting("schema.validation", "payload")},
-	"tier": {topics: true, declare: func(f *flow, args amqp.Table) {
+	"direct": { // see direct_test.go
+		aspect: "bucket", topics: true, writer: "kafka", declare: setting("remote.write", "direct"),
+		excludes: []string{"dedup", "brief-dedup", "drop-head", "reject"},
+	},
+	"tier": {aspect: "bucket", topics: true, declare: func(f *flow, args amqp.Table) {
 		setting("remote.storage.enable", true)(f, args)
 		setting("local.retention.ms", 0)(f, args)
 	}},

@@ -62,7 +62,7 @@ func mustParse(t *testing.T, text string) script {
 func TestASeedRepeatsItsHistory(t *testing.T) {
 	t.Parallel()
 	sim.Needed(t)
-	steps := mustParse(t, "for 8s; overtake; queue a; with a tier; write a amqp; write a kafka-txn; write a mqtt; read a amqp10; read a consumer; 2s+1s power order")
+	steps := mustParse(t, "for 8s; overtake; queue a; with a tier; with a direct; write a amqp; write a kafka-txn; write a mqtt; read a amqp10; read a consumer; 2s+1s power order")
 	for _, nodes := range []int{1, 3} {
 		first, again, other := history{1, nodes, steps}.run(t.Context()), history{1, nodes, steps}.run(t.Context()), history{2, nodes, steps}.run(t.Context())
 		if first.rule != "" || first.summary != again.summary || first.summary == other.summary {
@@ -111,8 +111,9 @@ func TestEveryCheckJudges(t *testing.T) {
 		"for 3s; topic a; write a kafka-rival; read a session-qos2; read a classic; 0s+0s name; 0s+0s poison":                 1,
 		"for 30s; queue a; with a ttl; write a amqp ann; queue b; read b amqp; read b amqp10; 0s+20s grant a":                 1,
 		"for 1s; queue a; queue b; write a amqp; write b amqp; read a amqp; read b amqp-tx; 0s+300ms rush a; 0s+300ms rush b": 1,
-		"0s+5s both; 0s+0s back; 3s+1s kill confirming":                                                                       1,
-		"1s+0s expire n2; 1s+0s calm; 1s+200ms bind n3":                                                                       3,
+		"queue a; with a direct; " + briefRounds:        1,
+		"0s+5s both; 0s+0s back; 3s+1s kill confirming": 1,
+		"1s+0s expire n2; 1s+0s calm; 1s+200ms bind n3": 3,
 	} {
 		o := history{1, nodes, mustParse(t, steps)}.run(t.Context())
 		if sum.add(o.log); o.rule != "" {

@@ -176,8 +176,8 @@ func (s step) checkFault() error {
 	switch f := faults[s.verb]; {
 	case s.at < 0 || s.hold < 0:
 		return errNegative
-	case f.onNode != nil && (len(s.args) != 1 || !slices.Contains(nodeNames, s.arg(0))):
-		return fmt.Errorf("its node is none of %s", strings.Join(nodeNames, ", "))
+	case f.onNode != nil && (len(s.args) != 1 || s.arg(0) != cuePack && !slices.Contains(nodeNames, s.arg(0))):
+		return fmt.Errorf("its node is none of %s, %s", strings.Join(nodeNames, ", "), cuePack)
 	case f.onFlow != nil && len(s.args) != 1, (f.onAll != nil || f.scene != nil) && len(s.args) != 0:
 		return fmt.Errorf("it has %d words after its verb", len(s.args))
 	}

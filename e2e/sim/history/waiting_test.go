@@ -81,7 +81,7 @@ func (v *visit) mayWait(since time.Time) bool {
 	})
 	// A connection that ends with an unread delivery begins another delay.
 	isHeld = isHeld || v.hadRival(since, func(r *visit) bool { return f.has("retry") || r.isLossy || v.wasTroubled(r.node, since) })
-	isCold := f.has("tier") && anyOverlaps(v.lostBuckets, since, now)
+	isCold := isTiered(f) && anyOverlaps(v.lostBuckets, since, now)
 	return isHeld || isCold || v.isLossy || v.wasTroubled(v.node, since) || anyOverlaps(slices.Concat(f.moves, f.pauses), since, now)
 }
 

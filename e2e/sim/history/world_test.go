@@ -40,6 +40,7 @@ type world struct {
 	cluster *harness.Cluster
 	outside *sim.Host // of the NATS server; nil if each node embeds one
 	bucket  string    // "" without tiered storage
+	packs   *packs    // nil without a direct flow
 	flows   []*flow
 	clients []*client
 	named   map[string]int // how often a name was given
@@ -103,7 +104,7 @@ func play(seed uint64, nodes int, s script) {
 	}
 	w.producers, w.grants, w.tally = map[int64]*client{}, map[*harness.Broker][]*period{}, newTally()
 	w.cues = map[string]chan *harness.Broker{}
-	for _, name := range cueNames {
+	for _, name := range append([]string{cuePack}, cueNames...) {
 		w.cues[name] = make(chan *harness.Broker)
 	}
 	w.journal.hash, w.journal.counts = fnv.New64a(), map[string]int{}
@@ -174,10 +175,10 @@ func (w *world) startNodes() {
 		fmt.Sprint("POLYLOG_GROUP_SESSION_TIMEOUT=", sessionTimeout),
 		"POLYLOG_UNDELIVERED_TIME=720h", // longer than any history
 	}
-	if all := w.flow(everyFlow); all != nil && all.reaches("tier") {
+	if all := w.flow(everyFlow); all != nil && all.reaches("tier", "direct") {
 		w.bucket = filepath.Join(os.TempDir(), "bucket")
 		w.must(os.Mkdir(w.bucket, 0o700))
-		env = append(env, "POLYLOG_TIER_URL="+w.bucket, "POLYLOG_TIER_OBJECT_MIN=4KiB")
+		env = append(env, "POLYLOG_TIER_URL="+w.bucket, "POLYLOG_TIER_OBJECT_MIN=4KiB", "POLYLOG_TIER_DIRECT_MIN=4KiB")
 	}
 	for _, s := range w.script.all("outside") {
 		if !w.isCluster() || w.outside != nil {
@@ -200,6 +201,7 @@ func (w *world) startNodes() {
 		b.Echo = nodeLog{w, b}
 		b.Host().SetDisk(w.usualDisk())
 	}
+	w.watchPacks()
 	w.must(w.cluster.Start())
 }
 
@@ -274,7 +276,7 @@ func (w *world) summarize() {
 	for _, kind := range names(w.journal.counts) {
 		text += fmt.Sprintf(", %d %s", w.journal.counts[kind], kind)
 	}
-	text += w.elections.String()
+	text += w.packs.String() + w.elections.String()
 	const tenth = 100 * time.Millisecond
 	fmt.Printf("%s%s, writes resumed within %v, whole %v later\n", summaryPrefix, text, w.journal.resume.Round(tenth), w.journal.whole.Round(tenth))
 	fmt.Print(w.tally)
