@@ -57,6 +57,7 @@ mqtt-level  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     
 jms         3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 claimed     2:abcd  2:abcd     2:abcd 2:gone 0:gone   no:abcd   ok:abcd 2:ad    ok:cd   b:acd      ok:abcd   e:abcd    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 remote      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+direct      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 given-up    3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 importing   3:abcd  (explicit) 3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:abcd a-no:bcd   ok:abcd   (closed)  no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 crossing    3:abcd  (explicit) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
@@ -181,6 +182,9 @@ func TestWhereFeaturesMeet(t *testing.T) {
 			if state == "remote" || state == "given-up" {
 				bucket = t.TempDir()
 				env = append(env, harness.EagerTiers(bucket)...)
+			} else if state == "direct" {
+				bucket = t.TempDir()
+				env = append(env, harness.EagerPacks(bucket)...)
 			}
 			b := harness.Start(t, harness.Options{Env: env})
 			for i, operation := range columns {

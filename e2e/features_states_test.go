@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/eclipse/paho.golang/paho"
@@ -17,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -32,6 +34,7 @@ var featureStates = map[string]func(*meeting){
 	"importing":   (*meeting).makeImporting,
 	"auto-delete": func(m *meeting) { m.make(true, true, nil).sendAll("abc") },
 	"moved":       (*meeting).makeMoved,
+	"direct":      (*meeting).makeDirect,
 	"jms":         (*meeting).makeSubscribed,
 	"adopted": func(m *meeting) { // by a declaration that is not durable
 		m.send = m.producerTo(m.queue, kgo.AllowAutoTopicCreation())
@@ -209,6 +212,37 @@ func (m *meeting) create() {
 	_, err := ask.RequestWith(m.t.Context(), client.Kafka(m.t, m.b))
 	must(m.t, errors.Join(err, m.b.Settle()))
 	admin.CommandSays(m.t, m.b, "topic show "+m.queue, 0, "implicit topic")
+}
+
+// makeDirect has a, b and c in packs, and later messages too. A header makes them large enough.
+func (m *meeting) makeDirect() {
+	awaitPacking(m.t, m.conn, m.bucket)
+	if m.make(true, false, amqp.Table{"x-remote-write": "direct"}); m.operation == "adopt" {
+		m.mustRun("topic set Q remote.write=direct")
+	}
+	m.send = func(body string) {
+		publishVia(m.t, m.conn, "", m.queue, amqp.Table{"padding": packedText}, 1, []string{body})
+	}
+	before := len(harness.Packs(m.bucket))
+	m.sendAll("abc")
+	if n := len(harness.Packs(m.bucket)) - before; n < 3 {
+		m.t.Fatalf("three messages have made %d packs", n)
+	}
+}
+
+// packedText is large enough for a pack.
+var packedText = strings.Repeat("x", 4<<10)
+
+// awaitPacking waits until a connection's node writes packs. Its first may only try the bucket.
+func awaitPacking(t *testing.T, conn *amqp.Connection, bucket string) {
+	client.Declare(t, client.OpenChannel(t, conn), "packing", amqp.Table{"x-remote-write": "direct"})
+	want := len(harness.Packs(bucket)) + 2
+	await(t, "packs to be written", func() error {
+		if client.PublishConfirmed(t, conn, "packing", packedText); len(harness.Packs(bucket)) < want {
+			return errors.New("the messages go through the log")
+		}
+		return nil
+	})
 }
 
 // makeClaimedAhead has a consumer with a prefetch of 1 prove that it is fast, and then stall on a.

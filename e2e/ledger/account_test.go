@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // fault is a broken rule. Two faults with the same format count as the same one while shrinking.
@@ -79,9 +80,9 @@ func (a *account) announceLoss(n int) {
 
 // see checks a message that any reader has got.
 func (a *account) see(body []byte) (int, error) {
-	m, err := strconv.Atoi(string(body))
+	m, err := strconv.Atoi(strings.TrimSuffix(string(body), padding))
 	if err != nil || !a.confirmed[m] {
-		return 0, faultf("message %q was seen, which nobody has committed", body)
+		return 0, faultf("message %.40q was seen, which nobody has committed", body)
 	}
 	return m, nil
 }

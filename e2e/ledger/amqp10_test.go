@@ -3,7 +3,6 @@ package ledger
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	amqp10 "github.com/Azure/go-amqp"
 )
@@ -31,7 +30,7 @@ func (s *subject) send10(st step) error {
 		l, err := session.NewSender(s.ctx, "/queues/"+s.name, nil)
 		for i := 0; i < len(ms) && err == nil; i++ {
 			header := &amqp10.MessageHeader{Durable: true, Priority: st.priority}
-			err = l.Send(s.ctx, &amqp10.Message{Header: header, Value: fmt.Sprint(ms[i])}, nil)
+			err = l.Send(s.ctx, &amqp10.Message{Header: header, Value: string(s.body(ms[i]))}, nil)
 		}
 		return err
 	})

@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -73,7 +72,7 @@ func (g *stage) send(exchange, key string, priority uint8, ms []int) error {
 			return err
 		}
 		for _, m := range ms {
-			p := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: priority, Body: fmt.Append(nil, m)}
+			p := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: priority, Body: g.body(m)}
 			confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, p)
 			if err != nil {
 				return err
@@ -223,7 +222,7 @@ func (s *subject) purge(step) error {
 
 // withoutMarkers corrects a count that may include markers and aborted records of the bucket.
 func (s *subject) withoutMarkers(n int) int {
-	if s.tiered && s.hasMarkers {
+	if s.storage != local && s.hasMarkers {
 		return min(n, s.waiting())
 	}
 	return n

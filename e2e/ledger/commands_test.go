@@ -3,6 +3,8 @@ package ledger
 import (
 	"errors"
 	"strings"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
 // The readers that an account knows beside the queue.
@@ -68,6 +70,27 @@ func (s *subject) bind(st step) (err error) {
 		return err
 	}
 	s.bound, err = s.command("topic", "bind", s.name, exchange, s.name)
+	return err
+}
+
+// switchDirect turns direct writes off, or more often on.
+func (s *subject) switchDirect(st step) error {
+	switch {
+	case s.storage != direct:
+		return nil
+	case st.n == 1:
+		return s.setRemoteWrite("local")
+	}
+	return s.setRemoteWrite("direct")
+}
+
+func (g *stage) setRemoteWrite(value string) error {
+	args := []string{"policy", "set", "writes", "^q", "remote-write=" + value}
+	g.lines = append(g.lines, "polylog "+strings.Join(args, " "))
+	out, status, err := harness.Command{Args: append(args, "-http", g.broker.HTTP)}.Run(g.ctx)
+	if err == nil && status != 0 {
+		return faultf("the policy was refused: %s", out)
+	}
 	return err
 }
 

@@ -8,7 +8,8 @@
 //  3. No protocol sees a record of an open or aborted transaction.
 //  4. A drained queue counts no message, and deleted queues leave no topic and no claim.
 //
-// When tests soak, half of the histories run on a broker that moves all records to a bucket.
+// When tests soak, half of the histories run on a broker that moves all records to a bucket. In
+// every run, a quarter have direct queues and messages that are large enough for packs.
 //
 // A history that fails is shrunk, and printed as steps that a person can repeat.
 //

@@ -57,6 +57,7 @@ var operations = []operation{
 	{2, (*subject).deleteMovedGroup},
 	{2, (*subject).moveBack},
 	{2, (*subject).bind},
+	{3, (*subject).switchDirect},
 	{1, declared((*subject).grow)},
 	{2, declared((*subject).purge)},
 	{2, (*subject).deleteIfEmpty},
@@ -106,6 +107,7 @@ func drawHistory(random *rand.Rand) []step {
 type outcome struct {
 	lines []string
 	steps int // that were begun
+	packs int // in the bucket
 	err   error
 	log   string // the broker's
 }
@@ -154,14 +156,22 @@ func TestEveryConfirmedMessageIsAccountedFor(t *testing.T) {
 			seed.Tell(t, s)
 			sim.Seeded(t, s)
 			history := drawHistory(rand.New(rand.NewPCG(s, 0)))
-			tiered := seed.Soaking() && s%2 == 0 // which records are remote depends on timing
-			o := play(t.Context(), history, patience, tiered)
+			where := local
+			if seed.Soaking() && s%2 == 0 { // which records are remote depends on timing
+				where = tiered
+			} else if s%4 == 1 {
+				where = direct
+			}
+			o := play(t.Context(), history, patience, where)
+			if o.err == nil && where == direct && o.packs == 0 && !seed.Soaking() { // a new seed may write none
+				t.Error("no pack was written")
+			}
 			if o.err == nil {
 				t.Logf("played:\n  %s", strings.Join(o.lines, "\n  "))
 				return
 			}
 			t.Errorf("%v\nThe broker printed:\n%s", o.err, o.log)
-			t.Log(shrink(history, o, func(h []step) outcome { return play(t.Context(), h, shrinkingPatience, tiered) }))
+			t.Log(shrink(history, o, func(h []step) outcome { return play(t.Context(), h, shrinkingPatience, where) }))
 		})
 	}
 }

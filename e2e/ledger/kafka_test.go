@@ -15,6 +15,9 @@ import (
 )
 
 func (g *stage) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
+	if g.storage == direct { // the padding would shrink to nothing
+		opts = append(opts, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	}
 	return kgo.NewClient(append(opts,
 		kgo.SeedBrokers(g.broker.Kafka), kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.UnknownTopicRetries(-1),
@@ -37,7 +40,7 @@ func (s *subject) write(c *kgo.Client, priority uint8, ms []int) error {
 	s.exists = true
 	var records []*kgo.Record
 	for _, m := range ms {
-		r := &kgo.Record{Topic: s.name, Key: fmt.Append(nil, "key", m), Value: fmt.Append(nil, m)}
+		r := &kgo.Record{Topic: s.name, Key: fmt.Append(nil, "key", m), Value: s.body(m)}
 		if priority > 0 {
 			r.Headers = []kgo.RecordHeader{{Key: "x-priority", Value: fmt.Append(nil, priority)}}
 		}

@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"sync"
 
@@ -41,7 +40,7 @@ func (s *subject) publishMQTT(st step) error {
 	s.confirm(ms)
 	return s.withMQTT(nil, func(c *paho.Client) error {
 		for _, m := range ms {
-			if _, err := c.Publish(s.ctx, &paho.Publish{Topic: s.name + "/device", QoS: 1, Payload: fmt.Append(nil, m)}); err != nil {
+			if _, err := c.Publish(s.ctx, &paho.Publish{Topic: s.name + "/device", QoS: 1, Payload: s.body(m)}); err != nil {
 				return err
 			}
 		}

@@ -16,12 +16,32 @@ import (
 
 const httpSecret = "only-for-this-test"
 
+// storage says where a broker keeps its records.
+type storage int
+
+const (
+	local  storage = iota
+	tiered         // it moves every record to its bucket that it may
+	direct         // a policy makes its queues direct
+)
+
+// padding makes a message large enough for a pack.
+var padding = strings.Repeat(" ", 4<<10)
+
+// body leaves some messages of direct queues small, so that stubs and records alternate.
+func (g *stage) body(m int) []byte {
+	if g.storage == direct && m%4 > 0 {
+		return fmt.Append(nil, m, padding)
+	}
+	return fmt.Append(nil, m)
+}
+
 // stage is a broker on which one history is played.
 type stage struct {
 	ctx      context.Context // of the current step
 	patience time.Duration
 	broker   *harness.Broker
-	tiered   bool
+	storage  storage
 	conn     *amqp.Connection
 	subjects [subjects]*subject
 	named    int // subjects so far; no name is used twice
@@ -44,17 +64,21 @@ type subject struct {
 	producer   *kgo.Client // of the open transaction
 }
 
-// play runs a history on a new broker, and then drains and deletes all that is left. A tiered
-// broker moves every record to its bucket that it may.
-func play(ctx context.Context, history []step, patience time.Duration, tiered bool) (o outcome) {
+// play runs a history on a new broker, and then drains and deletes all that is left.
+func play(ctx context.Context, history []step, patience time.Duration, where storage) (o outcome) {
 	env := []string{"POLYLOG_HTTP_SECRET=" + httpSecret}
-	if tiered {
+	if where != local {
 		bucket, err := os.MkdirTemp("", "polylog-bucket-")
 		if err != nil {
 			return outcome{err: err}
 		}
 		defer os.RemoveAll(bucket)
-		env = append(env, harness.EagerTiers(bucket)...)
+		defer func() { o.packs = len(harness.Packs(bucket)) }()
+		if where == direct {
+			env = append(env, harness.EagerPacks(bucket)...)
+		} else {
+			env = append(env, harness.EagerTiers(bucket)...)
+		}
 	}
 	b, err := harness.Launch(harness.Options{
 		Env:  env,
@@ -63,15 +87,18 @@ func play(ctx context.Context, history []step, patience time.Duration, tiered bo
 	if err != nil {
 		return outcome{err: err}
 	}
-	g := &stage{patience: patience, broker: b, tiered: tiered}
+	g := &stage{patience: patience, broker: b, storage: where}
 	for place := range g.subjects {
 		g.renew(place)
 	}
 	o.err = g.within(ctx, g.connect)
+	if o.err == nil && where == direct {
+		o.err = g.within(ctx, func() error { return g.setRemoteWrite("direct") })
+	}
 	for ; o.err == nil && o.steps < len(history); o.steps++ {
 		st := history[o.steps]
 		o.err = g.within(ctx, func() error { return st.do(g.subjects[st.subject], st) })
-		if o.err == nil && tiered && st.n%2 == 0 {
+		if o.err == nil && where == tiered && st.n%2 == 0 {
 			o.err = g.within(ctx, g.subjects[st.subject].awaitUploads)
 		}
 	}
