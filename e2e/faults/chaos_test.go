@@ -34,23 +34,29 @@ func TestNothingIsLostInChaos(t *testing.T) {
 		seed.Soak(t)
 	}
 	t.Parallel()
+	r := seed.Rand(t)
+	s := chaosScript(t, r)
+	if s.has("slow", "hang", "freeze", "thin") { // no drawn script has these faults
+		sim.Only(t, seed.Of(t))
+	}
+	chaosRun(t, r, s)
+}
+
+// chaosScript returns the faults that the environment asks for.
+func chaosScript(t *testing.T, r *rand.Rand) script {
 	length := 40 * time.Second
 	if text := os.Getenv(chaosVar); text != "" {
 		var err error
 		length, err = time.ParseDuration(text)
 		must(t, err)
 	}
-	r := seed.Rand(t)
 	s := drawScript(r, length)
 	if text := os.Getenv(scriptVar); text != "" {
 		var err error
 		s, err = parseScript(text)
 		must(t, err)
 	}
-	if s.has("slow", "hang", "freeze", "thin") { // no drawn script has these faults
-		sim.Only(t, seed.Of(t))
-	}
-	chaosRun(t, r, s)
+	return s
 }
 
 // The topics of the chaos test.
@@ -82,8 +88,10 @@ type chaosWorld struct {
 	decayed     map[string]int  // flips, by kind of file
 }
 
-func chaosRun(t *testing.T, r *rand.Rand, s script) {
-	w := startChaos(t, r, s)
+func chaosRun(t *testing.T, r *rand.Rand, s script) { startChaos(t, r, s, nil).run(s) }
+
+func (w *chaosWorld) run(s script) {
+	t := w.t
 	defer w.stop()
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -98,25 +106,35 @@ func chaosRun(t *testing.T, r *rand.Rand, s script) {
 	w.ledger.report(t)
 }
 
-// startChaos starts a cluster and clients, with the disks that a script needs.
-func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
+// startChaos starts a cluster and clients, with the disks that a script needs. With an S3 server,
+// the topic and all queues are direct.
+func startChaos(t *testing.T, r *rand.Rand, s script, server *harness.S3Server) *chaosWorld {
 	diskBytes := s.diskBytes()
 	if diskBytes > 0 {
 		seed.NeedsDisks(t, harness.SmallDisks())
 	}
 	w := &chaosWorld{decayed: map[string]int{}, faulty: faulty{has: map[int]string{}}}
-	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, Args: []string{
+	o := harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, Args: []string{
 		"--set", "cluster.gone_after=3s", "--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s", "--set", "shutdown.timeout=2s",
 		// Small files, so that segments are sealed and cleaned and checkpoints written; and a short
 		// memory of the order, so that who was away needs a copy.
 		"--set", "storage.segment_bytes=4MiB", "--set", "storage.checkpoint_bytes=1MiB", "--set", "cluster.backlog_bytes=1MiB",
 		"--set", "storage.scrub_rate=256MiB",
-	}})
+	}}
+	plan := chaosPlan()
+	if server == nil {
+		w.c = harness.StartCluster(t, o)
+	} else {
+		w.c, plan = startOnS3(t, o, server), directPlan()
+	}
 	seed.Needs(t, "the right to make networks", w.c.Alone)
-	w.prepare(t, w, chaosPlan())
+	w.prepare(t, w, plan)
 	client.CreateTopic(t, w.c.Nodes[0], chaosEvents, chaosPartitions)
 	for i, name := range chaosQueueNames {
 		client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, w.c.Nodes[i%len(w.c.Nodes)])), name, chaosQueues[name])
+	}
+	if server != nil {
+		w.turnDirect()
 	}
 	must(t, w.c.AwaitEqual(patience)) // so that every node has all of them
 	fork := func() *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), r.Uint64())) }

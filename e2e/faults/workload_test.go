@@ -44,6 +44,7 @@ type workPlan struct {
 	partitions   int
 	topicIsQueue bool                             // AMQP consumes the topic too, so its records are owed as messages
 	size         func(r *rand.Rand) int           // of an AMQP message
+	padding      func(r *rand.Rand) string        // follows the value of a Kafka record; it may be nil
 	gap          func(r *rand.Rand) time.Duration // between two bursts of a publisher or producer
 	idle         time.Duration                    // after which a consumer settles what it holds
 	session      time.Duration                    // of a member of the group
@@ -365,6 +366,9 @@ func (w *workload) producer(number int, r *rand.Rand) {
 				w.ledger.publishing(byKafka, queued{w.plan.topic, id})
 			}
 			rec := &kgo.Record{Partition: int32(r.IntN(w.plan.partitions)), Value: []byte(id + "." + strings.Repeat("x", r.IntN(500)))}
+			if w.plan.padding != nil {
+				rec.Value = append(rec.Value, w.plan.padding(r)...)
+			}
 			c.Produce(w.read, rec, func(rec *kgo.Record, err error) {
 				if w.read.Err() != nil { // the test has given up
 					return
