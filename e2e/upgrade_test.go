@@ -45,6 +45,7 @@ type upgrade struct {
 	*harness.Cluster
 	t                 *testing.T
 	released, current string
+	bucket            string   // "" if the release has no tiers
 	sent              []string // to the queues a and b
 }
 
@@ -66,8 +67,10 @@ func launchUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 	if release != harness.FirstRelease { // the first release refuses this setting
 		o.Env = []string{admin.SecretEnv}
 	}
+	bucket := ""
 	if release == harness.FourthRelease || release == harness.FifthRelease { // earlier releases have no tiers
-		o.Env = append(o.Env, "POLYLOG_TIER_URL="+t.TempDir(), "POLYLOG_TIER_OBJECT_MIN=1")
+		bucket = t.TempDir()
+		o.Env = append(o.Env, "POLYLOG_TIER_URL="+bucket, "POLYLOG_TIER_OBJECT_MIN=1")
 	}
 	c := harness.StartCluster(t, o)
 	for _, b := range c.Nodes {
@@ -79,7 +82,7 @@ func launchUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 	for _, q := range queues {
 		client.Declare(t, ch, q, nil)
 	}
-	return &upgrade{Cluster: c, t: t, released: released, current: current}
+	return &upgrade{Cluster: c, t: t, released: released, current: current, bucket: bucket}
 }
 
 // publish sends messages for two queues through each node, and reads all back from each.
