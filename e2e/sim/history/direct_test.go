@@ -128,7 +128,11 @@ func (d *drawer) addDirect(length time.Duration) {
 		d.add("set", "tier.cache=4MiB")
 	}
 	if d.IntN(6) == 0 {
-		d.addFault(pick(d.Rand, "restore", "revive", "revive"), between(d.Rand, 0, length))
+		way := "revive"
+		if d.setting("tier.snapshot_interval") == "0s" {
+			way = "restore"
+		}
+		d.addFault(way, between(d.Rand, 0, length))
 	}
 	for range d.IntN(4) {
 		switch at := between(d.Rand, 0, length); d.IntN(4) {

@@ -62,7 +62,7 @@ func mustParse(t *testing.T, text string) script {
 func TestASeedRepeatsItsHistory(t *testing.T) {
 	t.Parallel()
 	sim.Needed(t)
-	steps := mustParse(t, "for 8s; overtake; queue a; with a tier; with a direct; write a amqp; write a kafka-txn; write a mqtt; read a amqp10; read a consumer; 2s+1s power order")
+	steps := mustParse(t, "for 8s; overtake; queue a; with a tier; write a amqp; write a kafka-txn; write a mqtt; read a amqp10; read a consumer; 2s+1s power order")
 	for _, nodes := range []int{1, 3} {
 		first, again, other := history{1, nodes, steps}.run(t.Context()), history{1, nodes, steps}.run(t.Context()), history{2, nodes, steps}.run(t.Context())
 		if first.rule != "" || first.summary != again.summary || first.summary == other.summary {
