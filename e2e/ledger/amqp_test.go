@@ -36,6 +36,11 @@ func (g *stage) connect() (err error) {
 	if g.conn, err = amqp.DialConfig("amqp://guest:guest@"+g.broker.AMQP+"/", config); err != nil {
 		return err
 	}
+	if g.storage == direct {
+		if err := g.onChannel(g.awaitPacking); err != nil {
+			return err
+		}
+	}
 	return g.onChannel(func(ch *amqp.Channel) error {
 		return ch.ExchangeDeclare(exchange, "direct", false, false, false, false, nil)
 	})

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
@@ -73,15 +75,34 @@ func (s *subject) bind(st step) (err error) {
 	return err
 }
 
-// switchDirect turns direct writes off, or more often on.
-func (s *subject) switchDirect(st step) error {
-	switch {
-	case s.storage != direct:
+// publishLocally turns direct writes off for some messages.
+func (s *subject) publishLocally(st step) error {
+	if s.storage != direct {
 		return nil
-	case st.n == 1:
-		return s.setRemoteWrite("local")
 	}
-	return s.setRemoteWrite("direct")
+	return errors.Join(s.setRemoteWrite("local"), s.publish(st), s.setRemoteWrite("direct"))
+}
+
+// awaitPacking follows each start, after which a cluster writes through the log for some seconds.
+// A whole history would fit into them.
+func (g *stage) awaitPacking(ch *amqp.Channel) error {
+	const queue = "packing"
+	if _, err := ch.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-remote-write": "direct"}); err != nil {
+		return err
+	}
+	before := len(harness.Packs(g.bucket))
+	err := g.await(func() error {
+		err := g.send("", queue, 0, []int{1})
+		if err == nil && len(harness.Packs(g.bucket)) < before+2 { // the first may only try the bucket
+			return faultf("the broker writes no packs")
+		}
+		return err
+	})
+	g.trialPacks += len(harness.Packs(g.bucket)) - before
+	if err == nil {
+		_, err = ch.QueueDelete(queue, false, false, false)
+	}
+	return err
 }
 
 func (g *stage) setRemoteWrite(value string) error {

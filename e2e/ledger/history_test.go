@@ -57,7 +57,7 @@ var operations = []operation{
 	{2, (*subject).deleteMovedGroup},
 	{2, (*subject).moveBack},
 	{2, (*subject).bind},
-	{3, (*subject).switchDirect},
+	{2, (*subject).publishLocally},
 	{1, declared((*subject).grow)},
 	{2, declared((*subject).purge)},
 	{2, (*subject).deleteIfEmpty},
@@ -107,7 +107,7 @@ func drawHistory(random *rand.Rand) []step {
 type outcome struct {
 	lines []string
 	steps int // that were begun
-	packs int // in the bucket
+	packs int // that the steps have written
 	err   error
 	log   string // the broker's
 }

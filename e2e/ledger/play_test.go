@@ -46,6 +46,9 @@ type stage struct {
 	subjects [subjects]*subject
 	named    int // subjects so far; no name is used twice
 	lines    []string
+
+	bucket     string // "" for local storage
+	trialPacks int    // that awaitPacking has written
 }
 
 // subject is a name that becomes a topic or a queue, until it is deleted.
@@ -66,6 +69,7 @@ type subject struct {
 
 // play runs a history on a new broker, and then drains and deletes all that is left.
 func play(ctx context.Context, history []step, patience time.Duration, where storage) (o outcome) {
+	g := &stage{patience: patience, storage: where}
 	env := []string{"POLYLOG_HTTP_SECRET=" + httpSecret}
 	if where != local {
 		bucket, err := os.MkdirTemp("", "polylog-bucket-")
@@ -73,7 +77,8 @@ func play(ctx context.Context, history []step, patience time.Duration, where sto
 			return outcome{err: err}
 		}
 		defer os.RemoveAll(bucket)
-		defer func() { o.packs = len(harness.Packs(bucket)) }()
+		defer func() { o.packs = len(harness.Packs(bucket)) - g.trialPacks }()
+		g.bucket = bucket
 		if where == direct {
 			env = append(env, harness.EagerPacks(bucket)...)
 		} else {
@@ -87,7 +92,7 @@ func play(ctx context.Context, history []step, patience time.Duration, where sto
 	if err != nil {
 		return outcome{err: err}
 	}
-	g := &stage{patience: patience, broker: b, storage: where}
+	g.broker = b
 	for place := range g.subjects {
 		g.renew(place)
 	}
