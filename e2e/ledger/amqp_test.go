@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -36,6 +35,11 @@ func (g *stage) connect() (err error) {
 	config := amqp.Config{Heartbeat: stepLimit, Dial: amqp.DefaultDial(patience)}
 	if g.conn, err = amqp.DialConfig("amqp://guest:guest@"+g.broker.AMQP+"/", config); err != nil {
 		return err
+	}
+	if g.storage == direct {
+		if err := g.onChannel(g.awaitPacking); err != nil {
+			return err
+		}
 	}
 	return g.onChannel(func(ch *amqp.Channel) error {
 		return ch.ExchangeDeclare(exchange, "direct", false, false, false, false, nil)
@@ -73,7 +77,7 @@ func (g *stage) send(exchange, key string, priority uint8, ms []int) error {
 			return err
 		}
 		for _, m := range ms {
-			p := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: priority, Body: fmt.Append(nil, m)}
+			p := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: priority, Body: g.body(m)}
 			confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, p)
 			if err != nil {
 				return err
@@ -223,7 +227,7 @@ func (s *subject) purge(step) error {
 
 // withoutMarkers corrects a count that may include markers and aborted records of the bucket.
 func (s *subject) withoutMarkers(n int) int {
-	if s.tiered && s.hasMarkers {
+	if s.storage != local && s.hasMarkers {
 		return min(n, s.waiting())
 	}
 	return n
