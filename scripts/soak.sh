@@ -30,7 +30,7 @@
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
 #   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills; with Spring and Celery
-#   s3        the contract of a bucket, and a restore from one, with Garage and SeaweedFS, which it installs
+#   s3        the contract of a bucket, a restore from one, and chaos with direct topics, on Garage and SeaweedFS, which it installs
 #   package   a release for this machine is built, unpacked and run; needs dpkg-deb
 #   docker    the image in the place of RabbitMQ's and Kafka's, with Docker, Compose, Testcontainers and Nagios's checks, which it installs; needs root
 #   kubernetes  the chart on a real Kubernetes, which it installs: upgraded, grown, shrunk and drained under load; needs root
@@ -123,7 +123,7 @@ part() {
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) in_real_time -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
 	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e/imports ;;
-	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e/tiering ;;
+	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e/tiering ./e2e/faults ;;
 	package) in_real_time -timeout 30m -run PackagedBroker ./e2e ;;
 	docker) scripts/docker.sh ;;
 	kubernetes) in_real_time -timeout 60m -v -run OnKubernetes ./e2e/kubernetes ;;

@@ -83,8 +83,8 @@ func (s *subject) publishLocally(st step) error {
 	return errors.Join(s.setRemoteWrite("local"), s.publish(st), s.setRemoteWrite("direct"))
 }
 
-// awaitPacking follows each start, after which a cluster writes through the log for some seconds.
-// A whole history would fit into them.
+// awaitPacking follows each start, after which a cluster writes through the log until all nodes
+// have read the bucket. A whole history would fit into that time.
 func (g *stage) awaitPacking(ch *amqp.Channel) error {
 	const queue = "packing"
 	if _, err := ch.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-remote-write": "direct"}); err != nil {

@@ -207,8 +207,7 @@ func restoreFromBucket(w *world, hold time.Duration) {
 	})
 }
 
-// checkPacks is called when all clients have ended. Its own writes also end the last round, which
-// lasts an hour if none of its packs has got a stub.
+// checkPacks is called when all clients have ended. Each node must write packs again by then.
 func (w *world) checkPacks() {
 	if w.packs == nil {
 		return
