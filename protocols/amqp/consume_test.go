@@ -171,42 +171,35 @@ func TestPrefetchOfTheChannelChangesAtOnceAndThatOfConsumersForNewOnes(t *testin
 	seed.Await(t, "all come", func() bool { return b.server.Figures().Delivered == 100 })
 }
 
+// The consumers work in step. On a busy machine, one whose thread waits would rightly get less.
 func TestConsumersShareByTurns(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)
 	pub := b.open()
 	declare(t, pub, "orders")
-	var counts [3]int
-	var lock sync.Mutex
-	for i := range counts {
+	var consumers [3]<-chan client.Delivery
+	for i := range consumers {
 		ch := b.open()
-		if err := ch.Qos(1, 0, false); err != nil {
-			t.Fatal(err)
+		err := ch.Qos(1, 0, false)
+		if err == nil {
+			consumers[i], err = ch.Consume("orders", "", false, false, false, false, nil)
 		}
-		ds, err := ch.Consume("orders", "", false, false, false, false, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		go func() {
-			for d := range ds {
-				lock.Lock()
-				counts[i]++
-				lock.Unlock()
-				d.Ack(false) // the test sees that something is missing
-			}
-		}()
 	}
 	for i := range 600 {
 		put(t, pub, "orders", fmt.Sprint(i))
 	}
-	seed.Await(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == 600 })
-	lock.Lock()
-	defer lock.Unlock()
-	for i, n := range counts {
-		if n < 60 {
-			t.Errorf("consumer %d got %d of 600", i, n)
+	for round := range 200 {
+		held := []client.Delivery{next(t, consumers[0]), next(t, consumers[1]), next(t, consumers[2])}
+		for _, d := range held {
+			if err := d.Ack(false); err != nil {
+				t.Fatalf("round %d: %v", round, err)
+			}
 		}
 	}
+	seed.Await(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == 600 })
 }
 
 func TestSlowConsumerDoesNotHoldUpOthers(t *testing.T) {
