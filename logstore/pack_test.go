@@ -164,7 +164,7 @@ func TestNoConfirmNeedsTheBucket(t *testing.T) {
 				waited += time.Since(began)
 				time.Sleep(time.Second)
 			}
-			if puts = x.faulty.Calls(buckettest.Put) - puts; waited > packStall+time.Second || puts > 7 || x.PackStats().Failure == nil {
+			if puts = x.faulty.Calls(buckettest.Put) - puts; waited > packStall+time.Second || puts > 7*requestAttempts || x.PackStats().Failure == nil {
 				t.Errorf("fault %d: the writer has waited %v, for %d uploads: %+v", fault, waited, puts, x.PackStats())
 			}
 			x.expectStubsAt(stubs...)
@@ -178,6 +178,15 @@ func TestNoConfirmNeedsTheBucket(t *testing.T) {
 		x.restart()
 		x.expectStubsAt(stubs...)
 		x.expectAll()
+	})
+}
+
+func TestOneRefusedRequestIsNoFailure(t *testing.T) {
+	withPacks(t, func(t *testing.T, x packing) {
+		x.faulty.Set(buckettest.Throttle)
+		time.AfterFunc(packLinger+time.Millisecond, func() { x.faulty.Set(buckettest.None) })
+		x.write(8)
+		x.expectStubsAt(0)
 	})
 }
 

@@ -186,7 +186,7 @@ func (k *packer) upload(ctx context.Context, p *pack) (err error) {
 	}
 	name += rand.Text()
 	data, blocks := p.layOut(name)
-	if err := k.s.opts.Bucket.Put(transfer, name, data); err != nil {
+	if err := persist(transfer, func() error { return k.s.opts.Bucket.Put(transfer, name, data) }); err != nil {
 		return &BucketError{name, err}
 	}
 	if !p.isProbe {

@@ -18,9 +18,9 @@ const (
 	// cacheShare is the part of the memory budget that the cache may take. It leaves half of the
 	// memory for read-ahead to the queues.
 	cacheShare = 8
-	// A download that may succeed at another time is repeated, with a pause that grows fourfold.
-	downloadAttempts = 3
-	downloadPause    = 50 * time.Millisecond
+	// A request that may succeed at another time is repeated, with a pause that grows fourfold.
+	requestAttempts = 3
+	requestPause    = 50 * time.Millisecond
 	// keepFailure is how long readers get the error of a download before another one starts.
 	keepFailure = 500 * time.Millisecond
 	// keepWanted is how long a piece is reserved for the reader that has asked for it.
@@ -367,12 +367,12 @@ func (c *remoteCache) download(p *piece, size int64, fetch func(context.Context,
 
 // persist makes a request, and repeats it unless the answer is final.
 func persist(ctx context.Context, request func() error) error {
-	for attempt, pause := 1, downloadPause; ; attempt, pause = attempt+1, 4*pause {
+	for attempt, pause := 1, requestPause; ; attempt, pause = attempt+1, 4*pause {
 		err := request()
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return errSlowBucket // a reader must not take it for the end of its own context
-		case err == nil, attempt == downloadAttempts,
+		case err == nil, attempt == requestAttempts,
 			errors.Is(err, bucket.ErrNotFound), errors.Is(err, object.ErrDamaged), errors.Is(err, object.ErrVersion):
 			return err
 		}

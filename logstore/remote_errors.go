@@ -26,7 +26,7 @@ func (e *BucketError) Unwrap() error { return e.Err }
 var (
 	errNoBucket   = errors.New("this node has no bucket; set tier.url")
 	errNotCached  = errors.New("it has not been downloaded")
-	errSlowBucket = errors.New("the bucket has not sent it in time")
+	errSlowBucket = errors.New("the bucket has not answered in time")
 )
 
 // NoBucketError means that a log has records in a bucket and was opened without one.

@@ -32,7 +32,7 @@ const (
 )
 
 var (
-	loadTime = flag.Duration("load", 15*time.Second, "how long each topic is written to")
+	loadTime = flag.Duration("load", 30*time.Second, "how long each topic is written to")
 	further  = flag.String("set", "", "further settings of the nodes, as NAME=VALUE with commas between")
 
 	must = client.Must

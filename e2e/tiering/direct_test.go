@@ -220,7 +220,7 @@ func TestDirectWritesAreConfirmedWhileTheBucketFails(t *testing.T) {
 	client.ExpectConsumed(t, conn, "jobs", []string{largeBody(0)})
 	admin.LoginSays(t, b, "tier status", 1, "direct topics are written through the log")
 	admin.AwaitAPI(t, b, "overview", "Direct topics are written through the log")
-	admin.CommandSays(t, b, "topic show jobs", 0, "no writes are direct, because this node's last upload has failed")
+	admin.CommandSays(t, b, "topic show jobs", 0, "no writes are direct, because this node may not or cannot upload; see 'polylog tier status'")
 }
 
 func TestDirectWritesAreConfirmedWhileTheBucketHangs(t *testing.T) {

@@ -50,7 +50,8 @@ func tierCalls() []apiCall {
 			name: "tier give-up", arguments: "OBJECT", dashedPaths: true, summary: "delete the records of a lost object", define: tierGiveUp,
 			about: "Deletes the records of an object that 'polylog tier check' has named, so that their readers go on.\n" +
 				"It says which records go, and refuses an object that can be read. Putting the object back\n" +
-				"afterwards does not bring them back. A damaged pack loses only the records that cannot be read.",
+				"afterwards does not bring them back. A pack loses only the records that the bucket cannot return.\n" +
+				"A folder, ID/packs/ROUND/, stands for all of its packs.",
 		},
 		{
 			name: "tier snapshot", summary: "upload a snapshot now", define: tierJob(tierops.Snapshot, "uploading the snapshot", printSnapshot),

@@ -50,7 +50,7 @@ func (c *call) produce() {
 	c.began = timing.Now()
 	c.meter.Charge(quota.Produce, float64(len(c.frame.bytes)))
 	parts := c.checkProduce(req, resp, c.server.opts.Now().UnixMilli())
-	isQuick := !c.server.isClustered() && !slices.ContainsFunc(parts, mayAwaitDisk) && !c.mayAwaitBucket(parts)
+	isQuick := !c.server.isClustered() && !slices.ContainsFunc(parts, mayAwaitDisk) && c.directBytes(parts) == 0
 	c.conn.submit(newProduceWrite(checkedProduce{c, req, resp, parts}, isQuick), isQuick)
 }
 
@@ -60,10 +60,18 @@ func mayAwaitDisk(p produced) bool {
 	return p.Topic.IsRouted() || p.Topic.Overflow == topic.RejectPublish
 }
 
-// mayAwaitBucket reports whether the request is large enough for a pack by itself. The requests
-// that come during its upload can then share the next one.
-func (c *call) mayAwaitBucket(parts []produced) bool {
-	return c.server.opts.Store.MayPack(len(c.frame.bytes)) && slices.ContainsFunc(parts, func(p produced) bool { return p.MayGoDirect() })
+// directBytes returns the bytes that a request has for the bucket, if they are enough for a
+// pack, and else 0. The requests that come during its upload can share the next one.
+func (c *call) directBytes(parts []produced) (bytes int) {
+	for i := range parts {
+		if parts[i].MayGoDirect() {
+			bytes += parts[i].Batch.Len()
+		}
+	}
+	if !c.server.opts.Store.MayPack(bytes) {
+		return 0
+	}
+	return bytes
 }
 
 // answer answers a request whose batches have their outcomes, once transaction seq is durable.

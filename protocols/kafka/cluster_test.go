@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -80,7 +81,7 @@ func randomID() string {
 func (c *cluster) open(nd *node) {
 	t := c.t
 	var err error
-	if nd.store, err = logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 8 << 20, Sequencer: nd.seat}); err != nil {
+	if nd.store, err = logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 8 << 20, Sequencer: nd.seat, Bucket: buckettest.NewMemory()}); err != nil {
 		t.Fatal(err)
 	}
 	wake := make(chan struct{}, 1)

@@ -18,6 +18,9 @@ const (
 	// bytesPerBatch counts for a batch beside its records. It keeps the conditions of many small
 	// batches within what a transaction may have.
 	bytesPerBatch = 1 << 10
+	// directFactor is how many more bytes share a commit if they go to the bucket. The connection
+	// then waits for an upload each time, and the transaction has only their stubs.
+	directFactor = 8
 )
 
 // checkedProduce is a request, its answer so far, and the batches that have passed the checks.
@@ -41,7 +44,8 @@ func newProduceWrite(r checkedProduce, isQuick bool) *produceWrite {
 	for i := range r.req.Topics {
 		batches += len(r.req.Topics[i].Partitions)
 	}
-	return &produceWrite{[]checkedProduce{r}, len(r.call.frame.bytes) + batches*bytesPerBatch, len(r.parts) < batches, isQuick}
+	bytes := len(r.call.frame.bytes) - r.call.directBytes(r.parts)/directFactor*(directFactor-1)
+	return &produceWrite{[]checkedProduce{r}, bytes + batches*bytesPerBatch, len(r.parts) < batches, isQuick}
 }
 
 func (w *produceWrite) isAnswered() bool { return w.requests[0].req.Acks != 0 }

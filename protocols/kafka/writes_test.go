@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"net"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -191,6 +193,24 @@ func TestIdempotentBatchesOfAPartitionShareACommit(t *testing.T) {
 		n.hold(requests...)
 		n.expect(requests, 2, 3, 4, 5, 6, 6, -codeOutOfOrderSequenceNumber)
 		n.expectRecords(n.plain, 7)
+	})
+}
+
+func TestLargeRequestsForADirectTopicShareAnUpload(t *testing.T) {
+	withSlowNode(t, func(t *testing.T, n *slowNode) {
+		n.store.StartPacking(logstore.Packing{Permit: func(context.Context) (string, logstore.Condition, error) {
+			return "packs/", logstore.KeyAbsent("closed"), nil
+		}})
+		direct := n.topic("direct", func(s *topic.Spec) { s.Config = map[string]string{topic.ConfigRemoteWrite: "direct"} })
+		var requests []kmsg.Request
+		for sequence := range int32(4) {
+			requests = append(requests, produceRequest(9, direct, 0, -1, sequenced(t, 7, 0, sequence, strings.Repeat("x", 900_000))))
+		}
+		n.hold(requests...)
+		n.expect(requests, 1, 0, 1, 2, 3)
+		if stats := n.store.PackStats(); stats.Packs != 1 {
+			t.Errorf("%+v", stats)
+		}
 	})
 }
 

@@ -36,24 +36,31 @@ func (o *Owner) confirmToDelete(ctx context.Context) (round, error) {
 }
 
 // dueWhenFull returns what only the kept snapshots hold back, because the newer snapshots that
-// would release it do not fit. A snapshot keeps its packs, whose records may be merged and live.
+// would release it do not fit. A snapshot keeps the packs whose records may be merged and live.
 func (o *Owner) dueWhenFull(ctx context.Context) ([]string, error) {
 	due, err := o.dueObjects(ctx, false)
+	if err != nil || len(due) == 0 {
+		return nil, err
+	}
+	named, err := o.lastSweepOfSnapshots(ctx)
 	if err != nil {
 		return nil, err
 	}
-	isFolder := func(name string) bool { return packRound(o.opts.Cluster, name) > 0 }
-	if slices.ContainsFunc(due, isFolder) {
-		last, err := o.lastSweepOfSnapshots(ctx)
-		if err != nil {
-			return nil, err
-		}
-		unneeded := slices.DeleteFunc(slices.Clone(due), func(name string) bool { return packRound(o.opts.Cluster, name) <= last })
-		if len(unneeded) > 0 {
-			return unneeded, nil
-		}
+	if unnamed := slices.DeleteFunc(slices.Clone(due), func(name string) bool { return packRound(o.opts.Cluster, name) <= named }); len(unnamed) > 0 {
+		return unnamed, nil
 	}
-	if due = slices.DeleteFunc(due, isFolder); len(due) > 0 {
+	var merged uint64 // no live object has records of a later round's packs
+	for _, object := range liveObjects(o.store) {
+		merged = max(merged, roundInName(o.opts.Cluster, object.Name))
+	}
+	due = slices.DeleteFunc(due, func(name string) bool {
+		round := packRound(o.opts.Cluster, name)
+		return 0 < round && round <= merged
+	})
+	if len(due) == 0 {
+		o.log.Warnf("the bucket is full, and its snapshot needs packs that are merged; " +
+			"raise its limit, or set tier.snapshot_interval to 0 until it has room")
+	} else {
 		o.log.Warnf("the bucket is full, so %d objects whose records were deleted more than tier.keep ago go although "+
 			"a snapshot names them; a broker that is restored from that snapshot lacks those records", len(due))
 	}

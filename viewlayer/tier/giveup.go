@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -31,7 +32,7 @@ type Loss struct {
 }
 
 // FindLoss makes sure that an object is missing or damaged, and returns what it has held. The sound
-// blocks of a damaged pack are no part of the loss.
+// blocks of a damaged pack are no part of the loss. A folder stands for all of its packs.
 func (o *Owner) FindLoss(ctx context.Context, topics *topic.Catalog, name string) (*Loss, error) {
 	held, err := o.heldBy(ctx, name)
 	if err != nil || len(held) == 0 {
@@ -56,7 +57,7 @@ func (o *Owner) heldBy(ctx context.Context, name string) (held []logstore.Remote
 		return slices.DeleteFunc(liveObjects(o.store), func(object logstore.RemoteObject) bool { return object.Name != name }), nil
 	}
 	err = eachPacked(ctx, o.store, func(b logstore.RemoteObject) bool {
-		if b.Name == name {
+		if b.Name == name || path.Dir(b.Name)+"/" == name {
 			held = append(held, b)
 		}
 		return true

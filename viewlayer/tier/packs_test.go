@@ -344,3 +344,30 @@ func TestALaggingNodeOpensNoPastFolder(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestDeletingRecordsFreesABucketThatIsFullOfPacks(t *testing.T) {
+	d := directOn(newSite(t).newLog(), nil)
+	d.opts.SnapshotInterval = time.Hour
+	sh := d.directTopic()
+	d.addStub(sh)
+	d.snapshot()
+	d.commit(logstore.DropShard(sh))
+	d.site.bucket.Set(buckettest.Full, buckettest.Put)
+	for range 3 {
+		d.sweepAfter(testKeep)
+	}
+	d.expectPacks(0, "in the end")
+}
+
+func TestAFolderOfLostPacksIsGivenUpAtOnce(t *testing.T) {
+	d := directOn(newSite(t).newLog(), nil)
+	sh := d.directTopic()
+	first, _, last := d.addStub(sh), d.addStub(sh), d.addStub(sh)
+	d.must(d.removeAll(t.Context(), []string{first, last}))
+	loss, err := d.FindLoss(t.Context(), d.topics, d.currentRound().packFolder())
+	d.must(errors.Join(err, d.GiveUp(t.Context(), d.topics, loss)))
+	left, _ := d.store.Live(sh)
+	if next, _ := d.store.NextLive(sh, 0); next != 1 || left != 1 {
+		t.Errorf("%d records are left, from offset %d", left, next)
+	}
+}

@@ -57,7 +57,7 @@ func (c *call) whyNotDirect(t *topic.Topic) string {
 	case c.Stats.Tier.Owner.Status().NotOwner:
 		return "the broker does not own the bucket"
 	case tierops.DirectFailure(c.Store, c.Stats.Tier.Owner) != nil:
-		return "this node's last upload has failed"
+		return "this node may not or cannot upload; see 'polylog tier status'"
 	}
 	return ""
 }
