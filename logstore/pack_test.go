@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -187,6 +188,33 @@ func TestOneRefusedRequestIsNoFailure(t *testing.T) {
 		time.AfterFunc(packLinger+time.Millisecond, func() { x.faulty.Set(buckettest.None) })
 		x.write(8)
 		x.expectStubsAt(0)
+	})
+}
+
+// hangsIfLarge never answers the upload of a large object.
+type hangsIfLarge struct{ bucket.Bucket }
+
+func (b hangsIfLarge) Put(ctx context.Context, name string, data []byte) error {
+	if len(data) > 50_000 {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return b.Bucket.Put(ctx, name, data)
+}
+
+func TestOneStalledPackAmongOthersIsNoFailure(t *testing.T) {
+	withPacks(t, func(t *testing.T, x packing) {
+		x.faulty = buckettest.NewFaulty(hangsIfLarge{buckettest.NewMemory()})
+		x.restart()
+		stalled := batchOf(1, strings.Repeat("x", 60_000))
+		go x.Pack(t.Context(), ops(AppendBatch(x.sh, stalled)))
+		for range 10 {
+			time.Sleep(time.Second)
+			x.write(8)
+		}
+		if stats := x.PackStats(); len(x.stubs()) != 10 || stats.FallbackBytes != int64(stalled.Len()) {
+			t.Errorf("%d stubs: %+v", len(x.stubs()), stats)
+		}
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,9 @@ const (
 	// packLimit. Kafka's clients give a request 30 s.
 	packStall = 5 * time.Second
 	packLimit = 20 * time.Second
+	// A stalled upload concerns only its own writers if another has succeeded within packWorking. A
+	// busy link starves single connections, and writing through the log would make it busier.
+	packWorking = packStall / 2
 	// packPause lies between a failure and the next upload.
 	packPause = 5 * time.Second
 	// packFailureShown is how long a failure is reported if no write tries the bucket again.
@@ -42,6 +46,7 @@ type packer struct {
 	open      *pack // takes batches; nil if there is none
 	failure   error
 	failedAt  time.Time
+	storedAt  time.Time
 	probing   bool
 	refusedAt time.Time // when a write last met an obstacle
 	packs     int64
@@ -222,6 +227,9 @@ func (k *packer) noteOutcome(p *pack) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.probing = k.probing && !p.isProbe
+	if k.failure == nil && errors.Is(p.err, errSlowBucket) && time.Since(k.storedAt) < packWorking {
+		return
+	}
 	if p.err != nil {
 		if k.failure == nil {
 			k.s.opts.log.Warnf("direct topics are written through the log for now: %v", p.err)
@@ -229,7 +237,7 @@ func (k *packer) noteOutcome(p *pack) {
 		k.failure, k.failedAt = p.err, time.Now()
 		return
 	}
-	k.packs, k.bytes = k.packs+1, k.bytes+int64(p.size)
+	k.packs, k.bytes, k.storedAt = k.packs+1, k.bytes+int64(p.size), time.Now()
 	if p.isProbe {
 		k.failure = nil
 		k.s.opts.log.Infof("direct topics are written to the bucket again")

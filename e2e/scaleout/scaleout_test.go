@@ -25,7 +25,7 @@ const (
 	largeBytes = 64 << 10
 	directMin  = "tier.direct_min=32KiB" // each large message goes direct
 	// A snapshot would keep packs from being collected.
-	collecting = "tier.keep=6s tier.snapshot_interval=0"
+	collecting = "tier.keep=8s tier.snapshot_interval=0"
 
 	smallBytes  = 1 << 10
 	smallRounds = 51 // short rounds expose both topics to the same noise

@@ -18,6 +18,9 @@ const (
 	// recheckSoon is the time until a visit that waits for something unannounced, such as room on the
 	// disk or the take of a requeued message.
 	recheckSoon = 1000
+	// packedHeadPause is how long consumers may leave a head that is in a pack before it is read. The
+	// leader would otherwise download much of what all nodes write to direct queues.
+	packedHeadPause = 2000
 )
 
 // watch is what the expiry remembers of a queue between two visits.
@@ -33,7 +36,7 @@ type watch struct {
 // partWatch is what the expiry remembers of a partition.
 type partWatch struct {
 	cursor  cursor
-	outlook outlook // due is 0 until the heads have been read
+	outlook outlook // until the heads have been read, due says when to read them
 }
 
 // update makes the watch follow a version of its queue. A change of policies restarts the watch.
@@ -166,6 +169,9 @@ func (x *expiry) isHeadDue(w *watch, q *Queue, now int64) (due bool) {
 		case h != p.outlook.heads:
 			p.outlook = outlook{heads: h}
 			due = due || h != noHeads && x.v.countConsumers(w.t.ID) == 0
+			if !due && h.requeued == noHead && w.t.WritesDirect() && h.fresh < x.v.store.LocalFrom(sh) {
+				p.outlook.due = now + packedHeadPause
+			}
 		case h != noHeads && now >= p.outlook.due:
 			due = true
 		}

@@ -195,3 +195,19 @@ func TestDirectWritesNeedABucketAndUpgradedMembers(t *testing.T) {
 		}
 	}
 }
+
+func TestExpiryLeavesAPackedHeadToItsConsumersForAWhile(t *testing.T) {
+	withBucket(t, func(s coldStand) {
+		s.declare("q", argRemoteWrite, "direct")
+		s.pack("q", "a")
+		s.addIdle()
+		s.bucket.Set(buckettest.Hang)
+		e := s.v.NewExpirer()
+		for _, step := range []struct{ after, downloads int }{{0, 0}, {packedHeadPause / 2, 0}, {packedHeadPause, 1}} {
+			s.expireAfter(e, int64(step.after))
+			if synctest.Wait(); s.bucket.Hanging() != step.downloads {
+				s.t.Errorf("%+v: %d downloads", step, s.bucket.Hanging())
+			}
+		}
+	})
+}

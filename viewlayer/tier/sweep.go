@@ -187,6 +187,9 @@ func (o *Owner) dateDead(ctx context.Context, permit Round, objects []logstore.R
 		if err == nil {
 			err = o.store.ForgetObjects(ctx, batch, t)
 		}
+		if conflict, is := errors.AsType[*logstore.ConflictError](err); is && conflict.Condition >= len(t.If) {
+			continue // an upload has raised a floor, and the next sweep tries again
+		}
 		if err != nil {
 			return err
 		}
