@@ -153,12 +153,13 @@ func (n *Network) add() (place, error) {
 func (n *Network) Outside(node int) string { return n.address(18, node, 1) }
 
 // Throttle limits what a real node sends on its two links together, as one network card would.
-// Packets that would wait for more than 50 ms are dropped.
+// Packets that would wait for more than 300 ms are dropped. At such low rates a shorter queue holds
+// only a few large packets, and loses every tenth.
 func (n *Network) Throttle(node, kilobits int) error {
 	const redirect = " egress u32 match u32 0 0 action mirred egress redirect dev card"
 	for _, command := range []string{
 		"ip link add card up type ifb",
-		fmt.Sprintf("tc qdisc add dev card root tbf rate %dkbit burst 32kb latency 50ms", kilobits),
+		fmt.Sprintf("tc qdisc add dev card root tbf rate %dkbit burst 32kb latency 300ms", kilobits),
 		"tc qdisc add dev clients clsact", "tc filter add dev clients" + redirect,
 		"tc qdisc add dev nodes clsact", "tc filter add dev nodes" + redirect,
 	} {

@@ -1,6 +1,7 @@
 package scaleout
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -25,7 +26,7 @@ const (
 	largeBytes = 64 << 10
 	directMin  = "tier.direct_min=32KiB" // each large message goes direct
 	// A snapshot would keep packs from being collected.
-	collecting = "tier.keep=8s tier.snapshot_interval=0"
+	collecting = "tier.keep=6s tier.snapshot_interval=0"
 
 	smallBytes  = 1 << 10
 	smallRounds = 51 // short rounds expose both topics to the same noise
@@ -85,6 +86,15 @@ func measure(t *testing.T, nodes int, mode string, connect load) (rate float64, 
 	c, s3 := start(t, nodes, settings)
 	lanes := connect(t, c, mode)
 	drive(t, lanes, 1, 0) // all clients connect before the measurement
+	if mode == direct { // a new cluster writes through the log until all nodes have read the bucket
+		must(t, harness.Await(client.Patience, "the first pack", func() error {
+			drive(t, lanes[:1], largeBytes, 0)
+			if s3.uploaded.Load() < largeBytes {
+				return errors.New("there is none")
+			}
+			return nil
+		}))
+	}
 	var before []usage
 	for i, b := range c.Nodes {
 		before = append(before, usageOf(t, b))
