@@ -9,7 +9,7 @@
 //     the order of their offsets, and never after their deletion.
 //   - The same transactions in the same order lead to the same state (Hash), whether the store
 //     orders them itself or follows a replicated log (Sequencer).
-//   - A live record is in a segment, or in an object of the bucket that the manifest names.
+//   - A live record is in a segment, in an object that the manifest names, or in a stub's pack.
 //   - Damage on disk is healed without loss, or reported with its file and position.
 //
 // The package knows no topics, queues or consumer groups. The view layer builds them from shards
@@ -28,6 +28,7 @@
 //	snapshot.go, restore.go   copying a store
 //	offload.go, manifest.go   moving records to a bucket
 //	floors.go, remote.go      dropping their local copies, and reading them back
+//	pack.go, stub.go          writing records straight to the bucket, and reading those
 //
 // docs/design/log-format.md describes the files. The packages segment and record encode them, and
 // vfs is the file system.

@@ -68,7 +68,7 @@ func (c *call) directBytes(parts []produced) (bytes int) {
 			bytes += parts[i].Batch.Len()
 		}
 	}
-	if !c.server.opts.Store.MayPack(bytes) {
+	if s := c.server.opts.Store; !s.MayPack(bytes) || s.PackStats().Failure != nil {
 		return 0
 	}
 	return bytes

@@ -18,7 +18,7 @@ const (
 	// recheckSoon is the time until a visit that waits for something unannounced, such as room on the
 	// disk or the take of a requeued message.
 	recheckSoon = 1000
-	// packedHeadPause is how long consumers may leave a head that is in a pack before it is read. The
+	// packedHeadPause is how long a head in a pack must stay unmoved before a visit reads it. The
 	// leader would otherwise download much of what all nodes write to direct queues.
 	packedHeadPause = 2000
 )

@@ -35,8 +35,19 @@ func (o *Owner) confirmToDelete(ctx context.Context) (round, error) {
 	return o.despiteFull(o.withRound(ctx, o.confirm))
 }
 
+// endRoundOfPacks begins a round in the log alone, if the packs of the last one wait for that. They
+// may be all that fills the bucket. It returns the round that then holds.
+func (o *Owner) endRoundOfPacks(ctx context.Context, r round) round {
+	if o.isRoundOver(r) && o.isFolderOpen(Round{o.opts.Cluster, r.Sweep}.packFolder()) && len(r.Earlier) < tokensMax {
+		if next, err := o.commitNext(ctx, r, true); err == nil { // otherwise the next sweep tries
+			return next
+		}
+	}
+	return r
+}
+
 // dueWhenFull returns what only the kept snapshots hold back, because the newer snapshots that
-// would release it do not fit. A snapshot keeps the packs whose records may be merged and live.
+// would release it do not fit. A snapshot keeps the packs whose records may be in a kept object.
 func (o *Owner) dueWhenFull(ctx context.Context) ([]string, error) {
 	due, err := o.dueObjects(ctx, false)
 	if err != nil || len(due) == 0 {
@@ -49,22 +60,35 @@ func (o *Owner) dueWhenFull(ctx context.Context) ([]string, error) {
 	if unnamed := slices.DeleteFunc(slices.Clone(due), func(name string) bool { return packRound(o.opts.Cluster, name) <= named }); len(unnamed) > 0 {
 		return unnamed, nil
 	}
-	var merged uint64 // no live object has records of a later round's packs
-	for _, object := range liveObjects(o.store) {
-		merged = max(merged, roundInName(o.opts.Cluster, object.Name))
-	}
+	merged := o.lastRoundOfObjects(due)
 	due = slices.DeleteFunc(due, func(name string) bool {
 		round := packRound(o.opts.Cluster, name)
 		return 0 < round && round <= merged
 	})
 	if len(due) == 0 {
 		o.log.Warnf("the bucket is full, and its snapshot needs packs that are merged; " +
-			"raise its limit, or set tier.snapshot_interval to 0 until it has room")
+			"raise its limit, or set tier.snapshot_interval to 0, which deletes the snapshot after tier.keep")
 	} else {
 		o.log.Warnf("the bucket is full, so %d objects whose records were deleted more than tier.keep ago go although "+
 			"a snapshot names them; a broker that is restored from that snapshot lacks those records", len(due))
 	}
 	return due, nil
+}
+
+// lastRoundOfObjects returns the newest round of an object that is not due. No such object has
+// records of a later round's packs. due is sorted.
+func (o *Owner) lastRoundOfObjects(due []string) (last uint64) {
+	for _, object := range o.store.AllObjects() {
+		last = max(last, roundInName(o.opts.Cluster, object.Name))
+	}
+	o.store.Moment().Scan(deadPrefix+objectsOf(o.opts.Cluster), func(key string, _ []byte) bool {
+		name := key[len(deadPrefix):]
+		if _, isDue := slices.BinarySearch(due, name); !isDue {
+			last = max(last, roundInName(o.opts.Cluster, name))
+		}
+		return true
+	})
+	return last
 }
 
 // lastSweepOfSnapshots returns the last round whose packs a kept snapshot may need.

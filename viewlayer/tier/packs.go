@@ -90,7 +90,8 @@ func (o *Owner) isFolderOpen(folder string) bool {
 }
 
 // confirmLately is Confirm for the frequent writes of all nodes. In a cluster it leaves writing the
-// round to the leader. A node whose tier.url names a copy of the bucket would keep that current.
+// round to the leader. Otherwise a node whose tier.url names a copy of the bucket would write the
+// round there, and never notice.
 func (o *Owner) confirmLately(ctx context.Context) error {
 	if o.isConfirmed() {
 		return nil
@@ -102,9 +103,11 @@ func (o *Owner) confirmLately(ctx context.Context) error {
 		if !o.store.IsFollowing() {
 			return o.confirm(ctx)
 		}
+		before, _ := o.loadRound() // compare reports the error
 		r, m, err := o.compare(ctx)
-		if err == nil && (m.Token == "" || m.Token != r.Token && o.opts.Now().Sub(r.Time) > requestLimit) {
-			err = fmt.Errorf("the bucket lacks round %d, which the leader writes; tier.url must name the same bucket on all nodes", r.Number)
+		isOnItsWay := m.Number+1 >= before.Number && o.opts.Now().Sub(r.Time) <= requestLimit
+		if err == nil && (m.Token == "" || m.Token != r.Token && !isOnItsWay) {
+			err = fmt.Errorf("the bucket lacks round %d: the leader cannot write it, or its tier.url names another bucket", r.Number)
 		}
 		return r, err
 	})

@@ -78,8 +78,11 @@ func (u *Uploader) findMerges(ctx context.Context) {
 	r, _ := u.opts.Owner.loadRound() // the sweep reports a key that cannot be read
 	isLate, isPressed := u.opts.Now().Sub(r.Swept) >= standInAfter, u.isPressed()
 	for sh, m := range u.merges.byShard {
-		if known := before[sh]; known != nil && known.From == m.From {
-			m.writer, m.stuck, m.stuckAt = known.writer, known.stuck, known.stuckAt
+		if known := before[sh]; known != nil {
+			m.stuck, m.stuckAt = known.stuck, known.stuckAt
+			if known.From == m.From {
+				m.writer = known.writer
+			}
 		}
 		if m.writer == 0 && len(live) > 0 {
 			// After an error the leader merges, and reports the error if it has it too.

@@ -3,6 +3,7 @@ package tier
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -141,8 +142,13 @@ func (o *Owner) listSome(ctx context.Context, prefix string) (names []string, mo
 // removeFolder deletes a round's packs, of which there may be a million. The error is errStalePlan
 // if the permission has ended meanwhile.
 func (o *Owner) removeFolder(ctx context.Context, permit Round, folder string) error {
+	var deleted []string
 	for {
 		names, more, err := o.listSome(ctx, folder)
+		if more && slices.Equal(names, deleted) {
+			return fmt.Errorf("the bucket still lists the packs in %s that it has deleted", folder)
+		}
+		deleted = names
 		if err == nil {
 			err = o.removeAll(ctx, names)
 		}

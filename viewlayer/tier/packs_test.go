@@ -134,14 +134,17 @@ func TestAPackOutlastsTheSnapshotsThatNeedIt(t *testing.T) {
 		}
 		return nil
 	}
-	for range 2 {
+	for i := range 3 {
 		if _, err := d.TakeSnapshot(t.Context(), noProgress); !errors.Is(err, bucket.ErrFull) {
 			t.Fatalf("the snapshot ends with %v", err)
 		}
 		d.sweepAfter(0)
+		if i == 1 {
+			d.commit(logstore.DropShard(sh)) // by mistake, so that the snapshot is needed
+		}
 	}
 	if d.expectPacks(1, "when it is full"); !d.has(needed) {
-		t.Fatal("the snapshot has lost a record that is live")
+		t.Fatal("the snapshot has lost a record that was live within tier.keep")
 	}
 	b.before = nil
 	d.snapshot()
@@ -320,8 +323,12 @@ func TestANodeWithACopyOfTheBucketStopsWritingPacks(t *testing.T) {
 	s.must(other.store.CatchUp(t.Context()))
 	s.must(other.confirmLately(t.Context())) // the leader may still be writing the round
 	s.pass(time.Minute)
-	if err := other.confirmLately(t.Context()); err == nil {
-		t.Error("the node goes on with a bucket that no other node reads")
+	for range 2 {
+		if err := other.confirmLately(t.Context()); err == nil {
+			t.Error("the node goes on with a bucket that no other node reads")
+		}
+		leader.sweepAfter(sweepInterval)
+		s.must(other.store.CatchUp(t.Context()))
 	}
 }
 
@@ -353,6 +360,9 @@ func TestDeletingRecordsFreesABucketThatIsFullOfPacks(t *testing.T) {
 	d.snapshot()
 	d.commit(logstore.DropShard(sh))
 	d.site.bucket.Set(buckettest.Full, buckettest.Put)
+	if _, err := d.TakeSnapshot(t.Context(), noProgress); !errors.Is(err, bucket.ErrFull) {
+		t.Fatalf("the snapshot ends with %v", err)
+	}
 	for range 3 {
 		d.sweepAfter(testKeep)
 	}

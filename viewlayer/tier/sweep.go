@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
 const (
@@ -73,6 +74,8 @@ func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	if err == nil && o.isRoundOver(r) {
 		r, err = o.advance(ctx, true)
 		o.swept = o.swept || err == nil
+	} else if r.Seen && errors.Is(err, bucket.ErrFull) {
+		r = o.endRoundOfPacks(ctx, r)
 	}
 	if r, err = o.despiteFull(r, err); err != nil {
 		return 0, err
