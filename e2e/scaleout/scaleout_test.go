@@ -86,7 +86,7 @@ func measure(t *testing.T, nodes int, mode string, connect load) (rate float64, 
 	c, s3 := start(t, nodes, settings)
 	lanes := connect(t, c, mode)
 	drive(t, lanes, 1, 0) // all clients connect before the measurement
-	if mode == direct { // a new cluster writes through the log until all nodes have read the bucket
+	if mode == direct {   // a new cluster writes through the log until all nodes have read the bucket
 		must(t, harness.Await(client.Patience, "the first pack", func() error {
 			drive(t, lanes[:1], largeBytes, 0)
 			if s3.uploaded.Load() < largeBytes {
