@@ -84,6 +84,7 @@ func (r checkedProduce) answer(seq uint64) {
 			c.hangUp(err) // the protocol has no other way to say it
 			return
 		}
+		c.unconfirmed = seq
 		c.respondNothing()
 	case slices.ContainsFunc(parts, func(p produced) bool { return p.duplicate != nil }):
 		c.conn.work.Go(func() {

@@ -34,8 +34,11 @@ type call struct {
 	extents     []extent // of a fetch answer, one for each nil among parts
 
 	// Only Produce sets these, before it answers.
-	began     timing.Instant
-	confirmed int // records
+	began       timing.Instant
+	confirmed   int    // records
+	unconfirmed uint64 // the transaction with the records, if the client wants no answer
+
+	isRunning bool // connection.running counts the call until it is answered
 
 	// Guarded by conn.mu: the answer.
 	answered bool

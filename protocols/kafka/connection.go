@@ -43,6 +43,7 @@ type connection struct {
 	clientID string
 	retries  retries
 	writes   writes
+	running  running
 	throttle throttle
 	accounts accounts
 
@@ -68,7 +69,7 @@ type connection struct {
 	queue []*call       // in the order of the requests; the first ones may be answered, and wait to be written
 	held  int64         // bytes of the calls in queue and of those being written
 	ready chan struct{} // room for one: the first call of queue has its answer
-	room  chan struct{} // room for one: held or the queue has shrunk
+	room  chan struct{} // room for one: held, the queue or running has shrunk
 	over  bool          // nothing is written any more
 }
 
@@ -233,7 +234,7 @@ func (c *connection) extend(d time.Duration) {
 // requestStart is the length of a request's size and key, which decides what size is allowed.
 const requestStart = 6
 
-// readFrame reads one request. What it claims to be long is bounded before memory is set aside.
+// readFrame reads one request. It checks the declared length before it reserves memory.
 func (c *connection) readFrame() (*frame, error) {
 	l := &c.server.opts.Limits
 	var head []byte
@@ -350,8 +351,9 @@ func (c *connection) handle(f *frame) error {
 	}
 	cl.req, cl.frame = req, f
 	c.enqueue(cl, held)
-	if h.Key != int16(kmsg.Produce) && h.Key != int16(kmsg.OffsetCommit) {
-		c.writes.done.Wait() // a request sees what the requests before it have written
+	if err := c.awaitTurn(cl); err != nil {
+		cl.respondNothing()
+		return err
 	}
 	if err := a.needs(cl); err != nil {
 		cl.respondWith(refusal{code(err), *errorMessage(err)})

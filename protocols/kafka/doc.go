@@ -5,8 +5,8 @@
 // It promises:
 //   - Every version of every request that ApiVersions names is served (versions.go is the one
 //     table).
-//   - Requests of one connection are answered in their order, however many are in flight and
-//     whichever is ready first.
+//   - Requests of one connection take effect in their order (order.go), and are answered in that
+//     order, however many are in flight.
 //   - A produce that wants an acknowledgement is answered when its records are as durable as the
 //     log's sync policy says.
 //   - A client holds bounded memory (Limits), whatever it sends and however slowly it reads: a

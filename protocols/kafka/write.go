@@ -17,6 +17,7 @@ func (c *connection) answer(cl *call, head *[]byte, parts [][]byte, size int64, 
 	}
 	cl.answered, cl.head, cl.parts, cl.release = true, head, parts, release
 	cl.size = size
+	c.endTurn(cl)
 	c.accounts.add(-cl.held, size)
 	c.held += size
 	first := c.queue[0] == cl
