@@ -115,3 +115,23 @@ func TestTheFirstUserEndsAnonymousKafkaFromOtherMachines(t *testing.T) {
 		t.Errorf("a local client: %v", err)
 	}
 }
+
+// librdkafka crashes if the whole request is refused.
+func TestAnybodyMayListSCRAMUsersUntilThereIsOne(t *testing.T) {
+	t.Parallel()
+	b := launch(t, Options{Config: configure(t, nil)})
+	anonymous := kadm.NewClient(b.kafkaClient("kafka"))
+	if users, err := anonymous.DescribeUserSCRAMs(t.Context()); err != nil || len(users) > 0 {
+		t.Errorf("a new broker lists %v: %v", users, err)
+	}
+	if users, err := anonymous.DescribeUserSCRAMs(t.Context(), "ann"); err != nil || !errors.Is(users["ann"].Err, kerr.ResourceNotFound) {
+		t.Errorf("a missing user is %v: %v", users, err)
+	}
+	admin := kadm.NewClient(b.kafkaClient("kafka", kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
+	if _, err := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "ann", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "pw"}}); err != nil {
+		t.Fatal(err)
+	}
+	if users, err := anonymous.DescribeUserSCRAMs(t.Context()); err == nil || len(users) > 0 {
+		t.Errorf("a client without a login sees %v: %v", users, err)
+	}
+}

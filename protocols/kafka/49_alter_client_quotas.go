@@ -20,7 +20,7 @@ func (c *connection) isOpenBroker() bool {
 	return logins == nil || c.isAnonymous() && !logins.Table().IsUsed()
 }
 
-// operator is the need of requests that change the broker for all vhosts.
+// operator is the need of requests about all vhosts that an open broker serves to everybody.
 func operator(c *call) error {
 	if c.conn.isOpenBroker() {
 		return nil

@@ -16,27 +16,47 @@ var scramMechanisms = map[int8]access.Mechanism{1: access.SCRAMSHA256, 2: access
 func (c *call) describeSCRAM() {
 	req := c.req.(*kmsg.DescribeUserSCRAMCredentialsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
-	table := c.server.opts.Logins.Table()
-	table.CatchUp(c.conn.ctx)
+	users, err := c.scramUsers(req)
+	if err != nil {
+		c.refuseWith(err)
+		return
+	}
 	if len(req.Users) == 0 {
-		for _, u := range table.Users() {
+		for _, u := range users {
 			if len(u.Verifiers) > 0 {
 				resp.Results = append(resp.Results, credentialsOf(u.Name, u))
 			}
 		}
 	}
 	places := map[string]int{}
-	for _, asked := range req.Users {
+	for n, asked := range req.Users {
 		if i, seen := places[asked.Name]; seen {
 			resp.Results[i] = kmsg.DescribeUserSCRAMCredentialsResponseResult{
 				User: asked.Name, ErrorCode: codeDuplicateResource, ErrorMessage: textOrNull("the request has the user more than once"),
 			}
 			continue
 		}
-		u, _ := table.User(asked.Name)
-		places[asked.Name], resp.Results = len(resp.Results), append(resp.Results, credentialsOf(asked.Name, u))
+		places[asked.Name], resp.Results = len(resp.Results), append(resp.Results, credentialsOf(asked.Name, users[n]))
 	}
 	c.respond(resp)
+}
+
+// scramUsers returns a user for each name in the request, or all users if it has no names. A client
+// without a login may ask while the log holds no user, because there is nothing to hide then.
+func (c *call) scramUsers(req *kmsg.DescribeUserSCRAMCredentialsRequest) ([]access.User, error) {
+	users := make([]access.User, len(req.Users))
+	if c.server.opts.Logins == nil {
+		return users, nil
+	}
+	table := c.server.opts.Logins.Table()
+	table.CatchUp(c.conn.ctx)
+	if len(req.Users) == 0 {
+		users = table.Users()
+	}
+	for i, asked := range req.Users {
+		users[i], _ = table.User(asked.Name)
+	}
+	return users, operator(c) // The first user may have been stored since the request was checked.
 }
 
 func credentialsOf(name string, u access.User) kmsg.DescribeUserSCRAMCredentialsResponseResult {

@@ -33,7 +33,7 @@ var (
 // administrator needs that tag. Until the log holds a user or a grant, a client without a login
 // gets the answer of a Kafka without an authorizer, which tools such as MirrorMaker pass over.
 func administrator(c *call) error {
-	if logins := c.server.opts.Logins; logins == nil || c.conn.isAnonymous() && !logins.Table().IsUsed() {
+	if c.conn.isOpenBroker() {
 		return &wishError{codeSecurityDisabled, "log in as a user with the tag " + access.TagAdministrator}
 	}
 	return c.conn.principal().AllowTag(access.TagAdministrator)

@@ -47,7 +47,7 @@ func apis() []api {
 		{46, 0, 0, (*call).listPartitionReassignments, onCluster(access.Describe)},
 		{48, 0, 1, (*call).describeClientQuotas, onCluster(access.DescribeConfigs)},
 		{49, 0, 1, (*call).alterClientQuotas, perItem},
-		{50, 0, 0, (*call).describeSCRAM, administrator},
+		{50, 0, 0, (*call).describeSCRAM, operator},
 		{51, 0, 0, (*call).alterSCRAM, perItem},
 		{55, 0, 2, (*call).describeQuorum, onCluster(access.Describe)},
 		{57, 0, 2, (*call).updateFeatures, operator},
