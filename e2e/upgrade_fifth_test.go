@@ -73,17 +73,7 @@ func (u *upgrade) expectStubs() {
 	must(t, admin.AwaitSettled(u.Cluster))
 	admin.CommandSoonSays(t, n1, directSetting)
 	admin.LoginSays(t, n1, directPolicy, 0)
-	conn := client.DialAMQP(t, n1)
-	client.Declare(t, client.OpenChannel(t, conn), "direct", directArgument)
-	var sent []string
-	await(t, "packs to be written", func() error {
-		sent = append(sent, fmt.Sprint(len(sent), bulkyText))
-		client.PublishConfirmed(t, conn, "direct", sent[len(sent)-1])
-		if n := len(harness.Packs(u.bucket)); n < 3 { // one may try the bucket, and one miss its round
-			return fmt.Errorf("there are %d", n)
-		}
-		return nil
-	})
+	sent := u.publishPacks(n1, nil)
 	must(t, u.AwaitEqual(patience))
 	must(t, n2.Stop())
 	if got := admin.CheckedLog(t, n2).Format; got != stubFormat {
@@ -91,4 +81,22 @@ func (u *upgrade) expectStubs() {
 	}
 	u.expectRefusal(n2, "use a newer polylog")
 	client.ExpectConsumed(t, client.DialAMQP(t, n2), "direct", sent)
+}
+
+// publishPacks sends large messages to the direct queue "direct" until the node has written packs.
+// It returns sent with these messages.
+func (u *upgrade) publishPacks(b *harness.Broker, sent []string) []string {
+	t, conn := u.t, client.DialAMQP(u.t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "direct", directArgument)
+	before := harness.Packs(u.bucket)
+	await(t, "packs to be written", func() error {
+		sent = append(sent, fmt.Sprint(len(sent), bulkyText))
+		client.PublishConfirmed(t, conn, "direct", sent[len(sent)-1])
+		added := slices.DeleteFunc(harness.Packs(u.bucket), func(name string) bool { return slices.Contains(before, name) })
+		if len(added) < 3 { // one may try the bucket, and one miss its round
+			return fmt.Errorf("there are %d", len(added))
+		}
+		return nil
+	})
+	return sent
 }

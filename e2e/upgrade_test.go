@@ -46,6 +46,7 @@ type upgrade struct {
 	t                 *testing.T
 	released, current string
 	bucket            string   // "" if the release has no tiers
+	format            int      // the newest that rollUnderLoad accepts in a log
 	sent              []string // to the queues a and b
 }
 
@@ -68,7 +69,7 @@ func launchUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 		o.Env = []string{admin.SecretEnv}
 	}
 	bucket := ""
-	if release == harness.FourthRelease || release == harness.FifthRelease { // earlier releases have no tiers
+	if !slices.Contains([]string{harness.FirstRelease, harness.SecondRelease, harness.ThirdRelease}, release) { // these have no tiers
 		bucket = t.TempDir()
 		o.Env = append(o.Env, "POLYLOG_TIER_URL="+bucket, "POLYLOG_TIER_OBJECT_MIN=1")
 	}
@@ -82,7 +83,7 @@ func launchUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 	for _, q := range queues {
 		client.Declare(t, ch, q, nil)
 	}
-	return &upgrade{Cluster: c, t: t, released: released, current: current, bucket: bucket}
+	return &upgrade{Cluster: c, t: t, released: released, current: current, bucket: bucket, format: 3}
 }
 
 // publish sends messages for two queues through each node, and reads all back from each.

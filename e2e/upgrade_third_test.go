@@ -46,7 +46,7 @@ func (u *upgrade) rollUnderLoad(afterStep func(*harness.Broker)) {
 		node   *harness.Broker
 		binary string
 	}{{n1, u.current}, {n2, u.current}, {n2, u.released}, {n3, u.current}, {n2, u.current}} {
-		u.restart(step.node, 3, step.binary)
+		u.restart(step.node, u.format, step.binary)
 		u.publish()
 		u.crossNodes()
 		afterStep(step.node)

@@ -15,10 +15,11 @@ const (
 	ThirdRelease  = "4f92ea3"
 	FourthRelease = "33a6c214"
 	FifthRelease  = "5ac2bcca"
+	SixthRelease  = "27a95c9b"
 )
 
 // LastRelease is the newest release. scripts/release.txt and scripts/chaos.sh name it too.
-const LastRelease = FifthRelease
+const LastRelease = SixthRelease
 
 // FindRelease returns an error if the checkout lacks the history with a release.
 func FindRelease(commit string) error {

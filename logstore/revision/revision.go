@@ -3,7 +3,7 @@
 // cluster would get wrong. A feature is used once Store.AllHaveRevision is true for its constant.
 package revision
 
-// Latest is the revision of this program.
+// Latest is the revision of this program. Release 0.6.0 has it, so a new feature needs the next.
 const Latest = 6
 
 // First adds dead letters, length limits, priorities, delays, deduplication and streams.
