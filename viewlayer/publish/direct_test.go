@@ -82,3 +82,34 @@ func TestAllAttemptsOfAnAppendShareOneUpload(t *testing.T) {
 	f.must(errors.Join(batches[0].Err, batches[1].Err))
 	f.expectPacked(1, map[*topic.Topic]int64{remote: 1, local: 0})
 }
+
+func TestCompactionThatBeginsDuringAnUploadMeetsNoStub(t *testing.T) {
+	t.Parallel()
+	for name, write := range map[string]func(*fixture, *topic.Topic) error{
+		"gathered": func(f *fixture, to *topic.Topic) error {
+			g := Gathering{Log: f.topics.Store(), Direct: true}
+			f.must(g.Add([]*topic.Topic{to}, &message.Published{Body: make([]byte, packedSize)}, 1))
+			return g.Store(t.Context(), f.topics.Store(), Plan{})
+		},
+		"produced": func(f *fixture, to *topic.Topic) error {
+			b := record.NewBuilder()
+			b.Append(1, []byte("key"), make([]byte, packedSize), nil)
+			batch, err := b.Build()
+			f.must(err)
+			p := &Produced{Topic: to, Shard: to.Shards[0], Batch: batch}
+			(&Appender{Store: f.topics.Store(), Now: time.Now}).Append(t.Context(), []*Produced{p})
+			return p.Err
+		},
+	} {
+		f := newFixture(t)
+		to, err := f.topics.Create(t.Context(), topic.Spec{Namespace: "/", Name: name, Partitions: 1, AckPolicy: topic.Retain, Config: directConfig})
+		f.must(err)
+		f.topics.Store().StartPacking(logstore.Packing{Permit: func(ctx context.Context) (string, logstore.Condition, error) {
+			return "packs/1/", logstore.KeyAbsent("fence"), f.topics.Alter(ctx, to, []topic.Change{
+				{Name: topic.ConfigRemoteWrite, Value: "local"}, {Name: topic.ConfigCleanupPolicy, Value: "compact"},
+			})
+		}})
+		f.must(errors.Join(write(f, to), f.topics.Store().PackStats().Failure))
+		f.expectPacked(1, map[*topic.Topic]int64{to: 0})
+	}
+}
