@@ -58,7 +58,7 @@ func (g *Gateway) openTier() {
 		Home: g.tierHome(), SnapshotInterval: g.plan.tier.SnapshotInterval, After: time.After,
 	})
 	o := tier.UploaderOptions{
-		Topics: g.views.topics, Defaults: g.plan.topics, ObjectMin: g.plan.tier.ObjectMin,
+		Topics: g.views.topics, Defaults: g.plan.topics, ObjectMin: g.plan.tier.ObjectMin, PackLinger: g.plan.tier.DirectLinger,
 		Owner: t.owner, Now: g.now, Pressed: g.diskPressure(), Logger: log, Spawn: func(f func()) { go f() },
 	}
 	if g.node != nil {

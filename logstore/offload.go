@@ -9,6 +9,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/object"
@@ -40,6 +41,9 @@ type Offload struct {
 
 // Bucket returns Options.Bucket.
 func (s *Store) Bucket() bucket.Bucket { return s.opts.Bucket }
+
+// requests returns the bucket for the store's own requests, which it repeats.
+func (s *Store) requests() bucket.Bucket { return retry.New(s.opts.Bucket, time.After) }
 
 // Offload makes one object of the shard's oldest local records, uploads it and reads it back. Then
 // one transaction enters it in the manifest and raises the floor. ok is false if too little is due.
@@ -171,7 +175,7 @@ func valueBytes(b record.Batch) (n int64) {
 func (s *Store) upload(ctx context.Context, o RemoteObject, data []byte) error {
 	putting := bucket.UntilStalled(ctx, transferStall)
 	defer putting.End()
-	if err := s.opts.Bucket.Put(putting, o.Name, data); err != nil {
+	if err := s.requests().Put(putting, o.Name, data); err != nil {
 		return &BucketError{o.Name, err}
 	}
 	return s.VerifyObject(ctx, o)
@@ -189,7 +193,7 @@ func (s *Store) VerifyObject(ctx context.Context, o RemoteObject) error {
 	if o.ref != nil {
 		_, err = s.downloadBlock(reading, *o.ref)
 	} else {
-		err = object.Verify(reading, s.opts.Bucket, o.Name, o.info)
+		err = object.Verify(reading, s.requests(), o.Name, o.info)
 	}
 	if err != nil {
 		return &BucketError{o.Name, err}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -20,6 +21,8 @@ const packedMin = 4 << 10
 type Packing struct {
 	// MinBytes is what the large batches of a commit must total.
 	MinBytes int
+	// Linger is how long a pack gathers batches. It is 25 ms if it is 0.
+	Linger time.Duration
 	// Obstacle, if set, returns why no pack may be written now. It must not wait. Unlike after a
 	// failed upload, packs resume as soon as it returns nil.
 	Obstacle func() error

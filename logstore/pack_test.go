@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -165,7 +166,7 @@ func TestNoConfirmNeedsTheBucket(t *testing.T) {
 				waited += time.Since(began)
 				time.Sleep(time.Second)
 			}
-			if puts = x.faulty.Calls(buckettest.Put) - puts; waited > packStall+time.Second || puts > 7*requestAttempts || x.PackStats().Failure == nil {
+			if puts = x.faulty.Calls(buckettest.Put) - puts; waited > packStall+time.Second || puts > 7*retry.Attempts || x.PackStats().Failure == nil {
 				t.Errorf("fault %d: the writer has waited %v, for %d uploads: %+v", fault, waited, puts, x.PackStats())
 			}
 			x.expectStubsAt(stubs...)
@@ -214,6 +215,38 @@ func TestOneStalledPackAmongOthersIsNoFailure(t *testing.T) {
 		}
 		if stats := x.PackStats(); len(x.stubs()) != 10 || stats.FallbackBytes != int64(stalled.Len()) {
 			t.Errorf("%d stubs: %+v", len(x.stubs()), stats)
+		}
+	})
+}
+
+func TestOneFailedPackAmongOthersIsNoFailure(t *testing.T) {
+	withPacks(t, func(t *testing.T, x packing) {
+		x.write(8)
+		x.faulty.Set(buckettest.Fail)
+		x.write(8)
+		x.faulty.Set(buckettest.None)
+		x.write(8)
+		if stats := x.PackStats(); len(x.stubs()) != 2 || stats.Failure != nil {
+			t.Errorf("%d stubs: %+v", len(x.stubs()), stats)
+		}
+		x.expectAll()
+	})
+}
+
+func TestAPackGathersForItsLinger(t *testing.T) {
+	withPacks(t, func(t *testing.T, x packing) {
+		p := *x.packer.packing.Load()
+		p.Linger = 250 * time.Millisecond
+		x.StartPacking(p)
+		var writers sync.WaitGroup
+		for range 20 {
+			appends := ops(AppendBatch(x.sh, x.batch(8)))
+			writers.Go(func() { x.Pack(t.Context(), appends) })
+			time.Sleep(49 * time.Millisecond)
+		}
+		writers.Wait()
+		if stats := x.PackStats(); stats.Packs != 4 || stats.FallbackBytes != 0 {
+			t.Errorf("a second of writes has made %+v", stats)
 		}
 	})
 }

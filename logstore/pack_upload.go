@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/object"
@@ -18,16 +19,17 @@ import (
 )
 
 const (
-	// A pack gathers the batches of all writers for packLinger, or until it has packBytes. Each
-	// request costs money, and takes longer than that wait.
+	// A pack gathers the batches of all writers for Packing.Linger, which is packLinger by default,
+	// or until it has packBytes. Each request costs money, and takes longer than that default.
 	packLinger = 25 * time.Millisecond
 	packBytes  = 8 << 20
 	// Confirms wait for an upload, so it fails when it moves nothing for packStall, or takes
 	// packLimit. Kafka's clients give a request 30 s.
 	packStall = 5 * time.Second
 	packLimit = 20 * time.Second
-	// A stalled upload concerns only its own writers if another has succeeded within packWorking. A
-	// busy link starves single connections, and writing through the log would make it busier.
+	// A stalled or failed upload concerns only its own writers if another has succeeded within
+	// packWorking. A busy link starves single connections, and writing through the log would make it
+	// busier.
 	packWorking = packStall / 2
 	// packPause lies between a failure and the next upload.
 	packPause = 5 * time.Second
@@ -165,7 +167,7 @@ func (k *packer) await(ctx context.Context, p *pack) bool {
 func (k *packer) run(ctx context.Context, p *pack) {
 	defer close(p.done)
 	select {
-	case <-time.After(packLinger):
+	case <-time.After(cmp.Or(k.packing.Load().Linger, packLinger)):
 	case <-p.full:
 	}
 	k.mu.Lock()
@@ -191,8 +193,8 @@ func (k *packer) upload(ctx context.Context, p *pack) (err error) {
 	}
 	name += rand.Text()
 	data, blocks := p.layOut(name)
-	if err := persist(transfer, func() error { return k.s.opts.Bucket.Put(transfer, name, data) }); err != nil {
-		return &BucketError{name, err}
+	if err := k.s.requests().Put(transfer, name, data); err != nil {
+		return &BucketError{name, orSlowBucket(transfer, err)}
 	}
 	if !p.isProbe {
 		k.s.remote.keepWritten(blocks)
@@ -227,7 +229,7 @@ func (k *packer) noteOutcome(p *pack) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.probing = k.probing && !p.isProbe
-	if k.failure == nil && errors.Is(p.err, errSlowBucket) && time.Since(k.storedAt) < packWorking {
+	if k.failure == nil && errors.As(p.err, new(*BucketError)) && !retry.IsFinal(p.err) && time.Since(k.storedAt) < packWorking {
 		return
 	}
 	if p.err != nil {

@@ -3,12 +3,10 @@ package logstore
 import (
 	"container/list"
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -18,9 +16,6 @@ const (
 	// cacheShare is the part of the memory budget that the cache may take. It leaves half of the
 	// memory for read-ahead to the queues.
 	cacheShare = 8
-	// A request that may succeed at another time is repeated, with a pause that grows fourfold.
-	requestAttempts = 3
-	requestPause    = 50 * time.Millisecond
 	// keepFailure is how long readers get the error of a download before another one starts.
 	keepFailure = 500 * time.Millisecond
 	// keepWanted is how long a piece is reserved for the reader that has asked for it.
@@ -184,7 +179,7 @@ func (c *remoteCache) expire() {
 // index returns the index of an object. The errors are those of get.
 func (c *remoteCache) index(o *RemoteObject, depth int) (*object.Index, error) {
 	p, err := c.get(pieceID{o.Name, -1}, int64(o.info.IndexSize), depth, func(ctx context.Context, p *piece) (err error) {
-		p.index, err = object.ReadIndex(ctx, c.s.opts.Bucket, o.Name, o.info)
+		p.index, err = object.ReadIndex(ctx, c.s.requests(), o.Name, o.info)
 		return err
 	})
 	if err != nil {
@@ -196,7 +191,7 @@ func (c *remoteCache) index(o *RemoteObject, depth int) (*object.Index, error) {
 // block returns a block of an object. The caller reports with noteRead when it has read from it.
 func (c *remoteCache) block(o *RemoteObject, index *object.Index, i, depth int) (*piece, error) {
 	return c.get(pieceID{o.Name, i}, int64(index.Blocks[i].Size), depth, func(ctx context.Context, p *piece) (err error) {
-		p.batches, err = index.ReadBlock(ctx, c.s.opts.Bucket, o.Name, i)
+		p.batches, err = index.ReadBlock(ctx, c.s.requests(), o.Name, i)
 		return err
 	})
 }
@@ -343,7 +338,7 @@ func (c *remoteCache) offerRoom() {
 
 func (c *remoteCache) download(p *piece, size int64, fetch func(context.Context, *piece) error) {
 	p.err = c.line.run(c.ctx, size, &p.urgent, func(ctx context.Context) error {
-		return persist(ctx, func() error { return fetch(ctx, p) })
+		return orSlowBucket(ctx, fetch(ctx, p))
 	})
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -365,21 +360,11 @@ func (c *remoteCache) download(p *piece, size int64, fetch func(context.Context,
 	c.failing = true
 }
 
-// persist makes a request, and repeats it unless the answer is final.
-func persist(ctx context.Context, request func() error) error {
-	for attempt, pause := 1, requestPause; ; attempt, pause = attempt+1, 4*pause {
-		err := request()
-		switch {
-		case err != nil && ctx.Err() != nil:
-			return errSlowBucket // a reader must not take it for the end of its own context
-		case err == nil, attempt == requestAttempts,
-			errors.Is(err, bucket.ErrNotFound), errors.Is(err, object.ErrDamaged), errors.Is(err, object.ErrVersion):
-			return err
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return err
-		}
+// orSlowBucket returns errSlowBucket for the error of a request whose context has ended. A reader
+// must not take that error for the end of its own context.
+func orSlowBucket(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return errSlowBucket
 	}
+	return err
 }

@@ -62,7 +62,7 @@ func (s *Store) packBlock(ref record.Ref, depth int) (block *piece, isOwn bool, 
 // downloadBlock returns the verified batches of the block that has the referenced one.
 func (s *Store) downloadBlock(ctx context.Context, ref record.Ref) (batches []record.Batch, err error) {
 	raw := make([]byte, ref.BlockSize)
-	if n, err := s.opts.Bucket.Get(ctx, ref.Pack, int64(ref.BlockPos), raw); err != nil {
+	if n, err := s.requests().Get(ctx, ref.Pack, int64(ref.BlockPos), raw); err != nil {
 		return nil, err
 	} else if n < len(raw) {
 		return nil, fmt.Errorf("%w: it lacks %d bytes of the block at position %d", object.ErrDamaged, len(raw)-n, ref.BlockPos)

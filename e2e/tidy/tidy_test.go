@@ -58,7 +58,7 @@ var importRules = []importRule{
 	{"viewlayer/epoch", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/schema", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/quota", []string{"viewlayer/internal", "logstore"}},
-	{"viewlayer/tier", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
+	{"viewlayer/tier", []string{"internal/retry", "viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/producer", []string{"viewlayer/internal", "logstore"}},
 	{"viewlayer/transaction", []string{"viewlayer/group", "viewlayer/producer", "viewlayer/publish", "viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/group", []string{"viewlayer/producer", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
@@ -68,7 +68,7 @@ var importRules = []importRule{
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
-	{"logstore", []string{"internal/datadir", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"internal/datadir", "internal/retry", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
 	{"logstore/segment", []string{"logstore/record", "logstore/vfs", "logstore/seed"}},
@@ -80,6 +80,7 @@ var importRules = []importRule{
 	{"logstore/revision", nil},
 	{"logstore/timing", nil},
 	{"logstore/seed", nil},
+	{"internal/retry", []string{"logstore/bucket"}},
 	{"internal/datadir", nil},
 }
 
@@ -97,7 +98,7 @@ var testImports = map[string][]string{
 	"protocols/kafka":   loginsForTests,
 	"protocols/mqtt":    loginsForTests,
 
-	"gateway/internal/s3": {"e2e/harness"}, // it starts the real servers
+	"gateway/internal/s3": {"e2e/harness", "internal/retry"}, // it starts the real servers
 	"cluster":             {"e2e/sim"},
 }
 

@@ -305,7 +305,7 @@ func Default() *Config {
 			Offsets: 7 * day, HeartbeatInterval: time.Second, SessionTimeout: 45 * time.Second,
 		},
 		Retain:   Retain{Time: 7 * day, Tombstones: day, Interval: 5 * time.Minute},
-		Tier:     Tier{LocalTime: time.Hour, ObjectMin: 4 << 20, DirectMin: 256 << 10, Cache: 64 << 20, Keep: day, SnapshotInterval: 15 * time.Minute, Credentials: KeyCredentials, Addressing: "auto"},
+		Tier:     Tier{LocalTime: time.Hour, ObjectMin: 4 << 20, DirectMin: 256 << 10, DirectLinger: 25 * time.Millisecond, Cache: 64 << 20, Keep: day, SnapshotInterval: 15 * time.Minute, Credentials: KeyCredentials, Addressing: "auto"},
 		Shutdown: Shutdown{Timeout: 30 * time.Second},
 		Vhosts:   []string{"/"},
 		Users:    []User{{Name: GuestUser, Password: "guest", Vhosts: []string{AnyVhost}, LoopbackOnly: true}},

@@ -547,6 +547,9 @@ tier:
   # The smallest write to direct topics that goes straight to the bucket. Its confirm waits for an upload.
   # Allowed: 4KiB to 64MiB.
   direct_min: 256KiB
+  # How long a node gathers direct writes for one upload. A longer time makes fewer requests, and later confirms.
+  # Allowed: 1ms to 2s.
+  direct_linger: 25ms
   # The memory for downloaded records and the node's newest packs, part of limits.memory.
   # Allowed: 4MiB to 1TiB.
   cache: 64MiB

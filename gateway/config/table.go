@@ -342,6 +342,8 @@ func (c *Config) settings() []setting {
 			"The smallest object. Fewer due bytes of a partition stay local. Each object costs requests and memory."},
 		{"tier.direct_min", size{to: &c.Tier.DirectMin, min: 4 << 10, max: 64 << 20},
 			"The smallest write to direct topics that goes straight to the bucket. Its confirm waits for an upload."},
+		{"tier.direct_linger", duration{to: &c.Tier.DirectLinger, min: time.Millisecond, max: 2 * time.Second},
+			"How long a node gathers direct writes for one upload. A longer time makes fewer requests, and later confirms."},
 		{"tier.cache", size{to: &c.Tier.Cache, min: 4 << 20, max: 1 << 40},
 			"The memory for downloaded records and the node's newest packs, part of limits.memory."},
 		{"tier.keep", duration{to: &c.Tier.Keep, min: time.Second, max: century},

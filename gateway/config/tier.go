@@ -15,6 +15,7 @@ type Tier struct {
 	Cache     int64
 	Keep      time.Duration
 
+	DirectLinger     time.Duration
 	SnapshotInterval time.Duration // 0: no snapshots
 
 	// These are for a URL that begins with s3://.

@@ -89,3 +89,14 @@ func Init(ctx context.Context, b Bucket) error {
 	}
 	return nil
 }
+
+// DeleteBatch removes up to 1,000 objects with one request. After an error some may be left. The
+// error is errors.ErrUnsupported if the bucket has no such request.
+func DeleteBatch(ctx context.Context, b Bucket, names []string) error {
+	if d, ok := b.(interface {
+		DeleteBatch(context.Context, []string) error
+	}); ok {
+		return d.DeleteBatch(ctx, names)
+	}
+	return errors.ErrUnsupported
+}

@@ -66,3 +66,13 @@ func (m *Metered) List(ctx context.Context, prefix string, each func(Entry) erro
 func (m *Metered) Delete(ctx context.Context, name string) error {
 	return m.count(m.to.Delete(ctx, name))
 }
+
+// DeleteBatch passes the function DeleteBatch on. It does not count a bucket's refusal of all such
+// requests, which is no failure.
+func (m *Metered) DeleteBatch(ctx context.Context, names []string) error {
+	err := DeleteBatch(ctx, m.to, names)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	return m.count(err)
+}

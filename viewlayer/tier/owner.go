@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
@@ -49,7 +50,7 @@ type OwnerOptions struct {
 	Now              func() time.Time
 	Token            func() string // returns a random text
 	Logger           *logging.Logger
-	// After is time.After. If it is nil, a write that comes too soon is not repeated.
+	// After is time.After. If it is nil, no failed request is repeated.
 	After func(time.Duration) <-chan time.Time
 }
 
@@ -85,8 +86,12 @@ type Owner struct {
 
 // NewOwner returns the Owner for a store that has a bucket. It makes no request.
 func NewOwner(store *logstore.Store, opts OwnerOptions) *Owner {
+	b := store.Bucket()
+	if opts.After != nil {
+		b = retry.New(b, opts.After)
+	}
 	return &Owner{
-		store: store, bucket: store.Bucket(), opts: opts, log: logging.To(opts.Logger, nil),
+		store: store, bucket: b, opts: opts, log: logging.To(opts.Logger, nil),
 		rounds: waitlock.New(), sweeping: waitlock.New(), taking: waitlock.New(), trying: waitlock.New(),
 	}
 }

@@ -46,7 +46,7 @@ func writerOf(pack string) int32 {
 
 // StartPacking lets the node write packs for commits of at least so many bytes.
 func (u *Uploader) StartPacking(minBytes int) {
-	u.store.StartPacking(logstore.Packing{MinBytes: minBytes, Obstacle: u.packObstacle, Permit: u.permitPack})
+	u.store.StartPacking(logstore.Packing{MinBytes: minBytes, Linger: u.opts.PackLinger, Obstacle: u.packObstacle, Permit: u.permitPack})
 }
 
 func (u *Uploader) packObstacle() error {

@@ -18,11 +18,8 @@ import (
 // removes the packs that never got a stub.
 
 const (
-	// packsAtOnce is how many names of packs are listed, and then deleted by deletesAtOnce requests.
-	packsAtOnce   = 4096
-	deletesAtOnce = 32
-	// deleteAttempts keeps one failure among a million requests from ending a sweep.
-	deleteAttempts = 3
+	// packsAtOnce is how many names of packs are listed, and then deleted.
+	packsAtOnce = 4096
 )
 
 // isRoundOver reports whether the sweep begins a new round. With a Keep of less than an hour, packs
@@ -164,20 +161,4 @@ func (o *Owner) removeFolder(ctx context.Context, permit Round, folder string) e
 			return err
 		}
 	}
-}
-
-// removeAll deletes objects side by side, until one cannot be deleted.
-func (o *Owner) removeAll(ctx context.Context, names []string) error {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	logstore.InParallel(nil, deletesAtOnce, len(names), func(i int) {
-		for attempt := 1; ctx.Err() == nil; attempt++ {
-			if err := remove(ctx, o.bucket, names[i]); err == nil {
-				return
-			} else if attempt == deleteAttempts {
-				fail(err)
-			}
-		}
-	})
-	return context.Cause(ctx)
 }

@@ -136,7 +136,7 @@ func (o *Owner) writeMark(ctx context.Context, r round) error {
 	if err := o.store.Sync(ctx); err != nil {
 		return err
 	}
-	if err := o.rewrite(ctx, markOf(o.opts.Cluster), seal(r.mark)); err != nil {
+	if err := putSmall(ctx, o.bucket, markOf(o.opts.Cluster), seal(r.mark)); err != nil {
 		return err
 	}
 	m, err := o.readMark(ctx)

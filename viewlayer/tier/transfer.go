@@ -18,10 +18,6 @@ const (
 	requestLimit = 10 * time.Second
 	// transferStall is how long any other request may move nothing.
 	transferStall = 2 * time.Minute
-	// Google Cloud Storage and Cloudflare R2 take one write a second for a name. Another node may
-	// use the next second, so a write is tried more than twice.
-	rewritePause    = 1100 * time.Millisecond
-	rewriteAttempts = 3
 )
 
 var errOtherBytes = errors.New("the bucket returns other bytes than were written")
@@ -51,26 +47,11 @@ func put(ctx context.Context, b bucket.Bucket, name string, data []byte) error {
 	return b.Put(transfer, name, data)
 }
 
-// rewrite puts a small object whose name may have been written a moment ago.
-func (o *Owner) rewrite(ctx context.Context, name string, data []byte) error {
-	return o.unthrottled(ctx, func(ctx context.Context) error { return o.bucket.Put(ctx, name, data) })
-}
-
-// unthrottled repeats a request while the store refuses it as too soon after another for its name.
-func (o *Owner) unthrottled(ctx context.Context, request func(context.Context) error) error {
-	for attempt := 1; ; attempt++ {
-		limited, cancel := context.WithTimeout(ctx, requestLimit)
-		err := request(limited)
-		cancel()
-		if attempt == rewriteAttempts || o.opts.After == nil || !errors.Is(err, bucket.ErrThrottled) {
-			return err
-		}
-		select {
-		case <-o.opts.After(rewritePause):
-		case <-ctx.Done():
-			return err
-		}
-	}
+// putSmall is put for an object of a few bytes, which fails sooner if the bucket hangs.
+func putSmall(ctx context.Context, b bucket.Bucket, name string, data []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	defer cancel()
+	return b.Put(ctx, name, data)
 }
 
 // get reads the beginning of an object into p, and returns the part of p that it has filled.

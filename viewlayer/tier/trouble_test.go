@@ -110,6 +110,7 @@ func TestABucketMayTakeOneWriteASecondForAName(t *testing.T) {
 			return nil
 		}})
 		c.opts.After = time.After
+		c.Owner = NewOwner(c.store, c.opts)
 		c.sweepAfter(0)
 		for range 2 {
 			c.snapshot()

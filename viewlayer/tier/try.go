@@ -27,12 +27,12 @@ func (o *Owner) Try(ctx context.Context, node string, isOwner bool) error {
 		return err
 	}
 	name, text := prefix+digest([]byte(node))[:16], []byte(digest(encode(o.opts.Now())))
-	err := o.rewrite(ctx, name, text)
+	err := putSmall(ctx, o.bucket, name, text)
 	if err == nil {
 		part := make([]byte, len(text)/2)
 		if _, err = o.bucket.Get(ctx, name, 1, part); err == nil && !bytes.HasPrefix(text[1:], part) {
 			err = fmt.Errorf("%s: %w", name, errOtherBytes)
 		}
 	}
-	return cmp.Or(err, o.unthrottled(ctx, func(ctx context.Context) error { return o.bucket.Delete(ctx, name) }))
+	return cmp.Or(err, remove(ctx, o.bucket, name))
 }

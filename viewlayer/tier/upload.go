@@ -36,8 +36,10 @@ type UploaderOptions struct {
 	Defaults topic.Defaults
 	// ObjectMin is the size of the smallest object, and above 0.
 	ObjectMin int64
-	Owner     *Owner
-	Now       func() time.Time
+	// PackLinger is logstore.Packing.Linger.
+	PackLinger time.Duration
+	Owner      *Owner
+	Now        func() time.Time
 	// Members returns all members of the cluster, also those that are offline. It is nil for a
 	// single node.
 	Members func() []Member

@@ -63,6 +63,8 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 		return fmt.Errorf("%w: %s has no bucket %q; create it, or correct tier.url or tier.addressing", bucket.ErrNoBucket, server, b.opts.Bucket)
 	case answer.Code == "AuthorizationHeaderMalformed" || answer.Code == minio.InvalidRegion || status == http.StatusMovedPermanently:
 		return fmt.Errorf("%w: %s; check tier.region and tier.endpoint", bucket.ErrDenied, said)
+	case status == http.StatusNotImplemented || status == http.StatusMethodNotAllowed:
+		return fmt.Errorf("%w: %s%s", errors.ErrUnsupported, said, b.endpointAdvice())
 	case answer.Code == "RequestTimeTooSkewed":
 		return fmt.Errorf("%w: %s; check this machine's clock", bucket.ErrDenied, said)
 	case status == http.StatusTooManyRequests || strings.HasPrefix(answer.Code, "SlowDown"):

@@ -1,12 +1,16 @@
 package s3
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
@@ -34,6 +38,8 @@ func TestRealS3MeetsTheContract(t *testing.T) {
 			}
 			buckettest.Contract(t, with(func(o *Options) { o.Prefix, o.Region = "a/b c+d", "" }))
 			t.Run("long list", func(t *testing.T) { longList(t, with(func(o *Options) { o.Prefix = "long" })) })
+			t.Run("batch", func(t *testing.T) { batch(t, with(func(o *Options) { o.Prefix = "batch c+d" })) })
+			t.Run("changed upload", func(t *testing.T) { changedUpload(t, with) })
 
 			const otherKey = "GK76543210fedcba9876543210"
 			for _, c := range []struct {
@@ -63,5 +69,37 @@ func longList(t *testing.T, b *Bucket) {
 	err := logstore.TryInParallel(nil, 8, objects, func(i int) error { return b.Put(t.Context(), fmt.Sprint("o/", i), []byte("x")) })
 	if n := len(buckettest.Sizes(t, b, "o/")); err != nil || n != objects {
 		t.Errorf("%d of %d objects are listed, after the error %v", n, objects, err)
+	}
+}
+
+func batch(t *testing.T, b *Bucket) {
+	for _, name := range []string{"o/1", "o/2", "o/kept"} {
+		if err := b.Put(t.Context(), name, []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	err := b.DeleteBatch(t.Context(), []string{"o/1", "o/2"})
+	if left := buckettest.Sizes(t, b, "o/"); err != nil || len(left) != 1 || left["o/kept"] != 1 {
+		t.Errorf("%v is left, after the error %v", left, err)
+	}
+}
+
+// garbling is a connection that changes one word on its way to the server.
+type garbling struct{ net.Conn }
+
+func (c garbling) Write(p []byte) (int, error) {
+	return c.Conn.Write(bytes.ReplaceAll(p, []byte("as written"), []byte("as changed")))
+}
+
+// A pack is not read back, so only the store can notice that it has changed on its way.
+func changedUpload(t *testing.T, with func(func(*Options)) *Bucket) {
+	b := with(func(o *Options) {
+		o.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, address)
+			return garbling{conn}, err
+		}
+	})
+	if err := b.Put(t.Context(), "changed", []byte("as written")); err == nil || retry.IsFinal(err) {
+		t.Errorf("the upload ends with %v", err)
 	}
 }

@@ -1,12 +1,16 @@
 // Package s3 is a bucket.Bucket in an object store that speaks Amazon's S3 protocol.
 //
-// It uses four requests that all such stores serve: PutObject, GetObject with a range,
-// ListObjectsV2 and DeleteObject. It needs no multipart uploads and no conditional writes.
+// It needs four requests that all such stores serve: PutObject, GetObject with a range,
+// ListObjectsV2 and DeleteObject. It uses DeleteObjects where that is served, and no multipart
+// uploads or conditional writes.
 package s3
 
 import (
+	"cmp"
 	"context"
+	"crypto/md5"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -14,6 +18,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,7 +55,7 @@ type Options struct {
 	dial func(ctx context.Context, network, address string) (net.Conn, error) // for tests
 }
 
-// Bucket implements bucket.Bucket. It repeats no request.
+// Bucket implements bucket.Bucket. Its callers repeat failed requests.
 type Bucket struct {
 	core   minio.Core
 	opts   Options
@@ -92,12 +97,12 @@ func New(o Options) (*Bucket, error) {
 	return b, nil
 }
 
-// askingFirst lets the server refuse a large upload before its body is sent. Servers close the
-// connection when they refuse, and the sender would see only that, and not the reason.
+// askingFirst lets the server refuse an upload before its body is sent, if the request's context
+// has this type as a key.
 type askingFirst struct{ next http.RoundTripper }
 
 func (t askingFirst) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.ContentLength > smallUpload {
+	if r.Method == http.MethodPut && r.Context().Value(askingFirst{}) != nil {
 		r = r.Clone(r.Context())
 		r.Header.Set("Expect", "100-continue")
 	}
@@ -139,13 +144,24 @@ func (b *Bucket) request(ctx context.Context, op, name string, invalid error, do
 // Put implements bucket.Bucket.
 func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
 	return b.request(ctx, "put", name, bucket.CheckName(name), func() error {
-		body := &loan{ctx: ctx, data: data}
-		defer body.end()
 		// The signature covers the whole body. That is the oldest way, and the one that all stores
-		// know. minio-go's option only turns off the signing of chunks.
-		sum := sha256.Sum256(data)
-		_, err := b.core.PutObject(ctx, b.opts.Bucket, b.prefix+name, body, int64(len(data)), "", hex.EncodeToString(sum[:]),
-			minio.PutObjectOptions{DisableContentSha256: true, ContentType: "application/octet-stream"})
+		// know. But some do not compare the body with it, as all do with Content-MD5.
+		signed, checked := sha256.Sum256(data), md5.Sum(data)
+		send := func(ctx context.Context) error {
+			body := &loan{ctx: ctx, data: data}
+			defer body.end()
+			_, err := b.core.PutObject(ctx, b.opts.Bucket, b.prefix+name, body, int64(len(data)),
+				base64.StdEncoding.EncodeToString(checked[:]), hex.EncodeToString(signed[:]),
+				// The option only turns off the signing of chunks.
+				minio.PutObjectOptions{DisableContentSha256: true, ContentType: "application/octet-stream"})
+			return err
+		}
+		err := send(ctx)
+		// A server closes the connection when it refuses a large upload, and the sender sees only that.
+		// Asking first each time would cost a round trip, or a second if the server does not answer.
+		if err != nil && len(data) > smallUpload && ctx.Err() == nil && !errors.As(err, new(minio.ErrorResponse)) {
+			err = send(context.WithValue(ctx, askingFirst{}, true))
+		}
 		return err
 	})
 }
@@ -262,5 +278,32 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 			return nil
 		}
 		return err
+	})
+}
+
+// DeleteBatch is for bucket.DeleteBatch. It succeeds only if the server names each object as gone.
+func (b *Bucket) DeleteBatch(ctx context.Context, names []string) error {
+	var invalid error
+	objects, left := make([]minio.ObjectInfo, len(names)), map[string]bool{}
+	for i, name := range names {
+		invalid = cmp.Or(invalid, bucket.CheckName(name))
+		objects[i].Key, left[b.prefix+name] = b.prefix+name, true
+	}
+	return b.request(ctx, "delete", fmt.Sprint(len(names), " objects"), invalid, func() error {
+		results, err := b.core.RemoveObjectsWithIter(ctx, b.opts.Bucket, slices.Values(objects), minio.RemoveObjectsOptions{})
+		if err != nil {
+			return err
+		}
+		for r := range results {
+			if r.Err != nil {
+				return r.Err
+			}
+			bucket.Moved(ctx)
+			delete(left, r.ObjectName)
+		}
+		if len(left) > 0 {
+			return fmt.Errorf("the server has not confirmed %d deletions", len(left))
+		}
+		return nil
 	})
 }

@@ -2,6 +2,8 @@ package s3
 
 import (
 	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -168,6 +170,36 @@ func TestALargeUploadLearnsWhyItIsRefused(t *testing.T) {
 		w.WriteHeader(http.StatusForbidden)
 	})
 	expectError(t, "put", b.Put(t.Context(), "name", make([]byte, 1<<20)), bucket.ErrDenied, "may read, write")
+}
+
+func TestAnUploadHasAChecksumAndWaitsForNoInvitation(t *testing.T) {
+	t.Parallel()
+	b := servedBy(t, func(_ http.ResponseWriter, r *http.Request) {
+		sum := md5.New()
+		io.Copy(sum, r.Body)
+		if r.Header.Get("Content-MD5") != base64.StdEncoding.EncodeToString(sum.Sum(nil)) || r.Header.Get("Expect") != "" {
+			t.Errorf("the request has the headers %v", r.Header)
+		}
+	})
+	if err := b.Put(t.Context(), "name", make([]byte, 1<<20)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestABatchIsDeletedOnlyIfTheServerSaysSo(t *testing.T) {
+	t.Parallel()
+	deleteTwo := func(status int, results string) error {
+		return servedBy(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+			io.WriteString(w, "<DeleteResult><Deleted><Key>a/b/one</Key></Deleted>"+results+"</DeleteResult>")
+		}).DeleteBatch(t.Context(), []string{"one", "two"})
+	}
+	if err := deleteTwo(200, "<Deleted><Key>a/b/two</Key></Deleted>"); err != nil {
+		t.Error(err)
+	}
+	expectError(t, "an omitted name", deleteTwo(200, ""), nil, "has not confirmed 1")
+	expectError(t, "a refused name", deleteTwo(200, "<Error><Key>a/b/two</Key><Code>AccessDenied</Code></Error>"), nil, "AccessDenied")
+	expectError(t, "an unknown request", deleteTwo(501, ""), errors.ErrUnsupported, "501")
 }
 
 func TestAFullBucketIsToldFromOtherRefusals(t *testing.T) {
