@@ -3,6 +3,7 @@ package logstore
 import (
 	"context"
 	"errors"
+	"math"
 
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/object"
@@ -48,25 +49,34 @@ func (m *Moment) Each(ctx context.Context, sh Shard, f func(record.Record) error
 
 // EachAt is Each for a caller that needs the offsets too.
 func (m *Moment) EachAt(ctx context.Context, sh Shard, f func(offset int64, rec record.Record) error) error {
+	return m.EachIn(ctx, sh, Range{To: math.MaxInt64}, f)
+}
+
+// EachIn is EachAt for the records within a range. It reads no batch outside the range.
+func (m *Moment) EachIn(ctx context.Context, sh Shard, within Range, f func(offset int64, rec record.Record) error) error {
 	then := m.st.shards.get(sh)
 	if then == nil {
 		return &UnknownShardError{sh}
 	}
-	left := then.live()
+	from, end := max(within.From, then.first), min(within.To, then.next)
+	if from >= end {
+		return nil
+	}
+	left := m.st.liveIn(sh, Range{from, end})
 	if left > 0 && !m.readable {
 		if err := m.s.AwaitDurable(ctx); err != nil {
 			return err
 		}
 		m.readable = true
 	}
-	for from := then.first; left > 0; {
+	for m.buf.Before = end; left > 0; {
 		chunk, err := m.s.readPast(then, sh, from, momentReadBytes, &m.buf)
 		if err != nil {
 			return err
 		}
 		for _, b := range chunk.Batches {
 			it := b.Iter(&m.scratch)
-			for err == nil && it.Next() && it.Offset() < then.next {
+			for err == nil && it.Next() && it.Offset() < end {
 				if it.Offset() >= from {
 					left, err = left-1, f(it.Offset(), it.Record())
 				}
@@ -75,7 +85,7 @@ func (m *Moment) EachAt(ctx context.Context, sh Shard, f func(offset int64, rec 
 				return err
 			}
 		}
-		if left > 0 && (chunk.Next <= from || chunk.Next >= then.next) {
+		if left > 0 && (chunk.Next <= from || chunk.Next >= end) {
 			return ErrCleaned
 		}
 		from = chunk.Next

@@ -85,9 +85,9 @@ func (v *View) HasOpenTransaction(t *topic.Topic) bool {
 // the live records of the index topic once.
 func (v *View) Unacknowledged(ctx context.Context) (map[topic.ID]int64, error) {
 	held := map[topic.ID]int64{}
-	err := v.atMoment(ctx, func(m *logstore.Moment) error {
+	err := v.atMoment(ctx, func(m *moment) error {
 		clear(held)
-		return v.eachEntry(ctx, m, everyQueue, func(r indexRecord) error {
+		return m.eachEntry(ctx, func(r indexRecord) error {
 			if r.Kind != kindClaim {
 				return nil
 			}

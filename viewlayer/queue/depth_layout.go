@@ -68,18 +68,18 @@ func (l *Layout) At(offset int64) (at Run) {
 	return at
 }
 
-// Layouts returns the layout of each partition of a topic. Its cost follows the claims of all
-// queues and the topic's retries, not the backlog.
+// Layouts returns the layout of each partition of a topic. Its cost follows the topic's
+// claims and retries, not the backlog.
 func (v *View) Layouts(ctx context.Context, t *topic.Topic) ([]Layout, error) {
 	var all []Layout
-	err := v.atMoment(ctx, func(m *logstore.Moment) (err error) {
+	err := v.atMoment(ctx, func(m *moment) (err error) {
 		all, err = v.layoutsAt(ctx, m, t)
 		return err
-	})
+	}, t.ID)
 	return all, err
 }
 
-func (v *View) layoutsAt(ctx context.Context, m *logstore.Moment, t *topic.Topic) ([]Layout, error) {
+func (v *View) layoutsAt(ctx context.Context, m *moment, t *topic.Topic) ([]Layout, error) {
 	parts, err := cursorsAndRetries(ctx, m, t)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (v *View) layoutsAt(ctx context.Context, m *logstore.Moment, t *topic.Topic
 			all[i].runs = append(all[i].runs, Run{Range: r, State: StateDelayed})
 		}
 	}
-	err = v.eachEntry(ctx, m, onlyQueue(t.ID), func(e indexRecord) error {
+	err = m.eachEntry(ctx, func(e indexRecord) error {
 		if e.Partition < 0 || e.Partition >= len(all) {
 			return nil
 		}

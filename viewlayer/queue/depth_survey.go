@@ -24,7 +24,7 @@ type Holding struct {
 	Messages int64  `json:"messages"`
 }
 
-// Unsettled counts the queue's unsettled messages. Its cost follows the claims of all queues.
+// Unsettled counts the queue's unsettled messages. Its cost follows the queue's claims.
 func (q *Queue) Unsettled(ctx context.Context) (Unsettled, error) {
 	s, err := q.survey(ctx)
 	return s.Unsettled, err
@@ -77,20 +77,20 @@ type surveyedRecord struct {
 }
 
 // survey finds the queue's unsettled messages as of one point of the log. Its cost follows the
-// claims of all queues, not the backlog.
+// queue's claims, not the backlog.
 func (q *Queue) survey(ctx context.Context) (survey, error) {
 	var s survey
-	err := q.v.atMoment(ctx, func(m *logstore.Moment) (err error) {
+	err := q.v.atMoment(ctx, func(m *moment) (err error) {
 		s, err = q.surveyAt(ctx, m)
 		if err != nil && !q.v.exists(q.t) { // no later moment has its partitions either
 			return &GoneError{q.t.Namespace, q.t.Name}
 		}
 		return err
-	})
+	}, q.t.ID)
 	return s, err
 }
 
-func (q *Queue) surveyAt(ctx context.Context, m *logstore.Moment) (s survey, err error) {
+func (q *Queue) surveyAt(ctx context.Context, m *moment) (s survey, err error) {
 	v, t := q.v, q.latestRules().topic
 	if s.Delayed = q.Delayed(); s.Delayed == 0 { // a retry may have ended since the moment
 		parts := make([]partitionBacklog, len(t.Shards))
@@ -102,7 +102,7 @@ func (q *Queue) surveyAt(ctx context.Context, m *logstore.Moment) (s survey, err
 		}
 	}
 	held := map[Holding]int64{}
-	err = v.eachEntry(ctx, m, onlyQueue(t.ID), func(e indexRecord) error {
+	err = m.eachEntry(ctx, func(e indexRecord) error {
 		shard, known := t.Partition(int32(e.Partition))
 		if !known || len(e.spans) == 0 {
 			return nil

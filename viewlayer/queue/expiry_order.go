@@ -105,11 +105,11 @@ func (x *expiry) hasUnseenRequeues(ctx context.Context, w *watch) (bool, error) 
 }
 
 func (x *expiry) hasEntry(ctx context.Context, t *topic.Topic, matches func(indexRecord) bool) (found bool, err error) {
-	err = x.v.atMoment(ctx, func(m *logstore.Moment) error {
-		return x.v.eachEntry(ctx, m, onlyQueue(t.ID), func(e indexRecord) error {
+	err = x.v.atMoment(ctx, func(m *moment) error {
+		return m.eachEntry(ctx, func(e indexRecord) error {
 			found = found || matches(e)
 			return nil
 		})
-	})
+	}, t.ID)
 	return found, err
 }

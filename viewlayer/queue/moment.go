@@ -12,11 +12,36 @@ import (
 // Messages move between cursors, claims, returned records and retries all the time. Whoever needs
 // a consistent picture of them reads all as of one logstore.Moment.
 
-// atMoment calls read with the log as it is now. It begins again with a later moment if a record
-// or an idle retry shard has gone meanwhile.
-func (v *View) atMoment(ctx context.Context, read func(*logstore.Moment) error) error {
+// moment is the log at one point, with the places of some queues' index records.
+type moment struct {
+	*logstore.Moment
+	index  logstore.Shard
+	queues map[topic.ID]bool // nil: all
+	places []logstore.Range
+}
+
+// momentOf returns the log as it is now, for questions about some queues, or about all if none is
+// named.
+func (v *View) momentOf(queues []topic.ID) (m *moment, err error) {
+	if len(queues) == 0 {
+		return &moment{Moment: v.store.Moment(), index: v.index, places: []logstore.Range{{To: maxOffset}}}, nil
+	}
+	m = &moment{index: v.index, queues: make(map[topic.ID]bool, len(queues))}
+	for _, id := range queues {
+		m.queues[id] = true
+	}
+	m.Moment, m.places, err = v.directory.locate(v, queues)
+	return m, err
+}
+
+// atMoment calls read with momentOf the queues. It begins again with a later moment if a record or
+// an idle retry shard has gone meanwhile.
+func (v *View) atMoment(ctx context.Context, read func(*moment) error, queues ...topic.ID) error {
 	for {
-		err := read(v.store.Moment())
+		m, err := v.momentOf(queues)
+		if err == nil {
+			err = read(m)
+		}
 		dropped, isDropped := errors.AsType[*logstore.UnknownShardError](err)
 		if !errors.Is(err, logstore.ErrCleaned) && (!isDropped || dropped.Shard == v.index) {
 			return err
@@ -35,22 +60,24 @@ type indexRecord struct {
 	spans  []span
 }
 
-// eachEntry visits the index records of the queues for which of is true.
-func (v *View) eachEntry(ctx context.Context, m *logstore.Moment, of func(topic.ID) bool, visit func(indexRecord) error) error {
-	return m.EachAt(ctx, v.index, func(offset int64, rec record.Record) error {
-		if id, ok := topicOfEntry(rec.Value); ok && !of(id) {
-			return nil // parsing is far dearer
-		}
-		e, id, spans, err := parseEntry(rec.Value)
-		if err != nil || !of(id) {
+// eachEntry visits the index records of the moment's queues, in the order of their offsets.
+func (m *moment) eachEntry(ctx context.Context, visit func(indexRecord) error) error {
+	for _, place := range m.places {
+		err := m.EachIn(ctx, m.index, place, func(offset int64, rec record.Record) error {
+			if id, ok := topicOfEntry(rec.Value); ok && !m.isAbout(id) {
+				return nil // parsing is far dearer
+			}
+			e, id, spans, err := parseEntry(rec.Value)
+			if err != nil || !m.isAbout(id) {
+				return err
+			}
+			return visit(indexRecord{e, offset, id, spans})
+		})
+		if err != nil {
 			return err
 		}
-		return visit(indexRecord{e, offset, id, spans})
-	})
+	}
+	return nil
 }
 
-func onlyQueue(id topic.ID) func(topic.ID) bool {
-	return func(other topic.ID) bool { return other == id }
-}
-
-func everyQueue(topic.ID) bool { return true }
+func (m *moment) isAbout(id topic.ID) bool { return m.queues == nil || m.queues[id] }

@@ -46,20 +46,27 @@ func (b *partitionBacklog) settled(within logstore.Range) (ranges []logstore.Ran
 }
 
 // unsettled returns the backlog of each partition of the topics, on all nodes, as of one point of
-// the log during the call. It reads the live records of the index topic once.
+// the log during the call. Its cost follows the claims of these topics.
 func (v *View) unsettled(ctx context.Context, topics ...*topic.Topic) (map[topic.ID][]partitionBacklog, error) {
 	var all map[topic.ID][]partitionBacklog
-	err := v.atMoment(ctx, func(m *logstore.Moment) (err error) {
+	if len(topics) == 0 {
+		return all, nil
+	}
+	ids := make([]topic.ID, len(topics))
+	for i, t := range topics {
+		ids[i] = t.ID
+	}
+	err := v.atMoment(ctx, func(m *moment) (err error) {
 		all, err = v.unsettledAt(ctx, m, topics)
 		return err
-	})
+	}, ids...)
 	if err != nil {
 		return nil, fmt.Errorf("finding the unsettled messages: %w", err)
 	}
 	return all, nil
 }
 
-func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*topic.Topic) (map[topic.ID][]partitionBacklog, error) {
+func (v *View) unsettledAt(ctx context.Context, m *moment, topics []*topic.Topic) (map[topic.ID][]partitionBacklog, error) {
 	all := make(map[topic.ID][]partitionBacklog, len(topics))
 	for _, t := range topics {
 		parts, err := cursorsAndRetries(ctx, m, t)
@@ -68,8 +75,7 @@ func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*to
 		}
 		all[t.ID] = parts
 	}
-	isAsked := func(id topic.ID) bool { return all[id] != nil }
-	err := v.eachEntry(ctx, m, isAsked, func(e indexRecord) error {
+	err := m.eachEntry(ctx, func(e indexRecord) error {
 		if parts := all[e.queue]; e.Partition >= 0 && e.Partition < len(parts) {
 			for _, sp := range e.spans {
 				parts[e.Partition].below = append(parts[e.Partition].below, logstore.Range{From: sp.first, To: sp.end})
@@ -87,7 +93,7 @@ func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*to
 
 // cursorsAndRetries returns the backlog of each partition without the claimed and requeued
 // messages.
-func cursorsAndRetries(ctx context.Context, m *logstore.Moment, t *topic.Topic) ([]partitionBacklog, error) {
+func cursorsAndRetries(ctx context.Context, m *moment, t *topic.Topic) ([]partitionBacklog, error) {
 	parts := make([]partitionBacklog, len(t.Shards))
 	for i := range parts {
 		if raw, ok := m.Get(newCursor(t.ID, i).key); ok {
@@ -102,7 +108,7 @@ func cursorsAndRetries(ctx context.Context, m *logstore.Moment, t *topic.Topic) 
 }
 
 // addRetries adds the messages of a queue that wait for a delayed retry.
-func addRetries(ctx context.Context, m *logstore.Moment, id topic.ID, parts []partitionBacklog) (err error) {
+func addRetries(ctx context.Context, m *moment, id topic.ID, parts []partitionBacklog) (err error) {
 	m.Scan(ofTopic(retryPrefix, id), func(_ string, value []byte) bool {
 		var sh logstore.Shard
 		if sh, err = logstore.ParseShardValue(value); err != nil {

@@ -27,20 +27,20 @@ type progress struct {
 // progressOf returns a share's progress in each partition, as of one point of the log.
 func (s *shares) progressOf(ctx context.Context, share *topic.Topic) ([]progress, error) {
 	var parts []progress
-	err := s.v.atMoment(ctx, func(m *logstore.Moment) (err error) {
+	err := s.v.atMoment(ctx, func(m *moment) (err error) {
 		parts, err = s.progressAt(ctx, m, share)
 		return err
-	})
+	}, share.ID)
 	return parts, err
 }
 
-func (s *shares) progressAt(ctx context.Context, m *logstore.Moment, share *topic.Topic) ([]progress, error) {
+func (s *shares) progressAt(ctx context.Context, m *moment, share *topic.Topic) ([]progress, error) {
 	backlogs, err := cursorsAndRetries(ctx, m, share) // a share has no retries
 	if err != nil {
 		return nil, err
 	}
 	parts := make([]progress, len(backlogs))
-	err = s.v.eachEntry(ctx, m, onlyQueue(share.ID), func(e indexRecord) error {
+	err = m.eachEntry(ctx, func(e indexRecord) error {
 		for i := 0; e.Kind == kindClaim && i < len(e.spans); i++ {
 			sp := &e.spans[i]
 			sp.acquired, sp.failed = BrokerClosed.counters(sp.acquired, sp.failed)

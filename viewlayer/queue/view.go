@@ -102,6 +102,8 @@ type View struct {
 
 	stalledRejects stalledRejects
 
+	directory directory
+
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
 	followers atomic.Int32 // calls of Follow: one, or none
