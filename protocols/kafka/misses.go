@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // A consumer gets no error when it passes records that a queue has removed, so the broker counts
@@ -48,28 +49,23 @@ func (r *fetchReader) findMiss(t *fetchTarget, end int64, batches []record.Batch
 	if !res.topic.MayHaveHoles() || res.topic.Compacts() {
 		return
 	}
-	from := max(t.offset, r.conn.missed.get(res.shard))
+	store, from := r.conn.server.opts.Store, max(t.offset, r.conn.missed.get(res.shard))
 	if res.topic.MovedTo != "" { // its holes were settled before the move, and only retention removes more
-		res.miss = miss{max(min(end, res.first)-from, 0), end}
+		res.miss = miss{transaction.Removed(store, res.shard, from, min(end, res.first)), end}
 		return
 	}
-	res.miss = miss{max(end-from, 0), end}
-	if batches == nil {
-		live, _ := r.conn.server.opts.Store.LiveBetween(res.shard, from, end)
-		res.miss.records -= live
-	}
-	for _, b := range batches {
+	res.miss = miss{end: end}
+	for _, b := range batches { // their records may have been removed since they were read
 		base, next := b.BaseOffset(), b.LastOffset()+1
-		switch {
-		case base >= from:
-			res.miss.records -= int64(b.Count())
-		case int64(b.Count()) == next-base:
-			res.miss.records -= max(next-from, 0)
-		default: // the holes may lie before from
-			live, _ := r.conn.server.opts.Store.LiveBetween(res.shard, from, next)
-			res.miss.records -= live
+		res.miss.records += transaction.Removed(store, res.shard, from, base)
+		if holes := next - base - int64(b.Count()); base >= from {
+			res.miss.records += holes
+		} else if holes > 0 { // they may lie before from
+			res.miss.records += transaction.Removed(store, res.shard, from, next)
 		}
+		from = max(from, next)
 	}
+	res.miss.records += transaction.Removed(store, res.shard, from, end)
 }
 
 // noteMisses counts the misses of an answer that is sent.
@@ -91,7 +87,8 @@ func (r *fetchReader) noteOvertaken(offset int64, res *fetchResult) {
 		return
 	}
 	from := max(offset, r.conn.missed.raise(res.shard, res.start))
-	r.conn.server.opts.Topics.NoteIncident(topic.IncidentOvertaken, res.topic.Namespace, res.topic.Name, res.start-from, func() string {
+	removed := transaction.Removed(r.conn.server.opts.Store, res.shard, from, res.start)
+	r.conn.server.opts.Topics.NoteIncident(topic.IncidentOvertaken, res.topic.Namespace, res.topic.Name, removed, func() string {
 		return "the Kafka consumer at " + r.conn.host()
 	})
 }
@@ -113,8 +110,9 @@ func (c *call) noteSkip(name string, t *topic.Topic, stored, told group.Bookmark
 	if err != nil || len(d.Members) > 0 && !slices.ContainsFunc(d.Members, isAsker) {
 		return
 	}
-	from := max(stored.Offset, c.server.skipped.raise(groupShard{name, t.Shards[told.Partition]}, told.Offset))
-	c.server.opts.Topics.NoteMiss(t, topic.MissGroup, told.Offset-from, func() string {
+	sh := t.Shards[told.Partition]
+	from := max(stored.Offset, c.server.skipped.raise(groupShard{name, sh}, told.Offset))
+	c.server.opts.Topics.NoteMiss(t, topic.MissGroup, transaction.Removed(c.server.opts.Store, sh, from, told.Offset), func() string {
 		return fmt.Sprintf("Kafka group %.128q", name)
 	})
 }

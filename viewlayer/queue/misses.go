@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -22,9 +23,10 @@ func (q *Queue) noteShareMiss(sh logstore.Shard, passed logstore.Range, taken in
 	if err != nil || t.Compacts() {
 		return
 	}
-	// Markers and aborted records are live. Taken ones may have been deleted since they were read.
+	// Markers are live. Taken records may have been deleted since they were read.
 	if live, err := q.v.store.LiveBetween(sh, passed.From, passed.To); err == nil {
-		q.v.topics.NoteMiss(t, topic.MissShare, offsets-max(live, int64(taken)), func() string {
+		aborted := partition.AbortedHoles(q.v.store, sh, passed.From, passed.To)
+		q.v.topics.NoteMiss(t, topic.MissShare, offsets-aborted-max(live, int64(taken)), func() string {
 			return fmt.Sprintf("Kafka share group %.128q", group)
 		})
 	}

@@ -276,8 +276,8 @@ func (a *assignment) takeFrom(sh logstore.Shard, from int64, passed *passMark) (
 	if err != nil {
 		return 0, err
 	}
-	a.lose(loss{src.topic, allowed - from, beyondBacklog})
-	a.lose(loss{src.topic, p.removedSince(allowed), leftTheLog})
+	a.lose(loss{src.topic, partition.Messages(a.g.v.store, sh, from, allowed), beyondBacklog})
+	a.lose(loss{src.topic, a.g.v.removedSince(sh, p, allowed), leftTheLog})
 	return a.givePage(src, p, allowed, passed), nil
 }
 

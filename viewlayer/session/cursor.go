@@ -222,7 +222,7 @@ func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int
 }
 
 func (s *Session) offerPage(c *cursor, p *page, from int64) {
-	s.loseRemoved(c, p.removedSince(from))
+	s.loseRemoved(c, s.v.removedSince(c.feed.shard, p, from))
 	c.busy = false
 	now, entries := s.v.now(), p.since(from)
 	for i := range entries {

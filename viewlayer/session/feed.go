@@ -98,7 +98,7 @@ func (f *feed) dispatch() (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	f.lose(loss{f.topic, p.removedSince(from), leftTheLog})
+	f.lose(loss{f.topic, f.v.removedSince(f.shard, p, from), leftTheLog})
 	f.begun.Store(p.next)
 	entries := p.since(from)
 	m.match(f.v, f.namespace, entries)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -70,7 +71,7 @@ func (v *View) CountUnread(t *topic.Topic) (report func()) {
 			seen[id] = true
 			for _, sh := range t.Shards {
 				next, _ := v.store.Next(sh) // a deleted topic has no records
-				if n := next - v.lowestOfSession(id, sh, rs.startOf(f, t, sh)); n > 0 {
+				if n := partition.Messages(v.store, sh, v.lowestOfSession(id, sh, rs.startOf(f, t, sh)), next); n > 0 {
 					unread, example = unread+n, id
 				}
 			}

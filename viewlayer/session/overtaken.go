@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -114,7 +115,10 @@ func (s *Session) loseRemoved(c *cursor, records int64) {
 // s.mu meanwhile.
 func (s *Session) backlogLoss(c *cursor, allowed int64) loss {
 	l, skipped := loss{c.feed.topic, allowed - c.next, beyondBacklog}, logstore.Range{From: c.next, To: allowed}
-	if l.records <= 0 || l.records > judgedMax || c.hasRead || allowed > c.resumed {
+	if sh := c.feed.shard; l.records > 0 && (partition.HasMarkers(s.v.store, sh) || partition.HasAborted(s.v.store, sh)) {
+		s.unlocked(func() { l.records = partition.Messages(s.v.store, sh, skipped.From, skipped.To) })
+	}
+	if l.records <= 0 || allowed-skipped.From > judgedMax || c.hasRead || allowed > c.resumed {
 		return l
 	}
 	if patterns, ok := s.partialPatterns(c); ok {

@@ -63,12 +63,12 @@ func (p *page) since(offset int64) []entry {
 	return p.entries[sort.Search(len(p.entries), func(i int) bool { return p.entries[i].offset >= offset }):]
 }
 
-// removedSince returns how many of the page's offsets, from the given one on, have left the log.
-func (p *page) removedSince(offset int64) int64 {
+// removedSince returns how many of a page's messages, from an offset on, have left the log.
+func (v *View) removedSince(sh logstore.Shard, p *page, offset int64) int64 {
 	if !p.trimmed {
 		return 0
 	}
-	return p.next - offset
+	return partition.Removed(v.store, sh, offset, p.next)
 }
 
 // decoder is the memory that reading a page takes.

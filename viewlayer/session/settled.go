@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -55,19 +56,27 @@ func (d *decoder) load(store *logstore.Store, src source, p *page, bytes int) er
 	return d.reader.LoadAt(store, src.shard, p.from, bytes)
 }
 
-// holesBetween returns how many offsets of a page that is not trimmed have no record.
-func (p *page) holesBetween(from, end int64) int64 {
-	unread := func(offset int64) int {
-		i, _ := slices.BinarySearch(p.foreign, offset)
-		return len(p.since(offset)) + len(p.foreign) - i
+// holesBetween returns how many removed messages a page that is not trimmed lacks within a range.
+func (v *View) holesBetween(sh logstore.Shard, p *page, from, end int64) (n int64) {
+	i, _ := slices.BinarySearch(p.foreign, from)
+	for entries, foreign := p.since(from), p.foreign[i:]; from < end; {
+		read := end
+		switch {
+		case len(entries) > 0 && (len(foreign) == 0 || entries[0].offset < foreign[0]):
+			read, entries = entries[0].offset, entries[1:]
+		case len(foreign) > 0:
+			read, foreign = foreign[0], foreign[1:]
+		}
+		n += partition.Removed(v.store, sh, from, min(read, end))
+		from = read + 1
 	}
-	return max(end-from-int64(unread(from)-unread(end)), 0)
+	return n
 }
 
 // loseHoles reports the deleted records that a cursor has passed in a page of a queue.
 func (s *Session) loseHoles(c *cursor, p *page, from int64) {
 	if !p.trimmed && c.feed.hasHoles() {
-		s.lose(loss{c.feed.topic, p.holesBetween(from, c.next), leftTheLog})
+		s.lose(loss{c.feed.topic, s.v.holesBetween(c.feed.shard, p, from, c.next), leftTheLog})
 	}
 }
 

@@ -122,9 +122,7 @@ func (r *Reader) TakeMissed() (n int64) {
 // skipTo notes that the current partition has no further message before an offset.
 func (r *Reader) skipTo(offset int64) {
 	if from := r.passed[r.part]; from < offset {
-		if live, err := r.store.LiveBetween(r.shards[r.part], from, offset); err == nil { // markers and aborted records
-			r.missed += offset - from - live
-		}
+		r.missed += partition.Removed(r.store, r.shards[r.part], from, offset)
 		r.passed[r.part] = offset
 	}
 }

@@ -29,6 +29,12 @@ func OpenSince(s *logstore.Store, sh logstore.Shard, producerID int64) int64 {
 // reads only committed records gets them.
 func HasAborted(s *logstore.Store, sh logstore.Shard) bool { return partition.HasAborted(s, sh) }
 
+// Removed counts the messages at from <= offset < to that have left a partition. Aborted records
+// are no messages.
+func Removed(s *logstore.Store, sh logstore.Shard, from, to int64) int64 {
+	return partition.Removed(s, sh, from, to)
+}
+
 // Aborted tells a Kafka consumer to skip a producer's batches from an offset up to the next marker.
 type Aborted struct{ ProducerID, FirstOffset int64 }
 

@@ -21,6 +21,9 @@ const (
 	reportAfter = 10 * time.Second
 	// abortedKept lets MQTT subscribers that lag tell aborted records from acknowledged ones.
 	abortedKept = time.Minute
+	// abortsKept is how many of the aborts before its first record a partition remembers for
+	// Options.IDExpiry, so that their records do not count as missed by a reader that returns late.
+	abortsKept = 64
 	// expiredAtOnce and expiredKeyBytes keep a removal small enough for the reserve of a full disk.
 	expiredAtOnce   = 256
 	expiredKeyBytes = 32 << 10
@@ -113,8 +116,9 @@ func (c *Coordinator) Expire(ctx context.Context) (pause time.Duration, err erro
 		return expiryStep, nil
 	}
 	begun := c.opts.Now()
-	unused := c.removeIDs(ctx, "", c.now()-c.opts.IDExpiry.Milliseconds())
-	err = errors.Join(unused, partition.ForgetDeleted(ctx, c.store, begun.Add(-abortedKept).UnixMilli()))
+	old := c.now() - c.opts.IDExpiry.Milliseconds()
+	unused := c.removeIDs(ctx, "", old)
+	err = errors.Join(unused, partition.ForgetDeleted(ctx, c.store, begun.Add(-abortedKept).UnixMilli(), abortsKept, old))
 	return max(expiryStep, 100*c.opts.Now().Sub(begun)), err
 }
 

@@ -12,12 +12,28 @@ import (
 // forgottenAtOnce keeps a removal small enough for the reserve of a full disk.
 const forgottenAtOnce = 1024
 
-// ForgetDeleted removes the aborted ranges from before a time that have no records left, and the
-// keys of deleted partitions.
-func ForgetDeleted(ctx context.Context, s *logstore.Store, beforeMillis int64) error {
+// ForgetDeleted removes the keys of deleted partitions, and the aborted ranges from before a time
+// that lie before the first record. For Removed, it spares the latest of those in each partition,
+// if they are from after sparedAfter.
+func ForgetDeleted(ctx context.Context, s *logstore.Store, beforeMillis int64, spared int, sparedAfter int64) error {
+	passed := map[logstore.Shard][]int64{} // the ends of the ranges before the first record
+	s.Scan(abortedPrefix, func(key string, value []byte) bool {
+		sh, r := parseAborted(key, value)
+		if live, err := s.LiveBetween(sh, 0, r.To); err == nil && live == 0 {
+			passed[sh] = append(passed[sh], r.To)
+		}
+		return true
+	})
+	for _, ends := range passed {
+		slices.Sort(ends)
+	}
 	err := forget(ctx, s, abortedPrefix, func(sh logstore.Shard, r logstore.Range, at int64) bool {
-		live, err := s.LiveBetween(sh, r.From, r.To)
-		return err != nil || live == 0 && at < beforeMillis
+		_, err := s.Next(sh)
+		last := len(passed[sh]) - 1
+		if at > sparedAfter {
+			last -= spared
+		}
+		return err != nil || last >= 0 && r.To <= passed[sh][last] && at < beforeMillis
 	})
 	var ops []logstore.Op
 	for _, prefix := range []string{forgottenPrefix, markersPrefix} {
@@ -55,8 +71,7 @@ func Compact(ctx context.Context, s *logstore.Store, sh logstore.Shard, how logs
 func forget(ctx context.Context, s *logstore.Store, prefix string, isDue func(sh logstore.Shard, r logstore.Range, at int64) bool) (err error) {
 	f := forgetting{store: s}
 	s.Scan(prefix, func(key string, value []byte) bool {
-		numbers := []byte(key[len(abortedPrefix):])
-		sh, r := logstore.Shard(numberAt(numbers, 0)), logstore.Range{From: numberAt(value, 0), To: numberAt(numbers, 2)}
+		sh, r := parseAborted(key, value)
 		if !isDue(sh, r, numberAt(value, 1)) {
 			return true
 		}
@@ -70,6 +85,11 @@ func forget(ctx context.Context, s *logstore.Store, prefix string, isDue func(sh
 		return err
 	}
 	return f.commit(ctx)
+}
+
+func parseAborted(key string, value []byte) (logstore.Shard, logstore.Range) {
+	numbers := []byte(key[len(abortedPrefix):])
+	return logstore.Shard(numberAt(numbers, 0)), logstore.Range{From: numberAt(value, 0), To: numberAt(numbers, 2)}
 }
 
 // forgetting is the removal of some aborted ranges of one shard.

@@ -40,7 +40,7 @@ func openRacer(t *testing.T, store *logstore.Store, name string) racetest.Steps 
 			m.commit(Abort(sh, 1, last, 0), logstore.Delete(sh, last))
 			return err
 		},
-		"forget": func([]string) any { return ForgetDeleted(t.Context(), store, math.MaxInt64) },
+		"forget": func([]string) any { return ForgetDeleted(t.Context(), store, math.MaxInt64, 0, 0) },
 		"forgotten": func([]string) any {
 			end, _ := store.Get(keyOf(forgottenPrefix, sh))
 			return numberAt(end, 0)
