@@ -144,7 +144,7 @@ amqp:
   # The largest frame size offered to clients.
   # Allowed: 4KiB to 16MiB.
   frame_max: 128KiB
-  # The highest channel number offered to clients.
+  # How many channels, or sessions of AMQP 1.0, a connection may have open.
   # Allowed: 1 to 65535.
   channel_max: 2047
   # The heartbeat interval suggested to clients. A connection that is silent for two intervals is closed.

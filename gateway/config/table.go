@@ -105,7 +105,7 @@ func (c *Config) settings() []setting {
 		{"amqp.frame_max", size{to: &c.AMQP.FrameMax, min: 4 << 10, max: 16 << 20},
 			"The largest frame size offered to clients."},
 		{"amqp.channel_max", number{&c.AMQP.ChannelMax, 1, math.MaxUint16},
-			"The highest channel number offered to clients."},
+			"How many channels, or sessions of AMQP 1.0, a connection may have open."},
 		{"amqp.heartbeat", duration{to: &c.AMQP.Heartbeat, min: time.Second, max: math.MaxUint16 * time.Second, step: time.Second, zero: "none"},
 			"The heartbeat interval suggested to clients. A connection that is silent for two intervals is closed."},
 		{"amqp.message_max", size{to: &c.AMQP.MessageMax, min: 1 << 10, max: messageMax},

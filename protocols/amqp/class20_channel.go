@@ -11,8 +11,9 @@ func (c *connection) openChannel(id uint16, args []byte) error {
 	if err := m.Decode(args); err != nil {
 		return err
 	}
-	if id > c.channelMax {
-		return raise(wire.ChannelError, "channel %d is over the agreed channel-max of %d", id, c.channelMax)
+	// RabbitMQ counts the channels and takes any number. aio-pika's numbers climb without bound.
+	if len(c.channels) >= int(c.channelMax) {
+		return raise(wire.NotAllowed, "number of channels opened (%d) has reached the negotiated channel_max (%d)", len(c.channels), c.channelMax)
 	}
 	if err := c.admitChannel(); err != nil {
 		return raise(wire.ResourceError, "%v", err)

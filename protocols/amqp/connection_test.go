@@ -91,10 +91,11 @@ func TestTuneAgreesOnTheLowerOfBothLimits(t *testing.T) {
 		if _, body := r.content(c.wantMax); len(body) != c.wantFrame {
 			t.Errorf("frame-max %d: %d bytes came back", c.frameMax, len(body))
 		}
-		if c.wantMax < 65535 {
-			r.send(c.wantMax+1, &wire.ChannelOpen{})
-			r.closed(wire.ChannelError)
+		for id := uint16(1); id < c.wantMax; id++ {
+			r.channel(id)
 		}
+		r.send(c.wantMax+1, &wire.ChannelOpen{})
+		r.closed(wire.NotAllowed)
 
 		r = b.login(func(_ *wire.ConnectionStartOk, ok *wire.ConnectionTuneOk) {
 			ok.FrameMax, ok.ChannelMax = c.frameMax, c.channelMax
@@ -104,6 +105,22 @@ func TestTuneAgreesOnTheLowerOfBothLimits(t *testing.T) {
 		r.sock.Write(wire.AppendContent(m, 1, []byte{0, 0}, make([]byte, c.wantFrame+1), c.wantFrame+9)) // it is closed meanwhile
 		r.closed(wire.FrameErrorCode)
 	}
+}
+
+func TestChannelMaxCountsOpenChannelsWhateverTheirNumbers(t *testing.T) {
+	t.Parallel()
+	r := newBroker(t).login(func(_ *wire.ConnectionStartOk, ok *wire.ConnectionTuneOk) { ok.ChannelMax = 2 })
+	earlier := uint16(1)
+	r.channel(earlier)
+	for _, id := range []uint16{3, 2047, 2048, 30000, 65535} {
+		r.channel(id)
+		r.send(earlier, &wire.ChannelClose{})
+		expect[wire.ChannelCloseOk](r, earlier)
+		earlier = id
+	}
+	r.channel(1)
+	r.send(2, &wire.ChannelOpen{})
+	r.closed(wire.NotAllowed)
 }
 
 func TestFrameMaxBelowTheMinimumIsRefused(t *testing.T) {
