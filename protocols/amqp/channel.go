@@ -173,11 +173,11 @@ func (ch *channel) fail(e *exception) error {
 	return ch.c.out.Await()
 }
 
-// drop takes a consumer away. The error is logged.
+// drop takes a consumer away, after the settlements so far. The error is logged.
 func (ch *channel) drop(tag string, c *consumer) error {
 	ch.remove(tag)
 	return c.cancel(func(of *queue.Consumer, ctx context.Context) error {
-		return of.CancelAfter(ctx, ch.c.settler.flush)
+		return of.CancelAfter(ctx, func() error { return ch.c.beforeLeaving(c) })
 	})
 }
 

@@ -32,13 +32,22 @@ func (ch *channel) classExchange(id wire.MethodID, args []byte) error {
 	return ch.unknown(id)
 }
 
+// beforeRerouting waits until the connection's earlier messages and dead letters have found their
+// queues, so that a change of exchanges or bindings does not apply to them.
+func (c *connection) beforeRerouting() error {
+	if err := c.awaitRouted(); err != nil {
+		return err
+	}
+	return c.settler.flush()
+}
+
 func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 	c := ch.c
 	args, _, err := message.ParseTable(m.Arguments)
 	if err != nil {
 		return err
 	}
-	if err := c.awaitRouted(); err != nil {
+	if err := c.beforeRerouting(); err != nil {
 		return err
 	}
 	d := exchange.Declaration{
@@ -58,7 +67,7 @@ func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 
 func (ch *channel) deleteExchange(m *wire.ExchangeDelete) error {
 	c := ch.c
-	if err := c.awaitRouted(); err != nil {
+	if err := c.beforeRerouting(); err != nil {
 		return err
 	}
 	name := string(m.Exchange)
@@ -89,7 +98,7 @@ func (ch *channel) changeBinding(change bindingChange, b exchange.Binding, argum
 	if b.Arguments, _, err = message.ParseTable(arguments); err != nil {
 		return err
 	}
-	if err := ch.c.awaitRouted(); err != nil {
+	if err := ch.c.beforeRerouting(); err != nil {
 		return err
 	}
 	b.Namespace, b.Arguments = ch.c.vhost, b.Arguments.Clone()

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -100,21 +101,44 @@ func (c *connection) takeDown(why queue.Why) {
 }
 
 // cancelConsumers takes all consumers of some channels away, many at a time: each has to hear from
-// the other nodes. Nothing is delivered any more to those that could be cancelled.
+// the other nodes. Nothing is delivered any more to those that could be cancelled. The caller
+// releases the channels afterwards.
 func (c *connection) cancelConsumers(chs ...*channel) {
-	var all sync.WaitGroup
-	room := make(chan struct{}, cancelledAtOnce)
+	var leaving []*consumer
 	for _, ch := range chs {
 		for tag, to := range ch.consumers {
 			ch.remove(tag)
-			room <- struct{}{}
-			all.Go(func() {
-				defer func() { <-room }()
-				to.cancel((*queue.Consumer).CancelBeforeClose) // it is logged, and what is left of it is done later
-			})
+			leaving = append(leaving, to)
 		}
 	}
+	if len(leaving) == 0 {
+		return
+	}
+	cancel := (*queue.Consumer).CancelBeforeClose
+	if err := c.beforeLeaving(leaving...); err != nil { // the consumers then leave with their channels
+		cancel = func(of *queue.Consumer, ctx context.Context) error {
+			return of.CancelAfter(ctx, func() error { return err })
+		}
+	}
+	var all sync.WaitGroup
+	room := make(chan struct{}, cancelledAtOnce)
+	for _, to := range leaving {
+		room <- struct{}{}
+		all.Go(func() {
+			defer func() { <-room }()
+			to.cancel(cancel) // it is logged, and what is left of it is done later
+		})
+	}
 	all.Wait()
+}
+
+// beforeLeaving waits for the client's earlier work that the end of some consumers must not
+// overtake, because an auto-delete queue goes with its last consumer.
+func (c *connection) beforeLeaving(consumers ...*consumer) error {
+	if slices.ContainsFunc(consumers, func(to *consumer) bool { return to.source.Topic().AutoDelete }) {
+		c.publisher.AwaitEarlier()
+	}
+	return c.settler.flush()
 }
 
 // cancelledAtOnce bounds the goroutines that cancel consumers.

@@ -235,6 +235,9 @@ func (to *consumer) release(why queue.Why) {
 		s.mu.Unlock()
 		return s.awaitSettled()
 	}
+	if to.source.Topic().AutoDelete { // the queue may go with the link
+		c.publisher.AwaitEarlier()
+	}
 	cancelErr := to.of.CancelAfter(c.Waits, giveBack)
 	err := giveBack()
 	if err == nil && isOutOfTouch(cancelErr) {

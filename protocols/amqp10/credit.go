@@ -79,6 +79,7 @@ func (to *consumer) runDrain() {
 			s.outgoing.waiting[to] = struct{}{}
 		}
 		s.mu.Unlock()
+		s.c.publisher.AwaitEarlier() // the client may have sent the message that it asks for
 		// A queue that cannot deliver now has nothing ready. Its dispatcher reports the error.
 		_ = to.of.Drain(to.ctx)
 		s.mu.Lock()

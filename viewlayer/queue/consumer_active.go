@@ -98,18 +98,21 @@ func (c *Consumer) holdsAny() bool {
 	return false
 }
 
-// CancelAfter is Cancel for a caller that has settlements under way, which flush waits for. A
-// single active consumer keeps its place meanwhile, so that its successor gets requeued messages
-// first.
+// CancelAfter is Cancel for a caller that has settlements under way, which flush waits for. The
+// consumer gets no more messages, but keeps its place meanwhile. So its queue is not deleted as
+// unused before the rejections have become dead letters, and the successor of a single active
+// consumer gets requeued messages first. If flush fails, the consumer keeps its place until the
+// caller closes the holder.
 func (c *Consumer) CancelAfter(ctx context.Context, flush func() error) error {
-	if !c.q.rules().singleActive {
-		return c.Cancel(ctx)
-	}
 	first, err := c.stop(ctx)
-	if first {
-		err = errors.Join(err, flush(), c.q.v.leave(ctx, c.reg))
+	if !first {
+		return err
 	}
-	return err
+	if flushErr := flush(); flushErr != nil {
+		c.leaveWithHolder()
+		return errors.Join(err, flushErr)
+	}
+	return errors.Join(err, c.q.v.leave(ctx, c.reg))
 }
 
 // CancelBeforeClose is Cancel for a consumer whose holder is about to be closed. A single active
@@ -120,15 +123,21 @@ func (c *Consumer) CancelBeforeClose(ctx context.Context) error {
 		return c.Cancel(ctx)
 	}
 	first, err := c.stop(ctx)
-	if h := c.sub.Holder; first {
-		h.mu.Lock()
-		h.leaving = append(h.leaving, c.reg)
-		h.mu.Unlock()
+	if first {
+		c.leaveWithHolder()
 	}
 	return err
 }
 
-// handOver unregisters the consumers that CancelBeforeClose has stopped.
+// leaveWithHolder has Holder.Close unregister a consumer that is stopped.
+func (c *Consumer) leaveWithHolder() {
+	h := c.sub.Holder
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.leaving = append(h.leaving, c.reg)
+}
+
+// handOver unregisters the consumers that were left to the holder.
 func (h *Holder) handOver(ctx context.Context) (err error) {
 	h.mu.Lock()
 	leaving := h.leaving

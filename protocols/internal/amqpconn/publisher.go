@@ -63,6 +63,7 @@ type Publisher[T any] struct {
 	done     chan struct{}
 	refill   refill
 	hurried  int // goroutines in awaitIdle
+	commits  int // that have ended
 
 	storing    *budget.Account // of the messages in both gatherings
 	keeping    *budget.Account // of their buffers
@@ -242,6 +243,7 @@ func (p *Publisher[T]) commitNext() {
 
 	p.mu.Lock()
 	p.spare, p.relaxed, p.err = p.recycle(g), p.relaxed || relaxed, err
+	p.commits++
 	if refills {
 		p.awaitWindow(unconfirmed, p.o.Patience(time.Since(began)))
 	}

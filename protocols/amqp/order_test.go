@@ -1,0 +1,52 @@
+package amqp
+
+import (
+	"testing"
+
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+)
+
+func TestRejectionsBecomeDeadLettersBeforeWhatFollowsThem(t *testing.T) {
+	t.Parallel()
+	const rounds, each = 5, 10
+	frame := func(m wire.Method) []byte { return m.AppendFrame(nil, 1) }
+	for name, next := range map[string][]byte{
+		"cancel":           frame(&wire.BasicCancel{ConsumerTag: []byte("c")}),
+		"cancel, no-wait":  frame(&wire.BasicCancel{ConsumerTag: []byte("c"), NoWait: true}),
+		"channel.close":    frame(&wire.ChannelClose{}),
+		"channel error":    frame(&wire.BasicAck{DeliveryTag: 999}),
+		"connection.close": (&wire.ConnectionClose{}).AppendFrame(nil, 0),
+		"lost socket":      nil,
+		"queue.delete":     frame(&wire.QueueDelete{}),
+		"queue.unbind":     frame(&wire.QueueUnbind{Queue: []byte("dead"), Exchange: []byte("dlx")}),
+		"exchange.delete":  frame(&wire.ExchangeDelete{Exchange: []byte("dlx")}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBroker(t)
+			declare(t, b.open(), "dead")
+			for round := range rounds {
+				r, queue := b.login(), drawName("q")
+				r.channel(1)
+				r.send(1,
+					&wire.ExchangeDeclare{Exchange: []byte("dlx"), Type: []byte("fanout"), NoWait: true},
+					&wire.QueueBind{Queue: []byte("dead"), Exchange: []byte("dlx"), NoWait: true},
+					&wire.QueueDeclare{Queue: []byte(queue), AutoDelete: true, NoWait: true, Arguments: table(t, "x-dead-letter-exchange", "dlx")},
+					&wire.BasicConsume{ConsumerTag: []byte("c"), NoWait: true})
+				var rejections []byte
+				for tag := range uint64(each) {
+					r.publish(1, queue, "m")
+					expect[wire.BasicDeliver](r, 1)
+					r.content(1)
+					rejections = append(rejections, frame(&wire.BasicReject{DeliveryTag: tag + 1})...)
+				}
+				r.write(append(rejections, next...))
+				if next != nil && name != "cancel, no-wait" {
+					r.frame() // the answer
+				}
+				r.sock.Close()
+				b.ready("dead", int64(each*(round+1)))
+			}
+		})
+	}
+}

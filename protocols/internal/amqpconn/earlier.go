@@ -1,0 +1,22 @@
+package amqpconn
+
+// AwaitEarlier waits until the messages that were added before the call are committed, or have
+// failed. Unlike Flush, it waits neither for later messages nor for a blocked commit, and any
+// goroutine may call it.
+func (p *Publisher[T]) AwaitEarlier() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.running {
+		return
+	}
+	last := p.commits
+	if p.spare == nil {
+		last++
+	}
+	if p.filling.count() > 0 {
+		last++
+	}
+	for p.commits < last && p.err == nil && p.blocked == nil {
+		p.awaitIdle()
+	}
+}
