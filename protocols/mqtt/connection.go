@@ -52,6 +52,8 @@ type connection struct {
 	aliases   map[uint32][]byte
 	batch     *batch // publishes that are not stored yet
 	noWill    bool
+	// subscribed says that the last packet was a SUBSCRIBE, whose retained messages come first.
+	subscribed bool
 
 	outgoing outgoing      // belongs to the session
 	listed   stream.Client // see listing.go
@@ -142,6 +144,10 @@ func (c *connection) handleBuffered() (size int, err error) {
 }
 
 func (c *connection) handle(f wire.Frame) error {
+	if c.subscribed && f.Type != wire.DISCONNECT {
+		c.subscribed = false
+		c.session.Load().AwaitRetained()
+	}
 	switch f.Type {
 	case wire.PUBLISH:
 		return c.publish(f)

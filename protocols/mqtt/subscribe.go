@@ -35,6 +35,7 @@ func (c *connection) subscribe(f wire.Frame) error {
 		return err
 	}
 	s.Resume()
+	c.subscribed = true
 	for i, o := range outcomes {
 		if o.Retained && strings.HasPrefix(wishes[i].Filter, "$SYS/") {
 			s.Announce(c.server.systemMessages(), wishes[i].Filter)

@@ -17,6 +17,8 @@
 //   - One connection owns a session. Each write for the session checks the owner.
 //   - A change of subscriptions loses no message that a subscription matched at every moment
 //     (former.go), and retained values never arrive out of order (walk.go).
+//   - A subscription gets its retained messages even if the client ends it at once (ended.go), and
+//     the client's next packet does not overtake them (inorder.go).
 //   - The cost of a message does not grow with the number of topics (wildcard.go).
 //     A returning session reads little of what others were sent (offlineindex.go, summary.go).
 //   - A client publishes and gets only what its principal may, on any node (rights.go).

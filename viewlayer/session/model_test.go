@@ -54,6 +54,7 @@ type subscriber struct {
 	online  bool
 	since   int              // the first message that was published during this connection
 	filters map[string]uint8 // with their QoS
+	ended   []string         // filters whose walks may go on, and then find newer values
 
 	owed         map[int]uint8 // messages that must arrive, with their QoS
 	owedWithQoS0 map[int]bool
@@ -109,6 +110,11 @@ func (m *model) publish() {
 		m.retained[p.topic] = n
 	}
 	for _, c := range m.clients {
+		for _, filter := range c.ended {
+			if p.retain && matches(filter, p.topic) {
+				c.allowed[n]++
+			}
+		}
 		if qos, ok := c.qosFor(p.topic); ok {
 			c.owedWithQoS0[n] = qos == 0
 			if c.allowed[n]++; c.online || min(qos, p.qos) > 0 {
@@ -173,14 +179,14 @@ func (c *subscriber) unsubscribe(name string) {
 	if member {
 		c.save()
 	}
+	if member && !slices.Contains(modelGroups, name) {
+		c.ended = append(c.ended, name)
+	}
 	delete(c.filters, name)
 	for n := range c.owed {
 		if _, ok := c.qosFor(m.log[n].topic); !ok {
 			delete(c.owed, n)
 		}
-	}
-	for _, topic := range modelTopics {
-		delete(c.states, wanted{name, topic})
 	}
 	for n := range m.groups[name] {
 		if d := (delivery{n: n, group: name}); member {
@@ -211,6 +217,11 @@ func (c *subscriber) save() {
 	for key := range c.begun {
 		c.saved[key] = true
 	}
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	c.ended = slices.DeleteFunc(c.ended, func(filter string) bool {
+		return !slices.ContainsFunc(c.s.walks, func(w walk) bool { return w.filter == filter })
+	})
 }
 
 // lost notes the end of the connection, with which QoS 0 messages may get lost.
@@ -276,7 +287,8 @@ func (c *subscriber) check(d delivery) {
 			delete(c.states, w)
 		}
 	}
-	if c.seen[d.n] {
+	// A value for an ended subscription does not bind a later one, which may resume a backlog.
+	if _, subscribed := c.qosFor(p.topic); c.seen[d.n] || d.retain && !subscribed {
 		return
 	}
 	c.seen[d.n] = true

@@ -46,7 +46,7 @@ func (s *Session) snapshot() (ops []logstore.Op) {
 		return ops
 	}
 	s.dropPassedFormers()
-	p := progress{serial: s.flights.serial, walks: s.walksToSave(), formers: s.formers}
+	p := progress{serial: s.flights.serial, walks: s.walksToSave(), formers: s.formersToSave()}
 	ops = append(ops, s.saveCursors(&p)...)
 	p.flights = slices.DeleteFunc(slices.Concat(s.flights.sent.all(), s.flights.queued.all(), s.flights.aside.all()),
 		func(f flight) bool { return f.qos == 0 || f.claim != "" })
@@ -171,7 +171,8 @@ func (s *Session) load() (err error) {
 			return err
 		}
 	}
-	s.flights.serial, s.walks, s.formers = p.serial, p.walks, p.formers
+	s.flights.serial, s.walks = p.serial, p.walks
+	s.loadFormers(p.formers)
 	for _, f := range p.flights {
 		f.dup = true
 		if f.released {

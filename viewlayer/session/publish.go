@@ -58,6 +58,7 @@ func (s *Session) Publish(packets []Incoming) error {
 	switch err := s.v.append(s.principal, s.id.namespace(), packets, txn); {
 	case err == nil:
 		s.incoming = incoming
+		s.noteEchoes(packets)
 		return nil
 	case errors.Is(err, logstore.ErrConflict):
 		return ErrTakenOver

@@ -35,6 +35,9 @@ func (s *Session) mayRead(t *topic.Topic, name []byte) bool {
 		for _, sub := range s.subscriptions {
 			s.noteRights(sub)
 		}
+		for _, sub := range s.ended.byFilter {
+			s.noteRights(sub)
+		}
 	}
 	if t != nil {
 		if t = t.Latest(); t != r.topic {

@@ -52,6 +52,8 @@ type Session struct {
 
 	incoming packetIDs    // QoS 2 publishes that are stored and not released
 	noLocal  atomic.Int32 // subscriptions with that option
+	// hasEchoes says that the client has published to its own subscriptions since awaitEchoes.
+	hasEchoes bool
 
 	changing sync.Mutex // is held to change the subscriptions, and is enough to read them
 	saving   sync.Mutex // keeps saves in the order of their snapshots
@@ -67,6 +69,7 @@ type Session struct {
 	homes         map[string]int     // how many of those have each home
 	rules         *ruleSet           // those from which homes follow
 	formers       []formerSubscription
+	ended         endedSubscriptions
 	changes       int // counts the changes of the subscriptions
 	matched       []*subscription
 	cursors       map[logstore.Shard]*cursor
@@ -86,7 +89,8 @@ type Session struct {
 	waiting       []*group      // groups that found no room here
 	final         []logstore.Op // record the disconnection
 	losses        lossLog
-	cold          *coldReads // nil unless a read waits for the bucket
+	cold          *coldReads    // nil unless a read waits for the bucket
+	stepped       chan struct{} // is closed by the pump's next step; nil if nobody waits
 
 	loaded, paused, pumping, failed, closed bool
 	waitsToPass                             bool // a waiting group could not even send QoS 0
@@ -128,8 +132,10 @@ func (s *Session) pump() {
 			s.sink.Disconnect(err)
 		}
 		s.wakeGroups()
+		s.noteStep()
 	}
 	s.pumping = false
+	s.noteStep()
 	if len(s.walks)+s.countBehind()+s.flights.queued.len() == 0 && s.cold == nil {
 		s.ahead = lookahead{}
 		s.hurried = nil

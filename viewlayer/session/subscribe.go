@@ -105,8 +105,7 @@ func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
 
 // admit checks a subscription. The caller holds s.changing.
 func (s *Session) admit(wish Subscription) (*subscription, error) {
-	full := len(s.subscriptions) >= s.v.opts.Limits.Subscriptions || s.filterBytes >= filterBytesMax
-	if full && s.subscriptions[wish.Filter] == nil {
+	if !s.hasPlaceFor(wish.Filter) {
 		return nil, ErrSubscriptions
 	}
 	sub, err := newSubscription(wish)
@@ -120,6 +119,14 @@ func (s *Session) admit(wish Subscription) (*subscription, error) {
 		err = s.admitState(sub)
 	}
 	return sub, err
+}
+
+// hasPlaceFor reports whether the session's limits allow a subscription to a filter.
+func (s *Session) hasPlaceFor(filter string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.subscriptions[filter] != nil || s.ended.byFilter[filter] != nil ||
+		len(s.subscriptions)+len(s.ended.byFilter) < s.v.opts.Limits.Subscriptions && s.filterBytes+s.ended.bytes < filterBytesMax
 }
 
 func (s *Session) putOps(sub *subscription) []logstore.Op {
@@ -155,8 +162,8 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 	}
 	retained = sub.share == "" &&
 		(sub.RetainHandling == SendRetained || sub.RetainHandling == SendRetainedIfNew && old == nil)
-	if retained {
-		s.startWalk(sub.Filter, old != nil)
+	if hasWalk := s.ended.remove(sub.Filter); retained {
+		s.startWalk(sub.Filter, old != nil || hasWalk)
 	}
 	s.subscriptionsChanged()
 	if old != nil {

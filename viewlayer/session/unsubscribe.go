@@ -8,10 +8,14 @@ import (
 )
 
 // Unsubscribe removes subscriptions, and returns nil, ErrFilter or ErrNoSubscription for each.
-// Messages in flight are completed. After an error the connection must end.
+// Messages in flight are completed, and retained messages that are due are still sent. After an
+// error the connection must end.
 func (s *Session) Unsubscribe(filters []string) ([]error, error) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
+	if err := s.awaitEchoes(); err != nil {
+		return nil, err
+	}
 	outcomes, removed := make([]error, len(filters)), map[string]*subscription{}
 	for i, name := range filters {
 		if sub := s.subscriptions[name]; sub != nil && sub.leaving == nil && removed[name] == nil {
@@ -133,7 +137,7 @@ func (s *Session) unsubscribe(subs map[string]*subscription, returned []flight) 
 		s.settle(&f)
 		s.enqueue(&f)
 	}
-	s.dropWalks(func(w walk) bool { return s.subscriptions[w.filter] == nil })
+	s.keepWalks(subs)
 	s.subscriptionsChanged()
 	s.wake()
 }

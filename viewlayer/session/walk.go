@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -21,10 +22,17 @@ type walk struct {
 	// A walk that meets a cold topic of the log is split (putOffWalk). These are not stored.
 	only  string   // if set, the walk has only the messages of this topic
 	skips []string // other walks have the messages of these topics
+
+	// leftovers limits the walk to the messages that another has left to a cursor (keepWalks). Such
+	// a walk is not stored.
+	leftovers bool
 }
 
-// isLeftOut reports whether a retained message belongs to another part of a split walk.
+// isLeftOut reports whether a retained message belongs to another walk of the filter.
 func (s *Session) isLeftOut(w walk, e *entry) bool {
+	if w.leftovers && !s.isLeftover(e) {
+		return true
+	}
 	if w.only == "" && w.skips == nil {
 		return false
 	}
@@ -33,12 +41,17 @@ func (s *Session) isLeftOut(w walk, e *entry) bool {
 	return w.only != "" && !slices.Contains(homes, w.only) || slices.ContainsFunc(homes, isSkipped)
 }
 
+// allWalks includes the walks that wait for the bucket. The caller must not change the result.
+func (s *Session) allWalks() []walk {
+	if s.cold == nil {
+		return s.walks
+	}
+	return slices.Concat(s.walks, s.cold.walks)
+}
+
 // walksToSave joins the parts of split walks, so the next connection may repeat some messages.
 func (s *Session) walksToSave() []walk {
-	all := s.walks
-	if s.cold != nil {
-		all = slices.Concat(all, s.cold.walks)
-	}
+	all := slices.DeleteFunc(slices.Clone(s.allWalks()), func(w walk) bool { return w.leftovers })
 	if !slices.ContainsFunc(all, func(w walk) bool { return w.only != "" }) {
 		return all
 	}
@@ -90,11 +103,10 @@ func (s *Session) sendRetained() (err error) {
 	if err != nil || s.closed || s.changes != changes {
 		return err
 	}
-	sub, now := s.subscriptions[w.filter], s.v.now()
+	sub, now := cmp.Or(s.subscriptions[w.filter], s.ended.byFilter[w.filter]), s.v.now()
 	s.walkWaits = false
 	if len(batch) == 0 || sub == nil {
-		s.walks = s.walks[1:]
-		s.noteChange()
+		s.endWalk()
 		return nil
 	}
 	for _, e := range batch {
