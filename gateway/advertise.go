@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/container"
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
@@ -83,10 +84,12 @@ func (g *Gateway) kafkaListenerOf(conn net.Conn) (found listenerPlan) {
 
 // brokers returns the nodes of a cluster at the addresses of the listener that the client came by.
 // A node without a listener of that name is given at its first one, with TLS if the client has it.
-func (g *Gateway) brokers(conn net.Conn) (all []kafka.Broker) {
+func (g *Gateway) brokers(conn net.Conn) []kafka.Broker { return g.asBrokers(g.kafkaMembers(), conn) }
+
+func (g *Gateway) asBrokers(members []cluster.Member, conn net.Conn) (all []kafka.Broker) {
 	l := g.kafkaListenerOf(conn)
 	entry, kind := l.kafkaEntry(), l.kind()
-	for _, m := range g.kafkaMembers() {
+	for _, m := range members {
 		host, port := split(cmp.Or(m.Serves[entry], m.Serves[kind], m.Serves["kafka"]))
 		all = append(all, kafka.Broker{ID: m.ID, Host: host, Port: port})
 	}

@@ -53,3 +53,15 @@ func (g *Gateway) kafkaMembers() []cluster.Member {
 	}
 	return slices.DeleteFunc(g.node.Members(), func(m cluster.Member) bool { return m.Name != g.opts.Config.Node })
 }
+
+// recentLimit is how long librdkafka remembers a coordinator that it does not use
+// (metadata.max.age.ms).
+const recentLimit = 15 * time.Minute
+
+// recentMembers returns the members that serve Kafka, or did so lately.
+func (g *Gateway) recentMembers() []cluster.Member {
+	return slices.DeleteFunc(g.node.Members(), func(m cluster.Member) bool {
+		isRecent := m.Live || time.Since(g.node.LastHeard(m.Name, m.Epoch)) < recentLimit
+		return !isRecent || m.Serves["kafka"] == ""
+	})
+}

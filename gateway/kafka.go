@@ -36,6 +36,7 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.Dir, _ = filepath.Abs(g.opts.Config.Data) // it is only shown
 	if g.node != nil {
 		o.NodeID, o.Brokers, o.Quorum = g.brokerID(), g.brokers, g.kafkaQuorum
+		o.RecentBrokers = func(conn net.Conn) []kafka.Broker { return g.asBrokers(g.recentMembers(), conn) }
 		o.Successors = func() []int32 { return kafkaIDs(g.node.Successors()) }
 		o.Unreachable = func() []int32 { return kafkaIDs(g.node.Unreachable()) }
 		o.LeaderEpoch = func() int32 { return g.views.epochs.Current() + int32(g.node.Generation()) }

@@ -77,7 +77,7 @@ func (c *call) directBytes(parts []produced) (bytes int) {
 // answer answers a request whose batches have their outcomes, once transaction seq is durable.
 func (r checkedProduce) answer(seq uint64) {
 	c, resp, parts := r.call, r.resp, r.parts
-	c.conn.retries.note(r.req, resp, c.server.opts.Now)
+	c.conn.retries.note(r, c.server.opts.Now)
 	switch {
 	case r.req.Acks == 0:
 		if err := firstError(resp); err != nil {
@@ -142,7 +142,7 @@ func (p *produced) fail(err error) {
 
 func failProduced(out *kmsg.ProduceResponseTopicPartition, err error) {
 	if out.ErrorCode == codeNone {
-		out.ErrorCode, out.ErrorMessage = code(err), errorMessage(err)
+		out.ErrorCode, out.ErrorMessage = produceRule.code(err), errorMessage(err)
 		out.BaseOffset, out.LogAppendTime, out.LogStartOffset = -1, -1, -1
 	}
 }
@@ -259,7 +259,7 @@ func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool,
 		return false, err
 	}
 	d, err := c.judge(p, txn)
-	if isGap(err) && c.server.isClustered() {
+	if (isGap(err) || errors.Is(err, errOvertakes)) && c.server.isClustered() {
 		// Another node may have stored the batch before, and this node may not know it yet.
 		if err = c.server.catchUp(ctx); err == nil {
 			d, err = c.judge(p, txn)
@@ -320,11 +320,8 @@ func (c *call) judge(p *produced, txn *logstore.Txn) (d producer.Decision, err e
 		Shard: p.Shard, Next: next,
 		ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseSequence(), Count: b.LastOffsetDelta() + 1,
 	})
-	if !d.Unknown {
-		return d, err
-	}
-	if want, due := p.awaitedRetry(); due {
-		return d, &producer.OutOfOrderSequenceError{ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), Got: b.BaseSequence(), Want: want}
+	if (d.Unknown || isGap(err)) && p.awaitsRetry() {
+		return d, errOvertakes
 	}
 	return d, err
 }
@@ -339,15 +336,15 @@ func (p *produced) precedingIn(txn *logstore.Txn) producer.Decision {
 	return producer.Decision{}
 }
 
-// awaitedRetry returns the sequence of a failed batch that must be stored before this one. The
-// connection's retries do not know the failures of the current write yet.
-func (p *produced) awaitedRetry() (sequence int32, ok bool) {
+// awaitsRetry reports whether a failed batch must be stored before this one. The connection's
+// retries do not know the failures of the current write yet.
+func (p *produced) awaitsRetry() bool {
 	for e := p.preceding; e != nil; e = e.preceding {
-		if b := e.Batch; e.Err != nil && isRetried(code(e.Err), b) && producer.SequenceAfter(p.Batch.BaseSequence(), b.BaseSequence()) {
-			return b.BaseSequence(), true
+		if b := e.Batch; e.Err != nil && isRetried(produceRule.code(e.Err), b) && producer.SequenceAfter(p.Batch.BaseSequence(), b.BaseSequence()) {
+			return true
 		}
 	}
-	return p.call.conn.retries.before(p.in, p.out.Partition, p.Batch)
+	return p.call.conn.retries.isBehind(p.in, p.out.Partition, p.Batch)
 }
 
 // isGap reports whether a batch was refused because earlier sequences are missing.

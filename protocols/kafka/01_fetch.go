@@ -187,7 +187,7 @@ func (f *fetch) wait() {
 		clear(f.results)
 		c.conn.accounts.requests.BeginIO()
 		if pause > 0 {
-			over = !f.sleep(min(pause, time.Until(f.until)))
+			over = !c.sleep(min(pause, time.Until(f.until)))
 		}
 		pause = min(max(2*pause, rereadPause), rereadPauseMost)
 		stopWatching := f.watchDownloads(grown)
@@ -220,19 +220,6 @@ func (f *fetch) learnEnd(learnt chan struct{}) {
 		f.reader.current.Store(true)
 		wake(learnt)
 	}
-}
-
-// sleep waits, unless the broker stops or the connection ends.
-func (f *fetch) sleep(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-f.call.server.draining:
-	case <-f.call.conn.ctx.Done():
-	}
-	return false
 }
 
 // answer sends what was read last.

@@ -115,7 +115,7 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 		sh, err = partition(t, rp.Partition)
 	}
 	if err != nil {
-		out.ErrorCode = code(err)
+		out.ErrorCode = c.code(err)
 		return
 	}
 	if out.ErrorCode = c.server.checkEpoch(rp.CurrentLeaderEpoch); out.ErrorCode != codeNone {
@@ -123,7 +123,7 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	}
 	b, err := c.server.bounds(t, sh)
 	if err != nil {
-		out.ErrorCode = code(err)
+		out.ErrorCode = c.code(err)
 		return
 	}
 	found, end := true, b.next
@@ -134,7 +134,7 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	finish := func(err error) {
 		switch {
 		case err != nil:
-			out.Offset, out.Timestamp, out.ErrorCode = -1, -1, code(err)
+			out.Offset, out.Timestamp, out.ErrorCode = -1, -1, c.code(err)
 		case !found || committed && out.Timestamp >= 0 && out.Offset >= end: // a record was found by time
 			out.Offset, out.Timestamp = -1, -1
 		default:

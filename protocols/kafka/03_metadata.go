@@ -22,7 +22,7 @@ func (c *call) metadata() {
 	req := c.req.(*kmsg.MetadataRequest)
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	c.nodes = c.server.advisedLayout(c.conn.net)
-	for _, b := range c.nodes.brokers {
+	for _, b := range c.listedBrokers(req) {
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})
 	}
 	resp.ClusterID = &c.server.opts.ClusterID
@@ -90,7 +90,7 @@ func (c *call) addMetadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataRespons
 	}
 	if err != nil {
 		out := kmsg.NewMetadataResponseTopic()
-		out.ErrorCode, out.TopicID = code(err), id
+		out.ErrorCode, out.TopicID = c.code(err), id
 		if !byID {
 			out.Topic = &name
 		}
@@ -131,9 +131,7 @@ func (c *call) createMissing(req *kmsg.MetadataRequest, resp *kmsg.MetadataRespo
 			t, err = c.conn.admit(access.Describe, exists.Topic)
 		}
 		if err != nil {
-			if out.ErrorCode = code(err); out.ErrorCode == codeNotEnoughReplicas {
-				out.ErrorCode = codeLeaderNotAvailable // what asking for metadata may be answered, and is asked again after
-			}
+			out.ErrorCode = c.code(err)
 			return
 		}
 		*out = c.describeTopic(req, *out.Topic, t)

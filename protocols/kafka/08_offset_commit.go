@@ -45,7 +45,7 @@ func (c *call) offsetCommit() {
 				_, err = partition(t, p.Partition)
 			}
 			if err != nil {
-				answer.ErrorCode = code(err)
+				answer.ErrorCode = c.code(err)
 				continue
 			}
 			epoch := int32(-1)
@@ -66,19 +66,19 @@ func (r checkedCommit) answer(refused []error, err error) {
 	if err != nil {
 		for i := range resp.Topics {
 			for j := range resp.Topics[i].Partitions {
-				resp.Topics[i].Partitions[j].ErrorCode = code(err)
+				resp.Topics[i].Partitions[j].ErrorCode = c.code(err)
 			}
 		}
 		c.respond(resp)
 		return
 	}
 	for i, err := range refused {
-		out[i].ErrorCode = code(err)
+		out[i].ErrorCode = c.code(err)
 	}
 	c.afterOrder(func(err error) {
 		if err != nil {
 			for _, o := range out {
-				o.ErrorCode = code(err)
+				o.ErrorCode = c.code(err)
 			}
 		}
 		c.respond(resp)

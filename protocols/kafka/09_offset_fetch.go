@@ -19,7 +19,8 @@ import (
 //
 // An offset is stable when no open transaction may move it.
 
-// offsetFetch tells how far groups have read, once what it tells is durable.
+// offsetFetch tells how far groups have read, once what it tells is durable. Every node answers,
+// because librdkafka does not ask again after NOT_COORDINATOR.
 func (c *call) offsetFetch() {
 	req := c.req.(*kmsg.OffsetFetchRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
@@ -40,7 +41,7 @@ func (c *call) offsetFetch() {
 		if err != nil {
 			for i := range resp.Groups {
 				g := &resp.Groups[i]
-				g.ErrorCode, g.Topics = code(&group.UnavailableError{Err: err}), refusedOffsets(req.Version, &asked[i])
+				g.ErrorCode, g.Topics = c.code(&group.UnavailableError{Err: err}), refusedOffsets(req.Version, &asked[i])
 			}
 		}
 		if req.Version < 8 {
@@ -114,7 +115,7 @@ func (c *call) fetchOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.Offse
 		out.Topics, err = c.theseOffsets(asked)
 	}
 	if err != nil {
-		out.ErrorCode = code(err)
+		out.ErrorCode = c.code(err)
 		out.Topics = refusedOffsets(c.version, asked)
 	}
 }
@@ -197,7 +198,7 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 			}
 			out.Partitions[j] = fetchedOffset(b, found)
 			if err != nil && (c.version >= 10 || isDenied(err)) { // by name, a topic that is not there just has no offsets
-				out.Partitions[j].ErrorCode = code(err)
+				out.Partitions[j].ErrorCode = c.code(err)
 			}
 		}
 	}

@@ -45,7 +45,7 @@ func (c *call) joinGroup() {
 func (c *call) joined(req *kmsg.JoinGroupRequest, res group.JoinResult, err error) {
 	resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
 	if err != nil {
-		resp.ErrorCode, resp.Generation, resp.MemberID = code(err), -1, req.MemberID
+		resp.ErrorCode, resp.Generation, resp.MemberID = c.code(err), -1, req.MemberID
 		if given, ok := errors.AsType[*group.MemberIDRequiredError](err); ok {
 			resp.MemberID = given.MemberID
 			c.conn.noteMember(req.Group, given.MemberID)

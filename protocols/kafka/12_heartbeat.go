@@ -8,7 +8,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 func (c *call) heartbeat() {
 	req := c.req.(*kmsg.HeartbeatRequest)
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)
-	resp.ErrorCode = code(c.server.opts.Groups.Heartbeat(c.conn.namespace, req.Group, req.MemberID, text(req.InstanceID), req.Generation))
+	resp.ErrorCode = c.code(c.server.opts.Groups.Heartbeat(c.conn.namespace, req.Group, req.MemberID, text(req.InstanceID), req.Generation))
 	if resp.ErrorCode == codeNone {
 		c.conn.noteMember(req.Group, req.MemberID)
 	}

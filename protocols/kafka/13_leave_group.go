@@ -23,12 +23,12 @@ func (c *call) leaveGroup() {
 	errs, err := c.server.opts.Groups.Leave(c.conn.namespace, req.Group, who)
 	switch {
 	case err != nil:
-		resp.ErrorCode = code(err)
+		resp.ErrorCode = c.code(err)
 	case req.Version < 3:
-		resp.ErrorCode = code(errs[0])
+		resp.ErrorCode = c.code(errs[0])
 	default:
 		for i, m := range req.Members {
-			resp.Members = append(resp.Members, kmsg.LeaveGroupResponseMember{MemberID: m.MemberID, InstanceID: m.InstanceID, ErrorCode: code(errs[i])})
+			resp.Members = append(resp.Members, kmsg.LeaveGroupResponseMember{MemberID: m.MemberID, InstanceID: m.InstanceID, ErrorCode: c.code(errs[i])})
 		}
 	}
 	c.respond(resp)

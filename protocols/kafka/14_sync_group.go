@@ -33,7 +33,7 @@ func (c *call) syncGroup() {
 func (c *call) synced(res group.SyncResult, err error) {
 	resp := c.req.ResponseKind().(*kmsg.SyncGroupResponse)
 	if err != nil {
-		resp.ErrorCode = code(err)
+		resp.ErrorCode = c.code(err)
 		c.respond(resp)
 		return
 	}

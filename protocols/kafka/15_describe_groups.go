@@ -34,7 +34,7 @@ func (c *call) describeGroups() {
 		}
 		out.State = d.State.String()
 		if err != nil {
-			out.ErrorCode, out.ErrorMessage = code(err), errorMessage(err)
+			out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
 			out.State = group.Dead.String()
 			continue
 		}

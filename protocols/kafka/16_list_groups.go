@@ -18,7 +18,7 @@ func (c *call) listGroups() {
 	req := c.req.(*kmsg.ListGroupsRequest)
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	all, err := c.server.opts.Groups.List(c.conn.namespace)
-	resp.ErrorCode = code(err)
+	resp.ErrorCode = c.code(err)
 	for _, g := range all {
 		asked := asksFor(req.StatesFilter, g.State.String()) && asksFor(req.TypesFilter, g.Type.String())
 		if asked && c.conn.principal().May(access.Describe, access.Group(g.Group)) {

@@ -74,7 +74,7 @@ func (c *call) createTopics() {
 }
 
 func setCreateError(out *kmsg.CreateTopicsResponseTopic, err error) {
-	out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
+	out.ErrorCode, out.ErrorMessage = controllerRule.code(err), errorMessage(err)
 	out.Configs = nil
 }
 

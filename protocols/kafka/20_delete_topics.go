@@ -45,7 +45,7 @@ func (c *call) deleteTopics() {
 		out.Topic, out.TopicID = rt.Topic, rt.TopicID
 		t, err := c.toDelete(rt, n)
 		if err != nil {
-			out.ErrorCode, out.ErrorMessage = code(err), errorMessage(err)
+			out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
 		} else {
 			name := topic.KafkaName(t.Name)
 			out.Topic, out.TopicID = &name, t.ID
@@ -60,7 +60,7 @@ func (c *call) deleteTopics() {
 			}
 			if err := c.server.opts.Topics.Delete(c.conn.ctx, topics[i]); err != nil {
 				out := &resp.Topics[i]
-				out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
+				out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
 			} else {
 				c.meter.Charge(quota.Partitions, float64(len(topics[i].Shards)))
 			}

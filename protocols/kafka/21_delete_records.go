@@ -29,7 +29,7 @@ func (c *call) deleteRecords() {
 				if err == nil {
 					out.LowWatermark, err = c.conn.trim(rt.Topic, rp.Partition, rp.Offset)
 				}
-				out.ErrorCode = code(err)
+				out.ErrorCode = c.code(err)
 			})
 			resp.Topics[i].Topic, resp.Topics[i].Partitions = rt.Topic, outs
 		}

@@ -39,13 +39,10 @@ func (c *call) initSession(req *kmsg.InitProducerIDRequest) (s transaction.Sessi
 	var err error
 	if req.TransactionalID == nil {
 		s.ProducerID, err = c.server.opts.Producers.NewID(c.conn.ctx)
-		if errorCode = code(err); errorCode == codeNotEnoughReplicas || errorCode == codeRequestTimedOut {
-			errorCode = codeCoordinatorLoadInProgress // all clients just ask again after this one
-		}
-		return s, errorCode
+		return s, c.code(err)
 	}
 	if err := c.conn.allowTransaction(access.Put, *req.TransactionalID); err != nil {
-		return s, code(err)
+		return s, c.code(err)
 	}
 	p := c.producer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	if c.version < 3 {

@@ -58,7 +58,7 @@ func (c *call) fillEpochEnd(name string, rp *kmsg.OffsetForLeaderEpochRequestTop
 		b, err = c.server.bounds(t, sh)
 	}
 	if err != nil {
-		out.ErrorCode = code(err)
+		out.ErrorCode = c.code(err)
 		return
 	}
 	if out.ErrorCode = c.server.checkEpoch(rp.CurrentLeaderEpoch); out.ErrorCode != codeNone {

@@ -29,7 +29,7 @@ func (c *call) addPartitionsToTxn() {
 			if err == nil {
 				_, err = partition(t, p)
 			}
-			out[j].Partition, out[j].ErrorCode = p, code(err)
+			out[j].Partition, out[j].ErrorCode = p, c.code(err)
 			if err != nil {
 				failed = true
 				continue
@@ -60,5 +60,5 @@ func (c *call) addToTransaction(p transaction.Producer, partitions []transaction
 		return
 	}
 	c.conn.noteProducer(p.Session)
-	c.afterOrder(func(err error) { answer(code(err)) })
+	c.afterOrder(func(err error) { answer(c.code(err)) })
 }

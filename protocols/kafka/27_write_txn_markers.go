@@ -22,8 +22,7 @@ func (c *call) writeTxnMarkers() {
 			for _, t := range m.Topics {
 				out := kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: t.Topic}
 				for _, p := range t.Partitions {
-					// As in a share session, clients retry only after the code of a wrong leader.
-					code := shareCode(c.abortIn(&m, t.Topic, p))
+					code := c.code(c.abortIn(&m, t.Topic, p))
 					out.Partitions = append(out.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: p, ErrorCode: code})
 				}
 				marker.Topics = append(marker.Topics, out)

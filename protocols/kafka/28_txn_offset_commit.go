@@ -35,7 +35,7 @@ func (c *call) txnOffsetCommit() {
 			if err == nil {
 				_, err = partition(t, p.Partition)
 			}
-			out[j].Partition, out[j].ErrorCode = p.Partition, code(err)
+			out[j].Partition, out[j].ErrorCode = p.Partition, c.code(err)
 			if err != nil {
 				continue
 			}
@@ -51,7 +51,7 @@ func (c *call) txnOffsetCommit() {
 		for i, to := range codes {
 			*to = c.coordinatorCode(err, math.MaxInt16)
 			if err == nil && refused != nil {
-				*to = code(refused[i])
+				*to = c.code(refused[i])
 			}
 		}
 		c.respond(resp)

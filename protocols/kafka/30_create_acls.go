@@ -26,7 +26,7 @@ func (c *call) createACLs() {
 			if err == nil {
 				err = stored
 			}
-			resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: adminCode(err), ErrorMessage: errorMessage(err)})
+			resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: c.code(err), ErrorMessage: errorMessage(err)})
 		}
 		c.respond(resp)
 	})

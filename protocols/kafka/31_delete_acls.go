@@ -29,7 +29,7 @@ func (c *call) deleteACLs() {
 			if err == nil {
 				err = stored
 			}
-			resp.Results = append(resp.Results, kmsg.DeleteACLsResponseResult{ErrorCode: adminCode(err), ErrorMessage: errorMessage(err)})
+			resp.Results = append(resp.Results, kmsg.DeleteACLsResponseResult{ErrorCode: c.code(err), ErrorMessage: errorMessage(err)})
 		}
 		for _, a := range deleted {
 			out := &resp.Results[first(a)]

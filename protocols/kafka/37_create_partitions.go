@@ -36,7 +36,7 @@ func (c *call) createPartitions() {
 			} else if err == nil {
 				err = c.grow(rt, brokers, req.ValidateOnly)
 			}
-			out.Topic, out.ErrorCode, out.ErrorMessage = rt.Topic, adminCode(err), errorMessage(err)
+			out.Topic, out.ErrorCode, out.ErrorMessage = rt.Topic, c.code(err), errorMessage(err)
 		})
 		c.respond(resp)
 	})

@@ -19,12 +19,12 @@ func (c *call) deleteGroups() {
 		if err == nil {
 			err = c.server.opts.Groups.Delete(c.conn.namespace, name)
 		}
-		resp.Groups[i].Group, resp.Groups[i].ErrorCode, resp.Groups[i].ErrorMessage = name, code(err), errorMessage(err)
+		resp.Groups[i].Group, resp.Groups[i].ErrorCode, resp.Groups[i].ErrorMessage = name, c.code(err), errorMessage(err)
 	}
 	c.afterOrder(func(err error) {
 		for i := range resp.Groups {
 			if g := &resp.Groups[i]; err != nil && g.ErrorCode == codeNone {
-				g.ErrorCode, g.ErrorMessage = code(err), errorMessage(err)
+				g.ErrorCode, g.ErrorMessage = c.code(err), errorMessage(err)
 			}
 		}
 		c.respond(resp)

@@ -50,7 +50,7 @@ func (c *call) alterAll(resources []kmsg.IncrementalAlterConfigsRequestResource,
 			err = c.alter(rr, how)
 		}
 		out.ResourceType, out.ResourceName = rr.ResourceType, rr.ResourceName
-		out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
+		out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
 	})
 	return results
 }

@@ -31,7 +31,7 @@ func (c *call) offsetDelete() {
 				_, err = partition(t, p.Partition)
 			}
 			if err != nil {
-				answer.ErrorCode = code(err)
+				answer.ErrorCode = c.code(err)
 				continue
 			}
 			what = append(what, group.Removal{TopicPartition: group.TopicPartition{Topic: t.ID, Partition: p.Partition}, TopicName: topic.KafkaName(t.Name)})
@@ -40,16 +40,16 @@ func (c *call) offsetDelete() {
 	}
 	refused, err := c.server.opts.Groups.RemoveBookmarks(c.conn.namespace, req.Group, what)
 	if err != nil {
-		resp.ErrorCode, resp.Topics = code(err), nil
+		resp.ErrorCode, resp.Topics = c.code(err), nil
 		c.respond(resp)
 		return
 	}
 	for i, err := range refused {
-		out[i].ErrorCode = code(err)
+		out[i].ErrorCode = c.code(err)
 	}
 	c.afterOrder(func(err error) {
 		if err != nil {
-			resp.ErrorCode, resp.Topics = code(err), nil
+			resp.ErrorCode, resp.Topics = c.code(err), nil
 		}
 		c.respond(resp)
 	})

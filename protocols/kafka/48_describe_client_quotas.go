@@ -37,7 +37,7 @@ func (c *call) describeClientQuotas() {
 		if table := c.server.opts.Quotas; err == nil && table != nil {
 			all, err = table.List()
 		}
-		resp.ErrorCode, resp.ErrorMessage = adminCode(err), errorMessage(err)
+		resp.ErrorCode, resp.ErrorMessage = c.code(err), errorMessage(err)
 		if err == nil {
 			resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 			for _, q := range all {

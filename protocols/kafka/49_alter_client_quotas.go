@@ -43,7 +43,7 @@ func (c *call) alterClientQuotas() {
 			if err = cmp.Or(refused, err); err == nil && !req.ValidateOnly {
 				err = table.Alter(c.conn.ctx, e, changes)
 			}
-			out := kmsg.AlterClientQuotasResponseEntry{ErrorCode: adminCode(err), ErrorMessage: errorMessage(err)}
+			out := kmsg.AlterClientQuotasResponseEntry{ErrorCode: c.code(err), ErrorMessage: errorMessage(err)}
 			for _, part := range entry.Entity {
 				out.Entity = append(out.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
 			}

@@ -45,7 +45,7 @@ func (c *call) alterSCRAM() {
 			if err == nil {
 				err = c.server.opts.Logins.Table().SetVerifiers(c.conn.ctx, c.conn.account.user, out.User, changes[out.User].verifiers)
 			}
-			out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
+			out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
 			if errors.As(err, new(*access.InvalidError)) {
 				out.ErrorCode = codeUnacceptableCredential
 			}

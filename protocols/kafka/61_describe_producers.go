@@ -24,7 +24,7 @@ func (c *call) describeProducers() {
 				}
 				if behind != nil {
 					po.ErrorCode = codeNotLeaderOrFollower
-				} else if po.ErrorCode = code(c.addProducers(&po, rt.Topic)); po.ErrorCode == codeNone {
+				} else if po.ErrorCode = c.code(c.addProducers(&po, rt.Topic)); po.ErrorCode == codeNone {
 					seen[key] = true
 				}
 				out.Partitions = append(out.Partitions, po)

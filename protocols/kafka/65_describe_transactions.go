@@ -29,7 +29,7 @@ func (c *call) describeTransactions() {
 			if err == nil {
 				err = c.withCoordinator(func(_ context.Context, tc *transaction.Coordinator) error { return c.describeTransaction(tc, &out) })
 			}
-			out.ErrorCode = c.coordinatorCode(err, 0)
+			out.ErrorCode = c.code(err)
 			if errors.Is(err, transaction.ErrUnknownID) {
 				out.ErrorCode = codeTransactionalIDNotFound
 			}

@@ -44,7 +44,7 @@ func (c *call) listTransactions() {
 			})
 			return nil
 		})
-		resp.ErrorCode = c.coordinatorCode(err, 0)
+		resp.ErrorCode = c.code(err)
 		c.respond(resp)
 	})
 }

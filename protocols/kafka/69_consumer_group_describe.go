@@ -18,7 +18,7 @@ func (c *call) consumerGroupDescribe() {
 	for _, name := range distinct(req.Groups) {
 		d, err := c.describeManaged(name, group.Consumer)
 		out := kmsg.ConsumerGroupDescribeResponseGroup{
-			ErrorCode: code(err), ErrorMessage: errorMessage(err), Group: name, State: d.State.String(),
+			ErrorCode: c.code(err), ErrorMessage: errorMessage(err), Group: name, State: d.State.String(),
 			Epoch: d.Epoch, AssignmentEpoch: d.Epoch, AssignorName: d.Protocol, AuthorizedOperations: notAsked,
 		}
 		if err == nil && req.IncludeAuthorizedOperations {

@@ -15,7 +15,7 @@ func (c *call) shareGroupDescribe() {
 	for _, name := range distinct(req.GroupIDs) {
 		d, err := c.describeManaged(name, group.Share)
 		out := kmsg.NewShareGroupDescribeResponseGroup()
-		out.ErrorCode, out.ErrorMessage, out.GroupID, out.GroupState = code(err), errorMessage(err), name, d.State.String()
+		out.ErrorCode, out.ErrorMessage, out.GroupID, out.GroupState = c.code(err), errorMessage(err), name, d.State.String()
 		out.GroupEpoch, out.AssignmentEpoch, out.Assignor = d.Epoch, d.Epoch, d.Protocol
 		if err == nil && req.IncludeAuthorizedOperations {
 			out.AuthorizedOperations = c.conn.groupOperations(name)

@@ -115,7 +115,7 @@ func (f *shareFetch) result(id topic.ID, part int32) *kmsg.ShareFetchResponseTop
 
 func (f *shareFetch) fail(id topic.ID, part int32, err error) {
 	r := f.result(id, part)
-	r.ErrorCode, r.ErrorMessage = shareCode(err), errorMessage(err)
+	r.ErrorCode, r.ErrorMessage = leaderRule.code(err), errorMessage(err)
 }
 
 func (f *shareFetch) acknowledge() {
@@ -144,7 +144,7 @@ func (f *shareFetch) acknowledge() {
 }
 
 func failAcknowledgement(r *kmsg.ShareFetchResponseTopicPartition, err error) {
-	r.AcknowledgeErrorCode, r.AcknowledgeErrorMessage = shareCode(err), errorMessage(err)
+	r.AcknowledgeErrorCode, r.AcknowledgeErrorMessage = leaderRule.code(err), errorMessage(err)
 }
 
 // acquire takes records from the session's partitions. A change of the client's rights or a stop of

@@ -53,7 +53,7 @@ func (c *call) shareAcknowledge() {
 			for _, p := range t.Partitions {
 				err := cmp.Or(parts[0].Err, lost)
 				out.Partitions = append(out.Partitions, kmsg.ShareAcknowledgeResponseTopicPartition{
-					Partition: p.Partition, ErrorCode: shareCode(err), ErrorMessage: errorMessage(err),
+					Partition: p.Partition, ErrorCode: c.code(err), ErrorMessage: errorMessage(err),
 					CurrentLeader: kmsg.ShareAcknowledgeResponseTopicPartitionCurrentLeader{LeaderID: -1, LeaderEpoch: -1},
 				})
 				parts = parts[1:]
@@ -113,15 +113,4 @@ func acknowledgedRanges(batches []ackBatch, mayRenew bool) ([]queue.Acknowledgem
 		}
 	}
 	return acks, nil
-}
-
-// shareCode is code for a partition of a share session. Clients end on a code that they do not
-// expect there, so the failures that pass get one that they retry.
-func shareCode(err error) int16 {
-	switch code := code(err); code {
-	case codeNotEnoughReplicas, codeRequestTimedOut, codeCoordinatorNotAvailable:
-		return codeNotLeaderOrFollower
-	default:
-		return code
-	}
 }

@@ -27,7 +27,7 @@ func (c *call) describeShareGroupOffsets() {
 			}
 			out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
 			positions, err := c.sharePositions(ctx, g.GroupID, behind)
-			out.ErrorCode, out.ErrorMessage = c.coordinatorCode(err, 0), errorMessage(err)
+			out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
 			if err == nil {
 				out.Topics = c.describePositions(g.Topics, positions)
 			}
@@ -73,7 +73,7 @@ func (c *call) describePositions(asked []kmsg.DescribeShareGroupOffsetsRequestGr
 			if known := positions[out.TopicID]; part >= 0 && int(part) < len(known) {
 				p.StartOffset, p.Lag = known[part].Start, known[part].Lag
 			} else if isDenied(err) { // a topic that does not exist just has no offsets
-				p.ErrorCode, p.ErrorMessage = code(err), errorMessage(err)
+				p.ErrorCode, p.ErrorMessage = c.code(err), errorMessage(err)
 			}
 			out.Partitions = append(out.Partitions, p)
 		}

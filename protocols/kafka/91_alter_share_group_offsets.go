@@ -38,7 +38,7 @@ func (c *call) alterShareGroupOffsets() {
 			}
 			for i, p := range in.Partitions {
 				err := cmp.Or(errs[i], refused)
-				out.Partitions = append(out.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: code(err), ErrorMessage: errorMessage(err)})
+				out.Partitions = append(out.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: c.code(err), ErrorMessage: errorMessage(err)})
 			}
 			resp.Topics = append(resp.Topics, out)
 		}
@@ -63,7 +63,7 @@ func (c *call) changeShareGroup(resp kmsg.Response, change func(context.Context)
 			err = change(ctx)
 		}
 		if err != nil {
-			c.respondWith(refusal{c.coordinatorCode(err, 0), *errorMessage(err)})
+			c.respondWith(refusal{c.code(err), *errorMessage(err)})
 			return
 		}
 		c.respond(resp)

@@ -27,7 +27,7 @@ func (c *call) deleteShareGroupOffsets() {
 					out.TopicID, ops = t.ID, append(ops, op)
 				}
 			}
-			out.ErrorCode, out.ErrorMessage = code(err), errorMessage(err)
+			out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
 			resp.Topics = append(resp.Topics, out)
 		}
 		return groups.ChangeShareGroup(ctx, c.conn.namespace, req.GroupID, func() (logstore.Txn, error) {

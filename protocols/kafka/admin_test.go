@@ -115,7 +115,7 @@ func TestAnyNodeWithAMajorityAltersAndTrims(t *testing.T) {
 	c := startCluster(t, 2)
 	c.nodes[0].dial().mustProduce(c.topic("t", 1), "a", "b")
 	r := c.nodes[1].dial()
-	for down, want := range map[error][2]int16{nil: {}, errNoMajority: {codeNotController, codeNotEnoughReplicas}} {
+	for down, want := range map[error][2]int16{nil: {}, errNoMajority: {codeNotController, codeNotLeaderOrFollower}} {
 		if c.nodes[1].seat.Mend(); down != nil {
 			c.nodes[1].seat.Isolate(down)
 		}

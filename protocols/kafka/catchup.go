@@ -28,10 +28,17 @@ func (c *call) whenCaughtUp(f func(error)) {
 const unsurePause = 250 * time.Millisecond
 
 // slowDown delays an answer of a node without a majority after which clients ask again at once.
-func (c *call) slowDown() {
+func (c *call) slowDown() { c.sleep(unsurePause) }
+
+// sleep waits, and reports false if the broker stops or the connection ends first.
+func (c *call) sleep(d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
 	select {
-	case <-time.After(unsurePause):
+	case <-t.C:
+		return true
 	case <-c.server.draining:
 	case <-c.conn.ctx.Done():
 	}
+	return false
 }

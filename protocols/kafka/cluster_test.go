@@ -112,6 +112,7 @@ func (c *cluster) open(nd *node) {
 		Advertise:   func(conn net.Conn) (string, int32) { return "127.0.0.1", int32(conn.LocalAddr().(*net.TCPAddr).Port) },
 		Brokers:     func(net.Conn) []Broker { return c.brokers() },
 		LeaderEpoch: c.epoch.Load,
+		holdLimit:   holdPause,
 		Successors: func() []int32 {
 			return slices.DeleteFunc(c.ids(), func(id int32) bool { return id == nd.id || !nd.isCutOff.Load() })
 		},

@@ -24,7 +24,7 @@
 // request), then one file for each request, named by its key. fetchread.go and fetchsession.go are
 // what a fetch reads and remembers; brokers.go (who leads and coordinates what), catchup.go and
 // writes.go (requests that share a commit) are about several nodes; errors.go is the one table from
-// the views' errors to Kafka's codes.
+// the views' errors to Kafka's codes, and outages.go says which of them each request may get.
 //
 // Package wire has the parts of the format that are decoded or encoded by hand.
 package kafka

@@ -170,18 +170,8 @@ var errorCodes = []errorCode{
 	onValue("context.Canceled", context.Canceled, codeNotLeaderOrFollower),
 }
 
-// adminCode is code for requests that Kafka's controller answers: where none can be reached, the
-// client looks for it anew.
-func adminCode(err error) int16 {
-	c := code(err)
-	if c == codeNotEnoughReplicas {
-		return codeNotController
-	}
-	return c
-}
-
-// code returns what a client is told of err. What is not in the table is a fault of the broker's
-// own.
+// code returns the code of err, which outages.go may replace. What is not in the table is a fault
+// of the broker's own.
 func code(err error) int16 {
 	if err == nil {
 		return codeNone

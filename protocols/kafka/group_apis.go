@@ -72,4 +72,4 @@ func (c *connection) host() string {
 }
 
 // refuseWith refuses the whole request.
-func (c *call) refuseWith(err error) { c.respondWith(refusal{code(err), *errorMessage(err)}) }
+func (c *call) refuseWith(err error) { c.respondWith(refusal{c.code(err), *errorMessage(err)}) }

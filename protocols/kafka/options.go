@@ -70,6 +70,8 @@ type Options struct {
 	// Unreachable returns the ids of brokers that may hang or be cut off. They keep their groups, but
 	// clients are told of other leaders for their partitions. nil: there are never any.
 	Unreachable func() []int32
+	// RecentBrokers is Brokers with the nodes that have stopped or failed lately. It may be nil.
+	RecentBrokers func(conn net.Conn) []Broker
 	// LeaderEpoch returns a number that grows whenever Brokers changes. Clients follow a redirect only
 	// to a leader with a later epoch than they know. Default: the current one of Epochs.
 	LeaderEpoch func() int32
@@ -87,6 +89,8 @@ type Options struct {
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf
+
+	holdLimit time.Duration // how long a request waits for a majority; default commitPatience
 }
 
 // Limits bound what one client can make the broker hold. Zero stands for the default.
@@ -122,6 +126,7 @@ func (o *Options) setDefaults() {
 	orDefault(&l.LoginTimeout, 10*time.Second)
 	orDefault(&l.FetchSessions, 1000)
 	orDefault(&o.Partitions, 1)
+	orDefault(&o.holdLimit, commitPatience)
 	if o.Defaults == (topic.Defaults{}) {
 		o.Defaults = topic.StandardDefaults
 	}

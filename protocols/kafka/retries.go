@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"hash/maphash"
 	"time"
 
@@ -11,17 +12,24 @@ import (
 )
 
 // retries are the batches of idempotent producers that failed on one connection and that the
-// client will send again. A partition accepts any sequence from a producer that it does not know,
-// so a batch in flight behind a failed one would be stored first, and the retry would then be
-// refused as out of order, or never sent: librdkafka takes the later answer for both. The goroutine
-// that commits the connection's writes owns the retries.
+// client will send again. A batch in flight behind a failed one gets errOvertakes. If the partition
+// does not know the producer, it would be stored first, and the retry would then be refused as out
+// of order, or never sent: librdkafka takes the later answer for both. The goroutine that commits
+// the connection's writes owns the retries.
 type retries struct {
-	due   map[retryKey]retry
-	seed  maphash.Seed
-	until time.Time // when all retries are forgotten
+	due  map[retryKey]retry
+	seed maphash.Seed
+	// until is when all retries are forgotten. It is zero until a batch has overtaken the last
+	// failure, because a node may stall for any time before it reads that batch.
+	until time.Time
 	// isIncomplete says that a failure has found no room, so any producer may owe its first batch.
 	isIncomplete bool
 }
+
+// errOvertakes has a code after which clients send the same batch again. After
+// OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka sends all that is unconfirmed under a new epoch, and a
+// batch that was stored although it timed out would be stored twice.
+var errOvertakes = batchErrorf(codeNotEnoughReplicas, "an earlier batch of the producer has failed, and must be sent again first")
 
 // retry is the lowest sequence that has failed in a producer's latest epoch. librdkafka may begin
 // a new epoch after each failure.
@@ -50,54 +58,61 @@ func (r *retries) key(rt *kmsg.ProduceRequestTopic, partition int32, b record.Ba
 	return retryKey{name, b.ProducerID(), partition}
 }
 
-// expire forgets the retries if no batch has failed for retryWait.
+// expire forgets the retries if the client has had retryWait to send them.
 func (r *retries) expire(now time.Time) {
-	if now.After(r.until) {
-		r.due, r.isIncomplete = nil, false
+	if !r.until.IsZero() && now.After(r.until) {
+		*r = retries{}
 	}
 }
 
-// before returns the sequence of a failed batch that must be stored before b.
-func (r *retries) before(rt *kmsg.ProduceRequestTopic, partition int32, b record.Batch) (sequence int32, ok bool) {
+// isBehind reports whether a failed batch must be stored before b.
+func (r *retries) isBehind(rt *kmsg.ProduceRequestTopic, partition int32, b record.Batch) bool {
 	if r.due == nil {
-		return 0, false
+		return false
 	}
 	if failed, ok := r.due[r.key(rt, partition, b)]; ok && failed.epoch == b.ProducerEpoch() {
-		return failed.sequence, producer.SequenceAfter(b.BaseSequence(), failed.sequence)
+		return producer.SequenceAfter(b.BaseSequence(), failed.sequence)
 	}
-	return 0, r.isIncomplete && b.BaseSequence() != 0
+	return r.isIncomplete && b.BaseSequence() != 0
 }
 
 // note records the outcome of each batch of a request.
-func (r *retries) note(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse, now func() time.Time) {
-	for i := range req.Topics {
-		rt := &req.Topics[i]
+func (r *retries) note(request checkedProduce, now func() time.Time) {
+	parts := request.parts
+	for i := range request.req.Topics {
+		rt := &request.req.Topics[i]
 		for j := range rt.Partitions {
-			rp, code := &rt.Partitions[j], resp.Topics[i].Partitions[j].ErrorCode
-			if code == codeNone && len(r.due) == 0 {
+			rp, out, overtakes := &rt.Partitions[j], &request.resp.Topics[i].Partitions[j], false
+			if len(parts) > 0 && parts[0].out == out {
+				overtakes, parts = errors.Is(parts[0].Err, errOvertakes), parts[1:]
+			}
+			if overtakes && r.until.IsZero() {
+				r.until = now().Add(retryWait)
+			}
+			if overtakes || out.ErrorCode == codeNone && len(r.due) == 0 {
 				continue
 			}
 			b, _, err := record.ParseTrusted(rp.Records)
 			switch {
 			case err != nil || b.ProducerID() < 0:
-			case code == codeNone:
+			case out.ErrorCode == codeNone:
 				delete(r.due, r.key(rt, rp.Partition, b))
-			case isRetried(code, b):
-				r.add(rt, rp.Partition, b, now())
+			case isRetried(out.ErrorCode, b):
+				r.add(rt, rp.Partition, b)
 			}
 		}
 	}
 }
 
-func (r *retries) add(rt *kmsg.ProduceRequestTopic, partition int32, b record.Batch, now time.Time) {
+func (r *retries) add(rt *kmsg.ProduceRequestTopic, partition int32, b record.Batch) {
 	if r.due == nil {
 		r.due, r.seed = map[retryKey]retry{}, maphash.MakeSeed()
 	}
-	r.until = now.Add(retryWait)
+	r.until = time.Time{}
 	key := r.key(rt, partition, b)
 	_, isKnown := r.due[key]
-	switch _, isBehind := r.before(rt, partition, b); {
-	case isBehind:
+	switch {
+	case r.isBehind(rt, partition, b):
 	case isKnown || len(r.due) < retriesMax:
 		r.due[key] = retry{b.ProducerEpoch(), b.BaseSequence()}
 	default:

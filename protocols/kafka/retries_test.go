@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -46,13 +48,15 @@ func TestBatchDoesNotOvertakeAFailedFirstBatch(t *testing.T) {
 		}
 		retried, dropped := b.topic("retried", nil), b.topic("dropped", nil)
 		r.expectSequence(b.topic("other", nil), 2, codeNone)
-		r.expectSequence(retried, 2, codeOutOfOrderSequenceNumber)
-		r.expectSequence(retried, 1, codeOutOfOrderSequenceNumber)
+		r.expectSequence(retried, 2, codeNotEnoughReplicas)
+		r.expectSequence(retried, 1, codeNotEnoughReplicas)
 		for sequence := range int32(3) {
 			r.expectSequence(retried, sequence, codeNone)
 		}
-		r.expectSequence(dropped, 2, codeOutOfOrderSequenceNumber)
-		time.Sleep(retryWait + time.Millisecond)
+		for range 2 { // asking again does not prolong the wait
+			r.expectSequence(dropped, 2, codeNotEnoughReplicas)
+			time.Sleep(retryWait/2 + time.Millisecond)
+		}
 		r.expectSequence(dropped, 2, codeNone)
 	})
 }
@@ -77,10 +81,33 @@ func TestNoBatchOvertakesAfterManyFailures(t *testing.T) {
 					expect(n, 0, codeUnknownTopicOrPartition)
 				}
 				tp = b.topic("late", nil)
-				expect(retriesMax, 1, codeOutOfOrderSequenceNumber)
+				expect(retriesMax, 1, codeNotEnoughReplicas)
 				expect(retriesMax, 0, codeNone)
 				expect(retriesMax, 1, codeNone)
 			})
 		})
 	}
+}
+
+// After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would send the first batch again in a new epoch.
+func TestBatchBehindOneThatTimedOutIsSentAgain(t *testing.T) {
+	withSlowNode(t, func(t *testing.T, n *slowNode) {
+		n.r.expectSequence(n.plain, 0, codeNone)
+		n.seat.Hold()
+		for sequence := range int32(2) { // only the first reaches the log
+			req := produceRequest(9, n.plain, 0, -1, sequenced(t, 7, 0, 1+sequence, "x"))
+			req.TimeoutMillis = 100
+			if p := n.r.ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0]; p.ErrorCode != codeRequestTimedOut {
+				t.Fatalf("in a stall: %+v", p)
+			}
+		}
+		time.Sleep(2 * retryWait)
+		n.seat.Release()
+		n.r.expectSequence(n.plain, 3, codeNotEnoughReplicas)
+		for sequence := range int32(3) {
+			n.r.expectSequence(n.plain, 1+sequence, codeNone)
+		}
+		n.expectRecords(n.plain, 4)
+		n.r.expectSequence(n.plain, 5, codeOutOfOrderSequenceNumber)
+	})
 }

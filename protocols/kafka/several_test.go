@@ -3,6 +3,7 @@ package kafka
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -81,7 +82,8 @@ func TestReplicasAreAllBrokers(t *testing.T) {
 	}
 }
 
-// Every node names the same coordinator of a group, and it alone answers for the group.
+// Every node names the same coordinator of a group, and it alone answers for the group. Any node
+// tells the offsets.
 func TestOnlyTheCoordinatorAnswersForAGroup(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -107,7 +109,7 @@ func TestOnlyTheCoordinatorAnswersForAGroup(t *testing.T) {
 			want = codeNotCoordinator
 		}
 		for what, got := range askAllOfGroup(nd.dial(), tp, "g") {
-			if (got == codeNotCoordinator) != (want == codeNotCoordinator) {
+			if (got == codeNotCoordinator) != (want == codeNotCoordinator && !isOffsetFetch(what)) {
 				t.Errorf("node %d, %s: error %d", nd.id, what, got)
 			}
 		}
@@ -126,6 +128,8 @@ func commitAt5(r *rawConn, tp *topic.Topic, name string) (code int16) {
 	commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: tp.Name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 5, LeaderEpoch: -1}}}}
 	return r.ask(commit).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 }
+
+func isOffsetFetch(what string) bool { return strings.HasPrefix(what, "fetch") }
 
 // askAllOfGroup asks everything that a coordinator is asked about a group, and returns the error
 // codes.
@@ -346,7 +350,11 @@ func TestWithoutAMajorityClientsAreToldToTryAgain(t *testing.T) {
 	nd.seat.Isolate(errNoMajority)
 	r := nd.dial()
 	for what, got := range askAllOfGroup(r, tp, "g") {
-		if got != codeCoordinatorNotAvailable {
+		want := codeCoordinatorNotAvailable
+		if isOffsetFetch(what) {
+			want = codeCoordinatorLoadInProgress
+		}
+		if got != want {
 			t.Errorf("%s: error %d", what, got)
 		}
 	}

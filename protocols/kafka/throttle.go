@@ -49,6 +49,7 @@ func (c *connection) awaitQuota() error {
 // run runs the call's handler. Its time is charged with the next request, whose answer can still
 // name the throttle time.
 func (c *call) run() {
+	c.hold()
 	if !c.meter.Limits(quota.Work) {
 		c.api.handler(c)
 		return

@@ -48,17 +48,11 @@ func (c *call) adding(implicitSince int16) transaction.Adding {
 	return transaction.Adding(c.version >= implicitSince)
 }
 
-// coordinatorCode is code for a request to the transaction coordinator. Clients end their producer
-// on any code that they do not expect there, so all passing failures get the one that they retry.
-// fencedSince is the request's first version that knows PRODUCER_FENCED (KIP-588).
+// coordinatorCode is code for a request of a transactional producer. fencedSince is the request's
+// first version that knows PRODUCER_FENCED (KIP-588).
 func (c *call) coordinatorCode(err error, fencedSince int16) int16 {
 	if errors.Is(err, transaction.ErrFenced) && c.version >= fencedSince {
 		return codeProducerFenced
 	}
-	switch code := code(err); code {
-	case codeNotEnoughReplicas, codeRequestTimedOut, codeNotLeaderOrFollower, codeKafkaStorageError:
-		return codeCoordinatorNotAvailable
-	default:
-		return code
-	}
+	return c.code(err)
 }

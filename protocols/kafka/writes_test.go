@@ -220,7 +220,7 @@ func TestWaitingBatchDoesNotOvertakeAFailedFirstBatch(t *testing.T) {
 		requests := n.sequences(n.plain, 0, 1)
 		requests[0] = produceRequest(9, n.plain, 0, -1, damaged(raw, len(raw)-2, 'y'))
 		n.hold(requests...)
-		n.expect(requests, 1, -codeCorruptMessage, -codeOutOfOrderSequenceNumber)
+		n.expect(requests, 1, -codeCorruptMessage, -codeNotEnoughReplicas)
 	})
 }
 

@@ -203,11 +203,9 @@ func (c *Coordinator) verify(n groupName) error {
 }
 
 // Fetch returns the group's bookmark in the partition, if there is one. It may have been ordered a
-// moment ago and not be on the disk yet. Where there are several coordinators, CatchUp comes first.
+// moment ago and not be on the disk yet. Where there are several coordinators, any of them may be
+// asked, and CatchUp comes first.
 func (c *Coordinator) Fetch(namespace, group string, p TopicPartition) (Bookmark, bool, error) {
-	if !c.opts.Mine(namespace, group) {
-		return Bookmark{}, false, &NotCoordinatorError{group}
-	}
 	key := groupName{namespace, group}.bookmarkKey(p)
 	v, ok := c.opts.Store.Get(key)
 	if !ok {
@@ -220,9 +218,6 @@ func (c *Coordinator) Fetch(namespace, group string, p TopicPartition) (Bookmark
 // FetchAll returns all bookmarks of the group, by topic and partition. As with Fetch, CatchUp comes
 // first.
 func (c *Coordinator) FetchAll(namespace, group string) (all []Bookmark, err error) {
-	if !c.opts.Mine(namespace, group) {
-		return nil, &NotCoordinatorError{group}
-	}
 	return c.storedBookmarks(groupName{namespace, group})
 }
 

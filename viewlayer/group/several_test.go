@@ -63,8 +63,9 @@ func TestNextCoordinatorBeginsWhereTheLastOneEnded(t *testing.T) {
 	a.reassign(false)
 	wantError[*NotCoordinatorError](t, a.heartbeat("g", m))
 	wantError[*NotCoordinatorError](t, a.commit(t.Context(), "g", m, 6))
-	_, err := a.c.FetchAll("/", "g")
-	wantError[*NotCoordinatorError](t, err)
+	if all, err := a.c.FetchAll("/", "g"); err != nil || len(all) != 1 || all[0].Offset != 4 {
+		t.Errorf("the former coordinator tells of the bookmarks %+v: %v", all, err)
+	}
 	var wg sync.WaitGroup
 	n := a.proposed()
 	wg.Go(func() { b.reassign(true) })

@@ -1,0 +1,172 @@
+package kafka
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A node loses its majority, stops, times out or hands a group over, and a moment later all is well
+// again. Clients expect few codes from each request, and give up for good on any other, even if
+// Kafka calls it retriable. So each request has a rule, which follows the sources of librdkafka,
+// Java's client, franz-go, Sarama and kafkajs.
+
+// outageCodes are the codes of errors.go for failures that pass.
+var outageCodes = []int16{
+	codeNotLeaderOrFollower, codeRequestTimedOut, codeNotEnoughReplicas, codeKafkaStorageError, codeCoordinatorNotAvailable, codeNotCoordinator,
+}
+
+// outageRule says what a request is told of a failure that passes.
+type outageRule struct {
+	// codes are those that clients repeat the request after. The first stands for all other
+	// outageCodes. A request that needs no other node has none.
+	codes []int16
+	// isHeld makes the request wait for a majority first. librdkafka repeats no request of its admin
+	// client, whatever the code.
+	isHeld bool
+}
+
+func (r outageRule) held() outageRule { return outageRule{r.codes, true} }
+
+var (
+	// Only an outcome that is unknown gets REQUEST_TIMED_OUT.
+	produceRule = outageRule{codes: []int16{codeNotEnoughReplicas, codeNotLeaderOrFollower, codeRequestTimedOut, codeKafkaStorageError}}
+	// Java's consumer throws on any other code of a fetch, and librdkafka resets its position on any
+	// other of ListOffsets.
+	leaderRule = outageRule{codes: []int16{codeNotLeaderOrFollower, codeKafkaStorageError}}
+	// kafkajs asks for metadata again only after this code.
+	metadataRule = outageRule{codes: []int16{codeLeaderNotAvailable}}
+	// Java's consumer throws on COORDINATOR_LOAD_IN_PROGRESS from Heartbeat and SyncGroup.
+	coordinatorRule = outageRule{codes: []int16{codeCoordinatorNotAvailable, codeNotCoordinator}}
+	// librdkafka repeats an OffsetFetch only after the first code. After any other it keeps its
+	// partitions and reads nothing. So every node answers, and NOT_COORDINATOR is only for a request
+	// that names a member, which librdkafka's does not.
+	loadingRule = outageRule{codes: []int16{codeCoordinatorLoadInProgress, codeNotCoordinator}}
+	// A change that may have been made gets REQUEST_TIMED_OUT, because its repetition could fail on
+	// its own result. A full disk is no reason to look for another controller.
+	controllerRule = outageRule{codes: []int16{codeNotController, codeRequestTimedOut, codeKafkaStorageError}, isHeld: true}
+	localRule      = outageRule{}
+)
+
+// outageRules has a row for each request that is served.
+var outageRules = map[kmsg.Key]outageRule{
+	kmsg.Produce:  produceRule,
+	kmsg.Metadata: metadataRule,
+
+	kmsg.Fetch:                leaderRule,
+	kmsg.ListOffsets:          leaderRule,
+	kmsg.OffsetForLeaderEpoch: leaderRule,
+	kmsg.ShareFetch:           leaderRule,
+	kmsg.ShareAcknowledge:     leaderRule,
+	kmsg.DescribeQuorum:       leaderRule,
+	kmsg.DeleteRecords:        leaderRule.held(),
+	kmsg.DescribeProducers:    leaderRule.held(),
+	kmsg.WriteTxnMarkers:      leaderRule.held(),
+
+	kmsg.OffsetFetch: loadingRule,
+
+	kmsg.FindCoordinator:           coordinatorRule,
+	kmsg.JoinGroup:                 coordinatorRule,
+	kmsg.SyncGroup:                 coordinatorRule,
+	kmsg.Heartbeat:                 coordinatorRule,
+	kmsg.LeaveGroup:                coordinatorRule,
+	kmsg.OffsetCommit:              coordinatorRule,
+	kmsg.ConsumerGroupHeartbeat:    coordinatorRule,
+	kmsg.ShareGroupHeartbeat:       coordinatorRule,
+	kmsg.InitProducerID:            coordinatorRule,
+	kmsg.AddPartitionsToTxn:        coordinatorRule,
+	kmsg.AddOffsetsToTxn:           coordinatorRule,
+	kmsg.TxnOffsetCommit:           coordinatorRule,
+	kmsg.EndTxn:                    coordinatorRule,
+	kmsg.ListGroups:                coordinatorRule,
+	kmsg.DescribeGroups:            coordinatorRule.held(),
+	kmsg.ConsumerGroupDescribe:     coordinatorRule.held(),
+	kmsg.ShareGroupDescribe:        coordinatorRule.held(),
+	kmsg.DeleteGroups:              coordinatorRule.held(),
+	kmsg.OffsetDelete:              coordinatorRule.held(),
+	kmsg.DescribeShareGroupOffsets: coordinatorRule.held(),
+	kmsg.AlterShareGroupOffsets:    coordinatorRule.held(),
+	kmsg.DeleteShareGroupOffsets:   coordinatorRule.held(),
+	kmsg.DescribeTransactions:      coordinatorRule.held(),
+	kmsg.ListTransactions:          coordinatorRule.held(),
+
+	kmsg.CreateTopics:              controllerRule,
+	kmsg.DeleteTopics:              controllerRule,
+	kmsg.CreatePartitions:          controllerRule,
+	kmsg.AlterConfigs:              controllerRule,
+	kmsg.IncrementalAlterConfigs:   controllerRule,
+	kmsg.CreateACLs:                controllerRule,
+	kmsg.DeleteACLs:                controllerRule,
+	kmsg.DescribeClientQuotas:      controllerRule,
+	kmsg.AlterClientQuotas:         controllerRule,
+	kmsg.AlterUserSCRAMCredentials: controllerRule,
+
+	kmsg.ApiVersions:                  localRule,
+	kmsg.SASLHandshake:                localRule,
+	kmsg.SASLAuthenticate:             localRule,
+	kmsg.DescribeCluster:              localRule,
+	kmsg.DescribeTopicPartitions:      localRule,
+	kmsg.DescribeConfigs:              localRule,
+	kmsg.ListConfigResources:          localRule,
+	kmsg.DescribeLogDirs:              localRule,
+	kmsg.DescribeACLs:                 localRule,
+	kmsg.DescribeUserSCRAMCredentials: localRule,
+	kmsg.ElectLeaders:                 localRule,
+	kmsg.ListPartitionReassignments:   localRule,
+	kmsg.UpdateFeatures:               localRule,
+}
+
+// code returns what a request with this rule is told of err.
+func (r outageRule) code(err error) int16 {
+	c := code(err)
+	if len(r.codes) > 0 && slices.Contains(outageCodes, c) && !slices.Contains(r.codes, c) {
+		return r.codes[0]
+	}
+	return c
+}
+
+// code returns what this request is told of err.
+func (c *call) code(err error) int16 {
+	if err == nil {
+		return codeNone
+	}
+	return c.outageRule().code(err)
+}
+
+// outageRule returns the request's row, or one of two exceptions.
+func (c *call) outageRule() outageRule {
+	switch req := c.req.(type) {
+	case *kmsg.InitProducerIDRequest:
+		if req.TransactionalID == nil { // the producer has no coordinator to look for
+			return loadingRule
+		}
+	case *kmsg.OffsetFetchRequest:
+		// Java's client and Sarama would keep asking a node that loads, for as long as it is cut off.
+		if c.server.isCutOff() && !c.conn.isLibrdkafka() {
+			return coordinatorRule
+		}
+	}
+	return outageRules[kmsg.Key(c.api.key)]
+}
+
+// holdPause is the time between two looks for a majority.
+const holdPause = 50 * time.Millisecond
+
+// hold waits for a majority if the request's rule says so. The connection is not read meanwhile, so
+// its requests keep their order.
+func (c *call) hold() {
+	s := c.server
+	if !s.isClustered() || !outageRules[kmsg.Key(c.api.key)].isHeld {
+		return
+	}
+	limit := s.opts.holdLimit
+	if req, ok := c.req.(kmsg.TimeoutRequest); ok && req.Timeout() > 0 {
+		limit = min(limit, time.Duration(req.Timeout())*time.Millisecond)
+	}
+	for until := time.Now().Add(limit); s.opts.Store.Available() != nil && time.Now().Before(until); {
+		if !c.sleep(holdPause) {
+			return
+		}
+	}
+}
