@@ -8,6 +8,7 @@
 #   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
 #   sick      hung and slow disks, starved processors, thin and cut links, a flipped bit in any file, while clients work
 #   rolling   no client waits over half a second in a rolling restart; needs an idle machine
+#   outages   librdkafka's and Java's consumers and exactly-once pipelines, which it installs, go on through restarts and cuts; needs root
 #   failover  how long writes wait after a freeze, a cut and a return
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
 #   nine      three nodes grow to nine, which lose four at once and restart one by one, while clients work
@@ -46,7 +47,7 @@ cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes|HangsOnDamage'
-own_nodes=$disks'|TieredHistory|TieredCluster|TieredLog|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|NineNodes|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
+own_nodes=$disks'|TieredHistory|TieredCluster|TieredLog|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|NineNodes|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker|AfterOutages|InAnOutage'
 # The tests of imports that run beside their old broker.
 side_by_side='BothSides|CreatedAgainDeletes|FollowTheSource|NamedBeforeAMove|FlowBack|TheirOwnReports|TheUnitRuns'
 
@@ -58,7 +59,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='sim schedules chaos sick disks rolling failover second nine kills mistakes clock leaks ledger seams tiers moving outbox scale omissions memory nodes random fuzz upgrade import s3 package docker kubernetes peers'
+parts='sim schedules chaos sick disks rolling outages failover second nine kills mistakes clock leaks ledger seams tiers moving outbox scale omissions memory nodes random fuzz upgrade import s3 package docker kubernetes peers'
 [ $# -gt 0 ] || set -- ${parts/ scale omissions/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -102,6 +103,7 @@ part() {
 	chaos) simulated -timeout 30m -run 'Chaos|Histories' ./e2e/faults ;;
 	sick) simulated -timeout 60m -run '^TestSick' ./e2e/faults ;;
 	rolling) in_real_time -run HoldsUpNoClient ./e2e/faults ;;
+	outages) scripts/clients.sh drivers && scripts/peers.sh kafka && in_real_time -timeout 30m -run AfterOutages ./e2e/faults ;;
 	failover) simulated -run WritesGoOnSoon ./e2e/faults ;;
 	second) simulated -timeout 60m -run SecondFailure ./e2e/faults ;;
 	nine) simulated -timeout 30m -run NineNodes ./e2e/faults && in_real_time -timeout 30m -parallel 1 -run NineNodes ./e2e/faults ;;
