@@ -31,6 +31,6 @@
 // silent ones, and succession.go calls elections. links.go deals with cut links, and window.go and
 // marks.go with full ones. slowdisks.go stretches the waits for JetStream. deadlock.go notices
 // when a replica that catches up blocks an election. rounds.go and notices.go let writers share
-// their syncs.
+// their syncs. external.go leaves a frozen server of cluster.nats.
 // The files assumed_*.go hold what is assumed of NATS beyond its API.
 package cluster

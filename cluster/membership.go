@@ -169,7 +169,7 @@ func (n *Node) tick() {
 func (n *Node) writing(now time.Time) writing {
 	return writing{
 		stuck: n.replicated.out.stuckFor(now), slow: n.o.disks.times(syncsPerWrite),
-		isDisconnected: len(n.o.External) > 0 && !n.p.b.nc.IsConnected(), isRefused: n.replicated.Available() != nil,
+		isDisconnected: len(n.o.External) > 0 && n.p.b.isDisconnected(), isRefused: n.replicated.Available() != nil,
 	}
 }
 

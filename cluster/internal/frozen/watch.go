@@ -1,0 +1,206 @@
+// Package frozen moves a NATS client away from a server that has frozen or lost power.
+//
+// Such a server closes no connection. The client's own pings notice it only after many seconds,
+// and they must stay patient, because a ping waits behind all data on a full link. A Watch looks
+// at the bytes instead. It closes a connection only if both of these hold:
+//
+//   - The server has sent nothing for some time, and has taken no write that had to wait.
+//   - A server greets a new connection meanwhile. The client's next dial goes to that server.
+//
+// So a slow link keeps its connection, and so does a client that has nowhere better to go. The
+// package knows of NATS only that a server speaks first. The client must ping often enough that an
+// idle connection is not silent.
+package frozen
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// looks is how often a connection is looked at within the patience. Silence is counted in looks,
+	// so that the server is not blamed for a time in which this process did not run.
+	looks = 6
+	// dialLimit bounds a dial, a greeting and a move. It is the timeout of the NATS client.
+	dialLimit = 2 * time.Second
+)
+
+var errPassedOver = errors.New("another server of NATS has just answered")
+
+// Watch is the dialer of one NATS client, and watches the connection that it has dialed last.
+type Watch struct {
+	// Patience is for how long a server may be silent.
+	Patience time.Duration
+	// Moved is called when the connection to a silent server has been closed.
+	Moved func(from, to string)
+
+	mu      sync.Mutex
+	servers []string // URLs
+	current *conn
+	target  string    // the address that greeted before the last move
+	until   time.Time // when that move counts as over
+}
+
+// SetServers tells the watch the URLs of all servers that the client knows.
+func (w *Watch) SetServers(urls []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.servers = urls
+}
+
+// IsMoving reports whether the watch has just closed a connection, so that the client may be
+// without one although a server answers.
+func (w *Watch) IsMoving() bool { return w.movingTo() != "" }
+
+func (w *Watch) movingTo() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if time.Now().Before(w.until) {
+		return w.target
+	}
+	return ""
+}
+
+// Dial implements nats.CustomDialer. During a move it refuses all servers but the one that has
+// greeted, because each frozen one would cost the client a timeout.
+func (w *Watch) Dial(network, address string) (net.Conn, error) {
+	if target := w.movingTo(); target != "" && target != address {
+		return nil, errPassedOver
+	}
+	socket, err := net.DialTimeout(network, address, dialLimit)
+	if err != nil {
+		return nil, err
+	}
+	c := &conn{Conn: socket, address: address, longWrite: w.Patience / looks}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.current = c
+	return c, nil
+}
+
+// Run watches until ctx ends.
+func (w *Watch) Run(ctx context.Context) {
+	tick := time.NewTicker(w.Patience / looks)
+	defer tick.Stop()
+	var watched *conn
+	var signs uint64
+	for silent := 0; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		w.mu.Lock()
+		c, servers := w.current, w.servers
+		w.mu.Unlock()
+		if c == nil || c.closed.Load() {
+			continue
+		}
+		if now := c.signs.Load(); c != watched || now != signs {
+			watched, signs, silent = c, now, 0
+		} else if silent++; silent >= looks {
+			if to := firstToGreet(ctx, servers); to != "" && c.signs.Load() == signs && !c.closed.Load() {
+				w.move(c, to)
+			}
+			silent = 0
+		}
+	}
+}
+
+// move closes the socket, and the client dials again. The client cannot be asked to do that,
+// because a write to the frozen server may hold its lock.
+func (w *Watch) move(c *conn, to string) {
+	w.mu.Lock()
+	w.target, w.until = to, time.Now().Add(dialLimit)
+	w.mu.Unlock()
+	c.Close()
+	w.Moved(c.address, to)
+}
+
+// firstToGreet returns the IP address and port of the server that greets first, or "". The silent
+// server's own address is tried too: it may be that of a load balancer.
+func firstToGreet(ctx context.Context, servers []string) string {
+	ctx, cancel := context.WithTimeout(ctx, dialLimit)
+	defer cancel()
+	greeted := make(chan string)
+	try := func(address string) {
+		if greets(ctx, address) {
+			select {
+			case greeted <- address:
+			case <-ctx.Done():
+			}
+		}
+	}
+	for _, server := range servers {
+		if u, err := url.Parse(server); err == nil {
+			go func() {
+				hosts, _ := net.DefaultResolver.LookupHost(ctx, u.Hostname()) // an unknown name greets nobody
+				for _, host := range hosts {
+					go try(net.JoinHostPort(host, u.Port()))
+				}
+			}()
+		}
+	}
+	select {
+	case address := <-greeted:
+		return address
+	case <-ctx.Done():
+		return ""
+	}
+}
+
+// greets waits for the first byte of a server's INFO. A connection alone proves nothing, because
+// the kernel accepts it for a process that stands still.
+func greets(ctx context.Context, address string) bool {
+	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return false
+	}
+	defer socket.Close()
+	defer context.AfterFunc(ctx, func() { socket.Close() })()
+	n, _ := socket.Read(make([]byte, 1))
+	return n > 0
+}
+
+// conn is a connection that counts its server's signs of life.
+type conn struct {
+	net.Conn
+	address   string
+	longWrite time.Duration // a write that takes so long has waited for the server
+	signs     atomic.Uint64
+	closed    atomic.Bool
+}
+
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.signs.Add(1)
+	}
+	return n, err
+}
+
+// writeBytes is the size of the pieces in which a large write shows its progress.
+const writeBytes = 64 << 10
+
+// Write counts only the pieces that had to wait. The kernel takes the others also for a frozen
+// server.
+func (c *conn) Write(p []byte) (written int, err error) {
+	for written < len(p) && err == nil {
+		began, n := time.Now(), 0
+		n, err = c.Conn.Write(p[written:min(len(p), written+writeBytes)])
+		if written += n; n > 0 && time.Since(began) >= c.longWrite {
+			c.signs.Add(1)
+		}
+	}
+	return written, err
+}
+
+func (c *conn) Close() error {
+	c.closed.Store(true)
+	return c.Conn.Close()
+}
