@@ -193,7 +193,8 @@ func (c *conn) Write(p []byte) (written int, err error) {
 	for written < len(p) && err == nil {
 		began, n := time.Now(), 0
 		n, err = c.Conn.Write(p[written:min(len(p), written+writeBytes)])
-		if written += n; n > 0 && time.Since(began) >= c.longWrite {
+		written += n
+		if n > 0 && time.Since(began) >= c.longWrite {
 			c.signs.Add(1)
 		}
 	}
