@@ -15,6 +15,9 @@ const groupBytes = 4 << 20
 // orderStride is how many transactions are applied in one go while readers wait: about 50 µs.
 const orderStride = 128
 
+// orderStrideOps ends a stride of large transactions, after about 1 ms.
+const orderStrideOps = 2048
+
 // keptGroups is how many groups there are: one gathers, one is written, and the others wait for the
 // disk.
 const keptGroups = 5
@@ -246,10 +249,11 @@ func (o *orderer) orderSome() (n int, why stop) {
 	s := o.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for ; n < len(o.pending); n++ {
-		if n == orderStride {
+	for ops := 0; n < len(o.pending); n++ {
+		if n == orderStride || ops >= orderStrideOps {
 			return n, stopYield
 		}
+		ops += len(o.pending[n].txn.Do)
 		if why = o.orderOne(o.pending[n], false); why != stopNot {
 			return n, why
 		}

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -22,7 +24,7 @@ func Open(opts Options) (*Store, error) {
 	s := &Store{
 		opts: opts, fs: opts.FS, dir: opts.Dir,
 		files:  newFileCache(opts.FS, opts.Dir, opts.OpenFiles),
-		intake: newIntake(),
+		intake: newIntake(), wide: semaphore.NewWeighted(wideWindow),
 		lazy:   lazyRecords{hurry: make(chan struct{}, 1)},
 		groups: make(chan *group), ahead: make(chan *group), spare: make(chan *group, keptGroups),
 		prepare: make(chan struct{}, 1), prepared: make(chan preparation, 1),

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -26,6 +28,7 @@ type Store struct {
 	Recovery Recovery
 
 	intake *intake
+	wide   *semaphore.Weighted // see wide.go
 	growth growth
 	lazy   lazyRecords
 	holds  holds
@@ -101,6 +104,14 @@ func (s *Store) commit(ctx context.Context, t Txn) (Result, error) {
 	if r.size, err = r.txn.validate(); err != nil {
 		r.free()
 		return Result{}, err
+	}
+	weight, err := s.enterWide(ctx, &r.txn)
+	if err != nil {
+		r.free()
+		return Result{}, err
+	}
+	if weight > 0 {
+		defer s.wide.Release(weight)
 	}
 	if err := s.admit(ctx, r); err != nil {
 		r.free()

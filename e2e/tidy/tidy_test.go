@@ -84,7 +84,7 @@ var importRules = []importRule{
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"internal/loglimit", "internal/racetest", "internal/upgrade"}
+var forViews = []string{"internal/loglimit", "internal/racetest", "internal/turns", "internal/upgrade"}
 
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{

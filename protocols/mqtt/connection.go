@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/turns"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
@@ -50,7 +51,8 @@ type connection struct {
 
 	challenge *challenge // a re-authentication that is under way
 	aliases   map[uint32][]byte
-	batch     *batch // publishes that are not stored yet
+	batch     *batch       // publishes that are not stored yet
+	effort    turns.Effort // of the present turn
 	noWill    bool
 
 	outgoing outgoing      // belongs to the session

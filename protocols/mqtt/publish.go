@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/turns"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -65,6 +66,7 @@ func (c *connection) publish(f wire.Frame) error {
 	if err != nil {
 		return err
 	}
+	c.effort += turns.Message + turns.Bytes(len(p.Payload))
 	in.PacketID = p.PacketID
 	in.Message = message.MQTT{Topic: p.Topic, Payload: p.Payload, QoS: p.QoS, Retain: p.Retain}
 	c.batch.user = readProperties(p.Properties, &in.Message, c.batch.user)
@@ -104,6 +106,7 @@ func (c *connection) flush() error {
 	if b == nil {
 		return nil
 	}
+	c.server.turnstile.Pass(&c.effort)
 	err := c.session.Load().Publish(b.packets)
 	out := c.out.Begin()
 	for i := 0; i < len(b.packets) && err == nil; i++ {

@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"github.com/polylog-broker/polylog/internal/turns"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -34,7 +35,8 @@ type Route struct {
 	matcher   topicMatcher
 	terms     headerTerms
 	buffer    []byte
-	negated   []byte // the properties of a delayed message that is due
+	negated   []byte       // the properties of a delayed message that is due
+	effort    turns.Effort // of the goroutine's present turn
 
 	selectable *selectable // nil until a message meets a selector
 }
@@ -44,6 +46,8 @@ type Route struct {
 // *InternalError, *InternalTopicError, *ArgumentError, *message.PropertiesError,
 // *access.RefusedError.
 func (r *Router) Route(namespace string, m *message.Published, to *Route) error {
+	r.turnstile.Pass(&to.effort) // before the routing, so that a route does not grow old meanwhile
+	to.effort += turns.Message + turns.Bytes(len(m.Body)+len(m.Properties))
 	if err := to.begin(m); err != nil {
 		return err
 	}
@@ -90,6 +94,9 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 	}
 	return r.routeToSubscribers(namespace, to)
 }
+
+// GiveWay lets each busy publisher that waits for its turn at routing go first.
+func (r *Router) GiveWay() { r.turnstile.GiveWay() }
 
 // begin empties the route for a new message.
 func (to *Route) begin(m *message.Published) error {
@@ -206,6 +213,10 @@ func (r *Router) match(t *table, x *exchange, root *node, to *Route) (matched bo
 			matchHeaders(n.selecting, r.selectable(to).Terms(), &to.found)
 		}
 		for _, target := range n.targets.all {
+			to.effort += turns.Copy
+			if target.condition != nil {
+				to.effort += turns.Selector
+			}
 			if target.condition == nil || r.meets(target.condition, to) {
 				matched = to.add(t, target.destination) || matched
 			}

@@ -34,6 +34,7 @@ type gathering[T any] struct {
 	messages publish.Gathering
 	receipts []Receipt[T]   // one for each message, also for those without a queue
 	wanted   bool           // the client waits for an outcome
+	isWide   bool           // a message has many queues, see flood.go
 	kept     int            // bytes of its buffers after its last commit
 	began    timing.Instant // when its first message came
 
@@ -87,5 +88,5 @@ func (g *gathering[T]) reset() {
 	g.messages.Reset()
 	g.spool.reset()
 	clear(g.receipts)
-	g.receipts, g.wanted, g.version = g.receipts[:0], false, nil
+	g.receipts, g.wanted, g.isWide, g.version = g.receipts[:0], false, false, nil
 }

@@ -114,6 +114,7 @@ func (p *Publisher[T]) Add(m *message.Published, to *exchange.Route, from T, wan
 		}
 	}
 	g.receipts, g.wanted = append(g.receipts, r), g.wanted || wantsOutcome
+	g.isWide = g.isWide || len(to.Queues) >= wideQueues
 	p.storing.Set(p.committing + g.held())
 	if g.count() == 1 {
 		g.began = arrived
@@ -214,6 +215,7 @@ func (p *Publisher[T]) run() {
 	defer p.mu.Unlock()
 	for p.err == nil && (p.filling.count() > 0 || !p.stopping) {
 		if p.filling.count() > 0 {
+			p.awaitFlood(p.o.Router.GiveWay)
 			p.commitNext()
 		} else {
 			p.idle.Broadcast()
