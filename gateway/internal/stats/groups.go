@@ -1,7 +1,9 @@
 package stats
 
 import (
+	"context"
 	"errors"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -35,9 +37,20 @@ type outcome struct {
 	Reason string
 }
 
+// catchUpWait is shorter than the time for which the asking node waits.
+const catchUpWait = 1500 * time.Millisecond
+
 // deleteOwnGroup returns nil if another node coordinates the group.
 func (st *Stats) deleteOwnGroup(g *GroupName) *outcome {
-	switch err := st.Groups.Delete(g.Vhost, g.Name); {
+	err := st.Groups.Delete(g.Vhost, g.Name)
+	if errors.As(err, new(*group.NotFoundError)) { // a reset on another node may just have created it
+		ctx, cancel := context.WithTimeout(context.Background(), catchUpWait)
+		defer cancel()
+		if st.Store.CatchUp(ctx) == nil {
+			err = st.Groups.Delete(g.Vhost, g.Name)
+		}
+	}
+	switch {
 	case err == nil:
 		return &outcome{}
 	case errors.As(err, new(*group.NotCoordinatorError)):
