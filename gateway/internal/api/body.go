@@ -77,12 +77,13 @@ func ParseFields(text []byte) (*Fields, error) {
 	err = d.Decode(&f.Values)
 	// The decoder's own message is left out, because it may quote a part of a password.
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-		before := text[:syntax.Offset]
-		return nil, BadRequest("not valid JSON at line %d, column %d",
-			1+bytes.Count(before, []byte("\n")), len(before)-1-bytes.LastIndexByte(before, '\n'))
+		return nil, refuseSyntax(text, max(int(syntax.Offset)-1, 0))
 	}
-	if err != nil || len(bytes.TrimSpace(text[d.InputOffset():])) > 0 {
+	if err != nil {
 		return nil, BadRequest("the body must be one complete JSON object")
+	}
+	if rest := text[d.InputOffset():]; len(bytes.TrimSpace(rest)) > 0 {
+		return nil, refuseSyntax(text, len(text)-len(bytes.TrimLeft(rest, jsonSpace)))
 	}
 	return f, nil
 }

@@ -1,0 +1,34 @@
+package api
+
+import (
+	"bytes"
+	"slices"
+)
+
+// jsonSpace is the white space of JSON.
+const jsonSpace = " \t\r\n"
+
+// refuseSyntax refuses a text whose JSON is wrong at an index. It names the mistakes that people
+// make in a file which they edit, and quotes nothing, because the text may hold a password.
+func refuseSyntax(text []byte, at int) error {
+	before, rest := bytes.TrimRight(text[:at], jsonSpace), text[at:]
+	begins := func(prefixes ...string) bool {
+		return slices.ContainsFunc(prefixes, func(p string) bool { return bytes.HasPrefix(rest, []byte(p)) })
+	}
+	const trailingComma = ": JSON allows no trailing comma; remove it"
+	cause := ""
+	switch {
+	case bytes.HasSuffix(text[:at], []byte(`\`)):
+		cause = `: a backslash in a text must be written twice`
+	case begins("//", "/*", "#"):
+		cause = ": JSON allows no comments; remove this one"
+	case begins("}", "]") && bytes.HasSuffix(before, []byte(",")):
+		at, cause = len(before)-1, trailingComma
+	case string(bytes.TrimRight(rest, jsonSpace)) == ",":
+		cause = trailingComma
+	case begins("'", "“", "”", "„", "‘"):
+		cause = `: JSON needs straight double quotes`
+	}
+	line, column := 1+bytes.Count(text[:at], []byte("\n")), at-bytes.LastIndexByte(text[:at], '\n')
+	return BadRequest("not valid JSON at line %d, column %d%s", line, column, cause)
+}

@@ -1,0 +1,30 @@
+package api
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestWrongJSONIsRefusedWithItsCauseAndPlace(t *testing.T) {
+	t.Parallel()
+	const comment, comma = ": JSON allows no comments; remove this one", ": JSON allows no trailing comma; remove it"
+	for text, want := range map[string]string{
+		"// ours\n{}":                        "line 1, column 1" + comment,
+		"{\n  \"a\": 1 /* one */\n}":         "line 2, column 10" + comment,
+		"{\r\n  # none\r\n}":                 "line 2, column 3" + comment,
+		"{}\n\n// the end\n":                 "line 3, column 1" + comment,
+		"\ufeff{\"a\": 1,\n\n}":              "line 1, column 8" + comma,
+		"{\"a\": [\n  {},\r\n  {},\r\n ]\n}": "line 3, column 5" + comma,
+		"{},\n":                              "line 1, column 3" + comma,
+		"{'a': 1}":                           "line 1, column 2: JSON needs straight double quotes",
+		"{“a”: 1}":                           "line 1, column 2: JSON needs straight double quotes",
+		`{"pattern": "^a\.b"}`:               "line 1, column 17: a backslash in a text must be written twice",
+		`{"a": "// b,]" "c"}`:                "line 1, column 16",
+		"{}\n{}":                             "line 2, column 1",
+		`{"a": 1`:                            "one complete JSON object",
+	} {
+		if _, err := ParseFields([]byte(text)); err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("%q: the error is %v, want %q", text, err, want)
+		}
+	}
+}
