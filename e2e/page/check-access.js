@@ -58,7 +58,7 @@ scene('a vhost is created, narrows the lists, and is deleted only by its name', 
   await fill(await amqp('checks', 'team/a'), 'theirs', ['a', 'b'])
   await tab.go('topics')
   await tab.fill({ Vhost: { choose: 'team/a' } }, tab.main)
-  await tab.sees(/^theirs classic queue 2 .* 0\/s$/, tab.main.locator('tbody'))
+  await tab.sees(/^theirs ?no consumers classic queue 2 .* 0\/s$/, tab.main.locator('tbody'))
 
   await tab.go('vhosts')
   await tab.press('Delete', tab.row('team/a'))

@@ -82,7 +82,7 @@ scene('the keyboard alone finds a topic and leaves a dialog', async tab => {
   await keyboard.press('Enter')
   await tab.sees('New queue')
   await keyboard.type('/by-keys')
-  await tab.sees(/^by-keys classic queue[^a-z]*\/s[^a-z]*\/s$/, tab.main.locator('tbody'))
+  await tab.sees(/^by-keys ?no consumers classic queue[^a-z]*\/s[^a-z]*\/s$/, tab.main.locator('tbody'))
   await tabTo('by-keys')
   await keyboard.press('Enter')
   await tab.sees('Purge')

@@ -20,6 +20,7 @@ scene('markup and control characters in names, headers and bodies are shown as t
 
   for (const [wanted, ...parts] of [
     [shown, 'topics', { filter: '<img' }],
+    [shown, 'queues', { filter: '<img' }],
     [`${shown} ${shown} Unbind`, 'topics', '/', text],
     [`${shown}‹U+001B›[31m‹U+0000›`, 'topics', '/', text, 'messages'],
     [`${shown} ${shown}‹U+0007›`, 'topics', '/', text, 'messages', 0, 0],
@@ -105,17 +106,22 @@ scene('a user without rights sees nothing of others, and changes nothing', async
   await api('PUT', ['users', 'visitor'], { password: 'visitor', tags: 'management' })
 
   const tab = await (await Tab.open()).logIn('visitor', 'visitor')
-  await tab.sees(/^Overview Topics Trace Failed Exchanges Groups Schemas Clients$/, tab.page.locator('.side nav'))
+  await tab.sees(
+    /^Overview Queues Topics Trace Failed Exchanges Groups Schemas Clients$/,
+    tab.page.locator('.side nav'),
+  )
   const answers = []
   tab.page.on('response', response => answers.push(response.text().catch(() => '')))
   for (const list of [
     '',
+    'queues',
     'topics',
     'trace',
     'failed',
     'exchanges',
     'groups',
     'clients',
+    'channels',
     'sessions',
     'retained',
     'users',

@@ -60,7 +60,7 @@ scene('the broker pages, sorts and filters the list of topics', async tab => {
   await tab.press('Next')
   await tab.sees('51–60 of 60')
   await tab.press('Ready')
-  await tab.sees(/^many-42 /, tab.main.locator('tbody'))
+  await tab.sees(/^many-42 ?no consumers /, tab.main.locator('tbody'))
   await tab.page.goBack()
   await tab.sees('51–60 of 60')
   await tab.fill({ Filter: 'none of them' }, tab.main)

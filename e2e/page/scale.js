@@ -34,6 +34,7 @@ async function main() {
   await timed('the login', () => tab.logIn())
   for (const parts of [
     [''],
+    ['queues'],
     ['topics'],
     ['topics', { filter: 'q77' }],
     ['topics', { sort: 'ready', reverse: true }],

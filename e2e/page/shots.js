@@ -6,12 +6,14 @@ const { Tab } = require('./browser')
 const [folder, ...wanted] = process.argv.slice(2)
 const sizes = { wide: { width: 1280, height: 800 }, narrow: { width: 390, height: 780 } }
 const lists = [
+  'queues',
   'topics',
   'trace',
   'failed',
   'exchanges',
   'groups',
   'clients',
+  'channels',
   'sessions',
   'retained',
   'policies',
@@ -166,6 +168,8 @@ async function main() {
   void keepBusy(channel)
   await pause(3000)
   await commit(admin, 'warehouse', 'clicks', 10, 40, 0)
+  await tab.go('')
+  await tab.seesSoon('warehouse', tab.card('Groups that fall behind'))
   await reportMoves()
   await tour(tab, 'busy', [
     ['topic', 'topics', '/', 'orders'],
@@ -178,6 +182,7 @@ async function main() {
     ['retries', 'topics', '/', 'orders', 'failed'],
     ['exchange', 'exchanges', '/', 'shop', { try: 1, key: 'order.paid', headers: 'channel = mail' }],
     ['group', 'groups', '/', 'analytics'],
+    ['stopped-group', 'groups', '/', 'warehouse'],
     ['session', 'sessions', '/', 'dashboard'],
     ['moved', 'topics', '/', 'refunds'],
     ['imported', 'topics', '/', 'archive'],

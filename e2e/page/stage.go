@@ -37,7 +37,8 @@ func (s *stage) routes() http.Handler {
 		},
 		"/disk/fill":   func() (any, error) { return nil, s.restartWithFreeMin("4096GiB") },
 		"/disk/free":   func() (any, error) { return nil, s.restartWithFreeMin("0") },
-		"/share/join":  func() (any, error) { return nil, s.joinShareGroup() },
+		"/share/join":  func() (any, error) { return nil, s.joinShareGroup("sharers", "shared") },
+		"/share/work":  func() (any, error) { return nil, s.joinShareGroup("errands", "errands") },
 		"/share/leave": func() (any, error) { s.leaveShareGroup(); return nil, nil },
 		"/cluster/start": func() (_ any, err error) {
 			if s.cluster, err = harness.LaunchCluster(harness.ClusterOptions{}); err != nil {
@@ -74,9 +75,9 @@ func (s *stage) restartWithFreeMin(size string) error {
 	return s.broker.Restart()
 }
 
-// joinShareGroup lets a member of the share group "sharers" read the topic "shared".
-func (s *stage) joinShareGroup() (err error) {
-	s.worker, err = kgo.NewClient(kgo.SeedBrokers(s.broker.Kafka), kgo.ClientID("sharer"), kgo.ShareGroup("sharers"), kgo.ConsumeTopics("shared"))
+// joinShareGroup lets a member of a share group read a topic.
+func (s *stage) joinShareGroup(group, topic string) (err error) {
+	s.worker, err = kgo.NewClient(kgo.SeedBrokers(s.broker.Kafka), kgo.ClientID("sharer"), kgo.ShareGroup(group), kgo.ConsumeTopics(topic))
 	return err
 }
 

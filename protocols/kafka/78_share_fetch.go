@@ -212,6 +212,9 @@ func (f *shareFetch) noteSent(a *queue.Acquired) {
 	}
 	for _, r := range a.Ranges {
 		t.Count(topic.Fetched, int(r.Last-r.First+1))
+		if queue.Competes(t, f.session.key.group) {
+			t.CountTakenByShare(int(r.Last - r.First + 1))
+		}
 	}
 	f.meter.Charge(quota.Fetch, float64(len(a.Batches)))
 	f.server.figures.fetchedBytes.Add(int64(len(a.Batches)))

@@ -3,6 +3,7 @@ package group
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // Summary is the stored state of a group, which every node has, whichever coordinates the group.
@@ -36,6 +37,40 @@ func (c *Coordinator) Summaries(namespace string) (all []Summary, err error) {
 		err = c.addShareStarts(namespace, all)
 	}
 	return all, err
+}
+
+// SummariesOf returns those of the named groups that exist, in the order of the names. It reads the
+// positions of share groups once for all of them.
+func (c *Coordinator) SummariesOf(namespace string, groups []string) (all []Summary, err error) {
+	for _, group := range groups {
+		n := groupName{namespace, group}
+		if value, ok := c.opts.Store.Get(n.headKey()); ok {
+			s, err := c.summarize(n, value)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, s)
+		}
+	}
+	return all, c.addShareStarts(namespace, all)
+}
+
+// EachNameFrom calls f for at most n groups of all namespaces, from a place on. It returns the
+// place of the next group, or "" after the last. The place "" is that of the first group.
+func (c *Coordinator) EachNameFrom(place string, n int, f func(namespace, group string)) string {
+	for place = cmp.Or(place, headPrefix); ; n-- {
+		key, _, found := c.opts.Store.Seek(place)
+		if !found || !strings.HasPrefix(key, headPrefix) {
+			return ""
+		}
+		if n <= 0 {
+			return key
+		}
+		if name, _, err := parseName(headPrefix, key); err == nil { // Summaries reports a damaged key
+			f(name.namespace, name.group)
+		}
+		place = key + "\x00"
+	}
 }
 
 // Summary returns one group, or a *NotFoundError.

@@ -106,6 +106,9 @@ func (s *Session) transmit(f *flight, e *entry, now int64) bool {
 		return false
 	}
 	s.v.delivered.Add(1)
+	if e.of != nil {
+		e.of.CountSentByMQTT()
+	}
 	if (s.persistent || f.shared) && !f.dup {
 		s.v.sent.add(f.location)
 	}

@@ -17,7 +17,7 @@ import (
 const (
 	blockRecords = 1024      // offsets of a block; no page crosses a multiple of it
 	pageBytes    = 128 << 10 // a page ends with the batch that reaches this size
-	entryBytes   = 176       // memory of an entry, for the cache's accounts
+	entryBytes   = 184       // memory of an entry, for the cache's accounts
 )
 
 // source is a shard, with the name of its topic.
@@ -32,7 +32,8 @@ type source struct {
 type entry struct {
 	message.MQTT
 	offset int64
-	time   int64 // Unix ms
+	time   int64        // Unix ms
+	of     *topic.Topic // counts the deliveries; nil for a retained message
 }
 
 // lifeLeft returns the seconds until the message expires, rounded up, and whether it has expired.
@@ -140,7 +141,7 @@ func (p *page) reserve(bytes, records int64) {
 func (d *decoder) decode(src source, p *page) {
 	for r := &d.reader; r.Next() && r.Offset() < p.next; {
 		last := len(p.entries)
-		p.entries = append(p.entries, entry{offset: r.Offset(), time: r.Timestamp()})
+		p.entries = append(p.entries, entry{offset: r.Offset(), time: r.Timestamp(), of: src.of})
 		m := &p.entries[last].MQTT
 		if !d.converter.ToMQTT(r.Record(), src.topic, &p.arena, m) && !d.decodeMirrored(src, &p.arena, m) {
 			p.entries, p.foreign = p.entries[:last], append(p.foreign, r.Offset())

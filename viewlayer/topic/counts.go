@@ -24,10 +24,17 @@ type Counts [Events]int64
 // Out returns the messages that consumers and basic.get have received.
 func (c Counts) Out() int64 { return c[Delivered] + c[DeliveredNoAck] + c[Got] + c[GotNoAck] }
 
-type counters [Events]atomic.Int64
+// These events have no place in Counts, whose length is part of the released API.
+const (
+	sentByMQTT = Events + iota
+	takenByShare
+	allEvents
+)
+
+type counters [allEvents]atomic.Int64
 
 func (c *counters) load() (all Counts) {
-	for e := range c {
+	for e := range all {
 		all[e] = c[e].Load()
 	}
 	return all
@@ -54,6 +61,24 @@ func (t *Topic) Counts() Counts {
 		}
 	}
 	return Counts{}
+}
+
+// CountSentByMQTT counts a message that an MQTT subscriber has been sent.
+func (t *Topic) CountSentByMQTT() { t.Count(sentByMQTT, 1) }
+
+// CountTakenByShare counts messages that the queue's own share group has taken. They are among the
+// Fetched ones too.
+func (t *Topic) CountTakenByShare(n int) { t.Count(takenByShare, n) }
+
+// OtherCounts returns what CountSentByMQTT and CountTakenByShare have counted for all versions of
+// the topic.
+func (t *Topic) OtherCounts() (mqtt, share int64) {
+	if t.versions != nil {
+		if c := t.versions.counters.Load(); c != nil {
+			return c[sentByMQTT].Load(), c[takenByShare].Load()
+		}
+	}
+	return 0, 0
 }
 
 // HasBacklog reports whether the topic's messages wait for AMQP consumers. Those of a stream or of

@@ -105,10 +105,13 @@ declare namespace Api {
     paused: boolean
     moved_to: string
   }
-  type Traffic = { bytes: number; in_rate: number; out_rate: number }
+  type OutRates = Record<'out_rate' | `${Protocol}_out_rate`, number>
+  type Traffic = OutRates & { bytes: number; in_rate: number }
+  type Lifetime = { durable: boolean; auto_delete: boolean }
   type ListedTopic = Summary &
     Depths &
-    Traffic & { type: string; policy: string; importing: boolean; groups: number; lag: number }
+    Traffic &
+    Lifetime & { type: string; policy: string; features: Table; importing: boolean; groups: number; lag: number }
   type History = Record<'ready' | 'unacknowledged' | 'in_rate' | 'out_rate', number[]>
   type GroupLag = { name: string; members: number; lag: number }
   type Topic = Summary & {
@@ -159,13 +162,13 @@ declare namespace Api {
     sessions: { client_id: string; share: string; offset: number; lag: number }[]
   }
 
-  interface Queue extends Named {
+  interface Queue extends Named, Lifetime {
     type: string
     messages: number
     consumers: number
-    message_stats?: { publish_details?: Rate; deliver_get_details?: Rate; fetch_details?: Rate }
+    message_stats?: { publish_details?: Rate }
     consumer_details?: Consumer[]
-    polylog: { paused: boolean; moved_to: string }
+    polylog: OutRates & { paused: boolean; moved_to: string }
   }
 
   // Messages.
@@ -303,7 +306,8 @@ declare namespace Api {
 
   // Clients.
 
-  type ListedGroup = Named & { members: number; lag: number; topics: string[] }
+  type ListedGroup = Named & { members: number; lag: number; topics: string[]; behind_rate?: number }
+  type GroupHistory = { lag: number[]; behind_rate?: number }
   type Position = { committed: number; end: number; lag: number }
   type Progress = { topic: string; lag: number; partitions: Position[] }
   type Member = { client_id: string; host: string; partitions?: Record<string, number[]> }
@@ -321,6 +325,9 @@ declare namespace Api {
     protocol: string
     state: string
     ssl: boolean
+    channels: number
+    /** Of the heartbeat or keep-alive, in seconds. */
+    timeout: number
     peer_host: string
     peer_port: number
     connected_at: number
@@ -330,8 +337,11 @@ declare namespace Api {
     user_provided_name?: string
   }
 
-  interface Channel {
+  interface Channel extends Named {
     number: number
+    user: string
+    connection_details: { name: string }
+    transactional: boolean
     confirm: boolean
     consumer_count: number
     prefetch_count: number

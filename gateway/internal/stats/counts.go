@@ -79,7 +79,7 @@ func (st *Stats) answerReadings(q *readingsQuestion) (all []placedReading) {
 		}
 	}
 	for _, t := range topics {
-		if t.Counts() != (topic.Counts{}) {
+		if mqtt, _ := t.OtherCounts(); mqtt > 0 || t.Counts() != (topic.Counts{}) {
 			r := reading{Values: queueFigures(nil, t, queue.Depth{}), Rates: st.samples.queues.rates(t.ID)}
 			all = append(all, placedReading{Place{t.Namespace, t.Name}, r})
 		}

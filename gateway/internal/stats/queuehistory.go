@@ -30,13 +30,7 @@ type queuePoint struct {
 }
 
 func pointOf(t *topic.Topic, d queue.Depth, rates []float64) queuePoint {
-	out := entry(rates, FigureCounts+int(topic.Fetched))
-	if t.MovedTo == "" {
-		out = 0
-		for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck} {
-			out += entry(rates, FigureCounts+int(e))
-		}
-	}
+	out := outRatesOf(rates).of(t)
 	return queuePoint{t.ID, float32(d.Ready), float32(d.Unacknowledged), float32(entry(rates, FigureAppended)), float32(out)}
 }
 

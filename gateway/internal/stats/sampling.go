@@ -28,13 +28,16 @@ const (
 )
 
 // The figures of a queue. The first come from the log, and are the same on all nodes. They are
-// followed by a node's own topic.Counts.
+// followed by a node's own topic.Counts, and by the topic's OtherCounts.
 const (
 	FigureAppended = iota
 	figureMessages
 	figureReady
 	figureUnacknowledged
 	FigureCounts
+
+	figureSentByMQTT   = FigureCounts + int(topic.Events)
+	figureTakenByShare = figureSentByMQTT + 1
 )
 
 // Place names a queue or an exchange.
@@ -46,6 +49,7 @@ type samples struct {
 	exchanges meter[Place]
 	node      meter[string]
 	rounds    queueRounds
+	groups    groupRounds
 	totals    atomic.Pointer[sampledTotals] // nil before the first round, and after one that failed
 
 	mu      sync.Mutex
@@ -63,11 +67,13 @@ type sampledTotals struct {
 
 func queueFigures(dst []int64, t *topic.Topic, d queue.Depth) []int64 {
 	counts := t.Counts()
-	return append(append(dst, d.Appended, d.Messages(), d.Ready, d.Unacknowledged), counts[:]...)
+	dst = append(append(dst, d.Appended, d.Messages(), d.Ready, d.Unacknowledged), counts[:]...)
+	mqtt, share := t.OtherCounts()
+	return append(dst, mqtt, share)
 }
 
 func noFigures() *reading {
-	const n = FigureCounts + topic.Events
+	const n = figureTakenByShare + 1
 	return &reading{Values: make([]int64, n), Rates: make([]float64, n)}
 }
 

@@ -2,19 +2,26 @@ package polylog
 
 import (
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func (c *call) listGroups() (any, error) {
 	var l api.List
 	for _, p := range c.Visible() {
-		within := c.as(p)
-		all, err := within.groups()
+		within, growths := c.as(p), c.Stats.FallingBehind(p.Vhost())
+		find := within.groups
+		if c.Query.Get("behind") == "true" {
+			find = func() ([]group.Summary, error) { return within.groupsAmong(growths) }
+		}
+		all, err := find()
 		if err != nil {
 			return nil, err
 		}
@@ -24,11 +31,44 @@ func (c *call) listGroups() (any, error) {
 				for _, progress := range g.Topics {
 					topics = append(topics, progress.Topic)
 				}
-				return object{"vhost": p.Vhost(), "name": g.Name, "type": g.Type, "members": len(g.Members), "lag": g.Lag(), "topics": topics}, nil
+				o := object{"vhost": p.Vhost(), "name": g.Name, "type": g.Type, "members": len(g.Members), "lag": g.Lag(), "topics": topics}
+				if rate := growths[g.Name]; rate > 0 && within.seesTopicsOf(&all[i]) {
+					o["behind_rate"] = rate
+				}
+				return o, nil
 			}})
 		}
 	}
 	return l, nil
+}
+
+// groupsAmong returns those of the named groups whose samples the caller may see. It reads no other
+// group, so the overview costs the same with any number of them.
+func (c *call) groupsAmong(names map[string]float64) ([]group.Summary, error) {
+	all, err := c.Groups.SummariesOf(c.Vhost, slices.Sorted(maps.Keys(names)))
+	return slices.DeleteFunc(all, func(g group.Summary) bool {
+		return !c.Principal.May(access.Describe, access.Group(g.Name)) || !c.seesTopicsOf(&g)
+	}), err
+}
+
+// seesTopicsOf reports whether the caller may see all topics of a group. A group's samples sum them
+// all, and would otherwise tell of the traffic in the others.
+func (c *call) seesTopicsOf(g *group.Summary) bool {
+	return !slices.ContainsFunc(c.topicsOf(g), func(id topic.ID) bool {
+		t, err := c.Topics.FindID(id)
+		return err == nil && !c.Principal.May(access.Describe, access.Topic(t))
+	})
+}
+
+func (c *call) showGroupHistory() (any, error) {
+	g, err := c.Groups.Summary(c.Vhost, c.Path["group"])
+	if err != nil {
+		return nil, err
+	}
+	if !c.seesTopicsOf(&g) {
+		return stats.GroupHistory{StepMillis: stats.SampleStep.Milliseconds(), Lag: []int64{}}, nil
+	}
+	return c.Stats.HistoryOfGroup(stats.GroupName{Vhost: c.Vhost, Name: g.Name}), nil
 }
 
 // getGroup adds the state and the members' partitions to what the log has, if the coordinator

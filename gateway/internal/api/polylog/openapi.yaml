@@ -23,6 +23,7 @@ paths:
       summary: List topics and queues
       parameters:
         - $ref: "#/components/parameters/hidden"
+        - $ref: "#/components/parameters/queues"
         - $ref: "#/components/parameters/page"
         - $ref: "#/components/parameters/page_size"
         - $ref: "#/components/parameters/name"
@@ -41,6 +42,7 @@ paths:
       summary: List the topics and queues of a vhost
       parameters:
         - $ref: "#/components/parameters/hidden"
+        - $ref: "#/components/parameters/queues"
         - $ref: "#/components/parameters/page"
         - $ref: "#/components/parameters/page_size"
         - $ref: "#/components/parameters/name"
@@ -376,6 +378,7 @@ paths:
       operationId: listAllGroups
       summary: List consumer groups with their lag
       parameters:
+        - $ref: "#/components/parameters/behind"
         - $ref: "#/components/parameters/page"
         - $ref: "#/components/parameters/page_size"
         - $ref: "#/components/parameters/name"
@@ -393,6 +396,7 @@ paths:
       operationId: listGroups
       summary: List the groups of a vhost
       parameters:
+        - $ref: "#/components/parameters/behind"
         - $ref: "#/components/parameters/page"
         - $ref: "#/components/parameters/page_size"
         - $ref: "#/components/parameters/name"
@@ -418,6 +422,16 @@ paths:
       summary: Delete a group that has no members
       responses:
         "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /groups/{vhost}/{group}/history:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/groupInPath"
+    get:
+      operationId: getGroupHistory
+      summary: Show a group's lag of the last 10 minutes
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/GroupHistory"}}}}
         default: {$ref: "#/components/responses/Error"}
   /groups/{vhost}/{group}/reset/{topic}:
     parameters:
@@ -889,6 +903,8 @@ components:
     sort: {name: sort, in: query, schema: {type: string}, description: A field.}
     sort_reverse: {name: sort_reverse, in: query, schema: {type: boolean}}
     columns: {name: columns, in: query, schema: {type: string}, description: "Only these fields, with commas between."}
+    queues: {name: queues, in: query, schema: {type: boolean}, description: Only queues and streams.}
+    behind: {name: behind, in: query, schema: {type: boolean}, description: Only the groups that fall behind.}
     hidden: {name: hidden, in: query, schema: {type: boolean}, description: "Adds exclusive, auto-delete and server-named queues."}
     partitions: {name: partitions, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 10000}}
     setting: {name: setting, in: query, schema: {type: array, items: {type: string}}, description: NAME=VALUE}
@@ -968,7 +984,13 @@ components:
         has_schema: {type: boolean, description: Its records are held to a schema.}
         bytes: {type: integer, format: int64, description: What the records take in the log.}
         in_rate: {type: number, description: "Records a second, by all protocols."}
-        out_rate: {type: number, description: "Records a second, to AMQP and Kafka consumers."}
+        out_rate: {type: number, description: "Records a second: what AMQP consumers and its own share group take from a queue that is not moved, and otherwise what all protocols get."}
+        amqp_out_rate: {type: number}
+        kafka_out_rate: {type: number}
+        mqtt_out_rate: {type: number}
+        durable: {type: boolean}
+        auto_delete: {type: boolean}
+        features: {type: object, additionalProperties: true, description: "The TTLs, limits, dead-letter target, priorities and single active consumer that arguments and policies give a queue."}
         vhost: {type: string}
         groups: {type: integer, format: int64}
         lag: {type: integer, format: int64, description: Of the group that is furthest behind.}
@@ -1430,7 +1452,14 @@ components:
         ready: {type: array, items: {type: number}}
         unacknowledged: {type: array, items: {type: number}}
         in_rate: {type: array, items: {type: number}}
-        out_rate: {type: array, items: {type: number}, description: "To AMQP consumers, or to Kafka consumers while the queue is moved."}
+        out_rate: {type: array, items: {type: number}, description: "As in the list of topics."}
+    GroupHistory:
+      type: object
+      required: [step_ms, lag]
+      properties:
+        step_ms: {type: integer, format: int64}
+        lag: {type: array, items: {type: integer, format: int64}, description: "The newest value is the last. Empty unless the group is among the 1,000 busiest, and the user may see all its topics."}
+        behind_rate: {type: number, description: "Records a second by which the group falls behind, if it does."}
     Disks:
       type: object
       required: [nodes, topics, more_topics, more_bytes]
@@ -1515,6 +1544,7 @@ components:
         type: {type: string, enum: [classic, consumer, share]}
         vhost: {type: string}
         topics: {type: array, items: {type: string}}
+        behind_rate: {type: number, description: "Records a second by which the group falls behind, if it does."}
     Group:
       type: object
       required: [name, members, topics]

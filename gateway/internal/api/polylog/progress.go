@@ -65,26 +65,7 @@ type Reset struct {
 	DryRun bool     `json:"dry_run"`
 }
 
-// topicsOf returns the topics in which a group has committed or that its members subscribe to.
-func (c *call) topicsOf(g *group.Summary) (ids []topic.ID) {
-	for _, b := range g.Offsets {
-		ids = append(ids, b.Topic)
-	}
-	seen := map[string]bool{}
-	for _, m := range g.Members {
-		for _, name := range m.Topics {
-			if seen[name] {
-				continue
-			}
-			seen[name] = true
-			if t, err := c.Topics.FindKafka(c.Vhost, name); err == nil {
-				ids = append(ids, t.ID)
-			}
-		}
-	}
-	slices.SortFunc(ids, func(a, b topic.ID) int { return slices.Compare(a[:], b[:]) })
-	return slices.Compact(ids)
-}
+func (c *call) topicsOf(g *group.Summary) []topic.ID { return c.Stats.TopicsOfGroup(c.Vhost, g) }
 
 // progress relies on the order of g.Offsets, so that a group with many topics is not scanned for
 // each.
@@ -104,12 +85,9 @@ func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 // progressAt counts no lag in a topic that has just been deleted.
 func (c *call) progressAt(t *topic.Topic, committed []int64) Progress {
 	p := Progress{Topic: t.Name}
-	for i, sh := range t.Shards {
+	for i := range t.Shards {
 		at := Position{Committed: committed[i]}
-		if _, end, err := c.Store.Bounds(sh); err == nil {
-			at.End = end
-			at.Lag, _ = c.Store.LiveBetween(sh, min(max(at.Committed, 0), end), end)
-		}
+		at.Lag, at.End = c.Stats.LagAt(t, i, at.Committed)
 		p.Lag += at.Lag
 		p.Partitions = append(p.Partitions, at)
 	}

@@ -21,6 +21,9 @@ func (c *call) listTopics() (any, error) {
 		if err != nil {
 			return nil, err
 		}
+		if c.Query.Get("queues") == "true" {
+			some = slices.DeleteFunc(some, func(t *topic.Topic) bool { return !isDeclared(t) })
+		}
 		all, vhosts[p.Vhost()], lags[p.Vhost()] = append(all, some...), within, sync.OnceValues(within.lags)
 	}
 	census, err := c.QueueCensus()
@@ -29,7 +32,12 @@ func (c *call) listTopics() (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		return c.describeTopic(t, census, vhosts[t.Namespace].summarize(t), byTopic[t.Name])
+		within := vhosts[t.Namespace]
+		o, err := c.describeTopic(t, census, within.summarize(t), byTopic[t.Name])
+		if err == nil {
+			o["features"], err = within.features(t)
+		}
+		return o, err
 	})
 	l.Prepare = func(rows []api.Row) { c.FetchReadings(false, rows) }
 	l.Quick = map[string]func(int) any{
@@ -77,18 +85,14 @@ func (c *call) describeTopic(t *topic.Topic, census *queue.Census, s Topic, lags
 	}
 	size, err := c.StoredBytes(t)
 	r := c.QueueReading(t, census.Of(t))
-	var out float64
-	for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck, topic.Fetched} {
-		out += r.Rate(stats.FigureCounts + int(e))
-	}
-	return object{
+	return stats.WithOutRates(object{
 		"type": d.Type, "policy": queue.AppliedTo(t).Policy, "importing": t.Importing,
-		"bytes": size, "in_rate": stats.RoundRate(r.Rate(stats.FigureAppended)), "out_rate": stats.RoundRate(out),
+		"bytes": size, "in_rate": stats.RoundRate(r.Rate(stats.FigureAppended)), "durable": t.Durable, "auto_delete": t.AutoDelete,
 		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
 		"records": s.Records, "settings": s.Settings,
 		"ready": d.Ready, "unacknowledged": census.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,
 		"paused": c.Queues.IsPaused(t), "moved_to": t.MovedTo, "groups": len(lags), "lag": largest(lags),
-	}, err
+	}, t, r), err
 }
 
 func (c *call) createTopic() (any, error) {

@@ -35,10 +35,10 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 		"arguments": api.DescribeTable(d.Arguments), "consumers": d.Consumers,
 		"message_stats": stats.QueueStats(r), "message_bytes": size,
 		"memory": 0, // that of the queue's Erlang process
-		"polylog": object{
+		"polylog": stats.WithOutRates(object{
 			"partitions": len(t.Shards), "ack_policy": t.AckPolicy.String(), "paused": c.Queues.IsPaused(t), "messages_delayed": d.Delayed,
 			"moved_to": t.MovedTo, "open_transaction": c.Queues.HasOpenTransaction(t), "counted_since_ms": c.ReadingSince(t),
-		},
+		}, t, r),
 	}
 	addPolicies(o, queue.AppliedTo(t))
 	if d.DeliveryLimit >= 0 {

@@ -23,6 +23,7 @@ func (f fixture) stopClock() (step func()) {
 	return func() {
 		steps.Add(1)
 		f.SampleQueues(f.t.Context())
+		f.SampleGroups(f.t.Context())
 		f.SampleNode(f.t.Context())
 	}
 }

@@ -7,6 +7,7 @@ import { here } from './app/address.js'
 import { Refusal } from './app/api.js'
 import { showFrame } from './app/frame.js'
 import { logIn } from './app/login.js'
+import { fromRabbitMQ } from './app/rabbitmq-links.js'
 import { restoreTheme } from './app/theme.js'
 import { reload, Visit } from './app/visit.js'
 import { closeDialog } from './parts/dialog.js'
@@ -21,6 +22,8 @@ const frame = showFrame(sections)
 const unknown = () => Promise.reject(new Refusal(404, 'no such view'))
 
 async function open() {
+  const translated = fromRabbitMQ(here().parts)
+  if (translated) history.replaceState(null, '', translated)
   const { parts, query } = here()
   const found = findView(parts)
   const isOtherView = JSON.stringify(parts) !== JSON.stringify(Visit.current?.parts)

@@ -80,6 +80,43 @@ export const clock = ms => moment(ms).slice(-8)
 /** Returns a value of a header or an argument. @param {unknown} value */
 export const plain = value => (typeof value === 'string' && value !== '' ? value : JSON.stringify(value))
 
+/** The names of settings, arguments and policy keys whose numbers are milliseconds, or bytes. */
+const inMillis = /[.-](ms|ttl)$|^(x-)?(expires|consumer-timeout|delayed-retry-m(in|ax))$/
+const inBytes = /[.-]bytes$/
+
+/** @type {[string, number][]} */
+const timeUnits = [
+  ['day', 86_400_000],
+  ['h', 3_600_000],
+  ['min', 60_000],
+  ['s', 1000],
+  ['ms', 1],
+]
+
+/** Returns a time without rounding it, such as "1 min 30 s". @param {number} ms */
+export function exactDuration(ms) {
+  const parts = timeUnits.flatMap(([unit, size], i) => {
+    const n = Math.floor((i > 0 ? ms % timeUnits[i - 1][1] : ms) / size)
+    return n === 0 ? [] : [unit === 'day' ? count(n, unit) : `${n} ${unit}`]
+  })
+  return parts.join(' ') || '0 s'
+}
+
+/**
+ * Returns the value of a setting, with its unit if it is a time or a size. A negative number has a
+ * meaning of its own in each setting, and stays as it is.
+ * @param {string} name
+ * @param {unknown} value
+ */
+export function inUnits(name, value) {
+  const text = plain(value)
+  if (!/^\d+$/.test(text)) return text
+  const n = Number(text)
+  if (!inMillis.test(name) && !inBytes.test(name)) return text
+  if (!Number.isSafeInteger(n)) return 'unlimited' // Kafka's defaults say so with the largest integer
+  return inMillis.test(name) ? exactDuration(n) : bytes(n)
+}
+
 /**
  * @template T
  * @param {T[]} items

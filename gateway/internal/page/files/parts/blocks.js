@@ -2,7 +2,7 @@
 
 import { address } from '../app/address.js'
 import { h } from '../app/dom.js'
-import { moment, plain, relative } from '../app/format.js'
+import { inUnits, moment, plain, relative } from '../app/format.js'
 import { user } from '../app/user.js'
 import { icon } from './icons.js'
 
@@ -92,8 +92,18 @@ export const facts = pairs =>
 export const chips = pairs =>
   h(
     'span.chips',
-    Object.entries(pairs).map(([name, value]) => h('code', `${name} = ${plain(value)}`)),
+    Object.entries(pairs).map(([name, value]) => setting(name, value, `${name} = `)),
   )
+
+/**
+ * Shows a time or a size in its unit, and on pointing the number as it was set.
+ * @param {string} name
+ * @param {unknown} value
+ */
+export function setting(name, value, prefix = '') {
+  const shown = inUnits(name, value)
+  return h('code', { title: shown !== plain(value) && plain(value) }, prefix + shown)
+}
 
 /**
  * Returns links of which one is open.

@@ -5,6 +5,7 @@ import { svg } from '../app/dom.js'
 const paths = {
   pulse: 'M2 10.5h3.5L8 4l4 12 2.5-5.5H18',
   log: 'M3 6h14v8H3zM7.7 6v8M12.3 6v8',
+  queue: 'M2 6h12v8H2M6 6v8M10 6v8M16 7.5l2.5 2.5-2.5 2.5',
   lens: 'M8.7 3a5.7 5.7 0 1 0 0 11.4A5.7 5.7 0 0 0 8.7 3zM13 13l4 4',
   warning: 'M10 3l8 13.5H2zM10 8.5v3.5M10 14.2v.1',
   fork: 'M2.5 10H8M8 10c4 0 3-5.5 7-5.5h2.5M8 10h9.5M8 10c4 0 3 5.5 7 5.5h2.5',

@@ -3,18 +3,19 @@
 import { address, go } from '../app/address.js'
 import { get, path, send } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { bytes, moment, number } from '../app/format.js'
+import { bytes, exactDuration, moment, number } from '../app/format.js'
 import { badge, button, card, empty, facts, heading, tabs, when } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { input } from '../parts/fields.js'
 import { list, loadPage, table } from '../parts/table.js'
 import { vhostColumn } from '../parts/vhost.js'
 
-/** @param {'clients' | 'sessions' | 'retained'} open */
+/** @param {'clients' | 'channels' | 'sessions' | 'retained'} open */
 export const clientsHead = open => [
   heading('Clients'),
   tabs('Clients and what they leave', [
     ['Connections', address(['clients']), open === 'clients'],
+    ['Channels', address(['channels']), open === 'channels'],
     ['MQTT sessions', address(['sessions']), open === 'sessions'],
     ['Retained messages', address(['retained']), open === 'retained'],
   ]),
@@ -24,16 +25,30 @@ export const clientsHead = open => [
 const nameOf = c => c.user_provided_name || c.name
 
 /** @param {Api.Connection} c */
-const badges = c => [
-  badge(c.protocol, /amqp|kafka|mqtt/.exec(c.protocol.toLowerCase())?.[0]),
-  c.ssl && badge('TLS'),
-  c.state !== 'running' && badge(c.state, 'warn'),
+const badges = c => [badge(c.protocol, /amqp|kafka|mqtt/.exec(c.protocol.toLowerCase())?.[0]), c.ssl && badge('TLS')]
+
+/** @param {Api.Connection} c */
+const stateBadge = c => badge(c.state, c.state === 'running' ? 'good' : 'warn')
+
+/** Only AMQP has channels. @param {Api.Connection} c */
+const channelCount = c => (/amqp/i.test(c.protocol) ? c.channels : undefined)
+
+/** The sessions of AMQP 1.0 always confirm. @param {Api.Channel} ch */
+const modeBadges = ch => [ch.confirm && !ch.links && badge('confirms'), ch.transactional && badge('transactions')]
+
+/** @type {import('../parts/table.js').Column<Api.Channel>[]} */
+const channelColumns = [
+  { title: 'Consumers', look: 'number', cell: ch => number(ch.consumer_count) },
+  { title: 'Prefetch', look: 'number.wide', cell: ch => ch.prefetch_count || 'any' },
+  { title: 'Held', look: 'number', cell: ch => number(ch.messages_unacknowledged) },
+  { title: 'Unconfirmed', look: 'number.wide', cell: ch => number(ch.messages_unconfirmed) },
 ]
 
 /** @type {View} */
 export async function connectionsView() {
   /** @type {Api.Page<Api.Connection>} */
   const page = await loadPage('connections')
+  const allRun = page.items.every(c => c.state === 'running')
   return () => [
     clientsHead('clients'),
     list(page, {
@@ -51,12 +66,39 @@ export async function connectionsView() {
           ],
         },
         { title: 'Protocol', sort: 'protocol', cell: badges },
+        { title: 'State', sort: 'state', look: allRun ? 'wide' : '', cell: stateBadge },
+        { title: 'Channels', sort: 'channels', look: 'number.wide', cell: c => number(channelCount(c)) },
         { title: 'User', sort: 'user', look: 'wide', cell: c => c.user },
         vhostColumn(),
         { title: 'Connected', sort: 'connected_at', look: 'wide.muted.tight', cell: c => when(c.connected_at) },
         { title: 'Received', sort: 'recv_oct', look: 'number.wide', cell: c => bytes(c.recv_oct) },
         { title: 'Sent', sort: 'send_oct', look: 'number.wide', cell: c => bytes(c.send_oct) },
         { title: 'Actions', look: 'buttons', cell: c => button('Close', () => close(c), 'quiet.danger') },
+      ],
+    }),
+  ]
+}
+
+/** @type {View} */
+export async function channelsView() {
+  /** @type {Api.Page<Api.Channel>} */
+  const page = await loadPage('channels')
+  return () => [
+    clientsHead('channels'),
+    list(page, {
+      ifEmpty: empty('No channels', 'The channels of AMQP 0-9-1 and the sessions of AMQP 1.0 appear here.'),
+      columns: [
+        {
+          title: 'Channel',
+          sort: 'name',
+          cell: ch => [
+            h('a.name', { href: address(['clients', ch.connection_details.name]) }, ch.name),
+            modeBadges(ch),
+          ],
+        },
+        { title: 'User', sort: 'user', look: 'wide', cell: ch => ch.user },
+        vhostColumn(),
+        ...channelColumns,
       ],
     }),
   ]
@@ -75,6 +117,8 @@ export async function connectionView({ parts: [, name] }) {
     vhost: c.vhost,
     node: c.node,
     since: moment(c.connected_at),
+    channels: channelCount(c),
+    heartbeat: c.timeout > 0 ? exactDuration(c.timeout * 1000) : undefined,
     received: bytes(c.recv_oct),
     sent: bytes(c.send_oct),
   }
@@ -83,7 +127,7 @@ export async function connectionView({ parts: [, name] }) {
   return () => [
     heading(nameOf(c), {
       above: h('a', { href: address(['clients']) }, 'Clients'),
-      beside: badges(c),
+      beside: [badges(c), stateBadge(c)],
       actions: button('Close', () => close(c, () => go(address(['clients']))), 'danger'),
     }),
     h(
@@ -97,12 +141,9 @@ export async function connectionView({ parts: [, name] }) {
         table(channels.items, [
           {
             title: hasSessions ? 'Session' : 'Channel',
-            cell: ch => [h('span', ch.number), ch.confirm && !hasSessions && badge('confirms')],
+            cell: ch => [h('span', ch.number), modeBadges(ch)],
           },
-          { title: 'Consumers', look: 'number', cell: ch => number(ch.consumer_count) },
-          { title: 'Prefetch', look: 'number.wide', cell: ch => ch.prefetch_count || 'any' },
-          { title: 'Held', look: 'number', cell: ch => number(ch.messages_unacknowledged) },
-          { title: 'Unconfirmed', look: 'number.wide', cell: ch => number(ch.messages_unconfirmed) },
+          ...channelColumns,
         ]),
       ),
     links.length > 0 &&

@@ -3,9 +3,12 @@
 import { address, go } from '../app/address.js'
 import { get, operate, path } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { count, number, sum } from '../app/format.js'
+import { count, number, short, sum } from '../app/format.js'
 import { badge, button, card, empty, figures, groupLink, heading, none, topicLink, trail } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
+import { behindBadge, growth } from '../parts/health.js'
+import { plot } from '../parts/plot.js'
+import { Recorder } from '../parts/recorder.js'
 import { list, loadPage, table } from '../parts/table.js'
 import { inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
 import { committed, resetGroup } from './group-reset.js'
@@ -24,7 +27,7 @@ export async function groupsView() {
         '.',
       ]),
       columns: [
-        { title: 'Name', sort: 'name', cell: g => groupLink(g.vhost, g.name) },
+        { title: 'Name', sort: 'name', cell: g => [groupLink(g.vhost, g.name), behindBadge(g)] },
         vhostColumn(),
         {
           title: 'Topics',
@@ -37,16 +40,24 @@ export async function groupsView() {
             ),
         },
         { title: 'Members', sort: 'members', look: 'number', cell: g => number(g.members) },
-        { title: 'Lag', sort: 'lag', look: 'number', cell: g => number(g.lag) },
+        { title: 'Lag', sort: 'lag', look: 'number', cell: g => [number(g.lag), growth(g) && h('small', growth(g))] },
       ],
     }),
   ]
 }
 
+/** @type {Recorder<number>} */
+const lags = new Recorder()
+
 /** @type {View} */
 export async function groupView({ parts: [, vhost, name] }) {
-  /** @type {Api.Group} */
-  const g = await get(path`polylog/groups/${vhost}/${name}`)
+  /** @type {[Api.Group, Api.GroupHistory]} */
+  const [g, past] = await Promise.all([
+    get(path`polylog/groups/${vhost}/${name}`),
+    get(path`polylog/groups/${vhost}/${name}/history`),
+  ])
+  const lag = sum(g.topics, t => t.lag)
+  const { samples, time } = await lags.add({ vhost, name }, lag, async () => past.lag)
   const progress = (/** @type {Api.Progress} */ t) =>
     card(
       t.topic,
@@ -75,13 +86,23 @@ export async function groupView({ parts: [, vhost, name] }) {
   return () => [
     heading(name, {
       above: trail('Groups', 'groups', vhost),
-      beside: [badge(`${g.type} group`, 'kafka'), stateBadge(g.state)],
+      beside: [badge(`${g.type} group`, 'kafka'), stateBadge(g.state), behindBadge(past)],
       actions: button('Delete', () => deleteGroup(vhost, g), 'danger'),
     }),
     figures(
-      ['Lag', number(sum(g.topics, t => t.lag))],
+      ['Lag', number(lag), growth(past)],
       ['Members', number(g.members.length)],
       ['Topics', number(g.topics.length)],
+    ),
+    h(
+      'div.plots',
+      plot({
+        title: 'Lag',
+        tone: 'kafka',
+        series: [{ name: 'records', values: samples, now: lag }],
+        write: short,
+        time,
+      }),
     ),
     h(
       'div.columns',

@@ -3,7 +3,7 @@
 import { address, go } from '../app/address.js'
 import { get } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { count, moment, relative } from '../app/format.js'
+import { count, exactDuration, moment, relative } from '../app/format.js'
 import { button, card, facts, heading, none, topicLink, trail } from '../parts/blocks.js'
 import { bodyCard, readable } from '../parts/body.js'
 import { partitionName, stateBadge } from '../parts/offsets.js'
@@ -92,7 +92,7 @@ export const mqttCard = m =>
       'content type': m.content_type,
       'response topic': m.response_topic,
       'correlation data': readable(m.correlation_data, m.correlation_data_encoding),
-      'expires in seconds': m.expiry_seconds,
+      'expires in': m.expiry_seconds === undefined ? undefined : exactDuration(m.expiry_seconds * 1000),
     },
     m.user_properties.map(p => [p.name, p.value]),
   )

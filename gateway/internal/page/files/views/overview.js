@@ -4,7 +4,8 @@ import { address } from '../app/address.js'
 import { get } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { bytes, count, moment, number, rate, short, sum } from '../app/format.js'
-import { badge, card, figures, heading, notice, topicLink } from '../parts/blocks.js'
+import { badge, card, figures, groupLink, heading, notice, topicLink } from '../parts/blocks.js'
+import { growth } from '../parts/health.js'
 import { icon } from '../parts/icons.js'
 import { plot } from '../parts/plot.js'
 import { table } from '../parts/table.js'
@@ -27,24 +28,25 @@ export async function overviewView() {
   const { backlog, protocols, nodes } = o.polylog
   const problems = [...o.polylog.problems, ...clockProblems(o.polylog.time, asked, Date.now())]
   const longest = backlog && queues <= rankedMax ? await longestQueues() : []
-  const moves = await briefMoves()
+  const [moves, behind] = await Promise.all([briefMoves(), groupsBehind()])
   const link = (/** @type {string} */ path, /** @type {number | undefined} */ n, /** @type {Query} */ query = {}) =>
     h('a', { href: address([path], query) }, number(n))
 
   return () => [
     heading('Overview', {
       above: `${o.cluster_name} · version ${o.product_version}`,
-      actions: nodes && problems.length === 0 && h('p.well', icon('check'), 'All is well'),
+      actions: nodes && problems.length === 0 && !behind && h('p.well', icon('check'), 'All is well'),
     }),
     h('div.problems', problems.map(problem)),
     o.object_totals.queues === 0 && o.listeners && firstMessage(o.listeners),
     figures(
-      ['Backlog', link('topics', backlog, { sort: 'ready', reverse: true }), 'messages in queues'],
+      ['Backlog', link('queues', backlog, { sort: 'ready', reverse: true }), 'messages in queues'],
       ['Topics', link('topics', o.object_totals.queues), 'queues included'],
       ['Consumers', number(consumers), 'of queues'],
       connections !== undefined && ['Clients', link('clients', connections), 'connected'],
     ),
     moves.length > 0 && movesCard(moves),
+    behind && behindCard(behind),
     protocols && plots(o.polylog),
     h('div.columns', nodes && nodesCard(nodes, o.polylog.tolerates), longest.length > 0 && longestCard(longest)),
     h(
@@ -68,6 +70,32 @@ async function longestQueues() {
   )
   return (page?.items ?? []).filter(q => q.type !== 'stream' && q.messages > 0).slice(0, 5)
 }
+
+/** Returns the groups with the largest growing lags, if there are any and the node can tell. */
+async function groupsBehind() {
+  const query = { behind: true, page: 1, page_size: 5, sort: 'lag', sort_reverse: true }
+  /** @type {Api.Page<Api.ListedGroup> | undefined} */
+  const page = await get('polylog/groups', query).catch(() => undefined)
+  return page?.items.length ? page : undefined
+}
+
+/** @param {Api.Page<Api.ListedGroup>} page */
+const behindCard = ({ items, total_count }) =>
+  card(
+    'Groups that fall behind',
+    table(items, [
+      { title: 'Group', cell: g => groupLink(g.vhost, g.name) },
+      { title: 'Members', look: 'number', cell: g => number(g.members) },
+      { title: 'Lag', look: 'number', cell: g => number(g.lag) },
+      { title: 'Growth', look: 'number', cell: growth },
+    ]),
+    total_count > items.length &&
+      h(
+        'a',
+        { href: address(['groups'], { sort: 'lag', reverse: true }) },
+        `${items.length} of ${number(total_count)}`,
+      ),
+  )
 
 /**
  * A broker cannot know that its clock has always been wrong, so the browser's clock checks it.

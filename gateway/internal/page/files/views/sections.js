@@ -1,6 +1,6 @@
 // The navigation, and which view each address has.
 
-import { connectionsView, connectionView } from './clients.js'
+import { channelsView, connectionsView, connectionView } from './clients.js'
 import { diskView } from './disk.js'
 import { exchangeView } from './exchange.js'
 import { exchangesView } from './exchanges.js'
@@ -15,27 +15,26 @@ import { policiesView } from './policies.js'
 import { invalidView, subjectsView, subjectView } from './schemas.js'
 import { topicView } from './topic.js'
 import { topicFailuresView } from './topic-failures.js'
-import { topicsView } from './topics.js'
+import { queuesView, topicsView } from './topics.js'
 import { traceView } from './trace.js'
 import { userView } from './user.js'
 import { usersView } from './users.js'
 import { vhostsView } from './vhosts.js'
 
+/** A queue is a topic, so its views are below both lists. @param {string} list */
+const viewsOfTopic = list => ({
+  [`${list}/*/*`]: topicView,
+  [`${list}/*/*/messages`]: messagesView,
+  [`${list}/*/*/messages/*/*`]: messageView,
+  [`${list}/*/*/failed`]: topicFailuresView,
+  [`${list}/*/*/invalid`]: invalidView,
+})
+
 /** A `*` in an address stands for a name, which the view reads from its visit. @type {Section[]} */
 export const sections = [
   { title: 'Overview', icon: 'pulse', views: { '': overviewView, disk: diskView, moves: movesView } },
-  {
-    title: 'Topics',
-    icon: 'log',
-    views: {
-      topics: topicsView,
-      'topics/*/*': topicView,
-      'topics/*/*/messages': messagesView,
-      'topics/*/*/messages/*/*': messageView,
-      'topics/*/*/failed': topicFailuresView,
-      'topics/*/*/invalid': invalidView,
-    },
-  },
+  { title: 'Queues', icon: 'queue', views: { queues: queuesView, ...viewsOfTopic('queues') } },
+  { title: 'Topics', icon: 'log', views: { topics: topicsView, ...viewsOfTopic('topics') } },
   { title: 'Trace', icon: 'lens', views: { trace: traceView } },
   {
     title: 'Failed',
@@ -51,6 +50,7 @@ export const sections = [
     views: {
       clients: connectionsView,
       'clients/*': connectionView,
+      channels: channelsView,
       sessions: sessionsView,
       'sessions/*/*': sessionView,
       retained: retainedView,

@@ -1,6 +1,6 @@
 // What the views of one topic share: its title, its buttons and its tabs.
 
-import { address } from '../app/address.js'
+import { address, here } from '../app/address.js'
 import { badge, button, heading, tabs, trail } from '../parts/blocks.js'
 import { publishTo } from './publish.js'
 import { deleteTopic, purge, setPaused } from './topic-changes.js'
@@ -13,15 +13,18 @@ export const canBeTaken = t => t.queue !== null && t.kind !== 'stream' && t.kind
 /**
  * @param {Api.Topic} t
  * @param {'' | 'messages' | 'failed' | 'invalid'} open
+ * @param {Child} [marks]
  */
-export function topicHead(t, open) {
-  const here = ['topics', t.vhost, t.name]
+export function topicHead(t, open, marks) {
+  // A queue's views have an address below each of the two lists, and stay below the one that led here.
+  const list = here().parts[0] === 'queues' ? 'queues' : 'topics'
+  const base = [list, t.vhost, t.name]
   const isMoved = Boolean(t.queue?.moved_to)
   const isQueue = t.kind === 'queue'
   return [
     heading(t.name, {
-      above: trail('Topics', 'topics', t.vhost),
-      beside: [badge(t.kind), stateBadges(t.queue), importBadge(t)],
+      above: trail(list === 'queues' ? 'Queues' : 'Topics', list, t.vhost),
+      beside: [badge(t.kind), stateBadges(t.queue), importBadge(t), marks],
       actions: [
         isQueue && !isMoved && button(t.queue?.paused ? 'Resume' : 'Pause', () => setPaused(t, !t.queue?.paused)),
         isQueue && button(isMoved ? 'Move back' : 'Move to a group', () => move(t)),
@@ -31,10 +34,10 @@ export function topicHead(t, open) {
       ],
     }),
     tabs('Views of the topic', [
-      ['Offsets', address(here), open === ''],
-      ['Messages', address([...here, 'messages']), open === 'messages'],
-      canBeTaken(t) && ['Failed', address([...here, 'failed']), open === 'failed'],
-      t.has_schema === true && ['Invalid', address([...here, 'invalid']), open === 'invalid'],
+      ['Offsets', address(base), open === ''],
+      ['Messages', address([...base, 'messages']), open === 'messages'],
+      canBeTaken(t) && ['Failed', address([...base, 'failed']), open === 'failed'],
+      t.has_schema === true && ['Invalid', address([...base, 'invalid']), open === 'invalid'],
     ]),
   ]
 }

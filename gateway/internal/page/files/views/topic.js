@@ -3,8 +3,21 @@
 import { address, changed } from '../app/address.js'
 import { get, ifAllowed, path } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { bytes, number, plain, rate } from '../app/format.js'
-import { badge, button, card, chips, exchangeLink, figures, groupLink, none, notice, when } from '../parts/blocks.js'
+import { bytes, inUnits, number, rate } from '../app/format.js'
+import {
+  badge,
+  button,
+  card,
+  chips,
+  exchangeLink,
+  figures,
+  groupLink,
+  none,
+  notice,
+  setting,
+  when,
+} from '../parts/blocks.js'
+import { byProtocol, featureMarks, hasBacklog, readRate, stuckBadge } from '../parts/health.js'
 import { offsetPrefix, offsetsPicture } from '../parts/offsets.js'
 import { holderLink } from '../parts/readers.js'
 import { table } from '../parts/table.js'
@@ -37,16 +50,13 @@ export async function topicView({ parts: [, vhost, name], query }) {
   const movedTo = t.queue?.moved_to
   const taken = (t.kind.endsWith('queue') || offsets.partitions.some(p => p.cursor > 0)) && t.queue
   const byAMQP = !movedTo && taken
-  const rates = {
-    in: stats?.publish_details?.rate,
-    out: (byAMQP ? stats?.deliver_get_details : stats?.fetch_details)?.rate,
-  }
+  const rates = { in: stats?.publish_details?.rate, out: queue?.polylog.out_rate }
   const history =
     taken &&
     stats &&
     (await record(t, { ready: taken.ready, held: taken.unacknowledged, in: rates.in ?? 0, out: rates.out ?? 0 }))
   return () => [
-    topicHead(t, ''),
+    topicHead(t, '', queue && marks(t, queue, settings)),
     notices(t),
     figures(
       taken
@@ -62,7 +72,7 @@ export async function topicView({ parts: [, vhost, name], query }) {
       ['Records', number(t.records), `ack policy ${t.ack_policy}${movedTo ? ' while moved' : ''}`],
       t.remote ? ['In the bucket', bytes(t.remote.bytes), `${bytes(t.remote.local_bytes)} local`] : false,
       ['In', rate(rates.in), 'by all protocols'],
-      ['Out', rate(rates.out), `to ${byAMQP ? 'AMQP' : 'Kafka'} consumers`],
+      ...outFigures(t, queue?.polylog),
     ),
     card('Offsets', offsetsPicture(vhost, t, offsets.partitions), partitionLinks(t, first, offsets.partition_count)),
     history && queuePlots(history),
@@ -79,6 +89,34 @@ export async function topicView({ parts: [, vhost, name], query }) {
     ),
   ]
 }
+
+/**
+ * @param {Api.Topic} t
+ * @param {Api.Queue} queue
+ * @param {Api.Origin[]} settings
+ */
+function marks(t, queue, settings) {
+  if (!t.kind.endsWith('queue') && t.kind !== 'stream') return undefined
+  const set = settings.filter(s => s.origin !== 'default' && s.origin !== 'move').map(s => [s.name, s.value])
+  return [
+    t.queue && stuckBadge(t.queue, t.kind, queue.polylog.out_rate),
+    featureMarks({ ...queue, kind: t.kind }, Object.fromEntries(set)),
+  ]
+}
+
+/**
+ * Reading a queue takes nothing from it, so its readers have a figure of their own.
+ * @param {Api.Topic} t
+ * @param {Api.OutRates | undefined} r
+ * @returns {Parameters<typeof figures>}
+ */
+const outFigures = (t, r) =>
+  hasBacklog(t, t.queue?.moved_to)
+    ? [
+        ['Out', rate(r?.out_rate), 'taken by consumers'],
+        r && readRate(r) > 0 && ['Read', rate(readRate(r)), 'by Kafka and MQTT'],
+      ]
+    : [['Out', rate(r?.out_rate), (r && byProtocol(r)) || 'to all protocols']]
 
 /**
  * Returns the settings that a topic leaves at their defaults. A queue goes by its own rules instead.
@@ -247,13 +285,13 @@ const origin = s => `${s.origin.replace('_', ' ')}${s.policy ? ` ${s.policy}` : 
 function settingsCard(t, settings) {
   const beaten = (/** @type {Api.Origin} */ s) =>
     s.origin === 'move'
-      ? s.overrides && h('small', `${plain(s.overrides[0].value)} after a move back`)
-      : s.overrides?.map(o => h('small', `instead of ${plain(o.value)} by ${origin(o)}`))
+      ? s.overrides && h('small', `${inUnits(s.name, s.overrides[0].value)} after a move back`)
+      : s.overrides?.map(o => h('small', `instead of ${inUnits(s.name, o.value)} by ${origin(o)}`))
   return card(
     'Settings',
     table(settings, [
       { title: 'Name', look: 'name', cell: s => s.name },
-      { title: 'Value', cell: s => [h('code', plain(s.value)), beaten(s)] },
+      { title: 'Value', cell: s => [setting(s.name, s.value), beaten(s)] },
       {
         title: 'From',
         cell: s => (s.origin === 'default' ? h('span.muted', 'default') : badge(origin(s), s.policy ? 'ready' : '')),

@@ -1,4 +1,4 @@
-// The list of queues and topics, and the forms for new ones.
+// The lists of queues and of all topics, and the forms for new ones.
 
 import { address, go, here } from '../app/address.js'
 import { operate, path, send } from '../app/api.js'
@@ -7,6 +7,7 @@ import { bytes, number, rate } from '../app/format.js'
 import { badge, button, empty, heading, topicLink } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { input, pairsField, parsePairs, parseSettings, select, vhostField } from '../parts/fields.js'
+import { featureMarks, hasBacklog, readRate, stuckBadge } from '../parts/health.js'
 import { list, loadPage } from '../parts/table.js'
 import { inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
 
@@ -28,7 +29,7 @@ export async function topicsView() {
         'An AMQP queue, a Kafka topic and the first level of an MQTT topic are all topics. Clients create them, or you do.',
       ),
       columns: [
-        { title: 'Name', sort: 'name', cell: t => [topicLink(t.vhost, t.name), stateBadges(t), importBadge(t)] },
+        { title: 'Name', sort: 'name', cell: t => [topicLink(t.vhost, t.name), listBadges(t)] },
         vhostColumn(),
         {
           title: 'Type',
@@ -41,12 +42,56 @@ export async function topicsView() {
         { title: 'Group lag', sort: 'lag', look: 'number', cell: t => number(t.groups > 0 ? t.lag : undefined) },
         { title: 'Records', sort: 'records', look: 'number.wide', cell: t => number(t.records) },
         { title: 'Size', sort: 'bytes', look: 'number.wide', cell: t => bytes(t.bytes) },
-        { title: 'In', sort: 'in_rate', look: 'number.wide', cell: t => rate(t.in_rate) },
-        { title: 'Out', look: 'number.wide', cell: t => rate(t.out_rate) },
+        ...rateColumns,
       ],
     }),
   ]
 }
+
+/** The topics that RabbitMQ would list, with its columns. @type {View} */
+export async function queuesView() {
+  /** @type {Api.Page<Api.ListedTopic>} */
+  const page = await loadPage(inVhost('polylog/topics'), { hidden: true, queues: true })
+  const ofQueue = (/** @type {Api.ListedTopic} */ t, /** @type {number} */ n) =>
+    number(t.kind === 'stream' ? undefined : n)
+  return () => [
+    heading('Queues', { actions: button('New queue', () => newTopic('queue'), 'primary') }),
+    list(page, {
+      tools: vhostChoice('one or all'),
+      ifEmpty: empty('No queues yet', 'AMQP clients declare queues and streams, or you do.'),
+      columns: [
+        {
+          title: 'Name',
+          sort: 'name',
+          cell: t => [h('a.name', { href: address(['queues', t.vhost, t.name]) }, t.name), listBadges(t)],
+        },
+        vhostColumn(),
+        { title: 'Type', look: 'wide.muted', cell: t => [t.type, t.policy && h('small', `policy ${t.policy}`)] },
+        { title: 'Features', look: 'wide', cell: t => featureMarks(t, t.features) },
+        { title: 'Ready', sort: 'ready', look: 'number', cell: t => number(t.kind === 'stream' ? t.records : t.ready) },
+        { title: 'Held', sort: 'unacknowledged', look: 'number.wide', cell: t => ofQueue(t, t.unacknowledged) },
+        { title: 'Consumers', sort: 'consumers', look: 'number', cell: t => number(t.consumers) },
+        ...rateColumns,
+      ],
+    }),
+  ]
+}
+
+/** @type {import('../parts/table.js').Column<Api.ListedTopic>[]} */
+const rateColumns = [
+  { title: 'In', sort: 'in_rate', look: 'number.wide', cell: t => rate(t.in_rate) },
+  {
+    title: 'Out',
+    look: 'number.wide',
+    cell: t => [
+      rate(t.out_rate),
+      hasBacklog(t, t.moved_to) && readRate(t) > 0 && h('small', `${rate(readRate(t))} read`),
+    ],
+  },
+]
+
+/** @param {Api.ListedTopic} t */
+const listBadges = t => [stateBadges(t), importBadge(t), stuckBadge(t, t.kind, t.out_rate)]
 
 /** @param {{paused: boolean, moved_to: string} | null} queue */
 export const stateBadges = queue =>
@@ -95,7 +140,7 @@ export const newTopic = kind =>
     verb: 'Create',
     async submit(values) {
       await forms[kind].create(values)
-      go(address(['topics', values.vhost, values.name]))
+      go(address([here().parts[0] === 'queues' ? 'queues' : 'topics', values.vhost, values.name]))
       return `The ${kind} ${values.name} is ready.`
     },
   })

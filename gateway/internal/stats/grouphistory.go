@@ -1,0 +1,200 @@
+package stats
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// historyGroups is how many groups are followed, and how many more a round looks at in search of
+// busier ones. So neither the history, of about 2 MB, nor a round grows with the number of groups.
+const historyGroups = 1000
+
+// GroupHistory is a group's past. The last value is the newest.
+type GroupHistory struct {
+	StepMillis int64   `json:"step_ms"`
+	Lag        []int64 `json:"lag"`
+	// BehindRate is the records a second by which the group falls behind, if it does.
+	BehindRate float64 `json:"behind_rate,omitempty"`
+}
+
+// followedGroup is a group whose lag is sampled in each round.
+type followedGroup struct {
+	series lagSeries // never empty
+	isBusy bool      // it has moved, or one of its topics is being written
+}
+
+// groupRounds holds the followed groups. Offsets are in the log, so every node finds the same lags
+// without asking another. One goroutine samples, and any may read.
+type groupRounds struct {
+	mu       sync.Mutex
+	followed map[GroupName]*followedGroup
+
+	// Only the sampling goroutine uses these.
+	until time.Time // the time that the series' last samples stand for
+	seq   uint64    // of the log at the last round
+	next  string    // where the search goes on; see group.Coordinator.EachNameFrom
+}
+
+// SampleGroups samples the lag of groups, and returns when it is due again. One goroutine calls it.
+func (st *Stats) SampleGroups(context.Context) (time.Duration, error) {
+	began, h := st.Now(), &st.samples.groups
+	steps := max(int(began.Sub(h.until).Round(SampleStep)/SampleStep), 1)
+	h.until = began
+	seq := st.Store.LastSeq()
+	if seq == h.seq { // no lag changes without a transaction
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		for _, g := range h.followed {
+			g.series = g.series.with(g.series[len(g.series)-1], steps)
+		}
+		return SampleStep, nil
+	}
+	h.seq = seq
+
+	names := map[string][]string{} // by vhost
+	for n := range h.followed {    // only this goroutine changes the map
+		names[n.Vhost] = append(names[n.Vhost], n.Name)
+	}
+	h.next = st.Groups.EachNameFrom(h.next, historyGroups, func(vhost, name string) {
+		if h.followed[GroupName{vhost, name}] == nil {
+			names[vhost] = append(names[vhost], name)
+		}
+	})
+	found := map[GroupName]*followedGroup{}
+	for _, vhost := range slices.Sorted(maps.Keys(names)) {
+		all, err := st.Groups.SummariesOf(vhost, names[vhost])
+		if err != nil {
+			continue // a request for the vhost's groups reports the error
+		}
+		for i := range all {
+			found[GroupName{vhost, all[i].Name}] = st.sampleGroup(vhost, &all[i])
+		}
+	}
+	h.add(found, steps)
+	return min(max(samplingRest*st.Now().Sub(began), SampleStep), sampleStepMax), nil
+}
+
+// sampleGroup returns a group with one sample. As in the group's own view, a partition without a
+// committed offset lags by all its records.
+func (st *Stats) sampleGroup(vhost string, g *group.Summary) *followedGroup {
+	committed := make(map[group.TopicPartition]int64, len(g.Offsets))
+	for _, b := range g.Offsets {
+		committed[b.TopicPartition] = b.Offset
+	}
+	var sum lagSample
+	isWritten := false
+	for _, id := range st.TopicsOfGroup(vhost, g) {
+		t, err := st.Topics.FindID(id)
+		if err != nil {
+			continue // offsets outlive their topic for a while
+		}
+		isWritten = isWritten || st.AppendRate(t) > 0
+		for i := range t.Shards {
+			lag, end := st.LagAt(t, i, committed[group.TopicPartition{Topic: id, Partition: int32(i)}])
+			sum.lag, sum.end = sum.lag+lag, sum.end+end
+		}
+	}
+	return &followedGroup{lagSeries{sum}, isWritten}
+}
+
+// add gives the groups of a round their past, and follows the busy ones with the largest lags.
+func (h *groupRounds) add(found map[GroupName]*followedGroup, steps int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for n, g := range found {
+		if before := h.followed[n]; before != nil {
+			g.series = before.series.with(g.series[0], steps)
+			g.isBusy = g.isBusy || g.series.hasMoved()
+		}
+	}
+	h.followed = found
+	if len(found) <= historyGroups {
+		return
+	}
+	// A busy group comes before any idle one, however large the lag of an abandoned group is.
+	weight := func(n GroupName) int64 {
+		g := found[n]
+		lag := g.series[len(g.series)-1].lag
+		if g.isBusy {
+			return 1<<62 + lag
+		}
+		return lag
+	}
+	names := slices.SortedFunc(maps.Keys(found), func(a, b GroupName) int {
+		return cmp.Or(cmp.Compare(weight(b), weight(a)), cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name))
+	})
+	for _, n := range names[historyGroups:] {
+		delete(found, n)
+	}
+}
+
+// HistoryOfGroup returns a group's past, which is empty unless the group is followed.
+func (st *Stats) HistoryOfGroup(n GroupName) GroupHistory {
+	h, past := &st.samples.groups, GroupHistory{StepMillis: SampleStep.Milliseconds(), Lag: []int64{}}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if g := h.followed[n]; g != nil {
+		for _, s := range g.series {
+			past.Lag = append(past.Lag, s.lag)
+		}
+		past.BehindRate = g.series.growth()
+	}
+	return past
+}
+
+// FallingBehind returns the groups of a vhost that fall behind, each with the records a second by
+// which its lag grows.
+func (st *Stats) FallingBehind(vhost string) map[string]float64 {
+	h, all := &st.samples.groups, map[string]float64{}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for n, g := range h.followed {
+		if n.Vhost != vhost {
+			continue
+		}
+		if rate := g.series.growth(); rate > 0 {
+			all[n.Name] = rate
+		}
+	}
+	return all
+}
+
+// TopicsOfGroup returns the topics in which a group has committed or that its members subscribe to.
+func (st *Stats) TopicsOfGroup(vhost string, g *group.Summary) (ids []topic.ID) {
+	for _, b := range g.Offsets {
+		ids = append(ids, b.Topic)
+	}
+	seen := map[string]bool{}
+	for _, m := range g.Members {
+		for _, name := range m.Topics {
+			if seen[name] {
+				continue
+			}
+			seen[name] = true
+			if t, err := st.Topics.FindKafka(vhost, name); err == nil {
+				ids = append(ids, t.ID)
+			}
+		}
+	}
+	slices.SortFunc(ids, func(a, b topic.ID) int { return slices.Compare(a[:], b[:]) })
+	return slices.Compact(ids)
+}
+
+// LagAt returns the records that a partition has from an offset on, and its end. A topic that has
+// just been deleted has none.
+func (st *Stats) LagAt(t *topic.Topic, partition int, committed int64) (lag, end int64) {
+	sh := t.Shards[partition]
+	_, end, err := st.Store.Bounds(sh)
+	if err != nil {
+		return 0, 0
+	}
+	lag, _ = st.Store.LiveBetween(sh, min(max(committed, 0), end), end)
+	return lag, end
+}

@@ -1,0 +1,61 @@
+package stats
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+const (
+	// trendSamples is the short span in which a trend is looked for: a minute.
+	trendSamples = 12
+	// behindLeast is how old, at the rate of its topics, a group's backlog must be at its lowest.
+	// Clients commit every 5 s by default, so a group that keeps up stays below it.
+	behindLeast = 10 * time.Second
+)
+
+// lagSample is a group at one moment, summed over its partitions.
+type lagSample struct{ lag, end int64 }
+
+// lagSeries is a group's samples, a SampleStep apart and the oldest first.
+type lagSeries []lagSample
+
+// growth returns the records a second by which the group falls behind, or 0 if it does not. A
+// topic that gets a message now and then shows no trend in a minute, so the whole series is asked
+// next, unless the group is catching up.
+func (s lagSeries) growth() float64 {
+	rate, isBehind := s[max(len(s)-trendSamples, 0):].trend()
+	if rate == 0 {
+		rate, isBehind = s.trend()
+	}
+	if rate <= 0 || !isBehind {
+		return 0
+	}
+	return rate
+}
+
+// trend compares the lowest lags of the two halves of the series. The lag of a healthy group rises
+// between two commits too, and only its lows stay level.
+func (s lagSeries) trend() (perSecond float64, isBehind bool) {
+	half := len(s) / 2
+	if half < 2 {
+		return 0, false
+	}
+	lowest := func(part lagSeries) float64 {
+		return float64(slices.MinFunc(part, func(a, b lagSample) int { return cmp.Compare(a.lag, b.lag) }).lag)
+	}
+	older, newer, step := lowest(s[:half]), lowest(s[half:]), SampleStep.Seconds()
+	arriving := float64(s[len(s)-1].end-s[0].end) / (step * float64(len(s)-1))
+	return (newer - older) / (step * float64(half)), newer > arriving*behindLeast.Seconds()
+}
+
+// with returns the series after some further steps, which all get the sample.
+func (s lagSeries) with(sample lagSample, steps int) lagSeries {
+	for range min(steps, HistoryMax) {
+		s = append(slices.Delete(s, 0, max(len(s)+1-HistoryMax, 0)), sample)
+	}
+	return s
+}
+
+// hasMoved reports whether the group or its topics have moved within the series.
+func (s lagSeries) hasMoved() bool { return s[0] != s[len(s)-1] }

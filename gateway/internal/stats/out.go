@@ -1,0 +1,35 @@
+package stats
+
+import "github.com/polylog-broker/polylog/viewlayer/topic"
+
+// outRates is how many of a topic's messages a second go to the clients of each protocol.
+type outRates struct {
+	amqp, kafka, mqtt float64
+	share             float64 // the part of kafka that a queue's own share group takes
+}
+
+func outRatesOf(rates []float64) outRates {
+	o := outRates{kafka: entry(rates, FigureCounts+int(topic.Fetched)), mqtt: entry(rates, figureSentByMQTT)}
+	o.share = entry(rates, figureTakenByShare)
+	for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck} {
+		o.amqp += entry(rates, FigureCounts+int(e))
+	}
+	return o
+}
+
+// of returns the rate that lists, views and plots call Out. For a queue that is what its workers
+// take. Counting its readers too would make a queue whose workers have stopped seem to drain.
+func (o outRates) of(t *topic.Topic) float64 {
+	if t.HasBacklog() {
+		return o.amqp + o.share
+	}
+	return o.amqp + o.kafka + o.mqtt
+}
+
+// WithOutRates puts a topic's Out, and the rate of each protocol, into an object.
+func WithOutRates(o object, t *topic.Topic, r reading) object {
+	out := outRatesOf(r.Rates)
+	o["out_rate"] = RoundRate(out.of(t))
+	o["amqp_out_rate"], o["kafka_out_rate"], o["mqtt_out_rate"] = RoundRate(out.amqp), RoundRate(out.kafka), RoundRate(out.mqtt)
+	return o
+}
