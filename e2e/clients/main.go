@@ -101,6 +101,7 @@ var programs = []program{
 	{"groups: java", needKafka, []string{bash, "e2e/clients/java/kafka_groups.sh"}},
 	{"groups: confluent-kafka", needKafka, []string{python, "e2e/clients/python/confluent_groups.py"}},
 	{"java: transactions, streams, admin scripts", needKafka, []string{bash, "e2e/clients/java/run.sh", "e2e/clients/java/Transactions.java"}},
+	{"examples", needAMQP | needKafka | needOneLog, []string{bash, "e2e/clients/tools/examples.sh"}},
 	{"kafkajs", needKafka, []string{node, "e2e/clients/node/kafkajs_client.js"}},
 	{"confluent-kafka", needKafka, []string{python, "e2e/clients/python/confluent_client.py"}},
 	{"celery", needAMQP, []string{python, "e2e/clients/python/celery_client.py"}},

@@ -33,7 +33,8 @@ type importRule struct {
 var importRules = []importRule{
 	{".", []string{"gateway/cli"}},
 	{"e2e", []string{"."}},
-	{"outbox", nil}, // a module of its own, which must not pull in the broker
+	{"outbox", nil},   // a module of its own, which must not pull in the broker
+	{"examples", nil}, // a copy must compile without the broker
 	{"gateway", []string{"gateway/internal/s3", "internal", "protocols", "viewlayer", "cluster", "logstore"}},
 	{"gateway/internal/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
