@@ -12,6 +12,9 @@
 //   - A command must succeed, unless the next one is `echo $?`.
 //   - A command that only looks, or that ends with "# after a moment", is repeated until its output
 //     is right.
+//
+// A block that begins with "```sh session" is meant to be pasted, so it has a command on each line,
+// without prompts and output. Its commands must succeed, and may print anything.
 package main
 
 import (

@@ -89,6 +89,14 @@ func TestSessionsAreFollowed(t *testing.T) {
 	}
 }
 
+func TestOnlyAMarkedBlockIsPasted(t *testing.T) {
+	t.Parallel()
+	steps, err := parse("```sh\nfalse\n```\n\n```sh session\necho a\necho b\n```\n\nText.\n")
+	if want := []step{{6, "echo a", "..."}, {7, "echo b", "..."}}; err != nil || !slices.Equal(steps, want) {
+		t.Errorf("the steps are %v (%v), want %v", steps, err, want)
+	}
+}
+
 func TestOnlyCommandsThatLookAreRepeated(t *testing.T) {
 	t.Parallel()
 	looking := []string{"polylog topic show a", "polylog queue peek a", "curl -s -u a:b host/api"}

@@ -52,11 +52,15 @@ var hereDocument = regexp.MustCompile(`(?:^|[^<])<<['"]?([A-Z]+)\b`)
 
 func parse(text string) ([]step, error) {
 	var steps []step
-	inSession := false
+	inSession, isPasted := false, false
 	lines := strings.Split(text, "\n")
 	for i := 0; i < len(lines); i++ {
 		text, indented := strings.CutPrefix(lines[i], indent)
 		switch {
+		case strings.HasPrefix(lines[i], "```"):
+			inSession, isPasted = false, lines[i] == "```sh session"
+		case isPasted:
+			steps = append(steps, step{line: i + 1, command: lines[i], output: "..."})
 		case indented && strings.HasPrefix(text, "$ "):
 			command, err := readCommand(lines[i:])
 			if err != nil {
