@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
@@ -20,7 +21,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 	s.mu.Lock()
 	freed := s.freed.take()
 	sealed := s.segs.sealed
-	seq = s.st.seq
+	seq = s.st.Seq
 	total, uncounted := uint64(0), false
 	for _, g := range sealed {
 		total += g.index.Offsets
@@ -158,10 +159,10 @@ func walkLive(files *fileCache, g *sealedSegment, st *state, floors floors, f fu
 		return g.corrupt(err)
 	}
 	var (
-		sh      *shard
+		sh      *machine.ShardState
 		last    uint64
 		first   int64
-		deleted *setIterator
+		deleted *machine.SetIterator
 		runs    []Range
 	)
 	for {
@@ -173,14 +174,14 @@ func walkLive(files *fileCache, g *sealedSegment, st *state, floors floors, f fu
 			return g.corrupt(err)
 		}
 		if l.Shard != last {
-			if last, sh = l.Shard, st.shards.get(Shard(l.Shard)); sh != nil {
-				first, deleted = max(sh.first, floors[Shard(last)]), sh.deleted.iterator()
+			if last, sh = l.Shard, st.Shards.Get(Shard(l.Shard)); sh != nil {
+				first, deleted = max(sh.First, floors[Shard(last)]), sh.Deleted.Iterator()
 			}
 		}
 		live := int64(0)
 		runs = runs[:0]
 		if sh != nil {
-			runs, live = liveRuns(runs, max(l.Base, first), min(l.End(), sh.next), deleted)
+			runs, live = machine.LiveRuns(runs, max(l.Base, first), min(l.End(), sh.Next), deleted)
 		}
 		f(l, live, runs)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
@@ -13,7 +14,7 @@ const largestListed = 10
 // measure fills in the figures of the report that come of the state and the indexes.
 func (c *checker) measure() error {
 	r := c.report
-	r.Shards, r.Keys, r.KeyBytes = c.st.shards.n, c.st.kv.m.Len(), c.st.kv.bytes
+	r.Shards, r.Keys, r.KeyBytes = c.st.Shards.Count, c.st.KV.Map.Len(), c.st.KV.Bytes
 	if n := c.st.remoteRecords(); n > 0 {
 		r.note("%d live records are in the bucket, which was not read", n)
 	}
@@ -33,13 +34,13 @@ func (c *checker) measure() error {
 		r.LiveBytes += live
 		r.DeadBytes += all - live
 	}
-	c.st.shards.all(func(id Shard, sh *shard) bool {
-		live := sh.live()
+	c.st.Shards.All(func(id Shard, sh *machine.ShardState) bool {
+		live := sh.Live()
 		r.LiveRecords += live
-		r.addLargest(ShardReport{Shard: id, First: sh.first, Next: sh.next, Live: live})
+		r.addLargest(ShardReport{Shard: id, First: sh.First, Next: sh.Next, Live: live})
 		return true
 	})
-	c.st.kv.m.Scan(func(key string, value []byte) bool {
+	c.st.KV.Map.Scan(func(key string, value []byte) bool {
 		id, err := ParseShardValue(value)
 		if err != nil {
 			return true

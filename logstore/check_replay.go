@@ -43,7 +43,7 @@ func (c *checker) checkCheckpoints(names []string) error {
 		case err != nil:
 			c.unreadable(checkpointName(id), 0, err)
 		default:
-			good = append(good, goodCheckpoint{id, st.hash()})
+			good = append(good, goodCheckpoint{id, st.Hash()})
 		}
 	}
 	c.st = newState()
@@ -88,11 +88,11 @@ func (c *checker) replayChecked(g *foundSegment, e *segment.Entry) error {
 			return err
 		}
 	}
-	if e.Seq <= c.st.seq {
+	if e.Seq <= c.st.Seq {
 		return nil
 	}
-	if l.gap && e.Seq > c.st.seq+1 {
-		c.interrupt(fmt.Sprintf("entries between %d and %d are missing", c.st.seq, e.Seq))
+	if l.gap && e.Seq > c.st.Seq+1 {
+		c.interrupt(fmt.Sprintf("entries between %d and %d are missing", c.st.Seq, e.Seq))
 	}
 	l.gap = false
 	if l.ahead != nil && l.broken != "" {
@@ -102,7 +102,7 @@ func (c *checker) replayChecked(g *foundSegment, e *segment.Entry) error {
 	if corrupt, is := errors.AsType[*CorruptError](err); is {
 		c.report.problem(corrupt.File, corrupt.Pos, "%s", corrupt.What)
 		c.interrupt(fmt.Sprintf("entry %d cannot be applied", e.Seq))
-		c.st.seq = e.Seq
+		c.st.Seq = e.Seq
 		return nil
 	}
 	return err
@@ -124,12 +124,12 @@ func (c *checker) meet() error {
 	l, newest := &c.line, *c.line.ahead
 	l.ahead = nil
 	name := checkpointName(newest.id)
-	if l.broken == "" && c.st.seq != newest.id.seq {
-		l.broken = fmt.Sprintf("entries between %d and %d are missing", c.st.seq, newest.id.seq)
+	if l.broken == "" && c.st.Seq != newest.id.seq {
+		l.broken = fmt.Sprintf("entries between %d and %d are missing", c.st.Seq, newest.id.seq)
 	}
 	if l.broken != "" {
 		c.report.note("%s was not compared with the one before, at entry %d: %s", name, l.from, l.broken)
-	} else if hash := c.st.hash(); hash != newest.hash {
+	} else if hash := c.st.Hash(); hash != newest.hash {
 		c.report.problem(name, 0, "the log behind entry %d leads to a state with hash %016x, this checkpoint has %016x", l.from, hash, newest.hash)
 	} else {
 		return nil
@@ -144,6 +144,6 @@ func (c *checker) endReplay() error {
 			return err
 		}
 	}
-	c.report.LastSeq, c.report.Hash = c.st.seq, c.st.hash()
+	c.report.LastSeq, c.report.Hash = c.st.Seq, c.st.Hash()
 	return nil
 }

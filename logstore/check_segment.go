@@ -6,6 +6,7 @@ import (
 	"io"
 	"path/filepath"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
@@ -116,10 +117,10 @@ func (c *checker) checkChain(i int, g *foundSegment) {
 			c.report.problem(g.name, 0, "it follows entry %d, and the last one before is %d: the end of a segment is missing", prev, known)
 		}
 	}
-	if prev > max(c.lastSeq, c.st.seq) {
+	if prev > max(c.lastSeq, c.st.Seq) {
 		c.line.gap = true
 	}
-	if g.header.Generation == 0 || g.header.LastSeq <= c.st.seq {
+	if g.header.Generation == 0 || g.header.LastSeq <= c.st.Seq {
 		return
 	}
 	why := fmt.Sprintf("%s was cleaned up to entry %d", g.name, g.header.LastSeq)
@@ -204,7 +205,7 @@ var errUnreadable = errors.New("the disk cannot read it")
 // replay.
 func (s *segmentScan) noteGap() {
 	s.damaged = true
-	if x := s.g.index; x == nil || x.LastSeq > s.c.st.seq {
+	if x := s.g.index; x == nil || x.LastSeq > s.c.st.Seq {
 		s.c.line.gap = true
 	}
 }
@@ -287,32 +288,32 @@ func (s *segmentScan) checkBatches(e *segment.Entry) {
 	r.Entries++
 	for i := range s.c.ops {
 		o := &s.c.ops[i]
-		if o.kind != opAppend {
+		if o.Kind != machine.OpAppend {
 			if e.Kind == segment.KindKept {
-				r.problem(s.g.name, int64(e.Pos), "operation kind %d stands among batches that cleaning kept", o.kind)
+				r.problem(s.g.name, int64(e.Pos), "operation kind %d stands among batches that cleaning kept", o.Kind)
 			}
 			continue
 		}
 		r.Batches++
-		r.Records += int64(o.batch.Count())
-		if o.shared {
+		r.Records += int64(o.Batch.Count())
+		if o.Shared {
 			if !s.g.header.Shares && s.g.headErr == nil {
-				r.problem(s.g.name, int64(e.Pos), "shard %d shares a batch in a file of format version 1", o.shard)
+				r.problem(s.g.name, int64(e.Pos), "shard %d shares a batch in a file of format version 1", o.Shard)
 			}
 			continue // the records were read for the first shard
 		}
-		if o.batch.IsStub() {
+		if o.Batch.IsStub() {
 			if !s.g.header.Stubs && s.g.headErr == nil {
-				r.problem(s.g.name, int64(e.Pos), "shard %d has a stub in a file of format version %d", o.shard, s.g.header.Version())
+				r.problem(s.g.name, int64(e.Pos), "shard %d has a stub in a file of format version %d", o.Shard, s.g.header.Version())
 			}
 			continue
 		}
-		err := o.batch.Validate(record.Limits{})
+		err := o.Batch.Validate(record.Limits{})
 		switch {
 		case errors.Is(err, record.ErrTooLarge):
 			r.note("%s at position %d: the records were not looked at: %v", s.g.name, o.pos, err)
 		case err != nil:
-			r.problem(s.g.name, int64(o.pos), "the batch at offset %d of shard %d is whole, but its records cannot be read: %v", o.base, o.shard, err)
+			r.problem(s.g.name, int64(o.pos), "the batch at offset %d of shard %d is whole, but its records cannot be read: %v", o.base, o.Shard, err)
 		}
 	}
 }

@@ -22,10 +22,10 @@ func TestCheckHoldsTheNewestCheckpointToTheLog(t *testing.T) {
 	t.Parallel()
 	l := growLog(t, 11, true)
 	for name, change := range map[string]func(st *state){
-		"a key more":   func(st *state) { st.kv.put("unheard of", nil) },
-		"an offset":    func(st *state) { st.shards.own(1).next++ },
-		"other bytes":  func(st *state) { st.shards.own(1).digest++ },
-		"a shard more": func(st *state) { st.createShard(st.nextShard, "unheard of") },
+		"a key more":   func(st *state) { st.KV.Put("unheard of", nil) },
+		"an offset":    func(st *state) { st.Shards.Own(1).Next++ },
+		"other bytes":  func(st *state) { st.Shards.Own(1).Digest++ },
+		"a shard more": func(st *state) { st.CreateShard(st.NextShard, "unheard of") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

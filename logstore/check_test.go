@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -37,7 +38,8 @@ func growLog(t testing.TB, seed uint64, closed bool) *grownLog {
 	for i := range 700 {
 		txn := g.txn(l.m)
 		txn.Do = slices.DeleteFunc(txn.Do, func(o Op) bool {
-			return o.kind == opDropShard || o.kind == opTrimBefore && r.IntN(3) > 0 // what is there to be damaged should be live, most of it
+			kind := machine.ChangeOf(&o).Kind
+			return kind == machine.OpDropShard || kind == machine.OpTrimBefore && r.IntN(3) > 0 // what is there to be damaged should be live, most of it
 		})
 		_, _, refused := l.m.commit(txn)
 		if _, err := s.Commit(context.Background(), txn); (err == nil) != (refused == "") {

@@ -120,18 +120,18 @@ func (s *Store) writeCheckpointNow(always bool) error {
 // checkpoint is never ahead of the log. The lock of the checkpoints is held.
 func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpointID, err error) {
 	c := &s.checkpoints
-	id.seq = st.seq
+	id.seq = st.Seq
 	if err := s.leftovers.clear(checkpointFile); err != nil {
 		return id, err
 	}
 	c.publish() // a failed removal has held that back
-	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.seq {
-		if n >= keptCheckpoints && c.kept[0].seq == st.seq && !always && !s.floorsWait(st) {
+	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.Seq {
+		if n >= keptCheckpoints && c.kept[0].seq == st.Seq && !always && !s.floorsWait(st) {
 			return c.kept[n-1], nil
 		}
 		id.copy = c.kept[n-1].copy + 1 // nothing was ordered since; the older one still is not needed any more when there is a second of these
 	}
-	if err := s.durable(st.seq); err != nil {
+	if err := s.durable(st.Seq); err != nil {
 		return id, err
 	}
 	size, err := s.storeCheckpoint(id, st)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -42,17 +43,17 @@ func checkpointHeader(st *state) []byte {
 	h := make([]byte, checkpointHeaderSize)
 	copy(h, checkpointMagic)
 	version := uint32(checkpointVersion)
-	if st.hasKeys(packMarkPrefix) {
+	if st.HasKeys(machine.PackMarkPrefix) {
 		version = checkpointVersionPacks
-	} else if st.hasKeys(objectPrefix) {
+	} else if st.HasKeys(machine.ObjectPrefix) {
 		version = checkpointVersionRemote
 	}
 	binary.LittleEndian.PutUint32(h[8:], version)
-	binary.LittleEndian.PutUint64(h[16:], st.seq)
-	binary.LittleEndian.PutUint64(h[24:], uint64(st.nextShard))
-	binary.LittleEndian.PutUint64(h[32:], uint64(st.shards.n))
-	binary.LittleEndian.PutUint64(h[40:], uint64(st.kv.m.Len()))
-	binary.LittleEndian.PutUint64(h[48:], st.hash())
+	binary.LittleEndian.PutUint64(h[16:], st.Seq)
+	binary.LittleEndian.PutUint64(h[24:], uint64(st.NextShard))
+	binary.LittleEndian.PutUint64(h[32:], uint64(st.Shards.Count))
+	binary.LittleEndian.PutUint64(h[40:], uint64(st.KV.Map.Len()))
+	binary.LittleEndian.PutUint64(h[48:], st.Hash())
 	binary.LittleEndian.PutUint32(h[60:], segment.Checksum(h[:60]))
 	return h
 }
@@ -67,18 +68,18 @@ func writeCheckpoint(f vfs.File, st *state) (int64, error) {
 	}
 	w.pos = checkpointHeaderSize
 	var bm bytes.Buffer
-	st.shards.all(func(id Shard, sh *shard) bool {
+	st.Shards.All(func(id Shard, sh *machine.ShardState) bool {
 		bm.Reset()
-		if sh.deleted != nil {
-			if _, w.err = sh.deleted.bm.WriteTo(&bm); w.err != nil {
+		if sh.Deleted != nil {
+			if _, w.err = sh.Deleted.Bitmap.WriteTo(&bm); w.err != nil {
 				return false
 			}
 		}
 		w.buf = append(w.buf, itemShard)
 		w.buf = binary.AppendUvarint(w.buf, uint64(id))
-		w.buf = binary.AppendUvarint(w.buf, uint64(sh.first))
-		w.buf = binary.AppendUvarint(w.buf, uint64(sh.next-sh.first))
-		w.buf = binary.LittleEndian.AppendUint64(w.buf, sh.digest)
+		w.buf = binary.AppendUvarint(w.buf, uint64(sh.First))
+		w.buf = binary.AppendUvarint(w.buf, uint64(sh.Next-sh.First))
+		w.buf = binary.LittleEndian.AppendUint64(w.buf, sh.Digest)
 		w.buf = binary.AppendUvarint(w.buf, uint64(bm.Len()))
 		w.buf = append(w.buf, bm.Bytes()...)
 		return w.flushIfFull()
@@ -86,7 +87,7 @@ func writeCheckpoint(f vfs.File, st *state) (int64, error) {
 	if w.err != nil {
 		return 0, w.err
 	}
-	st.kv.m.Scan(func(k string, v []byte) bool {
+	st.KV.Map.Scan(func(k string, v []byte) bool {
 		w.buf = append(w.buf, itemKey)
 		w.buf = appendString(w.buf, k)
 		w.buf = binary.AppendUvarint(w.buf, uint64(len(v)))
@@ -136,17 +137,17 @@ func readCheckpoint(r io.ReaderAt, size int64) (*state, error) {
 	}
 	u := func(i int) uint64 { return binary.LittleEndian.Uint64(h[i:]) }
 	st := newState()
-	st.seq, st.nextShard = u(16), Shard(u(24))
-	if st.nextShard == 0 || st.nextShard > maxShard+1 {
-		return nil, badCheckpoint("the next shard's number is %d, allowed are 1 to %d", st.nextShard, int64(maxShard)+1)
+	st.Seq, st.NextShard = u(16), Shard(u(24))
+	if st.NextShard == 0 || st.NextShard > maxShard+1 {
+		return nil, badCheckpoint("the next shard's number is %d, allowed are 1 to %d", st.NextShard, int64(maxShard)+1)
 	}
 	if err := readCheckpointBlocks(r, size, st.readItems); err != nil {
 		return nil, err
 	}
-	if uint64(st.shards.n) != u(32) || uint64(st.kv.m.Len()) != u(40) {
-		return nil, badCheckpoint("%d shards and %d keys, the header says %d and %d", st.shards.n, st.kv.m.Len(), u(32), u(40))
+	if uint64(st.Shards.Count) != u(32) || uint64(st.KV.Map.Len()) != u(40) {
+		return nil, badCheckpoint("%d shards and %d keys, the header says %d and %d", st.Shards.Count, st.KV.Map.Len(), u(32), u(40))
 	}
-	if got := st.hash(); got != u(48) {
+	if got := st.Hash(); got != u(48) {
 		return nil, badCheckpoint("the state has hash %016x, the header says %016x", got, u(48))
 	}
 	return st, nil
@@ -209,27 +210,27 @@ func (st *state) readItems(items []byte) error {
 		switch kind := d.byte(); kind {
 		case itemShard:
 			id := d.shard()
-			sh := shard{first: d.offset()}
-			sh.next = sh.first + d.offset()
-			sh.digest = d.uint64()
+			sh := machine.ShardState{First: d.offset()}
+			sh.Next = sh.First + d.offset()
+			sh.Digest = d.uint64()
 			bm := d.bytes(maxCheckpointBlock)
 			switch {
 			case d.bad:
-			case id == 0 || id >= st.nextShard || st.shards.get(id) != nil:
+			case id == 0 || id >= st.NextShard || st.Shards.Get(id) != nil:
 				return fmt.Errorf("shard %d appears twice, or was never created", id)
-			case sh.next < sh.first: // beyond the largest offset
-				return fmt.Errorf("shard %d has the bounds %d to %d", id, sh.first, sh.next)
+			case sh.Next < sh.First: // beyond the largest offset
+				return fmt.Errorf("shard %d has the bounds %d to %d", id, sh.First, sh.Next)
 			default:
 				var err error
-				if sh.deleted, err = readOffsetSet(bm, sh.first, sh.next); err != nil {
+				if sh.Deleted, err = readOffsetSet(bm, sh.First, sh.Next); err != nil {
 					return fmt.Errorf("shard %d: %w", id, err)
 				}
-				st.shards.add(id, sh)
+				st.Shards.Add(id, sh)
 			}
 		case itemKey:
 			key := d.string(MaxKey)
 			if value := d.bytes(MaxValue); !d.bad {
-				st.put(key, append([]byte{}, value...))
+				st.Put(key, append([]byte{}, value...))
 			}
 		default:
 			return fmt.Errorf("item kind %d is unknown to this version", kind)
@@ -242,7 +243,7 @@ func (st *state) readItems(items []byte) error {
 }
 
 // readOffsetSet reads a bitmap of deleted offsets, all of which lie between first and next.
-func readOffsetSet(b []byte, first, next int64) (*offsetSet, error) {
+func readOffsetSet(b []byte, first, next int64) (*machine.OffsetSet, error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
@@ -250,8 +251,8 @@ func readOffsetSet(b []byte, first, next int64) (*offsetSet, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the deleted offsets cannot be read: %w", err)
 	}
-	set := &offsetSet{bm: bm}
-	if set.bm.IsEmpty() || set.bm.Minimum() <= uint64(first) || set.bm.Maximum() >= uint64(next) {
+	set := &machine.OffsetSet{Bitmap: bm}
+	if set.Bitmap.IsEmpty() || set.Bitmap.Minimum() <= uint64(first) || set.Bitmap.Maximum() >= uint64(next) {
 		return nil, fmt.Errorf("the deleted offsets are not between %d and %d", first, next)
 	}
 	return set, nil

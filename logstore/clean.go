@@ -311,7 +311,7 @@ const smallRun = 4
 func (s *Store) idle() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.st.seq == s.checkpoints.newest.Load()
+	return s.st.Seq == s.checkpoints.newest.Load()
 }
 
 // removeDead removes segments with nothing live.

@@ -129,9 +129,9 @@ func cleanAfterFailures(t *testing.T, fails func(vfs.Op) bool, attempts int64) {
 		t.Fatal(err)
 	}
 	awaitCleaning(t, s)
-	dead := []Range{{0, 150}}
+	dead := []Range{{From: 0, To: 150}}
 	for from := int64(152); from < records; from += 4 {
-		dead = append(dead, Range{from, from + 3})
+		dead = append(dead, Range{From: from, To: from + 3})
 	}
 	armed.Store(true)
 	mustCommit(t, s, Delete(sh, dead...))
@@ -166,7 +166,7 @@ func TestWhatIsMostlyDeadIsCopiedAndStaysReadable(t *testing.T) {
 			var ranges []Range
 			for o := int64(0); o < 1000; o++ {
 				if o%9 != 0 {
-					ranges = append(ranges, Range{o, o + 1})
+					ranges = append(ranges, Range{From: o, To: o + 1})
 				}
 			}
 			before := diskUse(t, m, "d")
@@ -267,7 +267,7 @@ func TestCleaningKeepsToItsRate(t *testing.T) {
 	fill(t, s, sh, 400, 1)
 	var ranges []Range
 	for o := int64(0); o < 400; o += 4 {
-		ranges = append(ranges, Range{o, o + 3})
+		ranges = append(ranges, Range{From: o, To: o + 3})
 	}
 	mustCommit(t, s, Delete(sh, ranges...))
 	mustCommit(t, s, Put("k", nil))

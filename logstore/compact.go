@@ -166,7 +166,7 @@ func (c *compactor) delete(ctx context.Context, offset int64) error {
 	if n := len(c.ranges); n > 0 && c.ranges[n-1].To == offset {
 		c.ranges[n-1].To++
 	} else {
-		c.ranges = append(c.ranges, Range{offset, offset + 1})
+		c.ranges = append(c.ranges, Range{From: offset, To: offset + 1})
 	}
 	if len(c.ranges) < compactRanges {
 		return nil

@@ -90,7 +90,7 @@ func TestHundredsWorkSideBySide(t *testing.T) {
 				if next < from+2 {
 					continue
 				}
-				if _, err := s.Commit(context.Background(), Txn{Do: []Op{Delete(ids[i], Range{from, from + 1})}, Wait: Relaxed}); err != nil {
+				if _, err := s.Commit(context.Background(), Txn{Do: []Op{Delete(ids[i], Range{From: from, To: from + 1})}, Wait: Relaxed}); err != nil {
 					t.Error(err)
 					return
 				}

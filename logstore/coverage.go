@@ -4,6 +4,7 @@ import (
 	"container/heap"
 	"io"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
@@ -78,14 +79,14 @@ func walkCoverage(files *fileCache, sealed []*sealedSegment, st *state, lost, tw
 	}
 	heap.Init(&h)
 	var failed error
-	report := func(f func(LostRange), id Shard, sh *shard, from, to int64) {
-		if from = max(from, sh.first); f != nil && from < min(to, sh.next) {
-			st.outsideObjects(id, Range{from, min(to, sh.next)}, func(local Range) {
-				sh.deleted.absent(local.From, local.To, func(r Range) { f(LostRange{id, r}) })
+	report := func(f func(LostRange), id Shard, sh *machine.ShardState, from, to int64) {
+		if from = max(from, sh.First); f != nil && from < min(to, sh.Next) {
+			st.outsideObjects(id, Range{From: from, To: min(to, sh.Next)}, func(local Range) {
+				sh.Deleted.Absent(local.From, local.To, func(r Range) { f(LostRange{id, r}) })
 			})
 		}
 	}
-	st.shards.all(func(id Shard, sh *shard) bool {
+	st.Shards.All(func(id Shard, sh *machine.ShardState) bool {
 		covered := int64(0)
 		for len(h) > 0 && h[0].at.Shard <= uint64(id) {
 			w := h[0]
@@ -105,7 +106,7 @@ func walkCoverage(files *fileCache, sealed []*sealedSegment, st *state, lost, tw
 				heap.Pop(&h)
 			}
 		}
-		report(lost, id, sh, covered, sh.next)
+		report(lost, id, sh, covered, sh.Next)
 		return true
 	})
 	return failed

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -33,21 +34,21 @@ func everyTxn() []Txn {
 		{Do: slices.Concat(sharedBy(batchOf(1, "a", "b"), 300, 1, 2), sharedBy(big, 1), sharedBy(big, 2, 2))},
 		{Do: []Op{AppendBatch(1, batchOf(1000, "a", "b"))}},
 		{Do: []Op{AppendBatch(1, batchOf(1000, "a")), AppendBatch(300, batchOf(-1, "", "c")), AppendBatch(1, big)}},
-		{Do: []Op{Delete(1, Range{0, 1}, Range{5, 900}, Range{2, 3}), Delete(2), TrimBefore(1, 1<<40)}},
+		{Do: []Op{Delete(1, Range{From: 0, To: 1}, Range{From: 5, To: 900}, Range{From: 2, To: 3}), Delete(2), TrimBefore(1, 1<<40)}},
 		{Do: []Op{Put("key", []byte("value")), Put("", nil), Remove("key"), CreateShard("new"), CreateShard("newer"), DropShard(7)}},
 		{If: []Condition{KeyIs("key", []byte("value")), KeyAbsent("none"), Live(1, 5), NextIs(1, -3)}, Do: []Op{Put("k", make([]byte, 300))}},
 	}
 }
 
 // outcomeOf is what applying could have decided.
-func outcomeOf(t *Txn) *outcome {
-	var out outcome
+func outcomeOf(t *Txn) *machine.Outcome {
+	var out machine.Outcome
 	for i := range t.Do {
-		switch t.Do[i].kind {
-		case opAppend:
-			out.bases = append(out.bases, int64(len(out.bases))<<33)
-		case opCreateShard:
-			out.shards = append(out.shards, Shard(len(out.shards)+300))
+		switch t.change(i).Kind {
+		case machine.OpAppend:
+			out.Bases = append(out.Bases, int64(len(out.Bases))<<33)
+		case machine.OpCreateShard:
+			out.Shards = append(out.Shards, Shard(len(out.Shards)+300))
 		}
 	}
 	return &out
@@ -59,9 +60,9 @@ func encodedEntry(t *Txn) (meta, body []byte) {
 	meta = encodeMeta(nil, t, out)
 	appends := 0
 	for i := range t.Do {
-		if t.Do[i].kind == opAppend {
+		if t.change(i).Kind == machine.OpAppend {
 			if !t.sharesAt(i) {
-				body = appendStored(body, t.Do[i].batch, out.bases[appends], t.sharesAt(i+1))
+				body = appendStored(body, t.change(i).Batch, out.Bases[appends], t.sharesAt(i+1))
 			}
 			appends++
 		}
@@ -84,8 +85,8 @@ func repairBatch(b []byte) {
 func repairEntry(meta, body []byte) {
 	d := decoder{b: meta}
 	for len(d.b) > 0 && !d.bad {
-		switch opKind(d.byte()) {
-		case opAppend:
+		switch machine.OpKind(d.byte()) {
+		case machine.OpAppend:
 			d.uvarint()
 			base, size := d.uvarint(), d.uvarint()
 			crc := d.b
@@ -93,24 +94,24 @@ func repairEntry(meta, body []byte) {
 				return
 			}
 			repairBatch(body[:size])
-			record.SetBase(body, int64(base), storedEpoch(len(d.b) > 0 && opKind(d.b[0]) == opShare))
+			record.SetBase(body, int64(base), storedEpoch(len(d.b) > 0 && machine.OpKind(d.b[0]) == machine.OpShare))
 			copy(crc[:4], binary.LittleEndian.AppendUint32(nil, binary.BigEndian.Uint32(body[17:])))
 			body = body[size:]
-		case opDelete:
+		case machine.OpDelete:
 			d.uvarint()
 			d.ranges()
-		case opTrimBefore, opShare:
+		case machine.OpTrimBefore, machine.OpShare:
 			d.uvarint()
 			d.uvarint()
-		case opPut:
+		case machine.OpPut:
 			d.bytes(math.MaxUint32)
 			d.bytes(math.MaxUint32)
-		case opRemove:
+		case machine.OpRemove:
 			d.bytes(math.MaxUint32)
-		case opCreateShard:
+		case machine.OpCreateShard:
 			d.uvarint()
 			d.bytes(math.MaxUint32)
-		case opDropShard:
+		case machine.OpDropShard:
 			d.uvarint()
 		}
 	}
@@ -151,7 +152,7 @@ func FuzzDecodePoint(f *testing.F) {
 			t.Fatalf("it has read beyond the file: %v", err)
 		}
 		for _, o := range ops {
-			if err == nil && o.kind == opAppend && (o.pos != StageAlign || o.batch.CRC() != b.CRC() || o.base < 0) {
+			if err == nil && o.Kind == machine.OpAppend && (o.pos != StageAlign || o.Batch.CRC() != b.CRC() || o.base < 0) {
 				t.Fatalf("taken: %+v", o)
 			}
 		}
@@ -165,26 +166,26 @@ func checkDecodedEntry(t *testing.T, e *segment.Entry) {
 	if err != nil {
 		return
 	}
-	var out outcome
+	var out machine.Outcome
 	txn := Txn{Do: make([]Op, len(ops))}
 	var body []byte
 	for i := range ops {
 		o := &ops[i]
-		txn.Do[i] = o.Op
-		if o.shard > maxShard || o.offset < 0 || o.base < 0 || e.Kind == segment.KindKept && o.kind != opAppend {
+		txn.Do[i] = o.Op()
+		if o.Shard > maxShard || o.Offset < 0 || o.base < 0 || e.Kind == segment.KindKept && o.Kind != machine.OpAppend {
 			t.Fatalf("taken: %+v", o)
 		}
-		switch o.kind {
-		case opAppend:
-			if !o.shared {
-				body = append(body, o.batch.Bytes()...)
+		switch o.Kind {
+		case machine.OpAppend:
+			if !o.Shared {
+				body = append(body, o.Batch.Bytes()...)
 			}
-			if int(o.pos)+o.batch.Len() != int(e.BodyPos())+len(body) || o.base+int64(o.batch.LastOffsetDelta()) < o.base {
-				t.Fatalf("the batch at %d goes from %d to %d", o.pos, o.base, o.batch.LastOffset())
+			if int(o.pos)+o.Batch.Len() != int(e.BodyPos())+len(body) || o.base+int64(o.Batch.LastOffsetDelta()) < o.base {
+				t.Fatalf("the batch at %d goes from %d to %d", o.pos, o.base, o.Batch.LastOffset())
 			}
-			out.bases = append(out.bases, o.base)
-		case opCreateShard:
-			out.shards = append(out.shards, o.shard)
+			out.Bases = append(out.Bases, o.base)
+		case machine.OpCreateShard:
+			out.Shards = append(out.Shards, o.Shard)
 		}
 	}
 	if !bytes.Equal(body, e.Body) {
@@ -205,7 +206,7 @@ func checkDecodedEntry(t *testing.T, e *segment.Entry) {
 		t.Fatalf("encoded again it is refused: %v", err)
 	}
 	for i := range ops2 {
-		if ops2[i].kind == opAppend {
+		if ops2[i].Kind == machine.OpAppend {
 			ops2[i].pos += uint32(len(e.Meta)) - uint32(len(again.Meta)) // varints may have been longer than needed
 		}
 	}
@@ -267,16 +268,16 @@ func FuzzDecodeProposal(f *testing.F) {
 // sampleState is a state with shards of all sorts.
 func sampleState() *state {
 	st := newState()
-	st.seq = 77
-	var out outcome
+	st.Seq = 77
+	var out machine.Outcome
 	for _, key := range []string{"a", "b", "c", "d"} {
-		st.createShard(st.nextShard, key)
+		st.CreateShard(st.NextShard, key)
 	}
-	st.apply(&Txn{Do: []Op{
+	st.Apply([]Op{
 		AppendBatch(1, record.Empty(0, 99_999, 1, nil)), AppendBatch(2, batchOf(1, "x", "y", "z")), AppendBatch(4, record.Empty(0, 1<<20, 1, nil)),
-		Delete(1, Range{0, 10}, Range{500, 90_000}, Range{95_000, 95_001}), Delete(2, Range{1, 2}), DropShard(3), Remove("c"),
+		Delete(1, Range{From: 0, To: 10}, Range{From: 500, To: 90_000}, Range{From: 95_000, To: 95_001}), Delete(2, Range{From: 1, To: 2}), DropShard(3), Remove("c"),
 		TrimBefore(4, 1<<19), Put("k", []byte("value")), Put("", nil),
-	}}, &out)
+	}, &out)
 	return st
 }
 
@@ -315,7 +316,7 @@ func repairCheckpoint(b []byte) {
 	copy(b, checkpointMagic)
 	le.PutUint32(b[8:], checkpointVersion)
 	st := newState()
-	st.nextShard = Shard(le.Uint64(b[24:]))
+	st.NextShard = Shard(le.Uint64(b[24:]))
 	for pos := checkpointHeaderSize; pos+8 <= len(b); {
 		end := pos + 8 + int(le.Uint32(b[pos:]))
 		if end > len(b) {
@@ -327,9 +328,9 @@ func repairCheckpoint(b []byte) {
 		}
 		pos = end
 	}
-	le.PutUint64(b[32:], uint64(st.shards.n))
-	le.PutUint64(b[40:], uint64(st.kv.m.Len()))
-	le.PutUint64(b[48:], st.hash())
+	le.PutUint64(b[32:], uint64(st.Shards.Count))
+	le.PutUint64(b[40:], uint64(st.KV.Map.Len()))
+	le.PutUint64(b[48:], st.Hash())
 	le.PutUint32(b[60:], segment.Checksum(b[:60]))
 }
 
@@ -361,14 +362,14 @@ func checkReadCheckpoint(t *testing.T, b []byte) {
 		}
 		return
 	}
-	st.shards.all(func(id Shard, sh *shard) bool {
-		if sh.first < 0 || sh.next < sh.first || sh.live() < 0 || sh.deleted.contains(sh.first) || id >= st.nextShard {
-			t.Fatalf("shard %d has the bounds %d to %d, %d are live", id, sh.first, sh.next, sh.live())
+	st.Shards.All(func(id Shard, sh *machine.ShardState) bool {
+		if sh.First < 0 || sh.Next < sh.First || sh.Live() < 0 || sh.Deleted.Contains(sh.First) || id >= st.NextShard {
+			t.Fatalf("shard %d has the bounds %d to %d, %d are live", id, sh.First, sh.Next, sh.Live())
 		}
 		return true
 	})
 	again, err := readCheckpoint(bytes.NewReader(checkpointBytes(t, st)), int64(len(checkpointBytes(t, st))))
-	if err != nil || again.hash() != st.hash() || again.seq != st.seq || again.nextShard != st.nextShard {
+	if err != nil || again.Hash() != st.Hash() || again.Seq != st.Seq || again.NextShard != st.NextShard {
 		t.Fatalf("written and read again it differs: %v", err)
 	}
 }

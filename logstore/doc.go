@@ -18,7 +18,7 @@
 // Where to start:
 //
 //	txn.go                    the operations and conditions
-//	apply.go, state.go        their effect on the state, as a pure function
+//	internal/machine          their effect on the state, as a pure function
 //	local.go, writer.go       ordering and writing
 //	follow.go, stage.go       following a replicated log
 //	locate.go, read.go        reading

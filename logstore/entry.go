@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
@@ -31,40 +32,40 @@ const (
 )
 
 // encodeMeta appends the metadata of a transaction with the results that apply gave.
-func encodeMeta(dst []byte, t *Txn, out *outcome) []byte {
+func encodeMeta(dst []byte, t *Txn, out *machine.Outcome) []byte {
 	appends, creates := 0, 0
 	for i := range t.Do {
-		o := &t.Do[i]
-		dst = append(dst, byte(o.kind))
-		switch o.kind {
-		case opAppend:
-			switch base := out.bases[appends]; {
+		o := t.change(i)
+		dst = append(dst, byte(o.Kind))
+		switch o.Kind {
+		case machine.OpAppend:
+			switch base := out.Bases[appends]; {
 			case t.sharesAt(i):
-				dst = encodeShared(dst[:len(dst)-1], o.shard, base)
+				dst = encodeShared(dst[:len(dst)-1], o.Shard, base)
 			case t.pointsAt(i):
-				dst = encodePoint(dst[:len(dst)-1], o.shard, base, o.batch, t.stagedPos(i))
+				dst = encodePoint(dst[:len(dst)-1], o.Shard, base, o.Batch, t.stagedPos(i))
 			default:
-				dst = encodeAppended(dst[:len(dst)-1], o.shard, base, o.batch.Len(), o.batch.CRC())
+				dst = encodeAppended(dst[:len(dst)-1], o.Shard, base, o.Batch.Len(), o.Batch.CRC())
 			}
 			appends++
-		case opDelete:
-			dst = binary.AppendUvarint(dst, uint64(o.shard))
-			dst = appendRanges(dst, o.ranges)
-		case opTrimBefore:
-			dst = binary.AppendUvarint(dst, uint64(o.shard))
-			dst = binary.AppendUvarint(dst, uint64(o.offset))
-		case opPut:
-			dst = appendString(dst, o.key)
-			dst = binary.AppendUvarint(dst, uint64(len(o.value)))
-			dst = append(dst, o.value...)
-		case opRemove:
-			dst = appendString(dst, o.key)
-		case opCreateShard:
-			dst = binary.AppendUvarint(dst, uint64(out.shards[creates]))
-			dst = appendString(dst, o.key)
+		case machine.OpDelete:
+			dst = binary.AppendUvarint(dst, uint64(o.Shard))
+			dst = appendRanges(dst, o.Ranges)
+		case machine.OpTrimBefore:
+			dst = binary.AppendUvarint(dst, uint64(o.Shard))
+			dst = binary.AppendUvarint(dst, uint64(o.Offset))
+		case machine.OpPut:
+			dst = appendString(dst, o.Key)
+			dst = binary.AppendUvarint(dst, uint64(len(o.Value)))
+			dst = append(dst, o.Value...)
+		case machine.OpRemove:
+			dst = appendString(dst, o.Key)
+		case machine.OpCreateShard:
+			dst = binary.AppendUvarint(dst, uint64(out.Shards[creates]))
+			dst = appendString(dst, o.Key)
 			creates++
-		case opDropShard:
-			dst = binary.AppendUvarint(dst, uint64(o.shard))
+		case machine.OpDropShard:
+			dst = binary.AppendUvarint(dst, uint64(o.Shard))
 		}
 	}
 	return dst
@@ -72,12 +73,12 @@ func encodeMeta(dst []byte, t *Txn, out *outcome) []byte {
 
 // encodeAppended appends an append with its outcome: all that the metadata says of a batch.
 func encodeAppended(dst []byte, sh Shard, base int64, size int, crc uint32) []byte {
-	return encodeBatchFields(append(dst, byte(opAppend)), sh, base, size, crc)
+	return encodeBatchFields(append(dst, byte(machine.OpAppend)), sh, base, size, crc)
 }
 
 // encodePoint appends an append whose batch was staged at pos in the file.
 func encodePoint(dst []byte, sh Shard, base int64, b record.Batch, pos uint32) []byte {
-	dst = encodeBatchFields(append(dst, byte(opPoint)), sh, base, b.Len(), b.CRC())
+	dst = encodeBatchFields(append(dst, byte(machine.OpPoint)), sh, base, b.Len(), b.CRC())
 	return binary.AppendUvarint(dst, uint64(pos))
 }
 
@@ -90,7 +91,7 @@ func encodeBatchFields(dst []byte, sh Shard, base int64, size int, crc uint32) [
 
 // encodeShared appends an append that shares the batch of the operation before it.
 func encodeShared(dst []byte, sh Shard, base int64) []byte {
-	dst = append(dst, byte(opShare))
+	dst = append(dst, byte(machine.OpShare))
 	dst = binary.AppendUvarint(dst, uint64(sh))
 	return binary.AppendUvarint(dst, uint64(base))
 }
@@ -123,7 +124,7 @@ func appendRanges(dst []byte, ranges []Range) []byte {
 
 // appliedOp is an operation read back from the log, with what apply had decided.
 type appliedOp struct {
-	Op
+	machine.Change
 	base int64  // append
 	pos  uint32 // append: of the batch in the file
 }
@@ -140,67 +141,67 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 	d := decoder{b: e.Meta}
 	body, pos, stagedBytes := e.Body, e.BodyPos(), 0
 	for n := 0; len(d.b) > 0 && !d.bad; n++ {
-		o := appliedOp{Op: Op{kind: opKind(d.byte())}}
+		o := appliedOp{Change: machine.Change{Kind: machine.OpKind(d.byte())}}
 		if n == MaxOps {
 			return ops, fmt.Errorf("entry %d has more than %d operations", e.Seq, MaxOps)
 		}
-		if e.Kind == segment.KindKept && o.kind != opAppend && o.kind != opShare {
-			return ops, fmt.Errorf("entry %d keeps batches and has an operation of kind %d", e.Seq, o.kind)
+		if e.Kind == segment.KindKept && o.Kind != machine.OpAppend && o.Kind != machine.OpShare {
+			return ops, fmt.Errorf("entry %d keeps batches and has an operation of kind %d", e.Seq, o.Kind)
 		}
-		switch o.kind {
-		case opPoint:
+		switch o.Kind {
+		case machine.OpPoint:
 			if err := o.readStaged(&d, e, MaxTxn-stagedBytes); err != nil {
 				return ops, err
 			}
-			stagedBytes += o.batch.Len()
-		case opAppend:
-			o.shard = d.shard()
+			stagedBytes += o.Batch.Len()
+		case machine.OpAppend:
+			o.Shard = d.shard()
 			o.base = d.offset()
 			size, crc := d.uvarint(), d.uint32()
 			if d.bad {
 				break
 			}
 			if size > uint64(len(body)) {
-				return ops, fmt.Errorf("a batch of shard %d claims %d bytes, %d are left of the entry", o.shard, size, len(body))
+				return ops, fmt.Errorf("a batch of shard %d claims %d bytes, %d are left of the entry", o.Shard, size, len(body))
 			}
-			shared := len(d.b) > 0 && opKind(d.b[0]) == opShare
+			shared := len(d.b) > 0 && machine.OpKind(d.b[0]) == machine.OpShare
 			b, rest, err := record.ParseLogged(body[:size])
 			switch {
 			case err != nil:
-				return ops, fmt.Errorf("batch at offset %d of shard %d: %w", o.base, o.shard, err)
+				return ops, fmt.Errorf("batch at offset %d of shard %d: %w", o.base, o.Shard, err)
 			case len(rest) != 0 || b.BaseOffset() != o.base || b.CRC() != crc || b.LeaderEpoch() != storedEpoch(shared):
 				return ops, fmt.Errorf("batch at offset %d of shard %d: its header says offset %d, CRC %08x, leader epoch %d and %d bytes; the entry says CRC %08x and %d bytes",
-					o.base, o.shard, b.BaseOffset(), b.CRC(), b.LeaderEpoch(), b.Len(), crc, size)
+					o.base, o.Shard, b.BaseOffset(), b.CRC(), b.LeaderEpoch(), b.Len(), crc, size)
 			}
-			o.batch, o.pos = b, pos
+			o.Batch, o.pos = b, pos
 			body, pos = body[size:], pos+uint32(size)
-		case opShare:
-			if n == 0 || ops[len(ops)-1].kind != opAppend {
+		case machine.OpShare:
+			if n == 0 || ops[len(ops)-1].Kind != machine.OpAppend {
 				return ops, fmt.Errorf("operation %d of entry %d shares a batch, and follows no append", n, e.Seq)
 			}
 			o = ops[len(ops)-1]
-			o.shared, o.shard, o.base = true, d.shard(), d.offset()
-			if o.base >= math.MaxInt64-int64(o.batch.LastOffsetDelta()) {
+			o.Shared, o.Shard, o.base = true, d.shard(), d.offset()
+			if o.base >= math.MaxInt64-int64(o.Batch.LastOffsetDelta()) {
 				d.fail()
 			}
-		case opDelete:
-			o.shard = d.shard()
-			o.ranges = d.ranges()
-		case opTrimBefore:
-			o.shard = d.shard()
-			o.offset = d.offset()
-		case opPut:
-			o.key = d.string(MaxKey)
-			o.value = d.bytes(MaxValue)
-		case opRemove:
-			o.key = d.string(MaxKey)
-		case opCreateShard:
-			o.shard = d.shard()
-			o.key = d.string(MaxKey)
-		case opDropShard:
-			o.shard = d.shard()
+		case machine.OpDelete:
+			o.Shard = d.shard()
+			o.Ranges = d.ranges()
+		case machine.OpTrimBefore:
+			o.Shard = d.shard()
+			o.Offset = d.offset()
+		case machine.OpPut:
+			o.Key = d.string(MaxKey)
+			o.Value = d.bytes(MaxValue)
+		case machine.OpRemove:
+			o.Key = d.string(MaxKey)
+		case machine.OpCreateShard:
+			o.Shard = d.shard()
+			o.Key = d.string(MaxKey)
+		case machine.OpDropShard:
+			o.Shard = d.shard()
 		default:
-			return ops, fmt.Errorf("operation kind %d is unknown to this version", o.kind)
+			return ops, fmt.Errorf("operation kind %d is unknown to this version", o.Kind)
 		}
 		ops = append(ops, o)
 	}
@@ -225,7 +226,7 @@ func isStagedReadError(err error) bool {
 
 // readStaged decodes a point, and reads and verifies its batch, which may have up to limit bytes.
 func (o *appliedOp) readStaged(d *decoder, e *segment.Entry, limit int) error {
-	o.kind, o.shard, o.base = opAppend, d.shard(), d.offset()
+	o.Kind, o.Shard, o.base = machine.OpAppend, d.shard(), d.offset()
 	size, crc, pos := d.uvarint(), d.uint32(), d.uvarint()
 	if d.bad || e.File == nil || size > uint64(limit) || pos < segment.HeaderSize || pos > uint64(e.Pos) || pos+size > uint64(e.Pos) {
 		return fmt.Errorf("entry %d points to a batch that does not lie before it", e.Seq)
@@ -239,10 +240,10 @@ func (o *appliedOp) readStaged(d *decoder, e *segment.Entry, limit int) error {
 		err = fmt.Errorf("it is not the batch of %d bytes with CRC %08x that the entry names", size, crc)
 	}
 	if err != nil {
-		return fmt.Errorf("batch at offset %d of shard %d, staged at position %d: %w", o.base, o.shard, pos, err)
+		return fmt.Errorf("batch at offset %d of shard %d, staged at position %d: %w", o.base, o.Shard, pos, err)
 	}
 	record.SetBase(raw, o.base, sharedEpoch)
-	o.batch, o.pos = b, uint32(pos)
+	o.Batch, o.pos = b, uint32(pos)
 	return nil
 }
 
@@ -357,7 +358,7 @@ func (d *decoder) ranges() []Range {
 			d.fail()
 			return nil
 		}
-		rs[i], prev = Range{from, to}, to
+		rs[i], prev = Range{From: from, To: to}, to
 	}
 	return rs
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -21,7 +22,7 @@ func TestErrorsSayWhatHappenedAndWhatToDo(t *testing.T) {
 		{&ConflictError{Condition: 1, What: KeyAbsent("q/1").String()}, `conflict: expected that key "q/1" is absent; read the state again and retry`, ErrConflict},
 		{&ConflictError{Condition: 2, What: Live(3, 17).String()}, `conflict: expected that offset 17 of shard 3 is live; read the state again and retry`, ErrConflict},
 		{&ConflictError{Condition: 3, What: NextIs(3, 17).String()}, `conflict: expected that the next offset of shard 3 is 17; read the state again and retry`, ErrConflict},
-		{&ConflictError{Condition: 4, What: Condition{kind: 9}.String()}, `conflict: expected that unknown condition 9; read the state again and retry`, ErrConflict},
+		{&ConflictError{Condition: 4, What: machine.Clause{Kind: 9}.Condition().String()}, `conflict: expected that unknown condition 9; read the state again and retry`, ErrConflict},
 		{&UnknownShardError{Shard: 8}, "shard 8 does not exist", nil},
 		{&OffsetRangeError{Shard: 8, Offset: 5, First: 10, Next: 20}, "offset 5 of shard 8 is out of range: first is 10, next is 20", nil},
 		{&LimitError{What: "bytes of a key", Got: 9, Max: 8}, "bytes of a key: 9, allowed at most 8", nil},

@@ -31,7 +31,7 @@ func TestExtentReadsInPiecesWhatReadReturned(t *testing.T) {
 		t.Fatalf("extent %+v, error %v", e, err)
 	}
 	defer e.Close()
-	mustCommit(t, s, Delete(sh, Range{4, 5}))
+	mustCommit(t, s, Delete(sh, Range{From: 4, To: 5}))
 	if s.Locate(sh, 0, 1<<20, new(Buffer)) != nil {
 		t.Error("an extent covers a deleted record")
 	}
@@ -63,7 +63,7 @@ func TestReadWithoutMemoryIsRefusedAndIsNoDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustCommit(t, s, AppendBatch(packed, batch))
-	mustCommit(t, s, Delete(packed, Range{1, 2}))
+	mustCommit(t, s, Delete(packed, Range{From: 1, To: 2}))
 	for _, sh := range []Shard{large, packed} {
 		memory := budget.New(64 << 20)
 		hog, buf := memory.Account(budget.Outgoing, nil), &Buffer{Memory: memory.Reservation(budget.Outgoing, 1)}

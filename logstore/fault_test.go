@@ -130,7 +130,7 @@ func TestAFullDiskRefusesMessagesServesReadsAndGoesOnByItself(t *testing.T) {
 	for o := int64(0); o < n-10; o++ {
 		// Now and then one is refused until a checkpoint and the cleaner have made room.
 		await(t, func() bool {
-			_, err := s.Commit(context.Background(), Txn{Do: []Op{Delete(sh, Range{o, o + 1})}, Wait: Relaxed})
+			_, err := s.Commit(context.Background(), Txn{Do: []Op{Delete(sh, Range{From: o, To: o + 1})}, Wait: Relaxed})
 			if err != nil && !errors.As(err, &full) {
 				t.Fatalf("deleting offset %d on the full disk: %v", o, err)
 			}

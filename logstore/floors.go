@@ -14,7 +14,7 @@ type floors map[Shard]int64
 func (st *state) floors() floors {
 	all := floors{}
 	st.allObjects(func(o RemoteObject) {
-		if st.liveIn(o.Shard, Range{all[o.Shard], o.From}) == 0 {
+		if st.LiveIn(o.Shard, Range{From: all[o.Shard], To: o.From}) == 0 {
 			all[o.Shard] = o.To
 		}
 	})
@@ -24,29 +24,29 @@ func (st *state) floors() floors {
 // keptFloors are the floors of a checkpoint. They never change.
 type keptFloors struct {
 	floors  floors
-	uploads uint64 // state.uploads
+	uploads uint64 // state.Uploads
 }
 
 // keepFloors notes that the state has become the newest kept checkpoint, and releases the floors of
 // the one before. A store without a bucket releases nothing. The lock of the checkpoints is held.
 func (s *Store) keepFloors(st *state) {
 	c := &s.checkpoints
-	if s.opts.Bucket == nil || st.uploads == 0 {
+	if s.opts.Bucket == nil || st.Uploads == 0 {
 		return
 	}
 	if c.newestFloors != nil && len(c.kept) >= keptCheckpoints {
 		c.released.Store(c.newestFloors)
 	}
-	c.newestFloors = &keptFloors{st.floors(), st.uploads}
+	c.newestFloors = &keptFloors{st.floors(), st.Uploads}
 }
 
 // floorsWait reports whether the state has objects whose local records a checkpoint must release.
 func (s *Store) floorsWait(st *state) bool {
-	if s.opts.Bucket == nil || st.uploads == 0 {
+	if s.opts.Bucket == nil || st.Uploads == 0 {
 		return false
 	}
 	released := s.checkpoints.released.Load()
-	return released == nil || released.uploads != st.uploads
+	return released == nil || released.uploads != st.Uploads
 }
 
 // floorCheckpointRate bounds the bytes a second of the checkpoints that are taken for floors alone.
@@ -104,15 +104,15 @@ func (c *cleaner) dropBooked(freed *freedLog) {
 // is the state at which those were taken.
 func (c *cleaner) book(released *keptFloors, st *state, freed *freedLog) {
 	for id, floor := range released.floors {
-		sh := st.shards.get(id)
+		sh := st.Shards.Get(id)
 		if sh == nil {
 			continue
 		}
-		if from, to := max(c.floors()[id], sh.first), min(floor, sh.next); from < to {
+		if from, to := max(c.floors()[id], sh.First), min(floor, sh.Next); from < to {
 			if freed.ranges == nil {
 				freed.ranges = map[Shard][]Range{}
 			}
-			sh.deleted.absent(from, to, func(r Range) { freed.ranges[id] = append(freed.ranges[id], r) })
+			sh.Deleted.Absent(from, to, func(r Range) { freed.ranges[id] = append(freed.ranges[id], r) })
 		}
 	}
 	c.booked = released

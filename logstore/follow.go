@@ -48,7 +48,7 @@ func newFollower(s *Store, seq Sequencer) *follower {
 	rand.Read(w[:]) // crypto/rand does not fail
 	f := &follower{
 		s: s, seq: seq, writer: binary.LittleEndian.Uint64(w[:]), done: make(chan struct{}),
-		waiting: map[uint64]*request{}, delivered: s.st.seq, large: make(chan struct{}, 1),
+		waiting: map[uint64]*request{}, delivered: s.st.Seq, large: make(chan struct{}, 1),
 	}
 	f.stager, _ = seq.(StagingSequencer)
 	f.room.L = &f.mu

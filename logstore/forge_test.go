@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -22,7 +23,7 @@ func TestAMessageIsNeverTakenForAnEntry(t *testing.T) {
 		mustCommit(t, s, Put("k", []byte("v")))
 		seq, _ := s.Hash()
 		forged := make([]byte, segment.EntryHeaderSize)
-		forged = append(forged, encodeMeta(nil, &Txn{Do: []Op{Put("forged", nil)}}, &outcome{})...)
+		forged = append(forged, encodeMeta(nil, &Txn{Do: []Op{Put("forged", nil)}}, &machine.Outcome{})...)
 		segment.FinishEntry(forged, salt, seq+5, 0, segment.KindTxn, len(forged)-segment.EntryHeaderSize)
 		mustCommit(t, s, AppendBatch(sh, batchOf(1, strings.Repeat("x", 2000)+string(bytes.Repeat(forged, 3))+strings.Repeat("x", 2000))))
 		after := m.Crash(vfs.CrashPlan{Kind: vfs.KeepAll})

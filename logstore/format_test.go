@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -85,10 +86,10 @@ func goldenLives() [3][][]Op {
 			{Put("config", []byte("v2")), Remove("nothing")},
 		},
 		{
-			{Delete(1, Range{1, 2}, Range{3, 27})},
-			{Delete(2, Range{4, 5}), Put("cursor", []byte{0, 5})},
+			{Delete(1, Range{From: 1, To: 2}, Range{From: 3, To: 27})},
+			{Delete(2, Range{From: 4, To: 5}), Put("cursor", []byte{0, 5})},
 			{AppendBatch(2, goldenBatch(nil, sameSize(6, 40)...)), AppendBatch(2, goldenBatch(marker, commit))},
-			{Delete(2, Range{14, 15}, Range{11, 12})},
+			{Delete(2, Range{From: 14, To: 15}, Range{From: 11, To: 12})},
 			{CreateShard("gone")},
 			{AppendBatch(3, batchOf(-1, "without a time")), AppendBatch(1, batchOf(goldenTime, "x", "y"))},
 			{DropShard(3), Remove("gone"), CreateShard("gone")},
@@ -98,7 +99,7 @@ func goldenLives() [3][][]Op {
 			{AppendBatch(1, batchOf(goldenTime, "relaxed"))},
 			{AppendBatch(2, goldenBatch(nil, kv1(0, "k", "v"))), AppendBatch(1, batchOf(goldenTime, "1", "2", "3")), Put("cursor", []byte{0, 6})},
 			{Put("", nil)},
-			{Delete(1, Range{2, 3}), TrimBefore(4, 0)},
+			{Delete(1, Range{From: 2, To: 3}), TrimBefore(4, 0)},
 		},
 	}
 }
@@ -295,12 +296,13 @@ func TestDigestChainsAllThatWasAppended(t *testing.T) {
 		clear(next)
 		for _, txns := range lives[:life+1] {
 			for _, op := range slices.Concat(txns...) {
-				if b := op.batch; op.kind == opAppend {
-					d := (digests[op.shard] ^ next[op.shard]) * 0x9E3779B97F4A7C15
+				op := machine.ChangeOf(&op)
+				if b := op.Batch; op.Kind == machine.OpAppend {
+					d := (digests[op.Shard] ^ next[op.Shard]) * 0x9E3779B97F4A7C15
 					d ^= d >> 29
 					d = (d ^ uint64(b.CRC()) ^ uint64(b.Len())<<32) * 0x9E3779B97F4A7C15
-					digests[op.shard] = d ^ d>>32
-					next[op.shard] += uint64(b.LastOffsetDelta()) + 1
+					digests[op.Shard] = d ^ d>>32
+					next[op.Shard] += uint64(b.LastOffsetDelta()) + 1
 				}
 			}
 		}

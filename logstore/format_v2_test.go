@@ -25,7 +25,7 @@ func makeGoldenV2(t *testing.T) map[string][]byte {
 	// The segment is too full to be merged with the next one.
 	mustCommit(t, s, AppendBatch(2, batchOf(1, strings.Repeat("o", minSegmentBytes/4))))
 	mustCommit(t, s, sharedBy(batchOf(2, "p", strings.Repeat("q", 5000), "r", "s", "t", "u", "v", "w", "x", "y"), 1, 2, 3)...)
-	mustCommit(t, s, TrimBefore(1, 10), Delete(2, Range{2, 11}), Delete(3, Range{0, 2}, Range{3, 10}))
+	mustCommit(t, s, TrimBefore(1, 10), Delete(2, Range{From: 2, To: 11}), Delete(3, Range{From: 0, To: 2}, Range{From: 3, To: 10}))
 	mustClose(t, s)
 	s = openMem(t, disk, steady)
 	if err := s.Checkpoint(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -32,7 +33,7 @@ func makeGoldenV4(t *testing.T) map[string][]byte {
 		ops = append(ops, AppendBatch(b.shard, b.batch.Stub(b.ref)))
 	}
 	mustCommit(t, s, CreateShard("a"), CreateShard("b"))
-	_, err := s.commit(t.Context(), Txn{Do: append(ops, ShareBatch(1, ops[3].batch))})
+	_, err := s.commit(t.Context(), Txn{Do: append(ops, ShareBatch(1, machine.ChangeOf(&ops[3]).Batch))})
 	succeed(t, err)
 	mustClose(t, s)
 	made := files(t, disk)
@@ -102,7 +103,7 @@ func TestOnlyAProposalOfVersion3HasStubs(t *testing.T) {
 	b := &packedBatch{batch: batchOf(1, "x")}
 	(&pack{batches: []*packedBatch{b}}).layOut(goldenPack)
 	proposal := encodeProposal(nil, ProposalID{}, &Txn{Do: ops(AppendBatch(1, b.batch.Stub(b.ref)))})
-	if _, txn, err := decodeProposal(proposal); VersionOf(proposal) != 3 || err != nil || txn.Do[0].batch.Ref() != b.ref {
+	if _, txn, err := decodeProposal(proposal); VersionOf(proposal) != 3 || err != nil || txn.change(0).Batch.Ref() != b.ref {
 		t.Fatalf("version %d: %v", VersionOf(proposal), err)
 	}
 	proposal[0] = 2

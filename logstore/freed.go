@@ -1,5 +1,7 @@
 package logstore
 
+import "github.com/polylog-broker/polylog/logstore/internal/machine"
+
 // freedLimit bounds the ranges remembered between two rounds of the accountant, each of which costs
 // it a look into an index. Beyond it, it is cheaper to count everything anew now and then.
 const freedLimit = 1 << 13
@@ -14,9 +16,9 @@ type freedLog struct {
 	offsets  int64 // freed in all
 }
 
-func (l *freedLog) add(freed []freedRange) {
+func (l *freedLog) add(freed []machine.FreedRange) {
 	for i := range freed {
-		l.addOne(freed[i].shard, freed[i].Range)
+		l.addOne(freed[i].Shard, freed[i].Range)
 	}
 }
 

@@ -155,7 +155,7 @@ func awaitScrub(t *testing.T, s *Store) {
 func TestAReadGetsDamagedRecordsFromAnotherStore(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t)
-	mustCommit(t, w.stores[0], Delete(w.shards[0], Range{60, 63})) // the first shard of a shared batch, and half a batch
+	mustCommit(t, w.stores[0], Delete(w.shards[0], Range{From: 60, To: 63})) // the first shard of a shared batch, and half a batch
 	w.settle()
 	for _, text := range []string{"first 0030", "second 0031", "first 0100", "first 0299"} {
 		flipText(t, w.disks[0], text)
@@ -170,7 +170,7 @@ func TestTheScrubHealsAFlippedByteAnywhere(t *testing.T) {
 	w := newTwins(t, scrubbing)
 	for round := range 40 {
 		s, disk := w.stores[round%2], w.disks[round%2]
-		mustCommit(t, s, AppendBatch(w.shards[0], batchOf(1, "more")), Delete(w.shards[0], Range{int64(7 * round), int64(7*round + 1)}))
+		mustCommit(t, s, AppendBatch(w.shards[0], batchOf(1, "more")), Delete(w.shards[0], Range{From: int64(7 * round), To: int64(7*round + 1)}))
 		w.settle()
 		snapshot, err := s.Snapshot(t.Context())
 		if err != nil {
@@ -222,7 +222,7 @@ func TestASingleStoreReportsDamageUntilItsRecordsAreDeleted(t *testing.T) {
 	if _, err := s.Read(sh, 10, 1<<20, nil); !errors.As(err, new(*CorruptError)) {
 		t.Fatalf("at the damage a read gave %v", err)
 	}
-	mustCommit(t, s, Delete(sh, Range{10, 11}))
+	mustCommit(t, s, Delete(sh, Range{From: 10, To: 11}))
 	await(t, func() bool { return s.Damage() == nil })
 	if got := values(t, s, sh, 0, 1<<20); len(got) != 199 {
 		t.Errorf("%d records are left", len(got))

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
 
 // Hold says that a writer's records in a shard, from an offset on, are not to be read yet. The
@@ -70,16 +72,16 @@ func (s *Store) Holds(sh Shard) []Hold {
 // Touch changes nothing, and wakes the readers of the shard on every node as an append would.
 func Touch(sh Shard) Op { return TrimBefore(sh, 0) }
 
-func (o *Op) isTouch() bool { return o.kind == opTrimBefore && o.offset == 0 }
+func isTouch(o *machine.Change) bool { return o.Kind == machine.OpTrimBefore && o.Offset == 0 }
 
 // Next returns the offset that the shard's next record will get. Unlike Bounds, it counts the
 // records that are not readable yet.
 func (s *Store) Next(sh Shard) (int64, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	p := s.st.shards.get(sh)
+	p := s.st.Shards.Get(sh)
 	if p == nil {
-		return 0, &UnknownShardError{sh}
+		return 0, &UnknownShardError{Shard: sh}
 	}
-	return p.next, nil
+	return p.Next, nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
 
 // request is one Commit on its way. It is pooled: after the answer the committer owns it again.
@@ -79,7 +81,7 @@ func (r *request) isFreeing() bool {
 		return true
 	}
 	for i := range r.txn.Do {
-		if k := r.txn.Do[i].kind; k == opAppend || k == opCreateShard {
+		if k := r.txn.change(i).Kind; k == machine.OpAppend || k == machine.OpCreateShard {
 			return false
 		}
 	}

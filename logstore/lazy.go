@@ -13,9 +13,9 @@ const lazyDelay = time.Second
 func (s *Store) UnsyncedEnd(sh Shard) (int64, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	p := s.st.shards.get(sh)
+	p := s.st.Shards.Get(sh)
 	if p == nil {
-		return 0, &UnknownShardError{sh}
+		return 0, &UnknownShardError{Shard: sh}
 	}
 	return s.nextBefore(p, s.readLimit(true)), nil
 }

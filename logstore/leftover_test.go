@@ -60,14 +60,14 @@ func TestADeadSegmentThatStaysIsReplacedByItsNeighboursCopy(t *testing.T) {
 			mustCommit(t, s, Delete(sh, ranges...))
 			time.Sleep(3 * failurePause)
 		}
-		drop(Range{starts[1] + 5, starts[2]}) // the second segment is now a generation ahead
+		drop(Range{From: starts[1] + 5, To: starts[2]}) // the second segment is now a generation ahead
 		stays.Store(new(func(name string) bool { return name == segmentName(2, 1) }))
-		drop(Range{starts[1], starts[2]}, Range{starts[3], starts[4]})
+		drop(Range{From: starts[1], To: starts[2]}, Range{From: starts[3], To: starts[4]})
 		names, _ := disk.List(s.dir)
 		if !slices.Contains(names, segmentName(2, 1)) || slices.Contains(names, segmentName(4, 0)) {
 			t.Errorf("only the first removal has failed, and the files are %v", names)
 		}
-		drop(Range{5, starts[1]}, Range{starts[2] + 5, starts[3]})
+		drop(Range{From: 5, To: starts[1]}, Range{From: starts[2] + 5, To: starts[3]})
 		want := values(t, s, sh, 0, 1<<20)
 		mustClose(t, s)
 		expectAfterRestart(t, disk, sh, 0, want)
@@ -96,7 +96,7 @@ func TestAStartRemovesNoFileForACopyThatIsNotDurable(t *testing.T) {
 		sh := newShard(t, s, "q")
 		starts := fillForCleaning(t, s, sh)
 		want := values(t, s, sh, starts[1]-5, 1<<20)
-		mustCommit(t, s, Delete(sh, Range{0, starts[1] - 5}))
+		mustCommit(t, s, Delete(sh, Range{From: 0, To: starts[1] - 5}))
 		time.Sleep(failurePause)
 		s.Close() // its disk is gone
 		_, err := Open(Options{Dir: s.dir, FS: crashing(killed.Load(), &interrupted, func(op vfs.Op) bool {
@@ -128,7 +128,7 @@ func TestCleaningRecoversFromADirectoryThatOnlyTookNewFiles(t *testing.T) {
 		sh := newShard(t, s, "q")
 		starts := fillForCleaning(t, s, sh)
 		armed.Store(true)
-		mustCommit(t, s, Delete(sh, Range{5, starts[1]}))
+		mustCommit(t, s, Delete(sh, Range{From: 5, To: starts[1]}))
 		time.Sleep(failurePause)
 		before, _ := disk.List(s.dir)
 		for range 3 {
@@ -174,7 +174,7 @@ func TestACopyThatFoundNoRoomIsRepeatedInAnIdleLog(t *testing.T) {
 		sh := newShard(t, s, "q")
 		starts := fillForCleaning(t, s, sh)
 		armed.Store(true)
-		mustCommit(t, s, Delete(sh, Range{5, starts[1]}))
+		mustCommit(t, s, Delete(sh, Range{From: 5, To: starts[1]}))
 		time.Sleep(skipFor / 2)
 		armed.Store(false)
 		time.Sleep(2 * skipFor)
@@ -238,7 +238,7 @@ func TestAFileThatCouldNotBeRemovedGoesWithoutARestart(t *testing.T) {
 			starts := fillForCleaning(t, s, sh)
 			replaced, dead := segmentName(2, 0), segmentName(4, 0)
 			stays.Store(new(func(name string) bool { return name == replaced || name == dead }))
-			mustCommit(t, s, Delete(sh, Range{starts[1] + 5, starts[2]}, Range{starts[3], starts[4]}))
+			mustCommit(t, s, Delete(sh, Range{From: starts[1] + 5, To: starts[2]}, Range{From: starts[3], To: starts[4]}))
 			time.Sleep(3 * failurePause)
 			want := values(t, s, sh, 0, 1<<20)
 			if restarts {

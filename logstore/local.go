@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/timing"
 )
@@ -70,7 +71,7 @@ type orderer struct {
 	pending []*request // taken from the intake, not yet ordered
 	spare   []*request
 	done    []*request // answered when the lock is released
-	out     outcome
+	out     machine.Outcome
 	next    *openSegment // prepared, waiting to be the active segment
 	asked   bool         // a segment is being prepared
 	full    error        // why the last preparation failed; nil: it did not
@@ -287,14 +288,14 @@ func (o *orderer) orderOne(r *request, squeeze bool) stop {
 	if r.delivered != nil {
 		r.delivered()
 	}
-	if err := s.st.check(&r.txn); err != nil {
+	if err := s.st.Check(r.txn.If, r.txn.Do); err != nil {
 		o.refuse(r, err)
 		return stopNot
 	}
 	if len(r.txn.Do) > 0 {
 		o.enter(r)
 	}
-	r.res.Seq = s.st.seq
+	r.res.Seq = s.st.Seq
 	switch {
 	case r.forceSync:
 		o.g.force = true
@@ -365,14 +366,14 @@ func (o *orderer) fits(r *request, squeeze bool) stop {
 // enter applies a transaction that was found good and writes its entry into the group.
 func (o *orderer) enter(r *request) {
 	s, g, seg, t := o.s, o.g, o.s.segs.active, &r.txn
-	seq := s.st.seq + 1
+	seq := s.st.Seq + 1
 	if r.seq != 0 {
 		seq = r.seq
 	}
-	o.out.reset()
-	s.st.apply(t, &o.out)
-	s.st.seq = seq
-	s.freed.add(o.out.freed)
+	o.out.Reset()
+	s.st.Apply(t.Do, &o.out)
+	s.st.Seq = seq
+	s.freed.add(o.out.Freed)
 	s.tell(seq, t, &o.out)
 
 	if len(g.buf) == 0 {
@@ -391,31 +392,31 @@ func (o *orderer) enter(r *request) {
 	meta := len(g.buf) - start - segment.EntryHeaderSize
 	appends, records, pos := 0, 0, uint32(0)
 	for i := range t.Do {
-		op := &t.Do[i]
-		if op.kind != opAppend {
-			if op.isTouch() {
-				g.grown = append(g.grown, op.shard)
-			} else if op.kind == opDropShard {
-				delete(s.lazy.transient, op.shard)
+		op := t.change(i)
+		if op.Kind != machine.OpAppend {
+			if isTouch(op) {
+				g.grown = append(g.grown, op.Shard)
+			} else if op.Kind == machine.OpDropShard {
+				delete(s.lazy.transient, op.Shard)
 			}
 			continue
 		}
-		base := o.out.bases[appends]
+		base := o.out.Bases[appends]
 		appends++
-		records += int(op.batch.Count())
+		records += int(op.Batch.Count())
 		if t.pointsAt(i) {
 			pos = t.stagedPos(i)
 		} else if !t.sharesAt(i) {
 			pos = seg.pos + uint32(len(g.buf)-start)
-			g.buf = appendStored(g.buf, op.batch, base, t.sharesAt(i+1))
+			g.buf = appendStored(g.buf, op.Batch, base, t.sharesAt(i+1))
 		}
-		tail := &s.st.shards.own(op.shard).local
-		tail.advance(uint32(seg.id))
-		seg.index.AppendEnding(&tail.chain, locOf(op.shard, base, op.batch, pos), seg.pos+uint32(len(g.buf)-start))
-		if s.lazy.transient[op.shard] {
-			g.transient = append(g.transient, op.shard)
+		tail := &s.st.Shards.Own(op.Shard).Local
+		tail.Advance(uint32(seg.id))
+		seg.index.AppendEnding(&tail.Chain, locOf(op.Shard, base, op.Batch, pos), seg.pos+uint32(len(g.buf)-start))
+		if s.lazy.transient[op.Shard] {
+			g.transient = append(g.transient, op.Shard)
 		} else {
-			g.grown = append(g.grown, op.shard)
+			g.grown = append(g.grown, op.Shard)
 		}
 	}
 	unsynced := segment.Unsynced(seq, s.durableSeq.Load())

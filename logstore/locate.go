@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"sort"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
@@ -54,24 +55,24 @@ type step struct {
 
 // visibleNext is the offset behind the shard's last batch that may be read. The store's lock is
 // held.
-func (s *Store) visibleNext(sh Shard, p *shard) int64 {
+func (s *Store) visibleNext(sh Shard, p *machine.ShardState) int64 {
 	return s.nextBefore(p, s.readLimit(s.lazy.transient[sh]))
 }
 
 // nextBefore is the offset behind the shard's last batch before a position. The store's lock is
 // held.
-func (s *Store) nextBefore(p *shard, vis position) int64 {
-	if m := s.segs.memory(p.local.prevSeg); m != nil && p.local.prevChain.First != 0 {
-		if i := hidden(m, p.local.prevChain, vis); i != 0 {
+func (s *Store) nextBefore(p *machine.ShardState, vis position) int64 {
+	if m := s.segs.memory(p.Local.PrevSeg); m != nil && p.Local.PrevChain.First != 0 {
+		if i := hidden(m, p.Local.PrevChain, vis); i != 0 {
 			return m.index.Loc(i).Base
 		}
 	}
-	if m := s.segs.memory(p.local.seg); m != nil && p.local.chain.First != 0 {
-		if i := hidden(m, p.local.chain, vis); i != 0 {
+	if m := s.segs.memory(p.Local.Seg); m != nil && p.Local.Chain.First != 0 {
+		if i := hidden(m, p.Local.Chain, vis); i != 0 {
 			return m.index.Loc(i).Base
 		}
 	}
-	return p.next
+	return p.Next
 }
 
 // hidden returns the first batch of the chain that may not be read yet, or 0.
@@ -91,29 +92,29 @@ func hidden(m *openSegment, c segment.Chain, vis position) uint32 {
 func (s *Store) locate(sh Shard, from int64, max int, strict bool, buf *Buffer) (step, error) {
 	buf.items, buf.runs = buf.items[:0], buf.runs[:0]
 	s.mu.RLock()
-	p := s.st.shards.get(sh)
+	p := s.st.Shards.Get(sh)
 	if p == nil {
 		s.mu.RUnlock()
-		return step{}, &UnknownShardError{sh}
+		return step{}, &UnknownShardError{Shard: sh}
 	}
 	p = buf.view(p)
 	next := s.nextBefore(p, s.readLimit(buf.Unsynced || s.lazy.transient[sh]))
-	first := min(p.first, next)
+	first := min(p.First, next)
 	if strict && (from < first || from > next) {
 		s.mu.RUnlock()
-		return step{}, &OffsetRangeError{sh, from, first, next}
+		return step{}, &OffsetRangeError{Shard: sh, Offset: from, First: first, Next: next}
 	}
 	if buf.excludes(next) {
 		next = buf.Before
 	}
-	if from < p.first {
-		from = p.first
+	if from < p.First {
+		from = p.First
 	}
-	if from = p.deleted.nextAbsent(from); from >= next {
+	if from = p.Deleted.NextAbsent(from); from >= next {
 		s.mu.RUnlock()
 		return step{end: next}, nil
 	}
-	if s.st.uploads > 0 {
+	if s.st.Uploads > 0 {
 		if o := s.st.objectAt(sh, from); o != nil {
 			defer s.mu.RUnlock()
 			return s.remoteStep(o, from)
@@ -133,8 +134,8 @@ func (s *Store) locate(sh Shard, from int64, max int, strict bool, buf *Buffer) 
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if p = s.st.shards.get(sh); p == nil {
-		return step{}, &UnknownShardError{sh}
+	if p = s.st.Shards.Get(sh); p == nil {
+		return step{}, &UnknownShardError{Shard: sh}
 	}
 	buf.keepLive(buf.view(p))
 	return st, nil
@@ -153,20 +154,20 @@ func (s *Store) locateAgain(sh Shard, from int64, max int, strict bool, buf *Buf
 
 // inMemory returns the segment and chain that hold the live offset, if they are in memory. The
 // store's lock is held.
-func (s *Store) inMemory(p *shard, offset int64) (*openSegment, segment.Chain) {
-	m := s.segs.memory(p.local.seg)
-	if m != nil && p.local.chain.First != 0 && m.index.Loc(p.local.chain.First).Base <= offset {
-		return m, p.local.chain
+func (s *Store) inMemory(p *machine.ShardState, offset int64) (*openSegment, segment.Chain) {
+	m := s.segs.memory(p.Local.Seg)
+	if m != nil && p.Local.Chain.First != 0 && m.index.Loc(p.Local.Chain.First).Base <= offset {
+		return m, p.Local.Chain
 	}
-	m = s.segs.memory(p.local.prevSeg)
-	if m != nil && p.local.prevChain.First != 0 && m.index.Loc(p.local.prevChain.First).Base <= offset {
-		return m, p.local.prevChain
+	m = s.segs.memory(p.Local.PrevSeg)
+	if m != nil && p.Local.PrevChain.First != 0 && m.index.Loc(p.Local.PrevChain.First).Base <= offset {
+		return m, p.Local.PrevChain
 	}
 	return nil, segment.Chain{}
 }
 
 // fromMemory collects batches of one chain. The store's lock is held.
-func (s *Store) fromMemory(p *shard, m *openSegment, c segment.Chain, next int64, max int, st *step, buf *Buffer) error {
+func (s *Store) fromMemory(p *machine.ShardState, m *openSegment, c segment.Chain, next int64, max int, st *step, buf *Buffer) error {
 	size := 0
 	for i := m.index.Find(c, st.end); i != 0 && len(buf.items) < stepBatches; i = m.index.Next(i) {
 		l := m.index.Loc(i)
@@ -318,19 +319,19 @@ func (s *Store) startsBy(g *sealedSegment, sh Shard, offset int64, buf *Buffer) 
 
 // keepLive judges the items by the shard's deletions, and drops those with nothing live. The
 // store's lock is held.
-func (b *Buffer) keepLive(p *shard) {
-	if p.deleted == nil && (len(b.items) == 0 || b.items[0].Base >= p.first) {
+func (b *Buffer) keepLive(p *machine.ShardState) {
+	if p.Deleted == nil && (len(b.items) == 0 || b.items[0].Base >= p.First) {
 		for i := range b.items {
 			b.items[i].whole = true
 		}
 		return
 	}
-	deleted := p.deleted.iterator()
+	deleted := p.Deleted.Iterator()
 	kept := b.items[:0]
 	for _, it := range b.items {
 		it.from = len(b.runs)
 		var n int64
-		b.runs, n = liveRuns(b.runs, max(it.Base, p.first), it.End(), deleted)
+		b.runs, n = machine.LiveRuns(b.runs, max(it.Base, p.First), it.End(), deleted)
 		if n == 0 {
 			continue
 		}
@@ -341,18 +342,4 @@ func (b *Buffer) keepLive(p *shard) {
 		kept = append(kept, it)
 	}
 	b.items = kept
-}
-
-// liveRuns appends the runs of offsets in from <= o < to that the iterator (nil: over nothing) does
-// not hold, and counts them. Calls must ascend.
-func liveRuns(runs []Range, from, to int64, deleted *setIterator) ([]Range, int64) {
-	n := int64(0)
-	for w := (liveWalk{from, to, deleted}); ; {
-		r := w.next()
-		if r.From >= r.To {
-			return runs, n
-		}
-		runs = append(runs, r)
-		n += r.To - r.From
-	}
 }

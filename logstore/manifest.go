@@ -6,19 +6,12 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// ManifestPrefix begins the keys that say which records are in the bucket. Only the store writes
-// them. They are keys like all others, so they are replicated, hashed and checkpointed.
-const ManifestPrefix = "manifest/"
-
-const (
-	// An object's key ends with its shard and the end of its offsets, so one seek finds an offset.
-	objectPrefix = ManifestPrefix + "o/"
-	floorPrefix  = ManifestPrefix + "f/"
-)
+const floorPrefix = ManifestPrefix + "f/"
 
 // RemoteObject is an entry of the manifest: an object of the bucket, with offsets of one shard.
 // Store.EachPacked describes a batch of a pack in the same way.
@@ -40,17 +33,15 @@ type RemoteObject struct {
 
 func remoteObject(name string, info object.Info, values int64) RemoteObject {
 	return RemoteObject{
-		Shard: Shard(info.Shard), Range: Range{info.First, info.Next}, Name: name,
+		Shard: Shard(info.Shard), Range: Range{From: info.First, To: info.Next}, Name: name,
 		Size: info.Size, Bytes: info.Bytes, Records: info.Records, MaxTime: info.MaxTime, info: info, values: values,
 	}
 }
 
-func bigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
-
-func floorKey(sh Shard) string { return floorPrefix + bigEndian(uint64(sh)) }
+func floorKey(sh Shard) string { return floorPrefix + machine.BigEndian(uint64(sh)) }
 
 func objectKey(sh Shard, end int64) string {
-	return objectPrefix + bigEndian(uint64(sh)) + bigEndian(uint64(end))
+	return machine.ObjectPrefix + machine.BigEndian(uint64(sh)) + machine.BigEndian(uint64(end))
 }
 
 // entry returns the operations that enter the object and raise the floor to its end.
@@ -58,14 +49,14 @@ func (o *RemoteObject) entry() []Op {
 	return []Op{
 		Touch(o.Shard), // fails if the shard is dropped
 		Put(objectKey(o.Shard, o.To), append(binary.AppendVarint(o.info.Append(nil), o.values), o.Name...)),
-		Put(floorKey(o.Shard), []byte(bigEndian(uint64(o.To)))),
+		Put(floorKey(o.Shard), []byte(machine.BigEndian(uint64(o.To)))),
 	}
 }
 
 // parseObject reads an entry of the manifest. Any other key or value names no object, and so
 // releases no local record.
 func parseObject(key string, value []byte) (o RemoteObject, ok bool) {
-	if !strings.HasPrefix(key, objectPrefix) {
+	if !strings.HasPrefix(key, machine.ObjectPrefix) {
 		return o, false
 	}
 	info, rest, err := object.ParseInfo(value)
@@ -83,23 +74,13 @@ func parseFloor(value []byte) int64 {
 	return int64(binary.BigEndian.Uint64(value))
 }
 
-// put sets a key to the value itself, and counts the entries of the manifest.
-func (st *state) put(key string, value []byte) {
-	st.kv.put(key, value)
-	if strings.HasPrefix(key, objectPrefix) {
-		st.uploads++
-	} else if strings.HasPrefix(key, packMarkPrefix) {
-		st.marked = true
-	}
-}
-
 // objectsFrom calls f for the shard's objects that end behind the offset, until f returns false.
 func (st *state) objectsFrom(sh Shard, offset int64, f func(RemoteObject) bool) {
-	if st.uploads == 0 {
+	if st.Uploads == 0 {
 		return
 	}
 	from := objectKey(sh, offset+1)
-	st.kv.m.Ascend(from, func(key string, value []byte) bool {
+	st.KV.Map.Ascend(from, func(key string, value []byte) bool {
 		if !strings.HasPrefix(key, from[:len(from)-8]) {
 			return false
 		}
@@ -121,7 +102,7 @@ func (st *state) objectAt(sh Shard, offset int64) (found *RemoteObject) {
 
 // allObjects calls f for each entry of the manifest, by shard and offset.
 func (st *state) allObjects(f func(RemoteObject)) {
-	st.kv.scan(objectPrefix, func(key string, value []byte) bool {
+	st.KV.Scan(machine.ObjectPrefix, func(key string, value []byte) bool {
 		if o, ok := parseObject(key, value); ok {
 			f(o)
 		}
@@ -129,40 +110,18 @@ func (st *state) allObjects(f func(RemoteObject)) {
 	})
 }
 
-// hasKeys reports whether a key begins with the prefix.
-func (st *state) hasKeys(prefix string) (has bool) {
-	st.kv.scan(prefix, func(string, []byte) bool {
-		has = true
-		return false
-	})
-	return has
-}
-
 // hasEmptiedManifest reports whether the manifest had objects or marks since the store was opened,
 // and has none of that kind now.
 func (s *Store) hasEmptiedManifest() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.st.uploads > 0 && !s.st.hasKeys(objectPrefix) || s.st.marked && !s.st.hasKeys(packMarkPrefix)
-}
-
-// liveIn counts the live offsets of a range. A dropped shard has none.
-func (st *state) liveIn(id Shard, r Range) int64 {
-	sh := st.shards.get(id)
-	if sh == nil {
-		return 0
-	}
-	from, to := max(r.From, sh.first), min(r.To, sh.next)
-	if from >= to {
-		return 0
-	}
-	return to - from - sh.deleted.count(from, to)
+	return s.st.Uploads > 0 && !s.st.HasKeys(machine.ObjectPrefix) || s.st.Marked && !s.st.HasKeys(machine.PackMarkPrefix)
 }
 
 // remoteRecords counts the live offsets that are in objects, or among stubs.
 func (st *state) remoteRecords() (n int64) {
-	st.allObjects(func(o RemoteObject) { n += st.liveIn(o.Shard, o.Range) })
-	for _, m := range st.packMarks(packMarkPrefix) {
+	st.allObjects(func(o RemoteObject) { n += st.LiveIn(o.Shard, o.Range) })
+	for _, m := range st.packMarks(machine.PackMarkPrefix) {
 		n += st.unmergedIn(m)
 	}
 	return n
@@ -172,7 +131,7 @@ func (st *state) remoteRecords() (n int64) {
 func (st *state) outsideObjects(sh Shard, r Range, f func(Range)) {
 	st.objectsFrom(sh, r.From, func(o RemoteObject) bool {
 		if end := min(o.From, r.To); r.From < end {
-			f(Range{r.From, end})
+			f(Range{From: r.From, To: end})
 		}
 		r.From = max(r.From, o.To)
 		return r.From < r.To
@@ -191,10 +150,10 @@ func (s *Store) Floor(sh Shard) int64 {
 }
 
 func (st *state) floor(sh Shard) int64 {
-	if st.uploads == 0 {
+	if st.Uploads == 0 {
 		return 0
 	}
-	value, _ := st.kv.get(floorKey(sh))
+	value, _ := st.KV.Get(floorKey(sh))
 	return parseFloor(value)
 }
 
@@ -223,7 +182,7 @@ func (s *Store) eachObject(sh Shard, r Range, f func(RemoteObject)) {
 func (s *Store) AllObjects() (objects []RemoteObject) {
 	st := s.Moment().st
 	st.allObjects(func(o RemoteObject) {
-		o.Dead = st.liveIn(o.Shard, o.Range) == 0
+		o.Dead = st.LiveIn(o.Shard, o.Range) == 0
 		objects = append(objects, o)
 	})
 	return objects
@@ -234,14 +193,14 @@ func (s *Store) AllObjects() (objects []RemoteObject) {
 // size. It reads keys only.
 func (s *Store) RemoteValueBytes(sh Shard, r Range) (bytes int64) {
 	s.eachObject(sh, r, func(o RemoteObject) {
-		live := s.st.liveIn(sh, Range{max(o.From, r.From), min(o.To, r.To)})
+		live := s.st.LiveIn(sh, Range{From: max(o.From, r.From), To: min(o.To, r.To)})
 		bytes += o.values * min(live, o.Records) / max(o.Records, 1)
 	})
 	return bytes
 }
 
 func (st *state) liveBytesOf(o *RemoteObject) int64 {
-	live := st.liveIn(o.Shard, o.Range)
+	live := st.LiveIn(o.Shard, o.Range)
 	if live == 0 {
 		return 0
 	}
@@ -258,12 +217,12 @@ func (s *Store) ForgetObjects(ctx context.Context, objects []RemoteObject, with 
 	leaving := map[string]bool{}
 	for _, o := range objects {
 		key := objectKey(o.Shard, o.To)
-		value, _ := st.kv.get(key)
+		value, _ := st.KV.Get(key)
 		entered, ok := parseObject(key, value)
 		if !ok || entered.Name != o.Name {
 			continue
 		}
-		if st.liveIn(o.Shard, entered.Range) > 0 {
+		if st.LiveIn(o.Shard, entered.Range) > 0 {
 			return &InvalidError{fmt.Sprintf("object %s has live records, so the manifest must keep it", o.Name)}
 		}
 		leaving[key] = true
@@ -280,10 +239,20 @@ func (s *Store) ForgetObjects(ctx context.Context, objects []RemoteObject, with 
 			emptied = leaving[objectKey(other.Shard, other.To)]
 			return emptied
 		})
-		if floor, has := st.kv.get(floorKey(o.Shard)); has && emptied {
+		if floor, has := st.KV.Get(floorKey(o.Shard)); has && emptied {
 			t.If, t.Do = append(t.If, KeyIs(floorKey(o.Shard), floor)), append(t.Do, Remove(floorKey(o.Shard)))
 		}
 	}
 	_, err := s.Commit(ctx, t)
 	return err
+}
+
+// hasLocal reports whether any shard has a live record that is in no object.
+func (st *state) hasLocal() bool {
+	some := false
+	st.Shards.All(func(id Shard, sh *machine.ShardState) bool {
+		st.outsideObjects(id, Range{From: sh.First, To: sh.Next}, func(r Range) { some = some || st.LiveIn(id, r) > 0 })
+		return !some
+	})
+	return some
 }

@@ -1,6 +1,10 @@
 package logstore
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
+)
 
 // ObjectTotals are sums over entries of the manifest.
 type ObjectTotals struct {
@@ -11,12 +15,12 @@ type ObjectTotals struct {
 
 // CountObjects adds up the shard's entries of the manifest.
 func (s *Store) CountObjects(sh Shard) ObjectTotals {
-	return s.countObjects(objectPrefix + bigEndian(uint64(sh)))
+	return s.countObjects(machine.ObjectPrefix + machine.BigEndian(uint64(sh)))
 }
 
 // CountAllObjects adds up the whole manifest. Commits go on meanwhile, so the sums need not be
 // those of one moment.
-func (s *Store) CountAllObjects() ObjectTotals { return s.countObjects(objectPrefix) }
+func (s *Store) CountAllObjects() ObjectTotals { return s.countObjects(machine.ObjectPrefix) }
 
 func (s *Store) countObjects(prefix string) (t ObjectTotals) {
 	for from := prefix; from != ""; {
@@ -30,7 +34,7 @@ func (s *Store) countObjects(prefix string) (t ObjectTotals) {
 // countSomeObjects adds up to objectsAtOnce entries to t, and returns the key of the next, or "".
 func (st *state) countSomeObjects(t *ObjectTotals, prefix, from string) (next string) {
 	n := 0
-	st.kv.m.Ascend(from, func(key string, value []byte) bool {
+	st.KV.Map.Ascend(from, func(key string, value []byte) bool {
 		if !strings.HasPrefix(key, prefix) {
 			return false
 		}

@@ -67,7 +67,7 @@ func TestDeadBytesComeBackFromWithinABatch(t *testing.T) {
 				_, _ = random.Read(large) // it never fails
 				vs := append(slices.Repeat([]string{"small"}, span-1), hex.EncodeToString(large))
 				f.commit(AppendBatch(1, compressed(t, codec, vs...)))
-				larges = append(larges, Range{(n + 1) * span, (n+1)*span + 1})
+				larges = append(larges, Range{From: (n + 1) * span, To: (n+1)*span + 1})
 			}
 			before := f.verify().SegmentBytes
 			f.awaitSurvey()
@@ -131,14 +131,14 @@ func TestThinnedBatchesAreNotCopiedForEachDeletion(t *testing.T) {
 	for range 3 {
 		f.commit(AppendBatch(1, batchOf(1, slices.Repeat([]string{strings.Repeat("x", 1000)}, 20)...)))
 	}
-	f.commit(Delete(1, Range{0, 15}, Range{21, 35}, Range{41, 55}))
+	f.commit(Delete(1, Range{From: 0, To: 15}, Range{From: 21, To: 35}, Range{From: 41, To: 55}))
 	f.verify()
 	f.clean()
 	if st := f.s.Stats(); st.LiveBytes < 17_000 || st.LiveBytes > 25_000 {
 		t.Fatalf("18 records of 1,000 bytes count as %d", st.LiveBytes)
 	}
 	before := f.s.Stats().CopiedBytes
-	f.commit(Delete(1, Range{15, 16}))
+	f.commit(Delete(1, Range{From: 15, To: 16}))
 	f.clean()
 	if copied := f.s.Stats().CopiedBytes - before; copied > 0 {
 		t.Errorf("%d bytes were copied for one deleted record", copied)
@@ -175,7 +175,7 @@ func TestScatteredDeletionsAreBookedUnderTheDiskAlarm(t *testing.T) {
 	awaitCleaning(t, s)
 	var scattered [2][]Range
 	for o := range int64(records) {
-		scattered[o%2] = append(scattered[o%2], Range{o, o + 1})
+		scattered[o%2] = append(scattered[o%2], Range{From: o, To: o + 1})
 	}
 	before := s.Stats().LiveBytes
 	mustCommit(t, s, Delete(sh, scattered[0]...), Delete(sh, scattered[1]...))
@@ -209,7 +209,7 @@ func TestSpaceComesBackAfterAFailedRead(t *testing.T) {
 			await(t, func() bool { return f.s.Stats().LiveBytes > largeBytes && f.sealedCount() == 1 })
 			f.awaitSurvey()
 			armed.Store(true)
-			f.commit(Delete(1, Range{4, 5}))
+			f.commit(Delete(1, Range{From: 4, To: 5}))
 			f.shrinksTo(largeBytes / 2)
 			if armed.Load() {
 				t.Error("no read has failed")

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
@@ -43,61 +44,62 @@ func (sh *modelShard) first() int64 {
 }
 
 // condition reports whether c holds.
-func (m *model) condition(c Condition) bool {
-	sh := m.shards[c.shard]
-	v, has := m.keys[c.key]
-	switch c.kind {
-	case condKeyIs:
-		return has && v == string(c.value)
-	case condKeyAbsent:
+func (m *model) condition(c *machine.Clause) bool {
+	sh := m.shards[c.Shard]
+	v, has := m.keys[c.Key]
+	switch c.Kind {
+	case machine.CondKeyIs:
+		return has && v == string(c.Value)
+	case machine.CondKeyAbsent:
 		return !has
-	case condLive:
+	case machine.CondLive:
 		if sh == nil {
 			return false
 		}
-		_, live := sh.live[c.offset]
+		_, live := sh.live[c.Offset]
 		return live
-	case condNext:
-		return sh != nil && sh.next == c.offset
+	case machine.CondNext:
+		return sh != nil && sh.next == c.Offset
 	}
 	panic("unknown condition")
 }
 
 // commit applies t and returns the offsets and shards that it should give, or which kind of error.
 func (m *model) commit(t Txn) (bases []int64, shards []Shard, refused string) {
-	for _, c := range t.If {
-		if !m.condition(c) {
+	for i := range t.If {
+		if !m.condition(machine.ClauseOf(&t.If[i])) {
 			return nil, nil, "conflict"
 		}
 	}
 	before := m.clone()
-	for _, o := range t.Do {
-		was := before.shards[o.shard]
-		switch o.kind {
-		case opAppend, opDelete, opTrimBefore, opDropShard:
+	for i := range t.Do {
+		o := t.change(i)
+		was := before.shards[o.Shard]
+		switch o.Kind {
+		case machine.OpAppend, machine.OpDelete, machine.OpTrimBefore, machine.OpDropShard:
 			if was == nil {
 				return m.undo(before, "unknown shard")
 			}
 		}
-		sh := m.shards[o.shard]
-		switch o.kind {
-		case opAppend:
+		sh := m.shards[o.Shard]
+		switch o.Kind {
+		case machine.OpAppend:
 			bases = append(bases, sh.next)
-			it := o.batch.Iter(nil)
+			it := o.Batch.Iter(nil)
 			records := map[int64]string{}
 			for it.Next() {
 				records[int64(it.Record().OffsetDelta)] = string(it.Record().Value)
 			}
-			for d := range int64(o.batch.LastOffsetDelta()) + 1 {
+			for d := range int64(o.Batch.LastOffsetDelta()) + 1 {
 				v, has := records[d]
 				if !has {
 					v = noRecord
 				}
 				sh.live[sh.next+d] = v
 			}
-			sh.next += int64(o.batch.LastOffsetDelta()) + 1
-		case opDelete:
-			for _, r := range o.ranges {
+			sh.next += int64(o.Batch.LastOffsetDelta()) + 1
+		case machine.OpDelete:
+			for _, r := range o.Ranges {
 				if r.To > was.next {
 					return m.undo(before, "offset range")
 				}
@@ -105,29 +107,29 @@ func (m *model) commit(t Txn) (bases []int64, shards []Shard, refused string) {
 					delete(sh.live, x)
 				}
 			}
-		case opTrimBefore:
-			if o.offset > was.next {
+		case machine.OpTrimBefore:
+			if o.Offset > was.next {
 				return m.undo(before, "offset range")
 			}
 			for x := range sh.live {
-				if x < o.offset {
+				if x < o.Offset {
 					delete(sh.live, x)
 				}
 			}
-		case opPut:
-			m.keys[o.key] = string(o.value)
-		case opRemove:
-			delete(m.keys, o.key)
-		case opCreateShard:
-			if _, taken := m.keys[o.key]; taken {
+		case machine.OpPut:
+			m.keys[o.Key] = string(o.Value)
+		case machine.OpRemove:
+			delete(m.keys, o.Key)
+		case machine.OpCreateShard:
+			if _, taken := m.keys[o.Key]; taken {
 				return m.undo(before, "conflict")
 			}
 			m.shards[m.nextShard] = &modelShard{live: map[int64]string{}}
-			m.keys[o.key] = string(ShardValue(m.nextShard))
+			m.keys[o.Key] = string(ShardValue(m.nextShard))
 			shards = append(shards, m.nextShard)
 			m.nextShard++
-		case opDropShard:
-			delete(m.shards, o.shard)
+		case machine.OpDropShard:
+			delete(m.shards, o.Shard)
 		}
 	}
 	return bases, shards, ""
@@ -155,18 +157,19 @@ func (g *txns) txn(m *model) Txn {
 	}
 	used, dropped := map[Shard]bool{}, map[Shard]bool{}
 	for range 1 + g.r.IntN(4) {
-		o := g.op(m)
-		isShardOp := o.kind == opAppend || o.kind == opDelete || o.kind == opTrimBefore
-		if isShardOp && dropped[o.shard] || o.kind == opDropShard && (used[o.shard] || dropped[o.shard]) {
+		op := g.op(m)
+		o := machine.ChangeOf(&op)
+		isShardOp := o.Kind == machine.OpAppend || o.Kind == machine.OpDelete || o.Kind == machine.OpTrimBefore
+		if isShardOp && dropped[o.Shard] || o.Kind == machine.OpDropShard && (used[o.Shard] || dropped[o.Shard]) {
 			continue // refused whatever the state: another test's
 		}
-		used[o.shard] = used[o.shard] || isShardOp
-		dropped[o.shard] = dropped[o.shard] || o.kind == opDropShard
-		t.Do = append(t.Do, o)
-		for o.kind == opAppend && g.r.IntN(5) < 2 {
+		used[o.Shard] = used[o.Shard] || isShardOp
+		dropped[o.Shard] = dropped[o.Shard] || o.Kind == machine.OpDropShard
+		t.Do = append(t.Do, op)
+		for o.Kind == machine.OpAppend && g.r.IntN(5) < 2 {
 			if sh := g.shard(m); !dropped[sh] { // it may be the same shard again
 				used[sh] = true
-				t.Do = append(t.Do, ShareBatch(sh, o.batch))
+				t.Do = append(t.Do, ShareBatch(sh, o.Batch))
 			}
 		}
 	}
@@ -219,7 +222,7 @@ func (g *txns) op(m *model) Op {
 		var rs []Range
 		for range 1 + g.r.IntN(3) {
 			from := g.offset(m, id)
-			rs = append(rs, Range{from, from + 1 + int64(g.r.IntN(6))})
+			rs = append(rs, Range{From: from, To: from + 1 + int64(g.r.IntN(6))})
 		}
 		if sh := m.shards[id]; sh != nil && g.r.IntN(10) > 0 {
 			for i := range rs {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
@@ -31,10 +32,10 @@ func (s *Store) Moment() *Moment {
 }
 
 // Get is Store.Get at the moment.
-func (m *Moment) Get(key string) ([]byte, bool) { return m.st.kv.get(key) }
+func (m *Moment) Get(key string) ([]byte, bool) { return m.st.KV.Get(key) }
 
 // Scan is Store.Scan at the moment.
-func (m *Moment) Scan(prefix string, f func(key string, value []byte) bool) { m.st.kv.scan(prefix, f) }
+func (m *Moment) Scan(prefix string, f func(key string, value []byte) bool) { m.st.KV.Scan(prefix, f) }
 
 // momentReadBytes is how much Each reads at a time.
 const momentReadBytes = 256 << 10
@@ -48,25 +49,25 @@ func (m *Moment) Each(ctx context.Context, sh Shard, f func(record.Record) error
 
 // EachAt is Each for a caller that needs the offsets too.
 func (m *Moment) EachAt(ctx context.Context, sh Shard, f func(offset int64, rec record.Record) error) error {
-	then := m.st.shards.get(sh)
+	then := m.st.Shards.Get(sh)
 	if then == nil {
-		return &UnknownShardError{sh}
+		return &UnknownShardError{Shard: sh}
 	}
-	left := then.live()
+	left := then.Live()
 	if left > 0 && !m.readable {
 		if err := m.s.AwaitDurable(ctx); err != nil {
 			return err
 		}
 		m.readable = true
 	}
-	for from := then.first; left > 0; {
+	for from := then.First; left > 0; {
 		chunk, err := m.s.readPast(then, sh, from, momentReadBytes, &m.buf)
 		if err != nil {
 			return err
 		}
 		for _, b := range chunk.Batches {
 			it := b.Iter(&m.scratch)
-			for err == nil && it.Next() && it.Offset() < then.next {
+			for err == nil && it.Next() && it.Offset() < then.Next {
 				if it.Offset() >= from {
 					left, err = left-1, f(it.Offset(), it.Record())
 				}
@@ -75,7 +76,7 @@ func (m *Moment) EachAt(ctx context.Context, sh Shard, f func(offset int64, rec 
 				return err
 			}
 		}
-		if left > 0 && (chunk.Next <= from || chunk.Next >= then.next) {
+		if left > 0 && (chunk.Next <= from || chunk.Next >= then.Next) {
 			return ErrCleaned
 		}
 		from = chunk.Next
@@ -87,23 +88,23 @@ func (m *Moment) EachAt(ctx context.Context, sh Shard, f func(offset int64, rec 
 // ago. The error is ErrCleaned if the record at from is gone from the disk. Later records that are
 // gone are left out.
 func (s *Store) ReadWithDeleted(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
-	return s.readPast(&shard{}, sh, from, max, buf)
+	return s.readPast(&machine.ShardState{}, sh, from, max, buf)
 }
 
 // readPast is Read with the deletions of an earlier state of the shard.
-func (s *Store) readPast(then *shard, sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
+func (s *Store) readPast(then *machine.ShardState, sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	buf.past = then
 	defer func() { buf.past = nil }()
 	return s.Read(sh, from, max, buf)
 }
 
 // view returns the shard as the current read sees it. The store's lock is held.
-func (b *Buffer) view(p *shard) *shard {
+func (b *Buffer) view(p *machine.ShardState) *machine.ShardState {
 	if b.past == nil {
 		return p
 	}
 	seen := *p
-	seen.first, seen.deleted = b.past.first, b.past.deleted
+	seen.First, seen.Deleted = b.past.First, b.past.Deleted
 	return &seen
 }
 

@@ -16,7 +16,7 @@ func TestMomentIgnoresLaterTransactions(t *testing.T) {
 	defer mustClose(t, s)
 	sh := newShard(t, s, "shard")
 	mustCommit(t, s, AppendBatch(sh, batchOf(1, "a", "b", "c")), Put("key", []byte("then")))
-	relaxed := Txn{Do: []Op{Delete(sh, Range{1, 2}), AppendBatch(sh, batchOf(1, "d"))}, Wait: Relaxed}
+	relaxed := Txn{Do: []Op{Delete(sh, Range{From: 1, To: 2}), AppendBatch(sh, batchOf(1, "d"))}, Wait: Relaxed}
 	if _, err := s.Commit(t.Context(), relaxed); err != nil {
 		t.Fatal(err)
 	}

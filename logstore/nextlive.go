@@ -5,13 +5,13 @@ package logstore
 func (s *Store) NextLive(sh Shard, from int64) (int64, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	p := s.st.shards.get(sh)
+	p := s.st.Shards.Get(sh)
 	if p == nil {
-		return 0, &UnknownShardError{sh}
+		return 0, &UnknownShardError{Shard: sh}
 	}
 	end := s.visibleNext(sh, p)
 	if from >= end {
 		return from, nil
 	}
-	return min(p.deleted.nextAbsent(max(from, p.first)), end), nil
+	return min(p.Deleted.NextAbsent(max(from, p.First)), end), nil
 }

@@ -3,6 +3,8 @@ package logstore
 import (
 	"context"
 	"sync"
+
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
 
 // offloads lets several calls of Offload work on one shard. Each takes the records behind those of
@@ -30,7 +32,7 @@ func (s *Store) beginOffload(ctx context.Context, sh Shard, how Offload) (_ *off
 	o := &offloading{ended: make(chan struct{})}
 	o.floor, _ = s.Get(floorKey(sh))
 	if before := all.last[sh]; before != nil && before.To > parseFloor(o.floor) {
-		o.floor, o.after = []byte(bigEndian(uint64(before.To))), before.ended
+		o.floor, o.after = []byte(machine.BigEndian(uint64(before.To))), before.ended
 	}
 	if o.Range, o.bytes, err = s.dueRange(ctx, sh, parseFloor(o.floor), how); err != nil || o.bytes == 0 {
 		return nil, err

@@ -187,7 +187,7 @@ func TestDeletingRemoteRecordsDoesNotFreeTheirLocalNeighbours(t *testing.T) {
 	var gone []Range
 	for offset, value := range values(t, x.Store, other, 0, 1<<20) {
 		if offset%4 == 0 {
-			want, gone = append(want, value), append(gone, Range{int64(offset) + 1, int64(offset) + 4})
+			want, gone = append(want, value), append(gone, Range{From: int64(offset) + 1, To: int64(offset) + 4})
 		}
 	}
 	mustCommit(t, x.Store, TrimBefore(x.sh, 200), Delete(other, gone...))
@@ -259,7 +259,7 @@ func TestAnObjectEntersTheManifestOnlyIfNothingHasChanged(t *testing.T) {
 	if err := offload(func() { mustCommit(t, s, Remove("round"), DropShard(sh)) }); !errors.As(err, new(*UnknownShardError)) {
 		t.Errorf("after the shard was dropped: %v", err)
 	}
-	if got := s.AllObjects(); len(got) != 1 || got[0].Range != (Range{0, 8}) || !got[0].Dead {
+	if got := s.AllObjects(); len(got) != 1 || got[0].Range != (Range{From: 0, To: 8}) || !got[0].Dead {
 		t.Errorf("the manifest is %+v, want the dropped shard's first object", got)
 	}
 }
@@ -273,10 +273,10 @@ func TestOffloadKeepsToItsBounds(t *testing.T) {
 	}{
 		{Offload{Before: 100}, Range{}},
 		{Offload{Before: 3, MinBytes: 1}, Range{}},
-		{Offload{Before: 10, MinBytes: 1}, Range{0, 8}},
-		{Offload{Before: 100, MinBytes: 10 << 10, MaxBytes: 10 << 10}, Range{8, 16}},
-		{Offload{Before: 100, MinBytes: 1, MaxBytes: 1}, Range{16, 20}},
-		{Offload{Before: math.MaxInt64, MinBytes: 1}, Range{20, 100}},
+		{Offload{Before: 10, MinBytes: 1}, Range{From: 0, To: 8}},
+		{Offload{Before: 100, MinBytes: 10 << 10, MaxBytes: 10 << 10}, Range{From: 8, To: 16}},
+		{Offload{Before: 100, MinBytes: 1, MaxBytes: 1}, Range{From: 16, To: 20}},
+		{Offload{Before: math.MaxInt64, MinBytes: 1}, Range{From: 20, To: 100}},
 		{Offload{Before: math.MaxInt64, MinBytes: 1}, Range{}},
 	} {
 		if o, ok, err := x.Offload(t.Context(), x.sh, c.how); err != nil || o.Range != c.want || ok != (c.want.To > 0) {

@@ -62,7 +62,7 @@ func (s *Store) start() error {
 	}
 	s.Recovery = r.Recovery
 	s.st, s.segs.sealed = r.st, r.sealed
-	s.durableSeq.Store(s.st.seq)
+	s.durableSeq.Store(s.st.Seq)
 	s.visible.Store(uint64(at(r.nextID, 0)))
 	s.checkpoints.kept, s.checkpoints.size = r.checkpoints, r.checkpointSize
 	s.checkpoints.logged = -r.Recovery.ReplayedBytes

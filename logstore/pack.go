@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
@@ -64,8 +65,8 @@ func (s *Store) Pack(ctx context.Context, appends []Op, while ...Condition) *Pac
 	var large []Op
 	bytes := 0
 	for _, o := range appends {
-		if o.batch.Len() >= packedMin {
-			large, bytes = append(large, o), bytes+o.batch.Len()
+		if size := machine.ChangeOf(&o).Batch.Len(); size >= packedMin {
+			large, bytes = append(large, o), bytes+size
 		}
 	}
 	if !s.MayPack(bytes) || !s.AllHaveRevision(revision.Stubs) || s.refusesMessages() {
@@ -85,9 +86,9 @@ func (s *Store) Pack(ctx context.Context, appends []Op, while ...Condition) *Pac
 func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
 	direct, bytes := t, 0
 	direct.Do = slices.Clone(t.Do)
-	for i, o := range t.Do {
-		if t.Packed.Has(o.batch) {
-			direct.Do[i].batch, bytes = t.Packed.stubs[idOf(o.batch)], bytes+o.batch.Len()
+	for i := range t.Do {
+		if o := t.change(i); t.Packed.Has(o.Batch) {
+			direct.change(i).Batch, bytes = t.Packed.stubs[idOf(o.Batch)], bytes+o.Batch.Len()
 		}
 	}
 	if bytes > 0 && len(t.If)+len(t.Packed.valid) <= MaxConditions {
@@ -104,7 +105,7 @@ func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
 // hasStubs reports whether the transaction appends a stub, and so needs the formats for stubs.
 func (t *Txn) hasStubs() bool {
 	for i := range t.Do {
-		if b := t.Do[i].batch; !b.IsZero() && b.IsStub() {
+		if b := t.change(i).Batch; !b.IsZero() && b.IsStub() {
 			return true
 		}
 	}

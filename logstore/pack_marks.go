@@ -3,15 +3,9 @@ package logstore
 import (
 	"context"
 	"encoding/binary"
-	"strings"
 
-	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
-
-// packMarkPrefix, a shard and a folder of packs are the key of a PackMark. Applying a stub sets the
-// key, so no stub can lack one. Packs and stubs have no keys of their own, since there are too
-// many.
-const packMarkPrefix = ManifestPrefix + "p/"
 
 // PackMark says that a shard has stubs for the packs of one folder.
 type PackMark struct {
@@ -22,30 +16,16 @@ type PackMark struct {
 	Dead bool
 }
 
-func (m *PackMark) key() string { return packMarkPrefix + bigEndian(uint64(m.Shard)) + m.Folder }
+func (m *PackMark) key() string { return machine.MarkKey(m.Shard, m.Folder) }
 
-func (m *PackMark) value() []byte {
-	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(m.From)), uint64(m.To))
-}
-
-// markStub extends the mark for a stub that is appended at an offset.
-func (st *state) markStub(sh Shard, base int64, stub record.Batch) {
-	pack := stub.Ref().Pack
-	m := PackMark{Shard: sh, Folder: pack[:strings.LastIndexByte(pack, '/')+1]}
-	m.Range = Range{base, base + int64(stub.LastOffsetDelta()) + 1}
-	key := m.key()
-	if value, _ := st.kv.get(key); len(value) == 16 {
-		m.From = parseFloor(value[:8])
-	}
-	st.put(key, m.value())
-}
+func (m *PackMark) value() []byte { return machine.MarkValue(m.Range) }
 
 // packMarks returns the marks whose keys begin with the prefix, without Dead.
 func (st *state) packMarks(prefix string) (marks []PackMark) {
-	st.kv.scan(prefix, func(key string, value []byte) bool {
-		if rest := key[len(packMarkPrefix):]; len(rest) >= 8 && len(value) == 16 {
+	st.KV.Scan(prefix, func(key string, value []byte) bool {
+		if rest := key[len(machine.PackMarkPrefix):]; len(rest) >= 8 && len(value) == 16 {
 			sh := Shard(binary.BigEndian.Uint64([]byte(rest[:8])))
-			marks = append(marks, PackMark{Shard: sh, Folder: rest[8:], Range: Range{parseFloor(value[:8]), parseFloor(value[8:])}})
+			marks = append(marks, PackMark{Shard: sh, Folder: rest[8:], Range: Range{From: parseFloor(value[:8]), To: parseFloor(value[8:])}})
 		}
 		return true
 	})
@@ -55,7 +35,7 @@ func (st *state) packMarks(prefix string) (marks []PackMark) {
 // unmergedIn counts the live offsets of a mark that no object has. It does not trust the floor's
 // key, because a repair may have lost an object below it.
 func (st *state) unmergedIn(m PackMark) (n int64) {
-	st.outsideObjects(m.Shard, m.Range, func(r Range) { n += st.liveIn(m.Shard, r) })
+	st.outsideObjects(m.Shard, m.Range, func(r Range) { n += st.LiveIn(m.Shard, r) })
 	return n
 }
 
@@ -63,15 +43,15 @@ func (st *state) unmergedIn(m PackMark) (n int64) {
 // its shard, until ForgetPackMarks removes it.
 func (s *Store) PackMarks() []PackMark {
 	s.mu.RLock()
-	has := s.st.hasKeys(packMarkPrefix)
+	has := s.st.HasKeys(machine.PackMarkPrefix)
 	s.mu.RUnlock()
 	if !has {
 		return nil
 	}
 	st := s.Moment().st
-	marks := st.packMarks(packMarkPrefix)
+	marks := st.packMarks(machine.PackMarkPrefix)
 	for i, m := range marks {
-		marks[i].Dead = st.liveIn(m.Shard, Range{max(m.From, st.floor(m.Shard)), m.To}) == 0
+		marks[i].Dead = st.LiveIn(m.Shard, Range{From: max(m.From, st.floor(m.Shard)), To: m.To}) == 0
 	}
 	return marks
 }
@@ -99,11 +79,11 @@ func (s *Store) markedRange(sh Shard) Range {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	floor := s.st.floor(sh)
-	r := Range{floor, floor}
-	if !s.st.marked {
+	r := Range{From: floor, To: floor}
+	if !s.st.Marked {
 		return r
 	}
-	for i, m := range s.st.packMarks(packMarkPrefix + bigEndian(uint64(sh))) {
+	for i, m := range s.st.packMarks(machine.PackMarkPrefix + machine.BigEndian(uint64(sh))) {
 		if i == 0 || m.From < r.From {
 			r.From = max(m.From, floor)
 		}

@@ -313,7 +313,7 @@ func TestRecoveryAndCleaningNeverAskTheBucket(t *testing.T) {
 			x.write(8)
 			fill(t, x.Store, other, 12, 4)
 		}
-		mustCommit(t, x.Store, DropShard(other), Delete(x.sh, Range{1, 7}, Range{8, 100}))
+		mustCommit(t, x.Store, DropShard(other), Delete(x.sh, Range{From: 1, To: 7}, Range{From: 8, To: 100}))
 		x.want = slices.Concat(x.want[:1], x.want[7:8], x.want[100:])
 		_, hash := x.Hash()
 		x.disk = diskWith(t, files(t, x.disk)) // as a killed process leaves it
@@ -358,7 +358,7 @@ func TestLimitsCountTheOriginalBytes(t *testing.T) {
 		for range 10 {
 			txn := x.prepare(8, 1)
 			x.finish(txn)
-			mustCommit(t, x.Store, AppendBatch(plain, txn.Do[0].batch), AppendBatch(plain, txn.Do[1].batch))
+			mustCommit(t, x.Store, AppendBatch(plain, txn.change(0).Batch), AppendBatch(plain, txn.change(1).Batch))
 		}
 		measure := func(sh Shard) string {
 			values(t, x.Store, sh, 0, 1<<20) // so that no read is cut short by a download
@@ -388,10 +388,10 @@ func TestAMarkStaysUntilItsRecordsAreMergedOrDeleted(t *testing.T) {
 			t.Fatalf("forgetting a mark that has grown: %v", err)
 		}
 		succeed(t, x.ForgetPackMarks(t.Context(), x.PackMarks()))
-		if got, want := x.PackMarks(), (PackMark{x.sh, "packs/1/", Range{1, 25}, false}); len(got) != 1 || got[0] != want {
+		if got, want := x.PackMarks(), (PackMark{x.sh, "packs/1/", Range{From: 1, To: 25}, false}); len(got) != 1 || got[0] != want {
 			t.Fatalf("the marks are %v", got)
 		}
-		mustCommit(t, x.Store, Delete(x.sh, Range{17, 25}))
+		mustCommit(t, x.Store, Delete(x.sh, Range{From: 17, To: 25}))
 		x.want = slices.Delete(x.want, 17, 25)
 		succeed(t, x.ForgetPackMarks(t.Context(), x.PackMarks()))
 		for name := range maps.Keys(buckettest.Sizes(t, x.faulty, "packs/")) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
@@ -80,9 +81,10 @@ func (k *packer) store(ctx context.Context, appends []Op) *Packed {
 		return nil
 	}
 	copies := make([]*packedBatch, len(appends))
-	for i, o := range appends {
-		b, _, _ := record.ParseTrusted(bytes.Clone(o.batch.Bytes())) // it was a batch before
-		copies[i] = &packedBatch{shard: o.shard, batch: b}
+	for i := range appends {
+		o := machine.ChangeOf(&appends[i])
+		b, _, _ := record.ParseTrusted(bytes.Clone(o.Batch.Bytes())) // it was a batch before
+		copies[i] = &packedBatch{shard: o.Shard, batch: b}
 	}
 	p := k.add(copies, asProbe)
 	if p == nil || asProbe || !k.await(ctx, p) {
@@ -90,7 +92,7 @@ func (k *packer) store(ctx context.Context, appends []Op) *Packed {
 	}
 	packed := &Packed{make(map[batchID]record.Batch, len(copies)), []Condition{p.valid}}
 	for i, c := range copies {
-		packed.stubs[idOf(appends[i].batch)] = c.batch.Stub(c.ref)
+		packed.stubs[idOf(machine.ChangeOf(&appends[i]).Batch)] = c.batch.Stub(c.ref)
 	}
 	return packed
 }

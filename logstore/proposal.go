@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
@@ -46,51 +47,51 @@ func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, id.Number)
 	dst = binary.AppendUvarint(dst, uint64(len(t.If)))
 	for i := range t.If {
-		c := &t.If[i]
-		dst = append(dst, byte(c.kind))
-		switch c.kind {
-		case condKeyIs:
-			dst = appendString(dst, c.key)
-			dst = binary.AppendUvarint(dst, uint64(len(c.value)))
-			dst = append(dst, c.value...)
-		case condKeyAbsent:
-			dst = appendString(dst, c.key)
-		case condLive, condNext:
-			dst = binary.AppendUvarint(dst, uint64(c.shard))
-			dst = binary.AppendVarint(dst, c.offset)
+		c := machine.ClauseOf(&t.If[i])
+		dst = append(dst, byte(c.Kind))
+		switch c.Kind {
+		case machine.CondKeyIs:
+			dst = appendString(dst, c.Key)
+			dst = binary.AppendUvarint(dst, uint64(len(c.Value)))
+			dst = append(dst, c.Value...)
+		case machine.CondKeyAbsent:
+			dst = appendString(dst, c.Key)
+		case machine.CondLive, machine.CondNext:
+			dst = binary.AppendUvarint(dst, uint64(c.Shard))
+			dst = binary.AppendVarint(dst, c.Offset)
 		}
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(t.Do)))
 	for i := range t.Do {
-		o := &t.Do[i]
+		o := t.change(i)
 		if t.sharesAt(i) {
-			dst = binary.AppendUvarint(append(dst, byte(opShare)), uint64(o.shard))
+			dst = binary.AppendUvarint(append(dst, byte(machine.OpShare)), uint64(o.Shard))
 			continue
 		}
-		dst = append(dst, byte(o.kind))
-		switch o.kind {
-		case opAppend:
-			dst = binary.AppendUvarint(dst, uint64(o.shard))
-			dst = binary.AppendUvarint(dst, uint64(o.batch.Len()))
+		dst = append(dst, byte(o.Kind))
+		switch o.Kind {
+		case machine.OpAppend:
+			dst = binary.AppendUvarint(dst, uint64(o.Shard))
+			dst = binary.AppendUvarint(dst, uint64(o.Batch.Len()))
 			if t.mayStage {
-				dst = appendStored(dst, o.batch, 0, true)
+				dst = appendStored(dst, o.Batch, 0, true)
 			} else {
-				dst = append(dst, o.batch.Bytes()...)
+				dst = append(dst, o.Batch.Bytes()...)
 			}
-		case opDelete:
-			dst = binary.AppendUvarint(dst, uint64(o.shard))
-			dst = appendRanges(dst, o.ranges)
-		case opTrimBefore:
-			dst = binary.AppendUvarint(dst, uint64(o.shard))
-			dst = binary.AppendUvarint(dst, uint64(o.offset))
-		case opPut:
-			dst = appendString(dst, o.key)
-			dst = binary.AppendUvarint(dst, uint64(len(o.value)))
-			dst = append(dst, o.value...)
-		case opRemove, opCreateShard:
-			dst = appendString(dst, o.key)
-		case opDropShard:
-			dst = binary.AppendUvarint(dst, uint64(o.shard))
+		case machine.OpDelete:
+			dst = binary.AppendUvarint(dst, uint64(o.Shard))
+			dst = appendRanges(dst, o.Ranges)
+		case machine.OpTrimBefore:
+			dst = binary.AppendUvarint(dst, uint64(o.Shard))
+			dst = binary.AppendUvarint(dst, uint64(o.Offset))
+		case machine.OpPut:
+			dst = appendString(dst, o.Key)
+			dst = binary.AppendUvarint(dst, uint64(len(o.Value)))
+			dst = append(dst, o.Value...)
+		case machine.OpRemove, machine.OpCreateShard:
+			dst = appendString(dst, o.Key)
+		case machine.OpDropShard:
+			dst = binary.AppendUvarint(dst, uint64(o.Shard))
 		}
 	}
 	return dst
@@ -119,58 +120,58 @@ func decodeStaged(b []byte, at Place) (id ProposalID, t Txn, err error) {
 		return id, t, &LimitError{"conditions of a transaction", int(min(n, 1<<31)), MaxConditions}
 	}
 	for ; n > 0 && !d.bad; n-- {
-		c := Condition{kind: conditionKind(d.byte())}
-		switch c.kind {
-		case condKeyIs:
-			c.key, c.value = d.string(MaxKey), d.bytes(MaxValue)
-		case condKeyAbsent:
-			c.key = d.string(MaxKey)
-		case condLive, condNext:
-			c.shard, c.offset = Shard(d.uvarint()), d.varint()
+		c := machine.Clause{Kind: machine.ConditionKind(d.byte())}
+		switch c.Kind {
+		case machine.CondKeyIs:
+			c.Key, c.Value = d.string(MaxKey), d.bytes(MaxValue)
+		case machine.CondKeyAbsent:
+			c.Key = d.string(MaxKey)
+		case machine.CondLive, machine.CondNext:
+			c.Shard, c.Offset = Shard(d.uvarint()), d.varint()
 		}
-		t.If = append(t.If, c)
+		t.If = append(t.If, c.Condition())
 	}
 	n = d.uvarint()
 	if n > MaxOps {
 		return id, t, &LimitError{"operations of a transaction", int(min(n, 1<<31)), MaxOps}
 	}
 	for ; n > 0 && !d.bad; n-- {
-		o := Op{kind: opKind(d.byte())}
-		switch o.kind {
-		case opAppend:
-			o.shard = Shard(d.uvarint())
+		o := machine.Change{Kind: machine.OpKind(d.byte())}
+		switch o.Kind {
+		case machine.OpAppend:
+			o.Shard = Shard(d.uvarint())
 			p := d.bytes(record.MaxBatchSize)
 			if d.bad {
 				break
 			}
 			if t.staged != 0 {
-				o.offset = int64(at.Pos) + int64(len(b)-len(d.b)-len(p))
+				o.Offset = int64(at.Pos) + int64(len(b)-len(d.b)-len(p))
 			}
 			var rest []byte
-			if o.batch, rest, err = parse(p); err != nil {
-				return id, t, fmt.Errorf("%w: batch for shard %d: %w", errBadProposal, o.shard, err)
+			if o.Batch, rest, err = parse(p); err != nil {
+				return id, t, fmt.Errorf("%w: batch for shard %d: %w", errBadProposal, o.Shard, err)
 			}
 			if len(rest) != 0 {
-				return id, t, &InvalidError{fmt.Sprintf("%d trailing bytes after the batch for shard %d", len(rest), o.shard)}
+				return id, t, &InvalidError{fmt.Sprintf("%d trailing bytes after the batch for shard %d", len(rest), o.Shard)}
 			}
-		case opShare:
+		case machine.OpShare:
 			last := len(t.Do) - 1
-			if version == plainProposal || last < 0 || t.Do[last].kind != opAppend {
+			if version == plainProposal || last < 0 || t.change(last).Kind != machine.OpAppend {
 				return id, t, &InvalidError{"a shared batch needs a proposal of version 2, and an append before it"}
 			}
-			o = ShareBatch(Shard(d.uvarint()), t.Do[last].batch)
-		case opDelete:
-			o.shard, o.ranges = Shard(d.uvarint()), d.ranges()
-		case opTrimBefore:
-			o.shard, o.offset = Shard(d.uvarint()), d.offset()
-		case opPut:
-			o.key, o.value = d.string(MaxKey), d.bytes(MaxValue)
-		case opRemove, opCreateShard:
-			o.key = d.string(MaxKey)
-		case opDropShard:
-			o.shard = Shard(d.uvarint())
+			o = machine.Change{Kind: machine.OpAppend, Shared: true, Shard: Shard(d.uvarint()), Batch: t.change(last).Batch}
+		case machine.OpDelete:
+			o.Shard, o.Ranges = Shard(d.uvarint()), d.ranges()
+		case machine.OpTrimBefore:
+			o.Shard, o.Offset = Shard(d.uvarint()), d.offset()
+		case machine.OpPut:
+			o.Key, o.Value = d.string(MaxKey), d.bytes(MaxValue)
+		case machine.OpRemove, machine.OpCreateShard:
+			o.Key = d.string(MaxKey)
+		case machine.OpDropShard:
+			o.Shard = Shard(d.uvarint())
 		}
-		t.Do = append(t.Do, o)
+		t.Do = append(t.Do, o.Op())
 	}
 	if d.bad || len(d.b) != 0 {
 		return id, t, &InvalidError{"the proposal is truncated, or has trailing bytes"}

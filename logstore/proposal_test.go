@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -22,11 +23,11 @@ func TestProposalReadsAsWritten(t *testing.T) {
 			continue
 		}
 		for j := range txn.Do { // nil values come back empty
-			if txn.Do[j].kind == opPut && txn.Do[j].value == nil {
-				txn.Do[j].value = []byte{}
+			if txn.change(j).Kind == machine.OpPut && txn.change(j).Value == nil {
+				txn.change(j).Value = []byte{}
 			}
-			if txn.Do[j].kind == opDelete && txn.Do[j].ranges == nil {
-				txn.Do[j].ranges = []Range{}
+			if txn.change(j).Kind == machine.OpDelete && txn.change(j).Ranges == nil {
+				txn.change(j).Ranges = []Range{}
 			}
 		}
 		if !reflect.DeepEqual(got, txn) {
@@ -39,7 +40,7 @@ func TestProposalIsLaidOutAsDrawn(t *testing.T) {
 	t.Parallel()
 	txn := Txn{
 		If: []Condition{KeyIs("k", []byte("v")), KeyAbsent("a"), Live(300, 5), NextIs(1, -1)},
-		Do: []Op{Delete(1, Range{2, 5}, Range{4, 6}), TrimBefore(1, 7), Put("p", []byte("qr")), Remove("r"), CreateShard("c"), DropShard(9)},
+		Do: []Op{Delete(1, Range{From: 2, To: 5}, Range{From: 4, To: 6}), TrimBefore(1, 7), Put("p", []byte("qr")), Remove("r"), CreateShard("c"), DropShard(9)},
 	}
 	got := encodeProposal(nil, ProposalID{0x0807060504030201, 0x11}, &txn)
 	want := "\x01" + "\x01\x02\x03\x04\x05\x06\x07\x08" + "\x11\x00\x00\x00\x00\x00\x00\x00" +
@@ -70,13 +71,13 @@ func TestBadProposalsAreToldApart(t *testing.T) {
 		"bytes behind":         {append(long, 0), "invalid: the proposal is truncated, or has trailing bytes"},
 		"too many conditions":  {binary.AppendUvarint(head, MaxConditions+1), "conditions of a transaction: 4097, allowed at most 4096"},
 		"too many operations":  {binary.AppendUvarint(append(head[:17:17], 0), 1<<63), "operations of a transaction: 2147483648, allowed at most 65536"},
-		"negative trim":        {binary.AppendUvarint(append(head[:17:17], 0, 1, byte(opTrimBefore), 1), 1<<63), "invalid: the proposal is truncated, or has trailing bytes"},
+		"negative trim":        {binary.AppendUvarint(append(head[:17:17], 0, 1, byte(machine.OpTrimBefore), 1), 1<<63), "invalid: the proposal is truncated, or has trailing bytes"},
 		"damaged batch":        {flipped, "bad proposal: batch for shard 1: record: CRC mismatch"},
 		"sharing in version 1": {mislabelled, "invalid: a shared batch needs"},
-		"sharing comes first":  {append(head[:17:17], 0, 1, byte(opShare), 1), "invalid: a shared batch needs"},
-		"sharing after a drop": {append(head[:17:17], 0, 2, byte(opDropShard), 2, byte(opShare), 1), "invalid: a shared batch needs"},
+		"sharing comes first":  {append(head[:17:17], 0, 1, byte(machine.OpShare), 1), "invalid: a shared batch needs"},
+		"sharing after a drop": {append(head[:17:17], 0, 2, byte(machine.OpDropShard), 2, byte(machine.OpShare), 1), "invalid: a shared batch needs"},
 		"half a batch":         {good[:len(good)-1], "invalid: the proposal is truncated, or has trailing bytes"},
-		"a range that is none": {append(head[:17:17], 0, 1, byte(opDelete), 1, 1, 2, 0), "invalid: the proposal is truncated, or has trailing bytes"},
+		"a range that is none": {append(head[:17:17], 0, 1, byte(machine.OpDelete), 1, 1, 2, 0), "invalid: the proposal is truncated, or has trailing bytes"},
 	} {
 		_, _, err := decodeProposal(c.b)
 		if err == nil || !strings.HasPrefix(err.Error(), c.want) {

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
@@ -57,8 +58,8 @@ type Buffer struct {
 	scratch record.Scratch
 	hint    uint64 // id of the segment that the last step was in
 	ahead   readAhead
-	past    *shard // if set, the read goes by its deletions; see moment.go
-	held    int    // bytes that what Read returned last keeps from being freed
+	past    *machine.ShardState // if set, the read goes by its deletions; see moment.go
+	held    int                 // bytes that what Read returned last keeps from being freed
 
 	borrowed []*[]byte // see blocks.go
 }
@@ -356,12 +357,12 @@ func (b *Buffer) noteDeleted(it *located) {
 	from := it.Base
 	for _, live := range b.runs[it.from:it.to] {
 		if from < live.From {
-			b.deleted = append(b.deleted, Range{from, live.From})
+			b.deleted = append(b.deleted, Range{From: from, To: live.From})
 		}
 		from = live.To
 	}
 	if from < it.End() {
-		b.deleted = append(b.deleted, Range{from, it.End()})
+		b.deleted = append(b.deleted, Range{From: from, To: it.End()})
 	}
 }
 

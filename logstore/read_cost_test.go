@@ -20,9 +20,9 @@ func TestKeepDeletedReturnsTheStoredBatch(t *testing.T) {
 	defer mustClose(t, s)
 	sh, batch := newShard(t, s, "q"), gzipBatch(t, 10)
 	mustCommit(t, s, AppendBatch(sh, batch), AppendBatch(sh, batch), AppendBatch(sh, batch))
-	mustCommit(t, s, TrimBefore(sh, 1), Delete(sh, Range{3, 5}, Range{9, 22}, Range{29, 30}))
+	mustCommit(t, s, TrimBefore(sh, 1), Delete(sh, Range{From: 3, To: 5}, Range{From: 9, To: 22}, Range{From: 29, To: 30}))
 	c, err := s.Read(sh, 1, 1<<20, &Buffer{KeepDeleted: true})
-	if want := []Range{{0, 1}, {3, 5}, {9, 10}, {20, 22}, {29, 30}}; err != nil || len(c.Batches) != 2 || !slices.Equal(c.Deleted, want) {
+	if want := []Range{{From: 0, To: 1}, {From: 3, To: 5}, {From: 9, To: 10}, {From: 20, To: 22}, {From: 29, To: 30}}; err != nil || len(c.Batches) != 2 || !slices.Equal(c.Deleted, want) {
 		t.Fatalf("%d batches with the deletions %v, want 2 with %v (%v)", len(c.Batches), c.Deleted, want, err)
 	}
 	for _, b := range c.Batches {

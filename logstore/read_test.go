@@ -37,7 +37,7 @@ func TestOffsetByTimeFindsTheFirstLiveRecord(t *testing.T) {
 	deleted := map[int64]bool{}
 	for range 200 {
 		from := r.Int64N(1490)
-		mustCommit(t, s, Delete(sh, Range{from, from + 3}))
+		mustCommit(t, s, Delete(sh, Range{From: from, To: from + 3}))
 		for o := from; o < from+3; o++ {
 			deleted[o] = true
 		}
@@ -125,7 +125,7 @@ func TestDeletedRecordsAreNotServedAndOffsetsStay(t *testing.T) {
 			t.Fatal(err)
 		}
 		mustCommit(t, s, AppendBatch(sh, batch), AppendBatch(sh, batch))
-		mustCommit(t, s, Delete(sh, Range{2, 4}, Range{7, 8}, Range{12, 13}))
+		mustCommit(t, s, Delete(sh, Range{From: 2, To: 4}, Range{From: 7, To: 8}, Range{From: 12, To: 13}))
 		want := "[0=0 1=1 4=4 5=5 6=6 8=8 9=9 10=0 11=1 13=3 14=4 15=5 16=6 17=7 18=8 19=9]"
 		if got := fmt.Sprint(values(t, s, sh, 0, 1<<20)); got != want {
 			t.Errorf("%v: got %s, want %s", codec, got, want)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -112,7 +113,7 @@ func (r *recovery) run() error {
 		}
 	}
 	if r.repair {
-		r.st.seq = max(r.st.seq, r.lastSeq) // no number is given twice, also when the checkpoint that knew the last one is lost
+		r.st.Seq = max(r.st.Seq, r.lastSeq) // no number is given twice, also when the checkpoint that knew the last one is lost
 		if err := r.dropUncovered(); err != nil {
 			return err
 		}
@@ -217,8 +218,8 @@ func openCheckpoint(fsys vfs.FS, dir string, id checkpointID) (*state, int64, er
 		return nil, 0, err
 	}
 	st, err := readCheckpoint(f, size)
-	if err == nil && st.seq != id.seq {
-		err = fmt.Errorf("%w: it is that of entry %d", errBadCheckpoint, st.seq)
+	if err == nil && st.Seq != id.seq {
+		err = fmt.Errorf("%w: it is that of entry %d", errBadCheckpoint, st.Seq)
 	}
 	return st, size, err
 }
@@ -512,8 +513,8 @@ func (r *recovery) scanRun(sc *segment.Scanner, g *foundSegment, c *collected) (
 		c.staged = c.staged || e.Kind == segment.KindStaged
 		for i := range r.ops {
 			o := &r.ops[i]
-			c.shares = c.shares || o.shared
-			c.staged = c.staged || o.kind == opAppend && o.pos < e.Pos
+			c.shares = c.shares || o.Shared
+			c.staged = c.staged || o.Kind == machine.OpAppend && o.pos < e.Pos
 		}
 	}
 }
@@ -521,8 +522,8 @@ func (r *recovery) scanRun(sc *segment.Scanner, g *foundSegment, c *collected) (
 // appendLocs adds where an entry's batches lie.
 func appendLocs(locs []segment.Loc, ops []appliedOp) []segment.Loc {
 	for i := range ops {
-		if o := &ops[i]; o.kind == opAppend {
-			locs = append(locs, locOf(o.shard, o.base, o.batch, o.pos))
+		if o := &ops[i]; o.Kind == machine.OpAppend {
+			locs = append(locs, locOf(o.Shard, o.base, o.Batch, o.pos))
 		}
 	}
 	return locs

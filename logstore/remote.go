@@ -68,7 +68,7 @@ func (s *Store) readRemote(notYet *NotYetError, sh Shard, from int64, max int, b
 // remoteStep is the step for an offset that is in an object. A deleted record never comes back from
 // the bucket, not even to a read of the past. The store's lock is held.
 func (s *Store) remoteStep(o *RemoteObject, from int64) (step, error) {
-	if !s.st.shards.get(o.Shard).isLive(from) {
+	if !s.st.Shards.Get(o.Shard).IsLive(from) {
 		return step{}, ErrCleaned
 	}
 	return step{name: o.Name, sealed: true, end: o.To, object: o, from: from}, nil
@@ -148,9 +148,9 @@ func (s *Store) locateInBlock(sh Shard, batches []record.Batch, from int64, max 
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	p := s.st.shards.get(sh)
+	p := s.st.Shards.Get(sh)
 	if p == nil {
-		return 0, &UnknownShardError{sh}
+		return 0, &UnknownShardError{Shard: sh}
 	}
 	buf.keepLive(p)
 	return end, nil
@@ -167,8 +167,8 @@ func (s *Store) readAhead(o *RemoteObject, index *object.Index, i, depth int) {
 	for range 1 << depth {
 		var next *RemoteObject
 		s.mu.RLock()
-		if p := s.st.shards.get(o.Shard); p != nil {
-			from = p.deleted.nextAbsent(max(from, p.first))
+		if p := s.st.Shards.Get(o.Shard); p != nil {
+			from = p.Deleted.NextAbsent(max(from, p.First))
 			next = s.st.objectAt(o.Shard, from)
 		}
 		s.mu.RUnlock()

@@ -18,11 +18,11 @@ import (
 func TestDeletedRecordsDoNotComeBackFromAnObject(t *testing.T) {
 	t.Parallel()
 	x := newTiered(t, 40)
-	mustCommit(t, x.Store, Delete(x.sh, Range{0, 1}, Range{9, 17}))
+	mustCommit(t, x.Store, Delete(x.sh, Range{From: 0, To: 1}, Range{From: 9, To: 17}))
 	x.offload(32)
 	x.want = slices.Concat(x.want[1:9], x.want[17:])
 	x.expectAll() // now the block is in the cache
-	mustCommit(t, x.Store, TrimBefore(x.sh, 3), Delete(x.sh, Range{18, 33}))
+	mustCommit(t, x.Store, TrimBefore(x.sh, 3), Delete(x.sh, Range{From: 18, To: 33}))
 	x.want = slices.Concat(x.want[2:9], x.want[24:])
 	x.expectAll()
 	if _, err := x.ReadWithDeleted(x.sh, 20, 1<<20, &Buffer{}); !errors.Is(err, ErrCleaned) {
@@ -216,10 +216,10 @@ func TestLongManifestsAreListedWhole(t *testing.T) {
 	if got := x.AllObjects(); len(got) != objects {
 		t.Errorf("%d objects are listed, want %d", len(got), objects)
 	}
-	if n := x.RemoteValueBytes(x.sh, Range{1, objects}); n != 3*(objects-1) {
+	if n := x.RemoteValueBytes(x.sh, Range{From: 1, To: objects}); n != 3*(objects-1) {
 		t.Errorf("the values have %d bytes", n)
 	}
-	mustCommit(t, x.Store, Delete(x.sh, Range{0, 1}))
+	mustCommit(t, x.Store, Delete(x.sh, Range{From: 0, To: 1}))
 	want := ObjectTotals{Live: objects - 1, Dead: 1}
 	for _, o := range x.AllObjects()[1:] {
 		want.Size += o.Size
@@ -267,11 +267,11 @@ func TestTheManifestKnowsTheBytesOfTheValues(t *testing.T) {
 	}
 	x.offload(4)
 	x.offload(8)
-	mustCommit(t, x.Store, Delete(x.sh, Range{1, 2}))
+	mustCommit(t, x.Store, Delete(x.sh, Range{From: 1, To: 2}))
 	mustClose(t, x.Store)
 	x.open()
 	x.faulty.Set(buckettest.Fail)
-	for r, want := range map[Range]int64{{0, 10}: 1230, {2, 5}: 320, {4, 8}: 1200, {8, 10}: 0} {
+	for r, want := range map[Range]int64{{From: 0, To: 10}: 1230, {From: 2, To: 5}: 320, {From: 4, To: 8}: 1200, {From: 8, To: 10}: 0} {
 		if got := x.RemoteValueBytes(x.sh, r); got != want {
 			t.Errorf("the offsets %v have %d bytes, want %d", r, got, want)
 		}
@@ -320,7 +320,7 @@ func TestSizesAndRetentionNeedNoDownload(t *testing.T) {
 		t.Errorf("the search in an unreadable object gave %v", err)
 	}
 	x.faulty.Set(buckettest.None)
-	mustCommit(t, x.Store, Delete(x.sh, Range{152, 157}, Range{196, 200}))
+	mustCommit(t, x.Store, Delete(x.sh, Range{From: 152, To: 157}, Range{From: 196, To: 200}))
 	for ts, want := range map[int64]int64{130: 132, 150: 157, 195: 200} {
 		if offset, _, found, err := x.OffsetByTime(ctx, x.sh, ts); err != nil || !found || offset != want {
 			t.Errorf("the search for time %d gave %d, %v, %v; want %d", ts, offset, found, err, want)

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -48,7 +49,7 @@ func (g *foundSegment) resync(sc *segment.Scanner, lastSeq uint64) (bool, error)
 func (r *recovery) skip(sc *segment.Scanner, g *foundSegment, c *collected, end int64, verdict *CorruptError) (bool, error) {
 	from := sc.Pos()
 	c.dropped = true
-	c.good = append(c.good, Range{int64(c.runFrom), int64(from)})
+	c.good = append(c.good, Range{From: int64(c.runFrom), To: int64(from)})
 	c.runFrom = from
 	found, err := g.resync(sc, c.lastSeq)
 	if err != nil {
@@ -67,39 +68,39 @@ func (r *recovery) skip(sc *segment.Scanner, g *foundSegment, c *collected, end 
 // dropped.
 func (st *state) prepareRepair(ops []appliedOp) {
 	reach := func(id Shard, next int64) {
-		if st.shards.get(id) == nil {
-			st.shards.add(id, shard{})
-			st.nextShard = max(st.nextShard, id+1)
+		if st.Shards.Get(id) == nil {
+			st.Shards.Add(id, machine.ShardState{})
+			st.NextShard = max(st.NextShard, id+1)
 		}
-		if sh := st.shards.own(id); sh.next < next {
-			sh.next = next // what is missing in between is dropped by dropUncovered
+		if sh := st.Shards.Own(id); sh.Next < next {
+			sh.Next = next // what is missing in between is dropped by dropUncovered
 		}
 	}
 	// Of several appends to a shard, and of several new shards, the first says where they begin.
 	appended, created := map[Shard]bool{}, false
 	for i := range ops {
-		switch o := &ops[i]; o.kind {
-		case opAppend:
-			if !appended[o.shard] {
-				appended[o.shard] = true
-				reach(o.shard, o.base)
+		switch o := &ops[i]; o.Kind {
+		case machine.OpAppend:
+			if !appended[o.Shard] {
+				appended[o.Shard] = true
+				reach(o.Shard, o.base)
 			}
-		case opDelete:
-			for _, rg := range o.ranges {
-				reach(o.shard, rg.To)
+		case machine.OpDelete:
+			for _, rg := range o.Ranges {
+				reach(o.Shard, rg.To)
 			}
-		case opTrimBefore:
-			reach(o.shard, o.offset)
-		case opPut:
-			if entered, is := parseObject(o.key, o.value); is {
+		case machine.OpTrimBefore:
+			reach(o.Shard, o.Offset)
+		case machine.OpPut:
+			if entered, is := parseObject(o.Key, o.Value); is {
 				reach(entered.Shard, entered.To) // a new record must not get an offset that an object has
 			}
-		case opDropShard:
-			reach(o.shard, 0)
-		case opCreateShard:
+		case machine.OpDropShard:
+			reach(o.Shard, 0)
+		case machine.OpCreateShard:
 			if !created {
 				created = true
-				st.nextShard = max(st.nextShard, o.shard)
+				st.NextShard = max(st.NextShard, o.Shard)
 			}
 		}
 	}
@@ -126,7 +127,7 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 			if from == to {
 				continue
 			}
-			dropped := Range{pos, from}
+			dropped := Range{From: pos, To: from}
 			if c.staged { // entries point to positions, perhaps within what is dropped, so nothing may move
 				from = pos
 			}
@@ -208,10 +209,10 @@ func (r *recovery) dropUncovered() error {
 	if err != nil {
 		return err
 	}
-	var out outcome
+	var out machine.Outcome
 	for _, l := range r.Lost {
-		r.st.delete(l.Shard, []Range{l.Range}, &out)
-		out.reset()
+		r.st.Delete(l.Shard, []Range{l.Range}, &out)
+		out.Reset()
 	}
 	return nil
 }

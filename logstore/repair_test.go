@@ -18,7 +18,7 @@ func TestRepairReplaysTransactionsThatAppendTwiceOrMakeTwoShards(t *testing.T) {
 	id := newShard(t, s, "a")
 	mustCommit(t, s, Put("lost", nil))
 	mustCommit(t, s, AppendBatch(id, batchOf(1, "lost too")))
-	mustCommit(t, s, AppendBatch(id, batchOf(1, "x", "y")), Delete(id, Range{0, 1}), AppendBatch(id, batchOf(1, "z")))
+	mustCommit(t, s, AppendBatch(id, batchOf(1, "x", "y")), Delete(id, Range{From: 0, To: 1}), AppendBatch(id, batchOf(1, "z")))
 	r := mustCommit(t, s, CreateShard("b"), CreateShard("c"))
 	b, c := r.Shard(0), r.Shard(1)
 	mustCommit(t, s, AppendBatch(b, batchOf(1, "of b")), AppendBatch(c, batchOf(1, "of c")))
@@ -138,7 +138,7 @@ func TestRepairWithoutCheckpoints(t *testing.T) {
 	t.Parallel()
 	disk := simpleLog(t, 300, true)
 	s := openMem(t, disk)
-	mustCommit(t, s, Delete(1, Range{0, 80}, Range{82, 900}))
+	mustCommit(t, s, Delete(1, Range{From: 0, To: 80}, Range{From: 82, To: 900}))
 	mustClose(t, s)
 	s = openMem(t, disk, func(o *Options) { o.CleanRate = -1 })
 	if err := s.Checkpoint(); err != nil { // the second of the same entry: cleaning may take everything up to there
@@ -281,7 +281,7 @@ func TestOneCheckpointWithoutItsSegmentsIsNoticed(t *testing.T) {
 	}
 	wantRefused(t, disk)
 	s = openMem(t, disk, func(o *Options) { o.Repair = true })
-	if len(s.Recovery.Lost) != 1 || s.Recovery.Lost[0].Range != (Range{0, 20}) {
+	if len(s.Recovery.Lost) != 1 || s.Recovery.Lost[0].Range != (Range{From: 0, To: 20}) {
 		t.Errorf("the repair says that %v is lost", s.Recovery.Lost)
 	}
 	mustClose(t, s)

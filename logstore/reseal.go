@@ -54,7 +54,7 @@ func (r *recovery) mayBeUnsynced(i int) bool {
 func (r *recovery) sealFound(g *foundSegment, f io.ReaderAt, sc *segment.Scanner, c *collected) error {
 	r.lastSeq = max(r.lastSeq, c.lastSeq, g.header.LastSeq)
 	if c.dropped {
-		c.good = append(c.good, Range{int64(c.runFrom), int64(sc.Pos())})
+		c.good = append(c.good, Range{From: int64(c.runFrom), To: int64(sc.Pos())})
 		return r.rewriteGood(g, f, c)
 	}
 	firstSeq, lastSeq := c.firstSeq, c.lastSeq

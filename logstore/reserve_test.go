@@ -24,7 +24,7 @@ func TestAFullDiskIsOverWithoutAPublisher(t *testing.T) {
 			t.Fatalf("the disk is not full: %v", err)
 		}
 		for at := int64(0); deletes; at += 2 {
-			if _, err := s.Commit(t.Context(), Txn{Do: []Op{Delete(sh, Range{at % 20, at%20 + 1})}}); err != nil {
+			if _, err := s.Commit(t.Context(), Txn{Do: []Op{Delete(sh, Range{From: at % 20, To: at%20 + 1})}}); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := mem.Stat(s.dir + "/" + reserveName); err != nil {

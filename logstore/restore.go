@@ -182,7 +182,7 @@ func (r *Restoring) WriteAt(file int, p []byte, off int64) (int, error) {
 	r.mu.Unlock()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	part := Range{off, off + int64(len(p))}
+	part := Range{From: off, To: off + int64(len(p))}
 	switch {
 	case off < 0 || part.To > w.size:
 		return 0, &InvalidError{fmt.Sprintf("bytes %d to %d of %s, which has %d", part.From, part.To, w.name, w.size)}
@@ -214,7 +214,7 @@ func addRange(set []Range, add Range) []Range {
 	return slices.Replace(set, from, to, add)
 }
 
-func (w *restored) isWhole() bool { return len(w.have) == 1 && w.have[0] == Range{0, w.size} }
+func (w *restored) isWhole() bool { return len(w.have) == 1 && w.have[0] == Range{From: 0, To: w.size} }
 
 // settle forces a whole file to the disk. A sync that failed proves nothing when it is tried again,
 // so the file must then be received again.

@@ -32,7 +32,7 @@ func take(t testing.TB) (*taken, *vfs.Mem) {
 	sh := newShard(t, s, "q")
 	fill(t, s, sh, 62*5+20, 1)
 	for i := range int64(60) {
-		mustCommit(t, s, Delete(sh, Range{62 + 2*i, 62 + 2*i + 1}), Put(fmt.Sprint("key/", i), []byte(strings.Repeat("v", 50))))
+		mustCommit(t, s, Delete(sh, Range{From: 62 + 2*i, To: 62 + 2*i + 1}), Put(fmt.Sprint("key/", i), []byte(strings.Repeat("v", 50))))
 	}
 	for range 3 {
 		if err := s.Checkpoint(); err != nil {
@@ -425,7 +425,7 @@ func TestRangesJoin(t *testing.T) {
 		var has [64]bool
 		for range r.IntN(20) {
 			from := r.Int64N(63)
-			add := Range{from, from + 1 + r.Int64N(min(8, 64-from))}
+			add := Range{From: from, To: from + 1 + r.Int64N(min(8, 64-from))}
 			set = addRange(set, add)
 			for i := add.From; i < add.To; i++ {
 				has[i] = true
@@ -436,7 +436,7 @@ func TestRangesJoin(t *testing.T) {
 			if n := len(want); has[i] && n > 0 && want[n-1].To == i {
 				want[n-1].To++
 			} else if has[i] {
-				want = append(want, Range{i, i + 1})
+				want = append(want, Range{From: i, To: i + 1})
 			}
 		}
 		if !slices.Equal(set, want) {

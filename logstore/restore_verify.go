@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
@@ -49,8 +50,8 @@ func (r *Restoring) Verify(ctx context.Context) error {
 
 func noteFirstOffsets(first map[Shard]int64, ops []appliedOp) {
 	for _, o := range ops {
-		if _, has := first[o.shard]; o.kind == opAppend && !has {
-			first[o.shard] = o.base
+		if _, has := first[o.Shard]; o.Kind == machine.OpAppend && !has {
+			first[o.Shard] = o.base
 		}
 	}
 }

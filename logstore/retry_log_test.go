@@ -33,7 +33,7 @@ func TestCleaningLogsALastingFailureOnce(t *testing.T) {
 	for i := range int64(400) {
 		mustCommit(t, s, AppendBatch(sh, batchOf(1, strings.Repeat("x", 1000))))
 		if i%10 != 0 {
-			most = append(most, Range{i, i + 1})
+			most = append(most, Range{From: i, To: i + 1})
 		}
 	}
 	for range 2 { // The cleaner leaves alone what the older checkpoint needs.
@@ -79,7 +79,7 @@ func TestAFailingCheckpointIsRetriedWithPauses(t *testing.T) {
 		}
 		return nil
 	})
-	mustCommit(t, s, Delete(sh, Range{0, 400})) // Now the cleaner waits for a checkpoint.
+	mustCommit(t, s, Delete(sh, Range{From: 0, To: 400})) // Now the cleaner waits for a checkpoint.
 	await(t, func() bool { return attempts.Load() >= 10 })
 	if n, took := attempts.Load(), time.Since(began); n > 1+int64(took/cleanInterval) {
 		t.Errorf("%d attempts in %v", n, took)

@@ -21,7 +21,7 @@ func (s *Store) durableState() (*state, error) {
 	s.mu.Lock()
 	st := s.st.snapshot()
 	s.mu.Unlock()
-	return st, s.durable(st.seq)
+	return st, s.durable(st.Seq)
 }
 
 // rewrite copies the batches of neighbouring segments that are live in a durable state into one

@@ -42,12 +42,12 @@ func copyOverAnOrphan(t *testing.T, failures int64) {
 	}), cleanAtOnce)
 	sh := newShard(t, s, "q")
 	starts := fillForCleaning(t, s, sh)
-	mostOf := func(i int) Range { return Range{starts[i] + 5, starts[i+1]} }
+	mostOf := func(i int) Range { return Range{From: starts[i] + 5, To: starts[i+1]} }
 	drop := func(ranges ...Range) {
 		mustCommit(t, s, Delete(sh, ranges...))
 		time.Sleep(3 * failurePause)
 	}
-	drop(Range{25, starts[1]})
+	drop(Range{From: 25, To: starts[1]})
 	drop(mostOf(0)) // the first segment is now two generations ahead
 	armed.Store(true)
 	before, _ := disk.List(s.dir)
@@ -55,7 +55,7 @@ func copyOverAnOrphan(t *testing.T, failures int64) {
 	if after, _ := disk.List(s.dir); !slices.Equal(before, after) {
 		t.Errorf("the failed copy has turned the files %v into %v", before, after)
 	}
-	drop(Range{0, 5}, mostOf(3))
+	drop(Range{From: 0, To: 5}, mostOf(3))
 	time.Sleep(2 * skipFor)
 	if armed.Load() {
 		t.Error("no copy has failed")

@@ -101,7 +101,7 @@ func (o *orderer) rollFor(r *request) {
 	if why == stopRoll && r.delivered != nil && o.s.failure.Load() == nil {
 		// What the outside order holds cannot be refused, only waited for. The cleaner can only make
 		// room for it once the deletions before it are on the disk.
-		if o.s.durableSeq.Load() < o.s.st.seq {
+		if o.s.durableSeq.Load() < o.s.st.Seq {
 			o.g.force = true
 			o.flush()
 		}
@@ -127,7 +127,7 @@ func (o *orderer) refuseUnwritten(r *request, err error) {
 	defer o.s.mu.Unlock()
 	o.refuse(r, err)
 	if r.taken.Load() == requestTaken && vfs.IsNoSpace(err) {
-		r.err = cmp.Or(o.s.st.check(&r.txn), err)
+		r.err = cmp.Or(o.s.st.Check(r.txn.If, r.txn.Do), err)
 	}
 }
 
@@ -161,7 +161,7 @@ func (o *orderer) roll(r *request) error {
 	s.spares.nextUsed()
 	if s.segs.active == nil {
 		s.mu.Lock()
-		next.prevSeq = s.st.seq
+		next.prevSeq = s.st.Seq
 		s.segs.active = next
 		s.mu.Unlock()
 		return nil
@@ -183,7 +183,7 @@ func (o *orderer) complete(next *openSegment) {
 	o.g.seg, o.g.last = s.segs.active, true
 	s.segs.sealing, s.segs.active = s.segs.active, next
 	if next != nil {
-		next.prevSeq = s.st.seq
+		next.prevSeq = s.st.Seq
 	}
 	s.mu.Unlock()
 	o.flush()

@@ -11,7 +11,7 @@ func (s *Store) Scan(prefix string, f func(key string, value []byte) bool) {
 	var values [shortScan + 1][]byte
 	n := 0
 	s.mu.RLock()
-	s.st.kv.scan(prefix, func(key string, value []byte) bool {
+	s.st.KV.Scan(prefix, func(key string, value []byte) bool {
 		keys[n], values[n] = key, value
 		n++
 		return n <= shortScan
@@ -19,9 +19,9 @@ func (s *Store) Scan(prefix string, f func(key string, value []byte) bool) {
 	s.mu.RUnlock()
 	if n > shortScan {
 		s.mu.Lock() // copying the tree marks its nodes as shared
-		view := s.st.kv.snapshot()
+		view := s.st.KV.Snapshot()
 		s.mu.Unlock()
-		view.scan(prefix, f)
+		view.Scan(prefix, f)
 		return
 	}
 	for i := range n {

@@ -7,7 +7,7 @@ import "sort"
 func (s *Store) Seek(from string) (key string, value []byte, found bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	s.st.kv.m.Ascend(from, func(k string, v []byte) bool {
+	s.st.KV.Map.Ascend(from, func(k string, v []byte) bool {
 		key, value, found = k, v, true
 		return false
 	})
@@ -19,7 +19,7 @@ func (s *Store) Seek(from string) (key string, value []byte, found bool) {
 func (s *Store) Count(prefix string) int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	m := &s.st.kv.m
+	m := &s.st.KV.Map
 	head := func(i int) string {
 		key, _, _ := m.GetAt(i)
 		return key[:min(len(key), len(prefix))]

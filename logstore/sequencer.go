@@ -55,7 +55,7 @@ func (s *Store) Following() (applied uint64, pending int) {
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.st.seq, pending
+	return s.st.Seq, pending
 }
 
 // WaitsForRoom reports whether a full disk holds up proposals that the order has delivered.

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
@@ -11,7 +12,7 @@ import (
 //
 // While Store.CanShare is false, each shard gets a copy.
 func ShareBatch(sh Shard, b record.Batch) Op {
-	return Op{kind: opAppend, shared: true, shard: sh, batch: b}
+	return machine.Change{Kind: machine.OpAppend, Shared: true, Shard: sh, Batch: b}.Op()
 }
 
 // SharingSequencer is a Sequencer that knows which formats its followers read. With any other
@@ -33,10 +34,10 @@ func (s *Store) CanShare() bool {
 
 // sharesAt reports whether operation i exists and uses the stored batch of the operation before it.
 func (t *Txn) sharesAt(i int) bool {
-	if i == 0 || i >= len(t.Do) || !t.Do[i].shared || t.copies {
+	if i == 0 || i >= len(t.Do) || !t.change(i).Shared || t.copies {
 		return false
 	}
-	own, before := t.Do[i].batch.Bytes(), t.Do[i-1].batch.Bytes()
+	own, before := t.change(i).Batch.Bytes(), t.change(i-1).Batch.Bytes()
 	return len(own) > 0 && len(own) == len(before) && &own[0] == &before[0]
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/segment"
@@ -136,7 +137,7 @@ func TestCleaningKeepsOnceWhatAnyShardNeeds(t *testing.T) {
 	for _, sh := range f.shards[1:] {
 		for i := range int64(300) {
 			if o := int64(sh) + i; i%10 != int64(sh%3*4) {
-				ops = append(ops, Delete(sh, Range{o, o + 1}))
+				ops = append(ops, Delete(sh, Range{From: o, To: o + 1}))
 			}
 		}
 	}
@@ -179,7 +180,7 @@ func TestRandomDeletionsFromSharedBatchesMatchTheModel(t *testing.T) {
 		for _, sh := range f.shards {
 			for o := range f.m.shards[sh].next {
 				if r.IntN(3) > 0 {
-					ops = append(ops, Delete(sh, Range{o, o + 1}))
+					ops = append(ops, Delete(sh, Range{From: o, To: o + 1}))
 				}
 			}
 		}
@@ -272,11 +273,11 @@ func TestEntriesThatShareWronglyAreBad(t *testing.T) {
 		says       string
 	}{
 		"no append before":  {encodeShared(nil, 2, 0), nil, "follows no append"},
-		"a drop between":    {encodeShared(append(first, byte(opDropShard), 3), 2, 0), plain, "follows no append"},
+		"a drop between":    {encodeShared(append(first, byte(machine.OpDropShard), 3), 2, 0), plain, "follows no append"},
 		"not marked":        {encodeShared(first, 2, 0), plain, "leader epoch 0"},
 		"marked and alone":  {first, marked, "leader epoch 1"},
 		"offsets overflow":  {encodeShared(first, 2, math.MaxInt64), marked, "impossible"},
-		"operation cut off": {append(first, byte(opShare), 2), marked, "ends inside an operation"},
+		"operation cut off": {append(first, byte(machine.OpShare), 2), marked, "ends inside an operation"},
 	} {
 		_, err := decodeEntry(&segment.Entry{Kind: segment.KindTxn, Meta: c.meta, Body: c.body}, nil)
 		if err == nil || !strings.Contains(err.Error(), c.says) {

@@ -60,7 +60,7 @@ func (s *Store) Snapshot(ctx context.Context) (*Snapshot, error) {
 	s.pins.hold(files)
 	s.pins.mu.Unlock()
 
-	snap := &Snapshot{Seq: st.seq, s: s}
+	snap := &Snapshot{Seq: st.Seq, s: s}
 	id, err := s.keepCheckpoint(st, logged, false) // and the entries are on the disk, so the files have them
 	if err == nil {
 		err = ctx.Err()

@@ -350,7 +350,7 @@ func TestACrashDuringACopyLeavesTheStoreWhole(t *testing.T) {
 		}
 		for range 4 { // the middle of the log dies, and neighbours of what is left are merged
 			from := 62 * r.Int64N(9)
-			mustCommit(t, s, Delete(sh, Range{from, min(62*10, from+50+r.Int64N(80))}))
+			mustCommit(t, s, Delete(sh, Range{From: from, To: min(62*10, from+50+r.Int64N(80))}))
 			awaitCleaning(t, s)
 		}
 		first, _, err := s.Bounds(sh)
@@ -391,7 +391,7 @@ func TestADeadFileThatASnapshotNeedsIsNoPartOfTheLog(t *testing.T) {
 		base, _ := g.index.FirstBase(uint64(sh))
 		begins = append(begins, base)
 	}
-	segment3 := Range{begins[2], begins[3]}
+	segment3 := Range{From: begins[2], To: begins[3]}
 	clean := func(done func(Stats) bool, ranges ...Range) {
 		t.Helper()
 		mustCommit(t, s, Delete(sh, ranges...))
@@ -404,14 +404,14 @@ func TestADeadFileThatASnapshotNeedsIsNoPartOfTheLog(t *testing.T) {
 		})
 	}
 	// Part of a segment, then the rest, then most of its neighbours.
-	clean(func(st Stats) bool { return st.RewrittenSegments > 0 }, Range{segment3.From + 5, segment3.To - 10})
+	clean(func(st Stats) bool { return st.RewrittenSegments > 0 }, Range{From: segment3.From + 5, To: segment3.To - 10})
 	n, err := s.Snapshot(context.Background())
 	if err != nil {
 		t.Fatal(err)
 	}
 	rewritten := s.Stats().RewrittenSegments
 	clean(func(st Stats) bool { return st.HeldSegments > 0 }, segment3)
-	clean(func(st Stats) bool { return st.RewrittenSegments >= rewritten+2 }, Range{segment3.From - 40, segment3.From}, Range{segment3.To, segment3.To + 40})
+	clean(func(st Stats) bool { return st.RewrittenSegments >= rewritten+2 }, Range{From: segment3.From - 40, To: segment3.From}, Range{From: segment3.To, To: segment3.To + 40})
 	var want []string
 	for at := range int64(7 * 62) {
 		if at < segment3.From-40 || at >= segment3.To+40 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -126,7 +127,7 @@ func (t *Txn) pointTo(seg *openSegment) (saved int) {
 	}
 	for i := range t.Do {
 		if t.pointsAt(i) {
-			saved += t.Do[i].batch.Len() - pointerBytes
+			saved += t.change(i).Batch.Len() - pointerBytes
 		}
 	}
 	return saved
@@ -139,9 +140,9 @@ const pointerBytes = 5
 // offset in the file, so its proposer must have marked it as shared, which tells readers to set
 // that.
 func (t *Txn) pointsAt(i int) bool {
-	o := &t.Do[i]
-	return t.points && o.kind == opAppend && !t.sharesAt(i) && o.batch.LeaderEpoch() == sharedEpoch
+	o := t.change(i)
+	return t.points && o.Kind == machine.OpAppend && !t.sharesAt(i) && o.Batch.LeaderEpoch() == sharedEpoch
 }
 
 // stagedPos returns the position of the batch that operation i points to.
-func (t *Txn) stagedPos(i int) uint32 { return uint32(t.Do[i].offset) }
+func (t *Txn) stagedPos(i int) uint32 { return uint32(t.change(i).Offset) }

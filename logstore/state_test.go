@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -17,12 +18,12 @@ func after(t *testing.T, txns ...[]Op) *state {
 		if _, err := txn.validate(); err != nil {
 			t.Fatal(err)
 		}
-		if err := st.check(&txn); err != nil {
+		if err := st.Check(txn.If, txn.Do); err != nil {
 			t.Fatalf("transaction %d: %v", i, err)
 		}
-		var out outcome
-		st.apply(&txn, &out)
-		st.seq++
+		var out machine.Outcome
+		st.Apply(txn.Do, &out)
+		st.Seq++
 	}
 	return st
 }
@@ -35,8 +36,8 @@ func TestEqualStatesHaveEqualHashesHoweverTheyCameToBe(t *testing.T) {
 	with := func(more ...[]Op) [][]Op { return append(append([][]Op{}, appended...), more...) }
 	var odd, even []Op
 	for o := int64(1000); o < 20_000; o += 2 {
-		even = append(even, Delete(1, Range{o, o + 1}))
-		odd = append(odd, Delete(1, Range{o + 1, o + 2}))
+		even = append(even, Delete(1, Range{From: o, To: o + 1}))
+		odd = append(odd, Delete(1, Range{From: o + 1, To: o + 2}))
 	}
 	for name, ways := range map[string][2][][]Op{
 		"no key, and a key that was removed": {
@@ -48,24 +49,24 @@ func TestEqualStatesHaveEqualHashesHoweverTheyCameToBe(t *testing.T) {
 			{ops(Put("y", []byte("0")), Put("x", []byte("1"))), ops(Put("y", []byte("2")))},
 		},
 		"a range deleted whole and in pieces": {
-			with(ops(Delete(1, Range{1000, 20_000}))),
+			with(ops(Delete(1, Range{From: 1000, To: 20_000}))),
 			with(odd, even),
 		},
 		"deleted from the beginning and trimmed": {
-			with(ops(Delete(1, Range{0, 70_000}))),
-			with(ops(Delete(1, Range{5, 9})), ops(TrimBefore(1, 70_000))),
+			with(ops(Delete(1, Range{From: 0, To: 70_000}))),
+			with(ops(Delete(1, Range{From: 5, To: 9})), ops(TrimBefore(1, 70_000))),
 		},
 		"deleted up to what was deleted before": {
-			with(ops(Delete(1, Range{500, 1000})), ops(Delete(1, Range{0, 500}))),
+			with(ops(Delete(1, Range{From: 500, To: 1000})), ops(Delete(1, Range{From: 0, To: 500}))),
 			with(ops(TrimBefore(1, 1000))),
 		},
 		"all deleted and all trimmed": {
-			with(ops(Delete(1, Range{50_000, 100_000})), ops(Delete(1, Range{0, 50_000}))),
+			with(ops(Delete(1, Range{From: 50_000, To: 100_000})), ops(Delete(1, Range{From: 0, To: 50_000}))),
 			with(ops(TrimBefore(1, 100_000))),
 		},
 		"operations in one transaction and in several": {
-			with(ops(Put("k", nil)), ops(Delete(1, Range{3, 4}))),
-			with(ops(Put("k", []byte{}), Delete(1, Range{3, 4}))),
+			with(ops(Put("k", nil)), ops(Delete(1, Range{From: 3, To: 4}))),
+			with(ops(Put("k", []byte{}), Delete(1, Range{From: 3, To: 4}))),
 		},
 		"a shard that was dropped": {
 			{ops(CreateShard("a")), ops(CreateShard("b")), ops(AppendBatch(1, batchOf(1, "x"))), ops(DropShard(2))},
@@ -73,8 +74,8 @@ func TestEqualStatesHaveEqualHashesHoweverTheyCameToBe(t *testing.T) {
 		},
 	} {
 		a, b := after(t, ways[0]...), after(t, ways[1]...)
-		if a.hash() != b.hash() {
-			t.Errorf("%s: hashes %016x and %016x", name, a.hash(), b.hash())
+		if a.Hash() != b.Hash() {
+			t.Errorf("%s: hashes %016x and %016x", name, a.Hash(), b.Hash())
 		}
 	}
 }
@@ -92,10 +93,10 @@ func TestDifferentStatesHaveDifferentHashes(t *testing.T) {
 		"in two batches":              {base[0], ops(AppendBatch(1, batchOf(1, "x", "y")), AppendBatch(1, batchOf(1, "z", "w"))), base[2]},
 		"in another order":            {base[0], ops(AppendBatch(1, batchOf(1, "z", "w")), AppendBatch(1, batchOf(1, "x", "y"))), base[2]},
 		"one more":                    with(ops(AppendBatch(1, batchOf(1, "v")))),
-		"first deleted":               with(ops(Delete(1, Range{0, 1}))),
-		"second deleted":              with(ops(Delete(1, Range{1, 2}))),
-		"third deleted":               with(ops(Delete(1, Range{2, 3}))),
-		"last deleted":                with(ops(Delete(1, Range{3, 4}))),
+		"first deleted":               with(ops(Delete(1, Range{From: 0, To: 1}))),
+		"second deleted":              with(ops(Delete(1, Range{From: 1, To: 2}))),
+		"third deleted":               with(ops(Delete(1, Range{From: 2, To: 3}))),
+		"last deleted":                with(ops(Delete(1, Range{From: 3, To: 4}))),
 		"all deleted":                 with(ops(TrimBefore(1, 4))),
 		"another shard":               with(ops(CreateShard("b"))),
 		"a shard came and went":       with(ops(CreateShard("b")), ops(DropShard(2))),
@@ -106,7 +107,7 @@ func TestDifferentStatesHaveDifferentHashes(t *testing.T) {
 		"border of key and value":     with(ops(Remove("k"), Put("kv", nil))),
 		"no key":                      with(ops(Remove("k"))),
 	} {
-		h := after(t, txns...).hash()
+		h := after(t, txns...).Hash()
 		if other, is := seen[h]; is {
 			t.Errorf("%q and %q have the same hash", name, other)
 		}
@@ -125,7 +126,7 @@ func TestSnapshotsAndCheckpointsChangeNoState(t *testing.T) {
 		hash uint64
 	}
 	var views []view
-	var out outcome
+	var out machine.Outcome
 	gen := &txns{r: r, builder: record.NewBuilder()}
 	m := newModel()
 	for step := range 3000 {
@@ -137,7 +138,7 @@ func TestSnapshotsAndCheckpointsChangeNoState(t *testing.T) {
 		if _, err := txn.validate(); err != nil {
 			continue
 		}
-		errA, errB := plain.check(&txn), copied.check(&txn)
+		errA, errB := plain.Check(txn.If, txn.Do), copied.Check(txn.If, txn.Do)
 		if fmt.Sprint(errA) != fmt.Sprint(errB) {
 			t.Fatalf("step %d: %v and %v", step, errA, errB)
 		}
@@ -145,24 +146,24 @@ func TestSnapshotsAndCheckpointsChangeNoState(t *testing.T) {
 			continue
 		}
 		m.commit(txn)
-		plain.apply(&txn, &out)
-		copied.apply(&txn, &out)
-		out.reset()
+		plain.Apply(txn.Do, &out)
+		copied.Apply(txn.Do, &out)
+		out.Reset()
 		if r.IntN(30) == 0 {
-			if plain.hash() != copied.hash() {
+			if plain.Hash() != copied.Hash() {
 				t.Fatalf("step %d: the copies changed the state", step)
 			}
-			views = append(views, view{copied.snapshot(), plain.hash()})
+			views = append(views, view{copied.snapshot(), plain.Hash()})
 		}
 		if r.IntN(300) == 0 {
 			copied = throughCheckpoint(t, copied)
 		}
 	}
-	if len(views) < 10 || plain.nextShard < 20 {
-		t.Fatalf("only %d snapshots, and %d shards were made", len(views), plain.nextShard-1)
+	if len(views) < 10 || plain.NextShard < 20 {
+		t.Fatalf("only %d snapshots, and %d shards were made", len(views), plain.NextShard-1)
 	}
 	for i, v := range views {
-		if v.st.hash() != v.hash {
+		if v.st.Hash() != v.hash {
 			t.Fatalf("snapshot %d of %d was changed", i, len(views))
 		}
 	}
@@ -180,8 +181,8 @@ func throughCheckpoint(t *testing.T, st *state) *state {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if back.seq != st.seq || back.nextShard != st.nextShard || back.kv.bytes != st.kv.bytes || back.hash() != st.hash() {
-		t.Fatalf("came back as seq %d, next shard %d, %d bytes of keys; was %d, %d, %d", back.seq, back.nextShard, back.kv.bytes, st.seq, st.nextShard, st.kv.bytes)
+	if back.Seq != st.Seq || back.NextShard != st.NextShard || back.KV.Bytes != st.KV.Bytes || back.Hash() != st.Hash() {
+		t.Fatalf("came back as seq %d, next shard %d, %d bytes of keys; was %d, %d, %d", back.Seq, back.NextShard, back.KV.Bytes, st.Seq, st.NextShard, st.KV.Bytes)
 	}
 	return back
 }

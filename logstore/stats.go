@@ -89,7 +89,7 @@ func (s *Store) Stats() Stats {
 	st.HeldSegments, st.HeldBytes = s.pins.held()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	st.Seq, st.Shards, st.Keys, st.KeyBytes = s.st.seq, s.st.shards.n, s.st.kv.m.Len(), s.st.kv.bytes
+	st.Seq, st.Shards, st.Keys, st.KeyBytes = s.st.Seq, s.st.Shards.Count, s.st.KV.Map.Len(), s.st.KV.Bytes
 	st.CopyBytes = st.CheckpointBytes
 	for _, g := range s.segs.sealed {
 		st.Segments++

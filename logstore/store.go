@@ -146,7 +146,7 @@ func (s *Store) Sync(ctx context.Context) error {
 func (s *Store) Get(key string) ([]byte, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.st.kv.get(key)
+	return s.st.KV.Get(key)
 }
 
 // Bounds returns the shard's lowest live offset and the offset behind its last readable record;
@@ -155,12 +155,12 @@ func (s *Store) Get(key string) ([]byte, bool) {
 func (s *Store) Bounds(sh Shard) (first, next int64, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	p := s.st.shards.get(sh)
+	p := s.st.Shards.Get(sh)
 	if p == nil {
-		return 0, 0, &UnknownShardError{sh}
+		return 0, 0, &UnknownShardError{Shard: sh}
 	}
 	next = s.visibleNext(sh, p)
-	return min(p.first, next), next, nil
+	return min(p.First, next), next, nil
 }
 
 // Live returns how many of the shard's records are not deleted, counting those that are not
@@ -168,21 +168,21 @@ func (s *Store) Bounds(sh Shard) (first, next int64, err error) {
 func (s *Store) Live(sh Shard) (int64, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	p := s.st.shards.get(sh)
+	p := s.st.Shards.Get(sh)
 	if p == nil {
-		return 0, &UnknownShardError{sh}
+		return 0, &UnknownShardError{Shard: sh}
 	}
-	return p.live(), nil
+	return p.Live(), nil
 }
 
 // LiveBetween is Live for the records at from <= offset < to.
 func (s *Store) LiveBetween(sh Shard, from, to int64) (int64, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.st.shards.get(sh) == nil {
-		return 0, &UnknownShardError{sh}
+	if s.st.Shards.Get(sh) == nil {
+		return 0, &UnknownShardError{Shard: sh}
 	}
-	return s.st.liveIn(sh, Range{from, to}), nil
+	return s.st.LiveIn(sh, Range{From: from, To: to}), nil
 }
 
 // Hash returns the sequence number of the last transaction that took effect, and a digest of the
@@ -193,14 +193,14 @@ func (s *Store) Hash() (seq, hash uint64) {
 	s.mu.Lock()
 	st := s.st.snapshot()
 	s.mu.Unlock()
-	return st.seq, st.hash()
+	return st.Seq, st.Hash()
 }
 
 // LastSeq returns the number of the last transaction that this store has applied.
 func (s *Store) LastSeq() uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.st.seq
+	return s.st.Seq
 }
 
 // DurableSeq returns the number of the last transaction that is known to be on the disk, with all

@@ -25,7 +25,7 @@ type batchUses struct {
 func (u *batchUses) add(l segment.Loc, runs []Range) {
 	from := len(u.runs)
 	for _, r := range runs {
-		u.runs = append(u.runs, Range{r.From - l.Base, r.To - l.Base})
+		u.runs = append(u.runs, Range{From: r.From - l.Base, To: r.To - l.Base})
 	}
 	u.list = append(u.list, batchUse{l, from, len(u.runs)})
 }

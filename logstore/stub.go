@@ -114,7 +114,7 @@ func (s *Store) EachPacked(ctx context.Context, sh Shard, f func(RemoteObject) b
 		for _, stub := range chunk.Batches {
 			ref := stub.Ref()
 			if !f(RemoteObject{
-				Shard: sh, Range: Range{stub.BaseOffset(), stub.LastOffset() + 1}, Name: ref.Pack,
+				Shard: sh, Range: Range{From: stub.BaseOffset(), To: stub.LastOffset() + 1}, Name: ref.Pack,
 				Size: int64(ref.BlockPos) + int64(ref.BlockSize), Bytes: int64(ref.Size),
 				Records: int64(stub.Count()), MaxTime: stub.MaxTimestamp(), values: int64(ref.Values), ref: &ref,
 			}) {

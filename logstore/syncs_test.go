@@ -163,7 +163,7 @@ func TestARecordLeavesItsFileOnlyOnceItsDeletionIsDurable(t *testing.T) {
 			sealAndWait(t, s)
 			succeed(t, errors.Join(s.Checkpoint(), s.Checkpoint()))
 			order.fetch = func() uint64 {
-				done, err := s.Commit(t.Context(), Txn{Do: []Op{Delete(sh, Range{0, 1})}})
+				done, err := s.Commit(t.Context(), Txn{Do: []Op{Delete(sh, Range{From: 0, To: 1})}})
 				if err != nil {
 					t.Error(err)
 				}

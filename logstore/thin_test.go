@@ -60,7 +60,7 @@ func TestARewriteKeepsABatchCompressed(t *testing.T) {
 	t.Parallel()
 	batch := gzipBatch(t, 1000)
 	for _, live := range []int64{500, 900} { // after a small loss too, so that no fetch compresses
-		out, err := new(thinner).thin(batch, []Range{{0, live}}, live)
+		out, err := new(thinner).thin(batch, []Range{{From: 0, To: live}}, live)
 		if err != nil || out.Codec() != record.Gzip || int64(out.Count()) != live || out.Len() >= batch.Len() {
 			t.Errorf("%d live records: %d are kept in %d bytes of %v, from %d (%v)", live, out.Count(), out.Len(), out.Codec(), batch.Len(), err)
 		}
@@ -77,7 +77,7 @@ func TestABatchThatFitsOnlyInItsProducersCompressionIsKeptWhole(t *testing.T) {
 		z, _ := zstd.NewWriter(w, zstd.WithWindowSize(4<<20), zstd.WithEncoderConcurrency(1)) // the options are valid
 		return z
 	}, nil, nil, large, large)
-	if out, err := new(thinner).thin(batch, []Range{{2, 4}}, 2); err != nil || !bytes.Equal(out.Bytes(), batch.Bytes()) {
+	if out, err := new(thinner).thin(batch, []Range{{From: 2, To: 4}}, 2); err != nil || !bytes.Equal(out.Bytes(), batch.Bytes()) {
 		t.Errorf("%d of %d bytes are kept (%v)", out.Len(), batch.Len(), err)
 	}
 }

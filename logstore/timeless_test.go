@@ -22,7 +22,7 @@ func TestRecordsWithoutTimestampsStay(t *testing.T) {
 	want := values(t, s, sh, 0, 1<<20)
 	var dead []Range
 	for i := range int64(60) {
-		dead = append(dead, Range{3*i + 1, 3*i + 3})
+		dead = append(dead, Range{From: 3*i + 1, To: 3*i + 3})
 	}
 	want = slices.DeleteFunc(want, func(v string) bool { return strings.HasSuffix(v, long) })
 	for range 4 { // two checkpoints, and time to clean

@@ -1,5 +1,7 @@
 package logstore
 
+import "github.com/polylog-broker/polylog/logstore/internal/machine"
+
 // MarkTransient says that the shard will be dropped after a restart, before anybody reads it. A
 // power loss can then harm none of its readers, so they all see its records before those are
 // synced, and a Relaxed transaction that only appends to such shards is Lazy. The mark is kept in
@@ -7,7 +9,7 @@ package logstore
 func (s *Store) MarkTransient(sh Shard) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.follower != nil || s.st.shards.get(sh) == nil {
+	if s.follower != nil || s.st.Shards.Get(sh) == nil {
 		return
 	}
 	if s.lazy.transient == nil {
@@ -22,7 +24,7 @@ func (s *Store) durabilityOf(t *Txn) Durability {
 		return t.Wait
 	}
 	for i := range t.Do {
-		if op := &t.Do[i]; op.kind != opAppend || !s.lazy.transient[op.shard] {
+		if op := t.change(i); op.Kind != machine.OpAppend || !s.lazy.transient[op.Shard] {
 			return Relaxed
 		}
 	}

@@ -3,16 +3,10 @@ package logstore
 import (
 	"fmt"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
-
-// Shard is the number of an ordered run of offsets (a partition of a topic, a queue). The store
-// gives it out (CreateShard) and never gives the same number twice.
-type Shard uint64
-
-// Range is the offsets From <= o < To.
-type Range struct{ From, To int64 }
 
 // Limits of one transaction. They bound what one entry of the order can be, and so what every node
 // must be able to hold.
@@ -72,42 +66,28 @@ type Txn struct {
 // sixteenth of the smallest segment that stores of the standard size have.
 const makesRoomMax = 64 << 10
 
+// change returns the content of operation i.
+func (t *Txn) change(i int) *machine.Change { return machine.ChangeOf(&t.Do[i]) }
+
 // batches is how many batches the transaction appends.
 func (t *Txn) batches() (n int) {
 	for i := range t.Do {
-		if t.Do[i].kind == opAppend {
+		if t.change(i).Kind == machine.OpAppend {
 			n++
 		}
 	}
 	return n
 }
 
-type conditionKind uint8
-
-const (
-	condKeyIs conditionKind = iota + 1
-	condKeyAbsent
-	condLive
-	condNext
-)
-
-// Condition is what must hold for a transaction to have effect. Make one with KeyIs, KeyAbsent,
-// Live or NextIs.
-type Condition struct {
-	kind   conditionKind
-	key    string
-	value  []byte
-	shard  Shard
-	offset int64
-}
-
 // KeyIs holds while the key has exactly this value.
 func KeyIs(key string, value []byte) Condition {
-	return Condition{kind: condKeyIs, key: key, value: value}
+	return machine.Clause{Kind: machine.CondKeyIs, Key: key, Value: value}.Condition()
 }
 
 // KeyAbsent holds while the key has no value.
-func KeyAbsent(key string) Condition { return Condition{kind: condKeyAbsent, key: key} }
+func KeyAbsent(key string) Condition {
+	return machine.Clause{Kind: machine.CondKeyAbsent, Key: key}.Condition()
+}
 
 // KeyUnchanged holds while the key is as Get returned it: with the value read, or absent if read is
 // nil. Get never returns nil for a key that exists, even if its value is empty.
@@ -120,86 +100,48 @@ func KeyUnchanged(key string, read []byte) Condition {
 
 // Live holds while the shard has the record at offset and it is not deleted.
 func Live(sh Shard, offset int64) Condition {
-	return Condition{kind: condLive, shard: sh, offset: offset}
+	return machine.Clause{Kind: machine.CondLive, Shard: sh, Offset: offset}.Condition()
 }
 
 // NextIs holds while offset is the one that the shard's next record will get.
 func NextIs(sh Shard, offset int64) Condition {
-	return Condition{kind: condNext, shard: sh, offset: offset}
-}
-
-// String names the condition for an error message.
-func (c Condition) String() string {
-	switch c.kind {
-	case condKeyIs:
-		return fmt.Sprintf("key %q has the given value of %d bytes", c.key, len(c.value))
-	case condKeyAbsent:
-		return fmt.Sprintf("key %q is absent", c.key)
-	case condLive:
-		return fmt.Sprintf("offset %d of shard %d is live", c.offset, c.shard)
-	case condNext:
-		return fmt.Sprintf("the next offset of shard %d is %d", c.shard, c.offset)
-	}
-	return fmt.Sprintf("unknown condition %d", c.kind)
-}
-
-type opKind uint8
-
-const (
-	opAppend opKind = iota + 1
-	opDelete
-	opTrimBefore
-	opPut
-	opRemove
-	opCreateShard
-	opDropShard
-	// opShare exists in entries and proposals only. In memory it is an opAppend with Op.shared.
-	opShare
-	// opPoint exists in entries only. In memory it is an opAppend for which Txn.pointsAt holds.
-	opPoint
-)
-
-// Op is one change. Make one with AppendBatch, ShareBatch, Delete, TrimBefore, Put, Remove,
-// CreateShard or DropShard.
-type Op struct {
-	kind   opKind
-	shared bool // made by ShareBatch; Txn.sharesAt says whether it does share
-	shard  Shard
-	offset int64 // of an append in a staged proposal: the position of its batch in the segment
-	key    string
-	value  []byte
-	batch  record.Batch
-	ranges []Range
+	return machine.Clause{Kind: machine.CondNext, Shard: sh, Offset: offset}.Condition()
 }
 
 // AppendBatch appends the batch's records to the shard. Its base offset is set to the shard's next
 // one (Result.Base tells which) and the next offset moves by the batch's last offset delta + 1. The
 // batch's bytes are read until Commit returns. They are stored as they are: a batch that came from
 // outside must have passed record.Parse, or reading it back reports damage.
-func AppendBatch(sh Shard, b record.Batch) Op { return Op{kind: opAppend, shard: sh, batch: b} }
+func AppendBatch(sh Shard, b record.Batch) Op {
+	return machine.Change{Kind: machine.OpAppend, Shard: sh, Batch: b}.Op()
+}
 
 // Delete marks the offsets deleted. Those that are deleted already, or lie before the shard's
 // first, are no error.
-func Delete(sh Shard, ranges ...Range) Op { return Op{kind: opDelete, shard: sh, ranges: ranges} }
+func Delete(sh Shard, ranges ...Range) Op {
+	return machine.Change{Kind: machine.OpDelete, Shard: sh, Ranges: ranges}.Op()
+}
 
 // TrimBefore deletes everything before offset.
 func TrimBefore(sh Shard, offset int64) Op {
-	return Op{kind: opTrimBefore, shard: sh, offset: offset}
+	return machine.Change{Kind: machine.OpTrimBefore, Shard: sh, Offset: offset}.Op()
 }
 
 // Put sets the key to a copy of value. A nil value is stored as an empty one.
-func Put(key string, value []byte) Op { return Op{kind: opPut, key: key, value: value} }
+func Put(key string, value []byte) Op {
+	return machine.Change{Kind: machine.OpPut, Key: key, Value: value}.Op()
+}
 
 // Remove takes the key away. A key that is not there is no error.
-func Remove(key string) Op { return Op{kind: opRemove, key: key} }
+func Remove(key string) Op { return machine.Change{Kind: machine.OpRemove, Key: key}.Op() }
 
 // CreateShard makes a new, empty shard and puts its number (ShardValue) under key, so that a name
 // and its shard appear together. A key that has a value is a conflict.
-func CreateShard(key string) Op { return Op{kind: opCreateShard, key: key} }
+func CreateShard(key string) Op { return machine.Change{Kind: machine.OpCreateShard, Key: key}.Op() }
 
 // DropShard deletes the shard with all its records. Its number is never used again. The key that
 // names it is not touched. No other operation of the same transaction may use the shard.
-func DropShard(sh Shard) Op { return Op{kind: opDropShard, shard: sh} }
+func DropShard(sh Shard) Op { return machine.Change{Kind: machine.OpDropShard, Shard: sh}.Op() }
 
 // Result is what a transaction gave.
 type Result struct {
@@ -232,14 +174,14 @@ func (r *Result) Shard(i int) Shard {
 }
 
 // take copies what apply decided.
-func (r *Result) take(out *outcome) {
-	if len(out.bases) > 0 {
-		r.base = out.bases[0]
-		r.bases = append([]int64(nil), out.bases[1:]...)
+func (r *Result) take(out *machine.Outcome) {
+	if len(out.Bases) > 0 {
+		r.base = out.Bases[0]
+		r.bases = append([]int64(nil), out.Bases[1:]...)
 	}
-	if len(out.shards) > 0 {
-		r.shard = out.shards[0]
-		r.shards = append([]Shard(nil), out.shards[1:]...)
+	if len(out.Shards) > 0 {
+		r.shard = out.Shards[0]
+		r.shards = append([]Shard(nil), out.Shards[1:]...)
 	}
 }
 
@@ -253,29 +195,29 @@ func (t *Txn) validate() (int, error) {
 		return 0, &LimitError{"conditions of a transaction", len(t.If), MaxConditions}
 	}
 	for i := range t.If {
-		c := &t.If[i]
-		if c.kind < condKeyIs || c.kind > condNext {
+		c := machine.ClauseOf(&t.If[i])
+		if c.Kind < machine.CondKeyIs || c.Kind > machine.CondNext {
 			return 0, &InvalidError{fmt.Sprintf("condition %d is empty; make it with KeyIs, KeyAbsent, Live or NextIs", i)}
 		}
-		if len(c.key) > MaxKey {
-			return 0, &LimitError{"bytes of a key", len(c.key), MaxKey}
+		if len(c.Key) > MaxKey {
+			return 0, &LimitError{"bytes of a key", len(c.Key), MaxKey}
 		}
-		if len(c.value) > MaxValue {
-			return 0, &LimitError{"bytes of a value", len(c.value), MaxValue}
+		if len(c.Value) > MaxValue {
+			return 0, &LimitError{"bytes of a value", len(c.Value), MaxValue}
 		}
 	}
 	var meta, batches int
 	var drops bool
 	for i := range t.Do {
-		n, err := t.Do[i].validate(i)
+		n, err := validateOp(t.change(i), i)
 		if err != nil {
 			return 0, err
 		}
 		meta += n
 		if !t.sharesAt(i) {
-			batches += t.Do[i].batch.Len()
+			batches += t.change(i).Batch.Len()
 		}
-		drops = drops || t.Do[i].kind == opDropShard
+		drops = drops || t.change(i).Kind == machine.OpDropShard
 	}
 	if batches > MaxTxn {
 		return 0, &LimitError{"bytes of the batches of a transaction", batches, MaxTxn}
@@ -290,41 +232,41 @@ func (t *Txn) validate() (int, error) {
 	return size, nil
 }
 
-// validate returns an upper bound for the bytes of the operation's metadata. i is its place, for
+// validateOp returns an upper bound for the bytes of the operation's metadata. i is its place, for
 // the error.
-func (o *Op) validate(i int) (int, error) {
-	if len(o.key) > MaxKey {
-		return 0, &LimitError{"bytes of a key", len(o.key), MaxKey}
+func validateOp(o *machine.Change, i int) (int, error) {
+	if len(o.Key) > MaxKey {
+		return 0, &LimitError{"bytes of a key", len(o.Key), MaxKey}
 	}
-	size := opOverhead + len(o.key)
-	switch o.kind {
-	case opAppend:
-		if o.batch.IsZero() {
+	size := opOverhead + len(o.Key)
+	switch o.Kind {
+	case machine.OpAppend:
+		if o.Batch.IsZero() {
 			return 0, &InvalidError{fmt.Sprintf("operation %d appends no batch", i)}
 		}
-		if n := o.batch.Len(); n > record.MaxBatchSize {
+		if n := o.Batch.Len(); n > record.MaxBatchSize {
 			return 0, &LimitError{"bytes of a batch", n, record.MaxBatchSize}
 		}
-	case opDelete:
-		if len(o.ranges) > MaxRanges {
-			return 0, &LimitError{"ranges of a deletion", len(o.ranges), MaxRanges}
+	case machine.OpDelete:
+		if len(o.Ranges) > MaxRanges {
+			return 0, &LimitError{"ranges of a deletion", len(o.Ranges), MaxRanges}
 		}
-		for _, r := range o.ranges {
+		for _, r := range o.Ranges {
 			if r.From < 0 || r.To <= r.From {
 				return 0, &InvalidError{fmt.Sprintf("operation %d deletes the range %d to %d; it must not be empty or negative", i, r.From, r.To)}
 			}
 		}
-		size += len(o.ranges) * 20
-	case opTrimBefore:
-		if o.offset < 0 {
-			return 0, &InvalidError{fmt.Sprintf("operation %d trims before offset %d; offsets are not negative", i, o.offset)}
+		size += len(o.Ranges) * 20
+	case machine.OpTrimBefore:
+		if o.Offset < 0 {
+			return 0, &InvalidError{fmt.Sprintf("operation %d trims before offset %d; offsets are not negative", i, o.Offset)}
 		}
-	case opPut:
-		if len(o.value) > MaxValue {
-			return 0, &LimitError{"bytes of a value", len(o.value), MaxValue}
+	case machine.OpPut:
+		if len(o.Value) > MaxValue {
+			return 0, &LimitError{"bytes of a value", len(o.Value), MaxValue}
 		}
-		size += len(o.value)
-	case opRemove, opCreateShard, opDropShard:
+		size += len(o.Value)
+	case machine.OpRemove, machine.OpCreateShard, machine.OpDropShard:
 	default:
 		return 0, &InvalidError{fmt.Sprintf("operation %d is empty; make it with AppendBatch, Delete, TrimBefore, Put, Remove, CreateShard or DropShard", i)}
 	}
@@ -336,18 +278,18 @@ func (o *Op) validate(i int) (int, error) {
 func (t *Txn) validateDrops() error {
 	dropped := map[Shard]int{}
 	for i := range t.Do {
-		if t.Do[i].kind == opDropShard {
-			if j, twice := dropped[t.Do[i].shard]; twice {
-				return &InvalidError{fmt.Sprintf("operations %d and %d both drop shard %d", j, i, t.Do[i].shard)}
+		if t.change(i).Kind == machine.OpDropShard {
+			if j, twice := dropped[t.change(i).Shard]; twice {
+				return &InvalidError{fmt.Sprintf("operations %d and %d both drop shard %d", j, i, t.change(i).Shard)}
 			}
-			dropped[t.Do[i].shard] = i
+			dropped[t.change(i).Shard] = i
 		}
 	}
 	for i := range t.Do {
-		o := &t.Do[i]
-		if o.kind == opAppend || o.kind == opDelete || o.kind == opTrimBefore {
-			if j, is := dropped[o.shard]; is {
-				return &InvalidError{fmt.Sprintf("operation %d uses shard %d, which operation %d of the same transaction drops", i, o.shard, j)}
+		o := t.change(i)
+		if o.Kind == machine.OpAppend || o.Kind == machine.OpDelete || o.Kind == machine.OpTrimBefore {
+			if j, is := dropped[o.Shard]; is {
+				return &InvalidError{fmt.Sprintf("operation %d uses shard %d, which operation %d of the same transaction drops", i, o.Shard, j)}
 			}
 		}
 	}

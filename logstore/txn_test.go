@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
@@ -28,27 +29,27 @@ func TestImpossibleTransactionsAreRefusedWithValueAndLimit(t *testing.T) {
 		"too many operations":        {Txn{Do: many(MaxOps+1, Remove("k"))}, "operations of a transaction: 65537, allowed at most 65536"},
 		"too many conditions":        {Txn{If: make([]Condition, MaxConditions+1)}, "conditions of a transaction: 4097, allowed at most 4096"},
 		"empty condition":            {Txn{If: []Condition{KeyAbsent("k"), {}}}, "invalid: condition 1 is empty; make it with KeyIs, KeyAbsent, Live or NextIs"},
-		"unknown condition":          {Txn{If: []Condition{{kind: condNext + 1}}}, "invalid: condition 0 is empty; make it with KeyIs, KeyAbsent, Live or NextIs"},
+		"unknown condition":          {Txn{If: []Condition{machine.Clause{Kind: machine.CondNext + 1}.Condition()}}, "invalid: condition 0 is empty; make it with KeyIs, KeyAbsent, Live or NextIs"},
 		"long key of KeyIs":          {Txn{If: []Condition{KeyIs(longKey, nil)}}, "bytes of a key: 32769, allowed at most 32768"},
 		"long value of KeyIs":        {Txn{If: []Condition{KeyIs("k", longValue)}}, "bytes of a value: 1048577, allowed at most 1048576"},
 		"long key of KeyAbsent":      {Txn{If: []Condition{KeyAbsent(longKey)}}, "bytes of a key: 32769, allowed at most 32768"},
 		"empty operation":            {Txn{Do: []Op{Remove("k"), {}}}, "invalid: operation 1 is empty; make it with AppendBatch, Delete, TrimBefore, Put, Remove, CreateShard or DropShard"},
-		"unknown operation":          {Txn{Do: []Op{{kind: opDropShard + 1}}}, "invalid: operation 0 is empty; make it with AppendBatch, Delete, TrimBefore, Put, Remove, CreateShard or DropShard"},
+		"unknown operation":          {Txn{Do: []Op{machine.Change{Kind: machine.OpDropShard + 1}.Op()}}, "invalid: operation 0 is empty; make it with AppendBatch, Delete, TrimBefore, Put, Remove, CreateShard or DropShard"},
 		"no batch":                   {Txn{Do: []Op{AppendBatch(1, record.Batch{})}}, "invalid: operation 0 appends no batch"},
 		"long key of Put":            {Txn{Do: []Op{Put(longKey, nil)}}, "bytes of a key: 32769, allowed at most 32768"},
 		"long value of Put":          {Txn{Do: []Op{Put("k", longValue)}}, "bytes of a value: 1048577, allowed at most 1048576"},
 		"long key of Remove":         {Txn{Do: []Op{Remove(longKey)}}, "bytes of a key: 32769, allowed at most 32768"},
 		"long key of CreateShard":    {Txn{Do: []Op{CreateShard(longKey)}}, "bytes of a key: 32769, allowed at most 32768"},
 		"too many ranges":            {Txn{Do: []Op{Delete(1, make([]Range, MaxRanges+1)...)}}, "ranges of a deletion: 65537, allowed at most 65536"},
-		"empty range":                {Txn{Do: []Op{Delete(1, Range{1, 2}, Range{5, 5})}}, "invalid: operation 0 deletes the range 5 to 5; it must not be empty or negative"},
-		"range backwards":            {Txn{Do: []Op{Delete(1, Range{5, 4})}}, "invalid: operation 0 deletes the range 5 to 4; it must not be empty or negative"},
-		"negative range":             {Txn{Do: []Op{Delete(1, Range{-1, 4})}}, "invalid: operation 0 deletes the range -1 to 4; it must not be empty or negative"},
+		"empty range":                {Txn{Do: []Op{Delete(1, Range{From: 1, To: 2}, Range{From: 5, To: 5})}}, "invalid: operation 0 deletes the range 5 to 5; it must not be empty or negative"},
+		"range backwards":            {Txn{Do: []Op{Delete(1, Range{From: 5, To: 4})}}, "invalid: operation 0 deletes the range 5 to 4; it must not be empty or negative"},
+		"negative range":             {Txn{Do: []Op{Delete(1, Range{From: -1, To: 4})}}, "invalid: operation 0 deletes the range -1 to 4; it must not be empty or negative"},
 		"negative trim":              {Txn{Do: []Op{TrimBefore(1, -1)}}, "invalid: operation 0 trims before offset -1; offsets are not negative"},
 		"too many bytes of batches":  {Txn{Do: []Op{AppendBatch(1, large), AppendBatch(2, large), AppendBatch(3, batchOf(1, "x"))}}, "bytes of the batches of a transaction: 67108933, allowed at most 67108864"},
 		"too many bytes beside them": {Txn{Do: many(17, Put("k", longValue[1:]))}, "bytes of a transaction without its batches: 17826319, allowed at most 16777215"},
 		"dropped twice":              {Txn{Do: []Op{DropShard(7), Put("k", nil), DropShard(7)}}, "invalid: operations 0 and 2 both drop shard 7"},
 		"dropped and appended to":    {Txn{Do: []Op{AppendBatch(7, batchOf(1, "x")), DropShard(7)}}, "invalid: operation 0 uses shard 7, which operation 1 of the same transaction drops"},
-		"dropped and deleted from":   {Txn{Do: []Op{DropShard(7), Delete(7, Range{0, 1})}}, "invalid: operation 1 uses shard 7, which operation 0 of the same transaction drops"},
+		"dropped and deleted from":   {Txn{Do: []Op{DropShard(7), Delete(7, Range{From: 0, To: 1})}}, "invalid: operation 1 uses shard 7, which operation 0 of the same transaction drops"},
 		"dropped and trimmed":        {Txn{Do: []Op{DropShard(6), DropShard(7), TrimBefore(7, 0)}}, "invalid: operation 2 uses shard 7, which operation 1 of the same transaction drops"},
 	} {
 		_, err := c.txn.validate()
@@ -85,7 +86,7 @@ func TestTransactionsAtTheLimitsAreTaken(t *testing.T) {
 	key, value := strings.Repeat("k", MaxKey), make([]byte, MaxValue)
 	ranges := make([]Range, MaxRanges)
 	for i := range ranges {
-		ranges[i] = Range{math.MaxInt64 / 2 * int64(1-i%2), math.MaxInt64/2*int64(1-i%2) + math.MaxInt64/2} // far apart: the varints are long
+		ranges[i] = Range{From: math.MaxInt64 / 2 * int64(1-i%2), To: math.MaxInt64/2*int64(1-i%2) + math.MaxInt64/2} // far apart: the varints are long
 	}
 	conditions := make([]Condition, MaxConditions)
 	for i := range conditions {
@@ -115,15 +116,15 @@ func TestTransactionsAtTheLimitsAreTaken(t *testing.T) {
 			continue
 		}
 		out := outcomeOf(&txn)
-		for i := range out.bases {
-			out.bases[i] = math.MaxInt64
+		for i := range out.Bases {
+			out.Bases[i] = math.MaxInt64
 		}
-		for i := range out.shards {
-			out.shards[i] = math.MaxUint64
+		for i := range out.Shards {
+			out.Shards[i] = math.MaxUint64
 		}
 		entry := segment.EntryHeaderSize + len(encodeMeta(nil, &txn, out))
 		for i := range txn.Do {
-			entry += txn.Do[i].batch.Len()
+			entry += txn.change(i).Batch.Len()
 		}
 		if entry > size || size > segment.MaxEntry {
 			t.Errorf("%s: the entry has %d bytes, %d were promised, %d are allowed", name, entry, size, segment.MaxEntry)
@@ -134,10 +135,10 @@ func TestTransactionsAtTheLimitsAreTaken(t *testing.T) {
 func TestResultGivesEachAppendAndShardItsOwn(t *testing.T) {
 	t.Parallel()
 	var r Result
-	r.take(&outcome{})
-	out := outcome{bases: []int64{5, 6, 7}, shards: []Shard{8, 9}}
+	r.take(&machine.Outcome{})
+	out := machine.Outcome{Bases: []int64{5, 6, 7}, Shards: []Shard{8, 9}}
 	r.take(&out)
-	out.bases[1], out.shards[1] = 0, 0 // it is used again for the next transaction
+	out.Bases[1], out.Shards[1] = 0, 0 // it is used again for the next transaction
 	if r.Base(0) != 5 || r.Base(1) != 6 || r.Base(2) != 7 || r.Shard(0) != 8 || r.Shard(1) != 9 {
 		t.Fatalf("%+v", r)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 	"sync"
+
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
 
 // watchBacklog is how many changes a watcher may be behind before it is told to start anew.
@@ -35,10 +37,10 @@ type Watcher struct {
 func (s *Store) Watch(prefix string) *Watcher {
 	w := &Watcher{s: s, prefix: prefix, ready: make(chan struct{}, 1)}
 	s.mu.Lock()
-	view := s.st.kv.snapshot()
+	view := s.st.KV.Snapshot()
 	s.watchers = append(s.watchers, w)
 	s.mu.Unlock()
-	view.scan(prefix, func(k string, v []byte) bool {
+	view.Scan(prefix, func(k string, v []byte) bool {
 		w.start = append(w.start, Event{Key: k, Value: v})
 		return true
 	})
@@ -134,22 +136,22 @@ func (s *Store) dropWatcher(w *Watcher) {
 }
 
 // tell shows a transaction to the watchers. The store's lock is held.
-func (s *Store) tell(seq uint64, t *Txn, out *outcome) {
+func (s *Store) tell(seq uint64, t *Txn, out *machine.Outcome) {
 	if len(s.watchers) == 0 {
 		return
 	}
 	creates := 0
 	for i := range t.Do {
-		o := &t.Do[i]
-		e := Event{Key: o.key, Seq: seq}
-		switch o.kind {
-		case opPut:
+		o := t.change(i)
+		e := Event{Key: o.Key, Seq: seq}
+		switch o.Kind {
+		case machine.OpPut:
 			// The map's copy, unless a later operation of the transaction has replaced it already.
-			e.Value = append([]byte{}, o.value...)
-		case opRemove:
+			e.Value = append([]byte{}, o.Value...)
+		case machine.OpRemove:
 			e.Removed = true
-		case opCreateShard:
-			e.Value = ShardValue(out.shards[creates])
+		case machine.OpCreateShard:
+			e.Value = ShardValue(out.Shards[creates])
 			creates++
 		default:
 			continue

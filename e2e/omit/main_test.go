@@ -10,16 +10,26 @@ import (
 
 var module = fstest.MapFS{
 	"go.mod": {Data: []byte("module example\n\ngo 1.26\n")},
-	"logstore/log.go": {Data: []byte(`package logstore
-type Condition struct{ key string; shard, offset int64 }
+	"logstore/internal/machine/apply.go": {Data: []byte(`package machine
+const CondKeyAbsent = 1
+type Clause struct{ Key string; Kind, Shard, Offset int64 }
+type Condition struct{ clause Clause }
 type ConflictError struct{ What string }
-func KeyAbsent(key string) Condition { return Condition{key: key} }
-type File struct{ IsSynced bool }
-func (f *File) Sync() error { f.IsSynced = true; return nil }
-func Commit(present string, all ...Condition) *ConflictError {
-	for _, c := range all { if c.key == present { return &ConflictError{c.key} } }
+func (c Clause) Condition() Condition { return Condition{c} }
+func Check(present string, all []Condition) *ConflictError {
+	for i := range all { if c := &all[i].clause; c.Key == present { return &ConflictError{c.Key} } }
 	return nil
 }
+`)},
+	"logstore/log.go": {Data: []byte(`package logstore
+import "example/logstore/internal/machine"
+type Condition = machine.Condition
+type ConflictError = machine.ConflictError
+func KeyAbsent(key string) Condition { return machine.Clause{Key: key}.Condition() }
+var decoded = machine.Clause{Key: "nobody"}.Condition()
+type File struct{ IsSynced bool }
+func (f *File) Sync() error { f.IsSynced = true; return nil }
+func Commit(present string, all ...Condition) *ConflictError { return machine.Check(present, all) }
 `)},
 	"logstore/sequencer.go": {Data: []byte(`package logstore
 const nobodysKey = "-"

@@ -101,33 +101,36 @@ func Fail(hash uint64) {
 
 const sites = `
 
-// conditionMethods is added to the log, with the import of the switches as its verb. A condition
-// that always holds takes the place of another, because callers tell conflicts apart by their
-// index. A failure is traced to its site by a hash, because a cluster judges a decoded copy.
-const conditionMethods = `package logstore
+// conditionMethods is added to the state machine, with the import of the switches as its verb. A
+// condition that always holds takes the place of another, because callers tell conflicts apart by
+// their index. A failure is traced to its site by a hash, because a cluster judges a decoded copy.
+const conditionMethods = `package machine
 
 import %q
 
 func (c Condition) Omit(id int) Condition {
-	if omitted.Make(id, c.omitHash()) {
-		return KeyAbsent("omitted")
+	if omitted.Make(id, c.clause.omitHash()) {
+		return Condition{Clause{Kind: CondKeyAbsent, Key: "omitted"}}
 	}
 	return c
 }
 
-func (c Condition) omitFailed() Condition {
+func (c *Clause) omitFailed() *Clause {
 	omitted.Fail(c.omitHash())
 	return c
 }
 
-func (c Condition) omitHash() uint64 {
-	hash := uint64(c.shard)<<32 + uint64(c.offset) + 1
-	for i := range len(c.key) {
-		hash = hash*131 + uint64(c.key[i])
+func (c *Clause) omitHash() uint64 {
+	hash := uint64(c.Shard)<<32 + uint64(c.Offset) + 1
+	for i := range len(c.Key) {
+		hash = hash*131 + uint64(c.Key[i])
 	}
 	return hash * 0x9e3779b97f4a7c15
 }
 `
+
+// machinePackage defines conditions, and judges them.
+const machinePackage = "/logstore/internal/machine"
 
 // listed is what go list says of a package.
 type listed struct {
@@ -177,7 +180,7 @@ func writeOverlay(ctx context.Context, dir string, o options) ([]site, error) {
 	var log listed
 	for _, p := range packages { // each comes after its imports
 		exports[p.ImportPath] = p.Export
-		if p.ImportPath == p.Module.Path+"/logstore" {
+		if p.ImportPath == p.Module.Path+machinePackage {
 			log = p
 		} else if p.DepOnly {
 			continue
@@ -217,8 +220,8 @@ func (r *rewriter) addPackage(p listed, imports types.Importer) error {
 
 // addFile adds no line, so that a failure names the lines of the real file.
 func (r *rewriter) addFile(p listed, f *ast.File, info *types.Info) error {
-	file, log := r.files.File(f.Pos()), p.Module.Path+"/logstore"
-	isCondition := func(e ast.Expr) bool { return fmt.Sprint(info.TypeOf(e)) == log+".Condition" }
+	file, log := r.files.File(f.Pos()), p.Module.Path+machinePackage
+	isCondition := func(e ast.Expr) bool { return fmt.Sprint(types.Unalias(info.TypeOf(e))) == log+".Condition" }
 	inserts := map[int]string{} // by offset
 	add := func(call *ast.CallExpr) (id int) {
 		text := fmt.Sprintf("%s:%d: %s", strings.TrimPrefix(file.Name(), p.Module.Dir+"/"), file.Line(call.Pos()), types.ExprString(call))
@@ -234,7 +237,7 @@ func (r *rewriter) addFile(p listed, f *ast.File, info *types.Info) error {
 				break
 			}
 			for part := range ast.Preorder(n) {
-				if name, is := part.(*ast.Ident); is && strings.TrimPrefix(fmt.Sprint(info.TypeOf(name)), "*") == log+".Condition" && p.ImportPath == log {
+				if name, is := part.(*ast.Ident); is && fmt.Sprint(info.TypeOf(name)) == "*"+log+".Clause" && p.ImportPath == log {
 					inserts[file.Offset(name.End())] += ".omitFailed()"
 					r.conflicts++
 				}
@@ -243,6 +246,7 @@ func (r *rewriter) addFile(p listed, f *ast.File, info *types.Info) error {
 		case *ast.CallExpr:
 			switch method, _ := n.Fun.(*ast.SelectorExpr); {
 			case p.DepOnly:
+			case method != nil && fmt.Sprint(info.TypeOf(method.X)) == log+".Clause": // the log decodes a condition
 			case method != nil && slices.Contains(syncs, method.Sel.Name) && fmt.Sprint(info.TypeOf(n)) == "error":
 				inserts[file.Offset(f.Name.End())] = fmt.Sprintf("; import %q", path.Join(p.Module.Path, switchesPackage))
 				inserts[file.Offset(n.Pos())] += fmt.Sprintf("omitted.Sync(%d, func() error { return ", add(n))

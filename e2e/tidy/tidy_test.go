@@ -28,8 +28,8 @@ type importRule struct {
 	to   []string // folders, each with all below it; "." is everything
 }
 
-// importRules is the order of the house: an import points down this list, and never from one
-// protocol or view to another.
+// importRules is the order of the house: an import points down this list. No protocol imports
+// another, and a view imports only the views that it builds on.
 var importRules = []importRule{
 	{".", []string{"gateway/cli"}},
 	{"e2e", []string{"."}},
@@ -68,7 +68,8 @@ var importRules = []importRule{
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
-	{"logstore", []string{"internal/datadir", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"internal/datadir", stateMachine, "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
+	{stateMachine, []string{"logstore/record", "logstore/segment", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
 	{"logstore/segment", []string{"logstore/record", "logstore/vfs", "logstore/seed"}},
@@ -116,10 +117,10 @@ var outsideRules = []struct {
 // forTests is the package that brings the test framework along, so that only tests may import it.
 const forTests = module + "/logstore/seed"
 
-// pureFiles are the state machine of the log: the same transactions make the same state on every
-// node, so nothing in them may depend on where or when they run. They must exist, or the rule would
-// hold by guarding nothing.
-var pureFiles = []string{"logstore/apply.go", "logstore/state.go", "logstore/shard.go", "logstore/kv.go", "logstore/offsetset.go"}
+// stateMachine is the package in which the same transactions make the same state on every node, so
+// nothing in it may depend on where or when it runs. It must exist, or the rule would hold by
+// guarding nothing.
+const stateMachine = "logstore/internal/machine"
 
 // impure packages bring the world in; so do all packages below them. For the views, which are as
 // pure but handle durations, time is no such package: clockFuncs are what they may not call.
@@ -294,14 +295,14 @@ func importsAgainstTheOrder(s *source) []string {
 // impurities checks the files whose result may depend on their input alone.
 func impurities(s *source) []string {
 	var found []string
-	missing := slices.Clone(pureFiles)
+	hasMachine := false
 	for _, f := range s.files {
 		inView := below(f.dir, "viewlayer") && !f.isTest
-		isPure := slices.Contains(pureFiles, f.name)
+		isPure := below(f.dir, stateMachine) && !f.isTest
 		if !inView && !isPure {
 			continue
 		}
-		missing = slices.DeleteFunc(missing, func(m string) bool { return m == f.name })
+		hasMachine = hasMachine || isPure
 		forbidden := impure
 		if inView {
 			forbidden = impureInViews
@@ -323,8 +324,8 @@ func impurities(s *source) []string {
 			return true
 		})
 	}
-	for _, m := range missing {
-		found = append(found, m+" is named as pure and does not exist")
+	if !hasMachine {
+		found = append(found, stateMachine+" is named as pure and does not exist")
 	}
 	return found
 }

@@ -22,11 +22,7 @@ func TestChecksFindViolations(t *testing.T) {
 	}
 	// withPure adds the pure files, which must exist, empty.
 	withPure := func(files map[string]string) map[string]string {
-		for _, name := range pureFiles {
-			if _, has := files[name]; !has {
-				files[name] = "package logstore\n"
-			}
-		}
+		files[stateMachine+"/doc.go"] = "package machine\n"
 		return files
 	}
 	for _, c := range []struct {
@@ -95,31 +91,31 @@ func TestChecksFindViolations(t *testing.T) {
 		}, []string{"a.go imports net/http/pprof", "a.go imports net/http", "a.go imports github.com/nats-io/nats.go"}},
 
 		{"a pure machine", impurities, withPure(map[string]string{
-			"logstore/apply.go":             imports("logstore", "bytes", "errors", "polylog/logstore/record"),
+			stateMachine + "/apply_test.go": imports("machine", "testing", "time"),
+			stateMachine + "/apply.go":      imports("machine", "bytes", "errors", "polylog/logstore/record"),
 			"logstore/local.go":             imports("logstore", "os", "sync", "time"),
 			"viewlayer/queue/take_claim.go": "package queue\nimport \"time\"\nfunc due(now, at time.Time) bool { return at.After(now.Add(time.Second)) }\n",
 			"viewlayer/queue/a_test.go": "package queue\nimport \"time\"\nvar began = time.Now()\n" +
 				"func run() { go run() }\n",
 		}), nil},
 		{"the world comes in through imports", impurities, withPure(map[string]string{
-			"logstore/apply.go":     imports("logstore", "time", "os", "math/rand/v2"),
-			"logstore/kv.go":        imports("logstore", "sync/atomic", "net", "polylog/logstore/vfs"),
-			"viewlayer/queue/a.go":  imports("queue", "net/netip", "math/rand"),
-			"viewlayer/topic/a.go":  imports("topic", "crypto/rand"),
-			"viewlayer/topic/ok.go": imports("topic", "sync", "math/bits"),
+			stateMachine + "/apply.go": imports("machine", "time", "os", "math/rand/v2"),
+			stateMachine + "/new.go":   imports("machine", "sync/atomic", "net", "polylog/logstore/vfs"),
+			"viewlayer/queue/a.go":     imports("queue", "net/netip", "math/rand"),
+			"viewlayer/topic/a.go":     imports("topic", "crypto/rand"),
+			"viewlayer/topic/ok.go":    imports("topic", "sync", "math/bits"),
 		}), []string{
-			"logstore/apply.go is pure and imports time", "imports os", "imports math/rand/v2",
-			"logstore/kv.go is pure and imports sync/atomic", "imports net", "imports polylog/logstore/vfs",
+			"machine/apply.go is pure and imports time", "imports os", "imports math/rand/v2",
+			"machine/new.go is pure and imports sync/atomic", "imports net", "imports polylog/logstore/vfs",
 			"viewlayer/queue/a.go is pure and imports net/netip", "imports math/rand", "viewlayer/topic/a.go is pure and imports crypto/rand",
 		}},
 		{"and through goroutines and clocks", impurities, withPure(map[string]string{
-			"logstore/state.go":    "package logstore\nfunc f() { go f() }\n",
-			"viewlayer/queue/a.go": "package queue\nimport clock \"time\"\nvar now = clock.Now\nfunc f() { clock.Sleep(1) }\n",
-		}), []string{"logstore/state.go:2:12 is pure and starts a goroutine", "a.go:3:11 is pure and uses time.Now", "uses time.Sleep"}},
-		{"a pure file cannot hide by moving", impurities, map[string]string{
-			"logstore/apply.go": "package logstore\n", "logstore/state.go": "package logstore\n", "logstore/shard.go": "package logstore\n",
-			"logstore/offsetset.go": "package logstore\n",
-		}, []string{"logstore/kv.go is named as pure and does not exist"}},
+			stateMachine + "/state.go": "package machine\nfunc f() { go f() }\n",
+			"viewlayer/queue/a.go":     "package queue\nimport clock \"time\"\nvar now = clock.Now\nfunc f() { clock.Sleep(1) }\n",
+		}), []string{"machine/state.go:2:12 is pure and starts a goroutine", "a.go:3:11 is pure and uses time.Now", "uses time.Sleep"}},
+		{"the machine cannot hide by moving", impurities, map[string]string{
+			"logstore/apply.go": "package logstore\n", stateMachine + "/apply_test.go": "package machine\n",
+		}, []string{stateMachine + " is named as pure and does not exist"}},
 
 		{"one way in and out", detours, map[string]string{
 			"viewlayer/publish/a.go":            "package publish\nvar op = logstore.AppendBatch(sh, b)\n",

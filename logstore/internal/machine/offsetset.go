@@ -1,33 +1,33 @@
-package logstore
+package machine
 
 import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 )
 
-// offsetSet is the compressed set of a shard's deleted offsets above its first live one. It is
-// copy-on-write: a set may be changed only by the state whose epoch it carries (state.own).
-type offsetSet struct {
-	bm    *roaring64.Bitmap
-	epoch uint64
+// OffsetSet is the compressed set of a shard's deleted offsets above its first live one. It is
+// copy-on-write: a set may be changed only by the state whose epoch it carries (ownDeleted).
+type OffsetSet struct {
+	Bitmap *roaring64.Bitmap
+	epoch  uint64
 }
 
-func newOffsetSet(epoch uint64) *offsetSet { return &offsetSet{bm: roaring64.New(), epoch: epoch} }
+func newOffsetSet(epoch uint64) *OffsetSet { return &OffsetSet{Bitmap: roaring64.New(), epoch: epoch} }
 
-func (s *offsetSet) clone(epoch uint64) *offsetSet {
-	return &offsetSet{bm: s.bm.Clone(), epoch: epoch}
+func (s *OffsetSet) clone(epoch uint64) *OffsetSet {
+	return &OffsetSet{Bitmap: s.Bitmap.Clone(), epoch: epoch}
 }
 
-// contains works on the nil set, which is empty.
-func (s *offsetSet) contains(o int64) bool { return s != nil && s.bm.Contains(uint64(o)) }
+// Contains works on the nil set, which is empty.
+func (s *OffsetSet) Contains(o int64) bool { return s != nil && s.Bitmap.Contains(uint64(o)) }
 
 // count returns how many offsets of from <= o < to are in the set.
-func (s *offsetSet) count(from, to int64) int64 {
+func (s *OffsetSet) count(from, to int64) int64 {
 	if s == nil || to <= from {
 		return 0
 	}
-	n := s.bm.Rank(uint64(to - 1))
+	n := s.Bitmap.Rank(uint64(to - 1))
 	if from > 0 {
-		n -= s.bm.Rank(uint64(from - 1))
+		n -= s.Bitmap.Rank(uint64(from - 1))
 	}
 	return int64(n)
 }
@@ -37,12 +37,12 @@ func (s *offsetSet) count(from, to int64) int64 {
 // one record.
 const fewOffsets = 64
 
-// nextAbsent returns the first offset at or above from that is not in the set. The cost does not
+// NextAbsent returns the first offset at or above from that is not in the set. The cost does not
 // grow with the length of the run of offsets that are: a shard whose oldest message was held for
 // long may have millions.
-func (s *offsetSet) nextAbsent(from int64) int64 {
+func (s *OffsetSet) NextAbsent(from int64) int64 {
 	for end := from + fewOffsets; from < end; from++ {
-		if !s.contains(from) {
+		if !s.Contains(from) {
 			return from
 		}
 	}
@@ -65,28 +65,28 @@ func (s *offsetSet) nextAbsent(from int64) int64 {
 }
 
 // nextPresent returns the first offset of from <= o < to that is in the set, or to.
-func (s *offsetSet) nextPresent(from, to int64) int64 {
+func (s *OffsetSet) nextPresent(from, to int64) int64 {
 	if s == nil {
 		return to
 	}
 	rank := uint64(0)
 	if from > 0 {
-		rank = s.bm.Rank(uint64(from - 1))
+		rank = s.Bitmap.Rank(uint64(from - 1))
 	}
-	if o, err := s.bm.Select(rank); err == nil && int64(o) < to {
+	if o, err := s.Bitmap.Select(rank); err == nil && int64(o) < to {
 		return int64(o)
 	}
 	return to
 }
 
-// absent calls f for each run of offsets in from <= o < to that is not in the set.
-func (s *offsetSet) absent(from, to int64, f func(Range)) {
+// Absent calls f for each run of offsets in from <= o < to that is not in the set.
+func (s *OffsetSet) Absent(from, to int64, f func(Range)) {
 	if to-from <= fewOffsets {
 		s.absentOfFew(from, to, f)
 		return
 	}
 	for from < to {
-		if from = s.nextAbsent(from); from >= to {
+		if from = s.NextAbsent(from); from >= to {
 			return
 		}
 		end := s.nextPresent(from, to)
@@ -95,37 +95,37 @@ func (s *offsetSet) absent(from, to int64, f func(Range)) {
 	}
 }
 
-func (s *offsetSet) absentOfFew(from, to int64, f func(Range)) {
+func (s *OffsetSet) absentOfFew(from, to int64, f func(Range)) {
 	for ; from < to; from++ {
-		if s.contains(from) {
+		if s.Contains(from) {
 			continue
 		}
 		start := from
-		for from++; from < to && !s.contains(from); from++ {
+		for from++; from < to && !s.Contains(from); from++ {
 		}
 		f(Range{start, from})
 	}
 }
 
 // add puts from <= o < to into the set.
-func (s *offsetSet) add(from, to int64) {
+func (s *OffsetSet) add(from, to int64) {
 	if to-from > fewOffsets {
-		s.bm.AddRange(uint64(from), uint64(to))
+		s.Bitmap.AddRange(uint64(from), uint64(to))
 		return
 	}
 	for ; from < to; from++ {
-		s.bm.Add(uint64(from))
+		s.Bitmap.Add(uint64(from))
 	}
 }
 
 // remove takes from <= o < to out of the set.
-func (s *offsetSet) remove(from, to int64) {
+func (s *OffsetSet) remove(from, to int64) {
 	if to-from > fewOffsets {
-		s.bm.RemoveRange(uint64(from), uint64(to))
+		s.Bitmap.RemoveRange(uint64(from), uint64(to))
 		return
 	}
 	for ; from < to; from++ {
-		s.bm.Remove(uint64(from))
+		s.Bitmap.Remove(uint64(from))
 	}
 }
 
@@ -133,21 +133,21 @@ func (s *offsetSet) remove(from, to int64) {
 // the offsets that are, up to longRun a run. Walks of one iterator must ascend.
 type liveWalk struct {
 	at, to  int64
-	deleted *setIterator // nil: an empty set
+	deleted *SetIterator // nil: an empty set
 }
 
-// iterator returns what a liveWalk needs.
-func (s *offsetSet) iterator() *setIterator {
+// Iterator returns what a liveWalk needs.
+func (s *OffsetSet) Iterator() *SetIterator {
 	if s == nil {
 		return nil
 	}
-	return &setIterator{s.bm.Iterator(), s}
+	return &SetIterator{s.Bitmap.Iterator(), s}
 }
 
-// setIterator lets a liveWalk ask the set where a long run ends.
-type setIterator struct {
+// SetIterator lets a liveWalk ask the set where a long run ends.
+type SetIterator struct {
 	roaring64.IntPeekable64
-	set *offsetSet
+	set *OffsetSet
 }
 
 // longRun is the length from which searching for the end of a run is cheaper than walking there.
@@ -166,7 +166,7 @@ func (w *liveWalk) next() Range {
 	for start := w.at; w.at < w.to && w.deleted.HasNext() && int64(w.deleted.PeekNext()) == w.at; {
 		w.deleted.Next()
 		if w.at++; w.at-start == longRun {
-			w.at = min(w.deleted.set.nextAbsent(w.at), w.to)
+			w.at = min(w.deleted.set.NextAbsent(w.at), w.to)
 			w.deleted.AdvanceIfNeeded(uint64(w.at))
 		}
 	}
@@ -176,4 +176,18 @@ func (w *liveWalk) next() Range {
 	}
 	w.at = r.To
 	return r
+}
+
+// LiveRuns appends the runs of offsets in from <= o < to that the iterator (nil: over nothing) does
+// not hold, and counts them. Calls must ascend.
+func LiveRuns(runs []Range, from, to int64, deleted *SetIterator) ([]Range, int64) {
+	n := int64(0)
+	for w := (liveWalk{from, to, deleted}); ; {
+		r := w.next()
+		if r.From >= r.To {
+			return runs, n
+		}
+		runs = append(runs, r)
+		n += r.To - r.From
+	}
 }

@@ -1,4 +1,4 @@
-package logstore
+package machine
 
 import (
 	"fmt"
@@ -11,11 +11,11 @@ import (
 )
 
 // kvContent is all that a map holds, as scan gives it.
-func kvContent(t *testing.T, k *kv) map[string]string {
+func kvContent(t *testing.T, k *KV) map[string]string {
 	t.Helper()
 	got := map[string]string{}
 	last := ""
-	k.scan("", func(key string, value []byte) bool {
+	k.Scan("", func(key string, value []byte) bool {
 		if len(got) > 0 && key <= last {
 			t.Fatalf("key %q comes behind %q", key, last)
 		}
@@ -30,11 +30,11 @@ func TestKeyValueSnapshotsAreNotChanged(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)
 	type view struct {
-		k    kv
+		k    KV
 		want map[string]string
 	}
 	var views []view
-	var k kv
+	var k KV
 	model := map[string]string{}
 	for step := range 5000 {
 		key := fmt.Sprintf("%c/%d", 'a'+rune(r.IntN(3)), r.IntN(400))
@@ -46,14 +46,14 @@ func TestKeyValueSnapshotsAreNotChanged(t *testing.T) {
 			delete(model, key)
 		} else {
 			v := strings.Repeat("v", r.IntN(20)) + fmt.Sprint(step)
-			k.put(key, []byte(v))
+			k.Put(key, []byte(v))
 			model[key] = v
 		}
-		if v, has := k.get(key); has != (model[key] != "") || string(v) != model[key] {
+		if v, has := k.Get(key); has != (model[key] != "") || string(v) != model[key] {
 			t.Fatalf("get(%q) is %q, %v", key, v, has)
 		}
 		if r.IntN(100) == 0 {
-			views = append(views, view{k.snapshot(), maps.Clone(model)})
+			views = append(views, view{k.Snapshot(), maps.Clone(model)})
 		}
 	}
 	views = append(views, view{k, model})
@@ -66,25 +66,25 @@ func TestKeyValueSnapshotsAreNotChanged(t *testing.T) {
 		for key, value := range v.want {
 			bytes += int64(len(key) + len(value))
 		}
-		if v.k.bytes != bytes {
-			t.Fatalf("snapshot %d counts %d bytes, it has %d", i, v.k.bytes, bytes)
+		if v.k.Bytes != bytes {
+			t.Fatalf("snapshot %d counts %d bytes, it has %d", i, v.k.Bytes, bytes)
 		}
 	}
 	// A snapshot may be changed too, and the map does not see it.
-	views[0].k.put("new", nil)
-	if _, has := k.get("new"); has {
+	views[0].k.Put("new", nil)
+	if _, has := k.Get("new"); has {
 		t.Fatal("a change of the snapshot is seen in the map")
 	}
 }
 
 func TestScanKeepsToThePrefix(t *testing.T) {
 	t.Parallel()
-	var k kv
+	var k KV
 	for _, key := range []string{"", "a", "a/", "a/1", "a/2", "a0", "b", "a\xff", "a/\xff\xff"} {
-		k.put(key, []byte(key))
+		k.Put(key, []byte(key))
 	}
 	scan := func(prefix string, limit int) (keys []string) {
-		k.scan(prefix, func(key string, _ []byte) bool {
+		k.Scan(prefix, func(key string, _ []byte) bool {
 			keys = append(keys, key)
 			return len(keys) < limit
 		})

@@ -1,49 +1,49 @@
-package logstore
+package machine
 
 import "github.com/polylog-broker/polylog/logstore/segment"
 
-// shard is what the state knows of one shard. Invariants: 0 <= first <= next; every offset in
-// deleted lies in first < o < next; first itself is never deleted (it is the lowest live offset, or
-// next when nothing is live). It is a value in a page of the shard table, and changed through
-// state.own only.
-type shard struct {
-	first, next int64
-	deleted     *offsetSet // nil: none
-	// digest chains the CRCs of all batches that were ever appended, so that a state hash speaks of
+// ShardState is what the state knows of one shard. Invariants: 0 <= First <= Next; every offset in
+// Deleted lies in First < o < Next; First itself is never deleted (it is the lowest live offset, or
+// Next when nothing is live). It is a value in a page of the shard table, and changed through the
+// table's Own only.
+type ShardState struct {
+	First, Next int64
+	Deleted     *OffsetSet // nil: none
+	// Digest chains the CRCs of all batches that were ever appended, so that a state hash speaks of
 	// the data too.
-	digest uint64
+	Digest uint64
 	exists bool
 
-	// local says where the newest bytes of the shard lie on this node's disk. It is no part of the
+	// Local says where the newest bytes of the shard lie on this node's disk. It is no part of the
 	// state that nodes have in common and is not hashed; it stands here because an append touches this
 	// memory anyway.
-	local localTail
+	Local localTail
 }
 
 // localTail is where the shard's newest batches stand in the indexes that are in memory: of the
 // newest segment that it has any in, and of the one before. The segments are named by the low bits
 // of their ids; one that is not in memory any more means nothing.
 type localTail struct {
-	seg, prevSeg     uint32
-	chain, prevChain segment.Chain
+	Seg, PrevSeg     uint32
+	Chain, PrevChain segment.Chain
 }
 
-// advance makes seg the newest segment.
-func (t *localTail) advance(seg uint32) {
-	if t.seg != seg {
-		t.prevSeg, t.prevChain = t.seg, t.chain
-		t.seg, t.chain = seg, segment.Chain{}
+// Advance makes seg the newest segment.
+func (t *localTail) Advance(seg uint32) {
+	if t.Seg != seg {
+		t.PrevSeg, t.PrevChain = t.Seg, t.Chain
+		t.Seg, t.Chain = seg, segment.Chain{}
 	}
 }
 
-// live returns how many records are neither deleted nor trimmed.
-func (sh *shard) live() int64 {
-	return sh.next - sh.first - sh.deleted.count(sh.first, sh.next)
+// Live returns how many records are neither deleted nor trimmed.
+func (sh *ShardState) Live() int64 {
+	return sh.Next - sh.First - sh.Deleted.count(sh.First, sh.Next)
 }
 
-// isLive reports whether the offset has a record that is not deleted.
-func (sh *shard) isLive(o int64) bool {
-	return o >= sh.first && o < sh.next && !sh.deleted.contains(o)
+// IsLive reports whether the offset has a record that is not deleted.
+func (sh *ShardState) IsLive(o int64) bool {
+	return o >= sh.First && o < sh.Next && !sh.Deleted.Contains(o)
 }
 
 const (
@@ -59,7 +59,7 @@ const (
 type shardTable struct {
 	root  []*shardDir
 	epoch uint64 // of the nodes that this table may change in place
-	n     int    // shards that exist
+	Count int    // shards that exist
 }
 
 type shardDir struct {
@@ -71,11 +71,11 @@ type shardDir struct {
 type shardPage struct {
 	epoch  uint64
 	used   int
-	shards [pageSize]shard
+	shards [pageSize]ShardState
 }
 
-// get returns the shard for reading, or nil.
-func (t *shardTable) get(id Shard) *shard {
+// Get returns the shard for reading, or nil.
+func (t *shardTable) Get(id Shard) *ShardState {
 	d := uint64(id) >> (pageBits + dirBits)
 	if d >= uint64(len(t.root)) || t.root[d] == nil {
 		return nil
@@ -123,26 +123,26 @@ func (t *shardTable) page(id Shard) (*shardDir, *shardPage) {
 	return d, p
 }
 
-// own returns an existing shard for changing.
-func (t *shardTable) own(id Shard) *shard {
+// Own returns an existing shard for changing.
+func (t *shardTable) Own(id Shard) *ShardState {
 	_, p := t.page(id)
 	return &p.shards[id%pageSize]
 }
 
-// add makes the shard exist with the given content.
-func (t *shardTable) add(id Shard, sh shard) {
+// Add makes the shard exist with the given content.
+func (t *shardTable) Add(id Shard, sh ShardState) {
 	_, p := t.page(id)
 	sh.exists = true
 	p.shards[id%pageSize] = sh
 	p.used++
-	t.n++
+	t.Count++
 }
 
 // remove makes an existing shard not exist.
 func (t *shardTable) remove(id Shard) {
 	d, p := t.page(id)
-	p.shards[id%pageSize] = shard{}
-	t.n--
+	p.shards[id%pageSize] = ShardState{}
+	t.Count--
 	if p.used--; p.used > 0 {
 		return
 	}
@@ -152,8 +152,8 @@ func (t *shardTable) remove(id Shard) {
 	}
 }
 
-// all calls f for every shard in the order of their numbers.
-func (t *shardTable) all(f func(id Shard, sh *shard) bool) {
+// All calls f for every shard in the order of their numbers.
+func (t *shardTable) All(f func(id Shard, sh *ShardState) bool) {
 	for di, d := range t.root {
 		if d == nil {
 			continue
@@ -174,7 +174,7 @@ func (t *shardTable) all(f func(id Shard, sh *shard) bool) {
 // snapshot returns a table with the same content that is not changed by changes to t. newEpoch was
 // never used before.
 func (t *shardTable) snapshot(newEpoch uint64) shardTable {
-	c := shardTable{root: append([]*shardDir(nil), t.root...), epoch: t.epoch, n: t.n}
+	c := shardTable{root: append([]*shardDir(nil), t.root...), epoch: t.epoch, Count: t.Count}
 	t.epoch = newEpoch
 	return c
 }

@@ -1,4 +1,4 @@
-package logstore
+package machine
 
 import (
 	"math/rand/v2"
@@ -41,12 +41,12 @@ func (n naiveSet) absent(from, to int64) (runs []Range) {
 	return runs
 }
 
-func checkOffsetSet(t *testing.T, r *rand.Rand, s *offsetSet, n naiveSet, limit int64) {
+func checkOffsetSet(t *testing.T, r *rand.Rand, s *OffsetSet, n naiveSet, limit int64) {
 	t.Helper()
 	for range 60 {
 		from := r.Int64N(limit)
 		to := from + r.Int64N(limit)
-		if got, want := s.contains(from), n[from]; got != want {
+		if got, want := s.Contains(from), n[from]; got != want {
 			t.Fatalf("contains(%d) is %v", from, got)
 		}
 		if got, want := s.count(from, to), n.count(from, to); got != want {
@@ -55,14 +55,14 @@ func checkOffsetSet(t *testing.T, r *rand.Rand, s *offsetSet, n naiveSet, limit 
 		if got := s.count(to, from); got != 0 {
 			t.Fatalf("count(%d, %d) is %d", to, from, got)
 		}
-		if got, want := s.nextAbsent(from), n.next(from, 3*limit, false); got != want {
+		if got, want := s.NextAbsent(from), n.next(from, 3*limit, false); got != want {
 			t.Fatalf("nextAbsent(%d) is %d, want %d", from, got, want)
 		}
 		if got, want := s.nextPresent(from, to), n.next(from, to, true); got != want {
 			t.Fatalf("nextPresent(%d, %d) is %d, want %d", from, to, got, want)
 		}
 		var got []Range
-		s.absent(from, to, func(r Range) { got = append(got, r) })
+		s.Absent(from, to, func(r Range) { got = append(got, r) })
 		if want := n.absent(from, to); !slices.Equal(got, want) {
 			t.Fatalf("absent(%d, %d) is %v, want %v", from, to, got, want)
 		}
@@ -79,12 +79,12 @@ func TestOffsetSetIsTheNaiveSet(t *testing.T) {
 			from := r.Int64N(limit)
 			to := from + 1 + r.Int64N(max(limit/int64(1+r.IntN(20)), 1))
 			if r.IntN(4) == 0 {
-				s.bm.RemoveRange(uint64(from), uint64(to))
+				s.Bitmap.RemoveRange(uint64(from), uint64(to))
 				for o := from; o < to; o++ {
 					delete(n, o)
 				}
 			} else {
-				s.bm.AddRange(uint64(from), uint64(to))
+				s.Bitmap.AddRange(uint64(from), uint64(to))
 				for o := from; o < to; o++ {
 					n[o] = true
 				}
@@ -95,7 +95,7 @@ func TestOffsetSetIsTheNaiveSet(t *testing.T) {
 		if c.epoch != 9 {
 			t.Fatalf("the clone has epoch %d", c.epoch)
 		}
-		c.bm.AddRange(0, uint64(2*limit))
+		c.Bitmap.AddRange(0, uint64(2*limit))
 		checkOffsetSet(t, r, s, n, limit)
 	}
 }
@@ -111,15 +111,15 @@ func TestOffsetSetIsQuickOverLongRuns(t *testing.T) {
 	t.Parallel()
 	const far = int64(1) << 40
 	s := newOffsetSet(0)
-	s.bm.AddRange(1, 1<<26)
-	s.bm.AddRange(uint64(far), uint64(far+1<<26))
+	s.Bitmap.AddRange(1, 1<<26)
+	s.Bitmap.AddRange(uint64(far), uint64(far+1<<26))
 	for range 50 {
-		if a, p := s.nextAbsent(1), s.nextPresent(1<<26, far*2); a != 1<<26 || p != far {
+		if a, p := s.NextAbsent(1), s.nextPresent(1<<26, far*2); a != 1<<26 || p != far {
 			t.Fatalf("nextAbsent %d, nextPresent %d", a, p)
 		}
 	}
 	var runs []Range
-	s.absent(0, far*2, func(r Range) { runs = append(runs, r) })
+	s.Absent(0, far*2, func(r Range) { runs = append(runs, r) })
 	if want := []Range{{0, 1}, {1 << 26, far}, {far + 1<<26, far * 2}}; !slices.Equal(runs, want) {
 		t.Fatalf("runs %v, want %v", runs, want)
 	}

@@ -1,4 +1,4 @@
-package logstore
+package machine
 
 import (
 	"slices"
@@ -11,9 +11,9 @@ func TestLiveWalkJumpsOverLongRuns(t *testing.T) {
 	set := newOffsetSet(0)
 	set.add(1, 1+longRun) // ends where the jump begins
 	set.add(2+longRun, far)
-	it := set.iterator()
-	first, _ := liveRuns(nil, 0, 3*longRun, it) // ends within a run
-	runs, _ := liveRuns(first, 3*longRun, far+2, it)
+	it := set.Iterator()
+	first, _ := LiveRuns(nil, 0, 3*longRun, it) // ends within a run
+	runs, _ := LiveRuns(first, 3*longRun, far+2, it)
 	if want := []Range{{0, 1}, {1 + longRun, 2 + longRun}, {far, far + 2}}; !slices.Equal(runs, want) {
 		t.Errorf("the live runs are %v, want %v", runs, want)
 	}

@@ -1,0 +1,206 @@
+package machine
+
+import (
+	"bytes"
+	"math"
+)
+
+// Outcome is what applying a transaction decided, beside the changed state. It is reused from one
+// transaction to the next.
+type Outcome struct {
+	Bases  []int64 // base offset of each append
+	Shards []Shard // number of each new shard
+	Freed  []FreedRange
+}
+
+func (o *Outcome) Reset() {
+	o.Bases, o.Shards, o.Freed = o.Bases[:0], o.Shards[:0], o.Freed[:0]
+}
+
+// FreedRange is a run of offsets that were live before the transaction and are not any more.
+type FreedRange struct {
+	Shard Shard
+	Range
+}
+
+// Check judges the conditions and the operations of a validated transaction against the state, and
+// changes nothing. After nil, Apply cannot fail.
+func (st *State) Check(conditions []Condition, ops []Op) error {
+	for i := range conditions {
+		c := &conditions[i].clause
+		ok := false
+		switch c.Kind {
+		case CondKeyIs:
+			v, has := st.KV.Get(c.Key)
+			ok = has && bytes.Equal(v, c.Value)
+		case CondKeyAbsent:
+			_, has := st.KV.Get(c.Key)
+			ok = !has
+		case CondLive:
+			sh := st.Shards.Get(c.Shard)
+			ok = sh != nil && sh.IsLive(c.Offset)
+		case CondNext:
+			sh := st.Shards.Get(c.Shard)
+			ok = sh != nil && sh.Next == c.Offset
+		}
+		if !ok {
+			return &ConflictError{Condition: i, What: c.Condition().String()}
+		}
+	}
+	var changed keyChanges
+	for i := range ops {
+		o := &ops[i].change
+		switch o.Kind {
+		case OpPut, OpRemove:
+			changed.note(o)
+			continue
+		case OpCreateShard:
+			if changed.taken(st, ops[:i], o.Key) {
+				return &ConflictError{Condition: -1, What: Clause{Kind: CondKeyAbsent, Key: o.Key}.Condition().String()}
+			}
+			continue
+		}
+		sh := st.Shards.Get(o.Shard)
+		if sh == nil {
+			return &UnknownShardError{o.Shard}
+		}
+		switch o.Kind {
+		case OpAppend:
+			// 2^62 offsets are never reached; refusing there keeps every sum below in range whatever a
+			// transaction holds.
+			if sh.Next > math.MaxInt64/2 {
+				return &OffsetRangeError{o.Shard, sh.Next, sh.First, sh.Next}
+			}
+		case OpDelete:
+			for _, r := range o.Ranges {
+				if r.To > sh.Next {
+					return &OffsetRangeError{o.Shard, r.To - 1, sh.First, sh.Next}
+				}
+			}
+		case OpTrimBefore:
+			if o.Offset > sh.Next {
+				return &OffsetRangeError{o.Shard, o.Offset, sh.First, sh.Next}
+			}
+		}
+	}
+	return nil
+}
+
+// keyChanges is which keys the operations of a transaction so far have given a value or taken one
+// from. It is kept from the first new shard on, whose key must be free at that point; nil until
+// then.
+type keyChanges map[string]bool
+
+func (c keyChanges) note(o *Change) {
+	if c == nil {
+		return
+	}
+	switch o.Kind {
+	case OpPut, OpCreateShard:
+		c[o.Key] = true
+	case OpRemove:
+		c[o.Key] = false
+	}
+}
+
+// taken reports whether the key of a new shard has a value, in the state or from one of the
+// operations before, and notes that it has one now.
+func (c *keyChanges) taken(st *State, before []Op, key string) bool {
+	if *c == nil {
+		*c = keyChanges{}
+		for i := range before {
+			c.note(&before[i].change)
+		}
+	}
+	has, changed := (*c)[key]
+	if !changed {
+		_, has = st.KV.Get(key)
+	}
+	(*c)[key] = true
+	return has
+}
+
+// Apply executes a transaction that Check found good.
+func (st *State) Apply(ops []Op, out *Outcome) {
+	for i := range ops {
+		o := &ops[i].change
+		switch o.Kind {
+		case OpAppend:
+			sh := st.Shards.Own(o.Shard)
+			out.Bases = append(out.Bases, sh.Next)
+			sh.Digest = chainDigest(sh.Digest, sh.Next, o.Batch)
+			if o.Batch.IsStub() {
+				st.markStub(o.Shard, sh.Next, o.Batch)
+			}
+			sh.Next += int64(o.Batch.LastOffsetDelta()) + 1
+		case OpDelete:
+			st.Delete(o.Shard, o.Ranges, out)
+		case OpTrimBefore:
+			st.trim(o.Shard, o.Offset, out)
+		case OpPut:
+			st.Put(o.Key, append(make([]byte, 0, len(o.Value)), o.Value...))
+		case OpRemove:
+			st.KV.remove(o.Key)
+		case OpCreateShard:
+			id := st.NextShard
+			st.CreateShard(id, o.Key)
+			out.Shards = append(out.Shards, id)
+		case OpDropShard:
+			st.drop(o.Shard, out)
+		}
+	}
+}
+
+func (st *State) CreateShard(id Shard, key string) {
+	st.NextShard = id + 1
+	st.Shards.Add(id, ShardState{})
+	st.KV.Put(key, ShardValue(id))
+}
+
+// Delete marks the ranges deleted and moves the shard's first offset over what is deleted there.
+func (st *State) Delete(id Shard, ranges []Range, out *Outcome) {
+	sh := st.Shards.Own(id)
+	for _, r := range ranges {
+		from := max(r.From, sh.First)
+		if from >= r.To {
+			continue
+		}
+		sh.Deleted.Absent(from, r.To, func(f Range) { out.Freed = append(out.Freed, FreedRange{id, f}) })
+		if from > sh.First {
+			st.ownDeleted(sh).add(from, r.To)
+			continue
+		}
+		st.raiseFirst(sh, r.To)
+	}
+}
+
+// trim deletes everything before offset.
+func (st *State) trim(id Shard, offset int64, out *Outcome) {
+	sh := st.Shards.Own(id)
+	if offset <= sh.First {
+		return
+	}
+	sh.Deleted.Absent(sh.First, offset, func(f Range) { out.Freed = append(out.Freed, FreedRange{id, f}) })
+	st.raiseFirst(sh, offset)
+}
+
+// raiseFirst moves the shard's first offset to where it is or over what is deleted there, and out
+// of the set what is not above it any more.
+func (st *State) raiseFirst(sh *ShardState, to int64) {
+	was := sh.First
+	sh.First = sh.Deleted.NextAbsent(to)
+	if sh.Deleted == nil {
+		return
+	}
+	set := st.ownDeleted(sh)
+	set.remove(was, sh.First)
+	if set.Bitmap.IsEmpty() {
+		sh.Deleted = nil
+	}
+}
+
+func (st *State) drop(id Shard, out *Outcome) {
+	sh := st.Shards.Get(id)
+	sh.Deleted.Absent(sh.First, sh.Next, func(f Range) { out.Freed = append(out.Freed, FreedRange{id, f}) })
+	st.Shards.remove(id)
+}

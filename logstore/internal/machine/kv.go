@@ -1,0 +1,44 @@
+package machine
+
+import (
+	"strings"
+
+	"github.com/tidwall/btree"
+)
+
+// KV is the ordered key-value map: a B-tree whose copies share what neither has changed since.
+// Values are never changed in place, so they may be handed out.
+type KV struct {
+	Map   btree.Map[string, []byte]
+	Bytes int64 // of all keys and values
+}
+
+func (k *KV) Get(key string) ([]byte, bool) { return k.Map.Get(key) }
+
+// Put stores value itself; the caller gives it away.
+func (k *KV) Put(key string, value []byte) {
+	old, had := k.Map.Set(key, value)
+	if had {
+		k.Bytes += int64(len(value) - len(old))
+	} else {
+		k.Bytes += int64(len(key) + len(value))
+	}
+}
+
+func (k *KV) remove(key string) bool {
+	old, had := k.Map.Delete(key)
+	if had {
+		k.Bytes -= int64(len(key) + len(old))
+	}
+	return had
+}
+
+// Scan calls f for the keys with the prefix, in order, until it returns false.
+func (k *KV) Scan(prefix string, f func(key string, value []byte) bool) {
+	k.Map.Ascend(prefix, func(key string, value []byte) bool {
+		return strings.HasPrefix(key, prefix) && f(key, value)
+	})
+}
+
+// Snapshot returns a copy in constant time.
+func (k *KV) Snapshot() KV { return KV{Map: *k.Map.Copy(), Bytes: k.Bytes} }

@@ -1,0 +1,53 @@
+package machine
+
+import (
+	"encoding/binary"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// ManifestPrefix begins the keys that say which records are in the bucket. Only the store writes
+// them. They are keys like all others, so they are replicated, hashed and checkpointed.
+const ManifestPrefix = "manifest/"
+
+// ObjectPrefix begins an object's key, which ends with its shard and the end of its offsets. So one
+// seek finds an offset.
+const ObjectPrefix = ManifestPrefix + "o/"
+
+// BigEndian returns a number as a part of a key, which sorts as the number does.
+func BigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
+
+// Put sets a key to the value itself, and counts the entries of the manifest.
+func (st *State) Put(key string, value []byte) {
+	st.KV.Put(key, value)
+	if strings.HasPrefix(key, ObjectPrefix) {
+		st.Uploads++
+	} else if strings.HasPrefix(key, PackMarkPrefix) {
+		st.Marked = true
+	}
+}
+
+// PackMarkPrefix, a shard and a folder of packs are the key of a PackMark. Applying a stub sets the
+// key, so no stub can lack one. Packs and stubs have no keys of their own, since there are too
+// many.
+const PackMarkPrefix = ManifestPrefix + "p/"
+
+// MarkKey is the key of the shard's mark for a folder of packs.
+func MarkKey(sh Shard, folder string) string { return PackMarkPrefix + BigEndian(uint64(sh)) + folder }
+
+// MarkValue is the value of a mark that covers the range.
+func MarkValue(r Range) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(r.From)), uint64(r.To))
+}
+
+// markStub extends the mark for a stub that is appended at an offset.
+func (st *State) markStub(sh Shard, base int64, stub record.Batch) {
+	pack := stub.Ref().Pack
+	key := MarkKey(sh, pack[:strings.LastIndexByte(pack, '/')+1])
+	marked := Range{base, base + int64(stub.LastOffsetDelta()) + 1}
+	if value, _ := st.KV.Get(key); len(value) == 16 {
+		marked.From = int64(binary.BigEndian.Uint64(value))
+	}
+	st.Put(key, MarkValue(marked))
+}

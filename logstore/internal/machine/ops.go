@@ -1,0 +1,98 @@
+package machine
+
+import (
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// Shard is the number of an ordered run of offsets (a partition of a topic, a queue). The store
+// gives it out (CreateShard) and never gives the same number twice.
+type Shard uint64
+
+// Range is the offsets From <= o < To.
+type Range struct{ From, To int64 }
+
+// ConditionKind tells conditions apart. Its values are part of the format of proposals.
+type ConditionKind uint8
+
+const (
+	CondKeyIs ConditionKind = iota + 1
+	CondKeyAbsent
+	CondLive
+	CondNext
+)
+
+// Condition is what must hold for a transaction to have effect. Package logstore exports the type,
+// so it has no exported field: ClauseOf reads it.
+type Condition struct{ clause Clause }
+
+// ClauseOf returns the content of a condition.
+func ClauseOf(c *Condition) *Clause { return &c.clause }
+
+// Condition returns the condition with this content.
+func (c Clause) Condition() Condition { return Condition{c} }
+
+// Clause is the content of a Condition. Its kind says which fields count.
+type Clause struct {
+	Kind   ConditionKind
+	Key    string
+	Value  []byte
+	Shard  Shard
+	Offset int64
+}
+
+// String names the condition for an error message.
+func (cond Condition) String() string {
+	c := &cond.clause
+	switch c.Kind {
+	case CondKeyIs:
+		return fmt.Sprintf("key %q has the given value of %d bytes", c.Key, len(c.Value))
+	case CondKeyAbsent:
+		return fmt.Sprintf("key %q is absent", c.Key)
+	case CondLive:
+		return fmt.Sprintf("offset %d of shard %d is live", c.Offset, c.Shard)
+	case CondNext:
+		return fmt.Sprintf("the next offset of shard %d is %d", c.Shard, c.Offset)
+	}
+	return fmt.Sprintf("unknown condition %d", c.Kind)
+}
+
+// OpKind tells operations apart. Its values are part of the formats of entries and proposals.
+type OpKind uint8
+
+const (
+	OpAppend OpKind = iota + 1
+	OpDelete
+	OpTrimBefore
+	OpPut
+	OpRemove
+	OpCreateShard
+	OpDropShard
+	// OpShare exists in entries and proposals only. In memory it is an OpAppend with Change.Shared.
+	OpShare
+	// OpPoint exists in entries only. In memory it is an OpAppend whose batch is staged.
+	OpPoint
+)
+
+// Op is one operation of a transaction. Package logstore exports the type, so it has no exported
+// field: ChangeOf reads it.
+type Op struct{ change Change }
+
+// ChangeOf returns the content of an operation.
+func ChangeOf(o *Op) *Change { return &o.change }
+
+// Op returns the operation with this content.
+func (c Change) Op() Op { return Op{c} }
+
+// Change is the content of an Op. Its kind says which fields count.
+type Change struct {
+	Kind   OpKind
+	Shared bool // of an append: it may use the stored batch of the operation before it
+	Shard  Shard
+	Offset int64 // of an append in a staged proposal: the position of its batch in the segment
+	Key    string
+	Value  []byte
+	Batch  record.Batch
+	Ranges []Range
+}
