@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/polylog-broker/polylog/gateway/cli/internal/importer/kafka"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
-	"github.com/polylog-broker/polylog/gateway/internal/importer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -32,7 +32,7 @@ then gets what is written here, and groups can move either way. Without -back th
 
 func importKafka(fs *flag.FlagSet) apiAction {
 	f := new(importFlags)
-	k := &importer.Kafka{Job: &f.job}
+	k := &kafka.Kafka{Job: &f.job}
 	f.addTo(fs)
 	f.addFollowing(fs, "topics")
 	addPattern(fs, "topics", &k.Topics)

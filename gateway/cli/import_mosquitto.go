@@ -4,8 +4,8 @@ import (
 	"errors"
 	"flag"
 
+	"github.com/polylog-broker/polylog/gateway/cli/internal/importer/mosquitto"
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
-	"github.com/polylog-broker/polylog/gateway/internal/importer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -20,7 +20,7 @@ before, and the ACL file replaces the vhost's rules. The source is only read.
 
 func importMosquitto(fs *flag.FlagSet) apiAction {
 	f := new(importFlags)
-	m := &importer.Mosquitto{Job: &f.job}
+	m := &mosquitto.Mosquitto{Job: &f.job}
 	f.addTo(fs)
 	fs.StringVar(&m.Vhost, "vhost", topic.DefaultNamespace, "import into this `VHOST`")
 	passwords, acl := fs.String("passwords", "", "Mosquitto's password `FILE`"), fs.String("acl", "", "Mosquitto's ACL `FILE`")

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/cli/internal/importer/rabbitmq"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
-	"github.com/polylog-broker/polylog/gateway/internal/importer"
 )
 
 var rabbitMQImport = apiCall{
@@ -28,7 +28,7 @@ cross to the side that has their consumers. 'polylog import status' shows how th
 
 func importRabbitMQ(fs *flag.FlagSet) apiAction {
 	f := new(importFlags)
-	m := &importer.RabbitMQ{Job: &f.job}
+	m := &rabbitmq.RabbitMQ{Job: &f.job}
 	f.addTo(fs)
 	f.addFollowing(fs, "streams")
 	addPattern(fs, "vhosts", &m.Vhosts)
@@ -36,7 +36,7 @@ func importRabbitMQ(fs *flag.FlagSet) apiAction {
 	fs.BoolVar(&m.Definitions, "definitions", true, "import all users, and the definitions of the vhosts without the queues that are left out")
 	fs.Func("read-by", "read messages by this `VERSION` of AMQP: 0-9-1, 1.0 or both (default: both from RabbitMQ 4, else 0-9-1)", func(text string) error {
 		m.ReadBy = text
-		if text != importer.ReadBy091 && text != importer.ReadBy10 && text != importer.ReadByBoth {
+		if text != rabbitmq.ReadBy091 && text != rabbitmq.ReadBy10 && text != rabbitmq.ReadByBoth {
 			return errors.New("it must be 0-9-1, 1.0 or both")
 		}
 		return nil
@@ -86,24 +86,24 @@ func importRabbitMQ(fs *flag.FlagSet) apiAction {
 
 // checkJoining refuses the flags that contradict each other. -both reads by 0-9-1, because looking
 // by 1.0 returns messages to their queue.
-func checkJoining(m *importer.RabbitMQ) error {
+func checkJoining(m *rabbitmq.RabbitMQ) error {
 	switch {
 	case m.Both && m.Finish:
 		return errors.New("stop the command with -both, and then use -finish without it")
 	case m.Both && !m.Follow && !m.DryRun:
 		return errors.New("-both needs -follow")
-	case m.Both && m.ReadBy != "" && m.ReadBy != importer.ReadBy091:
-		return errors.New("-both reads messages only by " + importer.ReadBy091)
+	case m.Both && m.ReadBy != "" && m.ReadBy != rabbitmq.ReadBy091:
+		return errors.New("-both reads messages only by " + rabbitmq.ReadBy091)
 	case !m.Both && (m.Here != nil || m.Metrics != "" || m.There != nil && !m.Finish):
 		return errors.New("-here, -there and -metrics need -both")
 	case m.Both:
-		m.ReadBy = importer.ReadBy091
+		m.ReadBy = rabbitmq.ReadBy091
 	}
 	return nil
 }
 
 // nodeAMQP returns how to reach the node of -http by AMQP, with the same login and authority.
-func nodeAMQP(node *nodeClient, address string) (n importer.NodeAMQP, err error) {
+func nodeAMQP(node *nodeClient, address string) (n rabbitmq.NodeAMQP, err error) {
 	n.User, n.Password = node.login.user, node.login.password
 	if n.User == "" {
 		n.Password = node.secret

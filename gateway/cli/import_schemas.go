@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/importer"
+	"github.com/polylog-broker/polylog/gateway/cli/internal/importer/schemas"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -20,7 +20,7 @@ here, and again for what the source has got since. The source is only read.
 
 func importSchemas(fs *flag.FlagSet) apiAction {
 	f := new(importFlags)
-	s := &importer.Schemas{Job: &f.job}
+	s := &schemas.Schemas{Job: &f.job}
 	f.addTo(fs)
 	fs.StringVar(&s.Vhost, "vhost", topic.DefaultNamespace, "import into this `VHOST`")
 	return func(r *apiRequest) error {

@@ -1,0 +1,101 @@
+package bridge
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// A crossing message must reach its queue and no other, and keep its routing key. Properties that
+// cannot be parsed stay as they are, and the broker that gets them decides.
+
+// address is how a message is published at the source.
+type address struct {
+	exchange        string
+	key, properties []byte
+	userID          string
+}
+
+// addressShared uses the default exchange only if that changes nothing. The inlet ignores the key
+// and the header CC.
+func addressShared(m importapi.Message, queue string) address {
+	var p message.Properties
+	a := address{key: m.RoutingKey, properties: m.Properties}
+	isRead := p.Parse(m.Properties) == nil
+	if isRead {
+		a.userID = string(p.UserID)
+	}
+	if isRead && len(m.Exchange) == 0 && string(m.RoutingKey) == queue && !hasHeader(&p, "CC") && !hasHeader(&p, "BCC") {
+		return a
+	}
+	a.exchange = inletName(queue)
+	if isRead {
+		a.properties = withHeaders(&p, m.Properties, func(b *message.TableBuilder) { b.Text(exchangeHeader, string(m.Exchange)) }, exchangeHeader)
+	}
+	return a
+}
+
+// addressPrivate reaches a queue that no other connection can bind: by its name as the key, or as
+// BCC. keyIsTaken says that the message's own key names a queue, which must not get it.
+func addressPrivate(m importapi.Message, queue string, keyIsTaken bool) address {
+	var p message.Properties
+	a := address{key: []byte(queue), properties: m.Properties}
+	if p.Parse(m.Properties) != nil {
+		return a
+	}
+	a.userID = string(p.UserID)
+	if len(m.Exchange) > 0 && !keyIsTaken && !isServerNamed(string(m.RoutingKey)) {
+		a.key, a.properties = m.RoutingKey, withHeaders(&p, m.Properties, func(b *message.TableBuilder) {
+			b.OpenArray("BCC")
+			b.Text("", queue)
+			b.Close()
+		}, "CC", "BCC")
+	} else if hasHeader(&p, "CC") || hasHeader(&p, "BCC") {
+		a.properties = withHeaders(&p, m.Properties, func(*message.TableBuilder) {}, "CC", "BCC")
+	}
+	return a
+}
+
+// addressHere undoes what an inlet or a twin has changed in a message that leaves the source.
+func addressHere(m importapi.Message, from, to string) importapi.Message {
+	var p message.Properties
+	if bytes.Contains(m.Properties, []byte(exchangeHeader)) && p.Parse(m.Properties) == nil && hasHeader(&p, exchangeHeader) {
+		if v, _ := p.Headers.Get(exchangeHeader); bytes.HasPrefix(m.Exchange, []byte(inletPrefix)) {
+			text, _ := v.Text()
+			m.Exchange = text[:min(len(text), nameMax)]
+		}
+		m.Properties = withHeaders(&p, m.Properties, func(*message.TableBuilder) {}, exchangeHeader)
+	}
+	if len(m.Exchange) == 0 && string(m.RoutingKey) == from {
+		m.RoutingKey = []byte(to)
+	}
+	return m
+}
+
+func hasHeader(p *message.Properties, name string) bool {
+	_, has := p.Headers.Get(name)
+	return has && p.Has(message.FlagHeaders)
+}
+
+// withHeaders returns the properties without some headers, and with those that add appends.
+func withHeaders(p *message.Properties, unchanged []byte, add func(*message.TableBuilder), without ...string) []byte {
+	var b message.TableBuilder
+	for it := p.Headers.Fields(); p.Has(message.FlagHeaders) && it.Next(); {
+		if f := it.Field(); !slices.Contains(without, string(f.Name)) {
+			b.Value(string(f.Name), f.Value)
+		}
+	}
+	add(&b)
+	headers, err := b.Table()
+	p.Headers, p.Flags = headers, p.Flags|message.FlagHeaders
+	if headers.IsEmpty() {
+		p.Flags &^= message.FlagHeaders
+	}
+	changed, appendErr := p.AppendTo(nil)
+	if err != nil || appendErr != nil { // parsed properties can be written again
+		return unchanged
+	}
+	return changed
+}

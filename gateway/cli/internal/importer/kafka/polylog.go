@@ -1,0 +1,39 @@
+package kafka
+
+import (
+	"context"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// notCarried is what a Polylog has and this import does not carry.
+const kafkaLacks = "exchanges, policies and the bindings of topics; which messages of a queue are acknowledged, as it becomes a plain topic; " +
+	"delayed messages; users; schemas; MQTT sessions and retained messages"
+
+// checkForPolylog asks the source to explain a topic's flush.ms, because Kafka's protocol has no
+// name of the product. Polylog's explanation names its setting sync.policy, which Kafka lacks. The
+// question needs no right beyond those of the import.
+func (k *Kafka) checkForPolylog(ctx context.Context) error {
+	if k.isSourceKnown {
+		return nil
+	}
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.IncludeDocumentation = true
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: k.sortedTopics()[0].name, ConfigNames: []string{"flush.ms"},
+	}}
+	res, err := req.RequestWith(ctx, k.client)
+	if err != nil {
+		return fromKafka(err, "reading a topic's settings")
+	}
+	for _, d := range res.Resources {
+		k.isSourceKnown = d.ErrorCode == 0 // otherwise the next survey asks again
+		for _, c := range d.Configs {
+			if c.Documentation != nil && strings.Contains(*c.Documentation, "sync.policy") {
+				k.WarnOfPolylog(kafkaLacks)
+			}
+		}
+	}
+	return nil
+}

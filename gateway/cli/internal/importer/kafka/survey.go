@@ -1,0 +1,339 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/loglimit"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// kafkaTopic is a topic of the source, and what the node has of it.
+type kafkaTopic struct {
+	name       string // Kafka's
+	id         [16]byte
+	partitions []*kafkaPartition
+	wish       importapi.Topic
+	granted    importapi.Topic // the last wish that the node has carried out
+	state      importapi.State
+
+	messageBytes int   // the source's limit for a batch; 0 if it is not known
+	isCompacted  bool  // at the source
+	notBegun     error // why some partitions have no position for the way back
+	waitWarnings loglimit.Limiter
+}
+
+type kafkaPartition struct {
+	topic              *kafkaTopic
+	index, leader      int32
+	start, stable, end int64     // at the source
+	next               int64     // the node has the offsets below it, or they are on their way
+	copied             int64     // records, by this process
+	served             time.Time // when a fetch last brought something
+	back               *wayBack  // nil unless the partition flows back, by whichever process
+	sentBack           int64     // offsets, while this process was writing
+	last               lastRecord
+}
+
+func (p *kafkaPartition) String() string {
+	return fmt.Sprintf("partition %d of topic '%s'", p.index, p.topic.name)
+}
+
+// behind returns how many offsets are still to be copied.
+func (t *kafkaTopic) behind() (n int64) {
+	if t.flowsBack() {
+		return 0
+	}
+	for _, p := range t.partitions {
+		n += max(p.stable-max(p.next, p.start), 0)
+	}
+	return n
+}
+
+// isWrittenLate reports whether others have written at the source since the topic was finished.
+func (t *kafkaTopic) isWrittenLate() bool {
+	return slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { return p.lateEnd() > 0 })
+}
+
+// lateEnd returns the offset after the last record that only the source has, or 0 if there is none.
+func (p *kafkaPartition) lateEnd() int64 {
+	if p.back != nil {
+		return p.back.ForeignEnd
+	}
+	if p.topic.flowsBack() && p.end > p.next {
+		return p.end
+	}
+	return 0
+}
+
+func (t *kafkaTopic) setState(s importapi.State) {
+	t.state = s
+	for i, p := range t.partitions {
+		p.next = 0
+		if i < len(s.Ends) {
+			p.next = s.Ends[i]
+		}
+		p.adopt(s.Back)
+	}
+}
+
+// survey learns the source's topics and bounds, and where the node is. Unless onlyCheck is set, the
+// node creates or adjusts the topics.
+func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
+	// The node is asked first, so that a second import cannot have brought it beyond the source's end.
+	if err := k.readStates(ctx); err != nil {
+		return err
+	}
+	if err := k.readSource(ctx); err != nil {
+		return err
+	}
+	err := importer.Each(ctx, importer.Calls, k.sortedTopics(), func(ctx context.Context, t *kafkaTopic) error {
+		if t.state.Source != "" && reflect.DeepEqual(t.wish, t.granted) {
+			return nil
+		}
+		var s importapi.State
+		if err := k.Post(ctx, k.Vhost, fmt.Sprintf("topic?dry_run=%t", onlyCheck), t.wish, &s); err != nil {
+			return k.OrLeave(ctx, topicObject(t.name), err)
+		}
+		t.setState(s)
+		if !onlyCheck {
+			t.granted = t.wish
+		}
+		k.WarnAll(s.Warnings)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	k.dropAside()
+	if err := k.readAllTails(ctx); err != nil {
+		return err
+	}
+	total := k.Done.Load()
+	for _, t := range k.sortedTopics() {
+		total += t.behind()
+		if k.Back {
+			total += t.backlog()
+		}
+		if err := k.compare(t); err != nil {
+			return ofTopic(t.name, err)
+		}
+	}
+	k.Total.Store(total)
+	return nil
+}
+
+// compare tells of a source that does not continue what the node has.
+func (k *Kafka) compare(t *kafkaTopic) error {
+	for _, p := range t.partitions {
+		switch {
+		case p.lateEnd() > 0:
+			k.WarnOnce("topic '%s' was written at the source after its import was finished; those records are NOT copied", t.name)
+		case t.flowsBack():
+		case p.end < p.next: // a second import may have been faster, so this may pass
+			return fmt.Errorf("%v ends at offset %d at the source, and at %d here: the source has lost records", p, p.end, p.next)
+		case p.next > 0 && p.start > p.next:
+			k.Leave(fmt.Sprintf("the offsets %d to %d of %v", p.next, p.start-1, p), errors.New("the source has removed them before they were copied"))
+		}
+	}
+	return nil
+}
+
+func (k *Kafka) readStates(ctx context.Context) error {
+	states, err := k.States(ctx, k.Vhost)
+	if err != nil {
+		return err
+	}
+	byName := map[string]importapi.State{}
+	for _, s := range states {
+		byName[s.Name] = s
+	}
+	for _, t := range k.topics {
+		t.setState(byName[t.wish.Name])
+	}
+	return nil
+}
+
+func (k *Kafka) readSource(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
+	defer cancel()
+	if err := k.readMetadata(ctx); err != nil || len(k.topics) == 0 {
+		return err
+	}
+	if err := k.readSettings(ctx); err != nil || len(k.topics) == 0 {
+		return err
+	}
+	if err := k.checkForPolylog(ctx); err != nil {
+		return err
+	}
+	names := slices.Collect(maps.Keys(k.topics))
+	for _, bound := range []struct {
+		list func(context.Context, ...string) (kadm.ListedOffsets, error)
+		set  func(*kafkaPartition, int64)
+	}{
+		{k.admin.ListStartOffsets, func(p *kafkaPartition, o int64) { p.start = o }},
+		{k.admin.ListEndOffsets, func(p *kafkaPartition, o int64) { p.end = o }},
+		// The stable offset is last, so that a lower one always means an open transaction.
+		{k.admin.ListCommittedOffsets, func(p *kafkaPartition, o int64) { p.stable, p.end = o, max(o, p.end) }},
+	} {
+		listed, err := bound.list(ctx, names...)
+		if err != nil {
+			return fromKafka(err, "listing offsets")
+		}
+		for _, t := range k.topics {
+			for _, p := range t.partitions {
+				o, found := listed.Lookup(t.name, p.index)
+				if !found {
+					o.Err = kerr.UnknownTopicOrPartition
+				}
+				if o.Err != nil {
+					return ofTopic(t.name, fromKafka(o.Err, "listing the offsets of %v", p))
+				}
+				bound.set(p, o.Offset)
+			}
+		}
+	}
+	return nil
+}
+
+func (k *Kafka) readMetadata(ctx context.Context) error {
+	res, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, k.client)
+	if err != nil {
+		return fromKafka(err, "listing the topics")
+	}
+	present := map[string]*kafkaTopic{}
+	if res.ClusterID != nil {
+		k.cluster = *res.ClusterID
+	}
+	for _, in := range res.Topics {
+		if in.Topic == nil || in.IsInternal || !k.Topics.Matches(*in.Topic) || k.isAside(*in.Topic) {
+			continue
+		}
+		name, err := topic.FromKafkaName(*in.Topic)
+		if err != nil {
+			k.Leave(topicObject(*in.Topic), err)
+			continue
+		}
+		if err := kerr.ErrorForCode(in.ErrorCode); err != nil {
+			return ofTopic(*in.Topic, fromKafka(err, "describing topic '%s'", *in.Topic))
+		}
+		t := cmp.Or(k.topics[*in.Topic], &kafkaTopic{name: *in.Topic})
+		t.id, present[t.name] = in.TopicID, t
+		// The ids are written as Kafka's tools print them.
+		source := k.sourcePrefix() + base64.RawURLEncoding.EncodeToString(t.id[:])
+		t.wish = importapi.Topic{Name: name, Source: source, Partitions: len(in.Partitions)}
+		for i := len(t.partitions); i < len(in.Partitions); i++ {
+			t.partitions = append(t.partitions, &kafkaPartition{topic: t, index: int32(i)})
+		}
+		for _, p := range in.Partitions {
+			if p.Partition >= 0 && int(p.Partition) < len(t.partitions) {
+				t.partitions[p.Partition].setLeader(p.Leader, p.LeaderEpoch)
+			}
+		}
+	}
+	for name := range k.topics {
+		if present[name] == nil {
+			k.WarnOnce("%s %v", topicObject(name), errGone)
+		}
+	}
+	k.topics = present
+	return nil
+}
+
+// sourcePrefix begins the source of each topic that comes from this cluster.
+func (k *Kafka) sourcePrefix() string { return importapi.KafkaSource + k.cluster + ", topic id " }
+
+var errGone = errors.New("is gone at the source; `polylog import end` opens what was copied of it")
+
+// nameGone names the chosen topics that an earlier run has begun, and that the source no longer
+// shows. They are left by -finish, because they go on refusing their writers.
+func (k *Kafka) nameGone(ctx context.Context) error {
+	var states []importapi.State
+	err := k.Persist(ctx, func() (err error) {
+		states, err = k.States(ctx, k.Vhost)
+		return err
+	})
+	for _, s := range states {
+		switch name := topic.KafkaName(s.Name); {
+		case s.Finished, !strings.HasPrefix(s.Source, k.sourcePrefix()):
+		case !k.Topics.Matches(name), k.topics[name] != nil, k.isAside(name):
+		case k.Finish:
+			k.Leave(topicObject(name), fmt.Errorf("it %w", errGone))
+		default:
+			k.WarnOnce("%s %v", topicObject(name), errGone)
+		}
+	}
+	return err
+}
+
+// A topic gets its own settings, and those of the source's brokers that decide what it keeps or
+// takes. Retention is copied even where it is Kafka's default, because the node's default may be
+// shorter.
+var (
+	alwaysCopied = []string{topic.ConfigRetentionMillis, topic.ConfigRetentionBytes}
+	copiedIfSet  = []string{
+		topic.ConfigCleanupPolicy, topic.ConfigDeleteRetention, topic.ConfigMaxCompactionLag, topic.ConfigMinCompactionLag,
+		topic.ConfigMaxMessageBytes, topic.ConfigTimestampType, topic.ConfigTimestampAfter, topic.ConfigTimestampBefore,
+	}
+)
+
+// readSettings sends a plain request, because package kadm fails whole over one forbidden topic.
+func (k *Kafka) readSettings(ctx context.Context) error {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for name := range k.topics {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
+	}
+	res, err := req.RequestWith(ctx, k.client)
+	if err != nil {
+		return fromKafka(err, "reading the topics' settings")
+	}
+	defer k.dropAside()
+	for _, d := range res.Resources {
+		t := k.topics[d.ResourceName]
+		if t == nil {
+			continue
+		}
+		err := fromKafka(kerr.ErrorForCode(d.ErrorCode), "reading the settings of topic '%s', which needs the right DescribeConfigs,", t.name)
+		if importer.IsLasting(err) {
+			k.Leave(topicObject(t.name), err)
+		} else if err != nil {
+			return ofTopic(t.name, err)
+		}
+		t.wish.Settings = map[string]string{}
+		for _, c := range d.Configs {
+			if c.Name == topic.ConfigAckPolicy && c.Value != nil && *c.Value != topic.Retain.String() { // only a Polylog has it
+				k.Leave("the queue of "+topicObject(t.name), errors.New("its records come as a plain topic, without their acknowledgements and bindings"))
+			}
+			if c.Name == topic.ConfigCleanupPolicy && c.Value != nil {
+				t.isCompacted = strings.Contains(*c.Value, "compact")
+			}
+			if c.Name == topic.ConfigMaxMessageBytes && c.Value != nil {
+				t.messageBytes, _ = strconv.Atoi(*c.Value)
+			}
+			if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(alwaysCopied, c.Name) ||
+				c.Source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, c.Name)) {
+				t.wish.Settings[c.Name] = *c.Value
+			}
+		}
+		t.wish.Reset = slices.DeleteFunc(slices.Clone(copiedIfSet), func(name string) bool {
+			_, isSet := t.wish.Settings[name]
+			return isSet
+		})
+	}
+	return nil
+}

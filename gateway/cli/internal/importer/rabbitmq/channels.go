@@ -1,0 +1,96 @@
+package rabbitmq
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
+)
+
+// With Follow, each queue that has messages is read over a channel of its own, on one connection to
+// its vhost (docs/design/imports.md#many-queues).
+
+const (
+	// channelsMax is how many queues are followed at a time. RabbitMQ allows 2,047 by default.
+	channelsMax = 1000
+	// sharedBytes bounds the deliveries that wait in the command. The others wait at the source.
+	sharedBytes = 32 << 20
+	// fewQueues is how many queues keep their channels while empty, and have the full prefetch.
+	fewQueues = 8
+	// crowdedPrefetch is small, because all that is held must be stored soon after Ctrl-C.
+	crowdedPrefetch = 250
+	// lingerTime is how long an empty queue keeps its channel among many.
+	lingerTime = 5 * time.Second
+	// urgentTTL is the TTL below which a queue never rests. The watcher needs seconds for thousands.
+	urgentTTL = time.Minute
+)
+
+// channelsAllowed returns how many channels the queues may have. It leaves half of a user's limit
+// to other connections, because the source closes the whole connection that exceeds the limit.
+func (r *RabbitMQ) channelsAllowed(file definitions) int {
+	var users []struct {
+		Name   string
+		Limits map[string]int
+	}
+	_ = json.Unmarshal(file["users"], &users) // RabbitMQ may write an empty table as []
+	for _, u := range users {
+		if most, has := u.Limits["max-channels"]; has && most >= 0 && u.Name == r.User {
+			return min(most/2, channelsMax)
+		}
+	}
+	return channelsMax
+}
+
+// moveQueue is one turn of a queue. With Follow it needs a connection of its own only if it gets no
+// channel, or may have made the source close the shared connection.
+func (r *RabbitMQ) moveQueue(ctx context.Context, q *rabbitQueue) error {
+	if !r.Follow {
+		return r.moveOver(ctx, q, false)
+	}
+	if r.queueTurns.askers.Load() > channelsMax {
+		r.warnOfTurns()
+	}
+	if !q.isSuspect {
+		err := r.moveOver(ctx, q, true)
+		if !errors.Is(err, remote.ErrNoChannel) {
+			q.isSuspect = errors.Is(err, errAnyQueue)
+			return err
+		}
+		r.warnOfTurns()
+	}
+	return r.ownTurns.with(ctx, q.overdue(), func() error { return r.moveOver(ctx, q, false) })
+}
+
+func (r *RabbitMQ) warnOfTurns() {
+	r.WarnOnce("there are too few channels for the busy queues, so some take turns, and their messages can EXPIRE at the source meanwhile; " +
+		"raise its limits on channels, or divide the queues among several commands (-queues)")
+}
+
+func (r *RabbitMQ) isCrowded() bool { return r.queueTurns.askers.Load() > fewQueues }
+
+// endsTurn reports whether a followed queue should give up its channel. It clears a suspect that is
+// past the messages which the closed connection has returned.
+func (m *queueMove) endsTurn(isEmpty, isIdle bool) bool {
+	if m.q.isSuspect && (isEmpty || m.isFresh) {
+		m.q.isSuspect = false
+		return true
+	}
+	return m.isWanted(isIdle) || isEmpty && !m.q.isUrgent && m.isCrowded() && time.Since(m.active) > lingerTime
+}
+
+// isWanted reports whether another queue should get this one's turn or channel. A queue that the
+// source refuses waits in no line, so a connection of one's own is never kept.
+func (m *queueMove) isWanted(isIdle bool) bool {
+	if !m.c.isShared || m.shared.HasRefused(turnTime) {
+		return isIdle || time.Since(m.began) > turnTime
+	}
+	return m.queueTurns.isWanted(m.began, isIdle)
+}
+
+// holdsOthersUp reports whether other queues wait for the turn, the memory or the connection of
+// AMQP 1.0 that this one has.
+func (m *queueMove) holdsOthersUp() bool {
+	return m.isWanted(true) || m.c.isShared && m.c.Lags() || m.c10 != nil && m.lender.isWanted(m.began, true)
+}

@@ -1,0 +1,99 @@
+package rabbitmq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
+)
+
+// These steps end a move that has run with -both.
+
+// dismantle removes the command's own objects from the vhosts that were joined, and returns those.
+func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
+	var vhosts []struct{ Name string }
+	if err := cmp.Or(r.ask(ctx, "vhosts", &vhosts), r.newBridge(ctx, channelsMax)); err != nil {
+		return nil, err
+	}
+	for _, v := range vhosts {
+		if !r.Vhosts.Matches(v.Name) {
+			continue
+		}
+		wasJoined, err := r.bridge.WasJoined(ctx, v.Name)
+		if wasJoined && !r.DryRun && r.There != nil {
+			err = r.bridge.Drain(ctx, v.Name, r.Patience)
+		}
+		if wasJoined && !r.DryRun && err == nil {
+			err = r.bridge.Dismantle(ctx, v.Name)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("nothing was finished: %s: %w", vhostObject(v.Name), err)
+		}
+		if wasJoined {
+			joined = append(joined, v.Name)
+		}
+	}
+	return joined, nil
+}
+
+// connectionsLag is a little more than RabbitMQ's default collect_statistics_interval. Its list of
+// connections can lack a client for that long.
+const connectionsLag = 6 * time.Second
+
+// part names the clients that are still at the source. It ends the move of the vhosts without any.
+func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
+	if len(joined) > 0 && r.source.Product != polylog {
+		if err := importer.Pause(ctx, connectionsLag); err != nil {
+			return err
+		}
+	}
+	for _, vhost := range joined {
+		clients, err := r.bridge.Clients(ctx, vhost)
+		if len(clients) > 0 { // RabbitMQ's list may still have a client that has just left
+			if err = importer.Pause(ctx, time.Second); err == nil {
+				clients, err = r.bridge.Clients(ctx, vhost)
+			}
+		}
+		if err != nil {
+			r.WarnOnce("the source does not tell whether %s still has clients: %v", vhostObject(vhost), err)
+		}
+		var names []string
+		for _, c := range clients {
+			names = append(names, fmt.Sprintf("'%s' of user '%s' at %s", c.Name, c.User, c.Host))
+		}
+		if len(names) > 0 {
+			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("these are still at the source, and are now cut off from the others: %s", importer.SomeOf(names)))
+			continue
+		}
+		if err := r.bridge.Forget(ctx, vhost); err != nil {
+			return err
+		}
+		r.Sayf("%s is no longer joined with the source", vhostObject(vhost))
+	}
+	return nil
+}
+
+// giveUp ends a move at the source's side.
+func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
+	if err := r.findNodeListener(ctx); err != nil {
+		return nil, err
+	}
+	joined, err := r.dismantle(ctx)
+	if err == nil && len(joined) == 0 {
+		err = errors.New("no vhost was joined with -both, so there is no move to give up")
+	}
+	if err != nil || r.DryRun {
+		return nil, err
+	}
+	r.joins = &joins{names: joined}
+	for _, vhost := range joined {
+		if err := r.bridge.Forget(ctx, vhost); err != nil {
+			return nil, err
+		}
+		r.Sayf("the move of %s is given up", vhostObject(vhost))
+	}
+	return r.crossings(), nil
+}
