@@ -2,6 +2,10 @@ package e2e
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"slices"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -56,6 +60,47 @@ func TestTheEndsOfAQueueAreSummedOverTheNodes(t *testing.T) {
 	must(t, err)
 	for _, b := range nodes {
 		admin.CommandSoonSays(t, b, "topic show orders", "ended 3 messages: acknowledged, handled", "ended 2 messages: purged, dropped")
+	}
+}
+
+func TestTheReturnsOfAQueueAreSummedOverTheNodes(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{admin.SecretEnv}}).Nodes
+	conn := client.DialAMQP(t, nodes[0])
+	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
+	client.PublishConfirmed(t, conn, "orders", client.Numbered("order", 1)...)
+	hold := func(b *harness.Broker) (ch *amqp.Channel, d amqp.Delivery) {
+		ch = client.OpenChannel(t, client.DialAMQP(t, b))
+		await(t, "the message", func() (err error) {
+			var ok bool
+			if d, ok, err = ch.Get("orders", false); !ok {
+				return fmt.Errorf("it is missing: %v", err)
+			}
+			return nil
+		})
+		return ch, d
+	}
+	for _, b := range nodes[:2] {
+		_, d := hold(b)
+		must(t, d.Reject(true))
+	}
+	ch, _ := hold(nodes[2])
+	must(t, ch.Close())
+	for _, b := range nodes {
+		admin.CommandSoonSays(t, b, "topic show orders", "returned 3 messages: 2 rejected, 1 channel closed")
+	}
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+nodes[2].HTTP+"/metrics/per-object", nil)
+	must(t, err)
+	req.Header.Set("Authorization", "Bearer "+admin.Secret)
+	res, err := http.DefaultClient.Do(req)
+	must(t, err)
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	must(t, err)
+	want := []string{`polylog_queue_messages_returned_total{vhost="/",queue="orders",reason="channel_closed"} 1`}
+	if got := regexp.MustCompile(`(?m)^polylog_queue_messages_returned_total.*`).FindAllString(string(text), -1); !slices.Equal(got, want) {
+		t.Errorf("the third node has the series %q, want %q", got, want)
 	}
 }
 

@@ -125,13 +125,16 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 		row("Kafka", "no groups")
 	}
 	row("MQTT", counted(s.Sessions, "session"))
+	if len(s.Returns) > 0 {
+		row("returned", returnsText(s.Returns))
+	}
 	for _, e := range s.Ends {
 		row("ended", endText(e))
 	}
 	for _, m := range s.Misses {
 		row("missed", counted(m.Messages, "message")+" by "+cmp.Or(readerTexts[m.Reader], word(m.Reader)))
 	}
-	if len(s.Ends)+len(s.Misses) > 0 && s.CountedSince > 0 {
+	if len(s.Returns)+len(s.Ends)+len(s.Misses) > 0 && s.CountedSince > 0 {
 		row("", "counted since "+timeInUTC(s.CountedSince))
 	}
 	if len(s.Groupless) > 0 {
@@ -144,6 +147,18 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 var readerTexts = map[string]string{
 	topic.MissKafka: "Kafka consumers", topic.MissGroup: "consumer groups", topic.MissShare: "share groups",
 	topic.MissMQTT: "MQTT sessions", topic.MissStream: "consumers of the stream",
+}
+
+// returnsText names the most frequent reason first.
+func returnsText(returns map[string]int64) string {
+	reasons := slices.Sorted(maps.Keys(returns))
+	slices.SortStableFunc(reasons, func(a, b string) int { return cmp.Compare(returns[b], returns[a]) })
+	var total int64
+	for i, reason := range reasons {
+		total += returns[reason]
+		reasons[i] = fmt.Sprintf("%d %s", returns[reason], strings.ReplaceAll(word(reason), "_", " "))
+	}
+	return counted(total, "message") + ": " + strings.Join(reasons, ", ")
 }
 
 func endText(e stats.End) string {

@@ -39,3 +39,14 @@ var endsOfQueues = objectRow{
 		}
 	},
 }
+
+var returnsOfQueues = objectRow{
+	Description{"polylog_queue_messages_returned_total", "Deliveries that came back to the queue, by reason.", Counter, []string{"vhost", "queue", "reason"}},
+	func(o *Objects, out func(int64, ...string)) {
+		for _, q := range o.Queues {
+			for reason, n := range q.Topic.Returns() {
+				out(n, q.Topic.Namespace, q.Topic.Name, reason)
+			}
+		}
+	},
+}

@@ -101,6 +101,7 @@ var objectRows = []objectRow{
 	perEvent("rabbitmq_queue_messages_redelivered_total", "Deliveries marked as redelivered.", topic.Redelivered),
 	perEvent("polylog_queue_fetched_records_total", "Records sent to Kafka consumers.", topic.Fetched),
 	endsOfQueues,
+	returnsOfQueues,
 	perExchange("rabbitmq_exchange_messages_published_total", "Messages published.", func(c exchange.Count) int64 { return c.In }),
 	perExchange("polylog_exchange_routed_total", "Their copies in queues.", func(c exchange.Count) int64 { return c.Out }),
 	{

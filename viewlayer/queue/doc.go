@@ -63,7 +63,8 @@
 // (deadletter_redrive.go, settle_replay.go), pause a queue (pause.go) and hand it to a Kafka group
 // (move.go).
 //
-// A node reports messages that its consumers return for minutes (settle_loops.go).
+// A node counts why messages come back (settle_reasons.go), and reports those that its consumers
+// return for minutes (settle_loops.go).
 //
 // A Kafka share group takes from a queue of its own on the same topic (share.go). Its members are
 // holders and consumers like any other (share_session.go, share_fetch.go).

@@ -379,6 +379,7 @@ func (r *reaping) flush(ctx context.Context) error {
 			r.claims++
 			r.messages += n
 			r.v.counts.returned.Add(n)
+			c.q.countReturns(returnReasons[NodeLost], countLive(r.v.store, c.q.latestRules().topic.Shards[c.part], c.spans))
 			c.q.comeBack(c.part, rs).nudge()
 		}
 		r.gone, r.back = r.gone[:0], r.back[:0]

@@ -253,6 +253,7 @@ func (e *ending) done(res *logstore.Result) {
 		n := int64(len(c.touched))
 		c.finish()
 		if e.how.requeue {
+			q.countReturns(returnReasons[e.how.why], n-end.died)
 			q.comeBack(c.part, end.returned)
 			counts.returned.Add(n - end.died)
 		} else {

@@ -50,7 +50,11 @@ func (q *Queue) replayOnce(ctx context.Context, at Position) error {
 		If: []logstore.Condition{logstore.Live(q.parts[at.Partition].shard, at.Offset), logstore.KeyUnchanged(key, stamp)},
 		Do: []logstore.Op{logstore.Put(key, q.v.uniqueValue())},
 	}
-	return q.commitReturning(ctx, txn, at.Partition, []span{{first: at.Offset, end: at.Offset + 1, acquired: 1, failed: q.interruption(BrokerClosed)}})
+	err := q.commitReturning(ctx, txn, at.Partition, []span{{first: at.Offset, end: at.Offset + 1, acquired: 1, failed: q.interruption(BrokerClosed)}})
+	if err == nil {
+		q.countReturns(replayedReason, 1)
+	}
+	return err
 }
 
 func (q *Queue) checkReplay(ctx context.Context, at Position) error {

@@ -129,6 +129,7 @@ declare namespace Api {
     }
     ends?: { reason: string; outcome: string; messages: number }[]
     misses?: { reader: string; messages: number }[]
+    returns?: Record<string, number>
     counted_since_ms?: number
     groupless?: string[]
   }

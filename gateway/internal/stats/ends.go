@@ -7,11 +7,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Account says how a topic's messages have ended, and which readers have missed some. Nodes
-// exchange it with names, so that a release can show a reason that it does not know.
+// Account says how a topic's messages have ended, why they came back, and which readers have missed
+// some. Nodes exchange it with names, so that a release can show a reason that it does not know.
 type Account struct {
 	Ends   []End  `json:"ends,omitempty"`
 	Misses []Miss `json:"misses,omitempty"`
+	// Returns counts the deliveries that came back to the queue, by reason.
+	Returns map[string]int64 `json:"returns,omitempty"`
 	// CountedSince is the time, in Unix ms, from which on all nodes that have answered have counted.
 	CountedSince int64 `json:"counted_since_ms,omitempty"`
 	// Groupless are the client ids of the Kafka consumers for which the topic does not wait.
@@ -45,6 +47,12 @@ func (c *Reader) AccountOf(t *topic.Topic) (sum Account) {
 				sum.Ends = append(sum.Ends, e)
 			}
 		}
+		for reason, n := range r.Account.Returns {
+			if sum.Returns == nil {
+				sum.Returns = map[string]int64{}
+			}
+			sum.Returns[reason] += n
+		}
 		for _, m := range r.Account.Misses {
 			if i := slices.IndexFunc(sum.Misses, func(o Miss) bool { return o.Reader == m.Reader }); i >= 0 {
 				sum.Misses[i].Messages += m.Messages
@@ -72,6 +80,6 @@ func (st *Stats) ownAccount(id topic.ID) (a Account) {
 	for _, m := range st.Topics.MissesOf(t) {
 		a.Misses = append(a.Misses, Miss{m.Reader, m.Records})
 	}
-	a.Groupless, a.CountedSince = st.Groups.Groupless(t), st.CountedSince(t)
+	a.Returns, a.Groupless, a.CountedSince = t.Returns(), st.Groups.Groupless(t), st.CountedSince(t)
 	return a
 }

@@ -989,7 +989,11 @@ components:
         remote: {$ref: "#/components/schemas/Remote"}
         ends: {type: array, items: {$ref: "#/components/schemas/End"}, description: Summed over the running nodes since each started.}
         misses: {type: array, items: {$ref: "#/components/schemas/Miss"}, description: Summed as the ends are.}
-        counted_since_ms: {type: integer, format: int64, description: "From when on all running nodes have counted ends and misses."}
+        returns:
+          type: object
+          additionalProperties: {type: integer, format: int64}
+          description: The deliveries that came back to the queue, by the reasons of docs/reference/metrics.md. Summed as the ends are.
+        counted_since_ms: {type: integer, format: int64, description: "From when on all running nodes have counted ends, misses and returns."}
         groupless: {type: array, items: {type: string}, description: "The client ids of recent Kafka consumers without a group, for which the queue keeps no acknowledged message."}
     End:
       description: The messages that have ended in one way. docs/reference/metrics.md lists the reasons and outcomes.

@@ -1,4 +1,4 @@
-// How the messages of a topic have ended, and which readers have missed some.
+// How the messages of a topic have ended, why they came back, and which readers have missed some.
 
 import { h } from '../app/dom.js'
 import { moment, number } from '../app/format.js'
@@ -42,6 +42,37 @@ const readers = {
   amqp_stream: 'Consumers of the stream',
 }
 
+/** @type {Record<string, string>} */
+const returnReasons = {
+  nacked: 'Nacked or released by a consumer',
+  rejected: 'Rejected by a consumer, with requeue',
+  recovered: 'Recovered by a consumer',
+  channel_closed: 'The channel was closed',
+  connection_lost: 'The connection was lost',
+  timed_out: 'Held past the consumer timeout',
+  node_lost: 'The node crashed or was cut off',
+  broker_closed: 'The broker ended the consumer',
+  replayed: 'Replayed by an operator',
+}
+
+/** @param {number | undefined} ms */
+const countedSince = ms => ms !== undefined && h('span.muted', `counted since ${moment(ms)}`)
+
+/** @param {Api.Topic} t */
+export const returnsCard = ({ returns, counted_since_ms }) =>
+  returns &&
+  card(
+    'Returned messages',
+    table(
+      Object.entries(returns).sort((a, b) => b[1] - a[1]),
+      [
+        { title: 'Reason', cell: ([reason]) => returnReasons[reason] ?? reason },
+        { title: 'Messages', look: 'number', cell: ([, messages]) => number(messages) },
+      ],
+    ),
+    countedSince(counted_since_ms),
+  )
+
 /** @param {Api.Topic} t */
 export const endsCard = ({ ends, misses, counted_since_ms }) =>
   (ends || misses) &&
@@ -60,5 +91,5 @@ export const endsCard = ({ ends, misses, counted_since_ms }) =>
           { title: 'Messages', look: 'number', cell: m => number(m.messages) },
         ]),
     ],
-    counted_since_ms !== undefined && h('span.muted', `counted since ${moment(counted_since_ms)}`),
+    countedSince(counted_since_ms),
   )

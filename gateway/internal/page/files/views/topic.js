@@ -11,7 +11,7 @@ import { table } from '../parts/table.js'
 import { bind, unbind } from './bindings.js'
 import { resetGroup } from './group-reset.js'
 import { changeSettings, defaultOf } from './topic-changes.js'
-import { endsCard } from './topic-ends.js'
+import { endsCard, returnsCard } from './topic-ends.js'
 import { topicHead } from './topic-head.js'
 import { loadTopic, topicPath } from './topic-load.js'
 import { queuePlots, record } from './topic-plots.js'
@@ -72,6 +72,7 @@ export async function topicView({ parts: [, vhost, name], query }) {
         'div.stack',
         consumersCard(queue?.consumer_details ?? [], offsets.holders, t),
         groupsCard(t),
+        returnsCard(t),
         endsCard(t),
         bindingsCard(t, bindings),
       ),

@@ -1,0 +1,34 @@
+package queue
+
+import "github.com/polylog-broker/polylog/logstore"
+
+// A message's counters say how often it came back, but not why. So each node counts the returns of
+// a queue by reason, in memory (docs/reference/metrics.md#returns).
+
+// returnReasons are the names of the reasons in the API and the metrics. Undelivered has none,
+// because no consumer gets such a message twice.
+var returnReasons = map[Why]string{
+	Nacked: "nacked", Rejected: "rejected", Recovered: "recovered", ChannelClosed: "channel_closed", ConnectionLost: "connection_lost",
+	TimedOut: "timed_out", NodeLost: "node_lost", BrokerClosed: "broker_closed",
+}
+
+// replayedReason is that of a settled message which an operator has brought back.
+const replayedReason = "replayed"
+
+// countReturns counts messages that will be delivered again. Those of a share are not the returns
+// of the topic's own queue.
+func (q *Queue) countReturns(reason string, n int64) {
+	if reason != "" && !isShare(q.t) {
+		q.t.CountReturns(reason, n)
+	}
+}
+
+// countLive returns how many messages the spans still have. An acknowledgement that deletes a
+// record leaves its offset in the claim.
+func countLive(store *logstore.Store, sh logstore.Shard, spans []span) (n int64) {
+	for _, s := range spans {
+		live, _ := store.LiveBetween(sh, s.first, s.end) // a deleted queue has none
+		n += live
+	}
+	return n
+}
