@@ -105,5 +105,6 @@
 // undelivered, move and share. Those of depth count and describe a queue, and those of node keep a
 // cluster's views together.
 //
-// Start with take.go (delivery), then settle.go and settle_requeue.go.
+// Start with the scenes in testdata, which show these rules step by step (scene_test.go). Then read
+// take.go (delivery), settle.go and settle_requeue.go.
 package queue

@@ -13,37 +13,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-func TestGetTakesInOrderAndAckRemoves(t *testing.T) {
-	t.Parallel()
-	s := newStand(t)
-	s.declare("orders")
-	s.publish("orders", "a", "b", "c")
-	h := s.holder("h")
-	a, b := s.get("orders", h), s.get("orders", h)
-	if a.body != "a" || b.body != "b" || a.redelivered || b.redelivered {
-		t.Fatalf("got %+v, %+v", a, b)
-	}
-	if n := s.ready("orders"); n != 1 {
-		t.Fatalf("%d messages ready, want 1", n)
-	}
-	if es := s.indexRecords(); len(es) != 2 || es[0].Kind != "claim" || es[0].Queue != "orders" || es[0].Holder != "h" {
-		t.Fatalf("index records %+v", es)
-	}
-	s.check(h.Settle(context.Background(), []Lease{b.lease, a.lease}))
-	c := s.get("orders", h)
-	s.check(h.Settle(context.Background(), []Lease{c.lease}))
-	if _, ok := s.tryGet("orders", h); ok {
-		t.Fatal("a message came out of an empty queue")
-	}
-	if es := s.indexRecords(); len(es) != 0 {
-		t.Fatalf("index records are left behind: %+v", es)
-	}
-	sh := s.find("orders").parts[0].shard
-	if live, err := s.store.Live(sh); err != nil || live != 0 {
-		t.Fatalf("%d records are left, %v", live, err)
-	}
-}
-
 func TestReturnedMessagesKeepTheirPlaceAndCount(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
@@ -73,29 +42,6 @@ func TestReturnedMessagesKeepTheirPlaceAndCount(t *testing.T) {
 	s.check(h.Settle(ctx, ls)) // two of them are others' by now, and have no effect
 	if es := s.indexRecords(); len(es) != 0 {
 		t.Fatalf("left behind: %+v", es)
-	}
-}
-
-func TestTailPlacementLetsOthersPass(t *testing.T) {
-	t.Parallel()
-	s := newStand(t)
-	s.declare("q", "x-requeue", "tail")
-	s.publish("q", "a", "b")
-	h, ctx := s.holder("h"), context.Background()
-	s.check(h.Requeue(ctx, []Lease{s.get("q", h).lease}, Rejected))
-	s.check(commitDurable(s.store))
-	b, a := s.get("q", h), s.get("q", h)
-	if b.body != "b" || a.body != "a" || a.offset != 2 || !a.redelivered || a.failed != 1 || a.acquired != 1 {
-		t.Fatalf("got %+v, %+v", b, a)
-	}
-	s.check(h.Requeue(ctx, []Lease{a.lease}, Nacked))
-	s.check(commitDurable(s.store))
-	if a = s.get("q", h); a.acquired != 2 || a.failed != 1 || a.offset != 3 {
-		t.Fatalf("got %+v", a)
-	}
-	s.check(h.Settle(ctx, []Lease{a.lease, b.lease}))
-	if n := s.ready("q"); n != 0 || len(s.indexRecords()) != 0 {
-		t.Fatalf("%d ready, index %+v", n, s.indexRecords())
 	}
 }
 
@@ -512,31 +458,6 @@ func TestDeletedQueueLeavesNothing(t *testing.T) {
 func is[E error](err error) bool {
 	var e E
 	return errors.As(err, &e)
-}
-
-func TestPurgeTakesWhatWaits(t *testing.T) {
-	t.Parallel()
-	s := newStand(t)
-	s.declare("q")
-	s.publish("q", "a", "b", "c", "d", "e")
-	h, ctx := s.holder("h"), context.Background()
-	a, b := s.get("q", h), s.get("q", h)
-	s.check(h.Requeue(ctx, []Lease{b.lease}, Nacked))
-	n, err := s.v.Purge(ctx, "/", "q", "")
-	if err != nil || n != 4 {
-		t.Fatalf("purged %d, %v", n, err)
-	}
-	if _, ok := s.tryGet("q", h); ok {
-		t.Fatal("a purged message was delivered")
-	}
-	s.check(h.Requeue(ctx, []Lease{a.lease}, Nacked))
-	if g := s.get("q", h); g.body != "a" {
-		t.Fatalf("got %+v", g)
-	}
-	s.publish("q", "f")
-	if g := s.get("q", h); g.body != "f" {
-		t.Fatalf("got %+v", g)
-	}
 }
 
 // More records have come back than one transaction has conditions for.
