@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -621,9 +622,9 @@ func TestARequeueOfUnknownOutcomeIsTakenIn(t *testing.T) {
 func TestTheOriginOfAClaimIsReadFromItsEnd(t *testing.T) {
 	t.Parallel()
 	for _, node := range []string{"n1", "", `a "node":"x","epoch":1`, `back\slash`, "<é>", `,"node":"n2","epoch":7,"time":`} {
-		at := stamp(node, 12345)
-		value := append([]byte(`{"kind":"claim","queue":"q,\"node\":\"x\"","topic":"`+fmt.Sprintf("%032x", 1)+`","partition":0,"ranges":[[0,1]]`), suffix(`h,"node":"y","epoch":3`, at)...)
-		value = append(append(value, timeField...), "17}"...)
+		at := claims.Stamp(node, 12345)
+		value := append([]byte(`{"kind":"claim","queue":"q,\"node\":\"x\"","topic":"`+fmt.Sprintf("%032x", 1)+`","partition":0,"ranges":[[0,1]]`), claims.Suffix(`h,"node":"y","epoch":3`, at)...)
+		value = append(append(value, claims.TimeField...), "17}"...)
 		if o, ok := originOf(value); !ok || o != (origin{node, 12345}) {
 			t.Errorf("node %q is read as %+v, %v", node, o, ok)
 		}

@@ -227,12 +227,12 @@ func (q *Queue) purgeRecords(ctx context.Context, part int, rs []*returnedRecord
 		txn.If = append(txn.If, logstore.Live(q.v.index, r.rec))
 		gone = append(gone, one(r.rec))
 		for _, sp := range r.spans {
-			live, err := s.LiveBetween(shard, sp.first, sp.end)
+			live, err := s.LiveBetween(shard, sp.First, sp.End)
 			if err != nil {
 				return 0, 0, err
 			}
 			n += live
-			ranges = append(ranges, logstore.Range{From: sp.first, To: sp.end})
+			ranges = append(ranges, logstore.Range{From: sp.First, To: sp.End})
 		}
 	}
 	txn.Do = append(txn.Do, logstore.Delete(q.v.index, mergeRanges(gone)...))

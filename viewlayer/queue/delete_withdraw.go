@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -26,7 +27,7 @@ type Position struct {
 
 // readySpan is a span whose live offsets are ready.
 type readySpan struct {
-	span
+	claims.Span
 	of *returnedRecord // nil: the span is behind the cursor
 }
 
@@ -52,9 +53,9 @@ func (q *Queue) readySpans(part int, within logstore.Range) (ready []readySpan, 
 	if err := q.load(part); err != nil {
 		return nil, err
 	}
-	add := func(sp span, of *returnedRecord) {
-		sp.first, sp.end = max(sp.first, within.From), min(sp.end, within.To)
-		if sp.first < sp.end && (of == nil || q.v.isRecordLive(of.rec)) {
+	add := func(sp claims.Span, of *returnedRecord) {
+		sp.First, sp.End = max(sp.First, within.From), min(sp.End, within.To)
+		if sp.First < sp.End && (of == nil || q.v.isRecordLive(of.rec)) {
 			ready = append(ready, readySpan{sp, of})
 		}
 	}
@@ -66,8 +67,8 @@ func (q *Queue) readySpans(part int, within logstore.Range) (ready []readySpan, 
 			add(sp, r)
 		}
 	}
-	add(span{first: q.parts[part].cursor.at, end: maxOffset}, nil)
-	slices.SortFunc(ready, func(a, b readySpan) int { return cmp.Compare(a.first, b.first) })
+	add(claims.Span{First: q.parts[part].cursor.at, End: maxOffset}, nil)
+	slices.SortFunc(ready, func(a, b readySpan) int { return cmp.Compare(a.First, b.First) })
 	return ready, nil
 }
 
@@ -81,9 +82,9 @@ func (q *Queue) eachReady(part int, within logstore.Range, visit func(*item, *re
 	f := q.v.finders.Get().(*finder)
 	defer q.v.recycle(f)
 	for _, sp := range ready {
-		for it, err := range f.between(q.v.store, q.parts[part].shard, sp.first, sp.end) {
+		for it, err := range f.between(q.v.store, q.parts[part].shard, sp.First, sp.End) {
 			if err == nil {
-				it.countFrom(q, &sp.span)
+				it.countFrom(q, &sp.Span)
 				err = visit(it, sp.of)
 			}
 			if err != nil {
@@ -96,8 +97,8 @@ func (q *Queue) eachReady(part int, within logstore.Range, visit func(*item, *re
 
 // countFrom sets a message's counters from its span. A span that a withdrawal has passed over has
 // none, and a message that was moved to the tail then has them in its record.
-func (it *item) countFrom(q *Queue, sp *span) {
-	if it.acquired, it.failed = sp.acquired, sp.failed; sp.acquired == 0 {
+func (it *item) countFrom(q *Queue, sp *claims.Span) {
+	if it.acquired, it.failed = sp.Acquired, sp.Failed; it.acquired == 0 {
 		it.acquired, it.failed = q.movedCounters(it.rec, it.offset)
 	}
 }
@@ -111,7 +112,7 @@ type withdrawal map[*returnedRecord][]int64
 func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []logstore.Op) error {
 	p := &q.parts[part]
 	txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: len(with) == 0}
-	var stay [][]span
+	var stay [][]claims.Span
 	var records []int64
 	for r, offsets := range w {
 		if r != nil {
@@ -149,7 +150,7 @@ const passedRecordsMax = 4096
 // passOver adds to txn that the cursor moves behind the last offset, and returns the spans of the
 // other messages on its way. They come in pieces, because a limit in bytes measures a returned
 // record again after each take from it.
-func (q *Queue) passOver(txn *logstore.Txn, part int, offsets []int64) (pieces [][]span, err error) {
+func (q *Queue) passOver(txn *logstore.Txn, part int, offsets []int64) (pieces [][]claims.Span, err error) {
 	p, end := &q.parts[part], offsets[len(offsets)-1]+1
 	first, err := q.v.store.NextLive(p.shard, p.cursor.at)
 	if err != nil {
@@ -159,13 +160,13 @@ func (q *Queue) passOver(txn *logstore.Txn, part int, offsets []int64) (pieces [
 	txn.If, txn.Do = append(txn.If, p.cursor.unchanged()), append(txn.Do, move)
 	txn.Wait = logstore.Durable // a queue's first cursor must be durable, see take_doubt.go
 	for step := max(takeMax, (end-first)/passedRecordsMax); first < end; first += step {
-		pieces = append(pieces, spansWithout([]span{{first: first, end: min(first+step, end)}}, offsets))
+		pieces = append(pieces, spansWithout([]claims.Span{{First: first, End: min(first+step, end)}}, offsets))
 	}
 	return pieces, nil
 }
 
 // commitReturning commits txn together with returned records for each list of spans.
-func (q *Queue) commitReturning(ctx context.Context, txn logstore.Txn, part int, lists ...[]span) error {
+func (q *Queue) commitReturning(ctx context.Context, txn logstore.Txn, part int, lists ...[]claims.Span) error {
 	notMoving, err := q.refuseIfMoving()
 	if err != nil {
 		return err
@@ -175,15 +176,15 @@ func (q *Queue) commitReturning(ctx context.Context, txn logstore.Txn, part int,
 }
 
 // commitWithReturned is commitReturning for a queue that may be moving.
-func (q *Queue) commitWithReturned(ctx context.Context, txn logstore.Txn, part int, lists ...[]span) error {
+func (q *Queue) commitWithReturned(ctx context.Context, txn logstore.Txn, part int, lists ...[]claims.Span) error {
 	var w entryWriter
 	var records []*returnedRecord
-	w.reset()
+	w.Reset()
 	for _, spans := range lists {
 		records = append(records, w.returnedRecords(q, part, spans, q.v.now().UnixMilli())...)
 	}
 	if len(records) > 0 {
-		op, err := w.op(q.v.index)
+		op, err := w.Op(q.v.index)
 		if err != nil {
 			return err
 		}
@@ -201,16 +202,16 @@ func (q *Queue) commitWithReturned(ctx context.Context, txn logstore.Txn, part i
 }
 
 // spansWithout cuts ascending offsets out of spans.
-func spansWithout(spans []span, offsets []int64) (rest []span) {
+func spansWithout(spans []claims.Span, offsets []int64) (rest []claims.Span) {
 	for _, sp := range spans {
-		i, _ := slices.BinarySearch(offsets, sp.first)
-		for ; i < len(offsets) && offsets[i] < sp.end; i++ {
-			rest = append(rest, span{sp.first, offsets[i], sp.acquired, sp.failed})
-			sp.first = offsets[i] + 1
+		i, _ := slices.BinarySearch(offsets, sp.First)
+		for ; i < len(offsets) && offsets[i] < sp.End; i++ {
+			rest = append(rest, claims.Span{First: sp.First, End: offsets[i], Acquired: sp.Acquired, Failed: sp.Failed})
+			sp.First = offsets[i] + 1
 		}
 		rest = append(rest, sp)
 	}
-	return slices.DeleteFunc(rest, func(sp span) bool { return sp.first == sp.end })
+	return slices.DeleteFunc(rest, func(sp claims.Span) bool { return sp.First == sp.End })
 }
 
 func rangesOf(offsets []int64) (ranges []logstore.Range) {

@@ -278,7 +278,7 @@ func (m *measuring) addReturned(total *length, t *topic.Topic) error {
 func (m *measuring) addRecord(total *length, sh logstore.Shard, r *returnedRecord, known map[int64]length) error {
 	l, measured := known[r.rec]
 	for i := 0; !measured && i < len(r.spans); i++ {
-		part, err := m.between(sh, r.spans[i].first, r.spans[i].end)
+		part, err := m.between(sh, r.spans[i].First, r.spans[i].End)
 		if err != nil {
 			return err
 		}

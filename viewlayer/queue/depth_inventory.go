@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -88,7 +89,7 @@ func (v *View) Unacknowledged(ctx context.Context) (map[topic.ID]int64, error) {
 	err := v.atMoment(ctx, func(m *logstore.Moment) error {
 		clear(held)
 		return v.eachEntry(ctx, m, everyQueue, func(r indexRecord) error {
-			if r.Kind != kindClaim {
+			if r.Kind != claims.KindClaim {
 				return nil
 			}
 			if t, err := v.topics.FindID(r.queue); err == nil { // claims outlive their queue for a moment

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -96,11 +97,11 @@ func (v *View) layoutsAt(ctx context.Context, m *logstore.Moment, t *topic.Topic
 			return nil
 		}
 		r := Run{State: StateReady}
-		if e.Kind == kindClaim {
+		if e.Kind == claims.KindClaim {
 			r = Run{State: StateHeld, Holder: e.Holder, Node: e.Node, Since: e.Time}
 		}
 		for _, sp := range e.spans {
-			r.From, r.To, r.Acquired, r.Failed = sp.first, sp.end, sp.acquired, failures(sp.failed)
+			r.From, r.To, r.Acquired, r.Failed = sp.First, sp.End, sp.Acquired, claims.Failures(sp.Failed)
 			all[e.Partition].runs = append(all[e.Partition].runs, r)
 		}
 		return nil
@@ -130,7 +131,7 @@ func (v *View) EachRetry(t *topic.Topic, visit func(Retry) bool) error {
 				return err
 			}
 			r, err := parseRetry(it.rec.Value)
-			if err != nil || !visit(Retry{Position{r.part, r.offset}, it.ts, r.acquired, failures(r.failed)}) {
+			if err != nil || !visit(Retry{Position{r.part, r.offset}, it.ts, r.acquired, claims.Failures(r.failed)}) {
 				return err
 			}
 		}

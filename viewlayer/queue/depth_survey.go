@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // Unsettled counts a queue's messages that were handed out and are not settled, on all nodes.
@@ -108,9 +109,9 @@ func (q *Queue) surveyAt(ctx context.Context, m *logstore.Moment) (s survey, err
 			return nil
 		}
 		live, err := v.countLive(shard, e.spans)
-		if e.Kind != kindClaim {
+		if e.Kind != claims.KindClaim {
 			s.Requeued += live
-			s.returned = append(s.returned, surveyedRecord{e.offset, e.Partition, e.spans[0].first, live, deliveredEnd(e.spans)})
+			s.returned = append(s.returned, surveyedRecord{e.offset, e.Partition, e.spans[0].First, live, deliveredEnd(e.spans)})
 		} else if live > 0 {
 			held[Holding{Holder: e.Holder, Node: e.Node}] += live
 		}
@@ -125,19 +126,19 @@ func (q *Queue) surveyAt(ctx context.Context, m *logstore.Moment) (s survey, err
 	return s, err
 }
 
-func deliveredEnd(spans []span) (end int64) {
+func deliveredEnd(spans []claims.Span) (end int64) {
 	for _, sp := range spans {
-		if sp.acquired > 0 {
-			end = sp.end
+		if sp.Acquired > 0 {
+			end = sp.End
 		}
 	}
 	return end
 }
 
 // countLive returns how many messages of the spans are not deleted.
-func (v *View) countLive(sh logstore.Shard, spans []span) (n int64, err error) {
+func (v *View) countLive(sh logstore.Shard, spans []claims.Span) (n int64, err error) {
 	for _, sp := range spans {
-		live, err := v.store.LiveBetween(sh, sp.first, sp.end)
+		live, err := v.store.LiveBetween(sh, sp.First, sp.End)
 		if err != nil {
 			return 0, err
 		}

@@ -99,7 +99,7 @@
 //	share-id/<share id>      that key, until a sweep has removed the share's other keys
 //	undelivered/<topic id>   the topic is a vhost's queue __undelivered
 //	undelivered-from/<topic id>  messages from the topic are kept: a changing number, and the vhost
-//	topic __claims           the index topic
+//	topic __claims           the index topic, whose records package internal/claims reads and writes
 //
 // The files stand in families: take, settle, declare, delete, consumer, expiry, limit, deadletter,
 // undelivered, move and share. Those of depth count and describe a queue, and those of node keep a

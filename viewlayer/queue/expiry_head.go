@@ -41,7 +41,7 @@ func (v *View) headsOf(q *Queue, part int, sh logstore.Shard, c cursor) (heads, 
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		if set := q.returnedTo(part); !set.isEmpty() {
-			h.requeued = set.heap[0].spans[0].first
+			h.requeued = set.heap[0].spans[0].First
 		}
 	}
 	return h, nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -93,7 +94,7 @@ func (x *expiry) owesLetters(ctx context.Context, w *watch) (bool, error) {
 
 // hasClaims reports whether a client of any node holds messages of a queue.
 func (x *expiry) hasClaims(ctx context.Context, t *topic.Topic) (bool, error) {
-	return x.hasEntry(ctx, t, func(e indexRecord) bool { return e.Kind == kindClaim })
+	return x.hasEntry(ctx, t, func(e indexRecord) bool { return e.Kind == claims.KindClaim })
 }
 
 // hasUnseenRequeues reports whether the log has requeued messages of a partition whose head was

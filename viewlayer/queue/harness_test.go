@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -171,14 +172,14 @@ func (s *stand) ready(queue string) int64 {
 }
 
 // indexRecords returns the live records of the index topic, by offset.
-func (s *stand) indexRecords() []entry {
+func (s *stand) indexRecords() []claims.Entry {
 	s.t.Helper()
-	var es []entry
-	s.eachIndexRecord(func(_ int64, e entry) { es = append(es, e) })
+	var es []claims.Entry
+	s.eachIndexRecord(func(_ int64, e claims.Entry) { es = append(es, e) })
 	return es
 }
 
-func (s *stand) eachIndexRecord(f func(offset int64, e entry)) {
+func (s *stand) eachIndexRecord(f func(offset int64, e claims.Entry)) {
 	s.t.Helper()
 	s.check(s.store.Sync(context.Background()))
 	s.check(commitDurable(s.store))
@@ -190,7 +191,7 @@ func (s *stand) eachIndexRecord(f func(offset int64, e entry)) {
 		for _, b := range chunk.Batches {
 			it := b.Iter(nil)
 			for it.Next() {
-				e, _, _, err := parseEntry(it.Record().Value)
+				e, _, _, err := claims.Parse(it.Record().Value)
 				s.check(err)
 				f(it.Offset(), e)
 			}

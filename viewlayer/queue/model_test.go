@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // model is what a queue should be: its messages by offset, nothing clever.
@@ -221,7 +222,7 @@ func compareWithModel(t *testing.T, s *stand, m *model, when string) {
 	c := newCursor(q.t.ID, 0)
 	s.check(c.read(s.store))
 	covered := map[int64]string{}
-	s.eachIndexRecord(func(rec int64, e entry) {
+	s.eachIndexRecord(func(rec int64, e claims.Entry) {
 		some := false
 		for _, r := range e.Ranges {
 			for o := r[0]; o < r[0]+r[1]; o++ {
@@ -238,7 +239,7 @@ func compareWithModel(t *testing.T, s *stand, m *model, when string) {
 				covered[o] = e.Kind
 			}
 		}
-		if !some && e.Kind == kindClaim {
+		if !some && e.Kind == claims.KindClaim {
 			t.Fatalf("%s: the claim at %d holds nothing: %+v", when, rec, e)
 		}
 	})
@@ -246,9 +247,9 @@ func compareWithModel(t *testing.T, s *stand, m *model, when string) {
 		want := ""
 		switch {
 		case x.holder >= 0:
-			want = kindClaim
+			want = claims.KindClaim
 		case o < c.at:
-			want = kindReturned
+			want = claims.KindReturned
 		}
 		if covered[o] != want {
 			t.Fatalf("%s: offset %d, cursor %d: the index says %q, want %q", when, o, c.at, covered[o], want)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -29,19 +30,19 @@ func (v *View) atMoment(ctx context.Context, read func(*logstore.Moment) error) 
 
 // indexRecord is a parsed record of the index topic.
 type indexRecord struct {
-	entry
+	claims.Entry
 	offset int64
 	queue  topic.ID
-	spans  []span
+	spans  []claims.Span
 }
 
 // eachEntry visits the index records of the queues for which of is true.
 func (v *View) eachEntry(ctx context.Context, m *logstore.Moment, of func(topic.ID) bool, visit func(indexRecord) error) error {
 	return m.EachAt(ctx, v.index, func(offset int64, rec record.Record) error {
-		if id, ok := topicOfEntry(rec.Value); ok && !of(id) {
+		if id, ok := claims.TopicOf(rec.Value); ok && !of(id) {
 			return nil // parsing is far dearer
 		}
-		e, id, spans, err := parseEntry(rec.Value)
+		e, id, spans, err := claims.Parse(rec.Value)
 		if err != nil || !of(id) {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // Messages that were claimed one at a time come back in a returned record each, and a move cannot
@@ -44,7 +45,7 @@ func (q *Queue) liveReturned(part int) []*returnedRecord {
 	records := slices.Clone(q.returned[part].heap)
 	q.mu.Unlock()
 	records = slices.DeleteFunc(records, func(r *returnedRecord) bool { return !q.v.isRecordLive(r.rec) })
-	slices.SortFunc(records, func(a, b *returnedRecord) int { return cmp.Compare(a.spans[0].first, b.spans[0].first) })
+	slices.SortFunc(records, func(a, b *returnedRecord) int { return cmp.Compare(a.spans[0].First, b.spans[0].First) })
 	return records
 }
 
@@ -52,7 +53,7 @@ func (q *Queue) liveReturned(part int) []*returnedRecord {
 // are then. The taking lock is held.
 func (q *Queue) mergeRecords(ctx context.Context, part int, records []*returnedRecord) (int, error) {
 	txn := logstore.Txn{If: []logstore.Condition{q.t.Exists()}, Wait: logstore.Relaxed, MakesRoom: true}
-	var spans []span
+	var spans []claims.Span
 	var gone []int64
 	for _, r := range records {
 		txn.If = append(txn.If, logstore.Live(q.v.index, r.rec))
@@ -74,12 +75,12 @@ func (q *Queue) mergeRecords(ctx context.Context, part int, records []*returnedR
 }
 
 // joinSpans sorts spans, and joins the neighbours that have the same counters, in place.
-func joinSpans(spans []span) []span {
-	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+func joinSpans(spans []claims.Span) []claims.Span {
+	slices.SortFunc(spans, func(a, b claims.Span) int { return cmp.Compare(a.First, b.First) })
 	joined := spans[:1]
 	for _, sp := range spans[1:] {
-		if last := &joined[len(joined)-1]; last.end == sp.first && last.acquired == sp.acquired && last.failed == sp.failed {
-			last.end = sp.end
+		if last := &joined[len(joined)-1]; last.End == sp.First && last.Acquired == sp.Acquired && last.Failed == sp.Failed {
+			last.End = sp.End
 		} else {
 			joined = append(joined, sp)
 		}

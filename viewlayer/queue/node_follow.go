@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -112,7 +113,7 @@ func (v *View) takeIn() error {
 			switch {
 			case !own && bytes.Contains(value, v.ownMark):
 				return nil
-			case !bytes.HasPrefix(value, returnedMark):
+			case !bytes.HasPrefix(value, claims.ReturnedMark):
 				v.seen.mark(value)
 				return nil
 			}
@@ -157,7 +158,7 @@ func (s *sightings) mark(value []byte) {
 	}
 	if o, ok := originOf(value); ok {
 		s.add(o)
-		s.last = append(stamp(o.node, o.epoch), timeField...)
+		s.last = append(claims.Stamp(o.node, o.epoch), claims.TimeField...)
 	}
 }
 
@@ -176,7 +177,7 @@ func (s *sightings) forget(os []origin) {
 }
 
 func (v *View) takeInRecord(offset int64, value []byte) error {
-	e, id, spans, err := parseEntry(value)
+	e, id, spans, err := claims.Parse(value)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -54,7 +55,7 @@ type deadClaim struct {
 	rec   int64
 	q     *Queue
 	part  int
-	spans []span
+	spans []claims.Span
 }
 
 func (r *reaping) run(ctx context.Context) error {
@@ -298,11 +299,11 @@ func (r *reaping) concerns(value []byte) bool {
 
 // record looks at one index record.
 func (r *reaping) record(offset int64, value []byte) error {
-	e, id, spans, err := parseEntry(value)
+	e, id, spans, err := claims.Parse(value)
 	if err != nil {
 		return err
 	}
-	claimed := e.Kind == kindClaim
+	claimed := e.Kind == claims.KindClaim
 	if claimed && r.opening {
 		r.v.seen.add(origin{e.Node, e.Epoch})
 	}
@@ -323,7 +324,7 @@ func (r *reaping) record(offset int64, value []byte) error {
 		return err
 	case dead:
 		for i := range spans {
-			spans[i].acquired, spans[i].failed = NodeLost.counters(spans[i].acquired, spans[i].failed|q.interruption(NodeLost))
+			spans[i].Acquired, spans[i].Failed = NodeLost.counters(spans[i].Acquired, spans[i].Failed|q.interruption(NodeLost))
 		}
 		r.back = append(r.back, deadClaim{offset, q, e.Partition, spans})
 	case !claimed:
@@ -338,7 +339,7 @@ func (r *reaping) flush(ctx context.Context) error {
 	for len(r.gone) > 0 || len(r.back) > 0 {
 		var txn logstore.Txn
 		ranges := slices.Clone(r.gone)
-		r.w.reset()
+		r.w.Reset()
 		var retries retryWriter
 		back := make([][]*returnedRecord, len(r.back))
 		for i, c := range r.back {
@@ -351,8 +352,8 @@ func (r *reaping) flush(ctx context.Context) error {
 			back[i] = r.w.returnedRecords(c.q, c.part, c.spans, r.v.now().UnixMilli())
 		}
 		txn.Do = append(txn.Do, logstore.Delete(r.v.index, mergeRanges(ranges)...))
-		if r.w.len() > 0 {
-			op, err := r.w.op(r.v.index)
+		if r.w.Len() > 0 {
+			op, err := r.w.Op(r.v.index)
 			if err != nil {
 				return err
 			}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 func TestTheLastClaimOfADeadNodeComesBackAlthoughItWaitsForItsSync(t *testing.T) {
@@ -23,7 +25,7 @@ func TestTheLastClaimOfADeadNodeComesBackAlthoughItWaitsForItsSync(t *testing.T)
 		synctest.Wait()
 		release()
 		s.check(errors.Join(<-ended, <-ended))
-		if left := s.indexRecords(); len(left) != 1 || left[0].Kind == kindClaim {
+		if left := s.indexRecords(); len(left) != 1 || left[0].Kind == claims.KindClaim {
 			t.Errorf("the index has %+v", left)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // AllPartitions is the Partition of a Position that stands for every partition.
@@ -50,7 +51,7 @@ func (p *peeking) goOn(ctx context.Context, q *Queue) error {
 			p.next = it.offset + 1
 			if !p.show(&Delivery{
 				Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset, Partition: int32(part),
-				Acquired: it.acquired, Failed: failures(it.failed),
+				Acquired: it.acquired, Failed: claims.Failures(it.failed),
 			}) {
 				return errEnough
 			}

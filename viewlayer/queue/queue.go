@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -29,8 +30,7 @@ type Queue struct {
 	v        *View
 	t        *topic.Topic // as first seen: for its id and name; see Topic
 	current  atomic.Pointer[rules]
-	infix    []byte // of its index records
-	indexKey []byte
+	subject  claims.Subject // of its index records
 	pauseKey string
 
 	out atomic.Int64 // messages claimed and not settled, on this node
@@ -88,7 +88,7 @@ func newQueue(v *View, t *topic.Topic) (*Queue, error) {
 		return nil, err
 	}
 	q := &Queue{
-		v: v, t: t, infix: infix(t), indexKey: indexKey(t), taking: newTurn(), wake: make(chan struct{}, 1),
+		v: v, t: t, subject: claims.SubjectOf(t), taking: newTurn(), wake: make(chan struct{}, 1),
 	}
 	q.pauseKey = ofTopic(pausePrefix, t.ID)
 	q.current.Store(&r)
@@ -191,7 +191,7 @@ func (q *Queue) countReturned(part int) (n int64) {
 	n = 0
 	for _, r := range q.v.alive(rs) {
 		for _, sp := range r.spans {
-			live, err := q.v.store.LiveBetween(q.parts[part].shard, sp.first, sp.end)
+			live, err := q.v.store.LiveBetween(q.parts[part].shard, sp.First, sp.End)
 			if err != nil {
 				return 0 // the queue is gone
 			}

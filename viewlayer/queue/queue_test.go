@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -72,12 +73,12 @@ func TestOneClaimAtMostCoversAnOffset(t *testing.T) {
 		}
 	}
 	for _, o := range []int64{3, 4, 8} {
-		if owners[o] != kindReturned {
+		if owners[o] != claims.KindReturned {
 			t.Errorf("offset %d is %q", o, owners[o])
 		}
 	}
 	for _, o := range []int64{1, 2, 5, 6, 7} {
-		if owners[o] != kindClaim {
+		if owners[o] != claims.KindClaim {
 			t.Errorf("offset %d is %q", o, owners[o])
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // A scene in testdata teaches one rule. A line that begins with ">" is a command, and the indented
@@ -287,7 +289,7 @@ func (s *sceneStand) describe(queue string) []string {
 	return lines
 }
 
-func entryText(e entry) string {
+func entryText(e claims.Entry) string {
 	var ranges []string
 	for _, r := range e.Ranges {
 		text := fmt.Sprintf("[%d,%d)", r[0], r[0]+r[1])

@@ -146,7 +146,7 @@ type claimEnd struct {
 // plan makes the transaction that ends what is touched of the claims.
 func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*ending, error) {
 	e := &ending{h: h, how: how, txn: logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, ends: make([]claimEnd, 0, len(claims))}
-	h.w.reset()
+	h.w.Reset()
 	defer func() { h.retries, h.annotating = retryWriter{}, nil }()
 	h.mover.reset()
 	h.deaths.reset()
@@ -180,7 +180,7 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 		// what is still held.
 		stays := !gone && len(c.touched) < c.left
 		if stays && (how.requeue || end.retains) {
-			end.narrowed = h.w.len()
+			end.narrowed = h.w.Len()
 			h.w.claim(c.q, c.part, c.rest(nil), h, c.at)
 		}
 		if !stays || end.narrowed >= 0 {
@@ -191,8 +191,8 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 	if len(records) > 0 {
 		e.txn.Do = append(e.txn.Do, logstore.Delete(h.v.index, mergeRanges(records)...))
 	}
-	if h.w.len() > 0 {
-		op, err := h.w.op(h.v.index)
+	if h.w.Len() > 0 {
+		op, err := h.w.Op(h.v.index)
 		if err != nil {
 			return nil, err
 		}

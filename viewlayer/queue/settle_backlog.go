@@ -1,10 +1,8 @@
 package queue
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/hex"
 	"fmt"
 	"slices"
 
@@ -72,7 +70,7 @@ func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*to
 	err := v.eachEntry(ctx, m, isAsked, func(e indexRecord) error {
 		if parts := all[e.queue]; e.Partition >= 0 && e.Partition < len(parts) {
 			for _, sp := range e.spans {
-				parts[e.Partition].below = append(parts[e.Partition].below, logstore.Range{From: sp.first, To: sp.end})
+				parts[e.Partition].below = append(parts[e.Partition].below, logstore.Range{From: sp.First, To: sp.End})
 			}
 		}
 		return nil
@@ -118,19 +116,6 @@ func addRetries(ctx context.Context, m *logstore.Moment, id topic.ID, parts []pa
 		return err == nil
 	})
 	return err
-}
-
-// topicField precedes the topic's id in an index record. No name contains it: quotes are escaped.
-var topicField = []byte(`,"topic":"`)
-
-// topicOfEntry returns the topic of an index record without parsing the record.
-func topicOfEntry(value []byte) (id topic.ID, ok bool) {
-	_, rest, _ := bytes.Cut(value, topicField)
-	if len(rest) < 2*len(id) {
-		return id, false
-	}
-	_, err := hex.Decode(id[:], rest[:2*len(id)])
-	return id, err == nil
 }
 
 // unite sorts ranges and joins those that touch or overlap, in place.

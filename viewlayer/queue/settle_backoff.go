@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/polylog-broker/polylog/logstore/revision"
+import (
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
+)
 
 // A requeued message comes before all others, so one that always fails would stop its consumer for
 // good. JMS applications count on their broker to prevent that. In a queue that the broker has
@@ -27,7 +30,7 @@ func (h *Holder) delays(q *Queue, why Why, failed uint32) bool {
 	}
 	_, fails := why.counters(0, 0)
 	// An older node would leave the waiting message out of the queue's counts and purges.
-	return h.backsOff && fails > 0 && failures(failed) >= backoffAfter && q.v.store.AllHaveRevision(revision.LinkQueues)
+	return h.backsOff && fails > 0 && claims.Failures(failed) >= backoffAfter && q.v.store.AllHaveRevision(revision.LinkQueues)
 }
 
 // backoff returns the milliseconds that a message waits after so many failures.

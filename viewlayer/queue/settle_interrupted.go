@@ -1,22 +1,19 @@
 package queue
 
-import "github.com/polylog-broker/polylog/logstore/revision"
+import (
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
+)
 
 // A delivery is interrupted if the broker takes the message back from a consumer that may have
 // worked on it. That is no failure, so it does not count towards the delivery limit. But the next
 // consumer must be able to tell the message from one that a client has given back untouched.
 
-// interrupted is the bit in a message's count of failures which says that it was interrupted once.
-const interrupted = 1 << 31
-
-// failures returns a message's count of failures without that bit.
-func failures(failed uint32) uint32 { return failed &^ interrupted }
-
 // interruption returns the bit to set for a message that comes back for this reason. Kafka's share
 // groups count every delivery, and need none.
 func (q *Queue) interruption(why Why) uint32 {
 	if (why == TimedOut || why == NodeLost || why == BrokerClosed) && !isShare(q.t) && q.v.store.AllHaveRevision(revision.Interruptions) {
-		return interrupted
+		return claims.Interrupted
 	}
 	return 0
 }

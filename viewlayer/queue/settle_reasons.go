@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/polylog-broker/polylog/logstore"
+import (
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
+)
 
 // A message's counters say how often it came back, but not why. So each node counts the returns of
 // a queue by reason, in memory (docs/reference/metrics.md#returns).
@@ -25,9 +28,9 @@ func (q *Queue) countReturns(reason string, n int64) {
 
 // countLive returns how many messages the spans still have. An acknowledgement that deletes a
 // record leaves its offset in the claim.
-func countLive(store *logstore.Store, sh logstore.Shard, spans []span) (n int64) {
+func countLive(store *logstore.Store, sh logstore.Shard, spans []claims.Span) (n int64) {
 	for _, s := range spans {
-		live, _ := store.LiveBetween(sh, s.first, s.end) // a deleted queue has none
+		live, _ := store.LiveBetween(sh, s.First, s.End) // a deleted queue has none
 		n += live
 	}
 	return n

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // Replay makes a settled message of a retained topic ready again, durably. The message keeps its
@@ -50,7 +51,7 @@ func (q *Queue) replayOnce(ctx context.Context, at Position) error {
 		If: []logstore.Condition{logstore.Live(q.parts[at.Partition].shard, at.Offset), logstore.KeyUnchanged(key, stamp)},
 		Do: []logstore.Op{logstore.Put(key, q.v.uniqueValue())},
 	}
-	err := q.commitReturning(ctx, txn, at.Partition, []span{{first: at.Offset, end: at.Offset + 1, acquired: 1, failed: q.interruption(BrokerClosed)}})
+	err := q.commitReturning(ctx, txn, at.Partition, []claims.Span{{First: at.Offset, End: at.Offset + 1, Acquired: 1, Failed: q.interruption(BrokerClosed)}})
 	if err == nil {
 		q.countReturns(replayedReason, 1)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // Why says why a message comes back to its queue.
@@ -102,7 +103,7 @@ const returnedSpansMax = 128
 
 // isOverLimit reports whether so many failed deliveries exceed the delivery limit.
 func (r *rules) isOverLimit(failed uint32) bool {
-	return r.limit >= 0 && int64(failures(failed)) > r.limit
+	return r.limit >= 0 && int64(claims.Failures(failed)) > r.limit
 }
 
 // requeuesAtTail is false for topics of Kafka and MQTT, whose order a queue must not change. A
@@ -118,7 +119,7 @@ func (h *Holder) planRequeue(ctx context.Context, end *claimEnd, how *settlement
 	tail := c.q.requeuesAtTail()
 	keepsFirst := tail && end.retains && h.v.hasSubscribers(c.q.Topic())
 	mark := c.q.interruption(why)
-	var back []span
+	var back []claims.Span
 messages:
 	for k, i := range c.touched {
 		m := &c.held[i]
@@ -129,7 +130,7 @@ messages:
 			c.postpone(k)
 			break
 		}
-		if acquired-failures(failed) == endlessRequeues {
+		if acquired-claims.Failures(failed) == endlessRequeues {
 			c.q.reportEndless(c.part, m.offset)
 		}
 		switch {
@@ -175,10 +176,10 @@ messages:
 
 // returnedRecords adds the records of what has come back, and returns them with their places in the
 // batch as offsets.
-func (w *entryWriter) returnedRecords(q *Queue, part int, back []span, at int64) (rs []*returnedRecord) {
+func (w *entryWriter) returnedRecords(q *Queue, part int, back []claims.Span, at int64) (rs []*returnedRecord) {
 	for len(back) > 0 {
 		n := min(len(back), returnedSpansMax)
-		rs = append(rs, &returnedRecord{rec: int64(w.len()), spans: back[:n:n]})
+		rs = append(rs, &returnedRecord{rec: int64(w.Len()), spans: back[:n:n]})
 		w.returned(q, part, back[:n], at)
 		back = back[n:]
 	}

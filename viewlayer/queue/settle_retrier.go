@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -200,9 +201,9 @@ func (h *retryHead) removal(shard logstore.Shard) logstore.Txn {
 }
 
 // spans returns the messages of each partition in ascending order.
-func (h *retryHead) spans() map[int][]span {
+func (h *retryHead) spans() map[int][]claims.Span {
 	slices.SortFunc(h.retries, func(a, b retry) int { return cmp.Compare(a.offset, b.offset) })
-	spans := map[int][]span{}
+	spans := map[int][]claims.Span{}
 	for _, r := range h.retries {
 		spans[r.part] = appendSpan(spans[r.part], r.offset, r.acquired, r.failed, false)
 	}
@@ -220,12 +221,12 @@ func (q *Queue) requeueDue(ctx context.Context, shard logstore.Shard, now int64)
 		return head.nextDue, nil
 	}
 	var w entryWriter
-	w.reset()
+	w.Reset()
 	back := map[int][]*returnedRecord{}
 	for part, spans := range head.spans() {
 		back[part] = w.returnedRecords(q, part, spans, now)
 	}
-	op, err := w.op(q.v.index)
+	op, err := w.Op(q.v.index)
 	if err != nil {
 		return 0, err
 	}
@@ -285,7 +286,7 @@ func (q *Queue) purgeRetries(ctx context.Context, shard logstore.Shard) (int64, 
 		}
 		ranges := make([]logstore.Range, len(spans))
 		for i, sp := range spans {
-			ranges[i] = logstore.Range{From: sp.first, To: sp.end}
+			ranges[i] = logstore.Range{From: sp.First, To: sp.End}
 		}
 		messages, _ := q.latestRules().topic.Partition(int32(part)) // if the queue was deleted, the commit says so
 		txn.Do = append(txn.Do, logstore.Delete(messages, ranges...))

@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -164,7 +165,7 @@ func (w *retryWriter) add(q *Queue, r retry) {
 	if w.batches == nil {
 		w.batches = map[retryTarget][]*record.Builder{}
 	}
-	to := retryTarget{q, q.rules().retry.delay(failures(r.failed))}
+	to := retryTarget{q, q.rules().retry.delay(claims.Failures(r.failed))}
 	bs := w.batches[to]
 	if len(bs) == 0 || bs[len(bs)-1].Len() == retriesAtOnce {
 		bs = append(bs, record.NewBuilder())
@@ -176,15 +177,15 @@ func (w *retryWriter) add(q *Queue, r retry) {
 }
 
 // addLive adds the messages of a dead claim. Its spans may include messages that were settled.
-func (w *retryWriter) addLive(q *Queue, part int, spans []span) {
+func (w *retryWriter) addLive(q *Queue, part int, spans []claims.Span) {
 	shard, _ := q.latestRules().topic.Partition(int32(part))
 	for _, sp := range spans {
-		for offset := sp.first; ; offset++ {
+		for offset := sp.First; ; offset++ {
 			var err error // means that the queue was deleted
-			if offset, err = q.v.store.NextLive(shard, offset); err != nil || offset >= sp.end {
+			if offset, err = q.v.store.NextLive(shard, offset); err != nil || offset >= sp.End {
 				break
 			}
-			w.add(q, retry{part, offset, sp.acquired, sp.failed})
+			w.add(q, retry{part, offset, sp.Acquired, sp.Failed})
 		}
 	}
 }

@@ -3,12 +3,14 @@ package queue
 import (
 	"container/heap"
 	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // returnedRecord is an index record of messages that have come back, in memory.
 type returnedRecord struct {
 	rec   int64 // its offset in the index topic
-	spans []span
+	spans []claims.Span
 	begun bool // only while a pick is under way: the spans are what it has not picked of a record
 }
 
@@ -45,7 +47,7 @@ func (s *returnedSet) add(r *returnedRecord) {
 
 // pick returns the spans of the n lowest offsets, in order, and takes the records that they are of
 // out of the set. They go back by add, whole or what stays of them.
-func (s *returnedSet) pick(n int64) (spans []span, from []*returnedRecord) {
+func (s *returnedSet) pick(n int64) (spans []claims.Span, from []*returnedRecord) {
 	begun := 0 // records in the heap that stand for what is left of one in from
 	for n > 0 && len(s.heap) > 0 && (len(from) < pickedMax || s.heap[0].begun) {
 		r := heap.Pop(&s.heap).(*returnedRecord)
@@ -55,9 +57,9 @@ func (s *returnedSet) pick(n int64) (spans []span, from []*returnedRecord) {
 			from = append(from, r)
 		}
 		sp := r.spans[0]
-		end := min(sp.end, sp.first+n) // no other record has an offset within this span
-		spans = append(spans, span{sp.first, end, sp.acquired, sp.failed})
-		n -= end - sp.first
+		end := min(sp.End, sp.First+n) // no other record has an offset within this span
+		spans = append(spans, claims.Span{First: sp.First, End: end, Acquired: sp.Acquired, Failed: sp.Failed})
+		n -= end - sp.First
 		if rest := spansFrom(r.spans, end); len(rest) > 0 {
 			heap.Push(&s.heap, &returnedRecord{rec: r.rec, spans: rest, begun: true})
 			begun++
@@ -109,22 +111,22 @@ func (s *returnedSet) forget(recs []int64) {
 const pickedMax = 256
 
 // spansFrom returns the part of spans that begins at offset cut.
-func spansFrom(spans []span, cut int64) []span {
+func spansFrom(spans []claims.Span, cut int64) []claims.Span {
 	for i, sp := range spans {
-		if sp.end <= cut {
+		if sp.End <= cut {
 			continue
 		}
-		if sp.first >= cut {
+		if sp.First >= cut {
 			return spans[i:]
 		}
-		return append([]span{{cut, sp.end, sp.acquired, sp.failed}}, spans[i+1:]...)
+		return append([]claims.Span{{First: cut, End: sp.End, Acquired: sp.Acquired, Failed: sp.Failed}}, spans[i+1:]...)
 	}
 	return nil
 }
 
-func size(spans []span) (n int64) {
+func size(spans []claims.Span) (n int64) {
 	for _, sp := range spans {
-		n += sp.end - sp.first
+		n += sp.End - sp.First
 	}
 	return n
 }
@@ -140,7 +142,7 @@ func (s *returnedSet) drop() []*returnedRecord {
 type returnedHeap []*returnedRecord
 
 func (h returnedHeap) Len() int           { return len(h) }
-func (h returnedHeap) Less(i, j int) bool { return h[i].spans[0].first < h[j].spans[0].first }
+func (h returnedHeap) Less(i, j int) bool { return h[i].spans[0].First < h[j].spans[0].First }
 func (h returnedHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 func (h *returnedHeap) Push(x any)        { *h = append(*h, x.(*returnedRecord)) }
 func (h *returnedHeap) Pop() any {

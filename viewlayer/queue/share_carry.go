@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -21,7 +22,7 @@ import (
 // progress is how far a share is in a partition.
 type progress struct {
 	cursor int64
-	open   []span // the unsettled messages below the cursor, ascending, as they would come back
+	open   []claims.Span // the unsettled messages below the cursor, ascending, as they would come back
 }
 
 // progressOf returns a share's progress in each partition, as of one point of the log.
@@ -41,9 +42,9 @@ func (s *shares) progressAt(ctx context.Context, m *logstore.Moment, share *topi
 	}
 	parts := make([]progress, len(backlogs))
 	err = s.v.eachEntry(ctx, m, onlyQueue(share.ID), func(e indexRecord) error {
-		for i := 0; e.Kind == kindClaim && i < len(e.spans); i++ {
+		for i := 0; e.Kind == claims.KindClaim && i < len(e.spans); i++ {
 			sp := &e.spans[i]
-			sp.acquired, sp.failed = BrokerClosed.counters(sp.acquired, sp.failed)
+			sp.Acquired, sp.Failed = BrokerClosed.counters(sp.Acquired, sp.Failed)
 		}
 		if e.Partition >= 0 && e.Partition < len(parts) {
 			parts[e.Partition].open = append(parts[e.Partition].open, e.spans...)
@@ -52,7 +53,7 @@ func (s *shares) progressAt(ctx context.Context, m *logstore.Moment, share *topi
 	})
 	for i := range parts {
 		parts[i].cursor = backlogs[i].cursor
-		slices.SortFunc(parts[i].open, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+		slices.SortFunc(parts[i].open, func(a, b claims.Span) int { return cmp.Compare(a.First, b.First) })
 	}
 	return parts, err
 }
@@ -65,17 +66,17 @@ type carry struct {
 
 // plan adds the returned records to the transaction that replaces the share.
 func (c *carry) plan(v *View, to *topic.Topic, parts []progress, txn *logstore.Txn) (err error) {
-	writer := &Queue{v: v, infix: infix(to), indexKey: indexKey(to)}
+	writer := &Queue{v: v, subject: claims.SubjectOf(to)}
 	var w entryWriter
-	w.reset()
+	w.Reset()
 	for part, p := range parts {
 		w.returnedRecords(writer, part, p.open, v.now().UnixMilli())
 	}
 	*c = (carry{})
-	if w.len() == 0 {
+	if w.Len() == 0 {
 		return nil
 	}
-	op, err := w.op(v.index)
+	op, err := w.Op(v.index)
 	if err != nil {
 		return err
 	}
@@ -110,7 +111,7 @@ func (c *carry) takeIn(v *View) error {
 	}
 	index := indexReader{v: v}
 	return index.each(c.from, next, func(offset int64, value []byte) error {
-		if id, _ := topicOfEntry(value); id != c.to.ID || !bytes.HasPrefix(value, returnedMark) {
+		if id, _ := claims.TopicOf(value); id != c.to.ID || !bytes.HasPrefix(value, claims.ReturnedMark) {
 			return nil
 		}
 		return v.takeInRecord(offset, value)
@@ -227,10 +228,10 @@ func (s *shares) planAdoption(ctx context.Context, t, share *topic.Topic, c *car
 // back over messages that were never delivered, which may belong to an open transaction.
 func (p *progress) owe(from, began int64) {
 	if began > 0 {
-		p.open = slices.Insert(p.open, 0, span{end: began})
+		p.open = slices.Insert(p.open, 0, claims.Span{End: began})
 	}
 	p.open = spansFrom(p.open, from)
-	for n := len(p.open); n > 0 && p.open[n-1].end == p.cursor && p.open[n-1].acquired == 0; n-- {
-		p.cursor, p.open = p.open[n-1].first, p.open[:n-1]
+	for n := len(p.open); n > 0 && p.open[n-1].End == p.cursor && p.open[n-1].Acquired == 0; n-- {
+		p.cursor, p.open = p.open[n-1].First, p.open[:n-1]
 	}
 }

@@ -85,7 +85,7 @@ func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *top
 			}
 			parts[part] = progress{cursor: min(max(start, 0), end)}
 		} else if open := parts[part].open; c == nil && len(open) > 0 {
-			parts[part].cursor = open[0].first
+			parts[part].cursor = open[0].First
 		}
 		cursors[part] = parts[part].cursor
 		if began != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 const (
@@ -64,7 +65,7 @@ type taker struct {
 	deaths     deaths
 	grants     []grant
 	w          entryWriter
-	spans      []span
+	spans      []claims.Span
 	ranges     []logstore.Range
 	deliveries []Delivery
 	ends       []int64 // of the partitions, when the current dispatch began
@@ -233,7 +234,7 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 		if isShare(q.t) {
 			txn.If = append(txn.If, stillThere(q.t))
 		}
-		t.w.reset()
+		t.w.Reset()
 		_, err = q.commitTake(ctx, txn, part, items, true)
 		var conflict *logstore.ConflictError
 		if errors.As(err, &conflict) {
@@ -352,15 +353,15 @@ func (q *Queue) commitTake(ctx context.Context, txn logstore.Txn, part int, item
 			c.held = append(c.held, held{offset: it.offset, acquired: it.acquired, failed: it.failed})
 			t.spans = appendSpan(t.spans, it.offset, it.acquired, it.failed, fresh && j > 0 && g.items[j-1] == k-1)
 		}
-		c.rec = int64(t.w.len())
+		c.rec = int64(t.w.Len())
 		t.w.claim(q, part, t.spans, g.h, at)
 		g.claim = c
 	}
 	if len(t.ranges) > 0 && !q.retains() {
 		txn.Do = append(txn.Do, logstore.Delete(q.parts[part].shard, mergeRanges(t.ranges)...))
 	}
-	if t.w.len() > 0 {
-		op, err := t.w.op(q.v.index)
+	if t.w.Len() > 0 {
+		op, err := t.w.Op(q.v.index)
 		if err != nil {
 			return 0, err
 		}
@@ -376,7 +377,7 @@ func (q *Queue) commitTake(ctx context.Context, txn logstore.Txn, part int, item
 	if err != nil {
 		return 0, err
 	}
-	if t.w.len() > 0 {
+	if t.w.Len() > 0 {
 		base = res.Base(0)
 	}
 	for i := range t.grants {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // takeReturned takes from what has come back.
@@ -61,7 +62,7 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 		// Records of which nothing could be read at once wait for the next take.
 		used := from[:0:0]
 		for _, r := range from {
-			if r.spans[0].first < cut {
+			if r.spans[0].First < cut {
 				used = append(used, r)
 			} else {
 				putBack([]*returnedRecord{r})
@@ -97,8 +98,8 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 }
 
 // leadingRedeliveries returns the spans before the first whose messages were never delivered.
-func leadingRedeliveries(spans []span) []span {
-	if i := slices.IndexFunc(spans, func(sp span) bool { return sp.acquired == 0 }); i >= 0 {
+func leadingRedeliveries(spans []claims.Span) []claims.Span {
+	if i := slices.IndexFunc(spans, func(sp claims.Span) bool { return sp.Acquired == 0 }); i >= 0 {
 		return spans[:i]
 	}
 	return spans
@@ -107,16 +108,16 @@ func leadingRedeliveries(spans []span) []span {
 // readBack reads the messages of the spans, as far as one piece of the log has them, into
 // taker.back. cut is the offset up to which that is all of them: what is not there has been
 // deleted. It reads nothing behind the spans, and nothing at all if they lie in the last batch.
-func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error) {
+func (q *Queue) readBack(sh logstore.Shard, spans []claims.Span) (cut int64, err error) {
 	b := &q.taker.back
 	clear(b.items)
 	b.items = b.items[:0]
 	end := int64(0) // not that of the last one, for what another node took meanwhile may overlap
 	for _, sp := range spans {
-		end = max(end, sp.end)
+		end = max(end, sp.End)
 	}
 	r := &b.reader
-	if r.Revisit(sh, logstore.Range{From: spans[0].first, To: end}) {
+	if r.Revisit(sh, logstore.Range{From: spans[0].First, To: end}) {
 		q.collectBack(spans, end)
 		b.items = slices.DeleteFunc(b.items, func(it item) bool {
 			has, err := partition.Has(q.v.store, sh, it.offset)
@@ -124,7 +125,7 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 		})
 	} else {
 		r.NoWait, r.Before = true, end
-		more, err := r.Load(q.v.store, sh, spans[0].first, r.Memory.Restart(readBytes))
+		more, err := r.Load(q.v.store, sh, spans[0].First, r.Memory.Restart(readBytes))
 		if err != nil {
 			return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 		}
@@ -143,14 +144,14 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 
 // collectBack adds the messages of the spans that the current batch has to taker.back, and returns
 // the spans that later batches may have. It leaves the batch at end, where the next take may go on.
-func (q *Queue) collectBack(spans []span, end int64) []span {
+func (q *Queue) collectBack(spans []claims.Span, end int64) []claims.Span {
 	b := &q.taker.back
 	for r, o := &b.reader, int64(-1); o+1 < end && r.Next(); {
 		o = r.Offset()
-		for len(spans) > 0 && spans[0].end <= o {
+		for len(spans) > 0 && spans[0].End <= o {
 			spans = spans[1:]
 		}
-		if len(spans) > 0 && spans[0].first <= o {
+		if len(spans) > 0 && spans[0].First <= o {
 			b.items = append(b.items, item{rec: r.Record(), ts: r.Timestamp(), offset: o})
 			b.items[len(b.items)-1].countFrom(q, &spans[0])
 		}
@@ -167,7 +168,7 @@ func (q *Queue) commitReturned(ctx context.Context, part int, used []*returnedRe
 	for _, r := range used {
 		txn.If = append(txn.If, logstore.Live(q.v.index, r.rec))
 		gone = append(gone, one(r.rec))
-		if !q.v.shared && slices.ContainsFunc(r.spans, func(sp span) bool { return sp.acquired == 0 }) {
+		if !q.v.shared && slices.ContainsFunc(r.spans, func(sp claims.Span) bool { return sp.Acquired == 0 }) {
 			txn.Wait = logstore.Durable // after a crash, only the claim says that they were delivered
 		}
 	}
@@ -175,10 +176,10 @@ func (q *Queue) commitReturned(ctx context.Context, part int, used []*returnedRe
 		txn.If = append(txn.If, logstore.Live(q.parts[part].shard, items[0].offset))
 	}
 	txn.Do = append(txn.Do, logstore.Delete(q.v.index, gone...))
-	t.w.reset()
+	t.w.Reset()
 	for _, r := range used {
 		if stays := spansFrom(r.spans, cut); len(stays) > 0 {
-			rest = append(rest, &returnedRecord{rec: int64(t.w.len()), spans: stays})
+			rest = append(rest, &returnedRecord{rec: int64(t.w.Len()), spans: stays})
 			t.w.returned(q, part, stays, q.v.now().UnixMilli())
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -46,8 +47,8 @@ func (b *browser) step(st *streamer) (waits, atEnd bool, err error) {
 			show := func(int) Delivery {
 				return Delivery{
 					Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset, Partition: int32(part),
-					Acquired: it.acquired, Failed: failures(it.failed), Redelivered: it.acquired > 0,
-					Interrupted: it.failed&interrupted != 0,
+					Acquired: it.acquired, Failed: claims.Failures(it.failed), Redelivered: it.acquired > 0,
+					Interrupted: it.failed&claims.Interrupted != 0,
 				}
 			}
 			if waits = q.rules().deadline(part, it) > now && st.deliver(1, show) == 0; waits {

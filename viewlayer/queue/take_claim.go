@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // claim is what one holder took in one transaction from one partition, and has not settled whole.
@@ -84,7 +85,7 @@ type Holder struct {
 // expired is called, without any lock, when a message was held longer than its queue's consumer
 // timeout and has gone back to the queue; c is the consumer that had it, nil if it came from Get.
 func (v *View) NewHolder(name string, expired func(q *Queue, c *Consumer)) *Holder {
-	h := &Holder{v: v, name: name, suffix: suffix(name, v.stamp), expired: expired, acting: newTurn(), claims: map[*claim]struct{}{}}
+	h := &Holder{v: v, name: name, suffix: claims.Suffix(name, v.stamp), expired: expired, acting: newTurn(), claims: map[*claim]struct{}{}}
 	v.mu.Lock()
 	v.holders[h] = struct{}{}
 	v.mu.Unlock()
@@ -188,16 +189,16 @@ func (c *claim) ranges(dst []logstore.Range) []logstore.Range {
 // appendSpan adds a message to spans. Between two neighbours of a claim there are only offsets that
 // are deleted, or that the claim once had; after is whether the message before it is such a
 // neighbour.
-func appendSpan(dst []span, o int64, acquired, failed uint32, after bool) []span {
-	if n := len(dst); n > 0 && (after || dst[n-1].end == o) && dst[n-1].acquired == acquired && dst[n-1].failed == failed {
-		dst[n-1].end = o + 1
+func appendSpan(dst []claims.Span, o int64, acquired, failed uint32, after bool) []claims.Span {
+	if n := len(dst); n > 0 && (after || dst[n-1].End == o) && dst[n-1].Acquired == acquired && dst[n-1].Failed == failed {
+		dst[n-1].End = o + 1
 		return dst
 	}
-	return append(dst, span{o, o + 1, acquired, failed})
+	return append(dst, claims.Span{First: o, End: o + 1, Acquired: acquired, Failed: failed})
 }
 
 // rest returns the spans of what the claim will still hold when the touched messages are done.
-func (c *claim) rest(dst []span) []span {
+func (c *claim) rest(dst []claims.Span) []claims.Span {
 	t := 0
 	for i := range c.held {
 		if t < len(c.touched) && int(c.touched[t]) == i {

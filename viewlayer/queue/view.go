@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -180,8 +181,8 @@ func Open(ctx context.Context, o Options) (*View, error) {
 			return nil, err
 		}
 	}
-	v.stamp = stamp(v.node, v.epoch)
-	v.ownMark = append(slices.Clone(v.stamp), timeField...)
+	v.stamp = claims.Stamp(v.node, v.epoch)
+	v.ownMark = append(slices.Clone(v.stamp), claims.TimeField...)
 	if err := v.doubtWaiting(ctx); err != nil {
 		return nil, err
 	}
