@@ -7,15 +7,17 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // roll is what a member that takes writes tells a starting process about the cluster.
 type roll struct {
-	Voters  []voterID `json:"voters"`  // the meta group and the members' servers
-	Removed []string  `json:"removed"` // nodes that were members once
-	Log     *logSize  `json:"log,omitempty"`
-	Epoch   uint64    `json:"epoch,omitempty"`   // of the member that tells
-	Running []string  `json:"running,omitempty"` // the live members that it hears
+	Voters  []natsd.VoterID `json:"voters"`  // the meta group and the members' servers
+	Removed []string        `json:"removed"` // nodes that were members once
+	Log     *logSize        `json:"log,omitempty"`
+	Epoch   uint64          `json:"epoch,omitempty"`   // of the member that tells
+	Running []string        `json:"running,omitempty"` // the live members that it hears
 }
 
 // admit decides whether the embedded server may start in the data directory. It comes first,
@@ -122,7 +124,7 @@ func otherReplicatedLog(o *Options, own, theirs string) error {
 func lostItsVote(server string, others []greeting) bool {
 	answered := false
 	for _, g := range others {
-		if g.Roll != nil && slices.Contains(g.Roll.Voters, voterOf(server)) {
+		if g.Roll != nil && slices.Contains(g.Roll.Voters, natsd.VoterOf(server)) {
 			return false
 		}
 		answered = answered || g.Roll != nil
@@ -149,7 +151,7 @@ func (n *Node) roll() *roll {
 	}
 	r.Log = n.logSize(len(members))
 	for _, m := range members {
-		r.Voters = append(r.Voters, voterOf(m.Server))
+		r.Voters = append(r.Voters, natsd.VoterOf(m.Server))
 		r.Removed = slices.DeleteFunc(r.Removed, func(name string) bool { return name == m.Name })
 	}
 	return r

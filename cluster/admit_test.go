@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -43,7 +44,7 @@ func TestGreetingsThatKeepANodeOut(t *testing.T) {
 }
 
 func TestAServerKeepsItsStoreUnlessAllMembersDenyItsVote(t *testing.T) {
-	knows, denies := greeting{Roll: &roll{Voters: []voterID{voterOf("s")}}}, greeting{Roll: &roll{}}
+	knows, denies := greeting{Roll: &roll{Voters: []natsd.VoterID{natsd.VoterOf("s")}}}, greeting{Roll: &roll{}}
 	if lostItsVote("s", []greeting{{}}) || lostItsVote("s", []greeting{denies, knows}) || !lostItsVote("s", []greeting{{}, denies}) {
 		t.Error("the vote is judged wrongly")
 	}

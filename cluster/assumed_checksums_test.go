@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -63,8 +64,8 @@ func TestEachFlippedBitUnderARecordsHashIsFound(t *testing.T) {
 	block, err := os.ReadFile(filepath.Join(OrderDir(dir), loneBlock))
 	must(t, err)
 	isDamaged := func(content []byte) bool {
-		r := replica{files: fstest.MapFS{loneBlock: {Data: content}}}
-		hasWrongHash, _ := r.checkStreamBlock(loneBlock)
+		r := natsd.Store{Files: fstest.MapFS{loneBlock: {Data: content}}}
+		hasWrongHash, _ := r.CheckStreamBlock(loneBlock)
 		return hasWrongHash
 	}
 	if isDamaged(block) || isDamaged(block[:len(block)-1]) {
@@ -144,19 +145,19 @@ func soundRaftBlock(t *testing.T) (name string, content []byte, last int) {
 	m := c.nodes[0]
 	c.await("a block with several records", func() bool {
 		m.put("key", nil)
-		r := replica{files: os.DirFS(OrderDir(m.dir))}
-		blocks := r.blocks("*/*/_js_/S-*")
+		r := natsd.Store{Files: os.DirFS(OrderDir(m.dir))}
+		blocks := r.Blocks("*/*/_js_/S-*")
 		if len(blocks) == 0 {
 			return false
 		}
 		name = blocks[len(blocks)-1]
-		content, _ = fs.ReadFile(r.files, name) // the server may have removed it
-		h, end, count := newRecordHash(name), 0, 0
-		for ; count < 5 && h.raftRecord(content[end:]) > 0; count++ {
-			last, end = end, end+h.raftRecord(content[end:])
+		content, _ = fs.ReadFile(r.Files, name) // the server may have removed it
+		h, end, count := natsd.NewRecordHash(name), 0, 0
+		for ; count < 5 && h.RaftRecord(content[end:]) > 0; count++ {
+			last, end = end, end+h.RaftRecord(content[end:])
 		}
 		content = content[:end]
-		return count == 5 && sequenceOf(content[last:]) > 0
+		return count == 5 && natsd.SequenceOf(content[last:]) > 0
 	})
 	return name, content, last
 }
@@ -164,11 +165,11 @@ func soundRaftBlock(t *testing.T) (name string, content []byte, last int) {
 func TestOnlyTheLastRecordOfARaftLogMayBeTorn(t *testing.T) {
 	t.Parallel()
 	name, sound, last := soundRaftBlock(t)
-	check := func(content []byte, isLast bool) blockState {
-		r := replica{files: fstest.MapFS{name: {Data: content}}}
-		return r.checkRaftBlock(name, isLast)
+	check := func(content []byte, isLast bool) natsd.BlockState {
+		r := natsd.Store{Files: fstest.MapFS{name: {Data: content}}}
+		return r.CheckRaftBlock(name, isLast)
 	}
-	isDamaged := func(content []byte, isLast bool) bool { return check(content, isLast) == blockDamaged }
+	isDamaged := func(content []byte, isLast bool) bool { return check(content, isLast) == natsd.BlockDamaged }
 	flipped := func(bit int) []byte {
 		content := bytes.Clone(sound)
 		content[bit/8] ^= 1 << (bit % 8)
@@ -182,7 +183,7 @@ func TestOnlyTheLastRecordOfARaftLogMayBeTorn(t *testing.T) {
 	for bit := 8 * last; bit < 8*len(sound); bit++ {
 		// A zero at either end of the record is what a tear can leave too.
 		content := flipped(bit)
-		if got := check(content, true); got == blockSound || got == blockTorn && content[last] != 0 && content[len(content)-1] != 0 {
+		if got := check(content, true); got == natsd.BlockSound || got == natsd.BlockTorn && content[last] != 0 && content[len(content)-1] != 0 {
 			t.Fatalf("with bit %d of the last record flipped, the block is in state %d", bit-8*last, got)
 		}
 	}
@@ -193,25 +194,6 @@ func TestOnlyTheLastRecordOfARaftLogMayBeTorn(t *testing.T) {
 		zeroed := append(bytes.Clone(sound[:end]), make([]byte, len(sound)-end)...)
 		if isDamaged(sound[:end], true) || isDamaged(zeroed, true) {
 			t.Fatalf("a write that is torn at byte %d counts as damage", end)
-		}
-	}
-}
-
-func TestALongRecordIsTornOnlyIfASectorIsMissing(t *testing.T) {
-	t.Parallel()
-	const offset, length = 500, 1500
-	zeroed := func(from, to int) fields {
-		record := binary.LittleEndian.AppendUint32(nil, length)
-		record = append(record, bytes.Repeat([]byte{7}, length-4)...)
-		clear(record[from-offset : to-offset])
-		return record
-	}
-	for _, c := range []struct {
-		from, to int
-		isTorn   bool
-	}{{500, 512, true}, {512, 1024, true}, {1536, 2000, true}, {600, 1112, false}, {500, 500, false}} {
-		if got := newRecordHash("store/msgs/1.blk").looksTorn(zeroed(c.from, c.to), offset); got != c.isTorn {
-			t.Errorf("zeros from %d to %d count as torn: %v", c.from, c.to, got)
 		}
 	}
 }
@@ -249,7 +231,7 @@ func TestANodeWithADamagedRaftLogVotesOnlyAsANewVoter(t *testing.T) {
 	m.put("before", nil)
 	was := m.p.b.name
 	m.stop()
-	if block, state := checkRaftLogs(m.dir); state != blockSound {
+	if block, state := checkRaftLogs(m.dir); state != natsd.BlockSound {
 		t.Fatalf("%s is taken for damaged", block)
 	}
 	blocks, _ := filepath.Glob(filepath.Join(OrderDir(m.dir), "*/*/_js_/S-*/msgs/*.blk"))

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -21,10 +22,10 @@ func TestNATSStillHasItsFieldsAndFormats(t *testing.T) {
 	c.start()
 	m := c.nodes[0]
 	meta := m.p.b.metaNode()
-	if missing := missingFields(m.p.b.srv, meta); len(missing) > 0 || meta == nil {
-		t.Fatalf("NATS lacks the fields %q, or the group %s", missing, metaGroup)
+	if missing := natsd.MissingFields(m.p.b.srv, meta); len(missing) > 0 || meta == nil {
+		t.Fatalf("NATS lacks the fields %q, or the group %s", missing, natsd.MetaGroup)
 	}
-	if voterID(meta.ID()) != voterOf(m.p.b.name) {
+	if natsd.VoterID(meta.ID()) != natsd.VoterOf(m.p.b.name) {
 		t.Error("NATS derives a voter's id in another way than voterOf")
 	}
 	m.put("key", nil)
@@ -34,7 +35,7 @@ func TestNATSStillHasItsFieldsAndFormats(t *testing.T) {
 		return r != nil
 	})
 	last := m.n.replicated.last.Load()
-	for format, read := range map[string]func(visitor) error{"stream's store": r.eachStored, "Raft log": r.eachLogged} {
+	for format, read := range map[string]func(natsd.Visitor) error{"stream's store": r.EachStored, "Raft log": r.EachLogged} {
 		c.await("a chunk is read from the "+format, func() (found bool) {
 			return read(func(sequence uint64, message []byte) error {
 				_, err := parseChunk(message)
@@ -43,26 +44,26 @@ func TestNATSStillHasItsFieldsAndFormats(t *testing.T) {
 			}) == nil && found
 		})
 	}
-	c.await("lastTerm reads the term of the Raft log", func() bool { return r.lastTerm() == m.p.b.streamNode().Term() })
+	c.await("lastTerm reads the term of the Raft log", func() bool { return r.LastTerm() == m.p.b.streamNode().Term() })
 	c.await("the checksums of the Raft logs match", func() bool {
 		_, state := checkRaftLogs(m.dir)
-		return state == blockSound
+		return state == natsd.BlockSound
 	})
 	m.stop()
-	block := r.blocks(r.stream)[0]
-	if hasWrongHash, hasGap := r.checkStreamBlock(block); hasWrongHash || hasGap {
+	block := r.Blocks(r.Stream)[0]
+	if hasWrongHash, hasGap := r.CheckStreamBlock(block); hasWrongHash || hasGap {
 		t.Error("NATS hashes or numbers the stream's records in another way")
 	}
-	if _, err := fs.Stat(r.files, filepath.Join(filepath.Dir(block), indexFile)); err != nil {
+	if _, err := fs.Stat(r.Files, filepath.Join(filepath.Dir(block), natsd.IndexFile)); err != nil {
 		t.Errorf("NATS keeps a store's index elsewhere: %v", err)
 	}
-	lists, _ := filepath.Glob(filepath.Join(OrderDir(m.dir), raftFolders, peerListFile))
+	lists, _ := filepath.Glob(filepath.Join(OrderDir(m.dir), natsd.RaftFolders, natsd.PeerListFile))
 	if len(lists) != 2 {
 		t.Errorf("NATS keeps its lists of peers elsewhere: found %q", lists)
 	}
 	for _, name := range lists {
 		content, err := os.ReadFile(name)
-		if size, count, ok := parsePeerList(content); !ok || size != 3 || count == 0 || count > 3 {
+		if size, count, ok := natsd.ParsePeerList(content); !ok || size != 3 || count == 0 || count > 3 {
 			t.Errorf("%s has another format: size %d, count %d, %v", name, size, count, err)
 		}
 	}
@@ -72,7 +73,7 @@ func TestANodeReportsAMissingFieldOfNATS(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	n, _ := mustJoin(t, outsideServer(t), "n1", t.TempDir())
-	n.p.b.fieldWarnings = fieldWarnings(missingFields(&struct{}{}, &stuckGroup{}))
+	n.p.b.fieldWarnings = natsd.FieldWarnings(natsd.MissingFields(&struct{}{}, &stuckGroup{}))
 	if got := fmt.Sprint(n.SetupWarnings()); !strings.Contains(got, "(rnMu, raftNodes, paused, elect, managed, pleader)") {
 		t.Errorf("the warnings are %s", got)
 	}
@@ -106,7 +107,7 @@ func TestNATSStillHasItsTexts(t *testing.T) {
 	source := natsSource(t)
 	for reader, texts := range map[string][]string{
 		"critical":         criticalTexts,
-		"routine":          routine,
+		"routine":          natsd.Routine,
 		"beyondRepair":     {`warn("Snapshot corrupt`, "raft: snapshot corrupt", "raft: corrupt peer state"},
 		"abortedHandshake": {`"TLS %s handshake error: %v`},
 		"firstRefusal":     {`"Error trying to connect to route (attempt %v): %v"`},

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -78,7 +79,7 @@ func (f *bodyFile) scan(identity string, found func(b body, at int64)) error {
 			return err
 		}
 		length, seal, step := binary.LittleEndian.Uint32(head), binary.LittleEndian.Uint32(head[4:]), recordAlign
-		if length >= chunkHeader && length <= payloadMax && seal == sealOf(identity, length, head[recordHeader:]) {
+		if length >= chunkHeader && length <= natsd.PayloadMax && seal == sealOf(identity, length, head[recordHeader:]) {
 			if b, err := f.read(at+recordHeader, int(length)); err == nil {
 				found(b, at+recordHeader)
 				step = recordSize(int(length))

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // A server cannot vote safely with damage to the log, the snapshot or the list of peers of a Raft
@@ -29,10 +31,10 @@ func (b *broker) failDamaged(dir, line string) {
 // alone.
 func damagedPeerList(dir string, seeds int) string {
 	files := os.DirFS(OrderDir(dir))
-	names, _ := fs.Glob(files, raftFolders+"/"+peerListFile) // the pattern is well formed
+	names, _ := fs.Glob(files, natsd.RaftFolders+"/"+natsd.PeerListFile) // the pattern is well formed
 	for _, name := range names {
 		content, _ := fs.ReadFile(files, name) // NATS reports a file that is short or unreadable
-		size, count, ok := parsePeerList(content)
+		size, count, ok := natsd.ParsePeerList(content)
 		if ok && (size < min(count, 2) || size > 2*max(count, uint64(seeds))) {
 			return name
 		}
@@ -42,13 +44,13 @@ func damagedPeerList(dir string, seeds int) string {
 
 // checkRaftLogs returns the worst block of all Raft logs. NATS would cut a log at damage, and then
 // vote as if it had never acknowledged the rest.
-func checkRaftLogs(dir string) (worst string, state blockState) {
-	r := replica{files: os.DirFS(OrderDir(dir))}
-	groups, _ := fs.Glob(r.files, raftFolders) // the pattern is well formed
+func checkRaftLogs(dir string) (worst string, state natsd.BlockState) {
+	r := natsd.Store{Files: os.DirFS(OrderDir(dir))}
+	groups, _ := fs.Glob(r.Files, natsd.RaftFolders) // the pattern is well formed
 	for _, group := range groups {
-		blocks := r.blocks(group)
+		blocks := r.Blocks(group)
 		for i, block := range blocks {
-			if s := r.checkRaftBlock(block, i == len(blocks)-1); s > state {
+			if s := r.CheckRaftBlock(block, i == len(blocks)-1); s > state {
 				worst, state = block, s
 			}
 		}
@@ -69,9 +71,9 @@ func tornWarning(node string) string {
 // block, so the index stays after any other damage.
 func checkStream(o *Options) error {
 	dir := filepath.Join(OrderDir(o.Dir), server.JetStreamStoreDir)
-	r := replica{files: os.DirFS(dir)}
-	for _, block := range r.blocks(streamFolders) {
-		hasWrongHash, hasGap := r.checkStreamBlock(block)
+	r := natsd.Store{Files: os.DirFS(dir)}
+	for _, block := range r.Blocks(natsd.StreamFolders) {
+		hasWrongHash, hasGap := r.CheckStreamBlock(block)
 		if hasWrongHash {
 			o.log.Warnf("%s has a wrong checksum; check this node's disk, unless its machine has just crashed",
 				filepath.Join(dir, block))
@@ -79,7 +81,7 @@ func checkStream(o *Options) error {
 		if !hasWrongHash || !hasGap {
 			continue
 		}
-		index := filepath.Join(dir, filepath.Dir(block), indexFile)
+		index := filepath.Join(dir, filepath.Dir(block), natsd.IndexFile)
 		if err := os.Remove(index); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // A replica that is behind the leader's snapshot fetches the older messages from the leader, and
@@ -75,10 +77,10 @@ func (b *broker) stateIn(group server.RaftNode) *replicaState {
 	if group == nil {
 		return nil
 	}
-	own := &replicaState{Fetching: isPaused(group), Leaderless: group.Leaderless()}
+	own := &replicaState{Fetching: natsd.IsPaused(group), Leaderless: group.Leaderless()}
 	if own.Fetching && !own.Leaderless { // a replica that never stands never forgets its leader
 		connected, err := b.connected()
-		own.Leaderless = err == nil && !connected[voterID(group.GroupLeader())]
+		own.Leaderless = err == nil && !connected[natsd.VoterID(group.GroupLeader())]
 	}
 	return own
 }
@@ -93,7 +95,7 @@ func (p *Peer) isBlocked(group server.RaftNode) bool {
 		if g.Replica != nil {
 			hasLeader = !g.Replica.Leaderless
 		}
-		return hasLeader || !slices.Contains(voters, string(voterOf(g.Server)))
+		return hasLeader || !slices.Contains(voters, string(natsd.VoterOf(g.Server)))
 	})
 	return len(all) >= group.QuorumNeeded() && len(all) < len(voters) &&
 		slices.ContainsFunc(all, func(g greeting) bool { return g.Replica.isFetching() })

@@ -32,5 +32,5 @@
 // marks.go with full ones. slowdisks.go stretches the waits for JetStream. deadlock.go notices
 // when a replica that catches up blocks an election. rounds.go and notices.go let writers share
 // their syncs.
-// The files assumed_*.go hold what is assumed of NATS beyond its API.
+// Package internal/natsd holds what is assumed of NATS beyond its API.
 package cluster

@@ -25,12 +25,6 @@ const (
 	lastWords = beatEvery
 )
 
-// hangUp is a route that was closed from its other end.
-type hangUp struct {
-	server  string
-	address string // at which that server listens
-}
-
 // watchHangUps finds out whether the members that close their routes have ended.
 func (n *Node) watchHangUps() {
 	for {
@@ -40,8 +34,8 @@ func (n *Node) watchHangUps() {
 		case h := <-n.p.b.hangUps:
 			at := time.Now()
 			for _, m := range n.Members() {
-				if m.Server == h.server {
-					n.tasks.Go(func() { n.noteIfEnded(m.Name, h.address, at) })
+				if m.Server == h.Server {
+					n.tasks.Go(func() { n.noteIfEnded(m.Name, h.Address, at) })
 				}
 			}
 		}

@@ -5,21 +5,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestOnlyTheOtherEndHangsUp(t *testing.T) {
 	t.Parallel()
 	const closed = " - rid:7 - Router connection closed: "
-	for line, want := range map[string]hangUp{
-		"10.0.0.2:7000" + closed + "Client Closed - Remote: n2-a, Host: n2.local:7000": {"n2-a", "n2.local:7000"},
-		"10.0.0.2:41000" + closed + "Read Error - Remote: n2-a, Host: 0.0.0.0:7000":    {"n2-a", "10.0.0.2:7000"},
-		"[fd00::2]:41000" + closed + "Write Error - Remote: n2-a, Host: :7000":         {"n2-a", "[fd00::2]:7000"},
+	for line, want := range map[string]natsd.HangUp{
+		"10.0.0.2:7000" + closed + "Client Closed - Remote: n2-a, Host: n2.local:7000": {Server: "n2-a", Address: "n2.local:7000"},
+		"10.0.0.2:41000" + closed + "Read Error - Remote: n2-a, Host: 0.0.0.0:7000":    {Server: "n2-a", Address: "10.0.0.2:7000"},
+		"[fd00::2]:41000" + closed + "Write Error - Remote: n2-a, Host: :7000":         {Server: "n2-a", Address: "[fd00::2]:7000"},
 		"10.0.0.2:7000" + closed + "Stale Connection - Remote: n2-a, Host: n2:7000":    {},
 		"10.0.0.2:7000" + closed + "Duplicate Route - Remote: n2-a, Host: n2:7000":     {},
 		"10.0.0.2:41000" + closed + "Client Closed":                                    {},
 	} {
-		if got, is := parseHangUp(line); got != want || is != (want != hangUp{}) {
+		if got, is := natsd.ParseHangUp(line); got != want || is != (want != natsd.HangUp{}) {
 			t.Errorf("%s: got %+v, %v", line, got, is)
 		}
 	}

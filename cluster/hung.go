@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // Heartbeats need no disk, neither ours nor Raft's. So a node whose disk hangs would keep its
@@ -72,7 +74,7 @@ func (b *broker) resign() {
 	if b.srv == nil {
 		return
 	}
-	for _, group := range raftGroups(b.srv) {
+	for _, group := range natsd.RaftGroups(b.srv) {
 		go func() {
 			group.StepDown() // it may not lead
 			group.SetObserver(true)

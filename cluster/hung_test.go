@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -108,7 +109,7 @@ func TestANodeWhoseDiskHangsLeavesAndReturns(t *testing.T) {
 	must(t, err)
 	_, err = m.n.Join(limited(t), Member{})
 	must(t, err)
-	c.await("the Raft groups of the embedded server are found", func() bool { return len(raftGroups(m.p.b.srv)) == 2 })
+	c.await("the Raft groups of the embedded server are found", func() bool { return len(natsd.RaftGroups(m.p.b.srv)) == 2 })
 
 	hangs.Store(true)
 	select {

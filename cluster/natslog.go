@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // routeReportEvery is after how many attempts, one a second, NATS reports again that it cannot
@@ -19,7 +21,7 @@ type natsLog struct {
 	errorf  func(format string, args ...any)
 	fail    func(reason string)    // is told of critical errors
 	damaged func(line string)      // is told of damage that NATS does not repair
-	hangUps chan<- hangUp          // gets the routes that were closed from the other end, if it has room
+	hangUps chan<- natsd.HangUp    // gets the routes that were closed from the other end, if it has room
 	awaited sync.Map               // the addresses that were logged as not listening yet
 	fatal   atomic.Pointer[string] // the first fatal error
 }
@@ -28,7 +30,7 @@ func (*natsLog) Debugf(string, ...any) {}
 func (*natsLog) Tracef(string, ...any) {}
 
 func (l *natsLog) Noticef(format string, args ...any) {
-	if h, is := parseHangUp(fmt.Sprintf(format, args...)); is {
+	if h, is := natsd.ParseHangUp(fmt.Sprintf(format, args...)); is {
 		select {
 		case l.hangUps <- h:
 		default:
@@ -41,17 +43,17 @@ func (l *natsLog) Warnf(format string, args ...any) {
 	if l.noteFailure(line) {
 		return
 	}
-	if !slices.ContainsFunc(routine, func(begin string) bool { return strings.HasPrefix(line, begin) }) {
+	if !slices.ContainsFunc(natsd.Routine, func(begin string) bool { return strings.HasPrefix(line, begin) }) {
 		l.warnf("nats: %s", line)
 	}
 }
 
 func (l *natsLog) Errorf(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)
-	if l.noteFailure(line) || strings.HasSuffix(line, abortedHandshake) {
+	if l.noteFailure(line) || strings.HasSuffix(line, natsd.AbortedHandshake) {
 		return
 	}
-	addr, expected := firstRefusal(format, args)
+	addr, expected := natsd.FirstRefusal(format, args)
 	if !expected {
 		l.warnf("nats: "+format, args...)
 	} else if _, told := l.awaited.LoadOrStore(addr, true); !told {
@@ -70,7 +72,7 @@ func (l *natsLog) Fatalf(format string, args ...any) {
 // noteFailure passes on damage and critical errors, and reports whether it has logged the line.
 func (l *natsLog) noteFailure(line string) bool {
 	l.noteDamage(line)
-	if !critical.MatchString(line) {
+	if !natsd.Critical.MatchString(line) {
 		return false
 	}
 	l.errorf("nats: %s", line)
@@ -79,7 +81,7 @@ func (l *natsLog) noteFailure(line string) bool {
 }
 
 func (l *natsLog) noteDamage(line string) {
-	if beyondRepair.MatchString(line) {
+	if natsd.BeyondRepair.MatchString(line) {
 		l.damaged(line)
 	}
 }

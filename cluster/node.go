@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -32,11 +33,11 @@ type Node struct {
 	overErr error         // why
 
 	view        clusterView
-	streamBytes atomic.Int64  // as the leader last saw it
-	alarmMin    atomic.Int64  // Room.Min of the disk whose alarm blocks publishers; 0: none does
-	unapplied   atomic.Uint64 // beat.Pending; a heartbeat must not wait for the log's lock
-	held        *heldCopy     // until this node has joined
-	deadVoters  []voterID     // found by the last round of removeServers
+	streamBytes atomic.Int64    // as the leader last saw it
+	alarmMin    atomic.Int64    // Room.Min of the disk whose alarm blocks publishers; 0: none does
+	unapplied   atomic.Uint64   // beat.Pending; a heartbeat must not wait for the log's lock
+	held        *heldCopy       // until this node has joined
+	deadVoters  []natsd.VoterID // found by the last round of removeServers
 
 	tolerates   atomic.Int64 // see watchStanding
 	meantCopies atomic.Int32 // is set by watchStanding; 0: not known yet

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -114,7 +115,7 @@ func noOrderError(h home, last uint64) error {
 
 // readOn visits the entries that following would read next, without a gap and each once. It returns
 // the last sequence that it has visited, and the highest one in the remains.
-func (s *Survivor) readOn(visit visitor) (reached, highest uint64, err error) {
+func (s *Survivor) readOn(visit natsd.Visitor) (reached, highest uint64, err error) {
 	end, _ := s.remains.split(s.at.last)
 	fits := func(sequence uint64, c *chunk) bool { return sequence != end || s.at.endsWith(c) }
 	reached, highest, err = s.remains.readFrom(s.at.resumesAt(s.remains.numbering), fits, visit)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -114,11 +115,11 @@ func TestRecoveryCombinesOldAndNewEntries(t *testing.T) {
 		})
 		return s
 	}
-	withKey("old", streamFolders)
+	withKey("old", natsd.StreamFolders)
 	c.await("a snapshot is taken", func() bool {
 		return m.p.b.srv.JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, m.p.o.streamName()) == nil
 	})
-	stopped, fetching := withKey("middle", streamFolders), withKey("new", streamRaftFolders)
+	stopped, fetching := withKey("middle", natsd.StreamFolders), withKey("new", natsd.StreamRaftFolders)
 	if best, err := Combine([]*Survivor{fetching, survivor("none", "none")}); err != nil || best.Stranded == 0 {
 		t.Fatalf("without the old entries, the result is %+v, %v", best, err)
 	}
@@ -150,13 +151,13 @@ func TestRecoveryPrefersTheRaftLogOfTheLatestTerm(t *testing.T) {
 		must(t, former.p.b.nc.Publish(former.p.o.subject("order"), strayChunk(1)))
 	}
 	time.Sleep(time.Second)
-	outdated := survivor(streamRaftFolders, "none")
+	outdated := survivor(natsd.StreamRaftFolders, "none")
 	former.stop()
 	others.start()
 	others.nodes[0].put("confirmed", nil)
 	dir := former.dir
 	former.dir = others.nodes[0].dir // the same log, with the other node's Raft log
-	latest := survivor(streamRaftFolders, "none")
+	latest := survivor(natsd.StreamRaftFolders, "none")
 	former.dir = dir
 	if outdated.Position <= latest.Position+latest.Stranded {
 		t.Fatalf("the former leader is not ahead: %+v, %+v", outdated, latest)

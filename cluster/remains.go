@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // remains is what the replicas of some stopped nodes have of one replicated log.
@@ -12,7 +14,7 @@ type remains struct {
 	// sources visit entries. Where they differ, the first is right: the stores have only committed
 	// entries, and Raft prefers the log with the latest term. Entries that only an outdated Raft log
 	// has do no harm, because a roster takes them for chunks that have come late.
-	sources []func(visitor) error
+	sources []func(natsd.Visitor) error
 	bodies  []*bodyStore
 }
 
@@ -24,12 +26,12 @@ func remainsOf(all ...*Survivor) *remains {
 	}
 	r, terms := &remains{numbering: all[0].replica.numbering}, map[*Survivor]uint64{}
 	for _, s := range all {
-		r.sources, r.bodies = append(r.sources, s.replica.eachStored), append(r.bodies, s.bodies)
-		terms[s] = s.replica.lastTerm()
+		r.sources, r.bodies = append(r.sources, s.replica.EachStored), append(r.bodies, s.bodies)
+		terms[s] = s.replica.LastTerm()
 	}
 	slices.SortStableFunc(all, func(a, b *Survivor) int { return cmp.Compare(terms[b], terms[a]) })
 	for _, s := range all {
-		r.sources = append(r.sources, s.replica.eachLogged)
+		r.sources = append(r.sources, s.replica.EachLogged)
 	}
 	return r
 }
@@ -42,8 +44,8 @@ type stretch struct {
 
 // readFrom visits the whole entries that fit, in order from a sequence up to the first gap. It
 // returns the last sequence that it has visited, and the highest one in any source.
-func (r *remains) readFrom(first uint64, fits func(uint64, *chunk) bool, visit visitor) (reached, highest uint64, err error) {
-	read := func(source int, visit visitor) error {
+func (r *remains) readFrom(first uint64, fits func(uint64, *chunk) bool, visit natsd.Visitor) (reached, highest uint64, err error) {
+	read := func(source int, visit natsd.Visitor) error {
 		return r.sources[source](func(sequence uint64, message []byte) error {
 			c, err := parseChunk(message)
 			if errors.Is(err, errBadChunk) {

@@ -12,13 +12,14 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // outsideServer starts a NATS server that is no node's, and returns its URL.
-func outsideServer(t *testing.T) string { return outsideServerWith(t, payloadMax) }
+func outsideServer(t *testing.T) string { return outsideServerWith(t, natsd.PayloadMax) }
 
 func outsideServerWith(t *testing.T, maxPayload int32) string {
 	s, err := server.NewServer(&server.Options{

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -48,9 +49,9 @@ func (n *Node) removeServers() {
 }
 
 // deadVoters returns the voters that are neither a member's nor connected, each once.
-func deadVoters(voters []voterID, members []Member, connected map[voterID]bool) []voterID {
-	dead := slices.DeleteFunc(slices.Clone(voters), func(id voterID) bool {
-		return connected[id] || slices.ContainsFunc(members, func(m Member) bool { return voterOf(m.Server) == id })
+func deadVoters(voters []natsd.VoterID, members []Member, connected map[natsd.VoterID]bool) []natsd.VoterID {
+	dead := slices.DeleteFunc(slices.Clone(voters), func(id natsd.VoterID) bool {
+		return connected[id] || slices.ContainsFunc(members, func(m Member) bool { return natsd.VoterOf(m.Server) == id })
 	})
 	slices.Sort(dead)
 	return slices.Compact(dead)
@@ -58,10 +59,10 @@ func deadVoters(voters []voterID, members []Member, connected map[voterID]bool) 
 
 // forgetServers deletes the notes of replaced servers, except those of dead voters. A leader of the
 // first release removes whichever server has such a note.
-func (n *Node) forgetServers(dead []voterID) {
+func (n *Node) forgetServers(dead []natsd.VoterID) {
 	var ops []logstore.Op
 	n.store.Scan(serverPrefix, func(key string, _ []byte) bool {
-		if !slices.Contains(dead, voterOf(strings.TrimPrefix(key, serverPrefix))) {
+		if !slices.Contains(dead, natsd.VoterOf(strings.TrimPrefix(key, serverPrefix))) {
 			ops = append(ops, logstore.Remove(key))
 		}
 		return true

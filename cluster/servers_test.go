@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -25,14 +26,14 @@ func TestStoppingNodeDoesNotWaitForTheRemovalOfAServer(t *testing.T) {
 	n := &Node{o: &p.o, p: p}
 	n.ctx, n.stop = context.WithCancel(t.Context())
 	n.stop()
-	if err := p.removeVoter(n.ctx, voterOf("n2-lost")); !errors.Is(err, context.Canceled) {
+	if err := p.removeVoter(n.ctx, natsd.VoterOf("n2-lost")); !errors.Is(err, context.Canceled) {
 		t.Errorf("the removal ended with %v, want %v", err, context.Canceled)
 	}
 }
 
 func TestOnlyAVoterWithoutMemberAndProcessIsDead(t *testing.T) {
-	voters := []voterID{voterOf("lost"), voterOf("offline"), voterOf("joining"), voterOf("lost")}
-	got := deadVoters(voters, []Member{{Server: "offline"}}, map[voterID]bool{voterOf("joining"): true})
+	voters := []natsd.VoterID{natsd.VoterOf("lost"), natsd.VoterOf("offline"), natsd.VoterOf("joining"), natsd.VoterOf("lost")}
+	got := deadVoters(voters, []Member{{Server: "offline"}}, map[natsd.VoterID]bool{natsd.VoterOf("joining"): true})
 	if want := voters[:1]; !slices.Equal(got, want) {
 		t.Errorf("dead are %v, want %v", got, want)
 	}
@@ -45,7 +46,7 @@ func TestAVoterWhoseNameNobodyKnowsIsRemoved(t *testing.T) {
 	c := newTrio(t)
 	c.start()
 	for _, m := range c.nodes {
-		if got, want := voterOf(m.p.b.name), voterID(m.p.b.srv.Node()); got != want {
+		if got, want := natsd.VoterOf(m.p.b.name), natsd.VoterID(m.p.b.srv.Node()); got != want {
 			t.Fatalf("the id of %s is %s, NATS says %s", m.p.b.name, got, want)
 		}
 		m.stop()
@@ -66,9 +67,9 @@ func (c *trio) awaitOwnVoters() {
 		followers, err := p.streamFollowers(c.t.Context())
 		whole := err == nil && len(voters) == 3 && len(followers) == 2
 		for _, m := range c.nodes {
-			own := voterOf(m.p.b.name)
+			own := natsd.VoterOf(m.p.b.name)
 			delete(voters, own)
-			followers = slices.DeleteFunc(followers, func(id voterID) bool { return id == own })
+			followers = slices.DeleteFunc(followers, func(id natsd.VoterID) bool { return id == own })
 		}
 		return whole && len(voters)+len(followers) == 0
 	})

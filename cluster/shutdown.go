@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // JetStream can deadlock when a write fails while it trims the stream, and loop for ever on a
@@ -78,7 +80,7 @@ func (b *broker) returnsWithin(limit time.Duration, call func()) bool {
 // takeLocks waits in turn for the locks of JetStream, of its stream's store and of its Raft groups.
 func (b *broker) takeLocks() {
 	b.srv.Jsz(nil) // only its return matters
-	for _, group := range raftGroups(b.srv) {
+	for _, group := range natsd.RaftGroups(b.srv) {
 		group.Size()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -53,7 +54,7 @@ func TestAServerThatKeepsALockIsAFaultAndIsAbandoned(t *testing.T) {
 	must(t, err)
 	p.b.shutdown.limit.Store(int64(100 * time.Millisecond))
 	defer p.b.srv.WaitForShutdown()
-	group := raftGroups(p.b.srv)[0].(sync.Locker)
+	group := natsd.RaftGroups(p.b.srv)[0].(sync.Locker)
 	group.Lock()
 	defer group.Unlock()
 	select {

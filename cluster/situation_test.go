@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -44,9 +45,9 @@ func (s *scene) decisions() string {
 			all = append(all, fmt.Sprintf(format, args...))
 		}
 	}
-	servers := func(ids []voterID) (names string) {
+	servers := func(ids []natsd.VoterID) (names string) {
 		for _, id := range ids {
-			names += s.names(func(p peerState) bool { return voterOf(p.Server) == id })[0]
+			names += s.names(func(p peerState) bool { return natsd.VoterOf(p.Server) == id })[0]
 		}
 		return names
 	}

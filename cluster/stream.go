@@ -9,6 +9,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 const (
@@ -79,7 +81,7 @@ func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base 
 	defer cancel()
 	s, err := js.CreateStream(ctx, jetstream.StreamConfig{
 		Name: o.streamName(), Subjects: []string{o.subject("order")}, Description: "the order of entries of the Polylog cluster " + o.Name,
-		Retention: jetstream.LimitsPolicy, Discard: jetstream.DiscardNew, MaxBytes: o.StreamBytes, MaxMsgs: -1, MaxConsumers: -1, MaxMsgsPerSubject: -1, MaxMsgSize: payloadMax,
+		Retention: jetstream.LimitsPolicy, Discard: jetstream.DiscardNew, MaxBytes: o.StreamBytes, MaxMsgs: -1, MaxConsumers: -1, MaxMsgsPerSubject: -1, MaxMsgSize: natsd.PayloadMax,
 		Storage: jetstream.FileStorage, Replicas: copies, DenyDelete: true, Duplicates: 100 * time.Millisecond, AllowDirect: false,
 		Metadata: map[string]string{
 			metaFormat: strconv.Itoa(streamFormat), metaBase: strconv.FormatUint(base, 10), metaIdentity: randomText(12),
@@ -104,9 +106,9 @@ func (b *broker) checkPayload(context.Context) error {
 		}
 		return errors.New("no server of cluster.nats answers")
 	}
-	if limit := b.nc.MaxPayload(); limit < payloadMax {
+	if limit := b.nc.MaxPayload(); limit < natsd.PayloadMax {
 		return &permanentError{fmt.Errorf("the NATS server at %s limits messages to %d bytes, and %d are needed: set max_payload: 2MB on all of its servers",
-			b.nc.ConnectedAddr(), limit, payloadMax)}
+			b.nc.ConnectedAddr(), limit, natsd.PayloadMax)}
 	}
 	return nil
 }

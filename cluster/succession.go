@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // Raft waits 4 to 9 s before each election, and chance picks the winner. Our heartbeats tell sooner
@@ -34,13 +36,13 @@ const (
 
 // fitness says which servers should lead a Raft group. Slow ones are in no list, nor are silent
 // ones that a majority does not miss.
-type fitness struct{ fit, unfit, lost []voterID }
+type fitness struct{ fit, unfit, lost []natsd.VoterID }
 
 // fitness judges the members by their heartbeats. No server is fit unless a majority can vote.
 func (s situation) fitness() (f fitness) {
 	voters := 0
 	for _, p := range s.peers {
-		id := voterOf(p.Server)
+		id := natsd.VoterOf(p.Server)
 		switch {
 		case s.isLost(p):
 			f.lost = append(f.lost, id)
@@ -87,7 +89,7 @@ func (n *Node) steerElections() {
 			continue
 		}
 		pause := electionPause + n.o.disks.times(syncsPerElection)
-		for _, group := range raftGroups(n.p.b.srv) {
+		for _, group := range natsd.RaftGroups(n.p.b.srv) {
 			s := successions[group.Group()]
 			s.away = away
 			calls := s.failures
@@ -113,7 +115,7 @@ type succession struct {
 // steer takes the next step, if one is due, and reports whether the group waits for a leader. Each
 // failure doubles the pause, so that a slow election is not interrupted for ever.
 func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration, now time.Time) (waits bool) {
-	leader := voterID(group.GroupLeader())
+	leader := natsd.VoterID(group.GroupLeader())
 	pause <<= min(s.failures, pauseDoublings)
 	switch {
 	case leader == "" && !group.HadPreviousLeader(): // the group has yet to hear its first leader
@@ -145,8 +147,8 @@ func (s *succession) stand(group server.RaftNode, f fitness, pause time.Duration
 		s.term, s.since = term, now
 	}
 	voters := group.PeerNames()
-	able := slices.DeleteFunc(slices.Clone(f.fit), func(id voterID) bool { return !slices.Contains(voters, string(id)) })
-	turns := slices.Index(able, voterID(group.ID()))
+	able := slices.DeleteFunc(slices.Clone(f.fit), func(id natsd.VoterID) bool { return !slices.Contains(voters, string(id)) })
+	turns := slices.Index(able, natsd.VoterID(group.ID()))
 	switch {
 	case turns < 0:
 		return
@@ -154,13 +156,13 @@ func (s *succession) stand(group server.RaftNode, f fitness, pause time.Duration
 		s.since = now // the turns begin afterwards, or all that were away would stand at once
 		return
 	case group.GroupLeader() != "" && s.failures == 0: // no election has begun
-	case hasVoted(group):
+	case natsd.HasVoted(group):
 		turns += turnsPerPause
 	default: // it has refused a candidate with a shorter log, or has been deposed
 		turns++
 	}
 	if now.Sub(s.since) >= time.Duration(turns)*pause/turnsPerPause {
-		campaignNow(group)
+		natsd.CampaignNow(group)
 		s.since = now
 		s.failures++
 	}
@@ -170,13 +172,13 @@ func (s *succession) stand(group server.RaftNode, f fitness, pause time.Duration
 func (s *succession) depose(group server.RaftNode, f fitness, now time.Time) {
 	switch self := group.ID(); {
 	case self == group.GroupLeader():
-		heir := slices.IndexFunc(f.fit, func(id voterID) bool { return group.IsFollowerCaughtUp(string(id)) })
+		heir := slices.IndexFunc(f.fit, func(id natsd.VoterID) bool { return group.IsFollowerCaughtUp(string(id)) })
 		if heir < 0 {
 			return
 		}
 		group.StepDown(string(f.fit[heir])) // it may have lost the lead meanwhile
 		s.failures++
-	case slices.Contains(f.fit, voterID(self)):
+	case slices.Contains(f.fit, natsd.VoterID(self)):
 		group.Campaign() // a message of the present leader calls it off, so it is repeated
 	}
 	s.since = now

@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -50,7 +51,7 @@ func (g *stuckGroup) act(what string) error {
 
 func TestOnlyFitServersCallElectionsInTurnAndEverMoreSlowly(t *testing.T) {
 	t.Parallel()
-	f := fitness{fit: []voterID{"no voter", "first", "second"}, unfit: []voterID{"end", "other end"}, lost: []voterID{"dead"}}
+	f := fitness{fit: []natsd.VoterID{"no voter", "first", "second"}, unfit: []natsd.VoterID{"end", "other end"}, lost: []natsd.VoterID{"dead"}}
 	for i, c := range []struct {
 		group *stuckGroup
 		want  string
@@ -84,7 +85,7 @@ func TestAServerThatWasAwayListensBeforeItStands(t *testing.T) {
 	g := &stuckGroup{self: "first", began: time.Now()}
 	s := succession{away: g.began}
 	for g.now = g.began; len(g.acts) == 0; g.now = g.now.Add(steerEvery) {
-		s.steer(g, fitness{fit: []voterID{"first", "second"}}, electionPause, g.now)
+		s.steer(g, fitness{fit: []natsd.VoterID{"first", "second"}}, electionPause, g.now)
 	}
 	if g.acts[0] != "1.575s" {
 		t.Errorf("the server stands after %s, want a turn after it has last listened", g.acts[0])
@@ -93,7 +94,7 @@ func TestAServerThatWasAwayListensBeforeItStands(t *testing.T) {
 
 func TestANewLeaderSendsHeartbeatsUntilItsFirstEntryIsApplied(t *testing.T) {
 	t.Parallel()
-	f := fitness{fit: []voterID{"first", "second"}}
+	f := fitness{fit: []natsd.VoterID{"first", "second"}}
 	g, s := &stuckGroup{self: "first", leader: "first"}, succession{}
 	for _, g.isUnproven = range []bool{true, true, false} {
 		if waits := s.steer(g, f, electionPause, time.Now()); waits != g.isUnproven {
@@ -136,22 +137,22 @@ func TestTheLeadMovesToTheFitServer(t *testing.T) {
 	c := newTrio(t)
 	c.start()
 	for _, middle := range c.nodes[:2] {
-		f := fitness{fit: []voterID{voterOf(middle.p.b.name)}}
+		f := fitness{fit: []natsd.VoterID{natsd.VoterOf(middle.p.b.name)}}
 		for _, m := range c.nodes {
 			if m != middle {
-				f.unfit = append(f.unfit, voterOf(m.p.b.name))
+				f.unfit = append(f.unfit, natsd.VoterOf(m.p.b.name))
 			}
 		}
 		successions := map[server.RaftNode]succession{}
 		c.await(middle.name+" leads both Raft groups", func() bool {
 			for _, m := range c.nodes {
-				for _, group := range raftGroups(m.p.b.srv) {
+				for _, group := range natsd.RaftGroups(m.p.b.srv) {
 					s := successions[group]
 					s.steer(group, f, electionPause, time.Now())
 					successions[group] = s
 				}
 			}
-			groups := raftGroups(middle.p.b.srv)
+			groups := natsd.RaftGroups(middle.p.b.srv)
 			return len(groups) == 2 && groups[0].Leader() && groups[1].Leader()
 		})
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // Tolerance says how many more nodes may fail, whichever they are, while writes go on.
@@ -40,7 +42,7 @@ func (q quorum) String() string {
 
 // toleranceOf judges a status. stream is nil if the replicated log did not answer. voters are the
 // members of JetStream's meta group; embedded is false if NATS is operated elsewhere.
-func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]string, embedded bool) Tolerance {
+func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[natsd.VoterID]string, embedded bool) Tolerance {
 	nodes := majorityOf(len(st.Members), "nodes are live")
 	for _, m := range st.Members {
 		if !m.Live || !m.IsHeard() || m.Phase != "" {
@@ -72,10 +74,10 @@ func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]st
 // IsHeard reports whether the member was heard lately enough to count for a majority.
 func (m *MemberStatus) IsHeard() bool { return m.SilentMillis < quietAfter.Milliseconds() }
 
-func voterQuorum(voters map[voterID]string, members []MemberStatus) quorum {
+func voterQuorum(voters map[natsd.VoterID]string, members []MemberStatus) quorum {
 	q := majorityOf(len(voters), "voting servers are heard")
 	for id, name := range voters {
-		i := slices.IndexFunc(members, func(m MemberStatus) bool { return voterOf(m.Server) == id })
+		i := slices.IndexFunc(members, func(m MemberStatus) bool { return natsd.VoterOf(m.Server) == id })
 		if i < 0 {
 			q.missing = append(q.missing, cmp.Or(name, string(id)))
 		} else if !members[i].IsHeard() {
@@ -93,7 +95,7 @@ func copyQuorum(stream *jetstream.StreamInfo, members []MemberStatus) quorum {
 	q := majorityOf(1+len(followers), "copies of the replicated log are up to date")
 	for _, f := range followers {
 		name, keepsUp := f.Name, f.Current || f.Active > 0 && f.Lag <= lagMax
-		if i := slices.IndexFunc(members, func(m MemberStatus) bool { return isServer(f, m.Server) }); i >= 0 {
+		if i := slices.IndexFunc(members, func(m MemberStatus) bool { return natsd.IsServer(f, m.Server) }); i >= 0 {
 			name, keepsUp = members[i].Server, keepsUp && !members[i].paused
 		}
 		if f.Offline || f.Active >= quietAfter || !keepsUp {
@@ -109,7 +111,7 @@ func holdersOf(stream *jetstream.StreamInfo, members []MemberStatus) []string {
 	holders := copiesOf(stream)
 	for i, name := range holders {
 		for _, m := range members {
-			if isServer(&jetstream.PeerInfo{Name: name}, m.Server) {
+			if natsd.IsServer(&jetstream.PeerInfo{Name: name}, m.Server) {
 				holders[i] = m.Name
 			}
 		}

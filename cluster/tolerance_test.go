@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -18,7 +19,7 @@ func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
 		Status
 		stream   *jetstream.StreamInfo
 		copy3    *jetstream.PeerInfo
-		voters   map[voterID]string
+		voters   map[natsd.VoterID]string
 		embedded bool
 	}
 	const behind = "2 of 3 copies of the replicated log are up to date, 2 needed; missing: n3-s"
@@ -37,19 +38,19 @@ func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
 		"a copy was never seen": {func(s *scene) { s.copy3.Current, s.copy3.Active = false, 0 }, 0, behind},
 		"a copy is silent":      {func(s *scene) { s.copy3.Active = 5 * time.Second }, 0, behind},
 		"a copy is paused":      {func(s *scene) { s.Members[2].paused = true }, 0, behind},
-		"a copy has no name":    {func(s *scene) { s.copy3.Name, s.copy3.Offline = "id "+string(voterOf("n3-s")), true }, 0, behind},
-		"a voter has no name":   {func(s *scene) { s.voters[voterOf("n2-s")], s.Members[1].SilentMillis = "", 3000 }, 0, "heard, 2 needed; missing: n2-s"},
+		"a copy has no name":    {func(s *scene) { s.copy3.Name, s.copy3.Offline = "id "+string(natsd.VoterOf("n3-s")), true }, 0, behind},
+		"a voter has no name":   {func(s *scene) { s.voters[natsd.VoterOf("n2-s")], s.Members[1].SilentMillis = "", 3000 }, 0, "heard, 2 needed; missing: n2-s"},
 		"one copy":              {func(s *scene) { s.stream.Cluster = nil }, 0, "1 of 1 copies"},
 		"an election":           {func(s *scene) { s.stream.Cluster.Leader = "" }, 0, "no leader"},
 		"no answer":             {func(s *scene) { s.stream = nil }, 0, "does not answer"},
 		"writes are refused":    {func(s *scene) { s.Unavailable = "stuck" }, 0, "takes no writes"},
 		"an outside NATS":       {func(s *scene) { s.embedded, s.Members[1].Live = false, false }, 1, "2 of 3 nodes are live, 1 needed"},
 	} {
-		s := scene{embedded: true, voters: map[voterID]string{}, copy3: &jetstream.PeerInfo{Name: "n3-s", Current: true, Active: time.Millisecond}}
+		s := scene{embedded: true, voters: map[natsd.VoterID]string{}, copy3: &jetstream.PeerInfo{Name: "n3-s", Current: true, Active: time.Millisecond}}
 		s.stream = &jetstream.StreamInfo{Cluster: &jetstream.ClusterInfo{Leader: "n1-s", Replicas: []*jetstream.PeerInfo{{Current: true}, s.copy3}}}
 		for _, node := range []string{"n1", "n2", "n3"} {
 			s.Members = append(s.Members, MemberStatus{Member: Member{Name: node, Server: node + "-s", Live: true}})
-			s.voters[voterOf(node+"-s")] = node + "-s"
+			s.voters[natsd.VoterOf(node+"-s")] = node + "-s"
 		}
 		c.change(&s)
 		got := toleranceOf(&s.Status, s.stream, s.voters, s.embedded)
@@ -98,7 +99,7 @@ func TestAPausedReplicaIsBehindAndHasAShortOrderTrimmed(t *testing.T) {
 	last := c.nodes[0].n.replicated.last.Load()
 	c.nodes[0].put("after", nil)
 	for _, m := range c.nodes {
-		for _, group := range raftGroups(m.p.b.srv) {
+		for _, group := range natsd.RaftGroups(m.p.b.srv) {
 			if strings.HasPrefix(group.Group(), "S-") && group.PauseApply() == nil { // a leader refuses
 				awaitAll(0, m.p.b.name)
 				c.await("the entries that could hold it up are gone", func() bool {

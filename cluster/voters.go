@@ -7,56 +7,54 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
-)
 
-// voterID is the id under which the Raft groups of NATS know a server. They store no names: after
-// a restart, NATS knows the names of only those servers that it has met since.
-type voterID string
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+)
 
 // voters returns the meta group as the embedded server knows it, with the servers' names where it
 // knows them. The result is empty if there is no embedded server or its JetStream is off.
-func (b *broker) voters() map[voterID]string {
-	all := map[voterID]string{}
+func (b *broker) voters() map[natsd.VoterID]string {
+	all := map[natsd.VoterID]string{}
 	if b.srv == nil {
 		return all
 	}
-	accounts := b.srv.Raftz(&server.RaftzOptions{GroupFilter: metaGroup})
+	accounts := b.srv.Raftz(&server.RaftzOptions{GroupFilter: natsd.MetaGroup})
 	if accounts == nil {
 		return all
 	}
 	for _, groups := range *accounts {
 		if isVoter(b.metaNode()) { // a new server joins before it has a vote
-			all[voterID(groups[metaGroup].ID)] = b.name
+			all[natsd.VoterID(groups[natsd.MetaGroup].ID)] = b.name
 		}
-		for id, peer := range groups[metaGroup].Peers {
-			all[voterID(id)] = peer.Name
+		for id, peer := range groups[natsd.MetaGroup].Peers {
+			all[natsd.VoterID(id)] = peer.Name
 		}
 	}
 	return all
 }
 
 // connected returns the embedded server and the servers to which it has a route.
-func (b *broker) connected() (map[voterID]bool, error) {
+func (b *broker) connected() (map[natsd.VoterID]bool, error) {
 	routes, err := b.srv.Routez(nil)
 	if err != nil {
 		return nil, err
 	}
-	all := map[voterID]bool{voterOf(b.name): true}
+	all := map[natsd.VoterID]bool{natsd.VoterOf(b.name): true}
 	for _, r := range routes.Routes {
-		all[voterOf(r.RemoteName)] = true
+		all[natsd.VoterOf(r.RemoteName)] = true
 	}
 	return all, nil
 }
 
 // reachesMajority reports whether the embedded server has routes to a majority of the seeds, and of
 // the voters: a node that has lost its disk answers, and has no vote.
-func (b *broker) reachesMajority(seeds int, voters map[voterID]string) bool {
+func (b *broker) reachesMajority(seeds int, voters map[natsd.VoterID]string) bool {
 	connected, _ := b.connected() // without an answer, no server counts
 	return 2*len(connected) > seeds && 2*countReached(voters, connected) > len(voters)
 }
 
 // countReached returns how many voters are connected.
-func countReached(voters map[voterID]string, connected map[voterID]bool) (reached int) {
+func countReached(voters map[natsd.VoterID]string, connected map[natsd.VoterID]bool) (reached int) {
 	for id := range voters {
 		if connected[id] {
 			reached++
@@ -66,23 +64,23 @@ func countReached(voters map[voterID]string, connected map[voterID]bool) (reache
 }
 
 // streamFollowers returns the servers, except the stream's leader, that vote on the stream.
-func (p *Peer) streamFollowers(ctx context.Context) ([]voterID, error) {
+func (p *Peer) streamFollowers(ctx context.Context) ([]natsd.VoterID, error) {
 	var info server.JSApiStreamInfoResponse // the client library leaves the ids out
 	subject := fmt.Sprintf(server.JSApiStreamInfoT, p.o.streamName())
 	if err := callJetStream(ctx, p.b.nc, subject, struct{}{}, &info); err != nil {
 		return nil, err
 	}
-	var ids []voterID
+	var ids []natsd.VoterID
 	if info.StreamInfo != nil && info.Cluster != nil {
 		for _, r := range info.Cluster.Replicas {
-			ids = append(ids, voterID(r.Peer))
+			ids = append(ids, natsd.VoterID(r.Peer))
 		}
 	}
 	return ids, nil
 }
 
 // removeVoter takes a server out of the meta group, whose leader then takes it out of the stream.
-func (p *Peer) removeVoter(ctx context.Context, id voterID) error {
+func (p *Peer) removeVoter(ctx context.Context, id natsd.VoterID) error {
 	return p.callAsSystem(ctx, server.JSApiRemoveServer, server.JSApiMetaServerRemoveRequest{Peer: string(id)})
 }
 
@@ -97,7 +95,7 @@ func (p *Peer) callAsSystem(ctx context.Context, subject string, request any) er
 }
 
 // removeStreamFollower takes a server out of the stream only.
-func (p *Peer) removeStreamFollower(ctx context.Context, id voterID) error {
+func (p *Peer) removeStreamFollower(ctx context.Context, id natsd.VoterID) error {
 	subject := fmt.Sprintf(server.JSApiStreamRemovePeerT, p.o.streamName())
 	request := server.JSApiStreamRemovePeerRequest{Peer: string(id)}
 	return callJetStream(ctx, p.b.nc, subject, request, &server.ApiResponse{})
@@ -119,4 +117,24 @@ func callJetStream(ctx context.Context, nc *nats.Conn, subject string, request a
 		return err
 	}
 	return answer.ToError()
+}
+
+// metaNode returns the embedded server's part of the meta group, or nil if its JetStream is off.
+func (b *broker) metaNode() server.RaftNode {
+	for _, group := range natsd.RaftGroups(b.srv) {
+		if group.Group() == natsd.MetaGroup {
+			return group
+		}
+	}
+	return nil
+}
+
+// streamNode returns the embedded server's part of the stream's group, or nil if it has no replica.
+func (b *broker) streamNode() server.RaftNode {
+	for _, group := range natsd.RaftGroups(b.srv) {
+		if group.Group() != natsd.MetaGroup {
+			return group
+		}
+	}
+	return nil
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
 // NATS gives a vote in the meta group to every server that connects. The successor of a lost disk
@@ -19,7 +21,7 @@ func (b *broker) takeOverVotes() {
 		return
 	}
 	if meta := b.metaNode(); isVoter(meta) && !isBlank(meta) {
-		b.givesVotes.Store(setManaged(meta, true))
+		b.givesVotes.Store(natsd.SetManaged(meta, true))
 	}
 }
 
@@ -41,13 +43,13 @@ func (n *Node) giveVotes() {
 		if meta == nil || !meta.Leader() {
 			return
 		}
-		var voters []voterID
+		var voters []natsd.VoterID
 		for _, id := range meta.VotingPeerNames() {
-			voters = append(voters, voterID(id))
+			voters = append(voters, natsd.VoterID(id))
 		}
 		members := n.Members()
 		next := slices.IndexFunc(members, func(m Member) bool {
-			id := voterOf(m.Server)
+			id := natsd.VoterOf(m.Server)
 			return m.Live && !slices.Contains(voters, id) && meta.IsFollowerCaughtUp(string(id))
 		})
 		// The size is read first, so that a removal in between cannot make it seem too small.
@@ -60,7 +62,7 @@ func (n *Node) giveVotes() {
 		case size < peers:
 			meta.AdjustClusterSize(peers) // the next round does it again
 		default:
-			meta.ProposeAddPeer(string(voterOf(members[next].Server))) // likewise
+			meta.ProposeAddPeer(string(natsd.VoterOf(members[next].Server))) // likewise
 		}
 	})
 }
@@ -71,7 +73,7 @@ func (n *Node) giveVotes() {
 // A group that may be tied is left to that guess, because nothing else gives it a leader again.
 func (b *broker) keepQuorum(seeds int) {
 	if b.givesVotes.Load() && !mayBeTied(len(b.voters()), seeds) {
-		setHadLeader(b.metaNode())
+		natsd.SetHadLeader(b.metaNode())
 	}
 }
 
@@ -80,7 +82,7 @@ func (b *broker) keepQuorum(seeds int) {
 func mayBeTied(voters, seeds int) bool { return voters > seeds && voters%2 == 0 }
 
 // isTied reports whether the embedded server reaches just half of the voters of such a group.
-func (b *broker) isTied(seeds int, voters map[voterID]string) bool {
+func (b *broker) isTied(seeds int, voters map[natsd.VoterID]string) bool {
 	if !mayBeTied(len(voters), seeds) {
 		return false
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -21,7 +22,7 @@ func (m *member) loseDisk() {
 
 // comeAndGo starts the node's server, and ends it when the meta group's leader has reached it.
 // It returns the voters that the server knew then.
-func (m *member) comeAndGo() map[voterID]string {
+func (m *member) comeAndGo() map[natsd.VoterID]string {
 	var err error
 	m.p, err = Start(m.options())
 	must(m.t.t, err)
@@ -60,7 +61,7 @@ func TestTwoNodesOutliveAReplacementThatNeverJoins(t *testing.T) {
 		if len(voters) > 3 {
 			t.Fatalf("the successor votes beside its predecessor: %v", voters)
 		}
-		_, votes := voters[voterOf(lost.p.b.name)]
+		_, votes := voters[natsd.VoterOf(lost.p.b.name)]
 		return votes
 	})
 	c.awaitOwnVoters()
@@ -139,7 +140,7 @@ func TestAVoteThatAnEarlierReleaseGaveIsNamedAndTheAdviceHelps(t *testing.T) {
 	first, second, lost := c.nodes[0], c.nodes[1], c.nodes[2]
 	for _, m := range c.nodes {
 		c.await("the node gives the votes", m.p.b.givesVotes.Load)
-		setManaged(m.p.b.metaNode(), false)
+		natsd.SetManaged(m.p.b.metaNode(), false)
 	}
 	lost.loseDisk()
 	must(t, second.n.Close()) // so that no node takes the vote away in time

@@ -1,4 +1,4 @@
-package cluster
+package natsd
 
 import (
 	"bytes"
@@ -22,8 +22,8 @@ type recordHash struct {
 	hashed int
 }
 
-// newRecordHash takes the key from the name of the block's store and the number of the block.
-func newRecordHash(block string) *recordHash {
+// NewRecordHash takes the key from the name of the block's store and the number of the block.
+func NewRecordHash(block string) *recordHash {
 	store, number := path.Base(path.Dir(path.Dir(block))), strings.TrimSuffix(path.Base(block), ".blk")
 	key := sha256.Sum256([]byte(store + "-" + number))
 	h, _ := highwayhash.New64(key[:]) // the key has the right length
@@ -31,7 +31,7 @@ func newRecordHash(block string) *recordHash {
 }
 
 // matches checks a record that comes without its length. The subject's length is not hashed either.
-func (h *recordHash) matches(record fields) bool {
+func (h *recordHash) matches(record Fields) bool {
 	end := len(record) - hashBytes
 	h.hashed += end
 	h.hash.Reset()
@@ -40,8 +40,8 @@ func (h *recordHash) matches(record fields) bool {
 	return h.hash.Sum64() == binary.LittleEndian.Uint64(record[end:])
 }
 
-// raftRecord returns the length of the sound record of a Raft log with which rest begins, or 0.
-func (h *recordHash) raftRecord(rest fields) int {
+// RaftRecord returns the length of the sound record of a Raft log with which rest begins, or 0.
+func (h *recordHash) RaftRecord(rest Fields) int {
 	record := rest.take(rest.number(4) - 4)
 	if len(record) < recordHeadBytes+hashBytes {
 		return 0
@@ -52,37 +52,37 @@ func (h *recordHash) raftRecord(rest fields) int {
 	return 4 + len(record)
 }
 
-// blockState is what a check has found in a block of a Raft log.
-type blockState int
+// BlockState is what a check has found in a block of a Raft log.
+type BlockState int
 
 const (
-	blockSound blockState = iota
-	blockTorn             // the last write has not reached the disk whole, so it was never acknowledged
-	blockDamaged
+	BlockSound BlockState = iota
+	BlockTorn             // the last write has not reached the disk whole, so it was never acknowledged
+	BlockDamaged
 )
 
-// checkRaftBlock tells damage from a torn write. NATS syncs each entry of a Raft log, so only the
+// CheckRaftBlock tells damage from a torn write. NATS syncs each entry of a Raft log, so only the
 // last record of the last block can be torn. Tombstones share a sync, and a tear among them counts
 // as damage.
-func (r *replica) checkRaftBlock(block string, isLast bool) blockState {
-	content, _ := fs.ReadFile(r.files, block) // NATS reports a block that is unreadable
-	h, before, rest := newRecordHash(block), uint64(0), fields(content)
-	for length := h.raftRecord(rest); length > 0; length = h.raftRecord(rest) {
-		before, rest = max(before, sequenceOf(rest)), rest[length:]
+func (r *Store) CheckRaftBlock(block string, isLast bool) BlockState {
+	content, _ := fs.ReadFile(r.Files, block) // NATS reports a block that is unreadable
+	h, before, rest := NewRecordHash(block), uint64(0), Fields(content)
+	for length := h.RaftRecord(rest); length > 0; length = h.RaftRecord(rest) {
+		before, rest = max(before, SequenceOf(rest)), rest[length:]
 	}
 	if len(rest) == 0 {
-		return blockSound
+		return BlockSound
 	}
 	// A torn write may leave zeros, which can only lower a sequence.
-	if !isLast || before > 0 && sequenceOf(rest) > before+1 || !h.looksTorn(rest, len(content)-len(rest)) {
-		return blockDamaged
+	if !isLast || before > 0 && SequenceOf(rest) > before+1 || !h.looksTorn(rest, len(content)-len(rest)) {
+		return BlockDamaged
 	}
 	for h.hashed = 0; len(rest) > 0 && h.hashed < searchBytesMax; rest = rest[1:] {
-		if h.raftRecord(rest) > 0 {
-			return blockDamaged
+		if h.RaftRecord(rest) > 0 {
+			return BlockDamaged
 		}
 	}
-	return blockTorn
+	return BlockTorn
 }
 
 // sectorBytes is the least that a disk writes at once.
@@ -91,7 +91,7 @@ const sectorBytes = 512
 // looksTorn reports whether the unsound end of a block, which begins at an offset, lacks some
 // bytes: it is shorter than its length says, or has zeros at its end or in a whole sector. Bytes
 // that have changed in any other way are damage.
-func (h *recordHash) looksTorn(end fields, offset int) bool {
+func (h *recordHash) looksTorn(end Fields, offset int) bool {
 	record := end
 	length := record.number(4)
 	if len(record) >= recordHeadBytes+hashBytes && h.matches(record) {
@@ -111,8 +111,8 @@ func (h *recordHash) looksTorn(end fields, offset int) bool {
 	return false
 }
 
-// sequenceOf returns the sequence of the record with which rest begins, or 0 for a tombstone.
-func sequenceOf(rest fields) uint64 {
+// SequenceOf returns the sequence of the record with which rest begins, or 0 for a tombstone.
+func SequenceOf(rest Fields) uint64 {
 	rest.take(4)
 	if sequence := rest.number(8); sequence&tombstoneBit == 0 {
 		return sequence &^ erasedBit
@@ -120,11 +120,11 @@ func sequenceOf(rest fields) uint64 {
 	return 0
 }
 
-// checkStreamBlock reports whether a record of a block has a wrong hash, and whether one does not
+// CheckStreamBlock reports whether a record of a block has a wrong hash, and whether one does not
 // follow the one before it.
-func (r *replica) checkStreamBlock(block string) (hasWrongHash, hasGap bool) {
-	h, before := newRecordHash(block), uint64(0)
-	r.eachRawRecord(block, func(record fields) error {
+func (r *Store) CheckStreamBlock(block string) (hasWrongHash, hasGap bool) {
+	h, before := NewRecordHash(block), uint64(0)
+	r.eachRawRecord(block, func(record Fields) error {
 		hasWrongHash = hasWrongHash || !h.matches(record)
 		if sequence := record.number(8) &^ erasedBit; sequence&tombstoneBit == 0 {
 			hasGap = hasGap || before > 0 && sequence != before+1

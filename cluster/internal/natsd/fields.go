@@ -1,4 +1,4 @@
-package cluster
+package natsd
 
 import (
 	"fmt"
@@ -13,10 +13,6 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 )
-
-// The files assumed_*.go hold all that this package assumes of NATS beyond its API: unexported
-// fields here, then texts, file formats and checksums. The tests named TestNATSStill... hold each
-// assumption to the version in go.mod.
 
 // privateField is the name of an unexported field of type T.
 type privateField[T any] string
@@ -54,8 +50,8 @@ func (name privateField[T]) missingIn(owner any) []string {
 	return []string{string(name)}
 }
 
-// missingFields returns the fields that a server or its Raft group lacks. The group may be nil.
-func missingFields(srv any, group server.RaftNode) []string {
+// MissingFields returns the fields that a server or its Raft group lacks. The group may be nil.
+func MissingFields(srv any, group server.RaftNode) []string {
 	missing := slices.Concat(groupsLockField.missingIn(srv), groupsField.missingIn(srv))
 	if group == nil {
 		return missing
@@ -64,8 +60,8 @@ func missingFields(srv any, group server.RaftNode) []string {
 		voteField.missingIn(group), managedField.missingIn(group), hadLeaderField.missingIn(group))
 }
 
-// fieldWarnings is for a program that was built with another version of NATS than go.mod names.
-func fieldWarnings(missing []string) []string {
+// FieldWarnings is for a program that was built with another version of NATS than go.mod names.
+func FieldWarnings(missing []string) []string {
 	if len(missing) == 0 {
 		return nil
 	}
@@ -73,9 +69,9 @@ func fieldWarnings(missing []string) []string {
 		"or fail: build Polylog with the version of nats-server in its go.mod", server.VERSION, strings.Join(missing, ", "))}
 }
 
-// raftGroups returns a server's Raft groups. NATS has no accessor for them, and all its ways to
+// RaftGroups returns a server's Raft groups. NATS has no accessor for them, and all its ways to
 // step down first wait for locks that a hung write may hold.
-func raftGroups(srv *server.Server) []server.RaftNode {
+func RaftGroups(srv *server.Server) []server.RaftNode {
 	mu, groups := groupsLockField.of(srv), groupsField.of(srv)
 	if mu == nil || groups == nil {
 		return nil
@@ -85,29 +81,9 @@ func raftGroups(srv *server.Server) []server.RaftNode {
 	return slices.Collect(maps.Values(*groups))
 }
 
-// metaNode returns the embedded server's part of the meta group, or nil if its JetStream is off.
-func (b *broker) metaNode() server.RaftNode {
-	for _, group := range raftGroups(b.srv) {
-		if group.Group() == metaGroup {
-			return group
-		}
-	}
-	return nil
-}
-
-// streamNode returns the embedded server's part of the stream's group, or nil if it has no replica.
-func (b *broker) streamNode() server.RaftNode {
-	for _, group := range raftGroups(b.srv) {
-		if group.Group() != metaGroup {
-			return group
-		}
-	}
-	return nil
-}
-
-// isPaused reports whether a group applies no entries. Raftz tells that too, but waits for the disk
+// IsPaused reports whether a group applies no entries. Raftz tells that too, but waits for the disk
 // with the group's lock held, which delays a leader's heartbeats.
-func isPaused(group server.RaftNode) bool {
+func IsPaused(group server.RaftNode) bool {
 	mu, paused := lockField.of(group), pausedField.of(group)
 	if mu == nil || paused == nil {
 		return false
@@ -117,9 +93,9 @@ func isPaused(group server.RaftNode) bool {
 	return *paused
 }
 
-// campaignNow is Campaign without its wait of 100 to 800 ms. CampaignImmediately would not do,
+// CampaignNow is Campaign without its wait of 100 to 800 ms. CampaignImmediately would not do,
 // because it also counts the votes of servers with an empty log.
-func campaignNow(group server.RaftNode) {
+func CampaignNow(group server.RaftNode) {
 	mu, timer := lockField.of(group), timerField.of(group)
 	if group.Campaign() != nil || mu == nil || timer == nil {
 		return
@@ -131,8 +107,8 @@ func campaignNow(group server.RaftNode) {
 	}
 }
 
-// hasVoted reports whether the server has voted in the group's present term.
-func hasVoted(group server.RaftNode) bool {
+// HasVoted reports whether the server has voted in the group's present term.
+func HasVoted(group server.RaftNode) bool {
 	mu, vote := lockField.of(group), voteField.of(group)
 	if mu == nil || vote == nil {
 		return true
@@ -142,9 +118,9 @@ func hasVoted(group server.RaftNode) bool {
 	return *vote != ""
 }
 
-// setManaged sets whether a group's leader leaves it to others to add voters, as that of a stream
+// SetManaged sets whether a group's leader leaves it to others to add voters, as that of a stream
 // does. It reports whether it could.
-func setManaged(group server.RaftNode, to bool) bool {
+func SetManaged(group server.RaftNode, to bool) bool {
 	mu, managed := lockField.of(group), managedField.of(group)
 	if mu == nil || managed == nil {
 		return false
@@ -155,8 +131,8 @@ func setManaged(group server.RaftNode, to bool) bool {
 	return true
 }
 
-// setHadLeader makes a group, which may be nil, believe that it has met a leader since its start.
-func setHadLeader(group server.RaftNode) {
+// SetHadLeader makes a group, which may be nil, believe that it has met a leader since its start.
+func SetHadLeader(group server.RaftNode) {
 	if group == nil {
 		return
 	}

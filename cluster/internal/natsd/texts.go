@@ -1,4 +1,4 @@
-package cluster
+package natsd
 
 import (
 	"crypto/sha256"
@@ -14,9 +14,9 @@ import (
 
 // This file has the log lines and the names of NATS that this package understands.
 
-// routine lists the beginnings of the warnings that NATS gives in every start. If a start does not
+// Routine lists the beginnings of the warnings that NATS gives in every start. If a start does not
 // get on, retry logs what the node waits for.
-var routine = []string{
+var Routine = []string{
 	"Plaintext passwords", // they are in memory only
 	"Waiting for routing to be established",
 	"JetStream has not established contact with a meta leader",
@@ -25,23 +25,24 @@ var routine = []string{
 	"TLS certificate chain and hostname of solicited routes", // verifyNode checks the chain
 }
 
-// critical matches the errors after which JetStream, or one of its streams, stores nothing more.
+// Critical matches the errors after which JetStream, or one of its streams, stores nothing more.
 // NATS tells an embedding program of them in no other way, and logs some of them as warnings.
-var critical = regexp.MustCompile(`(?i)critical write error|will be disabled|disabling JetStream`)
+var Critical = regexp.MustCompile(`(?i)critical write error|will be disabled|disabling JetStream`)
 
-// beyondRepair matches the lines in which NATS reports such damage.
-var beyondRepair = regexp.MustCompile(`(?i)snapshot corrupt|corrupt peer state`)
+// BeyondRepair matches the lines in which NATS reports such damage.
+var BeyondRepair = regexp.MustCompile(`(?i)snapshot corrupt|corrupt peer state`)
 
-// abortedHandshake ends the error about a connection that was closed without a word, as by a node
+// AbortedHandshake ends the error about a connection that was closed without a word, as by a node
 // that looks whether this one listens.
-const abortedHandshake = "TLS route handshake error: EOF"
+const AbortedHandshake = "TLS route handshake error: EOF"
 
 // hangUpNotice matches the line in which NATS tells of a hangUp, as it does in no other way. A
 // route that either server has given up for want of answers is closed with another reason.
 var hangUpNotice = regexp.MustCompile(
 	`^(\S+) - .*Router connection closed: (?:Client Closed|Read Error|Write Error) - Remote: (\S+), Host: (\S+)$`)
 
-func parseHangUp(line string) (h hangUp, is bool) {
+// ParseHangUp reads a line that hangUpNotice matches.
+func ParseHangUp(line string) (h HangUp, is bool) {
 	m := hangUpNotice.FindStringSubmatch(line)
 	if m == nil {
 		return h, false
@@ -50,12 +51,12 @@ func parseHangUp(line string) (h hangUp, is bool) {
 	if err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
 		host, _, err = net.SplitHostPort(m[1]) // it listens on all its addresses
 	}
-	return hangUp{m[2], net.JoinHostPort(host, port)}, err == nil
+	return HangUp{m[2], net.JoinHostPort(host, port)}, err == nil
 }
 
-// firstRefusal reports whether a line says that the first attempt to reach a node was refused, and
+// FirstRefusal reports whether a line says that the first attempt to reach a node was refused, and
 // returns the node's address. That is normal, because one node starts before the others.
-func firstRefusal(format string, args []any) (addr string, is bool) {
+func FirstRefusal(format string, args []any) (addr string, is bool) {
 	if !strings.HasPrefix(format, "Error trying to connect to route") || len(args) != 2 || args[0] != 1 {
 		return "", false
 	}
@@ -67,22 +68,32 @@ func firstRefusal(format string, args []any) (addr string, is bool) {
 	return fmt.Sprint(dial.Addr), true
 }
 
-// metaGroup is the name of the Raft group that keeps the list of streams and servers.
-const metaGroup = "_meta_"
+// MetaGroup is the name of the Raft group that keeps the list of streams and servers.
+const MetaGroup = "_meta_"
 
-// voterOf returns the id that NATS derives from a server's name.
-func voterOf(serverName string) voterID {
+// VoterOf returns the id that NATS derives from a server's name.
+func VoterOf(serverName string) VoterID {
 	const base62 = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 	sum := sha256.Sum256([]byte(serverName))
 	id := sum[:8]
 	for i, b := range id {
 		id[i] = base62[int(b)%len(base62)]
 	}
-	return voterID(id)
+	return VoterID(id)
 }
 
-// isServer reports whether a follower is the server of this name. For a server that NATS has not
+// IsServer reports whether a follower is the server of this name. For a server that NATS has not
 // met since its start, it gives a sentence with the id in place of the name.
-func isServer(f *jetstream.PeerInfo, name string) bool {
-	return name != "" && (f.Name == name || strings.Contains(f.Name, string(voterOf(name))))
+func IsServer(f *jetstream.PeerInfo, name string) bool {
+	return name != "" && (f.Name == name || strings.Contains(f.Name, string(VoterOf(name))))
 }
+
+// HangUp is a route that was closed from its other end.
+type HangUp struct {
+	Server  string
+	Address string // at which that server listens
+}
+
+// VoterID is the id under which the Raft groups of NATS know a server. They store no names: after
+// a restart, NATS knows the names of only those servers that it has met since.
+type VoterID string
