@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
 // roll is what a member that takes writes tells a starting process about the cluster.
@@ -141,8 +142,8 @@ func (n *Node) roll() *roll {
 	r.Running = n.situation(time.Now()).names(func(p peerState) bool {
 		return p.Live && !p.heard.IsZero() && p.isRunning()
 	})
-	n.store.Scan(writerPrefix, func(key string, _ []byte) bool {
-		r.Removed = append(r.Removed, strings.TrimPrefix(key, writerPrefix))
+	n.store.Scan(roster.WriterPrefix, func(key string, _ []byte) bool {
+		r.Removed = append(r.Removed, strings.TrimPrefix(key, roster.WriterPrefix))
 		return true
 	})
 	members, err := readMembers(n.store)

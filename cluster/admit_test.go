@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -55,7 +56,7 @@ func TestADirectoryWithoutAHomeFileHasAnOwner(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	serveAlone(t, dir, func(s *logstore.Store) {
-		put(t, s, memberPrefix+"n1", []byte(`{"name":"n1","server":"n1-abc"}`))
+		put(t, s, roster.MemberPrefix+"n1", []byte(`{"name":"n1","server":"n1-abc"}`))
 	})
 	wantError(t, home{server: "n1-abc"}.check(&Options{Dir: dir, Node: "n1"}), "")
 	wantError(t, home{server: "n1-abc"}.check(&Options{Dir: dir, Node: "n2"}), "belongs to node 'n1'")

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -38,7 +39,7 @@ func TestNATSStillHasItsFieldsAndFormats(t *testing.T) {
 	for format, read := range map[string]func(natsd.Visitor) error{"stream's store": r.EachStored, "Raft log": r.EachLogged} {
 		c.await("a chunk is read from the "+format, func() (found bool) {
 			return read(func(sequence uint64, message []byte) error {
-				_, err := parseChunk(message)
+				_, err := roster.ParseChunk(message)
 				found = found || sequence == last && err == nil
 				return nil
 			}) == nil && found

@@ -8,10 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Nodes exchange these messages about bodies (body.go). None is a request, and any may be lost.
+// Nodes exchange these messages about bodies. None is a request, and any may be lost.
 const (
 	subjectBody = "body" // a body, from its writer to all
 	// + writer: the body's id, then the name of the server that has synced it
@@ -62,13 +63,13 @@ func newBodies(o *Options, server string, store *bodyStore, publish func(string,
 
 // wantedBody is the body for which following waits.
 type wantedBody struct {
-	id      bodyID
+	id      roster.BodyID
 	arrived chan arrival
 	passed  atomic.Bool // another node has applied the name, and lacks the body
 }
 
 type arrival struct {
-	body
+	roster.Body
 	fetched bool
 }
 
@@ -91,10 +92,10 @@ func (b *bodies) attach(r *replicatedLog, send func(body []byte)) {
 	r.findBody = b.find
 	r.out.mu.Lock()
 	defer r.out.mu.Unlock()
-	r.out.bodies.send = func(body body) {
-		id := body.id
+	r.out.bodies.send = func(body roster.Body) {
+		id := body.Id
 		b.store.keep(body, func() { r.out.kept(id, b.server, time.Now()) })
-		send(body.bytes)
+		send(body.Bytes)
 	}
 	b.replicated.Store(r)
 }
@@ -103,18 +104,18 @@ func (b *bodies) receive(data []byte, fetched bool) {
 	if b.replicated.Load() == nil {
 		return
 	}
-	body, err := parseBody(data)
+	body, err := roster.ParseBody(data)
 	if err != nil {
 		b.noteDamage(fmt.Errorf("a body from another node: %w", err))
 		return
 	}
 	var synced func()
 	if !fetched {
-		writer, id := body.writer, body.id
-		synced = func() { b.publish(subjectKept+writer, append(id.append(nil), b.server...)) }
+		writer, id := body.Writer, body.Id
+		synced = func() { b.publish(subjectKept+writer, append(id.Append(nil), b.server...)) }
 	}
 	b.store.keep(body, synced)
-	if w := b.waitingFor(body.id); w != nil { // it does not depend on room in the store
+	if w := b.waitingFor(body.Id); w != nil { // it does not depend on room in the store
 		select {
 		case w.arrived <- arrival{body, fetched}:
 		default:
@@ -123,7 +124,7 @@ func (b *bodies) receive(data []byte, fetched bool) {
 }
 
 func (b *bodies) hearKept(data []byte) {
-	if id, server, ok := cutBodyID(data); ok {
+	if id, server, ok := roster.CutBodyID(data); ok {
 		if r := b.replicated.Load(); r != nil {
 			r.out.kept(id, string(server), time.Now())
 		}
@@ -131,26 +132,26 @@ func (b *bodies) hearKept(data []byte) {
 }
 
 func (b *bodies) hearFetch(data []byte) {
-	id, rest, ok := cutBodyID(data)
+	id, rest, ok := roster.CutBodyID(data)
 	if !ok || len(rest) < 8 || CheckName(string(rest[8:])) != nil {
 		return
 	}
 	sequence, node := binary.LittleEndian.Uint64(rest), string(rest[8:])
 	if body, ok := b.get(id); ok {
-		b.publish(subjectFetched+node, body.bytes)
+		b.publish(subjectFetched+node, body.Bytes)
 	} else if r := b.replicated.Load(); r != nil && r.last.Load() >= sequence {
-		b.publish(subjectPassed+node, id.append(nil))
+		b.publish(subjectPassed+node, id.Append(nil))
 	}
 }
 
 func (b *bodies) hearPassed(data []byte) {
-	id, _, _ := cutBodyID(data)
+	id, _, _ := roster.CutBodyID(data)
 	if w := b.waitingFor(id); w != nil {
 		w.passed.Store(true)
 	}
 }
 
-func (b *bodies) get(id bodyID) (body, bool) {
+func (b *bodies) get(id roster.BodyID) (roster.Body, bool) {
 	body, ok, err := b.store.get(id)
 	if err != nil {
 		b.noteDamage(err)
@@ -159,7 +160,7 @@ func (b *bodies) get(id bodyID) (body, bool) {
 }
 
 // getWritten is get after the body's write, so that the log can point to it if it was staged.
-func (b *bodies) getWritten(ctx context.Context, id bodyID) (body, bool) {
+func (b *bodies) getWritten(ctx context.Context, id roster.BodyID) (roster.Body, bool) {
 	b.store.awaitWrite(ctx, id)
 	return b.get(id)
 }
@@ -169,7 +170,7 @@ func (b *bodies) noteDamage(err error) {
 	b.o.log.Warnf("%v; it is fetched if it is needed", err)
 }
 
-func (b *bodies) waitingFor(id bodyID) *wantedBody {
+func (b *bodies) waitingFor(id roster.BodyID) *wantedBody {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.wanted == nil || b.wanted.id != id {
@@ -186,8 +187,8 @@ func (b *bodies) want(w *wantedBody) {
 
 // find returns the body that a name at a sequence stands for. It waits until a node has sent it, or
 // until only a copy of another node's log can help. It never skips a body.
-func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, error) {
-	w := &wantedBody{id: c.named, arrived: make(chan arrival, 1)}
+func (b *bodies) find(ctx context.Context, sequence uint64, c *roster.Chunk) (roster.Body, error) {
+	w := &wantedBody{id: c.Named, arrived: make(chan arrival, 1)}
 	b.want(w)
 	defer b.want(nil)
 	if body, ok := b.getWritten(ctx, w.id); ok {
@@ -198,7 +199,7 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, err
 	if b.behind {
 		wait = 0
 	}
-	request := append(binary.LittleEndian.AppendUint64(w.id.append(nil), sequence), b.o.Node...)
+	request := append(binary.LittleEndian.AppendUint64(w.id.Append(nil), sequence), b.o.Node...)
 	for try, since := 0, time.Now(); ; try, wait = try+1, askAfter<<min(try, askDoublings)+b.patience() {
 		select {
 		case a := <-w.arrived:
@@ -208,15 +209,15 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, err
 			} else if body, ok := b.getWritten(ctx, w.id); ok {
 				return body, nil
 			}
-			return a.body, nil
+			return a.Body, nil
 		case <-ctx.Done():
-			return body{}, context.Cause(ctx)
+			return roster.Body{}, context.Cause(ctx)
 		case <-time.After(wait):
 		}
 		if time.Since(since) >= missingAfter {
-			err := &missingBodyError{w.id, c.writer, sequence}
+			err := &missingBodyError{w.id, c.Writer, sequence}
 			if w.passed.Load() {
-				return body{}, fmt.Errorf("%w, and another node has applied it: %w", err, &BehindError{Need: sequence, First: sequence, Damaged: true})
+				return roster.Body{}, fmt.Errorf("%w, and another node has applied it: %w", err, &BehindError{Need: sequence, First: sequence, Damaged: true})
 			}
 			if b.o.othersServe != nil && b.o.othersServe(ctx) {
 				b.o.log.Errorf("%v yet: nothing behind it is applied meanwhile", err)
@@ -225,7 +226,7 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, err
 			}
 			since = time.Now()
 		}
-		b.publish(b.whomToAsk(c.writer, try), request)
+		b.publish(b.whomToAsk(c.Writer, try), request)
 	}
 }
 
@@ -251,7 +252,7 @@ func (b *bodies) whomToAsk(writer string, try int) string {
 
 // missingBodyError means that a body is not to be had.
 type missingBodyError struct {
-	id       bodyID
+	id       roster.BodyID
 	writer   string
 	sequence uint64
 }
@@ -262,7 +263,7 @@ func (e *missingBodyError) Error() string {
 
 // reclaim frees the bodies that no node can ask for. first is the stream's first sequence.
 func (b *bodies) reclaim(s *logstore.Store, n numbering, first uint64) {
-	b.store.decide(func(body *body) bool { return isDecided(s, body) }, func() uint64 {
+	b.store.decide(func(body *roster.Body) bool { return roster.IsDecided(s, body) }, func() uint64 {
 		applied, _ := s.Following()
 		sequence, _ := n.split(applied)
 		return sequence

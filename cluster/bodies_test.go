@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -441,7 +442,7 @@ func TestAMissingBodyIsNeverSkipped(t *testing.T) {
 		c.nodes[0].start()
 		late.openBodies()
 		late.bodies.replicated.Store(late.replicated.replicatedLog)
-		name, err := parseChunk(c.stream.messages[before])
+		name, err := roster.ParseChunk(c.stream.messages[before])
 		must(c.t, err)
 		_, err = late.bodies.find(c.t.Context(), before+1, &name)
 		if behind, is := errors.AsType[*BehindError](err); !is || !behind.Damaged {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -52,7 +53,7 @@ func recordSize(bodyBytes int) int {
 // sealOf returns the seal of a record with this length, whose body begins with these bytes.
 func sealOf(identity string, length uint32, body []byte) uint32 {
 	sealed := append(binary.LittleEndian.AppendUint32([]byte(identity), length), body[4:8]...)
-	return crc32.Checksum(sealed, crcTable)
+	return crc32.Checksum(sealed, roster.CRCTable)
 }
 
 // recordHead returns what precedes a body in its record.
@@ -68,18 +69,18 @@ func appendRecord(b []byte, identity string, body []byte) []byte {
 }
 
 // scan calls found for each sound record, with the body's place. It passes over everything else.
-func (f *bodyFile) scan(identity string, found func(b body, at int64)) error {
+func (f *bodyFile) scan(identity string, found func(b roster.Body, at int64)) error {
 	size, err := f.Size()
 	if err != nil {
 		return err
 	}
 	head := make([]byte, recordHeader+8)
-	for at := int64(0); at+recordHeader+chunkHeader <= size; {
+	for at := int64(0); at+recordHeader+roster.ChunkHeader <= size; {
 		if n, err := f.ReadAt(head, at); n < len(head) {
 			return err
 		}
 		length, seal, step := binary.LittleEndian.Uint32(head), binary.LittleEndian.Uint32(head[4:]), recordAlign
-		if length >= chunkHeader && length <= natsd.PayloadMax && seal == sealOf(identity, length, head[recordHeader:]) {
+		if length >= roster.ChunkHeader && length <= natsd.PayloadMax && seal == sealOf(identity, length, head[recordHeader:]) {
 			if b, err := f.read(at+recordHeader, int(length)); err == nil {
 				found(b, at+recordHeader)
 				step = recordSize(int(length))
@@ -91,10 +92,10 @@ func (f *bodyFile) scan(identity string, found func(b body, at int64)) error {
 }
 
 // read returns the body at a place.
-func (f *bodyFile) read(at int64, length int) (body, error) {
+func (f *bodyFile) read(at int64, length int) (roster.Body, error) {
 	raw := make([]byte, length)
 	if n, err := f.ReadAt(raw, at); n < length {
-		return body{}, err
+		return roster.Body{}, err
 	}
-	return parseBody(raw)
+	return roster.ParseBody(raw)
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -58,7 +59,7 @@ type bodyStore struct {
 
 	mu     sync.Mutex
 	log    stager // nil: nothing is staged
-	bodies map[bodyID]*storedBody
+	bodies map[roster.BodyID]*storedBody
 	queued int   // bytes in queue
 	cached int   // bytes of written bodies that are in memory too
 	bytes  int64 // of all bodies
@@ -69,7 +70,7 @@ type bodyStore struct {
 
 // storedBody is a body in the store. It has its bytes in memory at least until it has a file.
 type storedBody struct {
-	body
+	roster.Body
 	length  int
 	file    *bodyFile
 	at      int64
@@ -83,7 +84,7 @@ type storedBody struct {
 // openBodyStore finds the bodies in a folder. It changes nothing before the first keep or free.
 func openBodyStore(o bodyStoreOptions) (*bodyStore, error) {
 	s := &bodyStore{
-		bodyStoreOptions: o, bodies: map[bodyID]*storedBody{},
+		bodyStoreOptions: o, bodies: map[roster.BodyID]*storedBody{},
 		queue: make(chan *storedBody, bodyQueueLength), unsynced: make(chan *storedBody, bodyQueueLength),
 		stop: make(chan struct{}), done: make(chan struct{}),
 	}
@@ -113,8 +114,8 @@ func (s *bodyStore) load() error {
 			return err
 		}
 		s.files = append(s.files, f)
-		err := f.scan(s.identity, func(b body, at int64) {
-			if s.bodies[b.id] == nil {
+		err := f.scan(s.identity, func(b roster.Body, at int64) {
+			if s.bodies[b.Id] == nil {
 				e := s.add(b)
 				s.place(e, f, at)
 				e.durable = true // or never reported as kept
@@ -127,9 +128,9 @@ func (s *bodyStore) load() error {
 	return s.fs.SyncDir(s.dir) // a killed process may have left a file whose name is not durable
 }
 
-func (s *bodyStore) add(b body) *storedBody {
-	e := &storedBody{body: b, length: len(b.bytes)}
-	s.bodies[b.id] = e
+func (s *bodyStore) add(b roster.Body) *storedBody {
+	e := &storedBody{Body: b, length: len(b.Bytes)}
+	s.bodies[b.Id] = e
 	s.bytes += int64(e.length)
 	return e
 }
@@ -138,7 +139,7 @@ func (s *bodyStore) add(b body) *storedBody {
 func (s *bodyStore) place(e *storedBody, f *bodyFile, at int64) {
 	e.file, e.at = f, at
 	if f.segment != 0 {
-		e.staged = logstore.Place{Segment: f.segment, Pos: uint32(at) + uint32(e.length-len(e.content))}
+		e.Staged = logstore.Place{Segment: f.segment, Pos: uint32(at) + uint32(e.length-len(e.Content))}
 	}
 	f.live++
 	if s.cached += e.length; s.cached > bodyCacheBytes || e.synced == nil {
@@ -148,17 +149,17 @@ func (s *bodyStore) place(e *storedBody, f *bodyFile, at int64) {
 
 // uncache lets go of the memory of a body that was written.
 func (s *bodyStore) uncache(e *storedBody) {
-	if e.file != nil && e.bytes != nil {
+	if e.file != nil && e.Bytes != nil {
 		s.cached -= e.length
-		e.bytes, e.content = nil, nil
+		e.Bytes, e.Content = nil, nil
 	}
 }
 
 func (s *bodyStore) remove(e *storedBody) {
-	if s.bodies[e.id] != e {
+	if s.bodies[e.Id] != e {
 		return
 	}
-	delete(s.bodies, e.id)
+	delete(s.bodies, e.Id)
 	s.uncache(e)
 	s.bytes -= int64(e.length)
 	if e.file != nil {
@@ -169,11 +170,11 @@ func (s *bodyStore) remove(e *storedBody) {
 // keep stores a body and calls synced, if that is not nil, once it is durable. It does neither if
 // the store has the body already, has no room, or fails to write. A body without synced is one that
 // is applied from memory, so it is not staged.
-func (s *bodyStore) keep(b body, synced func()) {
+func (s *bodyStore) keep(b roster.Body, synced func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	size := len(b.bytes)
-	if s.bodies[b.id] != nil || s.queued+size > bodyQueueBytes || len(s.queue) == cap(s.queue) || s.bytes+int64(size) > s.limit {
+	size := len(b.Bytes)
+	if s.bodies[b.Id] != nil || s.queued+size > bodyQueueBytes || len(s.queue) == cap(s.queue) || s.bytes+int64(size) > s.limit {
 		return
 	}
 	e := s.add(b)
@@ -183,7 +184,7 @@ func (s *bodyStore) keep(b body, synced func()) {
 }
 
 // awaitWrite returns when a body does not wait for its write any more, or ctx ends.
-func (s *bodyStore) awaitWrite(ctx context.Context, id bodyID) {
+func (s *bodyStore) awaitWrite(ctx context.Context, id roster.BodyID) {
 	s.mu.Lock()
 	e := s.bodies[id]
 	s.mu.Unlock()
@@ -197,33 +198,33 @@ func (s *bodyStore) awaitWrite(ctx context.Context, id bodyID) {
 
 // get returns a body, durable or not, and takes it out of the cache. It forgets a damaged one, and
 // returns an error for it.
-func (s *bodyStore) get(id bodyID) (b body, ok bool, err error) {
+func (s *bodyStore) get(id roster.BodyID) (b roster.Body, ok bool, err error) {
 	s.mu.Lock()
 	e := s.bodies[id]
 	if e == nil {
 		s.mu.Unlock()
 		return b, false, nil
 	}
-	b, f, at := e.body, e.file, e.at
+	b, f, at := e.Body, e.file, e.at
 	s.uncache(e)
 	s.mu.Unlock()
-	if b.bytes != nil {
+	if b.Bytes != nil {
 		return b, true, nil
 	}
-	if b, err = f.read(at, e.length); err == nil && b.id == id {
-		b.staged = e.staged
+	if b, err = f.read(at, e.length); err == nil && b.Id == id {
+		b.Staged = e.Staged
 		return b, true, nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.bodies[id] != e { // it was freed during the read
-		return body{}, false, nil
+		return roster.Body{}, false, nil
 	}
 	s.remove(e)
 	if err == nil {
 		err = errors.New("another body is in its place")
 	}
-	return body{}, false, fmt.Errorf("the body %v in %s: %w", id, f.path, err)
+	return roster.Body{}, false, fmt.Errorf("the body %v in %s: %w", id, f.path, err)
 }
 
 // size returns the bytes of all bodies.
@@ -242,7 +243,7 @@ func (s *bodyStore) discard(f *bodyFile) error { return errors.Join(f.Close(), s
 
 // decide marks the bodies whose names cannot come any more. reached returns a sequence of the
 // stream that is at least that of everything on which the earlier calls of isDecided have relied.
-func (s *bodyStore) decide(isDecided func(*body) bool, reached func() uint64) {
+func (s *bodyStore) decide(isDecided func(*roster.Body) bool, reached func() uint64) {
 	s.mu.Lock()
 	var open []*storedBody
 	for _, e := range s.bodies {
@@ -251,7 +252,7 @@ func (s *bodyStore) decide(isDecided func(*body) bool, reached func() uint64) {
 		}
 	}
 	s.mu.Unlock()
-	open = slices.DeleteFunc(open, func(e *storedBody) bool { return !isDecided(&e.body) })
+	open = slices.DeleteFunc(open, func(e *storedBody) bool { return !isDecided(&e.Body) })
 	sequence := reached()
 	s.mu.Lock()
 	defer s.mu.Unlock()

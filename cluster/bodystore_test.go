@@ -8,12 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-func testBody(incarnation, number uint64, content []byte) body {
-	return finishBody(append(beginChunk(nil, kindData, "n1", 1, incarnation), content...), number)
+func testBody(incarnation, number uint64, content []byte) roster.Body {
+	return roster.FinishBody(append(roster.BeginChunk(nil, roster.KindData, "n1", 1, incarnation), content...), number)
 }
 
 func testBodyStore(t *testing.T, disk vfs.FS, identity string) *bodyStore {
@@ -25,19 +26,19 @@ func testBodyStore(t *testing.T, disk vfs.FS, identity string) *bodyStore {
 }
 
 // keepNow reports whether the store has answered for a body. It runs under synctest.
-func keepNow(s *bodyStore, b body) (synced bool) {
+func keepNow(s *bodyStore, b roster.Body) (synced bool) {
 	s.keep(b, func() { synced = true })
 	synctest.Wait()
 	return synced
 }
 
-func holds(s *bodyStore, b body) bool {
-	got, ok, _ := s.get(b.id)
-	return ok && bytes.Equal(got.content, b.content)
+func holds(s *bodyStore, b roster.Body) bool {
+	got, ok, _ := s.get(b.Id)
+	return ok && bytes.Equal(got.Content, b.Content)
 }
 
 func freeAll(s *bodyStore) {
-	s.decide(func(*body) bool { return true }, func() uint64 { return 1 })
+	s.decide(func(*roster.Body) bool { return true }, func() uint64 { return 1 })
 	s.free(2, time.Now())
 }
 
@@ -128,7 +129,7 @@ func TestNoFlippedBitOfABodyIsReturned(t *testing.T) {
 		s := testBodyStore(t, disk, "order")
 		keepNow(s, ill)
 		keepNow(s, sound)
-		record := appendRecord(nil, "order", ill.bytes)[:recordHeader+len(ill.bytes)]
+		record := appendRecord(nil, "order", ill.Bytes)[:recordHeader+len(ill.Bytes)]
 		for bit := range 8 * len(record) {
 			damaged := bytes.Clone(record)
 			damaged[bit/8] ^= 1 << (bit % 8)
@@ -137,7 +138,7 @@ func TestNoFlippedBitOfABodyIsReturned(t *testing.T) {
 			running := testBodyStore(t, disk, "order")
 			_, err = s.files[0].WriteAt(damaged, 0)
 			must(t, err)
-			if _, ok, err := running.get(ill.id); bit >= 8*recordHeader && (ok || err == nil) {
+			if _, ok, err := running.get(ill.Id); bit >= 8*recordHeader && (ok || err == nil) {
 				t.Fatalf("bit %d: a running store returns the body, or no error", bit)
 			}
 			if started := testBodyStore(t, disk, "order"); !holds(started, sound) || len(started.bodies) > 1 {
@@ -153,8 +154,8 @@ func TestOnlyRecordsOfThisOrderAreFound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, forged := vfs.NewMem(), testBody(9, 9, []byte("forged"))
 		s := testBodyStore(t, disk, "order")
-		padding := make([]byte, recordAlign-recordHeader-chunkHeader-len("n1"))
-		keepNow(s, testBody(1, 1, appendRecord(padding, "guessed", forged.bytes)))
+		padding := make([]byte, recordAlign-recordHeader-roster.ChunkHeader-len("n1"))
+		keepNow(s, testBody(1, 1, appendRecord(padding, "guessed", forged.Bytes)))
 		freeAll(s)
 		keepNow(s, testBody(1, 2, []byte("short")))
 		if again := testBodyStore(t, disk, "order"); len(again.files) != 1 || len(again.bodies) != 1 {

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -47,8 +48,8 @@ func (s *bodyStore) write(e *storedBody) {
 	s.mu.Unlock()
 	var at logstore.Place
 	// The pieces of a large proposal are joined in memory, so no entry could point to them.
-	if log != nil && e.synced != nil && e.kind == kindData {
-		at, _ = log.Stage(recordHead(s.identity, e.bytes), e.bytes) // without a place it goes to a file
+	if log != nil && e.synced != nil && e.Kind == roster.KindData {
+		at, _ = log.Stage(recordHead(s.identity, e.Bytes), e.Bytes) // without a place it goes to a file
 	}
 	s.writing.Lock()
 	f, pos, err := s.fileFor(e, log, at)
@@ -85,7 +86,7 @@ func (s *bodyStore) fileFor(e *storedBody, log stager, staged logstore.Place) (f
 		s.files = append(s.files, s.active)
 	}
 	f, pos = s.active, s.active.end
-	s.buffer = appendRecord(s.buffer[:0], s.identity, e.bytes)
+	s.buffer = appendRecord(s.buffer[:0], s.identity, e.Bytes)
 	if _, err := f.WriteAt(s.buffer, pos); err != nil {
 		f.failed.Store(true)
 		return nil, 0, err
@@ -177,7 +178,7 @@ func (f *bodyFile) sync() error {
 // settle reports a body as kept, or forgets it after a failed sync.
 func (s *bodyStore) settle(e *storedBody, err error) {
 	s.mu.Lock()
-	kept := err == nil && s.bodies[e.id] == e // a read may have found it damaged meanwhile
+	kept := err == nil && s.bodies[e.Id] == e // a read may have found it damaged meanwhile
 	e.durable = kept
 	if err != nil {
 		s.remove(e)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -251,7 +252,7 @@ func TestANodeWithoutALogBeginsWithACopy(t *testing.T) {
 	c.equal()
 	c.await("the lost disk's server is removed", func() bool {
 		n := 0
-		c.nodes[0].n.store.Scan(serverPrefix, func(string, []byte) bool { n++; return true })
+		c.nodes[0].n.store.Scan(roster.ServerPrefix, func(string, []byte) bool { n++; return true })
 		return n == 0
 	})
 	c.await("all copies are up to date", func() bool {

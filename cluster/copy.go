@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -195,6 +196,6 @@ func (c *copies) give(m *nats.Msg, store *logstore.Store) {
 			return
 		}
 	}
-	binary.LittleEndian.PutUint32(b, crc32.Checksum(b[4:], crcTable))
+	binary.LittleEndian.PutUint32(b, crc32.Checksum(b[4:], roster.CRCTable))
 	m.Respond(b) // who asked asks again
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
@@ -120,7 +121,7 @@ type storedHome struct {
 
 func (h home) sum() string {
 	text := strings.Join([]string{h.Cluster, h.Node, h.Identity, h.Replaces}, " ")
-	return fmt.Sprintf("%08x", crc32.Checksum([]byte(text), crcTable))
+	return fmt.Sprintf("%08x", crc32.Checksum([]byte(text), roster.CRCTable))
 }
 
 func (h home) write(dir string) error {
@@ -159,20 +160,10 @@ func (h home) owner(o *Options) (string, error) {
 		return o.Node, nil
 	}
 	at, err := look(logstore.Options{Dir: o.Dir, Offline: true})
-	if err != nil || at.roster.members[o.Node].Server == h.server {
+	if err != nil || at.roster.Members[o.Node].Server == h.server {
 		return o.Node, err
 	}
-	return cmp.Or(at.roster.nodeOf(h.server), o.Node), nil
-}
-
-// nodeOf returns the member that has an embedded server, or "".
-func (r *roster) nodeOf(server string) string {
-	for name, m := range r.members {
-		if server != "" && m.Server == server {
-			return name
-		}
-	}
-	return ""
+	return cmp.Or(at.roster.NodeOf(h.server), o.Node), nil
 }
 
 // A replaced log or copy of the replicated log is kept in a folder of the data directory whose name

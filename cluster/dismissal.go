@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
 // A node's membership ends for good when the operator removes it, or starts another directory under
@@ -31,7 +33,7 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	case m.Live:
 		return fmt.Errorf("node '%s' is live: stop it first, or wait until 'polylog cluster status' shows it as gone", name)
 	}
-	if err := n.replicated.out.control(kindForget, name, m.Epoch); err != nil {
+	if err := n.replicated.out.control(roster.KindForget, name, m.Epoch); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalWait)
@@ -112,8 +114,8 @@ func (g *greeting) dismissal(o *Options, h home) error {
 
 // recallEpoch gives a home that an earlier release has written the epoch that the directory's log
 // has. A log that names another server has followed past the join of a successor.
-func (h *home) recallEpoch(r *roster) {
-	m, is := r.members[h.Node]
+func (h *home) recallEpoch(r *roster.Roster) {
+	m, is := r.Members[h.Node]
 	if h.Epoch != 0 || !is {
 		return
 	}
@@ -128,7 +130,7 @@ func (h *home) recallEpoch(r *roster) {
 func (n *Node) checkDismissal(ctx context.Context) error {
 	p := n.p
 	now, is, err := n.storedMember(n.o.Node)
-	_, wasEver := n.store.Get(writerPrefix + n.o.Node)
+	_, wasEver := n.store.Get(roster.WriterPrefix + n.o.Node)
 	hasJoined := wasEver && p.home.hasJoined(n.o, n.s.identity)
 	keptServer := p.b.name != "" && p.b.name == p.home.server // admit has not set it aside
 	switch epoch := p.lastEpoch.Load(); {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"strconv"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -58,17 +59,6 @@ func (m Member) revision() int {
 	return v
 }
 
-// allAre reports whether every node is known to have an ability. Offline members count, because
-// they will follow the replicated log or copy a log. So do founders that have not joined yet.
-func (r *roster) allAre(able func(Member) bool, founders int) bool {
-	for _, m := range r.members {
-		if !able(m) {
-			return false
-		}
-	}
-	return len(r.writers) >= max(founders, 1) // writers include the nodes that were removed
-}
-
 var _ logstore.SharingSequencer = (*replicatedLog)(nil)
 
 // CanShare implements logstore.SharingSequencer.
@@ -92,9 +82,9 @@ func (r *replicatedLog) founders() int {
 
 // noteFormats updates CanShare and LowestRevision after the members have changed.
 func (r *replicatedLog) noteFormats() {
-	r.canShare.Store(r.roster.allAre(Member.readsShared, r.founders()))
+	r.canShare.Store(r.roster.AllAre(func(m roster.Member) bool { return Member(m).readsShared() }, r.founders()))
 	lowest := logstore.LatestRevision
-	for lowest > 0 && !r.roster.allAre(func(m Member) bool { return m.revision() >= lowest }, r.founders()) {
+	for lowest > 0 && !r.roster.AllAre(func(m roster.Member) bool { return Member(m).revision() >= lowest }, r.founders()) {
 		lowest--
 	}
 	r.lowestRevision.Store(int32(lowest))

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -30,7 +31,7 @@ func (c *mixedCluster) start(name string, m Member) {
 }
 
 // tell puts a change of the membership into the replicated log.
-func (c *mixedCluster) tell(k kind, name string) {
+func (c *mixedCluster) tell(k roster.Kind, name string) {
 	if err := c.nodes["n1"].replicated.out.control(k, name, c.nodes[name].epoch); err != nil {
 		c.t.Fatal(err)
 	}
@@ -75,7 +76,7 @@ func TestBatchesAreSharedOnlyWhenAllMembersReadThem(t *testing.T) {
 		c.expectChunks("a seed has not joined", 10, 1)
 		c.start("n3", older)
 		c.expectChunks("a member is older", 10, 1)
-		c.tell(kindGone, "n3")
+		c.tell(roster.KindGone, "n3")
 		c.start("n1", current)
 		c.expectChunks("the older member is offline", chunkMax, 1)
 		c.start("n3", current)
@@ -83,8 +84,8 @@ func TestBatchesAreSharedOnlyWhenAllMembersReadThem(t *testing.T) {
 		c.expectChunks("the proposal travels in pieces", chunkMax, 2)
 		c.start("n3", older)
 		c.expectChunks("a member went back", 10, 1)
-		c.tell(kindGone, "n3")
-		c.tell(kindForget, "n3")
+		c.tell(roster.KindGone, "n3")
+		c.tell(roster.KindForget, "n3")
 		c.expectChunks("the older member was removed", 10, 2)
 
 		_, want := c.nodes["n1"].store.Hash()
@@ -128,10 +129,10 @@ func TestAnAwaitedSeedTakesNoFeatureAway(t *testing.T) {
 		"a fourth node is prepared":      {0, 3, 4, logstore.LatestRevision},
 		"a single node grows to three":   {baseFor(1), 1, 3, logstore.LatestRevision},
 	} {
-		r := &replicatedLog{o: &Options{Seeds: make([]string, c.seeds)}, roster: newRoster()}
+		r := &replicatedLog{o: &Options{Seeds: make([]string, c.seeds)}, roster: roster.New()}
 		r.s = &stream{numbering: numbering{c.base}, replicas: 3}
 		for _, name := range []string{"n1", "n2", "n3"}[:c.joined] {
-			r.roster.members[name], r.roster.writers[name] = Member{}.withFormat(), &writer{}
+			r.roster.Members[name], r.roster.Writers[name] = roster.Member(Member{}.withFormat()), &roster.Writer{}
 		}
 		r.noteFormats()
 		if got := r.LowestRevision(); got != c.wantedRevision || r.CanShare() != (got > 0) {

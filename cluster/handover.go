@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -113,14 +114,14 @@ func (n *Node) Generation() (generation uint64) {
 			generation--
 		}
 	}
-	n.store.Scan(writerPrefix, func(key string, value []byte) bool { // Removed nodes keep counting.
-		name := strings.TrimPrefix(key, writerPrefix)
-		w, err := parseWriter(value)
+	n.store.Scan(roster.WriterPrefix, func(key string, value []byte) bool { // Removed nodes keep counting.
+		name := strings.TrimPrefix(key, roster.WriterPrefix)
+		w, err := roster.ParseWriter(value)
 		if err == nil && !slices.ContainsFunc(members, func(m Member) bool { return m.Name == name }) {
-			if w.live {
-				w.epoch-- // The node has just joined, and Members does not show it yet.
+			if w.Live {
+				w.Epoch-- // The node has just joined, and Members does not show it yet.
 			}
-			generation += 2 * w.epoch
+			generation += 2 * w.Epoch
 		}
 		return true
 	})

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -122,7 +123,7 @@ func (n *Node) follow() {
 			w.Stop()
 			w = n.store.Watch("cluster/")
 		}
-		if strings.HasPrefix(e.Key, writerPrefix) || strings.HasPrefix(e.Key, namedPrefix) {
+		if strings.HasPrefix(e.Key, roster.WriterPrefix) || strings.HasPrefix(e.Key, roster.NamedPrefix) {
 			continue
 		}
 		if err := n.view.refresh(n.store); err != nil {
@@ -203,7 +204,7 @@ func (n *Node) lead(now time.Time) {
 	}
 	for _, p := range s.expired() {
 		n.o.log.Warnf("node '%s' %s; it is declared gone", p.Name, s.whyGone(p))
-		n.replicated.out.control(kindGone, p.Name, p.Epoch) // it fails only when this node's part is over
+		n.replicated.out.control(roster.KindGone, p.Name, p.Epoch) // it fails only when this node's part is over
 		n.view.note(p.Name, func(c *contact) { c.declared = p.Epoch })
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -87,7 +88,7 @@ func TestPatientCommitEndsWhenItsNodeIsGone(t *testing.T) {
 			outcome <- err
 		}()
 		synctest.Wait() // the transaction is on its way
-		if err := other.replicated.out.control(kindGone, gone.name, gone.epoch); err != nil {
+		if err := other.replicated.out.control(roster.KindGone, gone.name, gone.epoch); err != nil {
 			t.Fatal(err)
 		}
 		<-n.Over()

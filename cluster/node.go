@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -178,9 +179,9 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("describing the node: %w", err)
 	}
-	var w writer
-	if raw, ok := n.store.Get(writerPrefix + n.o.Node); ok {
-		if w, err = parseWriter(raw); err != nil {
+	var w roster.Writer
+	if raw, ok := n.store.Get(roster.WriterPrefix + n.o.Node); ok {
+		if w, err = roster.ParseWriter(raw); err != nil {
 			return 0, err
 		}
 	}
@@ -198,7 +199,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	})
 	told := time.AfterFunc(tellEvery, func() { n.o.log.Warnf("still joining: %s", n.whyNotJoined()) })
 	defer told.Stop()
-	if epoch, err = n.replicated.join(ctx, w.epoch, description); err != nil {
+	if epoch, err = n.replicated.join(ctx, w.Epoch, description); err != nil {
 		return 0, fmt.Errorf("joining the cluster: %w", err)
 	}
 	if err := n.awaitEpoch(ctx, epoch); err != nil {
@@ -224,7 +225,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 
 // awaitEpoch waits until the log itself has the epoch.
 func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
-	w := n.store.Watch(memberPrefix + n.o.Node)
+	w := n.store.Watch(roster.MemberPrefix + n.o.Node)
 	defer w.Stop()
 	for {
 		e, err := w.Next(ctx)
@@ -232,7 +233,7 @@ func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 		var m Member
-		if e.Key == memberPrefix+n.o.Node && json.Unmarshal(e.Value, &m) == nil && m.Epoch >= epoch {
+		if e.Key == roster.MemberPrefix+n.o.Node && json.Unmarshal(e.Value, &m) == nil && m.Epoch >= epoch {
 			return nil
 		}
 	}
@@ -258,7 +259,7 @@ func (n *Node) Leave(ctx context.Context) error {
 	if n.p.b.hung.Load() { // its last heartbeat has told the others
 		return nil
 	}
-	if err := n.replicated.out.control(kindLeave, n.o.Node, epoch); err != nil {
+	if err := n.replicated.out.control(roster.KindLeave, n.o.Node, epoch); err != nil {
 		return err
 	}
 	select {
@@ -317,10 +318,10 @@ func (n *Node) nudge() { wake(n.changed) }
 // Dead reports whether an epoch of a node is over. What is in the log of an epoch that was begun is
 // judged rightly, however the members change meanwhile.
 func (n *Node) Dead(node string, epoch uint64) bool {
-	raw, ok := n.store.Get(writerPrefix + node)
+	raw, ok := n.store.Get(roster.WriterPrefix + node)
 	if !ok {
 		return true // it never joined, so it wrote as a single node, before the replicated log began
 	}
-	w, err := parseWriter(raw)
-	return err == nil && (epoch < w.epoch || epoch == w.epoch && !w.live)
+	w, err := roster.ParseWriter(raw)
+	return err == nil && (epoch < w.Epoch || epoch == w.Epoch && !w.Live)
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -23,14 +24,14 @@ type position struct {
 	last, hash uint64 // of the log's state
 	identity   string // of the replicated log that it follows or has followed; "": none
 	detached   uint64 // the value of detachedKey; 0: there is none
-	roster     *roster
+	roster     *roster.Roster
 	unfinished bool  // it is to become a copy of another log, and is none yet
 	damage     error // why it cannot be opened
 }
 
 // look opens the log by itself and returns its position.
 func look(so logstore.Options) (at position, err error) {
-	at.roster = newRoster()
+	at.roster = roster.New()
 	if at.unfinished, err = logstore.Unfinished(so.FS, so.Dir); err != nil || at.unfinished {
 		return at, err
 	}
@@ -41,7 +42,7 @@ func look(so logstore.Options) (at position, err error) {
 	at.last, at.hash = s.Hash()
 	id, _ := s.Get(identityKey)
 	at.identity = string(id)
-	at.roster, err = loadRoster(s)
+	at.roster, err = roster.Load(s)
 	if v, is := s.Get(detachedKey); is && err == nil {
 		at.detached, err = strconv.ParseUint(string(v), 10, 64)
 	}
@@ -61,19 +62,19 @@ func (at *position) origin() string { return fmt.Sprintf("%d-%016x", at.last, at
 // the log may have in part, or of the first piece of an incomplete proposal.
 func (at *position) resumesAt(n numbering) uint64 {
 	end, _ := n.split(at.last)
-	return max(cmp.Or(at.roster.firstPart(), end), 1)
+	return max(cmp.Or(at.roster.FirstPart(), end), 1)
 }
 
 // endsWith reports whether the log's last entry came from this chunk. A process draws its
 // incarnation at random, so no other history of the replicated log has the same chunk in that
 // place.
-func (at *position) endsWith(c *chunk) bool {
-	w := at.roster.writers[c.writer]
-	if w == nil || w.epoch != c.epoch || w.incarnation != c.incarnation {
+func (at *position) endsWith(c *roster.Chunk) bool {
+	w := at.roster.Writers[c.Writer]
+	if w == nil || w.Epoch != c.Epoch || w.Incarnation != c.Incarnation {
 		return false
 	}
 	// The proposal that a last piece completes is applied before the piece is counted.
-	return c.number == w.number || c.kind == kindLast && c.number == w.number+1
+	return c.Number == w.Number || c.Kind == roster.KindLast && c.Number == w.Number+1
 }
 
 // exceeds reports whether the log has counted a chunk that another log, which has these writers'
@@ -83,9 +84,9 @@ func (at *position) exceeds(writers map[string][]byte) bool {
 	if writers == nil {
 		return false // the first release does not tell them
 	}
-	for name, own := range at.roster.writers {
-		w, _ := parseWriter(writers[writerPrefix+name]) // an unknown writer has epoch 0
-		if own.epoch > w.epoch || own.epoch == w.epoch && (own.incarnation != w.incarnation || own.number > w.number) {
+	for name, own := range at.roster.Writers {
+		w, _ := roster.ParseWriter(writers[roster.WriterPrefix+name]) // an unknown writer has epoch 0
+		if own.Epoch > w.Epoch || own.Epoch == w.Epoch && (own.Incarnation != w.Incarnation || own.Number > w.Number) {
 			return true
 		}
 	}

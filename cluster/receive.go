@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -57,7 +58,7 @@ func (h *heldCopy) ask(ctx context.Context, r pieceRequest, wait time.Duration) 
 	case len(m.Data) < 4:
 		return nil, errors.New("the other node cannot read its log")
 	}
-	if got, want := crc32.Checksum(m.Data[4:], crcTable), binary.LittleEndian.Uint32(m.Data); got != want {
+	if got, want := crc32.Checksum(m.Data[4:], roster.CRCTable), binary.LittleEndian.Uint32(m.Data); got != want {
 		return nil, fmt.Errorf("a piece of the copy arrived damaged: its CRC is %08x instead of %08x", got, want)
 	}
 	return m.Data[4:], nil
@@ -95,7 +96,7 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *m
 			return &permanentError{err}
 		}
 	}
-	*m, *old = misfit{}, position{roster: newRoster()}
+	*m, *old = misfit{}, position{roster: roster.New()}
 	if err := n.receive(ctx, h, o, so); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -67,8 +68,8 @@ func (s *Survivor) examine() error {
 	case s.at.identity == "":
 		return noOrderError(h, s.at.last)
 	}
-	s.Node, s.Order, s.Detached = cmp.Or(h.Node, s.at.roster.nodeOf(h.server)), s.at.identity, s.at.detached != 0
-	s.Members = slices.Sorted(maps.Keys(s.at.roster.members))
+	s.Node, s.Order, s.Detached = cmp.Or(h.Node, s.at.roster.NodeOf(h.server)), s.at.identity, s.at.detached != 0
+	s.Members = slices.Sorted(maps.Keys(s.at.roster.Members))
 	if s.replica = findReplica(s.Dir, s.Order); s.replica != nil {
 		s.bodies, err = openBodyStore(bodyStoreOptions{fs: dryfs.New(), dir: bodiesDir(s.Dir), identity: s.Order, warnf: func(string, ...any) {}})
 		if err != nil {
@@ -83,14 +84,14 @@ func (s *Survivor) logEnd() uint64 { return cmp.Or(s.at.detached, s.at.last) }
 
 // measure finds out how far the log gets with these remains, which may be nil.
 func (s *Survivor) measure(from *remains) error {
-	s.remains, s.Position, s.LacksBody = from, s.logEnd()>>placeBits, false
+	s.remains, s.Position, s.LacksBody = from, s.logEnd()>>roster.PlaceBits, false
 	if from == nil {
 		return nil
 	}
 	end, _ := from.split(s.logEnd())
 	trial := s.newReplicatedLog() // only a roster can tell which bodies are needed
 	defer trial.out.close()
-	trial.roster = s.at.roster.clone()
+	trial.roster = s.at.roster.Clone()
 	trial.begin(s.at.last)
 	reached, highest, err := s.readOn(func(sequence uint64, message []byte) error {
 		return trial.message(context.Background(), sequence, message, func(uint64, []byte) error { return nil })
@@ -117,7 +118,7 @@ func noOrderError(h home, last uint64) error {
 // the last sequence that it has visited, and the highest one in the remains.
 func (s *Survivor) readOn(visit natsd.Visitor) (reached, highest uint64, err error) {
 	end, _ := s.remains.split(s.at.last)
-	fits := func(sequence uint64, c *chunk) bool { return sequence != end || s.at.endsWith(c) }
+	fits := func(sequence uint64, c *roster.Chunk) bool { return sequence != end || s.at.endsWith(c) }
 	reached, highest, err = s.remains.readFrom(s.at.resumesAt(s.remains.numbering), fits, visit)
 	if s.LacksBody = errors.As(err, new(*missingBodyError)); s.LacksBody {
 		err = nil // it is a gap like any other
@@ -216,14 +217,14 @@ func endReplicatedLog(ctx context.Context, so logstore.Options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	r, err := loadRoster(s)
+	r, err := roster.Load(s)
 	if err != nil {
 		return err
 	}
 	ops := []logstore.Op{logstore.Remove(identityKey), logstore.Remove(detachedKey), logstore.Remove(leaderKey)}
-	for name, w := range r.writers {
-		w.live, w.parts = false, 0
-		ops = append(ops, logstore.Put(writerPrefix+name, w.encode()), logstore.Remove(memberPrefix+name))
+	for name, w := range r.Writers {
+		w.Live, w.Parts = false, 0
+		ops = append(ops, logstore.Put(roster.WriterPrefix+name, w.Encode()), logstore.Remove(roster.MemberPrefix+name))
 	}
 	_, err = s.Commit(ctx, logstore.Txn{Do: ops})
 	return err

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -46,13 +47,13 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 	bare := survivor("none", "none")
 	c.await("a missing body stops a survivor", func() bool {
 		s := survivor("*/streams/*", "none")
-		return s.LacksBody && s.Position < end>>placeBits && s.Position+s.Stranded >= end>>placeBits
+		return s.LacksBody && s.Position < end>>roster.PlaceBits && s.Position+s.Stranded >= end>>roster.PlaceBits
 	})
 	for _, blocks := range []string{"SYS/_js_/S-*", "*/streams/*"} {
 		var s *Survivor
 		c.await("the order is in "+blocks, func() bool {
 			s = survivor(blocks, bodiesFolder+"/*")
-			return s.Position >= end>>placeBits
+			return s.Position >= end>>roster.PlaceBits
 		})
 		if best, err := Furthest([]*Survivor{bare, s}); best != s || s.Node != "n1" || s.Beyond < 2 || s.Stranded != 0 {
 			t.Errorf("%s: %+v, %v", blocks, s, err)
@@ -111,7 +112,7 @@ func TestRecoveryCombinesOldAndNewEntries(t *testing.T) {
 		end, _ := m.n.store.Following()
 		c.await("the entry is in "+blocks, func() bool {
 			s = survivor(blocks, "none")
-			return s.Position+s.Stranded >= end>>placeBits
+			return s.Position+s.Stranded >= end>>roster.PlaceBits
 		})
 		return s
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
 // remains is what the replicas of some stopped nodes have of one replicated log.
@@ -44,11 +45,11 @@ type stretch struct {
 
 // readFrom visits the whole entries that fit, in order from a sequence up to the first gap. It
 // returns the last sequence that it has visited, and the highest one in any source.
-func (r *remains) readFrom(first uint64, fits func(uint64, *chunk) bool, visit natsd.Visitor) (reached, highest uint64, err error) {
+func (r *remains) readFrom(first uint64, fits func(uint64, *roster.Chunk) bool, visit natsd.Visitor) (reached, highest uint64, err error) {
 	read := func(source int, visit natsd.Visitor) error {
 		return r.sources[source](func(sequence uint64, message []byte) error {
-			c, err := parseChunk(message)
-			if errors.Is(err, errBadChunk) {
+			c, err := roster.ParseChunk(message)
+			if errors.Is(err, roster.ErrBadChunk) {
 				return nil // another source may have it whole
 			}
 			highest = max(highest, sequence)

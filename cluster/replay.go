@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -34,13 +35,13 @@ func (r *replay) Follow(ctx context.Context, after uint64, deliver func(uint64, 
 // their bodies.
 func (s *Survivor) newReplicatedLog() *replicatedLog {
 	r := newReplicatedLog(&Options{}, nil, &stream{numbering: s.remains.numbering, identity: s.Order}, nil)
-	r.findBody = func(_ context.Context, sequence uint64, c *chunk) (body, error) {
+	r.findBody = func(_ context.Context, sequence uint64, c *roster.Chunk) (roster.Body, error) {
 		for _, store := range s.remains.bodies {
-			if b, ok, _ := store.get(c.named); ok { // a damaged body is a missing one
+			if b, ok, _ := store.get(c.Named); ok { // a damaged body is a missing one
 				return b, nil
 			}
 		}
-		return body{}, &missingBodyError{c.named, c.writer, sequence}
+		return roster.Body{}, &missingBodyError{c.Named, c.Writer, sequence}
 	}
 	return r
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
 // replica is the copy of the replicated log in the files of an embedded server. Nothing read from
@@ -26,13 +27,13 @@ func findReplica(dir, identity string) *replica {
 
 // latest returns the last whole chunk up to a sequence in the stream's store, or sequence 0. r may
 // be nil, and the server may be running.
-func (r *replica) latest(upTo uint64) (sequence uint64, last chunk) {
+func (r *replica) latest(upTo uint64) (sequence uint64, last roster.Chunk) {
 	if r == nil || upTo == 0 {
 		return 0, last
 	}
 	for _, block := range slices.Backward(r.Blocks(r.Stream)) {
 		err := r.EachRecord(block, func(at uint64, message []byte) error {
-			if c, err := parseChunk(message); err == nil && at <= upTo {
+			if c, err := roster.ParseChunk(message); err == nil && at <= upTo {
 				sequence, last = at, c
 			}
 			return nil

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -20,7 +21,7 @@ type replicatedLog struct {
 	out    *sender
 	events chan<- event
 	// findBody returns what a name stands for. It is nil where there are no bodies.
-	findBody func(ctx context.Context, sequence uint64, c *chunk) (body, error)
+	findBody func(ctx context.Context, sequence uint64, c *roster.Chunk) (roster.Body, error)
 	// removeConsumer deletes a consumer and does not wait for the answer.
 	removeConsumer func(name string)
 
@@ -33,10 +34,10 @@ type replicatedLog struct {
 	lowestRevision atomic.Int32
 
 	// Of the following goroutine.
-	roster *roster // as of next-1
-	next   uint64  // the sequence of the stream that must come now; 0: following has not begun
-	done   int     // the last place of the chunk next that the log has already; -1: it has nothing of it
-	from   uint64  // pieces of proposals are read again from here up to next
+	roster *roster.Roster // as of next-1
+	next   uint64         // the sequence of the stream that must come now; 0: following has not begun
+	done   int            // the last place of the chunk next that the log has already; -1: it has nothing of it
+	from   uint64         // pieces of proposals are read again from here up to next
 	avoid  avoidance
 	pace   pace
 	staged logstore.Place // of the proposal that is being delivered
@@ -114,7 +115,7 @@ func (r *replicatedLog) Available() error {
 
 // Attach implements logstore.Sequencer.
 func (r *replicatedLog) Attach(s *logstore.Store) (err error) {
-	r.roster, err = loadRoster(s)
+	r.roster, err = roster.Load(s)
 	return err
 }
 
@@ -162,7 +163,7 @@ func (r *replicatedLog) begin(after uint64) {
 		if sequence == 0 {
 			r.done = -1
 		}
-		if r.from = r.roster.firstPart(); r.from == 0 || r.from > r.next {
+		if r.from = r.roster.FirstPart(); r.from == 0 || r.from > r.next {
 			r.from = r.next
 		}
 	}
@@ -179,9 +180,9 @@ func (r *replicatedLog) gap(ctx context.Context, need, got uint64) error {
 
 // message takes in one message of the stream.
 func (r *replicatedLog) message(ctx context.Context, sequence uint64, data []byte, deliver func(uint64, []byte) error) error {
-	c, err := parseChunk(data)
+	c, err := roster.ParseChunk(data)
 	if err != nil {
-		if errors.Is(err, errBadChunk) {
+		if errors.Is(err, roster.ErrBadChunk) {
 			return fmt.Errorf("entry %d of the replicated log: %w", sequence, errors.Join(err, &BehindError{Need: sequence, First: sequence, Damaged: true}))
 		}
 		return fmt.Errorf("entry %d of the replicated log: %w", sequence, err)
@@ -200,63 +201,63 @@ func (r *replicatedLog) message(ctx context.Context, sequence uint64, data []byt
 
 // resolve gives a name its content. Only a chunk that counts is resolved: a name that comes twice
 // would wait for a body that has been freed.
-func (r *replicatedLog) resolve(ctx context.Context, sequence uint64, c *chunk) error {
-	if !c.lacksBody() {
+func (r *replicatedLog) resolve(ctx context.Context, sequence uint64, c *roster.Chunk) error {
+	if !c.LacksBody() {
 		return nil
 	}
 	if r.findBody == nil {
-		return &missingBodyError{c.named, c.writer, sequence}
+		return &missingBodyError{c.Named, c.Writer, sequence}
 	}
 	b, err := r.findBody(ctx, sequence, c)
-	c.body, c.staged = b.content, b.staged
+	c.Body, c.Staged = b.Content, b.Staged
 	return err
 }
 
 // recollect takes in a chunk that the log has counted already.
-func (r *replicatedLog) recollect(ctx context.Context, sequence uint64, c *chunk) error {
-	if c.kind == kindPart && r.roster.recollects(c, sequence) {
+func (r *replicatedLog) recollect(ctx context.Context, sequence uint64, c *roster.Chunk) error {
+	if c.Kind == roster.KindPart && r.roster.Recollects(c, sequence) {
 		if err := r.resolve(ctx, sequence, c); err != nil {
 			return err
 		}
 	}
-	r.roster.recollect(c, sequence)
+	r.roster.Recollect(c, sequence)
 	return nil
 }
 
 // chunk judges a chunk and hands what counts to the log.
-func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *chunk, deliver func(uint64, []byte) error) error {
-	mine := c.writer == r.o.Node && c.incarnation == r.incarnation
+func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *roster.Chunk, deliver func(uint64, []byte) error) error {
+	mine := c.Writer == r.o.Node && c.Incarnation == r.incarnation
 	// The chunk's changes of the roster are applied first. Only the change that ends a proposal's
 	// pieces follows that proposal.
 	own := 0
-	if c.kind == kindLast {
+	if c.Kind == roster.KindLast {
 		own = 1
 	}
 	if r.done >= own { // the log has it, so it was accepted
-		if c.kind != kindLast {
+		if c.Kind != roster.KindLast {
 			if err := r.resolve(ctx, sequence, c); err != nil {
 				return err
 			}
 		}
-		r.roster.recollect(c, sequence)
+		r.roster.Recollect(c, sequence)
 	} else {
-		if v := r.roster.judge(c); v != accepted {
+		if v := r.roster.Judge(c); v != roster.Accepted {
 			r.refused.Add(1)
-			if mine && v == early {
+			if mine && v == roster.Early {
 				r.out.resend()
 			}
-			if mine && v == repeated {
-				r.out.seen(c.epoch, c.number, time.Now())
+			if mine && v == roster.Repeated {
+				r.out.seen(c.Epoch, c.Number, time.Now())
 			}
-			if mine && v == expired && c.kind == kindJoin {
-				r.askAgain(c.epoch)
+			if mine && v == roster.Expired && c.Kind == roster.KindJoin {
+				r.askAgain(c.Epoch)
 			}
 			return nil
 		}
 		if err := r.resolve(ctx, sequence, c); err != nil {
 			return err
 		}
-		ops, whole, err := r.roster.take(c, sequence)
+		ops, whole, err := r.roster.Take(c, sequence)
 		if err != nil {
 			return fmt.Errorf("entry %d of the replicated log: %w", sequence, err)
 		}
@@ -265,7 +266,7 @@ func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *chunk, de
 				return err
 			}
 		}
-		if c.kind == kindJoin {
+		if c.Kind == roster.KindJoin {
 			ops = append(ops, logstore.Put(identityKey, []byte(r.s.identity)))
 		}
 		if len(ops) > 0 {
@@ -274,12 +275,12 @@ func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *chunk, de
 			}
 		}
 	}
-	if c.kind == kindData {
-		err := c.proposals(func(place, at int, p []byte) error {
+	if c.Kind == roster.KindData {
+		err := c.Proposals(func(place, at int, p []byte) error {
 			if place <= r.done {
 				return nil
 			}
-			r.staged = logstore.Place{Segment: c.staged.Segment, Pos: c.staged.Pos + uint32(at)}
+			r.staged = logstore.Place{Segment: c.Staged.Segment, Pos: c.Staged.Pos + uint32(at)}
 			return deliver(r.s.number(sequence, place), p)
 		})
 		r.staged = logstore.Place{}
@@ -289,26 +290,26 @@ func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *chunk, de
 	}
 	now := time.Now()
 	if mine {
-		r.out.seen(c.epoch, c.number, now)
+		r.out.seen(c.Epoch, c.Number, now)
 	}
 	r.out.noteOrdered(c, now)
-	switch c.kind {
-	case kindJoin, kindGone, kindLeave, kindForget:
+	switch c.Kind {
+	case roster.KindJoin, roster.KindGone, roster.KindLeave, roster.KindForget:
 		r.changed(c, mine)
 	}
 	return nil
 }
 
 // changed tells the membership.
-func (r *replicatedLog) changed(c *chunk, mine bool) {
+func (r *replicatedLog) changed(c *roster.Chunk, mine bool) {
 	r.noteFormats()
 	r.mu.Lock()
-	if c.kind == kindJoin && mine && !r.isIn {
+	if c.Kind == roster.KindJoin && mine && !r.isIn {
 		r.isIn = true
 		close(r.joined)
 	}
-	w := r.roster.writers[r.o.Node]
-	gone := r.isIn && (w.incarnation != r.incarnation || !w.live)
+	w := r.roster.Writers[r.o.Node]
+	gone := r.isIn && (w.Incarnation != r.incarnation || !w.Live)
 	r.mu.Unlock()
 	if gone {
 		r.out.end(&logstore.UnavailableError{Err: ErrGone})
@@ -360,6 +361,6 @@ func (r *replicatedLog) askAgain(refused uint64) {
 	if r.isIn || refused != r.epoch {
 		return
 	}
-	r.epoch = r.roster.writers[r.o.Node].epoch + 1
+	r.epoch = r.roster.Writers[r.o.Node].Epoch + 1
 	r.out.begin(r.epoch, r.description)
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
 // Raft assumes that a disk never goes back. When copies of running nodes are restored, disks do:
@@ -20,14 +22,14 @@ import (
 // forked reports whether the replicated log has lost an entry that this node has seen at a
 // sequence. last is the end of the stream as its leader has told it, and isOwn recognizes the
 // entry.
-func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*chunk) bool) (bool, error) {
+func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*roster.Chunk) bool) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiSlow+n.o.disks.times(syncsPerWrite))
 	defer cancel()
 	if sequence > last {
 		// A deposed leader may have told the end. Only a write proves where it is: a chunk of epoch 0,
 		// which no roster counts.
-		probe := beginChunk(nil, kindData, n.o.Node, 0, 0)
-		finishChunk(probe, 0)
+		probe := roster.BeginChunk(nil, roster.KindData, n.o.Node, 0, 0)
+		roster.FinishChunk(probe, 0)
 		ack, err := n.s.js.Publish(ctx, n.o.subject("order"), probe)
 		if err != nil || ack.Sequence <= sequence {
 			return err == nil, err
@@ -40,7 +42,7 @@ func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*ch
 	if err != nil {
 		return false, err
 	}
-	c, err := parseChunk(m.Data)
+	c, err := roster.ParseChunk(m.Data)
 	return err == nil && !isOwn(&c), nil
 }
 
@@ -57,8 +59,8 @@ func (n *Node) checkReplica(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		forked, err := n.forked(ctx, sequence, info.State.LastSeq, func(c *chunk) bool {
-			return c.incarnation == own.incarnation && c.number == own.number && c.named == own.named && bytes.Equal(c.body, own.body)
+		forked, err := n.forked(ctx, sequence, info.State.LastSeq, func(c *roster.Chunk) bool {
+			return c.Incarnation == own.Incarnation && c.Number == own.Number && c.Named == own.Named && bytes.Equal(c.Body, own.Body)
 		})
 		if err != nil {
 			return err

@@ -1,6 +1,10 @@
 package cluster
 
-import "time"
+import (
+	"time"
+
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
+)
 
 // Raft's leader syncs an entry, and then a follower does. Whatever arrives during the leader's sync
 // shares the next entry, and is confirmed after three syncs. Any later chunk adds an entry that
@@ -135,16 +139,16 @@ func (o *sender) noticed(n notice, now time.Time) {
 }
 
 // noteOrdered takes in a chunk of any writer that the replicated log has accepted.
-func (o *sender) noteOrdered(c *chunk, now time.Time) {
+func (o *sender) noteOrdered(c *roster.Chunk, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	r, ref := &o.rounds, chunkRef{c.incarnation, c.number}
-	r.ordered[c.writer] = ref
-	if len(c.body) >= smallBytes {
+	r, ref := &o.rounds, chunkRef{c.Incarnation, c.Number}
+	r.ordered[c.Writer] = ref
+	if len(c.Body) >= smallBytes {
 		r.bulkEnds = now.Add(bulkLasts + r.trip)
 	}
-	if ref.covers(r.awaited[c.writer]) {
-		delete(r.awaited, c.writer)
+	if ref.covers(r.awaited[c.Writer]) {
+		delete(r.awaited, c.Writer)
 	}
 	if len(r.awaited) == 0 || now.Before(r.bulkEnds) {
 		r.end()

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
 // roundTrip is how long the first chunk of a roundsStand takes.
@@ -15,7 +17,7 @@ type roundsStand struct {
 	*sender
 	t       *testing.T
 	sent    sync.Mutex
-	chunks  []chunk
+	chunks  []roster.Chunk
 	notices []notice
 }
 
@@ -25,7 +27,7 @@ func withRounds(t *testing.T, syncTime time.Duration, test func(s *roundsStand))
 		s.sender = newSender("n1", 1, func(b []byte) error {
 			s.sent.Lock()
 			defer s.sent.Unlock()
-			s.chunks = append(s.chunks, splitChunk(b))
+			s.chunks = append(s.chunks, roster.SplitChunk(b))
 			return nil
 		}, nil, resendAfter, resendPause)
 		defer s.close()
@@ -41,7 +43,7 @@ func (s *roundsStand) order(writer string, number uint64) {
 	if writer == "n1" {
 		s.seen(1, number, time.Now())
 	}
-	s.noteOrdered(&chunk{writer: writer, incarnation: 1, number: number}, time.Now())
+	s.noteOrdered(&roster.Chunk{Writer: writer, Incarnation: 1, Number: number}, time.Now())
 }
 
 func (s *roundsStand) hear(writer string, number uint64, opens bool) {
@@ -80,8 +82,8 @@ func TestALoneWriterNeverWaitsForARound(t *testing.T) {
 		for i := 1; i <= 5; i++ {
 			s.write(10)
 			s.expect(i, "after a proposal")
-			if n := s.notices[i-1]; !n.opens || n.chunk.number != s.chunks[i].number {
-				s.t.Errorf("the notice of chunk %d is %+v", s.chunks[i].number, n)
+			if n := s.notices[i-1]; !n.opens || n.chunk.number != s.chunks[i].Number {
+				s.t.Errorf("the notice of chunk %d is %+v", s.chunks[i].Number, n)
 			}
 			time.Sleep(roundTrip)
 			s.order("n1", uint64(i+1))
@@ -131,7 +133,7 @@ func TestAChunkWaitsNoLongerThanItsRoundLasts(t *testing.T) {
 		"an election":        func(s *roundsStand) { s.resendToNewLeader(time.Now()) },
 		"the next round":     func(s *roundsStand) { s.hear("n3", 4, true) },
 		"a large chunk": func(s *roundsStand) {
-			s.noteOrdered(&chunk{writer: "n3", body: make([]byte, smallBytes)}, time.Now())
+			s.noteOrdered(&roster.Chunk{Writer: "n3", Body: make([]byte, smallBytes)}, time.Now())
 		},
 	} {
 		withRounds(t, roundTrip/2, func(s *roundsStand) {

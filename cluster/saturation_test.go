@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
 func TestSaturationFollowsHowFullTheChunksAre(t *testing.T) {
@@ -41,7 +43,7 @@ func saturationOf(t *testing.T, copies []string, proposals, bytes int) float64 {
 	o := newSender("n1", 1, func([]byte) error { return nil }, nil, resendAfter, resendPause)
 	defer o.close()
 	synctest.Wait()
-	o.bodies.send = func(body) {}
+	o.bodies.send = func(roster.Body) {}
 	o.setCopies(copies)
 	o.begin(1, nil)
 	synctest.Wait()

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -55,7 +56,7 @@ type lane struct {
 
 // sender holds what this node wants in the replicated log until it is there. Chunks get ascending
 // numbers when they are sent, in a window, and are sent again until they are seen. So each gets
-// there once and in its place, whatever becomes of single messages; see roster.judge.
+// there once and in its place, whatever becomes of single messages; see Roster.Judge.
 //
 // There are two lanes: what is small goes before what is large, since it is claims, settlements and
 // the like, for which consumers wait. What is committed at the same time has no order of its own.
@@ -112,12 +113,12 @@ func (o *sender) begin(epoch uint64, description []byte) {
 	o.quick, o.bulk, o.inFlight, o.flightBytes = lane{}, lane{}, nil, 0
 	o.bodies.shipments, o.bodies.bytes = nil, 0
 	o.link.waiting, o.link.second = nil, nil
-	o.quick.add(append(o.beginChunk(kindJoin, len(description)), description...))
+	o.quick.add(append(o.beginChunk(roster.KindJoin, len(description)), description...))
 	o.wake()
 }
 
-func (o *sender) beginChunk(k kind, room int) []byte {
-	return beginChunk(make([]byte, 0, chunkHeader+len(o.name)+room), k, o.name, o.epoch, o.incarnation)
+func (o *sender) beginChunk(k roster.Kind, room int) []byte {
+	return roster.BeginChunk(make([]byte, 0, roster.ChunkHeader+len(o.name)+room), k, o.name, o.epoch, o.incarnation)
 }
 
 // add puts a complete chunk into a lane.
@@ -173,11 +174,11 @@ func (o *sender) propose(ctx context.Context, p []byte) error {
 
 // gather adds a proposal to a lane's last chunk, or begins another one.
 func (o *sender) gather(l *lane, p []byte) {
-	if n := len(l.chunks); n == 0 || l.count == 0 || l.count == proposalsMax || len(l.chunks[n-1])+len(p) > chunkBytes {
-		l.add(o.beginChunk(kindData, max(len(p)+binary.MaxVarintLen32, 4<<10)))
+	if n := len(l.chunks); n == 0 || l.count == 0 || l.count == roster.ProposalsMax || len(l.chunks[n-1])+len(p) > chunkBytes {
+		l.add(o.beginChunk(roster.KindData, max(len(p)+binary.MaxVarintLen32, 4<<10)))
 	}
 	last := &l.chunks[len(l.chunks)-1]
-	raiseVersion(*last, logstore.VersionOf(p))
+	roster.RaiseVersion(*last, logstore.VersionOf(p))
 	before := len(*last)
 	*last = append(binary.AppendUvarint(*last, uint64(len(p))), p...)
 	l.bytes += len(*last) - before
@@ -185,13 +186,13 @@ func (o *sender) gather(l *lane, p []byte) {
 }
 
 // control sends a chunk of the membership's.
-func (o *sender) control(k kind, name string, epoch uint64) error {
+func (o *sender) control(k roster.Kind, name string, epoch uint64) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closed != nil {
 		return o.closed
 	}
-	o.quick.add(appendAbout(o.beginChunk(k, len(name)+8), name, epoch))
+	o.quick.add(roster.AppendAbout(o.beginChunk(k, len(name)+8), name, epoch))
 	o.wake()
 	return nil
 }
@@ -201,12 +202,12 @@ func (o *sender) split(p []byte) {
 	version := logstore.VersionOf(p)
 	size := o.link.pieceBytes(o.chunkMax / 2)
 	for len(p) > 0 {
-		n, k := min(len(p), size), kindPart
+		n, k := min(len(p), size), roster.KindPart
 		if n == len(p) {
-			k = kindLast
+			k = roster.KindLast
 		}
 		piece := append(o.beginChunk(k, n), p[:n]...)
-		raiseVersion(piece, version)
+		roster.RaiseVersion(piece, version)
 		o.bulk.add(piece)
 		p = p[n:]
 	}
@@ -390,7 +391,7 @@ func (o *sender) toResend() []flying {
 
 // launch numbers a chunk: it is in flight from here on. named is as in flying.
 func (o *sender) launch(b []byte, named int, now time.Time) []byte {
-	finishChunk(b, o.next)
+	roster.FinishChunk(b, o.next)
 	if len(o.inFlight) == 0 {
 		o.progress, o.tried = now, now
 	}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
 // carrySlowly sends a large proposal through a replicated log that stores 1 MiB a second, after a
@@ -32,13 +34,13 @@ func carrySlowly(t *testing.T, loses bool) float64 {
 		case b := <-sent:
 			<-time.After(time.Duration(len(b)) * time.Second >> 20)
 			stored += len(b)
-			c, err := parseChunk(b)
+			c, err := roster.ParseChunk(b)
 			switch must(t, err); {
-			case c.number > next:
+			case c.Number > next:
 				o.resend()
-			case c.number == next && c.kind == kindLast:
+			case c.Number == next && c.Kind == roster.KindLast:
 				return float64(stored) / size
-			case c.number == next:
+			case c.Number == next:
 				o.seen(1, next, time.Now())
 				next++
 			}

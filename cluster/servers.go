@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -61,8 +62,8 @@ func deadVoters(voters []natsd.VoterID, members []Member, connected map[natsd.Vo
 // first release removes whichever server has such a note.
 func (n *Node) forgetServers(dead []natsd.VoterID) {
 	var ops []logstore.Op
-	n.store.Scan(serverPrefix, func(key string, _ []byte) bool {
-		if !slices.Contains(dead, natsd.VoterOf(strings.TrimPrefix(key, serverPrefix))) {
+	n.store.Scan(roster.ServerPrefix, func(key string, _ []byte) bool {
+		if !slices.Contains(dead, natsd.VoterOf(strings.TrimPrefix(key, roster.ServerPrefix))) {
 			ops = append(ops, logstore.Remove(key))
 		}
 		return true

@@ -3,9 +3,11 @@ package cluster
 import (
 	"slices"
 	"time"
+
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
-// This file has the sender's part of bodies (body.go). A large chunk of the bulk lane is sent as a
+// This file has the sender's part of bodies. A large chunk of the bulk lane is sent as a
 // body. Its name is launched once a majority of the replicated log's copies has synced it, in the
 // lane's order.
 
@@ -21,8 +23,8 @@ const (
 
 // shipping is the sender's state of bodies. The sender's lock guards it.
 type shipping struct {
-	send      func(body) // does not block
-	copies    []string   // the servers that hold the replicated log; nil: no bodies are sent
+	send      func(roster.Body) // does not block
+	copies    []string          // the servers that hold the replicated log; nil: no bodies are sent
 	shipments []*shipment
 	number    uint64    // of the last body
 	bytes     int       // of shipments, and of the bodies whose names are in flight
@@ -34,7 +36,7 @@ type shipping struct {
 
 // shipment is a body that was sent and not named yet.
 type shipment struct {
-	body
+	roster.Body
 	sent    time.Time
 	awaited []string // servers that have not synced it
 	needed  int      // how many of them must
@@ -49,11 +51,11 @@ func (o *sender) setCopies(servers []string) {
 }
 
 // kept notes that a server has synced a body.
-func (o *sender) kept(id bodyID, server string, now time.Time) {
+func (o *sender) kept(id roster.BodyID, server string, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.bodies.shipments {
-		if i := slices.Index(s.awaited, server); s.id == id && i >= 0 {
+		if i := slices.Index(s.awaited, server); s.Id == id && i >= 0 {
 			s.awaited = slices.Delete(s.awaited, i, i+1)
 			if s.needed--; s.needed == 0 {
 				o.bodies.progress = now
@@ -82,10 +84,10 @@ func (o *sender) ship(now time.Time) {
 			return
 		}
 		b.number++
-		s := &shipment{body: finishBody(o.bulk.take(), b.number), sent: now, awaited: slices.Clone(b.copies), needed: len(b.copies)/2 + 1}
-		b.shipments, b.bytes = append(b.shipments, s), b.bytes+len(s.bytes)
+		s := &shipment{Body: roster.FinishBody(o.bulk.take(), b.number), sent: now, awaited: slices.Clone(b.copies), needed: len(b.copies)/2 + 1}
+		b.shipments, b.bytes = append(b.shipments, s), b.bytes+len(s.Bytes)
 		b.sent++
-		b.send(s.body)
+		b.send(s.Body)
 		o.room.Broadcast()
 	}
 }
@@ -95,17 +97,17 @@ func (o *sender) launchNames(bs [][]byte, now time.Time) [][]byte {
 	b := &o.bodies
 	for len(b.shipments) > 0 {
 		s := b.shipments[0]
-		name := s.name()
+		name := s.Name()
 		if s.needed > 0 {
 			if wait := keepWait + o.link.patience(now) + o.disks.times(syncsPerBody); now.Sub(s.sent) < wait || now.Sub(b.progress) < wait {
 				break
 			}
-			name = append(name, s.content...)
+			name = append(name, s.Content...)
 			b.paused = now.Add(inlineFor)
 			b.inlined++
 		}
 		b.shipments = slices.Delete(b.shipments, 0, 1)
-		bs = append(bs, o.launch(name, len(s.bytes), now))
+		bs = append(bs, o.launch(name, len(s.Bytes), now))
 	}
 	return bs
 }

@@ -8,29 +8,30 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // withShipping runs a test on a sender whose replicated log has the copies a, b and c. launched
 // returns the chunks that went to the stream since its last call.
-func withShipping(t *testing.T, test func(t *testing.T, o *sender, sent *[]bodyID, launched func() []chunk)) {
+func withShipping(t *testing.T, test func(t *testing.T, o *sender, sent *[]roster.BodyID, launched func() []roster.Chunk)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var sent []bodyID
+		var sent []roster.BodyID
 		published := make(chan []byte, 100)
 		o := newSender("n1", 1, func(b []byte) error { published <- b; return nil }, nil, time.Hour, resendPause)
 		defer o.close()
-		launched := func() (all []chunk) {
+		launched := func() (all []roster.Chunk) {
 			for synctest.Wait(); len(published) > 0; {
-				c, err := parseChunk(<-published)
+				c, err := roster.ParseChunk(<-published)
 				must(t, err)
 				all = append(all, c)
 			}
 			return all
 		}
 		synctest.Wait()
-		o.bodies.send = func(b body) { sent = append(sent, b.id) }
+		o.bodies.send = func(b roster.Body) { sent = append(sent, b.Id) }
 		o.setCopies([]string{"a", "b", "c"})
 		o.begin(1, nil)
 		launched()
@@ -40,42 +41,42 @@ func withShipping(t *testing.T, test func(t *testing.T, o *sender, sent *[]bodyI
 }
 
 func TestANameWaitsForAMajorityOfTheOrdersCopies(t *testing.T) {
-	withShipping(t, func(t *testing.T, o *sender, sent *[]bodyID, launched func() []chunk) {
+	withShipping(t, func(t *testing.T, o *sender, sent *[]roster.BodyID, launched func() []roster.Chunk) {
 		must(t, o.propose(t.Context(), make([]byte, smallBytes)))
 		launched()
 		id := (*sent)[0]
 		for _, server := range []string{"a", "a", "without a copy"} {
 			o.kept(id, server, time.Now())
 		}
-		o.kept(bodyID{id.incarnation + 1, id.number, id.sum}, "b", time.Now())
-		o.kept(bodyID{id.incarnation, id.number, id.sum + 1}, "b", time.Now())
+		o.kept(roster.BodyID{Incarnation: id.Incarnation + 1, Number: id.Number, Sum: id.Sum}, "b", time.Now())
+		o.kept(roster.BodyID{Incarnation: id.Incarnation, Number: id.Number, Sum: id.Sum + 1}, "b", time.Now())
 		must(t, o.propose(t.Context(), make([]byte, 10)))
-		if got := launched(); len(got) != 1 || got[0].isNamed() {
+		if got := launched(); len(got) != 1 || got[0].IsNamed() {
 			t.Fatalf("%d chunks are launched, where only the small one may be", len(got))
 		}
 		o.kept(id, "c", time.Now())
-		if got := launched(); len(got) != 1 || got[0].named != id || !got[0].lacksBody() {
+		if got := launched(); len(got) != 1 || got[0].Named != id || !got[0].LacksBody() {
 			t.Fatalf("the name is not launched: %+v", got)
 		}
 	})
 }
 
 func TestNamesKeepTheOrderOfTheirBodies(t *testing.T) {
-	withShipping(t, func(t *testing.T, o *sender, sent *[]bodyID, launched func() []chunk) {
+	withShipping(t, func(t *testing.T, o *sender, sent *[]roster.BodyID, launched func() []roster.Chunk) {
 		must(t, o.propose(t.Context(), make([]byte, chunkMax+1))) // its third piece has one byte
 		launched()
 		o.setCopies(nil)
 		must(t, o.propose(t.Context(), make([]byte, smallBytes)))
 		for _, id := range slices.Backward(*sent) {
 			if got := launched(); len(got) > 0 {
-				t.Fatalf("chunk %d has overtaken a body", got[0].number)
+				t.Fatalf("chunk %d has overtaken a body", got[0].Number)
 			}
 			o.kept(id, "a", time.Now())
 			o.kept(id, "b", time.Now())
 		}
 		got := launched()
-		for i, want := range []kind{kindPart, kindPart, kindLast, kindData} {
-			if len(got) != 4 || got[i].kind != want || got[i].named.number != uint64(i+1)%4 {
+		for i, want := range []roster.Kind{roster.KindPart, roster.KindPart, roster.KindLast, roster.KindData} {
+			if len(got) != 4 || got[i].Kind != want || got[i].Named.Number != uint64(i+1)%4 {
 				t.Fatalf("chunk %d of %d is wrong", i, len(got))
 			}
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -64,7 +65,7 @@ func (n *Node) logSize(members int) *logSize {
 // writerKeys returns the keys under writerPrefix with their values.
 func (n *Node) writerKeys() map[string][]byte {
 	keys := map[string][]byte{}
-	n.store.Scan(writerPrefix, func(key string, v []byte) bool {
+	n.store.Scan(roster.WriterPrefix, func(key string, v []byte) bool {
 		keys[key] = bytes.Clone(v)
 		return true
 	})

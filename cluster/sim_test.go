@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -147,9 +148,9 @@ func (n *simNode) start() {
 	if n.bodies != nil {
 		n.bodies.store.stageIn(n.store)
 	}
-	var w writer
-	if raw, ok := n.store.Get(writerPrefix + n.name); ok {
-		if w, err = parseWriter(raw); err != nil {
+	var w roster.Writer
+	if raw, ok := n.store.Get(roster.WriterPrefix + n.name); ok {
+		if w, err = roster.ParseWriter(raw); err != nil {
 			n.t.Fatal(err)
 		}
 	}
@@ -159,7 +160,7 @@ func (n *simNode) start() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if n.epoch, err = n.replicated.join(ctx, w.epoch, description); err != nil {
+	if n.epoch, err = n.replicated.join(ctx, w.Epoch, description); err != nil {
 		n.t.Fatalf("%s joins: %v", n.name, err)
 	}
 }
@@ -251,7 +252,7 @@ func simulate(t *testing.T, s uint64) {
 			who.start()
 		case 2: // declared gone by another one, though it lives
 			by := nodes[r.IntN(3)]
-			if by != who && by.replicated.out.control(kindGone, who.name, who.epoch) == nil {
+			if by != who && by.replicated.out.control(roster.KindGone, who.name, who.epoch) == nil {
 				<-who.events
 				who.store.Interrupt(ErrGone)
 				who.stop()

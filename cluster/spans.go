@@ -3,6 +3,8 @@ package cluster
 import (
 	"slices"
 	"sync"
+
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
 // spans remembers where the stream had proposals in pieces. A log that ends inside such a span,
@@ -18,11 +20,11 @@ type span struct {
 }
 
 // noteFloor updates the floor after a chunk, and remembers the span that the chunk has ended.
-func (r *replicatedLog) noteFloor(sequence uint64, c *chunk) {
-	floor := r.roster.firstPart()
+func (r *replicatedLog) noteFloor(sequence uint64, c *roster.Chunk) {
+	floor := r.roster.FirstPart()
 	if was := r.floor.Load(); was != 0 && was != floor {
 		ended := span{was, r.s.number(sequence, 0)}
-		if c.kind == kindLast {
+		if c.Kind == roster.KindLast {
 			ended.until++ // the proposal comes before the roster's change
 		}
 		r.spans.mu.Lock()

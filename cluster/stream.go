@@ -65,7 +65,7 @@ func readStream(s jetstream.Stream, js jetstream.JetStream, o *Options) (*stream
 		return nil, fmt.Errorf("the stream %s was not created by Polylog (%q is its %s); choose another cluster.name", c.Name, c.Metadata[metaFormat], metaFormat)
 	}
 	if format != streamFormat {
-		return nil, &VersionError{"the stream " + c.Name, format, streamFormat}
+		return nil, &VersionError{What: "the stream " + c.Name, Got: format, Know: streamFormat}
 	}
 	base, err := strconv.ParseUint(c.Metadata[metaBase], 10, 64)
 	if err != nil {

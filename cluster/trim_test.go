@@ -12,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -127,8 +128,8 @@ func TestAnIdleClusterFreesTheBodiesOfAFollower(t *testing.T) {
 	})
 	c.equal()
 	before := follower.replicated.last.Load()
-	ofEarlierProcess := append(beginChunk(nil, kindPart, "n1", 0, 1), make([]byte, smallBytes)...)
-	follower.bodies.store.keep(finishBody(ofEarlierProcess, 1), nil)
+	ofEarlierProcess := append(roster.BeginChunk(nil, roster.KindPart, "n1", 0, 1), make([]byte, smallBytes)...)
+	follower.bodies.store.keep(roster.FinishBody(ofEarlierProcess, 1), nil)
 	if follower.bodyBytes() == 0 {
 		t.Fatal("the body was not kept")
 	}
@@ -175,8 +176,8 @@ func joinOutside(t *testing.T, o Options) (n *Node, stop func()) {
 
 // strayChunk returns a chunk of a writer that is no member. It takes room and has no effect.
 func strayChunk(size int) []byte {
-	chunk := append(beginChunk(nil, kindPart, "x", 1, 1), make([]byte, size)...)
-	finishChunk(chunk, 2)
+	chunk := append(roster.BeginChunk(nil, roster.KindPart, "x", 1, 1), make([]byte, size)...)
+	roster.FinishChunk(chunk, 2)
 	return chunk
 }
 

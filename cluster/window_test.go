@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -95,7 +96,7 @@ func (w *wires) run(d time.Duration) {
 		lanes := [2]*lane{&o.quick, &o.bulk}
 		for i, l := range lanes {
 			for w.sizes[i] > 0 && len(l.chunks) < windowChunks {
-				l.add(o.beginChunk(kindData, w.sizes[i])[:w.sizes[i]])
+				l.add(o.beginChunk(roster.KindData, w.sizes[i])[:w.sizes[i]])
 			}
 			w.sent[i] += l.bytes
 		}
@@ -205,8 +206,8 @@ func TestABodyIsNotSentAgainWhileItsLinkIsFull(t *testing.T) {
 	for _, isFull := range []bool{false, true} {
 		w := newWires([2]int{fastRate, fastRate}, 0)
 		o := w.o
-		o.bodies.copies, o.bodies.send = []string{"a", "b", "c"}, func(body) {}
-		o.bulk.add(o.beginChunk(kindData, chunkMax)[:chunkMax])
+		o.bodies.copies, o.bodies.send = []string{"a", "b", "c"}, func(roster.Body) {}
+		o.bulk.add(o.beginChunk(roster.KindData, chunkMax)[:chunkMax])
 		if isFull {
 			w.free[0] = w.now.Add(2 * keepWait)
 		}

@@ -54,6 +54,7 @@ compare_aliases() {
 
 compare -m "$scratch/api" "$module" | note
 compare_aliases logstore logstore/internal/machine
+compare_aliases cluster cluster/internal/roster
 
 # The latest revision and formats rise by design. A line whose two sides are equal is about an alias.
 if grep -v -e ': changed from \(.*\) to \1$' -e 'logstore.LatestRevision: value changed' \

@@ -38,6 +38,7 @@ func keyOwners(s *source) (owners []keyOwner) {
 }
 
 // strayKeys finds prefixes that overlap, and constants that look like keys outside their package's.
+// A package shares its keys with its internal packages.
 func strayKeys(s *source) (found []string) {
 	owners := keyOwners(s)
 	for i, a := range owners {
@@ -52,7 +53,9 @@ func strayKeys(s *source) (found []string) {
 			continue
 		}
 		for _, key := range keysOf(f.syntax) {
-			owns := func(o keyOwner) bool { return o.dir == f.dir && strings.HasPrefix(key, o.prefix) }
+			owns := func(o keyOwner) bool {
+				return (o.dir == f.dir || below(f.dir, o.dir+"/internal")) && strings.HasPrefix(key, o.prefix)
+			}
 			if !slices.ContainsFunc(owners, owns) {
 				found = append(found, fmt.Sprintf("%s has the key %q, which %s does not give to it", f.name, key, keysPage))
 			}

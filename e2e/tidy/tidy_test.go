@@ -67,6 +67,7 @@ var importRules = []importRule{
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"cluster", []string{"cluster/internal", "internal", "logstore"}},
 	{"cluster/internal/natsd", nil},
+	{"cluster/internal/roster", []string{"logstore"}},
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},

@@ -1,0 +1,193 @@
+package roster
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// A chunk is one message of the stream: proposals of one writer, gathered.
+//
+//	u8  version: the highest of its proposals, at least 1
+//	u8  kind
+//	u16 length of the writer's name
+//	u32 CRC-32C of everything else
+//	u64 epoch of the writer
+//	u64 number: 1, 2, 3 … within the epoch
+//	u64 incarnation of the writer: drawn by its process, so that two that think to have the same epoch are told apart
+//	    name, then the body
+//
+// The body of data is proposals, each behind its length (uvarint); of a part, a piece of one
+// proposal that is too large for a message; of join, a member's description (JSON); of gone, leave
+// and forget, the name (to its end) of whom they are about behind the epoch (u64). Numbers are
+// little-endian. The server notices damage to a stored message only sometimes, so the chunk has a
+// checksum of its own.
+const (
+	chunkVersion = logstore.ProposalVersion // the highest that this program reads
+	ChunkHeader  = 32
+)
+
+type Kind uint8
+
+const (
+	KindData   Kind = iota + 1
+	KindPart        // not the last piece
+	KindLast        // the last piece
+	KindJoin        // the writer begins its epoch
+	KindGone        // a writer's epoch is over, its sender says
+	KindLeave       // the writer's own epoch is over
+	KindForget      // a writer that has left is no member any more
+	kindNamed       // it stands for a chunk that travels beside the stream (body.go)
+)
+
+// carriesProposals reports whether a chunk of the kind has proposals, or a piece of one.
+func (k Kind) carriesProposals() bool { return k >= KindData && k <= KindLast }
+
+func (k Kind) String() string {
+	switch k {
+	case KindData:
+		return "data"
+	case KindPart, KindLast:
+		return "part"
+	case KindJoin:
+		return "join"
+	case KindGone:
+		return "gone"
+	case KindLeave:
+		return "leave"
+	case KindForget:
+		return "forget"
+	}
+	return fmt.Sprintf("kind %d", uint8(k))
+}
+
+// Chunk is a chunk as it is read. body points into the message.
+type Chunk struct {
+	Kind          Kind
+	Writer        string
+	Epoch, Number uint64
+	Incarnation   uint64
+	Body          []byte
+	Named         BodyID         // if it came as a name; kind and body are then those of what it stands for
+	Staged        logstore.Place // of body, if the log has it staged
+}
+
+// PlaceBits is how many bits of a proposal's number in the replicated log are its place in a chunk.
+const PlaceBits = 12
+
+// ProposalsMax bounds the proposals of a chunk: their numbers in the replicated log are that of the
+// chunk and their place in it.
+const ProposalsMax = 1<<PlaceBits - 2
+
+var CRCTable = crc32.MakeTable(crc32.Castagnoli)
+
+var ErrBadChunk = errors.New("damaged chunk")
+
+// BeginChunk appends an unfinished header; what follows is the body.
+func BeginChunk(b []byte, k Kind, writer string, epoch, incarnation uint64) []byte {
+	b = append(b, 1, byte(k))
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(writer)))
+	b = append(b, 0, 0, 0, 0)
+	b = binary.LittleEndian.AppendUint64(b, epoch)
+	b = append(b, 0, 0, 0, 0, 0, 0, 0, 0)
+	b = binary.LittleEndian.AppendUint64(b, incarnation)
+	return append(b, writer...)
+}
+
+// RaiseVersion gives a chunk at least the version of a proposal in it. A node that cannot read the
+// proposal must stop before the chunk: once its roster has counted the chunk, it would skip the
+// rest as a repetition.
+func RaiseVersion(chunk []byte, version int) { chunk[0] = max(chunk[0], byte(version)) }
+
+// FinishChunk gives a chunk its number and its checksum.
+func FinishChunk(b []byte, number uint64) {
+	binary.LittleEndian.PutUint64(b[16:], number)
+	binary.LittleEndian.PutUint32(b[4:], chunkSum(b))
+}
+
+func chunkSum(b []byte) uint32 {
+	return crc32.Update(crc32.Checksum(b[:4], CRCTable), CRCTable, b[8:])
+}
+
+// VersionError means that another node of the cluster writes what this program does not know.
+type VersionError struct {
+	What      string
+	Got, Know int
+}
+
+func (e *VersionError) Error() string {
+	return fmt.Sprintf("%s has version %d, this program knows %d; update this node", e.What, e.Got, e.Know)
+}
+
+// ParseChunk reads a chunk: a *VersionError, or errBadChunk.
+func ParseChunk(b []byte) (c Chunk, err error) {
+	if err := checkChunk(b); err != nil {
+		return c, err
+	}
+	if b[0] < 1 || b[0] > chunkVersion {
+		return c, &VersionError{"a chunk of the replicated log", int(b[0]), chunkVersion}
+	}
+	switch c = SplitChunk(b); {
+	case c.Kind < KindData || c.Kind > kindNamed:
+		err = &VersionError{"a kind of chunk", int(c.Kind), int(kindNamed)}
+	case c.Kind == kindNamed:
+		err = c.parseName()
+	}
+	return c, err
+}
+
+// checkChunk verifies the checksum, and that the header is whole.
+func checkChunk(b []byte) error {
+	if len(b) < ChunkHeader {
+		return fmt.Errorf("%w: %d bytes are less than its header", ErrBadChunk, len(b))
+	}
+	if got, want := chunkSum(b), binary.LittleEndian.Uint32(b[4:]); got != want {
+		return fmt.Errorf("%w: its CRC is %08x, stored %08x", ErrBadChunk, got, want)
+	}
+	if n := int(binary.LittleEndian.Uint16(b[2:])); len(b) < ChunkHeader+n {
+		return fmt.Errorf("%w: a name of %d bytes in %d", ErrBadChunk, n, len(b)-ChunkHeader)
+	}
+	return nil
+}
+
+// SplitChunk reads the header of a chunk that checkChunk accepts.
+func SplitChunk(b []byte) Chunk {
+	u, end := binary.LittleEndian, ChunkHeader+int(binary.LittleEndian.Uint16(b[2:]))
+	return Chunk{
+		Kind: Kind(b[1]), Writer: string(b[ChunkHeader:end]), Body: b[end:],
+		Epoch: u.Uint64(b[8:]), Number: u.Uint64(b[16:]), Incarnation: u.Uint64(b[24:]),
+	}
+}
+
+// Proposals calls f for each proposal of a data chunk, with its position in the body, until f
+// fails.
+func (c *Chunk) Proposals(f func(place, at int, proposal []byte) error) error {
+	b := c.Body
+	for place := 1; len(b) > 0; place++ {
+		n, k := binary.Uvarint(b)
+		if k <= 0 || n > uint64(len(b)-k) || place > ProposalsMax {
+			return fmt.Errorf("%w: proposal %d is cut off, or one too many", ErrBadChunk, place)
+		}
+		end := k + int(n)
+		if err := f(place, len(c.Body)-len(b)+k, b[k:end:end]); err != nil {
+			return err
+		}
+		b = b[end:]
+	}
+	return nil
+}
+
+// AppendAbout appends whom a chunk of kind gone, leave or forget is about.
+func AppendAbout(b []byte, name string, epoch uint64) []byte {
+	return append(binary.LittleEndian.AppendUint64(b, epoch), name...)
+}
+
+func parseAbout(body []byte) (name string, epoch uint64, err error) {
+	if len(body) < 9 {
+		return "", 0, fmt.Errorf("%w: %d bytes are too few for a node's name and epoch", ErrBadChunk, len(body))
+	}
+	return string(body[8:]), binary.LittleEndian.Uint64(body), nil
+}

@@ -1,0 +1,352 @@
+package roster
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Keys of the log that this package owns. They are changed by chunks only, on every node in the
+// same way.
+const (
+	MemberPrefix = "cluster/n/" // + name: Member as JSON
+	WriterPrefix = "cluster/w/" // + name: how far the writer has come (Writer.Encode)
+	NamedPrefix  = "cluster/b/" // + name: the id of the writer's latest named body (body.go)
+	ServerPrefix = "cluster/x/" // + name of an embedded server that is gone for good and is to be removed from the NATS cluster (servers.go)
+)
+
+// Member is a node of the cluster, as everybody sees it. It is in the log, and so the same on every
+// node that has applied as much of the replicated log.
+type Member struct {
+	Name string `json:"name"`
+	// Epoch counts the times that the node has joined. What a node writes in an epoch that is over has
+	// no effect.
+	Epoch uint64 `json:"epoch"`
+	Live  bool   `json:"live"`           // its epoch goes on
+	Left  bool   `json:"left,omitempty"` // it ended in order
+	// ID numbers the nodes from 1, in the order in which they first joined, unless a node brings a
+	// number of its own. Kafka clients know them by it.
+	ID      int32             `json:"id"`
+	Server  string            `json:"server,omitempty"`  // the name of its embedded NATS server, one for each disk that it ever had
+	Version string            `json:"version,omitempty"` // of its program
+	Serves  map[string]string `json:"serves,omitempty"`  // protocol -> address for clients, and the node's format
+}
+
+// Writer is how far a node's chunks have come into the replicated log.
+type Writer struct {
+	Epoch, Number uint64
+	Incarnation   uint64 // of the process that has the epoch
+	Live          bool
+	// Parts is the stream's sequence of the first piece of a proposal whose last piece has not come
+	// yet; 0: there is none.
+	Parts uint64
+}
+
+const writerVersion = 1
+
+func (w *Writer) Encode() []byte {
+	b := []byte{writerVersion, 0}
+	if w.Live {
+		b[1] = 1
+	}
+	b = binary.BigEndian.AppendUint64(b, w.Epoch)
+	b = binary.BigEndian.AppendUint64(b, w.Number)
+	b = binary.BigEndian.AppendUint64(b, w.Parts)
+	return binary.BigEndian.AppendUint64(b, w.Incarnation)
+}
+
+func ParseWriter(b []byte) (w Writer, err error) {
+	if len(b) != 34 {
+		return w, fmt.Errorf("the value %x is not a writer's epoch and chunk number", b)
+	}
+	if b[0] != writerVersion {
+		return w, &VersionError{"a writer's place", int(b[0]), writerVersion}
+	}
+	u := binary.BigEndian.Uint64
+	return Writer{Live: b[1] == 1, Epoch: u(b[2:]), Number: u(b[10:]), Parts: u(b[18:]), Incarnation: u(b[26:])}, nil
+}
+
+// Roster decides which chunks count. It is a pure machine: every node feeds it the same chunks in
+// the same order, and it says the same everywhere. What it knows is also in the log, put there by
+// the operations that it gives out with each chunk, so that a restart goes on from there.
+type Roster struct {
+	Writers map[string]*Writer
+	Members map[string]Member
+	pieces  map[string][]byte // of proposals that are not whole yet
+	// recollected is the number of each writer's last chunk that was read again.
+	recollected map[string]uint64
+}
+
+// New returns the roster of a log without chunks.
+func New() *Roster {
+	return &Roster{Writers: map[string]*Writer{}, Members: map[string]Member{}, pieces: map[string][]byte{}, recollected: map[string]uint64{}}
+}
+
+// Load reads the roster that a log holds.
+func Load(s *logstore.Store) (*Roster, error) {
+	r := New()
+	var err error
+	s.Scan(WriterPrefix, func(key string, v []byte) bool {
+		var w Writer
+		if w, err = ParseWriter(v); err == nil {
+			r.Writers[strings.TrimPrefix(key, WriterPrefix)] = &w
+		}
+		return err == nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	ms, err := ReadMembers(s)
+	for _, m := range ms {
+		r.Members[m.Name] = m
+	}
+	return r, err
+}
+
+// ReadMembers returns the members that a log knows, by name.
+func ReadMembers(s *logstore.Store) (ms []Member, err error) {
+	s.Scan(MemberPrefix, func(key string, v []byte) bool {
+		var m Member
+		if err = json.Unmarshal(v, &m); err != nil {
+			err = fmt.Errorf("the member under %q: %w", key, err)
+		}
+		ms = append(ms, m)
+		return err == nil
+	})
+	return ms, err
+}
+
+// verdict is what becomes of a chunk.
+type verdict uint8
+
+const (
+	Accepted verdict = iota
+	Repeated         // it has come before
+	Early            // one before it is missing; its writer sends them all again
+	Expired          // its epoch is over, or not begun
+)
+
+func (v verdict) String() string {
+	return [...]string{"accepted", "repeated", "early", "expired"}[v]
+}
+
+// Judge says whether a chunk counts, and changes nothing.
+func (r *Roster) Judge(c *Chunk) verdict {
+	w := r.Writers[c.Writer]
+	if c.Kind == KindJoin {
+		var epoch uint64
+		if w != nil {
+			epoch = w.Epoch
+		}
+		switch {
+		case c.Number == 1 && c.Epoch == epoch+1:
+			return Accepted
+		case w != nil && c.Epoch == epoch && c.Incarnation == w.Incarnation:
+			return Repeated
+		}
+		return Expired
+	}
+	switch {
+	case w == nil || c.Epoch != w.Epoch || c.Incarnation != w.Incarnation || !w.Live:
+		return Expired
+	case c.Number <= w.Number:
+		return Repeated
+	case c.Number > w.Number+1:
+		return Early
+	}
+	return Accepted
+}
+
+// Take takes in an accepted chunk at a sequence of the stream, and returns what changes in the log
+// with it. whole is the proposal that its last piece has completed.
+func (r *Roster) Take(c *Chunk, sequence uint64) (ops []logstore.Op, whole []byte, err error) {
+	w := r.Writers[c.Writer]
+	if c.Kind == KindJoin {
+		ops, err = r.join(c)
+		return ops, nil, err
+	}
+	w.Number = c.Number
+	if c.IsNamed() {
+		ops = append(ops, c.noteNamed())
+	}
+	switch c.Kind {
+	case KindPart:
+		if w.Parts == 0 {
+			w.Parts = sequence
+		}
+		if len(r.pieces[c.Writer])+len(c.Body) > logstore.MaxTxn+logstore.MaxTxn/8 {
+			return nil, nil, fmt.Errorf("%w: a proposal of more than %d bytes", ErrBadChunk, logstore.MaxTxn)
+		}
+		r.pieces[c.Writer] = append(r.pieces[c.Writer], c.Body...)
+	case KindLast:
+		whole = append(r.pieces[c.Writer], c.Body...)
+		delete(r.pieces, c.Writer)
+		w.Parts = 0
+	case KindGone, KindLeave, KindForget:
+		if ops, err = r.end(c); err != nil {
+			return nil, nil, err
+		}
+	}
+	return append(ops, logstore.Put(WriterPrefix+c.Writer, w.Encode())), whole, nil
+}
+
+// join begins a writer's epoch.
+func (r *Roster) join(c *Chunk) ([]logstore.Op, error) {
+	var m Member
+	if err := json.Unmarshal(c.Body, &m); err != nil {
+		return nil, fmt.Errorf("%w: the description of node '%s': %w", ErrBadChunk, c.Writer, err)
+	}
+	m.Name, m.Epoch, m.Live, m.Left = c.Writer, c.Epoch, true, false
+	if m.ID == 0 || r.hasID(m.ID, c.Writer) {
+		m.ID = r.idFor(c.Writer)
+	}
+	var ops []logstore.Op
+	if was := r.Members[c.Writer].Server; was != "" && was != m.Server { // its disk was lost
+		ops = append(ops, logstore.Put(ServerPrefix+was, []byte(c.Writer)))
+	}
+	r.Members[c.Writer] = m
+	w := &Writer{Epoch: c.Epoch, Number: c.Number, Incarnation: c.Incarnation, Live: true}
+	r.Writers[c.Writer] = w
+	delete(r.pieces, c.Writer)
+	return append(ops, putMember(m), logstore.Put(WriterPrefix+c.Writer, w.Encode())), nil
+}
+
+// hasID reports whether another member has the number.
+func (r *Roster) hasID(id int32, but string) bool {
+	for name, m := range r.Members {
+		if m.ID == id && name != but {
+			return true
+		}
+	}
+	return false
+}
+
+// idFor returns the number that a node has, or the lowest that nobody has.
+func (r *Roster) idFor(name string) int32 {
+	if m, ok := r.Members[name]; ok {
+		return m.ID
+	}
+	used := map[int32]bool{}
+	for _, m := range r.Members {
+		used[m.ID] = true
+	}
+	id := int32(1)
+	for used[id] {
+		id++
+	}
+	return id
+}
+
+// end ends an epoch, unless it is over already or another one has begun.
+func (r *Roster) end(c *Chunk) ([]logstore.Op, error) {
+	name, epoch, err := parseAbout(c.Body)
+	if err != nil {
+		return nil, err
+	}
+	w, known := r.Writers[name]
+	if !known || w.Epoch != epoch {
+		return nil, nil
+	}
+	m := r.Members[name]
+	if c.Kind == KindForget {
+		if m.Live {
+			return nil, nil
+		}
+		// The writer's place stays: its epochs go on counting if it ever comes back.
+		delete(r.Members, name)
+		ops := []logstore.Op{logstore.Remove(MemberPrefix + name)}
+		if m.Server != "" {
+			ops = append(ops, logstore.Put(ServerPrefix+m.Server, []byte(name)))
+		}
+		return ops, nil
+	}
+	if !w.Live {
+		return nil, nil
+	}
+	w.Live, w.Parts = false, 0
+	delete(r.pieces, name)
+	m.Live, m.Left = false, c.Kind == KindLeave
+	r.Members[name] = m
+	ops := []logstore.Op{putMember(m)}
+	if name != c.Writer {
+		ops = append(ops, logstore.Put(WriterPrefix+name, w.Encode()))
+	}
+	return ops, nil
+}
+
+func putMember(m Member) logstore.Op {
+	v, err := json.Marshal(m)
+	if err != nil {
+		panic("a member has no JSON form: " + err.Error())
+	}
+	return logstore.Put(MemberPrefix+m.Name, v)
+}
+
+// FirstPart returns the lowest sequence of the stream that has a piece of a proposal that is not
+// whole; 0: there is none.
+func (r *Roster) FirstPart() (first uint64) {
+	for _, w := range r.Writers {
+		if w.Parts != 0 && (first == 0 || w.Parts < first) {
+			first = w.Parts
+		}
+	}
+	return first
+}
+
+// Recollects reports whether a chunk that the log has counted already belongs to what its writer
+// has sent since the first piece of an incomplete proposal. Repeats and disorder are passed over as
+// they were the first time.
+func (r *Roster) Recollects(c *Chunk, sequence uint64) bool {
+	w := r.Writers[c.Writer]
+	if w == nil || w.Parts == 0 || sequence < w.Parts || c.Epoch != w.Epoch || c.Incarnation != w.Incarnation {
+		return false
+	}
+	return sequence == w.Parts || c.Number == r.recollected[c.Writer]+1
+}
+
+// Recollect takes in a chunk that the log has counted already, when the stream is read again from
+// the first piece of an incomplete proposal.
+func (r *Roster) Recollect(c *Chunk, sequence uint64) {
+	if !r.Recollects(c, sequence) {
+		return
+	}
+	r.recollected[c.Writer] = c.Number
+	if c.Kind == KindPart {
+		r.pieces[c.Writer] = append(r.pieces[c.Writer], c.Body...)
+	}
+}
+
+// Clone returns a copy of a roster that holds no pieces.
+func (r *Roster) Clone() *Roster {
+	c := New()
+	maps.Copy(c.Members, r.Members)
+	for name, w := range r.Writers {
+		c.Writers[name] = new(*w)
+	}
+	return c
+}
+
+// AllAre reports whether every node is known to have an ability. Offline members count, because
+// they will follow the replicated log or copy a log. So do founders that have not joined yet.
+func (r *Roster) AllAre(able func(Member) bool, founders int) bool {
+	for _, m := range r.Members {
+		if !able(m) {
+			return false
+		}
+	}
+	return len(r.Writers) >= max(founders, 1) // writers include the nodes that were removed
+}
+
+// NodeOf returns the member that has an embedded server, or "".
+func (r *Roster) NodeOf(server string) string {
+	for name, m := range r.Members {
+		if server != "" && m.Server == server {
+			return name
+		}
+	}
+	return ""
+}
