@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -43,7 +45,7 @@ func TestGreetingsThatKeepANodeOut(t *testing.T) {
 }
 
 func TestAServerKeepsItsStoreUnlessAllMembersDenyItsVote(t *testing.T) {
-	knows, denies := greeting{Roll: &roll{Voters: []voterID{voterOf("s")}}}, greeting{Roll: &roll{}}
+	knows, denies := greeting{Roll: &roll{Voters: []natsd.VoterID{natsd.VoterOf("s")}}}, greeting{Roll: &roll{}}
 	if lostItsVote("s", []greeting{{}}) || lostItsVote("s", []greeting{denies, knows}) || !lostItsVote("s", []greeting{{}, denies}) {
 		t.Error("the vote is judged wrongly")
 	}
@@ -54,7 +56,7 @@ func TestADirectoryWithoutAHomeFileHasAnOwner(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	serveAlone(t, dir, func(s *logstore.Store) {
-		put(t, s, memberPrefix+"n1", []byte(`{"name":"n1","server":"n1-abc"}`))
+		put(t, s, roster.MemberPrefix+"n1", []byte(`{"name":"n1","server":"n1-abc"}`))
 	})
 	wantError(t, home{server: "n1-abc"}.check(&Options{Dir: dir, Node: "n1"}), "")
 	wantError(t, home{server: "n1-abc"}.check(&Options{Dir: dir, Node: "n2"}), "belongs to node 'n1'")

@@ -11,6 +11,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -45,13 +47,13 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 	bare := survivor("none", "none")
 	c.await("a missing body stops a survivor", func() bool {
 		s := survivor("*/streams/*", "none")
-		return s.LacksBody && s.Position < end>>placeBits && s.Position+s.Stranded >= end>>placeBits
+		return s.LacksBody && s.Position < end>>roster.PlaceBits && s.Position+s.Stranded >= end>>roster.PlaceBits
 	})
 	for _, blocks := range []string{"SYS/_js_/S-*", "*/streams/*"} {
 		var s *Survivor
 		c.await("the order is in "+blocks, func() bool {
 			s = survivor(blocks, bodiesFolder+"/*")
-			return s.Position >= end>>placeBits
+			return s.Position >= end>>roster.PlaceBits
 		})
 		if best, err := Furthest([]*Survivor{bare, s}); best != s || s.Node != "n1" || s.Beyond < 2 || s.Stranded != 0 {
 			t.Errorf("%s: %+v, %v", blocks, s, err)
@@ -110,15 +112,15 @@ func TestRecoveryCombinesOldAndNewEntries(t *testing.T) {
 		end, _ := m.n.store.Following()
 		c.await("the entry is in "+blocks, func() bool {
 			s = survivor(blocks, "none")
-			return s.Position+s.Stranded >= end>>placeBits
+			return s.Position+s.Stranded >= end>>roster.PlaceBits
 		})
 		return s
 	}
-	withKey("old", streamFolders)
+	withKey("old", natsd.StreamFolders)
 	c.await("a snapshot is taken", func() bool {
 		return m.p.b.srv.JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, m.p.o.streamName()) == nil
 	})
-	stopped, fetching := withKey("middle", streamFolders), withKey("new", streamRaftFolders)
+	stopped, fetching := withKey("middle", natsd.StreamFolders), withKey("new", natsd.StreamRaftFolders)
 	if best, err := Combine([]*Survivor{fetching, survivor("none", "none")}); err != nil || best.Stranded == 0 {
 		t.Fatalf("without the old entries, the result is %+v, %v", best, err)
 	}
@@ -150,13 +152,13 @@ func TestRecoveryPrefersTheRaftLogOfTheLatestTerm(t *testing.T) {
 		must(t, former.p.b.nc.Publish(former.p.o.subject("order"), strayChunk(1)))
 	}
 	time.Sleep(time.Second)
-	outdated := survivor(streamRaftFolders, "none")
+	outdated := survivor(natsd.StreamRaftFolders, "none")
 	former.stop()
 	others.start()
 	others.nodes[0].put("confirmed", nil)
 	dir := former.dir
 	former.dir = others.nodes[0].dir // the same log, with the other node's Raft log
-	latest := survivor(streamRaftFolders, "none")
+	latest := survivor(natsd.StreamRaftFolders, "none")
 	former.dir = dir
 	if outdated.Position <= latest.Position+latest.Stranded {
 		t.Fatalf("the former leader is not ahead: %+v, %+v", outdated, latest)

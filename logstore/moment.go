@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
@@ -32,10 +33,10 @@ func (s *Store) Moment() *Moment {
 }
 
 // Get is Store.Get at the moment.
-func (m *Moment) Get(key string) ([]byte, bool) { return m.st.kv.get(key) }
+func (m *Moment) Get(key string) ([]byte, bool) { return m.st.KV.Get(key) }
 
 // Scan is Store.Scan at the moment.
-func (m *Moment) Scan(prefix string, f func(key string, value []byte) bool) { m.st.kv.scan(prefix, f) }
+func (m *Moment) Scan(prefix string, f func(key string, value []byte) bool) { m.st.KV.Scan(prefix, f) }
 
 // momentReadBytes is how much Each reads at a time.
 const momentReadBytes = 256 << 10
@@ -54,15 +55,15 @@ func (m *Moment) EachAt(ctx context.Context, sh Shard, f func(offset int64, rec 
 
 // EachIn is EachAt for the records within a range. It reads no batch outside the range.
 func (m *Moment) EachIn(ctx context.Context, sh Shard, within Range, f func(offset int64, rec record.Record) error) error {
-	then := m.st.shards.get(sh)
+	then := m.st.Shards.Get(sh)
 	if then == nil {
-		return &UnknownShardError{sh}
+		return &UnknownShardError{Shard: sh}
 	}
-	from, end := max(within.From, then.first), min(within.To, then.next)
+	from, end := max(within.From, then.First), min(within.To, then.Next)
 	if from >= end {
 		return nil
 	}
-	left := m.st.liveIn(sh, Range{from, end})
+	left := m.st.LiveIn(sh, Range{From: from, To: end})
 	if left > 0 && !m.readable {
 		if err := m.s.AwaitDurable(ctx); err != nil {
 			return err
@@ -97,23 +98,23 @@ func (m *Moment) EachIn(ctx context.Context, sh Shard, within Range, f func(offs
 // ago. The error is ErrCleaned if the record at from is gone from the disk. Later records that are
 // gone are left out.
 func (s *Store) ReadWithDeleted(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
-	return s.readPast(&shard{}, sh, from, max, buf)
+	return s.readPast(&machine.ShardState{}, sh, from, max, buf)
 }
 
 // readPast is Read with the deletions of an earlier state of the shard.
-func (s *Store) readPast(then *shard, sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
+func (s *Store) readPast(then *machine.ShardState, sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	buf.past = then
 	defer func() { buf.past = nil }()
 	return s.Read(sh, from, max, buf)
 }
 
 // view returns the shard as the current read sees it. The store's lock is held.
-func (b *Buffer) view(p *shard) *shard {
+func (b *Buffer) view(p *machine.ShardState) *machine.ShardState {
 	if b.past == nil {
 		return p
 	}
 	seen := *p
-	seen.first, seen.deleted = b.past.first, b.past.deleted
+	seen.First, seen.Deleted = b.past.First, b.past.Deleted
 	return &seen
 }
 

@@ -63,7 +63,8 @@
 // (deadletter_redrive.go, settle_replay.go), pause a queue (pause.go) and hand it to a Kafka group
 // (move.go).
 //
-// A node reports messages that its consumers return for minutes (settle_loops.go).
+// A node counts why messages come back (settle_reasons.go), and reports those that its consumers
+// return for minutes (settle_loops.go).
 //
 // A Kafka share group takes from a queue of its own on the same topic (share.go). Its members are
 // holders and consumers like any other (share_session.go, share_fetch.go).
@@ -98,11 +99,12 @@
 //	share-id/<share id>      that key, until a sweep has removed the share's other keys
 //	undelivered/<topic id>   the topic is a vhost's queue __undelivered
 //	undelivered-from/<topic id>  messages from the topic are kept: a changing number, and the vhost
-//	topic __claims           the index topic
+//	topic __claims           the index topic, whose records package internal/claims reads and writes
 //
 // The files stand in families: take, settle, declare, delete, consumer, expiry, limit, deadletter,
 // undelivered, move and share. Those of depth count and describe a queue, and those of node keep a
 // cluster's views together.
 //
-// Start with take.go (delivery), then settle.go and settle_requeue.go.
+// Start with the scenes in testdata, which show these rules step by step (scene_test.go). Then read
+// take.go (delivery), settle.go and settle_requeue.go.
 package queue

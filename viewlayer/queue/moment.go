@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -54,20 +55,20 @@ func (v *View) atMoment(ctx context.Context, read func(*moment) error, queues ..
 
 // indexRecord is a parsed record of the index topic.
 type indexRecord struct {
-	entry
+	claims.Entry
 	offset int64
 	queue  topic.ID
-	spans  []span
+	spans  []claims.Span
 }
 
 // eachEntry visits the index records of the moment's queues, in the order of their offsets.
 func (m *moment) eachEntry(ctx context.Context, visit func(indexRecord) error) error {
 	for _, place := range m.places {
 		err := m.EachIn(ctx, m.index, place, func(offset int64, rec record.Record) error {
-			if id, ok := topicOfEntry(rec.Value); ok && !m.isAbout(id) {
+			if id, ok := claims.TopicOf(rec.Value); ok && !m.isAbout(id) {
 				return nil // parsing is far dearer
 			}
-			e, id, spans, err := parseEntry(rec.Value)
+			e, id, spans, err := claims.Parse(rec.Value)
 			if err != nil || !m.isAbout(id) {
 				return err
 			}

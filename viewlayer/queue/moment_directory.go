@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -55,9 +56,9 @@ func (d *directory) readNew(v *View) error {
 		d.reader.v, d.places = v, map[topic.ID][]logstore.Range{}
 	}
 	return d.reader.each(max(first, d.known), next, func(offset int64, value []byte) (err error) {
-		id, ok := topicOfEntry(value)
+		id, ok := claims.TopicOf(value)
 		if !ok {
-			if _, id, _, err = parseEntry(value); err != nil {
+			if _, id, _, err = claims.Parse(value); err != nil {
 				return err
 			}
 		}

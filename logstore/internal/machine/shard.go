@@ -1,0 +1,180 @@
+package machine
+
+import "github.com/polylog-broker/polylog/logstore/segment"
+
+// ShardState is what the state knows of one shard. Invariants: 0 <= First <= Next; every offset in
+// Deleted lies in First < o < Next; First itself is never deleted (it is the lowest live offset, or
+// Next when nothing is live). It is a value in a page of the shard table, and changed through the
+// table's Own only.
+type ShardState struct {
+	First, Next int64
+	Deleted     *OffsetSet // nil: none
+	// Digest chains the CRCs of all batches that were ever appended, so that a state hash speaks of
+	// the data too.
+	Digest uint64
+	exists bool
+
+	// Local says where the newest bytes of the shard lie on this node's disk. It is no part of the
+	// state that nodes have in common and is not hashed; it stands here because an append touches this
+	// memory anyway.
+	Local localTail
+}
+
+// localTail is where the shard's newest batches stand in the indexes that are in memory: of the
+// newest segment that it has any in, and of the one before. The segments are named by the low bits
+// of their ids; one that is not in memory any more means nothing.
+type localTail struct {
+	Seg, PrevSeg     uint32
+	Chain, PrevChain segment.Chain
+}
+
+// Advance makes seg the newest segment.
+func (t *localTail) Advance(seg uint32) {
+	if t.Seg != seg {
+		t.PrevSeg, t.PrevChain = t.Seg, t.Chain
+		t.Seg, t.Chain = seg, segment.Chain{}
+	}
+}
+
+// Live returns how many records are neither deleted nor trimmed.
+func (sh *ShardState) Live() int64 {
+	return sh.Next - sh.First - sh.Deleted.count(sh.First, sh.Next)
+}
+
+// IsLive reports whether the offset has a record that is not deleted.
+func (sh *ShardState) IsLive(o int64) bool {
+	return o >= sh.First && o < sh.Next && !sh.Deleted.Contains(o)
+}
+
+const (
+	pageBits = 6 // 64 shards a page: about 5 KiB to copy when a page changes for the first time after a snapshot
+	dirBits  = 10
+	pageSize = 1 << pageBits
+	dirSize  = 1 << dirBits
+)
+
+// shardTable maps shard numbers, which are given out densely, to shards: a tree of two levels with
+// copy-on-write nodes. A snapshot shares all nodes; whoever changes one first copies it. Pages with
+// no shard left are let go.
+type shardTable struct {
+	root  []*shardDir
+	epoch uint64 // of the nodes that this table may change in place
+	Count int    // shards that exist
+}
+
+type shardDir struct {
+	epoch uint64
+	used  int
+	pages [dirSize]*shardPage
+}
+
+type shardPage struct {
+	epoch  uint64
+	used   int
+	shards [pageSize]ShardState
+}
+
+// Get returns the shard for reading, or nil.
+func (t *shardTable) Get(id Shard) *ShardState {
+	d := uint64(id) >> (pageBits + dirBits)
+	if d >= uint64(len(t.root)) || t.root[d] == nil {
+		return nil
+	}
+	p := t.root[d].pages[uint64(id)>>pageBits%dirSize]
+	if p == nil {
+		return nil
+	}
+	if sh := &p.shards[id%pageSize]; sh.exists {
+		return sh
+	}
+	return nil
+}
+
+// page returns the page of the shard, ready to be changed, making what is missing.
+func (t *shardTable) page(id Shard) (*shardDir, *shardPage) {
+	di := uint64(id) >> (pageBits + dirBits)
+	for uint64(len(t.root)) <= di {
+		t.root = append(t.root, nil)
+	}
+	d := t.root[di]
+	switch {
+	case d == nil:
+		d = &shardDir{epoch: t.epoch}
+		t.root[di] = d
+	case d.epoch != t.epoch:
+		c := *d
+		c.epoch = t.epoch
+		d = &c
+		t.root[di] = d
+	}
+	pi := uint64(id) >> pageBits % dirSize
+	p := d.pages[pi]
+	switch {
+	case p == nil:
+		p = &shardPage{epoch: t.epoch}
+		d.pages[pi] = p
+		d.used++
+	case p.epoch != t.epoch:
+		c := *p
+		c.epoch = t.epoch
+		p = &c
+		d.pages[pi] = p
+	}
+	return d, p
+}
+
+// Own returns an existing shard for changing.
+func (t *shardTable) Own(id Shard) *ShardState {
+	_, p := t.page(id)
+	return &p.shards[id%pageSize]
+}
+
+// Add makes the shard exist with the given content.
+func (t *shardTable) Add(id Shard, sh ShardState) {
+	_, p := t.page(id)
+	sh.exists = true
+	p.shards[id%pageSize] = sh
+	p.used++
+	t.Count++
+}
+
+// remove makes an existing shard not exist.
+func (t *shardTable) remove(id Shard) {
+	d, p := t.page(id)
+	p.shards[id%pageSize] = ShardState{}
+	t.Count--
+	if p.used--; p.used > 0 {
+		return
+	}
+	d.pages[uint64(id)>>pageBits%dirSize] = nil
+	if d.used--; d.used == 0 {
+		t.root[uint64(id)>>(pageBits+dirBits)] = nil
+	}
+}
+
+// All calls f for every shard in the order of their numbers.
+func (t *shardTable) All(f func(id Shard, sh *ShardState) bool) {
+	for di, d := range t.root {
+		if d == nil {
+			continue
+		}
+		for pi, p := range d.pages {
+			if p == nil {
+				continue
+			}
+			for si := range p.shards {
+				if sh := &p.shards[si]; sh.exists && !f(Shard(di<<(pageBits+dirBits)|pi<<pageBits|si), sh) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// snapshot returns a table with the same content that is not changed by changes to t. newEpoch was
+// never used before.
+func (t *shardTable) snapshot(newEpoch uint64) shardTable {
+	c := shardTable{root: append([]*shardDir(nil), t.root...), epoch: t.epoch, Count: t.Count}
+	t.epoch = newEpoch
+	return c
+}
