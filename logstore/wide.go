@@ -18,7 +18,9 @@ const (
 // that the caller releases in Store.wide after the outcome, which is 0 unless the transaction is
 // wide. A transaction that is wider than the window goes alone.
 func (s *Store) enterWide(ctx context.Context, t *Txn) (weight int64, err error) {
-	if len(t.Do) < wideAppends || t.MakesRoom { // consumers do not wait behind a flood
+	// Consumers must not wait behind a flood. A patient transaction would keep its weight through an
+	// outage, and the others would wait for it instead of being refused.
+	if len(t.Do) < wideAppends || t.MakesRoom || t.Patient {
 		return 0, nil
 	}
 	appends := t.batches()

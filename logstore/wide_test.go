@@ -32,8 +32,7 @@ func TestSmallTransactionsPassAFloodOfWideOnes(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var commits sync.WaitGroup
 		var neverOrdered atomic.Int32
-		commit := func(appends int, makesRoom bool) {
-			txn := Txn{MakesRoom: makesRoom}
+		commit := func(appends int, txn Txn) {
 			for i, b := 0, batchOf(1, "a"); i < appends; i++ {
 				txn.Do = append(txn.Do, AppendBatch(Shard(i+1), b))
 			}
@@ -44,14 +43,15 @@ func TestSmallTransactionsPassAFloodOfWideOnes(t *testing.T) {
 			})
 		}
 		for range flood {
-			commit(wideWindow/inWindow, false)
+			commit(wideWindow/inWindow, Txn{})
 		}
 		synctest.Wait()
-		commit(wideAppends-1, false)
-		commit(wideAppends, true)
+		commit(wideAppends-1, Txn{})
+		commit(wideAppends, Txn{MakesRoom: true})
+		commit(wideAppends, Txn{Patient: true})
 		synctest.Wait()
-		if got := log.proposals.Load(); got != inWindow+2 {
-			t.Errorf("%d transactions are on their way, want %d of the flood and the 2 others", got, inWindow)
+		if got := log.proposals.Load(); got != inWindow+3 {
+			t.Errorf("%d transactions are on their way, want %d of the flood and the 3 others", got, inWindow)
 		}
 		cancel()
 		commits.Wait()
