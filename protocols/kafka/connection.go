@@ -51,6 +51,8 @@ type connection struct {
 
 	in       *bufio.Reader
 	deadline time.Time // of reading, as it was last set
+	// heldUntil is the end of the last wait for a majority; see call.hold.
+	heldUntil time.Time
 	// passed holds, by partition, the offset that was last answered with an empty batch. Only the
 	// running fetch uses it.
 	passed map[fetchKey]int64

@@ -154,17 +154,22 @@ func (c *call) outageRule() outageRule {
 const holdPause = 50 * time.Millisecond
 
 // hold waits for a majority if the request's rule says so. The connection is not read meanwhile, so
-// its requests keep their order.
+// its requests keep their order. Requests that follow each other share one wait, or those behind
+// them would be carried out long after their client has given up.
 func (c *call) hold() {
 	s := c.server
-	if !s.isClustered() || !outageRules[kmsg.Key(c.api.key)].isHeld {
+	if !s.isClustered() || !outageRules[kmsg.Key(c.api.key)].isHeld || s.opts.Store.Available() == nil {
 		return
 	}
-	limit := s.opts.holdLimit
-	if req, ok := c.req.(kmsg.TimeoutRequest); ok && req.Timeout() > 0 {
-		limit = min(limit, time.Duration(req.Timeout())*time.Millisecond)
+	now, limit := time.Now(), s.opts.holdLimit
+	if now.After(c.conn.heldUntil.Add(limit)) {
+		c.conn.heldUntil = now.Add(limit)
 	}
-	for until := time.Now().Add(limit); s.opts.Store.Available() != nil && time.Now().Before(until); {
+	wait := c.conn.heldUntil.Sub(now)
+	if req, ok := c.req.(kmsg.TimeoutRequest); ok && req.Timeout() > 0 {
+		wait = min(wait, time.Duration(req.Timeout())*time.Millisecond)
+	}
+	for s.opts.Store.Available() != nil && time.Since(now) < wait {
 		if !c.sleep(holdPause) {
 			return
 		}

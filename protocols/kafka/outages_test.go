@@ -134,8 +134,10 @@ func TestAdminRequestWaitsForAMajority(t *testing.T) {
 		}
 		n.server.opts.holdLimit = commitPatience
 		n.seat.Isolate(errNoMajority)
-		create(60_000, codeNotController, commitPatience)
 		create(1000, codeNotController, time.Second)
+		create(60_000, codeNotController, commitPatience-time.Second)
+		create(60_000, codeNotController, 0)
+		time.Sleep(commitPatience + holdPause)
 		time.AfterFunc(3*time.Second, n.seat.Mend)
 		create(60_000, codeNone, 3*time.Second)
 	})
