@@ -30,7 +30,7 @@ type outageRule struct {
 func (r outageRule) held() outageRule { return outageRule{r.codes, true} }
 
 var (
-	// Only an outcome that is unknown gets REQUEST_TIMED_OUT.
+	// Producers repeat all of these. After REQUEST_TIMED_OUT the batch may be stored.
 	produceRule = outageRule{codes: []int16{codeNotEnoughReplicas, codeNotLeaderOrFollower, codeRequestTimedOut, codeKafkaStorageError}}
 	// Java's consumer throws on any other code of a fetch, and librdkafka resets its position on any
 	// other of ListOffsets.
