@@ -10,7 +10,7 @@ LABEL org.opencontainers.image.title="Polylog" \
       org.opencontainers.image.source="https://github.com/polylog-broker/polylog" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}"
-# This brings the public root certificates, the links for RabbitMQ's health checks, and /data, which every user may write to.
+# This brings the public root certificates, the links to the binary, and /data, which every user may write to.
 # The default user is root, who owns older volumes.
 COPY bin/image/root/ /
 COPY ${BINARY} /polylog
@@ -18,6 +18,8 @@ COPY ${BINARY} /polylog
 EXPOSE 5672 9092 1883 15672 7000
 VOLUME /data
 ENV POLYLOG_DATA=/data POLYLOG_KAFKA_LISTEN=:9092 POLYLOG_MQTT_LISTEN=:1883 POLYLOG_HTTP_LISTEN=:15672 POLYLOG_CONTAINER_GUESS=true
-HEALTHCHECK --interval=5s --timeout=5s --start-period=10m --retries=6 CMD ["/polylog", "ready"]
+# A service's own check inherits these options, and a start period would hide its failures. So this check waits by itself,
+# which gives a node ten minutes to replay its log.
+HEALTHCHECK --interval=5s --timeout=110s --retries=6 CMD ["/polylog", "ready", "--wait=100s"]
 ENTRYPOINT ["/polylog"]
 CMD ["serve"]

@@ -3,13 +3,14 @@
 #   make image && docker compose -f deploy/compose-tiered.yml up
 #
 # From this machine: AMQP at 5672 and MQTT at 1883 (guest, guest), Kafka at localhost:9092, and the
-# web page at http://127.0.0.1:15672/. Records move to the bucket when they are a minute old.
+# web page at http://127.0.0.1:15672/. Records move to the bucket once a partition has 4 MiB of them
+# (tier.object_min) that are a minute old, so a few test messages stay on the local disk.
 #
 # Large writes to a direct topic go straight to the bucket, and the last command counts their bytes:
 #
-#   docker compose -f deploy/compose-tiered.yml exec polylog /polylog topic create clicks remote.write=direct
+#   docker compose -f deploy/compose-tiered.yml exec polylog polylog topic create clicks remote.write=direct
 #   seq -f '%01000.0f' 6000 | kcat -b localhost:9092 -P -t clicks -X linger.ms=100
-#   docker compose -f deploy/compose-tiered.yml exec polylog /polylog topic show clicks
+#   docker compose -f deploy/compose-tiered.yml exec polylog polylog topic show clicks
 #
 # Both servers use this machine's disk, so this is a trial. A bucket that is to outlive the broker's
 # disk belongs on another machine.

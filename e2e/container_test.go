@@ -34,7 +34,7 @@ func TestImage(t *testing.T) {
 	if data.Mode().Perm() != 0o777 || !slices.Contains(image.Env, "POLYLOG_DATA="+image.Volume) {
 		t.Errorf("the volume %s has the mode %v, and the environment is %q", image.Volume, data.Mode(), image.Env)
 	}
-	if !slices.Equal(image.HealthCheck, []string{image.Command[0], "ready"}) || !strings.Contains(image.Labels, "image.version=") {
+	if !slices.Equal(image.HealthCheck, []string{image.Command[0], "ready", "--wait=100s"}) || !strings.Contains(image.Labels, "image.version=") {
 		t.Errorf("the health check is %q, and the labels are %s", image.HealthCheck, image.Labels)
 	}
 	wantPublicRoots(t, image.Root)
@@ -133,7 +133,13 @@ func dockerRun(t *testing.T, e *harness.Engine, image *harness.Image) {
 	for _, port := range []string{"5672", "9092", "1883"} {
 		broker.Publish(port, port)
 	}
-	must(t, e.Run(harness.Container{Image: image, Network: broker, User: "1000", Env: []string{quickGroups}}).AwaitHealthy())
+	c := e.Run(harness.Container{Image: image, Network: broker, User: "1000", Env: []string{quickGroups}})
+	must(t, c.AwaitHealthy())
+	for line, passes := range map[string]bool{"rabbitmq-diagnostics -q ping && polylog ready || exit 1": true, "nc -z localhost 9092": false} {
+		if err := c.Exec("/bin/sh", "-c", line); (err == nil) != passes {
+			t.Errorf("the check %q: %v; want it to pass: %t", line, err, passes)
+		}
+	}
 	host, neighbor := visitor{e.DialPublished, "localhost"}, visitor{app.Dial, "broker"}
 	host.expectAdmitted(t, true)
 	host.expectKafka(t, "127.0.0.1:9092")

@@ -55,6 +55,7 @@ type Options struct {
 	peer    *cluster.Peer // nil: this node is alone
 	certs   *certificates // nil: the Gateway opens its own
 	fault   error         // why this node of a cluster starts again, if its disk is the reason
+	served  *atomic.Bool  // this process has been ready; nil outside Serve
 }
 
 // Gateway is a broker process.
@@ -171,7 +172,7 @@ func (g *Gateway) serveHTTP() {
 		a := g.Addresses()
 		g.admin = admin.Start(first, admin.Options{
 			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: withTLS(a, "amqp"), Kafka: withTLS(a, "kafka"), MQTT: withTLS(a, "mqtt"), WebSocket: withTLS(a, "websocket")},
-			Metrics: g.metricsHandler(), Health: g.healthOrDamage, Live: g.health, Ready: g.ready, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
+			Metrics: g.metricsHandler(), Health: g.healthOrDamage, Live: g.health, Ready: g.readyOrStarting, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
 			Backup: g.guarded(g.serveBackup), Queue: http.HandlerFunc(g.serveCommand), Topic: http.HandlerFunc(g.serveCommand), API: g.serveAPI,
 			ObjectMetrics: g.serveObjectMetrics, Connections: g.httpConnectionsMax(),
 		})

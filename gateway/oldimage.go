@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -8,6 +9,8 @@ import (
 	"strings"
 
 	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/gateway/internal/oldpeers"
 )
 
 // startupComplete is the line of RabbitMQ's log that Testcontainers waits for.
@@ -26,7 +29,29 @@ var (
 )
 
 // isImage reports whether the broker runs from the image, which sets container.guess.
-func (g *Gateway) isImage() bool { return g.opts.Config.Set()["container.guess"] != "" }
+func (g *Gateway) isImage() bool { return g.opts.isImage() }
+
+func (o Options) isImage() bool { return o.Config.Set()["container.guess"] != "" }
+
+// clusterAdvice names the settings that make one cluster of several containers.
+const clusterAdvice = "give each POLYLOG_CLUSTER_LISTEN, POLYLOG_CLUSTER_ADVERTISE, POLYLOG_CLUSTER_SEEDS, " +
+	"POLYLOG_CLUSTER_SECRET and POLYLOG_NODE, as docs/containers.md shows"
+
+// checkNoOldPeers fails if a node without a cluster stands in the place of one of several brokers.
+func (o Options) checkNoOldPeers() error {
+	if !o.isImage() {
+		return nil
+	}
+	found := oldpeers.Find(os.Environ(), os.DirFS("/"))
+	if found.Several != "" {
+		return fmt.Errorf("%s, but each container would be a broker of its own, with a part of the messages: "+
+			"to form a cluster, %s; if this is the only broker, remove that setting", found.Several, clusterAdvice)
+	}
+	if found.Doubt != "" {
+		o.Log.Warn("this broker runs alone: if other brokers have shared this setting with it, "+clusterAdvice, zap.String("setting", found.Doubt))
+	}
+	return nil
+}
 
 // reportOldImage logs what a container still has of the broker whose image this one replaces.
 func (g *Gateway) reportOldImage() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -24,7 +25,11 @@ func Serve(ctx context.Context, o Options) error {
 	if err := checkNotAboveALog(o.Config.Data, o.Log); err != nil {
 		return startError(err)
 	}
+	o.served = new(atomic.Bool)
 	if !o.Config.Clustered() {
+		if err := o.checkNoOldPeers(); err != nil {
+			return startError(err)
+		}
 		g, err := New(ctx, o)
 		if err != nil && ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
 			o.Log.Info("stopped during the start", zap.String("cause", context.Cause(ctx).Error()), zap.Error(err))
@@ -137,4 +142,18 @@ func (g *Gateway) fault() error {
 		return fmt.Errorf("starting again after a fault: %w", g.opts.fault)
 	}
 	return nil
+}
+
+// readyOrStarting is ready for /readyz. Until this process has been ready once, the reason begins
+// with "starting:", for which the image's health check waits.
+func (g *Gateway) readyOrStarting() error {
+	err := g.ready()
+	switch served := g.opts.served; {
+	case served == nil:
+	case err == nil:
+		served.Store(true)
+	case !served.Load() && (!g.opened.Load() || g.settling.Load()):
+		return fmt.Errorf("starting: %w", err)
+	}
+	return err
 }

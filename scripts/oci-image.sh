@@ -60,7 +60,7 @@ settings=$(
 		"Entrypoint":$(instruction ENTRYPOINT),"Cmd":$(instruction CMD),"Env":[$(each '"%s"' $(instruction ENV))],
 		"ExposedPorts":{$(each '"%s/tcp":{}' $(instruction EXPOSE))},"Volumes":{$(each '"%s":{}' $(instruction VOLUME))},"Labels":{$labels},
 		"Healthcheck":{"Test":["CMD",$(instruction 'HEALTHCHECK .* CMD' | tr -d '[')
-		,"Interval":$(health interval),"Timeout":$(health timeout),"StartPeriod":$(health start-period),
+		,"Interval":$(health interval),"Timeout":$(health timeout),
 		"Retries":$(instruction HEALTHCHECK | sed 's/.*--retries=\([0-9]*\).*/\1/')}
 	END
 )
@@ -71,7 +71,7 @@ manifests=() images=()
 for binary in "$@"; do
 	platform="\"os\":\"linux\",\"architecture\":\"${binary%%=*}\""
 	install -m 755 "${binary#*=}" "$root/polylog"
-	pack "$root" "$work/layer.tar" data etc polylog usr
+	pack "$root" "$work/layer.tar" bin data etc polylog usr
 	layer=$(gzip -n "-${GZIP_LEVEL:-6}" <"$work/layer.tar" | blob layer.v1.tar+gzip)
 	config=$(echo "{$platform,\"config\":{$settings},\"rootfs\":{\"type\":\"layers\",\"diff_ids\":[\"sha256:$(digest <"$work/layer.tar")\"]}}" | blob config.v1+json)
 	manifest=$(echo "{\"schemaVersion\":2,\"mediaType\":\"application/vnd.oci.image.manifest.v1+json\",\"config\":{$config},\"layers\":[{$layer}]}" | blob manifest.v1+json)

@@ -39,6 +39,28 @@ check_health() {
 	equal "$(docker run --rm --entrypoint rabbitmq-diagnostics polylog -q ping || echo $?)" 1 'the status without a broker'
 }
 
+about check_shell_form 'A health check that is one string passes, or fails within its retries'
+check_shell_form() {
+	trap 'docker rm --force --volumes healthy unhealthy' EXIT
+	docker run --detach --name healthy --health-interval 1s --health-retries 100 --health-cmd 'rabbitmq-diagnostics -q ping || exit 1' polylog
+	docker run --detach --name unhealthy --health-interval 1s --health-retries 3 --health-cmd 'kafka-topics.sh --list' polylog
+	for name in healthy unhealthy; do
+		for _ in $(seq 120); do
+			status=$(docker inspect --format '{{.State.Health.Status}}' $name)
+			[ "$status" = starting ] || break
+			sleep 0.5
+		done
+		equal "$status" $name 'the status'
+	done
+	docker exec healthy polylog topic list
+}
+
+about check_several 'One of several Kafka brokers does not start alone'
+check_several() {
+	! docker run --rm --env KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093 polylog >log 2>&1 || fail 'it has started'
+	grep 'QUORUM_VOTERS.*POLYLOG_CLUSTER_SEEDS' log
+}
+
 about check_nagios "Nagios's checks for RabbitMQ"
 check_nagios() {
 	up

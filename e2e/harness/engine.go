@@ -190,9 +190,15 @@ func (c *Container) command(argv []string) []string {
 		[]string{c.Image.Root, c.Volume, c.Image.Volume, c.User}, argv)
 }
 
-// Health runs the image's health check once.
+// Health runs the image's health check once. It does not wait for a start, so that AwaitHealthy
+// notices a container that has ended.
 func (c *Container) Health() error {
-	argv := c.command(c.Image.HealthCheck)
+	return c.Exec(slices.Concat(c.Image.HealthCheck, []string{"--wait=0"})...)
+}
+
+// Exec runs a command as docker exec does.
+func (c *Container) Exec(words ...string) error {
+	argv := c.command(words)
 	if text, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}

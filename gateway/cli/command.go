@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/internal/shell"
 )
 
 // Exit statuses of the polylog command.
@@ -39,7 +40,7 @@ type Env struct {
 	Stdout, Stderr io.Writer
 	Version        string // of this build; empty if the build was not told
 	// Program is the name by which the process was started. The image links to the binary under the
-	// names of RabbitMQ's tools.
+	// names of RabbitMQ's tools, and as sh.
 	Program string
 	// Ends is told how the messages of a broker end. It may be nil.
 	Ends gateway.EndObserver
@@ -59,6 +60,13 @@ func Run(ctx context.Context, env Env, args []string) int {
 	if tool := filepath.Base(env.Program); slices.Contains(rabbitMQTools, tool) {
 		env.path = tool
 		return runRabbitMQCheck(ctx, env, args)
+	}
+	if filepath.Base(env.Program) == "sh" {
+		if len(args) < 2 || args[0] != "-c" {
+			fmt.Fprintln(env.Stderr, "sh: Polylog's image has no real shell; this one runs only health checks, as sh -c LINE")
+			return ExitUsage
+		}
+		return shell.Run(ctx, args[1], env.Stdout, env.Stderr)
 	}
 	if len(args) > 0 && (args[0] == "-version" || args[0] == "--version") {
 		args = append([]string{"version"}, args[1:]...)

@@ -9,13 +9,13 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
 )
 
-// readyTimeout is below the timeout of the image's health check, so that the engine records a
-// reason.
+// readyTimeout is below the usual timeouts of health checks, so that the engine records a reason.
 const readyTimeout = 4 * time.Second
 
 func readyCommand() Command {
@@ -25,6 +25,7 @@ func readyCommand() Command {
 		Usage: `polylog ready [flags]
 
 Asks a broker's /readyz and prints one line. The exit status is 0 if the broker serves clients, and 1 if not.
+With --wait, it waits for a broker that is still starting, but not for one that was ready before.
 Without --http, the address is http.listen of the environment or the configuration file, as for 'polylog serve'.`,
 		Run: runReady,
 	}
@@ -34,6 +35,7 @@ func runReady(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
 	given := fs.String("http", "", "ask the broker whose http.listen is `ADDR`")
 	file := fs.String("config", "", "read http.listen from `FILE`")
+	wait := fs.Duration("wait", 0, "wait up to this `LONG` while the broker is starting")
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}
@@ -42,7 +44,7 @@ func runReady(ctx context.Context, env Env, args []string) int {
 	}
 	address, err := readyAddress(*given, *file)
 	if err == nil {
-		err = askReady(ctx, address)
+		err = awaitReady(ctx, address, time.Now().Add(*wait), isStarting)
 	}
 	if err != nil {
 		fmt.Fprintln(env.Stdout, "not ready:", strings.Join(strings.Fields(err.Error()), " "))
@@ -80,7 +82,30 @@ func healthClient(address string) *nodeClient {
 func askReady(ctx context.Context, address string) error {
 	_, err := healthClient(address).ask(ctx, http.MethodGet, "/readyz")
 	if refused, ok := errors.AsType[*statusError](err); ok {
+		if reason, is := strings.CutPrefix(refused.text, errStarting.Error()+":"); is {
+			return fmt.Errorf("%s answers %d: %w:%.300s", address, refused.status, errStarting, reason)
+		}
 		return fmt.Errorf("%s answers %d: %.300s", address, refused.status, refused.text)
 	}
 	return err
+}
+
+// errStarting begins the answer of a node that has not been ready yet.
+var errStarting = errors.New("starting")
+
+// isStarting reports whether a broker has yet to become ready. A single node opens its ports only
+// when it has replayed its log.
+func isStarting(err error) bool {
+	return errors.Is(err, errStarting) || errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// awaitReady asks again until the deadline, for as long as the errors are worth a wait.
+func awaitReady(ctx context.Context, address string, deadline time.Time, waits func(error) bool) error {
+	for {
+		err := askReady(ctx, address)
+		if err == nil || !waits(err) || ctx.Err() != nil || time.Now().After(deadline) {
+			return err
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }

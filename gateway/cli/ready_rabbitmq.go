@@ -55,8 +55,11 @@ func runRabbitMQCheck(ctx context.Context, env Env, args []string) int {
 		return env.Misused("needs the name of a health check")
 	}
 	route, known := rabbitMQChecks[words[0]]
+	if words[0] == "join_cluster" {
+		return env.Misused("this is Polylog, whose nodes form a cluster by POLYLOG_CLUSTER_SEEDS; this node has joined nobody, see docs/containers.md")
+	}
 	if !known {
-		return env.Misused("this is Polylog, which answers only health checks under this name; '/polylog help' lists what replaces %q", words[0])
+		return env.Misused("this is Polylog, which answers only health checks under this name; 'polylog help' lists what replaces %q", words[0])
 	}
 	if want := strings.Count(route, "/"); len(words)-1 != want {
 		return env.Misused("%s got %d arguments, and takes %d", words[0], len(words)-1, want)
@@ -67,7 +70,7 @@ func runRabbitMQCheck(ctx context.Context, env Env, args []string) int {
 	case route != "":
 		err = askHealthCheck(ctx, env, address, route+url.PathEscape(strings.Join(words[1:], "")))
 	case words[0] == "await_startup":
-		err = awaitReady(ctx, address, time.Now().Add(time.Duration(*seconds)*time.Second))
+		err = awaitReady(ctx, address, time.Now().Add(time.Duration(*seconds)*time.Second), func(error) bool { return true })
 	default:
 		err = askReady(ctx, address)
 	}
@@ -89,14 +92,4 @@ func askHealthCheck(ctx context.Context, env Env, address, route string) error {
 		return fmt.Errorf("%w; set %s and %s, or use ping, which needs no login", err, config.ClientUserEnv, config.ClientPasswordEnv)
 	}
 	return err
-}
-
-func awaitReady(ctx context.Context, address string, deadline time.Time) error {
-	for {
-		err := askReady(ctx, address)
-		if err == nil || ctx.Err() != nil || time.Now().After(deadline) {
-			return err
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func TestReadyAnswersWithOneLineAndItsStatus(t *testing.T) {
@@ -76,6 +78,7 @@ func TestRabbitMQsHealthChecksAskTheBroker(t *testing.T) {
 		{"rabbitmqctl await_startup", 2, ExitOK, "/readyz"},
 		{"rabbitmqctl await_startup -t 0", 9, ExitFailed, "/readyz"},
 		{"rabbitmqctl add_user a b", 0, ExitUsage, ""},
+		{"rabbitmqctl join_cluster rabbit@a", 0, ExitUsage, ""},
 		{"rabbitmqctl", 0, ExitUsage, ""},
 	} {
 		failures.Store(c.failures)
@@ -85,5 +88,26 @@ func TestRabbitMQsHealthChecksAskTheBroker(t *testing.T) {
 		if code := Run(t.Context(), Env{Stdout: &out, Stderr: &out, Program: words[0]}, words[1:]); code != c.code || asked.Load() != c.asks {
 			t.Errorf("%s asked %q, said %q and ended with %d; want %q and %d", c.line, asked.Load(), &out, code, c.asks, c.code)
 		}
+	}
+}
+
+func TestReadyWaitsOnlyForABrokerThatIsStarting(t *testing.T) {
+	t.Parallel()
+	for reason, want := range map[string]int{"starting: not accepting connections": ExitOK, "no majority": ExitFailed} {
+		var asked atomic.Int32
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if asked.Add(1) <= 2 {
+				http.Error(w, reason, http.StatusServiceUnavailable)
+			}
+		}))
+		var out strings.Builder
+		address := s.Listener.Addr().String()
+		if code := Run(t.Context(), Env{Stdout: &out, Stderr: &out}, []string{"ready", "--wait=1m", "--http=" + address}); code != want {
+			t.Errorf("%s: status %d and %q, want %d", reason, code, &out, want)
+		}
+		s.Close()
+	}
+	if err := askReady(t.Context(), seed.FreeAddress(t)); !isStarting(err) {
+		t.Errorf("a broker that has not opened its port is not waited for: %v", err)
 	}
 }
