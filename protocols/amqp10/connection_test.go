@@ -192,7 +192,7 @@ func TestMisusedHandlesEndOnlyTheirSession(t *testing.T) {
 		{&wire.Detach{Handle: 7}, wire.UnattachedHandle},
 		{&wire.Transfer{Handle: 7}, wire.UnattachedHandle},
 		{&wire.Attach{Name: "again"}, wire.HandleInUse},
-		{&wire.Attach{Name: "high", Handle: handleMax + 1}, wire.ResourceLimitExceeded},
+		{&wire.Attach{Name: "high", Handle: handleMax + 1}, wire.FramingError},
 	} {
 		p.attachSender(0, targetAt(""))
 		p.send(c.frame)

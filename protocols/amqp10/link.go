@@ -36,7 +36,7 @@ type endpoint interface {
 func (s *session) attach(a *wire.Attach) error {
 	switch {
 	case a.Handle > s.handleMax:
-		return raise(wire.ResourceLimitExceeded, "handle %d is above handle-max, which is %d", a.Handle, s.handleMax)
+		return raise(wire.FramingError, "handle %d is above handle-max, which is %d", a.Handle, s.handleMax)
 	case s.links[a.Handle] != nil:
 		return raise(wire.HandleInUse, "a link has the handle %d already", a.Handle)
 	}
