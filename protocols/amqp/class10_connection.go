@@ -15,6 +15,11 @@ func (c *connection) general(id wire.MethodID, args []byte) error {
 		if m.ReplyCode != uint16(wire.Success) && m.ReplyCode != 0 {
 			c.s.o.Logf("connection %s: the client closes it: %d %s", c.Name, m.ReplyCode, m.ReplyText)
 		}
+		for _, ch := range c.channels { // close-ok must not hide that an earlier method has failed
+			if err := ch.finishBackground(); err != nil {
+				return err
+			}
+		}
 		return errClosed
 	case wire.ConnectionUpdateSecretID:
 		var m wire.ConnectionUpdateSecret

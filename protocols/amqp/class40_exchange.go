@@ -32,15 +32,6 @@ func (ch *channel) classExchange(id wire.MethodID, args []byte) error {
 	return ch.unknown(id)
 }
 
-// beforeRerouting waits until the connection's earlier messages and dead letters have found their
-// queues, so that a change of exchanges or bindings does not apply to them.
-func (c *connection) beforeRerouting() error {
-	if err := c.awaitRouted(); err != nil {
-		return err
-	}
-	return c.settler.flush()
-}
-
 func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 	c := ch.c
 	args, _, err := message.ParseTable(m.Arguments)

@@ -108,6 +108,9 @@ func (ch *channel) recover(requeue bool) error {
 // hand gives what was taken out of the ledger to the settler.
 func (ch *channel) hand(how settlement) {
 	c := ch.c
+	if how.goesBack() {
+		ch.beforeRequeue()
+	}
 	c.settler.add(ch, how, c.taken)
 	clear(c.taken)
 	if cap(c.taken) > entriesKept {

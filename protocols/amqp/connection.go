@@ -338,11 +338,3 @@ func (c *connection) starve(to *consumer) {
 		c.starved = append(c.starved, to)
 	}
 }
-
-// settled waits until the connection's publishes and acknowledgements so far are ordered.
-func (c *connection) settled() error {
-	if err := c.publisher.Flush(); err != nil {
-		return err
-	}
-	return c.settler.flush()
-}

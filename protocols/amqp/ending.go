@@ -132,14 +132,5 @@ func (c *connection) cancelConsumers(chs ...*channel) {
 	all.Wait()
 }
 
-// beforeLeaving waits for the client's earlier work that the end of some consumers must not
-// overtake, because an auto-delete queue goes with its last consumer.
-func (c *connection) beforeLeaving(consumers ...*consumer) error {
-	if slices.ContainsFunc(consumers, func(to *consumer) bool { return to.source.Topic().AutoDelete }) {
-		c.publisher.AwaitEarlier()
-	}
-	return c.settler.flush()
-}
-
 // cancelledAtOnce bounds the goroutines that cancel consumers.
 const cancelledAtOnce = 64

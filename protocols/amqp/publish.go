@@ -185,6 +185,7 @@ func (ch *channel) published(properties, body []byte) error {
 		c.s.countUnroutable(topic.Dropped, 1)
 		c.s.countUnbound(exchange.ExpectsQueue(&m.Published))
 	}
+	ch.beforePublish(to)
 	return ch.handOn(&m, to)
 }
 

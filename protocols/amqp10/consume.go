@@ -235,10 +235,16 @@ func (to *consumer) release(why queue.Why) {
 		s.mu.Unlock()
 		return s.awaitSettled()
 	}
-	if to.source.Topic().AutoDelete { // the queue may go with the link
+	if to.source.Topic().AutoDelete || s.mayBeRefused { // the queue may go, or fill up
 		c.publisher.AwaitEarlier()
 	}
-	cancelErr := to.of.CancelAfter(c.Waits, giveBack)
+	// A successor needs the requeued messages first. Other queues get them afterwards, or an
+	// auto-delete queue could make dead letters of them just before it goes.
+	flush := s.awaitSettled
+	if about := to.of.Describe(); about.SingleActive || about.Waiting {
+		flush = giveBack
+	}
+	cancelErr := to.of.CancelAfter(c.Waits, flush)
 	err := giveBack()
 	if err == nil && isOutOfTouch(cancelErr) {
 		err = cancelErr

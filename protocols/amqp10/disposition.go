@@ -45,6 +45,9 @@ func (s *session) disposition(d *wire.Disposition) error {
 		return nil
 	}
 	how := outcomeOf(&d.State)
+	if how.kind == requeued {
+		s.beforeRequeue()
+	}
 	annotations, err := annotationsOf(&d.State)
 	if err == nil && !annotations.IsEmpty() {
 		err = s.awaitSettled() // so at most one table waits in memory

@@ -200,6 +200,7 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 	if len(to.Queues) == 0 && to.Version == nil {
 		return p.giveBack(d, nil)
 	}
+	p.l.s.beforePublish(to)
 	if err := p.handOn(d, &m, to); err != nil {
 		return p.refuse(d, err)
 	}

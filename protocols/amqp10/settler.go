@@ -223,17 +223,3 @@ func (s *session) syncOutcomes() error {
 	}
 	return s.c.MakeDurable()
 }
-
-// settled waits until all that the connection has published and settled so far is committed. Only
-// the reader calls it.
-func (c *connection) settled() error {
-	if err := c.publisher.Flush(); err != nil {
-		return err
-	}
-	for _, s := range c.sessions {
-		if err := s.awaitSettled(); err != nil {
-			return err
-		}
-	}
-	return nil
-}

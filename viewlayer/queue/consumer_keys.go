@@ -155,6 +155,7 @@ func (v *View) unregister(ctx context.Context, r registration) error {
 	}
 	v.nudge(r.t.ID) // a single active consumer may have a successor
 	if r.t.AutoDelete {
+		v.trimBeforeDeletion(ctx, r.t)
 		return v.deleteUnused(ctx, r.t)
 	}
 	return nil

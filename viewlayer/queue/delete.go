@@ -52,6 +52,7 @@ func (q *Queue) DeleteUnused(ctx context.Context) error {
 
 // delete returns a conflict if a user or a message has come since it looked.
 func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64, err error) {
+	q.v.trimBeforeDeletion(ctx, q.t)
 	var also logstore.Txn
 	if ifUnused {
 		u, err := q.v.usersOf(q.Topic())
@@ -136,6 +137,9 @@ func (v *View) OwnerGone(ctx context.Context, owner string) error {
 	ts := slices.Collect(maps.Values(v.owned[owner]))
 	delete(v.owned, owner)
 	v.mu.Unlock()
+	for _, t := range ts {
+		v.trimBeforeDeletion(ctx, t)
+	}
 	errs := v.deleteTopics(ctx, ts)
 	for i, t := range ts {
 		if errs[i] != nil {

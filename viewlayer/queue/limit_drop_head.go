@@ -157,6 +157,14 @@ func (v *View) trimSoon(queues ...*topic.Topic) {
 	}
 }
 
+// trimBeforeDeletion makes the dead letters of the messages that earlier publishes have pushed out.
+// A failure does not stop the deletion, which may be what makes room on the disk.
+func (v *View) trimBeforeDeletion(ctx context.Context, t *topic.Topic) {
+	if t = v.latest(t); t.Overflow == topic.DropHead {
+		_ = v.trimReadable(ctx, t)
+	}
+}
+
 func (v *View) trimReadable(ctx context.Context, t *topic.Topic) error {
 	if err := v.awaitReadable(ctx); err != nil {
 		return err

@@ -84,6 +84,9 @@ func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
 	}
 	s.changing.Lock()
 	defer s.changing.Unlock()
+	if err := s.awaitEchoes(); err != nil {
+		return nil, err
+	}
 	outcomes, granted := make([]Outcome, len(wishes)), map[string]*subscription{}
 	for i, wish := range wishes {
 		sub, err := s.admit(wish)

@@ -1,0 +1,56 @@
+package amqp
+
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+)
+
+// Publishes and settlements are committed in the background. A request waits for those that it
+// could overtake with a visible result (docs/design/amqp.md#the-order-of-requests).
+
+// settled waits until the connection's publishes and acknowledgements so far are ordered.
+func (c *connection) settled() error {
+	if err := c.publisher.Flush(); err != nil {
+		return err
+	}
+	return c.settler.flush()
+}
+
+// beforeRerouting waits until the connection's earlier messages and dead letters have found their
+// queues, so that a change of exchanges or bindings does not apply to them.
+func (c *connection) beforeRerouting() error {
+	if err := c.awaitRouted(); err != nil {
+		return err
+	}
+	return c.settler.flush()
+}
+
+// beforeLeaving waits for the client's earlier work that the end of some consumers must not
+// overtake. An auto-delete queue goes with its last consumer, and a closing channel requeues.
+func (c *connection) beforeLeaving(consumers ...*consumer) error {
+	if slices.ContainsFunc(consumers, func(to *consumer) bool { return to.source.Topic().AutoDelete || to.ch.mayBeRefused }) {
+		c.publisher.AwaitEarlier()
+	}
+	return c.settler.flush()
+}
+
+// beforePublish lets the channel's earlier requeues count for a queue that may refuse a message.
+func (ch *channel) beforePublish(to *exchange.Route) {
+	if !amqpconn.MayRefuse(to) {
+		return
+	}
+	if ch.hasRequeued {
+		_ = ch.c.settler.flush() // the publisher meets the same trouble, and tells the client
+	}
+	ch.hasRequeued, ch.mayBeRefused = false, true
+}
+
+// beforeRequeue keeps a requeue from filling a queue ahead of the channel's earlier publishes.
+func (ch *channel) beforeRequeue() {
+	if ch.mayBeRefused {
+		ch.c.publisher.AwaitEarlier()
+	}
+	ch.hasRequeued, ch.mayBeRefused = true, false
+}
