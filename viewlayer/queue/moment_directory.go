@@ -79,7 +79,8 @@ func (d *directory) prune(v *View, id topic.ID) {
 		return err == nil && live == 0
 	})
 	d.size -= int64(before - len(left))
-	if d.places[id] = left; len(left) == 0 {
+	d.places[id] = left
+	if len(left) == 0 {
 		delete(d.places, id)
 	}
 }
