@@ -67,7 +67,7 @@ chaos: ## upgrade three nodes from the last release, and play a short script of 
 soak: ## run the tests that need luck or much time, for SOAK (default: 30m), or only PARTS of them (scripts/soak.sh names them)
 	@scripts/soak.sh $(SOAK) $(PARTS)
 
-sim: ## play random histories in simulated time for SOAK, or only SEED; NODES, STEPS and JOBS narrow that
+sim: ## play random histories in simulated time for SOAK, or only SEED; NODES, STEPS and JOBS narrow that, and COVER=1 lists what none ran
 	@scripts/sim.sh play $(if $(SEED),$(if $(filter file,$(origin SOAK)),0,$(SOAK)) -seed '$(SEED)',$(SOAK)) \
 		$(if $(NODES),-nodes '$(NODES)') $(if $(STEPS),-steps "$$STEPS") $(if $(JOBS),-jobs '$(JOBS)') $(ARGS)
 

@@ -26,12 +26,15 @@ test)
 play)
 	overlay=$(flag)
 	cd "$root"
-	go test "$overlay" -vet=off -c -o bin/history.test ./e2e/sim/history
+	go test "$overlay" -vet=off ${COVER:+-coverpkg=./viewlayer/...,./protocols/...} -c -o bin/history.test ./e2e/sim/history
 	. scripts/memory-temp.sh
 	TMPDIR=$(memory_temp)
 	export TMPDIR
 	trap 'rm -rf "$TMPDIR"' EXIT
-	bin/history.test -play "${2:?a time like 10m, or 0 for one seed}" "${@:3}"
+	GOCOVERDIR=$TMPDIR bin/history.test -play "${2:?a time like 10m, or 0 for one seed}" ${COVER:+-cover} "${@:3}"
+	if [ -n "${COVER-}" ]; then
+		go tool cover -func bin/sim/cover.out | awk '$NF == "0.0%" { print "never ran:", $1, $2 } $1 == "total:" { print "statements that ran:", $NF }'
+	fi
 	;;
 *)
 	sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2

@@ -136,6 +136,7 @@ type Child struct {
 	Seed  uint64        // of the schedule, and of package seed
 	Limit time.Duration // of simulated time
 	Env   []string      // the child inherits none, because even its size would move the heap's addresses
+	Args  []string      // further flags
 }
 
 // pattern returns the value of -run that selects the child's test.
@@ -174,7 +175,7 @@ func (c Child) Run(ctx context.Context) (said string, err error) {
 	defer dir.Close()
 
 	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.run="+c.pattern(), "-test.parallel=64", "-test.timeout="+c.Limit.String())
-	cmd.Args[0] = "simulation"
+	cmd.Args = slices.Concat([]string{"simulation"}, cmd.Args[1:], c.Args)
 	// Each child has a folder of its own under the same name.
 	cmd.ExtraFiles = []*os.File{dir}
 	cmd.Env = append([]string{

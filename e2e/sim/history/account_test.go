@@ -195,7 +195,10 @@ func (v *visit) see(body []byte) *message {
 	v.note("delivered", "%s: got %d", v.name, m.number)
 	v.cue(cueRead, v.node)
 	v.judged(checkBody)
-	v.reader.served = time.Now()
+	v.reader.served, v.served = time.Now(), time.Now()
+	if m.sent.After(v.newest) {
+		v.newest = m.sent
+	}
 	switch waited := time.Since(m.sent); {
 	case !bytes.Equal(body, m.body()) || !slices.Contains(m.flows, v.flow):
 		v.wrong("forged", "%s got %d, which is changed or was not sent there: %.100q", v.name, m.number, body)

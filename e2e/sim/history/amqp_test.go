@@ -16,8 +16,8 @@ const delayedExchange = "later"
 // channel's earlier acknowledgements are on disk.
 const barrier = "amq.direct"
 
-func (v *visit) channel() (*amqp.Channel, error) {
-	conn, err := amqp.DialConfig("amqp://"+v.user+":"+v.user+"@"+v.node.AMQP, amqp.Config{
+func (v *visit) connection() (*amqp.Connection, error) {
+	return amqp.DialConfig("amqp://"+v.user+":"+v.user+"@"+v.node.AMQP, amqp.Config{
 		Vhost:     v.vhost,
 		Heartbeat: 4 * time.Second,
 		Dial: func(_, address string) (net.Conn, error) {
@@ -25,9 +25,16 @@ func (v *visit) channel() (*amqp.Channel, error) {
 			if err != nil {
 				return nil, err
 			}
+			if v.renumbers {
+				socket = &renumbered{Conn: socket}
+			}
 			return socket, socket.SetDeadline(time.Now().Add(10 * time.Second))
 		},
 	})
+}
+
+func (v *visit) channel() (*amqp.Channel, error) {
+	conn, err := v.connection()
 	if err != nil {
 		return nil, err
 	}
@@ -232,18 +239,22 @@ func (w *worker) consume(after func() error) error {
 		return err
 	}
 	for {
-		stop := w.watchWaiting()
-		d, isOpen := <-deliveries
-		if stop(); !isOpen {
-			return errors.New("the consumer has ended")
-		}
-		if err := w.answer(d); err != nil {
+		if err := w.answerNext(deliveries); err != nil {
 			return err
 		}
 		if err := after(); err != nil {
 			return err
 		}
 	}
+}
+
+func (w *worker) answerNext(deliveries <-chan amqp.Delivery) error {
+	stop := w.watchWaiting()
+	d, isOpen := <-deliveries
+	if stop(); !isOpen {
+		return errors.New("the consumer has ended")
+	}
+	return w.answer(d)
 }
 
 func consume(v *visit) error {

@@ -32,6 +32,7 @@ type clientKind struct {
 	owedNone   bool // nothing waits for it, so only what it sees is checked
 	hasLocks   bool // it holds messages for a time, and not for as long as its connection
 	transacts  bool // by Kafka, so that readers wait for it
+	leaves     bool // it ends consumers, and keeps its connection
 	isExact    bool // it subscribes with QoS 2
 	delays     bool
 	resends    bool
@@ -59,6 +60,7 @@ var writers = map[string]clientKind{
 	"mqtt-qos2":   {visit: publishMQTT, fits: oneFlow, prepare: keepSession, resends: true},
 	"mqtt-bound":  {visit: publishMQTT, fits: isQueue, prepare: keepSession, resends: true, isBound: true},
 	"kafka":       {visit: produce, fits: anyFlow, logsIn: true},
+	"kafka-plain": {visit: producePlainly, fits: anyFlow},
 	"kafka-txn":   {visit: transact, fits: takesTransactions, transacts: true},
 	"kafka-rival": {visit: transactAsRivals, fits: takesTransactions, transacts: true},
 	"kafka-delay": {visit: produce, fits: isQueue, delays: true},
@@ -69,6 +71,7 @@ var writers = map[string]clientKind{
 var readers = map[string]clientKind{
 	"amqp":    {visit: consume, fits: isQueue, takes: true, company: 1, logsIn: true},
 	"amqp-tx": {visit: consumeInTransactions, fits: isQueue, takes: true},
+	"turns":   {visit: consumeInTurns, fits: isQueue, takes: true, company: 1, leaves: true},
 	"get":     {visit: get, fits: isQueue, takes: true, logsIn: true},
 	"amqp10":  {visit: receive, fits: isQueue, takes: true, company: 1, logsIn: true},
 	"worker":  {visit: share, fits: func(f *flow) bool { return f.isQueue && !f.has("single") }, takes: true, hasLocks: true, company: 1},
@@ -102,7 +105,8 @@ type client struct {
 
 	pace     time.Duration // the longest pause between two actions
 	requeues int           // percent of its deliveries
-	served   time.Time     // when it last had a confirm, under mu
+	served   time.Time     // when it last had a confirm or a delivery, under mu
+	newest   time.Time     // when the newest message that it has got was sent, under mu
 
 	at     *harness.Broker    // the node of its last visit, under mu
 	hangUp context.CancelFunc // ends that visit, under mu
@@ -121,11 +125,13 @@ type visit struct {
 	began time.Time
 	node  *harness.Broker
 
-	roams   atomic.Bool // it is a Kafka client, which uses the other nodes too
-	isLossy bool
-	taking  *period             // among its flow's takers
-	latest  sequence            // of its first deliveries, under mu
-	answers map[*message]answer // under mu
+	roams     atomic.Bool // it is a Kafka client, which uses the other nodes too
+	isLossy   bool
+	renumbers bool                // its channels; see renumbered
+	isLeaving bool                // its next answer is its consumer's last
+	taking    *period             // among its flow's takers
+	latest    sequence            // of its first deliveries, under mu
+	answers   map[*message]answer // under mu
 
 	prefetch             int      // of a consumer of AMQP 0-9-1
 	givenBack, overtaker *message // see checkPlace; under mu
@@ -160,11 +166,17 @@ func (w *world) newClient(verb string, f *flow, kindName string, kind clientKind
 func (c *client) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		c.activity.RLock()
-		visiting, cancel := context.WithTimeout(ctx, between(c.rand, 2*time.Second, pick(c.rand, 10*time.Second, 2*time.Minute)))
+		visiting, cancel := context.WithCancel(ctx)
+		began := time.Now()
+		over := time.AfterFunc(between(c.rand, 2*time.Second, pick(c.rand, 10*time.Second, 2*time.Minute)), func() {
+			c.awaitDismissal(began)
+			cancel()
+		})
 		stop := context.AfterFunc(c.awake, cancel)
 		if err := c.visitOnce(visiting); err != nil {
 			c.note("", "%s: %v", c.name, err)
 		}
+		over.Stop()
 		stop()
 		cancel()
 		c.activity.RUnlock()
@@ -255,11 +267,14 @@ func (v *visit) work(m *message) verdict {
 	sleep(v.ctx, v.pause()/50)
 	v.cue(cueAnswer, v.node)
 	decided := accept
+	mayReject := v.kind.takes && v.from == v.flow.name && v.flow.hasDeadLetters()
 	switch luck := v.rand.IntN(100); {
 	case v.writing.Err() != nil:
+	case v.isLeaving && mayReject && luck < 75:
+		decided = reject
 	case luck < v.requeues, luck < 50 && v.flow.rushes.Load() > 0:
 		decided = pick(v.rand, giveBack, fail)
-	case luck >= 95 && v.kind.takes && v.from == v.flow.name && v.flow.hasDeadLetters():
+	case luck >= 95 && mayReject:
 		decided = reject
 	}
 	v.noteAnswer(m, decided)

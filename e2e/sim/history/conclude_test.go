@@ -132,16 +132,25 @@ func (w *world) awaitEqual() {
 // conclude lets the clients finish, and checks all that is left to check.
 func (w *world) conclude() {
 	began := time.Now()
+	w.keepVisits(began.Add(time.Hour))
+	startLast := func(isLate bool) {
+		for _, f := range w.flows {
+			if f.isQueue && w.judgesWorkers(f) == isLate {
+				w.start(w.newClient("read", f, "last", readers["amqp"]))
+			}
+		}
+	}
 	for _, f := range w.flows {
 		if f.isQueue {
 			w.undoCommands(f)
 			if f.has("at-least-once") && f.has("reject") { // parked letters count towards the limit
 				w.mend(f)
 			}
-			w.start(w.newClient("read", f, "last", readers["amqp"]))
 		}
 	}
-	w.await("stuck", patience, "all clients get on", func() error { return w.checkClients(began) })
+	startLast(false)
+	w.awaitGoingOn(began)
+	startLast(true)
 	if w.mayHaveForgotten() {
 		w.judges(checkCounted, true) // the ends so far
 		w.restartCounts()

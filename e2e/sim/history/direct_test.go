@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -25,6 +26,8 @@ const (
 	packedSize = 4 << 10
 	// uploadHold is a little less than the time after which a node gives up a stalled upload.
 	uploadHold = 4800 * time.Millisecond
+	// flakyEvery is how many uploads there are for one that fails, with the step "flaky".
+	flakyEvery = 4
 	// briefRounds are the steps with which a pack is merged and deleted within seconds.
 	briefRounds = "set tier.keep=1s; set tier.snapshot_interval=0s"
 )
@@ -34,7 +37,8 @@ type packs struct {
 	writers map[*sim.Host]*packWriter // the map itself never changes
 
 	uploads, downloads, objects atomic.Int64
-	isOver                      atomic.Bool // the clients have ended, so nothing counts any more
+	failures                    atomic.Int64 // of uploads, by the step "flaky"
+	isOver                      atomic.Bool  // the clients have ended, so nothing counts any more
 }
 
 type packWriter struct {
@@ -54,7 +58,7 @@ func (p *packs) String() string {
 	if p == nil {
 		return ""
 	}
-	return fmt.Sprintf(", %d packs, %d reads of packs, %d objects", p.uploads.Load(), p.downloads.Load(), p.objects.Load())
+	return fmt.Sprintf(", %d packs, %d failed uploads, %d reads of packs, %d objects", p.uploads.Load(), p.failures.Load(), p.downloads.Load(), p.objects.Load())
 }
 
 func (p *packs) count(n *atomic.Int64) {
@@ -88,6 +92,10 @@ func (w *world) noteOpen(h *sim.Host, name string, flags int) {
 	parts, creates := strings.Split(name, "/"), flags&os.O_CREATE != 0 // ID/packs/ROUND/PACK
 	switch {
 	case by == nil || len(parts) < 3:
+	case creates && w.script.has("flaky") && w.faulty.Load() && rand.IntN(flakyEvery) == 0:
+		if os.Remove(filepath.Join(w.bucket, name)) == nil { // so the rename fails
+			p.count(&p.failures)
+		}
 	case parts[1] == "objects" && creates:
 		p.count(&p.objects)
 	case parts[1] != "packs":
@@ -123,6 +131,9 @@ func (d *drawer) addDirect(length time.Duration) {
 	if d.IntN(4) > 0 && !d.has("idle") { // a week has too many sweeps
 		d.add("set", "tier.keep="+pick(d.Rand, "1s", "1s", "3s", "8s"))
 		d.add("set", "tier.snapshot_interval="+pick(d.Rand, "0s", "0s", "5s"))
+	}
+	if d.IntN(2) == 0 {
+		d.add("flaky")
 	}
 	if d.IntN(3) == 0 {
 		d.add("set", "tier.cache=4MiB")
@@ -297,6 +308,12 @@ func TestDirectRecordsOutlastTheFaultsOfTheBucketAndARestore(t *testing.T) {
 	const load = "topic a; with a direct; write a amqp; write a kafka-txn; read a consumer; "
 	expectCounted(t, 1, load+briefRounds+"; 2s+2s bucket a; 11s+2s full-bucket a; 20s+6s hung-bucket a; 33s+3s slow-bucket a", "packs", "objects")
 	expectCounted(t, 3, load+"1s+300ms rush a; 2s+1s local a; 4s+0s restore", "packs", "reads of packs")
+}
+
+func TestDirectRecordsOutlastUploadsThatOftenFail(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	expectCounted(t, 1, "for 15s; flaky; queue a; with a direct; write a amqp; write a kafka-plain; read a amqp; "+briefRounds, "packs", "failed uploads")
 }
 
 // The packs are merged after the snapshot, which alone needs them for longer than tier.keep.

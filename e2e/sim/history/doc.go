@@ -11,7 +11,9 @@
 //	         holds on all nodes once it is answered. A message to a plain name of AMQP 1.0 reaches
 //	         each subscriber, whichever protocol has used the name first. While an import joins
 //	         the nodes with an old broker, a worker or a group that changes sides misses nothing,
-//	         and the old broker gets each acknowledged record of a finished topic.
+//	         and the old broker gets each acknowledged record of a finished topic. A rejection makes
+//	         its dead letter before the same client's next request deletes the queue. All of a heap
+//	         of dead letters arrive. A subscription that ends at once gets its retained values.
 //	ends     The nodes have counted one end for each message that entered a queue, and have lost
 //	         none. ends_test.go says how exact that is after a crash.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
@@ -26,9 +28,11 @@
 //	order    The messages of one connection are stored in their order, as far as a Kafka client
 //	         has seen their offsets. Workers and sessions get them in that order for the first time.
 //	         A requeued message keeps its place. A queue delivers what it has adopted by priority.
-//	         Records flow back to an old broker in their order.
+//	         Records flow back to an old broker in their order. A Kafka request sees what the
+//	         connection's earlier requests have changed, although nobody waited for their answers.
 //	flushed  No Kafka transaction whose records were all acknowledged is refused at its commit.
-//	fatal    A Kafka producer that does nothing wrong gets no error that it cannot retry.
+//	fatal    A Kafka producer that does nothing wrong gets no error that it cannot retry. No
+//	         channel of AMQP 0-9-1 is refused for its number.
 //	fenced   Nothing takes effect that a replaced producer or an expired node still sends.
 //	early    No delayed message and no retry comes before its time. Each dead letter has a reason
 //	         that can be true, so nothing expires before its TTL. A message that keeps failing in
@@ -39,7 +43,8 @@
 //	rights   A user without a right neither writes nor reads.
 //	stuck    Every node confirms writes within resumeLimit of the last fault, and the cluster
 //	         can bear the next within wholeLimit, plus the time that a new replica needs on slow
-//	         disks. Then every writer gets confirms again, and queues drain to nothing.
+//	         disks. Then every writer gets confirms again and every reader new messages, without
+//	         connecting anew unless it got an error. In the end queues drain to nothing.
 //	nodes    No node exits by itself, and none is declared gone without a fault of its own. In the
 //	         end all have equal state and sound files.
 //	packs    After the faults each node writes direct topics to the bucket again, and the bucket has

@@ -18,6 +18,9 @@ const (
 	checkNamed     check = "lost/named"
 	checkCrossed   check = "lost/crossed"
 	checkSkipped   check = "lost/skipped"
+	checkLeft      check = "lost/left"
+	checkHeap      check = "lost/heap"
+	checkRetained  check = "lost/retained"
 	checkCounted   check = "ends/counted"
 	checkFirst     check = "twice/first"
 	checkAcked     check = "twice/acked"
@@ -30,6 +33,7 @@ const (
 	checkDelivered check = "order/delivered"
 	checkRequeued  check = "order/requeued"
 	checkBack      check = "order/back"
+	checkPipelined check = "order/pipelined"
 	checkCommit    check = "flushed/commit"
 	checkProducer  check = "fatal/producer"
 	checkDelay     check = "early/delay"
@@ -44,6 +48,7 @@ const (
 	checkWoken     check = "late/woken"
 	checkPassed    check = "late/passed"
 	checkResumed   check = "stuck/resumed"
+	checkGoneOn    check = "stuck/clients"
 	checkGone      check = "nodes/gone"
 	checkSound     check = "nodes/files"
 	checkPacking   check = "packs/resumed"
@@ -54,7 +59,8 @@ var checks = []check{
 	checkArrived, checkCounted, checkFirst, checkAcked, checkSettled, checkStored, checkQoS2, checkBody, checkOffsets, checkDelivered,
 	checkCommit, checkProducer, checkDelay, checkRetry, checkDeath, checkClosed, checkEpoch, checkRival, checkGranted, checkWaiting,
 	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued, checkNamed, checkPaused, checkPassed,
-	checkCrossed, checkSkipped, checkCarried, checkBack, checkPacking, checkCollected,
+	checkCrossed, checkSkipped, checkCarried, checkBack, checkPacking, checkCollected, checkLeft, checkHeap, checkRetained, checkPipelined,
+	checkGoneOn,
 }
 
 // tally says how often each check has judged, and how often it was excused, so that a check that

@@ -18,6 +18,7 @@ import (
 type fault struct {
 	family       string        // of faults that hurt alike; "" if it is drawn by a rule of its own
 	most         time.Duration // the longest time for which it is drawn
+	every        int           // a scene is in one of so many histories; 0 stands for sceneEvery
 	needsCluster bool
 	alone        bool // the cluster heals before and after it, and later faults are put off that long
 	mild         bool // it is no reason for an election
@@ -97,6 +98,10 @@ func init() {
 
 		"name":   {most: short, scene: shareName},
 		"poison": {scene: poison},
+		"leave":  {most: short, scene: rejectAndLeave},
+		"glance": {scene: glanceAtRetained},
+		"admin":  {scene: administerAtOnce},
+		"heap":   {scene: killHeap, every: heapEvery},
 		"both":   {most: long, scene: joinBothSides, imports: true},
 		"back":   {scene: flowBack, imports: true},
 	}
@@ -132,8 +137,17 @@ func (w *world) playFaults() {
 		}
 	}
 	running.Wait()
+	if w.hasHadFaults() {
+		w.keepVisits(time.Now())
+	}
 	w.heal()
 	await(w.script.length())
+}
+
+func (w *world) hasHadFaults() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.unhealed) > 0
 }
 
 // inject does nothing if the target is missing, or has another fault already.

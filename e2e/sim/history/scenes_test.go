@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -20,11 +21,13 @@ type scene struct {
 // foreign is the body of a message that no scene counts.
 const foreign = "foreign"
 
+const sceneEvery = 4
+
 // addScenes begins each scene shortly before another step, so that a fault meets it at work.
 func (d *drawer) addScenes() {
 	others := d.all(names(faults)...)
 	for _, name := range names(faults) {
-		if faults[name].scene != nil && !faults[name].imports && d.IntN(4) == 0 {
+		if faults[name].scene != nil && !faults[name].imports && d.IntN(cmp.Or(faults[name].every, sceneEvery)) == 0 {
 			d.addFault(name, max(0, pick(d.Rand, others...).at-between(d.Rand, 0, 2*time.Second)))
 		}
 	}
@@ -55,6 +58,18 @@ func (s scene) retry(rule, what string, c *client, do func(*visit) error) {
 		s.note("", "%s: %s: %v", s.name, what, err)
 		return err
 	})
+}
+
+// tryOnce is for a visit that cannot be repeated. It breaks a rule if it fails without a fault.
+func (s scene) tryOnce(rule string, c check, what string, do func(*visit) error) {
+	began := time.Now()
+	err := within(4*promptLimit, func(ctx context.Context) error { return do(s.newClient().newVisit(ctx)) })
+	s.note("", "%s: %s: %v", s.name, what, err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.judges(c, err != nil && s.wasUnhealed(began)) && err != nil {
+		s.wrong(rule, "%s: %s: %v", s.name, what, err)
+	}
 }
 
 // remove deletes a queue when the faults are over. Its requeued messages would keep their claims.

@@ -158,11 +158,11 @@ func (v *visit) hadRival(since time.Time, is func(rival *visit) bool) bool {
 
 func anyVisit(*visit) bool { return true }
 
-// mayHaveComeBack reports whether a message may have been claimed for another connection and never
+// mayHaveComeBack reports whether a message may have been claimed for another consumer and never
 // sent. It then comes late, as a first delivery. The caller holds mu.
 func (v *visit) mayHaveComeBack(m *message) bool {
-	return v.hadRival(m.sent, func(r *visit) bool {
-		return r.mayBeDropped(m.sent) || r.roams.Load() || v.isCluster() && len(r.answers) >= fastAfter
+	return v.kind.leaves || v.hadRival(m.sent, func(r *visit) bool {
+		return r.mayBeDropped(m.sent) || r.kind.leaves || r.roams.Load() || v.isCluster() && len(r.answers) >= fastAfter
 	})
 }
 

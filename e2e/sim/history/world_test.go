@@ -61,6 +61,9 @@ type world struct {
 	awake    context.Context // ends when the clients are to rest; under activity
 	rest     context.CancelFunc
 
+	keptBefore time.Time     // see keepVisits; under mu
+	goneOn     chan struct{} // closed when all clients have gone on after the faults
+
 	granting sync.Mutex // held while the restricted user has rights
 	skewing  sync.Mutex // held while a clock is wrong
 
@@ -103,7 +106,7 @@ func play(seed uint64, nodes int, s script) {
 		stored: map[place]*message{}, places: map[copyOf]place{}, sick: map[*harness.Broker]bool{},
 	}
 	w.producers, w.grants, w.tally = map[int64]*client{}, map[*harness.Broker][]*period{}, newTally()
-	w.cues = map[string]chan *harness.Broker{}
+	w.cues, w.goneOn = map[string]chan *harness.Broker{}, make(chan struct{})
 	for _, name := range append([]string{cuePack}, cueNames...) {
 		w.cues[name] = make(chan *harness.Broker)
 	}
