@@ -6,5 +6,6 @@
 // `import rabbitmq -follow -both`, `import kafka -follow -back` and `import reopen`.
 //
 // In `make test` a second Polylog or kfake stands for the old broker. `make soak PARTS=import` uses
-// the real brokers, and adds scenes with kills and with real applications.
+// the real brokers, and adds scenes with kills and with real applications. It also runs package
+// oracle, which compares drawn moves with one broker.
 package imports

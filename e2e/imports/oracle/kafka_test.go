@@ -1,0 +1,44 @@
+package oracle
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+var quickBroker = []string{"POLYLOG_GROUP_INITIAL_DELAY=0s", "POLYLOG_RETENTION_INTERVAL=500ms"}
+
+func TestPolylogAsKafkaMovesInAsOne(t *testing.T) {
+	seed.Soak(t)
+	compareKafka(t, harness.Start(t, harness.Options{Alone: true, Env: quickBroker}).Kafka)
+}
+
+func TestRealKafkaMovesInAsOne(t *testing.T) {
+	seed.Soak(t)
+	peer, err := harness.LaunchKafka("transaction.state.log.num.partitions=1", "log.cleaner.backoff.ms=200", "auto.create.topics.enable=false")
+	must(t, err)
+	t.Cleanup(func() { must(t, peer.Close()) })
+	compareKafka(t, peer.Address)
+}
+
+// compareKafka plays ten companies, or that of POLYLOG_SEED. They share the two brokers.
+func compareKafka(t *testing.T, old string) {
+	node, all := harness.Start(t, harness.Options{Env: quickBroker}), newTally(t)
+	for i, s := range seed.Draw(1) {
+		t.Run(fmt.Sprint(s), func(t *testing.T) {
+			t.Parallel()
+			seed.Tell(t, s)
+			company, there := drawKafkaCompany(rand.New(rand.NewPCG(s, 0))), &kafkaSide{t, old}
+			t.Logf("topics %+v, groups %+v", company.topics, company.groups)
+			alone := playKafka(company, fmt.Sprintf("alone%d-", i), there, there, nil)
+			moved := playKafka(company, fmt.Sprintf("moved%d-", i), there, &kafkaSide{t, node.Kafka}, newOperator(t, node))
+			if faults := all.judge(alone.outcome, moved.outcome, moved.excuseFor); len(faults) > 0 {
+				t.Error(strings.Join(faults, "\n"))
+			}
+		})
+	}
+}
