@@ -29,7 +29,8 @@
 #   omissions  each sync and each condition of a transaction is left out once, and a test must fail; runs only when named
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
-#   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills; with Spring and Celery
+#   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills; with Spring and Celery;
+#             drawn companies that move from Kafka, compared with the same ones that stay
 #   s3        the contract of a bucket, a restore from one, and chaos with direct topics, on Garage and SeaweedFS, which it installs
 #   package   a release for this machine is built, unpacked and run; needs dpkg-deb
 #   docker    the image in the place of RabbitMQ's and Kafka's, with Docker, Compose, Testcontainers and Nagios's checks, which it installs; needs root
@@ -48,7 +49,7 @@ cd "$(dirname "$0")/.."
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes|HangsOnDamage'
 own_nodes=$disks'|TieredHistory|TieredCluster|TieredLog|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|NineNodes|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
 # The tests of imports that run beside their old broker.
-side_by_side='BothSides|CreatedAgainDeletes|FollowTheSource|NamedBeforeAMove|FlowBack|TheirOwnReports|TheUnitRuns'
+side_by_side='BothSides|CreatedAgainDeletes|FollowTheSource|NamedBeforeAMove|FlowBack|VerdictsHold|TheirOwnReports|TheUnitRuns'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -122,7 +123,7 @@ part() {
 	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./logstore/vfs ./cluster ./viewlayer/... ./protocols/... ./e2e/sim' ./logstore ./logstore/bucket ./logstore/vfs ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) in_real_time -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
-	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e/imports ;;
+	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e/imports && in_real_time -timeout 60m -v -parallel 10 -run MovesInAsOne ./e2e/imports/oracle ;;
 	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e/tiering ./e2e/faults ;;
 	package) in_real_time -timeout 30m -run PackagedBroker ./e2e ;;
 	docker) scripts/docker.sh ;;

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -25,6 +27,7 @@ func TestRealKafkaMovesInAndOutAgain(t *testing.T) {
 	t.Run("scenes", func(t *testing.T) {
 		playScenes(t, peer.Address)
 		playKafkaScenes(t, peer.Address)
+		playVerdictScenes(t, peer.Address)
 	})
 	t.Run("kills", func(t *testing.T) {
 		nodes := harness.StartCluster(t, harness.ClusterOptions{Env: quickGroups}).Nodes
@@ -35,7 +38,7 @@ func TestRealKafkaMovesInAndOutAgain(t *testing.T) {
 // playKafkaScenes plays the scenes that depend on how Kafka itself behaves.
 func playKafkaScenes(t *testing.T, old string) {
 	b := harness.Start(t, harness.Options{Env: quickGroups})
-	for topic, play := range map[string]func(*move){"rights": missingRightsAreNamed, "expired": anExpiredProducerGoesOn} {
+	for topic, play := range map[string]func(*move){"rights": missingRightsAreNamed, "expired": anExpiredProducerGoesOn, "early": kafkasDefaultsBindProducersHere} {
 		t.Run(topic, func(t *testing.T) {
 			t.Parallel()
 			play(newMove(t, topic, 1, old, b))
@@ -67,6 +70,16 @@ func missingRightsAreNamed(m *move) {
 	follower.says("can start on either side")
 	g.readRest(m.there)
 	follower.signal(os.Interrupt).ends(0)
+}
+
+func kafkasDefaultsBindProducersHere(m *move) {
+	m.finish()
+	early := &kgo.Record{Timestamp: time.Now().Add(24 * time.Hour)}
+	for _, s := range []*kafkaSide{m.there, m.here} {
+		if err := s.client().ProduceSync(m.t.Context(), new(*early)).FirstErr(); !errors.Is(err, kerr.InvalidTimestamp) {
+			m.t.Errorf("a record of tomorrow gets %v from %s", err, s.addresses)
+		}
+	}
 }
 
 // Kafka forgets a producer a day after the time of its last record, so old records hurry that.

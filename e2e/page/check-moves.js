@@ -33,12 +33,17 @@ scene('a move from Kafka shows its troubles, and leads to its groups', async tab
   const report = more =>
     api('POST', ['polylog', 'imports', '/', 'report'], { kind: 'kafka', source: 'old:9092', ...more })
   await report({
-    rows: [{ kind: 'group', name: 'halved', consumers_here: 1, consumers_there: 2, trouble: '<b>on both sides' }],
+    rows: [
+      { kind: 'group', name: 'halved', consumers_here: 1, consumers_there: 2, trouble: '<b>on both sides' },
+      { kind: 'group', name: 'running', verdict: 'must wait', reason: '<b>stop it' },
+      { kind: 'group', name: 'stopped', verdict: 'may move' },
+    ],
     more_rows: 7,
   })
   await tab.go('moves')
   await tab.sees('Group halved <b>on both sides')
   await tab.sees(/old:9092 · 7 more .*halved group 1 2/, tab.card('Vhost / and Kafka'))
+  await tab.sees(/running .*must wait <b>stop it stopped .*may move/, tab.card('Vhost / and Kafka'))
   await tab.sees('halved', tab.main.locator('a[href="#/groups/%2F/halved"]'))
   await tab.sees('no client', tab.card('Still at Kafka'))
   await report({ ended: true })

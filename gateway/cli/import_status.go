@@ -3,10 +3,12 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"slices"
 	"time"
 
@@ -20,19 +22,39 @@ var importStatus = apiCall{
 	about: `Shows what each import that runs beside an old broker has last reported. "Here" is Polylog, and "there" the old
 broker. The status is 1 if such an import has been silent for over a minute.
 
+An import from Kafka also says whether each topic and group may move. With -may-move the status is 1 unless all may
+move or have moved. It is 0 only after the import has read both sides anew, which takes some seconds.
+
 ` + needsAdministrator,
 	define: func(fs *flag.FlagSet) apiAction {
 		vhost := fs.String("vhost", "", "only this `VHOST`")
 		asJSON := fs.Bool("json", false, "print JSON")
+		mayMove := fs.Bool("may-move", false, "exit with 1 unless all topics and groups may move or have moved")
+		var only *regexp.Regexp
+		fs.Func("only", "with -may-move: judge only the topics and groups whose whole name matches this `REGEXP`", wholeMatch(&only))
 		return func(r *apiRequest) error {
-			answer, err := r.send(http.MethodGet, apiPath("polylog", "moves"), nil)
-			if err != nil {
-				return err
+			if only != nil && !*mayMove {
+				return errors.New("-only needs -may-move")
 			}
-			return decoded(func(w io.Writer, all *[]importapi.Report) error {
-				reports := slices.DeleteFunc(*all, func(m importapi.Report) bool { return *vhost != "" && m.Vhost != *vhost })
-				return cmp.Or(printMoves(w, reports, *asJSON), checkMoves(reports))
-			})(r.Stdout, answer)
+			for began := time.Now(); ; {
+				waited := time.Since(began)
+				reports, err := readMoves(r, *vhost)
+				if err != nil {
+					return err
+				}
+				if !*mayMove {
+					return cmp.Or(printMoves(r.Stdout, reports, *asJSON), checkMoves(reports))
+				}
+				// The node withholds the verdicts of a report that stays the same, which ends this loop.
+				if age, err := checkVerdicts(reports, only); err != nil || age < waited {
+					return cmp.Or(printMoves(r.Stdout, reports, *asJSON), err)
+				}
+				select {
+				case <-time.After(verdictPause):
+				case <-r.ctx.Done():
+					return errors.New("interrupted before a fresh report came")
+				}
+			}
 		}
 	},
 }
@@ -49,6 +71,18 @@ It deletes no queue and no message, and spares an import that works. If the old 
 			return r.change(http.MethodDelete, apiPath("polylog", "moves", *vhost), nil, "the stopped imports of vhost "+word(*vhost)+" are forgotten")
 		}
 	},
+}
+
+func readMoves(r *apiRequest, vhost string) (reports []importapi.Report, err error) {
+	answer, err := r.send(http.MethodGet, apiPath("polylog", "moves"), nil)
+	if err != nil {
+		return nil, err
+	}
+	err = decoded(func(_ io.Writer, all *[]importapi.Report) error {
+		reports = slices.DeleteFunc(*all, func(m importapi.Report) bool { return vhost != "" && m.Vhost != vhost })
+		return nil
+	})(r.Stdout, answer)
+	return reports, err
 }
 
 func checkMoves(reports []importapi.Report) error {
@@ -103,7 +137,7 @@ func moveRows(m importapi.Report) [][]any {
 	if len(notes) > 0 {
 		rows = slices.Concat(rows, [][]any{{""}}, notes)
 	}
-	rows = append(rows, []any{""})
+	rows = append(append(rows, verdictRows(m)...), []any{""})
 	if len(m.Clients) == 0 {
 		return append(rows, []any{"the old broker tells of no client"})
 	}

@@ -40,6 +40,10 @@ type State struct {
 	Finished bool     `json:"finished"`
 	Warnings []string `json:"warnings,omitempty"`
 
+	// ID tells the topic from an earlier one of its name here. An earlier release sets neither field.
+	ID      string `json:"id,omitempty"`
+	Created int64  `json:"created_ms,omitempty"` // Unix time
+
 	// Back has the positions of the partitions that flow back to Kafka, and nil for the others.
 	Back []*Position `json:"back,omitempty"`
 	// Heads are the present ends of a finished topic, whose Ends stay those of the import.

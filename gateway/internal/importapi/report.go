@@ -15,6 +15,8 @@ type Report struct {
 	Job uint32 `json:"job,omitempty"`
 	// LookMillis is how long the command takes to notice a change in an idle queue or topic.
 	LookMillis int64 `json:"look_ms,omitempty"`
+	// ReadMillis is how old the readings behind the verdicts were when the report was sent.
+	ReadMillis int64 `json:"read_ms,omitempty"`
 
 	Rows        []Row    `json:"rows"`
 	MoreRows    int      `json:"more_rows,omitempty"` // that were cut off
@@ -37,6 +39,7 @@ const (
 const (
 	ReportEvery = 15 * time.Second
 	ReportLate  = time.Minute
+	VerdictLife = 2 * ReportEvery // an older report lets nothing move
 	RowsMax     = 5000
 	ClientsMax  = 1000
 )
@@ -54,6 +57,38 @@ type Row struct {
 	CrossedThere int64 `json:"crossed_there"`
 	// Trouble says why messages do not cross, or what differs between the sides.
 	Trouble string `json:"trouble,omitempty"`
+
+	// Verdict is empty for RabbitMQ, and if a node of an earlier release has passed the row on.
+	Verdict string `json:"verdict,omitempty"`
+	Reason  string `json:"reason,omitempty"` // why it must wait, and what to do
+	// Lost is what a topic has lost for good. The next command takes it over while the topic has the
+	// same ID, which is that of its State.
+	Lost []Loss `json:"lost,omitempty"`
+	ID   string `json:"id,omitempty"`
+}
+
+// The verdicts of a Row. A group that may move can start on either side, unless Reason names one.
+const (
+	MayMove  = "may move"
+	HasMoved = "has moved" // its producers or members are here
+	MustWait = "must wait"
+)
+
+// Loss is something that one side had removed before it crossed.
+type Loss struct {
+	What string `json:"what"`
+	// KeepsKeys says that keys may live on here which were deleted at the source.
+	KeepsKeys bool `json:"keeps_keys,omitempty"`
+}
+
+// IsClear reports whether the row may move or has moved.
+func (r Row) IsClear() bool { return r.Verdict == MayMove || r.Verdict == HasMoved }
+
+// Withhold makes a row wait that has a verdict, unless it waits already.
+func (r *Row) Withhold(reason string) {
+	if r.IsClear() {
+		r.Verdict, r.Reason = MustWait, reason
+	}
 }
 
 // The directions in which the messages of a Row cross.

@@ -38,6 +38,13 @@ type Kafka struct {
 	topics map[string]*kafkaTopic // by Kafka's name
 	groups map[string]*kafkaGroup
 
+	states      map[string]importapi.State // of all imported topics, by Kafka's name
+	atSource    map[string]bool            // the names of all its topics, chosen or not
+	shareGroups []string                   // those that have members at the source
+	histories   histories
+	followed    map[string]bool // the topics that a running import has reported
+	readAt      time.Time       // when the last good round began
+
 	backClient *kgo.Client // its fetches do not wait behind those of client
 	groupsHere map[string]*groupHere
 	reported   kafkaReport
@@ -76,6 +83,7 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 	defer stopServing()
 	k.resting, k.retried = map[string]rest{}, time.Now()
 	defer k.leaveResting()
+	k.readReports(ctx)
 	// All topics are checked before the first is created, so that a dry run finds each conflict.
 	if err := k.withOthers(ctx, func() error { return k.survey(ctx, true) }); err != nil {
 		return nil, err
@@ -116,6 +124,9 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 			if err != nil && k.Back {
 				_ = k.readStates(ctx) // what waits here goes on growing while the source is away
 			}
+			if err == nil && (k.Back || k.Metrics != "") {
+				k.describeMembers(ctx)
+			}
 			k.publishFigures(err)
 			if k.Back && ctx.Err() == nil {
 				k.report(ctx, err)
@@ -123,6 +134,7 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 			return err
 		})
 	}
+	k.leaveMissedDeletions()
 	if err == nil && k.Finish {
 		err = k.finish(ctx)
 	}
@@ -196,8 +208,14 @@ func (k *Kafka) round(ctx context.Context) error {
 	if err := k.readStates(ctx); err != nil { // the copy may have moved the partitions' starts
 		return err
 	}
+	k.noteProgress(began)
 	if err := k.translateGroups(ctx); err != nil {
 		return err
+	}
+	if k.Follow {
+		if err := k.readGroupsHere(ctx); err != nil && (k.Back || !isLasting(err)) { // an early release lacks the route
+			return err
+		}
 	}
 	if k.Back {
 		if err := k.sendGroups(ctx); err != nil {
@@ -207,6 +225,7 @@ func (k *Kafka) round(ctx context.Context) error {
 	if err := k.writeGroups(ctx); err != nil {
 		return err
 	}
+	k.readAt = began
 	return pause(ctx, time.Until(until))
 }
 

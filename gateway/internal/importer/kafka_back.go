@@ -223,11 +223,10 @@ func (k *Kafka) stepBack(ctx context.Context, led []*kafkaPartition, wait time.D
 			continue
 		}
 		if piece.Removed > 0 {
-			k.leave(fmt.Sprintf("the way back of %v", p),
-				fmt.Errorf("the offsets %d to %d were removed here before they could flow back", from, from+piece.Removed-1))
+			k.loseOnTheWayBack(p, fmt.Errorf("the offsets %d to %d were removed here before they could flow back", from, from+piece.Removed-1))
 		}
 		if piece.Purged > 0 {
-			k.leave(fmt.Sprintf("the way back of %v", p), fmt.Errorf("the offsets %d to %d have waited for longer than delete.retention.ms, "+
+			k.loseOnTheWayBack(p, fmt.Errorf("the offsets %d to %d have waited for longer than delete.retention.ms, "+
 				"so keys that were deleted there may live on at the source", from, from+piece.Purged-1))
 		}
 		switch batch, err := p.back.nextBatch(piece.Batches, p.topic); {

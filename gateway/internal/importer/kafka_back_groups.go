@@ -24,12 +24,34 @@ type groupHere struct {
 	importapi.Group
 	// settled has the offsets here that the source was seen to have reached. If it has lower ones
 	// later, an operator has reset or deleted the group there, and the command does not undo that.
-	settled   map[topicPartition]int64
-	hasRun    bool   // this process has seen it with members here
-	isAhead   bool   // the source is still to get some of its offsets
-	isUnequal bool   // the source lacks some of its offsets, for whatever reason
-	onBoth    int    // the rounds in a row in which it had members on both sides
-	refusal   string // why Kafka has not taken its offsets in the last round
+	settled  map[topicPartition]int64
+	hasRun   bool   // this process has seen it with members here
+	isAhead  bool   // the source is still to get some of its offsets
+	obstacle string // why the source lacks some of its offsets, or ""
+	onBoth   int    // the rounds in a row in which it had members on both sides
+	refusal  string // why Kafka has not taken its offsets in the last round
+}
+
+// compare says whether the node lacks one of these offsets, and whether it has a lower one. h is nil
+// if the node lacks the group.
+func (h *groupHere) compare(want importapi.Offsets) (isMissing, isLower bool) {
+	has := map[int32]int64{}
+	for i := 0; h != nil && i < len(h.Topics); i++ {
+		if in := h.Topics[i]; in.Topic == want.Topic {
+			for _, o := range in.Offsets {
+				has[o.Partition] = o.Offset
+			}
+		}
+	}
+	for _, o := range want.Offsets {
+		at, found := has[o.Partition]
+		isMissing, isLower = isMissing || !found, isLower || found && at < o.Offset
+	}
+	return isMissing, isLower
+}
+
+func (h *groupHere) onlyHere() string {
+	return "only here, because the source does not get these of its topics: " + someOf(slices.Clone(h.OnlyHere))
 }
 
 type topicPartition struct {
@@ -135,9 +157,6 @@ func (k *Kafka) settle(in importapi.Offsets) {
 
 // sendGroups gives Kafka the offsets that are further here.
 func (k *Kafka) sendGroups(ctx context.Context) error {
-	if err := k.readGroupsHere(ctx); err != nil {
-		return err
-	}
 	return each(ctx, calls, slices.Collect(maps.Values(k.groupsHere)), func(ctx context.Context, h *groupHere) error {
 		g := k.groups[h.Name]
 		h.onBoth++
@@ -147,7 +166,6 @@ func (k *Kafka) sendGroups(ctx context.Context) error {
 			k.Warn(fmt.Sprintf("group %q has members on both sides, and each side reads every record; stop one of them", h.Name))
 		}
 		if g != nil && g.isPending { // Kafka would keep this commit, and drop the transaction's
-			h.isUnequal = true
 			return nil
 		}
 		offsets, pairs := k.offsetsToSend(ctx, g, h)
@@ -156,9 +174,9 @@ func (k *Kafka) sendGroups(ctx context.Context) error {
 			return nil
 		}
 		if err := k.commitThere(ctx, g, h.Name, offsets); err != nil {
-			h.isAhead, h.isUnequal = true, true
+			h.isAhead, h.obstacle = true, cmp.Or(h.obstacle, onTheirWay)
 			if isLasting(err) && !errors.Is(err, kerr.UnknownMemberID) { // that is the answer for a group with members
-				h.refusal = err.Error()
+				h.refusal, h.obstacle = err.Error(), "its offsets do not go back: "+err.Error()
 				k.warnOnce("the offsets of group %q do not go back: %v", h.Name, err)
 			}
 			return nil
@@ -175,12 +193,19 @@ func (k *Kafka) sendGroups(ctx context.Context) error {
 
 // offsetsToSend compares a group's offsets on both sides. g is nil if Kafka lacks the group.
 func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) (offsets kadm.Offsets, pairs map[topicPartition]offsetPair) {
-	h.isAhead, h.isUnequal, pairs = false, false, map[topicPartition]offsetPair{}
+	h.isAhead, h.obstacle, pairs = false, "", map[topicPartition]offsetPair{}
 	for _, in := range h.Topics {
+		name := topic.KafkaName(in.Topic)
+		if !k.atSource[name] && k.isFromSource(name) { // it was deleted there, and only a finished one is still written
+			if k.states[name].Finished {
+				h.OnlyHere = append(h.OnlyHere, in.Topic)
+			}
+			continue
+		}
 		for _, o := range in.Offsets {
-			p := k.partition(topic.KafkaName(in.Topic), o.Partition)
+			p := k.partition(name, o.Partition)
 			if p == nil {
-				h.isUnequal = true
+				h.obstacle = readsUncopied(name)
 				continue
 			}
 			reached, exact := int64(-1), true
@@ -196,17 +221,22 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 				continue
 			}
 			if settled, isKnown := h.settled[p.key()]; isKnown && o.Offset <= settled {
-				h.isUnequal = true
+				h.obstacle = cmp.Or(h.obstacle, "it is further here than at the source; reset it here too, or let it read on")
 				continue
 			}
-			pair, err := k.offsetThere(ctx, p, o.Offset, h.Members == 0 || k.searchesAll)
+			goal := o.Offset
+			if p.back != nil && p.hasLateRecords(at) { // a group repeats rather than skips
+				goal, h.obstacle = min(goal, p.back.Equal), lacksLateRecords(name)
+			}
+			pair, err := k.offsetThere(ctx, p, goal, h.Members == 0 || k.searchesAll)
 			if errors.Is(err, errRemovedThere) {
+				h.obstacle = fmt.Sprintf("the source has removed the records of topic '%s' that it is to read next; let it read on here", name)
 				k.warnOnce("the offsets of group %q in topic '%s' do not go back: %v", h.Name, p.topic.name, err)
 			} else if err != nil && ctx.Err() == nil {
 				k.warnOfWait(p.topic, err)
 			}
 			if err != nil || !exact || pair.here < o.Offset {
-				h.isAhead, h.isUnequal = true, true
+				h.isAhead, h.obstacle = true, cmp.Or(h.obstacle, onTheirWay)
 			}
 			if err == nil && exact && pair.there > at && pair.here > reached {
 				offsets.Add(kadm.Offset{Topic: p.topic.name, Partition: p.index, At: pair.there, LeaderEpoch: -1, Metadata: o.Metadata})

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,8 @@ type kafkaGroup struct {
 	active    bool // it has members there
 	isPending bool // an open transaction there may yet move its offsets
 	committed kadm.OffsetResponses
-	written   map[string][]importapi.Offset // what the node has got, by topic
+	obstacle  string                        // why it had to wait in the last round, or ""
+	written   map[string][]importapi.Offset // what the node was last given, by topic
 	refused   map[string][]importapi.Offset // what it has last refused
 	announced bool                          // the operator was told that the group may move
 	refusal   string                        // the reason of which the operator was warned, while it lasts
@@ -42,21 +44,27 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 		return listed[name].Group != name || k.isLeft(groupObject(name))
 	})
 	var idle, rest []string
+	k.shareGroups = nil
 	for name, g := range listed {
+		isActive := g.State != "Empty" && g.State != ""
 		switch {
 		case !k.Groups.matches(name), k.isLeft(groupObject(name)):
 		case g.GroupType == "share":
 			k.warnOnce("the state of share group %q is not copied", name)
+			if isActive {
+				k.shareGroups = append(k.shareGroups, name)
+			}
 		default:
 			if g.GroupType == "streams" {
 				k.warnOnce("group %q uses the protocol streams, which is not supported; start it here with group.protocol=classic", name)
 			}
 			if k.groups[name] == nil {
 				k.groups[name] = &kafkaGroup{
-					written: map[string][]importapi.Offset{}, refused: map[string][]importapi.Offset{}, translated: map[topicPartition]offsetPair{},
+					obstacle: onTheirWay,
+					written:  map[string][]importapi.Offset{}, refused: map[string][]importapi.Offset{}, translated: map[topicPartition]offsetPair{},
 				}
 			}
-			if k.groups[name].active = g.State != "Empty" && g.State != ""; !k.groups[name].active {
+			if k.groups[name].active = isActive; !isActive {
 				idle = append(idle, name)
 			}
 		}
@@ -138,37 +146,43 @@ func (k *Kafka) nameGoneGroups(ctx context.Context) error {
 }
 
 // offsetsOf returns a group's offsets in the imported topics. An offset that lies beyond the copied
-// records is lowered to their end, and exact is false then, as it is if one of the group's topics
-// is not copied, or has more at the source than it can get here.
-func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
-	exact = true
+// records is lowered to their end, and obstacle then says why the group must wait. So it does if
+// one of the group's topics is not copied, or differs between the sides.
+func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, obstacle string) {
 	var unchosen []string
-	for name, committed := range k.groups[group].committed {
-		t := k.topics[name]
+	for _, name := range slices.Sorted(maps.Keys(k.groups[group].committed)) {
+		t, committed := k.topics[name], k.groups[group].committed[name]
 		if t == nil {
 			if _, rests := k.resting[name]; rests || k.isLeft(topicObject(name)) {
-				exact = false
+				obstacle = readsUncopied(name)
 				k.warnOnce("group %q also reads topic '%s', which is not being copied", group, name)
 			} else if !k.Topics.matches(name) {
-				exact, unchosen = false, append(unchosen, "'"+name+"'")
+				obstacle, unchosen = readsUncopied(name), append(unchosen, name)
 			}
 			continue
 		}
 		if slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool {
-			return p.lateEnd() > 0 && (p.back == nil || committed[p.index].At < p.lateEnd())
+			return p.hasLateRecords(committed[p.index].At)
 		}) {
-			exact = false
+			obstacle = lacksLateRecords(name)
 			k.warnOnce("group %q also reads topic '%s', which %s", group, name, writtenLate)
 		}
+		if k.keepsDeletedKeys(t) {
+			obstacle = fmt.Sprintf("it reads topic '%s', in which deleted keys may live on here", name)
+		}
 		for _, o := range committed {
-			exact = exact && o.Err == nil
+			if o.Err != nil || t.state.Source == "" || o.At > 0 && int(o.Partition) >= len(t.state.Ends) {
+				obstacle = cmp.Or(obstacle, onTheirWay)
+			}
 		}
 		in := importapi.Offsets{Group: group, Topic: t.wish.Name}
 		for _, p := range t.partitions[:min(len(t.partitions), len(t.state.Ends))] { // a finished topic grows no more
 			if o, found := committed[p.index]; found && o.Err == nil && o.At >= 0 {
 				here, isExact := k.groups[group].offsetHere(p, o.At)
 				in.Offsets = append(in.Offsets, importapi.Offset{Partition: p.index, Offset: here, Metadata: o.Metadata})
-				exact = exact && isExact
+				if !isExact {
+					obstacle = cmp.Or(obstacle, onTheirWay)
+				}
 				if o.At > p.end {
 					k.warnOnce("group %q has offset %d in %v, which is beyond its end at the source; here it gets the end", group, o.At, p)
 				}
@@ -178,11 +192,33 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 			all = append(all, in)
 		}
 	}
-	if len(all) > 0 && len(unchosen) > 0 {
-		k.warnOnce("group %q also reads topics that are not chosen, so its offsets in them are NOT copied; "+
-			"choose them too, even if they are finished, before it moves: %s", group, someOf(unchosen))
+	if len(all) == 0 {
+		return nil, cmp.Or(obstacle, onTheirWay)
 	}
-	return all, exact
+	k.warnOfUnchosen(group, unchosen)
+	return all, obstacle
+}
+
+// warnOfUnchosen names a group's other topics. It never advises -finish to choose a topic whose
+// producers may still be at the source.
+func (k *Kafka) warnOfUnchosen(group string, topics []string) {
+	var begun, others []string
+	for _, name := range topics {
+		switch {
+		case k.Finish && k.followed[name]:
+		case k.Finish && k.isBegun(name):
+			begun = append(begun, "'"+name+"'")
+		default:
+			others = append(others, "'"+name+"'")
+		}
+	}
+	if len(begun) > 0 {
+		k.warnOnce("group %q also reads topics that are still being imported; it may move when their import has copied its offsets: %s", group, someOf(begun))
+	}
+	if len(others) > 0 {
+		k.warnOnce("group %q also reads topics that are not chosen, so its offsets in them are NOT copied; "+
+			"choose them too, even if they are finished, before it moves: %s", group, someOf(others))
+	}
 }
 
 // inRange returns the offset at which a group reads here what it would read at the source. Aborted
@@ -194,24 +230,25 @@ func (p *kafkaPartition) inRange(offset int64) int64 {
 	return min(offset, p.next)
 }
 
-// writeGroups gives the node the offsets that have changed.
+// writeGroups gives the node the offsets that have changed or that it lacks, and judges each group.
 func (k *Kafka) writeGroups(ctx context.Context) error {
 	for names := range slices.Chunk(slices.Sorted(maps.Keys(k.groups)), groupsPerCall) {
 		var changed []importapi.Offsets
-		mayMove := map[string]bool{}
 		for _, name := range names {
-			g := k.groups[name]
-			all, exact := k.offsetsOf(name)
-			mayMove[name] = exact && len(all) > 0 && !g.active && !g.isPending
-			if h := k.groupsHere[name]; h != nil {
-				mayMove[name] = mayMove[name] && h.Members == 0 && !h.isUnequal && !h.IsPending
-				if h.Members > 0 || h.isAhead { // the node would refuse, and that needs no warning
-					continue
-				}
+			g, h := k.groups[name], k.groupsHere[name]
+			all, obstacle := k.offsetsOf(name)
+			g.obstacle = k.groupObstacle(g, h, obstacle)
+			if k.Back && h != nil && (h.Members > 0 || h.isAhead) { // the node would refuse, and that needs no warning
+				continue
 			}
 			for _, in := range all {
-				if !slices.Equal(in.Offsets, g.written[in.Topic]) {
+				switch isMissing, isLower := h.compare(in); {
+				case !slices.Equal(in.Offsets, g.written[in.Topic]):
 					changed, g.announced = append(changed, in), false
+				case isMissing:
+					changed = append(changed, in)
+				case isLower: // writing it again would undo the first half of a reset
+					g.obstacle = cmp.Or(g.obstacle, "it was set back here; reset it at the source too")
 				}
 			}
 		}
@@ -228,7 +265,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 				k.settle(in)
 				continue
 			}
-			mayMove[in.Group] = false
+			g.obstacle = cmp.Or(g.obstacle, reason)
 			delete(g.written, in.Topic)
 			if reason != importapi.HasMembers && reason != importapi.IsFurther {
 				k.leave(groupObject(in.Group), errors.New(reason))
@@ -241,10 +278,10 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		}
 		for _, name := range names {
 			g := k.groups[name]
-			if mayMove[name] && !g.announced {
+			if g.obstacle == "" && !g.announced {
 				k.announce(name)
 			}
-			g.announced = mayMove[name]
+			g.announced = g.obstacle == ""
 			if refusals[name] == "" {
 				g.refusal = ""
 			}
@@ -256,8 +293,8 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 // announce tells the operator where a group can start.
 func (k *Kafka) announce(name string) {
 	switch h := k.groupsHere[name]; {
-	case h != nil && len(h.OnlyHere) > 0:
-		k.sayf("group %q has no members, and can start only here, because the source does not get these of its topics: %s", name, someOf(h.OnlyHere))
+	case k.Back && h != nil && len(h.OnlyHere) > 0:
+		k.sayf("group %q has no members, and can start %s", name, h.onlyHere())
 	case k.Back:
 		k.sayf("group %q has no members, and can start on either side", name)
 	case k.Follow:

@@ -47,6 +47,8 @@ func (k *Kafka) fillMetrics(p *importmetrics.Page) {
 		conflicts = p.Define("conflicts", "gauge", "Topics and groups that have a trouble, which `polylog import status` or a warning names.")
 		waiting   = p.Define("waiting_messages", "gauge", "Offsets of a topic that have yet to cross, with its direction.")
 		crossed   = p.Define("crossed_total", "counter", "Records that have crossed.")
+		verdicts  = p.Define("verdicts", "gauge", "Topics and groups that may move, have moved or must wait.")
+		losses    = p.Define("losses", "gauge", "Topics of which a side has removed something before it crossed.")
 	)
 	f, vhost, troubles := k.lastFigures(), importmetrics.Label("vhost", k.Vhost), 0
 	isJoined.Add(vhost, f.isJoined())
@@ -54,7 +56,13 @@ func (k *Kafka) fillMetrics(p *importmetrics.Page) {
 		return
 	}
 	lookAge.Add(vhost, time.Since(f.succeeded).Seconds())
+	judged, lost := map[[2]string]int{}, 0
 	for _, row := range f.rows {
+		if time.Since(f.succeeded) > importapi.VerdictLife {
+			row.Withhold("the last round is too old")
+		}
+		judged[[2]string{row.Kind, row.Verdict}]++
+		lost += min(len(row.Lost), 1)
 		if row.Trouble != "" {
 			troubles++
 		}
@@ -66,4 +74,10 @@ func (k *Kafka) fillMetrics(p *importmetrics.Page) {
 		}
 	}
 	conflicts.Add(vhost, troubles)
+	losses.Add(vhost, lost)
+	for _, kind := range []string{"topic", "group"} {
+		for _, verdict := range []string{importapi.MayMove, importapi.HasMoved, importapi.MustWait} {
+			verdicts.Add(vhost+","+importmetrics.Label("kind", kind)+","+importmetrics.Label("verdict", verdict), judged[[2]string{kind, verdict}])
+		}
+	}
 }

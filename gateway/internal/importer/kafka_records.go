@@ -137,6 +137,7 @@ func (k *Kafka) fetch(ctx context.Context, led []*kafkaPartition, maxBytes int32
 	}
 	for _, p := range led {
 		if in := answers[p]; in != nil {
+			k.checkDeletions(p, in)
 			if err := s.take(p, in); err != nil {
 				return nil, ofTopic(p.topic.name, err)
 			}

@@ -19,21 +19,21 @@ import (
 type kafkaReport struct {
 	sent      importapi.Report
 	sentAt    time.Time
-	members   map[string][]importapi.Client // at the source, by group
+	members   map[string]*members // at the source, by group
 	described time.Time
 }
 
 // report tells the node how the move stands. failure is that of the last round, or nil.
 func (k *Kafka) report(ctx context.Context, failure error) {
-	if failure == nil {
-		k.describeMembers(ctx)
-	}
 	r := k.newReport(failure)
 	since := time.Since(k.reported.sentAt)
 	if since < roundTime || since < importapi.ReportEvery/2 && reflect.DeepEqual(r, k.reported.sent) {
 		return
 	}
+	k.readReports(ctx) // a second copy may have reported a loss, and this report replaces that one
+	r = k.newReport(failure)
 	k.reported.sent, k.reported.sentAt = r, time.Now()
+	r.ReadMillis = k.readAge()
 	_ = k.post(ctx, k.Vhost, "report", r, nil) // the rounds tell of a node that is away
 }
 
@@ -43,50 +43,19 @@ func (k *Kafka) reportEnd(ctx context.Context) {
 	r.Ended = !slices.ContainsFunc(r.Rows, func(row importapi.Row) bool {
 		return row.ConsumersThere > 0 || row.Waiting > 0 || row.Flow == importapi.FlowsHere
 	})
+	for i := range r.Rows {
+		r.Rows[i].Withhold("the import has stopped")
+	}
+	r.ReadMillis = k.readAge()
 	_ = k.post(ctx, k.Vhost, "report", r, nil) // the job's result does not depend on it
 }
 
-// describeMembers asks for the members at the source, when a group has got its first ones and
-// otherwise now and then. Each of Kafka's two protocols for groups has its own request.
-func (k *Kafka) describeMembers(ctx context.Context) {
-	var active []string
-	isDue := time.Since(k.reported.described) >= importapi.ReportEvery
-	for name, g := range k.groups {
-		if _, isKnown := k.reported.members[name]; g.active {
-			active, isDue = append(active, name), isDue || !isKnown
-		}
+// readAge returns the milliseconds since the last good round began, or 0 if there was none.
+func (k *Kafka) readAge() int64 {
+	if k.readAt.IsZero() {
+		return 0
 	}
-	if !isDue {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
-	defer cancel()
-	members := map[string][]importapi.Client{}
-	add := func(group, id, host string) {
-		members[group] = append(members[group], importapi.Client{Name: id, Host: strings.TrimPrefix(host, "/")})
-	}
-	for some := range slices.Chunk(active, groupsPerCall) {
-		classic, _ := k.admin.DescribeGroups(ctx, some...) // a group without an answer counts as one member
-		var others []string
-		for _, name := range some {
-			members[name] = nil
-			for _, m := range classic[name].Members {
-				add(name, m.ClientID, m.ClientHost)
-			}
-			if len(members[name]) == 0 {
-				others = append(others, name)
-			}
-		}
-		if len(others) > 0 {
-			managed, _ := k.admin.DescribeConsumerGroups(ctx, others...)
-			for name, g := range managed {
-				for _, m := range g.Members {
-					add(name, m.ClientID, m.ClientHost)
-				}
-			}
-		}
-	}
-	k.reported.members, k.reported.described = members, time.Now()
+	return time.Since(k.readAt).Milliseconds() + 1
 }
 
 func (k *Kafka) newReport(failure error) importapi.Report {
@@ -94,7 +63,12 @@ func (k *Kafka) newReport(failure error) importapi.Report {
 	r.Job = crc32.ChecksumIEEE(fmt.Appendln(nil, k.cluster, k.Topics.Only, k.Topics.Except))
 	topics, clients := map[string]*importapi.Row{}, map[importapi.Client]int{}
 	for name, t := range k.topics {
-		topics[name] = t.row(failure)
+		topics[name] = k.topicRow(t, failure)
+	}
+	for name := range k.states {
+		if k.atSource != nil && !k.atSource[name] && k.isBegun(name) && k.Topics.matches(name) {
+			topics[name] = &importapi.Row{Kind: "topic", Name: name, Trouble: "it " + errGone.Error()}
+		}
 	}
 	for name, rest := range k.resting {
 		topics[name] = &importapi.Row{Kind: "topic", Name: name, Trouble: rest.why.Error()}
@@ -107,7 +81,7 @@ func (k *Kafka) newReport(failure error) importapi.Report {
 			topics[row.Name] = &row
 		}
 	}
-	for _, name := range k.groupsOfTopics() {
+	for _, name := range k.reportedGroups() {
 		if k.isLeft(groupObject(name)) {
 			continue
 		}
@@ -116,11 +90,15 @@ func (k *Kafka) newReport(failure error) importapi.Report {
 			for t := range g.committed {
 				reads[t] = true
 			}
-			if g.active {
-				row.ConsumersThere, row.Flow = int64(max(len(k.reported.members[name]), 1)), importapi.FlowsHere
-				for _, c := range k.reported.members[name] {
-					clients[c]++
-				}
+		}
+		if g := k.groups[name]; g != nil && g.active || slices.Contains(k.shareGroups, name) {
+			m := cmp.Or(k.reported.members[name], new(members))
+			row.ConsumersThere, row.Flow = int64(max(len(m.clients), 1)), importapi.FlowsHere
+			for _, c := range m.clients {
+				clients[c]++
+			}
+			for _, t := range m.topics {
+				reads[t] = true
 			}
 		}
 		if h := k.groupsHere[name]; h != nil {
@@ -139,6 +117,7 @@ func (k *Kafka) newReport(failure error) importapi.Report {
 				t.ConsumersHere, t.ConsumersThere = t.ConsumersHere+row.ConsumersHere, t.ConsumersThere+row.ConsumersThere
 			}
 		}
+		k.judgeGroup(&row)
 		groups = append(groups, row)
 	}
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
@@ -146,6 +125,17 @@ func (k *Kafka) newReport(failure error) importapi.Report {
 	}
 	r.Rows = append(r.Rows, groups...)
 	slices.SortStableFunc(r.Rows, func(a, b importapi.Row) int { return min(len(b.Trouble), 1) - min(len(a.Trouble), 1) })
+	for i := range r.Rows {
+		if row := &r.Rows[i]; row.Verdict == "" { // it is left, rests or is gone
+			row.Verdict, row.Reason = importapi.MustWait, row.Trouble
+		} else if failure != nil {
+			row.Withhold("the sides could not be compared: " + failure.Error())
+		}
+	}
+	if len(r.Rows) > importapi.RowsMax { // no row that must wait is cut off behind a clear one
+		waiting := slices.DeleteFunc(slices.Clone(r.Rows), importapi.Row.IsClear)
+		r.Rows = append(waiting, slices.DeleteFunc(r.Rows, func(row importapi.Row) bool { return !row.IsClear() })...)
+	}
 	for c, n := range clients {
 		c.Connections = n
 		r.Clients = append(r.Clients, c)
@@ -157,18 +147,25 @@ func (k *Kafka) newReport(failure error) importapi.Report {
 	return r
 }
 
-func (t *kafkaTopic) row(failure error) *importapi.Row {
+func (k *Kafka) topicRow(t *kafkaTopic, failure error) *importapi.Row {
 	row := &importapi.Row{Kind: "topic", Name: t.name, Flow: importapi.FlowsHere, Waiting: t.behind()}
+	row.ID, row.Lost = t.state.ID, k.histories.of(t.state).losses
+	row.Verdict, row.Reason = k.judgeTopic(t)
 	if t.flowsBack() {
 		row.Flow, row.Waiting = importapi.FlowsThere, t.backlog()
 	}
 	for _, p := range t.partitions {
 		row.CrossedHere, row.CrossedThere = row.CrossedHere+p.copied, row.CrossedThere+p.sentBack
 	}
+	var troubles []string
 	if why := cmp.Or(t.trouble(), failure); why != nil {
-		row.Trouble = why.Error()
+		troubles = append(troubles, why.Error())
 	} else if t.isWrittenLate() {
-		row.Trouble = "it " + writtenLate
+		troubles = append(troubles, "it "+writtenLate)
 	}
+	for _, loss := range row.Lost {
+		troubles = append(troubles, loss.What)
+	}
+	row.Trouble = strings.Join(troubles, "; ")
 	return row
 }

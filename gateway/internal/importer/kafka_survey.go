@@ -1,7 +1,6 @@
 package importer
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -9,7 +8,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -35,6 +33,10 @@ type kafkaTopic struct {
 	isCompacted  bool  // at the source
 	notBegun     error // why some partitions have no position for the way back
 	waitWarnings loglimit.Limiter
+
+	tombstoneMillis int64     // the source's delete.retention.ms; negative if it is not known
+	ends            int64     // the sum of the partitions' ends at the source
+	written         time.Time // when that sum was last seen to change
 }
 
 type kafkaPartition struct {
@@ -47,6 +49,7 @@ type kafkaPartition struct {
 	back               *wayBack  // nil unless the partition flows back, by whichever process
 	sentBack           int64     // offsets, while this process was writing
 	last               lastRecord
+	sound              time.Time // any tombstone that is still to be copied matters only since then
 }
 
 func (p *kafkaPartition) String() string {
@@ -78,6 +81,12 @@ func (p *kafkaPartition) lateEnd() int64 {
 		return p.end
 	}
 	return 0
+}
+
+// hasLateRecords reports whether a group at this offset of the source has yet to read a record that
+// only the source has.
+func (p *kafkaPartition) hasLateRecords(at int64) bool {
+	return p.lateEnd() > p.start && (p.back == nil || at < p.lateEnd())
 }
 
 func (t *kafkaTopic) setState(s importapi.State) {
@@ -146,7 +155,10 @@ func (k *Kafka) compare(t *kafkaTopic) error {
 		case t.flowsBack():
 		case p.end < p.next: // a second import may have been faster, so this may pass
 			return fmt.Errorf("%v ends at offset %d at the source, and at %d here: the source has lost records", p, p.end, p.next)
-		case p.next > 0 && p.start > p.next:
+		case p.start > p.next && (p.next > 0 || !k.histories.of(t.state).complete.IsZero()):
+			k.histories.lose(t.state, importapi.Loss{
+				What: fmt.Sprintf("partition %d: the source has removed the offsets %d to %d before they were copied", p.index, p.next, p.start-1),
+			})
 			k.leave(fmt.Sprintf("the offsets %d to %d of %v", p.next, p.start-1, p), errors.New("the source has removed them before they were copied"))
 		}
 	}
@@ -160,13 +172,42 @@ func (k *Kafka) readStates(ctx context.Context) error {
 	}
 	byName := map[string]importapi.State{}
 	for _, s := range states {
-		byName[s.Name] = s
+		byName[topic.KafkaName(s.Name)] = s
 	}
+	for name, before := range k.states {
+		// A node of an earlier release tells no id, so only a topic's absence shows there.
+		if now, exists := byName[name]; !exists || now.ID != before.ID && now.ID != "" && before.ID != "" {
+			k.forget(name, before)
+		}
+	}
+	k.states = byName
 	for _, t := range k.topics {
-		t.setState(byName[t.wish.Name])
+		t.setState(byName[t.name])
 	}
 	return nil
 }
+
+// forget drops the offsets that the command remembers of a topic that was deleted here. They would
+// name other records in the next topic of that name.
+func (k *Kafka) forget(name string, deleted importapi.State) {
+	for _, g := range k.groups {
+		delete(g.written, deleted.Name)
+		delete(g.refused, deleted.Name)
+		maps.DeleteFunc(g.translated, func(key topicPartition, _ offsetPair) bool { return key.topic == name })
+	}
+	for _, h := range k.groupsHere {
+		maps.DeleteFunc(h.settled, func(key topicPartition, _ int64) bool { return key.topic == name })
+	}
+	k.histories.forget(deleted)
+}
+
+// isFromSource reports whether the node's topic of this name was imported from this cluster.
+func (k *Kafka) isFromSource(name string) bool {
+	return strings.HasPrefix(k.states[name].Source, k.sourcePrefix())
+}
+
+// isBegun is isFromSource for a topic that is not finished.
+func (k *Kafka) isBegun(name string) bool { return k.isFromSource(name) && !k.states[name].Finished }
 
 func (k *Kafka) readSource(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
@@ -219,6 +260,12 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 	if res.ClusterID != nil {
 		k.cluster = *res.ClusterID
 	}
+	k.atSource = map[string]bool{}
+	for _, in := range res.Topics {
+		if in.Topic != nil {
+			k.atSource[*in.Topic] = true
+		}
+	}
 	for _, in := range res.Topics {
 		if in.Topic == nil || in.IsInternal || !k.Topics.matches(*in.Topic) || k.isAside(*in.Topic) {
 			continue
@@ -231,8 +278,11 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 		if err := kerr.ErrorForCode(in.ErrorCode); err != nil {
 			return ofTopic(*in.Topic, fromKafka(err, "describing topic '%s'", *in.Topic))
 		}
-		t := cmp.Or(k.topics[*in.Topic], &kafkaTopic{name: *in.Topic})
-		t.id, present[t.name] = in.TopicID, t
+		t := k.topics[*in.Topic]
+		if t == nil || t.id != in.TopicID { // a topic that was created again has only the name of the first
+			t = &kafkaTopic{name: *in.Topic, id: in.TopicID}
+		}
+		present[t.name] = t
 		// The ids are written as Kafka's tools print them.
 		source := k.sourcePrefix() + base64.RawURLEncoding.EncodeToString(t.id[:])
 		t.wish = importapi.Topic{Name: name, Source: source, Partitions: len(in.Partitions)}
@@ -278,61 +328,4 @@ func (k *Kafka) nameGone(ctx context.Context) error {
 		}
 	}
 	return err
-}
-
-// A topic gets its own settings, and those of the source's brokers that decide what it keeps or
-// takes. Retention is copied even where it is Kafka's default, because the node's default may be
-// shorter.
-var (
-	alwaysCopied = []string{topic.ConfigRetentionMillis, topic.ConfigRetentionBytes}
-	copiedIfSet  = []string{
-		topic.ConfigCleanupPolicy, topic.ConfigDeleteRetention, topic.ConfigMaxCompactionLag, topic.ConfigMinCompactionLag,
-		topic.ConfigMaxMessageBytes, topic.ConfigTimestampType, topic.ConfigTimestampAfter, topic.ConfigTimestampBefore,
-	}
-)
-
-// readSettings sends a plain request, because package kadm fails whole over one forbidden topic.
-func (k *Kafka) readSettings(ctx context.Context) error {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	for name := range k.topics {
-		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
-	}
-	res, err := req.RequestWith(ctx, k.client)
-	if err != nil {
-		return fromKafka(err, "reading the topics' settings")
-	}
-	defer k.dropAside()
-	for _, d := range res.Resources {
-		t := k.topics[d.ResourceName]
-		if t == nil {
-			continue
-		}
-		err := fromKafka(kerr.ErrorForCode(d.ErrorCode), "reading the settings of topic '%s', which needs the right DescribeConfigs,", t.name)
-		if isLasting(err) {
-			k.leave(topicObject(t.name), err)
-		} else if err != nil {
-			return ofTopic(t.name, err)
-		}
-		t.wish.Settings = map[string]string{}
-		for _, c := range d.Configs {
-			if c.Name == topic.ConfigAckPolicy && c.Value != nil && *c.Value != topic.Retain.String() { // only a Polylog has it
-				k.leave("the queue of "+topicObject(t.name), errors.New("its records come as a plain topic, without their acknowledgements and bindings"))
-			}
-			if c.Name == topic.ConfigCleanupPolicy && c.Value != nil {
-				t.isCompacted = strings.Contains(*c.Value, "compact")
-			}
-			if c.Name == topic.ConfigMaxMessageBytes && c.Value != nil {
-				t.messageBytes, _ = strconv.Atoi(*c.Value)
-			}
-			if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(alwaysCopied, c.Name) ||
-				c.Source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, c.Name)) {
-				t.wish.Settings[c.Name] = *c.Value
-			}
-		}
-		t.wish.Reset = slices.DeleteFunc(slices.Clone(copiedIfSet), func(name string) bool {
-			_, isSet := t.wish.Settings[name]
-			return isSet
-		})
-	}
-	return nil
 }

@@ -145,6 +145,11 @@ func (s Stamp) Report(isBrief bool) (r importapi.Report, err error) {
 	}
 	r.Vhost, r.Kind, r.AgeMillis, r.IsLate = s.Vhost, s.Kind, s.Age.Milliseconds(), s.IsLate()
 	r.Rows, r.Clients = append([]importapi.Row{}, r.Rows...), append([]importapi.Client{}, r.Clients...) // never null
+	// A copy of the command that was frozen sends a new report of old readings.
+	isStale := s.Age > importapi.VerdictLife || r.AgeMillis+r.ReadMillis > importapi.ReportLate.Milliseconds()
+	for i := 0; isStale && i < len(r.Rows); i++ {
+		r.Rows[i].Withhold("the report is stale; see whether the import runs")
+	}
 	return r, err
 }
 

@@ -67,3 +67,21 @@ func TestAStoppedImportShowsBesideOthersUntilItIsForgotten(t *testing.T) {
 	report(5, 0, "b", "c", "d")
 	wantJobs(3, 5)
 }
+
+func TestAStaleReportLetsNothingMove(t *testing.T) {
+	t.Parallel()
+	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	sent, rows := time.Now(), []importapi.Row{{Kind: "group", Name: "billing", Verdict: importapi.MayMove}}
+	if err := SaveReport(t.Context(), s, "/", importapi.Report{Kind: importapi.KindKafka, Rows: rows}, sent); err != nil {
+		t.Fatal(err)
+	}
+	for age, want := range map[time.Duration]string{importapi.ReportEvery: importapi.MayMove, importapi.VerdictLife + time.Second: importapi.MustWait} {
+		if r, err := Stamps(s, sent.Add(age))[0].Report(false); err != nil || r.Rows[0].Verdict != want {
+			t.Errorf("after %v the report has %+v (%v)", age, r.Rows, err)
+		}
+	}
+}

@@ -89,6 +89,8 @@ declare namespace Api {
     crossed_here: number
     crossed_there: number
     trouble?: string
+    verdict?: 'may move' | 'has moved' | 'must wait'
+    reason?: string
   }
 
   // Topics and queues.

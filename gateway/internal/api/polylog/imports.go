@@ -2,6 +2,7 @@ package polylog
 
 import (
 	"cmp"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -107,7 +108,7 @@ func (c *call) listImports() (any, error) {
 }
 
 func (c *call) importState(t *topic.Topic) importapi.State {
-	s := importapi.State{Name: t.Name, Source: c.Topics.ImportSource(t)}
+	s := importapi.State{Name: t.Name, Source: c.Topics.ImportSource(t), ID: hex.EncodeToString(t.ID[:]), Created: t.Created}
 	s.Finished = s.Source != "" && !t.Importing
 	for i, sh := range t.Shards {
 		live, _ := c.Store.Live(sh) // a deleted topic has none

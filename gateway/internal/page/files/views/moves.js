@@ -97,8 +97,15 @@ function rowsTable(m, rows) {
     { title: 'Waiting', look: 'number.wide', cell: r => number(r.waiting) },
     { title: 'Crossed here', look: 'number.wide', cell: r => number(r.crossed_here) },
     { title: `To ${there}`, look: 'number.wide', cell: r => number(r.crossed_there) },
+    rows.some(r => r.verdict) && { title: 'Verdict', cell: verdict },
   ])
 }
+
+/** @param {Api.MoveRow} r */
+const verdict = r => [
+  r.verdict && badge(r.verdict, r.verdict === 'must wait' ? 'warn' : ''),
+  r.reason && h('span.muted', ` ${r.reason}`),
+]
 
 /** @param {Api.Move['clients']} clients */
 const clientsTable = clients =>

@@ -1,0 +1,214 @@
+package imports_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+func TestVerdictsHoldInAMoveFromKafka(t *testing.T) {
+	t.Parallel()
+	env := append([]string{"POLYLOG_RETENTION_INTERVAL=1s"}, quickGroups...)
+	playVerdictScenes(t, harness.Start(t, harness.Options{Alone: true, Env: env}).Kafka)
+}
+
+// playVerdictScenes gives each scene a topic of its own on the same two brokers.
+func playVerdictScenes(t *testing.T, old string) {
+	b := harness.Start(t, harness.Options{Env: quickGroups})
+	for topic, play := range map[string]func(*move){
+		"deployed": aDeploymentWaitsForTheVerdict, "paired": aSecondTopicHoldsNoGroupUp, "afresh": offsetsGoWithTheirTopic,
+		"missed": missedDeletionsAreNamed, "trimmed": aLossOutlastsTheCommand, "forgotten": aGroupIsNotSetPastAForgottenProducer,
+	} {
+		t.Run(topic, func(t *testing.T) {
+			t.Parallel()
+			play(newMove(t, topic, 1, old, b))
+		})
+	}
+}
+
+// awaitRow waits until the status of a topic or group has the words.
+func (m *move) awaitRow(name, words string) {
+	m.t.Helper()
+	awaitLong(m.t, words, func() error {
+		time.Sleep(200 * time.Millisecond) // bounds the load
+		var reports []struct {
+			Rows []struct{ Name, Verdict, Reason, Trouble string }
+		}
+		text, err := readPage("guest:guest@" + m.http + "/api/polylog/moves")
+		must(m.t, errors.Join(err, json.Unmarshal([]byte(text), &reports)))
+		err = fmt.Errorf("no report has %s", name)
+		for _, report := range reports {
+			for _, r := range report.Rows {
+				if said := fmt.Sprintf("%s: %s (%s)", r.Verdict, r.Reason, r.Trouble); r.Name == name && strings.Contains(said, words) {
+					return nil
+				} else if r.Name == name {
+					err = fmt.Errorf("%s has %s", name, said)
+				}
+			}
+		}
+		return err
+	})
+}
+
+func (g *group) awaitOffset(s *kafkaSide, oneOf ...int64) {
+	g.t.Helper()
+	awaitLong(g.t, "the group's offset", func() error {
+		time.Sleep(100 * time.Millisecond) // bounds the load
+		offsets, err := s.FetchOffsets(g.t.Context(), g.name)
+		if o, found := offsets.Lookup(g.topic, 0); !found || !slices.Contains(oneOf, o.At) {
+			return fmt.Errorf("it is %d, not %d (%v)", o.At, oneOf, err)
+		}
+		return nil
+	})
+}
+
+func (s *kafkaSide) deleteTopic(name string) {
+	s.t.Helper()
+	_, err := s.DeleteTopic(s.t.Context(), name)
+	must(s.t, err)
+}
+
+func aDeploymentWaitsForTheVerdict(m *move) {
+	g, silent := m.newGroup("g"), m.newGroup("silent")
+	mayMove := func(only string) *command { return m.start("import status -may-move -only " + only) }
+	m.there.write(10)
+	member := g.readAndStay(m.there, 6)
+	m.there.client(kgo.ConsumerGroup(silent.name), kgo.ConsumeTopics(m.topic), kgo.DisableAutoCommit())
+	address, err := harness.FreeAddress()
+	must(m.t, err)
+	m.importWith("-follow -back -metrics " + address)
+	m.awaitRow(silent.name, "must wait: it has members at the source")
+	mayMove(g.name).ends(1, "group deployed-g must wait: it has members at the source", "STILL THERE")
+
+	member.Close()
+	m.awaitRow(g.name, "may move")
+	m.awaitRow(m.topic, "may move")
+	awaitPage(m.t, address+"/metrics", `polylog_import_verdicts{vhost="/",kind="group",verdict="may move"} 1`,
+		`polylog_import_verdicts{vhost="/",kind="group",verdict="must wait"} 1`)
+	m.finish()
+	m.awaitRow(m.topic, "has moved")
+	mayMove(m.topic+"|"+g.name).ends(0, "topic deployed has moved", "group deployed-g may move")
+
+	g.commit(m.here, 2) // the last report is recent, and no longer true
+	mayMove(g.name).ends(1, "must wait: it was set back here")
+	g.awaitOffset(m.here, 2)
+	g.commit(m.there, 2)
+	m.awaitRow(g.name, "may move")
+}
+
+func aSecondTopicHoldsNoGroupUp(m *move) {
+	g, second := m.newGroup("g"), m.topic+"-second"
+	_, err := m.there.CreateTopic(m.t.Context(), 1, 1, nil, second)
+	must(m.t, err)
+	m.there.write(10)
+	var start kadm.Offsets
+	start.AddOffset(second, 0, 0, -1)
+	awaitLong(m.t, "a commit", func() error { return m.there.CommitAllOffsets(m.t.Context(), g.name, start) })
+	g.commit(m.there, 1)
+	follower := m.importWith("-follow -back -topics " + m.topic + ".*")
+	m.awaitRow(g.name, "may move")
+	finish := m.importWith("-finish")
+	if finish.ends(0, "finished"); finish.count("also reads") > 0 {
+		m.t.Error("-finish warns of a topic that the other command copies")
+	}
+
+	m.there.deleteTopic(second)
+	m.awaitRow(second, "must wait: it is gone at the source")
+	g.readAndStop(m.there, 5, follower)
+	m.awaitRow(g.name, "may move")
+}
+
+// The offsets here are higher in the first topic than in the one that is imported afresh.
+func offsetsGoWithTheirTopic(m *move) {
+	g := m.newGroup("g")
+	m.finish()
+	m.here.transact(10, 1)
+	m.follow()
+	m.there.awaitEnd(10)
+	g.commit(m.there, 5)
+	g.awaitOffset(m.here, 22)
+	m.here.deleteTopic(m.topic)
+	g.awaitOffset(m.here, 5)
+
+	m.finish()
+	m.here.transact(1, 30)
+	m.here.write(10)
+	m.there.awaitEnd(50)
+	member := g.readAndStay(m.there, 7)
+	g.awaitOffset(m.here, 10, 14) // the exact offset of a group with members is searched only now and then
+	member.Close()
+	g.awaitOffset(m.here, 14)
+	m.awaitRow(g.name, "may move")
+}
+
+func missedDeletionsAreNamed(m *move) {
+	for name, value := range map[string]string{"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"} {
+		m.there.set(name, value)
+	}
+	producer := m.there.client()
+	compactAway := func(r *kgo.Record) {
+		m.there.send(producer, r)
+		awaitLong(m.t, "compaction", func() error {
+			time.Sleep(500 * time.Millisecond) // bounds the load
+			m.there.send(producer, &kgo.Record{Key: []byte("filler"), Value: []byte("x")})
+			if string(m.there.read(2)[1].Key) != "filler" {
+				return errors.New("the key is still there")
+			}
+			return nil
+		})
+	}
+	m.there.send(producer, &kgo.Record{Key: []byte("kept"), Value: []byte("1")}, &kgo.Record{Key: []byte("deleted"), Value: []byte("1")})
+	m.importWith("").ends(0)
+	m.there.set("delete.retention.ms", "100")
+	compactAway(&kgo.Record{Key: []byte("deleted")})
+	follower := m.follow().says("keys that were deleted at the source may live on here")
+	m.awaitRow(m.topic, "must wait: keys that were deleted at the source may live on here")
+	m.importWith("").ends(1, "left:", "may live on here")
+
+	m.there.set("delete.retention.ms", "86400000")
+	m.here.deleteTopic(m.topic)
+	m.awaitRow(m.topic, "may move:  ()")
+	follower.stop()
+}
+
+func aLossOutlastsTheCommand(m *move) {
+	g := m.newGroup("g")
+	m.finish()
+	m.here.write(5)
+	m.here.empty()
+	m.here.write(1)
+	const loss = "has moved:  (partition 0: the offsets 0 to 4 were removed here before they could flow back)"
+	follower := m.follow()
+	m.awaitRow(m.topic, loss)
+	follower.kill()
+	g.commit(m.there, 0)
+	m.follow()
+	m.awaitRow(g.name, ":") // only the second command reports the group
+	m.awaitRow(m.topic, loss)
+}
+
+func aGroupIsNotSetPastAForgottenProducer(m *move) {
+	g := m.newGroup("g")
+	m.there.write(5)
+	g.commit(m.there, 0)
+	m.finish()
+	m.there.write(3)
+	m.here.write(10)
+	g.commit(m.here, 15)
+	m.follow()
+	m.there.awaitEnd(18)
+	m.awaitRow(g.name, "must wait: it has not read the records that only the source has")
+	g.awaitOffset(m.there, 5)
+	g.commit(m.there, 8)
+	g.awaitOffset(m.there, 18)
+	m.awaitRow(g.name, "may move")
+}

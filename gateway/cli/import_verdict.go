@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+)
+
+// verdictPause is how often `import status -may-move` looks for a fresh report.
+const verdictPause = 500 * time.Millisecond
+
+// checkVerdicts returns an error unless all chosen rows may move or have moved. Otherwise it
+// returns the age of the oldest reading behind them. A nil expression chooses all rows.
+func checkVerdicts(reports []importapi.Report, only *regexp.Regexp) (age time.Duration, err error) {
+	chosen := 0
+	for _, m := range reports {
+		if m.Kind != importapi.KindKafka && only == nil {
+			return 0, fmt.Errorf("an import %s does not tell what may move", word(m.Kind))
+		}
+		// The rows that must wait come first, so those that were cut off are as clear as the last.
+		if m.MoreRows > 0 && m.Kind == importapi.KindKafka && (len(m.Rows) == 0 || !m.Rows[len(m.Rows)-1].IsClear()) {
+			return 0, errors.New("more topics and groups must wait than a report can hold")
+		}
+		for _, r := range m.Rows {
+			switch {
+			case only != nil && !only.MatchString(r.Name):
+			case r.Verdict == "":
+				return 0, fmt.Errorf("%s %s has no verdict; only an import from Kafka gives one, and only if it and the nodes are upgraded",
+					word(r.Kind), word(r.Name))
+			case !r.IsClear():
+				return 0, fmt.Errorf("%s %s must wait: %s", word(r.Kind), word(r.Name), printable.Line(r.Reason))
+			default:
+				chosen, age = chosen+1, max(age, time.Duration(m.AgeMillis+m.ReadMillis)*time.Millisecond)
+			}
+		}
+	}
+	if chosen == 0 {
+		return 0, errors.New("no import reports a topic or group to judge")
+	}
+	return age, nil
+}
+
+// verdictRows returns nothing for a report without verdicts.
+func verdictRows(m importapi.Report) (rows [][]any) {
+	for _, r := range m.Rows {
+		verdict := r.Verdict
+		if r.Reason != "" {
+			verdict += ": " + r.Reason
+		}
+		if verdict != "" {
+			rows = append(rows, []any{word(r.Kind), word(r.Name), printable.Line(verdict)})
+		}
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	return append([][]any{{""}, {"KIND", "NAME", "VERDICT"}}, rows...)
+}

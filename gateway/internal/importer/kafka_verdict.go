@@ -1,0 +1,113 @@
+package importer
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+)
+
+// A verdict rests on what the last round has read from both sides. The line that announces a group,
+// the status and the metrics all follow it (docs/design/kafka-way-back.md#the-verdict).
+
+// stillTime is how long a topic must get nothing at the source before its producers count as stopped.
+const stillTime = 5 * time.Second
+
+const (
+	onTheirWay      = "its offsets or records are still on their way"
+	hasMembersThere = "it has members at the source; stop them all"
+)
+
+func readsUncopied(topic string) string {
+	return fmt.Sprintf("it also reads topic '%s', which this command does not copy", topic)
+}
+
+func lacksLateRecords(topic string) string {
+	return fmt.Sprintf("it has not read the records that only the source has of topic '%s'; start it there, where it may repeat others", topic)
+}
+
+// noteProgress follows a round's copy. began is before that round's look at the source's ends.
+func (k *Kafka) noteProgress(began time.Time) {
+	for _, t := range k.topics {
+		var ends int64
+		for _, p := range t.partitions {
+			ends += p.end
+		}
+		if ends != t.ends || t.written.IsZero() {
+			t.ends, t.written = ends, time.Now()
+		}
+		if t.flowsBack() || t.state.Source != "" && !slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { return p.next < p.stable }) {
+			k.histories.noteComplete(t.state, began)
+		}
+	}
+}
+
+// groupObstacle returns why a group must wait, or "". h is nil if the node lacks the group, and
+// ofOffsets is the obstacle that offsetsOf has found.
+func (k *Kafka) groupObstacle(g *kafkaGroup, h *groupHere, ofOffsets string) string {
+	switch {
+	case g.active:
+		return hasMembersThere
+	case g.isPending:
+		return "an open transaction at the source may move its offsets"
+	case h == nil || !k.Back:
+		return ofOffsets
+	case h.Members > 0:
+		return importapi.HasMembers
+	case h.IsPending:
+		return "an open transaction here may move its offsets"
+	case ofOffsets == onTheirWay:
+		return cmp.Or(h.obstacle, ofOffsets)
+	}
+	return cmp.Or(ofOffsets, h.obstacle)
+}
+
+// judgeGroup needs the row's counts of consumers and its trouble.
+func (k *Kafka) judgeGroup(row *importapi.Row) {
+	g, h := k.groups[row.Name], k.groupsHere[row.Name]
+	row.Verdict = importapi.MustWait
+	switch {
+	case row.ConsumersThere > 0 && g == nil:
+		row.Reason = "it is a share group with members at the source, and its state is not copied"
+	case row.ConsumersThere > 0:
+		row.Reason = cmp.Or(row.Trouble, hasMembersThere)
+	case row.ConsumersHere > 0:
+		row.Verdict = importapi.HasMoved
+	case g == nil:
+		row.Reason = cmp.Or(h.obstacle, onTheirWay)
+	case g.obstacle != "":
+		row.Reason = g.obstacle
+	case h != nil && len(h.OnlyHere) > 0:
+		row.Verdict, row.Reason = importapi.MayMove, h.onlyHere()
+	default:
+		row.Verdict = importapi.MayMove
+	}
+}
+
+// judgeTopic says whether a topic's producers may move.
+func (k *Kafka) judgeTopic(t *kafkaTopic) (verdict, reason string) {
+	has := func(is func(*kafkaPartition) bool) bool { return slices.ContainsFunc(t.partitions, is) }
+	switch why := t.trouble(); {
+	case why != nil:
+		reason = why.Error()
+	case has(func(p *kafkaPartition) bool { return p.hasLateRecords(0) }):
+		reason = "it " + writtenLate
+	case t.state.Finished:
+		return importapi.HasMoved, ""
+	case t.flowsBack():
+		reason = "it is being reopened"
+	case k.keepsDeletedKeys(t):
+		reason = missedDeletions.What + importAfresh
+	case has(func(p *kafkaPartition) bool { return p.stable < p.end && p.next <= p.stable }):
+		reason = "it has an open transaction at the source; stop its producers"
+	case t.written.IsZero() || k.readAt.Sub(t.written) < stillTime:
+		reason = fmt.Sprintf("it has not been quiet at the source for %v; stop its producers", stillTime)
+	case t.state.Source == "" || t.behind() > 0:
+		reason = "its records are still on their way"
+	default:
+		return importapi.MayMove, ""
+	}
+	return importapi.MustWait, reason
+}
