@@ -16,12 +16,14 @@ import (
 
 // A topic gets its own settings, and those of the source's brokers that decide what it keeps or
 // takes. Retention is copied even where it is Kafka's default, because the node's default may be
-// shorter. So are the limits, or the node would confirm records that cannot flow back.
+// shorter. So are the limits on timestamps, or the node would confirm records that cannot flow
+// back. The default size of a batch is the same on both sides.
 var (
 	alwaysCopied    = []string{topic.ConfigRetentionMillis, topic.ConfigRetentionBytes}
-	copiedIfLimited = []string{topic.ConfigMaxMessageBytes, topic.ConfigTimestampAfter, topic.ConfigTimestampBefore}
+	copiedIfLimited = []string{topic.ConfigTimestampAfter, topic.ConfigTimestampBefore}
 	copiedIfSet     = append([]string{
-		topic.ConfigCleanupPolicy, topic.ConfigDeleteRetention, topic.ConfigMaxCompactionLag, topic.ConfigMinCompactionLag, topic.ConfigTimestampType,
+		topic.ConfigCleanupPolicy, topic.ConfigDeleteRetention, topic.ConfigMaxCompactionLag, topic.ConfigMinCompactionLag,
+		topic.ConfigMaxMessageBytes, topic.ConfigTimestampType,
 	}, copiedIfLimited...)
 )
 

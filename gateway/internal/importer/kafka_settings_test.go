@@ -11,7 +11,7 @@ func TestTheSourcesDefaultLimitsAreCopied(t *testing.T) {
 	t.Parallel()
 	const none = "9223372036854775807"
 	for want, defaults := range map[string]map[string]string{
-		"map[max.message.bytes:1048588 message.timestamp.after.max.ms:3600000]": {
+		"map[message.timestamp.after.max.ms:3600000]": {
 			"max.message.bytes": "1048588", "message.timestamp.after.max.ms": "3600000", "message.timestamp.before.max.ms": none, "segment.ms": "1",
 		},
 		"map[message.timestamp.after.max.ms:5 message.timestamp.before.max.ms:5]": {timestampDifference: "5"},
