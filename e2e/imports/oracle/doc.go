@@ -4,12 +4,12 @@
 // played on the old broker alone, and again while `polylog import` moves it. The operator follows
 // the manual and believes the command. Each service must get the same messages in both plays.
 //
-// A difference passes only if the play has put that very message at risk and `polylog import status`
-// has named its queue, topic or group beforehand, or if it has one of the manual's excuses. A run
-// ends with how often each excuse was used.
+// A difference passes only if the play has put that very message at risk and the status has named
+// its queue, topic or group beforehand, or if it has one of the manual's excuses. A run ends with
+// how often each excuse was used.
 //
-// judge_test.go and operator_test.go serve all sources. Each source has its own files: one draws the
-// company, one has its clients, and one plays the steps.
+// judge_test.go and operator_test.go serve all sources. Each source has its own files: they draw
+// the company, hold its clients, play its steps and follow the manual.
 //
 // The plays use real processes and real time, so they run in `make soak PARTS=import`:
 //

@@ -32,8 +32,8 @@ type groupHere struct {
 	refusal  string // why Kafka has not taken its offsets in the last round
 }
 
-// compare says whether the node lacks one of these offsets, and whether it has a lower one. h is nil
-// if the node lacks the group.
+// compare says whether the node lacks one of these offsets, and whether it has a lower one. h is
+// nil if the node lacks the group.
 func (h *groupHere) compare(want importapi.Offsets) (isMissing, isLower bool) {
 	has := map[int32]int64{}
 	for i := 0; h != nil && i < len(h.Topics); i++ {

@@ -64,7 +64,8 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 					written:  map[string][]importapi.Offset{}, refused: map[string][]importapi.Offset{}, translated: map[topicPartition]offsetPair{},
 				}
 			}
-			if k.groups[name].active = isActive; !isActive {
+			k.groups[name].active = isActive
+			if !isActive {
 				idle = append(idle, name)
 			}
 		}

@@ -12,7 +12,7 @@ import (
 // A verdict rests on what the last round has read from both sides. The line that announces a group,
 // the status and the metrics all follow it (docs/design/kafka-way-back.md#the-verdict).
 
-// stillTime is how long a topic must get nothing at the source before its producers count as stopped.
+// stillTime is how long the source's topic must get nothing before its producers count as stopped.
 const stillTime = 5 * time.Second
 
 const (
