@@ -1,0 +1,99 @@
+package natsd
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"syscall"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// This file has the log lines and the names of NATS that this package understands.
+
+// Routine lists the beginnings of the warnings that NATS gives in every start. If a start does not
+// get on, retry logs what the node waits for.
+var Routine = []string{
+	"Plaintext passwords", // they are in memory only
+	"Waiting for routing to be established",
+	"JetStream has not established contact with a meta leader",
+	"JetStream is still recovering meta layer",
+	"Metalayer blocking snapshot took 0.",                    // less than a second
+	"TLS certificate chain and hostname of solicited routes", // verifyNode checks the chain
+}
+
+// Critical matches the errors after which JetStream, or one of its streams, stores nothing more.
+// NATS tells an embedding program of them in no other way, and logs some of them as warnings.
+var Critical = regexp.MustCompile(`(?i)critical write error|will be disabled|disabling JetStream`)
+
+// BeyondRepair matches the lines in which NATS reports such damage.
+var BeyondRepair = regexp.MustCompile(`(?i)snapshot corrupt|corrupt peer state`)
+
+// AbortedHandshake ends the error about a connection that was closed without a word, as by a node
+// that looks whether this one listens.
+const AbortedHandshake = "TLS route handshake error: EOF"
+
+// hangUpNotice matches the line in which NATS tells of a hangUp, as it does in no other way. A
+// route that either server has given up for want of answers is closed with another reason.
+var hangUpNotice = regexp.MustCompile(
+	`^(\S+) - .*Router connection closed: (?:Client Closed|Read Error|Write Error) - Remote: (\S+), Host: (\S+)$`)
+
+// ParseHangUp reads a line that hangUpNotice matches.
+func ParseHangUp(line string) (h HangUp, is bool) {
+	m := hangUpNotice.FindStringSubmatch(line)
+	if m == nil {
+		return h, false
+	}
+	host, port, err := net.SplitHostPort(m[3])
+	if err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
+		host, _, err = net.SplitHostPort(m[1]) // it listens on all its addresses
+	}
+	return HangUp{m[2], net.JoinHostPort(host, port)}, err == nil
+}
+
+// FirstRefusal reports whether a line says that the first attempt to reach a node was refused, and
+// returns the node's address. That is normal, because one node starts before the others.
+func FirstRefusal(format string, args []any) (addr string, is bool) {
+	if !strings.HasPrefix(format, "Error trying to connect to route") || len(args) != 2 || args[0] != 1 {
+		return "", false
+	}
+	err, _ := args[1].(error)
+	dial, is := errors.AsType[*net.OpError](err)
+	if !is || !errors.Is(err, syscall.ECONNREFUSED) {
+		return "", false
+	}
+	return fmt.Sprint(dial.Addr), true
+}
+
+// MetaGroup is the name of the Raft group that keeps the list of streams and servers.
+const MetaGroup = "_meta_"
+
+// VoterOf returns the id that NATS derives from a server's name.
+func VoterOf(serverName string) VoterID {
+	const base62 = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+	sum := sha256.Sum256([]byte(serverName))
+	id := sum[:8]
+	for i, b := range id {
+		id[i] = base62[int(b)%len(base62)]
+	}
+	return VoterID(id)
+}
+
+// IsServer reports whether a follower is the server of this name. For a server that NATS has not
+// met since its start, it gives a sentence with the id in place of the name.
+func IsServer(f *jetstream.PeerInfo, name string) bool {
+	return name != "" && (f.Name == name || strings.Contains(f.Name, string(VoterOf(name))))
+}
+
+// HangUp is a route that was closed from its other end.
+type HangUp struct {
+	Server  string
+	Address string // at which that server listens
+}
+
+// VoterID is the id under which the Raft groups of NATS know a server. They store no names: after
+// a restart, NATS knows the names of only those servers that it has met since.
+type VoterID string
