@@ -176,7 +176,8 @@ func (ch *channel) fail(e *exception) error {
 	return ch.c.out.Await()
 }
 
-// drop takes a consumer away, after the settlements so far. The error is logged.
+// drop takes a consumer away, after the settlements so far. The error is logged. If it is out of
+// touch, the caller must end the connection, because the consumer stays until its channel goes.
 func (ch *channel) drop(tag string, c *consumer) error {
 	ch.remove(tag)
 	return c.cancel(func(of *queue.Consumer, ctx context.Context) error {
@@ -228,7 +229,9 @@ func (ch *channel) expired(q *queue.Queue, from *queue.Consumer) {
 		if from != nil && ch.c.can.consumerCancel {
 			for tag, c := range ch.consumers {
 				if c.queue.Load() == from {
-					ch.drop(tag, c) // the client is told anyway
+					if err := ch.drop(tag, c); isOutOfTouch(err) { // after any other, the client is told anyway
+						return ch.c.onChannel(ch, err)
+					}
 					ch.write(&wire.BasicCancel{ConsumerTag: []byte(tag), NoWait: true})
 				}
 			}

@@ -35,7 +35,10 @@ func (ch *channel) recheckConsumers() error {
 		case !ch.c.can.consumerCancel:
 			return err
 		default:
-			ch.drop(tag, to) // it is logged, and Reserve gives the consumer nothing more
+			// Any other error is logged, and Reserve gives the consumer nothing more.
+			if err := ch.drop(tag, to); isOutOfTouch(err) {
+				return err
+			}
 			ch.write(&wire.BasicCancel{ConsumerTag: to.tag, NoWait: true})
 		}
 	}
