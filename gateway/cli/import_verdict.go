@@ -16,7 +16,7 @@ const verdictPause = 500 * time.Millisecond
 // checkVerdicts returns an error unless all chosen rows may move or have moved. Otherwise it
 // returns the age of the oldest reading behind them. A nil expression chooses all rows.
 func checkVerdicts(reports []importapi.Report, only *regexp.Regexp) (age time.Duration, err error) {
-	chosen := 0
+	chosen, isCut := 0, false
 	for _, m := range reports {
 		if m.Kind != importapi.KindKafka && only == nil {
 			return 0, fmt.Errorf("an import %s does not tell what may move", word(m.Kind))
@@ -25,6 +25,7 @@ func checkVerdicts(reports []importapi.Report, only *regexp.Regexp) (age time.Du
 		if m.MoreRows > 0 && m.Kind == importapi.KindKafka && (len(m.Rows) == 0 || !m.Rows[len(m.Rows)-1].IsClear()) {
 			return 0, errors.New("more topics and groups must wait than a report can hold")
 		}
+		isCut = isCut || m.MoreRows > 0
 		for _, r := range m.Rows {
 			switch {
 			case only != nil && !only.MatchString(r.Name):
@@ -37,6 +38,9 @@ func checkVerdicts(reports []importapi.Report, only *regexp.Regexp) (age time.Du
 				chosen, age = chosen+1, max(age, time.Duration(m.AgeMillis+m.ReadMillis)*time.Millisecond)
 			}
 		}
+	}
+	if chosen == 0 && isCut {
+		return 0, errors.New("a report has more topics and groups than it can hold; split the import with -topics and -groups")
 	}
 	if chosen == 0 {
 		return 0, errors.New("no import reports a topic or group to judge")

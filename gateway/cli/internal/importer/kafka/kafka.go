@@ -271,6 +271,9 @@ func (k *Kafka) finish(ctx context.Context) error {
 			}
 			continue
 		}
+		if k.keepsDeletedKeys(t) { // Its advice is to delete the topic, so no producer may write it yet.
+			continue
+		}
 		for _, p := range t.partitions {
 			switch {
 			case p.stable < p.end:

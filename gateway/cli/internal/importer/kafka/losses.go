@@ -157,7 +157,7 @@ func hasGap(b record.Batch, from int64) bool {
 	return want > 0
 }
 
-// keepsDeletedKeys is false for a finished topic, with which the operator has chosen to go on.
+// keepsDeletedKeys is false for a finished topic, which can no longer be imported afresh.
 func (k *Kafka) keepsDeletedKeys(t *kafkaTopic) bool {
 	return !t.flowsBack() && slices.Contains(k.histories.of(t.state).losses, missedDeletions)
 }
