@@ -173,7 +173,7 @@ func missedDeletionsAreNamed(m *move) {
 	follower := m.follow().says("keys that were deleted at the source may live on here")
 	m.awaitRow(m.topic, "must wait: keys that were deleted at the source may live on here")
 	m.importWith("-finish").ends(1, "left:", "may live on here")
-	m.start("topic set "+m.topic+" ack.policy=delete").ends(1, "is being imported")
+	m.start("topic set "+m.topic+" cleanup.policy=delete ack.policy=delete").ends(1, "is being imported")
 
 	m.there.set("delete.retention.ms", "86400000")
 	m.here.deleteTopic(m.topic)
