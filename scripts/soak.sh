@@ -37,7 +37,7 @@
 #   docker    the image in the place of RabbitMQ's and Kafka's, with Docker, Compose, Testcontainers and Nagios's checks, which it installs; needs root
 #   kubernetes  the chart on a real Kubernetes, which it installs: upgraded, grown, shrunk and drained under load; needs root
 #   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing;
-#             definitions that go from RabbitMQ to Polylog and back
+#             definitions that go from RabbitMQ to Polylog and back; pipelined requests and limits beside each peer
 #
 # Most tests of three nodes run in simulated time, where goroutines are overtaken. If the overlay
 # does not fit this Go, they run with real processes or are skipped, and the part sim fails.
@@ -130,7 +130,7 @@ part() {
 	package) in_real_time -timeout 30m -run PackagedBroker ./e2e ;;
 	docker) scripts/docker.sh ;;
 	kubernetes) in_real_time -timeout 60m -v -run OnKubernetes ./e2e/kubernetes ;;
-	peers) scripts/peers.sh kafka rabbitmq && in_real_time -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ./e2e/faults ;;
+	peers) scripts/peers.sh kafka rabbitmq mosquitto && in_real_time -timeout 30m -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ./e2e/{faults,pipelined} ;;
 	esac
 }
 
