@@ -22,6 +22,9 @@ func TestLibrdkafkaIsToldToGoOnInAnOutageAndARestart(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "cluster.gone_after=60s"}})
 	must(t, admin.AwaitSettled(c))
 	client.CreateTopic(t, c.Nodes[0], "events", 1)
+	pipeline := client.Kafka(t, c.Nodes[0], kgo.TransactionalID("pipeline"))
+	client.Transact(t, pipeline, "event", "events")
+	must(t, pipeline.EndTransaction(t.Context(), kgo.TryCommit))
 	must(t, c.AwaitEqual(patience))
 	dial := func(b *harness.Broker, software string) kmsg.Requestor {
 		return client.Kafka(t, b, kgo.SoftwareNameAndVersion(software, "2.10.0"), kgo.RequestTimeoutOverhead(time.Minute)).SeedBrokers()[0]

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // isLibrdkafka reports whether the client has named librdkafka or one of its bindings as its
@@ -19,11 +21,12 @@ func (c *connection) isLibrdkafka() bool {
 //
 // Since 2.10, librdkafka ends its thread for a broker that an answer leaves out. A transactional
 // producer still takes that thread for its group's coordinator, and send_offsets_to_transaction
-// waits for it for ever. So librdkafka's producers are also told of the brokers that are away.
+// waits for it for ever. So such producers are also told of the brokers that are away.
 //
-// Nobody else is, because admin clients ask each listed broker for its groups, and kafkajs fails to
-// find a coordinator if it picks a broker that is down. Only a producer's requests name topics and
-// allow their creation by default.
+// Nobody else should be, because admin clients ask each listed broker for its groups, and kafkajs
+// fails to find a coordinator if it picks a broker that is down. A producer's requests allow the
+// creation of their topics by default, but so do those of librdkafka's admin client. So a topic of
+// the request must also be one that transactions write.
 func (c *call) listedBrokers(req *kmsg.MetadataRequest) []Broker {
 	serving, recent := c.nodes.brokers, c.server.opts.RecentBrokers
 	if recent == nil || len(req.Topics) == 0 || !req.AllowAutoTopicCreation || !c.conn.isLibrdkafka() {
@@ -32,5 +35,13 @@ func (c *call) listedBrokers(req *kmsg.MetadataRequest) []Broker {
 	away := slices.DeleteFunc(recent(c.conn.net), func(b Broker) bool {
 		return slices.ContainsFunc(serving, func(s Broker) bool { return s.ID == b.ID })
 	})
+	if len(away) == 0 || !slices.ContainsFunc(req.Topics, c.isTransactional) {
+		return serving
+	}
 	return slices.Concat(serving, away)
+}
+
+func (c *call) isTransactional(asked kmsg.MetadataRequestTopic) bool {
+	t, err := c.namedTopic(access.Describe, text(asked.Topic), asked.TopicID, asked.TopicID != [16]byte{})
+	return err == nil && c.server.opts.Transactions != nil && c.server.opts.Transactions.MayHaveWritten(t)
 }

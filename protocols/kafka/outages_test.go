@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -167,6 +168,19 @@ func TestNodeThatIsCutOffKeepsOnlyLibrdkafkaAskingForOffsets(t *testing.T) {
 func TestOnlyProducersOfLibrdkafkaAreToldOfBrokersThatAreAway(t *testing.T) {
 	withSlowNode(t, func(t *testing.T, n *slowNode) {
 		n.server.opts.RecentBrokers = func(net.Conn) []Broker { return []Broker{{ID: 0}, {ID: 1}} }
+		o := &n.server.opts
+		o.Transactions = transaction.New(transaction.Options{Store: o.Store, Topics: o.Topics, Producers: o.Producers, Now: time.Now, NewID: rand.Text})
+		id, queue := "pipeline", n.limited("queue", 10, "drop-head")
+		if o.Transactions.MayHaveWritten(queue) {
+			t.Error("a queue counts as transactional before there is any producer")
+		}
+		p := n.r.ask(&kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &id, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}).(*kmsg.InitProducerIDResponse)
+		write := produceRequest(12, n.plain, 0, -1, batchOf(t, func(b *record.Builder) {
+			b.SetProducer(p.ProducerID, p.ProducerEpoch, 0)
+			b.SetTransactional(true)
+		}, "open"))
+		write.TransactionID = &id
+		n.r.ask(write)
 		for _, c := range []struct {
 			software, version string
 			topic             *topic.Topic
@@ -175,6 +189,8 @@ func TestOnlyProducersOfLibrdkafkaAreToldOfBrokersThatAreAway(t *testing.T) {
 		}{
 			{"librdkafka", "2.10.0", n.plain, true, "[0 1]"},
 			{"binding", "1.0-rdkafka-2.10.0", n.plain, true, "[0 1]"},
+			{"librdkafka", "2.10.0", queue, true, "[0 1]"},
+			{"librdkafka", "2.10.0", n.first, true, "[0]"},
 			{"librdkafka", "2.10.0", n.plain, false, "[0]"},
 			{"librdkafka", "2.10.0", nil, true, "[0]"},
 			{"apache-kafka-java", "4.0.0", n.plain, true, "[0]"},

@@ -1,6 +1,15 @@
 package transaction
 
-import "time"
+import (
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
 
 // Status is a transactional id as an operator sees it.
 type Status struct {
@@ -62,5 +71,18 @@ func (c *Coordinator) Each(namespace string, f func(Status)) {
 			f(e.status(key[len(prefix):]))
 		}
 		return true
+	})
+}
+
+// MayHaveWritten reports whether a transaction may ever have written to a topic. A queue or a
+// stream keeps no trace of that, so there any transactional id of its namespace counts.
+func (c *Coordinator) MayHaveWritten(t *topic.Topic) bool {
+	if !keepsMarkers(t) {
+		prefix := statePrefix + nameOf(t.Namespace, "")
+		key, _, _ := c.store.Seek(prefix)
+		return strings.HasPrefix(key, prefix)
+	}
+	return slices.ContainsFunc(t.Shards, func(sh logstore.Shard) bool {
+		return partition.Held(c.store, sh) < math.MaxInt64 || partition.HasMarkers(c.store, sh)
 	})
 }
