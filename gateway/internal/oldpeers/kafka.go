@@ -19,8 +19,10 @@ var kafkaFiles = []string{
 }
 
 var (
-	replicaCount   = regexp.MustCompile(`(REPLICATION_FACTOR|MIN_ISR|MIN_INSYNC_REPLICAS)$`)
+	replicaCount   = regexp.MustCompile(`(_REPLICATION_FACTOR|MIN_ISR|MIN_INSYNC_REPLICAS)$`)
 	trailingNumber = regexp.MustCompile(`\d+$`)
+	// addressName matches the names that clouds make of an IP address, whose number counts nothing.
+	addressName = regexp.MustCompile(`\d+(-\d+){3}$`)
 	// controllerName matches the hosts that are taken for controllers without a broker's role.
 	controllerName = regexp.MustCompile(`controller|ctrl|kraft`)
 )
@@ -37,6 +39,13 @@ func readKafka(env map[string]string, root fs.FS) kafka {
 	for file, text := range readFiles(root, kafkaFiles...) {
 		for key, value := range assignments(text) {
 			k.settings[strings.ToUpper(strings.ReplaceAll(key, ".", "_"))] = setting{value, key + " in " + file}
+		}
+	}
+	if env["ZOOKEEPER_CONNECT"] != "" { // Debezium's image has these without a prefix.
+		for _, name := range []string{"ZOOKEEPER_CONNECT", "BROKER_ID", "NODE_ID"} {
+			if env[name] != "" {
+				k.settings[name] = setting{env[name], name}
+			}
 		}
 	}
 	for _, prefix := range []string{"KAFKA_", "KAFKA_CFG_"} {
@@ -97,7 +106,7 @@ func (k kafka) beside(shared setting, sharedID string) Finding {
 	id, number := k.id(), k.hostNumber()
 	var isFirst bool
 	switch id.value {
-	case "1":
+	case "1", "1001": // The latter is the first id that Kafka generates.
 		isFirst = true
 	case "0":
 		isFirst = number == ""
@@ -134,7 +143,7 @@ func (k kafka) hosts() (hosts []string) {
 // hostNumber returns the number at the end of a name such as kafka-2, or "".
 func (k kafka) hostNumber() string {
 	for _, host := range k.hosts() {
-		if n, err := strconv.Atoi(trailingNumber.FindString(host)); err == nil {
+		if n, err := strconv.Atoi(trailingNumber.FindString(host)); err == nil && !addressName.MatchString(host) {
 			return strconv.Itoa(n)
 		}
 	}

@@ -38,6 +38,7 @@ func TestSettingsThatNameOtherBrokersAreFound(t *testing.T) {
 		{"ERL_ARGS", "HOSTNAME=a RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=cluster_nodes'{[rabbit@b],disc}'", nil},
 		{"RABBITMQ_CLUSTER_NODE_NAME", "RABBITMQ_NODE_NAME=rabbit@disc1 RABBITMQ_CLUSTER_NODE_NAME=rabbit@stats", nil},
 		{"RABBITMQ_NODE_TYPE", "RABBITMQ_NODE_TYPE=queue-ram", nil},
+		{"AUTOCLUSTER_TYPE", "AUTOCLUSTER_TYPE=consul", nil},
 		{"CLUSTER_WITH", "HOSTNAME=rabbit2 CLUSTER_WITH=rabbit1 KAFKA_ZOOKEEPER_CONNECT=zk", nil},
 	} {
 		if got := find(c.variables, c.file...); !strings.Contains(got.Several, c.names) {
@@ -57,6 +58,9 @@ func TestASingleBrokerPasses(t *testing.T) {
 		{"KAFKA_CONTROLLER_QUORUM_VOTERS", "KAFKA_NODE_ID=2 KAFKA_PROCESS_ROLES=broker KAFKA_CONTROLLER_QUORUM_VOTERS=1@controller:9093", nil},
 		{"KAFKA_ZOOKEEPER_CONNECT", "KAFKA_BROKER_ID=1 KAFKA_ZOOKEEPER_CONNECT=z1:2181,z2:2181 KAFKA_ADVERTISED_LISTENERS=A://kafka1:9092", nil},
 		{"KAFKA_ZOOKEEPER_CONNECT", "KAFKA_BROKER_ID=0 KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_ADVERTISED_LISTENERS=A://10.0.0.2:9092", nil},
+		{"KAFKA_ZOOKEEPER_CONNECT", "KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_ADVERTISED_HOST_NAME=ip-10-0-0-12", nil},
+		{"", "KAFKA_REPLICATION_FACTOR=3", nil},
+		{"KAFKA_ZOOKEEPER_CONNECT", "KAFKA_BROKER_ID=1001 KAFKA_ZOOKEEPER_CONNECT=zk:2181", nil},
 		{"KAFKA_CFG_ZOOKEEPER_CONNECT", "KAFKA_CFG_ZOOKEEPER_CONNECT=zookeeper:2181", nil},
 		{"RABBITMQ_ERLANG_COOKIE", "RABBITMQ_ERLANG_COOKIE=x RABBITMQ_NODE_TYPE=stats", nil},
 		{"", "HOSTNAME=a", []string{"/etc/rabbitmq/rabbitmq.conf", "cluster_formation.peer_discovery_backend = classic_config\n" +
@@ -77,6 +81,8 @@ func TestAtMostOneOfTheBrokersThatShareAServicePasses(t *testing.T) {
 		variables string
 	}{
 		{1, "KAFKA_BROKER_ID=# KAFKA_ZOOKEEPER_CONNECT=zk:2181"},
+		{1001, "KAFKA_BROKER_ID=# KAFKA_ZOOKEEPER_CONNECT=zk:2181"},
+		{1, "BROKER_ID=# ZOOKEEPER_CONNECT=zk:2181"},
 		{0, "KAFKA_CFG_BROKER_ID=# KAFKA_CFG_ZOOKEEPER_CONNECT=zk:2181" + named},
 		{0, "KAFKA_ZOOKEEPER_CONNECT=zk:2181" + named},
 		{2, "KAFKA_NODE_ID=# KAFKA_PROCESS_ROLES=broker KAFKA_CONTROLLER_QUORUM_VOTERS=1@controller:9093"},

@@ -40,6 +40,9 @@ func findRabbitMQ(env map[string]string, root fs.FS) Finding {
 			nodes = append(nodes, setting{env[name], name})
 		}
 	}
+	if backend := env["AUTOCLUSTER_TYPE"]; backend != "" {
+		backends = append(backends, setting{backend, "AUTOCLUSTER_TYPE"})
+	}
 	for _, name := range erlangVariables {
 		readErlang(name, env[name])
 	}
