@@ -205,6 +205,9 @@ func mask(v any, isCounter bool) any {
 		for name, field := range v {
 			v[name] = mask(field, isCounter)
 		}
+		if v["starts"] != nil { // an import's state has the random id of its topic
+			delete(v, "id")
+		}
 		maps.DeleteFunc(v, func(name string, _ any) bool { return volatileField.MatchString(name) })
 	case []any:
 		for i := range v {

@@ -72,9 +72,13 @@ func TestProgramsExist(t *testing.T) {
 			t.Errorf("%s needs one log and not both protocols", p.name)
 		}
 	}
-	shop, err := os.ReadFile(filepath.Join(root, "e2e/imports/shop_test.go")) // it runs its own services
-	if err != nil {
-		t.Fatal(err)
+	var soaks string // these tests run programs of their own
+	for _, name := range []string{"e2e/imports/shop_test.go", "e2e/faults/kafka_outage_clients_test.go"} {
+		text, err := os.ReadFile(filepath.Join(root, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		soaks += string(text)
 	}
 	found, err := filepath.Glob(filepath.Join(root, "e2e/clients/*/*"))
 	if err != nil {
@@ -88,7 +92,7 @@ func TestProgramsExist(t *testing.T) {
 		program := slices.Contains([]string{".py", ".js", ".sh", ".rb", ".java"}, filepath.Ext(name))
 		helper := strings.Contains(sources, strings.TrimPrefix(name, "e2e/clients/")) ||
 			strings.Contains(sources, `"`+filepath.Base(name)+`", cwd=here`) ||
-			strings.Contains(string(shop), `"`+filepath.Base(name)) ||
+			strings.Contains(soaks, `"`+filepath.Base(name)) || strings.Contains(soaks, filepath.ToSlash(name)) ||
 			strings.Contains(sources, "$here/"+filepath.Base(name)) ||
 			strings.Contains(sources, "from "+strings.TrimSuffix(filepath.Base(name), ".py")+" import")
 		if program && !helper && !strings.HasPrefix(filepath.Base(name), "checks.") && !named[filepath.ToSlash(name)] {

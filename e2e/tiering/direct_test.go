@@ -393,7 +393,7 @@ func TestTheComposeFileShowsADirectTopic(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../deploy/compose-tiered.yml")
 	must(t, err)
-	commands := regexp.MustCompile(`exec polylog /polylog (.*)`).FindAllStringSubmatch(string(text), -1)
+	commands := regexp.MustCompile(`exec polylog polylog (.*)`).FindAllStringSubmatch(string(text), -1)
 	b := harness.Start(t, harness.Options{Alone: true, Env: packing(t.TempDir())})
 	awaitFirstSweep(t, b)
 	admin.LoginSays(t, b, commands[0][1], 0)

@@ -1776,6 +1776,7 @@ components:
         age_ms: {type: integer, format: int64}
         late: {type: boolean, description: No import has reported for over a minute.}
         look_ms: {type: integer, format: int64, description: How long the import takes to notice a change in an idle queue or topic.}
+        read_ms: {type: integer, format: int64, description: How old the readings behind the verdicts were when the report was sent.}
         rows:
           type: array
           items:
@@ -1791,6 +1792,18 @@ components:
               crossed_here: {type: integer, format: int64}
               crossed_there: {type: integer, format: int64}
               trouble: {type: string}
+              verdict: {type: string, enum: [may move, has moved, must wait], description: Only an import from Kafka gives one.}
+              reason: {type: string, description: "Why it must wait, and what to do."}
+              id: {type: string, description: That of the topic's ImportState.}
+              lost:
+                type: array
+                description: What a side has removed before it crossed.
+                items:
+                  type: object
+                  required: [what]
+                  properties:
+                    what: {type: string}
+                    keeps_keys: {type: boolean, description: Keys that were deleted at the source may live on.}
         more_rows: {type: integer}
         clients:
           type: array
@@ -1819,6 +1832,8 @@ components:
         back: {type: array, items: {type: object, nullable: true, additionalProperties: true}, description: How far each partition has flowed back to Kafka.}
         heads: {type: array, items: {type: integer, format: int64}, description: The present end of each partition of a finished topic.}
         deletes: {type: boolean, description: An acknowledgement deletes its record.}
+        id: {type: string, description: Tells the topic from an earlier one of its name.}
+        created_ms: {type: integer, format: int64}
     WriteRight:
       type: object
       required: [user, vhost, queue]
