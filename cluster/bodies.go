@@ -93,7 +93,7 @@ func (b *bodies) attach(r *replicatedLog, send func(body []byte)) {
 	r.out.mu.Lock()
 	defer r.out.mu.Unlock()
 	r.out.bodies.send = func(body roster.Body) {
-		id := body.Id
+		id := body.ID
 		b.store.keep(body, func() { r.out.kept(id, b.server, time.Now()) })
 		send(body.Bytes)
 	}
@@ -111,11 +111,11 @@ func (b *bodies) receive(data []byte, fetched bool) {
 	}
 	var synced func()
 	if !fetched {
-		writer, id := body.Writer, body.Id
+		writer, id := body.Writer, body.ID
 		synced = func() { b.publish(subjectKept+writer, append(id.Append(nil), b.server...)) }
 	}
 	b.store.keep(body, synced)
-	if w := b.waitingFor(body.Id); w != nil { // it does not depend on room in the store
+	if w := b.waitingFor(body.ID); w != nil { // it does not depend on room in the store
 		select {
 		case w.arrived <- arrival{body, fetched}:
 		default:

@@ -115,7 +115,7 @@ func (s *bodyStore) load() error {
 		}
 		s.files = append(s.files, f)
 		err := f.scan(s.identity, func(b roster.Body, at int64) {
-			if s.bodies[b.Id] == nil {
+			if s.bodies[b.ID] == nil {
 				e := s.add(b)
 				s.place(e, f, at)
 				e.durable = true // or never reported as kept
@@ -130,7 +130,7 @@ func (s *bodyStore) load() error {
 
 func (s *bodyStore) add(b roster.Body) *storedBody {
 	e := &storedBody{Body: b, length: len(b.Bytes)}
-	s.bodies[b.Id] = e
+	s.bodies[b.ID] = e
 	s.bytes += int64(e.length)
 	return e
 }
@@ -156,10 +156,10 @@ func (s *bodyStore) uncache(e *storedBody) {
 }
 
 func (s *bodyStore) remove(e *storedBody) {
-	if s.bodies[e.Id] != e {
+	if s.bodies[e.ID] != e {
 		return
 	}
-	delete(s.bodies, e.Id)
+	delete(s.bodies, e.ID)
 	s.uncache(e)
 	s.bytes -= int64(e.length)
 	if e.file != nil {
@@ -174,7 +174,7 @@ func (s *bodyStore) keep(b roster.Body, synced func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	size := len(b.Bytes)
-	if s.bodies[b.Id] != nil || s.queued+size > bodyQueueBytes || len(s.queue) == cap(s.queue) || s.bytes+int64(size) > s.limit {
+	if s.bodies[b.ID] != nil || s.queued+size > bodyQueueBytes || len(s.queue) == cap(s.queue) || s.bytes+int64(size) > s.limit {
 		return
 	}
 	e := s.add(b)
@@ -211,7 +211,7 @@ func (s *bodyStore) get(id roster.BodyID) (b roster.Body, ok bool, err error) {
 	if b.Bytes != nil {
 		return b, true, nil
 	}
-	if b, err = f.read(at, e.length); err == nil && b.Id == id {
+	if b, err = f.read(at, e.length); err == nil && b.ID == id {
 		b.Staged = e.Staged
 		return b, true, nil
 	}

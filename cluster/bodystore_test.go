@@ -33,7 +33,7 @@ func keepNow(s *bodyStore, b roster.Body) (synced bool) {
 }
 
 func holds(s *bodyStore, b roster.Body) bool {
-	got, ok, _ := s.get(b.Id)
+	got, ok, _ := s.get(b.ID)
 	return ok && bytes.Equal(got.Content, b.Content)
 }
 
@@ -138,7 +138,7 @@ func TestNoFlippedBitOfABodyIsReturned(t *testing.T) {
 			running := testBodyStore(t, disk, "order")
 			_, err = s.files[0].WriteAt(damaged, 0)
 			must(t, err)
-			if _, ok, err := running.get(ill.Id); bit >= 8*recordHeader && (ok || err == nil) {
+			if _, ok, err := running.get(ill.ID); bit >= 8*recordHeader && (ok || err == nil) {
 				t.Fatalf("bit %d: a running store returns the body, or no error", bit)
 			}
 			if started := testBodyStore(t, disk, "order"); !holds(started, sound) || len(started.bodies) > 1 {

@@ -178,7 +178,7 @@ func (f *bodyFile) sync() error {
 // settle reports a body as kept, or forgets it after a failed sync.
 func (s *bodyStore) settle(e *storedBody, err error) {
 	s.mu.Lock()
-	kept := err == nil && s.bodies[e.Id] == e // a read may have found it damaged meanwhile
+	kept := err == nil && s.bodies[e.ID] == e // a read may have found it damaged meanwhile
 	e.durable = kept
 	if err != nil {
 		s.remove(e)

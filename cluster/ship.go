@@ -55,7 +55,7 @@ func (o *sender) kept(id roster.BodyID, server string, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.bodies.shipments {
-		if i := slices.Index(s.awaited, server); s.Id == id && i >= 0 {
+		if i := slices.Index(s.awaited, server); s.ID == id && i >= 0 {
 			s.awaited = slices.Delete(s.awaited, i, i+1)
 			if s.needed--; s.needed == 0 {
 				o.bodies.progress = now

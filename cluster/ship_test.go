@@ -31,7 +31,7 @@ func withShipping(t *testing.T, test func(t *testing.T, o *sender, sent *[]roste
 			return all
 		}
 		synctest.Wait()
-		o.bodies.send = func(b roster.Body) { sent = append(sent, b.Id) }
+		o.bodies.send = func(b roster.Body) { sent = append(sent, b.ID) }
 		o.setCopies([]string{"a", "b", "c"})
 		o.begin(1, nil)
 		launched()

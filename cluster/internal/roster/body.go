@@ -49,7 +49,7 @@ func CutBodyID(b []byte) (id BodyID, rest []byte, ok bool) {
 
 // Body is a body whose checksum has been verified.
 type Body struct {
-	Id      BodyID
+	ID      BodyID
 	Writer  string
 	epoch   uint64
 	Kind    Kind           // without the mark
@@ -79,16 +79,16 @@ func ParseBody(b []byte) (Body, error) {
 
 func bodyOf(b []byte, c Chunk) Body {
 	id := BodyID{c.Incarnation, c.Number, binary.LittleEndian.Uint32(b[4:])}
-	return Body{Id: id, Writer: c.Writer, epoch: c.Epoch, Kind: c.Kind - bodyMark, Bytes: b, Content: c.Body}
+	return Body{ID: id, Writer: c.Writer, epoch: c.Epoch, Kind: c.Kind - bodyMark, Bytes: b, Content: c.Body}
 }
 
 // Name returns the unfinished chunk that stands for the body in the stream.
 func (b *Body) Name() []byte {
 	name := make([]byte, 0, ChunkHeader+len(b.Writer)+nameBytes)
-	name = BeginChunk(name, kindNamed, b.Writer, b.epoch, b.Id.Incarnation)
+	name = BeginChunk(name, kindNamed, b.Writer, b.epoch, b.ID.Incarnation)
 	RaiseVersion(name, int(b.Bytes[0]))
-	name = binary.LittleEndian.AppendUint64(name, b.Id.Number)
-	name = binary.LittleEndian.AppendUint32(name, b.Id.Sum)
+	name = binary.LittleEndian.AppendUint64(name, b.ID.Number)
+	name = binary.LittleEndian.AppendUint32(name, b.ID.Sum)
 	return append(name, byte(b.Kind))
 }
 
@@ -120,10 +120,10 @@ func IsDecided(s *logstore.Store, b *Body) bool {
 	switch {
 	case err != nil || w.Epoch < b.epoch: // this log has not applied the writer's join yet
 		return false
-	case w.Epoch > b.epoch || w.Incarnation != b.Id.Incarnation || !w.Live:
+	case w.Epoch > b.epoch || w.Incarnation != b.ID.Incarnation || !w.Live:
 		return true
 	}
 	raw, _ = s.Get(NamedPrefix + b.Writer)
 	latest, _, ok := CutBodyID(raw)
-	return ok && latest.Incarnation == b.Id.Incarnation && latest.Number >= b.Id.Number
+	return ok && latest.Incarnation == b.ID.Incarnation && latest.Number >= b.ID.Number
 }
