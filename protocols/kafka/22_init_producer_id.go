@@ -19,8 +19,10 @@ import (
 func (c *call) initProducerID() {
 	req := c.req.(*kmsg.InitProducerIDRequest)
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
-	if req.TransactionalID == nil && c.server.isCutOff() {
-		c.hangUp(errCutOff) // After any error, Java's producer asks the same broker again.
+	// After any error, Java's producer asks the same broker again. kafkajs, which knows no later
+	// version than 1, gives up if the connection closes.
+	if req.TransactionalID == nil && c.version > 1 && c.server.isCutOff() {
+		c.hangUp(errCutOff)
 		return
 	}
 	c.conn.work.Go(func() {

@@ -37,7 +37,7 @@ func TestStoppingNodeNamesTheNewLeader(t *testing.T) {
 	for v := int16(4); v <= 18; v++ {
 		resp := r.ask(fetchRequest(v, tp, 0)).(*kmsg.FetchResponse)
 		p := resp.Topics[0].Partitions[0]
-		if p.ErrorCode != codeNotLeaderOrFollower || v >= 12 && (p.CurrentLeader.LeaderID != 1 || p.CurrentLeader.LeaderEpoch != 1) {
+		if p.ErrorCode != codeNotLeaderOrFollower || (v >= 16) != (p.CurrentLeader.LeaderID == 1 && p.CurrentLeader.LeaderEpoch == 1) {
 			t.Errorf("Fetch v%d: %+v", v, p)
 		}
 		if b := resp.Brokers; v >= 16 && (len(b) != 1 || (Broker{b[0].NodeID, b[0].Host, b[0].Port, text(b[0].Rack)}) != successor) {
@@ -121,6 +121,9 @@ func TestNodeThatIsCutOffSendsItsClientsToTheOthers(t *testing.T) {
 	meta := r.ask(metadataRequest(12, false, tp.Name)).(*kmsg.MetadataResponse)
 	if p := meta.Topics[0].Partitions[0]; len(meta.Brokers) != 3 || len(p.Replicas) != 2 || slices.Contains(p.Replicas, 0) || p.Leader == 0 {
 		t.Errorf("Metadata names the brokers %+v and the partition %+v", meta.Brokers, p)
+	}
+	if resp := r.ask(&kmsg.InitProducerIDRequest{Version: 1}).(*kmsg.InitProducerIDResponse); resp.ErrorCode != codeCoordinatorLoadInProgress {
+		t.Errorf("InitProducerId v1 gets %+v", resp)
 	}
 	r.send(&kmsg.InitProducerIDRequest{Version: 4, ProducerID: -1, ProducerEpoch: -1})
 	r.expectClosed()
