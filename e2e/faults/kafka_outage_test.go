@@ -22,7 +22,7 @@ func TestLibrdkafkaIsToldToGoOnInAnOutageAndARestart(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "cluster.gone_after=60s"}})
 	must(t, admin.AwaitSettled(c))
 	client.CreateTopic(t, c.Nodes[0], "events", 1)
-	pipeline := client.Kafka(t, c.Nodes[0], kgo.TransactionalID("pipeline"))
+	pipeline := client.ClusterKafka(t, c.Nodes[0], kgo.TransactionalID("pipeline"))
 	client.Transact(t, pipeline, "event", "events")
 	must(t, pipeline.EndTransaction(t.Context(), kgo.TryCommit))
 	must(t, c.AwaitEqual(patience))

@@ -8,7 +8,8 @@
 // The tests with Peers in their names run in the soak part peers. They play every pair of requests
 // and some drawn sequences on RabbitMQ or Mosquitto too, and expect what Polylog gives. Each
 // protocol's file lists the differences that are accepted. limits_test.go compares in the same way
-// what the limits count, and how a client is refused.
+// what the limits count, and how a client is refused. kafka_test.go stands by itself, and compares
+// drawn pairs of requests with Kafka.
 //
 // The clients write frames themselves, because a library waits for answers. Start with
 // sequence_test.go.
