@@ -3,11 +3,13 @@ package faults
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -115,8 +117,17 @@ func (w *chaosWorld) watcher(b *harness.Broker) {
 	}
 }
 
-// errElsewhere means that a node does not coordinate the group.
-var errElsewhere = errors.New("it is not the group's coordinator")
+// isCoordinator asks a node with a stranger's heartbeat, because every node answers OffsetFetch.
+func isCoordinator(ctx context.Context, c *kgo.Client) (bool, error) {
+	resp, err := (&kmsg.HeartbeatRequest{Group: chaosGroup, MemberID: "stranger"}).RequestWith(ctx, c.SeedBrokers()[0])
+	if err != nil {
+		return false, err
+	}
+	if err = kerr.ErrorForCode(resp.ErrorCode); err != kerr.NotCoordinator && err != kerr.UnknownMemberID {
+		return false, fmt.Errorf("a stranger's heartbeat gets %v", err)
+	}
+	return err == kerr.UnknownMemberID, nil
+}
 
 // bookmarks asks a node for the group's bookmarks.
 func (w *chaosWorld) bookmarks(ctx context.Context, c *kgo.Client, node string, last bool) error {
@@ -132,7 +143,7 @@ func (w *chaosWorld) bookmarks(ctx context.Context, c *kgo.Client, node string, 
 	}
 	resp := answer.(*kmsg.OffsetFetchResponse)
 	if resp.ErrorCode != 0 || len(resp.Groups) > 0 && resp.Groups[0].ErrorCode != 0 {
-		return errElsewhere
+		return errors.New("the node refuses OffsetFetch")
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {

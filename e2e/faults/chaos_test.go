@@ -309,11 +309,11 @@ func (w *chaosWorld) checkEnd() {
 		w.ledger.holds(b.Name, client.FetchAll(w.t, b, chaosEvents))
 		c := client.Kafka(w.t, b)
 		err := harness.Await(patience, "the bookmarks", func() error {
-			err := w.bookmarks(w.t.Context(), c, b.Name, true)
-			if errors.Is(err, errElsewhere) {
-				return nil
+			if err := w.bookmarks(w.t.Context(), c, b.Name, true); err != nil {
+				return err
 			}
-			if err == nil {
+			is, err := isCoordinator(w.t.Context(), c)
+			if is {
 				coordinators++
 			}
 			return err
