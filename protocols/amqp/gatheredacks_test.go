@@ -111,6 +111,7 @@ func TestAlternatingSettlementsShareTheirCommits(t *testing.T) {
 	publisher := b.open()
 	declare(t, publisher, "q")
 	put(t, publisher, "q", make([]string, messages)...)
+	b.ready("q", messages)
 	var channels [2]*client.Channel
 	var held [messages]client.Delivery
 	var err error
@@ -120,27 +121,40 @@ func TestAlternatingSettlementsShareTheirCommits(t *testing.T) {
 	for i := 0; i < messages && err == nil; i++ {
 		held[i], _, err = channels[i/2%2].Get("q", false)
 	}
+	settlers := func() (pending, batches int) {
+		b.server.roster.Each(func(c *connection) {
+			c.settler.mu.Lock()
+			defer c.settler.mu.Unlock()
+			pending, batches = pending+c.settler.pending, batches+len(c.settler.waiting)
+		})
+		return pending, batches
+	}
 	order.Hold()
 	defer order.Release()
-	for i := 0; i < messages && err == nil; i += 2 {
+	if err := errors.Join(err, held[0].Nack(false, true)); err != nil {
+		t.Fatal(err)
+	}
+	// The number of commits depends on where the settler's first batch ends.
+	seed.Await(t, "the settler is busy with the first requeue", func() bool {
+		pending, batches := settlers()
+		return pending == 1 && batches == 0
+	})
+	err = held[1].Ack(false)
+	for i := 2; i < messages && err == nil; i += 2 {
 		err = errors.Join(held[i].Nack(false, true), held[i+1].Ack(false))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	seed.Await(t, "all settlements have arrived", func() bool {
-		n := 0
-		b.server.roster.Each(func(c *connection) {
-			c.settler.mu.Lock()
-			defer c.settler.mu.Unlock()
-			n += c.settler.pending
-		})
-		return n == messages
+		pending, _ := settlers()
+		return pending == messages
 	})
 	order.Release()
 	q, err := channels[0].QueueDeclarePassive("q", true, false, false, false, nil)
-	// The settler takes its work twice, each time two kinds of two channels at most.
-	if commits := b.server.counts.settleCommits.Load(); err != nil || q.Messages != messages/2 || commits > 8 {
-		t.Errorf("%d messages are back after %d commits: %v", q.Messages, commits, err)
+	// The first requeue and the first ack have a commit each, because no later ack passes a
+	// requeue. Then each channel has one commit for its requeues and one for its acks.
+	if commits := b.server.counts.settleCommits.Load(); err != nil || q.Messages != messages/2 || commits != 6 {
+		t.Errorf("%d messages are back after %d commits, want 6 commits: %v", q.Messages, commits, err)
 	}
 }
