@@ -8,10 +8,13 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/polylog-broker/polylog/internal/tick"
 )
 
 const (
-	// clockEvery is how often a node asks the others for their time.
+	// clockEvery is how often a node looks at its clock. It asks the others for their time as often,
+	// or after idleEvery while all clocks agree.
 	clockEvery = 500 * time.Millisecond
 	// clockWait is how long a joining node waits for a majority's time. Older releases never answer.
 	clockWait = time.Second
@@ -46,13 +49,15 @@ func (p *Peer) startClock() error {
 	}
 	go func() {
 		var wrong []string
-		for tick := time.Tick(clockEvery); ; {
-			request := fmt.Appendf(nil, `{"asked":%d}`, time.Since(began))
-			p.b.nc.PublishRequest(p.o.subject("clock"), p.o.subject(answers), request) // it is repeated
+		for round := time.Duration(0); ; round += clockEvery {
+			if round%idleEvery == 0 || len(wrong) > 0 || !p.clock.report().Agreed {
+				request := fmt.Appendf(nil, `{"asked":%d}`, time.Since(began))
+				p.b.nc.PublishRequest(p.o.subject("clock"), p.o.subject(answers), request) // it is repeated
+			}
 			select {
 			case <-p.b.life.Done():
 				return
-			case <-tick:
+			case <-time.After(tick.Pause(clockEvery)):
 			}
 			p.clock.compare(p.nodeCount())
 			wrong = p.logClocks(wrong)

@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/internal/tick"
 )
 
 // A replica that is behind the leader's snapshot fetches the older messages from the leader, and
@@ -52,7 +53,7 @@ func (p *Peer) watchReplica() {
 		select {
 		case <-p.b.life.Done():
 			return
-		case <-time.After(beatEvery):
+		case <-time.After(tick.Pause(beatEvery)):
 		}
 		group := p.b.streamNode()
 		own, now := p.b.stateIn(group), time.Now()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -122,8 +123,7 @@ func (n *Node) need() uint64 {
 
 // speak sends heartbeats. It begins as soon as the log follows, before the node has joined.
 func (n *Node) speak() {
-	t := time.NewTicker(beatEvery)
-	defer t.Stop()
+	t := tick.New(beatEvery)
 	for {
 		news := n.view.nextNews()
 		n.say()
@@ -133,6 +133,7 @@ func (n *Node) speak() {
 		case <-n.ctx.Done():
 			return
 		case <-t.C:
+			t.Next()
 		case <-news:
 		}
 	}

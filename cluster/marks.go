@@ -8,6 +8,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/polylog-broker/polylog/internal/tick"
 )
 
 // Two servers have two connections. One carries bodies, beats, and chunks on their way to the
@@ -48,8 +50,8 @@ func (n *Node) sendMarks() {
 		return
 	}
 	out := n.replicated.out
-	t := time.NewTicker(beatEvery)
-	defer t.Stop()
+	t := tick.New(beatEvery)
+	var idle idleness
 	for {
 		select {
 		case <-n.over:
@@ -57,9 +59,19 @@ func (n *Node) sendMarks() {
 		case <-n.ctx.Done():
 			return
 		case <-t.C:
-			out.tickLinks(n.situation(time.Now()).neighbours(), time.Now())
-			if m.system != nil {
+			t.Next()
+			now, received := time.Now(), n.replicated.last.Load()
+			s := n.situation(now)
+			out.tickLinks(s.neighbours(), now)
+			sent, isCalm := out.calm(now)
+			isCalm = isCalm && s.isCalm(received) && n.p.copies.held() == 0
+			isIdle, marks := idle.tick(progress{sent, received}, isCalm, now)
+			if !isIdle && m.system != nil {
 				m.system.Publish(n.o.subject(subjectPulse), []byte(n.o.Node))
+			}
+			if !marks {
+				out.skipMark()
+				continue
 			}
 		case <-out.link.markDue:
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -135,14 +136,14 @@ func (n *Node) follow() {
 
 // tick is the goroutine of the membership's clock.
 func (n *Node) tick() {
-	t := time.NewTicker(beatEvery)
-	defer t.Stop()
+	t := tick.New(beatEvery)
 	last, news := time.Now(), n.view.nextNews()
 	for {
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-t.C:
+			t.Next()
 		case <-news:
 			news = n.view.nextNews()
 		}

@@ -190,5 +190,8 @@ func (o *sender) nextLook(now time.Time) time.Duration {
 	if at := o.rounds.wakeAt; !at.IsZero() {
 		return min(at.Sub(now), o.resendPause)
 	}
+	if o.unordered() == 0 {
+		return idleEvery
+	}
 	return o.resendPause
 }

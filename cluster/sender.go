@@ -281,6 +281,11 @@ func (o *sender) stuckFor(now time.Time) time.Duration {
 func (o *sender) waitingBytes() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	return o.unordered()
+}
+
+// unordered is waitingBytes for a caller that holds the lock.
+func (o *sender) unordered() int64 {
 	return int64(o.flightBytes + o.bodies.bytes + o.quick.bytes + o.bulk.bytes)
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/internal/tick"
 )
 
 // subscription is a consumer of the stream. It reads the copy on this node's own server if that
@@ -287,13 +289,13 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 	began := time.Now()
 	last, silent := r.last.Load(), time.Duration(0)
 	goal, late := r.known.Load(), time.Duration(0) // a sequence that exists, and for how long it has not come
-	t := time.NewTicker(beatEvery)
-	defer t.Stop()
+	t := tick.New(beatEvery)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-t.C:
+			t.Next()
 		}
 		silent += beatEvery
 		if at := r.last.Load(); at != last || at >= r.known.Load() || c.busy.Load() {

@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
+	"github.com/polylog-broker/polylog/internal/tick"
 )
 
 // Raft waits 4 to 9 s before each election, and chance picks the winner. Our heartbeats tell sooner
@@ -77,7 +78,7 @@ func (n *Node) steerElections() {
 		select {
 		case <-n.ctx.Done():
 			return
-		case <-time.After(wait):
+		case <-time.After(tick.Pause(wait)):
 		case <-news:
 			news = n.view.nextNews()
 		}

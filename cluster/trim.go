@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/internal/tick"
 )
 
 const (
@@ -22,13 +24,13 @@ const (
 
 // every calls f at an interval until the node is closed.
 func (n *Node) every(interval time.Duration, f func()) {
-	t := time.NewTicker(interval)
-	defer t.Stop()
+	t := tick.New(interval)
 	for {
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-t.C:
+			t.Next()
 			f()
 		}
 	}

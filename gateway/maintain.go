@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/internal/loglimit"
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -101,7 +102,7 @@ func (g *Gateway) loop(ctx context.Context, name string, round round) {
 			if err != nil && warnings.Due(time.Now(), sweepRetry) {
 				g.log.Warn(name+" failed and is tried again", zap.Error(err))
 			}
-			t.Reset(max(next, sweepMin))
+			t.Reset(max(tick.Pause(next), sweepMin))
 		}
 	})
 }

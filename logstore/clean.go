@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -68,8 +69,7 @@ func (c *cleaner) wake() {
 
 func (c *cleaner) run() {
 	defer c.s.tasks.Done()
-	tick := time.NewTicker(cleanInterval)
-	defer tick.Stop()
+	t := tick.New(cleanInterval)
 	outcomes := retryLog{s: c.s, task: "cleaning", meanwhile: "it goes on with other segments"}
 	c.wake()
 	for {
@@ -79,7 +79,8 @@ func (c *cleaner) run() {
 			return
 		case <-c.kick:
 			kicked = true
-		case now := <-tick.C:
+		case now := <-t.C:
+			t.Next()
 			c.s.pins.relieve()
 			c.askForFloors(now)
 			if now.Sub(c.reserve.reviewedAt) > c.s.opts.spareMemory/2 {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -98,13 +99,13 @@ func (s *Store) admit(ctx context.Context, r *request) error {
 
 func (s *Store) watchRoom() {
 	defer s.tasks.Done()
-	tick := time.NewTicker(roomInterval)
-	defer tick.Stop()
+	t := tick.New(roomInterval)
 	for {
 		select {
 		case <-s.stopTasks:
 			return
-		case <-tick.C:
+		case <-t.C:
+			t.Next()
 			s.measureRoom()
 		}
 	}

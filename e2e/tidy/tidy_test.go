@@ -72,7 +72,7 @@ var importRules = []importRule{
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
-	{"logstore", []string{"internal/datadir", "internal/retry", stateMachine, "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"internal/datadir", "internal/retry", "internal/tick", stateMachine, "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
 	{stateMachine, []string{"logstore/record", "logstore/segment", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
@@ -87,6 +87,7 @@ var importRules = []importRule{
 	{"logstore/seed", nil},
 	{"internal/retry", []string{"logstore/bucket"}},
 	{"internal/datadir", nil},
+	{"internal/tick", nil},
 }
 
 // forViews are small packages that every view and every protocol may import.

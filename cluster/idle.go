@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+)
+
+// Marks and pulses serve links that carry data. In an idle cluster they would be most of the
+// messages, and each message wakes several threads on each node. So an idle node sends no pulses
+// and few marks. Its heartbeats go on, and anything unusual in them ends the idleness.
+
+const (
+	// idleAfter is for how long nothing must happen before a node is idle.
+	idleAfter = quietAfter
+	// idleEvery is how often an idle node sends a mark, and compares clocks that agree.
+	idleEvery = 2 * time.Second
+)
+
+// progress is how far a node has got with its own chunks and with the replicated log.
+type progress struct {
+	sent     int64
+	received uint64
+}
+
+// idleness follows a node from beat to beat. One goroutine owns it.
+type idleness struct {
+	seen         progress
+	busy, marked time.Time
+}
+
+// tick reports whether the node is idle, and whether it sends a mark at this beat. isCalm says that
+// nothing is on its way, and that all members are sound.
+func (i *idleness) tick(p progress, isCalm bool, now time.Time) (isIdle, marks bool) {
+	if !isCalm || p != i.seen || i.busy.IsZero() {
+		i.seen, i.busy = p, now
+	}
+	isIdle = now.Sub(i.busy) >= idleAfter
+	if marks = !isIdle || now.Sub(i.marked) >= idleEvery; marks {
+		i.marked = now
+	}
+	return isIdle, marks
+}
+
+// isCalm reports whether all members hear each other, and have received the same entries.
+func (s situation) isCalm(received uint64) bool {
+	return !slices.ContainsFunc(s.peers, func(p peerState) bool {
+		return !p.Live || !p.isNeighbour() || len(p.beat.Misses) > 0 || p.beat.Last != received || p.beat.Paused
+	})
+}
+
+// calm returns the position behind all that was sent, and reports whether the links have carried
+// it, and owe no echo.
+func (o *sender) calm(now time.Time) (sent int64, isCalm bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	sent = o.sentBytes()
+	return sent, sent == o.link.carried && o.link.waiting == nil && o.link.overdue(now) < linkBusy
+}
+
+// skipMark notes a beat without a mark. No echo is owed for it, so the paths do not age.
+func (o *sender) skipMark() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, s := range o.link.paths {
+		s.sent, s.echoed = s.sent.Add(beatEvery), s.echoed.Add(beatEvery)
+	}
+}

@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+func TestANodeIsIdleOnlyWhileNothingHappens(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		progress progress
+		isCalm   bool
+	}{
+		"it has sent":     {progress{sent: 1}, true},
+		"it has received": {progress{received: 1}, true},
+		"it is not calm":  {progress{}, false},
+	} {
+		var i idleness
+		now := time.Unix(1e9, 0)
+		run := func(d time.Duration, p progress, isCalm bool) (idle, marks int) {
+			for range d / beatEvery {
+				now = now.Add(beatEvery)
+				isIdle, doesMark := i.tick(p, isCalm, now)
+				if isIdle {
+					idle++
+				}
+				if doesMark {
+					marks++
+				}
+			}
+			return idle, marks
+		}
+		if idle, marks := run(idleAfter, progress{}, true); idle != 0 || marks != int(idleAfter/beatEvery) {
+			t.Fatalf("a node that has just started is idle for %d beats, and sends %d marks", idle, marks)
+		}
+		if _, marks := run(5*idleEvery, progress{}, true); marks != 5 {
+			t.Fatalf("an idle node sends %d marks, want 5", marks)
+		}
+		if idle, marks := run(beatEvery, c.progress, c.isCalm); idle != 0 || marks != 1 {
+			t.Errorf("%s, and is idle for %d beats with %d marks", name, idle, marks)
+		}
+	}
+}
+
+func TestSkippedMarksDoNotLookLikeAFullLink(t *testing.T) {
+	t.Parallel()
+	w := newWires([2]int{fastRate, fastRate}, 0)
+	for range 2 * pathLost / beatEvery {
+		w.now = w.now.Add(beatEvery)
+		w.o.skipMark()
+	}
+	_, isCalm := w.o.calm(w.now)
+	if patience := w.o.link.patience(w.now); !isCalm || patience > beatEvery || !w.o.link.counts(markPath{Node: "n2"}, w.now) {
+		t.Errorf("the links are calm: %v, they add %v to timeouts, or a path no longer counts", isCalm, patience)
+	}
+	if _, isCalm := w.o.calm(w.now.Add(beatEvery + linkBusy)); isCalm {
+		t.Error("the links are calm although an echo is overdue")
+	}
+}
+
+func TestIdleNodesMeasureTheirLinksRarely(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	c := newTrio(t)
+	c.start()
+	n := c.nodes[0].n
+	var beats, marks, clocks atomic.Int64
+	for subject, count := range map[string]*atomic.Int64{"beat": &beats, subjectMark: &marks, "clock": &clocks} {
+		_, err := n.p.b.nc.Subscribe(n.o.subject(subject), func(*nats.Msg) { count.Add(1) })
+		must(t, err)
+	}
+	// The beats are the clock of this test. Each sample lasts for about idleEvery.
+	const sample = int64(3 * idleEvery / beatEvery)
+	awaitSample := func(what string, holds func() bool) {
+		c.await(what, func() bool {
+			if beats.Load() < sample {
+				return false
+			}
+			defer func() { beats.Store(0); marks.Store(0); clocks.Store(0) }()
+			return holds()
+		})
+	}
+	awaitSample("marks and clock requests are rare", func() bool { return marks.Load() <= sample/4 && clocks.Load() <= sample/4 })
+	awaitSample("writes have brought the marks back", func() bool {
+		defer writeBytes(t, n, smallBytes)
+		return marks.Load() > sample/2
+	})
+}

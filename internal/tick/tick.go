@@ -1,0 +1,30 @@
+// Package tick lets the periodic work of a process share its wake-ups. An idle process spends its
+// processor time on waking threads, and hardly any on what they then do.
+package tick
+
+import "time"
+
+// grain is the distance between the moments at which periodic work begins.
+const grain = 50 * time.Millisecond
+
+// Pause returns how long work with this period should wait now. That is the period, less the time
+// since the last shared moment. A duration that is no multiple of 50 ms is taken for a deadline,
+// and is returned unchanged.
+func Pause(period time.Duration) time.Duration {
+	if period <= 0 || period%grain != 0 {
+		return period
+	}
+	return period - time.Duration(time.Now().UnixNano())%grain
+}
+
+// Ticker sends on C once for each call of Next. It needs no stopping.
+type Ticker struct {
+	*time.Timer
+	period time.Duration
+}
+
+// New returns a Ticker whose first period has begun.
+func New(period time.Duration) Ticker { return Ticker{time.NewTimer(Pause(period)), period} }
+
+// Next begins the next period. A caller that calls it before its work keeps a steady rate.
+func (t Ticker) Next() { t.Reset(Pause(t.period)) }
