@@ -25,15 +25,18 @@ type progress struct {
 // idleness follows a node from beat to beat. One goroutine owns it.
 type idleness struct {
 	seen         progress
+	published    uint64
 	busy, marked time.Time
 }
 
-// tick reports whether the node is idle, and whether it sends a mark at this beat. isCalm says that
+// tick reports whether the node is idle, and whether it sends a mark at this beat. published counts
+// all bytes that the node has given to NATS, also answers and copies of its log. isCalm says that
 // nothing is on its way, and that all members are sound.
-func (i *idleness) tick(p progress, isCalm bool, now time.Time) (isIdle, marks bool) {
-	if !isCalm || p != i.seen || i.busy.IsZero() {
-		i.seen, i.busy = p, now
+func (i *idleness) tick(p progress, published uint64, isCalm bool, now time.Time) (isIdle, marks bool) {
+	if !isCalm || p != i.seen || published-i.published >= smallBytes || i.busy.IsZero() {
+		i.busy = now
 	}
+	i.seen, i.published = p, published
 	isIdle = now.Sub(i.busy) >= idleAfter
 	if marks = !isIdle || now.Sub(i.marked) >= idleEvery; marks {
 		i.marked = now

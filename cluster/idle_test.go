@@ -13,19 +13,21 @@ import (
 func TestANodeIsIdleOnlyWhileNothingHappens(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		progress progress
-		isCalm   bool
+		progress  progress
+		published uint64
+		isCalm    bool
 	}{
-		"it has sent":     {progress{sent: 1}, true},
-		"it has received": {progress{received: 1}, true},
-		"it is not calm":  {progress{}, false},
+		"it has sent":     {progress{sent: 1}, 0, true},
+		"it has received": {progress{received: 1}, 0, true},
+		"it has answered": {progress{}, smallBytes, true},
+		"it is not calm":  {progress{}, 0, false},
 	} {
 		var i idleness
 		now := time.Unix(1e9, 0)
-		run := func(d time.Duration, p progress, isCalm bool) (idle, marks int) {
+		run := func(d time.Duration, p progress, published uint64, isCalm bool) (idle, marks int) {
 			for range d / beatEvery {
 				now = now.Add(beatEvery)
-				isIdle, doesMark := i.tick(p, isCalm, now)
+				isIdle, doesMark := i.tick(p, published, isCalm, now)
 				if isIdle {
 					idle++
 				}
@@ -35,13 +37,13 @@ func TestANodeIsIdleOnlyWhileNothingHappens(t *testing.T) {
 			}
 			return idle, marks
 		}
-		if idle, marks := run(idleAfter, progress{}, true); idle != 0 || marks != int(idleAfter/beatEvery) {
+		if idle, marks := run(idleAfter, progress{}, 0, true); idle != 0 || marks != int(idleAfter/beatEvery) {
 			t.Fatalf("a node that has just started is idle for %d beats, and sends %d marks", idle, marks)
 		}
-		if _, marks := run(5*idleEvery, progress{}, true); marks != 5 {
+		if _, marks := run(5*idleEvery, progress{}, 0, true); marks != 5 {
 			t.Fatalf("an idle node sends %d marks, want 5", marks)
 		}
-		if idle, marks := run(beatEvery, c.progress, c.isCalm); idle != 0 || marks != 1 {
+		if idle, marks := run(beatEvery, c.progress, c.published, c.isCalm); idle != 0 || marks != 1 {
 			t.Errorf("%s, and is idle for %d beats with %d marks", name, idle, marks)
 		}
 	}

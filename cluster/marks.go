@@ -64,8 +64,7 @@ func (n *Node) sendMarks() {
 			s := n.situation(now)
 			out.tickLinks(s.neighbours(), now)
 			sent, isCalm := out.calm(now)
-			isCalm = isCalm && s.isCalm(received) && n.p.copies.held() == 0
-			isIdle, marks := idle.tick(progress{sent, received}, isCalm, now)
+			isIdle, marks := idle.tick(progress{sent, received}, n.p.b.nc.Stats().OutBytes, isCalm && s.isCalm(received), now)
 			if !isIdle && m.system != nil {
 				m.system.Publish(n.o.subject(subjectPulse), []byte(n.o.Node))
 			}

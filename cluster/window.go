@@ -167,7 +167,9 @@ func (o *sender) tickLinks(members []string, now time.Time) {
 	w.bytes = max(w.bytes, int(min(w.carried-max(w.ticked, w.growsFrom), linkWindowMax)))
 	w.worst, w.ticked = 0, w.carried
 	w.advance(now)
-	o.wake()
+	if o.unordered() > 0 {
+		o.wake()
+	}
 }
 
 // mark returns the position for a mark that is about to be sent.

@@ -9,9 +9,9 @@ const grain = 50 * time.Millisecond
 
 // Pause returns how long work with this period should wait now. That is the period, less the time
 // since the last shared moment. A duration that is no multiple of 50 ms is taken for a deadline,
-// and is returned unchanged.
+// and is returned unchanged. So is one of over a second, because rare work costs few wake-ups.
 func Pause(period time.Duration) time.Duration {
-	if period <= 0 || period%grain != 0 {
+	if period <= 0 || period > time.Second || period%grain != 0 {
 		return period
 	}
 	return period - time.Duration(time.Now().UnixNano())%grain

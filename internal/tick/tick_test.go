@@ -11,7 +11,7 @@ func TestPeriodsEndTogetherAndDeadlinesStay(t *testing.T) {
 		const late = 7 * time.Millisecond
 		began := time.Now()
 		time.Sleep(late)
-		for _, d := range []time.Duration{-grain, 0, grain / 2, 3*grain + time.Millisecond} {
+		for _, d := range []time.Duration{-grain, 0, grain / 2, 3*grain + time.Millisecond, 5 * time.Second} {
 			if got := Pause(d); got != d {
 				t.Errorf("a deadline in %v has moved to %v", d, got)
 			}
