@@ -311,6 +311,6 @@ func (s *bodyStore) close() {
 	close(s.stop)
 	<-s.done
 	for _, f := range slices.Concat(s.files, s.spares) {
-		f.Close() // what counts was synced
+		f.Close() // the error does not matter, because all needed data was synced
 	}
 }

@@ -83,7 +83,7 @@ func (s situation) successors(isStopping func(Member) bool) (silent []Member) {
 		if p.hasEnded() { // it cannot go on before it has started again
 			wait += s.goneAfter
 		}
-		// Unlike silence, this does not begin anew after a stall, which would bring the clients back.
+		// Unlike silence, this time does not restart after a stall, which would bring the clients back.
 		if s.now.Sub(p.heard) >= wait {
 			silent = append(silent, p.Member)
 		}

@@ -68,8 +68,8 @@ func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 	}
 }
 
-// lost notes that following has ended for this reason. What is damaged here would be met again, so
-// the next log begins with a copy.
+// lost records why the node has stopped following the replicated log. If the cause is damage, the
+// node would meet that damage again, so its next log starts as a copy of another node's.
 func (p *Peer) lost(why error) {
 	var behind *BehindError
 	if errors.As(why, &behind) && behind.Damaged {
@@ -127,7 +127,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if n.bodies != nil {
 		n.bodies.attach(n.replicated)
 	}
-	so.Sequencer, so.Sync = n.replicated, logstore.SyncOS // what a crash takes is in the replicated log
+	so.Sequencer, so.Sync = n.replicated, logstore.SyncOS // the replicated log has the writes that a crash loses
 	if n.store, err = logstore.Open(so); err != nil {
 		n.replicated.out.close()
 		n.closeBodies()
@@ -239,8 +239,9 @@ func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
 	}
 }
 
-// Over is closed when this node's part has ended without being asked to; Err says why. Nothing that
-// it does counts any more: its connections are to be dropped, and it may begin anew with Peer.Open.
+// Over is closed when the node has ended without being asked to; Err says why. The node's actions
+// have no effect from then on. The caller must drop its connections, and may restart with
+// Peer.Open.
 func (n *Node) Over() <-chan struct{} { return n.over }
 
 // Err returns why Over is closed: ErrGone, a *BehindError, a *VersionError, a *FaultError,
@@ -250,7 +251,8 @@ func (n *Node) Err() error { return n.overErr }
 // Changed has a value when the members, or who leads, may have changed since it was last read.
 func (n *Node) Changed() <-chan struct{} { return n.changed }
 
-// Leave ends the node's epoch in order. It returns when the replicated log has it, or ctx ends.
+// Leave ends the node's epoch cleanly. It returns when the replicated log has recorded that, or
+// when ctx ends.
 func (n *Node) Leave(ctx context.Context) error {
 	epoch := n.view.epoch()
 	if epoch == 0 || n.store.Available() != nil {

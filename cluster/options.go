@@ -20,7 +20,7 @@ import (
 // and Listen or External stands for its default.
 type Options struct {
 	Name string // of the cluster: the same on all nodes; letters, digits, - and _
-	Node string // this node's own, likewise
+	Node string // this node's name; letters, digits, - and _
 	Dir  string // the data directory: the log's, with what the embedded server keeps in the folder order
 
 	Listen    string      // HOST:PORT where the other nodes' servers connect to this one's

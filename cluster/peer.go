@@ -17,7 +17,7 @@ import (
 )
 
 // Peer is this process's part of the NATS that carries the replicated log. It lives as long as the
-// process; a Node, which follows the replicated log, may end before it and begin anew.
+// process. A Node, which follows the replicated log, may end earlier and be restarted.
 type Peer struct {
 	o  Options
 	b  *broker

@@ -25,7 +25,7 @@ type position struct {
 	identity   string // of the replicated log that it follows or has followed; "": none
 	detached   uint64 // the value of detachedKey; 0: there is none
 	roster     *roster.Roster
-	unfinished bool  // it is to become a copy of another log, and is none yet
+	unfinished bool  // the log is an incomplete copy of another log
 	damage     error // why it cannot be opened
 }
 

@@ -16,7 +16,8 @@ type saturation struct {
 	total time.Duration
 }
 
-// noteSaturation is called when the sender has sent all that it may.
+// noteSaturation adds the time since the last call to the total, and records the current load. The
+// sender calls it when it has sent all that it may.
 func (o *sender) noteSaturation(now time.Time) {
 	s := &o.saturation
 	s.total += time.Duration(s.load * float64(now.Sub(s.since)))

@@ -14,7 +14,7 @@ import (
 // Status is the cluster as one node sees it.
 type Status struct {
 	Cluster     string         `json:"cluster"`
-	Node        string         `json:"node"` // who says this
+	Node        string         `json:"node"` // the node that reports this status
 	Epoch       uint64         `json:"epoch"`
 	Leader      string         `json:"leader"`
 	Unavailable string         `json:"unavailable,omitempty"` // why this node takes no writes

@@ -118,8 +118,9 @@ func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
 	return query(ctx, s.disks, func(ctx context.Context) (*jetstream.StreamInfo, error) { return s.s.Info(ctx) })
 }
 
-// errStreamReplaced ends a node that was paused or cut off while another one founded the cluster
-// anew. It would take the new entries for the sequel of its log, and confirm what only it accepts.
+// errStreamReplaced ends a node that was paused or cut off while another node founded the cluster
+// again. Otherwise the node would apply the new entries to its old log, and confirm writes that no
+// other node accepts.
 var errStreamReplaced = errors.New("the replicated log that this node follows was deleted, and another one has its name")
 
 // checkIdentity returns errStreamReplaced if an answer is about another stream of this one's name.

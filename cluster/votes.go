@@ -62,7 +62,7 @@ func (n *Node) giveVotes() {
 		case size < peers:
 			meta.AdjustClusterSize(peers) // the next round does it again
 		default:
-			meta.ProposeAddPeer(string(natsd.VoterOf(members[next].Server))) // likewise
+			meta.ProposeAddPeer(string(natsd.VoterOf(members[next].Server))) // the next round repeats a failed proposal
 		}
 	})
 }

@@ -255,7 +255,7 @@ func (g *Gateway) clusterHandler() http.Handler {
 		if why == nil && !g.opened.Load() {
 			why = errors.New("this node is starting and has not joined the cluster yet")
 		}
-		if why != nil { // what the node waits for may name the way out
+		if why != nil { // Waiting may tell the operator how to fix it
 			http.Error(w, why.Error()+"\n"+g.opts.peer.Waiting(), http.StatusServiceUnavailable)
 			return
 		}

@@ -127,7 +127,7 @@ func (g *Gateway) Close() error {
 	switch {
 	case g.node != nil:
 		if orderly {
-			stopping := g.opened.Load() && !g.isOver() // A node that begins anew keeps its server.
+			stopping := g.opened.Load() && !g.isOver() // A node that restarts keeps its server.
 			if err := g.node.Leave(ctx); err != nil {
 				g.log.Warn("the other nodes were not told of the shutdown, and will notice it after cluster.gone_after", zap.Error(err))
 			}

@@ -74,7 +74,7 @@ type Gateway struct {
 	listeners []*listener
 	fronts    []front
 	amqp      *amqpFront      // nil if it is off
-	kafka     *kafka.Server   // likewise
+	kafka     *kafka.Server   // nil if it is off
 	mqtt      *mqtt.Server    // nil if it is off
 	clients   stream.Registry // of all front-ends
 	httpLn    net.Listener
@@ -257,8 +257,8 @@ func (g *Gateway) logOpened(dir string, began time.Time) {
 	}
 }
 
-// Run serves until ctx ends, and then brings everything to an orderly end; or until the log fails,
-// which is its error. It is called once.
+// Run serves until ctx ends, and then shuts down cleanly. If the log fails first, Run returns the
+// log's error. It is called once.
 func (g *Gateway) Run(ctx context.Context) error {
 	loops, stop := context.WithCancel(context.WithoutCancel(ctx))
 	g.stopLoops = stop

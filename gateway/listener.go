@@ -39,8 +39,8 @@ func (r *slots) enter() bool {
 
 func (r *slots) leave() { r.used.Add(-1) }
 
-// listener accepts the connections of one front-end. Its loop waits for nobody but the operating
-// system: what takes a client's time happens on the client's own goroutine.
+// listener accepts the connections of one front-end. Its loop blocks only on the operating system.
+// Any step that waits for a client runs on that client's own goroutine.
 type listener struct {
 	name  string // the plan's kind, followed by /NAME for a further Kafka listener
 	plan  listenerPlan
@@ -111,7 +111,8 @@ func (l *listener) run(ctx context.Context) {
 	}
 }
 
-// admit serves the connection, or closes it if there is no room. It is the loop's.
+// admit serves the connection, or closes it if a connection limit is reached. Only the accept loop
+// calls it.
 func (l *listener) admit(ctx context.Context, conn net.Conn) {
 	if !l.own.enter() {
 		l.refuse(conn, cmp.Or(l.plan.protocol, l.name)+".connections", l.own.max)
@@ -138,8 +139,9 @@ func (l *listener) admit(ctx context.Context, conn net.Conn) {
 	})
 }
 
-// refuse closes a connection for which there is no room. A client in an older protocol would have
-// to be read before it could be told why, which is what there is no room for.
+// refuse closes a connection that exceeds a limit, without telling the client why. In an older
+// protocol the broker would first have to read from the client, and the limit leaves no room for
+// that.
 func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 	l.refused.Add(1)
 	conn.Close() // it is gone either way

@@ -128,7 +128,7 @@ func newPlan(c *config.Config) *plan {
 	return p
 }
 
-// orElse gives what 0 stands for.
+// orElse returns v, or the second argument if v is 0.
 func orElse[T int64 | time.Duration](v, zero T) T {
 	if v == 0 {
 		return zero

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// rescanShare is the share of the sealed offsets that must be freed in a scattered way before all
-// are counted anew. Unless the disk is nearly full, a deletion so costs at most ten index entries.
+// rescanShare is the share of the sealed offsets that scattered deletions must free before all are
+// recounted. So a deletion costs at most ten index entries, unless the disk is nearly full.
 const rescanShare = 10
 
 // account brings the books up to date: how many offsets of each sealed segment are live. It returns
@@ -77,7 +77,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 	return seq, nil
 }
 
-// rescanAfter has all segments counted anew after a pause, unless that is planned already.
+// rescanAfter schedules a recount of all segments after a pause, unless one is scheduled already.
 func (c *cleaner) rescanAfter(pause time.Duration) {
 	if c.rescanAt.IsZero() {
 		c.rescanAt = time.Now().Add(pause)

@@ -90,8 +90,8 @@ type checker struct {
 	told        int64 // done, when progress was last called
 
 	line         checkedLine
-	damagedFiles map[string]bool // what is live and nowhere may have been in them
-	rebuilt      int64           // bytes of indexes made anew in memory
+	damagedFiles map[string]bool // live records that are found nowhere may have been in these files
+	rebuilt      int64           // bytes of the indexes that were rebuilt in memory
 	uncovered    bool            // there were too many of them
 	missed       bool            // a file was reported as missing, with the live records in it
 }

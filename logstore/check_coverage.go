@@ -43,7 +43,7 @@ func (p *placesOf) add(file string, l LostRange) {
 	m.count += l.To - l.From
 }
 
-// checkCoverage sees that each live offset is in exactly one batch.
+// checkCoverage checks that each live offset is in exactly one batch.
 func (c *checker) checkCoverage() error {
 	if err := c.ctx.Err(); err != nil {
 		return err

@@ -38,7 +38,7 @@ func (s *segmentScan) checkIndex() {
 			s.badIndex(g.indexErr)
 		}
 	case s.damaged:
-		// What the index says of the lost entries is of no use, but damage to it is damage.
+		// The index cannot be compared with entries that are lost, but its own damage is still reported.
 		if err := g.index.VerifyBlocks(s.f); err != nil {
 			s.badIndex(err)
 		}
@@ -51,8 +51,8 @@ func (s *segmentScan) checkIndex() {
 	}
 }
 
-// checkSeqs sees that the trailer has the right sequence numbers. Those of batches that cleaning
-// kept are gone.
+// checkSeqs checks the sequence numbers in the trailer. Batches that cleaning has kept no longer
+// have a sequence number.
 func (s *segmentScan) checkSeqs() {
 	g, x := s.g, s.g.index
 	pos := g.size - segment.TrailerSize
@@ -111,8 +111,8 @@ func (s *segmentScan) cutOff() bool {
 	return true
 }
 
-// maxRebuilt bounds the indexes that a check makes anew, in bytes: it is enough for what a crash
-// leaves unsealed and for fifty million batches in damaged files.
+// maxRebuilt bounds the bytes of the indexes that a check rebuilds. That is enough for the segments
+// that a crash leaves unsealed, and for fifty million batches in damaged files.
 const maxRebuilt = 512 << 20
 
 // indexInMemory puts the segment into the log with an index made from its entries. The file's own

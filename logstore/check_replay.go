@@ -108,8 +108,8 @@ func (c *checker) replayChecked(g *foundSegment, e *segment.Entry) error {
 	return err
 }
 
-// interrupt takes note that entries are missing. What follows is replayed as a repair does it, so
-// that what it would lose can be told.
+// interrupt records that entries are missing. The later entries are replayed as in a repair, so
+// that the check can report what a repair would lose.
 func (c *checker) interrupt(why string) {
 	if c.line.ahead == nil {
 		c.repair = true
@@ -137,7 +137,8 @@ func (c *checker) meet() error {
 	return c.takeUp(newest)
 }
 
-// endReplay is called behind the last entry.
+// endReplay completes the replay after the last entry, and reports the final sequence number and
+// hash.
 func (c *checker) endReplay() error {
 	if c.line.ahead != nil {
 		if err := c.meet(); err != nil {

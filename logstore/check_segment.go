@@ -103,8 +103,8 @@ func (c *checker) checkBadHeader(i int, g *foundSegment) (unused bool, err error
 	return false, nil
 }
 
-// checkChain sees that the segment follows the one before. Files whose entries the older checkpoint
-// has may be gone: cleaning takes them away.
+// checkChain checks that the segment follows the previous one. Files whose entries the older
+// checkpoint covers may be missing, because cleaning removes them.
 func (c *checker) checkChain(i int, g *foundSegment) {
 	prev, known := g.header.PrevSeq, max(c.completeFrom, c.lastSeq)
 	switch {
@@ -130,7 +130,7 @@ func (c *checker) checkChain(i int, g *foundSegment) {
 	c.interrupt(why)
 }
 
-// checkEnd sees that the log reaches to its newest checkpoint.
+// checkEnd reports a problem if the log ends before its newest checkpoint.
 func (c *checker) checkEnd() {
 	n := len(c.found)
 	if !c.endsEarly() || c.missed || n > 0 && c.damagedFiles[c.found[n-1].name] {
@@ -161,7 +161,7 @@ func missingName(from, to uint64, generation string) string {
 	return first + " to " + last
 }
 
-// scan reads all entries, and judges what is none as recovery does.
+// scan reads all entries. It judges bytes that are not a valid entry as recovery does.
 func (s *segmentScan) scan(end int64) error {
 	for {
 		bad, err := s.entries()
@@ -265,7 +265,7 @@ func (s *segmentScan) entries() (bad error, err error) {
 	}
 }
 
-// checkOrder sees that an entry may stand where it does.
+// checkOrder returns an error if an entry is not allowed at its position in the segment.
 func (s *segmentScan) checkOrder(e *segment.Entry) error {
 	switch {
 	case e.Kind == segment.KindKept && s.g.header.Generation == 0:

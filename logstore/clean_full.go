@@ -46,8 +46,9 @@ func (c *cleaner) lastResort() error {
 	return err
 }
 
-// roomWithReserve returns how many bytes a copy has in the reserve. What is missing of that, as
-// after a crash during such a copy, it may take from the margin of a disk alarm.
+// roomWithReserve returns how many bytes a copy may write if it uses the reserve. If the reserve is
+// incomplete, as after a crash during such a copy, the copy may take the missing bytes from the
+// margin of a disk alarm.
 func (c *cleaner) roomWithReserve() int64 {
 	held := c.reserve.held()
 	disk := c.s.space()

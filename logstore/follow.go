@@ -17,7 +17,7 @@ const (
 	followBytes = 32 << 20
 	// largeProposal is the size above which proposals take turns, and their buffers are not kept.
 	largeProposal = 1 << 20
-	// followRetry is how long to wait before following anew when the sequencer has failed.
+	// followRetry is how long to wait before following again after the sequencer has failed.
 	followRetry = 100 * time.Millisecond
 )
 

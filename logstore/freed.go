@@ -2,8 +2,8 @@ package logstore
 
 import "github.com/polylog-broker/polylog/logstore/internal/machine"
 
-// freedLimit bounds the ranges remembered between two rounds of the accountant, each of which costs
-// it a look into an index. Beyond it, it is cheaper to count everything anew now and then.
+// freedLimit bounds the ranges that are remembered between two rounds of the accountant. Each range
+// costs an index lookup, so beyond the limit an occasional full recount is cheaper.
 const freedLimit = 1 << 13
 
 // freedLog collects the offsets that deletions have freed, until the accountant takes them off its
@@ -49,7 +49,7 @@ func (l *freedLog) addOne(sh Shard, r Range) {
 	l.n++
 }
 
-// take returns what was collected and begins anew.
+// take returns the collected ranges and resets l.
 func (l *freedLog) take() freedLog {
 	t := *l
 	*l = freedLog{}

@@ -53,7 +53,7 @@ func (g *growth) cancel(w *growthWait) {
 	}
 }
 
-// tell is called when what the shards have grown by may be read.
+// tell wakes the readers that wait for these shards. Call it once their new records may be read.
 func (g *growth) tell(shards []Shard) {
 	if len(shards) == 0 || g.waiting.Load() == 0 {
 		return

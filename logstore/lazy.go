@@ -126,7 +126,8 @@ func (s *Store) publishSynced() {
 	s.growth.tell(shards)
 }
 
-// awaited is called when an ordinary reader begins to wait for a shard.
+// awaited requests a sync if the shard has lazy records. It is called when an ordinary reader
+// begins to wait for the shard.
 func (l *lazyRecords) awaited(sh Shard) {
 	if !l.any.Load() {
 		return

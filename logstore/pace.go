@@ -45,7 +45,7 @@ func (p *pacer) holds(records int) bool {
 // due returns when a group that the pacer holds is handed over.
 func (p *pacer) due() time.Time { return p.last.Add(paceInterval) }
 
-// note is told of each group that is handed over for a sync.
+// note updates the pacer's measurements with a group that is handed over for a sync.
 func (p *pacer) note(now time.Time, records int) {
 	took := now.Sub(p.last)
 	p.last = now

@@ -72,7 +72,8 @@ func (b *Buffer) Size() int { return b.held + b.scratch.Size() }
 // is often larger than what a reader asks for at a time.
 const keptBytes = 4 << 20
 
-// gapBytes is how much of other shards' data is read along to save a read call: what a call costs.
+// gapBytes is how much of other shards' data is read along to save a read call. Reading that many
+// bytes costs about as much as a call.
 const gapBytes = 8 << 10
 
 // gapsMax bounds the gaps of one read call together.
@@ -99,7 +100,7 @@ func (b *Buffer) reset(max int) {
 // take returns n bytes that stay untouched until the next Read.
 func (b *Buffer) take(n int) []byte {
 	if cap(b.bytes)-len(b.bytes) < n {
-		// What was taken before stays where it is, so doubling a large one would only hold more.
+		// Earlier results stay in the old block, so doubling a large block would only hold more memory.
 		b.bytes = b.newBlock(max(n, min(2*cap(b.bytes), 256<<10)))
 		b.held += cap(b.bytes)
 	}

@@ -24,7 +24,7 @@ type Recovery struct {
 	// last whole entry ends. Empty: none.
 	TornFile       string
 	TornAt         int64
-	RebuiltIndexes []string // segment files whose index was missing or damaged and was made anew from the entries
+	RebuiltIndexes []string // segment files whose missing or damaged index was rebuilt from the entries
 	// What a repair dropped.
 	Damage []Damage
 	Lost   []LostRange

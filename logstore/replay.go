@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// replay applies an entry that was read back, by the code that applied it first, and sees that the
-// outcome is the same.
+// replay applies an entry that was read back, with the code that applied it first, and checks that
+// the outcome is the same.
 func (r *recovery) replay(g *foundSegment, e *segment.Entry) error {
 	st := r.st
 	ops := make([]Op, len(r.ops))

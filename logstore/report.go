@@ -4,8 +4,8 @@ import "fmt"
 
 // Report is what Check found in the directory of a log.
 type Report struct {
-	// Segment files that are part of the log, and what is in them. The process that wrote the unsealed
-	// ones did not end in order.
+	// The segment files of the log, and their contents. A segment is unsealed if the process that
+	// wrote it did not shut down cleanly.
 	Segments     int   `json:"segments"`
 	Sealed       int   `json:"sealed"`
 	Unsealed     int   `json:"unsealed"`
@@ -37,7 +37,7 @@ type Report struct {
 	DeadBytes   int64         `json:"dead_bytes"`
 	Largest     []ShardReport `json:"largest"` // the shards with the most live records, most first
 
-	// Notes are what one may want to know and is in order.
+	// Notes are findings that may be of interest, and are not damage.
 	Notes []string `json:"notes"`
 	// Problems are the damage, of which the first maxProblems are listed and ProblemCount are counted.
 	Problems     []Problem `json:"problems"`

@@ -49,8 +49,8 @@ func (r *recovery) mayBeUnsynced(i int) bool {
 	return used <= 1
 }
 
-// sealFound leaves the scanned segment sealed: what is behind its last entry is cut off, and the
-// index written there, unless it is there already.
+// sealFound seals the scanned segment. It cuts off the bytes after the last entry and writes the
+// index there, unless the segment has a valid index already.
 func (r *recovery) sealFound(g *foundSegment, f io.ReaderAt, sc *segment.Scanner, c *collected) error {
 	r.lastSeq = max(r.lastSeq, c.lastSeq, g.header.LastSeq)
 	if c.dropped {

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// reserveName is a file of zeros that nobody reads. Its disk space is put aside for a full disk:
-// what makes room there, deletions and checkpoints, needs a little room itself.
+// reserveName is a file of zeros that nobody reads. It sets space aside for a full disk, because
+// deletions and checkpoints need a little space before they can free any.
 const reserveName = datadir.Reserve
 
 // reserveBytes is room for three of the smallest segments: one is filled with deletions while those

@@ -170,8 +170,8 @@ func (r *Restoring) Create(name string, size int64) (file int, err error) {
 	return len(r.files) - 1, nil
 }
 
-// WriteAt writes a part of a file. What was written already is passed over, so a transporter may
-// send again. A file that is whole is forced to the disk and closed.
+// WriteAt writes a part of a file. It skips a part that was written already, so the caller may send
+// a part again. A complete file is synced and closed.
 func (r *Restoring) WriteAt(file int, p []byte, off int64) (int, error) {
 	r.mu.Lock()
 	if r.over {
@@ -229,8 +229,8 @@ func (w *restored) settle() error {
 	return err
 }
 
-// Finish makes the directory that of a store, which Open can open. After an error it is not one
-// yet: what is missing can still be written, or all given up by Abort.
+// Finish turns the directory into a store that Open can open. After an error the caller can still
+// write the missing parts, or give up with Abort.
 func (r *Restoring) Finish() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -256,8 +256,8 @@ func (r *Restoring) Finish() error {
 	return r.lock.Close()
 }
 
-// verify sees that all was received, and that Open can begin with it. It returns the checkpoint's
-// state and the segments.
+// verify checks that all files are complete, and that Open can start from them. It returns the
+// checkpoint's state and the segments.
 func (r *Restoring) verify() (st *state, found []*foundSegment, err error) {
 	var names []string
 	checkpoints := 0

@@ -99,8 +99,8 @@ func (o *orderer) rollFor(r *request) {
 		return
 	}
 	if why == stopRoll && r.delivered != nil && o.s.failure.Load() == nil {
-		// What the outside order holds cannot be refused, only waited for. The cleaner can only make
-		// room for it once the deletions before it are on the disk.
+		// A transaction that the sequencer has ordered cannot be refused, so it waits for room. The
+		// cleaner can make that room only once the earlier deletions are on the disk.
 		if o.s.durableSeq.Load() < o.s.st.Seq {
 			o.g.force = true
 			o.flush()
@@ -337,7 +337,7 @@ func (s *Store) sealSegment(seg *openSegment) error {
 		err = seg.file.Sync()
 	}
 	if err == nil {
-		err = seg.file.Truncate(size) // after the sync: what was in the file before must never stand where the index is looked for
+		err = seg.file.Truncate(size) // after the sync, so that the file's old bytes are never taken for the index
 	}
 	if err == nil {
 		err = seg.file.Sync()

@@ -92,7 +92,8 @@ func (r pacedReader) ReadAt(p []byte, pos int64) (int, error) {
 	return r.from.ReadAt(p, pos)
 }
 
-// verifyCheckpoint compares a checkpoint with its checksums. One that is not kept any more passes.
+// verifyCheckpoint compares a checkpoint with its checksums. It returns nil for a checkpoint that
+// is no longer kept.
 func (s *Store) verifyCheckpoint(id checkpointID) error {
 	c, name := &s.checkpoints, checkpointName(id)
 	c.mu.Lock()

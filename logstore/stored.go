@@ -30,7 +30,7 @@ func (u *batchUses) add(l segment.Loc, runs []Range) {
 	u.list = append(u.list, batchUse{l, from, len(u.runs)})
 }
 
-// sort is called after the last add.
+// sort orders the uses by position, shard and offset. Call it after the last add.
 func (u *batchUses) sort() {
 	slices.SortFunc(u.list, func(a, b batchUse) int {
 		if a.Pos != b.Pos {

@@ -25,8 +25,8 @@ type Durability uint8
 const (
 	// Durable answers once the transaction survives a crash, as far as the store's SyncPolicy goes.
 	Durable Durability = iota
-	// Relaxed answers once the transaction has its place in the order. A crash may take it back, with
-	// everything after it.
+	// Relaxed answers once the transaction is ordered, before it is durable. A crash may undo the
+	// transaction and all later ones.
 	Relaxed
 	// Lazy is Relaxed for a transaction that is not worth a sync of its own. Under SyncAlways it may
 	// stay off the disk for a second, unless a reader waits for its records (NotifyGrowth). Until then
@@ -40,8 +40,9 @@ type Txn struct {
 	If   []Condition
 	Do   []Op
 	Wait Durability
-	// MakesRoom says that what the transaction adds is little and needed to delete more: on a full
-	// disk it is taken as a deletion is, from the reserve. It is heeded up to makesRoomMax bytes.
+	// MakesRoom marks a small write that is needed in order to delete more data. On a full disk such a
+	// transaction may use the reserve, as a deletion does. The mark is ignored if the transaction adds
+	// more than makesRoomMax bytes.
 	MakesRoom bool
 	// Moves says that the transaction deletes the records whose copies it adds. The disk alarm lets
 	// it pass for longer than a publish, because stored messages could otherwise never leave.

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
 
-// watchBacklog is how many changes a watcher may be behind before it is told to start anew.
+// watchBacklog is how many changes a watcher may be behind before it is told to start over.
 const watchBacklog = 1 << 14
 
 // Event is one change of the key-value map.

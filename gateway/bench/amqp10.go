@@ -197,7 +197,8 @@ func (c *consumer10) acknowledge() {
 	c.unacked = 0
 }
 
-// settle is called before the consumer waits for more.
+// settle acknowledges and counts the messages received so far. The consumer calls it before it
+// waits for more.
 func (c *consumer10) settle() {
 	if c.unacked > 0 {
 		c.acknowledge()

@@ -107,7 +107,7 @@ func (e *UnsoundError) Error() string {
 func (c *Comparison) inTurn(ctx context.Context, load Load, warmup int, logf Logf, both ...*tally) error {
 	for round := 1 - warmup; round <= c.Rounds; round++ {
 		for _, t := range both {
-			unix.Sync() // what the one left for the system to write must not slow down the other
+			unix.Sync() // one broker's unwritten pages must not slow down the other broker
 			r, err := Run(ctx, t.broker, load, func(string, ...any) {})
 			if err != nil {
 				return err

@@ -30,7 +30,7 @@ type round struct {
 	haltOnce sync.Once
 
 	mu              sync.Mutex
-	confirm, arrive Histogram // what clients that ended have measured
+	confirm, arrive Histogram // the measurements of the clients that have ended
 }
 
 func newRound(l Load) *round {
@@ -293,8 +293,8 @@ func (r *round) awaitArrival(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil || r.load.Consumers == 0 {
 		return err
 	}
-	// Looking is enough: what counts is when messages arrived, not when that was seen. The steps are
-	// short against a round.
+	// Polling is enough, because the result uses the messages' arrival times and not the time of the
+	// poll. The interval is short compared with a round.
 	look := time.NewTicker(time.Millisecond)
 	defer look.Stop()
 	for r.distinct() < r.confirmed.Load() || r.missing() > 0 {

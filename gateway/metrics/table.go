@@ -28,7 +28,7 @@ const (
 	Histogram Kind = "histogram"
 )
 
-// Snapshot is all figures at one time. Of a front-end that is off there are none.
+// Snapshot holds all figures at one time. It has no figures for a front-end that is off.
 type Snapshot struct {
 	Version     string
 	UnixSeconds int64 // the broker's time

@@ -37,8 +37,8 @@ const (
 	dirEntry    = 36      // u64 shard, i64 base, i64 highest timestamp, u32 position, u32 length, u32 CRC-32C of the block
 )
 
-// ErrBadIndex means that the index of a sealed segment is damaged; it can be made anew from the
-// entries.
+// ErrBadIndex means that the index of a sealed segment is damaged. The index can be rebuilt from
+// the entries.
 var ErrBadIndex = errors.New("bad segment index")
 
 // ErrNotSealed means that the file has no trailer: it was still open when the process ended.
@@ -325,8 +325,8 @@ func (c *Cursor) Next() (Loc, error) {
 	return l, nil
 }
 
-// possible reports whether a batch can lie there, behind prev: who reads by the index need not ask
-// again.
+// possible reports whether l is a valid location for the batch after prev. Readers of the index
+// rely on this check, and do not repeat it.
 func (s *Sealed) possible(l, prev *Loc, first bool) bool {
 	return l.Base >= 0 && l.Span > 0 && l.Base <= math.MaxInt64-int64(l.Span) &&
 		l.Pos >= HeaderSize && int64(l.Pos)+int64(l.Size) <= int64(s.DataEnd) &&

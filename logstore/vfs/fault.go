@@ -183,7 +183,8 @@ type faultLock struct {
 
 func (l *faultLock) Close() error { return l.fault.close(l.name, l.lock) }
 
-// faultFile is an open file of a Fault. What it does not ask about it leaves to the embedded one.
+// faultFile is an open file of a Fault. Methods that inject no fault are those of the embedded
+// File.
 type faultFile struct {
 	File
 	fault *Fault

@@ -18,8 +18,8 @@ type FS interface {
 	OpenWrite(name string) (File, error)
 	// Remove removes a file or an empty directory. Handles that are open on the file stay usable.
 	Remove(name string) error
-	// Rename gives a file another name and replaces what had it, in one step: whoever looks finds the
-	// one or the other, also after a power loss.
+	// Rename atomically gives a file another name, and replaces any file of that name. The name refers
+	// to either the old or the new file at all times, also after a power loss.
 	Rename(old, new string) error
 	// List returns the base names of what is in a directory, sorted.
 	List(dir string) ([]string, error)

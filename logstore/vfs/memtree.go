@@ -12,14 +12,15 @@ import (
 
 // inode is a file or directory of a Mem, whatever its name is.
 //
-// The fields of a directory are guarded by Mem.mu. Those of a file are guarded by mu for who holds
-// Mem.mu for reading; who holds Mem.mu for writing has them alone.
+// The fields of a directory are guarded by Mem.mu. Those of a file are guarded either by mu together
+// with Mem.mu held for reading, or by Mem.mu held for writing.
 type inode struct {
 	// Of a directory: what it holds, and what it would hold if power failed now and nothing unsynced
 	// survived. Both nil for a file.
 	entries, stable map[string]*inode
 
-	// Of a file: likewise, and the changes that lead from durable to current.
+	// Of a file: its content, the content that a power loss would leave, and the changes that lead
+	// from durable to current.
 	mu               sync.RWMutex
 	current, durable *image
 	changes          []change
@@ -66,7 +67,7 @@ type slot struct {
 type relink struct {
 	seq      uint64
 	node     *inode
-	from, to slot // the one without a directory is none
+	from, to slot // a slot without a directory is unused
 
 	waitsFrom, waitsTo bool // that directory was not synced since
 }

@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 )
 
-// outcome is what a power loss left: it begins with what is durable, and what survived besides is
-// added in the order of issue.
+// outcome is the state of the disk after a power loss. It starts as the durable state, and the
+// unsynced changes that survived are applied in the order in which they were issued.
 type outcome struct {
 	dirs  map[*inode]map[string]*inode
 	files map[*inode]*image

@@ -125,8 +125,8 @@ func (ch *channel) write(m wire.Method) {
 	ch.out.Unlock()
 }
 
-// reply answers a synchronous method: what the channel acknowledged before it is on the disk then.
-// A client whose answers pile up is not read on.
+// reply answers a synchronous method, once the channel's earlier acknowledgements are on the disk.
+// It blocks while the client's answers pile up, so no further request is read from that client.
 func (ch *channel) reply(m wire.Method) error {
 	if err := ch.syncAcks(); err != nil {
 		return err
@@ -176,8 +176,9 @@ func (ch *channel) fail(e *exception) error {
 	return ch.c.out.Await()
 }
 
-// drop takes a consumer away, after the settlements so far. The error is logged. If it is out of
-// touch, the caller must end the connection, because the consumer stays until its channel goes.
+// drop cancels a consumer after the settlements so far, and logs any error. If isOutOfTouch holds
+// for the error, the caller must end the connection, because the consumer stays until its channel
+// closes.
 func (ch *channel) drop(tag string, c *consumer) error {
 	ch.remove(tag)
 	return c.cancel(func(of *queue.Consumer, ctx context.Context) error {

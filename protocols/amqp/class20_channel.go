@@ -81,8 +81,8 @@ func (ch *channel) classChannel(id wire.MethodID, args []byte) error {
 	return ch.unknown(id)
 }
 
-// close ends the channel in order: what it published is confirmed, what it acknowledged is on the
-// disk, and what it still holds has gone back when close-ok is written.
+// close shuts the channel down cleanly. Before it writes close-ok, the channel's publishes are
+// confirmed, its acknowledgements are on the disk, and its unacknowledged messages are requeued.
 func (ch *channel) close() error {
 	if err := ch.c.awaitRouted(); err != nil {
 		return err

@@ -36,8 +36,8 @@ type consumer struct {
 }
 
 const (
-	sizeAtFirst = 4 << 10 // what a delivery is thought to take before the first
-	sizeLeast   = 128     // what it takes at least
+	sizeAtFirst = 4 << 10 // the assumed size of a delivery, until one was measured
+	sizeLeast   = 128     // the smallest size that is assumed for a delivery
 	framesAbout = 512     // what method, header and frames of most take beside the body
 )
 

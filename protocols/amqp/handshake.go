@@ -15,7 +15,7 @@ import (
 // nameShown is how many bytes of a client's name for its connection stand in the log.
 const nameShown = 100
 
-// errRefused means that the client was turned away before it was told how to close in order.
+// errRefused means that the client was refused too early in the handshake for a clean close.
 var errRefused = errors.New("the client was refused")
 
 // handshake brings the connection from its first byte to connection.open-ok (4.2.2, 2.2.4).
@@ -58,8 +58,8 @@ func (c *connection) handshake() error {
 // version10 ends the protocol headers of AMQP 1.0.
 const version10 = "\x01\x00\x00"
 
-// version reads the protocol header. Another version of AMQP is told which one is spoken here; what
-// is no AMQP at all is told nothing.
+// version reads the protocol header. A client with an unsupported version of AMQP gets the header
+// of 0-9-1 in reply. A client that does not speak AMQP gets no reply.
 func (c *connection) version() error {
 	got, err := c.frames.Raw(len(wire.Header0091))
 	if err != nil {

@@ -45,7 +45,7 @@ type Options struct {
 
 	Node    string           // names the broker in what clients are told, and this one among those of a cluster
 	Epoch   uint64           // of the node in its cluster: two starts of it have different ones
-	Version string           // likewise
+	Version string           // of the broker; clients get it in the server properties
 	Now     func() time.Time // default time.Now
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *slog.Logger

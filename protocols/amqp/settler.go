@@ -214,8 +214,8 @@ func appendLeases(dst []queue.Lease, es []entry) []queue.Lease {
 	return dst
 }
 
-// settle ends the leases of one batch. On a full disk it tries again: what ends leases makes room
-// sooner or later. So it does without a majority of the cluster.
+// settle ends the leases of one batch. It retries while the cluster has no majority, and while the
+// disk is full, because ending leases frees space sooner or later.
 func (s *settler) settle(b *batch, leases []queue.Lease) error {
 	ctx, counts := context.Background(), &s.c.s.counts
 	for {

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	sizeAtFirst   = 4 << 10   // what a delivery is thought to take before the first
-	sizeLeast     = 128       // what it takes at least
+	sizeAtFirst   = 4 << 10   // the assumed size of a delivery, until one was measured
+	sizeLeast     = 128       // the smallest size that is assumed for a delivery
 	sectionsAbout = 384       // what the frames and sections of most messages take beside the body
 	converterKept = 256 << 10 // after a larger delivery, the session drops its converter's memory
 )

@@ -20,7 +20,7 @@ const (
 	requeued
 )
 
-// outcomeOf translates a state. One that is no outcome stands for defaultOutcome.
+// outcomeOf translates a delivery state. A state that is not an outcome gives defaultOutcome.
 func outcomeOf(state *wire.State) outcome {
 	switch {
 	case state.Kind == wire.Accepted:

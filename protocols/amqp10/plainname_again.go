@@ -16,7 +16,7 @@ type guess struct {
 	key     keying
 }
 
-// guess is for the message that the intake has.
+// guess returns the guess for the message that is in the intake.
 func (p *producer) guess() guess {
 	if !p.target.isGuess || !p.target.isQueue() {
 		return guess{}

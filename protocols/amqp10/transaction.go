@@ -356,7 +356,7 @@ func (c *connection) routeAll(published *amqpconn.Spool[routing]) (messages *pub
 func (c *connection) countCommit(published, unroutable, accepts, rejects int) {
 	counts := &c.srv.counts
 	counts.confirmed.Add(int64(published))
-	counts.confirmTimes.Add(c.Arrived.Elapsed(), published) // since the discharge
+	counts.confirmTimes.Add(c.Arrived.Elapsed(), published) // the time since the discharge arrived
 	c.srv.countUnroutable(int64(unroutable), 0)
 	counts.acknowledged.Add(int64(accepts))
 	counts.rejected.Add(int64(rejects))

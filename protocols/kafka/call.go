@@ -90,7 +90,8 @@ func (c *call) respondParts(parts [][]byte, size int, release func()) {
 // respondNothing is for a request that wants no answer.
 func (c *call) respondNothing() { c.conn.answer(c, nil, nil, 0, nil) }
 
-// hangUp closes the connection instead of answering: what the protocol has no other answer for.
+// hangUp closes the connection instead of answering. It is for errors that the protocol cannot
+// express in an answer.
 func (c *call) hangUp(err error) {
 	c.conn.fail(err)
 	c.conn.answer(c, nil, nil, 0, nil)

@@ -88,8 +88,8 @@ func newConnection(s *Server, nc net.Conn) *connection {
 	}
 }
 
-// readBuffer is what is read ahead of a connection: some tens of small requests. What a request has
-// beyond it is read to where it stays.
+// readBuffer is how many bytes of a connection are read ahead: some tens of small requests. The
+// rest of a larger request is read directly into its final buffer.
 const readBuffer = 8 << 10
 
 var (

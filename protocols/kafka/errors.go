@@ -52,9 +52,9 @@ func onValue(name string, target error, code int16) errorCode {
 	return errorCode{name, func(err error) bool { return errors.Is(err, target) }, code}
 }
 
-// errorCodes is the one table from what the views and the log return to what a client is told. The
-// first row that fits decides, so a cause stands before what it is wrapped in. Every error that a
-// view exports is in it.
+// errorCodes maps the errors of the views and the log to Kafka's error codes. The first matching
+// row wins, so a cause is listed before the errors that wrap it. The table has every error that a
+// view exports.
 var errorCodes = []errorCode{
 	onType[*privateError](codeTopicAuthorizationFailed),
 	onType[*readOnlyError](codeTopicAuthorizationFailed),

@@ -26,10 +26,10 @@ type fetchKey struct {
 	partition int32
 }
 
-// fetchSession is what KIP-227 keeps of a client's fetches, so that it need only say, and be told,
-// what has changed.
+// fetchSession is the state of a client's fetches (KIP-227). With it, requests and answers carry
+// only the changes.
 //
-// Guarded by the mutex: all but what is set when it is made.
+// The mutex guards all fields except those that are set at its creation.
 type fetchSession struct {
 	id    int32
 	byID  bool    // partitions are named by topic id
@@ -54,7 +54,7 @@ type fetchSession struct {
 // last.
 type sessionPartition struct {
 	target      fetchTarget
-	high, start int64 // -1: to be told anew
+	high, start int64 // -1: the next answer must report it again
 	unstable    int64
 	gave        bool // records, with the last answer
 	gone        bool // forgotten by the client
@@ -63,7 +63,7 @@ type sessionPartition struct {
 // mostSessionPartitions bounds the partitions of all sessions together; each takes some 200 bytes.
 const mostSessionPartitions = 500_000
 
-// sessionRest is for how long a session that is not used is safe from having to make room (Kafka's
+// sessionRest is how long an unused session is safe from eviction (Kafka's
 // min.incremental.fetch.session.cache.slots.eviction).
 const sessionRest = 2 * time.Minute
 

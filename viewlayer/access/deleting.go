@@ -29,7 +29,8 @@ func (t *Table) OnVhostDeleted(forget func(name string)) {
 	t.forgetVhost = forget
 }
 
-// noteDeletion is called after each change is applied. The caller holds t.mu.
+// noteDeletion calls forgetVhost if the change deletes a vhost, or begins to. It runs after each
+// change is applied. The caller holds t.mu.
 func (t *Table) noteDeletion(e logstore.Event) {
 	name, isVhost := strings.CutPrefix(e.Key, vhostPrefix)
 	if v := t.rows.vhosts[name]; isVhost && t.forgetVhost != nil && (v == nil || v.Deleting) {

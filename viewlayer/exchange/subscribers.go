@@ -24,7 +24,7 @@ type Sessions struct {
 	Create func(namespace string, level []byte) (*topic.Topic, error)
 }
 
-// AttachSessions is called before the router is used.
+// AttachSessions gives the router the MQTT sessions. Call it before the router is used.
 func (r *Router) AttachSessions(s Sessions) { r.sessions = s }
 
 // SubscribersChanged returns the operations that belong into the transaction of a new

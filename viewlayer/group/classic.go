@@ -137,7 +137,7 @@ type classic struct {
 	byInstance             map[string]*member
 	pending                map[string]time.Time // ids given out and not joined with yet, and until when they are good
 
-	deadline time.Time     // PreparingRebalance: who has not joined by then is out. Otherwise, if set: who has not synced by then is out.
+	deadline time.Time     // members are removed unless they join (in PreparingRebalance) or else sync by then; zero: no deadline
 	initial  bool          // the first members of a group gather until the deadline, even if all known ones are there
 	room     time.Duration // by which the deadline of an initial rebalance may still be put off
 	grown    bool          // somebody joined since it was last put off

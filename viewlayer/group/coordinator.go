@@ -30,8 +30,8 @@ type Options struct {
 	TopicExists func(topic.ID) bool
 	Now         func() time.Time // required
 	NewID       func() string    // required: something that nobody can guess and that never repeats, for member ids
-	// Wake is called when Tick should be called earlier than it said, and must not block. Default:
-	// nobody is; Tick is then to be called every 100 ms or so.
+	// Wake is called when Tick is due earlier than it last said. Wake must not block. If it is nil,
+	// the owner must call Tick about every 100 ms.
 	Wake func()
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
@@ -42,8 +42,8 @@ type Options struct {
 	// the groups (CoordinatorOf). When its answers change, Reassigned is called at once. Default: all
 	// groups are.
 	Mine func(namespace, group string) bool
-	// After sends the time after a while, as time.After does. It lets callers go that wait for a group
-	// while there is no majority. Default: it never does, and they wait.
+	// After works like time.After. It times out the callers that wait for a group while there is no
+	// majority. By default they wait without a timeout.
 	After func(time.Duration) <-chan time.Time
 
 	InitialDelay           time.Duration // that the first members of a group wait for others; default 3 s, negative: none
@@ -108,14 +108,14 @@ type Coordinator struct {
 	ctx      context.Context // ends with the coordinator
 	cancel   context.CancelFunc
 
-	owner  atomic.Uint64 // the mark of this coordinator in the heads that it writes; drawn anew when the outcome of a commit is not known
+	owner  atomic.Uint64 // this coordinator's mark in the heads that it writes; replaced when the outcome of a commit is unknown
 	term   atomic.Uint64 // how often Mine has changed
 	passed atomic.Uint64 // the term that the store has caught up with
 
 	// mu guards what follows. A group's own lock is taken before it, never while it is held.
 	mu     sync.Mutex
 	groups map[groupName]*group
-	lost   map[groupName]struct{} // to be read anew by Tick
+	lost   map[groupName]struct{} // groups that Tick must reload
 	timers timers
 	told   time.Time // what Tick said last; zero: nothing is due
 	cutOff time.Time // when Tick found that there is no majority; zero: there is one
@@ -232,7 +232,7 @@ func (c *Coordinator) newGroup(n groupName) *group {
 	return g
 }
 
-// unlock gives the group back, sees to its next tick, and calls what it has to answer.
+// unlock releases the group, schedules its next tick, and runs its pending answers.
 func (c *Coordinator) unlock(g *group) { c.release(g, true) }
 
 // unlockLater unlocks a group without rescheduling its tick. It is for calls that can only extend

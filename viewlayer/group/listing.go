@@ -38,7 +38,7 @@ func (c *Coordinator) List(namespace string) (all []Listing, err error) {
 			continue
 		}
 		if c.acquire(g) != nil {
-			continue // what is stored of it must do
+			continue // the listing uses the group's stored state instead
 		}
 		if !g.gone && g.exists() {
 			found[g.name.group] = Listing{g.name.group, g.reportedState(), g.protocolType, g.kind}

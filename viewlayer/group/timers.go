@@ -79,7 +79,7 @@ func (c *Coordinator) Tick(now time.Time) (next time.Time) {
 	c.goOn(now)
 	whole := c.takeOver()
 	c.readLost()
-	var due []*group // each once: what a tick makes due again at once waits for the next call
+	var due []*group // a group that its tick makes due again waits for the next call
 	c.mu.Lock()
 	for len(due) < ticksMost && len(c.timers) > 0 && !c.timers[0].due.After(now) {
 		due = append(due, c.timers[0])

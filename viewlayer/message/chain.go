@@ -12,7 +12,7 @@ import (
 // again.
 type Chain int8
 
-// longChain stands for its own length and for all greater ones.
+// longChain is the largest Chain. Longer chains are stored as longChain too.
 const longChain Chain = math.MaxInt8
 
 // ChainOf returns the chain of a stored message.

@@ -316,8 +316,8 @@ func (v Value) Encoded() []byte { return v.raw }
 // IsVoid tells whether the value is void, AMQP's null.
 func (v Value) IsVoid() bool { return v.Type() == TypeVoid }
 
-// Int returns the value of an integer of any width. A decimal, a timestamp and text of digits are
-// none.
+// Int returns the value of an integer of any width. ok is false for a decimal, a timestamp, and
+// text of digits.
 func (v Value) Int() (n int64, ok bool) {
 	switch v.Type() {
 	case TypeInt8:

@@ -72,8 +72,8 @@ func (v *View) countConsumers(id topic.ID) int64 {
 	return int64(v.store.Count(ofTopic(consumerPrefix, id)))
 }
 
-// noneCame is the condition that no consumer has come since it was called; ok is false if there
-// never was one.
+// noneCame returns a condition that holds until the queue gets another consumer. ok is false if the
+// queue has never had a consumer.
 func (v *View) noneCame(id topic.ID) (c logstore.Condition, ok bool) {
 	key := ofTopic(latestPrefix, id)
 	raw, ok := v.store.Get(key)

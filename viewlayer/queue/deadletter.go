@@ -134,7 +134,7 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 		return fmt.Errorf("reading queue '%s' for a dead letter: %w", q.t.Name, err)
 	}
 	if it == nil {
-		return nil // the message was deleted while it was out
+		return nil // the message was deleted while it was unacknowledged
 	}
 	return d.addBy(ctx, letters, q, c.part, it, reason)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Declaration is what a client says of a queue that shall be there.
+// Declaration is a client's request that a queue exist with these properties.
 type Declaration struct {
 	Namespace, Name string
 	Passive         bool // it is there already, whatever it is like
@@ -49,7 +49,7 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 	if !d.Passive {
 		v.topics.CountDeclaration()
 	}
-	if v.shared { // the figures are of now, and so is what is not there
+	if v.shared { // catch up, so that the counts and a missing queue are up to date
 		if err := v.catchUp(ctx); err != nil {
 			return Status{}, err
 		}

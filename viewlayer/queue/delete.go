@@ -130,8 +130,9 @@ func (v *View) lookAgain(t *topic.Topic, wasUnused, wasEmpty bool) func(context.
 	}
 }
 
-// OwnerGone deletes the exclusive queues of a connection that has ended. Connections' names are not
-// used again. What cannot be deleted now, as the error says, the sweep deletes.
+// OwnerGone deletes the exclusive queues of a connection that has ended. Connection names are never
+// reused. If a queue cannot be deleted now, OwnerGone returns the error, and the sweep deletes the
+// queue later.
 func (v *View) OwnerGone(ctx context.Context, owner string) error {
 	v.mu.Lock()
 	ts := slices.Collect(maps.Values(v.owned[owner]))

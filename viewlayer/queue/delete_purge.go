@@ -215,7 +215,7 @@ func (q *Queue) purgeReturned(ctx context.Context, part int) (n int64, err error
 // purgeRecords deletes the messages of the first of some returned records, and says of how many
 // records and how many messages they were.
 func (q *Queue) purgeRecords(ctx context.Context, part int, rs []*returnedRecord) (records int, n int64, err error) {
-	if err := ctx.Err(); err != nil { // the log may order a transaction before it sees that
+	if err := ctx.Err(); err != nil { // the log may order a transaction without noticing that ctx has ended
 		return 0, 0, err
 	}
 	shard, s := q.parts[part].shard, q.v.store
@@ -243,5 +243,6 @@ func (q *Queue) purgeRecords(ctx context.Context, part int, rs []*returnedRecord
 	return records, n, err
 }
 
-// purgedRanges bounds what one transaction of a purge deletes, save when one record has more.
+// purgedRanges bounds the ranges that one transaction of a purge deletes, except when a single
+// record has more.
 const purgedRanges = logstore.MaxRanges / 4

@@ -44,7 +44,8 @@ type Layout struct {
 // Runs yields the runs that make up a range, in ascending order and cut to it.
 func (l *Layout) Runs(within logstore.Range) iter.Seq[Run] {
 	return func(yield func(Run) bool) {
-		// upTo yields the part of a run that lies between the run before and an end.
+		// upTo yields r for the offsets from within.From up to end, and advances within.From past them.
+		// It reports whether to continue.
 		upTo := func(end int64, r Run) bool {
 			r.Range = logstore.Range{From: within.From, To: min(end, within.To)}
 			within.From = max(r.From, r.To)

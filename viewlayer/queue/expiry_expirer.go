@@ -196,14 +196,14 @@ type expiries struct {
 	running sync.Map      // the keys are *expiry
 }
 
-// noteRules is called when a queue gets its rules.
+// noteRules wakes the expirer if a queue's new rules have a short timer.
 func (e *expiries) noteRules(r *rules) {
 	if r.isShortTimer() {
 		notify(e.wake)
 	}
 }
 
-// noteRequeue is called when messages have come back to a queue.
+// noteRequeue marks a queue for every running expiry, because messages were requeued in it.
 func (e *expiries) noteRequeue(id topic.ID) {
 	for x := range e.running.Range {
 		x.(*expiry).times.mark(id)

@@ -127,7 +127,8 @@ func (q *Queue) expireBeforeCount(ctx context.Context) {
 	}
 }
 
-// takeDead runs takes that deliver nothing, until neither head of the partition has to be removed.
+// takeDead removes the dead messages at the head of a partition's requeued messages, and at the
+// head of its fresh ones. It does so by takes that deliver nothing.
 func (q *Queue) takeDead(ctx context.Context, part int, d demand) error {
 	t := &q.taker
 	q.mu.Lock()

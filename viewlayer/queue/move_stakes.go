@@ -18,8 +18,8 @@ type pendingGroups interface {
 	HasPending(group string, t *topic.Topic) bool
 }
 
-// hasPending is asked after the group was found without subscribers, and before its offsets are
-// read.
+// hasPending reports whether an open transaction may yet move the group's offsets in the topic.
+// Call it after checking that the group has no subscribers, and before reading its offsets.
 func (m *moves) hasPending(group string, t *topic.Topic) bool {
 	groups, ok := m.groups.(pendingGroups)
 	return ok && groups.HasPending(group, t)

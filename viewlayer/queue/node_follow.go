@@ -139,7 +139,7 @@ func (v *View) following() (followed int64, whole bool) {
 type sightings struct {
 	mu     sync.Mutex
 	epochs map[origin]struct{}
-	last   []byte // what the claims have that was seen last
+	last   []byte // the bytes that identify the claims of the epoch that was seen last
 }
 
 func (s *sightings) add(o origin) {

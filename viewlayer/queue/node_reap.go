@@ -177,8 +177,8 @@ func (r *reaping) bound(ctx context.Context) error {
 	return cmp.Or(v.deleteTopics(ctx, ts)...)
 }
 
-// unused deletes the auto-delete queues whose last consumer is gone. One that is alone with the log
-// leaves them their messages when it starts again: the consumers are expected back.
+// unused deletes the auto-delete queues whose last consumer is gone. A single node skips that at
+// its start and keeps their messages, because it expects the consumers to reconnect.
 func (r *reaping) unused(ctx context.Context) error {
 	v := r.v
 	if r.opening && !v.shared {

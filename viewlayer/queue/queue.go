@@ -24,8 +24,8 @@ const (
 	Tail
 )
 
-// Queue is a topic in the eyes of those who take its messages away. It is made when it is used
-// first; what is in it lies in the log.
+// Queue is a topic as its competing consumers see it. A Queue is created at its first use, and its
+// messages are stored in the log.
 type Queue struct {
 	v        *View
 	t        *topic.Topic // as first seen: for its id and name; see Topic
@@ -99,7 +99,7 @@ func newQueue(v *View, t *topic.Topic) (*Queue, error) {
 // Topic returns the topic that the queue is a view of, in the latest version that it knows.
 func (q *Queue) Topic() *topic.Topic { return q.rules().topic }
 
-// Counted tells whether deliveries shall show how often a message failed, as quorum queues do.
+// Counted reports whether deliveries show how often a message has failed, as in quorum queues.
 func (q *Queue) Counted() bool { return q.rules().counted }
 
 func (q *Queue) retains() bool { return q.rules().retains() }

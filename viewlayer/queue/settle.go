@@ -138,7 +138,7 @@ type claimEnd struct {
 	c        *claim
 	retains  bool // the settlement leaves records in the log
 	narrowed int  // place among the index records, -1: it is not narrowed
-	// What has come back, and where its records are.
+	// The records that hold the requeued messages.
 	returned []*returnedRecord
 	died     int64 // messages that were rejected, or are over the delivery limit
 }
@@ -176,8 +176,8 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 		if len(deleted) > 0 {
 			e.txn.Do = append(e.txn.Do, logstore.Delete(c.shard, deleted...))
 		}
-		// What a queue that deletes has settled can be told from its offsets. Elsewhere the claim says
-		// what is still held.
+		// If the queue deletes settled messages, the missing offsets show which ones are settled. In
+		// other cases the claim is rewritten, to say which messages are still held.
 		stays := !gone && len(c.touched) < c.left
 		if stays && (how.requeue || end.retains) {
 			end.narrowed = h.w.Len()

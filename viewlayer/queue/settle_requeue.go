@@ -97,8 +97,8 @@ func (h *Holder) requeueAll(ctx context.Context, why Why) error {
 	return h.end(ctx, touchAll(h.all()), &settlement{requeue: true, why: why})
 }
 
-// returnedSpansMax bounds the spans of one returned record: whoever takes some of them writes the
-// rest anew.
+// returnedSpansMax bounds the spans of one returned record, because a take of some of its spans
+// rewrites the rest.
 const returnedSpansMax = 128
 
 // isOverLimit reports whether so many failed deliveries exceed the delivery limit.

@@ -111,8 +111,8 @@ func (q *Queue) hasSome() (bool, error) {
 	return false, nil
 }
 
-// load reads a partition's cursor, unless it is as it was read. What others have taken meanwhile of
-// what was read ahead is passed over.
+// load reads a partition's cursor, unless it is unchanged. It skips the read-ahead messages that
+// other nodes have taken meanwhile.
 func (q *Queue) load(part int) error {
 	p, t := &q.parts[part], &q.taker
 	if raw, _ := q.v.store.Get(p.cursor.key); p.read && bytes.Equal(raw, p.cursor.raw) {

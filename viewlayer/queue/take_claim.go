@@ -52,15 +52,15 @@ func (l Lease) Offset() int64 { return l.c.held[l.i].offset }
 // Queue returns the queue that the message was taken from.
 func (l Lease) Queue() *Queue { return l.c.q }
 
-// Holder is who takes messages and settles them: a channel. Messages that are out belong to exactly
-// one holder. Settle, Discard, Requeue and Close may be called from any goroutine and act one after
-// another.
+// Holder takes messages and settles them, as an AMQP channel does. Each unacknowledged message
+// belongs to exactly one holder. Settle, Discard, Requeue and Close may be called from any
+// goroutine, and run one at a time.
 type Holder struct {
 	v      *View
 	name   string
 	suffix []byte // of its claims' records
-	// expired is told which queue's consumer timeout one of its messages outlived, after that message
-	// went back; nil: nobody is told.
+	// expired is called after a message was requeued because it was held beyond its queue's consumer
+	// timeout. It may be nil.
 	expired func(q *Queue, c *Consumer)
 
 	share    atomic.Pointer[ShareSession] // nil unless the holder is a member of a share group

@@ -36,7 +36,7 @@ func newCursor(id topic.ID, partition int) cursor {
 	return cursor{key: cursorPrefix + string(binary.BigEndian.AppendUint32(id[:], uint32(partition)))}
 }
 
-// read reads the cursor anew.
+// read reloads the cursor from the store.
 func (c *cursor) read(s *logstore.Store) error {
 	raw, ok := s.Get(c.key)
 	if !ok {

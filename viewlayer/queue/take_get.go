@@ -17,7 +17,7 @@ type getter struct {
 	memory *budget.Reservation
 
 	mu   sync.Mutex
-	gone bool // he has stopped waiting: what comes goes back
+	gone bool // the caller has stopped waiting, so a late message goes back to the queue
 }
 
 func (g *getter) Reserve(int) int  { return 1 }
@@ -55,8 +55,8 @@ func (q *Queue) Get(ctx context.Context, h *Holder, noAck bool, f func(*Delivery
 		left, err = q.get(ctx, h, noAck, g)
 		return left, g.took, err
 	}
-	// What becomes of the take must be known, however long that takes, so it goes on when nobody waits
-	// for it any more.
+	// The outcome of the take must be known, however long that takes. So the take continues after the
+	// caller has stopped waiting.
 	var n int64
 	var failed error
 	done := make(chan struct{})

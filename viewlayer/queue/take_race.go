@@ -21,8 +21,8 @@ const (
 	racePauseMax = 50 * time.Millisecond
 )
 
-// errLostRace ends a take that another node has beaten. The dispatcher grants anew, because more of
-// its consumers may have credit by now.
+// errLostRace ends a take whose messages another node has taken first. The dispatcher then computes
+// the grants again, because more of its consumers may have credit by now.
 var errLostRace = errors.New("another node has taken the messages")
 
 // race is a dispatcher's state in the race between nodes.

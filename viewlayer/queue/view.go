@@ -209,8 +209,8 @@ func (v *View) indexTopic(ctx context.Context) (*topic.Topic, error) {
 	return t, nil
 }
 
-// newEpoch takes the next epoch of this node, durably: what claims say of an epoch must never be
-// said of another.
+// newEpoch durably takes the next epoch of this node. Claims name their epoch, so a number must
+// never be used twice.
 func (v *View) newEpoch(ctx context.Context) error {
 	key := epochPrefix + v.node
 	for {

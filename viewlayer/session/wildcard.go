@@ -73,7 +73,7 @@ func (s *Session) resumeWildcards(saved positions) error {
 	return nil
 }
 
-// endImpliedCursors is called when the session may have lost its last wildcard filter.
+// endImpliedCursors releases the session's wildcard feeds if it has no wildcard filter left.
 func (s *Session) endImpliedCursors() {
 	if s.wildcards != nil && s.homes[anyHome] == 0 {
 		s.v.releaseWildcardFeeds(s.wildcards)

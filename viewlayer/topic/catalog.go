@@ -30,7 +30,7 @@ type Options struct {
 	OnEnd func(*Topic, EndCount)
 }
 
-// Dependent is a view that keeps something for topics, which shall go with them.
+// Dependent is a view that keeps state for topics. That state is deleted with its topic.
 type Dependent interface {
 	// Creating returns the operations that note what the view keeps for a topic from its beginning.
 	// They are part of the transaction that makes it.

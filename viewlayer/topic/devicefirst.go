@@ -18,7 +18,8 @@ import (
 // adoptableKey holds the time in Unix milliseconds from which MQTT's topics are not exempt.
 const adoptableKey = "adoptable-since"
 
-// noteAdoptable is called before MQTT creates a topic.
+// noteAdoptable stores adoptableKey if it is missing and all members can adopt topics. It is called
+// before MQTT creates a topic.
 func (c *Catalog) noteAdoptable(ctx context.Context) error {
 	if _, noted := c.store.Get(adoptableKey); noted || !c.store.AllHaveRevision(revision.AdoptingCreation) {
 		return nil

@@ -13,8 +13,8 @@ const (
 	AMQPNameMax = 255
 	// KafkaNameMax is the longest name in bytes that Kafka has for a topic.
 	KafkaNameMax = 249
-	// EscapePrefix begins the Kafka name of every topic whose own name is none that Kafka allows, and
-	// no other.
+	// EscapePrefix begins the Kafka name of a topic if, and only if, Kafka does not allow the topic's
+	// own name.
 	EscapePrefix = "amqp--"
 	// digestStart begins the Kafka name of a topic whose escaped name would be too long. No escaped
 	// name does, as a hyphen is followed by two digits there.

@@ -20,7 +20,8 @@ func (c *Catalog) Followed(topics []ID) (seq uint64) {
 	return seq
 }
 
-// spreadRules is called after the transaction seq has replaced these versions of topics.
+// spreadRules passes the topics whose schema rule has changed to c.spread. It is called after the
+// transaction seq has replaced these versions of topics.
 func (c *Catalog) spreadRules(ctx context.Context, seq uint64, replaced ...*Topic) {
 	spread := c.spread.Load()
 	if spread == nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/minio/highwayhash"
 )
 
-// searchBytesMax bounds what is hashed in the search for a sound record behind an unsound one.
-// Messages can look like any number of long records.
+// searchBytesMax bounds the bytes that are hashed in the search for a valid record after a damaged
+// one. The bound is needed because a payload can look like any number of long records.
 const searchBytesMax = 1 << 30
 
 // recordHash checks the records of one block of NATS.

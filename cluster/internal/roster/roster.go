@@ -23,8 +23,7 @@ const (
 // node that has applied as much of the replicated log.
 type Member struct {
 	Name string `json:"name"`
-	// Epoch counts the times that the node has joined. What a node writes in an epoch that is over has
-	// no effect.
+	// Epoch counts the times that the node has joined. A write from an expired epoch has no effect.
 	Epoch uint64 `json:"epoch"`
 	Live  bool   `json:"live"`           // its epoch goes on
 	Left  bool   `json:"left,omitempty"` // it ended in order

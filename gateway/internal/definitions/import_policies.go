@@ -134,7 +134,8 @@ func (im *importing) readGlobalParameter(f *api.Fields) (func() error, error) {
 	return func() error { return second(im.Policies().SetParameter(im.Ctx, p)) }, err
 }
 
-// noteQuorumQueue notes what decides on the warnings about a queue's delivery limit.
+// noteQuorumQueue records whether a queue sets a delivery limit itself, or gets the default limit.
+// The import's warnings about delivery limits depend on both.
 func (im *importing) noteQuorumQueue(d queue.Declaration) {
 	v, _ := d.Arguments.Get("x-delivery-limit")
 	if limit, has := v.Int(); has {

@@ -21,8 +21,8 @@ var ErrNoDryRun = Refuse(http.StatusBadRequest, "this call has no dry run; nothi
 
 var errDryRunValue = Refuse(http.StatusBadRequest, "a dry run must be either true or false; nothing was changed")
 
-// dryRun collects what a request says of a dry run. A caller who asks for one relies on it, so no
-// spelling or place is ignored, and a value that is not plainly true or false is an error.
+// dryRun collects a request's dry-run flags. A missed flag would let the request make real changes,
+// so every spelling and position counts. A value that is not plainly true or false is an error.
 type dryRun struct{ yes, no, unclear bool }
 
 // IsDryRun reports whether the request must change nothing.

@@ -29,8 +29,8 @@ func NewState() State {
 	return State{NextShard: 1}
 }
 
-// Snapshot returns the state as it is now, in time that does not depend on its size (save for one
-// pointer per 65,536 shards).
+// Snapshot returns the current state. Its cost does not depend on the state's size, except for one
+// pointer per 65,536 shards.
 func (st *State) Snapshot() State {
 	st.epochs++
 	return State{

@@ -18,8 +18,8 @@ func (id MethodID) numbers() string {
 	return fmt.Sprintf("method %d of class %d", id.Method(), id.Class())
 }
 
-// Method is one method of the protocol, with its arguments. Short strings over 255 bytes are cut on
-// the wire: whoever fills one in bounds it, or does not mind (reply texts).
+// Method is one method of the protocol, with its arguments. Encoding truncates short strings to 255
+// bytes, so the caller must bound them unless truncation does no harm, as in reply texts.
 type Method interface {
 	ID() MethodID
 	Append(dst []byte) []byte
