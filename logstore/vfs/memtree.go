@@ -12,8 +12,8 @@ import (
 
 // inode is a file or directory of a Mem, whatever its name is.
 //
-// The fields of a directory are guarded by Mem.mu. Those of a file are guarded either by mu together
-// with Mem.mu held for reading, or by Mem.mu held for writing.
+// The fields of a directory are guarded by Mem.mu. Those of a file are guarded either by mu
+// together with Mem.mu held for reading, or by Mem.mu held for writing.
 type inode struct {
 	// Of a directory: what it holds, and what it would hold if power failed now and nothing unsynced
 	// survived. Both nil for a file.
