@@ -7,6 +7,7 @@ import (
 	"io"
 	"os/exec"
 	"strings"
+	"syscall"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
@@ -43,4 +44,48 @@ func (c Command) Run(ctx context.Context) (output string, status int, err error)
 		return "", 0, err
 	}
 	return out.String(), cmd.ProcessState.ExitCode(), nil
+}
+
+// Background is a command that runs beside a test.
+type Background struct{ p *process }
+
+// Start does not wait for the command. All that it prints goes to out.
+func (c Command) Start(out io.Writer) (Background, error) {
+	binary, err := Binary()
+	if err != nil {
+		return Background{}, err
+	}
+	p := &process{name: "polylog", done: make(chan struct{})}
+	var wait func()
+	if sim.Running() {
+		p.simulated, err = simulate(sim.Clients(), append([]string{binary}, c.Args...), c.Env, strings.NewReader(""), out, out)
+		wait = func() { p.simulated.Wait() }
+	} else {
+		p.cmd = exec.Command(binary, c.Args...)
+		p.cmd.Env, p.cmd.Stdout, p.cmd.Stderr, p.cmd.SysProcAttr = environment(c.Env), out, out, OwnGroup()
+		err, wait = p.cmd.Start(), func() { p.err = p.cmd.Wait() }
+	}
+	if err != nil {
+		return Background{}, err
+	}
+	go func() {
+		wait()
+		close(p.done)
+	}()
+	return Background{p}, nil
+}
+
+// Ended reports whether the command is gone.
+func (b Background) Ended() bool { return b.p.ended() }
+
+// End sends a signal, unless the command is gone already, and waits until it is.
+func (b Background) End(s syscall.Signal) error {
+	if b.Ended() {
+		return nil
+	}
+	err := b.p.signal(s)
+	if err == nil {
+		<-b.p.done
+	}
+	return err
 }

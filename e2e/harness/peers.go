@@ -32,6 +32,7 @@ type Peer struct {
 	Dir     string // where its data lies
 
 	TLSAddress string // of a Kafka that was given a certificate
+	OwnAddress string // of a RabbitMQ whose configuration has OwnPort
 
 	main  *process
 	aside []*process // what it needs beside it

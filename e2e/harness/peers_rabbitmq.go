@@ -21,6 +21,9 @@ const rabbitScripts = "/usr/lib/rabbitmq/lib/rabbitmq_server-*/sbin/rabbitmq-ser
 // rabbitConda is where scripts/peers.sh puts RabbitMQ 4 with its Erlang, from the project's root.
 const rabbitConda = "bin/peers/rabbitmq"
 
+// rabbitVar, in the environment, set to "system", passes over the RabbitMQ of scripts/peers.sh.
+const rabbitVar = "E2E_RABBITMQ"
+
 // findRabbitMQ prefers RabbitMQ 4 to the distribution's. It fills in a hutch's script, version and
 // environment, and returns the port mapper of the same Erlang.
 func (h *hutch) findRabbitMQ() (epmd string, err error) {
@@ -30,7 +33,7 @@ func (h *hutch) findRabbitMQ() (epmd string, err error) {
 	}
 	prefix := filepath.Join(root, filepath.FromSlash(rabbitConda))
 	home, bin := filepath.Join(prefix, "lib", "rabbitmq"), filepath.Join(prefix, "bin")
-	if found, _ := filepath.Glob(filepath.Join(home, "plugins", "rabbit-[0-9]*")); len(found) > 0 {
+	if found, _ := filepath.Glob(filepath.Join(home, "plugins", "rabbit-[0-9]*")); len(found) > 0 && os.Getenv(rabbitVar) != "system" {
 		h.script, h.version = filepath.Join(home, "sbin", "rabbitmq-server"), strings.TrimPrefix(filepath.Base(found[0]), "rabbit-")
 		h.env = []string{"PATH=" + bin + string(filepath.ListSeparator) + os.Getenv("PATH")}
 		return filepath.Join(bin, "epmd"), nil
@@ -66,6 +69,9 @@ func LaunchRabbitMQ(config ...string) (*Peer, error) {
 	n.peer.aside, n.peer.temp = []*process{h.mapper}, h.temp
 	return n.peer, nil
 }
+
+// OwnPort, at the end of a line of configuration, stands for a free port that differs by node.
+const OwnPort = "OWN_PORT"
 
 // LaunchRabbitMQCluster starts some RabbitMQs that are one broker, as LaunchRabbitMQ starts one,
 // and waits until all serve and know each other.
@@ -148,8 +154,8 @@ func (h *hutch) close() error {
 type rabbit struct {
 	h     *hutch
 	peer  *Peer
-	name  string // as Erlang knows it
-	ports [2]string
+	name  string    // as Erlang knows it
+	ports [3]string // AMQP's, Erlang's and OwnPort
 	env   []string
 }
 
@@ -183,6 +189,11 @@ func (n *rabbit) start(config []string) (err error) {
 		p.Address = conf[i][len(listener):]
 	} else {
 		conf = append(conf, listener+p.Address)
+	}
+	for i, line := range conf {
+		if setting, has := strings.CutSuffix(line, OwnPort); has {
+			p.OwnAddress, conf[i] = net.JoinHostPort("127.0.0.1", n.ports[2]), setting+n.ports[2]
+		}
 	}
 	var plugins []string
 	if slices.ContainsFunc(config, func(line string) bool { return strings.HasPrefix(line, "management.") }) {
