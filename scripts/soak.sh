@@ -31,7 +31,7 @@
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
 #   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills; with Spring and Celery;
-#             drawn companies that move from Kafka, compared with the same ones that stay
+#             drawn companies that move from RabbitMQ and Kafka, compared with the same ones that stay
 #   s3        the contract of a bucket, a restore from one, and chaos with direct topics, on Garage and SeaweedFS, which it installs
 #   package   a release for this machine is built, unpacked and run; needs dpkg-deb
 #   docker    the image in the place of RabbitMQ's and Kafka's, with Docker, Compose, Testcontainers and Nagios's checks, which it installs; needs root
@@ -97,6 +97,13 @@ schedules() {
 	return "$status"
 }
 
+oracle() {
+	local status=0
+	in_real_time -timeout 60m -v -parallel 10 -run MovesInAsOne ./e2e/imports/oracle || status=1
+	simulated -timeout 30m -v -run PolylogAsRabbitMQ ./e2e/imports/oracle || status=1
+	return "$status"
+}
+
 part() {
 	case $1 in
 	sim) scripts/sim.sh play "${share}s" ;;
@@ -125,7 +132,7 @@ part() {
 	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./logstore/vfs ./cluster ./viewlayer/... ./protocols/... ./e2e/sim' ./logstore ./logstore/bucket ./logstore/vfs ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) in_real_time -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
-	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e/imports && in_real_time -timeout 60m -v -parallel 10 -run MovesInAsOne ./e2e/imports/oracle ;;
+	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e/imports && oracle ;;
 	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e/tiering ./e2e/faults ;;
 	package) in_real_time -timeout 30m -run PackagedBroker ./e2e ;;
 	docker) scripts/docker.sh ;;

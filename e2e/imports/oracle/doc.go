@@ -11,7 +11,7 @@
 // judge_test.go and operator_test.go serve all sources. Each source has its own files: they draw
 // the company, hold its clients, play its steps and follow the manual.
 //
-// The plays use real processes and real time, so they run in `make soak PARTS=import`:
+// Most plays use real processes and real time, so they run in `make soak PARTS=import`:
 //
 //	POLYLOG_SOAK=1 go test -v -parallel 10 -run TestPolylogAsKafkaMovesInAsOne ./e2e/imports/oracle
 package oracle

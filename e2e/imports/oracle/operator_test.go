@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -32,15 +32,14 @@ type operator struct {
 	http  string
 	noise string // a failure's log leaves out the lines that have this
 
-	kill  func()        // of the command that follows
-	ended chan struct{} // closed when that command has ended
+	follower *harness.Background // the command that follows, once it was started
 
 	mu  sync.Mutex
 	out bytes.Buffer // of all commands that have followed
 }
 
 func newOperator(t *testing.T, node *harness.Broker) *operator {
-	o := &operator{t: t, http: node.HTTP, kill: func() {}}
+	o := &operator{t: t, http: node.HTTP}
 	t.Cleanup(func() {
 		if o.kill(); t.Failed() {
 			lines := slices.DeleteFunc(strings.Split(o.said(), "\n"), func(line string) bool { return o.noise != "" && strings.Contains(line, o.noise) })
@@ -64,18 +63,16 @@ func (o *operator) said() string {
 
 // follow starts the command that runs beside both brokers.
 func (o *operator) follow(line string) {
-	binary, err := harness.Binary()
+	follower, err := harness.Command{Args: strings.Fields(line + " -http " + o.http)}.Start(o)
 	must(o.t, err)
-	cmd, ended := exec.Command(binary, strings.Fields(line+" -http "+o.http)...), make(chan struct{})
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = o, o, harness.OwnGroup()
-	must(o.t, cmd.Start())
-	go func() {
-		cmd.Wait() // any end but a kill is a fault, which await reports
-		close(ended)
-	}()
-	o.ended, o.kill = ended, func() {
-		cmd.Process.Kill() // it may have ended
-		<-ended
+	o.follower = &follower
+}
+
+func (o *operator) kill() { o.end(syscall.SIGKILL) }
+
+func (o *operator) end(s syscall.Signal) {
+	if o.follower != nil {
+		must(o.t, o.follower.End(s))
 	}
 }
 
@@ -83,10 +80,8 @@ func (o *operator) follow(line string) {
 func (o *operator) await(what string, condition func() error) {
 	o.t.Helper()
 	must(o.t, harness.Await(patience, what, func() error {
-		select {
-		case <-o.ended:
+		if o.follower != nil && o.follower.Ended() {
 			o.t.Fatal("the command has ended by itself")
-		default:
 		}
 		return condition()
 	}))
