@@ -31,6 +31,13 @@ func (r *Router) IsOutdated(v *Version) bool {
 	return !bytes.Equal(stamp, v.stamp)
 }
 
+// Stamp returns a value that is another after each change of an exchange or a binding. What is
+// listed after the call is at least as new. The caller must not change it.
+func (r *Router) Stamp() []byte {
+	stamp, _ := r.store.Get(versionKey)
+	return stamp
+}
+
 // destination is a queue or exchange that bindings lead to.
 type destination struct {
 	id, name   string

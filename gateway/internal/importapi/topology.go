@@ -12,6 +12,9 @@ type Topology struct {
 	Bindings  []Binding  `json:"bindings"` // without those of the default exchange
 	// PolicyExpires says that a policy of the vhost lets queues expire.
 	PolicyExpires bool `json:"policy_expires,omitempty"`
+	// Stamp changes with the bindings. Only a request with bindings_since gets it, and nothing else
+	// but the bindings, unless it has named this stamp.
+	Stamp string `json:"stamp,omitempty"`
 }
 
 // Queue is a queue. A topic that no queue can adopt has the type stream.

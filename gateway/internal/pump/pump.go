@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -84,6 +85,8 @@ type Queue struct {
 	// KeepsConsumer says that the end of a consumer would make another one active, or might delete
 	// the queue.
 	KeepsConsumer bool
+	// IsFetched says that the pump must not become a consumer. It ends when the queue is empty.
+	IsFetched bool
 }
 
 // Fatal is an error that only the operator can mend.
@@ -99,7 +102,10 @@ type Pump struct {
 	To    Target
 	// Refused is when the target last refused a message. The queue's next pump should begin with it.
 	Refused time.Time
+	// Yield may be nil. It ends if a pump that was stopped must not wait for its target (yield.go).
+	Yield context.Context
 
+	hasYielded atomic.Bool
 	ctx, grace context.Context
 	in         *remote.Channel
 	stored     []uint64 // the tags that are yet to be acknowledged
@@ -112,9 +118,13 @@ type Pump struct {
 func (p *Pump) Run(ctx, grace context.Context) error {
 	p.ctx, p.grace = ctx, grace
 	defer p.To.Close()
-	for isFirst := true; p.ctx.Err() == nil; isFirst = false {
+	for isFirst, isEmpty := true, false; p.ctx.Err() == nil && !isEmpty; isFirst = false {
 		err := p.awaitRoom(isFirst)
-		if err == nil && p.ctx.Err() == nil {
+		switch {
+		case err != nil, p.ctx.Err() != nil:
+		case p.From.IsFetched:
+			isEmpty, err = p.fetch()
+		default:
 			err = p.consume()
 		}
 		if err != nil {
@@ -211,7 +221,7 @@ func (p *Pump) carryAll(prefetch int) error {
 			stopping = time.Now()
 		}
 		switch {
-		case isOver:
+		case isOver, p.HasYielded():
 			return p.acknowledge(true)
 		case stopping.IsZero():
 			if err = p.acknowledge(true); err == nil && p.From.KeepsConsumer {
@@ -244,15 +254,12 @@ func (p *Pump) gather(most int, isStopping bool) (batch []*Delivery, isOver bool
 		}
 		switch m := e.Method.(type) {
 		case *wire.BasicDeliver:
-			if e.Size > record.MaxBatchSize {
-				return batch, false, Fatal{fmt.Errorf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)}
+			d, err := p.take(e, m.DeliveryTag, m.Exchange, m.RoutingKey, m.Redelivered)
+			if err != nil {
+				return batch, false, err
 			}
-			size := len(e.Properties) + len(e.Body) + 256
-			bytes, largest = bytes+size, max(largest, size)
-			p.size, p.isFresh = max(largest, p.size-p.size/64), !m.Redelivered
-			batch = append(batch, &Delivery{tag: m.DeliveryTag, Message: importapi.Message{
-				Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: e.Properties, Body: e.Body,
-			}})
+			batch, bytes, largest = append(batch, d), bytes+sizeOf(e), max(largest, sizeOf(e))
+			p.size = max(p.size, largest)
 		case *wire.BasicConsumeOk:
 			p.Owner.NoteConsumer(true, false)
 		case *wire.BasicCancelOk:
@@ -273,6 +280,17 @@ func (p *Pump) gather(most int, isStopping bool) (batch []*Delivery, isOver bool
 	return batch, false, nil
 }
 
+func sizeOf(e remote.Event) int { return len(e.Properties) + len(e.Body) + 256 }
+
+// take notes what a message tells of the next ones.
+func (p *Pump) take(e remote.Event, tag uint64, exchange, key []byte, isRedelivered bool) (*Delivery, error) {
+	if e.Size > record.MaxBatchSize {
+		return nil, Fatal{fmt.Errorf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)}
+	}
+	p.size, p.isFresh = max(sizeOf(e), p.size-p.size/64), !isRedelivered
+	return &Delivery{tag: tag, Message: importapi.Message{Exchange: exchange, RoutingKey: key, Properties: e.Properties, Body: e.Body}}, nil
+}
+
 // carry stores a batch on the other side. It holds a refused message and tries again, unless it
 // holds many, whose memory the other queues need.
 func (p *Pump) carry(batch []*Delivery, prefetch int) error {
@@ -284,7 +302,7 @@ func (p *Pump) carry(batch []*Delivery, prefetch int) error {
 	for most, wait := len(batch), askEvery/4; len(batch) > 0; {
 		isOpen, err := false, p.Owner.Prepare(batch)
 		if err == nil {
-			isOpen, err = p.To.Store(p.grace, batch[:min(most, len(batch))])
+			isOpen, err = p.store(batch[:min(most, len(batch))])
 		}
 		before := len(batch)
 		if batch = p.withoutStored(batch); len(batch) < before {
@@ -356,8 +374,10 @@ func (p *Pump) acknowledge(isAll bool) error {
 // giveBack returns the messages that were not stored. Polylog does not count that as a failure, as
 // it would the end of the channel. A broker that does not answer returns them by itself.
 func (p *Pump) giveBack() {
-	p.Owner.NoteConsumer(true, true)
-	_, _ = remote.Call[*wire.BasicCancelOk](p.in, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+	if !p.From.IsFetched && !p.HasYielded() {
+		p.Owner.NoteConsumer(true, true)
+		_, _ = remote.Call[*wire.BasicCancelOk](p.in, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+	}
 	_ = p.acknowledge(false)
 	_ = p.in.Send(&wire.BasicNack{Multiple: true, Requeue: true})
 	_ = p.in.Close()

@@ -12,7 +12,7 @@ import (
 // ErrCancelled means that the broker has cancelled the channel's consumer.
 var ErrCancelled = errors.New("the broker has cancelled the consumer")
 
-// Event is a method of the broker, and the content of a delivery or a return.
+// Event is a method of the broker, and the content of a delivery, a get or a return.
 type Event struct {
 	Method           wire.Method
 	Properties, Body []byte // Body is nil if Size is over record.MaxBatchSize

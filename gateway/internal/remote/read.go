@@ -62,7 +62,7 @@ func (c *conn) readMethod(ch *Channel, payload []byte) error {
 		c.isBlocked.Store(c.hasPublished.Load())
 	case *wire.ConnectionUnblocked:
 		c.isBlocked.Store(false)
-	case *wire.BasicDeliver, *wire.BasicReturn:
+	case *wire.BasicDeliver, *wire.BasicReturn, *wire.BasicGetOk:
 		ch.partial, ch.received, ch.expected = Event{Method: m}, 0, wire.FrameHeader
 	case *wire.ChannelCloseOk:
 		c.forget(ch)

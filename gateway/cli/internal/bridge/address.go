@@ -18,8 +18,8 @@ type address struct {
 	userID          string
 }
 
-// addressShared uses the default exchange only if that changes nothing. The inlet ignores the key
-// and the header CC.
+// addressShared uses the default exchange only if that changes nothing. An inlet ignores the
+// message's own key and the header CC.
 func addressShared(m importapi.Message, queue string) address {
 	var p message.Properties
 	a := address{key: m.RoutingKey, properties: m.Properties}
@@ -30,11 +30,25 @@ func addressShared(m importapi.Message, queue string) address {
 	if isRead && len(m.Exchange) == 0 && string(m.RoutingKey) == queue && !hasHeader(&p, "CC") && !hasHeader(&p, "BCC") {
 		return a
 	}
-	a.exchange = inletName(queue)
-	if isRead {
-		a.properties = withHeaders(&p, m.Properties, func(b *message.TableBuilder) { b.Text(exchangeHeader, string(m.Exchange)) }, exchangeHeader)
+	if a.exchange = inletName(queue, ""); !isRead {
+		return a
 	}
+	if !IsOwn(string(m.Exchange)) {
+		a.exchange = inletName(queue, string(m.Exchange))
+	}
+	a.properties = withHeaders(&p, m.Properties, func(b *message.TableBuilder) {
+		b.Text(exchangeHeader, string(m.Exchange))
+		if _, needsKey := exchangeOf(a.exchange); needsKey {
+			addBCC(b, inletKey)
+		}
+	}, exchangeHeader, "BCC")
 	return a
+}
+
+func addBCC(b *message.TableBuilder, key string) {
+	b.OpenArray("BCC")
+	b.Text("", key)
+	b.Close()
 }
 
 // addressPrivate reaches a queue that no other connection can bind: by its name as the key, or as
@@ -47,19 +61,35 @@ func addressPrivate(m importapi.Message, queue string, keyIsTaken bool) address 
 	}
 	a.userID = string(p.UserID)
 	if len(m.Exchange) > 0 && !keyIsTaken && !isServerNamed(string(m.RoutingKey)) {
-		a.key, a.properties = m.RoutingKey, withHeaders(&p, m.Properties, func(b *message.TableBuilder) {
-			b.OpenArray("BCC")
-			b.Text("", queue)
-			b.Close()
-		}, "CC", "BCC")
+		a.key, a.properties = m.RoutingKey, withHeaders(&p, m.Properties, func(b *message.TableBuilder) { addBCC(b, queue) }, "CC", "BCC")
 	} else if hasHeader(&p, "CC") || hasHeader(&p, "BCC") {
 		a.properties = withHeaders(&p, m.Properties, func(*message.TableBuilder) {}, "CC", "BCC")
 	}
 	return a
 }
 
-// addressHere undoes what an inlet or a twin has changed in a message that leaves the source.
-func addressHere(m importapi.Message, from, to string) importapi.Message {
+// Restore returns the messages that a one-way import has taken from the source, without the names
+// that -both has given them.
+func Restore(messages []importapi.Message) []importapi.Message {
+	restored := make([]importapi.Message, len(messages))
+	for i, m := range messages {
+		var p message.Properties
+		if m = withoutInlet(m); bytes.Contains(m.Properties, []byte(twinPrefix)) && p.Parse(m.Properties) == nil {
+			if original, isTwin := originalOf(string(p.ReplyTo)); isTwin {
+				p.ReplyTo = []byte(original)
+				if changed, err := p.AppendTo(nil); err == nil { // parsed properties can be written again
+					m.Properties = changed
+				}
+			}
+		}
+		restored[i] = m
+	}
+	return restored
+}
+
+// withoutInlet undoes what an inlet has changed in a message that leaves the source. A retry that
+// went through the inlet may lack the header.
+func withoutInlet(m importapi.Message) importapi.Message {
 	var p message.Properties
 	if bytes.Contains(m.Properties, []byte(exchangeHeader)) && p.Parse(m.Properties) == nil && hasHeader(&p, exchangeHeader) {
 		if v, _ := p.Headers.Get(exchangeHeader); bytes.HasPrefix(m.Exchange, []byte(inletPrefix)) {
@@ -68,8 +98,16 @@ func addressHere(m importapi.Message, from, to string) importapi.Message {
 		}
 		m.Properties = withHeaders(&p, m.Properties, func(*message.TableBuilder) {}, exchangeHeader)
 	}
-	if len(m.Exchange) == 0 && string(m.RoutingKey) == from {
-		m.RoutingKey = []byte(to)
+	if exchange, has := exchangeOf(string(m.Exchange)); has {
+		m.Exchange = []byte(exchange)
+	}
+	return m
+}
+
+// withoutTwin gives a message that leaves a queue the key that it would have without twins.
+func withoutTwin(m importapi.Message, q *queue) importapi.Message {
+	if q.original != "" {
+		m.RoutingKey = bytes.ReplaceAll(m.RoutingKey, []byte(q.name), []byte(q.original))
 	}
 	return m
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -16,33 +17,44 @@ import (
 type carrier struct {
 	s *session
 	q *queue
+	*pump.Pump
 	traits
 	from    where
 	began   time.Time
 	stop    context.CancelFunc // lets the pump store what it holds, and end
+	dismiss func()             // also lets it yield, if it does not end
 	carried time.Time          // when the pump last took a message; vhost.mu guards it
 }
 
 // startPump is called with vhost.mu held.
 func (s *session) startPump(q *queue) {
 	ctx, stop := context.WithCancel(s.ctx)
+	yielding, yield := context.WithCancel(context.Background())
 	c := &carrier{s: s, q: q, traits: q.traits, from: q.flow.from, began: time.Now(), stop: stop}
-	p := &pump.Pump{Owner: c, Refused: q.refused, From: pump.Queue{
+	c.dismiss = sync.OnceFunc(func() {
+		stop()
+		time.AfterFunc(yieldAfter, yield)
+	})
+	p := &pump.Pump{Owner: c, Refused: q.refused, Yield: yielding, From: pump.Queue{
 		Name: q.name, IsQuorum: c.isQuorum, CountsReturns: c.isQuorum && c.from == there,
-		DropsReturned: c.dropsReturned, KeepsConsumer: c.keepsConsumer(),
+		DropsReturned: c.dropsReturned, KeepsConsumer: c.keepsConsumer() && !q.isFetched(), IsFetched: q.isFetched(),
 	}}
 	if c.from == here {
-		p.To = &sourceQueue{s: s, q: q}
+		p.To = &sourceQueue{s: s, q: q, noteTrouble: c.NoteTrouble}
 	} else {
 		p.To = &nodeQueue{node: s.sides[here], q: q}
 	}
-	q.pump, s.pumping = c, s.pumping+1
+	c.Pump, q.blocked, q.pump, s.pumping = p, q.pump, c, s.pumping+1
 	s.pumps.Go(func() {
 		err := p.Run(ctx, s.grace)
 		stop()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		q.pump, q.refused, s.pumping = nil, p.Refused, s.pumping-1
+		blocked := q.blocked
+		if q.blocked, s.pumping = nil, s.pumping-1; c == blocked {
+			return
+		}
+		q.pump, q.refused = blocked, p.Refused
 		if errors.As(err, new(fatal)) { // another try would only count towards the delivery limit
 			q.retryAt = time.Now().Add(24 * time.Hour)
 		} else if err != nil {
@@ -63,7 +75,13 @@ func (c *carrier) keepsConsumer() bool { return c.isSingleActive || c.isAutoDele
 func (c *carrier) Channel() (*remote.Channel, error) { return c.s.locks[c.from].Sibling() }
 func (c *carrier) IsGone(err error) bool             { return isGone(err) }
 func (c *carrier) NoteRefusal()                      { c.q.refusals.Add(1) }
-func (c *carrier) NoteTrouble(err error)             { c.s.noteTrouble(c.q, err) }
+
+// NoteTrouble leaves the queue's trouble to the next pump, once this one has yielded.
+func (c *carrier) NoteTrouble(err error) {
+	if !c.HasYielded() {
+		c.s.noteTrouble(c.q, err)
+	}
+}
 
 func (c *carrier) NoteTaken() {
 	c.s.mu.Lock()
@@ -105,15 +123,24 @@ func (s *session) noteTrouble(q *queue, err error) {
 	}
 }
 
-// Prepare gives each request the reply-to that leads back from the other side.
+// Prepare gives each request the reply-to that leads back from the other side, and lets the
+// bindings cross that its answer may need.
 func (c *carrier) Prepare(batch []*pump.Delivery) error {
+	if batch[len(batch)-1].IsPrepared {
+		return nil
+	}
 	mayLook := true
+	var replyTos []string
 	for _, m := range batch {
 		var properties message.Properties
 		if !m.IsPrepared && properties.Parse(m.Properties) == nil && len(properties.ReplyTo) > 0 {
 			name, err := c.s.replyAddress(c.s.ctx, c.from, string(properties.ReplyTo), &mayLook)
 			if err != nil {
 				return declined{err}
+			}
+			if len(replyTos) == 0 || replyTos[len(replyTos)-1] != string(properties.ReplyTo) {
+				replyTos = append(replyTos, string(properties.ReplyTo))
+				c.s.noteNamed(string(properties.ReplyTo), c.from)
 			}
 			if name != string(properties.ReplyTo) {
 				properties.ReplyTo = []byte(name)
@@ -123,6 +150,9 @@ func (c *carrier) Prepare(batch []*pump.Delivery) error {
 			}
 		}
 		m.IsPrepared = true
+	}
+	if mayLook { // else a look has begun after the batch had come
+		c.awaitBindings(batch, replyTos)
 	}
 	return nil
 }

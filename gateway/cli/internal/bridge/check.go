@@ -22,7 +22,9 @@ type Findings struct {
 	Conflicts map[string]string
 	// These name the objects whose messages do not cross as the others do.
 	Streams, Sessions, Unchosen, Hashing, AutoDelete, Expiring []string
-	Queues                                                     int // that both sides will have
+	// Users may not publish to the exchanges that their messages will show at the source.
+	Users  []string
+	Queues int // that both sides will have
 }
 
 // Check changes nothing. isNew allows that the node lacks the vhost so far.
@@ -52,7 +54,8 @@ func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings
 	}
 	f.Conflicts = conflictsOf(views, name)
 	f.note(views, name)
-	return f, nil
+	f.Users, err = v.shortOfRights(ctx, views[there])
+	return f, err
 }
 
 // IsIntact reports whether a vhost at the source is still the one that was joined.
@@ -128,7 +131,7 @@ func (v *vhost) checkRights(ctx context.Context, w where) error {
 // matchesAll tries a permission on the command's own names, and on one that nobody would list.
 func matchesAll(pattern string) bool {
 	matches, err := access.CompilePattern(pattern)
-	return err == nil && !slices.ContainsFunc([]string{lockName, inletPrefix + "a", twinName("amq.gen-a"), "amq.default", "Q7 ~"}, func(name string) bool {
+	return err == nil && !slices.ContainsFunc([]string{lockName, inletName("a", "b"), twinName("amq.gen-a"), "amq.default", "Q7 ~"}, func(name string) bool {
 		is, err := matches(name)
 		return !is || err != nil
 	})

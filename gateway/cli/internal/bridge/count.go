@@ -30,6 +30,7 @@ type queue struct {
 	*tally
 	traits
 	lease
+	demand  demand
 	counts  [2]count // without the command's own consumers
 	isFresh [2]bool  // the count is of the last look
 	counted time.Time
@@ -38,6 +39,8 @@ type queue struct {
 	own             [2]own
 	flow            flow
 	pump            *carrier // until its goroutine has ended
+	blocked         *carrier // an earlier pump that has yielded, and still waits for its target
+	plainBatches    int      // that have needed no new binding, in a row
 	retryAt         time.Time
 	trouble         string
 	warned, refused time.Time
@@ -153,7 +156,7 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 		case s.isLeftToExpire(q):
 			q.counts[there].exists, q.counts[there].consumers = true, 0
 			known = append(known, q)
-		case q.pump != nil && !q.pump.isIdle(), q.isAutoDelete, q.counts[here].ready > 0, !q.counts[here].exists, q.counted.Before(s.began),
+		case q.pump != nil && !q.pump.isIdle(), q.isAutoDelete, q.isFetched(), q.counts[here].ready > 0, !q.counts[here].exists, q.counted.Before(s.began),
 			hadConsumers != (q.counts[here].consumers > 0), hadConsumers && (q.counts[there].consumers > 0 || q.isSingleActive):
 			asked = append(asked, q)
 		default:

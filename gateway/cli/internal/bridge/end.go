@@ -23,6 +23,7 @@ func (b *Bridge) WasJoined(ctx context.Context, name string) (bool, error) {
 }
 
 // Dismantle deletes the twins and inlets of a vhost. It fails while a copy of the command works.
+// A queue that stays at the source keeps its inlets, because its messages name them for retries.
 func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 	v := b.vhost(name)
 	for _, s := range v.sides {
@@ -36,13 +37,14 @@ func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 			return err
 		}
 		var queues, exchanges []string
+		kept := b.inletsThatStay(t)
 		for _, q := range t.Queues {
 			if _, isTwin := originalOf(q.Name); isTwin {
 				queues = append(queues, q.Name)
 			}
 		}
 		for _, x := range t.Exchanges {
-			if IsOwn(x.Name) && x.Name != markName { // the mark stays as long as the agreed state
+			if IsOwn(x.Name) && x.Name != markName && !kept[x.Name] { // the mark stays as long as the agreed state
 				exchanges = append(exchanges, x.Name)
 			}
 		}

@@ -16,8 +16,12 @@ const (
 	markName = "polylog.joined"
 	// twinPrefix begins the name of a queue that stands for a private one of the other side.
 	twinPrefix = "polylog.for."
-	// inletPrefix begins the name of a fanout exchange at the source that leads to one queue.
-	inletPrefix = "polylog.to."
+	// inletPrefix begins the name of an exchange at the source that leads to one queue. The exchange
+	// that it stands for follows inletSeparator.
+	inletPrefix, inletSeparator = "polylog.to.", "~"
+	// inletKey leads through an inlet, as BCC. It has many words, because dead letters keep it, and it
+	// must match no binding of their exchange.
+	inletKey = "polylog.to.the.queue.of.this.inlet.and.no.other"
 	// exchangeHeader has the exchange of a message that has gone through an inlet.
 	exchangeHeader = "x-polylog-exchange"
 
@@ -44,12 +48,27 @@ func originalOf(name string) (original string, isTwin bool) {
 	return unescapeSlash.Replace(escaped), isTwin
 }
 
-func inletName(queue string) string {
-	if len(inletPrefix)+len(queue) > nameMax {
-		sum := sha256.Sum256([]byte(queue))
-		queue = hex.EncodeToString(sum[:])
+// inletName names the inlet that stands for an exchange, or for "" the fanout behind all inlets of
+// the queue. That also serves an exchange whose name is too long.
+func inletName(queue, exchange string) string {
+	if exchange != "" {
+		exchange = inletSeparator + exchange
 	}
-	return inletPrefix + queue
+	name := queue
+	if len(inletPrefix)+len(queue)+len(exchange) > nameMax || strings.Contains(queue, inletSeparator) {
+		sum := sha256.Sum256([]byte(queue))
+		name = hex.EncodeToString(sum[:])
+	}
+	if name = inletPrefix + name + exchange; len(name) > nameMax {
+		return inletName(queue, "")
+	}
+	return name
+}
+
+// exchangeOf returns the exchange that an inlet stands for.
+func exchangeOf(inlet string) (exchange string, has bool) {
+	_, exchange, has = strings.Cut(inlet, inletSeparator)
+	return exchange, has && strings.HasPrefix(inlet, inletPrefix)
 }
 
 // isServerNamed reports whether a broker has chosen the name for one client.

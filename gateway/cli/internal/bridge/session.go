@@ -36,6 +36,7 @@ type session struct {
 	locks [2]*remote.Channel
 	hurry chan struct{} // asks for a look at once
 	pumps sync.WaitGroup
+	gates [2]gate
 
 	// These belong to the goroutine that looks.
 	counter      counter
@@ -51,6 +52,7 @@ type session struct {
 	nextLook  chan struct{} // becomes thisLook
 	twins     [2]map[string]*queue
 	strangers map[string]bool // the reply addresses that a look has shown to be no queues
+	addresses map[string]bool // the reply addresses whose bindings were looked for
 	pumping   int
 	consumed  map[string]bool // the source's queues with consumers, by its API; nil if it does not tell
 	idleLook  time.Duration   // the longest time between two counts of a queue, at the last look
@@ -73,6 +75,7 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 	s := &session{
 		vhost: v, began: time.Now(), ctx: ctx, grace: grace, hurry: make(chan struct{}, 1), nextLook: make(chan struct{}),
 		twins: [2]map[string]*queue{{}, {}}, strangers: map[string]bool{}, consumed: map[string]bool{},
+		addresses: map[string]bool{}, gates: [2]gate{{turn: make(chan struct{}, 1)}, {turn: make(chan struct{}, 1)}},
 	}
 	for _, w := range []where{there, here} {
 		if isLocked, err := v.sides[w].isLocked(ctx); isLocked || err != nil {
@@ -114,6 +117,7 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 		}
 	}
 	reporting.Go(s.report)
+	reporting.Go(s.watchPolls)
 	err := s.lookAgainAndAgain(isDone)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -219,11 +223,15 @@ func (s *session) lookAgainAndAgain(isDone func(*session) (bool, error)) error {
 		if pause(s.ctx, took/2) != nil { // the brokers get time for their clients
 			return nil
 		}
+		wait := lookEvery - took*3/2
+		if isUrgent { // a caller may begin to consume only after its request
+			wait /= 5
+		}
 		select {
 		case <-s.ctx.Done():
 		case <-s.hurry:
 			isUrgent = true
-		case <-time.After(lookEvery - took*3/2):
+		case <-time.After(wait):
 			isUrgent = false
 		}
 	}

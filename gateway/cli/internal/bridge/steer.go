@@ -15,6 +15,8 @@ const (
 	lingerTime = 30 * time.Second
 	// turnTime is how long a pump may run while others lack a channel.
 	turnTime = 5 * time.Second
+	// yieldAfter is how long a pump may wait for its target while the queue should flow otherwise.
+	yieldAfter = time.Second
 	// failedPause is the pause before a pump or a hold that has failed is tried again.
 	failedPause = 2 * time.Second
 )
@@ -36,7 +38,7 @@ func (f flow) to() string {
 	return importapi.FlowsThere
 }
 
-// chooseFlow sends a queue's messages to the side that has all its consumers.
+// chooseFlow sends a queue's messages to the side that has all its consumers, or else its pollers.
 func (b *Bridge) chooseFlow(q *queue) flow {
 	hasHere, hasThere := q.counts[here].consumers > 0, q.counts[there].consumers > 0
 	switch {
@@ -50,12 +52,23 @@ func (b *Bridge) chooseFlow(q *queue) flow {
 		return flow{true, here}
 	case hasHere && hasThere && q.isSingleActive && q.pump != nil:
 		return q.flow // the pump stays the active consumer, so the new one waits
-	case hasHere == hasThere:
+	case hasHere && hasThere:
 		return flow{}
 	case hasHere:
 		return flow{true, there}
+	case hasThere:
+		return flow{true, here}
 	}
-	return flow{true, here}
+	if on, is := q.wanted(); is {
+		return flow{true, on.other()}
+	}
+	return flow{}
+}
+
+// isFetched reports whether the queue flows to a client that polls.
+func (q *queue) isFetched() bool {
+	_, is := q.wanted()
+	return is && q.flow.isOn
 }
 
 // steer starts and stops the pumps of the queues that were just counted, and of the twins.
@@ -67,6 +80,9 @@ func (s *session) steer(counted []*queue) {
 	s.mu.Lock()
 	starved := 0
 	for _, q := range counted {
+		if q.hasConsumers() || s.IsHere(q.name) || s.IsThere(q.name) {
+			q.demand = demand{}
+		}
 		was := q.flow
 		if q.flow = s.chooseFlow(q); q.flow != was && s.state == joined && !q.isAutoDelete && q.expires == 0 {
 			lines = append(lines, s.describeFlow(q))
@@ -107,15 +123,19 @@ func (s *session) describeFlow(q *queue) string {
 }
 
 // steerPump reports false if the queue needs a pump and no channel is free. A pump starts only when
-// the one before has ended, so a queue never flows both ways.
+// the one before has ended or yielded, so a queue never flows both ways.
 func (s *session) steerPump(q *queue) bool {
 	isUrgent := q.isSingleActive || q.expires > 0 || q.hasTTL || q.isAutoDelete || q.original != ""
 	isNeeded := isUrgent || q.counts[q.flow.from].ready > 0
-	switch p := q.pump; {
-	case p != nil:
-		if q.flow != (flow{true, p.from}) || s.pumping > eagerPumps && !isNeeded && p.isIdle() {
-			p.stop()
-		}
+	p := q.pump
+	if p != nil && q.flow != (flow{true, p.from}) {
+		p.dismiss()
+	} else if p != nil && (p.From.IsFetched != q.isFetched() || s.pumping > eagerPumps && !isNeeded && p.isIdle()) {
+		p.stop()
+	}
+	switch {
+	case p != nil && (!p.HasYielded() || q.blocked != nil || q.flow.from == p.from):
+	case q.isFetched() && q.counts[q.flow.from].ready == 0:
 	case !q.flow.isOn, q.isUnread && q.isQuorum, time.Now().Before(q.retryAt), s.ctx.Err() != nil:
 	case s.pumping >= s.Channels:
 		return !isNeeded

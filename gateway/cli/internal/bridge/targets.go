@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"math"
 	"net/http"
 	"time"
@@ -40,7 +39,7 @@ func (t *nodeQueue) request(messages []*pump.Delivery) []byte {
 	in := importapi.Messages{Queue: cmp.Or(t.q.original, t.q.name), Token: make([]byte, 16), Taken: true, ForClient: t.q.original != ""}
 	rand.Read(in.Token)
 	for _, m := range messages {
-		in.Messages = append(in.Messages, addressHere(m.Message, t.q.name, in.Queue))
+		in.Messages = append(in.Messages, withoutTwin(withoutInlet(m.Message), t.q))
 	}
 	return in.Encode()
 }
@@ -91,13 +90,14 @@ func (t *nodeQueue) Close() {}
 
 // sourceQueue stores by publishing with confirms.
 type sourceQueue struct {
-	s *session
-	q *queue
+	s           *session
+	q           *queue
+	noteTrouble func(error)
 
 	out       *remote.Channel // nil until it is needed, and after a failure
 	stopAbort func() bool
-	published uint64 // on out
-	hasInlet  bool
+	published uint64          // on out
+	inlets    map[string]bool // that out has declared
 }
 
 func (t *sourceQueue) Room(context.Context, bool) (int, error) { return math.MaxInt, nil }
@@ -109,7 +109,7 @@ func (t *sourceQueue) open(ctx context.Context) (err error) {
 	if t.out, err = t.s.publishing.Open(ctx, t.s.name); err != nil {
 		return err
 	}
-	t.stopAbort, t.published, t.hasInlet = context.AfterFunc(ctx, t.out.Abort), 0, false
+	t.stopAbort, t.published, t.inlets = context.AfterFunc(ctx, t.out.Abort), 0, map[string]bool{}
 	return t.call(&wire.ConfirmSelect{})
 }
 
@@ -131,19 +131,22 @@ func (t *sourceQueue) next() (remote.Event, error) {
 			return e, err
 		}
 		if t.out.IsBlocked() {
-			t.s.noteTrouble(t.q, remote.ErrBlocked)
+			t.noteTrouble(remote.ErrBlocked)
 		}
 	}
 }
 
+// Close does not wait, because an alarm can hold up the connection for all its channels.
 func (t *sourceQueue) Close() {
-	if t.out != nil {
-		if !t.out.IsBlocked() {
-			_ = t.out.Close() // it has nothing unconfirmed, or has failed
-		}
-		t.out.Drop()
-		t.stopAbort()
+	if out, stopAbort := t.out, t.stopAbort; out != nil {
 		t.out = nil
+		t.s.pumps.Go(func() {
+			if !out.IsBlocked() {
+				_ = out.Close() // it has nothing unconfirmed, or has failed
+			}
+			out.Drop()
+			stopAbort()
+		})
 	}
 }
 
@@ -151,7 +154,7 @@ func (t *sourceQueue) Close() {
 // only be repeated.
 func (t *sourceQueue) Store(ctx context.Context, messages []*pump.Delivery) (isOpen bool, err error) {
 	if err = t.open(ctx); err == nil {
-		err = t.publish(messages)
+		err = t.publish(ctx, messages)
 	}
 	if err != nil && !errors.Is(err, errNacked) && !errors.Is(err, errNoImpersonator) {
 		t.Close()
@@ -164,7 +167,7 @@ var (
 	errNoImpersonator = errors.New("a message has another user's user-id; give this command's user the tag impersonator at the source, and restart the command")
 )
 
-func (t *sourceQueue) publish(messages []*pump.Delivery) error {
+func (t *sourceQueue) publish(ctx context.Context, messages []*pump.Delivery) error {
 	var frames []byte
 	var refusal error
 	for i, m := range messages {
@@ -173,7 +176,7 @@ func (t *sourceQueue) publish(messages []*pump.Delivery) error {
 			messages, refusal = messages[:i], errNoImpersonator
 			break
 		}
-		if a.exchange != "" && !t.hasInlet {
+		if a.exchange != "" {
 			if err := t.declareInlet(a.exchange); err != nil {
 				return err
 			}
@@ -185,41 +188,38 @@ func (t *sourceQueue) publish(messages []*pump.Delivery) error {
 	if err := t.out.SendFrames(frames); err != nil {
 		return err
 	}
-	return cmp.Or(t.awaitConfirms(messages), refusal)
+	nacked, err := t.awaitConfirms(messages)
+	if err == nil && len(nacked) > 0 {
+		if !t.spills(ctx) {
+			return errNacked
+		}
+		for _, m := range nacked {
+			m.IsStored = true
+		}
+	}
+	return cmp.Or(err, refusal)
 }
 
 func (t *sourceQueue) address(m importapi.Message) address {
 	if t.q.original == "" {
 		return addressShared(m, t.q.name)
 	}
+	m = withoutTwin(m, t.q)
 	t.s.mu.Lock()
 	isTaken := t.s.views[there] == nil || t.s.views[there].classes[string(m.RoutingKey)] != absent
 	t.s.mu.Unlock()
 	return addressPrivate(m, t.q.original, isTaken)
 }
 
-// declareInlet makes a fanout exchange that leads to the queue alone, and is deleted with it.
-func (t *sourceQueue) declareInlet(name string) error {
-	err := t.call(&wire.ExchangeDeclare{Exchange: []byte(name), Type: []byte("fanout"), Durable: true, AutoDelete: true})
-	if err == nil {
-		err = t.call(&wire.QueueBind{Queue: []byte(t.q.name), Exchange: []byte(name)})
-	}
-	t.hasInlet = err == nil
-	if err != nil {
-		return fmt.Errorf("binding it to '%s' at the source: %w", name, err)
-	}
-	return nil
-}
-
 // awaitConfirms marks the messages that the source has confirmed and not returned.
-func (t *sourceQueue) awaitConfirms(messages []*pump.Delivery) (refusal error) {
+func (t *sourceQueue) awaitConfirms(messages []*pump.Delivery) (nacked []*pump.Delivery, refusal error) {
 	first := t.published + 1
 	t.published += uint64(len(messages))
 	isSettled, isReturned := make([]bool, len(messages)), make([]bool, len(messages))
 	for open := 0; open < len(messages); { // all before open are settled
 		e, err := t.next()
 		if err != nil {
-			return err
+			return nil, err
 		}
 		var tag uint64
 		var isMultiple, isTaken bool
@@ -248,7 +248,7 @@ func (t *sourceQueue) awaitConfirms(messages []*pump.Delivery) (refusal error) {
 			case isTaken:
 				messages[i].IsStored = true
 			default:
-				refusal = cmp.Or(refusal, errNacked)
+				nacked = append(nacked, messages[i])
 			}
 			isSettled[i] = true
 		}
@@ -256,5 +256,5 @@ func (t *sourceQueue) awaitConfirms(messages []*pump.Delivery) (refusal error) {
 			open++
 		}
 	}
-	return refusal
+	return nacked, refusal
 }

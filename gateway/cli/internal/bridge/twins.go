@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -103,6 +105,22 @@ func (s *session) addTwin(on where, name string) *queue {
 		s.twins[on][name] = &queue{name: name, original: original, tally: &s.temporary, flow: flow{true, on}, counted: time.Now(), active: time.Now()}
 	}
 	return s.twins[on][name]
+}
+
+// twinBindings returns what the twin needs for a binding of its original. A server may answer to an
+// exchange with the reply-to in the key, so a key that takes the original's name must take the twin's.
+func twinBindings(b importapi.Binding) []importapi.Binding {
+	original := b.Destination
+	b.Destination = twinName(original)
+	alias := b
+	alias.Key = strings.ReplaceAll(b.Key, original, b.Destination)
+	if wild := strings.IndexAny(b.Key, "*#"); alias.Key == b.Key && wild > 0 && strings.HasPrefix(original, b.Key[:wild]) {
+		alias.Key = b.Destination
+	}
+	if alias.Key == b.Key || len(alias.Key) > nameMax {
+		return []importapi.Binding{b}
+	}
+	return []importapi.Binding{b, alias}
 }
 
 // bindTwin serves the mirror.

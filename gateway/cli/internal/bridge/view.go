@@ -88,14 +88,15 @@ type view struct {
 	// forTwins are the bindings of the private queues, as their twins should have them. ofTwins are
 	// the bindings that the twins on this side have.
 	forTwins, ofTwins map[item]*importapi.Binding
-	sources           map[string]bool // the exchanges that have bindings
-	policyExpires     bool            // only the node tells
+	sources           map[string]bool     // the exchanges that have bindings
+	bindings          []importapi.Binding // as they were listed
+	policyExpires     bool                // only the node tells
 }
 
 func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) *view {
 	v := &view{
 		began: began, queues: make(map[string]*importapi.Queue, len(t.Queues)), classes: make(map[string]class, len(t.Queues)),
-		objects: make(map[item]object, len(t.Queues)+len(t.Bindings)), sources: map[string]bool{},
+		objects: make(map[item]object, len(t.Queues)+len(t.Bindings)), sources: map[string]bool{}, bindings: t.Bindings,
 		forTwins: map[item]*importapi.Binding{}, ofTwins: map[item]*importapi.Binding{}, policyExpires: t.PolicyExpires,
 	}
 	isTransient := map[string]bool{}
@@ -122,9 +123,9 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 		case class == shared:
 			v.objects[bindingItem(b)] = object{binding: b, isDurable: !isTransient[b.Source] && v.queues[b.Destination].Durable}
 		case class == private:
-			copied := *b
-			copied.Destination = twinName(b.Destination)
-			v.forTwins[bindingItem(&copied)] = &copied
+			for _, copied := range twinBindings(*b) {
+				v.forTwins[bindingItem(&copied)] = &copied
+			}
 		case class == twin:
 			v.ofTwins[bindingItem(b)] = b
 		}

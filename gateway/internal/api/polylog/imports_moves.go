@@ -3,6 +3,7 @@ package polylog
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
@@ -76,6 +77,11 @@ func (c *call) showTopology() (any, error) {
 		return nil, httpcall.Refuse(http.StatusForbidden, "the user needs all permissions in the vhost, and no ACL may deny it anything")
 	}
 	all := importapi.Topology{Exchanges: []importapi.Exchange{}, Bindings: []importapi.Binding{}}
+	if c.Query.Has("bindings_since") { // an import asks this before each batch of messages
+		if all.Stamp = fmt.Sprintf("v%x", c.Router.Stamp()); all.Stamp == c.Query.Get("bindings_since") {
+			return all, nil
+		}
+	}
 	for _, b := range c.Router.Bindings(c.Vhost) {
 		kind := "queue"
 		if b.ToExchange {
@@ -85,6 +91,9 @@ func (c *call) showTopology() (any, error) {
 			Source: b.Source, Destination: b.Destination, DestinationType: kind, Key: b.Key,
 			Arguments: argumentsAsJSON(b.Arguments), PropertiesKey: definitions.PropertiesKey(b),
 		})
+	}
+	if all.Stamp != "" {
+		return all, nil
 	}
 	for _, x := range c.ExchangesOf(c.Principal) {
 		all.Exchanges = append(all.Exchanges, importapi.Exchange{

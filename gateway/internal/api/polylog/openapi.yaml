@@ -827,6 +827,8 @@ paths:
     get:
       operationId: getImportTopology
       summary: "For polylog import: list the queues with their consumers, the exchanges and the bindings"
+      parameters:
+        - {name: bindings_since, in: query, description: "Asks only for the bindings' stamp, and for the bindings unless they have this stamp.", schema: {type: string}}
       responses:
         "200": {description: Done., content: {application/json: {schema: {type: object, additionalProperties: true}}}}
         default: {$ref: "#/components/responses/Error"}

@@ -149,6 +149,10 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.
 			}
 		}
 		r.joins.names, plan = append(r.joins.names, v.Name), append(plan, []any{v.Name, int64(f.Queues), "joined"})
+		for _, user := range f.Users {
+			r.WarnOnce("a message that crosses to the source shows the exchange polylog.to.QUEUE~EXCHANGE; if a worker publishes to the exchange "+
+				"of its delivery, as retries do, add that to the write permission of the user %s", user)
+		}
 		all.Streams, all.Sessions = append(all.Streams, f.Streams...), append(all.Sessions, f.Sessions...)
 		all.Unchosen, all.Hashing = append(all.Unchosen, f.Unchosen...), append(all.Hashing, f.Hashing...)
 		all.AutoDelete, all.Expiring = append(all.AutoDelete, f.AutoDelete...), append(all.Expiring, f.Expiring...)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/cli/internal/bridge"
 	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -153,7 +154,7 @@ var (
 // queue full. Its errors last, because another connection would only hand the messages out once
 // more.
 func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importapi.Stored) error) (stored importapi.Stored, err error) {
-	request := importapi.Messages{Queue: m.q.name, Token: make([]byte, 16), Taken: m.q.isQuorum, HasSections: d.hasSections, Messages: d.messages}
+	request := importapi.Messages{Queue: m.q.name, Token: make([]byte, 16), Taken: m.q.isQuorum, HasSections: d.hasSections, Messages: bridge.Restore(d.messages)}
 	rand.Read(request.Token)
 	body := request.Encode()
 	var full error

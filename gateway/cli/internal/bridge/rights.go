@@ -1,0 +1,84 @@
+package bridge
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// RabbitMQ shows the exchange to which a message was published, and routes by it. So a message that
+// must reach one queue shows an inlet, and a worker that retries by it needs the right to do so.
+
+// shortOfRights returns the source's users who may consume a queue and publish to an exchange that
+// leads to it, but not to the inlet that stands for that exchange.
+func (v *vhost) shortOfRights(ctx context.Context, theirs *view) (users []string, err error) {
+	var permissions []struct{ User, Write, Read string }
+	source := v.sides[there]
+	if err := source.get(ctx, source.path("vhosts", "permissions"), &permissions); err != nil && !isRefusal(err) {
+		return nil, err
+	}
+	var feeds map[string][]string
+	for _, p := range permissions {
+		if matchesAll(p.Write) {
+			continue
+		}
+		if feeds == nil {
+			feeds = theirs.feeds()
+		}
+		mayWrite, mayRead, lacking := matcher(p.Write), matcher(p.Read), map[string]bool{}
+		for queue, exchanges := range feeds {
+			for _, x := range exchanges {
+				if mayWrite(x) && mayRead(queue) && !mayWrite(inletName(queue, x)) {
+					lacking[regexp.QuoteMeta(x)] = true
+				}
+			}
+		}
+		if len(lacking) > 0 {
+			users = append(users, fmt.Sprintf(`'%s' in vhost '%s' (^%s.*%s(%s)$)`, p.User, v.name,
+				regexp.QuoteMeta(inletPrefix), inletSeparator, strings.Join(slices.Sorted(maps.Keys(lacking)), "|")))
+		}
+	}
+	return users, nil
+}
+
+// feeds returns the exchanges whose bindings lead to each shared queue, also through others.
+func (v *view) feeds() map[string][]string {
+	feeds, upstream := map[string][]string{}, map[string][]string{}
+	for _, o := range v.objects {
+		switch b := o.binding; {
+		case b == nil:
+		case b.DestinationType == "exchange":
+			upstream[b.Destination] = append(upstream[b.Destination], b.Source)
+		case !slices.Contains(feeds[b.Destination], b.Source):
+			feeds[b.Destination] = append(feeds[b.Destination], b.Source)
+		}
+	}
+	for queue, exchanges := range feeds {
+		for i := 0; i < len(exchanges); i++ {
+			for _, x := range upstream[exchanges[i]] {
+				if !slices.Contains(exchanges, x) {
+					exchanges = append(exchanges, x)
+				}
+			}
+		}
+		feeds[queue] = exchanges
+	}
+	return feeds
+}
+
+// matcher reads a permission. One that cannot be read allows nothing.
+func matcher(pattern string) func(name string) bool {
+	matches, err := access.CompilePattern(pattern)
+	return func(name string) bool {
+		if err != nil {
+			return false
+		}
+		is, err := matches(name)
+		return is && err == nil
+	}
+}
