@@ -40,7 +40,7 @@ func (p *Pump) fetch() (isEmpty bool, err error) {
 		}
 		room = p.window()
 	}
-	return false, p.in.Close()
+	return false, p.close()
 }
 
 // get keeps its messages outside the budget of the connection, so only fetchBytes bounds them.

@@ -32,6 +32,9 @@ const (
 	// QuietTime is how long a quorum queue must be silent before no message counts as on its way.
 	QuietTime = 100 * time.Millisecond
 
+	// acknowledgeTime is how long an acknowledgement may be on its way to the queue.
+	acknowledgeTime = 2 * time.Second
+
 	// askEvery is how often a full target is asked for its room.
 	askEvery = 500 * time.Millisecond
 
@@ -105,12 +108,13 @@ type Pump struct {
 	// Yield may be nil. It ends if a pump that was stopped must not wait for its target (yield.go).
 	Yield context.Context
 
-	hasYielded atomic.Bool
-	ctx, grace context.Context
-	in         *remote.Channel
-	stored     []uint64 // the tags that are yet to be acknowledged
-	size       int      // of the largest recent message; 0 before the first
-	isFresh    bool     // nobody has had the last message before
+	hasYielded   atomic.Bool
+	ctx, grace   context.Context
+	in           *remote.Channel
+	stored       []uint64  // the tags that are yet to be acknowledged
+	acknowledged time.Time // when some last were
+	size         int       // of the largest recent message; 0 before the first
+	isFresh      bool      // nobody has had the last message before
 }
 
 // Run carries messages until it fails or ctx ends. It then stores what it holds, for as long as
@@ -201,6 +205,18 @@ func (p *Pump) consume() (err error) {
 	if err = p.carryAll(prefetch); err != nil {
 		p.giveBack()
 		return err
+	}
+	return p.close()
+}
+
+// close ends the channel after a question to the queue. In a cluster of RabbitMQ, the end of a
+// channel can overtake its last acknowledgements, and their messages would come again.
+func (p *Pump) close() error {
+	if time.Since(p.acknowledged) < acknowledgeTime {
+		_, err := remote.Call[*wire.QueueDeclareOk](p.in, &wire.QueueDeclare{Queue: []byte(p.From.Name), Passive: true})
+		if e, is := errors.AsType[*remote.CloseError](err); is && e.Scope == remote.OfChannel {
+			return nil // the queue has gone with its consumer, and the broker has ended the channel
+		}
 	}
 	return p.in.Close()
 }
@@ -368,6 +384,7 @@ func (p *Pump) acknowledge(isAll bool) error {
 	if isAll {
 		acks = append(acks, &wire.BasicAck{DeliveryTag: last, Multiple: true})
 	}
+	p.acknowledged = time.Now()
 	return p.in.Send(acks...)
 }
 
@@ -380,7 +397,7 @@ func (p *Pump) giveBack() {
 	}
 	_ = p.acknowledge(false)
 	_ = p.in.Send(&wire.BasicNack{Multiple: true, Requeue: true})
-	_ = p.in.Close()
+	_ = p.close()
 }
 
 // pause returns early when ctx ends, which the caller's next round notices.

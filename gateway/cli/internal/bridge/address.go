@@ -3,6 +3,7 @@ package bridge
 import (
 	"bytes"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -101,7 +102,46 @@ func withoutInlet(m importapi.Message) importapi.Message {
 	if exchange, has := exchangeOf(string(m.Exchange)); has {
 		m.Exchange = []byte(exchange)
 	}
+	if bytes.Contains(m.Properties, []byte(inletPrefix)) && p.Parse(m.Properties) == nil && hasHeader(&p, "x-death") {
+		fields := p.Headers.Fields()
+		p.Headers = message.Table{}
+		m.Properties = withHeaders(&p, m.Properties, func(b *message.TableBuilder) {
+			for fields.Next() {
+				f := fields.Field()
+				switch name := string(f.Name); name {
+				case "x-death", "x-first-death-exchange", "x-last-death-exchange":
+					copyDeath(b, name, f.Value)
+				default:
+					b.Value(name, f.Value)
+				}
+			}
+		})
+	}
 	return m
+}
+
+// copyDeath copies what a dead letter tells of its past without the inlets, because tools publish
+// it again to the exchange that it names.
+func copyDeath(b *message.TableBuilder, name string, v message.Value) {
+	text, _ := v.Text()
+	if table, is := v.Table(); is {
+		b.OpenTable(name)
+		for it := table.Fields(); it.Next(); {
+			copyDeath(b, string(it.Field().Name), it.Field().Value)
+		}
+		b.Close()
+	} else if array, is := v.Array(); is {
+		b.OpenArray(name)
+		for it := array.Values(); it.Next(); {
+			copyDeath(b, "", it.Value())
+		}
+		b.Close()
+	} else if bytes.HasPrefix(text, []byte(inletPrefix)) && strings.HasSuffix(name, "exchange") {
+		exchange, _ := exchangeOf(string(text))
+		b.Text(name, exchange)
+	} else if string(text) != inletKey {
+		b.Value(name, v)
+	}
 }
 
 // withoutTwin gives a message that leaves a queue the key that it would have without twins.

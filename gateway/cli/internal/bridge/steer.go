@@ -168,7 +168,9 @@ func (s *session) steerHolds(q *queue) {
 	for _, w := range bothSides {
 		s.mu.Lock()
 		holds := q.own[w].holds
-		wanted := q.isAutoDelete && !q.isSingleActive && q.counts[w].exists && q.counts[w.other()].consumers > 0
+		// A copy that outlives its consumers without a hold was declared again, and will get new ones.
+		isRenewed := holds && q.counts[w.other()].exists && !q.own[w.other()].holds && time.Since(q.active) < youngTime
+		wanted := q.isAutoDelete && !q.isSingleActive && q.counts[w].exists && (q.counts[w.other()].consumers > 0 || isRenewed)
 		s.mu.Unlock()
 		if s.holders[w] == nil || wanted == holds || wanted && time.Now().Before(q.holdAfter) {
 			continue
