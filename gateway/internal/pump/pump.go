@@ -113,6 +113,7 @@ type Pump struct {
 	in           *remote.Channel
 	stored       []uint64  // the tags that are yet to be acknowledged
 	acknowledged time.Time // when some last were
+	asked        int       // the gets without an answer
 	size         int       // of the largest recent message; 0 before the first
 	isFresh      bool      // nobody has had the last message before
 }
@@ -268,14 +269,18 @@ func (p *Pump) gather(most int, isStopping bool) (batch []*Delivery, isOver bool
 		if err != nil {
 			return nil, false, err
 		}
-		switch m := e.Method.(type) {
-		case *wire.BasicDeliver:
-			d, err := p.take(e, m.DeliveryTag, m.Exchange, m.RoutingKey, m.Redelivered)
-			if err != nil {
-				return batch, false, err
+		if m, is := p.asDelivery(e.Method); is {
+			if e.Size > record.MaxBatchSize {
+				return batch, false, Fatal{fmt.Errorf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)}
 			}
-			batch, bytes, largest = append(batch, d), bytes+sizeOf(e), max(largest, sizeOf(e))
-			p.size = max(p.size, largest)
+			size := len(e.Properties) + len(e.Body) + 256
+			bytes, largest = bytes+size, max(largest, size)
+			p.size, p.isFresh = max(largest, p.size-p.size/64), !m.Redelivered
+			batch = append(batch, &Delivery{tag: m.DeliveryTag, Message: importapi.Message{
+				Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: e.Properties, Body: e.Body,
+			}})
+		}
+		switch e.Method.(type) {
 		case *wire.BasicConsumeOk:
 			p.Owner.NoteConsumer(true, false)
 		case *wire.BasicCancelOk:
@@ -294,17 +299,6 @@ func (p *Pump) gather(most int, isStopping bool) (batch []*Delivery, isOver bool
 		}
 	}
 	return batch, false, nil
-}
-
-func sizeOf(e remote.Event) int { return len(e.Properties) + len(e.Body) + 256 }
-
-// take notes what a message tells of the next ones.
-func (p *Pump) take(e remote.Event, tag uint64, exchange, key []byte, isRedelivered bool) (*Delivery, error) {
-	if e.Size > record.MaxBatchSize {
-		return nil, Fatal{fmt.Errorf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)}
-	}
-	p.size, p.isFresh = max(sizeOf(e), p.size-p.size/64), !isRedelivered
-	return &Delivery{tag: tag, Message: importapi.Message{Exchange: exchange, RoutingKey: key, Properties: e.Properties, Body: e.Body}}, nil
 }
 
 // carry stores a batch on the other side. It holds a refused message and tries again, unless it

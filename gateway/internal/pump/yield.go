@@ -32,24 +32,27 @@ func (p *Pump) store(batch []*Delivery) (isOpen bool, err error) {
 // yield cancels the consumer, and returns the messages that have come after the batch. The pump's
 // next use of the channel notices a failure.
 func (p *Pump) yield() {
-	if p.From.IsFetched {
-		p.hasYielded.Store(true)
-		return
+	consumes := !p.From.IsFetched
+	if consumes {
+		p.Owner.NoteConsumer(true, true)
+		defer p.Owner.NoteConsumer(false, false)
+		_ = p.in.Send(&wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
 	}
-	p.Owner.NoteConsumer(true, true)
-	err := p.in.Send(&wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
 	p.hasYielded.Store(true)
 	var returns []wire.Method
-	for isOver := err != nil; !isOver; {
-		p.in.Release() // other blocked pumps may have spent the budget
+	for consumes || p.asked > 0 {
+		p.in.Release() // the other queues need the budget
 		e, err := p.in.Next(nil)
-		if m, is := e.Method.(*wire.BasicDeliver); is {
-			returns = append(returns, &wire.BasicNack{DeliveryTag: m.DeliveryTag, Requeue: true})
+		if err != nil {
+			return
 		}
-		_, isOver = e.Method.(*wire.BasicCancelOk)
-		isOver = isOver || err != nil
+		if m, is := p.asDelivery(e.Method); is {
+			returns = append(returns, &wire.BasicNack{DeliveryTag: m.DeliveryTag, Requeue: true})
+		} else if _, isOver := e.Method.(*wire.BasicCancelOk); isOver {
+			consumes = false
+		}
 	}
+	p.in.Release()
 	_ = p.in.Send(returns...)
 	_ = p.acknowledge(false)
-	p.Owner.NoteConsumer(false, false)
 }

@@ -22,10 +22,11 @@ type Event struct {
 // cost returns what the event counts in the budget.
 func (e *Event) cost() int {
 	const overhead = 256 // about the event and its method
-	if _, isDelivery := e.Method.(*wire.BasicDeliver); !isDelivery {
-		return 0
+	switch e.Method.(type) {
+	case *wire.BasicDeliver, *wire.BasicGetOk:
+		return overhead + len(e.Properties) + len(e.Body)
 	}
-	return overhead + len(e.Properties) + len(e.Body)
+	return 0
 }
 
 // Channel belongs to one goroutine, which must call Drop in the end. Its deliveries count in the

@@ -40,7 +40,7 @@ func (s *session) startPump(q *queue) {
 		DropsReturned: c.dropsReturned, KeepsConsumer: c.keepsConsumer() && !q.isFetched(), IsFetched: q.isFetched(),
 	}}
 	if c.from == here {
-		p.To = &sourceQueue{s: s, q: q, noteTrouble: c.NoteTrouble}
+		p.To = &sourceQueue{s: s, q: q, noteBlocked: c.noteBlocked}
 	} else {
 		p.To = &nodeQueue{node: s.sides[here], q: q}
 	}
@@ -76,10 +76,22 @@ func (c *carrier) Channel() (*remote.Channel, error) { return c.s.locks[c.from].
 func (c *carrier) IsGone(err error) bool             { return isGone(err) }
 func (c *carrier) NoteRefusal()                      { c.q.refusals.Add(1) }
 
-// NoteTrouble leaves the queue's trouble to the next pump, once this one has yielded.
+// NoteTrouble leaves the queue's trouble to the next pump, once that has begun.
 func (c *carrier) NoteTrouble(err error) {
-	if !c.HasYielded() {
+	c.s.mu.Lock()
+	isCurrent := c.q.pump == c
+	c.s.mu.Unlock()
+	if isCurrent {
 		c.s.noteTrouble(c.q, err)
+	}
+}
+
+// noteBlocked lets the pump yield. Its deliveries would else use up the budget of its connection,
+// and no other pump could end.
+func (c *carrier) noteBlocked() {
+	c.NoteTrouble(remote.ErrBlocked)
+	if !c.From.KeepsConsumer {
+		c.dismiss()
 	}
 }
 

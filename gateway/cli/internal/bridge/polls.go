@@ -51,7 +51,7 @@ func (q *queue) hasConsumers() bool { return q.counts[here].consumers+q.counts[t
 func (s *session) noteNamed(name string, from where) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if q := s.queues[name]; q != nil && !q.hasConsumers() {
+	if q := s.queues[name]; q != nil && !q.hasConsumers() && !q.isSingleActive { // it may refuse gets
 		q.demand.named, q.demand.namedOn, q.active = time.Now(), from, time.Now()
 	}
 }

@@ -92,7 +92,7 @@ func (t *nodeQueue) Close() {}
 type sourceQueue struct {
 	s           *session
 	q           *queue
-	noteTrouble func(error)
+	noteBlocked func()
 
 	out       *remote.Channel // nil until it is needed, and after a failure
 	stopAbort func() bool
@@ -103,6 +103,9 @@ type sourceQueue struct {
 func (t *sourceQueue) Room(context.Context, bool) (int, error) { return math.MaxInt, nil }
 
 func (t *sourceQueue) open(ctx context.Context) (err error) {
+	if t.out != nil && t.out.IsBlocked() { // what is not sent can go back
+		return remote.ErrBlocked
+	}
 	if t.out != nil {
 		return nil
 	}
@@ -131,7 +134,7 @@ func (t *sourceQueue) next() (remote.Event, error) {
 			return e, err
 		}
 		if t.out.IsBlocked() {
-			t.noteTrouble(remote.ErrBlocked)
+			t.noteBlocked()
 		}
 	}
 }
