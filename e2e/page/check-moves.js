@@ -17,7 +17,8 @@ scene('a move shows where the consumers are, what crosses and who is left, until
   await tab.go('')
   await tab.seesSoon(`${title} joined`, tab.card('Moving in'))
   await tab.press(title)
-  await tab.seesSoon(/bills queue 0 1 to RabbitMQ 0 0 2 parcels queue 1 0 here 0 3 0/, tab.card(title))
+  const rows = /bills queue 0 1 to RabbitMQ 0 0 2 may move parcels queue 1 0 here 0 3 0 has moved/
+  await tab.seesSoon(rows, tab.card(title))
   await tab.seesSoon(/Connections <b>invoicing guest 127\.0\.0\.1 1$/, tab.card('Still at RabbitMQ'))
   await tab.press('parcels')
   await tab.sees('amq.ctag', tab.card('Consumers'))

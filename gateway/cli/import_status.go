@@ -22,16 +22,16 @@ var importStatus = apiCall{
 	about: `Shows what each import that runs beside an old broker has last reported. "Here" is Polylog, and "there" the old
 broker. The status is 1 if such an import has been silent for over a minute.
 
-An import from Kafka also says whether each topic and group may move. With -may-move the status is 1 unless all may
-move or have moved. It is 0 only after the import has read both sides anew, which takes some seconds.
+An import also says whether each queue, stream, topic and group may move. With -may-move the status is 1 unless all
+may move or have moved. It is 0 only after the import has read both sides anew, which takes some seconds.
 
 ` + needsAdministrator,
 	define: func(fs *flag.FlagSet) apiAction {
 		vhost := fs.String("vhost", "", "only this `VHOST`")
 		asJSON := fs.Bool("json", false, "print JSON")
-		mayMove := fs.Bool("may-move", false, "exit with 1 unless all topics and groups may move or have moved")
+		mayMove := fs.Bool("may-move", false, "exit with 1 unless all queues, streams, topics and groups may move or have moved")
 		var only *regexp.Regexp
-		fs.Func("only", "with -may-move: judge only the topics and groups whose whole name matches this `REGEXP`", wholeMatch(&only))
+		fs.Func("only", "with -may-move: judge only those whose whole name matches this `REGEXP`", wholeMatch(&only))
 		return func(r *apiRequest) error {
 			if only != nil && !*mayMove {
 				return errors.New("-only needs -may-move")

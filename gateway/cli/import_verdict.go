@@ -18,20 +18,22 @@ const verdictPause = 500 * time.Millisecond
 func checkVerdicts(reports []importapi.Report, only *regexp.Regexp) (age time.Duration, err error) {
 	chosen, isCut := 0, false
 	for _, m := range reports {
-		if m.Kind != importapi.KindKafka && only == nil {
-			return 0, fmt.Errorf("an import %s does not tell what may move", word(m.Kind))
+		tells := m.Kind == importapi.KindKafka || m.ReadMillis > 0
+		if !tells && only == nil {
+			return 0, fmt.Errorf("an import %s does not tell what may move; upgrade it and the nodes", word(m.Kind))
 		}
 		// The rows that must wait come first, so those that were cut off are as clear as the last.
-		if m.MoreRows > 0 && m.Kind == importapi.KindKafka && (len(m.Rows) == 0 || !m.Rows[len(m.Rows)-1].IsClear()) {
-			return 0, errors.New("more topics and groups must wait than a report can hold")
+		if m.MoreRows > 0 && tells && (len(m.Rows) == 0 || !m.Rows[len(m.Rows)-1].IsClear()) {
+			return 0, errors.New("more queues, topics and groups must wait than a report can hold")
 		}
 		isCut = isCut || m.MoreRows > 0
 		for _, r := range m.Rows {
 			switch {
-			case only != nil && !only.MatchString(r.Name):
+			case only != nil && !only.MatchString(r.Name), r.Kind == "temporary":
 			case r.Verdict == "":
-				return 0, fmt.Errorf("%s %s has no verdict; only an import from Kafka gives one, and only if it and the nodes are upgraded",
-					word(r.Kind), word(r.Name))
+				return 0, fmt.Errorf("%s %s has no verdict; upgrade the import and the nodes", word(r.Kind), word(r.Name))
+			case r.Kind == "conflict":
+				return 0, errors.New(printable.Line(r.Name + ": " + r.Trouble))
 			case !r.IsClear():
 				return 0, fmt.Errorf("%s %s must wait: %s", word(r.Kind), word(r.Name), printable.Line(r.Reason))
 			default:
@@ -40,10 +42,10 @@ func checkVerdicts(reports []importapi.Report, only *regexp.Regexp) (age time.Du
 		}
 	}
 	if chosen == 0 && isCut {
-		return 0, errors.New("a report has more topics and groups than it can hold; split the import with -topics and -groups")
+		return 0, errors.New("a report has more rows than it can hold; leave out -only, or split an import from Kafka with -topics and -groups")
 	}
 	if chosen == 0 {
-		return 0, errors.New("no import reports a topic or group to judge")
+		return 0, errors.New("no import reports a queue, stream, topic or group to judge")
 	}
 	return age, nil
 }
@@ -55,7 +57,7 @@ func verdictRows(m importapi.Report) (rows [][]any) {
 		if r.Reason != "" {
 			verdict += ": " + r.Reason
 		}
-		if verdict != "" {
+		if verdict != "" && r.Kind != "conflict" {
 			rows = append(rows, []any{word(r.Kind), word(r.Name), printable.Line(verdict)})
 		}
 	}

@@ -18,6 +18,10 @@ func TestOnlyVerdictsLetADeploymentGoOn(t *testing.T) {
 		return importapi.Report{Kind: importapi.KindKafka, Rows: rows, MoreRows: cut, AgeMillis: 1000, ReadMillis: 2000}
 	}
 	rabbit := importapi.Report{Kind: importapi.KindRabbitMQ, Rows: []importapi.Row{{Kind: "queue", Name: "jobs"}}}
+	conflict := importapi.Row{Kind: "conflict", Name: "exchange 'x'", Trouble: "it differs", Verdict: importapi.MustWait}
+	judged := func(cut int, rows ...importapi.Row) importapi.Report {
+		return importapi.Report{Kind: importapi.KindRabbitMQ, Rows: rows, MoreRows: cut, ReadMillis: 2}
+	}
 	for _, c := range []struct {
 		only, want string
 		reports    []importapi.Report
@@ -25,7 +29,11 @@ func TestOnlyVerdictsLetADeploymentGoOn(t *testing.T) {
 		{"", "3s <nil>", []importapi.Report{kafka(5, moved, free)}},
 		{"", "audit must wait: it has members", []importapi.Report{kafka(0, moved), kafka(0, held)}},
 		{"billing", "3s <nil>", []importapi.Report{kafka(0, held, free), rabbit}},
-		{"billing", "more topics and groups must wait", []importapi.Report{kafka(5, free, held)}},
+		{"billing", "topics and groups must wait", []importapi.Report{kafka(5, free, held)}},
+		{"", "2ms <nil>", []importapi.Report{judged(0, importapi.Row{Kind: "temporary"}, free)}},
+		{"", "exchange 'x': it differs", []importapi.Report{judged(0, conflict, free)}},
+		{"billing", "2ms <nil>", []importapi.Report{judged(0, conflict, free)}},
+		{"billing", "must wait than a report can hold", []importapi.Report{judged(5, free, held)}},
 		{"misspelt", "no import reports", []importapi.Report{kafka(0, free)}},
 		{"", "no import reports", nil},
 		{"", "does not tell", []importapi.Report{kafka(0, free), {Kind: importapi.KindRabbitMQ}}},

@@ -10,6 +10,8 @@ type Report struct {
 	Kind   string `json:"kind"`   // KindRabbitMQ or KindKafka
 	Source string `json:"source"` // the old broker's address, without a login
 	Ended  bool   `json:"ended,omitempty"`
+	// Finished says that the move from RabbitMQ that has ended was not given up.
+	Finished bool `json:"finished,omitempty"`
 	// Job tells apart the imports from Kafka that serve other clusters or topics in one vhost. The
 	// copies of one command have the same.
 	Job uint32 `json:"job,omitempty"`
@@ -46,7 +48,7 @@ const (
 
 // Row is a queue, a topic or a group. "Here" is Polylog, and "there" the old broker.
 type Row struct {
-	Kind           string `json:"kind"` // queue, topic, group, temporary (queues) or conflict
+	Kind           string `json:"kind"` // queue, stream, topic, group, temporary (queues) or conflict
 	Name           string `json:"name"`
 	ConsumersHere  int64  `json:"consumers_here"` // without the command's own
 	ConsumersThere int64  `json:"consumers_there"`
@@ -58,11 +60,11 @@ type Row struct {
 	// Trouble says why messages do not cross, or what differs between the sides.
 	Trouble string `json:"trouble,omitempty"`
 
-	// Verdict is empty for RabbitMQ, and if a node of an earlier release has passed the row on.
+	// Verdict is empty for the temporary queues, and if the command or a node is of an earlier release.
 	Verdict string `json:"verdict,omitempty"`
 	Reason  string `json:"reason,omitempty"` // why it must wait, and what to do
-	// Lost is what a topic has lost for good. The next command takes it over while the topic has the
-	// same ID, which is that of its State.
+	// Lost is what a queue or topic has lost for good. The next command takes it over while the topic
+	// has the same ID, which is that of its State.
 	Lost []Loss `json:"lost,omitempty"`
 	ID   string `json:"id,omitempty"`
 }

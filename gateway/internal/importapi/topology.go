@@ -52,6 +52,8 @@ type Binding struct {
 	Key             string          `json:"routing_key"`
 	Arguments       json.RawMessage `json:"arguments,omitempty"`
 	PropertiesKey   string          `json:"properties_key"` // names it in a path
+	// IsInexact says that an argument is of a type which cannot cross. Only the route topology has it.
+	IsInexact bool `json:"inexact,omitempty"`
 }
 
 // Agreed names the exchanges, queues and bindings that both sides have had, by checksums. It tells
@@ -63,6 +65,9 @@ type Agreed struct {
 	Items   []string `json:"items,omitempty"`
 	Removed []string `json:"removed,omitempty"`
 }
+
+// KeptItem begins the items that outlast a Report with Ended and Finished.
+const KeptItem = "+"
 
 // The bounds of Agreed.
 const (

@@ -66,7 +66,9 @@ func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importap
 	}
 	key := reportKey(vhost, r)
 	if r.Ended && r.Kind == importapi.KindRabbitMQ {
-		return remove(ctx, s, nil, inVhost(agreedPrefix, vhost), key)
+		agreed := inVhost(agreedPrefix, vhost)
+		isKept := func(key string) bool { return r.Finished && strings.HasPrefix(key, agreed+importapi.KeptItem) }
+		return removeUnless(ctx, s, nil, isKept, agreed, key)
 	}
 	var ops []logstore.Op
 	if _, isKnown := s.Get(key); !isKnown {
@@ -243,10 +245,16 @@ func (e WorkingError) Error() string { return string(e) }
 
 // remove takes the id of the old broker away after its items, so that no other broker inherits any.
 func remove(ctx context.Context, s *logstore.Store, only []logstore.Condition, prefixes ...string) error {
+	return removeUnless(ctx, s, only, func(string) bool { return false }, prefixes...)
+}
+
+func removeUnless(ctx context.Context, s *logstore.Store, only []logstore.Condition, isKept func(key string) bool, prefixes ...string) error {
 	for _, prefix := range prefixes {
 		var ops []logstore.Op
 		s.Scan(prefix, func(key string, _ []byte) bool {
-			ops = append(ops, logstore.Remove(key))
+			if !isKept(key) {
+				ops = append(ops, logstore.Remove(key))
+			}
 			return true
 		})
 		slices.Reverse(ops)

@@ -36,6 +36,11 @@ type Options struct {
 	Identify func(context.Context) (string, error)
 	// Impersonates says that the user may publish with any user-id at the old broker.
 	Impersonates bool
+	// HidesVoids says that the old broker's API treats a header without a value as RabbitMQ's does.
+	HidesVoids bool
+	// IsOwnAddress is set if the old broker keeps no statistics, and so names no connection. It
+	// reports whether one of the command's own has come from HOST:PORT.
+	IsOwnAddress func(string) bool
 	Channels     int // how many queues of a vhost may flow at a time
 
 	// IsChosen is false for the queues that are left out. The other two fix where a queue's
@@ -141,6 +146,9 @@ type vhost struct {
 	queues    map[string]*queue // the shared ones
 	temporary tally             // of all twins
 	conflicts map[string]string // the reasons of the last look, by object
+	hindered  map[string]string // by queue, a conflict on the way to it
+	isBehind  bool              // the last look could not make its changes
+	compared  Comparison
 }
 
 func (b *Bridge) vhost(name string) *vhost {

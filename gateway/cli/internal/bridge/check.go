@@ -21,8 +21,8 @@ type Findings struct {
 	// Conflicts has the reasons for the objects whose declarations differ.
 	Conflicts map[string]string
 	// These name the objects whose messages do not cross as the others do.
-	Streams, Sessions, Unchosen, Hashing, AutoDelete, Expiring []string
-	Queues                                                     int // that both sides will have
+	Sessions, Unchosen, Hashing, AutoDelete, Expiring []string
+	Queues                                            int // that both sides will have
 }
 
 // Check changes nothing. isNew allows that the node lacks the vhost so far.
@@ -55,15 +55,6 @@ func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings
 	return f, nil
 }
 
-// IsIntact reports whether a vhost at the source is still the one that was joined.
-func (b *Bridge) IsIntact(ctx context.Context, name string) (bool, error) {
-	err := (&session{vhost: b.vhost(name)}).loadAgreed(ctx)
-	if errors.As(err, new(fatal)) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
 func (f *Findings) note(views [2]*view, vhost string) {
 	named := func(name string) string { return fmt.Sprintf("'%s' in vhost '%s'", name, vhost) }
 	for name, q := range views[there].queues {
@@ -80,7 +71,6 @@ func (f *Findings) note(views [2]*view, vhost string) {
 		case isOfMQTT(name):
 			f.Sessions = append(f.Sessions, named(name))
 		case q.Type == "stream":
-			f.Streams = append(f.Streams, named(name))
 		default:
 			f.Unchosen = append(f.Unchosen, named(name))
 		}

@@ -33,6 +33,8 @@ type queue struct {
 	counts  [2]count // without the command's own consumers
 	isFresh [2]bool  // the count is of the last look
 	counted time.Time
+	read    time.Time // when the last reading at the source began, also if it was only a list
+	lost    []importapi.Loss
 	active  time.Time // when it was new, last had consumers, or was last used here
 
 	own             [2]own
@@ -63,6 +65,7 @@ type traits struct {
 type own struct {
 	consumes, holds bool
 	isChanging      bool
+	isRenewing      bool      // keepAlive is a consumer for a moment
 	settled         time.Time // a count that begins before this may be off by one
 }
 
@@ -75,11 +78,16 @@ func (o *own) settle(at time.Time) {
 // note takes a count that began at a time. It keeps the last number of consumers if the command's
 // own may have changed since.
 func (q *queue) note(w where, n count, began time.Time) {
-	if n.consumers > 0 || n.exists && w == there { // the source takes a count for a use
+	if n.consumers > 0 || n.exists && w == there && !q.isQuorum { // RabbitMQ takes a count for a use
 		q.noteRenewal(w, began)
 	}
+	if n.ready > 0 {
+		q.seenEmpty[w] = time.Time{}
+	} else if n.exists {
+		q.seenEmpty[w] = began
+	}
 	o := q.own[w]
-	q.isFresh[w] = !n.exists || !o.isChanging && !began.Before(o.settled)
+	q.isFresh[w] = !n.exists || !o.isChanging && !o.isRenewing && !began.Before(o.settled)
 	for _, isOwn := range []bool{o.consumes, o.holds} {
 		if isOwn {
 			n.consumers = max(n.consumers-1, 0)
@@ -110,7 +118,10 @@ func (s *session) count(views [2]*view) ([]*queue, error) {
 			s.idleLook = max(s.idleLook, began.Sub(q.counted))
 		}
 		q.note(there, counts[i], began)
-		q.counted = began
+		q.counted, q.read = began, began
+	}
+	for _, q := range counted {
+		q.read = views[there].began
 	}
 	return append(counted, asked...), nil
 }
@@ -201,11 +212,14 @@ func (s *session) usageOf(w where, name string) usage {
 }
 
 // noteCreated lets a queue that the mirror has just declared be steered in the same look.
-func (s *session) noteCreated(c change, v *view) {
+func (s *session) noteCreated(c change, v *view, hasExpired bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v.add(c.queue, shared)
 	q := s.queues[c.queue.Name]
+	if hasExpired {
+		s.noteExpiry(q, c.on)
+	}
 	q.counts[c.on], q.isOnBoth = count{exists: true}, true
 	if c.on == here {
 		expires := q.expires // the source may be away before the next look tells it again

@@ -75,10 +75,10 @@ func (b *Bridge) Clients(ctx context.Context, name string) ([]importapi.Client, 
 }
 
 // Forget removes the report and the agreed state of a vhost from the node, and then the mark from
-// the source.
-func (b *Bridge) Forget(ctx context.Context, name string) error {
+// the source. The node keeps the source's past if the move is finished, and not given up.
+func (b *Bridge) Forget(ctx context.Context, name string, isFinished bool) error {
 	node, source := b.vhost(name).sides[here], b.vhost(name).sides[there]
-	if err := node.ask(ctx, http.MethodPost, node.importPath("report"), importapi.Report{Kind: importapi.KindRabbitMQ, Ended: true}, nil); err != nil {
+	if err := node.ask(ctx, http.MethodPost, node.importPath("report"), importapi.Report{Kind: importapi.KindRabbitMQ, Ended: true, Finished: isFinished}, nil); err != nil {
 		return err
 	}
 	return source.remove(ctx, source.path("exchanges", markName))

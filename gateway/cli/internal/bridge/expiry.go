@@ -26,6 +26,7 @@ type lease struct {
 	stamp     string       // the node changes it with each use by a client
 	used      time.Time    // when a look last showed a new stamp
 	renewed   [2]time.Time // x-expires has restarted at this time, or later
+	seenEmpty [2]time.Time // of the last count of a copy, unless that had messages
 }
 
 // noteUse is called with vhost.mu held, as are all methods of a queue.
@@ -156,7 +157,7 @@ func (v *vhost) renewHere(ctx context.Context, queues []*queue) []bool {
 	return isRenewed
 }
 
-// renewThere declares the queues passively.
+// renewThere declares the queues passively, and visits the quorum queues.
 func (v *vhost) renewThere(ctx context.Context, queues []*queue) []bool {
 	isRenewed := make([]bool, len(queues))
 	conn, err := v.declaring[there].Open(ctx, v.name)
@@ -171,7 +172,33 @@ func (v *vhost) renewThere(ctx context.Context, queues []*queue) []bool {
 	for i, n := range counts {
 		isRenewed[i] = n.exists
 	}
+	if v.There.NewHolder != nil {
+		h := v.There.NewHolder(v.name)
+		defer h.ReleaseAll()
+		for i, q := range queues {
+			isRenewed[i] = isRenewed[i] && v.visitQuorum(ctx, h, q) == nil
+		}
+	}
 	return isRenewed
+}
+
+// visitQuorum holds a quorum queue for a moment, because only a consumer renews that type.
+func (v *vhost) visitQuorum(ctx context.Context, h Holder, q *queue) error {
+	v.mu.Lock()
+	o := &q.own[there]
+	isNeeded := q.isQuorum && !o.consumes
+	o.isRenewing = isNeeded
+	v.mu.Unlock()
+	if !isNeeded {
+		return nil
+	}
+	err := h.Hold(ctx, q.name)
+	h.Release(q.name)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	o.isRenewing = false
+	o.settle(time.Now().Add(settleTime))
+	return err
 }
 
 func namesOf(queues []*queue) []string {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/cli/internal/importmetrics"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
 // Handler serves /metrics and /readyz.
@@ -31,6 +32,9 @@ func (b *Bridge) fillMetrics(p *importmetrics.Page) {
 		waiting   = p.Define("waiting_messages", "gauge", "Messages that have yet to cross. Only a queue that flows has it, with its direction.")
 		crossed   = p.Define("crossed_total", "counter", "Messages that have crossed. The empty queue stands for all temporary ones.")
 		refusals  = p.Define("refusals_total", "counter", "Tries to store messages that the other side has refused or not answered.")
+		stranded  = p.Define("stranded_messages", "gauge", "Messages that no consumer takes and that do not cross. Only a queue with some has it.")
+		verdicts  = p.Define("verdicts", "gauge", "Queues and streams that may move, have moved or must wait.")
+		losses    = p.Define("losses", "gauge", "Queues and streams of which a side has removed something before it crossed.")
 	)
 	for _, v := range b.allVhosts() {
 		vhost := importmetrics.Label("vhost", v.name)
@@ -41,17 +45,35 @@ func (b *Bridge) fillMetrics(p *importmetrics.Page) {
 				refusals.Add(labels, n)
 			}
 		}
+		judged, lost := map[[2]string]int{}, 0
+		for _, row := range v.rows() {
+			judged[[2]string{row.Kind, row.Verdict}]++
+			lost += min(len(row.Lost), 1)
+		}
 		v.mu.Lock()
+		if v.state != inReserve {
+			losses.Add(vhost, lost)
+			for _, kind := range []string{"queue", "stream"} {
+				for _, verdict := range []string{importapi.MayMove, importapi.HasMoved, importapi.MustWait} {
+					verdicts.Add(vhost+","+importmetrics.Label("kind", kind)+","+importmetrics.Label("verdict", verdict), judged[[2]string{kind, verdict}])
+				}
+			}
+		}
 		isJoined.Add(vhost, v.state == joined)
 		if v.state == joined {
 			lookAge.Add(vhost, time.Since(v.looked).Seconds())
-			conflicts.Add(vhost, len(v.conflicts))
+			conflicts.Add(vhost, len(v.conflicts)+len(v.compared.Differences))
 		}
 		dropped.Add(vhost, v.temporary.dropped.Load())
 		addTally(vhost+`,queue=""`, &v.temporary)
 		for _, name := range slices.Sorted(maps.Keys(v.queues)) {
 			q, labels := v.queues[name], vhost+","+importmetrics.Label("queue", name)
 			addTally(labels, q.tally)
+			for w, side := range [...]string{here: "here", there: "there"} {
+				if n := q.stranded(where(w)); n > 0 && v.state == joined {
+					stranded.Add(labels+","+importmetrics.Label("side", side), n)
+				}
+			}
 			if q.flow.isOn && v.state == joined {
 				waiting.Add(labels+","+importmetrics.Label("to", q.flow.to()), q.counts[q.flow.from].ready)
 			}

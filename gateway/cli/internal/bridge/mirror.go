@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -19,17 +19,24 @@ const (
 	changesAtOnce = 16
 	// refusedPause is how long a change that a broker has refused is not tried again.
 	refusedPause = 10 * time.Second
+	// writesMax is how many looks in a row may create a binding before it counts as a conflict.
+	writesMax = 3
 )
 
 // refusal is why a broker did not take a change.
 type refusal struct {
-	object, reason string
-	at             time.Time
+	conflict
+	at time.Time
 }
 
 // mirror makes the changes that one side has and the other lacks. It adds the queues that it has
 // declared to the views. A refused change is no error, and becomes a conflict.
-func (s *session) mirror(ctx context.Context, views [2]*view) error {
+func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.isBehind = err != nil
+	}()
 	p := s.planner.plan(views, time.Now(), s.usageOf)
 	// The plan has taken the bindings of a restored queue out of the agreed state. If that were not
 	// stored first, a crash would make them look deleted.
@@ -57,7 +64,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) error {
 			case status == 0, status == http.StatusServiceUnavailable:
 				failure = cmp.Or(failure, errs[i])
 			default:
-				s.refusals[c.item] = refusal{c.name(s.name), fmt.Sprintf("it is refused %v: %v", c.on, errs[i]), time.Now()}
+				s.refusals[c.item] = refusal{conflict{c.object, fmt.Sprintf("it is refused %v: %v", c.on, errs[i])}, time.Now()}
 			}
 		}
 	}
@@ -65,21 +72,32 @@ func (s *session) mirror(ctx context.Context, views [2]*view) error {
 		// A broker may list a binding's arguments otherwise than it was given them. The copy would then
 		// seem deleted, so such a binding waits until a look shows it on both sides.
 		if c.binding == nil || canonical(c.binding.Arguments, "") == "{}" {
-			s.planner.agreed.add(c.item, c.isDurable)
+			s.planner.agreed.add(c.version, c.isDurable)
 		}
 	}
 	step(p.exchanges, s.create, agree)
 	step(p.queues, s.create, func(c change) {
 		agree(c)
-		s.noteCreated(c, views[c.on])
+		s.noteCreated(c, views[c.on], p.expired[c.item])
 	})
-	step(p.bindings, s.create, agree)
+	wasWritten := s.planner.written
+	s.planner.written = map[item]int{}
+	for _, c := range p.bindings {
+		s.planner.written[c.item] = wasWritten[c.item]
+	}
+	step(p.bindings, s.create, func(c change) {
+		agree(c)
+		if s.planner.written[c.item]++; s.planner.written[c.item] >= writesMax {
+			s.refusals[c.item] = refusal{conflict{c.object, fmt.Sprintf("it is listed with other arguments %v than it was given, "+
+				"so it may match other messages", c.on)}, time.Now()}
+		}
+	})
 	step(p.twinBindings, s.bindTwin, func(change) {})
 	step(p.twinUnbinds, s.delete, func(change) {})
 	deletions, err := s.withoutDownQueues(p.deletions)
 	failure = cmp.Or(failure, err)
 	step(deletions, s.delete, func(c change) {
-		s.planner.agreed.remove(c.item)
+		s.planner.agreed.remove(c.version)
 		if c.isDurable && c.binding == nil {
 			s.Say(fmt.Sprintf("deleted %s %v, because it is gone %v", c.name(s.name), c.on, c.on.other()))
 		}
@@ -135,6 +153,12 @@ func (s *session) create(ctx context.Context, c change) error {
 			fields{"durable": q.Durable, "auto_delete": q.AutoDelete, "arguments": asTable(q.Arguments)}, nil)
 	}
 	b := c.binding
+	if b.IsInexact {
+		return declined{errors.New(inexactReason)}
+	}
+	if needsAMQP.Match(b.Arguments) {
+		return s.bindByAMQP(ctx, c.on, b)
+	}
 	return side.ask(ctx, http.MethodPost, side.bindingsPath(b), fields{"routing_key": b.Key, "arguments": asTable(b.Arguments)}, nil)
 }
 
@@ -159,22 +183,5 @@ func (s *session) delete(ctx context.Context, c change) error {
 		return side.remove(ctx, side.path("queues", q.Name))
 	default:
 		return side.remove(ctx, fmt.Sprintf("%s?if-unused=true&if-empty=%t", side.path("queues", q.Name), !q.AutoDelete))
-	}
-}
-
-// noteConflicts warns of those that are new.
-func (s *session) noteConflicts(views [2]*view) {
-	conflicts := conflictsOf(views, s.name)
-	for _, r := range s.refusals {
-		conflicts[r.object] = r.reason
-	}
-	s.mu.Lock()
-	known := s.conflicts
-	s.conflicts = conflicts
-	s.mu.Unlock()
-	for _, object := range slices.Sorted(maps.Keys(conflicts)) {
-		if known[object] != conflicts[object] {
-			s.Warn(object + ": " + conflicts[object])
-		}
 	}
 }

@@ -22,6 +22,7 @@ type plan struct {
 	exchanges, queues, bindings []change // to create, in this order
 	deletions                   []change
 	twinBindings, twinUnbinds   []change
+	expired                     map[item]bool // the queues that are created because they have expired
 }
 
 // usage is how the last copy of a queue is used.
@@ -39,6 +40,10 @@ type planner struct {
 	missed map[item]time.Time // since when one side has lacked an agreed object
 	// restored are the queues whose deletion was refused.
 	restored map[item]bool
+	// stale are the objects that the last plan has not brought back from before a -finish.
+	stale []conflict
+	// written counts the looks in a row that have created a binding, and not read it back.
+	written map[item]int
 }
 
 // planning is the making of one plan.
@@ -50,75 +55,110 @@ type planning struct {
 
 // plan also brings the agreed state up to date with what it sees.
 func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) usage) plan {
-	lone := p.compare(views, now)
-	isGone := func(i item) bool { return p.agreed.has(i) && now.Sub(p.missed[i]) >= goneAfter }
-	g := &planning{views: views, created: [2]map[item]bool{{}, {}}}
+	lone, past := p.compare(views, now)
+	isGone := func(c change) bool { return p.agreed.has(c.version) && now.Sub(p.missed[c.item]) >= goneAfter }
+	g := &planning{plan: plan{expired: map[item]bool{}}, views: views, created: [2]map[item]bool{{}, {}}}
 	for _, c := range lone {
 		lacks := c.on.other()
 		switch {
-		case c.exchange != nil && !p.agreed.has(c.item):
+		case past[c.item] && (c.queue == nil || use(c.on, c.queue.Name).consumers == 0):
+		case c.exchange != nil && !p.agreed.has(c.version):
 			g.createExchange(lacks, c.exchange.Name)
-		case c.queue == nil, views[lacks].classes[c.queue.Name] != absent:
-		case !p.agreed.has(c.item), p.restored[c.item]:
+		case c.queue == nil:
+		case views[lacks].classes[c.queue.Name] != absent: // a conflict, whose end is no deletion
+			p.agreed.remove(c.version)
+		case !p.agreed.has(c.version), p.restored[c.item]:
 			g.createQueue(c)
-		case isGone(c.item):
+		case isGone(c):
 			g.settleQueue(c, use(c.on, c.queue.Name))
 		}
 	}
 	clear(p.restored)
 	g.planTwins()
 	for _, c := range lone { // a binding that is to be made needs its exchanges
-		if b := c.binding; b != nil && g.hasQueueOf(c) && (!p.agreed.has(c.item) || g.created[c.on.other()][destinationItem(b)]) {
+		if b := c.binding; b != nil && g.hasQueueOf(c) && (!p.agreed.has(c.item) && !past[c.item] || g.created[c.on.other()][destinationItem(b)]) {
 			g.createExchange(c.on.other(), b.Source)
 			if b.DestinationType == "exchange" {
 				g.createExchange(c.on.other(), b.Destination)
 			}
 		}
 	}
+	p.stale = nil
 	for _, c := range lone {
 		made := g.created[c.on.other()]
 		switch b := c.binding; {
-		case c.exchange != nil && !made[c.item] && isGone(c.item) && !views[c.on].sources[c.exchange.Name]:
+		case b == nil && past[c.item] && !made[c.item]:
+			p.stale = append(p.stale, conflict{c.object, staleReason})
+		case c.exchange != nil && !made[c.item] && isGone(c) && !views[c.on].sources[c.exchange.Name]:
 			g.deletions = append(g.deletions, c)
-		case b == nil, !g.hasQueueOf(c):
+		case b == nil:
+		case !g.hasQueueOf(c):
+			if views[c.on].hasStream(b.Destination) { // the stream may be imported again
+				p.agreed.remove(c.item)
+			}
+		case past[c.item] && !made[destinationItem(b)]:
+			p.stale = append(p.stale, conflict{c.object, staleReason})
 		case !p.agreed.has(c.item), made[exchangeItem(b.Source)], made[destinationItem(b)]:
 			g.bindings = append(g.bindings, change{c.on.other(), c.item, c.object})
-		case isGone(c.item):
+		case isGone(c):
 			g.deletions = append(g.deletions, c)
 		}
 	}
 	for _, changes := range [][]change{g.exchanges, g.queues, g.bindings} {
 		for _, c := range changes {
-			p.agreed.remove(c.item)
+			p.agreed.remove(c.version)
 			delete(p.missed, c.item)
 		}
 	}
+	p.forgetBindings(g)
 	return g.plan
 }
 
-// compare returns the objects that only one side has, each with that side.
-func (p *planner) compare(views [2]*view, now time.Time) (lone []change) {
-	missed := map[item]time.Time{}
+// forgetBindings takes the bindings of what the plan creates out of the agreed state. A side may
+// have listed them just before it lost them with their queue or exchange.
+func (p *planner) forgetBindings(g *planning) {
+	for _, w := range bothSides {
+		made := g.created[w]
+		if len(made) == 0 {
+			continue
+		}
+		for i, o := range g.views[w].objects {
+			if b := o.binding; b != nil && (made[exchangeItem(b.Source)] || made[destinationItem(b)]) {
+				p.agreed.remove(i)
+			}
+		}
+	}
+}
+
+// compare returns the objects that only one side has, each with that side. past marks those that
+// the source has had since an earlier move was finished.
+func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past map[item]bool) {
+	missed, stays, past := map[item]time.Time{}, make(map[item]bool, len(p.agreed.items)), map[item]bool{}
 	for _, w := range bothSides {
 		for i, o := range views[w].objects {
-			opposite, isOnBoth := views[w.other()].objects[i]
-			if isOnBoth {
-				p.agreed.add(i, o.isDurable && opposite.isDurable)
+			if opposite, isOnBoth := views[w.other()].objects[i]; isOnBoth {
+				if opposite.version == o.version {
+					p.agreed.add(o.version, o.isDurable && opposite.isDurable)
+					stays[o.version] = true
+				}
 				continue
 			}
-			lone = append(lone, change{w, i, o})
+			lone, stays[o.version] = append(lone, change{w, i, o}), true
 			if missed[i] = p.missed[i]; missed[i].IsZero() {
 				missed[i] = now
+			}
+			if before := p.agreed.marked(pastObject, string(o.version)); w == there && p.agreed.has(before) {
+				past[i], stays[before] = true, true
 			}
 		}
 	}
 	p.missed = missed
 	for i := range p.agreed.items {
-		if !views[here].has(i) && !views[there].has(i) {
+		if !stays[i] && !isOfDefinitions(i) {
 			p.agreed.remove(i)
 		}
 	}
-	return lone
+	return lone, past
 }
 
 // settleQueue decides of a queue that the other side has deleted.
@@ -126,6 +166,9 @@ func (g *planning) settleQueue(c change, u usage) {
 	switch {
 	case u.consumers > 0, u.hasExpired && u.isUsed:
 		g.createQueue(c)
+		if u.hasExpired {
+			g.expired[c.item] = true
+		}
 	case u.hasExpired: // this copy is renewed no more, and a client can still use it until it expires
 	case !u.isKnown || !u.exists:
 	case u.ready > 0 && !c.queue.AutoDelete:
@@ -154,8 +197,9 @@ func destinationItem(b *importapi.Binding) item { return itemOf(b.DestinationTyp
 // hasQueueOf is false for a binding whose queue the other side neither has nor gets. Such a binding
 // shares the fate of its queue.
 func (g *planning) hasQueueOf(c change) bool {
-	to := destinationItem(c.binding)
-	return c.binding.DestinationType == "exchange" || g.views[c.on.other()].has(to) || g.created[c.on.other()][to]
+	to, name := destinationItem(c.binding), c.binding.Destination
+	return c.binding.DestinationType == "exchange" || g.views[c.on.other()].has(to) || g.created[c.on.other()][to] ||
+		g.views[here].hasStream(name) && g.views[there].hasStream(name)
 }
 
 // planTwins gives each twin the bindings of its original.

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"net"
 	"net/http"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -18,34 +20,54 @@ const clientsEvery = 5 * time.Second
 // temporaryRow names the row that stands for all twins.
 const temporaryRow = "*"
 
-// report tells the node how the move stands, until the session ends. It is silent while looks fail,
-// so that the node shows a problem.
+// farewellTime bounds the last report of a session.
+const farewellTime = 2 * time.Second
+
+// report tells the node how the move stands, until the session ends. It falls silent if looks keep
+// failing, so that the node shows a problem. Its last report lets nothing move.
 func (s *session) report() {
 	var last importapi.Report
 	var clients []importapi.Client
 	var sent, listed, warned time.Time
+	post := func(ctx context.Context, r importapi.Report, read time.Time) error {
+		r.ReadMillis = time.Since(read).Milliseconds() + 1
+		return s.sides[here].ask(ctx, http.MethodPost, s.sides[here].importPath("report"), r, nil)
+	}
 	for wait := lookEvery; pause(s.ctx, wait) == nil; {
 		if began := time.Now(); began.After(listed) {
-			clients, _ = s.clients(s.ctx) // a source without statistics tells of none
+			if now, err := s.clients(s.ctx); err == nil { // a failure does not mean that they have left
+				clients = now
+			}
 			s.listConsumers()
 			listed = time.Now().Add(max(clientsEvery, 10*time.Since(began)))
 		}
-		r := importapi.Report{Kind: importapi.KindRabbitMQ, Source: s.Source, Rows: s.rows(), Clients: clients}
 		s.mu.Lock()
-		isCurrent := s.state == joined && time.Since(s.looked) < blindMax
-		r.LookMillis = s.idleLook.Round(lookEvery).Milliseconds()
+		isCurrent, read := s.state == joined && time.Since(s.looked) < blindMax, s.oldestReading()
+		r := importapi.Report{Kind: importapi.KindRabbitMQ, Source: s.Source, LookMillis: s.idleLook.Round(lookEvery).Milliseconds()}
 		s.mu.Unlock()
+		if !isCurrent || sent.IsZero() && s.recallLosses(s.ctx) != nil {
+			continue
+		}
+		r.Rows, r.Clients = s.rows(), clients
 		r.Cut()
-		if !isCurrent || reflect.DeepEqual(r, last) && time.Since(sent) < importapi.ReportEvery-2*wait {
+		if reflect.DeepEqual(r, last) && time.Since(sent) < importapi.ReportEvery/2 {
 			continue
 		}
 		wait = 2*time.Second + time.Duration(len(r.Rows))*time.Millisecond/2
-		if err := s.sides[here].ask(s.ctx, http.MethodPost, s.sides[here].importPath("report"), r, nil); err == nil {
+		if err := post(s.ctx, r, read); err == nil {
 			last, sent = r, time.Now()
 		} else if isRefusal(err) && time.Since(warned) > warnEvery {
 			warned = time.Now()
 			s.Warn("the node refuses the report of the move: " + err.Error())
 		}
+	}
+	if time.Since(sent) < importapi.VerdictLife {
+		for i := range last.Rows {
+			last.Rows[i].Withhold(areApart)
+		}
+		ctx, cancel := context.WithTimeout(s.grace, farewellTime)
+		defer cancel()
+		_ = post(ctx, last, sent) // else the node withholds the verdicts when they are old
 	}
 }
 
@@ -72,12 +94,16 @@ func (s *session) listConsumers() {
 // clients returns the source's connections, without those of the command.
 func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 	var connections []struct {
-		User       string
-		Host       any `json:"peer_host"` // a direct connection has none
-		Properties any `json:"client_properties"`
+		User, Name, Vhost string
+		Host              any `json:"peer_host"` // a direct connection has none
+		Properties        any `json:"client_properties"`
 	}
 	source := v.sides[there]
-	if err := source.get(ctx, source.path("vhosts", "connections"), &connections); err != nil {
+	path := source.path("vhosts", "connections")
+	if v.IsOwnAddress != nil { // without statistics, the list of a vhost is always empty
+		path = "/api/connections"
+	}
+	if err := source.get(ctx, path, &connections); err != nil {
 		return nil, err
 	}
 	counts := map[importapi.Client]int{}
@@ -85,7 +111,15 @@ func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 		properties, _ := c.Properties.(map[string]any)
 		name, _ := properties["connection_name"].(string)
 		product, _ := properties["product"].(string)
-		if host, _ := c.Host.(string); name != source.Dialer.Name {
+		host, _ := c.Host.(string)
+		if v.IsOwnAddress != nil {
+			from, _, _ := strings.Cut(c.Name, " -> ")
+			if c.Vhost != v.name || v.IsOwnAddress(from) {
+				continue
+			}
+			host, _, _ = net.SplitHostPort(from) // a direct connection has none
+		}
+		if name != source.Dialer.Name {
 			counts[importapi.Client{Name: cut(cmp.Or(name, product)), User: cut(c.User), Host: host}]++
 		}
 	}
@@ -105,7 +139,8 @@ func cut(text string) string { return text[:min(len(text), nameMax)] }
 // rows returns the troubles first, then the queues with consumers or messages, then the others.
 func (v *vhost) rows() (rows []importapi.Row) {
 	v.mu.Lock()
-	conflicts := maps.Clone(v.conflicts)
+	conflicts := map[string]string{}
+	maps.Copy(conflicts, v.conflicts)
 	for name, q := range v.queues {
 		object := importapi.Object("queue", name, v.name)
 		row := q.row("queue", name)
@@ -114,18 +149,41 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		if q.flow.isOn {
 			row.Waiting = q.counts[q.flow.from].ready
 		}
+		row.Verdict, row.Reason = v.judge(q)
+		row.Lost = q.lost
 		rows = append(rows, row)
 		delete(conflicts, object)
 	}
+	for _, row := range v.compared.Streams {
+		if cause := v.hindered[row.Name]; cause != "" {
+			row.Withhold(misrouted + cause)
+		}
+		rows = append(rows, row)
+	}
+	for _, d := range v.compared.Differences {
+		conflicts[d.Object] = d.Reason
+	}
+	doubt := v.doubt()
 	v.mu.Unlock()
+	for i := range rows {
+		row := &rows[i]
+		if doubt != "" {
+			row.Withhold(doubt)
+		}
+		for _, loss := range row.Lost { // the status and the page show the troubles
+			row.Trouble = strings.TrimPrefix(row.Trouble+"; "+loss.What, "; ")
+		}
+	}
 	for object, reason := range conflicts {
-		rows = append(rows, importapi.Row{Kind: "conflict", Name: object, Trouble: reason})
+		rows = append(rows, importapi.Row{Kind: "conflict", Name: object, Trouble: reason, Verdict: importapi.MustWait, Reason: reason})
 	}
 	if row := v.temporary.row("temporary", temporaryRow); row.CrossedHere+row.CrossedThere > 0 {
 		rows = append(rows, row)
 	}
 	rank := func(r importapi.Row) int {
-		return slices.Index([]bool{r.Trouble != "", r.Waiting+r.CrossedHere+r.CrossedThere > 0, r.ConsumersHere+r.ConsumersThere > 0, true}, true)
+		// No row that must wait is cut off behind a clear one.
+		return slices.Index([]bool{len(rows) > importapi.RowsMax && !r.IsClear(), r.Trouble != "",
+			r.Waiting+r.CrossedHere+r.CrossedThere > 0, r.ConsumersHere+r.ConsumersThere > 0, true}, true)
 	}
 	slices.SortFunc(rows, func(a, b importapi.Row) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Name, b.Name)) })
 	return rows

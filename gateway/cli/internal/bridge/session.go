@@ -150,6 +150,9 @@ func (s *session) lock(w where, end context.CancelCauseFunc) (unlock func(), err
 	}
 	stop := context.AfterFunc(s.ctx, ch.Abort)
 	_, err = remote.Call[*wire.QueueDeclareOk](ch, &wire.QueueDeclare{Queue: []byte(lockName), Exclusive: true})
+	if err == nil { // no policy lets a queue with a consumer expire, and its deletion cancels that one
+		_, err = remote.Call[*wire.BasicConsumeOk](ch, &wire.BasicConsume{Queue: []byte(lockName), NoAck: true})
+	}
 	stop()
 	if err != nil {
 		ch.Drop()
@@ -169,7 +172,13 @@ func watch(grace context.Context, ch *remote.Channel, w where, end context.Cance
 	closing := make(chan time.Time)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		if _, err := ch.Next(closing); err != nil {
+		e, err := ch.Next(closing)
+		for ; e.Method != nil; e, err = ch.Next(closing) { // a client may publish to the lock
+			ch.Release()
+		}
+		if errors.Is(err, remote.ErrCancelled) {
+			end(fmt.Errorf("the queue %s was deleted %v", lockName, w))
+		} else if err != nil {
 			end(fmt.Errorf("the connection %v has failed: %w", w, err))
 		}
 	})
@@ -278,6 +287,9 @@ func (v *vhost) view(ctx context.Context, w where) (*view, error) {
 	t, err := v.sides[w].list(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing the queues %v: %w", w, err)
+	}
+	for i := 0; w == there && v.HidesVoids && i < len(t.Bindings); i++ {
+		t.Bindings[i].Arguments = RestoreVoids(t.Bindings[i].Arguments)
 	}
 	return newView(t, began, v.IsChosen), nil
 }

@@ -57,6 +57,9 @@ type object struct {
 	binding  *importapi.Binding
 	// isDurable says that a restart of its broker keeps it.
 	isDurable bool
+	// version stands for it in the agreed state. Two copies that differ have different versions, so
+	// the deletion of one says nothing of the other.
+	version item
 }
 
 func (o object) name(vhost string) string {
@@ -101,7 +104,8 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 	isTransient := map[string]bool{}
 	for i := range t.Exchanges {
 		if x := &t.Exchanges[i]; !isBuiltIn(x.Name) && !IsOwn(x.Name) {
-			v.objects[exchangeItem(x.Name)], isTransient[x.Name] = object{exchange: x, isDurable: x.Durable}, !x.Durable
+			v.put(exchangeItem(x.Name), object{exchange: x, isDurable: x.Durable})
+			isTransient[x.Name] = !x.Durable
 		}
 	}
 	for i := range t.Queues {
@@ -118,9 +122,9 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 		}
 		switch class := v.classes[b.Destination]; {
 		case b.DestinationType == "exchange":
-			v.objects[bindingItem(b)] = object{binding: b, isDurable: !isTransient[b.Source] && !isTransient[b.Destination]}
-		case class == shared:
-			v.objects[bindingItem(b)] = object{binding: b, isDurable: !isTransient[b.Source] && v.queues[b.Destination].Durable}
+			v.put(bindingItem(b), object{binding: b, isDurable: !isTransient[b.Source] && !isTransient[b.Destination]})
+		case class == shared, v.hasStream(b.Destination) && isChosen(b.Destination):
+			v.put(bindingItem(b), object{binding: b, isDurable: !isTransient[b.Source] && v.queues[b.Destination].Durable})
 		case class == private:
 			copied := *b
 			copied.Destination = twinName(b.Destination)
@@ -135,8 +139,19 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 func (v *view) add(q *importapi.Queue, c class) {
 	v.queues[q.Name], v.classes[q.Name] = q, c
 	if c == shared {
-		v.objects[queueItem(q.Name)] = object{queue: q, isDurable: q.Durable}
+		v.put(queueItem(q.Name), object{queue: q, isDurable: q.Durable})
 	}
+}
+
+func (v *view) put(i item, o object) {
+	if o.version = i; o.binding == nil {
+		o.version = itemOf(string(i), o.shape())
+	}
+	v.objects[i] = o
+}
+
+func (v *view) hasStream(name string) bool {
+	return v.queues[name] != nil && v.queues[name].Type == "stream"
 }
 
 func (v *view) has(i item) bool {
@@ -167,25 +182,4 @@ func hasSingleActiveConsumer(q *importapi.Queue) bool {
 		Is bool `json:"x-single-active-consumer"`
 	}
 	return bytes.Contains(q.Arguments, []byte("x-single")) && json.Unmarshal(q.Arguments, &arguments) == nil && arguments.Is
-}
-
-// conflictsOf names the objects whose declarations differ, so that a client that moves would be
-// refused.
-func conflictsOf(views [2]*view, vhost string) map[string]string {
-	conflicts := map[string]string{}
-	for i, o := range views[there].objects {
-		if mine, has := views[here].objects[i]; has && o.binding == nil && mine.shape() != o.shape() {
-			conflicts[o.name(vhost)] = fmt.Sprintf("it is (%s) here and (%s) at the source, so a client that moves cannot declare it; "+
-				"delete the wrong one", mine.shape(), o.shape())
-		}
-	}
-	for _, w := range bothSides {
-		for name, c := range views[w].classes {
-			if opposite := views[w.other()].classes[name]; c == shared && opposite != shared && opposite != absent {
-				conflicts[importapi.Object("queue", name, vhost)] = fmt.Sprintf("%v its name belongs to a stream, a topic or an exclusive queue, "+
-					"so its messages do not cross", w.other())
-			}
-		}
-	}
-	return conflicts
 }

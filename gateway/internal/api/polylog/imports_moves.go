@@ -81,9 +81,10 @@ func (c *call) showTopology() (any, error) {
 		if b.ToExchange {
 			kind = "exchange"
 		}
+		arguments, isExact := importapi.DescribeArguments(b.Arguments)
 		all.Bindings = append(all.Bindings, importapi.Binding{
 			Source: b.Source, Destination: b.Destination, DestinationType: kind, Key: b.Key,
-			Arguments: argumentsAsJSON(b.Arguments), PropertiesKey: definitions.PropertiesKey(b),
+			Arguments: arguments, IsInexact: !isExact, PropertiesKey: definitions.PropertiesKey(b),
 		})
 	}
 	for _, x := range c.ExchangesOf(c.Principal) {

@@ -1783,7 +1783,7 @@ components:
             type: object
             required: [kind, name, consumers_here, consumers_there, flow, waiting, crossed_here, crossed_there]
             properties:
-              kind: {type: string, description: "queue, topic, group, temporary or conflict"}
+              kind: {type: string, description: "queue, stream, topic, group, temporary or conflict"}
               name: {type: string}
               consumers_here: {type: integer, format: int64}
               consumers_there: {type: integer, format: int64}
@@ -1792,7 +1792,7 @@ components:
               crossed_here: {type: integer, format: int64}
               crossed_there: {type: integer, format: int64}
               trouble: {type: string}
-              verdict: {type: string, enum: [may move, has moved, must wait], description: Only an import from Kafka gives one.}
+              verdict: {type: string, enum: [may move, has moved, must wait], description: The row of the temporary queues has none.}
               reason: {type: string, description: "Why it must wait, and what to do."}
               id: {type: string, description: That of the topic's ImportState.}
               lost:

@@ -1,144 +1,327 @@
 package rabbitmq
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"maps"
+	"errors"
 	"net/http"
-	"net/url"
 	"slices"
+	"time"
 
+	"github.com/polylog-broker/polylog/gateway/cli/internal/bridge"
 	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// accessSections are the parts of the definitions that follow the source while the sides are
-// joined.
-var accessSections = []string{"vhosts", "users", "permissions", "topic_permissions", "policies", "parameters"}
-
-// accessFollower repeats here what is changed in the source's users, permissions and policies. It
-// belongs to the goroutine that reads the source's definitions.
+// accessFollower repeats here what is changed in the source's rules (rules.go), and compares the
+// sides in each round. It belongs to the goroutine that reads the source's definitions.
+//
+// The node remembers which values the source has had, so only a change at the source overwrites a
+// rule here, also after a restart or a -finish. It also remembers which rules both sides have had,
+// so a deletion follows that the command has not seen.
 type accessFollower struct {
 	*RabbitMQ
-	last definitions // as the node has them
+	last    map[string]*rule // by path, those of the source that this process has dealt with
+	isSaved bool             // the node remembers them
+	warned  map[string]bool  // the differences of the last round
 }
 
-func (r *RabbitMQ) newAccessFollower(file definitions) *accessFollower {
-	return &accessFollower{r, accessOf(file)}
+// nodeRules is what the node has and remembers.
+type nodeRules struct {
+	rules    map[string]*rule          // by path
+	isExempt map[string]bool           // the caller, and the users of the node's settings
+	memories map[string]*bridge.Memory // of the vhosts that are intact at the source
 }
 
-func accessOf(file definitions) definitions {
-	part := definitions{}
-	for _, section := range accessSections {
-		if file[section] != nil {
-			part[section] = file[section]
+func (a *accessFollower) readNode(ctx context.Context) (*nodeRules, error) {
+	var file definitions
+	var caller struct{ Name string }
+	var users []struct{ Name string }
+	for path, answer := range map[string]any{"definitions": &file, "whoami": &caller, "users": &users} {
+		if err := a.Get(ctx, "/api/"+path, answer); err != nil {
+			return nil, err
 		}
 	}
-	return part
+	n := &nodeRules{rules: byPath(rulesOf(file)), isExempt: map[string]bool{}}
+	for _, u := range users { // an export leaves out the users of the settings
+		n.isExempt[u.Name] = !n.hasUser(u.Name)
+	}
+	n.isExempt[caller.Name] = true
+	return n, nil
 }
 
-// follow also joins the source's new vhosts.
-func (a *accessFollower) follow(ctx context.Context, file definitions) error {
-	if err := a.copyChanges(ctx, accessOf(file)); err != nil {
+func (n *nodeRules) hasUser(name string) bool { return n.rules[userPath(name)] != nil }
+
+// recall must follow the reading of the source's definitions, so that a reset cannot pass for
+// deletions.
+func (a *accessFollower) recall(ctx context.Context) (*nodeRules, error) {
+	n, err := a.readNode(ctx)
+	if err != nil {
+		return nil, err
+	}
+	n.memories = map[string]*bridge.Memory{}
+	for _, name := range a.joins.names {
+		if m, err := a.bridge.Recall(ctx, name); err != nil {
+			return nil, err
+		} else if m != nil {
+			n.memories[name] = m
+		}
+	}
+	return n, nil
+}
+
+// remembers asks the memory of a rule's vhost, or for a user those of all vhosts.
+func (n *nodeRules) remembers(r *rule, has func(*bridge.Memory) bool) bool {
+	for vhost, m := range n.memories {
+		if (r.vhost == "" || r.vhost == vhost) && has(m) {
+			return true
+		}
+	}
+	return false
+}
+
+func (n *nodeRules) hadBoth(r *rule) bool {
+	return n.remembers(r, func(m *bridge.Memory) bool { return m.HasName(r.at) })
+}
+
+// isOld reports whether the source's rule is no news, so that what the node has now is newer. A
+// rule that was deleted here during this move counts as news.
+func (n *nodeRules) isOld(r *rule) bool {
+	return n.remembers(r, func(m *bridge.Memory) bool { return m.HasValue(r.value) }) && (n.rules[r.at] != nil || !n.hadBoth(r))
+}
+
+// choose returns the rules to write, without those of a user that the node neither has nor gets.
+func (n *nodeRules) choose(rules []*rule, isNews func(*rule) bool) (chosen []*rule) {
+	comes := map[string]bool{}
+	for _, r := range rules {
+		if isNews(r) && !n.isExempt[r.user] && (r.user == "" || r.at == userPath(r.user) || comes[r.user] || n.hasUser(r.user)) {
+			chosen, comes[r.user] = append(chosen, r), true
+		}
+	}
+	return chosen
+}
+
+// catchUp deletes what the source has deleted while no copy of the command ran.
+func (a *accessFollower) catchUp(ctx context.Context, file definitions) error {
+	if !a.Definitions || a.DryRun {
+		return nil
+	}
+	n, err := a.recall(ctx)
+	if err != nil {
+		return err
+	}
+	return a.removeGone(ctx, n, byPath(rulesOf(file)))
+}
+
+// withoutOld takes out of the first file what would overwrite newer state, and the topology, which
+// package bridge mirrors. Only a stream that the node lacks stays, with what leads to it.
+func (a *accessFollower) withoutOld(ctx context.Context, file definitions) error {
+	n, err := a.recall(ctx)
+	if err != nil {
+		return err
+	}
+	rules, isOld := rulesOf(file), map[string]bool{}
+	news := byPath(n.choose(rules, func(r *rule) bool { return !n.isOld(r) }))
+	streams := &newcomers{taken: map[place]bool{}}
+	for _, r := range rules {
+		switch {
+		case r.section != "queues":
+			isOld[string(r.entry)] = isOld[string(r.entry)] || news[r.at] == nil && !n.isExempt[r.user]
+		case news[r.at] != nil && n.rules[r.at] == nil && slices.Contains(a.joins.names, r.vhost):
+			streams.taken[place{"queue", r.vhost, r.fields.text("name")}] = true
+		}
+	}
+	for section, entries := range streams.topology(file) {
+		if entries != nil {
+			file[section] = entries
+		}
+	}
+	for _, k := range ruleKinds {
+		var entries []json.RawMessage
+		if json.Unmarshal(file[k.section], &entries) == nil {
+			file[k.section], _ = json.Marshal(slices.DeleteFunc(entries, func(raw json.RawMessage) bool { return isOld[string(raw)] })) // they are valid JSON
+		}
+	}
+	a.last = byPath(rulesOf(file))
+	return nil
+}
+
+// follow also joins the source's new vhosts, and tells the bridge how the sides compare.
+func (a *accessFollower) follow(ctx context.Context, file definitions, began time.Time) error {
+	rules := rulesOf(file)
+	if err := a.copyChanges(ctx, rules); err != nil {
 		return err
 	}
 	before := len(a.joins.names)
 	_, err := a.checkVhosts(ctx, file)
 	a.join(ctx, a.joins.names[before:])
-	return err
+	if a.isSaved = a.isSaved && before == len(a.joins.names); err != nil {
+		return err
+	}
+	differences, err := a.compare(ctx, rules)
+	if err != nil {
+		return err
+	}
+	for _, vhost := range a.joins.names {
+		c := bridge.Comparison{Began: began, Differences: differences[vhost]}
+		a.judgeStreams(&c, rules, vhost)
+		a.bridge.NoteComparison(vhost, c)
+	}
+	return nil
 }
 
-func (a *accessFollower) copyChanges(ctx context.Context, now definitions) error {
-	if !a.Definitions || maps.EqualFunc(now, a.last, slices.Equal[json.RawMessage]) {
+func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
+	isChanged := func(r *rule) bool { return a.last[r.at] == nil || a.last[r.at].value != r.value }
+	if !a.Definitions || a.isSaved && len(rules) == len(a.last) && !slices.ContainsFunc(rules, isChanged) {
 		return nil
 	}
-	// This follows the reading of the definitions, so a reset cannot pass for deletions.
-	var intact []string
-	for _, name := range a.joins.names {
-		if is, err := a.bridge.IsIntact(ctx, name); err != nil {
-			return err
-		} else if is {
-			intact = append(intact, name)
-		}
+	ctx, cancel := context.WithTimeout(ctx, definitionsTimeout)
+	defer cancel()
+	n, err := a.recall(ctx)
+	if err != nil {
+		return err
 	}
-	if len(intact) == 0 {
+	if len(n.memories) == 0 {
 		a.WarnOnce("the source was reset, so its users and policies are no longer followed")
 		return nil
 	}
-	var caller struct{ Name string }
-	if err := a.Get(ctx, "/api/whoami", &caller); err != nil {
+	news := n.choose(rules, func(r *rule) bool { return r.section != "queues" && isChanged(r) && !n.isOld(r) })
+	if err := a.write(ctx, news); err != nil {
 		return err
 	}
-	changed := definitions{}
-	for section := range now {
-		var before, entries []json.RawMessage
-		_ = cmp.Or(json.Unmarshal(a.last[section], &before), json.Unmarshal(now[section], &entries)) // an absent section has none
-		isOld := map[string]bool{}
-		for _, raw := range before {
-			isOld[string(raw)] = true
-		}
-		if entries = slices.DeleteFunc(entries, func(raw json.RawMessage) bool { return isOld[string(raw)] }); len(entries) > 0 {
-			changed[section], _ = json.Marshal(entries) // they are valid JSON
-		}
-	}
-	a.withoutCaller(changed, caller.Name)
-	ctx, cancel := context.WithTimeout(ctx, definitionsTimeout)
-	defer cancel()
-	if err := a.createVhosts(ctx, changed.vhostNames()); err != nil {
+	now := byPath(rules)
+	if err := a.removeGone(ctx, n, now); err != nil {
 		return err
 	}
-	if body, _ := json.Marshal(changed); len(changed) > 0 {
+	a.last, a.isSaved = now, false
+	written, err := a.readNode(ctx)
+	if err != nil {
+		return err
+	}
+	isSaved := true
+	for vhost, m := range n.memories {
+		is, err := remember(ctx, m, vhost, rules, func(r *rule) bool { return written.rules[r.at] != nil })
+		if isSaved = isSaved && is; err != nil {
+			return err
+		}
+	}
+	a.isSaved = isSaved
+	return nil
+}
+
+// remember stores the rules that concern a vhost. A rule that the node lacks keeps what it had.
+func remember(ctx context.Context, m *bridge.Memory, vhost string, rules []*rule, isHere func(*rule) bool) (isSaved bool, err error) {
+	for _, r := range rules {
+		if r.vhost != "" && r.vhost != vhost {
+			continue
+		}
+		if isHere(r) || m.HasName(r.at) {
+			m.KeepName(r.at)
+		}
+		if isHere(r) || m.HasValue(r.value) {
+			m.KeepValue(r.value)
+		}
+	}
+	return m.Save(ctx)
+}
+
+// notePast lets the node keep the source's rules at the end of a move.
+func (r *RabbitMQ) notePast(ctx context.Context, file definitions, vhost string) error {
+	m, err := r.bridge.Recall(ctx, vhost)
+	if m != nil {
+		_, err = remember(ctx, m, vhost, rulesOf(file), func(*rule) bool { return true })
+	}
+	return err
+}
+
+func (a *accessFollower) write(ctx context.Context, rules []*rule) error {
+	sections := map[string][]json.RawMessage{}
+	var vhosts []string
+	for _, r := range rules {
+		if r.limit == "" {
+			sections[r.section] = append(sections[r.section], r.entry)
+		}
+		if r.section == "vhosts" {
+			vhosts = append(vhosts, r.vhost)
+		}
+	}
+	if err := a.createVhosts(ctx, vhosts); err != nil {
+		return err
+	}
+	if body, _ := json.Marshal(sections); len(sections) > 0 { // they are valid JSON
 		if err := a.postDefinitions(ctx, body, false); err != nil {
 			return err
 		}
 	}
-	if err := a.removeGone(ctx, now, intact, caller.Name); err != nil {
-		return err
-	}
-	a.last = now
-	return nil
-}
-
-// removeGone deletes the users, permissions and policies that the source had at the last look. It
-// spares those of a vhost that is gone or was created again, whose queues stay here.
-func (a *accessFollower) removeGone(ctx context.Context, now definitions, intact []string, caller string) error {
-	vhosts := slices.DeleteFunc(now.vhostNames(), func(name string) bool { return !slices.Contains(intact, name) })
-	for _, section := range []string{"users", "permissions", "policies"} {
-		stays := map[identity]bool{}
-		for _, id := range now.identities(section) {
-			stays[id] = true
-		}
-		for _, id := range a.last.identities(section) {
-			name, path := cmp.Or(id.User, id.Name), "/api/"+section+"/"
-			if stays[id] || section != "policies" && name == caller || id.Vhost != "" && !slices.Contains(vhosts, id.Vhost) {
-				continue
-			}
-			if id.Vhost != "" {
-				path += url.PathEscape(id.Vhost) + "/"
-			}
-			switch _, err := a.Call(ctx, http.MethodDelete, path+url.PathEscape(name), nil); {
-			case err == nil:
-				a.Sayf("deleted from the %s here, as at the source: %v", section, id)
-			case !importer.IsLasting(err):
+	for _, r := range rules {
+		if body, _ := json.Marshal(r.fields); r.limit != "" {
+			if _, err := a.Call(ctx, http.MethodPut, r.at, body); err != nil && !importer.IsLasting(err) { // compare names a refused one
 				return err
-			case !importer.HasStatus(err, http.StatusNotFound):
-				a.WarnOnce("%v is gone from the source's %s, and STAYS here: %v", id, section, err)
 			}
 		}
 	}
 	return nil
 }
 
-// onlyStreams takes the other queues out of the file, with the bindings and exchanges that lead to
-// no stream. The file would bring back what was deleted here while the command did not run.
-func (r *RabbitMQ) onlyStreams(file definitions) {
-	n := &newcomers{taken: map[place]bool{}}
-	for _, q := range r.queues {
-		n.taken[q.place()] = true
-	}
-	for section, entries := range n.topology(file) {
-		if entries != nil {
-			file[section] = entries
+// removeGone deletes the rules that both sides have had, and that the source lacks now. It spares
+// those of a vhost that is gone or was created again, whose queues stay here.
+func (a *accessFollower) removeGone(ctx context.Context, n *nodeRules, now map[string]*rule) error {
+	for at, r := range n.rules {
+		isIntact := r.vhost == "" || n.memories[r.vhost] != nil && now[vhostPath(r.vhost)] != nil
+		if now[at] != nil || r.isKept || n.isExempt[r.user] || !isIntact || a.last[at] == nil && !n.hadBoth(r) {
+			continue
+		}
+		switch _, err := a.Call(ctx, http.MethodDelete, at, nil); {
+		case err == nil:
+			a.Sayf("deleted from the %s here, as at the source: %v", r.section, r.id())
+		case !importer.IsLasting(err):
+			return err
+		case !importer.HasStatus(err, http.StatusNotFound):
+			a.WarnOnce("%v is gone from the source's %s, and STAYS here: %v", r.id(), r.section, err)
 		}
 	}
+	return nil
+}
+
+var errRuleMissing, errRuleDiffers = errors.New("only the source has it; add it here, or delete it there"),
+	errors.New("it is not the same here as at the source; make them equal")
+
+// compare reads the node's rules anew, and returns by vhost those of the source that differ. A user
+// counts in the vhosts in which it has permissions.
+func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string][]bridge.Difference, error) {
+	if !a.Definitions {
+		return nil, nil
+	}
+	n, err := a.readNode(ctx)
+	if err != nil {
+		return nil, err
+	}
+	vhostsOf := map[string][]string{}
+	for _, r := range rules {
+		if r.section == "permissions" {
+			vhostsOf[r.user] = append(vhostsOf[r.user], r.vhost)
+		}
+	}
+	all, warned := map[string][]bridge.Difference{}, map[string]bool{}
+	for _, r := range rules {
+		mine, why := n.rules[r.at], errRuleDiffers
+		if r.isKept || n.isExempt[r.user] || r.user == access.GuestName || mine != nil && mine.isLike(r) {
+			continue
+		} else if mine == nil {
+			why = errRuleMissing
+		}
+		there, here := r.matcher(), mine.matcher()
+		d := bridge.Difference{Object: r.String(), Reason: why.Error(), Concerns: func(queue string) bool { return there(queue) || here(queue) }}
+		for _, vhost := range vhostsOf[r.user] {
+			if r.vhost == "" {
+				all[vhost] = append(all[vhost], d)
+			}
+		}
+		all[r.vhost] = append(all[r.vhost], d)
+		if warned[r.at] = true; !a.warned[r.at] {
+			a.Warn(d.Object + ": " + d.Reason)
+		}
+	}
+	a.warned = warned
+	return all, nil
 }

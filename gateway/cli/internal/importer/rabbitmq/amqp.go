@@ -34,7 +34,13 @@ const connectionName = "polylog import"
 func (r *RabbitMQ) dialer() remote.Dialer {
 	return remote.Dialer{
 		Name: connectionName, User: r.User, Password: r.Password,
-		Connect: func(ctx context.Context) (net.Conn, error) { return importer.Dial(ctx, r.AMQP, r.AMQPTLS) },
+		Connect: func(ctx context.Context) (net.Conn, error) {
+			conn, err := importer.Dial(ctx, r.AMQP, r.AMQPTLS)
+			if err == nil && r.addresses != nil {
+				conn = r.addresses.track(conn)
+			}
+			return conn, err
+		},
 		Check: func(server message.Table) error {
 			if !r.source.isServer(server) { // Polylog itself may have taken the port of a stopped source
 				return fmt.Errorf("that is not the broker of %s", r.Management)

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,14 +23,17 @@ import (
 
 // overview is what a broker's management API says of it.
 type overview struct {
-	Product   string `json:"product_name"`
-	Cluster   string `json:"cluster_name"`
-	Version   string `json:"rabbitmq_version"`
-	Node      string
-	Listeners []struct {
-		Node, Protocol string
-		Port           json.Number
-	}
+	Product         string `json:"product_name"`
+	Cluster         string `json:"cluster_name"`
+	Version         string `json:"rabbitmq_version"`
+	Node            string
+	HasNoStatistics bool `json:"disable_stats"`
+	Listeners       []listener
+}
+
+type listener struct {
+	Node, Protocol string
+	Port           json.Number
 }
 
 const polylog = "Polylog"
@@ -173,6 +175,7 @@ type definitions map[string]json.RawMessage
 // entry holds the fields of the definitions' entries that the import looks at.
 type entry struct {
 	Name, Vhost, User string
+	Component         string
 	AutoDelete        bool `json:"auto_delete"`
 	Arguments         json.RawMessage
 
@@ -197,11 +200,18 @@ func (d definitions) filter(section string, keep func(entry) bool) {
 	}))
 }
 
+// deletionMarks are the parameters that RabbitMQ 4 has while it deletes an exchange.
+const deletionMarks = "exchange-delete-in-progress"
+
 // fetchDefinitions returns the definitions of the chosen vhosts, without the objects of -both.
 func (r *RabbitMQ) fetchDefinitions(ctx context.Context) (file definitions, err error) {
 	if err := r.ask(ctx, "definitions", &file); err != nil {
 		return nil, err
 	}
+	if r.source.Product != polylog {
+		r.restoreVoids(file)
+	}
+	file.filter("parameters", func(e entry) bool { return e.Component != deletionMarks })
 	for section := range file {
 		file.filter(section, func(e entry) bool {
 			if section == "vhosts" {
@@ -296,7 +306,9 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 		return err
 	}
 	if r.Both {
-		r.onlyStreams(file)
+		if err := r.access.withoutOld(ctx, file); err != nil {
+			return err
+		}
 		body, _ = json.Marshal(file) // it has just been encoded
 	}
 	if err = r.createVhosts(ctx, file.vhostNames()); err == nil {
@@ -333,7 +345,7 @@ func (d definitions) vhostNames() (names []string) {
 // them, which the messages need.
 func (r *RabbitMQ) createVhosts(ctx context.Context, names []string) error {
 	for _, name := range names {
-		if path := "/api/vhosts/" + url.PathEscape(name); importer.HasStatus(r.Get(ctx, path, new(struct{})), http.StatusNotFound) {
+		if path := vhostPath(name); importer.HasStatus(r.Get(ctx, path, new(struct{})), http.StatusNotFound) {
 			if _, err := r.Call(ctx, http.MethodPut, path, nil); err != nil {
 				return err
 			}
@@ -342,8 +354,23 @@ func (r *RabbitMQ) createVhosts(ctx context.Context, names []string) error {
 	return nil
 }
 
-// notUTF8 begins the text that RabbitMQ's API shows in place of a value that JSON cannot hold.
-const notUTF8 = `"Not UTF-8, base64 is: `
+// restoreVoids mends the bindings by a header without a value.
+func (r *RabbitMQ) restoreVoids(file definitions) {
+	var bindings []map[string]json.RawMessage
+	if all := file["bindings"]; bytes.Equal(all, bridge.RestoreVoids(all)) || json.Unmarshal(all, &bindings) != nil {
+		return
+	}
+	identities := file.identities("bindings")
+	for i, b := range bindings {
+		if exact := bridge.RestoreVoids(b["arguments"]); !bytes.Equal(exact, b["arguments"]) && i < len(identities) {
+			if b["arguments"] = exact; r.Vhosts.Matches(identities[i].Vhost) {
+				r.WarnOnce(`the binding of %v has the argument "undefined", and is copied as one that only asks for the header; `+
+					"the source's API shows both alike", identities[i])
+			}
+		}
+	}
+	file["bindings"], _ = json.Marshal(bindings) // they are valid JSON
+}
 
 // warnOfBinaryArguments names the bindings whose arguments the source's API has changed.
 func (r *RabbitMQ) warnOfBinaryArguments(file definitions) {
@@ -353,7 +380,7 @@ func (r *RabbitMQ) warnOfBinaryArguments(file definitions) {
 	}
 	_ = json.Unmarshal(file["bindings"], &bindings) // an absent section has none
 	for _, b := range bindings {
-		if bytes.Contains(b.Arguments, []byte(notUTF8)) {
+		if bytes.Contains(b.Arguments, []byte(`"`+importapi.NotUTF8)) && !r.Both { // the bridge binds by AMQP
 			r.WarnOnce("the binding of %v has an argument that is not UTF-8, which the source's API has replaced by a text; "+
 				"it does NOT match the same messages here until a client binds it again", b.identity)
 		}

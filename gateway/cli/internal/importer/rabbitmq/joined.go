@@ -32,6 +32,7 @@ type Joining struct {
 
 	bridge *bridge.Bridge
 	joins  *joins
+	access *accessFollower
 }
 
 // NodeAMQP is how the command reaches the node by AMQP.
@@ -87,18 +88,22 @@ func (r *RabbitMQ) runBoth(ctx context.Context) (importer.Summary, error) {
 	if err := r.readLengths(ctx, r.queues, r.leaveQueue); err != nil {
 		return nil, err
 	}
-	access := r.newAccessFollower(file)
+	r.access = &accessFollower{RabbitMQ: r}
+	if err := r.access.catchUp(ctx, file); err != nil {
+		return nil, err
+	}
 	k := new(keeper) // no stream expires
 	if err := r.writeDefinitions(ctx, file); err != nil {
 		return nil, err
 	}
-	if err := r.prepare(ctx, k); err != nil || r.DryRun {
+	err = r.prepare(ctx, k)
+	if r.warnOfStreams(); err != nil || r.DryRun {
 		return plan, err
 	}
 	ctx, r.joins.stop = context.WithCancelCause(ctx)
 	r.join(ctx, r.joins.names)
 	r.shared = remote.NewPool(r.dialer(), 0, sharedBytes)
-	r.joins.stop(r.transferAll(ctx, file, k, access.follow))
+	r.joins.stop(r.transferAll(ctx, file, k, r.access.follow))
 	r.joins.running.Wait()
 	return r.crossings(), context.Cause(ctx)
 }
@@ -129,6 +134,7 @@ func vhostObject(name string) string { return fmt.Sprintf("vhost '%.255s'", name
 func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.Summary, error) {
 	plan := importer.Summary{{"VHOST", "QUEUES", "WOULD BE"}}
 	var all bridge.Findings
+	isFirst := len(r.joins.known) == 0
 	for _, v := range file.entries("vhosts") {
 		if r.joins.known[v.Name] {
 			continue
@@ -149,7 +155,7 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.
 			}
 		}
 		r.joins.names, plan = append(r.joins.names, v.Name), append(plan, []any{v.Name, int64(f.Queues), "joined"})
-		all.Streams, all.Sessions = append(all.Streams, f.Streams...), append(all.Sessions, f.Sessions...)
+		all.Sessions = append(all.Sessions, f.Sessions...)
 		all.Unchosen, all.Hashing = append(all.Unchosen, f.Unchosen...), append(all.Hashing, f.Hashing...)
 		all.AutoDelete, all.Expiring = append(all.AutoDelete, f.AutoDelete...), append(all.Expiring, f.Expiring...)
 	}
@@ -158,13 +164,19 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.
 			r.WarnOnce("%s: %s", text, importer.SomeOf(names))
 		}
 	}
-	warn(all.Streams, "streams are only copied here, and refuse what is published here until -finish, so their publishers move together and last")
 	warn(all.Sessions, "MQTT sessions at the source get NOTHING that is published here")
 	warn(all.Unchosen, unchosenWarning)
 	warn(all.Hashing, "consistent hashing sends a key to another queue on each side, so move the publishers of these exchanges together")
 	warn(all.Expiring, "if no copy of this command runs for a queue's x-expires, the side on which no client uses that queue LOSES its messages")
 	if r.bridge.There.NewHolder == nil {
 		warn(all.AutoDelete, "RabbitMQ 3 cannot hold auto-delete queues, so these can LOSE messages while their consumers move")
+		var quorum []string
+		for _, e := range file.entries("queues") {
+			if queueOf(e).isQuorum && bytes.Contains(e.Arguments, []byte(`"x-expires"`)) && isFirst {
+				quorum = append(quorum, identity{Vhost: e.Vhost, Name: e.Name}.String())
+			}
+		}
+		warn(quorum, "RabbitMQ 3 cannot renew quorum queues, so these can expire there with their messages while Polylog is away")
 	}
 	return plan, nil
 }
@@ -199,10 +211,13 @@ func (r *RabbitMQ) newBridge(ctx context.Context, channels int) error {
 		There:  bridge.Broker{Call: r.sourceCaller(), Dialer: r.dialer()},
 		Source: r.Management.Host, Cluster: r.source.Cluster, Impersonates: bytes.Contains(caller.Tags, []byte("impersonator")),
 		Channels: max(channels, 1), IsChosen: r.Queues.Matches, IsHere: matcher(r.Here), IsThere: matcher(r.There),
-		Say: r.Say, Warn: r.Warn, Crossed: &r.Done,
+		HidesVoids: r.source.Product != polylog, Say: r.Say, Warn: r.Warn, Crossed: &r.Done,
 	}
 	if r.source.Product == polylog || r.source.readBy() == ReadByBoth {
 		o.There.NewHolder = holders(o.There.Dialer)
+	}
+	if r.addresses != nil {
+		o.IsOwnAddress = r.addresses.has
 	}
 	o.Identify = func(ctx context.Context) (string, error) { return identify(ctx, o.There) }
 	r.bridge = bridge.New(o)
@@ -274,7 +289,7 @@ func (r *RabbitMQ) crossings() importer.Summary {
 	rows := importer.Summary{{"VHOST", "QUEUE", "CROSSED HERE", "CROSSED THERE", "WAITING"}}
 	for _, vhost := range r.joins.names {
 		for _, row := range r.bridge.Rows(vhost) {
-			if row.CrossedHere+row.CrossedThere+row.Waiting > 0 {
+			if row.Kind != "stream" && row.CrossedHere+row.CrossedThere+row.Waiting > 0 {
 				rows = append(rows, []any{vhost, row.Name, row.CrossedHere, row.CrossedThere, row.Waiting})
 			}
 		}

@@ -38,15 +38,18 @@ func (r *RabbitMQ) newNewcomers(atStart definitions, k *keeper) *newcomers {
 	return n
 }
 
+// definitionsFunc gets the source's definitions, and the time at which their reading began.
+type definitionsFunc func(context.Context, definitions, time.Time) error
+
 // run passes the new queues to start, until ctx ends.
-func (n *newcomers) run(ctx context.Context, start func([]*rabbitQueue), onDefinitions func(context.Context, definitions) error) {
+func (n *newcomers) run(ctx context.Context, start func([]*rabbitQueue), onDefinitions definitionsFunc) {
 	var warned time.Time
 	for wait := importer.RoundTime; importer.Pause(ctx, wait) == nil; {
 		began := time.Now()
 		file, err := n.fetchDefinitions(ctx)
 		wait = min(max(importer.RoundTime, 10*time.Since(began)), time.Minute) // a large source is asked less often
 		if err == nil && onDefinitions != nil {
-			err = onDefinitions(ctx, file)
+			err = onDefinitions(ctx, file, began)
 		}
 		if err == nil {
 			err = n.look(ctx, file, start)

@@ -45,7 +45,14 @@ const connectionsLag = 6 * time.Second
 
 // part names the clients that are still at the source. It ends the move of the vhosts without any.
 func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
-	if len(joined) > 0 && r.source.Product != polylog {
+	if len(joined) == 0 {
+		return nil
+	}
+	file, err := r.fetchDefinitions(ctx)
+	if err != nil {
+		return err
+	}
+	if r.source.Product != polylog {
 		if err := importer.Pause(ctx, connectionsLag); err != nil {
 			return err
 		}
@@ -58,7 +65,8 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 			}
 		}
 		if err != nil {
-			r.WarnOnce("the source does not tell whether %s still has clients: %v", vhostObject(vhost), err)
+			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("the source does not tell whether any is left: %w", err))
+			continue
 		}
 		var names []string
 		for _, c := range clients {
@@ -68,7 +76,10 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("these are still at the source, and are now cut off from the others: %s", importer.SomeOf(names)))
 			continue
 		}
-		if err := r.bridge.Forget(ctx, vhost); err != nil {
+		if err := cmp.Or(r.notePast(ctx, file, vhost), r.bridge.NotePast(ctx, vhost)); err != nil {
+			return err
+		}
+		if err := r.bridge.Forget(ctx, vhost, true); err != nil {
 			return err
 		}
 		r.Sayf("%s is no longer joined with the source", vhostObject(vhost))
@@ -90,7 +101,7 @@ func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
 	}
 	r.joins = &joins{names: joined}
 	for _, vhost := range joined {
-		if err := r.bridge.Forget(ctx, vhost); err != nil {
+		if err := r.bridge.Forget(ctx, vhost, false); err != nil {
 			return nil, err
 		}
 		r.Sayf("the move of %s is given up", vhostObject(vhost))

@@ -38,10 +38,11 @@ type RabbitMQ struct {
 	Definitions    bool
 	ReadBy         string // the protocols by which messages are read; if empty, the source decides
 
-	source  overview
-	queues  []*rabbitQueue
-	unread  []*rabbitQueue     // the chosen queues whose messages stay
-	defined map[[2]string]bool // all queues of the definitions, by vhost and name
+	source    overview
+	addresses *addresses // nil if the source names its connections
+	queues    []*rabbitQueue
+	unread    []*rabbitQueue     // the chosen queues whose messages stay
+	defined   map[[2]string]bool // all queues of the definitions, by vhost and name
 
 	queueTurns *turns
 	ownTurns   *turns // for the connections of streams, and of followed queues that cannot share one
@@ -73,6 +74,10 @@ type rabbitQueue struct {
 	withheld  error     // why the import gets nothing from it, as known when the command began
 	otherExit string    // by what else messages leave it at the source, if the source tells
 	served    time.Time // when the source last delivered from it, or had nothing
+
+	// These are of a stream.
+	progress streamProgress
+	seam     seam
 
 	// These are for its turns (turns.go, channels.go).
 	isUrgent   bool // it has a short TTL at the source
@@ -112,8 +117,14 @@ const batchBytes = 4 << 20
 // Run imports. The summary may come with an error.
 func (r *RabbitMQ) Run(ctx context.Context) (importer.Summary, error) {
 	began := time.Now()
-	if err := r.meet(ctx); err != nil {
+	if err := r.awaitSides(ctx); err != nil {
 		return nil, err
+	}
+	if r.source.HasNoStatistics {
+		r.addresses = new(addresses)
+	}
+	if r.DryRun {
+		r.survey(ctx)
 	}
 	switch {
 	case r.Both:
@@ -196,7 +207,7 @@ func (r *RabbitMQ) checkNode(a importapi.Abilities) error {
 }
 
 // transferAll calls onDefinitions, unless that is nil, whenever Follow has read them anew.
-func (r *RabbitMQ) transferAll(ctx context.Context, file definitions, k *keeper, onDefinitions func(context.Context, definitions) error) error {
+func (r *RabbitMQ) transferAll(ctx context.Context, file definitions, k *keeper, onDefinitions definitionsFunc) error {
 	r.ownTurns, r.lender = newTurns(turnsMax), &lender{turns: newTurns(lenderMax), dial: r.dial10}
 	defer r.lender.close()
 	var watched atomic.Pointer[[]*rabbitQueue]
@@ -238,6 +249,7 @@ func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
 	}
 	return r.OrLeave(ctx, q.object(), r.Persist(ctx, func() error {
 		err := r.inTurns(ctx, q, step)
+		q.progress.noteFailure(err)
 		if err != nil && (!importer.IsLasting(err) || errors.As(err, new(importer.Away))) { // the list of what is left has the name
 			err = fmt.Errorf("%v: %w", q, err)
 		}

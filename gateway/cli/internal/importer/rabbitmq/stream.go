@@ -23,6 +23,7 @@ func (r *RabbitMQ) openStream(ctx context.Context, q *rabbitQueue) (state import
 	wish := importapi.Topic{Name: q.name, Source: "RabbitMQ cluster " + r.source.Cluster, Partitions: 1}
 	err = r.Post(ctx, q.vhost, fmt.Sprintf("topic?dry_run=%t", r.DryRun), wish, &state)
 	q.finished = state.Finished
+	q.progress.noteFinished(state.Finished)
 	return state, err
 }
 
@@ -71,6 +72,8 @@ func (r *RabbitMQ) checkCopied(ctx context.Context, q *rabbitQueue) error {
 const (
 	// quietAnswers is how often an idle source must have answered before a stream counts as read.
 	quietAnswers = 2
+	// seamAnswers is how often it must have answered before it counts as lacking a message.
+	seamAnswers = 6
 	// busyTime is how long a stream is read beyond the end that it had at the start.
 	busyTime = 5 * time.Second
 )
@@ -81,7 +84,7 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 	if err != nil {
 		return err
 	}
-	if state.Finished {
+	if state.Finished && !r.Both {
 		return r.checkCopied(ctx, q)
 	}
 	next, last := state.Ends[0], int64(-1)
@@ -91,7 +94,14 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 		}
 		r.Total.Add(max(last-next, 0))
 	}
-	s, err := r.readStream(ctx, q, next, false)
+	from := next
+	if r.hasSeam(q, next) {
+		if err := r.readSeam(ctx, q, next); err != nil {
+			return err
+		}
+		from--
+	}
+	s, err := r.readStream(ctx, q, from, false)
 	if err != nil {
 		return err
 	}
@@ -101,9 +111,24 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 
 // copyFrom copies from the offset next. Without Follow it ends soon after the offset last.
 func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue, next, last int64) error {
+	isAtSeam := r.hasSeam(q, next)
 	var reached time.Time
 	for answers, began := 0, time.Now(); ctx.Err() == nil; {
+		asked := time.Now()
 		d, isQuiet, err := s.read(batchBytes)
+		if err == nil && isAtSeam && len(d.messages) > 0 {
+			isAtSeam, err = false, q.passSeam(&d)
+		}
+		if err == nil && !isAtSeam {
+			q.progress.note(asked, len(d.messages), isQuiet)
+		} else if err == nil && answers >= seamAnswers {
+			q.progress.noteFailure(errShorter)
+			r.WarnOnce("%v: %v", q, errShorter)
+		}
+		if err == nil && len(d.messages) > 0 && q.finished { // its offsets belong to this side's publishers
+			r.WarnOnce("%v %s", q, importer.WrittenLate)
+			return nil
+		}
 		if err == nil && len(d.messages) > 0 {
 			answers = 0
 			next, err = r.storeStreamed(ctx, s, q, next, &d)
@@ -114,7 +139,7 @@ func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue,
 			return err
 		}
 		// Until the source is heard, a message may be on its way, which each turn would begin anew.
-		if isHeard := isQuiet || len(d.messages) > 0; r.Follow && isHeard && r.ownTurns.isWanted(began, isQuiet) {
+		if isHeard := isQuiet && (!isAtSeam || answers > seamAnswers) || len(d.messages) > 0; r.Follow && isHeard && r.ownTurns.isWanted(began, isQuiet) {
 			return errGaveWay
 		}
 		if next <= last || r.Follow {
@@ -141,7 +166,9 @@ func (r *RabbitMQ) storeStreamed(ctx context.Context, s streamReader, q *rabbitQ
 		return 0, err
 	}
 	q.moved += int64(n)
+	q.progress.copied.Add(int64(n))
 	r.Done.Add(int64(n))
+	q.seam = seamOf(d.messages[n-1].Offset, d.messages[n-1].Body)
 	if next == 0 { // the source may begin later
 		next = first
 	}

@@ -106,6 +106,14 @@ type streamReader091 struct {
 }
 
 func (r *RabbitMQ) readStream091(ctx context.Context, q *rabbitQueue, from int64, last bool) (streamReader, error) {
+	c, err := r.dial(ctx, q.vhost)
+	if err != nil {
+		return nil, err
+	}
+	return newStreamReader091(c, q, from, last)
+}
+
+func newStreamReader091(c *amqpChannel, q *rabbitQueue, from int64, last bool) (streamReader, error) {
 	var b message.TableBuilder
 	if last {
 		b.Text(streamOffset, "last")
@@ -113,10 +121,6 @@ func (r *RabbitMQ) readStream091(ctx context.Context, q *rabbitQueue, from int64
 		b.Int64(streamOffset, from)
 	}
 	arguments, _ := b.Table() // it is well formed
-	c, err := r.dial(ctx, q.vhost)
-	if err != nil {
-		return nil, err
-	}
 	if err := c.consume(q.name, prefetch, arguments); err != nil {
 		c.Drop()
 		return nil, err

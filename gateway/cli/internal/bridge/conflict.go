@@ -1,0 +1,118 @@
+package bridge
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+)
+
+// conflict is an object that the sides do not have alike, and that the command does not change.
+type conflict struct {
+	object
+	reason string
+}
+
+const inexactReason = "an argument here is of a type that cannot cross, such as a decimal or a timestamp; bind by a text or an integer"
+
+const staleReason = "only the source has it, and already had it at -finish, so it may have been deleted here since; " +
+	"declare it here, or delete it there"
+
+// differences returns the objects whose declarations differ or cannot be read exactly.
+func differences(views [2]*view) (all []conflict) {
+	for i, o := range views[there].objects {
+		if mine, has := views[here].objects[i]; has && mine.version != o.version {
+			all = append(all, conflict{o, fmt.Sprintf("it is (%s) here and (%s) at the source, so a client that moves cannot declare it; "+
+				"delete the wrong one", mine.shape(), o.shape())})
+		}
+	}
+	for _, o := range views[here].objects {
+		if o.binding != nil && o.binding.IsInexact {
+			all = append(all, conflict{o, inexactReason})
+		}
+	}
+	for _, w := range bothSides {
+		for name, c := range views[w].classes {
+			if opposite := views[w.other()].classes[name]; c == shared && opposite != shared && opposite != absent {
+				all = append(all, conflict{object{queue: views[w].queues[name]},
+					fmt.Sprintf("%v its name belongs to a stream, a topic or an exclusive queue, so its messages do not cross", w.other())})
+			}
+		}
+	}
+	return all
+}
+
+// conflictsOf returns the reasons of the differences, by object.
+func conflictsOf(views [2]*view, vhost string) map[string]string {
+	return reasonsOf(differences(views), vhost)
+}
+
+func reasonsOf(conflicts []conflict, vhost string) map[string]string {
+	reasons := map[string]string{}
+	for _, c := range conflicts {
+		reasons[c.name(vhost)] = c.reason
+	}
+	return reasons
+}
+
+// hinderedBy returns for each queue the name of a conflict on the way to it.
+func hinderedBy(conflicts []conflict, views [2]*view, vhost string) map[string]string {
+	type end struct{ kind, name string }
+	causes, onward := map[end]string{}, map[end][]end{}
+	for i := 0; i < len(views) && len(conflicts) > 0; i++ {
+		for _, o := range views[i].objects {
+			if b := o.binding; b != nil {
+				from := end{"exchange", b.Source}
+				onward[from] = append(onward[from], end{b.DestinationType, b.Destination})
+			}
+		}
+	}
+	var spread func(end, string)
+	spread = func(to end, cause string) {
+		if causes[to] == "" {
+			causes[to] = cause
+			for _, next := range onward[to] {
+				spread(next, cause)
+			}
+		}
+	}
+	slices.SortFunc(conflicts, func(a, b conflict) int { return cmp.Compare(a.version, b.version) }) // the same cause each time
+	for _, c := range conflicts {
+		switch {
+		case c.binding != nil:
+			spread(end{c.binding.DestinationType, c.binding.Destination}, c.name(vhost))
+		case c.exchange != nil:
+			spread(end{"exchange", c.exchange.Name}, c.name(vhost))
+		}
+	}
+	hindered := map[string]string{}
+	for to, cause := range causes {
+		if to.kind == "queue" {
+			hindered[to.name] = cause
+		}
+	}
+	return hindered
+}
+
+// noteConflicts warns of those that are new.
+func (s *session) noteConflicts(views [2]*view) {
+	all := append(differences(views), s.planner.stale...)
+	for _, r := range s.refusals {
+		all = append(all, r.conflict)
+	}
+	conflicts, hindered := reasonsOf(all, s.name), hinderedBy(all, views, s.name)
+	s.mu.Lock()
+	known := s.conflicts
+	s.conflicts, s.hindered = conflicts, hindered
+	s.mu.Unlock()
+	for _, object := range slices.Sorted(maps.Keys(conflicts)) {
+		if known[object] != conflicts[object] {
+			s.Warn(object + ": " + conflicts[object])
+		}
+	}
+}
+
+// queueObject names a queue as the conflicts do.
+func (v *vhost) queueObject(name string) string { return importapi.Object("queue", name, v.name) }

@@ -1,0 +1,166 @@
+package bridge
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+)
+
+// A verdict says whether a queue's clients may change their broker. It rests on what the looks have
+// read from both sides (docs/design/side-by-side.md#the-verdict).
+
+// stalledTime is how long a backlog may stay where it is while its queue flows.
+const stalledTime = 10 * time.Second
+
+const (
+	areApart  = "the sides are apart; see whether the import runs, and what it says"
+	misrouted = "the sides may route other messages to it; mend the "
+)
+
+// Comparison is what the caller has found of the things that it copies itself.
+type Comparison struct {
+	Began       time.Time // of the oldest reading
+	Differences []Difference
+	Streams     []importapi.Row // with their verdicts
+}
+
+// Difference is a user, a policy or the like that is not here as it is at the source.
+type Difference struct {
+	Object, Reason string
+	Concerns       func(queue string) bool // may be nil
+}
+
+// NoteComparison replaces the last comparison of a vhost. No queue may move before the first.
+func (b *Bridge) NoteComparison(name string, c Comparison) {
+	v := b.vhost(name)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.compared = c
+}
+
+// These methods are called with vhost.mu held.
+
+// doubt returns why nothing in the vhost may move, or "".
+func (v *vhost) doubt() string {
+	switch {
+	case v.state != joined:
+		return areApart
+	case v.isBehind, time.Since(v.heard) > unheardTime:
+		return "a side does not answer; see what the import says"
+	case time.Since(v.compared.Began) > importapi.ReportLate:
+		return "the users and policies have yet to be compared"
+	}
+	return ""
+}
+
+// oldestReading returns when the oldest reading behind the verdicts began.
+func (v *vhost) oldestReading() time.Time {
+	oldest := v.looked
+	older := func(at time.Time) {
+		if !at.IsZero() && at.Before(oldest) { // without a reading, the rows wait anyway
+			oldest = at
+		}
+	}
+	older(v.compared.Began)
+	for _, q := range v.queues {
+		older(q.read)
+	}
+	return oldest
+}
+
+// obstacle returns why a queue must wait, or "".
+func (v *vhost) obstacle(q *queue) string {
+	concerns := func(d Difference) bool { return d.Concerns != nil && d.Concerns(q.name) }
+	from, differs := q.flow.from, slices.IndexFunc(v.compared.Differences, concerns)
+	switch conflict := v.conflicts[v.queueObject(q.name)]; {
+	case conflict != "":
+		return conflict
+	case v.hindered[q.name] != "":
+		return misrouted + v.hindered[q.name]
+	case differs >= 0:
+		return "the sides treat its messages differently; mend the " + v.compared.Differences[differs].Object
+	case q.trouble != "":
+		return "its messages do not cross: " + q.trouble
+	case time.Since(q.read) > importapi.VerdictLife:
+		return "it has not been counted of late"
+	case !q.counts[here].exists:
+		return "it does not exist here"
+	case !q.counts[there].exists && !q.mayHaveExpired(there): // the next use here declares an expired copy again
+		return "the source lacks it, or cannot reach its node"
+	case v.IsThere(q.name) && !v.IsHere(q.name):
+		return "-there sends its messages to the source, so a consumer here gets few or none; restart the import without that"
+	case q.isStalled():
+		return fmt.Sprintf("%s stranded %v, and none crosses", messagesAre(q.counts[from].ready), from)
+	}
+	return ""
+}
+
+// isStalled reports whether a queue flows, and its backlog does not.
+func (q *queue) isStalled() bool {
+	p := q.pump
+	return q.flow.isOn && q.counts[q.flow.from].ready > 0 &&
+		(p == nil || q.read.Sub(p.began) > stalledTime && q.read.Sub(p.carried) > stalledTime)
+}
+
+// stranded counts the messages on a side that no consumer takes, and that do not cross.
+func (q *queue) stranded(w where) int64 {
+	if q.counts[w].consumers > 0 || q.flow == (flow{true, w}) && q.trouble == "" && !q.isStalled() {
+		return 0
+	}
+	return q.counts[w].ready
+}
+
+func messagesAre(n int64) string {
+	if n == 1 {
+		return "1 message is"
+	}
+	return fmt.Sprintf("%d messages are", n)
+}
+
+// judge does not let a backlog without consumers wait, because starting one is what moves it.
+func (v *vhost) judge(q *queue) (verdict, reason string) {
+	switch reason, mine, theirs := v.obstacle(q), q.stranded(here), q.stranded(there); {
+	case reason != "":
+		return importapi.MustWait, reason
+	case q.counts[here].consumers > 0 && q.counts[there].consumers == 0:
+		return importapi.HasMoved, ""
+	case mine > 0 && theirs > 0:
+		return importapi.MayMove, fmt.Sprintf("%s stranded at the source and %d here, until a consumer starts", messagesAre(theirs), mine)
+	case theirs > 0:
+		return importapi.MayMove, messagesAre(theirs) + " stranded at the source, until a consumer starts"
+	case mine > 0:
+		return importapi.MayMove, messagesAre(mine) + " stranded here, until a consumer starts"
+	case q.isAutoDelete && (q.isSingleActive || v.holders[there] == nil):
+		return importapi.MayMove, "a copy is deleted with its last consumer, so drain it before that one stops"
+	}
+	return importapi.MayMove, ""
+}
+
+// noteExpiry is called when an expired copy of a queue that is still in use was declared again.
+func (s *session) noteExpiry(q *queue, on where) {
+	loss := importapi.Loss{What: fmt.Sprintf("its copy %v has expired, and any messages in it or for it are LOST", on)}
+	if q.seenEmpty[on].Before(s.began) && !slices.Contains(q.lost, loss) {
+		q.lost = append(slices.Clone(q.lost), loss) // a report may have the old list
+	}
+}
+
+// recallLosses takes the losses over from the report of the copy before.
+func (s *session) recallLosses(ctx context.Context) error {
+	var reports []importapi.Report
+	if err := s.sides[here].get(ctx, "/api/polylog/moves", &reports); err != nil && !isRefusal(err) {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range reports {
+		for _, row := range r.Rows {
+			if q := s.queues[row.Name]; q != nil && r.Vhost == s.name && r.Kind == importapi.KindRabbitMQ && len(row.Lost) > len(q.lost) {
+				q.lost = row.Lost
+			}
+		}
+	}
+	return nil
+}

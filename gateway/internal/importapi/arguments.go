@@ -1,0 +1,127 @@
+package importapi
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// A binding's arguments cross as RabbitMQ's API shows them, which keeps what routing compares: a
+// byte array is a text, and a float has a fraction.
+
+// NotUTF8 begins the text that RabbitMQ's API shows in place of a value that JSON cannot hold.
+const NotUTF8 = "Not UTF-8, base64 is: "
+
+// DescribeArguments returns nil for an empty table. isExact is false if ParseArguments would make
+// a table of it that matches other messages.
+func DescribeArguments(t message.Table) (arguments json.RawMessage, isExact bool) {
+	if t.IsEmpty() {
+		return nil, true
+	}
+	d := describer{isExact: true}
+	arguments, _ = json.Marshal(d.table(t)) // each value is one of JSON
+	return arguments, d.isExact
+}
+
+type describer struct{ isExact bool }
+
+func (d *describer) table(t message.Table) map[string]any {
+	fields := map[string]any{}
+	for it := t.Fields(); it.Next(); {
+		fields[string(it.Field().Name)] = d.value(it.Field().Value)
+	}
+	return fields
+}
+
+func (d *describer) value(v message.Value) any {
+	if p, ok := v.Bytes(); ok && utf8.Valid(p) {
+		d.isExact = d.isExact && !bytes.HasPrefix(p, []byte(NotUTF8))
+		return string(p)
+	} else if ok {
+		return NotUTF8 + base64.StdEncoding.EncodeToString(p)
+	}
+	if n, ok := v.Int(); ok {
+		return n
+	}
+	if f, ok := v.Float(); ok && !math.IsNaN(f) && !math.IsInf(f, 0) {
+		return json.Number(strconv.FormatFloat(f, 'e', -1, 64))
+	}
+	if on, ok := v.Bool(); ok {
+		return on
+	}
+	if t, ok := v.Table(); ok {
+		return d.table(t)
+	}
+	if a, ok := v.Array(); ok {
+		values := []any{}
+		for it := a.Values(); it.Next(); {
+			values = append(values, d.value(it.Value()))
+		}
+		return values
+	}
+	if v.IsVoid() {
+		return nil
+	}
+	d.isExact = false // a decimal, a timestamp, or a float that is no number
+	return base64.StdEncoding.EncodeToString(v.Encoded())
+}
+
+// ParseArguments is the reverse of DescribeArguments.
+func ParseArguments(arguments json.RawMessage) (t message.Table, err error) {
+	var fields map[string]any
+	d := json.NewDecoder(bytes.NewReader(arguments))
+	d.UseNumber()
+	if err := d.Decode(&fields); err != nil {
+		return t, err
+	}
+	var b message.TableBuilder
+	addArguments(&b, fields)
+	return b.Table()
+}
+
+func addArguments(b *message.TableBuilder, fields map[string]any) {
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		addArgument(b, name, fields[name])
+	}
+}
+
+func addArgument(b *message.TableBuilder, name string, value any) {
+	switch v := value.(type) {
+	case nil:
+		b.Void(name)
+	case bool:
+		b.Bool(name, v)
+	case string:
+		if encoded, is := strings.CutPrefix(v, NotUTF8); is {
+			if p, err := base64.StdEncoding.DecodeString(encoded); err == nil {
+				v = string(p)
+			}
+		}
+		b.Text(name, v)
+	case json.Number:
+		if n, err := v.Int64(); err == nil {
+			b.Int64(name, n)
+		} else {
+			f, _ := v.Float64() // one that is too large becomes an infinity
+			b.Double(name, f)
+		}
+	case map[string]any:
+		b.OpenTable(name)
+		addArguments(b, v)
+		b.Close()
+	case []any:
+		b.OpenArray(name)
+		for _, element := range v {
+			addArgument(b, "", element)
+		}
+		b.Close()
+	}
+}
