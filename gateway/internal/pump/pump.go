@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -30,6 +31,9 @@ const (
 	refusedTime, carefulTime = 2 * time.Second, 10 * time.Second
 	// QuietTime is how long a quorum queue must be silent before no message counts as on its way.
 	QuietTime = 100 * time.Millisecond
+
+	// acknowledgeTime is how long an acknowledgement may be on its way to the queue.
+	acknowledgeTime = 2 * time.Second
 
 	// askEvery is how often a full target is asked for its room.
 	askEvery = 500 * time.Millisecond
@@ -84,6 +88,8 @@ type Queue struct {
 	// KeepsConsumer says that the end of a consumer would make another one active, or might delete
 	// the queue.
 	KeepsConsumer bool
+	// IsFetched says that the pump must not become a consumer. It ends when the queue is empty.
+	IsFetched bool
 }
 
 // Fatal is an error that only the operator can mend.
@@ -99,12 +105,16 @@ type Pump struct {
 	To    Target
 	// Refused is when the target last refused a message. The queue's next pump should begin with it.
 	Refused time.Time
+	// Yield may be nil. It ends if a pump that was stopped must not wait for its target (yield.go).
+	Yield context.Context
 
-	ctx, grace context.Context
-	in         *remote.Channel
-	stored     []uint64 // the tags that are yet to be acknowledged
-	size       int      // of the largest recent message; 0 before the first
-	isFresh    bool     // nobody has had the last message before
+	hasYielded   atomic.Bool
+	ctx, grace   context.Context
+	in           *remote.Channel
+	stored       []uint64  // the tags that are yet to be acknowledged
+	acknowledged time.Time // when some last were
+	size         int       // of the largest recent message; 0 before the first
+	isFresh      bool      // nobody has had the last message before
 }
 
 // Run carries messages until it fails or ctx ends. It then stores what it holds, for as long as
@@ -112,9 +122,13 @@ type Pump struct {
 func (p *Pump) Run(ctx, grace context.Context) error {
 	p.ctx, p.grace = ctx, grace
 	defer p.To.Close()
-	for isFirst := true; p.ctx.Err() == nil; isFirst = false {
+	for isFirst, isEmpty := true, false; p.ctx.Err() == nil && !isEmpty; isFirst = false {
 		err := p.awaitRoom(isFirst)
-		if err == nil && p.ctx.Err() == nil {
+		switch {
+		case err != nil, p.ctx.Err() != nil:
+		case p.From.IsFetched:
+			isEmpty, err = p.fetch()
+		default:
 			err = p.consume()
 		}
 		if err != nil {
@@ -192,6 +206,18 @@ func (p *Pump) consume() (err error) {
 		p.giveBack()
 		return err
 	}
+	return p.close()
+}
+
+// close ends the channel after a question to the queue. In a cluster of RabbitMQ, the end of a
+// channel can overtake its last acknowledgements, and their messages would come again.
+func (p *Pump) close() error {
+	if time.Since(p.acknowledged) < acknowledgeTime {
+		_, err := remote.Call[*wire.QueueDeclareOk](p.in, &wire.QueueDeclare{Queue: []byte(p.From.Name), Passive: true})
+		if e, is := errors.AsType[*remote.CloseError](err); is && e.Scope == remote.OfChannel {
+			return nil // the queue has gone with its consumer, and the broker has ended the channel
+		}
+	}
 	return p.in.Close()
 }
 
@@ -211,7 +237,7 @@ func (p *Pump) carryAll(prefetch int) error {
 			stopping = time.Now()
 		}
 		switch {
-		case isOver:
+		case isOver, p.HasYielded():
 			return p.acknowledge(true)
 		case stopping.IsZero():
 			if err = p.acknowledge(true); err == nil && p.From.KeepsConsumer {
@@ -244,15 +270,12 @@ func (p *Pump) gather(most int, isStopping bool) (batch []*Delivery, isOver bool
 		}
 		switch m := e.Method.(type) {
 		case *wire.BasicDeliver:
-			if e.Size > record.MaxBatchSize {
-				return batch, false, Fatal{fmt.Errorf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)}
+			d, err := p.take(e, m.DeliveryTag, m.Exchange, m.RoutingKey, m.Redelivered)
+			if err != nil {
+				return batch, false, err
 			}
-			size := len(e.Properties) + len(e.Body) + 256
-			bytes, largest = bytes+size, max(largest, size)
-			p.size, p.isFresh = max(largest, p.size-p.size/64), !m.Redelivered
-			batch = append(batch, &Delivery{tag: m.DeliveryTag, Message: importapi.Message{
-				Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: e.Properties, Body: e.Body,
-			}})
+			batch, bytes, largest = append(batch, d), bytes+sizeOf(e), max(largest, sizeOf(e))
+			p.size = max(p.size, largest)
 		case *wire.BasicConsumeOk:
 			p.Owner.NoteConsumer(true, false)
 		case *wire.BasicCancelOk:
@@ -273,6 +296,17 @@ func (p *Pump) gather(most int, isStopping bool) (batch []*Delivery, isOver bool
 	return batch, false, nil
 }
 
+func sizeOf(e remote.Event) int { return len(e.Properties) + len(e.Body) + 256 }
+
+// take notes what a message tells of the next ones.
+func (p *Pump) take(e remote.Event, tag uint64, exchange, key []byte, isRedelivered bool) (*Delivery, error) {
+	if e.Size > record.MaxBatchSize {
+		return nil, Fatal{fmt.Errorf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)}
+	}
+	p.size, p.isFresh = max(sizeOf(e), p.size-p.size/64), !isRedelivered
+	return &Delivery{tag: tag, Message: importapi.Message{Exchange: exchange, RoutingKey: key, Properties: e.Properties, Body: e.Body}}, nil
+}
+
 // carry stores a batch on the other side. It holds a refused message and tries again, unless it
 // holds many, whose memory the other queues need.
 func (p *Pump) carry(batch []*Delivery, prefetch int) error {
@@ -284,7 +318,7 @@ func (p *Pump) carry(batch []*Delivery, prefetch int) error {
 	for most, wait := len(batch), askEvery/4; len(batch) > 0; {
 		isOpen, err := false, p.Owner.Prepare(batch)
 		if err == nil {
-			isOpen, err = p.To.Store(p.grace, batch[:min(most, len(batch))])
+			isOpen, err = p.store(batch[:min(most, len(batch))])
 		}
 		before := len(batch)
 		if batch = p.withoutStored(batch); len(batch) < before {
@@ -350,17 +384,20 @@ func (p *Pump) acknowledge(isAll bool) error {
 	if isAll {
 		acks = append(acks, &wire.BasicAck{DeliveryTag: last, Multiple: true})
 	}
+	p.acknowledged = time.Now()
 	return p.in.Send(acks...)
 }
 
 // giveBack returns the messages that were not stored. Polylog does not count that as a failure, as
 // it would the end of the channel. A broker that does not answer returns them by itself.
 func (p *Pump) giveBack() {
-	p.Owner.NoteConsumer(true, true)
-	_, _ = remote.Call[*wire.BasicCancelOk](p.in, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+	if !p.From.IsFetched && !p.HasYielded() {
+		p.Owner.NoteConsumer(true, true)
+		_, _ = remote.Call[*wire.BasicCancelOk](p.in, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+	}
 	_ = p.acknowledge(false)
 	_ = p.in.Send(&wire.BasicNack{Multiple: true, Requeue: true})
-	_ = p.in.Close()
+	_ = p.close()
 }
 
 // pause returns early when ctx ends, which the caller's next round notices.
