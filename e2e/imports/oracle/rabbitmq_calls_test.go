@@ -3,6 +3,7 @@ package oracle
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -28,6 +29,10 @@ func answerDirectly(s *service, request amqp.Delivery, m amqp.Publishing) {
 func answerByExchange(s *service, request amqp.Delivery, m amqp.Publishing) {
 	s.publish(s.answers(), request.ReplyTo, m)
 }
+
+var callerName = regexp.MustCompile(`t\d\.caller\d+`)
+
+func addressIn(request amqp.Delivery) string { return string(callerName.Find(request.Body)) }
 
 var celeryResults = amqp.Table{"x-expires": int32(86_400_000)}
 
@@ -68,11 +73,11 @@ var callStyles = map[string]callStyle{
 			s.exchange(name, amqp.ExchangeFanout, autoDelete, nil)
 			s.bind(s.queue(name, transient, amqp.Table{"x-expires": int32(60_000)}), name, "", nil)
 			s.consume(name, nil, s.see)
-			return "", name
+			return "", `{"responseAddress": "rabbitmq://broker/` + name + `?temporary=true"}`
 		},
 		answer: func(s *service, request amqp.Delivery, m amqp.Publishing) {
-			s.exchange(string(request.Body), amqp.ExchangeFanout, autoDelete, nil)
-			s.publish(string(request.Body), "", m)
+			s.exchange(addressIn(request), amqp.ExchangeFanout, autoDelete, nil)
+			s.publish(addressIn(request), "", m)
 		},
 	},
 	"Celery's get()": {answer: answerDirectly, listen: func(s *service, name string) (string, string) {
@@ -88,10 +93,10 @@ var callStyles = map[string]callStyle{
 		listen: func(s *service, name string) (string, string) {
 			s.bind(s.queue(name, autoDelete, celeryMailbox), s.answers(), name, nil)
 			s.consume(name, nil, s.see)
-			return "", name
+			return "", `{"method": "ping", "reply_to": {"exchange": "` + s.answers() + `", "routing_key": "` + name + `"}}`
 		},
 		answer: func(s *service, request amqp.Delivery, m amqp.Publishing) {
-			s.publish(s.answers(), string(request.Body), m)
+			s.publish(s.answers(), addressIn(request), m)
 		},
 	},
 }

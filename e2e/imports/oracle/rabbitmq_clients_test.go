@@ -65,6 +65,7 @@ type service struct {
 	ch       *amqp.Channel // nil if it could not connect
 	failure  sync.Once
 	tags     []string
+	isPrivate bool // it has an exclusive queue
 	stopping chan struct{}
 	running  sync.WaitGroup
 	marks    chan struct{} // see flush
@@ -143,6 +144,9 @@ const (
 )
 
 func (s *service) queue(name string, l lifetime, arguments amqp.Table) string {
+	if l == exclusive {
+		s.isPrivate = true
+	}
 	s.do(func() error {
 		q, err := s.ch.QueueDeclare(name, l == durable, l == autoDelete || l == exclusive, l == exclusive, false, arguments)
 		name = q.Name
@@ -242,17 +246,24 @@ func (s *service) repeat(call func()) {
 	})
 }
 
-// poll is consume by basic.get.
+// poll is consume by basic.get. It has its own channel, because the client would send a get between
+// the frames of a publish.
 func (s *service) poll(queue string, handle func(amqp.Delivery) bool) {
+	var ch *amqp.Channel
+	s.do(func() (err error) {
+		ch, err = s.conn.Channel()
+		return err
+	})
 	s.repeat(func() {
 		s.do(func() error {
-			for {
-				d, has, err := s.ch.Get(queue, false)
+			for ch != nil {
+				d, has, err := ch.Get(queue, false)
 				if !has {
 					return err
 				}
 				s.settle(d, handle)
 			}
+			return nil
 		})
 	})
 }
@@ -286,6 +297,9 @@ func (s *service) inspect(d amqp.Delivery) bool {
 		exchange = d.AppId
 		delete(headers, "x-polylog-exchange")
 		s.team.tally.count(otherExchange)
+	}
+	if s.isPrivate { // at RabbitMQ the command reaches it by the default exchange, which would obey CC
+		delete(headers, "CC")
 	}
 	delete(headers, "x-delivery-count") // it depends on the moment at which a worker has stopped
 	delete(headers, "x-acquired-count")

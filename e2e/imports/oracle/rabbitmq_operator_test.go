@@ -2,6 +2,7 @@ package oracle
 
 import (
 	"net/http"
+	"regexp"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -53,12 +54,12 @@ func changes(tm *team) (prepare, work func()) {
 		}
 	}
 	return prepare, func() {
-		if outdated != nil && tm.objection() != "" {
-			tm.tell("the outdated copy is deleted, because of %s", tm.objection())
+		if outdated != nil && tm.objection != "" {
+			tm.tell("the outdated copy is deleted, because of %s", tm.objection)
 			outdated()
 			tm.pause()
 			tm.pause()
-			tm.isHeeded = true
+			tm.objection = "" // it is heeded, and so excuses nothing
 		}
 		ids := tm.send(exchange, "job", 3)
 		tm.briefly("worker", tm.somewhere(), func(s *service) {
@@ -66,6 +67,16 @@ func changes(tm *team) (prepare, work func()) {
 			s.consume(queue, nil, s.see)
 			tm.expect("worker", ids...)
 		})
+	}
+}
+
+// grantMissing adds to the team's write permission what -dry-run asks for.
+func (tm *team) grantMissing() {
+	tm.pause()
+	output, _ := tm.operator.run(tm.command()+" -both -dry-run", nil)
+	if asked := regexp.MustCompile(`of the user '` + tm.user + `' in vhost '\w+' \((\S+)\)`).FindStringSubmatch(output); asked != nil {
+		tm.tell("the user may also write to %s", asked[1])
+		tm.put("permissions/"+tm.vhost+"/"+tm.user, map[string]any{"configure": tm.rights, "read": tm.rights, "write": tm.rights + "|" + asked[1]})
 	}
 }
 

@@ -26,6 +26,8 @@ const (
 	killRepeats   excuse = "excused: a kill of the command has repeated a message"
 	killMisses    excuse = "excused: a temporary queue has missed a message while no command ran"
 	isRestored    excuse = "excused: a deleted queue is restored, because the other side has messages"
+	unseenPolls   excuse = "excused: without statistics, a poll at RabbitMQ does not show"
+	unshownValue  excuse = "excused: RabbitMQ's API does not show a binding's decimal or timestamp"
 	neverExpires  excuse = "excused: without statistics, RabbitMQ's copy of a queue does not expire"
 )
 
@@ -105,7 +107,6 @@ type rabbitPlay struct {
 	teams     []*team
 
 	round  int
-	status map[string]row // as it was before this round's work
 	probes atomic.Int64
 }
 
@@ -113,7 +114,7 @@ type rabbitPlay struct {
 func (p *rabbitPlay) play(alone *rabbitPlay) {
 	p.put("vhosts/"+p.vhost, nil)
 	defer p.close()
-	p.permit("guest", ".*")
+	p.permit("guest", allNames)
 	if p.policy != nil {
 		p.put("policies/"+p.vhost+"/all", map[string]any{"pattern": ".*", "apply-to": "all", "definition": p.policy})
 	}
@@ -145,7 +146,7 @@ func (p *rabbitPlay) play(alone *rabbitPlay) {
 		p.each((*team).prepareRound)
 		if p.isJoined() {
 			must(p.t, p.probe())
-			p.status = p.operator.status()
+			p.each((*team).askStatus)
 		}
 		var working sync.WaitGroup
 		working.Go(func() { p.each((*team).workRound) })

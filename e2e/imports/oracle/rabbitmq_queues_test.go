@@ -68,14 +68,20 @@ func workers(tm *team) (prepare, work func()) {
 	}
 	var first, second *service
 	var pending []string
+	tm.risk = func() excuse {
+		isThere := func(s *service) bool { return s != nil && s.side == tm.old }
+		if habit == "poll" && tm.site.lacksStatistics && (isThere(first) || isThere(second)) {
+			return unseenPolls
+		}
+		return ""
+	}
 	prepare = func() {
-		if tm.deploy(&first, "worker", setUp); tm.chance(3) {
+		if tm.chance(4) && !tm.isSteady() && tm.round > tm.begins && tm.round < afterward {
+			tm.retire(&first)
+			tm.retire(&second)
+		} else if tm.deploy(&first, "worker", setUp); tm.chance(3) {
 			tm.deploy(&second, "worker", setUp)
 		} else {
-			tm.retire(&second)
-		}
-		if tm.chance(4) && !tm.isSteady() && tm.round < afterward {
-			tm.retire(&first)
 			tm.retire(&second)
 		}
 	}
@@ -123,6 +129,9 @@ func retries(tm *team) (prepare, work func()) {
 				return true
 			})
 		})
+		if tm.isJoined() && tm.rights != allNames && tm.round == max(tm.begins, founding+1) {
+			tm.grantMissing()
+		}
 	}
 	return prepare, func() { tm.expect("worker", tm.send(exchange, key, 3)...) }
 }

@@ -3,6 +3,7 @@ package oracle
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -43,6 +44,14 @@ func routing(tm *team) (prepare, work func()) {
 		all = append(all, &subscriber{name: fmt.Sprint("subscriber", i), lifetime: trait(tm, durable, durable, transient, autoDelete, exclusive), bindings: []binding{drawBinding()}})
 		tm.isTemporary = tm.isTemporary || all[i].lifetime == autoDelete || all[i].lifetime == exclusive
 		tm.tell("%s is bound by %v", all[i].name, all[i].bindings[0])
+	}
+	tm.risk = func() excuse {
+		for _, sub := range all {
+			if spelled := fmt.Sprint(sub.bindings); strings.Contains(spelled, "Decimal") || strings.Contains(spelled, "time(") {
+				return unshownValue
+			}
+		}
+		return ""
 	}
 	var collector *service
 	prepare = func() {

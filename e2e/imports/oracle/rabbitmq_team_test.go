@@ -23,21 +23,23 @@ type team struct {
 	*rabbitPlay
 	r             *rand.Rand
 	prefix, user  string
+	rights        string // the names that the user may use
 	pattern       string
 	traits        []string // what it has drawn, for a failure's message
 	diary         []string // what it has done, for the same
 	begins        int      // its first round
 	prepare, work func()
+	risk          func() excuse // why its messages may differ at present
 	services      []*service
 	sent          int
 	isTemporary   bool // its messages pass a queue that goes with its consumer
 
-	alone    *team           // itself in the first play, or nil in that one
-	wanted   []outcome       // at the end of each round
-	excused  map[fact]excuse // the facts that may be missing or extra
-	isLate   bool            // it has waited in vain in this round
-	isHeeded bool            // the operator has done in this round what the status asked for, so it excuses nothing
-	hasLeft  bool            // it leaves at its first fault, because more would only follow from that
+	alone     *team           // itself in the first play, or nil in that one
+	wanted    []outcome       // at the end of each round
+	excused   map[fact]excuse // the facts that may be missing or extra
+	isLate    bool            // it has waited in vain in this round
+	objection string          // of the status, before this round's work
+	hasLeft   bool            // it leaves at its first fault, because more would only follow from that
 
 	mu      sync.Mutex
 	outcome outcome
@@ -45,17 +47,16 @@ type team struct {
 	now     int          // the round, for the services' goroutines
 }
 
+const allNames = ".*"
+
 func newTeam(p *rabbitPlay, i int, pattern string) *team {
 	tm := &team{
 		rabbitPlay: p, r: rand.New(rand.NewPCG(p.seed, uint64(i+1))), prefix: fmt.Sprintf("t%d.", i), user: fmt.Sprint("team", i),
-		pattern: pattern, excused: map[fact]excuse{}, outcome: outcome{}, firstIn: map[fact]int{},
+		pattern: pattern, risk: func() excuse { return "" }, excused: map[fact]excuse{}, outcome: outcome{}, firstIn: map[fact]int{},
 	}
 	tm.begins = pick(tm.r, founding, founding, founding+1, founding+2)
-	if trait(tm, "all rights", "all rights", "narrow rights") == "all rights" {
-		p.permit(tm.user, ".*")
-	} else {
-		p.permit(tm.user, `^(`+tm.prefix+`.*|amq\.gen.*|amq\.default)$`)
-	}
+	tm.rights = pick(tm.r, allNames, allNames, `^(`+tm.prefix+`.*|amq\.gen.*|amq\.default)$`)
+	p.permit(tm.user, tm.rights)
 	return tm
 }
 
@@ -224,7 +225,13 @@ func (tm *team) await(wanted outcome) {
 	if tm.isLate {
 		return
 	}
-	err := harness.Await(roundPatience, "a message", func() error {
+	limit := roundPatience
+	if tm.alone == nil {
+		limit = patience
+	} else if tm.risk() != "" {
+		limit /= 3
+	}
+	err := harness.Await(limit, "a message", func() error {
 		tm.mu.Lock()
 		defer tm.mu.Unlock()
 		for f, n := range wanted {
@@ -241,7 +248,7 @@ func (tm *team) await(wanted outcome) {
 
 func (tm *team) prepareRound() {
 	tm.mu.Lock()
-	tm.now, tm.isLate, tm.isHeeded = tm.round, false, false
+	tm.now, tm.isLate, tm.objection = tm.round, false, ""
 	tm.mu.Unlock()
 	if tm.round == tm.begins {
 		tm.prepare, tm.work = patterns[tm.pattern].found(tm)
@@ -268,10 +275,17 @@ func (tm *team) workRound() {
 		time.Sleep(time.Second) // a repeat may be on its way
 	}
 	seen, isWrong := tm.seen(), false
+	isNamed := sync.OnceValue(func() bool { // an objection that has passed by itself explains nothing
+		if tm.objection == "" || tm.currentObjection() == "" {
+			return false
+		}
+		tm.t.Logf("%s differs in round %d, after the status has said of %s", tm, tm.round, tm.objection)
+		return true
+	})
 	for _, facts := range []outcome{wanted, seen} {
 		for f := range facts {
 			if seen[f] != wanted[f] && tm.excused[f] == "" {
-				tm.excused[f] = tm.excuseFor(f, seen[f], wanted[f])
+				tm.excused[f] = tm.excuseFor(f, seen[f], wanted[f], isNamed)
 				isWrong = isWrong || tm.excused[f] == ""
 			}
 		}
@@ -282,17 +296,28 @@ func (tm *team) workRound() {
 	}
 }
 
-// objection returns what the status has said against one of the team's queues before this round.
-func (tm *team) objection() string {
-	for _, name := range slices.Sorted(maps.Keys(tm.status)) {
-		if why := tm.status[name].objection(); why != "" && strings.Contains(name, tm.prefix) && tm.isJoined() {
+// askStatus does what a deployment does before the team's work.
+func (tm *team) askStatus() {
+	if tm.round >= tm.begins && !tm.hasLeft {
+		tm.objection = tm.currentObjection()
+	}
+}
+
+// currentObjection returns what the status says against one of the team's queues, or "".
+func (tm *team) currentObjection() string {
+	if _, status := tm.operator.run("import status -may-move -only "+tm.prefix+"*", nil); status == 0 {
+		return ""
+	}
+	rows := tm.operator.status()
+	for _, name := range slices.Sorted(maps.Keys(rows)) {
+		if why := rows[name].objection(); why != "" && strings.Contains(name, tm.prefix) {
 			return name + ": " + why
 		}
 	}
 	return ""
 }
 
-func (tm *team) excuseFor(f fact, seen, wanted int) excuse {
+func (tm *team) excuseFor(f fact, seen, wanted int, isNamed func() bool) excuse {
 	tm.mu.Lock()
 	first := tm.firstIn[f]
 	tm.mu.Unlock()
@@ -301,11 +326,10 @@ func (tm *team) excuseFor(f fact, seen, wanted int) excuse {
 		return killRepeats
 	case seen < wanted && tm.isTemporary && slices.Contains(tm.kills, tm.round):
 		return killMisses
-	case tm.objection() != "" && !tm.isHeeded:
-		tm.t.Logf("%s: %s has %q %d times for %d, after the status has said of %s", tm, f.service, f.what, seen, wanted, tm.objection())
+	case isNamed():
 		return namedQueue
 	}
-	return ""
+	return tm.risk()
 }
 
 const faultsShown = 6

@@ -33,7 +33,7 @@ type site struct {
 func TestPolylogAsRabbitMQMovesInAsOne(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
-	for _, s := range seed.Draw(1) {
+	for _, s := range seed.Draw(2) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			t.Parallel()
 			sim.Only(t, s)
