@@ -19,6 +19,7 @@ import (
 var crossingScenes = map[string]func(c crossing){
 	"an answer takes the reply-to as its key":       crossing.answersByExchange,
 	"a new binding crosses before its request":      crossing.bindingsComeFirst,
+	"a reply queue may come and go under one name":  crossing.replyQueuesReturn,
 	"a result flows to the side of its request":     crossing.resultsFollowRequests,
 	"a queue follows its poller":                    crossing.queuesFollowPollers,
 	"a retry is routed as the original would be":    crossing.retriesAreRouted,
@@ -173,6 +174,28 @@ func (c crossing) bindingsComeFirst() {
 			}
 			c.send(worker, "amq.direct", key, "pong", "")
 			next(c.t, answers, "pong")
+		}
+	})
+}
+
+// The caller consumes only after its request, and its queue ends with that consumer. The pauses let
+// it return at each point between two looks.
+func (c crossing) replyQueuesReturn() {
+	c.declare(c.old, "here", nil)
+	c.declare(c.old, "there", nil)
+	defer c.join("")()
+	c.bothWays(func(way string, caller, worker *amqp.Channel) {
+		requests, inbox := c.consume(worker, way), "inbox."+way
+		for i := range 12 {
+			_, err := caller.QueueDeclare(inbox, true, true, false, false, nil)
+			must(c.t, err)
+			must(c.t, caller.QueueBind(inbox, inbox, "amq.direct", false, nil))
+			c.send(caller, "", way, "ping", inbox)
+			next(c.t, requests, "ping")
+			c.send(worker, "amq.direct", inbox, fmt.Sprint(i), "")
+			next(c.t, c.consume(caller, inbox), fmt.Sprint(i))
+			must(c.t, caller.Cancel(inbox, false))
+			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
 		}
 	})
 }

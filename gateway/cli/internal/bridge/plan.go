@@ -38,6 +38,7 @@ type usage struct {
 type planner struct {
 	agreed *agreed
 	missed map[item]time.Time // since when one side has lacked an agreed object
+	lastOn map[item]where     // the side that has had such an object at the last look
 	// restored are the queues whose deletion was refused.
 	restored map[item]bool
 	// stale are the objects that the last plan has not brought back from before a -finish.
@@ -134,6 +135,7 @@ func (p *planner) forgetBindings(g *planning) {
 // the source has had since an earlier move was finished.
 func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past map[item]bool) {
 	missed, stays, past := map[item]time.Time{}, make(map[item]bool, len(p.agreed.items)), map[item]bool{}
+	lastOn := map[item]where{}
 	for _, w := range bothSides {
 		for i, o := range views[w].objects {
 			if opposite, isOnBoth := views[w.other()].objects[i]; isOnBoth {
@@ -144,6 +146,10 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 				continue
 			}
 			lone, stays[o.version] = append(lone, change{w, i, o}), true
+			lastOn[i] = w
+			if was, wasLone := p.lastOn[i]; wasLone && was != w { // a client has declared it again
+				p.agreed.remove(o.version)
+			}
 			if missed[i] = p.missed[i]; missed[i].IsZero() {
 				missed[i] = now
 			}
@@ -152,7 +158,7 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 			}
 		}
 	}
-	p.missed = missed
+	p.missed, p.lastOn = missed, lastOn
 	for i := range p.agreed.items {
 		if !stays[i] && !isOfDefinitions(i) {
 			p.agreed.remove(i)

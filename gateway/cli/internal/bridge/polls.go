@@ -67,7 +67,12 @@ func (s *session) watchPolls() {
 					NoAck int64 `json:"get_no_ack"`
 				} `json:"message_stats"`
 			}
-			read := func(w where) error { return s.sides[w].get(s.ctx, s.sides[w].path("queues", q.name), &answers[w]) }
+			read := func(w where) error {
+				if err := s.sides[w].get(s.ctx, s.sides[w].path("queues", q.name), &answers[w]); !isRefusal(err) {
+					return err
+				}
+				return nil // a side without statistics shows no poll
+			}
 			err := cmp.Or(read(here), read(there)) // the looks tell of a side that is away
 			s.mu.Lock()
 			d, now := &q.demand, time.Now()

@@ -102,7 +102,7 @@ func (v *vhost) obstacle(q *queue) string {
 func (q *queue) isStalled() bool {
 	p := q.pump
 	return q.flow.isOn && q.counts[q.flow.from].ready > 0 &&
-		(p == nil || q.read.Sub(p.began) > stalledTime && q.read.Sub(p.carried) > stalledTime)
+		(p == nil && !q.isFetched() || p != nil && q.read.Sub(p.began) > stalledTime && q.read.Sub(p.carried) > stalledTime)
 }
 
 // stranded counts the messages on a side that no consumer takes, and that do not cross.

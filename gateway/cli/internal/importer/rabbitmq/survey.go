@@ -81,6 +81,9 @@ func (r *RabbitMQ) survey(ctx context.Context) {
 		r.WarnOnce("the source keeps no statistics, and so names neither its listeners nor its plugins; " +
 			"look for the stream protocol, STOMP and LDAP with `rabbitmq-plugins list -e`")
 	}
+	if r.source.HasNoStatistics && r.Both {
+		r.WarnOnce("without statistics the source does not show who polls with basic.get; name the queues that workers poll there with -there")
+	}
 	var nodes []struct {
 		Plugins []string `json:"enabled_plugins"`
 	}
