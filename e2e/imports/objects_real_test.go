@@ -42,7 +42,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 
 	// Each side binds a queue by each kind of value, and gets the messages of the other.
 	values := amqp.Table{"void": nil, "bytes": []byte("text"), "binary": []byte{0xff}, "whole": 5.0, "single": float32(0.1),
-		"small": int8(5), "array": []any{"a", int32(1)}, "table": amqp.Table{"a": true}}
+		"small": int8(5), "array": []any{"a", int64(1)}, "table": amqp.Table{"a": true}}
 	ways := map[string][2]side{"old.": {there, here}, "new.": {here, there}}
 	bind := func(s side, queue string, value any) {
 		s.declare(queue, nil)
@@ -56,6 +56,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 		}
 	}
 	bind(here, "decimal", amqp.Decimal{Scale: 1, Value: 15})
+	bind(here, "narrow", []any{int32(1)})
 	j := startJoiner(here, there).says(joined)
 	values["void"] = "any"
 	for way, sides := range ways {
@@ -67,6 +68,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 		}
 	}
 	here.awaitStatus("queue decimal must wait: the sides may route other messages to it")
+	here.awaitStatus("queue narrow must wait")
 	if output, status := here.run("import", "status", "-may-move", "-only", "(old|new).*"); status != 0 {
 		t.Fatal(output)
 	}

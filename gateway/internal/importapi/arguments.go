@@ -28,6 +28,15 @@ func DescribeArguments(t message.Table) (arguments json.RawMessage, isExact bool
 	}
 	d := describer{isExact: true}
 	arguments, _ = json.Marshal(d.table(t)) // each value is one of JSON
+	for it := t.Fields(); it.Next(); { // RabbitMQ compares the types inside an array or a table
+		if f := it.Field(); f.Value.Type() == message.TypeArray || f.Value.Type() == message.TypeTable {
+			copied, _ := ParseArguments(arguments) // a failure leaves it empty
+			v, _ := copied.Get(string(f.Name))
+			if !bytes.Equal(v.Encoded(), f.Value.Encoded()) {
+				return arguments, false
+			}
+		}
+	}
 	return arguments, d.isExact
 }
 
@@ -42,8 +51,7 @@ func (d *describer) table(t message.Table) map[string]any {
 }
 
 func (d *describer) value(v message.Value) any {
-	if p, ok := v.Bytes(); ok && utf8.Valid(p) {
-		d.isExact = d.isExact && !bytes.HasPrefix(p, []byte(NotUTF8))
+	if p, ok := v.Bytes(); ok && utf8.Valid(p) && !bytes.HasPrefix(p, []byte(NotUTF8)) {
 		return string(p)
 	} else if ok {
 		return NotUTF8 + base64.StdEncoding.EncodeToString(p)

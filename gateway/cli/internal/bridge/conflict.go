@@ -15,7 +15,7 @@ type conflict struct {
 	reason string
 }
 
-const inexactReason = "an argument here is of a type that cannot cross, such as a decimal or a timestamp; bind by a text or an integer"
+const inexactReason = "an argument here is of a type that cannot cross, such as a decimal or a timestamp; bind by a text or a plain number"
 
 const staleReason = "only the source has it, and already had it at -finish, so it may have been deleted here since; " +
 	"declare it here, or delete it there"
@@ -28,8 +28,8 @@ func differences(views [2]*view) (all []conflict) {
 				"delete the wrong one", mine.shape(), o.shape())})
 		}
 	}
-	for _, o := range views[here].objects {
-		if o.binding != nil && o.binding.IsInexact {
+	for i, o := range views[here].objects {
+		if o.binding != nil && o.binding.IsInexact && !views[there].has(i) {
 			all = append(all, conflict{o, inexactReason})
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -80,6 +79,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		agree(c)
 		s.noteCreated(c, views[c.on], p.expired[c.item])
 	})
+	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { return c.binding.IsInexact }) // each is a conflict
 	wasWritten := s.planner.written
 	s.planner.written = map[item]int{}
 	for _, c := range p.bindings {
@@ -153,9 +153,6 @@ func (s *session) create(ctx context.Context, c change) error {
 			fields{"durable": q.Durable, "auto_delete": q.AutoDelete, "arguments": asTable(q.Arguments)}, nil)
 	}
 	b := c.binding
-	if b.IsInexact {
-		return declined{errors.New(inexactReason)}
-	}
 	if needsAMQP.Match(b.Arguments) {
 		return s.bindByAMQP(ctx, c.on, b)
 	}

@@ -107,7 +107,7 @@ func (q *queue) isStalled() bool {
 
 // stranded counts the messages on a side that no consumer takes, and that do not cross.
 func (q *queue) stranded(w where) int64 {
-	if q.counts[w].consumers > 0 || q.flow == (flow{true, w}) && q.trouble == "" && !q.isStalled() {
+	if q.counts[w].consumers > 0 || q.isFetched() && q.flow.from != w || q.flow == (flow{true, w}) && q.trouble == "" && !q.isStalled() {
 		return 0
 	}
 	return q.counts[w].ready
