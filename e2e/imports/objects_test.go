@@ -214,6 +214,43 @@ func TestTheLockOutlastsAPolicyThatLetsAllQueuesExpire(t *testing.T) {
 	first.ends(t, 0)
 }
 
+// RabbitMQ deletes a vhost in this order.
+func TestAVhostThatIsBeingDeletedDeletesNothingHere(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.there.put("users/app", `{"password": "secret", "tags": ""}`)
+	j.there.put("permissions/shop/app", `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	run := j.there.follow(j.b, "-both")
+	j.statusShows("queue jobs may move")
+	for _, path := range []string{"permissions/shop/mover", "permissions/shop/app", "queues/shop/jobs"} {
+		j.there.remove(path)
+	}
+	forPeriods(1, func() {})
+	must(t, errors.Join(j.here.get("queues/shop/jobs", new(any)), j.here.get("permissions/shop/app", new(any))))
+	run.cancel()
+	<-run.status
+}
+
+func TestAnEmptyQueueThatHasExpiredIsNotLeft(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"empty": expiring, "filled": expiring})
+	j.join("")()
+	ch := j.there.channel()
+	must(t, publishNumbered(ch, "filled", 0, 1))
+	forPeriods(3, func() {
+		client.Ready(t, ch, "empty")
+		client.Ready(t, ch, "filled")
+	})
+	client.Ready(t, ch, "empty")
+	client.Ready(t, ch, "filled")
+	j.here.awaitQueues(false, "empty", "filled")
+	j.there.remove("connections/username/mover")
+	importSays(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop -finish -definitions=false", 1,
+		"left: queue 'filled'", "has left 1 object")
+}
+
 func TestAFollowerWaitsForASideThatIsAwayAtItsStart(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)

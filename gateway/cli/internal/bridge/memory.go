@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
 )
 
 // The node's agreed state has three more kinds of item, which a prefix tells from the topology's.
@@ -33,10 +34,14 @@ type Memory struct {
 }
 
 // Recall returns nil if the node lacks the vhost, or if the source's is not the one that was
-// joined.
+// joined, or is being deleted.
 func (b *Bridge) Recall(ctx context.Context, name string) (*Memory, error) {
 	s := &session{vhost: &vhost{Bridge: b, name: name, sides: [2]side{{&b.Here, here, name}, {&b.There, there, name}}}}
-	if err := s.loadAgreed(ctx); errors.As(err, new(fatal)) {
+	err := s.loadAgreed(ctx)
+	if err == nil {
+		err = s.checkAdmitted(ctx)
+	}
+	if errors.As(err, new(fatal)) || errors.As(err, new(*remote.CloseError)) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err

@@ -95,6 +95,9 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	step(p.twinBindings, s.bindTwin, func(change) {})
 	step(p.twinUnbinds, s.delete, func(change) {})
 	deletions, err := s.withoutDownQueues(p.deletions)
+	if err == nil && slices.ContainsFunc(deletions, func(c change) bool { return c.on == here && c.isDurable }) {
+		err = s.checkAdmitted(ctx)
+	}
 	failure = cmp.Or(failure, err)
 	step(deletions, s.delete, func(c change) {
 		s.planner.agreed.remove(c.version)
@@ -109,6 +112,21 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		}
 	}
 	return cmp.Or(failure, s.planner.agreed.save(ctx))
+}
+
+// checkAdmitted fails while the source deletes the vhost, which must delete nothing here. RabbitMQ
+// removes the permissions first, then the queues one by one, and the vhost last.
+func (v *vhost) checkAdmitted(ctx context.Context) error {
+	source := v.sides[there]
+	if err := source.get(ctx, source.path("permissions", source.Dialer.User), nil); !isRefusal(err) {
+		return err
+	}
+	ch, err := source.Dialer.Open(ctx, v.name) // a user of LDAP or OAuth has no permission to read
+	if err != nil {
+		return fmt.Errorf("the source may be deleting the vhost: %w", err)
+	}
+	defer ch.Drop()
+	return ch.Close()
 }
 
 // withoutDownQueues keeps the bindings of a queue that the source cannot reach. While a queue's

@@ -140,6 +140,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (importer.Summary, error) {
 	}
 	summary, err := r.runOneWay(ctx, began)
 	if err == nil && !r.DryRun {
+		r.forgetExpired(ctx, joined)
 		err = r.part(ctx, joined)
 	}
 	return summary, err
