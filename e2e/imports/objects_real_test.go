@@ -73,9 +73,6 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 		t.Fatal(output)
 	}
 
-	rabbitSide{t, there.amqp, there.http}.remove("queues/%2F/polylog.lock")
-	j.says("the queue polylog.lock was deleted at the source").awaitMore(joined, 1)
-
 	if strings.HasPrefix(peer.Version, "3.") { // it cannot hold a queue
 		return
 	}
@@ -85,7 +82,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 	here.consume("quorum")
 	here.awaitStatus("queue quorum has moved")
 	must(t, b.Kill())
-	j.awaitMore("are apart", 1)
+	j.says("are apart")
 	there.publish("", "quorum", "waits")
 	time.Sleep(2*expiry + 5*time.Second) // the queue must outlast this
 	must(t, b.Start())

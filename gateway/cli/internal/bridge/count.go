@@ -12,6 +12,8 @@ import (
 const (
 	// idleCounts is how many idle queues a look counts at the source.
 	idleCounts = 500
+	// overdueTime is when an idle queue is counted beyond those, so that its verdict stays fresh.
+	overdueTime = importapi.VerdictLife / 3
 	// youngTime is how long a queue counts as busy after its last consumer, or its first look.
 	youngTime = 6 * time.Second
 	// settleTime is how long a broker may still count a consumer that has ended.
@@ -175,7 +177,11 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 		}
 	}
 	slices.SortFunc(idle, func(a, b *queue) int { return a.counted.Compare(b.counted) })
-	return known, append(asked, idle[:min(len(idle), idleCounts)]...)
+	n := min(len(idle), idleCounts)
+	for n < min(len(idle), importapi.RowsMax) && time.Since(idle[n].counted) > overdueTime {
+		n++
+	}
+	return known, append(asked, idle[:n]...)
 }
 
 // isLeftToExpire reports whether the source must not be asked about a queue. A count would keep it
