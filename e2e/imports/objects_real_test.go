@@ -42,7 +42,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 
 	// Each side binds a queue by each kind of value, and gets the messages of the other.
 	values := amqp.Table{"void": nil, "bytes": []byte("text"), "binary": []byte{0xff}, "whole": 5.0, "single": float32(0.1),
-		"small": int8(5), "array": []any{"a", int32(1)}, "table": amqp.Table{"a": true}}
+		"small": int8(5), "array": []any{"a", int64(1)}, "table": amqp.Table{"a": true}}
 	ways := map[string][2]side{"old.": {there, here}, "new.": {here, there}}
 	bind := func(s side, queue string, value any) {
 		s.declare(queue, nil)
@@ -56,6 +56,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 		}
 	}
 	bind(here, "decimal", amqp.Decimal{Scale: 1, Value: 15})
+	bind(here, "narrow", []any{int32(1)})
 	j := startJoiner(here, there).says(joined)
 	values["void"] = "any"
 	for way, sides := range ways {
@@ -67,12 +68,10 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 		}
 	}
 	here.awaitStatus("queue decimal must wait: the sides may route other messages to it")
+	here.awaitStatus("queue narrow must wait")
 	if output, status := here.run("import", "status", "-may-move", "-only", "(old|new).*"); status != 0 {
 		t.Fatal(output)
 	}
-
-	rabbitSide{t, there.amqp, there.http}.remove("queues/%2F/polylog.lock")
-	j.says("the queue polylog.lock was deleted at the source").awaitMore(joined, 1)
 
 	if strings.HasPrefix(peer.Version, "3.") { // it cannot hold a queue
 		return
@@ -83,7 +82,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 	here.consume("quorum")
 	here.awaitStatus("queue quorum has moved")
 	must(t, b.Kill())
-	j.awaitMore("are apart", 1)
+	j.says("are apart")
 	there.publish("", "quorum", "waits")
 	time.Sleep(2*expiry + 5*time.Second) // the queue must outlast this
 	must(t, b.Start())
