@@ -298,6 +298,7 @@ func (p *rabbitPlay) probe() error {
 	n, sides := p.probes.Add(1), []*rabbitSide{p.old, p.here}
 	path := func(i int) string { return fmt.Sprintf("exchanges/%s/probe%d-%d", p.vhost, n, i) }
 	for _, method := range []string{http.MethodPut, http.MethodDelete} {
+		slices.Reverse(sides) // the copy is deleted, and the original must follow
 		for i, side := range sides {
 			var body any
 			if method == http.MethodPut {

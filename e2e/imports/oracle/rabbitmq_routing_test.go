@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -28,7 +29,11 @@ func routing(tm *team) (prepare, work func()) {
 	exchange, front, rest := tm.prefix+"events", tm.prefix+"front", tm.prefix+"rest"
 	kind := trait(tm, amqp.ExchangeDirect, amqp.ExchangeFanout, amqp.ExchangeTopic, amqp.ExchangeHeaders, amqp.ExchangeHeaders)
 	entry, arguments := trait(tm, exchange, exchange, front), trait(tm, nil, amqp.Table{"alternate-exchange": rest})
-	values := []any{pick(tm.r, fieldValues...), pick(tm.r, fieldValues...), pick(tm.r, fieldValues...)}
+	kinds := fieldValues
+	if tm.site.cluster == nil { // Polylog's API does not list these as RabbitMQ's does
+		kinds = slices.DeleteFunc(slices.Clone(kinds), func(v any) bool { _, is := v.([]byte); return is || v == 2.0 })
+	}
+	values := []any{pick(tm.r, kinds...), pick(tm.r, kinds...), pick(tm.r, kinds...)}
 	keys := []string{"a", "a.b", "b/c d", ""}
 	drawBinding := func() binding {
 		switch kind {
@@ -118,5 +123,11 @@ func (tm *team) rebind(sub *subscriber, exchange string, drawn binding) {
 		sub.bindings = append(sub.bindings, drawn)
 		tm.tell("%s is bound by %v", sub.name, drawn)
 		s.bind(sub.queue, exchange, drawn.key, drawn.arguments)
+		if soon := time.Duration(tm.r.IntN(4)) * pollPause; tm.chance(3) {
+			time.Sleep(soon)
+			sub.bindings = sub.bindings[:len(sub.bindings)-1]
+			tm.tell("that is undone after %v", soon)
+			s.do(func() error { return s.ch.QueueUnbind(sub.queue, drawn.key, exchange, drawn.arguments) })
+		}
 	}
 }

@@ -228,7 +228,7 @@ func (tm *team) await(wanted outcome) {
 	limit := roundPatience
 	if tm.alone == nil {
 		limit = patience
-	} else if tm.risk() != "" {
+	} else if tm.risk() != "" || tm.objection != "" {
 		limit /= 3
 	}
 	err := harness.Await(limit, "a message", func() error {
@@ -275,8 +275,8 @@ func (tm *team) workRound() {
 		time.Sleep(time.Second) // a repeat may be on its way
 	}
 	seen, isWrong := tm.seen(), false
-	isNamed := sync.OnceValue(func() bool { // an objection that has passed by itself explains nothing
-		if tm.objection == "" || tm.currentObjection() == "" {
+	isNamed := sync.OnceValue(func() bool { // an objection that has changed by itself explains nothing
+		if tm.objection == "" || tm.currentObjection() != tm.objection {
 			return false
 		}
 		tm.t.Logf("%s differs in round %d, after the status has said of %s", tm, tm.round, tm.objection)
@@ -296,10 +296,19 @@ func (tm *team) workRound() {
 	}
 }
 
+// statusPatience is how long a deployment waits for the status to agree. An objection that passes
+// within that time excuses nothing.
+const statusPatience = 12 * time.Second
+
 // askStatus does what a deployment does before the team's work.
 func (tm *team) askStatus() {
-	if tm.round >= tm.begins && !tm.hasLeft {
-		tm.objection = tm.currentObjection()
+	if tm.round < tm.begins || tm.hasLeft {
+		return
+	}
+	for end := time.Now().Add(statusPatience); ; time.Sleep(2 * time.Second) {
+		if tm.objection = tm.currentObjection(); tm.objection == "" || time.Now().After(end) {
+			return
+		}
 	}
 }
 
