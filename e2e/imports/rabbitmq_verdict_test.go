@@ -173,16 +173,32 @@ func TestAStreamThatWasDeclaredAgainIsNamed(t *testing.T) {
 	run.ends(t, 1, "left: stream 'longer'")
 }
 
+func TestAStreamThatOnlyPolylogHasWaitsForTheSourcesLastClient(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, nil)
+	defer j.join("")()
+	client.Declare(t, j.here.channel(), "log", amqp.Table{"x-queue-type": "stream"})
+	j.statusShows("stream log must wait: only this side has it")
+	j.there.remove("connections/username/mover")
+	j.statusShows("stream log has moved")
+}
+
 func TestTheMetricsCountTheVerdictsOnQueues(t *testing.T) {
 	t.Parallel()
 	here, there := startPolylog(t), startPolylog(t)
 	there.declare("parked", nil)
 	there.publish("", "parked", "1", "2")
+	if output, status := here.run("topic", "create", "unrelated"); status != 0 {
+		t.Fatal(output)
+	}
 	port, err := harness.FreePort()
 	must(t, err)
 	address := fmt.Sprint("127.0.0.1:", port)
 	startJoiner(here, there, "-metrics", address)
 	awaitPage(t, address+"/metrics", `polylog_import_verdicts{vhost="/",kind="queue",verdict="may move"} 1`,
 		`polylog_import_verdicts{vhost="/",kind="queue",verdict="must wait"} 0`, `polylog_import_losses{vhost="/"} 0`,
+		`polylog_import_verdicts{vhost="/",kind="stream",verdict="must wait"} 0`,
+		`polylog_import_verdicts{vhost="/",kind="stream",verdict="has moved"} 0`,
 		`polylog_import_stranded_messages{vhost="/",queue="parked",side="there"} 2`)
 }

@@ -103,9 +103,10 @@ func (s *session) noteConflicts(views [2]*view) {
 		all = append(all, r.conflict)
 	}
 	conflicts, hindered := reasonsOf(all, s.name), hinderedBy(all, views, s.name)
+	onlyHere := s.streamsOnlyHere(views)
 	s.mu.Lock()
 	known := s.conflicts
-	s.conflicts, s.hindered = conflicts, hindered
+	s.conflicts, s.hindered, s.onlyHere = conflicts, hindered, onlyHere
 	s.mu.Unlock()
 	for _, object := range slices.Sorted(maps.Keys(conflicts)) {
 		if known[object] != conflicts[object] {

@@ -37,6 +37,9 @@ func (s *session) report() {
 		if began := time.Now(); began.After(listed) {
 			if now, err := s.clients(s.ctx); err == nil { // a failure does not mean that they have left
 				clients = now
+				s.mu.Lock()
+				s.isDeserted = len(now) == 0
+				s.mu.Unlock()
 			}
 			s.listConsumers()
 			listed = time.Now().Add(max(clientsEvery, 10*time.Since(began)))
@@ -154,12 +157,7 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		rows = append(rows, row)
 		delete(conflicts, object)
 	}
-	for _, row := range v.compared.Streams {
-		if cause := v.hindered[row.Name]; cause != "" {
-			row.Withhold(misrouted + cause)
-		}
-		rows = append(rows, row)
-	}
+	rows = append(rows, v.streamRows()...)
 	for _, d := range v.compared.Differences {
 		conflicts[d.Object] = d.Reason
 	}

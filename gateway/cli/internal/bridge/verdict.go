@@ -1,6 +1,7 @@
 package bridge
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -137,6 +138,45 @@ func (v *vhost) judge(q *queue) (verdict, reason string) {
 		return importapi.MayMove, "a copy is deleted with its last consumer, so drain it before that one stops"
 	}
 	return importapi.MayMove, ""
+}
+
+// streamsOnlyHere returns those to which a client of the source may publish in vain. A stream is
+// not declared there, because the copy here could then take no other publisher.
+func (v *vhost) streamsOnlyHere(views [2]*view) (names []string) {
+	isBound := map[string]bool{}
+	for _, b := range views[here].bindings {
+		if b.DestinationType == "queue" && views[here].hasStream(b.Destination) {
+			isBound[b.Destination] = true
+		}
+	}
+	for name, q := range views[here].queues {
+		if q.Type == "stream" && views[there].classes[name] == absent && v.IsChosen(name) &&
+			(isBound[name] || bytes.Contains(q.Arguments, []byte(`"x-queue-type"`))) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// streamRows is called with vhost.mu held.
+func (v *vhost) streamRows() (rows []importapi.Row) {
+	has := map[string]bool{}
+	for _, row := range v.compared.Streams {
+		if cause := v.hindered[row.Name]; cause != "" {
+			row.Withhold(misrouted + cause)
+		}
+		rows, has[row.Name] = append(rows, row), true
+	}
+	for _, name := range v.onlyHere {
+		row := importapi.Row{Kind: "stream", Name: name, Verdict: importapi.HasMoved}
+		if !v.isDeserted {
+			row.Withhold("only this side has it, so it gets NOTHING that is published at the source; move its publishers here")
+		}
+		if !has[name] {
+			rows = append(rows, row)
+		}
+	}
+	return rows
 }
 
 // noteExpiry is called when an expired copy of a queue that is still in use was declared again.
