@@ -61,14 +61,14 @@ type service struct {
 	name string
 	side *rabbitSide
 
-	conn     *amqp.Connection
-	ch       *amqp.Channel // nil if it could not connect
-	failure  sync.Once
-	tags     []string
+	conn      *amqp.Connection
+	ch        *amqp.Channel // nil if it could not connect
+	failure   sync.Once
+	tags      []string
 	isPrivate bool // it has an exclusive queue
-	stopping chan struct{}
-	running  sync.WaitGroup
-	marks    chan struct{} // see flush
+	stopping  chan struct{}
+	running   sync.WaitGroup
+	marks     chan struct{} // see flush
 }
 
 func (tm *team) connect(name, user string, side *rabbitSide) *service {

@@ -161,6 +161,7 @@ const outagePattern = "outage"
 
 // outage takes Polylog away for longer than the queues of its workers may be unused.
 func outage(tm *team) (prepare, work func()) {
+	const away = founding + 2
 	kinds := []string{"classic", "quorum"}
 	var worker *service
 	setUp := func(s *service) {
@@ -173,10 +174,14 @@ func outage(tm *team) (prepare, work func()) {
 		var ids []string
 		send := func(s *service) {
 			for _, kind := range kinds {
-				ids = append(ids, s.send("", tm.prefix+kind, 2)...)
+				for _, id := range s.send("", tm.prefix+kind, 2) {
+					if ids = append(ids, id); kind == "quorum" && tm.round == away && tm.site.isVersion3() {
+						tm.excused[fact{"worker", id}] = quorumExpires
+					}
+				}
 			}
 		}
-		if tm.round != founding+2 {
+		if tm.round != away {
 			tm.briefly("publisher", tm.somewhere(), send)
 			tm.expect("worker", ids...)
 			return

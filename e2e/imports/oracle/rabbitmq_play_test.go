@@ -19,7 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// The excuses are those of docs/from-rabbitmq.md.
+// The excuses are those of docs/from-rabbitmq.md and docs/design/side-by-side.md.
 const (
 	namedQueue    excuse = "named: the status had objected to the queue"
 	otherExchange excuse = "excused: a message that has crossed to RabbitMQ shows another exchange"
@@ -28,6 +28,7 @@ const (
 	isRestored    excuse = "excused: a deleted queue is restored, because the other side has messages"
 	unseenPolls   excuse = "excused: without statistics, a poll at RabbitMQ does not show"
 	unshownValue  excuse = "excused: RabbitMQ's API does not show a binding's decimal or timestamp"
+	quorumExpires excuse = "excused: RabbitMQ 3 cannot renew a quorum queue while Polylog is away"
 	neverExpires  excuse = "excused: without statistics, RabbitMQ's copy of a queue does not expire"
 )
 
@@ -281,7 +282,7 @@ func slowly(pause, limit time.Duration, what string, condition func() error) err
 // awaitAPI waits until a path exists on a side, or until it does not.
 func (s *rabbitSide) awaitAPI(path string, exists bool) error {
 	return slowly(pollPause, patience, path+" "+s.name, func() error {
-		_, err := s.api(http.MethodGet, path, nil)
+		_, err := s.api(http.MethodGet, path+"?disable_stats=true", nil)
 		switch {
 		case exists:
 			return err

@@ -127,6 +127,10 @@ func (at *site) addUsers() error {
 	return err
 }
 
+func (at *site) isVersion3() bool {
+	return at.cluster != nil && strings.HasPrefix(at.cluster.Version, "3.")
+}
+
 func (at *site) setAlarm(isOn bool) error {
 	cmd := exec.Command("sh", "-c", "rabbitmqctl set_vm_memory_high_watermark "+map[bool]string{true: "0", false: "0.6"}[isOn])
 	cmd.Env = at.cluster.Nodes[0].Environ()
