@@ -28,7 +28,7 @@ func DescribeArguments(t message.Table) (arguments json.RawMessage, isExact bool
 	}
 	d := describer{isExact: true}
 	arguments, _ = json.Marshal(d.table(t)) // each value is one of JSON
-	for it := t.Fields(); it.Next(); { // RabbitMQ compares the types inside an array or a table
+	for it := t.Fields(); it.Next(); {      // RabbitMQ compares the types inside an array or a table
 		if f := it.Field(); f.Value.Type() == message.TypeArray || f.Value.Type() == message.TypeTable {
 			copied, _ := ParseArguments(arguments) // a failure leaves it empty
 			v, _ := copied.Get(string(f.Name))

@@ -60,7 +60,7 @@ type Row struct {
 	// Trouble says why messages do not cross, or what differs between the sides.
 	Trouble string `json:"trouble,omitempty"`
 
-	// Verdict is empty for the temporary queues, and if the command or a node is of an earlier release.
+	// Verdict is empty for the temporary queues, and from a command or node of an earlier release.
 	Verdict string `json:"verdict,omitempty"`
 	Reason  string `json:"reason,omitempty"` // why it must wait, and what to do
 	// Lost is what a queue or topic has lost for good. The next command takes it over while the topic

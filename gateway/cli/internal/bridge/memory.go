@@ -52,7 +52,7 @@ func (b *Bridge) Recall(ctx context.Context, name string) (*Memory, error) {
 // HasName reports whether both sides have had a definition of this name since they were joined.
 func (m *Memory) HasName(name string) bool { return m.stored.has(m.stored.marked(followedName, name)) }
 
-// HasValue reports whether the source had this value when Save was last called, also before -finish.
+// HasValue reports whether the source had this value at the last Save, also before -finish.
 func (m *Memory) HasValue(value string) bool { return m.stored.has(m.stored.marked(pastValue, value)) }
 
 // KeepName makes HasName true after Save.

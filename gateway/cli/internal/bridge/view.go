@@ -145,7 +145,8 @@ func (v *view) add(q *importapi.Queue, c class) {
 }
 
 func (v *view) put(i item, o object) {
-	if o.version = i; o.binding == nil {
+	o.version = i
+	if o.binding == nil {
 		o.version = itemOf(string(i), o.shape())
 	}
 	v.objects[i] = o

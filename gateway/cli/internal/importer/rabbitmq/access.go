@@ -155,7 +155,8 @@ func (a *accessFollower) follow(ctx context.Context, file definitions, began tim
 	before := len(a.joins.names)
 	_, err := a.checkVhosts(ctx, file)
 	a.join(ctx, a.joins.names[before:])
-	if a.isSaved = a.isSaved && before == len(a.joins.names); err != nil {
+	a.isSaved = a.isSaved && before == len(a.joins.names)
+	if err != nil {
 		return err
 	}
 	differences, err := a.compare(ctx, rules)
@@ -201,9 +202,10 @@ func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
 	isSaved := true
 	for vhost, m := range n.memories {
 		is, err := remember(ctx, m, vhost, rules, func(r *rule) bool { return written.rules[r.at] != nil })
-		if isSaved = isSaved && is; err != nil {
+		if err != nil {
 			return err
 		}
+		isSaved = isSaved && is
 	}
 	a.isSaved = isSaved
 	return nil
@@ -318,7 +320,8 @@ func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string
 			}
 		}
 		all[r.vhost] = append(all[r.vhost], d)
-		if warned[r.at] = true; !a.warned[r.at] {
+		warned[r.at] = true
+		if !a.warned[r.at] {
 			a.Warn(d.Object + ": " + d.Reason)
 		}
 	}

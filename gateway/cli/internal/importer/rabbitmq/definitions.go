@@ -363,7 +363,8 @@ func (r *RabbitMQ) restoreVoids(file definitions) {
 	identities := file.identities("bindings")
 	for i, b := range bindings {
 		if exact := bridge.RestoreVoids(b["arguments"]); !bytes.Equal(exact, b["arguments"]) && i < len(identities) {
-			if b["arguments"] = exact; r.Vhosts.Matches(identities[i].Vhost) {
+			b["arguments"] = exact
+			if r.Vhosts.Matches(identities[i].Vhost) {
 				r.WarnOnce(`the binding of %v has the argument "undefined", and is copied as one that only asks for the header; `+
 					"the source's API shows both alike", identities[i])
 			}

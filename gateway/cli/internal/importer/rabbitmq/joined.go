@@ -97,7 +97,8 @@ func (r *RabbitMQ) runBoth(ctx context.Context) (importer.Summary, error) {
 		return nil, err
 	}
 	err = r.prepare(ctx, k)
-	if r.warnOfStreams(); err != nil || r.DryRun {
+	r.warnOfStreams()
+	if err != nil || r.DryRun {
 		return plan, err
 	}
 	ctx, r.joins.stop = context.WithCancelCause(ctx)

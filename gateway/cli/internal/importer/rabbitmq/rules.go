@@ -19,7 +19,7 @@ type ruleKind struct {
 	is            func(fields) bool // which entries of the section; nil for all
 	// path names an entry in the management API, which deletes it there. $field stands for a field.
 	path string
-	// isKept says that the node keeps an entry which the source has deleted, because it holds messages.
+	// isKept says that the node keeps an entry that the source deletes, for its messages.
 	isKept bool
 	// compared are the fields that must be read back as they were written.
 	compared []string

@@ -32,7 +32,8 @@ func (p *streamProgress) note(asked time.Time, messages int, isQuiet bool) {
 	if messages > 0 || p.written.IsZero() {
 		p.written = time.Now()
 	}
-	if p.failure = nil; isQuiet {
+	p.failure = nil
+	if isQuiet {
 		p.quiet = asked
 	}
 	p.isWrittenLate = p.isFinished && messages > 0
@@ -61,7 +62,8 @@ func (p *streamProgress) noteFinished(is bool) {
 func (p *streamProgress) judge(row *importapi.Row, left error) (read time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if row.CrossedHere = p.copied.Load(); !p.isFinished {
+	row.CrossedHere = p.copied.Load()
+	if !p.isFinished {
 		row.Flow = importapi.FlowsHere
 	}
 	switch {

@@ -59,7 +59,7 @@ var unservedListeners = map[string]string{
 }
 
 // pluginEffects has the consequences by the beginning of a plugin's name, without "rabbitmq_". The
-// first match counts. An empty one means that Polylog does the same, or that no client depends on it.
+// first match counts. An empty one means that Polylog does the same, or that no client needs it.
 var pluginEffects = [][2]string{
 	{"stream", noStreamProtocol}, {"stomp", noSTOMP}, {"web_stomp", noSTOMP}, {"web_amqp", noAMQPWebSocket}, {"web_mqtt", needsWebSocket},
 	{"shovel", noLinks}, {"federation", noLinks}, {"exchange_federation", noLinks}, {"queue_federation", noLinks},
