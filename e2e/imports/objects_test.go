@@ -214,6 +214,31 @@ func TestTheLockOutlastsAPolicyThatLetsAllQueuesExpire(t *testing.T) {
 	first.ends(t, 0)
 }
 
+func TestWhatIsDeletedJustAfterItsCopyDoesNotReturn(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.there.put("policies/shop/cap", `{"pattern": "none", "definition": {"max-length": 1}}`)
+	j.join("")()
+	j.finish()
+	defer j.join("")()
+	j.there.remove("policies/shop/cap")
+	ch, arguments := j.there.channel(), amqp.Table{"region": "north"}
+	client.Declare(t, ch, "brief", nil)
+	must(t, ch.QueueBind("jobs", "brief", "amq.headers", false, arguments))
+	await(t, "the copies", func() error { // it asks more often than the command looks
+		if !j.here.hasBinding("jobs", "brief") {
+			return errors.New("the binding is missing")
+		}
+		return j.here.get("queues/shop/brief", new(any))
+	})
+	must(t, ch.QueueUnbind("jobs", "brief", "amq.headers", arguments))
+	j.there.remove("queues/shop/brief")
+	awaitTrue(t, "the deletions", func() bool {
+		return !j.here.hasBinding("jobs", "brief") && j.here.get("queues/shop/brief", new(any)) != nil && j.here.get("policies/shop/cap", new(any)) != nil
+	})
+}
+
 // RabbitMQ deletes a vhost in this order.
 func TestAVhostThatIsBeingDeletedDeletesNothingHere(t *testing.T) {
 	t.Parallel()

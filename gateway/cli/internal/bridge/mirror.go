@@ -68,8 +68,9 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		}
 	}
 	agree := func(c change) {
+		s.planner.madeOn[c.item] = c.on
 		// A broker may list a binding's arguments otherwise than it was given them. The copy would then
-		// seem deleted, so such a binding waits until a look shows it on both sides.
+		// seem deleted, so such a binding waits until a look shows the copy.
 		if c.binding == nil || canonical(c.binding.Arguments, "") == "{}" {
 			s.planner.agreed.add(c.version, c.isDurable)
 		}

@@ -39,6 +39,7 @@ type planner struct {
 	agreed *agreed
 	missed map[item]time.Time // since when one side has lacked an agreed object
 	lastOn map[item]where     // the side that has had such an object at the last look
+	madeOn map[item]where     // the side on which the last look has created an object
 	// restored are the queues whose deletion was refused.
 	restored map[item]bool
 	// stale are the objects that the last plan has not brought back from before a -finish.
@@ -147,7 +148,9 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 			}
 			lone, stays[o.version] = append(lone, change{w, i, o}), true
 			lastOn[i] = w
-			if was, wasLone := p.lastOn[i]; wasLone && was != w { // a client has declared it again
+			if on, wasMade := p.madeOn[i]; wasMade && on == w { // only the command's copy is left
+				p.agreed.add(o.version, o.isDurable)
+			} else if was, wasLone := p.lastOn[i]; wasLone && was != w { // a client has declared it again
 				p.agreed.remove(o.version)
 			}
 			if missed[i] = p.missed[i]; missed[i].IsZero() {
@@ -158,7 +161,7 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 			}
 		}
 	}
-	p.missed, p.lastOn = missed, lastOn
+	p.missed, p.lastOn, p.madeOn = missed, lastOn, map[item]where{}
 	for i := range p.agreed.items {
 		if !stays[i] && !isOfDefinitions(i) {
 			p.agreed.remove(i)

@@ -143,6 +143,11 @@ func (a *accessFollower) withoutOld(ctx context.Context, file definitions) error
 		}
 	}
 	a.last = byPath(rulesOf(file))
+	for _, r := range rules { // these may be deleted at the source before the first round
+		if n.rules[r.at] != nil && n.isOld(r) {
+			a.last[r.at] = r
+		}
+	}
 	return nil
 }
 
