@@ -87,6 +87,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	}
 	step(p.bindings, s.create, func(c change) {
 		agree(c)
+		views[c.on].bindings = append(views[c.on].bindings, *c.binding) // no message need wait for it
 		if s.planner.written[c.item]++; s.planner.written[c.item] >= writesMax {
 			s.refusals[c.item] = refusal{conflict{c.object, fmt.Sprintf("it is listed with other arguments %v than it was given, "+
 				"so it may match other messages", c.on)}, time.Now()}

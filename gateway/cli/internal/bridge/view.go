@@ -92,7 +92,7 @@ type view struct {
 	// the bindings that the twins on this side have.
 	forTwins, ofTwins map[item]*importapi.Binding
 	sources           map[string]bool     // the exchanges that have bindings
-	bindings          []importapi.Binding // as they were listed
+	bindings          []importapi.Binding // as they were listed, or made in this look
 	policyExpires     bool                // only the node tells
 }
 
