@@ -92,7 +92,7 @@ type view struct {
 	// the bindings that the twins on this side have.
 	forTwins, ofTwins map[item]*importapi.Binding
 	sources           map[string]bool     // the exchanges that have bindings
-	bindings          []importapi.Binding // as they were listed
+	bindings          []importapi.Binding // as they were listed, or made in this look
 	policyExpires     bool                // only the node tells
 }
 
@@ -145,7 +145,8 @@ func (v *view) add(q *importapi.Queue, c class) {
 }
 
 func (v *view) put(i item, o object) {
-	if o.version = i; o.binding == nil {
+	o.version = i
+	if o.binding == nil {
 		o.version = itemOf(string(i), o.shape())
 	}
 	v.objects[i] = o

@@ -143,6 +143,11 @@ func (a *accessFollower) withoutOld(ctx context.Context, file definitions) error
 		}
 	}
 	a.last = byPath(rulesOf(file))
+	for _, r := range rules { // these may be deleted at the source before the first round
+		if n.rules[r.at] != nil && n.isOld(r) {
+			a.last[r.at] = r
+		}
+	}
 	return nil
 }
 
@@ -155,7 +160,8 @@ func (a *accessFollower) follow(ctx context.Context, file definitions, began tim
 	before := len(a.joins.names)
 	_, err := a.checkVhosts(ctx, file)
 	a.join(ctx, a.joins.names[before:])
-	if a.isSaved = a.isSaved && before == len(a.joins.names); err != nil {
+	a.isSaved = a.isSaved && before == len(a.joins.names)
+	if err != nil {
 		return err
 	}
 	differences, err := a.compare(ctx, rules)
@@ -201,9 +207,10 @@ func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
 	isSaved := true
 	for vhost, m := range n.memories {
 		is, err := remember(ctx, m, vhost, rules, func(r *rule) bool { return written.rules[r.at] != nil })
-		if isSaved = isSaved && is; err != nil {
+		if err != nil {
 			return err
 		}
+		isSaved = isSaved && is
 	}
 	a.isSaved = isSaved
 	return nil
@@ -318,7 +325,8 @@ func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string
 			}
 		}
 		all[r.vhost] = append(all[r.vhost], d)
-		if warned[r.at] = true; !a.warned[r.at] {
+		warned[r.at] = true
+		if !a.warned[r.at] {
 			a.Warn(d.Object + ": " + d.Reason)
 		}
 	}
