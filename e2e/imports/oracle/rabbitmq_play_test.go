@@ -21,15 +21,16 @@ import (
 
 // The excuses are those of docs/from-rabbitmq.md and docs/design/side-by-side.md.
 const (
-	namedQueue    excuse = "named: the status had objected to the queue"
-	otherExchange excuse = "excused: a message that has crossed to RabbitMQ shows another exchange"
-	killRepeats   excuse = "excused: a kill of the command has repeated a message"
-	killMisses    excuse = "excused: a temporary queue has missed a message while no command ran"
-	isRestored    excuse = "excused: a deleted queue is restored, because the other side has messages"
-	unseenPolls   excuse = "excused: without statistics, a poll at RabbitMQ does not show"
-	unshownValue  excuse = "excused: RabbitMQ's API does not show a binding's decimal or timestamp"
-	quorumExpires excuse = "excused: RabbitMQ 3 cannot renew a quorum queue while Polylog is away"
-	neverExpires  excuse = "excused: without statistics, RabbitMQ's copy of a queue does not expire"
+	namedQueue     excuse = "named: the status had objected to the queue"
+	otherExchange  excuse = "excused: a message that has crossed to RabbitMQ shows another exchange"
+	killRepeats    excuse = "excused: a kill of the command has repeated a message"
+	killMisses     excuse = "excused: a temporary queue has missed a message while no command ran"
+	isRestored     excuse = "excused: a deleted queue is restored, because the other side has messages"
+	unseenPolls    excuse = "excused: without statistics, a poll at RabbitMQ does not show"
+	unshownValue   excuse = "excused: RabbitMQ's API does not show a binding's decimal or timestamp"
+	quorumExpires  excuse = "excused: RabbitMQ 3 cannot renew a quorum queue while Polylog is away"
+	finishedStream excuse = "excused: nothing crosses for a stream whose move was finished"
+	neverExpires   excuse = "excused: without statistics, RabbitMQ's copy of a queue does not expire"
 )
 
 // roundPatience is how long a service waits for a message.

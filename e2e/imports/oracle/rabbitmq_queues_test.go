@@ -270,6 +270,12 @@ func stream(tm *team) (prepare, work func()) {
 	}
 	tm.briefly("operator", tm.somewhere(), declare)
 	next := int64(0)
+	tm.risk = func() excuse {
+		if tm.rejoins && tm.round > rehearsal {
+			return finishedStream
+		}
+		return ""
+	}
 	prepare = func() {
 		if tm.chance(5) && tm.round > tm.begins {
 			side, waits := tm.authority(), tm.chance(2)

@@ -31,9 +31,8 @@ type site struct {
 }
 
 func TestPolylogAsRabbitMQMovesInAsOne(t *testing.T) {
-	seed.Soak(t)
 	t.Parallel()
-	for _, s := range seed.Draw(2) {
+	for _, s := range seed.Draw(3) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			t.Parallel()
 			sim.Only(t, s)
