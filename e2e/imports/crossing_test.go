@@ -20,6 +20,7 @@ var crossingScenes = map[string]func(c crossing){
 	"an answer takes the reply-to as its key":       crossing.answersByExchange,
 	"a new binding crosses before its request":      crossing.bindingsComeFirst,
 	"a reply queue may come and go under one name":  crossing.replyQueuesReturn,
+	"what is deleted just after its copy stays so":  crossing.quickDeletionsHold,
 	"a result flows to the side of its request":     crossing.resultsFollowRequests,
 	"a queue follows its poller":                    crossing.queuesFollowPollers,
 	"a retry is routed as the original would be":    crossing.retriesAreRouted,
@@ -198,6 +199,21 @@ func (c crossing) replyQueuesReturn() {
 			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
 		}
 	})
+}
+
+// Such a queue has changed sides between two looks too, but no client has declared it again.
+func (c crossing) quickDeletionsHold() {
+	defer c.join("")()
+	sides := []rabbitSide{c.here, c.there}
+	for i, near := range sides {
+		ch, far, name := near.channel(), sides[1-i], fmt.Sprint("brief", i)
+		c.declare(ch, name, nil)
+		awaitLong(c.t, "the copy", func() error { return far.get("queues/shop/"+name, new(any)) })
+		_, err := ch.QueueDelete(name, false, false, false)
+		must(c.t, err)
+		far.awaitQueues(false, name)
+		near.awaitQueues(false, name)
+	}
 }
 
 // Nobody polls before the result has crossed. A consumer of the command would delete the worker's

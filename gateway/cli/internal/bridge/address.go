@@ -31,7 +31,8 @@ func addressShared(m importapi.Message, queue string) address {
 	if isRead && len(m.Exchange) == 0 && string(m.RoutingKey) == queue && !hasHeader(&p, "CC") && !hasHeader(&p, "BCC") {
 		return a
 	}
-	if a.exchange = inletName(queue, ""); !isRead {
+	a.exchange = inletName(queue, "")
+	if !isRead {
 		return a
 	}
 	if !IsOwn(string(m.Exchange)) {

@@ -11,8 +11,8 @@ import (
 
 // A delivery at the source shows the inlet through which it has come, and a worker may publish to
 // that. So an inlet is a direct exchange that passes all to the exchange that it stands for, as its
-// alternate exchange. Only inletKey leads to the queue, through a fanout. Without that step, a message
-// for a queue that is down would be routed again in place of being returned. Both go with the queue.
+// alternate exchange. Only inletKey leads to the queue, through a fanout. Without that step, a
+// message for a queue that is down would be routed again and not returned. Both go with the queue.
 
 // declareInlet makes an inlet, unless this channel has done so.
 func (t *sourceQueue) declareInlet(name string) error {

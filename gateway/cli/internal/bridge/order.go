@@ -36,8 +36,8 @@ type gate struct {
 	lacks  bool      // the node is too old for stamps
 }
 
-// awaitBindings returns when the bindings that the batch may rely on are on the other side. replyTos
-// are those of its messages.
+// awaitBindings returns when the bindings that the batch may rely on are on the other side.
+// replyTos are those of its messages.
 func (c *carrier) awaitBindings(batch []*pump.Delivery, replyTos []string) {
 	s, arrived := c.s, time.Now()
 	ctx, cancel := context.WithTimeout(s.ctx, orderPatience)
@@ -53,7 +53,8 @@ func (c *carrier) awaitBindings(batch []*pump.Delivery, replyTos []string) {
 		hasWaited, _ := s.pass(ctx, c.from, arrived, false)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if c.q.plainBatches++; hasWaited {
+		c.q.plainBatches++
+		if hasWaited {
 			c.q.plainBatches = 0
 		}
 	case len(queues) == 1:
@@ -115,8 +116,8 @@ func (s *session) hasNews(w where, bindings []importapi.Binding) bool {
 }
 
 // suspect returns the queues that the batch is the first to name in a reply-to. needsAll says that
-// it may name any binding: by a new address in a body, or as a broadcast to a temporary queue, which
-// is how control commands travel.
+// it may name any binding: by a new address in a body, or as a broadcast to a temporary queue,
+// which is how control commands travel.
 func (c *carrier) suspect(batch []*pump.Delivery, replyTos []string) (needsAll bool, queues []string) {
 	addresses := make([][]byte, len(batch))
 	for i, m := range batch {

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// A queue without consumers flows to the side on which a client polls it in vain. Both brokers count
-// such gets in their statistics. Until one of them shows a poll, the queue flows to the side from
-// which a request has named it in its reply-to.
+// A queue without consumers flows to the side on which a client polls it in vain. Both brokers
+// count such gets in their statistics. Until one of them shows a poll, the queue flows to the side
+// from which a request has named it in its reply-to.
 
 const (
 	// pollReads is how many queues have their statistics read in a round.
@@ -76,7 +76,8 @@ func (s *session) watchPolls() {
 			err := cmp.Or(read(here), read(there)) // the looks tell of a side that is away
 			s.mu.Lock()
 			d, now := &q.demand, time.Now()
-			if d.read = now; err == nil {
+			d.read = now
+			if err == nil {
 				for _, w := range bothSides {
 					polls := answers[w].Stats.Empty + answers[w].Stats.NoAck
 					if polls > d.polls[w] && !d.first.IsZero() {

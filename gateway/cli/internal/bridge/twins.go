@@ -108,7 +108,7 @@ func (s *session) addTwin(on where, name string) *queue {
 }
 
 // twinBindings returns what the twin needs for a binding of its original. A server may answer to an
-// exchange with the reply-to in the key, so a key that takes the original's name must take the twin's.
+// exchange with the reply-to in the key, so a key for the original's name needs one for the twin's.
 func twinBindings(b importapi.Binding) []importapi.Binding {
 	original := b.Destination
 	b.Destination = twinName(original)
