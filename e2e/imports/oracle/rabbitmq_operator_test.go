@@ -37,9 +37,7 @@ func changes(tm *team) (prepare, work func()) {
 		case "backlog": // the operator wants to be rid of it
 			tm.briefly("publisher", tm.somewhere(), func(s *service) {
 				for _, id := range s.send(exchange, "job", 2) {
-					if s.side != side {
-						tm.excused[fact{"worker", id}] = isRestored
-					}
+					tm.excused[fact{"worker", id}] = isRestored // it may also have crossed to the last worker's side
 				}
 			})
 		}

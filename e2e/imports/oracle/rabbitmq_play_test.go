@@ -255,6 +255,9 @@ func (p *rabbitPlay) finish(givesUp bool, forgotten *amqp.Connection) {
 	if givesUp {
 		line = p.command() + " -finish -there .*"
 	}
+	if left := p.leftOut(); left != nil {
+		line += " -except-queues " + strings.Join(left, "|")
+	}
 	if forgotten != nil {
 		if output, status := p.operator.run(line, nil); status == 0 {
 			p.t.Errorf("the move has ended although a client is at the old broker:\n%s", output)
@@ -267,6 +270,17 @@ func (p *rabbitPlay) finish(givesUp bool, forgotten *amqp.Connection) {
 		}
 		return nil
 	}))
+}
+
+// leftOut returns the queues that the operator gives up, because the status or the guide says that
+// they cannot move.
+func (p *rabbitPlay) leftOut() (names []string) {
+	for _, tm := range p.teams {
+		if tm.hasLeft || tm.risk() == finishedStream && p.round == afterward {
+			names = append(names, tm.prefix+"*")
+		}
+	}
+	return names
 }
 
 // slowly waits for a condition that costs a broker some work.

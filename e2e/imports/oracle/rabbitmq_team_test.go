@@ -39,7 +39,7 @@ type team struct {
 	excused   map[fact]excuse // the facts that may be missing or extra
 	isLate    bool            // it has waited in vain in this round
 	objection string          // of the status, before this round's work
-	hasLeft   bool            // it leaves at its first fault, because more would only follow from that
+	hasLeft   bool            // it leaves at a fault or a named difference, because more would only follow
 
 	mu      sync.Mutex
 	outcome outcome
@@ -230,6 +230,8 @@ func (tm *team) await(wanted outcome) {
 		limit = patience
 	} else if tm.risk() != "" || tm.objection != "" {
 		limit /= 3
+	} else if slices.Contains(tm.kills, tm.round) { // the command must start first
+		limit *= 2
 	}
 	err := harness.Await(limit, "a message", func() error {
 		tm.mu.Lock()
@@ -274,7 +276,7 @@ func (tm *team) workRound() {
 	if tm.round == afterward {
 		time.Sleep(time.Second) // a repeat may be on its way
 	}
-	seen, isWrong := tm.seen(), false
+	seen, isOver := tm.seen(), false
 	isNamed := sync.OnceValue(func() bool { // an objection that has changed by itself explains nothing
 		if tm.objection == "" || tm.currentObjection() != tm.objection {
 			return false
@@ -286,11 +288,11 @@ func (tm *team) workRound() {
 		for f := range facts {
 			if seen[f] != wanted[f] && tm.excused[f] == "" {
 				tm.excused[f] = tm.excuseFor(f, seen[f], wanted[f], isNamed)
-				isWrong = isWrong || tm.excused[f] == ""
+				isOver = isOver || tm.excused[f] == "" || tm.excused[f] == namedQueue
 			}
 		}
 	}
-	if tm.hasLeft = isWrong || tm.round == afterward; tm.hasLeft {
+	if tm.hasLeft = isOver || tm.round == afterward; tm.hasLeft {
 		tm.judge(wanted, seen)
 		tm.leave()
 	}

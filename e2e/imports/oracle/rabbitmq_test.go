@@ -32,7 +32,11 @@ type site struct {
 
 func TestPolylogAsRabbitMQMovesInAsOne(t *testing.T) {
 	t.Parallel()
-	for _, s := range seed.Draw(3) {
+	seeds := seed.Draw(3)
+	if !seed.Soaking() {
+		seeds = seeds[len(seeds)-1:] // the third has five teams, and one company takes some seconds
+	}
+	for _, s := range seeds {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			t.Parallel()
 			sim.Only(t, s)
