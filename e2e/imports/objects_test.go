@@ -221,9 +221,11 @@ func TestWhatIsDeletedJustAfterItsCopyDoesNotReturn(t *testing.T) {
 	j.there.put("policies/shop/cap", `{"pattern": "none", "definition": {"max-length": 1}}`)
 	j.join("")()
 	j.finish()
+	ch, arguments := j.there.channel(), amqp.Table{"region": "north"}
+	must(t, ch.QueueBind("jobs", "early", "amq.headers", false, arguments))
 	defer j.join("")()
 	j.there.remove("policies/shop/cap")
-	ch, arguments := j.there.channel(), amqp.Table{"region": "north"}
+	must(t, j.here.channel().QueueUnbind("jobs", "early", "amq.headers", arguments))
 	client.Declare(t, ch, "brief", nil)
 	must(t, ch.QueueBind("jobs", "brief", "amq.headers", false, arguments))
 	await(t, "the copies", func() error { // it asks more often than the command looks
@@ -235,7 +237,8 @@ func TestWhatIsDeletedJustAfterItsCopyDoesNotReturn(t *testing.T) {
 	must(t, ch.QueueUnbind("jobs", "brief", "amq.headers", arguments))
 	j.there.remove("queues/shop/brief")
 	awaitTrue(t, "the deletions", func() bool {
-		return !j.here.hasBinding("jobs", "brief") && j.here.get("queues/shop/brief", new(any)) != nil && j.here.get("policies/shop/cap", new(any)) != nil
+		return !j.there.hasBinding("jobs", "early") && !j.here.hasBinding("jobs", "brief") &&
+			j.here.get("queues/shop/brief", new(any)) != nil && j.here.get("policies/shop/cap", new(any)) != nil
 	})
 }
 

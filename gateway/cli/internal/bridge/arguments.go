@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"regexp"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
@@ -26,6 +27,18 @@ func RestoreVoids(arguments json.RawMessage) json.RawMessage {
 		return arguments
 	}
 	return undefinedValue.ReplaceAll(arguments, []byte(":null"))
+}
+
+// readsBack reports whether a side lists a binding as it has just been given it.
+func (s *session) readsBack(ctx context.Context, c change) bool {
+	var listed []importapi.Binding
+	side := s.sides[c.on]
+	return side.get(ctx, side.bindingsPath(c.binding), &listed) == nil && slices.ContainsFunc(listed, func(b importapi.Binding) bool {
+		if c.on == there && s.HidesVoids {
+			b.Arguments = RestoreVoids(b.Arguments)
+		}
+		return bindingItem(&b) == c.item
+	})
 }
 
 func (s *session) bindByAMQP(ctx context.Context, on where, b *importapi.Binding) error {

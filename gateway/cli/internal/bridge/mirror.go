@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -67,11 +68,19 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 			}
 		}
 	}
+	// A broker may list a binding's arguments otherwise than it was given them. The copy would then
+	// seem deleted, so such a binding is not agreed on until a look shows the copy.
+	var doubtful sync.Map
+	bind := func(ctx context.Context, c change) error {
+		err := s.create(ctx, c)
+		if err == nil && canonical(c.binding.Arguments, "") != "{}" && !s.readsBack(ctx, c) {
+			doubtful.Store(c.item, true)
+		}
+		return err
+	}
 	agree := func(c change) {
 		s.planner.madeOn[c.item] = c.on
-		// A broker may list a binding's arguments otherwise than it was given them. The copy would then
-		// seem deleted, so such a binding waits until a look shows the copy.
-		if c.binding == nil || canonical(c.binding.Arguments, "") == "{}" {
+		if _, isDoubtful := doubtful.Load(c.item); !isDoubtful {
 			s.planner.agreed.add(c.version, c.isDurable)
 		}
 	}
@@ -86,7 +95,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	for _, c := range p.bindings {
 		s.planner.written[c.item] = wasWritten[c.item]
 	}
-	step(p.bindings, s.create, func(c change) {
+	step(p.bindings, bind, func(c change) {
 		agree(c)
 		views[c.on].bindings = append(views[c.on].bindings, *c.binding) // no message need wait for it
 		if s.planner.written[c.item]++; s.planner.written[c.item] >= writesMax {
