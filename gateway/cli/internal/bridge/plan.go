@@ -110,7 +110,6 @@ func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) us
 		for _, c := range changes {
 			p.agreed.remove(c.version)
 			delete(p.missed, c.item)
-			delete(p.lastOn, c.item) // the copy is no client's declaration
 		}
 	}
 	p.forgetBindings(g)
