@@ -168,7 +168,7 @@ func (v *vhost) streamRows() (rows []importapi.Row) {
 		rows, has[row.Name] = append(rows, row), true
 	}
 	for _, name := range v.onlyHere {
-		row := importapi.Row{Kind: "stream", Name: name, Verdict: importapi.HasMoved}
+		row := importapi.Row{Kind: "stream", Name: name, Verdict: importapi.HasMoved, Reason: "only this side has it, so its clients cannot go back"}
 		if !v.isDeserted {
 			row.Withhold("only this side has it, so it gets NOTHING that is published at the source; move its publishers here")
 		}

@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -111,7 +112,7 @@ func (r *RabbitMQ) judgeStreams(c *bridge.Comparison, rules []*rule, vhost strin
 		c.Streams = append(c.Streams, row)
 	}
 	for name, q := range followed {
-		if !q.progress.hasFinished() && left[q.object()] == nil {
+		if !q.progress.hasFinished() && !importer.HasStatus(left[q.object()], http.StatusNotFound) {
 			const gone = "the source has deleted it; delete it here too, or open it with `polylog import end`"
 			c.Streams = append(c.Streams, importapi.Row{Kind: "stream", Name: name, Verdict: importapi.MustWait, Reason: gone})
 		}
