@@ -19,7 +19,7 @@ import (
 var crossingScenes = map[string]func(c crossing){
 	"an answer takes the reply-to as its key":       crossing.answersByExchange,
 	"a new binding crosses before its request":      crossing.bindingsComeFirst,
-	"a reply queue may come and go under one name":  crossing.replyQueuesReturn,
+	"an inlet passes no topic permission":           crossing.guardsHold,
 	"what is deleted just after its copy stays so":  crossing.quickDeletionsHold,
 	"a result flows to the side of its request":     crossing.resultsFollowRequests,
 	"a queue follows its poller":                    crossing.queuesFollowPollers,
@@ -41,6 +41,14 @@ func TestMessagesCrossAsOnOneBroker(t *testing.T) {
 			scene(newCrossing(t, source.AMQP, source.HTTP))
 		})
 	}
+}
+
+// In real time an answer can be lost while the other side's copy is just being deleted.
+func TestAReplyQueueMayComeAndGoUnderOneName(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	source := harness.Start(t, harness.Options{Alone: true})
+	newCrossing(t, source.AMQP, source.HTTP).replyQueuesReturn()
 }
 
 func TestRealRabbitMQsMessagesCrossAsOnOneBroker(t *testing.T) {
@@ -294,6 +302,16 @@ func (c crossing) retriesAreRouted() {
 	next(c.t, orders, "after the way back")
 }
 
+func (c crossing) guardsHold() {
+	c.declare(c.old, "orders", nil, "order.*")
+	c.there.put("topic-permissions/shop/mover", `{"exchange":"events","write":"^order","read":".*"}`)
+	defer c.join("")()
+	c.send(c.here.channel(), "events", "order.new", "first", "")
+	if d := next(c.t, c.consume(c.old, "orders"), "first"); d.Exchange != "polylog.to.orders" {
+		c.t.Errorf("it has come by %q", d.Exchange)
+	}
+}
+
 // An inlet that had lost its queue would pass the command's messages on to other queues.
 func (c crossing) inletsEndWithQueues() {
 	c.declare(c.old, "orders", nil, "order.*")
@@ -337,12 +355,12 @@ func (c crossing) finishRestoresNames() {
 }
 
 func (c crossing) fullQueuesSpillOnce() {
-	c.declare(c.old, "spill", nil)
+	c.declare(c.old, "spill", nil, "another.#")
 	c.there.put("policies/shop/full", `{"pattern":"^by-policy$","definition":{"overflow":"reject-publish-dlx","dead-letter-exchange":""}}`)
 	arguments := map[string]amqp.Table{
 		"by-policy":   {"x-max-length": 1, "x-dead-letter-routing-key": "spill", "x-dead-letter-exchange": ""},
 		"by-argument": {"x-max-length": 1, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "spill"},
-		"to-nowhere":  {"x-max-length": 1, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "amq.match"},
+		"to-nowhere":  {"x-max-length": 1, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "events"},
 	}
 	for queue := range arguments {
 		c.declare(c.old, queue, arguments[queue])
@@ -371,7 +389,7 @@ func (c crossing) fullQueuesSpillOnce() {
 
 func (c crossing) usersAreNamed() {
 	c.declare(c.old, "orders", nil, "order.*")
-	const added = `^polylog\.to\..*~(events)$`
+	const added = `^(polylog\.to\.orders|polylog\.to\.orders~events)$`
 	for user, rights := range map[string][2]string{
 		"worker": {"^events$", "^orders$"}, "publisher": {"^events$", "^$"}, "reader": {"^$", ".*"}, "mended": {"^events$|" + added, ".*"},
 	} {

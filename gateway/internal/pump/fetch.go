@@ -59,6 +59,7 @@ func (p *Pump) asDelivery(method wire.Method) (d *wire.BasicDeliver, is bool) {
 		return &wire.BasicDeliver{DeliveryTag: m.DeliveryTag, Redelivered: m.Redelivered, Exchange: m.Exchange, RoutingKey: m.RoutingKey}, true
 	case *wire.BasicGetEmpty:
 		p.asked--
+		p.NoteMiss()
 	}
 	d, is = method.(*wire.BasicDeliver)
 	return d, is

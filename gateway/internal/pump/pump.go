@@ -107,6 +107,8 @@ type Pump struct {
 	Refused time.Time
 	// Yield may be nil. It ends if a pump that was stopped must not wait for its target (yield.go).
 	Yield context.Context
+	// NoteMiss is told of each get that finds nothing. Only a pump that fetches needs it.
+	NoteMiss func()
 
 	hasYielded   atomic.Bool
 	ctx, grace   context.Context

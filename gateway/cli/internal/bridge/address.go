@@ -21,7 +21,7 @@ type address struct {
 
 // addressShared uses the default exchange only if that changes nothing. An inlet ignores the
 // message's own key and the header CC.
-func addressShared(m importapi.Message, queue string) address {
+func addressShared(m importapi.Message, queue string, passesRetries bool) address {
 	var p message.Properties
 	a := address{key: m.RoutingKey, properties: m.Properties}
 	isRead := p.Parse(m.Properties) == nil
@@ -35,7 +35,7 @@ func addressShared(m importapi.Message, queue string) address {
 	if !isRead {
 		return a
 	}
-	if !IsOwn(string(m.Exchange)) {
+	if passesRetries {
 		a.exchange = inletName(queue, string(m.Exchange))
 	}
 	a.properties = withHeaders(&p, m.Properties, func(b *message.TableBuilder) {

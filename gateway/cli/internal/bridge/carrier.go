@@ -35,7 +35,7 @@ func (s *session) startPump(q *queue) {
 		stop()
 		time.AfterFunc(yieldAfter, yield)
 	})
-	p := &pump.Pump{Owner: c, Refused: q.refused, Yield: yielding, From: pump.Queue{
+	p := &pump.Pump{Owner: c, Refused: q.refused, Yield: yielding, NoteMiss: c.noteMiss, From: pump.Queue{
 		Name: q.name, IsQuorum: c.isQuorum, CountsReturns: c.isQuorum && c.from == there,
 		DropsReturned: c.dropsReturned, KeepsConsumer: c.keepsConsumer() && !q.isFetched(), IsFetched: q.isFetched(),
 	}}
@@ -84,6 +84,12 @@ func (c *carrier) NoteTrouble(err error) {
 	if isCurrent {
 		c.s.noteTrouble(c.q, err)
 	}
+}
+
+func (c *carrier) noteMiss() {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	c.q.demand.missed[c.from]++
 }
 
 // noteBlocked lets the pump yield. Its deliveries would else use up the budget of its connection,

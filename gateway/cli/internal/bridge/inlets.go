@@ -1,7 +1,9 @@
 package bridge
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -13,6 +15,25 @@ import (
 // that. So an inlet is a direct exchange that passes all to the exchange that it stands for, as its
 // alternate exchange. Only inletKey leads to the queue, through a fanout. Without that step, a
 // message for a queue that is down would be routed again and not returned. Both go with the queue.
+
+// mayStandFor is false if an inlet would let its users past a guard of the exchange, because
+// RabbitMQ checks only the exchange to which they publish. Such messages take the fanout alone.
+func (t *sourceQueue) mayStandFor(ctx context.Context, exchange string) bool {
+	if may, isKnown := t.isOpen[exchange]; isKnown || exchange == "" || IsOwn(exchange) {
+		return may
+	}
+	t.s.mu.Lock()
+	v := t.s.views[there]
+	t.s.mu.Unlock()
+	var x struct{ Internal bool }
+	type permission struct{ Exchange string }
+	var guarded []permission
+	source := t.s.sides[there]
+	t.isOpen[exchange] = source.get(ctx, source.path("exchanges", exchange)+"?disable_stats=true", &x) == nil && !x.Internal &&
+		source.get(ctx, source.path("vhosts", "topic-permissions"), &guarded) == nil && !slices.Contains(guarded, permission{exchange}) &&
+		(v == nil || v.classes[t.q.name+inletSeparator+exchange] == absent) // an older release has given the name to that queue
+	return t.isOpen[exchange]
+}
 
 // declareInlet makes an inlet, unless this channel has done so.
 func (t *sourceQueue) declareInlet(name string) error {

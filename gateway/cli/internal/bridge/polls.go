@@ -18,6 +18,8 @@ const (
 	// pollerGone is how long a side must show no poll before it loses its messages to the other.
 	// RabbitMQ's statistics move every five seconds.
 	pollerGone = 15 * time.Second
+	// callerGone is the same for a side whose requests have named the queue.
+	callerGone = 10 * time.Minute
 )
 
 // demand is what the command knows of the clients of a queue without consumers.
@@ -25,8 +27,8 @@ type demand struct {
 	polls          [2]int64     // as the statistics last had them
 	polled, before [2]time.Time // when they last rose, and the time before
 	first, read    time.Time    // when they were first and last read
-	named          time.Time    // when a request last named the queue
-	namedOn        where
+	named          [2]time.Time // when a request of that side last named the queue
+	missed         [2]int64     // the command's own gets that have found nothing, and are yet to show
 }
 
 // wanted returns the side whose clients want the messages. A side takes them from another poller
@@ -42,7 +44,12 @@ func (q *queue) wanted() (on where, is bool) {
 			return w, true
 		}
 	}
-	return d.namedOn, isCurrent(d.named) && d.polled[here].IsZero() && d.polled[there].IsZero()
+	for _, w := range bothSides { // with callers on both sides, the answers stay
+		if isCurrent(d.named[w]) && d.named[w].Sub(d.named[w.other()]) > callerGone {
+			return w, d.polled[here].IsZero() && d.polled[there].IsZero()
+		}
+	}
+	return here, false
 }
 
 func (q *queue) hasConsumers() bool { return q.counts[here].consumers+q.counts[there].consumers > 0 }
@@ -52,7 +59,7 @@ func (s *session) noteNamed(name string, from where) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if q := s.queues[name]; q != nil && !q.hasConsumers() && !q.isSingleActive { // it may refuse gets
-		q.demand.named, q.demand.namedOn, q.active = time.Now(), from, time.Now()
+		q.demand.named[from], q.active = time.Now(), time.Now()
 	}
 }
 
@@ -62,7 +69,7 @@ func (s *session) watchPolls() {
 	for pause(s.ctx, lookEvery) == nil {
 		for _, q := range s.duePollReads() {
 			var answers [2]struct {
-				Stats struct { // the command's own gets are neither of these
+				Stats struct { // the command's own gets are seldom one of these
 					Empty int64 `json:"get_empty"`
 					NoAck int64 `json:"get_no_ack"`
 				} `json:"message_stats"`
@@ -80,7 +87,9 @@ func (s *session) watchPolls() {
 			if err == nil {
 				for _, w := range bothSides {
 					polls := answers[w].Stats.Empty + answers[w].Stats.NoAck
-					if polls > d.polls[w] && !d.first.IsZero() {
+					own := min(max(polls-d.polls[w], 0), d.missed[w])
+					d.missed[w] -= own
+					if polls-own > d.polls[w] && !d.first.IsZero() {
 						d.before[w], d.polled[w], q.active = d.polled[w], now, now
 					}
 					d.polls[w] = polls

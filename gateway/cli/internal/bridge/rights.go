@@ -34,13 +34,12 @@ func (v *vhost) shortOfRights(ctx context.Context, theirs *view) (users []string
 		for queue, exchanges := range feeds {
 			for _, x := range exchanges {
 				if mayWrite(x) && mayRead(queue) && !mayWrite(inletName(queue, x)) {
-					lacking[regexp.QuoteMeta(x)] = true
+					lacking[regexp.QuoteMeta(inletName(queue, x))], lacking[regexp.QuoteMeta(inletName(queue, ""))] = true, true
 				}
 			}
 		}
 		if len(lacking) > 0 {
-			users = append(users, fmt.Sprintf(`'%s' in vhost '%s' (^%s.*%s(%s)$)`, p.User, v.name,
-				regexp.QuoteMeta(inletPrefix), inletSeparator, strings.Join(slices.Sorted(maps.Keys(lacking)), "|")))
+			users = append(users, fmt.Sprintf(`'%s' in vhost '%s' (^(%s)$)`, p.User, v.name, strings.Join(slices.Sorted(maps.Keys(lacking)), "|")))
 		}
 	}
 	return users, nil

@@ -98,6 +98,7 @@ type sourceQueue struct {
 	stopAbort func() bool
 	published uint64          // on out
 	inlets    map[string]bool // that out has declared
+	isOpen    map[string]bool // the answers of mayStandFor
 }
 
 func (t *sourceQueue) Room(context.Context, bool) (int, error) { return math.MaxInt, nil }
@@ -113,6 +114,7 @@ func (t *sourceQueue) open(ctx context.Context) (err error) {
 		return err
 	}
 	t.stopAbort, t.published, t.inlets = context.AfterFunc(ctx, t.out.Abort), 0, map[string]bool{}
+	t.isOpen = map[string]bool{}
 	return t.call(&wire.ConfirmSelect{})
 }
 
@@ -174,7 +176,7 @@ func (t *sourceQueue) publish(ctx context.Context, messages []*pump.Delivery) er
 	var frames []byte
 	var refusal error
 	for i, m := range messages {
-		a := t.address(m.Message)
+		a := t.address(ctx, m.Message)
 		if a.userID != "" && a.userID != t.s.There.Dialer.User && !t.s.Impersonates {
 			messages, refusal = messages[:i], errNoImpersonator
 			break
@@ -192,20 +194,15 @@ func (t *sourceQueue) publish(ctx context.Context, messages []*pump.Delivery) er
 		return err
 	}
 	nacked, err := t.awaitConfirms(messages)
-	if err == nil && len(nacked) > 0 {
-		if !t.spills(ctx) {
-			return errNacked
-		}
-		for _, m := range nacked {
-			m.IsStored = true
-		}
+	if err == nil && len(nacked) > 0 && !t.noteSpilled(ctx, nacked) {
+		return errNacked
 	}
 	return cmp.Or(err, refusal)
 }
 
-func (t *sourceQueue) address(m importapi.Message) address {
+func (t *sourceQueue) address(ctx context.Context, m importapi.Message) address {
 	if t.q.original == "" {
-		return addressShared(m, t.q.name)
+		return addressShared(m, t.q.name, t.mayStandFor(ctx, string(m.Exchange)))
 	}
 	m = withoutTwin(m, t.q)
 	t.s.mu.Lock()
