@@ -12,6 +12,9 @@ type Topology struct {
 	Bindings  []Binding  `json:"bindings"` // without those of the default exchange
 	// PolicyExpires says that a policy of the vhost lets queues expire.
 	PolicyExpires bool `json:"policy_expires,omitempty"`
+	// Stamp changes with the bindings. Only a request with bindings_since gets it, and nothing else
+	// but the bindings, unless it has named this stamp.
+	Stamp string `json:"stamp,omitempty"`
 }
 
 // Queue is a queue. A topic that no queue can adopt has the type stream.
@@ -52,6 +55,8 @@ type Binding struct {
 	Key             string          `json:"routing_key"`
 	Arguments       json.RawMessage `json:"arguments,omitempty"`
 	PropertiesKey   string          `json:"properties_key"` // names it in a path
+	// IsInexact says that an argument is of a type which cannot cross. Only the route topology has it.
+	IsInexact bool `json:"inexact,omitempty"`
 }
 
 // Agreed names the exchanges, queues and bindings that both sides have had, by checksums. It tells
@@ -63,6 +68,9 @@ type Agreed struct {
 	Items   []string `json:"items,omitempty"`
 	Removed []string `json:"removed,omitempty"`
 }
+
+// KeptItem begins the items that outlast a Report with Ended and Finished.
+const KeptItem = "+"
 
 // The bounds of Agreed.
 const (

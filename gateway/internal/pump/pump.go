@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -30,6 +31,9 @@ const (
 	refusedTime, carefulTime = 2 * time.Second, 10 * time.Second
 	// QuietTime is how long a quorum queue must be silent before no message counts as on its way.
 	QuietTime = 100 * time.Millisecond
+
+	// acknowledgeTime is how long an acknowledgement may be on its way to the queue.
+	acknowledgeTime = 2 * time.Second
 
 	// askEvery is how often a full target is asked for its room.
 	askEvery = 500 * time.Millisecond
@@ -84,6 +88,8 @@ type Queue struct {
 	// KeepsConsumer says that the end of a consumer would make another one active, or might delete
 	// the queue.
 	KeepsConsumer bool
+	// IsFetched says that the pump must not become a consumer. It ends when the queue is empty.
+	IsFetched bool
 }
 
 // Fatal is an error that only the operator can mend.
@@ -99,12 +105,19 @@ type Pump struct {
 	To    Target
 	// Refused is when the target last refused a message. The queue's next pump should begin with it.
 	Refused time.Time
+	// Yield may be nil. It ends if a pump that was stopped must not wait for its target (yield.go).
+	Yield context.Context
+	// NoteMiss is told of each get that finds nothing. Only a pump that fetches needs it.
+	NoteMiss func()
 
-	ctx, grace context.Context
-	in         *remote.Channel
-	stored     []uint64 // the tags that are yet to be acknowledged
-	size       int      // of the largest recent message; 0 before the first
-	isFresh    bool     // nobody has had the last message before
+	hasYielded   atomic.Bool
+	ctx, grace   context.Context
+	in           *remote.Channel
+	stored       []uint64  // the tags that are yet to be acknowledged
+	acknowledged time.Time // when some last were
+	asked        int       // the gets without an answer
+	size         int       // of the largest recent message; 0 before the first
+	isFresh      bool      // nobody has had the last message before
 }
 
 // Run carries messages until it fails or ctx ends. It then stores what it holds, for as long as
@@ -112,9 +125,13 @@ type Pump struct {
 func (p *Pump) Run(ctx, grace context.Context) error {
 	p.ctx, p.grace = ctx, grace
 	defer p.To.Close()
-	for isFirst := true; p.ctx.Err() == nil; isFirst = false {
+	for isFirst, isEmpty := true, false; p.ctx.Err() == nil && !isEmpty; isFirst = false {
 		err := p.awaitRoom(isFirst)
-		if err == nil && p.ctx.Err() == nil {
+		switch {
+		case err != nil, p.ctx.Err() != nil:
+		case p.From.IsFetched:
+			isEmpty, err = p.fetch()
+		default:
 			err = p.consume()
 		}
 		if err != nil {
@@ -192,6 +209,18 @@ func (p *Pump) consume() (err error) {
 		p.giveBack()
 		return err
 	}
+	return p.close()
+}
+
+// close ends the channel after a question to the queue. In a cluster of RabbitMQ, the end of a
+// channel can overtake its last acknowledgements, and their messages would come again.
+func (p *Pump) close() error {
+	if time.Since(p.acknowledged) < acknowledgeTime {
+		_, err := remote.Call[*wire.QueueDeclareOk](p.in, &wire.QueueDeclare{Queue: []byte(p.From.Name), Passive: true})
+		if e, is := errors.AsType[*remote.CloseError](err); is && e.Scope == remote.OfChannel {
+			return nil // the queue has gone with its consumer, and the broker has ended the channel
+		}
+	}
 	return p.in.Close()
 }
 
@@ -211,7 +240,7 @@ func (p *Pump) carryAll(prefetch int) error {
 			stopping = time.Now()
 		}
 		switch {
-		case isOver:
+		case isOver, p.HasYielded():
 			return p.acknowledge(true)
 		case stopping.IsZero():
 			if err = p.acknowledge(true); err == nil && p.From.KeepsConsumer {
@@ -242,8 +271,7 @@ func (p *Pump) gather(most int, isStopping bool) (batch []*Delivery, isOver bool
 		if err != nil {
 			return nil, false, err
 		}
-		switch m := e.Method.(type) {
-		case *wire.BasicDeliver:
+		if m, is := p.asDelivery(e.Method); is {
 			if e.Size > record.MaxBatchSize {
 				return batch, false, Fatal{fmt.Errorf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)}
 			}
@@ -253,6 +281,8 @@ func (p *Pump) gather(most int, isStopping bool) (batch []*Delivery, isOver bool
 			batch = append(batch, &Delivery{tag: m.DeliveryTag, Message: importapi.Message{
 				Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: e.Properties, Body: e.Body,
 			}})
+		}
+		switch e.Method.(type) {
 		case *wire.BasicConsumeOk:
 			p.Owner.NoteConsumer(true, false)
 		case *wire.BasicCancelOk:
@@ -284,7 +314,7 @@ func (p *Pump) carry(batch []*Delivery, prefetch int) error {
 	for most, wait := len(batch), askEvery/4; len(batch) > 0; {
 		isOpen, err := false, p.Owner.Prepare(batch)
 		if err == nil {
-			isOpen, err = p.To.Store(p.grace, batch[:min(most, len(batch))])
+			isOpen, err = p.store(batch[:min(most, len(batch))])
 		}
 		before := len(batch)
 		if batch = p.withoutStored(batch); len(batch) < before {
@@ -350,17 +380,20 @@ func (p *Pump) acknowledge(isAll bool) error {
 	if isAll {
 		acks = append(acks, &wire.BasicAck{DeliveryTag: last, Multiple: true})
 	}
+	p.acknowledged = time.Now()
 	return p.in.Send(acks...)
 }
 
 // giveBack returns the messages that were not stored. Polylog does not count that as a failure, as
 // it would the end of the channel. A broker that does not answer returns them by itself.
 func (p *Pump) giveBack() {
-	p.Owner.NoteConsumer(true, true)
-	_, _ = remote.Call[*wire.BasicCancelOk](p.in, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+	if !p.From.IsFetched && !p.HasYielded() {
+		p.Owner.NoteConsumer(true, true)
+		_, _ = remote.Call[*wire.BasicCancelOk](p.in, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+	}
 	_ = p.acknowledge(false)
 	_ = p.in.Send(&wire.BasicNack{Multiple: true, Requeue: true})
-	_ = p.in.Close()
+	_ = p.close()
 }
 
 // pause returns early when ctx ends, which the caller's next round notices.

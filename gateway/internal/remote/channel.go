@@ -12,7 +12,7 @@ import (
 // ErrCancelled means that the broker has cancelled the channel's consumer.
 var ErrCancelled = errors.New("the broker has cancelled the consumer")
 
-// Event is a method of the broker, and the content of a delivery or a return.
+// Event is a method of the broker, and the content of a delivery, a get or a return.
 type Event struct {
 	Method           wire.Method
 	Properties, Body []byte // Body is nil if Size is over record.MaxBatchSize
@@ -22,10 +22,11 @@ type Event struct {
 // cost returns what the event counts in the budget.
 func (e *Event) cost() int {
 	const overhead = 256 // about the event and its method
-	if _, isDelivery := e.Method.(*wire.BasicDeliver); !isDelivery {
-		return 0
+	switch e.Method.(type) {
+	case *wire.BasicDeliver, *wire.BasicGetOk:
+		return overhead + len(e.Properties) + len(e.Body)
 	}
-	return overhead + len(e.Properties) + len(e.Body)
+	return 0
 }
 
 // Channel belongs to one goroutine, which must call Drop in the end. Its deliveries count in the

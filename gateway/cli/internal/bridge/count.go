@@ -12,6 +12,8 @@ import (
 const (
 	// idleCounts is how many idle queues a look counts at the source.
 	idleCounts = 500
+	// overdueTime is when an idle queue is counted beyond those, so that its verdict stays fresh.
+	overdueTime = importapi.VerdictLife / 3
 	// youngTime is how long a queue counts as busy after its last consumer, or its first look.
 	youngTime = 6 * time.Second
 	// settleTime is how long a broker may still count a consumer that has ended.
@@ -30,14 +32,19 @@ type queue struct {
 	*tally
 	traits
 	lease
+	demand  demand
 	counts  [2]count // without the command's own consumers
 	isFresh [2]bool  // the count is of the last look
 	counted time.Time
+	read    time.Time // when the last reading at the source began, also if it was only a list
+	lost    []importapi.Loss
 	active  time.Time // when it was new, last had consumers, or was last used here
 
 	own             [2]own
 	flow            flow
 	pump            *carrier // until its goroutine has ended
+	blocked         *carrier // an earlier pump that has yielded, and still waits for its target
+	plainBatches    int      // that have needed no new binding, in a row
 	retryAt         time.Time
 	trouble         string
 	warned, refused time.Time
@@ -63,6 +70,7 @@ type traits struct {
 type own struct {
 	consumes, holds bool
 	isChanging      bool
+	isRenewing      bool      // keepAlive is a consumer for a moment
 	settled         time.Time // a count that begins before this may be off by one
 }
 
@@ -75,11 +83,16 @@ func (o *own) settle(at time.Time) {
 // note takes a count that began at a time. It keeps the last number of consumers if the command's
 // own may have changed since.
 func (q *queue) note(w where, n count, began time.Time) {
-	if n.consumers > 0 || n.exists && w == there { // the source takes a count for a use
+	if n.consumers > 0 || n.exists && w == there && !q.isQuorum { // RabbitMQ takes a count for a use
 		q.noteRenewal(w, began)
 	}
+	if n.ready > 0 {
+		q.seenEmpty[w] = time.Time{}
+	} else if n.exists {
+		q.seenEmpty[w] = began
+	}
 	o := q.own[w]
-	q.isFresh[w] = !n.exists || !o.isChanging && !began.Before(o.settled)
+	q.isFresh[w] = !n.exists || !o.isChanging && !o.isRenewing && !began.Before(o.settled)
 	for _, isOwn := range []bool{o.consumes, o.holds} {
 		if isOwn {
 			n.consumers = max(n.consumers-1, 0)
@@ -110,7 +123,10 @@ func (s *session) count(views [2]*view) ([]*queue, error) {
 			s.idleLook = max(s.idleLook, began.Sub(q.counted))
 		}
 		q.note(there, counts[i], began)
-		q.counted = began
+		q.counted, q.read = began, began
+	}
+	for _, q := range counted {
+		q.read = views[there].began
 	}
 	return append(counted, asked...), nil
 }
@@ -153,7 +169,7 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 		case s.isLeftToExpire(q):
 			q.counts[there].exists, q.counts[there].consumers = true, 0
 			known = append(known, q)
-		case q.pump != nil && !q.pump.isIdle(), q.isAutoDelete, q.counts[here].ready > 0, !q.counts[here].exists, q.counted.Before(s.began),
+		case q.pump != nil && !q.pump.isIdle(), q.isAutoDelete, q.isFetched(), q.counts[here].ready > 0, !q.counts[here].exists, q.counted.Before(s.began),
 			hadConsumers != (q.counts[here].consumers > 0), hadConsumers && (q.counts[there].consumers > 0 || q.isSingleActive):
 			asked = append(asked, q)
 		default:
@@ -161,7 +177,11 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 		}
 	}
 	slices.SortFunc(idle, func(a, b *queue) int { return a.counted.Compare(b.counted) })
-	return known, append(asked, idle[:min(len(idle), idleCounts)]...)
+	n := min(len(idle), idleCounts)
+	for n < min(len(idle), importapi.RowsMax) && time.Since(idle[n].counted) > overdueTime {
+		n++
+	}
+	return known, append(asked, idle[:n]...)
 }
 
 // isLeftToExpire reports whether the source must not be asked about a queue. A count would keep it
@@ -201,11 +221,14 @@ func (s *session) usageOf(w where, name string) usage {
 }
 
 // noteCreated lets a queue that the mirror has just declared be steered in the same look.
-func (s *session) noteCreated(c change, v *view) {
+func (s *session) noteCreated(c change, v *view, hasExpired bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v.add(c.queue, shared)
 	q := s.queues[c.queue.Name]
+	if hasExpired {
+		s.noteExpiry(q, c.on)
+	}
 	q.counts[c.on], q.isOnBoth = count{exists: true}, true
 	if c.on == here {
 		expires := q.expires // the source may be away before the next look tells it again

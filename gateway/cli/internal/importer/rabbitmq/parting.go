@@ -1,10 +1,14 @@
 package rabbitmq
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
@@ -39,13 +43,46 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 	return joined, nil
 }
 
+// forgetExpired takes the queues off the list of what is left that were empty at the source, and of
+// which a copy has expired. Nothing renews the copies once the sides are apart.
+func (r *RabbitMQ) forgetExpired(ctx context.Context, joined []string) {
+	left := r.LeftObjects()
+	for key := range r.defined {
+		q := &rabbitQueue{vhost: key[0], name: key[1]}
+		why, hadMessages := left[q.object()], func(listed *rabbitQueue) bool { return listed.place() == q.place() }
+		if why == nil || !slices.Contains(joined, q.vhost) || slices.ContainsFunc(r.queues, hadMessages) { // the summary keeps only those
+			continue
+		}
+		var found struct {
+			Arguments json.RawMessage
+			Policy    json.RawMessage `json:"effective_policy_definition"`
+		}
+		text, err := r.bridge.There.Call(ctx, http.MethodGet, q.path()+"?disable_stats=true", nil)
+		isOver := importer.HasStatus(err, http.StatusNotFound) // AMQP says the same of a queue whose node is down
+		if err == nil && importer.HasStatus(why, http.StatusNotFound) && json.Unmarshal(text, &found) == nil &&
+			(bytes.Contains(found.Arguments, []byte(`"x-expires"`)) || bytes.Contains(found.Policy, []byte(`"expires"`))) {
+			isOver = r.readLengths(ctx, []*rabbitQueue{q}, func(*rabbitQueue, error) { q.left = -1 }) == nil && q.left == 0
+		}
+		if isOver {
+			r.TryAgain(func(object string) bool { return object == q.object() })
+		}
+	}
+}
+
 // connectionsLag is a little more than RabbitMQ's default collect_statistics_interval. Its list of
 // connections can lack a client for that long.
 const connectionsLag = 6 * time.Second
 
 // part names the clients that are still at the source. It ends the move of the vhosts without any.
 func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
-	if len(joined) > 0 && r.source.Product != polylog {
+	if len(joined) == 0 {
+		return nil
+	}
+	file, err := r.fetchDefinitions(ctx)
+	if err != nil {
+		return err
+	}
+	if r.source.Product != polylog {
 		if err := importer.Pause(ctx, connectionsLag); err != nil {
 			return err
 		}
@@ -58,7 +95,8 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 			}
 		}
 		if err != nil {
-			r.WarnOnce("the source does not tell whether %s still has clients: %v", vhostObject(vhost), err)
+			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("the source does not tell whether any is left: %w", err))
+			continue
 		}
 		var names []string
 		for _, c := range clients {
@@ -68,7 +106,10 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("these are still at the source, and are now cut off from the others: %s", importer.SomeOf(names)))
 			continue
 		}
-		if err := r.bridge.Forget(ctx, vhost); err != nil {
+		if err := cmp.Or(r.notePast(ctx, file, vhost), r.bridge.NotePast(ctx, vhost)); err != nil {
+			return err
+		}
+		if err := r.bridge.Forget(ctx, vhost, true); err != nil {
 			return err
 		}
 		r.Sayf("%s is no longer joined with the source", vhostObject(vhost))
@@ -90,7 +131,7 @@ func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
 	}
 	r.joins = &joins{names: joined}
 	for _, vhost := range joined {
-		if err := r.bridge.Forget(ctx, vhost); err != nil {
+		if err := r.bridge.Forget(ctx, vhost, false); err != nil {
 			return nil, err
 		}
 		r.Sayf("the move of %s is given up", vhostObject(vhost))

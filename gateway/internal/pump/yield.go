@@ -1,0 +1,58 @@
+package pump
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+)
+
+// A target that is blocked may still take what it was sent, so a pump cannot give that back without
+// repeating it. It can give up all else, and then the queue can flow the other way meanwhile.
+
+// HasYielded reports whether the pump takes no further message. Any goroutine may call it.
+func (p *Pump) HasYielded() bool { return p.hasYielded.Load() }
+
+// store hands the pump's channel to another goroutine, if Yield ends before the target answers.
+func (p *Pump) store(batch []*Delivery) (isOpen bool, err error) {
+	if p.Yield == nil || p.HasYielded() {
+		return p.To.Store(p.grace, batch)
+	}
+	yielded := make(chan struct{})
+	stop := context.AfterFunc(p.Yield, func() {
+		defer close(yielded)
+		p.yield()
+	})
+	isOpen, err = p.To.Store(p.grace, batch)
+	if !stop() {
+		<-yielded
+	}
+	return isOpen, err
+}
+
+// yield cancels the consumer, and returns the messages that have come after the batch. The pump's
+// next use of the channel notices a failure.
+func (p *Pump) yield() {
+	consumes := !p.From.IsFetched
+	if consumes {
+		p.Owner.NoteConsumer(true, true)
+		defer p.Owner.NoteConsumer(false, false)
+		_ = p.in.Send(&wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+	}
+	p.hasYielded.Store(true)
+	var returns []wire.Method
+	for consumes || p.asked > 0 {
+		p.in.Release() // the other queues need the budget
+		e, err := p.in.Next(nil)
+		if err != nil {
+			return
+		}
+		if m, is := p.asDelivery(e.Method); is {
+			returns = append(returns, &wire.BasicNack{DeliveryTag: m.DeliveryTag, Requeue: true})
+		} else if _, isOver := e.Method.(*wire.BasicCancelOk); isOver {
+			consumes = false
+		}
+	}
+	p.in.Release()
+	_ = p.in.Send(returns...)
+	_ = p.acknowledge(false)
+}
