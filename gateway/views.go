@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/internal/moves"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
@@ -63,6 +64,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if g.opts.Ends != nil {
 		catalog.OnEnd = g.opts.Ends.Ended
 	}
+	catalog.HasWayBack = func(vhost, source string) bool { return moves.HasWayBack(g.store, vhost, source) }
 	v.topics = topic.Open(catalog)
 	g.openSchemas()
 	if err := g.skipLostSchemaIDs(ctx); err != nil {

@@ -29,6 +29,9 @@ func TestRealKafkaMovesInAndOutAgain(t *testing.T) {
 		playKafkaScenes(t, peer.Address)
 		playVerdictScenes(t, peer.Address)
 	})
+	t.Run("limit", func(t *testing.T) { // it ends its node's only move
+		kafkasLimitBindsAllProtocols(newMove(t, "limited", 1, peer.Address, harness.Start(t, harness.Options{})))
+	})
 	t.Run("kills", func(t *testing.T) {
 		nodes := harness.StartCluster(t, harness.ClusterOptions{Env: quickGroups}).Nodes
 		moveUnderKills(newMove(t, "kills", 3, peer.Address, nodes...), peer, nodes)

@@ -22,13 +22,14 @@ var quickGroups = []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}
 type move struct {
 	t           *testing.T
 	topic, http string
+	node        *harness.Broker
 	there, here *kafkaSide
 	written     int // the records' values are the numbers below this one
 }
 
 // newMove creates the topic at the old broker.
 func newMove(t *testing.T, topic string, partitions int32, old string, nodes ...*harness.Broker) *move {
-	m := &move{t: t, topic: topic, http: nodes[0].HTTP}
+	m := &move{t: t, topic: topic, http: nodes[0].HTTP, node: nodes[0]}
 	var addresses []string
 	for _, n := range nodes {
 		addresses = append(addresses, n.Kafka)

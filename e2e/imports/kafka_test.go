@@ -60,6 +60,12 @@ func TestImportsOfOtherTopicsKeepTheirOwnReports(t *testing.T) {
 	awaitReports("[{bills} {orders} {orders-g}]")
 }
 
+func TestOnlyWhatCanFlowBackIsConfirmed(t *testing.T) {
+	t.Parallel()
+	old, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	kafkasLimitBindsAllProtocols(newMove(t, "limited", 1, old.Kafka, b))
+}
+
 // playScenes gives each scene a topic of its own on the same two brokers.
 func playScenes(t *testing.T, old string) {
 	b := harness.Start(t, harness.Options{Env: append([]string{"POLYLOG_RETENTION_INTERVAL=1s"}, quickGroups...)})

@@ -192,15 +192,15 @@ func (g *Gathering) addSame(to []*topic.Topic, m *message.Published, nowMillis i
 		}
 	case g.layout == shared || len(m.Body) >= shareBytes && g.canShare() || !g.hasRoom(len(g.to), m):
 		b := g.batches.begin(g.to)
-		err := g.addRecords(g.to, nil, m, nowMillis)
+		err := g.addRecords(to, g.to, nil, m, nowMillis)
 		b.closed = true // see candidate
 		return err
 	}
-	return g.addRecords(first, copies, m, nowMillis)
+	return g.addRecords(to, first, copies, m, nowMillis)
 }
 
 // addRecords adds a message to one batch for the first shards, and a copy for each further shard.
-func (g *Gathering) addRecords(first, copies []logstore.Shard, m *message.Published, nowMillis int64) error {
+func (g *Gathering) addRecords(to []*topic.Topic, first, copies []logstore.Shard, m *message.Published, nowMillis int64) error {
 	b := g.batches.builder(first...)
 	g.keyed.remember(b)
 	mark, before := b.Mark(), b.Size()
@@ -213,6 +213,10 @@ func (g *Gathering) addRecords(first, copies []logstore.Shard, m *message.Publis
 	if (1+len(copies))*size > g.room() {
 		b.Rewind(mark)
 		return &FullError{len(m.Body), len(g.to)}
+	}
+	if err := g.checkWaysBack(size, to...); err != nil {
+		b.Rewind(mark)
+		return err
 	}
 	g.bytes += size
 	if g.scale != nil {
@@ -280,8 +284,12 @@ func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQ
 	}
 	g.chooseHeaders()
 	b := g.batches.builder(sh)
-	before := b.Size()
+	mark, before := b.Mark(), b.Size()
 	if err := g.converter.AppendMQTT(b, nowMillis, m); err != nil {
+		return err
+	}
+	if err := g.checkWaysBack(b.Size()-before, queue); err != nil {
+		b.Rewind(mark)
 		return err
 	}
 	g.batches.last.required = true

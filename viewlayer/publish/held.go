@@ -81,7 +81,7 @@ func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*G
 
 // convertHeld returns the record that a topic would get if it were open, and a bound of its size.
 func (g *Gathering) convertHeld(t *topic.Topic, convert func(*Gathering, *topic.Topic) error) (heldRecord, int, error) {
-	open, alone := *t, Gathering{Log: g.Log, turn: g.turn}
+	open, alone := *t, Gathering{Log: g.Log, Holds: true, turn: g.turn}
 	open.Importing, alone.schemas.skips = false, true
 	if err := convert(&alone, &open); err != nil {
 		return heldRecord{}, 0, err

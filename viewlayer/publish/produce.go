@@ -84,7 +84,7 @@ func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64)
 	caughtUp := false
 	for _, p := range batches {
 		p.sealMarks()
-		p.caughtUp, p.Err = &caughtUp, cmp.Or(p.Topic.CheckWritable(), p.checkTransactional())
+		p.caughtUp, p.Err = &caughtUp, cmp.Or(p.Topic.CheckWritable(), p.checkWayBack(), p.checkTransactional())
 	}
 	batches = stillOpen(batches)
 	a.pack(ctx, batches)

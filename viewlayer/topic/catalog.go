@@ -28,6 +28,9 @@ type Options struct {
 	// OnEnd is told what Topic.End counts, for an account that outlives the node. It may be nil, and
 	// must not wait.
 	OnEnd func(*Topic, EndCount)
+	// HasWayBack reports whether a namespace's topics from this source are written back to it. It may
+	// be nil, and must not wait.
+	HasWayBack func(namespace, source string) bool
 }
 
 // Dependent is a view that keeps something for topics, which shall go with them.
@@ -49,6 +52,8 @@ type Catalog struct {
 	newID func() ID
 	log   logging.Printer
 	onEnd func(*Topic, EndCount)
+
+	hasWayBack func(namespace, source string) bool
 
 	misses  misses
 	totals  totals
@@ -74,7 +79,7 @@ type place struct{ namespace, name string }
 // Open returns the catalog of a store's topics.
 func Open(o Options) *Catalog {
 	return &Catalog{
-		store: o.Store, now: o.Now, newID: o.NewID, log: logging.To(o.Logger, nil), onEnd: o.OnEnd,
+		store: o.Store, now: o.Now, newID: o.NewID, log: logging.To(o.Logger, nil), onEnd: o.OnEnd, hasWayBack: o.HasWayBack,
 		known: map[place]*Topic{}, misses: misses{tallies: map[missKey]*missTally{}},
 	}
 }
@@ -193,6 +198,7 @@ func (c *Catalog) load(key string, p place) (*Topic, error) {
 			}
 			return nil, fmt.Errorf("topic '%s' in vhost '%s' has partitions without a shard: %w", p.name, p.namespace, err)
 		}
+		_, t.hasSource = c.store.Get(t.sourceKey()) // it is stored together with a new version
 		if t.Priorities != nil {
 			t.Priorities.catalog = c
 			t.Priorities.latest.Store(t)

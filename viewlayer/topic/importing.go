@@ -41,6 +41,15 @@ func (c *Catalog) ImportSource(t *Topic) string {
 	return string(source)
 }
 
+// WasImported reports whether the topic's import has ended. It reads no key.
+func (t *Topic) WasImported() bool { return t.hasSource && !t.Importing }
+
+// HasWayBack reports whether the topic's new records are written to the broker that it came from.
+func (t *Topic) HasWayBack() bool {
+	c := t.Catalog()
+	return t.WasImported() && c != nil && c.hasWayBack != nil && c.hasWayBack(t.Namespace, c.ImportSource(t))
+}
+
 // CanImport returns an *ImportError if an older member of the cluster would ignore an import.
 func (c *Catalog) CanImport(name string) error {
 	if obstacle := upgrade.Obstacle(c.store, revision.Imports); obstacle != "" {

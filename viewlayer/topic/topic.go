@@ -77,6 +77,7 @@ type Topic struct {
 	schema     *SchemaRule // nil unless the records are checked
 	imposed    *Imposed
 	asksDirect bool              // remote.write is direct; each publish asks for it
+	hasSource  bool              // it is or was imported; each publish asks for it
 	own        map[string]string // see OwnConfig
 
 	arrivals []timeline // by partition, of the records that were there at AdoptedAt

@@ -114,6 +114,18 @@ func removePredecessors(s *logstore.Store, vhost string, r importapi.Report) (op
 	return ops
 }
 
+// HasWayBack reports whether a vhost's topics from this source may flow back to a Kafka. Only an
+// import with -back reports, and its report stays while it is stopped.
+func HasWayBack(s *logstore.Store, vhost, source string) (found bool) {
+	if strings.HasPrefix(source, importapi.KafkaSource) {
+		s.Scan(inVhost(reportPrefix, vhost)+importapi.KindKafka, func(string, []byte) bool {
+			found = true
+			return false
+		})
+	}
+	return found
+}
+
 // Stamp says when a move was last reported.
 type Stamp struct {
 	Vhost, Kind string
