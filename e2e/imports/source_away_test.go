@@ -56,7 +56,8 @@ func TestRealKafkaMovesInOverTLSAfterItWasAway(t *testing.T) {
 		"ssl.keystore.type=PEM", "ssl.keystore.location="+fileWith(t, string(key)+string(cert)),
 		"ssl.truststore.type=PEM", "ssl.truststore.location="+certs.CA, "listener.name.ssl.ssl.client.auth=required",
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SASL_SSL",
-		"listener.name.ssl.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+		"listener.name.ssl.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
+		fmt.Sprintf(module, "oauthbearer", "oauthbearer.OAuthBearer", `unsecuredLoginStringClaim_sub="kafka"`), "delegation.token.secret.key=unused",
 		fmt.Sprintf(module, "plain", "plain.Plain", `user_mover="`+sourcePassword+`"`),
 		fmt.Sprintf(module, "scram-sha-256", "scram.Scram", ""), fmt.Sprintf(module, "scram-sha-512", "scram.Scram", ""),
 	), harness.Start(t, harness.Options{Alone: true})
@@ -77,10 +78,13 @@ func TestRealKafkaMovesInOverTLSAfterItWasAway(t *testing.T) {
 	line := address + secure + login + fileWith(t, sourcePassword)
 	importSays(t, b, address+login+fileWith(t, sourcePassword), 1, "unknown authority")
 	importSays(t, b, address+secure+login+fileWith(t, "wrong"), 1, "SASL_AUTHENTICATION_FAILED")
+	importSays(t, b, address+login+fileWith(t, sourcePassword)+" -follow", 1, "unknown authority")
+	importSays(t, b, address+secure+login+fileWith(t, "wrong")+" -follow", 1, "SASL_AUTHENTICATION_FAILED")
 	importSays(t, b, address+secure, 1, "the -source flags")
 	importSays(t, b, "kafka "+peer.TLSAddress, 1, "ssl://")
 	for _, mechanism := range []string{"PLAIN", "SCRAM-SHA-256"} {
-		importSays(t, b, line+" -dry-run -source-sasl "+mechanism, 0, "orders 1 2,000 created")
+		importSays(t, b, line+" -dry-run -source-sasl "+mechanism, 0, "orders 1 2,000 created",
+			"listener SSL has TLS", "listener SSL takes tokens by OAUTHBEARER", "delegation tokens")
 	}
 
 	killSourceMidway(t, b, peer, line, func() bool {

@@ -43,6 +43,9 @@ type State struct {
 	// ID tells the topic from an earlier one of its name here. An earlier release sets neither field.
 	ID      string `json:"id,omitempty"`
 	Created int64  `json:"created_ms,omitempty"` // Unix time
+	// Written has the time of the last record in each partition of a compacted topic, or 0. Only the
+	// answer to a Topic has it, because it takes a read.
+	Written []int64 `json:"written_ms,omitempty"`
 
 	// Back has the positions of the partitions that flow back to Kafka, and nil for the others.
 	Back []*Position `json:"back,omitempty"`

@@ -159,7 +159,26 @@ func (c *call) importTopic() (any, error) {
 	}
 	state := c.importState(t)
 	state.Abilities, state.Warnings = importAbilities, warnings
+	for i := 0; i < len(t.Shards) && t.Importing && t.Compacts(); i++ {
+		state.Written = append(state.Written, c.lastWritten(t.Shards[i], state.Starts[i], state.Ends[i]))
+	}
 	return state, nil
+}
+
+// lastWritten returns the time of a batch near a partition's end, whose last offsets may be holes.
+// It returns 0 if it can read none.
+func (c *call) lastWritten(sh logstore.Shard, start, end int64) int64 {
+	for back, from := int64(1), end; from > start; back *= 2 {
+		from = max(end-back, start)
+		batches, _, err := publish.ReadCommitted(c.Store, sh, from, 1)
+		if err != nil {
+			break
+		}
+		if n := len(batches); n > 0 && batches[n-1].Count() > 0 {
+			return max(batches[n-1].MaxTimestamp(), 0)
+		}
+	}
+	return 0
 }
 
 // onlyHere names the settings that an unfinished topic has and its source lacks. It resets only

@@ -1834,6 +1834,7 @@ components:
         deletes: {type: boolean, description: An acknowledgement deletes its record.}
         id: {type: string, description: Tells the topic from an earlier one of its name.}
         created_ms: {type: integer, format: int64}
+        written_ms: {type: array, items: {type: integer, format: int64}, description: "The time of the last record in each partition of a compacted topic, or 0."}
     WriteRight:
       type: object
       required: [user, vhost, queue]

@@ -22,7 +22,7 @@ func TestAFrozenCopyWritesNothingOverANewConnection(t *testing.T) {
 	}
 	defer source.Close()
 	k := &Kafka{Job: &importer.Job{}, Brokers: source.ListenAddrs()}
-	if err := k.connect(t.Context()); err != nil {
+	if err := k.makeClients(); err != nil {
 		t.Fatal(err)
 	}
 	defer k.client.Close()

@@ -67,10 +67,7 @@ type Kafka struct {
 
 // Run imports. The summary may come with an error.
 func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
-	if _, err := k.States(ctx, k.Vhost); err != nil {
-		return nil, err
-	}
-	if err := k.connect(ctx); err != nil {
+	if err := k.makeClients(); err != nil {
 		return nil, err
 	}
 	defer k.client.Close()
@@ -80,6 +77,14 @@ func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 		return nil, err
 	}
 	defer stopServing()
+	if k.Follow && !k.DryRun {
+		err = k.Persist(ctx, func() error { return k.reachBoth(ctx) })
+	} else {
+		err = k.reachBoth(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
 	k.resting, k.retried = map[string]rest{}, time.Now()
 	defer k.leaveResting()
 	k.readReports(ctx)
@@ -112,6 +117,7 @@ func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 		defer k.leaveWaiting()
 	}
 	if k.DryRun {
+		k.nameUnserved(ctx)
 		return k.plan(ctx)
 	}
 	for again := true; again; again = k.Follow && err == nil {
@@ -145,7 +151,7 @@ func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 	return k.summarize(ctx), err
 }
 
-func (k *Kafka) connect(ctx context.Context) (err error) {
+func (k *Kafka) makeClients() (err error) {
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(k.Brokers...), kgo.ClientID("polylog-import"), kgo.MetadataMinAge(importer.RetryPause / 2),
 		kgo.RequestRetries(2), // persist tries again, and tells of it
@@ -162,14 +168,26 @@ func (k *Kafka) connect(ctx context.Context) (err error) {
 		return err
 	}
 	k.admin, k.topics, k.groups = kadm.NewClient(k.client), map[string]*kafkaTopic{}, map[string]*kafkaGroup{}
+	return nil
+}
+
+// reachBoth asks each side once. A refused login or certificate is lasting, because waiting mends
+// neither.
+func (k *Kafka) reachBoth(ctx context.Context) error {
+	if _, err := k.States(ctx, k.Vhost); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
 	defer cancel()
-	if err := k.client.Ping(ctx); err != nil {
-		k.client.Close()
-		k.backClient.Close()
-		return fmt.Errorf("connecting to Kafka at %s: %w; check the address, ssl:// and the -source flags", strings.Join(k.Brokers, ","), err)
+	err := k.client.Ping(ctx)
+	if err == nil {
+		return nil
 	}
-	return nil
+	err = fmt.Errorf("connecting to Kafka at %s: %w; check the address, ssl:// and the -source flags", strings.Join(k.Brokers, ","), err)
+	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable || errors.As(err, new(*tls.CertificateVerificationError)) {
+		return importer.Lasting{Err: err}
+	}
+	return err
 }
 
 // fromKafka says what the source has failed at, and whether trying again may help.

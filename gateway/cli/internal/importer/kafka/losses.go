@@ -110,7 +110,7 @@ func (k *Kafka) loseOnTheWayBack(p *kafkaPartition, what error) {
 }
 
 var missedDeletions = importapi.Loss{
-	What:      "keys that were deleted at the source may live on here, because the copy has lagged for longer than delete.retention.ms",
+	What:      "keys that were deleted at the source may live on here, because the importer has lagged for longer than delete.retention.ms",
 	KeepsKeys: true,
 }
 
@@ -136,10 +136,16 @@ func (k *Kafka) checkDeletions(p *kafkaPartition, in *kmsg.FetchResponseTopicPar
 			k.WarnOnce("%s: %s%s", topicObject(t.name), missedDeletions.What, importAfresh)
 			return
 		}
-		if at := time.UnixMilli(b.MaxTimestamp()); at.Before(now) {
-			p.sound = later(p.sound, at)
-		}
+		p.noteWritten(b.MaxTimestamp())
 		next = max(next, b.LastOffset()+1)
+	}
+}
+
+// noteWritten takes the time of a record that the node has or is about to get. Each tombstone that
+// is still to be copied was written after it.
+func (p *kafkaPartition) noteWritten(millis int64) {
+	if at := time.UnixMilli(millis); at.Before(time.Now()) {
+		p.sound = later(p.sound, at)
 	}
 }
 

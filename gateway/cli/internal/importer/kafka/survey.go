@@ -120,6 +120,9 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 			return k.OrLeave(ctx, topicObject(t.name), err)
 		}
 		t.setState(s)
+		for i, millis := range s.Written[:min(len(s.Written), len(t.partitions))] {
+			t.partitions[i].noteWritten(millis)
+		}
 		if !onlyCheck {
 			t.granted = t.wish
 		}
