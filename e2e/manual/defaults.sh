@@ -5,7 +5,7 @@ set -o pipefail
 polylog() {
 	case " $* " in
 	" bench "*) echo "a session cannot run polylog bench" && return 1 ;;
-	" certs "* | " check "* | " config "* | " help "* | " probe "* | " version "* | " tier restore "* | *" -http "* | *" --http "*) "$BROKER" "$@" ;;
+	" certs "* | " check "* | " config "* | " help "* | " probe "* | " version "* | " tier restore "* | " restore "* | " cluster recover "* | *" -http "* | *" --http "*) "$BROKER" "$@" ;;
 	*) "$BROKER" "$@" -http 127.0.0.1:15672 ;;
 	esac
 }

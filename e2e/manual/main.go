@@ -7,6 +7,8 @@
 //
 //   - A command continues after a backslash, and to the end of a here-document.
 //   - A page runs in an empty folder. `polylog serve ... &` starts its broker, or restarts it.
+//   - Any other command that ends with "&" is a job, and so is `polylog serve` with --node. A page
+//     shows nothing that a job prints. `kill [-9] %?TEXT` ends the job whose command has the text.
 //   - The usual ports stand for free ones, in commands and in their output.
 //   - In the output, "..." stands for any text.
 //   - A command must succeed, unless the next one is `echo $?`.
@@ -15,6 +17,10 @@
 //
 // A block that begins with "```sh session" is meant to be pasted, so it has a command on each line,
 // without prompts and output. Its commands must succeed, and may print anything.
+//
+// A page with the line "<!-- make soak runs this page -->" runs only with -soak, or by its name.
+// With "this page beside kafka" or "beside rabbitmq", that real broker is the host "old". RabbitMQ
+// has the user admin with the password secret.
 package main
 
 import (
@@ -50,14 +56,15 @@ func main() {
 	flag.StringVar(&s.broker, "broker", "", "use this polylog `BINARY` instead of building one")
 	flag.StringVar(&s.python, "python", "", "the virtual environment `DIR` with the Python clients (default bin/clients/python)")
 	flag.DurationVar(&s.patience, "patience", time.Minute, "how long a command may take to print what its page shows")
+	soaks := flag.Bool("soak", false, "run the pages that need a cluster or another broker, in place of the others")
 	flag.Parse()
-	if err := run(s, flag.Args()); err != nil {
+	if err := run(s, flag.Args(), *soaks); err != nil {
 		fmt.Println(err)
 		os.Exit(1)
 	}
 }
 
-func run(s setup, names []string) error {
+func run(s setup, names []string, soaks bool) error {
 	root, err := harness.Root()
 	if err != nil {
 		return err
@@ -65,6 +72,9 @@ func run(s setup, names []string) error {
 	pages, err := readPages(os.DirFS(root))
 	if err != nil {
 		return err
+	}
+	if len(names) == 0 {
+		pages = slices.DeleteFunc(pages, func(p page) bool { return p.soaks != soaks })
 	}
 	if pages, err = choose(pages, names); err != nil {
 		return err

@@ -15,6 +15,7 @@ var featurePages = []string{
 	"README",
 	"amqp",
 	"amqp10",
+	"cluster",
 	"commands",
 	"dead-letters",
 	"exchanges",
@@ -32,6 +33,7 @@ var featurePages = []string{
 	"page",
 	"policies",
 	"queues",
+	"recovery",
 	"schemas",
 	"security",
 	"sizing",
@@ -68,6 +70,9 @@ func TestSessionsAreFollowed(t *testing.T) {
 		{"shown status", "$ exit 3\n$ echo $?\n3", ""},
 		{"repeat", "$ echo >>f; grep -c '' f  # after a moment\n3", ""},
 		{"free port", "$ echo :5672; test 5672 != 56''72\n127.0.0.1:5672", ""},
+		{"killed job", "$ (echo a >f; sleep 600) &\n$ cat f  # after a moment\na\n$ kill -9 %?sleep", ""},
+		{"job that does not shut down", "$ sh -c 'echo a >f; exec sleep 600' &\n$ cat f  # after a moment\na\n$ kill %?sleep", "has ended with"},
+		{"unknown job", "$ kill %?sleep", "0 jobs"},
 		{"wrong output", "$ echo a\nb", "the output differs"},
 		{"more output", "$ echo a; echo b\na", "the output differs"},
 		{"hidden status", "$ false | cat", "exit status 1"},
@@ -80,7 +85,7 @@ func TestSessionsAreFollowed(t *testing.T) {
 			t.Parallel()
 			steps, err := parse("Text.\n\n" + indent + strings.ReplaceAll(c.session, "\n", "\n"+indent) + "\n\nText.\n")
 			if err == nil {
-				err = follow(t.Context(), setup{broker: "false", patience: time.Minute}, page{c.name, steps})
+				err = follow(t.Context(), setup{broker: "false", patience: time.Minute}, page{name: c.name, steps: steps})
 			}
 			if (err == nil) != (c.failure == "") || err != nil && !strings.Contains(err.Error(), c.failure) {
 				t.Errorf("the error is %v, want %q", err, c.failure)

@@ -11,7 +11,11 @@ import (
 type page struct {
 	name  string // the path from the project's root
 	steps []step
+	soaks bool   // it is too slow for `make conformance`
+	peer  string // the real broker that runs beside it, or ""
 }
+
+var soakMark = regexp.MustCompile(`(?m)^<!-- make soak runs this page(?: beside (\w+))? -->$`)
 
 // step is a command with the output that the page shows.
 type step struct {
@@ -40,7 +44,11 @@ func readPages(tree fs.FS) ([]page, error) {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		if len(steps) > 0 {
-			pages = append(pages, page{name, steps})
+			p := page{name: name, steps: steps}
+			if mark := soakMark.FindSubmatch(text); mark != nil {
+				p.soaks, p.peer = true, string(mark[1])
+			}
+			pages = append(pages, p)
 		}
 	}
 	return pages, nil

@@ -33,6 +33,7 @@ type shell struct {
 	env    []string
 	status int     // of the last command
 	server *server // nil while no broker runs
+	jobs   []*job
 }
 
 // follow runs the commands of a page, up to the first that fails.
@@ -42,14 +43,23 @@ func follow(ctx context.Context, s setup, p page) (err error) {
 		return err
 	}
 	sh := &shell{setup: s, dir: dir}
+	var peer *harness.Peer
 	defer func() {
-		if stopped := sh.stopServer(); stopped != nil {
+		if stopped := errors.Join(sh.killJobs(), sh.stopServer()); stopped != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", p.name, stopped))
+		}
+		if peer != nil {
+			err = errors.Join(err, peer.Close())
 		}
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
 	if err := sh.prepare(); err != nil {
 		return err
+	}
+	if p.peer != "" {
+		if peer, sh.ports.old, err = startPeer(p.peer); err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
 	}
 	for i, st := range p.steps {
 		mayFail := i+1 < len(p.steps) && p.steps[i+1].command == "echo $?"
@@ -90,8 +100,16 @@ func (sh *shell) prepare() (err error) {
 }
 
 func (sh *shell) perform(ctx context.Context, s step, mayFail bool) error {
-	if flags, ok := strings.CutPrefix(s.command, "polylog serve"); ok {
+	if flags, ok := strings.CutPrefix(s.command, "polylog serve"); ok && !strings.Contains(flags, "--node ") {
 		return sh.serve(ctx, strings.TrimSuffix(flags, "&"))
+	}
+	if command, ok := strings.CutSuffix(s.command, " &"); ok {
+		return sh.startJob(ctx, command)
+	}
+	if m := killsJob.FindStringSubmatch(s.command); m != nil && m[1] != "" {
+		return sh.killJob(m[2], syscall.SIGKILL)
+	} else if m != nil {
+		return sh.killJob(m[2], syscall.SIGTERM)
 	}
 	if assignment, ok := strings.CutPrefix(s.command, "export "); ok {
 		return sh.export(ctx, assignment)
