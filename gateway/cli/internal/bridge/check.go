@@ -21,8 +21,10 @@ type Findings struct {
 	// Conflicts has the reasons for the objects whose declarations differ.
 	Conflicts map[string]string
 	// These name the objects whose messages do not cross as the others do.
-	Streams, Sessions, Unchosen, Hashing, AutoDelete, Expiring []string
-	Queues                                                     int // that both sides will have
+	Sessions, Unchosen, Hashing, AutoDelete, Expiring []string
+	// Users may not publish to the exchanges that their messages will show at the source.
+	Users  []string
+	Queues int // that both sides will have
 }
 
 // Check changes nothing. isNew allows that the node lacks the vhost so far.
@@ -52,16 +54,8 @@ func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings
 	}
 	f.Conflicts = conflictsOf(views, name)
 	f.note(views, name)
-	return f, nil
-}
-
-// IsIntact reports whether a vhost at the source is still the one that was joined.
-func (b *Bridge) IsIntact(ctx context.Context, name string) (bool, error) {
-	err := (&session{vhost: b.vhost(name)}).loadAgreed(ctx)
-	if errors.As(err, new(fatal)) {
-		return false, nil
-	}
-	return err == nil, err
+	f.Users, err = v.shortOfRights(ctx, views[there])
+	return f, err
 }
 
 func (f *Findings) note(views [2]*view, vhost string) {
@@ -80,7 +74,6 @@ func (f *Findings) note(views [2]*view, vhost string) {
 		case isOfMQTT(name):
 			f.Sessions = append(f.Sessions, named(name))
 		case q.Type == "stream":
-			f.Streams = append(f.Streams, named(name))
 		default:
 			f.Unchosen = append(f.Unchosen, named(name))
 		}
@@ -128,7 +121,7 @@ func (v *vhost) checkRights(ctx context.Context, w where) error {
 // matchesAll tries a permission on the command's own names, and on one that nobody would list.
 func matchesAll(pattern string) bool {
 	matches, err := access.CompilePattern(pattern)
-	return err == nil && !slices.ContainsFunc([]string{lockName, inletPrefix + "a", twinName("amq.gen-a"), "amq.default", "Q7 ~"}, func(name string) bool {
+	return err == nil && !slices.ContainsFunc([]string{lockName, inletName("a", "b"), twinName("amq.gen-a"), "amq.default", "Q7 ~"}, func(name string) bool {
 		is, err := matches(name)
 		return !is || err != nil
 	})

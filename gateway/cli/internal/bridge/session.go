@@ -36,6 +36,7 @@ type session struct {
 	locks [2]*remote.Channel
 	hurry chan struct{} // asks for a look at once
 	pumps sync.WaitGroup
+	gates [2]gate
 
 	// These belong to the goroutine that looks.
 	counter      counter
@@ -51,6 +52,7 @@ type session struct {
 	nextLook  chan struct{} // becomes thisLook
 	twins     [2]map[string]*queue
 	strangers map[string]bool // the reply addresses that a look has shown to be no queues
+	addresses map[string]bool // the reply addresses whose bindings were looked for
 	pumping   int
 	consumed  map[string]bool // the source's queues with consumers, by its API; nil if it does not tell
 	idleLook  time.Duration   // the longest time between two counts of a queue, at the last look
@@ -73,6 +75,7 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 	s := &session{
 		vhost: v, began: time.Now(), ctx: ctx, grace: grace, hurry: make(chan struct{}, 1), nextLook: make(chan struct{}),
 		twins: [2]map[string]*queue{{}, {}}, strangers: map[string]bool{}, consumed: map[string]bool{},
+		addresses: map[string]bool{}, gates: [2]gate{{turn: make(chan struct{}, 1)}, {turn: make(chan struct{}, 1)}},
 	}
 	for _, w := range []where{there, here} {
 		if isLocked, err := v.sides[w].isLocked(ctx); isLocked || err != nil {
@@ -114,6 +117,7 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 		}
 	}
 	reporting.Go(s.report)
+	reporting.Go(s.watchPolls)
 	err := s.lookAgainAndAgain(isDone)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -150,6 +154,9 @@ func (s *session) lock(w where, end context.CancelCauseFunc) (unlock func(), err
 	}
 	stop := context.AfterFunc(s.ctx, ch.Abort)
 	_, err = remote.Call[*wire.QueueDeclareOk](ch, &wire.QueueDeclare{Queue: []byte(lockName), Exclusive: true})
+	if err == nil { // no policy lets a queue with a consumer expire, and its deletion cancels that one
+		_, err = remote.Call[*wire.BasicConsumeOk](ch, &wire.BasicConsume{Queue: []byte(lockName), NoAck: true})
+	}
 	stop()
 	if err != nil {
 		ch.Drop()
@@ -169,7 +176,13 @@ func watch(grace context.Context, ch *remote.Channel, w where, end context.Cance
 	closing := make(chan time.Time)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		if _, err := ch.Next(closing); err != nil {
+		e, err := ch.Next(closing)
+		for ; e.Method != nil; e, err = ch.Next(closing) { // a client may publish to the lock
+			ch.Release()
+		}
+		if errors.Is(err, remote.ErrCancelled) {
+			end(fmt.Errorf("the queue %s was deleted %v", lockName, w))
+		} else if err != nil {
 			end(fmt.Errorf("the connection %v has failed: %w", w, err))
 		}
 	})
@@ -219,11 +232,15 @@ func (s *session) lookAgainAndAgain(isDone func(*session) (bool, error)) error {
 		if pause(s.ctx, took/2) != nil { // the brokers get time for their clients
 			return nil
 		}
+		wait := lookEvery - took*3/2
+		if isUrgent { // a caller may begin to consume only after its request
+			wait /= 5
+		}
 		select {
 		case <-s.ctx.Done():
 		case <-s.hurry:
 			isUrgent = true
-		case <-time.After(lookEvery - took*3/2):
+		case <-time.After(wait):
 			isUrgent = false
 		}
 	}
@@ -278,6 +295,9 @@ func (v *vhost) view(ctx context.Context, w where) (*view, error) {
 	t, err := v.sides[w].list(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing the queues %v: %w", w, err)
+	}
+	for i := 0; w == there && v.HidesVoids && i < len(t.Bindings); i++ {
+		t.Bindings[i].Arguments = RestoreVoids(t.Bindings[i].Arguments)
 	}
 	return newView(t, began, v.IsChosen), nil
 }
