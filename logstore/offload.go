@@ -123,7 +123,7 @@ func (s *Store) dueRange(ctx context.Context, sh Shard, floor int64, how Offload
 // nil if all are deleted.
 func (s *Store) buildObject(ctx context.Context, sh Shard, r Range, bytes int64) (data []byte, o RemoteObject, err error) {
 	w := object.NewWriter(uint64(sh), r.From, make([]byte, 0, bytes+budget.Small))
-	var buf Buffer
+	buf := Buffer{Before: r.To} // a stub behind the range could cost a request
 	var batches, values int64
 	for from := r.From; from < r.To; {
 		if err := ctx.Err(); err != nil {

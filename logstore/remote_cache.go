@@ -24,6 +24,8 @@ const (
 	keepIdle = time.Minute
 	// batchOverhead is the memory of a parsed batch beside its bytes.
 	batchOverhead = 24
+	// pieceOverhead is the memory of a piece beside its batches. A block of a pack may be smaller.
+	pieceOverhead = 512
 )
 
 // demanded is the depth of a download for which a reader waits. Read-ahead has a greater one.
@@ -98,7 +100,8 @@ type remoteCache struct {
 	pieces  map[pieceID]*piece
 	unspent map[*piece]struct{} // the blocks that makeRoom must count; most are spent
 	written writtenBlocks
-	order   list.List // the least recently used first
+	loaded  map[pieceID]*piece // by LoadPacks, which counts their memory
+	order   list.List          // the least recently used first
 	memory  *budget.Account
 	room    chan struct{} // is closed when there may be room again; nil if nobody waits
 	failing bool          // the last download was given up
@@ -345,7 +348,7 @@ func (c *remoteCache) download(p *piece, size int64, fetch func(context.Context,
 	defer close(p.ready)
 	p.done, p.used = true, time.Now()
 	if p.err == nil {
-		c.resize(p, size+int64(len(p.batches))*batchOverhead)
+		c.resize(p, size+int64(len(p.batches))*batchOverhead+pieceOverhead)
 		c.stats.Downloads++
 		c.stats.DownloadedBytes += size
 		c.failing = false

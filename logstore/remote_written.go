@@ -1,6 +1,9 @@
 package logstore
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // keepWritten is how long a node keeps the blocks of its own packs if it needs no room.
 const keepWritten = 5 * time.Minute
@@ -44,9 +47,9 @@ func (c *remoteCache) dropWritten(isDue func(*piece) bool) {
 	}
 }
 
-// writtenBlock returns a block of one of this node's packs, or nil.
+// writtenBlock returns a block of one of this node's packs, or a loaded one, or nil.
 func (c *remoteCache) writtenBlock(id pieceID) *piece {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.written.byID[id]
+	return cmp.Or(c.written.byID[id], c.loaded[id])
 }

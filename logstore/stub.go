@@ -46,7 +46,8 @@ func (s *Store) resolve(stub record.Batch, buf *Buffer) (record.Batch, error) {
 	return b, err
 }
 
-// packBlock returns a block from this node's own packs, or else as remoteCache.get does.
+// packBlock returns a block from this node's own packs or from LoadPacks, or else as
+// remoteCache.get does.
 func (s *Store) packBlock(ref record.Ref, depth int) (block *piece, isOwn bool, err error) {
 	id := pieceID{ref.Pack, int(ref.BlockPos)}
 	if block = s.remote.writtenBlock(id); block != nil {
@@ -60,13 +61,17 @@ func (s *Store) packBlock(ref record.Ref, depth int) (block *piece, isOwn bool, 
 }
 
 // downloadBlock returns the verified batches of the block that has the referenced one.
-func (s *Store) downloadBlock(ctx context.Context, ref record.Ref) (batches []record.Batch, err error) {
+func (s *Store) downloadBlock(ctx context.Context, ref record.Ref) ([]record.Batch, error) {
 	raw := make([]byte, ref.BlockSize)
 	if n, err := s.requests().Get(ctx, ref.Pack, int64(ref.BlockPos), raw); err != nil {
 		return nil, err
 	} else if n < len(raw) {
 		return nil, fmt.Errorf("%w: it lacks %d bytes of the block at position %d", object.ErrDamaged, len(raw)-n, ref.BlockPos)
 	}
+	return parseBlock(raw, ref)
+}
+
+func parseBlock(raw []byte, ref record.Ref) (batches []record.Batch, err error) {
 	for len(raw) > 0 {
 		var b record.Batch
 		if b, raw, err = record.Parse(raw); err != nil {

@@ -44,7 +44,7 @@ func writerOf(pack string) int32 {
 	return int32(id)
 }
 
-// StartPacking lets the node write packs for commits of at least so many bytes.
+// StartPacking lets the node write packs. A write of so many bytes is always uploaded.
 func (u *Uploader) StartPacking(minBytes int) {
 	u.store.StartPacking(logstore.Packing{MinBytes: minBytes, Linger: u.opts.PackLinger, Obstacle: u.packObstacle, Permit: u.permitPack})
 }

@@ -127,7 +127,9 @@ func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 		u.toldOfPressure = began
 		u.log.Infof("a disk nears its alarm, so records move to the bucket before their local retention ends")
 	}
+	release := u.loadGroup(ctx, due)
 	moved, err := u.upload(ctx, due)
+	release()
 	if err = cmp.Or(err, surveyErr); err == nil {
 		if stuck := u.merges.failure(); stuck != nil {
 			u.failure.Store(&stuck)
@@ -161,7 +163,10 @@ type duePartition struct {
 	running int   // uploads
 	planned int64 // the bytes that those are expected to take
 	closed  bool  // no further upload begins in this round
+	loaded  int64 // the bytes that were downloaded for this round, and that no upload has taken
 }
+
+func (p *duePartition) shard() logstore.Shard { return p.topic.Shards[p.index] }
 
 func (p *duePartition) wrap(err error) error {
 	return fmt.Errorf("partition %d of topic '%s': %w", p.index, p.topic.Name, err)

@@ -33,7 +33,12 @@ func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool,
 	var stopped error // of the bucket, or of the permission
 	for {
 		// With a change of the pressure, other records are due.
-		goesOn := stopped == nil && running < u.width && u.opts.Now().Before(until) && u.isPressed() == u.pressed
+		goesOn := stopped == nil && running < u.width && u.isPressed() == u.pressed
+		if !u.opts.Now().Before(until) {
+			for _, p := range due {
+				p.closed = p.closed || p.loaded <= 0 // the next round would download its batches again
+			}
+		}
 		if p := u.largest(due); p != nil && goesOn {
 			if stopped = u.begin(ctx, p, ended); stopped == nil {
 				running++
@@ -102,7 +107,7 @@ func (u *Uploader) begin(ctx context.Context, p *duePartition, ended chan<- *obj
 		If:       []logstore.Condition{round.Condition(), p.topic.Unchanged()},
 	}
 	up := &objectUpload{of: p, planned: min(p.bytes-p.planned, how.MaxBytes), began: u.opts.Now()}
-	p.running, p.planned = p.running+1, p.planned+up.planned
+	p.running, p.planned, p.loaded = p.running+1, p.planned+up.planned, p.loaded-up.planned
 	u.opts.Spawn(func() {
 		if p.stubs == nil {
 			u.opts.Owner.uploading.Add(1)

@@ -1,0 +1,80 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// A node may lack the batches of its merges: after a restart, as a stand-in, or with more
+// partitions than its memory has objects for. Partitions then merge in groups, and a group reads
+// each pack once. The group's shards are neighbours, as their blocks are in a pack.
+
+// loadMax bounds the batches of a group, because the node looks at no other partition meanwhile.
+const loadMax = 192 << 20
+
+// isLoadable reports whether a group may have the partition. A lost pack would end the load.
+func (p *duePartition) isLoadable() bool { return p.stubs != nil && p.stubs.stuck == nil && !p.closed }
+
+// awaitGroup closes the merges for this round, if their batches cannot stay in memory and more
+// partitions will soon be due. Otherwise each would be due at its own moment, and read alone.
+func (u *Uploader) awaitGroup(merges []*duePartition) (waits bool) {
+	least := u.opts.ObjectMin
+	isUrgent := func(p *duePartition) bool { return p.least < least || p.bytes >= 2*least }
+	if u.pressed || len(merges) == u.merges.own || int64(u.merges.own)*least <= u.store.PackCacheBytes() || slices.ContainsFunc(merges, isUrgent) {
+		return false
+	}
+	for _, p := range merges {
+		p.closed = true
+	}
+	return true
+}
+
+// loadGroup loads the batches of the most urgent merge and of its neighbours, and leaves the other
+// merges to the next round. The caller calls release after the uploads.
+func (u *Uploader) loadGroup(ctx context.Context, due []*duePartition) (release func()) {
+	merges := slices.DeleteFunc(slices.Clone(due), func(p *duePartition) bool { return !p.isLoadable() })
+	first := u.largest(merges)
+	// After a failed round, the uploads would probably fail again, and waste the load.
+	if first == nil || u.retryPause > 0 || u.awaitGroup(merges) {
+		return func() {}
+	}
+	slices.SortFunc(merges, func(a, b *duePartition) int { return cmp.Compare(a.shard(), b.shard()) })
+	group, loads := u.groupAround(merges, slices.Index(merges, first))
+	if release = u.store.LoadPacks(ctx, loads); release == nil {
+		return func() {}
+	}
+	for _, p := range merges {
+		p.closed = true
+	}
+	for i, p := range group {
+		p.closed, p.loaded = false, loads[i].Bytes
+		if bytes, _ := u.store.DueBytes(ctx, p.shard(), loads[i].Before, p.least); bytes > 0 { // the merge reports errors
+			p.before, p.bytes = loads[i].Before, bytes
+		}
+	}
+	return release
+}
+
+// groupAround returns the partitions that merge together with one of them. Each gets the same share
+// of its due bytes, so that all need the same packs, but at least an object.
+func (u *Uploader) groupAround(merges []*duePartition, at int) (group []*duePartition, loads []logstore.PackLoad) {
+	room := min(u.store.OffloadBytes()/4*3, loadMax) // the rest is for the gaps between blocks
+	var all float64
+	for _, p := range merges {
+		all += float64(p.bytes)
+	}
+	share := float64(room) / all
+	before := slices.Clone(merges[:at])
+	slices.Reverse(before)
+	for _, p := range slices.Concat(merges[at:], before) {
+		bytes := max(int64(share*float64(p.bytes)), u.opts.ObjectMin)
+		if room -= min(bytes, p.bytes); room < 0 && len(group) > 0 {
+			break
+		}
+		group, loads = append(group, p), append(loads, logstore.PackLoad{Shard: p.shard(), Bytes: bytes, Before: p.before})
+	}
+	return group, loads
+}
