@@ -14,7 +14,7 @@ func (g *Gateway) tierMetrics() *metrics.Tier {
 	}
 	status, totals := t.owner.Status(), t.owner.Totals()
 	m := &metrics.Tier{
-		Requests: t.bucket.Stats(), Reads: g.store.RemoteStats(), Packs: g.store.PackStats(),
+		Requests: t.bucket.Stats(), Reads: g.store.RemoteStats(), Packs: g.store.PackStats(), Written: g.views.topics.Written(),
 		Objects: int64(totals.Live), Bytes: totals.Size,
 		WaitingBytes: t.uploader.Waiting(), Blocked: t.uploader.Failure() != nil,
 		MissingObjects: int64(status.Missing), NotOwner: status.NotOwner,

@@ -1,26 +1,26 @@
 package logstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
 // A direct write uploads large batches in a pack, and commits a stub for each. The order then
 // carries a small part of the bytes (docs/design/direct.md). This file has the writer's side,
 // pack_upload.go makes the packs, and stub.go reads through the stubs.
 
-// packedMin is the size of the smallest batch that is worth a stub.
-const packedMin = 4 << 10
-
 // Packing lets a store write packs.
 type Packing struct {
-	// MinBytes is what the large batches of a commit must total.
+	// MinBytes is the size of a write that is uploaded whatever else the node gets.
 	MinBytes int
 	// Linger is how long a pack gathers batches. It is 25 ms if it is 0.
 	Linger time.Duration
@@ -30,6 +30,10 @@ type Packing struct {
 	// Permit is called before each upload. It returns the beginning of the pack's name, and a
 	// condition for the pack's stubs. The condition must fail before the pack's folder is deleted.
 	Permit func(context.Context) (prefix string, valid Condition, err error)
+}
+
+func (p *Packing) limits() direct.Limits {
+	return direct.Limits{Large: p.MinBytes, Linger: cmp.Or(p.Linger, packLinger)}
 }
 
 // StartPacking makes Pack upload from now on. The store must have a bucket.
@@ -55,48 +59,58 @@ type batchID struct {
 
 func idOf(b record.Batch) batchID { return batchID{&b.Bytes()[0], b.Len(), b.CRC()} }
 
-// MayPack reports whether batches of so many bytes together can be worth a call of Pack.
-func (s *Store) MayPack(bytes int) bool {
-	p := s.packer.packing.Load()
-	return p != nil && bytes >= max(p.MinBytes, packedMin)
+// MayPack reports whether a write of so many bytes may be uploaded at present.
+func (s *Store) MayPack(bytes int) bool { return s.packer.mayUpload(bytes) }
+
+// Pack is PackFrom for a write without a producer.
+func (s *Store) Pack(ctx context.Context, appends []Op, while ...Condition) *Packed {
+	packed, _ := s.PackFrom(ctx, nil, appends, while...)
+	return packed
 }
 
-// Pack uploads the large batches of some appends, and waits for that. It returns nil if they are
-// too few, or if the bucket fails or is slow. The caller commits its batches in either case.
-// They become stubs only if the conditions hold at the commit.
-func (s *Store) Pack(ctx context.Context, appends []Op, while ...Condition) *Packed {
-	var large []Op
+// PackFrom uploads the batches of a producer's write that are worth a stub, and waits for that. If
+// they go another way, it returns nil and the reason. The caller commits its batches in either
+// case. They become stubs only if the conditions hold at the commit.
+func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []Op, while ...Condition) (*Packed, direct.Way) {
+	var worthy []Op
 	bytes := 0
 	for _, o := range appends {
-		if size := machine.ChangeOf(&o).Batch.Len(); size >= packedMin {
-			large, bytes = append(large, o), bytes+size
+		if size := machine.ChangeOf(&o).Batch.Len(); size >= direct.BatchMin {
+			worthy, bytes = append(worthy, o), bytes+size
 		}
 	}
-	if !s.MayPack(bytes) || !s.AllHaveRevision(revision.Stubs) || s.refusesMessages() {
-		return nil
+	if bytes == 0 {
+		return nil, direct.Small
 	}
-	packed := s.packer.store(ctx, large)
+	if s.packer.packing.Load() == nil || !s.AllHaveRevision(revision.Stubs) || s.refusesMessages() {
+		return nil, direct.Refused
+	}
+	if way := s.packer.choose(from, bytes); way != direct.Uploaded {
+		return nil, way
+	}
+	packed := s.packer.store(ctx, worthy)
 	if packed == nil {
+		from.Restart()
 		s.packer.fallbackBytes.Add(int64(bytes))
-		return nil
+		return nil, direct.Refused
 	}
 	packed.valid = append(packed.valid, while...)
-	return packed
+	return packed, direct.Uploaded
 }
 
 // commitPacked commits the stubs, or the batches themselves if a condition of the pack fails. It
 // does not try again after any other error, because the stubs may have taken effect.
 func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
-	direct, bytes := t, 0
-	direct.Do = slices.Clone(t.Do)
+	stubbed, bytes := t, 0
+	stubbed.Do = slices.Clone(t.Do)
 	for i := range t.Do {
 		if o := t.change(i); t.Packed.Has(o.Batch) {
-			direct.change(i).Batch, bytes = t.Packed.stubs[idOf(o.Batch)], bytes+o.Batch.Len()
+			stubbed.change(i).Batch, bytes = t.Packed.stubs[idOf(o.Batch)], bytes+o.Batch.Len()
 		}
 	}
 	if bytes > 0 && len(t.If)+len(t.Packed.valid) <= MaxConditions {
-		direct.If = slices.Concat(t.If, t.Packed.valid)
-		res, err := s.commit(ctx, direct)
+		stubbed.If = slices.Concat(t.If, t.Packed.valid)
+		res, err := s.commit(ctx, stubbed)
 		if conflict, is := errors.AsType[*ConflictError](err); !is || conflict.Condition < len(t.If) {
 			return res, err
 		}
@@ -118,10 +132,13 @@ func (t *Txn) hasStubs() bool {
 // PackStats are the figures of a node's direct writes.
 type PackStats struct {
 	Packs, Bytes int64 // that were uploaded
-	// FallbackBytes were large enough for a pack, and have gone through the log.
+	// FallbackBytes were meant for a pack, and have gone through the log.
 	FallbackBytes int64
 	// Failure says why writes go through the log at present, or is nil.
 	Failure error
+	// UploadTimes counts all uploads, and UploadTime is how long the last sound ones took.
+	UploadTimes timing.Counts
+	UploadTime  time.Duration
 }
 
 // PackStats returns the figures of this node's direct writes.

@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
@@ -54,6 +56,16 @@ func (x packing) batch(records int) record.Batch {
 	return batchOf(int64(base), all...)
 }
 
+// smallBatches returns the appends of batches that are just too small for a stub.
+func (x packing) smallBatches(n int) (do []Op) {
+	for range n {
+		value := strings.Repeat("s", direct.BatchMin-record.HeaderSize-20)
+		x.want = append(x.want, fmt.Sprint(len(x.want), "=", value))
+		do = append(do, AppendBatch(x.sh, batchOf(1, value)))
+	}
+	return do
+}
+
 // prepare uploads batches with so many records each, and returns their transaction.
 func (x packing) prepare(records ...int) (t Txn) {
 	for _, n := range records {
@@ -93,17 +105,19 @@ func (x packing) expectStubsAt(want ...int64) {
 func TestOnlyLargeBatchesOfLargeCommitsArePacked(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		x.write(5)
-		x.write(3, 3, 3, 3)
+		small := x.smallBatches(23)
+		x.finish(Txn{Do: small, Packed: x.Pack(t.Context(), small)})
 		mustClose(t, x.Store)
 		if r := mustCheck(t, x.disk); r.Format != 1 || slices.Max(x.checkpointVersions()) != 1 || x.faulty.Calls(buckettest.Put) > 0 {
 			t.Fatalf("without a stub the log has the formats %d and %v", r.Format, x.checkpointVersions())
 		}
 		x.restart()
-		x.write(5, 1, 5)
+		mixed := slices.Concat(ops(AppendBatch(x.sh, x.batch(5))), x.smallBatches(1), ops(AppendBatch(x.sh, x.batch(5))))
+		x.finish(Txn{Do: mixed, Packed: x.Pack(t.Context(), mixed)})
 		x.write(1)
-		x.expectStubsAt(17, 23)
+		x.expectStubsAt(28, 34)
 		x.expectAll()
-		if gets := x.faulty.Calls(buckettest.Get); gets > 0 || x.LocalFrom(x.sh) != 28 {
+		if gets := x.faulty.Calls(buckettest.Get); gets > 0 || x.LocalFrom(x.sh) != 39 {
 			t.Errorf("the writer has made %d downloads, and its records are local from %d", gets, x.LocalFrom(x.sh))
 		}
 		x.restart()
@@ -233,6 +247,45 @@ func TestOneFailedPackAmongOthersIsNoFailure(t *testing.T) {
 	})
 }
 
+// answersLate stores an object at once, and answers after a time.
+type answersLate struct {
+	bucket.Bucket
+	delay *atomic.Int64
+}
+
+func (b answersLate) Put(ctx context.Context, name string, data []byte) error {
+	defer time.Sleep(time.Duration(b.delay.Load()))
+	return b.Bucket.Put(ctx, name, data)
+}
+
+func TestNoWriterWaitsForASlowBucket(t *testing.T) {
+	withPacks(t, func(t *testing.T, x packing) {
+		var delay atomic.Int64
+		x.faulty = buckettest.NewFaulty(answersLate{buckettest.NewMemory(), &delay})
+		x.restart()
+		delay.Store(int64(4 * time.Second))
+		var waited time.Duration
+		for range 60 {
+			began := time.Now()
+			x.write(8)
+			waited += time.Since(began)
+			time.Sleep(time.Second)
+		}
+		if stats := x.PackStats(); waited > 13*time.Second || !strings.Contains(fmt.Sprint(stats.Failure), "slow") || stats.UploadTime != 4*time.Second {
+			t.Errorf("the writer has waited %v: %+v", waited, stats)
+		}
+		delay.Store(0)
+		for range 15 {
+			x.write(8)
+			time.Sleep(time.Second)
+		}
+		if stats := x.PackStats(); stats.Failure != nil || len(x.stubs()) <= 3 {
+			t.Errorf("%d stubs with a quick bucket: %+v", len(x.stubs()), stats)
+		}
+		x.expectAll()
+	})
+}
+
 func TestAPackGathersForItsLinger(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		p := *x.packer.packing.Load()
@@ -288,8 +341,10 @@ func TestNoStubLeavesOrEntersTheStore(t *testing.T) {
 
 func TestAnUnreadablePackIsAnErrorAndNoGap(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
-		x.write(1, 8)
-		x.write(8, 1)
+		x.write(1)
+		x.write(8)
+		x.write(8)
+		x.write(1)
 		stubs := x.stubs()
 		own, other := make([]byte, stubs[0].Size), make([]byte, stubs[1].Size)
 		for i, p := range [][]byte{own, other} {
@@ -413,9 +468,11 @@ func TestLimitsCountTheOriginalBytes(t *testing.T) {
 
 func TestAMarkStaysUntilItsRecordsAreMergedOrDeleted(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
-		x.write(1, 8)
+		x.write(1)
+		x.write(8)
 		stale := x.PackMarks()
-		x.write(8, 8, 1)
+		x.write(8, 8)
+		x.write(1)
 		x.offload(17)
 		if err := x.ForgetPackMarks(t.Context(), stale); !errors.Is(err, ErrConflict) {
 			t.Fatalf("forgetting a mark that has grown: %v", err)

@@ -6,17 +6,20 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
 const (
@@ -39,13 +42,15 @@ const (
 )
 
 // packer gathers batches into packs, and uploads each pack on a goroutine of its own. After a
-// failure no writer waits for the bucket until an upload has succeeded.
+// failure, or when the bucket is slow, no writer waits for it until an upload is quick again.
 type packer struct {
 	s             *Store
 	packing       atomic.Pointer[Packing]
 	fallbackBytes atomic.Int64
+	uploadTimes   timing.Histogram
 
 	mu        sync.Mutex
+	node      direct.Node
 	open      *pack // takes batches; nil if there is none
 	failure   error
 	failedAt  time.Time
@@ -68,12 +73,35 @@ type pack struct {
 
 	valid Condition
 	err   error
+	// The upload has taken so long, and has waited so long for the answer to its last byte.
+	took, answer time.Duration
 }
 
 type packedBatch struct {
 	shard Shard
 	batch record.Batch // a copy, because the writer may stop waiting
 	ref   record.Ref
+}
+
+func (k *packer) mayUpload(bytes int) bool {
+	p := k.packing.Load()
+	if p == nil {
+		return false
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.node.MayUpload(time.Now(), p.limits(), bytes)
+}
+
+// choose decides whether a write is meant for a pack.
+func (k *packer) choose(from *direct.Producer, bytes int) direct.Way {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	way := k.node.Choose(time.Now(), k.packing.Load().limits(), from, bytes)
+	if way == direct.Throttling && k.failure != nil {
+		return direct.Uploaded // no writer waits now, so any write may try the bucket
+	}
+	return way
 }
 
 // store adds the batches of some appends to a pack, and returns their stubs once it is uploaded.
@@ -169,7 +197,7 @@ func (k *packer) await(ctx context.Context, p *pack) bool {
 func (k *packer) run(ctx context.Context, p *pack) {
 	defer close(p.done)
 	select {
-	case <-time.After(cmp.Or(k.packing.Load().Linger, packLinger)):
+	case <-time.After(k.packing.Load().limits().Linger):
 	case <-p.full:
 	}
 	k.mu.Lock()
@@ -178,8 +206,11 @@ func (k *packer) run(ctx context.Context, p *pack) {
 	}
 	k.mu.Unlock()
 	defer p.memory.Set(0)
+	began := time.Now()
 	p.err = k.upload(ctx, p)
+	p.took = time.Since(began)
 	if ctx.Err() == nil {
+		k.uploadTimes.Add(p.took, 1)
 		k.noteOutcome(p)
 	}
 }
@@ -198,6 +229,7 @@ func (k *packer) upload(ctx context.Context, p *pack) (err error) {
 	if err := k.s.requests().Put(transfer, name, data); err != nil {
 		return &BucketError{name, orSlowBucket(transfer, err)}
 	}
+	_, p.answer = transfer.Times()
 	if !p.isProbe {
 		k.s.remote.keepWritten(blocks)
 	}
@@ -214,7 +246,7 @@ func (p *pack) layOut(name string) (data []byte, blocks []*piece) {
 		for ; n < len(rest) && rest[n].shard == rest[0].shard && size+rest[n].batch.Len() <= object.BlockSize; n++ {
 			size += rest[n].batch.Len()
 		}
-		block := &piece{id: pieceID{name, len(data)}, size: int64(size)}
+		block := &piece{id: pieceID{name, len(data)}, size: int64(size + n*batchOverhead + pieceOverhead)}
 		for i, b := range rest[:n] {
 			b.ref = record.Ref{
 				Pack: name, BlockPos: uint32(block.id.block), BlockSize: uint32(size), Index: uint32(i),
@@ -235,17 +267,24 @@ func (k *packer) noteOutcome(p *pack) {
 		return
 	}
 	if p.err != nil {
-		if k.failure == nil {
-			k.s.opts.log.Warnf("direct topics are written through the log for now: %v", p.err)
-		}
-		k.failure, k.failedAt = p.err, time.Now()
+		k.fail(p.err)
 		return
 	}
 	k.packs, k.bytes, k.storedAt = k.packs+1, k.bytes+int64(p.size), time.Now()
-	if p.isProbe {
+	if k.node.NoteUpload(p.took, p.answer) || p.isProbe && p.answer >= direct.SlowAnswer {
+		k.fail(fmt.Errorf("the bucket is slow: it takes %v to answer an upload", p.answer.Round(100*time.Millisecond)))
+	} else if p.isProbe {
 		k.failure = nil
 		k.s.opts.log.Infof("direct topics are written to the bucket again")
 	}
+}
+
+// fail sends all writes through the log for now. The lock is held.
+func (k *packer) fail(why error) {
+	if k.failure == nil {
+		k.s.opts.log.Warnf("direct topics are written through the log for now: %v", why)
+	}
+	k.failure, k.failedAt = why, time.Now()
 }
 
 func (k *packer) stats() PackStats {
@@ -253,6 +292,7 @@ func (k *packer) stats() PackStats {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	stats := PackStats{Packs: k.packs, Bytes: k.bytes, FallbackBytes: k.fallbackBytes.Load()}
+	stats.UploadTimes, stats.UploadTime = k.uploadTimes.Counts(), k.node.UploadTime()
 	if time.Since(k.failedAt) < packFailureShown {
 		stats.Failure = k.failure
 	}

@@ -72,7 +72,7 @@ var importRules = []importRule{
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
-	{"logstore", []string{"internal/datadir", "internal/retry", stateMachine, "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"internal/datadir", "internal/direct", "internal/retry", stateMachine, "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
 	{stateMachine, []string{"logstore/record", "logstore/segment", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
@@ -87,10 +87,11 @@ var importRules = []importRule{
 	{"logstore/seed", nil},
 	{"internal/retry", []string{"logstore/bucket"}},
 	{"internal/datadir", nil},
+	{"internal/direct", nil},
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"internal/loglimit", "internal/racetest", "internal/turns", "internal/upgrade"}
+var forViews = []string{"internal/direct", "internal/loglimit", "internal/racetest", "internal/turns", "internal/upgrade"}
 
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{

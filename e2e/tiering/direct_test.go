@@ -205,6 +205,22 @@ func switchUnderLoad(t *testing.T, writer, reader *harness.Broker) {
 	client.ExpectFetched(t, reader, "views", 0, sent)
 }
 
+func TestANodeSaysWhichWayTheBytesOfATopicTook(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: packing(t.TempDir())})
+	admin.CommandSays(t, b, "topic create clicks remote.write=direct", 0)
+	send := producerOf(t, b, "clicks")
+	send("small")
+	send(strings.Repeat(".", 1000))
+	writeDirect(t, b, send)
+	admin.CommandSays(t, b, "topic show clicks", 0, "direct; an upload takes", "the batches had less than", "got too few bytes")
+	for _, name := range []string{`direct_bytes_total{way="direct"}`, `direct_bytes_total{way="quiet_node"}`, "pack_seconds_count"} {
+		if admin.Metric(b, "polylog_tier_"+name) == 0 {
+			t.Errorf("%s is 0", name)
+		}
+	}
+}
+
 func TestDirectWritesAreConfirmedWhileTheBucketFails(t *testing.T) {
 	t.Parallel()
 	bucket := t.TempDir()

@@ -112,6 +112,9 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 	if s.Remote != nil {
 		row("bucket", remoteText(s.Remote))
 	}
+	for _, text := range writtenTexts(&s.Account) {
+		row("written", text)
+	}
 	if s.Queue != nil {
 		row("AMQP", queueText(s.Queue))
 	}
@@ -134,7 +137,7 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 	for _, m := range s.Misses {
 		row("missed", counted(m.Messages, "message")+" by "+cmp.Or(readerTexts[m.Reader], word(m.Reader)))
 	}
-	if len(s.Returns)+len(s.Ends)+len(s.Misses) > 0 && s.CountedSince > 0 {
+	if len(s.Returns)+len(s.Ends)+len(s.Misses)+len(s.Written) > 0 && s.CountedSince > 0 {
 		row("", "counted since "+timeInUTC(s.CountedSince))
 	}
 	if len(s.Groupless) > 0 {

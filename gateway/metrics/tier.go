@@ -3,6 +3,7 @@ package metrics
 import (
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
@@ -12,6 +13,7 @@ type Tier struct {
 	Requests bucket.Stats
 	Reads    logstore.RemoteStats
 	Packs    logstore.PackStats
+	Written  direct.Tally
 
 	Objects, Bytes, MissingObjects int64
 	WaitingBytes                   int64
@@ -69,4 +71,24 @@ var tierRows = []row{
 		func(t *Tier) int64 { return t.Packs.Bytes }),
 	ofTier(Counter, "polylog_tier_fallback_bytes_total", "Bytes that were meant for a pack and went through the log.",
 		func(t *Tier) int64 { return t.Packs.FallbackBytes }),
+	{
+		Description{"polylog_tier_direct_bytes_total", "Bytes that clients have sent to direct topics: direct, or the reason why they went through the log.", Counter, []string{"way"}},
+		func(s *Snapshot, out func(float64, ...string)) {
+			if s.Tier != nil {
+				for way, bytes := range s.Tier.Written {
+					out(float64(bytes), direct.Way(way).String())
+				}
+			}
+		},
+	},
+}
+
+var packTimes = histogram{
+	Description{"polylog_tier_pack_seconds", "Time of each upload of a pack, also of one that failed, without tier.direct_linger.", Histogram, nil},
+	func(s *Snapshot) []distribution {
+		if s.Tier == nil {
+			return nil
+		}
+		return []distribution{inSeconds(s.Tier.Packs.UploadTimes)}
+	},
 }

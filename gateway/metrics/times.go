@@ -38,6 +38,7 @@ var histograms = []histogram{
 		Description{"polylog_log_sync_seconds", "Time of each sync that polylog_log_syncs_total counts.", Histogram, nil},
 		func(s *Snapshot) []distribution { return []distribution{inSeconds(s.Times.Syncs)} },
 	},
+	packTimes,
 	{
 		Description{"rabbitmq_message_size_bytes", "Sizes of the bodies published by AMQP.", Histogram, []string{"protocol"}},
 		messageSizes,

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -37,6 +38,7 @@ type channel struct {
 	// At most one of these is set. It says what came last: a requeue, or a publish to a queue that
 	// refuses messages while it is full.
 	hasRequeued, mayBeRefused bool
+	order                     amqpconn.Order // of its publishes
 
 	// out orders what is written for the channel: the order of delivery tags is that of their frames,
 	// and nothing follows a close.

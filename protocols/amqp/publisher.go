@@ -20,8 +20,8 @@ type origin struct {
 
 type receipt = amqpconn.Receipt[origin]
 
-// confirmer turns what the connection's publisher reports into frames. The publisher's goroutine
-// owns it.
+// confirmer turns what the connection's publisher reports into frames. One of the publisher's
+// goroutines owns it.
 type confirmer struct {
 	c    *connection
 	dues []due // scratch of Committed
@@ -36,7 +36,7 @@ type due struct {
 
 func (c *connection) initPublisher() {
 	s := c.s
-	c.publisher.Init(&c.Conn, &confirmer{c: c}, amqpconn.PublisherOptions{
+	c.publisher.Init(&c.Conn, func() amqpconn.Client[origin] { return &confirmer{c: c} }, amqpconn.PublisherOptions{
 		Router: s.o.Router, Now: s.o.Now, Bytes: s.limits.PublishBytes, Patience: s.refillPatience,
 	})
 }
@@ -49,7 +49,7 @@ func (ch *channel) handOn(m *publication, to *exchange.Route) error {
 		from.sequence = ch.sequence.Add(1)
 	}
 	c.provisional = c.provisional || to.Version != nil
-	err := c.publisher.Add(&m.Published, to, from, ch.confirming, c.Arrived)
+	err := c.publisher.Add(&ch.order, &m.Published, to, from, ch.confirming, c.Arrived)
 	if err != nil && ch.confirming {
 		ch.sequence.Store(from.sequence - 1)
 	}

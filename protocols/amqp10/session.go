@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -29,6 +30,7 @@ type session struct {
 	// At most one of these is set. It says what came last: a requeue, or a publish to a queue that
 	// refuses messages while it is full.
 	hasRequeued, mayBeRefused bool
+	order                     amqpconn.Order // of its publishes
 
 	nextIncomingID atomic.Uint32 // the transfer-id of the client's next frame
 	sinceWindow    int           // transfer frames since the reader renewed the window

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/internal/turns"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/timing"
@@ -61,15 +62,15 @@ func mayAwaitDisk(p produced) bool {
 	return p.Topic.IsRouted() || p.Topic.Overflow == topic.RejectPublish
 }
 
-// directBytes returns the bytes that a request has for the bucket, if they are enough for a
-// pack, and else 0. The requests that come during its upload can share the next one.
+// directBytes returns the bytes that a request has for the bucket, if they may be uploaded at
+// present, and else 0. The requests that come during its upload can share the next one.
 func (c *call) directBytes(parts []produced) (bytes int) {
 	for i := range parts {
-		if parts[i].MayGoDirect() {
+		if parts[i].MayGoDirect() && parts[i].Batch.Len() >= direct.BatchMin {
 			bytes += parts[i].Batch.Len()
 		}
 	}
-	if s := c.server.opts.Store; !s.MayPack(bytes) || s.PackStats().Failure != nil {
+	if s := c.server.opts.Store; bytes == 0 || !s.MayPack(bytes) || s.PackStats().Failure != nil {
 		return 0
 	}
 	return bytes

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"github.com/polylog-broker/polylog/internal/direct"
 )
 
 // A commit in a cluster takes a round trip through the replicated log. A client that sends without
@@ -30,6 +32,8 @@ type writes struct {
 	deserted bool // the client will get no more answers
 	// done lets the reading goroutine wait until nothing is running.
 	done sync.WaitGroup
+	// producer belongs to the commit that is under way, and needs no lock.
+	producer direct.Producer
 }
 
 // isFull reports whether the next commit takes no more requests, so that reading on would only take

@@ -125,7 +125,7 @@ func (w *produceWrite) store() (seq uint64) {
 		ctx = c.conn.asProducer(ctx)
 	}
 	w.linkSequences()
-	seq = c.server.appender.Append(ctx, batches)
+	seq = c.server.appender.AppendFrom(ctx, &c.conn.writes.producer, batches)
 	for p := range w.parts {
 		p.noteOutcome()
 		if !w.isQuick {

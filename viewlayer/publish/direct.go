@@ -4,37 +4,53 @@ import (
 	"context"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// This file chooses the batches that go straight to the bucket. They are uploaded before any
-// admission begins, so that no other publisher waits for the upload, and once for all attempts.
+// This file offers batches to the bucket, and counts the way that they take. They are uploaded
+// before any admission, so that no other publisher waits for that, and once for all attempts.
 // A batch becomes a stub only if its topic is unchanged, because compaction or routing may have
 // begun during the upload, and both would need the bucket.
 
 // MayGoDirect reports whether storing the batch may wait for an upload.
 func (p *Produced) MayGoDirect() bool { return p.Topic.WritesDirect() && !p.isCopied() }
 
-// pack uploads the batches of direct topics, if they are large enough.
-func (a *Appender) pack(ctx context.Context, batches []*Produced) {
+// pack uploads the batches of direct topics, if the store finds that worthwhile.
+func (a *Appender) pack(ctx context.Context, from *direct.Producer, batches []*Produced) {
 	var appends []logstore.Op
 	var topics []*topic.Topic
 	for _, p := range batches {
-		if !p.MayGoDirect() {
-			continue
+		switch {
+		case p.MayGoDirect():
+			appends, topics = append(appends, logstore.AppendBatch(p.Shard, p.Batch)), append(topics, p.Topic)
+		case p.Topic.WritesDirect():
+			p.Topic.CountWritten(direct.Copied, p.Batch.Len())
+		default:
+			from.NoteOther()
 		}
-		appends, topics = append(appends, logstore.AppendBatch(p.Shard, p.Batch)), append(topics, p.Topic)
 	}
 	if len(appends) == 0 {
 		return
 	}
-	packed := a.Store.Pack(ctx, appends, unchanged(topics)...)
+	packed, way := a.Store.PackFrom(ctx, from, appends, unchanged(topics)...)
 	for _, p := range batches {
 		if packed.Has(p.Batch) {
 			p.packed = packed
 		}
+		if p.MayGoDirect() {
+			countBatch(p.Topic, way, p.Batch.Len())
+		}
 	}
+}
+
+// countBatch counts a batch of a write that has gone this way.
+func countBatch(t *topic.Topic, way direct.Way, bytes int) {
+	if bytes < direct.BatchMin {
+		way = direct.Small
+	}
+	t.CountWritten(way, bytes)
 }
 
 // unchanged returns a condition for each of the topics, which may be listed several times.
@@ -48,48 +64,70 @@ func unchanged(topics []*topic.Topic) (conditions []logstore.Condition) {
 	return conditions
 }
 
-// direct is what a gathering knows of its direct topics.
-type direct struct {
-	shards map[logstore.Shard]*topic.Topic
-	packed *logstore.Packed
-	tried  bool // since the last message; a publisher that waits for room calls Store many times
+// packing is what a gathering knows of its direct topics.
+type packing struct {
+	shards    map[logstore.Shard]*topic.Topic
+	packed    *logstore.Packed
+	tried     bool // since the last message; a publisher that waits for room calls Store many times
+	hasOthers bool // topics
 }
 
-func (d *direct) reset() {
+func (d *packing) reset() {
 	clear(d.shards)
-	d.packed, d.tried = nil, false
+	d.packed, d.tried, d.hasOthers = nil, false, false
 }
 
 // noteDirect follows the addition of a record to a topic's shard.
 func (g *Gathering) noteDirect(t *topic.Topic, sh logstore.Shard) {
+	d := &g.packing
 	if !g.Direct || !t.WritesDirect() {
+		d.hasOthers = true
 		return
 	}
-	if g.direct.shards == nil {
-		g.direct.shards = map[logstore.Shard]*topic.Topic{}
+	if d.shards == nil {
+		d.shards = map[logstore.Shard]*topic.Topic{}
 	}
-	g.direct.shards[sh], g.direct.tried = t, false
+	d.shards[sh], d.tried = t, false
 }
 
-// pack uploads the batches whose topics are all direct, if they are large enough.
+// pack uploads the batches whose topics are all direct, if the store finds that worthwhile.
 func (g *Gathering) pack(ctx context.Context, s *logstore.Store) *logstore.Packed {
-	d := &g.direct
-	if d.tried || !s.MayPack(g.bytes) {
+	d := &g.packing
+	if d.hasOthers {
+		g.Producer.NoteOther()
+	}
+	if len(d.shards) == 0 || d.tried {
 		return d.packed
 	}
 	var appends []logstore.Op
 	var topics []*topic.Topic
+	var sizes []int // of the batch for each of the topics
 	for _, b := range g.batches.list[:g.batches.n] {
-		if len(b.shards) == 0 || slices.ContainsFunc(b.shards, func(sh logstore.Shard) bool { return d.shards[sh] == nil }) {
+		if len(b.shards) == 0 || b.records.Len() == 0 {
 			continue
 		}
-		if built, err := b.records.Build(); err == nil { // the commit meets an error again
+		if slices.ContainsFunc(b.shards, func(sh logstore.Shard) bool { return d.shards[sh] == nil }) {
+			d.countMixed(b)
+		} else if built, err := b.records.Build(); err == nil { // the commit meets an error again
 			appends = append(appends, logstore.AppendBatch(b.shards[0], built))
 			for _, sh := range b.shards {
-				topics = append(topics, d.shards[sh])
+				topics, sizes = append(topics, d.shards[sh]), append(sizes, built.Len())
 			}
 		}
 	}
-	d.packed, d.tried = s.Pack(ctx, appends, unchanged(topics)...), true
-	return d.packed
+	packed, way := s.PackFrom(ctx, g.Producer, appends, unchanged(topics)...)
+	for i, t := range topics {
+		countBatch(t, way, sizes[i])
+	}
+	d.packed, d.tried = packed, true
+	return packed
+}
+
+// countMixed counts a batch that another topic has too.
+func (d *packing) countMixed(b *batch) {
+	for _, sh := range b.shards {
+		if t := d.shards[sh]; t != nil {
+			t.CountWritten(direct.Mixed, b.records.Size())
+		}
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -36,6 +37,9 @@ type Gathering struct {
 	// Direct lets Store wait for the upload of the messages for direct topics (direct.go). The
 	// broker's own writers leave it off, because they hold locks or serve other topics too.
 	Direct bool
+	// Producer is the connection that has sent the messages. If it is nil, only a large write is
+	// uploaded.
+	Producer *direct.Producer
 
 	converter message.Converter
 	batches   batches
@@ -52,7 +56,7 @@ type Gathering struct {
 	keyed     keyed
 	schemas   schemas
 	layout    layout
-	direct    direct
+	packing   packing
 	scale     *scale          // nil unless the messages are weighed
 	result    logstore.Result // of the last commit
 }
@@ -328,7 +332,7 @@ func (g *Gathering) Reset() {
 	g.batches.reset()
 	g.limits.reset()
 	g.schemas.reset()
-	g.direct.reset()
+	g.packing.reset()
 	g.messages, g.bytes, g.runBytes = 0, 0, 0
 }
 

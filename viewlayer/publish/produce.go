@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -77,17 +78,22 @@ const (
 	copiedBytes = portionBytes / 2
 )
 
-// Append stores the batches in as few transactions as it can, without waiting for the disk. Each
-// batch is stored or refused as a whole, and those of a partition keep their order. Append returns
-// the number of the last transaction, or 0 if it has stored nothing.
+// Append is AppendFrom for batches without a producer.
 func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64) {
+	return a.AppendFrom(ctx, nil, batches)
+}
+
+// AppendFrom stores a connection's batches in as few transactions as it can, without waiting for
+// the disk. Each batch is stored or refused as a whole, and those of a partition keep their order.
+// AppendFrom returns the number of the last transaction, or 0 if it has stored nothing.
+func (a *Appender) AppendFrom(ctx context.Context, from *direct.Producer, batches []*Produced) (seq uint64) {
 	caughtUp := false
 	for _, p := range batches {
 		p.sealMarks()
 		p.caughtUp, p.Err = &caughtUp, cmp.Or(p.Topic.CheckWritable(), p.checkTransactional())
 	}
 	batches = stillOpen(batches)
-	a.pack(ctx, batches)
+	a.pack(ctx, from, batches)
 	for len(batches) > 0 {
 		some := batches[:together(batches)]
 		switch {

@@ -50,7 +50,7 @@ func (g *Gathering) Store(ctx context.Context, s *logstore.Store, p Plan) error 
 	if g.limits.areSet() {
 		p.Txn.Wait = logstore.Relaxed
 	}
-	if len(g.direct.shards) > 0 {
+	if g.Direct {
 		p.Txn.Packed = g.pack(ctx, s)
 	}
 	err := errOutdated

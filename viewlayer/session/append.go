@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -48,7 +49,7 @@ var appenders = sync.Pool{New: func() any {
 // ErrTooLarge if they do not fit into it, ErrQueueFull if the topic of one is a full queue, and
 // ErrRetained if too many of them are retained. A refusal means that the principal may not use the
 // topic of one.
-func (v *View) append(p *access.Principal, namespace string, packets []Incoming, txn logstore.Txn) error {
+func (v *View) append(p *access.Principal, from *direct.Producer, namespace string, packets []Incoming, txn logstore.Txn) error {
 	a := appenders.Get().(*appender)
 	defer appenders.Put(a)
 	isWill := len(packets) > 0 && packets[0].isWill
@@ -59,7 +60,7 @@ func (v *View) append(p *access.Principal, namespace string, packets []Incoming,
 	}
 	// In a cluster, another node may have confirmed a binding that this one does not know yet.
 	for checkBindings := v.store.IsFollowing(); ; {
-		a.v, a.principal, a.namespace, a.now = v, p, namespace, v.now()
+		a.v, a.principal, a.namespace, a.now, a.records.Producer = v, p, namespace, v.now(), from
 		a.txn.If, a.txn.Do, a.txn.Wait = append(a.txn.If, txn.If...), append(a.txn.Do, txn.Do...), txn.Wait
 		err := a.commit(packets, checkBindings)
 		a.reset()
@@ -261,6 +262,6 @@ func (a *appender) reset() {
 	a.placer.reset()
 	a.routed = message.MQTT{}
 	a.numbers, a.forQueue, a.copies = a.numbers[:0], false, 0
-	a.records.Log, a.records.Gate, a.principal = nil, nil, nil
+	a.records.Log, a.records.Gate, a.records.Producer, a.principal = nil, nil, nil, nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
 }

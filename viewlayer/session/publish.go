@@ -55,7 +55,7 @@ func (s *Session) Publish(packets []Incoming) error {
 			txn.Wait = logstore.Durable
 		}
 	}
-	switch err := s.v.append(s.principal, s.id.namespace(), packets, txn); {
+	switch err := s.v.append(s.principal, &s.producer, s.id.namespace(), packets, txn); {
 	case err == nil:
 		s.incoming = incoming
 		s.noteEchoes(packets)

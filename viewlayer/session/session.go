@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -50,8 +51,9 @@ type Session struct {
 	receiveMax int                // QoS 2 messages that may be in flight from the client
 	done       chan struct{}      // closed when the session has left View.online
 
-	incoming packetIDs    // QoS 2 publishes that are stored and not released
-	noLocal  atomic.Int32 // subscriptions with that option
+	incoming packetIDs       // QoS 2 publishes that are stored and not released
+	producer direct.Producer // Publish owns it
+	noLocal  atomic.Int32    // subscriptions with that option
 	// hasEchoes says that the client has published to its own subscriptions since awaitEchoes.
 	hasEchoes bool
 

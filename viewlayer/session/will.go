@@ -117,7 +117,7 @@ func (v *View) appendWill(p *access.Principal, s *stored, will *entry, txn logst
 				packets[0].Message.Retain, packets[1].Message.Retain = false, false
 			}
 		}
-		err := v.append(p, namespace, packets, txn)
+		err := v.append(p, nil, namespace, packets, txn)
 		if conflict, ok := errors.AsType[*logstore.ConflictError](err); !ok || conflict.Condition < len(own) {
 			return err
 		}

@@ -88,6 +88,7 @@ func (t *Topic) HasBacklog() bool { return t.IsQueue() && t.MovedTo == "" }
 type totals struct {
 	events                     counters
 	ends                       endTable
+	written                    writtenTally
 	declared, created, deleted atomic.Int64
 }
 

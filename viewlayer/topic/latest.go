@@ -6,9 +6,10 @@ import "sync/atomic"
 type versions struct {
 	catalog  *Catalog
 	latest   atomic.Pointer[Topic]
-	counters atomic.Pointer[counters]    // see counts.go
-	ends     atomic.Pointer[endTally]    // see ends.go
-	returns  atomic.Pointer[returnTally] // see returns.go
+	counters atomic.Pointer[counters]     // see counts.go
+	ends     atomic.Pointer[endTally]     // see ends.go
+	returns  atomic.Pointer[returnTally]  // see returns.go
+	written  atomic.Pointer[writtenTally] // see written.go
 }
 
 // Latest returns the newest version of the topic that this node has read, at the cost of one atomic

@@ -135,6 +135,8 @@ declare namespace Api {
     ends?: { reason: string; outcome: string; messages: number }[]
     misses?: { reader: string; messages: number }[]
     returns?: Record<string, number>
+    written_bytes?: Record<string, number>
+    upload_ms?: number
     counted_since_ms?: number
     groupless?: string[]
   }

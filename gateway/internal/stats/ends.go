@@ -3,7 +3,9 @@ package stats
 import (
 	"cmp"
 	"slices"
+	"time"
 
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -14,6 +16,10 @@ type Account struct {
 	Misses []Miss `json:"misses,omitempty"`
 	// Returns counts the deliveries that came back to the queue, by reason.
 	Returns map[string]int64 `json:"returns,omitempty"`
+	// Written has the bytes that clients have sent to a direct topic, by the way that they took.
+	Written map[string]int64 `json:"written_bytes,omitempty"`
+	// UploadMillis is how long the last uploads took, on the slowest node that has such bytes.
+	UploadMillis int64 `json:"upload_ms,omitempty"`
 	// CountedSince is the time, in Unix ms, from which on all nodes that have answered have counted.
 	CountedSince int64 `json:"counted_since_ms,omitempty"`
 	// Groupless are the client ids of the Kafka consumers for which the topic does not wait.
@@ -48,11 +54,12 @@ func (c *Reader) AccountOf(t *topic.Topic) (sum Account) {
 			}
 		}
 		for reason, n := range r.Account.Returns {
-			if sum.Returns == nil {
-				sum.Returns = map[string]int64{}
-			}
-			sum.Returns[reason] += n
+			addTo(&sum.Returns, reason, n)
 		}
+		for way, bytes := range r.Account.Written {
+			addTo(&sum.Written, way, bytes)
+		}
+		sum.UploadMillis = max(sum.UploadMillis, r.Account.UploadMillis)
 		for _, m := range r.Account.Misses {
 			if i := slices.IndexFunc(sum.Misses, func(o Miss) bool { return o.Reader == m.Reader }); i >= 0 {
 				sum.Misses[i].Messages += m.Messages
@@ -69,6 +76,13 @@ func (c *Reader) AccountOf(t *topic.Topic) (sum Account) {
 	return sum
 }
 
+func addTo(counts *map[string]int64, name string, n int64) {
+	if *counts == nil {
+		*counts = map[string]int64{}
+	}
+	(*counts)[name] += n
+}
+
 func (st *Stats) ownAccount(id topic.ID) (a Account) {
 	t, err := st.Topics.FindID(id)
 	if err != nil {
@@ -79,6 +93,14 @@ func (st *Stats) ownAccount(id topic.ID) (a Account) {
 	}
 	for _, m := range st.Topics.MissesOf(t) {
 		a.Misses = append(a.Misses, Miss{m.Reader, m.Records})
+	}
+	for way, bytes := range t.Written() {
+		if bytes > 0 {
+			addTo(&a.Written, direct.Way(way).String(), bytes)
+		}
+	}
+	if a.Written != nil {
+		a.UploadMillis = (st.Topics.Store().PackStats().UploadTime + time.Millisecond - 1).Milliseconds()
 	}
 	a.Returns, a.Groupless, a.CountedSince = t.Returns(), st.Groups.Groupless(t), st.CountedSince(t)
 	return a

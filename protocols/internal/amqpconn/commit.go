@@ -13,7 +13,7 @@ import (
 // routed again if one has (docs/decisions/0019-routing-is-checked-at-commit.md).
 
 // store puts a gathering into the log, routed by all bindings that were answered before it arrived.
-func (p *Publisher[T]) store(g *gathering[T]) error {
+func (p *lane[T]) store(g *gathering[T]) error {
 	wait := logstore.Relaxed
 	if g.wanted {
 		wait = logstore.Durable
@@ -34,7 +34,7 @@ func (p *Publisher[T]) store(g *gathering[T]) error {
 
 // reroute routes and stores the messages of a gathering after a conflict. It needs no condition:
 // the conflict was ordered after every change that was answered before the messages arrived.
-func (p *Publisher[T]) reroute(g *gathering[T], txn logstore.Txn) error {
+func (p *lane[T]) reroute(g *gathering[T], txn logstore.Txn) error {
 	p.o.Router.Refresh()
 	g.messages.Reset()
 	for i := range g.receipts {
@@ -70,7 +70,7 @@ func (p *Publisher[T]) reroute(g *gathering[T], txn logstore.Txn) error {
 // commit commits a transaction with a gathering's messages, and notes refusals in their receipts.
 // It tries again while the disk is full, so that no message is lost or taken for stored. For
 // messages without outcomes it does so also while the cluster has no majority.
-func (p *Publisher[T]) commit(g *gathering[T], receipts []Receipt[T], txn logstore.Txn) error {
+func (p *lane[T]) commit(g *gathering[T], receipts []Receipt[T], txn logstore.Txn) error {
 	if g.messages.Len() == 0 && len(txn.If) == 0 {
 		return nil
 	}
@@ -107,7 +107,7 @@ func reasonToWait(err error, wait logstore.Durability) string {
 	return ""
 }
 
-func (p *Publisher[T]) setBlocked(cause error) {
+func (p *lane[T]) setBlocked(cause error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.blocked = cause

@@ -7,25 +7,43 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// AwaitEarlier waits until the messages that were added before the call are committed, or have
-// failed. Unlike Flush, it waits neither for later messages nor for a blocked commit, and any
-// goroutine may call it.
-func (p *Publisher[T]) AwaitEarlier() {
+func (p *lane[T]) awaitEarlier() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.running {
-		return
+	if p.running {
+		p.awaitCommit(p.lastCommit())
 	}
+}
+
+// lastCommit returns the number of the commit that has the newest message. The lock is held, and
+// the lane has a gathering.
+func (p *lane[T]) lastCommit() int {
 	last := p.commits
-	if p.spare == nil {
+	if p.running && p.spare == nil {
 		last++
 	}
 	if p.filling.count() > 0 {
 		last++
 	}
-	for p.commits < last && p.err == nil && p.blocked == nil {
+	return last
+}
+
+// awaitCommit waits until a commit has ended, or the lane is blocked. The lock is held.
+func (p *lane[T]) awaitCommit(number int) {
+	for p.commits < number && p.err == nil && p.blocked == nil {
 		p.awaitIdle()
 	}
+}
+
+// hasTold reports whether the outcomes of a commit are told, and the lane works. It may first wait
+// as awaitCommit does.
+func (p *lane[T]) hasTold(number int, waits bool) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if waits {
+		p.awaitCommit(number)
+	}
+	return p.commits >= number && p.err == nil
 }
 
 // MayRefuse reports whether a queue of a route refuses messages while it is full. The outcome of

@@ -16,7 +16,7 @@ const (
 
 // awaitFlood gives way for as long as the reader adds to a wide gathering that is still small.
 // Without busy publishers that takes microseconds. The lock is held, and is released meanwhile.
-func (p *Publisher[T]) awaitFlood(giveWay func()) {
+func (p *lane[T]) awaitFlood(giveWay func()) {
 	g := p.filling
 	for idle := 0; g.isWide && g.count() < wideMessages && idle < idleTurnsMax && p.hurried == 0; idle++ {
 		before := g.count()

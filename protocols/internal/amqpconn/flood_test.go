@@ -14,7 +14,7 @@ func TestAWideGatheringWaitsOnlyWhileTheReaderFillsIt(t *testing.T) {
 		"a few queues":          {false, 1000, 0, 0},
 	} {
 		g := &gathering[int]{isWide: c.isWide, receipts: make([]Receipt[int], 1)}
-		p, turns := &Publisher[int]{filling: g, hurried: c.hurried}, 0
+		p, turns := &lane[int]{filling: g, hurried: c.hurried}, 0
 		p.mu.Lock()
 		p.awaitFlood(func() {
 			if turns++; turns <= c.backlog {

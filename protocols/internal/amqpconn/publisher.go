@@ -1,20 +1,20 @@
 package amqpconn
 
 import (
-	"context"
-	"errors"
-	"sync"
+	"cmp"
+	"slices"
+	"sync/atomic"
 	"time"
 
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
-	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Client is the protocol's side of a Publisher, whose goroutine calls it without holding a lock.
+// Client is the protocol's side of a Publisher, whose goroutines call it without holding a lock.
+// Each has a Client of its own, and a channel's messages are with one of them at a time.
 type Client[T any] interface {
 	// Reroute routes a message again after a change of bindings, and sets r.Unroutable.
 	Reroute(r *Receipt[T], m *message.Published, to *exchange.Route) error
@@ -40,271 +40,126 @@ type PublisherOptions struct {
 	GrantCredit func() error
 }
 
-// Publisher commits what a connection publishes. The reader fills one gathering while the
-// publisher's goroutine commits the other and tells its outcomes, so a slow disk makes larger
-// transactions. A gathering in which no message wants an outcome does not wait for the disk.
+// Publisher commits what a connection publishes. Messages for direct queues have a lane of their
+// own, so that the other channels do not wait for their uploads.
 type Publisher[T any] struct {
-	c      *Conn
-	client Client[T]
-	o      PublisherOptions
+	newClient func() Client[T]
+	plain     lane[T]
+	uploading atomic.Pointer[lane[T]] // nil until the reader has a message for a direct queue
+}
 
-	mu       sync.Mutex
-	work     sync.Cond // the goroutine waits here
-	idle     sync.Cond // the reader waits here for room, or until all is committed
-	filling  *gathering[T]
-	spare    *gathering[T] // nil while it is being committed
-	running  bool
-	stopping bool
-	relaxed  bool  // a commit since the last flush has not waited for the disk
-	used     bool  // since the last rest
-	starved  bool  // Room has returned 0
-	blocked  error // why the commit waits for the disk or for a majority
-	err      error
-	done     chan struct{}
-	refill   refill
-	hurried  int // goroutines in awaitIdle
-	commits  int // that have ended
-
-	storing    *budget.Account // of the messages in both gatherings
-	keeping    *budget.Account // of their buffers
-	committing int             // the part of storing that is being committed
+// Order keeps the messages of a channel or session in order: they change the lane only when all
+// earlier ones have their outcomes. The reader owns it.
+type Order struct {
+	isUploading bool // the lane of the last message
+	commit      int  // of that lane, which has the message
 }
 
 // Init comes after the connection's, and before all other methods.
-func (p *Publisher[T]) Init(c *Conn, client Client[T], o PublisherOptions) {
-	p.c, p.client, p.o, p.done = c, client, o, make(chan struct{})
-	p.work.L, p.idle.L = &p.mu, &p.mu
-	p.storing = c.o.Store.Memory().Account(budget.Incoming, nil)
-	p.keeping = c.o.Store.Memory().Account(budget.Spare, nil)
+func (p *Publisher[T]) Init(c *Conn, newClient func() Client[T], o PublisherOptions) {
+	p.newClient = newClient
+	p.plain.init(c, newClient(), o)
 }
 
-// Release gives the publisher's memory back to the budget. It follows Finish and the last Rest.
-func (p *Publisher[T]) Release() {
-	p.storing.Set(0)
-	p.keeping.Set(0)
-}
-
-func (p *Publisher[T]) newGathering() *gathering[T] {
-	return &gathering[T]{messages: publish.Gathering{Log: p.c.o.Store, Gate: p.o.Router.Gate(), Direct: true}}
+func (p *Publisher[T]) lanes(yield func(*lane[T]) bool) {
+	if second := p.uploading.Load(); yield(&p.plain) && second != nil {
+		yield(second)
+	}
 }
 
 // Add gives a routed message to its queues, and waits while too much has gathered. The route has a
 // version only if it is provisional. After an error the client will get no receipt that it wants.
-func (p *Publisher[T]) Add(m *message.Published, to *exchange.Route, from T, wantsOutcome bool, arrived timing.Instant) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.filling == nil {
-		p.filling = p.newGathering()
-	}
-	for p.err == nil && p.filling.isFull(to, p.capacity()) {
-		p.awaitIdle()
-	}
-	dropped := len(to.Queues) == 0 && to.Version == nil
-	if p.err != nil || dropped && !wantsOutcome {
-		return p.err
-	}
-	g := p.filling
-	r := Receipt[T]{From: from, Wanted: wantsOutcome, Unroutable: len(to.Queues) == 0 && !dropped, number: unplaced}
-	if err := p.place(g, &r, to); err != nil {
-		return err
-	}
-	if !dropped && p.c.o.Store.IsFollowing() {
-		g.spool.Add(m, int32(g.count()))
-		if g.version == nil {
-			g.version = to.Version
-		}
-	}
-	g.receipts, g.wanted = append(g.receipts, r), g.wanted || wantsOutcome
-	g.isWide = g.isWide || len(to.Queues) >= wideQueues
-	p.storing.Set(p.committing + g.held())
-	if g.count() == 1 {
-		g.began = arrived
-		if !p.running {
-			p.running, p.spare = true, p.newGathering()
-			go p.run()
-		}
-		p.work.Signal()
-	}
-	p.noteAdded()
-	return g.untold(&r)
+func (p *Publisher[T]) Add(order *Order, m *message.Published, to *exchange.Route, from T, wantsOutcome bool, arrived timing.Instant) error {
+	return p.choose(order, to).add(m, to, from, wantsOutcome, arrived, &order.commit)
 }
 
-// place adds a message for the queues of its route, if there are any.
-func (p *Publisher[T]) place(g *gathering[T], r *Receipt[T], to *exchange.Route) error {
-	if len(to.Queues) == 0 {
-		return nil
+// choose returns the lane of a channel's next message. The reader waits for a plain commit to
+// change the lane, but never for an upload.
+func (p *Publisher[T]) choose(order *Order, to *exchange.Route) *lane[T] {
+	present := &p.plain
+	if order.isUploading {
+		present = p.uploading.Load()
 	}
-	number, keeps := g.messages.Len(), p.o.KeepsUntold && !r.Wanted
-	g.messages.Diverts, g.messages.Keeps = keeps, keeps
-	err := g.messages.Add(to.Queues, &to.Message, p.o.Now().UnixMilli())
-	if err == nil {
-		r.number = int32(number)
+	isDirect := slices.ContainsFunc(to.Queues, (*topic.Topic).WritesDirect)
+	if isDirect == order.isUploading || !present.hasTold(order.commit, isDirect) {
+		return present
 	}
-	return err
-}
-
-// blockedFactor is how much more than usual a blocked publisher gathers.
-const blockedFactor = 8
-
-// capacity returns the bytes beyond which the reader waits. A blocked publisher with credit takes
-// more while the budget has room, so that its links can use up their credit, and the reader goes on
-// serving consumers. The lock is held.
-func (p *Publisher[T]) capacity() int {
-	if p.blocked != nil && p.o.GrantCredit != nil {
-		return p.storing.Window(blockedFactor * p.o.Bytes)
+	*order = Order{isUploading: isDirect}
+	if !isDirect {
+		return &p.plain
 	}
-	return p.storing.Window(p.o.Bytes)
+	if p.uploading.Load() == nil {
+		second := &lane[T]{producer: new(direct.Producer)}
+		second.init(p.plain.c, p.newClient(), p.plain.o)
+		p.uploading.Store(second)
+	}
+	return p.uploading.Load()
 }
 
 // Room returns the bytes for which the client may get credit. If it returns 0, the publisher calls
 // GrantCredit once there is room again.
 func (p *Publisher[T]) Room() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	half, g := p.storing.Window(p.o.Bytes)/2, p.filling
-	if p.blocked != nil || g != nil && (g.bytes() > half || g.count() > GatheredMax/2) {
-		p.starved = true
-		p.stopAwaitingWindow()
-		return 0
+	room := p.plain.room()
+	if second := p.uploading.Load(); second != nil && room > 0 {
+		return min(room, second.room())
 	}
-	return half
-}
-
-// announceRoom wakes the reader, and has it grant credit. The lock is held, and is released
-// meanwhile.
-func (p *Publisher[T]) announceRoom() {
-	p.idle.Broadcast()
-	if p.starved {
-		p.starved = false
-		p.mu.Unlock()
-		p.c.Post(p.o.GrantCredit)
-		p.mu.Lock()
-	}
+	return room
 }
 
 // IsBlocked reports whether a commit waits for room on the disk, or for a majority of the cluster.
-func (p *Publisher[T]) IsBlocked() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.blocked != nil
+func (p *Publisher[T]) IsBlocked() (is bool) {
+	for l := range p.lanes {
+		is = is || l.isBlocked()
+	}
+	return is
 }
 
 // Waiting returns the number of messages whose commit has not begun.
-func (p *Publisher[T]) Waiting() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.filling == nil {
-		return 0
+func (p *Publisher[T]) Waiting() (n int) {
+	for l := range p.lanes {
+		n += l.waiting()
 	}
-	return p.filling.count()
+	return n
 }
 
 // Rest lets go of memory that was not used since the last call.
 func (p *Publisher[T]) Rest() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.used && p.spare != nil && p.filling.count() == 0 && p.filling.kept+p.spare.kept > 0 {
-		p.filling, p.spare = p.newGathering(), p.newGathering()
-		p.keeping.Set(0)
-	}
-	p.used = false
-}
-
-func (p *Publisher[T]) run() {
-	defer close(p.done)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for p.err == nil && (p.filling.count() > 0 || !p.stopping) {
-		if p.filling.count() > 0 {
-			p.awaitFlood(p.o.Router.GiveWay)
-			p.commitNext()
-		} else {
-			p.idle.Broadcast()
-			p.work.Wait()
-		}
-	}
-	p.idle.Broadcast()
-}
-
-// commitNext commits the gathering that was being filled, and tells its outcomes. The lock is held,
-// and is released meanwhile.
-func (p *Publisher[T]) commitNext() {
-	g := p.filling
-	p.filling, p.spare, p.used, p.committing = p.spare, nil, true, g.held()
-	p.announceRoom()
-	p.mu.Unlock()
-
-	began, relaxed, isSmall := time.Now(), !g.wanted, g.held() < RefillBytes
-	err := p.store(g)
-	refills, unconfirmed := err == nil && !relaxed && isSmall && p.o.Patience != nil, g.count()
-	if refills {
-		unconfirmed += p.Waiting() // before the client can answer the outcomes
-	}
-	err = p.client.Committed(g.receipts, g.began.Elapsed(), err)
-	g.reset()
-
-	p.mu.Lock()
-	p.spare, p.relaxed, p.err = p.recycle(g), p.relaxed || relaxed, err
-	p.commits++
-	if refills {
-		p.awaitWindow(unconfirmed, p.o.Patience(time.Since(began)))
+	for l := range p.lanes {
+		l.rest()
 	}
 }
 
-// recycle returns a committed gathering for reuse, or a new one if the budget has no room for its
-// buffers. The lock is held.
-func (p *Publisher[T]) recycle(g *gathering[T]) *gathering[T] {
-	p.committing = 0
-	p.storing.Set(p.filling.held())
-	g.kept = g.capacity()
-	if !p.keeping.TrySet(p.filling.kept + g.kept) {
-		p.keeping.Set(p.filling.kept)
-		return p.newGathering()
+// AwaitEarlier waits until the messages that were added before the call are committed, or have
+// failed. Unlike Flush, it waits neither for later messages nor for a blocked commit, and any
+// goroutine may call it.
+func (p *Publisher[T]) AwaitEarlier() {
+	for l := range p.lanes {
+		l.awaitEarlier()
 	}
-	return g
 }
 
 // Flush waits until all that was published is readable, and its outcomes are told. With credit it
 // does not wait for a blocked commit, so that the connection can still consume and delete to make
 // room. Without credit it waits for the disk, and fails while the cluster has no majority.
-func (p *Publisher[T]) Flush() error {
-	relaxed, err := p.awaitCommitted()
-	if err == nil && relaxed {
-		err = p.c.o.Store.AwaitDurable(context.Background())
+func (p *Publisher[T]) Flush() (err error) {
+	for l := range p.lanes {
+		err = cmp.Or(err, l.flush())
 	}
 	return err
 }
 
-func (p *Publisher[T]) awaitCommitted() (relaxed bool, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for p.running && p.err == nil && (p.filling.count() > 0 || p.spare == nil) {
-		switch {
-		case p.blocked != nil && p.o.GrantCredit != nil:
-			return false, nil
-		case is[*logstore.UnavailableError](p.blocked):
-			return false, p.blocked
-		}
-		p.awaitIdle()
+// Finish commits what has gathered, and ends the goroutines. If the connection is given up, it
+// does not wait for room on the disk.
+func (p *Publisher[T]) Finish() (err error) {
+	for l := range p.lanes {
+		err = cmp.Or(err, l.finish())
 	}
-	relaxed, p.relaxed = p.relaxed, false
-	return relaxed, p.err
+	return err
 }
 
-// Finish commits what has gathered, and ends the goroutine. If the connection is given up, it does
-// not wait for room on the disk.
-func (p *Publisher[T]) Finish() error {
-	p.mu.Lock()
-	running := p.running
-	p.stopping = true
-	p.mu.Unlock()
-	if !running {
-		return nil
+// Release gives the publisher's memory back to the budget. It follows Finish and the last Rest.
+func (p *Publisher[T]) Release() {
+	for l := range p.lanes {
+		l.release()
 	}
-	p.work.Signal()
-	<-p.done
-	if errors.Is(p.err, logstore.ErrClosed) {
-		return nil
-	}
-	return p.err
 }

@@ -52,7 +52,7 @@ func (l *refill) learn(filled bool) {
 
 // awaitWindow waits for the messages that the client sends in answer to confirms. The lock is held,
 // and is released meanwhile.
-func (p *Publisher[T]) awaitWindow(unconfirmed int, patience time.Duration) {
+func (p *lane[T]) awaitWindow(unconfirmed int, patience time.Duration) {
 	l := &p.refill
 	window := l.window(unconfirmed)
 	if window <= max(p.filling.count(), 1) || p.hurried > 0 || p.starved || p.stopping || p.filling.held() >= RefillBytes {
@@ -76,14 +76,14 @@ func (p *Publisher[T]) awaitWindow(unconfirmed int, patience time.Duration) {
 }
 
 // noteAdded ends the wait if the window is full. The lock is held.
-func (p *Publisher[T]) noteAdded() {
+func (p *lane[T]) noteAdded() {
 	if a := p.refill.awaited; a > 0 && (p.filling.count() >= a || p.filling.held() >= RefillBytes) {
 		p.stopAwaitingWindow()
 	}
 }
 
 // stopAwaitingWindow lets the next commit begin. The lock is held.
-func (p *Publisher[T]) stopAwaitingWindow() {
+func (p *lane[T]) stopAwaitingWindow() {
 	if p.refill.awaited > 0 {
 		p.refill.awaited = 0
 		p.work.Signal()
@@ -91,7 +91,7 @@ func (p *Publisher[T]) stopAwaitingWindow() {
 }
 
 // awaitIdle waits for the goroutine, which then waits for no more messages. The lock is held.
-func (p *Publisher[T]) awaitIdle() {
+func (p *lane[T]) awaitIdle() {
 	p.hurried++
 	p.stopAwaitingWindow()
 	p.idle.Wait()

@@ -56,7 +56,7 @@ const returnReasons = {
 }
 
 /** @param {number | undefined} ms */
-const countedSince = ms => ms !== undefined && h('span.muted', `counted since ${moment(ms)}`)
+export const countedSince = ms => ms !== undefined && h('span.muted', `counted since ${moment(ms)}`)
 
 /** @param {Api.Topic} t */
 export const returnsCard = ({ returns, counted_since_ms }) =>

@@ -28,6 +28,7 @@ import { endsCard, returnsCard } from './topic-ends.js'
 import { topicHead } from './topic-head.js'
 import { loadTopic, topicPath } from './topic-load.js'
 import { queuePlots, record } from './topic-plots.js'
+import { writtenCard } from './topic-written.js'
 
 const partitionsShown = 6
 /** A card beside the picture lists at most this many rows. */
@@ -82,6 +83,7 @@ export async function topicView({ parts: [, vhost, name], query }) {
         'div.stack',
         consumersCard(queue?.consumer_details ?? [], offsets.holders, t),
         groupsCard(t),
+        writtenCard(t),
         returnsCard(t),
         endsCard(t),
         bindingsCard(t, bindings),

@@ -1,0 +1,88 @@
+package direct
+
+import (
+	"cmp"
+	"math"
+	"time"
+)
+
+const (
+	// BatchMin is the size of the smallest batch that is worth a stub. With the conditions of its
+	// commit, a stub takes as much of the replicated log as a batch of about 250 bytes. Longer names
+	// and more settings of the topic add to that.
+	BatchMin = 320
+
+	// A node is busy from busyFactor times the large write a second, until its traffic halves. By
+	// default that is 1 MiB/s. Less is not worth the requests.
+	busyFactor = 4
+
+	// firstUpload stands for the time of an upload until the node has made one.
+	firstUpload = 50 * time.Millisecond
+	// SlowAnswer is the wait for the bucket's answer from which an upload is slow. The time for
+	// sending does not count, because writing through the log would make a busy link busier.
+	SlowAnswer = 3 * time.Second
+	// slowInARow slow uploads make the bucket slow. One producer waits 15 s for them at most, and
+	// Kafka's clients give a request 30 s.
+	slowInARow = 3
+)
+
+// Limits are a node's settings.
+type Limits struct {
+	Large  int           // bytes of a write that goes direct by itself
+	Linger time.Duration // of a pack
+}
+
+// Node is what a node knows of its direct traffic and of its bucket. The zero value is quiet.
+type Node struct {
+	rate   float64 // bytes a second, averaged over about a second
+	at     time.Time
+	isBusy bool
+	upload time.Duration // a moving average
+	slow   int           // uploads in a row
+}
+
+// Choose decides on a write whose batches of BatchMin or more have so many bytes. Without a
+// producer, only a large write is uploaded.
+func (n *Node) Choose(now time.Time, l Limits, from *Producer, bytes int) Way {
+	isBusy := n.add(now, l, bytes)
+	switch {
+	case bytes >= l.Large:
+		from.noteLarge(now, bytes)
+		return Uploaded
+	case !isBusy:
+		from.Restart()
+		return Quiet
+	case from == nil:
+		return Throttling
+	}
+	return from.choose(now, bytes, l.Linger+cmp.Or(n.upload, firstUpload))
+}
+
+// MayUpload reports whether Choose may upload a write of so many bytes.
+func (n *Node) MayUpload(now time.Time, l Limits, bytes int) bool {
+	return bytes >= BatchMin && (bytes >= l.Large || n.add(now, l, 0))
+}
+
+// add counts bytes, and reports whether the node is busy.
+func (n *Node) add(now time.Time, l Limits, bytes int) bool {
+	n.rate = n.rate*math.Exp(-max(now.Sub(n.at), 0).Seconds()) + float64(bytes)
+	least := float64(busyFactor * l.Large)
+	if n.isBusy {
+		least /= 2
+	}
+	n.at, n.isBusy = now, n.rate >= least
+	return n.isBusy
+}
+
+// NoteUpload follows an upload that has succeeded. It reports whether the bucket is slow.
+func (n *Node) NoteUpload(took, answer time.Duration) (isSlow bool) {
+	n.upload = (3*cmp.Or(n.upload, took) + took) / 4
+	n.slow++
+	if answer < SlowAnswer {
+		n.slow = 0
+	}
+	return n.slow >= slowInARow
+}
+
+// UploadTime returns how long the last uploads took, or 0 if there was none.
+func (n *Node) UploadTime() time.Duration { return n.upload }

@@ -1,0 +1,134 @@
+package direct
+
+import "time"
+
+// No protocol tells how much a producer may have unconfirmed, and one that has reached its limit
+// looks like one that has no more to send. So the node tries both ways in turns, and compares the
+// producer's rates. During a check, the writes go through the log, and a backlog drains. During a
+// run, they wait for uploads. Times are counted in waits: a pack's linger and its upload.
+
+const (
+	// A run has runFirst writes, and grows by that factor after each check that finds no backlog.
+	// runMax bounds a backlog. The checks between such runs take about 4 % of the bytes.
+	runFirst = 4
+	runMax   = 64
+	// tolerance is how much faster a producer may be in a check than in the run before. Batches are
+	// coarse, so the rates of short times differ.
+	tolerance = 1.25
+	// A check goes on while the producer is faster, and measures twice as long each time. After
+	// throttledAfter measurements the producer counts as throttled, and its next run is short.
+	throttledAfter = 3
+	// retryAfter is how many waits a check lasts at most. A throttled producer so loses about 3 %.
+	retryAfter = 128
+	// mixedFor is how long a producer's smaller writes stay local after one to another topic.
+	mixedFor = 10 * time.Second
+)
+
+// Producer is what a node knows of one connection, whose writes follow each other. It takes one
+// word until the connection writes to a busy node's direct topic. The methods accept nil.
+type Producer struct{ pace *pace }
+
+type pace struct {
+	// A write brings what the producer has made since the write before. So a measurement begins at a
+	// write, and counts the following ones.
+	since, last   time.Time
+	bytes, writes int
+
+	run      int           // writes of the last run
+	left     int           // writes of this run; 0 during a check
+	interval time.Duration // between two writes, in the last check
+	ceiling  float64       // bytes a second, in the last run
+	retryAt  time.Time
+	faster   int // measurements of this check that were above the ceiling
+
+	wroteOther bool
+	mixedUntil time.Time
+}
+
+// NoteOther says that the producer has written to a topic that is not direct. Its confirms come in
+// order, so that topic's would wait for uploads too.
+func (p *Producer) NoteOther() {
+	if p != nil && p.pace != nil {
+		p.pace.wroteOther = true
+	}
+}
+
+// Restart forgets the measurements, after a write whose way the producer's pace has not decided.
+func (p *Producer) Restart() {
+	if p != nil && p.pace != nil {
+		*p.pace = pace{wroteOther: p.pace.wroteOther, mixedUntil: p.pace.mixedUntil}
+	}
+}
+
+func (p *Producer) noteLarge(now time.Time, bytes int) {
+	if p != nil && p.pace != nil {
+		p.pace.count(now, bytes)
+	}
+}
+
+func (p *Producer) choose(now time.Time, bytes int, wait time.Duration) Way {
+	if p.pace == nil {
+		p.pace = new(pace)
+	}
+	s := p.pace
+	if s.wroteOther {
+		s.wroteOther, s.mixedUntil = false, now.Add(mixedFor)
+	}
+	pause := now.Sub(s.last)
+	s.count(now, bytes)
+	switch {
+	case now.Before(s.mixedUntil):
+		p.Restart()
+		return Mixed
+	case s.since.IsZero():
+		s.measureFrom(now)
+	case s.left > 0:
+		s.continueRun(now, pause, wait)
+	default:
+		s.continueCheck(now, wait)
+	}
+	if s.left > 0 {
+		return Uploaded
+	}
+	return Throttling
+}
+
+func (s *pace) count(now time.Time, bytes int) {
+	s.last, s.bytes, s.writes = now, s.bytes+bytes, s.writes+1
+}
+
+func (s *pace) measureFrom(now time.Time) { s.since, s.bytes, s.writes = now, 0, 0 }
+
+func (s *pace) rate(now time.Time) float64 {
+	return float64(s.bytes) / max(now.Sub(s.since), 1).Seconds()
+}
+
+func (s *pace) continueRun(now time.Time, pause, wait time.Duration) {
+	s.left--
+	if 2*pause < s.interval { // a burst has begun, for which the last check does not hold
+		s.left = min(s.left, runFirst)
+	}
+	if s.left == 0 {
+		s.ceiling, s.retryAt, s.faster = s.rate(now), now.Add(retryAfter*wait), 0
+		s.measureFrom(now)
+	}
+}
+
+func (s *pace) continueCheck(now time.Time, wait time.Duration) {
+	elapsed := now.Sub(s.since)
+	if elapsed < wait<<s.faster {
+		return
+	}
+	// A producer cannot fall behind if an upload fits between two of its writes.
+	s.interval = elapsed / time.Duration(s.writes)
+	switch {
+	case s.interval < wait && s.rate(now) > tolerance*s.ceiling && now.Before(s.retryAt):
+		s.faster = min(s.faster+1, throttledAfter)
+	case s.run == 0 || s.faster == throttledAfter:
+		s.run, s.left = runFirst, runFirst
+	default:
+		s.run = min(runFirst*s.run, runMax)
+		s.left = s.run
+	}
+	s.measureFrom(now)
+}

@@ -1,0 +1,27 @@
+// Package direct decides which writes to direct topics wait for an upload (docs/design/direct.md).
+//
+// A large write always does. A smaller one does if the node's direct topics are busy, and if the
+// wait does not slow its producer. The package has no clock and no lock. Start with node.go.
+package direct
+
+// Way says how bytes for a direct topic were stored: in a pack, or through the log for a reason.
+type Way uint8
+
+const (
+	Uploaded   Way = iota
+	Quiet          // the node's direct topics get too few bytes
+	Small          // the batch is not worth a stub
+	Throttling     // waiting for uploads would slow the producer, or the node is finding that out
+	Mixed          // the confirms of other topics would wait too
+	Copied         // the broker splits or rewrites the batch
+	Refused        // the bucket fails or is slow, or the node may not upload
+	ways
+)
+
+var names = [ways]string{"direct", "quiet_node", "small_batches", "producer_pace", "mixed_topics", "rewritten", "bucket"}
+
+// String returns the name that the metrics and the API use.
+func (w Way) String() string { return names[w] }
+
+// Tally has the bytes that went each Way.
+type Tally [ways]int64

@@ -1,0 +1,275 @@
+package amqpconn
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/internal/direct"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/timing"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+)
+
+// lane commits messages in their order. The reader fills one gathering while the lane's goroutine
+// commits the other and tells its outcomes, so a slow disk makes larger transactions. A gathering
+// in which no message wants an outcome does not wait for the disk. Publisher describes the methods.
+type lane[T any] struct {
+	c      *Conn
+	client Client[T]
+	o      PublisherOptions
+	// producer is nil unless the lane may wait for uploads. The goroutine owns it.
+	producer *direct.Producer
+
+	mu       sync.Mutex
+	work     sync.Cond // the goroutine waits here
+	idle     sync.Cond // the reader waits here for room, or until all is committed
+	filling  *gathering[T]
+	spare    *gathering[T] // nil while it is being committed
+	running  bool
+	stopping bool
+	relaxed  bool  // a commit since the last flush has not waited for the disk
+	used     bool  // since the last rest
+	starved  bool  // room has returned 0
+	blocked  error // why the commit waits for the disk or for a majority
+	err      error
+	done     chan struct{}
+	refill   refill
+	hurried  int // goroutines in awaitIdle
+	commits  int // that have ended
+
+	storing    *budget.Account // of the messages in both gatherings
+	keeping    *budget.Account // of their buffers
+	committing int             // the part of storing that is being committed
+}
+
+func (p *lane[T]) init(c *Conn, client Client[T], o PublisherOptions) {
+	p.c, p.client, p.o, p.done = c, client, o, make(chan struct{})
+	p.work.L, p.idle.L = &p.mu, &p.mu
+	p.storing = c.o.Store.Memory().Account(budget.Incoming, nil)
+	p.keeping = c.o.Store.Memory().Account(budget.Spare, nil)
+}
+
+func (p *lane[T]) release() {
+	p.storing.Set(0)
+	p.keeping.Set(0)
+}
+
+func (p *lane[T]) newGathering() *gathering[T] {
+	return &gathering[T]{messages: publish.Gathering{Log: p.c.o.Store, Gate: p.o.Router.Gate(), Direct: p.producer != nil, Producer: p.producer}}
+}
+
+// add sets commit to the number of the commit that will have the message.
+func (p *lane[T]) add(m *message.Published, to *exchange.Route, from T, wantsOutcome bool, arrived timing.Instant, commit *int) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.filling == nil {
+		p.filling = p.newGathering()
+	}
+	for p.err == nil && p.filling.isFull(to, p.capacity()) {
+		p.awaitIdle()
+	}
+	dropped := len(to.Queues) == 0 && to.Version == nil
+	if p.err != nil || dropped && !wantsOutcome {
+		return p.err
+	}
+	g := p.filling
+	r := Receipt[T]{From: from, Wanted: wantsOutcome, Unroutable: len(to.Queues) == 0 && !dropped, number: unplaced}
+	if err := p.place(g, &r, to); err != nil {
+		return err
+	}
+	if !dropped && p.c.o.Store.IsFollowing() {
+		g.spool.Add(m, int32(g.count()))
+		if g.version == nil {
+			g.version = to.Version
+		}
+	}
+	g.receipts, g.wanted = append(g.receipts, r), g.wanted || wantsOutcome
+	*commit = p.lastCommit()
+	g.isWide = g.isWide || len(to.Queues) >= wideQueues
+	p.storing.Set(p.committing + g.held())
+	if g.count() == 1 {
+		g.began = arrived
+		if !p.running {
+			p.running, p.spare = true, p.newGathering()
+			go p.run()
+		}
+		p.work.Signal()
+	}
+	p.noteAdded()
+	return g.untold(&r)
+}
+
+// place adds a message for the queues of its route, if there are any.
+func (p *lane[T]) place(g *gathering[T], r *Receipt[T], to *exchange.Route) error {
+	if len(to.Queues) == 0 {
+		return nil
+	}
+	number, keeps := g.messages.Len(), p.o.KeepsUntold && !r.Wanted
+	g.messages.Diverts, g.messages.Keeps = keeps, keeps
+	err := g.messages.Add(to.Queues, &to.Message, p.o.Now().UnixMilli())
+	if err == nil {
+		r.number = int32(number)
+	}
+	return err
+}
+
+// blockedFactor is how much more than usual a blocked publisher gathers.
+const blockedFactor = 8
+
+// capacity returns the bytes beyond which the reader waits. A blocked publisher with credit takes
+// more while the budget has room, so that its links can use up their credit, and the reader goes on
+// serving consumers. The lock is held.
+func (p *lane[T]) capacity() int {
+	if p.blocked != nil && p.o.GrantCredit != nil {
+		return p.storing.Window(blockedFactor * p.o.Bytes)
+	}
+	return p.storing.Window(p.o.Bytes)
+}
+
+func (p *lane[T]) room() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	half, g := p.storing.Window(p.o.Bytes)/2, p.filling
+	if p.blocked != nil || g != nil && (g.bytes() > half || g.count() > GatheredMax/2) {
+		p.starved = true
+		p.stopAwaitingWindow()
+		return 0
+	}
+	return half
+}
+
+// announceRoom wakes the reader, and has it grant credit. The lock is held, and is released
+// meanwhile.
+func (p *lane[T]) announceRoom() {
+	p.idle.Broadcast()
+	if p.starved {
+		p.starved = false
+		p.mu.Unlock()
+		p.c.Post(p.o.GrantCredit)
+		p.mu.Lock()
+	}
+}
+
+func (p *lane[T]) isBlocked() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.blocked != nil
+}
+
+func (p *lane[T]) waiting() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.filling == nil {
+		return 0
+	}
+	return p.filling.count()
+}
+
+func (p *lane[T]) rest() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.used && p.spare != nil && p.filling.count() == 0 && p.filling.kept+p.spare.kept > 0 {
+		p.filling, p.spare = p.newGathering(), p.newGathering()
+		p.keeping.Set(0)
+	}
+	p.used = false
+}
+
+func (p *lane[T]) run() {
+	defer close(p.done)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.err == nil && (p.filling.count() > 0 || !p.stopping) {
+		if p.filling.count() > 0 {
+			p.awaitFlood(p.o.Router.GiveWay)
+			p.commitNext()
+		} else {
+			p.idle.Broadcast()
+			p.work.Wait()
+		}
+	}
+	p.idle.Broadcast()
+}
+
+// commitNext commits the gathering that was being filled, and tells its outcomes. The lock is held,
+// and is released meanwhile.
+func (p *lane[T]) commitNext() {
+	g := p.filling
+	p.filling, p.spare, p.used, p.committing = p.spare, nil, true, g.held()
+	p.announceRoom()
+	p.mu.Unlock()
+
+	began, relaxed, isSmall := time.Now(), !g.wanted, g.held() < RefillBytes
+	err := p.store(g)
+	refills, unconfirmed := err == nil && !relaxed && isSmall && p.o.Patience != nil, g.count()
+	if refills {
+		unconfirmed += p.waiting() // before the client can answer the outcomes
+	}
+	err = p.client.Committed(g.receipts, g.began.Elapsed(), err)
+	g.reset()
+
+	p.mu.Lock()
+	p.spare, p.relaxed, p.err = p.recycle(g), p.relaxed || relaxed, err
+	p.commits++
+	if refills {
+		p.awaitWindow(unconfirmed, p.o.Patience(time.Since(began)))
+	}
+}
+
+// recycle returns a committed gathering for reuse, or a new one if the budget has no room for its
+// buffers. The lock is held.
+func (p *lane[T]) recycle(g *gathering[T]) *gathering[T] {
+	p.committing = 0
+	p.storing.Set(p.filling.held())
+	g.kept = g.capacity()
+	if !p.keeping.TrySet(p.filling.kept + g.kept) {
+		p.keeping.Set(p.filling.kept)
+		return p.newGathering()
+	}
+	return g
+}
+
+func (p *lane[T]) flush() error {
+	relaxed, err := p.awaitCommitted()
+	if err == nil && relaxed {
+		err = p.c.o.Store.AwaitDurable(context.Background())
+	}
+	return err
+}
+
+func (p *lane[T]) awaitCommitted() (relaxed bool, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.running && p.err == nil && (p.filling.count() > 0 || p.spare == nil) {
+		switch {
+		case p.blocked != nil && p.o.GrantCredit != nil:
+			return false, nil
+		case is[*logstore.UnavailableError](p.blocked):
+			return false, p.blocked
+		}
+		p.awaitIdle()
+	}
+	relaxed, p.relaxed = p.relaxed, false
+	return relaxed, p.err
+}
+
+func (p *lane[T]) finish() error {
+	p.mu.Lock()
+	running := p.running
+	p.stopping = true
+	p.mu.Unlock()
+	if !running {
+		return nil
+	}
+	p.work.Signal()
+	<-p.done
+	if errors.Is(p.err, logstore.ErrClosed) {
+		return nil
+	}
+	return p.err
+}
