@@ -110,16 +110,25 @@ func (c Change) applyTo(list string) string {
 // Alter applies all the changes or none, durably. Concurrent changes to other settings are kept.
 // The error is a *ConfigError, an *UnknownError if the topic is gone, or the store's.
 func (c *Catalog) Alter(ctx context.Context, t *Topic, changes []Change) error {
+	attempts := 0
 	return c.update(ctx, t, func(t *Topic) error {
+		unwritten := c.unwritten(t) // before Validate looks for stubs
 		config, err := c.Validate(t, changes)
 		if err != nil {
 			return err
+		}
+		holds := []logstore.Condition{t.Unchanged()}
+		if name := t.forbidsStubs(config); name != "" {
+			if attempts++; attempts > unwrittenAttempts || len(unwritten) >= logstore.MaxConditions {
+				return &ConfigError{name, config[name], "records may be on their way to the bucket; set remote.write=local first"}
+			}
+			holds = append(holds, unwritten...)
 		}
 		altered := *t
 		altered.configure(config)
 		altered.policyChanged = t.policyChanged || altered.AckPolicy != t.AckPolicy
 		put := logstore.Put(t.key, altered.encode(len(t.Shards)))
-		res, err := c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}, MakesRoom: true})
+		res, err := c.store.Commit(ctx, logstore.Txn{If: holds, Do: []logstore.Op{put}, MakesRoom: true})
 		if err != nil {
 			return fmt.Errorf("changing the settings of topic '%s': %w", t.Name, err)
 		}

@@ -85,6 +85,35 @@ func (c *Catalog) checkRouting(t *Topic, config map[string]string) error {
 	return nil
 }
 
+// A stub takes effect only while its topic is unchanged, so one can land between those checks and
+// the commit of the change. That commit therefore requires that the topic has got no record. A
+// topic that is written all the time fails unwrittenAttempts times, and the change is refused.
+const unwrittenAttempts = 3
+
+// forbidsStubs returns the setting by which a direct topic would begin to compact or route, or "".
+func (t *Topic) forbidsStubs(config map[string]string) string {
+	switch {
+	case !t.WritesDirect():
+	case (&Topic{Config: config}).Compacts():
+		return ConfigCleanupPolicy
+	case config[ConfigRouteExchange] != "":
+		return ConfigRouteExchange
+	}
+	return ""
+}
+
+// unwritten returns conditions that hold until a direct topic gets a record.
+func (c *Catalog) unwritten(t *Topic) (all []logstore.Condition) {
+	if !t.WritesDirect() {
+		return nil
+	}
+	for _, sh := range t.Shards {
+		_, next, _ := c.store.Bounds(sh) // a deleted topic fails its own condition
+		all = append(all, logstore.NextIs(sh, next))
+	}
+	return all
+}
+
 func (t *Topic) isRemoteByDefault(d Defaults) bool {
 	return (d.RemoteStorage || t.asksDirect) && !t.IsReadOnly() && !t.Compacts()
 }
