@@ -3,8 +3,10 @@
 // S3 together. So the links limit the rate, and one machine can stand for nine.
 //
 //	make scale-out
-//	make scale-out ARGS='-run /kafka/9/direct -load 1m -set tier.keep=30s'
+//	make scale-out ARGS='-run /kafka/9/direct -load 1m -runs 1 -set tier.keep=30s'
 //
-// The loads are kafka, queues and small. The last has small commits on three unthrottled nodes.
+// The loads kafka and queues have large messages, and modest has 36 producers with messages of
+// 1 KiB. Two loads use three unthrottled nodes: small has small commits, and paced has producers
+// with a steady rate. All figures but those of small are medians of three runs.
 // A run fails if a confirmed message is not read, and never for its rate.
 package scaleout

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -33,31 +34,56 @@ type lane struct {
 // load creates a plain or a direct topic, or such queues, and connects their clients.
 type load func(t *testing.T, c *harness.Cluster, mode string) []lane
 
-// kafkaLanes has a producer for each partition of a topic, and one consumer for all partitions.
-func kafkaLanes(t *testing.T, c *harness.Cluster, mode string) (lanes []lane) {
-	first, topic := c.Nodes[0], mode
+// createTopic creates the topic that is named after the mode.
+func createTopic(t *testing.T, c *harness.Cluster, mode string) {
 	settings := map[string]*string{"remote.storage.enable": new("true")}
 	if mode == direct {
 		settings["remote.write"] = new(direct)
 	}
-	_, err := kadm.NewClient(client.Kafka(t, first)).CreateTopic(t.Context(), laneCount, 1, settings, topic)
+	_, err := kadm.NewClient(client.Kafka(t, c.Nodes[0])).CreateTopic(t.Context(), laneCount, 1, settings, mode)
 	must(t, err)
-	for p := range int32(laneCount) {
-		producer := client.ClusterKafka(t, first, kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
-			kgo.ProduceRequestTimeout(client.Patience), kgo.AllowIdempotentProduceCancellation())
-		lanes = append(lanes, lane{func(ctx context.Context, body []byte) error {
-			return producer.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: p, Value: body}).FirstErr()
-		}, make(chan []byte, unreadMax)})
-	}
-	consumer := client.ClusterKafka(t, first, kgo.ConsumeTopics(topic))
-	go func() {
-		for t.Context().Err() == nil {
-			for r := range consumer.PollFetches(t.Context()).RecordsAll() {
-				lanes[r.Partition].read <- r.Value
-			}
+}
+
+func newProducer(t *testing.T, c *harness.Cluster, linger time.Duration) *kgo.Client {
+	return client.ClusterKafka(t, c.Nodes[0], kgo.ProducerLinger(linger), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProduceRequestTimeout(client.Patience), kgo.AllowIdempotentProduceCancellation())
+}
+
+// kafkaLanes has a producer for each partition of a topic, and one consumer for all partitions. A
+// producer sends a body as records of at most so many bytes, of which the last has a key.
+func kafkaLanes(recordBytes int, linger time.Duration) load {
+	return func(t *testing.T, c *harness.Cluster, topic string) (lanes []lane) {
+		createTopic(t, c, topic)
+		for p := range int32(laneCount) {
+			producer := newProducer(t, c, linger)
+			lanes = append(lanes, lane{func(ctx context.Context, body []byte) error {
+				var records []*kgo.Record
+				for value := range slices.Chunk(body, recordBytes) {
+					records = append(records, &kgo.Record{Topic: topic, Partition: p, Value: value})
+				}
+				records[len(records)-1].Key = []byte("end")
+				confirms := kgo.AbortingFirstErrPromise(producer)
+				for _, r := range records {
+					producer.Produce(ctx, r, confirms.Promise())
+				}
+				return confirms.Err()
+			}, make(chan []byte, unreadMax)})
 		}
-	}()
-	return lanes
+		consumer := client.ClusterKafka(t, c.Nodes[0], kgo.ConsumeTopics(topic))
+		go func() {
+			var bodies [laneCount][]byte
+			for t.Context().Err() == nil {
+				for r := range consumer.PollFetches(t.Context()).RecordsAll() {
+					body := &bodies[r.Partition]
+					if *body = append(*body, r.Value...); r.Key != nil {
+						lanes[r.Partition].read <- *body
+						*body = nil
+					}
+				}
+			}
+		}()
+		return lanes
+	}
 }
 
 // queueLanes has AMQP queues. The publisher and the consumer of a queue use the same node.

@@ -18,7 +18,7 @@ import (
 // uploadTime is how long the mock takes to answer an upload that it has received.
 const uploadTime = 50 * time.Millisecond
 
-// mockS3 serves a broker's four requests from memory, and checks no signature.
+// mockS3 serves a broker's requests from memory, and checks no signature.
 type mockS3 struct {
 	objects             sync.Map // bytes by name
 	puts, gets, deletes atomic.Int64
@@ -26,6 +26,19 @@ type mockS3 struct {
 }
 
 // listen serves at an IP address until the test ends, and returns the endpoint.
+func (s *mockS3) deleteBatch(w io.Writer, request io.Reader) {
+	type entry struct{ Key string }
+	var asked struct{ Object []entry }
+	xml.NewDecoder(request).Decode(&asked) // the broker reports an answer that lacks an object
+	for _, o := range asked.Object {
+		s.objects.Delete(o.Key)
+	}
+	xml.NewEncoder(w).Encode(struct {
+		XMLName xml.Name `xml:"DeleteResult"`
+		Deleted []entry
+	}{Deleted: asked.Object})
+}
+
 func (s *mockS3) listen(t *testing.T, ip string) string {
 	l, err := net.Listen("tcp", ip+":0")
 	must(t, err)
@@ -51,6 +64,9 @@ func (s *mockS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.deletes.Add(1)
 		s.objects.Delete(name)
 		w.WriteHeader(http.StatusNoContent)
+	case r.URL.Query().Has("delete"):
+		s.deletes.Add(1)
+		s.deleteBatch(w, r.Body)
 	case r.URL.Query().Has("list-type"):
 		s.list(w, r.URL.Query().Get("prefix"))
 	default:

@@ -1,6 +1,7 @@
 package scaleout
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -28,41 +29,59 @@ const (
 	// A snapshot would keep packs from being collected.
 	collecting = "tier.keep=6s tier.snapshot_interval=0"
 
+	// A modest producer sends so many bytes at a time, in messages of smallBytes. No such write goes
+	// direct by itself.
+	modestBytes  = 16 << 10
+	modestLinger = 100 * time.Millisecond
+
 	smallBytes  = 1 << 10
 	smallRounds = 51 // short rounds expose both topics to the same noise
 )
 
 var (
 	loadTime = flag.Duration("load", 30*time.Second, "how long each topic is written to")
+	runs     = flag.Int("runs", 3, "how many runs each figure is the median of")
 	further  = flag.String("set", "", "further settings of the nodes, as NAME=VALUE with commas between")
 
 	must = client.Must
+
+	errNoPack = errors.New("there is none")
 )
+
+func median(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
 
 func TestScaleOut(t *testing.T) {
 	seed.Soak(t)
 	t.Setenv("NO_PROXY", "*") // the nodes and the mock are not on the loopback
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
 	defer table.Flush()
-	fmt.Fprintln(table, "load\tnodes\ttopic\tMiB/s\tto three\tlog/byte\tCPU ms/MiB\tpeak MiB\tuploaded/byte\tPUT/GiB\tGET/GiB\tDELETE/GiB\t")
-	t.Run("kafka", func(t *testing.T) { compareSizes(t, table, "kafka", kafkaLanes) })
-	t.Run("queues", func(t *testing.T) { compareSizes(t, table, "queues", queueLanes) })
+	fmt.Fprintln(table, "load\tnodes\ttopic\tMiB/s\tto three\tdirect %\tlog/byte\tCPU ms/MiB\tpeak MiB\tuploaded/byte\tPUT/GiB\tGET/GiB\tDELETE/GiB\t")
+	t.Run("kafka", func(t *testing.T) { compareSizes(t, table, "kafka", kafkaLanes(largeBytes, 0), largeBytes) })
+	t.Run("queues", func(t *testing.T) { compareSizes(t, table, "queues", queueLanes, largeBytes) })
+	t.Run("modest", func(t *testing.T) {
+		compareSizes(t, table, "modest", kafkaLanes(smallBytes, modestLinger), modestBytes)
+	})
 	fmt.Fprintln(table, "Log, CPU and peak memory are the highest of any node.")
 	t.Run("small", func(t *testing.T) {
 		t.Run("3", func(t *testing.T) {
 			t.Run(direct, func(t *testing.T) { compareSmallCommits(t, table) })
 		})
 	})
+	t.Run("paced", func(t *testing.T) {
+		for _, linger := range []time.Duration{25 * time.Millisecond, 250 * time.Millisecond} {
+			t.Run(fmt.Sprint(linger), func(t *testing.T) { measurePaced(t, table, linger) })
+		}
+	})
 }
 
 // compareSizes writes a row for each size of cluster and each kind of topic.
-func compareSizes(t *testing.T, table io.Writer, name string, connect load) {
+func compareSizes(t *testing.T, table io.Writer, name string, connect load, size int) {
 	ofThree := map[string]float64{}
 	for _, nodes := range []int{3, 6, 9} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			for _, mode := range []string{plain, direct} {
 				t.Run(mode, func(t *testing.T) {
-					rate, costs := measure(t, nodes, mode, connect)
+					rate, costs := medianRun(t, nodes, mode, connect, size)
 					if nodes == 3 {
 						ofThree[mode] = rate
 					}
@@ -77,8 +96,24 @@ func compareSizes(t *testing.T, table io.Writer, name string, connect load) {
 	}
 }
 
+// medianRun measures several clusters in turn, and returns the run with the median rate.
+func medianRun(t *testing.T, nodes int, mode string, connect load, size int) (rate float64, costs string) {
+	type result struct {
+		rate  float64
+		costs string
+	}
+	all := make([]result, *runs)
+	for i := range all {
+		if !t.Run(fmt.Sprint(i+1), func(t *testing.T) { all[i].rate, all[i].costs = measure(t, nodes, mode, connect, size) }) {
+			t.FailNow()
+		}
+	}
+	slices.SortFunc(all, func(a, b result) int { return cmp.Compare(a.rate, b.rate) })
+	return all[len(all)/2].rate, all[len(all)/2].costs
+}
+
 // measure returns the MiB/s of a new throttled cluster, and the table's cells for its costs.
-func measure(t *testing.T, nodes int, mode string, connect load) (rate float64, costs string) {
+func measure(t *testing.T, nodes int, mode string, connect load, size int) (rate float64, costs string) {
 	settings := collecting
 	if mode == direct {
 		settings += " " + directMin
@@ -90,7 +125,7 @@ func measure(t *testing.T, nodes int, mode string, connect load) (rate float64, 
 		must(t, harness.Await(client.Patience, "the first pack", func() error {
 			drive(t, lanes[:1], largeBytes, 0)
 			if s3.uploaded.Load() < largeBytes {
-				return errors.New("there is none")
+				return errNoPack
 			}
 			return nil
 		}))
@@ -101,8 +136,9 @@ func measure(t *testing.T, nodes int, mode string, connect load) (rate float64, 
 		must(t, c.Net.Throttle(i, linkKilobits))
 	}
 	puts, gets, deletes := s3.puts.Load(), s3.gets.Load(), s3.deletes.Load()
-	messages, seconds := drive(t, lanes, largeBytes, *loadTime)
-	written := messages * largeBytes
+	share := directShare(t, c)
+	messages, seconds := drive(t, lanes, size, *loadTime)
+	written := messages * float64(size)
 	mib, gib := written/(1<<20), written/(1<<30)
 	requests := fmt.Sprintf("%.2f\t%.0f\t%.0f\t%.0f", float64(s3.uploaded.Load())/written,
 		float64(s3.puts.Load()-puts)/gib, float64(s3.gets.Load()-gets)/gib, float64(s3.deletes.Load()-deletes)/gib)
@@ -113,13 +149,14 @@ func measure(t *testing.T, nodes int, mode string, connect load) (rate float64, 
 		most.Processor = max(most.Processor, u.Processor-before[i].Processor)
 		most.Peak = max(most.Peak, u.Peak)
 	}
-	return mib / seconds, fmt.Sprintf("%.3f\t%.0f\t%d\t%s", most.logged/written, float64(most.Processor/time.Millisecond)/mib, most.Peak>>20, requests)
+	return mib / seconds, fmt.Sprintf("%.0f\t%.3f\t%.0f\t%d\t%s", share(), most.logged/written, float64(most.Processor/time.Millisecond)/mib, most.Peak>>20, requests)
 }
 
 // compareSmallCommits writes to a plain and a direct topic in turns, and reports the medians.
 func compareSmallCommits(t *testing.T, table io.Writer) {
 	c, _ := start(t, 3, collecting)
-	topics := [2][]lane{kafkaLanes(t, c, plain), kafkaLanes(t, c, direct)}
+	connect := kafkaLanes(smallBytes, 0)
+	topics := [2][]lane{connect(t, c, plain), connect(t, c, direct)}
 	drive(t, slices.Concat(topics[:]...), 1, 0)
 	var rates [2][]float64
 	var ratios []float64
@@ -130,7 +167,6 @@ func compareSmallCommits(t *testing.T, table io.Writer) {
 		}
 		ratios = append(ratios, rates[1][round]/rates[0][round])
 	}
-	median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
 	fmt.Fprintf(table, "Small commits a second on three unthrottled nodes: plain %.0f, direct %.0f, ratio %.2f (%.2f to %.2f).\n",
 		median(rates[0]), median(rates[1]), median(ratios), slices.Min(ratios), slices.Max(ratios))
 }

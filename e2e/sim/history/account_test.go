@@ -124,6 +124,8 @@ func (v *visit) compose() *message {
 		m.size = 30_000 + v.rand.IntN(60_000)
 	case v.flow.reaches("direct") && v.rand.IntN(2) == 0:
 		m.size = packedSize + v.rand.IntN(2*packedSize)
+	case v.flow.reaches("direct") && v.rand.IntN(2) == 0:
+		m.size = modestSize + v.rand.IntN(packedSize/2)
 	}
 	v.padded += m.size
 	if v.flow.has("schema") && !v.kind.delays && !v.kind.isBound && !v.kind.replies && v.rand.IntN(40) == 0 {

@@ -16,14 +16,18 @@ import (
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/internal/direct"
 )
 
-// Half of the messages of a direct flow are large enough for a pack. No client can tell where they
-// are stored, so the history watches the files that the nodes open in the bucket.
+// Half of the messages of a direct flow are large enough for a pack, and a quarter get into one if
+// the node is busy and their writer keeps its pace. No client can tell where they are stored, so
+// the history watches the files that the nodes open in the bucket.
 
 const (
 	// packedSize is the size from which a message goes into a pack.
 	packedSize = 4 << 10
+	// modestSize is the least size of a message that may go into a pack.
+	modestSize = direct.BatchMin
 	// uploadHold is a little less than the time after which a node gives up a stalled upload.
 	uploadHold = 4800 * time.Millisecond
 	// flakyEvery is how many uploads there are for one that fails, with the step "flaky".
@@ -37,6 +41,7 @@ type packs struct {
 	writers map[*sim.Host]*packWriter // the map itself never changes
 
 	uploads, downloads, objects atomic.Int64
+	modest                      atomic.Int64 // packs that no write has made by its size
 	failures                    atomic.Int64 // of uploads, by the step "flaky"
 	isOver                      atomic.Bool  // the clients have ended, so nothing counts any more
 }
@@ -58,7 +63,8 @@ func (p *packs) String() string {
 	if p == nil {
 		return ""
 	}
-	return fmt.Sprintf(", %d packs, %d failed uploads, %d reads of packs, %d objects", p.uploads.Load(), p.failures.Load(), p.downloads.Load(), p.objects.Load())
+	return fmt.Sprintf(", %d packs, %d modest packs, %d failed uploads, %d reads of packs, %d objects",
+		p.uploads.Load(), p.modest.Load(), p.failures.Load(), p.downloads.Load(), p.objects.Load())
 }
 
 func (p *packs) count(n *atomic.Int64) {
@@ -114,6 +120,9 @@ func (w *world) noteOpen(h *sim.Host, name string, flags int) {
 
 func (w *world) noteStored(by *packWriter, file string) {
 	by.stored.Add(1)
+	if info, err := os.Stat(file); err == nil && info.Size() < packedSize {
+		w.packs.count(&w.packs.modest)
+	}
 	w.cue(cuePack, by.node)
 	pack := heldPack{file, make(chan struct{})}
 	select {
@@ -134,6 +143,9 @@ func (d *drawer) addDirect(length time.Duration) {
 	}
 	if d.IntN(2) == 0 {
 		d.add("flaky")
+	}
+	if d.IntN(2) == 0 {
+		d.add("set", "tier.direct_linger="+pick(d.Rand, "1ms", "5ms", "250ms"))
 	}
 	if d.IntN(3) == 0 {
 		d.add("set", "tier.cache=4MiB")
@@ -299,6 +311,14 @@ func TestDirectRecordsOfEachProtocolAreDownloadedMergedAndCollected(t *testing.T
 		clients := strings.Repeat("write a "+pair[0]+"; ", 3) + "read a " + pair[1]
 		steps := "queue a; with a direct; with a retain; set tier.keep=4s; set tier.snapshot_interval=0s; 2s+300ms rush a; 3s+0s kill n1; "
 		expectCounted(t, 1, steps+clients, "packs", "reads of packs", "objects")
+	}
+}
+
+func TestSmallWritesOfEachProtocolGoDirectOnABusyNode(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	for _, kind := range []string{"amqp", "amqp10", "mqtt", "kafka"} {
+		expectCounted(t, 1, "for 12s; queue a; with a direct; set tier.direct_linger=1ms; "+strings.Repeat("write a "+kind+"; ", 3)+"read a amqp", "modest packs")
 	}
 }
 
