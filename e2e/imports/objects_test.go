@@ -169,16 +169,21 @@ func TestJoiningAgainBringsNoOldStateBack(t *testing.T) {
 	j.there.put("users/fresh", `{"password": "old", "tags": ""}`)
 	j.there.work("wanted")
 
-	for range 2 {
+	for _, isLast := range []bool{false, true} {
 		run := j.there.follow(j.b, "-both")
 		j.statusShows("queue fresh may move", "queue wanted may move", "queue retired must wait: only the source has it",
 			"mend the binding of 'events' to 'kept'", "user 'app': it is not the same", "user 'former': only the source has it")
+		conn, err := amqp.Dial("amqp://app:new@" + j.here.amqp + "/shop")
+		must(t, err)
+		must(t, conn.Close())
+		if isLast { // deleting the wrong copy spares the other, though the permissions go
+			j.there.remove("users/app")
+			forPeriods(1, func() {})
+		}
 		run.cancel()
 		run.ends(t, 1, "left: queue 'retired'")
 	}
-	conn, err := amqp.Dial("amqp://app:new@" + j.here.amqp + "/shop")
-	must(t, err)
-	must(t, errors.Join(conn.Close(), j.here.get("users/fresh", new(any)), j.there.get("queues/shop/retired", new(any))))
+	must(t, errors.Join(j.here.get("users/app", new(any)), j.here.get("users/fresh", new(any)), j.there.get("queues/shop/retired", new(any))))
 	for _, path := range []string{"users/former", "queues/shop/retired", "queues/shop/log"} {
 		if j.here.get(path, new(any)) == nil {
 			t.Errorf("%s is back", path)

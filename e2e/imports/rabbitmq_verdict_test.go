@@ -52,7 +52,9 @@ func TestTheVerdictOnAQueueRestsOnBothSides(t *testing.T) {
 
 	// The verdict that the node has is too old for a command that starts after a change.
 	j.here.put("policies/shop/cap", `{"pattern": "^staying$", "definition": {"max-length": 1}}`)
+	j.mayMove("-only staying", 1, "mend the policy 'cap'")
 	j.there.put("policies/shop/cap", `{"pattern": "^staying$", "definition": {"max-length": 1}}`)
+	j.statusShows("queue staying may move")
 	j.mayMove("-only staying", 0)
 	j.here.put("policies/shop/cap", `{"pattern": "^staying$", "definition": {"max-length": 2}}`)
 	j.mayMove("-only staying", 1, "mend the policy 'cap' in vhost 'shop'")
@@ -169,6 +171,8 @@ func TestAStreamThatWasDeclaredAgainIsNamed(t *testing.T) {
 	j.statusShows("stream same may move", "stream shorter: the source lacks its last copied message",
 		"stream longer must wait: it is not copied: the source has other messages")
 	j.here.wantNumbered("same", 0, 4, amqp.Table{"x-stream-offset": "first"})
+	j.here.remove("queues/shop/same")
+	j.statusShows("stream same must wait: it does not exist here")
 	run.cancel()
 	run.ends(t, 1, "left: stream 'longer'")
 }

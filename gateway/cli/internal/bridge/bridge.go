@@ -139,18 +139,20 @@ type vhost struct {
 	sides   [2]side
 	holders [2]Holder // nil for a side that cannot hold
 
-	mu         sync.Mutex
-	state      state
-	looked     time.Time         // when the last whole look ended
-	heard      time.Time         // when the node last told how its queues are used
-	queues     map[string]*queue // the shared ones
-	temporary  tally             // of all twins
-	conflicts  map[string]string // the reasons of the last look, by object
-	hindered   map[string]string // by queue, a conflict on the way to it
-	isBehind   bool              // the last look could not make its changes
-	compared   Comparison
-	onlyHere   []string // the streams and bound topics that the source lacks
-	isDeserted bool     // the source has no client
+	mu        sync.Mutex
+	state     state
+	looked    time.Time         // when the last whole look ended
+	heard     time.Time         // when the node last told how its queues are used
+	queues    map[string]*queue // the shared ones
+	temporary tally             // of all twins
+	conflicts map[string]string // the reasons of the last look, by object
+	hindered  map[string]string // by queue, a conflict on the way to it
+	isBehind  bool              // the last look could not make its changes
+	compared  Comparison
+	onlyHere  []string  // the streams and bound topics that the source lacks
+	deserted  time.Time // when the source was last asked for its clients, if it had none
+	mine      *view     // of the node, at the last whole look
+	listedAt  time.Time // when that look began
 }
 
 func (b *Bridge) vhost(name string) *vhost {

@@ -107,6 +107,7 @@ func (s *session) noteConflicts(views [2]*view) {
 	s.mu.Lock()
 	known := s.conflicts
 	s.conflicts, s.hindered, s.onlyHere = conflicts, hindered, onlyHere
+	s.mine, s.listedAt = views[here], views[there].began
 	s.mu.Unlock()
 	for _, object := range slices.Sorted(maps.Keys(conflicts)) {
 		if known[object] != conflicts[object] {

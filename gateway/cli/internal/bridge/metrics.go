@@ -62,7 +62,7 @@ func (b *Bridge) fillMetrics(p *importmetrics.Page) {
 		isJoined.Add(vhost, v.state == joined)
 		if v.state == joined {
 			lookAge.Add(vhost, time.Since(v.looked).Seconds())
-			conflicts.Add(vhost, len(v.conflicts)+len(v.compared.Differences))
+			conflicts.Add(vhost, len(v.conflicts))
 		}
 		dropped.Add(vhost, v.temporary.dropped.Load())
 		addTally(vhost+`,queue=""`, &v.temporary)

@@ -35,12 +35,16 @@ func (s *session) report() {
 	}
 	for wait := lookEvery; pause(s.ctx, wait) == nil; {
 		if began := time.Now(); began.After(listed) {
-			if now, err := s.clients(s.ctx); err == nil { // a failure does not mean that they have left
+			now, err := s.clients(s.ctx)
+			if err == nil { // a failure does not mean that they have left
 				clients = now
-				s.mu.Lock()
-				s.isDeserted = len(now) == 0
-				s.mu.Unlock()
 			}
+			s.mu.Lock()
+			s.deserted = time.Time{}
+			if err == nil && len(now) == 0 {
+				s.deserted = began
+			}
+			s.mu.Unlock()
 			s.listConsumers()
 			listed = time.Now().Add(max(clientsEvery, 10*time.Since(began)))
 		}
@@ -159,7 +163,9 @@ func (v *vhost) rows() (rows []importapi.Row) {
 	}
 	rows = append(rows, v.streamRows()...)
 	for _, d := range v.compared.Differences {
-		conflicts[d.Object] = d.Reason
+		if d.Reason != "" {
+			conflicts[d.Object] = d.Reason
+		}
 	}
 	doubt := v.doubt()
 	v.mu.Unlock()

@@ -30,8 +30,9 @@ type Comparison struct {
 
 // Difference is a user, a policy or the like that is not here as it is at the source.
 type Difference struct {
-	Object, Reason string
-	Concerns       func(queue string) bool // may be nil
+	Object   string
+	Reason   string                  // empty if it only holds up the queues that it concerns
+	Concerns func(queue string) bool // may be nil
 }
 
 // NoteComparison replaces the last comparison of a vhost. No queue may move before the first.
@@ -59,13 +60,16 @@ func (v *vhost) doubt() string {
 
 // oldestReading returns when the oldest reading behind the verdicts began.
 func (v *vhost) oldestReading() time.Time {
-	oldest := v.looked
+	oldest := v.listedAt
 	older := func(at time.Time) {
 		if !at.IsZero() && at.Before(oldest) { // without a reading, the rows wait anyway
 			oldest = at
 		}
 	}
 	older(v.compared.Began)
+	if len(v.onlyHere) > 0 {
+		older(v.deserted)
+	}
 	for _, q := range v.queues {
 		older(q.read)
 	}
@@ -74,15 +78,14 @@ func (v *vhost) oldestReading() time.Time {
 
 // obstacle returns why a queue must wait, or "".
 func (v *vhost) obstacle(q *queue) string {
-	concerns := func(d Difference) bool { return d.Concerns != nil && d.Concerns(q.name) }
-	from, differs := q.flow.from, slices.IndexFunc(v.compared.Differences, concerns)
+	from, policy := q.flow.from, v.policyObstacle(q.name)
 	switch conflict := v.conflicts[v.queueObject(q.name)]; {
 	case conflict != "":
 		return conflict
 	case v.hindered[q.name] != "":
 		return misrouted + v.hindered[q.name]
-	case differs >= 0:
-		return "the sides treat its messages differently; mend the " + v.compared.Differences[differs].Object
+	case policy != "":
+		return policy
 	case q.trouble != "":
 		return "its messages do not cross: " + q.trouble
 	case time.Since(q.read) > importapi.VerdictLife:
@@ -95,6 +98,15 @@ func (v *vhost) obstacle(q *queue) string {
 		return "-there sends its messages to the source, so a consumer here gets few or none; restart the import without that"
 	case q.isStalled():
 		return fmt.Sprintf("%s stranded %v, and none crosses", messagesAre(q.counts[from].ready), from)
+	}
+	return ""
+}
+
+func (v *vhost) policyObstacle(queue string) string {
+	for _, d := range v.compared.Differences {
+		if d.Concerns != nil && d.Concerns(queue) {
+			return "the sides treat its messages differently; mend the " + d.Object
+		}
 	}
 	return ""
 }
@@ -165,11 +177,17 @@ func (v *vhost) streamRows() (rows []importapi.Row) {
 		if cause := v.hindered[row.Name]; cause != "" {
 			row.Withhold(misrouted + cause)
 		}
+		if policy := v.policyObstacle(row.Name); policy != "" {
+			row.Withhold(policy)
+		}
+		if v.mine == nil || !v.mine.hasStream(row.Name) {
+			row.Withhold("it does not exist here")
+		}
 		rows, has[row.Name] = append(rows, row), true
 	}
 	for _, name := range v.onlyHere {
 		row := importapi.Row{Kind: "stream", Name: name, Verdict: importapi.HasMoved, Reason: "only this side has it, so its clients cannot go back"}
-		if !v.isDeserted {
+		if time.Since(v.deserted) > importapi.VerdictLife {
 			row.Withhold("only this side has it, so it gets NOTHING that is published at the source; move its publishers here")
 		}
 		if !has[name] {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -206,7 +207,7 @@ func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
 	}
 	isSaved := true
 	for vhost, m := range n.memories {
-		is, err := remember(ctx, m, vhost, rules, func(r *rule) bool { return written.rules[r.at] != nil })
+		is, err := remember(ctx, m, vhost, rules, written.rules)
 		if err != nil {
 			return err
 		}
@@ -216,16 +217,25 @@ func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
 	return nil
 }
 
-// remember stores the rules that concern a vhost. A rule that the node lacks keeps what it had.
-func remember(ctx context.Context, m *bridge.Memory, vhost string, rules []*rule, isHere func(*rule) bool) (isSaved bool, err error) {
+// remember stores the rules that concern a vhost. A rule that the node lacks keeps what it had, and
+// copies that differ are not agreed on. A user concerns the vhosts of its permissions, or all.
+func remember(ctx context.Context, m *bridge.Memory, vhost string, rules []*rule, here map[string]*rule) (isSaved bool, err error) {
+	isElsewhere := map[string]bool{}
 	for _, r := range rules {
-		if r.vhost != "" && r.vhost != vhost {
+		if r.section == "permissions" {
+			was, has := isElsewhere[r.user]
+			isElsewhere[r.user] = (was || !has) && r.vhost != vhost
+		}
+	}
+	for _, r := range rules {
+		mine := here[r.at]
+		if r.vhost != vhost && (r.vhost != "" || isElsewhere[r.user]) {
 			continue
 		}
-		if isHere(r) || m.HasName(r.at) {
+		if mine != nil && mine.isLike(r) || m.HasName(r.at) {
 			m.KeepName(r.at)
 		}
-		if isHere(r) || m.HasValue(r.value) {
+		if mine != nil || m.HasValue(r.value) {
 			m.KeepValue(r.value)
 		}
 	}
@@ -236,7 +246,8 @@ func remember(ctx context.Context, m *bridge.Memory, vhost string, rules []*rule
 func (r *RabbitMQ) notePast(ctx context.Context, file definitions, vhost string) error {
 	m, err := r.bridge.Recall(ctx, vhost)
 	if m != nil {
-		_, err = remember(ctx, m, vhost, rulesOf(file), func(*rule) bool { return true })
+		rules := rulesOf(file)
+		_, err = remember(ctx, m, vhost, rules, byPath(rules))
 	}
 	return err
 }
@@ -273,9 +284,20 @@ func (a *accessFollower) write(ctx context.Context, rules []*rule) error {
 // removeGone deletes the rules that both sides have had, and that the source lacks now. It spares
 // those of a vhost that is gone or was created again, whose queues stay here.
 func (a *accessFollower) removeGone(ctx context.Context, n *nodeRules, now map[string]*rule) error {
+	var again map[string]*rule
 	for at, r := range n.rules {
 		isIntact := r.vhost == "" || n.memories[r.vhost] != nil && now[vhostPath(r.vhost)] != nil
-		if now[at] != nil || r.isKept || n.isExempt[r.user] || !isIntact || a.last[at] == nil && !n.hadBoth(r) {
+		if now[at] != nil || r.isKept || n.isExempt[r.user] || !isIntact || !n.hadBoth(r) && (a.last[at] == nil || !a.last[at].isLike(r)) {
+			continue
+		}
+		if again == nil { // another copy of the command may have followed a newer reading
+			file, err := a.fetchDefinitions(ctx)
+			if err != nil {
+				return err
+			}
+			again = byPath(rulesOf(file))
+		}
+		if again[at] != nil {
 			continue
 		}
 		switch _, err := a.Call(ctx, http.MethodDelete, at, nil); {
@@ -296,9 +318,6 @@ var errRuleMissing, errRuleDiffers = errors.New("only the source has it; add it 
 // compare reads the node's rules anew, and returns by vhost those of the source that differ. A user
 // counts in the vhosts in which it has permissions.
 func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string][]bridge.Difference, error) {
-	if !a.Definitions {
-		return nil, nil
-	}
 	n, err := a.readNode(ctx)
 	if err != nil {
 		return nil, err
@@ -317,8 +336,16 @@ func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string
 		} else if mine == nil {
 			why = errRuleMissing
 		}
-		there, here := r.matcher(), mine.matcher()
-		d := bridge.Difference{Object: r.String(), Reason: why.Error(), Concerns: func(queue string) bool { return there(queue) || here(queue) }}
+		d := bridge.Difference{Object: r.String(), Reason: why.Error()}
+		if r.isPolicy() {
+			there, here := r.matcher(), mine.matcher()
+			d.Concerns = func(queue string) bool { return there(queue) || here(queue) }
+		}
+		if !a.Definitions { // the operator sees to the rules, so a policy only holds up its queues
+			d.Reason = ""
+			all[r.vhost] = append(all[r.vhost], d)
+			continue
+		}
 		for _, vhost := range vhostsOf[r.user] {
 			if r.vhost == "" {
 				all[vhost] = append(all[vhost], d)
@@ -328,6 +355,12 @@ func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string
 		warned[r.at] = true
 		if !a.warned[r.at] {
 			a.Warn(d.Object + ": " + d.Reason)
+		}
+	}
+	atSource := byPath(rules)
+	for _, at := range slices.Sorted(maps.Keys(n.rules)) {
+		if r := n.rules[at]; r.isPolicy() && atSource[at] == nil {
+			all[r.vhost] = append(all[r.vhost], bridge.Difference{Object: r.String(), Concerns: r.matcher()})
 		}
 	}
 	a.warned = warned

@@ -46,7 +46,7 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 // forgetExpired takes the queues off the list of what is left that were empty at the source, and of
 // which a copy has expired. Nothing renews the copies once the sides are apart.
 func (r *RabbitMQ) forgetExpired(ctx context.Context, joined []string) {
-	left := r.LeftObjects()
+	left, expired := r.LeftObjects(), map[string]bool{}
 	for key := range r.defined {
 		q := &rabbitQueue{vhost: key[0], name: key[1]}
 		why, hadMessages := left[q.object()], func(listed *rabbitQueue) bool { return listed.place() == q.place() }
@@ -63,10 +63,9 @@ func (r *RabbitMQ) forgetExpired(ctx context.Context, joined []string) {
 			(bytes.Contains(found.Arguments, []byte(`"x-expires"`)) || bytes.Contains(found.Policy, []byte(`"expires"`))) {
 			isOver = r.readLengths(ctx, []*rabbitQueue{q}, func(*rabbitQueue, error) { q.left = -1 }) == nil && q.left == 0
 		}
-		if isOver {
-			r.TryAgain(func(object string) bool { return object == q.object() })
-		}
+		expired[q.object()] = isOver
 	}
+	r.TryAgain(func(object string) bool { return expired[object] })
 }
 
 // connectionsLag is a little more than RabbitMQ's default collect_statistics_interval. Its list of

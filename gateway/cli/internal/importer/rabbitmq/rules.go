@@ -151,6 +151,8 @@ func (r *rule) isLike(other *rule) bool {
 	return !slices.ContainsFunc(r.compared, func(name string) bool { return text(r.fields[name]) != text(other.fields[name]) })
 }
 
+func (r *rule) isPolicy() bool { return strings.HasSuffix(r.name, "policy") }
+
 // matcher tells the queues to which a policy may apply. The rule may be nil, or of another kind.
 func (r *rule) matcher() func(queue string) bool {
 	var policy fields
