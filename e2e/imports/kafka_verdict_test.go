@@ -27,6 +27,7 @@ func playVerdictScenes(t *testing.T, old string) {
 	for topic, play := range map[string]func(*move){
 		"deployed": aDeploymentWaitsForTheVerdict, "paired": aSecondTopicHoldsNoGroupUp, "afresh": offsetsGoWithTheirTopic,
 		"missed": missedDeletionsAreNamed, "trimmed": aLossOutlastsTheCommand, "forgotten": aGroupIsNotSetPastAForgottenProducer,
+		"marked": aGroupBehindTheFirstMarkerMayMove,
 	} {
 		t.Run(topic, func(t *testing.T) {
 			t.Parallel()
@@ -212,4 +213,33 @@ func aGroupIsNotSetPastAForgottenProducer(m *move) {
 	g.commit(m.there, 8)
 	g.awaitOffset(m.there, 18)
 	m.awaitRow(g.name, "may move")
+}
+
+// The marker is the first hole, so Kafka's offsets are equal up to the group's place.
+func aGroupBehindTheFirstMarkerMayMove(m *move) {
+	g := m.newGroup("g")
+	m.finish()
+	producer := m.here.client(kgo.TransactionalID(m.topic))
+	must(m.t, producer.BeginTransaction())
+	m.here.send(producer, m.records(1)...)
+	must(m.t, producer.EndTransaction(m.t.Context(), kgo.TryCommit))
+	m.here.awaitEnd(2)
+	g.commit(m.here, 2)
+	mayMove := func() {
+		awaitLong(m.t, "the verdict", func() error {
+			status := m.start("import status -may-move -only " + g.name)
+			if <-status.ended; !status.cmd.ProcessState.Success() {
+				time.Sleep(time.Second) // bounds the load
+				return errors.New(status.output())
+			}
+			return nil
+		})
+	}
+	m.follow()
+	g.awaitOffset(m.there, 1)
+	mayMove()
+	m.here.write(1)
+	m.there.awaitEnd(2)
+	mayMove()
+	g.awaitOffset(m.there, 1)
 }

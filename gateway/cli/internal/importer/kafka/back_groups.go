@@ -69,10 +69,12 @@ const searchTime = 30 * time.Second
 // returns a lower one, and exact is false.
 func (g *kafkaGroup) offsetHere(p *kafkaPartition, there int64) (here int64, exact bool) {
 	b := p.back
+	// A group may have passed the first holes here, and still has the last equal offset at Kafka.
+	isBeforeHoles := b != nil && there == b.Equal && b.Here > b.Equal
 	switch {
-	case b == nil || there <= b.Finish:
+	case b == nil || there <= b.Finish && !isBeforeHoles:
 		return p.inRange(there), there <= p.next
-	case there <= b.Equal:
+	case there <= b.Equal && !isBeforeHoles:
 		return there, true
 	case there >= b.There && b.unread == 0:
 		return b.Here, there == b.There
