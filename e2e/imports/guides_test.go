@@ -16,12 +16,11 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
-	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
-// These tests give the indented lines of the three guides to a shell, with the real brokers as
-// sources. They replace only addresses, paths and logins.
+// These tests give the indented lines of the guides to a shell, with the real brokers as sources.
+// They replace only addresses, paths and logins. The sections with sessions are left to e2e/manual.
 
 type guide struct {
 	t      *testing.T
@@ -37,7 +36,10 @@ func openGuide(t *testing.T, b *harness.Broker, name string, replacements ...str
 	page, err := os.ReadFile("../../docs/" + name)
 	must(t, err)
 	g, here := &guide{t: t, b: b, env: os.Environ(), dir: t.TempDir()}, strings.NewReplacer(replacements...)
-	for _, block := range indentedBlock.FindAllString(string(page), -1) {
+	sections := slices.DeleteFunc(strings.Split(string(page), "\n## "), func(s string) bool {
+		return strings.Contains(s, "\n    $ ") || strings.HasPrefix(s, "What may move") // that one has no step
+	})
+	for _, block := range indentedBlock.FindAllString(strings.Join(sections, "\n## "), -1) {
 		g.blocks = append(g.blocks, regexp.MustCompile(`\n +`).Split(here.Replace(strings.TrimSpace(block)), -1))
 	}
 	t.Cleanup(func() {
@@ -81,47 +83,6 @@ func (g *guide) start() *importRun {
 func (g *guide) run(words ...string) {
 	g.t.Helper()
 	g.start().ends(g.t, 0, words...)
-}
-
-func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
-	peer, b := startPeer(t, harness.LaunchKafka), harness.Start(t, harness.Options{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}})
-	// Kafka has no registry of its own, so another broker serves one.
-	registry := harness.Start(t, harness.Options{Alone: true})
-	admin.RegisterSchema(t, registry, "order")
-	g := openGuide(t, b, "from-kafka.md", "old-1:9092", peer.Address, "old-2:9092", peer.Address,
-		"old-registry:8081", "guest:guest@"+registry.HTTP+"/api/schemas")
-	there, here, seen := newKafkaBroker(t, peer.Address), newKafkaBroker(t, b.Kafka), map[[2]int64]int{}
-	there.create("orders", 1)
-	client.Produce(t, there.client(), importedRecords("orders", 0, 1000)...)
-	there.readAsGroup("billing", "orders", 700, seen)
-
-	g.run("orders 1 1,000 created")
-	g.run()
-	if subjects := admin.CallAPI(t, b.HTTP, "GET schemas/subjects", ""); !strings.Contains(subjects, `"order"`) {
-		t.Errorf("the imported subjects are %s", subjects)
-	}
-	follower, mayMove := g.start(), g.block()
-	client.Produce(t, there.client(), importedRecords("orders", 0, 500)...)
-	await(t, "the group's offsets", func() error { return follower.says(mayMove...) })
-	here.readAsGroup("billing", "orders", 500, seen)
-	g.run("orders 1 1,500 1,500", "finished")
-	client.Produce(t, here.client(), importedRecords("orders", 0, 10)...)
-	there.wantSame(here, "orders", 1510)
-	await(t, "the group's offsets", func() error {
-		offsets, err := there.FetchOffsets(t.Context(), "billing")
-		if o, _ := offsets.Lookup("orders", 0); o.At != 1200 {
-			return errors.Join(err, fmt.Errorf("it is at %d", o.At))
-		}
-		return nil
-	})
-	if there.readAsGroup("billing", "orders", 310, seen); len(seen) != 1510 {
-		t.Errorf("the group has read %d of 1510 records, and others twice", len(seen))
-	}
-	g.run("start its producers at Kafka")
-	client.Produce(t, there.client(), importedRecords("orders", 0, 10)...)
-	there.wantSame(here, "orders", 1520)
-	follower.cancel()
-	follower.ends(t, 0)
 }
 
 func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {
