@@ -19,6 +19,8 @@ var featurePages = []string{
 	"commands",
 	"dead-letters",
 	"exchanges",
+	"from-kafka",
+	"from-rabbitmq",
 	"groups",
 	"jms",
 	"kafka",

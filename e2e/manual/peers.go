@@ -1,13 +1,20 @@
 package main
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
+const managementLimit = 3 * time.Minute
+
 // startPeer starts the real broker that a page moves in from. It returns the addresses that stand
-// for those of the host "old".
+// for those of the host "old". The caller closes a peer also if it comes with an error.
 func startPeer(name string) (*harness.Peer, map[string]string, error) {
 	switch name {
 	case "kafka":
@@ -26,7 +33,25 @@ func startPeer(name string) (*harness.Peer, map[string]string, error) {
 		if err != nil {
 			return nil, nil, err
 		}
-		return p, map[string]string{"old:5672": p.Address, "old:15672": "127.0.0.1:" + port}, nil
+		api := "127.0.0.1:" + port
+		return p, map[string]string{"old:5672": p.Address, "old:15672": api}, harness.Await(managementLimit, "RabbitMQ's API", func() error {
+			return listsPlugins(api)
+		})
 	}
 	return nil, nil, fmt.Errorf("a page can run beside kafka or rabbitmq, not %s", name)
+}
+
+// listsPlugins fails until RabbitMQ has its first statistics, which come well after AMQP is served.
+func listsPlugins(api string) error {
+	c := http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
+	res, err := c.Get("http://admin:secret@" + api + "/api/nodes")
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	if err == nil && !bytes.Contains(text, []byte(`"enabled_plugins":["`)) {
+		err = errors.New("it lists no plugins yet")
+	}
+	return err
 }
