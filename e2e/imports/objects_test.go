@@ -169,16 +169,21 @@ func TestJoiningAgainBringsNoOldStateBack(t *testing.T) {
 	j.there.put("users/fresh", `{"password": "old", "tags": ""}`)
 	j.there.work("wanted")
 
-	for range 2 {
+	for _, isLast := range []bool{false, true} {
 		run := j.there.follow(j.b, "-both")
 		j.statusShows("queue fresh may move", "queue wanted may move", "queue retired must wait: only the source has it",
 			"mend the binding of 'events' to 'kept'", "user 'app': it is not the same", "user 'former': only the source has it")
+		conn, err := amqp.Dial("amqp://app:new@" + j.here.amqp + "/shop")
+		must(t, err)
+		must(t, conn.Close())
+		if isLast { // deleting the wrong copy spares the other, though the permissions go
+			j.there.remove("users/app")
+			forPeriods(1, func() {})
+		}
 		run.cancel()
 		run.ends(t, 1, "left: queue 'retired'")
 	}
-	conn, err := amqp.Dial("amqp://app:new@" + j.here.amqp + "/shop")
-	must(t, err)
-	must(t, errors.Join(conn.Close(), j.here.get("users/fresh", new(any)), j.there.get("queues/shop/retired", new(any))))
+	must(t, errors.Join(j.here.get("users/app", new(any)), j.here.get("users/fresh", new(any)), j.there.get("queues/shop/retired", new(any))))
 	for _, path := range []string{"users/former", "queues/shop/retired", "queues/shop/log"} {
 		if j.here.get(path, new(any)) == nil {
 			t.Errorf("%s is back", path)
@@ -221,9 +226,11 @@ func TestWhatIsDeletedJustAfterItsCopyDoesNotReturn(t *testing.T) {
 	j.there.put("policies/shop/cap", `{"pattern": "none", "definition": {"max-length": 1}}`)
 	j.join("")()
 	j.finish()
+	ch, arguments := j.there.channel(), amqp.Table{"region": "north"}
+	must(t, ch.QueueBind("jobs", "early", "amq.headers", false, arguments))
 	defer j.join("")()
 	j.there.remove("policies/shop/cap")
-	ch, arguments := j.there.channel(), amqp.Table{"region": "north"}
+	must(t, j.here.channel().QueueUnbind("jobs", "early", "amq.headers", arguments))
 	client.Declare(t, ch, "brief", nil)
 	must(t, ch.QueueBind("jobs", "brief", "amq.headers", false, arguments))
 	await(t, "the copies", func() error { // it asks more often than the command looks
@@ -235,7 +242,8 @@ func TestWhatIsDeletedJustAfterItsCopyDoesNotReturn(t *testing.T) {
 	must(t, ch.QueueUnbind("jobs", "brief", "amq.headers", arguments))
 	j.there.remove("queues/shop/brief")
 	awaitTrue(t, "the deletions", func() bool {
-		return !j.here.hasBinding("jobs", "brief") && j.here.get("queues/shop/brief", new(any)) != nil && j.here.get("policies/shop/cap", new(any)) != nil
+		return !j.there.hasBinding("jobs", "early") && !j.here.hasBinding("jobs", "brief") &&
+			j.here.get("queues/shop/brief", new(any)) != nil && j.here.get("policies/shop/cap", new(any)) != nil
 	})
 }
 
