@@ -225,7 +225,9 @@ func aGroupBehindTheFirstMarkerMayMove(m *move) {
 	must(m.t, producer.EndTransaction(m.t.Context(), kgo.TryCommit))
 	m.here.awaitEnd(2)
 	g.commit(m.here, 2)
-	mayMove := func() {
+	slow := m.newGroup("slow") // it passes the marker only after its offset has gone to Kafka
+	member := slow.readAndStay(m.here, 1)
+	mayMove := func(g *group) {
 		awaitLong(m.t, "the verdict", func() error {
 			status := m.start("import status -may-move -only " + g.name)
 			if <-status.ended; !status.cmd.ProcessState.Success() {
@@ -237,9 +239,13 @@ func aGroupBehindTheFirstMarkerMayMove(m *move) {
 	}
 	m.follow()
 	g.awaitOffset(m.there, 1)
-	mayMove()
+	slow.awaitOffset(m.there, 1)
+	mayMove(g)
+	must(m.t, member.CommitRecords(m.t.Context(), &kgo.Record{Topic: m.topic, Offset: 1, LeaderEpoch: -1}))
 	m.here.write(1)
 	m.there.awaitEnd(2)
-	mayMove()
+	member.Close()
+	mayMove(g)
+	mayMove(slow)
 	g.awaitOffset(m.there, 1)
 }

@@ -220,6 +220,8 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 			}
 			if h.Members > 0 {
 				delete(h.settled, p.key())
+			} else if found && exact && reached < o.Offset && !g.active {
+				reached = k.passHoles(ctx, g, p, offsetPair{at, reached})
 			}
 			if reached >= o.Offset || g != nil && g.active {
 				h.settled[p.key()] = max(reached, o.Offset)
@@ -255,6 +257,19 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 		}
 	}
 	return offsets, pairs
+}
+
+// passHoles returns the highest offset here that stands for the same place at Kafka. A group may
+// have passed holes here since its offset was sent, and then has nothing new to send.
+func (k *Kafka) passHoles(ctx context.Context, g *kafkaGroup, p *kafkaPartition, known offsetPair) int64 {
+	if b := p.back; b == nil || b.unread > 0 || known.there < b.Equal || known.there >= b.There {
+		return known.here
+	}
+	if here, err := k.searchHere(ctx, p, known.there); err == nil && here > known.here { // the next round tries again
+		known.here = here
+		g.translated[p.key()] = known
+	}
+	return known.here
 }
 
 // offsetThere returns the offset at which a group goes on at Kafka. The pair is a lower one if the

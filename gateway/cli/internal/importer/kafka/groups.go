@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/url"
 	"slices"
 
@@ -256,7 +257,9 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		}
 		var refusals importapi.Refusals
 		if len(changed) > 0 {
-			if err := k.Post(ctx, k.Vhost, "offsets", changed, &refusals); err != nil {
+			if err := k.Post(ctx, k.Vhost, "offsets", changed, &refusals); k.Follow && importer.HasStatus(err, http.StatusNotFound) {
+				return errors.New(err.Error()) // a topic was just deleted here, and the next round imports it afresh
+			} else if err != nil {
 				return err
 			}
 		}
