@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 )
@@ -51,6 +52,7 @@ func (p *kafkaPlay) settle() {
 		p.old.commit(p.clock(), nil, tick)
 		c := p.here.client()
 		p.operator.await("a round of the command", func() error {
+			time.Sleep(300 * time.Millisecond) // bounds the load
 			offsets, err := kadm.NewClient(c).FetchOffsets(p.t.Context(), p.clock())
 			if o, _ := offsets.Lookup(p.clock(), 0); o.At != p.ticks {
 				return errors.Join(err, fmt.Errorf("it has copied tick %d, and not %d", o.At, p.ticks))

@@ -17,12 +17,23 @@ func TestPolylogAsKafkaMovesInAsOne(t *testing.T) {
 	compareKafka(t, harness.Start(t, harness.Options{Alone: true, Env: quickBroker}).Kafka)
 }
 
+var quickKafka = []string{"transaction.state.log.num.partitions=1", "log.cleaner.backoff.ms=200", "auto.create.topics.enable=false"}
+
 func TestRealKafkaMovesInAsOne(t *testing.T) {
 	seed.Soak(t)
-	peer, err := harness.LaunchKafka("transaction.state.log.num.partitions=1", "log.cleaner.backoff.ms=200", "auto.create.topics.enable=false")
+	peer, err := harness.LaunchKafka(quickKafka...)
 	must(t, err)
 	t.Cleanup(func() { must(t, peer.Close()) })
 	compareKafka(t, peer.Address)
+}
+
+func TestRealKafkaClusterMovesInAsOne(t *testing.T) {
+	seed.Soak(t)
+	t.Setenv("E2E_NODES", "3")
+	peers, err := harness.LaunchKafkaCluster(3, quickKafka...)
+	must(t, err)
+	t.Cleanup(func() { must(t, peers.Close()) })
+	compareKafka(t, peers.Nodes[0].Address)
 }
 
 // compareKafka plays ten companies, or that of POLYLOG_SEED. They share the two brokers.
