@@ -32,9 +32,9 @@
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
 #   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills; with Spring and Celery;
 #             drawn companies that move from Kafka, compared with the same ones that stay
-#   manual    the examples of the manual that need three nodes, or the real Kafka or RabbitMQ, which it installs
 #   s3        the contract of a bucket, a restore from one, and chaos with direct topics, on Garage and SeaweedFS, which it installs
 #   package   a release for this machine is built, unpacked and run; needs dpkg-deb
+#   manual    the examples of the manual that need three nodes, or the real Kafka or RabbitMQ, which it installs
 #   docker    the image in the place of RabbitMQ's and Kafka's, with Docker, Compose, Testcontainers and Nagios's checks, which it installs; needs root
 #   kubernetes  the chart on a real Kubernetes, which it installs: upgraded, grown, shrunk and drained under load; needs root
 #   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing;
@@ -61,7 +61,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='sim schedules chaos sick disks rolling outages failover second nine kills mistakes clock leaks ledger seams tiers moving outbox scale omissions memory nodes random fuzz upgrade import manual s3 package docker kubernetes peers'
+parts='sim schedules chaos sick disks rolling outages failover second nine kills mistakes clock leaks ledger seams tiers moving outbox scale omissions memory nodes random fuzz upgrade import s3 package manual docker kubernetes peers'
 [ $# -gt 0 ] || set -- ${parts/ scale omissions/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -127,9 +127,9 @@ part() {
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) in_real_time -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
 	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e/imports && in_real_time -timeout 60m -v -parallel 10 -run MovesInAsOne ./e2e/imports/oracle ;;
-	manual) scripts/peers.sh rabbitmq kafka && scripts/clients.sh && go run ./e2e/manual -soak ;;
 	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e/tiering ./e2e/faults ;;
 	package) in_real_time -timeout 30m -run PackagedBroker ./e2e ;;
+	manual) scripts/peers.sh rabbitmq kafka && scripts/clients.sh && go run ./e2e/manual -soak ;;
 	docker) scripts/docker.sh ;;
 	kubernetes) in_real_time -timeout 60m -v -run OnKubernetes ./e2e/kubernetes ;;
 	peers) scripts/peers.sh kafka rabbitmq mosquitto && in_real_time -timeout 30m -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ./e2e/{faults,pipelined} ;;
