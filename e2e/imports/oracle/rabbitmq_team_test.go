@@ -278,7 +278,11 @@ func (tm *team) workRound() {
 	}
 	seen, isOver := tm.seen(), false
 	isNamed := sync.OnceValue(func() bool { // an objection that has changed by itself explains nothing
-		if tm.objection == "" || tm.currentObjection() != tm.objection {
+		if tm.objection == "" {
+			return false
+		}
+		if now, _ := tm.currentObjection(); now != tm.objection {
+			tm.tell("the status has said %q, and now says %q", tm.objection, now)
 			return false
 		}
 		tm.t.Logf("%s differs in round %d, after the status has said of %s", tm, tm.round, tm.objection)
@@ -308,24 +312,26 @@ func (tm *team) askStatus() {
 		return
 	}
 	for end := time.Now().Add(statusPatience); ; time.Sleep(2 * time.Second) {
-		if tm.objection = tm.currentObjection(); tm.objection == "" || time.Now().After(end) {
+		var mayMove bool
+		if tm.objection, mayMove = tm.currentObjection(); mayMove || time.Now().After(end) {
 			return
 		}
 	}
 }
 
-// currentObjection returns what the status says against one of the team's queues, or "".
-func (tm *team) currentObjection() string {
+// currentObjection returns what the status says against one of the team's queues, or "". A refusal
+// that names none of them makes a deployment wait, but excuses nothing.
+func (tm *team) currentObjection() (objection string, mayMove bool) {
 	if _, status := tm.operator.run("import status -may-move -only "+tm.prefix+"*", nil); status == 0 {
-		return ""
+		return "", true
 	}
 	rows := tm.operator.status()
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
 		if why := rows[name].objection(); why != "" && strings.Contains(name, tm.prefix) {
-			return name + ": " + why
+			return name + ": " + why, false
 		}
 	}
-	return ""
+	return "", false
 }
 
 func (tm *team) excuseFor(f fact, seen, wanted int, isNamed func() bool) excuse {
