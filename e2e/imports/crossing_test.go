@@ -27,6 +27,7 @@ var crossingScenes = map[string]func(c crossing){
 	"an inlet ends with its queue":                  crossing.inletsEndWithQueues,
 	"what is left at the end shows its own names":   crossing.finishRestoresNames,
 	"a full queue makes one dead letter":            crossing.fullQueuesSpillOnce,
+	"a refused dead letter is not taken for stored": crossing.refusedLettersWait,
 	"users who could not retry are named":           crossing.usersAreNamed,
 	"a backlog leaves a source that blocks writers": crossing.backlogsLeaveInAnAlarm,
 }
@@ -49,6 +50,30 @@ func TestAReplyQueueMayComeAndGoUnderOneName(t *testing.T) {
 	sim.Only(t, 1)
 	source := harness.Start(t, harness.Options{Alone: true})
 	newCrossing(t, source.AMQP, source.HTTP).replyQueuesReturn()
+}
+
+func TestASubscriberThatMovesCanBindTheCopyThatItHasDeclared(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	source := harness.Start(t, harness.Options{Alone: true})
+	c := newCrossing(t, source.AMQP, source.HTTP)
+	defer c.join("")()
+	sides := []rabbitSide{c.here, c.there}
+	for i, near := range sides {
+		far, name := sides[1-i], fmt.Sprint("inbox", i)
+		before, after := near.channel(), far.channel()
+		_, err := before.QueueDeclare(name, true, true, false, false, nil)
+		must(t, err)
+		c.consume(before, name)
+		far.awaitQueues(true, name)
+		time.Sleep(2 * time.Second)
+		must(t, before.Cancel(name, false))
+		_, err = after.QueueDeclare(name, true, true, false, false, nil)
+		must(t, err)
+		time.Sleep(3 * time.Second)
+		must(t, after.QueueBind(name, name, "amq.direct", false, nil))
+		far.awaitQueues(false, name) // it has got no consumer
+	}
 }
 
 func TestRealRabbitMQsMessagesCrossAsOnOneBroker(t *testing.T) {
@@ -385,6 +410,24 @@ func (c crossing) fullQueuesSpillOnce() {
 			c.t.Errorf("the two sides have %d messages in %s, not %d", n, queue, want)
 		}
 	}
+}
+
+func (c crossing) refusedLettersWait() {
+	c.there.put("policies/shop/full", `{"pattern":"^spill$","definition":{"overflow":"reject-publish","max-length":1}}`)
+	c.declare(c.old, "spill", nil)
+	c.declare(c.old, "jobs", amqp.Table{
+		"x-max-length": 1, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "spill",
+	})
+	c.send(c.old, "", "spill", "backlog", "")
+	c.send(c.old, "", "jobs", "backlog", "")
+	run := c.there.follow(c.b, "-both -there jobs")
+	run.soonSays(c.t, "both sides are joined")
+	c.send(c.here.channel(), "", "jobs", "one", "")
+	run.soonSays(c.t, "the messages of queue 'jobs' in vhost 'shop' wait")
+	c.poll(c.old, "jobs", "backlog")
+	c.poll(c.old, "jobs", "one")
+	run.cancel()
+	run.ends(c.t, 0)
 }
 
 func (c crossing) usersAreNamed() {

@@ -265,11 +265,31 @@ func TestAVhostThatIsBeingDeletedDeletesNothingHere(t *testing.T) {
 	<-run.status
 }
 
-func TestAnEmptyQueueThatHasExpiredIsNotLeft(t *testing.T) {
+func TestARestartBringsNoRevokedUserBack(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
-	j := newJoinedSides(t, map[string]amqp.Table{"empty": expiring, "filled": expiring})
+	j := newJoinedSides(t, map[string]amqp.Table{"mail": nil})
+	j.there.put("users/app", `{"password": "old", "tags": ""}`)
+	j.there.put("permissions/shop/app", `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	stop := j.join("")
+	j.statusShows("queue mail may move")
+	stop()
+	j.here.remove("users/app")
+	run := j.there.follow(j.b, "-both")
+	j.statusShows("queue mail may move", "user 'app': only the source has it")
+	run.cancel()
+	<-run.status
+	if j.here.get("users/app", new(any)) == nil {
+		t.Error("the user is back")
+	}
+}
+
+func TestAnEmptyQueueThatHasExpiredOrWasDeletedIsNotLeft(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"empty": expiring, "filled": expiring, "deleted": nil})
 	j.join("")()
+	j.here.remove("queues/shop/deleted")
 	ch := j.there.channel()
 	must(t, publishNumbered(ch, "filled", 0, 1))
 	forPeriods(3, func() {
@@ -281,7 +301,7 @@ func TestAnEmptyQueueThatHasExpiredIsNotLeft(t *testing.T) {
 	j.here.awaitQueues(false, "empty", "filled")
 	j.there.remove("connections/username/mover")
 	importSays(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop -finish -definitions=false", 1,
-		"left: queue 'filled'", "has left 1 object")
+		"left: queue 'filled'", "declare it here", "has left 1 object")
 }
 
 func TestAFollowerWaitsForASideThatIsAwayAtItsStart(t *testing.T) {

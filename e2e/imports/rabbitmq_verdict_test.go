@@ -105,6 +105,100 @@ func TestAConflictHoldsUpTheQueuesBehindIt(t *testing.T) {
 	j.mayMove("", 0)
 }
 
+func TestAPolicyThatDiffersHoldsUpTheQueuesThatItFeeds(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"bound": nil})
+	client.Declare(t, j.there.channel(), "apart", nil)
+	j.there.put("policies/shop/rest", `{"pattern": "^front$", "apply-to": "exchanges", "definition": {"alternate-exchange": "events"}}`)
+	defer j.join("")()
+	j.statusShows("queue bound may move")
+	j.here.remove("policies/shop/rest")
+	j.mayMove("-only bound", 1, "the sides may route other messages to it; mend the policy 'rest'")
+	j.mayMove("-only apart", 0)
+	j.here.put("policies/shop/dead", `{"pattern": "^jobs$", "definition": {"dead-letter-exchange": "", "dead-letter-routing-key": "apart"}}`)
+	j.mayMove("-only apart", 1, "mend the policy 'dead'")
+	j.there.remove("policies/shop/rest")
+	j.statusShows("queue bound may move")
+}
+
+func TestATopicPermissionThatOnlyPolylogHasIsNamed(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"mail": nil})
+	j.there.put("users/app", `{"password": "p", "tags": ""}`)
+	defer j.join("")()
+	j.statusShows("queue mail may move")
+	j.here.put("topic-permissions/shop/app", `{"exchange": "events", "write": "^$", "read": "^$"}`)
+	j.mayMove("", 1, "only this side has it, so a client that moves may be refused")
+}
+
+func TestADecimalOrATimestampInABindingOfTheSourceIsNamed(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, nil)
+	ch := j.there.channel()
+	values := amqp.Table{"decimal": amqp.Decimal{Scale: 2, Value: 310}, "time": time.Unix(1_700_000_000, 0), "float": 3.1, "long": int64(1_700_000_000)}
+	for queue := range values {
+		client.Declare(t, ch, queue, nil)
+		must(t, ch.QueueBind(queue, "", "amq.headers", false, amqp.Table{"x-match": "any", "a": values[queue]}))
+	}
+	defer j.join("")()
+	j.statusShows("queue decimal must wait", "queue time must wait", "is a decimal or a timestamp", "queue float may move", "queue long may move")
+	for _, queue := range []string{"decimal", "time"} {
+		must(t, ch.QueueUnbind(queue, "", "amq.headers", amqp.Table{"x-match": "any", "a": values[queue]}))
+	}
+	j.statusShows("queue decimal may move", "queue time may move")
+}
+
+func TestAQueueThatTheCommandMayNoLongerReadMustWait(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"mail": nil, "secret": nil})
+	defer j.join("")()
+	j.statusShows("queue secret may move")
+	j.there.put("permissions/shop/mover", `{"configure": ".*", "write": ".*", "read": "^(polylog|mail|events)"}`)
+	j.mayMove("-only secret", 1, "the command's user may not read it")
+	j.mayMove("-only mail", 0)
+}
+
+func TestTheWayBackWaitsForAMessageThatAClientHolds(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.join("")()
+	ch := j.here.channel()
+	must(t, publishNumbered(ch, "jobs", 0, 1))
+	if _, isThere, err := ch.Get("jobs", false); !isThere {
+		t.Fatal("the message is missing:", err)
+	}
+	line := "rabbitmq http://mover:" + sourcePassword + "@" + j.there.http + " -vhosts shop -finish -there .* -patience 5s"
+	importSays(t, j.b, line, 1, "that a client here has not acknowledged")
+	must(t, ch.Close())
+	importSays(t, j.b, line+" -there other", 1, "queue 'jobs' in vhost 'shop' would keep messages here")
+	importSays(t, j.b, line, 0, "is given up")
+	client.Get(t, j.there.channel(), "jobs")
+}
+
+func TestACopyThatGoesWithTheCommandIsNotCalledExpired(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, nil)
+	_, err := j.there.channel().QueueDeclare("inbox", true, true, false, false, amqp.Table{"x-expires": 86_400_000})
+	must(t, err)
+	j.there.work("inbox")
+	stop := j.join("")
+	j.statusShows("queue inbox may move")
+	stop()
+	j.here.awaitQueues(false, "inbox")
+	defer j.join("")()
+	j.statusShows("queue inbox may move")
+	run := startImport(t, j.b, "status")
+	if <-run.status; run.says("has expired") == nil {
+		t.Error(&run.out)
+	}
+}
+
 func TestTheStatusKeepsNamingAnExpiredCopy(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
@@ -151,8 +245,9 @@ func TestAStreamThatWasDeclaredAgainIsNamed(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
 	stream := amqp.Table{"x-queue-type": "stream"}
-	j := newJoinedSides(t, map[string]amqp.Table{"same": stream, "shorter": stream, "longer": stream})
+	j := newJoinedSides(t, map[string]amqp.Table{"same": stream, "shorter": stream, "longer": stream, "beats": stream})
 	ch := j.there.channel()
+	must(t, ch.Publish("", "beats", false, false, amqp.Publishing{MessageId: "old", Body: []byte("tick")}))
 	for _, name := range []string{"same", "shorter", "longer"} {
 		must(t, publishNumbered(ch, name, 0, 3))
 	}
@@ -167,9 +262,14 @@ func TestAStreamThatWasDeclaredAgainIsNamed(t *testing.T) {
 		must(t, ch.QueueBind(name, name+".#", "events", false, nil))
 		must(t, publishNumbered(ch, name, 10, 10+n))
 	}
+	j.there.remove("queues/shop/beats")
+	client.Declare(t, ch, "beats", stream)
+	must(t, ch.QueueBind("beats", "beats.#", "events", false, nil))
+	must(t, ch.Publish("", "beats", false, false, amqp.Publishing{MessageId: "new", Body: []byte("tick")}))
 	run := j.there.follow(j.b, "-both")
+	j.statusShows("stream beats must wait: the source has deleted")
 	j.statusShows("stream same may move", "stream shorter: the source lacks its last copied message",
-		"stream longer must wait: it is not copied: the source has other messages")
+		"stream longer: the source has other messages", "stream longer must wait: the source has deleted", "stream shorter must wait: the source has deleted")
 	j.here.wantNumbered("same", 0, 4, amqp.Table{"x-stream-offset": "first"})
 	j.here.remove("queues/shop/same")
 	j.statusShows("stream same must wait: it does not exist here")
@@ -185,6 +285,8 @@ func TestAStreamThatOnlyPolylogHasWaitsForTheSourcesLastClient(t *testing.T) {
 	client.Declare(t, j.here.channel(), "log", amqp.Table{"x-queue-type": "stream"})
 	j.statusShows("stream log must wait: only this side has it")
 	j.there.remove("connections/username/mover")
+	time.Sleep(20 * time.Second) // a publisher may connect only now and then
+	j.mayMove("-only log", 1, "stream log must wait: only this side has it")
 	j.statusShows("stream log has moved")
 }
 

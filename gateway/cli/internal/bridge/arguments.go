@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // A binding by a header without a value matches each message that has the header. RabbitMQ's API
@@ -46,6 +47,10 @@ func (s *session) bindByAMQP(ctx context.Context, on where, b *importapi.Binding
 	if err != nil {
 		return declined{err}
 	}
+	return s.bindWith(ctx, on, b, table)
+}
+
+func (s *session) bindWith(ctx context.Context, on where, b *importapi.Binding, table message.Table) error {
 	ch, err := s.declaring[on].Open(ctx, s.name)
 	if err != nil {
 		return err

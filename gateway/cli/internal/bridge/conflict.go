@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,6 +18,8 @@ type conflict struct {
 
 const inexactReason = "an argument here is of a type that cannot cross, such as a decimal or a timestamp; bind by a text or a plain number"
 
+const hiddenReason = "an argument at the source is a decimal or a timestamp, so the copy here is not the same; bind by a text or a plain number"
+
 const staleReason = "only the source has it, and already had it at -finish, so it may have been deleted here since; " +
 	"declare it here, or delete it there"
 
@@ -31,6 +34,11 @@ func differences(views [2]*view) (all []conflict) {
 	for i, o := range views[here].objects {
 		if o.binding != nil && o.binding.IsInexact && !views[there].has(i) {
 			all = append(all, conflict{o, inexactReason})
+		}
+	}
+	for _, o := range views[there].objects {
+		if o.binding != nil && o.binding.IsInexact {
+			all = append(all, conflict{o, hiddenReason})
 		}
 	}
 	for _, w := range bothSides {
@@ -57,43 +65,72 @@ func reasonsOf(conflicts []conflict, vhost string) map[string]string {
 	return reasons
 }
 
+// End is an exchange or a queue, as the destination of a binding names it.
+type End struct{ Kind, Name string }
+
+// cause is a difference between the sides, and where it first changes what arrives.
+type cause struct {
+	name string
+	at   End
+}
+
 // hinderedBy returns for each queue the name of a conflict on the way to it.
 func hinderedBy(conflicts []conflict, views [2]*view, vhost string) map[string]string {
-	type end struct{ kind, name string }
-	causes, onward := map[end]string{}, map[end][]end{}
-	for i := 0; i < len(views) && len(conflicts) > 0; i++ {
-		for _, o := range views[i].objects {
-			if b := o.binding; b != nil {
-				from := end{"exchange", b.Source}
-				onward[from] = append(onward[from], end{b.DestinationType, b.Destination})
-			}
-		}
-	}
-	var spread func(end, string)
-	spread = func(to end, cause string) {
-		if causes[to] == "" {
-			causes[to] = cause
-			for _, next := range onward[to] {
-				spread(next, cause)
-			}
-		}
-	}
+	var causes []cause
 	slices.SortFunc(conflicts, func(a, b conflict) int { return cmp.Compare(a.version, b.version) }) // the same cause each time
 	for _, c := range conflicts {
 		switch {
 		case c.binding != nil:
-			spread(end{c.binding.DestinationType, c.binding.Destination}, c.name(vhost))
+			causes = append(causes, cause{c.name(vhost), End{c.binding.DestinationType, c.binding.Destination}})
 		case c.exchange != nil:
-			spread(end{"exchange", c.exchange.Name}, c.name(vhost))
+			causes = append(causes, cause{c.name(vhost), End{"exchange", c.exchange.Name}})
 		}
 	}
-	hindered := map[string]string{}
-	for to, cause := range causes {
-		if to.kind == "queue" {
-			hindered[to.name] = cause
+	return queuesBehind(causes, views[:]...)
+}
+
+// queuesBehind returns for each queue the first cause from which a message can be routed to it.
+func queuesBehind(causes []cause, views ...*view) map[string]string {
+	onward := map[End][]End{}
+	for i := 0; i < len(views) && len(causes) > 0; i++ {
+		for _, o := range views[i].objects {
+			if b := o.binding; b != nil {
+				from := End{"exchange", b.Source}
+				onward[from] = append(onward[from], End{b.DestinationType, b.Destination})
+			} else if to := alternateOf(o.exchange); to != nil {
+				from := End{"exchange", o.exchange.Name}
+				onward[from] = append(onward[from], End{"exchange", *to})
+			}
 		}
 	}
-	return hindered
+	isReached, queues := map[End]bool{}, map[string]string{}
+	var spread func(End, string)
+	spread = func(to End, name string) {
+		if isReached[to] {
+			return
+		}
+		if isReached[to] = true; to.Kind == "queue" {
+			queues[to.Name] = name
+		}
+		for _, next := range onward[to] {
+			spread(next, name)
+		}
+	}
+	for _, c := range causes {
+		spread(c.at, c.name)
+	}
+	return queues
+}
+
+// alternateOf returns nil unless an argument names an alternate exchange. x may be nil.
+func alternateOf(x *importapi.Exchange) *string {
+	var arguments struct {
+		Alternate *string `json:"alternate-exchange"`
+	}
+	if x != nil {
+		_ = json.Unmarshal(x.Arguments, &arguments) // an empty table may be []
+	}
+	return arguments.Alternate
 }
 
 // noteConflicts warns of those that are new.
@@ -108,6 +145,7 @@ func (s *session) noteConflicts(views [2]*view) {
 	known := s.conflicts
 	s.conflicts, s.hindered, s.onlyHere = conflicts, hindered, onlyHere
 	s.mine, s.listedAt = views[here], views[there].began
+	s.notePolicyRoutes()
 	s.mu.Unlock()
 	for _, object := range slices.Sorted(maps.Keys(conflicts)) {
 		if known[object] != conflicts[object] {

@@ -216,7 +216,7 @@ func (s *session) usageOf(w where, name string) usage {
 	q := s.queues[name]
 	return usage{
 		count: q.counts[w], isKnown: q.isFresh[w] && q.pump == nil && !q.own[w].holds,
-		hasExpired: q.mayHaveExpired(w.other()), isUsed: w == there || q.used.After(q.listed),
+		hasExpired: q.mayHaveExpired(w.other()), isUsed: w == there || q.used.After(q.listed), lingers: q.lingers(),
 	}
 }
 
@@ -226,7 +226,7 @@ func (s *session) noteCreated(c change, v *view, hasExpired bool) {
 	defer s.mu.Unlock()
 	v.add(c.queue, shared)
 	q := s.queues[c.queue.Name]
-	if hasExpired {
+	if hasExpired && !c.queue.AutoDelete { // that copy has gone with the hold of the last command
 		s.noteExpiry(q, c.on)
 	}
 	q.counts[c.on], q.isOnBoth = count{exists: true}, true

@@ -98,15 +98,29 @@ func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration)
 	}
 	began := time.Now()
 	return v.join(ctx, func(s *session) (bool, error) {
+		var listed []struct {
+			Name    string
+			Unacked int64 `json:"messages_unacknowledged"`
+		}
+		if err := s.sides[here].get(ctx, s.sides[here].path("queues"), &listed); err != nil {
+			return false, err
+		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		var obstacle error
+		for _, q := range listed { // such a message returns to its queue when the client leaves
+			if q.Unacked > 0 && s.queues[q.Name] != nil {
+				obstacle = errors.New(s.queueObject(q.Name) + " has messages that a client here has not acknowledged; stop that client")
+			}
+		}
 		last := began // when a pump last took a message
 		for name, q := range s.queues {
 			if q.pump != nil && q.pump.carried.After(last) {
 				last = q.pump.carried
 			}
 			switch object := importapi.Object("queue", name, s.name); {
+			case !b.IsThere(name) && q.counts[here].ready > 0:
+				obstacle = errors.New(object + " would keep messages here; name it in -there, or in -except-queues")
 			case !b.IsThere(name):
 			case q.counts[here].consumers > 0:
 				return false, fmt.Errorf("%s still has consumers here; move them back first", object)

@@ -89,7 +89,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		agree(c)
 		s.noteCreated(c, views[c.on], p.expired[c.item])
 	})
-	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { return c.binding.IsInexact }) // each is a conflict
+	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { return c.on == there && c.binding.IsInexact }) // each is a conflict
 	wasWritten := s.planner.written
 	s.planner.written = map[item]int{}
 	for _, c := range p.bindings {

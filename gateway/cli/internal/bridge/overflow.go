@@ -1,7 +1,6 @@
 package bridge
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"slices"
@@ -16,27 +15,61 @@ import (
 // has arrived, as on one broker, and each further try would add a copy. In any doubt the message
 // waits as for another full queue, because its publisher has a confirm.
 
-// noteSpilled marks the refused messages whose dead letters have reached a queue.
-func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery) (areAll bool) {
+// settings are a queue's arguments and policy at the source.
+type settings struct {
+	kind              string
+	arguments, policy map[string]any
+}
+
+func (s settings) get(name string) any {
+	if value, has := s.arguments["x-"+name]; has {
+		return value
+	}
+	return s.policy[name]
+}
+
+// readSettings fails if the source does not tell the queue's policy.
+func (t *sourceQueue) readSettings(ctx context.Context, name string) (s settings, isRead bool) {
 	var q struct {
 		Type      string
 		Arguments json.RawMessage
 		Policy    json.RawMessage `json:"effective_policy_definition"`
 	}
 	source := t.s.sides[there]
-	if t.q.original != "" || source.get(ctx, source.path("queues", t.q.name)+"?disable_stats=true", &q) != nil || q.Type != "classic" {
+	if source.get(ctx, source.path("queues", name)+"?disable_stats=true", &q) != nil || q.Policy == nil {
+		return s, false
+	}
+	s.kind = q.Type
+	_, _ = json.Unmarshal(q.Arguments, &s.arguments), json.Unmarshal(q.Policy, &s.policy) // an empty table may be []
+	return s, true
+}
+
+// takesLetters reports whether a queue is up, and refuses nothing. The source confirms no dead
+// letter. A policy can win over an argument, so neither may say that it refuses.
+func (t *sourceQueue) takesLetters(ctx context.Context, name string) bool {
+	s, isRead := t.readSettings(ctx, name)
+	refuses := func(overflow any) bool { return overflow != nil && overflow != "drop-head" }
+	if !isRead || refuses(s.arguments["x-overflow"]) || refuses(s.policy["overflow"]) {
 		return false
 	}
-	var arguments, policy map[string]any
-	_, _ = json.Unmarshal(q.Arguments, &arguments), json.Unmarshal(q.Policy, &policy) // an empty table may be []
-	setting := func(name string) any {
-		if value, has := arguments["x-"+name]; has {
-			return value
-		}
-		return policy[name]
+	ch, err := t.s.declaring[there].Open(ctx, t.s.name) // a refusal would close the channel that publishes
+	if err != nil {
+		return false
 	}
+	defer ch.Drop()
+	_, err = remote.Call[*wire.QueueDeclareOk](ch, &wire.QueueDeclare{Queue: []byte(name), Passive: true})
+	return err == nil
+}
+
+// noteSpilled marks the refused messages whose dead letters have reached a queue.
+func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery) (areAll bool) {
+	if t.q.original != "" {
+		return false
+	}
+	own, _ := t.readSettings(ctx, t.q.name)
+	setting := own.get
 	exchange, hasExchange := setting("dead-letter-exchange").(string)
-	if setting("overflow") != "reject-publish-dlx" || !hasExchange {
+	if own.kind != "classic" || setting("overflow") != "reject-publish-dlx" || !hasExchange {
 		return false
 	}
 	// A queue that crashes refuses too, so it must be up, and near its limit.
@@ -49,14 +82,17 @@ func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery)
 	v := t.s.views[there]
 	t.s.mu.Unlock()
 	areAll = true
+	takes := map[string]bool{t.q.name: false}
 	for _, m := range refused {
 		key, hasKey := setting("dead-letter-routing-key").(string)
 		if !hasKey {
 			key = string(m.RoutingKey)
 		}
 		m.IsStored = v != nil && slices.ContainsFunc(v.route(exchange, key, map[string]bool{}), func(name string) bool {
-			to := v.queues[name]
-			return to != nil && name != t.q.name && !bytes.Contains(to.Arguments, []byte("reject-publish"))
+			if _, isKnown := takes[name]; !isKnown {
+				takes[name] = t.takesLetters(ctx, name)
+			}
+			return takes[name]
 		})
 		areAll = areAll && m.IsStored
 	}
@@ -68,13 +104,9 @@ func (v *view) route(exchange, key string, seen map[string]bool) (queues []strin
 	if exchange == "" {
 		return []string{key}
 	}
-	var arguments struct {
-		Alternate *string `json:"alternate-exchange"`
-	}
-	kind := strings.TrimPrefix(exchange, "amq.")
-	if x := v.objects[exchangeItem(exchange)].exchange; x != nil {
+	kind, x := strings.TrimPrefix(exchange, "amq."), v.objects[exchangeItem(exchange)].exchange
+	if x != nil {
 		kind = x.Type
-		_ = json.Unmarshal(x.Arguments, &arguments) // an empty table may be []
 	}
 	if seen[exchange] || kind != "direct" && kind != "fanout" && kind != "topic" {
 		return nil
@@ -92,8 +124,8 @@ func (v *view) route(exchange, key string, seen map[string]bool) (queues []strin
 			queues = append(queues, b.Destination)
 		}
 	}
-	if !isRouted && arguments.Alternate != nil {
-		return v.route(*arguments.Alternate, key, seen)
+	if alternate := alternateOf(x); !isRouted && alternate != nil {
+		return v.route(*alternate, key, seen)
 	}
 	return queues
 }

@@ -32,6 +32,7 @@ type usage struct {
 	// hasExpired says that the other copy may have expired. isUsed then says that this one is wanted:
 	// the source still has it, or a client here has used it since the source last had it.
 	hasExpired, isUsed bool
+	lingers            bool // see queue.lingers
 }
 
 // planner compares the sides with what they have agreed on. It does no I/O.
@@ -148,6 +149,9 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 			}
 			lone, stays[o.version] = append(lone, change{w, i, o}), true
 			lastOn[i] = w
+			if o.version != i && p.agreed.has(i) { // version 0.6.0 has stored the name alone
+				p.agreed.add(o.version, o.isDurable)
+			}
 			if on, wasMade := p.madeOn[i]; wasMade && on == w { // only the command's copy is left
 				p.agreed.add(o.version, o.isDurable)
 			} else if was, wasLone := p.lastOn[i]; wasLone && was != w { // a client has declared it again
@@ -179,7 +183,7 @@ func (g *planning) settleQueue(c change, u usage) {
 			g.expired[c.item] = true
 		}
 	case u.hasExpired: // this copy is renewed no more, and a client can still use it until it expires
-	case !u.isKnown || !u.exists:
+	case !u.isKnown || !u.exists, u.lingers:
 	case u.ready > 0 && !c.queue.AutoDelete:
 		g.createQueue(c)
 	default:

@@ -17,6 +17,10 @@ import (
 // clientsEvery is how often the source's clients are listed. Its statistics are no faster.
 const clientsEvery = 5 * time.Second
 
+// desertedAfter is how long the source must list no client before it counts as having none. A
+// publisher may connect only now and then.
+const desertedAfter = time.Minute
+
 // temporaryRow names the row that stands for all twins.
 const temporaryRow = "*"
 
@@ -29,6 +33,7 @@ func (s *session) report() {
 	var last importapi.Report
 	var clients []importapi.Client
 	var sent, listed, warned time.Time
+	visited := time.Now() // when the source may last have had a client
 	post := func(ctx context.Context, r importapi.Report, read time.Time) error {
 		r.ReadMillis = time.Since(read).Milliseconds() + 1
 		return s.sides[here].ask(ctx, http.MethodPost, s.sides[here].importPath("report"), r, nil)
@@ -40,8 +45,9 @@ func (s *session) report() {
 				clients = now
 			}
 			s.mu.Lock()
-			s.deserted = time.Time{}
-			if err == nil && len(now) == 0 {
+			if s.deserted = (time.Time{}); err != nil || len(now) > 0 {
+				visited = began
+			} else if began.Sub(visited) >= desertedAfter {
 				s.deserted = began
 			}
 			s.mu.Unlock()

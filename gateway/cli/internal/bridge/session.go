@@ -42,8 +42,9 @@ type session struct {
 	counter      counter
 	planner      planner
 	refusals     map[item]refusal
-	listed       time.Time     // when the source was last listed
-	listing      time.Duration // how long that took
+	inexact      map[string]bool // what markInexact has found
+	listed       time.Time       // when the source was last listed
+	listing      time.Duration   // how long that took
 	warnedOfRoom time.Time
 	thisLook     chan struct{} // is closed when a whole look has succeeded
 
@@ -75,7 +76,7 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 	s := &session{
 		vhost: v, began: time.Now(), ctx: ctx, grace: grace, hurry: make(chan struct{}, 1), nextLook: make(chan struct{}),
 		twins: [2]map[string]*queue{{}, {}}, strangers: map[string]bool{}, consumed: map[string]bool{},
-		addresses: map[string]bool{}, gates: [2]gate{{turn: make(chan struct{}, 1)}, {turn: make(chan struct{}, 1)}},
+		addresses: map[string]bool{}, inexact: map[string]bool{}, gates: [2]gate{{turn: make(chan struct{}, 1)}, {turn: make(chan struct{}, 1)}},
 	}
 	for _, w := range []where{there, here} {
 		if isLocked, err := v.sides[w].isLocked(ctx); isLocked || err != nil {
@@ -261,6 +262,9 @@ func (s *session) look(ctx context.Context, isUrgent bool) (isWhole bool, err er
 			return false, err
 		}
 		s.listed, s.listing = time.Now(), time.Since(views[there].began)
+		if err := s.markInexact(ctx, views[there]); err != nil {
+			return false, fmt.Errorf("trying a binding's arguments %v: %w", there, err)
+		}
 	}
 	if views[here], err = s.view(ctx, here); err != nil {
 		return false, err

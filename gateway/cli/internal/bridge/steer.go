@@ -162,6 +162,12 @@ func (s *session) makeRoom(pumps int) {
 	}
 }
 
+// lingers reports whether an auto-delete queue has just lost one copy, and the other is kept. A
+// client that moves may have declared that one, and would get 404 for its binding. No broker tells.
+func (q *queue) lingers() bool {
+	return q.isAutoDelete && q.counts[here].exists != q.counts[there].exists && time.Since(q.active) < youngTime
+}
+
 // steerHolds keeps each copy of an auto-delete queue alive while the other copy has consumers. With
 // a single active consumer the hold could become the active one.
 func (s *session) steerHolds(q *queue) {
@@ -170,6 +176,7 @@ func (s *session) steerHolds(q *queue) {
 		holds := q.own[w].holds
 		// A copy that outlives its consumers without a hold was declared again, and will get new ones.
 		isRenewed := holds && q.counts[w.other()].exists && !q.own[w.other()].holds && time.Since(q.active) < youngTime
+		isRenewed = isRenewed || holds && q.lingers()
 		wanted := q.isAutoDelete && !q.isSingleActive && q.counts[w].exists && (q.counts[w.other()].consumers > 0 || isRenewed)
 		s.mu.Unlock()
 		if s.holders[w] == nil || wanted == holds || wanted && time.Now().Before(q.holdAfter) {

@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -33,6 +34,8 @@ type Difference struct {
 	Object   string
 	Reason   string                  // empty if it only holds up the queues that it concerns
 	Concerns func(queue string) bool // may be nil
+	Obstacle string                  // what holds those queues up, unless it is a policy
+	Feeds    []End                   // where a policy sends messages
 }
 
 // NoteComparison replaces the last comparison of a vhost. No queue may move before the first.
@@ -41,6 +44,7 @@ func (b *Bridge) NoteComparison(name string, c Comparison) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.compared = c
+	v.notePolicyRoutes()
 }
 
 // These methods are called with vhost.mu held.
@@ -90,6 +94,7 @@ func (v *vhost) obstacle(q *queue) string {
 		return "its messages do not cross: " + q.trouble
 	case time.Since(q.read) > importapi.VerdictLife:
 		return "it has not been counted of late"
+	case q.lingers() && !q.hasConsumers(): // it is about to go, and a client may declare it on either side
 	case !q.counts[here].exists:
 		return "it does not exist here"
 	case !q.counts[there].exists && !q.mayHaveExpired(there): // the next use here declares an expired copy again
@@ -105,10 +110,26 @@ func (v *vhost) obstacle(q *queue) string {
 func (v *vhost) policyObstacle(queue string) string {
 	for _, d := range v.compared.Differences {
 		if d.Concerns != nil && d.Concerns(queue) {
-			return "the sides treat its messages differently; mend the " + d.Object
+			return cmp.Or(d.Obstacle, "the sides treat its messages differently; mend the "+d.Object)
 		}
 	}
+	if policy := v.fedBy[queue]; policy != "" {
+		return misrouted + policy
+	}
 	return ""
+}
+
+// notePolicyRoutes finds the queues to which a policy that differs can send messages.
+func (v *vhost) notePolicyRoutes() {
+	var causes []cause
+	for _, d := range v.compared.Differences {
+		for _, end := range d.Feeds {
+			causes = append(causes, cause{d.Object, end})
+		}
+	}
+	if v.mine != nil {
+		v.fedBy = queuesBehind(causes, v.mine)
+	}
 }
 
 // isStalled reports whether a queue flows, and its backlog does not.
@@ -188,7 +209,7 @@ func (v *vhost) streamRows() (rows []importapi.Row) {
 	for _, name := range v.onlyHere {
 		row := importapi.Row{Kind: "stream", Name: name, Verdict: importapi.HasMoved, Reason: "only this side has it, so its clients cannot go back"}
 		if time.Since(v.deserted) > importapi.VerdictLife {
-			row.Withhold("only this side has it, so it gets NOTHING that is published at the source; move its publishers here")
+			row.Withhold("only this side has it, so it gets NOTHING that is published at the source; move all clients here")
 		}
 		if !has[name] {
 			rows = append(rows, row)

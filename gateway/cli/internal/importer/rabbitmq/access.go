@@ -86,9 +86,9 @@ func (n *nodeRules) hadBoth(r *rule) bool {
 }
 
 // isOld reports whether the source's rule is no news, so that what the node has now is newer. A
-// rule that was deleted here during this move counts as news.
+// stream or a vhost that was deleted here during this move counts as news, and is imported afresh.
 func (n *nodeRules) isOld(r *rule) bool {
-	return n.remembers(r, func(m *bridge.Memory) bool { return m.HasValue(r.value) }) && (n.rules[r.at] != nil || !n.hadBoth(r))
+	return n.remembers(r, func(m *bridge.Memory) bool { return m.HasValue(r.value) }) && (!r.isKept || n.rules[r.at] != nil || !n.hadBoth(r))
 }
 
 // choose returns the rules to write, without those of a user that the node neither has nor gets.
@@ -330,6 +330,10 @@ func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string
 	}
 	all, warned := map[string][]bridge.Difference{}, map[string]bool{}
 	for _, r := range rules {
+		if r.section == "permissions" && r.user == a.User {
+			const obstacle = "the command's user may not read it, or write to it, at the source; give that user all permissions"
+			all[r.vhost] = append(all[r.vhost], bridge.Difference{Object: r.String(), Concerns: r.forbidder(), Obstacle: obstacle})
+		}
 		mine, why := n.rules[r.at], errRuleDiffers
 		if r.isKept || n.isExempt[r.user] || r.user == access.GuestName || mine != nil && mine.isLike(r) {
 			continue
@@ -340,6 +344,7 @@ func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string
 		if r.isPolicy() {
 			there, here := r.matcher(), mine.matcher()
 			d.Concerns = func(queue string) bool { return there(queue) || here(queue) }
+			d.Feeds = append(r.feeds(), mine.feeds()...)
 		}
 		if !a.Definitions { // the operator sees to the rules, so a policy only holds up its queues
 			d.Reason = ""
@@ -360,7 +365,10 @@ func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string
 	atSource := byPath(rules)
 	for _, at := range slices.Sorted(maps.Keys(n.rules)) {
 		if r := n.rules[at]; r.isPolicy() && atSource[at] == nil {
-			all[r.vhost] = append(all[r.vhost], bridge.Difference{Object: r.String(), Concerns: r.matcher()})
+			all[r.vhost] = append(all[r.vhost], bridge.Difference{Object: r.String(), Concerns: r.matcher(), Feeds: r.feeds()})
+		} else if r.section == "topic_permissions" && atSource[at] == nil && atSource[userPath(r.user)] != nil && a.Definitions {
+			const reason = "only this side has it, so a client that moves may be refused; add it at the source, or delete it here"
+			all[r.vhost] = append(all[r.vhost], bridge.Difference{Object: r.String(), Reason: reason})
 		}
 	}
 	a.warned = warned

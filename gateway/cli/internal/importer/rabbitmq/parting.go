@@ -1,10 +1,8 @@
 package rabbitmq
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -43,29 +41,27 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 	return joined, nil
 }
 
-// forgetExpired takes the queues off the list of what is left that were empty at the source, and of
-// which a copy has expired. Nothing renews the copies once the sides are apart.
-func (r *RabbitMQ) forgetExpired(ctx context.Context, joined []string) {
-	left, expired := r.LeftObjects(), map[string]bool{}
+// forgetEmpty takes the queues off the list of what is left that were empty at the source, and of
+// which a side has no copy. Nothing renews or mirrors the copies once the sides are apart.
+func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
+	left, isGone := r.LeftObjects(), map[string]bool{}
 	for key := range r.defined {
 		q := &rabbitQueue{vhost: key[0], name: key[1]}
 		why, hadMessages := left[q.object()], func(listed *rabbitQueue) bool { return listed.place() == q.place() }
 		if why == nil || !slices.Contains(joined, q.vhost) || slices.ContainsFunc(r.queues, hadMessages) { // the summary keeps only those
 			continue
 		}
-		var found struct {
-			Arguments json.RawMessage
-			Policy    json.RawMessage `json:"effective_policy_definition"`
-		}
-		text, err := r.bridge.There.Call(ctx, http.MethodGet, q.path()+"?disable_stats=true", nil)
+		_, err := r.bridge.There.Call(ctx, http.MethodGet, q.path()+"?disable_stats=true", nil)
 		isOver := importer.HasStatus(err, http.StatusNotFound) // AMQP says the same of a queue whose node is down
-		if err == nil && importer.HasStatus(why, http.StatusNotFound) && json.Unmarshal(text, &found) == nil &&
-			(bytes.Contains(found.Arguments, []byte(`"x-expires"`)) || bytes.Contains(found.Policy, []byte(`"expires"`))) {
+		if err == nil && importer.HasStatus(why, http.StatusNotFound) {
 			isOver = r.readLengths(ctx, []*rabbitQueue{q}, func(*rabbitQueue, error) { q.left = -1 }) == nil && q.left == 0
+			if isOver {
+				r.WarnOnce("%v is empty, and only the source has it; it is NOT declared here", q)
+			}
 		}
-		expired[q.object()] = isOver
+		isGone[q.object()] = isOver
 	}
-	r.TryAgain(func(object string) bool { return expired[object] })
+	r.TryAgain(func(object string) bool { return isGone[object] })
 }
 
 // connectionsLag is a little more than RabbitMQ's default collect_statistics_interval. Its list of

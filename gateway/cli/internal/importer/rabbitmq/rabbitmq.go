@@ -140,7 +140,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (importer.Summary, error) {
 	}
 	summary, err := r.runOneWay(ctx, began)
 	if err == nil && !r.DryRun {
-		r.forgetExpired(ctx, joined)
+		r.forgetEmpty(ctx, joined)
 		err = r.part(ctx, joined)
 	}
 	return summary, err
@@ -334,6 +334,9 @@ func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 		}
 		if r.DryRun && r.Definitions && importer.HasStatus(err, http.StatusNotFound) {
 			return nil // the definitions would declare the queue
+		}
+		if !r.Definitions && importer.HasStatus(err, http.StatusNotFound) {
+			err = fmt.Errorf("%w; declare it here, or name it in -except-queues", err)
 		}
 		return r.OrLeave(ctx, q.object(), err)
 	})

@@ -2,6 +2,7 @@ package rabbitmq
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/cli/internal/bridge"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -153,15 +155,34 @@ func (r *rule) isLike(other *rule) bool {
 
 func (r *rule) isPolicy() bool { return strings.HasSuffix(r.name, "policy") }
 
-// matcher tells the queues to which a policy may apply. The rule may be nil, or of another kind.
+// policy returns the fields of a policy. The rule may be nil, or of another kind.
+func (r *rule) policy() fields {
+	if r == nil {
+		return nil
+	}
+	if r.fields["value"] != nil {
+		return r.fields.object("value")
+	}
+	return r.fields
+}
+
+// feeds returns where a policy sends unroutable messages and dead letters.
+func (r *rule) feeds() (ends []bridge.End) {
+	definition := r.policy().object("definition")
+	for _, key := range []string{"alternate-exchange", "dead-letter-exchange"} {
+		if name := definition.text(key); name != "" {
+			ends = append(ends, bridge.End{Kind: "exchange", Name: name})
+		}
+	}
+	if key := definition.text("dead-letter-routing-key"); key != "" && definition.text("dead-letter-exchange") == "" {
+		ends = append(ends, bridge.End{Kind: "queue", Name: key})
+	}
+	return ends
+}
+
+// matcher tells the queues to which a policy may apply.
 func (r *rule) matcher() func(queue string) bool {
-	var policy fields
-	if r != nil {
-		policy = r.fields
-	}
-	if policy["value"] != nil {
-		policy = policy.object("value")
-	}
+	policy := r.policy()
 	matches, err := access.CompilePattern(policy.text("pattern"))
 	return func(queue string) bool {
 		if policy["pattern"] == nil || policy.text("apply-to") == "exchanges" {
@@ -173,6 +194,22 @@ func (r *rule) matcher() func(queue string) bool {
 		is, err := matches(queue)
 		return is || err != nil
 	}
+}
+
+// forbidder tells the queues whose messages a permission does not let cross.
+func (r *rule) forbidder() func(queue string) bool {
+	allower := func(kind string) func(string) bool {
+		matches, err := access.CompilePattern(cmp.Or(r.fields.text(kind), "^$"))
+		return func(name string) bool {
+			if err != nil { // only the source can judge this pattern
+				return true
+			}
+			is, err := matches(name)
+			return is || err != nil
+		}
+	}
+	reads, writes := allower("read"), allower("write")
+	return func(queue string) bool { return !reads(queue) || !writes("amq.default") }
 }
 
 func userPath(name string) string  { return "/api/users/" + url.PathEscape(name) }

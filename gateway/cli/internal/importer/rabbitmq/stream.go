@@ -168,7 +168,7 @@ func (r *RabbitMQ) storeStreamed(ctx context.Context, s streamReader, q *rabbitQ
 	q.moved += int64(n)
 	q.progress.copied.Add(int64(n))
 	r.Done.Add(int64(n))
-	q.seam = seamOf(d.messages[n-1].Offset, d.messages[n-1].Body)
+	q.seam = seamOf(d.messages[n-1])
 	if next == 0 { // the source may begin later
 		next = first
 	}

@@ -3,9 +3,12 @@ package rabbitmq
 import (
 	"context"
 	"errors"
+	"fmt"
 	"hash/crc32"
 
 	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // A stream that is deleted and declared again at the source gives its offsets to other messages,
@@ -18,11 +21,19 @@ type seam struct {
 	isKnown bool // false if retention has removed it here
 }
 
-const importAfresh = "; it was declared again there, so delete it here and restart the command"
+var (
+	errDeleted = errors.New("the source has deleted the stream that was copied; " +
+		"delete the copy and restart the command, or open it with `polylog import end`")
+	errShorter = fmt.Errorf("the source lacks its last copied message: %w", errDeleted)
+)
 
-var errShorter = errors.New("the source lacks its last copied message" + importAfresh)
-
-func seamOf(offset int64, body []byte) seam { return seam{offset + 1, crc32.ChecksumIEEE(body), true} }
+// seamOf sums what both protocols show alike. Many messages may have one body.
+func seamOf(m importapi.Message) seam {
+	var p message.Properties
+	_ = p.Parse(m.Properties) // the node has taken them, or will refuse them
+	marks := fmt.Appendf(nil, "%q %q %d", p.MessageID, p.CorrelationID, p.Timestamp)
+	return seam{m.Offset + 1, crc32.Update(crc32.ChecksumIEEE(m.Body), crc32.IEEETable, marks), true}
+}
 
 // hasSeam reports whether the reading of a stream begins one message before the end of its copy.
 func (r *RabbitMQ) hasSeam(q *rabbitQueue, end int64) bool { return r.Both && !q.finished && end > 0 }
@@ -48,7 +59,7 @@ func (r *RabbitMQ) readSeam(ctx context.Context, q *rabbitQueue, end int64) erro
 		}
 		if len(d.messages) > 0 {
 			if m := d.messages[0]; m.Offset == end-1 {
-				q.seam = seamOf(m.Offset, m.Body)
+				q.seam = seamOf(m)
 				return nil
 			}
 			break
@@ -65,8 +76,8 @@ func (r *RabbitMQ) readSeam(ctx context.Context, q *rabbitQueue, end int64) erro
 // Retention may have removed that one at the source.
 func (q *rabbitQueue) passSeam(d *deliveries) error {
 	m := d.messages[0]
-	if m.Offset < q.seam.end-1 || m.Offset == q.seam.end-1 && q.seam.isKnown && seamOf(m.Offset, m.Body) != q.seam {
-		return importer.Lastingf("the source has other messages at its offsets%s", importAfresh)
+	if m.Offset < q.seam.end-1 || m.Offset == q.seam.end-1 && q.seam.isKnown && seamOf(m) != q.seam {
+		return importer.Lastingf("the source has other messages at its offsets: %w", errDeleted)
 	}
 	if m.Offset < q.seam.end {
 		d.messages = d.messages[1:]

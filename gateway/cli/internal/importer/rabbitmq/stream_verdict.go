@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -70,6 +71,8 @@ func (p *streamProgress) judge(row *importapi.Row, left error) (read time.Time) 
 	switch {
 	case errors.Is(left, errSkipped):
 		row.Reason, row.Lost = "some of its offsets have brought no message", []importapi.Loss{{What: left.Error()}}
+	case errors.Is(left, errDeleted), errors.Is(p.failure, errDeleted):
+		row.Reason, row.Trouble = errDeleted.Error(), cmp.Or(left, p.failure).Error()
 	case left != nil:
 		row.Reason, row.Trouble = "it is not copied: "+left.Error(), left.Error()
 	case p.isWrittenLate:
@@ -113,8 +116,7 @@ func (r *RabbitMQ) judgeStreams(c *bridge.Comparison, rules []*rule, vhost strin
 	}
 	for name, q := range followed {
 		if !q.progress.hasFinished() && !importer.HasStatus(left[q.object()], http.StatusNotFound) {
-			const gone = "the source has deleted it; delete it here too, or open it with `polylog import end`"
-			c.Streams = append(c.Streams, importapi.Row{Kind: "stream", Name: name, Verdict: importapi.MustWait, Reason: gone})
+			c.Streams = append(c.Streams, importapi.Row{Kind: "stream", Name: name, Verdict: importapi.MustWait, Reason: errDeleted.Error()})
 		}
 	}
 }
