@@ -58,6 +58,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 	bind(here, "decimal", amqp.Decimal{Scale: 1, Value: 15})
 	bind(there, "theirs.decimal", amqp.Decimal{Scale: 2, Value: 314})
 	bind(there, "theirs.time", time.Unix(1_700_000_000, 0))
+	bind(there, "theirs.narrow", []any{int32(1)})
 	bind(here, "narrow", []any{int32(1)})
 	j := startJoiner(here, there).says(joined)
 	values["void"] = "any"
@@ -72,6 +73,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 	here.awaitStatus("queue decimal must wait: the sides may route other messages to it")
 	here.awaitStatus("queue narrow must wait")
 	here.awaitStatus("queue theirs.decimal must wait")
+	here.awaitStatus("queue theirs.narrow must wait")
 	here.awaitStatus("queue theirs.time must wait")
 	if output, status := here.run("import", "status", "-may-move", "-only", "(old|new).*"); status != 0 {
 		t.Fatal(output)

@@ -144,11 +144,22 @@ func TestADecimalOrATimestampInABindingOfTheSourceIsNamed(t *testing.T) {
 		must(t, ch.QueueBind(queue, "", "amq.headers", false, amqp.Table{"x-match": "any", "a": values[queue]}))
 	}
 	defer j.join("")()
-	j.statusShows("queue decimal must wait", "queue time must wait", "is a decimal or a timestamp", "queue float may move", "queue long may move")
+	j.statusShows("queue decimal must wait", "queue time must wait", "an argument at the source is of a type", "queue float may move", "queue long may move")
 	for _, queue := range []string{"decimal", "time"} {
 		must(t, ch.QueueUnbind(queue, "", "amq.headers", amqp.Table{"x-match": "any", "a": values[queue]}))
 	}
 	j.statusShows("queue decimal may move", "queue time may move")
+	for _, s := range []rabbitSide{j.here, j.there} {
+		ch := s.channel()
+		q, err := ch.QueueDeclare("", false, false, true, false, nil)
+		must(t, err)
+		must(t, ch.QueueBind(q.Name, "", "amq.headers", false, amqp.Table{"a": amqp.Table{"inner": int32(1)}}))
+		j.statusShows("amq.headers: an exclusive queue is bound to this exchange")
+		j.mayMove("-only float|amq.headers", 1)
+		_, err = ch.QueueDelete(q.Name, false, false, false)
+		must(t, err)
+		awaitTrue(t, "the verdict", func() bool { return <-startImport(t, j.b, "status -may-move").status == 0 })
+	}
 }
 
 func TestAQueueThatTheCommandMayNoLongerReadMustWait(t *testing.T) {

@@ -147,6 +147,7 @@ type vhost struct {
 	temporary tally             // of all twins
 	conflicts map[string]string // the reasons of the last look, by object
 	hindered  map[string]string // by queue, a conflict on the way to it
+	misbound  []string          // see inexactTwins
 	fedBy     map[string]string // by queue, a policy that differs and can send messages to it
 	isBehind  bool              // the last look could not make its changes
 	compared  Comparison

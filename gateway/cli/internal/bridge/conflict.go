@@ -18,7 +18,10 @@ type conflict struct {
 
 const inexactReason = "an argument here is of a type that cannot cross, such as a decimal or a timestamp; bind by a text or a plain number"
 
-const hiddenReason = "an argument at the source is a decimal or a timestamp, so the copy here is not the same; bind by a text or a plain number"
+const hiddenReason = "an argument at the source is of a type that cannot cross, such as a decimal or a timestamp; bind by a text or a plain number"
+
+const twinReason = "an exclusive queue is bound to this exchange by a type that cannot cross, such as a decimal, so it may miss " +
+	"the other side's messages; bind by a text or a plain number"
 
 const staleReason = "only the source has it, and already had it at -finish, so it may have been deleted here since; " +
 	"declare it here, or delete it there"
@@ -140,10 +143,10 @@ func (s *session) noteConflicts(views [2]*view) {
 		all = append(all, r.conflict)
 	}
 	conflicts, hindered := reasonsOf(all, s.name), hinderedBy(all, views, s.name)
-	onlyHere := s.streamsOnlyHere(views)
+	onlyHere, misbound := s.streamsOnlyHere(views), inexactTwins(views)
 	s.mu.Lock()
 	known := s.conflicts
-	s.conflicts, s.hindered, s.onlyHere = conflicts, hindered, onlyHere
+	s.conflicts, s.hindered, s.onlyHere, s.misbound = conflicts, hindered, onlyHere, misbound
 	s.mine, s.listedAt = views[here], views[there].began
 	s.notePolicyRoutes()
 	s.mu.Unlock()

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"maps"
 	"math"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -20,18 +22,26 @@ import (
 // leastTime is the least integer that may be a timestamp. It is in 1973.
 const leastTime = 100_000_000
 
-// mayHideType also finds a date, as which a Polylog lists a timestamp.
-var mayHideType = regexp.MustCompile(`:\s*(\d{9}|\d+\.\d|"\d{4}-)`)
+var (
+	// mayHideType also finds a date, as which a Polylog lists a timestamp.
+	mayHideType = regexp.MustCompile(`:\s*(\d{9}|\d+\.\d|"\d{4}-|[\[{])`)
+	// isNested finds an array or a table, inside which RabbitMQ compares all types.
+	isNested = regexp.MustCompile(`"\s*:\s*[\[{]`)
+)
 
-// markInexact marks the source's bindings that have a decimal or a timestamp.
+// markInexact marks the source's bindings whose types cannot cross.
 func (s *session) markInexact(ctx context.Context, v *view) error {
-	known := map[string]bool{}
-	for _, o := range v.objects {
-		b := o.binding
-		if b == nil || !mayHideType.Match(b.Arguments) {
+	bindings, known := maps.Clone(v.forTwins), map[string]bool{}
+	for i, o := range v.objects {
+		if o.binding != nil && mayHideType.Match(o.binding.Arguments) {
+			bindings[i] = o.binding
+		}
+	}
+	for i, b := range bindings {
+		if !mayHideType.Match(b.Arguments) {
 			continue
 		}
-		id := string(o.version) + b.PropertiesKey
+		id := string(i) + b.PropertiesKey
 		is, wasTried := s.inexact[id]
 		if !wasTried {
 			var err error
@@ -46,31 +56,53 @@ func (s *session) markInexact(ctx context.Context, v *view) error {
 	return nil
 }
 
-func (s *session) hidesType(ctx context.Context, b *importapi.Binding) (is bool, err error) {
+func (s *session) hidesType(ctx context.Context, b *importapi.Binding) (bool, error) {
 	if !s.HidesVoids { // a Polylog's keys cover no types, but it tells
 		var t importapi.Topology
 		err := s.sides[there].get(ctx, s.sides[there].importPath("topology"), &t)
 		return slices.ContainsFunc(t.Bindings, func(told importapi.Binding) bool {
-			return told.IsInexact && told.Destination == b.Destination && told.PropertiesKey == b.PropertiesKey
+			return told.IsInexact && told.PropertiesKey == b.PropertiesKey &&
+				(told.Destination == b.Destination || twinName(told.Destination) == b.Destination)
 		}), err
 	}
 	table, err := importapi.ParseArguments(b.Arguments)
 	if err != nil {
 		return false, declined{err}
 	}
-	source, own := s.sides[there], &importapi.Binding{Source: markName, Destination: markName, DestinationType: "exchange", Key: b.Key}
-	for _, guess := range guesses(table) {
-		if err := s.bindWith(ctx, there, own, guess); err != nil {
+	if isNested.Match(b.Arguments) {
+		isExact, err := s.hasKeyOf(ctx, b, []message.Table{table})
+		return !isExact && err == nil, err
+	}
+	return s.hasKeyOf(ctx, b, guesses(table))
+}
+
+// hasKeyOf reports whether the source gives one of the tables the checksum of a binding.
+func (s *session) hasKeyOf(ctx context.Context, b *importapi.Binding, tables []message.Table) (has bool, err error) {
+	source, own := s.sides[there], &importapi.Binding{Source: markName, Destination: markName, DestinationType: "exchange"}
+	for _, table := range tables {
+		if err := s.bindWith(ctx, there, own, table); err != nil {
 			return false, err
 		}
 	}
 	var listed []importapi.Binding
 	err = source.get(ctx, source.bindingsPath(own), &listed)
-	for _, tried := range listed {
-		is = is || tried.PropertiesKey == b.PropertiesKey
+	for _, tried := range listed { // without a routing key, the properties key is a tilde and the checksum
+		has = has || strings.HasSuffix(b.PropertiesKey, tried.PropertiesKey)
 		err = cmp.Or(err, source.remove(ctx, source.bindingsPath(own, tried.PropertiesKey)))
 	}
-	return is, err
+	return has, err
+}
+
+// inexactTwins returns the exchanges to which a private queue is bound by what cannot cross.
+func inexactTwins(views [2]*view) (exchanges []string) {
+	for _, v := range views {
+		for _, b := range v.forTwins {
+			if b.IsInexact && !slices.Contains(exchanges, b.Source) {
+				exchanges = append(exchanges, b.Source)
+			}
+		}
+	}
+	return exchanges
 }
 
 // guesses returns the table with one number at a time in each form that the API would list alike.

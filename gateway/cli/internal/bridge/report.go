@@ -173,6 +173,9 @@ func (v *vhost) rows() (rows []importapi.Row) {
 			conflicts[d.Object] = d.Reason
 		}
 	}
+	for _, exchange := range v.misbound { // a private queue has no row, and -only can name its exchange
+		conflicts[exchange] = twinReason
+	}
 	doubt := v.doubt()
 	v.mu.Unlock()
 	for i := range rows {
