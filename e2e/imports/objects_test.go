@@ -265,6 +265,50 @@ func TestAVhostThatIsBeingDeletedDeletesNothingHere(t *testing.T) {
 	<-run.status
 }
 
+func TestAQueueIsNotDeletedWhileAPollerHoldsItsMessage(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs0": nil, "jobs1": nil})
+	defer j.join("")()
+	sides := []rabbitSide{j.here, j.there}
+	for i, near := range sides {
+		ch, name := near.channel(), fmt.Sprint("jobs", i)
+		must(t, publishNumbered(ch, name, 0, 1))
+		held, _, err := ch.Get(name, false)
+		must(t, err)
+		sides[1-i].remove("queues/shop/" + name)
+		time.Sleep(5 * time.Second)
+		must(t, held.Nack(false, true))
+		sides[1-i].awaitQueues(true, name)
+	}
+}
+
+func TestACopyThatIsDeclaredOtherwiseUnbindsNothing(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"mail": nil})
+	for _, c := range [][2]string{
+		{"exchanges/shop/events", `{"type": "direct", "durable": true}`},
+		{"queues/shop/mail", `{"durable": true, "arguments": {"x-max-length": 5}}`},
+	} {
+		stop := j.join("")
+		j.statusShows("queue mail may move")
+		stop()
+		j.here.remove(c[0])
+		j.here.put(c[0], c[1])
+		stop = j.join("")
+		j.statusShows("queue mail must wait")
+		time.Sleep(3 * time.Second)
+		if !j.there.hasBinding("mail", "mail.#") {
+			t.Fatalf("another %s has unbound the source's", c[0])
+		}
+		j.here.remove(c[0])
+		j.statusShows("queue mail may move")
+		j.here.awaitBinding("mail", "mail.#")
+		stop()
+	}
+}
+
 func TestARestartBringsNoRevokedUserBack(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)

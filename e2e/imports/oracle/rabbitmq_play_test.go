@@ -19,7 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// The excuses are those of docs/from-rabbitmq.md and docs/design/side-by-side.md.
+// The excuses are exactly those of docs/from-rabbitmq.md#what-differs-from-one-broker.
 const (
 	namedQueue     excuse = "named: the status had objected to the queue"
 	otherExchange  excuse = "excused: a message that has crossed to RabbitMQ shows another exchange"

@@ -105,7 +105,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	})
 	step(p.twinBindings, s.bindTwin, func(change) {})
 	step(p.twinUnbinds, s.delete, func(change) {})
-	deletions, err := s.withoutDownQueues(p.deletions)
+	deletions, err := s.withoutDownQueues(s.withoutHeldQueues(ctx, p.deletions))
 	if err == nil && slices.ContainsFunc(deletions, func(c change) bool { return c.on == here && c.isDurable }) {
 		err = s.checkAdmitted(ctx)
 	}
@@ -138,6 +138,25 @@ func (v *vhost) checkAdmitted(ctx context.Context) error {
 	}
 	defer ch.Drop()
 	return ch.Close()
+}
+
+// withoutHeldQueues spares a queue while a client holds one of its messages, as a poller does. A
+// count and a broker's if-empty see only the ready ones.
+func (s *session) withoutHeldQueues(ctx context.Context, deletions []change) (free []change) {
+	isHeld := make([]bool, len(deletions))
+	logstore.InParallel(nil, changesAtOnce, len(deletions), func(i int) {
+		if c := deletions[i]; c.queue != nil && !c.queue.AutoDelete {
+			var q struct{ Messages int64 }
+			err := s.sides[c.on].get(ctx, s.sides[c.on].path("queues", c.queue.Name), &q)
+			isHeld[i] = q.Messages > 0 || err != nil && !isRefusal(err)
+		}
+	})
+	for i, c := range deletions {
+		if !isHeld[i] {
+			free = append(free, c)
+		}
+	}
+	return free
 }
 
 // withoutDownQueues keeps the bindings of a queue that the source cannot reach. While a queue's

@@ -101,7 +101,7 @@ func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) us
 			}
 		case past[c.item] && !made[destinationItem(b)]:
 			p.stale = append(p.stale, conflict{c.object, staleReason})
-		case !p.agreed.has(c.item), made[exchangeItem(b.Source)], made[destinationItem(b)]:
+		case !p.agreed.has(c.item), made[exchangeItem(b.Source)], made[destinationItem(b)], g.hasDifferingEnd(b):
 			g.bindings = append(g.bindings, change{c.on.other(), c.item, c.object})
 		case isGone(c):
 			g.deletions = append(g.deletions, c)
@@ -213,6 +213,15 @@ func (g *planning) hasQueueOf(c change) bool {
 	to, name := destinationItem(c.binding), c.binding.Destination
 	return c.binding.DestinationType == "exchange" || g.views[c.on.other()].has(to) || g.created[c.on.other()][to] ||
 		g.views[here].hasStream(name) && g.views[there].hasStream(name)
+}
+
+// hasDifferingEnd reports whether one side has declared an end of a binding anew, and otherwise.
+// That side has lost the binding with the old copy, which must not unbind the other.
+func (g *planning) hasDifferingEnd(b *importapi.Binding) bool {
+	differs := func(i item) bool {
+		return g.views[here].has(i) && g.views[there].has(i) && g.views[here].objects[i].version != g.views[there].objects[i].version
+	}
+	return differs(exchangeItem(b.Source)) || differs(destinationItem(b))
 }
 
 // planTwins gives each twin the bindings of its original.

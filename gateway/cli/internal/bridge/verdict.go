@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -191,6 +192,19 @@ func (v *vhost) streamsOnlyHere(views [2]*view) (names []string) {
 	return names
 }
 
+// feedersOf names the first exchanges that are bound to a stream, or returns "".
+func (v *view) feedersOf(stream string) string {
+	var names []string
+	for _, b := range v.bindings {
+		if b.Source != "" && b.DestinationType == "queue" && b.Destination == stream {
+			names = append(names, fmt.Sprintf("'%.60s'", b.Source))
+		}
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	return strings.Join(names[:min(len(names), 3)], " or ")
+}
+
 // streamRows is called with vhost.mu held.
 func (v *vhost) streamRows() (rows []importapi.Row) {
 	has := map[string]bool{}
@@ -203,6 +217,8 @@ func (v *vhost) streamRows() (rows []importapi.Row) {
 		}
 		if v.mine == nil || !v.mine.hasStream(row.Name) {
 			row.Withhold("it does not exist here")
+		} else if feeders := v.mine.feedersOf(row.Name); row.Flow != "" && feeders != "" {
+			row.Reason += "; while it is copied, this side refuses each message that " + feeders + " would route to it"
 		}
 		rows, has[row.Name] = append(rows, row), true
 	}
