@@ -265,11 +265,75 @@ func TestAVhostThatIsBeingDeletedDeletesNothingHere(t *testing.T) {
 	<-run.status
 }
 
-func TestAnEmptyQueueThatHasExpiredIsNotLeft(t *testing.T) {
+func TestAQueueIsNotDeletedWhileAPollerHoldsItsMessage(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
-	j := newJoinedSides(t, map[string]amqp.Table{"empty": expiring, "filled": expiring})
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs0": nil, "jobs1": nil})
+	defer j.join("")()
+	sides := []rabbitSide{j.here, j.there}
+	for i, near := range sides {
+		ch, name := near.channel(), fmt.Sprint("jobs", i)
+		must(t, publishNumbered(ch, name, 0, 1))
+		held, _, err := ch.Get(name, false)
+		must(t, err)
+		sides[1-i].remove("queues/shop/" + name)
+		time.Sleep(5 * time.Second)
+		must(t, held.Nack(false, true))
+		sides[1-i].awaitQueues(true, name)
+	}
+}
+
+func TestACopyThatIsDeclaredOtherwiseUnbindsNothing(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"mail": nil})
+	for _, c := range [][2]string{
+		{"exchanges/shop/events", `{"type": "direct", "durable": true}`},
+		{"queues/shop/mail", `{"durable": true, "arguments": {"x-max-length": 5}}`},
+	} {
+		stop := j.join("")
+		j.statusShows("queue mail may move")
+		stop()
+		j.here.remove(c[0])
+		j.here.put(c[0], c[1])
+		stop = j.join("")
+		j.statusShows("queue mail must wait")
+		time.Sleep(3 * time.Second)
+		if !j.there.hasBinding("mail", "mail.#") {
+			t.Fatalf("another %s has unbound the source's", c[0])
+		}
+		j.here.remove(c[0])
+		j.statusShows("queue mail may move")
+		j.here.awaitBinding("mail", "mail.#")
+		stop()
+	}
+}
+
+func TestARestartBringsNoRevokedUserBack(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"mail": nil})
+	j.there.put("users/app", `{"password": "old", "tags": ""}`)
+	j.there.put("permissions/shop/app", `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	stop := j.join("")
+	j.statusShows("queue mail may move")
+	stop()
+	j.here.remove("users/app")
+	run := j.there.follow(j.b, "-both")
+	j.statusShows("queue mail may move", "user 'app': only the source has it")
+	run.cancel()
+	<-run.status
+	if j.here.get("users/app", new(any)) == nil {
+		t.Error("the user is back")
+	}
+}
+
+func TestAnEmptyQueueThatHasExpiredOrWasDeletedIsNotLeft(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"empty": expiring, "filled": expiring, "deleted": nil})
 	j.join("")()
+	j.here.remove("queues/shop/deleted")
 	ch := j.there.channel()
 	must(t, publishNumbered(ch, "filled", 0, 1))
 	forPeriods(3, func() {
@@ -281,7 +345,7 @@ func TestAnEmptyQueueThatHasExpiredIsNotLeft(t *testing.T) {
 	j.here.awaitQueues(false, "empty", "filled")
 	j.there.remove("connections/username/mover")
 	importSays(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop -finish -definitions=false", 1,
-		"left: queue 'filled'", "has left 1 object")
+		"left: queue 'filled'", "declare it here", "has left 1 object")
 }
 
 func TestAFollowerWaitsForASideThatIsAwayAtItsStart(t *testing.T) {

@@ -32,6 +32,7 @@ type usage struct {
 	// hasExpired says that the other copy may have expired. isUsed then says that this one is wanted:
 	// the source still has it, or a client here has used it since the source last had it.
 	hasExpired, isUsed bool
+	lingers            bool // see queue.lingers
 }
 
 // planner compares the sides with what they have agreed on. It does no I/O.
@@ -100,7 +101,7 @@ func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) us
 			}
 		case past[c.item] && !made[destinationItem(b)]:
 			p.stale = append(p.stale, conflict{c.object, staleReason})
-		case !p.agreed.has(c.item), made[exchangeItem(b.Source)], made[destinationItem(b)]:
+		case !p.agreed.has(c.item), made[exchangeItem(b.Source)], made[destinationItem(b)], g.hasDifferingEnd(b):
 			g.bindings = append(g.bindings, change{c.on.other(), c.item, c.object})
 		case isGone(c):
 			g.deletions = append(g.deletions, c)
@@ -148,6 +149,9 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 			}
 			lone, stays[o.version] = append(lone, change{w, i, o}), true
 			lastOn[i] = w
+			if o.version != i && p.agreed.has(i) { // version 0.6.0 has stored the name alone
+				p.agreed.add(o.version, o.isDurable)
+			}
 			if on, wasMade := p.madeOn[i]; wasMade && on == w { // only the command's copy is left
 				p.agreed.add(o.version, o.isDurable)
 			} else if was, wasLone := p.lastOn[i]; wasLone && was != w { // a client has declared it again
@@ -179,7 +183,7 @@ func (g *planning) settleQueue(c change, u usage) {
 			g.expired[c.item] = true
 		}
 	case u.hasExpired: // this copy is renewed no more, and a client can still use it until it expires
-	case !u.isKnown || !u.exists:
+	case !u.isKnown || !u.exists, u.lingers:
 	case u.ready > 0 && !c.queue.AutoDelete:
 		g.createQueue(c)
 	default:
@@ -209,6 +213,15 @@ func (g *planning) hasQueueOf(c change) bool {
 	to, name := destinationItem(c.binding), c.binding.Destination
 	return c.binding.DestinationType == "exchange" || g.views[c.on.other()].has(to) || g.created[c.on.other()][to] ||
 		g.views[here].hasStream(name) && g.views[there].hasStream(name)
+}
+
+// hasDifferingEnd reports whether one side has declared an end of a binding anew, and otherwise.
+// That side has lost the binding with the old copy, which must not unbind the other.
+func (g *planning) hasDifferingEnd(b *importapi.Binding) bool {
+	differs := func(i item) bool {
+		return g.views[here].has(i) && g.views[there].has(i) && g.views[here].objects[i].version != g.views[there].objects[i].version
+	}
+	return differs(exchangeItem(b.Source)) || differs(destinationItem(b))
 }
 
 // planTwins gives each twin the bindings of its original.
