@@ -17,7 +17,7 @@ func TestAFailureDoesNotSlowATask(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			core, lines := observer.New(zap.WarnLevel)
 			g, rounds := &Gateway{log: zap.New(core)}, 0
-			ctx, cancel := context.WithTimeout(t.Context(), 2*sweepRetry)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*sweepRetry-sweepMin) // no round is due then
 			defer cancel()
 			g.loop(ctx, "work", func(context.Context) (time.Duration, error) {
 				rounds++
