@@ -189,7 +189,10 @@ func TestTheWayBackWaitsForAMessageThatAClientHolds(t *testing.T) {
 	importSays(t, j.b, line, 1, "that a client here has not acknowledged")
 	must(t, ch.Close())
 	importSays(t, j.b, line+" -there other", 1, "queue 'jobs' in vhost 'shop' would keep messages here")
-	importSays(t, j.b, line, 0, "is given up")
+	// A conflict ends with the move, and a second run could not give that up again.
+	j.here.put("exchanges/shop/odd", `{"type": "direct", "durable": true}`)
+	j.there.put("exchanges/shop/odd", `{"type": "fanout", "durable": true}`)
+	importSays(t, j.b, line, 0, "is given up", "exchange 'odd'")
 	client.Get(t, j.there.channel(), "jobs")
 }
 

@@ -106,6 +106,11 @@ func (r *RabbitMQ) runBoth(ctx context.Context) (importer.Summary, error) {
 	r.shared = remote.NewPool(r.dialer(), 0, sharedBytes)
 	r.joins.stop(r.transferAll(ctx, file, k, r.access.follow))
 	r.joins.running.Wait()
+	for _, vhost := range r.joins.names {
+		for object, reason := range r.bridge.Conflicts(vhost) {
+			r.LeaveQuietly(object, errors.New(reason))
+		}
+	}
 	return r.crossings(), context.Cause(ctx)
 }
 
@@ -289,7 +294,7 @@ func (r *RabbitMQ) findNodeListener(ctx context.Context) (err error) {
 	return nil
 }
 
-// crossings lists the queues whose messages have crossed, and leaves what still differs.
+// crossings lists the queues whose messages have crossed.
 func (r *RabbitMQ) crossings() importer.Summary {
 	rows := importer.Summary{{"VHOST", "QUEUE", "CROSSED HERE", "CROSSED THERE", "WAITING"}}
 	for _, vhost := range r.joins.names {
@@ -297,9 +302,6 @@ func (r *RabbitMQ) crossings() importer.Summary {
 			if row.Kind != "stream" && row.CrossedHere+row.CrossedThere+row.Waiting > 0 {
 				rows = append(rows, []any{vhost, row.Name, row.CrossedHere, row.CrossedThere, row.Waiting})
 			}
-		}
-		for object, reason := range r.bridge.Conflicts(vhost) {
-			r.LeaveQuietly(object, errors.New(reason))
 		}
 	}
 	return rows
