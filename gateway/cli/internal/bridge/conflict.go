@@ -112,7 +112,8 @@ func queuesBehind(causes []cause, views ...*view) map[string]string {
 		if isReached[to] {
 			return
 		}
-		if isReached[to] = true; to.Kind == "queue" {
+		isReached[to] = true
+		if to.Kind == "queue" {
 			queues[to.Name] = name
 		}
 		for _, next := range onward[to] {

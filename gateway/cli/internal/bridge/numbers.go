@@ -8,6 +8,7 @@ import (
 	"math"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -129,9 +130,14 @@ func formsOf(v message.Value) (encoded [][]byte) {
 		return [][]byte{binary.BigEndian.AppendUint64([]byte{byte(message.TypeTimestamp)}, uint64(n))}
 	}
 	f, isFloat := v.Float()
-	for scale := 0; isFloat && scale <= 6; scale++ {
-		if n := math.Round(f * math.Pow10(scale)); n >= 0 && n <= math.MaxInt32 && n/math.Pow10(scale) == f {
-			encoded = append(encoded, binary.BigEndian.AppendUint32([]byte{byte(message.TypeDecimal), byte(scale)}, uint32(n)))
+	if !isFloat || f < 0 || f > math.MaxUint8 {
+		return nil
+	}
+	// RabbitMQ writes the scale before the point and the digits after it, so 3.10 is listed as 2.31.
+	_, digits, _ := strings.Cut(strconv.FormatFloat(f, 'f', -1, 64), ".")
+	for zeros := range 6 {
+		if n, err := strconv.ParseUint("0"+digits+strings.Repeat("0", zeros), 10, 31); err == nil {
+			encoded = append(encoded, binary.BigEndian.AppendUint32([]byte{byte(message.TypeDecimal), byte(f)}, uint32(n)))
 		}
 	}
 	return encoded

@@ -45,7 +45,8 @@ func (s *session) report() {
 				clients = now
 			}
 			s.mu.Lock()
-			if s.deserted = (time.Time{}); err != nil || len(now) > 0 {
+			s.deserted = time.Time{}
+			if err != nil || len(now) > 0 {
 				visited = began
 			} else if began.Sub(visited) >= desertedAfter {
 				s.deserted = began
