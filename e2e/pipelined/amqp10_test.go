@@ -28,6 +28,7 @@ var amqp1 = protocol{
 	chosen: []string{
 		"auto-delete:reject,detach,close", "auto-delete:reject,end", "auto-delete:reject,lost", "classic:send,drain,close",
 		"drop-head:send,detach,close", "reject-publish:release,send,close", "reject-publish:send,release,close",
+		"drop-head:accept,modify,detach,lost", "drop-head:release,detach,close",
 	},
 	allows: func(s sequence, request string) bool {
 		if s.has("delete") || s.has("detach") && isAutoDelete(s.kind) { // the broker detaches the links

@@ -160,9 +160,11 @@ func (v *View) trimSoon(queues ...*topic.Topic) {
 // trimBeforeDeletion makes the dead letters of the messages that earlier publishes have pushed out.
 // A failure does not stop the deletion, which may be what makes room on the disk.
 func (v *View) trimBeforeDeletion(ctx context.Context, t *topic.Topic) {
-	if t = v.latest(t); t.Overflow == topic.DropHead {
-		_ = v.trimReadable(ctx, t)
+	if t = v.latest(t); t.Overflow != topic.DropHead || v.awaitReadable(ctx) != nil {
+		return
 	}
+	// The queue may be within its limit only because a trim holds messages, so this waits for its lock.
+	_ = v.lockAndTrim(ctx, t)
 }
 
 func (v *View) trimReadable(ctx context.Context, t *topic.Topic) error {
@@ -173,6 +175,10 @@ func (v *View) trimReadable(ctx context.Context, t *topic.Topic) error {
 	if err != nil || l.messages == 0 {
 		return err
 	}
+	return v.lockAndTrim(ctx, t)
+}
+
+func (v *View) lockAndTrim(ctx context.Context, t *topic.Topic) error {
 	q, err := v.lockQueue(ctx, t)
 	if err != nil {
 		return err
