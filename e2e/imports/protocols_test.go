@@ -355,9 +355,14 @@ func TestAnImportAccountsForMessagesThatItDoesNotGet(t *testing.T) {
 
 	run := startImport(t, b, fmt.Sprintf("rabbitmq http://mover:%s@%s -vhosts shop -patience %v", sourcePassword, there.http, 5*time.Minute))
 	await(t, "the wait for room", func() error { return run.says("at its length limit") })
-	client.AwaitReady(t, local, "short", 3)
-	_, err = local.QueuePurge("short", false)
-	must(t, err)
+	purged := 0
+	await(t, "the purge of all three messages", func() error { // a count shows them before they are on disk
+		n, err := local.QueuePurge("short", false)
+		if purged += n; err == nil && purged < 3 {
+			err = fmt.Errorf("%d are purged", purged)
+		}
+		return err
+	})
 	_, err = ch.QueuePurge("purged", false)
 	must(t, errors.Join(err, client.Get(t, local, "purged").Ack(false)))
 	run.ends(t, 1, "left: queue 'purged' in vhost 'shop': 3 of its 3 messages are neither here nor at the source",
