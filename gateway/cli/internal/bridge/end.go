@@ -100,6 +100,7 @@ func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration)
 	return v.join(ctx, func(s *session) (bool, error) {
 		var listed []struct {
 			Name    string
+			Ready   int64 `json:"messages_ready"`
 			Unacked int64 `json:"messages_unacknowledged"`
 		}
 		if err := s.sides[here].get(ctx, s.sides[here].path("queues"), &listed); err != nil {
@@ -108,9 +109,13 @@ func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		var obstacle error
-		for _, q := range listed { // such a message returns to its queue when the client leaves
-			if q.Unacked > 0 && s.queues[q.Name] != nil {
+		for _, q := range listed {
+			switch {
+			case s.queues[q.Name] == nil:
+			case q.Unacked > 0: // such a message returns to its queue when the client leaves
 				obstacle = errors.New(s.queueObject(q.Name) + " has messages that a client here has not acknowledged; stop that client")
+			case q.Ready > 0 && obstacle == nil: // it may have returned since the look has counted
+				obstacle = errors.New(s.queueObject(q.Name) + " still has messages here")
 			}
 		}
 		last := began // when a pump last took a message
