@@ -163,7 +163,7 @@ func (v *View) trimBeforeDeletion(ctx context.Context, t *topic.Topic) {
 	if t = v.latest(t); t.Overflow != topic.DropHead || v.awaitReadable(ctx) != nil {
 		return
 	}
-	// The queue may be within its limit only because a trim holds messages, so this waits for its lock.
+	// The queue may be within its limit only because a trim holds messages, so this takes the lock.
 	_ = v.lockAndTrim(ctx, t)
 }
 
