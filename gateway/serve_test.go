@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -41,13 +42,21 @@ func serveNode(t *testing.T, s settings, joined func()) *servedNode {
 		}
 	})
 	n := &servedNode{t, logs, func() { cancel(); serving.Wait() }}
-	t.Cleanup(n.stop)
+	t.Cleanup(func() {
+		n.stop()
+		if t.Failed() {
+			for _, e := range logs.All() {
+				t.Log(e.Time.Format(time.StampMilli), s["node"], e.Message, e.ContextMap())
+			}
+		}
+	})
 	return n
 }
 
-func (n *servedNode) awaitLine(message string) {
+func (n *servedNode) awaitLine(start string) {
 	n.t.Helper()
-	seed.Await(n.t, "the line "+message, func() bool { return n.t.Failed() || n.logs.FilterMessage(message).Len() > 0 })
+	matches := func(e observer.LoggedEntry) bool { return strings.HasPrefix(e.Message, start) }
+	seed.Await(n.t, "the line "+start, func() bool { return n.t.Failed() || n.logs.Filter(matches).Len() > 0 })
 }
 
 func TestANodeThatLosesItsMajorityWhileItStartsBeginsAnew(t *testing.T) {
@@ -61,7 +70,18 @@ func TestANodeThatLosesItsMajorityWhileItStartsBeginsAnew(t *testing.T) {
 	}
 	first := node("n1", seeds[0])
 	n1 := serveNode(t, first, func() {})
-	n2 := serveNode(t, node("n2", seeds[1]), sync.OnceFunc(n1.stop))
+	stopped := make(chan struct{})
+	n2 := serveNode(t, node("n2", seeds[1]), func() {
+		select {
+		case <-stopped:
+		case <-t.Context().Done():
+		}
+	})
+	// Both must be members first. Otherwise n2 removes the voter n1, and is a majority alone.
+	n1.awaitLine("ready")
+	n2.awaitLine("joined the cluster")
+	n1.stop()
+	close(stopped)
 	n2.awaitLine("restarting")
 	serveNode(t, first, func() {})
 	n2.awaitLine("ready")
