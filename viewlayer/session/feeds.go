@@ -98,6 +98,9 @@ func (v *View) holdFeed(t *topic.Topic, sh logstore.Shard) *feed {
 		w.all[sh] = f
 		f.holders++
 		f.forWildcards.Store(true)
+		if isNew && w.complete { // a session looks only at active feeds for what it has not read
+			v.queueFeed(f)
+		}
 	}
 	fs.mu.Unlock()
 	if !isNew {
@@ -131,22 +134,26 @@ func (v *View) shardsGrew(shards []logstore.Shard) {
 	defer fs.mu.Unlock()
 	for _, sh := range shards {
 		fs.lastGrown = max(fs.lastGrown, sh)
-		f := fs.byShard[sh]
-		if f == nil || f.grown {
-			continue
+		if f := fs.byShard[sh]; f != nil {
+			v.queueFeed(f)
 		}
-		f.grown = true
-		if _, active := fs.active[f]; active {
-			continue
-		}
-		fs.active[f], fs.queue = struct{}{}, append(fs.queue, f)
-		if fs.idle > 0 {
-			fs.idle--
-			fs.work.Signal()
-		} else if fs.workers < feedWorkers {
-			fs.workers++
-			v.spawn(v.runFeeds)
-		}
+	}
+}
+
+// queueFeed has a worker run a feed. The caller holds feeds.mu.
+func (v *View) queueFeed(f *feed) {
+	fs := &v.feeds
+	f.grown = true
+	if _, active := fs.active[f]; active {
+		return
+	}
+	fs.active[f], fs.queue = struct{}{}, append(fs.queue, f)
+	if fs.idle > 0 {
+		fs.idle--
+		fs.work.Signal()
+	} else if fs.workers < feedWorkers {
+		fs.workers++
+		v.spawn(v.runFeeds)
 	}
 }
 
