@@ -17,8 +17,8 @@ import (
 const (
 	// SampleStep is the time between two samples, and so the time over which a rate is measured.
 	SampleStep = 5 * time.Second
-	// The pause after a sample of all queues is at least samplingRest times as long as that took,
-	// and at most sampleStepMax.
+	// The pause after a round of samples is samplingRest times as long as a round takes, and at most
+	// sampleStepMax.
 	samplingRest  = 200
 	sampleStepMax = time.Minute
 	// HistoryMax is how many samples of a node or a queue are kept for plots.
@@ -40,6 +40,16 @@ const (
 	figureTakenByShare = figureSentByMQTT + 1
 )
 
+// pauses spaces the rounds of one sampling goroutine.
+type pauses struct{ lastTook time.Duration }
+
+// after returns the pause after a round. The shorter of the last two rounds counts, so that one
+// stall of the process does not freeze all rates for a minute.
+func (p *pauses) after(took time.Duration) time.Duration {
+	took, p.lastTook = min(took, p.lastTook), took
+	return min(max(samplingRest*took, SampleStep), sampleStepMax)
+}
+
 // Place names a queue or an exchange.
 type Place struct{ Vhost, Name string }
 
@@ -49,6 +59,7 @@ type samples struct {
 	exchanges meter[Place]
 	node      meter[string]
 	rounds    queueRounds
+	pauses    pauses
 	groups    groupRounds
 	totals    atomic.Pointer[sampledTotals] // nil before the first round, and after one that failed
 
@@ -130,7 +141,7 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 	}
 	s.totals.Store(totals)
 	s.rounds.add(began, points)
-	return min(max(samplingRest*st.Now().Sub(began), SampleStep), sampleStepMax), nil
+	return s.pauses.after(st.Now().Sub(began)), nil
 }
 
 // ForgetVhost takes a deleted vhost out of the last sample.
