@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -48,6 +49,7 @@ func (f *front) pass(to io.Writer, from io.Reader) {
 
 func TestANodeLeavesAFrozenServerOfAnExternalNATS(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	server, dir, ctx := outsideServer(t), t.TempDir(), limited(t)
 	fronts := []*front{newFront(t, server), newFront(t, server)}
 	p, err := Start(Options{Name: "test", Node: "n1", Dir: dir, External: []string{fronts[0].url, fronts[1].url}, Replicas: 1, GoneAfter: time.Hour})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -38,7 +39,7 @@ func (s *stage) routes() http.Handler {
 		"/disk/fill":   func() (any, error) { return nil, s.restartWithFreeMin("4096GiB") },
 		"/disk/free":   func() (any, error) { return nil, s.restartWithFreeMin("0") },
 		"/share/join":  func() (any, error) { return nil, s.joinShareGroup("sharers", "shared") },
-		"/share/work":  func() (any, error) { return nil, s.joinShareGroup("errands", "errands") },
+		"/share/work":  func() (any, error) { return nil, s.workInShareGroup("errands", "errands") },
 		"/share/leave": func() (any, error) { s.leaveShareGroup(); return nil, nil },
 		"/cluster/start": func() (_ any, err error) {
 			if s.cluster, err = harness.LaunchCluster(harness.ClusterOptions{}); err != nil {
@@ -79,6 +80,18 @@ func (s *stage) restartWithFreeMin(size string) error {
 func (s *stage) joinShareGroup(group, topic string) (err error) {
 	s.worker, err = kgo.NewClient(kgo.SeedBrokers(s.broker.Kafka), kgo.ClientID("sharer"), kgo.ShareGroup(group), kgo.ConsumeTopics(topic))
 	return err
+}
+
+// workInShareGroup also polls, because the client fetches only once until it is polled.
+func (s *stage) workInShareGroup(group, topic string) error {
+	if err := s.joinShareGroup(group, topic); err != nil {
+		return err
+	}
+	go func(worker *kgo.Client) {
+		for !worker.PollFetches(context.Background()).IsClientClosed() {
+		}
+	}(s.worker)
+	return nil
 }
 
 func (s *stage) leaveShareGroup() {

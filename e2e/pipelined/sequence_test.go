@@ -161,6 +161,7 @@ func compare(t *testing.T, aName string, a outcome, bName string, b outcome, exc
 // onOneNode checks so many drawn sequences on the real binary.
 func (p *protocol) onOneNode(t *testing.T, n int) {
 	t.Parallel()
+	sim.Test(t)
 	b := harness.Start(t, harness.Options{})
 	for _, s := range p.draw(seed.Rand(t), n) {
 		t.Run(s.String(), func(t *testing.T) { p.expectOrder(t, p.address(b), s) })
