@@ -23,6 +23,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/kafka"
@@ -91,9 +92,10 @@ type Gateway struct {
 	settling  atomic.Bool // see settle
 	all       *slots
 
-	incidents recentIncidents
-	surveyed  atomic.Pointer[[]stats.Problem] // nil before the first survey
-	logged    loggedProblems
+	incidents  recentIncidents
+	surveyed   atomic.Pointer[[]stats.Problem] // nil before the first survey
+	surveyCost tick.Cost
+	logged     loggedProblems
 
 	localLoginLogged atomic.Bool // see findLocalLogins
 

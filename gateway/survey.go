@@ -33,7 +33,7 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	}
 	found := l.abridged()
 	g.surveyed.Store(&found)
-	return max(surveyRest*time.Since(began), problemStep), nil
+	return max(surveyRest*g.surveyCost.After(time.Since(began)), problemStep), nil
 }
 
 // findGroupless finds the queues that do not wait for one of this node's Kafka consumers.

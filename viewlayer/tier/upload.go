@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -67,6 +68,7 @@ type Uploader struct {
 	leads          bool
 	merges         merges
 	retryPause     time.Duration
+	surveyCost     tick.Cost
 	width          int // how many uploads may run at once
 	pressed        bool
 	toldOfPressure time.Time
@@ -116,10 +118,10 @@ func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 	u.findMerges(ctx)
 	if !leads && (u.merges.own == 0 || u.store.Available() != nil) {
 		u.Rest()
-		return min(max(surveyShare*u.opts.Now().Sub(began), restPause), surveyPauseMax)
+		return min(max(surveyShare*u.surveyCost.After(u.opts.Now().Sub(began)), restPause), surveyPauseMax)
 	}
 	due, surveyErr := u.survey(ctx)
-	next = min(max(surveyShare*u.opts.Now().Sub(began), surveyPauseMin), surveyPauseMax)
+	next = min(max(surveyShare*u.surveyCost.After(u.opts.Now().Sub(began)), surveyPauseMin), surveyPauseMax)
 	if u.pressed {
 		next = max(next/surveyShare, surveyPauseMin)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -37,10 +38,10 @@ type groupRounds struct {
 	followed map[GroupName]*followedGroup
 
 	// Only the sampling goroutine uses these.
-	until  time.Time // the time that the series' last samples stand for
-	seq    uint64    // of the log at the last round
-	next   string    // where the search goes on; see group.Coordinator.EachNameFrom
-	pauses pauses
+	until time.Time // the time that the series' last samples stand for
+	seq   uint64    // of the log at the last round
+	next  string    // where the search goes on; see group.Coordinator.EachNameFrom
+	cost  tick.Cost
 }
 
 // SampleGroups samples the lag of groups, and returns when it is due again. One goroutine calls it.
@@ -79,7 +80,7 @@ func (st *Stats) SampleGroups(context.Context) (time.Duration, error) {
 		}
 	}
 	h.add(found, steps)
-	return h.pauses.after(st.Now().Sub(began)), nil
+	return pauseAfter(h.cost.After(st.Now().Sub(began))), nil
 }
 
 // sampleGroup returns a group with one sample. As in the group's own view, a partition without a

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -40,14 +41,8 @@ const (
 	figureTakenByShare = figureSentByMQTT + 1
 )
 
-// pauses spaces the rounds of one sampling goroutine.
-type pauses struct{ lastTook time.Duration }
-
-// after returns the pause after a round. The shorter of the last two rounds counts, so that one
-// stall of the process does not freeze all rates for a minute.
-func (p *pauses) after(took time.Duration) time.Duration {
-	took, p.lastTook = min(took, p.lastTook), took
-	return min(max(samplingRest*took, SampleStep), sampleStepMax)
+func pauseAfter(cost time.Duration) time.Duration {
+	return min(max(samplingRest*cost, SampleStep), sampleStepMax)
 }
 
 // Place names a queue or an exchange.
@@ -59,7 +54,7 @@ type samples struct {
 	exchanges meter[Place]
 	node      meter[string]
 	rounds    queueRounds
-	pauses    pauses
+	cost      tick.Cost // of a round of queues
 	groups    groupRounds
 	totals    atomic.Pointer[sampledTotals] // nil before the first round, and after one that failed
 
@@ -141,7 +136,7 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 	}
 	s.totals.Store(totals)
 	s.rounds.add(began, points)
-	return s.pauses.after(st.Now().Sub(began)), nil
+	return pauseAfter(s.cost.After(st.Now().Sub(began))), nil
 }
 
 // ForgetVhost takes a deleted vhost out of the last sample.
