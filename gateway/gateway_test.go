@@ -161,18 +161,25 @@ func TestBrokerSaysWhereItServesAndEndsInOrder(t *testing.T) {
 	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("after the end the file of addresses is there: %v", err)
 	}
-	for protocol, addr := range b.Addresses() {
-		if conn, err := net.Dial("tcp", addr); err == nil {
-			conn.Close()
-			t.Errorf("after the end %s is served", protocol)
-		}
-	}
-	again := launch(t, Options{Config: c}) // the same data
+	// These ports are chosen, because the kernel may give one of its own to another test at once.
+	again := launch(t, Options{Config: configure(t, settings{
+		"data": c.Data, "amqp.listen": seed.FreeAddress(t), "kafka.listen": seed.FreeAddress(t),
+		"mqtt.listen": seed.FreeAddress(t), "http.listen": seed.FreeAddress(t),
+	})})
 	if n := again.logs.FilterMessage("the log is open").FilterField(zap.Int64("replayed_entries", 0)).Len(); n != 1 {
 		t.Error("after an orderly end there is something to recover")
 	}
 	if again.views.cluster != b.views.cluster || b.views.cluster == "" {
 		t.Errorf("the data was named %q and is named %q after a restart", b.views.cluster, again.views.cluster)
+	}
+	if err := again.end(); err != nil {
+		t.Fatal(err)
+	}
+	for protocol, addr := range again.Addresses() {
+		if conn, err := net.Dial("tcp", addr); err == nil {
+			conn.Close()
+			t.Errorf("after the end %s is served", protocol)
+		}
 	}
 }
 

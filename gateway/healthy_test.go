@@ -50,7 +50,12 @@ func TestJobsThatHavePassedADelayQueueAreNoFailures(t *testing.T) {
 		}
 		b.confirmed("", c.from, text("job"))
 		b.messages(c.to, 1)
-		if got := b.manage("GET", "polylog/dead-letters/%2F", ""); strings.Contains(got, `"name":"`+c.to+`"`) != c.hasFailed {
+		var got string
+		seed.Await(t, "a whole search", func() bool {
+			got = b.manage("GET", "polylog/dead-letters/%2F", "")
+			return strings.Contains(got, `"done":true`)
+		})
+		if strings.Contains(got, `"name":"`+c.to+`"`) != c.hasFailed {
 			t.Errorf("after a job has gone from %s to %s, the dead letters are %s", c.from, c.to, got)
 		}
 	}

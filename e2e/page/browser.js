@@ -131,7 +131,7 @@ class Tab {
       if (Date.now() - last < pause) return
       await this.page.evaluate(() => document.dispatchEvent(new Event('visibilitychange')))
       last = Date.now()
-      pause *= 1.3
+      pause = Math.min(pause * 1.3, 4000)
     })
   }
 

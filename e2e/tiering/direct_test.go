@@ -22,6 +22,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 var directQueue = amqp.Table{"x-remote-write": "direct"}
@@ -78,6 +79,7 @@ func producerOf(t *testing.T, b *harness.Broker, topic string) func(body string)
 
 func TestDirectTopicsAreReadOnAnotherNode(t *testing.T) {
 	t.Parallel()
+	sim.OrSoak(t)
 	bucket := t.TempDir()
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: packing(bucket)})
 	writer, reader := c.Nodes[1], c.Nodes[2]

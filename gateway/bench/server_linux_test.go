@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
+// This test runs alone, because the kernel may give a port that is free again to another test.
 func TestListenerIsFoundByItsAddress(t *testing.T) {
-	t.Parallel()
 	for _, at := range []string{"127.0.0.1:0", "[::1]:0", ":0"} {
 		l, err := net.Listen("tcp", at)
 		if err != nil {
@@ -33,7 +33,7 @@ func TestListenerIsFoundByItsAddress(t *testing.T) {
 			t.Errorf("%s is listened at by %d (%v), want %d", address, pid, err, os.Getpid())
 		}
 		l.Close()
-		if pid, err := listenerOf(address); err == nil {
+		if pid, err := listenerOf(address); err == nil && pid == os.Getpid() {
 			t.Errorf("%s is listened at by %d after the end", address, pid)
 		}
 	}

@@ -282,10 +282,13 @@ func TestStaticMemberComesBackToItsPlace(t *testing.T) {
 	opts := func(id string) []kgo.Opt {
 		return []kgo.Opt{kgo.InstanceID(id), kgo.SessionTimeout(patience), kgo.Balancers(kgo.RangeBalancer())}
 	}
-	var joins atomic.Int32
-	one := p.hire(b, append(opts("one"), kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { joins.Add(1) }))...)
+	var joins, ofOne atomic.Int32
+	one := p.hire(b, append(opts("one"), kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, assigned map[string][]int32) {
+		joins.Add(1)
+		ofOne.Store(int32(len(assigned["jobs"])))
+	}))...)
 	two := p.hire(b, opts("two")...)
-	seed.Await(t, "two share", func() bool { return len(two.partitions()) == 2 && p.count() == 400 })
+	seed.Await(t, "two share", func() bool { return ofOne.Load() == 2 && len(two.partitions()) == 2 && p.count() == 400 })
 	before, joined := two.partitions(), joins.Load()
 	_, generation := two.cl.GroupMetadata()
 
@@ -435,6 +438,7 @@ func TestCommitSurvivesPowerCut(t *testing.T) {
 	write(t, b, 0, 100, 2)
 	w := p.hire(b, kgo.InstanceID("one"))
 	seed.Await(t, "all is read", func() bool { return p.count() == 100 })
+	w.end(false) // its last commit is answered then
 	var last int64
 	for i := range int64(50) {
 		if err := adm.CommitAllOffsets(ctx, "tool", offsets("jobs", i)); err != nil {
@@ -444,8 +448,6 @@ func TestCommitSurvivesPowerCut(t *testing.T) {
 	}
 	_, generation := w.cl.GroupMetadata()
 	fs = fs.Crash(vfs.CrashPlan{Kind: vfs.DropUnsynced})
-	w.stop()
-	<-w.done
 
 	b = startGroups(t, fs, nil)
 	adm = b.admin()

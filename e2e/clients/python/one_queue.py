@@ -88,7 +88,7 @@ def _():
 
 @check("the delay of a retry grows with the failures of both, of which the end of a lock is one")
 def _():
-    delay, lock = 300, 3000
+    delay, lock = 300, 8000
     retries = {"x-delayed-retry-type": "failed", "x-delayed-retry-min": delay, "x-delayed-retry-max": 60_000}
 
     def took_at_least(milliseconds, began):
