@@ -3,10 +3,13 @@ package imports_test
 import (
 	"bytes"
 	"errors"
+	"regexp"
 	"strings"
 
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -56,4 +59,42 @@ func kafkasLimitBindsAllProtocols(m *move) {
 	m.awaitRow(m.topic, "has moved")
 	follower.stop()
 	must(m.t, m.publishByAMQP(2*limit)) // the move is over
+}
+
+// Nobody can be refused a dead letter or a will, so the operator gets the record and two cures.
+func aLargeRecordWithoutAPublisherIsNamed(m *move) {
+	m.there.set("max.message.bytes", "2000")
+	follower := m.follow()
+	m.awaitRow(m.topic, ":")
+	m.finish()
+
+	conn := client.DialAMQP(m.t, m.node)
+	ch, jobs := client.OpenChannel(m.t, conn), m.topic+"-jobs"
+	client.Declare(m.t, ch, jobs, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": m.topic})
+	client.PublishConfirmed(m.t, conn, jobs, "before", strings.Repeat("x", 3000), "after")
+	var last amqp.Delivery
+	for range 3 {
+		last = client.Get(m.t, ch, jobs)
+	}
+	must(m.t, last.Nack(true, false))
+	m.awaitRow(m.topic, "The record at offset 1 in Polylog holds up all behind it")
+	m.awaitRow(m.topic, "delete the partition's records before offset 2 in Polylog")
+	m.there.awaitEnd(1)
+	var before kadm.Offsets
+	before.AddOffset(m.topic, 0, 2, -1)
+	answers, err := m.here.DeleteRecords(m.t.Context(), before)
+	must(m.t, errors.Join(err, answers.Error()))
+	m.awaitRow(m.topic, "has moved:  (partition 0: the offsets 1 to 1 were removed here")
+	m.there.awaitEnd(2)
+
+	will := &paho.WillMessage{Topic: m.topic, QoS: 1, Payload: make([]byte, 4000)}
+	device := client.ConnectPaho(m.t, m.node, &paho.Connect{CleanStart: true, WillMessage: will})
+	must(m.t, device.Disconnect(&paho.Disconnect{ReasonCode: packets.DisconnectDisconnectWithWillMessage}))
+	said := m.awaitRow(m.topic, "The record at offset 3 in Polylog")
+	m.there.set("max.message.bytes", regexp.MustCompile(`at least (\d+)`).FindStringSubmatch(said)[1])
+	if got := m.there.read(3); string(got[0].Value) != "before" || string(got[1].Value) != "after" || len(got[2].Value) != len(will.Payload) {
+		m.t.Errorf("Kafka has got %.20q, %.20q and %d bytes", got[0].Value, got[1].Value, len(got[2].Value))
+	}
+	m.awaitRow(m.topic, "has moved")
+	follower.kill()
 }

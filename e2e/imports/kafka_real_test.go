@@ -41,7 +41,10 @@ func TestRealKafkaMovesInAndOutAgain(t *testing.T) {
 // playKafkaScenes plays the scenes that depend on how Kafka itself behaves.
 func playKafkaScenes(t *testing.T, old string) {
 	b := harness.Start(t, harness.Options{Env: quickGroups})
-	for topic, play := range map[string]func(*move){"rights": missingRightsAreNamed, "expired": anExpiredProducerGoesOn, "early": kafkasDefaultsBindProducersHere} {
+	for topic, play := range map[string]func(*move){
+		"rights": missingRightsAreNamed, "expired": anExpiredProducerGoesOn, "early": kafkasDefaultsBindProducersHere,
+		"large": aLargeRecordWithoutAPublisherIsNamed,
+	} {
 		t.Run(topic, func(t *testing.T) {
 			t.Parallel()
 			play(newMove(t, topic, 1, old, b))

@@ -36,8 +36,8 @@ func playVerdictScenes(t *testing.T, old string) {
 	}
 }
 
-// awaitRow waits until the status of a topic or group has the words.
-func (m *move) awaitRow(name, words string) {
+// awaitRow waits until the status of a topic or group has the words, and returns the status.
+func (m *move) awaitRow(name, words string) (said string) {
 	m.t.Helper()
 	awaitLong(m.t, words, func() error {
 		time.Sleep(200 * time.Millisecond) // bounds the load
@@ -49,7 +49,7 @@ func (m *move) awaitRow(name, words string) {
 		err = fmt.Errorf("no report has %s", name)
 		for _, report := range reports {
 			for _, r := range report.Rows {
-				if said := fmt.Sprintf("%s: %s (%s)", r.Verdict, r.Reason, r.Trouble); r.Name == name && strings.Contains(said, words) {
+				if said = fmt.Sprintf("%s: %s (%s)", r.Verdict, r.Reason, r.Trouble); r.Name == name && strings.Contains(said, words) {
 					return nil
 				} else if r.Name == name {
 					err = fmt.Errorf("%s has %s", name, said)
@@ -58,6 +58,7 @@ func (m *move) awaitRow(name, words string) {
 		}
 		return err
 	})
+	return said
 }
 
 func (g *group) awaitOffset(s *kafkaSide, oneOf ...int64) {

@@ -32,6 +32,7 @@ type wayBack struct {
 	unread int64     // offsets below There that Kafka had removed before the command could read them
 	seen   time.Time // when a request was sent whose answer showed that Kafka ends at There
 
+	first   int64 // the offset here of the first record in the last batch that was built
 	trouble error // why the records wait
 	retry   time.Time
 }
@@ -274,6 +275,9 @@ func (b *wayBack) nextBatch(raw []byte, t *kafkaTopic) ([]byte, error) {
 				continue
 			}
 			r, n, mark := it.Record(), int64(out.Len()), out.Mark()
+			if n == 0 {
+				b.first = it.Offset()
+			}
 			headers = r.AppendHeaders(headers[:0])
 			// An application may have copied the header from another record, and it must not mislead.
 			if _, hasOne := offsetInHeader(headers); hasOne || it.Offset() != b.impliedOffset(b.There+n, b.Sequence+n) {
@@ -359,23 +363,39 @@ func (k *Kafka) produce(ctx context.Context, led []*kafkaPartition, batches map[
 	for _, t := range res.Topics {
 		for _, in := range t.Partitions {
 			if p := asked[kafkaPlace{t.Topic, t.TopicID, in.Partition}]; p != nil {
-				refusals[p] = fromKafka(withProduceAdvice(kerr.ErrorForCode(in.ErrorCode)), "writing %v", p)
+				refusals[p] = fromKafka(p.withAdvice(kerr.ErrorForCode(in.ErrorCode), batches[p]), "writing %v", p)
 			}
 		}
 	}
 	return refusals
 }
 
-func withProduceAdvice(err error) error {
+// withAdvice adds the cure to Kafka's refusal of a batch.
+func (p *kafkaPartition) withAdvice(err error, batch []byte) error {
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return fmt.Errorf("%w The user needs the right Write", err)
 	case errors.Is(err, kerr.MessageTooLarge):
-		return fmt.Errorf("%w Raise max.message.bytes of the topic there", err)
+		return fmt.Errorf("%w %s", err, p.adviceOnSize(batch))
 	case errors.Is(err, kerr.InvalidTimestamp):
 		return fmt.Errorf("%w Raise message.timestamp.after.max.ms and message.timestamp.before.max.ms of the topic there", err)
 	}
 	return err
+}
+
+// adviceOnSize names the record that holds up the partition. A dead letter or a will can be too
+// large, and some operators cannot raise Kafka's limit, so the advice has a second way on.
+func (p *kafkaPartition) adviceOnSize(batch []byte) string {
+	raise := fmt.Sprintf("Raise max.message.bytes of the topic in Kafka to at least %d", len(batch))
+	if b, _, err := record.Parse(batch); err != nil || b.Count() > 1 { // the next survey finds the lower limit
+		return raise
+	}
+	advice := fmt.Sprintf("The record at offset %d in Polylog holds up all behind it. %s", p.back.first, raise)
+	if p.topic.isCompacted { // it refuses DeleteRecords
+		return advice
+	}
+	return fmt.Sprintf("%s. Or let Kafka miss it: when Polylog's readers have passed it, "+
+		"delete the partition's records before offset %d in Polylog", advice, p.back.first+1)
 }
 
 // hold lets a partition's records wait, and tries again later.
