@@ -38,11 +38,11 @@ var kafkaVerbs = map[string]struct {
 
 func sortedVerbs() []string { return slices.Sorted(maps.Keys(kafkaVerbs)) }
 
-// The excuses are those of docs/from-kafka.md.
+// The excuses are the rows of docs/from-kafka.md#what-differs-from-one-kafka, word for word.
 const (
-	namedLoss   excuse = "named: a side has removed records before they crossed"
-	namedRepeat excuse = "named: a group that had to wait was started at Kafka, and has repeated records"
-	ownOffsets  excuse = "excused: offsets that an application stores itself are not translated"
+	namedLoss   excuse = "A group lacks records, or a table keeps a deleted key."
+	namedRepeat excuse = "A group repeats records."
+	ownOffsets  excuse = "An application that stores its own offsets skips or repeats records."
 )
 
 const everything = math.MaxInt

@@ -3,6 +3,9 @@ package oracle
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,6 +37,20 @@ func TestRealKafkaClusterMovesInAsOne(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, peers.Close()) })
 	compareKafka(t, peers.Nodes[0].Address)
+}
+
+func TestTheGuideListsTheExcusesOfKafka(t *testing.T) {
+	guide, err := os.ReadFile("../../../docs/from-kafka.md")
+	must(t, err)
+	_, section, _ := strings.Cut(string(guide), "\n## What differs from one Kafka\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	var listed []excuse
+	for _, row := range regexp.MustCompile(`(?m)^\| (.+?) \|`).FindAllStringSubmatch(section, -1) {
+		listed = append(listed, excuse(row[1]))
+	}
+	if want := []excuse{"difference", "---", namedLoss, namedRepeat, ownOffsets}; !slices.Equal(listed, want) {
+		t.Errorf("the table's first column is %q, and not %q", listed, want)
+	}
 }
 
 // compareKafka plays ten companies, or that of POLYLOG_SEED. They share the two brokers.
