@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -372,5 +373,25 @@ func TestTheClockMovesWhileAGoroutineSpins(t *testing.T) {
 		mu.Lock()
 		done = isOver
 		mu.Unlock()
+	}
+}
+
+// Go would allocate a cache at about one of a thousand, by numbers that no seed decides.
+func TestTypeAssertionsAndSwitchesLeaveTheHeapAlone(t *testing.T) {
+	simulated(t)
+	var before, after runtime.MemStats
+	values, texts := []any{time.Second, os.ErrClosed}, 0
+	runtime.ReadMemStats(&before)
+	for i := range 100_000 {
+		if _, is := values[i%2].(fmt.Stringer); is {
+			texts++
+		}
+		switch values[i%2].(type) {
+		case fmt.Stringer, error:
+			texts++
+		}
+	}
+	if runtime.ReadMemStats(&after); texts != 150_000 || after.Mallocs != before.Mallocs {
+		t.Errorf("%d texts, and %d allocations", texts, after.Mallocs-before.Mallocs)
 	}
 }

@@ -31,6 +31,11 @@ var edits = []edit{
 	after("runtime/proc.go", "\tnmp := mget()", "nmp = simAwaitThread(nmp)"),
 	after("runtime/mgc.go", "func GC() {", "if simOwns(getg()) { simCollect(); return }"),
 
+	// Type assertions and type switches get no caches. Each thread's own random numbers say when one
+	// is allocated, and that would shift the heap's addresses and the moments of collections.
+	{"runtime/iface.go", "ArchFamily) {\n\t\treturn tab\n", "ArchFamily) || sim.child {\nreturn tab\n"},
+	{"runtime/iface.go", "ArchFamily) {\n\t\treturn case_, tab\n", "ArchFamily) || sim.child {\nreturn case_, tab\n"},
+
 	// The clock is the bubble's, with a monotonic reading and a wall clock for each process.
 	{"runtime/runtime2.go", "\treturn isIdleInSynctest[w]", "@ || simIsIdle(w)"},
 	after("runtime/sema.go", "func internal_sync_nanotime() int64 {", "if sim.child { return simNanotime() }"),
