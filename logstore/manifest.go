@@ -149,6 +149,12 @@ func (s *Store) Floor(sh Shard) int64 {
 	return s.st.floor(sh)
 }
 
+// FloorUnchanged returns a condition that holds until the shard's floor moves.
+func (s *Store) FloorUnchanged(sh Shard) Condition {
+	value, _ := s.Get(floorKey(sh))
+	return KeyUnchanged(floorKey(sh), value)
+}
+
 func (st *state) floor(sh Shard) int64 {
 	if st.Uploads == 0 {
 		return 0

@@ -112,17 +112,20 @@ func (c Change) applyTo(list string) string {
 func (c *Catalog) Alter(ctx context.Context, t *Topic, changes []Change) error {
 	attempts := 0
 	return c.update(ctx, t, func(t *Topic) error {
-		unwritten := c.unwritten(t) // before Validate looks for stubs
+		unwritten, floors := c.unwritten(t), c.floors(t) // before Validate looks for remote records
 		config, err := c.Validate(t, changes)
 		if err != nil {
 			return err
 		}
 		holds := []logstore.Condition{t.Unchanged()}
 		if name := t.forbidsStubs(config); name != "" {
-			if attempts++; attempts > unwrittenAttempts || len(unwritten) >= logstore.MaxConditions {
-				return &ConfigError{name, config[name], "records may be on their way to the bucket; set remote.write=local first"}
+			if attempts++; attempts > unwrittenAttempts {
+				return &ConfigError{name, config[name], stubsUnderWay}
 			}
 			holds = append(holds, unwritten...)
+		}
+		if t.beginsCompaction(config) {
+			holds = append(holds, floors[:min(len(floors), logstore.MaxConditions-len(holds))]...)
 		}
 		altered := *t
 		altered.configure(config)
@@ -153,6 +156,7 @@ func (c *Catalog) update(ctx context.Context, t *Topic, try func(*Topic) error) 
 }
 
 // Validate returns the settings that Alter would store, or the *ConfigError that it would return.
+// Only Alter finds out that a direct topic is written too often to begin compaction or routing.
 func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error) {
 	config, err := t.Altered(changes)
 	if err != nil {
@@ -170,6 +174,9 @@ func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error
 	}
 	if err := cmp.Or(c.checkCompaction(t, config), c.checkRouting(t, config)); err != nil {
 		return nil, err
+	}
+	if name := t.forbidsStubs(config); name != "" && len(t.Shards) >= logstore.MaxConditions {
+		return nil, &ConfigError{name, config[name], stubsUnderWay}
 	}
 	added := maps.Clone(config)
 	if t.OwnConfig()[ConfigRemoteStorage] == "true" { // the topic can be changed after tier.url is gone

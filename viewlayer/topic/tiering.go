@@ -59,7 +59,7 @@ func (c *Catalog) CheckBucket(config map[string]string) error {
 // checkCompaction refuses to turn compaction on while the topic has records in the bucket, because
 // each compaction would download them all.
 func (c *Catalog) checkCompaction(t *Topic, config map[string]string) error {
-	if t.Compacts() || !(&Topic{Config: config}).Compacts() {
+	if !t.beginsCompaction(config) {
 		return nil
 	}
 	for _, sh := range t.Shards {
@@ -68,6 +68,23 @@ func (c *Catalog) checkCompaction(t *Topic, config map[string]string) error {
 		}
 	}
 	return nil
+}
+
+func (t *Topic) beginsCompaction(config map[string]string) bool {
+	return !t.Compacts() && (&Topic{Config: config}).Compacts()
+}
+
+// floors returns conditions that hold until the topic gets an object. An upload takes effect while
+// its topic is unchanged, so one can land between that check and the commit of the change. A commit
+// may have no room for the floors of thousands of partitions, and then leaves out the last ones.
+func (c *Catalog) floors(t *Topic) (all []logstore.Condition) {
+	if c.store.Bucket() == nil {
+		return nil
+	}
+	for _, sh := range t.Shards {
+		all = append(all, c.store.FloorUnchanged(sh))
+	}
+	return all
 }
 
 // checkRouting refuses to turn routing on while an open transaction may have records in packs,
@@ -89,6 +106,8 @@ func (c *Catalog) checkRouting(t *Topic, config map[string]string) error {
 // the commit of the change. That commit therefore requires that the topic has got no record. A
 // topic that is written all the time fails unwrittenAttempts times, and the change is refused.
 const unwrittenAttempts = 3
+
+const stubsUnderWay = "records may be on their way to the bucket; set remote.write=local first"
 
 // forbidsStubs returns the setting by which a direct topic would begin to compact or route, or "".
 func (t *Topic) forbidsStubs(config map[string]string) string {

@@ -114,3 +114,38 @@ func TestNoStubLandsBetweenTheCheckAndTheCommitOfCompaction(t *testing.T) {
 		}
 	}
 }
+
+func TestNoObjectLandsBetweenTheCheckAndTheCommitOfCompaction(t *testing.T) {
+	t.Parallel()
+	s := newStubStand(t)
+	s.must(s.c.Alter(t.Context(), s.topic, []Change{{Set, ConfigRemoteWrite, "local"}, {Set, ConfigRemoteStorage, "true"}}))
+	tiered, err := s.c.Current(s.topic)
+	s.must(err)
+	s.write(5000, false)
+	s.overtake.Store(new(func() {
+		how := logstore.Offload{Before: 1, MinBytes: 1, If: []logstore.Condition{tiered.Unchanged()}}
+		if _, moved, err := s.c.store.Offload(t.Context(), tiered.Shards[0], how); !moved {
+			t.Errorf("nothing has moved: %v", err)
+		}
+	}))
+	err = s.c.Alter(t.Context(), tiered, []Change{{Set, ConfigRemoteStorage, "false"}, {Set, ConfigCleanupPolicy, "compact"}})
+	if err == nil || !strings.Contains(err.Error(), "has records in the bucket") {
+		t.Errorf("the change ends with %v", err)
+	}
+}
+
+func TestAValidationAndItsChangeAgreeOnManyDirectPartitions(t *testing.T) {
+	t.Parallel()
+	s := newStubStand(t)
+	changes := []Change{{Set, ConfigRemoteWrite, "local"}, {Set, ConfigCleanupPolicy, "compact"}}
+	for name, partitions := range map[string]int{"fits": logstore.MaxConditions - 1, "exceeds": logstore.MaxConditions} {
+		wide, err := s.c.Create(t.Context(), Spec{Namespace: "/", Name: name, Partitions: partitions, AckPolicy: Retain, Config: s.topic.OwnConfig()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, validated := s.c.Validate(wide, changes)
+		if altered := s.c.Alter(t.Context(), wide, changes); (validated == nil) != (name == "fits") || (altered == nil) != (name == "fits") {
+			t.Errorf("%d partitions are validated with %v, and altered with %v", partitions, validated, altered)
+		}
+	}
+}
