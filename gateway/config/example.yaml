@@ -544,8 +544,8 @@ tier:
   # The smallest object. Fewer due bytes of a partition stay local. Each object costs requests and memory.
   # Allowed: 1B to 16MiB.
   object_min: 4MiB
-  # The smallest write that always goes direct. Smaller ones may while a node's direct topics get four times as
-  # much a second.
+  # The smallest write that goes direct by itself. Smaller ones may while a node's direct topics get four times
+  # as much a second.
   # Allowed: 4KiB to 64MiB.
   direct_min: 256KiB
   # How long a node gathers direct writes for one upload. A longer time makes fewer requests, and later confirms.

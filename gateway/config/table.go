@@ -341,7 +341,7 @@ func (c *Config) settings() []setting {
 		{"tier.object_min", size{to: &c.Tier.ObjectMin, min: 1, max: 16 << 20},
 			"The smallest object. Fewer due bytes of a partition stay local. Each object costs requests and memory."},
 		{"tier.direct_min", size{to: &c.Tier.DirectMin, min: 4 << 10, max: 64 << 20},
-			"The smallest write that always goes direct. Smaller ones may while a node's direct topics get four times as much a second."},
+			"The smallest write that goes direct by itself. Smaller ones may while a node's direct topics get four times as much a second."},
 		{"tier.direct_linger", duration{to: &c.Tier.DirectLinger, min: time.Millisecond, max: 2 * time.Second},
 			"How long a node gathers direct writes for one upload. A longer time makes fewer requests, and later confirms."},
 		{"tier.cache", size{to: &c.Tier.Cache, min: 4 << 20, max: 1 << 40},

@@ -87,6 +87,86 @@ func TestNoProducerFallsBehindForGood(t *testing.T) {
 	}
 }
 
+func TestWritesThatWaitingHasMadeLargeAreCheckedToo(t *testing.T) {
+	const wait = 80 * ms
+	for _, linger := range []time.Duration{25 * ms, 250 * ms} {
+		throttled := client{batch: 1 << 10, every: each(ms / 10), window: 500}
+		if tally, lag := throttled.play(linger); lag > 3*time.Second {
+			t.Errorf("with a linger of %v and a small window: %v behind, %v", linger, lag, tally)
+		}
+		throttled.window = 4000
+		if tally, lag := throttled.play(linger); tally[Uploaded] < tally.sum()*9/10 || lag > linger+wait {
+			t.Errorf("with a linger of %v and a large window: %v behind, %v", linger, lag, tally)
+		}
+	}
+}
+
+func TestASlowingBucketLeavesNoProducerFarBehind(t *testing.T) {
+	for _, batch := range []int{20 << 10, 100 << 10} {
+		var n Node
+		var p Producer
+		var made, lag time.Duration
+		for t := time.Duration(0); t < 10*time.Minute; t += 5 * ms {
+			t = max(t, made)
+			lag = max(lag, t-made)
+			batches := min(int((t-made)/(100*ms))+1, 5)
+			made += time.Duration(batches) * 100 * ms
+			n.Choose(start.Add(t), limits(25*ms), nil, 4<<20)
+			if n.Choose(start.Add(t), limits(25*ms), &p, batches*batch) == Uploaded {
+				upload := min(50*ms+t/time.Minute*2500*ms, 2500*ms)
+				n.NoteUpload(upload, upload)
+				t += upload
+			}
+		}
+		if lag > 30*time.Second {
+			t.Errorf("with batches of %d bytes: %v behind", batch, lag)
+		}
+	}
+}
+
+// librdkafka's idempotent producer has five requests under way, each with one partition's batch.
+// The node reads the first of them alone.
+func TestAProducerWhoseBatchesGrowSlowlyGoesDirect(t *testing.T) {
+	const rate, linger = 1 << 20, 100 * ms
+	for _, partitions := range []int{6, 12} {
+		for _, packs := range []time.Duration{25 * ms, 250 * ms} {
+			var n Node
+			var p Producer
+			var tally Tally
+			sent, requests := make([]time.Duration, partitions), 1 // the oldest first
+			for t := time.Duration(0); t < 2*time.Minute; t, requests = t+ms, 5-requests {
+				t = max(t, sent[0]+linger)
+				bytes := 0
+				for i := 0; i < requests && sent[0]+linger <= t; i++ {
+					bytes, sent = bytes+int((t-sent[0]).Seconds()*rate)/partitions, append(sent[1:], t)
+				}
+				n.Choose(start.Add(t), limits(packs), nil, 4<<20)
+				way := n.Choose(start.Add(t), limits(packs), &p, bytes)
+				if tally[way] += int64(bytes); way == Uploaded {
+					t += packs + 50*ms
+				}
+			}
+			if tally[Uploaded] < tally.sum()*85/100 {
+				t.Errorf("%d partitions, with a linger of %v: %v", partitions, packs, tally)
+			}
+		}
+	}
+}
+
+func TestWritesThatAreLargeByThemselvesGoDirect(t *testing.T) {
+	var n Node
+	var p Producer
+	for i := range 1000 {
+		bytes := 1 << 20
+		if i%50 == 0 {
+			bytes = 1 << 10
+		}
+		if way := n.Choose(start.Add(time.Duration(i)*10*ms), limits(25*ms), &p, bytes); bytes == 1<<20 && way != Uploaded {
+			t.Fatalf("write %d: %v", i, way)
+		}
+	}
+}
+
 func TestAProducerThatSpeedsUpLeavesTheUploads(t *testing.T) {
 	for before, most := range map[time.Duration]time.Duration{50 * ms: runMax * 80 * ms, time.Second: 2 * runFirst * 80 * ms} {
 		every := func(t time.Duration) time.Duration {

@@ -44,10 +44,10 @@ type Node struct {
 // Choose decides on a write whose batches of BatchMin or more have so many bytes. Without a
 // producer, only a large write is uploaded.
 func (n *Node) Choose(now time.Time, l Limits, from *Producer, bytes int) Way {
-	isBusy := n.add(now, l, bytes)
+	isBusy, wait := n.add(now, l, bytes), l.Linger+cmp.Or(n.upload, firstUpload)
 	switch {
-	case bytes >= l.Large:
-		from.noteLarge(now, bytes)
+	case bytes >= l.Large && !(isBusy && from.hasGrown()):
+		from.noteLarge(now, bytes, wait)
 		return Uploaded
 	case !isBusy:
 		from.Restart()
@@ -55,7 +55,7 @@ func (n *Node) Choose(now time.Time, l Limits, from *Producer, bytes int) Way {
 	case from == nil:
 		return Throttling
 	}
-	return from.choose(now, bytes, l.Linger+cmp.Or(n.upload, firstUpload))
+	return from.choose(now, bytes, wait)
 }
 
 // MayUpload reports whether Choose may upload a write of so many bytes.

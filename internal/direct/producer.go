@@ -20,6 +20,19 @@ const (
 	throttledAfter = 3
 	// retryAfter is how many waits a check lasts at most. A throttled producer so loses about 3 %.
 	retryAfter = 128
+	// runTime ends a run sooner if the waits are long, well before a producer's messages time out.
+	runTime = 20 * time.Second
+	// A producer with a request for each partition needs some waits until its batches have grown. So
+	// a run goes on while its writes grow by this factor in two steps, up to stretchMax times, and
+	// for a quarter of runTime at most.
+	growth     = 1.1
+	stretchMax = 4
+	// Waiting makes writes larger, and large ones are not checked. So a producer that has made
+	// modestAfter small writes in a row has its large ones checked too, after grownAfter of them.
+	// If the waits are long, runFirst large writes suffice once they take grownTime.
+	modestAfter = 3
+	grownAfter  = 16
+	grownTime   = 2 * time.Second
 	// mixedFor is how long a producer's smaller writes stay local after one to another topic.
 	mixedFor = 10 * time.Second
 )
@@ -33,16 +46,26 @@ type pace struct {
 	// write, and counts the following ones.
 	since, last   time.Time
 	bytes, writes int
+	sizes         [4]int // of the last writes, the newest first
 
-	run      int           // writes of the last run
-	left     int           // writes of this run; 0 during a check
-	interval time.Duration // between two writes, in the last check
-	ceiling  float64       // bytes a second, in the last run
-	retryAt  time.Time
-	faster   int // measurements of this check that were above the ceiling
+	run       int           // writes of the last run
+	left      int           // writes of this run; 0 during a check
+	interval  time.Duration // between two writes, in the last check
+	ceiling   float64       // bytes a second, in the last run
+	retryAt   time.Time
+	faster    int // measurements of this check that were above the ceiling
+	stretches int // of this run
 
+	habits
+}
+
+// habits outlast a restart of the measurements.
+type habits struct {
 	wroteOther bool
 	mixedUntil time.Time
+	small      int  // writes in a row; it stays at modestAfter
+	large      int  // writes since then
+	hasGrown   bool // large writes are checked too
 }
 
 // NoteOther says that the producer has written to a topic that is not direct. Its confirms come in
@@ -56,13 +79,23 @@ func (p *Producer) NoteOther() {
 // Restart forgets the measurements, after a write whose way the producer's pace has not decided.
 func (p *Producer) Restart() {
 	if p != nil && p.pace != nil {
-		*p.pace = pace{wroteOther: p.pace.wroteOther, mixedUntil: p.pace.mixedUntil}
+		*p.pace = pace{habits: p.pace.habits}
 	}
 }
 
-func (p *Producer) noteLarge(now time.Time, bytes int) {
-	if p != nil && p.pace != nil {
-		p.pace.count(now, bytes)
+func (p *Producer) hasGrown() bool { return p != nil && p.pace != nil && p.pace.hasGrown }
+
+func (p *Producer) noteLarge(now time.Time, bytes int, wait time.Duration) {
+	if p == nil || p.pace == nil {
+		return
+	}
+	s := p.pace
+	s.count(now, bytes)
+	if s.small < modestAfter {
+		s.small = 0
+	} else if s.large++; !s.hasGrown && s.large >= min(max(int(grownTime/wait), runFirst), grownAfter) {
+		s.hasGrown, s.left = true, runFirst // this run measures the ceiling for the first check
+		s.measureFrom(now)
 	}
 }
 
@@ -74,6 +107,7 @@ func (p *Producer) choose(now time.Time, bytes int, wait time.Duration) Way {
 	if s.wroteOther {
 		s.wroteOther, s.mixedUntil = false, now.Add(mixedFor)
 	}
+	s.small = min(s.small+1, modestAfter)
 	pause := now.Sub(s.last)
 	s.count(now, bytes)
 	switch {
@@ -95,6 +129,7 @@ func (p *Producer) choose(now time.Time, bytes int, wait time.Duration) Way {
 
 func (s *pace) count(now time.Time, bytes int) {
 	s.last, s.bytes, s.writes = now, s.bytes+bytes, s.writes+1
+	s.sizes = [4]int{bytes, s.sizes[0], s.sizes[1], s.sizes[2]}
 }
 
 func (s *pace) measureFrom(now time.Time) { s.since, s.bytes, s.writes = now, 0, 0 }
@@ -104,14 +139,23 @@ func (s *pace) rate(now time.Time) float64 {
 }
 
 func (s *pace) continueRun(now time.Time, pause, wait time.Duration) {
-	s.left--
+	most := int(runTime / wait)
+	s.left = min(s.left-1, most)
 	if 2*pause < s.interval { // a burst has begun, for which the last check does not hold
 		s.left = min(s.left, runFirst)
 	}
-	if s.left == 0 {
-		s.ceiling, s.retryAt, s.faster = s.rate(now), now.Add(retryAfter*wait), 0
-		s.measureFrom(now)
+	if s.left > 0 {
+		return
 	}
+	newer, older := s.sizes[0]+s.sizes[1], s.sizes[2]+s.sizes[3]
+	s.bytes = max(s.bytes, s.writes*(newer+older)/len(s.sizes)) // the first writes were still growing
+	s.ceiling, s.retryAt, s.faster = s.rate(now), now.Add(retryAfter*wait), 0
+	if float64(newer) > growth*float64(older) && s.stretches < min(stretchMax, most/4/runFirst) {
+		s.left, s.stretches = runFirst, s.stretches+1
+	} else {
+		s.stretches = 0
+	}
+	s.measureFrom(now)
 }
 
 func (s *pace) continueCheck(now time.Time, wait time.Duration) {
