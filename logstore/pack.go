@@ -73,10 +73,10 @@ func (s *Store) Pack(ctx context.Context, appends []Op, while ...Condition) *Pac
 // case. They become stubs only if the conditions hold at the commit.
 func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []Op, while ...Condition) (*Packed, direct.Way) {
 	var worthy []Op
-	bytes := 0
+	var bytes, messages int
 	for _, o := range appends {
-		if size := machine.ChangeOf(&o).Batch.Len(); size >= direct.BatchMin {
-			worthy, bytes = append(worthy, o), bytes+size
+		if b := machine.ChangeOf(&o).Batch; b.Len() >= direct.BatchMin {
+			worthy, bytes, messages = append(worthy, o), bytes+b.Len(), messages+int(b.Count())
 		}
 	}
 	if bytes == 0 {
@@ -85,7 +85,7 @@ func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []O
 	if s.packer.packing.Load() == nil || !s.AllHaveRevision(revision.Stubs) || s.refusesMessages() {
 		return nil, direct.Refused
 	}
-	if way := s.packer.choose(from, bytes); way != direct.Uploaded {
+	if way := s.packer.choose(from, bytes, messages); way != direct.Uploaded {
 		return nil, way
 	}
 	packed := s.packer.store(ctx, worthy)

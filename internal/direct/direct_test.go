@@ -36,11 +36,11 @@ func (c client) play(linger time.Duration) (tally Tally, lag time.Duration) {
 		for ; batches < c.window && made <= t; batches++ {
 			made += c.every(made)
 		}
-		n.Choose(start.Add(t), limits(linger), nil, 4<<20)
+		n.Choose(start.Add(t), limits(linger), nil, 4<<20, 1)
 		if c.mixes {
 			p.NoteOther()
 		}
-		way := n.Choose(start.Add(t), limits(linger), &p, batches*c.batch)
+		way := n.Choose(start.Add(t), limits(linger), &p, batches*c.batch, batches)
 		if tally[way] += int64(batches * c.batch); way == Uploaded {
 			t += linger + upload
 		}
@@ -111,8 +111,8 @@ func TestASlowingBucketLeavesNoProducerFarBehind(t *testing.T) {
 			lag = max(lag, t-made)
 			batches := min(int((t-made)/(100*ms))+1, 5)
 			made += time.Duration(batches) * 100 * ms
-			n.Choose(start.Add(t), limits(25*ms), nil, 4<<20)
-			if n.Choose(start.Add(t), limits(25*ms), &p, batches*batch) == Uploaded {
+			n.Choose(start.Add(t), limits(25*ms), nil, 4<<20, 1)
+			if n.Choose(start.Add(t), limits(25*ms), &p, batches*batch, batches) == Uploaded {
 				upload := min(50*ms+t/time.Minute*2500*ms, 2500*ms)
 				n.NoteUpload(upload, upload)
 				t += upload
@@ -140,8 +140,8 @@ func TestAProducerWhoseBatchesGrowSlowlyGoesDirect(t *testing.T) {
 				for i := 0; i < requests && sent[0]+linger <= t; i++ {
 					bytes, sent = bytes+int((t-sent[0]).Seconds()*rate)/partitions, append(sent[1:], t)
 				}
-				n.Choose(start.Add(t), limits(packs), nil, 4<<20)
-				way := n.Choose(start.Add(t), limits(packs), &p, bytes)
+				n.Choose(start.Add(t), limits(packs), nil, 4<<20, 1)
+				way := n.Choose(start.Add(t), limits(packs), &p, bytes, bytes>>10)
 				if tally[way] += int64(bytes); way == Uploaded {
 					t += packs + 50*ms
 				}
@@ -153,17 +153,18 @@ func TestAProducerWhoseBatchesGrowSlowlyGoesDirect(t *testing.T) {
 	}
 }
 
-func TestWritesThatAreLargeByThemselvesGoDirect(t *testing.T) {
-	var n Node
-	var p Producer
-	for i := range 1000 {
-		bytes := 1 << 20
-		if i%50 == 0 {
-			bytes = 1 << 10
+func TestAProducerThatBeginsWithABacklogCatchesUp(t *testing.T) {
+	every := func(t time.Duration) time.Duration { return min(t/1000+time.Microsecond, ms/4) }
+	for _, mixes := range []bool{false, true} {
+		if tally, lag := (client{batch: 1 << 10, every: every, window: 1000, mixes: mixes}).play(250 * ms); lag > 4*time.Second {
+			t.Errorf("with other topics %v: %v behind, %v", mixes, lag, tally)
 		}
-		if way := n.Choose(start.Add(time.Duration(i)*10*ms), limits(25*ms), &p, bytes); bytes == 1<<20 && way != Uploaded {
-			t.Fatalf("write %d: %v", i, way)
-		}
+	}
+}
+
+func TestLargeMessagesAlwaysGoDirect(t *testing.T) {
+	if tally, _ := (client{batch: 256 << 10, every: each(0), window: 2}).play(25 * ms); tally[Uploaded] != tally.sum() {
+		t.Error(tally)
 	}
 }
 
@@ -195,7 +196,7 @@ func TestTheTrafficOfAllProducersDecides(t *testing.T) {
 		for range 10 {
 			now = now.Add(100 * ms)
 			for i := range of {
-				tally[n.Choose(now, limits(25*ms), &producers[i], 20<<10)]++
+				tally[n.Choose(now, limits(25*ms), &producers[i], 20<<10, 20)]++
 			}
 		}
 		return tally
@@ -211,7 +212,7 @@ func TestTheTrafficOfAllProducersDecides(t *testing.T) {
 			t.Errorf("%d producers: %v, want %v", step.producers, tally, step.want)
 		}
 	}
-	if way := n.Choose(now, limits(0), nil, 256<<10); way != Uploaded {
+	if way := n.Choose(now, limits(0), nil, 256<<10, 256); way != Uploaded {
 		t.Errorf("a large write on a quiet node: %v", way)
 	}
 }

@@ -41,21 +41,23 @@ type Node struct {
 	slow   int           // uploads in a row
 }
 
-// Choose decides on a write whose batches of BatchMin or more have so many bytes. Without a
-// producer, only a large write is uploaded.
-func (n *Node) Choose(now time.Time, l Limits, from *Producer, bytes int) Way {
+// Choose decides on a write whose batches of BatchMin or more have so many bytes and messages.
+// Without a producer, only a large write is uploaded.
+func (n *Node) Choose(now time.Time, l Limits, from *Producer, bytes, messages int) Way {
 	isBusy, wait := n.add(now, l, bytes), l.Linger+cmp.Or(n.upload, firstUpload)
 	switch {
-	case bytes >= l.Large && !(isBusy && from.hasGrown()):
-		from.noteLarge(now, bytes, wait)
+	case bytes >= l.Large && (from == nil || bytes/max(messages, 1) >= l.Large):
+		from.noteLargeMessages(now, bytes)
 		return Uploaded
+	case bytes >= l.Large:
+		return from.chooseLarge(now, bytes, wait)
 	case !isBusy:
 		from.Restart()
 		return Quiet
 	case from == nil:
 		return Throttling
 	}
-	return from.choose(now, bytes, wait)
+	return from.chooseSmall(now, bytes, wait)
 }
 
 // MayUpload reports whether Choose may upload a write of so many bytes.

@@ -27,18 +27,16 @@ const (
 	// for a quarter of runTime at most.
 	growth     = 1.1
 	stretchMax = 4
-	// Waiting makes writes larger, and large ones are not checked. So a producer that has made
-	// modestAfter small writes in a row has its large ones checked too, after grownAfter of them.
-	// If the waits are long, runFirst large writes suffice once they take grownTime.
-	modestAfter = 3
-	grownAfter  = 16
-	grownTime   = 2 * time.Second
+	// A backlog makes writes large, so a producer's large writes are checked too after largeFirst of
+	// them. If the waits are long, runFirst suffice once they take largeTime.
+	largeFirst = 16
+	largeTime  = 2 * time.Second
 	// mixedFor is how long a producer's smaller writes stay local after one to another topic.
 	mixedFor = 10 * time.Second
 )
 
 // Producer is what a node knows of one connection, whose writes follow each other. It takes one
-// word until the connection writes to a busy node's direct topic. The methods accept nil.
+// word until the node has to judge the connection's pace. The methods accept nil.
 type Producer struct{ pace *pace }
 
 type pace struct {
@@ -56,16 +54,11 @@ type pace struct {
 	faster    int // measurements of this check that were above the ceiling
 	stretches int // of this run
 
-	habits
-}
+	large       int // writes that were not checked
+	checksLarge bool
 
-// habits outlast a restart of the measurements.
-type habits struct {
 	wroteOther bool
 	mixedUntil time.Time
-	small      int  // writes in a row; it stays at modestAfter
-	large      int  // writes since then
-	hasGrown   bool // large writes are checked too
 }
 
 // NoteOther says that the producer has written to a topic that is not direct. Its confirms come in
@@ -79,41 +72,52 @@ func (p *Producer) NoteOther() {
 // Restart forgets the measurements, after a write whose way the producer's pace has not decided.
 func (p *Producer) Restart() {
 	if p != nil && p.pace != nil {
-		*p.pace = pace{habits: p.pace.habits}
+		*p.pace = pace{wroteOther: p.pace.wroteOther, mixedUntil: p.pace.mixedUntil}
 	}
 }
 
-func (p *Producer) hasGrown() bool { return p != nil && p.pace != nil && p.pace.hasGrown }
-
-func (p *Producer) noteLarge(now time.Time, bytes int, wait time.Duration) {
-	if p == nil || p.pace == nil {
-		return
-	}
-	s := p.pace
-	s.count(now, bytes)
-	if s.small < modestAfter {
-		s.small = 0
-	} else if s.large++; !s.hasGrown && s.large >= min(max(int(grownTime/wait), runFirst), grownAfter) {
-		s.hasGrown, s.left = true, runFirst // this run measures the ceiling for the first check
-		s.measureFrom(now)
+func (p *Producer) noteLargeMessages(now time.Time, bytes int) {
+	if p != nil && p.pace != nil {
+		p.pace.count(now, bytes)
 	}
 }
 
-func (p *Producer) choose(now time.Time, bytes int, wait time.Duration) Way {
+func (p *Producer) paced() *pace {
 	if p.pace == nil {
 		p.pace = new(pace)
 	}
-	s := p.pace
+	return p.pace
+}
+
+func (p *Producer) chooseLarge(now time.Time, bytes int, wait time.Duration) Way {
+	s := p.paced()
+	if s.checksLarge {
+		return s.choose(now, bytes, wait)
+	}
+	s.count(now, bytes)
+	if s.large++; s.large >= min(max(int(largeTime/wait), runFirst), largeFirst) {
+		s.checksLarge, s.left = true, runFirst // this run measures the ceiling for the first check
+		s.measureFrom(now)
+	}
+	return Uploaded
+}
+
+func (p *Producer) chooseSmall(now time.Time, bytes int, wait time.Duration) Way {
+	s := p.paced()
 	if s.wroteOther {
 		s.wroteOther, s.mixedUntil = false, now.Add(mixedFor)
 	}
-	s.small = min(s.small+1, modestAfter)
+	if now.Before(s.mixedUntil) {
+		p.Restart()
+		return Mixed
+	}
+	return s.choose(now, bytes, wait)
+}
+
+func (s *pace) choose(now time.Time, bytes int, wait time.Duration) Way {
 	pause := now.Sub(s.last)
 	s.count(now, bytes)
 	switch {
-	case now.Before(s.mixedUntil):
-		p.Restart()
-		return Mixed
 	case s.since.IsZero():
 		s.measureFrom(now)
 	case s.left > 0:
