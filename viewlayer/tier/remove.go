@@ -2,9 +2,11 @@ package tier
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
@@ -16,15 +18,20 @@ const (
 	deletesAtOnce = 32
 )
 
-// removeAll deletes objects in batches, or one by one from the first batch that fails. A store may
-// lack that request, or its policy may forbid it.
+// removeAll deletes objects in batches, or one by one from the first batch that fails as a whole.
+// A store may lack that request, or its policy may forbid it.
 func (o *Owner) removeAll(ctx context.Context, names []string) (err error) {
+	var refused []string
 	for batch := range slices.Chunk(names, deleteBatch) {
-		if o.removeBatch(ctx, batch) != nil {
+		err := o.removeBatch(ctx, batch)
+		if partial, is := errors.AsType[*retry.PartialError](err); is {
+			refused = append(refused, partial.Left...)
+		} else if err != nil {
 			break
 		}
 		names = names[len(batch):]
 	}
+	names = append(refused, names...)
 	for len(names) > 0 && err == nil {
 		names, err = o.removeEach(ctx, names)
 	}

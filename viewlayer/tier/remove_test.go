@@ -88,3 +88,31 @@ func TestObjectsAreDeletedInBatchesWhereThatWorks(t *testing.T) {
 		}
 	}
 }
+
+// refusingOne is a bucket that refuses the first name of each full batch.
+type refusingOne struct {
+	batching
+	refusal error
+	names   int // of all requests
+}
+
+func (b *refusingOne) DeleteBatch(ctx context.Context, names []string) error {
+	if b.names += len(names); len(names) < deleteBatch {
+		return b.batching.DeleteBatch(ctx, names)
+	}
+	return errors.Join(b.batching.DeleteBatch(ctx, names[1:]), &retry.PartialError{Left: names[:1], Err: b.refusal})
+}
+
+func TestOnlyTheRefusedNamesOfABatchAreRepeated(t *testing.T) {
+	t.Parallel()
+	for refusal, singles := range map[error]int{bucket.ErrThrottled: 0, bucket.ErrDenied: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			memory := buckettest.NewMemory()
+			b := &refusingOne{batching: batching{buckettest.NewFaulty(memory), memory, 100}, refusal: refusal}
+			err := (&Owner{bucket: retry.New(b, time.After)}).removeAll(t.Context(), fillBucket(t, b, 2500))
+			if left, got := len(buckettest.Sizes(t, b, "")), b.Calls(buckettest.Delete); err != nil || left > 0 || got != singles || b.names+got != 2502 {
+				t.Errorf("after %v, %d objects are left; batches had %d names, and %d went singly: %v", refusal, left, b.names, got, err)
+			}
+		})
+	}
+}

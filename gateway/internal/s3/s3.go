@@ -27,6 +27,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
@@ -289,21 +290,26 @@ func (b *Bucket) DeleteBatch(ctx context.Context, names []string) error {
 		invalid = cmp.Or(invalid, bucket.CheckName(name))
 		objects[i].Key, left[b.prefix+name] = b.prefix+name, true
 	}
-	return b.request(ctx, "delete", fmt.Sprint(len(names), " objects"), invalid, func() error {
+	asked := len(left)
+	err := b.request(ctx, "delete", fmt.Sprint(len(names), " objects"), invalid, func() error {
 		results, err := b.core.RemoveObjectsWithIter(ctx, b.opts.Bucket, slices.Values(objects), minio.RemoveObjectsOptions{})
 		if err != nil {
 			return err
 		}
 		for r := range results {
-			if r.Err != nil {
-				return r.Err
+			if err = cmp.Or(err, r.Err); r.Err == nil {
+				bucket.Moved(ctx)
+				delete(left, r.ObjectName)
 			}
-			bucket.Moved(ctx)
-			delete(left, r.ObjectName)
 		}
-		if len(left) > 0 {
+		if err == nil && len(left) > 0 {
 			return fmt.Errorf("the server has not confirmed %d deletions", len(left))
 		}
-		return nil
+		return err
 	})
+	if err == nil || len(left) == asked {
+		return err
+	}
+	isGone := func(name string) bool { return !left[b.prefix+name] }
+	return &retry.PartialError{Left: slices.DeleteFunc(slices.Clone(names), isGone), Err: err}
 }
