@@ -304,6 +304,18 @@ func TestAPackGathersForItsLinger(t *testing.T) {
 	})
 }
 
+func TestAnObstacleIsNotBlamedOnTheProducer(t *testing.T) {
+	withPacks(t, func(t *testing.T, x packing) {
+		p := testPacking
+		p.Obstacle = func() error { return buckettest.ErrInjected }
+		x.StartPacking(p)
+		x.Pack(t.Context(), ops(AppendBatch(x.sh, x.batch(100)))) // the node is busy now
+		if _, way := x.PackFrom(t.Context(), new(direct.Producer), ops(AppendBatch(x.sh, x.batch(1)))); way != direct.Refused {
+			t.Errorf("the way is %v", way)
+		}
+	})
+}
+
 func TestAWriterKeepsTimeForItsCommit(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		x.faulty.Set(buckettest.Hang)

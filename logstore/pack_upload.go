@@ -96,9 +96,10 @@ func (k *packer) mayUpload(bytes int) bool {
 // choose decides whether a write is meant for a pack.
 func (k *packer) choose(from *direct.Producer, bytes, messages int) direct.Way {
 	k.mu.Lock()
-	defer k.mu.Unlock()
 	way := k.node.Choose(time.Now(), k.packing.Load().limits(), from, bytes, messages)
-	if way == direct.Throttling && k.failure != nil {
+	hasFailed := k.failure != nil
+	k.mu.Unlock()
+	if way == direct.Throttling && (hasFailed || k.obstacle() != nil) {
 		return direct.Uploaded // no writer waits now, so any write may try the bucket
 	}
 	return way
