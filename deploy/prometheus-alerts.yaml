@@ -174,12 +174,12 @@ groups:
           description: "'polylog tier status' says why. If nothing fails, the bucket is slower than the publishers."
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polyloguploadsfallbehind
       - alert: PolylogBucketFails
-        expr: increase(polylog_tier_requests_failed_total[5m]) > 0 or increase(polylog_tier_reads_failed_total[5m]) > 0
+        expr: polylog_problems_by_kind{kind="bucket"} > 0 or increase(polylog_tier_reads_failed_total[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Requests of {{ $labels.instance }} to the bucket fail."
-          description: "'polylog tier status' shows the bucket's answer. Readers of remote records wait meanwhile, and direct topics are written through the log."
+          summary: "The bucket fails or is slow for {{ $labels.instance }}."
+          description: "'polylog tier status' says why. Readers of remote records may wait meanwhile, and direct topics may be written through the log."
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylogbucketfails
       - alert: PolylogObjectsMissing
         expr: polylog_tier_missing_objects > 0
