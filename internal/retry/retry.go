@@ -97,28 +97,19 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 	return b.repeat(ctx, func() error { return b.to.Delete(ctx, name) }, nil)
 }
 
-// PartialError says that a store has deleted some names of a batch, and refused the others.
-type PartialError struct {
-	Left []string
-	Err  error // for the first of those
-}
-
-func (e *PartialError) Error() string { return e.Err.Error() }
-func (e *PartialError) Unwrap() error { return e.Err }
-
 // DeleteBatch passes bucket.DeleteBatch on, and repeats only the names that are left. The error is
-// a *PartialError if some are gone.
+// a *bucket.PartialError if some are gone.
 func (b *Bucket) DeleteBatch(ctx context.Context, names []string) error {
 	left := names
 	err := b.repeat(ctx, func() error {
 		err := bucket.DeleteBatch(ctx, b.to, left)
-		if partial, is := errors.AsType[*PartialError](err); is {
+		if partial, is := errors.AsType[*bucket.PartialError](err); is {
 			left = partial.Left
 		}
 		return err
 	}, nil)
 	if err != nil && len(left) < len(names) {
-		return &PartialError{left, err}
+		return &bucket.PartialError{Left: left, Err: err}
 	}
 	return err
 }

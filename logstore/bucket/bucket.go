@@ -100,3 +100,14 @@ func DeleteBatch(ctx context.Context, b Bucket, names []string) error {
 	}
 	return errors.ErrUnsupported
 }
+
+// PartialError says that a store has deleted some names of a batch, and refused the others.
+type PartialError struct {
+	Left []string
+	Err  error // for the first of those
+}
+
+func (e *PartialError) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
+func (e *PartialError) Unwrap() error { return e.Err }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
@@ -24,7 +23,7 @@ func (o *Owner) removeAll(ctx context.Context, names []string) (err error) {
 	var refused []string
 	for batch := range slices.Chunk(names, deleteBatch) {
 		err := o.removeBatch(ctx, batch)
-		if partial, is := errors.AsType[*retry.PartialError](err); is {
+		if partial, is := errors.AsType[*bucket.PartialError](err); is {
 			refused = append(refused, partial.Left...)
 		} else if err != nil {
 			break

@@ -100,7 +100,7 @@ func (b *refusingOne) DeleteBatch(ctx context.Context, names []string) error {
 	if b.names += len(names); len(names) < deleteBatch {
 		return b.batching.DeleteBatch(ctx, names)
 	}
-	return errors.Join(b.batching.DeleteBatch(ctx, names[1:]), &retry.PartialError{Left: names[:1], Err: b.refusal})
+	return errors.Join(b.batching.DeleteBatch(ctx, names[1:]), &bucket.PartialError{Left: names[:1], Err: b.refusal})
 }
 
 func TestOnlyTheRefusedNamesOfABatchAreRepeated(t *testing.T) {

@@ -27,7 +27,6 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
@@ -297,7 +296,8 @@ func (b *Bucket) DeleteBatch(ctx context.Context, names []string) error {
 			return err
 		}
 		for r := range results {
-			if err = cmp.Or(err, r.Err); r.Err == nil {
+			err = cmp.Or(err, r.Err)
+			if r.Err == nil {
 				bucket.Moved(ctx)
 				delete(left, r.ObjectName)
 			}
@@ -311,5 +311,5 @@ func (b *Bucket) DeleteBatch(ctx context.Context, names []string) error {
 		return err
 	}
 	isGone := func(name string) bool { return !left[b.prefix+name] }
-	return &retry.PartialError{Left: slices.DeleteFunc(slices.Clone(names), isGone), Err: err}
+	return &bucket.PartialError{Left: slices.DeleteFunc(slices.Clone(names), isGone), Err: err}
 }

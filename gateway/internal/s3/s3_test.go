@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/retry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 )
@@ -201,7 +200,7 @@ func TestABatchIsDeletedOnlyIfTheServerSaysSo(t *testing.T) {
 	}
 	expectError(t, "an omitted name", deleteTwo(200, ""), nil, "has not confirmed 1")
 	expectError(t, "a refused name", deleteTwo(200, "<Error><Key>a/b/two</Key><Code>AccessDenied</Code></Error>"), nil, "AccessDenied")
-	if partial, is := errors.AsType[*retry.PartialError](deleteTwo(200, "")); !is || !slices.Equal(partial.Left, []string{"two"}) {
+	if partial, is := errors.AsType[*bucket.PartialError](deleteTwo(200, "")); !is || !slices.Equal(partial.Left, []string{"two"}) {
 		t.Errorf("the error does not say which name is left: %#v", partial)
 	}
 	expectError(t, "an unknown request", deleteTwo(501, ""), errors.ErrUnsupported, "501")
