@@ -20,12 +20,23 @@ const (
 	throttledAfter = 3
 	// retryAfter is how many waits a check lasts at most. A throttled producer so loses about 3 %.
 	retryAfter = 128
+	// runTime ends a run sooner if the waits are long, well before a producer's messages time out.
+	runTime = 20 * time.Second
+	// A producer with a request for each partition needs some waits until its batches have grown. So
+	// a run goes on while its writes grow by this factor in two steps, up to stretchMax times, and
+	// for a quarter of runTime at most.
+	growth     = 1.1
+	stretchMax = 4
+	// A backlog makes writes large, so a producer's large writes are checked too after largeFirst of
+	// them. If the waits are long, runFirst suffice once they take largeTime.
+	largeFirst = 16
+	largeTime  = 2 * time.Second
 	// mixedFor is how long a producer's smaller writes stay local after one to another topic.
 	mixedFor = 10 * time.Second
 )
 
 // Producer is what a node knows of one connection, whose writes follow each other. It takes one
-// word until the connection writes to a busy node's direct topic. The methods accept nil.
+// word until the node has to judge the connection's pace. The methods accept nil.
 type Producer struct{ pace *pace }
 
 type pace struct {
@@ -33,13 +44,18 @@ type pace struct {
 	// write, and counts the following ones.
 	since, last   time.Time
 	bytes, writes int
+	sizes         [4]int // of the last writes, the newest first
 
-	run      int           // writes of the last run
-	left     int           // writes of this run; 0 during a check
-	interval time.Duration // between two writes, in the last check
-	ceiling  float64       // bytes a second, in the last run
-	retryAt  time.Time
-	faster   int // measurements of this check that were above the ceiling
+	run       int           // writes of the last run
+	left      int           // writes of this run; 0 during a check
+	interval  time.Duration // between two writes, in the last check
+	ceiling   float64       // bytes a second, in the last run
+	retryAt   time.Time
+	faster    int // measurements of this check that were above the ceiling
+	stretches int // of this run
+
+	large       int // writes that were not checked
+	checksLarge bool
 
 	wroteOther bool
 	mixedUntil time.Time
@@ -60,26 +76,48 @@ func (p *Producer) Restart() {
 	}
 }
 
-func (p *Producer) noteLarge(now time.Time, bytes int) {
+func (p *Producer) noteLargeMessages(now time.Time, bytes int) {
 	if p != nil && p.pace != nil {
 		p.pace.count(now, bytes)
 	}
 }
 
-func (p *Producer) choose(now time.Time, bytes int, wait time.Duration) Way {
+func (p *Producer) paced() *pace {
 	if p.pace == nil {
 		p.pace = new(pace)
 	}
-	s := p.pace
+	return p.pace
+}
+
+func (p *Producer) chooseLarge(now time.Time, bytes int, wait time.Duration) Way {
+	s := p.paced()
+	if s.checksLarge {
+		return s.choose(now, bytes, wait)
+	}
+	s.count(now, bytes)
+	if s.large++; s.large >= min(max(int(largeTime/wait), runFirst), largeFirst) {
+		s.checksLarge, s.left = true, runFirst // this run measures the ceiling for the first check
+		s.measureFrom(now)
+	}
+	return Uploaded
+}
+
+func (p *Producer) chooseSmall(now time.Time, bytes int, wait time.Duration) Way {
+	s := p.paced()
 	if s.wroteOther {
 		s.wroteOther, s.mixedUntil = false, now.Add(mixedFor)
 	}
+	if now.Before(s.mixedUntil) {
+		p.Restart()
+		return Mixed
+	}
+	return s.choose(now, bytes, wait)
+}
+
+func (s *pace) choose(now time.Time, bytes int, wait time.Duration) Way {
 	pause := now.Sub(s.last)
 	s.count(now, bytes)
 	switch {
-	case now.Before(s.mixedUntil):
-		p.Restart()
-		return Mixed
 	case s.since.IsZero():
 		s.measureFrom(now)
 	case s.left > 0:
@@ -95,6 +133,7 @@ func (p *Producer) choose(now time.Time, bytes int, wait time.Duration) Way {
 
 func (s *pace) count(now time.Time, bytes int) {
 	s.last, s.bytes, s.writes = now, s.bytes+bytes, s.writes+1
+	s.sizes = [4]int{bytes, s.sizes[0], s.sizes[1], s.sizes[2]}
 }
 
 func (s *pace) measureFrom(now time.Time) { s.since, s.bytes, s.writes = now, 0, 0 }
@@ -104,14 +143,23 @@ func (s *pace) rate(now time.Time) float64 {
 }
 
 func (s *pace) continueRun(now time.Time, pause, wait time.Duration) {
-	s.left--
+	most := int(runTime / wait)
+	s.left = min(s.left-1, most)
 	if 2*pause < s.interval { // a burst has begun, for which the last check does not hold
 		s.left = min(s.left, runFirst)
 	}
-	if s.left == 0 {
-		s.ceiling, s.retryAt, s.faster = s.rate(now), now.Add(retryAfter*wait), 0
-		s.measureFrom(now)
+	if s.left > 0 {
+		return
 	}
+	newer, older := s.sizes[0]+s.sizes[1], s.sizes[2]+s.sizes[3]
+	s.bytes = max(s.bytes, s.writes*(newer+older)/len(s.sizes)) // the first writes were still growing
+	s.ceiling, s.retryAt, s.faster = s.rate(now), now.Add(retryAfter*wait), 0
+	if float64(newer) > growth*float64(older) && s.stretches < min(stretchMax, most/4/runFirst) {
+		s.left, s.stretches = runFirst, s.stretches+1
+	} else {
+		s.stretches = 0
+	}
+	s.measureFrom(now)
 }
 
 func (s *pace) continueCheck(now time.Time, wait time.Duration) {

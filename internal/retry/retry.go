@@ -97,9 +97,21 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 	return b.repeat(ctx, func() error { return b.to.Delete(ctx, name) }, nil)
 }
 
-// DeleteBatch passes bucket.DeleteBatch on.
+// DeleteBatch passes bucket.DeleteBatch on, and repeats only the names that are left. The error is
+// a *bucket.PartialError if some are gone.
 func (b *Bucket) DeleteBatch(ctx context.Context, names []string) error {
-	return b.repeat(ctx, func() error { return bucket.DeleteBatch(ctx, b.to, names) }, nil)
+	left := names
+	err := b.repeat(ctx, func() error {
+		err := bucket.DeleteBatch(ctx, b.to, left)
+		if partial, is := errors.AsType[*bucket.PartialError](err); is {
+			left = partial.Left
+		}
+		return err
+	}, nil)
+	if err != nil && len(left) < len(names) {
+		return &bucket.PartialError{Left: left, Err: err}
+	}
+	return err
 }
 
 // Init passes bucket.Init on.

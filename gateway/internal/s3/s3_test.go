@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -199,6 +200,9 @@ func TestABatchIsDeletedOnlyIfTheServerSaysSo(t *testing.T) {
 	}
 	expectError(t, "an omitted name", deleteTwo(200, ""), nil, "has not confirmed 1")
 	expectError(t, "a refused name", deleteTwo(200, "<Error><Key>a/b/two</Key><Code>AccessDenied</Code></Error>"), nil, "AccessDenied")
+	if partial, is := errors.AsType[*bucket.PartialError](deleteTwo(200, "")); !is || !slices.Equal(partial.Left, []string{"two"}) {
+		t.Errorf("the error does not say which name is left: %#v", partial)
+	}
 	expectError(t, "an unknown request", deleteTwo(501, ""), errors.ErrUnsupported, "501")
 }
 
