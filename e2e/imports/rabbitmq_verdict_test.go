@@ -135,22 +135,25 @@ func TestATopicPermissionThatOnlyPolylogHasIsNamed(t *testing.T) {
 	j.mayMove("", 1, "only this side has it, so a client that moves may be refused")
 }
 
-func TestADecimalOrATimestampInABindingOfTheSourceIsNamed(t *testing.T) {
+func TestABindingCrossesWithItsTypesOrIsNamed(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
 	j := newJoinedSides(t, nil)
 	ch := j.there.channel()
-	values := amqp.Table{"decimal": amqp.Decimal{Scale: 2, Value: 310}, "time": time.Unix(1_700_000_000, 0), "float": 3.1, "long": int64(1_700_000_000)}
+	values := amqp.Table{"decimal": amqp.Decimal{Scale: 2, Value: 310}, "time": time.Unix(1_700_000_000, 0), "float": 3.1, "narrow": []any{int32(1)}}
 	for queue := range values {
 		client.Declare(t, ch, queue, nil)
 		must(t, ch.QueueBind(queue, "", "amq.headers", false, amqp.Table{"x-match": "any", "a": values[queue]}))
 	}
 	defer j.join("")()
-	j.statusShows("queue decimal must wait", "queue time must wait", "an argument at the source is of a type", "queue float may move", "queue long may move")
-	for _, queue := range []string{"decimal", "time"} {
-		must(t, ch.QueueUnbind(queue, "", "amq.headers", amqp.Table{"x-match": "any", "a": values[queue]}))
+	j.statusShows("queue narrow must wait", "an argument at the source is of a type", "queue decimal may move", "queue time must wait")
+	must(t, ch.QueueUnbind("narrow", "", "amq.headers", amqp.Table{"x-match": "any", "a": values["narrow"]}))
+	j.statusShows("queue narrow may move")
+	mine := j.here.channel()
+	for _, queue := range []string{"decimal", "time", "float"} {
+		must(t, mine.Publish("amq.headers", "", false, false, amqp.Publishing{Headers: amqp.Table{"a": values[queue]}}))
+		j.statusShows("queue " + queue + " may move: 1 message is stranded here")
 	}
-	j.statusShows("queue decimal may move", "queue time may move")
 	for _, s := range []rabbitSide{j.here, j.there} {
 		ch := s.channel()
 		q, err := ch.QueueDeclare("", false, false, true, false, nil)

@@ -20,9 +20,28 @@ import (
 // NotUTF8 begins the text that RabbitMQ's API shows in place of a value that JSON cannot hold.
 const NotUTF8 = "Not UTF-8, base64 is: "
 
-// DescribeArguments returns nil for an empty table. isExact is false if ParseArguments would make
-// a table of it that matches other messages.
-func DescribeArguments(t message.Table) (arguments json.RawMessage, isExact bool) {
+// SetArguments fills in Arguments, Table and IsInexact. It keeps no part of t.
+func (b *Binding) SetArguments(t message.Table) {
+	arguments, isExact := describeArguments(t)
+	b.Arguments, b.Table, b.IsInexact = arguments, nil, !isExact
+	if t.IsEmpty() || !isExact {
+		return
+	}
+	t = t.Clone()
+	for it := t.Fields(); it.Next(); {
+		switch v := it.Field().Value; v.Type() {
+		case message.TypeInt16Spec: // RabbitMQ would end the connection
+			v.Encoded()[0] = byte(message.TypeInt16)
+		case message.TypeTimestamp: // RabbitMQ 4 does not match it with a header's
+			b.IsInexact = true
+		}
+	}
+	b.Table = t.Bytes()
+}
+
+// describeArguments returns nil for an empty table. isExact is false if a table that matches other
+// messages at RabbitMQ has the same description, or if RabbitMQ cannot read this one.
+func describeArguments(t message.Table) (arguments json.RawMessage, isExact bool) {
 	if t.IsEmpty() {
 		return nil, true
 	}
@@ -78,11 +97,11 @@ func (d *describer) value(v message.Value) any {
 	if v.IsVoid() {
 		return nil
 	}
-	d.isExact = false // a decimal, a timestamp, or a float that is no number
+	d.isExact = d.isExact && (v.Type() == message.TypeDecimal || v.Type() == message.TypeTimestamp) // else a float is no number
 	return base64.StdEncoding.EncodeToString(v.Encoded())
 }
 
-// ParseArguments is the reverse of DescribeArguments.
+// ParseArguments reads a binding's Arguments. It makes a text of a decimal or a timestamp.
 func ParseArguments(arguments json.RawMessage) (t message.Table, err error) {
 	var fields map[string]any
 	d := json.NewDecoder(bytes.NewReader(arguments))

@@ -55,8 +55,10 @@ type Binding struct {
 	Key             string          `json:"routing_key"`
 	Arguments       json.RawMessage `json:"arguments,omitempty"`
 	PropertiesKey   string          `json:"properties_key"` // names it in a path
-	// IsInexact says that an argument is of a type which cannot cross. Only the route topology has it.
-	IsInexact bool `json:"inexact,omitempty"`
+	// Table has the arguments with their types, as AMQP encodes them. IsInexact says that a copy may
+	// match other messages, and then Table may be empty. Only the route topology has these two.
+	Table     []byte `json:"table,omitempty"`
+	IsInexact bool   `json:"inexact,omitempty"`
 }
 
 // Agreed names the exchanges, queues and bindings that both sides have had, by checksums. It tells

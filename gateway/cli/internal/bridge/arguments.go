@@ -16,6 +16,8 @@ import (
 // A binding by a header without a value matches each message that has the header. RabbitMQ's API
 // lists the missing value as the text "undefined".
 
+const undefined = "undefined"
+
 var (
 	undefinedValue = regexp.MustCompile(`:\s*"undefined"`)
 	// needsAMQP finds what an API would refuse or change: a missing value, bytes, or a float.
@@ -34,23 +36,21 @@ func RestoreVoids(arguments json.RawMessage) json.RawMessage {
 func (s *session) readsBack(ctx context.Context, c change) bool {
 	var listed []importapi.Binding
 	side := s.sides[c.on]
-	return side.get(ctx, side.bindingsPath(c.binding), &listed) == nil && slices.ContainsFunc(listed, func(b importapi.Binding) bool {
-		if c.on == there && s.HidesVoids {
-			b.Arguments = RestoreVoids(b.Arguments)
-		}
-		return bindingItem(&b) == c.item
-	})
+	err := side.get(ctx, side.bindingsPath(c.binding), &listed)
+	if err == nil && c.on == there && s.HidesVoids {
+		_, err = s.restoreTypes(ctx, listed, nil)
+	}
+	return err == nil && slices.ContainsFunc(listed, func(b importapi.Binding) bool { return bindingItem(&b) == c.item })
 }
 
 func (s *session) bindByAMQP(ctx context.Context, on where, b *importapi.Binding) error {
-	table, err := importapi.ParseArguments(b.Arguments)
+	table, _, err := message.ParseTable(b.Table)
+	if b.Table == nil {
+		table, err = importapi.ParseArguments(b.Arguments)
+	}
 	if err != nil {
 		return declined{err}
 	}
-	return s.bindWith(ctx, on, b, table)
-}
-
-func (s *session) bindWith(ctx context.Context, on where, b *importapi.Binding, table message.Table) error {
 	ch, err := s.declaring[on].Open(ctx, s.name)
 	if err != nil {
 		return err

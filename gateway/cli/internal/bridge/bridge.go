@@ -36,7 +36,7 @@ type Options struct {
 	Identify func(context.Context) (string, error)
 	// Impersonates says that the user may publish with any user-id at the old broker.
 	Impersonates bool
-	// HidesVoids says that the old broker's API treats a header without a value as RabbitMQ's does.
+	// HidesVoids says that the old broker's API lists a binding's arguments as RabbitMQ's does.
 	HidesVoids bool
 	// IsOwnAddress is set if the old broker keeps no statistics, and so names no connection. It
 	// reports whether one of the command's own has come from HOST:PORT.
@@ -121,6 +121,8 @@ func New(o Options) *Bridge {
 	return b
 }
 
+func (b *Bridge) lacksStatistics() bool { return b.IsOwnAddress != nil }
+
 func (b *Bridge) broker(w where) *Broker { return [...]*Broker{&b.Here, &b.There}[w] }
 
 // state is how a vhost stands with this copy of the command.
@@ -138,6 +140,7 @@ type vhost struct {
 	name    string
 	sides   [2]side
 	holders [2]Holder // nil for a side that cannot hold
+	types   typeCache // of the source's bindings; it belongs to the goroutine that looks
 
 	mu        sync.Mutex
 	state     state

@@ -16,11 +16,12 @@ type conflict struct {
 	reason string
 }
 
-const inexactReason = "an argument here is of a type that cannot cross, such as a decimal or a timestamp; bind by a text or a plain number"
+const inexactReason = "an argument here is of a type that cannot cross, such as a timestamp; bind by a text or a plain number"
 
-const hiddenReason = "an argument at the source is of a type that cannot cross, such as a decimal or a timestamp; bind by a text or a plain number"
+const hiddenReason = "an argument at the source is of a type that cannot cross, such as a timestamp; " +
+	"bind by texts or a few plain numbers"
 
-const twinReason = "an exclusive queue is bound to this exchange by a type that cannot cross, such as a decimal, so it may miss " +
+const twinReason = "an exclusive queue is bound to this exchange by a type that cannot cross, such as a timestamp, so it may miss " +
 	"the other side's messages; bind by a text or a plain number"
 
 const staleReason = "only the source has it, and already had it at -finish, so it may have been deleted here since; " +
@@ -96,14 +97,9 @@ func hinderedBy(conflicts []conflict, views [2]*view, vhost string) map[string]s
 func queuesBehind(causes []cause, views ...*view) map[string]string {
 	onward := map[End][]End{}
 	for i := 0; i < len(views) && len(causes) > 0; i++ {
-		for _, o := range views[i].objects {
-			if b := o.binding; b != nil {
-				from := End{"exchange", b.Source}
-				onward[from] = append(onward[from], End{b.DestinationType, b.Destination})
-			} else if to := alternateOf(o.exchange); to != nil {
-				from := End{"exchange", o.exchange.Name}
-				onward[from] = append(onward[from], End{"exchange", *to})
-			}
+		for exchange, to := range views[i].links {
+			from := End{"exchange", exchange}
+			onward[from] = append(onward[from], to)
 		}
 	}
 	isReached, queues := map[End]bool{}, map[string]string{}
@@ -124,6 +120,18 @@ func queuesBehind(causes []cause, views ...*view) map[string]string {
 		spread(c.at, c.name)
 	}
 	return queues
+}
+
+// links yields each exchange with each end to which it can pass a message.
+func (v *view) links(yield func(exchange string, to End) bool) {
+	for _, o := range v.objects {
+		if b := o.binding; b != nil && !yield(b.Source, End{b.DestinationType, b.Destination}) {
+			return
+		}
+		if to := alternateOf(o.exchange); to != nil && !yield(o.exchange.Name, End{"exchange", *to}) {
+			return
+		}
+	}
 }
 
 // alternateOf returns nil unless an argument names an alternate exchange. x may be nil.

@@ -188,7 +188,8 @@ func asTable(arguments json.RawMessage) json.RawMessage {
 	return arguments
 }
 
-// create uses the API, which takes the arguments as the other side's API has given them.
+// create uses the API, which takes the arguments as the other side's API has given them. Only AMQP
+// can give those of a binding their types.
 func (s *session) create(ctx context.Context, c change) error {
 	type fields = map[string]any
 	side := s.sides[c.on]
@@ -201,7 +202,7 @@ func (s *session) create(ctx context.Context, c change) error {
 			fields{"durable": q.Durable, "auto_delete": q.AutoDelete, "arguments": asTable(q.Arguments)}, nil)
 	}
 	b := c.binding
-	if needsAMQP.Match(b.Arguments) {
+	if b.Table != nil || needsAMQP.Match(b.Arguments) {
 		return s.bindByAMQP(ctx, c.on, b)
 	}
 	return side.ask(ctx, http.MethodPost, side.bindingsPath(b), fields{"routing_key": b.Key, "arguments": asTable(b.Arguments)}, nil)

@@ -42,9 +42,8 @@ type session struct {
 	counter      counter
 	planner      planner
 	refusals     map[item]refusal
-	inexact      map[string]bool // what markInexact has found
-	listed       time.Time       // when the source was last listed
-	listing      time.Duration   // how long that took
+	listed       time.Time     // when the source was last listed
+	listing      time.Duration // how long that took
 	warnedOfRoom time.Time
 	thisLook     chan struct{} // is closed when a whole look has succeeded
 
@@ -76,7 +75,7 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 	s := &session{
 		vhost: v, began: time.Now(), ctx: ctx, grace: grace, hurry: make(chan struct{}, 1), nextLook: make(chan struct{}),
 		twins: [2]map[string]*queue{{}, {}}, strangers: map[string]bool{}, consumed: map[string]bool{},
-		addresses: map[string]bool{}, inexact: map[string]bool{}, gates: [2]gate{{turn: make(chan struct{}, 1)}, {turn: make(chan struct{}, 1)}},
+		addresses: map[string]bool{}, gates: [2]gate{{turn: make(chan struct{}, 1)}, {turn: make(chan struct{}, 1)}},
 	}
 	for _, w := range []where{there, here} {
 		if isLocked, err := v.sides[w].isLocked(ctx); isLocked || err != nil {
@@ -262,9 +261,6 @@ func (s *session) look(ctx context.Context, isUrgent bool) (isWhole bool, err er
 			return false, err
 		}
 		s.listed, s.listing = time.Now(), time.Since(views[there].began)
-		if err := s.markInexact(ctx, views[there]); err != nil {
-			return false, fmt.Errorf("trying a binding's arguments %v: %w", there, err)
-		}
 	}
 	if views[here], err = s.view(ctx, here); err != nil {
 		return false, err
@@ -297,11 +293,11 @@ func (s *session) look(ctx context.Context, isUrgent bool) (isWhole bool, err er
 func (v *vhost) view(ctx context.Context, w where) (*view, error) {
 	began := time.Now()
 	t, err := v.sides[w].list(ctx)
+	if err == nil && w == there {
+		v.types, err = v.restoreTypes(ctx, t.Bindings, v.types)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("listing the queues %v: %w", w, err)
-	}
-	for i := 0; w == there && v.HidesVoids && i < len(t.Bindings); i++ {
-		t.Bindings[i].Arguments = RestoreVoids(t.Bindings[i].Arguments)
 	}
 	return newView(t, began, v.IsChosen), nil
 }

@@ -87,11 +87,11 @@ func (c *call) showTopology() (any, error) {
 		if b.ToExchange {
 			kind = "exchange"
 		}
-		arguments, isExact := importapi.DescribeArguments(b.Arguments)
-		all.Bindings = append(all.Bindings, importapi.Binding{
-			Source: b.Source, Destination: b.Destination, DestinationType: kind, Key: b.Key,
-			Arguments: arguments, IsInexact: !isExact, PropertiesKey: definitions.PropertiesKey(b),
-		})
+		listed := importapi.Binding{
+			Source: b.Source, Destination: b.Destination, DestinationType: kind, Key: b.Key, PropertiesKey: definitions.PropertiesKey(b),
+		}
+		listed.SetArguments(b.Arguments)
+		all.Bindings = append(all.Bindings, listed)
 	}
 	if all.Stamp != "" {
 		return all, nil

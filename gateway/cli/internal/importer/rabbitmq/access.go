@@ -123,7 +123,7 @@ func (a *accessFollower) withoutOld(ctx context.Context, file definitions) error
 	}
 	rules, isOld := rulesOf(file), map[string]bool{}
 	news := byPath(n.choose(rules, func(r *rule) bool { return !n.isOld(r) }))
-	streams := &newcomers{taken: map[place]bool{}}
+	streams := &newcomers{RabbitMQ: a.RabbitMQ, taken: map[place]bool{}}
 	for _, r := range rules {
 		switch {
 		case r.section != "queues":

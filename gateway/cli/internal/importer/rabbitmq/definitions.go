@@ -364,7 +364,7 @@ func (r *RabbitMQ) restoreVoids(file definitions) {
 	for i, b := range bindings {
 		if exact := bridge.RestoreVoids(b["arguments"]); !bytes.Equal(exact, b["arguments"]) && i < len(identities) {
 			b["arguments"] = exact
-			if r.Vhosts.Matches(identities[i].Vhost) {
+			if r.Vhosts.Matches(identities[i].Vhost) && !r.Both { // the bridge tells them apart
 				r.WarnOnce(`the binding of %v has the argument "undefined", and is copied as one that only asks for the header; `+
 					"the source's API shows both alike", identities[i])
 			}

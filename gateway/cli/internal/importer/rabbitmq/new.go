@@ -183,6 +183,8 @@ func (n *newcomers) topology(file definitions) definitions {
 	part := definitions{"queues": file["queues"], "exchanges": file["exchanges"], "bindings": file["bindings"]}
 	part.filter("queues", func(e entry) bool { return wanted[place{"queue", e.Vhost, e.Name}] })
 	part.filter("exchanges", func(e entry) bool { return wanted[place{"exchange", e.Vhost, e.Name}] })
-	part.filter("bindings", func(e entry) bool { return wanted[e.destination()] })
+	part.filter("bindings", func(e entry) bool { // the bridge copies a binding's arguments with their types
+		return wanted[e.destination()] && !(n.Both && len(e.Arguments) > len("{}"))
+	})
 	return part
 }
