@@ -45,27 +45,22 @@ func (v *vhost) shortOfRights(ctx context.Context, theirs *view) (users []string
 	return users, nil
 }
 
-// feeds returns the exchanges whose bindings lead to each shared queue, also through others.
+// feeds returns the exchanges from which a message can be routed to each shared queue.
 func (v *view) feeds() map[string][]string {
-	feeds, upstream := map[string][]string{}, map[string][]string{}
-	for _, o := range v.objects {
-		switch b := o.binding; {
-		case b == nil:
-		case b.DestinationType == "exchange":
-			upstream[b.Destination] = append(upstream[b.Destination], b.Source)
-		case !slices.Contains(feeds[b.Destination], b.Source):
-			feeds[b.Destination] = append(feeds[b.Destination], b.Source)
-		}
+	feeds, upstream := map[string][]string{}, map[End][]string{}
+	for exchange, to := range v.links {
+		upstream[to] = append(upstream[to], exchange)
 	}
-	for queue, exchanges := range feeds {
+	for name := range v.queues {
+		exchanges := slices.Clone(upstream[End{"queue", name}])
 		for i := 0; i < len(exchanges); i++ {
-			for _, x := range upstream[exchanges[i]] {
+			for _, x := range upstream[End{"exchange", exchanges[i]}] {
 				if !slices.Contains(exchanges, x) {
 					exchanges = append(exchanges, x)
 				}
 			}
 		}
-		feeds[queue] = exchanges
+		feeds[name] = exchanges
 	}
 	return feeds
 }
