@@ -2,6 +2,7 @@ package imports_test
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -42,7 +43,8 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 
 	// Each side binds a queue by each kind of value, and gets the messages of the other.
 	values := amqp.Table{"void": nil, "bytes": []byte("text"), "binary": []byte{0xff}, "whole": 5.0, "single": float32(0.1),
-		"small": int8(5), "array": []any{"a", int64(1)}, "table": amqp.Table{"a": true}}
+		"small": int8(5), "array": []any{"a", int64(1)}, "table": amqp.Table{"a": true},
+		"decimal": amqp.Decimal{Scale: 2, Value: 310}, "debt": amqp.Decimal{Scale: 1, Value: -15}, "undefined": "undefined"}
 	ways := map[string][2]side{"old.": {there, here}, "new.": {here, there}}
 	bind := func(s side, queue string, value any) {
 		s.declare(queue, nil)
@@ -55,12 +57,14 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 			bind(sides[0], way+kind, value)
 		}
 	}
-	bind(here, "decimal", amqp.Decimal{Scale: 1, Value: 15})
-	bind(there, "theirs.decimal", amqp.Decimal{Scale: 2, Value: 314})
 	bind(there, "theirs.time", time.Unix(1_700_000_000, 0))
 	bind(there, "theirs.narrow", []any{int32(1)})
 	bind(here, "narrow", []any{int32(1)})
+	if output, _ := here.run("import", "rabbitmq", there.http, "-both", "-dry-run"); !strings.Contains(output, "to 'theirs.narrow'") {
+		t.Errorf("a binding whose types cannot cross is not named: %s", output)
+	}
 	j := startJoiner(here, there).says(joined)
+	bound := maps.Clone(values)
 	values["void"] = "any"
 	for way, sides := range ways {
 		for kind, value := range values {
@@ -70,13 +74,26 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 			next(t, worker, way+kind)
 		}
 	}
-	here.awaitStatus("queue decimal must wait: the sides may route other messages to it")
-	here.awaitStatus("queue narrow must wait")
-	here.awaitStatus("queue theirs.decimal must wait")
+	here.awaitStatus("queue narrow must wait: the sides may route other messages to it")
 	here.awaitStatus("queue theirs.narrow must wait")
 	here.awaitStatus("queue theirs.time must wait")
 	if output, status := here.run("import", "status", "-may-move", "-only", "(old|new).*"); status != 0 {
 		t.Fatal(output)
+	}
+
+	// RabbitMQ unbinds only by the same types. A copy has them, also after a way there and back.
+	for kind := range bound {
+		here.consume("old." + kind)
+		there.delete("old." + kind) // its consumer here brings it back
+	}
+	for way := range ways {
+		for kind, value := range bound {
+			awaitLong(t, "the copy of "+way+kind, func() error { return there.wantBindings(way+kind, 1) })
+			must(t, there.do(func(ch *amqp.Channel) error {
+				return ch.QueueUnbind(way+kind, "", "amq.headers", amqp.Table{way + kind: value})
+			}))
+			must(t, there.wantBindings(way+kind, 0))
+		}
 	}
 
 	if strings.HasPrefix(peer.Version, "3.") { // it cannot hold a queue
@@ -96,6 +113,15 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 	next(t, worker, "waits")
 }
 
+// wantBindings counts those of a queue to amq.headers.
+func (s side) wantBindings(queue string, want int) error {
+	page, err := readPage("guest:guest@" + s.http + "/api/bindings/%2F/e/amq.headers/q/" + queue)
+	if n := strings.Count(page, "properties_key"); err != nil || n != want {
+		return fmt.Errorf("the queue %s has %d bindings, want %d: %v", queue, n, want, err)
+	}
+	return nil
+}
+
 func TestRealRabbitMQWithoutStatisticsStillNamesItsClients(t *testing.T) {
 	seed.Soak(t)
 	_, there := startRabbitMQ(t, "management_agent.disable_metrics_collector = true")
@@ -104,6 +130,25 @@ func TestRealRabbitMQWithoutStatisticsStillNamesItsClients(t *testing.T) {
 	_, leave := there.channel()
 	j := startJoiner(here, there, "-amqp", address).says(joined)
 	here.awaitStatus("CONNECTIONS - guest 127.0.0.1 1")
+	here.awaitStatus("queue orders may move: the source keeps no statistics, so a worker that polls there gets nothing from here")
+
+	// Only a count shows a consumer, and a count is a use.
+	const expiry = 15 * time.Second
+	for _, queue := range []string{"unused", "backlog"} {
+		there.declare(queue, amqp.Table{"x-expires": expiry.Milliseconds()})
+		here.awaitReady(queue, 0)
+	}
+	here.publish("", "backlog", "waits")
+	here.awaitStatus("it does not expire now")
+	awaitLong(t, "the end of the unused queue", func() error {
+		if page, err := readPage("guest:guest@" + there.http + "/api/queues/%2F/unused?disable_stats=true"); !strings.Contains(page, "Not Found") {
+			return fmt.Errorf("the source answers %s: %v", page, err)
+		}
+		return nil
+	})
+	worker, leaveWorker := there.consume("backlog")
+	next(t, worker, "waits")
+	leaveWorker()
 	j.stop()
 	finish := "import rabbitmq " + there.http + " -finish -definitions=false -amqp " + address + " -http " + here.http
 	startCommand(t, finish).ends(1, "still at the source")

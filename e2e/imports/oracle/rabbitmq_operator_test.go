@@ -161,6 +161,7 @@ const outagePattern = "outage"
 func outage(tm *team) (prepare, work func()) {
 	const away = founding + 2
 	kinds := []string{"classic", "quorum"}
+	tm.caveat = caveat{queue: tm.prefix + "quorum", words: "it can expire there with its messages while Polylog is away"}
 	var worker *service
 	setUp := func(s *service) {
 		for _, kind := range kinds {
@@ -173,9 +174,8 @@ func outage(tm *team) (prepare, work func()) {
 		send := func(s *service) {
 			for _, kind := range kinds {
 				for _, id := range s.send("", tm.prefix+kind, 2) {
-					if ids = append(ids, id); kind == "quorum" && tm.round == away && tm.site.isVersion3() {
-						tm.excused[fact{"worker", id}] = quorumExpires
-					}
+					ids = append(ids, id)
+					tm.excused[fact{"worker", id}] = tm.caveat.excuse(kind == "quorum" && tm.round == away && tm.site.isVersion3())
 				}
 			}
 		}

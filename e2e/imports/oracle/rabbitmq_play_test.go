@@ -19,18 +19,18 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// The excuses are exactly those of docs/from-rabbitmq.md#what-differs-from-one-broker.
+// These pass only if the status has named the queue beforehand.
 const (
-	namedQueue     excuse = "named: the status had objected to the queue"
-	otherExchange  excuse = "excused: a message that has crossed to RabbitMQ shows another exchange"
-	killRepeats    excuse = "excused: a kill of the command has repeated a message"
-	killMisses     excuse = "excused: a temporary queue has missed a message while no command ran"
-	isRestored     excuse = "excused: a deleted queue is restored, because the other side has messages"
-	unseenPolls    excuse = "excused: without statistics, a poll at RabbitMQ does not show"
-	unshownValue   excuse = "excused: RabbitMQ's API does not show a binding's decimal or timestamp"
-	quorumExpires  excuse = "excused: RabbitMQ 3 cannot renew a quorum queue while Polylog is away"
-	finishedStream excuse = "excused: nothing crosses for a stream whose move was finished"
-	neverExpires   excuse = "excused: without statistics, RabbitMQ's copy of a queue does not expire"
+	namedQueue  excuse = "named: the status had objected to the queue"
+	namedCaveat excuse = "named: the queue's verdict had told of this difference"
+)
+
+// These are exactly the list of docs/from-rabbitmq.md#what-differs-from-one-broker.
+const (
+	otherExchange excuse = "excused: a message that has crossed to RabbitMQ shows another exchange"
+	killRepeats   excuse = "excused: a kill of the command has repeated a message"
+	killMisses    excuse = "excused: a temporary queue has missed a message while no command ran"
+	isRestored    excuse = "excused: a deleted queue is restored, because the other side has messages"
 )
 
 // roundPatience is how long a service waits for a message.
@@ -272,11 +272,11 @@ func (p *rabbitPlay) finish(givesUp bool, forgotten *amqp.Connection) {
 	}))
 }
 
-// leftOut returns the queues that the operator gives up, because the status or the guide says that
-// they cannot move.
+// leftOut returns the queues that the operator gives up, because the status says that they cannot
+// move.
 func (p *rabbitPlay) leftOut() (names []string) {
 	for _, tm := range p.teams {
-		if tm.hasLeft || tm.risk() == finishedStream && p.round == afterward {
+		if tm.hasLeft || tm.pattern == "stream" && tm.risk() != "" && p.round == afterward {
 			names = append(names, tm.prefix+"*")
 		}
 	}

@@ -68,12 +68,10 @@ func workers(tm *team) (prepare, work func()) {
 	}
 	var first, second *service
 	var pending []string
-	tm.risk = func() excuse {
+	if habit == "poll" && tm.site.lacksStatistics {
 		isThere := func(s *service) bool { return s != nil && s.side == tm.old }
-		if habit == "poll" && tm.site.lacksStatistics && (isThere(first) || isThere(second)) {
-			return unseenPolls
-		}
-		return ""
+		tm.caveat = caveat{queue: queue, words: "a worker that polls there gets nothing from here"}
+		tm.risk = func() excuse { return tm.caveat.excuse(isThere(first) || isThere(second)) }
 	}
 	prepare = func() {
 		if tm.chance(4) && !tm.isSteady() && tm.round > tm.begins && tm.round < afterward {
@@ -244,12 +242,8 @@ func expiring(tm *team) (prepare, work func()) {
 	}
 	return prepare, func() {
 		if pending = append(pending, tm.send("", kept, 2)...); tm.round == gathering {
-			gone := fact{"operator", "seen the unused queue go"}
-			if tm.site.lacksStatistics {
-				tm.excused[gone] = neverExpires
-			}
 			if tm.old.awaitAPI("queues/"+tm.vhost+"/"+unused, false) == nil && tm.here.awaitAPI("queues/"+tm.vhost+"/"+unused, false) == nil {
-				tm.note(gone.service, gone.what)
+				tm.note("operator", "seen the unused queue go")
 			}
 		}
 		if tm.chance(4) || tm.round == afterward {
@@ -270,11 +264,9 @@ func stream(tm *team) (prepare, work func()) {
 	}
 	tm.briefly("operator", tm.somewhere(), declare)
 	next := int64(0)
-	tm.risk = func() excuse {
-		if tm.rejoins && tm.round > rehearsal {
-			return finishedStream
-		}
-		return ""
+	if tm.rejoins {
+		tm.caveat = caveat{queue: name, words: "keep its publishers and readers on one side"}
+		tm.risk = func() excuse { return tm.caveat.excuse(tm.round > rehearsal) }
 	}
 	prepare = func() {
 		if tm.chance(5) && tm.round > tm.begins {

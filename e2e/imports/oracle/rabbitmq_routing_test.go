@@ -3,7 +3,6 @@ package oracle
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -15,6 +14,17 @@ type binding struct {
 }
 
 func (b binding) String() string { return "'" + b.key + "' " + spell(b.arguments) }
+
+// isOdd reports whether a binding has a type that the status names as a conflict.
+func (b binding) isOdd() bool {
+	for _, value := range b.arguments {
+		switch value.(type) {
+		case time.Time, []any, amqp.Table:
+			return true
+		}
+	}
+	return false
+}
 
 type subscriber struct {
 	name, queue string
@@ -50,11 +60,9 @@ func routing(tm *team) (prepare, work func()) {
 		tm.isTemporary = tm.isTemporary || all[i].lifetime == autoDelete || all[i].lifetime == exclusive
 		tm.tell("%s is bound by %v", all[i].name, all[i].bindings[0])
 	}
-	tm.risk = func() excuse {
-		for _, sub := range all {
-			if spelled := fmt.Sprint(sub.bindings); strings.Contains(spelled, "Decimal") || strings.Contains(spelled, "time(") {
-				return unshownValue
-			}
+	tm.risk = func() excuse { // the move was ended against the status, which is silent now
+		if tm.lastObjection != "" && slices.ContainsFunc(all, func(sub *subscriber) bool { return slices.ContainsFunc(sub.bindings, binding.isOdd) }) {
+			return namedQueue
 		}
 		return ""
 	}
@@ -81,7 +89,9 @@ func routing(tm *team) (prepare, work func()) {
 			})
 		}
 		if tm.round > tm.begins {
-			tm.rebind(pick(tm.r, all...), exchange, drawBinding())
+			if sub, drawn := pick(tm.r, all...), drawBinding(); tm.round < afterward || !drawn.isOdd() { // no move could name it
+				tm.rebind(sub, exchange, drawn)
+			}
 		}
 	}
 	return prepare, func() {

@@ -30,21 +30,37 @@ type team struct {
 	begins        int      // its first round
 	prepare, work func()
 	risk          func() excuse // why its messages may differ at present
+	caveat        caveat
 	services      []*service
 	sent          int
 	isTemporary   bool // its messages pass a queue that goes with its consumer
 
-	alone     *team           // itself in the first play, or nil in that one
-	wanted    []outcome       // at the end of each round
-	excused   map[fact]excuse // the facts that may be missing or extra
-	isLate    bool            // it has waited in vain in this round
-	objection string          // of the status, before this round's work
-	hasLeft   bool            // it leaves at a fault or a named difference, because more would only follow
+	alone         *team           // itself in the first play, or nil in that one
+	wanted        []outcome       // at the end of each round
+	excused       map[fact]excuse // the facts that may be missing or extra
+	isLate        bool            // it has waited in vain in this round
+	objection     string          // of the status, before this round's work
+	lastObjection string          // the same in the last round of the move
+	hasLeft       bool            // it leaves at a fault or a named difference, because more would only follow
 
 	mu      sync.Mutex
 	outcome outcome
 	firstIn map[fact]int // the round
 	now     int          // the round, for the services' goroutines
+}
+
+// caveat is what a queue's verdict must have said before a difference of a known kind passes.
+type caveat struct {
+	queue, words string
+	wasSaid      bool
+}
+
+// excuse returns "" unless the difference arises now, and the status has told of it.
+func (c caveat) excuse(arises bool) excuse {
+	if arises && c.wasSaid {
+		return namedCaveat
+	}
+	return ""
 }
 
 const allNames = ".*"
@@ -250,6 +266,9 @@ func (tm *team) await(wanted outcome) {
 
 func (tm *team) prepareRound() {
 	tm.mu.Lock()
+	if tm.round == afterward {
+		tm.lastObjection = tm.objection
+	}
 	tm.now, tm.isLate, tm.objection = tm.round, false, ""
 	tm.mu.Unlock()
 	if tm.round == tm.begins {
@@ -314,8 +333,11 @@ func (tm *team) askStatus() {
 	for end := time.Now().Add(statusPatience); ; time.Sleep(2 * time.Second) {
 		var mayMove bool
 		if tm.objection, mayMove = tm.currentObjection(); mayMove || time.Now().After(end) {
-			return
+			break
 		}
+	}
+	if c := &tm.caveat; c.queue != "" && !c.wasSaid {
+		c.wasSaid = strings.Contains(tm.operator.status()[c.queue].Reason, c.words)
 	}
 }
 

@@ -188,9 +188,16 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 // from expiring, so the API's late list must show a consumer first. A queue that a client has just
 // deleted here needs a count for its deletion.
 func (s *session) isLeftToExpire(q *queue) bool {
+	isUnused := !s.consumed[q.name]
+	if s.consumed == nil { // without that list, a new consumer shows only once it matters
+		isUnused = q.counts[there].consumers == 0 && q.counted.After(s.began) && !q.awaitsConsumer()
+	}
 	return q.expires > 0 && time.Since(q.active) > youngTime && (q.pump == nil || q.pump.from == here) &&
-		s.consumed != nil && !s.consumed[q.name] && (q.counts[here].exists || q.mayHaveExpired(here))
+		isUnused && (q.counts[here].exists || q.mayHaveExpired(here))
 }
+
+// awaitsConsumer reports whether a new consumer at the source would change something at once.
+func (q *queue) awaitsConsumer() bool { return q.counts[here].ready > 0 || q.isSingleActive }
 
 // traitsOf reads a queue of the node, whose policies are those of the source.
 func traitsOf(q *importapi.Queue) traits {

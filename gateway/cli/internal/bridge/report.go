@@ -114,7 +114,7 @@ func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 	}
 	source := v.sides[there]
 	path := source.path("vhosts", "connections")
-	if v.IsOwnAddress != nil { // without statistics, the list of a vhost is always empty
+	if v.lacksStatistics() { // then the list of a vhost is always empty
 		path = "/api/connections"
 	}
 	if err := source.get(ctx, path, &connections); err != nil {
@@ -126,7 +126,7 @@ func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 		name, _ := properties["connection_name"].(string)
 		product, _ := properties["product"].(string)
 		host, _ := c.Host.(string)
-		if v.IsOwnAddress != nil {
+		if v.lacksStatistics() {
 			from, _, _ := strings.Cut(c.Name, " -> ")
 			if c.Vhost != v.name || v.IsOwnAddress(from) {
 				continue
@@ -164,6 +164,9 @@ func (v *vhost) rows() (rows []importapi.Row) {
 			row.Waiting = q.counts[q.flow.from].ready
 		}
 		row.Verdict, row.Reason = v.judge(q)
+		if row.IsClear() {
+			row.Reason = strings.TrimPrefix(strings.Join(append([]string{row.Reason}, v.caveats(q)...), "; "), "; ")
+		}
 		row.Lost = q.lost
 		rows = append(rows, row)
 		delete(conflicts, object)

@@ -174,6 +174,22 @@ func (v *vhost) judge(q *queue) (verdict, reason string) {
 	return importapi.MayMove, ""
 }
 
+// caveats are what this source cannot do for a queue. They hold for the whole move, and harm only
+// some uses, so waiting would not help.
+func (v *vhost) caveats(q *queue) (all []string) {
+	isBlind := v.lacksStatistics() && !q.hasConsumers()
+	if isBlind && !v.IsHere(q.name) {
+		all = append(all, "the source keeps no statistics, so a worker that polls there gets nothing from here; move it before the publishers")
+	}
+	if isBlind && q.expires > 0 && !q.isQuorum && q.awaitsConsumer() {
+		all = append(all, "it does not expire now, because the import must ask the source for its consumers")
+	}
+	if q.isQuorum && q.expires > 0 && v.holders[there] == nil {
+		all = append(all, "RabbitMQ 3 cannot renew it, so it can expire there with its messages while Polylog is away")
+	}
+	return all
+}
+
 // streamsOnlyHere returns those to which a client of the source may publish in vain. A stream is
 // not declared there, because the copy here could then take no other publisher.
 func (v *vhost) streamsOnlyHere(views [2]*view) (names []string) {

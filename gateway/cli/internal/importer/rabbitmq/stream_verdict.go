@@ -17,6 +17,8 @@ import (
 // stillTime is how long a stream must get nothing before its publishers count as stopped.
 const stillTime = 5 * time.Second
 
+const oneSide = "keep its publishers and readers on one side"
+
 // streamProgress is what a stream's reader has last learnt from the source.
 type streamProgress struct {
 	copied atomic.Int64
@@ -76,14 +78,14 @@ func (p *streamProgress) judge(row *importapi.Row, left error) (read time.Time) 
 	case left != nil:
 		row.Reason, row.Trouble = "it is not copied: "+left.Error(), left.Error()
 	case p.isWrittenLate:
-		row.Reason = "its readers here miss what is published at the source; keep its publishers and readers on one side"
+		row.Reason = "its readers here miss what is published at the source; " + oneSide
 		row.Lost = []importapi.Loss{{What: "it " + importer.WrittenLate}}
 	case p.failure != nil:
 		row.Reason, row.Trouble = "it is not copied now", fmt.Sprintf("%.500s", p.failure)
 	case time.Since(p.quiet) > importapi.VerdictLife && time.Since(p.written) > importapi.VerdictLife:
 		row.Reason = "its messages are still on their way"
 	case p.isFinished:
-		row.Verdict, row.Reason = importapi.HasMoved, "it is finished, so nothing crosses"
+		row.Verdict, row.Reason = importapi.HasMoved, "it is finished, so nothing crosses; "+oneSide
 	case p.quiet.Sub(p.written) < stillTime:
 		row.Reason = fmt.Sprintf("it has not been quiet at the source for %v; move its readers, and then stop its publishers", stillTime)
 	default:
