@@ -365,3 +365,12 @@ func TestAFollowerWaitsForASideThatIsAwayAtItsStart(t *testing.T) {
 		run.ends(t, 0)
 	}
 }
+
+func TestAMoveCanBeFinishedAfterAllQueuesOfTheSourceHaveGone(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.join("")()
+	j.there.remove("queues/shop/jobs")
+	j.finish()
+}

@@ -40,6 +40,7 @@ func (s *rabbitSide) api(method, path string, body any) (string, error) {
 		return "", err
 	}
 	req.Header.Set("Content-Type", "application/json")
+	req.Header["Idempotency-Key"] = nil // then the client tries again if RabbitMQ has just closed an idle connection
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return "", err
@@ -189,7 +190,11 @@ func (s *service) offer(exchange, key string, m amqp.Publishing) (isTaken bool) 
 }
 
 func (s *service) publish(exchange, key string, m amqp.Publishing) {
-	if !s.offer(exchange, key, m) {
+	switch tm := s.team; {
+	case s.offer(exchange, key, m):
+	case tm.operator != nil && s.side == tm.old && tm.isTemporary: // the message must arrive all the same
+		tm.tally.count(lateDeletion)
+	default:
 		s.note("a refusal of " + m.MessageId)
 	}
 }

@@ -20,6 +20,7 @@ func changes(tm *team) (prepare, work func()) {
 	}
 	tm.briefly("operator", tm.somewhere(), declare)
 	var outdated func()
+	var hasBacklog bool
 	prepare = func() {
 		if outdated = nil; tm.round == tm.begins {
 			return
@@ -28,7 +29,7 @@ func changes(tm *team) (prepare, work func()) {
 		other := map[*rabbitSide]*rabbitSide{tm.old: tm.here, tm.here: tm.old}[side]
 		tm.tell("a change of the %s (with a pause: %v)", change, waits)
 		path := "queues/" + tm.vhost + "/" + queue
-		switch change {
+		switch hasBacklog = change == "backlog"; change {
 		case "arguments":
 			arguments = amqp.Table{"x-max-length": int32(100 + tm.round)}
 		case "type":
@@ -65,6 +66,13 @@ func changes(tm *team) (prepare, work func()) {
 			s.consume(queue, nil, s.see)
 			tm.expect("worker", ids...)
 		})
+		if hasBacklog && tm.isJoined() { // what the worker has left of it would undo the next deletion too
+			tm.pause()
+			for _, side := range []*rabbitSide{tm.old, tm.here} {
+				_, err := side.api(http.MethodDelete, "queues/"+tm.vhost+"/"+queue+"/contents", nil)
+				tm.check(err)
+			}
+		}
 	}
 }
 

@@ -31,6 +31,7 @@ const (
 	killRepeats   excuse = "excused: a kill of the command has repeated a message"
 	killMisses    excuse = "excused: a temporary queue has missed a message while no command ran"
 	isRestored    excuse = "excused: a deleted queue is restored, because the other side has messages"
+	lateDeletion  excuse = "excused: RabbitMQ has nacked a message while a temporary queue's copy went"
 )
 
 // roundPatience is how long a service waits for a message.

@@ -274,7 +274,8 @@ func (r *RabbitMQ) readDefinitions(ctx context.Context) (definitions, error) {
 	}
 	r.lowerLimits(file)
 	sortQueues(r.queues)
-	if len(r.queues) == 0 && !r.Both && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
+	// All of a joined source's queues may have expired, and its move must still end.
+	if len(r.queues) == 0 && !r.Both && !r.wasJoined && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
 		return nil, errors.New("the source has no queue that matches")
 	}
 	return file, nil

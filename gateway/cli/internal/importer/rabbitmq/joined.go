@@ -33,6 +33,8 @@ type Joining struct {
 	bridge *bridge.Bridge
 	joins  *joins
 	access *accessFollower
+
+	wasJoined bool // this run finishes a move with -both
 }
 
 // NodeAMQP is how the command reaches the node by AMQP.

@@ -138,6 +138,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (importer.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.wasJoined = len(joined) > 0
 	summary, err := r.runOneWay(ctx, began)
 	if err == nil && !r.DryRun {
 		r.forgetEmpty(ctx, joined)
