@@ -147,13 +147,16 @@ func TestABindingCrossesWithItsTypesOrIsNamed(t *testing.T) {
 	}
 	defer j.join("")()
 	j.statusShows("queue narrow must wait", "an argument at the source is of a type", "queue decimal may move", "queue time must wait")
-	must(t, ch.QueueUnbind("narrow", "", "amq.headers", amqp.Table{"x-match": "any", "a": values["narrow"]}))
-	j.statusShows("queue narrow may move")
+	for _, queue := range []string{"narrow", "time"} {
+		must(t, ch.QueueUnbind(queue, "", "amq.headers", amqp.Table{"x-match": "any", "a": values[queue]}))
+	}
+	j.statusShows("queue narrow may move", "queue time may move")
 	mine := j.here.channel()
-	for _, queue := range []string{"decimal", "time", "float"} {
+	for _, queue := range []string{"decimal", "float"} {
 		must(t, mine.Publish("amq.headers", "", false, false, amqp.Publishing{Headers: amqp.Table{"a": values[queue]}}))
 		j.statusShows("queue " + queue + " may move: 1 message is stranded here")
 	}
+	j.mayMove("-only decimal", 0, "may move: 1 message is stranded here") // a deployment's log gets the reason
 	for _, s := range []rabbitSide{j.here, j.there} {
 		ch := s.channel()
 		q, err := ch.QueueDeclare("", false, false, true, false, nil)

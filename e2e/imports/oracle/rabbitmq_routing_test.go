@@ -3,6 +3,7 @@ package oracle
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -61,7 +62,8 @@ func routing(tm *team) (prepare, work func()) {
 		tm.tell("%s is bound by %v", all[i].name, all[i].bindings[0])
 	}
 	tm.risk = func() excuse { // the move was ended against the status, which is silent now
-		if tm.lastObjection != "" && slices.ContainsFunc(all, func(sub *subscriber) bool { return slices.ContainsFunc(sub.bindings, binding.isOdd) }) {
+		wasNamed := strings.Contains(tm.lastObjection, "cannot cross") || strings.Contains(tm.lastObjection, "mend the binding")
+		if wasNamed && slices.ContainsFunc(all, func(sub *subscriber) bool { return slices.ContainsFunc(sub.bindings, binding.isOdd) }) {
 			return namedQueue
 		}
 		return ""

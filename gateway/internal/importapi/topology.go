@@ -12,6 +12,8 @@ type Topology struct {
 	Bindings  []Binding  `json:"bindings"` // without those of the default exchange
 	// PolicyExpires says that a policy of the vhost lets queues expire.
 	PolicyExpires bool `json:"policy_expires,omitempty"`
+	// HasTables says that the node tells the Table of a binding, which version 0.6.0 does not.
+	HasTables bool `json:"tables,omitempty"`
 	// Stamp changes with the bindings. Only a request with bindings_since gets it, and nothing else
 	// but the bindings, unless it has named this stamp.
 	Stamp string `json:"stamp,omitempty"`

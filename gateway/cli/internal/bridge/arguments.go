@@ -36,11 +36,12 @@ func RestoreVoids(arguments json.RawMessage) json.RawMessage {
 func (s *session) readsBack(ctx context.Context, c change) bool {
 	var listed []importapi.Binding
 	side := s.sides[c.on]
-	err := side.get(ctx, side.bindingsPath(c.binding), &listed)
-	if err == nil && c.on == there && s.HidesVoids {
-		_, err = s.restoreTypes(ctx, listed, nil)
-	}
-	return err == nil && slices.ContainsFunc(listed, func(b importapi.Binding) bool { return bindingItem(&b) == c.item })
+	return side.get(ctx, side.bindingsPath(c.binding), &listed) == nil && slices.ContainsFunc(listed, func(b importapi.Binding) bool {
+		if c.on == there && s.HidesVoids {
+			b.Arguments = RestoreVoids(b.Arguments)
+		}
+		return bindingItem(&b) == c.item
+	})
 }
 
 func (s *session) bindByAMQP(ctx context.Context, on where, b *importapi.Binding) error {

@@ -41,7 +41,7 @@ func differences(views [2]*view) (all []conflict) {
 		}
 	}
 	for _, o := range views[there].objects {
-		if o.binding != nil && o.binding.IsInexact {
+		if o.binding != nil && (o.binding.IsInexact || views[here].mislists(o.binding)) {
 			all = append(all, conflict{o, hiddenReason})
 		}
 	}

@@ -89,7 +89,11 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		agree(c)
 		s.noteCreated(c, views[c.on], p.expired[c.item])
 	})
-	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { return c.on == there && c.binding.IsInexact }) // each is a conflict
+	isMislisted := func(c change) bool { return c.on == here && views[here].mislists(c.binding) }
+	p.twinBindings = slices.DeleteFunc(p.twinBindings, isMislisted)
+	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { // each is a conflict
+		return c.on == there && c.binding.IsInexact || isMislisted(c)
+	})
 	wasWritten := s.planner.written
 	s.planner.written = map[item]int{}
 	for _, c := range p.bindings {

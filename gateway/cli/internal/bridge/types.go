@@ -17,14 +17,18 @@ import (
 // match other messages, and RabbitMQ leaves it when a client unbinds. But a binding's properties
 // key is a checksum that covers the types, so the command guesses until the checksum fits.
 
-// guessesMax covers four small integers. A wrong guess fits in one of 200,000 such searches.
-const guessesMax = 20_000
+const (
+	// guessesMax bounds a search, so that a wrong guess fits in one of 200,000 at most.
+	guessesMax = 20_000
+	// guessBytes is the size beyond which a guess counts as several.
+	guessBytes = 256
+)
 
 // mayHideType finds what a copy with other types could match differently: a number, an array or a
 // table.
 var mayHideType = regexp.MustCompile(`"\s*:\s*[-\d\[{]`)
 
-// typeCache has the bindings whose types were restored, by their arguments and checksum.
+// typeCache has the bindings whose types were restored, by typeKey.
 type typeCache map[string]importapi.Binding
 
 // restoreTypes gives the source's bindings their exact arguments, or marks them as inexact. It
@@ -37,7 +41,10 @@ func (v *vhost) restoreTypes(ctx context.Context, bindings []importapi.Binding, 
 		if len(b.Arguments) <= len("{}") {
 			continue
 		}
-		id := checksumIn(b.PropertiesKey) + string(b.Arguments)
+		if ctx.Err() != nil {
+			return old, context.Cause(ctx)
+		}
+		id := v.typeKey(b)
 		exact, isKnown := old[id]
 		if !isKnown {
 			exact, isKnown = cache[id]
@@ -60,6 +67,14 @@ func (v *vhost) restoreTypes(ctx context.Context, bindings []importapi.Binding, 
 	return cache, nil
 }
 
+// typeKey is the same for bindings with the same types. A Polylog's checksum does not cover them.
+func (v *vhost) typeKey(b *importapi.Binding) string {
+	if v.HidesVoids {
+		return checksumIn(b.PropertiesKey) + string(b.Arguments)
+	}
+	return string(itemOf(b.Source, b.DestinationType, b.Destination, b.PropertiesKey))
+}
+
 func checksumIn(propertiesKey string) string {
 	_, checksum, _ := strings.Cut(propertiesKey, "~")
 	return checksum
@@ -73,10 +88,10 @@ func (v *vhost) askForTypes(ctx context.Context) (func(importapi.Binding) (impor
 	}
 	told := map[string]importapi.Binding{}
 	for _, b := range t.Bindings {
-		told[checksumIn(b.PropertiesKey)] = b
+		told[v.typeKey(&b)] = b
 	}
 	return func(b importapi.Binding) (importapi.Binding, bool) {
-		if exact, has := told[checksumIn(b.PropertiesKey)]; has {
+		if exact, has := told[v.typeKey(&b)]; has {
 			return exact, true
 		}
 		return b, t.Bindings == nil
@@ -93,20 +108,30 @@ func guessTypes(b importapi.Binding) (_ importapi.Binding, isFinal bool) {
 	}
 	whole, _, _ := message.ParseValue(listed.AppendTo([]byte{byte(message.TypeTable)})) // it is well formed
 	left := guessesMax
-	guess(nil, whole, func(encoded []byte) bool {
+	isLast := func(encoded []byte) bool {
 		table, _, _ := message.ParseTable(encoded[1:]) // so is this
 		if checksumOf(table) == checksumIn(b.PropertiesKey) {
 			b.SetArguments(table)
 			return true
 		}
-		left--
-		return left == 0
-	})
+		left -= 1 + len(encoded)/guessBytes
+		return left <= 0
+	}
+	for _, t := range integerTypes { // most clients give all integers one type
+		uniform := func(v message.Value) [][]byte {
+			forms := formsOf(v)
+			return forms[max(slices.IndexFunc(forms, func(form []byte) bool { return form[0] == byte(t.letter) }), 0):][:1]
+		}
+		if guess(nil, whole, uniform, isLast) {
+			return b, true
+		}
+	}
+	guess(nil, whole, formsOf, isLast)
 	return b, true
 }
 
 // guess appends each form of a value to the encoding so far, until isLast accepts one.
-func guess(encoded []byte, v message.Value, isLast func([]byte) bool) bool {
+func guess(encoded []byte, v message.Value, forms func(message.Value) [][]byte, isLast func([]byte) bool) bool {
 	var names [][]byte // as they are encoded
 	var values []message.Value
 	if t, is := v.Table(); is {
@@ -119,7 +144,7 @@ func guess(encoded []byte, v message.Value, isLast func([]byte) bool) bool {
 			names, values = append(names, nil), append(values, it.Value())
 		}
 	} else {
-		return slices.ContainsFunc(formsOf(v), func(form []byte) bool { return isLast(append(encoded, form...)) })
+		return slices.ContainsFunc(forms(v), func(form []byte) bool { return isLast(append(encoded, form...)) })
 	}
 	encoded = append(encoded, byte(v.Type()), 0, 0, 0, 0)
 	start := len(encoded)
@@ -129,7 +154,7 @@ func guess(encoded []byte, v message.Value, isLast func([]byte) bool) bool {
 			binary.BigEndian.PutUint32(encoded[start-4:], uint32(len(encoded)-start))
 			return isLast(encoded)
 		}
-		return guess(append(encoded, names[i]...), values[i], func(encoded []byte) bool { return from(i+1, encoded) })
+		return guess(append(encoded, names[i]...), values[i], forms, func(encoded []byte) bool { return from(i+1, encoded) })
 	}
 	return from(0, encoded)
 }
@@ -173,7 +198,7 @@ func formsOf(v message.Value) (forms [][]byte) {
 		add(message.TypeFloat, 4, uint64(math.Float32bits(float32(f))))
 	}
 	if isFloat && f >= 0 && f < math.MaxUint8+1 {
-		// RabbitMQ writes the scale before the point and the digits after it, so 3.10 is listed as 2.31.
+		// RabbitMQ lists a decimal's scale before the point and its digits after it: 3.10 is 2.31.
 		_, digits, _ := strings.Cut(strconv.FormatFloat(f, 'f', -1, 64), ".")
 		for zeros := range 10 {
 			if n, err := strconv.ParseUint("0"+digits+strings.Repeat("0", zeros), 10, 32); err == nil && (n > 0 || zeros == 0) {
@@ -184,11 +209,26 @@ func formsOf(v message.Value) (forms [][]byte) {
 	return forms
 }
 
+// mislists reports whether a node of version 0.6.0 would list a binding's copy as another binding,
+// which the source would then get too.
+func (v *view) mislists(b *importapi.Binding) bool {
+	if v.hasTables || b.Table == nil {
+		return false
+	}
+	table, _, _ := message.ParseTable(b.Table) // a malformed one has no fields
+	for it := table.Fields(); it.Next(); {
+		if t := it.Field().Value.Type(); t == message.TypeDecimal || t == message.TypeTimestamp {
+			return true
+		}
+	}
+	return false
+}
+
 // inexactTwins returns the exchanges to which a private queue is bound by what cannot cross.
 func inexactTwins(views [2]*view) (exchanges []string) {
 	for _, v := range views {
 		for _, b := range v.forTwins {
-			if b.IsInexact && !slices.Contains(exchanges, b.Source) {
+			if (b.IsInexact || views[here].mislists(b)) && !slices.Contains(exchanges, b.Source) {
 				exchanges = append(exchanges, b.Source)
 			}
 		}

@@ -3,8 +3,10 @@ package bridge
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // Erlang has computed the checksums.
@@ -36,6 +38,36 @@ func TestABindingsTypesAreFoundByItsChecksum(t *testing.T) {
 		b, _ := guessTypes(importapi.Binding{Arguments: []byte(`{"x-match":"any","h":` + c.listed + `}`), PropertiesKey: "key~" + c.checksum})
 		if b.IsInexact != (c.want == "" || c.want[0] == 'T') || c.want != "" && !strings.HasSuffix(string(b.Table), "\x01h"+c.want+"\x07x-matchS\x00\x00\x00\x03any") {
 			t.Errorf("%s with %s becomes %q, inexact=%t", c.listed, c.checksum, b.Table, b.IsInexact)
+		}
+	}
+}
+
+func TestManyIntegersOfOneTypeAreFound(t *testing.T) {
+	t.Parallel()
+	var bound message.TableBuilder
+	for _, name := range "abcdefgh" {
+		bound.Int64(string(name), 1)
+	}
+	table, _ := bound.Table()
+	var b importapi.Binding
+	b.SetArguments(table)
+	if got, _ := guessTypes(importapi.Binding{Arguments: b.Arguments, PropertiesKey: "~" + checksumOf(table)}); string(got.Table) != string(b.Table) {
+		t.Errorf("%s becomes %q", b.Arguments, got.Table)
+	}
+}
+
+func TestADecimalIsAConflictBesideANodeThatTellsNoTypes(t *testing.T) {
+	t.Parallel()
+	b, _ := guessTypes(importapi.Binding{
+		Source: "a", Destination: "b", DestinationType: "exchange", Arguments: []byte(`{"x-match":"any","h":2.31}`), PropertiesKey: "~yxy03Q",
+	})
+	for _, hasTables := range []bool{false, true} {
+		views := [2]*view{
+			here:  newView(importapi.Topology{HasTables: hasTables}, time.Time{}, nil),
+			there: newView(importapi.Topology{Bindings: []importapi.Binding{b}}, time.Time{}, nil),
+		}
+		if conflicts := differences(views); (len(conflicts) == 0) != hasTables {
+			t.Errorf("with tables=%t the conflicts are %v", hasTables, conflicts)
 		}
 	}
 }

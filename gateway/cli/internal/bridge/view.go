@@ -94,6 +94,7 @@ type view struct {
 	sources           map[string]bool     // the exchanges that have bindings
 	bindings          []importapi.Binding // as they were listed, or made in this look
 	policyExpires     bool                // only the node tells
+	hasTables         bool                // see importapi.Topology
 }
 
 func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) *view {
@@ -101,6 +102,7 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 		began: began, queues: make(map[string]*importapi.Queue, len(t.Queues)), classes: make(map[string]class, len(t.Queues)),
 		objects: make(map[item]object, len(t.Queues)+len(t.Bindings)), sources: map[string]bool{}, bindings: t.Bindings,
 		forTwins: map[item]*importapi.Binding{}, ofTwins: map[item]*importapi.Binding{}, policyExpires: t.PolicyExpires,
+		hasTables: t.HasTables,
 	}
 	isTransient := map[string]bool{}
 	for i := range t.Exchanges {

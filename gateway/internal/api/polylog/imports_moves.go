@@ -107,6 +107,7 @@ func (c *call) showTopology() (any, error) {
 			all.PolicyExpires = true
 		}
 	}
+	all.HasTables = true
 	var err error
 	all.Queues, err = c.queuesForImport()
 	return all, err
