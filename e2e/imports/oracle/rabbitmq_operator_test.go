@@ -46,7 +46,9 @@ func changes(tm *team) (prepare, work func()) {
 		if tm.check(err); waits {
 			tm.pause()
 		}
-		tm.briefly("operator", side, declare)
+		sameNode := *side // another node of RabbitMQ may not know of the deletion yet, and declare nothing
+		sameNode.amqp = side.amqp[:1]
+		tm.briefly("operator", &sameNode, declare)
 		outdated = func() {
 			_, err := other.api(http.MethodDelete, path, nil)
 			tm.check(err)
