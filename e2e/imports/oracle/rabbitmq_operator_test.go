@@ -20,6 +20,7 @@ func changes(tm *team) (prepare, work func()) {
 	}
 	tm.briefly("operator", tm.somewhere(), declare)
 	var outdated func()
+	var hasBacklog bool
 	prepare = func() {
 		if outdated = nil; tm.round == tm.begins {
 			return
@@ -28,7 +29,7 @@ func changes(tm *team) (prepare, work func()) {
 		other := map[*rabbitSide]*rabbitSide{tm.old: tm.here, tm.here: tm.old}[side]
 		tm.tell("a change of the %s (with a pause: %v)", change, waits)
 		path := "queues/" + tm.vhost + "/" + queue
-		switch change {
+		switch hasBacklog = change == "backlog"; change {
 		case "arguments":
 			arguments = amqp.Table{"x-max-length": int32(100 + tm.round)}
 		case "type":
@@ -45,7 +46,9 @@ func changes(tm *team) (prepare, work func()) {
 		if tm.check(err); waits {
 			tm.pause()
 		}
-		tm.briefly("operator", side, declare)
+		sameNode := *side // another node of RabbitMQ may not know of the deletion yet, and declare nothing
+		sameNode.amqp = side.amqp[:1]
+		tm.briefly("operator", &sameNode, declare)
 		outdated = func() {
 			_, err := other.api(http.MethodDelete, path, nil)
 			tm.check(err)
@@ -65,6 +68,13 @@ func changes(tm *team) (prepare, work func()) {
 			s.consume(queue, nil, s.see)
 			tm.expect("worker", ids...)
 		})
+		if hasBacklog && tm.isJoined() { // what the worker has left of it would undo the next deletion too
+			tm.pause()
+			for _, side := range []*rabbitSide{tm.old, tm.here} {
+				_, err := side.api(http.MethodDelete, "queues/"+tm.vhost+"/"+queue+"/contents", nil)
+				tm.check(err)
+			}
+		}
 	}
 }
 
@@ -161,6 +171,7 @@ const outagePattern = "outage"
 func outage(tm *team) (prepare, work func()) {
 	const away = founding + 2
 	kinds := []string{"classic", "quorum"}
+	tm.caveat = caveat{queue: tm.prefix + "quorum", words: "it can expire there with its messages while Polylog is away"}
 	var worker *service
 	setUp := func(s *service) {
 		for _, kind := range kinds {
@@ -173,9 +184,8 @@ func outage(tm *team) (prepare, work func()) {
 		send := func(s *service) {
 			for _, kind := range kinds {
 				for _, id := range s.send("", tm.prefix+kind, 2) {
-					if ids = append(ids, id); kind == "quorum" && tm.round == away && tm.site.isVersion3() {
-						tm.excused[fact{"worker", id}] = quorumExpires
-					}
+					ids = append(ids, id)
+					tm.excused[fact{"worker", id}] = tm.caveat.excuse(kind == "quorum" && tm.round == away && tm.site.isVersion3())
 				}
 			}
 		}

@@ -12,6 +12,8 @@ type Topology struct {
 	Bindings  []Binding  `json:"bindings"` // without those of the default exchange
 	// PolicyExpires says that a policy of the vhost lets queues expire.
 	PolicyExpires bool `json:"policy_expires,omitempty"`
+	// HasTables says that the node tells the Table of a binding, which version 0.6.0 does not.
+	HasTables bool `json:"tables,omitempty"`
 	// Stamp changes with the bindings. Only a request with bindings_since gets it, and nothing else
 	// but the bindings, unless it has named this stamp.
 	Stamp string `json:"stamp,omitempty"`
@@ -55,8 +57,10 @@ type Binding struct {
 	Key             string          `json:"routing_key"`
 	Arguments       json.RawMessage `json:"arguments,omitempty"`
 	PropertiesKey   string          `json:"properties_key"` // names it in a path
-	// IsInexact says that an argument is of a type which cannot cross. Only the route topology has it.
-	IsInexact bool `json:"inexact,omitempty"`
+	// Table has the arguments with their types, as AMQP encodes them. IsInexact says that a copy may
+	// match other messages, and then Table may be empty. Only the route topology has these two.
+	Table     []byte `json:"table,omitempty"`
+	IsInexact bool   `json:"inexact,omitempty"`
 }
 
 // Agreed names the exchanges, queues and bindings that both sides have had, by checksums. It tells

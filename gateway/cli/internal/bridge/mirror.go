@@ -89,7 +89,11 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		agree(c)
 		s.noteCreated(c, views[c.on], p.expired[c.item])
 	})
-	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { return c.on == there && c.binding.IsInexact }) // each is a conflict
+	isMislisted := func(c change) bool { return c.on == here && views[here].mislists(c.binding) }
+	p.twinBindings = slices.DeleteFunc(p.twinBindings, isMislisted)
+	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { // each is a conflict
+		return c.on == there && c.binding.IsInexact || isMislisted(c)
+	})
 	wasWritten := s.planner.written
 	s.planner.written = map[item]int{}
 	for _, c := range p.bindings {
@@ -188,7 +192,8 @@ func asTable(arguments json.RawMessage) json.RawMessage {
 	return arguments
 }
 
-// create uses the API, which takes the arguments as the other side's API has given them.
+// create uses the API, which takes the arguments as the other side's API has given them. Only AMQP
+// can give those of a binding their types.
 func (s *session) create(ctx context.Context, c change) error {
 	type fields = map[string]any
 	side := s.sides[c.on]
@@ -201,7 +206,7 @@ func (s *session) create(ctx context.Context, c change) error {
 			fields{"durable": q.Durable, "auto_delete": q.AutoDelete, "arguments": asTable(q.Arguments)}, nil)
 	}
 	b := c.binding
-	if needsAMQP.Match(b.Arguments) {
+	if b.Table != nil || needsAMQP.Match(b.Arguments) {
 		return s.bindByAMQP(ctx, c.on, b)
 	}
 	return side.ask(ctx, http.MethodPost, side.bindingsPath(b), fields{"routing_key": b.Key, "arguments": asTable(b.Arguments)}, nil)

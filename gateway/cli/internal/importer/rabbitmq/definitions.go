@@ -274,7 +274,8 @@ func (r *RabbitMQ) readDefinitions(ctx context.Context) (definitions, error) {
 	}
 	r.lowerLimits(file)
 	sortQueues(r.queues)
-	if len(r.queues) == 0 && !r.Both && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
+	// All of a joined source's queues may have expired, and its move must still end.
+	if len(r.queues) == 0 && !r.Both && !r.wasJoined && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
 		return nil, errors.New("the source has no queue that matches")
 	}
 	return file, nil
@@ -364,7 +365,7 @@ func (r *RabbitMQ) restoreVoids(file definitions) {
 	for i, b := range bindings {
 		if exact := bridge.RestoreVoids(b["arguments"]); !bytes.Equal(exact, b["arguments"]) && i < len(identities) {
 			b["arguments"] = exact
-			if r.Vhosts.Matches(identities[i].Vhost) {
+			if r.Vhosts.Matches(identities[i].Vhost) && !r.Both { // the bridge tells them apart
 				r.WarnOnce(`the binding of %v has the argument "undefined", and is copied as one that only asks for the header; `+
 					"the source's API shows both alike", identities[i])
 			}
