@@ -174,11 +174,11 @@ groups:
           description: "'polylog tier status' says why. If nothing fails, the bucket is slower than the publishers."
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polyloguploadsfallbehind
       - alert: PolylogBucketFails
-        expr: polylog_problems_by_kind{kind="bucket"} > 0 or increase(polylog_tier_reads_failed_total[5m]) > 0
+        expr: polylog_problems_by_kind{kind="bucket"} > 0 or ignoring (kind) increase(polylog_tier_reads_failed_total[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The bucket fails or is slow for {{ $labels.instance }}."
+          summary: "{{ $labels.instance }} has a problem with the bucket."
           description: "'polylog tier status' says why. Readers of remote records may wait meanwhile, and direct topics may be written through the log."
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylogbucketfails
       - alert: PolylogObjectsMissing

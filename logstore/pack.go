@@ -20,7 +20,8 @@ import (
 
 // Packing lets a store write packs.
 type Packing struct {
-	// MinBytes is the size of a write that is uploaded whatever else the node gets.
+	// MinBytes is the size of a write that is uploaded whatever else the node gets, unless that
+	// slows its producer.
 	MinBytes int
 	// Linger is how long a pack gathers batches. It is 25 ms if it is 0.
 	Linger time.Duration

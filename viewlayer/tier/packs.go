@@ -44,7 +44,8 @@ func writerOf(pack string) int32 {
 	return int32(id)
 }
 
-// StartPacking lets the node write packs. A write of so many bytes is always uploaded.
+// StartPacking lets the node write packs. A write of so many bytes is uploaded, unless that slows
+// its producer.
 func (u *Uploader) StartPacking(minBytes int) {
 	u.store.StartPacking(logstore.Packing{MinBytes: minBytes, Linger: u.opts.PackLinger, Obstacle: u.packObstacle, Permit: u.permitPack})
 }

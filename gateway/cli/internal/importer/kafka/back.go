@@ -376,7 +376,7 @@ func (p *kafkaPartition) withAdvice(err error, batch []byte) error {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return fmt.Errorf("%w The user needs the right Write", err)
 	case errors.Is(err, kerr.MessageTooLarge):
-		return fmt.Errorf("%w %s", err, p.adviceOnSize(batch))
+		return fmt.Errorf("%w. %s", err, p.adviceOnSize(batch))
 	case errors.Is(err, kerr.InvalidTimestamp):
 		return fmt.Errorf("%w Raise message.timestamp.after.max.ms and message.timestamp.before.max.ms of the topic there", err)
 	}
