@@ -299,6 +299,9 @@ func slowly(pause, limit time.Duration, what string, condition func() error) err
 func (s *rabbitSide) awaitAPI(path string, exists bool) error {
 	return slowly(pollPause, patience, path+" "+s.name, func() error {
 		_, err := s.api(http.MethodGet, path+"?disable_stats=true", nil)
+		if err != nil && strings.Contains(err.Error(), "500 Internal") && strings.HasPrefix(path, "exchanges/") {
+			err = nil // RabbitMQ 3.10 without statistics answers so for each exchange that it has
+		}
 		switch {
 		case exists:
 			return err

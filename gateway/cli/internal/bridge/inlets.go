@@ -25,11 +25,11 @@ func (t *sourceQueue) mayStandFor(ctx context.Context, exchange string) bool {
 	t.s.mu.Lock()
 	v := t.s.views[there]
 	t.s.mu.Unlock()
-	var x struct{ Internal bool }
 	type permission struct{ Exchange string }
 	var guarded []permission
 	source := t.s.sides[there]
-	t.isOpen[exchange] = source.get(ctx, source.path("exchanges", exchange)+"?disable_stats=true", &x) == nil && !x.Internal &&
+	x, _ := source.exchange(ctx, exchange) // in doubt it is not open
+	t.isOpen[exchange] = x != nil && !x.Internal &&
 		source.get(ctx, source.path("vhosts", "topic-permissions"), &guarded) == nil && !slices.Contains(guarded, permission{exchange}) &&
 		(v == nil || v.classes[t.q.name+inletSeparator+exchange] == absent) // an older release has given the name to that queue
 	return t.isOpen[exchange]

@@ -138,8 +138,8 @@ func (s *session) loadAgreed(ctx context.Context) error {
 	a, err := loadAgreed(ctx, s.sides[here], id)
 	s.planner = planner{agreed: a, restored: map[item]bool{}}
 	if err == nil && !a.isNew {
-		err = s.sides[there].get(ctx, s.sides[there].path("exchanges", markName), nil)
-		if statusOf(err) == http.StatusNotFound {
+		var mark *importapi.Exchange
+		if mark, err = s.sides[there].exchange(ctx, markName); mark == nil && err == nil {
 			return resetError(s.name)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -95,6 +96,24 @@ func (s side) list(ctx context.Context) (t importapi.Topology, err error) {
 		return t, err
 	}
 	return t, s.get(ctx, s.path("exchanges")+fresh+"internal", &t.Exchanges)
+}
+
+// exchange returns nil if the side has none of that name. RabbitMQ 3.10 without statistics fails to
+// show one exchange, but lists them all.
+func (s side) exchange(ctx context.Context, name string) (*importapi.Exchange, error) {
+	all := make([]importapi.Exchange, 1)
+	err := s.get(ctx, s.path("exchanges", name)+"?disable_stats=true", &all[0])
+	if statusOf(err) == http.StatusInternalServerError {
+		all = nil
+		err = s.get(ctx, s.path("exchanges")+"?disable_stats=true&columns=name,internal", &all)
+	}
+	if i := slices.IndexFunc(all, func(x importapi.Exchange) bool { return x.Name == name }); i >= 0 && err == nil {
+		return &all[i], nil
+	}
+	if statusOf(err) == http.StatusNotFound {
+		return nil, nil
+	}
+	return nil, err
 }
 
 // isLocked asks the API, because RabbitMQ logs an error for each refused declaration.
