@@ -288,7 +288,12 @@ func TestAStreamThatWasDeclaredAgainIsNamed(t *testing.T) {
 	client.Declare(t, ch, "beats", stream)
 	must(t, ch.QueueBind("beats", "beats.#", "events", false, nil))
 	must(t, ch.Publish("", "beats", false, false, amqp.Publishing{MessageId: "new", Body: []byte("tick")}))
+	finish := "rabbitmq http://mover:" + sourcePassword + "@" + j.there.http + " -vhosts shop -finish -definitions=false -queues "
+	for _, name := range []string{"shorter", "longer", "beats"} {
+		importSays(t, j.b, finish+name, 1, "nothing was finished: stream '"+name+"'", "has deleted the stream that was copied")
+	}
 	run := j.there.follow(j.b, "-both")
+	run.soonSays(t, "the publishers of these exchanges last: 'events'")
 	j.statusShows("stream beats must wait: the source has deleted")
 	j.statusShows("stream same may move", "stream shorter: the source lacks its last copied message",
 		"stream longer: the source has other messages", "stream longer must wait: the source has deleted", "stream shorter must wait: the source has deleted")

@@ -183,6 +183,11 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	if r.DryRun {
 		return r.plan(), r.leaveUnread(ctx)
 	}
+	if r.wasJoined {
+		if err := r.checkSeams(ctx); err != nil {
+			return nil, err
+		}
+	}
 	err = r.transferAll(ctx, file, k, nil)
 	transferred := time.Now()
 	if err == nil && !r.Follow {

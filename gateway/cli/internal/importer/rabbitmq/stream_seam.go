@@ -1,10 +1,13 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -12,7 +15,8 @@ import (
 )
 
 // A stream that is deleted and declared again at the source gives its offsets to other messages,
-// and RabbitMQ tells no id of it. So with -both each reading begins with the last copied message.
+// and RabbitMQ tells no id of it. So with -both each reading begins with the last copied message,
+// and -finish looks at that one too.
 
 // seam is the last message of a stream's copy.
 type seam struct {
@@ -83,4 +87,68 @@ func (q *rabbitQueue) passSeam(d *deliveries) error {
 		d.messages = d.messages[1:]
 	}
 	return nil
+}
+
+// checkSeams keeps -finish from appending a new stream's messages to the copy of a deleted one. It
+// fails the whole run, so that the vhost stays joined and the next run checks again. A stream that
+// cannot be checked passes with a warning, because the rest of the run needs neither look.
+func (r *RabbitMQ) checkSeams(ctx context.Context) error {
+	var unreachable error
+	if slices.ContainsFunc(r.open(), func(q *rabbitQueue) bool { return q.isStream }) {
+		unreachable = r.findNodeListener(ctx)
+	}
+	var replaced atomic.Pointer[error]
+	err := r.eachStream(ctx, func(ctx context.Context, q *rabbitQueue) error {
+		state, err := r.openStream(ctx, q)
+		if err != nil || state.Finished || state.Ends[0] == 0 {
+			return err
+		}
+		if err = unreachable; err == nil {
+			err = r.readSeam(ctx, q, state.Ends[0])
+		}
+		if err == nil && q.seam.isKnown { // else retention may have emptied both sides
+			err = r.findSeam(ctx, q)
+		}
+		if errors.Is(err, errDeleted) {
+			replaced.Store(new(fmt.Errorf("nothing was finished: %s: %w", q.object(), err)))
+		} else if err != nil {
+			r.WarnOnce("it is not checked that %v is still the stream that was copied: %v", q, err)
+		}
+		return ctx.Err()
+	})
+	if found := replaced.Load(); found != nil {
+		return *found
+	}
+	return err
+}
+
+// encodedType marks a message whose body RabbitMQ shows by 0-9-1 as the sections of AMQP 1.0. An
+// earlier -finish may have copied it by 1.0, and the node then shows the bare value.
+const encodedType = "amqp-1.0"
+
+// findSeam compares the last copied message with the source's.
+func (r *RabbitMQ) findSeam(ctx context.Context, q *rabbitQueue) error {
+	s, err := r.readStream091(ctx, q, q.seam.end-1, false)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	for answers := 0; answers < seamAnswers; {
+		d, isQuiet, err := s.read(1)
+		if err == nil && len(d.messages) > 0 {
+			var p message.Properties
+			_ = p.Parse(d.messages[0].Properties) // the reader has parsed them
+			if err = q.passSeam(&d); err != nil && string(p.Type) == encodedType {
+				return errors.New("its last copied message differs, and may only be encoded otherwise")
+			}
+			return err
+		}
+		if err = cmp.Or(err, d.refused, ctx.Err()); err != nil {
+			return err
+		}
+		if isQuiet {
+			answers++
+		}
+	}
+	return errShorter
 }
