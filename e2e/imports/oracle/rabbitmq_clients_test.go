@@ -192,7 +192,8 @@ func (s *service) offer(exchange, key string, m amqp.Publishing) (isTaken bool) 
 func (s *service) publish(exchange, key string, m amqp.Publishing) {
 	switch tm := s.team; {
 	case s.offer(exchange, key, m):
-	case tm.operator != nil && s.side == tm.old && tm.isTemporary: // the message must arrive all the same
+	case tm.operator == nil && tm.isTemporary: // RabbitMQ alone has this race too, at other moments
+	case s.side == tm.old && tm.isTemporary: // the message must arrive all the same
 		tm.tally.count(lateDeletion)
 	default:
 		s.note("a refusal of " + m.MessageId)

@@ -330,9 +330,14 @@ func (tm *team) askStatus() {
 	if tm.round < tm.begins || tm.hasLeft {
 		return
 	}
-	for end := time.Now().Add(statusPatience); ; time.Sleep(2 * time.Second) {
+	for began := time.Now(); ; time.Sleep(2 * time.Second) {
 		var mayMove bool
-		if tm.objection, mayMove = tm.currentObjection(); mayMove || time.Now().After(end) {
+		tm.objection, mayMove = tm.currentObjection()
+		limit := statusPatience
+		if tm.pattern == "stream" && (tm.objection == "" || strings.Contains(tm.objection, "is not copied yet")) {
+			limit = patience // a slow source is asked for new streams only once a minute
+		}
+		if mayMove || time.Since(began) > limit {
 			break
 		}
 	}
