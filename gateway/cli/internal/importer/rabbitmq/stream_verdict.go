@@ -128,7 +128,8 @@ func (r *RabbitMQ) warnOfStreams(bindings []entry) {
 	names := map[bool][]string{}
 	var refusing []place
 	for _, q := range r.open() {
-		if names[q.finished] = append(names[q.finished], q.String()); !q.finished {
+		names[q.finished] = append(names[q.finished], q.String())
+		if !q.finished {
 			refusing = append(refusing, q.place())
 		}
 	}
