@@ -191,14 +191,19 @@ func TestASmallLogGivesTheCleaningReserveBackWhenTheDiskHasRoom(t *testing.T) {
 	disk.SetCapacity(2 * segmentBytes)
 	s := openMem(t, disk, func(o *Options) { o.SegmentBytes = segmentBytes })
 	defer mustClose(t, s)
+	held := func() int64 { // a reserve that shrinks is gone for a moment
+		s.cleaner.reserve.mu.Lock()
+		defer s.cleaner.reserve.mu.Unlock()
+		return s.cleaner.reserve.held()
+	}
 	mustCommit(t, s, Put("key", nil))
-	if s.cleaner.reserve.held() == 0 {
+	if held() == 0 {
 		t.Fatal("a small disk has no reserve for cleaning")
 	}
 	disk.SetCapacity(1 << 30)
 	await(t, func() bool {
 		mustCommit(t, s, Put("key", nil))
 		s.sealActive()
-		return s.cleaner.reserve.held() == 0
+		return held() == 0
 	})
 }
