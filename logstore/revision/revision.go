@@ -3,8 +3,8 @@
 // cluster would get wrong. A feature is used once Store.AllHaveRevision is true for its constant.
 package revision
 
-// Latest is the revision of this program. Release 0.6.0 has it, so a new feature needs the next.
-const Latest = 6
+// Latest is the revision of this program. No release has it yet, so a new feature belongs to it.
+const Latest = 7
 
 // First adds dead letters, length limits, priorities, delays, deduplication and streams.
 // Store.AllUpgraded asks for it.
@@ -76,7 +76,7 @@ const (
 	SchemaPins      = 5 // the settings schema.version and schema.formats
 )
 
-// Revision 6.
+// Revision 6, which release 0.6.0 has.
 const (
 	LinkQueues     = 6 // the queues of AMQP 1.0 links have their own defaults, and plain names more forms
 	RedrivenQueues = 6 // a key keeps a queue with redriven messages from expiring
@@ -87,3 +87,6 @@ const (
 	StalledRejects = 6 // a key says that dead letters of a queue wait on a node
 	Stubs          = 6 // the setting remote.write, and stubs for batches that are in packs
 )
+
+// Revision 7.
+const ()
