@@ -26,7 +26,7 @@ test)
 play)
 	overlay=$(flag)
 	cd "$root"
-	go test "$overlay" -vet=off ${COVER:+-coverpkg=./viewlayer/...,./protocols/...} -c -o bin/history.test ./e2e/sim/history
+	go test "$overlay" -vet=off ${COVER:+-coverpkg=./viewlayer/...,./protocols/...,./internal/protocols/...} -c -o bin/history.test ./e2e/sim/history
 	. scripts/memory-temp.sh
 	TMPDIR=$(memory_temp)
 	export TMPDIR

@@ -39,9 +39,9 @@ var importRules = []importRule{
 	{"gateway/internal/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
-	{"protocols/internal", []string{"protocols/stream", "viewlayer", "logstore"}},
-	{"protocols/amqp", []string{"protocols/internal", "protocols/stream", "viewlayer", "logstore"}},
-	{"protocols/amqp10", []string{"protocols/internal", "protocols/stream", "viewlayer", "logstore"}},
+	{"internal/protocols", []string{"protocols/stream", "viewlayer", "logstore"}}, // the gateway may import these, and other modules may not
+	{"protocols/amqp", []string{"internal/protocols/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
+	{"protocols/amqp10", []string{"internal/protocols/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/kafka", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/mqtt", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"viewlayer", []string{"logstore"}},
@@ -289,7 +289,7 @@ func importsAgainstTheOrder(s *source) []string {
 			to, _ := ruleFor(dir)
 			switch {
 			case to.from == rule.from: // the same room
-			case belowAny(dir, forViews) && belowAny(f.dir, []string{"viewlayer", "protocols"}):
+			case belowAny(dir, forViews) && belowAny(f.dir, []string{"viewlayer", "protocols", "internal/protocols"}):
 			case belowAny(dir, rule.to), f.isTest && belowAny(dir, testImports[rule.from]):
 			default:
 				found = append(found, fmt.Sprintf("%s imports %s; packages in %s may import %v", f.name, p, rule.from, rule.to))
@@ -486,6 +486,7 @@ type callRule struct {
 // about messages stands once. The files in except read shards that hold the broker's own records.
 var logCalls = []callRule{
 	{"protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
+	{"internal/protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
 	{"gateway", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
 	{"gateway", []string{"Read", "ReadFrom"}, nil, "a view, which reads through viewlayer/internal/partition"},
 	{"viewlayer", []string{"Read", "ReadFrom"}, []string{
@@ -501,6 +502,7 @@ var logCalls = []callRule{
 // localCalls keep the answer to "is this client local" in one place.
 var localCalls = []callRule{
 	{"protocols", []string{"IsLoopback"}, []string{"protocols/stream/local.go"}, "stream.IsLocal"},
+	{"internal/protocols", []string{"IsLoopback"}, nil, "stream.IsLocal"},
 	{"gateway", []string{"IsLoopback"}, []string{"gateway/container", "gateway/bench"}, "stream.IsLocal"}, // these two list interfaces
 }
 

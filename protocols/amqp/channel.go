@@ -6,8 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -16,14 +16,13 @@ import (
 type channel struct {
 	c      *connection
 	id     uint16
-	holder *queue.Holder
-	ledger ledger
+	ledger amqpconn.Ledger
 
 	hasPublished bool
 	closing      bool // channel.close was sent: frames are dropped until it is answered
 	content      content
-	tx           *transaction // nil until tx.select
-	outcome      chan error   // of the method that runs in the background, nil: there is none
+	tx           *amqpconn.Transaction // nil until tx.select
+	outcome      chan error            // of the method that runs in the background, nil: there is none
 
 	// Operators read confirming, transactional, prefetch and consumers, so these change through show.
 	transactional bool
@@ -58,9 +57,9 @@ type channel struct {
 func newChannel(c *connection, id uint16) *channel {
 	ch := &channel{c: c, id: id, consumers: map[string]*consumer{}}
 	ch.size.Store(sizeAtFirst)
-	ch.ledger.init(c.s.limits.UnackedMax)
+	ch.ledger.Init(c.s.limits.UnackedMax)
 	ch.converter.PropertiesMax = c.frameMax - propertiesRoom
-	ch.holder = c.s.o.Queues.NewHolder(fmt.Sprintf("amqp %v channel %d", c.sock.RemoteAddr(), id), ch.expired)
+	ch.ledger.Holder = c.s.o.Queues.NewHolder(fmt.Sprintf("amqp %v channel %d", c.sock.RemoteAddr(), id), ch.expired)
 	c.s.counts.channels.Add(1)
 	return ch
 }
@@ -142,7 +141,7 @@ func (ch *channel) syncAcks() error {
 	if !ch.unsynced {
 		return nil
 	}
-	if err := ch.c.settler.flush(); err != nil {
+	if err := ch.c.settler.Flush(); err != nil {
 		return err
 	}
 	ch.unsynced = false
@@ -151,7 +150,7 @@ func (ch *channel) syncAcks() error {
 
 // silence makes sure that nothing more is delivered or confirmed.
 func (ch *channel) silence() {
-	ch.ledger.close()
+	ch.ledger.Close()
 	ch.out.Lock()
 	ch.silent = true
 	ch.out.Unlock()
@@ -171,7 +170,7 @@ func (ch *channel) fail(e *exception) error {
 		ReplyCode: uint16(e.code), ReplyText: e.replyText(), ClassID: e.method.Class(), MethodID: e.method.Method(),
 	}).AppendFrame(ch.c.out.Begin(), ch.id))
 	ch.c.cancelConsumers(ch)
-	if err := ch.c.settler.flush(); err != nil {
+	if err := ch.c.settler.Flush(); err != nil {
 		return explain(err)
 	}
 	ch.release(e.requeueReason())
@@ -190,7 +189,7 @@ func (ch *channel) drop(tag string, c *consumer) error {
 
 // remove forgets a consumer.
 func (ch *channel) remove(tag string) {
-	ch.ledger.dismiss(ch.consumers[tag])
+	ch.ledger.Dismiss(&ch.consumers[tag].Consumer)
 	ch.c.show(func() { delete(ch.consumers, tag) })
 	if tag == ch.replies.tag {
 		ch.replies = replyConsumer{}
@@ -200,7 +199,7 @@ func (ch *channel) remove(tag string) {
 
 // release rolls the channel's transaction back and requeues its unsettled messages.
 func (ch *channel) release(why queue.Why) {
-	if ch.holder == nil {
+	if ch.ledger.Holder == nil {
 		return
 	}
 	if ch.hasPublished {
@@ -208,10 +207,10 @@ func (ch *channel) release(why queue.Why) {
 	}
 	ch.takeTx()
 	ch.c.countReceived()
-	if err := ch.holder.Close(ch.c.Waits, why); err != nil {
+	if err := ch.ledger.Holder.Close(ch.c.Waits, why); err != nil {
 		ch.c.s.o.log.Warnf("connection %s: messages of channel %d go back later: %v", ch.c.Name, ch.id, err)
 	}
-	ch.holder = nil
+	ch.ledger.Holder = nil
 }
 
 // forget frees the channel's number.
@@ -231,7 +230,7 @@ func (ch *channel) expired(q *queue.Queue, from *queue.Consumer) {
 		}
 		if from != nil && ch.c.can.consumerCancel {
 			for tag, c := range ch.consumers {
-				if c.queue.Load() == from {
+				if c.Queue.Load() == from {
 					if err := ch.drop(tag, c); isOutOfTouch(err) { // after any other, the client is told anyway
 						return ch.c.onChannel(ch, err)
 					}

@@ -67,7 +67,7 @@ func (ch *channel) classChannel(id wire.MethodID, args []byte) error {
 			return err
 		}
 		// Deliveries that are under way may still come before the answer, none after it (1.5.2.6).
-		if err := ch.ledger.stop(!m.Active, ch.c.s.o.Store.Available); err != nil {
+		if err := ch.ledger.Stop(!m.Active, ch.c.s.o.Store.Available); err != nil {
 			return err
 		}
 		return ch.reply(&wire.ChannelFlowOk{Active: m.Active})

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -11,15 +12,15 @@ func (ch *channel) classBasic(id wire.MethodID, args []byte) error {
 		if err := m.Decode(args); err != nil {
 			return err
 		}
-		return ch.settle(m.DeliveryTag, m.Multiple, acknowledged)
+		return ch.settle(m.DeliveryTag, m.Multiple, amqpconn.Acknowledged)
 	case wire.BasicNackID:
 		var m wire.BasicNack
 		if err := m.Decode(args); err != nil {
 			return err
 		}
-		how := rejected
+		how := amqpconn.Rejected
 		if m.Requeue {
-			how = nacked
+			how = amqpconn.Nacked
 		}
 		return ch.settle(m.DeliveryTag, m.Multiple, how)
 	case wire.BasicRejectID:
@@ -27,9 +28,9 @@ func (ch *channel) classBasic(id wire.MethodID, args []byte) error {
 		if err := m.Decode(args); err != nil {
 			return err
 		}
-		how := rejected
+		how := amqpconn.Rejected
 		if m.Requeue {
-			how = refused
+			how = amqpconn.Refused
 		}
 		return ch.settle(m.DeliveryTag, false, how)
 	case wire.BasicGetID:
@@ -64,7 +65,7 @@ func (ch *channel) classBasic(id wire.MethodID, args []byte) error {
 		if err := ch.recover(m.Requeue); err != nil {
 			return err
 		}
-		if err := ch.c.settler.flush(); err != nil {
+		if err := ch.c.settler.Flush(); err != nil {
 			return err
 		}
 		return ch.reply(&wire.BasicRecoverOk{})
@@ -79,14 +80,14 @@ func (ch *channel) classBasic(id wire.MethodID, args []byte) error {
 }
 
 // settle ends one message or, with multiple, all up to it.
-func (ch *channel) settle(tag uint64, multiple bool, how settlement) error {
+func (ch *channel) settle(tag uint64, multiple bool, how amqpconn.Settlement) error {
 	c := ch.c
 	var ok bool
-	if c.taken, ok = ch.ledger.take(tag, multiple, c.taken[:0]); !ok {
+	if c.taken, ok = ch.ledger.Take(tag, multiple, c.taken[:0]); !ok {
 		return raise(wire.PreconditionFailed, "unknown delivery tag %d", tag)
 	}
 	if ch.tx != nil {
-		return ch.tx.settle(how, c.taken)
+		return ch.tx.Settle(&ch.ledger, how, c.taken)
 	}
 	ch.unsynced = true
 	ch.hand(how)
@@ -99,21 +100,21 @@ func (ch *channel) recover(requeue bool) error {
 		return raise(wire.NotImplemented, "requeue=false")
 	}
 	c := ch.c
-	c.taken = ch.ledger.takeAll(c.taken[:0])
+	c.taken = ch.ledger.TakeAll(c.taken[:0])
 	ch.unsynced = ch.unsynced || len(c.taken) > 0
-	ch.hand(recovered)
+	ch.hand(amqpconn.Recovered)
 	return nil
 }
 
 // hand gives what was taken out of the ledger to the settler.
-func (ch *channel) hand(how settlement) {
+func (ch *channel) hand(how amqpconn.Settlement) {
 	c := ch.c
-	if how.goesBack() {
+	if how.GoesBack() {
 		ch.beforeRequeue()
 	}
-	c.settler.add(ch, how, c.taken)
+	c.settler.Add(&ch.ledger, how, c.taken)
 	clear(c.taken)
-	if cap(c.taken) > entriesKept {
+	if cap(c.taken) > amqpconn.EntriesKept {
 		c.taken = nil
 	}
 }
@@ -123,9 +124,9 @@ func (ch *channel) qos(m *wire.BasicQos) error {
 		return raise(wire.NotImplemented, "prefetch_size!=0 (%d)", m.PrefetchSize)
 	}
 	if m.Global { // for the channel as a whole, at once
-		ch.ledger.change(func() { ch.ledger.limit = int(m.PrefetchCount) })
+		ch.ledger.SetPrefetch(int(m.PrefetchCount))
 	} else { // for each consumer to come; as in RabbitMQ, the channel's limit ends
-		ch.ledger.change(func() { ch.ledger.limit = 0 })
+		ch.ledger.SetPrefetch(0)
 		ch.c.show(func() { ch.prefetch = int(m.PrefetchCount) })
 	}
 	return ch.reply(&wire.BasicQosOk{})

@@ -44,7 +44,8 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if err != nil {
 		return cmp.Or(c.s.o.Queues.Allow(c.Rights(), access.Read, name), err)
 	}
-	to := &consumer{ch: ch, tag: []byte(tag), noAck: m.NoAck, origin: originOf(q), limit: ch.prefetch, source: q}
+	to := &consumer{ch: ch, tag: []byte(tag), origin: originOf(q), source: q}
+	to.NoAck, to.Limit = m.NoAck, ch.prefetch
 	if !isReply {
 		to.needs = q.RightsToConsume(args)
 		if m.Exclusive {
@@ -54,16 +55,16 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if err := c.Rights().Allow(to.needs, access.Topic(q.Topic())); err != nil {
 		return err
 	}
-	if to.origin.Streamed = q.Streams(args); to.origin.Streamed && to.limit == 0 && !m.NoAck {
+	if to.origin.Streamed = q.Streams(args); to.origin.Streamed && to.Limit == 0 && !m.NoAck {
 		return raise(wire.PreconditionFailed, "consumer prefetch count is not set for stream queue '%s' in vhost '%s'", name, c.vhost)
 	}
 	of, err := q.Consume(c.Waits, queue.Subscription{
-		Holder: ch.holder, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: args.Clone(), Sink: to, Preclaim: true,
+		Holder: ch.ledger.Holder, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: args.Clone(), Sink: to, Preclaim: true,
 	})
 	if err != nil {
 		return err
 	}
-	to.queue.Store(of)
+	to.Queue.Store(of)
 	c.show(func() { ch.consumers[tag] = to })
 	c.s.counts.consumers.Add(1)
 	if m.NoWait {
@@ -71,7 +72,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	} else {
 		err = ch.reply(&wire.BasicConsumeOk{ConsumerTag: to.tag})
 	}
-	ch.ledger.admit(to) // the client knows the tag now
+	ch.ledger.Admit(&to.Consumer) // the client knows the tag now
 	return err
 }
 
@@ -124,7 +125,7 @@ func (ch *channel) get(m *wire.BasicGet) error {
 		return err
 	}
 	var g got
-	left, ok, err := q.Get(c.Waits, ch.holder, m.NoAck, func(d *queue.Delivery) {
+	left, ok, err := q.Get(c.Waits, ch.ledger.Holder, m.NoAck, func(d *queue.Delivery) {
 		ch.out.Lock() // guards the converter
 		defer ch.out.Unlock()
 		ch.convert(d, originOf(q))
@@ -153,7 +154,7 @@ func (ch *channel) get(m *wire.BasicGet) error {
 		return err
 	}
 	ch.out.Lock()
-	g.DeliveryTag = ch.ledger.enterGot(g.lease, m.NoAck)
+	g.DeliveryTag = ch.ledger.EnterGot(g.lease, m.NoAck)
 	if b := g.AppendFrame(c.out.Begin(), ch.id); len(g.content) > budget.Small {
 		c.out.EndWith(b, g.content)
 	} else {

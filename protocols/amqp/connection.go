@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -52,21 +52,20 @@ type connection struct {
 	provisional bool
 
 	publisher amqpconn.Publisher[origin]
-	settler   settler
+	settler   amqpconn.Settler
 	inflow    pendingInflow
 
 	route       exchange.Route // scratch of publish
 	rewritten   []byte         // scratch for properties with a direct reply-to
 	properties  message.Properties
-	taken       []entry // scratch of acknowledgements
-	unfinished  int     // bytes of messages that are half received, over all channels
-	uncommitted int     // bytes of messages in the transactions of all channels
-	reserved    int     // full sizes of the half-received messages that have reserved memory
+	taken       []amqpconn.Entry // scratch of acknowledgements
+	unfinished  int              // bytes of messages that are half received, over all channels
+	uncommitted int              // bytes of messages in the transactions of all channels
+	reserved    int              // full sizes of the half-received messages that have reserved memory
 
 	getting *budget.Account // of the answer to basic.get, until the writer has it
 
-	mu      sync.Mutex  // guards starved, and what changes through show
-	starved []*consumer // refused for lack of room in the writer
+	mu sync.Mutex // guards what changes through show
 }
 
 // capabilities are what the client announced that it understands.
@@ -89,7 +88,9 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	c.in = stream.NewReader((*socketReader)(c), 0)
 	c.frames = wire.NewReader(c.in, c.frameMax)
 	c.initPublisher()
-	c.settler.init(c)
+	c.settler.Init(&c.Conn, amqpconn.SettlerOptions{
+		GatherFor: s.gatherAcksFor, Counters: &s.counts.SettleCounters, Explain: func(err error) error { return explain(err) },
+	})
 	return c
 }
 
@@ -108,7 +109,7 @@ var errClosed = errors.New("the connection was closed cleanly")
 // run serves the connection until it ends.
 func (c *connection) run() {
 	defer c.EndWaits()
-	c.out = c.Open(c.drained)
+	c.out = c.Open(c.Drained)
 	c.getting = c.s.o.Store.Memory().Account(budget.Outgoing, nil)
 	err := c.handshake()
 	if c.handedOver != nil {
@@ -315,26 +316,4 @@ func (c *connection) takeUnopened(f wire.Frame) error {
 // write appends a method of channel 0.
 func (c *connection) write(m wire.Method) {
 	c.out.End(m.AppendFrame(c.out.Begin(), 0))
-}
-
-// drained is called by the writer when there is room again.
-func (c *connection) drained() {
-	c.mu.Lock()
-	woken := c.starved
-	c.starved = nil
-	for _, to := range woken {
-		to.starved = false
-	}
-	c.mu.Unlock()
-	wake(woken)
-}
-
-// starve remembers a consumer that was refused for lack of room in the writer.
-func (c *connection) starve(to *consumer) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !to.starved {
-		to.starved = true
-		c.starved = append(c.starved, to)
-	}
 }

@@ -1,11 +1,10 @@
 package amqp
 
 import (
-	"container/list"
 	"context"
 	"slices"
-	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -17,22 +16,13 @@ import (
 // consumer is one consumer of a channel: the sink of its queue's messages. The queue's goroutine
 // calls it.
 type consumer struct {
+	amqpconn.Consumer // of the channel's ledger
+
 	ch     *channel
 	tag    []byte
-	noAck  bool
-	origin message.Origin                 // the part that is the same for all deliveries
-	queue  atomic.Pointer[queue.Consumer] // nil until Consume has returned
+	origin message.Origin // the part that is the same for all deliveries
 	source *queue.Queue
 	needs  access.Right // on the source, for as long as it consumes
-
-	starved bool // it is in the connection's list, whose lock guards it
-
-	// The channel's ledger guards these.
-	ready  bool          // consume-ok is written
-	limit  int           // its prefetch, 0: none
-	used   int           // of it: reserved and unacknowledged
-	full   bool          // it was refused for its own prefetch
-	inLine *list.Element // its place in the ledger's line
 }
 
 const (
@@ -41,36 +31,22 @@ const (
 	framesAbout = 512     // what method, header and frames of most take beside the body
 )
 
-// wake makes the queue ask again.
-func (c *consumer) wake() {
-	if q := c.queue.Load(); q != nil {
-		q.Wake()
-	}
-}
-
 // Reserve sets aside credit for messages, as far as there is room for them in the writer.
 func (c *consumer) Reserve(n int) int {
 	ch := c.ch
 	if !c.isAllowed() { // the connection's reader may be too busy to cancel the consumer
 		return 0
 	}
-	if c.isThrottled() {
+	portion := ch.c.Portion(&c.Consumer, int(ch.size.Load()))
+	if portion == 0 {
 		return 0
 	}
-	room := ch.c.out.Room()
-	if room <= 0 {
-		ch.c.starve(c)
-		// Room may have come between the two, and nobody would tell.
-		if room = ch.c.out.Room(); room <= 0 {
-			return 0
-		}
-	}
-	return ch.ledger.reserve(c, min(n, 1+ch.c.Meter.Portion(quota.Fetch, room)/int(ch.size.Load())))
+	return ch.ledger.Reserve(&c.Consumer, min(n, portion))
 }
 
 // cancel ends the consumer at its queue in the given way, and logs a failure.
 func (c *consumer) cancel(how func(*queue.Consumer, context.Context) error) error {
-	err := how(c.queue.Load(), c.ch.c.Waits)
+	err := how(c.Queue.Load(), c.ch.c.Waits)
 	if err != nil {
 		c.ch.c.s.o.Logf("connection %s: cancelling consumer '%s': %v", c.ch.c.Name, c.tag, err)
 	}
@@ -78,14 +54,14 @@ func (c *consumer) cancel(how func(*queue.Consumer, context.Context) error) erro
 }
 
 // Release gives credit back.
-func (c *consumer) Release(n int) { c.ch.ledger.release(c, n) }
+func (c *consumer) Release(n int) { c.ch.ledger.Release(&c.Consumer, n) }
 
 // Deliver writes messages to the client. Each is in the ledger before its first byte is written.
 func (c *consumer) Deliver(ds []queue.Delivery) int {
 	ch := c.ch
 	ch.out.Lock()
 	defer ch.out.Unlock()
-	tag, ok := ch.ledger.enter(c, ds)
+	tag, ok := ch.ledger.Enter(&c.Consumer, ds)
 	if !ok {
 		return 0
 	}
@@ -104,7 +80,7 @@ func (c *consumer) Deliver(ds []queue.Delivery) int {
 	ch.c.out.End(b)
 	ch.c.Meter.Charge(quota.Fetch, float64(len(b)-before))
 	ch.c.s.counts.delivered.Add(int64(len(ds)))
-	if c.noAck {
+	if c.NoAck {
 		c.source.CountDeliveries(topic.DeliveredNoAck, ds)
 	} else {
 		c.source.CountDeliveries(topic.Delivered, ds)

@@ -24,14 +24,14 @@
 //	reader      (connection.go)  Handle's own: reads frames and acts on them; owns the channels
 //	writer      (package stream) writes what the others appended
 //	publisher   (amqpconn)       commits what was published; publisher.go confirms it
-//	settler     (settler.go)     hands acknowledgements to the queues, likewise in groups; from the first acknowledgement on
+//	settler     (amqpconn)       hands acknowledgements to the queues, likewise in groups; from the first acknowledgement on
 //
 // and the queues' own goroutines call it to deliver (deliver.go). Other goroutines hand work to the
 // reader with Post.
 //
 // Locks, in the order in which they are taken: channel.out (what is written for a channel, and in
-// which order), ledger.mu (delivery tags and credit), then the writer's own. The reader holds none
-// of them while it calls a queue.
+// which order), the ledger's (delivery tags and credit), then the writer's own. The reader holds
+// none of them while it calls a queue.
 //
 // Start with connection.go, then channel.go, publish.go and deliver.go; ending.go is how a
 // connection ends. There is one file for each class of the specification, class10_connection.go to

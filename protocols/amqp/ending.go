@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -72,7 +72,7 @@ func (c *connection) takeDown(why queue.Why) {
 	}
 	c.cancelConsumers(slices.Collect(maps.Values(c.channels))...)
 	c.pulse.Stop()
-	c.settler.finish()
+	c.settler.Finish()
 	unsynced := false
 	for _, ch := range c.channels {
 		ch.release(why)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -84,7 +85,7 @@ func explain(err error) *exception {
 	case is[*queue.LockedError](err):
 		return &exception{code: wire.ResourceLocked, text: text}
 	case is[*queue.InequivalentError](err), is[*queue.ArgumentError](err), is[*queue.MoveError](err), is[*queue.InUseError](err), is[*queue.NotEmptyError](err), is[*topic.ConfigError](err),
-		is[*queue.LimitError](err):
+		is[*queue.LimitError](err), is[*amqpconn.TxLimitError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*topic.NameError](err), is[*queue.ExclusiveError](err), is[*queue.InternalError](err), is[*exchange.InternalTopicError](err):
 		return &exception{code: wire.AccessRefused, text: text}

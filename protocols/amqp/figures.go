@@ -3,8 +3,8 @@ package amqp
 import (
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/logstore/timing"
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
 // Figures are what the front-end has done since it was made, and what it has now.
@@ -42,12 +42,13 @@ type Figures struct {
 // counters are the figures that only grow, and those that are counted up and down.
 type counters struct {
 	amqpconn.Counters
+	amqpconn.SettleCounters
 
-	connections, channels, consumers                                            atomic.Int64
-	accepted, handshakesFailed, loginsRefused, heartbeatsMissed                 atomic.Int64
-	connectionErrors, channelErrors                                             atomic.Int64
-	published, confirmed, refused, unroutable, unbound, returned                atomic.Int64
-	delivered, got, gotNothing, acknowledged, requeued, rejected, settleCommits atomic.Int64
+	connections, channels, consumers                             atomic.Int64
+	accepted, handshakesFailed, loginsRefused, heartbeatsMissed  atomic.Int64
+	connectionErrors, channelErrors                              atomic.Int64
+	published, confirmed, refused, unroutable, unbound, returned atomic.Int64
+	delivered, got, gotNothing                                   atomic.Int64
 
 	confirmTimes timing.Histogram
 }
@@ -63,8 +64,8 @@ func (s *Server) Figures() Figures {
 		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Refused: c.refused.Load(), Unroutable: c.unroutable.Load(), Returned: c.returned.Load(),
 		Unbound:   c.unbound.Load(),
 		Delivered: c.delivered.Load(), Got: c.got.Load(), GotNothing: c.gotNothing.Load(),
-		Acknowledged: c.acknowledged.Load(), Requeued: c.requeued.Load(), Rejected: c.rejected.Load(),
-		PublishCommits: c.PublishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.PublishersBlocked.Load(),
+		Acknowledged: c.Acknowledged.Load(), Requeued: c.Requeued.Load(), Rejected: c.Rejected.Load(),
+		PublishCommits: c.PublishCommits.Load(), SettleCommits: c.SettleCommits.Load(), PublishersBlocked: c.PublishersBlocked.Load(),
 	}
 }
 

@@ -53,13 +53,13 @@ func TestWorkersOfAClusterDoNotWaitForTheirAcks(t *testing.T) {
 	for _, ds := range deliveries {
 		next(t, ds)
 	}
-	if n := b.server.counts.settleCommits.Load(); n != 0 {
+	if n := b.server.counts.SettleCommits.Load(); n != 0 {
 		t.Errorf("%d commits before a client waited for one", n)
 	}
 	if _, err := channels[0].QueueDeclarePassive("q0", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	if commits, acks := b.server.counts.settleCommits.Load(), b.server.counts.acknowledged.Load(); commits != 2 || acks != 6 {
+	if commits, acks := b.server.counts.SettleCommits.Load(), b.server.counts.Acknowledged.Load(); commits != 2 || acks != 6 {
 		t.Errorf("%d commits of %d acks before the answer, want one of three for each channel", commits, acks)
 	}
 }
@@ -123,9 +123,8 @@ func TestAlternatingSettlementsShareTheirCommits(t *testing.T) {
 	}
 	settlers := func() (pending, batches int) {
 		b.server.roster.Each(func(c *connection) {
-			c.settler.mu.Lock()
-			defer c.settler.mu.Unlock()
-			pending, batches = pending+c.settler.pending, batches+len(c.settler.waiting)
+			messages, waiting := c.settler.Backlog()
+			pending, batches = pending+messages, batches+waiting
 		})
 		return pending, batches
 	}
@@ -154,7 +153,7 @@ func TestAlternatingSettlementsShareTheirCommits(t *testing.T) {
 	q, err := channels[0].QueueDeclarePassive("q", true, false, false, false, nil)
 	// The first requeue and the first ack have a commit each, because no later ack passes a
 	// requeue. Then each channel has one commit for its requeues and one for its acks.
-	if commits := b.server.counts.settleCommits.Load(); err != nil || q.Messages != messages/2 || commits != 6 {
+	if commits := b.server.counts.SettleCommits.Load(); err != nil || q.Messages != messages/2 || commits != 6 {
 		t.Errorf("%d messages are back after %d commits, want 6 commits: %v", q.Messages, commits, err)
 	}
 }

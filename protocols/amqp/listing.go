@@ -48,18 +48,16 @@ func (ch *channel) describe() stream.Channel {
 	d.Unconfirmed = int(ch.sequence.Load() - answered)
 
 	for _, to := range consumers {
-		s := to.queue.Load().Describe()
+		s := to.Queue.Load().Describe()
 		d.Consumers = append(d.Consumers, stream.Consumer{
-			Tag: string(to.tag), Queue: to.origin.Topic, NoAck: to.noAck, Prefetch: to.limit, Exclusive: s.Exclusive,
+			Tag: string(to.tag), Queue: to.origin.Topic, NoAck: to.NoAck, Prefetch: to.Limit, Exclusive: s.Exclusive,
 			SingleActive: s.SingleActive, Waiting: s.Waiting, Timeout: s.Timeout, Arguments: s.Arguments.Bytes(),
 		})
 	}
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	d.GlobalPrefetch, d.Unacknowledged = l.limit, l.live
+	d.GlobalPrefetch, d.Unacknowledged = l.Prefetch(), l.Unsettled()
 	for i, to := range consumers {
-		d.Consumers[i].Unacknowledged = to.used
+		d.Consumers[i].Unacknowledged = l.UsedBy(&to.Consumer)
 	}
 	return d
 }

@@ -3,7 +3,7 @@ package amqp
 import (
 	"slices"
 
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
@@ -15,7 +15,7 @@ func (c *connection) settled() error {
 	if err := c.publisher.Flush(); err != nil {
 		return err
 	}
-	return c.settler.flush()
+	return c.settler.Flush()
 }
 
 // beforeRerouting waits until the connection's earlier messages and dead letters have found their
@@ -24,7 +24,7 @@ func (c *connection) beforeRerouting() error {
 	if err := c.awaitRouted(); err != nil {
 		return err
 	}
-	return c.settler.flush()
+	return c.settler.Flush()
 }
 
 // beforeLeaving waits for the client's earlier work that the end of some consumers must not
@@ -33,7 +33,7 @@ func (c *connection) beforeLeaving(consumers ...*consumer) error {
 	if slices.ContainsFunc(consumers, func(to *consumer) bool { return to.source.Topic().AutoDelete || to.ch.mayBeRefused }) {
 		c.publisher.AwaitEarlier()
 	}
-	return c.settler.flush()
+	return c.settler.Flush()
 }
 
 // beforePublish lets the channel's earlier requeues count for a queue that may refuse a message.
@@ -42,7 +42,7 @@ func (ch *channel) beforePublish(to *exchange.Route) {
 		return
 	}
 	if ch.hasRequeued {
-		_ = ch.c.settler.flush() // the publisher meets the same trouble, and tells the client
+		_ = ch.c.settler.Flush() // the publisher meets the same trouble, and tells the client
 	}
 	ch.hasRequeued, ch.mayBeRefused = false, true
 }

@@ -174,7 +174,7 @@ func (ch *channel) published(properties, body []byte) error {
 	ch.countPublished(&m, len(to.Queues))
 	switch {
 	case ch.tx != nil: // the route has only shown that the message is valid; the commit routes again
-		return ch.tx.publish(&m)
+		return ch.publishInTx(&m)
 	case len(to.Queues) > 0:
 	case m.mandatory:
 		ch.sendBack(&to.Message)

@@ -31,7 +31,7 @@ func (ch *channel) recheckConsumers() error {
 		err := ch.c.Rights().Allow(to.needs, access.Topic(to.source.Topic()))
 		switch {
 		case err == nil:
-			to.wake() // it may have been refused credit while the right was gone
+			to.Wake() // it may have been refused credit while the right was gone
 		case !ch.c.can.consumerCancel:
 			return err
 		default:

@@ -6,6 +6,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -156,18 +157,18 @@ func TestTxSeesWhatOtherNodesChanged(t *testing.T) {
 func TestTxLimitsAreFreedByItsEnd(t *testing.T) {
 	t.Parallel()
 	c := &connection{}
-	publish := func(ch *channel) bool { return ch.tx.publish(&publication{ch: ch}) == nil }
-	full, other := &channel{c: c, tx: &transaction{bytes: 64 << 20}}, &channel{c: c, tx: &transaction{}}
-	if c.uncommitted = full.tx.bytes; publish(full) || !publish(other) {
+	publish := func(ch *channel) bool { return ch.publishInTx(&publication{ch: ch}) == nil }
+	full, other := &channel{c: c, tx: &amqpconn.Transaction{Bytes: 64 << 20}}, &channel{c: c, tx: &amqpconn.Transaction{}}
+	if c.uncommitted = full.tx.Bytes; publish(full) || !publish(other) {
 		t.Error("only the full transaction should refuse")
 	}
-	if c.uncommitted = uncommittedMax; publish(other) {
+	if c.uncommitted = amqpconn.UncommittedMax; publish(other) {
 		t.Error("the connection's limit does not hold")
 	}
 	if full.takeTx(); !publish(full) || !publish(other) {
 		t.Error("the end of a transaction makes no room")
 	}
-	if other.tx.deliveries = txDeliveriesMax; other.tx.settle(acknowledged, []entry{{}}) == nil {
+	if other.tx.Deliveries = amqpconn.TxDeliveriesMax; other.tx.Settle(nil, amqpconn.Acknowledged, []amqpconn.Entry{{}}) == nil {
 		t.Error("the limit of deliveries does not hold")
 	}
 }

@@ -1,7 +1,7 @@
 package amqp10
 
 import (
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 

@@ -1,4 +1,4 @@
-package amqp
+package amqpconn
 
 import "time"
 
@@ -11,7 +11,7 @@ import "time"
 const recheckAfter = time.Millisecond
 
 // room returns how many more deliveries the channel's limits allow. The lock is held.
-func (l *ledger) room() int {
+func (l *Ledger) room() int {
 	if l.closed || l.stopped {
 		return 0
 	}
@@ -22,20 +22,20 @@ func (l *ledger) room() int {
 	return room
 }
 
-// reserve sets aside credit for up to n messages to a consumer and returns for how many.
-func (l *ledger) reserve(c *consumer, n int) int {
+// Reserve sets aside credit for up to n messages to a consumer and returns for how many.
+func (l *Ledger) Reserve(c *Consumer, n int) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !c.ready || l.closed {
 		return 0
 	}
-	if !c.noAck && c.limit > 0 {
-		if n = min(n, c.limit-c.used); n <= 0 {
+	if !c.NoAck && c.Limit > 0 {
+		if n = min(n, c.Limit-c.used); n <= 0 {
 			c.full = true
 			return 0
 		}
 	}
-	if !c.noAck || l.stopped {
+	if !c.NoAck || l.stopped {
 		n = min(n, l.room())
 	}
 	if n <= 0 {
@@ -44,7 +44,7 @@ func (l *ledger) reserve(c *consumer, n int) int {
 		}
 		return 0
 	}
-	if !c.noAck {
+	if !c.NoAck {
 		c.used += n
 		l.used += n
 		l.wokenInVain = 0
@@ -53,26 +53,26 @@ func (l *ledger) reserve(c *consumer, n int) int {
 	return n
 }
 
-// release gives back what was reserved and not used.
-func (l *ledger) release(c *consumer, n int) {
+// Release gives back what was reserved and not used.
+func (l *Ledger) Release(c *Consumer, n int) {
 	l.mu.Lock()
 	l.unreserve(c, n)
 	l.mu.Unlock()
 }
 
-func (l *ledger) unreserve(c *consumer, n int) {
+func (l *Ledger) unreserve(c *Consumer, n int) {
 	l.reserved -= n
 	l.calm.Signal()
-	if !c.noAck {
+	if !c.NoAck {
 		c.used -= n
 		l.used -= n
 	}
 	l.recheckSoon()
 }
 
-// free gives back the credit of entries that were taken, and appends to dst the consumers that can
+// Free gives back the credit of entries that were taken, and appends to dst the consumers that can
 // use it.
-func (l *ledger) free(es []entry, dst []*consumer) []*consumer {
+func (l *Ledger) Free(es []Entry, dst []*Consumer) []*Consumer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := range es {
@@ -91,9 +91,9 @@ func (l *ledger) free(es []entry, dst []*consumer) []*consumer {
 }
 
 // nextInLine moves up to n consumers from the line to dst. The lock is held.
-func (l *ledger) nextInLine(n int, dst []*consumer) []*consumer {
+func (l *Ledger) nextInLine(n int, dst []*Consumer) []*Consumer {
 	for ; n > 0 && l.line.Len() > 0; n-- {
-		c := l.line.Remove(l.line.Front()).(*consumer)
+		c := l.line.Remove(l.line.Front()).(*Consumer)
 		c.inLine = nil
 		dst = append(dst, c)
 	}
@@ -102,7 +102,7 @@ func (l *ledger) nextInLine(n int, dst []*consumer) []*consumer {
 }
 
 // recheckSoon schedules recheck if consumers stand in line though there is room. The lock is held.
-func (l *ledger) recheckSoon() {
+func (l *Ledger) recheckSoon() {
 	if l.line.Len() > 0 && !l.rechecking && l.room() > 0 {
 		l.rechecking = true
 		time.AfterFunc(recheckAfter, l.recheck)
@@ -111,8 +111,8 @@ func (l *ledger) recheckSoon() {
 
 // recheck offers unused room to the next in line. It doubles their number each time, so that it
 // passes thousands of consumers of empty queues in a few rounds.
-func (l *ledger) recheck() {
-	var woken []*consumer
+func (l *Ledger) recheck() {
+	var woken []*Consumer
 	l.mu.Lock()
 	l.rechecking = false
 	if room := l.room(); room > 0 {
@@ -124,7 +124,7 @@ func (l *ledger) recheck() {
 }
 
 // change changes the channel's limits under the lock and wakes the whole line.
-func (l *ledger) change(f func()) {
+func (l *Ledger) change(f func()) {
 	l.mu.Lock()
 	f()
 	woken := l.nextInLine(l.line.Len(), nil)
@@ -132,16 +132,19 @@ func (l *ledger) change(f func()) {
 	wake(woken)
 }
 
-// admit lets deliveries to a consumer begin.
-func (l *ledger) admit(c *consumer) {
+// SetPrefetch sets the limit of all consumers together. 0 means none.
+func (l *Ledger) SetPrefetch(limit int) { l.change(func() { l.limit = limit }) }
+
+// Admit lets deliveries to a consumer begin.
+func (l *Ledger) Admit(c *Consumer) {
 	l.mu.Lock()
 	c.ready = true
 	l.mu.Unlock()
-	c.wake()
+	c.Wake()
 }
 
-// dismiss gives a consumer no more credit.
-func (l *ledger) dismiss(c *consumer) {
+// Dismiss gives a consumer no more credit.
+func (l *Ledger) Dismiss(c *Consumer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if c.inLine != nil {
@@ -150,8 +153,8 @@ func (l *ledger) dismiss(c *consumer) {
 	c.ready, c.inLine = false, nil
 }
 
-func wake(cs []*consumer) {
+func wake(cs []*Consumer) {
 	for _, c := range cs {
-		c.wake()
+		c.Wake()
 	}
 }

@@ -1,4 +1,4 @@
-package amqp
+package amqpconn
 
 import (
 	"cmp"
@@ -8,18 +8,20 @@ import (
 	"sync"
 	"time"
 
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// ledger is a channel's account of what its client has not acknowledged, and of what it may be
+// Ledger is a channel's account of what its client has not acknowledged, and of what it may be
 // sent. Delivery tags ascend over all consumers and gets of the channel, so the unacknowledged lie
 // in an ordered run and are found by their place; settled ones in the middle of it leave holes,
 // which are closed when they are the most of it. Any goroutine may use it.
-type ledger struct {
+type Ledger struct {
+	// Holder has the leases of the entries. It belongs to the reader.
+	Holder *queue.Holder
+
 	mu      sync.Mutex
 	nextTag uint64 // 1 at first
-	run     []entry
+	run     []Entry
 	head    int // run[head:] is in use
 	live    int // entries of it that are not settled
 
@@ -37,29 +39,30 @@ type ledger struct {
 	wokenInVain int       // by recheck, since a consumer last took credit
 }
 
-// entry is one delivered message. consumer is nil if it came from basic.get.
-type entry struct {
+// Entry is one delivered message. consumer is nil if it came from basic.get.
+type Entry struct {
 	tag      uint64
 	lease    queue.Lease
-	consumer *consumer
+	consumer *Consumer
 	settled  bool
 }
 
-func (l *ledger) init(most int) {
+// Init comes before all other methods. The ledger holds at most so many deliveries.
+func (l *Ledger) Init(most int) {
 	l.nextTag, l.most = 1, most
 	l.calm.L = &l.mu
 }
 
-// stop holds deliveries back, or lets them go on. When it has returned after stopping, nothing is
+// Stop holds deliveries back, or lets them go on. When it has returned after stopping, nothing is
 // delivered. It waits for those that are under way, as long as the broker is available.
-func (l *ledger) stop(on bool, available func() error) (err error) {
+func (l *Ledger) Stop(on bool, available func() error) (err error) {
 	l.change(func() {
 		l.stopped = on
 		for l.stopped && l.reserved > 0 {
 			if err = available(); err != nil {
 				return
 			}
-			waitFor(&l.calm, amqpconn.RetryEvery)
+			waitFor(&l.calm, RetryEvery)
 		}
 	})
 	return err
@@ -72,9 +75,9 @@ func waitFor(c *sync.Cond, d time.Duration) {
 	t.Stop()
 }
 
-// enter gives tags to messages for which room was reserved and returns the first. It is false if
+// Enter gives tags to messages for which room was reserved and returns the first. It is false if
 // the channel takes no more.
-func (l *ledger) enter(c *consumer, ds []queue.Delivery) (first uint64, ok bool) {
+func (l *Ledger) Enter(c *Consumer, ds []queue.Delivery) (first uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -85,9 +88,9 @@ func (l *ledger) enter(c *consumer, ds []queue.Delivery) (first uint64, ok bool)
 	l.nextTag += uint64(len(ds))
 	l.reserved -= len(ds)
 	l.calm.Signal()
-	if !c.noAck {
+	if !c.NoAck {
 		for i := range ds {
-			l.run = append(l.run, entry{tag: first + uint64(i), lease: ds[i].Lease, consumer: c})
+			l.run = append(l.run, Entry{tag: first + uint64(i), lease: ds[i].Lease, consumer: c})
 		}
 		l.live += len(ds)
 	}
@@ -95,21 +98,21 @@ func (l *ledger) enter(c *consumer, ds []queue.Delivery) (first uint64, ok bool)
 	return first, true
 }
 
-// enterGot gives a tag to a message that was taken with basic.get, which no prefetch counts.
-func (l *ledger) enterGot(lease queue.Lease, noAck bool) uint64 {
+// EnterGot gives a tag to a message that was taken with basic.get, which no prefetch counts.
+func (l *Ledger) EnterGot(lease queue.Lease, noAck bool) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	tag := l.nextTag
 	l.nextTag++
 	if !noAck {
-		l.run = append(l.run, entry{tag: tag, lease: lease})
+		l.run = append(l.run, Entry{tag: tag, lease: lease})
 		l.live++
 	}
 	return tag
 }
 
 // place returns the index of the entry with this tag, or where it would be.
-func (l *ledger) place(tag uint64) int {
+func (l *Ledger) place(tag uint64) int {
 	in := l.run[l.head:]
 	if len(in) == 0 || tag < in[0].tag {
 		return l.head
@@ -126,10 +129,10 @@ func (l *ledger) place(tag uint64) int {
 	return l.head + sort.Search(guess, func(i int) bool { return in[i].tag >= tag })
 }
 
-// take removes the entry of a tag, or with multiple all up to it (tag 0: all there are), and
+// Take removes the entry of a tag, or with multiple all up to it (tag 0: all there are), and
 // appends them to dst in order. It is false if there is no such entry: the tag is unknown, or
-// settled already. Their credit stays used until free.
-func (l *ledger) take(tag uint64, multiple bool, dst []entry) ([]entry, bool) {
+// settled already. Their credit stays used until Free.
+func (l *Ledger) Take(tag uint64, multiple bool, dst []Entry) ([]Entry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if tag == 0 && multiple {
@@ -143,41 +146,41 @@ func (l *ledger) take(tag uint64, multiple bool, dst []entry) ([]entry, bool) {
 		return l.takeUpTo(i+1, dst), true
 	}
 	dst = append(dst, l.run[i])
-	l.run[i] = entry{tag: tag, settled: true}
+	l.run[i] = Entry{tag: tag, settled: true}
 	l.live--
 	l.tidy()
 	return dst, true
 }
 
-// takeAll removes everything.
-func (l *ledger) takeAll(dst []entry) []entry {
+// TakeAll removes everything.
+func (l *Ledger) TakeAll(dst []Entry) []Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.takeUpTo(len(l.run), dst)
 }
 
-func (l *ledger) takeUpTo(end int, dst []entry) []entry {
+func (l *Ledger) takeUpTo(end int, dst []Entry) []Entry {
 	for i := l.head; i < end; i++ {
 		if !l.run[i].settled {
 			dst = append(dst, l.run[i])
 			l.live--
 		}
-		l.run[i] = entry{}
+		l.run[i] = Entry{}
 	}
 	l.head = end
 	l.tidy()
 	return dst
 }
 
-// restore puts back entries that were taken and whose credit was not freed.
-func (l *ledger) restore(es []entry) {
+// Restore puts back entries that were taken and whose credit was not freed.
+func (l *Ledger) Restore(es []Entry) {
 	if len(es) == 0 {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.run = append(slices.DeleteFunc(l.run[l.head:], func(e entry) bool { return e.settled }), es...)
-	slices.SortFunc(l.run, func(a, b entry) int { return cmp.Compare(a.tag, b.tag) })
+	l.run = append(slices.DeleteFunc(l.run[l.head:], func(e Entry) bool { return e.settled }), es...)
+	slices.SortFunc(l.run, func(a, b Entry) int { return cmp.Compare(a.tag, b.tag) })
 	l.head, l.live = 0, len(l.run)
 }
 
@@ -186,7 +189,7 @@ const tidyMin = 64
 
 // tidy moves the head over settled entries and closes holes, if there are more of them than
 // entries.
-func (l *ledger) tidy() {
+func (l *Ledger) tidy() {
 	for l.head < len(l.run) && l.run[l.head].settled {
 		l.head++
 	}
@@ -199,7 +202,7 @@ func (l *ledger) tidy() {
 	}
 	kept := l.run[:0]
 	if cap(l.run) > 8*(l.live+tidyMin) {
-		kept = make([]entry, 0, 2*l.live+tidyMin)
+		kept = make([]Entry, 0, 2*l.live+tidyMin)
 	}
 	for _, e := range l.run[l.head:] {
 		if !e.settled {
@@ -212,16 +215,37 @@ func (l *ledger) tidy() {
 	l.run, l.head = kept, 0
 }
 
-// close makes the ledger take nothing more.
-func (l *ledger) close() {
+// Close makes the ledger take nothing more.
+func (l *Ledger) Close() {
 	l.mu.Lock()
 	l.closed = true
 	l.mu.Unlock()
 }
 
-// unsettled returns how many messages the client has not settled.
-func (l *ledger) unsettled() int {
+// Unsettled returns how many messages the client has not settled.
+func (l *Ledger) Unsettled() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.live
+}
+
+// HasIssued reports whether a delivery has had the tag.
+func (l *Ledger) HasIssued(tag uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return tag > 0 && tag < l.nextTag
+}
+
+// Prefetch returns the limit of all consumers together, or 0.
+func (l *Ledger) Prefetch() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.limit
+}
+
+// UsedBy returns how much of a consumer's prefetch is reserved or unacknowledged.
+func (l *Ledger) UsedBy(c *Consumer) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return c.used
 }

@@ -1,32 +1,34 @@
-package amqp
+package amqpconn
 
 import (
 	"context"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// settlement is a way in which a client settles a message.
-type settlement uint8
+// Settlement is a way in which a client settles a message.
+type Settlement uint8
 
 const (
-	acknowledged settlement = iota
-	rejected                // for good
-	nacked                  // back to the queue, by basic.nack
-	refused                 // back to the queue, by basic.reject
-	recovered               // back to the queue, by basic.recover
+	Acknowledged Settlement = iota
+	Rejected                // for good
+	Nacked                  // back to the queue, by basic.nack
+	Refused                 // back to the queue, by basic.reject
+	Recovered               // back to the queue, by basic.recover
 )
 
-// settler hands the clients' acknowledgements, rejections and requeues to the queues. Those that
+// Settler hands the clients' acknowledgements, rejections and requeues to the queues. Those that
 // arrive while it is busy keep their order, and share one transaction for each channel and each run
 // of one kind. The credit of an acknowledged message is free when the settler takes it up, so that
 // many acknowledgements make the queue look once. A node of a cluster treats acknowledgements apart
 // (gatheredacks.go), and makes longer runs (batchFor).
-type settler struct {
-	c *connection
+type Settler struct {
+	c *Conn
+	o SettlerOptions
 
 	mu        sync.Mutex
 	work      sync.Cond // the goroutine waits here
@@ -35,29 +37,40 @@ type settler struct {
 	gathered  gatheredAcks
 	pending   int // messages that wait, are gathered or are being committed
 	goingBack int // those of them that are requeued
-	flushing  int // calls of flush
+	flushing  int // calls of Flush
 	running   bool
 	stopping  bool
 	err       error
 	done      chan struct{}
 
-	woken []*consumer // scratch of add
+	woken []*Consumer // scratch of Add
 }
+
+// SettlerOptions configure a Settler.
+type SettlerOptions struct {
+	GatherFor time.Duration // GatherAcksFor in a cluster, and else 0
+	Counters  *SettleCounters
+	// Explain turns the error that has stopped the settler into the one that ends the connection.
+	Explain func(error) error
+}
+
+// SettleCounters are sums over all connections of a server.
+type SettleCounters struct{ Acknowledged, Rejected, Requeued, SettleCommits atomic.Int64 }
 
 // batch is messages of one channel that end in the same way.
 type batch struct {
-	ch      *channel
+	ledger  *Ledger
 	holder  *queue.Holder
-	how     settlement
-	entries []entry
+	how     Settlement
+	entries []Entry
 }
 
-// goesBack reports whether the messages are available again.
-func (s settlement) goesBack() bool { return s >= nacked }
+// GoesBack reports whether the messages are available again.
+func (s Settlement) GoesBack() bool { return s >= Nacked }
 
-// free gives the credit of the messages back. The slice is scratch.
-func (b *batch) free(woken []*consumer) []*consumer {
-	woken = b.ch.ledger.free(b.entries, woken[:0])
+// Free gives the credit of the messages back. The slice is scratch.
+func (b *batch) free(woken []*Consumer) []*Consumer {
+	woken = b.ledger.Free(b.entries, woken[:0])
 	wake(woken)
 	return woken
 }
@@ -66,17 +79,18 @@ func (b *batch) free(woken []*consumer) []*consumer {
 // reader waits.
 const settlePendingMax = 64 << 10
 
-// entriesKept bounds the memory for one batch that is kept for the next.
-const entriesKept = 4096
+// EntriesKept bounds the memory for one batch that is kept for the next.
+const EntriesKept = 4096
 
-func (s *settler) init(c *connection) {
-	s.c = c
+// Init comes before all other methods.
+func (s *Settler) Init(c *Conn, o SettlerOptions) {
+	s.c, s.o = c, o
 	s.work.L, s.idle.L = &s.mu, &s.mu
 	s.done = make(chan struct{})
 }
 
-// add takes entries of a channel's ledger, and copies them. Only the reader adds acknowledgements.
-func (s *settler) add(ch *channel, how settlement, es []entry) {
+// Add takes entries of a channel's ledger, and copies them. Only the reader adds acknowledgements.
+func (s *Settler) Add(l *Ledger, how Settlement, es []Entry) {
 	if len(es) == 0 {
 		return
 	}
@@ -89,27 +103,27 @@ func (s *settler) add(ch *channel, how settlement, es []entry) {
 		s.running = true
 		go s.run()
 	}
-	gathers := how == acknowledged && s.mayGather()
+	gathers := how == Acknowledged && s.mayGather()
 	if gathers {
-		s.gather(ch, es)
+		s.gather(l, es)
 	} else {
-		s.enqueue(ch, how, es)
+		s.enqueue(l, how, es)
 	}
 	if !gathers || s.areAcksDue() {
 		s.work.Signal()
 	}
 	s.mu.Unlock()
 	if gathers {
-		s.woken = (&batch{ch: ch, entries: es}).free(s.woken)
+		s.woken = (&batch{ledger: l, entries: es}).free(s.woken)
 		clear(s.woken)
 	}
 }
 
 // enqueue adds entries to those that wait, and copies them. The lock is held.
-func (s *settler) enqueue(ch *channel, how settlement, es []entry) {
-	b := s.batchFor(ch, how)
+func (s *Settler) enqueue(l *Ledger, how Settlement, es []Entry) {
+	b := s.batchFor(l, how)
 	b.entries = append(b.entries, es...)
-	if how.goesBack() {
+	if how.GoesBack() {
 		s.goingBack += len(es)
 	}
 }
@@ -120,32 +134,32 @@ const batchesPassed = 256
 // batchFor returns the waiting batch that a settlement joins, which may be a new one. In a cluster
 // each batch takes a round trip, so a settlement passes those of other channels, and its own
 // channel's acknowledgements. The lock is held.
-func (s *settler) batchFor(ch *channel, how settlement) *batch {
+func (s *Settler) batchFor(l *Ledger, how Settlement) *batch {
 	n := len(s.waiting)
 	for i := n - 1; i >= max(n-batchesPassed, 0); i-- {
 		b := &s.waiting[i]
-		if b.ch == ch && b.how == how {
+		if b.ledger == l && b.how == how {
 			return b
 		}
-		if b.ch == ch && b.how != acknowledged || !s.c.s.o.Store.IsFollowing() {
+		if b.ledger == l && b.how != Acknowledged || !s.c.o.Store.IsFollowing() {
 			break
 		}
 	}
-	var spare []entry // of an earlier batch in this place
+	var spare []Entry // of an earlier batch in this place
 	if n < cap(s.waiting) {
 		spare = s.waiting[:n+1][n].entries
 	}
-	s.waiting = append(s.waiting, batch{ch: ch, holder: ch.holder, how: how, entries: spare})
+	s.waiting = append(s.waiting, batch{ledger: l, holder: l.Holder, how: how, entries: spare})
 	return &s.waiting[n]
 }
 
 // run is the goroutine.
-func (s *settler) run() {
+func (s *Settler) run() {
 	defer close(s.done)
 	var (
 		taken  []batch
 		leases []queue.Lease
-		woken  []*consumer
+		woken  []*Consumer
 	)
 	s.mu.Lock()
 	for {
@@ -173,19 +187,19 @@ func (s *settler) run() {
 		for i := range taken {
 			b := &taken[i]
 			n += len(b.entries)
-			if !b.how.goesBack() {
+			if !b.how.GoesBack() {
 				woken = b.free(woken)
 			}
 			if err == nil {
 				leases = appendLeases(leases[:0], b.entries)
 				err = s.settle(b, leases)
 			}
-			if b.how.goesBack() { // not before they are back, or what waits behind them would be delivered first
+			if b.how.GoesBack() { // not before they are back, or what waits behind them would be delivered first
 				woken, back = b.free(woken), back+len(b.entries)
 			}
 			clear(b.entries)
 			*b = batch{entries: b.entries[:0]}
-			if cap(b.entries) > entriesKept {
+			if cap(b.entries) > EntriesKept {
 				b.entries = nil
 			}
 		}
@@ -200,12 +214,12 @@ func (s *settler) run() {
 	}
 	s.mu.Unlock()
 	if s.err != nil {
-		s.c.Post(func() error { return explain(s.err) })
+		s.c.Post(func() error { return s.o.Explain(s.err) })
 	}
 }
 
 // appendLeases appends the leases of entries. A delivery from a stream has none.
-func appendLeases(dst []queue.Lease, es []entry) []queue.Lease {
+func appendLeases(dst []queue.Lease, es []Entry) []queue.Lease {
 	for _, e := range es {
 		if e.lease != (queue.Lease{}) {
 			dst = append(dst, e.lease)
@@ -216,64 +230,71 @@ func appendLeases(dst []queue.Lease, es []entry) []queue.Lease {
 
 // settle ends the leases of one batch. It retries while the cluster has no majority, and while the
 // disk is full, because ending leases frees space sooner or later.
-func (s *settler) settle(b *batch, leases []queue.Lease) error {
-	ctx, counts := context.Background(), &s.c.s.counts
+func (s *Settler) settle(b *batch, leases []queue.Lease) error {
+	ctx, counts := context.Background(), s.o.Counters
 	for {
 		var err error
 		switch b.how {
-		case acknowledged:
+		case Acknowledged:
 			err = b.holder.Settle(ctx, leases)
-		case rejected:
+		case Rejected:
 			err = b.holder.Discard(ctx, leases)
-		case nacked:
+		case Nacked:
 			err = b.holder.Requeue(ctx, leases, queue.Nacked)
-		case refused:
+		case Refused:
 			err = b.holder.Requeue(ctx, leases, queue.Rejected)
-		case recovered:
+		case Recovered:
 			err = b.holder.Requeue(ctx, leases, queue.Recovered)
 		}
 		if err == nil {
 			n := int64(len(b.entries))
 			if len(leases) > 0 {
-				counts.settleCommits.Add(1)
+				counts.SettleCommits.Add(1)
 			}
 			switch b.how {
-			case acknowledged:
-				counts.acknowledged.Add(n)
-			case rejected:
-				counts.rejected.Add(n)
+			case Acknowledged:
+				counts.Acknowledged.Add(n)
+			case Rejected:
+				counts.Rejected.Add(n)
 			default:
-				counts.requeued.Add(n)
+				counts.Requeued.Add(n)
 			}
 			return nil
 		}
-		if !is[*logstore.DiskFullError](err) && !is[*logstore.UnavailableError](err) || !s.c.Pause(amqpconn.RetryEvery) {
+		if !is[*logstore.DiskFullError](err) && !is[*logstore.UnavailableError](err) || !s.c.Pause(RetryEvery) {
 			return err
 		}
 	}
 }
 
-// flush waits until all settlements so far are ordered. Without a majority it does not wait, and
+// Flush waits until all settlements so far are ordered. Without a majority it does not wait, and
 // they are committed later.
-func (s *settler) flush() error {
+func (s *Settler) Flush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.flushing++
 	defer func() { s.flushing-- }()
 	for s.err == nil && s.pending > 0 {
 		s.work.Signal()
-		if err := s.c.s.o.Store.Available(); err != nil {
+		if err := s.c.o.Store.Available(); err != nil {
 			return err
 		}
-		waitFor(&s.idle, amqpconn.RetryEvery)
+		waitFor(&s.idle, RetryEvery)
 	}
 	return s.err
 }
 
-// finish settles what waits and ends the goroutine. If the connection is cut off, it does not wait
+// Backlog returns the messages that are not committed, and the batches whose commit has not begun.
+func (s *Settler) Backlog() (messages, batches int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pending, len(s.waiting)
+}
+
+// Finish settles what waits and ends the goroutine. If the connection is cut off, it does not wait
 // for room on the disk or for a majority of the cluster: what is not settled goes back to its
 // queue.
-func (s *settler) finish() {
+func (s *Settler) Finish() {
 	s.mu.Lock()
 	if !s.running {
 		s.mu.Unlock()

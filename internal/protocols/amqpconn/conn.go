@@ -8,6 +8,11 @@
 //
 // A Publisher gathers the messages of a connection (publisher.go), and commits them (commit.go).
 // The protocol turns their receipts into confirms or dispositions.
+//
+// Protocols that number their deliveries keep them in a Ledger (ledger.go), which also gives credit
+// to consumers (credit.go, consumer.go). A Settler hands acknowledgements to the queues
+// (settler.go), and commits a client's Transaction (transaction.go). AMQP 1.0 settles by ranges and
+// with annotations, and has a ledger of its own.
 package amqpconn
 
 import (
@@ -89,6 +94,9 @@ type Conn struct {
 	rights    rights
 	receiving *budget.Account // of half-received messages and open transactions
 	blocked   blockage
+
+	starving sync.Mutex
+	starved  []*Consumer // refused for lack of room in the writer, or for the quota
 
 	gone     chan struct{} // closed when the client is gone or was cut off
 	goneOnce sync.Once

@@ -1,0 +1,181 @@
+package amqpconn
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// Transaction is what a client has published and settled since it began one. It is in memory only,
+// so dropping it rolls the messages back. The reader owns it.
+type Transaction struct {
+	Published  Spool[bool] // with the flag mandatory
+	Bytes      int         // of Published, as the limits count them
+	Deliveries int         // that it settles
+
+	// settled holds the deliveries that were taken out of each ledger. They count against the prefetch
+	// until the commit.
+	settled []takenFrom
+	places  map[*Ledger]int // in settled
+}
+
+// takenFrom is the entries of one ledger, by how they end. basic.recover is not transactional.
+type takenFrom struct {
+	ledger  *Ledger
+	entries [Recovered][]Entry
+}
+
+const (
+	// TxDeliveriesMax bounds the deliveries that one transaction settles.
+	TxDeliveriesMax = 1 << 18
+	// txMessageOverhead is what a message counts beside its bytes, so that empty ones are bounded too.
+	txMessageOverhead = 64
+	// UncommittedMax bounds the bytes in all transactions of a connection.
+	UncommittedMax = 128 << 20
+)
+
+// TxLimitError means that a transaction cannot take more.
+type TxLimitError struct {
+	format string
+	limit  int
+}
+
+func (e *TxLimitError) Error() string { return fmt.Sprintf(e.format, e.limit) + "; commit more often" }
+
+// Publish adds a copy of a message, and counts it in the bytes of all transactions of the
+// connection. The error is a *TxLimitError.
+func (tx *Transaction) Publish(m *message.Published, mandatory bool, uncommitted *int) error {
+	size := len(m.Exchange) + len(m.RoutingKey) + len(m.Properties) + len(m.Body) + txMessageOverhead
+	switch {
+	case tx.Bytes+size > publish.GatheringMax:
+		return &TxLimitError{"a transaction publishes at most %d bytes", publish.GatheringMax}
+	case *uncommitted+size > UncommittedMax:
+		return &TxLimitError{"the open transactions of a connection hold at most %d bytes", UncommittedMax}
+	}
+	tx.Bytes += size
+	*uncommitted += size
+	tx.Published.Add(m, mandatory)
+	return nil
+}
+
+// Settle adds entries that were taken from a ledger, and copies them. The error is a *TxLimitError.
+func (tx *Transaction) Settle(l *Ledger, how Settlement, es []Entry) error {
+	if tx.Deliveries += len(es); tx.Deliveries > TxDeliveriesMax {
+		return &TxLimitError{"a transaction settles at most %d deliveries", TxDeliveriesMax}
+	}
+	place, known := tx.places[l]
+	if !known {
+		if tx.places == nil {
+			tx.places = map[*Ledger]int{}
+		}
+		place, tx.places[l] = len(tx.settled), len(tx.settled)
+		tx.settled = append(tx.settled, takenFrom{ledger: l})
+	}
+	tx.settled[place].entries[how] = append(tx.settled[place].entries[how], es...)
+	return nil
+}
+
+// RollBack makes the deliveries unsettled again.
+func (tx *Transaction) RollBack() {
+	for _, t := range tx.settled {
+		t.ledger.Restore(slices.Concat(t.entries[:]...))
+	}
+}
+
+// leases returns the leases of the deliveries that end in one way, and the number of deliveries.
+func (tx *Transaction) leases(how Settlement) (all []queue.Lease, n int64) {
+	for _, t := range tx.settled {
+		all, n = appendLeases(all, t.entries[how]), n+int64(len(t.entries[how]))
+	}
+	return all, n
+}
+
+// Routed is the messages of a transaction after routing.
+type Routed struct {
+	Returns Spool[struct{}] // unroutable and mandatory
+	Dropped int64           // unroutable and not mandatory
+	Unbound int64           // the dropped messages that were meant for a queue
+
+	messages publish.Gathering
+}
+
+// RouteTx routes a transaction's messages by the current bindings.
+func (c *Conn) RouteTx(tx *Transaction, router *exchange.Router, vhost string, nowMillis int64) (*Routed, error) {
+	r := &Routed{}
+	r.messages.Log, r.messages.Gate = c.o.Store, router.Gate()
+	if tx.Bytes > 0 && c.o.Store.IsFollowing() {
+		if err := router.CatchUp(c.Waits); err != nil {
+			return nil, err
+		}
+	}
+	to := exchange.Route{Publisher: c.Rights()}
+	for m, mandatory := range tx.Published.All {
+		err := router.Route(vhost, m, &to)
+		switch {
+		case err != nil:
+		case len(to.Queues) > 0:
+			err = r.messages.Add(to.Queues, &to.Message, nowMillis)
+		case mandatory:
+			r.Returns.Add(&to.Message, struct{}{})
+		default:
+			r.Dropped++
+			if exchange.ExpectsQueue(m) {
+				r.Unbound++
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+// Commit stores the messages, acks and rejects of a transaction as one transaction of the log. A
+// full disk blocks it, as it blocks any publisher. Conclude must follow a success.
+func (s *Settler) Commit(h *queue.Holder, tx *Transaction, r *Routed) error {
+	c := s.c
+	acks, acknowledged := tx.leases(Acknowledged)
+	rejects, rejected := tx.leases(Rejected)
+	commit := func() error { return h.Commit(c.Waits, acks, rejects, &r.messages) }
+	err := c.AwaitBucket(commit)
+	if is[*logstore.DiskFullError](err) {
+		c.o.Log.Warnf("connection %s: a transaction waits: %v", c.Name, err)
+		c.Block("low on disk")
+		defer c.Unblock()
+		for is[*logstore.DiskFullError](err) && c.Pause(RetryEvery) {
+			err = c.AwaitBucket(commit)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	s.o.Counters.Acknowledged.Add(acknowledged)
+	s.o.Counters.Rejected.Add(rejected)
+	if acknowledged+rejected > 0 {
+		s.o.Counters.SettleCommits.Add(1)
+	}
+	if r.messages.Len() > 0 {
+		c.o.Counters.PublishCommits.Add(1)
+	}
+	return nil
+}
+
+// Conclude requeues what a committed transaction gives back. That may follow the commit, because a
+// crash in between requeues too. The credit is freed last, or later messages would overtake the
+// requeued ones.
+func (s *Settler) Conclude(tx *Transaction) error {
+	for _, t := range tx.settled {
+		s.Add(t.ledger, Nacked, t.entries[Nacked])
+		s.Add(t.ledger, Refused, t.entries[Refused])
+	}
+	err := s.Flush()
+	for _, t := range tx.settled {
+		wake(t.ledger.Free(slices.Concat(t.entries[Acknowledged], t.entries[Rejected]), nil))
+	}
+	return err
+}
