@@ -135,6 +135,27 @@ func TestATopicPermissionThatOnlyPolylogHasIsNamed(t *testing.T) {
 	j.mayMove("", 1, "only this side has it, so a client that moves may be refused")
 }
 
+// The APIs list a decimal in another form than the one by which the command compares it.
+func TestABindingByADecimalThatIsUnboundAsItArrivesStaysGone(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"mail": nil})
+	defer j.join("")()
+	j.statusShows("queue mail may move")
+	arguments := amqp.Table{"a": amqp.Decimal{Scale: 2, Value: 314}}
+	for key, sides := range map[string][2]rabbitSide{"to": {j.there, j.here}, "back": {j.here, j.there}} {
+		first, second := sides[0], sides[1]
+		ch := second.channel()
+		must(t, first.channel().QueueBind("mail", key, "amq.headers", false, arguments))
+		for end := time.Now().Add(time.Minute); !second.hasBinding("mail", key) && time.Now().Before(end); {
+			time.Sleep(10 * time.Millisecond)
+		}
+		time.Sleep(100 * time.Millisecond) // the command reads it back, but does not look again
+		must(t, ch.QueueUnbind("mail", key, "amq.headers", arguments))
+		awaitTrue(t, "the end of the binding "+key, func() bool { return !first.hasBinding("mail", key) })
+	}
+}
+
 func TestABindingCrossesWithItsTypesOrIsNamed(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)

@@ -32,16 +32,19 @@ func RestoreVoids(arguments json.RawMessage) json.RawMessage {
 	return undefinedValue.ReplaceAll(arguments, []byte(":null"))
 }
 
-// readsBack reports whether a side lists a binding as it has just been given it.
-func (s *session) readsBack(ctx context.Context, c change) bool {
-	var listed []importapi.Binding
-	side := s.sides[c.on]
-	return side.get(ctx, side.bindingsPath(c.binding), &listed) == nil && slices.ContainsFunc(listed, func(b importapi.Binding) bool {
-		if c.on == there && s.HidesVoids {
-			b.Arguments = RestoreVoids(b.Arguments)
+// readBack returns the new bindings that a look will recognize. A broker may list arguments
+// otherwise than it was given them. The copy would then seem deleted, so such a binding is not
+// agreed on until a look shows the copy.
+func (s *session) readBack(ctx context.Context, bound []change) []change {
+	hasArguments := func(c change) bool { return canonical(c.binding.Arguments, "") != "{}" }
+	for _, w := range bothSides {
+		isDoubtful := func(c change) bool { return c.on == w && hasArguments(c) }
+		if slices.ContainsFunc(bound, isDoubtful) {
+			v, err := s.view(ctx, w)
+			bound = slices.DeleteFunc(bound, func(c change) bool { return isDoubtful(c) && (err != nil || !v.has(c.item)) })
 		}
-		return bindingItem(&b) == c.item
-	})
+	}
+	return bound
 }
 
 func (s *session) bindByAMQP(ctx context.Context, on where, b *importapi.Binding) error {

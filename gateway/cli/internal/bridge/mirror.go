@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -68,21 +67,9 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 			}
 		}
 	}
-	// A broker may list a binding's arguments otherwise than it was given them. The copy would then
-	// seem deleted, so such a binding is not agreed on until a look shows the copy.
-	var doubtful sync.Map
-	bind := func(ctx context.Context, c change) error {
-		err := s.create(ctx, c)
-		if err == nil && canonical(c.binding.Arguments, "") != "{}" && !s.readsBack(ctx, c) {
-			doubtful.Store(c.item, true)
-		}
-		return err
-	}
 	agree := func(c change) {
 		s.planner.madeOn[c.item] = c.on
-		if _, isDoubtful := doubtful.Load(c.item); !isDoubtful {
-			s.planner.agreed.add(c.version, c.isDurable)
-		}
+		s.planner.agreed.add(c.version, c.isDurable)
 	}
 	step(p.exchanges, s.create, agree)
 	step(p.queues, s.create, func(c change) {
@@ -99,14 +86,18 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	for _, c := range p.bindings {
 		s.planner.written[c.item] = wasWritten[c.item]
 	}
-	step(p.bindings, bind, func(c change) {
-		agree(c)
+	var bound []change
+	step(p.bindings, s.create, func(c change) {
+		s.planner.madeOn[c.item], bound = c.on, append(bound, c)
 		views[c.on].bindings = append(views[c.on].bindings, *c.binding) // no message need wait for it
 		if s.planner.written[c.item]++; s.planner.written[c.item] >= writesMax {
 			s.refusals[c.item] = refusal{conflict{c.object, fmt.Sprintf("it is listed with other arguments %v than it was given, "+
 				"so it may match other messages", c.on)}, time.Now()}
 		}
 	})
+	for _, c := range s.readBack(ctx, bound) {
+		agree(c)
+	}
 	step(p.twinBindings, s.bindTwin, func(change) {})
 	step(p.twinUnbinds, s.delete, func(change) {})
 	deletions, err := s.withoutDownQueues(s.withoutHeldQueues(ctx, p.deletions))
