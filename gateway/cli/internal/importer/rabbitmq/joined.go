@@ -94,13 +94,13 @@ func (r *RabbitMQ) runBoth(ctx context.Context) (importer.Summary, error) {
 	if err := r.access.catchUp(ctx, file); err != nil {
 		return nil, err
 	}
-	k := new(keeper)                     // no stream expires
-	bindings := file.entries("bindings") // writeDefinitions drops some
+	k := new(keeper)           // no stream expires
+	sources := file.upstream() // writeDefinitions drops some bindings
 	if err := r.writeDefinitions(ctx, file); err != nil {
 		return nil, err
 	}
 	err = r.prepare(ctx, k)
-	r.warnOfStreams(bindings)
+	r.warnOfStreams(sources)
 	if err != nil || r.DryRun {
 		return plan, err
 	}

@@ -124,7 +124,7 @@ func (r *RabbitMQ) judgeStreams(c *bridge.Comparison, rules []*rule, vhost strin
 }
 
 // warnOfStreams is called when the node has told which streams are finished.
-func (r *RabbitMQ) warnOfStreams(bindings []entry) {
+func (r *RabbitMQ) warnOfStreams(sources upstream) {
 	names := map[bool][]string{}
 	var refusing []place
 	for _, q := range r.open() {
@@ -137,29 +137,11 @@ func (r *RabbitMQ) warnOfStreams(bindings []entry) {
 		r.WarnOnce("streams are only copied here, and refuse what is published here until -finish, so their publishers move together and last: %s",
 			importer.SomeOf(open))
 	}
-	if exchanges := exchangesBefore(refusing, bindings); len(exchanges) > 0 {
+	if exchanges := sources.exchangesBefore(refusing); len(exchanges) > 0 {
 		r.WarnOnce("a message for such a stream reaches NONE of its other queues either, so move the publishers of these exchanges last: %s",
 			importer.SomeOf(exchanges))
 	}
 	if finished := names[true]; len(finished) > 0 {
 		r.WarnOnce("NOTHING crosses for streams that are finished, so their publishers and readers move together: %s", importer.SomeOf(finished))
 	}
-}
-
-// exchangesBefore names the exchanges whose bindings lead to one of the places.
-func exchangesBefore(places []place, bindings []entry) (names []string) {
-	sources := map[place][]string{}
-	for _, b := range bindings {
-		sources[b.destination()] = append(sources[b.destination()], b.Source)
-	}
-	isNamed := map[place]bool{}
-	for i := 0; i < len(places); i++ {
-		for _, name := range sources[places[i]] {
-			if x := (place{"exchange", places[i].vhost, name}); !isNamed[x] {
-				isNamed[x], places = true, append(places, x)
-				names = append(names, identity{Vhost: x.vhost, Name: name}.String())
-			}
-		}
-	}
-	return names
 }

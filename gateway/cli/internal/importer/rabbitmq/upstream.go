@@ -1,0 +1,64 @@
+package rabbitmq
+
+import (
+	"encoding/json"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// upstream has, for each queue and exchange, the exchanges that can pass it a message: by a
+// binding, or because it is their alternate exchange.
+type upstream map[place][]string
+
+func (d definitions) upstream() upstream {
+	u := upstream{}
+	for _, b := range d.entries("bindings") {
+		u[b.destination()] = append(u[b.destination()], b.Source)
+	}
+	addAlternate := func(x entry, table json.RawMessage) {
+		var keys struct {
+			Alternate string `json:"alternate-exchange"`
+		}
+		if json.Unmarshal(table, &keys) == nil && keys.Alternate != "" {
+			to := place{"exchange", x.Vhost, keys.Alternate}
+			u[to] = append(u[to], x.Name)
+		}
+	}
+	exchanges := d.entries("exchanges")
+	for _, x := range exchanges {
+		addAlternate(x, x.Arguments)
+	}
+	var policies []struct {
+		Vhost, Pattern string
+		ApplyTo        string `json:"apply-to"`
+		Definition     json.RawMessage
+	}
+	_ = json.Unmarshal(d["policies"], &policies) // an absent section has none
+	// A policy counts even where one of a higher priority hides it, because that one may be removed.
+	for _, p := range policies {
+		matches, err := access.CompilePattern(p.Pattern)
+		if err != nil || p.ApplyTo != "" && p.ApplyTo != "all" && p.ApplyTo != "exchanges" {
+			continue
+		}
+		for _, x := range exchanges {
+			if is, _ := matches(x.Name); is && x.Vhost == p.Vhost {
+				addAlternate(x, p.Definition)
+			}
+		}
+	}
+	return u
+}
+
+// exchangesBefore names the exchanges from which a message can reach one of the places.
+func (u upstream) exchangesBefore(places []place) (names []string) {
+	isNamed := map[place]bool{}
+	for i := 0; i < len(places); i++ {
+		for _, name := range u[places[i]] {
+			if x := (place{"exchange", places[i].vhost, name}); !isNamed[x] {
+				isNamed[x], places = true, append(places, x)
+				names = append(names, identity{Vhost: x.vhost, Name: name}.String())
+			}
+		}
+	}
+	return names
+}

@@ -1,0 +1,31 @@
+package rabbitmq
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+)
+
+func TestAnExchangeThatReachesAStreamByItsAlternateIsNamed(t *testing.T) {
+	t.Parallel()
+	var file definitions
+	if err := json.Unmarshal([]byte(`{
+		"exchanges": [
+			{"vhost": "/", "name": "rest", "arguments": []},
+			{"vhost": "/", "name": "shop", "arguments": {"alternate-exchange": "rest"}},
+			{"vhost": "/", "name": "front"}, {"vhost": "/", "name": "ruled"}, {"vhost": "/", "name": "other"},
+			{"vhost": "elsewhere", "name": "ruled", "arguments": {"alternate-exchange": "rest"}}],
+		"policies": [
+			{"vhost": "/", "pattern": "^ruled", "apply-to": "exchanges", "definition": {"alternate-exchange": "rest"}},
+			{"vhost": "/", "pattern": "", "apply-to": "queues", "definition": {"alternate-exchange": "rest"}}],
+		"bindings": [
+			{"vhost": "/", "source": "rest", "destination": "log", "destination_type": "queue"},
+			{"vhost": "/", "source": "front", "destination": "shop", "destination_type": "exchange"}]
+	}`), &file); err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Join(file.upstream().exchangesBefore([]place{{"queue", "/", "log"}}), ", ")
+	if want := "'rest', 'shop', 'ruled', 'front'"; strings.ReplaceAll(got, " in vhost '/'", "") != want {
+		t.Errorf("the exchanges are %s, want %s", got, want)
+	}
+}
