@@ -180,10 +180,15 @@ func (r *rule) feeds() (ends []bridge.End) {
 	return ends
 }
 
+// compilePolicyPattern lets the empty pattern match every name. That of a permission matches none.
+func compilePolicyPattern(pattern string) (func(string) (bool, error), error) {
+	return access.CompilePattern(cmp.Or(pattern, ".*"))
+}
+
 // matcher tells the queues to which a policy may apply.
 func (r *rule) matcher() func(queue string) bool {
 	policy := r.policy()
-	matches, err := access.CompilePattern(policy.text("pattern"))
+	matches, err := compilePolicyPattern(policy.text("pattern"))
 	return func(queue string) bool {
 		if policy["pattern"] == nil || policy.text("apply-to") == "exchanges" {
 			return false

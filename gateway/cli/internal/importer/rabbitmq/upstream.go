@@ -1,10 +1,6 @@
 package rabbitmq
 
-import (
-	"encoding/json"
-
-	"github.com/polylog-broker/polylog/viewlayer/access"
-)
+import "encoding/json"
 
 // upstream has, for each queue and exchange, the exchanges that can pass it a message: by a
 // binding, or because it is their alternate exchange.
@@ -36,7 +32,7 @@ func (d definitions) upstream() upstream {
 	_ = json.Unmarshal(d["policies"], &policies) // an absent section has none
 	// A policy counts even where one of a higher priority hides it, because that one may be removed.
 	for _, p := range policies {
-		matches, err := access.CompilePattern(p.Pattern)
+		matches, err := compilePolicyPattern(p.Pattern)
 		if err != nil || p.ApplyTo != "" && p.ApplyTo != "all" && p.ApplyTo != "exchanges" {
 			continue
 		}
