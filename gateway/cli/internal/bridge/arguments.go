@@ -6,6 +6,7 @@ import (
 	"errors"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
@@ -40,7 +41,11 @@ func (s *session) readBack(ctx context.Context, bound []change) []change {
 	for _, w := range bothSides {
 		isDoubtful := func(c change) bool { return c.on == w && hasArguments(c) }
 		if slices.ContainsFunc(bound, isDoubtful) {
+			began := time.Now()
 			v, err := s.view(ctx, w)
+			if w == there { // the next look waits for longer, so that the source is not kept busy
+				s.listed, s.listing = time.Now(), s.listing+time.Since(began)
+			}
 			bound = slices.DeleteFunc(bound, func(c change) bool { return isDoubtful(c) && (err != nil || !v.has(c.item)) })
 		}
 	}
