@@ -46,7 +46,7 @@ func importRabbitMQ(fs *flag.FlagSet) apiAction {
 	fs.Func("here", "with -both: the queues whose whole name matches this `REGEXP` always flow here", wholeMatch(&m.Here))
 	fs.Func("there", "with -both: those that match this `REGEXP` always flow to the source; with -finish: send them back and give the move up", wholeMatch(&m.There))
 	fs.StringVar(&m.Metrics, "metrics", "", "with -both: serve /metrics and /readyz at this `ADDRESS`")
-	amqpHere := fs.String("amqp-here", "", "with -both or -finish: the AMQP `ADDRESS` of the node, as for -amqp (default: what its API names)")
+	amqpHere := fs.String("amqp-here", "", "the AMQP `ADDRESS` of the node, as for -amqp (default: what its API names)")
 	return func(r *apiRequest) (err error) {
 		if err := checkJoining(m); err != nil {
 			return err

@@ -209,16 +209,7 @@ func (r *RabbitMQ) newBridge(ctx context.Context, channels int) error {
 	matcher := func(re *regexp.Regexp) func(string) bool {
 		return func(name string) bool { return re != nil && re.MatchString(name) }
 	}
-	node := remote.Dialer{
-		Name: connectionName, User: r.Node.User, Password: r.Node.Password,
-		Connect: func(ctx context.Context) (net.Conn, error) { return importer.Dial(ctx, r.Node.Address, r.Node.TLS) },
-		Check: func(server message.Table) error {
-			if _, isPolylog := server.Get("polylog_version"); !isPolylog {
-				return fmt.Errorf("the broker at %s is not a Polylog", r.Node.Address)
-			}
-			return nil
-		},
-	}
+	node := r.nodeDialer()
 	o := bridge.Options{
 		Here:   bridge.Broker{Call: r.Call, Dialer: node, NewHolder: holders(node)},
 		There:  bridge.Broker{Call: r.sourceCaller(), Dialer: r.dialer()},
@@ -235,6 +226,19 @@ func (r *RabbitMQ) newBridge(ctx context.Context, channels int) error {
 	o.Identify = func(ctx context.Context) (string, error) { return identify(ctx, o.There) }
 	r.bridge = bridge.New(o)
 	return nil
+}
+
+func (r *RabbitMQ) nodeDialer() remote.Dialer {
+	return remote.Dialer{
+		Name: connectionName, User: r.Node.User, Password: r.Node.Password,
+		Connect: func(ctx context.Context) (net.Conn, error) { return importer.Dial(ctx, r.Node.Address, r.Node.TLS) },
+		Check: func(server message.Table) error {
+			if _, isPolylog := server.Get("polylog_version"); !isPolylog {
+				return fmt.Errorf("the broker at %s is not a Polylog", r.Node.Address)
+			}
+			return nil
+		},
+	}
 }
 
 func holders(d remote.Dialer) func(vhost string) bridge.Holder {

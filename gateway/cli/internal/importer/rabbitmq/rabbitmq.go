@@ -183,10 +183,8 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	if r.DryRun {
 		return r.plan(), r.leaveUnread(ctx)
 	}
-	if r.wasJoined {
-		if err := r.checkSeams(ctx); err != nil {
-			return nil, err
-		}
+	if err := r.checkSeams(ctx); err != nil {
+		return nil, err
 	}
 	err = r.transferAll(ctx, file, k, nil)
 	transferred := time.Now()

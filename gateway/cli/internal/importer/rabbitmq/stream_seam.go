@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
@@ -15,8 +15,8 @@ import (
 )
 
 // A stream that is deleted and declared again at the source gives its offsets to other messages,
-// and RabbitMQ tells no id of it. So with -both each reading begins with the last copied message,
-// and -finish looks at that one too.
+// and RabbitMQ tells no id of it. So a reading begins with the last copied message, and a run
+// that finds a copy looks at that message first.
 
 // seam is the last message of a stream's copy.
 type seam struct {
@@ -40,14 +40,17 @@ func seamOf(m importapi.Message) seam {
 }
 
 // hasSeam reports whether the reading of a stream begins one message before the end of its copy.
-func (r *RabbitMQ) hasSeam(q *rabbitQueue, end int64) bool { return r.Both && !q.finished && end > 0 }
+// A one-way run may read by AMQP 1.0, so it compares only with what it has copied itself.
+func (r *RabbitMQ) hasSeam(q *rabbitQueue, end int64) bool {
+	return !q.finished && end > 0 && (r.Both || q.seam.end == end)
+}
 
 // readSeam asks the node for the message before an offset, unless this process has copied it.
 func (r *RabbitMQ) readSeam(ctx context.Context, q *rabbitQueue, end int64) error {
 	if q.seam.end == end {
 		return nil
 	}
-	ch, err := r.bridge.Here.Dialer.Open(ctx, q.vhost)
+	ch, err := r.nodeDialer().Open(ctx, q.vhost)
 	if err != nil {
 		return err
 	}
@@ -89,29 +92,32 @@ func (q *rabbitQueue) passSeam(d *deliveries) error {
 	return nil
 }
 
-// checkSeams keeps -finish from appending a new stream's messages to the copy of a deleted one. It
-// fails the whole run, so that the vhost stays joined and the next run checks again. A stream that
-// cannot be checked passes with a warning, because the rest of the run needs neither look.
+// checkSeams keeps a one-way run from appending a new stream's messages to the copy of a deleted
+// one, and leaves that stream. In a joined vhost it fails the whole run, so that the vhost stays
+// joined. A stream that cannot be checked passes with a warning.
 func (r *RabbitMQ) checkSeams(ctx context.Context) error {
-	var unreachable error
-	if slices.ContainsFunc(r.open(), func(q *rabbitQueue) bool { return q.isStream }) {
-		unreachable = r.findNodeListener(ctx)
-	}
+	findNode := sync.OnceValue(func() error { return r.findNodeListener(ctx) })
 	var replaced atomic.Pointer[error]
 	err := r.eachStream(ctx, func(ctx context.Context, q *rabbitQueue) error {
 		state, err := r.openStream(ctx, q)
 		if err != nil || state.Finished || state.Ends[0] == 0 {
 			return err
 		}
-		if err = unreachable; err == nil {
+		if err = findNode(); err == nil {
 			err = r.readSeam(ctx, q, state.Ends[0])
 		}
-		if err == nil && q.seam.isKnown { // else retention may have emptied both sides
+		if err == nil && q.seam.isKnown {
 			err = r.findSeam(ctx, q)
+		} else if err == nil && state.Records > 0 { // else retention may have emptied both sides
+			err = errors.New("the node has not given its last message")
 		}
-		if errors.Is(err, errDeleted) {
+		q.seam = seam{} // the run may read by the other protocol
+		switch {
+		case errors.Is(err, errDeleted) && r.wasJoined:
 			replaced.Store(new(fmt.Errorf("nothing was finished: %s: %w", q.object(), err)))
-		} else if err != nil {
+		case errors.Is(err, errDeleted):
+			r.leaveQueue(q, err)
+		case err != nil && ctx.Err() == nil:
 			r.WarnOnce("it is not checked that %v is still the stream that was copied: %v", q, err)
 		}
 		return ctx.Err()
