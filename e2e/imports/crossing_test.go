@@ -28,6 +28,7 @@ var crossingScenes = map[string]func(c crossing){
 	"what is left at the end shows its own names":   crossing.finishRestoresNames,
 	"a full queue makes one dead letter":            crossing.fullQueuesSpillOnce,
 	"a refused dead letter is not taken for stored": crossing.refusedLettersWait,
+	"a doubtful dead letter is not made again":      crossing.doubtfulLettersStaySingle,
 	"users who could not retry are named":           crossing.usersAreNamed,
 	"a backlog leaves a source that blocks writers": crossing.backlogsLeaveInAnAlarm,
 }
@@ -428,6 +429,26 @@ func (c crossing) refusedLettersWait() {
 	c.poll(c.old, "jobs", "one")
 	run.cancel()
 	run.ends(c.t, 0)
+}
+
+func (c crossing) doubtfulLettersStaySingle() {
+	c.declare(c.old, "spill", amqp.Table{"x-max-length": 100, "x-overflow": "reject-publish"})
+	c.declare(c.old, "jobs", amqp.Table{
+		"x-max-length": 1, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "spill",
+	})
+	c.send(c.old, "", "jobs", "backlog", "")
+	run := c.there.follow(c.b, "-both -there jobs")
+	run.soonSays(c.t, "both sides are joined")
+	c.send(c.here.channel(), "", "jobs", "one", "")
+	run.soonSays(c.t, "the messages of queue 'jobs' in vhost 'shop' wait")
+	time.Sleep(5 * time.Second) // the pump comes back to the message several times
+	c.poll(c.old, "jobs", "backlog")
+	c.poll(c.old, "jobs", "one")
+	run.cancel()
+	run.ends(c.t, 0)
+	if n := client.Ready(c.t, c.old, "spill"); n != 1 {
+		c.t.Errorf("the message has made %d dead letters", n)
+	}
 }
 
 func (c crossing) usersAreNamed() {

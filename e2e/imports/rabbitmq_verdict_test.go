@@ -135,6 +135,15 @@ func TestATopicPermissionThatOnlyPolylogHasIsNamed(t *testing.T) {
 	j.mayMove("", 1, "only this side has it, so a client that moves may be refused")
 }
 
+func TestAQueueThatSpillsWhatItRefusesIsNamed(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"declared": {"x-overflow": "reject-publish-dlx"}, "ruled": nil})
+	j.there.put("policies/shop/full", `{"pattern":"^ruled$","definition":{"overflow":"reject-publish-dlx"}}`)
+	defer j.join("")()
+	j.statusShows("queue declared may move: a message that finds it full", "queue ruled may move: a message that finds it full")
+}
+
 // The APIs list a decimal in another form than the one by which the command compares it.
 func TestABindingByADecimalThatIsUnboundAsItArrivesStaysGone(t *testing.T) {
 	t.Parallel()
@@ -256,6 +265,24 @@ func TestTheStatusKeepsNamingAnExpiredCopy(t *testing.T) {
 		j.statusShows("queue jobs: its copy at the source has expired", "queue jobs has moved")
 		stop()
 	}
+}
+
+func TestAOneWayImportLeavesAStreamThatWasDeclaredAgain(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	stream, first := amqp.Table{"x-queue-type": "stream"}, amqp.Table{"x-stream-offset": "first"}
+	j := newJoinedSides(t, map[string]amqp.Table{"same": stream, "other": stream})
+	ch, command := j.there.channel(), "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop"
+	must(t, publishNumbered(ch, "same", 0, 3))
+	must(t, publishNumbered(ch, "other", 0, 3))
+	importSays(t, j.b, command, 0)
+	must(t, publishNumbered(ch, "same", 3, 5))
+	j.there.remove("queues/shop/other")
+	client.Declare(t, ch, "other", stream)
+	must(t, publishNumbered(ch, "other", 10, 15))
+	importSays(t, j.b, command, 1, "left: stream 'other'", "has deleted the stream that was copied")
+	j.here.wantNumbered("same", 0, 5, first)
+	j.here.wantNumbered("other", 0, 3, first)
 }
 
 func TestAStreamMayMoveWhenItIsQuietAndIsNamedOnTheWayBack(t *testing.T) {

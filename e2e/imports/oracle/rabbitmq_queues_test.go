@@ -172,6 +172,10 @@ func limits(tm *team) (prepare, work func()) {
 	var isCapped bool
 	var undertaker, worker *service
 	var release chan struct{}
+	if overflow == "reject-publish-dlx" && tm.policy["overflow"] != nil { // the dead-letter queue may refuse
+		tm.caveat = caveat{queue: queue, words: "can be a dead letter and arrive too"}
+		tm.mayRepeat = func() excuse { return tm.caveat.excuse(true) }
+	}
 	end := func(how, id string) {
 		if id[0] == 'm' {
 			tm.note(how, id)

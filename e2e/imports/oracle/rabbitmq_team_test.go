@@ -30,6 +30,7 @@ type team struct {
 	begins        int      // its first round
 	prepare, work func()
 	risk          func() excuse // why its messages may differ at present
+	mayRepeat     func() excuse // why its messages may come twice; it may be nil
 	caveat        caveat
 	services      []*service
 	sent          int
@@ -372,6 +373,8 @@ func (tm *team) excuseFor(f fact, seen, wanted int, isNamed func() bool) excuse 
 		return killMisses
 	case isNamed():
 		return namedQueue
+	case wanted > 0 && seen > wanted && tm.mayRepeat != nil:
+		return tm.mayRepeat()
 	}
 	return tm.risk()
 }

@@ -37,6 +37,8 @@ type Queue struct {
 	UseStamp      string `json:"use_stamp,omitempty"`
 	// DropsReturned says that its delivery limit is 0.
 	DropsReturned bool `json:"drops_returned,omitempty"`
+	// SpillsRefused says that its overflow is reject-publish-dlx.
+	SpillsRefused bool `json:"spills_refused,omitempty"`
 }
 
 // Exchange is an exchange.

@@ -40,6 +40,8 @@ type queue struct {
 	lost    []importapi.Loss
 	active  time.Time // when it was new, last had consumers, or was last used here
 
+	lastSpill spill // the last refusal whose dead letter is in doubt
+
 	own             [2]own
 	flow            flow
 	pump            *carrier // until its goroutine has ended
@@ -62,7 +64,7 @@ type queue struct {
 type traits struct {
 	isQuorum, isAutoDelete, isSingleActive bool
 	expires                                time.Duration // 0 if it does not
-	hasTTL, dropsReturned                  bool
+	hasTTL, dropsReturned, spillsRefused   bool
 	isUnread                               bool // the node has yet to tell the last three
 }
 
@@ -204,6 +206,7 @@ func traitsOf(q *importapi.Queue) traits {
 	return traits{
 		isQuorum: q.Type == "quorum", isAutoDelete: q.AutoDelete, isSingleActive: hasSingleActiveConsumer(q),
 		expires: time.Duration(q.ExpiresMillis) * time.Millisecond, hasTTL: q.HasTTL, dropsReturned: q.DropsReturned,
+		spillsRefused: q.SpillsRefused,
 	}
 }
 

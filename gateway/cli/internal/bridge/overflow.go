@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/pump"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
@@ -14,6 +15,42 @@ import (
 // Under reject-publish-dlx the source makes a dead letter of a message that it refuses. That one
 // has arrived, as on one broker, and each further try would add a copy. In any doubt the message
 // waits as for another full queue, because its publisher has a confirm.
+
+// spill is a refusal that may have made a dead letter.
+type spill struct {
+	at    time.Time
+	ready uint32 // the length of the queue just after it
+}
+
+// spillPause is how long a message waits for a full queue to get shorter. Its limit may have been
+// raised, so the message is then tried all the same.
+const spillPause = time.Minute
+
+// checkRoom keeps a message from adding a dead letter with each try.
+func (t *sourceQueue) checkRoom() error {
+	t.s.mu.Lock()
+	last := t.q.lastSpill
+	t.s.mu.Unlock()
+	if time.Since(last.at) >= spillPause {
+		return nil
+	}
+	ready, err := t.count()
+	if err == nil && ready >= last.ready {
+		return errNacked
+	}
+	t.s.mu.Lock()
+	t.q.lastSpill = spill{}
+	t.s.mu.Unlock()
+	return err
+}
+
+func (t *sourceQueue) count() (ready uint32, err error) {
+	ok, err := remote.Call[*wire.QueueDeclareOk](t.out, &wire.QueueDeclare{Queue: []byte(t.q.name), Passive: true})
+	if err != nil {
+		return 0, err
+	}
+	return ok.MessageCount, nil
+}
 
 // settings are a queue's arguments and policy at the source.
 type settings struct {
@@ -73,9 +110,9 @@ func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery)
 		return false
 	}
 	// A queue that crashes refuses too, so it must be up, and near its limit.
-	count, err := remote.Call[*wire.QueueDeclareOk](t.out, &wire.QueueDeclare{Queue: []byte(t.q.name), Passive: true})
+	ready, err := t.count()
 	limit, hasLimit := setting("max-length").(float64)
-	if err != nil || !(hasLimit && 2*float64(count.MessageCount) >= limit || setting("max-length-bytes") != nil && count.MessageCount > 0) {
+	if err != nil || !(hasLimit && 2*float64(ready) >= limit || setting("max-length-bytes") != nil && ready > 0) {
 		return false
 	}
 	t.s.mu.Lock()
@@ -95,6 +132,11 @@ func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery)
 			return takes[name]
 		})
 		areAll = areAll && m.IsStored
+	}
+	if !areAll && ready > 0 {
+		t.s.mu.Lock()
+		t.q.lastSpill = spill{time.Now(), ready}
+		t.s.mu.Unlock()
 	}
 	return areAll
 }

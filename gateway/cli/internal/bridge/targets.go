@@ -159,6 +159,9 @@ func (t *sourceQueue) Close() {
 // only be repeated.
 func (t *sourceQueue) Store(ctx context.Context, messages []*pump.Delivery) (isOpen bool, err error) {
 	if err = t.open(ctx); err == nil {
+		err = t.checkRoom()
+	}
+	if err == nil {
 		err = t.publish(ctx, messages)
 	}
 	if err != nil && !errors.Is(err, errNacked) && !errors.Is(err, errNoImpersonator) {

@@ -187,6 +187,10 @@ func (v *vhost) caveats(q *queue) (all []string) {
 	if q.isQuorum && q.expires > 0 && v.holders[there] == nil {
 		all = append(all, "RabbitMQ 3 cannot renew it, so it can expire there with its messages while Polylog is away")
 	}
+	if q.spillsRefused {
+		all = append(all, "a message that finds it full at the source can be a dead letter and arrive too, "+
+			"if the dead-letter queue may refuse, or is not chosen by the key")
+	}
 	return all
 }
 

@@ -121,6 +121,16 @@ func argumentsAsJSON(t message.Table) json.RawMessage {
 	return text
 }
 
+func spillsRefused(t *topic.Topic, arguments message.Table) bool {
+	argument, _ := arguments.Get("x-overflow")
+	ranked := queue.AppliedTo(t).Rank("overflow", policy.Classic, argument)
+	if len(ranked) == 0 {
+		return false
+	}
+	mode, _ := ranked[0].Value.Bytes()
+	return string(mode) == "reject-publish-dlx"
+}
+
 func (c *call) queuesForImport() ([]importapi.Queue, error) {
 	topics, err := c.QueuesOf(c.Principal)
 	if err != nil {
@@ -149,7 +159,7 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 			Name: t.Name, Type: d.Type, Durable: t.Durable, AutoDelete: t.AutoDelete, Exclusive: t.Owner != "",
 			Arguments: argumentsAsJSON(d.Arguments), Consumers: d.Consumers + members[t.ID], Ready: d.Ready,
 			HasTTL: len(queue.AppliedTo(t).Rank("message-ttl", policy.Classic, ttl)) > 0, DropsReturned: d.DeliveryLimit == 0,
-			ExpiresMillis: expires.Milliseconds(), UseStamp: stamp,
+			ExpiresMillis: expires.Milliseconds(), UseStamp: stamp, SpillsRefused: d.Type == "classic" && spillsRefused(t, d.Arguments),
 		})
 	}
 	return all, nil
