@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/amqp10"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -28,6 +29,28 @@ func amqpOptions(c *config.Config) amqp.Options {
 type amqpFront struct {
 	*amqp.Server
 	v1 *amqp10.Server // gets no connections if amqp.v1 is off
+}
+
+func (g *Gateway) openAMQP() (_ frontEnd, err error) {
+	if g.amqp == nil {
+		g.amqp, err = g.newAMQP()
+	}
+	return g.amqp, err
+}
+
+func (g *Gateway) amqpTraffic() *traffic {
+	if g.amqp == nil {
+		return nil
+	}
+	f := g.amqp.Figures()
+	return &traffic{
+		connections: f.Connections, in: f.Published, out: f.Delivered + f.Got, bytesIn: f.BytesRead, bytesOut: f.BytesWritten,
+		counters: map[string]int64{
+			"publish": f.Published, "confirm": f.Confirmed, "ack": f.Acknowledged, // only the front-end sees the acks of streams
+			"return_unroutable": f.Returned, "drop_unroutable": f.Unroutable - f.Returned,
+		},
+		confirms: map[string]timing.Counts{"amqp091": g.amqp.ConfirmTimes(), "amqp10": g.amqp.v1.ConfirmTimes()},
+	}
 }
 
 // newAMQP makes the AMQP front-ends.

@@ -25,7 +25,7 @@ func TestAStuckConnectionKeepsNoOtherProtocolOpen(t *testing.T) {
 	synctest.Test(t, func(*testing.T) {
 		stuck := stuckFront{told: new(sync.WaitGroup)}
 		stuck.told.Add(2)
-		g := &Gateway{fronts: []front{{"amqp", stuck}, {"kafka", stuck}}}
+		g := &Gateway{fronts: []front{{protocol: "amqp", frontEnd: stuck}, {protocol: "kafka", frontEnd: stuck}}}
 		g.cutConnections()
 	})
 }

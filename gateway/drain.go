@@ -85,7 +85,7 @@ func (g *Gateway) cutConnections() {
 	var wg sync.WaitGroup
 	for _, f := range g.fronts {
 		wg.Go(func() {
-			if f.frontEnd != g.amqp && f.frontEnd != g.kafka {
+			if f.usesSessions {
 				closeSessions() // first, so that no MQTT connection goes on waiting for the log
 			}
 			f.Drain(cut) // its error says that it has cut connections off

@@ -5,26 +5,9 @@ import "github.com/polylog-broker/polylog/gateway/metrics"
 // makeFronts makes the front-ends that are to be served.
 func (g *Gateway) makeFronts() (err error) {
 	for _, l := range g.listeners {
-		f := front{protocol: l.name}
-		switch l.plan.protocol {
-		case "amqp":
-			if g.amqp == nil {
-				g.amqp, err = g.newAMQP()
-			}
-			f.frontEnd = g.amqp
-		case "kafka":
-			if g.kafka == nil {
-				g.kafka = g.newKafka()
-			}
-			f.frontEnd = g.kafka
-		case "mqtt":
-			if g.mqtt == nil {
-				g.mqtt = g.newMQTT()
-			}
-			f.frontEnd = g.mqtt
-		case "websocket":
-			f.frontEnd = g.newWebSocket()
-		}
+		p := protocolNamed(l.plan.protocol)
+		f := front{protocol: l.name, usesSessions: p.usesSessions}
+		f.frontEnd, err = p.open(g)
 		if err != nil {
 			return err
 		}

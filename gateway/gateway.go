@@ -23,6 +23,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/internal/protocols/stomp"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -77,6 +78,7 @@ type Gateway struct {
 	amqp      *amqpFront      // nil if it is off
 	kafka     *kafka.Server   // nil if it is off
 	mqtt      *mqtt.Server    // nil if it is off
+	stomp     *stomp.Server   // nil if it is off
 	clients   stream.Registry // of all front-ends
 	httpLn    net.Listener
 	httpsLn   net.Listener
@@ -107,6 +109,7 @@ type Gateway struct {
 type front struct {
 	protocol string
 	frontEnd
+	usesSessions bool
 }
 
 // New opens the log, the views and the sockets. After it Run must be called, or Close.
@@ -187,6 +190,7 @@ func (g *Gateway) serveHTTP() {
 // metricsHandler serves the figures once there are any.
 func (g *Gateway) metricsHandler() http.Handler {
 	h := metrics.Handler(g.snapshot)
+	h.(stompReader).ReadSTOMP(g.stompFigures)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !g.opened.Load() {
 			http.Error(w, "starting", http.StatusServiceUnavailable)
@@ -334,8 +338,9 @@ func (g *Gateway) announce() error {
 	return writeAddresses(g.opts.AddressesFile, a)
 }
 
-// Addresses returns where each protocol ("amqp", "kafka", "mqtt", "websocket", "http") is served:
-// as it really is, also when port 0 was asked for. The name of a TLS listener ends with "_tls".
+// Addresses returns where each protocol ("amqp", "kafka", "mqtt", "websocket", "stomp",
+// "stomp_websocket", "http") is served: as it really is, also when port 0 was asked for. The name
+// of a TLS listener ends with "_tls".
 func (g *Gateway) Addresses() map[string]string {
 	a := map[string]string{}
 	for _, l := range g.listeners {

@@ -316,7 +316,7 @@ func TestAFullDiskDoesNotWaitForTheIntervalOfRetention(t *testing.T) {
 
 func TestEveryFigureIsServed(t *testing.T) {
 	t.Parallel()
-	b := launch(t, Options{Config: configure(t, nil)})
+	b := launch(t, Options{Config: configure(t, settings{"stomp.listen": "127.0.0.1:0"})})
 	code, text := b.get("/metrics")
 	if code != 200 {
 		t.Fatalf("/metrics: %d", code)

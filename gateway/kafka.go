@@ -8,7 +8,9 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/kafka"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // kafkaOptions is what the configuration says of Kafka.
@@ -20,6 +22,24 @@ func kafkaOptions(c *config.Config) kafka.Options {
 			ConnectionBytes: int(c.Kafka.Memory), DecodingBytes: int(c.Kafka.Decoding), IdleTimeout: orElse(c.Kafka.IdleTimeout, never),
 			StallTimeout: c.Kafka.StallTime, FetchSessions: c.Kafka.Sessions, LoginTimeout: c.Kafka.LoginTimeout,
 		},
+	}
+}
+
+func (g *Gateway) openKafka() (frontEnd, error) {
+	if g.kafka == nil {
+		g.kafka = g.newKafka()
+	}
+	return g.kafka, nil
+}
+
+func (g *Gateway) kafkaTraffic() *traffic {
+	if g.kafka == nil {
+		return nil
+	}
+	f := g.kafka.Figures()
+	return &traffic{
+		connections: f.Connections, in: f.ProducedRecords, out: g.views.topics.Totals().Counts[topic.Fetched], bytesIn: f.BytesIn, bytesOut: f.BytesOut,
+		confirms: map[string]timing.Counts{"kafka": g.kafka.ConfirmTimes()},
 	}
 }
 

@@ -115,7 +115,7 @@ func (l *listener) run(ctx context.Context) {
 // calls it.
 func (l *listener) admit(ctx context.Context, conn net.Conn) {
 	if !l.own.enter() {
-		l.refuse(conn, cmp.Or(l.plan.protocol, l.name)+".connections", l.own.max)
+		l.refuse(conn, protocolNamed(cmp.Or(l.plan.protocol, l.name)).limitKey, l.own.max)
 		return
 	}
 	if !l.all.enter() {

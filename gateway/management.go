@@ -23,7 +23,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/protocols/stream"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // openManagement makes the management API. A node without an HTTP listener needs it too: it may
@@ -116,11 +115,6 @@ func (g *Gateway) isFull() bool {
 	return g.all.used.Load() >= g.all.max
 }
 
-// listenerProtocols are RabbitMQ's names for the listeners whose names differ.
-var listenerProtocols = map[string]string{
-	"amqp_tls": "amqp/ssl", "mqtt_tls": "mqtt/ssl", "http_tls": "https", "websocket": "http/web-mqtt", "websocket_tls": "https/web-mqtt",
-}
-
 func (g *Gateway) describeSelf(withFiles bool) stats.Node {
 	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(samples)
@@ -130,9 +124,10 @@ func (g *Gateway) describeSelf(withFiles bool) stats.Node {
 		MemoryUsed: int64(samples[0].Value.Uint64() - samples[1].Value.Uint64()), MemoryMax: debug.SetMemoryLimit(-1), MemoryAlarm: memory.Waiting > 0,
 		Draining: !g.accepting.Load(), Disk: g.store.Room(), DiskUsed: g.store.Stats().SegmentBytes, Leads: g.leads(),
 	}
+	shown := shownNames()
 	for name, address := range g.Addresses() {
 		host, port := split(address)
-		n.Listeners = append(n.Listeners, stats.Listener{Protocol: cmp.Or(listenerProtocols[name], name), Host: host, Port: int(port)})
+		n.Listeners = append(n.Listeners, stats.Listener{Protocol: cmp.Or(shown[name], name), Host: host, Port: int(port)})
 	}
 	slices.SortFunc(n.Listeners, func(a, b stats.Listener) int { return cmp.Compare(a.Protocol, b.Protocol) })
 	g.addCounters(&n)
@@ -156,26 +151,15 @@ func (g *Gateway) addCounters(n *stats.Node) {
 	for event, name := range stats.EventNames {
 		n.Counters[name] = topics.Counts[event]
 	}
-	add := func(protocol string, connections, in, out, bytesIn, bytesOut int64) {
-		n.Connections[protocol], n.Counters[protocol+"_in"], n.Counters[protocol+"_out"] = connections, in, out
-		n.Counters[protocol+"_bytes_in"], n.Counters[protocol+"_bytes_out"] = bytesIn, bytesOut
+	sums := map[string]int64{}
+	for protocol, t := range g.traffics {
+		n.Connections[protocol], n.Counters[protocol+"_in"], n.Counters[protocol+"_out"] = t.connections, t.in, t.out
+		n.Counters[protocol+"_bytes_in"], n.Counters[protocol+"_bytes_out"] = t.bytesIn, t.bytesOut
+		for name, count := range t.counters {
+			sums[name] += count
+		}
 	}
-	if g.amqp != nil {
-		f := g.amqp.Figures()
-		add("amqp", f.Connections, f.Published, f.Delivered+f.Got, f.BytesRead, f.BytesWritten)
-		maps.Copy(n.Counters, map[string]int64{
-			"publish": f.Published, "confirm": f.Confirmed, "ack": f.Acknowledged, // only the front-end sees the acks of streams
-			"return_unroutable": f.Returned, "drop_unroutable": f.Unroutable - f.Returned,
-		})
-	}
-	if g.kafka != nil {
-		f := g.kafka.Figures()
-		add("kafka", f.Connections, f.ProducedRecords, topics.Counts[topic.Fetched], f.BytesIn, f.BytesOut)
-	}
-	if g.mqtt != nil {
-		f := g.mqtt.Figures()
-		add("mqtt", f.Connected, f.Published, f.Delivered, f.BytesRead, f.BytesWritten)
-	}
+	maps.Copy(n.Counters, sums)
 }
 
 // countOpenFiles returns 0 on a system that does not tell.

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"maps"
 	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
@@ -47,14 +48,8 @@ func countByKind(problems []stats.Problem) map[string]int64 {
 // confirmTimes reads the times to a confirm, by protocol.
 func (g *Gateway) confirmTimes() map[string]timing.Counts {
 	times := map[string]timing.Counts{"http": g.stats.ConfirmTimes.Counts()}
-	if g.amqp != nil {
-		times["amqp091"], times["amqp10"] = g.amqp.ConfirmTimes(), g.amqp.v1.ConfirmTimes()
-	}
-	if g.kafka != nil {
-		times["kafka"] = g.kafka.ConfirmTimes()
-	}
-	if g.mqtt != nil {
-		times["mqtt"] = g.mqtt.ConfirmTimes()
+	for _, t := range g.traffics {
+		maps.Copy(times, t.confirms)
 	}
 	return times
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/wsconn"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
@@ -56,6 +58,30 @@ func (g *Gateway) publishLeftWills(ctx context.Context) {
 		if next, err := g.views.sessions.Sweep(); err != nil || next > 0 {
 			return
 		}
+	}
+}
+
+func (g *Gateway) openMQTT() (frontEnd, error) {
+	if g.mqtt == nil {
+		g.mqtt = g.newMQTT()
+	}
+	return g.mqtt, nil
+}
+
+// openWebMQTT serves MQTT over WebSocket. Clients of MQTT 3.1 offer the second subprotocol.
+func (g *Gateway) openWebMQTT() (frontEnd, error) {
+	f, err := g.openMQTT()
+	return g.overWebSocket(f, wsconn.Options{Subprotocols: []string{"mqtt", "mqttv3.1"}}), err
+}
+
+func (g *Gateway) mqttTraffic() *traffic {
+	if g.mqtt == nil {
+		return nil
+	}
+	f := g.mqtt.Figures()
+	return &traffic{
+		connections: f.Connected, in: f.Published, out: f.Delivered, bytesIn: f.BytesRead, bytesOut: f.BytesWritten,
+		confirms: map[string]timing.Counts{"mqtt": g.mqtt.ConfirmTimes()},
 	}
 }
 

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster"
@@ -45,6 +44,7 @@ type plan struct {
 	kafkaAuth kafkaAuthPlan
 	mqtt      mqtt.Options
 	sessions  session.Options
+	stomp     stompPlan
 	origins   []string // of the web pages that may use WebSocket
 	guess     guessPlan
 	drain     time.Duration
@@ -108,23 +108,15 @@ func newPlan(c *config.Config) *plan {
 		kafkaAuth: kafkaAuthPlan{c.Kafka.Anonymous, c.KafkaVhosts},
 		mqtt:      mqttOptions(c),
 		sessions:  sessionOptions(c),
+		stomp:     planSTOMP(c),
 		origins:   c.WebSocket.Origins,
 		guess:     planGuess(c),
 		drain:     c.Shutdown.Timeout,
 		cluster:   clusterOptions(c),
 	}
-	both := func(protocol, addr, addrTLS string, most int) []listenerPlan { // An empty address opens no socket.
-		return []listenerPlan{
-			{protocol: protocol, addr: addr, source: c.Source(protocol + ".listen"), most: int64(most)},
-			{protocol: protocol, addr: addrTLS, source: c.Source(protocol + ".listen_tls"), most: int64(most), tls: true},
-		}
+	for _, row := range protocolTable() {
+		p.listeners = append(p.listeners, row.listeners(row, c)...)
 	}
-	p.listeners = slices.Concat(
-		both("amqp", c.AMQP.Listen, c.AMQP.ListenTLS, c.AMQP.Connections),
-		planKafkaListeners(c),
-		both("mqtt", c.MQTT.Listen, c.MQTT.ListenTLS, c.MQTT.Connections),
-		both("websocket", c.WebSocket.Listen, c.WebSocket.ListenTLS, c.WebSocket.Connections),
-	)
 	return p
 }
 

@@ -52,6 +52,7 @@ var others = settings{
 	"mqtt.backlog_time": "71s", "mqtt.backlog_bytes": "72MiB", "mqtt.backlog_records": "73", "mqtt.rules": "[{filter: a, topic: b}]",
 	"limits.memory": "152MiB", "limits.stall_timeout": "53s",
 	"websocket.listen": ":11", "websocket.origins": "*", "websocket.connections": "51",
+	"stomp.listen": ":18", "stomp.listen_tls": ":19", "stomp.websocket": ":20", "stomp.websocket_tls": ":21", "stomp.anonymous": "none",
 	"amqp.listen_tls": ":12", "kafka.listen_tls": ":13", "mqtt.listen_tls": ":14", "websocket.listen_tls": ":15", "http.listen_tls": ":16",
 	"tls.cert": "a", "tls.key": "b", "tls.client_ca": "c", "tls.require_client_cert": "true", "tls.name_from": "uri", "tls.handshake_timeout": "74s",
 	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",

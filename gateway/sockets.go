@@ -18,9 +18,8 @@ import (
 // binder opens listening sockets and collects the failures, so that one message names them all.
 type binder struct{ failures []string }
 
-// listen opens the socket of the key <name>.listen, whose flag is --<name>, or of listen_tls if the
-// name ends with tlsSuffix. source is where the address was configured. It returns nil if the
-// address is empty or cannot be bound.
+// listen opens the socket of a listener, whose name may end with tlsSuffix. source is where the
+// address was configured. It returns nil if the address is empty or cannot be bound.
 func (b *binder) listen(name, addr, source string) net.Listener {
 	if addr == "" {
 		return nil
@@ -32,11 +31,10 @@ func (b *binder) listen(name, addr, source string) net.Listener {
 	if call, is := errors.AsType[*os.SyscallError](err); is {
 		err = call.Err // the wrappers only repeat the address
 	}
-	key, flag := name+".listen", "--"+name+" "
-	if protocol, isTLS := strings.CutSuffix(name, tlsSuffix); isTLS {
-		key = protocol + ".listen_tls"
-		flag = "--set " + key + "="
-	} else if name == "schemas" {
+	plain, isTLS := strings.CutSuffix(name, tlsSuffix)
+	p := protocolNamed(plain)
+	key, flag := p.key+name[len(plain):], "--"+name+" "
+	if isTLS || !p.hasFlag {
 		flag = "--set " + key + "="
 	}
 	b.failures = append(b.failures, fmt.Sprintf("%s is %s (%s): %v, change it with %sHOST:PORT", key, addr, source, err, flag))

@@ -78,6 +78,9 @@ func (g *Gateway) defaultLocalLogins() (ways []string) {
 	if c.Set()["mqtt.anonymous"] == "" && serves("mqtt", "websocket") {
 		ways = append(ways, "use MQTT without a login")
 	}
+	if c.Set()["stomp.anonymous"] == "" && serves("stomp", "stomp_websocket") {
+		ways = append(ways, "use STOMP without a login")
+	}
 	if c.Kafka.Anonymous == "auto" && serves("kafka") {
 		ways = append(ways, "use Kafka without a login")
 	}

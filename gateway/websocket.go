@@ -4,18 +4,18 @@ import (
 	"net"
 
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
-	"github.com/polylog-broker/polylog/gateway/websocket"
+	"github.com/polylog-broker/polylog/gateway/internal/wsconn"
 	"github.com/polylog-broker/polylog/logstore/logging"
 )
 
 // overWebSocket hands a front-end the streams of WebSocket connections.
 type overWebSocket struct {
 	frontEnd
-	options websocket.Options
+	options wsconn.Options
 }
 
 func (w *overWebSocket) Handle(conn net.Conn) {
-	stream := websocket.Server(conn, &w.options)
+	stream := wsconn.Server(conn, &w.options)
 	if encrypted, is := conn.(*certs.Conn); is {
 		w.frontEnd.Handle(&secureWebSocket{stream, encrypted.CertificateName()})
 	} else {
@@ -25,24 +25,19 @@ func (w *overWebSocket) Handle(conn net.Conn) {
 
 // secureWebSocket is a WebSocket stream over TLS, with the methods of certs.Conn that logins use.
 type secureWebSocket struct {
-	*websocket.Conn
+	*wsconn.Conn
 	name string
 }
 
 func (s *secureWebSocket) CertificateName() string { return s.name }
 func (s *secureWebSocket) IsEncrypted() bool       { return true }
 
-// newWebSocket serves MQTT over WebSocket, with the server of the TCP listener if there is one.
-func (g *Gateway) newWebSocket() frontEnd {
-	if g.mqtt == nil {
-		g.mqtt = g.newMQTT()
-	}
+// overWebSocket serves a front-end to the pages that websocket.origins allows.
+func (g *Gateway) overWebSocket(f frontEnd, o wsconn.Options) frontEnd {
 	log := logging.To(partLogger(g.log, "websocket"), nil)
-	return &overWebSocket{g.mqtt, websocket.Options{
-		Subprotocols: []string{"mqtt", "mqttv3.1"}, // Clients of MQTT 3.1 offer the second.
-		Origins:      g.plan.origins,
-		OriginRefused: func(origin string) {
-			log.Warnf("a page from %.200q may not connect; websocket.origins lists those that may", origin)
-		},
-	}}
+	o.Origins = g.plan.origins
+	o.OriginRefused = func(origin string) {
+		log.Warnf("a page from %.200q may not connect; websocket.origins lists those that may", origin)
+	}
+	return &overWebSocket{f, o}
 }

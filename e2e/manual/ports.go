@@ -9,10 +9,10 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// usualPorts are those of AMQP, Kafka, MQTT, WebSocket and HTTP, without and with TLS, and the
-// registry's. The second line has those of three nodes on one machine.
+// usualPorts are those of AMQP, Kafka, MQTT, WebSocket and HTTP, without and with TLS, the
+// registry's and STOMP's. The second line has those of three nodes on one machine.
 var usualPorts = []string{
-	"5672", "5671", "9092", "9093", "1883", "8883", "8083", "8084", "15672", "15671", "8081",
+	"5672", "5671", "9092", "9093", "1883", "8883", "8083", "8084", "15672", "15671", "8081", "61613",
 	"5673", "5674", "15673", "15674", "7001", "7002", "7003",
 }
 

@@ -26,6 +26,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/delete_purge.go purgeFresh":     {countedIn: "purge"},
 	"viewlayer/queue/delete_purge.go purgeRecords":   {countedIn: "purge"},
 	"viewlayer/queue/settle_retrier.go purgeRetries": {countedIn: "purge"},
+	"viewlayer/queue/stream_feed.go trimFeed":        {countedIn: "trimFeed"},
 	"viewlayer/topic/catalog.go DeleteWith":          {countedIn: "DeleteWith"},
 	"viewlayer/delay/namespace.go deleteOf":          {countedIn: "deleteOf"},
 	"viewlayer/topic/removal.go trim":                {countedIn: "trim"},

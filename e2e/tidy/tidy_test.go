@@ -70,6 +70,7 @@ var importRules = []importRule{
 	{"cluster/internal/natsd", nil},
 	{"cluster/internal/roster", []string{"logstore"}},
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
+	{"internal/feed", []string{"logstore"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
 	{"logstore", []string{"internal/datadir", "internal/direct", "internal/retry", "internal/tick", stateMachine, "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
@@ -92,7 +93,7 @@ var importRules = []importRule{
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"internal/direct", "internal/loglimit", "internal/racetest", "internal/turns", "internal/upgrade"}
+var forViews = []string{"internal/direct", "internal/feed", "internal/loglimit", "internal/racetest", "internal/turns", "internal/upgrade"}
 
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{
@@ -104,6 +105,8 @@ var testImports = map[string][]string{
 	"protocols/amqp10":  loginsForTests,
 	"protocols/kafka":   loginsForTests,
 	"protocols/mqtt":    loginsForTests,
+
+	"internal/protocols": loginsForTests,
 
 	"gateway/internal/s3": {"e2e/harness", "internal/retry"}, // it starts the real servers
 	"cluster":             {"e2e/sim"},

@@ -26,6 +26,7 @@ type Config struct {
 	Kafka       Kafka
 	MQTT        MQTT
 	WebSocket   WebSocket
+	STOMP       STOMP
 	HTTP        HTTP
 	Schemas     Schemas
 	TLS         TLS
@@ -294,6 +295,7 @@ func Default() *Config {
 			InFlight: 256, Subscriptions: 10_000, QoS0Backlog: 100_000, ConnectTimeout: 10 * time.Second, WriteTimeout: time.Minute,
 		},
 		WebSocket:   WebSocket{Connections: 10_000},
+		STOMP:       STOMP{Anonymous: "local"},
 		HTTP:        HTTP{Listen: "127.0.0.1:15672"},
 		OAuth:       OAuth{NameClaim: "sub", ScopeClaim: "scope"},
 		TLS:         TLS{NameFrom: "common_name", HandshakeTimeout: 10 * time.Second},

@@ -352,6 +352,25 @@ websocket:
   # Allowed: 1 to 1048576.
   connections: 10000
 
+stomp:
+  # The address for STOMP clients, like :61613. The limits of amqp apply, except frame_max, channel_max and
+  # heartbeat.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen: ""
+  # The address for STOMP over TLS, like :61614.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen_tls: ""
+  # The address for STOMP over WebSocket, like :15674. websocket.origins and websocket.connections apply.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  websocket: ""
+  # The address for STOMP over WebSocket with TLS (wss), like :15673.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  websocket_tls: ""
+  # Which STOMP clients may connect without a login; local means those on this machine. They have the rights of
+  # anonymous MQTT clients.
+  # Allowed: none, local, all.
+  anonymous: local
+
 http:
   # The address for the web page, the API and the commands, and for /metrics, /healthz and /readyz, which need no
   # login.
@@ -394,7 +413,7 @@ tls:
   # alternative name of that type.
   # Allowed: common_name, subject, dns, email, uri.
   name_from: common_name
-  # How long a client of AMQP, Kafka or MQTT may take for the TLS handshake.
+  # How long a client of AMQP, Kafka, MQTT or STOMP may take for the TLS handshake.
   # Allowed: 100ms to 10m.
   handshake_timeout: 10s
 

@@ -197,7 +197,7 @@ func (l *loader) check() {
 	l.checkOAuth()
 	l.checkDeniedFilters()
 	l.checkAcceptedProblems()
-	if c.AMQP.Listen+c.Kafka.Listen+c.MQTT.Listen+c.WebSocket.Listen == "" &&
+	if c.AMQP.Listen+c.Kafka.Listen+c.MQTT.Listen+c.WebSocket.Listen == "" && !c.STOMP.isServed() &&
 		c.AMQP.ListenTLS+c.Kafka.ListenTLS+c.MQTT.ListenTLS+c.WebSocket.ListenTLS == "" {
 		c.Warnings = append(c.Warnings, "amqp.listen, kafka.listen and mqtt.listen are empty: no client can connect")
 	}

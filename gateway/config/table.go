@@ -228,6 +228,17 @@ func (c *Config) settings() []setting {
 		{"websocket.connections", number{&c.WebSocket.Connections, 1, 1 << 20},
 			"The connection limit of each WebSocket listener. Further ones are closed."},
 
+		{"stomp.listen", address{&c.STOMP.Listen},
+			"The address for STOMP clients, like :61613. The limits of amqp apply, except frame_max, channel_max and heartbeat."},
+		{"stomp.listen_tls", address{&c.STOMP.ListenTLS},
+			"The address for STOMP over TLS, like :61614."},
+		{"stomp.websocket", address{&c.STOMP.WebSocket},
+			"The address for STOMP over WebSocket, like :15674. websocket.origins and websocket.connections apply."},
+		{"stomp.websocket_tls", address{&c.STOMP.WebSocketTLS},
+			"The address for STOMP over WebSocket with TLS (wss), like :15673."},
+		{"stomp.anonymous", choice{&c.STOMP.Anonymous, []string{"none", "local", "all"}},
+			"Which STOMP clients may connect without a login; local means those on this machine. They have the rights of anonymous MQTT clients."},
+
 		{"http.listen", address{&c.HTTP.Listen},
 			"The address for the web page, the API and the commands, and for /metrics, /healthz and /readyz, which need no login."},
 		{"http.listen_tls", address{&c.HTTP.ListenTLS},
@@ -253,7 +264,7 @@ func (c *Config) settings() []setting {
 		{"tls.name_from", choice{&c.TLS.NameFrom, []string{"common_name", "subject", "dns", "email", "uri"}},
 			"The part of a client certificate that is the user's name: its common name, its whole subject, or its first alternative name of that type."},
 		{"tls.handshake_timeout", duration{to: &c.TLS.HandshakeTimeout, min: 100 * time.Millisecond, max: 10 * time.Minute},
-			"How long a client of AMQP, Kafka or MQTT may take for the TLS handshake."},
+			"How long a client of AMQP, Kafka, MQTT or STOMP may take for the TLS handshake."},
 
 		{"proxy.from", words{&c.Proxy.From, "IP addresses and networks like 10.0.0.0/24, separated by commas"},
 			"The proxies that speak the PROXY protocol. On every listener for clients, each connection from these addresses must begin with its header."},

@@ -1,6 +1,9 @@
 package config
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // TLS configures the listeners of the keys listen_tls.
 type TLS struct {
@@ -31,8 +34,8 @@ func (l *loader) checkTLS() {
 		}
 	}
 	listens := false
-	for _, protocol := range []string{"amqp", "kafka", "mqtt", "websocket", "http", "schemas"} {
-		if s, _ := find(l.rows, protocol+".listen_tls"); s.to.text() != "" && !listens {
+	for _, s := range l.rows {
+		if isTLS := strings.HasSuffix(s.key, ".listen_tls") || s.key == "stomp.websocket_tls"; isTLS && s.to.text() != "" && !listens {
 			listens = true
 			needs(s.key, true, "tls.cert", "tls.key")
 		}

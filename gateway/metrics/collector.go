@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// collector is the table as Prometheus wants it. It is immutable.
+// collector is the table as Prometheus wants it. It does not change after the first request.
 type collector struct {
 	read  func() *Snapshot
 	descs []*prometheus.Desc // of each row, and then of each histogram
@@ -47,5 +47,10 @@ func Handler(read func() *Snapshot) http.Handler {
 	}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(c, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
+	return &handler{promhttp.HandlerFor(reg, promhttp.HandlerOpts{}), c}
+}
+
+type handler struct {
+	http.Handler
+	collector *collector
 }

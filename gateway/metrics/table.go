@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/internal/protocols/stomp"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/timing"
@@ -48,6 +49,7 @@ type Snapshot struct {
 	AMQP10      amqp10.Figures
 	Kafka       *kafka.Figures
 	MQTT        *mqtt.Figures
+	stomp       *stomp.Figures // see ReadSTOMP
 	Cluster     *cluster.Figures
 	TLS         TLS
 	Tier        *Tier
@@ -343,4 +345,4 @@ var rows = append([]row{
 	gauge("polylog_transaction_oldest_seconds", "For how long the oldest open transaction has held up consumers.", func(s *Snapshot) int64 { return s.Transactions.OldestMillis / 1000 }),
 	gauge("polylog_transactional_ids", "Transactional ids that have not expired.", func(s *Snapshot) int64 { return s.Transactions.IDs }),
 	counter("polylog_quota_pauses_total", "Times that a quota paused a connection of any protocol.", func(s *Snapshot) int64 { return s.QuotaPauses }),
-}, slices.Concat(mqttRows, memoryRows, tierRows, tlsRows, nodeRows)...)
+}, slices.Concat(mqttRows, stompRows, memoryRows, tierRows, tlsRows, nodeRows)...)

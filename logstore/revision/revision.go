@@ -89,4 +89,6 @@ const (
 )
 
 // Revision 7.
-const ()
+const (
+	Feeds = 7 // subscribers of STOMP share a stream that is deleted with its last reader
+)

@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -182,9 +181,11 @@ func (ch *channel) fail(e *exception) error {
 // closes.
 func (ch *channel) drop(tag string, c *consumer) error {
 	ch.remove(tag)
-	return c.cancel(func(of *queue.Consumer, ctx context.Context) error {
-		return of.CancelAfter(ctx, func() error { return ch.c.beforeLeaving(c) })
-	})
+	err := c.Queue.Load().CancelAfter(ch.c.Waits, func() error { return ch.c.beforeLeaving(c) })
+	if err != nil {
+		ch.c.s.o.Logf("connection %s: cancelling consumer '%s': %v", ch.c.Name, tag, err)
+	}
+	return err
 }
 
 // remove forgets a consumer.

@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"context"
 	"slices"
 
 	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
@@ -42,15 +41,6 @@ func (c *consumer) Reserve(n int) int {
 		return 0
 	}
 	return ch.ledger.Reserve(&c.Consumer, min(n, portion))
-}
-
-// cancel ends the consumer at its queue in the given way, and logs a failure.
-func (c *consumer) cancel(how func(*queue.Consumer, context.Context) error) error {
-	err := how(c.Queue.Load(), c.ch.c.Waits)
-	if err != nil {
-		c.ch.c.s.o.Logf("connection %s: cancelling consumer '%s': %v", c.ch.c.Name, c.tag, err)
-	}
-	return err
 }
 
 // Release gives credit back.

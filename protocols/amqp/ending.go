@@ -1,11 +1,9 @@
 package amqp
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
@@ -114,23 +112,9 @@ func (c *connection) cancelConsumers(chs ...*channel) {
 	if len(leaving) == 0 {
 		return
 	}
-	cancel := (*queue.Consumer).CancelBeforeClose
-	if err := c.beforeLeaving(leaving...); err != nil { // the consumers then leave with their channels
-		cancel = func(of *queue.Consumer, ctx context.Context) error {
-			return of.CancelAfter(ctx, func() error { return err })
-		}
+	consumers := make([]*queue.Consumer, len(leaving))
+	for i, to := range leaving {
+		consumers[i] = to.Queue.Load()
 	}
-	var all sync.WaitGroup
-	room := make(chan struct{}, cancelledAtOnce)
-	for _, to := range leaving {
-		room <- struct{}{}
-		all.Go(func() {
-			defer func() { <-room }()
-			to.cancel(cancel) // it is logged, and what is left of it is done later
-		})
-	}
-	all.Wait()
+	c.CancelBeforeClose(consumers, c.beforeLeaving(leaving...))
 }
-
-// cancelledAtOnce bounds the goroutines that cancel consumers.
-const cancelledAtOnce = 64

@@ -84,7 +84,10 @@ func parseRules(queue string, args message.Table, standard Placement) (rules, er
 // consistent refuses combinations that RabbitMQ refuses, and an invalid x-cache-size.
 func (d *Declaration) consistent() error {
 	a := arguments{queue: d.Name, table: d.Arguments}
-	if kind := a.word(argType, "classic", "quorum", typeStream); kind == "quorum" || kind == typeStream {
+	if purposeIn(d.Arguments) == forFeed && d.Purpose != forFeed {
+		a.refuse(argDeclaredFor, "only the broker declares a feed")
+	}
+	if kind := a.word(argType, "classic", "quorum", typeStream); kind == "quorum" || kind == typeStream && d.Purpose != forFeed {
 		switch {
 		case !d.Durable:
 			a.refuse("durable", "a "+kind+" queue is durable")

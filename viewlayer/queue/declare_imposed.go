@@ -39,6 +39,9 @@ func kindOf(args message.Table) policy.Kind {
 	case "quorum":
 		return policy.Quorum
 	case typeStream:
+		if purposeIn(args) == forFeed {
+			return 0 // no policy matches it
+		}
 		return policy.Stream
 	}
 	if purposeIn(args) == ForSubscription {

@@ -32,7 +32,7 @@ func PurposeOf(t *topic.Topic) Purpose {
 func purposeIn(args message.Table) Purpose {
 	v, _ := args.Get(argDeclaredFor)
 	text, _ := v.Text()
-	for _, p := range [...]Purpose{ForLink, ForSubscription, ForMessage} {
+	for _, p := range [...]Purpose{ForLink, ForSubscription, ForMessage, forFeed} {
 		if string(text) == string(p) {
 			return p
 		}

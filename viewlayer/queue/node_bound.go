@@ -33,7 +33,7 @@ func isBound(t *topic.Topic) bool { return !t.OutlivesRestart() }
 
 // Creating implements topic.Dependent: a queue that goes with this node says so.
 func (v *View) Creating(t *topic.Topic) []logstore.Op {
-	ops := v.letters.creatingParked(t)
+	ops := append(v.letters.creatingParked(t), creatingFeed(t)...)
 	if t.Undelivered {
 		ops = append(ops, logstore.Put(ofTopic(undeliveredPrefix, t.ID), nil))
 	}

@@ -42,13 +42,14 @@ type SettledSweeper struct {
 
 	changes *topic.Changes
 	topics  map[string]*topic.Topic // those that may have settled records to delete
+	feeds   map[string]*feedMark
 }
 
 // NewSettledSweeper returns a SettledSweeper that applies the retention of queues at an interval.
 func (v *View) NewSettledSweeper(d topic.Defaults, retentionInterval time.Duration) *SettledSweeper {
 	return &SettledSweeper{
 		v: v, defaults: d, retentionStep: retentionInterval, quietUntil: map[*topic.Topic]time.Time{},
-		changes: v.topics.NewChanges(), topics: map[string]*topic.Topic{},
+		changes: v.topics.NewChanges(), topics: map[string]*topic.Topic{}, feeds: map[string]*feedMark{},
 	}
 }
 
@@ -68,7 +69,8 @@ type removal struct {
 // Round deletes what is due, and returns the pause before the next round.
 func (s *SettledSweeper) Round(ctx context.Context) (pause time.Duration, err error) {
 	begun := s.v.now()
-	s.changes.Poll(func() { clear(s.topics) }, func(key string, t *topic.Topic) {
+	s.changes.Poll(func() { clear(s.topics); clear(s.feeds) }, func(key string, t *topic.Topic) {
+		s.noteFeed(key, t)
 		if t != nil && t.MayHoldSettled() && (t.AckPolicy != topic.Retain || t.IsQueue()) {
 			s.topics[key] = t
 		} else {
@@ -94,7 +96,7 @@ func (s *SettledSweeper) Round(ctx context.Context) (pause time.Duration, err er
 			}
 		}
 	}
-	err = cmp.Or(s.sweep(ctx, removals, withRetention), s.v.shares.sweep(ctx), err)
+	err = cmp.Or(s.sweep(ctx, removals, withRetention), s.v.shares.sweep(ctx), s.trimFeeds(ctx), err)
 	seen := len(s.topics) + s.v.store.Count(shareIDPrefix)
 	pause = settledPause + time.Duration(seen)*settledPausePerTopic + settledPausePerWork*max(s.v.now().Sub(begun), 0)
 	return min(pause, settledPauseMax), err

@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -27,6 +28,9 @@ type feed interface {
 	Rest()
 }
 
+// gaplessSink is a sink that is cancelled when it would skip records that were removed.
+type gaplessSink interface{ EndsWhenOvertaken() }
+
 // streamFeed is the feed of a stream's consumer.
 type streamFeed struct{ *stream.Reader }
 
@@ -35,7 +39,11 @@ func (f streamFeed) step(st *streamer) (waits, atEnd bool, err error) {
 		f.Rewind(int32(to.Partition), to.Offset)
 	}
 	messages, atEnd, err := f.Peek(st.ctx)
-	st.q.noteStreamMiss(f.TakeMissed())
+	missed := f.TakeMissed()
+	st.q.noteStreamMiss(missed)
+	if _, ends := st.sink.(gaplessSink); ends && missed > 0 && !st.q.Topic().Compacts() {
+		return false, false, fmt.Errorf("it has read too slowly, and %d messages were removed before it got them", missed)
+	}
 	if err != nil || atEnd || len(messages) == 0 {
 		return atEnd, atEnd, err
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -80,7 +81,7 @@ func exportAccess(c *api.Call, sections map[string][]object) {
 
 // isDeclared reports whether a topic is a queue or stream that an AMQP client could declare again.
 func isDeclared(t *topic.Topic) bool {
-	return t.Owner == "" && t.IsDeclared() && !strings.HasPrefix(t.Name, reservedPrefix)
+	return t.Owner == "" && t.IsDeclared() && !strings.HasPrefix(t.Name, reservedPrefix) && queue.PurposeOf(t) != feed.Purpose
 }
 
 func exportTopology(c *api.Call, p *access.Principal, sections map[string][]object) error {

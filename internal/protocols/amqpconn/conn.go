@@ -1,4 +1,5 @@
-// Package amqpconn is what the connections of AMQP 0-9-1 and AMQP 1.0 do alike. It knows no frames.
+// Package amqpconn is what the connections of AMQP 0-9-1, AMQP 1.0 and STOMP do alike. It knows no
+// frames.
 //
 // A connection has one reader, the goroutine that owns its state. Other goroutines post work to the
 // reader (events.go). A wait for the disk, for memory or for a majority of the cluster ends when
@@ -60,6 +61,8 @@ type Options struct {
 	CloseTimeout     time.Duration // for a client's answer to a close
 	WriteTimeout     time.Duration // for a client that takes nothing
 	WriteBytes       int           // that may wait in the writer
+	// MostlyIdle gives the writer a goroutine only while it has something to write.
+	MostlyIdle bool
 }
 
 // Counters are sums over all connections of a server.

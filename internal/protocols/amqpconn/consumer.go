@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
@@ -69,4 +70,24 @@ func (c *Conn) Drained() {
 	}
 	c.starving.Unlock()
 	wake(woken)
+}
+
+// cancelledAtOnce bounds the goroutines that cancel consumers.
+const cancelledAtOnce = 64
+
+// CancelBeforeClose cancels consumers whose holders are about to be closed, many at a time: each
+// has to hear from the other nodes. If their settlements could not be flushed, they leave with
+// their holders. A failure is logged, and the sweep does what is left.
+func (c *Conn) CancelBeforeClose(all []*queue.Consumer, flushErr error) {
+	logstore.InParallel(nil, cancelledAtOnce, len(all), func(i int) {
+		var err error
+		if flushErr == nil {
+			err = all[i].CancelBeforeClose(c.Waits)
+		} else {
+			err = all[i].CancelAfter(c.Waits, func() error { return flushErr })
+		}
+		if err != nil {
+			c.o.Log.Infof("connection %s: cancelling a consumer of '%s': %v", c.Name, all[i].Queue().Topic().Name, err)
+		}
+	})
 }

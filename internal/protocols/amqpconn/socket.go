@@ -15,7 +15,11 @@ import (
 // calls Open before the handshake.
 func (c *Conn) Open(drained func()) *stream.Writer {
 	counted := countedWrites{c.sock, &c.o.Counters.BytesWritten, &c.Listed.BytesWritten}
-	c.out = stream.NewWriter(counted, c.o.WriteBytes, c.o.WriteTimeout, drained)
+	newWriter := stream.NewWriter
+	if c.o.MostlyIdle {
+		newWriter = stream.NewLazyWriter
+	}
+	c.out = newWriter(counted, c.o.WriteBytes, c.o.WriteTimeout, drained)
 	c.openAccounts()
 	return c.out
 }

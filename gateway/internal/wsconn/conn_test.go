@@ -1,4 +1,4 @@
-package websocket
+package wsconn
 
 import (
 	"bytes"
@@ -65,7 +65,7 @@ func connect(headers string, origins ...string) (c *Conn, s *script, response st
 	s = &script{pieces: [][]byte{[]byte("GET /mqtt HTTP/1.1\r\nHost: broker.example:8083\r\n" +
 		"Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n" +
 		"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n" + headers + "\r\n")}}
-	c = Server(s, &Options{[]string{"mqtt"}, origins, func(string) {}})
+	c = Server(s, &Options{Subprotocols: []string{"mqtt"}, Origins: origins, OriginRefused: func(string) {}})
 	c.Read(nil)
 	defer s.written.Reset()
 	return c, s, s.written.String()

@@ -1,4 +1,4 @@
-package websocket
+package wsconn
 
 import (
 	"bytes"
@@ -19,8 +19,11 @@ const requestMax = 32 << 10
 
 // Options say which clients may connect. The path of the URL does not matter.
 type Options struct {
-	// Subprotocols must not be empty. A client must offer one of them.
-	Subprotocols []string
+	// Subprotocols must not be empty. A client must offer one of them, unless it is optional.
+	Subprotocols        []string
+	SubprotocolOptional bool
+	// Messages lets the client send text too, and has Write take marked messages.
+	Messages bool
 	// Origins are the web pages that may connect besides those from localhost, each in the form
 	// "https://host" or "https://host:port". "*" allows all pages.
 	Origins []string
@@ -75,7 +78,7 @@ func (o *Options) admit(r request) error {
 	case !o.allowsOrigin(r):
 		o.OriginRefused(r.origin)
 		return reject(http.StatusForbidden, "pages of this origin may not connect")
-	case !r.subprotocol:
+	case !r.subprotocol && !o.SubprotocolOptional:
 		return reject(http.StatusBadRequest, "the client must offer the subprotocol "+o.Subprotocols[0])
 	}
 	return nil

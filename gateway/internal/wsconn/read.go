@@ -1,4 +1,4 @@
-package websocket
+package wsconn
 
 import (
 	"bytes"
@@ -87,7 +87,7 @@ func (c *Conn) beginFrame(b []byte) (rest []byte, err error) {
 	switch {
 	case err != nil:
 		return nil, c.refuse(ws.StatusProtocolError, err)
-	case r.header.OpCode == ws.OpText:
+	case r.header.OpCode == ws.OpText && !c.options.Messages:
 		return nil, c.refuse(ws.StatusUnsupportedData, errors.New("only binary frames are accepted"))
 	}
 	r.inPayload, r.have, r.offset, r.control = true, 0, 0, r.control[:0]
@@ -96,7 +96,7 @@ func (c *Conn) beginFrame(b []byte) (rest []byte, err error) {
 
 func (c *Conn) endFrame() error {
 	switch r := &c.reader; r.header.OpCode {
-	case ws.OpBinary, ws.OpContinuation:
+	case ws.OpBinary, ws.OpText, ws.OpContinuation:
 		r.fragmented = !r.header.Fin
 	case ws.OpPing:
 		c.ping.Store(new(bytes.Clone(r.control)))

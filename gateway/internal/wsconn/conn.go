@@ -1,4 +1,5 @@
-// Package websocket carries a byte stream in binary WebSocket frames (RFC 6455), as MQTT needs it.
+// Package wsconn carries a byte stream in binary WebSocket frames (RFC 6455), as MQTT needs it, or
+// in the messages that the caller marks, as STOMP needs it (messages.go).
 //
 // A Conn wraps an accepted connection the way a TLS connection does: the first Read makes the
 // handshake. So the listener's limits and the protocol's timeouts cover the handshake too, and no
@@ -7,7 +8,7 @@
 //
 // The library gobwas/ws parses and checks the handshake and the frames. Start with conn.go;
 // handshake.go decides which web pages may connect.
-package websocket
+package wsconn
 
 import (
 	"bytes"
@@ -47,6 +48,7 @@ type Conn struct {
 	header   bytes.Buffer // the unsent part of that frame's header
 	parts    [2][]byte
 	frame    net.Buffers
+	mark     []byte // the part of a message's mark that has been written
 }
 
 // Server returns the stream that the client of conn sends and receives by WebSocket.
@@ -57,6 +59,9 @@ func (c *Conn) IsWebSocket() bool { return true }
 
 // Write sends p as a binary frame. After a timeout, the next Write continues that frame.
 func (c *Conn) Write(p []byte) (n int, err error) {
+	if c.options.Messages {
+		return c.writeMessages(p)
+	}
 	c.writeMu.Lock()
 	for n < len(p) && err == nil {
 		var k int

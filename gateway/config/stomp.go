@@ -1,0 +1,10 @@
+package config
+
+// STOMP configures the STOMP front-end. Its limits are those of AMQP.
+type STOMP struct {
+	Listen, ListenTLS       string // empty: off
+	WebSocket, WebSocketTLS string // empty: off
+	Anonymous               string // none, local, all
+}
+
+func (s *STOMP) isServed() bool { return s.Listen+s.ListenTLS+s.WebSocket+s.WebSocketTLS != "" }

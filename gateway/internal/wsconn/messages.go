@@ -1,0 +1,78 @@
+package wsconn
+
+import (
+	"bytes"
+	"encoding/binary"
+	"net"
+	"sync"
+	"unicode/utf8"
+
+	"github.com/gobwas/ws"
+)
+
+// Many clients of STOMP expect one frame in each message, and text unless the frame is binary. A
+// front-end writes many frames at once, and in pieces. So it puts a mark before each frame, with
+// the length and the kind of the message, and Write replaces the mark by a header.
+
+const (
+	markBytes = 4
+	binaryBit = 1 << 31
+)
+
+// MarkMessage writes the mark of a message into the four bytes of room before it.
+func (c *Conn) MarkMessage(room []byte) {
+	message := room[markBytes:]
+	mark := uint32(len(message))
+	if !utf8.Valid(message) {
+		mark |= binaryBit
+	}
+	binary.BigEndian.PutUint32(room, mark)
+}
+
+// frameBuffers let many messages share a system call, without a buffer for each connection.
+var frameBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// writeMessages sends a piece of a run of marked messages. After an error it cannot be repeated.
+func (c *Conn) writeMessages(p []byte) (int, error) {
+	out := frameBuffers.Get().(*bytes.Buffer)
+	defer frameBuffers.Put(out)
+	out.Reset()
+	c.writeMu.Lock()
+	err := c.appendFrames(out, p)
+	if err == nil {
+		_, err = c.Conn.Write(out.Bytes())
+	}
+	c.writable = err == nil
+	c.writeMu.Unlock()
+	if err != nil {
+		return 0, err
+	}
+	return len(p), c.sendPong()
+}
+
+// appendFrames replaces marks by headers. The caller holds writeMu.
+func (c *Conn) appendFrames(out *bytes.Buffer, p []byte) error {
+	if !c.writable {
+		return net.ErrClosed
+	}
+	for len(p) > 0 {
+		if n := min(c.unsent, len(p)); n > 0 {
+			out.Write(p[:n])
+			p, c.unsent = p[n:], c.unsent-n
+			continue
+		}
+		n := min(markBytes-len(c.mark), len(p))
+		if c.mark, p = append(c.mark, p[:n]...), p[n:]; len(c.mark) < markBytes {
+			break
+		}
+		mark, op := binary.BigEndian.Uint32(c.mark), ws.OpText
+		if mark&binaryBit != 0 {
+			op = ws.OpBinary
+		}
+		c.mark, c.unsent = c.mark[:0], int(mark&^binaryBit)
+		if err := ws.WriteHeaderBuffer(out, ws.Header{Fin: true, OpCode: op, Length: int64(c.unsent)}, c.scratch[:]); err != nil {
+			return err
+		}
+	}
+	return nil
+}

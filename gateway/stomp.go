@@ -1,0 +1,75 @@
+package gateway
+
+import (
+	"net"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/wsconn"
+	"github.com/polylog-broker/polylog/internal/protocols/stomp"
+	"github.com/polylog-broker/polylog/logstore/timing"
+	"github.com/polylog-broker/polylog/protocols/stream"
+)
+
+// stompPlan is what the configuration says of STOMP.
+type stompPlan struct {
+	limits    stomp.Limits
+	anonymous string // none, local, all
+	guesses   bool   // a container's neighbours count as local
+}
+
+func planSTOMP(c *config.Config) stompPlan {
+	a := &c.AMQP
+	return stompPlan{anonymous: c.STOMP.Anonymous, guesses: planGuess(c).guest && c.Set()["stomp.anonymous"] == "", limits: stomp.Limits{
+		MessageMax: int(a.MessageMax), PublishBytes: int(a.PublishBuffer), WriteBytes: int(a.DeliveryBuffer), UnackedMax: a.UnackedMax,
+		HandshakeTimeout: a.HandshakeTimeout, WriteTimeout: a.WriteTimeout, CloseTimeout: a.CloseTimeout,
+	}}
+}
+
+func (g *Gateway) openSTOMP() (frontEnd, error) {
+	if g.stomp != nil {
+		return g.stomp, nil
+	}
+	p, v := g.plan.stomp, g.views
+	near := g.nearIf(p.guesses)
+	o := stomp.Options{
+		Store: g.store, Router: v.router, Queues: v.queues, Logins: v.logins, Quotas: v.quotas, Clients: &g.clients, Limits: p.limits,
+		Node: g.opts.Config.Node, Version: g.opts.Version, Now: g.now, Logger: partLogger(g.log, "stomp"),
+		Anonymous: func(from net.Addr) bool {
+			return p.anonymous == "all" || p.anonymous == "local" && stream.IsLocal(from, near)
+		},
+	}
+	if g.node != nil {
+		o.Epoch = g.node.Epoch()
+	}
+	g.stomp = stomp.New(o)
+	return g.stomp, nil
+}
+
+// openWebSTOMP serves STOMP over WebSocket. As with RabbitMQ, a client need offer no subprotocol.
+func (g *Gateway) openWebSTOMP() (frontEnd, error) {
+	f, err := g.openSTOMP()
+	return g.overWebSocket(f, wsconn.Options{Subprotocols: []string{"v12.stomp", "v11.stomp", "v10.stomp"}, SubprotocolOptional: true, Messages: true}), err
+}
+
+// stompFigures returns nil while STOMP is off.
+func (g *Gateway) stompFigures() *stomp.Figures {
+	if g.stomp == nil {
+		return nil
+	}
+	return new(g.stomp.Figures())
+}
+
+// stompReader is the handler of the metrics, whose Snapshot has no field for an internal type.
+type stompReader interface{ ReadSTOMP(func() *stomp.Figures) }
+
+func (g *Gateway) stompTraffic() *traffic {
+	f := g.stompFigures()
+	if f == nil {
+		return nil
+	}
+	return &traffic{
+		connections: f.Connections, in: f.Published, out: f.Delivered, bytesIn: f.BytesRead, bytesOut: f.BytesWritten,
+		counters: map[string]int64{"publish": f.Published, "confirm": f.Confirmed, "ack": f.Acknowledged, "drop_unroutable": f.Unroutable},
+		confirms: map[string]timing.Counts{"stomp": g.stomp.ConfirmTimes()},
+	}
+}

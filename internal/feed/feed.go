@@ -1,0 +1,54 @@
+// Package feed names the streams that subscribers share.
+//
+// A feed stands in for the private queues of all subscribers with the same binding, so that a
+// broadcast is stored once. It is a stream that the broker declares, that no policy governs, and
+// that is deleted with its last reader on any node (docs/design/stomp.md#feeds).
+package feed
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+const (
+	// Purpose is the queue.Purpose of a feed.
+	Purpose = "feed"
+	// Prefix begins the name of a feed.
+	Prefix = "stomp-feed-"
+	// Keep is how far a reader may fall behind. A feed keeps a message for up to twice as long.
+	Keep = time.Minute
+
+	// saltKey has the random bytes from which the names are derived.
+	saltKey = "feed/salt"
+	// nameBytes is how much of the hash a name has, and the length of the salt.
+	nameBytes = 16
+)
+
+// Name returns the name of the feed for a binding, which is the same on all nodes. A client cannot
+// compute it. Otherwise it could read or fill the feed by name, past its rights on the exchange.
+func Name(ctx context.Context, s *logstore.Store, binding ...string) (string, error) {
+	salt, exists := s.Get(saltKey)
+	for ; !exists; salt, exists = s.Get(saltKey) {
+		drawn := make([]byte, nameBytes)
+		rand.Read(drawn) // crypto/rand does not fail
+		_, err := s.Commit(ctx, logstore.Txn{
+			If: []logstore.Condition{logstore.KeyAbsent(saltKey)}, Do: []logstore.Op{logstore.Put(saltKey, drawn)}, Wait: logstore.Relaxed,
+		})
+		if err != nil && !errors.Is(err, logstore.ErrConflict) {
+			return "", err
+		}
+	}
+	hash := hmac.New(sha256.New, salt)
+	for _, part := range binding {
+		fmt.Fprintf(hash, "%d:%s", len(part), part)
+	}
+	return Prefix + base64.RawURLEncoding.EncodeToString(hash.Sum(nil)[:nameBytes]), nil
+}

@@ -1,0 +1,115 @@
+package stomp
+
+import (
+	"cmp"
+	"crypto/md5"
+	"encoding/base64"
+	"encoding/binary"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// subscriptionPrefix begins the name of a subscription's own queue.
+const subscriptionPrefix = "stomp-subscription-"
+
+// queueArguments are the headers that RabbitMQ makes arguments of, and whether each is a number. A
+// further one would make a declaration differ from a queue that was imported.
+var queueArguments = map[string]bool{
+	"x-message-ttl": true, "x-expires": true, "x-max-length": true, "x-max-length-bytes": true, "x-max-priority": true,
+	"x-stream-max-segment-size-bytes": true, "x-stream-filter-size-bytes": true,
+	"x-dead-letter-exchange": false, "x-dead-letter-routing-key": false, "x-queue-type": false, "x-max-age": false,
+}
+
+// declarationOf returns the queue that a frame asks for, with RabbitMQ's defaults. The queue of a
+// subscription to an exchange has no name yet.
+func declarationOf(f *wire.Frame, to destination) (d queue.Declaration, err error) {
+	flag := func(name string, otherwise bool) bool {
+		if value, found := f.Get(name); found {
+			return strings.EqualFold(string(value), "true")
+		}
+		return otherwise
+	}
+	d.Durable = to.prefix == queuePrefix
+	if f.Command != wire.Send { // there it describes the message
+		d.Durable = flag("persistent", d.Durable)
+	}
+	d.Durable = flag("durable", d.Durable)
+	if to.prefix == queuePrefix {
+		d.Name, d.AutoDelete, d.Exclusive = to.key, flag("auto-delete", !d.Durable), flag("exclusive", !d.Durable)
+	} else {
+		d.AutoDelete, d.Exclusive = flag("auto-delete", true), flag("exclusive", to.prefix == exchangePrefix)
+	}
+	var b message.TableBuilder
+	for _, h := range f.Headers {
+		switch isNumber, known := queueArguments[string(h.Name)]; {
+		case isNumber:
+			n, err := strconv.ParseInt(string(h.Value), 10, 64)
+			if err != nil {
+				return d, refuse(invalidHeader, "'%s' is %.40q, and must be a whole number", h.Name, h.Value)
+			}
+			b.Int64(string(h.Name), n)
+		case known:
+			b.Text(string(h.Name), string(h.Value))
+		}
+	}
+	d.Arguments, err = b.Table()
+	return d, err
+}
+
+// declare declares a queue in the connection's vhost, if the client may.
+func (c *connection) declare(d queue.Declaration) error {
+	d.Namespace, d.Owner = c.vhost, c.owner()
+	if err := c.s.o.Queues.AllowDeclare(c.Rights(), &d); err != nil {
+		return err
+	}
+	c.hasOwn = c.hasOwn || d.Exclusive
+	_, err := c.s.o.Queues.Declare(c.Waits, d)
+	return err
+}
+
+// isDurable reports whether a SUBSCRIBE or UNSUBSCRIBE is about a durable subscription.
+func isDurable(f *wire.Frame) bool {
+	return strings.EqualFold(cmp.Or(f.Text("durable"), f.Text("persistent")), "true")
+}
+
+// durableName returns the queue of a durable subscription. It is RabbitMQ's name, so that a client
+// finds the backlog that was imported for it.
+func (c *connection) durableName(key, id string) (string, error) {
+	if err := c.s.o.Router.CatchUp(c.Waits); err != nil {
+		return "", err
+	}
+	released, newer := durableNames(key, id)
+	exists := func(name string) bool {
+		_, err := c.s.o.Queues.Find(c.vhost, name, c.owner())
+		return !is[*topic.UnknownError](err)
+	}
+	if !exists(released) && exists(newer) {
+		return newer, nil
+	}
+	return released, nil
+}
+
+// durableNames hashes the pair of key and id in Erlang's external term format. RabbitMQ 4.2 and
+// earlier hold the two as strings, and its development branch as binaries.
+func durableNames(key, id string) (ofStrings, ofBinaries string) {
+	const version, smallTuple, emptyList, stringTag, binaryTag = 131, 104, 106, 107, 109
+	strs, bins := []byte{version, smallTuple, 2}, []byte{version, smallTuple, 2}
+	for _, part := range []string{key, id} {
+		if part == "" {
+			strs = append(strs, emptyList)
+		} else {
+			strs = append(binary.BigEndian.AppendUint16(append(strs, stringTag), uint16(len(part))), part...)
+		}
+		bins = append(binary.BigEndian.AppendUint32(append(bins, binaryTag), uint32(len(part))), part...)
+	}
+	name := func(term []byte) string {
+		sum := md5.Sum(term)
+		return subscriptionPrefix + base64.RawURLEncoding.EncodeToString(sum[:])
+	}
+	return name(strs), name(bins)
+}

@@ -1,0 +1,162 @@
+package stomp
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// disconnect ends a connection at the client's wish. It has the receipt of the DISCONNECT.
+type disconnect receipt
+
+func (disconnect) Error() string { return "the client has disconnected" }
+
+// lingerMax is how long the broker reads on after its last frame. Closing a socket with unread
+// bytes would take that frame back.
+const lingerMax = 2 * time.Second
+
+// end tells the client why its connection ends, and gives back all that the connection has.
+func (c *connection) end(cause error) {
+	c.flushCounts()
+	c.parser.Forget()
+	c.transactions = nil
+	c.SetReceived(0)
+	c.s.o.Clients.Remove(&c.Listed)
+	c.StopWatchingRights()
+	c.pulse.Stop()
+
+	leaves, isClean := errors.AsType[disconnect](cause)
+	r, isRefusal := errors.AsType[*refusal](cause)
+	why := queue.ConnectionLost
+	switch {
+	case isClean:
+		why = queue.ChannelClosed
+		c.cancelAll() // first, so that no message without acknowledgement is taken and not sent
+	case isRefusal:
+		why = r.requeueReason()
+		c.sayGoodbye(r)
+	default:
+		c.logLoss(cause)
+	}
+	c.fallSilent(nil)
+	c.takeDown(why)
+	if isClean && leaves.wanted {
+		c.out.End(c.appendReceipt(c.out.Begin(), leaves.id))
+	}
+	if c.CloseWriter() && (isClean || isRefusal) {
+		c.linger()
+	}
+}
+
+// sayGoodbye writes the receipts that are due, and then the ERROR.
+func (c *connection) sayGoodbye(r *refusal) {
+	if !r.isEarlier {
+		_, _ = c.publisher.Flush(), c.writeDueReceipts() // a failure leaves the receipts out
+	}
+	r = cmp.Or(c.failure.Load(), r) // an earlier frame's error comes first
+	if r.summary != connectionForced {
+		c.s.counts.errors.Add(1)
+	}
+	switch {
+	case r.summary == internalError:
+		c.s.log.Errorf("connection %s: closing: %q", c.Name, r.Error())
+	case !r.isLogged:
+		c.s.log.Infof("connection %s: closing: %q", c.Name, r.Error())
+	}
+	c.fallSilent(r)
+}
+
+// fallSilent ends deliveries and receipts. It writes an ERROR as the last frame, unless r is nil.
+func (c *connection) fallSilent(r *refusal) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	if r != nil {
+		c.out.End(c.appendError(c.out.Begin(), r))
+	}
+	c.silent = true
+	for _, sub := range c.subscriptions {
+		sub.ledger.Close()
+	}
+}
+
+func (c *connection) appendError(b []byte, r *refusal) []byte {
+	start, v, body := len(b), c.encoder.Version, r.body()
+	b = wire.AppendHeader(c.encoder.Begin(b, wire.Error), v, "message", r.summary)
+	if r.receipt != nil {
+		b = wire.AppendHeader(b, v, "receipt-id", *r.receipt)
+	}
+	if r.subscription != nil {
+		b = wire.AppendHeader(b, v, "subscription", *r.subscription)
+	}
+	b = wire.AppendHeader(b, v, "content-type", "text/plain")
+	b = wire.AppendHeader(b, v, "version", versionsServed)
+	return c.encoder.End(wire.AppendLength(b, len(body)), start, body)
+}
+
+func (c *connection) logLoss(cause error) {
+	switch writeErr := c.out.Err(); {
+	case errors.Is(writeErr, os.ErrDeadlineExceeded): // CloseWriter says it
+	case errors.Is(cause, io.EOF): // a port scan, or a browser whose page was closed
+	case writeErr == nil && errors.Is(cause, os.ErrDeadlineExceeded) && c.holder != nil:
+		c.s.counts.heartbeatsMissed.Add(1)
+		c.s.log.Infof("connection %s: closed, nothing came from the client for %v, three heartbeats", c.Name, c.silence)
+	case writeErr == nil && errors.Is(cause, os.ErrDeadlineExceeded):
+		c.s.log.Infof("connection %s: closed, no CONNECT came within %v", c.Name, c.s.o.Limits.HandshakeTimeout)
+	default:
+		c.s.log.Infof("connection %s: lost: %v", c.Name, cmp.Or(writeErr, cause))
+	}
+}
+
+// takeDown ends the subscriptions, requeues the unsettled messages, and stores the last ones sent.
+func (c *connection) takeDown(why queue.Why) {
+	defer c.publisher.Release()
+	if c.holder == nil {
+		return
+	}
+	defer c.s.counts.connections.Add(-1)
+	warn := func(err error, effect string) {
+		if err != nil {
+			c.s.log.Warnf("connection %s: %s: %v", c.Name, effect, err)
+		}
+	}
+	c.cancelAll()
+	c.settler.Finish()
+	warn(c.holder.Close(c.Waits, why), "its messages go back later")
+	// On a full disk the rest takes long, and what has gone back can make room.
+	if why == queue.ConnectionLost {
+		c.GiveUp()
+	}
+	warn(c.publisher.Finish(), "messages sent at the end, which had no receipt, are lost")
+	if c.hasOwn {
+		warn(c.s.o.Queues.OwnerGone(c.Waits, c.owner()), "its exclusive queues could not be deleted")
+	}
+}
+
+// cancelAll ends all subscriptions. The caller closes the holder afterwards.
+func (c *connection) cancelAll() {
+	leaving := slices.SortedFunc(maps.Values(c.subscriptions), bySerial)
+	if len(leaving) == 0 {
+		return
+	}
+	consumers := make([]*queue.Consumer, len(leaving))
+	for i, sub := range leaving {
+		c.remove(sub)
+		consumers[i] = sub.Queue.Load()
+	}
+	c.CancelBeforeClose(consumers, c.beforeLeaving(leaving...))
+}
+
+// linger closes the broker's side, and reads until the client closes its own.
+func (c *connection) linger() {
+	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && !c.IsGone() && half.CloseWrite() == nil {
+		c.IgnoreEvents(time.Now().Add(lingerMax))
+		io.Copy(io.Discard, c.sock) // any error ends the wait
+	}
+}

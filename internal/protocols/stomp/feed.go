@@ -1,0 +1,68 @@
+package stomp
+
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/internal/feed"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// copyingTypes are the exchanges that give a message to each of two equal bindings. The others
+// choose one, so their subscribers share the work and need a binding each.
+var copyingTypes = []exchange.Type{exchange.Topic, exchange.Fanout, exchange.Direct, exchange.Headers}
+
+// mayShare reports whether a subscriber would get from a feed what its own queue d would give it.
+func (c *connection) mayShare(req *request, d queue.Declaration) bool {
+	o := &c.s.o
+	if req.mode != ackAuto || d.Durable || !d.AutoDelete || !d.Arguments.IsEmpty() || !req.arguments.IsEmpty() || !o.Store.AllHaveRevision(revision.Feeds) {
+		return false
+	}
+	x, err := o.Router.Exchange(c.vhost, req.from.exchange)
+	if err != nil || !slices.Contains(copyingTypes, x.Type) {
+		return false
+	}
+	// A queue that has its consumer until it is deleted never expires.
+	governs := func(key string) bool { return policy.IsQueueKey(key) && key != "expires" }
+	return !slices.ContainsFunc(o.Router.Policies().Of(c.vhost).Match(policy.Classic, d.Name).Keys(), governs)
+}
+
+// openFeed subscribes to the feed of a binding. The client needs the rights for the queue own,
+// which it does not get, so that permissions mean what they mean in RabbitMQ.
+func (c *connection) openFeed(req *request, own queue.Declaration, b *exchange.Binding) (*subscription, error) {
+	o := &c.s.o
+	if err := c.Rights().Allow(access.Create|access.Consume, access.QueueNamed(own.Name)); err != nil {
+		return nil, err
+	}
+	name, err := feed.Name(c.Waits, o.Store, c.vhost, b.Source, b.Key, req.selector)
+	if err != nil {
+		return nil, err
+	}
+	var arguments message.TableBuilder
+	arguments.Text("x-queue-type", "stream")
+	// In a cluster a transient queue would end with its node, while other nodes have readers.
+	d := queue.Declaration{Namespace: c.vhost, Name: name, Durable: o.Store.IsFollowing(), AutoDelete: true, Purpose: feed.Purpose}
+	if d.Arguments, err = arguments.Table(); err != nil {
+		return nil, err
+	}
+	if _, err := o.Queues.Declare(c.Waits, d); err != nil {
+		return nil, err
+	}
+	q, err := o.Queues.Find(c.vhost, name, "")
+	if err != nil {
+		return nil, err
+	}
+	sub := c.newSubscription(req, q)
+	sub.needs, sub.ownName, sub.origin.Retained = access.Consume, own.Name, false
+	sub.binding.Store(b)
+	if err := c.attach(sub, message.Table{}); err != nil {
+		return nil, err
+	}
+	toFeed := *b
+	toFeed.Destination = name
+	return sub, o.Router.Bind(c.Waits, toFeed)
+}

@@ -1,0 +1,174 @@
+package stomp
+
+import (
+	"bytes"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// textProperties are the headers that stand for properties with a text.
+var textProperties = [...]struct {
+	header string
+	flag   uint16
+	field  func(*message.Properties) *[]byte
+}{
+	{"content-type", message.FlagContentType, func(p *message.Properties) *[]byte { return &p.ContentType }},
+	{"content-encoding", message.FlagContentEncoding, func(p *message.Properties) *[]byte { return &p.ContentEncoding }},
+	{"correlation-id", message.FlagCorrelationID, func(p *message.Properties) *[]byte { return &p.CorrelationID }},
+	{"reply-to", message.FlagReplyTo, func(p *message.Properties) *[]byte { return &p.ReplyTo }},
+	{"expiration", message.FlagExpiration, func(p *message.Properties) *[]byte { return &p.Expiration }},
+	{"amqp-message-id", message.FlagMessageID, func(p *message.Properties) *[]byte { return &p.MessageID }},
+	{"type", message.FlagType, func(p *message.Properties) *[]byte { return &p.Type }},
+	{"user-id", message.FlagUserID, func(p *message.Properties) *[]byte { return &p.UserID }},
+	{"app-id", message.FlagAppID, func(p *message.Properties) *[]byte { return &p.AppID }},
+}
+
+// propertiesOf turns the headers of a SEND into properties, which share the frame and the builder.
+func propertiesOf(f *wire.Frame, p *message.Properties, headers *message.TableBuilder) (err error) {
+	*p = message.Properties{}
+	headers.Reset()
+	for _, h := range f.Headers {
+		var n uint64
+		switch string(h.Name) {
+		case "destination", "content-length", "receipt", "transaction":
+		case "message-id":
+			return refuse(invalidHeader, "'message-id' is not allowed on SEND; amqp-message-id sets the message's own id")
+		case "persistent":
+			if string(h.Value) == "true" {
+				p.Flags, p.DeliveryMode = p.Flags|message.FlagDeliveryMode, persistentMode
+			}
+		case "priority":
+			n, err = numberOf(h, 8)
+			p.Flags, p.Priority = p.Flags|message.FlagPriority, uint8(n)
+		case "timestamp":
+			p.Timestamp, err = numberOf(h, 64)
+			p.Flags |= message.FlagTimestamp
+		default:
+			err = setText(h, p, headers)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if p.Has(message.FlagHeaders) {
+		p.Headers, err = headers.Table()
+	}
+	return err
+}
+
+// persistentMode is the delivery mode of a persistent message.
+const persistentMode = 2
+
+func numberOf(h wire.Header, bits int) (uint64, error) {
+	n, err := strconv.ParseUint(string(h.Value), 10, bits)
+	if err != nil {
+		return 0, refuse(invalidHeader, "'%s' is %.40q, and must be a whole number from 0 to %d", h.Name, h.Value, uint64(1)<<bits-1)
+	}
+	return n, nil
+}
+
+// setText makes a header a property, or else a header of the message.
+func setText(h wire.Header, p *message.Properties, headers *message.TableBuilder) error {
+	for i := range textProperties {
+		if row := &textProperties[i]; string(h.Name) == row.header {
+			if len(h.Value) > nameMax {
+				return refuse(invalidHeader, "'%s' has %d bytes, and at most %d are allowed", h.Name, len(h.Value), nameMax)
+			}
+			p.Flags, *row.field(p) = p.Flags|row.flag, h.Value
+			return nil
+		}
+	}
+	if len(h.Name) > message.FieldNameMax {
+		return refuse(invalidHeader, "the name of a header has at most %d bytes", message.FieldNameMax)
+	}
+	p.Flags |= message.FlagHeaders
+	headers.Text(string(h.Name), string(h.Value))
+	return nil
+}
+
+// appendProperties appends the properties of a delivered message as headers. It leaves out what no
+// header can hold: tables, arrays, and texts with a NUL.
+func (r *renderer) appendProperties(b []byte, v wire.Version) []byte {
+	p := &r.properties
+	for i := range textProperties {
+		if row := &textProperties[i]; p.Has(row.flag) {
+			value := *row.field(p)
+			if row.flag == message.FlagReplyTo {
+				r.text = appendReplyTo(r.text[:0], value)
+				value = r.text
+			}
+			b = appendUnlessNUL(b, v, row.header, value)
+		}
+	}
+	if p.Has(message.FlagDeliveryMode) {
+		b = wire.AppendHeader(b, v, "persistent", strconv.FormatBool(p.DeliveryMode == persistentMode))
+	}
+	if p.Has(message.FlagPriority) {
+		b = append(strconv.AppendUint(append(b, "priority:"...), uint64(p.Priority), 10), '\n')
+	}
+	if p.Has(message.FlagTimestamp) {
+		b = append(strconv.AppendUint(append(b, "timestamp:"...), p.Timestamp, 10), '\n')
+	}
+	if !p.Has(message.FlagHeaders) {
+		return b
+	}
+	for it := p.Headers.Fields(); it.Next(); {
+		f := it.Field()
+		if value, ok := r.textOf(f.Value); ok && !isTaken(f.Name, p) {
+			b = appendUnlessNUL(b, v, f.Name, value)
+		}
+	}
+	return b
+}
+
+func appendUnlessNUL[N string | []byte](b []byte, v wire.Version, name N, value []byte) []byte {
+	if bytes.IndexByte(value, 0) >= 0 {
+		return b
+	}
+	return wire.AppendHeader(b, v, name, value)
+}
+
+// frameHeaders belong to the frame. No message may bring them, also where its frame has none.
+var frameHeaders = [...]string{"destination", "subscription", "message-id", "ack", "redelivered", "content-length", "receipt-id", "user-id"}
+
+// isTaken reports whether a client could take a message's header for one of the frame, or for a
+// property that the message has. Some clients trim names, or ignore their case.
+func isTaken(name []byte, p *message.Properties) bool {
+	if name = bytes.TrimSpace(name); len(name) == 0 || bytes.IndexByte(name, 0) >= 0 {
+		return true
+	}
+	is := func(header string) bool { return len(name) == len(header) && bytes.EqualFold(name, []byte(header)) }
+	for _, header := range frameHeaders {
+		if is(header) {
+			return true
+		}
+	}
+	for i := range textProperties {
+		if row := &textProperties[i]; p.Has(row.flag) && is(row.header) {
+			return true
+		}
+	}
+	return p.Has(message.FlagDeliveryMode) && is("persistent") || p.Has(message.FlagPriority) && is("priority") ||
+		p.Has(message.FlagTimestamp) && is("timestamp")
+}
+
+// textOf returns a value as text, which is valid until the renderer's next use.
+func (r *renderer) textOf(v message.Value) (text []byte, ok bool) {
+	if text, ok := v.Bytes(); ok {
+		return text, true
+	}
+	if n, is := v.Int(); is {
+		r.text = strconv.AppendInt(r.text[:0], n, 10)
+	} else if on, is := v.Bool(); is {
+		r.text = strconv.AppendBool(r.text[:0], on)
+	} else if seconds, is := v.Timestamp(); is {
+		r.text = strconv.AppendUint(r.text[:0], seconds, 10)
+	} else if f, is := v.Float(); is {
+		r.text = strconv.AppendFloat(r.text[:0], f, 'g', -1, 64)
+	} else {
+		return nil, false
+	}
+	return r.text, true
+}

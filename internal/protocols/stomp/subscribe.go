@@ -1,0 +1,412 @@
+package stomp
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// subscriptionKey is how a client names a subscription. One without an id goes by its destination.
+type subscriptionKey struct {
+	kind keyKind
+	name string
+}
+
+type keyKind uint8
+
+const (
+	byID keyKind = iota
+	byDestination
+	byTempQueue // the broker has subscribed for a reply-to
+)
+
+func keyOf(f *wire.Frame) (subscriptionKey, error) {
+	if id, found, err := idOf(f, "id"); found || err != nil {
+		return subscriptionKey{byID, id}, err
+	}
+	if text, found := f.Get("destination"); found {
+		return subscriptionKey{byDestination, string(text)}, nil
+	}
+	return subscriptionKey{}, refuse(missingHeader, "%s must include an 'id' or a 'destination' header", f.Command)
+}
+
+// request is what a SUBSCRIBE asks for.
+type request struct {
+	key       subscriptionKey
+	from      destination
+	mode      ackMode
+	prefetch  int
+	arguments message.Table // of the consumer
+	hasOffset bool
+	selector  string
+}
+
+// subscribe acts on SUBSCRIBE. No message comes before the receipt.
+func (c *connection) subscribe(f *wire.Frame, r receipt) error {
+	req, err := requestOf(f)
+	if err != nil {
+		return err
+	}
+	if c.subscriptions[req.key] != nil {
+		return refuse("Duplicated subscription identifier", "A subscription identified by '%s' already exists", req.key.name)
+	}
+	if err := cmp.Or(c.settled(), c.admitSubscription(req)); err != nil {
+		return err
+	}
+	sub, err := c.open(f, req)
+	// An auto-delete queue can lose its last consumer just before this one comes.
+	for attempt := 1; attempt < attemptsMax && req.from.prefix != amqQueuePrefix && isGone(err) && c.subscriptions[req.key] == nil; attempt++ {
+		sub, err = c.open(f, req)
+	}
+	if err != nil {
+		return err
+	}
+	c.owe(r)
+	if err := c.writeDueReceipts(); err != nil {
+		return err
+	}
+	sub.ledger.Admit(&sub.Consumer)
+	return nil
+}
+
+// attemptsMax bounds how often a subscription begins again because its queue has gone.
+const attemptsMax = 32
+
+func isGone(err error) bool { return is[*queue.GoneError](err) || is[*topic.UnknownError](err) }
+
+const (
+	// usualSubscriptions is how many a connection may have although the broker's state is at its
+	// limit, so that clients can still drain queues.
+	usualSubscriptions = 4
+	// subscriptionBytes is about the memory of one, with the goroutine that delivers to it.
+	subscriptionBytes = 8 << 10
+)
+
+func (c *connection) admitSubscription(req *request) error {
+	size := len(req.arguments.Bytes()) + len(req.selector)
+	if len(c.subscriptions) < usualSubscriptions && size < subscriptionBytes {
+		return nil
+	}
+	return c.s.o.Store.Memory().AdmitState(subscriptionBytes + size)
+}
+
+func requestOf(f *wire.Frame) (_ *request, err error) {
+	req := &request{selector: strings.TrimSpace(f.Text("selector"))}
+	if req.from, err = destinationOf(f); err != nil {
+		return nil, err
+	}
+	if req.key, err = keyOf(f); err != nil {
+		return nil, err
+	}
+	mode, known := ackModes[f.Text("ack")]
+	req.mode = mode
+	if !known {
+		return nil, refuse(invalidHeader, "'ack' is %.40q, and must be auto, client or client-individual", f.Text("ack"))
+	}
+	if req.selector != "" && req.from.exchange == "" {
+		return nil, refuseAs(notImplemented, "a selector needs a subscription to a /topic or an /exchange")
+	}
+	var b message.TableBuilder
+	for _, h := range f.Headers {
+		var n uint64
+		switch name := string(h.Name); name {
+		case "prefetch-count":
+			n, err = numberOf(h, 16)
+			req.prefetch = int(n)
+		case "x-priority":
+			if priority, wrong := strconv.ParseInt(string(h.Value), 10, 32); wrong == nil {
+				b.Int32(name, int32(priority))
+			} else {
+				err = refuse(invalidHeader, "'%s' is %.40q, and must be a whole number from %d to %d", name, h.Value, math.MinInt32, math.MaxInt32)
+			}
+		case argOffset:
+			req.hasOffset, err = true, addOffset(&b, string(h.Value))
+		case "x-stream-filter":
+			b.OpenArray(name)
+			for value := range strings.SplitSeq(string(h.Value), ",") {
+				b.Text("", value)
+			}
+			b.Close()
+		case "x-stream-match-unfiltered":
+			b.Bool(name, string(h.Value) == "true")
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	req.arguments, err = b.Table()
+	return req, err
+}
+
+const argOffset = "x-stream-offset"
+
+// addOffset turns the header x-stream-offset into the consumer's argument. The queue view judges
+// what is neither offset=N, offset=PARTITION:N,... nor timestamp=SECONDS.
+func addOffset(b *message.TableBuilder, text string) (err error) {
+	number := func(digits string) int64 {
+		n, wrong := strconv.ParseUint(digits, 10, 63)
+		if wrong != nil {
+			err = refuse(invalidHeader, "'%s' is %.80q, and must be first, last, next, offset=N, offset=0:N,1:N or timestamp=SECONDS", argOffset, text)
+		}
+		return int64(n)
+	}
+	switch kind, value, _ := strings.Cut(text, "="); {
+	case kind == "timestamp":
+		b.Timestamp(argOffset, uint64(number(value)))
+	case kind == "offset" && strings.Contains(value, ":"):
+		b.OpenTable(argOffset)
+		for pair := range strings.SplitSeq(value, ",") {
+			partition, offset, _ := strings.Cut(pair, ":")
+			b.Int64(strconv.FormatInt(number(partition), 10), number(offset))
+		}
+		b.Close()
+	case kind == "offset":
+		b.Int64(argOffset, number(value))
+	default:
+		b.Text(argOffset, text)
+	}
+	return err
+}
+
+// open finds or makes the queue of a request, and consumes from it.
+func (c *connection) open(f *wire.Frame, req *request) (*subscription, error) {
+	if req.from.prefix == amqQueuePrefix {
+		return c.consume(req, req.from.key)
+	}
+	d, err := declarationOf(f, req.from)
+	if err != nil {
+		return nil, err
+	}
+	if req.from.exchange != "" {
+		return c.openExchange(f, req, d)
+	}
+	// A declaration could make a queue of the topic that the client only wants to read.
+	if q, err := c.s.o.Queues.Find(c.vhost, d.Name, c.owner()); err == nil && req.hasOffset && q.Streams(req.arguments) {
+		return c.consume(req, d.Name)
+	}
+	return c.declareAndConsume(req, d)
+}
+
+// declareAndConsume first checks what would refuse the consumer, so that a refusal leaves no queue.
+func (c *connection) declareAndConsume(req *request, d queue.Declaration) (*subscription, error) {
+	queues := c.s.o.Queues
+	d.Namespace = c.vhost
+	if err := queues.AllowDeclare(c.Rights(), &d); err != nil {
+		return nil, err
+	}
+	if _, err := queues.Find(c.vhost, d.Name, c.owner()); is[*topic.UnknownError](err) {
+		streams, err := queues.WouldStream(d, req.arguments)
+		needs := access.Consume
+		if streams {
+			needs = access.Read
+		}
+		if err := cmp.Or(queues.Allow(c.Rights(), needs, d.Name), err, req.checkFor(d.Name, streams)); err != nil {
+			return nil, err
+		}
+	} else if err == nil && req.hasOffset && req.from.exchange == "" {
+		return c.consume(req, d.Name) // it refuses, and no topic is adopted
+	}
+	if err := c.declare(d); err != nil {
+		return nil, err
+	}
+	return c.consume(req, d.Name)
+}
+
+// checkFor refuses what a reader of a queue or of a stream cannot have.
+func (req *request) checkFor(name string, streams bool) error {
+	switch {
+	case req.hasOffset && !streams: // ignoring it would take away the messages that the client wants to read
+		return refuseAs(preconditionFailed, fmt.Sprintf("%s needs a stream or a topic that keeps its messages, and '%s' is a queue", argOffset, name))
+	case streams && req.mode != ackAuto && req.prefetch == 0:
+		return refuseAs(preconditionFailed, fmt.Sprintf("prefetch-count is not set for stream queue '%s'", name))
+	}
+	return nil
+}
+
+// openExchange subscribes to an exchange, through a feed or through a queue of the subscription's
+// own. It binds last, because an auto-delete queue is only safe once it has its consumer.
+func (c *connection) openExchange(f *wire.Frame, req *request, d queue.Declaration) (sub *subscription, err error) {
+	router, isNamed := c.s.o.Router, f.Text("x-queue-name") != ""
+	switch {
+	case isNamed:
+		d.Name = f.Text("x-queue-name")
+	case !d.Durable:
+		d.Name = drawName(subscriptionPrefix)
+	case req.key.kind != byID:
+		return nil, refuse(missingHeader, "Header 'id' is required for durable subscriptions")
+	default:
+		if d.Name, err = c.durableName(req.from.key, req.key.name); err != nil {
+			return nil, err
+		}
+	}
+	b := &exchange.Binding{Namespace: c.vhost, Source: req.from.exchange, Destination: d.Name, Key: req.from.key}
+	if req.selector != "" {
+		var arguments message.TableBuilder
+		arguments.Text(exchange.ArgSelector, req.selector)
+		if b.Arguments, err = arguments.Table(); err != nil {
+			return nil, err
+		}
+	}
+	if err := router.AllowBinding(c.Waits, c.Rights(), *b); err != nil {
+		return nil, err
+	}
+	if !isNamed && c.mayShare(req, d) {
+		return c.openFeed(req, d, b)
+	}
+	if err := router.CheckBinding(c.Waits, *b); err != nil {
+		return nil, err
+	}
+	if sub, err = c.declareAndConsume(req, d); err != nil {
+		return nil, err
+	}
+	sub.binding.Store(b)
+	if err := router.Bind(c.Waits, *b); err != nil || isNamed || !d.Durable {
+		return sub, err
+	}
+	return sub, c.dropEarlierSelectors(sub.source.Topic(), b)
+}
+
+// dropEarlierSelectors removes the bindings with which a durable subscription had other selectors.
+func (c *connection) dropEarlierSelectors(t *topic.Topic, present *exchange.Binding) error {
+	for _, b := range c.s.o.Router.BindingsTo(t) {
+		_, selects := b.Arguments.Get(exchange.ArgSelector)
+		if b.Source == present.Source && b.Key == present.Key && !present.Equals(b) && (b.Arguments.IsEmpty() || selects && b.Arguments.Len() == 1) {
+			if err := c.s.o.Router.Unbind(c.Waits, b); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// consume makes a subscription the consumer of a queue, if the client may.
+func (c *connection) consume(req *request, name string) (*subscription, error) {
+	queues := c.s.o.Queues
+	q, err := queues.Find(c.vhost, name, c.owner())
+	if err != nil {
+		return nil, cmp.Or(queues.Allow(c.Rights(), access.Read, name), err)
+	}
+	sub := c.newSubscription(req, q)
+	sub.needs, sub.origin.Streamed = q.RightsToConsume(req.arguments), q.Streams(req.arguments)
+	if err := cmp.Or(sub.allow(), req.checkFor(name, sub.origin.Streamed)); err != nil {
+		return nil, err
+	}
+	return sub, c.attach(sub, req.arguments)
+}
+
+// attach adds a subscription to its queue and to the connection. It gets nothing until its ledger
+// admits it.
+func (c *connection) attach(sub *subscription, arguments message.Table) error {
+	takesNothing := sub.source.Streams(arguments)
+	of, err := sub.source.Consume(c.Waits, queue.Subscription{
+		Holder: c.holder, NoAck: sub.NoAck && !takesNothing, Arguments: arguments, Sink: sub, Preclaim: true,
+	})
+	if err != nil {
+		return err
+	}
+	sub.Queue.Store(of)
+	c.listing.Lock()
+	defer c.listing.Unlock()
+	if c.subscriptions == nil {
+		c.subscriptions = map[subscriptionKey]*subscription{}
+	}
+	c.subscriptions[sub.key] = sub
+	if !sub.NoAck {
+		if c.settling == nil {
+			c.settling = map[uint64]*subscription{}
+		}
+		c.settling[sub.serial] = sub
+	}
+	sub.count(1)
+	return nil
+}
+
+// remove takes a subscription out of the connection.
+func (c *connection) remove(sub *subscription) {
+	sub.ledger.Dismiss(&sub.Consumer)
+	c.listing.Lock()
+	defer c.listing.Unlock()
+	delete(c.subscriptions, sub.key)
+	sub.count(-1)
+}
+
+// tempQueue returns the queue that a reply-to of /temp-queue stands for. At its first use it
+// declares the queue, and subscribes.
+func (c *connection) tempQueue(replyTo []byte) (name []byte, err error) {
+	sub := c.subscriptions[subscriptionKey{byTempQueue, string(replyTo)}]
+	if sub == nil {
+		req := &request{key: subscriptionKey{byTempQueue, string(replyTo)}}
+		if err := c.admitSubscription(req); err != nil {
+			return nil, err
+		}
+		d := queue.Declaration{Name: drawName("amq.gen-"), ServerNamed: true, Exclusive: true, AutoDelete: true}
+		if sub, err = c.declareAndConsume(req, d); err != nil {
+			return nil, err
+		}
+		sub.ledger.Admit(&sub.Consumer)
+	}
+	return []byte(sub.origin.Topic), nil
+}
+
+// unsubscribe acts on UNSUBSCRIBE. The client may still settle the messages that it has got.
+func (c *connection) unsubscribe(f *wire.Frame) error {
+	key, err := keyOf(f)
+	if err != nil {
+		return err
+	}
+	sub := c.subscriptions[key]
+	switch {
+	case sub == nil && isDurable(f):
+		return refuse("No subscription found", "subscribe to '%.255s' first; only then can UNSUBSCRIBE delete its queue", key.name)
+	case sub == nil: // Spring also passes on those whose SUBSCRIBE it has held back
+		return nil
+	}
+	deletes := isDurable(f) && sub.isDurableOf(f)
+	if deletes {
+		if err := c.s.o.Queues.Allow(c.Rights(), access.Delete, sub.origin.Topic); err != nil {
+			return err
+		}
+	}
+	c.remove(sub)
+	c.unsynced = true
+	err = sub.Queue.Load().CancelAfter(c.Waits, func() error { return c.beforeLeaving(sub) })
+	if err == nil && deletes {
+		if err = c.settled(); err == nil {
+			_, err = c.s.o.Queues.Delete(c.Waits, c.vhost, sub.origin.Topic, c.owner(), false, false)
+		}
+	}
+	c.forgetIfSettled(sub)
+	return err
+}
+
+// isDurableOf reports whether an UNSUBSCRIBE names the subscription's queue. As in RabbitMQ, only
+// that of a /topic can be deleted.
+func (sub *subscription) isDurableOf(f *wire.Frame) bool {
+	b, name := sub.binding.Load(), sub.origin.Topic
+	if b == nil || !sub.isOfTopic {
+		return false
+	}
+	released, newer := durableNames(b.Key, sub.key.name)
+	return name == released || name == newer || name == f.Text("x-queue-name")
+}
+
+// beforeLeaving waits for the client's earlier work that the end of some subscriptions must not
+// overtake. An auto-delete queue goes with its last consumer, and a closing connection requeues.
+func (c *connection) beforeLeaving(leaving ...*subscription) error {
+	for _, sub := range leaving {
+		if c.mayBeRefused || sub.source.Topic().AutoDelete {
+			c.publisher.AwaitEarlier()
+			break
+		}
+	}
+	return c.settler.Flush()
+}

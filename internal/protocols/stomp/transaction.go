@@ -1,0 +1,127 @@
+package stomp
+
+import (
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
+	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// transactionsMax bounds the open transactions of a connection.
+const transactionsMax = 256
+
+// transaction is an open transaction. The end of its connection aborts it.
+type transaction struct {
+	amqpconn.Transaction
+	receipts []string // of its messages, which are on the disk only after the commit
+	settles  map[*subscription]bool
+}
+
+// transactionOf returns the transaction that a frame names, or nil if it names none.
+func (c *connection) transactionOf(f *wire.Frame) (*transaction, error) {
+	name, found := f.Get("transaction")
+	if !found {
+		return nil, nil
+	}
+	tx := c.transactions[string(name)]
+	if tx == nil {
+		return nil, refuse(badTransaction, "Invalid transaction identifier: %.100q", name)
+	}
+	return tx, nil
+}
+
+func errNoTransaction(f *wire.Frame) error {
+	return refuse("Missing transaction", "%s must include a 'transaction' header", f.Command)
+}
+
+// begin acts on BEGIN.
+func (c *connection) begin(f *wire.Frame) error {
+	name, found, err := idOf(f, "transaction")
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		return errNoTransaction(f)
+	case c.transactions[name] != nil:
+		return refuse(badTransaction, "the transaction %.100q is open already", name)
+	case len(c.transactions) >= transactionsMax:
+		return refuse(badTransaction, "a connection has at most %d open transactions", transactionsMax)
+	case c.transactions == nil:
+		c.transactions = map[string]*transaction{}
+	}
+	c.transactions[name] = &transaction{settles: map[*subscription]bool{}}
+	return nil
+}
+
+// sendIn adds a message to a transaction.
+func (c *connection) sendIn(tx *transaction, m *message.Published, r receipt) error {
+	if err := tx.Publish(m, false, &c.uncommitted); err != nil {
+		return err
+	}
+	if r.wanted {
+		tx.receipts = append(tx.receipts, r.id)
+		tx.Bytes, c.uncommitted = tx.Bytes+len(r.id), c.uncommitted+len(r.id)
+	}
+	if c.reserved > 0 {
+		return nil // the transaction inherits the body's reservation in forgetFrame
+	}
+	return c.AwaitMemory(c.received())
+}
+
+// finish runs the end of the transaction that a frame names, and forgets the transaction.
+func (c *connection) finish(f *wire.Frame, end func(*transaction) error) error {
+	tx, err := c.transactionOf(f)
+	if err != nil {
+		return err
+	}
+	if tx == nil {
+		return errNoTransaction(f)
+	}
+	delete(c.transactions, f.Text("transaction"))
+	err = end(tx)
+	c.uncommitted -= tx.Bytes
+	c.SetReceived(c.received())
+	for sub := range tx.settles {
+		if sub.hasEnded {
+			c.forgetIfSettled(sub)
+		}
+	}
+	return err
+}
+
+// abort acts on ABORT. The messages that the transaction has settled stay with the client.
+func (c *connection) abort(f *wire.Frame) error {
+	return c.finish(f, func(tx *transaction) error {
+		tx.RollBack()
+		return nil
+	})
+}
+
+// commit acts on COMMIT.
+func (c *connection) commit(f *wire.Frame) error {
+	return c.finish(f, func(tx *transaction) error {
+		if err := c.settled(); err != nil {
+			return err
+		}
+		routed, err := c.RouteTx(&tx.Transaction, c.s.o.Router, c.vhost, c.s.o.Now().UnixMilli())
+		if err == nil {
+			err = c.settler.Commit(c.holder, &tx.Transaction, routed)
+		}
+		if err != nil {
+			return err
+		}
+		c.s.countUnroutable(routed.Dropped)
+		c.s.counts.confirmed.Add(int64(tx.Published.Len()))
+		c.s.counts.confirmTimes.Add(c.Arrived.Elapsed(), tx.Published.Len())
+		c.due = append(c.due, tx.receipts...)
+		return c.settler.Conclude(&tx.Transaction)
+	})
+}
+
+func (c *connection) isInTransaction(sub *subscription) bool {
+	for _, tx := range c.transactions {
+		if tx.settles[sub] {
+			return true
+		}
+	}
+	return false
+}
