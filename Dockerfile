@@ -6,7 +6,7 @@ FROM scratch
 ARG BINARY=bin/polylog
 ARG VERSION=unknown
 LABEL org.opencontainers.image.title="Polylog" \
-      org.opencontainers.image.description="One broker for AMQP 0-9-1, Kafka and MQTT" \
+      org.opencontainers.image.description="One broker for AMQP, Kafka, MQTT and STOMP" \
       org.opencontainers.image.source="https://github.com/polylog-broker/polylog" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}"
@@ -15,6 +15,7 @@ LABEL org.opencontainers.image.title="Polylog" \
 COPY bin/image/root/ /
 COPY ${BINARY} /polylog
 # 5672 AMQP, 9092 Kafka, 1883 MQTT, 15672 management API, metrics and health, 7000 between the nodes of a cluster.
+# STOMP is off, so its usual ports 61613 and 15674 are not exposed.
 EXPOSE 5672 9092 1883 15672 7000
 VOLUME /data
 ENV POLYLOG_DATA=/data POLYLOG_KAFKA_LISTEN=:9092 POLYLOG_MQTT_LISTEN=:1883 POLYLOG_HTTP_LISTEN=:15672 POLYLOG_CONTAINER_GUESS=true

@@ -6,6 +6,7 @@
 //	hostile_test.go     a client that misbehaves harms nobody else
 //	shutdown_test.go    an orderly end tells clients and loses nothing
 //	mqtt_*_test.go      MQTT scales to many sessions, and works over WebSocket
+//	stomp*_test.go      STOMP keeps its promises, stores a broadcast once, and crosses
 //	upgrade*_test.go    the data and the clusters of each release can be upgraded
 //	install_test.go     go install from a git repository gives a broker that works
 //	rerun_test.go       running failed tests again hides no broken test

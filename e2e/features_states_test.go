@@ -36,6 +36,7 @@ var featureStates = map[string]func(*meeting){
 	"moved":       (*meeting).makeMoved,
 	"direct":      (*meeting).makeDirect,
 	"jms":         (*meeting).makeSubscribed,
+	"stomp":       (*meeting).makeSubscribedBySTOMP,
 	"adopted": func(m *meeting) { // by a declaration that is not durable
 		m.send = m.producerTo(m.queue, kgo.AllowAutoTopicCreation())
 		m.sendAll("abc")
@@ -272,6 +273,33 @@ func (m *meeting) makeClaimedAhead() {
 		conn.Close() // a restart may have ended it
 		m.beforeReading = func() {}
 		admin.CommandSoonSays(m.t, m.b, "topic show "+m.queue, " 0 unacknowledged")
+	}
+}
+
+// makeSubscribedBySTOMP makes a durable subscription of STOMP, whose subscriber is away. Another
+// subscriber reads the same destination through a feed.
+func (m *meeting) makeSubscribedBySTOMP() {
+	destination := "/topic/" + m.queue
+	m.queue = "stomp-" + m.queue
+	m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
+		c := client.DialSTOMP(m.t, m.b.STOMP)
+		err := c.Subscribe("0", destination, "durable:true", "auto-delete:false", "x-queue-name:"+m.queue, "ack:client")
+		if err = errors.Join(err, c.Disconnect()); err != nil {
+			return amqp.Queue{}, err
+		}
+		return ch.QueueDeclarePassive(m.queue, true, false, false, false, nil)
+	}
+	if m.create(); m.operation == "adopt" { // the implicit topic has no binding yet
+		m.sendAll("abc")
+	}
+	m.send = func(body string) {
+		c := client.DialSTOMP(m.t, m.b.STOMP)
+		must(m.t, errors.Join(c.Subscribe("0", destination), c.Send(destination, body)))
+		c.Expect(m.t, body)
+		must(m.t, c.Disconnect())
+	}
+	if m.operation != "adopt" {
+		m.sendAll("abc")
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 
 func TestProbeCrossesTheProtocolsAndLeavesNothing(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{TLS: true})
+	b := harness.Start(t, harness.Options{TLS: true, STOMP: true})
 	binary, err := harness.Binary()
 	must(t, err)
 	plain := []string{"probe", "-amqp", b.AMQP, "-kafka", b.Kafka, "-mqtt", b.MQTT}
@@ -22,6 +22,7 @@ func TestProbeCrossesTheProtocolsAndLeavesNothing(t *testing.T) {
 		{"", true, "AMQP received what was sent by AMQP, Kafka, MQTT\nKafka received"},
 		{"-kafka=", true, "MQTT received what was sent by AMQP, MQTT\n"},
 		{"-amqp tls://" + b.TLS.AMQP + " -kafka tls://" + b.TLS.Kafka + " -mqtt tls://" + b.TLS.MQTT + " -ca " + b.TLS.CA, true, "MQTT received"},
+		{"-stomp tls://" + b.TLS.STOMP + " -ca " + b.TLS.CA, true, "STOMP received what was sent by AMQP, Kafka, MQTT, STOMP\n"},
 		{"-mqtt tls://" + b.TLS.MQTT, false, "by MQTT: tls:"},
 		{"-user nobody -password-file -", false, "by AMQP: Exception (403)"},
 	} {

@@ -36,7 +36,7 @@ func (g *Gateway) discoverBridges() {
 	} else if g.plan.guess.guest {
 		g.log.Warn("guest may log in from the host and from containers on these networks, and so may every client that the engine's proxy relays "+
 			"(IPv6, rootless, Docker Desktop): publish ports on 127.0.0.1, or set users",
-			zap.Stringers("networks", g.bridges), zap.Bool("anonymous_mqtt", g.plan.guess.anonymous))
+			zap.Stringers("networks", g.bridges), zap.Bool("anonymous_mqtt", g.plan.guess.anonymous), zap.Bool("anonymous_stomp", g.plan.stomp.guesses))
 	}
 }
 

@@ -11,6 +11,8 @@
 #   exchanges             RabbitMQ: fanout to 10 queues, topic with 1,000 bindings, headers with 100
 #   features              RabbitMQ: TTL and length limit, reject to a dead-letter exchange, five priorities
 #   perftest              RabbitMQ, with its own PerfTest as the driver of both
+#   stomp                 RabbitMQ with its plugin: one queue
+#   stomp-broadcast       the same: one topic with 1,000 subscribers
 #   kafka                 Kafka with its defaults
 #   kafka-synced          Kafka that syncs before it acknowledges
 #   amqp-tls, kafka-tls   RabbitMQ and Kafka, with TLS on both sides
@@ -37,7 +39,7 @@ only=" $* "
 only=${only##* -only }
 only=,${only%% *},
 needed=()
-case $only in *,amqp,* | *,amqp-* | *,exchanges,* | *,features,* | *,idle,*) needed+=(rabbitmq) ;; esac
+case $only in *,amqp,* | *,amqp-* | *,exchanges,* | *,features,* | *,stomp* | *,idle,*) needed+=(rabbitmq) ;; esac
 case $only in *,kafka,* | *,kafka-*) needed+=(kafka) ;; esac
 case $only in *,failover,*) needed+=(rabbitmq kafka) ;; esac
 case $only in *,everyday,*) needed+=(rabbitmq kafka mosquitto) ;; esac

@@ -18,6 +18,7 @@ config:
     anonymous: none
   mqtt:
     anonymous: none
+  # stomp: {listen: ":61613", websocket: ":15674"}
 
 # Whether a pod tries `config` with the image before an install or upgrade changes anything.
 checkConfig: true

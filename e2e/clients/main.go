@@ -3,8 +3,9 @@
 //
 // Each program is a folder's file beside this one (python/pika_client.py, node/kafkajs_client.js,
 // tools/kcat.sh ...). It gets addresses in its environment (AMQP_ADDRESS, KAFKA_ADDRESS,
-// MQTT_ADDRESS, MQTT_WS_ADDRESS, NAME_PREFIX), checks what its client library can do, and prints
-// one line per check, `ok NAME` or `FAIL NAME: why`. The programs know nothing of Polylog: with
+// MQTT_ADDRESS, MQTT_WS_ADDRESS, STOMP_ADDRESS, STOMP_WS_ADDRESS, NAME_PREFIX), checks what its
+// client library can do, and prints one line per check, `ok NAME` or `FAIL NAME: why`. The programs
+// know nothing of Polylog: with
 // -peers they run against RabbitMQ, Apache Kafka and Mosquitto, which is how one sees that a check
 // asks for the right thing. Only those called crossing and moving, which use several protocols on
 // one log, need a Polylog.
@@ -81,6 +82,7 @@ const (
 	needAMQP need = 1 << iota
 	needKafka
 	needMQTT
+	needSTOMP
 	needOneLog     // the addresses are views of one log
 	needCommands   // POLYLOG is the binary, and its commands reach the broker at HTTP_ADDRESS
 	needManagement // RabbitMQ's management API is at HTTP_ADDRESS
@@ -111,6 +113,10 @@ var programs = []program{
 	{"amqp 1.0: rabbitmq's java client", needAMQP, []string{bash, "e2e/clients/spring/run.sh", "e2e/clients/boot/RabbitClient.java"}},
 	{"amqp 1.0: qpid jms", needAMQP, []string{bash, "e2e/clients/spring/run.sh", "e2e/clients/jms/JmsClient.java"}},
 	{"amqp 1.0: qpid jms, beyond rabbitmq", needCommands, []string{"env", "BEYOND_RABBITMQ=1", bash, "e2e/clients/spring/run.sh", "e2e/clients/jms/JmsClient.java"}},
+	{"stomp: spring's relay", needSTOMP, []string{bash, "e2e/clients/stomp/spring_relay.sh"}},
+	{"stomp: stompjs", needSTOMP, []string{node, "e2e/clients/node/stompjs_client.js"}},
+	{"stomp: stompjs, beyond rabbitmq", needCommands, []string{"env", "BEYOND_RABBITMQ=1", node, "e2e/clients/node/stompjs_client.js"}},
+	{"stomp: stomp.py", needSTOMP, []string{"bin/clients/stomp-python/bin/python", "e2e/clients/python/stomp_client.py"}},
 	{"moving: java", needCommands, []string{bash, "e2e/clients/spring/run.sh", "e2e/clients/spring/Moving.java"}},
 	{"moving: pika, confluent-kafka", needCommands, []string{python, "e2e/clients/python/moving.py"}},
 	{"crossing: odd records", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/odd_records.py"}},
@@ -231,12 +237,12 @@ func (s *suite) start() (end func(), err error) {
 		return nil, err
 	}
 	secret := "POLYLOG_HTTP_SECRET=" + rand.Text()
-	b, err := harness.Launch(harness.Options{Args: args, Env: []string{secret}})
+	b, err := harness.Launch(harness.Options{Args: args, Env: []string{secret}, STOMP: true})
 	if err != nil {
 		return nil, err
 	}
-	s.commands = []string{secret, "POLYLOG=" + binary, "HTTP_ADDRESS=" + b.HTTP}
-	s.amqp, s.kafka, s.mqtt, s.has = b.AMQP, b.Kafka, b.MQTT, needAMQP|needKafka|needMQTT|needOneLog|needCommands|needManagement
+	s.commands = []string{secret, "POLYLOG=" + binary, "HTTP_ADDRESS=" + b.HTTP, "STOMP_ADDRESS=" + b.STOMP, "STOMP_WS_ADDRESS=" + b.WebSTOMP}
+	s.amqp, s.kafka, s.mqtt, s.has = b.AMQP, b.Kafka, b.MQTT, needAMQP|needKafka|needMQTT|needSTOMP|needOneLog|needCommands|needManagement
 	if args == nil {
 		registry = b.HTTP + "/api/schemas"
 	}
@@ -247,11 +253,19 @@ func (s *suite) start() (end func(), err error) {
 
 // startPeers starts the other brokers, as far as the chosen programs need them.
 func (s *suite) startPeers() (end func(), err error) {
-	port, err := harness.FreePort()
-	if err != nil {
-		return nil, err
+	var rabbitMQ []string
+	for _, l := range [][2]string{
+		{"HTTP_ADDRESS", "management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = "},
+		{"STOMP_ADDRESS", "# plugin rabbitmq_stomp\nstomp.listeners.tcp.1 = 127.0.0.1:"},
+		{"STOMP_WS_ADDRESS", "# plugin rabbitmq_web_stomp\nweb_stomp.tcp.ip = 127.0.0.1\nweb_stomp.tcp.port = "},
+	} {
+		port, err := harness.FreePort()
+		if err != nil {
+			return nil, err
+		}
+		s.commands = append(s.commands, fmt.Sprint(l[0], "=127.0.0.1:", port))
+		rabbitMQ = append(rabbitMQ, strings.Split(fmt.Sprint(l[1], port), "\n")...)
 	}
-	s.commands = []string{fmt.Sprint("HTTP_ADDRESS=127.0.0.1:", port)}
 	var started []*harness.Peer
 	end = func() {
 		for _, p := range started {
@@ -264,7 +278,7 @@ func (s *suite) startPeers() (end func(), err error) {
 		launch  func(...string) (*harness.Peer, error)
 		config  []string
 	}{
-		{needAMQP | needManagement, &s.amqp, harness.LaunchRabbitMQ, []string{"management.tcp.ip = 127.0.0.1", fmt.Sprint("management.tcp.port = ", port)}},
+		{needAMQP | needSTOMP | needManagement, &s.amqp, harness.LaunchRabbitMQ, rabbitMQ},
 		{needKafka, &s.kafka, harness.LaunchKafka, nil},
 		{needMQTT, &s.mqtt, harness.LaunchMosquitto, []string{harness.MosquittoListener(s.websocket), "protocol websockets"}},
 	} {
@@ -357,9 +371,13 @@ func (s *suite) runProgram(ctx context.Context, p program, env ...string) {
 	argv := append(p.argv[:len(p.argv):len(p.argv)], s.options.checks...)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir = s.root
+	var modules []string
+	for _, folder := range []string{"node", "stomp-node", "page"} {
+		modules = append(modules, filepath.Join(s.root, "bin/clients", folder, "node_modules"))
+	}
 	cmd.Env = append(os.Environ(), "AMQP_ADDRESS="+s.amqp, "KAFKA_ADDRESS="+s.kafka, "NAME_PREFIX="+s.prefix,
 		"MQTT_ADDRESS="+s.mqtt, "MQTT_WS_ADDRESS="+s.websocket,
-		"NODE_PATH="+filepath.Join(s.root, "bin/clients/node/node_modules"), "PYTHONDONTWRITEBYTECODE=1")
+		"NODE_PATH="+strings.Join(modules, ":"), "PYTHONDONTWRITEBYTECODE=1")
 	cmd.Env = slices.Concat(cmd.Env, s.commands, env)
 	// A group of its own, since programs have children that must go with it.
 	cmd.SysProcAttr = harness.OwnGroup()

@@ -25,6 +25,7 @@ const readyLimit = 60 * time.Second
 type Options struct {
 	Alone  bool     // one node, also where tests have several (spread.go)
 	TLS    bool     // every protocol is also served with TLS, and nodes use it among themselves (tls.go)
+	STOMP  bool     // STOMP is served too (stomp.go)
 	Binary string   // the polylog binary; "": the one that the function Binary builds
 	Dir    string   // data directory; "": a temporary one
 	Args   []string // further arguments of polylog serve
@@ -39,6 +40,7 @@ type Options struct {
 // stop, kill or restart it; the addresses never change.
 type Broker struct {
 	AMQP, Kafka, MQTT, HTTP string // addresses, host:port
+	STOMP, WebSTOMP         string // empty unless they were asked for
 	Dir                     string // data directory
 
 	TLS *TLS // nil unless it was asked for
@@ -97,6 +99,11 @@ func Launch(o Options) (*Broker, error) {
 	b.args = append([]string{binary, "serve", "--data", b.Dir, "--amqp", b.AMQP, "--kafka", b.Kafka, "--mqtt", b.MQTT, "--http", b.HTTP}, o.Args...)
 	if o.TLS {
 		if err := b.addTLS(filepath.Join(temp, "certs"), "127.0.0.1"); err != nil {
+			return nil, errors.Join(err, os.RemoveAll(temp))
+		}
+	}
+	if o.STOMP {
+		if err := b.addSTOMP("127.0.0.1"); err != nil {
 			return nil, errors.Join(err, os.RemoveAll(temp))
 		}
 	}

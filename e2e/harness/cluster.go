@@ -23,6 +23,7 @@ type ClusterOptions struct {
 	// DiskBytes gives each node a disk of this size that can be filled, where that is possible.
 	DiskBytes int64
 	TLS       bool     // as in Options
+	STOMP     bool     // as in Options
 	Idle      bool     // the nodes are not started
 	Args      []string // further arguments of polylog serve, for all
 	Env       []string // further environment, for all
@@ -136,9 +137,12 @@ func (c *Cluster) node(name string, p place, address string) (*Broker, error) {
 		"--amqp", b.AMQP, "--kafka", b.Kafka, "--mqtt", b.MQTT, "--http", b.HTTP,
 	}, c.options.Args...)
 	if c.options.TLS {
-		return b, b.addTLS(filepath.Join(c.temp, "certs"), p.client)
+		err = b.addTLS(filepath.Join(c.temp, "certs"), p.client)
 	}
-	return b, nil
+	if err == nil && c.options.STOMP {
+		err = b.addSTOMP(p.client)
+	}
+	return b, err
 }
 
 // Add prepares one more node, which is not started.

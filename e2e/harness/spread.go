@@ -42,7 +42,7 @@ func SimulateCluster(t *testing.T) {
 // launchSpread starts a cluster that looks like one broker: the first node, which takes the others
 // along, at addresses that spread connections over all.
 func launchSpread(o Options, nodes int) (*Broker, error) {
-	c, err := LaunchCluster(ClusterOptions{Nodes: nodes, TLS: o.TLS, Args: o.Args, Env: o.Env})
+	c, err := LaunchCluster(ClusterOptions{Nodes: nodes, TLS: o.TLS, STOMP: o.STOMP, Args: o.Args, Env: o.Env})
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,12 @@ func launchSpread(o Options, nodes int) (*Broker, error) {
 		func(b *Broker) *string { return &b.AMQP },
 		func(b *Broker) *string { return &b.Kafka },
 		func(b *Broker) *string { return &b.MQTT },
+		func(b *Broker) *string { return &b.STOMP },
+		func(b *Broker) *string { return &b.WebSTOMP },
 	} {
+		if *at(b) == "" {
+			continue
+		}
 		s := &spread{}
 		for _, n := range c.Nodes {
 			s.to = append(s.to, *at(n))

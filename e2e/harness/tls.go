@@ -14,6 +14,7 @@ import (
 // it accepts client certificates without demanding them. The addresses lead to this node alone.
 type TLS struct {
 	AMQP, Kafka, MQTT, WebSocket, HTTP string // addresses, host:port
+	STOMP, WebSTOMP                    string // with Options.STOMP
 	Dir                                string // as polylog certs fills it; the nodes of a cluster share it
 	CA                                 string // the authority's certificate, a PEM file
 }

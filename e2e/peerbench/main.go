@@ -23,7 +23,7 @@ import (
 // comparison is the broker to compare with, and what `polylog bench` is told about the two.
 type comparison struct {
 	name  string
-	part  string // of polylog bench: amqp, amqp10, kafka, mqtt or lag
+	part  string // of polylog bench: amqp, amqp10, stomp, kafka, mqtt or lag
 	start starter
 	loads []string
 }
@@ -50,14 +50,16 @@ var comparisons = []comparison{
 	{"amqp10", "amqp10", beside(1, one(harness.LaunchRabbitMQ)), []string{"-producers", "1,2", "-consumers", "1,2", "-steady", "0", "-latency-target", "0"}},
 	{"exchanges", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-exchange", "fanout,topic,headers", "-steady", "0", "-latency-target", "0"}},
 	{"features", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-feature", "limits,dead-letter,priority", "-steady", "0", "-latency-target", "0"}},
+	{"stomp", "stomp", withSTOMP, []string{"-steady", "0"}},
+	{"stomp-broadcast", "stomp", withSTOMP, []string{"-broadcast", "-consumers", "1000", "-size", "100", "-target", "10", "-steady", "0"}},
 	{"kafka", "kafka", beside(1, one(harness.LaunchKafka, deletesAtOnce)), kafkaLoads("3")},
 	{"kafka-synced", "kafka", beside(1, named("Kafka, synced", one(harness.LaunchKafka, deletesAtOnce, synced))), kafkaLoads("3")},
 	{"amqp-tls", "amqp", withTLS(rabbitMQWithTLS), []string{"-target", "10", "-steady", "0", "-latency-target", "0"}},
 	{"kafka-tls", "kafka", withTLS(kafkaWithTLS), kafkaLoads("3", "-steady", "0")},
 	{"permissions", "amqp", limitedAndGuest, []string{"-target", "0.97", "-steady", "0", "-latency-target", "0"}},
 	{name: "kafka-transactions", part: "transactions"}, // see transactions.go
-	{name: "perftest", part: "perftest"}, // see perftest.go
-	{name: "mqtt", part: "mqtt"},         // see mqtt.go
+	{name: "perftest", part: "perftest"},               // see perftest.go
+	{name: "mqtt", part: "mqtt"},                       // see mqtt.go
 	{
 		// As many queues as there are clients, on the nodes in turn: each queue of RabbitMQ has a leader
 		// of its own, so that all nodes have work.
@@ -168,7 +170,7 @@ func polylogOf(close func() error, nodes ...*harness.Broker) *contestant {
 // between returns which brokers `polylog bench` drives. theirs may be nil.
 func (c comparison) between(ours, theirs *contestant) []string {
 	switch c.part {
-	case "amqp", "amqp10":
+	case "amqp", "amqp10", "stomp":
 		return []string{"-url", urls(ours.amqp), "-against", urls(theirs.amqp)}
 	case "kafka":
 		return []string{"-broker", strings.Join(ours.kafka, ","), "-against", strings.Join(theirs.kafka, ",")}

@@ -1,5 +1,5 @@
-// Package bench measures a broker through AMQP, Kafka or MQTT. It works with Polylog and with other
-// brokers, and implements `polylog bench amqp`, `amqp10`, `kafka`, `mqtt` and `lag`.
+// Package bench measures a broker through AMQP, Kafka, MQTT or STOMP. It works with Polylog and
+// with other brokers, and implements all of `polylog bench` but `log`.
 //
 // A load has producers and consumers, each with its own connection. Every message carries its
 // sender, its number and the time. A run reports the rate, the latencies of confirms and
@@ -13,6 +13,6 @@
 // careful client does, and removes its queues and topics after the run if the protocol can.
 //
 // Start reading at load.go (the parameters) and run.go (one round). broker.go has the interface
-// that amqp.go, kafka.go and mqtt.go implement. compare.go alternates between two brokers.
+// that each protocol's file implements. compare.go alternates between two brokers.
 // docs/reference/benchmarks.md explains the results.
 package bench

@@ -27,7 +27,8 @@ type Load struct {
 	Routing  // AMQP only
 	// Feature is "", limits, dead-letter or priority, see feature.go. AMQP only.
 	Feature string
-	// Broadcast means that every consumer gets every message, as if it had its own queue. MQTT only.
+	// Broadcast means that every consumer gets every message, as if it had its own queue. MQTT and
+	// STOMP only.
 	Broadcast bool
 }
 

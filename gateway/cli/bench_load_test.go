@@ -58,7 +58,8 @@ func TestBenchOfBrokersRefusesWhatItDoesNotUnderstand(t *testing.T) {
 		{"mqtt -qos 3", "the QoS is 0, 1 or 2, not 3"},
 		{"mqtt -against localhost", `-against: "localhost" is not of the form mqtt://`},
 		{"mqtt -producers 201 -consumers 200", "producers times consumers must be at most 40000, not 40200"},
-		{"stomp", `unknown command "stomp"`},
+		{"xmpp", `unknown command "xmpp"`},
+		{"stomp -url amqp://a", "not of the form stomp://"},
 	} {
 		code, stdout, stderr := output(func(env Env) int { return Run(t.Context(), env, append([]string{"bench"}, strings.Fields(c.args)...)) })
 		if code != ExitUsage || stdout != "" || !strings.Contains(stderr, c.stderr) {

@@ -14,7 +14,7 @@ func probeCommand() Command {
 		Summary: "send a message by each protocol, and read it by each",
 		Usage: `polylog probe [flags]
 
-Declares a queue polylog-probe-... in one vhost, sends a message to it by AMQP, Kafka and MQTT, reads all three by each
+Declares a queue polylog-probe-... in one vhost, sends a message to it by each protocol, reads all of them by each
 protocol, and deletes the queue. It also connects to the address that each node advertises to Kafka clients.
 An address is HOST:PORT, or tls://HOST:PORT. The exit status is 0 if every message arrived.
 
@@ -31,6 +31,7 @@ func runProbe(ctx context.Context, env Env, args []string) int {
 	fs.StringVar(&b.AMQP, "amqp", "127.0.0.1:5672", "reach AMQP at `ADDR`")
 	fs.StringVar(&b.Kafka, "kafka", "127.0.0.1:9092", "reach Kafka at `ADDR`; \"\" leaves it out")
 	fs.StringVar(&b.MQTT, "mqtt", "127.0.0.1:1883", "reach MQTT at `ADDR`; \"\" leaves it out")
+	fs.StringVar(&b.STOMP, "stomp", "", "also reach STOMP, at `ADDR`")
 	fs.StringVar(&b.Vhost, "vhost", "", "the `VHOST` (default /)")
 	timeout := fs.Duration("timeout", 30*time.Second, "give up after so `LONG`")
 	trustFlag(fs, "tls://", &b.Trust)

@@ -13,6 +13,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -32,8 +33,13 @@ const (
 	nameBytes = 16
 )
 
+// IsName reports whether a name has the form of a feed's.
+func IsName(name string) bool {
+	return len(name) == len(Prefix)+base64.RawURLEncoding.EncodedLen(nameBytes) && strings.HasPrefix(name, Prefix)
+}
+
 // Name returns the name of the feed for a binding, which is the same on all nodes. A client cannot
-// compute it. Otherwise it could read or fill the feed by name, past its rights on the exchange.
+// compute it, so it cannot take the name beforehand.
 func Name(ctx context.Context, s *logstore.Store, binding ...string) (string, error) {
 	salt, exists := s.Get(saltKey)
 	for ; !exists; salt, exists = s.Get(saltKey) {

@@ -130,7 +130,7 @@ func (p *Principal) missing(wanted Right, r Resource) Right {
 	switch {
 	case s.ended != nil:
 		return wanted
-	case s.allowsAll && !r.internal && !r.undelivered && r.Kind != KindCluster && !(r.mqtt && s.limitsMQTT):
+	case s.allowsAll && !r.internal && !r.undelivered && !(r.feed && s.limitsKeys) && r.Kind != KindCluster && !(r.mqtt && s.limitsMQTT):
 		return 0
 	}
 	last := &s.lastOther
@@ -194,6 +194,10 @@ func (p *Principal) decide(s *state, wanted Right, r Resource) (given Right, err
 	}
 	if r.undelivered && !hasTag(s.tags, TagAdministrator) { // it has the messages of every queue
 		given = given&(Describe|DescribeConfigs) | acls.byName
+	}
+	// By a feed's name a user would get past its rights on the exchange and the key.
+	if r.feed && !hasTag(s.tags, TagAdministrator) {
+		given &= Describe | DescribeConfigs
 	}
 	return given &^ acls.denied, err
 }

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"github.com/polylog-broker/polylog/internal/feed"
 	"strconv"
 	"strings"
 
@@ -74,13 +75,13 @@ type Resource struct {
 	Kind Kind
 	Name string // of a topic: its own name, not the escaped one that Kafka clients use
 
-	queue, mqtt, internal, undelivered bool
+	queue, mqtt, internal, undelivered, feed bool
 }
 
 // Topic returns the resource of a topic or queue that exists.
 func Topic(t *topic.Topic) Resource {
 	declaredByAMQP := t.IsQueue() || t.MovedTo != "" || t.Arguments != nil
-	return Resource{Kind: KindTopic, Name: t.Name, queue: declaredByAMQP, mqtt: t.IsMQTT(), internal: t.Internal, undelivered: t.Undelivered}
+	return Resource{Kind: KindTopic, Name: t.Name, queue: declaredByAMQP, mqtt: t.IsMQTT(), internal: t.Internal, undelivered: t.Undelivered, feed: feed.IsName(t.Name)}
 }
 
 // FindQueue returns the resource of a name that an AMQP client gives, whether or not it exists.

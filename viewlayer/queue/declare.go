@@ -118,6 +118,7 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	if v.asksForUndelivered(d) {
 		return v.topics.Create(ctx, undeliveredSpec(d.Namespace)) // a consumer has come before the first message
 	}
+	d.closedToMQTT = d.closedToMQTT || d.Purpose == forFeed
 	s, err := v.specOf(d)
 	if err == nil {
 		err = v.govern(&s, d, false)
@@ -227,7 +228,7 @@ func (d *Declaration) matches(t *topic.Topic) error {
 	switch {
 	case d.Exclusive != (t.Owner != ""):
 		return &LockedError{t.Namespace, t.Name}
-	case d.Durable != t.Durable && !d.Exclusive: // an exclusive queue ends with its connection anyway
+	case d.Durable != t.Durable && !d.Exclusive && d.Purpose != forFeed: // those end with their clients anyway
 		return differs("durable", strconv.FormatBool(t.Durable), strconv.FormatBool(d.Durable))
 	case d.AutoDelete != t.AutoDelete:
 		return differs("auto_delete", strconv.FormatBool(t.AutoDelete), strconv.FormatBool(d.AutoDelete))

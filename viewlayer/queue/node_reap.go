@@ -177,13 +177,12 @@ func (r *reaping) bound(ctx context.Context) error {
 	return cmp.Or(v.deleteTopics(ctx, ts)...)
 }
 
-// unused deletes the auto-delete queues whose last consumer is gone. A single node skips that at
-// its start and keeps their messages, because it expects the consumers to reconnect.
+// unused deletes the auto-delete queues whose last consumer is gone. At its start a single node
+// keeps them and their messages, because it expects the consumers to reconnect. It deletes only the
+// feeds that a cluster's backup has brought.
 func (r *reaping) unused(ctx context.Context) error {
 	v := r.v
-	if r.opening && !v.shared {
-		return nil
-	}
+	onlyFeeds := r.opening && !v.shared
 	var ids []topic.ID
 	v.store.Scan(latestPrefix, func(key string, value []byte) bool {
 		if len(value) > 0 && value[0] == latestAutoDelete {
@@ -197,7 +196,7 @@ func (r *reaping) unused(ctx context.Context) error {
 		switch {
 		case errors.As(err, &unknown):
 			continue
-		case err == nil && t.AutoDelete:
+		case err == nil && t.AutoDelete && (!onlyFeeds || isFeed(t)):
 			err = v.deleteUnused(ctx, t)
 		}
 		if err != nil {

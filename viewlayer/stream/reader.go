@@ -187,8 +187,12 @@ func (r *Reader) read() (atEnd bool, err error) {
 	var cold partition.Cold
 	for range r.shards {
 		r.part = (r.part + 1) % len(r.shards)
-		if more, err := r.records.Load(r.store, r.shards[r.part], r.offsets[r.part], size); !cold.Skips(err) && (err != nil || more) {
+		more, err := r.records.Load(r.store, r.shards[r.part], r.offsets[r.part], size)
+		if !cold.Skips(err) && (err != nil || more) {
 			return false, err
+		}
+		if err == nil { // all the rest may have been removed
+			r.skipTo(r.records.Resume())
 		}
 	}
 	return cold.Err == nil, cold.Err

@@ -8,6 +8,8 @@
   (list "mqtt" "mqtt" "listen" ":1883") (list "mqtts" "mqtt" "listen_tls" (and $tls ":8883"))
   (list "http" "http" "listen" ":15672") (list "https" "http" "listen_tls" (and $tls ":15671"))
   (list "websocket" "websocket" "listen" "") (list "websocket-tls" "websocket" "listen_tls" "")
+  (list "stomp" "stomp" "listen" "") (list "stomps" "stomp" "listen_tls" "")
+  (list "web-stomp" "stomp" "websocket" "") (list "web-stomp-tls" "stomp" "websocket_tls" "")
   (list "schemas" "schemas" "listen" "") (list "schemas-tls" "schemas" "listen_tls" "") }}
   {{- $section := index . 1 }}
   {{- $key := index . 2 }}

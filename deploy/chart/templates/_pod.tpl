@@ -34,7 +34,8 @@ that restarts during an upgrade would read the settings of the new one.
 {{- define "polylog.configAnnotation" -}}
 {{- /* An empty "config:" in a values file deletes the defaults, and must not admit anonymous clients. */}}
 {{- $config := .Values.config | default dict | deepCopy }}
-{{- range list "kafka" "mqtt" }}
+{{- /* Older images know no section stomp. */}}
+{{- range list "kafka" "mqtt" (and $config.stomp "stomp") | compact }}
   {{- $section := get $config . | default dict }}
   {{- $_ := set $config . (set $section "anonymous" ($section.anonymous | default "none")) }}
 {{- end -}}

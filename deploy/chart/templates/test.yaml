@@ -31,6 +31,11 @@ spec:
         - --{{ $plain }}=
         {{- end }}
         {{- end }}
+        {{- if $listeners.stomp }}
+        - --stomp={{ $host }}:{{ $listeners.stomp.port }}
+        {{- else if $listeners.stomps }}
+        - --stomp=tls://{{ $host }}:{{ $listeners.stomps.port }}
+        {{- end }}
         {{- $vhosts := get (.Values.config | default dict) "vhosts" }}
         {{- if and $vhosts (kindIs "slice" $vhosts) (not (has "/" $vhosts)) }}
         - {{ printf "--vhost=%v" (first $vhosts) | quote }}

@@ -18,6 +18,8 @@ declare namespace Api {
   // The broker as a whole. Optional fields need the tag monitoring, or a majority of the nodes.
 
   type Protocol = 'amqp' | 'kafka' | 'mqtt'
+  /** A topic counts the deliveries of STOMP with those of AMQP. */
+  type Served = Protocol | 'stomp'
   type Listener = { protocol: string; port: number }
   type Problem = {
     severity: 'error' | 'warning'
@@ -30,7 +32,7 @@ declare namespace Api {
   type Node = { name: string; running: boolean; leader?: boolean } & Partial<
     Record<'mem_used' | 'disk_used' | 'disk_free', number>
   >
-  type Series = `${Protocol}_${'in' | 'out'}` | 'backlog' | 'mem_used' | 'fullest_disk_used'
+  type Series = `${Served}_${'in' | 'out'}` | 'backlog' | 'mem_used' | 'fullest_disk_used'
 
   interface Overview {
     cluster_name: string
@@ -41,7 +43,7 @@ declare namespace Api {
       backlog?: number
       problems: Problem[]
       time?: number
-      protocols?: Partial<Record<Protocol, { connections: number; in_details: Rate; out_details: Rate }>>
+      protocols?: Partial<Record<Served, { connections: number; in_details: Rate; out_details: Rate }>>
       nodes?: Node[]
       fullest_node?: string
       tolerates?: { failures: number; reasons: string[]; holders?: string[] }

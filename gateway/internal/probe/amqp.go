@@ -44,7 +44,7 @@ func (c *amqpClient) subscribe() (err error) {
 	if _, err := c.channel.QueueDeclare(c.queue, true, false, false, false, expiry); err != nil {
 		return err
 	}
-	if c.deliveries, err = c.channel.Consume(c.queue, "", false, false, false, false, nil); err != nil {
+	if c.deliveries, err = c.channel.Consume(c.queue, c.queue, false, false, false, false, nil); err != nil {
 		return err
 	}
 	return c.channel.Confirm(false)
@@ -73,6 +73,14 @@ func (c *amqpClient) receive(ctx context.Context) ([]string, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+// leave ends the consumer, and requeues its messages.
+func (c *amqpClient) leave() error {
+	if err := c.channel.Cancel(c.queue, false); err != nil {
+		return err
+	}
+	return c.channel.Nack(0, true, true)
 }
 
 func (c *amqpClient) close() error {

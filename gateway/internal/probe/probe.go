@@ -20,13 +20,13 @@ import (
 // tlsPrefix begins the address of a listener with TLS.
 const tlsPrefix = "tls://"
 
-// Broker says how to reach a broker. An address is HOST:PORT or tls://HOST:PORT. Kafka and MQTT are
+// Broker says how to reach a broker. An address is HOST:PORT or tls://HOST:PORT. All but AMQP are
 // left out if their address is empty.
 type Broker struct {
-	AMQP, Kafka, MQTT string
-	User, Password    string
-	Vhost             string         // empty: /, which the logins then do not name
-	Trust             *x509.CertPool // nil: the system's authorities
+	AMQP, Kafka, MQTT, STOMP string
+	User, Password           string
+	Vhost                    string         // empty: /, which the logins then do not name
+	Trust                    *x509.CertPool // nil: the system's authorities
 }
 
 // loginName returns the user name for Kafka and MQTT, in which it also chooses the vhost.
@@ -52,7 +52,7 @@ func (b *Broker) Run(ctx context.Context, out io.Writer) (err error) {
 	for _, p := range []struct {
 		name, address string
 		connect       func(ctx context.Context, queue string) (client, error)
-	}{{"AMQP", b.AMQP, b.connectAMQP}, {"Kafka", b.Kafka, b.connectKafka}, {"MQTT", b.MQTT, b.connectMQTT}} {
+	}{{"AMQP", b.AMQP, b.connectAMQP}, {"Kafka", b.Kafka, b.connectKafka}, {"MQTT", b.MQTT, b.connectMQTT}, {"STOMP", b.STOMP, b.connectSTOMP}} {
 		if p.address == "" {
 			continue
 		}
@@ -69,6 +69,11 @@ func (b *Broker) Run(ctx context.Context, out io.Writer) (err error) {
 		}
 	}
 	for _, name := range names {
+		if name == "STOMP" {
+			if err := clients["AMQP"].(*amqpClient).leave(); err != nil {
+				return fmt.Errorf("giving the messages back by AMQP: %w", err)
+			}
+		}
 		if err := receiveAll(ctx, clients[name], names); err != nil {
 			return fmt.Errorf("receiving by %s: %w", name, err)
 		}

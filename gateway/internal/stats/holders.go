@@ -64,7 +64,7 @@ func (st *Stats) holdersHere(q *holdersQuestion) []HolderConnection {
 		return all
 	}
 	for _, conn := range st.selectClients(q.Of) {
-		protocol, _, _ := strings.Cut(conn.Protocol, " ")
+		protocol, _, _ := strings.Cut(strings.TrimPrefix(conn.Protocol, "Web "), " ")
 		for _, i := range wanted[peer{strings.ToLower(protocol), conn.Conn.RemoteAddr().String()}] {
 			about := conn.About()
 			all[i] = HolderConnection{conn.name, cmp.Or(about.Name, about.Container)}

@@ -172,7 +172,7 @@ func (st *Stats) SampleNode(context.Context) (time.Duration, error) {
 	if totals := s.totals.Load(); totals != nil {
 		latest["backlog"] = float64(totals.all.Backlog)
 	}
-	for _, protocol := range []string{"amqp", "kafka", "mqtt"} {
+	for _, protocol := range []string{"amqp", "kafka", "mqtt", "stomp"} {
 		for _, name := range []string{protocol + "_in", protocol + "_out"} {
 			if _, isServed := n.Counters[name]; isServed {
 				latest[name] = entry(s.node.rates(name), 0)

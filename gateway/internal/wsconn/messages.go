@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"net"
+	"slices"
 	"sync"
 	"unicode/utf8"
 
@@ -32,8 +33,22 @@ func (c *Conn) MarkMessage(room []byte) {
 // frameBuffers let many messages share a system call, without a buffer for each connection.
 var frameBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-// writeMessages sends a piece of a run of marked messages. After an error it cannot be repeated.
-func (c *Conn) writeMessages(p []byte) (int, error) {
+// copiedMax bounds what is copied at once. No budget counts it while a slow client blocks the
+// write.
+const copiedMax = 24 << 10
+
+// writeMessages sends a part of a run of marked messages. After an error it cannot be repeated.
+func (c *Conn) writeMessages(p []byte) (n int, err error) {
+	for piece := range slices.Chunk(p, copiedMax) {
+		if err := c.writePiece(piece); err != nil {
+			return n, err
+		}
+		n += len(piece)
+	}
+	return n, c.sendPong()
+}
+
+func (c *Conn) writePiece(p []byte) error {
 	out := frameBuffers.Get().(*bytes.Buffer)
 	defer frameBuffers.Put(out)
 	out.Reset()
@@ -44,10 +59,7 @@ func (c *Conn) writeMessages(p []byte) (int, error) {
 	}
 	c.writable = err == nil
 	c.writeMu.Unlock()
-	if err != nil {
-		return 0, err
-	}
-	return len(p), c.sendPong()
+	return err
 }
 
 // appendFrames replaces marks by headers. The caller holds writeMu.

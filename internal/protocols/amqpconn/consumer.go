@@ -2,6 +2,7 @@ package amqpconn
 
 import (
 	"container/list"
+	"slices"
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -57,6 +58,16 @@ func (c *Conn) starve(to *Consumer) {
 	if !to.starved {
 		to.starved = true
 		c.starved = append(c.starved, to)
+	}
+}
+
+// Forget takes a consumer that has ended out of those that Drained wakes.
+func (c *Conn) Forget(ended *Consumer) {
+	c.starving.Lock()
+	defer c.starving.Unlock()
+	if ended.starved {
+		ended.starved = false
+		c.starved = slices.DeleteFunc(c.starved, func(other *Consumer) bool { return other == ended })
 	}
 }
 

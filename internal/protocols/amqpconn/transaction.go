@@ -21,7 +21,7 @@ type Transaction struct {
 	// settled holds the deliveries that were taken out of each ledger. They count against the prefetch
 	// until the commit.
 	settled []takenFrom
-	places  map[*Ledger]int // in settled
+	places  map[*Ledger]int // in settled, except for the first
 }
 
 // takenFrom is the entries of one ledger, by how they end. basic.recover is not transactional.
@@ -68,8 +68,11 @@ func (tx *Transaction) Settle(l *Ledger, how Settlement, es []Entry) error {
 	if tx.Deliveries += len(es); tx.Deliveries > TxDeliveriesMax {
 		return &TxLimitError{"a transaction settles at most %d deliveries", TxDeliveriesMax}
 	}
-	place, known := tx.places[l]
-	if !known {
+	place := tx.places[l]
+	switch {
+	case len(tx.settled) == 0:
+		tx.settled = append(tx.settled, takenFrom{ledger: l})
+	case tx.settled[place].ledger != l:
 		if tx.places == nil {
 			tx.places = map[*Ledger]int{}
 		}

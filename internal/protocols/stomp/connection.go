@@ -44,6 +44,8 @@ type connection struct {
 	unsynced bool     // a SEND, ACK or NACK has come since the last receipt
 	// failure says why a message was not stored. Any goroutine may set it, and no receipt follows.
 	failure atomic.Pointer[refusal]
+	// untold is the first refusal of a message without a receipt. It takes the next receipt's place.
+	untold atomic.Pointer[refusal]
 	// At most one of these is set. It says what came last: a requeue, or a message for a queue that
 	// refuses messages while it is full.
 	hasRequeued, mayBeRefused bool
@@ -110,6 +112,9 @@ type socketReader connection
 func (r *socketReader) Read(p []byte) (int, error) {
 	c := (*connection)(r)
 	c.flushCounts()
+	if c.sending != nil {
+		c.sending.hasCaughtUp = false
+	}
 	if err := c.writeDueReceipts(); err != nil {
 		return 0, err
 	}
@@ -213,6 +218,9 @@ func (c *connection) take(f *wire.Frame) error {
 	case wire.Disconnect:
 		if err := c.sync(); err != nil {
 			return err
+		}
+		if untold := c.untold.Load(); untold != nil && r.wanted {
+			return untold
 		}
 		return disconnect(r)
 	case wire.Ack, wire.Nack:

@@ -200,8 +200,12 @@ func (sub *subscription) appendMessage(b []byte, r *renderer, d *queue.Delivery,
 	}
 	b = append(strconv.AppendBool(append(b, "redelivered:"...), d.Redelivered), '\n')
 	b = wire.AppendLength(b, len(m.Body))
+	if sub.origin.Streamed {
+		b = append(strconv.AppendInt(append(b, message.HeaderStreamOffset+":"...), d.Offset, 10), '\n')
+		b = append(strconv.AppendInt(append(b, message.HeaderPartition+":"...), int64(d.Partition), 10), '\n')
+	}
 	if r.properties.Parse(m.Properties) == nil { // the converter makes no others
-		b = r.appendProperties(b, v)
+		b = r.appendProperties(b, v, sub.origin.Streamed)
 	}
 	return c.encoder.End(b, start, m.Body)
 }

@@ -53,7 +53,7 @@ func destinationOf(f *wire.Frame) (d destination, err error) {
 	rest := d.text[len(d.prefix):]
 	switch d.prefix {
 	case "":
-		if strings.HasPrefix(rest, "/") {
+		if strings.HasPrefix(strings.TrimSpace(rest), "/") {
 			return d, refuse("Unknown destination", "'%.255s' is not a valid destination; it must begin with one of %s", text, strings.Join(prefixes, ", "))
 		}
 		d.prefix = queuePrefix

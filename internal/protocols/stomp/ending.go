@@ -28,9 +28,7 @@ func (c *connection) end(cause error) {
 	c.parser.Forget()
 	c.transactions = nil
 	c.SetReceived(0)
-	c.s.o.Clients.Remove(&c.Listed)
 	c.StopWatchingRights()
-	c.pulse.Stop()
 
 	leaves, isClean := errors.AsType[disconnect](cause)
 	r, isRefusal := errors.AsType[*refusal](cause)
@@ -47,6 +45,7 @@ func (c *connection) end(cause error) {
 	}
 	c.fallSilent(nil)
 	c.takeDown(why)
+	c.s.o.Clients.Remove(&c.Listed) // so late that an operator can end a wait for the disk
 	if isClean && leaves.wanted {
 		c.out.End(c.appendReceipt(c.out.Begin(), leaves.id))
 	}
@@ -75,6 +74,7 @@ func (c *connection) sayGoodbye(r *refusal) {
 
 // fallSilent ends deliveries and receipts. It writes an ERROR as the last frame, unless r is nil.
 func (c *connection) fallSilent(r *refusal) {
+	c.pulse.Stop()
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	if r != nil {

@@ -2,6 +2,7 @@ package stomp
 
 import (
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -32,7 +33,8 @@ func (c *connection) mayShare(req *request, d queue.Declaration) bool {
 }
 
 // openFeed subscribes to the feed of a binding. The client needs the rights for the queue own,
-// which it does not get, so that permissions mean what they mean in RabbitMQ.
+// which it does not get, so that permissions mean what they mean in RabbitMQ. It returns
+// nil without an error if the feed cannot be used.
 func (c *connection) openFeed(req *request, own queue.Declaration, b *exchange.Binding) (*subscription, error) {
 	o := &c.s.o
 	if err := c.Rights().Allow(access.Create|access.Consume, access.QueueNamed(own.Name)); err != nil {
@@ -49,12 +51,17 @@ func (c *connection) openFeed(req *request, own queue.Declaration, b *exchange.B
 	if d.Arguments, err = arguments.Table(); err != nil {
 		return nil, err
 	}
-	if _, err := o.Queues.Declare(c.Waits, d); err != nil {
+	if _, err := o.Queues.Declare(c.Waits, d); is[*queue.InequivalentError](err) || is[*queue.LockedError](err) {
+		return nil, nil // an operator has made a queue of that name
+	} else if err != nil {
 		return nil, err
 	}
 	q, err := o.Queues.Find(c.vhost, name, "")
 	if err != nil {
 		return nil, err
+	}
+	if c.isCutOff(q, b.Source) && c.Pause(bindingTime) && c.isCutOff(q, b.Source) {
+		return nil, nil
 	}
 	sub := c.newSubscription(req, q)
 	sub.needs, sub.ownName, sub.origin.Retained = access.Consume, own.Name, false
@@ -65,4 +72,13 @@ func (c *connection) openFeed(req *request, own queue.Declaration, b *exchange.B
 	toFeed := *b
 	toFeed.Destination = name
 	return sub, o.Router.Bind(c.Waits, toFeed)
+}
+
+// bindingTime is how long the first reader of a feed usually needs to bind it.
+const bindingTime = 200 * time.Millisecond
+
+// isCutOff reports whether a feed has readers and no binding, as after its exchange was deleted. A
+// new binding would hide from them that they have missed messages.
+func (c *connection) isCutOff(q *queue.Queue, source string) bool {
+	return !exchange.IsPredeclared(source) && q.Consumers() > 0 && len(c.s.o.Router.BindingsTo(q.Topic())) == 0
 }

@@ -89,8 +89,8 @@ func setText(h wire.Header, p *message.Properties, headers *message.TableBuilder
 }
 
 // appendProperties appends the properties of a delivered message as headers. It leaves out what no
-// header can hold: tables, arrays, and texts with a NUL.
-func (r *renderer) appendProperties(b []byte, v wire.Version) []byte {
+// header can hold, such as a table. An array becomes a repeated header.
+func (r *renderer) appendProperties(b []byte, v wire.Version, isStreamed bool) []byte {
 	p := &r.properties
 	for i := range textProperties {
 		if row := &textProperties[i]; p.Has(row.flag) {
@@ -99,7 +99,7 @@ func (r *renderer) appendProperties(b []byte, v wire.Version) []byte {
 				r.text = appendReplyTo(r.text[:0], value)
 				value = r.text
 			}
-			b = appendUnlessNUL(b, v, row.header, value)
+			b = appendIfPossible(b, v, row.header, value)
 		}
 	}
 	if p.Has(message.FlagDeliveryMode) {
@@ -116,27 +116,48 @@ func (r *renderer) appendProperties(b []byte, v wire.Version) []byte {
 	}
 	for it := p.Headers.Fields(); it.Next(); {
 		f := it.Field()
-		if value, ok := r.textOf(f.Value); ok && !isTaken(f.Name, p) {
-			b = appendUnlessNUL(b, v, f.Name, value)
+		if isTaken(f.Name, p, isStreamed) || !canCarry(v, f.Name) {
+			continue
+		}
+		if array, is := f.Value.Array(); is {
+			for each := array.Values(); each.Next(); {
+				b = r.appendValue(b, v, f.Name, each.Value())
+			}
+		} else {
+			b = r.appendValue(b, v, f.Name, f.Value)
 		}
 	}
 	return b
 }
 
-func appendUnlessNUL[N string | []byte](b []byte, v wire.Version, name N, value []byte) []byte {
-	if bytes.IndexByte(value, 0) >= 0 {
+func (r *renderer) appendValue(b []byte, v wire.Version, name []byte, value message.Value) []byte {
+	if text, ok := r.textOf(value); ok {
+		return appendIfPossible(b, v, name, text)
+	}
+	return b
+}
+
+// canCarry is false for a text with a byte for which the version has no escape.
+func canCarry(v wire.Version, text []byte) bool {
+	return bytes.IndexByte(text, 0) < 0 && (v != wire.V11 || bytes.IndexByte(text, '\r') < 0)
+}
+
+func appendIfPossible[N string | []byte](b []byte, v wire.Version, name N, value []byte) []byte {
+	if !canCarry(v, value) {
 		return b
 	}
 	return wire.AppendHeader(b, v, name, value)
 }
 
 // frameHeaders belong to the frame. No message may bring them, also where its frame has none.
-var frameHeaders = [...]string{"destination", "subscription", "message-id", "ack", "redelivered", "content-length", "receipt-id", "user-id"}
+var frameHeaders = [...]string{
+	"destination", "subscription", "message-id", "ack", "redelivered", "content-length", "receipt", "receipt-id", "transaction", "user-id",
+}
 
 // isTaken reports whether a client could take a message's header for one of the frame, or for a
 // property that the message has. Some clients trim names, or ignore their case.
-func isTaken(name []byte, p *message.Properties) bool {
-	if name = bytes.TrimSpace(name); len(name) == 0 || bytes.IndexByte(name, 0) >= 0 {
+func isTaken(name []byte, p *message.Properties, isStreamed bool) bool {
+	if len(name) == 0 || len(bytes.Trim(bytes.TrimSpace(name), "\uFEFF")) < len(name) { // JavaScript trims that too
 		return true
 	}
 	is := func(header string) bool { return len(name) == len(header) && bytes.EqualFold(name, []byte(header)) }
@@ -151,7 +172,7 @@ func isTaken(name []byte, p *message.Properties) bool {
 		}
 	}
 	return p.Has(message.FlagDeliveryMode) && is("persistent") || p.Has(message.FlagPriority) && is("priority") ||
-		p.Has(message.FlagTimestamp) && is("timestamp")
+		p.Has(message.FlagTimestamp) && is("timestamp") || isStreamed && (is(message.HeaderStreamOffset) || is(message.HeaderPartition))
 }
 
 // textOf returns a value as text, which is valid until the renderer's next use.

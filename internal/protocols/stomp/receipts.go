@@ -49,6 +49,9 @@ func (c *connection) sync() error {
 	if err == nil && c.unsynced {
 		err = c.MakeDurable()
 	}
+	if r := c.untold.Load(); r != nil && err == nil && len(due) > 0 {
+		err = r
+	}
 	if err != nil {
 		r := *explain(err)
 		if len(due) > 0 && !r.isEarlier {
@@ -84,6 +87,7 @@ type origin struct {
 	// followsUnsynced says that earlier frames may not be on the disk. The message's own commit does
 	// not see to that if the message has no queue.
 	followsUnsynced bool
+	isInvalid       bool // by the bindings at its commit
 }
 
 // originOf prepares the receipt of a SEND, if it wants one.
@@ -98,7 +102,7 @@ func (c *connection) originOf(r receipt) (from origin, err error) {
 		if err == nil {
 			err = c.out.Await()
 		}
-		from = origin{r.id, c.unsynced}
+		from = origin{receipt: r.id, followsUnsynced: c.unsynced}
 	}
 	c.unsynced = !r.wanted
 	return from, err
@@ -112,15 +116,14 @@ type outcome = amqpconn.Receipt[origin]
 // Committed writes the receipts of stored messages, up to the first message that has failed.
 func (f *confirmer) Committed(all []outcome, waited time.Duration, commitErr error) error {
 	c, err := (*connection)(f), commitErr
-	var unroutable, wanted int
-	needsSync := false
+	var unroutable int
+	var needsSync, hasNews bool
 	for i := range all {
 		if all[i].Unroutable {
 			unroutable++
 		}
-		if all[i].Wanted {
-			wanted, needsSync = wanted+1, needsSync || all[i].From.followsUnsynced
-		}
+		needsSync = needsSync || all[i].From.followsUnsynced
+		hasNews = hasNews || all[i].Wanted || all[i].Refusal != nil
 	}
 	c.s.countUnroutable(int64(unroutable))
 	if err == nil && needsSync {
@@ -130,7 +133,7 @@ func (f *confirmer) Committed(all []outcome, waited time.Duration, commitErr err
 	case err != nil:
 		c.s.o.Queues.CountUnstored(topic.EndRefused, topic.Told, int64(len(all)))
 		f.fail(firstWanted(all), err)
-	case wanted > 0 && c.failure.Load() == nil:
+	case hasNews && c.failure.Load() == nil:
 		if refused := f.confirm(all, waited); refused != nil {
 			f.fail(refused, refused.Refusal)
 		}
@@ -152,10 +155,14 @@ func (f *confirmer) confirm(all []outcome, waited time.Duration) (refused *outco
 	c, n := (*connection)(f), 0
 	c.write(func(b []byte) []byte {
 		for i := 0; i < len(all) && refused == nil; i++ {
-			switch o := &all[i]; {
-			case !o.Wanted: // if a queue has refused it, the broker keeps it as undelivered
-			case o.Refusal != nil:
+			switch o, untold := &all[i], c.untold.Load(); {
+			case o.Refusal != nil && (o.Wanted || o.From.isInvalid):
 				refused = o
+			case o.Refusal != nil && untold == nil:
+				c.untold.Store(refuseAs(preconditionFailed, "an earlier message without a receipt was refused: "+o.Refusal.Error()))
+			case !o.Wanted:
+			case untold != nil:
+				o.Refusal, refused = untold, o
 			default:
 				b, n = c.appendReceipt(b, o.From.receipt), n+1
 			}
@@ -187,8 +194,9 @@ func (f *confirmer) Reroute(o *outcome, m *message.Published, to *exchange.Route
 	return err
 }
 
-// Refused ends the connection for a message that it had accepted by outdated bindings.
+// Refused marks a message that was accepted by outdated bindings. Committed ends the connection for
+// it, after the receipts of the earlier messages.
 func (f *confirmer) Refused(o *outcome, why error) error {
-	f.fail(o, why)
+	o.Refusal, o.From.isInvalid = why, true
 	return nil
 }

@@ -3,6 +3,7 @@ package stomp
 import (
 	"bytes"
 	"fmt"
+	"time"
 
 	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
@@ -24,18 +25,27 @@ type sending struct {
 	route      exchange.Route
 	order      amqpconn.Order
 
+	hasCaughtUp bool // with the cluster, since the last read from the socket
+
 	// These count what was sent since the last read from the socket.
 	sent      int64
 	exchanges exchange.Tally
 }
 
-// encodedKept bounds the properties whose memory is kept for the next message.
-const encodedKept = 4 << 10
+const (
+	// encodedKept bounds the properties whose memory is kept for the next message.
+	encodedKept = 4 << 10
+	// restEvery is how often a sender without heartbeats gives back the memory that it has not used.
+	restEvery = 30 * time.Second
+)
 
 // send acts on SEND.
 func (c *connection) send(f *wire.Frame, r receipt) error {
 	if c.sending == nil {
 		c.sending = &sending{route: exchange.Route{Publisher: c.Rights()}}
+		if c.pulse == nil {
+			c.pulse = c.StartPulse(restEvery, nil, c.publisher.Rest)
+		}
 	}
 	s := c.sending
 	defer s.forgetMessage()
@@ -55,6 +65,7 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 	s.sent++
 	s.exchanges.Add(c.s.o.Router, c.vhost, m.Exchange, len(to.Queues))
 	if tx != nil { // the route has only shown that the message is valid; the commit routes again
+		tx.noteQueue(f, s.last)
 		return c.sendIn(tx, m, r)
 	}
 	if len(to.Queues) == 0 && to.Version == nil {
@@ -117,6 +128,11 @@ func (c *connection) compose(f *wire.Frame) (err error) {
 func (c *connection) findRoute(f *wire.Frame) error {
 	s := c.sending
 	to := &s.route
+	if s.last.prefix == queuePrefix {
+		if err := c.catchUp(); err != nil {
+			return err
+		}
+	}
 	if err := c.route(); err != nil || s.last.prefix != queuePrefix {
 		return err
 	}
@@ -133,6 +149,16 @@ func (c *connection) findRoute(f *wire.Frame) error {
 		return err
 	}
 	return c.route()
+}
+
+// catchUp learns of each queue that another node had deleted before the frames that were read. A
+// commit would drop a message for it, as it does after a deletion that comes at the same time.
+func (c *connection) catchUp() error {
+	if c.sending.hasCaughtUp || !c.s.o.Store.IsFollowing() {
+		return nil
+	}
+	c.sending.hasCaughtUp = true
+	return c.s.o.Router.CatchUp(c.Waits)
 }
 
 // route routes the message. The route keeps its version only if it is provisional: it may be

@@ -44,11 +44,12 @@ func (c *connection) settle(f *wire.Frame, r receipt) error {
 	if c.encoder.Version == wire.V12 {
 		header, other = other, header
 	}
-	id, found := f.Get(header)
-	if !found {
-		id, _ = f.Get(other)
-	}
+	id, _ := f.Get(header)
 	serial, tag, ok := c.parseMessageID(id)
+	if second, found := f.Get(other); found && !ok { // the first may be a copied header of the message
+		serial, tag, ok = c.parseMessageID(second)
+		id = second
+	}
 	sub := c.settling[serial]
 	if !ok || sub != nil && !sub.ledger.HasIssued(tag) {
 		return c.refuseSettlement(tx, r, refuse(invalidHeader, "%s must include a valid '%s' header; %.100q names no message of this connection", f.Command, header, id))
@@ -58,7 +59,7 @@ func (c *connection) settle(f *wire.Frame, r receipt) error {
 		if requeue, _ := f.Get("requeue"); f.Command == wire.Nack && string(requeue) == "false" {
 			how = amqpconn.Rejected
 		} else if f.Command == wire.Nack {
-			how = amqpconn.Nacked
+			how = amqpconn.Refused // STOMP has no other way to tell of a failure
 		}
 		if err := c.settleTag(sub, tag, how, tx); err != nil {
 			return err
@@ -89,7 +90,7 @@ func (c *connection) settleTag(sub *subscription, tag uint64, how amqpconn.Settl
 	case tx != nil && !isOpen: // the commit must not pass for having settled the message
 		return refuseAs(preconditionFailed, "the transaction settles a message that is settled already")
 	case tx != nil:
-		tx.settles[sub] = true
+		tx.settles[sub], tx.requeues = true, tx.requeues || how.GoesBack()
 		err = tx.Settle(&sub.ledger, how, c.taken)
 	default:
 		if how.GoesBack() {

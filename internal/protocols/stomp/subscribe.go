@@ -169,6 +169,8 @@ func addOffset(b *message.TableBuilder, text string) (err error) {
 			b.Int64(strconv.FormatInt(number(partition), 10), number(offset))
 		}
 		b.Close()
+	case text != "" && strings.Trim(text, "0123456789") == "": // as in a MESSAGE
+		b.Int64(argOffset, number(text))
 	case kind == "offset":
 		b.Int64(argOffset, number(value))
 	default:
@@ -260,7 +262,9 @@ func (c *connection) openExchange(f *wire.Frame, req *request, d queue.Declarati
 		return nil, err
 	}
 	if !isNamed && c.mayShare(req, d) {
-		return c.openFeed(req, d, b)
+		if sub, err = c.openFeed(req, d, b); sub != nil || err != nil {
+			return sub, err
+		}
 	}
 	if err := router.CheckBinding(c.Waits, *b); err != nil {
 		return nil, err
@@ -379,6 +383,7 @@ func (c *connection) unsubscribe(f *wire.Frame) error {
 	c.remove(sub)
 	c.unsynced = true
 	err = sub.Queue.Load().CancelAfter(c.Waits, func() error { return c.beforeLeaving(sub) })
+	c.Forget(&sub.Consumer)
 	if err == nil && deletes {
 		if err = c.settled(); err == nil {
 			_, err = c.s.o.Queues.Delete(c.Waits, c.vhost, sub.origin.Topic, c.owner(), false, false)

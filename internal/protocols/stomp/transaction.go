@@ -4,6 +4,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
 // transactionsMax bounds the open transactions of a connection.
@@ -14,6 +15,8 @@ type transaction struct {
 	amqpconn.Transaction
 	receipts []string // of its messages, which are on the disk only after the commit
 	settles  map[*subscription]bool
+	queues   map[string]queue.Declaration // of its /queue destinations
+	requeues bool                         // those follow the commit, and need a sync of their own
 }
 
 // transactionOf returns the transaction that a frame names, or nil if it names none.
@@ -67,6 +70,36 @@ func (c *connection) sendIn(tx *transaction, m *message.Published, r receipt) er
 	return c.AwaitMemory(c.received())
 }
 
+// noteQueue remembers how to declare the queue of a SEND, which may be gone by the commit.
+func (tx *transaction) noteQueue(f *wire.Frame, to destination) {
+	if _, isKnown := tx.queues[to.key]; isKnown || to.prefix != queuePrefix {
+		return
+	}
+	d, err := declarationOf(f, to)
+	if err != nil { // the queue exists, so nothing has looked at these headers
+		d = queue.Declaration{Name: to.key, Durable: true}
+	}
+	if tx.queues == nil {
+		tx.queues = map[string]queue.Declaration{}
+	}
+	tx.queues[to.key] = d
+}
+
+// declareMissing declares those of a transaction's queues that are gone.
+func (c *connection) declareMissing(tx *transaction) error {
+	for name, d := range tx.queues {
+		if err := c.catchUp(); err != nil {
+			return err
+		}
+		if _, err := c.s.o.Queues.Find(c.vhost, name, c.owner()); isGone(err) {
+			if err := c.declare(d); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // finish runs the end of the transaction that a frame names, and forgets the transaction.
 func (c *connection) finish(f *wire.Frame, end func(*transaction) error) error {
 	tx, err := c.transactionOf(f)
@@ -102,6 +135,9 @@ func (c *connection) commit(f *wire.Frame) error {
 		if err := c.settled(); err != nil {
 			return err
 		}
+		if err := c.declareMissing(tx); err != nil {
+			return err
+		}
 		routed, err := c.RouteTx(&tx.Transaction, c.s.o.Router, c.vhost, c.s.o.Now().UnixMilli())
 		if err == nil {
 			err = c.settler.Commit(c.holder, &tx.Transaction, routed)
@@ -112,7 +148,7 @@ func (c *connection) commit(f *wire.Frame) error {
 		c.s.countUnroutable(routed.Dropped)
 		c.s.counts.confirmed.Add(int64(tx.Published.Len()))
 		c.s.counts.confirmTimes.Add(c.Arrived.Elapsed(), tx.Published.Len())
-		c.due = append(c.due, tx.receipts...)
+		c.due, c.unsynced = append(c.due, tx.receipts...), c.unsynced || tx.requeues
 		return c.settler.Conclude(&tx.Transaction)
 	})
 }

@@ -134,6 +134,7 @@ func (c *call) checkPort() (any, error) {
 // protocolAliases are the other names that RabbitMQ takes for a listener's protocol.
 var protocolAliases = map[string]string{
 	"amqp091": "amqp", "amqp0-9-1": "amqp", "amqps": "amqp/ssl", "mqtts": "mqtt/ssl", "web-mqtt": "http/web-mqtt",
+	"stomps": "stomp/ssl", "web-stomp": "http/web-stomp",
 }
 
 // checkProtocol takes several protocols with commas between them.

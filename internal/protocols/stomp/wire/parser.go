@@ -165,7 +165,7 @@ func (p *Parser) endHead() (err error) {
 	if !found {
 		return nil
 	}
-	length, err := strconv.ParseUint(string(text), 10, 63)
+	length, err := strconv.ParseUint(string(bytes.TrimSpace(text)), 10, 63)
 	if err != nil {
 		return malformed("content-length is %.40q, which is no number of bytes", text)
 	}

@@ -25,7 +25,10 @@ export const clientsHead = open => [
 const nameOf = c => c.user_provided_name || c.name
 
 /** @param {Api.Connection} c */
-const badges = c => [badge(c.protocol, /amqp|kafka|mqtt/.exec(c.protocol.toLowerCase())?.[0]), c.ssl && badge('TLS')]
+const badges = c => [
+  badge(c.protocol, /amqp|kafka|mqtt|stomp/.exec(c.protocol.toLowerCase())?.[0]),
+  c.ssl && badge('TLS'),
+]
 
 /** @param {Api.Connection} c */
 const stateBadge = c => badge(c.state, c.state === 'running' ? 'good' : 'warn')
@@ -54,7 +57,7 @@ export async function connectionsView() {
     list(page, {
       ifEmpty: empty(
         'Nobody is connected',
-        'AMQP, Kafka and MQTT clients appear here. Without the tag monitoring you see only your own.',
+        'The clients of all protocols appear here. Without the tag monitoring you see only your own.',
       ),
       columns: [
         {

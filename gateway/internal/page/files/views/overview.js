@@ -135,6 +135,7 @@ function plots({ protocols = {}, history, backlog = 0, nodes = [], fullest_node 
     ['amqp', 'AMQP'],
     ['kafka', 'Kafka'],
     ['mqtt', 'MQTT'],
+    ['stomp', 'STOMP'],
   ]).map(([name, title]) => {
     const p = protocols[name]
     if (!p) return false
