@@ -24,6 +24,7 @@ type channel struct {
 	content      content
 	tx           *transaction // nil until tx.select
 	outcome      chan error   // of the method that runs in the background, nil: there is none
+	putOff       *putOff      // nil unless a request waits for uploads
 
 	// Operators read confirming, transactional, prefetch and consumers, so these change through show.
 	transactional bool
@@ -89,7 +90,7 @@ func (ch *channel) take(f wire.Frame) error {
 			}
 			return nil
 		}
-		return explainIf(ch.method(id, args), id)
+		return explainIf(ch.request(id, args), id)
 	case wire.FrameHeader:
 		if ch.closing {
 			return nil
@@ -161,7 +162,7 @@ func (ch *channel) silence() {
 func (ch *channel) fail(e *exception) error {
 	ch.c.s.counts.channelErrors.Add(1)
 	ch.c.s.o.Logf("connection %s: closing channel %d: %v", ch.c.Name, ch.id, e)
-	if err := ch.c.publisher.Flush(); err != nil {
+	if err := ch.c.flushPublishes(ch.c.publisher.Uploads(&ch.order) == nil); err != nil {
 		return explain(err)
 	}
 	ch.closing = true

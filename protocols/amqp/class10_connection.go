@@ -16,6 +16,9 @@ func (c *connection) general(id wire.MethodID, args []byte) error {
 			c.s.o.Logf("connection %s: the client closes it: %d %s", c.Name, m.ReplyCode, m.ReplyText)
 		}
 		for _, ch := range c.channels { // close-ok must not hide that an earlier method has failed
+			if err := ch.resume(); err != nil {
+				return err
+			}
 			if err := ch.finishBackground(); err != nil {
 				return err
 			}

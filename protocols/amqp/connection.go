@@ -50,6 +50,8 @@ type connection struct {
 
 	// provisional says that a published message may still be routed again.
 	provisional bool
+	// passesUploads says that the present request need not wait for the uploads that are under way.
+	passesUploads bool
 
 	publisher amqpconn.Publisher[origin]
 	settler   settler
@@ -231,6 +233,12 @@ func (c *connection) take(f wire.Frame) error {
 	}
 	if ch == nil {
 		return c.takeUnopened(f)
+	}
+	if ch.putOff != nil {
+		if err := ch.resume(); err != nil {
+			return err
+		}
+		return c.take(f) // the request may have closed the channel
 	}
 	if ch.outcome != nil {
 		if err := ch.finishBackground(); err != nil {

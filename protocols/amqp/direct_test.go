@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,4 +62,77 @@ func TestOnlyItsOwnChannelAndLaterRequestsWaitForAnUpload(t *testing.T) {
 		send(clicks, "orders", "last").Wait()
 		orders.takeAll("orders", "before", "other", "behind", "last")
 	})
+}
+
+func TestNoRequestHoldsAnotherChannelBehindAnUpload(t *testing.T) {
+	t.Parallel()
+	type request struct {
+		waits bool
+		do    func(uploading, other *client.Channel) error
+	}
+	for name, r := range map[string]request{
+		"declare": {true, func(_, ch *client.Channel) error {
+			_, err := ch.QueueDeclare("new", true, false, false, false, nil)
+			return err
+		}},
+		"own get": {true, func(ch, _ *client.Channel) error {
+			if _, found, err := ch.Get("clicks", true); err != nil || found {
+				return err
+			}
+			return errors.New("the channel's own message is missing")
+		}},
+		"own close": {true, func(ch, _ *client.Channel) error { return ch.Close() }},
+		"close":     {false, func(_, ch *client.Channel) error { return ch.Close() }},
+		"commit": {false, func(_, ch *client.Channel) error {
+			return errors.Join(ch.Tx(), ch.Publish("", "orders", false, false, client.Publishing{}), ch.TxCommit())
+		}},
+		"error": {false, func(_, ch *client.Channel) error {
+			if ch.TxCommit() == nil {
+				return errors.New("a commit without a transaction is taken")
+			}
+			return nil
+		}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newNode(t, logstore.Options{FS: vfs.NewMem(), Bucket: buckettest.NewMemory()}, queue.Options{Node: "n1"})
+			uploads := make(chan struct{})
+			b.store.StartPacking(logstore.Packing{Permit: func(context.Context) (string, logstore.Condition, error) {
+				<-uploads
+				return "packs/1/", logstore.KeyAbsent("closed"), nil
+			}})
+			conn := b.dial()
+			var chs [4]timedQueue
+			for i := range chs {
+				ch, err := conn.Channel()
+				chs[i] = timedQueue{Channel: ch, t: t, b: b}
+				chs[i].check(err)
+			}
+			clicks, later, orders, other := chs[0], chs[1], chs[2], chs[3]
+			clicks.declareWith("clicks", client.Table{"x-remote-write": "direct"})
+			orders.declareWith("orders", nil)
+			send := func(q timedQueue, to string, size int) *client.DeferredConfirmation {
+				confirm, err := q.PublishWithDeferredConfirm("", to, false, false, client.Publishing{Body: make([]byte, size)})
+				q.check(err)
+				time.Sleep(time.Second)
+				return confirm
+			}
+			orders.check(errors.Join(clicks.Confirm(false), later.Confirm(false), orders.Confirm(false)))
+
+			first, answer := send(clicks, "clicks", 5000), make(chan error, 1)
+			go func() { answer <- r.do(clicks.Channel, other.Channel) }()
+			time.Sleep(time.Second)
+			second := send(later, "clicks", 5000)
+			if !send(orders, "orders", 1).Acked() || (len(answer) == 0) != r.waits {
+				t.Errorf("%s: the order is not confirmed, or the request has %d answers", name, len(answer))
+			}
+			uploads <- struct{}{}
+			if !send(orders, "orders", 1).Acked() || len(answer) == 0 || !first.Acked() || second.Acked() {
+				t.Errorf("%s: the order or the request waits for a later upload", name)
+			}
+			close(uploads)
+			if err := <-answer; err != nil || !second.Wait() {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
 }

@@ -12,7 +12,7 @@ import (
 
 // settled waits until the connection's publishes and acknowledgements so far are ordered.
 func (c *connection) settled() error {
-	if err := c.publisher.Flush(); err != nil {
+	if err := c.flushPublishes(c.passesUploads); err != nil {
 		return err
 	}
 	return c.settler.flush()

@@ -163,7 +163,7 @@ func (c *connection) awaitRouted() error {
 	if !c.provisional {
 		return nil
 	}
-	err := c.publisher.Flush()
-	c.provisional = err != nil
+	err := c.flushPublishes(c.passesUploads)
+	c.provisional = err != nil || c.publisher.Uploads(nil) != nil
 	return err
 }

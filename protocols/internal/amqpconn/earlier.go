@@ -7,12 +7,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-func (p *lane[T]) awaitEarlier() {
+func (p *lane[T]) awaitEarlier() { p.hasTold(p.newestCommit(), true) }
+
+// newestCommit is lastCommit for a caller without the lock.
+func (p *lane[T]) newestCommit() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.running {
-		p.awaitCommit(p.lastCommit())
+	if !p.running {
+		return 0
 	}
+	return p.lastCommit()
 }
 
 // lastCommit returns the number of the commit that has the newest message. The lock is held, and

@@ -234,18 +234,18 @@ func (p *lane[T]) recycle(g *gathering[T]) *gathering[T] {
 	return g
 }
 
-func (p *lane[T]) flush() error {
-	relaxed, err := p.awaitCommitted()
+func (p *lane[T]) flush(waits bool) error {
+	relaxed, err := p.awaitCommitted(waits)
 	if err == nil && relaxed {
 		err = p.c.o.Store.AwaitDurable(context.Background())
 	}
 	return err
 }
 
-func (p *lane[T]) awaitCommitted() (relaxed bool, err error) {
+func (p *lane[T]) awaitCommitted(waits bool) (relaxed bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for p.running && p.err == nil && (p.filling.count() > 0 || p.spare == nil) {
+	for waits && p.running && p.err == nil && (p.filling.count() > 0 || p.spare == nil) {
 		switch {
 		case p.blocked != nil && p.o.GrantCredit != nil:
 			return false, nil

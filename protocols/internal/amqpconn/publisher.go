@@ -143,9 +143,35 @@ func (p *Publisher[T]) AwaitEarlier() {
 // room. Without credit it waits for the disk, and fails while the cluster has no majority.
 func (p *Publisher[T]) Flush() (err error) {
 	for l := range p.lanes {
-		err = cmp.Or(err, l.flush())
+		err = cmp.Or(err, l.flush(true))
 	}
 	return err
+}
+
+// FlushPlain is Flush, but does not wait for the commits of the lane for direct queues.
+func (p *Publisher[T]) FlushPlain() (err error) {
+	for l := range p.lanes {
+		err = cmp.Or(err, l.flush(l == &p.plain))
+	}
+	return err
+}
+
+// Uploads returns nil unless the lane for direct queues has messages without an outcome: of one
+// channel, or of any if that is nil. Any goroutine may then wait for those with the function. It
+// reports false if their commit is blocked or has failed.
+func (p *Publisher[T]) Uploads(of *Order) (await func() (ended bool)) {
+	l := p.uploading.Load()
+	if l == nil || of != nil && !of.isUploading {
+		return nil
+	}
+	commit := l.newestCommit()
+	if of != nil {
+		commit = of.commit
+	}
+	if l.hasTold(commit, false) {
+		return nil
+	}
+	return func() bool { return l.hasTold(commit, true) }
 }
 
 // Finish commits what has gathered, and ends the goroutines. If the connection is given up, it

@@ -1,0 +1,113 @@
+package amqp
+
+import (
+	"bytes"
+
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+)
+
+// A request waits for earlier publishes, and those for direct queues wait for an upload. The reader
+// puts such a request off, so that the other channels go on. The next frame of its own channel
+// waits for it.
+
+// putOffMax bounds the bytes of a request that is put off, because no budget counts them.
+const putOffMax = 4 << 10
+
+// putOff is a request that waits for uploads.
+type putOff struct {
+	id    wire.MethodID
+	args  []byte
+	await func() (ended bool)
+}
+
+// request acts on a method other than basic.publish, now or after the uploads that it follows.
+func (ch *channel) request(id wire.MethodID, args []byte) error {
+	c := ch.c
+	var of *amqpconn.Order
+	switch id {
+	case wire.ChannelCloseID, wire.TxCommitID:
+		of = &ch.order // they cannot show the messages of other channels
+	case wire.QueueDeclareID, wire.QueuePurgeID, wire.QueueDeleteID, wire.BasicConsumeID, wire.BasicGetID:
+	default:
+		reroutes := id.Class() == wire.ClassExchange || id.Class() == wire.ClassQueue || id == wire.BasicCancelID
+		if !reroutes || !c.provisional {
+			return ch.method(id, args)
+		}
+	}
+	await := c.publisher.Uploads(of)
+	if await == nil || len(c.channels) == 1 || len(args) > putOffMax || !wantsReply(id, args) {
+		return ch.methodPast(await == nil, id, args)
+	}
+	r := &putOff{id, bytes.Clone(args), await}
+	ch.putOff = r
+	go func() {
+		await()
+		c.Post(func() error {
+			if ch.putOff != r {
+				return nil
+			}
+			return ch.resume()
+		})
+	}()
+	return nil
+}
+
+// resume acts on the request that the channel has put off, if any. Its error ends the connection.
+func (ch *channel) resume() error {
+	r := ch.putOff
+	if ch.putOff = nil; r == nil {
+		return nil
+	}
+	if ch.closing {
+		return ch.takeClosing(r.id, r.args)
+	}
+	return ch.c.onChannel(ch, explainIf(ch.methodPast(r.await(), r.id, r.args), r.id))
+}
+
+// methodPast acts on a method, which waits for no upload if those that it follows have ended.
+func (ch *channel) methodPast(ended bool, id wire.MethodID, args []byte) error {
+	ch.c.passesUploads = ended
+	defer func() { ch.c.passesUploads = false }()
+	return ch.method(id, args)
+}
+
+// flushPublishes waits for the connection's publishes, or only for those that need no upload.
+func (c *connection) flushPublishes(passesUploads bool) error {
+	if passesUploads {
+		return c.publisher.FlushPlain()
+	}
+	return c.publisher.Flush()
+}
+
+// wantsReply reports whether the client waits for the answer to a request. One that does not cannot
+// tell when its other channels may rely on the request.
+func wantsReply(id wire.MethodID, args []byte) bool {
+	m := wire.New(id)
+	if m == nil || m.Decode(args) != nil {
+		return false
+	}
+	switch m := m.(type) {
+	case *wire.ExchangeDeclare:
+		return !m.NoWait
+	case *wire.ExchangeDelete:
+		return !m.NoWait
+	case *wire.ExchangeBind:
+		return !m.NoWait
+	case *wire.ExchangeUnbind:
+		return !m.NoWait
+	case *wire.QueueDeclare:
+		return !m.NoWait
+	case *wire.QueueBind:
+		return !m.NoWait
+	case *wire.QueuePurge:
+		return !m.NoWait
+	case *wire.QueueDelete:
+		return !m.NoWait
+	case *wire.BasicConsume:
+		return !m.NoWait
+	case *wire.BasicCancel:
+		return !m.NoWait
+	}
+	return true
+}
