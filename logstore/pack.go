@@ -44,6 +44,8 @@ func (s *Store) StartPacking(p Packing) { s.packer.packing.Store(&p) }
 type Packed struct {
 	stubs map[batchID]record.Batch
 	valid []Condition
+	// logged is the size of a write that has no stubs. Commit then only notes how long it takes.
+	logged int
 }
 
 // Has reports whether a batch is in the pack. A nil Packed has none.
@@ -70,8 +72,8 @@ func (s *Store) Pack(ctx context.Context, appends []Op, while ...Condition) *Pac
 }
 
 // PackFrom uploads the batches of a producer's write that are worth a stub, and waits for that. If
-// they go another way, it returns nil and the reason. The caller commits its batches in either
-// case. They become stubs only if the conditions hold at the commit.
+// they go another way, it returns no stubs and the reason. The caller commits its batches with the
+// result in either case. They become stubs only if the conditions hold at the commit.
 func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []Op, while ...Condition) (*Packed, direct.Way) {
 	var worthy []Op
 	var bytes, messages int
@@ -87,9 +89,15 @@ func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []O
 		return nil, direct.Refused
 	}
 	if way := s.packer.choose(from, bytes, messages); way != direct.Uploaded {
-		return nil, way
+		if way == direct.Refused {
+			s.packer.fallbackBytes.Add(int64(bytes))
+		}
+		if from == nil || s.follower == nil {
+			return nil, way
+		}
+		return &Packed{logged: bytes}, way
 	}
-	packed := s.packer.store(ctx, worthy)
+	packed := s.packer.store(ctx, from, worthy)
 	if packed == nil {
 		from.Restart()
 		s.packer.fallbackBytes.Add(int64(bytes))
@@ -102,6 +110,14 @@ func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []O
 // commitPacked commits the stubs, or the batches themselves if a condition of the pack fails. It
 // does not try again after any other error, because the stubs may have taken effect.
 func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
+	began := time.Now()
+	if t.Packed.logged > 0 {
+		res, err := s.commit(ctx, t)
+		if err == nil {
+			s.packer.noteCommit(t.Packed.logged, time.Since(began))
+		}
+		return res, err
+	}
 	stubbed, bytes := t, 0
 	stubbed.Do = slices.Clone(t.Do)
 	for i := range t.Do {
@@ -112,6 +128,9 @@ func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
 	if bytes > 0 && len(t.If)+len(t.Packed.valid) <= MaxConditions {
 		stubbed.If = slices.Concat(t.If, t.Packed.valid)
 		res, err := s.commit(ctx, stubbed)
+		if err == nil && s.follower != nil {
+			s.packer.noteStubs(time.Since(began))
+		}
 		if conflict, is := errors.AsType[*ConflictError](err); !is || conflict.Condition < len(t.If) {
 			return res, err
 		}

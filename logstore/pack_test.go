@@ -286,6 +286,44 @@ func TestNoWriterWaitsForASlowBucket(t *testing.T) {
 	})
 }
 
+// thinLine takes a time for each byte of an upload.
+type thinLine struct {
+	bucket.Bucket
+	perByte *atomic.Int64
+}
+
+func (b thinLine) Put(ctx context.Context, name string, data []byte) error {
+	select {
+	case <-time.After(time.Duration(b.perByte.Load() * int64(len(data)))):
+		return b.Bucket.Put(ctx, name, data)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func TestPacksResumeOnlyWhenTheLineCarriesTheTraffic(t *testing.T) {
+	withPacks(t, func(t *testing.T, x packing) {
+		var perByte atomic.Int64
+		x.faulty = buckettest.NewFaulty(thinLine{buckettest.NewMemory(), &perByte})
+		x.restart()
+		perByte.Store(int64(time.Second))
+		x.write(8)
+		for _, line := range []int64{10_000, 35_000, 100_000} { // the traffic is 80,000 bytes a second
+			perByte.Store(int64(time.Second) / line)
+			for range 150 {
+				x.Pack(t.Context(), ops(AppendBatch(x.sh, batchOf(1, strings.Repeat("x", 8000)))))
+				time.Sleep(100 * time.Millisecond)
+				if x.PackStats().Failure == nil && line < 80_000 {
+					t.Fatalf("packs resume at %d bytes a second", line)
+				}
+			}
+		}
+		if err := x.PackStats().Failure; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestAPackGathersForItsLinger(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		p := *x.packer.packing.Load()

@@ -37,6 +37,10 @@ const (
 	packWorking = packStall / 2
 	// packPause lies between a failure and the next upload.
 	packPause = 5 * time.Second
+	// A small upload passes a line that is too thin for the traffic, and the writers would stall
+	// again. So a probe is padded to the bytes of probeSeconds, up to a full pack, and must take less
+	// than direct.SlowAnswer.
+	probeSeconds = 2
 	// packFailureShown is how long a failure is reported if no write tries the bucket again.
 	packFailureShown = time.Minute
 )
@@ -68,6 +72,7 @@ type pack struct {
 	size    int
 	memory  *budget.Account
 	isProbe bool // it only finds out whether the bucket works again, and gets no stubs
+	padding int  // bytes of a probe
 	full    chan struct{}
 	done    chan struct{}
 
@@ -105,8 +110,20 @@ func (k *packer) choose(from *direct.Producer, bytes, messages int) direct.Way {
 	return way
 }
 
+func (k *packer) noteCommit(bytes int, took time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.node.NoteCommit(time.Now(), k.packing.Load().limits(), bytes, took)
+}
+
+func (k *packer) noteStubs(took time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.node.NoteStubs(took)
+}
+
 // store adds the batches of some appends to a pack, and returns their stubs once it is uploaded.
-func (k *packer) store(ctx context.Context, appends []Op) *Packed {
+func (k *packer) store(ctx context.Context, from *direct.Producer, appends []Op) *Packed {
 	may, asProbe := k.admit()
 	if !may {
 		return nil
@@ -118,10 +135,10 @@ func (k *packer) store(ctx context.Context, appends []Op) *Packed {
 		copies[i] = &packedBatch{shard: o.Shard, batch: b}
 	}
 	p := k.add(copies, asProbe)
-	if p == nil || asProbe || !k.await(ctx, p) {
+	if p == nil || asProbe || !k.await(ctx, from, p) {
 		return nil
 	}
-	packed := &Packed{make(map[batchID]record.Batch, len(copies)), []Condition{p.valid}}
+	packed := &Packed{stubs: make(map[batchID]record.Batch, len(copies)), valid: []Condition{p.valid}}
 	for i, c := range copies {
 		packed.stubs[idOf(machine.ChangeOf(&appends[i]).Batch)] = c.batch.Stub(c.ref)
 	}
@@ -171,7 +188,10 @@ func (k *packer) add(batches []*packedBatch, asProbe bool) *pack {
 	for _, b := range batches {
 		p.batches, p.size = append(p.batches, b), p.size+b.batch.Len()
 	}
-	p.memory.Set(2 * p.size) // the copies, and the body of the request
+	if asProbe { // the rate has this write too, which alone is no traffic
+		p.padding = max(min(probeSeconds*(k.node.Rate()-p.size), packBytes)-p.size, 0)
+	}
+	p.memory.Set(2*p.size + p.padding) // the copies, and the body of the request
 	k.open = p
 	if asProbe || p.size >= packBytes {
 		k.open = nil
@@ -181,14 +201,19 @@ func (k *packer) add(batches []*packedBatch, asProbe bool) *pack {
 }
 
 // await reports whether the pack is stored. A writer keeps half of its time for the commit.
-func (k *packer) await(ctx context.Context, p *pack) bool {
-	var late <-chan time.Time
+func (k *packer) await(ctx context.Context, from *direct.Producer, p *pack) bool {
+	var late, impatient <-chan time.Time
 	if deadline, has := ctx.Deadline(); has {
 		late = time.After(time.Until(deadline) / 2)
+	}
+	if from != nil && from.Patience > 0 {
+		impatient = time.After(from.Patience)
 	}
 	select {
 	case <-p.done:
 		return p.err == nil
+	case <-impatient:
+		from.NoteLate(time.Now())
 	case <-late:
 	case <-ctx.Done():
 	}
@@ -217,7 +242,11 @@ func (k *packer) run(ctx context.Context, p *pack) {
 }
 
 func (k *packer) upload(ctx context.Context, p *pack) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, packLimit)
+	limit := packLimit
+	if p.padding > 0 { // it has failed by then, and leaves the line to merges and readers
+		limit = packStall
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	transfer := bucket.UntilStalled(ctx, packStall)
 	defer transfer.End()
@@ -241,7 +270,7 @@ func (k *packer) upload(ctx context.Context, p *pack) (err error) {
 // has batches of one shard, so that a reader gets them with one request.
 func (p *pack) layOut(name string) (data []byte, blocks []*piece) {
 	slices.SortStableFunc(p.batches, func(a, b *packedBatch) int { return cmp.Compare(a.shard, b.shard) })
-	data = make([]byte, 0, p.size)
+	data = make([]byte, 0, p.size+p.padding)
 	for rest := p.batches; len(rest) > 0; {
 		n, size := 1, rest[0].batch.Len()
 		for ; n < len(rest) && rest[n].shard == rest[0].shard && size+rest[n].batch.Len() <= object.BlockSize; n++ {
@@ -257,7 +286,7 @@ func (p *pack) layOut(name string) (data []byte, blocks []*piece) {
 		}
 		blocks, rest = append(blocks, block), rest[n:]
 	}
-	return data, blocks
+	return data[:cap(data)], blocks
 }
 
 func (k *packer) noteOutcome(p *pack) {
@@ -274,6 +303,8 @@ func (k *packer) noteOutcome(p *pack) {
 	k.packs, k.bytes, k.storedAt = k.packs+1, k.bytes+int64(p.size), time.Now()
 	if k.node.NoteUpload(p.took, p.answer) || p.isProbe && p.answer >= direct.SlowAnswer {
 		k.fail(fmt.Errorf("the bucket is slow: it takes %v to answer an upload", p.answer.Round(100*time.Millisecond)))
+	} else if p.padding > 0 && p.took >= direct.SlowAnswer {
+		k.fail(fmt.Errorf("the bucket is too slow for the traffic: %d KiB take %v", (p.size+p.padding)>>10, p.took.Round(100*time.Millisecond)))
 	} else if p.isProbe {
 		k.failure = nil
 		k.s.opts.log.Infof("direct topics are written to the bucket again")

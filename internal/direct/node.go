@@ -39,33 +39,48 @@ type Node struct {
 	isBusy bool
 	upload time.Duration // a moving average
 	slow   int           // uploads in a row
+	log    logTimes
 }
 
 // Choose decides on a write whose batches of BatchMin or more have so many bytes and messages.
 // Without a producer, only a large write is uploaded.
 func (n *Node) Choose(now time.Time, l Limits, from *Producer, bytes, messages int) Way {
-	isBusy, wait := n.add(now, l, bytes), l.Linger+cmp.Or(n.upload, firstUpload)
+	way := n.choose(now, l, from, bytes, messages)
+	from.noteWay(way)
+	return way
+}
+
+func (n *Node) choose(now time.Time, l Limits, from *Producer, bytes, messages int) Way {
+	isBusy, wait := n.add(now, l, bytes), n.wait(l)
+	d := delays{wait, n.log.commit, n.log.isSlowerThan(now, wait)}
 	switch {
+	case from.isLate(now):
+		return Refused
 	case bytes >= l.Large && (from == nil || bytes/max(messages, 1) >= l.Large):
 		from.noteLargeMessages(now, bytes)
 		return Uploaded
 	case bytes >= l.Large:
-		return from.chooseLarge(now, bytes, wait)
+		return from.chooseLarge(now, bytes, d)
 	case !isBusy:
 		from.Restart()
 		return Quiet
 	case from == nil:
 		return Throttling
 	}
-	return from.chooseSmall(now, bytes, wait)
+	return from.chooseSmall(now, bytes, d)
 }
+
+// wait returns how long a write waits for its pack.
+func (n *Node) wait(l Limits) time.Duration { return l.Linger + cmp.Or(n.upload, firstUpload) }
+
+func average(old, last time.Duration) time.Duration { return (3*cmp.Or(old, last) + last) / 4 }
 
 // MayUpload reports whether Choose may upload a write of so many bytes.
 func (n *Node) MayUpload(now time.Time, l Limits, bytes int) bool {
 	return bytes >= BatchMin && (bytes >= l.Large || n.add(now, l, 0))
 }
 
-// add counts bytes, and reports whether the node is busy.
+// add counts bytes, and reports whether the node is busy, by its traffic or by the log's speed.
 func (n *Node) add(now time.Time, l Limits, bytes int) bool {
 	n.rate = n.rate*math.Exp(-max(now.Sub(n.at), 0).Seconds()) + float64(bytes)
 	least := float64(busyFactor * l.Large)
@@ -73,12 +88,15 @@ func (n *Node) add(now time.Time, l Limits, bytes int) bool {
 		least /= 2
 	}
 	n.at, n.isBusy = now, n.rate >= least
-	return n.isBusy
+	return n.isBusy || n.log.wasSlow(now)
 }
+
+// Rate returns the bytes of about the last second.
+func (n *Node) Rate() int { return int(n.rate) }
 
 // NoteUpload follows an upload that has succeeded. It reports whether the bucket is slow.
 func (n *Node) NoteUpload(took, answer time.Duration) (isSlow bool) {
-	n.upload = (3*cmp.Or(n.upload, took) + took) / 4
+	n.upload = average(n.upload, took)
 	n.slow++
 	if answer < SlowAnswer {
 		n.slow = 0

@@ -33,11 +33,25 @@ const (
 	largeTime  = 2 * time.Second
 	// mixedFor is how long a producer's smaller writes stay local after one to another topic.
 	mixedFor = 10 * time.Second
+	// lateAgainAfter is how long a producer's writes stay local after an upload was too late for it.
+	lateAgainAfter = 10 * time.Second
 )
 
-// Producer is what a node knows of one connection, whose writes follow each other. It takes one
-// word until the node has to judge the connection's pace. The methods accept nil.
-type Producer struct{ pace *pace }
+// Producer is what a node knows of one connection, whose writes follow each other. It takes two
+// words until the node has to judge the connection's pace. The methods accept nil.
+type Producer struct {
+	// Patience, unless it is 0, is the longest time for which a write may wait for its pack.
+	Patience time.Duration
+
+	pace *pace
+}
+
+// delays are what a write takes on this node at present.
+type delays struct {
+	wait        time.Duration // for a pack
+	commit      time.Duration // of batches in the replicated log
+	isLogSlower bool          // see logTimes.isSlowerThan
+}
 
 type pace struct {
 	// A write brings what the producer has made since the write before. So a measurement begins at a
@@ -48,7 +62,7 @@ type pace struct {
 
 	run       int           // writes of the last run
 	left      int           // writes of this run; 0 during a check
-	interval  time.Duration // between two writes, in the last check
+	idle      time.Duration // between a commit and the next write, in the last check
 	ceiling   float64       // bytes a second, in the last run
 	retryAt   time.Time
 	faster    int // measurements of this check that were above the ceiling
@@ -59,6 +73,8 @@ type pace struct {
 
 	wroteOther bool
 	mixedUntil time.Time
+	lateUntil  time.Time
+	waits      bool // the last write was meant for a pack
 }
 
 // NoteOther says that the producer has written to a topic that is not direct. Its confirms come in
@@ -72,7 +88,27 @@ func (p *Producer) NoteOther() {
 // Restart forgets the measurements, after a write whose way the producer's pace has not decided.
 func (p *Producer) Restart() {
 	if p != nil && p.pace != nil {
-		*p.pace = pace{wroteOther: p.pace.wroteOther, mixedUntil: p.pace.mixedUntil}
+		*p.pace = pace{wroteOther: p.pace.wroteOther, mixedUntil: p.pace.mixedUntil, lateUntil: p.pace.lateUntil}
+	}
+}
+
+// NoteLate says that a write has waited for its pack as long as Patience allows.
+func (p *Producer) NoteLate(now time.Time) {
+	if p != nil {
+		p.paced().lateUntil = now.Add(lateAgainAfter)
+	}
+}
+
+func (p *Producer) isLate(now time.Time) bool {
+	return p != nil && p.pace != nil && now.Before(p.pace.lateUntil)
+}
+
+// Waits reports whether the last write that was judged by the producer's pace has waited for a pack.
+func (p *Producer) Waits() bool { return p != nil && p.pace != nil && p.pace.waits }
+
+func (p *Producer) noteWay(way Way) {
+	if p != nil && p.pace != nil {
+		p.pace.waits = way == Uploaded
 	}
 }
 
@@ -89,20 +125,20 @@ func (p *Producer) paced() *pace {
 	return p.pace
 }
 
-func (p *Producer) chooseLarge(now time.Time, bytes int, wait time.Duration) Way {
+func (p *Producer) chooseLarge(now time.Time, bytes int, d delays) Way {
 	s := p.paced()
 	if s.checksLarge {
-		return s.choose(now, bytes, wait)
+		return s.choose(now, bytes, d)
 	}
 	s.count(now, bytes)
-	if s.large++; s.large >= min(max(int(largeTime/wait), runFirst), largeFirst) {
+	if s.large++; s.large >= min(max(int(largeTime/d.wait), runFirst), largeFirst) {
 		s.checksLarge, s.left = true, runFirst // this run measures the ceiling for the first check
 		s.measureFrom(now)
 	}
 	return Uploaded
 }
 
-func (p *Producer) chooseSmall(now time.Time, bytes int, wait time.Duration) Way {
+func (p *Producer) chooseSmall(now time.Time, bytes int, d delays) Way {
 	s := p.paced()
 	if s.wroteOther {
 		s.wroteOther, s.mixedUntil = false, now.Add(mixedFor)
@@ -111,19 +147,22 @@ func (p *Producer) chooseSmall(now time.Time, bytes int, wait time.Duration) Way
 		p.Restart()
 		return Mixed
 	}
-	return s.choose(now, bytes, wait)
+	return s.choose(now, bytes, d)
 }
 
-func (s *pace) choose(now time.Time, bytes int, wait time.Duration) Way {
+func (s *pace) choose(now time.Time, bytes int, d delays) Way {
 	pause := now.Sub(s.last)
 	s.count(now, bytes)
 	switch {
+	case d.isLogSlower: // this counts as a long run, whose last writes will measure the ceiling
+		s.run, s.left = runMax, runFirst
+		s.measureFrom(now)
 	case s.since.IsZero():
 		s.measureFrom(now)
 	case s.left > 0:
-		s.continueRun(now, pause, wait)
+		s.continueRun(now, pause, d.wait)
 	default:
-		s.continueCheck(now, wait)
+		s.continueCheck(now, d)
 	}
 	if s.left > 0 {
 		return Uploaded
@@ -145,7 +184,7 @@ func (s *pace) rate(now time.Time) float64 {
 func (s *pace) continueRun(now time.Time, pause, wait time.Duration) {
 	most := int(runTime / wait)
 	s.left = min(s.left-1, most)
-	if 2*pause < s.interval { // a burst has begun, for which the last check does not hold
+	if 2*pause < s.idle { // a burst has begun, for which the last check does not hold
 		s.left = min(s.left, runFirst)
 	}
 	if s.left > 0 {
@@ -162,15 +201,16 @@ func (s *pace) continueRun(now time.Time, pause, wait time.Duration) {
 	s.measureFrom(now)
 }
 
-func (s *pace) continueCheck(now time.Time, wait time.Duration) {
+func (s *pace) continueCheck(now time.Time, d delays) {
 	elapsed := now.Sub(s.since)
-	if elapsed < wait<<s.faster {
+	if elapsed < d.wait<<s.faster {
 		return
 	}
 	// A producer cannot fall behind if an upload fits between two of its writes.
-	s.interval = elapsed / time.Duration(s.writes)
+	interval := elapsed / time.Duration(s.writes)
+	s.idle = interval - d.commit
 	switch {
-	case s.interval < wait && s.rate(now) > tolerance*s.ceiling && now.Before(s.retryAt):
+	case interval < d.wait && s.rate(now) > tolerance*s.ceiling && now.Before(s.retryAt):
 		s.faster = min(s.faster+1, throttledAfter)
 	case s.run == 0 || s.faster == throttledAfter:
 		s.run, s.left = runFirst, runFirst

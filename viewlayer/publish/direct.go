@@ -36,10 +36,8 @@ func (a *Appender) pack(ctx context.Context, from *direct.Producer, batches []*P
 	}
 	packed, way := a.Store.PackFrom(ctx, from, appends, unchanged(topics)...)
 	for _, p := range batches {
-		if packed.Has(p.Batch) {
-			p.packed = packed
-		}
 		if p.MayGoDirect() {
+			p.packed = packed
 			countBatch(p.Topic, way, p.Batch.Len())
 		}
 	}

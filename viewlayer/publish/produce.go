@@ -39,7 +39,7 @@ type Produced struct {
 	misplaced   bool              // a record belongs in another partition by its priority
 	parts       []logstore.Op     // store the batch, if it is split
 	shards      []logstore.Shard  // of the topic, to which parts append
-	packed      *logstore.Packed  // nil unless the batch is in a pack
+	packed      *logstore.Packed  // of the write, if the batch may go direct
 	counted     bool              // an earlier attempt has routed the records
 	reported    bool              // an earlier attempt has counted the misfits among its routed messages
 	conflicted  bool              // an earlier attempt had a conflict; see requireOnce
