@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -49,4 +51,35 @@ func TestAPackIsReadLikeAnObjectAndItsStubCannotBeProduced(t *testing.T) {
 	if p := searcher.receive(search, searched).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]; p.ErrorCode != codeNone || p.Offset != 0 {
 		t.Errorf("the search: %+v", p)
 	}
+}
+
+// librdkafka's idempotent producer has five requests under way, and sends one for each answer.
+func TestRequestsInFlightShareOneUpload(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const inFlight, rounds = 5, 20
+		b := &broker{t: t, bucket: buckettest.NewMemory(), cache: 1}
+		b.prepare(nil)
+		b.server = New(b.opts)
+		b.opts.Store.StartPacking(logstore.Packing{MinBytes: 1 << 10, Permit: func(context.Context) (string, logstore.Condition, error) {
+			return "packs/1/", logstore.KeyAbsent("fence"), nil
+		}})
+		direct := b.topic("direct", func(s *topic.Spec) { s.Config = map[string]string{topic.ConfigRemoteWrite: "direct"} })
+		r, half := b.dial(), strings.Repeat("x", 600)
+		req := produceRequest(9, direct, 0, -1, batchOf(t, nil, half, half))
+		for i := range int32(inFlight * (rounds + 1)) {
+			if i >= inFlight {
+				p := r.receive(req, r.corr-min(inFlight, inFlight*(rounds+1)-i)+1).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+				if p.ErrorCode != codeNone || p.BaseOffset != 2*int64(i-inFlight) {
+					t.Fatalf("answer %d: %+v", i-inFlight, p)
+				}
+			}
+			if time.Sleep(100 * time.Microsecond); i < inFlight*rounds {
+				r.send(req)
+			}
+		}
+		if stats := b.opts.Store.PackStats(); stats.Packs == 0 || stats.Bytes/stats.Packs < 4*1200 {
+			t.Errorf("%d packs have %d bytes", stats.Packs, stats.Bytes)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/polylog-broker/polylog/internal/direct"
 )
@@ -12,6 +13,15 @@ import (
 // waiting would overrun a connection that commits each request alone. So the reading goroutine only
 // checks such requests, and those that arrive during one commit share the next. Commits do not
 // overlap, because the replicated log lets a small one overtake a large one.
+
+// A client with a limit on its requests sends the next ones together, when it has its answers. If
+// the first began an upload alone, the others would wait for two. librdkafka has five requests with
+// one partition each, and would get half its rate. So after an upload during which requests came,
+// the next commit gathers them for a part of that time.
+const (
+	gatherShare = 8
+	gatherMax   = 10 * time.Millisecond
+)
 
 // pendingWrite is one or more requests of a kind that are committed together.
 type pendingWrite interface {
@@ -30,6 +40,9 @@ type writes struct {
 	waiting  []pendingWrite
 	running  bool // a goroutine commits them
 	deserted bool // the client will get no more answers
+	overlaps bool // a request has come during a commit, since the last one ended
+	// gather is how long the next commit waits for more requests.
+	gather time.Duration
 	// done lets the reading goroutine wait until nothing is running.
 	done sync.WaitGroup
 	// producer belongs to the commit that is under way, and needs no lock.
@@ -46,21 +59,37 @@ func (c *connection) submit(next pendingWrite, isQuick bool) {
 	w := &c.writes
 	c.mu.Lock()
 	wasRunning := w.running
-	if n := len(w.waiting); wasRunning && (n == 0 || !w.waiting[n-1].absorb(next)) {
+	gathers := !isQuick && w.gather > 0
+	if n := len(w.waiting); (wasRunning || gathers) && (n == 0 || !w.waiting[n-1].absorb(next)) {
 		w.waiting = append(w.waiting, next)
 	}
-	w.running = wasRunning || !isQuick
+	w.running, w.overlaps = wasRunning || !isQuick, wasRunning
 	c.mu.Unlock()
 	switch {
 	case wasRunning:
 	case isQuick:
 		next.commit()
+	case gathers:
+		w.done.Go(c.commitWaiting)
 	default:
 		w.done.Go(func() {
-			next.commit()
+			c.commitTimed(next)
 			c.commitWaiting()
 		})
 	}
+}
+
+// commitTimed commits, and decides how long the next commit gathers.
+func (c *connection) commitTimed(next pendingWrite) {
+	w, began := &c.writes, time.Now()
+	next.commit()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w.gather = 0
+	if _, isProduce := next.(*produceWrite); isProduce && w.overlaps && w.producer.Waits() {
+		w.gather = min(time.Since(began)/gatherShare, gatherMax)
+	}
+	w.overlaps = false
 }
 
 // commitWaiting commits until no request waits.
@@ -72,6 +101,11 @@ func (c *connection) commitWaiting() {
 			c.mu.Unlock()
 			return
 		}
+		if gather := w.gather; gather > 0 && !w.isFull() {
+			c.mu.Unlock()
+			time.Sleep(gather)
+			c.mu.Lock()
+		}
 		next, deserted := w.waiting[0], w.deserted
 		w.waiting = slices.Delete(w.waiting, 0, 1)
 		c.mu.Unlock()
@@ -80,7 +114,7 @@ func (c *connection) commitWaiting() {
 		if c.ctx.Err() != nil || deserted && next.isAnswered() {
 			next.refuse(context.Canceled)
 		} else {
-			next.commit()
+			c.commitTimed(next)
 		}
 	}
 }
