@@ -117,6 +117,9 @@ func (c *connection) request(p *wire.Connect) session.Request {
 	r := session.Request{
 		Namespace: c.account.vhost, ClientID: c.client, CleanStart: p.CleanStart, Expiry: c.expiry,
 		SendMax: int(sendMax), Sink: c,
+		// A PINGREQ is not read during an upload, and clients give its answer one keep alive. It may
+		// stand behind several writes, so each gets a quarter of that.
+		UploadPatience: c.patience / 6,
 	}
 	if p.Version == wire.V5 {
 		r.ReceiveMax = c.server.opts.Limits.ReceiveMax

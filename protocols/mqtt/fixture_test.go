@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -41,6 +42,7 @@ type setup struct {
 	rights  bool          // clients have the rights of a table
 	syncing time.Duration // how long a sync takes
 	order   logstore.Sequencer
+	bucket  bucket.Bucket
 	options Options
 	view    session.Options
 }
@@ -91,7 +93,7 @@ func (b *broker) start() {
 		}
 		return nil
 	})
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: 1 << 20, Sequencer: b.order, Memory: b.options.Memory})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: 1 << 20, Sequencer: b.order, Memory: b.options.Memory, Bucket: b.bucket})
 	must(b.t, err)
 	newID := func() topic.ID { return topic.ID([]byte(rand.Text())) }
 	b.store, b.topics = store, topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})

@@ -28,6 +28,8 @@ type Request struct {
 	SendMax, ReceiveMax int
 	Sink                Sink
 	Principal           *access.Principal // nil: all rights
+	// UploadPatience is the longest wait of a publish for the upload to a direct topic. 0: no limit.
+	UploadPatience time.Duration
 }
 
 // Connect gives a connection its session, and reports whether the session was there before. It ends
@@ -87,6 +89,7 @@ func (v *View) newSession(r *Request) *Session {
 		subscriptions: map[string]*subscription{}, homes: map[string]int{},
 		cursors: map[logstore.Shard]*cursor{},
 	}
+	s.producer.Patience = r.UploadPatience
 	if s.principal = r.Principal; s.principal == nil {
 		s.principal = access.Unrestricted("", r.Namespace)
 	}
