@@ -19,9 +19,8 @@ const simulatedBinary = "polylog"
 
 // simulatedDefaults keep a simulated broker from asking the real machine. Its segments are small,
 // because the simulated disk copies the reserved room of each segment that is cut off.
-var simulatedDefaults = []string{
-	"POLYLOG_LIMITS_MEMORY=8GiB", "POLYLOG_CONTAINER_GUESS=false", "POLYLOG_STORAGE_SEGMENT_BYTES=4MiB",
-}
+// With any value of container.guess, a broker would look for other brokers' files on the machine.
+var simulatedDefaults = []string{"POLYLOG_LIMITS_MEMORY=8GiB", "POLYLOG_STORAGE_SEGMENT_BYTES=4MiB"}
 
 // Program is polylog's main function.
 type Program func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) (status int)

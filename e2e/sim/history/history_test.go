@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/e2e/sim/polylog"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -68,6 +69,16 @@ func TestASeedRepeatsItsHistory(t *testing.T) {
 		if first.rule != "" || first.summary != again.summary || first.summary == other.summary {
 			t.Errorf("a seed, the same again, and another one:\n%v\n%v\n%v", first, again, other)
 		}
+	}
+}
+
+// Such files come and go on the real machine, and a seed would not repeat its history.
+func TestASimulatedBrokerSeeksNoOtherBrokersFiles(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	b := harness.Start(t, harness.Options{Env: []string{"KAFKA_LOG_DIRS=" + t.TempDir()}})
+	if strings.Contains(b.Log(), "another broker") {
+		t.Error(b.Log())
 	}
 }
 
