@@ -286,7 +286,7 @@ func (p *pack) layOut(name string) (data []byte, blocks []*piece) {
 		}
 		blocks, rest = append(blocks, block), rest[n:]
 	}
-	return data[:cap(data)], blocks
+	return append(data, make([]byte, p.padding)...), blocks
 }
 
 func (k *packer) noteOutcome(p *pack) {

@@ -103,8 +103,14 @@ func (p *Producer) isLate(now time.Time) bool {
 	return p != nil && p.pace != nil && now.Before(p.pace.lateUntil)
 }
 
-// Waits reports whether the last write that was judged by the producer's pace has waited for a pack.
-func (p *Producer) Waits() bool { return p != nil && p.pace != nil && p.pace.waits }
+// HasWaited reports once that the last write has waited for a pack. A producer that has written
+// only large messages is not followed.
+func (p *Producer) HasWaited() (has bool) {
+	if p != nil && p.pace != nil {
+		has, p.pace.waits = p.pace.waits, false
+	}
+	return has
+}
 
 func (p *Producer) noteWay(way Way) {
 	if p != nil && p.pace != nil {

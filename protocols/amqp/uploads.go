@@ -56,9 +56,10 @@ func (ch *channel) request(id wire.MethodID, args []byte) error {
 // resume acts on the request that the channel has put off, if any. Its error ends the connection.
 func (ch *channel) resume() error {
 	r := ch.putOff
-	if ch.putOff = nil; r == nil {
+	if r == nil {
 		return nil
 	}
+	ch.putOff = nil
 	if ch.closing {
 		return ch.takeClosing(r.id, r.args)
 	}

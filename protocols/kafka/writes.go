@@ -86,7 +86,7 @@ func (c *connection) commitTimed(next pendingWrite) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w.gather = 0
-	if _, isProduce := next.(*produceWrite); isProduce && w.overlaps && w.producer.Waits() {
+	if w.producer.HasWaited() && w.overlaps {
 		w.gather = min(time.Since(began)/gatherShare, gatherMax)
 	}
 	w.overlaps = false
