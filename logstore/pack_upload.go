@@ -52,6 +52,7 @@ type packer struct {
 	packing       atomic.Pointer[Packing]
 	fallbackBytes atomic.Int64
 	uploadTimes   timing.Histogram
+	quickest      atomic.Int64 // nanoseconds of the quickest commit in the replicated log; 0 before the first
 
 	mu        sync.Mutex
 	node      direct.Node
@@ -113,7 +114,14 @@ func (k *packer) choose(from *direct.Producer, bytes, messages int) direct.Way {
 func (k *packer) noteCommit(bytes int, took time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.node.NoteCommit(time.Now(), k.packing.Load().limits(), bytes, took)
+	k.node.NoteCommit(time.Now(), k.packing.Load().limits(), bytes, took, time.Duration(k.quickest.Load()))
+}
+
+// noteAnyCommit follows each commit in the replicated log. It may lose a race with a similar time.
+func (k *packer) noteAnyCommit(took time.Duration) {
+	if least := k.quickest.Load(); least == 0 || int64(took) < least {
+		k.quickest.Store(max(int64(took), 1))
+	}
 }
 
 func (k *packer) noteStubs(took time.Duration) {

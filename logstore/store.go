@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -118,7 +119,12 @@ func (s *Store) commit(ctx context.Context, t Txn) (Result, error) {
 		return Result{}, err
 	}
 	if s.follower != nil && len(t.If)+len(t.Do) > 0 {
-		return s.follower.propose(ctx, r)
+		began := time.Now()
+		res, err := s.follower.propose(ctx, r)
+		if err == nil {
+			s.packer.noteAnyCommit(time.Since(began))
+		}
+		return res, err
 	}
 	if err := s.intake.put(r); err != nil {
 		r.free()

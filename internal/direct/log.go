@@ -1,9 +1,6 @@
 package direct
 
-import (
-	"cmp"
-	"time"
-)
+import "time"
 
 // A full replicated log throttles the producers, so their traffic says nothing about their needs.
 // The node therefore also times the commits of its direct topics.
@@ -22,9 +19,8 @@ const (
 
 // logTimes is what a node knows of the replicated log's speed.
 type logTimes struct {
-	quickest time.Duration // of all commits
-	commit   time.Duration // a moving average of those with batches
-	stubs    time.Duration // and of those that follow an upload
+	commit time.Duration // a moving average of the commits with batches
+	stubs  time.Duration // and of those that follow an upload
 
 	// These describe the late commits in a row, after the one that ended at since.
 	since          time.Time
@@ -36,11 +32,11 @@ type logTimes struct {
 }
 
 // NoteCommit follows a write that has gone through the replicated log with so many bytes.
-func (n *Node) NoteCommit(now time.Time, l Limits, bytes int, took time.Duration) {
+// quickest is the least time that any commit of the node has taken.
+func (n *Node) NoteCommit(now time.Time, l Limits, bytes int, took, quickest time.Duration) {
 	t := &n.log
-	t.note(took)
 	t.commit = average(t.commit, took)
-	if took-t.quickest <= n.wait(l) {
+	if took-quickest <= n.wait(l) {
 		t.since = time.Time{}
 		return
 	}
@@ -58,12 +54,7 @@ func (n *Node) NoteCommit(now time.Time, l Limits, bytes int, took time.Duration
 }
 
 // NoteStubs follows the commit of an uploaded write in the replicated log.
-func (n *Node) NoteStubs(took time.Duration) {
-	n.log.note(took)
-	n.log.stubs = average(n.log.stubs, took)
-}
-
-func (t *logTimes) note(took time.Duration) { t.quickest = max(min(cmp.Or(t.quickest, took), took), 1) }
+func (n *Node) NoteStubs(took time.Duration) { n.log.stubs = average(n.log.stubs, took) }
 
 func (t *logTimes) wasSlow(now time.Time) bool { return now.Sub(t.slowAt) < slowFor }
 

@@ -18,7 +18,7 @@ func playLog(batch int, commit func(t time.Duration, isStub bool) time.Duration)
 			t += 75 * ms
 			n.NoteStubs(took)
 		} else {
-			n.NoteCommit(start.Add(t), l, batch, took)
+			n.NoteCommit(start.Add(t), l, batch, took, commit(0, true))
 		}
 	}
 	return tally
@@ -59,9 +59,8 @@ func TestOnlyALogThatIsSlowerThanUploadsSparesTheChecks(t *testing.T) {
 		var n Node
 		var p Producer
 		l, began := limits(25*ms), start.Add(time.Second)
-		n.NoteCommit(start, l, 64<<10, 5*ms)
-		n.NoteCommit(start, l, 64<<10, 500*ms)
-		n.NoteCommit(began, l, 64<<10, 500*ms)
+		n.NoteCommit(start, l, 64<<10, 500*ms, 5*ms)
+		n.NoteCommit(began, l, 64<<10, 500*ms, 5*ms)
 		n.NoteStubs(stubs)
 		var waited time.Duration
 		for n.Choose(began.Add(waited), l, &p, 4<<10, 4) == Uploaded {
