@@ -162,7 +162,8 @@ func (ch *channel) silence() {
 func (ch *channel) fail(e *exception) error {
 	ch.c.s.counts.channelErrors.Add(1)
 	ch.c.s.o.Logf("connection %s: closing channel %d: %v", ch.c.Name, ch.id, e)
-	if err := ch.c.flushPublishes(ch.c.publisher.Uploads(&ch.order) == nil); err != nil {
+	await := ch.c.publisher.Uploads(&ch.order)
+	if err := ch.c.flushPublishes(await == nil || await()); err != nil {
 		return explain(err)
 	}
 	ch.closing = true

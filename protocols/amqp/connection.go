@@ -52,6 +52,7 @@ type connection struct {
 	provisional bool
 	// passesUploads says that the present request need not wait for the uploads that are under way.
 	passesUploads bool
+	awaiting      sync.WaitGroup // the goroutines of requests that are put off
 
 	publisher amqpconn.Publisher[origin]
 	settler   settler
@@ -157,6 +158,7 @@ func (c *connection) run() {
 		c.s.o.Logf("connection %s: lost: %v", c.Name, err)
 	}
 	c.takeDown(why)
+	c.awaiting.Wait() // a late event would end the linger
 	c.SetReceived(0)
 	c.publisher.Release()
 	if errors.Is(err, errClosed) {

@@ -136,3 +136,28 @@ func TestNoRequestHoldsAnotherChannelBehindAnUpload(t *testing.T) {
 		})
 	}
 }
+
+func TestAChannelThatClosesDuringAnUploadGetsNoMoreMessages(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := newNode(t, logstore.Options{FS: vfs.NewMem(), Bucket: buckettest.NewMemory()}, queue.Options{Node: "n1"})
+		b.store.StartPacking(logstore.Packing{Permit: func(context.Context) (string, logstore.Condition, error) {
+			time.Sleep(2 * time.Second)
+			return "packs/1/", logstore.KeyAbsent("closed"), nil
+		}})
+		conn := b.dial()
+		closing, err := conn.Channel()
+		other, errOther := conn.Channel()
+		q := timedQueue{Channel: other, t: t, b: b}
+		q.check(errors.Join(err, errOther))
+		q.declareWith("clicks", client.Table{"x-remote-write": "direct"})
+		q.declareWith("orders", nil)
+		_, err = closing.Consume("orders", "", true, false, false, false, nil)
+		q.check(errors.Join(err, closing.Publish("", "clicks", false, false, client.Publishing{Body: make([]byte, 5000)})))
+		closed := make(chan error)
+		go func() { closed <- closing.Close() }()
+		time.Sleep(time.Second)
+		q.check(errors.Join(q.Publish("", "orders", false, false, client.Publishing{Body: []byte("tea")}), <-closed))
+		q.takeAll("orders", "tea")
+	})
+}

@@ -39,9 +39,12 @@ func (ch *channel) request(id wire.MethodID, args []byte) error {
 	if await == nil || len(c.channels) == 1 || len(args) > putOffMax || !wantsReply(id, args) {
 		return ch.methodPast(await == nil, id, args)
 	}
+	if id == wire.ChannelCloseID { // the client drops what is delivered from now on
+		c.cancelConsumers(ch)
+	}
 	r := &putOff{id, bytes.Clone(args), await}
 	ch.putOff = r
-	go func() {
+	c.awaiting.Go(func() {
 		await()
 		c.Post(func() error {
 			if ch.putOff != r {
@@ -49,7 +52,7 @@ func (ch *channel) request(id wire.MethodID, args []byte) error {
 			}
 			return ch.resume()
 		})
-	}()
+	})
 	return nil
 }
 

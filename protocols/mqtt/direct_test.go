@@ -39,7 +39,7 @@ func TestASlowBucketLeavesTimeForAPing(t *testing.T) {
 			t.Errorf("the ping has waited %v", waited)
 		}
 		upload.Store(0)
-		for range 10 {
+		for range 11 {
 			time.Sleep(time.Second)
 			play(0)
 		}

@@ -36,7 +36,7 @@ func portions(batches []*Produced) (all [][]*Produced) {
 			return [][]*Produced{batches}
 		}
 		shards[p.Shard] = true
-		if p.packed != nil {
+		if p.packed.Has(p.Batch) {
 			continue // a stub is small
 		}
 		if size += p.Batch.Len(); size > portionBytes && i > from {
