@@ -50,6 +50,9 @@ type connection struct {
 
 	// provisional says that a published message may still be routed again.
 	provisional bool
+	// passesUploads says that the present request need not wait for the uploads that are under way.
+	passesUploads bool
+	awaiting      sync.WaitGroup // the goroutines of requests that are put off
 
 	publisher amqpconn.Publisher[origin]
 	settler   amqpconn.Settler
@@ -156,6 +159,7 @@ func (c *connection) run() {
 		c.s.o.Logf("connection %s: lost: %v", c.Name, err)
 	}
 	c.takeDown(why)
+	c.awaiting.Wait() // a late event would end the linger
 	c.SetReceived(0)
 	c.publisher.Release()
 	if errors.Is(err, errClosed) {
@@ -232,6 +236,12 @@ func (c *connection) take(f wire.Frame) error {
 	}
 	if ch == nil {
 		return c.takeUnopened(f)
+	}
+	if ch.putOff != nil {
+		if err := ch.resume(); err != nil {
+			return err
+		}
+		return c.take(f) // the request may have closed the channel
 	}
 	if ch.outcome != nil {
 		if err := ch.finishBackground(); err != nil {
