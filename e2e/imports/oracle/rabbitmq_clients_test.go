@@ -20,9 +20,10 @@ import (
 // rabbitSide is one of the two brokers. In the play on the old broker alone, both have its
 // addresses.
 type rabbitSide struct {
-	name string
-	amqp []string // of each node
-	http string
+	name  string
+	amqp  []string // of each node
+	http  string
+	stomp string // of one node; "" if the site has none
 }
 
 var errNotFound = errors.New("it does not exist")

@@ -24,6 +24,7 @@ var patterns = map[string]struct {
 	"stream":      {2, false, stream},
 	"changes":     {3, false, changes},
 	"rights":      {1, true, rights},
+	stompPattern:  {0, true, broadcasts},
 	alarmPattern:  {0, false, alarm},
 	outagePattern: {0, false, outage},
 }

@@ -40,8 +40,8 @@ func TestPolylogAsRabbitMQMovesInAsOne(t *testing.T) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			t.Parallel()
 			sim.Only(t, s)
-			old := harness.Start(t, harness.Options{Alone: true})
-			at := &site{nodes: 1, side: rabbitSide{amqp: []string{old.AMQP}, http: old.HTTP}}
+			old := harness.Start(t, harness.Options{Alone: true, STOMP: true})
+			at := &site{nodes: 1, side: rabbitSide{amqp: []string{old.AMQP}, http: old.HTTP, stomp: old.STOMP}}
 			must(t, at.addUsers())
 			compareRabbitMQ(t, s, at, newTally(t))
 		})
@@ -76,6 +76,9 @@ func TestRealRabbitMQMovesInAsOne(t *testing.T) {
 func compareRabbitMQ(t *testing.T, s uint64, at *site, all *tally) {
 	seed.Tell(t, s)
 	company := drawRabbitCompany(s, at.hasAlarms)
+	if at.side.stomp != "" && len(company.patterns) == teamsMax {
+		company.patterns = append(company.patterns, stompPattern)
+	}
 	t.Logf("%+v on %d nodes, without statistics: %v", company, at.nodes, at.lacksStatistics)
 	newPlay := func(name string, here rabbitSide) *rabbitPlay {
 		old := at.side
@@ -90,9 +93,9 @@ func compareRabbitMQ(t *testing.T, s uint64, at *site, all *tally) {
 	if at.nodes > 1 {
 		nodes = harness.StartCluster(t, harness.ClusterOptions{Nodes: at.nodes}).Nodes
 	} else {
-		nodes = append(nodes, harness.Start(t, harness.Options{Alone: true}))
+		nodes = append(nodes, harness.Start(t, harness.Options{Alone: true, STOMP: true}))
 	}
-	here := rabbitSide{http: nodes[0].HTTP}
+	here := rabbitSide{http: nodes[0].HTTP, stomp: nodes[0].STOMP}
 	for _, node := range nodes {
 		here.amqp = append(here.amqp, node.AMQP)
 	}
@@ -107,10 +110,17 @@ func (at *site) launch() error {
 	if at.lacksStatistics {
 		config = append(config, "management_agent.disable_metrics_collector = true", "management.disable_stats = true")
 	}
+	var stomp string
+	if at.nodes == 1 { // the nodes of a cluster share their configuration
+		if stomp, at.err = harness.FreeAddress(); at.err != nil {
+			return at.err
+		}
+		config = append(config, "# plugin rabbitmq_stomp", "stomp.listeners.tcp.1 = "+stomp)
+	}
 	if at.cluster, at.err = harness.LaunchRabbitMQCluster(at.nodes, config...); at.err != nil {
 		return at.err
 	}
-	at.side = rabbitSide{amqp: at.cluster.Addresses(), http: at.cluster.Nodes[0].OwnAddress}
+	at.side = rabbitSide{amqp: at.cluster.Addresses(), http: at.cluster.Nodes[0].OwnAddress, stomp: stomp}
 	if err := at.side.awaitAPI("overview", true); err != nil {
 		return err
 	}
@@ -124,7 +134,7 @@ func (at *site) addUsers() error {
 		return err
 	}
 	err := add("guest", "administrator,impersonator")
-	for i := range teamsMax {
+	for i := range teamsMax + 1 { // the last team is that of STOMP
 		err = errors.Join(err, add(fmt.Sprint("team", i), ""))
 	}
 	return err

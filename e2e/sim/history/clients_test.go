@@ -56,6 +56,7 @@ var writers = map[string]clientKind{
 	"amqp-ttl":    {visit: publishToDelayQueues, fits: takesLetters, delays: true},
 	"amqp-ids":    {visit: publishWithIDs, fits: func(f *flow) bool { return f.has("dedup", "brief-dedup") }, resends: true},
 	"amqp10":      {visit: send, fits: anyFlow, logsIn: true},
+	"stomp":       {visit: sendSTOMP, fits: anyFlow, logsIn: true},
 	"mqtt":        {visit: publishMQTT, fits: oneFlow, logsIn: true},
 	"mqtt-qos2":   {visit: publishMQTT, fits: oneFlow, prepare: keepSession, resends: true},
 	"mqtt-bound":  {visit: publishMQTT, fits: isQueue, prepare: keepSession, resends: true, isBound: true},
@@ -74,6 +75,7 @@ var readers = map[string]clientKind{
 	"turns":   {visit: consumeInTurns, fits: isQueue, takes: true, company: 1, leaves: true},
 	"get":     {visit: get, fits: isQueue, takes: true, logsIn: true},
 	"amqp10":  {visit: receive, fits: isQueue, takes: true, company: 1, logsIn: true},
+	"stomp":   {visit: consumeSTOMP, fits: isQueue, takes: true, company: 1, logsIn: true},
 	"worker":  {visit: share, fits: func(f *flow) bool { return f.isQueue && !f.has("single") }, takes: true, hasLocks: true, company: 1},
 
 	"classic":  {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},

@@ -195,7 +195,7 @@ func (w *world) startNodes() {
 		args = append(args, "--set", s.arg(0))
 	}
 	var err error
-	w.cluster, err = harness.LaunchCluster(harness.ClusterOptions{Nodes: w.nodes, Apart: true, Idle: true, Env: env, Args: args})
+	w.cluster, err = harness.LaunchCluster(harness.ClusterOptions{Nodes: w.nodes, Apart: true, Idle: true, STOMP: true, Env: env, Args: args})
 	w.must(err)
 	w.hurt = map[*harness.Broker]*harm{}
 	for _, b := range w.cluster.Nodes {

@@ -108,9 +108,9 @@ func (s *session) listConsumers() {
 // clients returns the source's connections, without those of the command.
 func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 	var connections []struct {
-		User, Name, Vhost string
-		Host              any `json:"peer_host"` // a direct connection has none
-		Properties        any `json:"client_properties"`
+		User, Name, Vhost, Protocol string
+		Host                        any `json:"peer_host"` // a direct connection has none
+		Properties                  any `json:"client_properties"`
 	}
 	source := v.sides[there]
 	path := source.path("vhosts", "connections")
@@ -125,6 +125,9 @@ func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 		properties, _ := c.Properties.(map[string]any)
 		name, _ := properties["connection_name"].(string)
 		product, _ := properties["product"].(string)
+		if strings.Contains(c.Protocol, "STOMP") { // such a client cannot give itself a name
+			product = c.Protocol
+		}
 		host, _ := c.Host.(string)
 		if v.lacksStatistics() {
 			from, _, _ := strings.Cut(c.Name, " -> ")

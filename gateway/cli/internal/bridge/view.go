@@ -2,11 +2,11 @@ package bridge
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"github.com/polylog-broker/polylog/internal/feed"
 	"strings"
 	"time"
 
@@ -113,7 +113,9 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 	}
 	for i := range t.Queues {
 		q := &t.Queues[i]
-		q.Type = cmp.Or(q.Type, "classic")
+		if q.Type == "" || feed.IsName(q.Name) { // a feed stands for its subscribers' private queues
+			q.Type = "classic"
+		}
 		v.add(q, classify(q, isChosen))
 	}
 	for i := range t.Bindings {
@@ -173,7 +175,7 @@ func classify(q *importapi.Queue, isChosen func(string) bool) class {
 		return twin
 	case IsOwn(q.Name), isOfMQTT(q.Name), q.Type != "classic" && q.Type != "quorum":
 		return unjoined
-	case q.Exclusive, strings.HasPrefix(q.Name, "amq."):
+	case q.Exclusive, strings.HasPrefix(q.Name, "amq."), feed.IsName(q.Name):
 		return private
 	case !isChosen(q.Name):
 		return unjoined

@@ -2,6 +2,7 @@ package polylog
 
 import (
 	"errors"
+	"github.com/polylog-broker/polylog/internal/feed"
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
@@ -73,6 +74,7 @@ func (c *call) importMessages() (any, error) {
 		return nil, api.BadRequest("'%s' is an internal topic of the broker", t.Name)
 	case t.Owner != "" && !in.ForClient:
 		return nil, api.BadRequest("'%s' is an exclusive queue of a client here", t.Name)
+	case in.ForClient && feed.IsName(t.Name): // it stands for its subscribers' private queues
 	case !t.IsQueue() && !isAdoptable:
 		return nil, api.BadRequest("'%s' is a queue at the source, but a stream or topic here, which keeps what is acknowledged; "+
 			"delete it here if the queue is to take its name", t.Name)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"github.com/polylog-broker/polylog/internal/feed"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
@@ -27,7 +28,7 @@ func (r *RabbitMQ) checkForPolylog(ctx context.Context) error {
 	}
 	for key, f := range facts {
 		q := &rabbitQueue{vhost: f.Vhost, name: f.Name}
-		if !r.Vhosts.Matches(f.Vhost) || !r.Queues.Matches(f.Name) {
+		if !r.Vhosts.Matches(f.Vhost) || !r.Queues.Matches(f.Name) || feed.IsName(f.Name) {
 			continue
 		}
 		if f.Type == "stream" && !r.defined[key] { // the list shows each topic as a stream

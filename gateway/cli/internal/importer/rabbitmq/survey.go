@@ -45,7 +45,8 @@ func isAway(err error) bool {
 
 const (
 	noStreamProtocol = "Polylog does not speak RabbitMQ's stream protocol, so its clients must change to AMQP or Kafka"
-	noSTOMP          = "Polylog does not speak STOMP, so its clients cannot move"
+	needsSTOMP       = "STOMP needs stomp.listen here"
+	needsWebSTOMP    = "STOMP over WebSocket needs stomp.websocket here"
 	noAMQPWebSocket  = "Polylog does not speak AMQP over WebSocket, so its clients cannot move"
 	needsWebSocket   = "MQTT over WebSocket needs websocket.listen here"
 	needsOAuth       = "tokens need the oauth settings here, which no import copies"
@@ -54,14 +55,14 @@ const (
 
 // unservedListeners has the consequences by the beginning of a listener's protocol.
 var unservedListeners = map[string]string{
-	"stream": noStreamProtocol, "stomp": noSTOMP, "http/web-stomp": noSTOMP, "https/web-stomp": noSTOMP,
+	"stream": noStreamProtocol, "stomp": needsSTOMP, "http/web-stomp": needsWebSTOMP, "https/web-stomp": needsWebSTOMP,
 	"http/web-amqp": noAMQPWebSocket, "https/web-amqp": noAMQPWebSocket, "http/web-mqtt": needsWebSocket, "https/web-mqtt": needsWebSocket,
 }
 
 // pluginEffects has the consequences by the beginning of a plugin's name, without "rabbitmq_". The
 // first match counts. An empty one means that Polylog does the same, or that no client needs it.
 var pluginEffects = [][2]string{
-	{"stream", noStreamProtocol}, {"stomp", noSTOMP}, {"web_stomp", noSTOMP}, {"web_amqp", noAMQPWebSocket}, {"web_mqtt", needsWebSocket},
+	{"stream", noStreamProtocol}, {"stomp", needsSTOMP}, {"web_stomp", needsWebSTOMP}, {"web_amqp", noAMQPWebSocket}, {"web_mqtt", needsWebSocket},
 	{"shovel", noLinks}, {"federation", noLinks}, {"exchange_federation", noLinks}, {"queue_federation", noLinks},
 	{"auth_backend_ldap", "Polylog does not ask LDAP, so those users need a password or a token here"},
 	{"auth_backend_http", "Polylog asks no web service at a login, so those users need a password or a token here"},
@@ -72,7 +73,8 @@ var pluginEffects = [][2]string{
 	{"", "Polylog has no such plugin"},
 }
 
-// survey names what the source serves and Polylog does not. The definitions show none of that.
+// survey names what the source serves, and Polylog does not or only with a setting. The definitions
+// show none of that.
 func (r *RabbitMQ) survey(ctx context.Context) {
 	if r.source.Product == polylog {
 		return
@@ -128,10 +130,10 @@ func (r *RabbitMQ) survey(ctx context.Context) {
 		if !isUser[c.User] {
 			found[outside] = append(found[outside], client)
 		}
-		if protocol := strings.ToLower(c.Protocol); strings.Contains(protocol, "stomp") {
-			found[noSTOMP] = append(found[noSTOMP], client)
-		} else if strings.HasPrefix(protocol, "stream") {
-			found[noStreamProtocol] = append(found[noStreamProtocol], client)
+		for prefix, effect := range map[string]string{"stomp": needsSTOMP, "web stomp": needsWebSTOMP, "stream": noStreamProtocol} {
+			if strings.HasPrefix(strings.ToLower(c.Protocol), prefix) {
+				found[effect] = append(found[effect], client)
+			}
 		}
 	}
 	delete(found, "")
