@@ -247,6 +247,14 @@ groups:
           summary: "{{ $labels.instance }} drops messages that no queue is bound for."
           description: Find the exchange that has fewer messages out than in. Bind a queue, or give it an alternate exchange.
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylogmessagesunroutable
+      - alert: PolylogLinkWaits
+        expr: polylog_problems_by_kind{kind="link"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A shovel, a federation link or a bridge on {{ $labels.instance }} carries nothing."
+          description: "'polylog link list' has its reason and its backlog. It goes on by itself once the cause is gone."
+          runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polyloglinkwaits
       - alert: PolylogMessagesGivenUp
         expr: increase(polylog_queue_over_limit_total[15m]) > 0
         labels: {severity: warning}

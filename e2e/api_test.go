@@ -37,13 +37,23 @@ func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
 		{"topics", apiChangesTopics}, {"search", apiSearches}, {"states", apiShowsStates}, {"groups", apiManagesGroups},
 		{"dead letters", apiMendsDeadLetters}, {"delays", apiListsDelayed}, {"routing", apiTriesRoutes},
 		{"MQTT", apiManagesMQTT}, {"rights", apiKeepsToRights}, {"commands", commandsUseTheAPI}, {"disk", apiFreesTheDisk},
-		{"users", apiImportsUsers}, {"imports", apiImportsTopics}, {"tier", apiOperatesTheBucket},
+		{"users", apiImportsUsers}, {"links", apiPausesLinks}, {"imports", apiImportsTopics}, {"tier", apiOperatesTheBucket},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { a := a; a.t = t; step.run(t, a, nodes[0]) }) {
 			return
 		}
 	}
 	a.expectAllCalled()
+}
+
+func apiPausesLinks(t *testing.T, a apiClient, b *harness.Broker) {
+	admin.CallAPI(t, b.HTTP, "PUT parameters/shovel/%2F/s", `{"value":{"src-uri":"amqp://","src-queue":"linked","dest-uri":"amqp://","dest-queue":"to"}}`)
+	a.soonSays("GET links", `"state":"running"`, `"backlog":0`)
+	a.says(204, "POST links/%2F/shovel/s/pause")
+	a.says(200, "GET links/%2F", `"state":"paused"`)
+	a.says(204, "POST links/%2F/shovel/s/resume")
+	a.says(404, "POST links/%2F/shovel/absent/resume")
+	admin.CallAPI(t, b.HTTP, "DELETE parameters/shovel/%2F/s", ``)
 }
 
 func apiOperatesTheBucket(t *testing.T, a apiClient, b *harness.Broker) {

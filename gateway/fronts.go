@@ -46,7 +46,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 		Deaths: g.views.queues.DeathCounts(), Misses: g.views.topics.Misses(), Ends: g.views.topics.Ends(),
 		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),
 		TLS: g.tlsMetrics(), Transactions: g.views.transactions.Metrics(), QuotaPauses: g.views.quotas.Pauses(),
-		Tier: g.tierMetrics(), UnixSeconds: g.now().Unix(),
+		Tier: g.tierMetrics(), Links: g.linkMetrics(), UnixSeconds: g.now().Unix(),
 		Node: g.nodeMetrics(problems), Problems: countByKind(problems), Misfits: g.views.schemas.Tallies(),
 		Times: g.store.Times(), Confirms: g.confirmTimes(),
 	}

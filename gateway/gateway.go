@@ -270,6 +270,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	if err := g.loadDefinitions(ctx, loops); err != nil {
 		return errors.Join(err, g.Close())
 	}
+	g.loops.Go(func() { g.stats.Links.Run(loops) })
 	if g.settling.Load() {
 		g.loops.Go(func() { g.settle(loops) })
 	}

@@ -84,6 +84,7 @@ func (g *Gateway) lastingProblems() []stats.Problem {
 	g.findLoops(l)
 	l.node = ""
 	g.findStoppedImports(l)
+	g.findStuckLinks(l)
 	if g.node != nil {
 		findMixedReleases(l, g.node.Members())
 	}

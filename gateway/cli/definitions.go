@@ -21,7 +21,7 @@ func importCommand() Command {
 		about: `Creates the vhosts, users, permissions, policies, limits, exchanges, queues and bindings of FILE, or
 with - of standard input. A wrong file changes nothing. Queues and exchanges that exist stay as they
 are, so it can be run again. A warning names each difference that an application would meet, such as a
-shovel or a federation link, which do NOT run here. An exchange of a type that is not supported is left
+shovel that cannot run here. All other shovels and upstreams start. An exchange of a type that is not supported is left
 out with its bindings, and the status is then 1.
 
 ` + needsAdministrator,

@@ -17,6 +17,7 @@ func commands() []Command {
 		vhostCommand(),
 		permissionCommand(),
 		policyCommand(),
+		linkCommand(),
 		schemaCommand(),
 		limitCommand(),
 		importsCommand(),

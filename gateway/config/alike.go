@@ -19,7 +19,7 @@ var alike = []string{
 	"queue.ack_policy", "retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
 	"kafka.auto_create_topics", "kafka.partitions", "kafka.producer_retention",
 	"kafka.transaction_timeout_max", "kafka.transactional_id_retention",
-	"mqtt.partitions", "mqtt.session_expiry_max", "queue.requeue", "vhosts",
+	"mqtt.partitions", "mqtt.session_expiry_max", "queue.requeue", "vhosts", "remotes",
 	"mqtt.backlog_time", "mqtt.backlog_bytes", "mqtt.backlog_records", "mqtt.rules",
 }
 

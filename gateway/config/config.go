@@ -16,6 +16,8 @@ type Config struct {
 	Node string
 	// Definitions names a definitions file that each start imports.
 	Definitions string
+	// Remotes are the only addresses that links dial.
+	Remotes []Remote
 
 	Cluster     Cluster
 	Container   Container

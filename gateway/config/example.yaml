@@ -18,6 +18,10 @@ node: polylog
 # Allowed: a file, or "".
 definitions: ""
 
+# The other brokers that shovels, federation and bridges may dial, as their URIs name them. ca vouches for a
+# remote's certificate in place of the system's authorities, and cert and key are this broker's own.
+remotes: []
+
 cluster:
   # The address for the other nodes. Without it, or cluster.nats, the node runs alone.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.

@@ -32,6 +32,8 @@ func (c *Config) settings() []setting {
 			"This node's name, shown in the index topic and to clients. A cluster requires a unique one."},
 		{"definitions", optional{&c.Definitions, `a file, or ""`},
 			"Definitions from RabbitMQ or polylog export, imported at each start before clients connect. A wrong file stops the start."},
+		{"remotes", remotes{&c.Remotes},
+			"The other brokers that shovels, federation and bridges may dial, as their URIs name them. ca vouches for a remote's certificate in place of the system's authorities, and cert and key are this broker's own."},
 
 		{"cluster.listen", address{&c.Cluster.Listen},
 			"The address for the other nodes. Without it, or cluster.nats, the node runs alone."},

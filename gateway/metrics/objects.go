@@ -18,6 +18,7 @@ type Objects struct {
 	Queues        []Queue
 	Exchanges     []exchange.Count
 	Groups        []Group
+	Links         []Link
 }
 
 // Queue is a queue or topic.
@@ -102,6 +103,7 @@ var objectRows = []objectRow{
 	perEvent("polylog_queue_fetched_records_total", "Records sent to Kafka consumers.", topic.Fetched),
 	endsOfQueues,
 	returnsOfQueues,
+	stateOfLinks, backlogOfLinks, movedByLinks, keptByLinks,
 	perExchange("rabbitmq_exchange_messages_published_total", "Messages published.", func(c exchange.Count) int64 { return c.In }),
 	perExchange("polylog_exchange_routed_total", "Their copies in queues.", func(c exchange.Count) int64 { return c.Out }),
 	{

@@ -44,6 +44,7 @@ type Snapshot struct {
 	Misfits     []schema.Tally
 	Groups      group.Figures
 	Delays      delay.Figures
+	Links       Links
 	AMQP        *amqp.Figures // of both versions
 	AMQP10      amqp10.Figures
 	Kafka       *kafka.Figures
@@ -343,4 +344,4 @@ var rows = append([]row{
 	gauge("polylog_transaction_oldest_seconds", "For how long the oldest open transaction has held up consumers.", func(s *Snapshot) int64 { return s.Transactions.OldestMillis / 1000 }),
 	gauge("polylog_transactional_ids", "Transactional ids that have not expired.", func(s *Snapshot) int64 { return s.Transactions.IDs }),
 	counter("polylog_quota_pauses_total", "Times that a quota paused a connection of any protocol.", func(s *Snapshot) int64 { return s.QuotaPauses }),
-}, slices.Concat(mqttRows, memoryRows, tierRows, tlsRows, nodeRows)...)
+}, slices.Concat(mqttRows, memoryRows, linkRows, tierRows, tlsRows, nodeRows)...)

@@ -89,4 +89,6 @@ const (
 )
 
 // Revision 7.
-const ()
+const (
+	Links = 7 // keys say that a shovel, an upstream or a bridge runs, and how far it has come
+)

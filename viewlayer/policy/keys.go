@@ -104,6 +104,7 @@ var keys = []key{
 	{"stream-max-segment-size-bytes", unserved, classics | Quorum, false},
 	{"stream-filter-size-bytes", unserved, 0, false},
 
+	// These change no queue or exchange. The gateway makes links of them.
 	{"federation-upstream", unserved, 0, false},
 	{"federation-upstream-set", unserved, 0, false},
 	{"federation-upstream-pattern", unserved, 0, false},

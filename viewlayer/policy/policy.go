@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/internal/upgrade"
@@ -62,7 +63,7 @@ func (p *Policy) Title() string {
 // Unserved returns the keys of the definition that are stored and have no effect.
 func (p *Policy) Unserved() (names []string) {
 	for it := p.Definition.Fields(); it.Next(); {
-		if k, _ := findKey(string(it.Field().Name)); k.precedence == unserved {
+		if k, _ := findKey(string(it.Field().Name)); k.precedence == unserved && !strings.HasPrefix(k.name, "federation-") {
 			names = append(names, k.name)
 		}
 	}

@@ -29,14 +29,14 @@ func (h *Holder) CommitWith(ctx context.Context, settled, discarded []Lease, ann
 	for _, l := range discarded {
 		how.rejected[l] = true
 	}
-	leases := slices.Concat(settled, discarded)
-	plan := publish.Plan{
-		Txn:       logstore.Txn{Wait: logstore.Relaxed}, // settleWith waits for the disk
-		OnRefusal: publish.RollBack.Always,
-		Commit: func(messages logstore.Txn) error {
-			messages.MakesRoom = published.Len() == 0
-			return h.settleWith(ctx, leases, how, messages)
-		},
+	return h.commitPlan(ctx, slices.Concat(settled, discarded), how, published, publish.Plan{OnRefusal: publish.RollBack.Always})
+}
+
+func (h *Holder) commitPlan(ctx context.Context, leases []Lease, how *settlement, published *publish.Gathering, plan publish.Plan) error {
+	plan.Txn.Wait = logstore.Relaxed // settleWith waits for the disk
+	plan.Commit = func(messages logstore.Txn) error {
+		messages.MakesRoom = published.Len() == 0
+		return h.settleWith(ctx, leases, how, messages)
 	}
 	for {
 		err := published.Store(ctx, h.v.store, plan)

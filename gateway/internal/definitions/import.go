@@ -55,6 +55,7 @@ type importing struct {
 	vhosts    map[string]access.Vhost
 	exchanges map[named]exchange.Declaration
 	queues    map[named]bool // false: it is passed over, and so are its bindings
+	links     []policy.Parameter
 
 	// These are by vhost.
 	inFile               map[string][]policy.Policy
@@ -93,7 +94,7 @@ var sections = []section{
 	{name: "global_parameters", read: (*importing).readGlobalParameter},
 	{name: "exchanges", read: (*importing).readExchange, inVhost: true, parallel: true},
 	{name: "queues", read: (*importing).readQueue, inVhost: true, parallel: true},
-	{name: "bindings", read: (*importing).readBinding, inVhost: true, parallel: true},
+	{name: "bindings", read: (*importing).readBinding, inVhost: true, parallel: true, finish: (*importing).startLinks},
 }
 
 // preamble are the keys with which RabbitMQ describes a file, or the vhost that it came from.
@@ -112,6 +113,9 @@ func Import(c *api.Call) (any, error) {
 	leaves, known := leavers[c.Query.Get("leave")]
 	if !known {
 		return nil, api.BadRequest("leave must be unserved or any")
+	}
+	if how := c.Query.Get("links"); how != "" && how != "paused" {
+		return nil, api.BadRequest("links must be paused")
 	}
 	loaded, err := load(c, file, c.Parameters.IsDryRun(), leaves)
 	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is not wrong
@@ -248,6 +252,9 @@ func (im *importing) check(file *api.Fields) (steps [][]step, err error) {
 		}
 	}
 	im.warnOfDeliveryLimits(file)
+	for _, vhost := range slices.Sorted(maps.Keys(im.inFile)) {
+		im.warnOfUpstreams(vhost)
+	}
 	return steps, im.checkQueueLimits()
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -57,6 +58,10 @@ func (im *importing) readParameter(f *api.Fields) (func() error, error) {
 		return im.readPolicyOf(true, vhost, name, value)
 	}
 	p, err := ReadParameter(vhost, component, name, f)
+	if err == nil && links.IsComponent(component) {
+		im.readLink(p)
+		return nil, nil
+	}
 	im.warn("the %.100s %.255q of vhost %.255q does NOT run here, and is only kept for the export", component, name, vhost)
 	return func() error { return second(im.Policies().SetParameter(im.Ctx, p)) }, err
 }

@@ -59,16 +59,12 @@ func UnservedKeys(p policy.Policy) string {
 	if len(names) == 0 {
 		return ""
 	}
-	why := "every node has every queue, and all messages are in the log"
-	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "federation-") }) {
-		why = "the broker runs no federation links, so NO messages arrive from the upstream"
-	}
 	return "the " + p.Title() + " " + strconv.Quote(p.Name) + " of vhost " + strconv.Quote(p.Vhost) +
-		" has keys without effect (" + strings.Join(names, ", ") + "): " + why
+		" has keys without effect (" + strings.Join(names, ", ") + "): every node has every queue, and all messages are in the log"
 }
 
 // RabbitMQ keeps operator policies and the limits of a vhost as parameters, and its tools use both
-// ways to them. The parameters of other components are stored for the export and have no effect.
+// ways to them. Package links has further components. The rest are only stored for the export.
 const (
 	ComponentOperatorPolicy = "operator_policy"
 	ComponentLimits         = "vhost-limits"

@@ -66,6 +66,20 @@ declare namespace Api {
     warnings?: string[]
   }
 
+  interface Link extends Named {
+    component: string
+    kind: string
+    from: string
+    to: string
+    state: 'running' | 'waiting' | 'paused'
+    reason?: string
+    stuck?: boolean
+    backlog?: number
+    moved: number
+    undelivered: number
+    rate: number
+  }
+
   interface Move {
     vhost: string
     kind: 'rabbitmq' | 'kafka'

@@ -176,6 +176,11 @@ var kinds = []Kind{
 		Step: "See the cause under Failed on the page, fix it, and run 'polylog queue redrive __undelivered'.",
 	},
 	{
+		Name: "link", Alert: "PolylogLinkWaits", Acceptable: true, IsLogged: true, Manual: "troubleshooting.md#polyloglinkwaits",
+		Says: "The link {name} of vhost {vhost} carries nothing: {detail}.",
+		Step: "Remove the cause, and the link goes on by itself. 'polylog link list' shows its backlog. If it is not needed now, run 'polylog link pause'.",
+	},
+	{
 		Name: "import-stopped", Acceptable: true, Manual: "from-rabbitmq.md#run-it-as-a-service",
 		Says: "A 'polylog import {detail}' that joined vhost {vhost} with the old broker has been silent for over a minute, so messages wait on the side where they were published.",
 		Step: "Find it with 'polylog import status', and start it again or read in its output which side is away. If its move is over, run 'polylog import forget', or -finish for an intact RabbitMQ.",

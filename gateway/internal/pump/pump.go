@@ -8,6 +8,7 @@
 package pump
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 const (
@@ -109,6 +111,12 @@ type Pump struct {
 	Yield context.Context
 	// NoteMiss is told of each get that finds nothing. Only a pump that fetches needs it.
 	NoteMiss func()
+	// Tag is that of the consumer, and Arguments returns its arguments. Both may be zero.
+	Tag       string
+	Arguments func() message.Table
+	// Prefetch, unless it is 0, is the window whatever the messages' size. The pump then keeps its
+	// consumer while all goes well.
+	Prefetch int
 
 	hasYielded   atomic.Bool
 	ctx, grace   context.Context
@@ -144,6 +152,8 @@ func (p *Pump) Run(ctx, grace context.Context) error {
 	return nil
 }
 
+func (p *Pump) tag() []byte { return []byte(cmp.Or(p.Tag, consumerTag)) }
+
 // awaitRoom returns nil when the pump is stopped.
 func (p *Pump) awaitRoom(ask bool) error {
 	for waited := false; ; ask, waited = true, true {
@@ -176,8 +186,10 @@ func (p *Pump) window() int {
 		return min(room, 1)
 	case p.From.KeepsConsumer:
 		return fixedPrefetch
-	case p.size == 0, p.From.CountsReturns && !p.isFresh, time.Since(p.Refused) < carefulTime:
+	case p.size == 0 && p.Prefetch == 0, p.size > 0 && p.From.CountsReturns && !p.isFresh, time.Since(p.Refused) < carefulTime:
 		return min(room, 1)
+	case p.Prefetch > 0:
+		return min(p.Prefetch, room)
 	}
 	return min(max(windowBytes/p.size, 1), prefetchMax, room)
 }
@@ -202,7 +214,11 @@ func (p *Pump) consume() (err error) {
 	}
 	p.stored = p.stored[:0]
 	p.Owner.NoteConsumer(false, true)
-	if err := p.in.Send(&wire.BasicConsume{Queue: []byte(p.From.Name), ConsumerTag: []byte(consumerTag)}); err != nil {
+	consume := &wire.BasicConsume{Queue: []byte(p.From.Name), ConsumerTag: p.tag()}
+	if p.Arguments != nil {
+		consume.Arguments = p.Arguments().Bytes()
+	}
+	if err := p.in.Send(consume); err != nil {
 		return err
 	}
 	if err = p.carryAll(prefetch); err != nil {
@@ -250,7 +266,7 @@ func (p *Pump) carryAll(prefetch int) error {
 		case !p.From.IsQuorum || len(p.stored) >= prefetch || time.Since(stopping) > time.Second || len(batch) == 0 && time.Since(stopping) >= QuietTime:
 			hasCancelled = true
 			p.Owner.NoteConsumer(true, true)
-			err = p.in.Send(&wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+			err = p.in.Send(&wire.BasicCancel{ConsumerTag: p.tag()})
 		}
 		if err != nil {
 			return err
@@ -389,7 +405,7 @@ func (p *Pump) acknowledge(isAll bool) error {
 func (p *Pump) giveBack() {
 	if !p.From.IsFetched && !p.HasYielded() {
 		p.Owner.NoteConsumer(true, true)
-		_, _ = remote.Call[*wire.BasicCancelOk](p.in, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+		_, _ = remote.Call[*wire.BasicCancelOk](p.in, &wire.BasicCancel{ConsumerTag: p.tag()})
 	}
 	_ = p.acknowledge(false)
 	_ = p.in.Send(&wire.BasicNack{Multiple: true, Requeue: true})

@@ -36,7 +36,7 @@ func (p *Pump) yield() {
 	if consumes {
 		p.Owner.NoteConsumer(true, true)
 		defer p.Owner.NoteConsumer(false, false)
-		_ = p.in.Send(&wire.BasicCancel{ConsumerTag: []byte(consumerTag)})
+		_ = p.in.Send(&wire.BasicCancel{ConsumerTag: p.tag()})
 	}
 	p.hasYielded.Store(true)
 	var returns []wire.Method

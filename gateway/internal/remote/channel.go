@@ -151,6 +151,23 @@ func (ch *Channel) Sibling() (*Channel, error) { return ch.c.open() }
 // Abort ends the whole connection at once. Any goroutine may call it.
 func (ch *Channel) Abort() { ch.c.fail(errEnded) }
 
+// Ended is closed when the connection has ended. Any goroutine may call it.
+func (ch *Channel) Ended() <-chan struct{} { return ch.c.failed }
+
+// Quit ends the whole connection with a farewell, and does not wait for a broker that is blocked.
+func (ch *Channel) Quit() {
+	if !ch.IsBlocked() { // the connection ends whatever the answer
+		_, _ = Call[*wire.ConnectionCloseOk](ch.c.control, &wire.ConnectionClose{ReplyCode: uint16(wire.Success)})
+	}
+	ch.Abort()
+}
+
+// PropertiesMax returns the most bytes of a message's properties, which must fit into one frame.
+func (ch *Channel) PropertiesMax() int {
+	const contentHeader = 12 // the class, the weight and the size of the body
+	return ch.c.frameMax - wire.FrameOverhead - contentHeader
+}
+
 // AppendPublish appends the frames of a message, for SendFrames.
 func (ch *Channel) AppendPublish(frames []byte, m *wire.BasicPublish, properties, body []byte) []byte {
 	ch.c.hasPublished.Store(true)

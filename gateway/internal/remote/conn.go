@@ -66,6 +66,9 @@ type Dialer struct {
 	Check          func(server message.Table) error
 	Name           string // of the connections, for the broker's operator
 	User, Password string
+	IsExternal     bool // the connection's certificate logs in, in place of the user
+	// Bytes is the budget of a connection that Open makes; 0 stands for ownBytes.
+	Bytes int
 	// Heartbeat makes each side end a connection whose other side is silent for a few times as long.
 	// It is whole seconds, or 0 for none. With it, a write may take as long as the broker blocks it.
 	Heartbeat time.Duration
@@ -73,7 +76,7 @@ type Dialer struct {
 
 // Open returns a channel on a new connection.
 func (d Dialer) Open(ctx context.Context, vhost string) (*Channel, error) {
-	c, err := d.dial(ctx, vhost, newBudget(ownBytes))
+	c, err := d.dial(ctx, vhost, newBudget(cmp.Or(d.Bytes, ownBytes)))
 	if err != nil {
 		return nil, err
 	}
@@ -157,8 +160,12 @@ func (d Dialer) logIn(c *conn, vhost string) error {
 	if err := d.Check(server); err != nil {
 		return err
 	}
+	mechanism, response := "PLAIN", "\x00"+d.User+"\x00"+d.Password
+	if d.IsExternal {
+		mechanism, response = "EXTERNAL", ""
+	}
 	tune, err := Call[*wire.ConnectionTune](c.control, &wire.ConnectionStartOk{
-		ClientProperties: properties.Bytes(), Mechanism: []byte("PLAIN"), Response: []byte("\x00" + d.User + "\x00" + d.Password), Locale: []byte("en_US"),
+		ClientProperties: properties.Bytes(), Mechanism: []byte(mechanism), Response: []byte(response), Locale: []byte("en_US"),
 	})
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -27,6 +28,7 @@ type Stats struct {
 	*api.Broker
 	Cluster Cluster
 	Tier    *tierops.Node // nil without a bucket
+	Links   *links.Runner
 	samples samples
 }
 
@@ -104,6 +106,7 @@ type Question struct {
 	Problems, History bool
 	AccessVersion     bool `json:",omitempty"`
 	DiskFiles         bool `json:",omitempty"`
+	Links             bool `json:",omitempty"`
 
 	List     *ListQuestion     `json:",omitempty"`
 	Close    *CloseQuestion    `json:",omitempty"`
@@ -143,6 +146,7 @@ type Report struct {
 
 	Sent    Sent               `json:",omitzero"`
 	Holders []HolderConnection `json:",omitzero"`
+	Links   []links.Status     `json:",omitzero"`
 
 	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
 	Followed      *uint64 `json:",omitempty"` // nil from a release that does not tell
@@ -173,6 +177,8 @@ func (st *Stats) Report(q Question) Report {
 		r.AccessVersion = new(st.Table.Version())
 	case q.Followed != nil:
 		r.Followed = new(st.Topics.Followed(q.Followed.Topics))
+	case q.Links:
+		r.Links = st.Links.Live()
 	case q.List != nil:
 		r.List = st.answerList(q.List)
 	case q.DeleteGroup != nil:

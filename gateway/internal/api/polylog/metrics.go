@@ -28,6 +28,9 @@ func ServeObjects(s *stats.Stats, caller httpcall.Caller, w http.ResponseWriter,
 			o.Exchanges = append(o.Exchanges, count)
 		}
 	}
+	if leads {
+		c.addLinks(o)
+	}
 	o.Write(w)
 }
 

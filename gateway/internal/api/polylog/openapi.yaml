@@ -668,6 +668,44 @@ paths:
       responses:
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
+  /links:
+    get:
+      operationId: listLinks
+      summary: List the shovels, federation links and bridges
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Link"}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /links/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: listLinksOfVhost
+      summary: List the links of a vhost
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Link"}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /links/{vhost}/{component}/{link}/pause:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/componentInPath"
+      - $ref: "#/components/parameters/linkInPath"
+    post:
+      operationId: pauseLink
+      summary: Pause the links of a parameter
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /links/{vhost}/{component}/{link}/resume:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/componentInPath"
+      - $ref: "#/components/parameters/linkInPath"
+    post:
+      operationId: resumeLink
+      summary: Start the links of a parameter, or try them again
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
   /mosquitto-acl/{vhost}:
     parameters:
       - $ref: "#/components/parameters/vhostInPath"
@@ -897,6 +935,8 @@ components:
     clientInPath: {name: client, in: path, required: true, schema: {type: string}}
     mqtt_topicInPath: {name: mqtt_topic, in: path, required: true, schema: {type: string}}
     exchangeInPath: {name: exchange, in: path, required: true, schema: {type: string}, description: The default exchange is amq.default.}
+    componentInPath: {name: component, in: path, required: true, schema: {type: string}, description: "shovel, federation-upstream or bridge."}
+    linkInPath: {name: link, in: path, required: true, schema: {type: string}}
     userInPath: {name: user, in: path, required: true, schema: {type: string}}
     page: {name: page, in: query, schema: {type: integer, format: int64, minimum: 1}, description: "Answers with one page, not with an array."}
     page_size: {name: page_size, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 500, default: 100}}
@@ -923,6 +963,27 @@ components:
   schemas:
     Encoding: {type: string, enum: [string, base64]}
     State: {type: string, enum: [ready, held, delayed, settled]}
+    Link:
+      type: object
+      required: [vhost, name, component, kind, from, to, state, moved, undelivered, rate]
+      properties:
+        vhost: {type: string}
+        name: {type: string}
+        component: {type: string}
+        kind: {type: string, enum: [shovel, federated-exchange, federated-queue, federation-upstream, bridge]}
+        object: {type: string, description: The federated queue or exchange.}
+        from: {type: string}
+        to: {type: string}
+        creator: {type: string}
+        state: {type: string, enum: [running, waiting, paused]}
+        reason: {type: string}
+        since_ms: {type: integer, format: int64}
+        node: {type: string}
+        stuck: {type: boolean, description: The wait is a problem.}
+        backlog: {type: integer, format: int64, description: Absent if it is not known.}
+        moved: {type: integer, format: int64, description: Since this leader runs it.}
+        undelivered: {type: integer, format: int64}
+        rate: {type: number}
     TopicList:
       oneOf:
         - {type: array, items: {$ref: "#/components/schemas/ListedTopic"}}

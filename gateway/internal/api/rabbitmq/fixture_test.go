@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -66,6 +67,7 @@ func newFixture(t testing.TB) fixture {
 	o.Sessions = session.Open(session.Options{Topics: o.Topics, Router: o.Router, NewID: rand.Text, Now: time.Now, After: time.After, Go: spawn})
 	t.Cleanup(o.Sessions.Close)
 	s := &stats.Stats{Broker: api.NewBroker(o), Cluster: cluster}
+	s.Links = links.NewRunner(links.Options{Broker: s.Broker, IsOwn: func(string) bool { return false }})
 	server := httptest.NewServer(s.Handler(allRoutes(s)))
 	t.Cleanup(server.Close)
 	return fixture{Stats: s, t: t, url: server.URL, user: "guest"}

@@ -7,11 +7,12 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// findParameters returns the parameters that the path names. A shovel's address holds a password,
-// so the caller must be a policymaker of each vhost.
+// findParameters returns the parameters that the path names. The caller must be a policymaker of
+// each vhost.
 func (c *call) findParameters() (all []object, err error) {
 	for _, p := range c.Visible() {
 		if err := c.mayMakePolicies(p.Vhost()); err == nil {
@@ -28,7 +29,7 @@ func (c *call) findParameters() (all []object, err error) {
 
 func (c *call) listParameters() (any, error) {
 	all, err := c.findParameters()
-	return api.ListOf(all, func(o object) object { return o }), err
+	return api.ListOf(all, c.withoutPasswords), err
 }
 
 func (c *call) getParameter() (any, error) {
@@ -36,16 +37,30 @@ func (c *call) getParameter() (any, error) {
 	if len(all) == 0 {
 		return nil, cmp.Or(err, api.ErrNotFound)
 	}
-	return all[0], nil
+	return c.withoutPasswords(all[0]), nil
+}
+
+// mayChangeParameter lets a policymaker change links, and an administrator all parameters.
+func (c *call) mayChangeParameter() error {
+	if links.IsComponent(c.Path["component"]) {
+		return c.mayMakePolicies(c.Vhost)
+	}
+	return c.Table.AllowTag(c.Caller.Identity, admin)
 }
 
 func (c *call) putParameter() (any, error) {
 	component := c.Path["component"]
-	if component != definitions.ComponentOperatorPolicy && component != definitions.ComponentLimits {
-		return nil, api.BadRequest("the component %.255q is not supported: the broker runs no shovels and no federation links, "+
-			"and its components are %s and %s", component, definitions.ComponentOperatorPolicy, definitions.ComponentLimits)
+	if err := c.mayChangeParameter(); err != nil {
+		return nil, err
+	}
+	if component != definitions.ComponentOperatorPolicy && component != definitions.ComponentLimits && !links.IsComponent(component) {
+		return nil, api.BadRequest("the component %.255q is not supported: the components are %s, %s, %s, %s, %s and %s", component,
+			links.Shovel, links.Upstream, links.UpstreamSet, links.Bridge, definitions.ComponentOperatorPolicy, definitions.ComponentLimits)
 	}
 	f, err := c.Fields()
+	if err == nil && links.IsComponent(component) {
+		return c.putLink(f)
+	}
 	if err == nil {
 		f, err = definitions.ValueFields(f)
 	}
@@ -73,6 +88,9 @@ func (c *call) putParameter() (any, error) {
 }
 
 func (c *call) deleteParameter() (any, error) {
+	if err := c.mayChangeParameter(); err != nil {
+		return nil, err
+	}
 	if _, err := c.getParameter(); err != nil {
 		return nil, err
 	}
@@ -83,7 +101,7 @@ func (c *call) deleteParameter() (any, error) {
 	case definitions.ComponentLimits:
 		err = c.Policies().ClearLimits(c.Ctx, definitions.LimitsOfVhost(c.Vhost))
 	default:
-		err = c.Policies().DeleteParameter(c.Ctx, policy.Parameter{Vhost: c.Vhost, Component: component, Name: c.Path["name"]})
+		err = links.Delete(c.Ctx, c.Broker, policy.Parameter{Vhost: c.Vhost, Component: component, Name: c.Path["name"]})
 	}
 	return c.Done(err, "deleted the parameter", c.Path["component"]+"/"+c.Path["name"])
 }

@@ -104,9 +104,10 @@ func TestLimitsAndParameters(t *testing.T) {
 	f.want(201, "PUT global-parameters/g", `{"value":{"a":[1,2.5]}}`)
 	f.want(204, "PUT cluster-name", `{"name":"shop"}`)
 	f.want(400, "PUT global-parameters/cluster_name", `{"value":1}`)
-	f.want(400, "PUT parameters/shovel/v/s", `{"value":{}}`, "runs no shovels")
+	f.want(400, "PUT parameters/shovel/v/s", `{"value":{}}`, "Validation failed: 'src-uri' is missing")
+	f.want(400, "PUT parameters/other/v/s", `{"value":{}}`, "is not supported")
 	f.want(200, "POST definitions/v", `{"parameters":[{"component":"shovel","name":"s","value":{"src-queue":"a"}}]}`, "does NOT run here")
-	f.want(200, "GET shovels", ``, `[]`)
+	f.want(200, "GET shovels", ``, `"state":"terminated"`, "the definition is wrong")
 
 	other := newFixture(t)
 	other.want(200, "POST definitions", f.want(200, "GET definitions", ``))

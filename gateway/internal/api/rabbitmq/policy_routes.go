@@ -35,22 +35,22 @@ func policyRoutes(with binder) []api.Route {
 		{Method: get, Path: "parameters/{component}", Tag: policymaker, Serve: with((*call).listParameters)},
 		{Method: get, Path: "parameters/{component}/{vhost}", Tag: policymaker, Serve: with((*call).listParameters)},
 		{Method: get, Path: onParameter, Tag: policymaker, Serve: with((*call).getParameter)},
-		{Method: put, Path: onParameter, Tag: admin, Serve: with((*call).putParameter), Long: true},
-		{Method: del, Path: onParameter, Tag: admin, Serve: with((*call).deleteParameter), Long: true},
+		{Method: put, Path: onParameter, Tag: policymaker, Serve: with((*call).putParameter), Long: true},
+		{Method: del, Path: onParameter, Tag: policymaker, Serve: with((*call).deleteParameter), Long: true},
 		{Method: get, Path: "global-parameters", Tag: policymaker, Serve: with((*call).listGlobalParameters)},
 		{Method: get, Path: "global-parameters/{name}", Tag: policymaker, Serve: with((*call).getGlobalParameter)},
 		{Method: put, Path: "global-parameters/{name}", Tag: admin, Serve: with.fields((*call).putGlobalParameter)},
 		{Method: del, Path: "global-parameters/{name}", Tag: admin, Serve: with((*call).deleteGlobalParameter)},
 		{Method: put, Path: "cluster-name", Tag: admin, Serve: with.fields((*call).putClusterName)},
 
-		{Method: get, Path: "shovels", Tag: monitor, Serve: with(listLinks)},
-		{Method: get, Path: "shovels/{vhost}", Tag: monitor, Serve: with(listLinks)},
-		{Method: get, Path: "federation-links", Tag: monitor, Serve: with(listLinks)},
-		{Method: get, Path: "federation-links/{vhost}", Tag: monitor, Serve: with(listLinks)},
+		{Method: get, Path: "shovels", Tag: monitor, Serve: with((*call).listShovels)},
+		{Method: get, Path: "shovels/{vhost}", Tag: monitor, Serve: with((*call).listShovels)},
+		{Method: get, Path: onShovel, Tag: monitor, Serve: with((*call).getShovel)},
+		{Method: del, Path: onShovel, Tag: policymaker, Serve: with((*call).deleteShovel)},
+		{Method: del, Path: onShovel + "/restart", Tag: policymaker, Serve: with((*call).restartShovel)},
+		{Method: get, Path: "federation-links", Tag: monitor, Serve: with((*call).listFederationLinks)},
+		{Method: get, Path: "federation-links/{vhost}", Tag: monitor, Serve: with((*call).listFederationLinks)},
 	}
 }
 
-const onParameter = "parameters/{component}/{vhost}/{name}"
-
-// listLinks lists the shovels or federation links that run. The broker runs none.
-func listLinks(*call) (any, error) { return api.List{}, nil }
+const onParameter, onShovel = "parameters/{component}/{vhost}/{name}", "shovels/vhost/{vhost}/{name}"

@@ -6,6 +6,7 @@ import { exchangeView } from './exchange.js'
 import { exchangesView } from './exchanges.js'
 import { deadLettersView, delayedView, retryingView } from './failed.js'
 import { groupsView, groupView } from './groups.js'
+import { linksView } from './links.js'
 import { messageView } from './message.js'
 import { messagesView } from './messages.js'
 import { movesView } from './moves.js'
@@ -42,6 +43,7 @@ export const sections = [
     views: { failed: deadLettersView, 'failed/retrying': retryingView, 'failed/delayed': delayedView },
   },
   { title: 'Exchanges', icon: 'fork', views: { exchanges: exchangesView, 'exchanges/*/*': exchangeView } },
+  { title: 'Links', icon: 'across', tag: 'policymaker', views: { links: linksView } },
   { title: 'Groups', icon: 'bookmark', views: { groups: groupsView, 'groups/*/*': groupView } },
   { title: 'Schemas', icon: 'braces', views: { schemas: subjectsView, 'schemas/*/*': subjectView } },
   {

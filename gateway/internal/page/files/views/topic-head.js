@@ -1,7 +1,9 @@
 // What the views of one topic share: its title, its buttons and its tabs.
 
 import { address, here } from '../app/address.js'
+import { hasTag } from '../app/user.js'
 import { badge, button, heading, tabs, trail } from '../parts/blocks.js'
+import { moveMessages } from './links.js'
 import { publishTo } from './publish.js'
 import { deleteTopic, purge, setPaused } from './topic-changes.js'
 import { move } from './topic-move.js'
@@ -28,6 +30,7 @@ export function topicHead(t, open, marks) {
       actions: [
         isQueue && !isMoved && button(t.queue?.paused ? 'Resume' : 'Pause', () => setPaused(t, !t.queue?.paused)),
         isQueue && button(isMoved ? 'Move back' : 'Move to a group', () => move(t)),
+        isQueue && !isMoved && hasTag('policymaker') && button('Move messages', () => moveMessages(t)),
         isQueue && !isMoved && button('Purge', () => purge(t), 'danger'),
         button('Delete', () => deleteTopic(t), 'danger'),
         button('Publish', () => publishTo(t.vhost, { topic: t.name }), 'primary'),

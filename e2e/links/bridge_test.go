@@ -1,0 +1,116 @@
+package links
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	mqtt "github.com/eclipse/paho.mqtt.golang"
+
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+// device is an MQTT client that has subscribed to a filter.
+type device struct {
+	t *testing.T
+	mqtt.Client
+	got chan string
+}
+
+func connect(t *testing.T, address, filter string) *device {
+	t.Helper()
+	d := &device{t: t, got: make(chan string, 10_000)}
+	d.Client = mqtt.NewClient(mqtt.NewClientOptions().AddBroker("tcp://" + address).SetAutoReconnect(false))
+	d.finish(d.Connect())
+	t.Cleanup(func() { d.Disconnect(0) })
+	d.finish(d.Subscribe(filter, 1, func(_ mqtt.Client, m mqtt.Message) { d.got <- m.Topic() + "=" + string(m.Payload()) }))
+	return d
+}
+
+func (d *device) finish(token mqtt.Token) {
+	d.t.Helper()
+	if !token.WaitTimeout(client.Patience) {
+		d.t.Fatal("the broker does not answer")
+	}
+	must(d.t, token.Error())
+}
+
+func (d *device) say(topic, payload string) { d.finish(d.Publish(topic, 1, false, payload)) }
+
+func (d *device) hears(want ...string) {
+	d.t.Helper()
+	for _, w := range want {
+		if got := client.Arrival(d.t, d.got); got != w {
+			d.t.Fatalf("the device gets %.100s in place of %.100s", got, w)
+		}
+	}
+}
+
+func TestABridgeCarriesBothWaysWithoutEchoes(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	bridgeBothWays(t, start(t).b.MQTT)
+}
+
+func bridgeBothWays(t *testing.T, address string) {
+	for _, version := range []string{"3.1.1", "5"} {
+		here := start(t, address)
+		site := "site" + version[:1]
+		edge, centre := connect(t, here.b.MQTT, "s/#"), connect(t, address, site+"/#")
+		edge.finish(edge.Publish("s/state", 1, true, "on"))
+		edge.hears("s/state=on")
+		admin.LoginSays(t, here.b, fmt.Sprintf("link add up -both -mqtt-version %s -from mqtt:s/# -to mqtt://%s/%s/s/#", version, address, site), 0)
+		centre.hears(site + "/s/state=on")
+		here.awaitLinks(running)
+		connect(t, address, site+"/+/state").hears(site + "/s/state=on")
+		for i := range 3 { // an echo would come before the next message
+			edge.say("s/a", fmt.Sprint(i))
+			edge.hears(fmt.Sprint("s/a=", i))
+			centre.hears(fmt.Sprint(site, "/s/a=", i))
+			centre.say(site+"/s/b", fmt.Sprint(i))
+			centre.hears(fmt.Sprint(site, "/s/b=", i))
+			edge.hears(fmt.Sprint("s/b=", i))
+		}
+		admin.LoginSays(t, here.b, fmt.Sprintf("link add down -from mqtt://%s/%s/s/a -to mqtt:s/a", address, site), 1, "circle for ever")
+		admin.LoginSays(t, here.b, "link delete up", 0)
+		awaitWithout(here, "polylog/sessions", "bridge.up")
+	}
+}
+
+func TestABridgesBacklogOutlastsOutages(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.b.MQTT)
+	there.declare("all", nil)
+	must(t, there.channel().QueueBind("all", "#", "amq.topic", false, nil))
+	here.put("bridge", "up", `"uri":"mqtt://%s","max-packet-size":1000,"topics":[{"filter":"s/#"}]`, there.b.MQTT)
+	here.awaitLinks(running)
+	must(t, there.b.Stop())
+	edge := connect(t, here.b.MQTT, "unused")
+	bodies := client.Numbered("m", 600)
+	for i, body := range bodies[:400] {
+		edge.finish(edge.Publish("s/a", byte(i%2), false, body))
+	}
+	edge.say("s/a", strings.Repeat("x", 1000))
+	time.Sleep(time.Minute) // of simulated time
+	admin.AwaitMetric(t, `polylog_problems_by_kind{kind="link"}`, 1, here.b)
+	must(t, there.b.Start())
+	there.conn = nil
+	time.Sleep(time.Minute)
+	there.take("all", bodies[:400]...)
+	here.awaitLinks(running, `"undelivered":1`)
+
+	admin.LoginSays(t, here.b, "link pause up", 0)
+	here.awaitAPI("polylog/sessions", `"connected":false`)
+	for _, body := range bodies[400:] {
+		edge.say("s/a", body)
+	}
+	must(t, here.b.Kill())
+	must(t, here.b.Start())
+	admin.LoginSays(t, here.b, "link resume up", 0)
+	there.take("all", bodies[400:]...)
+}

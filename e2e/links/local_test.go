@@ -1,0 +1,210 @@
+package links
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+const running = `"state":"running"`
+
+func TestAMoveTakesWhatWaitsAndEnds(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	s := start(t)
+	s.declare("failed", nil)
+	bodies := client.Numbered("m", 300)
+	s.send("failed", bodies...)
+	admin.LoginSays(t, s.b, "link add some -from queue:failed -to queue:jobs -limit 100", 0, "added")
+	s.awaitAPI("parameters", "[]")
+	s.awaitReady("jobs", 100)
+	s.awaitReady("failed", 200)
+	admin.LoginSays(t, s.b, "link add rest -from queue:failed -to queue:jobs -limit queue-length", 0, "added")
+	s.awaitAPI("parameters", "[]")
+	s.send("failed", "late")
+	if d := s.take("jobs", bodies...)[299]; d.Exchange != "" || d.RoutingKey != "jobs" || d.Redelivered {
+		t.Errorf("a moved message arrives as %+v", d)
+	}
+	s.take("failed", "late")
+	admin.LoginSays(t, s.b, "link add circle -from queue:jobs -to queue:jobs", 1, "circle for ever")
+}
+
+func TestAFullTargetMakesMessagesWaitInOrder(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	s := start(t)
+	s.declare("in", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1})
+	s.declare("out", amqp.Table{"x-max-length": 10, "x-overflow": "reject-publish"})
+	bodies := client.Numbered("m", 100)
+	s.send("in", bodies...)
+	s.shovel("s", `"src-queue":"in","dest-queue":"out"`)
+	s.awaitLinks(`"state":"waiting"`, `"backlog":90`, `"moved":10`)
+	time.Sleep(time.Minute) // of simulated time
+	admin.AwaitMetric(t, `polylog_problems_by_kind{kind="link"}`, 1, s.b)
+	s.awaitReady("in", 89) // the link holds only one
+	s.take("out", bodies...)
+	s.awaitLinks(running, `"backlog":0`)
+	admin.AwaitMetric(t, `polylog_problems_by_kind{kind="link"}`, 0, s.b)
+}
+
+func TestAnUnroutableMessageIsKeptAndHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	s := start(t)
+	s.declare("in", nil)
+	s.declare("out", nil)
+	ch := s.channel()
+	must(t, ch.QueueBind("in", "#", "amq.topic", false, nil))
+	must(t, ch.QueueBind("out", "known", "amq.direct", false, nil))
+	for _, key := range []string{"known", "other", "known"} {
+		s.publish("amq.topic", key, text(key))
+	}
+	s.shovel("s", `"src-queue":"in","dest-exchange":"amq.direct","dest-add-forward-headers":true,"dest-publish-properties":{"app_id":"link"}`)
+	d := s.take("out", "known", "known")[0]
+	if hops, _ := d.Headers["x-shovelled"].([]any); len(hops) != 1 || hops[0].(amqp.Table)["shovel-name"] != "s" || d.AppId != "link" {
+		t.Errorf("the message arrives as %+v", d)
+	}
+	s.awaitLinks(running, `"moved":2`, `"undelivered":1`)
+	must(t, ch.QueueBind("out", "other", "amq.direct", false, nil))
+	s.api("POST polylog/topics/%2F/__undelivered/redrive", ``)
+	s.take("out", "other")
+}
+
+func TestALinkKeepsItsPlaceInAStreamAndATopic(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	s := start(t)
+	s.declare("stream", amqp.Table{"x-queue-type": "stream"})
+	s.send("stream", "before")
+	client.CreateTopic(t, s.b, "topic", 2)
+	client.Produce(t, client.Kafka(t, s.b), client.Record("topic", 1, "first"))
+	s.shovel("a", `"src-queue":"stream","dest-queue":"of-stream"`)
+	s.awaitLinks(running)
+	s.shovel("b", `"src-queue":"topic","dest-queue":"of-topic"`)
+	s.awaitReady("of-topic", 1)
+	for _, name := range []string{"a", "b"} {
+		admin.LoginSays(t, s.b, "link pause "+name, 0, "paused")
+	}
+	s.send("stream", "one", "two")
+	client.Produce(t, client.Kafka(t, s.b), client.Record("topic", 0, "second"))
+	must(t, s.b.Kill())
+	must(t, s.b.Start())
+	s.conn = nil
+	admin.LoginSays(t, s.b, "link list", 0, "paused 2 ", "paused 1 ")
+	for _, name := range []string{"a", "b"} {
+		admin.LoginSays(t, s.b, "link resume "+name, 0, "resumed")
+	}
+	s.take("of-stream", "one", "two")
+	s.take("of-topic", "first", "second")
+}
+
+func TestALinkHasItsCreatorsRights(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	s := start(t)
+	s.api("PUT vhosts/v", ``)
+	s.api("PUT queues/v/out", `{"durable":true}`)
+	s.api("PUT users/ann", `{"password":"guest","tags":"policymaker"}`)
+	grant := func(vhost, read string) {
+		s.api("PUT permissions/"+vhost+"/ann", `{"configure":"","write":".*","read":"`+read+`"}`)
+	}
+	grant("%2F", "^in$")
+	s.declare("in", nil)
+	const between = `{"value":{"src-uri":"amqp://","src-queue":"in","dest-uri":"amqp://guest:secret@/v","dest-queue":"out"}}`
+	s.as("ann", 401, "PUT parameters/shovel/%2F/s", between)
+	grant("v", "")
+	s.as("ann", 201, "PUT parameters/shovel/%2F/s", between)
+	s.send("in", "one")
+	s.awaitLinks(running, `"moved":1`, `"creator":"ann"`)
+
+	grant("%2F", "")
+	s.send("in", "two")
+	s.awaitLinks(`"state":"waiting"`, `"moved":1`, `"backlog":1`)
+	admin.LoginSays(t, s.b, "link resume s", 0)
+	s.awaitLinks(`"state":"waiting"`, `"creator":"ann"`, "refused")
+	grant("%2F", "^in$")
+	s.awaitLinks(running, `"moved":2`)
+
+	shown := s.as("ann", 200, "GET parameters", ``, "dest-uri") + s.api("GET polylog/links", ``) + s.api("GET shovels", ``) + s.b.Log()
+	if strings.Contains(shown, ":secret") {
+		t.Errorf("the password is shown: %s", shown)
+	}
+	s.as("guest", 200, "GET definitions", ``, "guest:secret@")
+
+	s.api("DELETE users/ann", ``)
+	s.api("PUT users/ann", `{"password":"guest","tags":"policymaker"}`)
+	grant("%2F", ".*")
+	grant("v", ".*")
+	s.send("in", "three")
+	s.awaitLinks("has lost the vhost", `"moved":2`)
+	admin.LoginSays(t, s.b, "link resume s", 0)
+	s.awaitLinks(running, `"moved":3`, `"creator":"guest"`)
+}
+
+func TestAShovelFromAnExchangeHasAQueueWhileItExists(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	s := start(t)
+	s.shovel("s", `"src-exchange":"amq.topic","src-exchange-key":"a.*","dest-queue":"out"`)
+	s.awaitLinks(running)
+	s.api("POST polylog/links/%2F/shovel/s/pause", ``)
+	s.publish("amq.topic", "b.x", text("no"))
+	s.publish("amq.topic", "a.x", text("yes"))
+	s.awaitLinks(`"state":"paused"`, `"backlog":1`)
+	s.api("DELETE shovels/vhost/%2F/s/restart", ``)
+	s.take("out", "yes")
+	s.api("DELETE shovels/vhost/%2F/s", ``)
+	s.awaitAPI("queues?columns=name", `[{"name":"out"}`+"\n]")
+}
+
+func TestAFileThatIsImportedAgainLeavesALinkPaused(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{Alone: true})
+	s := siteOf(t, b)
+	const file = `{"queues":[{"vhost":"/","name":"in","arguments":{"x-max-length":5}}],"parameters":[{"vhost":"/","component":"shovel","name":"s",
+		"value":{"src-uri":"amqp://","src-queue":"in","dest-uri":"amqp://","dest-queue":"out"}}]}`
+	s.api("POST definitions?links=paused", file)
+	s.send("in", "one")
+	s.api("POST definitions", file)
+	s.awaitLinks(`"state":"paused"`, `"backlog":1`)
+	admin.LoginSays(t, b, "link resume s", 0)
+	s.awaitLinks(running)
+	s.take("out", "one")
+}
+
+func TestALocalLinkNeitherLosesNorRepeatsWhenLeadersDie(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	nodes := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
+	s := siteOf(t, nodes[0])
+	s.declare("stream", amqp.Table{"x-queue-type": "stream"})
+	s.declare("out", nil)
+	bodies := client.Numbered("m", 600)
+	s.send("stream", bodies...)
+	s.shovel("a", `"src-queue":"stream","src-consumer-args":{"x-stream-offset":"first"},"dest-queue":"middle","src-prefetch-count":1`)
+	s.shovel("b", `"src-queue":"middle","dest-queue":"out","src-prefetch-count":2`)
+	for range 2 {
+		s.awaitLinks(running)
+		list := s.api("GET polylog/links", ``)
+		for i, n := range nodes {
+			if strings.Contains(list, `"node":"`+n.Name+`"`) {
+				must(t, n.Kill())
+				s = siteOf(t, nodes[(i+1)%len(nodes)])
+				await(t, "a new leader", func() error { return admin.Writes(s.b) })
+				must(t, n.Start())
+				break
+			}
+		}
+	}
+	s.take("out", bodies...)
+	s.send("stream", "last")
+	s.take("out", "last")
+}

@@ -1,0 +1,240 @@
+package links
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+// scenes run with a Polylog here, and with a Polylog or RabbitMQ there. That takes messages of at
+// most messageMax bytes.
+var scenes = map[string]func(t *testing.T, here, there *site){
+	"both ways": shovelsCarryBothWays, "full": aFullRemoteMakesMessagesWait, "flaws": whatARemoteNeverTakesIsKept,
+	"stream": aRemoteStreamKeepsItsPlace, "exchange": aFederatedExchangeFollowsBindings, "queue": aFederatedQueueServesWaitingConsumers,
+}
+
+const messageMax = 256 << 10
+
+func TestLinksToAnotherPolylog(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	there := harness.Start(t, harness.Options{Alone: true, Env: []string{fmt.Sprint("POLYLOG_AMQP_MESSAGE_MAX=", messageMax)}})
+	playScenes(t, there.AMQP, there.HTTP)
+}
+
+func playScenes(t *testing.T, amqpAddress, httpAddress string) {
+	for _, name := range []string{"both ways", "full", "flaws", "stream", "exchange", "queue"} {
+		t.Run(name, func(t *testing.T) {
+			scenes[name](t, start(t, amqpAddress), &site{t: t, amqp: amqpAddress, http: httpAddress})
+		})
+	}
+}
+
+func shovelsCarryBothWays(t *testing.T, here, there *site) {
+	bodies := client.Numbered("m", 500)
+	here.declare("out", nil)
+	here.declare("back", nil)
+	here.send("out", bodies...)
+	here.put("shovel", "push", `"src-uri":"amqp://","src-queue":"out","dest-uri":%q,"dest-queue":"abroad"`, there.uri())
+	there.awaitReady("abroad", len(bodies))
+	here.put("shovel", "some", `"src-uri":%q,"src-queue":"abroad","dest-uri":"amqp://","dest-queue":"back","src-delete-after":30`, there.uri())
+	there.awaitReady("abroad", len(bodies)-30)
+	here.awaitReady("back", 30)
+	here.put("shovel", "pull", `"src-uri":%q,"src-queue":"abroad","dest-uri":"amqp://","dest-queue":"back"`, there.uri())
+	here.take("back", bodies...)
+
+	sent := amqp.Publishing{Body: []byte("whole"), Headers: amqp.Table{"n": int32(7)}, Priority: 3, MessageId: "id", DeliveryMode: 2, UserId: "guest"}
+	here.publish("", "out", sent)
+	if d := here.take("back", "whole")[0]; d.Headers["n"] != int32(7) || d.Priority != 3 || d.MessageId != "id" || d.DeliveryMode != 2 || d.UserId != "guest" {
+		t.Errorf("the message comes back as %+v", d)
+	}
+	// A source that is deleted is declared again.
+	there.api("DELETE queues/%2F/abroad", ``)
+	there.awaitReady("abroad", 0)
+	here.send("out", "again")
+	here.take("back", "again")
+}
+
+func aFullRemoteMakesMessagesWait(_ *testing.T, here, there *site) {
+	bodies := client.Numbered("m", 30)
+	there.declare("small", amqp.Table{"x-max-length": 10, "x-overflow": "reject-publish"})
+	here.declare("out", nil)
+	here.send("out", bodies...)
+	here.put("shovel", "s", `"src-uri":"amqp://","src-queue":"out","dest-uri":%q,"dest-queue":"small"`, there.uri())
+	here.awaitLinks(`"state":"waiting"`, "length limit", `"backlog":20`)
+	there.take("small", bodies...)
+}
+
+func whatARemoteNeverTakesIsKept(t *testing.T, here, there *site) {
+	there.declare("picky", nil)
+	must(t, there.channel().QueueBind("picky", "known", "amq.direct", false, nil))
+	here.declare("out", nil)
+	must(t, here.channel().QueueBind("out", "#", "amq.topic", false, nil))
+	large := strings.Repeat("x", messageMax+1)
+	for _, m := range [][2]string{{"known", "a"}, {"known", "b"}, {"known", large}, {"known", "c"}, {"other", "d"}, {"known", "d"}} {
+		here.publish("amq.topic", m[0], text(m[1]))
+	}
+	here.put("shovel", "s", `"src-uri":"amqp://","src-queue":"out","dest-uri":%q,"dest-exchange":"amq.direct"`, there.uri())
+	here.awaitLinks(running, `"moved":4`, `"undelivered":2`)
+	there.awaitReady("picky", 4)
+	there.take("picky", "a", "b", "c", "d")
+	kept := here.take("__undelivered", large, "d")
+	client.ExpectFields(t, "link_too_large|link_unroutable|other", kept[0].Headers["x-undelivered-reason"], kept[1].Headers["x-undelivered-reason"], kept[1].RoutingKey)
+}
+
+func aRemoteStreamKeepsItsPlace(t *testing.T, here, there *site) {
+	there.declare("events", amqp.Table{"x-queue-type": "stream"})
+	there.send("events", "one", "two")
+	here.declare("in", nil)
+	here.put("shovel", "s", `"src-uri":%q,"src-queue":"events","src-consumer-args":{"x-stream-offset":"first"},"dest-uri":"amqp://","dest-queue":"in"`, there.uri())
+	here.awaitReady("in", 2)
+	must(t, here.b.Kill())
+	there.send("events", "three")
+	must(t, here.b.Start())
+	here.conn = nil
+	here.take("in", "one", "two", "three")
+}
+
+func aFederatedExchangeFollowsBindings(t *testing.T, here, there *site) {
+	ch := here.channel()
+	must(t, ch.ExchangeDeclare("news", "topic", true, false, false, false, nil))
+	here.declare("reader", nil)
+	must(t, ch.QueueBind("reader", "a.*", "news", false, nil))
+	here.api("PUT cluster-name", `{"name":"here"}`)
+	here.put("federation-upstream", "up", `"uri":%q`, there.uri())
+	here.api("PUT policies/%2F/p", `{"pattern":"^news$","apply-to":"exchanges","definition":{"federation-upstream-set":"all"}}`)
+	here.awaitAPI("federation-links", `"status":"running"`, `"exchange":"news"`)
+	there.publish("news", "b.x", text("unwanted"))
+	there.publish("news", "a.x", amqp.Publishing{Body: []byte("travelled"), Headers: amqp.Table{"x-received-from": []any{amqp.Table{}}}})
+	there.publish("news", "a.x", amqp.Publishing{Body: []byte("one"), Headers: amqp.Table{"x-received-from": "forged"}})
+	d := here.take("reader", "one")[0]
+	if hops, _ := d.Headers["x-received-from"].([]any); len(hops) != 1 || d.Exchange != "news" || d.RoutingKey != "a.x" {
+		t.Errorf("the message arrives as %+v", d)
+	}
+	must(t, ch.QueueBind("reader", "b.*", "news", false, nil))
+	there.awaitAPI("exchanges/%2F/news/bindings/source", `"b.*"`)
+
+	admin.LoginSays(t, here.b, "link pause up", 0)
+	must(t, ch.QueueUnbind("reader", "a.*", "news", nil))
+	there.publish("news", "b.x", text("two"))
+	admin.LoginSays(t, here.b, "link resume up", 0)
+	here.take("reader", "two")
+	awaitWithout(there, "exchanges/%2F/news/bindings/source", `"a.*"`)
+	here.api("DELETE policies/%2F/p", ``)
+	awaitWithout(there, "queues?columns=name", "federation: news -")
+	awaitWithout(there, "exchanges?columns=name", "federation: news -")
+}
+
+func awaitWithout(s *site, path, unwanted string) {
+	s.t.Helper()
+	await(s.t, path, func() error {
+		if answer := s.api("GET "+path, ``); strings.Contains(answer, unwanted) {
+			return fmt.Errorf("%s is still in %s", unwanted, answer)
+		}
+		return nil
+	})
+}
+
+func aFederatedQueueServesWaitingConsumers(t *testing.T, here, there *site) {
+	there.declare("work", nil)
+	there.send("work", "one", "two")
+	here.declare("work", nil)
+	here.put("federation-upstream", "up", `"uri":%q`, there.uri())
+	here.api("PUT policies/%2F/p", `{"pattern":"^work$","apply-to":"queues","definition":{"federation-upstream":"up"}}`)
+	here.awaitLinks(running)
+	there.take("work", "one", "two") // nobody waits here
+	bodies := client.Numbered("m", 50)
+	there.send("work", bodies...)
+	if d := here.take("work", bodies...)[0]; d.Headers["x-received-from"] == nil {
+		t.Errorf("the message arrives as %+v", d)
+	}
+	await(t, "the end of the link's consumer", func() error {
+		q, err := there.channel().QueueDeclarePassive("work", true, false, false, false, nil)
+		if err == nil && q.Consumers > 0 {
+			return fmt.Errorf("the upstream has %d consumers", q.Consumers)
+		}
+		return err
+	})
+}
+
+func TestExchangesThatFederateBothWaysDeliverOnce(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	a := start(t)
+	b := start(t, a.amqp)
+	a.b.Setenv("POLYLOG_REMOTES", b.amqp)
+	must(t, a.b.Restart())
+	federateBothWays(t, a, b)
+}
+
+func federateBothWays(t *testing.T, a, b *site) {
+	for i, s := range []*site{a, b} {
+		s.api("PUT cluster-name", fmt.Sprintf(`{"name":"site%d"}`, i))
+		must(t, s.channel().ExchangeDeclare("both", "fanout", true, false, false, false, nil))
+		s.declare("all", nil)
+		must(t, s.channel().QueueBind("all", "", "both", false, nil))
+	}
+	for s, other := range map[*site]*site{a: b, b: a} {
+		s.put("federation-upstream", "other", `"uri":%q`, other.uri())
+		s.api("PUT policies/%2F/both", `{"pattern":"^both$","apply-to":"exchanges","definition":{"federation-upstream":"other"}}`)
+	}
+	a.awaitAPI("federation-links", `"status":"running"`)
+	b.awaitAPI("federation-links", `"status":"running"`)
+	// An echo would come before the next message of its link.
+	var bodies []string
+	for i, s := range []*site{a, b, a, b} {
+		bodies = append(bodies, fmt.Sprint("m", i))
+		s.publish("both", "", text(bodies[i]))
+		a.awaitReady("all", i+1)
+		b.awaitReady("all", i+1)
+	}
+	a.take("all", bodies...)
+	b.take("all", bodies...)
+}
+
+func TestOnlyListedRemotesAreDialled(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	there, here := start(t), start(t)
+	here.put("shovel", "s", `"src-uri":"amqp://","src-queue":"out","dest-uri":"amqp://guest:hush@%s","dest-queue":"in"`, there.amqp)
+	here.awaitLinks(`"state":"waiting"`, "the setting remotes does not list it")
+	admin.AwaitMetric(t, `polylog_problems_by_kind{kind="link"}`, 1, here.b)
+	if n := admin.Metric(there.b, `polylog_connections_accepted_total{protocol="amqp"}`); n != 0 {
+		t.Errorf("the other broker has had %v connections", n)
+	}
+	here.b.Setenv("POLYLOG_REMOTES", there.amqp)
+	must(t, here.b.Restart())
+	here.awaitLinks(`"state":"waiting"`, "403")
+	if shown := here.b.Log() + here.api("GET polylog/links", ``) + here.api("GET overview", ``); strings.Contains(shown, "hush") {
+		t.Errorf("the password is shown: %s", shown)
+	}
+}
+
+func TestALinkLogsInByItsCertificate(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	there := siteOf(t, harness.Start(t, harness.Options{Alone: true, TLS: true}))
+	there.api("PUT users/edge", `{"password_hash":"","tags":""}`)
+	there.api("PUT permissions/%2F/edge", `{"configure":".*","write":".*","read":".*"}`)
+	secure := there.b.TLS
+	cert, key, err := secure.ClientFiles("edge")
+	must(t, err)
+	const shovel = `"src-uri":"amqp://","src-queue":"out","dest-uri":"amqps://%s?auth_mechanism=external","dest-queue":"in"`
+
+	trusting := start(t, fmt.Sprintf(`{address: %q, ca: %q, cert: %q, key: %q}`, secure.AMQP, secure.CA, cert, key))
+	trusting.declare("out", nil)
+	trusting.send("out", "one")
+	trusting.put("shovel", "s", shovel, secure.AMQP)
+	there.awaitReady("in", 1)
+
+	wary := start(t, secure.AMQP)
+	wary.put("shovel", "s", shovel, secure.AMQP)
+	wary.awaitLinks(`"state":"waiting"`, "certificate")
+}

@@ -1,0 +1,162 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/links"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+)
+
+func linkCommand() Command {
+	return apiGroup("link", "add, list, pause and delete shovels, federation links and MQTT bridges", "policymaker", func() []apiCall {
+		return []apiCall{
+			{
+				name: "link add", arguments: "NAME", summary: "add a link that carries messages from a source to a target",
+				about: "An end is queue:NAME, topic:NAME, exchange:NAME or exchange:NAME/KEY. It is in this broker's -vhost,\n" +
+					"unless -from-uri or -to-uri names another: amqp:///VHOST here, or amqp[s]://USER:PASSWORD@HOST:PORT/VHOST\n" +
+					"at a broker that the setting remotes lists. The source must exist. A target queue is declared if needed.\n" +
+					"A bridge has one end mqtt:FILTER, and one end mqtt[s]://USER:PASSWORD@HOST:PORT/FILTER.\n" +
+					"The link has your rights.",
+				define: addLink,
+			},
+			{name: "link list", summary: "list the links, with their states, backlogs and rates", about: "Lists the links of all vhosts, or of one.", define: listLinks},
+			{
+				name: "link pause", arguments: "NAME", summary: "stop a link, and let its messages wait at the source",
+				about: "The name of an upstream stands for all its federation links.", define: changeLink(http.MethodPost, "pause", "paused"),
+			},
+			{
+				name: "link resume", arguments: "NAME", summary: "start a link that is paused, or try a waiting one again",
+				about:  "A link that was never started, or whose creator is gone, gets your rights.",
+				define: changeLink(http.MethodPost, "resume", "resumed"),
+			},
+			{
+				name: "link delete", arguments: "NAME", summary: "delete a link",
+				about: "A source queue keeps its messages. The queue or session that a link has made for itself is deleted\n" +
+					"with its backlog, and a stream's position is forgotten.",
+				define: changeLink(http.MethodDelete, "", "deleted"),
+			},
+		}
+	})
+}
+
+func addLink(fs *flag.FlagSet) apiAction {
+	vhost := vhostFlag(fs)
+	from, to := fs.String("from", "", "the `SOURCE`"), fs.String("to", "", "the `TARGET`")
+	fromURI, toURI := fs.String("from-uri", "", "the `URI` of the source's vhost"), fs.String("to-uri", "", "the `URI` of the target's vhost")
+	limit := fs.String("limit", "", "delete the link after `N` messages, or with queue-length after those that wait now")
+	start := fs.String("start", "", "`WHERE` in a stream or topic to begin: first, last, next, an age such as 1h, or a time")
+	isBoth, version := fs.Bool("both", false, "a bridge carries both ways"), fs.String("mqtt-version", "", "a bridge's `VERSION` of MQTT: 3.1.1 (default) or 5")
+	return func(r *apiRequest) error {
+		here := "amqp:///" + url.PathEscape(*vhost)
+		component, value := links.Shovel, map[string]any{"src-uri": cmp.Or(*fromURI, here), "dest-uri": cmp.Or(*toURI, here)}
+		var err error
+		switch isBridge := isMQTTEnd(*from) || isMQTTEnd(*to); {
+		case isBridge && *fromURI+*toURI+*limit+*start != "":
+			err = errors.New("a bridge takes none of -from-uri, -to-uri, -limit and -start")
+		case isBridge:
+			component = links.Bridge
+			value, err = bridgeOf(*from, *to, *version, *isBoth)
+		case *isBoth || *version != "":
+			err = errors.New("-both and -mqtt-version are for bridges")
+		default:
+			err = errors.Join(readEnd(value, "src-", "-from", *from), readEnd(value, "dest-", "-to", *to))
+		}
+		if err != nil {
+			return err
+		}
+		if *limit != "" {
+			value["src-delete-after"] = *limit
+		}
+		if *start != "" {
+			value["src-consumer-args"] = map[string]string{"x-stream-offset": *start}
+		}
+		if existing, err := r.findLinks(*vhost); err != nil {
+			return err
+		} else if len(existing) > 0 {
+			return fmt.Errorf("there is a link %s already", word(r.arguments[0]))
+		}
+		return r.change(http.MethodPut, apiPath("parameters", component, *vhost, r.arguments[0]), map[string]any{"value": value}, "added the link "+word(r.arguments[0]))
+	}
+}
+
+// readEnd adds the keys of one end to a shovel.
+func readEnd(value map[string]any, side, flagName, text string) error {
+	switch kind, name, _ := strings.Cut(text, ":"); {
+	case name != "" && (kind == "queue" || kind == "topic"):
+		value[side+"queue"], value[side+"predeclared"] = name, side == "src-" || kind == "topic"
+	case name != "" && kind == "exchange":
+		name, key, hasKey := strings.Cut(name, "/")
+		if value[side+"exchange"] = name; hasKey {
+			value[side+"exchange-key"] = key
+		} else if side == "src-" {
+			value[side+"exchange-key"] = "#"
+		}
+	default: // the text is not quoted, because it may be a URI with a password
+		return fmt.Errorf("%s must be queue:NAME, topic:NAME, exchange:NAME or exchange:NAME/KEY", flagName)
+	}
+	return nil
+}
+
+func listLinks(fs *flag.FlagSet) apiAction {
+	vhost := fs.String("vhost", "", "only this `VHOST`")
+	path := func(*apiRequest) string { return strings.TrimSuffix(apiPath("polylog", "links", *vhost), "/") }
+	return listing(fs, path, []any{"VHOST", "LINK", "KIND", "FROM", "TO", "STATE", "BACKLOG", "RATE", "MOVED", "REASON"}, func(s links.Status) []any {
+		var backlog any = "-"
+		if s.Backlog != nil {
+			backlog = *s.Backlog
+		}
+		if s.Undelivered > 0 {
+			s.Reason = strings.TrimPrefix(fmt.Sprintf("%s; %d in __undelivered", s.Reason, s.Undelivered), "; ")
+		}
+		line := func(text string) string { return printable.Line(cmp.Or(text, "-")) }
+		return []any{word(s.Vhost), word(s.Name), s.Kind, line(s.From), line(s.To), s.State, backlog, fmt.Sprintf("%.0f/s", s.Rate), s.Moved, line(s.Reason)}
+	})
+}
+
+// findLinks returns the components that have a link with the command's name.
+func (r *apiRequest) findLinks(vhost string) (components []string, err error) {
+	answer, err := r.send(http.MethodGet, apiPath("polylog", "links", vhost), nil)
+	var all []links.Status
+	if err == nil {
+		err = decode(answer, &all)
+	}
+	for _, s := range all {
+		if s.Name == r.arguments[0] && !slices.Contains(components, s.Component) {
+			components = append(components, s.Component)
+		}
+	}
+	return components, err
+}
+
+// changeLink returns the define of a command that pauses, resumes or, without a verb, deletes a link.
+func changeLink(method, verb, done string) func(*flag.FlagSet) apiAction {
+	return func(fs *flag.FlagSet) apiAction {
+		vhost := vhostFlag(fs)
+		component := fs.String("component", "", "the `COMPONENT`, if several have the name: shovel, federation-upstream or bridge")
+		return func(r *apiRequest) error {
+			name := r.arguments[0]
+			switch found, err := r.findLinks(*vhost); {
+			case err != nil:
+				return err
+			case len(found) == 0:
+				return fmt.Errorf("vhost %s has no link %s", word(*vhost), word(name))
+			case len(found) > 1 && *component == "":
+				return fmt.Errorf("%s is the name of a %s; choose with -component", word(name), strings.Join(found, " and of a "))
+			case *component == "":
+				*component = found[0]
+			}
+			path := apiPath("polylog", "links", *vhost, *component, name, verb)
+			if verb == "" {
+				path = apiPath("parameters", *component, *vhost, name)
+			}
+			return r.change(method, path, nil, done+" the link "+word(name))
+		}
+	}
+}

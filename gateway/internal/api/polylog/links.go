@@ -1,0 +1,52 @@
+package polylog
+
+import (
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
+	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+// linkRoutes show, pause and resume links. RabbitMQ's routes of parameters make and delete them.
+func linkRoutes(with binder) []api.Route {
+	const linkPath = "polylog/links/{vhost}/{component}/{link}"
+	return []api.Route{
+		{Method: get, Path: "polylog/links", Tag: anyUser, Serve: with(strict(plain((*call).listLinks)))},
+		{Method: get, Path: "polylog/links/{vhost}", Tag: anyUser, Serve: with(strict(plain((*call).listLinks)))},
+		{Method: post, Path: linkPath + "/pause", Tag: access.TagPolicymaker, Serve: with(strict(plain(pauseLink(true))))},
+		{Method: post, Path: linkPath + "/resume", Tag: access.TagPolicymaker, Serve: with(strict(plain(pauseLink(false))))},
+	}
+}
+
+func (c *call) listLinks() (any, error) {
+	if !c.SeesAll() {
+		if err := c.Table.AllowTag(c.Caller.Identity, access.TagPolicymaker); err != nil {
+			return nil, err
+		}
+	}
+	return api.OrEmpty(c.ListLinks()), nil
+}
+
+func pauseLink(paused bool) action {
+	return func(c *call) (any, error) {
+		if c.Caller.Table != nil && !c.Table.HasTag(c.Caller.Identity, admin) {
+			if _, err := c.Caller.Enter(c.Vhost); err != nil {
+				return nil, err
+			}
+		}
+		return api.NoContent, links.SetPaused(c.Call, policy.Parameter{Vhost: c.Vhost, Component: c.Path["component"], Name: c.Path["link"]}, paused)
+	}
+}
+
+func (c *call) addLinks(o *metrics.Objects) {
+	seen := map[[4]string]bool{} // a set of upstreams can make two links with the same labels
+	for _, s := range c.ListLinks() {
+		if labels := [4]string{s.Vhost, s.Name, s.Kind, s.Object}; !seen[labels] {
+			seen[labels] = true
+			o.Links = append(o.Links, metrics.Link{
+				Vhost: s.Vhost, Name: s.Name, Kind: s.Kind, Object: s.Object, State: s.State, Backlog: s.Backlog, Moved: s.Moved, Undelivered: s.Undelivered,
+			})
+		}
+	}
+}

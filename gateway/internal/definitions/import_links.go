@@ -1,0 +1,58 @@
+package definitions
+
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/links"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+// readLink notes a parameter for startLinks. A link that cannot run does not fail the file, which
+// may be the one that each start imports.
+func (im *importing) readLink(p policy.Parameter) {
+	warn := func(text string) { im.warn("the %s %.255q of vhost %.255q %s", p.Component, p.Name, p.Vhost, text) }
+	warnings, err := links.Check(p)
+	if err == nil {
+		err = links.CheckUpgraded(im.Store)
+	}
+	if isStored, wasStarted := links.IsStored(im.Broker, p); err != nil {
+		warn("does NOT run here: " + err.Error())
+	} else if isStored && !wasStarted && p.Component != links.UpstreamSet {
+		warn("does NOT run, because it was stored without being started; 'polylog link resume' starts it")
+	}
+	for _, text := range warnings {
+		warn("differs here: " + text)
+	}
+	im.links = append(im.links, p)
+}
+
+// startLinks comes last, because a link would declare a missing queue without the file's arguments.
+// A link that is stored as the file has it stays as it is, so no restart and no upgrade starts one.
+func (im *importing) startLinks() (err error) {
+	for _, p := range im.links {
+		if isStored, _ := links.IsStored(im.Broker, p); isStored {
+			continue
+		}
+		if links.CheckUpgraded(im.Store) != nil {
+			_, err = im.Policies().SetParameter(im.Ctx, p)
+		} else {
+			_, err = links.Put(im.Call, p, im.Query.Get("links") == "paused")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// warnOfUpstreams names the policies that federate although the file has no upstream for them.
+func (im *importing) warnOfUpstreams(vhost string) {
+	if slices.ContainsFunc(im.links, func(p policy.Parameter) bool { return p.Vhost == vhost && p.Component == links.Upstream }) {
+		return
+	}
+	for _, p := range im.inFile[vhost] {
+		if warning := links.WarnOfPolicy(im.Broker, p); warning != "" {
+			im.warn("%.255q of vhost %.255q: %s", p.Name, vhost, warning)
+		}
+	}
+}

@@ -1,0 +1,342 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	// stopGrace is how long a link that is stopped may finish what it has sent.
+	stopGrace = 2 * time.Second
+	// retryMin is the first pause after a failure.
+	retryMin = 50 * time.Millisecond
+	// windowMax bounds the messages of one batch.
+	windowMax = 2000
+)
+
+var (
+	// errFinished means that a shovel has moved as many messages as it should.
+	errFinished = errors.New("the shovel has finished")
+	// errAgain ends an attempt for a reason that is no trouble.
+	errAgain = errors.New("the link starts again")
+)
+
+// attempt is a link from one start to the next failure. It belongs to the goroutine of its run.
+type attempt struct {
+	*run
+	plan // the attempt's own copy
+
+	fail    context.CancelCauseFunc
+	grace   context.Context // ends stopGrace after the attempt was stopped
+	helpers sync.WaitGroup
+	closers []func()
+
+	checking sync.Mutex
+	checks   []func() error // of rights; see require
+	changed  chan struct{}  // signals a change of rights
+
+	source *topic.Topic  // nil for a remote one
+	holder *queue.Holder // nil unless the source is a local queue
+	target target
+	at     progress
+	atRaw  []byte
+
+	isStream        bool
+	keepsUnroutable bool
+	dropsTravelled  bool // messages that a federation has brought to the source stay there
+	notesAddress    bool // headers keep the exchange and the routing key
+	hop             *hop
+	afterStore      func()
+
+	toQueue, toExchange, toKey []byte
+	headers                    message.TableBuilder
+}
+
+// try makes an attempt to do something, and returns why it has ended.
+func (r *run) try(ctx context.Context, do func(*attempt, context.Context) error) error {
+	a := &attempt{run: r, plan: r.link.plan, changed: make(chan struct{}, 1)}
+	a.toQueue, a.toExchange, a.toKey = []byte(a.to.queue), []byte(orEmpty(a.to.exchange)), []byte(orEmpty(a.to.key))
+	ctx, a.fail = context.WithCancelCause(ctx)
+	grace, endGrace := context.WithCancel(context.WithoutCancel(ctx))
+	a.grace = grace
+	a.helpers.Go(func() {
+		<-ctx.Done()
+		pause(grace, stopGrace)
+		endGrace()
+	})
+	err := a.start(ctx)
+	if err == nil {
+		err = do(a, ctx)
+	}
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, errFinished) && !errors.Is(err, errAgain) {
+		err = cause // the others follow from it
+	}
+	a.fail(err)
+	for _, end := range slices.Backward(a.closers) {
+		end()
+	}
+	endGrace()
+	a.helpers.Wait()
+	return err
+}
+
+func (a *attempt) start(ctx context.Context) error {
+	if a.err != nil {
+		return fmt.Errorf("the definition is wrong: %w", a.err)
+	}
+	if err := a.b.Store.CatchUp(ctx); err != nil { // the last attempt may not know its outcome
+		return err
+	}
+	a.at, a.atRaw = readProgress(a.b.Store, a.Parameter)
+	if a.at.Of != a.Of {
+		a.at.Of, a.at.Left = "", 0
+	}
+	a.beside(ctx, func(ctx context.Context) error {
+		for {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-a.changed:
+			}
+			if err := a.checkRights(); err != nil {
+				return err
+			}
+		}
+	})
+	if a.Creator == nil {
+		return nil
+	}
+	a.enter(a.Vhost)
+	return a.require(func() error {
+		if err := a.checkCreator(a.b.Table, a.Vhost); err != nil {
+			return fmt.Errorf("its creator '%s' has lost the vhost: %w", a.Creator.Name, err)
+		}
+		return nil
+	})
+}
+
+// beside runs a function until ctx ends. Its error ends the attempt.
+func (a *attempt) beside(ctx context.Context, f func(context.Context) error) {
+	a.helpers.Go(func() {
+		if err := f(ctx); err != nil && ctx.Err() == nil {
+			a.fail(err)
+		}
+	})
+}
+
+// enter returns the creator's rights in a vhost, and follows them.
+func (a *attempt) enter(vhost string) *access.Principal {
+	if a.Creator == nil {
+		return access.Unrestricted("link "+a.Name, vhost)
+	}
+	p := a.b.Table.Resume(*a.Creator, vhost, "")
+	a.closers = append(a.closers, p.Watch(func() { signal(a.changed) }))
+	return p
+}
+
+// require makes a check now, before each batch, and after each change of the creator's rights.
+func (a *attempt) require(check func() error) error {
+	a.checking.Lock()
+	a.checks = append(a.checks, check)
+	a.checking.Unlock()
+	return check()
+}
+
+func (a *attempt) checkRights() error {
+	a.checking.Lock()
+	checks := a.checks
+	a.checking.Unlock()
+	for _, check := range checks {
+		if err := check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reach returns the first side of a list that answers.
+func (a *attempt) reach(ctx context.Context, uris []uri) (s side, err error) {
+	var first error
+	for _, u := range uris {
+		if a.runner.isLocal(u) {
+			s, err = a.reachLocal(u)
+		} else {
+			s, err = a.reachRemote(ctx, u)
+		}
+		if err == nil {
+			return s, nil
+		}
+		if first == nil || errors.As(first, new(unlistedError)) && !errors.As(err, new(unlistedError)) {
+			first = err
+		}
+	}
+	return nil, first
+}
+
+func (a *attempt) reachLocal(u uri) (*local, error) {
+	s := &local{Broker: a.b, at: u, principal: a.enter(u.vhost), cluster: a.clusterName()}
+	return s, a.require(func() error {
+		if _, exists := a.b.Table.Vhost(u.vhost); !exists {
+			return fmt.Errorf("there is no vhost '%s'", u.vhost)
+		}
+		return s.principal.Err()
+	})
+}
+
+// window returns how many messages the link stores at once.
+func (a *attempt) window() int { return min(cmp.Or(a.prefetch, defaultPrefetch), windowMax) }
+
+// begin stores the start of a stream and the limit of a shovel, unless an earlier attempt has.
+func (a *attempt) begin(ctx context.Context, length func() (int64, error)) (err error) {
+	if a.limit != noLimit && a.at.Of == "" {
+		if a.at.Of, a.at.Left = a.Of, a.limit; a.limit == queueLength {
+			if a.at.Left, err = length(); err != nil {
+				return err
+			}
+		}
+	}
+	if err := a.commit(ctx, nil, new(publish.Gathering), publish.Plan{}); err != nil {
+		return err
+	}
+	if a.at.Of != "" && a.at.Left == 0 {
+		return errFinished
+	}
+	return nil
+}
+
+// store finishes the first n parcels. It returns an error unless it has finished some.
+func (a *attempt) store(parcels []*parcel) (n int, err error) {
+	if err := a.checkRights(); err != nil {
+		return 0, err
+	}
+	if a.at.Of != "" {
+		parcels = parcels[:min(int64(len(parcels)), a.at.Left)]
+	}
+	for _, p := range parcels {
+		a.prepare(p)
+	}
+	a.noteBusy()
+	n, err = a.target.store(a.grace, parcels)
+	a.noteStored(n, err)
+	if err == nil && a.at.Of != "" && a.at.Left == 0 {
+		return n, errFinished
+	}
+	if a.afterStore != nil {
+		a.afterStore()
+	}
+	return n, err
+}
+
+// commit ends parcels at a local source, notes the progress, and stores the messages of a local
+// target, in one transaction.
+func (a *attempt) commit(ctx context.Context, parcels []*parcel, g *publish.Gathering, plan publish.Plan) (err error) {
+	at, raw := a.progressAfter(parcels)
+	txn := &plan.Txn
+	if raw != nil {
+		key := keyOf(progressPrefix, a.Parameter)
+		txn.If, txn.Do = append(txn.If, logstore.KeyUnchanged(key, a.atRaw)), append(txn.Do, logstore.Put(key, raw))
+	}
+	// A pause stops a local target at once. What a remote target has confirmed must still be noted.
+	if g.Len() > 0 || raw != nil && a.atRaw == nil {
+		txn.If = append(txn.If, logstore.KeyIs(keyOf(statePrefix, a.Parameter), a.raw))
+	}
+	switch {
+	case a.holder != nil && len(parcels) > 0:
+		leases := make([]queue.Lease, len(parcels))
+		for i, p := range parcels {
+			leases[i] = p.lease
+		}
+		err = a.holder.CommitPlan(ctx, leases, g, plan)
+	case g.Len()+len(txn.Do) > 0:
+		txn.MakesRoom = g.Len() == 0 && len(txn.Do) == 1 && raw != nil
+		err = g.Store(ctx, a.b.Store, plan)
+	}
+	if errors.Is(err, logstore.ErrConflict) {
+		return errAgain
+	}
+	if err == nil && raw != nil {
+		a.at, a.atRaw = at, raw
+	}
+	return err
+}
+
+// progressAfter returns nil for raw if there is nothing new to store.
+func (a *attempt) progressAfter(parcels []*parcel) (at progress, raw []byte) {
+	if at = a.at; at.Of == "" && !a.isStream {
+		return at, nil
+	}
+	if at.Of != "" {
+		at.Left -= int64(len(parcels))
+	}
+	at.Offsets = slices.Clone(at.Offsets)
+	for _, p := range parcels {
+		if a.isStream && p.offset >= 0 {
+			for len(at.Offsets) <= p.partition {
+				at.Offsets = append(at.Offsets, 0) // a partition that was added is read from its beginning
+			}
+			at.Offsets[p.partition] = p.offset + 1
+		}
+	}
+	raw, _ = json.Marshal(at) // it has only texts and numbers
+	if string(raw) == string(a.atRaw) {
+		return at, nil
+	}
+	return at, raw
+}
+
+// keep finishes a parcel by storing it in __undelivered. here is nil for a remote target. A redrive
+// needs no right on a message's place, so that is only where the message was or was allowed to go.
+func (a *attempt) keep(ctx context.Context, p *parcel, f flaw, here *local) (int, error) {
+	vhost, m, u := a.Vhost, &p.in, message.Undelivered{Reason: f.reason, From: a.Name}
+	switch {
+	case a.holder != nil && a.source.Undelivered:
+		return 0, refusal{fmt.Errorf("a message cannot be delivered: %w", f)}
+	case a.holder != nil:
+		vhost, u.From, u.To = a.source.Namespace, a.source.Name, a.source.Name
+	case here != nil && a.to.queue != "":
+		vhost, u.To = here.at.vhost, a.to.queue
+	case here != nil && f.reason != keptRefused:
+		vhost, m, u.Reason, u.To = here.at.vhost, &p.out, "no_queue", string(p.out.Exchange) // a redrive routes it again
+	case a.source != nil:
+		vhost = a.source.Namespace
+	}
+	txn, err := a.b.Queues.Keeping(ctx, vhost, m, u)
+	if err != nil {
+		return 0, refusal{fmt.Errorf("a message cannot be delivered (%w), and %w", f, err)}
+	}
+	if err := a.commit(ctx, []*parcel{p}, new(publish.Gathering), publish.Plan{Txn: txn}); err != nil {
+		return 0, err
+	}
+	a.noteKept(vhost, f)
+	return 1, nil
+}
+
+// pause returns early when ctx ends.
+func pause(ctx context.Context, d time.Duration) {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-ctx.Done():
+	}
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

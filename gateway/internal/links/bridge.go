@@ -1,0 +1,208 @@
+package links
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+const (
+	// bridgeDelay is longer than a shovel's, because cloud services ban clients that keep connecting.
+	bridgeDelay = 30 * time.Second
+	rulesMax    = 1000
+)
+
+// bridge is what the definition of an MQTT bridge says. Its remote is plan.to.
+type bridge struct {
+	version      wire.Version
+	clientID     string // "": one of the link's own
+	keepAlive    uint16
+	isClean      bool // the remote keeps no session
+	triesPrivate bool
+	retains      bool // the remote takes the retain flag
+	packetMax    int
+	out, in      []rule
+}
+
+// rule maps the topics that match a filter on one side to the other side.
+type rule struct {
+	filter       string // with the prefix from
+	from, to     string // prefixes
+	mappedFilter string // with the prefix to
+	qos          uint8
+}
+
+func (r *rule) apply(topic []byte) []byte {
+	if len(topic) < len(r.from) { // the filter "a/#" also matches "a"
+		return []byte(strings.TrimSuffix(r.to, "/"))
+	}
+	return append([]byte(r.to), topic[len(r.from):]...)
+}
+
+func findRule(rules []rule, topic []byte) *rule {
+	name := string(topic)
+	for i := range rules {
+		if overlap(rules[i].filter, name) {
+			return &rules[i]
+		}
+	}
+	return nil
+}
+
+// overlap reports whether a topic matches both filters. A topic is a filter too.
+func overlap(a, b string) bool {
+	if strings.HasPrefix(a, "$") != strings.HasPrefix(b, "$") {
+		return false
+	}
+	for {
+		levelA, restA, moreA := strings.Cut(a, "/")
+		levelB, restB, moreB := strings.Cut(b, "/")
+		switch {
+		case levelA == "#" || levelB == "#":
+			return true
+		case levelA != levelB && levelA != "+" && levelB != "+":
+			return false
+		case !moreA || !moreB:
+			return moreA == moreB || restA+restB == "#"
+		}
+		a, b = restA, restB
+	}
+}
+
+func isFilter(filter string) bool {
+	levels := strings.Split(filter, "/")
+	for i, level := range levels {
+		if strings.ContainsAny(level, "+#") && level != "+" && (level != "#" || i < len(levels)-1) {
+			return false
+		}
+	}
+	return filter != "" && wire.ValidString([]byte(filter)) && !strings.HasPrefix(filter, "$share/")
+}
+
+// echoes reports whether a message that some rules send out would come back to be sent out again.
+func echoes(out, in []rule) bool {
+	return slices.ContainsFunc(out, func(o rule) bool {
+		return slices.ContainsFunc(in, func(i rule) bool { return overlap(o.mappedFilter, i.filter) && overlap(i.mappedFilter, o.filter) })
+	})
+}
+
+func (d definition) bridge() plan {
+	b := &bridge{
+		clientID: d.Text(d.key("client-id")), keepAlive: uint16(d.Number(d.key("keepalive"), 1, math.MaxUint16, 60)),
+		isClean: d.Flag(d.key("clean-start"), false), triesPrivate: d.Flag(d.key("try-private"), true), retains: d.Flag(d.key("retain"), true),
+		packetMax: int(d.Number(d.key("max-packet-size"), 16, wire.MaxPacketSize, wire.MaxPacketSize)),
+	}
+	p := plan{bridge: b, limit: noLimit, to: end{uris: readURIs(d.Fields, d.key("uri"), "mqtt", "")}}
+	p.delay = cmp.Or(time.Duration(d.Number(d.key("reconnect-delay"), 0, math.MaxInt32, 0))*time.Second, bridgeDelay)
+	for _, u := range p.to.uris {
+		if u.address == "" || u.vhost != "" {
+			d.Refuse("uri", "must have a host, and no path")
+		} else if !wire.ValidString([]byte(u.user)) || len(u.password) > wire.MaxFieldSize {
+			d.Refuse("uri", "has a login that MQTT cannot carry")
+		}
+	}
+	if !wire.ValidString([]byte(b.clientID)) {
+		d.Refuse("client-id", "is no string of MQTT")
+	}
+	if b.version = map[string]wire.Version{"": wire.V311, "3.1.1": wire.V311, "5": wire.V5, "5.0": wire.V5}[d.Text(d.key("version"))]; b.version == 0 {
+		d.Refuse("version", "must be 3.1.1 or 5")
+	}
+	topics, _ := d.Values[d.key("topics")].([]any)
+	if len(topics) == 0 || len(topics) > rulesMax {
+		d.Refuse("topics", fmt.Sprintf(`must be a list of 1 to %d objects like {"filter": "sensors/#", "direction": "out"}`, rulesMax))
+		return p
+	}
+	for i, entry := range topics {
+		values, _ := entry.(map[string]any)
+		if err := b.addRule(&api.Fields{Values: values}); err != nil {
+			d.Refuse("topics", fmt.Sprintf("is wrong in entry %d: %v", i+1, err))
+		}
+	}
+	if b.version == wire.V311 && !b.triesPrivate && echoes(b.out, b.in) {
+		d.Refuse("topics", "go out and in again, so messages would circle for ever; that needs version 5 or try-private")
+	}
+	return p
+}
+
+func (b *bridge) addRule(f *api.Fields) error {
+	for name := range f.Values {
+		if !slices.Contains([]string{"filter", "direction", "qos", "local-prefix", "remote-prefix"}, name) {
+			f.Refuse(fmt.Sprintf("%.50s", name), "is no key of a topic")
+		}
+	}
+	filter, local, remote := f.Required("filter"), f.Text("local-prefix"), f.Text("remote-prefix")
+	qos := uint8(min(f.Number("qos", 0, 2, 1), 1))
+	if strings.ContainsAny(local+remote, "+#") || !isFilter(local+filter) || !isFilter(remote+filter) {
+		f.Refuse("filter", "must be a filter of MQTT behind each prefix, and a prefix has no wildcard")
+	}
+	direction := cmp.Or(f.Text("direction"), "out")
+	if direction == "out" || direction == "both" {
+		b.out = append(b.out, rule{local + filter, local, remote, remote + filter, qos})
+	}
+	if direction == "in" || direction == "both" {
+		b.in = append(b.in, rule{remote + filter, remote, local, local + filter, qos})
+	} else if direction != "out" {
+		f.Refuse("direction", "must be out, in or both")
+	}
+	return f.Err
+}
+
+// CheckEchoes returns an error if a bridge closes a circle with another one to the same remote. A
+// broker holds back only a client's own messages.
+func CheckEchoes(b *api.Broker, p policy.Parameter) error {
+	mine, _, err := parse(p)
+	if err != nil || mine.bridge == nil {
+		return nil
+	}
+	for _, other := range b.Policies().Parameters(p.Vhost) {
+		if other.Component != Bridge || other.Name == p.Name {
+			continue
+		}
+		theirs, _, err := parse(other)
+		if err == nil && theirs.to.uris[0].address == mine.to.uris[0].address &&
+			(echoes(mine.bridge.out, theirs.bridge.in) || echoes(theirs.bridge.out, mine.bridge.in)) {
+			return fmt.Errorf("together with the bridge %q, messages would circle for ever; give one bridge both directions", other.Name)
+		}
+	}
+	return nil
+}
+
+// sessionID returns the client id of the bridge's session in this broker.
+func (l *link) sessionID() string { return fitted("bridge."+l.Name+"."+l.ID, nameMax) }
+
+func (l *link) describeBridge() (from, to string) {
+	list := func(rules []rule) string {
+		var filters []string
+		for _, r := range rules[:min(len(rules), 3)] {
+			filters = append(filters, r.filter)
+		}
+		if len(rules) > len(filters) {
+			filters = append(filters, "...")
+		}
+		return strings.Join(filters, ", ")
+	}
+	remote, b := l.to.uris[0].shown, l.bridge
+	switch {
+	case len(b.in) == 0:
+		return list(b.out), remote
+	case len(b.out) == 0:
+		return list(b.in) + " at " + remote, "this broker"
+	}
+	return list(b.out), remote + ", and back " + list(b.in)
+}
+
+// bridgeBacklog counts the records that the bridge has yet to look at, as its session last saved it.
+func (r *Runner) bridgeBacklog(l *link) (n int64, known bool) {
+	lags, err := r.b.Sessions.Lags(l.Vhost, l.sessionID())
+	for _, lag := range lags {
+		n += lag.Records
+	}
+	return n, err == nil && len(l.bridge.out) > 0
+}

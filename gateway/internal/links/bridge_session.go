@@ -1,0 +1,312 @@
+package links
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+)
+
+// heldMax bounds the messages that a bridge has taken from its session.
+const heldMax = 256
+
+// outgoing is a message that the remote has yet to confirm.
+type outgoing struct {
+	wire.Publish // with the remote's topic, and without an expiry
+	topic        []byte
+	localID      uint16 // of the session's delivery; 0 at QoS 0
+	expires      time.Time
+}
+
+// bridged is the local end of a bridge: a persistent session, whose sink it is. The session stays
+// connected while the remote is away, because an offline one would miss the messages of QoS 0.
+type bridged struct {
+	a       *attempt
+	arrived chan struct{}
+	// suspects is how many more messages go one by one. It belongs to the attempt's goroutine.
+	suspects int
+
+	calling sync.Mutex // makes the calls of the session one at a time
+	session *session.Session
+
+	mu      sync.Mutex
+	waiting []*outgoing // not sent on the present connection, in order
+	held    int         // also those that are sent
+	bytes   int
+}
+
+func (a *attempt) runBridge(ctx context.Context) error {
+	if err := CheckEchoes(a.b, a.Parameter); err != nil {
+		return err
+	}
+	s := &bridged{a: a, arrived: make(chan struct{}, 1)}
+	request := session.Request{Namespace: a.Vhost, ClientID: a.sessionID(), Expiry: session.Forever, Sink: s}
+	if a.Creator != nil {
+		request.Principal = a.b.Table.Resume(*a.Creator, a.Vhost, request.ClientID)
+		if err := a.require(request.Principal.Err); err != nil {
+			return err
+		}
+	}
+	var err error
+	if s.session, _, err = a.b.Sessions.Connect(request); err != nil {
+		return err
+	}
+	defer s.end()
+	if err := s.unsubscribeOthers(); err != nil {
+		return err
+	}
+	if err := a.require(s.subscribe); err != nil { // the session would pass over what it may not read
+		return err
+	}
+	for wait, isPrivate := retryMin, a.bridge.triesPrivate; ; wait = min(4*wait, a.delay) {
+		began := time.Now()
+		err := s.connect(ctx, isPrivate)
+		if ctx.Err() != nil {
+			return nil
+		}
+		// Only Mosquitto and its like know the flag, and the others refuse it or just hang up.
+		if errors.As(err, new(unwelcome)) && a.bridge.triesPrivate && !echoes(a.bridge.out, a.bridge.in) {
+			isPrivate = !isPrivate
+		}
+		if time.Since(began) > a.delay {
+			wait = retryMin
+		}
+		a.noteFailure(err)
+		pause(ctx, wait)
+	}
+}
+
+func (s *bridged) end() {
+	s.calling.Lock()
+	defer s.calling.Unlock()
+	s.session.Close(session.Forever, false)
+	s.session = nil
+}
+
+// unsubscribeOthers removes the subscriptions of an earlier definition.
+func (s *bridged) unsubscribeOthers() error {
+	d, _ := s.a.b.Sessions.Describe(s.a.Vhost, s.a.sessionID()) // a new session has none
+	var others []string
+	for _, sub := range d.Subscriptions {
+		if !slices.ContainsFunc(s.a.bridge.out, func(r rule) bool { return r.filter == sub.Filter }) {
+			others = append(others, sub.Filter)
+		}
+	}
+	if len(others) == 0 {
+		return nil
+	}
+	return second(s.session.Unsubscribe(others))
+}
+
+// subscribe asks for QoS 1 whatever the rules say, so that the session keeps its place.
+func (s *bridged) subscribe() error {
+	s.calling.Lock()
+	defer s.calling.Unlock()
+	if s.session == nil {
+		return nil
+	}
+	defer s.session.Resume()
+	var wishes []session.Subscription
+	for _, r := range s.a.bridge.out {
+		wishes = append(wishes, session.Subscription{Filter: r.filter, QoS: 1, NoLocal: true, RetainAsPublished: true, RetainHandling: session.SendRetainedIfNew})
+	}
+	if len(wishes) == 0 {
+		return nil
+	}
+	outcomes, err := s.session.Subscribe(wishes)
+	for i, o := range outcomes {
+		if o.Err != nil {
+			return fmt.Errorf("subscribing to '%s' here: %w", wishes[i].Filter, o.Err)
+		}
+	}
+	return err
+}
+
+// HasRoom implements session.Sink.
+func (s *bridged) HasRoom() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.held < heldMax && s.bytes < s.a.share()
+}
+
+// Send implements session.Sink.
+func (s *bridged) Send(d session.Delivery) bool {
+	m := d.Message
+	r := findRule(s.a.bridge.out, m.Topic)
+	if r == nil { // it was under way when the definition changed
+		return false
+	}
+	o := &outgoing{topic: bytes.Clone(m.Topic), Publish: wire.Publish{
+		Topic: r.apply(m.Topic), Payload: bytes.Clone(m.Payload), QoS: min(d.QoS, r.qos), Retain: d.Retain && s.a.bridge.retains, Properties: propertiesOf(m),
+	}}
+	if d.QoS > 0 {
+		o.localID = d.PacketID
+	}
+	if m.Expires {
+		o.expires = time.Now().Add(time.Duration(d.Expiry) * time.Second)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiting, s.held, s.bytes = append(s.waiting, o), s.held+1, s.bytes+len(o.Payload)
+	signal(s.arrived)
+	return true
+}
+
+// Release implements session.Sink. The bridge subscribes below QoS 2, so nothing is released.
+func (s *bridged) Release(uint16) {}
+
+// Disconnect implements session.Sink.
+func (s *bridged) Disconnect(reason error) {
+	s.a.fail(fmt.Errorf("its session here has ended: %w", reason))
+}
+
+// next takes up to n messages that wait.
+func (s *bridged) next(n int) []*outgoing {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n = max(min(n, len(s.waiting)), 0)
+	some := slices.Clone(s.waiting[:n])
+	s.waiting = slices.Delete(s.waiting, 0, n)
+	return some
+}
+
+// putBack makes messages the first ones again.
+func (s *bridged) putBack(some []*outgoing) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiting = slices.Concat(some, s.waiting)
+}
+
+// finish acknowledges messages to the session.
+func (s *bridged) finish(some ...*outgoing) {
+	if len(some) == 0 {
+		return
+	}
+	s.mu.Lock()
+	for _, o := range some {
+		s.held, s.bytes = s.held-1, s.bytes-len(o.Payload)
+	}
+	s.mu.Unlock()
+	s.calling.Lock()
+	defer s.calling.Unlock()
+	for _, o := range some {
+		if o.localID != 0 {
+			s.session.Acknowledged(o.localID)
+		}
+	}
+	s.session.Wake()
+	s.a.noteStored(len(some), nil)
+}
+
+// store publishes the remote's messages here, and waits while a queue is full or a right is missing.
+func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
+	for wait := retryMin; len(packets) > 0; wait = min(2*wait, time.Second) {
+		s.calling.Lock()
+		err := s.session.Publish(packets)
+		s.calling.Unlock()
+		if err != nil {
+			return err
+		}
+		var refused []session.Incoming
+		var why error
+		for _, in := range packets {
+			if errors.Is(in.Err, session.ErrQueueFull) || errors.As(in.Err, new(*access.RefusedError)) {
+				refused, why = append(refused, session.Incoming{Message: in.Message, Mute: true}), refusal{in.Err}
+			} else if in.Err != nil {
+				if err := s.keep(in.Message.Topic, in.Message.Payload, flaw{keptRefused, in.Err}); err != nil {
+					return err
+				}
+			}
+		}
+		s.a.noteStored(len(packets)-len(refused), why)
+		if packets = refused; why != nil {
+			if pause(ctx, wait); ctx.Err() != nil {
+				return ctx.Err()
+			}
+		}
+	}
+	return nil
+}
+
+// keep stores a message in __undelivered, as AMQP's consumers see a message of MQTT.
+func (s *bridged) keep(topic, payload []byte, f flaw) error {
+	a := s.a
+	m := message.Published{
+		Exchange: []byte(message.TopicExchange), RoutingKey: message.AppendRoutingKey(nil, message.AppendSwapped(nil, topic)), Body: payload, Addressed: true,
+	}
+	txn, err := a.b.Queues.Keeping(a.grace, a.Vhost, &m, message.Undelivered{Reason: f.reason, From: a.Name})
+	if err == nil {
+		_, err = a.b.Store.Commit(a.grace, txn)
+	}
+	if err != nil {
+		return fmt.Errorf("a message cannot be delivered (%w), and %w", f, err)
+	}
+	a.noteKept(a.Vhost, f)
+	return nil
+}
+
+// endSessions deletes the bridge's sessions on both sides.
+func (a *attempt) endSessions(ctx context.Context) error {
+	if err := a.b.Sessions.Delete(ctx, a.Vhost, a.sessionID()); err != nil && !errors.Is(err, session.ErrAbsent) {
+		return err
+	}
+	if !a.bridge.keepsSession() || a.bridge.clientID != "" { // another broker may go on with a given id
+		return nil
+	}
+	c, err := a.dialBridge(ctx, false, true)
+	if err == nil {
+		c.quit()
+	}
+	return err
+}
+
+func (b *bridge) keepsSession() bool { return len(b.in) > 0 && !b.isClean }
+
+func propertiesOf(m *message.MQTT) (ps wire.Properties) {
+	if m.UTF8 {
+		ps = ps.AddInt(wire.PayloadFormat, 1)
+	}
+	if m.ContentType != nil {
+		ps = ps.AddBytes(wire.ContentType, m.ContentType)
+	}
+	if m.ResponseTopic != nil {
+		ps = ps.AddBytes(wire.ResponseTopic, m.ResponseTopic)
+	}
+	if m.CorrelationData != nil {
+		ps = ps.AddBytes(wire.CorrelationData, m.CorrelationData)
+	}
+	for _, h := range m.User {
+		ps = ps.AddUser(h.Key, h.Value)
+	}
+	return ps
+}
+
+func messageOf(p *wire.Publish, topic []byte) message.MQTT {
+	m := message.MQTT{Topic: topic, Payload: p.Payload, QoS: p.QoS, Retain: p.Retain}
+	for property := range p.Properties.All() {
+		switch property.ID {
+		case wire.PayloadFormat:
+			m.UTF8 = property.Int == 1
+		case wire.MessageExpiry:
+			m.Expires, m.Expiry = true, property.Int
+		case wire.ContentType:
+			m.ContentType = property.Value
+		case wire.ResponseTopic:
+			m.ResponseTopic = property.Value
+		case wire.CorrelationData:
+			m.CorrelationData = property.Value
+		case wire.UserProperty:
+			m.User = append(m.User, record.RecordHeader{Key: property.Name, Value: property.Value})
+		}
+	}
+	return m
+}

@@ -1,0 +1,84 @@
+package links
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+// dialTimeout bounds the time until a remote has answered the login.
+const dialTimeout = 15 * time.Second
+
+// unlistedError is the address of a remote that the broker may not dial.
+type unlistedError string
+
+func (e unlistedError) Error() string {
+	return fmt.Sprintf("the broker does not dial %s, because the setting remotes does not list it", string(e))
+}
+
+func (r *Runner) remoteAt(address string) (config.Remote, bool) {
+	i := slices.IndexFunc(r.o.Remotes, func(listed config.Remote) bool { return strings.EqualFold(listed.Address, address) })
+	if i < 0 {
+		return config.Remote{}, false
+	}
+	return r.o.Remotes[i], true
+}
+
+// isLocal reports whether a URI names this broker. A listed address is always dialled.
+func (r *Runner) isLocal(u uri) bool {
+	_, isListed := r.remoteAt(u.address)
+	return u.address == "" || !isListed && r.o.IsOwn(u.address)
+}
+
+// WarnOfRemotes returns a warning if a parameter names an address that is not dialled, or "".
+func (r *Runner) WarnOfRemotes(p policy.Parameter) string {
+	planned, _, _ := parse(p)
+	for _, u := range slices.Concat(planned.from.uris, planned.to.uris) {
+		if _, isListed := r.remoteAt(u.address); !isListed && !r.isLocal(u) {
+			return unlistedError(u.address).Error()
+		}
+	}
+	return ""
+}
+
+// dial is the only way in which a link reaches the network. It reads the files each time, so that
+// a renewed certificate needs no restart.
+func (r *Runner) dial(ctx context.Context, u uri) (net.Conn, error) {
+	listed, isListed := r.remoteAt(u.address)
+	if !isListed {
+		return nil, unlistedError(u.address)
+	}
+	if !u.isTLS {
+		if listed.CA != "" || listed.Cert != "" {
+			return nil, fmt.Errorf("the setting remotes has certificates for %s, so the URI must begin with %ss://", u.address, u.scheme)
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", listed.Address)
+	}
+	c := &tls.Config{ServerName: u.serverName, MinVersion: tls.VersionTLS12}
+	if listed.CA != "" {
+		text, err := os.ReadFile(listed.CA)
+		if err != nil {
+			return nil, err
+		}
+		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(text) {
+			return nil, fmt.Errorf("%s has no certificate", listed.CA)
+		}
+	}
+	if listed.Cert != "" {
+		pair, err := tls.LoadX509KeyPair(listed.Cert, listed.Key)
+		if err != nil {
+			return nil, err
+		}
+		c.Certificates = []tls.Certificate{pair}
+	}
+	return (&tls.Dialer{Config: c}).DialContext(ctx, "tcp", listed.Address)
+}

@@ -1,0 +1,202 @@
+package links
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// The upstream gets a queue, and between its exchange and that queue a funnel: an internal exchange
+// that has a copy of each binding here. AMQP cannot list bindings, so each attempt builds a new
+// funnel and then deletes the old one. The names are RabbitMQ's, whose backlog is so taken over.
+
+const (
+	federationPrefix   = "federation: "
+	headerReceivedFrom = "x-received-from"
+	argBoundFrom       = "x-bound-from"
+)
+
+// upstreamQueue returns the name of the queue in a vhost of the upstream.
+func (l *link) upstreamQueue(cluster, vhost string) string {
+	name := federationPrefix + *l.from.exchange + " -> " + cluster
+	if vhost != l.Vhost {
+		name += ":" + l.Vhost + ":" + l.object
+	} else if *l.from.exchange != l.object {
+		name += ":" + l.object
+	}
+	return fitted(name, nameMax-len(" A"))
+}
+
+func (a *attempt) runFederatedExchange(ctx context.Context) error {
+	here, err := a.reach(ctx, a.to.uris)
+	if err != nil {
+		return err
+	}
+	from, err := a.reach(ctx, a.from.uris)
+	if err != nil {
+		return err
+	}
+	if from.isLocal() && from.uri().vhost == a.Vhost && *a.from.exchange == a.object {
+		return errors.New("the upstream is the exchange itself")
+	}
+	cluster := a.clusterName()
+	f := &funnel{a: a, side: from, queue: a.upstreamQueue(cluster, from.uri().vhost), cluster: cluster, bound: map[string]exchange.Binding{}}
+	if err := f.build(ctx); err != nil {
+		return err
+	}
+	a.beside(ctx, f.follow)
+	a.dropsTravelled = true
+	a.hop = &hop{header: headerReceivedFrom, write: func(b *message.TableBuilder, _ *parcel) {
+		b.Text("uri", from.uri().shown)
+		b.Text("exchange", *a.from.exchange)
+		b.Bool("redelivered", false)
+		b.Text("cluster-name", from.clusterName())
+		b.Text("vhost", from.uri().vhost)
+	}}
+	if a.target, err = here.target(a); err != nil {
+		return err
+	}
+	return from.carry(ctx, a, f.queue)
+}
+
+// funnel is the internal exchange at the upstream.
+type funnel struct {
+	a                    *attempt
+	side                 side
+	name, queue, cluster string
+	stamp                []byte                      // of the bindings here, when they were copied
+	bound                map[string]exchange.Binding // by key and arguments
+}
+
+func (f *funnel) build(ctx context.Context) error {
+	if err := f.ensureSource(ctx); err != nil {
+		return err
+	}
+	if err := ensureQueue(ctx, f.side, f.queue, f.a.from.arguments, false); err != nil {
+		return err
+	}
+	old := f.queue + " B"
+	f.name = f.queue + " A"
+	if has, err := f.side.hasExchange(ctx, f.name); err != nil {
+		return err
+	} else if has {
+		f.name, old = old, f.name
+	}
+	if err := f.declare(ctx); err != nil {
+		return err
+	}
+	if err := f.side.bind(ctx, exchange.Binding{Source: f.name, Destination: f.queue}); err != nil {
+		return err
+	}
+	if err := f.copyBindings(ctx); err != nil {
+		return err
+	}
+	return f.side.deleteExchange(ctx, old)
+}
+
+// ensureSource declares the upstream's exchange like the one here, if it is missing.
+func (f *funnel) ensureSource(ctx context.Context) error {
+	if has, err := f.side.hasExchange(ctx, *f.a.from.exchange); err != nil || has {
+		return err
+	}
+	d, err := f.a.b.Router.Exchange(f.a.Vhost, f.a.object)
+	if err != nil {
+		return err
+	}
+	d.Name = *f.a.from.exchange
+	return f.side.declareExchange(ctx, d)
+}
+
+// declare makes a fanout at a RabbitMQ without its plugin. Messages that have travelled already
+// then cross the network, and are dropped here.
+func (f *funnel) declare(ctx context.Context) error {
+	if has, err := f.side.hasExchange(ctx, f.name); err != nil || has {
+		return err
+	}
+	var b message.TableBuilder
+	b.Text("x-downstream-name", f.cluster)
+	b.Text("x-downstream-vhost", f.a.Vhost)
+	b.Text("x-internal-purpose", "federation")
+	b.Int32("x-max-hops", 1)
+	d := exchange.Declaration{Name: f.name, Type: exchange.FederationUpstream, Durable: true, AutoDelete: true, Internal: true}
+	d.Arguments, _ = b.Table() // it is well formed
+	if f.a.lacksPlugin {
+		d.Type = exchange.Fanout
+	}
+	err := f.side.declareExchange(ctx, d)
+	if e, is := errors.AsType[*remote.CloseError](err); is && !f.a.lacksPlugin && (e.Code == wire.CommandInvalid || e.Code == wire.PreconditionFailed) {
+		f.a.lacksPlugin = true
+		return errAgain
+	}
+	return err
+}
+
+func (f *funnel) follow(ctx context.Context) error {
+	for f.a.awaitLook(ctx) {
+		if !bytes.Equal(f.stamp, f.a.b.Router.Stamp()) {
+			if err := f.copyBindings(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// copyBindings leaves out the bindings that other brokers' links have made here: over one hop,
+// those brokers get nothing of what this link brings.
+func (f *funnel) copyBindings(ctx context.Context) error {
+	router := f.a.b.Router
+	f.stamp = router.Stamp()
+	unwanted := maps.Clone(f.bound)
+	for _, b := range router.BindingsFrom(f.a.Vhost, f.a.object) {
+		if _, isCopy := b.Arguments.Get(argBoundFrom); isCopy || b.ToExchange && strings.HasPrefix(b.Destination, federationPrefix) {
+			continue
+		}
+		id := sized(b.Key) + string(b.Arguments.Bytes())
+		delete(unwanted, id)
+		if _, has := f.bound[id]; has {
+			continue
+		}
+		arguments, err := f.marked(b.Arguments)
+		if err != nil {
+			return err
+		}
+		b = exchange.Binding{Source: *f.a.from.exchange, Destination: f.name, ToExchange: true, Key: b.Key, Arguments: arguments}
+		if err := f.side.bind(ctx, b); err != nil {
+			return err
+		}
+		f.bound[id] = b
+	}
+	for id, b := range unwanted {
+		if err := f.side.unbind(ctx, b); err != nil {
+			return err
+		}
+		delete(f.bound, id)
+	}
+	return nil
+}
+
+// marked adds the argument that keeps the upstream from copying a binding further.
+func (f *funnel) marked(arguments message.Table) (message.Table, error) {
+	var b message.TableBuilder
+	for it := arguments.Fields(); it.Next(); {
+		b.Value(string(it.Field().Name), it.Field().Value)
+	}
+	hops, _, _ := message.ParseValue([]byte{'s', 0, 1}) // RabbitMQ 3 reads only a short
+	b.OpenArray(argBoundFrom)
+	b.OpenTable("")
+	b.Text("cluster-name", f.cluster)
+	b.Text("vhost", f.a.Vhost)
+	b.Text("exchange", f.a.Vhost+":"+f.a.object)
+	b.Value("hops", hops)
+	b.Close()
+	b.Close()
+	return b.Table()
+}

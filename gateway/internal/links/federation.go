@@ -1,0 +1,198 @@
+package links
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// upstream reads a federation upstream of RabbitMQ. The queue and the exchange of the source are
+// nil or empty where they are called like the federated ones.
+func (d definition) upstream(vhost string) plan {
+	p := plan{limit: noLimit, to: end{uris: []uri{{scheme: "amqp", vhost: vhost}}, isPredeclared: true}}
+	p.from = end{uris: readURIs(d.Fields, d.key("uri"), "amqp", vhost), queue: orEmpty(d.name("queue")), exchange: d.name("exchange")}
+	d.readPace(&p)
+	p.trustsUserID = d.Flag(d.key("trust-user-id"), false)
+	p.keepsUpstream = d.Text(d.key("resource-cleanup-mode")) == "never"
+	if d.Number(d.key("max-hops"), 0, math.MaxInt32, 1) > 1 {
+		d.Refuse("max-hops", "is above 1, and the broker federates over one hop only: give each broker an upstream for each other")
+	}
+	var b message.TableBuilder
+	for _, name := range []string{"expires", "message-ttl"} {
+		if d.Has(d.key(name)) {
+			b.Int64("x-"+name, d.Number(name, 0, math.MaxInt64, 0))
+		}
+	}
+	b.Text("x-internal-purpose", "federation")
+	if kind := d.Text(d.key("queue-type")); kind == "classic" || kind == "quorum" {
+		b.Text("x-queue-type", kind)
+	} else if kind != "" {
+		d.Refuse("queue-type", "must be classic or quorum")
+	}
+	p.from.arguments, _ = b.Table() // it is well formed
+	// These tune what the broker does in one way only.
+	d.key("bind-nowait", "channel-use-mode", "consumer-tag", "ha-policy")
+	return p
+}
+
+// member is an entry of a set: the name of an upstream, and keys that replace the upstream's.
+type member = map[string]json.RawMessage
+
+func parseSet(value json.RawMessage) (members []member, err error) {
+	if json.Unmarshal(value, &members) != nil || slices.ContainsFunc(members, func(m member) bool { return nameOf(m) == "" }) {
+		return nil, api.BadRequest(`'value' must be a list of objects like {"upstream": NAME}`)
+	}
+	for _, m := range members {
+		if m["uri"] != nil { // the upstream's creator has agreed to its own address only
+			return nil, api.BadRequest("'uri' belongs to the upstream, and a set cannot replace it")
+		}
+	}
+	return members, nil
+}
+
+func nameOf(m member) (name string) {
+	_ = json.Unmarshal(m["upstream"], &name) // anything else names no upstream
+	return name
+}
+
+// federator finds the links that policies make of the upstreams of a vhost.
+type federator struct {
+	upstreams []*link
+	sets      map[string][]member
+	chosen    map[string][]*link // by the policy's definition
+	used      map[string]bool
+	all       []*link
+}
+
+// federate returns a link for each federated queue and exchange and each of its upstreams. An
+// upstream without any stands for itself.
+func federate(b *api.Broker, upstreams []*link, sets []policy.Parameter) []*link {
+	if len(upstreams) == 0 {
+		return nil
+	}
+	vhost := upstreams[0].Vhost
+	f := federator{upstreams: upstreams, sets: map[string][]member{}, chosen: map[string][]*link{}, used: map[string]bool{}}
+	for _, set := range sets {
+		f.sets[set.Name], _ = parseSet(set.Value) // a wrong one has no members
+	}
+	var ofExchanges, ofQueues bool
+	for _, p := range b.Policies().List(vhost, false) {
+		if len(f.choose(p.Definition)) > 0 {
+			ofExchanges, ofQueues = ofExchanges || p.ApplyTo == "all" || p.ApplyTo == "exchanges", ofQueues || p.ApplyTo != "exchanges"
+		}
+	}
+	if ofExchanges {
+		for _, x := range b.Router.Exchanges(vhost) {
+			if x.Name != "" && !x.Internal {
+				f.add(FederatedExchange, x.Name, b.Router.AppliedTo(vhost, x.Name))
+			}
+		}
+	}
+	if ofQueues {
+		topics, _ := b.Topics.List(vhost) // the next look finds what an error hides
+		for _, t := range topics {
+			if t.IsQueue() && !t.IsReadOnly() && t.Owner == "" && !strings.HasPrefix(t.Name, federationPrefix) {
+				f.add(FederatedQueue, t.Name, queue.AppliedTo(t))
+			}
+		}
+	}
+	for _, u := range upstreams {
+		if !f.used[u.Name] {
+			f.all = append(f.all, u)
+		}
+	}
+	return f.all
+}
+
+func (f *federator) add(kind, name string, applied policy.Applied) {
+	for _, u := range f.choose(applied.Effective()) {
+		l := *u
+		l.kind, l.object, f.used[u.Name] = kind, name, true
+		if kind == FederatedQueue {
+			l.from.queue, l.from.exchange, l.to.queue = cmp.Or(l.from.queue, name), nil, name
+		} else {
+			l.from.queue, l.from.exchange, l.to.exchange = "", new(cmp.Or(orEmpty(l.from.exchange), name)), &name
+		}
+		f.all = append(f.all, &l)
+	}
+}
+
+func textIn(t message.Table, name string) string {
+	v, _ := t.Get(name)
+	text, _ := v.Text()
+	return string(text)
+}
+
+// choose returns the upstreams that a policy names.
+func (f *federator) choose(definition message.Table) (chosen []*link) {
+	if known, is := f.chosen[string(definition.Bytes())]; is {
+		return known
+	}
+	name, set := textIn(definition, "federation-upstream"), textIn(definition, "federation-upstream-set")
+	var pattern *regexp.Regexp
+	if text := textIn(definition, "federation-upstream-pattern"); text != "" {
+		pattern, _ = regexp.Compile(text) // a wrong one matches nothing, and its upstreams show as unused
+	}
+	for _, u := range f.upstreams {
+		if u.Name == name || set == "all" || pattern != nil && pattern.MatchString(u.Name) {
+			chosen = append(chosen, u)
+			continue
+		}
+		for _, m := range f.sets[set] {
+			if nameOf(m) == u.Name {
+				chosen = append(chosen, u.asMember(m))
+			}
+		}
+	}
+	f.chosen[string(definition.Bytes())] = chosen
+	return chosen
+}
+
+// asMember returns the upstream with the keys that a set gives it.
+func (l *link) asMember(m member) *link {
+	var merged member
+	if len(m) == 1 || json.Unmarshal(l.Value, &merged) != nil || merged == nil {
+		return l
+	}
+	maps.Copy(merged, m)
+	changed := *l
+	changed.Value, _ = json.Marshal(merged) // its parts are JSON
+	changed.plan, _, changed.err = parse(changed.Parameter)
+	return &changed
+}
+
+// WarnOfPolicy returns a warning if a policy federates from no upstream that exists, or "".
+func WarnOfPolicy(b *api.Broker, p policy.Policy) string {
+	f := federator{sets: map[string][]member{}, chosen: map[string][]*link{}}
+	for _, parameter := range b.Policies().Parameters(p.Vhost) {
+		switch parameter.Component {
+		case Upstream:
+			f.upstreams = append(f.upstreams, &link{Parameter: parameter})
+		case UpstreamSet:
+			f.sets[parameter.Name], _ = parseSet(parameter.Value) // a wrong one has no members
+		}
+	}
+	if !Federates(p) || len(f.choose(p.Definition)) > 0 {
+		return ""
+	}
+	return "the policy names no federation upstream that its vhost has, so NO messages arrive until there is one"
+}
+
+// Federates reports whether a policy has a key of federation.
+func Federates(p policy.Policy) bool {
+	for it := p.Definition.Fields(); it.Next(); {
+		if strings.HasPrefix(string(it.Field().Name), Upstream) {
+			return true
+		}
+	}
+	return false
+}

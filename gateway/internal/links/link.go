@@ -1,0 +1,209 @@
+package links
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+// The kinds of links. A shovel and a bridge are called like their components.
+const (
+	FederatedExchange = "federated-exchange"
+	FederatedQueue    = "federated-queue"
+)
+
+const (
+	nameMax         = 255
+	defaultPrefetch = 1000
+	defaultDelay    = 5 * time.Second
+	// The values of plan.limit that are no number of messages.
+	noLimit, queueLength = -1, -2
+)
+
+// link is one source and one target. An upstream makes one of each queue and exchange that a policy
+// federates from it. A link is not changed.
+type link struct {
+	policy.Parameter
+	state
+	raw []byte // of the state; nil if the parameter was never started
+
+	kind   string // Upstream for an upstream that no policy names
+	object string // the federated queue or exchange
+	plan
+	err error // why the definition cannot run
+}
+
+// plan is what a definition says.
+type plan struct {
+	from, to end
+	prefetch int // 0: the default
+	limit    int64
+	delay    time.Duration // the longest pause between two attempts
+
+	addsForwardHeaders, addsTimestamp bool
+	properties                        message.Properties // replace those of each message
+	trustsUserID                      bool
+	keepsUpstream                     bool // the upstream's queue outlives the federation
+	bridge                            *bridge
+}
+
+// end is a source or a target.
+type end struct {
+	uris []uri
+	// queue is empty for an exchange. A target without either keeps each message's own exchange.
+	queue         string
+	exchange, key *string
+	// arguments are those of the queue, if the link declares it.
+	arguments, consumerArguments message.Table
+	isPredeclared                bool
+}
+
+func (l *link) id() string { return keyOf("", l.Parameter) + "\x00" + l.kind + "\x00" + l.object }
+
+func (l *link) isActive() bool { return l.raw != nil && !l.Paused && l.kind != Upstream }
+
+func (l *link) String() string {
+	if l.object != "" {
+		return fmt.Sprintf("the %s %q from %q in vhost %q", strings.ReplaceAll(l.kind, "-", " "), l.object, l.Name, l.Vhost)
+	}
+	return fmt.Sprintf("the %s %q in vhost %q", l.kind, l.Name, l.Vhost)
+}
+
+// linksOf returns the links of a vhost, as this node's log has them.
+func linksOf(b *api.Broker, vhost string) (all []*link) {
+	var upstreams []*link
+	var sets []policy.Parameter
+	for _, p := range b.Policies().Parameters(vhost) {
+		if p.Component == UpstreamSet {
+			sets = append(sets, p)
+		} else if l := newLink(b, p); p.Component == Upstream {
+			upstreams = append(upstreams, l)
+		} else if l != nil {
+			all = append(all, l)
+		}
+	}
+	return append(all, federate(b, upstreams, sets)...)
+}
+
+// newLink returns nil for a parameter of another component.
+func newLink(b *api.Broker, p policy.Parameter) *link {
+	if !IsComponent(p.Component) {
+		return nil
+	}
+	l := &link{Parameter: p, kind: p.Component}
+	if l.state, l.raw = readState(b.Store, p); l.Of != digest(p.Value) {
+		l.raw = nil
+	}
+	l.plan, _, l.err = parse(p)
+	return l
+}
+
+// Check returns why a parameter cannot run, or else what the broker will do otherwise than it says.
+func Check(p policy.Parameter) (warnings []string, err error) {
+	if p.Component == UpstreamSet {
+		_, err = parseSet(p.Value)
+		return nil, err
+	}
+	_, warnings, err = parse(p)
+	return warnings, err
+}
+
+// CheckVhosts returns an error if the caller may not enter the vhost of a URI without a host.
+func CheckVhosts(c *api.Call, p policy.Parameter) error {
+	planned, _, _ := parse(p)
+	for _, u := range slices.Concat(planned.from.uris, planned.to.uris) {
+		if u.address == "" && u.scheme != "" {
+			if _, err := c.Caller.Enter(u.vhost); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// definition reads the fields of a parameter, and notes which ones nobody has asked for.
+type definition struct {
+	*api.Fields
+	unread map[string]any
+}
+
+func definitionOf(value json.RawMessage) (definition, error) {
+	var text string
+	if json.Unmarshal(value, &text) == nil { // some tools write the object as a text
+		value = json.RawMessage(text)
+	}
+	f, err := api.ParseFields(value)
+	if err != nil {
+		return definition{}, api.BadRequest("'value' must be an object")
+	}
+	return definition{f, maps.Clone(f.Values)}, nil
+}
+
+// key returns the first of a field's names that the definition has, or else the first.
+func (d definition) key(names ...string) (found string) {
+	for _, name := range names {
+		if delete(d.unread, name); found == "" && d.Has(name) {
+			found = name
+		}
+	}
+	return cmp.Or(found, names[0])
+}
+
+// name returns nil for an absent field.
+func (d definition) name(key string) *string {
+	if !d.Has(d.key(key)) {
+		return nil
+	}
+	text := d.Text(key)
+	if len(text) > nameMax {
+		d.Refuse(key, "has more than 255 bytes")
+	}
+	return &text
+}
+
+func orEmpty(text *string) string {
+	if text == nil {
+		return ""
+	}
+	return *text
+}
+
+// readPace reads what shovels and upstreams have in common.
+func (d definition) readPace(p *plan) {
+	p.prefetch = int(d.Number(d.key("src-prefetch-count", "prefetch-count"), 0, math.MaxInt32, 0))
+	p.delay = cmp.Or(time.Duration(d.Number(d.key("reconnect-delay"), 0, math.MaxInt32, 0))*time.Second, defaultDelay)
+	if mode := d.Text(d.key("ack-mode")); !slices.Contains([]string{"", "on-confirm", "on-publish", "no-ack"}, mode) {
+		d.Refuse("ack-mode", "must be on-confirm, on-publish or no-ack")
+	}
+}
+
+func parse(p policy.Parameter) (planned plan, warnings []string, err error) {
+	d, err := definitionOf(p.Value)
+	if err != nil {
+		return planned, nil, err
+	}
+	switch p.Component {
+	case Shovel:
+		planned = d.shovel()
+	case Upstream:
+		planned = d.upstream(p.Vhost)
+	case Bridge:
+		planned = d.bridge()
+	}
+	if len(d.unread) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the keys %.200q have no effect", slices.Sorted(maps.Keys(d.unread))))
+	}
+	if slices.ContainsFunc(slices.Concat(planned.from.uris, planned.to.uris), func(u uri) bool { return u.namesFiles }) {
+		warnings = append(warnings, "the files and 'verify' of a URI have no effect: the setting remotes names the files, and certificates are always verified")
+	}
+	return planned, warnings, d.Err
+}

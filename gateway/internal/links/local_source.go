@@ -1,0 +1,345 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	argStreamOffset = "x-stream-offset"
+	// holdTime is how long a link holds several messages that its target does not take. It then gives
+	// them back to the queue's other consumers, and waits with one.
+	holdTime = 2 * time.Second
+	// emptyLook is how long a move of a queue's length waits before it looks whether others have
+	// taken the rest.
+	emptyLook = 500 * time.Millisecond
+)
+
+// readsAsStream reports whether a link leaves a topic's messages where they are, and keeps a position.
+func readsAsStream(q *queue.Queue, consumerArguments message.Table) bool {
+	t := q.Topic()
+	return q.Streams(consumerArguments) || !t.IsQueue() && t.AckPolicy == topic.Retain
+}
+
+func positionName(t *topic.Topic, consumerArguments message.Table) string {
+	return digest(t.ID[:], consumerArguments.Bytes())
+}
+
+func (s *local) carry(ctx context.Context, a *attempt, name string) error {
+	q, err := s.Queues.Find(s.at.vhost, name, "")
+	if err != nil {
+		return err
+	}
+	arguments, isStream := a.from.consumerArguments, readsAsStream(q, a.from.consumerArguments)
+	needs := q.RightsToConsume(arguments)
+	if isStream {
+		at := a.at
+		if in := positionName(q.Topic(), arguments); at.In != in {
+			at.In, at.Offsets = in, s.beginning(q.Topic().Grown(), arguments)
+		}
+		if arguments, err = s.resuming(a, q.Topic().Grown(), at.Offsets); err != nil {
+			return err
+		}
+		needs, a.at, a.isStream, a.keepsUnroutable = q.RightsToConsume(arguments), at, true, false
+	}
+	if err := a.require(func() error { return s.principal.Allow(needs, access.Topic(q.Topic())) }); err != nil {
+		return err
+	}
+	if err := a.begin(ctx, func() (int64, error) { return backlogOf(s.Broker, q, isStream, a.at.Offsets) }); err != nil {
+		return err
+	}
+
+	in := &inbox{a: a, window: 1, arrived: make(chan struct{}, 1), origin: message.Origin{Topic: name}}
+	h := s.Queues.NewHolder("link "+a.Name, func(*queue.Queue, *queue.Consumer) { in.fail(errAgain) })
+	if a.source = q.Topic(); !isStream {
+		a.holder = h
+	}
+	if a.at.Of != "" {
+		in.left = new(a.at.Left)
+	}
+	c, err := q.Consume(ctx, queue.Subscription{Holder: h, Arguments: arguments, Sink: in})
+	if err == nil {
+		a.noteReady()
+		err = in.serve(ctx, q, c)
+	}
+	// The sweep finishes what the log does not take now.
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
+	defer cancel()
+	if c != nil {
+		_ = c.CancelBeforeClose(closing)
+	}
+	_ = h.Close(closing, queue.Undelivered)
+	return err
+}
+
+// beginning fixes the start of a new link where it depends on the moment. A stream begins at its
+// end, as in RabbitMQ, and a topic of Kafka or MQTT at its first record, as for any AMQP consumer.
+func (s *local) beginning(t *topic.Topic, consumerArguments message.Table) []int64 {
+	start, isGiven := consumerArguments.Get(argStreamOffset)
+	word, _ := start.Text()
+	offsets := make([]int64, len(t.Shards))
+	for i, sh := range t.Shards {
+		_, next, _ := s.Store.Bounds(sh) // the consumer reports a deleted topic
+		switch {
+		case string(word) == "next", !isGiven && t.IsDeclared():
+			offsets[i] = next
+		case string(word) == "last":
+			offsets[i] = max(next-1, 0)
+		case isGiven:
+			offsets[i] = -1
+		}
+	}
+	return offsets
+}
+
+// resuming returns the arguments of a consumer that goes on at the offsets.
+func (s *local) resuming(a *attempt, t *topic.Topic, offsets []int64) (message.Table, error) {
+	for i, sh := range t.Shards[:min(len(offsets), len(t.Shards))] {
+		if first, _, _ := s.Store.Bounds(sh); offsets[i] > 0 && offsets[i] < first {
+			s.Log.Warnf("%s goes on at offset %d of partition %d: retention has removed those from %d on before it read them", a.link, first, i, offsets[i])
+		}
+	}
+	return withOffsets(a.from.consumerArguments, offsets, true)
+}
+
+// withOffsets replaces x-stream-offset by one offset, or with asTable by one for each partition.
+func withOffsets(arguments message.Table, offsets []int64, asTable bool) (message.Table, error) {
+	var b message.TableBuilder
+	for it := arguments.Fields(); it.Next(); {
+		if f := it.Field(); string(f.Name) != argStreamOffset {
+			b.Value(string(f.Name), f.Value)
+		}
+	}
+	if !asTable {
+		b.Int64(argStreamOffset, offsets[0])
+		return b.Table()
+	}
+	given, _ := arguments.Get(argStreamOffset)
+	b.OpenTable(argStreamOffset)
+	for i, offset := range offsets {
+		start := given
+		if table, is := given.Table(); is {
+			start, _ = table.Get(strconv.Itoa(i))
+		}
+		if offset >= 0 {
+			b.Int64(strconv.Itoa(i), offset)
+		} else if !start.IsZero() {
+			b.Value(strconv.Itoa(i), start)
+		}
+	}
+	b.Close()
+	return b.Table()
+}
+
+// backlogOf counts a queue's ready messages, or the records of a stream from some offsets on.
+func backlogOf(b *api.Broker, q *queue.Queue, isStream bool, offsets []int64) (n int64, err error) {
+	if !isStream {
+		return q.Ready()
+	}
+	for i, sh := range q.Topic().Grown().Shards {
+		var from int64
+		if i < len(offsets) {
+			from = max(offsets[i], 0)
+		}
+		live, err := b.Store.LiveBetween(sh, from, math.MaxInt64)
+		if err != nil {
+			return 0, err
+		}
+		n += live
+	}
+	return n, nil
+}
+
+// inbox is the queue.Sink of a link. It collects the next batch while the last one is stored.
+type inbox struct {
+	a       *attempt
+	arrived chan struct{}
+	origin  message.Origin
+
+	mu        sync.Mutex
+	converter message.Converter
+	parcels   []*parcel
+	bytes     int    // of the parcels
+	reserved  int    // credit that a take has
+	window    int    // the most parcels; it begins at 1, and grows as the target takes them
+	left      *int64 // what the link's limit still allows; nil without one
+	err       error
+}
+
+// Reserve implements queue.Sink.
+func (in *inbox) Reserve(n int) int {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.err != nil || in.bytes >= in.a.share()/2 {
+		return 0
+	}
+	n = max(min(n, in.window-len(in.parcels)-in.reserved), 0)
+	if in.left != nil {
+		n = int(max(min(int64(n), *in.left-int64(in.reserved)), 0))
+	}
+	in.reserved += n
+	return n
+}
+
+// Release implements queue.Sink.
+func (in *inbox) Release(n int) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.reserved -= n
+}
+
+// Deliver implements queue.Sink. It copies the messages into one block.
+func (in *inbox) Deliver(ds []queue.Delivery) int {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	const overhead = 64 // about what the conversion adds to a record
+	size := 0
+	for i := range ds {
+		size += ds[i].Record.CopyLen() + overhead
+	}
+	block, parcels := make([]byte, 0, size), make([]parcel, len(ds))
+	own := func(b []byte) []byte {
+		if b == nil {
+			return nil
+		}
+		block = append(block, b...)
+		return slices.Clip(block[len(block)-len(b):])
+	}
+	for i := range ds {
+		d, p := &ds[i], &parcels[i]
+		origin := d.Origin(in.origin)
+		origin.Acquired, origin.Failed = 0, 0 // the counters are the source queue's own
+		m, err := in.converter.Again(d.Record, d.Timestamp, origin)
+		in.err = cmp.Or(in.err, err)
+		p.lease, p.partition, p.offset = d.Lease, int(d.Partition), d.Offset
+		p.in = message.Published{
+			Exchange: own(m.Exchange), RoutingKey: own(m.RoutingKey), Properties: own(m.Properties), Body: own(m.Body),
+			Addressed: true, Tombstone: m.Tombstone,
+		}
+		if message.IsFromKafka(d.Record) { // its key goes on choosing the partition
+			p.in.Key, p.in.KeyChosen = own(d.Record.Key), true
+		}
+		in.parcels = append(in.parcels, p)
+	}
+	if len(ds) > 0 {
+		ds[0].Queue.CountDeliveries(topic.Delivered, ds)
+	}
+	if in.left != nil {
+		*in.left -= int64(len(ds))
+	}
+	in.bytes, in.reserved = in.bytes+size, in.reserved-len(ds)
+	signal(in.arrived)
+	return len(ds)
+}
+
+// Cancelled implements queue.Sink.
+func (in *inbox) Cancelled(reason string) {
+	in.fail(fmt.Errorf("the source has cancelled the consumer: %s", reason))
+}
+
+// Failed implements queue.FailingSink.
+func (in *inbox) Failed(err error) { in.fail(err) }
+
+func (in *inbox) fail(why error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.err = cmp.Or(in.err, why)
+	signal(in.arrived)
+}
+
+// take empties the inbox, and lets it fill up to a window.
+func (in *inbox) take(window int) (parcels []*parcel, err error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.err != nil {
+		return nil, in.err
+	}
+	parcels, in.parcels, in.bytes, in.window = in.parcels, nil, 0, window
+	return parcels, nil
+}
+
+func (in *inbox) serve(ctx context.Context, q *queue.Queue, c *queue.Consumer) error {
+	a := in.a
+	for window, isDrained := 0, false; ctx.Err() == nil; { // no second message comes before the first is stored
+		parcels, err := in.take(window)
+		if err != nil {
+			return err
+		}
+		if len(parcels) > 0 {
+			c.Wake()
+			if err := in.storeAll(ctx, parcels, window > 0 && !a.isStream && !q.Topic().AutoDelete); err != nil {
+				return err
+			}
+			window, isDrained = in.nextWindow(window, parcels), false
+			continue
+		}
+		if ready, _ := q.Ready(); isDrained && (a.isStream || ready == 0) {
+			return errFinished
+		}
+		in.allow(max(window, 1))
+		c.Wake()
+		var look <-chan time.Time
+		if a.limit == queueLength {
+			look = time.After(emptyLook)
+		}
+		select {
+		case <-ctx.Done():
+		case <-in.arrived:
+		case <-look:
+			isDrained = c.Drain(ctx) == nil
+		}
+	}
+	return nil
+}
+
+func (in *inbox) allow(window int) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.window = window
+}
+
+// nextWindow lets the window grow, as far as messages like the last ones fit into the link's memory.
+func (in *inbox) nextWindow(window int, last []*parcel) int {
+	bytes := 0
+	for _, p := range last {
+		bytes += len(p.in.Body) + len(p.in.Properties)
+	}
+	return max(min(8*max(window, 1), in.a.window(), in.a.share()/2/(bytes/len(last)+1)), 1)
+}
+
+// storeAll tries again while the target refuses. If mayGiveBack is set, it ends the attempt instead
+// after holdTime.
+func (in *inbox) storeAll(ctx context.Context, parcels []*parcel, mayGiveBack bool) error {
+	var since time.Time // since when nothing was stored
+	for wait := retryMin; len(parcels) > 0 && ctx.Err() == nil; {
+		n, err := in.a.store(parcels)
+		if parcels = parcels[n:]; n > 0 {
+			since, wait = time.Time{}, retryMin
+		}
+		if err == nil {
+			continue
+		}
+		if since.IsZero() {
+			since = time.Now()
+		}
+		if !errors.As(err, new(refusal)) || mayGiveBack && time.Since(since) > holdTime {
+			return err
+		}
+		pause(ctx, wait)
+		wait = min(2*wait, time.Second)
+	}
+	return nil
+}

@@ -1,0 +1,170 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// guardedMax bounds the queues of one transaction that it needs a condition for.
+const guardedMax = 256
+
+// localTarget stores messages in the transaction that ends them at a local source.
+type localTarget struct {
+	*local
+	a       *attempt
+	queue   *topic.Topic // nil: the messages are routed
+	route   exchange.Route
+	most    int        // parcels in the next transaction; few while a queue is full
+	guarded []topic.ID // of that transaction
+}
+
+func (s *local) target(a *attempt) (target, error) {
+	t := &localTarget{local: s, a: a, route: exchange.Route{Publisher: s.principal}, most: a.window()}
+	if a.to.queue == "" {
+		if name := orEmpty(a.to.exchange); name != "" {
+			return t, a.require(func() error { return s.principal.Allow(access.Publish, access.Exchange(name)) })
+		}
+		return t, nil
+	}
+	var err error
+	if t.queue, err = s.Topics.Find(s.at.vhost, a.to.queue); err != nil {
+		return nil, err
+	}
+	if t.queue.IsReadOnly() {
+		return nil, fmt.Errorf("only the broker writes to '%s'", t.queue.Name)
+	}
+	s.Topics.NoteReliance(t.queue, topic.OnTopic)
+	return t, a.require(func() error { return s.principal.Allow(access.Put, access.Topic(t.queue.Latest())) })
+}
+
+func (t *localTarget) store(ctx context.Context, parcels []*parcel) (int, error) {
+	// A message of this log comes after the bindings that its publisher knew. One from abroad may not.
+	if t.queue == nil && t.a.source == nil && t.Store.IsFollowing() {
+		if err := t.Router.CatchUp(ctx); err != nil {
+			return 0, err
+		}
+	}
+	t.Router.Refresh()
+	for parcels = parcels[:min(len(parcels), t.most)]; ; {
+		g := &publish.Gathering{Log: t.Store, Gate: t.Router.Gate()}
+		var plan publish.Plan
+		numbers, err := t.gather(g, &plan.Txn, parcels)
+		if len(numbers) == 0 {
+			return t.refuseFirst(ctx, parcels[0], err)
+		}
+		parcels = parcels[:len(numbers)]
+		var number int
+		var why error
+		plan.OnRefusal = func(error) publish.Choice {
+			for number, why = range g.Refusals() {
+				break
+			}
+			return publish.TryLater
+		}
+		if err = t.a.commit(ctx, parcels, g, plan); err == nil {
+			t.count(parcels)
+			t.most = min(2*t.most, t.a.window())
+			return len(parcels), nil
+		}
+		if why == nil {
+			return 0, err
+		}
+		taken := max(slices.Index(numbers, number), 0)
+		t.most = taken + 1
+		if taken > 0 {
+			parcels = parcels[:taken]
+		} else if errors.As(why, new(*publish.SchemaError)) {
+			return t.refuseFirst(ctx, parcels[0], flaw{keptRefused, why})
+		} else {
+			return 0, refusal{why}
+		}
+	}
+}
+
+// gather adds parcels until one cannot be added, and returns why. numbers has for each added parcel
+// its number in the gathering, or -1 if it goes nowhere.
+func (t *localTarget) gather(g *publish.Gathering, txn *logstore.Txn, parcels []*parcel) (numbers []int, err error) {
+	t.guarded = t.guarded[:0]
+	now := t.Now().UnixMilli()
+	for _, p := range parcels {
+		number := -1
+		if p.flaw != nil {
+			return numbers, *p.flaw
+		}
+		if p.copies = 0; !p.isDropped {
+			if err := t.find(p); err != nil {
+				return numbers, err
+			}
+			if p.copies = len(t.route.Queues); p.copies == 0 && t.a.keepsUnroutable {
+				return numbers, flaw{keptUnroutable, errUnroutable}
+			}
+		}
+		if p.copies > 0 {
+			// Without the condition, a queue that is deleted meanwhile would count as reached.
+			if first := t.route.Queues[0]; !first.Internal && !slices.Contains(t.guarded, first.ID) {
+				if len(t.guarded) == guardedMax {
+					return numbers, nil
+				}
+				t.guarded, txn.If = append(t.guarded, first.ID), append(txn.If, first.Exists())
+			}
+			number = g.Len()
+			if err := g.Add(t.route.Queues, &t.route.Message, now); errors.As(err, new(*topic.ImportError)) {
+				return numbers, refusal{err}
+			} else if err != nil {
+				return numbers, flaw{keptRefused, err}
+			}
+		}
+		numbers = append(numbers, number)
+	}
+	return numbers, nil
+}
+
+// find routes a parcel. A target queue gets it whatever its headers CC and BCC say.
+func (t *localTarget) find(p *parcel) error {
+	if t.queue != nil {
+		t.route.Queues, t.route.Message = append(t.route.Queues[:0], t.queue.Latest()), p.out
+	} else if err := t.Router.Route(t.at.vhost, &p.out, &t.route); errors.As(err, new(*access.RefusedError)) {
+		return refusal{err}
+	} else if isOfExchange(err) && t.a.to.exchange != nil {
+		return err
+	} else if err != nil {
+		return flaw{keptRefused, err}
+	}
+	if t.a.source == nil && len(p.out.Body) > t.MessageMax {
+		return flaw{keptTooLarge, fmt.Errorf("it has %d bytes, and amqp.message_max is %d", len(p.out.Body), t.MessageMax)}
+	}
+	return nil
+}
+
+func isOfExchange(err error) bool {
+	return errors.As(err, new(*exchange.UnknownError)) || errors.As(err, new(*exchange.InternalError))
+}
+
+// refuseFirst keeps a parcel that has a flaw. Any other error makes it wait.
+func (t *localTarget) refuseFirst(ctx context.Context, p *parcel, why error) (int, error) {
+	f, is := errors.AsType[flaw](why)
+	if !is {
+		return 0, why
+	}
+	return t.a.keep(ctx, p, f, t.local)
+}
+
+func (t *localTarget) count(parcels []*parcel) {
+	for _, p := range parcels {
+		if p.isDropped {
+			continue
+		}
+		t.Router.CountPublished(t.at.vhost, p.out.Exchange, 1, p.copies)
+		if p.copies == 0 {
+			t.Topics.End(topic.EndUnroutable, topic.Dropped, 1)
+		}
+	}
+}

@@ -1,0 +1,200 @@
+package links
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// parcel is a message that a link holds.
+type parcel struct {
+	in, out message.Published // as the source has it, and as the target gets it
+
+	lease     queue.Lease // of a local queue
+	partition int         // of a stream
+	offset    int64
+
+	isPrepared bool
+	isDropped  bool  // it is not meant for the target
+	flaw       *flaw // nil unless the target can never take it
+	copies     int   // the queues of a local target that it goes to
+	isSent     bool  // a remote target has confirmed it
+}
+
+// flaw is why one message can never be delivered.
+type flaw struct {
+	reason string // for x-undelivered-reason
+	error
+}
+
+// The reasons of undelivered messages.
+const (
+	keptUnroutable = "link_unroutable"
+	keptTooLarge   = "link_too_large"
+	keptRefused    = "link_refused"
+)
+
+var errUnroutable = errors.New("the target's exchange routes it to no queue")
+
+// refusal says that the target takes no message now. The attempt can go on.
+type refusal struct{ error }
+
+// hop is an entry that a link adds to the front of an array in the headers.
+type hop struct {
+	header   string
+	replaces bool // the earlier entries go
+	write    func(*message.TableBuilder, *parcel)
+}
+
+// hopsMax bounds the entries of such an array, which a message in a circle would fill without end.
+const hopsMax = 16
+
+// prepare makes p.out.
+func (a *attempt) prepare(p *parcel) {
+	if p.isPrepared {
+		return
+	}
+	p.isPrepared, p.out = true, p.in
+	p.out.Addressed = false
+	if a.to.queue != "" {
+		p.out.Exchange, p.out.RoutingKey = nil, a.toQueue
+	}
+	if a.to.exchange != nil {
+		p.out.Exchange = a.toExchange
+	}
+	if a.to.key != nil {
+		p.out.RoutingKey = a.toKey
+	}
+	if a.source != nil && a.hop == nil && !a.addsTimestamp && a.properties.Flags == 0 {
+		return
+	}
+	if err := a.rewrite(p); err != nil {
+		p.flaw = &flaw{keptRefused, err}
+	}
+}
+
+func (a *attempt) rewrite(p *parcel) (err error) {
+	raw := p.in.Properties
+	if a.properties.Flags != 0 { // the sections of AMQP 1.0 would show the former properties
+		raw = message.WithoutSections(raw)
+	}
+	var props message.Properties
+	if err := props.Parse(raw); err != nil {
+		return err
+	}
+	if v, has := props.Headers.Get(headerReceivedFrom); a.dropsTravelled && has && props.Has(message.FlagHeaders) {
+		if hops, _ := v.Array(); hasValues(hops) {
+			p.isDropped = true
+			return nil
+		}
+	}
+	before := props.Flags
+	replace(&props, &a.properties)
+	isForeign := a.source == nil || a.properties.Has(message.FlagUserID)
+	if props.Has(message.FlagUserID) && isForeign && !a.maySendAs(props.UserID) {
+		props.Flags &^= message.FlagUserID
+	}
+	if a.hop == nil && !a.addsTimestamp && a.properties.Flags == 0 && props.Flags == before {
+		return nil
+	}
+	if a.hop != nil || a.addsTimestamp {
+		if props.Headers, err = a.withOwnHeaders(p, &props); err != nil {
+			return err
+		}
+		props.Flags |= message.FlagHeaders
+	}
+	p.out.Properties, err = props.AppendTo(nil)
+	return err
+}
+
+func hasValues(a message.Array) bool {
+	it := a.Values()
+	return it.Next()
+}
+
+// maySendAs reports whether a user-id that this broker has not checked may reach the target.
+func (a *attempt) maySendAs(userID []byte) bool {
+	t, isLocal := a.target.(*localTarget)
+	switch {
+	case !isLocal: // the remote broker checks it
+		return true
+	case a.kind != Shovel && !a.trustsUserID:
+		return false
+	}
+	p := t.principal
+	return a.Creator == nil || string(userID) == p.Name() || p.HasTag(access.TagImpersonator) || a.trustsUserID && p.HasTag(access.TagAdministrator)
+}
+
+func (a *attempt) withOwnHeaders(p *parcel, props *message.Properties) (message.Table, error) {
+	const timestamp, originalExchange, originalKey = "x-shovelled-timestamp", "x-original-exchange", "x-original-routing-key"
+	b := &a.headers
+	b.Reset()
+	var earlier message.Array
+	hasAddress := false
+	for it := props.Headers.Fields(); props.Has(message.FlagHeaders) && it.Next(); {
+		switch f := it.Field(); {
+		case a.hop != nil && string(f.Name) == a.hop.header:
+			earlier, _ = f.Value.Array() // any publisher can write the header, so another type is dropped
+		case !a.addsTimestamp || string(f.Name) != timestamp:
+			hasAddress = hasAddress || string(f.Name) == originalExchange
+			b.Value(string(f.Name), f.Value)
+		}
+	}
+	if a.addsTimestamp {
+		b.Int64(timestamp, a.b.Now().Unix())
+	}
+	if a.notesAddress && !hasAddress {
+		b.Text(originalExchange, string(p.in.Exchange))
+		b.Text(originalKey, string(p.in.RoutingKey))
+	}
+	if a.hop != nil {
+		b.OpenArray(a.hop.header)
+		b.OpenTable("")
+		a.hop.write(b, p)
+		b.Close()
+		for n, it := 1, earlier.Values(); !a.hop.replaces && n < hopsMax && it.Next(); n++ {
+			b.Value("", it.Value())
+		}
+		b.Close()
+	}
+	return b.Table()
+}
+
+// replace gives p the properties that by has.
+func replace(p, by *message.Properties) {
+	if by.Flags == 0 {
+		return
+	}
+	for flag, field := range map[uint16]func(*message.Properties) *[]byte{
+		message.FlagContentType:     func(p *message.Properties) *[]byte { return &p.ContentType },
+		message.FlagContentEncoding: func(p *message.Properties) *[]byte { return &p.ContentEncoding },
+		message.FlagCorrelationID:   func(p *message.Properties) *[]byte { return &p.CorrelationID },
+		message.FlagReplyTo:         func(p *message.Properties) *[]byte { return &p.ReplyTo },
+		message.FlagExpiration:      func(p *message.Properties) *[]byte { return &p.Expiration },
+		message.FlagMessageID:       func(p *message.Properties) *[]byte { return &p.MessageID },
+		message.FlagType:            func(p *message.Properties) *[]byte { return &p.Type },
+		message.FlagUserID:          func(p *message.Properties) *[]byte { return &p.UserID },
+		message.FlagAppID:           func(p *message.Properties) *[]byte { return &p.AppID },
+		message.FlagClusterID:       func(p *message.Properties) *[]byte { return &p.ClusterID },
+	} {
+		if by.Has(flag) {
+			*field(p) = slices.Clip(*field(by))
+		}
+	}
+	if by.Has(message.FlagHeaders) {
+		p.Headers = by.Headers
+	}
+	if by.Has(message.FlagDeliveryMode) {
+		p.DeliveryMode = by.DeliveryMode
+	}
+	if by.Has(message.FlagPriority) {
+		p.Priority = by.Priority
+	}
+	if by.Has(message.FlagTimestamp) {
+		p.Timestamp = by.Timestamp
+	}
+	p.Flags |= by.Flags
+}

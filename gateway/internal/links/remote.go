@@ -1,0 +1,156 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// abroad is a vhost of another broker. Its connection lasts as long as the attempt.
+type abroad struct {
+	at        uri
+	cluster   string
+	isPolylog bool
+	anchor    *remote.Channel // is never used, so no error closes it and with it the connection
+
+	mu     sync.Mutex
+	asking *remote.Channel // nil until it is needed, and after an error
+}
+
+func (a *attempt) reachRemote(ctx context.Context, u uri) (*abroad, error) {
+	s := &abroad{at: u}
+	d := remote.Dialer{
+		Connect: func(ctx context.Context) (net.Conn, error) { return a.runner.dial(ctx, u) },
+		Check: func(server message.Table) error {
+			s.cluster, s.isPolylog = textIn(server, "cluster_name"), textIn(server, "product") == api.ProductName
+			return nil
+		},
+		Name: "Polylog link " + a.Name, User: u.user, Password: u.password, IsExternal: u.isExternal, Heartbeat: u.heartbeat, Bytes: a.share(),
+	}
+	if u.user == "" {
+		d.User, d.Password = "guest", "guest"
+	}
+	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	var err error
+	if s.anchor, err = d.Open(dialing, u.vhost); errors.As(err, new(unlistedError)) {
+		return nil, err
+	} else if err != nil {
+		return nil, s.explain(err)
+	}
+	a.helpers.Go(func() {
+		select {
+		case <-s.anchor.Ended():
+			_, err := s.anchor.Poll()
+			a.fail(s.explain(err))
+		case <-a.grace.Done():
+			s.anchor.Abort()
+		}
+	})
+	a.closers = append(a.closers, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.asking != nil {
+			s.asking.Drop()
+		}
+		s.anchor.Quit()
+	})
+	return s, nil
+}
+
+func (s *abroad) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", s.at.shown, err)
+}
+
+func (s *abroad) uri() uri            { return s.at }
+func (s *abroad) isLocal() bool       { return false }
+func (s *abroad) clusterName() string { return s.cluster }
+
+// ask sends a request about the topology, and waits for its answer.
+func ask[M wire.Method](s *abroad, request wire.Method) (answer M, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.asking == nil {
+		if s.asking, err = s.anchor.Sibling(); err != nil {
+			return answer, s.explain(err)
+		}
+	}
+	if answer, err = remote.Call[M](s.asking, request); err != nil {
+		s.asking.Drop()
+		s.asking = nil
+	}
+	return answer, s.explain(err)
+}
+
+// codeOf returns the code with which the remote has closed a channel, or 0.
+func codeOf(err error) wire.Code {
+	if e, is := errors.AsType[*remote.CloseError](err); is && e.Scope == remote.OfChannel {
+		return e.Code
+	}
+	return 0
+}
+
+// exists reads the answer to a passive declaration. A user who may not look may still publish.
+func exists[M any](_ M, err error) (bool, error) {
+	switch codeOf(err) {
+	case wire.NotFound:
+		return false, nil
+	case wire.AccessRefused, wire.ResourceLocked:
+		return true, nil
+	}
+	return err == nil, err
+}
+
+func second[M any](_ M, err error) error { return err }
+
+func (s *abroad) hasQueue(_ context.Context, name string) (bool, error) {
+	return exists(ask[*wire.QueueDeclareOk](s, &wire.QueueDeclare{Queue: []byte(name), Passive: true}))
+}
+
+func (s *abroad) declareQueue(_ context.Context, name string, arguments message.Table) error {
+	return second(ask[*wire.QueueDeclareOk](s, &wire.QueueDeclare{Queue: []byte(name), Durable: true, Arguments: arguments.Bytes()}))
+}
+
+func (s *abroad) deleteQueue(_ context.Context, name string) error {
+	return second(ask[*wire.QueueDeleteOk](s, &wire.QueueDelete{Queue: []byte(name)}))
+}
+
+func (s *abroad) hasExchange(_ context.Context, name string) (bool, error) {
+	return exists(ask[*wire.ExchangeDeclareOk](s, &wire.ExchangeDeclare{Exchange: []byte(name), Type: []byte(exchange.Direct), Passive: true}))
+}
+
+func (s *abroad) declareExchange(_ context.Context, d exchange.Declaration) error {
+	return second(ask[*wire.ExchangeDeclareOk](s, &wire.ExchangeDeclare{
+		Exchange: []byte(d.Name), Type: []byte(d.Type), Durable: d.Durable, AutoDelete: d.AutoDelete, Internal: d.Internal, Arguments: d.Arguments.Bytes(),
+	}))
+}
+
+func (s *abroad) deleteExchange(_ context.Context, name string) error {
+	return second(ask[*wire.ExchangeDeleteOk](s, &wire.ExchangeDelete{Exchange: []byte(name)}))
+}
+
+func (s *abroad) bind(_ context.Context, b exchange.Binding) error {
+	to, from, key := []byte(b.Destination), []byte(b.Source), []byte(b.Key)
+	if b.ToExchange {
+		return second(ask[*wire.ExchangeBindOk](s, &wire.ExchangeBind{Destination: to, Source: from, RoutingKey: key, Arguments: b.Arguments.Bytes()}))
+	}
+	return second(ask[*wire.QueueBindOk](s, &wire.QueueBind{Queue: to, Exchange: from, RoutingKey: key, Arguments: b.Arguments.Bytes()}))
+}
+
+// unbind removes a binding between two exchanges.
+func (s *abroad) unbind(_ context.Context, b exchange.Binding) error {
+	return second(ask[*wire.ExchangeUnbindOk](s, &wire.ExchangeUnbind{
+		Destination: []byte(b.Destination), Source: []byte(b.Source), RoutingKey: []byte(b.Key), Arguments: b.Arguments.Bytes(),
+	}))
+}

@@ -1,0 +1,240 @@
+package links
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+)
+
+// smallBytes is a size of message that every broker takes.
+const smallBytes = 128 << 10
+
+var errNacked = errors.New("it refuses messages, as at a length limit")
+
+// remoteTarget publishes with confirms.
+//
+// A broker refuses some messages by closing the channel, and the messages before it then have no
+// confirm and are sent again. So a message that might be refused in this way goes alone.
+type remoteTarget struct {
+	*abroad
+	a         *attempt
+	out       *remote.Channel // nil after the remote has closed it
+	published uint64          // on out
+
+	alone      int             // how many more messages go alone, to find the one that closes the channel
+	largest    int             // of the confirmed messages
+	exchanges  map[string]bool // that have taken a message
+	takesUsers bool            // the remote has taken the user-id of another user
+	dropsUsers bool            // it has refused one
+}
+
+func (s *abroad) target(a *attempt) (target, error) {
+	t := &remoteTarget{abroad: s, a: a, largest: smallBytes, exchanges: map[string]bool{}}
+	a.closers = append(a.closers, t.drop)
+	return t, t.open()
+}
+
+func (t *remoteTarget) open() (err error) {
+	if t.out != nil {
+		return nil
+	}
+	if t.out, err = t.anchor.Sibling(); err == nil {
+		t.published = 0
+		_, err = remote.Call[*wire.ConfirmSelectOk](t.out, &wire.ConfirmSelect{})
+	}
+	return t.explain(err)
+}
+
+func (t *remoteTarget) drop() {
+	if t.out != nil {
+		t.out.Drop()
+		t.out = nil
+	}
+}
+
+func (t *remoteTarget) store(ctx context.Context, parcels []*parcel) (int, error) {
+	isDone := func(p *parcel) bool { return p.isSent || p.isDropped }
+	var err error
+	if first := parcels[0]; first.flaw == nil && !isDone(first) {
+		err = t.publish(parcels)
+	}
+	n := slices.IndexFunc(parcels, func(p *parcel) bool { return !isDone(p) })
+	switch {
+	case n < 0:
+		n = len(parcels)
+	case n == 0 && parcels[0].flaw != nil:
+		return t.a.keep(ctx, parcels[0], *parcels[0].flaw, nil)
+	case n == 0 && err == nil: // the target has learned something
+		return t.store(ctx, parcels)
+	case n == 0:
+		return 0, err
+	}
+	if err := t.a.commit(ctx, parcels[:n], new(publish.Gathering), publish.Plan{}); err != nil {
+		return 0, err
+	}
+	return n, nil
+}
+
+// publish sends the first parcel and some that follow it, and notes their outcomes.
+func (t *remoteTarget) publish(parcels []*parcel) error {
+	if t.anchor.IsBlocked() {
+		return refusal{t.explain(remote.ErrBlocked)}
+	}
+	if err := t.open(); err != nil {
+		return err
+	}
+	var frames []byte
+	var sent []*parcel
+	var hasOtherUser bool
+	for _, p := range parcels {
+		if p.isSent || p.isDropped || p.flaw != nil {
+			continue
+		}
+		properties, isOthers := t.propertiesOf(p)
+		if len(properties) > t.out.PropertiesMax() {
+			p.flaw = &flaw{keptTooLarge, fmt.Errorf("its headers have %d bytes, which is more than a frame of %s", len(properties), t.at.shown)}
+			continue
+		}
+		goesAlone := t.alone > 0 || len(p.out.Body) > t.largest || !t.exchanges[string(p.out.Exchange)] || isOthers && !t.takesUsers
+		if goesAlone && len(sent) > 0 {
+			break
+		}
+		how := &wire.BasicPublish{Exchange: p.out.Exchange, RoutingKey: p.out.RoutingKey, Mandatory: t.a.keepsUnroutable || t.a.to.queue != ""}
+		frames, sent, hasOtherUser = t.out.AppendPublish(frames, how, properties, p.out.Body), append(sent, p), isOthers
+		if goesAlone {
+			break
+		}
+	}
+	if len(sent) == 0 {
+		return nil
+	}
+	t.alone = max(t.alone-1, 0)
+	err := t.out.SendFrames(frames)
+	if err == nil {
+		err = t.awaitConfirms(sent)
+	}
+	if first := sent[0]; first.isSent {
+		t.largest, t.exchanges[string(first.out.Exchange)] = max(t.largest, len(first.out.Body)), true
+		t.takesUsers = t.takesUsers || len(sent) == 1 && hasOtherUser
+	}
+	if errors.Is(err, errNacked) {
+		t.alone = max(t.alone, 1) // what follows a refused message would overtake it
+		return refusal{t.explain(err)}
+	}
+	if codeOf(err) != 0 {
+		return t.learn(sent, hasOtherUser, err)
+	}
+	return t.explain(err)
+}
+
+// learn draws the conclusion from a closed channel. It returns nil if the link can go on.
+func (t *remoteTarget) learn(sent []*parcel, hasOtherUser bool, why error) error {
+	t.drop()
+	switch code := codeOf(why); {
+	case code == wire.AccessRefused:
+		t.alone = max(t.alone, 1)
+		return refusal{t.explain(why)}
+	case code != wire.PreconditionFailed && (code != wire.NotFound || t.a.to.exchange != nil):
+		return t.explain(why)
+	case len(sent) > 1:
+		t.alone = len(sent)
+	case code == wire.PreconditionFailed && hasOtherUser && bytes.Contains([]byte(why.Error()), []byte("user_id")):
+		t.dropsUsers = true
+	case len(sent[0].out.Body) > t.largest && code == wire.PreconditionFailed:
+		sent[0].flaw = &flaw{keptTooLarge, t.explain(why)}
+	default:
+		sent[0].flaw = &flaw{keptRefused, t.explain(why)}
+	}
+	return nil
+}
+
+// propertiesOf returns the properties to send, and whether they have the user-id of another user.
+func (t *remoteTarget) propertiesOf(p *parcel) (raw []byte, isOthers bool) {
+	raw = message.WithoutSections(p.out.Properties)
+	if len(raw) < 2 {
+		return []byte{0, 0}, false
+	}
+	var props message.Properties
+	if props.Parse(raw) != nil || !props.Has(message.FlagUserID) || string(props.UserID) == t.at.user {
+		return raw, false
+	}
+	if !t.dropsUsers {
+		return raw, true
+	}
+	props.Flags &^= message.FlagUserID
+	raw, _ = props.AppendTo(nil) // they were valid with it
+	return raw, false
+}
+
+// awaitConfirms never gives up on a live connection, because the remote may still take the messages.
+func (t *remoteTarget) awaitConfirms(sent []*parcel) (refused error) {
+	first := t.published + 1
+	t.published += uint64(len(sent))
+	isSettled, isReturned := make([]bool, len(sent)), make([]bool, len(sent))
+	for open := 0; open < len(sent); { // all before open are settled
+		e, err := t.out.Next(nil)
+		if err != nil {
+			return err
+		}
+		var tag uint64
+		var isMultiple, isTaken bool
+		switch m := e.Method.(type) {
+		case *wire.BasicAck:
+			tag, isMultiple, isTaken = m.DeliveryTag, m.Multiple, true
+		case *wire.BasicNack:
+			tag, isMultiple = m.DeliveryTag, m.Multiple
+		case *wire.BasicReturn:
+			t.markReturned(sent, open, m, &e, isSettled, isReturned)
+		}
+		if tag < first || tag > t.published {
+			continue
+		}
+		last := int(tag - first)
+		for i := last; i >= open && (i == last || isMultiple); i-- {
+			switch {
+			case isSettled[i]:
+			case isReturned[i] && t.a.to.queue != "":
+				refused = fmt.Errorf("the queue '%s' is gone", t.a.to.queue)
+			case isReturned[i]:
+				sent[i].flaw = &flaw{keptUnroutable, errUnroutable}
+			case isTaken:
+				sent[i].isSent = true
+			case refused == nil:
+				refused = errNacked
+			}
+			isSettled[i] = true
+		}
+		for open < len(sent) && isSettled[open] {
+			open++
+		}
+	}
+	return refused
+}
+
+// markReturned finds the message of a return, which has no tag and comes before its confirm. Equal
+// messages stand in for each other. If the remote has changed the properties, all that it may be
+// count as returned, so that none is lost.
+func (t *remoteTarget) markReturned(sent []*parcel, open int, m *wire.BasicReturn, e *remote.Event, isSettled, isReturned []bool) {
+	var similar []int
+	for i := open; i < len(sent); i++ {
+		p := sent[i]
+		if isSettled[i] || isReturned[i] || !bytes.Equal(p.out.RoutingKey, m.RoutingKey) || !bytes.Equal(p.out.Exchange, m.Exchange) || !bytes.Equal(p.out.Body, e.Body) {
+			continue
+		}
+		if properties, _ := t.propertiesOf(p); bytes.Equal(properties, e.Properties) {
+			isReturned[i] = true
+			return
+		}
+		similar = append(similar, i)
+	}
+	for _, i := range similar {
+		isReturned[i] = true
+	}
+}

@@ -1,0 +1,155 @@
+package links
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+// run is one version of a link at the leader. It makes attempts until it is stopped.
+type run struct {
+	*link
+	*meter // goes on from version to version
+	runner *Runner
+	b      *api.Broker
+	stop   context.CancelFunc
+	ended  chan struct{}
+
+	// One attempt leaves these to the next.
+	refused     time.Time // see pump.Pump.Refused
+	lacksPlugin bool      // the upstream has no exchanges of the type x-federation-upstream
+	isNoStream  bool      // the remote source has refused an offset
+}
+
+// start replaces a run, which may be nil.
+func (r *Runner) start(ctx context.Context, l *link, old *run) *run {
+	next := &run{link: l, meter: new(meter), runner: r, b: r.b, ended: make(chan struct{})}
+	if old != nil && old.ID == l.ID {
+		next.meter = old.meter
+	}
+	if old != nil {
+		old.stop()
+	}
+	running, stop := context.WithCancel(ctx)
+	next.stop = stop
+	r.running.Go(func() {
+		defer close(next.ended)
+		if old != nil {
+			old.cleanUp(ctx, l)
+		}
+		next.reset()
+		if l.isActive() {
+			next.serve(running)
+		}
+	})
+	return next
+}
+
+func (r *run) serve(ctx context.Context) {
+	carry := map[string]func(*attempt, context.Context) error{
+		Shovel: (*attempt).runShovel, Bridge: (*attempt).runBridge,
+		FederatedExchange: (*attempt).runFederatedExchange, FederatedQueue: (*attempt).runFederatedQueue,
+	}[r.kind]
+	for wait := retryMin; ctx.Err() == nil; wait = min(4*wait, r.delay+retryMin) {
+		began := time.Now()
+		err := r.try(ctx, carry)
+		if errors.Is(err, errFinished) {
+			err = r.finish(ctx)
+		}
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		if time.Since(began) > r.delay+holdTime {
+			wait = retryMin
+		}
+		// A conflict that keeps coming is trouble too.
+		if !errors.Is(err, errAgain) || wait > time.Second {
+			r.noteFailure(err)
+		}
+		if pause(ctx, wait); r.err != nil {
+			return
+		}
+	}
+}
+
+// finish deletes a shovel that has moved its messages, unless it is another one by now.
+func (r *run) finish(ctx context.Context) error {
+	if now := newLink(r.b, policy.Parameter{Vhost: r.Vhost, Component: r.Component, Name: r.Name, Value: r.b.Policies().Parameter(r.Parameter)}); now.ID != r.ID || now.Of != r.Of || now.raw == nil {
+		return nil
+	}
+	r.b.Log.Infof("%s has moved its messages, and is deleted", r.link)
+	if err := Delete(ctx, r.b, r.Parameter); !errors.Is(err, policy.ErrNotFound) {
+		return err
+	}
+	return nil
+}
+
+// owns names what a link has made for itself at its source, or returns "".
+func (l *link) owns() string {
+	switch {
+	case l.err != nil || l.ID == "":
+		return ""
+	case l.kind == Bridge:
+		return l.sessionID()
+	case l.kind == Shovel && l.from.queue == "":
+		return l.from.uris[0].vhost + "\x00" + l.ownQueue()
+	case l.kind == FederatedExchange:
+		return l.from.uris[0].vhost + "\x00" + *l.from.exchange
+	}
+	return ""
+}
+
+// cleanUp waits until a run has stopped, and deletes what it has made for itself, unless the link
+// that follows it goes on with that or cannot tell. next may be nil.
+func (r *run) cleanUp(ctx context.Context, next *link) {
+	<-r.ended
+	owned := r.owns()
+	if owned == "" || r.keepsUpstream || next != nil && (next.err != nil || next.owns() == owned) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	err := r.try(ctx, func(a *attempt, ctx context.Context) error {
+		if a.kind == Bridge {
+			return a.endSessions(ctx)
+		}
+		from, err := a.reach(ctx, a.from.uris)
+		if err != nil {
+			return err
+		}
+		if a.kind == Shovel {
+			return from.deleteQueue(ctx, a.ownQueue())
+		}
+		return from.deleteQueue(ctx, a.upstreamQueue(a.clusterName(), from.uri().vhost)) // its funnel goes with it
+	})
+	if err != nil && !errors.As(err, new(unlistedError)) {
+		r.b.Log.Warnf("%s is gone, and may have left a queue or session at its source that goes on collecting messages: %q", r.link, err)
+	}
+}
+
+func (r *run) share() int { return r.runner.share() }
+
+// awaitLook waits until the runner's next look, and reports false if ctx ends first.
+func (r *run) awaitLook(ctx context.Context) bool {
+	r.runner.mu.Lock()
+	looked := r.runner.looked
+	r.runner.mu.Unlock()
+	select {
+	case <-looked:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (r *run) clusterName() string { return r.runner.clusterName() }
+
+func (r *Runner) clusterName() string {
+	name := r.o.Cluster
+	_ = json.Unmarshal(r.b.Policies().Parameter(policy.Parameter{Name: "cluster_name"}), &name) // it is a text or absent
+	return name
+}

@@ -1,0 +1,201 @@
+package links
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+const (
+	// lookStep is the pause between two looks at the links, and federationStep that between two looks
+	// at the bindings and consumers that federation follows.
+	lookStep, federationStep = time.Second, 200 * time.Millisecond
+	// The links hold at most one of so many parts of limits.memory, and each between two bounds.
+	memoryParts, shareMin, shareMax = 8, 64 << 10, 8 << 20
+)
+
+// Options configure a Runner.
+type Options struct {
+	Broker  *api.Broker
+	Remotes []config.Remote
+	// IsOwn reports whether HOST:PORT is a listener of this node.
+	IsOwn func(address string) bool
+	// Leads reports whether this node is the one that runs the links.
+	Leads   func() bool
+	Cluster string // its name, unless the parameter cluster_name has another
+}
+
+// Runner runs all links while its node leads. Its methods may be called from any goroutine.
+type Runner struct {
+	o       Options
+	b       *api.Broker
+	changed chan struct{}
+	running sync.WaitGroup
+	memory  int64
+	active  atomic.Int64
+
+	moved, kept atomic.Int64
+
+	mu     sync.Mutex
+	runs   map[string]*run // by the link's id; also those that are paused
+	looked chan struct{}   // is closed and replaced at each federationStep
+}
+
+// NewRunner returns a Runner that does nothing until Run is called.
+func NewRunner(o Options) *Runner {
+	return &Runner{
+		o: o, b: o.Broker, changed: make(chan struct{}, 1), runs: map[string]*run{}, looked: make(chan struct{}),
+		memory: o.Broker.Store.Memory().Figures().Limit / memoryParts,
+	}
+}
+
+// Run starts and stops links as the log says, until ctx ends and they have stopped.
+func (r *Runner) Run(ctx context.Context) {
+	defer r.running.Wait()
+	r.running.Go(func() { r.watch(ctx, statePrefix) })
+	var listed, measured time.Time
+	var cost time.Duration
+	for isChanged, led := true, false; ctx.Err() == nil; {
+		leads, federates := r.o.Leads(), r.federates()
+		// Federation follows policies, queues and exchanges, and no key says that a vhost has gone.
+		due := max(10*lookStep, 1000*cost)
+		if federates {
+			due = max(lookStep/2, 100*cost)
+		}
+		if isChanged || leads != led || time.Since(listed) >= due {
+			listed, led = time.Now(), leads
+			r.reconcile(ctx, leads)
+			cost, federates = time.Since(listed), r.federates()
+		}
+		if since := time.Since(measured); since >= lookStep {
+			measured = time.Now()
+			r.measure(since)
+		}
+		isChanged = r.rest(ctx, federates)
+	}
+}
+
+// rest waits until the next look, and reports whether a link has changed.
+func (r *Runner) rest(ctx context.Context, federates bool) bool {
+	var due <-chan time.Time
+	if federates {
+		due = time.After(federationStep)
+	} else if r.b.Store.Count(statePrefix) > 0 {
+		due = time.After(lookStep)
+	}
+	select {
+	case <-ctx.Done():
+	case <-r.changed:
+		return true
+	case <-due:
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		close(r.looked)
+		r.looked = make(chan struct{})
+	}
+	return false
+}
+
+func (r *Runner) watch(ctx context.Context, prefix string) {
+	for {
+		w := r.b.Store.Watch(prefix)
+		var err error
+		for ; err == nil; _, err = w.Next(ctx) {
+			signal(r.changed)
+		}
+		if w.Stop(); !errors.Is(err, logstore.ErrWatchLagged) {
+			return
+		}
+	}
+}
+
+func (r *Runner) all() []*run {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Values(r.runs))
+}
+
+func (r *Runner) federates() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, run := range r.runs {
+		if run.Component == Upstream && run.raw != nil && !run.Paused {
+			return true
+		}
+	}
+	return false
+}
+
+// reconcile makes the runs those of the log's links.
+func (r *Runner) reconcile(ctx context.Context, leads bool) {
+	var wanted []*link
+	if leads {
+		for _, vhost := range r.vhosts(ctx) {
+			wanted = append(wanted, linksOf(r.b, vhost)...)
+		}
+	}
+	active := int64(0)
+	for _, l := range wanted {
+		if l.isActive() {
+			active++
+		}
+	}
+	r.active.Store(active)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	former := r.runs
+	r.runs = map[string]*run{}
+	for _, l := range wanted {
+		id := l.id()
+		for r.runs[id] != nil { // a set may name an upstream twice, each time with another exchange
+			id += "+"
+		}
+		old := former[id]
+		delete(former, id)
+		if old != nil && bytes.Equal(old.raw, l.raw) && bytes.Equal(old.Value, l.Value) {
+			r.runs[id] = old
+		} else {
+			r.runs[id] = r.start(ctx, l, old)
+		}
+	}
+	for _, old := range former {
+		if old.stop(); leads {
+			r.running.Go(func() { old.cleanUp(ctx, nil) })
+		}
+	}
+}
+
+// vhosts returns those with links that were started, and removes the keys of links that have gone.
+func (r *Runner) vhosts(ctx context.Context) []string {
+	states := map[string][]byte{}
+	r.b.Store.Scan(statePrefix, func(key string, value []byte) bool {
+		states[key] = value
+		return true
+	})
+	vhosts := map[string]bool{}
+	for key, raw := range states {
+		if p := parameterOf(key); r.b.Policies().Parameter(p) != nil {
+			vhosts[p.Vhost] = true
+		} else {
+			_ = forget(ctx, r.b.Store, p, raw) // the next look tries again
+		}
+	}
+	return slices.Sorted(maps.Keys(vhosts))
+}
+
+// share returns how many bytes of messages one link may hold.
+func (r *Runner) share() int {
+	if r.memory <= 0 {
+		return shareMax
+	}
+	return int(min(max(r.memory/max(r.active.Load(), 1), shareMin), shareMax))
+}

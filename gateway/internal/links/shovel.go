@@ -1,0 +1,180 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// shovel reads a dynamic shovel of RabbitMQ.
+func (d definition) shovel() plan {
+	p := plan{from: d.end("src-"), to: d.end("dest-"), limit: noLimit}
+	d.readPace(&p)
+	p.from.consumerArguments = d.Table(d.key("src-consumer-args"))
+	p.addsForwardHeaders = d.Flag(d.key("dest-add-forward-headers", "add-forward-headers"), false)
+	p.addsTimestamp = d.Flag(d.key("dest-add-timestamp-header"), false)
+
+	key := d.key("dest-publish-properties", "publish-properties")
+	nested := &api.Fields{Values: d.Object(key)}
+	if p.properties = api.ReadProperties(nested); nested.Err != nil {
+		d.Refuse(key, "is wrong: "+nested.Err.Error())
+	} else if _, err := p.properties.AppendTo(nil); err != nil {
+		d.Refuse(key, "is wrong: "+err.Error())
+	}
+	switch key := d.key("src-delete-after", "delete-after"); d.Text(key) {
+	case "", "never":
+	case "queue-length":
+		p.limit = queueLength
+	default:
+		number := api.Fields{Values: d.Values}
+		if p.limit = number.Number(key, 0, math.MaxInt64, 0); number.Err != nil {
+			d.Refuse(key, "must be never, queue-length or a number of messages")
+		}
+	}
+	if p.from.queue == "" && orEmpty(p.from.exchange) == "" {
+		d.Refuse("src-queue", "or 'src-exchange' is missing")
+	}
+	if p.limit == noLimit && p.feedsItself() {
+		d.Refuse("dest-queue", "or 'dest-exchange' must name another place than the source, or the messages would circle for ever")
+	}
+	return p
+}
+
+func (d definition) end(side string) end {
+	switch protocol := d.Text(d.key(side + "protocol")); protocol {
+	case "", "amqp091", "local":
+	case "amqp10":
+		d.Refuse(side+"protocol", "is amqp10, and links speak only AMQP 0-9-1 and MQTT")
+	default:
+		d.Refuse(side+"protocol", "must be amqp091 or local")
+	}
+	e := end{
+		uris:  readURIs(d.Fields, d.key(side+"uri"), "amqp", topic.DefaultNamespace),
+		queue: orEmpty(d.name(side + "queue")), exchange: d.name(side + "exchange"), key: d.name(side + "exchange-key"),
+		arguments: d.Table(d.key(side + "queue-args")), isPredeclared: d.Flag(d.key(side+"predeclared"), false),
+	}
+	if e.queue != "" && orEmpty(e.exchange) != "" {
+		d.Refuse(side+"queue", "and '"+side+"exchange' exclude each other")
+	}
+	if e.queue != "" {
+		e.exchange, e.key = nil, nil
+	}
+	return e
+}
+
+// feedsItself reports whether the names alone show that the target leads back to the source.
+func (p *plan) feedsItself() bool {
+	from, to := p.from.uris[0], p.to.uris[0]
+	switch {
+	case from.address != to.address || from.vhost != to.vhost:
+		return false
+	case p.to.queue != "":
+		return p.to.queue == p.from.queue
+	case p.to.key != nil:
+		return p.from.queue == *p.to.key && p.to.exchange != nil && *p.to.exchange == ""
+	}
+	return p.to.exchange == nil || p.from.queue == "" && *p.to.exchange == *p.from.exchange
+}
+
+// fitted shortens a name that the link makes up, and keeps it apart from others.
+func fitted(name string, room int) string {
+	if len(name) <= room {
+		return name
+	}
+	sum := digest([]byte(name))
+	return strings.ToValidUTF8(name[:room-len(sum)], "") + sum
+}
+
+// ownQueue returns the queue in which the messages of a shovel's source exchange wait. Another
+// exchange or key gets another queue, because a remote broker does not list a queue's bindings.
+func (l *link) ownQueue() string {
+	sum := digest([]byte(l.ID), []byte(*l.from.exchange), []byte(orEmpty(l.from.key)))
+	return fitted("shovel."+l.Name+"."+sum[:12], nameMax)
+}
+
+// runShovel carries messages until it fails or is stopped.
+func (a *attempt) runShovel(ctx context.Context) error {
+	from, err := a.reach(ctx, a.from.uris)
+	if err != nil {
+		return err
+	}
+	// The queue comes before the target, so that it collects messages while the target is away.
+	source := a.from.queue
+	if source == "" {
+		source = a.ownQueue()
+		if err = ensureQueue(ctx, from, source, a.from.arguments, false); err == nil {
+			err = from.bind(ctx, exchange.Binding{Source: *a.from.exchange, Destination: source, Key: orEmpty(a.from.key)})
+		}
+	} else {
+		err = ensureQueue(ctx, from, source, a.from.arguments, a.from.isPredeclared)
+	}
+	if err != nil {
+		return err
+	}
+	to, err := a.reach(ctx, a.to.uris)
+	if err != nil {
+		return err
+	}
+	if a.to.queue != "" {
+		err = ensureQueue(ctx, to, a.to.queue, a.to.arguments, a.to.isPredeclared)
+	} else if name := orEmpty(a.to.exchange); name != "" {
+		err = requireExchange(ctx, to, name)
+	}
+	if err != nil {
+		return err
+	}
+	if a.limit == noLimit && a.to.queue == source && from.isLocal() && to.isLocal() && from.uri().vhost == to.uri().vhost {
+		return api.BadRequest("the source and the target are the same queue")
+	}
+	a.keepsUnroutable = a.from.queue != ""
+	if a.addsForwardHeaders {
+		a.hop = a.shovelHop(from.uri(), to.uri())
+	}
+	if a.target, err = to.target(a); err != nil {
+		return err
+	}
+	return from.carry(ctx, a, source)
+}
+
+// shovelHop returns what adds the shovel to the header x-shovelled.
+func (a *attempt) shovelHop(from, to uri) *hop {
+	texts := [][2]string{
+		{"shovelled-by", a.clusterName()}, {"shovel-type", "dynamic"}, {"shovel-name", a.Name}, {"shovel-vhost", a.Vhost},
+		{"src-uri", from.shown}, {"dest-uri", to.shown},
+		{"src-queue", a.from.queue}, {"src-exchange", orEmpty(a.from.exchange)}, {"src-exchange-key", orEmpty(a.from.key)},
+		{"dest-queue", a.to.queue}, {"dest-exchange", orEmpty(a.to.exchange)}, {"dest-exchange-key", orEmpty(a.to.key)},
+	}
+	texts = slices.DeleteFunc(texts, func(t [2]string) bool { return t[1] == "" })
+	return &hop{header: "x-shovelled", write: func(b *message.TableBuilder, _ *parcel) {
+		for _, t := range texts {
+			b.Text(t[0], t[1])
+		}
+	}}
+}
+
+// describe returns an end for people.
+func (e *end) describe() string {
+	if len(e.uris) == 0 || e.uris[0].scheme == "" {
+		return ""
+	}
+	what := "each message's exchange"
+	if e.queue != "" {
+		what = "queue " + e.queue
+	} else if e.exchange != nil {
+		what = "exchange " + cmp.Or(*e.exchange, "amq.default")
+	}
+	if e.key != nil {
+		what += " with key " + *e.key
+	}
+	if u := e.uris[0]; u.address != "" {
+		return what + " at " + u.shown
+	}
+	return what + " in " + e.uris[0].vhost
+}

@@ -1,0 +1,65 @@
+package links
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// side is a vhost of this broker or of another. Any goroutine may call the methods that concern the
+// topology. They ignore the namespace of their arguments.
+type side interface {
+	uri() uri
+	isLocal() bool
+	clusterName() string
+
+	hasQueue(ctx context.Context, name string) (bool, error)
+	declareQueue(ctx context.Context, name string, arguments message.Table) error // a durable one
+	deleteQueue(ctx context.Context, name string) error
+	hasExchange(ctx context.Context, name string) (bool, error)
+	declareExchange(ctx context.Context, d exchange.Declaration) error
+	deleteExchange(ctx context.Context, name string) error
+	bind(ctx context.Context, b exchange.Binding) error
+	unbind(ctx context.Context, b exchange.Binding) error
+
+	// target returns the attempt's target on this side.
+	target(a *attempt) (target, error)
+	// carry hands the messages of a queue to the attempt. It returns nil when ctx has ended.
+	carry(ctx context.Context, a *attempt, queue string) error
+}
+
+// target stores messages.
+type target interface {
+	// store finishes the first n parcels by attempt.commit or attempt.keep. It returns an error
+	// unless it has finished some.
+	store(ctx context.Context, parcels []*parcel) (n int, err error)
+}
+
+// ensureQueue leaves a queue that exists as it is, whatever its arguments.
+func ensureQueue(ctx context.Context, s side, name string, arguments message.Table, isPredeclared bool) error {
+	has, err := s.hasQueue(ctx, name)
+	switch {
+	case err != nil || has:
+		return err
+	case isPredeclared:
+		return fmt.Errorf("%s has no queue '%s'", placeOf(s), name)
+	}
+	return s.declareQueue(ctx, name, arguments)
+}
+
+func requireExchange(ctx context.Context, s side, name string) error {
+	has, err := s.hasExchange(ctx, name)
+	if err == nil && !has {
+		return fmt.Errorf("%s has no exchange '%s'", placeOf(s), name)
+	}
+	return err
+}
+
+func placeOf(s side) string {
+	if s.isLocal() {
+		return "vhost '" + s.uri().vhost + "'"
+	}
+	return s.uri().shown
+}

@@ -1,0 +1,223 @@
+package links
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+// The components of the parameters that links are made of.
+const (
+	Shovel      = "shovel"
+	Upstream    = "federation-upstream"
+	UpstreamSet = "federation-upstream-set"
+	Bridge      = "bridge"
+)
+
+const statePrefix, progressPrefix = "link/", "link-at/"
+
+// IsComponent reports whether links are made of a component's parameters.
+func IsComponent(name string) bool {
+	return slices.Contains([]string{Shovel, Upstream, UpstreamSet, Bridge}, name)
+}
+
+// state says that somebody has asked for a parameter to run.
+type state struct {
+	ID string `json:"id"` // stays when the parameter changes
+	// Of is the digest of the parameter's value. A value that was stored in another way, as by an
+	// older node, does not run with the creator's rights.
+	Of string `json:"of"`
+	// Creator is nil for the settings and http.secret, which have all rights.
+	Creator *access.Identity `json:"creator,omitempty"`
+	Paused  bool             `json:"paused,omitempty"`
+	Changed int64            `json:"changed"` // Unix ms
+}
+
+func sized(name string) string { return string([]byte{byte(len(name))}) + name }
+
+func keyOf(prefix string, p policy.Parameter) string {
+	return prefix + sized(p.Vhost) + sized(p.Component) + p.Name
+}
+
+// parameterOf returns the names in a key of a state.
+func parameterOf(key string) (p policy.Parameter) {
+	p.Name = strings.TrimPrefix(key, statePrefix)
+	for _, to := range []*string{&p.Vhost, &p.Component} {
+		if p.Name != "" {
+			end := min(1+int(p.Name[0]), len(p.Name))
+			*to, p.Name = p.Name[1:end], p.Name[end:]
+		}
+	}
+	return p
+}
+
+func digest(parts ...[]byte) string {
+	sum := sha256.Sum256(bytes.Join(parts, []byte{0}))
+	return hex.EncodeToString(sum[:12])
+}
+
+// readState returns the zero state and nil if there is none.
+func readState(store *logstore.Store, p policy.Parameter) (s state, raw []byte) {
+	raw, _ = store.Get(keyOf(statePrefix, p))
+	if json.Unmarshal(raw, &s) != nil {
+		return state{}, nil
+	}
+	return s, raw
+}
+
+func writeState(c *api.Call, p policy.Parameter, s state) error {
+	var do []logstore.Op
+	if s.ID == "" {
+		s.ID, do = strings.ToLower(rand.Text()[:12]), append(do, logstore.Remove(keyOf(progressPrefix, p)))
+	}
+	s.Of, s.Changed = digest(p.Value), max(c.Now().UnixMilli(), s.Changed+1)
+	raw, err := json.Marshal(s)
+	if err == nil { // a link may be what fills the disk, or what makes room
+		_, err = c.Store.Commit(c.Ctx, logstore.Txn{Do: append(do, logstore.Put(keyOf(statePrefix, p), raw)), MakesRoom: true})
+	}
+	return err
+}
+
+func creatorOf(c *api.Call) *access.Identity {
+	if c.Caller.Table == nil {
+		return nil
+	}
+	id := c.Caller.Identity
+	if u, found := c.Table.User(id.Name); found && id.Token == nil {
+		id.Serial = u.Serial
+	}
+	return &id
+}
+
+// checkCreator returns an error if the creator could not create links in the vhost any more.
+func (s *state) checkCreator(table *access.Table, vhost string) error {
+	if s.Creator == nil {
+		return nil
+	}
+	p := table.Resume(*s.Creator, vhost, "")
+	err := p.Err()
+	if errors.As(err, new(*access.VhostRefusedError)) && !p.IsDeleted() && table.HasTag(*s.Creator, access.TagAdministrator) {
+		return nil
+	}
+	return err
+}
+
+// CheckUpgraded returns an error while a member of the cluster cannot run links.
+func CheckUpgraded(store *logstore.Store) error {
+	if obstacle := upgrade.Obstacle(store, revision.Links); obstacle != "" {
+		return httpcall.Refuse(http.StatusServiceUnavailable, "links can run once %s", obstacle)
+	}
+	return nil
+}
+
+// Put stores a parameter, and has it run with the caller's rights. A link that is paused stays so.
+// startsPaused is for a new or changed one.
+func Put(c *api.Call, p policy.Parameter, startsPaused bool) (created bool, err error) {
+	if err := CheckUpgraded(c.Store); err != nil {
+		return false, err
+	}
+	if created, err = c.Policies().SetParameter(c.Ctx, p); err != nil || p.Component == UpstreamSet {
+		return created, err
+	}
+	s, raw := readState(c.Store, p)
+	if created {
+		s = state{}
+	}
+	isSame, creator := s.Of == digest(p.Value), creatorOf(c)
+	s.Creator, s.Paused = creator, s.Paused || startsPaused && !isSame
+	if again, _ := json.Marshal(s); isSame && bytes.Equal(again, raw) {
+		return created, nil
+	}
+	return created, writeState(c, p, s)
+}
+
+// IsStored reports whether the parameter exists with this value, and whether it was ever started.
+func IsStored(b *api.Broker, p policy.Parameter) (isStored, wasStarted bool) {
+	s, _ := readState(b.Store, p)
+	return bytes.Equal(b.Policies().Parameter(p), p.Value), s.Of == digest(p.Value)
+}
+
+// SetPaused pauses or resumes the links of a parameter. A resume tries again at once. It makes the
+// caller the creator only if there is none, so that nobody lends rights without knowing it.
+func SetPaused(c *api.Call, p policy.Parameter, paused bool) error {
+	if p.Value = c.Policies().Parameter(p); p.Value == nil || !IsComponent(p.Component) || p.Component == UpstreamSet {
+		return api.ErrNotFound
+	}
+	if err := CheckUpgraded(c.Store); err != nil {
+		return err
+	}
+	s, _ := readState(c.Store, p)
+	isInert := s.Of != digest(p.Value)
+	if isInert && paused {
+		return nil
+	}
+	if isInert || !paused && s.hasLostCreator(c.Table, p.Vhost) {
+		s.Creator = creatorOf(c)
+	}
+	s.Paused = paused
+	return writeState(c, p, s)
+}
+
+func (s *state) hasLostCreator(table *access.Table, vhost string) bool {
+	if s.Creator == nil {
+		return false
+	}
+	p := table.Resume(*s.Creator, vhost, "")
+	return p.IsDeleted() || errors.Is(p.Err(), access.ErrExpired)
+}
+
+// Delete removes a parameter with its links. The error may be policy.ErrNotFound.
+func Delete(ctx context.Context, b *api.Broker, p policy.Parameter) error {
+	_, raw := readState(b.Store, p)
+	if err := b.Policies().DeleteParameter(ctx, p); err != nil || raw == nil {
+		return err
+	}
+	return forget(ctx, b.Store, p, raw)
+}
+
+// forget removes the keys of a parameter that is gone, unless they are a new one's by now.
+func forget(ctx context.Context, store *logstore.Store, p policy.Parameter, raw []byte) error {
+	key := keyOf(statePrefix, p)
+	_, err := store.Commit(ctx, logstore.Txn{
+		If: []logstore.Condition{logstore.KeyIs(key, raw)},
+		Do: []logstore.Op{logstore.Remove(key), logstore.Remove(keyOf(progressPrefix, p))}, MakesRoom: true,
+	})
+	if errors.Is(err, logstore.ErrConflict) {
+		return nil
+	}
+	return err
+}
+
+// progress is how far a shovel has come.
+type progress struct {
+	// Offsets has for each partition of a stream the next offset, or -1 for where the definition
+	// begins. In names the stream and the consumer's arguments, without which they mean nothing.
+	Offsets []int64 `json:"offsets,omitempty"`
+	In      string  `json:"in,omitempty"`
+	// Left is how many messages the shovel moves before it deletes itself. It holds only for the
+	// value of the parameter that has the digest Of.
+	Left int64  `json:"left,omitempty"`
+	Of   string `json:"of,omitempty"`
+}
+
+func readProgress(store *logstore.Store, p policy.Parameter) (at progress, raw []byte) {
+	if raw, _ = store.Get(keyOf(progressPrefix, p)); json.Unmarshal(raw, &at) != nil {
+		at = progress{}
+	}
+	return at, raw
+}

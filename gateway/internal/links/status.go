@@ -1,0 +1,304 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/internal/loglimit"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// The states of a link.
+const (
+	Running = "running"
+	Waiting = "waiting"
+	Paused  = "paused"
+)
+
+// Starting is the reason of a link that waits and has not failed yet.
+const Starting = "it is starting"
+
+const (
+	// silentTime is how long a target may take for a batch before the link counts as waiting. After as
+	// long without a further refusal it counts as running again.
+	silentTime = 5 * time.Second
+	// stuckTime is how long a link waits before that is a problem.
+	stuckTime = 30 * time.Second
+	// logPause is the least time between two warnings of one kind about a link.
+	logPause  = time.Minute
+	reasonMax = 500
+)
+
+// Status is a link as operators see it. It has no password. Nodes exchange it as JSON.
+type Status struct {
+	Vhost     string `json:"vhost"`
+	Name      string `json:"name"`
+	Component string `json:"component"`
+	Kind      string `json:"kind"`
+	Object    string `json:"object,omitempty"` // the federated queue or exchange
+	From      string `json:"from"`
+	To        string `json:"to"`
+	Creator   string `json:"creator,omitempty"`
+
+	State  string `json:"state"`
+	Reason string `json:"reason,omitempty"`
+	Since  int64  `json:"since_ms,omitempty"`
+	Node   string `json:"node,omitempty"`
+	// IsStuck says that the wait is a problem.
+	IsStuck bool `json:"stuck,omitempty"`
+
+	Backlog     *int64  `json:"backlog,omitempty"` // nil if it is not known
+	Moved       int64   `json:"moved"`             // since this node leads
+	Undelivered int64   `json:"undelivered"`
+	Rate        float64 `json:"rate"`
+
+	Source Place `json:"-"`
+	Target Place `json:"-"`
+}
+
+// Place is an end in the words of RabbitMQ's API.
+type Place struct{ URI, Queue, Exchange, Key string }
+
+func (e *end) place() Place {
+	p := Place{Queue: e.queue, Exchange: orEmpty(e.exchange), Key: orEmpty(e.key)}
+	if len(e.uris) > 0 {
+		p.URI = e.uris[0].shown
+	}
+	return p
+}
+
+// meter is what a link has done at this node. Any goroutine may use it.
+type meter struct {
+	mu                    sync.Mutex
+	isReady               bool
+	since                 time.Time // of the state
+	trouble               error
+	isOfTarget            bool      // the trouble ends when the target takes a message
+	troubled, busy        time.Time // when the trouble was last seen, and since when a batch is out
+	moved, kept, measured int64
+	rate                  float64
+	backlog               *int64 // of a remote source
+
+	quietOfTrouble, quietOfKept loglimit.Limiter
+}
+
+func (m *meter) reset() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.isReady, m.trouble, m.since, m.busy = false, nil, time.Now(), time.Time{}
+}
+
+// noteReady says that both ends are open.
+func (r *run) noteReady() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isReady, r.troubled = true, time.Now(); !r.isOfTarget {
+		r.recover()
+	}
+}
+
+// recover ends the trouble, if there is any. The caller holds mu.
+func (r *run) recover() {
+	if r.trouble != nil && time.Since(r.since) >= stuckTime {
+		r.b.Log.Infof("%s runs again", r.link)
+	}
+	if r.trouble != nil {
+		r.trouble, r.since = nil, time.Now()
+	}
+}
+
+// noteTrouble says why the link waits. The caller holds mu.
+func (r *run) noteTrouble(why error, isOfTarget bool) {
+	if r.trouble == nil {
+		r.since = time.Now()
+	}
+	r.trouble, r.isOfTarget, r.troubled = why, isOfTarget, time.Now()
+	if r.quietOfTrouble.Due(r.troubled, logPause) {
+		r.b.Log.Warnf("%s waits: %q", r.link, printable.Shorten(why.Error(), reasonMax))
+	}
+}
+
+// noteFailure says that an attempt has ended.
+func (r *run) noteFailure(why error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.isReady = false
+	r.noteTrouble(why, r.trouble != nil && r.isOfTarget && (errors.Is(why, r.trouble) || errors.As(why, new(refusal))))
+}
+
+func (r *run) noteBusy() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.busy = time.Now()
+}
+
+// noteStored says how a batch has ended.
+func (r *run) noteStored(n int, err error) {
+	r.runner.moved.Add(int64(n))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.busy, r.moved = (time.Time{}), r.moved+int64(n); n > 0 {
+		r.recover()
+	}
+	if err != nil && !errors.Is(err, errAgain) && !errors.Is(err, context.Canceled) {
+		r.noteTrouble(err, true)
+	}
+}
+
+// noteKept says that a message which noteStored will count has gone to __undelivered.
+func (r *run) noteKept(vhost string, why error) {
+	r.runner.kept.Add(1)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.kept++; r.quietOfKept.Due(time.Now(), logPause) {
+		r.b.Log.Warnf("%s has put a message into __undelivered of vhost %q (%d so far): %q", r.link, vhost, r.kept, printable.Shorten(why.Error(), reasonMax))
+	}
+}
+
+func (r *run) noteBacklog(n int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.backlog = &n
+}
+
+// measure updates the rates, and ends the troubles that no target has repeated.
+func (r *Runner) measure(span time.Duration) {
+	for _, run := range r.all() {
+		run.mu.Lock()
+		run.rate, run.measured = math.Round(float64(run.moved-run.measured)/span.Seconds()*10)/10, run.moved
+		if run.isReady && run.busy.IsZero() && time.Since(run.troubled) > silentTime {
+			run.recover()
+		}
+		run.mu.Unlock()
+	}
+}
+
+// describe returns what the log says of a link.
+func (l *link) describe() Status {
+	s := Status{
+		Vhost: l.Vhost, Name: l.Name, Component: l.Component, Kind: l.kind, Object: l.object, From: l.from.describe(), To: l.to.describe(),
+		State: Waiting, Reason: Starting, Since: l.Changed, Source: l.from.place(), Target: l.to.place(),
+	}
+	if l.bridge != nil {
+		s.From, s.To = l.describeBridge()
+	}
+	if l.kind == Upstream {
+		s.From, s.To = s.Source.URI, ""
+	}
+	if l.Creator != nil && l.raw != nil {
+		s.Creator = l.Creator.Name
+	}
+	switch {
+	case l.raw == nil:
+		s.State, s.Reason = Paused, "it was stored without being started; 'polylog link resume' starts it"
+	case l.Paused:
+		s.State, s.Reason = Paused, ""
+	case l.err != nil:
+		s.Reason, s.IsStuck = "the definition is wrong: "+l.err.Error(), true
+	case l.kind == Upstream:
+		s.Reason = "no policy federates a queue or an exchange from it"
+	}
+	return s
+}
+
+func (r *run) status() Status {
+	s := r.describe()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s.Moved, s.Undelivered, s.Rate, s.Backlog = max(r.moved-r.kept, 0), r.kept, r.rate, r.backlog
+	if !r.isActive() || r.err != nil || r.since.IsZero() {
+		return s
+	}
+	since := r.since
+	switch {
+	case r.trouble != nil:
+		s.Reason, s.IsStuck = printable.Shorten(r.trouble.Error(), reasonMax), errors.As(r.trouble, new(unlistedError))
+	case !r.busy.IsZero() && time.Since(r.busy) > silentTime:
+		s.Reason, since = "the target does not confirm, as when it is short of memory or disk space", r.busy
+	case r.isReady:
+		s.State, s.Reason = Running, ""
+	}
+	s.Since, s.IsStuck = since.UnixMilli(), s.IsStuck || s.State == Waiting && time.Since(since) > stuckTime
+	return s
+}
+
+// Live returns the links that this node runs, without the backlogs that any node can count.
+func (r *Runner) Live() (all []Status) {
+	if r == nil {
+		return nil
+	}
+	for _, run := range r.all() {
+		all = append(all, run.status())
+	}
+	return all
+}
+
+// Totals returns how many messages this node's links have finished, and kept among them.
+func (r *Runner) Totals() (finished, kept int64) { return r.moved.Load(), r.kept.Load() }
+
+// List returns the links of a vhost, with what the leader has said of them. census is called only
+// for the backlog of a queue.
+func (r *Runner) List(vhost string, live []Status, census func() (*queue.Census, error)) (all []Status) {
+	name := func(s *Status) string { return fmt.Sprintf("%q", []string{s.Name, s.Kind, s.Object, s.From, s.To}) }
+	told := map[string]Status{}
+	for _, s := range live {
+		if s.Vhost == vhost {
+			told[name(&s)] = s
+		}
+	}
+	for _, l := range linksOf(r.b, vhost) {
+		s := l.describe()
+		if t, is := told[name(&s)]; is {
+			s.Node, s.Moved, s.Undelivered, s.Rate, s.Backlog = t.Node, t.Moved, t.Undelivered, t.Rate, t.Backlog
+			if s.State != Paused && t.State != Paused {
+				s.State, s.Reason, s.Since, s.IsStuck = t.State, t.Reason, t.Since, t.IsStuck
+			}
+		}
+		if n, known := r.backlog(l, census); known {
+			s.Backlog = &n
+		}
+		all = append(all, s)
+	}
+	slices.SortStableFunc(all, func(a, b Status) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Object, b.Object)) })
+	return all
+}
+
+// backlog counts what waits in a source of this broker, if the link's creator may know that.
+func (r *Runner) backlog(l *link, census func() (*queue.Census, error)) (n int64, known bool) {
+	if l.err != nil || l.raw == nil || l.kind == Upstream {
+		return 0, false
+	}
+	if l.kind == Bridge {
+		return r.bridgeBacklog(l)
+	}
+	u, name := l.from.uris[0], l.from.queue
+	if !r.isLocal(u) || l.Creator != nil && !r.b.Table.MayEnter(*l.Creator, u.vhost) {
+		return 0, false
+	}
+	if l.kind == FederatedExchange {
+		name = l.upstreamQueue(r.clusterName(), u.vhost)
+	} else if name == "" {
+		name = l.ownQueue()
+	}
+	q, err := r.b.Queues.Find(u.vhost, name, "")
+	if err != nil {
+		return 0, false
+	}
+	if readsAsStream(q, l.from.consumerArguments) {
+		at, _ := readProgress(r.b.Store, l.Parameter)
+		n, err = backlogOf(r.b, q, true, at.Offsets)
+		return n, err == nil && at.In == positionName(q.Topic(), l.from.consumerArguments)
+	}
+	c, err := census()
+	if err != nil {
+		return 0, false
+	}
+	return c.Of(q.Topic()).Messages(), true
+}

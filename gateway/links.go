@@ -1,0 +1,57 @@
+package gateway
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/gateway/metrics"
+)
+
+func (g *Gateway) newLinkRunner(b *api.Broker, cluster string) *links.Runner {
+	return links.NewRunner(links.Options{Broker: b, Remotes: g.opts.Config.Remotes, IsOwn: g.isOwnListener, Leads: g.canLead, Cluster: cluster})
+}
+
+// isOwnListener reports whether an address names an AMQP listener of this node. It asks no DNS.
+func (g *Gateway) isOwnListener(address string) bool {
+	host, port, _ := net.SplitHostPort(address)
+	machine, _ := os.Hostname()
+	named, _ := netip.ParseAddr(host)
+	for _, l := range g.listeners {
+		own, err := netip.ParseAddrPort(l.ln.Addr().String())
+		if _, ownPort, _ := net.SplitHostPort(l.ln.Addr().String()); err != nil || l.plan.protocol != "amqp" || port != ownPort {
+			continue
+		}
+		ip := own.Addr().Unmap()
+		if named == ip || host == "localhost" && ip.IsLoopback() ||
+			ip.IsUnspecified() && (host == "localhost" || named.IsLoopback() || strings.EqualFold(host, machine)) {
+			return true
+		}
+	}
+	return false
+}
+
+// findStuckLinks reports the links of this node that carry nothing although they should.
+func (g *Gateway) findStuckLinks(l *problemList) {
+	if !g.opened.Load() {
+		return
+	}
+	for _, s := range g.stats.Links.Live() {
+		if s.IsStuck {
+			l.report("link", problem.Facts{Vhost: s.Vhost, Name: s.Name, Detail: s.Reason})
+		}
+	}
+}
+
+func (g *Gateway) linkMetrics() (m metrics.Links) {
+	m.States = map[string]int64{links.Running: 0, links.Waiting: 0, links.Paused: 0}
+	for _, s := range g.stats.Links.Live() {
+		m.States[s.State]++
+	}
+	m.Finished, m.Undelivered = g.stats.Links.Totals()
+	return m
+}
