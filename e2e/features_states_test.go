@@ -72,6 +72,18 @@ var featureStates = map[string]func(*meeting){
 		}
 		m.t.Fatalf("no object is given up: %v", refusals)
 	},
+	"linked": func(m *meeting) { // a shovel brings its messages
+		m.make(true, false, nil)
+		client.Declare(m.t, m.channel(), m.queue+"-in", nil)
+		admin.LoginSays(m.t, m.b, m.expand("link add Q -from queue:Q-in -to topic:Q"), 0)
+		m.send = func(body string) {
+			client.PublishConfirmed(m.t, m.conn, m.queue+"-in", body)
+			await(m.t, "the shovel", func() error {
+				return admin.CheckLogin(m.t, m.b, "link list", 0, m.expand("queue Q in / running 0 "))
+			})
+		}
+		m.sendAll("abc")
+	},
 	"exclusive": func(m *meeting) {
 		m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
 			return ch.QueueDeclare(m.queue, false, false, true, false, nil)

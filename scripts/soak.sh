@@ -22,6 +22,7 @@
 #   tiers     tiered storage: ten times the disks' size goes through three nodes, and leaders are killed while they upload;
 #             the way back to 0.3.0, which is built from the git history
 #   moving    a shop changes protocols and back while nodes are killed, also during polylog move
+#   links     shovels, federation and bridges with RabbitMQ and Mosquitto, which it installs; kills on both sides; a backlog beyond the memory
 #   outbox    the module outbox under kills, with PostgreSQL, MariaDB and RabbitMQ, which it installs
 #   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues, a million aborted transactions; runs only when named
 #   memory    the growth cases, clients that outrun slow disks, and the largest input of each route and login, with limits.memory at 512 MiB
@@ -61,7 +62,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='sim schedules chaos sick disks rolling outages failover second nine kills mistakes clock leaks ledger seams tiers moving outbox scale omissions memory nodes random fuzz upgrade import s3 package manual docker kubernetes peers'
+parts='sim schedules chaos sick disks rolling outages failover second nine kills mistakes clock leaks ledger seams tiers moving links outbox scale omissions memory nodes random fuzz upgrade import s3 package manual docker kubernetes peers'
 [ $# -gt 0 ] || set -- ${parts/ scale omissions/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -87,13 +88,13 @@ calling() {
 		/seed[.]Soak[(]/ { soaks = 1 }
 		/^}/ && name ~ /^Test/ && wanted && !soaks { names = names "|" name; name = "" }
 		END { print "^(" substr(names, 2) ")$" }
-	' e2e/*_test.go e2e/{faults,groups,imports,shop,tiering}/*_test.go
+	' e2e/*_test.go e2e/{faults,groups,imports,links,shop,tiering}/*_test.go
 }
 
 schedules() {
 	local status=0
 	simulated -timeout 30m ./cluster || status=1
-	simulated -timeout 60m -run "$(calling 'sim[.](Test|Only|OrSoak)[(]')" ./e2e ./e2e/{faults,groups,imports,shop,tiering} || status=1
+	simulated -timeout 60m -run "$(calling 'sim[.](Test|Only|OrSoak)[(]')" ./e2e ./e2e/{faults,groups,imports,links,shop,tiering} || status=1
 	E2E_NODES=3 simulated -timeout 30m -run "$(calling SimulateCluster)" ./e2e || status=1
 	return "$status"
 }
@@ -126,6 +127,7 @@ part() {
 	seams) E2E_NODES=3 simulated -timeout 30m -run WhereFeaturesMeet ./e2e ;;
 	tiers) simulated -timeout 30m -run '^TestTiered' ./e2e/tiering ;;
 	moving) simulated -timeout 30m -run Killed ./e2e/shop ;;
+	links) scripts/peers.sh rabbitmq mosquitto && in_real_time -timeout 60m -v -parallel 1 -run TestSoak ./e2e/links ;;
 	outbox) scripts/outbox.sh soak ;;
 	memory) go run ./e2e/growth -memory 512MiB && in_real_time -timeout 60m -run 'TestLargest|TestMemoryHolds' ./e2e ./e2e/growth ;;
 	nodes) E2E_NODES=3 in_real_time -timeout 30m -skip "$own_nodes|$side_by_side" ./e2e ./e2e/{faults,imports,tiering} ;;

@@ -10,10 +10,11 @@ import (
 )
 
 var mosquittoImport = apiCall{
-	name: "import mosquitto", arguments: "[URL]", summary: "copy a Mosquitto's retained messages, passwords and rules", define: importMosquitto,
+	name: "import mosquitto", arguments: "[URL]", summary: "copy a Mosquitto's retained messages, passwords, rules and bridges", define: importMosquitto,
 	about: `Copies the retained messages of the broker at URL, such as mqtt://USER@HOST:1883, and imports the files of
 -passwords and -acl. Each of the three may be left out. A retained message replaces one that was imported
-before, and the ACL file replaces the vhost's rules. The source is only read.
+before, and the ACL file replaces the vhost's rules. The source is only read. With -config, each connection
+of mosquitto.conf becomes a link that is paused.
 
 ` + needsSource,
 }
@@ -24,19 +25,20 @@ func importMosquitto(fs *flag.FlagSet) apiAction {
 	f.addTo(fs)
 	fs.StringVar(&m.Vhost, "vhost", topic.DefaultNamespace, "import into this `VHOST`")
 	passwords, acl := fs.String("passwords", "", "Mosquitto's password `FILE`"), fs.String("acl", "", "Mosquitto's ACL `FILE`")
+	config := fs.String("config", "", "Mosquitto's configuration `FILE`, for its bridges")
 	dynamic := fs.String("dynamic-security", "", "the `FILE` of Mosquitto's dynamic security plugin, in place of -passwords and -acl")
 	fs.Func("filter", "only the retained messages that match this MQTT `FILTER` (default #); may be repeated", func(filter string) error {
 		m.Filters = append(m.Filters, filter)
 		return nil
 	})
 	return func(r *apiRequest) (err error) {
-		if r.arguments[0]+*passwords+*acl+*dynamic == "" {
-			return errors.New("give a URL, -passwords, -acl or -dynamic-security")
+		if r.arguments[0]+*passwords+*acl+*dynamic+*config == "" {
+			return errors.New("give a URL, -passwords, -acl, -config or -dynamic-security")
 		}
 		if *dynamic != "" && *passwords+*acl != "" {
 			return errors.New("-dynamic-security takes the place of -passwords and -acl")
 		}
-		for into, file := range map[*[]byte]string{&m.Passwords: *passwords, &m.ACL: *acl, &m.DynamicSecurity: *dynamic} {
+		for into, file := range map[*[]byte]string{&m.Passwords: *passwords, &m.ACL: *acl, &m.DynamicSecurity: *dynamic, &m.Config: *config} {
 			if file != "" {
 				text, err := r.readText(file, polylog.MosquittoFileMax)
 				*into = append([]byte{}, text...)

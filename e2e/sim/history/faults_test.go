@@ -100,6 +100,7 @@ func init() {
 		"poison": {scene: poison},
 		"leave":  {most: short, scene: rejectAndLeave},
 		"glance": {scene: glanceAtRetained},
+		"link":   {scene: carryByLinks},
 		"admin":  {scene: administerAtOnce},
 		"heap":   {scene: killHeap, every: heapEvery},
 		"both":   {most: long, scene: joinBothSides, imports: true},

@@ -45,7 +45,9 @@ type state struct {
 	// Creator is nil for the settings and http.secret, which have all rights.
 	Creator *access.Identity `json:"creator,omitempty"`
 	Paused  bool             `json:"paused,omitempty"`
-	Changed int64            `json:"changed"` // Unix ms
+	// IsImported says that the pause is an import's, whose source runs the link until the move ends.
+	IsImported bool  `json:"imported,omitempty"`
+	Changed    int64 `json:"changed"` // Unix ms
 }
 
 func sized(name string) string { return string([]byte{byte(len(name))}) + name }
@@ -139,7 +141,10 @@ func Put(c *api.Call, p policy.Parameter, startsPaused bool) (created bool, err 
 		s = state{}
 	}
 	isSame, creator := s.Of == digest(p.Value), creatorOf(c)
-	s.Creator, s.Paused = creator, s.Paused || startsPaused && !isSame
+	if s.Creator = creator; startsPaused && !isSame && !s.Paused {
+		planned, _, _ := parse(p)
+		s.Paused, s.IsImported = true, planned.limit == noLimit // a move that the source finishes is not to be repeated
+	}
 	if again, _ := json.Marshal(s); isSame && bytes.Equal(again, raw) {
 		return created, nil
 	}
@@ -169,7 +174,7 @@ func SetPaused(c *api.Call, p policy.Parameter, paused bool) error {
 	if isInert || !paused && s.hasLostCreator(c.Table, p.Vhost) {
 		s.Creator = creatorOf(c)
 	}
-	s.Paused = paused
+	s.Paused, s.IsImported = paused, false
 	return writeState(c, p, s)
 }
 

@@ -22,8 +22,11 @@ const (
 	Paused  = "paused"
 )
 
-// Starting is the reason of a link that waits and has not failed yet.
-const Starting = "it is starting"
+// These reasons are no trouble.
+const (
+	Starting = "it is starting"
+	Imported = "it was imported, and the old broker may still run it"
+)
 
 const (
 	// silentTime is how long a target may take for a batch before the link counts as waiting. After as
@@ -198,6 +201,8 @@ func (l *link) describe() Status {
 	switch {
 	case l.raw == nil:
 		s.State, s.Reason = Paused, "it was stored without being started; 'polylog link resume' starts it"
+	case l.Paused && l.IsImported:
+		s.State, s.Reason = Paused, Imported
 	case l.Paused:
 		s.State, s.Reason = Paused, ""
 	case l.err != nil:

@@ -66,7 +66,7 @@ declare namespace Api {
     warnings?: string[]
   }
 
-  interface Link extends Named {
+  interface LinkStatus extends Named {
     component: string
     kind: string
     from: string

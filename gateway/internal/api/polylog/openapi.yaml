@@ -673,7 +673,7 @@ paths:
       operationId: listLinks
       summary: List the shovels, federation links and bridges
       responses:
-        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Link"}}}}}
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/LinkStatus"}}}}}
         default: {$ref: "#/components/responses/Error"}
   /links/{vhost}:
     parameters:
@@ -682,7 +682,7 @@ paths:
       operationId: listLinksOfVhost
       summary: List the links of a vhost
       responses:
-        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Link"}}}}}
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/LinkStatus"}}}}}
         default: {$ref: "#/components/responses/Error"}
   /links/{vhost}/{component}/{link}/pause:
     parameters:
@@ -963,7 +963,7 @@ components:
   schemas:
     Encoding: {type: string, enum: [string, base64]}
     State: {type: string, enum: [ready, held, delayed, settled]}
-    Link:
+    LinkStatus:
       type: object
       required: [vhost, name, component, kind, from, to, state, moved, undelivered, rate]
       properties:

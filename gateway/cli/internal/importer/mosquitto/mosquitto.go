@@ -40,6 +40,7 @@ type Mosquitto struct {
 	// DynamicSecurity is the file of the plugin of that name, which takes the place of the other
 	// two.
 	DynamicSecurity []byte
+	Config          []byte // mosquitto.conf, for its bridges
 
 	Address        string      // HOST:PORT; empty if no messages are imported
 	TLS            *tls.Config // may be nil
@@ -56,6 +57,10 @@ func (m *Mosquitto) Run(ctx context.Context) (rows importer.Summary, err error) 
 	}
 	// Both files are checked first, so that a wrong line changes nothing.
 	users, acl, err := m.checkFiles()
+	if err != nil {
+		return nil, err
+	}
+	bridges, err := m.readBridges()
 	if err != nil {
 		return nil, err
 	}
@@ -87,6 +92,13 @@ func (m *Mosquitto) Run(ctx context.Context) (rows importer.Summary, err error) 
 			return nil, err
 		}
 		rows = append(rows, []any{"retained messages", c.read, m.Done.Load()})
+	}
+	if m.Config != nil {
+		imported, err := m.sendBridges(ctx, bridges)
+		if err != nil {
+			return rows, err
+		}
+		rows = append(rows, []any{"bridges", int64(len(bridges)), imported})
 	}
 	for _, file := range []struct {
 		what, method, path string

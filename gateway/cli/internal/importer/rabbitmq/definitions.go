@@ -390,7 +390,7 @@ func (r *RabbitMQ) warnOfBinaryArguments(file definitions) {
 }
 
 func (r *RabbitMQ) postDefinitions(ctx context.Context, body []byte, dryRun bool) error {
-	text, err := r.Call(ctx, http.MethodPost, fmt.Sprintf("/api/definitions?leave=any&dry_run=%t", dryRun), body)
+	text, err := r.Call(ctx, http.MethodPost, fmt.Sprintf("/api/definitions?leave=any&links=paused&dry_run=%t", dryRun), body)
 	if err != nil {
 		return fmt.Errorf("importing the definitions: %w", err)
 	}

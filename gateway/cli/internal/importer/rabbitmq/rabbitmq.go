@@ -192,7 +192,9 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 		err = cmp.Or(r.leaveShortQueues(ctx), r.leaveShortStreams(ctx, began), r.leaveUnread(ctx))
 	}
 	if err == nil && r.Finish {
-		err = r.finish(ctx, transferred)
+		if err = r.finish(ctx, transferred); err == nil {
+			err = r.startLinks(ctx, file)
+		}
 	}
 	ctx, cancel := importer.WithGrace(ctx)
 	defer cancel()

@@ -18,7 +18,7 @@ import (
 // and could not tell by one whether the upstream is this broker.
 func (r *RabbitMQ) warnOfFederation(file definitions) {
 	for _, p := range file.identities("parameters") {
-		if p.Component == "federation-upstream" && r.source.Product != polylog && !r.Both { // a Polylog runs none, and -both checks
+		if p.Component == "federation-upstream" && !r.Both { // -both checks
 			r.WarnOnce("the source has the federation upstream %v; if that is this broker, the import brings back what was "+
 				"published here, so messages come TWICE or more: remove the federation, or unbind the imported queues there", p)
 		}

@@ -49,7 +49,7 @@ const (
 	noAMQPWebSocket  = "Polylog does not speak AMQP over WebSocket, so its clients cannot move"
 	needsWebSocket   = "MQTT over WebSocket needs websocket.listen here"
 	needsOAuth       = "tokens need the oauth settings here, which no import copies"
-	noLinks          = "Polylog runs no shovels and no federation"
+	pausesLinks      = "its dynamic shovels and upstreams are imported paused, and dial only what the setting remotes lists; static shovels are not imported"
 )
 
 // unservedListeners has the consequences by the beginning of a listener's protocol.
@@ -62,7 +62,7 @@ var unservedListeners = map[string]string{
 // first match counts. An empty one means that Polylog does the same, or that no client needs it.
 var pluginEffects = [][2]string{
 	{"stream", noStreamProtocol}, {"stomp", noSTOMP}, {"web_stomp", noSTOMP}, {"web_amqp", noAMQPWebSocket}, {"web_mqtt", needsWebSocket},
-	{"shovel", noLinks}, {"federation", noLinks}, {"exchange_federation", noLinks}, {"queue_federation", noLinks},
+	{"shovel", pausesLinks}, {"federation", pausesLinks}, {"exchange_federation", pausesLinks}, {"queue_federation", pausesLinks},
 	{"auth_backend_ldap", "Polylog does not ask LDAP, so those users need a password or a token here"},
 	{"auth_backend_http", "Polylog asks no web service at a login, so those users need a password or a token here"},
 	{"auth_backend_oauth2", needsOAuth},

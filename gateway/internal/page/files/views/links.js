@@ -12,7 +12,7 @@ import { inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
 
 /** @type {View} */
 export async function linksView() {
-  /** @type {Api.Link[]} */
+  /** @type {Api.LinkStatus[]} */
   const links = await get(inVhost('polylog/links'))
   return () => [
     heading('Links', { actions: vhostChoice('one or all') }),
@@ -22,7 +22,7 @@ export async function linksView() {
   ]
 }
 
-/** @param {Api.Link[]} links */
+/** @param {Api.LinkStatus[]} links */
 const linksTable = links =>
   table(links, [
     { title: 'Name', look: 'name', cell: l => [l.name, h('small', l.kind.replace('-', ' '))] },
@@ -42,7 +42,7 @@ const linksTable = links =>
     },
   ])
 
-/** @param {Api.Link} l */
+/** @param {Api.LinkStatus} l */
 const state = l => [
   badge(l.state, l.stuck ? 'bad' : l.state === 'running' ? '' : 'warn'),
   l.reason && h('small', l.reason),
@@ -50,7 +50,7 @@ const state = l => [
 ]
 
 /**
- * @param {Api.Link} l
+ * @param {Api.LinkStatus} l
  * @param {boolean} paused
  */
 const setPaused = (l, paused) =>
@@ -59,7 +59,7 @@ const setPaused = (l, paused) =>
     return `${l.name} is ${paused ? 'paused' : 'resumed'}.`
   })
 
-/** @param {Api.Link} l */
+/** @param {Api.LinkStatus} l */
 const deleteLink = l =>
   ask({
     title: `Delete ${l.name}?`,

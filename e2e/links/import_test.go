@@ -1,0 +1,46 @@
+package links
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+func TestAnImportStartsOnlyTheLinksThatTheSourceHasGivenUp(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	old, here := start(t), start(t)
+	old.declare("kept", nil)
+	for _, name := range []string{"stays", "moves"} {
+		old.shovel(name, `"src-exchange":"amq.fanout","dest-queue":"`+name+`"`)
+	}
+	old.shovel("once", `"src-queue":"empty","dest-queue":"stays","src-delete-after":5`)
+	line := fmt.Sprintf("import rabbitmq http://%s -queues kept", old.http)
+	admin.LoginSays(t, here.b, line, 0)
+	admin.LoginSays(t, here.b, "link list", 0, "queue moves in / paused", "queue stays in / paused", "it was imported")
+	old.api("DELETE shovels/vhost/%2F/moves", ``)
+	old.api("DELETE shovels/vhost/%2F/once", ``)
+	admin.LoginSays(t, here.b, line+" -finish", 0, "started the shovel 'moves'", "the shovel 'stays' in vhost '/' stays paused")
+	await(t, "the links", func() error {
+		return admin.CheckLogin(t, here.b, "link list", 0, "queue moves in / running", "queue empty in / queue stays in / paused", "fanout in / queue stays in / paused")
+	})
+}
+
+func TestMosquittosConnectionsBecomeBridges(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	there := start(t)
+	here := start(t, there.b.MQTT)
+	file := filepath.Join(t.TempDir(), "mosquitto.conf")
+	must(t, os.WriteFile(file, fmt.Appendf(nil, "connection up\naddress %s\ntopic # out 1 s/ site/\nconnection keys\naddress h\ntopic a\nbridge_psk 00\n", there.b.MQTT), 0o600))
+	admin.LoginSays(t, here.b, "import mosquitto -config "+file, 1, "pre-shared keys", `remotes: [{address: "`+there.b.MQTT, "bridges 2 1")
+	admin.LoginSays(t, here.b, "link resume up", 0)
+	here.awaitLinks(running)
+	centre := connect(t, there.b.MQTT, "site/#")
+	connect(t, here.b.MQTT, "unused").say("s/a", "1")
+	centre.hears("site/a=1")
+}

@@ -1,0 +1,50 @@
+package rabbitmq
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
+)
+
+// The import pauses shovels and upstreams, because the source still runs them. The operator deletes
+// one there to hand it over, so that deletion is not mirrored.
+
+// isLastingLink is false for a shovel that deletes itself, and so has done its work when it is gone.
+func isLastingLink(f fields) bool {
+	value := f.object("value")
+	isOnce := func(limit any) bool { return limit != nil && limit != "never" }
+	return links.IsComponent(f.text("component")) && !isOnce(value["src-delete-after"]) && !isOnce(value["delete-after"])
+}
+
+// startLinks resumes the links that an import has paused, and that the source no longer has.
+func (r *RabbitMQ) startLinks(ctx context.Context, file definitions) error {
+	var here []links.Status
+	if err := r.Get(ctx, "/api/polylog/links", &here); importer.HasStatus(err, http.StatusNotFound) {
+		return nil // the node is too old to run any
+	} else if err != nil {
+		return err
+	}
+	seen := map[identity]bool{}
+	for _, s := range here {
+		id := identity{Vhost: s.Vhost, Name: s.Name, Component: s.Component}
+		isImported := slices.ContainsFunc(file.identities("vhosts"), func(v identity) bool { return v.Name == s.Vhost })
+		if s.Reason != links.Imported || !isImported || seen[id] {
+			continue
+		}
+		if seen[id] = true; slices.Contains(file.identities("parameters"), id) {
+			r.WarnOnce("the %s %v stays paused here, because the source still has it; delete it there, and run 'polylog link resume'", s.Component, id)
+			continue
+		}
+		path := fmt.Sprintf("/api/polylog/links/%s/%s/%s/resume", url.PathEscape(s.Vhost), url.PathEscape(s.Component), url.PathEscape(s.Name))
+		if _, err := r.Call(ctx, http.MethodPost, path, nil); err != nil {
+			return fmt.Errorf("starting the %s %v: %w", s.Component, id, err)
+		}
+		r.Sayf("started the %s %v, which the source no longer has", s.Component, id)
+	}
+	return nil
+}
