@@ -12,7 +12,10 @@ import (
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
 
-func (g *Gateway) newLinkRunner(b *api.Broker, cluster string) *links.Runner {
+// newLinkRunner gives the runner a name that no other broker has. Two that federate under one name
+// would each get half of the messages.
+func (g *Gateway) newLinkRunner(b *api.Broker) *links.Runner {
+	cluster := "polylog-" + g.views.cluster
 	return links.NewRunner(links.Options{Broker: b, Remotes: g.opts.Config.Remotes, IsOwn: g.isOwnListener, Leads: g.canLead, Cluster: cluster})
 }
 

@@ -40,7 +40,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		Now: time.Now, Logger: partLogger(g.log, "http"),
 	})
 	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster(), Tier: g.operateTier(ctx)}
-	g.stats.Links = g.newLinkRunner(broker, g.stats.Cluster.Name)
+	g.stats.Links = g.newLinkRunner(broker)
 	broker.Table.OnVhostDeleted(g.forgetVhost)
 	g.api = broker.Handler(slices.Concat(rabbitmq.Routes(g.stats), polylog.Routes(g.stats)))
 	g.registry.api = &confluent.API{Broker: broker}

@@ -74,6 +74,7 @@ func bridgeBothWays(t *testing.T, address string) {
 			centre.hears(fmt.Sprint(site, "/s/b=", i))
 			edge.hears(fmt.Sprint("s/b=", i))
 		}
+		here.awaitLinks(`"backlog":0`)
 		admin.LoginSays(t, here.b, fmt.Sprintf("link add down -from mqtt://%s/%s/s/a -to mqtt:s/a", address, site), 1, "circle for ever")
 		admin.LoginSays(t, here.b, "link delete up", 0)
 		awaitWithout(here, "polylog/sessions", "bridge.up")
@@ -113,4 +114,24 @@ func TestABridgesBacklogOutlastsOutages(t *testing.T) {
 	must(t, here.b.Start())
 	admin.LoginSays(t, here.b, "link resume up", 0)
 	there.take("all", bodies[400:]...)
+}
+
+func TestAForbiddenTopicHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	there := start(t)
+	there.api("PUT users/edge", `{"password":"guest","tags":""}`)
+	there.api("PUT polylog/mosquitto-acl/%2F", "user edge\ntopic write s/open\nuser guest\ntopic #\n")
+	there.declare("all", nil)
+	must(t, there.channel().QueueBind("all", "#", "amq.topic", false, nil))
+	here := start(t, there.b.MQTT)
+	here.put("bridge", "up", `"uri":"mqtt://edge:guest@%s","version":"5","topics":[{"filter":"s/#"}]`, there.b.MQTT)
+	here.awaitLinks(running)
+	edge := connect(t, here.b.MQTT, "unused")
+	edge.say("s/closed", "no")
+	here.awaitLinks(`"state":"waiting"`, "s/closed")
+	edge.say("s/open", "yes")
+	here.awaitLinks(running, `"moved":1`, `"undelivered":1`)
+	there.awaitReady("all", 1)
+	here.take("__undelivered", "no")
 }

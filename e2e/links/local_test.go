@@ -1,6 +1,7 @@
 package links
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -138,12 +139,14 @@ func TestALinkHasItsCreatorsRights(t *testing.T) {
 	}
 	s.as("guest", 200, "GET definitions", ``, "guest:secret@")
 
+	s.api("PUT users/ann", `{"password":"guest","tags":"management"}`)
+	s.awaitLinks("may make no links", "policymaker")
 	s.api("DELETE users/ann", ``)
 	s.api("PUT users/ann", `{"password":"guest","tags":"policymaker"}`)
 	grant("%2F", ".*")
 	grant("v", ".*")
 	s.send("in", "three")
-	s.awaitLinks("has lost the vhost", `"moved":2`)
+	s.awaitLinks("may make no links", `"moved":2`)
 	admin.LoginSays(t, s.b, "link resume s", 0)
 	s.awaitLinks(running, `"moved":3`, `"creator":"guest"`)
 }
@@ -160,6 +163,22 @@ func TestAShovelFromAnExchangeHasAQueueWhileItExists(t *testing.T) {
 	s.awaitLinks(`"state":"paused"`, `"backlog":1`)
 	s.api("DELETE shovels/vhost/%2F/s/restart", ``)
 	s.take("out", "yes")
+
+	// Its backlog outlasts a change of its source, and the link outlasts the exchange.
+	s.api("POST polylog/links/%2F/shovel/s/pause", ``)
+	s.publish("amq.topic", "a.x", text("kept"))
+	s.shovel("s", `"src-exchange":"own","dest-queue":"out"`)
+	s.api("POST polylog/links/%2F/shovel/s/resume", ``)
+	for _, body := range []string{"one", "two"} {
+		s.awaitLinks(`"state":"waiting"`, "'own'")
+		s.api("PUT exchanges/%2F/own", `{"type":"fanout"}`)
+		s.awaitLinks(running)
+		s.publish("amq.topic", "a.x", text("no"))
+		s.publish("own", "", text(body))
+		s.awaitLinks(`"backlog":0`)
+		s.api("DELETE exchanges/%2F/own", ``)
+	}
+	s.take("out", "kept", "one", "two")
 	s.api("DELETE shovels/vhost/%2F/s", ``)
 	s.awaitAPI("queues?columns=name", `[{"name":"out"}`+"\n]")
 }
@@ -207,4 +226,23 @@ func TestALocalLinkNeitherLosesNorRepeatsWhenLeadersDie(t *testing.T) {
 	s.take("out", bodies...)
 	s.send("stream", "last")
 	s.take("out", "last")
+}
+
+func TestANewLeaderWaitsForWhatTheLostOneHeld(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	nodes := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
+	s := siteOf(t, nodes[0])
+	s.declare("in", nil)
+	s.declare("out", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	s.send("out", "full")
+	s.send("in", "held", "ready")
+	s.shovel("s", `"src-queue":"in","dest-queue":"out"`)
+	s.awaitLinks("would exceed")
+	list := s.api("GET polylog/links", ``)
+	leader := slices.IndexFunc(nodes, func(n *harness.Broker) bool { return strings.Contains(list, `"node":"`+n.Name+`"`) })
+	must(t, nodes[leader].Kill())
+	s = siteOf(t, nodes[(leader+1)%len(nodes)])
+	await(t, "a new leader", func() error { return admin.Writes(s.b) })
+	s.take("out", "full", "held", "ready")
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -45,6 +46,7 @@ func shovelsCarryBothWays(t *testing.T, here, there *site) {
 	here.put("shovel", "push", `"src-uri":"amqp://","src-queue":"out","dest-uri":%q,"dest-queue":"abroad"`, there.uri())
 	there.awaitReady("abroad", len(bodies))
 	here.put("shovel", "some", `"src-uri":%q,"src-queue":"abroad","dest-uri":"amqp://","dest-queue":"back","src-delete-after":30`, there.uri())
+	awaitWithout(here, "parameters", `"some"`)
 	there.awaitReady("abroad", len(bodies)-30)
 	here.awaitReady("back", 30)
 	here.put("shovel", "pull", `"src-uri":%q,"src-queue":"abroad","dest-uri":"amqp://","dest-queue":"back"`, there.uri())
@@ -127,6 +129,15 @@ func aFederatedExchangeFollowsBindings(t *testing.T, here, there *site) {
 	admin.LoginSays(t, here.b, "link resume up", 0)
 	here.take("reader", "two")
 	awaitWithout(there, "exchanges/%2F/news/bindings/source", `"a.*"`)
+
+	// Another upstream for the same broker goes on with the backlog.
+	admin.LoginSays(t, here.b, "link pause up", 0)
+	here.awaitLinks(`"state":"paused"`)
+	there.publish("news", "b.x", text("three"))
+	here.put("federation-upstream", "new", `"uri":%q`, there.uri())
+	admin.LoginSays(t, here.b, "link delete up", 0)
+	there.publish("news", "b.x", text("four"))
+	here.take("reader", "three", "four")
 	here.api("DELETE policies/%2F/p", ``)
 	awaitWithout(there, "queues?columns=name", "federation: news -")
 	awaitWithout(there, "exchanges?columns=name", "federation: news -")
@@ -162,6 +173,45 @@ func aFederatedQueueServesWaitingConsumers(t *testing.T, here, there *site) {
 		}
 		return err
 	})
+}
+
+func TestARemoteTopicKeepsItsPlaceInEachPartition(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.amqp)
+	client.CreateTopic(t, there.b, "events", 2)
+	producer := client.Kafka(t, there.b)
+	here.declare("in", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	here.send("in", "full")
+	here.put("shovel", "s", `"src-uri":%q,"src-queue":"events","src-consumer-args":{"x-stream-offset":"next"},"dest-uri":"amqp://","dest-queue":"in"`, there.uri())
+	here.awaitLinks(running)
+	client.Produce(t, producer, client.Record("events", 0, "one"), client.Record("events", 0, "two"))
+	time.Sleep(time.Minute) // of simulated time, in which the link gives its messages back
+	here.take("in", "full", "one", "two")
+	here.api("POST polylog/links/%2F/shovel/s/pause", ``)
+	client.Produce(t, producer, client.Record("events", 1, "three"))
+	here.api("POST polylog/links/%2F/shovel/s/resume", ``)
+	here.take("in", "three")
+}
+
+func TestAFullQueueBehindARemoteExchangeCostsItsSiblingsFewCopies(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.amqp)
+	there.declare("sound", nil)
+	there.declare("full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+	for _, queue := range []string{"sound", "full"} {
+		must(t, there.channel().QueueBind(queue, "", "amq.fanout", false, nil))
+	}
+	here.put("shovel", "s", `"src-uri":"amqp://","src-queue":"out","dest-uri":%q,"dest-exchange":"amq.fanout"`, there.uri())
+	here.awaitLinks(running)
+	here.send("out", "one")
+	time.Sleep(time.Minute) // of simulated time
+	if n := client.Ready(t, there.channel(), "sound"); n < 1 || n > 9 {
+		t.Errorf("the queue has %d copies", n)
+	}
 }
 
 func TestExchangesThatFederateBothWaysDeliverOnce(t *testing.T) {

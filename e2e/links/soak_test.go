@@ -89,7 +89,7 @@ func compareShovels(t *testing.T, ours, theirs *site) {
 }
 
 func startMosquitto(t *testing.T) *harness.Peer {
-	peer, err := harness.LaunchMosquitto()
+	peer, err := harness.LaunchMosquitto("message_size_limit 1000")
 	must(t, err)
 	t.Cleanup(func() { must(t, peer.Close()) })
 	return peer
@@ -97,7 +97,16 @@ func startMosquitto(t *testing.T) *harness.Peer {
 
 func TestSoakBridgesToMosquitto(t *testing.T) {
 	seed.Soak(t)
-	bridgeBothWays(t, startMosquitto(t).Address)
+	address := startMosquitto(t).Address
+	bridgeBothWays(t, address)
+	here, centre := start(t, address), connect(t, address, "large/#")
+	here.put("bridge", "up", `"uri":"mqtt://%s","version":"5","topics":[{"filter":"large/#"}]`, address)
+	here.awaitLinks(running)
+	edge := connect(t, here.b.MQTT, "unused")
+	edge.say("large/a", strings.Repeat("x", 1001))
+	edge.say("large/a", "small")
+	centre.hears("large/a=small")
+	here.awaitLinks(running, `"undelivered":1`)
 }
 
 // ledger counts the arrivals of numbered messages.

@@ -29,7 +29,7 @@ func linkCommand() Command {
 			{name: "link list", summary: "list the links, with their states, backlogs and rates", about: "Lists the links of all vhosts, or of one.", define: listLinks},
 			{
 				name: "link pause", arguments: "NAME", summary: "stop a link, and let its messages wait at the source",
-				about: "The name of an upstream stands for all its federation links.", define: changeLink(http.MethodPost, "pause", "paused"),
+				about: "The name of an upstream stands for all its federation links. A bridge misses messages of QoS 0 meanwhile.", define: changeLink(http.MethodPost, "pause", "paused"),
 			},
 			{
 				name: "link resume", arguments: "NAME", summary: "start a link that is paused, or try a waiting one again",

@@ -96,11 +96,11 @@ func (t *Table) ClearLimits(ctx context.Context, h Holder) error {
 	return nil
 }
 
-func (t *Table) put(ctx context.Context, key string, value []byte) error {
+func (t *Table) put(ctx context.Context, key string, value []byte, with ...logstore.Op) error {
 	if err := upgrade.Check(t.store, Revision, ErrNotUpgraded); err != nil {
 		return err
 	}
-	return t.write(ctx, logstore.Put(key, value))
+	return t.write(ctx, append(with, logstore.Put(key, value))...)
 }
 
 func (t *Table) write(ctx context.Context, ops ...logstore.Op) error {

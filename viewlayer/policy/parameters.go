@@ -50,14 +50,19 @@ func (t *Table) Parameter(p Parameter) json.RawMessage {
 // SetParameter stores a parameter, durably. The error is an *InvalidError, ErrNotUpgraded or the
 // store's.
 func (t *Table) SetParameter(ctx context.Context, p Parameter) (created bool, err error) {
+	return t.SetParameterWith(ctx, p)
+}
+
+// SetParameterWith is SetParameter with further operations in its transaction.
+func (t *Table) SetParameterWith(ctx context.Context, p Parameter, with ...logstore.Op) (created bool, err error) {
 	old := t.Parameter(p)
-	if err := p.Check(); err != nil || old != nil && bytes.Equal(old, p.Value) {
+	if err := p.Check(); err != nil || old != nil && bytes.Equal(old, p.Value) && len(with) == 0 {
 		return false, err
 	}
 	if err := t.store.Memory().AdmitState(len(p.key()) + len(p.Value)); err != nil {
 		return false, err
 	}
-	return old == nil, t.put(ctx, p.key(), p.Value)
+	return old == nil, t.put(ctx, p.key(), p.Value, with...)
 }
 
 // DeleteParameter removes a parameter, durably. The error is ErrNotFound or the store's.

@@ -14,7 +14,7 @@
 //	         and the old broker gets each acknowledged record of a finished topic. A rejection makes
 //	         its dead letter before the same client's next request deletes the queue. All of a heap
 //	         of dead letters arrive. A subscription that ends at once gets its retained values.
-//	         Local links carry each confirmed message once, and in its order.
+//	         Local links carry each confirmed message once, and on a single node in its order.
 //	ends     The nodes have counted one end for each message that entered a queue, and have lost
 //	         none. ends_test.go says how exact that is after a crash.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has

@@ -122,7 +122,7 @@ func (a *attempt) start(ctx context.Context) error {
 	a.enter(a.Vhost)
 	return a.require(func() error {
 		if err := a.checkCreator(a.b.Table, a.Vhost); err != nil {
-			return fmt.Errorf("its creator '%s' has lost the vhost: %w", a.Creator.Name, err)
+			return fmt.Errorf("its creator '%s' may make no links here any more: %w", a.Creator.Name, err)
 		}
 		return nil
 	})

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
@@ -23,8 +24,6 @@ const (
 	// filtersAtOnce is what they allow in one SUBSCRIBE.
 	filtersAtOnce = 8
 	readBytes     = 32 << 10
-	// headroom is what a packet may have beside its payload.
-	headroom = 128 << 10
 )
 
 // unwelcome says that the remote has not accepted the form of CONNECT.
@@ -44,16 +43,17 @@ type connection struct {
 
 	writing sync.Mutex
 
-	mu     sync.Mutex
-	sent   []*outgoing // and not confirmed, in order
-	lastID uint16
-	last   string // describes the last packet that was sent, without pings and acknowledgements
+	mu      sync.Mutex
+	sent    []*outgoing // and not confirmed, in order
+	refused []*outgoing // wait for another try
+	lastID  uint16
+	last    string // describes the last packet that was sent, without pings and acknowledgements
 }
 
 // dialBridge returns a connection to the first remote that accepts one.
 func (a *attempt) dialBridge(ctx context.Context, isPrivate, isClean bool) (c *connection, first error) {
 	for _, u := range a.to.uris {
-		c = &connection{at: u, decoder: wire.Decoder{Version: a.bridge.version, FromServer: true, MaxSize: a.b.MessageMax + headroom}}
+		c = &connection{at: u, decoder: wire.Decoder{Version: a.bridge.version, FromServer: true, MaxSize: record.MaxBatchSize}}
 		err := c.open(ctx, a, isPrivate, isClean)
 		if err == nil {
 			return c, nil
@@ -202,7 +202,7 @@ func (s *bridged) connect(ctx context.Context, isPrivate bool) error {
 	stop(err)
 	c.socket.Close()
 	reader.Wait()
-	s.putBack(c.sent)
+	s.putBack(slices.Concat(c.refused, c.sent))
 	err = context.Cause(reading)
 	switch _, isOfSocket := errors.AsType[net.Error](err); {
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -212,11 +212,7 @@ func (s *bridged) connect(ctx context.Context, isPrivate bool) error {
 	default:
 		err = fmt.Errorf("%s: %w", c.at.shown, err)
 	}
-	if len(c.sent) > 0 { // a new connection alone does not show that the trouble is over
-		s.suspects = len(c.sent)
-		a.noteStored(0, refusal{err})
-		return refusal{err}
-	}
+	s.suspects = len(c.sent)
 	return err
 }
 
@@ -245,8 +241,12 @@ func (s *bridged) subscribeThere(c *connection) error {
 func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-chan struct{}) error {
 	ping := time.NewTicker(c.keepAlive / 2)
 	defer ping.Stop()
+	var retry <-chan time.Time
 	for stopped := ctx.Done(); ; {
 		c.mu.Lock()
+		if retry == nil && len(c.refused) > 0 {
+			retry = time.After(holdTime)
+		}
 		room, isIdle := c.window-len(c.sent), len(c.sent) == 0
 		if s.suspects > 0 { // one by one, the last packet is the one that the remote does not take
 			room = 1 - len(c.sent)
@@ -271,6 +271,11 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 		case <-stopped:
 		case <-s.arrived:
 		case <-confirmed:
+		case <-retry:
+			c.mu.Lock()
+			s.putBack(c.refused)
+			c.refused, retry = nil, nil
+			c.mu.Unlock()
 		case <-ping.C:
 			if err := c.write(wire.AppendPingreq(nil)); err != nil {
 				return err
@@ -298,7 +303,7 @@ func (s *bridged) publish(c *connection, some []*outgoing) error {
 			f = &flaw{keptTooLarge, fmt.Errorf("its packet has %d bytes, and the remote takes %d", size, c.packetMax)}
 		}
 		if f != nil {
-			if err := s.keep(o.topic, o.Payload, *f); err != nil {
+			if err := s.keep(messageOf(&o.Publish, o.topic), *f); err != nil {
 				s.putBack(slices.Concat(done, some[i:]))
 				return err
 			}
@@ -390,7 +395,8 @@ func (s *bridged) receive(c *connection, f wire.Frame, packets []session.Incomin
 
 func (s *bridged) confirm(c *connection, f wire.Frame) error {
 	var ack wire.Ack
-	if err := ack.Decode(f); err != nil {
+	// Mosquitto has this code for its message_size_limit, although the standard does not allow it.
+	if err := ack.Decode(f); err != nil && ack.Code != wire.PacketTooLarge {
 		return err
 	}
 	c.mu.Lock()
@@ -401,20 +407,41 @@ func (s *bridged) confirm(c *connection, f wire.Frame) error {
 	}
 	o := c.sent[i]
 	c.mu.Unlock()
+	var why error
 	if ack.Code.Failed() {
-		why := fmt.Errorf("it refuses a message for '%.200s': %s", o.Topic, explainCode(ack.Code, ack.Properties))
-		if ack.Code != wire.TopicNameInvalid && ack.Code != wire.PayloadFormatInvalid {
-			return why
-		}
-		if err := s.keep(o.topic, o.Payload, flaw{keptRefused, why}); err != nil {
+		why = fmt.Errorf("%s refuses a message for '%.200s': %s", c.at.shown, o.Topic, explainCode(ack.Code, ack.Properties))
+	} else {
+		s.accepted++
+	}
+	if reason := s.reasonToKeep(o, ack.Code); reason != "" {
+		if err := s.keep(messageOf(&o.Publish, o.topic), flaw{reason, why}); err != nil {
 			return err
 		}
+		why = nil
 	}
 	c.mu.Lock()
-	c.sent = slices.Delete(c.sent, i, i+1) // the sender only appends
+	if c.sent = slices.Delete(c.sent, i, i+1); why != nil { // the sender only appends
+		c.refused, o.refusedAt = append(c.refused, o), cmp.Or(o.refusedAt, s.accepted+1)
+	}
 	c.mu.Unlock()
-	s.finish(o)
+	if why != nil {
+		s.a.noteStored(0, why)
+	} else {
+		s.finish(o)
+	}
 	return nil
+}
+
+// reasonToKeep returns "" unless a code says that the message itself is at fault. A missing right
+// is the bridge's, until the remote refuses the message again after it has taken others.
+func (s *bridged) reasonToKeep(o *outgoing, code wire.Code) string {
+	switch {
+	case code == wire.PacketTooLarge:
+		return keptTooLarge
+	case code == wire.TopicNameInvalid, code == wire.PayloadFormatInvalid, code == wire.NotAuthorized && o.refusedAt > 0 && s.accepted >= o.refusedAt:
+		return keptRefused
+	}
+	return ""
 }
 
 // checkSuback returns how many filters the remote has granted so far.

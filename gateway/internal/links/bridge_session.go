@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -25,6 +26,8 @@ type outgoing struct {
 	topic        []byte
 	localID      uint16 // of the session's delivery; 0 at QoS 0
 	expires      time.Time
+	// refusedAt is 0, or one more than bridged.accepted when the remote first refused the message.
+	refusedAt int
 }
 
 // bridged is the local end of a bridge: a persistent session, whose sink it is. The session stays
@@ -34,6 +37,7 @@ type bridged struct {
 	arrived chan struct{}
 	// suspects is how many more messages go one by one. It belongs to the attempt's goroutine.
 	suspects int
+	accepted int // by the remote; it belongs to the reader of the connection
 
 	calling sync.Mutex // makes the calls of the session one at a time
 	session *session.Session
@@ -49,6 +53,7 @@ func (a *attempt) runBridge(ctx context.Context) error {
 		return err
 	}
 	s := &bridged{a: a, arrived: make(chan struct{}, 1)}
+	s.noteIfIdle()
 	request := session.Request{Namespace: a.Vhost, ClientID: a.sessionID(), Expiry: session.Forever, Sink: s}
 	if a.Creator != nil {
 		request.Principal = a.b.Table.Resume(*a.Creator, a.Vhost, request.ClientID)
@@ -157,6 +162,7 @@ func (s *bridged) Send(d session.Delivery) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting, s.held, s.bytes = append(s.waiting, o), s.held+1, s.bytes+len(o.Payload)
+	s.a.noteBacklog(nil)
 	signal(s.arrived)
 	return true
 }
@@ -186,6 +192,14 @@ func (s *bridged) putBack(some []*outgoing) {
 	s.waiting = slices.Concat(some, s.waiting)
 }
 
+// noteIfIdle says that there is no backlog. The session's saved position would also count the
+// records that the bridge passes over, such as its own. The caller holds mu.
+func (s *bridged) noteIfIdle() {
+	if s.held == 0 && len(s.a.bridge.out) > 0 {
+		s.a.noteBacklog(new(int64))
+	}
+}
+
 // finish acknowledges messages to the session.
 func (s *bridged) finish(some ...*outgoing) {
 	if len(some) == 0 {
@@ -195,6 +209,7 @@ func (s *bridged) finish(some ...*outgoing) {
 	for _, o := range some {
 		s.held, s.bytes = s.held-1, s.bytes-len(o.Payload)
 	}
+	s.noteIfIdle()
 	s.mu.Unlock()
 	s.calling.Lock()
 	defer s.calling.Unlock()
@@ -219,10 +234,10 @@ func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 		var refused []session.Incoming
 		var why error
 		for _, in := range packets {
-			if errors.Is(in.Err, session.ErrQueueFull) || errors.As(in.Err, new(*access.RefusedError)) {
+			if in.Err != nil && mayPass(in.Err) {
 				refused, why = append(refused, session.Incoming{Message: in.Message, Mute: true}), refusal{in.Err}
 			} else if in.Err != nil {
-				if err := s.keep(in.Message.Topic, in.Message.Payload, flaw{keptRefused, in.Err}); err != nil {
+				if err := s.keep(in.Message, flaw{keptRefused, in.Err}); err != nil {
 					return err
 				}
 			}
@@ -237,11 +252,19 @@ func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 	return nil
 }
 
+// mayPass reports whether a refusal is not the fault of its message.
+func mayPass(err error) bool {
+	return errors.As(err, new(*access.RefusedError)) ||
+		slices.ContainsFunc([]error{session.ErrQueueFull, session.ErrRetained, session.ErrClosed, budget.ErrFull}, func(e error) bool { return errors.Is(err, e) })
+}
+
 // keep stores a message in __undelivered, as AMQP's consumers see a message of MQTT.
-func (s *bridged) keep(topic, payload []byte, f flaw) error {
+func (s *bridged) keep(kept message.MQTT, f flaw) error {
 	a := s.a
-	m := message.Published{
-		Exchange: []byte(message.TopicExchange), RoutingKey: message.AppendRoutingKey(nil, message.AppendSwapped(nil, topic)), Body: payload, Addressed: true,
+	var m message.Published
+	kept.Topic = message.AppendRoutingKey(nil, kept.Topic) // cut to the length that Republish takes
+	if !new(message.Converter).Republish(&kept, &m) {
+		return fmt.Errorf("a message can be neither delivered nor kept: %w", f)
 	}
 	txn, err := a.b.Queues.Keeping(a.grace, a.Vhost, &m, message.Undelivered{Reason: f.reason, From: a.Name})
 	if err == nil {

@@ -45,6 +45,8 @@ func (r *Runner) WarnOfRemotes(p policy.Parameter) string {
 	for _, u := range slices.Concat(planned.from.uris, planned.to.uris) {
 		if _, isListed := r.remoteAt(u.address); !isListed && !r.isLocal(u) {
 			return unlistedError(u.address).Error()
+		} else if !isListed && u.address != "" && u.address != "localhost:5672" && u.address != "127.0.0.1:5672" && r.b.Store.IsFollowing() {
+			return fmt.Sprintf("%s is local only while this node leads; leave the host out, as in amqp:///VHOST", u.address)
 		}
 	}
 	return ""
@@ -63,8 +65,9 @@ func (r *Runner) dial(ctx context.Context, u uri) (net.Conn, error) {
 		}
 		return new(net.Dialer).DialContext(ctx, "tcp", listed.Address)
 	}
-	c := &tls.Config{ServerName: u.serverName, MinVersion: tls.VersionTLS12}
+	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if listed.CA != "" {
+		c.ServerName = u.serverName // the system's authorities would vouch for anybody's own name
 		text, err := os.ReadFile(listed.CA)
 		if err != nil {
 			return nil, err

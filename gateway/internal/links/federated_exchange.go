@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"strings"
+	"sync"
 
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -52,6 +53,9 @@ func (a *attempt) runFederatedExchange(ctx context.Context) error {
 		return err
 	}
 	a.beside(ctx, f.follow)
+	a.beside(ctx, func(ctx context.Context) error {
+		return a.keepBound(ctx, from, func() error { return f.bindAgain(ctx) })
+	})
 	a.dropsTravelled = true
 	a.hop = &hop{header: headerReceivedFrom, write: func(b *message.TableBuilder, _ *parcel) {
 		b.Text("uri", from.uri().shown)
@@ -71,8 +75,10 @@ type funnel struct {
 	a                    *attempt
 	side                 side
 	name, queue, cluster string
-	stamp                []byte                      // of the bindings here, when they were copied
-	bound                map[string]exchange.Binding // by key and arguments
+	stamp                []byte // of the bindings here, when they were copied
+
+	mu    sync.Mutex
+	bound map[string]exchange.Binding // by key and arguments
 }
 
 func (f *funnel) build(ctx context.Context) error {
@@ -152,6 +158,8 @@ func (f *funnel) follow(ctx context.Context) error {
 // copyBindings leaves out the bindings that other brokers' links have made here: over one hop,
 // those brokers get nothing of what this link brings.
 func (f *funnel) copyBindings(ctx context.Context) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	router := f.a.b.Router
 	f.stamp = router.Stamp()
 	unwanted := maps.Clone(f.bound)
@@ -179,6 +187,17 @@ func (f *funnel) copyBindings(ctx context.Context) error {
 			return err
 		}
 		delete(f.bound, id)
+	}
+	return nil
+}
+
+func (f *funnel) bindAgain(ctx context.Context) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, b := range f.bound {
+		if err := f.side.bind(ctx, b); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package links
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"maps"
 	"math"
 	"regexp"
@@ -52,8 +53,8 @@ func parseSet(value json.RawMessage) (members []member, err error) {
 		return nil, api.BadRequest(`'value' must be a list of objects like {"upstream": NAME}`)
 	}
 	for _, m := range members {
-		if m["uri"] != nil { // the upstream's creator has agreed to its own address only
-			return nil, api.BadRequest("'uri' belongs to the upstream, and a set cannot replace it")
+		if m["uri"] != nil || m["trust-user-id"] != nil { // a link has the rights of the upstream's creator
+			return nil, api.BadRequest("'uri' and 'trust-user-id' belong to the upstream, and a set cannot replace them")
 		}
 	}
 	return members, nil
@@ -167,6 +168,10 @@ func (l *link) asMember(m member) *link {
 	changed := *l
 	changed.Value, _ = json.Marshal(merged) // its parts are JSON
 	changed.plan, _, changed.err = parse(changed.Parameter)
+	changed.member = orEmpty(changed.from.exchange) + "\x00" + changed.from.queue
+	if own := orEmpty(l.from.exchange); own != "" && own != orEmpty(changed.from.exchange) || l.from.queue != "" && l.from.queue != changed.from.queue {
+		changed.err = errors.New("a set cannot replace the queue or the exchange that its upstream names")
+	}
 	return &changed
 }
 

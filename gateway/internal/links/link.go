@@ -38,6 +38,7 @@ type link struct {
 
 	kind   string // Upstream for an upstream that no policy names
 	object string // the federated queue or exchange
+	member string // tells the links apart that a set makes of one upstream
 	plan
 	err error // why the definition cannot run
 }
@@ -67,7 +68,9 @@ type end struct {
 	isPredeclared                bool
 }
 
-func (l *link) id() string { return keyOf("", l.Parameter) + "\x00" + l.kind + "\x00" + l.object }
+func (l *link) id() string {
+	return keyOf("", l.Parameter) + "\x00" + l.kind + "\x00" + l.object + "\x00" + l.member
+}
 
 func (l *link) isActive() bool { return l.raw != nil && !l.Paused && l.kind != Upstream }
 

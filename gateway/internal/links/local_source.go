@@ -45,25 +45,35 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	}
 	arguments, isStream := a.from.consumerArguments, readsAsStream(q, a.from.consumerArguments)
 	needs := q.RightsToConsume(arguments)
+	if isStream && a.kind != Shovel {
+		return fmt.Errorf("'%s' is a stream or a topic, and only a shovel can keep a place in one", name)
+	}
 	if isStream {
 		at := a.at
 		if in := positionName(q.Topic(), arguments); at.In != in {
 			at.In, at.Offsets = in, s.beginning(q.Topic().Grown(), arguments)
 		}
-		if arguments, err = s.resuming(a, q.Topic().Grown(), at.Offsets); err != nil {
-			return err
-		}
+		s.warnIfOvertaken(a, q.Topic().Grown(), at.Offsets)
+		arguments = withOffsets(arguments, at.Offsets)
 		needs, a.at, a.isStream, a.keepsUnroutable = q.RightsToConsume(arguments), at, true, false
 	}
-	if err := a.require(func() error { return s.principal.Allow(needs, access.Topic(q.Topic())) }); err != nil {
-		return err
+	if a.source == nil || a.source.ID != q.Topic().ID { // a federated queue comes here again and again
+		if err := a.require(func() error { return s.principal.Allow(needs, access.Topic(q.Topic())) }); err != nil {
+			return err
+		}
 	}
 	if err := a.begin(ctx, func() (int64, error) { return backlogOf(s.Broker, q, isStream, a.at.Offsets) }); err != nil {
 		return err
 	}
 
+	holder := "link " + a.Name + " " + a.ID
+	if !isStream && s.Store.IsFollowing() {
+		if err := awaitReturns(ctx, q, holder); err != nil {
+			return err
+		}
+	}
 	in := &inbox{a: a, window: 1, arrived: make(chan struct{}, 1), origin: message.Origin{Topic: name}}
-	h := s.Queues.NewHolder("link "+a.Name, func(*queue.Queue, *queue.Consumer) { in.fail(errAgain) })
+	h := s.Queues.NewHolder(holder, func(*queue.Queue, *queue.Consumer) { in.fail(errAgain) })
 	if a.source = q.Topic(); !isStream {
 		a.holder = h
 	}
@@ -83,6 +93,23 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	}
 	_ = h.Close(closing, queue.Undelivered)
 	return err
+}
+
+// awaitReturns waits until the queue has back what a former leader's link holds, because later
+// messages would overtake that.
+func awaitReturns(ctx context.Context, q *queue.Queue, holder string) error {
+	for began := time.Now(); ; pause(ctx, 4*retryMin) {
+		u, err := q.Unsettled(ctx)
+		i := slices.IndexFunc(u.Held, func(h queue.Holding) bool { return h.Holder == holder })
+		switch {
+		case err != nil || ctx.Err() != nil:
+			return cmp.Or(err, ctx.Err())
+		case i < 0: // a look makes this node read what others have requeued
+			return q.Peek(ctx, queue.Position{Partition: queue.AllPartitions, Offset: math.MaxInt64 / 2}, func(*queue.Delivery) bool { return false })
+		case time.Since(began) > stuckTime:
+			return fmt.Errorf("node %s still holds messages of the link", u.Held[i].Node)
+		}
+	}
 }
 
 // beginning fixes the start of a new link where it depends on the moment. A stream begins at its
@@ -105,43 +132,45 @@ func (s *local) beginning(t *topic.Topic, consumerArguments message.Table) []int
 	return offsets
 }
 
-// resuming returns the arguments of a consumer that goes on at the offsets.
-func (s *local) resuming(a *attempt, t *topic.Topic, offsets []int64) (message.Table, error) {
+func (s *local) warnIfOvertaken(a *attempt, t *topic.Topic, offsets []int64) {
 	for i, sh := range t.Shards[:min(len(offsets), len(t.Shards))] {
 		if first, _, _ := s.Store.Bounds(sh); offsets[i] > 0 && offsets[i] < first {
 			s.Log.Warnf("%s goes on at offset %d of partition %d: retention has removed those from %d on before it read them", a.link, first, i, offsets[i])
 		}
 	}
-	return withOffsets(a.from.consumerArguments, offsets, true)
 }
 
-// withOffsets replaces x-stream-offset by one offset, or with asTable by one for each partition.
-func withOffsets(arguments message.Table, offsets []int64, asTable bool) (message.Table, error) {
+// withStart replaces x-stream-offset by what write adds.
+func withStart(arguments message.Table, write func(*message.TableBuilder)) message.Table {
 	var b message.TableBuilder
 	for it := arguments.Fields(); it.Next(); {
 		if f := it.Field(); string(f.Name) != argStreamOffset {
 			b.Value(string(f.Name), f.Value)
 		}
 	}
-	if !asTable {
-		b.Int64(argStreamOffset, offsets[0])
-		return b.Table()
-	}
+	write(&b)
+	t, _ := b.Table() // a parameter is far smaller than a table may be
+	return t
+}
+
+// withOffsets gives each partition its offset, or for -1 the start that the arguments have.
+func withOffsets(arguments message.Table, offsets []int64) message.Table {
 	given, _ := arguments.Get(argStreamOffset)
-	b.OpenTable(argStreamOffset)
-	for i, offset := range offsets {
-		start := given
-		if table, is := given.Table(); is {
-			start, _ = table.Get(strconv.Itoa(i))
+	return withStart(arguments, func(b *message.TableBuilder) {
+		b.OpenTable(argStreamOffset)
+		for i, offset := range offsets {
+			start := given
+			if table, is := given.Table(); is {
+				start, _ = table.Get(strconv.Itoa(i))
+			}
+			if offset >= 0 {
+				b.Int64(strconv.Itoa(i), offset)
+			} else if !start.IsZero() {
+				b.Value(strconv.Itoa(i), start)
+			}
 		}
-		if offset >= 0 {
-			b.Int64(strconv.Itoa(i), offset)
-		} else if !start.IsZero() {
-			b.Value(strconv.Itoa(i), start)
-		}
-	}
-	b.Close()
-	return b.Table()
+		b.Close()
+	})
 }
 
 // backlogOf counts a queue's ready messages, or the records of a stream from some offsets on.

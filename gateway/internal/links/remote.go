@@ -7,7 +7,6 @@ import (
 	"net"
 	"sync"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -30,7 +29,7 @@ func (a *attempt) reachRemote(ctx context.Context, u uri) (*abroad, error) {
 	d := remote.Dialer{
 		Connect: func(ctx context.Context) (net.Conn, error) { return a.runner.dial(ctx, u) },
 		Check: func(server message.Table) error {
-			s.cluster, s.isPolylog = textIn(server, "cluster_name"), textIn(server, "product") == api.ProductName
+			s.cluster, s.isPolylog = textIn(server, "cluster_name"), hasField(server, "polylog_version")
 			return nil
 		},
 		Name: "Polylog link " + a.Name, User: u.user, Password: u.password, IsExternal: u.isExternal, Heartbeat: u.heartbeat, Bytes: a.share(),
@@ -148,9 +147,15 @@ func (s *abroad) bind(_ context.Context, b exchange.Binding) error {
 	return second(ask[*wire.QueueBindOk](s, &wire.QueueBind{Queue: to, Exchange: from, RoutingKey: key, Arguments: b.Arguments.Bytes()}))
 }
 
-// unbind removes a binding between two exchanges.
 func (s *abroad) unbind(_ context.Context, b exchange.Binding) error {
-	return second(ask[*wire.ExchangeUnbindOk](s, &wire.ExchangeUnbind{
-		Destination: []byte(b.Destination), Source: []byte(b.Source), RoutingKey: []byte(b.Key), Arguments: b.Arguments.Bytes(),
-	}))
+	to, from, key := []byte(b.Destination), []byte(b.Source), []byte(b.Key)
+	if b.ToExchange {
+		return second(ask[*wire.ExchangeUnbindOk](s, &wire.ExchangeUnbind{Destination: to, Source: from, RoutingKey: key, Arguments: b.Arguments.Bytes()}))
+	}
+	return second(ask[*wire.QueueUnbindOk](s, &wire.QueueUnbind{Queue: to, Exchange: from, RoutingKey: key, Arguments: b.Arguments.Bytes()}))
+}
+
+func hasField(t message.Table, name string) bool {
+	_, has := t.Get(name)
+	return has
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -18,6 +19,21 @@ const smallBytes = 128 << 10
 
 var errNacked = errors.New("it refuses messages, as at a length limit")
 
+const (
+	// aloneAfterNack is how many messages go alone after a refusal, so that none overtakes a refused one.
+	aloneAfterNack = 100
+	// An exchange refuses a message for one full queue, and its other queues get a copy of each attempt.
+	// So the pauses between those attempts grow between these bounds.
+	nackPauseMin, nackPauseMax = 250 * time.Millisecond, 5 * time.Minute
+)
+
+// pace is how carefully a remote target is served.
+type pace struct {
+	alone int // how many more messages go alone
+	pause time.Duration
+	until time.Time // of that pause
+}
+
 // remoteTarget publishes with confirms.
 //
 // A broker refuses some messages by closing the channel, and the messages before it then have no
@@ -28,7 +44,6 @@ type remoteTarget struct {
 	out       *remote.Channel // nil after the remote has closed it
 	published uint64          // on out
 
-	alone      int             // how many more messages go alone, to find the one that closes the channel
 	largest    int             // of the confirmed messages
 	exchanges  map[string]bool // that have taken a message
 	takesUsers bool            // the remote has taken the user-id of another user
@@ -87,6 +102,9 @@ func (t *remoteTarget) publish(parcels []*parcel) error {
 	if t.anchor.IsBlocked() {
 		return refusal{t.explain(remote.ErrBlocked)}
 	}
+	if time.Now().Before(t.a.pace.until) {
+		return refusal{t.explain(errNacked)}
+	}
 	if err := t.open(); err != nil {
 		return err
 	}
@@ -102,7 +120,7 @@ func (t *remoteTarget) publish(parcels []*parcel) error {
 			p.flaw = &flaw{keptTooLarge, fmt.Errorf("its headers have %d bytes, which is more than a frame of %s", len(properties), t.at.shown)}
 			continue
 		}
-		goesAlone := t.alone > 0 || len(p.out.Body) > t.largest || !t.exchanges[string(p.out.Exchange)] || isOthers && !t.takesUsers
+		goesAlone := t.a.pace.alone > 0 || len(p.out.Body) > t.largest || !t.exchanges[string(p.out.Exchange)] || isOthers && !t.takesUsers
 		if goesAlone && len(sent) > 0 {
 			break
 		}
@@ -115,17 +133,22 @@ func (t *remoteTarget) publish(parcels []*parcel) error {
 	if len(sent) == 0 {
 		return nil
 	}
-	t.alone = max(t.alone-1, 0)
+	t.a.pace.alone = max(t.a.pace.alone-1, 0)
 	err := t.out.SendFrames(frames)
 	if err == nil {
 		err = t.awaitConfirms(sent)
 	}
 	if first := sent[0]; first.isSent {
 		t.largest, t.exchanges[string(first.out.Exchange)] = max(t.largest, len(first.out.Body)), true
+		t.a.pace.pause = 0
 		t.takesUsers = t.takesUsers || len(sent) == 1 && hasOtherUser
 	}
 	if errors.Is(err, errNacked) {
-		t.alone = max(t.alone, 1) // what follows a refused message would overtake it
+		p := &t.a.pace
+		if p.alone = aloneAfterNack; t.a.to.queue == "" {
+			p.pause = min(max(2*p.pause, nackPauseMin), nackPauseMax)
+			p.until = time.Now().Add(p.pause)
+		}
 		return refusal{t.explain(err)}
 	}
 	if codeOf(err) != 0 {
@@ -139,12 +162,12 @@ func (t *remoteTarget) learn(sent []*parcel, hasOtherUser bool, why error) error
 	t.drop()
 	switch code := codeOf(why); {
 	case code == wire.AccessRefused:
-		t.alone = max(t.alone, 1)
+		t.a.pace.alone = max(t.a.pace.alone, 1)
 		return refusal{t.explain(why)}
 	case code != wire.PreconditionFailed && (code != wire.NotFound || t.a.to.exchange != nil):
 		return t.explain(why)
 	case len(sent) > 1:
-		t.alone = len(sent)
+		t.a.pace.alone = len(sent)
 	case code == wire.PreconditionFailed && hasOtherUser && bytes.Contains([]byte(why.Error()), []byte("user_id")):
 		t.dropsUsers = true
 	case len(sent[0].out.Body) > t.largest && code == wire.PreconditionFailed:

@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
@@ -23,10 +25,21 @@ type run struct {
 	refused     time.Time // see pump.Pump.Refused
 	lacksPlugin bool      // the upstream has no exchanges of the type x-federation-upstream
 	isNoStream  bool      // the remote source has refused an offset
+	hasOneLog   bool      // it has refused offsets for several partitions
+	pace        pace      // of a remote target
+
+	unwanted []exchange.Binding // of a shovel's own queue, from its earlier definitions
+}
+
+// takeOver notes the binding that the last definition has made, if it is not this one's.
+func (r *run) takeOver(old *run) {
+	if r.kind == Shovel && r.owns() != "" && r.owns() == old.owns() {
+		r.unwanted = slices.DeleteFunc(append(old.unwanted, old.ownBinding()), func(b exchange.Binding) bool { return b.Equals(r.ownBinding()) })
+	}
 }
 
 // start replaces a run, which may be nil.
-func (r *Runner) start(ctx context.Context, l *link, old *run) *run {
+func (r *Runner) start(ctx context.Context, l *link, old *run, owned map[string]string) *run {
 	next := &run{link: l, meter: new(meter), runner: r, b: r.b, ended: make(chan struct{})}
 	if old != nil && old.ID == l.ID {
 		next.meter = old.meter
@@ -39,7 +52,11 @@ func (r *Runner) start(ctx context.Context, l *link, old *run) *run {
 	r.running.Go(func() {
 		defer close(next.ended)
 		if old != nil {
-			old.cleanUp(ctx, l)
+			<-old.ended
+			next.takeOver(old)
+		}
+		if old != nil && l.err == nil { // a wrong definition is yet to be corrected
+			old.cleanUp(ctx, owned)
 		}
 		next.reset()
 		if l.isActive() {
@@ -88,7 +105,7 @@ func (r *run) finish(ctx context.Context) error {
 	return nil
 }
 
-// owns names what a link has made for itself at its source, or returns "".
+// owns names what a link makes for itself, or returns "". Several links may own one upstream's queue.
 func (l *link) owns() string {
 	switch {
 	case l.err != nil || l.ID == "":
@@ -98,22 +115,38 @@ func (l *link) owns() string {
 	case l.kind == Shovel && l.from.queue == "":
 		return l.from.uris[0].vhost + "\x00" + l.ownQueue()
 	case l.kind == FederatedExchange:
-		return l.from.uris[0].vhost + "\x00" + *l.from.exchange
+		return l.from.uris[0].vhost + "\x00" + l.upstreamQueue("", l.from.uris[0].vhost)
 	}
 	return ""
 }
 
-// cleanUp waits until a run has stopped, and deletes what it has made for itself, unless the link
-// that follows it goes on with that or cannot tell. next may be nil.
-func (r *run) cleanUp(ctx context.Context, next *link) {
+func (l *link) sourceAddress() string {
+	if len(l.from.uris) == 0 {
+		return ""
+	}
+	return l.from.uris[0].address
+}
+
+// cleanUp waits until a run has stopped, and deletes what it has made for itself. owned has the
+// addresses of what the present links own. Another address may still be the same broker.
+func (r *run) cleanUp(ctx context.Context, owned map[string]string) {
 	<-r.ended
-	owned := r.owns()
-	if owned == "" || r.keepsUpstream || next != nil && (next.err != nil || next.owns() == owned) {
+	address, isInUse := owned[r.owns()]
+	// The queue of a federation that has not run here may be that of the broker that it came from.
+	if r.owns() == "" || r.keepsUpstream || r.kind == FederatedExchange && (r.IsImported || r.raw == nil) {
+		return
+	}
+	if isInUse {
+		if address != r.sourceAddress() {
+			r.b.Log.Warnf("%s has another source now; if that is another broker, delete its queue at %q", r.link, r.sourceAddress())
+		}
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	err := r.try(ctx, func(a *attempt, ctx context.Context) error {
+	l := *r.link
+	l.Creator = nil // what is the link's own goes also when its creator has gone
+	err := (&run{link: &l, meter: r.meter, runner: r.runner, b: r.b}).try(ctx, func(a *attempt, ctx context.Context) error {
 		if a.kind == Bridge {
 			return a.endSessions(ctx)
 		}

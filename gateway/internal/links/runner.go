@@ -62,10 +62,19 @@ func NewRunner(o Options) *Runner {
 func (r *Runner) Run(ctx context.Context) {
 	defer r.running.Wait()
 	r.running.Go(func() { r.watch(ctx, statePrefix) })
-	var listed, measured time.Time
+	var listed, measured, followed time.Time
+	if r.b.Store.Count(statePrefix) > 0 {
+		followed = time.Now()
+	}
 	var cost time.Duration
 	for isChanged, led := true, false; ctx.Err() == nil; {
 		leads, federates := r.o.Leads(), r.federates()
+		// The former leader's links stop at its next look. Two at once would mix the order up.
+		if !leads {
+			followed = time.Now()
+		} else if !led && r.b.Store.IsFollowing() && time.Since(followed) < 2*lookStep {
+			leads = false
+		}
 		// Federation follows policies, queues and exchanges, and no key says that a vhost has gone.
 		due := max(10*lookStep, 1000*cost)
 		if federates {
@@ -143,10 +152,13 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 			wanted = append(wanted, linksOf(r.b, vhost)...)
 		}
 	}
-	active := int64(0)
+	active, owned := int64(0), map[string]string{}
 	for _, l := range wanted {
 		if l.isActive() {
 			active++
+		}
+		if name := l.owns(); name != "" {
+			owned[name] = l.sourceAddress()
 		}
 	}
 	r.active.Store(active)
@@ -156,20 +168,20 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 	r.runs = map[string]*run{}
 	for _, l := range wanted {
 		id := l.id()
-		for r.runs[id] != nil { // a set may name an upstream twice, each time with another exchange
-			id += "+"
+		if r.runs[id] != nil { // a set names an upstream twice
+			continue
 		}
 		old := former[id]
 		delete(former, id)
 		if old != nil && bytes.Equal(old.raw, l.raw) && bytes.Equal(old.Value, l.Value) {
 			r.runs[id] = old
 		} else {
-			r.runs[id] = r.start(ctx, l, old)
+			r.runs[id] = r.start(ctx, l, old, owned)
 		}
 	}
 	for _, old := range former {
 		if old.stop(); leads {
-			r.running.Go(func() { old.cleanUp(ctx, nil) })
+			r.running.Go(func() { old.cleanUp(ctx, owned) })
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (d definition) shovel() plan {
 	if p.from.queue == "" && orEmpty(p.from.exchange) == "" {
 		d.Refuse("src-queue", "or 'src-exchange' is missing")
 	}
-	if p.limit == noLimit && p.feedsItself() {
+	if d.Err == nil && p.limit == noLimit && p.feedsItself() {
 		d.Refuse("dest-queue", "or 'dest-exchange' must name another place than the source, or the messages would circle for ever")
 	}
 	return p
@@ -92,11 +92,31 @@ func fitted(name string, room int) string {
 	return strings.ToValidUTF8(name[:room-len(sum)], "") + sum
 }
 
-// ownQueue returns the queue in which the messages of a shovel's source exchange wait. Another
-// exchange or key gets another queue, because a remote broker does not list a queue's bindings.
-func (l *link) ownQueue() string {
-	sum := digest([]byte(l.ID), []byte(*l.from.exchange), []byte(orEmpty(l.from.key)))
-	return fitted("shovel."+l.Name+"."+sum[:12], nameMax)
+// ownQueue returns the queue in which the messages of a shovel's source exchange wait.
+func (l *link) ownQueue() string { return fitted("shovel."+l.Name+"."+l.ID, nameMax) }
+
+func (l *link) ownBinding() exchange.Binding {
+	return exchange.Binding{Source: *l.from.exchange, Destination: l.ownQueue(), Key: orEmpty(l.from.key)}
+}
+
+// collect binds the shovel's own queue, and keeps it bound. A new binding comes before the old one
+// goes, so a change of the key loses nothing.
+func (a *attempt) collect(ctx context.Context, from side) error {
+	if err := ensureQueue(ctx, from, a.ownQueue(), a.from.arguments, false); err != nil {
+		return err
+	}
+	bind := func() error { return from.bind(ctx, a.ownBinding()) }
+	if err := bind(); err != nil {
+		return err
+	}
+	for _, b := range a.unwanted {
+		if err := from.unbind(ctx, b); err != nil {
+			a.b.Log.Warnf("%s keeps its former binding to %q with the key %q: %q", a.link, b.Source, b.Key, err)
+		}
+	}
+	a.unwanted = nil
+	a.beside(ctx, func(ctx context.Context) error { return a.keepBound(ctx, from, bind) })
+	return nil
 }
 
 // runShovel carries messages until it fails or is stopped.
@@ -108,10 +128,7 @@ func (a *attempt) runShovel(ctx context.Context) error {
 	// The queue comes before the target, so that it collects messages while the target is away.
 	source := a.from.queue
 	if source == "" {
-		source = a.ownQueue()
-		if err = ensureQueue(ctx, from, source, a.from.arguments, false); err == nil {
-			err = from.bind(ctx, exchange.Binding{Source: *a.from.exchange, Destination: source, Key: orEmpty(a.from.key)})
-		}
+		source, err = a.ownQueue(), a.collect(ctx, from)
 	} else {
 		err = ensureQueue(ctx, from, source, a.from.arguments, a.from.isPredeclared)
 	}

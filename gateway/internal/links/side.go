@@ -1,8 +1,10 @@
 package links
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -47,6 +49,26 @@ func ensureQueue(ctx context.Context, s side, name string, arguments message.Tab
 		return fmt.Errorf("%s has no queue '%s'", placeOf(s), name)
 	}
 	return s.declareQueue(ctx, name, arguments)
+}
+
+// rebindEvery is the least pause between two renewals of the bindings at a remote source.
+const rebindEvery = 10 * time.Second
+
+// keepBound makes a source's bindings again and again. They go when their exchange is deleted, and
+// no consumer is told of that.
+func (a *attempt) keepBound(ctx context.Context, from side, bind func() error) error {
+	var stamp []byte
+	for due := time.Now().Add(rebindEvery); a.awaitLook(ctx); {
+		now, began := a.b.Router.Stamp(), time.Now()
+		if from.isLocal() && bytes.Equal(stamp, now) || !from.isLocal() && began.Before(due) {
+			continue
+		}
+		if err := bind(); err != nil {
+			return err
+		}
+		stamp, due = now, began.Add(max(rebindEvery, 20*time.Since(began)))
+	}
+	return nil
 }
 
 func requireExchange(ctx context.Context, s side, name string) error {

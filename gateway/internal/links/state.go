@@ -82,17 +82,14 @@ func readState(store *logstore.Store, p policy.Parameter) (s state, raw []byte) 
 	return s, raw
 }
 
-func writeState(c *api.Call, p policy.Parameter, s state) error {
-	var do []logstore.Op
+// storing returns the operations that give a parameter a state.
+func storing(c *api.Call, p policy.Parameter, s state) (do []logstore.Op) {
 	if s.ID == "" {
 		s.ID, do = strings.ToLower(rand.Text()[:12]), append(do, logstore.Remove(keyOf(progressPrefix, p)))
 	}
 	s.Of, s.Changed = digest(p.Value), max(c.Now().UnixMilli(), s.Changed+1)
-	raw, err := json.Marshal(s)
-	if err == nil { // a link may be what fills the disk, or what makes room
-		_, err = c.Store.Commit(c.Ctx, logstore.Txn{Do: append(do, logstore.Put(keyOf(statePrefix, p), raw)), MakesRoom: true})
-	}
-	return err
+	raw, _ := json.Marshal(s) // it has only texts, numbers and flags
+	return append(do, logstore.Put(keyOf(statePrefix, p), raw))
 }
 
 func creatorOf(c *api.Call) *access.Identity {
@@ -112,11 +109,13 @@ func (s *state) checkCreator(table *access.Table, vhost string) error {
 		return nil
 	}
 	p := table.Resume(*s.Creator, vhost, "")
-	err := p.Err()
-	if errors.As(err, new(*access.VhostRefusedError)) && !p.IsDeleted() && table.HasTag(*s.Creator, access.TagAdministrator) {
+	switch err := p.Err(); {
+	case errors.As(err, new(*access.VhostRefusedError)) && !p.IsDeleted() && table.HasTag(*s.Creator, access.TagAdministrator):
 		return nil
+	case err != nil:
+		return err
 	}
-	return err
+	return table.AllowTag(*s.Creator, access.TagPolicymaker)
 }
 
 // CheckUpgraded returns an error while a member of the cluster cannot run links.
@@ -133,11 +132,11 @@ func Put(c *api.Call, p policy.Parameter, startsPaused bool) (created bool, err 
 	if err := CheckUpgraded(c.Store); err != nil {
 		return false, err
 	}
-	if created, err = c.Policies().SetParameter(c.Ctx, p); err != nil || p.Component == UpstreamSet {
-		return created, err
+	if p.Component == UpstreamSet {
+		return c.Policies().SetParameter(c.Ctx, p)
 	}
 	s, raw := readState(c.Store, p)
-	if created {
+	if c.Policies().Parameter(p) == nil {
 		s = state{}
 	}
 	isSame, creator := s.Of == digest(p.Value), creatorOf(c)
@@ -146,9 +145,9 @@ func Put(c *api.Call, p policy.Parameter, startsPaused bool) (created bool, err 
 		s.Paused, s.IsImported = true, planned.limit == noLimit // a move that the source finishes is not to be repeated
 	}
 	if again, _ := json.Marshal(s); isSame && bytes.Equal(again, raw) {
-		return created, nil
+		return c.Policies().SetParameter(c.Ctx, p)
 	}
-	return created, writeState(c, p, s)
+	return c.Policies().SetParameterWith(c.Ctx, p, storing(c, p, s)...)
 }
 
 // IsStored reports whether the parameter exists with this value, and whether it was ever started.
@@ -175,7 +174,9 @@ func SetPaused(c *api.Call, p policy.Parameter, paused bool) error {
 		s.Creator = creatorOf(c)
 	}
 	s.Paused, s.IsImported = paused, false
-	return writeState(c, p, s)
+	// A link may be what fills the disk, or what makes room.
+	_, err := c.Store.Commit(c.Ctx, logstore.Txn{Do: storing(c, p, s), MakesRoom: true})
+	return err
 }
 
 func (s *state) hasLostCreator(table *access.Table, vhost string) bool {
@@ -214,6 +215,8 @@ type progress struct {
 	// begins. In names the stream and the consumer's arguments, without which they mean nothing.
 	Offsets []int64 `json:"offsets,omitempty"`
 	In      string  `json:"in,omitempty"`
+	// Began is when the shovel first read a remote stream from its end, in Unix seconds.
+	Began int64 `json:"began,omitempty"`
 	// Left is how many messages the shovel moves before it deletes itself. It holds only for the
 	// value of the parameter that has the digest Of.
 	Left int64  `json:"left,omitempty"`

@@ -83,11 +83,10 @@ type meter struct {
 	isReady               bool
 	since                 time.Time // of the state
 	trouble               error
-	isOfTarget            bool      // the trouble ends when the target takes a message
 	troubled, busy        time.Time // when the trouble was last seen, and since when a batch is out
 	moved, kept, measured int64
 	rate                  float64
-	backlog               *int64 // of a remote source
+	backlog               *int64 // of a remote source, or of a bridge that has nothing to send
 
 	quietOfTrouble, quietOfKept loglimit.Limiter
 }
@@ -95,15 +94,15 @@ type meter struct {
 func (m *meter) reset() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.isReady, m.trouble, m.since, m.busy = false, nil, time.Now(), time.Time{}
+	m.isReady, m.trouble, m.since, m.busy, m.backlog = false, nil, time.Now(), time.Time{}, nil
 }
 
-// noteReady says that both ends are open.
+// noteReady says that both ends are open. That alone ends no trouble, which may come right after it.
 func (r *run) noteReady() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.isReady, r.troubled = true, time.Now(); !r.isOfTarget {
-		r.recover()
+	if !r.isReady {
+		r.isReady, r.troubled = true, time.Now()
 	}
 }
 
@@ -118,11 +117,11 @@ func (r *run) recover() {
 }
 
 // noteTrouble says why the link waits. The caller holds mu.
-func (r *run) noteTrouble(why error, isOfTarget bool) {
+func (r *run) noteTrouble(why error) {
 	if r.trouble == nil {
 		r.since = time.Now()
 	}
-	r.trouble, r.isOfTarget, r.troubled = why, isOfTarget, time.Now()
+	r.trouble, r.troubled = why, time.Now()
 	if r.quietOfTrouble.Due(r.troubled, logPause) {
 		r.b.Log.Warnf("%s waits: %q", r.link, printable.Shorten(why.Error(), reasonMax))
 	}
@@ -132,8 +131,8 @@ func (r *run) noteTrouble(why error, isOfTarget bool) {
 func (r *run) noteFailure(why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.isReady = false
-	r.noteTrouble(why, r.trouble != nil && r.isOfTarget && (errors.Is(why, r.trouble) || errors.As(why, new(refusal))))
+	r.isReady, r.busy = false, time.Time{}
+	r.noteTrouble(why)
 }
 
 func (r *run) noteBusy() {
@@ -151,7 +150,7 @@ func (r *run) noteStored(n int, err error) {
 		r.recover()
 	}
 	if err != nil && !errors.Is(err, errAgain) && !errors.Is(err, context.Canceled) {
-		r.noteTrouble(err, true)
+		r.noteTrouble(err)
 	}
 }
 
@@ -165,10 +164,10 @@ func (r *run) noteKept(vhost string, why error) {
 	}
 }
 
-func (r *run) noteBacklog(n int64) {
+func (r *run) noteBacklog(n *int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.backlog = &n
+	r.backlog = n
 }
 
 // measure updates the rates, and ends the troubles that no target has repeated.
@@ -266,7 +265,7 @@ func (r *Runner) List(vhost string, live []Status, census func() (*queue.Census,
 				s.State, s.Reason, s.Since, s.IsStuck = t.State, t.Reason, t.Since, t.IsStuck
 			}
 		}
-		if n, known := r.backlog(l, census); known {
+		if n, known := r.backlog(l, census); known && (s.Backlog == nil || l.kind != Bridge) {
 			s.Backlog = &n
 		}
 		all = append(all, s)

@@ -25,8 +25,8 @@ type uri struct {
 	vhost          string
 	user, password string
 	isTLS          bool
-	serverName     string
-	isExternal     bool // the certificate logs in
+	serverName     string // if it is not the host
+	isExternal     bool   // the certificate logs in
 	heartbeat      time.Duration
 	namesFiles     bool
 	shown          string // without the login and the query
@@ -51,7 +51,7 @@ func parseURI(text, protocol, vhost string) (uri, error) {
 		scheme: u.Scheme, vhost: cmp.Or(strings.TrimPrefix(u.Path, "/"), vhost), user: u.User.Username(), isTLS: u.Scheme != protocol,
 		isExternal: strings.EqualFold(query.Get("auth_mechanism"), "external"), heartbeat: defaultHeartbeat,
 		namesFiles: query.Has("cacertfile") || query.Has("certfile") || query.Has("keyfile") || query.Get("verify") == "verify_none",
-		serverName: u.Hostname(), shown: u.Scheme + "://" + u.Host + u.EscapedPath(),
+		shown:      u.Scheme + "://" + u.Host + u.EscapedPath(),
 	}
 	parsed.password, _ = u.User.Password()
 	if len(parsed.vhost) > nameMax {
