@@ -95,7 +95,7 @@ func (s scene) checkCarried(c *client, in, out string, confirmed []string) {
 func TestLinksCarryOnceThroughALossOfPower(t *testing.T) {
 	t.Parallel()
 	sim.Needed(t)
-	steps := mustParse(t, "for 6s; queue a; write a amqp; read a amqp; 1s link; 1100ms+1s power n1")
+	steps := mustParse(t, "for 6s; queue a; write a amqp; read a amqp; 1s+0s link; 1100ms+1s power n1")
 	if o := (history{1, 1, steps}).run(t.Context()); o.rule != "" || !strings.Contains(o.log, "the last message is confirmed") {
 		t.Error(o)
 	}

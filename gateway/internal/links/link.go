@@ -55,6 +55,8 @@ type plan struct {
 	trustsUserID                      bool
 	keepsUpstream                     bool // the upstream's queue outlives the federation
 	bridge                            *bridge
+
+	unknown []string // keys
 }
 
 // end is a source or a target.
@@ -118,6 +120,15 @@ func Check(p policy.Parameter) (warnings []string, err error) {
 	}
 	_, warnings, err = parse(p)
 	return warnings, err
+}
+
+// CheckKeys refuses a key that may be misspelt. A file gets only a warning, because it may come from
+// a later RabbitMQ.
+func CheckKeys(p policy.Parameter) error {
+	if planned, _, _ := parse(p); p.Component != UpstreamSet && len(planned.unknown) > 0 {
+		return fmt.Errorf("the keys %.200q are unknown", planned.unknown)
+	}
+	return nil
 }
 
 // CheckVhosts returns an error if the caller may not enter the vhost of a URI without a host.
@@ -202,8 +213,8 @@ func parse(p policy.Parameter) (planned plan, warnings []string, err error) {
 	case Bridge:
 		planned = d.bridge()
 	}
-	if len(d.unread) > 0 {
-		warnings = append(warnings, fmt.Sprintf("the keys %.200q have no effect", slices.Sorted(maps.Keys(d.unread))))
+	if planned.unknown = slices.Sorted(maps.Keys(d.unread)); len(planned.unknown) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the keys %.200q have no effect", planned.unknown))
 	}
 	if slices.ContainsFunc(slices.Concat(planned.from.uris, planned.to.uris), func(u uri) bool { return u.namesFiles }) {
 		warnings = append(warnings, "the files and 'verify' of a URI have no effect: the setting remotes names the files, and certificates are always verified")

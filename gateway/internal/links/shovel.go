@@ -17,6 +17,8 @@ import (
 func (d definition) shovel() plan {
 	p := plan{from: d.end("src-"), to: d.end("dest-"), limit: noLimit}
 	d.readPace(&p)
+	// RabbitMQ passes over these too, or needs them only for itself.
+	d.key("src-address", "dest-address", "dest-properties", "dest-application-properties", "dest-message-annotations", "src-consumer-name", "internal", "internal_owner")
 	p.from.consumerArguments = d.Table(d.key("src-consumer-args"))
 	p.addsForwardHeaders = d.Flag(d.key("dest-add-forward-headers", "add-forward-headers"), false)
 	p.addsTimestamp = d.Flag(d.key("dest-add-timestamp-header"), false)

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -20,7 +21,7 @@ func (c *call) putLink(f *api.Fields) (any, error) {
 	}
 	warnings, err := links.Check(p)
 	if err == nil {
-		err = links.CheckEchoes(c.Broker, p)
+		err = cmp.Or(links.CheckKeys(p), links.CheckEchoes(c.Broker, p))
 	}
 	if err != nil {
 		return nil, api.BadRequest("Validation failed: %v", err) // tools look for RabbitMQ's words

@@ -105,6 +105,7 @@ func TestLimitsAndParameters(t *testing.T) {
 	f.want(204, "PUT cluster-name", `{"name":"shop"}`)
 	f.want(400, "PUT global-parameters/cluster_name", `{"value":1}`)
 	f.want(400, "PUT parameters/shovel/v/s", `{"value":{}}`, "Validation failed: 'src-uri' is missing")
+	f.want(400, "PUT parameters/federation-upstream/v/u", `{"value":{"uri":"amqp://","message_ttl":1}}`, "message_ttl", "unknown")
 	f.want(400, "PUT parameters/other/v/s", `{"value":{}}`, "is not supported")
 	f.want(200, "POST definitions/v", `{"parameters":[{"component":"shovel","name":"s","value":{"src-queue":"a"}}]}`, "does NOT run here")
 	f.want(200, "GET shovels", ``, `"state":"terminated"`, "the definition is wrong")
