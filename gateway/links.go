@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // newLinkRunner gives the runner a name that no other broker has. Two that federate under one name
@@ -30,8 +31,8 @@ func (g *Gateway) isOwnListener(address string) bool {
 			continue
 		}
 		ip := own.Addr().Unmap()
-		if named == ip || host == "localhost" && ip.IsLoopback() ||
-			ip.IsUnspecified() && (host == "localhost" || named.IsLoopback() || strings.EqualFold(host, machine)) {
+		if named == ip || host == "localhost" && stream.IsLocal(l.ln.Addr(), nil) ||
+			ip.IsUnspecified() && (host == "localhost" || host == "127.0.0.1" || host == "::1" || strings.EqualFold(host, machine)) {
 			return true
 		}
 	}

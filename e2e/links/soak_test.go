@@ -234,7 +234,7 @@ func TestSoakNothingIsLostWhenAnySideIsKilled(t *testing.T) {
 
 func TestSoakABacklogBeyondTheMemoryCrosses(t *testing.T) {
 	seed.Soak(t)
-	const memory, size = 128 << 20, 64 << 10
+	const memory, size = 512 << 20, 64 << 10
 	const n = 10 * memory / size
 	env := []string{fmt.Sprint("POLYLOG_LIMITS_MEMORY=", memory)}
 	there := siteOf(t, harness.Start(t, harness.Options{Alone: true, Env: env}))

@@ -93,7 +93,8 @@ func readEnd(value map[string]any, side, flagName, text string) error {
 		value[side+"queue"], value[side+"predeclared"] = name, side == "src-" || kind == "topic"
 	case name != "" && kind == "exchange":
 		name, key, hasKey := strings.Cut(name, "/")
-		if value[side+"exchange"] = name; hasKey {
+		value[side+"exchange"] = name
+		if hasKey {
 			value[side+"exchange-key"] = key
 		} else if side == "src-" {
 			value[side+"exchange-key"] = "#"
@@ -135,7 +136,8 @@ func (r *apiRequest) findLinks(vhost string) (components []string, err error) {
 	return components, err
 }
 
-// changeLink returns the define of a command that pauses, resumes or, without a verb, deletes a link.
+// changeLink returns the define of a command that pauses, resumes or, without a verb,
+// deletes a link.
 func changeLink(method, verb, done string) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		vhost := vhostFlag(fs)

@@ -202,7 +202,8 @@ func (a *attempt) window() int { return min(cmp.Or(a.prefetch, defaultPrefetch),
 // begin stores the start of a stream and the limit of a shovel, unless an earlier attempt has.
 func (a *attempt) begin(ctx context.Context, length func() (int64, error)) (err error) {
 	if a.limit != noLimit && a.at.Of == "" {
-		if a.at.Of, a.at.Left = a.Of, a.limit; a.limit == queueLength {
+		a.at.Of, a.at.Left = a.Of, a.limit
+		if a.limit == queueLength {
 			if a.at.Left, err = length(); err != nil {
 				return err
 			}

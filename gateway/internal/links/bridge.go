@@ -198,7 +198,8 @@ func (l *link) describeBridge() (from, to string) {
 	return list(b.out), remote + ", and back " + list(b.in)
 }
 
-// bridgeBacklog counts the records that the bridge has yet to look at, as its session last saved it.
+// bridgeBacklog counts the records that the bridge has yet to look at, as its session
+// last saved it.
 func (r *Runner) bridgeBacklog(l *link) (n int64, known bool) {
 	lags, err := r.b.Sessions.Lags(l.Vhost, l.sessionID())
 	for _, lag := range lags {

@@ -175,7 +175,8 @@ func (c *connection) next() (wire.Frame, error) {
 		}
 		_ = c.socket.SetReadDeadline(time.Now().Add(3 * c.keepAlive / 2)) // the read tells of a closed socket
 		n, err := c.socket.Read(c.buffer[len(c.buffer):cap(c.buffer)])
-		if c.buffer = c.buffer[:len(c.buffer)+n]; n == 0 && err != nil {
+		c.buffer = c.buffer[:len(c.buffer)+n]
+		if n == 0 && err != nil {
 			return f, err
 		}
 	}
@@ -420,7 +421,8 @@ func (s *bridged) confirm(c *connection, f wire.Frame) error {
 		why = nil
 	}
 	c.mu.Lock()
-	if c.sent = slices.Delete(c.sent, i, i+1); why != nil { // the sender only appends
+	c.sent = slices.Delete(c.sent, i, i+1)
+	if why != nil { // the sender only appends
 		c.refused, o.refusedAt = append(c.refused, o), cmp.Or(o.refusedAt, s.accepted+1)
 	}
 	c.mu.Unlock()

@@ -222,7 +222,8 @@ func (s *bridged) finish(some ...*outgoing) {
 	s.a.noteStored(len(some), nil)
 }
 
-// store publishes the remote's messages here, and waits while a queue is full or a right is missing.
+// store publishes the remote's messages here, and waits while a queue is full or a right
+// is missing.
 func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 	for wait := retryMin; len(packets) > 0; wait = min(2*wait, time.Second) {
 		s.calling.Lock()
@@ -243,8 +244,10 @@ func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 			}
 		}
 		s.a.noteStored(len(packets)-len(refused), why)
-		if packets = refused; why != nil {
-			if pause(ctx, wait); ctx.Err() != nil {
+		packets = refused
+		if why != nil {
+			pause(ctx, wait)
+			if ctx.Err() != nil {
 				return ctx.Err()
 			}
 		}

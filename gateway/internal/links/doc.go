@@ -4,7 +4,7 @@
 // it. It guarantees:
 //
 //   - The source is acknowledged only after the target has stored the message.
-//   - If both ends are in this broker, that is one transaction. Its conditions stop a second runner.
+//   - With both ends in this broker that is one transaction, whose conditions stop a second runner.
 //   - The local ends have the rights of the link's creator, and only listed remotes are dialled.
 //   - No commit, start or shutdown waits for a remote for longer than stopGrace.
 //

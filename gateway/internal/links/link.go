@@ -105,7 +105,8 @@ func newLink(b *api.Broker, p policy.Parameter) *link {
 		return nil
 	}
 	l := &link{Parameter: p, kind: p.Component}
-	if l.state, l.raw = readState(b.Store, p); l.Of != digest(p.Value) {
+	l.state, l.raw = readState(b.Store, p)
+	if l.Of != digest(p.Value) {
 		l.raw = nil
 	}
 	l.plan, _, l.err = parse(p)
@@ -122,8 +123,8 @@ func Check(p policy.Parameter) (warnings []string, err error) {
 	return warnings, err
 }
 
-// CheckKeys refuses a key that may be misspelt. A file gets only a warning, because it may come from
-// a later RabbitMQ.
+// CheckKeys refuses a key that may be misspelt. A file gets only a warning, because it
+// may come from a later RabbitMQ.
 func CheckKeys(p policy.Parameter) error {
 	if planned, _, _ := parse(p); p.Component != UpstreamSet && len(planned.unknown) > 0 {
 		return fmt.Errorf("the keys %.200q are unknown", planned.unknown)
@@ -165,7 +166,8 @@ func definitionOf(value json.RawMessage) (definition, error) {
 // key returns the first of a field's names that the definition has, or else the first.
 func (d definition) key(names ...string) (found string) {
 	for _, name := range names {
-		if delete(d.unread, name); found == "" && d.Has(name) {
+		delete(d.unread, name)
+		if found == "" && d.Has(name) {
 			found = name
 		}
 	}

@@ -28,7 +28,8 @@ const (
 	emptyLook = 500 * time.Millisecond
 )
 
-// readsAsStream reports whether a link leaves a topic's messages where they are, and keeps a position.
+// readsAsStream reports whether a link leaves a topic's messages where they are, and
+// keeps a position.
 func readsAsStream(q *queue.Queue, consumerArguments message.Table) bool {
 	t := q.Topic()
 	return q.Streams(consumerArguments) || !t.IsQueue() && t.AckPolicy == topic.Retain
@@ -74,7 +75,8 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	}
 	in := &inbox{a: a, window: 1, arrived: make(chan struct{}, 1), origin: message.Origin{Topic: name}}
 	h := s.Queues.NewHolder(holder, func(*queue.Queue, *queue.Consumer) { in.fail(errAgain) })
-	if a.source = q.Topic(); !isStream {
+	a.source = q.Topic()
+	if !isStream {
 		a.holder = h
 	}
 	if a.at.Of != "" {
@@ -340,7 +342,8 @@ func (in *inbox) allow(window int) {
 	in.window = window
 }
 
-// nextWindow lets the window grow, as far as messages like the last ones fit into the link's memory.
+// nextWindow lets the window grow, as far as messages like the last ones fit into the
+// link's memory.
 func (in *inbox) nextWindow(window int, last []*parcel) int {
 	bytes := 0
 	for _, p := range last {
@@ -355,7 +358,8 @@ func (in *inbox) storeAll(ctx context.Context, parcels []*parcel, mayGiveBack bo
 	var since time.Time // since when nothing was stored
 	for wait := retryMin; len(parcels) > 0 && ctx.Err() == nil; {
 		n, err := in.a.store(parcels)
-		if parcels = parcels[n:]; n > 0 {
+		parcels = parcels[n:]
+		if n > 0 {
 			since, wait = time.Time{}, retryMin
 		}
 		if err == nil {

@@ -99,7 +99,8 @@ func (t *localTarget) gather(g *publish.Gathering, txn *logstore.Txn, parcels []
 		if p.flaw != nil {
 			return numbers, *p.flaw
 		}
-		if p.copies = 0; !p.isDropped {
+		p.copies = 0
+		if !p.isDropped {
 			if err := t.find(p); err != nil {
 				return numbers, err
 			}

@@ -109,7 +109,8 @@ func (o *pumped) watch(ctx context.Context, queue string) error {
 			continue
 		}
 		o.a.noteBacklog(&messages)
-		if unread++; consumers > 0 || messages == 0 || o.isBusy.Swap(false) {
+		unread++
+		if consumers > 0 || messages == 0 || o.isBusy.Swap(false) {
 			unread = 0
 		} else if unread > 2 {
 			return errors.New("the source queue has lost the link's consumer")

@@ -20,10 +20,11 @@ const smallBytes = 128 << 10
 var errNacked = errors.New("it refuses messages, as at a length limit")
 
 const (
-	// aloneAfterNack is how many messages go alone after a refusal, so that none overtakes a refused one.
+	// aloneAfterNack is how many messages go alone after a refusal, so that none overtakes
+	// a refused one.
 	aloneAfterNack = 100
-	// An exchange refuses a message for one full queue, and its other queues get a copy of each attempt.
-	// So the pauses between those attempts grow between these bounds.
+	// An exchange refuses a message for one full queue, and its other queues get a copy of
+	// each attempt. So the pauses between those attempts grow between these bounds.
 	nackPauseMin, nackPauseMax = 250 * time.Millisecond, 5 * time.Minute
 )
 
@@ -145,7 +146,8 @@ func (t *remoteTarget) publish(parcels []*parcel) error {
 	}
 	if errors.Is(err, errNacked) {
 		p := &t.a.pace
-		if p.alone = aloneAfterNack; t.a.to.queue == "" {
+		p.alone = aloneAfterNack
+		if t.a.to.queue == "" {
 			p.pause = min(max(2*p.pause, nackPauseMin), nackPauseMax)
 			p.until = time.Now().Add(p.pause)
 		}
@@ -196,7 +198,8 @@ func (t *remoteTarget) propertiesOf(p *parcel) (raw []byte, isOthers bool) {
 	return raw, false
 }
 
-// awaitConfirms never gives up on a live connection, because the remote may still take the messages.
+// awaitConfirms never gives up on a live connection, because the remote may still take
+// the messages.
 func (t *remoteTarget) awaitConfirms(sent []*parcel) (refused error) {
 	first := t.published + 1
 	t.published += uint64(len(sent))

@@ -87,7 +87,8 @@ func (r *run) serve(ctx context.Context) {
 		if !errors.Is(err, errAgain) || wait > time.Second {
 			r.noteFailure(err)
 		}
-		if pause(ctx, wait); r.err != nil {
+		pause(ctx, wait)
+		if r.err != nil {
 			return
 		}
 	}
@@ -105,7 +106,8 @@ func (r *run) finish(ctx context.Context) error {
 	return nil
 }
 
-// owns names what a link makes for itself, or returns "". Several links may own one upstream's queue.
+// owns names what a link makes for itself, or returns "". Several links may own one
+// upstream's queue.
 func (l *link) owns() string {
 	switch {
 	case l.err != nil || l.ID == "":

@@ -121,7 +121,8 @@ func (r *Runner) watch(ctx context.Context, prefix string) {
 		for ; err == nil; _, err = w.Next(ctx) {
 			signal(r.changed)
 		}
-		if w.Stop(); !errors.Is(err, logstore.ErrWatchLagged) {
+		w.Stop()
+		if !errors.Is(err, logstore.ErrWatchLagged) {
 			return
 		}
 	}
@@ -180,7 +181,8 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 		}
 	}
 	for _, old := range former {
-		if old.stop(); leads {
+		old.stop()
+		if leads {
 			r.running.Go(func() { old.cleanUp(ctx, owned) })
 		}
 	}

@@ -25,7 +25,8 @@ func (d definition) shovel() plan {
 
 	key := d.key("dest-publish-properties", "publish-properties")
 	nested := &api.Fields{Values: d.Object(key)}
-	if p.properties = api.ReadProperties(nested); nested.Err != nil {
+	p.properties = api.ReadProperties(nested)
+	if nested.Err != nil {
 		d.Refuse(key, "is wrong: "+nested.Err.Error())
 	} else if _, err := p.properties.AppendTo(nil); err != nil {
 		d.Refuse(key, "is wrong: "+err.Error())
@@ -36,7 +37,8 @@ func (d definition) shovel() plan {
 		p.limit = queueLength
 	default:
 		number := api.Fields{Values: d.Values}
-		if p.limit = number.Number(key, 0, math.MaxInt64, 0); number.Err != nil {
+		p.limit = number.Number(key, 0, math.MaxInt64, 0)
+		if number.Err != nil {
 			d.Refuse(key, "must be never, queue-length or a number of messages")
 		}
 	}

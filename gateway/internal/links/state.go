@@ -140,7 +140,8 @@ func Put(c *api.Call, p policy.Parameter, startsPaused bool) (created bool, err 
 		s = state{}
 	}
 	isSame, creator := s.Of == digest(p.Value), creatorOf(c)
-	if s.Creator = creator; startsPaused && !isSame && !s.Paused {
+	s.Creator = creator
+	if startsPaused && !isSame && !s.Paused {
 		planned, _, _ := parse(p)
 		s.Paused, s.IsImported = true, planned.limit == noLimit // a move that the source finishes is not to be repeated
 	}

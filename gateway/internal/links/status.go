@@ -97,7 +97,8 @@ func (m *meter) reset() {
 	m.isReady, m.trouble, m.since, m.busy, m.backlog = false, nil, time.Now(), time.Time{}, nil
 }
 
-// noteReady says that both ends are open. That alone ends no trouble, which may come right after it.
+// noteReady says that both ends are open. That alone ends no trouble, which may come
+// right after it.
 func (r *run) noteReady() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -146,7 +147,8 @@ func (r *run) noteStored(n int, err error) {
 	r.runner.moved.Add(int64(n))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.busy, r.moved = (time.Time{}), r.moved+int64(n); n > 0 {
+	r.busy, r.moved = (time.Time{}), r.moved+int64(n)
+	if n > 0 {
 		r.recover()
 	}
 	if err != nil && !errors.Is(err, errAgain) && !errors.Is(err, context.Canceled) {
@@ -159,7 +161,8 @@ func (r *run) noteKept(vhost string, why error) {
 	r.runner.kept.Add(1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.kept++; r.quietOfKept.Due(time.Now(), logPause) {
+	r.kept++
+	if r.quietOfKept.Due(time.Now(), logPause) {
 		r.b.Log.Warnf("%s has put a message into __undelivered of vhost %q (%d so far): %q", r.link, vhost, r.kept, printable.Shorten(why.Error(), reasonMax))
 	}
 }

@@ -182,7 +182,8 @@ func numberOf(key string) bridgeOption {
 			}
 			most = max(most, n)
 		}
-		if delete(b.Value, key); most > 0 {
+		delete(b.Value, key)
+		if most > 0 {
 			b.Value[key] = most
 		}
 		return nil

@@ -47,13 +47,15 @@ func (m *Mosquitto) readBridges() (all []*mosquitto.Bridge, err error) {
 	return bs.All, nil
 }
 
-// sendBridges stores the bridges paused. Mosquitto still runs them, perhaps with the same client ids.
+// sendBridges stores the bridges paused. Mosquitto still runs them, perhaps with the
+// same client ids.
 func (m *Mosquitto) sendBridges(ctx context.Context, all []*mosquitto.Bridge) (imported int64, err error) {
 	var parameters []map[string]any
 	var remotes []string
 	for _, b := range all {
 		value, _ := json.Marshal(b.Value) // it has only texts, numbers and flags
-		if _, err = links.Check(policy.Parameter{Vhost: m.Vhost, Component: links.Bridge, Name: b.Name, Value: value}); b.Obstacle != "" {
+		_, err = links.Check(policy.Parameter{Vhost: m.Vhost, Component: links.Bridge, Name: b.Name, Value: value})
+		if b.Obstacle != "" {
 			err = errors.New(b.Obstacle)
 		}
 		if err != nil {

@@ -14,7 +14,8 @@ import (
 // The import pauses shovels and upstreams, because the source still runs them. The operator deletes
 // one there to hand it over, so that deletion is not mirrored.
 
-// isLastingLink is false for a shovel that deletes itself, and so has done its work when it is gone.
+// isLastingLink is false for a shovel that deletes itself, and so has done its work when
+// it is gone.
 func isLastingLink(f fields) bool {
 	value := f.object("value")
 	isOnce := func(limit any) bool { return limit != nil && limit != "never" }
@@ -36,7 +37,8 @@ func (r *RabbitMQ) startLinks(ctx context.Context, file definitions) error {
 		if s.Reason != links.Imported || !isImported || seen[id] {
 			continue
 		}
-		if seen[id] = true; slices.Contains(file.identities("parameters"), id) {
+		seen[id] = true
+		if slices.Contains(file.identities("parameters"), id) {
 			r.WarnOnce("the %s %v stays paused here, because the source still has it; delete it there, and run 'polylog link resume'", s.Component, id)
 			continue
 		}
