@@ -156,7 +156,7 @@ groups:
           runbook_url: file:///usr/share/doc/polylog/docs/troubleshooting.md#polylogupgradeisunfinished
       - alert: PolylogProblem
         # The kinds that are left out have alerts of their own.
-        expr: polylog_problems_by_kind{kind!~"node|majority|tolerance|disk|log|damage|memory|connections|certificate|bucket|releases"} > 0
+        expr: polylog_problems_by_kind{kind!~"node|majority|tolerance|disk|log|damage|memory|connections|certificate|bucket|releases|link"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:

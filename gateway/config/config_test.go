@@ -266,6 +266,8 @@ func unlike(t *testing.T, s setting) string {
 		return "a:1,b:2"
 	case vhosts:
 		return "[/, other]"
+	case remotes:
+		return `[{address: "a:1", ca: ca.pem}]`
 	case users:
 		return "[{name: other, password: secret}]"
 	case mqttRules:
