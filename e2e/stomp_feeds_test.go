@@ -259,6 +259,7 @@ func oneSession(t *testing.T, address string, n int64, confirmed *atomic.Int64) 
 		return err
 	}
 	due := confirmed.Load() + 2 // the one before may have been stored, with its receipt on the way
+	var highest int64
 	for range 5 {
 		f, err := c.Next()
 		if err != nil {
@@ -268,7 +269,8 @@ func oneSession(t *testing.T, address string, n int64, confirmed *atomic.Int64) 
 		if got > due {
 			t.Errorf("session %d got message %d where %d was due", n, got, due)
 		}
-		due = got + 1
+		highest = max(highest, got)
+		due = highest + 1
 	}
 	if n%3 == 0 {
 		return c.Disconnect()

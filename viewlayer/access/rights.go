@@ -1,10 +1,10 @@
 package access
 
 import (
-	"github.com/polylog-broker/polylog/internal/feed"
 	"strconv"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

@@ -139,4 +139,4 @@ function checkGuide() {
 
 checkLibrary()
 if (process.env.BEYOND_RABBITMQ) checkGuide()
-run()
+open('').then(run) // the browser's start does not count against a check's time

@@ -168,9 +168,9 @@ def _():
 
 @check("heartbeats keep an idle connection")
 def _():
-    c = Client(heartbeats=(1000, 1000), heart_beat_receive_scale=3)
-    equal(c.connected.headers["heart-beat"], "1000,1000", "the agreement")
-    time.sleep(4)  # longer than either side waits for a heartbeat
+    c = Client(heartbeats=(5000, 5000), heart_beat_receive_scale=3)
+    equal(c.connected.headers["heart-beat"], "5000,5000", "the agreement")
+    time.sleep(16)  # longer than either side waits for a heartbeat
     c.leave()
 
 

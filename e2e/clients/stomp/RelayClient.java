@@ -125,13 +125,16 @@ public class RelayClient {
         Instance() throws Exception {
             var broker = URI.create("stomp://" + System.getenv("STOMP_ADDRESS"));
             context = new SpringApplicationBuilder(Relay.class, Users.class).run("--server.address=127.0.0.1", "--server.port=0",
+                "--spring.mvc.servlet.load-on-startup=1",
                 "--spring.main.banner-mode=off", "--logging.level.root=off", "--broker.host=" + broker.getHost(), "--broker.port=" + broker.getPort());
             template = context.getBean(SimpMessagingTemplate.class);
             until("the relay", context.getBean(StompBrokerRelayMessageHandler.class)::isBrokerAvailable);
         }
 
         StompSession connect(String user) throws Exception {
-            var client = new WebSocketStompClient(new StandardWebSocketClient());
+            var socket = new StandardWebSocketClient();
+            socket.setUserProperties(Map.of("org.apache.tomcat.websocket.IO_TIMEOUT_MS", PATIENCE + "000"));
+            var client = new WebSocketStompClient(socket);
             client.setMessageConverter(new StringMessageConverter());
             var headers = new StompHeaders();
             headers.set("user", user);

@@ -6,11 +6,11 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"github.com/polylog-broker/polylog/internal/feed"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/feed"
 )
 
 // class is what the command does with a queue.

@@ -2,11 +2,11 @@ package polylog
 
 import (
 	"errors"
-	"github.com/polylog-broker/polylog/internal/feed"
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/session"

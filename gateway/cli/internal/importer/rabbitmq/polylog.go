@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"github.com/polylog-broker/polylog/internal/feed"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/feed"
 )
 
 // notCarried is what a Polylog has and this import does not carry.
