@@ -27,9 +27,10 @@ func TestMarkedMessagesKeepTheirBordersInAnyPieces(t *testing.T) {
 			}
 		}
 		for i, m := range messages {
-			f, err := ws.ReadFrame(&s.written)
-			if err != nil || string(f.Payload) != m || (f.Header.OpCode == ws.OpBinary) != (i == 2) {
-				t.Fatalf("in pieces of %d, %q became %+v: %v", piece, m, f, err)
+			h, err := ws.ReadHeader(&s.written)
+			payload := s.written.Next(int(h.Length))
+			if err != nil || string(payload) != m || (h.OpCode == ws.OpBinary) != (i == 2) {
+				t.Fatalf("in pieces of %d, %q became %+v with %q: %v", piece, m, h, payload, err)
 			}
 		}
 	}
