@@ -327,7 +327,9 @@ func TestDirectRecordsOutlastTheFaultsOfTheBucketAndARestore(t *testing.T) {
 	sim.Needed(t)
 	const load = "topic a; with a direct; write a amqp; write a kafka-txn; read a consumer; "
 	expectCounted(t, 1, load+briefRounds+"; 2s+2s bucket a; 11s+2s full-bucket a; 20s+6s hung-bucket a; 33s+3s slow-bucket a", "packs", "objects")
-	expectCounted(t, 3, load+"1s+300ms rush a; 2s+1s local a; 4s+0s restore", "packs", "reads of packs")
+	// A node has its own packs in memory, so some writer must be on another node than the reader.
+	writers := strings.Repeat("write a amqp; ", 4)
+	expectCounted(t, 3, load+writers+"1s+300ms rush a; 2s+1s local a; 4s+0s restore", "packs", "reads of packs")
 }
 
 func TestDirectRecordsOutlastUploadsThatOftenFail(t *testing.T) {
