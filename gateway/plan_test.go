@@ -21,6 +21,7 @@ var elsewhere = map[string]string{
 	"users":               "TestUsersOfTheFileHaveTagsAndPermissions",
 	"schemas.listen":      "TestRegistryServesFranzGo", "schemas.listen_tls": "TestRegistryServesHTTPS",
 	"problems.accept": "TestAcceptedProblemIsNeitherShownNorAlerted",
+	"remotes":         "TestOnlyListedRemotesAreDialled",
 	"vhosts":          "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
 }
 
