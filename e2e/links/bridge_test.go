@@ -7,7 +7,9 @@ import (
 	"time"
 
 	mqtt "github.com/eclipse/paho.mqtt.golang"
+	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
@@ -134,4 +136,43 @@ func TestAForbiddenTopicHoldsUpNoOther(t *testing.T) {
 	here.awaitLinks(running, `"moved":1`, `"undelivered":1`)
 	there.awaitReady("all", 1)
 	here.take("__undelivered", "no")
+}
+
+func TestNoMessagePassesOneThatAFullRemoteHasRefused(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	there.declare("full", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	there.declare("free", nil)
+	for _, name := range []string{"full", "free"} {
+		must(t, there.channel().QueueBind(name, "s."+name, "amq.topic", false, nil))
+	}
+	there.send("full", "old")
+	here := start(t, there.b.MQTT)
+	here.put("bridge", "up", `"uri":"mqtt://%s","version":"5","topics":[{"filter":"s/#"}]`, there.b.MQTT)
+	here.awaitLinks(running)
+	edge := connect(t, here.b.MQTT, "unused")
+	edge.say("s/full", "first")
+	here.awaitLinks(`"state":"waiting"`, "s/full")
+	edge.say("s/free", "second")
+	time.Sleep(time.Minute) // of simulated time
+	there.awaitReady("free", 0)
+	there.take("full", "old", "first")
+	there.take("free", "second")
+}
+
+func TestARetainedMessageTooManyHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := siteOf(t, harness.Start(t, harness.Options{Alone: true, Env: []string{remotesEnv(there.b.MQTT), "POLYLOG_MQTT_RETAINED_MAX=1"}}))
+	here.put("bridge", "down", `"uri":"mqtt://%s","version":"5","topics":[{"filter":"s/#","direction":"in"}]`, there.b.MQTT)
+	here.awaitLinks(running)
+	edge, centre := connect(t, here.b.MQTT, "s/#"), connect(t, there.b.MQTT, "unused")
+	centre.finish(centre.Publish("s/a", 1, true, "1"))
+	edge.hears("s/a=1")
+	centre.finish(centre.Publish("s/b", 1, true, "2"))
+	centre.say("s/c", "3")
+	edge.hears("s/c=3")
+	here.take("__undelivered", "2")
 }

@@ -19,15 +19,20 @@ func TestAnImportStartsOnlyTheLinksThatTheSourceHasGivenUp(t *testing.T) {
 		old.shovel(name, `"src-exchange":"amq.fanout","dest-queue":"`+name+`"`)
 	}
 	old.shovel("once", `"src-queue":"empty","dest-queue":"stays","src-delete-after":5`)
+	old.awaitCount(running, 3)
+	here.api("POST definitions?links=paused", `{"parameters":[{"vhost":"/","component":"bridge","name":"up",
+		"value":{"uri":"mqtt://`+old.b.MQTT+`","topics":[{"filter":"s/#"}]}}]}`)
 	line := fmt.Sprintf("import rabbitmq http://%s -queues kept", old.http)
 	admin.LoginSays(t, here.b, line, 0)
 	admin.LoginSays(t, here.b, "link list", 0, "queue moves in / paused", "queue stays in / paused", "it was imported")
 	old.api("DELETE shovels/vhost/%2F/moves", ``)
 	old.api("DELETE shovels/vhost/%2F/once", ``)
+	awaitWithout(old, "queues?columns=name", "shovel.moves.")
 	admin.LoginSays(t, here.b, line+" -finish", 0, "started the shovel 'moves'", "the shovel 'stays' in vhost '/' stays paused")
 	await(t, "the links", func() error {
 		return admin.CheckLogin(t, here.b, "link list", 0, "queue moves in / running", "queue empty in / queue stays in / paused", "fanout in / queue stays in / paused")
 	})
+	here.awaitCount("it was imported", 2) // the shovel that stays, and the bridge
 }
 
 func TestMosquittosConnectionsBecomeBridges(t *testing.T) {

@@ -1,6 +1,8 @@
 package links
 
 import (
+	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -212,16 +214,11 @@ func TestALocalLinkNeitherLosesNorRepeatsWhenLeadersDie(t *testing.T) {
 	s.shovel("b", `"src-queue":"middle","dest-queue":"out","src-prefetch-count":2`)
 	for range 2 {
 		s.awaitLinks(running)
-		list := s.api("GET polylog/links", ``)
-		for i, n := range nodes {
-			if strings.Contains(list, `"node":"`+n.Name+`"`) {
-				must(t, n.Kill())
-				s = siteOf(t, nodes[(i+1)%len(nodes)])
-				await(t, "a new leader", func() error { return admin.Writes(s.b) })
-				must(t, n.Start())
-				break
-			}
-		}
+		leader := s.awaitLeader(nodes)
+		must(t, nodes[leader].Kill())
+		s = siteOf(t, nodes[(leader+1)%len(nodes)])
+		await(t, "a new leader", func() error { return admin.Writes(s.b) })
+		must(t, nodes[leader].Start())
 	}
 	s.take("out", bodies...)
 	s.send("stream", "last")
@@ -239,10 +236,84 @@ func TestANewLeaderWaitsForWhatTheLostOneHeld(t *testing.T) {
 	s.send("in", "held", "ready")
 	s.shovel("s", `"src-queue":"in","dest-queue":"out"`)
 	s.awaitLinks("would exceed")
-	list := s.api("GET polylog/links", ``)
-	leader := slices.IndexFunc(nodes, func(n *harness.Broker) bool { return strings.Contains(list, `"node":"`+n.Name+`"`) })
+	leader := s.awaitLeader(nodes)
 	must(t, nodes[leader].Kill())
 	s = siteOf(t, nodes[(leader+1)%len(nodes)])
 	await(t, "a new leader", func() error { return admin.Writes(s.b) })
 	s.take("out", "full", "held", "ready")
+}
+
+// awaitLeader returns the index of the node that runs the links.
+func (s *site) awaitLeader(nodes []*harness.Broker) (leader int) {
+	s.t.Helper()
+	await(s.t, "the node of the links", func() error {
+		list := s.api("GET polylog/links", ``)
+		leader = slices.IndexFunc(nodes, func(n *harness.Broker) bool { return strings.Contains(list, `"node":"`+n.Name+`"`) })
+		if leader < 0 {
+			return fmt.Errorf("there is none in %s", list)
+		}
+		return nil
+	})
+	return leader
+}
+
+func TestAShovelsBacklogOutlastsItsExchangeAndAnEdit(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.amqp)
+	for i, from := range []*site{here, there} {
+		uri := []string{"amqp://", there.uri()}[i]
+		put := func(source string) {
+			here.put("shovel", "s", `"src-uri":%q,%s,"dest-uri":"amqp://","dest-queue":"out"`, uri, source)
+		}
+		collect := func(body string) {
+			from.api("PUT exchanges/%2F/own", `{"type":"fanout"}`)
+			time.Sleep(time.Minute) // of simulated time
+			here.awaitLinks(running)
+			here.api("POST polylog/links/%2F/shovel/s/pause", ``)
+			time.Sleep(time.Minute)
+			from.publish("own", "", text(body))
+		}
+		put(`"src-exchange":"own"`)
+		collect("stranded")
+		from.api("DELETE exchanges/%2F/own", ``)
+		here.api("POST polylog/links/%2F/shovel/s/resume", ``)
+		here.take("out", "stranded")
+		here.awaitLinks(`"state":"waiting"`, "'own'")
+
+		collect("kept")
+		put(`"src-queue":"other"`)
+		here.awaitLog(`leaves its queue "shovel.s.`)
+		time.Sleep(time.Minute)
+		from.publish("own", "", text("unbound"))
+		put(`"src-exchange":"own"`)
+		here.api("POST polylog/links/%2F/shovel/s/resume", ``)
+		here.awaitLinks(running)
+		from.publish("own", "", text("new"))
+		here.take("out", "kept", "new")
+		put(`"src-queue":"other"`)
+		awaitWithout(from, "queues?columns=name", "shovel.s.")
+		here.api("DELETE shovels/vhost/%2F/s", ``)
+	}
+}
+
+func TestAFederationDeletesNoQueueWithoutTheRight(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	s := start(t)
+	queue := "queues/v/" + url.PathEscape("federation: amq.fanout -> here:/:amq.fanout")
+	s.api("PUT cluster-name", `{"name":"here"}`)
+	s.api("PUT vhosts/v", ``)
+	s.api("PUT "+queue, `{"durable":true}`)
+	s.api("PUT users/ann", `{"password":"guest","tags":"policymaker"}`)
+	for _, vhost := range []string{"%2F", "v"} {
+		s.api("PUT permissions/"+vhost+"/ann", `{"configure":"","write":"","read":""}`)
+	}
+	s.as("ann", 201, "PUT parameters/federation-upstream/%2F/up", `{"value":{"uri":"amqp:///v"}}`)
+	s.api("PUT policies/%2F/p", `{"pattern":"^amq.fanout$","apply-to":"exchanges","definition":{"federation-upstream":"up"}}`)
+	s.awaitLinks("refused")
+	s.api("DELETE policies/%2F/p", ``)
+	s.awaitLog("may have left a queue")
+	s.as("guest", 200, "GET "+queue, ``)
 }

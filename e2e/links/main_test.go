@@ -99,6 +99,22 @@ func (s *site) awaitAPI(path string, texts ...string) {
 	await(s.t, path, func() error { return client.ExpectText(s.api("GET "+path, ``), texts...) })
 }
 
+func (s *site) awaitLog(texts ...string) {
+	s.t.Helper()
+	await(s.t, "the log", func() error { return client.ExpectText(strings.ReplaceAll(s.b.Log(), `\"`, `"`), texts...) })
+}
+
+// awaitCount waits until the list of links has a text n times.
+func (s *site) awaitCount(text string, n int) {
+	s.t.Helper()
+	await(s.t, "the links", func() error {
+		if list := s.api("GET polylog/links", ``); strings.Count(list, text) != n {
+			return fmt.Errorf("%s is not %d times in %s", text, n, list)
+		}
+		return nil
+	})
+}
+
 func (s *site) declare(name string, arguments amqp.Table) {
 	client.Declare(s.t, s.channel(), name, arguments)
 }

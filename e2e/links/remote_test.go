@@ -132,7 +132,7 @@ func aFederatedExchangeFollowsBindings(t *testing.T, here, there *site) {
 
 	// Another upstream for the same broker goes on with the backlog.
 	admin.LoginSays(t, here.b, "link pause up", 0)
-	here.awaitLinks(`"state":"paused"`)
+	there.awaitNoConsumer("federation: news -> here")
 	there.publish("news", "b.x", text("three"))
 	here.put("federation-upstream", "new", `"uri":%q`, there.uri())
 	admin.LoginSays(t, here.b, "link delete up", 0)
@@ -166,8 +166,15 @@ func aFederatedQueueServesWaitingConsumers(t *testing.T, here, there *site) {
 	if d := here.take("work", bodies...)[0]; d.Headers["x-received-from"] == nil {
 		t.Errorf("the message arrives as %+v", d)
 	}
-	await(t, "the end of the link's consumer", func() error {
-		q, err := there.channel().QueueDeclarePassive("work", true, false, false, false, nil)
+	there.awaitNoConsumer("work")
+}
+
+func (s *site) awaitNoConsumer(queue string) {
+	s.t.Helper()
+	await(s.t, "the end of the link's consumer", func() error {
+		ch := s.channel()
+		defer ch.Close()
+		q, err := ch.QueueDeclarePassive(queue, true, false, false, false, nil)
 		if err == nil && q.Consumers > 0 {
 			return fmt.Errorf("the upstream has %d consumers", q.Consumers)
 		}
@@ -287,4 +294,32 @@ func TestALinkLogsInByItsCertificate(t *testing.T) {
 	wary := start(t, secure.AMQP)
 	wary.put("shovel", "s", shovel, secure.AMQP)
 	wary.awaitLinks(`"state":"waiting"`, "certificate")
+}
+
+func TestAFormerUpstreamsQueueIsNamedInTheLog(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	a, b := start(t), start(t)
+	here := start(t, a.amqp, b.amqp)
+	here.api("PUT cluster-name", `{"name":"here"}`)
+	here.declare("reader", nil)
+	must(t, here.channel().QueueBind("reader", "", "amq.fanout", false, nil))
+	here.put("federation-upstream", "a", `"uri":%q`, a.uri())
+	here.put("federation-upstream", "b", `"uri":%q`, b.uri())
+	here.api("PUT policies/%2F/p", `{"pattern":"^amq.fanout$","apply-to":"exchanges","definition":{"federation-upstream-set":"all"}}`)
+	here.awaitCount(running, 2)
+	admin.LoginSays(t, here.b, "link pause a", 0)
+	time.Sleep(time.Minute) // of simulated time
+	if log := here.b.Log(); strings.Contains(log, "leaves its queue") {
+		t.Errorf("a pause gives a queue up: %s", log)
+	}
+	const queue = "federation: amq.fanout -> here"
+	admin.LoginSays(t, here.b, "link delete b", 0)
+	here.awaitLog(fmt.Sprintf("leaves its queue %q at %q", queue, b.amqp))
+
+	a.publish("amq.fanout", "", text("kept"))
+	here.put("federation-upstream", "a", `"uri":%q,"exchange":"amq.direct"`, a.uri())
+	here.awaitLog(fmt.Sprintf("leaves its queue %q in ", queue))
+	a.publish("amq.fanout", "", text("unbound"))
+	a.awaitReady(queue, 1)
 }

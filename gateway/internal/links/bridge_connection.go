@@ -46,6 +46,7 @@ type connection struct {
 	mu      sync.Mutex
 	sent    []*outgoing // and not confirmed, in order
 	refused []*outgoing // wait for another try
+	holdsUp bool        // no message may pass those
 	lastID  uint16
 	last    string // describes the last packet that was sent, without pings and acknowledgements
 }
@@ -252,6 +253,9 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 		if s.suspects > 0 { // one by one, the last packet is the one that the remote does not take
 			room = 1 - len(c.sent)
 		}
+		if c.holdsUp {
+			room = 0
+		}
 		c.mu.Unlock()
 		if ctx.Err() != nil && isIdle {
 			return nil
@@ -275,7 +279,10 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 		case <-retry:
 			c.mu.Lock()
 			s.putBack(c.refused)
-			c.refused, retry = nil, nil
+			if c.holdsUp { // the next new message waits for the answer to the last of these
+				s.suspects = max(s.suspects, len(c.refused)+1)
+			}
+			c.refused, c.holdsUp, retry = nil, false, nil
 			c.mu.Unlock()
 		case <-ping.C:
 			if err := c.write(wire.AppendPingreq(nil)); err != nil {
@@ -424,6 +431,7 @@ func (s *bridged) confirm(c *connection, f wire.Frame) error {
 	c.sent = slices.Delete(c.sent, i, i+1)
 	if why != nil { // the sender only appends
 		c.refused, o.refusedAt = append(c.refused, o), cmp.Or(o.refusedAt, s.accepted+1)
+		c.holdsUp = c.holdsUp || ack.Code != wire.NotAuthorized
 	}
 	c.mu.Unlock()
 	if why != nil {

@@ -255,10 +255,10 @@ func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 	return nil
 }
 
-// mayPass reports whether a refusal is not the fault of its message.
+// mayPass reports whether a refusal is not the fault of its message. One that lasts and concerns
+// only some messages, such as too many retained ones, must not hold up the others.
 func mayPass(err error) bool {
-	return errors.As(err, new(*access.RefusedError)) ||
-		slices.ContainsFunc([]error{session.ErrQueueFull, session.ErrRetained, session.ErrClosed, budget.ErrFull}, func(e error) bool { return errors.Is(err, e) })
+	return errors.As(err, new(*access.RefusedError)) || errors.Is(err, session.ErrQueueFull) || errors.Is(err, budget.ErrFull)
 }
 
 // keep stores a message in __undelivered, as AMQP's consumers see a message of MQTT.

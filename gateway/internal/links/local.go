@@ -44,12 +44,21 @@ func (s *local) declareQueue(ctx context.Context, name string, arguments message
 	return err
 }
 
-func (s *local) deleteQueue(ctx context.Context, name string) error {
+func (s *local) deleteQueue(ctx context.Context, name string, ifIdle bool) error {
 	if err := s.Queues.Allow(s.principal, access.Delete, name); err != nil {
 		return err
 	}
-	_, err := s.Queues.Delete(ctx, s.at.vhost, name, "", false, false)
+	_, err := s.Queues.Delete(ctx, s.at.vhost, name, "", ifIdle, ifIdle)
 	return err
+}
+
+func (s *local) hasReady(name string) bool {
+	q, err := s.Queues.Find(s.at.vhost, name, "")
+	if err != nil {
+		return false
+	}
+	n, err := q.Ready()
+	return err == nil && n > 0
 }
 
 func (s *local) hasExchange(ctx context.Context, name string) (bool, error) {

@@ -121,8 +121,13 @@ func (s *abroad) declareQueue(_ context.Context, name string, arguments message.
 	return second(ask[*wire.QueueDeclareOk](s, &wire.QueueDeclare{Queue: []byte(name), Durable: true, Arguments: arguments.Bytes()}))
 }
 
-func (s *abroad) deleteQueue(_ context.Context, name string) error {
-	return second(ask[*wire.QueueDeleteOk](s, &wire.QueueDelete{Queue: []byte(name)}))
+func (s *abroad) deleteQueue(_ context.Context, name string, ifIdle bool) error {
+	return second(ask[*wire.QueueDeleteOk](s, &wire.QueueDelete{Queue: []byte(name), IfUnused: ifIdle, IfEmpty: ifIdle}))
+}
+
+func (s *abroad) hasReady(name string) bool {
+	ok, err := ask[*wire.QueueDeclareOk](s, &wire.QueueDeclare{Queue: []byte(name), Passive: true})
+	return err == nil && ok.MessageCount > 0
 }
 
 func (s *abroad) hasExchange(_ context.Context, name string) (bool, error) {

@@ -153,13 +153,13 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 			wanted = append(wanted, linksOf(r.b, vhost)...)
 		}
 	}
-	active, owned := int64(0), map[string]string{}
+	active, owned := int64(0), map[string][]string{}
 	for _, l := range wanted {
 		if l.isActive() {
 			active++
 		}
 		if name := l.owns(); name != "" {
-			owned[name] = l.sourceAddress()
+			owned[name] = append(owned[name], l.sourceAddress())
 		}
 	}
 	r.active.Store(active)
@@ -183,7 +183,7 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 	for _, old := range former {
 		old.stop()
 		if leads {
-			r.running.Go(func() { old.cleanUp(ctx, owned) })
+			r.running.Go(func() { old.cleanUp(ctx, owned, false) })
 		}
 	}
 }

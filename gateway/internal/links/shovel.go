@@ -109,9 +109,37 @@ func (a *attempt) collect(ctx context.Context, from side) error {
 	if err := ensureQueue(ctx, from, a.ownQueue(), a.from.arguments, false); err != nil {
 		return err
 	}
-	bind := func() error { return from.bind(ctx, a.ownBinding()) }
-	if err := bind(); err != nil {
+	isDraining, err := a.bindOwn(ctx, from)
+	if err != nil {
 		return err
+	}
+	a.beside(ctx, func(ctx context.Context) error {
+		return a.keepBound(ctx, from, func() (err error) {
+			for {
+				if isDraining {
+					pause(ctx, lookStep)
+				}
+				if ctx.Err() != nil {
+					return nil
+				}
+				if isDraining, err = a.bindOwn(ctx, from); !isDraining {
+					return err
+				}
+			}
+		})
+	})
+	return nil
+}
+
+// bindOwn binds the shovel's own queue. A missing exchange is no error while that queue has
+// messages, which would otherwise be stranded.
+func (a *attempt) bindOwn(ctx context.Context, from side) (isDraining bool, err error) {
+	if err := from.bind(ctx, a.ownBinding()); err != nil {
+		if has, unsure := from.hasExchange(ctx, *a.from.exchange); has || unsure != nil || !from.hasReady(a.ownQueue()) {
+			return false, err
+		}
+		a.noteUnbound(err)
+		return true, nil
 	}
 	for _, b := range a.unwanted {
 		if err := from.unbind(ctx, b); err != nil {
@@ -119,8 +147,8 @@ func (a *attempt) collect(ctx context.Context, from side) error {
 		}
 	}
 	a.unwanted = nil
-	a.beside(ctx, func(ctx context.Context) error { return a.keepBound(ctx, from, bind) })
-	return nil
+	a.noteUnbound(nil)
+	return false, nil
 }
 
 // runShovel carries messages until it fails or is stopped.

@@ -19,7 +19,9 @@ type side interface {
 
 	hasQueue(ctx context.Context, name string) (bool, error)
 	declareQueue(ctx context.Context, name string, arguments message.Table) error // a durable one
-	deleteQueue(ctx context.Context, name string) error
+	// deleteQueue with ifIdle refuses a queue that has messages or consumers.
+	deleteQueue(ctx context.Context, name string, ifIdle bool) error
+	hasReady(name string) bool // is false also if that is not known
 	hasExchange(ctx context.Context, name string) (bool, error)
 	declareExchange(ctx context.Context, d exchange.Declaration) error
 	deleteExchange(ctx context.Context, name string) error

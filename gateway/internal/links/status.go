@@ -83,6 +83,7 @@ type meter struct {
 	isReady               bool
 	since                 time.Time // of the state
 	trouble               error
+	unbound               error     // why a shovel that still moves its backlog gets no new messages
 	troubled, busy        time.Time // when the trouble was last seen, and since when a batch is out
 	moved, kept, measured int64
 	rate                  float64
@@ -95,6 +96,16 @@ func (m *meter) reset() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.isReady, m.trouble, m.since, m.busy, m.backlog = false, nil, time.Now(), time.Time{}, nil
+	m.unbound = nil
+}
+
+func (m *meter) noteUnbound(why error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.trouble == nil && (m.unbound == nil) != (why == nil) {
+		m.since = time.Now()
+	}
+	m.unbound = why
 }
 
 // noteReady says that both ends are open. That alone ends no trouble, which may come
@@ -229,6 +240,8 @@ func (r *run) status() Status {
 		s.Reason, s.IsStuck = printable.Shorten(r.trouble.Error(), reasonMax), errors.As(r.trouble, new(unlistedError))
 	case !r.busy.IsZero() && time.Since(r.busy) > silentTime:
 		s.Reason, since = "the target does not confirm, as when it is short of memory or disk space", r.busy
+	case r.unbound != nil:
+		s.Reason = printable.Shorten(r.unbound.Error(), reasonMax)
 	case r.isReady:
 		s.State, s.Reason = Running, ""
 	}

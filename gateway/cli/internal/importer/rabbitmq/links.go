@@ -34,7 +34,8 @@ func (r *RabbitMQ) startLinks(ctx context.Context, file definitions) error {
 	for _, s := range here {
 		id := identity{Vhost: s.Vhost, Name: s.Name, Component: s.Component}
 		isImported := slices.ContainsFunc(file.identities("vhosts"), func(v identity) bool { return v.Name == s.Vhost })
-		if s.Reason != links.Imported || !isImported || seen[id] {
+		// A bridge has come from Mosquitto, which may still run it.
+		if s.Reason != links.Imported || s.Component == links.Bridge || !isImported || seen[id] {
 			continue
 		}
 		seen[id] = true
