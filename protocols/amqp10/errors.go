@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
@@ -84,7 +85,7 @@ func conditionOf(err error) string {
 		is[*exchange.InequivalentError](err), is[*exchange.ArgumentError](err), is[*exchange.InUseError](err),
 		is[*exchange.TypeError](err), is[*publish.SchemaError](err), is[*topic.MisfitError](err):
 		return wire.PreconditionFailed
-	case is[*queue.LimitError](err), is[*publish.FullError](err), is[*publish.OverflowError](err),
+	case is[*queue.LimitError](err), is[*publish.FullError](err), is[*publish.OverflowError](err), is[*amqpconn.TxLimitError](err),
 		is[*logstore.DiskFullError](err), is[*logstore.LimitError](err), errors.Is(err, budget.ErrFull):
 		return wire.ResourceLimitExceeded
 	case is[*message.TooLargeError](err):
