@@ -18,6 +18,10 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api/rabbitmq"
 )
 
+// ownClient does not use the default transport, whose connections each httptest server closes at
+// its end. That can fail a parallel test's request whose answer has no body.
+var ownClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
 var recordAnswers = flag.Bool("record", false, "write the answers of the HTTP routes to "+answersFile)
 
 const (
@@ -165,7 +169,7 @@ func (b *broker) send(user, request, body string) (*http.Response, []byte) {
 	} else if user != "" {
 		req.SetBasicAuth(user, "guest")
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := ownClient.Do(req)
 	if err != nil {
 		b.t.Fatal(err)
 	}

@@ -203,7 +203,7 @@ func TestGuestThroughAProxyIsAProblem(t *testing.T) {
 		r, err := http.NewRequest("GET", "http://"+login+"@"+b.Addresses()["http"]+"/api/whoami", nil)
 		b.must(err)
 		r.Header.Set("X-Forwarded-For", "192.0.2.1")
-		answer, err := http.DefaultClient.Do(r)
+		answer, err := ownClient.Do(r)
 		b.must(err)
 		answer.Body.Close()
 	}

@@ -50,7 +50,7 @@ func (b registryBroker) call(listener, user, method, path, body string) (status 
 	if b.must(err); user != "" {
 		req.SetBasicAuth(user, user)
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := ownClient.Do(req)
 	b.must(err)
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)

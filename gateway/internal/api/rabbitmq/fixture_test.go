@@ -29,6 +29,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
+// ownClient does not use the default transport, whose connections each httptest server closes at
+// its end. That can fail a parallel test's request whose answer has no body.
+var ownClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
 // fixture is the API on a log of its own, and a user who calls it. Every password is "guest".
 type fixture struct {
 	*stats.Stats
@@ -95,7 +99,7 @@ func (f fixture) want(status int, request, body string, texts ...string) string 
 	if f.change != nil {
 		f.change(req)
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := ownClient.Do(req)
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func TestAPolicyWarnsOfWhatSkipsIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		req.SetBasicAuth("guest", "guest")
-		res, err := http.DefaultClient.Do(req)
+		res, err := ownClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,6 +19,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
+// ownClient does not use the default transport, whose connections each httptest server closes at
+// its end. That can fail a parallel test's request whose answer has no body.
+var ownClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
 // registryBroker is a broker with a schema registry.
 type registryBroker struct {
 	*gateway.Gateway
@@ -88,7 +92,7 @@ func (b registryBroker) call(method, path, body string) (status int, answer stri
 	req, err := http.NewRequestWithContext(b.t.Context(), method, "http://"+b.Addresses()["http"]+path, strings.NewReader(body))
 	b.must(err)
 	req.SetBasicAuth("guest", "guest")
-	res, err := http.DefaultClient.Do(req)
+	res, err := ownClient.Do(req)
 	b.must(err)
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)

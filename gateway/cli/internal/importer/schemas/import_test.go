@@ -77,7 +77,7 @@ func (b registryBroker) importSchemas(source, vhost string, dryRun bool, warning
 		}
 		return []byte(answer), nil
 	}
-	s := Schemas{Job: job, Vhost: vhost, URL: source, User: "guest", Password: "guest", Client: http.DefaultClient}
+	s := Schemas{Job: job, Vhost: vhost, URL: source, User: "guest", Password: "guest", Client: ownClient}
 	summary, err := s.Run(b.t.Context())
 	b.must(err)
 	if len(warnings) > 0 {
