@@ -56,6 +56,10 @@ type connection struct {
 	consuming    consuming
 	transactions transactions
 
+	// passesUploads says that the present request need not wait for the uploads that are under way.
+	passesUploads bool
+	awaiting      sync.WaitGroup // the goroutines of requests that are put off
+
 	unfinished int // bytes of messages that are half received, over all links
 
 	mu sync.Mutex // guards what changes through show
@@ -120,6 +124,7 @@ type frame struct {
 	channel      uint16
 	performative wire.Performative
 	payload      []byte
+	body         []byte // has the performative and the payload
 }
 
 // nextFrame returns the next frame that is no heartbeat. After ErrEvents it can be called again.
@@ -140,8 +145,8 @@ func (c *connection) nextFrame(typ uint8) (f frame, err error) {
 			return f, raise(wire.FramingError, "a frame has type %d where type %d is due", h.Type, typ)
 		}
 		if h.BodyAt < h.Size {
-			f.channel = h.Channel
-			f.performative, f.payload, err = c.decoder.Decode(b[h.BodyAt:])
+			f.channel, f.body = h.Channel, b[h.BodyAt:]
+			f.performative, f.payload, err = c.decoder.Decode(f.body)
 			return f, err
 		}
 	}
@@ -155,10 +160,18 @@ func (c *connection) take(f frame) error {
 			c.srv.o.log.Infof("connection %s: the client closes it: %.300q", c.Name, p.Error.Error())
 		}
 		for _, s := range c.sessions {
+			if err := s.resume(); err != nil {
+				return err
+			}
 			s.leaves = p.Error == nil
 		}
 		return errClosed
 	case *wire.Begin:
+		if s := c.sessions[f.channel]; s != nil { // its end may be put off
+			if err := s.resume(); err != nil {
+				return err
+			}
+		}
 		return c.begin(f.channel, p)
 	}
 	s := c.last
@@ -168,7 +181,7 @@ func (c *connection) take(f frame) error {
 		}
 		c.last = s
 	}
-	return s.fail(s.take(f))
+	return s.request(f)
 }
 
 // write sends a frame that belongs to no session.

@@ -39,6 +39,7 @@ func (c *connection) end(err error) {
 		c.takeDown(queue.ConnectionLost)
 		c.pulse.Stop()
 	}
+	c.awaiting.Wait() // a late event would end the linger
 	c.SetReceived(0)
 	c.publisher.Release()
 	c.closeSocket(errors.Is(err, errClosed) || errors.Is(err, errRefused) || is[*wire.Error](err))

@@ -45,6 +45,7 @@ type broker struct {
 	table   *access.Table
 	clients stream.Registry
 
+	handlers      sync.WaitGroup
 	groupWarnings atomic.Int64 // of the queues
 	topicWarnings atomic.Int64 // of names that are a queue and a topic
 	tuning        sync.Mutex   // orders a change of the server's fields before the next connection
@@ -56,6 +57,14 @@ func startBroker(t testing.TB, change ...func(*Options)) *broker {
 }
 
 func startOn(t testing.TB, lo logstore.Options, change ...func(*Options)) *broker {
+	t.Helper()
+	b := newBroker(t, lo, change...)
+	b.listen()
+	return b
+}
+
+// newBroker returns a broker without a listener. Its sockets are pipes, as simulated time needs.
+func newBroker(t testing.TB, lo logstore.Options, change ...func(*Options)) *broker {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
@@ -101,7 +110,7 @@ func startOn(t testing.TB, lo logstore.Options, change ...func(*Options)) *broke
 	}
 	b.server, err = New(o)
 	b.check(err)
-	b.listen()
+	t.Cleanup(b.stop)
 	return b
 }
 
@@ -109,27 +118,49 @@ func (b *broker) listen() {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	b.check(err)
 	b.addr = listener.Addr().String()
-	var handlers sync.WaitGroup
-	handlers.Go(func() {
+	b.handlers.Go(func() {
 		for {
 			sock, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			b.tune(func() { handlers.Go(func() { b.server.Handle(sock, nil) }) })
+			b.serve(sock)
 		}
 	})
-	b.t.Cleanup(func() {
-		listener.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
-		defer cancel()
-		if err := b.server.Drain(ctx); err != nil {
-			b.t.Errorf("draining: %v", err)
-		}
-		handlers.Wait()
-		b.checkNothingIsLeft()
-		b.check(b.store.Close())
-	})
+	b.t.Cleanup(func() { listener.Close() })
+}
+
+func (b *broker) serve(sock net.Conn) {
+	b.tune(func() { b.handlers.Go(func() { b.server.Handle(sock, nil) }) })
+}
+
+// socket returns a client's end of a new connection.
+func (b *broker) socket() net.Conn {
+	b.t.Helper()
+	if b.addr == "" {
+		ours, theirs := net.Pipe()
+		b.serve(local{theirs})
+		return ours
+	}
+	sock, err := net.Dial("tcp", b.addr)
+	b.check(err)
+	return sock
+}
+
+// local is a pipe whose client seems to be on the broker's machine, as guest must be.
+type local struct{ net.Conn }
+
+func (local) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
+
+func (b *broker) stop() {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if err := b.server.Drain(ctx); err != nil {
+		b.t.Errorf("draining: %v", err)
+	}
+	b.handlers.Wait()
+	b.checkNothingIsLeft()
+	b.check(b.store.Close())
 }
 
 func (b *broker) checkNothingIsLeft() {

@@ -161,11 +161,16 @@ func (s *session) detach(d *wire.Detach) error {
 }
 
 func (l *link) close(why queue.Why) {
-	if in, ok := l.end.(*inbound); ok && in.publishes {
-		l.s.c.publisher.Flush() // after a failure the publisher ends the connection
+	if l.publishes() {
+		l.s.flushOwn()
 	}
 	l.release(why)
 	l.deleteOwnQueue()
+}
+
+func (l *link) publishes() bool {
+	in, ok := l.end.(*inbound)
+	return ok && in.publishes
 }
 
 // release silences the link and its endpoint, once.

@@ -10,8 +10,11 @@ import (
 // the methods in this file.
 
 // settled waits until all that the connection has published and settled so far is committed.
-func (c *connection) settled() error {
-	if err := c.publisher.Flush(); err != nil {
+func (c *connection) settled() error { return c.settledPast(c.passesUploads) }
+
+// settledPast is settled, but may leave out the publishes that wait for an upload.
+func (c *connection) settledPast(uploads bool) error {
+	if err := c.flush(uploads); err != nil {
 		return err
 	}
 	for _, s := range c.sessions {

@@ -24,8 +24,7 @@ type peer struct {
 
 func (b *broker) connect() *peer {
 	b.t.Helper()
-	sock, err := net.Dial("tcp", b.addr)
-	b.check(err)
+	sock := b.socket()
 	b.t.Cleanup(func() { sock.Close() })
 	sock.SetDeadline(time.Now().Add(patience))
 	return &peer{broker: b, sock: sock, in: bufio.NewReader(sock)}

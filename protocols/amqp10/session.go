@@ -31,6 +31,7 @@ type session struct {
 	// refuses messages while it is full.
 	hasRequeued, mayBeRefused bool
 	order                     amqpconn.Order // of its publishes
+	putOff                    *putOff        // nil unless a request waits for uploads
 
 	nextIncomingID atomic.Uint32 // the transfer-id of the client's next frame
 	sinceWindow    int           // transfer frames since the reader renewed the window
@@ -148,7 +149,7 @@ func (s *session) end(e *wire.Error) {
 	if s.silent {
 		return
 	}
-	s.c.publisher.Flush() // after a failure the publisher ends the connection
+	s.flushOwn()
 	s.silence()
 	s.release(requeueReason(e))
 	for _, l := range s.links {

@@ -28,6 +28,8 @@ type transaction struct {
 	published amqpconn.Spool[routing]
 	bytes     int   // of published and annotated, as the limits count them
 	failure   error // the first reason for which the transaction can only roll back
+	// spansSessions says that a session other than the coordinator's has published in it.
+	spansSessions bool
 
 	// One holder commits atomically, so all settled deliveries are of one session. They are out of its
 	// ledger, and count as unsettled until the transaction ends.
@@ -109,6 +111,7 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	if err != nil {
 		return p.refuse(d, err)
 	}
+	tx.spansSessions = tx.spansSessions || p.l.s != tx.of.l.s
 	// A server cannot know that its caller has left, and a rollback would only bring the request back.
 	needsNoQueue := p.target.isTopic || p.target.isTemporary()
 	if to := &c.intake.route; len(to.Queues) == 0 && !needsNoQueue {
@@ -269,7 +272,7 @@ func (tx *transaction) commit() error {
 	if tx.failure != nil {
 		return tx.failure
 	}
-	if err := c.settled(); err != nil {
+	if err := c.settledPast(!tx.spansSessions && c.publisher.Uploads(&tx.of.l.s.order) == nil); err != nil {
 		return err
 	}
 	messages, unroutable, err := c.routeAll(&tx.published)
