@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -75,14 +76,23 @@ func ParseWriter(b []byte) (w Writer, err error) {
 type Roster struct {
 	Writers map[string]*Writer
 	Members map[string]Member
-	pieces  map[string][]byte // of proposals that are not whole yet
+	pieces  map[string]pieces
 	// recollected is the number of each writer's last chunk that was read again.
 	recollected map[string]uint64
 }
 
+// pieces are those of a proposal that is not whole yet. They are joined once, because a growing
+// slice would copy a large proposal five times while all later proposals wait.
+type pieces struct {
+	all   [][]byte
+	bytes int
+}
+
+func (p pieces) with(piece []byte) pieces { return pieces{append(p.all, piece), p.bytes + len(piece)} }
+
 // New returns the roster of a log without chunks.
 func New() *Roster {
-	return &Roster{Writers: map[string]*Writer{}, Members: map[string]Member{}, pieces: map[string][]byte{}, recollected: map[string]uint64{}}
+	return &Roster{Writers: map[string]*Writer{}, Members: map[string]Member{}, pieces: map[string]pieces{}, recollected: map[string]uint64{}}
 }
 
 // Load reads the roster that a log holds.
@@ -161,7 +171,8 @@ func (r *Roster) Judge(c *Chunk) verdict {
 }
 
 // Take takes in an accepted chunk at a sequence of the stream, and returns what changes in the log
-// with it. whole is the proposal that its last piece has completed.
+// with it. whole is the proposal that its last piece has completed. The chunk's bytes must not
+// change afterwards.
 func (r *Roster) Take(c *Chunk, sequence uint64) (ops []logstore.Op, whole []byte, err error) {
 	w := r.Writers[c.Writer]
 	if c.Kind == KindJoin {
@@ -177,12 +188,12 @@ func (r *Roster) Take(c *Chunk, sequence uint64) (ops []logstore.Op, whole []byt
 		if w.Parts == 0 {
 			w.Parts = sequence
 		}
-		if len(r.pieces[c.Writer])+len(c.Body) > logstore.MaxTxn+logstore.MaxTxn/8 {
+		if r.pieces[c.Writer].bytes+len(c.Body) > logstore.MaxTxn+logstore.MaxTxn/8 {
 			return nil, nil, fmt.Errorf("%w: a proposal of more than %d bytes", ErrBadChunk, logstore.MaxTxn)
 		}
-		r.pieces[c.Writer] = append(r.pieces[c.Writer], c.Body...)
+		r.pieces[c.Writer] = r.pieces[c.Writer].with(c.Body)
 	case KindLast:
-		whole = append(r.pieces[c.Writer], c.Body...)
+		whole = bytes.Join(r.pieces[c.Writer].with(c.Body).all, nil)
 		delete(r.pieces, c.Writer)
 		w.Parts = 0
 	case KindGone, KindLeave, KindForget:
@@ -315,7 +326,7 @@ func (r *Roster) Recollect(c *Chunk, sequence uint64) {
 	}
 	r.recollected[c.Writer] = c.Number
 	if c.Kind == KindPart {
-		r.pieces[c.Writer] = append(r.pieces[c.Writer], c.Body...)
+		r.pieces[c.Writer] = r.pieces[c.Writer].with(c.Body)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"maps"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -219,4 +220,31 @@ func (r *Roster) live() (ms []Member) {
 		}
 	}
 	return ms
+}
+
+// The test is not parallel, because it counts what the whole process allocates.
+func TestTheLastPieceCopiesItsProposalOnce(t *testing.T) {
+	const count, size = 16, 512 << 10
+	r, chunks := New(), []Chunk{entry(t, KindJoin, "a", 1, 1, 7, []byte("{}"))}
+	var want []byte
+	for i := range count {
+		k, piece := KindPart, bytes.Repeat([]byte{byte(i)}, size)
+		if i == count-1 {
+			k = KindLast
+		}
+		chunks, want = append(chunks, entry(t, k, "a", 1, uint64(i+2), 7, piece)), append(want, piece...)
+	}
+	var before, after runtime.MemStats
+	var whole []byte
+	runtime.ReadMemStats(&before)
+	for i := range chunks {
+		var err error
+		if _, whole, err = r.Take(&chunks[i], uint64(i+1)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; !bytes.Equal(whole, want) || allocated > count*size*3/2 {
+		t.Errorf("a proposal of %d bytes comes as %d, for which %d were allocated", len(want), len(whole), allocated)
+	}
 }
