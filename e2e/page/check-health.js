@@ -44,6 +44,13 @@ scene('a queue that is only read has no Out, in the lists and in its own view', 
   await api('DELETE', ['queues', '/', 'stuck'])
 })
 
+scene('the overview marks a long queue that nobody consumes', async tab => {
+  await fill(await amqp(), 'forgotten', numbered(5000))
+  await tab.go('')
+  await tab.seesSoon(/forgotten ?no consumers 0 5,000/, tab.card('Longest queues'))
+  await api('DELETE', ['queues', '/', 'forgotten'])
+})
+
 scene('Out of a topic counts what MQTT subscribers get', async tab => {
   const device = await mqtt('gauge')
   await device.subscribeAsync('gauges/#')
@@ -114,7 +121,8 @@ scene('Queues lists no topics, and marks durability, TTL and dead letters, also 
   await tab.sees(/^Queues .*D TTL Lim B DLX/, tab.main.locator('.heading'))
   await tab.sees(/max-length-bytes 5\.0 MiB argument message-ttl 1 min 30 s argument/, tab.card('Settings'))
   await tab.go('topics', '/', 'marked-topic')
-  await tab.sees(/retention\.bytes -1 default retention\.ms 7 days default/, tab.card('Settings'))
+  await tab.sees(/bytes unlimited default local\.retention\.ms as tier\.local_time default/, tab.card('Settings'))
+  await tab.sees(/retention\.bytes unlimited default retention\.ms 7 days default/, tab.card('Settings'))
   await api('DELETE', ['policies', '/', 'marks'])
 })
 
@@ -133,6 +141,9 @@ scene('the links of RabbitMQ open the right views, and a connection has its chan
     [/linked \^none\$ .*expires = 30 min/, 'policies', '/', 'linked'],
     [/^Access .*Vhosts/, 'vhosts', '/'],
     ['Overview', 'nodes', 'rabbit@old'],
+    [/^Links/, 'shovels'],
+    [/^Links/, 'federation-upstreams', '/', 'old'],
+    ['This page has no such view', 'feature-flags'],
   ]) {
     await tab.go(...parts)
     await tab.sees(wanted)

@@ -80,7 +80,7 @@ check('the overview says how many failures a cluster can tolerate', async () => 
 check('the overview tells of a node that a cluster has lost', async () => {
   await stage('cluster/stop-n3')
   await cluster.seesSoon(/tolerates no failure.*n3 down/, cluster.card('Nodes'))
-  await cluster.seesSoon('n3', cluster.main.locator('.notice'))
+  await cluster.seesSoon(/(?<!n3: )Node n3 is not running/i, cluster.main.locator('.notice'))
 })
 
 check('without a majority, the page shows what the node knows, and says so', async () => {

@@ -186,6 +186,8 @@ declare namespace Api {
   interface Queue extends Named, Lifetime {
     type: string
     messages: number
+    messages_ready: number
+    messages_unacknowledged: number
     consumers: number
     message_stats?: { publish_details?: Rate }
     consumer_details?: Consumer[]

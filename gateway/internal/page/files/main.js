@@ -4,12 +4,12 @@
 // is a function that loads its figures and returns a function that draws them (app/visit.js).
 
 import { here } from './app/address.js'
-import { Refusal } from './app/api.js'
 import { showFrame } from './app/frame.js'
 import { logIn } from './app/login.js'
 import { fromRabbitMQ } from './app/rabbitmq-links.js'
 import { restoreTheme } from './app/theme.js'
 import { reload, Visit } from './app/visit.js'
+import { empty, heading } from './parts/blocks.js'
 import { closeDialog } from './parts/dialog.js'
 import { toast } from './parts/toast.js'
 import { findView, sections } from './views/sections.js'
@@ -19,7 +19,13 @@ await logIn()
 const frame = showFrame(sections)
 
 /** @type {View} */
-const unknown = () => Promise.reject(new Refusal(404, 'no such view'))
+const unknown = async () => () => [
+  heading('Not found'),
+  empty(
+    'There is nothing at this address',
+    'This page has no such view. The command polylog may do what you look for.',
+  ),
+]
 
 async function open() {
   const translated = fromRabbitMQ(here().parts)

@@ -83,6 +83,7 @@ export const plain = value => (typeof value === 'string' && value !== '' ? value
 /** The names of settings, arguments and policy keys whose numbers are milliseconds, or bytes. */
 const inMillis = /[.-](ms|ttl)$|^(x-)?(expires|consumer-timeout|delayed-retry-m(in|ax))$/
 const inBytes = /[.-]bytes$/
+const isRetention = /^(x-)?(local[.-])?retention[.-](ms|bytes)$/
 
 /** @type {[string, number][]} */
 const timeUnits = [
@@ -103,13 +104,15 @@ export function exactDuration(ms) {
 }
 
 /**
- * Returns the value of a setting, with its unit if it is a time or a size. A negative number has a
- * meaning of its own in each setting, and stays as it is.
+ * Returns the value of a setting, with its unit if it is a time or a size. A negative retention
+ * is put into words. Any other negative number stays as it is.
  * @param {string} name
  * @param {unknown} value
  */
 export function inUnits(name, value) {
   const text = plain(value)
+  if (text === '-1' && isRetention.test(name)) return 'unlimited'
+  if (text === '-2' && isRetention.test(name)) return inMillis.test(name) ? 'as tier.local_time' : 'unlimited'
   if (!/^\d+$/.test(text)) return text
   const n = Number(text)
   if (!inMillis.test(name) && !inBytes.test(name)) return text

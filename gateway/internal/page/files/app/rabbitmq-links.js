@@ -18,7 +18,15 @@ export function fromRabbitMQ([list, ...names]) {
       return address(['policies'], { vhost: names[0], filter: names[1] })
     case 'vhosts/1':
       return address(['vhosts'], { filter: names[0] })
+    case 'shovels/0':
+    case 'dynamic-shovels/0':
+    case 'dynamic-shovels/2':
+    case 'federation/0':
+    case 'federation-upstreams/0':
+    case 'federation-upstreams/2':
+      return address(['links'])
     case 'nodes/1':
+    case 'cluster-name/0':
       return address([])
     default:
       return undefined

@@ -39,7 +39,7 @@ export function featureMarks(q, settings) {
 
 /**
  * Says why a queue with waiting messages hands none out, unless it was told not to.
- * @param {Api.Depths} q
+ * @param {Pick<Api.Depths, 'ready' | 'unacknowledged' | 'consumers' | 'paused' | 'moved_to'>} q
  * @param {string} kind
  * @param {number | undefined} out messages a second
  */

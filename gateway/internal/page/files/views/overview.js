@@ -5,7 +5,7 @@ import { get } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { bytes, count, moment, number, rate, short, sum } from '../app/format.js'
 import { badge, card, figures, groupLink, heading, notice, topicLink } from '../parts/blocks.js'
-import { growth } from '../parts/health.js'
+import { growth, stuckBadge } from '../parts/health.js'
 import { icon } from '../parts/icons.js'
 import { plot } from '../parts/plot.js'
 import { table } from '../parts/table.js'
@@ -121,7 +121,7 @@ function clockProblems(time, asked, answered) {
 function problem(p) {
   const manual = p.manual && [' See ', h('code', p.manual), '.']
   const since = p.counted_since_ms !== undefined && ` Counted since ${moment(p.counted_since_ms)}.`
-  const what = [p.node && `${p.node}: `, p.problem, since]
+  const what = [p.node && !p.problem.startsWith(`Node ${p.node} `) && `Node ${p.node}: `, p.problem, since]
   return notice(p.severity === 'error' ? 'bad' : 'warn', what, [p.next_step, manual])
 }
 
@@ -158,7 +158,7 @@ function plots({ protocols = {}, history, backlog = 0, nodes = [], fullest_node 
     plot({
       title: 'Backlog',
       tone: 'ready',
-      series: [{ name: 'messages', values: history?.backlog, now: backlog }],
+      series: [{ name: 'in queues', values: history?.backlog, now: backlog }],
       write: short,
       time,
     }),
@@ -196,12 +196,20 @@ function nodesCard(nodes, tolerates) {
   return card('Nodes', [rows, tolerates && h('footer', [...tolerates.reasons, ...copies].join('; '))], verdict)
 }
 
+/** @param {Api.Queue} q */
+const stuckBadgeOf = q =>
+  stuckBadge(
+    { ...q.polylog, ready: q.messages_ready, unacknowledged: q.messages_unacknowledged, consumers: q.consumers },
+    'queue',
+    q.polylog.out_rate,
+  )
+
 /** @param {Api.Queue[]} queues */
 const longestCard = queues =>
   card(
     'Longest queues',
     table(queues, [
-      { title: 'Queue', cell: q => [topicLink(q.vhost, q.name), stateBadges(q.polylog)] },
+      { title: 'Queue', cell: q => [topicLink(q.vhost, q.name), stateBadges(q.polylog), stuckBadgeOf(q)] },
       { title: 'Consumers', look: 'number', cell: q => number(q.consumers) },
       { title: 'Messages', look: 'number', cell: q => number(q.messages) },
     ]),
