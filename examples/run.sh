@@ -15,7 +15,7 @@ quick_start='-XX:+UseSerialGC -XX:TieredStopAtLevel=1'
 case ${1:-} in
 java)
 	install_jars examples e2e/clients/spring/pom.xml bin/clients/spring >&2
-	exec java $quick_start -Dslf4j.internal.verbosity=ERROR -cp 'bin/clients/spring/*' examples/java/Orders.java
+	exec java $quick_start -cp 'bin/clients/spring/*' examples/java/Orders.java
 	;;
 jms)
 	install_jars examples e2e/clients/jms/pom.xml bin/clients/jms >&2
