@@ -2,7 +2,9 @@ package api
 
 import (
 	"bytes"
+	"encoding/json"
 	"slices"
+	"unicode"
 )
 
 // jsonSpace is the white space of JSON.
@@ -15,6 +17,9 @@ func refuseSyntax(text []byte, at int) error {
 	begins := func(prefixes ...string) bool {
 		return slices.ContainsFunc(prefixes, func(p string) bool { return bytes.HasPrefix(rest, []byte(p)) })
 	}
+	ends := func(suffixes ...string) bool {
+		return slices.ContainsFunc(suffixes, func(s string) bool { return bytes.HasSuffix(before, []byte(s)) })
+	}
 	const trailingComma = ": JSON allows no trailing comma; remove it"
 	cause := ""
 	switch {
@@ -22,12 +27,16 @@ func refuseSyntax(text []byte, at int) error {
 		cause = `: a backslash in a text must be written twice`
 	case begins("//", "/*", "#"):
 		cause = ": JSON allows no comments; remove this one"
-	case begins("}", "]") && bytes.HasSuffix(before, []byte(",")):
+	case begins("}", "]") && ends(","):
 		at, cause = len(before)-1, trailingComma
 	case string(bytes.TrimRight(rest, jsonSpace)) == ",":
 		cause = trailingComma
 	case begins("'", "“", "”", "„", "‘"):
 		cause = `: JSON needs straight double quotes`
+	case bytes.IndexFunc(rest, unicode.IsLetter) == 0 && ends("{", "[", ",", ":"):
+		cause = ": names and texts need double quotes, and true, false and null are in lower case"
+	case begins(`"`, "{", "[") && len(before) < at && !ends("{", "[", ",", ":") && !json.Valid(before):
+		cause = ": a comma or a colon is missing before this place"
 	}
 	line, column := 1+bytes.Count(text[:at], []byte("\n")), at-bytes.LastIndexByte(text[:at], '\n')
 	return BadRequest("not valid JSON at line %d, column %d%s", line, column, cause)
