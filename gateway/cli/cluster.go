@@ -243,6 +243,9 @@ func runClusterAdd(ctx context.Context, env Env, args []string) int {
 		}
 		select {
 		case <-ctx.Done():
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return env.Failed(fmt.Errorf("the wait for node '%s' was interrupted; it can still join", name))
+			}
 			return env.Failed(fmt.Errorf("node '%s' has not joined within %v", name, *wait))
 		case <-time.After(time.Second):
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -45,5 +46,30 @@ func TestStatusDoesNotLetAStartingNodeLead(t *testing.T) {
 	err := printStatus(&out, &cluster.Status{Leader: "n2", Members: []cluster.MemberStatus{n2}})
 	if got := out.String(); err != nil || !strings.Contains(got, "starting") || strings.Contains(got, "leads") {
 		t.Errorf("got %v and\n%s", err, got)
+	}
+}
+
+// interrupter ends a context at the first write, as a user does who presses Ctrl-C on reading it.
+type interrupter struct {
+	strings.Builder
+	interrupt context.CancelFunc
+}
+
+func (i *interrupter) Write(p []byte) (int, error) {
+	i.interrupt()
+	return i.Builder.Write(p)
+}
+
+func TestAnInterruptedAddDoesNotClaimATimeout(t *testing.T) {
+	t.Parallel()
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) }))
+	defer node.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	out := &interrupter{interrupt: cancel}
+	args := []string{"add", "n4", "127.0.0.1:7004", "-http", node.Listener.Addr().String()}
+	status := Dispatch(ctx, Env{Stdout: out, Stderr: out}, clusterCommands(), args)
+	if status != ExitFailed || !strings.Contains(out.String(), "was interrupted") {
+		t.Errorf("the exit status is %d, after:\n%s", status, out)
 	}
 }
