@@ -9,7 +9,6 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // A quorum queue of RabbitMQ up to 4.2 counts every return of a message, and drops the message when
@@ -134,7 +133,7 @@ func (r *RabbitMQ) lowerLimits(file definitions) {
 		}
 	}
 	for _, p := range slices.DeleteFunc(policies, func(p policy) bool { return p.Definition.DeliveryLimit == nil }) {
-		mayMatch := mayMatcher("(?:)" + p.Pattern) // unlike a permission, an empty pattern matches all
+		mayMatch := mayMatcher(compilePolicyPattern(p.Pattern))
 		for _, q := range r.queues {
 			if q.vhost == p.Vhost && mayMatch(q.name) {
 				q.deliveryLimit = min(q.deliveryLimit, deliveryLimitOf(p.Definition.DeliveryLimit))
@@ -143,10 +142,9 @@ func (r *RabbitMQ) lowerLimits(file definitions) {
 	}
 }
 
-// mayMatcher returns a function that is false only for the names that a permission's expression
-// surely does not match.
-func mayMatcher(pattern string) func(name string) bool {
-	matches, invalid := access.CompilePattern(pattern)
+// mayMatcher takes the outcome of compiling a pattern. The function that it returns is false only
+// for the names that the pattern surely does not match.
+func mayMatcher(matches func(string) (bool, error), invalid error) func(name string) bool {
 	return func(name string) bool {
 		if invalid != nil {
 			return true

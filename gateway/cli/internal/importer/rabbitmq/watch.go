@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // queueFacts is what a management API tells of a queue.
@@ -209,7 +210,7 @@ func (r *RabbitMQ) foreseeUnreadable(file definitions) {
 		if p.User != r.User {
 			continue
 		}
-		mayRead := mayMatcher(p.Read)
+		mayRead := mayMatcher(access.CompilePattern(p.Read))
 		for _, q := range r.queues {
 			if q.vhost == p.Vhost && (q.left > 0 || q.isStream || r.Follow) && !mayRead(q.name) {
 				r.leaveQueue(q, fmt.Errorf("the user %q may not read it at the source", r.User))
