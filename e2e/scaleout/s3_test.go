@@ -25,7 +25,6 @@ type mockS3 struct {
 	uploaded            atomic.Int64 // bytes
 }
 
-// listen serves at an IP address until the test ends, and returns the endpoint.
 func (s *mockS3) deleteBatch(w io.Writer, request io.Reader) {
 	type entry struct{ Key string }
 	var asked struct{ Object []entry }
@@ -39,6 +38,7 @@ func (s *mockS3) deleteBatch(w io.Writer, request io.Reader) {
 	}{Deleted: asked.Object})
 }
 
+// listen serves at an IP address until the test ends, and returns the endpoint.
 func (s *mockS3) listen(t *testing.T, ip string) string {
 	l, err := net.Listen("tcp", ip+":0")
 	must(t, err)

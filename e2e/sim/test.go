@@ -39,7 +39,8 @@ func Main(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	// A broker derives limits from this one. Where it is not allowed, a seed gives another history.
+	// A broker derives its limits from that on open files, so a seed gives another history on a
+	// machine that refuses this call.
 	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: openFiles, Max: openFiles})
 	std.run(s, func() {
 		std.hook()

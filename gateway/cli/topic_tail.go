@@ -77,7 +77,7 @@ func printTailed(r *apiRequest, m *polylog.KeyedMessage) error {
 	return err
 }
 
-// decodedText marks a cut, which the size of the record does not reveal.
+// decodedText says how many bytes of the JSON were cut off, since the record's size cannot tell.
 func decodedText(d *polylog.Decoded) string {
 	text := printable.Line(d.JSON)
 	if left := d.Bytes - len(d.JSON); left > 0 {

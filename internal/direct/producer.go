@@ -85,7 +85,7 @@ func (p *Producer) NoteOther() {
 	}
 }
 
-// Restart forgets the measurements, after a write whose way the producer's pace has not decided.
+// Restart forgets the producer's measured pace. It follows a write that was routed by another rule.
 func (p *Producer) Restart() {
 	if p != nil && p.pace != nil {
 		*p.pace = pace{wroteOther: p.pace.wroteOther, mixedUntil: p.pace.mixedUntil, lateUntil: p.pace.lateUntil}

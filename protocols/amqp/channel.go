@@ -24,7 +24,7 @@ type channel struct {
 	outcome      chan error            // of the method that runs in the background, nil: there is none
 	putOff       *putOff               // nil unless a request waits for uploads
 
-	// Operators read confirming, transactional, prefetch and consumers, so these change through show.
+	// Listings read confirming, transactional, prefetch and consumers; connection.show locks changes.
 	transactional bool
 	confirming    bool          // confirm.select
 	sequence      atomic.Uint64 // of the last message published since

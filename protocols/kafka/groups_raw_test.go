@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// member is a group member on a connection of its own, that says what a test tells it to.
+// groupMember is a member on a connection of its own, which says what a test tells it to.
 type groupMember struct {
 	*rawConn
 	versions func(key int16) int16

@@ -15,7 +15,7 @@ const (
 	retryDelay = 200 * time.Millisecond
 )
 
-// stampError is how early a time may end, because the broker stores whole milliseconds.
+// stampError is how much too early a delay or a TTL may end: the broker stores whole milliseconds.
 const stampError = time.Millisecond
 
 // take is see for a delivery from a queue or a share group, which may say that it is the first.

@@ -39,8 +39,8 @@ func (b *Binding) SetArguments(t message.Table) {
 	b.Table = t.Bytes()
 }
 
-// describeArguments returns nil for an empty table. isExact is false if a table that matches other
-// messages at RabbitMQ has the same description, or if RabbitMQ cannot read this one.
+// describeArguments returns a binding's arguments as JSON, or nil if there are none. isExact is
+// false if the JSON loses a type that RabbitMQ compares, or if RabbitMQ cannot read the table.
 func describeArguments(t message.Table) (arguments json.RawMessage, isExact bool) {
 	if t.IsEmpty() {
 		return nil, true

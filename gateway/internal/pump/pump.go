@@ -87,8 +87,8 @@ type Queue struct {
 	// CountsReturns says that each return of a message counts towards its delivery limit, and
 	// DropsReturned that the first one is too many.
 	CountsReturns, DropsReturned bool
-	// KeepsConsumer says that the end of a consumer would make another one active, or might delete
-	// the queue.
+	// KeepsConsumer says that the pump should not cancel its consumer. That would make another
+	// consumer the active one, or might delete the queue.
 	KeepsConsumer bool
 	// IsFetched says that the pump must not become a consumer. It ends when the queue is empty.
 	IsFetched bool

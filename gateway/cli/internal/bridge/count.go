@@ -65,7 +65,8 @@ type traits struct {
 	isQuorum, isAutoDelete, isSingleActive bool
 	expires                                time.Duration // 0 if it does not
 	hasTTL, dropsReturned, spillsRefused   bool
-	isUnread                               bool // the node has yet to tell the last three
+	// isUnread says that the node has yet to tell expires, hasTTL, dropsReturned and spillsRefused.
+	isUnread bool
 }
 
 // own is the command's own consumers of a queue on one side.

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// notCarried is what a Polylog has and this import does not carry.
+// kafkaLacks is what a Polylog has and this import does not carry.
 const kafkaLacks = "exchanges, policies and the bindings of topics; which messages of a queue are acknowledged, as it becomes a plain topic; " +
 	"delayed messages; users; schemas; MQTT sessions and retained messages"
 

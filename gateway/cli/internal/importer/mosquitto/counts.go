@@ -144,7 +144,7 @@ func (m *Mosquitto) leaveSessions(s *sourceCounts) {
 
 const sysVersion = "$SYS/broker/version"
 
-// notCarried is what a Polylog has and this import does not carry.
+// mosquittoLacks is what a Polylog has and this import does not carry.
 const mosquittoLacks = "sessions, with their subscriptions and waiting messages; topics, queues, bindings and schemas; " +
 	"users and rules that are not in the given files"
 

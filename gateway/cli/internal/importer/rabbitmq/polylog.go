@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/feed"
 )
 
-// notCarried is what a Polylog has and this import does not carry.
+// rabbitMQLacks is what a Polylog has and this import does not carry.
 const rabbitMQLacks = "topics that are no queues or streams, and their bindings; groups' offsets, and the records that queues keep for them; " +
 	"what `polylog topic set` has changed; delayed messages and retries; schemas; MQTT sessions and retained messages"
 
