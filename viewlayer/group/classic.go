@@ -258,6 +258,7 @@ func (g *classic) removeAndRebalance(now time.Time, m *member, why string) {
 	case Stable, CompletingRebalance:
 		g.rebalance(now, "member "+m.id+" "+why)
 	case PreparingRebalance:
+		g.note("group '%s' goes on without member %s, which %s", g.name, m.id, why)
 		g.completeIfAllJoined(now)
 	}
 }
