@@ -25,8 +25,8 @@ type MQTT struct {
 	UTF8      bool // the payload format indicator
 	// Routed says that TopicExchange routes the message to the topic of the log that stores it.
 	Routed Routed
-	// Stamp names the schema of the payload for Kafka's consumers, if it is set (schema.go). A
-	// message that is read has an empty one in its place.
+	// Stamp names the schema of the payload for Kafka's consumers, if it is set (schema.go). Reading
+	// a record does not fill this field.
 	Stamp []byte
 }
 
