@@ -122,7 +122,7 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 		row("Kafka", "named "+s.KafkaName)
 	}
 	for _, g := range s.Groups {
-		row("Kafka", fmt.Sprintf("group %s: lag %s, %s", word(g.Name), thousands(g.Lag), counted(g.Members, "member")))
+		row("Kafka", fmt.Sprintf("group %s: lag %d, %s", word(g.Name), g.Lag, counted(g.Members, "member")))
 	}
 	if len(s.Groups) == 0 {
 		row("Kafka", "no groups")
@@ -159,7 +159,7 @@ func returnsText(returns map[string]int64) string {
 	var total int64
 	for i, reason := range reasons {
 		total += returns[reason]
-		reasons[i] = fmt.Sprintf("%s %s", thousands(returns[reason]), strings.ReplaceAll(word(reason), "_", " "))
+		reasons[i] = fmt.Sprintf("%d %s", returns[reason], strings.ReplaceAll(word(reason), "_", " "))
 	}
 	return counted(total, "message") + ": " + strings.Join(reasons, ", ")
 }
@@ -184,9 +184,9 @@ func remoteText(r *polylog.Remote) string {
 }
 
 func queueText(q *polylog.Queue) string {
-	text := fmt.Sprintf("%s ready, %s unacknowledged, %s", thousands(q.Ready), thousands(q.Unacknowledged), counted(q.Consumers, "consumer"))
+	text := fmt.Sprintf("%d ready, %d unacknowledged, %s", q.Ready, q.Unacknowledged, counted(q.Consumers, "consumer"))
 	if q.Delayed > 0 {
-		text += fmt.Sprintf(", %s waiting for a retry", thousands(q.Delayed))
+		text += fmt.Sprintf(", %d waiting for a retry", q.Delayed)
 	}
 	switch {
 	case q.MovedTo != "":
