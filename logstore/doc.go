@@ -21,6 +21,7 @@
 //	internal/machine          their effect on the state, as a pure function
 //	local.go, writer.go       ordering and writing
 //	follow.go, stage.go       following a replicated log
+//	deal.go                   dealing offsets to standing requests
 //	locate.go, read.go        reading
 //	recover.go                recovery at the start
 //	clean.go, room.go         reclaiming disk space, and the disk alarm

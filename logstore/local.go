@@ -353,8 +353,8 @@ func (o *orderer) fits(r *request, squeeze bool) stop {
 	if o.staging && !seg.staged && seg.firstSeq != 0 && o.full == nil {
 		return stopRoll // the header is written, with an earlier version
 	}
-	size := r.size - r.txn.pointTo(seg)
-	room := seg.room(r.txn.batches())
+	size := r.mostBytes() - r.txn.pointTo(seg)
+	room := seg.room(r.mostBatches())
 	if !squeeze {
 		room -= seg.capacity / 32
 	}
@@ -376,6 +376,7 @@ func (o *orderer) enter(r *request) {
 	}
 	o.out.Reset()
 	s.st.Apply(t.Do, &o.out)
+	t.Do = s.st.Deal(t.Do, t.Deal, t.dealAt, &o.out)
 	s.st.Seq = seq
 	s.freed.add(o.out.Freed)
 	s.tell(seq, t, &o.out)

@@ -14,8 +14,10 @@ import (
 const (
 	plainProposal   = 1
 	sharingProposal = 2
-	// ProposalVersion is the highest version that this program reads. Version 3 adds stubs.
-	ProposalVersion = 3
+	stubProposal    = 3
+	dealingProposal = 4
+	// ProposalVersion is the highest version that this program reads.
+	ProposalVersion = dealingProposal
 )
 
 // VersionOf returns the version of an encoded proposal, or 0 if the proposal is empty.
@@ -34,12 +36,15 @@ var errBadProposal = errors.New("bad proposal")
 //	u8 version, u64 writer, u64 number, conditions (count, each: u8 kind, key, value, shard, offset),
 //	operations (count, each: u8 kind, shard, offset, key, value, ranges, batch)
 //
-// with the absent fields of a kind left out.
+// with the absent fields of a kind left out. Version 4 adds the desks (count, shards) and a time.
 func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 	version := byte(plainProposal)
-	if t.hasStubs() {
-		version = ProposalVersion
-	} else if t.shares() {
+	switch {
+	case len(t.Deal) > 0:
+		version = dealingProposal
+	case t.hasStubs():
+		version = stubProposal
+	case t.shares():
 		version = sharingProposal
 	}
 	dst = append(dst, version)
@@ -94,6 +99,13 @@ func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 			dst = binary.AppendUvarint(dst, uint64(o.Shard))
 		}
 	}
+	if version == dealingProposal {
+		dst = binary.AppendUvarint(dst, uint64(len(t.Deal)))
+		for _, sh := range t.Deal {
+			dst = binary.AppendUvarint(dst, uint64(sh))
+		}
+		dst = binary.AppendVarint(dst, t.dealAt)
+	}
 	return dst
 }
 
@@ -104,14 +116,14 @@ func decodeStaged(b []byte, at Place) (id ProposalID, t Txn, err error) {
 	t.staged = at.Segment
 	version := d.byte()
 	switch version {
-	case plainProposal, sharingProposal, ProposalVersion:
+	case plainProposal, sharingProposal, stubProposal, dealingProposal:
 	case 0: // no version, or no byte at all: no node will ever read it
 		return id, t, &InvalidError{"the proposal is empty or has no version"}
 	default:
 		return id, t, fmt.Errorf("proposal has version %d, this program knows %d; update this node", version, ProposalVersion)
 	}
 	parse := record.Parse // an older node refuses a stub in these versions, so every node must
-	if version == ProposalVersion {
+	if version >= stubProposal {
 		parse = record.ParseLogged
 	}
 	id = ProposalID{Writer: d.uint64(), Number: d.uint64()}
@@ -172,6 +184,17 @@ func decodeStaged(b []byte, at Place) (id ProposalID, t Txn, err error) {
 			o.Shard = Shard(d.uvarint())
 		}
 		t.Do = append(t.Do, o.Op())
+	}
+	if version == dealingProposal && !d.bad {
+		if n = d.uvarint(); n > machine.DesksMax {
+			return id, t, &LimitError{"desks of a transaction", int(min(n, 1<<31)), machine.DesksMax}
+		} else if n == 0 {
+			d.fail()
+		}
+		for ; n > 0; n-- {
+			t.Deal = append(t.Deal, Shard(d.uvarint()))
+		}
+		t.dealAt = d.varint()
 	}
 	if d.bad || len(d.b) != 0 {
 		return id, t, &InvalidError{"the proposal is truncated, or has trailing bytes"}

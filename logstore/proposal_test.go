@@ -66,7 +66,7 @@ func TestBadProposalsAreToldApart(t *testing.T) {
 	}{
 		"empty":                {nil, "invalid: the proposal is empty or has no version"},
 		"zeros":                {make([]byte, 30), "invalid: the proposal is empty or has no version"},
-		"newer version":        {[]byte{7}, "proposal has version 7, this program knows 3; update this node"},
+		"newer version":        {[]byte{7}, "proposal has version 7, this program knows 4; update this node"},
 		"header only":          {head, "invalid: the proposal is truncated, or has trailing bytes"},
 		"bytes behind":         {append(long, 0), "invalid: the proposal is truncated, or has trailing bytes"},
 		"too many conditions":  {binary.AppendUvarint(head, MaxConditions+1), "conditions of a transaction: 4097, allowed at most 4096"},
@@ -76,6 +76,8 @@ func TestBadProposalsAreToldApart(t *testing.T) {
 		"sharing in version 1": {mislabelled, "invalid: a shared batch needs"},
 		"sharing comes first":  {append(head[:17:17], 0, 1, byte(machine.OpShare), 1), "invalid: a shared batch needs"},
 		"sharing after a drop": {append(head[:17:17], 0, 2, byte(machine.OpDropShard), 2, byte(machine.OpShare), 1), "invalid: a shared batch needs"},
+		"no desk":              {append(head[:17:17], 0, 0, 0, 0), "invalid: the proposal is truncated, or has trailing bytes"},
+		"too many desks":       {append(head[:17:17], 0, 0, 65), "desks of a transaction: 65, allowed at most 64"},
 		"half a batch":         {good[:len(good)-1], "invalid: the proposal is truncated, or has trailing bytes"},
 		"a range that is none": {append(head[:17:17], 0, 1, byte(machine.OpDelete), 1, 1, 2, 0), "invalid: the proposal is truncated, or has trailing bytes"},
 	} {

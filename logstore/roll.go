@@ -143,7 +143,7 @@ func (o *orderer) roll(r *request) error {
 	if o.keptOut(r) {
 		return o.endEmergency()
 	}
-	need := segment.HeaderSize + int64(r.size) + indexReserve + int64(r.txn.batches())*indexReservePerBatch
+	need := segment.HeaderSize + int64(r.mostBytes()) + indexReserve + int64(r.mostBatches())*indexReservePerBatch
 	need += need/16 + 64 // the part that is kept for transactions that make room
 	if a := s.segs.active; a != nil && a.firstSeq == 0 {
 		return o.enlarge(a, need)

@@ -105,6 +105,7 @@ func (s *Store) commit(ctx context.Context, t Txn) (Result, error) {
 		r.free()
 		return Result{}, err
 	}
+	s.noteDesks(&r.txn, r.size)
 	weight, err := s.enterWide(ctx, &r.txn)
 	if err != nil {
 		r.free()

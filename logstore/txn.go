@@ -55,8 +55,13 @@ type Txn struct {
 	// Packed, if not nil, has Commit store stubs in place of the batches that Store.Pack has uploaded.
 	// It serves any number of attempts.
 	Packed *Packed
+	// Deal names up to 64 shards whose desks serve their requests after Do, which must not be empty.
+	// Commit adds the shards that Do appends to. Nothing is dealt unless Store.CanDeal. A
+	// transaction of over 4 MiB deals nothing, and may name no shard.
+	Deal []Shard
 
-	copies bool // ShareBatch stores a copy, as AppendBatch does; set by Commit
+	dealAt int64 // the time of the receipts, in Unix ms; set by Commit
+	copies bool  // ShareBatch stores a copy, as AppendBatch does; set by Commit
 	// mayStage is set for a proposal that may be staged. Its batches are then marked for Txn.pointsAt.
 	mayStage bool
 	staged   uint64 // the segment in which the transaction's proposal is staged, or 0
@@ -227,6 +232,9 @@ func (t *Txn) validate() (int, error) {
 		return 0, &LimitError{"bytes of a transaction without its batches", meta, segment.MaxMetadata}
 	}
 	size := entryOverhead + meta + batches
+	if err := t.validateDeal(size); err != nil {
+		return 0, err
+	}
 	if drops {
 		return size, t.validateDrops()
 	}

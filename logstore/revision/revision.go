@@ -89,4 +89,6 @@ const (
 )
 
 // Revision 7.
-const ()
+const (
+	Dealing = 7 // a proposal deals offsets to standing requests
+)

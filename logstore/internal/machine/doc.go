@@ -15,5 +15,6 @@
 //	apply.go                        Check and Apply
 //	state.go                        the State, its snapshots and its hash
 //	shard.go, offsetset.go, kv.go   its parts, which are copied on write
+//	deal.go, desk.go                how a transaction deals offsets to standing requests
 //	manifest.go                     the keys that tell which records are in the bucket
 package machine

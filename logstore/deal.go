@@ -1,0 +1,142 @@
+package logstore
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/internal/machine"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+// A shard may have a desk, at which seats request its next offsets. A transaction that appends to
+// the shard then serves the requests: it moves the desk's cursor, and appends a receipt for each
+// seat that gets offsets. That saves the seat's owner a round of the replicated log
+// (docs/design/log-format.md#dealing).
+
+// Desk says how the offsets of a shard are dealt.
+type Desk = machine.Desk
+
+// These bytes of a request's template are replaced by decimal numbers in its receipts.
+const (
+	ReceiptFirst = machine.FieldFirst // the first offset
+	ReceiptCount = machine.FieldCount // the number of offsets, which are all live
+	ReceiptTime  = machine.FieldTime  // Unix ms, on the node that proposed the transaction
+)
+
+// OpenDesk gives a shard a desk, or replaces it.
+func OpenDesk(sh Shard, d Desk) Op { return Put(deskKey(sh), machine.DeskValue(&d)) }
+
+// CloseDesk ends the dealing until the next OpenDesk. Seats and requests stay.
+func CloseDesk(sh Shard) Op { return Remove(deskKey(sh)) }
+
+// DropDesk is CloseDesk for good: it also forgets whose turn it is.
+func DropDesk(sh Shard) []Op {
+	return []Op{CloseDesk(sh), Remove(machine.DealKey(machine.TurnPrefix, sh, ""))}
+}
+
+func deskKey(sh Shard) string { return machine.DealKey(machine.DeskPrefix, sh, "") }
+
+// IsDeskOpen reports whether the shard has a desk whose conditions hold.
+func (s *Store) IsDeskOpen(sh Shard) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	_, isOpen := s.st.OpenDesk(sh)
+	return isOpen
+}
+
+// Seat is a place at a shard's desk. It counts the offsets that it gets.
+type Seat struct {
+	Shard Shard
+	Name  string
+}
+
+func (t Seat) key(prefix string) string { return machine.DealKey(prefix, t.Shard, t.Name) }
+
+// Take makes the seat, with a count of 0.
+func (t Seat) Take() Op { return Put(t.key(machine.SeatPrefix), machine.Count(0)) }
+
+// Request asks for offsets until the seat's count has reached limit, so repeating it does no harm.
+// The template is the value of the receipts.
+func (t Seat) Request(limit int64, template []byte) Op {
+	return Put(t.key(machine.RequestPrefix), append(machine.Count(limit), template...))
+}
+
+// Withdraw removes the seat's request.
+func (t Seat) Withdraw() Op { return Remove(t.key(machine.RequestPrefix)) }
+
+// Leave removes the seat and its request.
+func (t Seat) Leave() []Op { return []Op{t.Withdraw(), Remove(t.key(machine.SeatPrefix))} }
+
+// LookAt returns a seat's count, whether the seat exists, and whether its request stands.
+func (s *Store) LookAt(t Seat) (count int64, isTaken, asks bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	v, _ := s.st.KV.Get(t.key(machine.SeatPrefix))
+	count, isTaken = machine.ParseCount(v)
+	_, asks = s.st.KV.Get(t.key(machine.RequestPrefix))
+	return count, isTaken, asks
+}
+
+// Seats returns the seats of all shards.
+func (s *Store) Seats() (all []Seat) {
+	s.Scan(machine.SeatPrefix, func(key string, _ []byte) bool {
+		if rest := key[len(machine.SeatPrefix):]; len(rest) >= 8 {
+			all = append(all, Seat{Shard(binary.BigEndian.Uint64([]byte(rest[:8]))), rest[8:]})
+		}
+		return true
+	})
+	return all
+}
+
+// CanDeal reports whether transactions deal: the order is made outside, and all its stores can.
+func (s *Store) CanDeal() bool { return s.follower != nil && s.AllHaveRevision(revision.Dealing) }
+
+// dealingMax is the size of the largest transaction that deals. With what dealing adds, it is far
+// from every limit of an entry. It is a part of the format.
+const dealingMax = 4 << 20
+
+// mayDeal reports whether a transaction of this size leaves room for dealing.
+func (t *Txn) mayDeal(size int) bool { return size <= dealingMax && len(t.Do) <= MaxOps/2 }
+
+// noteDesks completes Txn.Deal with the shards that the transaction appends to and that have a
+// desk, or empties it if the transaction cannot deal.
+func (s *Store) noteDesks(t *Txn, size int) {
+	if !s.CanDeal() || !t.mayDeal(size) {
+		t.Deal = nil
+		return
+	}
+	t.Deal = slices.Clip(t.Deal)
+	for i := 0; i < len(t.Do) && len(t.Deal) < machine.DesksMax; i++ {
+		if o := t.change(i); o.Kind == machine.OpAppend && !slices.Contains(t.Deal, o.Shard) {
+			if _, has := s.Get(deskKey(o.Shard)); has {
+				t.Deal = append(t.Deal, o.Shard)
+			}
+		}
+	}
+	if len(t.Deal) > 0 {
+		t.dealAt = time.Now().UnixMilli()
+	}
+}
+
+// validateDeal refuses a transaction whose entry might exceed a limit after dealing.
+func (t *Txn) validateDeal(size int) error {
+	switch {
+	case len(t.Deal) > machine.DesksMax:
+		return &LimitError{"desks of a transaction", len(t.Deal), machine.DesksMax}
+	case len(t.Deal) > 0 && (len(t.Do) == 0 || !t.mayDeal(size)):
+		return &InvalidError{"the transaction is too large to deal, or has no operation"}
+	}
+	return nil
+}
+
+// mostBytes returns an upper bound for the request's entry, with what dealing adds.
+func (r *request) mostBytes() int {
+	if len(r.txn.Deal) > 0 {
+		return r.size + machine.DealBytes
+	}
+	return r.size
+}
+
+// mostBatches is mostBytes for the entry's batches.
+func (r *request) mostBatches() int { return r.txn.batches() + len(r.txn.Deal) }

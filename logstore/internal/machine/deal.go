@@ -1,0 +1,169 @@
+package machine
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// Dealing divides the offsets behind a desk's cursor among the requests that stand there. Its result
+// is ordinary operations, which join the entry of the transaction that asked for it. So a replay
+// deals nothing. Every node must come to the same operations, so this file, with its numbers, is a
+// part of the format (docs/design/log-format.md#dealing).
+
+const (
+	// DesksMax bounds the desks of one transaction.
+	DesksMax = 64
+	// DealBytes bounds what dealing adds to an entry.
+	DealBytes = 32 << 10
+	// deskCost and requestCost cover what a desk and a request add beside their keys and templates.
+	deskCost, requestCost = 256, 192
+)
+
+// These bytes of a template are replaced by decimal numbers.
+const (
+	FieldFirst = "\x01" // the first offset
+	FieldCount = "\x02" // the number of offsets
+	FieldTime  = "\x03" // the transaction's time
+)
+
+// fieldBytes is the longest number.
+const fieldBytes = 20
+
+// Deal serves the desks of some shards, and returns ops with the operations that it has applied.
+func (st *State) Deal(ops []Op, shards []Shard, now int64, out *Outcome) []Op {
+	room := DealBytes
+	for _, sh := range shards {
+		before := len(ops)
+		ops = st.planDeal(ops, sh, now, &room)
+		st.Apply(ops[before:], out)
+	}
+	return ops
+}
+
+// share is a request, and what it gets in this transaction.
+type share struct {
+	name            string
+	template        []byte
+	limit, given, n int64
+}
+
+// planDeal appends the operations that serve one desk, and takes their bytes from room.
+func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
+	d, isOpen := st.OpenDesk(sh)
+	if !isOpen {
+		return ops
+	}
+	run := st.waitingRun(sh, d.Cursor)
+	left := *room - deskCost - len(d.Cursor)
+	shares := st.nextRequests(sh, run.To-run.From, len(d.ReceiptKey), &left)
+	if len(shares) == 0 {
+		return ops
+	}
+	last, before := divide(shares, run.To-run.From), len(ops)
+	receipts := record.NewBuilder()
+	for _, s := range shares {
+		receipts.Append(now, d.ReceiptKey, fill(s.template, run.From, s.n, now), nil)
+		run.From += s.n
+		ops = append(ops, Change{Kind: OpPut, Key: DealKey(SeatPrefix, sh, s.name), Value: Count(s.given + s.n)}.Op())
+		if s.given+s.n == s.limit {
+			ops = append(ops, Change{Kind: OpRemove, Key: DealKey(RequestPrefix, sh, s.name)}.Op())
+		}
+	}
+	batch, err := receipts.Build()
+	if err != nil {
+		return ops[:before]
+	}
+	*room = left
+	return append(ops,
+		Change{Kind: OpPut, Key: DealKey(TurnPrefix, sh, ""), Value: []byte(last)}.Op(),
+		Change{Kind: OpPut, Key: d.Cursor, Value: append([]byte{cursorVersion}, Count(run.From)...)}.Op(),
+		Change{Kind: OpAppend, Shard: d.Receipts, Batch: batch}.Op())
+}
+
+// cursorVersion begins a cursor's value.
+const cursorVersion = 1
+
+// waitingRun returns the first run of live offsets behind a cursor. It is empty if there is none, or
+// if the cursor cannot be read.
+func (st *State) waitingRun(id Shard, cursor string) Range {
+	var at int64
+	if v, has := st.KV.Get(cursor); has {
+		if len(v) != 9 || v[0] != cursorVersion {
+			return Range{}
+		}
+		if at, has = ParseCount(v[1:]); !has {
+			return Range{}
+		}
+	}
+	sh := st.Shards.Get(id)
+	if at >= sh.Next {
+		return Range{}
+	}
+	if at = sh.Deleted.NextAbsent(max(at, sh.First)); at >= sh.Next {
+		return Range{}
+	}
+	return Range{at, sh.Deleted.nextPresent(at, sh.Next)}
+}
+
+// nextRequests returns up to most requests, in turn behind the one that was served last, as far as
+// there is room. A request that cannot be served uses room too, which bounds the work.
+func (st *State) nextRequests(sh Shard, most int64, keyBytes int, room *int) (shares []share) {
+	prefix := DealKey(RequestPrefix, sh, "")
+	last, _ := st.KV.Get(DealKey(TurnPrefix, sh, ""))
+	pivot := prefix + string(last) + "\x00"
+	add := func(key string, v []byte) bool {
+		if !strings.HasPrefix(key, prefix) || int64(len(shares)) == most {
+			return false
+		}
+		cost := requestCost + 3*len(key) + keyBytes + len(v) + 3*fieldBytes
+		if cost > *room {
+			most = int64(len(shares))
+			return false
+		}
+		*room -= cost
+		s := share{name: key[len(prefix):]}
+		seat, _ := st.KV.Get(DealKey(SeatPrefix, sh, s.name))
+		given, isSeated := ParseCount(seat)
+		if limit, ok := ParseCount(v); ok && isSeated && limit > given {
+			s.template, s.limit, s.given = v[8:], limit, given
+			shares = append(shares, s)
+		}
+		return true
+	}
+	st.KV.Map.Ascend(pivot, add)
+	st.KV.Map.Ascend(prefix, func(key string, v []byte) bool { return key < pivot && add(key, v) })
+	return shares
+}
+
+// divide shares offsets out as evenly as the limits allow, and returns who got the last one. There
+// are at least as many offsets as shares, so each gets some.
+func divide(shares []share, waiting int64) (last string) {
+	for open := int64(len(shares)); waiting > 0 && open > 0; {
+		each := max(1, waiting/open)
+		for i := range shares {
+			s := &shares[i]
+			if n := min(each, waiting, s.limit-s.given-s.n); n > 0 {
+				s.n, waiting, last = s.n+n, waiting-n, s.name
+				if s.given+s.n == s.limit {
+					open--
+				}
+			}
+		}
+	}
+	return last
+}
+
+// fill returns a template with numbers for its first three fields.
+func fill(template []byte, numbers ...int64) []byte {
+	b, filled := make([]byte, 0, len(template)+3*fieldBytes), 0
+	for _, c := range template {
+		if c >= FieldFirst[0] && c <= FieldTime[0] && filled < 3 {
+			b, filled = strconv.AppendInt(b, numbers[c-1], 10), filled+1
+		} else {
+			b = append(b, c)
+		}
+	}
+	return b
+}
