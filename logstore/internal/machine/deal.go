@@ -7,10 +7,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// Dealing divides the offsets behind a desk's cursor among the requests that stand there. Its result
-// is ordinary operations, which join the entry of the transaction that asked for it. So a replay
-// deals nothing. Every node must come to the same operations, so this file, with its numbers, is a
-// part of the format (docs/design/log-format.md#dealing).
+// Dealing divides the offsets behind a desk's cursor among the requests that stand there. Its
+// result is ordinary operations, which join the entry of the transaction that asked for it. So a
+// replay deals nothing. Every node must come to the same operations, so this file, with its
+// numbers, is a part of the format (docs/design/log-format.md#dealing).
 
 const (
 	// DesksMax bounds the desks of one transaction.
@@ -85,8 +85,8 @@ func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
 // cursorVersion begins a cursor's value.
 const cursorVersion = 1
 
-// waitingRun returns the first run of live offsets behind a cursor. It is empty if there is none, or
-// if the cursor cannot be read.
+// waitingRun returns the first run of live offsets behind a cursor. It is empty if there is none,
+// or if the cursor cannot be read.
 func (st *State) waitingRun(id Shard, cursor string) Range {
 	var at int64
 	if v, has := st.KV.Get(cursor); has {
