@@ -62,6 +62,16 @@ func (n *Node) Unreachable() (members []Member) {
 	return members
 }
 
+// Silent returns the names of the live members whose process has ended, or whose last heartbeats
+// have not reached this node on any way. That says much less than Unreachable, and says it sooner.
+func (n *Node) Silent() []string {
+	return n.situation(time.Now()).silent()
+}
+
+func (s situation) silent() []string {
+	return s.names(func(p peerState) bool { return p.Live && (p.silence >= missAfter || p.hasEnded()) })
+}
+
 // Successors returns the members that may be going on without this node, by their numbers. There
 // are none unless this node has been cut off from enough of them, and for so long that they would
 // take it for Unreachable. It cannot know whether they still run.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -151,6 +152,21 @@ func TestReturningNodeHasTimeToBeHeard(t *testing.T) {
 			t.Error("a node that came back and was never heard is not declared gone")
 		}
 	})
+}
+
+func TestAMemberIsSilentAfterThreeHeartbeats(t *testing.T) {
+	t.Parallel()
+	live := func(name string) Member { return Member{Name: name, Live: true} }
+	s := situation{peers: []peerState{
+		{Member: live("heard"), silence: missAfter - 1},
+		{Member: live("relayed"), directSilence: quietAfter},
+		{Member: live("silent"), silence: missAfter},
+		{Member: live("ended"), contact: contact{ended: time.Now()}},
+		{Member: Member{Name: "gone"}, silence: quietAfter},
+	}}
+	if got := s.silent(); !slices.Equal(got, []string{"silent", "ended"}) {
+		t.Errorf("the silent members are %v", got)
+	}
 }
 
 func TestSuccessorsAreASilentMajority(t *testing.T) {

@@ -213,6 +213,19 @@ func (g *Gateway) reapWhen(ctx context.Context, told <-chan struct{}) {
 	}
 }
 
+// suspendEvery is the pause between two looks for silent nodes. It is that of the heartbeats, so an
+// idle node does not wake for it.
+const suspendEvery = 250 * time.Millisecond
+
+// suspendSilent ends the dealing of messages to nodes that may be dead. Every node does so, because
+// the leader may be the dead one.
+func (g *Gateway) suspendSilent(ctx context.Context) error {
+	if g.store.Available() != nil {
+		return nil
+	}
+	return g.views.queues.Suspend(ctx, g.node.Silent())
+}
+
 // clusterHandler serves the cluster's status, and removes nodes for callers with the cluster's
 // secret. It returns nil on a single node.
 func (g *Gateway) clusterHandler() http.Handler {

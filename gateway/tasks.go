@@ -55,6 +55,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"releasing delayed messages", theLeader, g.releaseDelayed},
 		{"forgetting deduplication ids", theLeader, v.queues.NewIDSweeper().Round},
 		{"following the queue changes of other nodes", clusterNodes, every(0, v.queues.Follow)},
+		{"withdrawing the requests of silent nodes", clusterNodes, every(suspendEvery, g.suspendSilent)},
 
 		// During an upgrade the leader may know nothing of bindings.
 		{"removing leftover bindings", everyNode, every(bindingsStep, v.router.Sweep)},

@@ -27,6 +27,8 @@ type crowd struct {
 	bucket bucket.Bucket                        // of the nodes that start from now on
 	nodes  map[string]*stand
 	ends   map[string]func() // of what runs beside a node
+
+	deals, neverRests bool // of the nodes that start from now on
 }
 
 func newCrowd(t *testing.T, names ...string) *crowd {
@@ -56,6 +58,7 @@ func (c *crowd) start(name string) *stand {
 	c.passed(s)
 	if s.v, err = Open(context.Background(), Options{
 		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: c.after, Go: func(f func()) { go f() }, Logf: c.t.Logf,
+		deals: c.deals, neverRests: c.neverRests,
 	}); err != nil {
 		c.t.Fatal(err)
 	}

@@ -193,6 +193,9 @@ func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	}
 	q.mu.Unlock()
 	q.nudge()
+	if v.deals && len(consumers) > 0 {
+		v.later(q.unseatAll)
+	}
 	for _, c := range consumers {
 		c.sub.Sink.Cancelled("the queue was deleted")
 	}

@@ -188,7 +188,7 @@ func (q *Queue) commitWithReturned(ctx context.Context, txn logstore.Txn, part i
 		if err != nil {
 			return err
 		}
-		txn.Do = slices.Insert(txn.Do, 0, op)
+		txn.Do = q.closeDesk(slices.Insert(txn.Do, 0, op))
 	}
 	res, err := q.v.commit(ctx, txn)
 	if err != nil {

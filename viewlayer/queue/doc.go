@@ -23,7 +23,8 @@
 //   - At most one claim covers an offset.
 //   - Every offset below the cursor is settled, claimed, returned or delayed.
 //   - A message is claimed only for a consumer that has credit for it, or in a cluster for a fast
-//     one that is about to have it (take_preclaim.go).
+//     one that is about to have it (take_preclaim.go). There the log also deals messages to
+//     consumers that have said that they have credit (take_dealing.go).
 //   - The messages of a dead node or process are requeued (node_reap.go).
 //   - Memory grows with unacknowledged and requeued messages, not with the backlog.
 //
@@ -93,6 +94,7 @@
 //	pause/<topic id>         why the queue delivers no new messages (pause.go), if it is paused
 //	rotation/<topic id>      the node that took last, while several have consumers (node_rotation.go)
 //	recall/<topic id><node>  asks the node to requeue its preclaimed messages (take_recall.go)
+//	deal/...                 the desk, and a seat for each consumer, named by its key (take_dealing.go)
 //	share/<topic id><group>  the id of a share, which stands for the topic's id in the keys above
 //	share-began/<share id>   where a share began whose topic may be adopted (share_carry.go)
 //	share-closing/<share id> an adoption is reading the share's progress (share_closing.go)

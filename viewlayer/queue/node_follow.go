@@ -110,8 +110,10 @@ func (v *View) takeIn() error {
 			return err
 		}
 		err = v.follower.each(from, next, func(offset int64, value []byte) error {
-			switch {
-			case !own && bytes.Contains(value, v.ownMark):
+			switch isOwn := bytes.Contains(value, v.ownMark); {
+			case isOwn && v.deals && bytes.Contains(value, claims.SeatField):
+				return v.takeInDealt(offset, value)
+			case isOwn && !own:
 				return nil
 			case !bytes.HasPrefix(value, claims.ReturnedMark):
 				v.seen.mark(value)

@@ -61,7 +61,7 @@ type deadClaim struct {
 func (r *reaping) run(ctx context.Context) error {
 	var full error
 	// Claims come before consumers, so that a single active consumer's successor keeps the order.
-	for _, step := range []func(context.Context) error{r.bound, r.index, r.stalls, r.consumers, r.unused} {
+	for _, step := range []func(context.Context) error{r.seats, r.bound, r.index, r.stalls, r.consumers, r.unused} {
 		if err := step(ctx); errors.As(err, new(*logstore.DiskFullError)) {
 			full = err // dead consumers must still make way for those that can empty the disk
 		} else if err != nil {
@@ -350,6 +350,7 @@ func (r *reaping) flush(ctx context.Context) error {
 				continue
 			}
 			back[i] = r.w.returnedRecords(c.q, c.part, c.spans, r.v.now().UnixMilli())
+			txn.Do = c.q.closeDesk(txn.Do)
 		}
 		txn.Do = append(txn.Do, logstore.Delete(r.v.index, mergeRanges(ranges)...))
 		if r.w.Len() > 0 {

@@ -196,18 +196,22 @@ func (q *Queue) awaitTurn(holder ringMember, turn string) error {
 
 func (rot *rotation) stopWaiting() { rot.awaited.Store(nil) }
 
-// sleep returns when the dispatcher is woken, or when the awaited turn is overdue.
-func (rot *rotation) sleep(wake <-chan struct{}) {
+// sleep returns when the dispatcher is woken, when the awaited turn is overdue, or when the timer
+// fires. It reports the last.
+func (rot *rotation) sleep(wake <-chan struct{}, timer <-chan time.Time) (hasFired bool) {
+	var patience <-chan time.Time
 	awaited := rot.awaited.Load()
-	if awaited == nil {
-		<-wake
-		return
+	if awaited != nil {
+		patience = awaited.patience
 	}
 	select {
 	case <-wake:
-	case <-awaited.patience:
+	case <-patience:
 		awaited.overdue.Store(true)
+	case <-timer:
+		return true
 	}
+	return false
 }
 
 func (q *Queue) markMember(m ringMember, to consumerState) error {

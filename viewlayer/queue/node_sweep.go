@@ -149,7 +149,7 @@ func (v *View) rest(q *Queue) {
 	defer v.mu.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.consumers)+len(q.streamers) > 0 || q.running || q.out.Load() > 0 || len(q.taker.ahead) > 0 {
+	if len(q.consumers)+len(q.streamers) > 0 || q.running || q.out.Load() > 0 || len(q.taker.ahead) > 0 || len(q.dealer.table.Seats()) > 0 {
 		return
 	}
 	for i := range q.returned {

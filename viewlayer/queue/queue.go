@@ -49,6 +49,7 @@ type Queue struct {
 	turn       int             // the consumer, and the partition, to begin with
 	rotation   rotation
 	race       race
+	dealer     dealer
 	anyBlocked bool // a consumer of this node may be marked as blocked
 	// retired says that the view has forgotten this Queue, since nothing was going on in it; another
 	// one may be in its place. It changes with mu held too.
@@ -92,6 +93,9 @@ func newQueue(v *View, t *topic.Topic) (*Queue, error) {
 	}
 	q.pauseKey = ofTopic(pausePrefix, t.ID)
 	q.current.Store(&r)
+	if v.deals {
+		q.dealer.asking = newTurn()
+	}
 	q.rotation.key = ofTopic(rotationPrefix, t.ID)
 	return q, q.grow()
 }

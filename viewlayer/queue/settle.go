@@ -173,6 +173,9 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 			e.ends = append(e.ends, end)
 			continue
 		}
+		if len(end.returned) > 0 {
+			e.txn.Do = c.q.closeDesk(e.txn.Do)
+		}
 		if len(deleted) > 0 {
 			e.txn.Do = append(e.txn.Do, logstore.Delete(c.shard, deleted...))
 		}

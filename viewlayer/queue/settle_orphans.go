@@ -69,8 +69,8 @@ func (r *reaping) readOwnClaims(ctx context.Context) error {
 	})
 }
 
-// heldRecords returns the index offsets of the claims of all holders. It waits for takes and
-// settlements under way, because their records reach the index before they reach the holder.
+// heldRecords returns the index offsets of the claims of all holders. It waits for takes, deals
+// and settlements under way, because their records reach the index before they reach the holder.
 func (v *View) heldRecords(ctx context.Context) (map[int64]bool, error) {
 	v.mu.Lock()
 	queues, holders := slices.Collect(maps.Values(v.queues)), slices.Collect(maps.Keys(v.holders))
@@ -79,7 +79,11 @@ func (v *View) heldRecords(ctx context.Context) (map[int64]bool, error) {
 		if err := q.taking.lock(ctx, v); err != nil {
 			return nil, err
 		}
+		err := q.stopDealing(ctx)
 		q.taking.unlock()
+		if err != nil {
+			return nil, err
+		}
 	}
 	held := map[int64]bool{}
 	for _, h := range holders {

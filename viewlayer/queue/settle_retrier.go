@@ -231,7 +231,7 @@ func (q *Queue) requeueDue(ctx context.Context, shard logstore.Shard, now int64)
 		return 0, err
 	}
 	txn := head.removal(shard)
-	txn.If, txn.Do = append(txn.If, q.t.Exists()), append(txn.Do, op)
+	txn.If, txn.Do = append(txn.If, q.t.Exists()), q.closeDesk(append(txn.Do, op))
 	res, err := q.v.commit(ctx, txn)
 	if err != nil {
 		return 0, fmt.Errorf("retrying messages of queue '%s': %w", q.t.Name, err)

@@ -15,6 +15,7 @@ import (
 // Drain calls the sink, so the caller holds no lock that the sink needs.
 func (c *Consumer) Drain(ctx context.Context) error {
 	if c.streamer == nil {
+		c.drains.Store(true)
 		if full, err := c.takeAll(ctx); full || err != nil {
 			return err
 		}
@@ -50,6 +51,12 @@ func (c *Consumer) takeAlone(ctx context.Context, r *budget.Reservation) (n int,
 		return 0, false, err
 	}
 	defer q.taking.unlock()
+	if err := c.unseat(ctx); err != nil {
+		return 0, false, err
+	}
+	if err := q.stopDealing(ctx); err != nil {
+		return 0, false, err
+	}
 	if some, err := q.hasSome(); err != nil || !some {
 		return 0, false, err
 	}

@@ -241,7 +241,21 @@ func TestAShortBacklogGoesToIdleWorkers(t *testing.T) {
 // One worker gets each message in its turn, whatever ends its preclaims.
 func TestPreclaimsKeepTheOrder(t *testing.T) {
 	t.Parallel()
-	random, w := seed.Rand(t), newWorker(t)
+	t.Run("with takes", func(t *testing.T) { expectPreclaimsInOrder(t, newWorker(t)) })
+	t.Run("with dealing", func(t *testing.T) {
+		ws := newWorkersWithTimers(t, preclaimFor)
+		ws.deals, ws.neverRests = true, true
+		ws.kill("b")
+		ws.start("b")
+		w := addWorker(ws, "b")
+		seed.Await(t, "the desk is open", func() bool { return w.node.store.IsDeskOpen(w.c.q.Topic().Shards[0]) })
+		ws.burst(backlog)
+		expectPreclaimsInOrder(t, w)
+	})
+}
+
+func expectPreclaimsInOrder(t *testing.T, w *worker) {
+	random := seed.Rand(t)
 	for offset, acquired := int64(0), uint32(0); offset < backlog; {
 		w.expect(offset, acquired)
 		switch random.IntN(60) {

@@ -16,6 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/dealing"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -51,6 +52,9 @@ type Options struct {
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
+
+	deals      bool // the log deals messages to waiting consumers (take_dealing.go)
+	neverRests bool // dealing begins at once, so that tests meet it
 }
 
 // View is the queues of one node. Its methods may be called from any goroutine.
@@ -104,6 +108,10 @@ type View struct {
 	stalledRejects stalledRejects
 
 	directory directory
+
+	deals       bool
+	dealingRest time.Duration
+	seats       dealing.Node[*Consumer]
 
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
@@ -163,6 +171,10 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v.expiries.v, v.expiries.wake = v, make(chan struct{}, 1)
 	v.states.v, v.states.by = v, map[topic.ID]*localState{}
 	v.alwaysShowCounters, v.awaitRound = o.AlwaysShowCounters, o.AwaitRound
+	v.deals = o.Shared && o.deals
+	if !o.neverRests {
+		v.dealingRest = dealingRest
+	}
 	v.stalledRejects.storing = newTurn()
 	v.finders.New = func() any { return new(finder) }
 	v.log = logging.To(o.Logger, o.Logf)

@@ -108,6 +108,12 @@ func HasMarkers(s *logstore.Store, sh logstore.Shard) bool {
 	return marked
 }
 
+// TransactionKeys returns the prefixes of the keys that a partition has while some of its live
+// records may be no messages.
+func TransactionKeys(sh logstore.Shard) []string {
+	return []string{keyOf(openPrefix, sh), keyOf(abortedPrefix, sh), keyOf(markersPrefix, sh)}
+}
+
 // Open adds to the transaction that appends a producer's batch that the batch is not committed.
 func Open(s *logstore.Store, txn *logstore.Txn, sh logstore.Shard, producerID int64) error {
 	key := keyOf(openPrefix, sh, producerID)

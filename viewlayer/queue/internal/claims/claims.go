@@ -40,7 +40,8 @@ const (
 // A range is [first,count], or [first,count,acquired,failed] when the messages have come back
 // before: acquired times in all, failed times by a rejection or a lost client. Offsets of a range
 // that are deleted do not count. "returned" has no holder; its node and epoch are those of who
-// returned the messages. A fifth number, 1, says that they were Interrupted.
+// returned the messages. A fifth number, 1, says that they were Interrupted. A claim that the
+// log has dealt has "seat":n behind its ranges.
 type Entry struct {
 	Kind      string    `json:"kind"`
 	Namespace string    `json:"namespace"`
@@ -48,6 +49,7 @@ type Entry struct {
 	Topic     string    `json:"topic"`
 	Partition int       `json:"partition"`
 	Ranges    [][]int64 `json:"ranges"`
+	Seat      uint64    `json:"seat"`
 	Holder    string    `json:"holder"`
 	Node      string    `json:"node"`
 	Epoch     uint64    `json:"epoch"`
@@ -138,6 +140,15 @@ func (w *Writer) close(q Subject, at int64) {
 	w.b.Append(at, q.key, w.buf, nil)
 }
 
+// Template returns the form of the claims that the log deals to a seat. by is the holder's Suffix.
+func Template(q Subject, seat uint64, by []byte) []byte {
+	return fmt.Appendf(nil, `{"kind":"%s%s0,"ranges":[[%s,%s]]%s%d%s%s%s}`,
+		KindClaim, q.infix, logstore.ReceiptFirst, logstore.ReceiptCount, SeatField, seat, by, TimeField, logstore.ReceiptTime)
+}
+
+// SeatField is in the claims that the log has dealt, and in no other record.
+var SeatField = []byte(`,"seat":`)
+
 // TimeField follows the node and epoch of a record.
 const TimeField = `,"time":`
 
@@ -187,6 +198,9 @@ type Subject struct{ key, infix []byte }
 
 // SubjectOf encodes them once for all records of a topic's queue.
 func SubjectOf(t *topic.Topic) Subject { return Subject{indexKey(t), infix(t)} }
+
+// Key returns the key of the records.
+func (s Subject) Key() []byte { return s.key }
 
 func infix(t *topic.Topic) []byte {
 	b := append([]byte(nil), `","namespace":`...)

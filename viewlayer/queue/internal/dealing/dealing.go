@@ -1,0 +1,186 @@
+// Package dealing keeps a node's account of what it has asked the log to deal, and of what has
+// come.
+//
+// A consumer has a seat at its queue's desk (logstore/deal.go), and a request for its credit. The
+// transaction that appends messages then claims them: its receipts are claims in the index topic.
+// The node reads them there, and passes them to the seat's Table.
+//
+// A seat's numbers count all messages since it was taken:
+//
+//	got <= the log's count <= limit
+//
+// got is what the queue has fetched from the table, and limit the highest that was ever requested.
+// So while got equals limit, no claim for the seat is on its way, and none will be made.
+//
+// The package plans transactions and commits none. It delivers nothing, and knows no rule of
+// queues.
+package dealing
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
+)
+
+// Node is the seats of one epoch of a node. C is the type of its consumers.
+type Node[C any] struct {
+	mu     sync.Mutex
+	serial uint64
+	seats  map[uint64]*Seat[C]
+	read   int64 // index records below this offset were received
+}
+
+// Receive passes a receipt of this node's epoch to its table. It reports false if the seat has
+// left, so that nobody holds the claim. Records come in their order, and may be repeated.
+func (n *Node[C]) Receive(record int64, value []byte) (isExpected bool, err error) {
+	e, _, spans, err := claims.Parse(value)
+	if err != nil {
+		return false, err
+	}
+	if len(spans) != 1 {
+		return false, fmt.Errorf("a dealt claim has %d ranges", len(spans))
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if record < n.read {
+		return true, nil
+	}
+	n.read = record + 1
+	s := n.seats[e.Seat]
+	if s == nil {
+		return false, nil
+	}
+	s.table.inbox = append(s.table.inbox, Receipt[C]{s, record, spans[0]})
+	s.table.wake()
+	return true, nil
+}
+
+// Table is the seats that a node has at one desk. One goroutine at a time uses it.
+type Table[C any] struct {
+	node  *Node[C]
+	store *logstore.Store
+	shard logstore.Shard
+	wake  func()
+	seats []*Seat[C]
+	inbox []Receipt[C] // the node's lock guards it
+}
+
+// NewTable returns a table without seats. wake is called when a receipt has come, and must not
+// block.
+func (n *Node[C]) NewTable(store *logstore.Store, shard logstore.Shard, wake func()) *Table[C] {
+	return &Table[C]{node: n, store: store, shard: shard, wake: wake}
+}
+
+// Seat is one consumer's.
+type Seat[C any] struct {
+	Consumer C
+
+	table      *Table[C]
+	id         uint64
+	inLog      logstore.Seat
+	template   []byte
+	got, limit int64
+}
+
+// Receipt is a claim that the log has made for a seat.
+type Receipt[C any] struct {
+	Seat   *Seat[C]
+	Record int64 // its offset in the index topic
+	claims.Span
+}
+
+// Add gives a consumer a seat, which the next Ask takes in the log. holder is its claims.Suffix.
+func (t *Table[C]) Add(c C, name string, q claims.Subject, holder []byte) *Seat[C] {
+	n := t.node
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.seats == nil {
+		n.seats = map[uint64]*Seat[C]{}
+	}
+	n.serial++
+	s := &Seat[C]{
+		Consumer: c, table: t, id: n.serial, inLog: logstore.Seat{Shard: t.shard, Name: name},
+		template: claims.Template(q, n.serial, holder),
+	}
+	n.seats[s.id], t.seats = s, append(t.seats, s)
+	return s
+}
+
+// Seats returns the table's seats. A nil table has none.
+func (t *Table[C]) Seats() []*Seat[C] {
+	if t == nil {
+		return nil
+	}
+	return slices.Clone(t.seats)
+}
+
+// Expects reports whether a claim may have been made, or may yet be made, that was not fetched.
+func (t *Table[C]) Expects() bool {
+	return t != nil && slices.ContainsFunc(t.seats, func(s *Seat[C]) bool { return s.got < s.limit })
+}
+
+// Fetch returns the receipts that have come, in their order.
+func (t *Table[C]) Fetch() []Receipt[C] {
+	if t == nil {
+		return nil
+	}
+	t.node.mu.Lock()
+	rs := t.inbox
+	t.inbox = nil
+	t.node.mu.Unlock()
+	for _, r := range rs {
+		r.Seat.got += r.End - r.First
+	}
+	return rs
+}
+
+// Spare returns how much of a consumer's credit is left by the claims that are on their way.
+func (s *Seat[C]) Spare(credit int) int64 {
+	count, _, _ := s.table.store.LookAt(s.inLog)
+	return max(s.got+int64(credit)-count, 0)
+}
+
+// Ask appends what takes the seat and requests its credit, as far as that is due. A request that
+// stands is raised once a third of it is used up, or if messages wait. The outcome of the previous
+// Ask must be known.
+func (s *Seat[C]) Ask(ops []logstore.Op, credit int, messagesWait bool) []logstore.Op {
+	count, isTaken, stands := s.table.store.LookAt(s.inLog)
+	if !isTaken {
+		ops = append(ops, s.inLog.Take())
+	}
+	limit := s.got + int64(credit)
+	if limit <= count || stands && !messagesWait && 3*(s.limit-s.got) > 2*int64(credit) {
+		return ops
+	}
+	s.limit = max(s.limit, limit)
+	return append(ops, s.inLog.Request(limit, s.template))
+}
+
+// Withdrawal returns the operations that end all requests, and remove some seats. The outcome of
+// each Ask must be known.
+func (t *Table[C]) Withdrawal(leaving []*Seat[C]) (ops []logstore.Op) {
+	for _, s := range t.seats {
+		if slices.Contains(leaving, s) {
+			ops = append(ops, s.inLog.Leave()...)
+		} else if _, _, stands := t.store.LookAt(s.inLog); stands {
+			ops = append(ops, s.inLog.Withdraw())
+		}
+	}
+	return ops
+}
+
+// Withdrawn notes that the Withdrawal is committed, and that all receipts before it were fetched.
+func (t *Table[C]) Withdrawn(left []*Seat[C]) {
+	for _, s := range t.seats {
+		s.limit = s.got
+	}
+	t.seats = slices.DeleteFunc(t.seats, func(s *Seat[C]) bool { return slices.Contains(left, s) })
+	t.node.mu.Lock()
+	defer t.node.mu.Unlock()
+	for _, s := range left {
+		delete(t.node.seats, s.id)
+	}
+}

@@ -1,0 +1,62 @@
+package queue
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// The log deals messages to a request whether its node lives or not (take_dealing.go).
+
+// Suspend withdraws the requests of nodes that have fallen silent, so that no further messages wait
+// for their expiry. Any node may do so at any time, because a node that runs asks again.
+func (v *View) Suspend(ctx context.Context, nodes []string) error {
+	if len(nodes) == 0 {
+		return nil
+	}
+	var ops []logstore.Op
+	for _, s := range v.store.Seats() {
+		if _, o, err := parseConsumerKey(s.Name); err == nil && slices.Contains(nodes, o.node) {
+			if _, _, asks := v.store.LookAt(s); asks {
+				ops = append(ops, s.Withdraw())
+			}
+		}
+	}
+	return v.removeAll(ctx, ops)
+}
+
+// seats removes the seats of dead epochs. That must precede the return of their claims, or those
+// would not be the last.
+func (r *reaping) seats(ctx context.Context) error {
+	v := r.v
+	if v.shared { // what a dead epoch did last may not be applied yet
+		if err := v.store.AwaitDurable(ctx); err != nil {
+			return err
+		}
+	}
+	var ops []logstore.Op
+	dead, spared := r.dead, map[origin]bool{}
+	for _, s := range v.store.Seats() {
+		_, o, err := parseConsumerKey(s.Name)
+		if err != nil {
+			return err
+		}
+		if spared[o] = spared[o] || !dead(o); !spared[o] {
+			ops = append(ops, s.Leave()...)
+			v.seen.add(o)
+		}
+	}
+	r.dead = func(o origin) bool { return !spared[o] && dead(o) } // one that ends now waits for the next round
+	return v.removeAll(ctx, ops)
+}
+
+func (v *View) removeAll(ctx context.Context, ops []logstore.Op) error {
+	for some := range slices.Chunk(ops, removedAtOnce) {
+		if _, err := v.store.Commit(ctx, logstore.Txn{Do: some}); err != nil {
+			return fmt.Errorf("withdrawing the requests of another node: %w", err)
+		}
+	}
+	return nil
+}

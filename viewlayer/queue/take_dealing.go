@@ -1,0 +1,331 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/dealing"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// In a cluster, consumers that wait for messages have requests in the log, and a publish claims its
+// messages for them in its own transaction. A backlog and requeued messages are taken as ever
+// (docs/design/queues.md#dealing). This file decides when a node asks, and take_dealt.go delivers.
+//
+// The order rests on one rule: a node takes nothing for its consumers while it expects a dealt
+// claim. stopDealing brings that about.
+
+const (
+	// requestMax bounds a consumer's request, and so the messages that wait for its node if that dies.
+	requestMax = 256
+	// seatsMax bounds a node's consumers of a queue that is dealt. Each delivery asks all for credit.
+	seatsMax = 128
+	// dealingRest is how long a queue must be calm before it is dealt. Consumers that come and go, or
+	// that keep requeueing, so pay for no requests.
+	dealingRest = 300 * time.Millisecond
+	// deskMax bounds the value of a desk, which each publish reads. Only huge arguments exceed it.
+	deskMax = 16 << 10
+)
+
+type seat = dealing.Seat[*Consumer]
+
+// dealer is a node's part in the dealing of a queue. The taking lock guards the fields that are not
+// atomic.
+type dealer struct {
+	table  *dealing.Table[*Consumer] // nil until a consumer has had a seat
+	asking turn                      // held while requests are on their way
+	rest   atomic.Pointer[rest]
+
+	wasOpen  bool   // the desk, at the last look
+	unseated string // the key of a consumer elsewhere that had no seat at the last look
+	askedAt  int64  // the cursor at the last request for waiting messages, plus one
+
+	refusing []*Consumer // they get nothing until stopDealing has run
+	refused  []Lease     // dealt messages that have to go back
+}
+
+// rest is a time in which a node does not open the desk.
+type rest struct {
+	timer   <-chan time.Time // only the dispatcher receives from it
+	isWhole bool             // it does not ask at an open desk either
+}
+
+// restDealing begins a rest, or begins it anew.
+func (q *Queue) restDealing(isWhole bool) {
+	if v := q.v; v.deals && v.dealingRest > 0 {
+		last := q.dealer.rest.Load()
+		q.dealer.rest.Store(&rest{v.after(v.dealingRest), isWhole || last != nil && last.isWhole})
+	}
+}
+
+// isResting is for the dispatcher.
+func (d *dealer) isResting(deskIsOpen bool) bool {
+	r := d.rest.Load()
+	if r == nil {
+		return false
+	}
+	select {
+	case <-r.timer:
+		return !d.rest.CompareAndSwap(r, nil)
+	default:
+		return r.isWhole || !deskIsOpen
+	}
+}
+
+// sleep returns when the dispatcher is woken, or when its rest or the awaited turn is over.
+func (q *Queue) sleep() {
+	var rested <-chan time.Time
+	r := q.dealer.rest.Load()
+	if r != nil {
+		rested = r.timer
+	}
+	if q.rotation.sleep(q.wake, rested) {
+		q.dealer.rest.CompareAndSwap(r, nil)
+	}
+}
+
+// mayBeDealt reports whether the queue's rules leave the choice of a consumer to the log.
+func (q *Queue) mayBeDealt() bool {
+	r := q.rules()
+	t := r.topic
+	return q.v.store.CanDeal() && t.IsQueue() && !isShare(t) && !t.Undelivered && len(t.Shards) == 1 &&
+		t.Overflow == topic.Unlimited && !t.WritesDirect() && !r.singleActive && !q.requeuesAtTail()
+}
+
+// maySit reports whether messages may be dealt to the consumer.
+func (c *Consumer) maySit() bool {
+	return c.sub.wants == nil && !c.drains.Load() && !c.sub.NoAck
+}
+
+// dispatchDealt delivers what the log has dealt, or asks for more. Unless it reports the consumers
+// as served, the dispatcher has to take. The taking lock is held.
+func (q *Queue) dispatchDealt() (n int, served bool, err error) {
+	if !q.v.deals {
+		return 0, false, nil
+	}
+	ctx := context.Background()
+	if n, err = q.deliverDealt(ctx); err == nil && len(q.dealer.refusing) > 0 {
+		err = q.stopDealing(ctx)
+	}
+	if n > 0 || err != nil {
+		return n, true, err
+	}
+	served, err = q.request(ctx)
+	return 0, served, err
+}
+
+// request leaves requests for the credit of this node's consumers, if they would get all that
+// waits.
+func (q *Queue) request(ctx context.Context) (served bool, err error) {
+	d, store, consumers := &q.dealer, q.v.store, q.localConsumers()
+	if err := q.grow(); err != nil || len(consumers) == 0 || !q.mayBeDealt() {
+		return false, err
+	}
+	q.mu.Lock()
+	hasReturned := !q.returned[0].isEmpty() // a take forgets those that other nodes have taken
+	q.mu.Unlock()
+	isOpen := store.IsDeskOpen(q.parts[0].shard)
+	if d.wasOpen && !isOpen || hasReturned {
+		q.restDealing(false)
+	}
+	d.wasOpen = isOpen
+	if len(consumers) > seatsMax || slices.ContainsFunc(consumers, func(c *Consumer) bool { return !c.maySit() }) {
+		if isOpen { // or the consumers elsewhere would get everything
+			_, err = store.Commit(ctx, logstore.Txn{Do: q.closeDesk(nil), Wait: logstore.Relaxed})
+		}
+		return false, err
+	}
+	if hasReturned || d.isResting(isOpen) || store.Available() != nil {
+		return false, nil
+	}
+	if !d.asking.tryLock() {
+		return d.table.Expects(), nil // its end wakes the dispatcher
+	}
+	txn, served, err := q.planRequests(consumers, isOpen)
+	if len(txn.Do) == 0 {
+		d.asking.unlock()
+		return served, err
+	}
+	// Deliveries go on meanwhile. The outcome must be known, or a withdrawal might come first.
+	q.v.spawn(func() {
+		_, err := q.v.commit(ctx, txn)
+		if err != nil {
+			q.restDealing(true)
+		}
+		d.asking.unlock()
+		if !errors.Is(err, logstore.ErrClosed) {
+			q.nudge()
+		}
+	})
+	return served, nil
+}
+
+// planRequests returns the transaction that is due, which may be empty.
+func (q *Queue) planRequests(consumers []*Consumer, isOpen bool) (txn logstore.Txn, served bool, err error) {
+	d, p := &q.dealer, &q.parts[0]
+	txn = logstore.Txn{If: []logstore.Condition{q.t.Exists()}, Deal: []logstore.Shard{p.shard}, Wait: logstore.Relaxed}
+	var opening []logstore.Op
+	if !isOpen {
+		desk, ok := q.desk()
+		if !ok {
+			return txn, false, nil
+		}
+		if q.othersAreSeated() {
+			// The removal wakes the other nodes, whose turns are over.
+			opening = []logstore.Op{logstore.OpenDesk(p.shard, desk), logstore.Remove(q.rotation.key)}
+			txn.If = append(txn.If, desk.While...)
+		} else if !slices.ContainsFunc(consumers, func(c *Consumer) bool { return !q.isSeated(c.reg.key) }) {
+			return txn, false, nil
+		}
+	}
+	waiting, err := q.waitingForDeal()
+	if err != nil {
+		return txn, false, err
+	}
+	credits, spare := make([]int, len(consumers)), int64(0)
+	if served = isOpen || opening != nil; served || waiting == 0 {
+		for i, c := range consumers {
+			if credits[i] = c.sink().Reserve(requestMax); credits[i] > 0 {
+				c.sink().Release(credits[i])
+			}
+			spare += q.seatOf(c).Spare(credits[i])
+		}
+	}
+	if served && waiting > 0 {
+		if waiting > spare || d.askedAt == p.cursor.at+1 { // the latter: asking has not helped
+			return txn, false, nil
+		}
+		d.askedAt = p.cursor.at + 1
+	}
+	txn.Do = opening
+	for i, c := range consumers {
+		txn.Do = q.seatOf(c).Ask(txn.Do, credits[i], waiting > 0)
+	}
+	return txn, served, nil
+}
+
+// waitingForDeal counts the messages behind the cursor, readable or not.
+func (q *Queue) waitingForDeal() (int64, error) {
+	p := &q.parts[0]
+	next, err := q.v.store.Next(p.shard) // before the cursor, which a publish moves too
+	if err == nil {
+		err = q.load(0)
+	}
+	if err != nil || p.cursor.at >= next {
+		return 0, q.goneOr(err)
+	}
+	n, err := q.v.store.LiveBetween(p.shard, p.cursor.at, next)
+	return n, q.goneOr(err)
+}
+
+// desk returns the queue's desk, unless it would be closed. Each new consumer closes it, so it is
+// read before the consumers.
+func (q *Queue) desk() (d logstore.Desk, ok bool) {
+	t, p := q.Topic(), &q.parts[0]
+	noneCame, _ := q.v.noneCame(t.ID)
+	d = logstore.Desk{
+		Cursor: p.cursor.key, Receipts: q.v.index, ReceiptKey: q.subject.Key(),
+		While:  []logstore.Condition{t.Unchanged(), noneCame},
+		Unless: append(partition.TransactionKeys(p.shard), q.pauseKey, ofTopic(ticketPrefix, t.ID), doubtKey(t.ID, 0)),
+	}
+	// The rules may have changed since the caller has judged them.
+	ok = len(t.Arguments) < deskMax && q.mayBeDealt() && q.Topic() == t
+	return d, ok && !slices.ContainsFunc(d.Unless, func(prefix string) bool { return q.v.store.Count(prefix) > 0 })
+}
+
+// othersAreSeated reports whether all consumers on other nodes have seats. One without a seat would
+// get nothing from an open desk.
+func (q *Queue) othersAreSeated() bool {
+	d := &q.dealer
+	if _, there := q.v.store.Get(d.unseated); there && !q.isSeated(d.unseated) {
+		return false
+	}
+	d.unseated = ""
+	q.eachConsumerEntry(func(s consumerEntry) {
+		if _, o, _ := parseConsumerKey(s.key); o != (origin{q.v.node, q.v.epoch}) && !q.isSeated(s.key) {
+			d.unseated = s.key
+		}
+	})
+	return d.unseated == ""
+}
+
+// isSeated reports whether the log has a consumer's seat, whose name is the consumer's key.
+func (q *Queue) isSeated(consumer string) bool {
+	_, isTaken, _ := q.v.store.LookAt(logstore.Seat{Shard: q.parts[0].shard, Name: consumer})
+	return isTaken
+}
+
+func (q *Queue) seatOf(c *Consumer) *seat {
+	d := &q.dealer
+	if d.table == nil {
+		d.table = q.v.seats.NewTable(q.v.store, q.parts[0].shard, q.nudge)
+	}
+	if c.seat == nil {
+		c.seat = d.table.Add(c, c.reg.key, q.subject, c.sub.Holder.suffix)
+	}
+	return c.seat
+}
+
+// closeDesk appends the operation that ends the dealing. Each transaction that returns messages has
+// it, so that later messages are not dealt first, only to go back.
+func (q *Queue) closeDesk(ops []logstore.Op) []logstore.Op {
+	if t := q.Topic(); q.v.deals && q.v.store.CanDeal() && t.IsQueue() && !isShare(t) {
+		return append(ops, logstore.CloseDesk(t.Shards[0]))
+	}
+	return ops
+}
+
+// stopDealing withdraws this node's requests, and removes some seats. When it returns nil, each
+// message that was dealt to the node has been delivered or has gone back. The taking lock is held.
+func (q *Queue) stopDealing(ctx context.Context, leaving ...*seat) error {
+	d, v := &q.dealer, q.v
+	if len(leaving) > 0 || d.table.Expects() {
+		if err := d.asking.lock(ctx, v); err != nil {
+			return err
+		}
+		d.asking.unlock()
+		// It is not patient, because it can be repeated. Durable makes the receipts readable.
+		if _, err := v.store.Commit(ctx, logstore.Txn{Do: d.table.Withdrawal(leaving), Wait: logstore.Durable}); err != nil {
+			return err
+		}
+		if err := v.takeIn(); err != nil {
+			return err
+		}
+		q.handDealt()
+		d.table.Withdrawn(leaving)
+		for _, s := range leaving {
+			s.Consumer.seat = nil
+		}
+		q.nudge()
+	}
+	if err := q.returnRefused(ctx); err != nil {
+		return err
+	}
+	d.refusing = nil
+	return nil
+}
+
+// unseat is stopDealing for a consumer that leaves. The taking lock is held.
+func (c *Consumer) unseat(ctx context.Context) error {
+	if c.seat != nil {
+		return c.q.stopDealing(ctx, c.seat)
+	}
+	if len(c.q.dealer.refused) > 0 { // an earlier attempt has failed after the seat had gone
+		return c.q.stopDealing(ctx)
+	}
+	return nil
+}
+
+// unseatAll removes the seats of a deleted queue. It is a chore.
+func (q *Queue) unseatAll(ctx context.Context) (done bool, err error) {
+	if !q.taking.tryLock() {
+		return false, nil
+	}
+	defer q.taking.unlock()
+	return true, q.stopDealing(ctx, q.dealer.table.Seats()...)
+}

@@ -1,0 +1,648 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// dealt is three nodes whose queue "q" is dealt without a rest. A message's body is its offset.
+type dealt struct {
+	*workers
+	shard logstore.Shard
+	sent  int
+}
+
+func newDealt(t *testing.T, args ...any) *dealt {
+	c := newCrowd(t)
+	c.deals, c.neverRests = true, true
+	return dealtOn(c, args...)
+}
+
+func dealtOn(c *crowd, args ...any) *dealt {
+	d := &dealt{workers: &workers{crowd: c, first: c.start("a")}}
+	d.first.declare("q", args...)
+	if t := d.first.find("q").Topic(); t.Priorities != nil {
+		t.PriorityShard(-1) // or the first message would change the topic
+	}
+	d.start("b")
+	d.start("c")
+	d.shard = d.first.find("q").Topic().Shards[0]
+	return d
+}
+
+// send publishes n messages in one transaction, with further operations.
+func (d *dealt) send(n int, with ...logstore.Op) {
+	d.t.Helper()
+	var g publish.Gathering
+	to := []*topic.Topic{d.first.find("q").Topic()}
+	for range n {
+		d.first.check(g.Add(to, &message.Published{RoutingKey: []byte("q"), Body: fmt.Append(nil, d.sent)}, d.clock.Load()))
+		d.sent++
+	}
+	d.first.check(g.Commit(d.t.Context(), d.first.store, logstore.Txn{Do: with}))
+}
+
+// player is a consumer whose sink can be made to refuse.
+type player struct {
+	*sink
+	d       *dealt
+	node    *stand
+	h       *Holder
+	c       *Consumer
+	refuses atomic.Int32 // so many deliveries
+}
+
+func (p *player) Deliver(ds []Delivery) int {
+	if p.refuses.Load() > 0 {
+		p.refuses.Add(-1)
+		p.Release(len(ds))
+		return 0
+	}
+	return p.sink.Deliver(ds)
+}
+
+func (d *dealt) join(node string, prefetch int, change ...func(*Subscription)) *player {
+	d.t.Helper()
+	p := &player{sink: newSink(prefetch), d: d, node: d.nodes[node]}
+	d.passed(p.node)
+	p.node.check(p.node.v.awaitLatest(d.t.Context()))
+	p.h = p.node.holder("h")
+	s := Subscription{Holder: p.h, Sink: p, Preclaim: true}
+	for _, f := range change {
+		f(&s)
+	}
+	var err error
+	p.c, err = p.node.find("q").Consume(d.t.Context(), s)
+	p.node.check(err)
+	return p
+}
+
+// seat adds a consumer, and returns when its request stands at an open desk.
+func (d *dealt) seat(node string, prefetch int, change ...func(*Subscription)) *player {
+	d.t.Helper()
+	p := d.join(node, prefetch, change...)
+	p.awaitRequest()
+	return p
+}
+
+func (p *player) asks() bool {
+	_, _, asks := p.d.first.store.LookAt(logstore.Seat{Shard: p.d.shard, Name: p.c.reg.key})
+	return asks
+}
+
+func (p *player) awaitRequest() {
+	p.d.t.Helper()
+	seed.Await(p.d.t, "a request at an open desk", func() bool {
+		p.d.passed(p.d.first)
+		return p.asks() && p.d.first.store.IsDeskOpen(p.d.shard)
+	})
+}
+
+// receive returns the next n deliveries, and any that have come with them.
+func (p *player) receive(n int) []got {
+	p.d.t.Helper()
+	p.await(p.d.t, fmt.Sprint(n, " deliveries"), func() bool { return len(p.got) >= n })
+	return p.take()
+}
+
+// expect receives the first deliveries of the messages from one offset up to another.
+func (p *player) expect(from, to int) []got {
+	p.d.t.Helper()
+	gs := p.receive(to - from)
+	for i, g := range gs {
+		expectDelivery(p.d.t, g, int64(from+i), 0)
+	}
+	return gs
+}
+
+func (p *player) ack(gs ...got) {
+	p.d.t.Helper()
+	for _, g := range gs {
+		p.node.check(p.h.Settle(p.d.t.Context(), []Lease{g.lease}))
+	}
+	p.settled(len(gs))
+	p.c.Wake()
+}
+
+// deafen keeps the dealt claims of a node on their way, until the node itself looks for them.
+func (p *player) deafen() { p.d.ends[p.node.v.node]() }
+
+// whileBusy runs f while the node's dispatcher cannot act.
+func (p *player) whileBusy(f func()) {
+	p.node.check(p.c.q.taking.lock(p.d.t.Context(), p.node.v))
+	defer p.c.q.taking.unlock()
+	f()
+}
+
+// expectUndealt publishes a message, and expects that its transaction leaves it waiting.
+func (d *dealt) expectUndealt(p *player, with ...logstore.Op) {
+	d.t.Helper()
+	p.whileBusy(func() {
+		before := len(d.first.indexRecords())
+		if d.send(1, with...); len(d.first.indexRecords()) > before {
+			d.t.Error("the message was dealt")
+		}
+	})
+}
+
+func TestAPublishClaimsItsMessages(t *testing.T) {
+	t.Parallel()
+	for _, args := range [][]any{nil, {argType, "quorum"}, {"x-message-ttl", 0}} {
+		d := newDealt(t, args...)
+		p := d.seat("b", 100)
+		p.whileBusy(func() {
+			d.send(3)
+			es := d.first.indexRecords()
+			if len(es) != 1 || es[0].Node != "b" || es[0].Holder != "h" || !slices.Equal(es[0].Ranges[0], []int64{0, 3}) {
+				t.Errorf("with %v the index has %+v", args, es)
+			}
+		})
+		p.ack(p.expect(0, 3)...)
+		p.node.check(p.c.Cancel(t.Context()))
+		if es, seats := p.node.indexRecords(), p.node.store.Seats(); len(es)+len(seats) > 0 || p.node.stored("q") > 0 {
+			t.Errorf("with %v there are left: %v, %v", args, es, seats)
+		}
+	}
+}
+
+func TestWaitingWorkersShareWhatIsDealt(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	players := []*player{d.seat("a", 100), d.seat("b", 100), d.seat("b", 100), d.seat("c", 2)}
+	for _, p := range players {
+		p.awaitRequest()
+	}
+	for range 4 {
+		d.send(1)
+	}
+	d.send(31)
+	for i, want := range []int{11, 11, 11, 2} {
+		if n := len(players[i].receive(want)); n != want {
+			t.Errorf("worker %d has %d messages, want %d", i, n, want)
+		}
+	}
+}
+
+func TestATakeDoesNotOvertakeADealtClaim(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 0)
+	p.deafen()
+	d.send(3 * requestMax)
+	p.expect(0, 3*requestMax)
+}
+
+func TestADrainDoesNotOvertakeADealtClaim(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 0)
+	p.deafen()
+	d.send(2)
+	p.node.check(p.c.Drain(t.Context()))
+	if n := len(p.take()); n != 2 {
+		t.Errorf("the drain brings %d messages", n)
+	}
+	d.expectUndealt(p)
+	p.expect(2, 3)
+}
+
+func TestACancelAwaitsWhatWasDealt(t *testing.T) {
+	t.Parallel()
+	for _, refuses := range []int32{0, 1} {
+		d := newDealt(t)
+		p := d.seat("b", 10)
+		p.deafen()
+		p.refuses.Store(refuses)
+		d.send(1)
+		d.send(1)
+		p.node.check(p.c.Cancel(t.Context()))
+		d.send(1)
+		if n := len(p.take()); n != 2-2*int(refuses) {
+			t.Errorf("%d messages were delivered", n)
+		}
+		d.join("c", 10).expect(2-2*int(refuses), 3)
+	}
+}
+
+func TestACancelWithoutAMajorityReturnsWhatWasDealt(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	p.deafen()
+	d.send(2)
+	d.passed(p.node)
+	d.order.Cut()
+	if quickly(t, "the cancel", func() error { return p.c.Cancel(t.Context()) }) == nil {
+		t.Error("the cancellation reports no error")
+	}
+	d.order.Mend()
+	p.node.sweepUntilReady("q", 2)
+	if gs, seats := p.take(), p.node.store.Seats(); len(gs)+len(seats) > 0 {
+		t.Errorf("the cancelled consumer has %v, and the seats are %v", gs, seats)
+	}
+	d.join("c", 10).expect(0, 2)
+}
+
+// A request that came after the withdrawal would stand for ever.
+func TestACancelAwaitsARequestOnItsWay(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 1)
+	d.send(1)
+	p.node.check(p.h.Settle(t.Context(), []Lease{p.expect(0, 1)[0].lease}))
+	seed.Await(t, "no request is on its way", p.c.q.dealer.asking.tryLock)
+	cancelled := make(chan error, 1)
+	go func() { cancelled <- p.c.Cancel(t.Context()) }()
+	select {
+	case <-cancelled:
+		t.Fatal("the cancel does not wait")
+	case <-time.After(20 * time.Millisecond): // a busy machine only weakens the test
+	}
+	p.c.q.dealer.asking.unlock()
+	p.node.check(<-cancelled)
+}
+
+func TestLaterClaimsFollowARefusedOne(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	p.refuses.Store(1)
+	p.whileBusy(func() {
+		d.send(1)
+		d.send(2)
+		p.node.check(p.node.v.awaitLatest(t.Context()))
+	})
+	p.expect(0, 3)
+}
+
+func TestWhatFindsNoCreditGoesToAnotherWorker(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	p.whileBusy(func() {
+		p.Reserve(9) // another consumer of its channel has used the credit
+		d.send(3)
+	})
+	p.expect(0, 1)
+	d.join("c", 10).expect(1, 3)
+}
+
+func TestARequeuedMessageComesBeforeDealtOnes(t *testing.T) {
+	t.Parallel()
+	for _, reopens := range []bool{false, true} {
+		d := newDealt(t)
+		p := d.seat("b", 10)
+		d.send(1)
+		first := p.expect(0, 1)[0]
+		p.whileBusy(func() {
+			desk, _ := p.c.q.desk()
+			p.node.check(p.h.Requeue(t.Context(), []Lease{first.lease}, Nacked))
+			if p.node.store.IsDeskOpen(d.shard) {
+				t.Error("the requeue leaves the desk open")
+			}
+			if reopens { // a node that has not heard of the requeue
+				_, err := d.first.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.OpenDesk(d.shard, desk)}})
+				d.first.check(err)
+			}
+			d.send(1)
+			p.node.check(p.node.v.awaitLatest(t.Context()))
+		})
+		gs := p.receive(2)
+		expectDelivery(t, gs[0], 0, 1)
+		expectDelivery(t, gs[1], 1, 0)
+		p.awaitRequest()
+	}
+}
+
+func TestADealtMessageExpires(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t, "x-message-ttl", 100)
+	p := d.seat("b", 10)
+	p.node.clock.Add(arrivalGrace)
+	d.send(2)
+	seed.Await(t, "the messages expire", func() bool { return p.node.v.Figures().Expired == 2 })
+	if gs := p.take(); len(gs) > 0 {
+		t.Errorf("the worker has %v", gs)
+	}
+}
+
+func TestTheConsumerTimeoutCountsFromTheDelivery(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t, "x-consumer-timeout", 60_000)
+	p := d.seat("b", 10)
+	p.node.clock.Store(time.Now().Add(time.Hour).UnixMilli())
+	d.send(1)
+	p.expect(0, 1)
+	for _, want := range []int64{0, 1} {
+		if _, err := p.node.v.Sweep(t.Context()); err != nil || p.node.v.Figures().TimedOut != want {
+			t.Errorf("%d messages have timed out, want %d; error %v", p.node.v.Figures().TimedOut, want, err)
+		}
+		p.node.clock.Add(60_000)
+	}
+}
+
+func TestADealtClaimOnItsWayIsNoOrphan(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	p.deafen()
+	d.send(2)
+	p.node.check(p.node.v.requeueOrphans(t.Context()))
+	p.node.check(p.node.v.takeIn())
+	p.ack(p.expect(0, 2)...)
+	if es := p.node.indexRecords(); len(es) > 0 {
+		t.Errorf("the index has %+v", es)
+	}
+}
+
+func TestAClaimIsDeliveredOnceThoughTheIndexIsReadAgain(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	d.send(1)
+	p.expect(0, 1)
+	p.node.v.unsure.Store(unsureSince)
+	d.send(1)
+	p.expect(1, 2)
+}
+
+func TestADeadNodeGetsNothingOnceItsClaimsAreBack(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	d.seat("b", 10)
+	dead := d.dead(d.kill("b"))
+	d.send(2)
+	asked := 0 // the node is declared dead in the middle of a round
+	for range 2 {
+		d.first.check(d.first.v.Reap(t.Context(), func(node string, epoch uint64) bool {
+			asked++
+			return asked > 1 && dead(node, epoch)
+		}))
+		if seats, n := d.first.store.Seats(), d.first.ready("q"); len(seats) > 0 == (n > 0) {
+			t.Fatalf("%d messages are back, and the seats are %v", n, seats)
+		}
+	}
+	d.send(1)
+	for i, g := range d.join("c", 10).receive(3) {
+		expectDelivery(t, g, int64(i), uint32(1-i/2))
+	}
+}
+
+func TestASuspendedNodeGetsNothingUntilItAsksAgain(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	silent, other := d.seat("b", 10), d.seat("c", 10)
+	silent.awaitRequest()
+	silent.whileBusy(func() {
+		seed.Await(t, "no request is on its way", silent.c.q.dealer.asking.tryLock)
+		silent.c.q.dealer.asking.unlock()
+		d.passed(d.first)
+		d.first.check(d.first.v.Suspend(t.Context(), []string{"b"}))
+		d.send(4)
+		other.expect(0, 4)
+	})
+	silent.awaitRequest()
+}
+
+func TestAWorkerWithoutASeatClosesTheDesk(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	seated := d.seat("b", 0)
+	other := d.join("c", 0, func(s *Subscription) { s.NoAck = true })
+	for range 20 {
+		d.passed(seated.node)
+		d.passed(other.node)
+		d.send(1)
+		if d.first.store.IsDeskOpen(d.shard) {
+			t.Fatal("the desk is open")
+		}
+	}
+	other.node.check(other.c.Cancel(t.Context()))
+	seated.awaitRequest()
+}
+
+func TestDealingEndsAtOnce(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*dealt) []logstore.Op{
+		"at a pause": func(d *dealt) []logstore.Op {
+			d.first.check(d.first.find("q").Pause(d.t.Context()))
+			return nil
+		},
+		"when the queue gains a partition": func(d *dealt) []logstore.Op {
+			d.first.check(d.first.topics.Grow(d.t.Context(), d.first.find("q").Topic(), 2))
+			d.nodes["b"].v.topicChanged(d.first.find("q").Topic())
+			return nil
+		},
+		"when a consumer has a priority": func(d *dealt) []logstore.Op {
+			d.join("b", 1, func(s *Subscription) { s.Arguments = table("x-priority", -1) })
+			d.passed(d.first)
+			return nil
+		},
+		"in a Kafka transaction": func(d *dealt) []logstore.Op {
+			var txn logstore.Txn
+			d.first.check(partition.Open(d.first.store, &txn, d.shard, 7))
+			return txn.Do
+		},
+		"beside an older node": func(d *dealt) []logstore.Op {
+			d.order.HasOlder.Store(true)
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := newDealt(t)
+			p := d.seat("b", 10)
+			with := end(d)
+			d.expectUndealt(p, with...)
+		})
+	}
+}
+
+func TestSomeQueuesAreNotDealt(t *testing.T) {
+	t.Parallel()
+	for _, args := range [][]any{
+		{"x-max-length", 1000}, {"x-single-active-consumer", true}, {"x-max-priority", 2}, {"x-requeue", "tail"}, {"x-partitions", 2},
+	} {
+		d := newDealt(t, args...)
+		p := d.join("b", 10)
+		d.send(1)
+		p.receive(1)
+		p.node.check(p.c.Cancel(t.Context()))
+		if n := p.node.store.Count("deal/"); n > 0 || p.c.q.dealer.table != nil {
+			t.Errorf("with %v there are %d keys, or there was a seat", args, n)
+		}
+	}
+}
+
+func TestOnlyACalmQueueIsDealt(t *testing.T) {
+	t.Parallel()
+	c, rested := newCrowd(t), make(chan time.Time)
+	c.deals, c.neverRests, c.after = true, false, func(d time.Duration) <-chan time.Time {
+		if d == dealingRest {
+			return rested
+		}
+		return time.After(d)
+	}
+	d := dealtOn(c)
+	p := d.join("b", 10)
+	d.send(1)
+	p.expect(0, 1)
+	if n := p.node.store.Count("deal/"); n > 0 {
+		t.Errorf("a new consumer has made %d keys", n)
+	}
+	close(rested)
+	p.awaitRequest()
+}
+
+func TestDealingLeavesNothingOfADeletedQueue(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	p.whileBusy(func() {
+		d.send(2)
+		_, err := d.first.v.Delete(t.Context(), "/", "q", "", false, false)
+		d.first.check(err)
+	})
+	seed.Await(t, "the keys and claims are gone", func() bool {
+		_, err := p.node.v.Sweep(t.Context())
+		p.node.check(err)
+		return p.node.store.Count("deal/") == 0 && len(p.node.indexRecords()) == 0
+	})
+}
+
+// One worker gets each message in its turn, while messages keep coming and dealing begins and ends.
+func TestDealingKeepsTheOrder(t *testing.T) {
+	t.Parallel()
+	for _, prefetch := range []int{1, 5} {
+		random, d := seed.Rand(t), newDealt(t)
+		p := d.seat("b", prefetch)
+		for next := 0; next < 300; {
+			if next == d.sent && random.IntN(3) > 0 {
+				p.awaitRequest()
+			}
+			if random.IntN(8) == 0 {
+				p.refuses.Store(1)
+			}
+			for next == d.sent || random.IntN(4) == 0 {
+				d.send(1 + random.IntN(2))
+			}
+			gs := p.expect(next, next+1)
+			switch random.IntN(12) {
+			case 0:
+				p.node.check(p.c.Cancel(t.Context()))
+				gs = append(gs, p.expect(next+len(gs), next+len(gs))...)
+				p.ack(gs...)
+				p = d.join(string(rune('a'+random.IntN(3))), prefetch)
+			case 1:
+				p.node.check(p.node.v.requeueOrphans(t.Context()))
+				p.ack(gs...)
+			case 2:
+				if prefetch == 1 {
+					p.node.check(p.h.Requeue(t.Context(), []Lease{gs[0].lease}, Nacked))
+					p.settled(1)
+					p.c.Wake()
+					d.send(1)
+					gs = p.receive(1)
+					expectDelivery(t, gs[0], int64(next), 1)
+				}
+				fallthrough
+			default:
+				p.ack(gs...)
+			}
+			next += len(gs)
+		}
+	}
+}
+
+// Workers come, go, requeue and die on all nodes. No message has two holders, is lost, or comes
+// again without saying so.
+func TestRandomHistoriesOfDealtQueuesKeepEachMessageOnce(t *testing.T) {
+	t.Parallel()
+	random, d := seed.Rand(t), newDealt(t)
+	players, holding := make([]*player, 4), make([][]got, 4)
+	nodeOf := func(i int) string { return []string{"a", "b", "c", "c"}[i] }
+	holder, wasOut, acked := map[int64]int{}, map[int64]bool{}, map[int64]bool{}
+	collect := func(i int) {
+		for _, g := range players[i].take() {
+			if _, isHeld := holder[g.offset]; isHeld || acked[g.offset] || wasOut[g.offset] && !g.redelivered || g.body != strconv.FormatInt(g.offset, 10) {
+				t.Fatalf("worker %d got %+v; held %v, acknowledged %v", i, g, isHeld, acked[g.offset])
+			}
+			holder[g.offset], wasOut[g.offset], holding[i] = i, true, append(holding[i], g)
+		}
+	}
+	release := func(i int) (gs []got) {
+		collect(i)
+		for _, g := range holding[i] {
+			delete(holder, g.offset)
+		}
+		gs, holding[i] = holding[i], nil
+		return gs
+	}
+	ack := func(i int) {
+		gs := release(i)
+		for _, g := range gs {
+			acked[g.offset] = true
+		}
+		players[i].ack(gs...)
+	}
+	for i := range players {
+		players[i] = d.seat(nodeOf(i), 1+10*i)
+	}
+	for range 600 {
+		i := random.IntN(len(players))
+		switch p, k := players[i], random.IntN(100); {
+		case k < 40:
+			d.send(1 + random.IntN(3))
+		case k < 85:
+			ack(i)
+		case k < 88:
+			p.refuses.Store(1)
+		case k < 93:
+			for _, g := range release(i) {
+				p.node.check(p.h.Requeue(t.Context(), []Lease{g.lease}, Nacked))
+				p.settled(1)
+			}
+			p.c.Wake()
+		case k < 95:
+			d.first.check(d.first.v.Suspend(t.Context(), []string{nodeOf(i)}))
+		case k < 99:
+			p.node.check(p.c.Cancel(t.Context()))
+			release(i)
+			p.node.check(p.h.Close(t.Context(), ChannelClosed))
+			players[i] = d.join(nodeOf(i), 1+10*i)
+		default:
+			dead := d.dead(d.kill("b"))
+			players[1].mu.Lock()
+			players[1].closed = true
+			players[1].mu.Unlock()
+			release(1)
+			d.send(2)
+			d.first.check(d.first.v.Reap(t.Context(), dead))
+			d.start("b")
+			players[1] = d.join("b", 11)
+		}
+		for i := range players {
+			collect(i)
+		}
+	}
+	seed.Await(t, "all messages are acknowledged", func() bool {
+		for i := range players {
+			ack(i)
+		}
+		return len(acked) == d.sent
+	})
+	if d.passed(d.first); d.first.stored("q") > 0 || len(d.first.indexRecords()) > 0 {
+		t.Errorf("%d messages are left, and the index has %+v", d.first.stored("q"), d.first.indexRecords())
+	}
+}

@@ -1,0 +1,155 @@
+package queue
+
+import (
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/dealing"
+)
+
+// A dealt claim is delivered at once, or not at all. The log has seen neither the messages nor the
+// consumer's present credit. So what cannot be read, has expired or finds no credit is refused: it
+// goes back unchanged, and an ordinary take deals with it. The consumer's later claims follow it,
+// or they would overtake it.
+
+// takeInDealt passes a claim that the log has made for this node to its queue.
+func (v *View) takeInDealt(rec int64, value []byte) error {
+	isExpected, err := v.seats.Receive(rec, value)
+	if !isExpected {
+		v.claimLost.Store(true)
+	}
+	return err
+}
+
+// deliverDealt delivers the claims that have come, and returns how many messages that was. The
+// taking lock is held.
+func (q *Queue) deliverDealt(ctx context.Context) (int, error) {
+	return q.handDealt(), q.returnRefused(ctx)
+}
+
+// handDealt is deliverDealt, but leaves the refused messages to returnRefused.
+func (q *Queue) handDealt() (n int) {
+	d := &q.dealer
+	receipts := d.table.Fetch()
+	if len(receipts) == 0 {
+		return 0
+	}
+	// The index is read in its order, so the records that precede these receipts are known.
+	returned := q.firstReturned()
+	// The work returns no error, so this waits for no memory.
+	_, _ = withMemory(context.Background(), q.v, func(memory *budget.Reservation) (struct{}, error) {
+		q.taker.charge(memory)
+		defer q.taker.charge(nil)
+		for _, r := range receipts {
+			c, cl, took := r.Seat.Consumer, q.claimOf(r), 0
+			if r.Record < returned && !c.isStopped.Load() && !slices.Contains(d.refusing, c) && !q.isGone() {
+				took = q.handClaim(c, cl)
+			}
+			for i := took; i < len(cl.held); i++ {
+				d.refused = append(d.refused, Lease{cl, int32(i)})
+			}
+			n += took
+			if took < len(cl.held) && !slices.Contains(d.refusing, c) {
+				d.refusing = append(d.refusing, c)
+				q.restDealing(true)
+			}
+		}
+		return struct{}{}, nil
+	})
+	q.taker.idle = 0
+	q.countReadAhead()
+	q.v.counts.taken.Add(int64(n))
+	return n
+}
+
+// firstReturned returns the earliest index record of the messages that have come back, or
+// maxOffset.
+func (q *Queue) firstReturned() int64 {
+	q.mu.Lock()
+	rs := slices.Clone(q.returned[0].heap)
+	q.mu.Unlock()
+	first := int64(maxOffset)
+	for _, r := range rs {
+		if r.rec < first && q.v.isRecordLive(r.rec) {
+			first = r.rec
+		}
+	}
+	return first
+}
+
+// claimOf returns the claim of a receipt. No holder has it yet.
+func (q *Queue) claimOf(r dealing.Receipt[*Consumer]) *claim {
+	c, n := r.Seat.Consumer, int(r.End-r.First)
+	// The record has the publisher's time, and the consumer timeout must not depend on that clock.
+	cl := &claim{q: q, shard: q.parts[0].shard, h: c.sub.Holder, c: c, at: q.v.now().UnixMilli(), rec: r.Record, held: make([]held, n), left: n}
+	for i := range cl.held {
+		cl.held[i].offset = r.First + int64(i)
+	}
+	q.out.Add(int64(n))
+	return cl
+}
+
+// handClaim delivers the first messages of a dealt claim, and returns how many.
+func (q *Queue) handClaim(c *Consumer, cl *claim) (took int) {
+	sink := c.sink()
+	for took < len(cl.held) {
+		ds := q.readDealt(cl, took)
+		credit := 0
+		if len(ds) > 0 {
+			credit = sink.Reserve(len(ds))
+		}
+		if credit > 0 && took == 0 && !cl.h.add(cl) {
+			sink.Release(credit)
+			credit = 0
+		}
+		n := 0
+		if credit > 0 {
+			n = sink.Deliver(ds[:credit])
+		}
+		clear(ds)
+		took += n
+		if n == 0 || n < credit {
+			break
+		}
+	}
+	return took
+}
+
+// readDealt returns deliveries for the claim's messages from the i-th on, as far as one read has
+// them and each is as the log has assumed: a new message that is alive.
+func (q *Queue) readDealt(cl *claim, i int) []Delivery {
+	t, first := &q.taker, cl.held[i].offset
+	if _, err := q.readBack(cl.shard, []claims.Span{{First: first, End: first + int64(len(cl.held)-i)}}); err != nil {
+		return nil // the take meets the error again
+	}
+	t.deliveries = t.deliveries[:0]
+	now := q.v.now().UnixMilli()
+	for k := range t.back.items {
+		it := &t.back.items[k]
+		hasExpired := now >= q.rules().deadline(0, it) && !q.spares(0, it, graceLocal, now)
+		if it.offset != first+int64(k) || it.acquired > 0 || it.failed > 0 || hasExpired {
+			break
+		}
+		t.deliveries = append(t.deliveries, Delivery{Lease: Lease{cl, int32(i + k)}, Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset})
+	}
+	return t.deliveries
+}
+
+// returnRefused gives the refused messages back to the queue. The taking lock is held.
+func (q *Queue) returnRefused(ctx context.Context) error {
+	d := &q.dealer
+	for len(d.refused) > 0 {
+		h, n := d.refused[0].c.h, 1
+		for n < len(d.refused) && d.refused[n].c.h == h {
+			n++
+		}
+		if err := h.requeue(ctx, d.refused[:n], &settlement{requeue: true, why: Undelivered}); err != nil {
+			return err
+		}
+		d.refused = d.refused[n:]
+	}
+	d.refused = nil
+	return nil
+}
