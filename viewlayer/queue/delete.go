@@ -53,6 +53,9 @@ func (q *Queue) DeleteUnused(ctx context.Context) error {
 // delete returns a conflict if a user or a message has come since it looked.
 func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64, err error) {
 	q.v.trimBeforeDeletion(ctx, q.t)
+	if err := q.settleUnasked(ctx); err != nil {
+		return 0, err
+	}
 	var also logstore.Txn
 	if ifUnused {
 		u, err := q.v.usersOf(q.Topic())

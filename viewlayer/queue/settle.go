@@ -261,7 +261,9 @@ func (e *ending) done(res *logstore.Result) {
 			counts.returned.Add(n - end.died)
 		} else {
 			counts.settled.Add(n - end.died)
-			q.t.Count(topic.Acknowledged, int(n-end.died))
+			if e.h != q.v.unasked.holder {
+				q.t.Count(topic.Acknowledged, int(n-end.died))
+			}
 			q.end(topic.EndAcknowledged, topic.Handled, n-end.died)
 			if p := c.preclaimer(); p != nil {
 				p.pace.acked.Add(n)

@@ -99,7 +99,7 @@ func (q *Queue) mayBeDealt() bool {
 
 // maySit reports whether messages may be dealt to the consumer.
 func (c *Consumer) maySit() bool {
-	return c.sub.wants == nil && !c.drains.Load() && !c.sub.NoAck
+	return c.sub.wants == nil && !c.drains.Load() && (!c.sub.NoAck || c.q.t.Owner != "")
 }
 
 // dispatchDealt delivers what the log has dealt, or asks for more. Unless it reports the consumers

@@ -20,6 +20,7 @@ import (
 type dealt struct {
 	*workers
 	shard logstore.Shard
+	owner string // of an exclusive queue
 	sent  int
 }
 
@@ -41,11 +42,17 @@ func dealtOn(c *crowd, args ...any) *dealt {
 	return d
 }
 
+func (d *dealt) queue(node *stand) *Queue {
+	q, err := node.v.Find("/", "q", d.owner)
+	node.check(err)
+	return q
+}
+
 // send publishes n messages in one transaction, with further operations.
 func (d *dealt) send(n int, with ...logstore.Op) {
 	d.t.Helper()
 	var g publish.Gathering
-	to := []*topic.Topic{d.first.find("q").Topic()}
+	to := []*topic.Topic{d.queue(d.first).Topic()}
 	for range n {
 		d.first.check(g.Add(to, &message.Published{RoutingKey: []byte("q"), Body: fmt.Append(nil, d.sent)}, d.clock.Load()))
 		d.sent++
@@ -83,7 +90,7 @@ func (d *dealt) join(node string, prefetch int, change ...func(*Subscription)) *
 		f(&s)
 	}
 	var err error
-	p.c, err = p.node.find("q").Consume(d.t.Context(), s)
+	p.c, err = d.queue(p.node).Consume(d.t.Context(), s)
 	p.node.check(err)
 	return p
 }
@@ -645,4 +652,60 @@ func TestRandomHistoriesOfDealtQueuesKeepEachMessageOnce(t *testing.T) {
 	if d.passed(d.first); d.first.stored("q") > 0 || len(d.first.indexRecords()) > 0 {
 		t.Errorf("%d messages are left, and the index has %+v", d.first.stored("q"), d.first.indexRecords())
 	}
+}
+
+// newReplies is newDealt for an exclusive queue of node "a", with a no-ack consumer.
+func newReplies(t *testing.T) (*dealt, *player) {
+	c, late := newCrowd(t), make(chan time.Time)
+	t.Cleanup(func() { close(late) })
+	c.deals, c.neverRests, c.after = true, true, func(d time.Duration) <-chan time.Time {
+		if d == settleUnaskedAfter {
+			return late
+		}
+		return time.After(d)
+	}
+	d := &dealt{workers: &workers{crowd: c, first: c.start("a")}, owner: "connection"}
+	_, err := d.first.v.Declare(t.Context(), Declaration{Namespace: "/", Name: "q", Exclusive: true, Owner: d.owner})
+	d.first.check(err)
+	d.shard = d.queue(d.first).Topic().Shards[0]
+	return d, d.seat("a", 0, func(s *Subscription) { s.NoAck = true })
+}
+
+func TestRepliesAreDealtAndNeedNoAck(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*dealt, *player){
+		"time passes":          func(d *dealt, p *player) { p.node.check(p.node.v.unasked.settle(d.t.Context())) },
+		"the consumer cancels": func(d *dealt, p *player) { p.node.check(p.c.Cancel(d.t.Context())) },
+		"its channel closes first": func(d *dealt, p *player) {
+			p.node.check(p.h.Close(d.t.Context(), ChannelClosed))
+			p.node.check(p.c.Cancel(d.t.Context()))
+		},
+		"the queue is deleted": func(d *dealt, p *player) {
+			_, err := p.node.v.Delete(d.t.Context(), "/", "q", d.owner, false, false)
+			p.node.check(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d, p := newReplies(t)
+			d.send(2)
+			if gs := p.expect(0, 2); gs[0].lease != (Lease{}) || len(p.node.indexRecords()) != 1 {
+				t.Errorf("got %+v, and the index has %+v", gs, p.node.indexRecords())
+			}
+			p.whileBusy(func() {}) // the delivery is complete
+			end(d, p)
+			live, _ := p.node.store.Live(d.shard) // a deleted queue has none
+			if f := p.node.v.Figures(); live > 0 || f.Settled != 2 || f.Returned > 0 || len(p.node.indexRecords()) > 0 {
+				t.Errorf("%d messages are left; figures %+v, index %+v", live, f, p.node.indexRecords())
+			}
+		})
+	}
+}
+
+func TestARefusedReplyIsNotSettled(t *testing.T) {
+	t.Parallel()
+	d, p := newReplies(t)
+	p.refuses.Store(1)
+	d.send(2)
+	p.expect(0, 2)
 }

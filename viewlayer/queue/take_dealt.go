@@ -87,6 +87,9 @@ func (q *Queue) claimOf(r dealing.Receipt[*Consumer]) *claim {
 	for i := range cl.held {
 		cl.held[i].offset = r.First + int64(i)
 	}
+	if c.sub.NoAck {
+		cl.h, cl.c = q.v.unasked.holder, nil
+	}
 	q.out.Add(int64(n))
 	return cl
 }
@@ -104,6 +107,9 @@ func (q *Queue) handClaim(c *Consumer, cl *claim) (took int) {
 			sink.Release(credit)
 			credit = 0
 		}
+		for i := 0; c.sub.NoAck && i < credit; i++ {
+			ds[i].Lease = Lease{}
+		}
 		n := 0
 		if credit > 0 {
 			n = sink.Deliver(ds[:credit])
@@ -113,6 +119,9 @@ func (q *Queue) handClaim(c *Consumer, cl *claim) (took int) {
 		if n == 0 || n < credit {
 			break
 		}
+	}
+	if c.sub.NoAck {
+		q.v.unasked.add(cl, took)
 	}
 	return took
 }

@@ -112,6 +112,7 @@ type View struct {
 	deals       bool
 	dealingRest time.Duration
 	seats       dealing.Node[*Consumer]
+	unasked     unasked
 
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
@@ -197,6 +198,9 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	}
 	v.stamp = claims.Stamp(v.node, v.epoch)
 	v.ownMark = append(slices.Clone(v.stamp), claims.TimeField...)
+	if v.deals {
+		v.unasked.holder = v.NewHolder("no-ack consumers", nil)
+	}
 	if err := v.doubtWaiting(ctx); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,76 @@
+package queue
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// A take for a no-ack consumer deletes its messages, but the log deals only claims. The node
+// settles such a claim itself, after the delivery. If the node dies in between, the messages of an
+// ordinary queue would come again, which no-ack forbids. So only exclusive queues, which end with
+// their node, are dealt to such consumers.
+
+// settleUnaskedAfter is how long those settlements gather. An answer to the message is then ordered
+// first, and waits for no round of theirs.
+const settleUnaskedAfter = 80 * time.Millisecond
+
+// unasked has the messages that were dealt to no-ack consumers.
+type unasked struct {
+	holder *Holder // of their claims; a consumer's own holder would requeue them when it closes
+
+	mu        sync.Mutex // after the holder's acting lock
+	delivered []Lease
+	isDue     bool // a goroutine will settle them
+}
+
+// add has the first n messages of a claim settled soon.
+func (u *unasked) add(cl *claim, n int) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for i := range n {
+		u.delivered = append(u.delivered, Lease{cl, int32(i)})
+	}
+	if n > 0 && !u.isDue {
+		u.isDue = true
+		u.holder.v.spawn(u.settleSoon)
+	}
+}
+
+func (u *unasked) settleSoon() {
+	v := u.holder.v
+	<-v.after(settleUnaskedAfter)
+	u.mu.Lock()
+	u.isDue = false
+	u.mu.Unlock()
+	if u.settle(context.Background()) != nil {
+		v.later(func(ctx context.Context) (bool, error) { return true, u.settle(ctx) })
+	}
+}
+
+// settle returns when all messages that were delivered before the call are settled.
+func (u *unasked) settle(ctx context.Context) error {
+	h := u.holder
+	if err := h.acting.lock(ctx, h.v); err != nil {
+		return err
+	}
+	defer h.acting.unlock()
+	u.mu.Lock()
+	ls := u.delivered
+	u.mu.Unlock()
+	if err := h.end(ctx, touch(ls), &settlement{}); err != nil {
+		return err
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.delivered = append([]Lease(nil), u.delivered[len(ls):]...)
+	return nil
+}
+
+// settleUnasked precedes the deletion of a queue, which would count delivered messages as dropped.
+func (q *Queue) settleUnasked(ctx context.Context) error {
+	if !q.v.deals || q.t.Owner == "" || q.out.Load() == 0 {
+		return nil
+	}
+	return q.v.unasked.settle(ctx)
+}
