@@ -118,6 +118,35 @@ func TestFeaturesWaitForTheRevisionThatAddedThem(t *testing.T) {
 	})
 }
 
+// A node that is away may return with an older program.
+func TestNothingIsDealtWhileAMemberIsAway(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &mixedCluster{t, &simStream{grown: make(chan struct{})}, map[string]*simNode{}}
+		expect := func(when string, want bool) {
+			if got := c.nodes["n1"].store.CanDeal(); got != want {
+				t.Errorf("when %s, CanDeal is %v", when, got)
+			}
+		}
+		for _, name := range []string{"n1", "n2", "n3"} {
+			c.start(name, Member{}.withFormat())
+		}
+		expect("all run", true)
+		r := c.nodes["n1"].replicated.replicatedLog
+		c.commit(logstore.Put(stoppingPrefix+"n3", []byte(r.s.stoppingMark(r.roster.Members["n3"].Epoch))))
+		expect("one stops", false)
+		c.start("n3", Member{}.withFormat())
+		expect("it is back", true)
+		c.tell(roster.KindGone, "n3")
+		expect("it is gone", false)
+		c.tell(roster.KindForget, "n3")
+		expect("it is removed", true)
+		for _, n := range c.nodes {
+			n.stop()
+		}
+	})
+}
+
 func TestAnAwaitedSeedTakesNoFeatureAway(t *testing.T) {
 	t.Parallel()
 	for what, c := range map[string]struct {

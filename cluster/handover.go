@@ -22,12 +22,39 @@ const stoppingPrefix = "cluster/stopping/"
 const stepDownLimit = time.Second
 
 // stoppingMark is the value under stoppingPrefix. It names the stream, in which epochs are unique.
-func (n *Node) stoppingMark(epoch uint64) string { return fmt.Sprint(n.s.identity, " ", epoch) }
+func (s *stream) stoppingMark(epoch uint64) string { return fmt.Sprint(s.identity, " ", epoch) }
 
 // isStopping reports whether the member has called Withdraw in its current epoch.
 func (n *Node) isStopping(m Member) bool {
 	mark, ok := n.store.Get(stoppingPrefix + m.Name)
-	return ok && string(mark) == n.stoppingMark(m.Epoch)
+	return ok && string(mark) == n.s.stoppingMark(m.Epoch)
+}
+
+// stopping is the key and the value with which a member says that it stops.
+type stopping struct{ key, mark string }
+
+var _ logstore.AttendedSequencer = (*replicatedLog)(nil)
+
+// AllAttend implements logstore.AttendedSequencer.
+func (r *replicatedLog) AllAttend(s *logstore.Store) bool {
+	members := r.attending.Load()
+	return members != nil && !slices.ContainsFunc(*members, func(m stopping) bool {
+		mark, _ := s.Get(m.key)
+		return string(mark) == m.mark
+	})
+}
+
+// noteAttendance updates AllAttend after the members have changed.
+func (r *replicatedLog) noteAttendance() {
+	var members []stopping
+	for name, m := range r.roster.Members {
+		if !m.Live {
+			r.attending.Store(nil)
+			return
+		}
+		members = append(members, stopping{stoppingPrefix + name, r.s.stoppingMark(m.Epoch)})
+	}
+	r.attending.Store(&members)
 }
 
 // allHandOver reports whether all members know stoppingPrefix and Generation, which came with the
@@ -43,8 +70,13 @@ func (n *Node) Withdraw(ctx context.Context) (bool, error) {
 	if !allHandOver(n.Members()) {
 		return false, nil
 	}
-	mark := logstore.Put(stoppingPrefix+n.o.Node, []byte(n.stoppingMark(n.Epoch())))
+	mark := logstore.Put(stoppingPrefix+n.o.Node, []byte(n.s.stoppingMark(n.Epoch())))
+	wasDealing := n.store.CanDeal()
 	_, err := n.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{mark}})
+	if err == nil && wasDealing {
+		// The others deal no more. What they have proposed should precede this node's last entry.
+		_ = n.store.CatchUp(ctx)
+	}
 	return err == nil, err
 }
 

@@ -32,6 +32,8 @@ type replicatedLog struct {
 	canShare atomic.Bool
 	// lowestRevision is the lowest revision among the nodes (format.go).
 	lowestRevision atomic.Int32
+	// attending has the members, unless one is not live (handover.go).
+	attending atomic.Pointer[[]stopping]
 
 	// Of the following goroutine.
 	roster *roster.Roster // as of next-1
@@ -303,6 +305,7 @@ func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *roster.Ch
 // changed tells the membership.
 func (r *replicatedLog) changed(c *roster.Chunk, mine bool) {
 	r.noteFormats()
+	r.noteAttendance()
 	r.mu.Lock()
 	if c.Kind == roster.KindJoin && mine && !r.isIn {
 		r.isIn = true

@@ -89,8 +89,23 @@ func (s *Store) Seats() (all []Seat) {
 	return all
 }
 
+// AttendedSequencer is a Sequencer whose followers stop and return.
+type AttendedSequencer interface {
+	Sequencer
+	// AllAttend reports whether every follower runs and has not begun to stop, as far as s knows.
+	AllAttend(s *Store) bool
+}
+
 // CanDeal reports whether transactions deal: the order is made outside, and all its stores can.
-func (s *Store) CanDeal() bool { return s.follower != nil && s.AllHaveRevision(revision.Dealing) }
+// They must also all be there. Nobody asks for dealing, so it must not keep a node that has been
+// stopped from returning with an older program, which could not read what it has missed.
+func (s *Store) CanDeal() bool {
+	if s.follower == nil || !s.AllHaveRevision(revision.Dealing) {
+		return false
+	}
+	seq, is := s.follower.seq.(AttendedSequencer)
+	return !is || seq.AllAttend(s)
+}
 
 // dealingMax is the size of the largest transaction that deals. With what dealing adds, it is far
 // from every limit of an entry. It is a part of the format.
@@ -102,7 +117,7 @@ func (t *Txn) mayDeal(size int) bool { return size <= dealingMax && len(t.Do) <=
 // noteDesks completes Txn.Deal with the shards that the transaction appends to and that have a
 // desk, or empties it if the transaction cannot deal.
 func (s *Store) noteDesks(t *Txn, size int) {
-	if !s.CanDeal() || !t.mayDeal(size) {
+	if s.follower == nil || !t.mayDeal(size) {
 		t.Deal = nil
 		return
 	}
@@ -114,8 +129,10 @@ func (s *Store) noteDesks(t *Txn, size int) {
 			}
 		}
 	}
-	if len(t.Deal) > 0 {
+	if len(t.Deal) > 0 && s.CanDeal() {
 		t.dealAt = time.Now().UnixMilli()
+	} else {
+		t.Deal = nil
 	}
 }
 

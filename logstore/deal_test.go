@@ -173,10 +173,15 @@ type orderWithOlder struct{ *sharedOrder }
 
 func (orderWithOlder) LowestRevision() int { return 6 }
 
+type orderWithAbsentee struct{ *sharedOrder }
+
+func (orderWithAbsentee) AllAttend(*Store) bool { return false }
+
 func TestNothingIsDealtUnlessAllCan(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Options){
 		"an older node":       func(o *Options) { o.Sequencer = orderWithOlder{o.Sequencer.(*sharedOrder)} },
+		"a stopped node":      func(o *Options) { o.Sequencer = orderWithAbsentee{o.Sequencer.(*sharedOrder)} },
 		"a downgradable node": func(o *Options) { o.Downgradable = true },
 		"a single node":       func(o *Options) { o.Sequencer = nil },
 	} {

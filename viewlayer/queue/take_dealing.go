@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/dealing"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -274,11 +275,13 @@ func (q *Queue) seatOf(c *Consumer) *seat {
 // closeDesk appends the operation that ends the dealing. Each transaction that returns messages has
 // it, so that later messages are not dealt first, only to go back.
 func (q *Queue) closeDesk(ops []logstore.Op) []logstore.Op {
-	if t := q.Topic(); q.v.deals && q.v.store.CanDeal() && t.IsQueue() && !isShare(t) {
+	if t := q.Topic(); q.v.mayHaveDesks() && t.IsQueue() && !isShare(t) {
 		return append(ops, logstore.CloseDesk(t.Shards[0]))
 	}
 	return ops
 }
+
+func (v *View) mayHaveDesks() bool { return v.deals && v.store.AllHaveRevision(revision.Dealing) }
 
 // stopDealing withdraws this node's requests, and removes some seats. When it returns nil, each
 // message that was dealt to the node has been delivered or has gone back. The taking lock is held.
