@@ -94,14 +94,17 @@ func (n *Node) Unreachable() (members []Member) {
 	return members
 }
 
-// Silent returns the names of the live members whose process has ended, or whose last heartbeats
-// have not reached this node on any way. That says much less than Unreachable, and says it sooner.
+// Silent returns the names of the live members whose process has ended, that are stuck behind the
+// log, or whose last heartbeats have not reached this node on any way.
+// That says much less than Unreachable, and says it sooner.
 func (n *Node) Silent() []string {
 	return n.situation(time.Now()).silent()
 }
 
 func (s situation) silent() []string {
-	return s.names(func(p peerState) bool { return p.Live && (p.silence >= missAfter || p.hasEnded()) })
+	return s.names(func(p peerState) bool {
+		return p.Live && (p.silence >= missAfter || p.stall >= missAfter || p.hasEnded())
+	})
 }
 
 // Successors returns the members that may be going on without this node, by their numbers. There

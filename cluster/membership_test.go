@@ -161,10 +161,11 @@ func TestAMemberIsSilentAfterThreeHeartbeats(t *testing.T) {
 		{Member: live("heard"), silence: missAfter - 1},
 		{Member: live("relayed"), directSilence: quietAfter},
 		{Member: live("silent"), silence: missAfter},
+		{Member: live("stuck"), stall: missAfter},
 		{Member: live("ended"), contact: contact{ended: time.Now()}},
 		{Member: Member{Name: "gone"}, silence: quietAfter},
 	}}
-	if got := s.silent(); !slices.Equal(got, []string{"silent", "ended"}) {
+	if got := s.silent(); !slices.Equal(got, []string{"silent", "stuck", "ended"}) {
 		t.Errorf("the silent members are %v", got)
 	}
 }

@@ -59,7 +59,7 @@ func (t Seat) Take() Op { return Put(t.key(machine.SeatPrefix), machine.Count(0)
 // Request asks for offsets until the seat's count has reached limit, so repeating it does no harm.
 // The template is the value of the receipts.
 func (t Seat) Request(limit int64, template []byte) Op {
-	return Put(t.key(machine.RequestPrefix), append(machine.Count(limit), template...))
+	return Put(t.key(machine.RequestPrefix), machine.RequestValue(limit, template))
 }
 
 // Withdraw removes the seat's request.
@@ -107,12 +107,22 @@ func (s *Store) CanDeal() bool {
 	return !is || seq.AllAttend(s)
 }
 
-// dealingMax is the size of the largest transaction that deals. With what dealing adds, it is far
-// from every limit of an entry. It is a part of the format.
-const dealingMax = 4 << 20
+const (
+	// A proposal that deals has at most so many bytes and operations. With what dealing adds, its
+	// entry is then far from every limit. These are parts of the format.
+	dealingProposalMax, dealingOpsMax = 8 << 20, MaxOps / 2
+	// dealingMax is the proposer's limit, which leaves room for the errors of its estimate.
+	dealingMax = dealingProposalMax / 2
+)
 
-// mayDeal reports whether a transaction of this size leaves room for dealing.
-func (t *Txn) mayDeal(size int) bool { return size <= dealingMax && len(t.Do) <= MaxOps/2 }
+// mayDeal reports whether a transaction, whose entry has this size, leaves room for dealing.
+func (t *Txn) mayDeal(size int) bool {
+	for i := range t.If {
+		c := machine.ClauseOf(&t.If[i])
+		size += opOverhead + len(c.Key) + len(c.Value)
+	}
+	return size <= dealingMax && len(t.Do) <= dealingOpsMax
+}
 
 // noteDesks completes Txn.Deal with the shards that the transaction appends to and that have a
 // desk, or empties it if the transaction cannot deal.
@@ -137,12 +147,12 @@ func (s *Store) noteDesks(t *Txn, size int) {
 }
 
 // validateDeal refuses a transaction whose entry might exceed a limit after dealing.
-func (t *Txn) validateDeal(size int) error {
+func (t *Txn) validateDeal() error {
 	switch {
 	case len(t.Deal) > machine.DesksMax:
 		return &LimitError{"desks of a transaction", len(t.Deal), machine.DesksMax}
-	case len(t.Deal) > 0 && (len(t.Do) == 0 || !t.mayDeal(size)):
-		return &InvalidError{"the transaction is too large to deal, or has no operation"}
+	case len(t.Deal) > 0 && (len(t.Do) == 0 || len(t.Do) > dealingOpsMax):
+		return &InvalidError{"the transaction deals, and has no operation or too many"}
 	}
 	return nil
 }

@@ -120,13 +120,17 @@ func TestOnlyLiveOffsetsAreDealt(t *testing.T) {
 func TestAClosedDeskDealsNothing(t *testing.T) {
 	t.Parallel()
 	for name, closing := range map[string]func(*table) []Op{
-		"it is removed":         func(x *table) []Op { return []Op{CloseDesk(x.jobs)} },
-		"a key has changed":     func(*table) []Op { return []Op{Put("rules", []byte("2"))} },
-		"a key has gone":        func(*table) []Op { return []Op{Remove("rules")} },
-		"a key has come":        func(*table) []Op { return []Op{Put("pause", nil)} },
-		"a prefix is in use":    func(*table) []Op { return []Op{Put("open/7", nil)} },
-		"the desk is cut off":   func(x *table) []Op { v, _ := x.s.Get(deskKey(x.jobs)); return []Op{Put(deskKey(x.jobs), v[:len(v)-1])} },
-		"the receipts are gone": func(x *table) []Op { return []Op{OpenDesk(x.jobs, Desk{Cursor: "cursor", Receipts: 99})} },
+		"it is removed":       func(x *table) []Op { return []Op{CloseDesk(x.jobs)} },
+		"a key has changed":   func(*table) []Op { return []Op{Put("rules", []byte("2"))} },
+		"a key has gone":      func(*table) []Op { return []Op{Remove("rules")} },
+		"a key has come":      func(*table) []Op { return []Op{Put("pause", nil)} },
+		"a prefix is in use":  func(*table) []Op { return []Op{Put("open/7", nil)} },
+		"the desk is cut off": func(x *table) []Op { v, _ := x.s.Get(deskKey(x.jobs)); return []Op{Put(deskKey(x.jobs), v[:len(v)-1])} },
+		"it has too many guards": func(x *table) []Op {
+			return []Op{OpenDesk(x.jobs, Desk{Cursor: "cursor", Receipts: x.receipts, Unless: slices.Repeat([]string{"none"}, 17)})}
+		},
+		"its cursor is the log's key": func(x *table) []Op { return []Op{OpenDesk(x.jobs, Desk{Cursor: "deal/x", Receipts: x.receipts})} },
+		"the receipts are gone":       func(x *table) []Op { return []Op{OpenDesk(x.jobs, Desk{Cursor: "cursor", Receipts: 99})} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -215,8 +219,35 @@ func TestDealingAddsLittleToAnEntry(t *testing.T) {
 	}
 	large := AppendBatch(x.jobs, batchOf(1, strings.Repeat("x", dealingMax)))
 	x.expect("", large)
-	if _, err := x.s.Commit(t.Context(), Txn{Do: []Op{large}, Deal: []Shard{x.jobs}}); err == nil {
-		t.Error("a large transaction names a desk")
+	if _, _, err := decodeProposal(EncodeProposal(&Txn{Do: []Op{large, large}, Deal: []Shard{x.jobs}})); err == nil {
+		t.Error("a large proposal names a desk")
+	}
+}
+
+func TestRequestsBeyondTheRoomComeNext(t *testing.T) {
+	t.Parallel()
+	x := newTable(t)
+	huge := Seat{x.jobs, "000"}
+	ops := []Op{huge.Take(), huge.Request(9, make([]byte, machine.DealBytes))}
+	for i := 1; i <= 300; i++ {
+		ops = append(ops, x.request(fmt.Sprintf("%03d", i), 250)...)
+	}
+	mustCommit(t, x.s, append(ops, CloseDesk(x.jobs), x.add(1000))...)
+	var got []string
+	for len(got) < 300 {
+		if _, err := x.s.Commit(t.Context(), Txn{Do: []Op{OpenDesk(x.jobs, x.desk())}, Deal: []Shard{x.jobs}}); err != nil {
+			t.Fatal(err)
+		}
+		some := x.newReceipts()
+		if len(some) == 0 {
+			t.Fatal("nothing is dealt")
+		}
+		got = append(got, some...)
+	}
+	for i, r := range got[:300] {
+		if r != fmt.Sprintf("%03d:%d+1", i+1, i) {
+			t.Fatalf("receipt %d is %q", i, r)
+		}
 	}
 }
 
@@ -253,6 +284,9 @@ func TestDealingIsAsDocumented(t *testing.T) {
 	}
 	if got, _ := st.KV.Get("deal/d/" + shard); string(got) != "\x01"+zeros+"\x02\x01c\x01k"+"\x01\x01r\x01v"+"\x02\x01p\x00"+"\x05\x01o\x00" {
 		t.Errorf("the desk is %q", got)
+	}
+	if got, _ := st.KV.Get("deal/r/" + shard + "b"); string(got) != "\x01"+zeros+"\x09"+string(template) {
+		t.Errorf("the request is %q", got)
 	}
 	p := encodeProposal(nil, ProposalID{}, &Txn{Do: []Op{Remove("k")}, Deal: []Shard{1, 300}, dealAt: 5})
 	if string(p) != "\x04"+strings.Repeat("\x00", 16)+"\x00\x01\x05\x01k"+"\x02\x01\xac\x02\x0a" {

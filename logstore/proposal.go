@@ -186,6 +186,9 @@ func decodeStaged(b []byte, at Place) (id ProposalID, t Txn, err error) {
 		t.Do = append(t.Do, o.Op())
 	}
 	if version == dealingProposal && !d.bad {
+		if len(b) > dealingProposalMax {
+			return id, t, &LimitError{"bytes of a proposal that deals", len(b), dealingProposalMax}
+		}
 		if n = d.uvarint(); n > machine.DesksMax {
 			return id, t, &LimitError{"desks of a transaction", int(min(n, 1<<31)), machine.DesksMax}
 		} else if n == 0 {

@@ -57,7 +57,7 @@ type Txn struct {
 	Packed *Packed
 	// Deal names up to 64 shards whose desks serve their requests after Do, which must not be empty.
 	// Commit adds the shards that Do appends to. Nothing is dealt unless Store.CanDeal. A
-	// transaction of over 4 MiB deals nothing, and may name no shard.
+	// transaction of over 4 MiB deals nothing.
 	Deal []Shard
 
 	dealAt int64 // the time of the receipts, in Unix ms; set by Commit
@@ -232,7 +232,7 @@ func (t *Txn) validate() (int, error) {
 		return 0, &LimitError{"bytes of a transaction without its batches", meta, segment.MaxMetadata}
 	}
 	size := entryOverhead + meta + batches
-	if err := t.validateDeal(size); err != nil {
+	if err := t.validateDeal(); err != nil {
 		return 0, err
 	}
 	if drops {

@@ -57,7 +57,7 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	ops = append(ops, logstore.Remove(ofTopic(exclusivePrefix, t.ID)), logstore.Remove(ofTopic(latestPrefix, t.ID)))
 	ops = append(ops, logstore.Remove(ofTopic(rotationPrefix, t.ID)), logstore.Remove(polledKey(t.ID)))
 	ops = append(ops, logstore.Remove(ofTopic(ticketPrefix, t.ID)), logstore.Remove(ofTopic(pausePrefix, t.ID)))
-	if len(t.Shards) > 0 && v.mayHaveDesks() {
+	if v.deals && t.IsQueue() && len(t.Shards) > 0 {
 		ops = append(ops, logstore.DropDesk(t.Shards[0])...)
 	}
 	if t.MayHoldSettled() {

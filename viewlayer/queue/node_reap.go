@@ -341,6 +341,7 @@ func (r *reaping) flush(ctx context.Context) error {
 		ranges := slices.Clone(r.gone)
 		r.w.Reset()
 		var retries retryWriter
+		var returning []*Queue
 		back := make([][]*returnedRecord, len(r.back))
 		for i, c := range r.back {
 			txn.If = append(txn.If, logstore.Live(r.v.index, c.rec))
@@ -350,7 +351,9 @@ func (r *reaping) flush(ctx context.Context) error {
 				continue
 			}
 			back[i] = r.w.returnedRecords(c.q, c.part, c.spans, r.v.now().UnixMilli())
-			txn.Do = c.q.closeDesk(txn.Do)
+			if !slices.Contains(returning, c.q) {
+				txn.Do, returning = c.q.closeDesk(txn.Do), append(returning, c.q)
+			}
 		}
 		txn.Do = append(txn.Do, logstore.Delete(r.v.index, mergeRanges(ranges)...))
 		if r.w.Len() > 0 {

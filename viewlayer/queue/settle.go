@@ -152,7 +152,8 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 	h.deaths.reset()
 	h.deaths.whole, h.deaths.annotations = how.rejected != nil, how.annotations
 	var records []logstore.Range // of the index topic, to be deleted
-	var postponing []*Queue      // their further claims wait too, so that the copies keep their order
+	var returning []*Queue
+	var postponing []*Queue // their further claims wait too, so that the copies keep their order
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
 		e.txn.If = append(e.txn.If, logstore.Live(h.v.index, c.rec))
@@ -173,8 +174,8 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 			e.ends = append(e.ends, end)
 			continue
 		}
-		if len(end.returned) > 0 {
-			e.txn.Do = c.q.closeDesk(e.txn.Do)
+		if len(end.returned) > 0 && !slices.Contains(returning, c.q) {
+			e.txn.Do, returning = c.q.closeDesk(e.txn.Do), append(returning, c.q)
 		}
 		if len(deleted) > 0 {
 			e.txn.Do = append(e.txn.Do, logstore.Delete(c.shard, deleted...))

@@ -79,7 +79,7 @@ func (v *View) heldRecords(ctx context.Context) (map[int64]bool, error) {
 		if err := q.taking.lock(ctx, v); err != nil {
 			return nil, err
 		}
-		err := q.stopDealing(ctx)
+		err := q.flushDealt(ctx)
 		q.taking.unlock()
 		if err != nil {
 			return nil, err

@@ -11,9 +11,9 @@ import (
 // ordinary queue would come again, which no-ack forbids. So only exclusive queues, which end with
 // their node, are dealt to such consumers.
 
-// settleUnaskedAfter is how long those settlements gather. An answer to the message is then ordered
-// first, and waits for no round of theirs.
-const settleUnaskedAfter = 80 * time.Millisecond
+// settleUnaskedAfter is how long those settlements gather. Even on slow disks an answer to the
+// message has arrived by then, and has waited for no sync of theirs.
+const settleUnaskedAfter = 400 * time.Millisecond
 
 // unasked has the messages that were dealt to no-ack consumers.
 type unasked struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,9 @@ const (
 	// dealingRest is how long a queue must be calm before it is dealt. Consumers that come and go, or
 	// that keep requeueing, so pay for no requests.
 	dealingRest = 300 * time.Millisecond
+	// passedOverMax is how many messages may wait beside standing requests before they are taken. The
+	// log serves only some fifty requests in a transaction.
+	passedOverMax = 32
 	// deskMax bounds the value of a desk, which each publish reads. Only huge arguments exceed it.
 	deskMax = 16 << 10
 )
@@ -42,7 +46,8 @@ type dealer struct {
 	asking turn                      // held while requests are on their way
 	rest   atomic.Pointer[rest]
 
-	wasOpen  bool   // the desk, at the last look
+	wasOpen, hadReturned bool // the desk and the queue, at the last look
+
 	unseated string // the key of a consumer elsewhere that had no seat at the last look
 	askedAt  int64  // the cursor at the last request for waiting messages, plus one
 
@@ -90,12 +95,13 @@ func (q *Queue) sleep() {
 	}
 }
 
-// mayBeDealt reports whether the queue's rules leave the choice of a consumer to the log.
+// mayBeDealt reports whether the queue's rules leave the choice of a consumer to the log. A
+// message that goes back has lost its grace, so a short TTL does not.
 func (q *Queue) mayBeDealt() bool {
 	r := q.rules()
 	t := r.topic
 	return q.v.store.CanDeal() && t.IsQueue() && !isShare(t) && !t.Undelivered && len(t.Shards) == 1 &&
-		t.Overflow == topic.Unlimited && !t.WritesDirect() && !r.singleActive && !q.requeuesAtTail()
+		t.Overflow == topic.Unlimited && !t.WritesDirect() && r.ttl >= arrivalGrace && !r.singleActive && !q.requeuesAtTail()
 }
 
 // maySit reports whether messages may be dealt to the consumer.
@@ -131,10 +137,10 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	hasReturned := !q.returned[0].isEmpty() // a take forgets those that other nodes have taken
 	q.mu.Unlock()
 	isOpen := store.IsDeskOpen(q.parts[0].shard)
-	if d.wasOpen && !isOpen || hasReturned {
+	if d.wasOpen && !isOpen || d.hadReturned && !hasReturned {
 		q.restDealing(false)
 	}
-	d.wasOpen = isOpen
+	d.wasOpen, d.hadReturned = isOpen, hasReturned
 	if len(consumers) > seatsMax || slices.ContainsFunc(consumers, func(c *Consumer) bool { return !c.maySit() }) {
 		if isOpen { // or the consumers elsewhere would get everything
 			_, err = store.Commit(ctx, logstore.Txn{Do: q.closeDesk(nil), Wait: logstore.Relaxed})
@@ -188,9 +194,14 @@ func (q *Queue) planRequests(consumers []*Consumer, isOpen bool) (txn logstore.T
 	if err != nil {
 		return txn, false, err
 	}
+	const unchanged = -1
 	credits, spare := make([]int, len(consumers)), int64(0)
 	if served = isOpen || opening != nil; served || waiting == 0 {
 		for i, c := range consumers {
+			if c.wasAsked.Swap(true) && waiting == 0 && q.seatOf(c).Stands() {
+				credits[i] = unchanged
+				continue // asking reserves credit for a moment, which the channel's other consumers miss
+			}
 			if credits[i] = c.sink().Reserve(requestMax); credits[i] > 0 {
 				c.sink().Release(credits[i])
 			}
@@ -198,14 +209,17 @@ func (q *Queue) planRequests(consumers []*Consumer, isOpen bool) (txn logstore.T
 		}
 	}
 	if served && waiting > 0 {
-		if waiting > spare || d.askedAt == p.cursor.at+1 { // the latter: asking has not helped
+		passedOver := waiting > passedOverMax && slices.ContainsFunc(d.table.Seats(), (*seat).Stands)
+		if passedOver || waiting > spare || d.askedAt == p.cursor.at+1 { // the last: asking has not helped
 			return txn, false, nil
 		}
 		d.askedAt = p.cursor.at + 1
 	}
 	txn.Do = opening
 	for i, c := range consumers {
-		txn.Do = q.seatOf(c).Ask(txn.Do, credits[i], waiting > 0)
+		if credits[i] != unchanged {
+			txn.Do = q.seatOf(c).Ask(txn.Do, credits[i], waiting > 0)
+		}
 	}
 	return txn, served, nil
 }
@@ -236,7 +250,10 @@ func (q *Queue) desk() (d logstore.Desk, ok bool) {
 	}
 	// The rules may have changed since the caller has judged them.
 	ok = len(t.Arguments) < deskMax && q.mayBeDealt() && q.Topic() == t
-	return d, ok && !slices.ContainsFunc(d.Unless, func(prefix string) bool { return q.v.store.Count(prefix) > 0 })
+	return d, ok && !slices.ContainsFunc(d.Unless, func(prefix string) bool {
+		key, _, _ := q.v.store.Seek(prefix)
+		return strings.HasPrefix(key, prefix)
+	})
 }
 
 // othersAreSeated reports whether all consumers on other nodes have seats. One without a seat would
@@ -275,13 +292,11 @@ func (q *Queue) seatOf(c *Consumer) *seat {
 // closeDesk appends the operation that ends the dealing. Each transaction that returns messages has
 // it, so that later messages are not dealt first, only to go back.
 func (q *Queue) closeDesk(ops []logstore.Op) []logstore.Op {
-	if t := q.Topic(); q.v.mayHaveDesks() && t.IsQueue() && !isShare(t) {
+	if t := q.Topic(); q.v.deals && q.v.store.AllHaveRevision(revision.Dealing) && t.IsQueue() && !isShare(t) {
 		return append(ops, logstore.CloseDesk(t.Shards[0]))
 	}
 	return ops
 }
-
-func (v *View) mayHaveDesks() bool { return v.deals && v.store.AllHaveRevision(revision.Dealing) }
 
 // stopDealing withdraws this node's requests, and removes some seats. When it returns nil, each
 // message that was dealt to the node has been delivered or has gone back. The taking lock is held.

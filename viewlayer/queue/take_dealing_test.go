@@ -153,19 +153,18 @@ func (p *player) whileBusy(f func()) {
 }
 
 // expectUndealt publishes a message, and expects that its transaction leaves it waiting.
-func (d *dealt) expectUndealt(p *player, with ...logstore.Op) {
+func (d *dealt) expectUndealt(with ...logstore.Op) {
 	d.t.Helper()
-	p.whileBusy(func() {
-		before := len(d.first.indexRecords())
-		if d.send(1, with...); len(d.first.indexRecords()) > before {
-			d.t.Error("the message was dealt")
-		}
-	})
+	before := len(d.first.indexRecords())
+	d.send(1, with...)
+	if len(d.first.indexRecords()) > before {
+		d.t.Error("the message was dealt")
+	}
 }
 
 func TestAPublishClaimsItsMessages(t *testing.T) {
 	t.Parallel()
-	for _, args := range [][]any{nil, {argType, "quorum"}, {"x-message-ttl", 0}} {
+	for _, args := range [][]any{nil, {argType, "quorum"}, {"x-message-ttl", arrivalGrace}} {
 		d := newDealt(t, args...)
 		p := d.seat("b", 100)
 		p.whileBusy(func() {
@@ -220,7 +219,7 @@ func TestADrainDoesNotOvertakeADealtClaim(t *testing.T) {
 	if n := len(p.take()); n != 2 {
 		t.Errorf("the drain brings %d messages", n)
 	}
-	d.expectUndealt(p)
+	p.whileBusy(func() { d.expectUndealt() })
 	p.expect(2, 3)
 }
 
@@ -332,9 +331,50 @@ func TestARequeuedMessageComesBeforeDealtOnes(t *testing.T) {
 	}
 }
 
+func TestWhatFindsNoCreditIsPurgedAndKeepsItsQueue(t *testing.T) {
+	t.Parallel()
+	for _, node := range []string{"b", "a"} {
+		for _, purges := range []bool{true, false} {
+			d := newDealt(t)
+			p := d.seat("b", 10)
+			p.whileBusy(func() {
+				p.node.v.reading.Lock()
+				p.Reserve(10)
+				d.send(1)
+			})
+			time.AfterFunc(time.Millisecond, p.node.v.reading.Unlock) // the claim is on its way a little longer
+			v := d.nodes[node].v
+			if purges {
+				if n, err := v.Purge(t.Context(), "/", "q", ""); n != 1 || err != nil {
+					t.Errorf("node %s purges %d messages; error %v", node, n, err)
+				}
+			} else if _, err := v.Delete(t.Context(), "/", "q", "", false, true); !is[*NotEmptyError](err) {
+				t.Errorf("node %s deletes the queue as empty: %v", node, err)
+			}
+		}
+	}
+}
+
+func TestAClaimThatWasTakenBackIsNotDelivered(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	p.whileBusy(func() {
+		d.send(1)
+		d.passed(p.node)
+		p.node.check(p.node.v.awaitLatest(t.Context()))
+		d.first.check(d.first.v.Reap(t.Context(), d.dead("b", p.node.v.epoch)))
+		d.first.get("q", d.first.holder("other"))
+		d.passed(p.node)
+		if n := p.c.q.handDealt(); n > 0 {
+			t.Errorf("%d messages are delivered", n)
+		}
+	})
+}
+
 func TestADealtMessageExpires(t *testing.T) {
 	t.Parallel()
-	d := newDealt(t, "x-message-ttl", 100)
+	d := newDealt(t, "x-message-ttl", arrivalGrace)
 	p := d.seat("b", 10)
 	p.node.clock.Add(arrivalGrace)
 	d.send(2)
@@ -446,14 +486,13 @@ func TestDealingEndsAtOnce(t *testing.T) {
 			d.first.check(d.first.find("q").Pause(d.t.Context()))
 			return nil
 		},
-		"when the queue gains a partition": func(d *dealt) []logstore.Op {
-			d.first.check(d.first.topics.Grow(d.t.Context(), d.first.find("q").Topic(), 2))
-			d.nodes["b"].v.topicChanged(d.first.find("q").Topic())
+		"when the topic changes": func(d *dealt) []logstore.Op {
+			d.first.set("q", topic.ConfigAckPolicy, "retain")
 			return nil
 		},
-		"when a consumer has a priority": func(d *dealt) []logstore.Op {
-			d.join("b", 1, func(s *Subscription) { s.Arguments = table("x-priority", -1) })
-			d.passed(d.first)
+		"when a consumer comes": func(d *dealt) []logstore.Op {
+			_, err := d.first.find("q").register(d.t.Context(), false, 0)
+			d.first.check(err)
 			return nil
 		},
 		"in a Kafka transaction": func(d *dealt) []logstore.Op {
@@ -470,8 +509,7 @@ func TestDealingEndsAtOnce(t *testing.T) {
 			t.Parallel()
 			d := newDealt(t)
 			p := d.seat("b", 10)
-			with := end(d)
-			d.expectUndealt(p, with...)
+			p.whileBusy(func() { d.expectUndealt(end(d)...) })
 		})
 	}
 }
@@ -480,6 +518,7 @@ func TestSomeQueuesAreNotDealt(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]any{
 		{"x-max-length", 1000}, {"x-single-active-consumer", true}, {"x-max-priority", 2}, {"x-requeue", "tail"}, {"x-partitions", 2},
+		{"x-message-ttl", 0},
 	} {
 		d := newDealt(t, args...)
 		p := d.join("b", 10)
@@ -489,6 +528,17 @@ func TestSomeQueuesAreNotDealt(t *testing.T) {
 		if n := p.node.store.Count("deal/"); n > 0 || p.c.q.dealer.table != nil {
 			t.Errorf("with %v there are %d keys, or there was a seat", args, n)
 		}
+	}
+}
+
+func TestConsumersWithPrioritiesAreNotDealtTo(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	d.seat("b", 10)
+	first := d.join("b", 10, func(s *Subscription) { s.Arguments = table("x-priority", 5) })
+	for i := range 6 {
+		d.send(1)
+		first.expect(i, i+1)
 	}
 }
 
@@ -520,6 +570,7 @@ func TestDealingLeavesNothingOfADeletedQueue(t *testing.T) {
 		d.send(2)
 		_, err := d.first.v.Delete(t.Context(), "/", "q", "", false, false)
 		d.first.check(err)
+		d.passed(p.node)
 	})
 	seed.Await(t, "the keys and claims are gone", func() bool {
 		_, err := p.node.v.Sweep(t.Context())
@@ -536,7 +587,7 @@ func TestDealingKeepsTheOrder(t *testing.T) {
 		p := d.seat("b", prefetch)
 		for next := 0; next < 300; {
 			if next == d.sent && random.IntN(3) > 0 {
-				p.awaitRequest()
+				p.awaitRequest() // so the next message is dealt
 			}
 			if random.IntN(8) == 0 {
 				p.refuses.Store(1)

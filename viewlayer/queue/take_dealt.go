@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
@@ -29,6 +30,35 @@ func (q *Queue) deliverDealt(ctx context.Context) (int, error) {
 	return q.handDealt(), q.returnRefused(ctx)
 }
 
+// flushDealt delivers, or gives back, all that was dealt to this node in what it has applied. Its
+// requests stay. The taking lock is held.
+func (q *Queue) flushDealt(ctx context.Context) error {
+	if d := &q.dealer; !d.table.Expects() && len(d.refused) == 0 {
+		return nil
+	}
+	if err := q.v.awaitReadable(ctx); err != nil {
+		return err
+	}
+	if err := q.v.takeIn(); err != nil {
+		return err
+	}
+	defer q.nudge()
+	_, err := q.deliverDealt(ctx)
+	return err
+}
+
+// staleAfter is the age from which a receipt may have been taken back by the other nodes, because
+// this one stood still. It is the least cluster.gone_after. A wrong clock costs a round trip.
+const staleAfter = time.Second
+
+// isCurrent reports whether the log would still show it if the receipts had been taken back.
+func (q *Queue) isCurrent(oldest dealing.Receipt[*Consumer]) bool {
+	if q.v.store.Available() != nil {
+		return false
+	}
+	return q.v.now().Sub(time.UnixMilli(oldest.Time)) < staleAfter || q.v.store.CatchUp(context.Background()) == nil
+}
+
 // handDealt is deliverDealt, but leaves the refused messages to returnRefused.
 func (q *Queue) handDealt() (n int) {
 	d := &q.dealer
@@ -36,7 +66,8 @@ func (q *Queue) handDealt() (n int) {
 	if len(receipts) == 0 {
 		return 0
 	}
-	// The index is read in its order, so the records that precede these receipts are known.
+	isCurrent := q.isCurrent(receipts[0])
+	// The index is read in its order, so what other nodes have returned before is known.
 	returned := q.firstReturned()
 	// The work returns no error, so this waits for no memory.
 	_, _ = withMemory(context.Background(), q.v, func(memory *budget.Reservation) (struct{}, error) {
@@ -44,7 +75,9 @@ func (q *Queue) handDealt() (n int) {
 		defer q.taker.charge(nil)
 		for _, r := range receipts {
 			c, cl, took := r.Seat.Consumer, q.claimOf(r), 0
-			if r.Record < returned && !c.isStopped.Load() && !slices.Contains(d.refusing, c) && !q.isGone() {
+			c.wasAsked.Store(false)
+			isOurs := isCurrent && q.v.isRecordLive(r.Record)
+			if isOurs && r.Record < returned && !c.isStopped.Load() && !slices.Contains(d.refusing, c) && !q.isGone() {
 				took = q.handClaim(c, cl)
 			}
 			for i := took; i < len(cl.held); i++ {

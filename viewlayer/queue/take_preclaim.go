@@ -286,7 +286,7 @@ func (q *Queue) requeueRevoked(ctx context.Context) error {
 }
 
 // lockWaiting is lock for an operation on the waiting messages. It first requeues those that this
-// node has preclaimed.
+// node has preclaimed, and delivers those that were dealt to it.
 func (q *Queue) lockWaiting(ctx context.Context) (*Queue, error) {
 	q, err := q.lock(ctx)
 	if err != nil || !q.v.shared {
@@ -295,7 +295,10 @@ func (q *Queue) lockWaiting(ctx context.Context) (*Queue, error) {
 	for _, c := range q.localConsumers() {
 		c.preclaimer.revoke()
 	}
-	if err := q.requeueRevoked(ctx); err != nil {
+	if err = q.requeueRevoked(ctx); err == nil {
+		err = q.flushDealt(ctx)
+	}
+	if err != nil {
 		q.taking.unlock()
 		return nil, err
 	}

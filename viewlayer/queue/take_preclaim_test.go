@@ -241,22 +241,28 @@ func TestAShortBacklogGoesToIdleWorkers(t *testing.T) {
 // One worker gets each message in its turn, whatever ends its preclaims.
 func TestPreclaimsKeepTheOrder(t *testing.T) {
 	t.Parallel()
-	t.Run("with takes", func(t *testing.T) { expectPreclaimsInOrder(t, newWorker(t)) })
+	t.Run("with takes", func(t *testing.T) { expectPreclaimsInOrder(t, newWorker(t), func(*worker, int) {}) })
 	t.Run("with dealing", func(t *testing.T) {
 		ws := newWorkersWithTimers(t, preclaimFor)
 		ws.deals, ws.neverRests = true, true
 		ws.kill("b")
 		ws.start("b")
 		w := addWorker(ws, "b")
-		seed.Await(t, "the desk is open", func() bool { return w.node.store.IsDeskOpen(w.c.q.Topic().Shards[0]) })
-		ws.burst(backlog)
-		expectPreclaimsInOrder(t, w)
+		d := &dealt{workers: ws, shard: w.c.q.Topic().Shards[0]}
+		// The first message of each group is dealt. A large group is a backlog, and is claimed ahead.
+		expectPreclaimsInOrder(t, w, func(w *worker, offset int) {
+			if offset == d.sent {
+				(&player{d: d, c: w.c}).awaitRequest()
+				d.send(min([]int{1, 1, 2, 1, 3, 1, 40}[offset%7], backlog-offset))
+			}
+		})
 	})
 }
 
-func expectPreclaimsInOrder(t *testing.T, w *worker) {
+func expectPreclaimsInOrder(t *testing.T, w *worker, before func(w *worker, offset int)) {
 	random := seed.Rand(t)
 	for offset, acquired := int64(0), uint32(0); offset < backlog; {
+		before(w, int(offset))
 		w.expect(offset, acquired)
 		switch random.IntN(60) {
 		case 0:

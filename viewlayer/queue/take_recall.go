@@ -34,6 +34,17 @@ func (q *Queue) recall(ctx context.Context) error {
 	if err := v.catchUp(ctx); err != nil {
 		return err
 	}
+	if v.deals { // a message that was dealt to this node is neither ready nor delivered
+		q, err := q.lock(ctx)
+		if err != nil {
+			return err
+		}
+		err = q.flushDealt(ctx)
+		q.taking.unlock()
+		if err != nil {
+			return err
+		}
+	}
 	keys := q.recallKeys()
 	if len(keys) == 0 {
 		return nil

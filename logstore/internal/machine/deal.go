@@ -19,6 +19,8 @@ const (
 	DealBytes = 32 << 10
 	// deskCost and requestCost cover what a desk and a request add beside their keys and templates.
 	deskCost, requestCost = 256, 192
+	// requestCostMax bounds the room that one request may need.
+	requestCostMax = 16 << 10
 )
 
 // These bytes of a template are replaced by decimal numbers.
@@ -57,9 +59,12 @@ func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
 	}
 	run := st.waitingRun(sh, d.Cursor)
 	left := *room - deskCost - len(d.Cursor)
-	shares := st.nextRequests(sh, run.To-run.From, len(d.ReceiptKey), &left)
+	shares, isCut := st.nextRequests(sh, run.To-run.From, len(d.ReceiptKey), &left)
 	if len(shares) == 0 {
 		return ops
+	}
+	if isCut { // the others would get nothing of a burst
+		run.To = run.From + int64(len(shares))
 	}
 	last, before := divide(shares, run.To-run.From), len(ops)
 	receipts := record.NewBuilder()
@@ -108,33 +113,37 @@ func (st *State) waitingRun(id Shard, cursor string) Range {
 }
 
 // nextRequests returns up to most requests, in turn behind the one that was served last, as far as
-// there is room. A request that cannot be served uses room too, which bounds the work.
-func (st *State) nextRequests(sh Shard, most int64, keyBytes int, room *int) (shares []share) {
+// there is room. A request that cannot be served uses room too, which bounds the work. isCut says
+// that the room has ended the list.
+func (st *State) nextRequests(sh Shard, most int64, keyBytes int, room *int) (shares []share, isCut bool) {
 	prefix := DealKey(RequestPrefix, sh, "")
 	last, _ := st.KV.Get(DealKey(TurnPrefix, sh, ""))
 	pivot := prefix + string(last) + "\x00"
 	add := func(key string, v []byte) bool {
-		if !strings.HasPrefix(key, prefix) || int64(len(shares)) == most {
+		if isCut || !strings.HasPrefix(key, prefix) || int64(len(shares)) == most {
 			return false
 		}
 		cost := requestCost + 3*len(key) + keyBytes + len(v) + 3*fieldBytes
-		if cost > *room {
-			most = int64(len(shares))
+		if cost > requestCostMax { // it would bar those behind it
+			cost, v = requestCost, nil
+		}
+		isCut = cost > *room
+		if isCut {
 			return false
 		}
 		*room -= cost
 		s := share{name: key[len(prefix):]}
 		seat, _ := st.KV.Get(DealKey(SeatPrefix, sh, s.name))
 		given, isSeated := ParseCount(seat)
-		if limit, ok := ParseCount(v); ok && isSeated && limit > given {
-			s.template, s.limit, s.given = v[8:], limit, given
+		if limit, template, ok := parseRequest(v); ok && isSeated && limit > given {
+			s.template, s.limit, s.given = template, limit, given
 			shares = append(shares, s)
 		}
 		return true
 	}
 	st.KV.Map.Ascend(pivot, add)
 	st.KV.Map.Ascend(prefix, func(key string, v []byte) bool { return key < pivot && add(key, v) })
-	return shares
+	return shares, isCut
 }
 
 // divide shares offsets out as evenly as the limits allow, and returns who got the last one. There

@@ -3,11 +3,14 @@ package machine
 import (
 	"bytes"
 	"encoding/binary"
+	"strings"
 )
 
 // The keys of dealing (deal.go). They are ordinary keys, and cause nothing by themselves. The
 // shard's number, as ShardValue has it, follows each prefix.
 const (
+	dealPrefix = "deal/"
+
 	DeskPrefix    = "deal/d/" // a Desk
 	TurnPrefix    = "deal/t/" // the name of the seat that was served last
 	SeatPrefix    = "deal/s/" // then a name: how many offsets the seat has got in all
@@ -33,8 +36,12 @@ type Desk struct {
 	Unless []string
 }
 
-// deskVersion begins a desk's value.
-const deskVersion = 1
+const (
+	// deskVersion and requestVersion begin the values.
+	deskVersion, requestVersion = 1, 1
+	// A desk with more bytes or guards is closed, which bounds the work of a transaction.
+	deskBytesMax, guardsMax = 32 << 10, 16
+)
 
 // The kinds of a desk's guards.
 const (
@@ -77,17 +84,20 @@ func cutFields(b []byte) (fields [2][]byte, rest []byte, ok bool) {
 // is closed.
 func (st *State) OpenDesk(sh Shard) (d Desk, isOpen bool) {
 	b, _ := st.KV.Get(DealKey(DeskPrefix, sh, ""))
-	if len(b) < 9 || b[0] != deskVersion {
+	if len(b) < 9 || len(b) > deskBytesMax || b[0] != deskVersion {
 		return d, false
 	}
 	d.Receipts = Shard(binary.BigEndian.Uint64(b[1:]))
 	head, b, isOpen := cutFields(b[9:])
 	d.Cursor, d.ReceiptKey = string(head[0]), head[1]
-	for isOpen && len(b) > 0 {
+	if strings.HasPrefix(d.Cursor, dealPrefix) || strings.HasPrefix(d.Cursor, ManifestPrefix) {
+		return d, false
+	}
+	for n := 0; isOpen && len(b) > 0; n++ {
 		kind := b[0]
 		var guard [2][]byte
 		if guard, b, isOpen = cutFields(b[1:]); isOpen {
-			isOpen = st.holds(kind, string(guard[0]), guard[1])
+			isOpen = n < guardsMax && st.holds(kind, string(guard[0]), guard[1])
 		}
 	}
 	return d, isOpen && st.Shards.Get(sh) != nil && st.Shards.Get(d.Receipts) != nil
@@ -101,7 +111,20 @@ func (st *State) holds(guard byte, key string, value []byte) bool {
 	return guard == guardKeyAbsent && !has || guard == guardKeyIs && has && bytes.Equal(v, value)
 }
 
-// Count encodes a seat's value, and the limit with which a request begins.
+// RequestValue encodes a request.
+func RequestValue(limit int64, template []byte) []byte {
+	return append(append([]byte{requestVersion}, Count(limit)...), template...)
+}
+
+func parseRequest(v []byte) (limit int64, template []byte, ok bool) {
+	if len(v) < 9 || v[0] != requestVersion {
+		return 0, nil, false
+	}
+	limit, ok = ParseCount(v[1:])
+	return limit, v[9:], ok
+}
+
+// Count encodes a seat's value.
 func Count(n int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n)) }
 
 // ParseCount reads the Count at the beginning of a value.

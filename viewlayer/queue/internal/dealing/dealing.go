@@ -53,7 +53,7 @@ func (n *Node[C]) Receive(record int64, value []byte) (isExpected bool, err erro
 	if s == nil {
 		return false, nil
 	}
-	s.table.inbox = append(s.table.inbox, Receipt[C]{s, record, spans[0]})
+	s.table.inbox = append(s.table.inbox, Receipt[C]{s, record, e.Time, spans[0]})
 	s.table.wake()
 	return true, nil
 }
@@ -89,6 +89,7 @@ type Seat[C any] struct {
 type Receipt[C any] struct {
 	Seat   *Seat[C]
 	Record int64 // its offset in the index topic
+	Time   int64 // Unix ms, by the clock of the node whose transaction has dealt it
 	claims.Span
 }
 
@@ -143,6 +144,12 @@ func (s *Seat[C]) Spare(credit int) int64 {
 	return max(s.got+int64(credit)-count, 0)
 }
 
+// Stands reports whether the seat has a request in the log.
+func (s *Seat[C]) Stands() bool {
+	_, _, stands := s.table.store.LookAt(s.inLog)
+	return stands
+}
+
 // Ask appends what takes the seat and requests its credit, as far as that is due. A request that
 // stands is raised once a third of it is used up, or if messages wait. The outcome of the previous
 // Ask must be known.
@@ -163,9 +170,9 @@ func (s *Seat[C]) Ask(ops []logstore.Op, credit int, messagesWait bool) []logsto
 // each Ask must be known.
 func (t *Table[C]) Withdrawal(leaving []*Seat[C]) (ops []logstore.Op) {
 	for _, s := range t.seats {
-		if slices.Contains(leaving, s) {
+		if _, isTaken, stands := t.store.LookAt(s.inLog); isTaken && slices.Contains(leaving, s) {
 			ops = append(ops, s.inLog.Leave()...)
-		} else if _, _, stands := t.store.LookAt(s.inLog); stands {
+		} else if stands {
 			ops = append(ops, s.inLog.Withdraw())
 		}
 	}
