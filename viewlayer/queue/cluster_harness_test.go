@@ -58,7 +58,7 @@ func (c *crowd) start(name string) *stand {
 	c.passed(s)
 	if s.v, err = Open(context.Background(), Options{
 		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: c.after, Go: func(f func()) { go f() }, Logf: c.t.Logf,
-		deals: c.deals, neverRests: c.neverRests,
+		neverDeals: !c.deals, neverRests: c.neverRests,
 	}); err != nil {
 		c.t.Fatal(err)
 	}

@@ -23,8 +23,8 @@
 //   - At most one claim covers an offset.
 //   - Every offset below the cursor is settled, claimed, returned or delayed.
 //   - A message is claimed only for a consumer that has credit for it, or in a cluster for a fast
-//     one that is about to have it (take_preclaim.go). Tests can also have the log deal
-//     messages to consumers that have said that they have credit (take_dealing.go).
+//     one that is about to have it (take_preclaim.go). There the log also deals messages to
+//     consumers that have said that they have credit (take_dealing.go).
 //   - The messages of a dead node or process are requeued (node_reap.go).
 //   - Memory grows with unacknowledged and requeued messages, not with the backlog.
 //

@@ -53,8 +53,8 @@ type Options struct {
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
 
-	deals      bool // the log deals messages to waiting consumers (take_dealing.go)
-	neverRests bool // dealing begins at once, so that tests meet it
+	// Tests set these, so that the time decides nothing about dealing (take_dealing.go).
+	neverDeals, neverRests bool
 }
 
 // View is the queues of one node. Its methods may be called from any goroutine.
@@ -172,7 +172,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v.expiries.v, v.expiries.wake = v, make(chan struct{}, 1)
 	v.states.v, v.states.by = v, map[topic.ID]*localState{}
 	v.alwaysShowCounters, v.awaitRound = o.AlwaysShowCounters, o.AwaitRound
-	v.deals = o.Shared && o.deals
+	v.deals = o.Shared && !o.neverDeals
 	if !o.neverRests {
 		v.dealingRest = dealingRest
 	}

@@ -1,6 +1,7 @@
 package waits
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -64,8 +65,10 @@ func (s *stand) queue(backlog int) *amqp.Channel {
 }
 
 // publish waits for the confirm, if the channel has asked for confirms.
-func (s *stand) publish(ch *amqp.Channel) {
-	answer, err := ch.PublishWithDeferredConfirm("", s.name, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent})
+func (s *stand) publish(ch *amqp.Channel) { s.publishBody(ch, nil) }
+
+func (s *stand) publishBody(ch *amqp.Channel, body []byte) {
+	answer, err := ch.PublishWithDeferredConfirm("", s.name, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body})
 	if err != nil || answer != nil && !answer.Wait() {
 		s.Errorf("a message to %s is refused: %v", s.name, err)
 	}
@@ -133,6 +136,53 @@ func deliver(s *stand) operation {
 		s.publish(ch)
 		s.must((<-deliveries).Ack(false))
 	})
+}
+
+func deliverOnAllNodes(s *stand) operation { return deliverAmong(s, nil) }
+
+func deliverAmongTwelve(s *stand) operation { return deliverAmong(s, s.all) }
+
+// deliverAmong has a worker on each node, and returns their mean wait from the publish. Twelve
+// publishers on some nodes send one confirmed message after the other. Without such nodes, one
+// publisher sends one.
+func deliverAmong(s *stand, nodes []*harness.Broker) operation {
+	publishers, each := []*amqp.Channel{s.queue(0)}, 1
+	if len(nodes) > 0 {
+		publishers, each = nil, 15
+		for i := range 12 {
+			publishers = append(publishers, (&stand{T: s.T, node: nodes[i%len(nodes)]}).channel())
+			s.must(publishers[i].Confirm(false))
+		}
+	}
+	waits := make(chan time.Duration, each*len(publishers))
+	for _, node := range s.all {
+		ch := (&stand{T: s.T, node: node}).channel()
+		s.must(ch.Qos(100, 0, false))
+		deliveries := s.consume(ch, s.name, false)
+		go func() {
+			for d := range deliveries {
+				waits <- time.Since(time.Unix(0, int64(binary.BigEndian.Uint64(d.Body))))
+				_ = d.Ack(false) // it fails only when the test is over
+			}
+		}()
+	}
+	return func() []time.Duration {
+		var all sync.WaitGroup
+		for i, ch := range publishers {
+			all.Go(func() {
+				time.Sleep(time.Duration(i) * unit / 5)
+				for range each {
+					s.publishBody(ch, binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
+				}
+			})
+		}
+		all.Wait()
+		var sum time.Duration
+		for range cap(waits) {
+			sum += <-waits
+		}
+		return slices.Repeat([]time.Duration{sum / time.Duration(cap(waits))}, min(each, samples))
+	}
 }
 
 // deliverNext is a slow worker with a prefetch of 1 and a backlog.

@@ -37,10 +37,12 @@ var table = []struct {
 	{"ten produce requests at once", produceTen, waits{2, 1}, waits{4, 5}, true},
 	{"a commit of an offset", commitOffset, waits{1, 1}, waits{2, 3}, false},
 	{"a commit of an AMQP transaction", commitPublish, waits{1, 1}, waits{4, 5}, false},
-	{"a delivery, from its publish", deliver, waits{1, 1}, waits{4, 5}, false},
+	{"a delivery, from its publish", deliver, waits{1, 1}, waits{2, 3}, false},
+	{"the same, with workers on all nodes", deliverOnAllNodes, waits{1, 1}, waits{2, 3}, true},
+	{"the same, among twelve publishers", deliverAmongTwelve, waits{2, 1}, waits{4, 4}, true},
 	{"a delivery, from the previous ack", deliverNext, waits{0, 1}, waits{3, 3}, true},
 	{"a get", get, waits{1, 1}, waits{2, 3}, false},
-	{"a call through exclusive queues", call, waits{0, 2}, waits{8, 10}, false},
+	{"a call through exclusive queues", call, waits{0, 2}, waits{4, 6}, false},
 }
 
 // unit is the time of the sync or the round trip that is counted. It is long beside the
