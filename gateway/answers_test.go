@@ -18,6 +18,10 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api/rabbitmq"
 )
 
+// ownClient does not use the default transport, whose connections each httptest server closes at
+// its end. That can fail a parallel test's request whose answer has no body.
+var ownClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
 var recordAnswers = flag.Bool("record", false, "write the answers of the HTTP routes to "+answersFile)
 
 const (
@@ -64,7 +68,7 @@ var sceneNames = map[string]string{
 	"vhost": "v", "user": "u", "queue": "q", "topic": "q", "exchange": "x", "destination": "y", "key": "k", "group": "g",
 	"name": "p", "component": "operator_policy", "mqtt_topic": "m", "partition": "0", "offset": "0", "node": "n",
 	"flag": "quorum_queue", "within": "1", "unit": "days", "port": "1", "protocol": "amqp",
-	"connection": "c", "channel": "c%20(1)", "client": "c",
+	"connection": "c", "channel": "c%20(1)", "client": "c", "link": "p",
 }
 
 // inputs are the query and the body that a route needs. The first pattern that matches decides.
@@ -165,7 +169,7 @@ func (b *broker) send(user, request, body string) (*http.Response, []byte) {
 	} else if user != "" {
 		req.SetBasicAuth(user, "guest")
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := ownClient.Do(req)
 	if err != nil {
 		b.t.Fatal(err)
 	}

@@ -26,6 +26,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/delete_purge.go purgeFresh":     {countedIn: "purge"},
 	"viewlayer/queue/delete_purge.go purgeRecords":   {countedIn: "purge"},
 	"viewlayer/queue/settle_retrier.go purgeRetries": {countedIn: "purge"},
+	"viewlayer/queue/stream_feed.go trimFeed":        {countedIn: "trimFeed"},
 	"viewlayer/topic/catalog.go DeleteWith":          {countedIn: "DeleteWith"},
 	"viewlayer/delay/namespace.go deleteOf":          {countedIn: "deleteOf"},
 	"viewlayer/topic/removal.go trim":                {countedIn: "trim"},
@@ -82,7 +83,7 @@ func hasCall(n ast.Node, matches func(*ast.CallExpr) bool) bool {
 func silentEnds(s *source, known map[string]removal) (found []string) {
 	used, counting := map[string]bool{}, map[string]bool{}
 	for _, f := range s.files {
-		if f.isTest || !belowAny(f.dir, []string{"viewlayer", "protocols", "gateway"}) {
+		if f.isTest || !belowAny(f.dir, []string{"viewlayer", "protocols", "internal/protocols", "gateway"}) {
 			continue
 		}
 		for _, d := range f.syntax.Decls {

@@ -39,9 +39,9 @@ var importRules = []importRule{
 	{"gateway/internal/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
-	{"protocols/internal", []string{"protocols/stream", "viewlayer", "logstore"}},
-	{"protocols/amqp", []string{"protocols/internal", "protocols/stream", "viewlayer", "logstore"}},
-	{"protocols/amqp10", []string{"protocols/internal", "protocols/stream", "viewlayer", "logstore"}},
+	{"internal/protocols", []string{"protocols/stream", "viewlayer", "logstore"}}, // the gateway may import these, and other modules may not
+	{"protocols/amqp", []string{"internal/protocols/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
+	{"protocols/amqp10", []string{"internal/protocols/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/kafka", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/mqtt", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"viewlayer", []string{"logstore"}},
@@ -71,6 +71,7 @@ var importRules = []importRule{
 	{"cluster/internal/natsd", nil},
 	{"cluster/internal/roster", []string{"logstore"}},
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
+	{"internal/feed", []string{"logstore"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
 	{"logstore", []string{"internal/datadir", "internal/direct", "internal/retry", "internal/tick", stateMachine, "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
@@ -93,7 +94,7 @@ var importRules = []importRule{
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"internal/direct", "internal/loglimit", "internal/racetest", "internal/turns", "internal/upgrade"}
+var forViews = []string{"internal/direct", "internal/feed", "internal/loglimit", "internal/racetest", "internal/turns", "internal/upgrade"}
 
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{
@@ -105,6 +106,8 @@ var testImports = map[string][]string{
 	"protocols/amqp10":  loginsForTests,
 	"protocols/kafka":   loginsForTests,
 	"protocols/mqtt":    loginsForTests,
+
+	"internal/protocols": loginsForTests,
 
 	"gateway/internal/s3": {"e2e/harness", "internal/retry"}, // it starts the real servers
 	"cluster":             {"e2e/sim"},
@@ -290,7 +293,7 @@ func importsAgainstTheOrder(s *source) []string {
 			to, _ := ruleFor(dir)
 			switch {
 			case to.from == rule.from: // the same room
-			case belowAny(dir, forViews) && belowAny(f.dir, []string{"viewlayer", "protocols"}):
+			case belowAny(dir, forViews) && belowAny(f.dir, []string{"viewlayer", "protocols", "internal/protocols"}):
 			case belowAny(dir, rule.to), f.isTest && belowAny(dir, testImports[rule.from]):
 			default:
 				found = append(found, fmt.Sprintf("%s imports %s; packages in %s may import %v", f.name, p, rule.from, rule.to))
@@ -487,6 +490,7 @@ type callRule struct {
 // about messages stands once. The files in except read shards that hold the broker's own records.
 var logCalls = []callRule{
 	{"protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
+	{"internal/protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
 	{"gateway", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
 	{"gateway", []string{"Read", "ReadFrom"}, nil, "a view, which reads through viewlayer/internal/partition"},
 	{"viewlayer", []string{"Read", "ReadFrom"}, []string{
@@ -502,6 +506,7 @@ var logCalls = []callRule{
 // localCalls keep the answer to "is this client local" in one place.
 var localCalls = []callRule{
 	{"protocols", []string{"IsLoopback"}, []string{"protocols/stream/local.go"}, "stream.IsLocal"},
+	{"internal/protocols", []string{"IsLoopback"}, nil, "stream.IsLocal"},
 	{"gateway", []string{"IsLoopback"}, []string{"gateway/container", "gateway/bench"}, "stream.IsLocal"}, // these two list interfaces
 }
 

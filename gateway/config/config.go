@@ -16,6 +16,8 @@ type Config struct {
 	Node string
 	// Definitions names a definitions file that each start imports.
 	Definitions string
+	// Remotes are the only addresses that links dial.
+	Remotes []Remote
 
 	Cluster     Cluster
 	Container   Container
@@ -26,6 +28,7 @@ type Config struct {
 	Kafka       Kafka
 	MQTT        MQTT
 	WebSocket   WebSocket
+	STOMP       STOMP
 	HTTP        HTTP
 	Schemas     Schemas
 	TLS         TLS
@@ -294,6 +297,7 @@ func Default() *Config {
 			InFlight: 256, Subscriptions: 10_000, QoS0Backlog: 100_000, ConnectTimeout: 10 * time.Second, WriteTimeout: time.Minute,
 		},
 		WebSocket:   WebSocket{Connections: 10_000},
+		STOMP:       STOMP{Anonymous: "local"},
 		HTTP:        HTTP{Listen: "127.0.0.1:15672"},
 		OAuth:       OAuth{NameClaim: "sub", ScopeClaim: "scope"},
 		TLS:         TLS{NameFrom: "common_name", HandshakeTimeout: 10 * time.Second},

@@ -1,13 +1,12 @@
 package amqp
 
 import (
-	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -16,14 +15,14 @@ import (
 type channel struct {
 	c      *connection
 	id     uint16
-	holder *queue.Holder
-	ledger ledger
+	ledger amqpconn.Ledger
 
 	hasPublished bool
 	closing      bool // channel.close was sent: frames are dropped until it is answered
 	content      content
-	tx           *transaction // nil until tx.select
-	outcome      chan error   // of the method that runs in the background, nil: there is none
+	tx           *amqpconn.Transaction // nil until tx.select
+	outcome      chan error            // of the method that runs in the background, nil: there is none
+	putOff       *putOff               // nil unless a request waits for uploads
 
 	// Operators read confirming, transactional, prefetch and consumers, so these change through show.
 	transactional bool
@@ -58,9 +57,9 @@ type channel struct {
 func newChannel(c *connection, id uint16) *channel {
 	ch := &channel{c: c, id: id, consumers: map[string]*consumer{}}
 	ch.size.Store(sizeAtFirst)
-	ch.ledger.init(c.s.limits.UnackedMax)
+	ch.ledger.Init(c.s.limits.UnackedMax)
 	ch.converter.PropertiesMax = c.frameMax - propertiesRoom
-	ch.holder = c.s.o.Queues.NewHolder(fmt.Sprintf("amqp %v channel %d", c.sock.RemoteAddr(), id), ch.expired)
+	ch.ledger.Holder = c.s.o.Queues.NewHolder(fmt.Sprintf("amqp %v channel %d", c.sock.RemoteAddr(), id), ch.expired)
 	c.s.counts.channels.Add(1)
 	return ch
 }
@@ -89,7 +88,7 @@ func (ch *channel) take(f wire.Frame) error {
 			}
 			return nil
 		}
-		return explainIf(ch.method(id, args), id)
+		return explainIf(ch.request(id, args), id)
 	case wire.FrameHeader:
 		if ch.closing {
 			return nil
@@ -142,7 +141,7 @@ func (ch *channel) syncAcks() error {
 	if !ch.unsynced {
 		return nil
 	}
-	if err := ch.c.settler.flush(); err != nil {
+	if err := ch.c.settler.Flush(); err != nil {
 		return err
 	}
 	ch.unsynced = false
@@ -151,7 +150,7 @@ func (ch *channel) syncAcks() error {
 
 // silence makes sure that nothing more is delivered or confirmed.
 func (ch *channel) silence() {
-	ch.ledger.close()
+	ch.ledger.Close()
 	ch.out.Lock()
 	ch.silent = true
 	ch.out.Unlock()
@@ -161,7 +160,8 @@ func (ch *channel) silence() {
 func (ch *channel) fail(e *exception) error {
 	ch.c.s.counts.channelErrors.Add(1)
 	ch.c.s.o.Logf("connection %s: closing channel %d: %v", ch.c.Name, ch.id, e)
-	if err := ch.c.publisher.Flush(); err != nil {
+	await := ch.c.publisher.Uploads(&ch.order)
+	if err := ch.c.flushPublishes(await == nil || await()); err != nil {
 		return explain(err)
 	}
 	ch.closing = true
@@ -171,7 +171,7 @@ func (ch *channel) fail(e *exception) error {
 		ReplyCode: uint16(e.code), ReplyText: e.replyText(), ClassID: e.method.Class(), MethodID: e.method.Method(),
 	}).AppendFrame(ch.c.out.Begin(), ch.id))
 	ch.c.cancelConsumers(ch)
-	if err := ch.c.settler.flush(); err != nil {
+	if err := ch.c.settler.Flush(); err != nil {
 		return explain(err)
 	}
 	ch.release(e.requeueReason())
@@ -183,14 +183,16 @@ func (ch *channel) fail(e *exception) error {
 // closes.
 func (ch *channel) drop(tag string, c *consumer) error {
 	ch.remove(tag)
-	return c.cancel(func(of *queue.Consumer, ctx context.Context) error {
-		return of.CancelAfter(ctx, func() error { return ch.c.beforeLeaving(c) })
-	})
+	err := c.Queue.Load().CancelAfter(ch.c.Waits, func() error { return ch.c.beforeLeaving(c) })
+	if err != nil {
+		ch.c.s.o.Logf("connection %s: cancelling consumer '%s': %v", ch.c.Name, tag, err)
+	}
+	return err
 }
 
 // remove forgets a consumer.
 func (ch *channel) remove(tag string) {
-	ch.ledger.dismiss(ch.consumers[tag])
+	ch.ledger.Dismiss(&ch.consumers[tag].Consumer)
 	ch.c.show(func() { delete(ch.consumers, tag) })
 	if tag == ch.replies.tag {
 		ch.replies = replyConsumer{}
@@ -200,7 +202,7 @@ func (ch *channel) remove(tag string) {
 
 // release rolls the channel's transaction back and requeues its unsettled messages.
 func (ch *channel) release(why queue.Why) {
-	if ch.holder == nil {
+	if ch.ledger.Holder == nil {
 		return
 	}
 	if ch.hasPublished {
@@ -208,10 +210,10 @@ func (ch *channel) release(why queue.Why) {
 	}
 	ch.takeTx()
 	ch.c.countReceived()
-	if err := ch.holder.Close(ch.c.Waits, why); err != nil {
+	if err := ch.ledger.Holder.Close(ch.c.Waits, why); err != nil {
 		ch.c.s.o.log.Warnf("connection %s: messages of channel %d go back later: %v", ch.c.Name, ch.id, err)
 	}
-	ch.holder = nil
+	ch.ledger.Holder = nil
 }
 
 // forget frees the channel's number.
@@ -231,7 +233,7 @@ func (ch *channel) expired(q *queue.Queue, from *queue.Consumer) {
 		}
 		if from != nil && ch.c.can.consumerCancel {
 			for tag, c := range ch.consumers {
-				if c.queue.Load() == from {
+				if c.Queue.Load() == from {
 					if err := ch.drop(tag, c); isOutOfTouch(err) { // after any other, the client is told anyway
 						return ch.c.onChannel(ch, err)
 					}

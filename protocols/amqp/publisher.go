@@ -3,8 +3,8 @@ package amqp
 import (
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -163,7 +163,7 @@ func (c *connection) awaitRouted() error {
 	if !c.provisional {
 		return nil
 	}
-	err := c.publisher.Flush()
-	c.provisional = err != nil
+	err := c.flushPublishes(c.passesUploads)
+	c.provisional = err != nil || c.publisher.Uploads(nil) != nil
 	return err
 }

@@ -24,6 +24,7 @@ var patterns = map[string]struct {
 	"stream":      {2, false, stream},
 	"changes":     {3, false, changes},
 	"rights":      {1, true, rights},
+	stompPattern:  {0, true, broadcasts},
 	alarmPattern:  {0, false, alarm},
 	outagePattern: {0, false, outage},
 }
@@ -172,6 +173,10 @@ func limits(tm *team) (prepare, work func()) {
 	var isCapped bool
 	var undertaker, worker *service
 	var release chan struct{}
+	if overflow == "reject-publish-dlx" && tm.policy["overflow"] != nil { // the dead-letter queue may refuse
+		tm.caveat = caveat{queue: queue, words: "can be a dead letter and arrive too"}
+		tm.mayRepeat = func() excuse { return tm.caveat.excuse(true) }
+	}
 	end := func(how, id string) {
 		if id[0] == 'm' {
 			tm.note(how, id)

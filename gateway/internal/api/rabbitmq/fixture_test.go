@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -27,6 +28,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
+
+// ownClient does not use the default transport, whose connections each httptest server closes at
+// its end. That can fail a parallel test's request whose answer has no body.
+var ownClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
 // fixture is the API on a log of its own, and a user who calls it. Every password is "guest".
 type fixture struct {
@@ -66,6 +71,7 @@ func newFixture(t testing.TB) fixture {
 	o.Sessions = session.Open(session.Options{Topics: o.Topics, Router: o.Router, NewID: rand.Text, Now: time.Now, After: time.After, Go: spawn})
 	t.Cleanup(o.Sessions.Close)
 	s := &stats.Stats{Broker: api.NewBroker(o), Cluster: cluster}
+	s.Links = links.NewRunner(links.Options{Broker: s.Broker, IsOwn: func(string) bool { return false }})
 	server := httptest.NewServer(s.Handler(allRoutes(s)))
 	t.Cleanup(server.Close)
 	return fixture{Stats: s, t: t, url: server.URL, user: "guest"}
@@ -93,7 +99,7 @@ func (f fixture) want(status int, request, body string, texts ...string) string 
 	if f.change != nil {
 		f.change(req)
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := ownClient.Do(req)
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/feed"
 )
 
 // notCarried is what a Polylog has and this import does not carry.
@@ -27,7 +28,7 @@ func (r *RabbitMQ) checkForPolylog(ctx context.Context) error {
 	}
 	for key, f := range facts {
 		q := &rabbitQueue{vhost: f.Vhost, name: f.Name}
-		if !r.Vhosts.Matches(f.Vhost) || !r.Queues.Matches(f.Name) {
+		if !r.Vhosts.Matches(f.Vhost) || !r.Queues.Matches(f.Name) || feed.IsName(f.Name) {
 			continue
 		}
 		if f.Type == "stream" && !r.defined[key] { // the list shows each topic as a stream

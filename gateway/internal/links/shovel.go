@@ -1,0 +1,229 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// shovel reads a dynamic shovel of RabbitMQ.
+func (d definition) shovel() plan {
+	p := plan{from: d.end("src-"), to: d.end("dest-"), limit: noLimit}
+	d.readPace(&p)
+	// RabbitMQ passes over these too, or needs them only for itself.
+	d.key("src-address", "dest-address", "dest-properties", "dest-application-properties", "dest-message-annotations", "src-consumer-name", "internal", "internal_owner")
+	p.from.consumerArguments = d.Table(d.key("src-consumer-args"))
+	p.addsForwardHeaders = d.Flag(d.key("dest-add-forward-headers", "add-forward-headers"), false)
+	p.addsTimestamp = d.Flag(d.key("dest-add-timestamp-header"), false)
+
+	key := d.key("dest-publish-properties", "publish-properties")
+	nested := &api.Fields{Values: d.Object(key)}
+	p.properties = api.ReadProperties(nested)
+	if nested.Err != nil {
+		d.Refuse(key, "is wrong: "+nested.Err.Error())
+	} else if _, err := p.properties.AppendTo(nil); err != nil {
+		d.Refuse(key, "is wrong: "+err.Error())
+	}
+	switch key := d.key("src-delete-after", "delete-after"); d.Text(key) {
+	case "", "never":
+	case "queue-length":
+		p.limit = queueLength
+	default:
+		number := api.Fields{Values: d.Values}
+		p.limit = number.Number(key, 0, math.MaxInt64, 0)
+		if number.Err != nil {
+			d.Refuse(key, "must be never, queue-length or a number of messages")
+		}
+	}
+	if p.from.queue == "" && orEmpty(p.from.exchange) == "" {
+		d.Refuse("src-queue", "or 'src-exchange' is missing")
+	}
+	if d.Err == nil && p.limit == noLimit && p.feedsItself() {
+		d.Refuse("dest-queue", "or 'dest-exchange' must name another place than the source, or the messages would circle for ever")
+	}
+	return p
+}
+
+func (d definition) end(side string) end {
+	switch protocol := d.Text(d.key(side + "protocol")); protocol {
+	case "", "amqp091", "local":
+	case "amqp10":
+		d.Refuse(side+"protocol", "is amqp10, and links speak only AMQP 0-9-1 and MQTT")
+	default:
+		d.Refuse(side+"protocol", "must be amqp091 or local")
+	}
+	e := end{
+		uris:  readURIs(d.Fields, d.key(side+"uri"), "amqp", topic.DefaultNamespace),
+		queue: orEmpty(d.name(side + "queue")), exchange: d.name(side + "exchange"), key: d.name(side + "exchange-key"),
+		arguments: d.Table(d.key(side + "queue-args")), isPredeclared: d.Flag(d.key(side+"predeclared"), false),
+	}
+	if e.queue != "" && orEmpty(e.exchange) != "" {
+		d.Refuse(side+"queue", "and '"+side+"exchange' exclude each other")
+	}
+	if e.queue != "" {
+		e.exchange, e.key = nil, nil
+	}
+	return e
+}
+
+// feedsItself reports whether the names alone show that the target leads back to the source.
+func (p *plan) feedsItself() bool {
+	from, to := p.from.uris[0], p.to.uris[0]
+	switch {
+	case from.address != to.address || from.vhost != to.vhost:
+		return false
+	case p.to.queue != "":
+		return p.to.queue == p.from.queue
+	case p.to.key != nil:
+		return p.from.queue == *p.to.key && p.to.exchange != nil && *p.to.exchange == ""
+	}
+	return p.to.exchange == nil || p.from.queue == "" && *p.to.exchange == *p.from.exchange
+}
+
+// fitted shortens a name that the link makes up, and keeps it apart from others.
+func fitted(name string, room int) string {
+	if len(name) <= room {
+		return name
+	}
+	sum := digest([]byte(name))
+	return strings.ToValidUTF8(name[:room-len(sum)], "") + sum
+}
+
+// ownQueue returns the queue in which the messages of a shovel's source exchange wait.
+func (l *link) ownQueue() string { return fitted("shovel."+l.Name+"."+l.ID, nameMax) }
+
+func (l *link) ownBinding() exchange.Binding {
+	return exchange.Binding{Source: *l.from.exchange, Destination: l.ownQueue(), Key: orEmpty(l.from.key)}
+}
+
+// collect binds the shovel's own queue, and keeps it bound. A new binding comes before the old one
+// goes, so a change of the key loses nothing.
+func (a *attempt) collect(ctx context.Context, from side) error {
+	if err := ensureQueue(ctx, from, a.ownQueue(), a.from.arguments, false); err != nil {
+		return err
+	}
+	isDraining, err := a.bindOwn(ctx, from)
+	if err != nil {
+		return err
+	}
+	a.beside(ctx, func(ctx context.Context) error {
+		return a.keepBound(ctx, from, func() (err error) {
+			for {
+				if isDraining {
+					pause(ctx, lookStep)
+				}
+				if ctx.Err() != nil {
+					return nil
+				}
+				if isDraining, err = a.bindOwn(ctx, from); !isDraining {
+					return err
+				}
+			}
+		})
+	})
+	return nil
+}
+
+// bindOwn binds the shovel's own queue. A missing exchange is no error while that queue has
+// messages, which would otherwise be stranded.
+func (a *attempt) bindOwn(ctx context.Context, from side) (isDraining bool, err error) {
+	if err := from.bind(ctx, a.ownBinding()); err != nil {
+		if has, unsure := from.hasExchange(ctx, *a.from.exchange); has || unsure != nil || !from.hasReady(a.ownQueue()) {
+			return false, err
+		}
+		a.noteUnbound(err)
+		return true, nil
+	}
+	for _, b := range a.unwanted {
+		if err := from.unbind(ctx, b); err != nil {
+			a.b.Log.Warnf("%s keeps its former binding to %q with the key %q: %q", a.link, b.Source, b.Key, err)
+		}
+	}
+	a.unwanted = nil
+	a.noteUnbound(nil)
+	return false, nil
+}
+
+// runShovel carries messages until it fails or is stopped.
+func (a *attempt) runShovel(ctx context.Context) error {
+	from, err := a.reach(ctx, a.from.uris)
+	if err != nil {
+		return err
+	}
+	// The queue comes before the target, so that it collects messages while the target is away.
+	source := a.from.queue
+	if source == "" {
+		source, err = a.ownQueue(), a.collect(ctx, from)
+	} else {
+		err = ensureQueue(ctx, from, source, a.from.arguments, a.from.isPredeclared)
+	}
+	if err != nil {
+		return err
+	}
+	to, err := a.reach(ctx, a.to.uris)
+	if err != nil {
+		return err
+	}
+	if a.to.queue != "" {
+		err = ensureQueue(ctx, to, a.to.queue, a.to.arguments, a.to.isPredeclared)
+	} else if name := orEmpty(a.to.exchange); name != "" {
+		err = requireExchange(ctx, to, name)
+	}
+	if err != nil {
+		return err
+	}
+	if a.limit == noLimit && a.to.queue == source && from.isLocal() && to.isLocal() && from.uri().vhost == to.uri().vhost {
+		return api.BadRequest("the source and the target are the same queue")
+	}
+	a.keepsUnroutable = a.from.queue != ""
+	if a.addsForwardHeaders {
+		a.hop = a.shovelHop(from.uri(), to.uri())
+	}
+	if a.target, err = to.target(a); err != nil {
+		return err
+	}
+	return from.carry(ctx, a, source)
+}
+
+// shovelHop returns what adds the shovel to the header x-shovelled.
+func (a *attempt) shovelHop(from, to uri) *hop {
+	texts := [][2]string{
+		{"shovelled-by", a.clusterName()}, {"shovel-type", "dynamic"}, {"shovel-name", a.Name}, {"shovel-vhost", a.Vhost},
+		{"src-uri", from.shown}, {"dest-uri", to.shown},
+		{"src-queue", a.from.queue}, {"src-exchange", orEmpty(a.from.exchange)}, {"src-exchange-key", orEmpty(a.from.key)},
+		{"dest-queue", a.to.queue}, {"dest-exchange", orEmpty(a.to.exchange)}, {"dest-exchange-key", orEmpty(a.to.key)},
+	}
+	texts = slices.DeleteFunc(texts, func(t [2]string) bool { return t[1] == "" })
+	return &hop{header: "x-shovelled", write: func(b *message.TableBuilder, _ *parcel) {
+		for _, t := range texts {
+			b.Text(t[0], t[1])
+		}
+	}}
+}
+
+// describe returns an end for people.
+func (e *end) describe() string {
+	if len(e.uris) == 0 || e.uris[0].scheme == "" {
+		return ""
+	}
+	what := "each message's exchange"
+	if e.queue != "" {
+		what = "queue " + e.queue
+	} else if e.exchange != nil {
+		what = "exchange " + cmp.Or(*e.exchange, "amq.default")
+	}
+	if e.key != nil {
+		what += " with key " + *e.key
+	}
+	if u := e.uris[0]; u.address != "" {
+		return what + " at " + u.shown
+	}
+	return what + " in " + e.uris[0].vhost
+}
