@@ -16,8 +16,10 @@ const formatEntry = "log-format"
 // revisionEntry is the entry of Member.Serves in which a node announces its revision.
 const revisionEntry = "revision"
 
-// sharingFormat is the log format that adds shared batches.
-const sharingFormat = 2
+const (
+	sharingFormat = 2 // the log format that adds shared batches
+	dealingFormat = 4 // the one that adds dealing
+)
 
 // withFormat returns the member with the announcement of this program's log format and revision.
 func (m Member) withFormat() Member {

@@ -48,7 +48,7 @@ func (r *replicatedLog) AllAttend(s *logstore.Store) bool {
 func (r *replicatedLog) noteAttendance() {
 	var members []stopping
 	for name, m := range r.roster.Members {
-		if !m.Live {
+		if !m.Live || Member(m).format() < dealingFormat {
 			r.attending.Store(nil)
 			return
 		}
@@ -71,7 +71,7 @@ func (n *Node) Withdraw(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	mark := logstore.Put(stoppingPrefix+n.o.Node, []byte(n.s.stoppingMark(n.Epoch())))
-	wasDealing := n.store.CanDeal()
+	wasDealing := n.store.CanDeal() && n.store.HasDesks()
 	_, err := n.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{mark}})
 	if err == nil && wasDealing {
 		// The others deal no more. What they have proposed should precede this node's last entry.
@@ -95,7 +95,7 @@ func (n *Node) Unreachable() (members []Member) {
 }
 
 // Silent returns the names of the live members whose process has ended, that are stuck behind the
-// log, or whose last heartbeats have not reached this node on any way.
+// log or say that they cannot work, or whose last heartbeats have not reached this node on any way.
 // That says much less than Unreachable, and says it sooner.
 func (n *Node) Silent() []string {
 	return n.situation(time.Now()).silent()
@@ -103,7 +103,8 @@ func (n *Node) Silent() []string {
 
 func (s situation) silent() []string {
 	return s.names(func(p peerState) bool {
-		return p.Live && (p.silence >= missAfter || p.stall >= missAfter || p.hasEnded())
+		cannotWork := p.beatIsCurrent() && (p.beat.Leaves || p.beat.Stranded || p.beat.Paused)
+		return p.Live && (p.silence >= missAfter || p.stall >= missAfter || p.hasEnded() || cannotWork)
 	})
 }
 

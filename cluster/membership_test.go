@@ -164,8 +164,12 @@ func TestAMemberIsSilentAfterThreeHeartbeats(t *testing.T) {
 		{Member: live("stuck"), stall: missAfter},
 		{Member: live("ended"), contact: contact{ended: time.Now()}},
 		{Member: Member{Name: "gone"}, silence: quietAfter},
+		{Member: live("leaves"), contact: contact{beat: beat{Leaves: true}}},
+		{Member: live("stranded"), contact: contact{beat: beat{Stranded: true}}},
+		{Member: live("paused"), contact: contact{beat: beat{Paused: true}}},
+		{Member: Member{Name: "back", Live: true, Epoch: 2}, contact: contact{beat: beat{Epoch: 1, Leaves: true}}},
 	}}
-	if got := s.silent(); !slices.Equal(got, []string{"silent", "stuck", "ended"}) {
+	if got := s.silent(); !slices.Equal(got, []string{"silent", "stuck", "ended", "leaves", "stranded", "paused"}) {
 		t.Errorf("the silent members are %v", got)
 	}
 }

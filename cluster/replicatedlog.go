@@ -32,7 +32,7 @@ type replicatedLog struct {
 	canShare atomic.Bool
 	// lowestRevision is the lowest revision among the nodes (format.go).
 	lowestRevision atomic.Int32
-	// attending has the members, unless one is not live (handover.go).
+	// attending has the members, unless one is not live or cannot deal (handover.go).
 	attending atomic.Pointer[[]stopping]
 
 	// Of the following goroutine.

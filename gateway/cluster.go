@@ -223,7 +223,7 @@ func (g *Gateway) suspendSilent(ctx context.Context) error {
 	if g.store.Available() != nil {
 		return nil
 	}
-	return g.views.queues.Suspend(ctx, g.node.Silent())
+	return g.views.queues.Suspend(ctx, g.node.Silent)
 }
 
 // clusterHandler serves the cluster's status, and removes nodes for callers with the cluster's

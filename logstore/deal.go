@@ -1,8 +1,10 @@
 package logstore
 
 import (
+	"bytes"
 	"encoding/binary"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
@@ -30,11 +32,41 @@ func OpenDesk(sh Shard, d Desk) Op { return Put(deskKey(sh), machine.DeskValue(&
 // CloseDesk ends the dealing until the next OpenDesk. Seats and requests stay.
 func CloseDesk(sh Shard) Op { return Remove(deskKey(sh)) }
 
-// DropDesk is CloseDesk for good: it also forgets whose turn it is.
-func DropDesk(sh Shard) []Op {
-	return []Op{CloseDesk(sh), Remove(machine.DealKey(machine.TurnPrefix, sh, ""))}
+// MarkDesk puts a mark in the place of a shard's desk, which closes it. CloseDesk removes the mark,
+// so an opening that depends on a unique mark fails if the desk has been closed since.
+func MarkDesk(sh Shard, mark string) Op { return Put(deskKey(sh), []byte(machine.MarkVersion+mark)) }
+
+// DeskMark returns the mark in the place of a shard's desk, or "". The condition holds while that
+// place stays as it is.
+func (s *Store) DeskMark(sh Shard) (mark string, unchanged Condition) {
+	key := deskKey(sh)
+	v, has := s.Get(key)
+	if !has {
+		return "", KeyAbsent(key)
+	}
+	if rest, isMark := bytes.CutPrefix(v, []byte(machine.MarkVersion)); isMark {
+		mark = string(rest)
+	}
+	return mark, KeyIs(key, v)
 }
 
+// DropDesk is CloseDesk for good: it also forgets whose turn it is.
+func DropDesk(sh Shard) []Op { return []Op{CloseDesk(sh), Remove(turnKey(sh))} }
+
+// HasHadDesk reports whether DropDesk would remove anything.
+func (s *Store) HasHadDesk(sh Shard) bool {
+	_, hasDesk := s.Get(deskKey(sh))
+	_, hasTurn := s.Get(turnKey(sh))
+	return hasDesk || hasTurn
+}
+
+// HasDesks reports whether any shard has a desk, open or not.
+func (s *Store) HasDesks() bool {
+	key, _, _ := s.Seek(machine.DeskPrefix)
+	return strings.HasPrefix(key, machine.DeskPrefix)
+}
+
+func turnKey(sh Shard) string { return machine.DealKey(machine.TurnPrefix, sh, "") }
 func deskKey(sh Shard) string { return machine.DealKey(machine.DeskPrefix, sh, "") }
 
 // IsDeskOpen reports whether the shard has a desk whose conditions hold.
@@ -92,7 +124,8 @@ func (s *Store) Seats() (all []Seat) {
 // AttendedSequencer is a Sequencer whose followers stop and return.
 type AttendedSequencer interface {
 	Sequencer
-	// AllAttend reports whether every follower runs and has not begun to stop, as far as s knows.
+	// AllAttend reports whether every follower runs, has not begun to stop, and reads proposals that
+	// deal, as far as s knows.
 	AllAttend(s *Store) bool
 }
 
@@ -127,7 +160,7 @@ func (t *Txn) mayDeal(size int) bool {
 // noteDesks completes Txn.Deal with the shards that the transaction appends to and that have a
 // desk, or empties it if the transaction cannot deal.
 func (s *Store) noteDesks(t *Txn, size int) {
-	if s.follower == nil || !t.mayDeal(size) {
+	if s.follower == nil || len(t.Deal) == 0 && !s.HasDesks() || !t.mayDeal(size) {
 		t.Deal = nil
 		return
 	}

@@ -68,6 +68,13 @@ func (o *Order) Mend() { o.change(func() { o.down, o.held = nil, false }) }
 // Delay keeps the next proposal out of the log until Arrive.
 func (o *Order) Delay() { o.change(func() { o.late = true }) }
 
+// Delayed returns how many proposals wait for Arrive.
+func (o *Order) Delayed() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.aside)
+}
+
 // Arrive appends the delayed proposals to the log.
 func (o *Order) Arrive() {
 	o.change(func() { o.proposals, o.aside = append(o.proposals, o.aside...), nil })

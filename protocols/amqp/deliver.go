@@ -32,15 +32,26 @@ const (
 
 // Reserve sets aside credit for messages, as far as there is room for them in the writer.
 func (c *consumer) Reserve(n int) int {
-	ch := c.ch
+	if n = min(n, c.portion()); n == 0 {
+		return 0
+	}
+	return c.ch.ledger.Reserve(&c.Consumer, n)
+}
+
+// Credit returns what Reserve would, and leaves the channel's credit to its other consumers.
+func (c *consumer) Credit(n int) int {
+	if n = min(n, c.portion()); n == 0 {
+		return 0
+	}
+	return c.ch.ledger.Credit(&c.Consumer, n)
+}
+
+// portion returns for how many messages the writer has room.
+func (c *consumer) portion() int {
 	if !c.isAllowed() { // the connection's reader may be too busy to cancel the consumer
 		return 0
 	}
-	portion := ch.c.Portion(&c.Consumer, int(ch.size.Load()))
-	if portion == 0 {
-		return 0
-	}
-	return ch.ledger.Reserve(&c.Consumer, min(n, portion))
+	return c.ch.c.Portion(&c.Consumer, int(c.ch.size.Load()))
 }
 
 // Release gives credit back.

@@ -28,12 +28,15 @@ type crowd struct {
 	nodes  map[string]*stand
 	ends   map[string]func() // of what runs beside a node
 
-	deals, neverRests bool // of the nodes that start from now on
+	disks map[string]*vfs.Mem
+	// rested is the timer of each rest from dealing, for the nodes that start from now on. Without it
+	// the first rest lasts for ever, and all messages are taken.
+	rested <-chan time.Time
 }
 
 func newCrowd(t *testing.T, names ...string) *crowd {
 	c := &crowd{t: t, order: logtest.New(), clock: &atomic.Int64{}, ids: &atomic.Int64{}, nodes: map[string]*stand{}, ends: map[string]func(){}}
-	c.after = time.After
+	c.after, c.disks = time.After, map[string]*vfs.Mem{}
 	c.clock.Store(1_700_000_000_000)
 	for _, n := range names {
 		c.start(n)
@@ -41,11 +44,20 @@ func newCrowd(t *testing.T, names ...string) *crowd {
 	return c
 }
 
+// dealing has the nodes that start from now on ask for dealt messages without a rest.
+func (c *crowd) dealing() *crowd {
+	rested := make(chan time.Time)
+	close(rested)
+	c.rested = rested
+	return c
+}
+
 // start starts a node with an empty disk, which takes in the whole order, and gives it the next
 // epoch.
 func (c *crowd) start(name string) *stand {
 	c.t.Helper()
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: c.order, Bucket: c.bucket, Memory: scarceMemory()})
+	c.disks[name] = vfs.NewMem()
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: c.disks[name], SegmentBytes: 1 << 20, Sequencer: c.order, Bucket: c.bucket, Memory: scarceMemory()})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -56,9 +68,15 @@ func (c *crowd) start(name string) *stand {
 	s.clock.Store(c.clock.Load())
 	s.topics = topic.Open(topic.Options{Store: store, Now: s.now, NewID: func() topic.ID { return topic.ID([]byte(fmt.Sprintf("%016d", c.ids.Add(1)))) }})
 	c.passed(s)
+	timer, rested := c.after, c.rested
+	after := func(d time.Duration) <-chan time.Time {
+		if d == dealingRest {
+			return rested
+		}
+		return timer(d)
+	}
 	if s.v, err = Open(context.Background(), Options{
-		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: c.after, Go: func(f func()) { go f() }, Logf: c.t.Logf,
-		neverDeals: !c.deals, neverRests: c.neverRests,
+		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: after, Go: func(f func()) { go f() }, Logf: c.t.Logf,
 	}); err != nil {
 		c.t.Fatal(err)
 	}

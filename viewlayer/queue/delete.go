@@ -196,7 +196,7 @@ func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	}
 	q.mu.Unlock()
 	q.nudge()
-	if v.deals && len(consumers) > 0 {
+	if v.shared && len(consumers) > 0 {
 		v.later(q.unseatAll)
 	}
 	for _, c := range consumers {

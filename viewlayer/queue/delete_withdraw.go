@@ -44,7 +44,15 @@ func (q *Queue) lockLatest(ctx context.Context) (*Queue, error) {
 	if err := q.v.awaitLatest(ctx); err != nil {
 		return nil, err
 	}
-	return q.lockWaiting(ctx)
+	q, err := q.lockWaiting(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := q.deliverDealt(ctx); err != nil {
+		q.taking.unlock()
+		return nil, err
+	}
+	return q, nil
 }
 
 // readySpans returns the ready spans of a partition within a range, in order. The taking lock is

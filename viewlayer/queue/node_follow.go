@@ -111,7 +111,7 @@ func (v *View) takeIn() error {
 		}
 		err = v.follower.each(from, next, func(offset int64, value []byte) error {
 			switch isOwn := bytes.Contains(value, v.ownMark); {
-			case isOwn && v.deals && bytes.Contains(value, claims.SeatField):
+			case isOwn && bytes.Contains(value, claims.SeatField):
 				return v.takeInDealt(offset, value)
 			case isOwn && !own:
 				return nil

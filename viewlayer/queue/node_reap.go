@@ -335,6 +335,9 @@ func (r *reaping) record(offset int64, value []byte) error {
 // flush puts what was found into the order. A claim that somebody else takes away first is left
 // out.
 func (r *reaping) flush(ctx context.Context) error {
+	for _, c := range r.back {
+		defer c.q.beginReturn()()
+	}
 	for len(r.gone) > 0 || len(r.back) > 0 {
 		var txn logstore.Txn
 		ranges := slices.Clone(r.gone)

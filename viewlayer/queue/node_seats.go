@@ -6,13 +6,21 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // The log deals messages to a request whether its node lives or not (take_dealing.go).
 
 // Suspend withdraws the requests of nodes that have fallen silent, so that no further messages wait
-// for their expiry. Any node may do so at any time, because a node that runs asks again.
-func (v *View) Suspend(ctx context.Context, nodes []string) error {
+// for their expiry. Any node may do so at any time, because a node that runs asks again. It is to be
+// called several times a second while the store is available: a longer pause is taken for a
+// standstill of this node, and costs the next delivery a round trip.
+func (v *View) Suspend(ctx context.Context, silent func() (nodes []string)) error {
+	v.standstill.note(v.now())
+	if !v.store.HasDesks() {
+		return nil
+	}
+	nodes := silent()
 	if len(nodes) == 0 {
 		return nil
 	}
@@ -31,7 +39,7 @@ func (v *View) Suspend(ctx context.Context, nodes []string) error {
 // would not be the last.
 func (r *reaping) seats(ctx context.Context) error {
 	v := r.v
-	if v.shared { // what a dead epoch did last may not be applied yet
+	if v.shared && v.store.AllHaveRevision(revision.Dealing) { // what a dead epoch did last may not be applied yet
 		if err := v.store.AwaitDurable(ctx); err != nil {
 			return err
 		}

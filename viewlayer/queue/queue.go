@@ -93,7 +93,7 @@ func newQueue(v *View, t *topic.Topic) (*Queue, error) {
 	}
 	q.pauseKey = ofTopic(pausePrefix, t.ID)
 	q.current.Store(&r)
-	if v.deals {
+	if v.shared {
 		q.dealer.asking = newTurn()
 	}
 	q.rotation.key = ofTopic(rotationPrefix, t.ID)

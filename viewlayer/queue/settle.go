@@ -83,6 +83,11 @@ func (h *Holder) end(ctx context.Context, claims []*claim, how *settlement) erro
 // out.
 func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) error {
 	defer h.deaths.reset()
+	for i := 0; how.requeue && i < len(claims); i++ {
+		if i == 0 || claims[i].q != claims[i-1].q {
+			defer claims[i].q.beginReturn()()
+		}
+	}
 	for len(claims) > 0 {
 		e, res, err := h.planAndCommit(ctx, claims, how)
 		if partition.IsCold(err) && h.stall(ctx, claims, how, err) {

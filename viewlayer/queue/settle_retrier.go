@@ -230,6 +230,7 @@ func (q *Queue) requeueDue(ctx context.Context, shard logstore.Shard, now int64)
 	if err != nil {
 		return 0, err
 	}
+	defer q.beginReturn()()
 	txn := head.removal(shard)
 	txn.If, txn.Do = append(txn.If, q.t.Exists()), q.closeDesk(append(txn.Do, op))
 	res, err := q.v.commit(ctx, txn)

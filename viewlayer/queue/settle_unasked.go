@@ -2,14 +2,14 @@ package queue
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 )
 
 // A take for a no-ack consumer deletes its messages, but the log deals only claims. The node
-// settles such a claim itself, after the delivery. If the node dies in between, the messages of an
-// ordinary queue would come again, which no-ack forbids. So only exclusive queues, which end with
-// their node, are dealt to such consumers.
+// settles such a claim itself, after the delivery. If the node dies in between, the messages come
+// again, marked as redelivered. Deleting them would lose those that were dealt after its death.
 
 // settleUnaskedAfter is how long those settlements gather. Even on slow disks an answer to the
 // message has arrived by then, and has waited for no sync of theirs.
@@ -67,10 +67,14 @@ func (u *unasked) settle(ctx context.Context) error {
 	return nil
 }
 
-// settleUnasked precedes the deletion of a queue, which would count delivered messages as dropped.
+// settleUnasked precedes what must not count delivered messages as held, such as a deletion.
 func (q *Queue) settleUnasked(ctx context.Context) error {
-	if !q.v.deals || q.t.Owner == "" || q.out.Load() == 0 {
+	u := &q.v.unasked
+	u.mu.Lock()
+	has := slices.ContainsFunc(u.delivered, func(l Lease) bool { return l.c.q == q })
+	u.mu.Unlock()
+	if !has {
 		return nil
 	}
-	return q.v.unasked.settle(ctx)
+	return u.settle(ctx)
 }

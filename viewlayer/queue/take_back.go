@@ -18,7 +18,9 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 	if !q.narrow(&d, part) {
 		return 0, nil
 	}
-	d.grace = graceNone
+	if !q.v.shared { // in a cluster, a dealt message that was refused is still on its way
+		d.grace = graceNone
+	}
 	for reach := max(d.want, 1); ; {
 		if err := q.weigh(&d, part, false); err != nil {
 			return 0, err
@@ -182,6 +184,9 @@ func (q *Queue) commitReturned(ctx context.Context, part int, used []*returnedRe
 			rest = append(rest, &returnedRecord{rec: int64(t.w.Len()), spans: stays})
 			t.w.returned(q, part, stays, q.v.now().UnixMilli())
 		}
+	}
+	if len(rest) > 0 {
+		txn.Do = q.closeDesk(txn.Do)
 	}
 	base, err := q.commitTake(ctx, txn, part, t.back.items, false)
 	for _, r := range rest {

@@ -4,23 +4,21 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/dealing"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // In a cluster, consumers that wait for messages have requests in the log, and a publish claims its
 // messages for them in its own transaction. A backlog and requeued messages are taken as ever
-// (docs/design/queues.md#dealing). This file decides when a node asks, and take_dealt.go delivers.
+// (docs/design/queues.md#dealing). This file decides when a node asks, take_desk.go when the desk
+// is open, and take_dealt.go delivers.
 //
-// The order rests on one rule: a node takes nothing for its consumers while it expects a dealt
-// claim. stopDealing brings that about.
+// A node takes nothing for its consumers while it expects a dealt claim, or the take would overtake
+// that. stopDealing brings that about.
 
 const (
 	// requestMax bounds a consumer's request, and so the messages that wait for its node if that dies.
@@ -33,8 +31,6 @@ const (
 	// passedOverMax is how many messages may wait beside standing requests before they are taken. The
 	// log serves only some fifty requests in a transaction.
 	passedOverMax = 32
-	// deskMax bounds the value of a desk, which each publish reads. Only huge arguments exceed it.
-	deskMax = 16 << 10
 )
 
 type seat = dealing.Seat[*Consumer]
@@ -51,8 +47,10 @@ type dealer struct {
 	unseated string // the key of a consumer elsewhere that had no seat at the last look
 	askedAt  int64  // the cursor at the last request for waiting messages, plus one
 
-	refusing []*Consumer // they get nothing until stopDealing has run
-	refused  []Lease     // dealt messages that have to go back
+	mark string // the index can be read up to this mark of the desk; asking guards it
+
+	refusing bool    // nothing is delivered until stopDealing has run
+	refused  []Lease // dealt messages that have to go back
 }
 
 // rest is a time in which a node does not open the desk.
@@ -63,9 +61,9 @@ type rest struct {
 
 // restDealing begins a rest, or begins it anew.
 func (q *Queue) restDealing(isWhole bool) {
-	if v := q.v; v.deals && v.dealingRest > 0 {
+	if v := q.v; v.shared {
 		last := q.dealer.rest.Load()
-		q.dealer.rest.Store(&rest{v.after(v.dealingRest), isWhole || last != nil && last.isWhole})
+		q.dealer.rest.Store(&rest{v.after(dealingRest), isWhole || last != nil && last.isWhole})
 	}
 }
 
@@ -95,8 +93,8 @@ func (q *Queue) sleep() {
 	}
 }
 
-// mayBeDealt reports whether the queue's rules leave the choice of a consumer to the log. A
-// message that goes back has lost its grace, so a short TTL does not.
+// mayBeDealt reports whether the queue's rules leave the choice of a consumer to the log. A short
+// TTL does not: a refused message could use up its grace on the way back.
 func (q *Queue) mayBeDealt() bool {
 	r := q.rules()
 	t := r.topic
@@ -106,17 +104,32 @@ func (q *Queue) mayBeDealt() bool {
 
 // maySit reports whether messages may be dealt to the consumer.
 func (c *Consumer) maySit() bool {
-	return c.sub.wants == nil && !c.drains.Load() && (!c.sub.NoAck || c.q.t.Owner != "")
+	return c.sub.wants == nil && !c.drains.Load()
+}
+
+// credit returns for how many messages the consumer could ask.
+func (c *Consumer) credit() int {
+	if c.preclaimer.isInTheWay() {
+		return 0
+	}
+	if s, shares := c.sub.Sink.(sharingSink); shares {
+		return s.Credit(requestMax)
+	}
+	n := c.sub.Sink.Reserve(requestMax)
+	if n > 0 {
+		c.sub.Sink.Release(n)
+	}
+	return n
 }
 
 // dispatchDealt delivers what the log has dealt, or asks for more. Unless it reports the consumers
 // as served, the dispatcher has to take. The taking lock is held.
 func (q *Queue) dispatchDealt() (n int, served bool, err error) {
-	if !q.v.deals {
+	if !q.v.shared {
 		return 0, false, nil
 	}
 	ctx := context.Background()
-	if n, err = q.deliverDealt(ctx); err == nil && len(q.dealer.refusing) > 0 {
+	if n, err = q.deliverDealt(ctx); err == nil && q.dealer.refusing {
 		err = q.stopDealing(ctx)
 	}
 	if n > 0 || err != nil {
@@ -133,9 +146,7 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	if err := q.grow(); err != nil || len(consumers) == 0 || !q.mayBeDealt() {
 		return false, err
 	}
-	q.mu.Lock()
-	hasReturned := !q.returned[0].isEmpty() // a take forgets those that other nodes have taken
-	q.mu.Unlock()
+	hasReturned := q.lowestReturned() < maxOffset
 	isOpen := store.IsDeskOpen(q.parts[0].shard)
 	if d.wasOpen && !isOpen || d.hadReturned && !hasReturned {
 		q.restDealing(false)
@@ -153,15 +164,14 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	if !d.asking.tryLock() {
 		return d.table.Expects(), nil // its end wakes the dispatcher
 	}
-	txn, served, err := q.planRequests(consumers, isOpen)
-	if len(txn.Do) == 0 {
+	send, served, err := q.planRequests(consumers)
+	if send == nil {
 		d.asking.unlock()
 		return served, err
 	}
-	// Deliveries go on meanwhile. The outcome must be known, or a withdrawal might come first.
-	q.v.spawn(func() {
-		_, err := q.v.commit(ctx, txn)
-		if err != nil {
+	q.v.spawn(func() { // deliveries go on meanwhile
+		err := send(ctx)
+		if err != nil && !hasDeskChanged(err) {
 			q.restDealing(true)
 		}
 		d.asking.unlock()
@@ -172,56 +182,73 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	return served, nil
 }
 
-// planRequests returns the transaction that is due, which may be empty.
-func (q *Queue) planRequests(consumers []*Consumer, isOpen bool) (txn logstore.Txn, served bool, err error) {
+// planRequests returns what is due in the log, or nil. The asking lock is held, and stays so until
+// send has returned.
+func (q *Queue) planRequests(consumers []*Consumer) (send func(context.Context) error, served bool, err error) {
 	d, p := &q.dealer, &q.parts[0]
-	txn = logstore.Txn{If: []logstore.Condition{q.t.Exists()}, Deal: []logstore.Shard{p.shard}, Wait: logstore.Relaxed}
-	var opening []logstore.Op
+	mark, asItIs := q.v.store.DeskMark(p.shard)
+	isOpen, opens := q.v.store.IsDeskOpen(p.shard), false
+	var desk logstore.Desk
 	if !isOpen {
-		desk, ok := q.desk()
-		if !ok {
-			return txn, false, nil
+		var ok bool
+		if desk, ok = q.desk(); !ok {
+			return nil, false, nil
 		}
-		if q.othersAreSeated() {
-			// The removal wakes the other nodes, whose turns are over.
-			opening = []logstore.Op{logstore.OpenDesk(p.shard, desk), logstore.Remove(q.rotation.key)}
-			txn.If = append(txn.If, desk.While...)
-		} else if !slices.ContainsFunc(consumers, func(c *Consumer) bool { return !q.isSeated(c.reg.key) }) {
-			return txn, false, nil
+		opens = q.othersAreSeated()
+		if !opens && !slices.ContainsFunc(consumers, func(c *Consumer) bool { return !q.isSeated(c.reg.key) }) {
+			return nil, false, nil
 		}
 	}
 	waiting, err := q.waitingForDeal()
 	if err != nil {
-		return txn, false, err
+		return nil, false, err
 	}
 	const unchanged = -1
 	credits, spare := make([]int, len(consumers)), int64(0)
-	if served = isOpen || opening != nil; served || waiting == 0 {
+	if served = isOpen || opens; served || waiting == 0 {
 		for i, c := range consumers {
 			if c.wasAsked.Swap(true) && waiting == 0 && q.seatOf(c).Stands() {
 				credits[i] = unchanged
-				continue // asking reserves credit for a moment, which the channel's other consumers miss
+				continue
 			}
-			if credits[i] = c.sink().Reserve(requestMax); credits[i] > 0 {
-				c.sink().Release(credits[i])
-			}
+			credits[i] = c.credit()
 			spare += q.seatOf(c).Spare(credits[i])
 		}
 	}
 	if served && waiting > 0 {
 		passedOver := waiting > passedOverMax && slices.ContainsFunc(d.table.Seats(), (*seat).Stands)
 		if passedOver || waiting > spare || d.askedAt == p.cursor.at+1 { // the last: asking has not helped
-			return txn, false, nil
+			return nil, false, nil
 		}
+	}
+	txn := logstore.Txn{If: []logstore.Condition{q.t.Exists()}, Deal: []logstore.Shard{p.shard}, Wait: logstore.Relaxed}
+	if opens {
+		if mark == "" || mark != d.mark {
+			shard := p.shard
+			return func(ctx context.Context) error { return q.markDesk(ctx, shard, mark, asItIs) }, false, nil
+		}
+		if none, err := q.hasNoneReturned(); !none {
+			return nil, false, err
+		}
+		txn.If = append(append(txn.If, asItIs), desk.While...)
+		// The removal wakes the other nodes, whose turns are over.
+		txn.Do = []logstore.Op{logstore.OpenDesk(p.shard, desk), logstore.Remove(q.rotation.key)}
+	}
+	if served && waiting > 0 {
 		d.askedAt = p.cursor.at + 1
 	}
-	txn.Do = opening
 	for i, c := range consumers {
 		if credits[i] != unchanged {
 			txn.Do = q.seatOf(c).Ask(txn.Do, credits[i], waiting > 0)
 		}
 	}
-	return txn, served, nil
+	if len(txn.Do) == 0 {
+		return nil, served, nil
+	}
+	return func(ctx context.Context) error {
+		_, err := q.v.commit(ctx, txn) // the outcome must be known, or a withdrawal might come first
+		return err
+	}, served, nil
 }
 
 // waitingForDeal counts the messages behind the cursor, readable or not.
@@ -236,40 +263,6 @@ func (q *Queue) waitingForDeal() (int64, error) {
 	}
 	n, err := q.v.store.LiveBetween(p.shard, p.cursor.at, next)
 	return n, q.goneOr(err)
-}
-
-// desk returns the queue's desk, unless it would be closed. Each new consumer closes it, so it is
-// read before the consumers.
-func (q *Queue) desk() (d logstore.Desk, ok bool) {
-	t, p := q.Topic(), &q.parts[0]
-	noneCame, _ := q.v.noneCame(t.ID)
-	d = logstore.Desk{
-		Cursor: p.cursor.key, Receipts: q.v.index, ReceiptKey: q.subject.Key(),
-		While:  []logstore.Condition{t.Unchanged(), noneCame},
-		Unless: append(partition.TransactionKeys(p.shard), q.pauseKey, ofTopic(ticketPrefix, t.ID), doubtKey(t.ID, 0)),
-	}
-	// The rules may have changed since the caller has judged them.
-	ok = len(t.Arguments) < deskMax && q.mayBeDealt() && q.Topic() == t
-	return d, ok && !slices.ContainsFunc(d.Unless, func(prefix string) bool {
-		key, _, _ := q.v.store.Seek(prefix)
-		return strings.HasPrefix(key, prefix)
-	})
-}
-
-// othersAreSeated reports whether all consumers on other nodes have seats. One without a seat would
-// get nothing from an open desk.
-func (q *Queue) othersAreSeated() bool {
-	d := &q.dealer
-	if _, there := q.v.store.Get(d.unseated); there && !q.isSeated(d.unseated) {
-		return false
-	}
-	d.unseated = ""
-	q.eachConsumerEntry(func(s consumerEntry) {
-		if _, o, _ := parseConsumerKey(s.key); o != (origin{q.v.node, q.v.epoch}) && !q.isSeated(s.key) {
-			d.unseated = s.key
-		}
-	})
-	return d.unseated == ""
 }
 
 // isSeated reports whether the log has a consumer's seat, whose name is the consumer's key.
@@ -287,15 +280,6 @@ func (q *Queue) seatOf(c *Consumer) *seat {
 		c.seat = d.table.Add(c, c.reg.key, q.subject, c.sub.Holder.suffix)
 	}
 	return c.seat
-}
-
-// closeDesk appends the operation that ends the dealing. Each transaction that returns messages has
-// it, so that later messages are not dealt first, only to go back.
-func (q *Queue) closeDesk(ops []logstore.Op) []logstore.Op {
-	if t := q.Topic(); q.v.deals && q.v.store.AllHaveRevision(revision.Dealing) && t.IsQueue() && !isShare(t) {
-		return append(ops, logstore.CloseDesk(t.Shards[0]))
-	}
-	return ops
 }
 
 // stopDealing withdraws this node's requests, and removes some seats. When it returns nil, each
@@ -324,7 +308,7 @@ func (q *Queue) stopDealing(ctx context.Context, leaving ...*seat) error {
 	if err := q.returnRefused(ctx); err != nil {
 		return err
 	}
-	d.refusing = nil
+	d.refusing = false
 	return nil
 }
 

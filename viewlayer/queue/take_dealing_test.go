@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -25,9 +26,20 @@ type dealt struct {
 }
 
 func newDealt(t *testing.T, args ...any) *dealt {
-	c := newCrowd(t)
-	c.deals, c.neverRests = true, true
-	return dealtOn(c, args...)
+	return dealtOn(newCrowd(t).dealing(), args...)
+}
+
+// without keeps the timers of one duration from firing while the test runs.
+func (c *crowd) without(timer time.Duration) *crowd {
+	late, others := make(chan time.Time), c.after
+	c.t.Cleanup(func() { close(late) })
+	c.after = func(d time.Duration) <-chan time.Time {
+		if d == timer {
+			return late
+		}
+		return others(d)
+	}
+	return c
 }
 
 func dealtOn(c *crowd, args ...any) *dealt {
@@ -116,6 +128,47 @@ func (p *player) awaitRequest() {
 	})
 }
 
+// whileDealtTo runs f while the consumer's request stands at an open desk, and its node can change
+// nothing about that.
+func (p *player) whileDealtTo(f func()) {
+	p.d.t.Helper()
+	seed.Await(p.d.t, "a request at an open desk", func() (stands bool) {
+		p.whileBusy(func() {
+			p.d.passed(p.d.first)
+			if stands = p.asks() && p.d.first.store.IsDeskOpen(p.d.shard); stands {
+				f()
+			}
+		})
+		return stands
+	})
+}
+
+// sendDealt is send, and reports whether the transaction has dealt a message. No seat may leave
+// meanwhile.
+func (d *dealt) sendDealt(n int) bool {
+	sum := func() (all int64) {
+		for _, s := range d.first.store.Seats() {
+			count, _, _ := d.first.store.LookAt(s)
+			all += count
+		}
+		return all
+	}
+	d.passed(d.first)
+	before := sum()
+	d.send(n)
+	return sum() > before
+}
+
+// deal publishes n messages, of which the log deals at least the first to the only consumer.
+func (p *player) deal(n int) {
+	p.d.t.Helper()
+	p.whileDealtTo(func() {
+		if !p.d.sendDealt(n) {
+			p.d.t.Fatal("nothing was dealt")
+		}
+	})
+}
+
 // receive returns the next n deliveries, and any that have come with them.
 func (p *player) receive(n int) []got {
 	p.d.t.Helper()
@@ -145,10 +198,12 @@ func (p *player) ack(gs ...got) {
 // deafen keeps the dealt claims of a node on their way, until the node itself looks for them.
 func (p *player) deafen() { p.d.ends[p.node.v.node]() }
 
-// whileBusy runs f while the node's dispatcher cannot act.
+// whileBusy runs f while the node's dispatcher cannot act, and has nothing on its way to the log.
 func (p *player) whileBusy(f func()) {
 	p.node.check(p.c.q.taking.lock(p.d.t.Context(), p.node.v))
 	defer p.c.q.taking.unlock()
+	p.node.check(p.c.q.dealer.asking.lock(p.d.t.Context(), p.node.v))
+	p.c.q.dealer.asking.unlock()
 	f()
 }
 
@@ -292,6 +347,110 @@ func TestLaterClaimsFollowARefusedOne(t *testing.T) {
 	p.expect(0, 3)
 }
 
+func TestARefusedClaimComesBeforeThoseOfOtherWorkersOnItsNode(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	full, other := d.seat("b", 10), d.seat("b", 10)
+	full.whileDealtTo(func() {
+		full.Reserve(10)
+		d.send(2)
+		full.node.check(full.node.v.awaitLatest(t.Context()))
+		if es := full.node.indexRecords(); len(es) != 2 {
+			t.Fatalf("the index has %+v", es)
+		}
+	})
+	other.expect(0, 2)
+}
+
+func TestARefusedClaimKeepsItsGrace(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	full, other := d.seat("b", 10), d.seat("c", 10)
+	full.whileDealtTo(func() {
+		full.Reserve(10)
+		d.first.publishExpiring("q", 0, "m/0")
+		if es := d.first.indexRecords(); len(es) != 1 || es[0].Node != "b" {
+			t.Fatalf("the index has %+v", es)
+		}
+	})
+	if g := other.receive(1)[0]; g.body != "m/0" || g.redelivered {
+		t.Errorf("the idle worker gets %+v", g)
+	}
+}
+
+func TestAGetFindsWhatHasFoundNoCredit(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	p.deafen()
+	p.whileDealtTo(func() {
+		if g, ok := d.first.tryGet("q", d.first.holder("other")); ok {
+			t.Errorf("an empty queue gives %+v", g)
+		}
+		p.Reserve(10)
+		d.send(1)
+	})
+	expectDelivery(t, p.node.get("q", p.node.holder("other")), 0, 0)
+}
+
+func TestAGetTakesWhatIsLeftAtAnOpenDesk(t *testing.T) {
+	t.Parallel()
+	for _, node := range []string{"a", "b"} {
+		d := newDealt(t)
+		p := d.seat("b", 1)
+		p.deal(3)
+		first := p.expect(0, 1)
+		expectDelivery(t, d.nodes[node].get("q", d.nodes[node].holder("other")), 1, 0)
+		p.ack(first...)
+		p.expect(2, 3)
+	}
+}
+
+func TestAMoveAwaitsWhatWasDealt(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	a, p := withGroups(d.first), d.seat("b", 10)
+	moved := make(chan error, 1)
+	p.whileDealtTo(func() {
+		d.send(2)
+		go func() {
+			_, err := a.tryMove(2 * time.Minute)
+			moved <- err
+		}()
+		seed.Await(t, "the move pauses the queue", func() bool { return a.v.IsPaused(p.c.q.Topic()) })
+		d.expectUndealt()
+	})
+	p.ack(p.expect(0, 2)...)
+	a.check(<-moved)
+	a.expectOffsets(2)
+	a.moveBack()
+	p.ack(p.expect(2, 3)...)
+	p.deal(1)
+	p.expect(3, 4)
+}
+
+func TestANodeWithAFullDiskDeliversWhatWasDealtOnceItHasRoom(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	d.first.declare("ballast")
+	p := d.seat("b", 2)
+	p.whileDealtTo(func() {
+		d.disks["b"].SetCapacity(0)
+		for range 8 {
+			d.first.publish("ballast", strings.Repeat("x", 300<<10))
+		}
+		seed.Await(t, "the disk is full", p.node.store.WaitsForRoom)
+		if !d.sendDealt(3) {
+			t.Fatal("nothing was dealt")
+		}
+	})
+	expectDelivery(t, d.first.get("q", d.first.holder("other")), 2, 0)
+	d.disks["b"].SetCapacity(-1)
+	p.ack(p.expect(0, 2)...)
+	p.deal(1)
+	p.expect(3, 4)
+}
+
 func TestWhatFindsNoCreditGoesToAnotherWorker(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
@@ -331,11 +490,26 @@ func TestARequeuedMessageComesBeforeDealtOnes(t *testing.T) {
 	}
 }
 
+func TestARequeuedMessageComesBeforeClaimsOnTheirWay(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	p.deal(1)
+	first := p.expect(0, 1)[0]
+	p.whileDealtTo(func() {
+		d.send(1)
+		p.node.check(p.h.Requeue(t.Context(), []Lease{first.lease}, Nacked))
+	})
+	gs := p.receive(2)
+	expectDelivery(t, gs[0], 0, 1)
+	expectDelivery(t, gs[1], 1, 0)
+}
+
 func TestWhatFindsNoCreditIsPurgedAndKeepsItsQueue(t *testing.T) {
 	t.Parallel()
 	for _, node := range []string{"b", "a"} {
 		for _, purges := range []bool{true, false} {
-			d := newDealt(t)
+			d := dealtOn(newCrowd(t).dealing().without(recallWait))
 			p := d.seat("b", 10)
 			p.whileBusy(func() {
 				p.node.v.reading.Lock()
@@ -370,6 +544,25 @@ func TestAClaimThatWasTakenBackIsNotDelivered(t *testing.T) {
 			t.Errorf("%d messages are delivered", n)
 		}
 	})
+}
+
+// The publisher's clock is ahead, so the claim does not look old.
+func TestANodeThatStoodStillLooksBeforeItDelivers(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	p.node.check(p.node.v.Suspend(t.Context(), func() []string { return nil }))
+	for _, still := range []int64{0, staleAfter.Milliseconds(), 0} {
+		p.whileDealtTo(func() {
+			d.send(1)
+			p.node.check(p.node.v.awaitLatest(t.Context()))
+			p.node.clock.Add(still)
+			before := d.order.Len()
+			if n, trips := p.c.q.handDealt(), d.order.Len()-before; n != 1 || trips > 0 != (still > 0) {
+				t.Errorf("after %d ms, %d messages are delivered with %d round trips", still, n, trips)
+			}
+		})
+	}
 }
 
 func TestADealtMessageExpires(t *testing.T) {
@@ -452,10 +645,8 @@ func TestASuspendedNodeGetsNothingUntilItAsksAgain(t *testing.T) {
 	silent, other := d.seat("b", 10), d.seat("c", 10)
 	silent.awaitRequest()
 	silent.whileBusy(func() {
-		seed.Await(t, "no request is on its way", silent.c.q.dealer.asking.tryLock)
-		silent.c.q.dealer.asking.unlock()
 		d.passed(d.first)
-		d.first.check(d.first.v.Suspend(t.Context(), []string{"b"}))
+		d.first.check(d.first.v.Suspend(t.Context(), func() []string { return []string{"b"} }))
 		d.send(4)
 		other.expect(0, 4)
 	})
@@ -466,7 +657,7 @@ func TestAWorkerWithoutASeatClosesTheDesk(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
 	seated := d.seat("b", 0)
-	other := d.join("c", 0, func(s *Subscription) { s.NoAck = true })
+	other := d.join("c", 0, func(s *Subscription) { s.wants = func(int) int { return takeMax } })
 	for range 20 {
 		d.passed(seated.node)
 		d.passed(other.node)
@@ -545,12 +736,7 @@ func TestConsumersWithPrioritiesAreNotDealtTo(t *testing.T) {
 func TestOnlyACalmQueueIsDealt(t *testing.T) {
 	t.Parallel()
 	c, rested := newCrowd(t), make(chan time.Time)
-	c.deals, c.neverRests, c.after = true, false, func(d time.Duration) <-chan time.Time {
-		if d == dealingRest {
-			return rested
-		}
-		return time.After(d)
-	}
+	c.rested = rested
 	d := dealtOn(c)
 	p := d.join("b", 10)
 	d.send(1)
@@ -586,11 +772,11 @@ func TestDealingKeepsTheOrder(t *testing.T) {
 		random, d := seed.Rand(t), newDealt(t)
 		p := d.seat("b", prefetch)
 		for next := 0; next < 300; {
-			if next == d.sent && random.IntN(3) > 0 {
-				p.awaitRequest() // so the next message is dealt
-			}
 			if random.IntN(8) == 0 {
 				p.refuses.Store(1)
+			}
+			if next == d.sent && (next == 0 || random.IntN(3) > 0) {
+				p.deal(1 + random.IntN(2))
 			}
 			for next == d.sent || random.IntN(4) == 0 {
 				d.send(1 + random.IntN(2))
@@ -657,7 +843,21 @@ func TestRandomHistoriesOfDealtQueuesKeepEachMessageOnce(t *testing.T) {
 	for i := range players {
 		players[i] = d.seat(nodeOf(i), 1+10*i)
 	}
-	for range 600 {
+	ackAll := func() {
+		seed.Await(t, "all messages are acknowledged", func() bool {
+			for i := range players {
+				ack(i)
+			}
+			return len(acked) == d.sent
+		})
+	}
+	for step := range 600 {
+		if step%60 == 0 {
+			seed.Await(t, "dealing begins again", func() bool {
+				ackAll()
+				return d.sendDealt(1)
+			})
+		}
 		i := random.IntN(len(players))
 		switch p, k := players[i], random.IntN(100); {
 		case k < 40:
@@ -673,14 +873,15 @@ func TestRandomHistoriesOfDealtQueuesKeepEachMessageOnce(t *testing.T) {
 			}
 			p.c.Wake()
 		case k < 95:
-			d.first.check(d.first.v.Suspend(t.Context(), []string{nodeOf(i)}))
+			d.first.check(d.first.v.Suspend(t.Context(), func() []string { return []string{nodeOf(i)} }))
 		case k < 99:
 			p.node.check(p.c.Cancel(t.Context()))
 			release(i)
 			p.node.check(p.h.Close(t.Context(), ChannelClosed))
 			players[i] = d.join(nodeOf(i), 1+10*i)
 		default:
-			dead := d.dead(d.kill("b"))
+			var dead func(string, uint64) bool
+			players[1].whileBusy(func() { dead = d.dead(d.kill("b")) }) // the test's order fences no epoch
 			players[1].mu.Lock()
 			players[1].closed = true
 			players[1].mu.Unlock()
@@ -694,12 +895,7 @@ func TestRandomHistoriesOfDealtQueuesKeepEachMessageOnce(t *testing.T) {
 			collect(i)
 		}
 	}
-	seed.Await(t, "all messages are acknowledged", func() bool {
-		for i := range players {
-			ack(i)
-		}
-		return len(acked) == d.sent
-	})
+	ackAll()
 	if d.passed(d.first); d.first.stored("q") > 0 || len(d.first.indexRecords()) > 0 {
 		t.Errorf("%d messages are left, and the index has %+v", d.first.stored("q"), d.first.indexRecords())
 	}
@@ -707,14 +903,7 @@ func TestRandomHistoriesOfDealtQueuesKeepEachMessageOnce(t *testing.T) {
 
 // newReplies is newDealt for an exclusive queue of node "a", with a no-ack consumer.
 func newReplies(t *testing.T) (*dealt, *player) {
-	c, late := newCrowd(t), make(chan time.Time)
-	t.Cleanup(func() { close(late) })
-	c.deals, c.neverRests, c.after = true, true, func(d time.Duration) <-chan time.Time {
-		if d == settleUnaskedAfter {
-			return late
-		}
-		return time.After(d)
-	}
+	c := newCrowd(t).dealing().without(settleUnaskedAfter)
 	d := &dealt{workers: &workers{crowd: c, first: c.start("a")}, owner: "connection"}
 	_, err := d.first.v.Declare(t.Context(), Declaration{Namespace: "/", Name: "q", Exclusive: true, Owner: d.owner})
 	d.first.check(err)
@@ -759,4 +948,29 @@ func TestARefusedReplyIsNotSettled(t *testing.T) {
 	p.refuses.Store(1)
 	d.send(2)
 	p.expect(0, 2)
+}
+
+func TestWhatWasDealtWithoutAcksDoesNotComeAgain(t *testing.T) {
+	t.Parallel()
+	d := dealtOn(newCrowd(t).dealing().without(settleUnaskedAfter).without(recallWait), "x-consumer-timeout", 1)
+	p := d.seat("b", 0, func(s *Subscription) { s.NoAck = true })
+	p.deal(2)
+	p.expect(0, 2)
+	p.whileBusy(func() { p.node.clock.Add(2) })
+	if _, err := p.node.v.Sweep(t.Context()); err != nil || p.node.v.Figures().Returned > 0 {
+		t.Errorf("the figures are %+v; error %v", p.node.v.Figures(), err)
+	}
+	if _, err := d.first.v.Delete(t.Context(), "/", "q", "", false, true); err != nil || p.node.v.Figures().Settled != 2 {
+		t.Errorf("the figures are %+v; if-empty returns %v", p.node.v.Figures(), err)
+	}
+}
+
+func TestADeadNodeLosesNothingThatWasDealtWithoutAcks(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	var dead func(string, uint64) bool
+	d.seat("b", 0, func(s *Subscription) { s.NoAck = true }).whileDealtTo(func() { dead = d.dead(d.kill("b")) })
+	d.send(1)
+	d.first.check(d.first.v.Reap(t.Context(), dead))
+	expectDelivery(t, d.first.get("q", d.first.holder("other")), 0, 1)
 }

@@ -2,7 +2,8 @@ package queue
 
 import (
 	"context"
-	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -12,8 +13,8 @@ import (
 
 // A dealt claim is delivered at once, or not at all. The log has seen neither the messages nor the
 // consumer's present credit. So what cannot be read, has expired or finds no credit is refused: it
-// goes back unchanged, and an ordinary take deals with it. The consumer's later claims follow it,
-// or they would overtake it.
+// goes back unchanged, and an ordinary take deals with it. The node's later claims follow it, or
+// they would overtake it.
 
 // takeInDealt passes a claim that the log has made for this node to its queue.
 func (v *View) takeInDealt(rec int64, value []byte) error {
@@ -47,16 +48,45 @@ func (q *Queue) flushDealt(ctx context.Context) error {
 	return err
 }
 
-// staleAfter is the age from which a receipt may have been taken back by the other nodes, because
-// this one stood still. It is the least cluster.gone_after. A wrong clock costs a round trip.
+// staleAfter is the time after which the other nodes may have taken a claim back, because this one
+// stood still. It is the least cluster.gone_after.
 const staleAfter = time.Second
 
-// isCurrent reports whether the log would still show it if the receipts had been taken back.
+// standstill notices by the node's own clock that it was frozen or cut off.
+type standstill struct {
+	mu     sync.Mutex
+	last   int64        // Unix ms, because a monotonic clock stops with its machine
+	n      int64        // how often it has happened
+	mended atomic.Int64 // n, when the latest round trip through the log began
+}
+
+// note says that the node runs, and returns how often it has not.
+func (s *standstill) note(now time.Time) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.last != 0 && now.UnixMilli()-s.last >= staleAfter.Milliseconds() {
+		s.n++
+	}
+	s.last = now.UnixMilli()
+	return s.n
+}
+
+// isCurrent reports whether the log would still show it if the receipts had been taken back. Their
+// age tells of a node that runs far behind. It is by the publisher's clock, which may be wrong.
 func (q *Queue) isCurrent(oldest dealing.Receipt[*Consumer]) bool {
-	if q.v.store.Available() != nil {
+	v, now := q.v, q.v.now()
+	if v.store.Available() != nil {
 		return false
 	}
-	return q.v.now().Sub(time.UnixMilli(oldest.Time)) < staleAfter || q.v.store.CatchUp(context.Background()) == nil
+	n := v.standstill.note(now)
+	if n == v.standstill.mended.Load() && now.Sub(time.UnixMilli(oldest.Time)) < staleAfter {
+		return true
+	}
+	if v.store.CatchUp(context.Background()) != nil {
+		return false
+	}
+	v.standstill.mended.Store(n)
+	return true
 }
 
 // handDealt is deliverDealt, but leaves the refused messages to returnRefused.
@@ -67,8 +97,8 @@ func (q *Queue) handDealt() (n int) {
 		return 0
 	}
 	isCurrent := q.isCurrent(receipts[0])
-	// The index is read in its order, so what other nodes have returned before is known.
-	returned := q.firstReturned()
+	// What has come back while the claims were on their way goes first too.
+	returned := q.lowestReturned()
 	// The work returns no error, so this waits for no memory.
 	_, _ = withMemory(context.Background(), q.v, func(memory *budget.Reservation) (struct{}, error) {
 		q.taker.charge(memory)
@@ -77,15 +107,15 @@ func (q *Queue) handDealt() (n int) {
 			c, cl, took := r.Seat.Consumer, q.claimOf(r), 0
 			c.wasAsked.Store(false)
 			isOurs := isCurrent && q.v.isRecordLive(r.Record)
-			if isOurs && r.Record < returned && !c.isStopped.Load() && !slices.Contains(d.refusing, c) && !q.isGone() {
+			if isOurs && r.First < returned && !c.isStopped.Load() && !d.refusing && !q.isGone() {
 				took = q.handClaim(c, cl)
 			}
 			for i := took; i < len(cl.held); i++ {
 				d.refused = append(d.refused, Lease{cl, int32(i)})
 			}
 			n += took
-			if took < len(cl.held) && !slices.Contains(d.refusing, c) {
-				d.refusing = append(d.refusing, c)
+			if took < len(cl.held) && !d.refusing {
+				d.refusing = true
 				q.restDealing(true)
 			}
 		}
@@ -95,21 +125,6 @@ func (q *Queue) handDealt() (n int) {
 	q.countReadAhead()
 	q.v.counts.taken.Add(int64(n))
 	return n
-}
-
-// firstReturned returns the earliest index record of the messages that have come back, or
-// maxOffset.
-func (q *Queue) firstReturned() int64 {
-	q.mu.Lock()
-	rs := slices.Clone(q.returned[0].heap)
-	q.mu.Unlock()
-	first := int64(maxOffset)
-	for _, r := range rs {
-		if r.rec < first && q.v.isRecordLive(r.rec) {
-			first = r.rec
-		}
-	}
-	return first
 }
 
 // claimOf returns the claim of a receipt. No holder has it yet.

@@ -80,6 +80,16 @@ func (p *preclaimer) reserve(n int, room func() int) int {
 	return p.credit + p.extra
 }
 
+// isInTheWay reports whether earlier messages keep new ones from the sink.
+func (p *preclaimer) isInTheWay() bool {
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.halted || p.count > 0
+}
+
 // Release gives back a part of the grant, the sink's credit last.
 func (p *preclaimer) Release(n int) {
 	p.mu.Lock()
@@ -261,6 +271,7 @@ func (p *preclaimer) requeueRevoked(ctx context.Context) error {
 	if !halted {
 		return nil
 	}
+	p.c.q.noteWaited(leases)
 	if err := p.c.sub.Holder.requeue(ctx, leases, &settlement{requeue: true, why: Undelivered}); err != nil {
 		return err
 	}
@@ -286,7 +297,7 @@ func (q *Queue) requeueRevoked(ctx context.Context) error {
 }
 
 // lockWaiting is lock for an operation on the waiting messages. It first requeues those that this
-// node has preclaimed, and delivers those that were dealt to it.
+// node has preclaimed.
 func (q *Queue) lockWaiting(ctx context.Context) (*Queue, error) {
 	q, err := q.lock(ctx)
 	if err != nil || !q.v.shared {
@@ -295,10 +306,7 @@ func (q *Queue) lockWaiting(ctx context.Context) (*Queue, error) {
 	for _, c := range q.localConsumers() {
 		c.preclaimer.revoke()
 	}
-	if err = q.requeueRevoked(ctx); err == nil {
-		err = q.flushDealt(ctx)
-	}
-	if err != nil {
+	if err := q.requeueRevoked(ctx); err != nil {
 		q.taking.unlock()
 		return nil, err
 	}

@@ -210,6 +210,21 @@ func TestPreclaimedMessagesExpire(t *testing.T) {
 	seed.Await(t, "the messages expire", func() bool { return w.node.v.Figures().Expired == backlog-w.held.offset-1 })
 }
 
+func TestPreclaimedMessagesHaveUsedUpTheirGrace(t *testing.T) {
+	t.Parallel()
+	w := addWorker(newWorkersWithTimers(t, preclaimFor, "x-message-ttl", arrivalGrace/2), "b")
+	w.burst(backlog)
+	w.speedUp()
+	w.c.q.parts[0].waited.Store(0) // as if no take had found the worker without credit
+	w.node.clock.Add(arrivalGrace / 2)
+	first := w.held.offset + 1
+	w.ack()
+	seed.Await(t, "a message expires", func() bool { return w.node.v.Figures().Expired > 0 })
+	if gs := w.to.take(); len(gs) > 0 && gs[0].offset == first {
+		t.Errorf("the worker gets %+v", gs[0])
+	}
+}
+
 func TestNothingIsPreclaimed(t *testing.T) {
 	t.Parallel()
 	t.Run("for a slow worker", func(t *testing.T) {
@@ -244,16 +259,17 @@ func TestPreclaimsKeepTheOrder(t *testing.T) {
 	t.Run("with takes", func(t *testing.T) { expectPreclaimsInOrder(t, newWorker(t), func(*worker, int) {}) })
 	t.Run("with dealing", func(t *testing.T) {
 		ws := newWorkersWithTimers(t, preclaimFor)
-		ws.deals, ws.neverRests = true, true
+		ws.dealing()
 		ws.kill("b")
 		ws.start("b")
 		w := addWorker(ws, "b")
 		d := &dealt{workers: ws, shard: w.c.q.Topic().Shards[0]}
 		// The first message of each group is dealt. A large group is a backlog, and is claimed ahead.
+		groups := 0
 		expectPreclaimsInOrder(t, w, func(w *worker, offset int) {
 			if offset == d.sent {
-				(&player{d: d, c: w.c}).awaitRequest()
-				d.send(min([]int{1, 1, 2, 1, 3, 1, 40}[offset%7], backlog-offset))
+				(&player{d: d, node: w.node, c: w.c}).deal(min([]int{1, 1, 2, 1, 3, 1, 1, 2, 1, 1, 1, 1, 24}[groups%13], backlog-offset))
+				groups++
 			}
 		})
 	})

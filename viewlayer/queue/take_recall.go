@@ -34,16 +34,8 @@ func (q *Queue) recall(ctx context.Context) error {
 	if err := v.catchUp(ctx); err != nil {
 		return err
 	}
-	if v.deals { // a message that was dealt to this node is neither ready nor delivered
-		q, err := q.lock(ctx)
-		if err != nil {
-			return err
-		}
-		err = q.flushDealt(ctx)
-		q.taking.unlock()
-		if err != nil {
-			return err
-		}
+	if err := q.endDealt(ctx, (*Queue).lock); err != nil {
+		return err
 	}
 	keys := q.recallKeys()
 	if len(keys) == 0 {
@@ -105,16 +97,28 @@ func (v *View) answerRecall(ctx context.Context, e logstore.Event) error {
 		for _, c := range q.localConsumers() {
 			c.preclaimer.restUntil(v.now().Add(recallRest))
 		}
-		q, err := q.lockWaiting(ctx)
-		if err != nil {
+		if err := q.endDealt(ctx, (*Queue).lockWaiting); err != nil {
 			return err
 		}
-		q.taking.unlock()
 	}
 	_, err := v.store.Commit(ctx, logstore.Txn{
 		If: []logstore.Condition{logstore.KeyIs(e.Key, e.Value)}, Do: []logstore.Op{logstore.Remove(e.Key)}, Wait: logstore.Relaxed,
 	})
 	return err
+}
+
+// endDealt leaves no message that was dealt to this node on its way: each is ready again, held by a
+// client, or settled.
+func (q *Queue) endDealt(ctx context.Context, lock func(*Queue, context.Context) (*Queue, error)) error {
+	q, err := lock(q, ctx)
+	if err != nil {
+		return err
+	}
+	defer q.taking.unlock()
+	if err := q.flushDealt(ctx); err != nil {
+		return err
+	}
+	return q.settleUnasked(ctx)
 }
 
 // restUntil stops new preclaims for a while.

@@ -52,9 +52,6 @@ type Options struct {
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
-
-	// Tests set these, so that the time decides nothing about dealing (take_dealing.go).
-	neverDeals, neverRests bool
 }
 
 // View is the queues of one node. Its methods may be called from any goroutine.
@@ -109,10 +106,10 @@ type View struct {
 
 	directory directory
 
-	deals       bool
-	dealingRest time.Duration
-	seats       dealing.Node[*Consumer]
-	unasked     unasked
+	seats      dealing.Node[*Consumer]
+	unasked    unasked
+	returning  returning
+	standstill standstill
 
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
@@ -172,10 +169,6 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v.expiries.v, v.expiries.wake = v, make(chan struct{}, 1)
 	v.states.v, v.states.by = v, map[topic.ID]*localState{}
 	v.alwaysShowCounters, v.awaitRound = o.AlwaysShowCounters, o.AwaitRound
-	v.deals = o.Shared && !o.neverDeals
-	if !o.neverRests {
-		v.dealingRest = dealingRest
-	}
 	v.stalledRejects.storing = newTurn()
 	v.finders.New = func() any { return new(finder) }
 	v.log = logging.To(o.Logger, o.Logf)
@@ -198,7 +191,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	}
 	v.stamp = claims.Stamp(v.node, v.epoch)
 	v.ownMark = append(slices.Clone(v.stamp), claims.TimeField...)
-	if v.deals {
+	if v.shared {
 		v.unasked.holder = v.NewHolder("no-ack consumers", nil)
 	}
 	if err := v.doubtWaiting(ctx); err != nil {

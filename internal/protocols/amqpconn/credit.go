@@ -26,6 +26,24 @@ func (l *Ledger) room() int {
 func (l *Ledger) Reserve(c *Consumer, n int) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if n = l.credit(c, n); n > 0 && !c.NoAck {
+		c.used += n
+		l.used += n
+		l.wokenInVain = 0
+	}
+	l.reserved += n
+	return n
+}
+
+// Credit returns what Reserve would, and sets nothing aside.
+func (l *Ledger) Credit(c *Consumer, n int) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.credit(c, n)
+}
+
+// credit has a consumer without credit woken when some comes. The lock is held.
+func (l *Ledger) credit(c *Consumer, n int) int {
 	if !c.ready || l.closed {
 		return 0
 	}
@@ -44,12 +62,6 @@ func (l *Ledger) Reserve(c *Consumer, n int) int {
 		}
 		return 0
 	}
-	if !c.NoAck {
-		c.used += n
-		l.used += n
-		l.wokenInVain = 0
-	}
-	l.reserved += n
 	return n
 }
 

@@ -57,6 +57,21 @@ func TestChannelCreditGoesToConsumersInTurn(t *testing.T) {
 	})
 }
 
+func TestAskingForCreditTakesNone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l, cs := refusedConsumers(2, 0, 1)
+		l.ack(1)
+		if asked, got := l.Credit(cs[0], 5), l.Reserve(cs[1], 5); asked != 1 || got != 1 {
+			t.Errorf("one consumer is told of %d, and the other gets %d", asked, got)
+		}
+		l.Dismiss(cs[1])
+		if n := l.Credit(cs[0], 5); n != 0 || l.lineLen() != 1 {
+			t.Errorf("without room the credit is %d, and %d stand in line", n, l.lineLen())
+		}
+	})
+}
+
 func TestUnusedChannelCreditIsPassedOn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

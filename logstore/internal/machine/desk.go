@@ -68,6 +68,12 @@ func DeskValue(d *Desk) []byte {
 	return b
 }
 
+// Size returns the length of the desk's value.
+func (d *Desk) Size() int { return len(DeskValue(d)) }
+
+// MarkVersion begins a value that stands in the place of a desk, and is none.
+const MarkVersion = "\x00"
+
 // cutFields splits two fields off b.
 func cutFields(b []byte) (fields [2][]byte, rest []byte, ok bool) {
 	for i := range fields {
