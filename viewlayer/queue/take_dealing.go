@@ -146,7 +146,7 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	if err := q.grow(); err != nil || len(consumers) == 0 || !q.mayBeDealt() {
 		return false, err
 	}
-	hasReturned := q.lowestReturned() < maxOffset
+	hasReturned := q.firstReturned() != nil
 	isOpen := store.IsDeskOpen(q.parts[0].shard)
 	if d.wasOpen && !isOpen || d.hadReturned && !hasReturned {
 		q.restDealing(false)

@@ -362,6 +362,49 @@ func TestARefusedClaimComesBeforeThoseOfOtherWorkersOnItsNode(t *testing.T) {
 	other.expect(0, 2)
 }
 
+// The other worker may have message 3 already, so it must not get message 2.
+func TestAClaimStaysWithItsWorkerBesideOneElsewhere(t *testing.T) {
+	t.Parallel()
+	for _, requeues := range []bool{false, true} {
+		d := dealtOn(newCrowd(t).dealing().without(preclaimFor))
+		p, other := d.seat("b", 10), d.seat("c", 10)
+		p.awaitRequest()
+		d.send(2)
+		first := p.expect(0, 1)[0]
+		other.expect(1, 2)
+		other.whileDealtTo(func() {
+			p.whileDealtTo(func() {
+				d.send(2)
+				if requeues {
+					p.node.check(p.h.Requeue(t.Context(), []Lease{first.lease}, Nacked))
+				} else {
+					p.Reserve(9)
+				}
+				p.node.check(p.node.v.awaitLatest(t.Context()))
+				if n := p.c.q.handDealt(); n != 1 {
+					t.Fatalf("%d messages stay with the worker", n)
+				}
+			})
+			p.settled(1)
+			p.c.Wake()
+			if g := p.receive(1)[0]; g.offset != 2 {
+				t.Errorf("the worker gets %+v", g)
+			}
+		})
+	}
+}
+
+func TestAClaimThatWaitsInVainGoesToAWorkerElsewhere(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	full, other := d.seat("b", 10), d.seat("c", 10)
+	full.whileDealtTo(func() {
+		full.Reserve(10)
+		d.send(1)
+	})
+	other.expect(0, 1)
+}
+
 func TestARefusedClaimKeepsItsGrace(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)

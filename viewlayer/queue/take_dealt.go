@@ -11,10 +11,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/dealing"
 )
 
-// A dealt claim is delivered at once, or not at all. The log has seen neither the messages nor the
-// consumer's present credit. So what cannot be read, has expired or finds no credit is refused: it
-// goes back unchanged, and an ordinary take deals with it. The node's later claims follow it, or
-// they would overtake it.
+// The log has seen neither the messages of a dealt claim nor the consumer's present credit. So what
+// cannot be read, has expired or finds no credit is refused: it goes back unchanged, and an
+// ordinary take deals with it. The node's later claims follow it, or they would overtake it.
+//
+// Consumers on other nodes may have later messages already. Beside those, a node refuses as little
+// as it can: a claim waits for credit as one that was claimed ahead does.
 
 // takeInDealt passes a claim that the log has made for this node to its queue.
 func (v *View) takeInDealt(rec int64, value []byte) error {
@@ -97,8 +99,7 @@ func (q *Queue) handDealt() (n int) {
 		return 0
 	}
 	isCurrent := q.isCurrent(receipts[0])
-	// What has come back while the claims were on their way goes first too.
-	returned := q.lowestReturned()
+	returned := q.firstReturned()
 	// The work returns no error, so this waits for no memory.
 	_, _ = withMemory(context.Background(), q.v, func(memory *budget.Reservation) (struct{}, error) {
 		q.taker.charge(memory)
@@ -107,7 +108,7 @@ func (q *Queue) handDealt() (n int) {
 			c, cl, took := r.Seat.Consumer, q.claimOf(r), 0
 			c.wasAsked.Store(false)
 			isOurs := isCurrent && q.v.isRecordLive(r.Record)
-			if isOurs && r.First < returned && !c.isStopped.Load() && !d.refusing && !q.isGone() {
+			if isOurs && !q.wouldOvertake(r, returned) && !c.isStopped.Load() && !d.refusing && !q.isGone() {
 				took = q.handClaim(c, cl)
 			}
 			for i := took; i < len(cl.held); i++ {
@@ -124,6 +125,27 @@ func (q *Queue) handDealt() (n int) {
 	q.taker.idle = 0
 	q.countReadAhead()
 	q.v.counts.taken.Add(int64(n))
+	return n
+}
+
+// wouldOvertake reports whether a receipt has to yield to the first message that has come back.
+func (q *Queue) wouldOvertake(r dealing.Receipt[*Consumer], returned *returnedRecord) bool {
+	if returned == nil || r.First < returned.spans[0].First {
+		return false
+	}
+	// A requeue that follows the claim in the log has met a delivery under way.
+	isLaterRequeue := returned.rec > r.Record && returned.spans[0].Acquired > 0
+	return !isLaterRequeue || !q.hasConsumersElsewhere()
+}
+
+func (q *Queue) hasConsumersElsewhere() bool { return q.Consumers() > int64(len(q.localConsumers())) }
+
+// reserveDealt returns for how many of the messages the consumer has credit, or may wait for some.
+func (q *Queue) reserveDealt(c *Consumer, ds []Delivery) int {
+	n, now := c.sink().Reserve(len(ds)), q.v.now()
+	if n < len(ds) && c.preclaimer != nil && q.hasConsumersElsewhere() && q.preclaimUntil(ds, now).Sub(now) >= preclaimFor {
+		n += c.preclaimer.extend(len(ds) - n)
+	}
 	return n
 }
 
@@ -149,7 +171,7 @@ func (q *Queue) handClaim(c *Consumer, cl *claim) (took int) {
 		ds := q.readDealt(cl, took)
 		credit := 0
 		if len(ds) > 0 {
-			credit = sink.Reserve(len(ds))
+			credit = q.reserveDealt(c, ds)
 		}
 		if credit > 0 && took == 0 && !cl.h.add(cl) {
 			sink.Release(credit)

@@ -97,20 +97,20 @@ func (q *Queue) hasNoneReturned() (bool, error) {
 	if err := q.v.takeIn(); err != nil {
 		return false, err
 	}
-	return q.lowestReturned() == maxOffset, nil
+	return q.firstReturned() == nil, nil
 }
 
-// lowestReturned returns the offset of the first message that has come back, or maxOffset. It
-// forgets earlier ones that other nodes have taken. The taking lock is held.
-func (q *Queue) lowestReturned() int64 {
+// firstReturned returns the record of the first message that has come back, or nil. It forgets
+// earlier ones that other nodes have taken. The taking lock is held.
+func (q *Queue) firstReturned() *returnedRecord {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for set := q.returned[0]; !set.isEmpty(); set.pick(1) {
 		if first := set.heap[0]; q.v.isRecordLive(first.rec) {
-			return first.spans[0].First
+			return first
 		}
 	}
-	return maxOffset
+	return nil
 }
 
 // returning counts this node's transactions that return messages, until their queues know the

@@ -80,6 +80,17 @@ func (p *preclaimer) reserve(n int, room func() int) int {
 	return p.credit + p.extra
 }
 
+// extend adds n messages to the current grant, which will wait for credit. It returns n, or 0.
+func (p *preclaimer) extend(n int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.halted {
+		return 0
+	}
+	p.extra += n
+	return n
+}
+
 // isInTheWay reports whether earlier messages keep new ones from the sink.
 func (p *preclaimer) isInTheWay() bool {
 	if p == nil {
