@@ -66,8 +66,14 @@ func awaitDealing(t *testing.T, c *harness.Cluster) {
 	client.Declare(t, ch, "dealt", nil)
 	_, err := ch.Consume("dealt", "", false, false, false, false, nil)
 	must(t, err)
-	go func() {
-		for ch.Publish("", "dealt", false, false, amqp.Publishing{}) == nil {
+	must(t, ch.Confirm(false))
+	go func() { // the confirms pace it, so no backlog grows
+		for {
+			answer, err := ch.PublishWithDeferredConfirm("", "dealt", false, false, amqp.Publishing{})
+			if err != nil {
+				return
+			}
+			answer.Wait()
 			time.Sleep(time.Millisecond)
 		}
 	}()

@@ -48,7 +48,7 @@ func (q *Queue) lockLatest(ctx context.Context) (*Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := q.deliverDealt(ctx); err != nil {
+	if err := q.deliverOrReturn(ctx); err != nil {
 		q.taking.unlock()
 		return nil, err
 	}

@@ -33,11 +33,17 @@ func newRacer(t *testing.T, store *logstore.Store, name string) *racer {
 	r := &racer{stand: &stand{t: t, store: store}, ctx: t.Context()}
 	r.clock.Store(time.Now().UnixMilli())
 	r.topics = topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) }})
+	after := func(d time.Duration) <-chan time.Time {
+		if d == dealingRest {
+			return nil // or a slow run would have transactions that no step has made
+		}
+		return time.After(d)
+	}
 	var err error
 	r.v, err = Open(r.ctx, Options{
 		Store: store, Topics: r.topics, Router: routerOf(t, r.topics), Node: name, Shared: true,
 		Undelivered: Keeping{Time: time.Hour, Bytes: 1 << 30},
-		Now:         time.Now, After: time.After, Go: func(f func()) { go f() }, Logf: t.Logf,
+		Now:         time.Now, After: after, Go: func(f func()) { go f() }, Logf: t.Logf,
 	})
 	r.check(err)
 	r.worker = r.holder("worker")

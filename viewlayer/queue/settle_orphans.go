@@ -75,11 +75,16 @@ func (v *View) heldRecords(ctx context.Context) (map[int64]bool, error) {
 	v.mu.Lock()
 	queues, holders := slices.Collect(maps.Values(v.queues)), slices.Collect(maps.Keys(v.holders))
 	v.mu.Unlock()
+	if v.shared { // the caller has read the claims in question, so their receipts can be read
+		if err := v.takeIn(); err != nil {
+			return nil, err
+		}
+	}
 	for _, q := range queues {
 		if err := q.taking.lock(ctx, v); err != nil {
 			return nil, err
 		}
-		err := q.flushDealt(ctx)
+		_, err := q.deliverDealt(ctx) // each receipt has woken the dispatcher too
 		q.taking.unlock()
 		if err != nil {
 			return nil, err

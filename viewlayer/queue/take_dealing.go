@@ -44,6 +44,8 @@ type dealer struct {
 
 	wasOpen, hadReturned bool // the desk and the queue, at the last look
 
+	hasYielded bool // to the turns between nodes, since the desk was last open
+
 	unseated string // the key of a consumer elsewhere that had no seat at the last look
 	askedAt  int64  // the cursor at the last request for waiting messages, plus one
 
@@ -151,7 +153,7 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	if d.wasOpen && !isOpen || d.hadReturned && !hasReturned {
 		q.restDealing(false)
 	}
-	d.wasOpen, d.hadReturned = isOpen, hasReturned
+	d.wasOpen, d.hadReturned, d.hasYielded = isOpen, hasReturned, d.hasYielded && !isOpen
 	if len(consumers) > seatsMax || slices.ContainsFunc(consumers, func(c *Consumer) bool { return !c.maySit() }) {
 		if isOpen { // or the consumers elsewhere would get everything
 			_, err = store.Commit(ctx, logstore.Txn{Do: q.closeDesk(nil), Wait: logstore.Relaxed})
@@ -202,6 +204,12 @@ func (q *Queue) planRequests(consumers []*Consumer) (send func(context.Context) 
 	waiting, err := q.waitingForDeal()
 	if err != nil {
 		return nil, false, err
+	}
+	// The first node to ask would get all of a burst. Turns share that out, and a flow outlasts them.
+	if opens && waiting > 0 && !d.hasYielded && q.hasConsumersElsewhere() {
+		d.hasYielded = true
+		q.restDealing(false)
+		return nil, false, nil
 	}
 	const unchanged = -1
 	credits, spare := make([]int, len(consumers)), int64(0)

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -403,6 +404,46 @@ func TestAClaimThatWaitsInVainGoesToAWorkerElsewhere(t *testing.T) {
 		d.send(1)
 	})
 	other.expect(0, 1)
+}
+
+func TestNoClaimIsLeftWaitingForCredit(t *testing.T) {
+	t.Parallel()
+	for name, find := range map[string]func(*dealt, *player) (n int64, err error){
+		"by a cancel": func(d *dealt, p *player) (int64, error) {
+			err := p.c.Cancel(d.t.Context())
+			return p.node.ready("q"), err
+		},
+		"by a purge": func(d *dealt, p *player) (int64, error) {
+			return p.node.v.Purge(d.t.Context(), "/", "q", "")
+		},
+		"by the answer to a recall": func(d *dealt, p *player) (int64, error) {
+			err := p.node.v.answerRecall(d.t.Context(), logstore.Event{Key: ofTopic(recallPrefix, p.c.q.t.ID) + "b", Value: []byte("x")})
+			if errors.Is(err, logstore.ErrConflict) { // nobody has asked
+				err = nil
+			}
+			return p.node.ready("q"), err
+		},
+		"by a get": func(d *dealt, p *player) (int64, error) {
+			p.node.get("q", p.node.holder("other"))
+			return 1, nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := dealtOn(newCrowd(t).dealing().without(preclaimFor).without(recallWait))
+			d.join("c", 1, func(s *Subscription) { s.Sink.Reserve(1) })
+			p := d.seat("b", 10)
+			p.deafen()
+			p.whileDealtTo(func() {
+				p.Reserve(10)
+				d.send(1)
+				d.passed(p.node)
+			})
+			if n, err := find(d, p); n != 1 || err != nil {
+				t.Errorf("%d messages are found; error %v", n, err)
+			}
+		})
+	}
 }
 
 func TestARefusedClaimKeepsItsGrace(t *testing.T) {

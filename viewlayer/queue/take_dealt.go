@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,7 +34,18 @@ func (q *Queue) deliverDealt(ctx context.Context) (int, error) {
 	return q.handDealt(), q.returnRefused(ctx)
 }
 
-// flushDealt delivers, or gives back, all that was dealt to this node in what it has applied. Its
+// deliverOrReturn is deliverDealt, and leaves no message waiting for credit.
+func (q *Queue) deliverOrReturn(ctx context.Context) error {
+	if !q.v.shared {
+		return nil
+	}
+	if _, err := q.deliverDealt(ctx); err != nil {
+		return err
+	}
+	return q.requeuePreclaims(ctx)
+}
+
+// flushDealt is deliverDealt for all that was dealt to this node in what it has applied. Its
 // requests stay. The taking lock is held.
 func (q *Queue) flushDealt(ctx context.Context) error {
 	if d := &q.dealer; !d.table.Expects() && len(d.refused) == 0 {
@@ -138,12 +150,15 @@ func (q *Queue) wouldOvertake(r dealing.Receipt[*Consumer], returned *returnedRe
 	return !isLaterRequeue || !q.hasConsumersElsewhere()
 }
 
-func (q *Queue) hasConsumersElsewhere() bool { return q.Consumers() > int64(len(q.localConsumers())) }
+func (q *Queue) hasConsumersElsewhere() bool { return len(q.recallKeys()) > 0 }
 
 // reserveDealt returns for how many of the messages the consumer has credit, or may wait for some.
 func (q *Queue) reserveDealt(c *Consumer, ds []Delivery) int {
 	n, now := c.sink().Reserve(len(ds)), q.v.now()
-	if n < len(ds) && c.preclaimer != nil && q.hasConsumersElsewhere() && q.preclaimUntil(ds, now).Sub(now) >= preclaimFor {
+	if n == len(ds) || c.preclaimer == nil || !slices.Contains(q.localConsumers(), c) { // it may be leaving
+		return n
+	}
+	if q.hasConsumersElsewhere() && q.preclaimUntil(ds, now).Sub(now) >= preclaimFor {
 		n += c.preclaimer.extend(len(ds) - n)
 	}
 	return n

@@ -134,6 +134,27 @@ func TestAReturnUnderWayKeepsTheDeskClosed(t *testing.T) {
 	})
 }
 
+func TestTheDeskDoesNotOpenIntoABurstThatTurnsShareOut(t *testing.T) {
+	t.Parallel()
+	d := dealtOn(newCrowd(t))
+	p, other := d.join("b", 10), d.join("c", 10)
+	other.whileBusy(func() {
+		other.plan()()
+		d.passed(p.node)
+		p.whileBusy(func() {
+			p.plan()()
+			d.send(6)
+			d.passed(p.node)
+			if p.plan()(); p.node.store.IsDeskOpen(d.shard) {
+				t.Error("the desk opens at once")
+			}
+			if p.plan()(); !p.node.store.IsDeskOpen(d.shard) {
+				t.Error("the desk stays closed after a rest")
+			}
+		})
+	})
+}
+
 func TestAQueueWithAHugeDeskAsksForNothing(t *testing.T) {
 	t.Parallel()
 	d := dealtOn(newCrowd(t), "note", strings.Repeat("x", deskMax-100))

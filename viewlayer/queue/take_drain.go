@@ -57,6 +57,9 @@ func (c *Consumer) takeAlone(ctx context.Context, r *budget.Reservation) (n int,
 	if err := q.stopDealing(ctx); err != nil {
 		return 0, false, err
 	}
+	if err := q.deliverOrReturn(ctx); err != nil {
+		return 0, false, err
+	}
 	if some, err := q.hasSome(); err != nil || !some {
 		return 0, false, err
 	}

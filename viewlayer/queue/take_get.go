@@ -103,7 +103,7 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 	if err == nil && n == 0 && q.v.shared {
 		// To who asks, what another node has confirmed is there.
 		if err = q.v.catchUp(ctx); err == nil {
-			_, err = q.deliverDealt(ctx) // what finds no credit is the Get's
+			err = q.deliverOrReturn(ctx) // what finds no credit is the Get's
 		}
 		if err == nil {
 			n, err = q.takeFor(ctx, h, noAck, g)

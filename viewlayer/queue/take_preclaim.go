@@ -314,14 +314,20 @@ func (q *Queue) lockWaiting(ctx context.Context) (*Queue, error) {
 	if err != nil || !q.v.shared {
 		return q, err
 	}
-	for _, c := range q.localConsumers() {
-		c.preclaimer.revoke()
-	}
-	if err := q.requeueRevoked(ctx); err != nil {
+	if err := q.requeuePreclaims(ctx); err != nil {
 		q.taking.unlock()
 		return nil, err
 	}
 	return q, nil
+}
+
+// requeuePreclaims requeues all messages that wait for the credit of this node's consumers. The
+// taking lock is held.
+func (q *Queue) requeuePreclaims(ctx context.Context) error {
+	for _, c := range q.localConsumers() {
+		c.preclaimer.revoke()
+	}
+	return q.requeueRevoked(ctx)
 }
 
 // undelivered is Ready, and also counts the messages that this node has preclaimed.

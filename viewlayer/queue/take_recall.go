@@ -34,7 +34,7 @@ func (q *Queue) recall(ctx context.Context) error {
 	if err := v.catchUp(ctx); err != nil {
 		return err
 	}
-	if err := q.endDealt(ctx, (*Queue).lock); err != nil {
+	if err := q.endDealt(ctx); err != nil {
 		return err
 	}
 	keys := q.recallKeys()
@@ -97,9 +97,14 @@ func (v *View) answerRecall(ctx context.Context, e logstore.Event) error {
 		for _, c := range q.localConsumers() {
 			c.preclaimer.restUntil(v.now().Add(recallRest))
 		}
-		if err := q.endDealt(ctx, (*Queue).lockWaiting); err != nil {
+		if err := q.endDealt(ctx); err != nil {
 			return err
 		}
+		q, err := q.lockWaiting(ctx)
+		if err != nil {
+			return err
+		}
+		q.taking.unlock()
 	}
 	_, err := v.store.Commit(ctx, logstore.Txn{
 		If: []logstore.Condition{logstore.KeyIs(e.Key, e.Value)}, Do: []logstore.Op{logstore.Remove(e.Key)}, Wait: logstore.Relaxed,
@@ -107,10 +112,10 @@ func (v *View) answerRecall(ctx context.Context, e logstore.Event) error {
 	return err
 }
 
-// endDealt leaves no message that was dealt to this node on its way: each is ready again, held by a
-// client, or settled.
-func (q *Queue) endDealt(ctx context.Context, lock func(*Queue, context.Context) (*Queue, error)) error {
-	q, err := lock(q, ctx)
+// endDealt leaves no message that was dealt to this node on its way: each is ready again,
+// preclaimed, held by a client, or settled.
+func (q *Queue) endDealt(ctx context.Context) error {
+	q, err := q.lock(ctx)
 	if err != nil {
 		return err
 	}
