@@ -11,10 +11,10 @@ import (
 
 // The log deals messages to a request whether its node lives or not (take_dealing.go).
 
-// Suspend withdraws the requests of nodes that have fallen silent, so that no further messages wait
-// for their expiry. Any node may do so at any time, because a node that runs asks again. It is to be
-// called several times a second while the store is available: a longer pause is taken for a
-// standstill of this node, and costs the next delivery a round trip.
+// Suspend withdraws the requests of nodes that have fallen silent, so that no further messages
+// wait for their expiry. Any node may do so at any time, because a node that runs asks again. It
+// is to be called several times a second while the store is available: a longer pause is taken for
+// a standstill of this node, and costs the next delivery a round trip.
 func (v *View) Suspend(ctx context.Context, silent func() (nodes []string)) error {
 	v.standstill.note(v.now())
 	if !v.store.HasDesks() {
