@@ -118,6 +118,38 @@ func TestFeaturesWaitForTheRevisionThatAddedThem(t *testing.T) {
 	})
 }
 
+// A node that is away may return with an older program.
+func TestNothingIsDealtWhileAMemberIsAway(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &mixedCluster{t, &simStream{grown: make(chan struct{})}, map[string]*simNode{}}
+		expect := func(when string, want bool) {
+			if got := c.nodes["n1"].store.CanDeal(); got != want {
+				t.Errorf("when %s, CanDeal is %v", when, got)
+			}
+		}
+		for _, name := range []string{"n1", "n2", "n3"} {
+			c.start(name, Member{}.withFormat())
+		}
+		expect("all run", true)
+		r := c.nodes["n1"].replicated.replicatedLog
+		c.commit(logstore.Put(stoppingPrefix+"n3", []byte(r.s.stoppingMark(r.roster.Members["n3"].Epoch))))
+		expect("one stops", false)
+		c.start("n3", Member{}.withFormat())
+		expect("it is back", true)
+		c.nodes["n3"].stop()
+		c.start("n3", Member{Serves: map[string]string{formatEntry: "3"}}.withFormat())
+		expect("it reads no proposal that deals", false)
+		c.tell(roster.KindGone, "n3")
+		expect("it is gone", false)
+		c.tell(roster.KindForget, "n3")
+		expect("it is removed", true)
+		for _, n := range c.nodes {
+			n.stop()
+		}
+	})
+}
+
 func TestAnAwaitedSeedTakesNoFeatureAway(t *testing.T) {
 	t.Parallel()
 	for what, c := range map[string]struct {
@@ -145,7 +177,7 @@ func TestAnAwaitedSeedTakesNoFeatureAway(t *testing.T) {
 func TestAMemberHasOnlyFieldsThatOlderNodesKeep(t *testing.T) {
 	t.Parallel()
 	got, err := json.Marshal(Member{Name: "n", Serves: map[string]string{"amqp": "a:1"}}.withFormat())
-	want := `{"name":"n","epoch":0,"live":false,"id":0,"serves":{"amqp":"a:1","log-format":"3","revision":"7"}}`
+	want := `{"name":"n","epoch":0,"live":false,"id":0,"serves":{"amqp":"a:1","log-format":"4","revision":"7"}}`
 	if err != nil || string(got) != want {
 		t.Errorf("got %s (%v), want %s", got, err, want)
 	}

@@ -90,6 +90,7 @@ const (
 
 // Revision 7.
 const (
-	Feeds = 7 // subscribers of STOMP share a stream that is deleted with its last reader
-	Links = 7 // keys say that a shovel, an upstream or a bridge runs, and how far it has come
+	Feeds   = 7 // subscribers of STOMP share a stream that is deleted with its last reader
+	Links   = 7 // keys say that a shovel, an upstream or a bridge runs, and how far it has come
+	Dealing = 7 // a proposal deals offsets to standing requests
 )

@@ -44,7 +44,15 @@ func (q *Queue) lockLatest(ctx context.Context) (*Queue, error) {
 	if err := q.v.awaitLatest(ctx); err != nil {
 		return nil, err
 	}
-	return q.lockWaiting(ctx)
+	q, err := q.lockWaiting(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := q.deliverOrReturn(ctx); err != nil {
+		q.taking.unlock()
+		return nil, err
+	}
+	return q, nil
 }
 
 // readySpans returns the ready spans of a partition within a range, in order. The taking lock is
@@ -188,7 +196,7 @@ func (q *Queue) commitWithReturned(ctx context.Context, txn logstore.Txn, part i
 		if err != nil {
 			return err
 		}
-		txn.Do = slices.Insert(txn.Do, 0, op)
+		txn.Do = q.closeDesk(slices.Insert(txn.Do, 0, op))
 	}
 	res, err := q.v.commit(ctx, txn)
 	if err != nil {

@@ -61,7 +61,7 @@ type deadClaim struct {
 func (r *reaping) run(ctx context.Context) error {
 	var full error
 	// Claims come before consumers, so that a single active consumer's successor keeps the order.
-	for _, step := range []func(context.Context) error{r.bound, r.index, r.stalls, r.consumers, r.unused} {
+	for _, step := range []func(context.Context) error{r.seats, r.bound, r.index, r.stalls, r.consumers, r.unused} {
 		if err := step(ctx); errors.As(err, new(*logstore.DiskFullError)) {
 			full = err // dead consumers must still make way for those that can empty the disk
 		} else if err != nil {
@@ -335,11 +335,15 @@ func (r *reaping) record(offset int64, value []byte) error {
 // flush puts what was found into the order. A claim that somebody else takes away first is left
 // out.
 func (r *reaping) flush(ctx context.Context) error {
+	for _, c := range r.back {
+		defer c.q.beginReturn()()
+	}
 	for len(r.gone) > 0 || len(r.back) > 0 {
 		var txn logstore.Txn
 		ranges := slices.Clone(r.gone)
 		r.w.Reset()
 		var retries retryWriter
+		var returning []*Queue
 		back := make([][]*returnedRecord, len(r.back))
 		for i, c := range r.back {
 			txn.If = append(txn.If, logstore.Live(r.v.index, c.rec))
@@ -349,6 +353,9 @@ func (r *reaping) flush(ctx context.Context) error {
 				continue
 			}
 			back[i] = r.w.returnedRecords(c.q, c.part, c.spans, r.v.now().UnixMilli())
+			if !slices.Contains(returning, c.q) {
+				txn.Do, returning = c.q.closeDesk(txn.Do), append(returning, c.q)
+			}
 		}
 		txn.Do = append(txn.Do, logstore.Delete(r.v.index, mergeRanges(ranges)...))
 		if r.w.Len() > 0 {

@@ -83,6 +83,11 @@ func (h *Holder) end(ctx context.Context, claims []*claim, how *settlement) erro
 // out.
 func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) error {
 	defer h.deaths.reset()
+	for i := 0; how.requeue && i < len(claims); i++ {
+		if i == 0 || claims[i].q != claims[i-1].q {
+			defer claims[i].q.beginReturn()()
+		}
+	}
 	for len(claims) > 0 {
 		e, res, err := h.planAndCommit(ctx, claims, how)
 		if partition.IsCold(err) && h.stall(ctx, claims, how, err) {
@@ -152,7 +157,8 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 	h.deaths.reset()
 	h.deaths.whole, h.deaths.annotations = how.rejected != nil, how.annotations
 	var records []logstore.Range // of the index topic, to be deleted
-	var postponing []*Queue      // their further claims wait too, so that the copies keep their order
+	var returning []*Queue
+	var postponing []*Queue // their further claims wait too, so that the copies keep their order
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
 		e.txn.If = append(e.txn.If, logstore.Live(h.v.index, c.rec))
@@ -172,6 +178,9 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 		if len(c.touched) == 0 {
 			e.ends = append(e.ends, end)
 			continue
+		}
+		if len(end.returned) > 0 && !slices.Contains(returning, c.q) {
+			e.txn.Do, returning = c.q.closeDesk(e.txn.Do), append(returning, c.q)
 		}
 		if len(deleted) > 0 {
 			e.txn.Do = append(e.txn.Do, logstore.Delete(c.shard, deleted...))
@@ -258,7 +267,9 @@ func (e *ending) done(res *logstore.Result) {
 			counts.returned.Add(n - end.died)
 		} else {
 			counts.settled.Add(n - end.died)
-			q.t.Count(topic.Acknowledged, int(n-end.died))
+			if e.h != q.v.unasked.holder {
+				q.t.Count(topic.Acknowledged, int(n-end.died))
+			}
 			q.end(topic.EndAcknowledged, topic.Handled, n-end.died)
 			if p := c.preclaimer(); p != nil {
 				p.pace.acked.Add(n)

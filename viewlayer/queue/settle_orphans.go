@@ -69,17 +69,26 @@ func (r *reaping) readOwnClaims(ctx context.Context) error {
 	})
 }
 
-// heldRecords returns the index offsets of the claims of all holders. It waits for takes and
-// settlements under way, because their records reach the index before they reach the holder.
+// heldRecords returns the index offsets of the claims of all holders. It waits for takes, deals
+// and settlements under way, because their records reach the index before they reach the holder.
 func (v *View) heldRecords(ctx context.Context) (map[int64]bool, error) {
 	v.mu.Lock()
 	queues, holders := slices.Collect(maps.Values(v.queues)), slices.Collect(maps.Keys(v.holders))
 	v.mu.Unlock()
+	if v.shared { // the caller has read the claims in question, so their receipts can be read
+		if err := v.takeIn(); err != nil {
+			return nil, err
+		}
+	}
 	for _, q := range queues {
 		if err := q.taking.lock(ctx, v); err != nil {
 			return nil, err
 		}
+		_, err := q.deliverDealt(ctx) // each receipt has woken the dispatcher too
 		q.taking.unlock()
+		if err != nil {
+			return nil, err
+		}
 	}
 	held := map[int64]bool{}
 	for _, h := range holders {

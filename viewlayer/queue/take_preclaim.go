@@ -80,6 +80,27 @@ func (p *preclaimer) reserve(n int, room func() int) int {
 	return p.credit + p.extra
 }
 
+// extend adds n messages to the current grant, which will wait for credit. It returns n, or 0.
+func (p *preclaimer) extend(n int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.halted {
+		return 0
+	}
+	p.extra += n
+	return n
+}
+
+// isInTheWay reports whether earlier messages keep new ones from the sink.
+func (p *preclaimer) isInTheWay() bool {
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.halted || p.count > 0
+}
+
 // Release gives back a part of the grant, the sink's credit last.
 func (p *preclaimer) Release(n int) {
 	p.mu.Lock()
@@ -261,6 +282,7 @@ func (p *preclaimer) requeueRevoked(ctx context.Context) error {
 	if !halted {
 		return nil
 	}
+	p.c.q.noteWaited(leases)
 	if err := p.c.sub.Holder.requeue(ctx, leases, &settlement{requeue: true, why: Undelivered}); err != nil {
 		return err
 	}
@@ -292,14 +314,20 @@ func (q *Queue) lockWaiting(ctx context.Context) (*Queue, error) {
 	if err != nil || !q.v.shared {
 		return q, err
 	}
-	for _, c := range q.localConsumers() {
-		c.preclaimer.revoke()
-	}
-	if err := q.requeueRevoked(ctx); err != nil {
+	if err := q.requeuePreclaims(ctx); err != nil {
 		q.taking.unlock()
 		return nil, err
 	}
 	return q, nil
+}
+
+// requeuePreclaims requeues all messages that wait for the credit of this node's consumers. The
+// taking lock is held.
+func (q *Queue) requeuePreclaims(ctx context.Context) error {
+	for _, c := range q.localConsumers() {
+		c.preclaimer.revoke()
+	}
+	return q.requeueRevoked(ctx)
 }
 
 // undelivered is Ready, and also counts the messages that this node has preclaimed.

@@ -34,6 +34,9 @@ func (q *Queue) recall(ctx context.Context) error {
 	if err := v.catchUp(ctx); err != nil {
 		return err
 	}
+	if err := q.endDealt(ctx); err != nil {
+		return err
+	}
 	keys := q.recallKeys()
 	if len(keys) == 0 {
 		return nil
@@ -94,6 +97,9 @@ func (v *View) answerRecall(ctx context.Context, e logstore.Event) error {
 		for _, c := range q.localConsumers() {
 			c.preclaimer.restUntil(v.now().Add(recallRest))
 		}
+		if err := q.endDealt(ctx); err != nil {
+			return err
+		}
 		q, err := q.lockWaiting(ctx)
 		if err != nil {
 			return err
@@ -104,6 +110,20 @@ func (v *View) answerRecall(ctx context.Context, e logstore.Event) error {
 		If: []logstore.Condition{logstore.KeyIs(e.Key, e.Value)}, Do: []logstore.Op{logstore.Remove(e.Key)}, Wait: logstore.Relaxed,
 	})
 	return err
+}
+
+// endDealt leaves no message that was dealt to this node on its way: each is ready again,
+// preclaimed, held by a client, or settled.
+func (q *Queue) endDealt(ctx context.Context) error {
+	q, err := q.lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer q.taking.unlock()
+	if err := q.flushDealt(ctx); err != nil {
+		return err
+	}
+	return q.settleUnasked(ctx)
 }
 
 // restUntil stops new preclaims for a while.

@@ -16,6 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
+	"github.com/polylog-broker/polylog/viewlayer/queue/internal/dealing"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -105,6 +106,11 @@ type View struct {
 
 	directory directory
 
+	seats      dealing.Node[*Consumer]
+	unasked    unasked
+	returning  returning
+	standstill standstill
+
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
 	followers atomic.Int32 // calls of Follow: one, or none
@@ -185,6 +191,9 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	}
 	v.stamp = claims.Stamp(v.node, v.epoch)
 	v.ownMark = append(slices.Clone(v.stamp), claims.TimeField...)
+	if v.shared {
+		v.unasked.holder = v.NewHolder("no-ack consumers", nil)
+	}
 	if err := v.doubtWaiting(ctx); err != nil {
 		return nil, err
 	}
