@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
@@ -113,9 +114,10 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 	}
 	for i := range t.Queues {
 		q := &t.Queues[i]
-		if q.Type == "" || feed.IsName(q.Name) { // a feed stands for its subscribers' private queues
-			q.Type = "classic"
+		if feed.IsName(q.Name) { // it stands for its subscribers' private queues
+			q.Type, q.Exclusive = "classic", true
 		}
+		q.Type = cmp.Or(q.Type, "classic")
 		v.add(q, classify(q, isChosen))
 	}
 	for i := range t.Bindings {
@@ -175,7 +177,7 @@ func classify(q *importapi.Queue, isChosen func(string) bool) class {
 		return twin
 	case IsOwn(q.Name), isOfMQTT(q.Name), q.Type != "classic" && q.Type != "quorum":
 		return unjoined
-	case q.Exclusive, strings.HasPrefix(q.Name, "amq."), feed.IsName(q.Name):
+	case q.Exclusive, strings.HasPrefix(q.Name, "amq."):
 		return private
 	case !isChosen(q.Name):
 		return unjoined
