@@ -199,13 +199,8 @@ func (ch *channel) checkProperties(raw []byte) ([]byte, error) {
 	if err := p.Parse(raw); err != nil {
 		return nil, err
 	}
-	if p.Has(message.FlagUserID) && !c.Rights().MaySendAs(p.UserID) {
-		return nil, raise(wire.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, c.identity.Name)
-	}
-	if p.Has(message.FlagExpiration) {
-		if _, ok := message.ParseExpiration(p.Expiration); !ok {
-			return nil, raise(wire.PreconditionFailed, "invalid expiration '%s': it must be a whole number of milliseconds from 0 to %d", p.Expiration, message.TTLMax)
-		}
+	if err := c.CheckProperties(p); err != nil {
+		return nil, raise(wire.PreconditionFailed, "%v", err)
 	}
 	if p.Has(message.FlagReplyTo) && string(p.ReplyTo) == replyToName {
 		return ch.addressReplies()

@@ -111,7 +111,7 @@ func explain(err error) *refusal {
 	case is[*queue.InequivalentError](err), is[*queue.ArgumentError](err), is[*queue.MoveError](err), is[*queue.InUseError](err),
 		is[*queue.LimitError](err), is[*topic.ConfigError](err), is[*topic.ImportError](err), is[*topic.MisfitError](err),
 		is[*exchange.ArgumentError](err), is[*message.TooLargeError](err), is[*amqpconn.TxLimitError](err), is[*logstore.LimitError](err),
-		is[*publish.FullError](err), is[*publish.OverflowError](err), is[*publish.SchemaError](err),
+		is[*publish.FullError](err), is[*publish.OverflowError](err), is[*publish.SchemaError](err), is[*amqpconn.PropertyError](err),
 		errors.Is(err, budget.ErrFull), errors.Is(err, logstore.ErrConflict):
 		code = preconditionFailed
 	case is[*message.PropertiesError](err), is[*message.TableError](err):

@@ -2,7 +2,6 @@ package stomp
 
 import (
 	"bytes"
-	"fmt"
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
@@ -104,12 +103,8 @@ func (c *connection) compose(f *wire.Frame) (err error) {
 	if err := propertiesOf(f, p, &s.headers); err != nil {
 		return err
 	}
-	if p.Has(message.FlagUserID) && !c.Rights().MaySendAs(p.UserID) {
-		return refuseAs(preconditionFailed, fmt.Sprintf("user_id property set to '%s' but authenticated user was '%s'", p.UserID, c.Listed.User))
-	}
-	if _, ok := message.ParseExpiration(p.Expiration); !ok && p.Has(message.FlagExpiration) {
-		return refuseAs(preconditionFailed,
-			fmt.Sprintf("invalid expiration '%s': it must be a whole number of milliseconds from 0 to %d", p.Expiration, message.TTLMax))
+	if err := c.CheckProperties(p); err != nil {
+		return err
 	}
 	if p.ReplyTo = withoutReplyPrefix(p.ReplyTo); bytes.HasPrefix(p.ReplyTo, []byte(tempPrefix)) {
 		if p.ReplyTo, err = c.tempQueue(p.ReplyTo); err != nil {
