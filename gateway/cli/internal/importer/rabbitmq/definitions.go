@@ -133,6 +133,7 @@ func (r *RabbitMQ) meet(ctx context.Context) error {
 	if here.Product != polylog {
 		return errors.New("the broker at -http is not a Polylog")
 	}
+	r.listenersHere = here.Listeners
 	if err := r.ask(ctx, "overview", &r.source); err != nil {
 		return err
 	}

@@ -38,11 +38,12 @@ type RabbitMQ struct {
 	Definitions    bool
 	ReadBy         string // the protocols by which messages are read; if empty, the source decides
 
-	source    overview
-	addresses *addresses // nil if the source names its connections
-	queues    []*rabbitQueue
-	unread    []*rabbitQueue     // the chosen queues whose messages stay
-	defined   map[[2]string]bool // all queues of the definitions, by vhost and name
+	source        overview
+	listenersHere []listener
+	addresses     *addresses // nil if the source names its connections
+	queues        []*rabbitQueue
+	unread        []*rabbitQueue     // the chosen queues whose messages stay
+	defined       map[[2]string]bool // all queues of the definitions, by vhost and name
 
 	queueTurns *turns
 	ownTurns   *turns // for the connections of streams, and of followed queues that cannot share one

@@ -59,6 +59,12 @@ var unservedListeners = map[string]string{
 	"http/web-amqp": noAMQPWebSocket, "https/web-amqp": noAMQPWebSocket, "http/web-mqtt": needsWebSocket, "https/web-mqtt": needsWebSocket,
 }
 
+// servedBy has the listeners of a Polylog with which a consequence is gone.
+var servedBy = map[string]string{
+	"stomp": needsSTOMP, "stomp/ssl": needsSTOMP, "http/web-stomp": needsWebSTOMP, "https/web-stomp": needsWebSTOMP,
+	"http/web-mqtt": needsWebSocket, "https/web-mqtt": needsWebSocket,
+}
+
 // pluginEffects has the consequences by the beginning of a plugin's name, without "rabbitmq_". The
 // first match counts. An empty one means that Polylog does the same, or that no client needs it.
 var pluginEffects = [][2]string{
@@ -137,6 +143,9 @@ func (r *RabbitMQ) survey(ctx context.Context) {
 		}
 	}
 	delete(found, "")
+	for _, l := range r.listenersHere {
+		delete(found, servedBy[l.Protocol])
+	}
 	for _, effect := range slices.Sorted(maps.Keys(found)) {
 		r.WarnOnce("%s; the source has %s", effect, importer.SomeOf(found[effect]))
 	}
