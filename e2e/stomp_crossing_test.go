@@ -108,3 +108,26 @@ func TestSTOMPReadsAKafkaTopicFromAnOffset(t *testing.T) {
 	c.Expect(t, "kept")
 	admin.LoginSays(t, b, "topic show implicit", 0, "implicit topic")
 }
+
+func TestLastIsTheNewestMessageBehindTransactions(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := startSTOMP(t)
+	client.CreateTopic(t, b, "prices", 1)
+	producer := client.Kafka(t, b, kgo.TransactionalID("p"))
+	for aborted, price := range client.Numbered("p", 5) {
+		for _, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort}[:min(1+aborted, 2)] {
+			must(t, producer.BeginTransaction())
+			for range aborted {
+				client.Produce(t, producer, client.Record("prices", 0, "other"))
+			}
+			if end == kgo.TryCommit {
+				client.Produce(t, producer, client.Record("prices", 0, price))
+			}
+			must(t, producer.EndTransaction(t.Context(), end))
+		}
+		c := client.DialSTOMP(t, b.STOMP)
+		must(t, c.Subscribe("0", "/amq/queue/prices", "x-stream-offset:last"))
+		c.Expect(t, price)
+	}
+}

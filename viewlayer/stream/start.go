@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sort"
 	"strconv"
 	"time"
 
@@ -115,6 +116,8 @@ func (p position) resolve(ctx context.Context, s *logstore.Store, sh logstore.Sh
 		return 0, err
 	case p.kind == atOffset:
 		return min(max(p.value, first), next), nil
+	case p.kind == beforeEnd && p.value > 0 && partition.HasMarkers(s, sh):
+		return lastMessage(s, sh, first, next)
 	case p.kind == beforeEnd:
 		return max(next-p.value, first), nil
 	}
@@ -123,4 +126,24 @@ func (p position) resolve(ctx context.Context, s *logstore.Store, sh logstore.Sh
 		return next, err
 	}
 	return min(offset, next), err
+}
+
+// lastMessage returns the offset of the newest message, which markers and aborted records may
+// follow. It looks near the end first, so that it usually reads little.
+func lastMessage(s *logstore.Store, sh logstore.Shard, first, next int64) (_ int64, err error) {
+	isReached := func(back int) bool {
+		if err != nil || next-int64(back) <= first {
+			return true
+		}
+		var n int64
+		n, err = partition.Count(s, sh, next-int64(back), next)
+		return n > 0
+	}
+	far := 1
+	for !isReached(far) {
+		far *= 2
+	}
+	near := far/2 + 1
+	back := near + sort.Search(far-near, func(i int) bool { return isReached(near + i) })
+	return max(next-int64(back), first), err
 }
