@@ -1,13 +1,17 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 // Logf tells people how far a run has come.
@@ -204,6 +208,22 @@ func (r *round) who(i int) string {
 	return fmt.Sprintf("producer %d", i-r.load.Consumers)
 }
 
+// crowdAtOnce is how many subscribers of a broadcast come or go at a time, so that they share syncs.
+const crowdAtOnce = 100
+
+// forEach calls f for the numbers below n, in turn unless they are a crowd. An error ends it.
+func forEach(n int, isCrowd bool, f func(int) error) error {
+	if isCrowd {
+		return logstore.TryInParallel(nil, crowdAtOnce, n, f)
+	}
+	for i := range n {
+		if err := f(i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // drive runs the clients.
 func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result, err error) {
 	c := &crew{}
@@ -218,10 +238,19 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 			result.confirm, result.deliver = &r.confirm, &r.arrive
 		}
 	}()
-	for i := range r.load.Consumers {
-		if err := c.add(b.consumer(c.ctx, r, i)); err != nil {
-			return nil, fmt.Errorf("%s: %w", r.who(i), err)
+	// A subscriber of STOMP makes and deletes a queue, which can take far longer than the round.
+	_, isSTOMP := b.(*stomp)
+	isCrowd, consumers := isSTOMP && r.load.Broadcast, make([]client, r.load.Consumers)
+	err = forEach(len(consumers), isCrowd, func(i int) error {
+		cl, err := b.consumer(c.ctx, r, i)
+		if err != nil {
+			return fmt.Errorf("%s: %w", r.who(i), err)
 		}
+		consumers[i] = cl
+		return nil
+	})
+	if c.clients = slices.DeleteFunc(consumers, func(cl client) bool { return cl == nil }); err != nil {
+		return nil, err
 	}
 	for i := range r.load.Producers {
 		if err := c.add(b.producer(c.ctx, r, i)); err != nil {
@@ -260,10 +289,13 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 		return nil, err
 	}
 	complete := r.load.Consumers == 0 || r.distinct() >= r.confirmed.Load()
-	for _, cl := range c.clients[:r.load.Consumers] {
-		if err := cl.finish(c.ctx); err != nil {
-			return nil, fmt.Errorf("ending a consumer: %w", err)
-		}
+	finish := func() error {
+		return forEach(r.load.Consumers, isCrowd, func(i int) error { return c.clients[i].finish(c.ctx) })
+	}
+	if isCrowd { // it acknowledges nothing, so its leaving is no part of the load
+		defer func() { err = cmp.Or(err, finish()) }()
+	} else if err := finish(); err != nil {
+		return nil, fmt.Errorf("ending a consumer: %w", err)
 	}
 	elapsed := r.now()
 	if !complete || r.load.Consumers == 0 {
