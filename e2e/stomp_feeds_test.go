@@ -46,6 +46,12 @@ func TestABroadcastIsStoredOnce(t *testing.T) {
 	if entries := admin.Metric(b, "polylog_log_entries_total") - before; entries < 50 || entries > 200 {
 		t.Errorf("50 messages took %v entries of the log", entries)
 	}
+	time.Sleep(10 * time.Second) // for the statistics
+	for _, path := range []string{"overview", "queues"} {
+		if shown := admin.CallAPI(t, b.HTTP, "GET "+path, ""); !strings.Contains(shown, `"messages_ready":0`) {
+			t.Errorf("delivered messages count as a backlog: %s", shown)
+		}
+	}
 	if definitions := admin.CallAPI(t, b.HTTP, "GET definitions", ""); strings.Contains(definitions, "stomp-feed-") {
 		t.Errorf("the definitions have a feed: %s", definitions)
 	}
@@ -116,17 +122,76 @@ func TestAFeedsNameOpensNothing(t *testing.T) {
 	must(t, client.DialSTOMP(t, b.STOMP, "login:ann", "passcode:ann").Subscribe("0", "/topic/open"))
 }
 
-func TestALaterSubscriberDoesNotHideAnEarlierOnesGap(t *testing.T) {
+func TestASubscriberThatIsCutOffGetsAnERROR(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	b := startSTOMP(t)
-	ch, c := client.OpenChannel(t, client.DialAMQP(t, b)), client.DialSTOMP(t, b.STOMP)
-	declare := func() error { return ch.ExchangeDeclare("x", "fanout", true, false, false, false, nil) }
-	must(t, errors.Join(declare(), c.Subscribe("early", "/exchange/x"), ch.ExchangeDelete("x", false, false), declare()))
-	must(t, errors.Join(c.Send("/exchange/x", "missed"), c.Subscribe("late", "/exchange/x")))
-	for _, body := range client.Numbered("m", 3) {
-		must(t, c.Send("/exchange/x", body))
-		c.Expect(t, body, "subscription:late")
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	declare := func() error { return ch.ExchangeDeclare("x", "direct", true, false, false, false, nil) }
+	must(t, declare())
+	for _, cut := range []func(queue string) error{
+		func(queue string) error { return ch.QueueUnbind(queue, "k", "x", nil) },
+		func(queue string) error {
+			return errors.Join(ch.QueueBind(queue, "other", "x", false, nil), ch.QueueUnbind(queue, "k", "x", nil))
+		},
+		func(string) error { return errors.Join(ch.ExchangeDelete("x", false, false), declare()) },
+		func(queue string) error { _, err := ch.QueueDelete(queue, false, false, false); return err },
+	} {
+		for _, mode := range []string{"ack:auto", "ack:client"} { // with a feed, and with a queue
+			early, late := client.DialSTOMP(t, b.STOMP), client.DialSTOMP(t, b.STOMP)
+			must(t, errors.Join(early.Subscribe("0", "/exchange/x/k", mode, "exclusive:false"), b.Settle()))
+			must(t, cut(regexp.MustCompile(`stomp-[^"]+`).FindString(admin.CallAPI(t, b.HTTP, "GET queues?columns=name", ""))))
+			if f := wantERROR(t, early, skipMessages(early), "Server cancelled subscription", "deleted"); f.Headers["subscription"] != "0" {
+				t.Errorf("the ERROR names no subscription: %v", f)
+			}
+			must(t, errors.Join(late.Subscribe("0", "/exchange/x/k", mode), late.Send("/exchange/x/k", "m")))
+			late.Expect(t, "m")
+			must(t, late.Disconnect())
+			awaitNoQueues(t, b)
+		}
+	}
+}
+
+func TestASubscriberGetsWhatWasRoutedBeforeItsExchangeWasDeleted(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	b := startSTOMP(t, "amqp.delivery_buffer=64KiB")
+	ch, sender := client.OpenChannel(t, client.DialAMQP(t, b)), client.DialSTOMP(t, b.STOMP)
+	must(t, ch.ExchangeDeclare("x", "fanout", true, false, false, false, nil))
+	slow, worker := client.DialSTOMP(t, b.STOMP), client.DialSTOMP(t, b.STOMP)
+	must(t, errors.Join(slow.Subscribe("0", "/exchange/x"), worker.Subscribe("0", "/exchange/x", "ack:client", "prefetch-count:1")))
+	bodies := client.Bodies("m", 50, 128<<10)
+	for _, body := range bodies {
+		must(t, sender.Send("/exchange/x", body))
+	}
+	must(t, ch.ExchangeDelete("x", false, false))
+	time.Sleep(5 * time.Second)
+	for _, body := range bodies {
+		slow.Expect(t, body)
+		must(t, worker.Write("ACK", "", "id:"+worker.Expect(t, body).Headers["ack"]))
+	}
+	for _, c := range []*client.STOMP{slow, worker} {
+		_, err := c.Next()
+		wantERROR(t, c, err, "the exchange 'x' was deleted")
+	}
+}
+
+func TestAFeedFromAClustersBackupServesASingleNode(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	w := harness.StartCluster(t, harness.ClusterOptions{STOMP: true})
+	b := w.Nodes[0]
+	must(t, client.DialSTOMP(t, w.Nodes[1].STOMP).Subscribe("0", "/topic/a"))
+	admin.AwaitAPI(t, b, "bindings", "stomp-feed-")
+	must(t, errors.Join(b.Kill(), w.Nodes[1].Kill(), w.Nodes[2].Kill()))
+	b.Single(true)
+	must(t, b.Start())
+	awaitNoQueues(t, b)
+	c := client.DialSTOMP(t, b.STOMP)
+	must(t, errors.Join(c.Subscribe("0", "/topic/a"), c.Send("/topic/a", "m")))
+	c.Expect(t, "m")
+	if feeds, own := countQueues(t, b); feeds != 1 || own != 0 {
+		t.Errorf("the subscriber has %d feeds and %d queues", feeds, own)
 	}
 }
 
@@ -158,9 +223,12 @@ func TestASlowSubscriberHoldsUpNobodyAndIsToldOfItsGap(t *testing.T) {
 		fast.Expect(t, body)
 	}
 	time.Sleep(55 * time.Second)
-	admin.AwaitAPI(t, b, "queues", `"messages":100`)
+	const trimmed = `polylog_messages_ended_total{outcome="handled",reason="retention"}`
+	if n := admin.Metric(b, trimmed); n > 0 {
+		t.Errorf("%v messages are removed within a minute", n)
+	}
 	time.Sleep(70 * time.Second)
-	admin.AwaitAPI(t, b, "queues", `"messages":0`)
+	admin.AwaitMetric(t, trimmed, 100, b)
 	defer func() {
 		must(t, fast.Send("/topic/a", "later"))
 		fast.Expect(t, "later")

@@ -258,6 +258,14 @@ func TestSTOMPHeartbeatsGoBothWays(t *testing.T) {
 	}
 }
 
+func TestVersion10NeedsNoHeartbeats(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	c := client.DialSTOMP(t, startSTOMP(t).STOMP, "accept-version:1.0", "heart-beat:1000,0")
+	time.Sleep(10 * time.Second)
+	must(t, c.Disconnect())
+}
+
 func TestSTOMPRightsAreThoseOfRabbitMQAndAreCheckedAgain(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -309,7 +317,7 @@ func TestSTOMPOverTLSAndWebSocket(t *testing.T) {
 	if _, _, err := open("ws://"+b.WebSTOMP+"/ws", "https://other.example"); err == nil {
 		t.Error("a foreign page may connect")
 	}
-	for url, offer := range map[string][]string{"ws://" + b.WebSTOMP + "/ws": nil, "wss://" + b.TLS.WebSTOMP: {"v12.stomp", "v11.stomp"}} {
+	for url, offer := range map[string][]string{"ws://" + b.WebSTOMP + "/ws": nil, "wss://" + b.TLS.WebSTOMP: {"v10.stomp", "v12.stomp", "v11.stomp"}} {
 		page, agreed, err := open(url, "https://app.example", offer...)
 		if err != nil || (agreed == "v12.stomp") != (offer != nil) {
 			t.Fatalf("%s agrees to %q: %v", url, agreed, err)
@@ -381,4 +389,54 @@ func TestNACKReachesTheDeliveryLimit(t *testing.T) {
 	must(t, c.Write("NACK", "", "id:"+c.Expect(t, "poison").Headers["ack"]))
 	must(t, c.Write("NACK", "", "id:"+c.Expect(t, "poison", "x-delivery-count:1").Headers["ack"]))
 	c.Expect(t, "next")
+}
+
+func TestVersion11GetsNoEscapeThatItLacks(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := startSTOMP(t)
+	old := client.DialSTOMP(t, b.STOMP, "accept-version:1.1")
+	must(t, old.Subscribe("0", "q"))
+	must(t, client.DialSTOMP(t, b.STOMP).Send("q", "m", "return:a\rb", "correlation-id:a\rb", "feed:a\nb"))
+	if f := old.Expect(t, "m", "feed:a\nb"); strings.Contains(fmt.Sprint(f.Headers), "\r") {
+		t.Errorf("a client of 1.1 got %q", f.Headers)
+	}
+}
+
+func TestTheReceiptOfACommitCoversItsNACKs(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	b := startSTOMP(t)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "q", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
+	c := client.DialSTOMP(t, b.STOMP)
+	must(t, errors.Join(c.Send("q", "poison"), c.Subscribe("0", "/amq/queue/q", "ack:client"), c.Call("BEGIN", "", "transaction:t")))
+	must(t, errors.Join(c.Write("NACK", "", "id:"+c.Expect(t, "poison").Headers["ack"], "transaction:t"), c.Call("COMMIT", "", "transaction:t")))
+	must(t, errors.Join(b.CutPower(), b.Start()))
+	c = client.DialSTOMP(t, b.STOMP)
+	must(t, errors.Join(c.Send("q", "next"), c.Subscribe("0", "/amq/queue/q")))
+	c.Expect(t, "next")
+}
+
+func TestSTOMPWaitsForItsQuota(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	b := harness.Start(t, harness.Options{STOMP: true, Alone: true})
+	c, body := client.DialSTOMP(t, b.STOMP), strings.Repeat("x", 10_000)
+	for _, key := range []string{"producer_byte_rate", "consumer_byte_rate"} {
+		setDefaultQuota(t, b, key, 10_000)
+		began, isReading := time.Now(), key == "consumer_byte_rate"
+		if isReading {
+			must(t, c.Subscribe("0", "q"))
+		}
+		for range 30 {
+			if isReading {
+				c.Expect(t, body)
+			} else {
+				must(t, c.Send("q", body))
+			}
+		}
+		if took := time.Since(began); took < 15*time.Second {
+			t.Errorf("what the %s allows in 30 s took %v", key, took)
+		}
+	}
 }

@@ -48,7 +48,10 @@ func (g *Gateway) openSTOMP() (frontEnd, error) {
 // openWebSTOMP serves STOMP over WebSocket. As with RabbitMQ, a client need offer no subprotocol.
 func (g *Gateway) openWebSTOMP() (frontEnd, error) {
 	f, err := g.openSTOMP()
-	return g.overWebSocket(f, wsconn.Options{Subprotocols: []string{"v12.stomp", "v11.stomp", "v10.stomp"}, SubprotocolOptional: true, Messages: true}), err
+	return g.overWebSocket(f, wsconn.Options{
+		// Some clients offer the oldest first, and then speak the version that was chosen.
+		Subprotocols: []string{"v12.stomp", "v11.stomp", "v10.stomp"}, Ranked: true, SubprotocolOptional: true, Messages: true,
+	}), err
 }
 
 // stompFigures returns nil while STOMP is off.

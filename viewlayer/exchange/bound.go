@@ -24,6 +24,46 @@ func (r *Router) AfterUnbound(t *topic.Topic, f func()) {
 	})
 }
 
+// bindingWatch is one call of WatchBinding.
+type bindingWatch struct{ lost func() }
+
+// WatchBinding calls lost once when a binding to the topic is removed, even if an equal one follows
+// at once. It also does so if the binding is not there, or if the router has fallen so far behind
+// that it cannot tell. The rules for lost are those of AfterUnbound.
+func (r *Router) WatchBinding(t *topic.Topic, b Binding, lost func()) (stop func()) {
+	var key string
+	if source, err := r.find(b.Namespace, b.Source); err == nil {
+		key = bindingKey(source.id, idText(t.ID), &b)
+	}
+	w := &bindingWatch{lost}
+	r.inspect(func(m *mirror) {
+		if d := m.destinations[idText(t.ID)]; d == nil || d.bindings[key] == nil {
+			lost()
+			return
+		}
+		if m.watches[key] == nil {
+			m.watches[key] = map[*bindingWatch]bool{}
+		}
+		m.watches[key][w] = true
+	})
+	return func() {
+		m := &r.mirror
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if delete(m.watches[key], w); len(m.watches[key]) == 0 {
+			delete(m.watches, key)
+		}
+	}
+}
+
+// endWatches tells those who watch a binding that it is lost.
+func (m *mirror) endWatches(key string) {
+	for w := range m.watches[key] {
+		w.lost()
+	}
+	delete(m.watches, key)
+}
+
 // forget drops a destination, and tells those who wait for that.
 func (m *mirror) forget(d *destination) {
 	delete(m.destinations, d.id)

@@ -60,8 +60,11 @@ func TestAMirrorThatStartsAnewTellsThoseWhoWaitForAnUnbinding(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newStand(t, "q")
-		s.bind("amq.direct", "q", "k")
+		b, losses := s.bind("amq.direct", "q", "k"), 0
 		calls := tellsUnbound(s, s.Router, "q")
+		q, err := s.topics.Find("/", "q")
+		s.must(err)
+		s.WatchBinding(q, b, func() { losses++ })
 		var flood logstore.Txn
 		for range 1 << 10 {
 			flood.Do = append(flood.Do, s.restamp(versionKey))
@@ -71,8 +74,32 @@ func TestAMirrorThatStartsAnewTellsThoseWhoWaitForAnUnbinding(t *testing.T) {
 			s.must(err)
 		}
 		s.Refresh()
-		if n := calls(); n != 1 {
-			t.Errorf("the function was called %d times", n)
+		if n := calls(); n != 1 || losses != 1 {
+			t.Errorf("the functions were called %d and %d times", n, losses)
 		}
 	})
+}
+
+func TestAWatchTellsOnceOfTheLossOfItsOwnBinding(t *testing.T) {
+	t.Parallel()
+	s := newStand(t, "q")
+	s.declare("x", Direct)
+	q, err := s.topics.Find("/", "q")
+	s.must(err)
+	var lost []string
+	watch := func(b Binding) (stop func()) { return s.WatchBinding(q, b, func() { lost = append(lost, b.Key) }) }
+	rebound, stopped := s.bind("amq.direct", "q", "rebound"), s.bind("x", "q", "stopped")
+	watch(rebound)
+	watch(stopped)()
+	watch(s.bind("x", "q", "deleted"))
+	stop := watch(s.bind("amq.direct", "q", "kept"))
+	watch(Binding{Namespace: "/", Source: "none", Destination: "q", Key: "never"})
+	for range 2 {
+		s.must(s.Unbind(t.Context(), rebound))
+		s.must(s.Bind(t.Context(), rebound))
+	}
+	s.must(s.Delete(t.Context(), "/", "x", false))
+	if stop(); fmt.Sprint(lost) != "[never rebound deleted]" || len(s.mirror.watches) > 0 {
+		t.Errorf("%q are lost, and %d bindings are still watched", lost, len(s.mirror.watches))
+	}
 }

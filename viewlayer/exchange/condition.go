@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/selector"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // The arguments by which a binding takes only some of the messages that match its key.
@@ -123,4 +124,25 @@ func (r *Router) selectable(to *Route) *selector.Message {
 		s.isCurrent = true
 	}
 	return &s.message
+}
+
+// Selecting returns a test for messages that another broker has routed to a queue by copies of its
+// bindings, without knowing their selectors. It fails those that no binding's selector lets in. It
+// belongs to one goroutine.
+func (r *Router) Selecting(t *topic.Topic) func(*message.Published) bool {
+	var conditions []*condition
+	r.inspect(func(m *mirror) {
+		if d := m.destinations[idText(t.ID)]; d != nil {
+			for _, raw := range d.bindings {
+				_, _, c, _ := loadBinding(raw) // the mirror holds only what it could load
+				conditions = append(conditions, c)
+			}
+		}
+	})
+	takesAll := len(conditions) == 0 || slices.Contains(conditions, nil)
+	var to Route
+	return func(m *message.Published) bool {
+		return takesAll || len(m.Exchange) == 0 || to.begin(m) != nil ||
+			slices.ContainsFunc(conditions, func(c *condition) bool { return r.meets(c, &to) })
+	}
 }

@@ -195,3 +195,24 @@ func BenchmarkRouteAmongSelectors(b *testing.B) {
 		})
 	}
 }
+
+func TestWhatAnotherBrokerHasRoutedMustMeetASelector(t *testing.T) {
+	t.Parallel()
+	s := newStand(t, "q")
+	q, err := s.topics.Find("/", "q")
+	s.must(err)
+	for _, step := range []struct{ selector, want string }{
+		{"1 = 2", "false true"}, {"2 = 3", "false true"}, {"1 = 1", "true true"},
+	} {
+		var arguments message.TableBuilder
+		arguments.Text(ArgSelector, step.selector)
+		b := Binding{Namespace: "/", Source: "amq.fanout", Destination: "q"}
+		b.Arguments, err = arguments.Table()
+		s.must(err)
+		s.must(s.Bind(t.Context(), b))
+		selects := s.Selecting(q)
+		if got := fmt.Sprint(selects(&message.Published{Exchange: []byte("amq.fanout")}), selects(&message.Published{})); got != step.want {
+			t.Errorf("with %s too, a routed and an addressed message get %s", step.selector, got)
+		}
+	}
+}

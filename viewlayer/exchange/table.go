@@ -56,9 +56,10 @@ type mirror struct {
 	mu           sync.Mutex
 	watcher      *logstore.Watcher
 	next         table
-	destinations map[string]*destination // by id
-	sources      map[string]int          // the number of bindings, by the id of their source
-	incomplete   bool                    // a key was unreadable; a later version may have written it
+	destinations map[string]*destination           // by id
+	sources      map[string]int                    // the number of bindings, by the id of their source
+	watches      map[string]map[*bindingWatch]bool // by the keys of the bindings
+	incomplete   bool                              // a key was unreadable; a later version may have written it
 }
 
 // restart empties the mirror. The new watcher begins with all keys that exist.
@@ -66,6 +67,10 @@ func (m *mirror) restart(s *logstore.Store) {
 	for _, d := range m.destinations {
 		m.forget(d)
 	}
+	for key := range m.watches {
+		m.endWatches(key)
+	}
+	m.watches = map[string]map[*bindingWatch]bool{}
 	m.watcher, m.next, m.incomplete = s.Watch(routingPrefix), table{version: &Version{}}, false
 	m.destinations, m.sources = map[string]*destination{}, map[string]int{}
 }
@@ -163,6 +168,7 @@ func (m *mirror) removeBinding(key string) error {
 		return err
 	}
 	delete(d.bindings, key)
+	m.endWatches(key)
 	if len(d.bindings) == 0 {
 		m.forget(d)
 	}

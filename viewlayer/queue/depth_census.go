@@ -76,7 +76,7 @@ func (c *Census) Of(t *topic.Topic) Depth {
 	for part, sh := range t.Shards {
 		first, next, _ := c.store.Bounds(sh)
 		d.Appended += next
-		if first == next {
+		if first == next || isFeed(t) {
 			continue
 		}
 		if t.MayHoldSettled() {

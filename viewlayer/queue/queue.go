@@ -121,6 +121,9 @@ func (q *Queue) Ready() (int64, error) { return q.countReady(partition.Near) }
 
 func (q *Queue) countReady(reach partition.Reach) (int64, error) {
 	if q.rules().stream {
+		if isFeed(q.t) {
+			return 0, nil
+		}
 		o, err := q.v.owedFrom(q.t.Shards[0], 0, partReady, reach)
 		return o.ready, q.goneOr(err)
 	}

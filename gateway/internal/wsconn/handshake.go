@@ -22,6 +22,8 @@ type Options struct {
 	// Subprotocols must not be empty. A client must offer one of them, unless it is optional.
 	Subprotocols        []string
 	SubprotocolOptional bool
+	// Ranked chooses the first of Subprotocols that the client offers, and not the client's first.
+	Ranked bool
 	// Messages lets the client send text too, and has Write take marked messages.
 	Messages bool
 	// Origins are the web pages that may connect besides those from localhost, each in the form
@@ -49,6 +51,13 @@ func (c *Conn) handshake() error {
 		},
 		OnBeforeUpgrade: func() (ws.HandshakeHeader, error) { return nil, c.options.admit(r) },
 	}
+	if c.options.Ranked {
+		upgrader.ProtocolCustom = func(offer []byte) (best string, isValid bool) {
+			best = c.options.bestOf(string(offer))
+			r.subprotocol = best != ""
+			return best, true
+		}
+	}
 	limited := struct {
 		io.Reader
 		io.Writer
@@ -61,6 +70,15 @@ func (c *Conn) handshake() error {
 	defer c.writeMu.Unlock()
 	c.writable = true
 	return nil
+}
+
+// bestOf returns the first subprotocol that is in a client's list, or "".
+func (o *Options) bestOf(offer string) string {
+	offered := strings.FieldsFunc(offer, func(r rune) bool { return r == ',' || r == ' ' || r == '\t' })
+	if i := slices.IndexFunc(o.Subprotocols, func(name string) bool { return slices.Contains(offered, name) }); i >= 0 {
+		return o.Subprotocols[i]
+	}
+	return ""
 }
 
 func (r *request) noteHeader(name, value []byte) error {

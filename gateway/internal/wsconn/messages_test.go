@@ -1,6 +1,7 @@
 package wsconn
 
 import (
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -33,5 +34,27 @@ func TestMarkedMessagesKeepTheirBordersInAnyPieces(t *testing.T) {
 				t.Fatalf("in pieces of %d, %q became %+v with %q: %v", piece, m, h, payload, err)
 			}
 		}
+	}
+}
+
+// largestWrite is a socket that notes the most bytes that it was given at once.
+type largestWrite struct {
+	net.Conn
+	bytes int
+}
+
+func (w *largestWrite) Write(p []byte) (int, error) {
+	w.bytes = max(w.bytes, len(p))
+	return len(p), nil
+}
+
+func TestASlowReaderOfMessagesHoldsOnlyASmallCopy(t *testing.T) {
+	t.Parallel()
+	c, s, _ := connect(offer)
+	socket, message := &largestWrite{Conn: s}, make([]byte, 1<<20)
+	c.Conn, c.options.Messages = socket, true
+	c.MarkMessage(message)
+	if n, err := c.Write(message); n != len(message) || err != nil || socket.bytes > 32<<10 {
+		t.Errorf("%d bytes were written, up to %d at once: %v", n, socket.bytes, err)
 	}
 }

@@ -3,9 +3,11 @@ package amqpconn
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // In a cluster, another node may have answered a bind that this node has not applied yet. So a
@@ -19,17 +21,41 @@ func (p *lane[T]) store(g *gathering[T]) error {
 		wait = logstore.Durable
 	}
 	txn := logstore.Txn{Wait: wait}
+	declared := p.declaredQueues(g)
+	catchesUp := len(declared) > declaredMax
+	if catchesUp { // an empty commit with any condition brings this node up to date
+		g.messages.Reset()
+		declared = declared[:1]
+	}
+	for _, t := range declared {
+		txn.If = append(txn.If, t.Exists())
+	}
 	if g.version != nil {
-		txn.If = []logstore.Condition{g.version.Unchanged()}
+		txn.If = append(txn.If, g.version.Unchanged())
 		if p.o.Router.IsOutdated(g.version) {
 			g.messages.Reset() // the conflict is certain, so only the condition needs to travel
 		}
 	}
 	err := p.commit(g, g.receipts, txn)
-	if errors.Is(err, logstore.ErrConflict) {
+	if errors.Is(err, logstore.ErrConflict) || err == nil && catchesUp {
 		return p.reroute(g, logstore.Txn{Wait: wait})
 	}
 	return err
+}
+
+// declaredMax bounds the conditions for queues, since a transaction has room for only a few thousand.
+const declaredMax = 256
+
+// declaredQueues returns the queues of a gathering that must still exist. It stops at one more than
+// declaredMax.
+func (p *lane[T]) declaredQueues(g *gathering[T]) (all []*topic.Topic) {
+	client, declares := p.client.(Declaring[T])
+	for i := 0; declares && i < len(g.receipts) && len(all) <= declaredMax; i++ {
+		if t := client.Declared(&g.receipts[i]); t != nil && !slices.Contains(all, t) {
+			all = append(all, t)
+		}
+	}
+	return all
 }
 
 // reroute routes and stores the messages of a gathering after a conflict. It needs no condition:

@@ -25,6 +25,13 @@ type Client[T any] interface {
 	Committed(all []Receipt[T], waited time.Duration, err error) error
 }
 
+// Declaring is a Client whose Reroute declares a missing queue. A commit then does not drop a
+// message for a queue that another node has deleted, but has it routed again.
+type Declaring[T any] interface {
+	// Declared returns the queue that must still exist for a message, or nil.
+	Declared(r *Receipt[T]) *topic.Topic
+}
+
 // PublisherOptions configure a Publisher.
 type PublisherOptions struct {
 	Router *exchange.Router

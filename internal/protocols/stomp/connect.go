@@ -30,6 +30,9 @@ func (c *connection) connect(f *wire.Frame) error {
 	if err != nil {
 		return err
 	}
+	if version == wire.V10 { // it has no heartbeats, and some clients offer them all the same
+		incoming = 0
+	}
 	c.vhost = topic.DefaultNamespace
 	if host := f.Text("host"); host != "" {
 		c.vhost = host

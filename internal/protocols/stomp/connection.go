@@ -112,9 +112,6 @@ type socketReader connection
 func (r *socketReader) Read(p []byte) (int, error) {
 	c := (*connection)(r)
 	c.flushCounts()
-	if c.sending != nil {
-		c.sending.hasCaughtUp = false
-	}
 	if err := c.writeDueReceipts(); err != nil {
 		return 0, err
 	}

@@ -1,7 +1,9 @@
 package stomp
 
 import (
+	"bytes"
 	"cmp"
+	"context"
 	"crypto/md5"
 	"encoding/base64"
 	"encoding/binary"
@@ -61,14 +63,34 @@ func declarationOf(f *wire.Frame, to destination) (d queue.Declaration, err erro
 	return d, err
 }
 
+// redeclarationOf returns how to declare the queue of a SEND if it is gone by the commit.
+func redeclarationOf(f *wire.Frame, to destination) queue.Declaration {
+	d, err := declarationOf(f, to)
+	if err != nil { // the queue exists, so nothing has looked at these headers
+		return queue.Declaration{Name: to.key, Durable: true}
+	}
+	return d
+}
+
+// isSameDeclaration compares two results of declarationOf.
+func isSameDeclaration(a, b *queue.Declaration) bool {
+	return a.Name == b.Name && a.Durable == b.Durable && a.AutoDelete == b.AutoDelete && a.Exclusive == b.Exclusive &&
+		bytes.Equal(a.Arguments.Bytes(), b.Arguments.Bytes())
+}
+
 // declare declares a queue in the connection's vhost, if the client may.
 func (c *connection) declare(d queue.Declaration) error {
+	c.hasOwn = c.hasOwn || d.Exclusive
+	return c.declareWithin(c.Waits, d)
+}
+
+// declareWithin is declare for any goroutine. The reader has seen to hasOwn.
+func (c *connection) declareWithin(ctx context.Context, d queue.Declaration) error {
 	d.Namespace, d.Owner = c.vhost, c.owner()
 	if err := c.s.o.Queues.AllowDeclare(c.Rights(), &d); err != nil {
 		return err
 	}
-	c.hasOwn = c.hasOwn || d.Exclusive
-	_, err := c.s.o.Queues.Declare(c.Waits, d)
+	_, err := c.s.o.Queues.Declare(ctx, d)
 	return err
 }
 

@@ -42,7 +42,11 @@ type subscription struct {
 
 	size atomic.Int64 // of its recent frames, on average
 
-	hasEnded bool // by UNSUBSCRIBE; it belongs to the reader
+	wasRefused atomic.Bool // the last Reserve has given nothing
+
+	// These belong to the reader.
+	hasEnded bool   // by UNSUBSCRIBE
+	unwatch  func() // nil unless it watches its binding
 }
 
 const (
@@ -111,6 +115,12 @@ func (c *connection) RecheckConsumers() error {
 
 // Reserve sets aside credit for messages, as far as the writer has room for them.
 func (sub *subscription) Reserve(n int) int {
+	n = sub.reserve(n)
+	sub.wasRefused.Store(n == 0)
+	return n
+}
+
+func (sub *subscription) reserve(n int) int {
 	if !sub.isAllowed() { // the reader may be too busy to end the connection
 		sub.c.RightsChanged()
 		return 0

@@ -40,6 +40,8 @@ func (c *connection) end(cause error) {
 	case isRefusal:
 		why = r.requeueReason()
 		c.sayGoodbye(r)
+		// The rest may wait for the cluster's majority, and clients reconnect only after the close.
+		defer time.AfterFunc(c.s.o.Limits.CloseTimeout, func() { c.sock.Close() }).Stop()
 	default:
 		c.logLoss(cause)
 	}

@@ -2,7 +2,6 @@ package stomp
 
 import (
 	"slices"
-	"time"
 
 	"github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -60,25 +59,11 @@ func (c *connection) openFeed(req *request, own queue.Declaration, b *exchange.B
 	if err != nil {
 		return nil, err
 	}
-	if c.isCutOff(q, b.Source) && c.Pause(bindingTime) && c.isCutOff(q, b.Source) {
-		return nil, nil
-	}
 	sub := c.newSubscription(req, q)
 	sub.needs, sub.ownName, sub.origin.Retained = access.Consume, own.Name, false
 	sub.binding.Store(b)
 	if err := c.attach(sub, message.Table{}); err != nil {
 		return nil, err
 	}
-	toFeed := *b
-	toFeed.Destination = name
-	return sub, o.Router.Bind(c.Waits, toFeed)
-}
-
-// bindingTime is how long the first reader of a feed usually needs to bind it.
-const bindingTime = 200 * time.Millisecond
-
-// isCutOff reports whether a feed has readers and no binding, as after its exchange was deleted. A
-// new binding would hide from them that they have missed messages.
-func (c *connection) isCutOff(q *queue.Queue, source string) bool {
-	return !exchange.IsPredeclared(source) && q.Consumers() > 0 && len(c.s.o.Router.BindingsTo(q.Topic())) == 0
+	return sub, c.bind(sub, *b)
 }

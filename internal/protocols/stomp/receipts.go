@@ -1,6 +1,7 @@
 package stomp
 
 import (
+	"context"
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
@@ -84,6 +85,7 @@ func (c *connection) settled() error {
 // origin is what the publisher remembers of a SEND.
 type origin struct {
 	receipt string
+	queue   *sentQueue // nil unless the commit must find it
 	// followsUnsynced says that earlier frames may not be on the disk. The message's own commit does
 	// not see to that if the message has no queue.
 	followsUnsynced bool
@@ -186,10 +188,24 @@ func (f *confirmer) fail(o *outcome, why error) {
 	}
 }
 
-// Reroute routes a message by the bindings of now.
+// Declared implements amqpconn.Declaring.
+func (f *confirmer) Declared(o *outcome) *topic.Topic {
+	if o.From.queue == nil {
+		return nil
+	}
+	return o.From.queue.topic
+}
+
+// Reroute routes a message by the bindings of now, and declares its /queue if that has gone.
 func (f *confirmer) Reroute(o *outcome, m *message.Published, to *exchange.Route) error {
 	to.Publisher = f.Rights()
 	err := f.s.o.Router.Route(f.vhost, m, to)
+	if q := o.From.queue; err == nil && q != nil && queueIn(to, q.declaration.Name) == nil {
+		// The message is stored even if its client has left.
+		if err = (*connection)(f).declareWithin(context.Background(), q.declaration); err == nil {
+			err = f.s.o.Router.Route(f.vhost, m, to)
+		}
+	}
 	o.Unroutable = err == nil && len(to.Queues) == 0
 	return err
 }

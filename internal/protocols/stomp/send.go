@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -23,8 +24,7 @@ type sending struct {
 	message    message.Published
 	route      exchange.Route
 	order      amqpconn.Order
-
-	hasCaughtUp bool // with the cluster, since the last read from the socket
+	queue      *sentQueue // of the last SEND that had one
 
 	// These count what was sent since the last read from the socket.
 	sent      int64
@@ -80,6 +80,7 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 	if err != nil {
 		return err
 	}
+	from.queue = c.queueOf(f)
 	return c.publisher.Add(&s.order, m, to, from, r.wanted, c.Arrived)
 }
 
@@ -122,19 +123,8 @@ func (c *connection) compose(f *wire.Frame) (err error) {
 // findRoute routes the message, and declares the queue of a /queue destination that has none.
 func (c *connection) findRoute(f *wire.Frame) error {
 	s := c.sending
-	to := &s.route
-	if s.last.prefix == queuePrefix {
-		if err := c.catchUp(); err != nil {
-			return err
-		}
-	}
-	if err := c.route(); err != nil || s.last.prefix != queuePrefix {
+	if err := c.route(); err != nil || s.last.prefix != queuePrefix || queueIn(&s.route, s.last.key) != nil {
 		return err
-	}
-	for _, t := range to.Queues {
-		if t.Name == s.last.key && t.Implicit == topic.Explicit {
-			return nil
-		}
 	}
 	d, err := declarationOf(f, s.last)
 	if err == nil {
@@ -146,14 +136,37 @@ func (c *connection) findRoute(f *wire.Frame) error {
 	return c.route()
 }
 
-// catchUp learns of each queue that another node had deleted before the frames that were read. A
-// commit would drop a message for it, as it does after a deletion that comes at the same time.
-func (c *connection) catchUp() error {
-	if c.sending.hasCaughtUp || !c.s.o.Store.IsFollowing() {
+// queueIn returns the declared queue of a name if a route leads to it, or nil.
+func queueIn(to *exchange.Route, name string) *topic.Topic {
+	for _, t := range to.Queues {
+		if t.Name == name && t.Implicit == topic.Explicit {
+			return t
+		}
+	}
+	return nil
+}
+
+// sentQueue is the queue of a /queue destination, and how to declare it again. It never changes.
+type sentQueue struct {
+	topic       *topic.Topic
+	declaration queue.Declaration
+}
+
+// queueOf returns the queue of a routed SEND if another node may have deleted it, and otherwise nil.
+// The commit finds that out, so that the reader need not ask the cluster first.
+func (c *connection) queueOf(f *wire.Frame) *sentQueue {
+	s := c.sending
+	if s.last.prefix != queuePrefix || !c.s.o.Store.IsFollowing() {
 		return nil
 	}
-	c.sending.hasCaughtUp = true
-	return c.s.o.Router.CatchUp(c.Waits)
+	t, d := queueIn(&s.route, s.last.key), redeclarationOf(f, s.last)
+	if t == nil { // it was deleted after this SEND had declared it
+		return nil
+	}
+	if s.queue == nil || s.queue.topic != t || !isSameDeclaration(&s.queue.declaration, &d) {
+		s.queue, c.hasOwn = &sentQueue{t, d}, c.hasOwn || d.Exclusive
+	}
+	return s.queue
 }
 
 // route routes the message. The route keeps its version only if it is provisional: it may be

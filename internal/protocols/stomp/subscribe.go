@@ -273,7 +273,7 @@ func (c *connection) openExchange(f *wire.Frame, req *request, d queue.Declarati
 		return nil, err
 	}
 	sub.binding.Store(b)
-	if err := router.Bind(c.Waits, *b); err != nil || isNamed || !d.Durable {
+	if err := c.bind(sub, *b); err != nil || isNamed || !d.Durable {
 		return sub, err
 	}
 	return sub, c.dropEarlierSelectors(sub.source.Topic(), b)
@@ -337,6 +337,9 @@ func (c *connection) attach(sub *subscription, arguments message.Table) error {
 // remove takes a subscription out of the connection.
 func (c *connection) remove(sub *subscription) {
 	sub.ledger.Dismiss(&sub.Consumer)
+	if sub.unwatch != nil {
+		sub.unwatch()
+	}
 	c.listing.Lock()
 	defer c.listing.Unlock()
 	delete(c.subscriptions, sub.key)

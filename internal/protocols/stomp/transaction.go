@@ -75,22 +75,20 @@ func (tx *transaction) noteQueue(f *wire.Frame, to destination) {
 	if _, isKnown := tx.queues[to.key]; isKnown || to.prefix != queuePrefix {
 		return
 	}
-	d, err := declarationOf(f, to)
-	if err != nil { // the queue exists, so nothing has looked at these headers
-		d = queue.Declaration{Name: to.key, Durable: true}
-	}
 	if tx.queues == nil {
 		tx.queues = map[string]queue.Declaration{}
 	}
-	tx.queues[to.key] = d
+	tx.queues[to.key] = redeclarationOf(f, to)
 }
 
 // declareMissing declares those of a transaction's queues that are gone.
 func (c *connection) declareMissing(tx *transaction) error {
-	for name, d := range tx.queues {
-		if err := c.catchUp(); err != nil {
+	if len(tx.queues) > 0 { // another node may have deleted one
+		if err := c.s.o.Router.CatchUp(c.Waits); err != nil {
 			return err
 		}
+	}
+	for name, d := range tx.queues {
 		if _, err := c.s.o.Queues.Find(c.vhost, name, c.owner()); isGone(err) {
 			if err := c.declare(d); err != nil {
 				return err

@@ -91,12 +91,31 @@ func (c *call) importMessages() (any, error) {
 		gate = publish.Overfilling(gate)
 	}
 	answer := importapi.Stored{Abilities: importAbilities, Expires: expires.Milliseconds()}
+	var places []int
+	if in.ForClient {
+		messages, places = c.selectFor(t, messages)
+	}
 	answer.Messages, err = publish.ImportToQueue(c.Ctx, c.Store, gate, t, [16]byte(in.Token), messages, now)
+	if in.ForClient {
+		answer.Messages = places[min(answer.Messages, len(messages))]
+	}
 	if err == nil && in.Taken {
 		answer.Oversized = slices.ContainsFunc(messages, func(m message.Published) bool { return len(m.Body) > c.MessageMax })
 		answer.Room, err = c.roomForImport(t)
 	}
 	return answer, err
+}
+
+// selectFor returns the messages that a client's queue takes by the selectors of its bindings, which
+// the source ignores. places has the index of each among all, and then the number of all.
+func (c *call) selectFor(t *topic.Topic, all []message.Published) (selected []message.Published, places []int) {
+	selects := c.Router.Selecting(t)
+	for i := range all {
+		if selects(&all[i]) {
+			selected, places = append(selected, all[i]), append(places, i)
+		}
+	}
+	return selected, append(places, len(all))
 }
 
 // roomForImport returns nil if nothing limits a queue's further messages.
