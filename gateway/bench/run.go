@@ -208,7 +208,7 @@ func (r *round) who(i int) string {
 	return fmt.Sprintf("producer %d", i-r.load.Consumers)
 }
 
-// crowdAtOnce is how many subscribers of a broadcast come or go at a time, so that they share syncs.
+// crowdAtOnce is how many subscribers of a broadcast come or go at a time. They share syncs.
 const crowdAtOnce = 100
 
 // forEach calls f for the numbers below n, in turn unless they are a crowd. An error ends it.
@@ -249,7 +249,8 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 		consumers[i] = cl
 		return nil
 	})
-	if c.clients = slices.DeleteFunc(consumers, func(cl client) bool { return cl == nil }); err != nil {
+	c.clients = slices.DeleteFunc(consumers, func(cl client) bool { return cl == nil })
+	if err != nil {
 		return nil, err
 	}
 	for i := range r.load.Producers {

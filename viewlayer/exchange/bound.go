@@ -50,7 +50,8 @@ func (r *Router) WatchBinding(t *topic.Topic, b Binding, lost func()) (stop func
 		m := &r.mirror
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if delete(m.watches[key], w); len(m.watches[key]) == 0 {
+		delete(m.watches[key], w)
+		if len(m.watches[key]) == 0 {
 			delete(m.watches, key)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // forFeed is the purpose of a stream that subscribers share (package feed). No other stream is
 // deleted with its last reader, and only the broker can declare one. Its messages do not count as
-// ready, because most have been delivered, and alarms and autoscalers would take them for a backlog.
+// ready, because most have been delivered, and alarms would take them for a backlog.
 const forFeed Purpose = feeds.Purpose
 
 func isFeed(t *topic.Topic) bool { return t.AutoDelete && !t.IsQueue() && PurposeOf(t) == forFeed }

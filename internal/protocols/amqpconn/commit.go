@@ -43,7 +43,7 @@ func (p *lane[T]) store(g *gathering[T]) error {
 	return err
 }
 
-// declaredMax bounds the conditions for queues, since a transaction has room for only a few thousand.
+// declaredMax bounds the conditions for queues. A transaction has room for a few thousand in all.
 const declaredMax = 256
 
 // declaredQueues returns the queues of a gathering that must still exist. It stops at one more than

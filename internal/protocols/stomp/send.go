@@ -152,7 +152,7 @@ type sentQueue struct {
 	declaration queue.Declaration
 }
 
-// queueOf returns the queue of a routed SEND if another node may have deleted it, and otherwise nil.
+// queueOf returns the queue of a routed SEND if another node may have deleted it, or else nil.
 // The commit finds that out, so that the reader need not ask the cluster first.
 func (c *connection) queueOf(f *wire.Frame) *sentQueue {
 	s := c.sending

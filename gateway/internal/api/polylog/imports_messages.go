@@ -106,8 +106,8 @@ func (c *call) importMessages() (any, error) {
 	return answer, err
 }
 
-// selectFor returns the messages that a client's queue takes by the selectors of its bindings, which
-// the source ignores. places has the index of each among all, and then the number of all.
+// selectFor returns the messages that a client's queue takes by the selectors of its bindings,
+// which the source ignores. places has the index of each among all, and then the number of all.
 func (c *call) selectFor(t *topic.Topic, all []message.Published) (selected []message.Published, places []int) {
 	selects := c.Router.Selecting(t)
 	for i := range all {
