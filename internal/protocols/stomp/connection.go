@@ -23,7 +23,7 @@ type connection struct {
 
 	s       *Server
 	sock    net.Conn
-	in      *stream.Reader
+	in      input
 	parser  wire.Parser
 	out     *stream.Writer
 	pulse   *amqpconn.Pulse
@@ -70,9 +70,6 @@ type messageTransport interface {
 	MarkMessage(room []byte)
 }
 
-// readMax is the most that a stream.Reader buffers of its own accord.
-const readMax = 64 << 10
-
 func newConnection(s *Server, sock net.Conn) *connection {
 	c, l := &connection{s: s, sock: sock, session: drawName("session-")}, &s.o.Limits
 	c.Init(sock, c, amqpconn.Options{
@@ -82,7 +79,7 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	if messages, is := sock.(messageTransport); is {
 		c.encoder.Mark = messages.MarkMessage
 	}
-	c.in = stream.NewReader((*socketReader)(c), readMax)
+	c.in.socket = (*socketReader)(c)
 	c.parser.BodyMax, c.parser.Reserve = wire.OtherBodyMax, c.reserveBody
 	publishing := amqpconn.PublisherOptions{Router: s.o.Router, Now: s.o.Now, Bytes: l.PublishBytes, KeepsUntold: true}
 	settling := amqpconn.SettlerOptions{Counters: &s.counts.SettleCounters, Explain: func(err error) error { return explain(err) }}
@@ -153,12 +150,12 @@ func (c *connection) serve() error {
 // next reads a frame. After amqpconn.ErrEvents it goes on where it was.
 func (c *connection) next() (*wire.Frame, error) {
 	for {
-		if _, err := c.in.Peek(1); err != nil {
+		b, err := c.in.peek()
+		if err != nil {
 			return nil, err
 		}
-		b, _ := c.in.Peek(min(c.in.Buffered(), readMax)) // it reads nothing, so it cannot fail
 		n, f, err := c.parser.Feed(b)
-		c.in.Discard(n)
+		c.in.discard(n)
 		if err != nil {
 			return nil, c.refuseFrame(c.parser.Unfinished(), err)
 		}
@@ -196,7 +193,7 @@ func idOf(f *wire.Frame, name string) (id string, found bool, err error) {
 func (c *connection) take(f *wire.Frame) error {
 	switch isConnect := f.Command == wire.Connect || f.Command == wire.Stomp; {
 	case isConnect && c.holder == nil:
-		return c.connect(f)
+		return aside(func() error { return c.connect(f) })
 	case isConnect:
 		return refuse(illegalCommand, "the client is connected already")
 	case c.holder == nil:
@@ -211,7 +208,7 @@ func (c *connection) take(f *wire.Frame) error {
 	case wire.Send:
 		return c.send(f, r)
 	case wire.Subscribe:
-		return c.subscribe(f, r)
+		return aside(func() error { return c.subscribe(f, r) })
 	case wire.Disconnect:
 		if err := c.sync(); err != nil {
 			return err
@@ -235,6 +232,14 @@ func (c *connection) take(f *wire.Frame) error {
 		c.owe(r)
 	}
 	return err
+}
+
+// aside does the reader's work on another goroutine, and waits for it. The reader's stack would
+// grow for the deep calls, and keep that size while its client is idle.
+func aside(work func() error) error {
+	done := make(chan error)
+	go func() { done <- work() }()
+	return <-done
 }
 
 // write appends frames, unless the connection is silent.
