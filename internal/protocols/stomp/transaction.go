@@ -1,6 +1,9 @@
 package stomp
 
 import (
+	"sync/atomic"
+	"time"
+
 	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -136,6 +139,9 @@ func (c *connection) commit(f *wire.Frame) error {
 		if err := c.declareMissing(tx); err != nil {
 			return err
 		}
+		if c.s.o.Store.IsFollowing() {
+			defer c.cutWithoutMajority()()
+		}
 		routed, err := c.RouteTx(&tx.Transaction, c.s.o.Router, c.vhost, c.s.o.Now().UnixMilli())
 		if err == nil {
 			err = c.settler.Commit(c.holder, &tx.Transaction, routed)
@@ -149,6 +155,28 @@ func (c *connection) commit(f *wire.Frame) error {
 		c.due, c.unsynced = append(c.due, tx.receipts...), c.unsynced || tx.requeues
 		return c.settler.Conclude(&tx.Transaction)
 	})
+}
+
+// cutWithoutMajority closes the connection if the node loses the cluster's majority before stop. A
+// commit that settles messages would wait for it in silence, and keep the client from other nodes.
+// No ERROR is sent, because the commit may still take effect.
+func (c *connection) cutWithoutMajority() (stop func()) {
+	var isOver atomic.Bool
+	var look func()
+	look = func() {
+		switch {
+		case isOver.Load():
+		case c.s.o.Store.Available() != nil:
+			c.Cut()
+		default:
+			time.AfterFunc(c.s.o.Limits.CloseTimeout, look)
+		}
+	}
+	first := time.AfterFunc(c.s.o.Limits.CloseTimeout, look)
+	return func() {
+		isOver.Store(true)
+		first.Stop()
+	}
 }
 
 func (c *connection) isInTransaction(sub *subscription) bool {
