@@ -30,6 +30,9 @@ func (c *connection) connect(f *wire.Frame) error {
 	if err != nil {
 		return err
 	}
+	if version == wire.V10 { // it has no heartbeats, and some clients offer them all the same
+		incoming = 0
+	}
 	c.vhost = topic.DefaultNamespace
 	if host := f.Text("host"); host != "" {
 		c.vhost = host
@@ -127,7 +130,7 @@ func (c *connection) enter(login, passcode string, heartbeat time.Duration) erro
 func (c *connection) authenticate(login, passcode string) (id access.Identity, err error) {
 	o := &c.s.o
 	// The frame lies in the read buffer, and nothing of it is needed after the login.
-	peek := func() error { _, err := c.in.Peek(1); return err }
+	peek := func() error { _, err := c.in.peek(); return err }
 	client := access.Client{Remote: c.sock.RemoteAddr(), Present: func() bool { return c.IsStillConnected(peek) }}
 	switch certified := access.CertificateName(c.sock); {
 	case certified != "" && passcode == "":

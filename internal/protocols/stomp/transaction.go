@@ -1,6 +1,9 @@
 package stomp
 
 import (
+	"sync/atomic"
+	"time"
+
 	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -75,22 +78,20 @@ func (tx *transaction) noteQueue(f *wire.Frame, to destination) {
 	if _, isKnown := tx.queues[to.key]; isKnown || to.prefix != queuePrefix {
 		return
 	}
-	d, err := declarationOf(f, to)
-	if err != nil { // the queue exists, so nothing has looked at these headers
-		d = queue.Declaration{Name: to.key, Durable: true}
-	}
 	if tx.queues == nil {
 		tx.queues = map[string]queue.Declaration{}
 	}
-	tx.queues[to.key] = d
+	tx.queues[to.key] = redeclarationOf(f, to)
 }
 
 // declareMissing declares those of a transaction's queues that are gone.
 func (c *connection) declareMissing(tx *transaction) error {
-	for name, d := range tx.queues {
-		if err := c.catchUp(); err != nil {
+	if len(tx.queues) > 0 { // another node may have deleted one
+		if err := c.s.o.Router.CatchUp(c.Waits); err != nil {
 			return err
 		}
+	}
+	for name, d := range tx.queues {
 		if _, err := c.s.o.Queues.Find(c.vhost, name, c.owner()); isGone(err) {
 			if err := c.declare(d); err != nil {
 				return err
@@ -138,6 +139,9 @@ func (c *connection) commit(f *wire.Frame) error {
 		if err := c.declareMissing(tx); err != nil {
 			return err
 		}
+		if c.s.o.Store.IsFollowing() {
+			defer c.cutWithoutMajority()()
+		}
 		routed, err := c.RouteTx(&tx.Transaction, c.s.o.Router, c.vhost, c.s.o.Now().UnixMilli())
 		if err == nil {
 			err = c.settler.Commit(c.holder, &tx.Transaction, routed)
@@ -151,6 +155,28 @@ func (c *connection) commit(f *wire.Frame) error {
 		c.due, c.unsynced = append(c.due, tx.receipts...), c.unsynced || tx.requeues
 		return c.settler.Conclude(&tx.Transaction)
 	})
+}
+
+// cutWithoutMajority closes the connection if the node loses the cluster's majority before stop. A
+// commit that settles messages would wait for it in silence, and keep the client from other nodes.
+// No ERROR is sent, because the commit may still take effect.
+func (c *connection) cutWithoutMajority() (stop func()) {
+	var isOver atomic.Bool
+	var look func()
+	look = func() {
+		switch {
+		case isOver.Load():
+		case c.s.o.Store.Available() != nil:
+			c.Cut()
+		default:
+			time.AfterFunc(c.s.o.Limits.CloseTimeout, look)
+		}
+	}
+	first := time.AfterFunc(c.s.o.Limits.CloseTimeout, look)
+	return func() {
+		isOver.Store(true)
+		first.Stop()
+	}
 }
 
 func (c *connection) isInTransaction(sub *subscription) bool {
