@@ -262,6 +262,8 @@ var rows = append([]row{
 	gauge("polylog_queue_delayed_messages", "Messages that wait for a delayed retry, in the whole cluster.", func(s *Snapshot) int64 { return s.Queues.Delayed }),
 	gauge("polylog_queue_parked_messages", "Dead letters that wait until their target takes them, in the whole cluster.", func(s *Snapshot) int64 { return s.Queues.Parked }),
 	counter("polylog_queue_taken_total", "Messages handed to consumers.", func(s *Snapshot) int64 { return s.Queues.Taken }),
+	counter("polylog_queue_dealt_total", "Messages handed to consumers in a cluster without a further round of the replicated log.",
+		func(s *Snapshot) int64 { return s.Queues.Dealt }),
 	counter("polylog_queue_settled_total", "Messages acknowledged, or taken without acknowledgement.", func(s *Snapshot) int64 { return s.Queues.Settled }),
 	counter("polylog_queue_returned_total", "Messages requeued.", func(s *Snapshot) int64 { return s.Queues.Returned }),
 	counter("polylog_queue_discarded_total", "Messages rejected without requeue.", func(s *Snapshot) int64 { return s.Queues.Discarded }),

@@ -137,6 +137,7 @@ func (q *Queue) handDealt() (n int) {
 	q.taker.idle = 0
 	q.countReadAhead()
 	q.v.counts.taken.Add(int64(n))
+	q.v.counts.dealt.Add(int64(n))
 	return n
 }
 

@@ -131,14 +131,15 @@ type View struct {
 
 // counts are the figures that only grow.
 type counts struct {
-	taken, settled, returned, timedOut, duplicates, conflicts atomic.Int64
-	died                                                      [message.Reasons]atomic.Int64
-	expiredQueues                                             atomic.Int64
+	taken, dealt, settled, returned, timedOut, duplicates, conflicts atomic.Int64
+	died                                                             [message.Reasons]atomic.Int64
+	expiredQueues                                                    atomic.Int64
 }
 
 // Figures are what the view has done since it was opened, and what it has now.
 type Figures struct {
 	Taken      int64 // messages handed to consumers
+	Dealt      int64 // of those, the ones that a cluster has claimed in their publish's transaction
 	Settled    int64 // messages acknowledged, or taken without acknowledgement
 	Returned   int64 // messages that came back to their queue
 	Discarded  int64 // messages rejected without requeue
@@ -249,7 +250,7 @@ func (v *View) newEpoch(ctx context.Context) error {
 func (v *View) Figures() Figures {
 	c := &v.counts
 	f := Figures{
-		Taken: c.taken.Load(), Settled: c.settled.Load(), Returned: c.returned.Load(), Discarded: c.died[message.Rejected].Load(), OverLimit: c.died[message.DeliveryLimit].Load(),
+		Taken: c.taken.Load(), Dealt: c.dealt.Load(), Settled: c.settled.Load(), Returned: c.returned.Load(), Discarded: c.died[message.Rejected].Load(), OverLimit: c.died[message.DeliveryLimit].Load(),
 		Duplicates: c.duplicates.Load(),
 		TimedOut:   c.timedOut.Load(), Conflicts: c.conflicts.Load(), Expired: c.died[message.Expired].Load(), ExpiredQueues: c.expiredQueues.Load(),
 	}

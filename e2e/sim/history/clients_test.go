@@ -147,7 +147,9 @@ func (w *world) newClient(verb string, f *flow, kindName string, kind clientKind
 	c.name += fmt.Sprint("-", w.named[c.name])
 	c.rand = w.newRand(c.name)
 	c.pace, c.requeues = pick(c.rand, 200*time.Millisecond, 500*time.Millisecond, 1500*time.Millisecond), pick(c.rand, 0, 10, 50)
-	if w.isCluster() { // a message costs ten times as much there, and the faults matter more
+	if w.script.has("steady") {
+		c.requeues /= 10
+	} else if w.isCluster() { // a message costs ten times as much there, and the faults matter more
 		c.pace *= 3
 	}
 	switch {
@@ -170,7 +172,11 @@ func (c *client) run(ctx context.Context) {
 		c.activity.RLock()
 		visiting, cancel := context.WithCancel(ctx)
 		began := time.Now()
-		over := time.AfterFunc(between(c.rand, 2*time.Second, pick(c.rand, 10*time.Second, 2*time.Minute)), func() {
+		longest := pick(c.rand, 10*time.Second, 2*time.Minute)
+		if c.script.has("steady") {
+			longest *= 3
+		}
+		over := time.AfterFunc(between(c.rand, 2*time.Second, longest), func() {
 			c.awaitDismissal(began)
 			cancel()
 		})

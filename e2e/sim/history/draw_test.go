@@ -43,6 +43,8 @@ type drawer struct {
 	// lean is one flow with few clients. Features and faults cost little and messages much, so such
 	// a history tries a mixture for a part of the price.
 	lean bool
+	// steady makes the flows queues that can be dealt.
+	steady bool
 }
 
 // drawNodes returns the number of nodes of a seed for which none was chosen. Three nodes cost five
@@ -61,6 +63,9 @@ func draw(seed uint64, nodes int) script {
 		flows = 1
 	}
 	d.add("for", length.Round(time.Second).String())
+	if d.steady = nodes > 1 && seed%steadyEvery == 0; d.steady {
+		d.add("steady")
+	}
 	if d.IntN(4) > 0 {
 		d.add("overtake")
 	}
@@ -121,7 +126,7 @@ func (d *drawer) few(all []string) []string {
 // addFlow chooses aspects first and then their features. Otherwise the many ways to end a message
 // would crowd out the rest, and most pairs of features would be rare.
 func (d *drawer) addFlow(name string) {
-	isQueue := d.IntN(4) > 0
+	isQueue := d.IntN(4) > 0 || d.steady
 	if isQueue && d.subscribes {
 		name, d.subscribes = subscriptionPrefix+name, false
 	}
@@ -135,7 +140,7 @@ func (d *drawer) addFlow(name string) {
 	}
 	for _, aspect := range some(d.Rand, aspects)[:d.IntN(len(aspects))] {
 		for _, feature := range d.few(aspects[aspect]) {
-			if f.turnOn(feature) {
+			if !(d.steady && slices.Contains(undealt, feature)) && f.turnOn(feature) {
 				d.add("with", name, feature)
 			}
 		}
@@ -152,8 +157,14 @@ func (d *drawer) addFlow(name string) {
 			count--
 		}
 	}
+	writers, readers := writers, readers
+	if d.steady {
+		writers, readers = dealable(writers), dealable(readers)
+	}
 	d.addClients("write", writers, f, max(1, count))
-	if isQueue && d.IntN(4) > 0 { // most of a queue's features need a worker
+	if d.steady {
+		d.addWaitingWorkers(f)
+	} else if isQueue && d.IntN(4) > 0 { // most of a queue's features need a worker
 		workers := maps.Clone(readers)
 		maps.DeleteFunc(workers, func(_ string, kind clientKind) bool { return !kind.takes })
 		d.addClients("read", workers, f, 1)

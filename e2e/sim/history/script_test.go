@@ -15,6 +15,7 @@ import (
 //
 //	for 1m                 how long the clients work at least
 //	overtake               goroutines are overtaken
+//	steady                 workers stay long and seldom requeue, so that a cluster deals to them
 //	lossy                  some connections of clients lose packets, so that requests come late
 //	flaky                  beside a direct flow, many uploads to the bucket fail
 //	bulk                   many messages are large, so that segments fill and are used again
@@ -42,7 +43,7 @@ type step struct {
 
 // arity is the least and the most number of words that follow a verb other than a fault's.
 var arity = map[string][2]int{
-	"for": {1, 1}, "overtake": {0, 0}, "lossy": {0, 0}, "flaky": {0, 0}, "bulk": {0, 0}, "syncs": {1, 1}, "set": {1, 1},
+	"for": {1, 1}, "overtake": {0, 0}, "steady": {0, 0}, "lossy": {0, 0}, "flaky": {0, 0}, "bulk": {0, 0}, "syncs": {1, 1}, "set": {1, 1},
 	"outside": {0, 0}, "queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3}, "end": {2, 2},
 }
 

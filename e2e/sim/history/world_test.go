@@ -206,6 +206,11 @@ func (w *world) startNodes() {
 	}
 	w.watchPacks()
 	w.must(w.cluster.Start())
+	for _, b := range w.cluster.Nodes {
+		if w.script.has("steady") {
+			go w.countDealt(b)
+		}
+	}
 }
 
 // startNATS returns the URL of a new server.
