@@ -196,6 +196,17 @@ func TestChartServesTheSchemaRegistry(t *testing.T) {
 	must(t, hasAll(objects, []string{"{name: schemas, containerPort: 8081}", "{name: schemas, port: 8081}", "- port: 8081"}))
 }
 
+func TestChartServesSTOMP(t *testing.T) {
+	objects, err := render(t, `{config: {stomp: {listen: ":61613", websocket: ":15674"}}, networkPolicy: {enabled: true}}`)
+	must(t, err)
+	if c := settings(t, objects).STOMP; c.Listen != ":61613" || c.WebSocket != ":15674" || c.Anonymous != "none" {
+		t.Errorf("the settings are %+v", c)
+	}
+	must(t, hasAll(objects, []string{
+		"{name: stomp, containerPort: 61613}", "{name: stomp, port: 61613}", "{name: web-stomp, port: 15674}", "- port: 15674", "--stomp=",
+	}))
+}
+
 // example returns the first YAML below a heading of the manual's page.
 func example(t *testing.T, heading string) string {
 	page, err := os.ReadFile(filepath.Join(root, "docs/kubernetes.md"))
