@@ -29,7 +29,8 @@ func (v *View) Reap(ctx context.Context, dead func(node string, epoch uint64) bo
 // deleted.
 func (v *View) recover(ctx context.Context) error {
 	r := reaping{v: v, opening: true, dead: func(o origin) bool {
-		return o != origin{v.node, v.epoch} && (o.node == v.node || !v.shared)
+		// A cluster counts epochs apart, so its backup may have one with this start's number.
+		return !v.shared || o.node == v.node && o.epoch != v.epoch
 	}}
 	return r.run(ctx)
 }
