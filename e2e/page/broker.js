@@ -1,4 +1,5 @@
 // The broker from behind the page: clients of the three protocols, its API, and the stage.
+const net = require('node:net')
 const amqplib = require('amqplib')
 const { Kafka, Partitioners, logLevel } = require('kafkajs')
 const mqttjs = require('mqtt')
@@ -64,6 +65,20 @@ async function mqtt(clientId, options = {}) {
   return client
 }
 
+/** Subscribes by STOMP, and returns a function for all that the client has got. */
+async function stomp(destination) {
+  const { hostname, port } = new URL(`tcp://${process.env.STOMP_ADDRESS}`)
+  const socket = net.connect(port, hostname)
+  let got = ''
+  socket.on('data', bytes => (got += bytes))
+  socket.on('error', () => {}) // as above
+  opened.push(() => socket.destroy())
+  socket.write('CONNECT\naccept-version:1.2\nlogin:guest\npasscode:guest\n\n\0')
+  socket.write(`SUBSCRIBE\nid:0\ndestination:${destination}\nreceipt:0\n\n\0`)
+  await until('the receipt', () => got.includes('RECEIPT'))
+  return () => got
+}
+
 /** The options of an MQTT client whose session outlasts it. */
 const lasting = { clean: false, properties: { sessionExpiryInterval: 86_400 } }
 
@@ -89,4 +104,4 @@ const api = (method, parts, body, query = {}) =>
 
 const stage = path => call(`${process.env.STAGE_URL}/${path}`, { method: 'POST' })
 
-module.exports = { amqp, api, closeClients, commit, depth, fill, kafka, lasting, mqtt, numbered, stage, take }
+module.exports = { amqp, api, closeClients, commit, depth, fill, kafka, lasting, mqtt, numbered, stage, stomp, take }

@@ -1,5 +1,5 @@
 const { equal, until } = require('../clients/node/checks')
-const { amqp, api, kafka, lasting, mqtt } = require('./broker')
+const { amqp, api, kafka, lasting, mqtt, stomp } = require('./broker')
 const { scene } = require('./scene')
 
 scene('the clients of all protocols are in one list, and each can be closed', async tab => {
@@ -26,6 +26,17 @@ scene('the clients of all protocols are in one list, and each can be closed', as
   await tab.press('Close')
   await tab.submit('Close the connection', { Reason: 'Störung' })
   await until('the reason at the AMQP client', () => reason.includes('Störung'))
+})
+
+scene('a client of STOMP is counted, listed and closed', async tab => {
+  const got = await stomp('/topic/news')
+  await tab.go('')
+  await tab.seesSoon(/1 client/, tab.card('STOMP'))
+  await tab.go('clients')
+  await tab.seesSoon(/STOMP 1\.2/)
+  await tab.press('Close', tab.row('STOMP 1.2'))
+  await tab.submit('Close the connection')
+  await until('the ERROR', () => got().includes('connection_forced'))
 })
 
 scene('an MQTT session and a retained message are shown and deleted', async tab => {

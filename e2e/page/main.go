@@ -49,7 +49,7 @@ func run(script string, args []string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(bucket)
-	broker, err := harness.Launch(harness.Options{Alone: true, Env: issuer.Env(), Args: []string{
+	broker, err := harness.Launch(harness.Options{Alone: true, STOMP: true, Env: issuer.Env(), Args: []string{
 		"--set", "group.initial_delay=0s", "--set", "tier.url=" + bucket, "--set", "tier.object_min=64KiB",
 	}})
 	if err != nil {
@@ -64,6 +64,7 @@ func run(script string, args []string) (err error) {
 	node := exec.Command("node", append([]string{filepath.Join(root, "e2e/page", script)}, args...)...)
 	node.Stdout, node.Stderr = os.Stdout, os.Stderr
 	node.Env = append(os.Environ(), "NODE_PATH="+modules("node")+":"+modules("page"), "STAGE_URL="+server.URL,
-		"HTTP_ADDRESS="+broker.HTTP, "AMQP_ADDRESS="+broker.AMQP, "KAFKA_ADDRESS="+broker.Kafka, "MQTT_ADDRESS="+broker.MQTT)
+		"HTTP_ADDRESS="+broker.HTTP, "AMQP_ADDRESS="+broker.AMQP, "KAFKA_ADDRESS="+broker.Kafka, "MQTT_ADDRESS="+broker.MQTT,
+		"STOMP_ADDRESS="+broker.STOMP)
 	return node.Run()
 }
