@@ -104,9 +104,11 @@ func (q *Queue) mayBeDealt() bool {
 		t.Overflow == topic.Unlimited && !t.WritesDirect() && r.ttl >= arrivalGrace && !r.singleActive && !q.requeuesAtTail()
 }
 
-// maySit reports whether messages may be dealt to the consumer.
+// maySit reports whether messages may be dealt to the consumer. With a shared prefetch, its
+// requests at other queues would outlast its credit, and hold messages back from idle workers.
 func (c *Consumer) maySit() bool {
-	return c.sub.wants == nil && !c.drains.Load()
+	s, shares := c.sub.Sink.(sharingSink)
+	return c.sub.wants == nil && !c.drains.Load() && !(shares && s.SharesPrefetch())
 }
 
 // credit returns for how many messages the consumer could ask.
@@ -155,10 +157,7 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	}
 	d.wasOpen, d.hadReturned, d.hasYielded = isOpen, hasReturned, d.hasYielded && !isOpen
 	if len(consumers) > seatsMax || slices.ContainsFunc(consumers, func(c *Consumer) bool { return !c.maySit() }) {
-		if isOpen { // or the consumers elsewhere would get everything
-			_, err = store.Commit(ctx, logstore.Txn{Do: q.closeDesk(nil), Wait: logstore.Relaxed})
-		}
-		return false, err
+		return false, q.closeDeskFor(ctx, consumers, isOpen)
 	}
 	if hasReturned || d.isResting(isOpen) || store.Available() != nil {
 		return false, nil
@@ -182,6 +181,27 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 		}
 	})
 	return served, nil
+}
+
+// closeDeskFor closes the desk, or the consumers elsewhere would get everything. Those that may not sit
+// lose their seats, so that no other node opens it again.
+func (q *Queue) closeDeskFor(ctx context.Context, consumers []*Consumer, isOpen bool) error {
+	var leaving []*seat
+	for _, c := range consumers {
+		if c.seat != nil && !c.maySit() {
+			leaving = append(leaving, c.seat)
+		}
+	}
+	if len(leaving) > 0 {
+		if err := q.stopDealing(ctx, leaving...); err != nil {
+			return err
+		}
+	}
+	if !isOpen {
+		return nil
+	}
+	_, err := q.v.store.Commit(ctx, logstore.Txn{Do: q.closeDesk(nil), Wait: logstore.Relaxed})
+	return err
 }
 
 // planRequests returns what is due in the log, or nil. The asking lock is held, and stays so until

@@ -279,6 +279,39 @@ func TestADrainDoesNotOvertakeADealtClaim(t *testing.T) {
 	p.expect(2, 3)
 }
 
+// sharer is a consumer whose channel may have one prefetch for several queues.
+type sharer struct {
+	Sink
+	shares atomic.Bool
+}
+
+func (s *sharer) Credit(n int) int {
+	if n = s.Reserve(n); n > 0 {
+		s.Release(n)
+	}
+	return n
+}
+
+func (s *sharer) SharesPrefetch() bool { return s.shares.Load() }
+
+func TestASharedPrefetchEndsTheDealingWhileItLasts(t *testing.T) {
+	t.Parallel()
+	d, s := newDealt(t), new(sharer)
+	p := d.seat("b", 10, func(sub *Subscription) { s.Sink, sub.Sink = sub.Sink, s })
+	s.shares.Store(true)
+	p.c.Wake()
+	seed.Await(t, "the seat is gone and the desk closed", func() bool {
+		d.passed(d.first)
+		_, isTaken, _ := d.first.store.LookAt(logstore.Seat{Shard: d.shard, Name: p.c.reg.key})
+		return !isTaken && !d.first.store.IsDeskOpen(d.shard)
+	})
+	p.whileBusy(func() { d.expectUndealt() })
+	p.expect(0, 1)
+	s.shares.Store(false)
+	p.c.Wake()
+	p.awaitRequest()
+}
+
 func TestACancelAwaitsWhatWasDealt(t *testing.T) {
 	t.Parallel()
 	for _, refuses := range []int32{0, 1} {

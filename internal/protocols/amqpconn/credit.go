@@ -150,7 +150,10 @@ func (l *Ledger) SetPrefetch(limit int) { l.change(func() { l.limit = limit }) }
 // Admit lets deliveries to a consumer begin.
 func (l *Ledger) Admit(c *Consumer) {
 	l.mu.Lock()
-	c.ready = true
+	if !c.ready {
+		c.ready = true
+		l.admitted++
+	}
 	l.mu.Unlock()
 	c.Wake()
 }
@@ -162,7 +165,17 @@ func (l *Ledger) Dismiss(c *Consumer) {
 	if c.inLine != nil {
 		l.line.Remove(c.inLine)
 	}
+	if c.ready {
+		l.admitted--
+	}
 	c.ready, c.inLine = false, nil
+}
+
+// SharesPrefetch reports whether other consumers can use up a consumer's prefetch.
+func (l *Ledger) SharesPrefetch(c *Consumer) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !c.NoAck && l.limit > 0 && l.admitted > 1
 }
 
 func wake(cs []*Consumer) {

@@ -72,6 +72,28 @@ func TestAskingForCreditTakesNone(t *testing.T) {
 	})
 }
 
+func TestAPrefetchIsSharedOnlyByTwoConsumersUnderAChannelsLimit(t *testing.T) {
+	t.Parallel()
+	l, first, second := new(Ledger), new(Consumer), new(Consumer)
+	l.Init(1 << 20)
+	l.Admit(first)
+	for i, step := range []struct {
+		do   func()
+		want bool
+	}{
+		{func() { l.SetPrefetch(1) }, false},
+		{func() { l.Admit(second) }, true},
+		{func() { l.SetPrefetch(0) }, false},
+		{func() { l.SetPrefetch(5) }, true},
+		{func() { l.Dismiss(second); l.Dismiss(second) }, false},
+		{func() { l.Admit(second) }, true},
+	} {
+		if step.do(); l.SharesPrefetch(first) != step.want {
+			t.Errorf("after step %d the answer is not %v", i, step.want)
+		}
+	}
+}
+
 func TestUnusedChannelCreditIsPassedOn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

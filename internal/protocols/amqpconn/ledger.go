@@ -29,6 +29,7 @@ type Ledger struct {
 	reserved int  // set aside for consumers, over all queues
 	limit    int  // of all consumers together (basic.qos with global), 0: none
 	used     int  // of it
+	admitted int  // consumers that get credit
 	stopped  bool // by the client's channel.flow
 	closed   bool // nothing is delivered any more
 
