@@ -37,6 +37,7 @@ const (
 	lowerWins                 // a negative number is no limit
 	lowerAboveZero            // 0 is no limit
 	unserved                  // the key is stored and has no effect
+	ofLinks                   // the key changes no queue or exchange; the gateway makes links of it
 )
 
 // key is a key of a policy's definition. Its argument has "x-" before its name.
@@ -104,11 +105,12 @@ var keys = []key{
 	{"stream-max-segment-size-bytes", unserved, classics | Quorum, false},
 	{"stream-filter-size-bytes", unserved, 0, false},
 
-	// These change no queue or exchange. The gateway makes links of them.
-	{"federation-upstream", unserved, 0, false},
-	{"federation-upstream-set", unserved, 0, false},
-	{"federation-upstream-pattern", unserved, 0, false},
+	{"federation-upstream", ofLinks, 0, false},
+	{"federation-upstream-set", ofLinks, 0, false},
+	{"federation-upstream-pattern", ofLinks, 0, false},
 }
+
+func (k key) changesObjects() bool { return k.precedence != unserved && k.precedence != ofLinks }
 
 func findKey(name string) (key, bool) {
 	i := slices.IndexFunc(keys, func(k key) bool { return k.name == name })
@@ -122,7 +124,7 @@ func findKey(name string) (key, bool) {
 func keyNames(operator bool) string {
 	var names []string
 	for _, k := range keys {
-		if k.precedence != unserved && (k.operator || !operator) {
+		if k.changesObjects() && (k.operator || !operator) {
 			names = append(names, k.name)
 		}
 	}
@@ -132,5 +134,5 @@ func keyNames(operator bool) string {
 // IsQueueKey reports whether a key of a definition has an effect on queues.
 func IsQueueKey(name string) bool {
 	k, known := findKey(name)
-	return known && k.precedence != unserved && name != AlternateExchange
+	return known && k.changesObjects() && name != AlternateExchange
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/internal/upgrade"
@@ -63,7 +62,7 @@ func (p *Policy) Title() string {
 // Unserved returns the keys of the definition that are stored and have no effect.
 func (p *Policy) Unserved() (names []string) {
 	for it := p.Definition.Fields(); it.Next(); {
-		if k, _ := findKey(string(it.Field().Name)); k.precedence == unserved && !strings.HasPrefix(k.name, "federation-") {
+		if k, _ := findKey(string(it.Field().Name)); k.precedence == unserved {
 			names = append(names, k.name)
 		}
 	}
