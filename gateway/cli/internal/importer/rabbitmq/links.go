@@ -30,16 +30,16 @@ func (r *RabbitMQ) startLinks(ctx context.Context, file definitions) error {
 	} else if err != nil {
 		return err
 	}
-	seen := map[identity]bool{}
+	seen, vhosts, parameters := map[identity]bool{}, file.identities("vhosts"), file.identities("parameters")
 	for _, s := range here {
 		id := identity{Vhost: s.Vhost, Name: s.Name, Component: s.Component}
-		isImported := slices.ContainsFunc(file.identities("vhosts"), func(v identity) bool { return v.Name == s.Vhost })
+		isImported := slices.ContainsFunc(vhosts, func(v identity) bool { return v.Name == s.Vhost })
 		// A bridge has come from Mosquitto, which may still run it.
 		if s.Reason != links.Imported || s.Component == links.Bridge || !isImported || seen[id] {
 			continue
 		}
 		seen[id] = true
-		if slices.Contains(file.identities("parameters"), id) {
+		if slices.Contains(parameters, id) {
 			r.WarnOnce("the %s %v stays paused here, because the source still has it; delete it there, and run 'polylog link resume'", s.Component, id)
 			continue
 		}
