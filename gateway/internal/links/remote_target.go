@@ -2,6 +2,7 @@ package links
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,9 +42,8 @@ type pace struct {
 // confirm and are sent again. So a message that might be refused in this way goes alone.
 type remoteTarget struct {
 	*abroad
-	a         *attempt
-	out       *remote.Channel // nil after the remote has closed it
-	published uint64          // on out
+	a   *attempt
+	out *remote.Channel // nil after the remote has closed it
 
 	largest    int             // of the confirmed messages
 	exchanges  map[string]bool // that have taken a message
@@ -62,7 +62,6 @@ func (t *remoteTarget) open() (err error) {
 		return nil
 	}
 	if t.out, err = t.anchor.Sibling(); err == nil {
-		t.published = 0
 		_, err = remote.Call[*wire.ConfirmSelectOk](t.out, &wire.ConfirmSelect{})
 	}
 	return t.explain(err)
@@ -111,6 +110,7 @@ func (t *remoteTarget) publish(parcels []*parcel) error {
 	}
 	var frames []byte
 	var sent []*parcel
+	var published []remote.Sent
 	var hasOtherUser bool
 	for _, p := range parcels {
 		if p.isSent || p.isDropped || p.flaw != nil {
@@ -127,6 +127,7 @@ func (t *remoteTarget) publish(parcels []*parcel) error {
 		}
 		how := &wire.BasicPublish{Exchange: p.out.Exchange, RoutingKey: p.out.RoutingKey, Mandatory: t.a.keepsUnroutable || t.a.to.queue != ""}
 		frames, sent, hasOtherUser = t.out.AppendPublish(frames, how, properties, p.out.Body), append(sent, p), isOthers
+		published = append(published, remote.Sent{Exchange: how.Exchange, RoutingKey: how.RoutingKey, Properties: properties, Body: p.out.Body})
 		if goesAlone {
 			break
 		}
@@ -137,7 +138,7 @@ func (t *remoteTarget) publish(parcels []*parcel) error {
 	t.a.pace.alone = max(t.a.pace.alone-1, 0)
 	err := t.out.SendFrames(frames)
 	if err == nil {
-		err = t.awaitConfirms(sent)
+		err = t.awaitConfirms(sent, published)
 	}
 	if first := sent[0]; first.isSent {
 		t.largest, t.exchanges[string(first.out.Exchange)] = max(t.largest, len(first.out.Body)), true
@@ -200,67 +201,20 @@ func (t *remoteTarget) propertiesOf(p *parcel) (raw []byte, isOthers bool) {
 
 // awaitConfirms never gives up on a live connection, because the remote may still take
 // the messages.
-func (t *remoteTarget) awaitConfirms(sent []*parcel) (refused error) {
-	first := t.published + 1
-	t.published += uint64(len(sent))
-	isSettled, isReturned := make([]bool, len(sent)), make([]bool, len(sent))
-	for open := 0; open < len(sent); { // all before open are settled
-		e, err := t.out.Next(nil)
-		if err != nil {
-			return err
-		}
-		var tag uint64
-		var isMultiple, isTaken bool
-		switch m := e.Method.(type) {
-		case *wire.BasicAck:
-			tag, isMultiple, isTaken = m.DeliveryTag, m.Multiple, true
-		case *wire.BasicNack:
-			tag, isMultiple = m.DeliveryTag, m.Multiple
-		case *wire.BasicReturn:
-			t.markReturned(sent, open, m, &e, isSettled, isReturned)
-		}
-		if tag < first || tag > t.published {
-			continue
-		}
-		last := int(tag - first)
-		for i := last; i >= open && (i == last || isMultiple); i-- {
-			switch {
-			case isSettled[i]:
-			case isReturned[i] && t.a.to.queue != "":
-				refused = fmt.Errorf("the queue '%s' is gone", t.a.to.queue)
-			case isReturned[i]:
-				sent[i].flaw = &flaw{keptUnroutable, errUnroutable}
-			case isTaken:
-				sent[i].isSent = true
-			case refused == nil:
-				refused = errNacked
-			}
-			isSettled[i] = true
-		}
-		for open < len(sent) && isSettled[open] {
-			open++
+func (t *remoteTarget) awaitConfirms(parcels []*parcel, sent []remote.Sent) error {
+	err := t.out.AwaitConfirms(sent, func() (remote.Event, error) { return t.out.Next(nil) })
+	var refused error
+	for i, p := range parcels {
+		switch outcome := sent[i].Outcome; {
+		case outcome == remote.Returned && t.a.to.queue != "":
+			refused = fmt.Errorf("the queue '%s' is gone", t.a.to.queue)
+		case outcome == remote.Returned:
+			p.flaw = &flaw{keptUnroutable, errUnroutable}
+		case outcome == remote.Taken:
+			p.isSent = true
+		case outcome == remote.Nacked && refused == nil:
+			refused = errNacked
 		}
 	}
-	return refused
-}
-
-// markReturned finds the message of a return, which has no tag and comes before its confirm. Equal
-// messages stand in for each other. If the remote has changed the properties, all that it may be
-// count as returned, so that none is lost.
-func (t *remoteTarget) markReturned(sent []*parcel, open int, m *wire.BasicReturn, e *remote.Event, isSettled, isReturned []bool) {
-	var similar []int
-	for i := open; i < len(sent); i++ {
-		p := sent[i]
-		if isSettled[i] || isReturned[i] || !bytes.Equal(p.out.RoutingKey, m.RoutingKey) || !bytes.Equal(p.out.Exchange, m.Exchange) || !bytes.Equal(p.out.Body, e.Body) {
-			continue
-		}
-		if properties, _ := t.propertiesOf(p); bytes.Equal(properties, e.Properties) {
-			isReturned[i] = true
-			return
-		}
-		similar = append(similar, i)
-	}
-	for _, i := range similar {
-		isReturned[i] = true
-	}
+	return cmp.Or(err, refused)
 }

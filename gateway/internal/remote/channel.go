@@ -38,9 +38,10 @@ type Channel struct {
 	arrived chan struct{}
 
 	// These belong to the owner.
-	taken   int // the cost of the events that Next has returned since Release
-	hasLeft bool
-	onLeave func() // may be nil
+	taken     int    // the cost of the events that Next has returned since Release
+	published uint64 // the messages that AwaitConfirms was given
+	hasLeft   bool
+	onLeave   func() // may be nil
 
 	// These belong to the connection's reader.
 	expected byte // the type of the next frame

@@ -1,7 +1,6 @@
 package bridge
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -96,7 +95,6 @@ type sourceQueue struct {
 
 	out       *remote.Channel // nil until it is needed, and after a failure
 	stopAbort func() bool
-	published uint64          // on out
 	inlets    map[string]bool // that out has declared
 	isOpen    map[string]bool // the answers of mayStandFor
 }
@@ -113,7 +111,7 @@ func (t *sourceQueue) open(ctx context.Context) (err error) {
 	if t.out, err = t.s.publishing.Open(ctx, t.s.name); err != nil {
 		return err
 	}
-	t.stopAbort, t.published, t.inlets = context.AfterFunc(ctx, t.out.Abort), 0, map[string]bool{}
+	t.stopAbort, t.inlets = context.AfterFunc(ctx, t.out.Abort), map[string]bool{}
 	t.isOpen = map[string]bool{}
 	return t.call(&wire.ConfirmSelect{})
 }
@@ -177,6 +175,7 @@ var (
 
 func (t *sourceQueue) publish(ctx context.Context, messages []*pump.Delivery) error {
 	var frames []byte
+	var sent []remote.Sent
 	var refusal error
 	for i, m := range messages {
 		a := t.address(ctx, m.Message)
@@ -192,11 +191,12 @@ func (t *sourceQueue) publish(ctx context.Context, messages []*pump.Delivery) er
 		// RabbitMQ returns a mandatory direct reply although it has delivered it.
 		how := &wire.BasicPublish{Exchange: []byte(a.exchange), RoutingKey: a.key, Mandatory: !topic.IsReplyName(t.q.original)}
 		frames = t.out.AppendPublish(frames, how, a.properties, m.Body)
+		sent = append(sent, remote.Sent{Exchange: how.Exchange, RoutingKey: how.RoutingKey, Properties: a.properties, Body: m.Body})
 	}
 	if err := t.out.SendFrames(frames); err != nil {
 		return err
 	}
-	nacked, err := t.awaitConfirms(messages)
+	nacked, err := t.awaitConfirms(messages, sent)
 	if err == nil && len(nacked) > 0 && !t.noteSpilled(ctx, nacked) {
 		return errNacked
 	}
@@ -215,49 +215,20 @@ func (t *sourceQueue) address(ctx context.Context, m importapi.Message) address 
 }
 
 // awaitConfirms marks the messages that the source has confirmed and not returned.
-func (t *sourceQueue) awaitConfirms(messages []*pump.Delivery) (nacked []*pump.Delivery, refusal error) {
-	first := t.published + 1
-	t.published += uint64(len(messages))
-	isSettled, isReturned := make([]bool, len(messages)), make([]bool, len(messages))
-	for open := 0; open < len(messages); { // all before open are settled
-		e, err := t.next()
-		if err != nil {
-			return nil, err
-		}
-		var tag uint64
-		var isMultiple, isTaken bool
-		switch m := e.Method.(type) {
-		case *wire.BasicAck:
-			tag, isMultiple, isTaken = m.DeliveryTag, m.Multiple, true
-		case *wire.BasicNack:
-			tag, isMultiple = m.DeliveryTag, m.Multiple
-		case *wire.BasicReturn: // it has no tag, and comes before its confirm
-			for i := open; i < len(messages); i++ {
-				isReturned[i] = isReturned[i] || bytes.Equal(messages[i].Body, e.Body)
-			}
-		}
-		if tag < first || tag > t.published {
-			continue
-		}
-		last := int(tag - first)
-		for i := last; i >= open && (i == last || isMultiple); i-- {
-			switch {
-			case isSettled[i]:
-			case isReturned[i] && t.q.original != "": // its client has left
-				messages[i].IsStored = true
-				t.q.dropped.Add(1)
-			case isReturned[i]:
-				refusal = errReturned
-			case isTaken:
-				messages[i].IsStored = true
-			default:
-				nacked = append(nacked, messages[i])
-			}
-			isSettled[i] = true
-		}
-		for open < len(messages) && isSettled[open] {
-			open++
+func (t *sourceQueue) awaitConfirms(messages []*pump.Delivery, sent []remote.Sent) (nacked []*pump.Delivery, refusal error) {
+	err := t.out.AwaitConfirms(sent, t.next)
+	for i, m := range messages {
+		switch outcome := sent[i].Outcome; {
+		case outcome == remote.Returned && t.q.original != "": // its client has left
+			m.IsStored = true
+			t.q.dropped.Add(1)
+		case outcome == remote.Returned:
+			refusal = errReturned
+		case outcome == remote.Taken:
+			m.IsStored = true
+		case outcome == remote.Nacked:
+			nacked = append(nacked, m)
 		}
 	}
-	return nacked, refusal
+	return nacked, cmp.Or(err, refusal)
 }
