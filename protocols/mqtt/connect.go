@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/protocols/mqttprops"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -127,7 +128,7 @@ func (c *connection) request(p *wire.Connect) session.Request {
 	if w := &p.Will; p.HasWill {
 		r.Will = &message.MQTT{Topic: w.Topic, Payload: w.Payload, QoS: w.QoS, Retain: w.Retain}
 		r.WillDelay, _ = w.Properties.Int(wire.WillDelay)
-		readProperties(w.Properties, r.Will, nil)
+		mqttprops.Read(w.Properties, r.Will, nil)
 	}
 	return r
 }

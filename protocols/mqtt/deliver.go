@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"github.com/polylog-broker/polylog/internal/protocols/mqttprops"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
@@ -30,7 +31,7 @@ func (c *connection) Send(d session.Delivery) bool {
 		QoS: d.QoS, Dup: d.Dup, Retain: d.Retain, PacketID: d.PacketID,
 	}
 	if version == wire.V5 {
-		p.Properties = appendProperties(o.properties[:0], &d)
+		p.Properties = mqttprops.Append(o.properties[:0], &d)
 	}
 	size := p.Size(version)
 	if size > c.packetMax {

@@ -5,12 +5,17 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/protocols/mqttprops"
 	"github.com/polylog-broker/polylog/internal/turns"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
+
+// propertiesMax bounds the properties of a PUBLISH. A decoded user property can take ten times the
+// memory of an encoded one.
+const propertiesMax = 512 << 10
 
 const (
 	aliasesMax = 64 // topic aliases in each direction
@@ -69,7 +74,7 @@ func (c *connection) publish(f wire.Frame) error {
 	c.effort += turns.Message + turns.Bytes(len(p.Payload))
 	in.PacketID = p.PacketID
 	in.Message = message.MQTT{Topic: p.Topic, Payload: p.Payload, QoS: p.QoS, Retain: p.Retain}
-	c.batch.user = readProperties(p.Properties, &in.Message, c.batch.user)
+	c.batch.user = mqttprops.Read(p.Properties, &in.Message, c.batch.user)
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -39,4 +40,20 @@ func (v *View) Keeping(ctx context.Context, namespace string, m *message.Publish
 func (q *Queue) HasConsumersFrom(priority int64) (has bool) {
 	q.eachConsumerEntry(func(s consumerEntry) { has = has || s.priority >= priority })
 	return has
+}
+
+// MessagesFrom counts what a stream's reader has yet to get, given its offset in each partition.
+func (q *Queue) MessagesFrom(offsets []int64) (n int64, err error) {
+	for i, sh := range q.Topic().Grown().Shards {
+		var from int64
+		if i < len(offsets) {
+			from = max(offsets[i], 0)
+		}
+		more, err := partition.Count(q.v.store, sh, from, maxOffset)
+		if err != nil {
+			return 0, err
+		}
+		n += more
+	}
+	return n, nil
 }

@@ -30,6 +30,9 @@ type Request struct {
 	Principal           *access.Principal // nil: all rights
 	// UploadPatience is the longest wait of a publish for the upload to a direct topic. 0: no limit.
 	UploadPatience time.Duration
+	// KeepsBacklog is for a client in the broker. A subscription that loses its right ends the
+	// connection and stays, and any principal may resume the session, with its own rights.
+	KeepsBacklog bool
 }
 
 // Connect gives a connection its session, and reports whether the session was there before. It ends
@@ -89,7 +92,7 @@ func (v *View) newSession(r *Request) *Session {
 		subscriptions: map[string]*subscription{}, homes: map[string]int{},
 		cursors: map[logstore.Shard]*cursor{},
 	}
-	s.producer.Patience = r.UploadPatience
+	s.producer.Patience, s.keepsBacklog = r.UploadPatience, r.KeepsBacklog
 	if s.principal = r.Principal; s.principal == nil {
 		s.principal = access.Unrestricted("", r.Namespace)
 	}

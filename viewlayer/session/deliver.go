@@ -73,7 +73,7 @@ func (s *Session) send(f *flight, e *entry, now int64) {
 	switch sent := e != nil && s.transmit(f, e, now); {
 	case f.qos == 0:
 		return
-	case sent:
+	case sent, e != nil && !f.checked && s.haltIfRevoked(): // the next connection sends it again
 		s.flights.sent.push(f)
 	case f.qos == 2 && f.dup:
 		// The client may still hold the identifier, and would discard the next message that has it.

@@ -54,7 +54,7 @@ func resourceOf(client string) access.Resource {
 // nil. It reports whether the session must be discarded: that of a deleted user is nobody's to
 // resume, and must not block its client id for ever.
 func (s *Session) allowTakeover(old *stored) (discard bool, _ error) {
-	if old == nil || old.owner == "" && old.after(old.expiry) <= s.v.now() {
+	if old == nil || s.keepsBacklog || old.owner == "" && old.after(old.expiry) <= s.v.now() {
 		return false, nil
 	}
 	owner := s.v.principalOf(s.id)

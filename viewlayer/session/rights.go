@@ -1,6 +1,7 @@
 package session
 
 import (
+	"errors"
 	"sync"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -92,10 +93,21 @@ func (v *View) topicOf(namespace string, name []byte) *topic.Topic {
 // allowSubscription checks a new subscription. It refuses one that names only topics of the log
 // which the principal may not read, so that the client learns why no message would come.
 func (s *Session) allowSubscription(sub *subscription) error {
-	if err := s.principal.AllowMQTTSubscribe(sub.pattern); err != nil || sub.home == anyHome {
+	if err := s.principal.AllowMQTTSubscribe(sub.pattern); err != nil {
 		return err
 	}
-	var forbidden *topic.Topic
+	if t := s.forbiddenHome(sub); t != nil {
+		return s.principal.AllowUseByMQTT(access.Read, t)
+	}
+	return nil
+}
+
+// forbiddenHome returns one of the topics of the log that a subscription names, if the principal
+// may read none of them.
+func (s *Session) forbiddenHome(sub *subscription) (forbidden *topic.Topic) {
+	if sub.home == anyHome {
+		return nil
+	}
 	for _, home := range s.v.lastRules.Load().homes(sub.filter) {
 		t, err := s.v.topics.Find(s.id.namespace(), home)
 		if err != nil || s.principal.MayUseByMQTT(access.Read, t) {
@@ -103,7 +115,25 @@ func (s *Session) allowSubscription(sub *subscription) error {
 		}
 		forbidden = t
 	}
-	return s.principal.AllowUseByMQTT(access.Read, forbidden)
+	return forbidden
+}
+
+var errRevoked = errors.New("a subscription has lost its right")
+
+// haltIfRevoked is for a message that the client may not read. It stops a session that keeps its
+// backlog if a whole subscription has lost its right, and reports that. The caller holds s.mu.
+func (s *Session) haltIfRevoked() bool {
+	if !s.keepsBacklog {
+		return false
+	}
+	for _, sub := range s.subscriptions {
+		if may, _ := s.principal.MayMQTTSubscribe(sub.pattern); !may || s.forbiddenHome(sub) != nil {
+			s.paused = true
+			s.sink.Disconnect(errRevoked)
+			return true
+		}
+	}
+	return false
 }
 
 // allowPut checks that a principal may publish to a topic of the log, which is nil if the publish
@@ -179,7 +209,7 @@ func (v *View) followRights() {
 // applyRights removes the subscriptions that have lost their right. After an error, such as that of
 // a deleted user or an expired token, the connection must end.
 func (s *Session) applyRights() error {
-	if err := s.principal.Err(); err != nil {
+	if err := s.principal.Err(); err != nil || s.keepsBacklog {
 		return err
 	}
 	s.changing.Lock()

@@ -114,6 +114,8 @@ func (s *Session) sendRetained() (err error) {
 		sub.apply(e, &f)
 		f.checked = s.mayRead(s.v.topicOf(s.id.namespace(), e.Topic), e.Topic)
 		switch {
+		case !f.checked && s.haltIfRevoked():
+			return nil
 		case !f.checked || s.isLeftOut(w, e) || s.isEcho(sub, e) || s.leaveToCursor(e, false):
 		case !s.fits(f.qos):
 			s.walkWaits = s.sink.HasRoom()

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/protocols/mqttprops"
 	"github.com/polylog-broker/polylog/logstore/budget"
-	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -54,7 +54,7 @@ func (a *attempt) runBridge(ctx context.Context) error {
 	}
 	s := &bridged{a: a, arrived: make(chan struct{}, 1)}
 	s.noteIfIdle()
-	request := session.Request{Namespace: a.Vhost, ClientID: a.sessionID(), Expiry: session.Forever, Sink: s}
+	request := session.Request{Namespace: a.Vhost, ClientID: a.sessionID(), Expiry: session.Forever, Sink: s, KeepsBacklog: true}
 	if a.Creator != nil {
 		request.Principal = a.b.Table.Resume(*a.Creator, a.Vhost, request.ClientID)
 		if err := a.require(request.Principal.Err); err != nil {
@@ -69,7 +69,7 @@ func (a *attempt) runBridge(ctx context.Context) error {
 	if err := s.unsubscribeOthers(); err != nil {
 		return err
 	}
-	if err := a.require(s.subscribe); err != nil { // the session would pass over what it may not read
+	if err := a.require(s.subscribe); err != nil {
 		return err
 	}
 	for wait, isPrivate := retryMin, a.bridge.triesPrivate; ; wait = min(4*wait, a.delay) {
@@ -119,21 +119,23 @@ func (s *bridged) subscribe() error {
 	if s.session == nil {
 		return nil
 	}
-	defer s.session.Resume()
 	var wishes []session.Subscription
 	for _, r := range s.a.bridge.out {
 		wishes = append(wishes, session.Subscription{Filter: r.filter, QoS: 1, NoLocal: true, RetainAsPublished: true, RetainHandling: session.SendRetainedIfNew})
 	}
-	if len(wishes) == 0 {
-		return nil
-	}
-	outcomes, err := s.session.Subscribe(wishes)
-	for i, o := range outcomes {
-		if o.Err != nil {
-			return fmt.Errorf("subscribing to '%s' here: %w", wishes[i].Filter, o.Err)
+	if len(wishes) > 0 {
+		outcomes, err := s.session.Subscribe(wishes)
+		for i, o := range outcomes {
+			if o.Err != nil {
+				return fmt.Errorf("subscribing to '%s' here: %w", wishes[i].Filter, o.Err)
+			}
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return err
+	s.session.Resume()
+	return nil
 }
 
 // HasRoom implements session.Sink.
@@ -151,8 +153,11 @@ func (s *bridged) Send(d session.Delivery) bool {
 		return false
 	}
 	o := &outgoing{topic: bytes.Clone(m.Topic), Publish: wire.Publish{
-		Topic: r.apply(m.Topic), Payload: bytes.Clone(m.Payload), QoS: min(d.QoS, r.qos), Retain: d.Retain && s.a.bridge.retains, Properties: propertiesOf(m),
+		Topic: r.apply(m.Topic), Payload: bytes.Clone(m.Payload), QoS: min(d.QoS, r.qos), Retain: d.Retain && s.a.bridge.retains,
 	}}
+	timeless := *m // the expiry is added when the message is sent
+	timeless.Expires = false
+	o.Properties = mqttprops.Append(nil, &session.Delivery{Message: &timeless})
 	if d.QoS > 0 {
 		o.localID = d.PacketID
 	}
@@ -297,42 +302,8 @@ func (a *attempt) endSessions(ctx context.Context) error {
 
 func (b *bridge) keepsSession() bool { return len(b.in) > 0 && !b.isClean }
 
-func propertiesOf(m *message.MQTT) (ps wire.Properties) {
-	if m.UTF8 {
-		ps = ps.AddInt(wire.PayloadFormat, 1)
-	}
-	if m.ContentType != nil {
-		ps = ps.AddBytes(wire.ContentType, m.ContentType)
-	}
-	if m.ResponseTopic != nil {
-		ps = ps.AddBytes(wire.ResponseTopic, m.ResponseTopic)
-	}
-	if m.CorrelationData != nil {
-		ps = ps.AddBytes(wire.CorrelationData, m.CorrelationData)
-	}
-	for _, h := range m.User {
-		ps = ps.AddUser(h.Key, h.Value)
-	}
-	return ps
-}
-
 func messageOf(p *wire.Publish, topic []byte) message.MQTT {
 	m := message.MQTT{Topic: topic, Payload: p.Payload, QoS: p.QoS, Retain: p.Retain}
-	for property := range p.Properties.All() {
-		switch property.ID {
-		case wire.PayloadFormat:
-			m.UTF8 = property.Int == 1
-		case wire.MessageExpiry:
-			m.Expires, m.Expiry = true, property.Int
-		case wire.ContentType:
-			m.ContentType = property.Value
-		case wire.ResponseTopic:
-			m.ResponseTopic = property.Value
-		case wire.CorrelationData:
-			m.CorrelationData = property.Value
-		case wire.UserProperty:
-			m.User = append(m.User, record.RecordHeader{Key: property.Name, Value: property.Value})
-		}
-	}
+	mqttprops.Read(p.Properties, &m, nil)
 	return m
 }

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -63,7 +62,11 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 			return err
 		}
 	}
-	if err := a.begin(ctx, func() (int64, error) { return backlogOf(s.Broker, q, isStream, a.at.Offsets) }); err != nil {
+	length := q.Ready
+	if isStream {
+		length = func() (int64, error) { return q.MessagesFrom(a.at.Offsets) }
+	}
+	if err := a.begin(ctx, length); err != nil {
 		return err
 	}
 
@@ -173,25 +176,6 @@ func withOffsets(arguments message.Table, offsets []int64) message.Table {
 		}
 		b.Close()
 	})
-}
-
-// backlogOf counts a queue's ready messages, or the records of a stream from some offsets on.
-func backlogOf(b *api.Broker, q *queue.Queue, isStream bool, offsets []int64) (n int64, err error) {
-	if !isStream {
-		return q.Ready()
-	}
-	for i, sh := range q.Topic().Grown().Shards {
-		var from int64
-		if i < len(offsets) {
-			from = max(offsets[i], 0)
-		}
-		live, err := b.Store.LiveBetween(sh, from, math.MaxInt64)
-		if err != nil {
-			return 0, err
-		}
-		n += live
-	}
-	return n, nil
 }
 
 // inbox is the queue.Sink of a link. It collects the next batch while the last one is stored.

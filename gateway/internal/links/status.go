@@ -313,7 +313,7 @@ func (r *Runner) backlog(l *link, census func() (*queue.Census, error)) (n int64
 	}
 	if readsAsStream(q, l.from.consumerArguments) {
 		at, _ := readProgress(r.b.Store, l.Parameter)
-		n, err = backlogOf(r.b, q, true, at.Offsets)
+		n, err = q.MessagesFrom(at.Offsets)
 		return n, err == nil && at.In == positionName(q.Topic(), l.from.consumerArguments)
 	}
 	c, err := census()

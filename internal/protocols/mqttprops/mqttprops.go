@@ -1,4 +1,6 @@
-package mqtt
+// Package mqttprops converts between the properties of a PUBLISH and those of a message, for the
+// MQTT server and for bridges.
+package mqttprops
 
 import (
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -7,13 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
-// propertiesMax bounds the properties of a PUBLISH. A decoded user property can take ten times the
-// memory of an encoded one.
-const propertiesMax = 512 << 10
-
-// readProperties sets the properties of a message. It appends the user properties to user, and
+// Read sets the properties of a message. It appends the user properties to user, and
 // returns that list.
-func readProperties(ps wire.Properties, m *message.MQTT, user []record.RecordHeader) []record.RecordHeader {
+func Read(ps wire.Properties, m *message.MQTT, user []record.RecordHeader) []record.RecordHeader {
 	start := len(user)
 	for p := range ps.All() {
 		switch p.ID {
@@ -35,8 +33,8 @@ func readProperties(ps wire.Properties, m *message.MQTT, user []record.RecordHea
 	return user
 }
 
-// appendProperties appends the properties of a delivery.
-func appendProperties(ps wire.Properties, d *session.Delivery) wire.Properties {
+// Append appends the properties of a delivery.
+func Append(ps wire.Properties, d *session.Delivery) wire.Properties {
 	m := d.Message
 	if m.UTF8 {
 		ps = ps.AddInt(wire.PayloadFormat, 1)
