@@ -176,3 +176,38 @@ func TestARetainedMessageTooManyHoldsUpNoOther(t *testing.T) {
 	edge.hears("s/c=3")
 	here.take("__undelivered", "2")
 }
+
+func TestABridgesBacklogOutlastsItsCreatorsRights(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	there.declare("all", nil)
+	must(t, there.channel().QueueBind("all", "#", "amq.topic", false, nil))
+	here := start(t, there.b.MQTT)
+	grant := func(read string) {
+		here.api("PUT permissions/%2F/ann", `{"configure":".*","write":".*","read":"`+read+`"}`)
+	}
+	here.api("PUT users/ann", `{"password":"guest","tags":"policymaker"}`)
+	grant(".*")
+	here.as("ann", 201, "PUT parameters/bridge/%2F/up", fmt.Sprintf(`{"value":{"uri":"mqtt://%s","reconnect-delay":1,"topics":[{"filter":"s/#"}]}}`, there.b.MQTT))
+	edge := connect(t, here.b.MQTT, "unused")
+	for _, change := range [][2]func(){
+		{func() { grant("") }, func() { grant(".*") }},
+		{func() { here.api("DELETE users/ann", ``) }, func() { admin.LoginSays(t, here.b, "link resume up", 0) }},
+	} {
+		here.awaitLinks(running)
+		must(t, there.b.Stop())
+		edge.say("s/a", "held")
+		change[0]()
+		edge.say("s/a", "at once")
+		must(t, there.b.Start())
+		there.conn = nil
+		time.Sleep(time.Minute) // of simulated time
+		edge.say("s/a", "later")
+		here.awaitLinks(`"state":"waiting"`, "ann")
+		there.awaitReady("all", 0)
+		change[1]()
+		there.take("all", "held", "at once", "later")
+		time.Sleep(time.Minute)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
@@ -316,4 +317,34 @@ func TestAFederationDeletesNoQueueWithoutTheRight(t *testing.T) {
 	s.api("DELETE policies/%2F/p", ``)
 	s.awaitLog("may have left a queue")
 	s.as("guest", 200, "GET "+queue, ``)
+}
+
+func TestAnEditDropsTheOldBindingAlsoAfterARestart(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	s := start(t)
+	s.shovel("s", `"src-exchange":"amq.direct","src-exchange-key":"old","dest-queue":"out"`)
+	s.awaitLinks(running)
+	admin.LoginSays(t, s.b, "link pause s", 0)
+	s.shovel("s", `"src-exchange":"amq.direct","src-exchange-key":"new","dest-queue":"out"`)
+	must(t, s.b.Restart())
+	s.conn = nil
+	admin.LoginSays(t, s.b, "link resume s", 0)
+	s.awaitLinks(running)
+	s.publish("amq.direct", "old", text("no"))
+	s.publish("amq.direct", "new", text("yes"))
+	s.take("out", "yes")
+}
+
+func TestTheMarkersOfTransactionsAreNoBacklog(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	s := start(t)
+	client.CreateTopic(t, s.b, "topic", 1)
+	producer := client.Kafka(t, s.b, kgo.TransactionalID("t"))
+	must(t, producer.BeginTransaction())
+	client.Produce(t, producer, client.Record("topic", 0, "one"))
+	must(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	s.shovel("s", `"src-queue":"topic","dest-queue":"out"`)
+	s.awaitLinks(`"moved":1`, `"backlog":0`)
 }

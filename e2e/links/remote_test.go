@@ -296,7 +296,7 @@ func TestALinkLogsInByItsCertificate(t *testing.T) {
 	wary.awaitLinks(`"state":"waiting"`, "certificate")
 }
 
-func TestAFormerUpstreamsQueueIsNamedInTheLog(t *testing.T) {
+func TestAFormerUpstreamsQueueStopsFilling(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
 	a, b := start(t), start(t)
@@ -314,12 +314,99 @@ func TestAFormerUpstreamsQueueIsNamedInTheLog(t *testing.T) {
 		t.Errorf("a pause gives a queue up: %s", log)
 	}
 	const queue = "federation: amq.fanout -> here"
+	must(t, b.b.Stop())
 	admin.LoginSays(t, here.b, "link delete b", 0)
-	here.awaitLog(fmt.Sprintf("leaves its queue %q at %q", queue, b.amqp))
+	here.awaitLog("tries again")
+	must(t, b.b.Start())
+	time.Sleep(time.Minute)
+	awaitWithout(b, "queues?columns=name", "federation: ")
+	awaitWithout(b, "exchanges?columns=name", "federation: ")
 
 	a.publish("amq.fanout", "", text("kept"))
 	here.put("federation-upstream", "a", `"uri":%q,"exchange":"amq.direct"`, a.uri())
 	here.awaitLog(fmt.Sprintf("leaves its queue %q in ", queue))
 	a.publish("amq.fanout", "", text("unbound"))
 	a.awaitReady(queue, 1)
+}
+
+func TestAnotherAddressOfTheSameBrokerKeepsTheBacklog(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	nodes := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
+	here, there := start(t, nodes[0].AMQP, nodes[1].AMQP), siteOf(t, nodes[0])
+	here.federate(there)
+	here.awaitLinks(running)
+	admin.LoginSays(t, here.b, "link pause up", 0)
+	here.put("federation-upstream", "new", `"uri":%q`, siteOf(t, nodes[1]).uri())
+	admin.LoginSays(t, here.b, "link pause new", 0)
+	time.Sleep(time.Minute) // of simulated time
+	there.publish("amq.fanout", "", text("kept"))
+	admin.LoginSays(t, here.b, "link delete up", 0)
+	time.Sleep(time.Minute)
+	admin.LoginSays(t, here.b, "link resume new", 0)
+	here.take("reader", "kept")
+}
+
+// federate makes the queue "reader" get the messages of an upstream's amq.fanout.
+func (s *site) federate(from *site) {
+	s.api("PUT cluster-name", `{"name":"twin"}`)
+	s.declare("reader", nil)
+	must(s.t, s.channel().QueueBind("reader", "", "amq.fanout", false, nil))
+	s.put("federation-upstream", "up", `"uri":%q`, from.uri())
+	s.api("PUT policies/%2F/p", `{"pattern":"^amq.fanout$","apply-to":"exchanges","definition":{"federation-upstream-set":"all"}}`)
+}
+
+func TestASecondBrokerOfOneNameTakesNothingFromTheFirst(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	aTwinWaits(t, start(t))
+}
+
+func aTwinWaits(t *testing.T, there *site) {
+	first, second := start(t, there.amqp), start(t, there.amqp)
+	first.federate(there)
+	first.awaitLinks(running)
+	second.federate(there)
+	second.awaitLinks(`"state":"waiting"`, "cluster_name")
+	admin.LoginSays(t, second.b, "link delete up", 0)
+	second.awaitLog("to another consumer")
+	for _, body := range []string{"one", "two"} {
+		there.publish("amq.fanout", "", text(body))
+	}
+	first.take("reader", "one", "two")
+}
+
+func TestARemoteStreamIsNeitherSkippedNorRepeated(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	aStreamIsFollowed(t, start(t))
+}
+
+// aStreamIsFollowed uses a definition that does not show its source to be a stream.
+func aStreamIsFollowed(t *testing.T, there *site) {
+	here := start(t, there.amqp)
+	declare := func() { there.declare("again", amqp.Table{"x-queue-type": "stream"}) }
+	declare()
+	here.put("shovel", "s", `"src-uri":%q,"src-queue":"again","dest-uri":"amqp://","dest-queue":"in"`, there.uri())
+	for _, round := range []struct {
+		prefix string
+		n      int
+		isNew  bool
+	}{{"first", 3, false}, {"more", 2, false}, {"longer", 8, true}, {"shorter", 2, true}, {"last", 1, false}} {
+		here.awaitLinks(running)
+		admin.LoginSays(t, here.b, "link pause s", 0)
+		must(t, here.b.Restart())
+		here.conn = nil
+		if round.isNew {
+			there.api("DELETE queues/%2F/again", ``)
+			declare()
+		}
+		bodies := client.Numbered(round.prefix, round.n)
+		there.send("again", bodies...)
+		admin.LoginSays(t, here.b, "link resume s", 0)
+		must(t, harness.Await(time.Minute, "the messages", func() error {
+			return client.ExpectText(here.api("GET polylog/links", ``), fmt.Sprintf(`"moved":%d,`, round.n))
+		}))
+		here.take("in", bodies...)
+	}
 }

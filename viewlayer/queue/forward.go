@@ -57,3 +57,6 @@ func (q *Queue) MessagesFrom(offsets []int64) (n int64, err error) {
 	}
 	return n, nil
 }
+
+// Key returns a key that the store has for as long as the consumer may take messages.
+func (c *Consumer) Key() string { return c.reg.key }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -60,6 +61,7 @@ type attempt struct {
 	notesAddress    bool // headers keep the exchange and the routing key
 	hop             *hop
 	afterStore      func()
+	unwanted        []exchange.Binding // of a shovel's own queue, from its earlier definitions
 
 	toQueue, toExchange, toKey []byte
 	headers                    message.TableBuilder
@@ -209,7 +211,7 @@ func (a *attempt) begin(ctx context.Context, length func() (int64, error)) (err 
 			}
 		}
 	}
-	if err := a.commit(ctx, nil, new(publish.Gathering), publish.Plan{}); err != nil {
+	if err := a.save(ctx); err != nil {
 		return err
 	}
 	if a.at.Of != "" && a.at.Left == 0 {
@@ -239,6 +241,11 @@ func (a *attempt) store(parcels []*parcel) (n int, err error) {
 		a.afterStore()
 	}
 	return n, err
+}
+
+// save stores the progress, if it has changed.
+func (a *attempt) save(ctx context.Context) error {
+	return a.commit(ctx, nil, new(publish.Gathering), publish.Plan{})
 }
 
 // commit ends parcels at a local source, notes the progress, and stores the messages of a local
@@ -276,7 +283,7 @@ func (a *attempt) commit(ctx context.Context, parcels []*parcel, g *publish.Gath
 
 // progressAfter returns nil for raw if there is nothing new to store.
 func (a *attempt) progressAfter(parcels []*parcel) (at progress, raw []byte) {
-	if at = a.at; at.Of == "" && !a.isStream {
+	if at = a.at; a.kind != Shovel {
 		return at, nil
 	}
 	if at.Of != "" {
@@ -291,8 +298,11 @@ func (a *attempt) progressAfter(parcels []*parcel) (at progress, raw []byte) {
 			at.Offsets[p.partition] = p.offset + 1
 		}
 	}
+	if a.isStream && a.source == nil {
+		at.Marks = marksAfter(at, parcels)
+	}
 	raw, _ = json.Marshal(at) // it has only texts and numbers
-	if string(raw) == string(a.atRaw) {
+	if string(raw) == cmp.Or(string(a.atRaw), "{}") {
 		return at, nil
 	}
 	return at, raw

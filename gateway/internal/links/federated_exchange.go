@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -49,6 +51,9 @@ func (a *attempt) runFederatedExchange(ctx context.Context) error {
 	}
 	cluster := a.clusterName()
 	f := &funnel{a: a, side: from, queue: a.upstreamQueue(cluster, from.uri().vhost), cluster: cluster, bound: map[string]exchange.Binding{}}
+	if err := awaitNoConsumer(ctx, from, f.queue); err != nil {
+		return err
+	}
 	if err := f.build(ctx); err != nil {
 		return err
 	}
@@ -68,6 +73,25 @@ func (a *attempt) runFederatedExchange(ctx context.Context) error {
 		return err
 	}
 	return from.carry(ctx, a, f.queue)
+}
+
+// awaitNoConsumer returns an error if somebody else reads a federation's queue at another broker.
+// The link's own last consumer may take a moment to go.
+func awaitNoConsumer(ctx context.Context, from side, queue string) error {
+	s, isAbroad := from.(*abroad)
+	for began := time.Now(); isAbroad; pause(ctx, 2*retryMin) {
+		if _, consumers, _ := s.count(queue); consumers == 0 { // the next request repeats an error
+			break
+		}
+		if time.Since(began) > stopGrace || ctx.Err() != nil {
+			return s.sharedError(queue)
+		}
+	}
+	return nil
+}
+
+func (s *abroad) sharedError(queue string) error {
+	return s.explain(fmt.Errorf("the queue '%s' has another consumer, so each would get half of the messages; give each broker a cluster_name of its own", queue))
 }
 
 // funnel is the internal exchange at the upstream.

@@ -71,12 +71,7 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	}
 
 	holder := "link " + a.Name + " " + a.ID
-	if !isStream && s.Store.IsFollowing() {
-		if err := awaitReturns(ctx, q, holder); err != nil {
-			return err
-		}
-	}
-	in := &inbox{a: a, window: 1, arrived: make(chan struct{}, 1), origin: message.Origin{Topic: name}}
+	in := &inbox{a: a, arrived: make(chan struct{}, 1), origin: message.Origin{Topic: name}}
 	h := s.Queues.NewHolder(holder, func(*queue.Queue, *queue.Consumer) { in.fail(errAgain) })
 	a.source = q.Topic()
 	if !isStream {
@@ -86,6 +81,9 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 		in.left = new(a.at.Left)
 	}
 	c, err := q.Consume(ctx, queue.Subscription{Holder: h, Arguments: arguments, Sink: in})
+	if err == nil && !isStream {
+		err = a.awaitTurn(ctx, q, c, holder)
+	}
 	if err == nil {
 		a.noteReady()
 		err = in.serve(ctx, q, c)
@@ -98,6 +96,27 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	}
 	_ = h.Close(closing, queue.Undelivered)
 	return err
+}
+
+// awaitTurn makes a consumer without credit the only one of its link that takes messages. A former
+// leader may not know yet that it is one, and two at once would mix the order up.
+func (a *attempt) awaitTurn(ctx context.Context, q *queue.Queue, c *queue.Consumer, holder string) error {
+	isShovel := a.kind == Shovel // the links of an upstream have no progress of their own
+	for began := time.Now(); isShovel && a.at.Consumer != nil; pause(ctx, 4*retryMin) {
+		if _, isThere := a.b.Store.Get(string(a.at.Consumer)); !isThere {
+			break
+		}
+		if ctx.Err() != nil || time.Since(began) > stuckTime {
+			return cmp.Or(ctx.Err(), errors.New("a former leader still runs the link"))
+		}
+	}
+	if a.b.Store.IsFollowing() {
+		if err := awaitReturns(ctx, q, holder); err != nil {
+			return err
+		}
+	}
+	a.at.Consumer = []byte(c.Key())
+	return a.save(ctx) // of two that have waited, this stops one
 }
 
 // awaitReturns waits until the queue has back what a former leader's link holds, because later
@@ -189,7 +208,7 @@ type inbox struct {
 	parcels   []*parcel
 	bytes     int    // of the parcels
 	reserved  int    // credit that a take has
-	window    int    // the most parcels; it begins at 1, and grows as the target takes them
+	window    int    // the most parcels; it is 0 until the link's turn, and grows as the target takes them
 	left      *int64 // what the link's limit still allows; nil without one
 	err       error
 }

@@ -1,10 +1,10 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -13,7 +13,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
-	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
 const (
@@ -28,29 +27,21 @@ type pumped struct {
 	*abroad
 	a       *attempt
 	parcels map[*pump.Delivery]*parcel // that the target has not finished
-	// isDeclared says that the definition shows the source to be a stream. Otherwise the offsets in
-	// its messages do, which a queue's messages may have brought along from a stream.
+	// isDeclared says that the definition or a Polylog shows the source to be a stream. Otherwise
+	// the offsets in its messages do, which a queue's messages may have brought along from one.
 	isDeclared bool
 	isNew      bool // the shovel has never been a consumer of the stream
 	// These are for watch. isBusy says that a message has come since its last look.
-	isStream, isBusy atomic.Bool
+	isStream, isBusy, isStoring atomic.Bool
+	places                      places
 }
 
 func (s *abroad) carry(ctx context.Context, a *attempt, name string) error {
 	o := &pumped{abroad: s, a: a, parcels: map[*pump.Delivery]*parcel{}}
-	start, hasStart := a.from.consumerArguments.Get(argStreamOffset)
-	o.isDeclared = hasStart || textIn(a.from.arguments, "x-queue-type") == "stream"
-	if in := digest([]byte(a.sourceAddress()), []byte(s.at.vhost), []byte(name), a.from.consumerArguments.Bytes()); a.kind == Shovel {
-		if a.at.In != in || a.isNoStream {
-			a.at.In, a.at.Offsets, a.at.Began = in, nil, 0
-		}
-		if a.hasOneLog && len(a.at.Offsets) > 1 {
-			a.at.Offsets = []int64{slices.Max(a.at.Offsets)}
-		}
-		a.isStream = o.isDeclared || len(a.at.Offsets) > 0
-		if word, _ := start.Text(); o.isDeclared && a.at.Began == 0 && (!hasStart || string(word) == "next") {
-			a.at.Began, o.isNew = a.b.Now().Unix(), true
-		}
+	if a.kind != Shovel || a.from.queue == "" {
+		a.at.Began = 0 // an earlier definition may have read a stream
+	} else if err := o.findStart(name); err != nil {
+		return err
 	}
 	if err := a.begin(ctx, func() (int64, error) {
 		messages, _, err := o.count(name)
@@ -59,9 +50,9 @@ func (s *abroad) carry(ctx context.Context, a *attempt, name string) error {
 		return err
 	}
 	o.isStream.Store(a.isStream)
-	watching, stop := context.WithCancel(ctx)
+	pumping, stop := context.WithCancel(ctx)
 	defer stop()
-	a.beside(watching, func(ctx context.Context) error { return o.watch(ctx, name) })
+	a.beside(pumping, func(ctx context.Context) error { return o.watch(ctx, name, stop) })
 	p := &pump.Pump{
 		Owner: o, To: o, Refused: a.refused, Tag: "polylog-link", Arguments: o.arguments, Prefetch: a.window(),
 		From: pump.Queue{Name: name, IsQuorum: true, CountsReturns: true}, // AMQP does not tell, so it may be one
@@ -69,11 +60,18 @@ func (s *abroad) carry(ctx context.Context, a *attempt, name string) error {
 	if a.at.Of != "" {
 		p.Prefetch = int(min(int64(p.Prefetch), a.at.Left))
 	}
-	err := p.Run(ctx, a.grace)
+	err := p.Run(pumping, a.grace)
 	a.refused = p.Refused
+	if o.places.rewind(&a.at) {
+		a.b.Log.Warnf("%s does not find its last message in the stream, which may have been declared again, and goes on at the first one", a.link)
+		return cmp.Or(a.save(a.grace), errAgain)
+	}
+	if err == nil && ctx.Err() == nil { // the missing message has come after all
+		return errAgain
+	}
 	if codeOf(err) == wire.PreconditionFailed && strings.Contains(err.Error(), argStreamOffset) {
-		switch { // a message's own headers have misled the link
-		case a.isStream && !o.isDeclared:
+		switch { // the link has guessed, or a message's own headers have misled it
+		case (a.isStream || a.at.Began != 0) && !o.isDeclared:
 			a.isNoStream = true
 			return errAgain
 		case len(a.at.Offsets) > 1 && strings.HasSuffix(err.Error(), "0 to 0"):
@@ -87,8 +85,8 @@ func (s *abroad) carry(ctx context.Context, a *attempt, name string) error {
 	return s.explain(err)
 }
 
-func (o *pumped) count(queue string) (messages, consumers int64, err error) {
-	ok, err := ask[*wire.QueueDeclareOk](o.abroad, &wire.QueueDeclare{Queue: []byte(queue), Passive: true})
+func (s *abroad) count(queue string) (messages, consumers int64, err error) {
+	ok, err := ask[*wire.QueueDeclareOk](s, &wire.QueueDeclare{Queue: []byte(queue), Passive: true})
 	if err != nil {
 		return 0, 0, err
 	}
@@ -96,21 +94,30 @@ func (o *pumped) count(queue string) (messages, consumers int64, err error) {
 }
 
 // watch follows the backlog. It also ends an attempt whose queue was deleted without a word to its
-// consumer, which would otherwise wait for ever.
-func (o *pumped) watch(ctx context.Context, queue string) error {
-	for unread := 0; ctx.Err() == nil; pause(ctx, countEvery) {
+// consumer, which would otherwise wait for ever, and stops one whose stream ends before its place.
+func (o *pumped) watch(ctx context.Context, queue string, stop func()) error {
+	for unread, shared := 0, 0; ctx.Err() == nil; pause(ctx, countEvery) {
 		messages, consumers, err := o.count(queue)
 		if codeOf(err) == wire.NotFound {
 			return err
 		} else if err != nil { // the link works without the figures
 			return nil
 		}
+		isBusy := o.isBusy.Swap(false) || o.isStoring.Load()
 		if o.isStream.Load() { // its length is no backlog, and RabbitMQ counts no readers of it
+			if o.places.isBeyond(messages, isBusy) {
+				stop()
+			}
 			continue
 		}
 		o.a.noteBacklog(&messages)
+		if shared++; consumers < 2 || o.a.kind != FederatedExchange {
+			shared = 0
+		} else if shared > 1 {
+			return o.sharedError(queue)
+		}
 		unread++
-		if consumers > 0 || messages == 0 || o.isBusy.Swap(false) {
+		if consumers > 0 || messages == 0 || isBusy {
 			unread = 0
 		} else if unread > 2 {
 			return errors.New("the source queue has lost the link's consumer")
@@ -119,51 +126,25 @@ func (o *pumped) watch(ctx context.Context, queue string) error {
 	return nil
 }
 
-// arguments returns those of the next consumer. Another Polylog gets an offset for each partition,
-// and reads those that the table leaves out from their beginning.
-func (o *pumped) arguments() message.Table {
-	at, arguments := &o.a.at, o.a.from.consumerArguments
-	if !o.a.isStream {
-		return arguments
-	}
-	if at.Began != 0 && !o.isNew { // the stream's end has moved since
-		arguments = withStart(arguments, func(b *message.TableBuilder) { b.Timestamp(argStreamOffset, uint64(at.Began)) })
-	}
-	switch o.isNew = false; {
-	case len(at.Offsets) == 0:
-		return arguments
-	case o.isPolylog:
-		return withOffsets(arguments, at.Offsets)
-	}
-	return withStart(arguments, func(b *message.TableBuilder) { b.Int64(argStreamOffset, at.Offsets[0]) })
-}
-
-// pin stores where a partition begins, so that the next consumer gets a refused message again.
-func (o *pumped) pin(parcels []*parcel) error {
-	at, isNew := &o.a.at, false
-	for _, p := range parcels {
-		for p.offset >= 0 && len(at.Offsets) <= p.partition {
-			at.Offsets = append(at.Offsets, -1)
-		}
-		if p.offset >= 0 && at.Offsets[p.partition] < 0 {
-			at.Offsets[p.partition], isNew = p.offset, true
-		}
-	}
-	if !isNew {
-		return nil
-	}
-	return o.a.commit(o.a.grace, nil, new(publish.Gathering), publish.Plan{})
-}
-
 // Store implements pump.Target.
-func (o *pumped) Store(_ context.Context, messages []*pump.Delivery) (isOpen bool, err error) {
-	parcels := make([]*parcel, len(messages))
-	for i, m := range messages {
-		if parcels[i] = o.parcels[m]; parcels[i] == nil {
-			parcels[i] = o.parcelOf(m)
+func (o *pumped) Store(_ context.Context, batch []*pump.Delivery) (isOpen bool, err error) {
+	o.isBusy.Store(true)
+	o.isStoring.Store(true)
+	defer o.isStoring.Store(false)
+	var parcels []*parcel
+	var messages []*pump.Delivery
+	for _, m := range batch {
+		p := o.parcels[m]
+		if p == nil {
+			p = o.parcelOf(m)
+			if m.IsStored, err = o.places.check(p); err != nil {
+				return false, pump.Fatal{Err: err}
+			}
+		}
+		if !m.IsStored {
+			parcels, messages = append(parcels, p), append(messages, m)
 		}
 	}
-	o.isBusy.Store(true)
 	err = o.pin(parcels)
 	for n := 0; len(parcels) > 0 && err == nil; parcels, messages = parcels[n:], messages[n:] {
 		n, err = o.a.store(parcels)
@@ -187,7 +168,7 @@ func (o *pumped) parcelOf(m *pump.Delivery) *parcel {
 		Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: message.WithoutSections(m.Properties), Body: m.Body, Addressed: true,
 	}}
 	// Polylog also shows offsets to a consumer that takes from a topic, and must go on taking.
-	if a.kind != Shovel || a.isNoStream || o.isPolylog && !o.isDeclared {
+	if a.kind != Shovel || a.from.queue == "" || a.isNoStream || o.isPolylog && !o.isDeclared {
 		return p
 	}
 	var props message.Properties
@@ -204,6 +185,8 @@ func (o *pumped) parcelOf(m *pump.Delivery) *parcel {
 		p.offset, a.isStream = offset, true
 		o.isStream.Store(true)
 		a.noteBacklog(nil)
+	} else if !a.isStream {
+		a.at.IsQueue, a.at.Began = true, 0
 	}
 	return p
 }

@@ -4,11 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
@@ -27,19 +25,10 @@ type run struct {
 	isNoStream  bool      // the remote source has refused an offset
 	hasOneLog   bool      // it has refused offsets for several partitions
 	pace        pace      // of a remote target
-
-	unwanted []exchange.Binding // of a shovel's own queue, from its earlier definitions
-}
-
-// takeOver notes the binding that the last definition has made, if it is not this one's.
-func (r *run) takeOver(old *run) {
-	if r.kind == Shovel && r.owns() != "" && r.owns() == old.owns() {
-		r.unwanted = slices.DeleteFunc(append(old.unwanted, old.ownBinding()), func(b exchange.Binding) bool { return b.Equals(r.ownBinding()) })
-	}
 }
 
 // start replaces a run, which may be nil.
-func (r *Runner) start(ctx context.Context, l *link, old *run, owned map[string][]string) *run {
+func (r *Runner) start(ctx context.Context, l *link, old *run) *run {
 	next := &run{link: l, meter: new(meter), runner: r, b: r.b, ended: make(chan struct{})}
 	if old != nil && old.ID == l.ID {
 		next.meter = old.meter
@@ -53,10 +42,9 @@ func (r *Runner) start(ctx context.Context, l *link, old *run, owned map[string]
 		defer close(next.ended)
 		if old != nil {
 			<-old.ended
-			next.takeOver(old)
 		}
 		if old != nil && l.err == nil { // a wrong definition is yet to be corrected
-			old.cleanUp(ctx, owned, old.ID == l.ID)
+			old.cleanUp(ctx, old.ID == l.ID)
 		}
 		next.reset()
 		if l.isActive() {
@@ -104,97 +92,6 @@ func (r *run) finish(ctx context.Context) error {
 		return err
 	}
 	return nil
-}
-
-// owns names what a link makes for itself, or returns "". Several links may own one
-// upstream's queue.
-func (l *link) owns() string {
-	switch {
-	case l.err != nil || l.ID == "":
-		return ""
-	case l.kind == Bridge:
-		return l.sessionID()
-	case l.kind == Shovel && l.from.queue == "":
-		return l.from.uris[0].vhost + "\x00" + l.ownQueue()
-	case l.kind == FederatedExchange:
-		return l.from.uris[0].vhost + "\x00" + l.upstreamQueue("", l.from.uris[0].vhost)
-	}
-	return ""
-}
-
-func (l *link) sourceAddress() string {
-	if len(l.from.uris) == 0 {
-		return ""
-	}
-	return l.from.uris[0].address
-}
-
-// cleanUp waits until a run has stopped, and deletes what it has made for itself. owned has the
-// addresses of what the present links own. Another address may still be the same broker.
-func (r *run) cleanUp(ctx context.Context, owned map[string][]string, isEdit bool) {
-	<-r.ended
-	addresses, isInUse := owned[r.owns()]
-	// The queue of a federation that has not run here may be that of the broker that it came from.
-	if r.owns() == "" || r.keepsUpstream || r.kind == FederatedExchange && (r.IsImported || r.raw == nil) {
-		return
-	}
-	if isInUse {
-		if r.kind != Bridge && !slices.Contains(addresses, r.sourceAddress()) {
-			r.b.Log.Warnf("%s leaves its queue %q at %q, where it goes on collecting messages; delete it unless that is the same broker as one of %q",
-				r.link, r.queueIn(r.from.uris[0].vhost), r.sourceAddress(), addresses)
-		}
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	l := *r.link
-	// What is the link's own goes also when its creator has gone. The name of a federation's queue
-	// does not show that the link has made it, so here that needs the creator's rights.
-	if l.kind != FederatedExchange || !slices.ContainsFunc(l.from.uris, r.runner.isLocal) {
-		l.Creator = nil
-	}
-	err := (&run{link: &l, meter: r.meter, runner: r.runner, b: r.b}).try(ctx, func(a *attempt, ctx context.Context) error {
-		if a.kind == Bridge {
-			return a.endSessions(ctx)
-		}
-		from, err := a.reach(ctx, a.from.uris)
-		if err != nil {
-			return err
-		}
-		if isEdit {
-			r.retire(ctx, from)
-			return nil
-		}
-		return from.deleteQueue(ctx, r.queueIn(from.uri().vhost), false) // a funnel goes with it
-	})
-	if err != nil && !errors.As(err, new(unlistedError)) {
-		r.b.Log.Warnf("%s is gone, and may have left a queue or session at its source that goes on collecting messages: %q", r.link, err)
-	}
-}
-
-// queueIn returns the queue that a shovel or a federated exchange makes in a vhost of its source.
-func (r *run) queueIn(vhost string) string {
-	if r.kind == Shovel {
-		return r.ownQueue()
-	}
-	return r.upstreamQueue(r.clusterName(), vhost)
-}
-
-// retire unbinds the queue of a former definition, and deletes it only if it is empty. Nobody who
-// edits a link expects to lose its backlog.
-func (r *run) retire(ctx context.Context, from side) {
-	name := r.queueIn(from.uri().vhost)
-	var unbound error
-	if r.kind == Shovel {
-		for _, b := range append(r.unwanted, r.ownBinding()) {
-			unbound = errors.Join(unbound, from.unbind(ctx, b))
-		}
-	} else {
-		unbound = errors.Join(from.deleteExchange(ctx, name+" A"), from.deleteExchange(ctx, name+" B"))
-	}
-	if err := from.deleteQueue(ctx, name, true); err != nil {
-		r.b.Log.Warnf("%s has another source now, and leaves its queue %q in %s; move its messages, and delete it: %q", r.link, name, placeOf(from), errors.Join(err, unbound))
-	}
 }
 
 func (r *run) share() int { return r.runner.share() }

@@ -20,7 +20,8 @@ const (
 	// at the bindings and consumers that federation follows.
 	lookStep, federationStep = time.Second, 200 * time.Millisecond
 	// The links hold at most one of so many parts of limits.memory, and each between two bounds.
-	memoryParts, shareMin, shareMax = 8, 64 << 10, 8 << 20
+	// Storing makes about three more copies of a batch, so they cost an eighth.
+	memoryParts, shareMin, shareMax = 32, 64 << 10, 8 << 20
 )
 
 // Options configure a Runner.
@@ -46,8 +47,9 @@ type Runner struct {
 	moved, kept atomic.Int64
 
 	mu     sync.Mutex
-	runs   map[string]*run // by the link's id; also those that are paused
-	looked chan struct{}   // is closed and replaced at each federationStep
+	runs   map[string]*run    // by the link's id; also those that are paused
+	owned  map[string][]*link // by what they own; nil unless this node leads
+	looked chan struct{}      // is closed and replaced at each federationStep
 }
 
 // NewRunner returns a Runner that does nothing until Run is called.
@@ -153,20 +155,23 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 			wanted = append(wanted, linksOf(r.b, vhost)...)
 		}
 	}
-	active, owned := int64(0), map[string][]string{}
+	active, owned := int64(0), map[string][]*link{}
 	for _, l := range wanted {
 		if l.isActive() {
 			active++
 		}
 		if name := l.owns(); name != "" {
-			owned[name] = append(owned[name], l.sourceAddress())
+			owned[name] = append(owned[name], l)
 		}
 	}
 	r.active.Store(active)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	former := r.runs
-	r.runs = map[string]*run{}
+	r.runs, r.owned = map[string]*run{}, nil
+	if leads {
+		r.owned = owned
+	}
 	for _, l := range wanted {
 		id := l.id()
 		if r.runs[id] != nil { // a set names an upstream twice
@@ -177,15 +182,22 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 		if old != nil && bytes.Equal(old.raw, l.raw) && bytes.Equal(old.Value, l.Value) {
 			r.runs[id] = old
 		} else {
-			r.runs[id] = r.start(ctx, l, old, owned)
+			r.runs[id] = r.start(ctx, l, old)
 		}
 	}
 	for _, old := range former {
 		old.stop()
 		if leads {
-			r.running.Go(func() { old.cleanUp(ctx, owned, false) })
+			r.running.Go(func() { old.cleanUp(ctx, false) })
 		}
 	}
+}
+
+// ownersOf returns the present links that own something.
+func (r *Runner) ownersOf(name string) (owners []*link, leads bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.owned[name], r.owned != nil
 }
 
 // vhosts returns those with links that were started, and removes the keys of links that have gone.

@@ -103,15 +103,35 @@ func (l *link) ownBinding() exchange.Binding {
 	return exchange.Binding{Source: *l.from.exchange, Destination: l.ownQueue(), Key: orEmpty(l.from.key)}
 }
 
+// formerBindings returns those that earlier definitions may have given the shovel's own queue.
+func (a *attempt) formerBindings() (all []exchange.Binding) {
+	for _, made := range a.at.Bound {
+		if b := (exchange.Binding{Source: made[0], Destination: a.ownQueue(), Key: made[1]}); !b.Equals(a.ownBinding()) {
+			all = append(all, b)
+		}
+	}
+	return all
+}
+
 // collect binds the shovel's own queue, and keeps it bound. A new binding comes before the old one
 // goes, so a change of the key loses nothing.
 func (a *attempt) collect(ctx context.Context, from side) error {
 	if err := ensureQueue(ctx, from, a.ownQueue(), a.from.arguments, false); err != nil {
 		return err
 	}
+	own := [2]string{*a.from.exchange, orEmpty(a.from.key)}
+	if a.unwanted = a.formerBindings(); !slices.Contains(a.at.Bound, own) {
+		a.at.Bound = append(a.at.Bound, own)
+	}
+	if err := a.save(ctx); err != nil { // AMQP cannot list bindings, so a later leader must know it
+		return err
+	}
 	isDraining, err := a.bindOwn(ctx, from)
 	if err != nil {
 		return err
+	}
+	if len(a.unwanted) == 0 {
+		a.at.Bound = [][2]string{own}
 	}
 	a.beside(ctx, func(ctx context.Context) error {
 		return a.keepBound(ctx, from, func() (err error) {
@@ -142,7 +162,9 @@ func (a *attempt) bindOwn(ctx context.Context, from side) (isDraining bool, err 
 		return true, nil
 	}
 	for _, b := range a.unwanted {
-		if err := from.unbind(ctx, b); err != nil {
+		if err := from.unbind(ctx, b); ctx.Err() != nil {
+			return false, ctx.Err()
+		} else if err != nil {
 			a.b.Log.Warnf("%s keeps its former binding to %q with the key %q: %q", a.link, b.Source, b.Key, err)
 		}
 	}

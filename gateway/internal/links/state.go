@@ -216,12 +216,20 @@ type progress struct {
 	// begins. In names the stream and the consumer's arguments, without which they mean nothing.
 	Offsets []int64 `json:"offsets,omitempty"`
 	In      string  `json:"in,omitempty"`
+	// Marks has for each partition of a remote stream a checksum of the last message, or 0.
+	Marks []uint32 `json:"marks,omitempty"`
+	// IsQueue says that a remote source has shown to be no stream.
+	IsQueue bool `json:"queue,omitempty"`
 	// Began is when the shovel first read a remote stream from its end, in Unix seconds.
 	Began int64 `json:"began,omitempty"`
 	// Left is how many messages the shovel moves before it deletes itself. It holds only for the
 	// value of the parameter that has the digest Of.
 	Left int64  `json:"left,omitempty"`
 	Of   string `json:"of,omitempty"`
+	// Bound has the exchange and the key of each binding that the shovel's own queue may have.
+	Bound [][2]string `json:"bound,omitempty"`
+	// Consumer is the key of the last consumer that has taken from a local queue.
+	Consumer []byte `json:"consumer,omitempty"`
 }
 
 func readProgress(store *logstore.Store, p policy.Parameter) (at progress, raw []byte) {

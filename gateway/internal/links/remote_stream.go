@@ -1,0 +1,202 @@
+package links
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// AMQP tells neither whether a queue is a stream, nor whether a stream is still the same one. This
+// file finds both out, so that a shovel keeps its place in a remote stream.
+
+// findStart prepares the progress. A source that may be a stream gets a time to go on at, until
+// its first message has come.
+func (o *pumped) findStart(queue string) (err error) {
+	a, at := o.a, &o.a.at
+	start, hasStart := a.from.consumerArguments.Get(argStreamOffset)
+	if o.isDeclared = hasStart || textIn(a.from.arguments, "x-queue-type") == "stream"; !o.isDeclared && o.isPolylog {
+		if o.isDeclared, err = o.isStreamAtPolylog(queue); err != nil {
+			return err
+		}
+	}
+	in := digest([]byte(a.sourceAddress()), []byte(o.at.vhost), []byte(queue), a.from.consumerArguments.Bytes())
+	if isQueue := !o.isDeclared && (a.isNoStream || o.isPolylog); at.In != in || isQueue {
+		at.In, at.Offsets, at.Marks, at.Began, at.IsQueue = in, nil, nil, 0, isQueue
+	}
+	if a.hasOneLog && len(at.Offsets) > 1 {
+		at.Offsets, at.Marks = []int64{slices.Max(at.Offsets)}, nil
+	}
+	a.isStream = o.isDeclared || len(at.Offsets) > 0
+	if word, _ := start.Text(); (o.isDeclared || !at.IsQueue) && at.Began == 0 && (!hasStart || string(word) == "next") {
+		at.Began, o.isNew = a.b.Now().Unix(), true
+	}
+	return nil
+}
+
+// isStreamAtPolylog asks for a consumer that a stream refuses for one argument, and anything else
+// for another. A start cannot just be tried, because it would turn a topic's consumer into
+// a reader.
+func (s *abroad) isStreamAtPolylog(queue string) (bool, error) {
+	const ofStreams, ofQueues = "x-stream-filter", "x-priority"
+	ch, err := s.anchor.Sibling()
+	if err != nil {
+		return false, s.explain(err)
+	}
+	defer ch.Drop()
+	var b message.TableBuilder
+	b.Bool(ofStreams, true)
+	b.Bool(ofQueues, true)
+	arguments, _ := b.Table() // it is well formed
+	if _, err = remote.Call[*wire.BasicQosOk](ch, &wire.BasicQos{PrefetchCount: 1}); err == nil {
+		_, err = remote.Call[*wire.BasicConsumeOk](ch, &wire.BasicConsume{Queue: []byte(queue), Arguments: arguments.Bytes()})
+	}
+	if codeOf(err) == wire.PreconditionFailed {
+		return strings.Contains(err.Error(), "'"+ofStreams+"'"), nil
+	}
+	return false, s.explain(err)
+}
+
+// arguments returns those of the next consumer. Another Polylog gets an offset for each partition,
+// and reads those that the table leaves out from their beginning.
+func (o *pumped) arguments() message.Table {
+	at, arguments := &o.a.at, o.a.from.consumerArguments
+	if at.Began != 0 && !o.isNew { // the stream's end has moved since
+		arguments = withStart(arguments, func(b *message.TableBuilder) { b.Timestamp(argStreamOffset, uint64(at.Began)) })
+	}
+	if o.isNew = false; !o.a.isStream || len(at.Offsets) == 0 {
+		return arguments
+	}
+	offsets := o.places.expect(at)
+	if o.isPolylog {
+		return withOffsets(arguments, offsets)
+	}
+	return withStart(arguments, func(b *message.TableBuilder) { b.Int64(argStreamOffset, offsets[0]) })
+}
+
+// pin stores where a partition begins, so that the next consumer gets a refused message again.
+func (o *pumped) pin(parcels []*parcel) error {
+	at, isNew := &o.a.at, false
+	for _, p := range parcels {
+		for p.offset >= 0 && len(at.Offsets) <= p.partition {
+			at.Offsets = append(at.Offsets, -1)
+		}
+		if p.offset >= 0 && at.Offsets[p.partition] < 0 {
+			at.Offsets[p.partition], isNew = p.offset, true
+		}
+	}
+	if !isNew {
+		return nil
+	}
+	return o.a.save(o.a.grace)
+}
+
+// markOf returns a checksum of what all deliveries of a message have in common. It is not 0.
+func markOf(p *parcel) uint32 {
+	var props message.Properties
+	_ = props.Parse(p.in.Properties) // the parcel has its offset from them
+	rest := binary.BigEndian.AppendUint64(slices.Concat(p.in.RoutingKey, props.MessageID), uint64(props.Timestamp))
+	return crc32.Update(crc32.ChecksumIEEE(p.in.Body), crc32.IEEETable, rest) | 1
+}
+
+// marksAfter returns the marks for offsets that have passed some parcels.
+func marksAfter(at progress, parcels []*parcel) []uint32 {
+	marks := make([]uint32, len(at.Offsets))
+	copy(marks, at.Marks)
+	for _, p := range parcels {
+		if p.offset >= 0 && p.offset+1 == at.Offsets[p.partition] {
+			marks[p.partition] = markOf(p)
+		}
+	}
+	return marks
+}
+
+// places checks that a stream is the one in which the offsets were taken. Each consumer begins with
+// the last message that was carried. If another one comes in its place, or none, the offset means
+// nothing any more. Reading from the first message is right also if retention has removed them all.
+type places struct {
+	mu       sync.Mutex
+	expected map[int]place // by the partitions that have had no delivery yet
+	length   int64         // of the stream, if nothing was removed
+	silent   int           // looks without a delivery
+	isOther  bool          // a message has shown the stream to be another
+}
+
+type place struct {
+	offset int64
+	mark   uint32 // 0: the message was not carried yet
+}
+
+// silentLooks is after how many looks an expected message counts as missing.
+const silentLooks = 3
+
+// expect returns the offsets for a new consumer.
+func (ps *places) expect(at *progress) []int64 {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.expected, ps.length, ps.silent = map[int]place{}, 0, 0
+	offsets := slices.Clone(at.Offsets)
+	for i, next := range at.Offsets {
+		if next <= 0 {
+			continue
+		}
+		want := place{offset: next}
+		if i < len(at.Marks) && at.Marks[i] != 0 {
+			want = place{next - 1, at.Marks[i]}
+		}
+		ps.expected[i], offsets[i], ps.length = want, want.offset, ps.length+want.offset+1
+	}
+	return offsets
+}
+
+// check reports whether a delivery was carried before. Its error says that rewind has work.
+func (ps *places) check(p *parcel) (wasCarried bool, err error) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	want, is := ps.expected[p.partition]
+	if !is || p.offset < 0 {
+		return false, nil
+	}
+	delete(ps.expected, p.partition)
+	wasCarried = p.offset == want.offset && want.mark != 0
+	if p.offset < want.offset || wasCarried && markOf(p) != want.mark {
+		ps.isOther = true
+		return false, errAgain
+	}
+	return wasCarried, nil
+}
+
+// isBeyond notes a look at the stream, and reports whether an expected message is missing. A stream
+// that is long enough is only slow.
+func (ps *places) isBeyond(length int64, isBusy bool) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if ps.silent++; isBusy || len(ps.expected) == 0 || length >= ps.length {
+		ps.silent = 0
+	}
+	return ps.silent >= silentLooks
+}
+
+// rewind sets the offsets that mean nothing to 0, and reports whether there are any.
+func (ps *places) rewind(at *progress) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if ps.isOther {
+		at.Offsets, at.Marks = []int64{0}, nil
+		return true
+	}
+	if ps.silent < silentLooks {
+		return false
+	}
+	for i := range ps.expected {
+		if at.Offsets[i] = 0; i < len(at.Marks) {
+			at.Marks[i] = 0
+		}
+	}
+	return len(ps.expected) > 0
+}
