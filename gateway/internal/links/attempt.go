@@ -283,7 +283,8 @@ func (a *attempt) commit(ctx context.Context, parcels []*parcel, g *publish.Gath
 
 // progressAfter returns nil for raw if there is nothing new to store.
 func (a *attempt) progressAfter(parcels []*parcel) (at progress, raw []byte) {
-	if at = a.at; a.kind != Shovel {
+	at = a.at
+	if a.kind != Shovel {
 		return at, nil
 	}
 	if at.Of != "" {

@@ -53,7 +53,8 @@ func (r *run) cleanUp(ctx context.Context, isEdit bool) {
 	r.b.Log.Warnf("%s is gone, and may have left a queue or session at its source that goes on collecting messages; this node tries again for a day: %q", r.link, err)
 	r.runner.running.Go(func() {
 		for began, wait := time.Now(), defaultDelay; err != nil && time.Since(began) < cleanUpTime; wait = min(2*wait, cleanUpPause) {
-			if pause(ctx, wait); ctx.Err() != nil {
+			pause(ctx, wait)
+			if ctx.Err() != nil {
 				return
 			}
 			err = r.tryCleanUp(ctx, isEdit)

@@ -111,7 +111,8 @@ func (o *pumped) watch(ctx context.Context, queue string, stop func()) error {
 			continue
 		}
 		o.a.noteBacklog(&messages)
-		if shared++; consumers < 2 || o.a.kind != FederatedExchange {
+		shared++
+		if consumers < 2 || o.a.kind != FederatedExchange {
 			shared = 0
 		} else if shared > 1 {
 			return o.sharedError(queue)

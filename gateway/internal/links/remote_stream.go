@@ -69,7 +69,8 @@ func (o *pumped) arguments() message.Table {
 	if at.Began != 0 && !o.isNew { // the stream's end has moved since
 		arguments = withStart(arguments, func(b *message.TableBuilder) { b.Timestamp(argStreamOffset, uint64(at.Began)) })
 	}
-	if o.isNew = false; !o.a.isStream || len(at.Offsets) == 0 {
+	o.isNew = false
+	if !o.a.isStream || len(at.Offsets) == 0 {
 		return arguments
 	}
 	offsets := o.places.expect(at)
@@ -176,7 +177,8 @@ func (ps *places) check(p *parcel) (wasCarried bool, err error) {
 func (ps *places) isBeyond(length int64, isBusy bool) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if ps.silent++; isBusy || len(ps.expected) == 0 || length >= ps.length {
+	ps.silent++
+	if isBusy || len(ps.expected) == 0 || length >= ps.length {
 		ps.silent = 0
 	}
 	return ps.silent >= silentLooks
@@ -194,7 +196,8 @@ func (ps *places) rewind(at *progress) bool {
 		return false
 	}
 	for i := range ps.expected {
-		if at.Offsets[i] = 0; i < len(at.Marks) {
+		at.Offsets[i] = 0
+		if i < len(at.Marks) {
 			at.Marks[i] = 0
 		}
 	}

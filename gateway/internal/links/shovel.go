@@ -120,7 +120,8 @@ func (a *attempt) collect(ctx context.Context, from side) error {
 		return err
 	}
 	own := [2]string{*a.from.exchange, orEmpty(a.from.key)}
-	if a.unwanted = a.formerBindings(); !slices.Contains(a.at.Bound, own) {
+	a.unwanted = a.formerBindings()
+	if !slices.Contains(a.at.Bound, own) {
 		a.at.Bound = append(a.at.Bound, own)
 	}
 	if err := a.save(ctx); err != nil { // AMQP cannot list bindings, so a later leader must know it
