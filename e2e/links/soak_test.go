@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -34,6 +35,16 @@ func TestSoakLinksToRabbitMQ(t *testing.T) {
 	playScenes(t, there.amqp, there.http)
 	t.Run("exchanges both ways", func(t *testing.T) { federateBothWays(t, start(t, there.amqp), there.within(t)) })
 	t.Run("same definition", func(t *testing.T) { compareShovels(t, start(t), there.within(t)) })
+	t.Run("twin", func(t *testing.T) { aTwinWaits(t, there.within(t)) })
+	t.Run("stream declared again", func(t *testing.T) { aStreamIsFollowed(t, there.within(t)) })
+	t.Run("idle queue", func(t *testing.T) { // the link tries a start, which only a stream takes
+		here, there := start(t, there.amqp), there.within(t)
+		here.put("shovel", "s", `"src-uri":%q,"src-queue":"idle","dest-uri":"amqp://","dest-queue":"in"`, there.uri())
+		here.awaitLinks(running)
+		must(t, here.b.Restart())
+		there.send("idle", "one")
+		here.take("in", "one")
+	})
 	t.Run("stream without an offset", func(t *testing.T) {
 		here, there := start(t, there.amqp), there.within(t)
 		there.declare("plain", amqp.Table{"x-queue-type": "stream"})
@@ -232,9 +243,46 @@ func TestSoakNothingIsLostWhenAnySideIsKilled(t *testing.T) {
 	t.Logf("the remote links have repeated %d messages, and the bridge %d", s.drain("far-out", n), other.drain("bridged", n))
 }
 
+// Mosquitto saves its sessions only now and then, so a kill may lose what it has confirmed. The
+// bridge's part is that Mosquitto has had each message, which its log shows.
+func TestSoakNothingIsLostWhenMosquittoIsKilled(t *testing.T) {
+	seed.Soak(t)
+	const n, kills = 6000, 3
+	log := filepath.Join(t.TempDir(), "log")
+	peer, err := harness.LaunchMosquitto("log_type debug", "log_dest file "+log)
+	must(t, err)
+	t.Cleanup(func() { must(t, peer.Close()) })
+	here := start(t, peer.Address)
+	here.put("bridge", "up", `"uri":"mqtt://%s","reconnect-delay":1,"topics":[{"filter":"s/#"}]`, peer.Address)
+	here.awaitLinks(running)
+	ch := here.channel()
+	for i := range n {
+		must(t, ch.Publish("amq.topic", fmt.Sprint("s.", i), false, false, amqp.Publishing{DeliveryMode: 2}))
+		if i%(n/kills) == n/kills/2 {
+			must(t, peer.Kill())
+			must(t, peer.Begin())
+			here.awaitLinks(running)
+		}
+	}
+	received := regexp.MustCompile(`Received PUBLISH .*'s/(\d+)'`)
+	must(t, harness.Await(longPatience, "the messages", func() error {
+		lines, err := os.ReadFile(log)
+		l := ledger{t: t}
+		for _, match := range received.FindAllSubmatch(lines, -1) {
+			l.note(match[1])
+		}
+		if err != nil || l.next < n {
+			return fmt.Errorf("there are %d (%v)", l.next, err)
+		}
+		t.Logf("the bridge has repeated %d messages", l.again)
+		return nil
+	}))
+}
+
+// The peak is that of a process that only carries the backlog, with the pages of its program.
 func TestSoakABacklogBeyondTheMemoryCrosses(t *testing.T) {
 	seed.Soak(t)
-	const memory, size = 512 << 20, 64 << 10
+	const memory, size = 128 << 20, 64 << 10 // the broker itself may take 100 MiB
 	const n = 10 * memory / size
 	env := []string{fmt.Sprint("POLYLOG_LIMITS_MEMORY=", memory)}
 	there := siteOf(t, harness.Start(t, harness.Options{Alone: true, Env: env}))
@@ -242,16 +290,63 @@ func TestSoakABacklogBeyondTheMemoryCrosses(t *testing.T) {
 	here.declare("a", nil)
 	here.declare("d", nil)
 	here.fill("", "a", n, size)
+	must(t, here.b.Restart())
+	here.conn = nil
 	here.shovel("1", `"src-queue":"a","dest-queue":"b"`)
 	here.put("shovel", "2", `"src-uri":"amqp://","src-queue":"b","dest-uri":%q,"dest-queue":"c"`, there.uri())
 	here.put("shovel", "3", `"src-uri":%q,"src-queue":"c","dest-uri":"amqp://","dest-queue":"d"`, there.uri())
+	here.awaitLength("d", n)
+	usage, err := here.b.Usage()
+	must(t, err)
+	if t.Logf("the peak is %d MiB", usage.Peak>>20); usage.Peak > memory {
+		t.Errorf("the broker has taken %d bytes", usage.Peak)
+	}
 	if again := here.drain("d", n); again > 0 {
 		t.Errorf("%d messages came again", again)
 	}
-	usage, err := here.b.Usage()
-	must(t, err)
-	if t.Logf("%+v", usage); usage.Peak > memory {
-		t.Errorf("the broker has taken %d bytes", usage.Peak)
+}
+
+func (s *site) awaitLength(queue string, n int) {
+	ch := s.channel()
+	must(s.t, harness.Await(2*longPatience, "the shovel", func() error {
+		if got := client.Ready(s.t, ch, queue); got < n {
+			return fmt.Errorf("it has moved %d", got)
+		}
+		return nil
+	}))
+}
+
+// Two brokers have the same queues, and one has links on them. Half of those are remote.
+func TestSoakIdleLinksCostNoProcessorTime(t *testing.T) {
+	seed.Soak(t)
+	const n, span = 100, 20 * time.Second
+	there := start(t)
+	sites := []*site{start(t), start(t, there.amqp)}
+	for _, s := range sites {
+		ch := s.channel()
+		for i := range n {
+			client.Declare(t, ch, fmt.Sprint("q", i), nil)
+		}
+	}
+	for i := range n {
+		uris := [][2]string{{"amqp://", "amqp://"}, {"amqp://", "amqp://"}, {"amqp://", there.uri()}, {there.uri(), "amqp://"}}[i%4]
+		sites[1].put("shovel", fmt.Sprint(i), `"src-uri":%q,"src-queue":"q%d","dest-uri":%q,"dest-exchange":"amq.fanout"`, uris[0], i, uris[1])
+	}
+	sites[1].awaitCount(running, n)
+	read := func() (used [2]time.Duration) {
+		for i, s := range sites {
+			usage, err := s.b.Usage()
+			must(t, err)
+			used[i] = usage.Processor
+		}
+		return used
+	}
+	before := read()
+	time.Sleep(span) // is what is measured
+	after := read()
+	without, with := after[0]-before[0], after[1]-before[1]
+	if t.Logf("in %v: %v without links, %v with them", span, without, with); with-without > span/100 {
+		t.Error("the links take more than a hundredth of a core")
 	}
 }
 
@@ -295,14 +390,9 @@ func TestSoakRatesBesideRabbitMQ(t *testing.T) {
 		s.declare(in, nil)
 		target.declare(out, nil)
 		s.fill("", in, n, 1024)
-		began, ch := time.Now(), target.channel()
+		began := time.Now()
 		s.put("shovel", in, `"src-uri":"amqp://","src-queue":%q,"dest-uri":%q,"dest-queue":%q`, in, uri, out)
-		must(t, harness.Await(longPatience, "the shovel", func() error {
-			if got := client.Ready(t, ch, out); got < n {
-				return fmt.Errorf("it has moved %d", got)
-			}
-			return nil
-		}))
+		target.awaitLength(out, n)
 		t.Logf("Polylog %v, remote %v: %.0f messages a second", s == ours, target == far, n/time.Since(began).Seconds())
 	}
 }
