@@ -12,6 +12,7 @@ require('./check-schemas')
 require('./check-routing')
 require('./check-clients')
 require('./check-moves')
+require('./check-links')
 require('./check-access')
 require('./check-safety')
 
