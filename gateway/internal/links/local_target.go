@@ -24,6 +24,8 @@ type localTarget struct {
 	route   exchange.Route
 	most    int        // parcels in the next transaction; few while a queue is full
 	guarded []topic.ID // of that transaction
+
+	spare *publish.Gathering // nil, or empty; a new one for each batch would be five times its garbage
 }
 
 func (s *local) target(a *attempt) (target, error) {
@@ -54,7 +56,10 @@ func (t *localTarget) store(ctx context.Context, parcels []*parcel) (int, error)
 	}
 	t.Router.Refresh()
 	for parcels = parcels[:min(len(parcels), t.most)]; ; {
-		g := &publish.Gathering{Log: t.Store, Gate: t.Router.Gate()}
+		g := t.spare
+		if t.spare = nil; g == nil {
+			g = &publish.Gathering{Log: t.Store, Gate: t.Router.Gate()}
+		}
 		var plan publish.Plan
 		numbers, err := t.gather(g, &plan.Txn, parcels)
 		if len(numbers) == 0 {
@@ -70,6 +75,9 @@ func (t *localTarget) store(ctx context.Context, parcels []*parcel) (int, error)
 			return publish.TryLater
 		}
 		if err = t.a.commit(ctx, parcels, g, plan); err == nil {
+			if g.Reset(); g.Cap() <= 2*t.a.share() {
+				t.spare = g
+			}
 			t.count(parcels)
 			t.most = min(2*t.most, t.a.window())
 			return len(parcels), nil

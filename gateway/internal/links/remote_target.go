@@ -45,6 +45,7 @@ type remoteTarget struct {
 	a   *attempt
 	out *remote.Channel // nil after the remote has closed it
 
+	frames     []byte          // a buffer for the next batch
 	largest    int             // of the confirmed messages
 	exchanges  map[string]bool // that have taken a message
 	takesUsers bool            // the remote has taken the user-id of another user
@@ -108,7 +109,7 @@ func (t *remoteTarget) publish(parcels []*parcel) error {
 	if err := t.open(); err != nil {
 		return err
 	}
-	var frames []byte
+	frames := t.frames[:0]
 	var sent []*parcel
 	var published []remote.Sent
 	var hasOtherUser bool
@@ -137,6 +138,9 @@ func (t *remoteTarget) publish(parcels []*parcel) error {
 	}
 	t.a.pace.alone = max(t.a.pace.alone-1, 0)
 	err := t.out.SendFrames(frames)
+	if cap(frames) <= 2*t.a.share() {
+		t.frames = frames
+	}
 	if err == nil {
 		err = t.awaitConfirms(sent, published)
 	}
