@@ -204,10 +204,50 @@ func TestABridgesBacklogOutlastsItsCreatorsRights(t *testing.T) {
 		there.conn = nil
 		time.Sleep(time.Minute) // of simulated time
 		edge.say("s/a", "later")
-		here.awaitLinks(`"state":"waiting"`, "ann")
+		here.awaitLinks(`"state":"waiting"`, "ann", `"backlog":3`)
 		there.awaitReady("all", 0)
 		change[1]()
 		there.take("all", "held", "at once", "later")
 		time.Sleep(time.Minute)
+	}
+}
+
+func TestAnEditOfAFilterKeepsTheBacklogThatItMatches(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.b.MQTT)
+	edge, centre := connect(t, here.b.MQTT, "unused"), connect(t, there.b.MQTT, "s/#")
+	for i, filter := range []string{"s/a/#", "s/#", "+/a/1", "s/a/+"} {
+		here.put("bridge", "up", `"uri":"mqtt://%s","topics":[{"filter":%q}]`, there.b.MQTT, filter)
+		if i > 0 {
+			admin.LoginSays(t, here.b, "link resume up", 0)
+			centre.hears(fmt.Sprint("s/a/1=", i-1))
+		}
+		here.awaitLinks(running)
+		time.Sleep(time.Minute) // of simulated time
+		admin.LoginSays(t, here.b, "link pause up", 0)
+		time.Sleep(time.Minute)
+		edge.say("s/b/1", "no later filter matches it")
+		edge.say("s/a/1", fmt.Sprint(i))
+	}
+}
+
+func TestABridgeNamesTheMessageAtWhichTheRemoteHangsUp(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := siteOf(t, harness.Start(t, harness.Options{Alone: true, Env: []string{"POLYLOG_MQTT_PACKET_MAX=1024"}}))
+	here := start(t, there.b.MQTT)
+	here.put("bridge", "up", `"uri":"mqtt://%s","reconnect-delay":1,"topics":[{"filter":"s/#"}]`, there.b.MQTT)
+	here.awaitLinks(running)
+	edge := connect(t, here.b.MQTT, "unused")
+	edge.say("s/large", strings.Repeat("x", 2000))
+	for range 3 {
+		edge.say("s/innocent", "x")
+	}
+	time.Sleep(time.Minute) // of simulated time
+	for range 6 {
+		must(t, client.ExpectText(here.api("GET polylog/links", ``), "s/large"))
+		time.Sleep(time.Second)
 	}
 }

@@ -126,7 +126,7 @@ func (d definition) bridge() plan {
 		}
 	}
 	if b.version == wire.V311 && !b.triesPrivate && echoes(b.out, b.in) {
-		d.Refuse("topics", "go out and in again, so messages would circle for ever; that needs version 5 or try-private")
+		d.Refuse("topics", "go out and in again, so messages would circle for ever; give each direction topics of its own, or use version 5 or try-private")
 	}
 	return p
 }
@@ -139,7 +139,9 @@ func (b *bridge) addRule(f *api.Fields) error {
 	}
 	filter, local, remote := f.Required("filter"), f.Text("local-prefix"), f.Text("remote-prefix")
 	qos := uint8(min(f.Number("qos", 0, 2, 1), 1))
-	if strings.ContainsAny(local+remote, "+#") || !isFilter(local+filter) || !isFilter(remote+filter) {
+	if strings.HasPrefix(local+filter, "$share/") || strings.HasPrefix(remote+filter, "$share/") {
+		f.Refuse("filter", "is a shared subscription, which a bridge cannot have")
+	} else if strings.ContainsAny(local+remote, "+#") || !isFilter(local+filter) || !isFilter(remote+filter) {
 		f.Refuse("filter", "must be a filter of MQTT behind each prefix, and a prefix has no wildcard")
 	}
 	direction := cmp.Or(f.Text("direction"), "out")

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -24,6 +25,10 @@ const (
 	// filtersAtOnce is what they allow in one SUBSCRIBE.
 	filtersAtOnce = 8
 	readBytes     = 32 << 10
+	// slashesMax is what Mosquitto allows in a topic. With MQTT 3.1.1 it would hang up without a reason.
+	slashesMax = 200
+	// blamesMax is after how many connections that a message has ended it counts as undeliverable.
+	blamesMax = 3
 )
 
 // unwelcome says that the remote has not accepted the form of CONNECT.
@@ -214,7 +219,9 @@ func (s *bridged) connect(ctx context.Context, isPrivate bool) error {
 	default:
 		err = fmt.Errorf("%s: %w", c.at.shown, err)
 	}
-	s.suspects = len(c.sent)
+	if s.suspects = len(c.sent); s.suspects > 0 {
+		s.suspects++ // the next new message waits for the answer to the last of these
+	}
 	return err
 }
 
@@ -307,6 +314,8 @@ func (s *bridged) publish(c *connection, some []*outgoing) error {
 		var f *flaw
 		if !wire.ValidTopic(p.Topic) {
 			f = &flaw{keptRefused, errors.New("the remote's prefix makes no valid topic of it")}
+		} else if c.decoder.Version == wire.V311 && bytes.Count(p.Topic, []byte("/")) > slashesMax {
+			f = &flaw{keptRefused, errors.New("its topic has too many levels")}
 		} else if size := p.Size(c.decoder.Version); size > c.packetMax {
 			f = &flaw{keptTooLarge, fmt.Errorf("its packet has %d bytes, and the remote takes %d", size, c.packetMax)}
 		}
@@ -364,8 +373,7 @@ func (s *bridged) read(ctx context.Context, c *connection, confirmed chan struct
 			case wire.SUBACK:
 				subscribed, err = s.checkSuback(f, subscribed)
 			case wire.DISCONNECT:
-				var p wire.Disconnect
-				err = cmp.Or(p.Decode(f), fmt.Errorf("it has ended the connection: %s", explainCode(p.Code, p.Properties)))
+				err = s.explainDisconnect(c, f, subscribed >= len(s.a.bridge.in))
 			case wire.PINGRESP:
 			default:
 				err = fmt.Errorf("it has sent %v", f.Type)
@@ -381,6 +389,42 @@ func (s *bridged) read(ctx context.Context, c *connection, confirmed chan struct
 			return err
 		}
 	}
+}
+
+// explainDisconnect returns why the remote ends the connection. It keeps a message that the remote
+// finds wrong again and again when nothing else awaits an answer.
+func (s *bridged) explainDisconnect(c *connection, f wire.Frame, isSubscribed bool) error {
+	var p wire.Disconnect
+	if err := p.Decode(f); err != nil {
+		return err
+	}
+	why := fmt.Errorf("it has ended the connection: %s", explainCode(p.Code, p.Properties))
+	c.mu.Lock()
+	sent := slices.Clone(c.sent)
+	c.mu.Unlock()
+	if len(sent) != 1 || !isSubscribed {
+		return why
+	}
+	o, reason := sent[0], keptRefused
+	switch p.Code {
+	case wire.PacketTooLarge:
+		reason = keptTooLarge
+	case wire.MalformedPacket, wire.ProtocolError, wire.TopicNameInvalid, wire.PayloadFormatInvalid:
+	default:
+		return why
+	}
+	why = fmt.Errorf("after a message for '%.200s', %w", o.Topic, why)
+	if o.blames++; o.blames < blamesMax {
+		return why
+	}
+	if err := s.keep(messageOf(&o.Publish, o.topic), flaw{reason, why}); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	c.sent = c.sent[1:] // the sender only appends
+	c.mu.Unlock()
+	s.finish(o)
+	return why
 }
 
 func (s *bridged) receive(c *connection, f wire.Frame, packets []session.Incoming, acks []byte) ([]session.Incoming, []byte, error) {

@@ -28,6 +28,7 @@ type outgoing struct {
 	expires      time.Time
 	// refusedAt is 0, or one more than bridged.accepted when the remote first refused the message.
 	refusedAt int
+	blames    int // connections that the remote has ended because of it
 }
 
 // bridged is the local end of a bridge: a persistent session, whose sink it is. The session stays
@@ -66,9 +67,7 @@ func (a *attempt) runBridge(ctx context.Context) error {
 		return err
 	}
 	defer s.end()
-	if err := s.unsubscribeOthers(); err != nil {
-		return err
-	}
+	defer a.noteBacklog(nil) // the session's position tells it until the next attempt
 	if err := a.require(s.subscribe); err != nil {
 		return err
 	}
@@ -97,7 +96,8 @@ func (s *bridged) end() {
 	s.session = nil
 }
 
-// unsubscribeOthers removes the subscriptions of an earlier definition.
+// unsubscribeOthers removes the subscriptions of an earlier definition. The session keeps their
+// backlog as far as it has other subscriptions that match.
 func (s *bridged) unsubscribeOthers() error {
 	d, _ := s.a.b.Sessions.Describe(s.a.Vhost, s.a.sessionID()) // a new session has none
 	var others []string
@@ -133,6 +133,9 @@ func (s *bridged) subscribe() error {
 		if err != nil {
 			return err
 		}
+	}
+	if err := s.unsubscribeOthers(); err != nil {
+		return err
 	}
 	s.session.Resume()
 	return nil
