@@ -191,6 +191,8 @@ func TestARemoteTopicKeepsItsPlaceInEachPartition(t *testing.T) {
 	producer := client.Kafka(t, there.b)
 	here.declare("in", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
 	here.send("in", "full")
+	client.Produce(t, producer, client.Record("events", 1, "the past"))
+	time.Sleep(time.Second)
 	here.put("shovel", "s", `"src-uri":%q,"src-queue":"events","src-consumer-args":{"x-stream-offset":"next"},"dest-uri":"amqp://","dest-queue":"in"`, there.uri())
 	here.awaitLinks(running)
 	client.Produce(t, producer, client.Record("events", 0, "one"), client.Record("events", 0, "two"))
@@ -409,4 +411,105 @@ func aStreamIsFollowed(t *testing.T, there *site) {
 		}))
 		here.take("in", bodies...)
 	}
+}
+
+func TestANewLeaderWaitsForWhatAHungOneHoldsAtARemote(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{remotesEnv(there.amqp)}}).Nodes
+	s := siteOf(t, nodes[0])
+	s.declare("in", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	s.send("in", "full")
+	there.declare("out", nil)
+	there.send("out", "held", "ready")
+	s.put("shovel", "s", `"src-uri":%q,"src-queue":"out","dest-uri":"amqp://","dest-queue":"in","src-prefetch-count":1`, there.uri())
+	s.awaitLinks("would exceed")
+
+	there.declare("shared", nil)
+	s.put("shovel", "t", `"src-uri":%q,"src-queue":"shared","dest-uri":"amqp://","dest-queue":"rest"`, there.uri())
+	other := there.channel()
+	must(t, other.Qos(1, 0, false))
+	_, err := other.Consume("shared", "", false, false, false, false, amqp.Table{"x-priority": 1})
+	must(t, err)
+	there.send("shared", "the other's", "before")
+	s.awaitLinks(running)
+	s.take("rest", "before")
+
+	leader := s.awaitLeader(nodes)
+	time.Sleep(time.Second) // of simulated time, in which the acknowledgements arrive
+	must(t, nodes[leader].Pause())
+	s = siteOf(t, nodes[(leader+1)%len(nodes)])
+	time.Sleep(15 * time.Second)
+	s.take("in", "full", "held", "ready")
+	there.send("shared", "after")
+	time.Sleep(time.Minute)
+	s.take("rest", "after")
+	must(t, nodes[leader].Resume())
+}
+
+func TestAQuietRemoteStreamsPastIsNotCarried(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.amqp)
+	there.declare("stream", amqp.Table{"x-queue-type": "stream"})
+	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // of simulated time
+	there.send("stream", "in the same second")
+	time.Sleep(10 * time.Millisecond)
+	here.put("shovel", "s", `"src-uri":%q,"src-queue":"stream","dest-uri":"amqp://","dest-queue":"in"`, there.uri())
+	here.awaitLinks(running)
+	must(t, here.b.Kill())
+	there.send("stream", "new")
+	must(t, here.b.Start())
+	here.conn = nil
+	here.take("in", "new")
+}
+
+func TestAShovelPutsNoQueueInADeletedStreamsPlace(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.amqp)
+	for i, from := range []*site{here, there} {
+		put := func(queue string) {
+			here.put("shovel", "s", `"src-uri":%q,"src-queue":%q,"dest-uri":"amqp://","dest-queue":"in"`, []string{"amqp://", there.uri()}[i], queue)
+			time.Sleep(time.Minute) // of simulated time
+		}
+		from.declare("stream", amqp.Table{"x-queue-type": "stream"})
+		put("stream")
+		from.api("DELETE queues/%2F/stream", ``)
+		time.Sleep(time.Minute)
+		here.awaitLinks(`"state":"waiting"`, "has no queue")
+		from.declare("stream", amqp.Table{"x-queue-type": "stream"})
+		from.send("stream", "one")
+		here.take("in", "one")
+		put("missing")
+		from.awaitReady("missing", 0)
+	}
+}
+
+func TestAStreamInAQueuesPlaceIsReadFromItsBeginning(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.amqp)
+	aStreamReplacesAQueue(t, here, here, "amqp://")
+	aStreamReplacesAQueue(t, here, there, there.uri())
+}
+
+func aStreamReplacesAQueue(t *testing.T, here, from *site, uri string) {
+	from.declare("changing", nil)
+	from.send("changing", "queued")
+	here.declare("in", nil)
+	here.put("shovel", "s", `"src-uri":%q,"src-queue":"changing","dest-uri":"amqp://","dest-queue":"in"`, uri)
+	here.take("in", "queued")
+	admin.LoginSays(t, here.b, "link pause s", 0)
+	must(t, here.b.Restart())
+	here.conn = nil
+	from.api("DELETE queues/%2F/changing", ``)
+	from.declare("changing", amqp.Table{"x-queue-type": "stream"})
+	from.send("changing", "streamed")
+	admin.LoginSays(t, here.b, "link resume s", 0)
+	here.take("in", "streamed")
 }

@@ -37,6 +37,9 @@ func TestSoakLinksToRabbitMQ(t *testing.T) {
 	t.Run("same definition", func(t *testing.T) { compareShovels(t, start(t), there.within(t)) })
 	t.Run("twin", func(t *testing.T) { aTwinWaits(t, there.within(t)) })
 	t.Run("stream declared again", func(t *testing.T) { aStreamIsFollowed(t, there.within(t)) })
+	t.Run("queue becomes a stream", func(t *testing.T) {
+		aStreamReplacesAQueue(t, start(t, there.amqp), there.within(t), there.uri())
+	})
 	t.Run("idle queue", func(t *testing.T) { // the link tries a start, which only a stream takes
 		here, there := start(t, there.amqp), there.within(t)
 		here.put("shovel", "s", `"src-uri":%q,"src-queue":"idle","dest-uri":"amqp://","dest-queue":"in"`, there.uri())
@@ -118,6 +121,15 @@ func TestSoakBridgesToMosquitto(t *testing.T) {
 	edge.say("large/a", "small")
 	centre.hears("large/a=small")
 	here.awaitLinks(running, `"undelivered":1`)
+	for i, version := range []string{"5", "3.1.1"} { // Mosquitto ends the connection at such a topic
+		here.put("bridge", "up", `"uri":"mqtt://%s","version":%q,"reconnect-delay":1,"topics":[{"filter":"large/#"}]`, address, version)
+		edge.say("large"+strings.Repeat("/", 201), "deep")
+		edge.say("large/a", version)
+		for got := ""; got != "large/a="+version; { // an edit may repeat the last one
+			got = client.Arrival(t, centre.got)
+		}
+		here.awaitLinks(fmt.Sprint(`"undelivered":`, i+2))
+	}
 }
 
 // ledger counts the arrivals of numbered messages.

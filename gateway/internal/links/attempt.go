@@ -299,6 +299,9 @@ func (a *attempt) progressAfter(parcels []*parcel) (at progress, raw []byte) {
 			at.Offsets[p.partition] = p.offset + 1
 		}
 	}
+	if at.Stream = ""; a.isStream {
+		at.Stream = a.sourceName()
+	}
 	if a.isStream && a.source == nil {
 		at.Marks = marksAfter(at, parcels)
 	}

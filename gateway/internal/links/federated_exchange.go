@@ -75,7 +75,7 @@ func (a *attempt) runFederatedExchange(ctx context.Context) error {
 	return from.carry(ctx, a, f.queue)
 }
 
-// awaitNoConsumer returns an error if somebody else reads a federation's queue at another broker.
+// awaitNoConsumer returns an error if somebody else reads a queue at another broker.
 // The link's own last consumer may take a moment to go.
 func awaitNoConsumer(ctx context.Context, from side, queue string) error {
 	s, isAbroad := from.(*abroad)

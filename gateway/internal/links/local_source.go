@@ -52,10 +52,15 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 		at := a.at
 		if in := positionName(q.Topic(), arguments); at.In != in {
 			at.In, at.Offsets = in, s.beginning(q.Topic().Grown(), arguments)
+			if name := a.sourceName(); a.at.Stream == name || a.at.In == name { // all in it is newer than the link
+				clear(at.Offsets)
+			}
 		}
 		s.warnIfOvertaken(a, q.Topic().Grown(), at.Offsets)
 		arguments = withOffsets(arguments, at.Offsets)
 		needs, a.at, a.isStream, a.keepsUnroutable = q.RightsToConsume(arguments), at, true, false
+	} else {
+		a.at.In, a.at.Offsets = a.sourceName(), nil
 	}
 	if a.source == nil || a.source.ID != q.Topic().ID { // a federated queue comes here again and again
 		if err := a.require(func() error { return s.principal.Allow(needs, access.Topic(q.Topic())) }); err != nil {

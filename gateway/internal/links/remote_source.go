@@ -20,6 +20,8 @@ const (
 	countEvery = 5 * time.Second
 	// partitionsMax bounds the partitions of a remote stream, whose headers may say anything.
 	partitionsMax = 10_000
+	// silentBeats is after how many missed heartbeats a broker has surely ended a connection.
+	silentBeats = 4
 )
 
 // pumped joins a pump to an attempt. It is the pump's owner and its target.
@@ -42,6 +44,12 @@ func (s *abroad) carry(ctx context.Context, a *attempt, name string) error {
 		a.at.Began = 0 // an earlier definition may have read a stream
 	} else if err := o.findStart(name); err != nil {
 		return err
+	}
+	// A hung former leader keeps its messages until its connection ends, and later ones would overtake
+	// them. AMQP does not tell whose a consumer is, so one that outlasts that time is somebody else's.
+	mayBeHeld := a.kind == Shovel && !a.isStream && a.atRaw != nil && a.runner.isNewLeader(silentBeats*s.at.heartbeat)
+	if mayBeHeld && awaitNoConsumer(ctx, s, name) != nil {
+		return s.explain(errors.New("the queue has another consumer, which may be a former leader"))
 	}
 	if err := a.begin(ctx, func() (int64, error) {
 		messages, _, err := o.count(name)

@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -29,12 +31,21 @@ func (o *pumped) findStart(queue string) (err error) {
 	if isQueue := !o.isDeclared && (a.isNoStream || o.isPolylog); at.In != in || isQueue {
 		at.In, at.Offsets, at.Marks, at.Began, at.IsQueue = in, nil, nil, 0, isQueue
 	}
+	if at.IsQueue && !a.isNoStream && (o.isDeclared || !o.isPolylog) {
+		at.IsQueue, at.Began = false, 1 // a stream in the queue's place is read from its first message
+	}
 	if a.hasOneLog && len(at.Offsets) > 1 {
 		at.Offsets, at.Marks = []int64{slices.Max(at.Offsets)}, nil
 	}
 	a.isStream = o.isDeclared || len(at.Offsets) > 0
 	if word, _ := start.Text(); (o.isDeclared || !at.IsQueue) && at.Began == 0 && (!hasStart || string(word) == "next") {
-		at.Began, o.isNew = a.b.Now().Unix(), true
+		at.Began, o.isNew = a.b.Now().UnixMilli(), true
+	}
+	// A partition that the offsets leave out would be read from its beginning.
+	if o.isNew && o.isPolylog && hasStart && len(at.Offsets) == 0 {
+		n, err := o.partitionsAtPolylog(queue)
+		at.Offsets = slices.Repeat([]int64{-1}, n)
+		return err
 	}
 	return nil
 }
@@ -44,22 +55,43 @@ func (o *pumped) findStart(queue string) (err error) {
 // a reader.
 func (s *abroad) isStreamAtPolylog(queue string) (bool, error) {
 	const ofStreams, ofQueues = "x-stream-filter", "x-priority"
-	ch, err := s.anchor.Sibling()
-	if err != nil {
-		return false, s.explain(err)
-	}
-	defer ch.Drop()
 	var b message.TableBuilder
 	b.Bool(ofStreams, true)
 	b.Bool(ofQueues, true)
 	arguments, _ := b.Table() // it is well formed
+	why, err := s.refusalOf(queue, arguments)
+	return strings.Contains(why, "'"+ofStreams+"'"), err
+}
+
+// partitionsAtPolylog asks for a partition that no topic has. It returns 0 if the answer does not
+// tell their number.
+func (s *abroad) partitionsAtPolylog(queue string) (int, error) {
+	why, err := s.refusalOf(queue, withStart(message.Table{}, func(b *message.TableBuilder) {
+		b.OpenTable(argStreamOffset)
+		b.Int64("-1", 0)
+		b.Close()
+	}))
+	_, last, _ := strings.Cut(why, "the partitions are 0 to ")
+	if n, wrong := strconv.Atoi(last); wrong == nil && n >= 0 && n < partitionsMax {
+		return n + 1, nil
+	}
+	return 0, err
+}
+
+// refusalOf returns why the broker refuses a consumer's arguments, or "".
+func (s *abroad) refusalOf(queue string, arguments message.Table) (string, error) {
+	ch, err := s.anchor.Sibling()
+	if err != nil {
+		return "", s.explain(err)
+	}
+	defer ch.Drop()
 	if _, err = remote.Call[*wire.BasicQosOk](ch, &wire.BasicQos{PrefetchCount: 1}); err == nil {
 		_, err = remote.Call[*wire.BasicConsumeOk](ch, &wire.BasicConsume{Queue: []byte(queue), Arguments: arguments.Bytes()})
 	}
 	if codeOf(err) == wire.PreconditionFailed {
-		return strings.Contains(err.Error(), "'"+ofStreams+"'"), nil
+		return err.Error(), nil
 	}
-	return false, s.explain(err)
+	return "", s.explain(err)
 }
 
 // arguments returns those of the next consumer. Another Polylog gets an offset for each partition,
@@ -67,7 +99,13 @@ func (s *abroad) isStreamAtPolylog(queue string) (bool, error) {
 func (o *pumped) arguments() message.Table {
 	at, arguments := &o.a.at, o.a.from.consumerArguments
 	if at.Began != 0 && !o.isNew { // the stream's end has moved since
-		arguments = withStart(arguments, func(b *message.TableBuilder) { b.Timestamp(argStreamOffset, uint64(at.Began)) })
+		arguments = withStart(arguments, func(b *message.TableBuilder) {
+			if began := time.UnixMilli(at.Began); o.isPolylog { // a timestamp has only seconds
+				b.Text(argStreamOffset, began.UTC().Format(time.RFC3339Nano))
+			} else {
+				b.Timestamp(argStreamOffset, uint64(began.Unix()))
+			}
+		})
 	}
 	o.isNew = false
 	if !o.a.isStream || len(at.Offsets) == 0 {

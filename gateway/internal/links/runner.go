@@ -49,6 +49,7 @@ type Runner struct {
 	mu     sync.Mutex
 	runs   map[string]*run    // by the link's id; also those that are paused
 	owned  map[string][]*link // by what they own; nil unless this node leads
+	began  time.Time          // when it last became the leader
 	looked chan struct{}      // is closed and replaced at each federationStep
 }
 
@@ -167,6 +168,9 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 	r.active.Store(active)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if leads && r.owned == nil {
+		r.began = time.Now()
+	}
 	former := r.runs
 	r.runs, r.owned = map[string]*run{}, nil
 	if leads {
@@ -191,6 +195,13 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 			r.running.Go(func() { old.cleanUp(ctx, false) })
 		}
 	}
+}
+
+// isNewLeader reports whether this node has taken a cluster's links over within some time.
+func (r *Runner) isNewLeader(within time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.b.Store.IsFollowing() && time.Since(r.began) < within
 }
 
 // ownersOf returns the present links that own something.

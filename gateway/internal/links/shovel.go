@@ -96,6 +96,11 @@ func fitted(name string, room int) string {
 	return strings.ToValidUTF8(name[:room-len(sum)], "") + sum
 }
 
+// sourceName tells a shovel's source queue from those of its other definitions.
+func (l *link) sourceName() string {
+	return digest([]byte(l.sourceAddress()), []byte(l.from.uris[0].vhost), []byte(l.from.queue), l.from.consumerArguments.Bytes())
+}
+
 // ownQueue returns the queue in which the messages of a shovel's source exchange wait.
 func (l *link) ownQueue() string { return fitted("shovel."+l.Name+"."+l.ID, nameMax) }
 
@@ -185,7 +190,9 @@ func (a *attempt) runShovel(ctx context.Context) error {
 	if source == "" {
 		source, err = a.ownQueue(), a.collect(ctx, from)
 	} else {
-		err = ensureQueue(ctx, from, source, a.from.arguments, a.from.isPredeclared)
+		// A queue in the place of a deleted stream would keep its owner from declaring that again.
+		wasStream := a.at.Stream == a.sourceName() && textIn(a.from.arguments, "x-queue-type") != "stream"
+		err = ensureQueue(ctx, from, source, a.from.arguments, a.from.isPredeclared || wasStream)
 	}
 	if err != nil {
 		return err

@@ -214,13 +214,16 @@ func forget(ctx context.Context, store *logstore.Store, p policy.Parameter, raw 
 type progress struct {
 	// Offsets has for each partition of a stream the next offset, or -1 for where the definition
 	// begins. In names the stream and the consumer's arguments, without which they mean nothing.
+	// It also names a source that is a queue.
 	Offsets []int64 `json:"offsets,omitempty"`
 	In      string  `json:"in,omitempty"`
 	// Marks has for each partition of a remote stream a checksum of the last message, or 0.
 	Marks []uint32 `json:"marks,omitempty"`
+	// Stream names the source if that has shown to be a stream or a topic.
+	Stream string `json:"stream,omitempty"`
 	// IsQueue says that a remote source has shown to be no stream.
 	IsQueue bool `json:"queue,omitempty"`
-	// Began is when the shovel first read a remote stream from its end, in Unix seconds.
+	// Began is when the shovel first read a remote stream from its end, in Unix milliseconds.
 	Began int64 `json:"began,omitempty"`
 	// Left is how many messages the shovel moves before it deletes itself. It holds only for the
 	// value of the parameter that has the digest Of.
