@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -53,27 +52,31 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 		at := a.at
 		if in := positionName(q.Topic(), arguments); at.In != in {
 			at.In, at.Offsets = in, s.beginning(q.Topic().Grown(), arguments)
+			if name := a.sourceName(); a.at.Stream == name || a.at.In == name { // all in it is newer than the link
+				clear(at.Offsets)
+			}
 		}
 		s.warnIfOvertaken(a, q.Topic().Grown(), at.Offsets)
 		arguments = withOffsets(arguments, at.Offsets)
 		needs, a.at, a.isStream, a.keepsUnroutable = q.RightsToConsume(arguments), at, true, false
+	} else {
+		a.at.In, a.at.Offsets = a.sourceName(), nil
 	}
 	if a.source == nil || a.source.ID != q.Topic().ID { // a federated queue comes here again and again
 		if err := a.require(func() error { return s.principal.Allow(needs, access.Topic(q.Topic())) }); err != nil {
 			return err
 		}
 	}
-	if err := a.begin(ctx, func() (int64, error) { return backlogOf(s.Broker, q, isStream, a.at.Offsets) }); err != nil {
+	length := q.Ready
+	if isStream {
+		length = func() (int64, error) { return q.MessagesFrom(a.at.Offsets) }
+	}
+	if err := a.begin(ctx, length); err != nil {
 		return err
 	}
 
 	holder := "link " + a.Name + " " + a.ID
-	if !isStream && s.Store.IsFollowing() {
-		if err := awaitReturns(ctx, q, holder); err != nil {
-			return err
-		}
-	}
-	in := &inbox{a: a, window: 1, arrived: make(chan struct{}, 1), origin: message.Origin{Topic: name}}
+	in := &inbox{a: a, arrived: make(chan struct{}, 1), origin: message.Origin{Topic: name}}
 	h := s.Queues.NewHolder(holder, func(*queue.Queue, *queue.Consumer) { in.fail(errAgain) })
 	a.source = q.Topic()
 	if !isStream {
@@ -83,6 +86,9 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 		in.left = new(a.at.Left)
 	}
 	c, err := q.Consume(ctx, queue.Subscription{Holder: h, Arguments: arguments, Sink: in})
+	if err == nil && !isStream {
+		err = a.awaitTurn(ctx, q, c, holder)
+	}
 	if err == nil {
 		a.noteReady()
 		err = in.serve(ctx, q, c)
@@ -95,6 +101,27 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	}
 	_ = h.Close(closing, queue.Undelivered)
 	return err
+}
+
+// awaitTurn makes a consumer without credit the only one of its link that takes messages. A former
+// leader may not know yet that it is one, and two at once would mix the order up.
+func (a *attempt) awaitTurn(ctx context.Context, q *queue.Queue, c *queue.Consumer, holder string) error {
+	isShovel := a.kind == Shovel // the links of an upstream have no progress of their own
+	for began := time.Now(); isShovel && a.at.Consumer != nil; pause(ctx, 4*retryMin) {
+		if _, isThere := a.b.Store.Get(string(a.at.Consumer)); !isThere {
+			break
+		}
+		if ctx.Err() != nil || time.Since(began) > stuckTime {
+			return cmp.Or(ctx.Err(), errors.New("a former leader still runs the link"))
+		}
+	}
+	if a.b.Store.IsFollowing() {
+		if err := awaitReturns(ctx, q, holder); err != nil {
+			return err
+		}
+	}
+	a.at.Consumer = []byte(c.Key())
+	return a.save(ctx) // of two that have waited, this stops one
 }
 
 // awaitReturns waits until the queue has back what a former leader's link holds, because later
@@ -175,25 +202,6 @@ func withOffsets(arguments message.Table, offsets []int64) message.Table {
 	})
 }
 
-// backlogOf counts a queue's ready messages, or the records of a stream from some offsets on.
-func backlogOf(b *api.Broker, q *queue.Queue, isStream bool, offsets []int64) (n int64, err error) {
-	if !isStream {
-		return q.Ready()
-	}
-	for i, sh := range q.Topic().Grown().Shards {
-		var from int64
-		if i < len(offsets) {
-			from = max(offsets[i], 0)
-		}
-		live, err := b.Store.LiveBetween(sh, from, math.MaxInt64)
-		if err != nil {
-			return 0, err
-		}
-		n += live
-	}
-	return n, nil
-}
-
 // inbox is the queue.Sink of a link. It collects the next batch while the last one is stored.
 type inbox struct {
 	a       *attempt
@@ -205,7 +213,7 @@ type inbox struct {
 	parcels   []*parcel
 	bytes     int    // of the parcels
 	reserved  int    // credit that a take has
-	window    int    // the most parcels; it begins at 1, and grows as the target takes them
+	window    int    // the most parcels; it is 0 until the link's turn, and grows as the target takes them
 	left      *int64 // what the link's limit still allows; nil without one
 	err       error
 }
