@@ -21,6 +21,7 @@ const lists = [
   'vhosts',
   'disk',
   'moves',
+  'links',
 ]
 const pause = ms => new Promise(resolve => setTimeout(resolve, ms))
 
@@ -99,6 +100,11 @@ async function buildShop() {
   await api('PUT', ['policies', '/', 'bounded'], { pattern: '^orders', definition: { 'max-length': 100_000 } })
   await api('PUT', ['users', 'shop'], { password: 'shop', tags: 'monitoring' })
   await api('PUT', ['permissions', '/', 'shop'], { configure: '', write: '^shop$', read: '^(orders|mail)$' })
+
+  const shovel = (name, from, to) =>
+    api('PUT', ['parameters', 'shovel', '/', name], { value: { 'src-uri': 'amqp://', ...from, ...to } })
+  await shovel('audit', { 'src-exchange': 'notify' }, { 'dest-uri': 'amqp://', 'dest-queue': 'audited' })
+  await shovel('partner', { 'src-queue': 'invoices' }, { 'dest-uri': 'amqp://127.0.0.1:1', 'dest-queue': 'inbox' })
   return { channel, admin }
 }
 
