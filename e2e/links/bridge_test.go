@@ -251,3 +251,28 @@ func TestABridgeNamesTheMessageAtWhichTheRemoteHangsUp(t *testing.T) {
 		time.Sleep(time.Second)
 	}
 }
+
+func TestABridgeNoticesThatTheRemoteHasDroppedItsSubscription(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.b.MQTT)
+	grant := func(read string) {
+		there.api("PUT permissions/%2F/ann", `{"configure":".*","write":".*","read":"`+read+`"}`)
+		time.Sleep(2 * time.Minute) // of simulated time
+	}
+	there.api("PUT users/ann", `{"password":"guest","tags":""}`)
+	grant(".*")
+	here.put("bridge", "up", `"uri":"mqtt://ann:guest@%s","version":"5","topics":[{"filter":"down/#","direction":"in"},{"filter":"up/#"}]`, there.b.MQTT)
+	here.awaitLinks(running)
+	edge, centre := connect(t, here.b.MQTT, "down/#"), connect(t, there.b.MQTT, "up/#")
+	grant("")
+	here.awaitLinks(`"state":"waiting"`, "refuses the subscription")
+	edge.say("up/a", "once")
+	time.Sleep(2 * time.Minute)
+	grant(".*")
+	edge.say("up/a", "next")
+	centre.hears("up/a=once", "up/a=next")
+	centre.say("down/a", "again")
+	edge.hears("down/a=again")
+}

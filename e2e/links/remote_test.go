@@ -513,3 +513,27 @@ func aStreamReplacesAQueue(t *testing.T, here, from *site, uri string) {
 	admin.LoginSays(t, here.b, "link resume s", 0)
 	here.take("in", "streamed")
 }
+
+func TestAnEditThatKeepsTheStartKeepsThePlace(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.amqp)
+	remote := fmt.Sprintf("%q", there.uri())
+	for from, uris := range map[*site][2]string{here: {`"amqp://"`, `"amqp://"`}, there: {remote, `["amqp://127.0.0.1:1",` + remote + `]`}} {
+		put := func(uri, arguments string) {
+			here.put("shovel", "s", `"src-uri":%s,"src-queue":"stream","src-consumer-args":{%s},"dest-uri":"amqp://","dest-queue":"in"`, uri, arguments)
+		}
+		from.declare("stream", amqp.Table{"x-queue-type": "stream"})
+		put(uris[0], ``)
+		time.Sleep(time.Minute) // of simulated time
+		from.send("stream", "one")
+		here.take("in", "one")
+		admin.LoginSays(t, here.b, "link pause s", 0)
+		time.Sleep(time.Minute)
+		from.send("stream", "two")
+		put(uris[1], `"x-priority":1,"x-stream-offset":"next"`)
+		admin.LoginSays(t, here.b, "link resume s", 0)
+		here.take("in", "two")
+	}
+}

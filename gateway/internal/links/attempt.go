@@ -299,7 +299,8 @@ func (a *attempt) progressAfter(parcels []*parcel) (at progress, raw []byte) {
 			at.Offsets[p.partition] = p.offset + 1
 		}
 	}
-	if at.Stream = ""; a.isStream {
+	at.Stream = ""
+	if a.isStream {
 		at.Stream = a.sourceName()
 	}
 	if a.isStream && a.source == nil {

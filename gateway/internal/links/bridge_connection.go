@@ -25,7 +25,7 @@ const (
 	// filtersAtOnce is what they allow in one SUBSCRIBE.
 	filtersAtOnce = 8
 	readBytes     = 32 << 10
-	// slashesMax is what Mosquitto allows in a topic. With MQTT 3.1.1 it would hang up without a reason.
+	// slashesMax is what Mosquitto allows in a topic. With 3.1.1 it would just hang up.
 	slashesMax = 200
 	// blamesMax is after how many connections that a message has ended it counts as undeliverable.
 	blamesMax = 3
@@ -52,6 +52,7 @@ type connection struct {
 	sent    []*outgoing // and not confirmed, in order
 	refused []*outgoing // wait for another try
 	holdsUp bool        // no message may pass those
+	isOpen  bool        // the remote has granted the subscriptions
 	lastID  uint16
 	last    string // describes the last packet that was sent, without pings and acknowledgements
 }
@@ -219,7 +220,8 @@ func (s *bridged) connect(ctx context.Context, isPrivate bool) error {
 	default:
 		err = fmt.Errorf("%s: %w", c.at.shown, err)
 	}
-	if s.suspects = len(c.sent); s.suspects > 0 {
+	s.suspects = len(c.sent)
+	if s.suspects > 0 {
 		s.suspects++ // the next new message waits for the answer to the last of these
 	}
 	return err
@@ -231,8 +233,8 @@ func (s *bridged) subscribeThere(c *connection) error {
 	}
 	for rules := range slices.Chunk(s.a.bridge.in, filtersAtOnce) {
 		c.mu.Lock()
-		c.lastID, c.last = c.lastID+1, fmt.Sprintf("SUBSCRIBE to '%s'", rules[0].filter)
-		p := wire.Subscribe{PacketID: c.lastID}
+		c.last = fmt.Sprintf("SUBSCRIBE to '%s'", rules[0].filter)
+		p := wire.Subscribe{PacketID: c.nextID()}
 		c.mu.Unlock()
 		for _, r := range rules {
 			p.Subscriptions = append(p.Subscriptions, wire.Subscription{
@@ -260,7 +262,7 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 		if s.suspects > 0 { // one by one, the last packet is the one that the remote does not take
 			room = 1 - len(c.sent)
 		}
-		if c.holdsUp {
+		if c.holdsUp || !c.isOpen && len(s.a.bridge.in) > 0 { // a refusal would cut the confirms off
 			room = 0
 		}
 		c.mu.Unlock()
@@ -294,6 +296,13 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 		case <-ping.C:
 			if err := c.write(wire.AppendPingreq(nil)); err != nil {
 				return err
+			}
+			// A remote may drop a subscription without a word. With 3.1.1, asking again would repeat all
+			// retained messages.
+			if c.decoder.Version == wire.V5 && len(s.a.bridge.in) > 0 {
+				if err := s.subscribeThere(c); err != nil {
+					return err
+				}
 			}
 		}
 	}
@@ -329,10 +338,8 @@ func (s *bridged) publish(c *connection, some []*outgoing) error {
 		}
 		c.mu.Lock()
 		if p.QoS > 0 {
-			for c.lastID++; c.lastID == 0 || c.find(c.lastID) >= 0; {
-				c.lastID++
-			}
-			p.PacketID, o.PacketID, c.sent = c.lastID, c.lastID, append(c.sent, o)
+			p.PacketID = c.nextID()
+			o.PacketID, c.sent = p.PacketID, append(c.sent, o)
 			s.a.noteBusy()
 		} else {
 			done = append(done, o)
@@ -349,6 +356,14 @@ func (s *bridged) publish(c *connection, some []*outgoing) error {
 	}
 	s.finish(done...)
 	return nil
+}
+
+// nextID returns a free packet identifier. The caller holds mu.
+func (c *connection) nextID() uint16 {
+	for c.lastID++; c.lastID == 0 || c.find(c.lastID) >= 0; {
+		c.lastID++
+	}
+	return c.lastID
 }
 
 // find returns the index of a packet in c.sent, or -1. The caller holds mu.
@@ -371,7 +386,11 @@ func (s *bridged) read(ctx context.Context, c *connection, confirmed chan struct
 				err = s.confirm(c, f)
 				signal(confirmed)
 			case wire.SUBACK:
-				subscribed, err = s.checkSuback(f, subscribed)
+				subscribed, err = s.checkSuback(f, subscribed%max(len(s.a.bridge.in), 1))
+				c.mu.Lock()
+				c.isOpen = c.isOpen || subscribed >= len(s.a.bridge.in)
+				c.mu.Unlock()
+				signal(confirmed)
 			case wire.DISCONNECT:
 				err = s.explainDisconnect(c, f, subscribed >= len(s.a.bridge.in))
 			case wire.PINGRESP:

@@ -35,7 +35,16 @@ func readsAsStream(q *queue.Queue, consumerArguments message.Table) bool {
 }
 
 func positionName(t *topic.Topic, consumerArguments message.Table) string {
-	return digest(t.ID[:], consumerArguments.Bytes())
+	return digest(t.ID[:], startIn(consumerArguments))
+}
+
+// startIn returns the only argument whose change moves a link's place, or nil for the default.
+func startIn(consumerArguments message.Table) []byte {
+	start, isGiven := consumerArguments.Get(argStreamOffset)
+	if word, _ := start.Text(); !isGiven || string(word) == "next" {
+		return nil
+	}
+	return withStart(message.Table{}, func(b *message.TableBuilder) { b.Value(argStreamOffset, start) }).Bytes()
 }
 
 func (s *local) carry(ctx context.Context, a *attempt, name string) error {

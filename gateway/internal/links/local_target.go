@@ -57,7 +57,8 @@ func (t *localTarget) store(ctx context.Context, parcels []*parcel) (int, error)
 	t.Router.Refresh()
 	for parcels = parcels[:min(len(parcels), t.most)]; ; {
 		g := t.spare
-		if t.spare = nil; g == nil {
+		t.spare = nil
+		if g == nil {
 			g = &publish.Gathering{Log: t.Store, Gate: t.Router.Gate()}
 		}
 		var plan publish.Plan
@@ -75,7 +76,8 @@ func (t *localTarget) store(ctx context.Context, parcels []*parcel) (int, error)
 			return publish.TryLater
 		}
 		if err = t.a.commit(ctx, parcels, g, plan); err == nil {
-			if g.Reset(); g.Cap() <= 2*t.a.share() {
+			g.Reset()
+			if g.Cap() <= 2*t.a.share() {
 				t.spare = g
 			}
 			t.count(parcels)

@@ -27,7 +27,8 @@ func (o *pumped) findStart(queue string) (err error) {
 			return err
 		}
 	}
-	in := digest([]byte(a.sourceAddress()), []byte(o.at.vhost), []byte(queue), a.from.consumerArguments.Bytes())
+	// Another address may be the same broker. If it is not, the last message shows that.
+	in := digest([]byte("remote"), []byte(o.at.vhost), []byte(queue), startIn(a.from.consumerArguments))
 	if isQueue := !o.isDeclared && (a.isNoStream || o.isPolylog); at.In != in || isQueue {
 		at.In, at.Offsets, at.Marks, at.Began, at.IsQueue = in, nil, nil, 0, isQueue
 	}

@@ -98,7 +98,7 @@ func fitted(name string, room int) string {
 
 // sourceName tells a shovel's source queue from those of its other definitions.
 func (l *link) sourceName() string {
-	return digest([]byte(l.sourceAddress()), []byte(l.from.uris[0].vhost), []byte(l.from.queue), l.from.consumerArguments.Bytes())
+	return digest([]byte(l.sourceAddress()), []byte(l.from.uris[0].vhost), []byte(l.from.queue), startIn(l.from.consumerArguments))
 }
 
 // ownQueue returns the queue in which the messages of a shovel's source exchange wait.

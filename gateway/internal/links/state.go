@@ -213,7 +213,7 @@ func forget(ctx context.Context, store *logstore.Store, p policy.Parameter, raw 
 // progress is how far a shovel has come.
 type progress struct {
 	// Offsets has for each partition of a stream the next offset, or -1 for where the definition
-	// begins. In names the stream and the consumer's arguments, without which they mean nothing.
+	// begins. In names the stream and the start that was asked for, without which they mean nothing.
 	// It also names a source that is a queue.
 	Offsets []int64 `json:"offsets,omitempty"`
 	In      string  `json:"in,omitempty"`
