@@ -348,3 +348,20 @@ func TestTheMarkersOfTransactionsAreNoBacklog(t *testing.T) {
 	s.shovel("s", `"src-queue":"topic","dest-queue":"out"`)
 	s.awaitLinks(`"moved":1`, `"backlog":0`)
 }
+
+func TestAMoveBackIsNoDuplicate(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	s := start(t)
+	s.declare("jobs", amqp.Table{"x-message-deduplication": true})
+	s.declare("failed", nil)
+	job := amqp.Publishing{Body: []byte("job"), MessageId: "1"}
+	s.publish("", "jobs", job)
+	s.take("jobs", "job")
+	s.publish("", "failed", job)
+	admin.LoginSays(t, s.b, "link add retry -from queue:failed -to queue:jobs -limit queue-length", 0)
+	s.take("jobs", "job")
+	s.publish("", "jobs", job)
+	s.send("jobs", "no copy came before")
+	s.take("jobs", "no copy came before")
+}

@@ -127,7 +127,7 @@ func (t *localTarget) gather(g *publish.Gathering, txn *logstore.Txn, parcels []
 				t.guarded, txn.If = append(t.guarded, first.ID), append(txn.If, first.Exists())
 			}
 			number = g.Len()
-			if err := g.Add(t.route.Queues, &t.route.Message, now); errors.As(err, new(*topic.ImportError)) {
+			if err := g.Add(t.reached(), &t.route.Message, now); errors.As(err, new(*topic.ImportError)) {
 				return numbers, refusal{err}
 			} else if err != nil {
 				return numbers, flaw{keptRefused, err}
@@ -136,6 +136,23 @@ func (t *localTarget) gather(g *publish.Gathering, txn *logstore.Txn, parcels []
 		numbers = append(numbers, number)
 	}
 	return numbers, nil
+}
+
+// reached returns the queues of the route. Like a redrive, a move within the broker does not
+// deduplicate: it repeats nothing, and a queue still knows the ids of its failed messages.
+func (t *localTarget) reached() []*topic.Topic {
+	queues := t.route.Queues
+	if t.a.holder == nil || t.a.limit == noLimit {
+		return queues
+	}
+	queues = slices.Clone(queues) // the router may share the list
+	for i, q := range queues {
+		if q.DedupWindow > 0 {
+			queues[i] = new(*q)
+			queues[i].DedupWindow = 0
+		}
+	}
+	return queues
 }
 
 // find routes a parcel. A target queue gets it whatever its headers CC and BCC say.
