@@ -30,18 +30,22 @@ func (sub *subscription) endUnbound() {
 			return
 		}
 	}
-	sub.Cancelled("the exchange '" + sub.binding.Load().Source + "' was deleted, or the subscription's queue or binding")
+	sub.Cancelled("the exchange '" + sub.binding.Load().Source + "' was deleted, or the subscription's queue or binding, " +
+		"or this node has lost track of the bindings")
 }
 
 // isEmptied delivers what it can. It reports whether that was all, or whether the queue has failed.
 func (sub *subscription) isEmptied() bool {
-	c := sub.c
+	c, refusals := sub.c, sub.refusals.Load()
 	// The last message that was routed is readable only when it is durable.
 	if c.s.o.Store.AwaitDurable(c.Waits) != nil || sub.Queue.Load().Drain(c.Waits) != nil {
 		return true
 	}
+	if sub.refusals.Load() != refusals {
+		return false
+	}
 	if sub.ownName != "" || sub.origin.Streamed { // a stream keeps what its reader has had
-		return !sub.wasRefused.Load()
+		return true
 	}
 	ready, err := sub.source.Ready()
 	return ready == 0 || err != nil

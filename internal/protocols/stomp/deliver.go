@@ -42,7 +42,7 @@ type subscription struct {
 
 	size atomic.Int64 // of its recent frames, on average
 
-	wasRefused atomic.Bool // the last Reserve has given nothing
+	refusals atomic.Int64 // how often Reserve has given nothing
 
 	// These belong to the reader.
 	hasEnded bool   // by UNSUBSCRIBE
@@ -116,7 +116,9 @@ func (c *connection) RecheckConsumers() error {
 // Reserve sets aside credit for messages, as far as the writer has room for them.
 func (sub *subscription) Reserve(n int) int {
 	n = sub.reserve(n)
-	sub.wasRefused.Store(n == 0)
+	if n == 0 {
+		sub.refusals.Add(1)
+	}
 	return n
 }
 

@@ -32,7 +32,7 @@ func (c *connection) end(cause error) {
 
 	leaves, isClean := errors.AsType[disconnect](cause)
 	r, isRefusal := errors.AsType[*refusal](cause)
-	why := queue.ConnectionLost
+	why, stopClosing := queue.ConnectionLost, func() bool { return false }
 	switch {
 	case isClean:
 		why = queue.ChannelClosed
@@ -41,12 +41,13 @@ func (c *connection) end(cause error) {
 		why = r.requeueReason()
 		c.sayGoodbye(r)
 		// The rest may wait for the cluster's majority, and clients reconnect only after the close.
-		defer time.AfterFunc(c.s.o.Limits.CloseTimeout, func() { c.sock.Close() }).Stop()
+		stopClosing = time.AfterFunc(c.s.o.Limits.CloseTimeout, func() { c.sock.Close() }).Stop
 	default:
 		c.logLoss(cause)
 	}
 	c.fallSilent(nil)
 	c.takeDown(why)
+	stopClosing()                   // a slow reader has the writer's time for its messages and the ERROR
 	c.s.o.Clients.Remove(&c.Listed) // so late that an operator can end a wait for the disk
 	if isClean && leaves.wanted {
 		c.out.End(c.appendReceipt(c.out.Begin(), leaves.id))
