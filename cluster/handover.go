@@ -94,9 +94,9 @@ func (n *Node) Unreachable() (members []Member) {
 	return members
 }
 
-// Silent returns the names of the live members whose process has ended, that are stuck behind the
+// Silent returns the names of the live members whose process has ended, that lag behind the
 // log or say that they cannot work, or whose last heartbeats have not reached this node on any way.
-// That says much less than Unreachable, and says it sooner.
+// That says much less than Unreachable, and says it sooner. This node may be among them.
 func (n *Node) Silent() []string {
 	return n.situation(time.Now()).silent()
 }
@@ -104,7 +104,7 @@ func (n *Node) Silent() []string {
 func (s situation) silent() []string {
 	return s.names(func(p peerState) bool {
 		cannotWork := p.beatIsCurrent() && (p.beat.Leaves || p.beat.Stranded || p.beat.Paused)
-		return p.Live && (p.silence >= missAfter || p.stall >= missAfter || p.hasEnded() || cannotWork)
+		return p.Live && (p.silence >= missAfter || p.lag >= missAfter || p.hasEnded() || cannotWork)
 	})
 }
 

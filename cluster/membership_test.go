@@ -161,7 +161,7 @@ func TestAMemberIsSilentAfterThreeHeartbeats(t *testing.T) {
 		{Member: live("heard"), silence: missAfter - 1},
 		{Member: live("relayed"), directSilence: quietAfter},
 		{Member: live("silent"), silence: missAfter},
-		{Member: live("stuck"), stall: missAfter},
+		{Member: live("stuck"), lag: missAfter},
 		{Member: live("ended"), contact: contact{ended: time.Now()}},
 		{Member: Member{Name: "gone"}, silence: quietAfter},
 		{Member: live("leaves"), contact: contact{beat: beat{Leaves: true}}},

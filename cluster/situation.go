@@ -36,6 +36,7 @@ type peerState struct {
 	// not wait for it. It leaves out the time for which this node was cut off.
 	absence  time.Duration
 	stall    time.Duration // progress in the replicated log
+	lag      time.Duration // behind the end of the replicated log; also of the node itself
 	slowSync time.Duration // its longest sync of late
 }
 

@@ -17,10 +17,13 @@ import (
 // a standstill of this node, and costs the next delivery a round trip.
 func (v *View) Suspend(ctx context.Context, silent func() (nodes []string)) error {
 	v.standstill.note(v.now())
-	if !v.store.HasDesks() {
-		return nil
+	var nodes []string
+	if v.store.HasDesks() {
+		nodes = silent()
 	}
-	nodes := silent()
+	// A node that lags must not ask again. The others withdraw its requests sooner than it could.
+	v.lags.Store(slices.Contains(nodes, v.node))
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return node == v.node })
 	if len(nodes) == 0 {
 		return nil
 	}

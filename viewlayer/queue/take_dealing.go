@@ -159,7 +159,7 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	if len(consumers) > seatsMax || slices.ContainsFunc(consumers, func(c *Consumer) bool { return !c.maySit() }) {
 		return false, q.closeDeskFor(ctx, consumers, isOpen)
 	}
-	if hasReturned || d.isResting(isOpen) || store.Available() != nil {
+	if hasReturned || d.isResting(isOpen) || store.Available() != nil || q.v.lags.Load() {
 		return false, nil
 	}
 	if !d.asking.tryLock() {
@@ -183,8 +183,8 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	return served, nil
 }
 
-// closeDeskFor closes the desk, or the consumers elsewhere would get everything. Those that may not sit
-// lose their seats, so that no other node opens it again.
+// closeDeskFor closes the desk, or the consumers elsewhere would get everything. Those that may not
+// sit lose their seats, so that no other node opens it again.
 func (q *Queue) closeDeskFor(ctx context.Context, consumers []*Consumer, isOpen bool) error {
 	var leaving []*seat
 	for _, c := range consumers {

@@ -770,6 +770,31 @@ func TestASuspendedNodeGetsNothingUntilItAsksAgain(t *testing.T) {
 	silent.awaitRequest()
 }
 
+func TestANodeThatLagsAsksAgainOnlyWhenItHasCaughtUp(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	slow, other := d.seat("b", 10), d.seat("c", 10)
+	slow.awaitRequest()
+	suspend := func(at *stand, nodes ...string) {
+		d.passed(at)
+		at.check(at.v.Suspend(t.Context(), func() []string { return nodes }))
+	}
+	suspend(slow.node, "b")
+	suspend(d.first, "b")
+	d.passed(slow.node)
+	slow.whileBusy(func() {
+		served, err := slow.c.q.request(t.Context())
+		if slow.node.check(err); served || slow.asks() {
+			t.Error("the node relies on dealing")
+		}
+		d.send(4)
+		other.expect(0, 4)
+	})
+	suspend(slow.node)
+	slow.c.Wake()
+	slow.awaitRequest()
+}
+
 func TestAWorkerWithoutASeatClosesTheDesk(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)

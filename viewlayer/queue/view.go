@@ -110,6 +110,7 @@ type View struct {
 	unasked    unasked
 	returning  returning
 	standstill standstill
+	lags       atomic.Bool // this node is behind the others, and asks for no dealt messages
 
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
