@@ -35,6 +35,19 @@ func TestAnImportStartsOnlyTheLinksThatTheSourceHasGivenUp(t *testing.T) {
 	here.awaitCount("it was imported", 2) // the shovel that stays, and the bridge
 }
 
+func TestAnImportWarnsOfLinksThatAllowNoGap(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	old, here := start(t), start(t)
+	old.api("PUT queues/%2F/events", `{"durable":true,"arguments":{"x-queue-type":"stream"}}`)
+	old.shovel("fan", `"src-exchange":"amq.fanout","dest-queue":"out"`)
+	old.shovel("log", `"src-queue":"events","dest-queue":"out"`)
+	old.api("PUT policies/%2F/north", `{"pattern":"^ev","apply-to":"exchanges","definition":{"federation-upstream":"north"}}`)
+	old.awaitCount(running, 2)
+	admin.LoginSays(t, here.b, "import rabbitmq http://"+old.http+" -queues out", 0, "from-rabbitmq.md",
+		"'fan' in vhost '/' reads an exchange", "'log' in vhost '/' reads a stream", "'north' in vhost '/' federates the exchanges that match '^ev'")
+}
+
 func TestMosquittosConnectionsBecomeBridges(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

@@ -295,6 +295,7 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 	if err := r.warnOfRemoved(ctx, file, caller.Name); err != nil {
 		return err
 	}
+	r.warnOfHandOvers(file)
 	r.dropUnchosen(file)
 	r.warnOfBinaryArguments(file)
 	r.withoutCaller(file, caller.Name)

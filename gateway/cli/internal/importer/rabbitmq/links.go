@@ -2,6 +2,7 @@ package rabbitmq
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -20,6 +21,35 @@ func isLastingLink(f fields) bool {
 	value := f.object("value")
 	isOnce := func(limit any) bool { return limit != nil && limit != "never" }
 	return links.IsComponent(f.text("component")) && !isOnce(value["src-delete-after"]) && !isOnce(value["delete-after"])
+}
+
+// warnOfHandOvers names the links whose messages no queue keeps once the source has given them up.
+func (r *RabbitMQ) warnOfHandOvers(file definitions) {
+	const order = `follow the order under "Shovels and federation" in from-rabbitmq.md, or the hand-over LOSES messages`
+	var parameters, policies []fields
+	_ = json.Unmarshal(file["parameters"], &parameters) // an absent section has none
+	_ = json.Unmarshal(file["policies"], &policies)
+	streams := map[string]bool{} // of any vhost, because a shovel's URI may name another
+	for _, e := range file.entries("queues") {
+		streams[e.Name] = streams[e.Name] || queueOf(e).isStream
+	}
+	idOf := func(f fields) identity { return identity{Vhost: f.text("vhost"), Name: f.text("name")} }
+	for _, p := range parameters {
+		switch value := p.object("value"); {
+		case p.text("component") != links.Shovel:
+		case value.text("src-exchange") != "":
+			r.WarnOnce("the shovel %v reads an exchange; %s", idOf(p), order)
+		case streams[value.text("src-queue")] || value.object("src-consumer-args")["x-stream-offset"] != nil:
+			r.WarnOnce("the shovel %v reads a stream; %s", idOf(p), order)
+		}
+	}
+	for _, p := range policies {
+		keys := p.object("definition")
+		federates := keys["federation-upstream"] != nil || keys["federation-upstream-set"] != nil || keys["federation-upstream-pattern"] != nil
+		if federates && slices.Contains([]string{"", "all", "exchanges"}, p.text("apply-to")) {
+			r.WarnOnce("the policy %v federates the exchanges that match '%s'; %s", idOf(p), p.text("pattern"), order)
+		}
+	}
 }
 
 // startLinks resumes the links that an import has paused, and that the source no longer has.
