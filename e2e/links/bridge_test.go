@@ -255,6 +255,12 @@ func TestABridgeNamesTheMessageAtWhichTheRemoteHangsUp(t *testing.T) {
 func TestABridgeNoticesThatTheRemoteHasDroppedItsSubscription(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
+	for _, version := range []string{"3.1.1", "5"} {
+		loseSubscription(t, version)
+	}
+}
+
+func loseSubscription(t *testing.T, version string) {
 	there := start(t)
 	here := start(t, there.b.MQTT)
 	grant := func(read string) {
@@ -263,7 +269,7 @@ func TestABridgeNoticesThatTheRemoteHasDroppedItsSubscription(t *testing.T) {
 	}
 	there.api("PUT users/ann", `{"password":"guest","tags":""}`)
 	grant(".*")
-	here.put("bridge", "up", `"uri":"mqtt://ann:guest@%s","version":"5","topics":[{"filter":"down/#","direction":"in"},{"filter":"up/#"}]`, there.b.MQTT)
+	here.put("bridge", "up", `"uri":"mqtt://ann:guest@%s","version":%q,"topics":[{"filter":"down/#","direction":"in"},{"filter":"up/#"}]`, there.b.MQTT, version)
 	here.awaitLinks(running)
 	edge, centre := connect(t, here.b.MQTT, "down/#"), connect(t, there.b.MQTT, "up/#")
 	grant("")
@@ -275,4 +281,19 @@ func TestABridgeNoticesThatTheRemoteHasDroppedItsSubscription(t *testing.T) {
 	centre.hears("up/a=once", "up/a=next")
 	centre.say("down/a", "again")
 	edge.hears("down/a=again")
+}
+
+func TestAKeyThatIsNoTopicReachesNeitherSubscriberNorBridge(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.b.MQTT)
+	here.put("bridge", "up", `"uri":"mqtt://%s","topics":[{"filter":"up/#"}]`, there.b.MQTT)
+	here.awaitLinks(running)
+	edge, centre := connect(t, here.b.MQTT, "up/#"), connect(t, there.b.MQTT, "up/#")
+	for _, key := range []string{"up.a+b", "up.#", "up.a\tb", "up.\xff", "up.valid"} {
+		here.publish("amq.topic", key, text("x"))
+	}
+	edge.hears("up/valid=x")
+	centre.hears("up/valid=x")
 }

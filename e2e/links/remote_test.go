@@ -537,3 +537,26 @@ func TestAnEditThatKeepsTheStartKeepsThePlace(t *testing.T) {
 		here.take("in", "two")
 	}
 }
+
+func TestAShovelSaysThatItStandsBy(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.amqp)
+	for from, uri := range map[*site]string{here: "amqp://", there: there.uri()} {
+		from.declare("single", amqp.Table{"x-single-active-consumer": true})
+		worker := from.channel()
+		must(t, worker.Qos(1, 0, false))
+		held, err := worker.Consume("single", "", false, false, false, false, nil)
+		must(t, err)
+		from.send("single", "one", "two")
+		<-held
+		here.put("shovel", "s", `"src-uri":%q,"src-queue":"single","dest-uri":"amqp://","dest-queue":"in"`, uri)
+		time.Sleep(time.Minute) // of simulated time
+		here.awaitLinks(`"state":"waiting"`, "its single active one")
+		must(t, worker.Close())
+		time.Sleep(time.Minute)
+		here.awaitLinks(running, `"moved":2`)
+		admin.LoginSays(t, here.b, "link delete s", 0)
+	}
+}

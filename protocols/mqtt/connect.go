@@ -117,7 +117,7 @@ func (c *connection) request(p *wire.Connect) session.Request {
 	sendMax, _ := p.Properties.Int(wire.ReceiveMaximum)
 	r := session.Request{
 		Namespace: c.account.vhost, ClientID: c.client, CleanStart: p.CleanStart, Expiry: c.expiry,
-		SendMax: int(sendMax), Sink: c,
+		SendMax: int(sendMax), Sink: c, IsBridge: p.Bridge,
 		// A PINGREQ is not read during an upload, and clients give its answer one keep alive. It may
 		// stand behind several writes, so each gets a quarter of that.
 		UploadPatience: c.patience / 6,

@@ -33,6 +33,9 @@ type Request struct {
 	// KeepsBacklog is for a client in the broker. A subscription that loses its right ends the
 	// connection and stays, and any principal may resume the session, with its own rights.
 	KeepsBacklog bool
+	// IsBridge says that the client is another broker. Its connection ends when it loses a
+	// subscription, because it would otherwise never subscribe again.
+	IsBridge bool
 }
 
 // Connect gives a connection its session, and reports whether the session was there before. It ends
@@ -67,7 +70,7 @@ func (v *View) Connect(r Request) (s *Session, present bool, err error) {
 	}
 	if err == nil {
 		s.stopWatch = s.principal.Watch(s.rightsChanged)
-		err = s.applyRights()
+		err = s.applyRights(false) // a bridge is about to subscribe
 	}
 	if err != nil {
 		s.Close(r.Expiry, false) // the claim may have taken effect
@@ -92,7 +95,7 @@ func (v *View) newSession(r *Request) *Session {
 		subscriptions: map[string]*subscription{}, homes: map[string]int{},
 		cursors: map[logstore.Shard]*cursor{},
 	}
-	s.producer.Patience, s.keepsBacklog = r.UploadPatience, r.KeepsBacklog
+	s.producer.Patience, s.keepsBacklog, s.isBridge = r.UploadPatience, r.KeepsBacklog, r.IsBridge
 	if s.principal = r.Principal; s.principal == nil {
 		s.principal = access.Unrestricted("", r.Namespace)
 	}

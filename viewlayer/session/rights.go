@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 
@@ -199,7 +200,7 @@ func (v *View) followRights() {
 		c.sessions = nil
 		c.mu.Unlock()
 		v.inParallel(len(sessions), func(i int) {
-			if err := sessions[i].applyRights(); err != nil {
+			if err := sessions[i].applyRights(sessions[i].isBridge); err != nil {
 				sessions[i].sink.Disconnect(err)
 			}
 		})
@@ -207,8 +208,8 @@ func (v *View) followRights() {
 }
 
 // applyRights removes the subscriptions that have lost their right. After an error, such as that of
-// a deleted user or an expired token, the connection must end.
-func (s *Session) applyRights() error {
+// a deleted user or an expired token, the connection must end. With failsAtLoss, a removal is one.
+func (s *Session) applyRights(failsAtLoss bool) error {
 	if err := s.principal.Err(); err != nil || s.keepsBacklog {
 		return err
 	}
@@ -228,6 +229,11 @@ func (s *Session) applyRights() error {
 		return err
 	}
 	err := s.removeSubscriptions(revoked, nil)
+	for _, sub := range revoked {
+		if failsAtLoss && err == nil { // the right may be back already
+			err = cmp.Or(s.principal.AllowMQTTSubscribe(sub.pattern), errRevoked)
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rights.generation-- // mayRead looks at the remaining subscriptions again

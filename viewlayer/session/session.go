@@ -51,7 +51,7 @@ type Session struct {
 	receiveMax int                // QoS 2 messages that may be in flight from the client
 	done       chan struct{}      // closed when the session has left View.online
 
-	keepsBacklog bool // see Request
+	keepsBacklog, isBridge bool // see Request
 
 	incoming packetIDs       // QoS 2 publishes that are stored and not released
 	producer direct.Producer // Publish owns it

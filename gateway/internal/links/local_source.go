@@ -99,8 +99,13 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 		err = a.awaitTurn(ctx, q, c, holder)
 	}
 	if err == nil {
+		serving, stop := context.WithCancel(ctx)
+		if a.kind == Shovel && !isStream { // a federated queue is meant to stand back
+			a.beside(serving, func(ctx context.Context) error { return a.watchLine(ctx, c) })
+		}
 		a.noteReady()
 		err = in.serve(ctx, q, c)
+		stop()
 	}
 	// The sweep finishes what the log does not take now.
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
@@ -110,6 +115,15 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	}
 	_ = h.Close(closing, queue.Undelivered)
 	return err
+}
+
+// watchLine notes whether the consumer stands by. It stays, so that it keeps its place in the line.
+func (a *attempt) watchLine(ctx context.Context, c *queue.Consumer) error {
+	defer a.noteStandby(false)
+	for isOn := true; isOn; isOn = a.awaitLook(ctx) {
+		a.noteStandby(c.Describe().Waiting)
+	}
+	return nil
 }
 
 // awaitTurn makes a consumer without credit the only one of its link that takes messages. A former

@@ -104,7 +104,8 @@ func (s *abroad) count(queue string) (messages, consumers int64, err error) {
 // watch follows the backlog. It also ends an attempt whose queue was deleted without a word to its
 // consumer, which would otherwise wait for ever, and stops one whose stream ends before its place.
 func (o *pumped) watch(ctx context.Context, queue string, stop func()) error {
-	for unread, shared := 0, 0; ctx.Err() == nil; pause(ctx, countEvery) {
+	defer o.a.noteStandby(false)
+	for unread, shared, passed := 0, 0, 0; ctx.Err() == nil; pause(ctx, countEvery) {
 		messages, consumers, err := o.count(queue)
 		if codeOf(err) == wire.NotFound {
 			return err
@@ -125,6 +126,12 @@ func (o *pumped) watch(ctx context.Context, queue string, stop func()) error {
 		} else if shared > 1 {
 			return o.sharedError(queue)
 		}
+		// AMQP does not tell a consumer that it stands by, but messages wait and none comes.
+		passed++
+		if consumers < 2 || messages == 0 || isBusy || o.a.kind != Shovel {
+			passed = 0
+		}
+		o.a.noteStandby(passed > 2)
 		unread++
 		if consumers > 0 || messages == 0 || isBusy {
 			unread = 0

@@ -84,6 +84,7 @@ type meter struct {
 	since                 time.Time // of the state
 	trouble               error
 	unbound               error     // why a shovel that still moves its backlog gets no new messages
+	standby               time.Time // since when another consumer gets all of the source's messages
 	troubled, busy        time.Time // when the trouble was last seen, and since when a batch is out
 	moved, kept, measured int64
 	rate                  float64
@@ -106,6 +107,20 @@ func (m *meter) noteUnbound(why error) {
 		m.since = time.Now()
 	}
 	m.unbound = why
+}
+
+func (m *meter) noteStandby(is bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case is && m.standby.IsZero():
+		m.standby = time.Now()
+	case !is && !m.standby.IsZero():
+		m.standby = time.Time{}
+		if m.trouble == nil {
+			m.since = time.Now()
+		}
+	}
 }
 
 // noteReady says that both ends are open. That alone ends no trouble, which may come
@@ -242,6 +257,8 @@ func (r *run) status() Status {
 		s.Reason, since = "the target does not confirm, as when it is short of memory or disk space", r.busy
 	case r.unbound != nil:
 		s.Reason = printable.Shorten(r.unbound.Error(), reasonMax)
+	case !r.standby.IsZero():
+		s.Reason, since = "the queue has another consumer, which is its single active one", r.standby
 	case r.isReady:
 		s.State, s.Reason = Running, ""
 	}
