@@ -101,6 +101,11 @@ func newBroker(t testing.TB, lo logstore.Options, change ...func(*Options)) *bro
 		},
 	})
 	b.check(err)
+	if lo.Sequencer != nil { // a node of a cluster finds dealt messages only so
+		var following sync.WaitGroup
+		following.Go(func() { _ = b.queues.Follow(ctx) }) // it ends with the test, or with the store
+		t.Cleanup(func() { cancel(); following.Wait() })
+	}
 	logins, err := auth.Open(auth.Options{Store: b.store, Config: config.Default()})
 	b.check(err)
 	b.table = logins.Table()

@@ -68,7 +68,8 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 		also.If = u.noneCame
 	}
 	if ifEmpty {
-		if err := q.recall(ctx); err != nil {
+		silent, err := q.recall(ctx)
+		if err != nil {
 			return 0, err
 		}
 		o, err := q.owed(ctx)
@@ -77,6 +78,13 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 		}
 		if o.some() {
 			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, o.others())
+		}
+		claimed, err := q.claimedBy(ctx, silent)
+		if err != nil {
+			return 0, err
+		}
+		if claimed != "" {
+			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, claimed)
 		}
 		also.If, also.Do = append(also.If, o.noneCame...), spareKept(q.t)
 	} else if ready, err = q.countDoomed(ctx); err != nil {

@@ -114,7 +114,7 @@ func (q *Queue) awaitTransactions(ctx context.Context) error {
 }
 
 func (q *Queue) purge(ctx context.Context) (int64, error) {
-	if err := q.recall(ctx); err != nil {
+	if _, err := q.recall(ctx); err != nil {
 		return 0, err
 	}
 	q, err := q.lockWaiting(ctx)

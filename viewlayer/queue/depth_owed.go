@@ -129,7 +129,7 @@ func (v *View) AtStake(ctx context.Context, t *topic.Topic) (lines []string) {
 // deletion, so it only makes the count less exact.
 func (q *Queue) countDoomed(ctx context.Context) (int64, error) {
 	if q.Consumers() > 0 {
-		if err := q.recall(ctx); err != nil {
+		if _, err := q.recall(ctx); err != nil {
 			return 0, err
 		}
 	}

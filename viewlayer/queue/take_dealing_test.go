@@ -646,6 +646,26 @@ func TestWhatFindsNoCreditIsPurgedAndKeepsItsQueue(t *testing.T) {
 	}
 }
 
+func TestAQueueIsNotEmptyWhileASilentNodeHasClaims(t *testing.T) {
+	t.Parallel()
+	for _, messages := range []int{2, 0} {
+		t.Run(fmt.Sprint(messages), func(t *testing.T) {
+			t.Parallel()
+			d := newDealt(t)
+			p := d.seat("b", 10)
+			p.whileDealtTo(func() { // its node cannot answer a recall meanwhile
+				if messages > 0 {
+					d.send(messages)
+				}
+				_, err := d.first.v.Delete(t.Context(), "/", "q", "", false, true)
+				if isRefused := is[*NotEmptyError](err); isRefused != (messages > 0) || !isRefused && err != nil {
+					t.Errorf("if-empty returns %v", err)
+				}
+			})
+		})
+	}
+}
+
 func TestAClaimThatWasTakenBackIsNotDelivered(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)

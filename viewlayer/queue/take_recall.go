@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -17,6 +18,7 @@ import (
 
 const (
 	recallPrefix = "recall/"
+	recallNodeAt = len(recallPrefix) + len(topic.ID{})
 	// recallWait bounds the wait for a node that has died or hangs.
 	recallWait = 2 * time.Second
 	// recallRest is how long a recalled consumer preclaims nothing, so that the caller finds the
@@ -25,21 +27,22 @@ const (
 )
 
 // recall has the other nodes requeue the messages that they have preclaimed, and returns when this
-// node knows those messages. The taking lock is not held.
-func (q *Queue) recall(ctx context.Context) error {
+// node knows those messages. It names the nodes that have not answered. The taking lock is not
+// held.
+func (q *Queue) recall(ctx context.Context) (silent []string, err error) {
 	v := q.v
 	if !v.shared || !v.store.AllHaveRevision(revision.Recalls) { // an older node would not answer
-		return nil
+		return nil, nil
 	}
 	if err := v.catchUp(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	if err := q.endDealt(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	keys := q.recallKeys()
 	if len(keys) == 0 {
-		return nil
+		return nil, nil
 	}
 	ask, withdraw := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, logstore.Txn{}
 	for _, key := range keys {
@@ -47,14 +50,32 @@ func (q *Queue) recall(ctx context.Context) error {
 		withdraw.Do = append(withdraw.Do, logstore.Remove(key))
 	}
 	if _, err := v.store.Commit(ctx, ask); err != nil {
-		return err
+		return nil, err
 	}
 	if !v.awaitAnswers(ctx, keys) {
+		for _, key := range keys {
+			if _, isOpen := v.store.Get(key); isOpen {
+				silent = append(silent, key[recallNodeAt:])
+			}
+		}
 		if _, err := v.store.Commit(ctx, withdraw); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return v.awaitLatest(ctx)
+	return silent, v.awaitLatest(ctx)
+}
+
+// claimedBy says what the silent nodes have claimed, or returns "". They may not have delivered it.
+func (q *Queue) claimedBy(ctx context.Context, silent []string) (string, error) {
+	if len(silent) == 0 {
+		return "", nil
+	}
+	u, err := q.Unsettled(ctx)
+	u.Held = slices.DeleteFunc(u.Held, func(h Holding) bool { return !slices.Contains(silent, h.Node) })
+	if err != nil || len(u.Held) == 0 {
+		return "", err
+	}
+	return fmt.Sprintf("%d claimed by node '%s', which does not answer", u.Unacknowledged(), u.Held[0].Node), nil
 }
 
 // recallKeys returns a key for each other node on which the queue has consumers.
@@ -81,9 +102,8 @@ func (v *View) awaitAnswers(ctx context.Context, keys []string) bool {
 
 // followRecalls answers the recalls for this node, until ctx ends or the store is closed.
 func (v *View) followRecalls(ctx context.Context) {
-	const nodeAt = len(recallPrefix) + len(topic.ID{})
 	v.watch(ctx, recallPrefix, nil, func(e logstore.Event) {
-		if !e.Removed && len(e.Key) > nodeAt && e.Key[nodeAt:] == v.node {
+		if !e.Removed && len(e.Key) > recallNodeAt && e.Key[recallNodeAt:] == v.node {
 			v.spawn(func() { _ = v.answerRecall(ctx, e) }) // after an error, the caller's wait runs out
 		}
 	})
