@@ -20,7 +20,7 @@ import (
 
 // ownClient does not use the default transport, whose connections each httptest server closes at
 // its end. That can fail a parallel test's request whose answer has no body.
-var ownClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+var ownClient = &http.Client{Transport: http.DefaultTransport.(*http.Transport).Clone()}
 
 var recordAnswers = flag.Bool("record", false, "write the answers of the HTTP routes to "+answersFile)
 

@@ -30,8 +30,9 @@ import (
 )
 
 // ownClient does not use the default transport, whose connections each httptest server closes at
-// its end. That can fail a parallel test's request whose answer has no body.
-var ownClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+// its end. That can fail a parallel test's request whose answer has no body. Without the timeout,
+// a transport sends a large body although the request says that it waits for "100 Continue".
+var ownClient = &http.Client{Transport: &http.Transport{ExpectContinueTimeout: time.Minute}}
 
 // fixture is the API on a log of its own, and a user who calls it. Every password is "guest".
 type fixture struct {
