@@ -29,6 +29,8 @@ type crowd struct {
 	ends   map[string]func() // of what runs beside a node
 
 	disks map[string]*vfs.Mem
+	// revision, if set, is what the nodes that start from now on take for the oldest member's.
+	revision int
 	// rested is the timer of each rest from dealing, for the nodes that start from now on. Without it
 	// the first rest lasts for ever, and all messages are taken.
 	rested <-chan time.Time
@@ -57,7 +59,11 @@ func (c *crowd) dealing() *crowd {
 func (c *crowd) start(name string) *stand {
 	c.t.Helper()
 	c.disks[name] = vfs.NewMem()
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: c.disks[name], SegmentBytes: 1 << 20, Sequencer: c.order, Bucket: c.bucket, Memory: scarceMemory()})
+	var order logstore.Sequencer = c.order
+	if c.revision > 0 {
+		order = orderAt{c.order, c.revision}
+	}
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: c.disks[name], SegmentBytes: 1 << 20, Sequencer: order, Bucket: c.bucket, Memory: scarceMemory()})
 	if err != nil {
 		c.t.Fatal(err)
 	}

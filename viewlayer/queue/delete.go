@@ -12,11 +12,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
+// arrivalsMax is how often new records may overtake a deletion with if-empty before it is refused.
+// A dealt message is never ready, so a steady flow would otherwise keep it trying for ever.
+const arrivalsMax = 3
+
 // Delete deletes a queue and returns how many messages waited in it; a queue that is not there is
 // no error. The error matches *InUseError or *NotEmptyError if the queue should be deleted only
 // when unused or empty, and is not. Others are a *LockedError, an *InternalError or the store's.
 func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnused, ifEmpty bool) (int64, error) {
-	for {
+	for arrivals := 0; ; {
 		if ifUnused || ifEmpty { // what other nodes have confirmed counts
 			if err := v.awaitLatest(ctx); err != nil {
 				return 0, err
@@ -29,8 +33,15 @@ func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnus
 		if err != nil {
 			return 0, err
 		}
+		if arrivals == arrivalsMax {
+			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, "messages keep arriving")
+		}
+		ends := q.ends()
 		if ready, err := q.delete(ctx, ifUnused, ifEmpty); !errors.Is(err, logstore.ErrConflict) {
 			return ready, err
+		}
+		if ifEmpty && !maps.Equal(ends, q.ends()) {
+			arrivals++
 		}
 	}
 }
@@ -68,23 +79,12 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 		also.If = u.noneCame
 	}
 	if ifEmpty {
-		silent, err := q.recall(ctx)
-		if err != nil {
-			return 0, err
-		}
 		o, err := q.owed(ctx)
 		if err != nil {
 			return 0, err
 		}
 		if o.some() {
 			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, o.others())
-		}
-		claimed, err := q.claimedBy(ctx, silent)
-		if err != nil {
-			return 0, err
-		}
-		if claimed != "" {
-			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, claimed)
 		}
 		also.If, also.Do = append(also.If, o.noneCame...), spareKept(q.t)
 	} else if ready, err = q.countDoomed(ctx); err != nil {

@@ -23,6 +23,9 @@ type owed struct {
 	open     int64 // of the blocked ones, those in an open transaction, which may yet be aborted
 	unread   int64 // settled under until-read, and a reader has not passed them
 
+	// stranded has the claims of nodes that do not answer. Those may not have been delivered.
+	stranded Unsettled
+
 	// noneCame holds while no record has been appended. It is empty if there are too many partitions.
 	noneCame []logstore.Condition
 }
@@ -60,9 +63,21 @@ func (v *View) AttachDelayed(count func(context.Context, *topic.Topic) (int64, e
 	v.countHeldBack = count
 }
 
-// owed returns what the queue owes. If it seems to owe nothing, all delayed messages are read.
+// owed returns what the queue owes, after the other nodes have returned what they have claimed and
+// not delivered. If it seems to owe nothing, all delayed messages are read.
 func (q *Queue) owed(ctx context.Context) (o owed, err error) {
-	if o, err = q.owedInLog(); err != nil || o.some() || q.v.countHeldBack == nil {
+	// The conditions come first, because a node's answer does not cover what is dealt to it later.
+	noneCame, err := q.noneAppended()
+	if err != nil {
+		return o, err
+	}
+	silent, err := q.recall(ctx)
+	if err != nil {
+		return o, err
+	}
+	o, err = q.owedInLog(ctx, silent)
+	o.noneCame = noneCame
+	if err != nil || o.some() || q.v.countHeldBack == nil {
 		return o, err
 	}
 	// A record that becomes due from now on breaks o.noneCame.
@@ -70,21 +85,31 @@ func (q *Queue) owed(ctx context.Context) (o owed, err error) {
 	return o, err
 }
 
-// owedInLog is owed without heldBack. Under until-read it asks all readers.
-func (q *Queue) owedInLog() (o owed, err error) {
+// noneAppended returns the conditions of owed.noneCame.
+func (q *Queue) noneAppended() ([]logstore.Condition, error) {
+	t := q.latestRules().topic
+	if len(t.Shards) > logstore.MaxConditions/2 {
+		return nil, nil
+	}
+	all := []logstore.Condition{t.Unchanged()} // a message with a new priority gets a new partition
+	for _, sh := range t.Shards {
+		next, err := q.v.store.Next(sh)
+		if err != nil {
+			return nil, q.goneOr(err)
+		}
+		all = append(all, logstore.NextIs(sh, next))
+	}
+	return all, nil
+}
+
+// owedInLog counts all parts but heldBack. Under until-read it asks all readers.
+func (q *Queue) owedInLog(ctx context.Context, silent []string) (o owed, err error) {
 	v, t := q.v, q.latestRules().topic
 	cursors, err := v.readCursors(t)
 	if err != nil {
 		return o, err
 	}
 	for part, sh := range t.Shards {
-		next, err := v.store.Next(sh)
-		if err != nil {
-			return o, q.goneOr(err)
-		}
-		if len(t.Shards) <= logstore.MaxConditions/2 {
-			o.noneCame = append(o.noneCame, logstore.NextIs(sh, next))
-		}
 		inPartition, err := v.owedFrom(sh, cursors[part].at, partBlocked, partition.Near)
 		if err != nil {
 			return o, q.goneOr(err)
@@ -96,6 +121,15 @@ func (q *Queue) owedInLog() (o owed, err error) {
 	o.retrying = q.Delayed()
 	if o.ready, err = q.undelivered(); err != nil {
 		return o, err
+	}
+	if v.shared && !o.some() {
+		// Another node may return a claim at any time. One survey finds its messages in either state.
+		u, err := q.Unsettled(ctx)
+		if err != nil {
+			return o, err
+		}
+		o.ready, o.retrying = u.Requeued, u.Delayed
+		o.stranded.Held = slices.DeleteFunc(u.Held, func(h Holding) bool { return !slices.Contains(silent, h.Node) })
 	}
 	o.stalled = v.countStalled(t.ID)
 	o.parked = v.letters.countParked(t)
@@ -218,6 +252,8 @@ func (o owed) others() string {
 		return fmt.Sprintf("%d held back by x-delay", o.heldBack)
 	case o.retrying > 0:
 		return fmt.Sprintf("%d waiting for a delayed retry", o.retrying)
+	case len(o.stranded.Held) > 0:
+		return fmt.Sprintf("%d claimed by node '%s', which does not answer", o.stranded.Unacknowledged(), o.stranded.Held[0].Node)
 	case o.stalled > 0:
 		return fmt.Sprintf("at least %d rejected and waiting for the disk or the bucket", o.stalled)
 	case o.parked > 0:

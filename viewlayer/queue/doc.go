@@ -93,7 +93,7 @@
 //	replay/<topic id>        changes with every replay, which stops a sweep that is under way
 //	pause/<topic id>         why the queue delivers no new messages (pause.go), if it is paused
 //	rotation/<topic id>      the node that took last, while several have consumers (node_rotation.go)
-//	recall/<topic id><node>  asks the node to requeue its preclaimed messages (take_recall.go)
+//	recall/<topic id><node>...  asks the node to requeue its preclaimed messages (take_recall.go)
 //	deal/...                 the desk, and a seat for each consumer, named by its key (take_dealing.go)
 //	share/<topic id><group>  the id of a share, which stands for the topic's id in the keys above
 //	share-began/<share id>   where a share began whose topic may be adopted (share_carry.go)

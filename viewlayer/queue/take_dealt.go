@@ -151,7 +151,7 @@ func (q *Queue) wouldOvertake(r dealing.Receipt[*Consumer], returned *returnedRe
 	return !isLaterRequeue || !q.hasConsumersElsewhere()
 }
 
-func (q *Queue) hasConsumersElsewhere() bool { return len(q.recallKeys()) > 0 }
+func (q *Queue) hasConsumersElsewhere() bool { return len(q.otherConsumingNodes()) > 0 }
 
 // reserveDealt returns for how many of the messages the consumer has credit, or may wait for some.
 func (q *Queue) reserveDealt(c *Consumer, ds []Delivery) int {

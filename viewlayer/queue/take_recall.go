@@ -2,9 +2,8 @@ package queue
 
 import (
 	"context"
-	"fmt"
-	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -15,10 +14,15 @@ import (
 // Only the node that has preclaimed messages knows which of its claims are undelivered. So another
 // node recalls them: it writes the key recall/<topic id><node>, and that node requeues its
 // preclaimed messages and removes the key (docs/design/queues.md#recalling-claims).
+//
+// The asker removes a key that gets no answer. So that no other asker takes that for an answer, the
+// key ends with recallSeparator and a unique value once all nodes understand that.
 
 const (
 	recallPrefix = "recall/"
 	recallNodeAt = len(recallPrefix) + len(topic.ID{})
+	// recallSeparator is in no node's name.
+	recallSeparator = "\x00"
 	// recallWait bounds the wait for a node that has died or hangs.
 	recallWait = 2 * time.Second
 	// recallRest is how long a recalled consumer preclaims nothing, so that the caller finds the
@@ -40,70 +44,63 @@ func (q *Queue) recall(ctx context.Context) (silent []string, err error) {
 	if err := q.endDealt(ctx); err != nil {
 		return nil, err
 	}
-	keys := q.recallKeys()
-	if len(keys) == 0 {
+	nodes := q.otherConsumingNodes()
+	if len(nodes) == 0 {
 		return nil, nil
 	}
+	value, suffix := v.uniqueValue(), ""
+	if v.store.AllHaveRevision(revision.Dealing) {
+		suffix = recallSeparator + string(value)
+	}
+	keyFor := func(node string) string { return ofTopic(recallPrefix, q.t.ID) + node + suffix }
 	ask, withdraw := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, logstore.Txn{}
-	for _, key := range keys {
-		ask.Do = append(ask.Do, logstore.Put(key, v.uniqueValue()))
-		withdraw.Do = append(withdraw.Do, logstore.Remove(key))
+	for _, node := range nodes {
+		ask.Do = append(ask.Do, logstore.Put(keyFor(node), value))
+		withdraw.Do = append(withdraw.Do, logstore.Remove(keyFor(node)))
 	}
-	if _, err := v.store.Commit(ctx, ask); err != nil {
+	if _, err = v.store.Commit(ctx, ask); err == nil {
+		silent, err = v.awaitAnswers(ctx, nodes, keyFor)
+	}
+	if err == nil && len(silent) > 0 {
+		_, err = v.store.Commit(ctx, withdraw)
+	}
+	if err != nil {
+		v.later(func(ctx context.Context) (bool, error) { // a dead node would never remove its key
+			_, err := v.store.Commit(ctx, withdraw)
+			return true, err
+		})
 		return nil, err
-	}
-	if !v.awaitAnswers(ctx, keys) {
-		for _, key := range keys {
-			if _, isOpen := v.store.Get(key); isOpen {
-				silent = append(silent, key[recallNodeAt:])
-			}
-		}
-		if _, err := v.store.Commit(ctx, withdraw); err != nil {
-			return nil, err
-		}
 	}
 	return silent, v.awaitLatest(ctx)
 }
 
-// claimedBy says what the silent nodes have claimed, or returns "". They may not have delivered it.
-func (q *Queue) claimedBy(ctx context.Context, silent []string) (string, error) {
-	if len(silent) == 0 {
-		return "", nil
-	}
-	u, err := q.Unsettled(ctx)
-	u.Held = slices.DeleteFunc(u.Held, func(h Holding) bool { return !slices.Contains(silent, h.Node) })
-	if err != nil || len(u.Held) == 0 {
-		return "", err
-	}
-	return fmt.Sprintf("%d claimed by node '%s', which does not answer", u.Unacknowledged(), u.Held[0].Node), nil
-}
-
-// recallKeys returns a key for each other node on which the queue has consumers.
-func (q *Queue) recallKeys() []string {
-	keys := map[string]bool{}
+// otherConsumingNodes returns the other nodes on which the queue has consumers.
+func (q *Queue) otherConsumingNodes() (nodes []string) {
 	q.eachConsumerEntry(func(s consumerEntry) {
-		if _, o, err := parseConsumerKey(s.key); err == nil && o.node != q.v.node {
-			keys[ofTopic(recallPrefix, q.t.ID)+o.node] = true
+		if _, o, err := parseConsumerKey(s.key); err == nil && o.node != q.v.node && !slices.Contains(nodes, o.node) {
+			nodes = append(nodes, o.node)
 		}
 	})
-	return slices.Collect(maps.Keys(keys))
+	return nodes
 }
 
-// awaitAnswers reports whether all the keys were removed in time.
-func (v *View) awaitAnswers(ctx context.Context, keys []string) bool {
-	isOpen := func(key string) bool {
-		_, there := v.store.Get(key)
+// awaitAnswers returns the nodes that have not removed their keys in time.
+func (v *View) awaitAnswers(ctx context.Context, nodes []string, keyFor func(node string) string) (silent []string, err error) {
+	isSilent := func(node string) bool {
+		_, there := v.store.Get(keyFor(node))
 		return there
 	}
-	// The caller's next commit reports the end of ctx.
-	answered, _ := v.poll(ctx, recallWait, func() bool { return !slices.ContainsFunc(keys, isOpen) })
-	return answered
+	_, err = v.poll(ctx, recallWait, func() bool { return !slices.ContainsFunc(nodes, isSilent) })
+	return slices.DeleteFunc(nodes, func(node string) bool { return !isSilent(node) }), err
 }
 
 // followRecalls answers the recalls for this node, until ctx ends or the store is closed.
 func (v *View) followRecalls(ctx context.Context) {
 	v.watch(ctx, recallPrefix, nil, func(e logstore.Event) {
-		if !e.Removed && len(e.Key) > recallNodeAt && e.Key[recallNodeAt:] == v.node {
+		if e.Removed || len(e.Key) <= recallNodeAt {
+			return
+		}
+		if node, _, _ := strings.Cut(e.Key[recallNodeAt:], recallSeparator); node == v.node {
 			v.spawn(func() { _ = v.answerRecall(ctx, e) }) // after an error, the caller's wait runs out
 		}
 	})

@@ -1,0 +1,155 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// asker starts a node that calls waits whenever it has sent a recall. The recall then runs out at
+// once.
+func (d *dealt) asker(name string, waits func()) *stand {
+	d.after = func(wait time.Duration) <-chan time.Time {
+		if wait == recallWait {
+			waits()
+			wait = 0
+		}
+		return time.After(wait)
+	}
+	return d.start(name)
+}
+
+// beforeEachDeletion has f called when if-empty has found a queue empty.
+func (s *stand) beforeEachDeletion(f func()) {
+	s.v.AttachDelayed(func(_ context.Context, t *topic.Topic) (int64, error) {
+		if s.v.exists(t) {
+			f()
+		}
+		return 0, nil
+	})
+}
+
+func (s *stand) expectNotEmpty(reason string) {
+	s.t.Helper()
+	if _, err := s.v.Delete(s.t.Context(), "/", "q", "", false, true); !is[*NotEmptyError](err) || !strings.Contains(err.Error(), reason) {
+		s.t.Errorf("if-empty on node %s returns %v, want a refusal with %q", s.v.node, err, reason)
+	}
+}
+
+func TestAWithdrawnRecallAnswersNoOther(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	const reason = "2 claimed by node 'b'"
+	quick := d.asker("quick", func() {})
+	slow := d.asker("slow", func() {
+		quick.expectNotEmpty(reason)
+		d.passed(d.nodes["slow"])
+	})
+	d.seat("b", 10).whileDealtTo(func() {
+		d.send(2)
+		slow.expectNotEmpty(reason)
+		if n := slow.store.Count(recallPrefix); n > 0 {
+			t.Errorf("%d recalls are left", n)
+		}
+	})
+}
+
+func TestARecallHasTheKeyThatAnOlderNodeAnswers(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	key, isAsked := ofTopic(recallPrefix, d.queue(d.first).t.ID)+"b", false
+	d.revision = revision.Dealing - 1
+	s := d.asker("d", func() { _, isAsked = d.nodes["d"].store.Get(key) })
+	d.seat("b", 10).whileBusy(func() {
+		if _, err := s.v.Purge(t.Context(), "/", "q", ""); err != nil || !isAsked {
+			t.Errorf("the purge has written the key: %v; error %v", isAsked, err)
+		}
+	})
+}
+
+func TestAnAnswerDoesNotCoverWhatIsDealtLater(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	p := d.seat("b", 10)
+	s := d.asker("d", func() {
+		if s := d.nodes["d"]; d.sent == 0 {
+			seed.Await(t, "the answer", func() bool { return s.store.Count(recallPrefix) == 0 })
+			p.awaitRequest()
+			p.deafen()
+			p.whileDealtTo(func() {
+				d.kill("b")
+				d.send(1)
+			})
+			d.passed(s)
+		}
+	})
+	s.expectNotEmpty("1 claimed by node 'b'")
+}
+
+func TestAClaimThatReturnsDuringTheCountIsOwed(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	d.seat("b", 10).deal(2)
+	d.ends["a"]() // it has not read the return when it counts
+	d.first.check(d.nodes["c"].v.Reap(t.Context(), d.dead(d.kill("b"))))
+	d.passed(d.first)
+	if o, err := d.queue(d.first).owedInLog(t.Context(), []string{"b"}); err != nil || o.ready != 2 {
+		t.Errorf("the queue owes %+v; error %v", o, err)
+	}
+}
+
+func TestIfEmptyIsRefusedBesideASteadyFlow(t *testing.T) {
+	t.Parallel()
+	for _, messages := range []int{arrivalsMax - 1, 10 * arrivalsMax} {
+		d := dealtOn(newCrowd(t).dealing().without(recallWait))
+		p := d.seat("b", 100)
+		d.first.beforeEachDeletion(func() {
+			if d.sent < messages {
+				p.deal(1)
+				p.ack(p.receive(1)...)
+			}
+		})
+		if messages > arrivalsMax {
+			d.first.expectNotEmpty("keep arriving")
+		} else if _, err := d.first.v.Delete(t.Context(), "/", "q", "", false, true); err != nil {
+			t.Errorf("after the last message, if-empty returns %v", err)
+		}
+	}
+}
+
+func TestAMessageWithANewPriorityStopsIfEmpty(t *testing.T) {
+	t.Parallel()
+	s := newDealt(t, argType, "quorum").first
+	s.beforeEachDeletion(func() { s.check(s.publishWithPriority(s.find("q").Topic(), 9, "urgent")) })
+	s.expectNotEmpty("")
+}
+
+func TestAnAbandonedRecallLeavesNoKey(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	d.seat("b", 10)
+	d.kill("b")
+	d.without(recallWait)
+	s := d.start("d")
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() {
+		_, err := s.v.Purge(ctx, "/", "q", "")
+		ended <- err
+	}()
+	seed.Await(t, "the recall", func() bool { return s.store.Count(recallPrefix) > 0 })
+	cancel()
+	if err := <-ended; !errors.Is(err, context.Canceled) {
+		t.Fatalf("the purge returns %v", err)
+	}
+	s.check(s.v.repeatFailed(t.Context()))
+	if n := s.store.Count(recallPrefix); n > 0 {
+		t.Errorf("%d recalls are left", n)
+	}
+}
