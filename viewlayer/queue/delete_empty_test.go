@@ -2,11 +2,11 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -130,26 +130,22 @@ func TestAMessageWithANewPriorityStopsIfEmpty(t *testing.T) {
 	s.expectNotEmpty("")
 }
 
-func TestAnAbandonedRecallLeavesNoKey(t *testing.T) {
+// On a full disk a dead node's consumers are removed although its claims cannot return.
+func TestClaimsThatOutlastTheirConsumersStopIfEmpty(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
-	d.seat("b", 10)
+	p := d.seat("b", 10)
+	p.deal(2)
 	d.kill("b")
-	d.without(recallWait)
-	s := d.start("d")
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() {
-		_, err := s.v.Purge(ctx, "/", "q", "")
-		ended <- err
-	}()
-	seed.Await(t, "the recall", func() bool { return s.store.Count(recallPrefix) > 0 })
-	cancel()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Fatalf("the purge returns %v", err)
-	}
-	s.check(s.v.repeatFailed(t.Context()))
-	if n := s.store.Count(recallPrefix); n > 0 {
-		t.Errorf("%d recalls are left", n)
+	d.first.commitOps(logstore.Remove(p.c.reg.key))
+	d.asker("d", func() {}).expectNotEmpty("2 claimed by node 'b'")
+}
+
+func TestAnAbandonedRecallGoesWithItsQueue(t *testing.T) {
+	t.Parallel()
+	s := newDealt(t).first
+	s.commitOps(logstore.Put(ofTopic(recallPrefix, s.find("q").t.ID)+"dead"+recallSeparator+"1", []byte("1")))
+	if _, err := s.v.Delete(t.Context(), "/", "q", "", false, false); err != nil || s.store.Count(recallPrefix) > 0 {
+		t.Errorf("%d recalls are left; error %v", s.store.Count(recallPrefix), err)
 	}
 }

@@ -24,7 +24,7 @@ type owed struct {
 	unread   int64 // settled under until-read, and a reader has not passed them
 
 	// stranded has the claims of nodes that do not answer. Those may not have been delivered.
-	stranded Unsettled
+	stranded []Holding
 
 	// noneCame holds while no record has been appended. It is empty if there are too many partitions.
 	noneCame []logstore.Condition
@@ -71,7 +71,13 @@ func (q *Queue) owed(ctx context.Context) (o owed, err error) {
 	if err != nil {
 		return o, err
 	}
-	silent, err := q.recall(ctx)
+	var u Unsettled
+	if q.v.shared { // on a full disk, a dead node's claims outlast its consumers
+		if u, err = q.Unsettled(ctx); err != nil {
+			return o, err
+		}
+	}
+	silent, err := q.recall(ctx, u.Held...)
 	if err != nil {
 		return o, err
 	}
@@ -129,7 +135,7 @@ func (q *Queue) owedInLog(ctx context.Context, silent []string) (o owed, err err
 			return o, err
 		}
 		o.ready, o.retrying = u.Requeued, u.Delayed
-		o.stranded.Held = slices.DeleteFunc(u.Held, func(h Holding) bool { return !slices.Contains(silent, h.Node) })
+		o.stranded = slices.DeleteFunc(u.Held, func(h Holding) bool { return !slices.Contains(silent, h.Node) })
 	}
 	o.stalled = v.countStalled(t.ID)
 	o.parked = v.letters.countParked(t)
@@ -252,8 +258,8 @@ func (o owed) others() string {
 		return fmt.Sprintf("%d held back by x-delay", o.heldBack)
 	case o.retrying > 0:
 		return fmt.Sprintf("%d waiting for a delayed retry", o.retrying)
-	case len(o.stranded.Held) > 0:
-		return fmt.Sprintf("%d claimed by node '%s', which does not answer", o.stranded.Unacknowledged(), o.stranded.Held[0].Node)
+	case len(o.stranded) > 0:
+		return fmt.Sprintf("at least %d claimed by node '%s', which does not answer", o.stranded[0].Messages, o.stranded[0].Node)
 	case o.stalled > 0:
 		return fmt.Sprintf("at least %d rejected and waiting for the disk or the bucket", o.stalled)
 	case o.parked > 0:

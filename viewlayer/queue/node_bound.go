@@ -79,11 +79,13 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 		ops = append(ops, logstore.Remove(ofTopic(redeclaredPrefix, t.ID)))
 	}
 	n := 0
-	v.store.Scan(ofTopic(consumerPrefix, t.ID), func(key string, _ []byte) bool {
-		ops = append(ops, logstore.Remove(key))
-		n++
-		return n < removedAtOnce
-	})
+	for _, prefix := range []string{consumerPrefix, recallPrefix} { // a dead node answers no recall
+		v.store.Scan(ofTopic(prefix, t.ID), func(key string, _ []byte) bool {
+			ops = append(ops, logstore.Remove(key))
+			n++
+			return n < removedAtOnce
+		})
+	}
 	return ops
 }
 

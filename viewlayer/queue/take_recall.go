@@ -31,9 +31,9 @@ const (
 )
 
 // recall has the other nodes requeue the messages that they have preclaimed, and returns when this
-// node knows those messages. It names the nodes that have not answered. The taking lock is not
-// held.
-func (q *Queue) recall(ctx context.Context) (silent []string, err error) {
+// node knows those messages. It asks the nodes with consumers and those of the given holders, and
+// names the ones that have not answered. The taking lock is not held.
+func (q *Queue) recall(ctx context.Context, holders ...Holding) (silent []string, err error) {
 	v := q.v
 	if !v.shared || !v.store.AllHaveRevision(revision.Recalls) { // an older node would not answer
 		return nil, nil
@@ -45,6 +45,11 @@ func (q *Queue) recall(ctx context.Context) (silent []string, err error) {
 		return nil, err
 	}
 	nodes := q.otherConsumingNodes()
+	for _, h := range holders {
+		if h.Node != v.node && !slices.Contains(nodes, h.Node) {
+			nodes = append(nodes, h.Node)
+		}
+	}
 	if len(nodes) == 0 {
 		return nil, nil
 	}
@@ -58,18 +63,13 @@ func (q *Queue) recall(ctx context.Context) (silent []string, err error) {
 		ask.Do = append(ask.Do, logstore.Put(keyFor(node), value))
 		withdraw.Do = append(withdraw.Do, logstore.Remove(keyFor(node)))
 	}
-	if _, err = v.store.Commit(ctx, ask); err == nil {
-		silent, err = v.awaitAnswers(ctx, nodes, keyFor)
-	}
-	if err == nil && len(silent) > 0 {
-		_, err = v.store.Commit(ctx, withdraw)
-	}
-	if err != nil {
-		v.later(func(ctx context.Context) (bool, error) { // a dead node would never remove its key
-			_, err := v.store.Commit(ctx, withdraw)
-			return true, err
-		})
+	if _, err := v.store.Commit(ctx, ask); err != nil {
 		return nil, err
+	}
+	if silent = v.awaitAnswers(ctx, nodes, keyFor); len(silent) > 0 {
+		if _, err := v.store.Commit(ctx, withdraw); err != nil {
+			return nil, err
+		}
 	}
 	return silent, v.awaitLatest(ctx)
 }
@@ -85,13 +85,14 @@ func (q *Queue) otherConsumingNodes() (nodes []string) {
 }
 
 // awaitAnswers returns the nodes that have not removed their keys in time.
-func (v *View) awaitAnswers(ctx context.Context, nodes []string, keyFor func(node string) string) (silent []string, err error) {
+func (v *View) awaitAnswers(ctx context.Context, nodes []string, keyFor func(node string) string) (silent []string) {
 	isSilent := func(node string) bool {
 		_, there := v.store.Get(keyFor(node))
 		return there
 	}
-	_, err = v.poll(ctx, recallWait, func() bool { return !slices.ContainsFunc(nodes, isSilent) })
-	return slices.DeleteFunc(nodes, func(node string) bool { return !isSilent(node) }), err
+	// The caller's next commit reports the end of ctx.
+	_, _ = v.poll(ctx, recallWait, func() bool { return !slices.ContainsFunc(nodes, isSilent) })
+	return slices.DeleteFunc(nodes, func(node string) bool { return !isSilent(node) })
 }
 
 // followRecalls answers the recalls for this node, until ctx ends or the store is closed.
