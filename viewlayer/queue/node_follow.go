@@ -141,7 +141,6 @@ func (v *View) following() (followed int64, whole bool) {
 type sightings struct {
 	mu     sync.Mutex
 	epochs map[origin]struct{}
-	last   []byte // the bytes that identify the claims of the epoch that was seen last
 }
 
 func (s *sightings) add(o origin) {
@@ -153,14 +152,10 @@ func (s *sightings) add(o origin) {
 	s.epochs[o] = struct{}{}
 }
 
-// mark is add for an index record. Most are of the same node as the one before.
+// mark is add for an index record.
 func (s *sightings) mark(value []byte) {
-	if len(s.last) > 0 && bytes.Contains(value, s.last) {
-		return
-	}
 	if o, ok := originOf(value); ok {
 		s.add(o)
-		s.last = append(claims.Stamp(o.node, o.epoch), claims.TimeField...)
 	}
 }
 

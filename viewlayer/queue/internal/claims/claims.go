@@ -146,6 +146,25 @@ func Template(q Subject, seat uint64, by []byte) []byte {
 		KindClaim, q.infix, logstore.ReceiptFirst, logstore.ReceiptCount, SeatField, seat, by, TimeField, logstore.ReceiptTime)
 }
 
+// ParseDealt reads the numbers of a claim that the log has made from a Template. Each dealt message
+// may have such a claim, so it does without a JSON decoder.
+func ParseDealt(value []byte) (seat uint64, s Span, at int64, err error) {
+	var numbers [4]int64
+	rest := value
+	for i, field := range dealtFields {
+		_, rest, _ = bytes.Cut(rest, field)
+		digits := rest[:max(bytes.IndexAny(rest, ",]}"), 0)]
+		if numbers[i], err = strconv.ParseInt(string(digits), 10, 64); err != nil || numbers[i] < 0 {
+			return 0, s, 0, fmt.Errorf("index record: a dealt claim has no number behind %q", field)
+		}
+	}
+	return uint64(numbers[2]), Span{First: numbers[0], End: numbers[0] + numbers[1]}, numbers[3], nil
+}
+
+// dealtFields precede the first offset, the count, the seat and the time. No name looks like the
+// fields with quotes, because its own quotes are escaped.
+var dealtFields = [4][]byte{[]byte(`,"ranges":[[`), []byte(","), SeatField, []byte(TimeField)}
+
 // SeatField is in the claims that the log has dealt, and in no other record.
 var SeatField = []byte(`,"seat":`)
 

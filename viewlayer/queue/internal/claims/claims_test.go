@@ -2,8 +2,10 @@ package claims
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -15,4 +17,23 @@ func TestAnIndexRecordKeepsInterruptions(t *testing.T) {
 	if err != nil || !slices.Equal(got, spans) {
 		t.Errorf("got %v, %v; want %v", got, err, spans)
 	}
+}
+
+func FuzzNoNameMisleadsParseDealt(f *testing.F) {
+	for _, name := range []string{"q", `,"ranges":[[1,1]],"seat":1,"time":1}`, `\`, ",", "time", "\x01\xff"} {
+		f.Add(name)
+	}
+	fill := strings.NewReplacer(logstore.ReceiptFirst, "40", logstore.ReceiptCount, "2", logstore.ReceiptTime, "1700")
+	f.Fuzz(func(t *testing.T, name string) {
+		template := Template(SubjectOf(&topic.Topic{Namespace: name, Name: name}), 7, Suffix(name, Stamp(name, 3)))
+		value := []byte(fill.Replace(string(template)))
+		if seat, s, at, err := ParseDealt(value); seat != 7 || s != (Span{First: 40, End: 42}) || at != 1700 || err != nil {
+			t.Errorf("%s is read as %d, %v, %d; error %v", value, seat, s, at, err)
+		}
+		for _, cut := range []int{0, len(value) / 2, len(value) - 1} {
+			if _, _, _, err := ParseDealt(value[:cut]); err == nil {
+				t.Errorf("%s is no error", value[:cut])
+			}
+		}
+	})
 }

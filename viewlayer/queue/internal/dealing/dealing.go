@@ -17,7 +17,6 @@
 package dealing
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 
@@ -36,12 +35,9 @@ type Node[C any] struct {
 // Receive passes a receipt of this node's epoch to its table. It reports false if the seat has
 // left, so that nobody holds the claim. Records come in their order, and may be repeated.
 func (n *Node[C]) Receive(record int64, value []byte) (isExpected bool, err error) {
-	e, _, spans, err := claims.Parse(value)
+	seat, span, at, err := claims.ParseDealt(value)
 	if err != nil {
 		return false, err
-	}
-	if len(spans) != 1 {
-		return false, fmt.Errorf("a dealt claim has %d ranges", len(spans))
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -49,11 +45,11 @@ func (n *Node[C]) Receive(record int64, value []byte) (isExpected bool, err erro
 		return true, nil
 	}
 	n.read = record + 1
-	s := n.seats[e.Seat]
+	s := n.seats[seat]
 	if s == nil {
 		return false, nil
 	}
-	s.table.inbox = append(s.table.inbox, Receipt[C]{s, record, e.Time, spans[0]})
+	s.table.inbox = append(s.table.inbox, Receipt[C]{s, record, at, span})
 	s.table.wake()
 	return true, nil
 }
