@@ -37,7 +37,11 @@ func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnus
 			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, "messages keep arriving")
 		}
 		ends := q.ends()
-		if ready, err := q.delete(ctx, ifUnused, ifEmpty); !errors.Is(err, logstore.ErrConflict) {
+		ready, err := q.delete(ctx, ifUnused, ifEmpty)
+		if isDeleted(q.goneOr(err)) && !v.exists(q.t) { // another deletion was quicker
+			return 0, nil
+		}
+		if !errors.Is(err, logstore.ErrConflict) {
 			return ready, err
 		}
 		if ifEmpty && !maps.Equal(ends, q.ends()) {

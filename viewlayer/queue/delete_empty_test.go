@@ -60,6 +60,20 @@ func TestAWithdrawnRecallAnswersNoOther(t *testing.T) {
 	})
 }
 
+func TestTheSlowerOfTwoDeletionsIsNoError(t *testing.T) {
+	t.Parallel()
+	for _, ifEmpty := range []bool{true, false} {
+		d := newDealt(t)
+		deleteOn := func(s *stand) {
+			_, err := s.v.Delete(t.Context(), "/", "q", "", false, ifEmpty)
+			s.check(err)
+		}
+		d.seat("b", 10)
+		quick := d.asker("quick", func() {})
+		deleteOn(d.asker("slow", func() { deleteOn(quick) }))
+	}
+}
+
 func TestARecallHasTheKeyThatAnOlderNodeAnswers(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
