@@ -48,7 +48,8 @@ func (ch *channel) handOn(m *publication, to *exchange.Route) error {
 	if ch.confirming {
 		from.sequence = ch.sequence.Add(1)
 	}
-	c.provisional = c.provisional || to.Version != nil
+	// Even a route without a version is found again if a queue turns out to be deleted.
+	c.provisional = c.provisional || to.Version != nil || len(m.Exchange) > 0 && c.s.o.Store.IsFollowing()
 	err := c.publisher.Add(&ch.order, &m.Published, to, from, ch.confirming, c.Arrived)
 	if err != nil && ch.confirming {
 		ch.sequence.Store(from.sequence - 1)

@@ -89,6 +89,25 @@ func TestEveryNodeRoutesTheSameFromBindOk(t *testing.T) {
 	refusedWith(t, <-a.closes, wire.NotFound)
 }
 
+func TestEveryNodeRoutesTheSameFromDeleteOk(t *testing.T) {
+	t.Parallel()
+	current, behind := newLaggingCluster(t)
+	admin, a := current.app("q"), behind.app().confirming()
+	deleteQueue := func() {
+		_, err := admin.QueueDelete("q", false, false, false)
+		admin.ok(err)
+	}
+	a.send("", "q", nil)
+	deleteQueue()
+	current.app("q")
+	a.send("", "q", nil)
+	a.holds("q", "q")
+	deleteQueue()
+	if a.send("", "q", nil) {
+		t.Error("a message for a deleted queue was not returned")
+	}
+}
+
 // refusingSchemas is a registry by which no message fits.
 type refusingSchemas struct{}
 

@@ -35,8 +35,9 @@ func TestOvertakenChangesOfRoutesAreSerial(t *testing.T) {
 func TestOvertakenRoutedRecordsAreSerial(t *testing.T) {
 	t.Parallel()
 	racetest.Run(t, openRacer,
-		racetest.Race{Before: "queue q; sink", Slow: "produce plain", Quick: "bind amq.topic q", After: "queued q", Ends: "1"},
-		racetest.Race{Before: "queue q; sink; bind amq.topic q", Slow: "produce", Quick: "produce", After: "total"},
+		racetest.Race{Before: "queue q; sink amq.topic", Slow: "produce plain", Quick: "bind amq.topic q", After: "queued q", Ends: "1"},
+		racetest.Race{Before: "queue q; sink amq.topic; bind amq.topic q", Slow: "produce", Quick: "produce", After: "total"},
+		racetest.Race{Before: "queue paid; sink amq.default", Slow: "produce plain", Quick: "remove paid; queue paid", After: "queued paid", Ends: "1"},
 	)
 }
 
@@ -82,8 +83,8 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 			r.Refresh()
 			return r.BindingsFrom("/", w[0])[0].Arguments
 		},
-		"sink": func([]string) any {
-			routed := map[string]string{topic.ConfigRouteExchange: "amq.topic"}
+		"sink": func(w []string) any {
+			routed := map[string]string{topic.ConfigRouteExchange: w[0]}
 			return racetest.ErrorOf(topics.Create(ctx, topic.Spec{Namespace: "/", Name: "results", Partitions: 1, Config: routed}))
 		},
 		"produce": func(w []string) any { return produceResult(ctx, r, !slices.Contains(w, "plain")) },

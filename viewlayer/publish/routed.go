@@ -109,7 +109,7 @@ func (a *Appender) commitAdmitted(ctx context.Context, txn logstore.Txn, batches
 	txn.If = append(txn.If, unchanged...)
 	own := func(admission Admission) error { return admitEach(ctx, admission, batches) }
 	hasMisfits := len(g.schemas.misfits) > 0
-	err = g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: StoreNone.Always, Admit: own})
+	err = g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: StoreNone.Always, Admit: own, Reroutes: len(unchanged) > 0})
 	for _, p := range batches {
 		p.reported = p.reported || hasMisfits && len(g.schemas.misfits) == 0
 	}

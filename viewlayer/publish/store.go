@@ -26,6 +26,9 @@ type Plan struct {
 	// Commit, if set, commits in place of the store. It may add operations, and conditions behind
 	// the given ones. It must not return a *logstore.ConflictError for a condition of its own.
 	Commit func(logstore.Txn) error
+	// Reroutes says that the caller routes the messages again after a logstore.ErrConflict. A deleted
+	// topic is then such a conflict, because another queue may have its name by now.
+	Reroutes bool
 }
 
 // Choice is a publisher's decision after an admission has refused some of its messages.
@@ -42,8 +45,8 @@ const (
 func (c Choice) Always(error) Choice { return c }
 
 // Store admits the messages and commits them in one transaction. They stay in the gathering. Topics
-// that were deleted meanwhile count as reached. On an error nothing was appended, unless it is a
-// *logstore.UnknownOutcomeError or *logstore.FailedError.
+// that were deleted meanwhile count as reached, except with Plan.Reroutes. On an error nothing was
+// appended, unless it is a *logstore.UnknownOutcomeError or *logstore.FailedError.
 func (g *Gathering) Store(ctx context.Context, s *logstore.Store, p Plan) error {
 	// The wait for the disk follows the admission, so that the publishers of one queue share syncs.
 	waitsAfter := g.limits.areSet() && p.Txn.Wait == logstore.Durable
@@ -99,7 +102,7 @@ func (g *Gathering) attempt(ctx context.Context, s *logstore.Store, p *Plan) err
 	txn := p.Txn
 	keeper, err := g.keep(ctx, &txn)
 	if err == nil {
-		err = g.commitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, s, txn, p.Commit) })
+		err = g.commitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, s, txn, p) })
 	}
 	if keeper != nil && keeper.EndKeeping(err) {
 		err = errOutdated
@@ -110,20 +113,23 @@ func (g *Gathering) attempt(ctx context.Context, s *logstore.Store, p *Plan) err
 
 // commit adds the messages to a transaction and commits it, again without the topics that turn out
 // to be deleted.
-func (g *Gathering) commit(ctx context.Context, s *logstore.Store, txn logstore.Txn, by func(logstore.Txn) error) (err error) {
+func (g *Gathering) commit(ctx context.Context, s *logstore.Store, txn logstore.Txn, p *Plan) (err error) {
 	for own := txn.Do; ; {
 		clear(g.ops)
 		if g.ops, err = g.AppendOps(append(g.ops[:0], own...)); err != nil {
 			return err
 		}
 		txn.Do = g.ops
-		if by != nil {
-			err = by(txn)
+		if p.Commit != nil {
+			err = p.Commit(txn)
 		} else {
 			g.result, err = s.Commit(ctx, txn)
 		}
 		if _, unknown := errors.AsType[*logstore.UnknownShardError](err); !unknown || g.batches.lacksRequired(s) || !g.DropDeleted(s) {
 			return err
+		}
+		if p.Reroutes {
+			return logstore.ErrConflict
 		}
 	}
 }

@@ -7,12 +7,14 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // In a cluster, another node may have answered a bind that this node has not applied yet. So a
 // gathering is committed under the condition that no binding has changed, and its messages are
-// routed again if one has (docs/decisions/0019-routing-is-checked-at-commit.md).
+// routed again if one has, or if one of their queues was deleted
+// (docs/decisions/0019-routing-is-checked-at-commit.md).
 
 // store puts a gathering into the log, routed by all bindings that were answered before it arrived.
 func (p *lane[T]) store(g *gathering[T]) error {
@@ -36,9 +38,9 @@ func (p *lane[T]) store(g *gathering[T]) error {
 			g.messages.Reset() // the conflict is certain, so only the condition needs to travel
 		}
 	}
-	err := p.commit(g, g.receipts, txn)
+	err := p.commit(g, g.receipts, publish.Plan{Txn: txn, Reroutes: p.c.o.Store.IsFollowing()})
 	if errors.Is(err, logstore.ErrConflict) || err == nil && catchesUp {
-		return p.reroute(g, logstore.Txn{Wait: wait})
+		return p.reroute(g, publish.Plan{Txn: logstore.Txn{Wait: wait}})
 	}
 	return err
 }
@@ -60,7 +62,7 @@ func (p *lane[T]) declaredQueues(g *gathering[T]) (all []*topic.Topic) {
 
 // reroute routes and stores the messages of a gathering after a conflict. It needs no condition:
 // the conflict was ordered after every change that was answered before the messages arrived.
-func (p *lane[T]) reroute(g *gathering[T], txn logstore.Txn) error {
+func (p *lane[T]) reroute(g *gathering[T], plan publish.Plan) error {
 	p.o.Router.Refresh()
 	g.messages.Reset()
 	for i := range g.receipts {
@@ -72,7 +74,7 @@ func (p *lane[T]) reroute(g *gathering[T], txn logstore.Txn) error {
 		r := &g.receipts[i]
 		err := p.client.Reroute(r, m, &to)
 		if err == nil && !g.messages.Fits(to.Queues, &to.Message) {
-			if err := p.commit(g, g.receipts[stored:], txn); err != nil {
+			if err := p.commit(g, g.receipts[stored:], plan); err != nil {
 				return err
 			}
 			g.messages.Reset()
@@ -90,19 +92,19 @@ func (p *lane[T]) reroute(g *gathering[T], txn logstore.Txn) error {
 			}
 		}
 	}
-	return p.commit(g, g.receipts[stored:], txn)
+	return p.commit(g, g.receipts[stored:], plan)
 }
 
 // commit commits a transaction with a gathering's messages, and notes refusals in their receipts.
 // It tries again while the disk is full, so that no message is lost or taken for stored. For
 // messages without outcomes it does so also while the cluster has no majority.
-func (p *lane[T]) commit(g *gathering[T], receipts []Receipt[T], txn logstore.Txn) error {
-	if g.messages.Len() == 0 && len(txn.If) == 0 {
+func (p *lane[T]) commit(g *gathering[T], receipts []Receipt[T], plan publish.Plan) error {
+	if g.messages.Len() == 0 && len(plan.Txn.If) == 0 {
 		return nil
 	}
 	for blocked := false; ; blocked = true {
-		err := g.messages.Commit(context.Background(), p.c.o.Store, txn)
-		if reason := reasonToWait(err, txn.Wait); reason != "" {
+		err := g.messages.Store(context.Background(), p.c.o.Store, plan)
+		if reason := reasonToWait(err, plan.Txn.Wait); reason != "" {
 			if !blocked {
 				p.c.o.Log.Warnf("connection %s: publishing waits: %v", p.c.Name, err)
 				p.c.Block(reason)

@@ -16,7 +16,7 @@ import (
 // Client is the protocol's side of a Publisher, whose goroutines call it without holding a lock.
 // Each has a Client of its own, and a channel's messages are with one of them at a time.
 type Client[T any] interface {
-	// Reroute routes a message again after a change of bindings, and sets r.Unroutable.
+	// Reroute routes a message again after a change of bindings or queues, and sets r.Unroutable.
 	Reroute(r *Receipt[T], m *message.Published, to *exchange.Route) error
 	// Refused says that a message has failed when it was routed again. An error fails the commit.
 	Refused(r *Receipt[T], why error) error
