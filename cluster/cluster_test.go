@@ -16,6 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // trio is three nodes in this process, on loopback.
@@ -41,6 +42,7 @@ type member struct {
 
 	scoutLimit time.Duration
 	listen     string // of a node that is no seed
+	fs         vfs.FS // of its log; nil: the real one
 }
 
 func newTrio(t testing.TB) *trio {
@@ -80,7 +82,7 @@ func (m *member) start(ctx context.Context) error {
 }
 
 func (m *member) join(ctx context.Context) (err error) {
-	if m.n, err = m.p.Open(ctx, logstore.Options{Dir: m.dir, SegmentBytes: smallSegments}); err != nil {
+	if m.n, err = m.p.Open(ctx, logstore.Options{Dir: m.dir, FS: m.fs, SegmentBytes: smallSegments}); err != nil {
 		return err
 	}
 	_, err = m.n.Join(ctx, Member{})

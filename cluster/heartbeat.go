@@ -19,6 +19,9 @@ type beat struct {
 	Need uint64 `json:"need"`
 	// Pending counts the sequences that have come and are not applied yet.
 	Pending uint64 `json:"pending,omitempty"`
+	// ReadDelay is how long the entries that have come take to become readable. A node of an older
+	// release does not report it.
+	ReadDelay time.Duration `json:"read_delay,omitempty"`
 	// BodiesUntil is the sequence past which the replicated log must be trimmed for the node to
 	// free its bodies, or 0. A node of an older release does not report it.
 	BodiesUntil uint64 `json:"bodies_until,omitempty"`
@@ -95,7 +98,7 @@ func (n *Node) say() {
 func (n *Node) ownBeat(now time.Time) beat {
 	s := n.situation(now)
 	b := beat{Node: n.o.Node, Epoch: n.replicated.wanted(), Last: n.replicated.last.Load(), Need: n.need(), Pending: n.unapplied.Load(),
-		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Paused: n.p.replica.Load().isFetching(),
+		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Paused: n.p.replica.Load().isFetching(), ReadDelay: n.readDelay.at(now),
 		Stranded: s.isStranded(n.replicated.out.stuckFor(now)), Misses: s.missed(), Fenced: s.fenced()}
 	if n.bodies != nil {
 		b.BodiesUntil = n.bodies.store.until.Load()

@@ -34,6 +34,7 @@ type Node struct {
 	overErr error         // why
 
 	view        clusterView
+	readDelay   readDelay
 	streamBytes atomic.Int64    // as the leader last saw it
 	alarmMin    atomic.Int64    // Room.Min of the disk whose alarm blocks publishers; 0: none does
 	unapplied   atomic.Uint64   // beat.Pending; a heartbeat must not wait for the log's lock

@@ -34,9 +34,11 @@ type peerState struct {
 	directSilence time.Duration // the same, without a relay
 	// absence ignores a process that only catches up, so that what the process before it held does
 	// not wait for it. It leaves out the time for which this node was cut off.
-	absence  time.Duration
-	stall    time.Duration // progress in the replicated log
-	lag      time.Duration // behind the end of the replicated log; also of the node itself
+	absence time.Duration
+	// stall is the time without any progress in the replicated log. Trimming cannot go by lag,
+	// because a node that catches up lags for long, and needs its entries.
+	stall    time.Duration
+	lag      time.Duration // in receiving entries, or in making them readable; also of the node itself
 	slowSync time.Duration // its longest sync of late
 }
 

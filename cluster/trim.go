@@ -18,7 +18,7 @@ const (
 	trimMin = 64
 	// trimBytes is the size from which on the replicated log is worth a trim of fewer entries.
 	trimBytes = 4 << 20
-	// stalledAfter is how long a node that is heard may apply nothing before it counts as away.
+	// stalledAfter is how long a node that is heard may receive nothing before it counts as away.
 	stalledAfter = 30 * time.Second
 )
 

@@ -35,7 +35,7 @@ type contact struct {
 	heard    time.Time // its process
 	direct   time.Time // its process, without a relay
 	lived    time.Time // the node as a member, or as one that is joining
-	advanced time.Time // it had applied more than before, or all that this node had
+	advanced time.Time // it had received more than before, or all that this node had
 	trail    trail
 
 	ended    time.Time // when its process closed its connections, and listened no more (ended.go)
@@ -152,7 +152,7 @@ func (v *clusterView) at(now time.Time) situation {
 			Member: m, contact: *c,
 			silence: v.age(m.Name, c.heard, now), directSilence: v.age(m.Name, c.direct, now),
 			absence: v.age(m.Name, c.lived, now), stall: v.age(m.Name, c.advanced, now),
-			lag: c.trail.lag(now),
+			lag: max(c.trail.lag(now), c.beat.ReadDelay),
 		})
 	}
 	return s
