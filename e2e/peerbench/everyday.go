@@ -42,6 +42,7 @@ var everydayLoads = []everydayLoad{
 	{"classic-12", []string{rabbitMQ}, 1, confirms("classic", 12)},
 	{"quorum-1", []string{rabbitMQ}, 0, confirms("quorum", 1)},
 	{"quorum-12", []string{rabbitMQ}, 0, confirms("quorum", 12)},
+	{"workers", []string{rabbitMQ}, 0, workers},
 	{"paho", []string{mosquitto}, 0, paho},
 	{"amqp-to-kafka", []string{rabbitMQ, kafka}, 0, amqpToKafka},
 }
@@ -223,7 +224,9 @@ func (e everyday) compareLoad(ctx context.Context, gate *syncgate.Gate, l everyd
 	for i, delay := range e.delays {
 		row := []string{l.name, beside, fmt.Sprintf("+%g ms", delay.Seconds()*1000)}
 		for _, c := range everydayColumns {
-			if theirs == nil {
+			if strings.HasPrefix(c.name, "confirm") && len(results[0][i].confirms) == 0 { // as for workers
+				row = append(row, "")
+			} else if theirs == nil {
 				row = append(row, c.figure(results[0][i]).String())
 			} else {
 				row = append(row, c.compare(results[0][i], results[1][i]))

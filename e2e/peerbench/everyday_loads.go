@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -30,6 +31,10 @@ const (
 	everydayPublishers = 12
 	// bridgePrefetch is that of RabbitMQ's shovel.
 	bridgePrefetch = 1000
+
+	everydayWorkers = 12
+	// jobTime is the mean. Jobs differ by up to a fifth, so that the workers do not keep in step.
+	jobTime = 20 * time.Millisecond
 )
 
 func createTopic(ctx context.Context, brokers []string, name string, partitions int32) error {
@@ -153,6 +158,20 @@ func (t *trial) channel(ctx context.Context, node int) (*amqp.Channel, error) {
 	return conn.Channel()
 }
 
+var errRefused = errors.New("a message was refused")
+
+// declareQueue declares the trial's queue, and turns on the channel's confirms.
+func (t *trial) declareQueue(ch *amqp.Channel, queueType string) error {
+	if _, err := ch.QueueDeclare(t.name, true, false, false, false, amqp.Table{"x-queue-type": queueType}); err != nil {
+		return err
+	}
+	return ch.Confirm(false)
+}
+
+func (t *trial) post(ch *amqp.Channel, due time.Time) (*amqp.DeferredConfirmation, error) {
+	return ch.PublishWithDeferredConfirm("", t.name, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: bodyOf(due)})
+}
+
 // publishToQueue declares the trial's queue, and starts publishers of persistent messages on the
 // nodes in turn. A publisher that is not paced waits for each confirm.
 func (t *trial) publishToQueue(ctx context.Context, queueType string, count int, paced bool) error {
@@ -160,16 +179,13 @@ func (t *trial) publishToQueue(ctx context.Context, queueType string, count int,
 	for i := range count {
 		ch, err := t.channel(ctx, i)
 		if err == nil {
-			_, err = ch.QueueDeclare(t.name, true, false, false, false, amqp.Table{"x-queue-type": queueType})
-		}
-		if err == nil {
-			err = ch.Confirm(false)
+			err = t.declareQueue(ch, queueType)
 		}
 		if err != nil {
 			return err
 		}
 		publishers = append(publishers, func(due time.Time) error {
-			d, err := ch.PublishWithDeferredConfirm("", t.name, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: bodyOf(due)})
+			d, err := t.post(ch, due)
 			if err != nil {
 				return err
 			}
@@ -177,7 +193,7 @@ func (t *trial) publishToQueue(ctx context.Context, queueType string, count int,
 				if d.Wait() {
 					t.confirmed(due)
 				} else {
-					t.fail(errors.New("a message was refused"))
+					t.fail(errRefused)
 				}
 			}
 			if paced {
@@ -194,8 +210,8 @@ func (t *trial) publishToQueue(ctx context.Context, queueType string, count int,
 
 // consumeQueue passes the queue's messages to a function until ctx ends. A prefetch of 0 is AMQP's
 // default, which sets no limit.
-func (t *trial) consumeQueue(ctx context.Context, prefetch int, use func(amqp.Delivery)) error {
-	ch, err := t.channel(ctx, 1)
+func (t *trial) consumeQueue(ctx context.Context, node, prefetch int, use func(amqp.Delivery)) error {
+	ch, err := t.channel(ctx, node)
 	if err == nil {
 		err = ch.Qos(prefetch, 0, false)
 	}
@@ -218,11 +234,61 @@ func confirms(queueType string, publishers int) func(context.Context, *trial) er
 		if err := t.publishToQueue(ctx, queueType, publishers, false); err != nil {
 			return err
 		}
-		return t.consumeQueue(ctx, 0, func(d amqp.Delivery) {
+		return t.consumeQueue(ctx, 1, 0, func(d amqp.Delivery) {
 			t.delivered(d.Body)
 			d.Ack(false) // an error ends the deliveries too
 		})
 	}
+}
+
+// workers is consumers with a prefetch of 1 on all nodes, which work on a quorum queue's backlog.
+// A job is due when its worker has acknowledged the last one, so the time of a delivery is the
+// worker's pause. Nothing is published meanwhile.
+func workers(ctx context.Context, t *trial) error {
+	ch, err := t.channel(ctx, 0)
+	if err == nil { // even workers that never pause leave some of these jobs
+		err = t.fillQueue(ch, everydayWorkers*int((t.length+2*time.Second)/jobTime))
+	}
+	if err != nil {
+		return err
+	}
+	for node := range everydayWorkers {
+		go func() { t.fail(errors.Join(errors.New("a worker has ended"), t.work(ctx, node))) }()
+	}
+	<-t.sending.Done()
+	if _, err := ch.QueuePurge(t.name, false); err != nil {
+		return err
+	}
+	t.stopped.Store(true)
+	<-ctx.Done()
+	return nil
+}
+
+// fillQueue declares the trial's queue, and returns when it has a number of persistent messages.
+func (t *trial) fillQueue(ch *amqp.Channel, count int) error {
+	err := t.declareQueue(ch, "quorum")
+	answers := make([]*amqp.DeferredConfirmation, count)
+	for i := 0; err == nil && i < count; i++ {
+		answers[i], err = t.post(ch, time.Now())
+	}
+	for _, answer := range answers {
+		if err == nil && !answer.Wait() {
+			err = errRefused
+		}
+	}
+	return err
+}
+
+func (t *trial) work(ctx context.Context, node int) error {
+	var acked time.Time
+	return t.consumeQueue(ctx, node, 1, func(d amqp.Delivery) {
+		if !acked.IsZero() {
+			t.note(&t.deliveries, sample{acked.UnixMicro(), time.Now().UnixMicro()})
+		}
+		time.Sleep(jobTime*4/5 + rand.N(jobTime*2/5))
+		acked = time.Now()
+		d.Ack(false) // an error ends the deliveries too
+	})
 }
 
 // amqpToKafka is AMQP publishers whose messages a Kafka group reads. The peers need a bridge.
@@ -247,7 +313,7 @@ func (t *trial) bridge(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	return t.consumeQueue(ctx, bridgePrefetch, func(d amqp.Delivery) {
+	return t.consumeQueue(ctx, 1, bridgePrefetch, func(d amqp.Delivery) {
 		c.Produce(ctx, &kgo.Record{Topic: t.name, Value: d.Body}, func(_ *kgo.Record, err error) {
 			if err == nil {
 				err = d.Ack(false)

@@ -33,6 +33,7 @@ type trial struct {
 	*contestant
 	name    string          // is free for a topic, a queue and a group
 	rate    int             // messages a second
+	length  time.Duration   // from the first deliveries until the sending ends
 	isPeer  bool            // the broker is not Polylog
 	sending context.Context // ends when the publishers must stop
 	fail    func(error)     // ends the trial
@@ -171,6 +172,7 @@ func (e everyday) measure(ctx context.Context, gate *syncgate.Gate, l everydayLo
 	ctx, fail := context.WithCancelCause(ctx)
 	sending, stop := context.WithCancel(ctx)
 	t := &trial{contestant: b, name: fmt.Sprintf("%s-%d", l.name, time.Now().UnixMilli()), rate: e.rate, isPeer: isPeer, sending: sending, fail: fail}
+	t.length = e.warmup/4 + time.Duration(len(e.delays))*(afterChange+e.length)
 	var running sync.WaitGroup
 	running.Go(func() { fail(errors.Join(errors.New("the load has ended early"), l.run(ctx, t))) })
 	defer func() { stop(); fail(nil); running.Wait(); gate.Slow(0) }()
