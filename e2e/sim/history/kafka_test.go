@@ -303,7 +303,7 @@ func share(v *visit) error {
 					accepted = append(accepted, m)
 				}
 			}
-			if err := c.FlushAcks(v.ctx); err != nil {
+			if err := v.flushAcks(c); err != nil {
 				return err
 			}
 			// A group that reads along settles records, and a requeue at the tail gives a message another.
@@ -313,6 +313,18 @@ func share(v *visit) error {
 		}
 		return nil
 	}, kgo.ShareGroup(v.group()), kgo.ConsumeTopics(v.from), kgo.ShareMaxRecords(pick[int32](v.rand, 1, 10, 100)), answered)
+}
+
+// flushAcks asks again each second. After a retriable error, franz-go keeps the acknowledgements
+// for its next request, and makes none by itself while it has records that nobody has polled.
+func (v *visit) flushAcks(c *kgo.Client) error {
+	for {
+		ctx, cancel := context.WithTimeout(v.ctx, time.Second)
+		err := c.FlushAcks(ctx)
+		if cancel(); err == nil || v.ctx.Err() != nil {
+			return err
+		}
+	}
 }
 
 func (c *client) copyTopic() string { return c.flow.name + "-copy" }
