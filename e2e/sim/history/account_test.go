@@ -78,6 +78,7 @@ type receipt struct {
 	missedBy *visit    // has waited too long while it was ready
 	fresh    int       // deliveries that were marked as the first
 	settled  time.Time // when the broker confirmed its acknowledgement
+	noAck    moment    // its last delivery to a no-ack consumer
 
 	// These say when a worker last got it from the queue and from the dead-letter queue.
 	taken, lettered time.Time
@@ -278,22 +279,22 @@ func (r *reader) isOwed(m *message) bool {
 func (w *world) missing(r *reader) (numbers []int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var handled, purged int64
+	var handled, excused int64
 	purges := purgeExcuses{}
 	for _, m := range w.messages {
 		switch {
 		case !r.isOwed(m):
 		case r.receipt(m).handled:
 			handled++
-		case purges.excuse(r, m):
-			purged++
+		case r == r.flow.queue && r.flow.mayBeSpilled(m), purges.excuse(r, m):
+			excused++
 		default:
 			numbers = append(numbers, m.number)
 		}
 	}
 	if len(numbers) == 0 { // the caller asks until then
 		w.tally[checkArrived].judged.Add(handled)
-		w.tally[checkArrived].excused.Add(purged)
+		w.tally[checkArrived].excused.Add(excused)
 	}
 	return numbers
 }

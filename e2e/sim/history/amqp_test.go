@@ -178,7 +178,8 @@ func (v *visit) remembers(m *message) bool {
 func (v *visit) isWaiting(m *message) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return !v.flow.hasDeadLetters() && !v.flow.mayBePurged(m) && !v.flow.queue.receipt(m).handled
+	mayBeOnItsWay := v.hadRival(m.sent, func(r *visit) bool { return r.kind.noAck })
+	return !mayBeOnItsWay && !v.flow.hasDeadLetters() && !v.flow.mayBePurged(m) && !v.flow.queue.receipt(m).handled
 }
 
 // worker answers deliveries on one channel.

@@ -33,6 +33,7 @@ type clientKind struct {
 	hasLocks   bool // it holds messages for a time, and not for as long as its connection
 	transacts  bool // by Kafka, so that readers wait for it
 	leaves     bool // it ends consumers, and keeps its connection
+	noAck      bool // a delivery ends its message; see noack_test.go
 	isExact    bool // it subscribes with QoS 2
 	delays     bool
 	resends    bool
@@ -73,6 +74,7 @@ var readers = map[string]clientKind{
 	"amqp":    {visit: consume, fits: isQueue, takes: true, company: 1, logsIn: true},
 	"amqp-tx": {visit: consumeInTransactions, fits: isQueue, takes: true},
 	"turns":   {visit: consumeInTurns, fits: isQueue, takes: true, company: 1, leaves: true},
+	"no-ack":  {visit: consumeWithoutAcks, fits: isQueue, takes: true, noAck: true},
 	"get":     {visit: get, fits: isQueue, takes: true, logsIn: true},
 	"amqp10":  {visit: receive, fits: isQueue, takes: true, company: 1, logsIn: true},
 	"stomp":   {visit: consumeSTOMP, fits: isQueue, takes: true, company: 1, logsIn: true},

@@ -31,6 +31,7 @@ func (v *visit) take(body []byte, isFirst bool) *message {
 	if r.missedBy != nil && (v.from == v.flow.name || !v.flow.has(obstacles...)) {
 		v.wrong("late", "%s got %d, which was ready while %s waited %v and no worker got anything", v.name, m.number, r.missedBy.name, promptLimit)
 	}
+	v.checkAfterNoAck(m, isFirst)
 	if v.from != v.flow.name { // a dead letter is a new message
 		return m
 	}

@@ -15,13 +15,16 @@
 //	         its dead letter before the same client's next request deletes the queue. All of a heap
 //	         of dead letters arrive. A subscription that ends at once gets its retained values.
 //	         Local links carry each confirmed message once, and on a single node in its order.
+//	         A no-ack consumer loses only what was on its way when its connection broke. Calls
+//	         through exclusive queues and direct replies are answered once and in order.
 //	ends     The nodes have counted one end for each message that entered a queue, and have lost
 //	         none. ends_test.go says how exact that is after a crash.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
 //	         confirmed, or hands one out twice without saying so. No producer id is given twice.
 //	         No subscriber gets a message twice with QoS 2. Workers that take over from a Kafka
 //	         group get nothing that the group has committed. No record flows back to an old broker
-//	         twice, and a joined queue repeats a message only after a fault.
+//	         twice, and a joined queue repeats a message only after a fault. The message of a no-ack
+//	         consumer comes again only if its node has failed, in a cluster within noAckSettled.
 //	forged   Nobody sees a message that was not sent to that topic, is changed, has another
 //	         offset than before, is in an open or aborted transaction, or breaks its schema
 //	         or selector. Headers that a Kafka program has copied claim no user-id, and route

@@ -103,6 +103,7 @@ func draw(seed uint64, nodes int) script {
 	d.addDirect(length)
 	d.addScenes()
 	d.addImports()
+	d.addNoAck()
 	return d.script
 }
 
@@ -157,7 +158,8 @@ func (d *drawer) addFlow(name string) {
 			count--
 		}
 	}
-	writers, readers := writers, readers
+	writers, readers := writers, maps.Clone(readers)
+	delete(readers, "no-ack") // see addNoAck
 	if d.steady {
 		writers, readers = dealable(writers), dealable(readers)
 	}

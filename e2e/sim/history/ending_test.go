@@ -91,6 +91,7 @@ func (w *world) rewind() {
 			w.note("rewinds", "%s is rewound", f.name)
 			w.mu.Lock()
 			clear(f.queue.receipts)
+			f.breaks = nil
 			w.mu.Unlock()
 		}
 	})

@@ -13,8 +13,8 @@ import (
 
 // Once a queue is drained, the nodes must have counted one end for each message that entered it.
 // The clients know which did: those that a worker saw, in the queue or as a dead letter, and the
-// confirmed ones that a purge took. Only an unconfirmed message that a purge may have taken is in
-// doubt, so the equation has a lower and an upper bound.
+// confirmed ones that a purge or a broken no-ack consumer took. Only an unconfirmed message that
+// those may have taken is in doubt, so the equation has a lower and an upper bound.
 //
 // A node counts after its commit. One that dies or loses the majority in between counts too
 // little, and one whose relaxed commit is undone counts the message again. After such faults the
@@ -154,6 +154,8 @@ func (w *world) expectedEnds(f *flow) (all, letters, handled bounds) {
 			all.add(true)
 		case mayBePurged:
 			all.add(m.confirmed && !f.mayKeep(m))
+		case w.countedSince.IsZero() && m.hidden == nil && f.mayBeSpilled(m):
+			all.add(m.confirmed)
 		}
 		if taken && r.byGroup { // a late commit may set the group back, and the message ends again
 			all.add(false)

@@ -21,10 +21,12 @@ const (
 	checkLeft      check = "lost/left"
 	checkHeap      check = "lost/heap"
 	checkRetained  check = "lost/retained"
+	checkCalled    check = "lost/called"
 	checkCounted   check = "ends/counted"
 	checkFirst     check = "twice/first"
 	checkAcked     check = "twice/acked"
 	checkSettled   check = "twice/settled"
+	checkNoAck     check = "twice/no-ack"
 	checkStored    check = "twice/stored"
 	checkQoS2      check = "twice/qos2"
 	checkCarried   check = "twice/carried"
@@ -60,7 +62,7 @@ var checks = []check{
 	checkCommit, checkProducer, checkDelay, checkRetry, checkDeath, checkClosed, checkEpoch, checkRival, checkGranted, checkWaiting,
 	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued, checkNamed, checkPaused, checkPassed,
 	checkCrossed, checkSkipped, checkCarried, checkBack, checkPacking, checkCollected, checkLeft, checkHeap, checkRetained, checkPipelined,
-	checkGoneOn,
+	checkGoneOn, checkNoAck, checkCalled,
 }
 
 // tally says how often each check has judged, and how often it was excused, so that a check that

@@ -24,6 +24,7 @@ type fault struct {
 	mild         bool // it is no reason for an election
 	onLink       bool // it hurts the next node as much
 	imports      bool // it is a scene with an old broker
+	noAck        bool // it is a scene that addNoAck draws
 
 	onNode func(w *world, b *harness.Broker, hold time.Duration)
 	onAll  func(w *world, hold time.Duration)
@@ -103,6 +104,7 @@ func init() {
 		"link":   {scene: carryByLinks},
 		"admin":  {scene: administerAtOnce},
 		"heap":   {scene: killHeap, every: heapEvery},
+		"call":   {most: short, scene: callService, noAck: true},
 		"both":   {most: long, scene: joinBothSides, imports: true},
 		"back":   {scene: flowBack, imports: true},
 	}

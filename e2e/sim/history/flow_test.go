@@ -31,6 +31,7 @@ type flow struct {
 	moves   []*period // in which a group may have had the queue
 	pauses  []*period
 	takers  []*visit // the connections that have competed for its messages
+	breaks  []moment // of the connections of no-ack consumers
 	closed  closure
 
 	operator sync.Mutex  // held while a command is under way

@@ -27,11 +27,15 @@ const sceneEvery = 4
 func (d *drawer) addScenes() {
 	others := d.all(names(faults)...)
 	for _, name := range names(faults) {
-		if faults[name].scene != nil && !faults[name].imports && d.IntN(cmp.Or(faults[name].every, sceneEvery)) == 0 {
-			d.addFault(name, max(0, pick(d.Rand, others...).at-between(d.Rand, 0, 2*time.Second)))
+		if f := faults[name]; f.scene != nil && !f.imports && !f.noAck && d.IntN(cmp.Or(f.every, sceneEvery)) == 0 {
+			d.addScene(name, others)
 		}
 	}
 	d.sort()
+}
+
+func (d *drawer) addScene(name string, others script) {
+	d.addFault(name, max(0, pick(d.Rand, others...).at-between(d.Rand, 0, 2*time.Second)))
 }
 
 func (w *world) playScene(s step) {

@@ -162,7 +162,7 @@ func anyVisit(*visit) bool { return true }
 // sent. It then comes late, as a first delivery. The caller holds mu.
 func (v *visit) mayHaveComeBack(m *message) bool {
 	return v.kind.leaves || v.hadRival(m.sent, func(r *visit) bool {
-		return r.mayBeDropped(m.sent) || r.kind.leaves || r.roams.Load() || v.isCluster() && len(r.answers) >= fastAfter
+		return r.mayBeDropped(m.sent) || r.kind.leaves || r.roams.Load() || v.isCluster() && !r.kind.noAck && len(r.answers) >= fastAfter
 	})
 }
 
