@@ -133,6 +133,31 @@ func TestReroutedMisfitWithoutAConfirmEndsItsChannel(t *testing.T) {
 	current.ready("lax", 1)
 }
 
+type countingSchemas struct {
+	refusingSchemas
+	misfits atomic.Int64
+}
+
+func (s *countingSchemas) Note(topic.Misfit) { s.misfits.Add(1) }
+
+func TestReroutedMisfitIsCountedOnce(t *testing.T) {
+	t.Parallel()
+	current, behind := newLaggingCluster(t)
+	var schemas countingSchemas
+	behind.topics.AttachSchemas(&schemas)
+	admin, a := current.app("lax"), behind.app().confirming()
+	_, err := admin.QueueDeclare("strict", true, false, false, false, client.Table{"x-schema-validation": "id"})
+	admin.ok(err)
+	admin.bind("amq.fanout", "strict", "", nil)
+	a.ok(behind.server.o.Router.CatchUp(t.Context()))
+	admin.bind("amq.fanout", "lax", "", nil)
+	c, err := a.PublishWithDeferredConfirm("amq.fanout", "", false, false, client.Publishing{Body: []byte("bad")})
+	a.ok(err)
+	if isAcked, n := c.Wait(), schemas.misfits.Load(); isAcked || n != 1 {
+		t.Errorf("the message is confirmed: %v, and counted %d times", isAcked, n)
+	}
+}
+
 func TestMessagesKeepTheirOrderWhileBindingsChange(t *testing.T) {
 	t.Parallel()
 	_, nodes := newCluster(t, 2)

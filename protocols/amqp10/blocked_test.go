@@ -223,6 +223,28 @@ func TestSettledMessageThatIsRefusedWhenReroutedEndsItsLink(t *testing.T) {
 	}
 }
 
+func TestAMessageForAQueueThatAnotherNodeHasDeletedGetsNoOutcome(t *testing.T) {
+	t.Parallel()
+	order := logtest.New()
+	current := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
+	seat := order.Node()
+	behind := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: seat})
+	current.declare("q", nil)
+	behind.check(behind.router.CatchUp(behind.ctx))
+	p := behind.peer()
+	p.attachSender(0, targetAt("/queues/q"))
+
+	seat.Hold()
+	defer seat.Release()
+	_, err := current.queues.Delete(current.ctx, "/", "q", "", false, false)
+	current.check(err)
+	p.transfer(wire.Transfer{}, dataSection("late"))
+	seed.Await(t, "the message is routed", func() bool { return behind.server.counts.published.Load() == 1 })
+	seat.Release()
+	p.told(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
+	seed.Await(t, "the message is unroutable", func() bool { return behind.server.Figures().Unroutable == 1 })
+}
+
 func TestReroutedMessageThatCannotBeJudgedIsNotRejected(t *testing.T) {
 	t.Parallel()
 	order := logtest.New()

@@ -3,6 +3,7 @@ package exchange
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -37,7 +38,7 @@ func TestOvertakenRoutedRecordsAreSerial(t *testing.T) {
 	racetest.Run(t, openRacer,
 		racetest.Race{Before: "queue q; sink amq.topic", Slow: "produce plain", Quick: "bind amq.topic q", After: "queued q", Ends: "1"},
 		racetest.Race{Before: "queue q; sink amq.topic; bind amq.topic q", Slow: "produce", Quick: "produce", After: "total"},
-		racetest.Race{Before: "queue paid; sink amq.default", Slow: "produce plain", Quick: "remove paid; queue paid", After: "queued paid", Ends: "1"},
+		racetest.Race{Before: "queue paid; sink amq.default", Slow: "produce plain | commit", Quick: "remove paid; queue paid", After: "queued paid", Ends: "1"},
 	)
 }
 
@@ -88,6 +89,7 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 			return racetest.ErrorOf(topics.Create(ctx, topic.Spec{Namespace: "/", Name: "results", Partitions: 1, Config: routed}))
 		},
 		"produce": func(w []string) any { return produceResult(ctx, r, !slices.Contains(w, "plain")) },
+		"commit":  func([]string) any { return commitResult(ctx, r) },
 		"total": func([]string) any {
 			total, _ := store.Get("total")
 			return total
@@ -126,4 +128,25 @@ func produceResult(ctx context.Context, r *Router, isTransactional bool) error {
 	a := publish.Appender{Store: r.store, Router: r, Now: time.Now, Reserve: func(int64) func() { return func() {} }}
 	a.Append(ctx, []*publish.Produced{p})
 	return p.Err
+}
+
+// commitResult ends a Kafka transaction with one record, and tries again as the coordinator does.
+func commitResult(ctx context.Context, r *Router) error {
+	results, err := r.topics.Find("/", "results")
+	if err != nil {
+		return err
+	}
+	b := record.NewBuilder()
+	b.Append(0, []byte("paid"), nil, nil)
+	batch, err := b.Build()
+	if err != nil {
+		return err
+	}
+	a := publish.Appender{Store: r.store, Router: r, Now: time.Now, Reserve: func(int64) func() { return func() {} }}
+	routed := publish.Routable{Each: func(route func(*topic.Topic, record.Batch) error) error { return route(results, batch) }}
+	if err := a.CommitRoutable(ctx, logstore.Txn{}, routed); !errors.Is(err, logstore.ErrConflict) {
+		return err
+	}
+	routed.Again = true
+	return a.CommitRoutable(ctx, logstore.Txn{}, routed)
 }

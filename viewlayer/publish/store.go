@@ -116,7 +116,8 @@ func (g *Gathering) attempt(ctx context.Context, s *logstore.Store, p *Plan) err
 func (g *Gathering) commit(ctx context.Context, s *logstore.Store, txn logstore.Txn, p *Plan) (err error) {
 	for own := txn.Do; ; {
 		clear(g.ops)
-		if g.ops, err = g.AppendOps(append(g.ops[:0], own...)); err != nil {
+		// Misfits are reported after the commit, or those that are routed again would count twice.
+		if g.ops, err = g.batches.appendOps(append(g.ops[:0], own...)); err != nil {
 			return err
 		}
 		txn.Do = g.ops

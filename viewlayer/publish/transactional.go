@@ -169,5 +169,5 @@ func (a *Appender) commitLaidOut(ctx context.Context, txn logstore.Txn, r Routab
 	if err != nil {
 		return err
 	}
-	return g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: RollBack.Always})
+	return g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: RollBack.Always, Reroutes: !r.Again && a.Store.IsFollowing()})
 }

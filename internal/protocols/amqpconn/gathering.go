@@ -16,8 +16,8 @@ type Receipt[T any] struct {
 	Refusal error
 	// Wanted says that the client waits for the outcome.
 	Wanted bool
-	// Unroutable says that a provisional route has no queue. The front-end has dealt with a message
-	// whose route was final and empty.
+	// Unroutable says that a provisional route has no queue, or that the queues were deleted. The
+	// front-end has dealt with a message whose route was final and empty.
 	Unroutable bool
 
 	number int32 // in the gathering's messages, or unplaced

@@ -25,8 +25,8 @@ type Client[T any] interface {
 	Committed(all []Receipt[T], waited time.Duration, err error) error
 }
 
-// Declaring is a Client whose Reroute declares a missing queue. A commit then does not drop a
-// message for a queue that another node has deleted, but has it routed again.
+// Declaring is a Client whose Reroute declares a missing queue. A commit checks that the queue
+// exists even if it appends nothing to it, as for a message that is delayed or refused.
 type Declaring[T any] interface {
 	// Declared returns the queue that must still exist for a message, or nil.
 	Declared(r *Receipt[T]) *topic.Topic
