@@ -201,7 +201,7 @@ func (s *segmentScan) scan(end int64) error {
 // errUnreadable stands for an error of the disk, which was reported.
 var errUnreadable = errors.New("the disk cannot read it")
 
-// noteGap remembers that entries are lost. Those that the state has already do not matter to the
+// noteGap remembers that entries are lost. Entries that the state already has do not matter to the
 // replay.
 func (s *segmentScan) noteGap() {
 	s.damaged = true
@@ -318,7 +318,7 @@ func (s *segmentScan) checkBatches(e *segment.Entry) {
 	}
 }
 
-// noteTail tells of the end of a file that was not sealed.
+// noteTail adds a note about the end of an unsealed file to the report.
 func (s *segmentScan) noteTail(bad error, end int64) {
 	r, pos := s.c.report, int64(s.sc.Pos())
 	switch {

@@ -74,7 +74,7 @@ func (s *Store) noteDamage(err error) *damagedFile {
 	return f
 }
 
-// awaitHealing notes the damage that an error tells of, and reports whether it was healed in time.
+// awaitHealing notes the damage that an error reports, and reports whether it was healed in time.
 func (s *Store) awaitHealing(err error) bool {
 	f := s.noteDamage(err)
 	if f == nil {

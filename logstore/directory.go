@@ -21,7 +21,7 @@ func CheckUnlocked(dir string) error {
 // CheckHoldsLog returns why a directory is not that of a log. It creates nothing.
 func CheckHoldsLog(dir string) error { return holdsLog(vfs.OS, dir) }
 
-// removeIfThere removes a file of the store's directory. One that is missing is no error.
+// removeIfThere removes a file of the store's directory. A missing file is not an error.
 func (s *Store) removeIfThere(name string) error {
 	if err := s.fs.Remove(filepath.Join(s.dir, name)); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -71,8 +71,7 @@ func (g *foundSegment) entriesEnd() int64 {
 	return g.size
 }
 
-// isWhole reports whether an entry's metadata can be read and its batches are those that it tells
-// of.
+// isWhole reports whether an entry's metadata can be read and its batches match the metadata.
 func isWhole(e *segment.Entry) bool {
 	_, err := decodeEntry(e, nil)
 	return err == nil

@@ -48,8 +48,8 @@ type restored struct {
 	have []Range  // that were written; they ascend and do not touch
 }
 
-// Restore begins to fill a directory, which is made if it is not there. What an earlier restore
-// left that was not finished is removed; a log is a *HoldsLogError.
+// Restore begins to fill a directory, which is made if it is not there. It removes the remains of
+// an unfinished restore. If the directory holds a log, it returns a *HoldsLogError.
 func Restore(fsys vfs.FS, dir string) (*Restoring, error) {
 	r, err := lockRestore(fsys, dir)
 	if err != nil {

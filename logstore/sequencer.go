@@ -7,8 +7,8 @@ import "context"
 // log is the order.
 type Sequencer interface {
 	// Propose hands a proposal over to be put into the order, and returns before it is there. After
-	// nil Follow will deliver it to every store, this one included, once; save when this store's
-	// membership in the order ends before, in which case it is never delivered and the store must be
+	// nil Follow will deliver it to every store, this one included, once. But if this store's
+	// membership in the order ends first, the proposal is never delivered and the store must be
 	// closed. After an error it will not be delivered; it is an *UnavailableError when trying again
 	// may help. The proposal is not kept.
 	Propose(ctx context.Context, proposal []byte) error

@@ -17,7 +17,7 @@ import (
 // StageAlign divides the position of all staged bytes, so that their owner can find them in a file.
 const StageAlign = 4 << 10
 
-// Place is a position in a segment file of one open Store. The zero value is no place.
+// Place is a position in a segment file of one open Store. The zero value names no place.
 type Place struct {
 	Segment uint64
 	Pos     uint32

@@ -122,8 +122,8 @@ func AppendBatch(sh Shard, b record.Batch) Op {
 	return machine.Change{Kind: machine.OpAppend, Shard: sh, Batch: b}.Op()
 }
 
-// Delete marks the offsets deleted. Those that are deleted already, or lie before the shard's
-// first, are no error.
+// Delete marks the offsets deleted. It ignores offsets that are deleted already, or lie before the
+// shard's first.
 func Delete(sh Shard, ranges ...Range) Op {
 	return machine.Change{Kind: machine.OpDelete, Shard: sh, Ranges: ranges}.Op()
 }

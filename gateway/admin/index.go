@@ -29,7 +29,7 @@ This port serves metrics, health checks and RabbitMQ's management API. A browser
 <table>
 `
 
-// index serves the first page to clients that are no browser.
+// index serves the first page to clients that are not browsers.
 func index(o Options) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		var rows strings.Builder

@@ -45,7 +45,7 @@ type Config struct {
 
 	Vhosts []string
 	Users  []User
-	// KafkaVhosts is kafka.vhosts. It is no field of Kafka, because programs compare that type.
+	// KafkaVhosts is kafka.vhosts. It is not a field of Kafka, because programs compare that type.
 	KafkaVhosts KafkaVhosts
 
 	// sources says where the value of a key came from, if not from the defaults.

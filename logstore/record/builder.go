@@ -8,7 +8,7 @@ import (
 // Builder makes a batch from records. Its memory is reused from batch to batch: once warm, an
 // uncompressed batch costs no allocation. It belongs to one goroutine.
 //
-// Append never fails at once. What is wrong is kept and returned by Build or AppendTo, and the
+// Append never fails at once. The first error is kept and returned by Build or AppendTo, and the
 // records after it are ignored.
 type Builder struct {
 	buf        []byte // room for the header, then the records

@@ -13,7 +13,7 @@ const (
 	zstdRatioMax = zstdBlockMax / 4
 	// zstdSlack is room behind the output that lets the decoder copy by words.
 	zstdSlack = 16
-	// zstdFirstRoom is the room beyond four times the input for records of unknown size. What
+	// zstdFirstRoom is the room beyond four times the input for records of unknown size. Input that
 	// compresses better is decoded again with four times the room, which costs at most a third more
 	// than knowing the size.
 	zstdFirstRoom = 64 << 10

@@ -104,7 +104,7 @@ func (s *Scanner) Resync(after uint64, accept func(*Entry) bool) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		// Most of what follows a torn tail is zeros, which are no length.
+		// Most of what follows a torn tail is zeros, which are not a valid length.
 		if zeros := leadingZeros(b); zeros > EntryHeaderSize {
 			p += int64(zeros - EntryHeaderSize)
 			continue

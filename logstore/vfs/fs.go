@@ -38,9 +38,9 @@ type FS interface {
 	Free(dir string) (bytes int64, err error)
 }
 
-// Info is what Stat tells of a file: the bytes that can be read, and the bytes of disk it takes.
-// Allocated is more than Size after Preallocate or by rounding up to blocks, and less when there
-// are holes.
+// Info is what Stat reports about a file: the bytes that can be read, and the bytes of disk it
+// takes. Allocated is more than Size after Preallocate or by rounding up to blocks, and less when
+// there are holes.
 type Info struct{ Size, Allocated int64 }
 
 // File is an open file. All methods may be called from several goroutines at once; after Close they

@@ -77,8 +77,8 @@ func (s osFS) MkdirAll(dir string) error {
 		return err
 	}
 	if err := os.Mkdir(dir, dirMode); err != nil {
-		// Someone else may have been faster. What they made is synced all the same: they may not have
-		// come to that yet.
+		// Another caller may have made the directory first. Its parent is synced all the same, because
+		// that caller may not have done so yet.
 		if info, statErr := os.Stat(dir); statErr != nil || !info.IsDir() {
 			return err
 		}

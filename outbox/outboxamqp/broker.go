@@ -51,7 +51,7 @@ type connection struct {
 
 const dialTimeout = 30 * time.Second
 
-// dial connects to the node whose turn it is, and declares.
+// dial connects to the node whose turn it is, and calls Declare if that is set.
 func (b *Broker) dial(ctx context.Context, turn int) (_ *connection, err error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()

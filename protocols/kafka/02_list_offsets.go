@@ -18,7 +18,7 @@ import (
 // latest tiered one (KIP-1005), v10 has a timeout for tiered storage, v11 asks for the earliest
 // that waits to be tiered (KIP-1023).
 
-// Timestamps that are no times.
+// These timestamps ask for a special offset, and not for a time.
 const (
 	timeLatest          = -1
 	timeEarliest        = -2
@@ -78,8 +78,7 @@ func (c *call) startSearch() bool {
 	}
 }
 
-// fillOffsets fills in the answer; unsure is why it is not known whether this node has all that
-// there is.
+// fillOffsets fills in the answer. If unsure is not nil, it says why this node may be behind.
 func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse, seen map[fetchKey]int, unsure error) {
 	var remote []timeSearch
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))

@@ -77,7 +77,7 @@ func withoutRepeatedOffsets(asked []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetF
 	})
 }
 
-// flattenOffsets makes the answer of its only group that of all, as versions before 8 have it.
+// flattenOffsets moves the only group's answer to the top level, as versions before 8 expect.
 func flattenOffsets(version int16, resp *kmsg.OffsetFetchResponse) {
 	g := resp.Groups[0]
 	resp.Groups, resp.ErrorCode = nil, g.ErrorCode

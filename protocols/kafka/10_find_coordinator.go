@@ -13,7 +13,7 @@ import (
 // v1 adds the type of the key, v3 is flexible, v4 asks for several keys at once (KIP-699), v5 knows
 // an error of transactions (KIP-890), v6 share groups (KIP-932).
 
-// What a coordinator is asked for.
+// The key types of FindCoordinator.
 const (
 	coordinatesGroup = 0
 	coordinatesTxn   = 1

@@ -14,7 +14,7 @@ import (
 // notAsked says that what the client may do was not asked for.
 const notAsked = -1 << 31
 
-// describeGroups tells of groups and their members.
+// describeGroups describes groups and their members.
 func (c *call) describeGroups() {
 	req := c.req.(*kmsg.DescribeGroupsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)

@@ -109,8 +109,8 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 	}
 }
 
-// wish reads a request for one topic, at the brokers that there are. All of them have all topics,
-// however many were asked for.
+// wish reads a request for one topic; ids are the existing brokers. Every broker has every topic,
+// whatever replication factor was asked for.
 func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish, error) {
 	w := topicWish{name: rt.Topic, partitions: int(rt.NumPartitions), config: map[string]string{}}
 	for _, rc := range rt.Configs {
@@ -141,8 +141,8 @@ func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish
 	return w, nil
 }
 
-// assigned checks an assignment of partitions to brokers by hand: all partitions from 0 on, each to
-// brokers that there are, none twice.
+// assigned checks a manual replica assignment. It must list each partition from 0 on once, and give
+// it distinct brokers that exist.
 func assigned(rt *kmsg.CreateTopicsRequestTopic, ids []int32, w *topicWish) error {
 	if rt.NumPartitions != -1 || rt.ReplicationFactor != -1 {
 		return &wishError{codeInvalidRequest, "with an assignment by hand, the number of partitions and the replication factor must be -1"}

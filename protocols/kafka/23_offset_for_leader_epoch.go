@@ -26,8 +26,8 @@ func (c *call) offsetForLeaderEpoch() {
 	})
 }
 
-// fillEpochEnds fills in the answer; unsure is why it is not known whether this node has all that
-// there is. An end that is too low would tell the consumer that records were taken back.
+// fillEpochEnds fills in the answer. If unsure is not nil, it says why this node may be behind. An
+// end that is too low would tell the consumer that records were taken back.
 func (c *call) fillEpochEnds(req *kmsg.OffsetForLeaderEpochRequest, resp *kmsg.OffsetForLeaderEpochResponse, unsure error) {
 	resp.Topics = make([]kmsg.OffsetForLeaderEpochResponseTopic, len(req.Topics))
 	for i := range req.Topics {

@@ -10,8 +10,8 @@ import (
 
 // ConsumerGroupDescribe (69): v0 and v1 (KIP-848). v1 tells each member's protocol (KIP-1099).
 
-// consumerGroupDescribe tells of groups with the new protocol. A classic group is "not found", and
-// clients then ask DescribeGroups.
+// consumerGroupDescribe describes the groups that use the new protocol. A classic group is "not
+// found", and clients then ask DescribeGroups.
 func (c *call) consumerGroupDescribe() {
 	req := c.req.(*kmsg.ConsumerGroupDescribeRequest)
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)

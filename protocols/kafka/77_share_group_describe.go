@@ -8,7 +8,7 @@ import (
 
 // ShareGroupDescribe (77): v1 (KIP-932).
 
-// shareGroupDescribe tells of share groups and their members.
+// shareGroupDescribe describes share groups and their members.
 func (c *call) shareGroupDescribe() {
 	req := c.req.(*kmsg.ShareGroupDescribeRequest)
 	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)

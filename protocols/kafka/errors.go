@@ -170,8 +170,8 @@ var errorCodes = []errorCode{
 	onValue("context.Canceled", context.Canceled, codeNotLeaderOrFollower),
 }
 
-// code returns the code of err, which outages.go may replace. What is not in the table is a fault
-// of the broker's own.
+// code returns the code of err, which outages.go may replace. An error that is not in the table is
+// a fault of the broker's own.
 func code(err error) int16 {
 	if err == nil {
 		return codeNone

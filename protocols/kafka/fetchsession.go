@@ -45,8 +45,8 @@ type fetchSession struct {
 	// overlong counts the names that no topic can have, as so many more partitions as they take
 	// memory.
 	overlong int
-	// order is the order in which partitions are read. Those that gave records go to the end, so that
-	// none starves behind others that always have some.
+	// order is the order in which partitions are read. Partitions that gave records go to the end, so
+	// that none starves behind others that always have some.
 	order []*sessionPartition
 }
 

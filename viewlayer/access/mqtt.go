@@ -67,7 +67,7 @@ func (p *Principal) MayMQTTSubscribe(pattern string) (may, all bool) {
 	return s.mqtt.reach(pattern, mqttfilter.Overlaps)
 }
 
-// AllowMQTTSubscribe is MayMQTTSubscribe with a *RefusedError and a line in the log.
+// AllowMQTTSubscribe is like MayMQTTSubscribe, but logs a refusal and returns a *RefusedError.
 func (p *Principal) AllowMQTTSubscribe(pattern string) error {
 	may, _ := p.MayMQTTSubscribe(pattern)
 	if !may && p.table.catchUpToRefuse() {
@@ -95,7 +95,7 @@ func (p *Principal) MayUseByMQTT(right Right, t *topic.Topic) bool {
 	return !p.current().hasDenies || !p.Denies(right, Topic(t))
 }
 
-// AllowUseByMQTT is MayUseByMQTT with a *RefusedError and a line in the log.
+// AllowUseByMQTT is like MayUseByMQTT, but logs a refusal and returns a *RefusedError.
 func (p *Principal) AllowUseByMQTT(right Right, t *topic.Topic) error {
 	switch {
 	case p.MayUseByMQTT(right, t), p.table.catchUpToRefuse() && p.MayUseByMQTT(right, t):

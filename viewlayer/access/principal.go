@@ -69,7 +69,7 @@ func (t *Table) Tags(id Identity) (tags []string) {
 // HasTag reports whether an identity has the tag, or one that includes it.
 func (t *Table) HasTag(id Identity, tag string) bool { return hasTag(t.Tags(id), tag) }
 
-// AllowTag is HasTag with a *TagError and a line in the log.
+// AllowTag is like HasTag, but logs a refusal and returns a *TagError.
 func (t *Table) AllowTag(id Identity, tag string) error {
 	if t.HasTag(id, tag) || t.catchUpToRefuse() && t.HasTag(id, tag) {
 		return nil
@@ -159,8 +159,9 @@ func (p *Principal) May(rights Right, r Resource) bool {
 	return p.table == nil || p.missing(rights, r) == 0
 }
 
-// Allow is May with a *RefusedError and a line in the log. In a cluster a refusal may wait for a
-// round trip through the replicated log, as do those of the other methods that begin with Allow.
+// Allow is like May, but logs a refusal and returns a *RefusedError. In a cluster a refusal may
+// wait for a round trip through the replicated log, as do those of the other methods that begin
+// with Allow.
 func (p *Principal) Allow(rights Right, r Resource) error {
 	if p.table == nil {
 		return nil
@@ -192,7 +193,7 @@ func (p *Principal) MayUseKey(right Right, exchange, key string) bool {
 	return p.mayUseKey(keyQuestion{right, exchange, key}) && p.current().mqtt.allowsKey(right, exchange, key)
 }
 
-// AllowKey is MayUseKey with a *RefusedError and a line in the log.
+// AllowKey is like MayUseKey, but logs a refusal and returns a *RefusedError.
 func (p *Principal) AllowKey(right Right, exchange, key string) error {
 	if p.MayUseKey(right, exchange, key) || p.table.catchUpToRefuse() && p.MayUseKey(right, exchange, key) {
 		return nil
@@ -222,7 +223,7 @@ func (p *Principal) LimitsMQTT() bool { return p.current().limitsMQTT }
 // HasTag reports whether the principal has the tag, or one that includes it.
 func (p *Principal) HasTag(tag string) bool { return hasTag(p.current().tags, tag) }
 
-// AllowTag is HasTag with a *TagError and a line in the log.
+// AllowTag is like HasTag, but logs a refusal and returns a *TagError.
 func (p *Principal) AllowTag(tag string) error {
 	switch {
 	case p.HasTag(tag):

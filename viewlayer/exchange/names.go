@@ -26,8 +26,8 @@ func (n *Names) Find(name string) *topic.Topic {
 	return t
 }
 
-// IsKey reports whether a binding has exactly this key. One that leads to the queue of the same
-// name does not count.
+// IsKey reports whether a binding has exactly this key. A binding that leads to the queue of the
+// same name does not count.
 func (n *Names) IsKey(key string) bool {
 	at := n.root()
 	for word := range strings.SplitSeq(key, ".") {

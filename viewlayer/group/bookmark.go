@@ -32,7 +32,7 @@ type CommitRequest struct {
 	By                   Connection  // zero unless a Kafka client commits
 }
 
-// commitTries is how often a commit is tried whose group changes in between; each change is
+// commitTries is how often a commit is tried if its group changes in between; each change is
 // somebody else's progress.
 const commitTries = 10
 

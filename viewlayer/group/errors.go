@@ -108,7 +108,7 @@ type NotFoundError struct{ Group string }
 
 func (e *NotFoundError) Error() string { return fmt.Sprintf("there is no group '%s'", e.Group) }
 
-// SubscribedError means that a bookmark was to be removed whose topic the group reads.
+// SubscribedError means that a committed offset cannot be removed, as the group reads its topic.
 type SubscribedError struct{ Group, Topic string }
 
 func (e *SubscribedError) Error() string {

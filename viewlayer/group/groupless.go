@@ -11,9 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A consumer that assigns partitions to itself is no member of a group. A queue does not keep its
-// settled records for such a consumer, so the broker warns its operator. A fetch names no group,
-// which leaves the client id to tell members from the others.
+// A consumer that assigns partitions to itself is not a member of a group. A queue does not keep
+// its settled records for such a consumer, so the broker warns its operator. A fetch names no
+// group, which leaves the client id to tell members from the others.
 
 const (
 	// grouplessLife is how long a consumer is remembered, so that a job is found between its runs.

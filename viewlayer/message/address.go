@@ -55,7 +55,7 @@ func (c *Converter) appendPlainAddress(p *Published) {
 	c.headers = append(c.headers, record.RecordHeader{Key: routingKeyName, Value: c.valid(p.RoutingKey)})
 }
 
-// valid returns a text with U+FFFD for each byte that is no UTF-8. It is never nil.
+// valid returns a text with U+FFFD for each byte that is not valid UTF-8. It is never nil.
 func (c *Converter) valid(text []byte) []byte {
 	if len(text) == 0 {
 		return noFields[:0]

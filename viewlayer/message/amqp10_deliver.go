@@ -342,7 +342,7 @@ func appendID(dst, id []byte) []byte {
 	return appendOptional(dst, id, amqptype.AppendString)
 }
 
-// appendApplicationProperties appends the headers that are no annotations, if there are any.
+// appendApplicationProperties appends the headers that are not annotations, if there are any.
 func appendApplicationProperties(dst []byte, headers Table) []byte {
 	out, mark := beginSection(dst, sectionApplicationProperties)
 	empty := len(out)

@@ -8,7 +8,7 @@ import (
 
 // jsonKey returns the value at a path of member names with dots between: the text of a string, or
 // else the JSON without white space. It returns nil for null, for a path that leads nowhere, and
-// for a body that is no JSON. It walks the body itself, because decoding would allocate for every
+// for a body that is not JSON. It walks the body itself, because decoding would allocate for every
 // member.
 func jsonKey(body []byte, path string) []byte {
 	value := bytes.TrimPrefix(body, []byte("\ufeff")) // .NET writes a byte order mark

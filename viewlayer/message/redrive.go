@@ -27,7 +27,7 @@ type DeathSummary struct {
 	Time   int64  `json:"time_ms"` // of the first of them, rounded down to seconds
 }
 
-// LastDeath returns where and why a message died last. ok is false if it is no dead letter. Any
+// LastDeath returns where and why a message died last. ok is false if it is not a dead letter. Any
 // publisher can write the history, so the texts are cut to the length of a name.
 func LastDeath(letter *Delivered) (d DeathSummary, ok bool) {
 	entry := lastDeathEntry(letter)

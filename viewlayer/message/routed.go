@@ -50,7 +50,7 @@ func (c *Converter) toRepublish(rec record.Record, ts int64, o Origin, d *Delive
 }
 
 // AppendRoutingKey appends a key as a routing key that every AMQP client can decode: with U+FFFD
-// for each byte that is no UTF-8, and cut between two characters where that makes it too long.
+// for each byte that is not UTF-8, and cut between two characters where that makes it too long.
 func AppendRoutingKey(dst, key []byte) []byte {
 	end := len(dst) + shortStringMax
 	if dst = appendValid(dst, key); len(dst) <= end {

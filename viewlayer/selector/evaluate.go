@@ -62,7 +62,7 @@ type node struct {
 // Selects reports whether the condition is true for a message.
 func (s *Selector) Selects(m *Message) bool { return s == nil || s.root.test(m) == yes }
 
-// test evaluates the node as a condition. A value that is no boolean is unknown.
+// test evaluates the node as a condition. A value that is not a boolean is unknown.
 func (n *node) test(m *Message) (t truth) {
 	switch n.op {
 	case opEqual, opUnequal, opLess, opAtMost, opGreater, opAtLeast:

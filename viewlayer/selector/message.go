@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// field is a part of a message that is no application property.
+// field is a part of a message that is not an application property.
 type field uint8
 
 // The fields begin with those of the properties section, in their order (AMQP 1.0, 3.2.4).

@@ -12,7 +12,8 @@ import (
 // A session stores the identity of its last connection. Any node can then tell whose session it is,
 // check its will, and find out what it may read as a member of a shared subscription.
 
-// identityOp returns the operation that makes the session that of its principal.
+// identityOp returns the operation that stores the principal's identity with the session. If there
+// is none to store, the operation removes the old one.
 func (s *Session) identityOp() logstore.Op {
 	key := s.id.key(identityPart)
 	if s.v.opts.Access == nil || s.principal.Name() == "" || !s.v.store.AllHaveRevision(revision.SessionIdentity) {

@@ -221,7 +221,7 @@ func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed erro
 	return due, failed
 }
 
-// planMove makes the records due that are past their local retention.
+// planMove notes in p which records are past their local retention, and so due for upload.
 func (u *Uploader) planMove(ctx context.Context, p *duePartition, clock *topic.ArrivalClock) (err error) {
 	sh := p.topic.Shards[p.index]
 	if p.before, err = u.opts.Topics.FirstLocal(ctx, p.topic, sh, u.opts.Defaults, clock, u.pressed); err == nil {

@@ -40,7 +40,7 @@ func (t *Topic) KeepsExchanges() bool {
 }
 
 // isTemporary reports whether the queue's application has asked that it goes with its clients.
-// After a restart no client would come whose end could delete it.
+// After a restart it would have no client, so nothing would ever delete it.
 func (t *Topic) isTemporary() bool { return t.Owner != "" || t.AutoDelete && !t.Durable }
 
 // mustLast reports whether the settings open a transient queue to the clients of Kafka or MQTT.

@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// SweepRetention applies retention and compaction to every topic that is no queue. A partition
+// SweepRetention applies retention and compaction to every topic that is not a queue. A partition
 // that fails does not stop the others; the first error is returned. Records are read only where a
 // compaction is due.
 func (c *Catalog) SweepRetention(ctx context.Context, d Defaults) error {

@@ -30,7 +30,7 @@ func OpenSince(s *logstore.Store, sh logstore.Shard, producerID int64) int64 {
 func HasAborted(s *logstore.Store, sh logstore.Shard) bool { return partition.HasAborted(s, sh) }
 
 // Removed counts the messages at from <= offset < to that have left a partition. Aborted records
-// are no messages.
+// are not messages.
 func Removed(s *logstore.Store, sh logstore.Shard, from, to int64) int64 {
 	return partition.Removed(s, sh, from, to)
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// ReadProperties ignores names that are no property, as RabbitMQ does.
+// ReadProperties ignores names that are not properties, as RabbitMQ does.
 func ReadProperties(f *Fields) (p message.Properties) {
 	has := func(name string, flag uint16) bool {
 		if f.Has(name) {

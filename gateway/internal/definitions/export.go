@@ -49,7 +49,8 @@ func Export(c *api.Call) (any, error) {
 }
 
 // exportAccess fills RabbitMQ's lists. It leaves out the users of the settings, whose passwords the
-// table does not have, and the grants of principals that are no users, which RabbitMQ would refuse.
+// table does not have, and the grants of principals that are not users, which RabbitMQ would
+// refuse.
 func exportAccess(c *api.Call, sections map[string][]object) {
 	for _, name := range []string{"users", "vhosts", "permissions", "topic_permissions", "global_parameters"} {
 		sections[name] = []object{}

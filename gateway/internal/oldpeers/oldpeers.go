@@ -53,7 +53,7 @@ func readFiles(root fs.FS, patterns ...string) func(yield func(name, text string
 	}
 }
 
-// assignments yields the lines KEY = VALUE of a file that are no comments.
+// assignments yields the lines KEY = VALUE of a file, and skips comments.
 func assignments(text string) func(yield func(key, value string) bool) {
 	return func(yield func(key, value string) bool) {
 		for line := range strings.Lines(text) {

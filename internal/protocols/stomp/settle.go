@@ -69,8 +69,9 @@ func (c *connection) settle(f *wire.Frame, r receipt) error {
 	return nil
 }
 
-// refuseSettlement tells of a wrong id. Outside a transaction the connection goes on, as with
-// RabbitMQ: browsers acknowledge messages from before a reconnect, and those have been requeued.
+// refuseSettlement answers a wrong id with ERROR. Outside a transaction the connection goes on, as
+// with RabbitMQ: browsers acknowledge messages from before a reconnect, and those have been
+// requeued.
 func (c *connection) refuseSettlement(tx *transaction, r receipt, why *refusal) error {
 	if tx != nil {
 		return why

@@ -102,7 +102,7 @@ func HasAborted(s *logstore.Store, sh logstore.Shard) bool {
 	return forgot || strings.HasPrefix(key, prefix)
 }
 
-// HasMarkers reports whether the partition may have live records that are no messages.
+// HasMarkers reports whether the partition may have live records that are not messages.
 func HasMarkers(s *logstore.Store, sh logstore.Shard) bool {
 	_, marked := s.Get(keyOf(markersPrefix, sh))
 	return marked

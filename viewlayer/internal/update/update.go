@@ -28,7 +28,7 @@ var (
 // CatchUpToRefuse catches up once before it believes an error that depends on the log's state.
 func CatchUpToRefuse(isRefusal func(error) bool) Freshness { return Freshness{isRefusal: isRefusal} }
 
-// Run calls try until its error is no logstore.ErrConflict, or ctx ends.
+// Run calls try until its error is not logstore.ErrConflict, or ctx ends.
 func Run(ctx context.Context, s *logstore.Store, f Freshness, try func() error) error {
 	for mustCatchUp, mayLag := f.first, f.isRefusal != nil && s.IsFollowing(); ; {
 		if mustCatchUp {

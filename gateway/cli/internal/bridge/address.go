@@ -121,7 +121,7 @@ func withoutInlet(m importapi.Message) importapi.Message {
 	return m
 }
 
-// copyDeath copies what a dead letter tells of its past without the inlets, because tools publish
+// copyDeath copies a dead letter's history without the inlets, because tools publish
 // it again to the exchange that it names.
 func copyDeath(b *message.TableBuilder, name string, v message.Value) {
 	text, _ := v.Text()

@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A queue with x-expires must live while a client of either side uses it. RabbitMQ does not tell of
+// A queue with x-expires must live while a client of either side uses it. RabbitMQ does not report
 // a use, so its copy is the clock for both: each use here renews that copy, and the copy here is
 // renewed for as long as that one exists.
 
@@ -111,7 +111,7 @@ func (v *vhost) missesLooks() bool {
 	return v.state != inReserve && len(v.queues) > 0 && time.Since(v.heard) > 2*lookEvery
 }
 
-// readExpiries asks the node which queues expire. A look needs the source too, so it cannot tell of
+// readExpiries asks the node which queues expire. A look needs the source too, so it cannot find
 // a queue or a policy that has come here just before the source went away.
 func (v *vhost) readExpiries(ctx context.Context) {
 	t, err := v.sides[here].list(ctx)

@@ -215,7 +215,7 @@ func (g *planning) hasQueueOf(c change) bool {
 		g.views[here].hasStream(name) && g.views[there].hasStream(name)
 }
 
-// hasDifferingEnd reports whether one side has declared an end of a binding anew, and otherwise.
+// hasDifferingEnd reports whether one side has declared an end of a binding again, differently.
 // That side has lost the binding with the old copy, which must not unbind the other.
 func (g *planning) hasDifferingEnd(b *importapi.Binding) bool {
 	differs := func(i item) bool {

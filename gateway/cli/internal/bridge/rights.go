@@ -65,7 +65,7 @@ func (v *view) feeds() map[string][]string {
 	return feeds
 }
 
-// matcher reads a permission. One that cannot be read allows nothing.
+// matcher reads a permission. An invalid pattern allows nothing.
 func matcher(pattern string) func(name string) bool {
 	matches, err := access.CompilePattern(pattern)
 	return func(name string) bool {

@@ -125,7 +125,7 @@ func (s side) isLocked(ctx context.Context) (bool, error) {
 	return err == nil, err
 }
 
-// count is what a broker tells of a queue.
+// count is what a broker reports about a queue.
 type count struct {
 	exists           bool
 	consumers, ready int64

@@ -32,7 +32,7 @@ type Job struct {
 	// Call sends a request to the node's management API. A failure that the node has answered is a
 	// *StatusError.
 	Call func(ctx context.Context, method, path string, body []byte) (answer []byte, err error)
-	// Say tells of a step, and Warn of something that is different here or was left out. They are
+	// Say reports a step. Warn reports something that is different here or was left out. They are
 	// called from several goroutines.
 	Say, Warn func(line string)
 
@@ -56,7 +56,7 @@ type Job struct {
 // Summary is a table with counts from both sides. Its first row is the heading.
 type Summary [][]any
 
-// StatusError is an HTTP answer that tells of a failure.
+// StatusError is an HTTP answer that reports a failure.
 type StatusError struct {
 	Status int
 	Err    error
@@ -81,7 +81,7 @@ func (p Pattern) Matches(name string) bool {
 	return (p.Only == nil || p.Only.MatchString(name)) && (p.Except == nil || !p.Except.MatchString(name))
 }
 
-// Sayf tells of a step.
+// Sayf formats a line of progress, and passes it to Say.
 func (j *Job) Sayf(format string, args ...any) { j.Say(fmt.Sprintf(format, args...)) }
 
 // WarnOnce warns, unless it has given the same warning before.

@@ -52,7 +52,7 @@ func (c *call) groupsAmong(names map[string]float64) ([]group.Summary, error) {
 }
 
 // seesTopicsOf reports whether the caller may see all topics of a group. A group's samples sum them
-// all, and would otherwise tell of the traffic in the others.
+// all, and would otherwise reveal the traffic in the others.
 func (c *call) seesTopicsOf(g *group.Summary) bool {
 	return !slices.ContainsFunc(c.topicsOf(g), func(id topic.ID) bool {
 		t, err := c.Topics.FindID(id)

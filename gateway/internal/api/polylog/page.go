@@ -112,7 +112,7 @@ func (pg *messagePage) beginning(b []byte) (text, encoding string) {
 	return text, encoding
 }
 
-// beginning returns up to n bytes as a text, or in base64 if they are no UTF-8. It cuts a text
+// beginning returns up to n bytes as a text, or in base64 if they are not UTF-8. It cuts a text
 // between two characters.
 func beginning(b []byte, n int) (text, encoding string) {
 	n = min(n, len(b))

@@ -73,7 +73,7 @@ func (f *Frame) Text(name string) string {
 	return string(value)
 }
 
-// FrameError means that the bytes are no frame, or that the frame exceeds a limit. What follows
+// FrameError means that the bytes are not a frame, or that the frame exceeds a limit. What follows
 // cannot be understood.
 type FrameError struct {
 	TooLarge bool

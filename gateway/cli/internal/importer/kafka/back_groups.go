@@ -199,8 +199,8 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 	h.isAhead, h.obstacle, pairs = false, "", map[topicPartition]offsetPair{}
 	for _, in := range h.Topics {
 		name := topic.KafkaName(in.Topic)
-		// Such a topic was deleted there, and only a finished one is still written. One that this command
-		// does not copy may only be hidden from its user.
+		// Such a topic was deleted there, and only a finished one is still written. A topic that this
+		// command does not copy may only be hidden from its user.
 		if !k.atSource[name] && k.isFromSource(name) && k.Topics.Matches(name) {
 			if k.states[name].Finished {
 				h.OnlyHere = append(h.OnlyHere, in.Topic)

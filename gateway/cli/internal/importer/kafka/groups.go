@@ -112,7 +112,7 @@ func (k *Kafka) readOffsets(ctx context.Context, names []string) error {
 }
 
 // nameGoneGroups names the chosen groups that have offsets in an imported topic here, and that the
-// source does not list. One that has members here is in use, wherever it came from.
+// source does not list. A group that has members here is in use, wherever it came from.
 func (k *Kafka) nameGoneGroups(ctx context.Context) error {
 	var here []struct {
 		Name, Type string

@@ -150,7 +150,7 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 	return nil
 }
 
-// compare tells of a source that does not continue what the node has.
+// compare reports the partitions in which the source does not continue the node's records.
 func (k *Kafka) compare(t *kafkaTopic) error {
 	for _, p := range t.partitions {
 		switch {

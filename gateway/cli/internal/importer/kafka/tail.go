@@ -240,8 +240,8 @@ func batchesOf(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition) (batches
 	return batches, nil
 }
 
-// ownRecords returns the first records that have flowed back to the offsets from <= offset < to. It
-// returns none only if there is none.
+// ownRecords returns the first few records that the importer has written to Kafka, within Kafka's
+// offsets [from, to). The result is empty only if that range has no such record.
 func (k *Kafka) ownRecords(ctx context.Context, p *kafkaPartition, from, to int64) (found []offsetPair, err error) {
 	for len(found) == 0 && from < to {
 		answers, err := k.fetchUncommitted(ctx, []*kafkaPartition{p}, probeBytes, func(*kafkaPartition) int64 { return from })

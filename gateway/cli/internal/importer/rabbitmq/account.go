@@ -72,7 +72,7 @@ func (r *RabbitMQ) leaveDelayed(ctx context.Context) error {
 }
 
 // leaveShortQueues names the queues that have lost more messages at the source than were taken. It
-// only warns if the source tells of a reason.
+// only warns if the source reports a reason.
 func (r *RabbitMQ) leaveShortQueues(ctx context.Context) error {
 	queues := slices.DeleteFunc(r.open(), func(q *rabbitQueue) bool { return q.isStream || q.moved >= q.before })
 	if err := r.readLengths(ctx, queues, r.leaveQueue); err != nil {
@@ -91,7 +91,7 @@ func (r *RabbitMQ) leaveShortQueues(ctx context.Context) error {
 	return nil
 }
 
-// queueHere is what the node's management API tells of a queue.
+// queueHere is what the node's management API reports about a queue.
 type queueHere struct {
 	Messages, Consumers int64
 	Stats               struct {

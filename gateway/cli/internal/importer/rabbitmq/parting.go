@@ -41,8 +41,8 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 	return joined, nil
 }
 
-// forgetEmpty takes the queues off the list of what is left that were empty at the source, and of
-// which a side has no copy. Nothing renews or mirrors the copies once the sides are apart.
+// forgetEmpty takes a queue off the list of what is left if it was empty at the source, and one
+// side has no copy of it. Nothing renews or mirrors the copies once the sides are apart.
 func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
 	left, isGone := r.LeftObjects(), map[string]bool{}
 	for key := range r.defined {

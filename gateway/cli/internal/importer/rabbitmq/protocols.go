@@ -347,7 +347,7 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (stored,
 
 // leaveAtLimit names a queue of which a message had to be stored as its only reading showed it.
 func (m *bothMove) leaveAtLimit(protocol, omitted string) {
-	m.Leave("a part of a message of "+m.q.object(), fmt.Errorf("it came for the last time that its delivery limit allows, so a return "+
+	m.Leave("a part of a message of "+m.q.object(), fmt.Errorf("the message has reached its delivery limit, so a return "+
 		"would have dropped it; it is here as AMQP %s shows it, which omits %s", protocol, omitted))
 }
 

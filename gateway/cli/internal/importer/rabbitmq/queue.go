@@ -74,7 +74,8 @@ func (m *queueMove) moveBy091(ctx context.Context) error {
 	return nil
 }
 
-// checkServed tells of a source that has messages and delivers none.
+// checkServed fails if the source has messages and delivers none for longer than Patience. With
+// Follow it only warns.
 func (m *queueMove) checkServed(isServed bool) error {
 	switch why := cmp.Or(m.q.withheld, errWithheld); {
 	case isServed:

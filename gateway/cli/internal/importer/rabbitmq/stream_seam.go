@@ -79,7 +79,7 @@ func (r *RabbitMQ) readSeam(ctx context.Context, q *rabbitQueue, end int64) erro
 	return nil
 }
 
-// passSeam checks the first messages of a reading, and takes the one out that is copied already.
+// passSeam checks the first messages of a reading, and removes the one that is copied already.
 // Retention may have removed that one at the source.
 func (q *rabbitQueue) passSeam(d *deliveries) error {
 	m := d.messages[0]

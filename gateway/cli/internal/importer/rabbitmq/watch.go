@@ -15,7 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// queueFacts is what a management API tells of a queue.
+// queueFacts is what a management API reports about a queue.
 type queueFacts struct {
 	Name, Vhost    string
 	Type           string
@@ -62,7 +62,7 @@ func byName(all []queueFacts) map[[2]string]queueFacts {
 }
 
 // readFacts asks about the limits and sizes of all queues. It only warns of a failure: a limit that
-// the source does not tell of counts as absent, so that compareLimits assumes the worst.
+// the source does not report counts as absent, so that compareLimits assumes the worst.
 func (r *RabbitMQ) readFacts(ctx context.Context) map[[2]string]queueFacts {
 	facts, err := r.listQueues(ctx, "")
 	if r.source.Product != polylog {
