@@ -20,7 +20,7 @@ func (s *Server) countUnroutableOf(receipts []receipt) {
 	for i := range receipts {
 		if r := &receipts[i]; r.Unroutable {
 			all++
-			if r.Wanted && stateOf(r).Kind == wire.Released {
+			if r.Wanted && !r.From.watches && stateOf(r).Kind == wire.Released {
 				released++
 			} else if !r.From.isTopic && !r.From.isReply {
 				s.counts.unbound.Add(1)
