@@ -24,7 +24,8 @@ const (
 	copyAhead = 8
 	// copyIdle is after how long without a request a copy is closed.
 	copyIdle = 30 * time.Second
-	// copyTry is how long an offer or a piece may take at first. A piece is asked for copyTries times.
+	// copyTry is the first timeout of a request for an offer or a piece. The node tries each piece up
+	// to copyTries times.
 	copyTry   = 5 * time.Second
 	copyTries = 6
 	// offerWaitMax bounds the wait for an offer, for which the other node writes a checkpoint.

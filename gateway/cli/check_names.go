@@ -11,8 +11,8 @@ import (
 // shardNames says what shards hold, in the words of their users.
 type shardNames map[logstore.Shard]string
 
-// ownShards are the beginnings of the keys of shards that do not belong to a topic. If a topic's
-// id follows, the shard belongs to that topic.
+// ownShards are the beginnings of the keys of shards that are not partitions. If a topic's id
+// follows, the shard belongs to that topic.
 var ownShards = map[string]string{
 	"retry/":  "delayed retries",
 	"parked/": "waiting dead letters",

@@ -105,7 +105,7 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 	}
 }
 
-// declared counts a declaration as a use of the queue, and returns its answer.
+// declared counts a declaration as a use of the queue, and returns the status for the client.
 func (q *Queue) declared(ctx context.Context) (Status, error) {
 	if err := q.noteUse(ctx); err != nil {
 		return Status{}, err

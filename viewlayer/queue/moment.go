@@ -13,7 +13,8 @@ import (
 // Messages move between cursors, claims, returned records and retries all the time. Whoever needs
 // a consistent picture of them reads all as of one logstore.Moment.
 
-// moment is the log at one point, with the places of some queues' index records.
+// moment is a snapshot of the log. places has the ranges of the index topic in which the chosen
+// queues have their records.
 type moment struct {
 	*logstore.Moment
 	index  logstore.Shard

@@ -208,8 +208,8 @@ func (m *mover) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
 // the rest is left to the next: far less than a transaction may have.
 const moveBytes = 4 << 20
 
-// move adds a copy of the record at exactly this offset, unless the record was deleted. It reports
-// whether the record is no copy itself.
+// move adds a copy of the record at exactly this offset, unless the record was deleted. wasFirst
+// is false if an earlier requeue has made that record.
 func (m *mover) move(c *claim, offset int64, acquired, failed uint32, added message.Table) (wasFirst bool, err error) {
 	q, sh, s := c.q, c.shard, c.q.v.store
 	it, err := m.finder.find(s, sh, offset)

@@ -36,7 +36,7 @@ type Delivery struct {
 	Acquired    uint32 // how often it came back to the queue
 	Failed      uint32 // how often because of a rejection or a lost client
 	Redelivered bool
-	// Interrupted says that a consumer may have worked on it when the broker took it back.
+	// Interrupted says that the broker took the message back while a consumer may have worked on it.
 	Interrupted bool
 }
 

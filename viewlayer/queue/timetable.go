@@ -242,7 +242,7 @@ func (t *timetable[K, S]) takeFailure() (err error) {
 	return err
 }
 
-// isBusyBefore reports whether another key's visit is under way that was due before a time.
+// isBusyBefore reports whether a running visit was due before the deadline. It ignores one key.
 func (t *timetable[K, S]) isBusyBefore(deadline int64, except K) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

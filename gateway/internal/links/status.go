@@ -280,8 +280,8 @@ func (r *Runner) Live() (all []Status) {
 // Totals returns how many messages this node's links have finished, and kept among them.
 func (r *Runner) Totals() (finished, kept int64) { return r.moved.Load(), r.kept.Load() }
 
-// List returns the links of a vhost, with what the leader has said of them. census is called only
-// for the backlog of a queue.
+// List returns the links of a vhost, and completes them from live, which is the leader's report.
+// It calls census only if it needs the backlog of a queue.
 func (r *Runner) List(vhost string, live []Status, census func() (*queue.Census, error)) (all []Status) {
 	name := func(s *Status) string { return fmt.Sprintf("%q", []string{s.Name, s.Kind, s.Object, s.From, s.To}) }
 	told := map[string]Status{}
