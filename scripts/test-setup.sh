@@ -7,6 +7,10 @@
 GOFLAGS="$(go env GOFLAGS) -trimpath"
 export GOFLAGS CGO_ENABLED=0
 
+# rerun.sh needs this tool. If two of its runs built it at once, one could start the file while the
+# other writes it, and fail with "Text file busy".
+go tool -n gotestsum >/dev/null
+
 on_disk=${TMPDIR:-/tmp}
 TMPDIR=$(memory_temp)
 export TMPDIR
