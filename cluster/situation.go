@@ -95,8 +95,8 @@ type writing struct {
 // refusal returns why this node must refuse writes, or nil.
 func (s situation) refusal(w writing) error {
 	heard := len(s.names(peerState.isHeard))
-	// The election that a leaving node causes begins only after the disk timeout, which has used up
-	// most of stuckAfter.
+	// A node whose disk hangs leaves only after the disk timeout, when writes have waited for most
+	// of stuckAfter. So the election that follows gets another stuckAfter.
 	awaitsSuccessor := !w.isRefused && s.sinceResigned < stuckAfter
 	switch {
 	case w.isDisconnected && s.sinceOwnBeat >= quietAfter: // a refusal closes clients' connections

@@ -78,8 +78,8 @@ type descriptor struct {
 // descriptors are those of all hosts but the clients', by number.
 var descriptors = map[int]descriptor{}
 
-// files serves package syscall. Its methods call package unix, of which only Close, Ftruncate and
-// the syncs come back here.
+// files intercepts the file operations of package syscall. Its methods use package unix, which
+// bypasses this hook except in Close, Ftruncate and the syncs.
 type files struct{}
 
 func (f files) Open(path string, flags int, open func() (int, error)) (int, error) {

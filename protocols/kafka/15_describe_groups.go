@@ -11,7 +11,7 @@ import (
 // members (KIP-345), v5 is flexible, v6 answers an error for a group that does not exist
 // (KIP-1043), which before is one in state Dead.
 
-// notAsked says that what the client may do was not asked for.
+// notAsked is the value of AuthorizedOperations if the client has not asked for that field.
 const notAsked = -1 << 31
 
 // describeGroups describes groups and their members.

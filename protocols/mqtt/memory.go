@@ -23,8 +23,8 @@ func (c *connection) releaseInput() {
 	c.in = input{}
 }
 
-// reserve waits until the budget has granted the packet that is being read. A packet is reserved
-// once more than a small amount of it has arrived, so announcing one reserves nothing.
+// reserve waits until the budget has granted memory for the packet that is being read. It reserves
+// nothing until budget.Small bytes have arrived, so a header that announces a large size is free.
 func (c *connection) reserve(size int) error {
 	if c.in.from > 0 { // the packet that was reserved is stored
 		c.receiving.Set(0)

@@ -41,8 +41,8 @@ func (g *Gathering) AddUnrouted(e Envelope) {
 // SetAside leaves so many bytes of the transaction to others, until Reset.
 func (g *Gathering) SetAside(bytes int) { g.bytes += bytes }
 
-// keep hands the admission the messages that it must find a place for, and adds the operations that
-// store them to txn. It returns nil if there are none, or if the admission is no Keeper.
+// keep passes the Keeper the refused and unrouted messages that must be kept. It adds to txn the
+// operations that store them. k is nil without such messages, or if the admission is not a Keeper.
 func (g *Gathering) keep(ctx context.Context, txn *logstore.Txn) (k Keeper, err error) {
 	l := &g.limits
 	if k, _ = l.admission.(Keeper); k == nil || l.missed+len(l.unrouted) == 0 {

@@ -74,9 +74,9 @@ func (t *Topic) beginsCompaction(config map[string]string) bool {
 	return !t.Compacts() && (&Topic{Config: config}).Compacts()
 }
 
-// floors returns conditions that hold until the topic gets an object. An upload takes effect while
-// its topic is unchanged, so one can land between that check and the commit of the change. A commit
-// may have no room for the floors of thousands of partitions, and then leaves out the last ones.
+// floors returns one condition for each partition, which holds until an upload from it takes
+// effect. Alter needs them because an upload can land between checkCompaction and the commit. With
+// thousands of partitions, Alter leaves out the conditions that do not fit.
 func (c *Catalog) floors(t *Topic) (all []logstore.Condition) {
 	if c.store.Bucket() == nil {
 		return nil
