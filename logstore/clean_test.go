@@ -272,8 +272,8 @@ func TestCleaningKeepsToItsRate(t *testing.T) {
 	mustCommit(t, s, Delete(sh, ranges...))
 	mustCommit(t, s, Put("k", nil))
 	// At a byte a second the first piece would take days: closing must not wait for it, and nothing
-	// may be lost.
-	await(t, func() bool { return s.Stats().CleaningRounds > 0 })
+	// may be lost. The round that copies never ends, and it may be the first one.
+	await(t, func() bool { return len(withSuffix(t, m, segmentSuffix+tmpSuffix)) > 0 })
 	mustClose(t, s)
 	s = openMem(t, m, func(o *Options) { o.CleanRate = 1 })
 	defer mustClose(t, s)

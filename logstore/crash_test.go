@@ -259,7 +259,8 @@ func (h *history) quiesceAndCompare() bool {
 	return true
 }
 
-// awaitCleaning waits until the cleaner has looked twice.
+// awaitCleaning waits until the cleaner has looked twice. So what it was doing at the call is done:
+// its counters alone do not say that, because they rise before the files are retired.
 func awaitCleaning(t testing.TB, s *Store) bool {
 	for range 2 {
 		seen := s.Stats().CleaningRounds

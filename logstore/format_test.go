@@ -117,8 +117,11 @@ func makeGolden(t *testing.T) map[string][]byte {
 				o.Sync = SyncOS // so it is certain how far each entry is ahead of what is synced
 			}
 		})
-		if life == 2 && !await(t, func() bool { return s.Stats().RewrittenSegments == 1 }) {
-			t.Fatal("the first segment is not rewritten")
+		if life == 2 {
+			if !await(t, func() bool { return s.Stats().RewrittenSegments == 1 }) {
+				t.Fatal("the first segment is not rewritten")
+			}
+			awaitCleaning(t, s) // the rewrite is counted before the old file is removed
 		}
 		for i, ops := range txns {
 			if life == 2 && i == 3 {

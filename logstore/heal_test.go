@@ -150,6 +150,7 @@ func awaitScrub(t *testing.T, s *Store) {
 	t.Helper()
 	passes := s.Stats().ScrubPasses
 	await(t, func() bool { st := s.Stats(); return st.ScrubPasses > passes+1 && st.DamagedFiles == 0 })
+	awaitCleaning(t, s) // the cleaner counts a file as healed after it has ceased to be damaged
 }
 
 func TestAReadGetsDamagedRecordsFromAnotherStore(t *testing.T) {

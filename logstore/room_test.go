@@ -25,6 +25,21 @@ func TestTheDiskAlarmKeepsItsMarginAndEndsWhenRecordsAreDeleted(t *testing.T) {
 		}
 		return err != nil
 	}
+	expectMargin := func() {
+		// A copy may take half of the margin while it lasts, so none must be under way.
+		s.cleaner.copying.Lock()
+		defer s.cleaner.copying.Unlock()
+		if live, _ := s.Live(sh); live < 200 || disk-m.Used() < margin*3/4 {
+			t.Fatalf("the alarm came after %d records, with %d bytes free", live, disk-m.Used())
+		}
+		// The last measurement may have seen a copy.
+		await(t, func() bool { return s.Room().Free == disk-m.Used() })
+		move := publish
+		move.Moves = true
+		if refused(move) {
+			t.Error("a move is refused")
+		}
+	}
 	for range 3 {
 		await(t, func() bool { return !refused(publish) })
 		for !refused(publish) {
@@ -32,14 +47,7 @@ func TestTheDiskAlarmKeepsItsMarginAndEndsWhenRecordsAreDeleted(t *testing.T) {
 				await(t, func() bool { return s.Room().Alarm || disk-m.Used() >= margin })
 			}
 		}
-		if live, _ := s.Live(sh); live < 200 || disk-m.Used() < margin*3/4 {
-			t.Fatalf("the alarm came after %d records, with %d bytes free", live, disk-m.Used())
-		}
-		move := publish
-		move.Moves = true
-		if refused(move) {
-			t.Error("a move is refused")
-		}
+		expectMargin()
 		_, next, _ := s.Bounds(sh)
 		mustCommit(t, s, TrimBefore(sh, next))
 		await(t, func() bool { return m.Used() < disk/4 && !s.Stats().DiskFull })

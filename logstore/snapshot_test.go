@@ -211,6 +211,7 @@ func trimmed(t *testing.T, fsys vfs.FS, snapshots int) (s *Store, sh Shard, snap
 	}
 	mustCommit(t, s, TrimBefore(sh, 300))
 	await(t, func() bool { s.cleaner.wake(); return s.Stats().RemovedSegments >= 4 })
+	awaitCleaning(t, s) // segments are counted before their files are retired
 	return s, sh, snaps
 }
 
@@ -232,7 +233,10 @@ func TestFilesOfASnapshotAreNotWrittenAgain(t *testing.T) {
 		mustCommit(t, s, TrimBefore(sh, next+150))
 		awaitCleaning(t, s)
 	}
-	held := s.Stats().HeldSegments
+	// The number of held files can grow until all segments of the snapshots have left the log.
+	segments := snaps[1].Files[1:] // the first file is the checkpoint
+	held := len(segments)
+	await(t, func() bool { return s.Stats().HeldSegments == held })
 	if err := snaps[0].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -257,8 +261,17 @@ func TestFilesOfASnapshotAreNotWrittenAgain(t *testing.T) {
 	if got := values(t, b, sh, 0, 1<<20); len(got) != 300 {
 		t.Errorf("the copy has %d records, want 300", len(got))
 	}
-	if st := s.Stats(); st.HeldSegments != 0 || len(spareFiles(t, disk)) != st.SpareSegments {
-		t.Errorf("%d files are held after the last snapshot, and %q are there, %d of them spare", st.HeldSegments, spareFiles(t, disk), st.SpareSegments)
+	if n := s.Stats().HeldSegments; n != 0 {
+		t.Errorf("%d files are held after the last snapshot", n)
+	}
+	for _, f := range segments {
+		if name := spareName(f.Name); slices.Contains(spareFiles(t, disk), name) {
+			t.Errorf("%s is left after the last snapshot", name)
+		}
+	}
+	// A file that is just becoming a spare, or ceasing to be one, has the name and is not counted.
+	if !await(t, func() bool { return len(spareFiles(t, disk)) == s.Stats().SpareSegments }) {
+		t.Errorf("%q are there, %d of them spare", spareFiles(t, disk), s.Stats().SpareSegments)
 	}
 }
 

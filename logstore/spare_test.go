@@ -40,8 +40,17 @@ func withSpares(t *testing.T, fsys vfs.FS, n int) (*Store, Shard, int64) {
 	await(t, func() bool { s.cleaner.wake(); return s.Stats().LiveBytes >= int64(n)*minSegmentBytes })
 	s.spares.note(time.Now())
 	mustCommit(t, s, TrimBefore(sh, int64(next)))
-	await(t, func() bool { return s.Stats().SpareSegments+int(s.Stats().ReusedSegments) >= n })
+	awaitSpares(t, s, n)
 	return s, sh, int64(next)
+}
+
+// awaitSpares waits until n files are spare or were used again.
+func awaitSpares(t *testing.T, s *Store, n int) {
+	t.Helper()
+	await(t, func() bool {
+		st := s.Stats() // two readings could count a file twice
+		return st.SpareSegments+int(st.ReusedSegments) >= n
+	})
 }
 
 func TestFilesOfCleanedSegmentsAreWrittenAgain(t *testing.T) {
@@ -140,6 +149,7 @@ func TestAFileThatSomeoneReadsIsNotWrittenAgain(t *testing.T) {
 	}
 	mustCommit(t, s, TrimBefore(sh, 200))
 	await(t, func() bool { return s.Stats().RemovedSegments >= 2 })
+	awaitSpares(t, s, 1)
 	fill(t, s, sh, 400, 1)
 	if s.Stats().ReusedSegments == 0 {
 		t.Fatal("no file was used again")
@@ -173,10 +183,13 @@ func TestASpareFileIsNotTouchedBeforeItsNameIsDurable(t *testing.T) {
 	})
 	s := openMem(t, disk, keepSpares)
 	sh := newShard(t, s, "q")
-	for i := range 30 { // a queue's life
+	var rounds int64
+	await(t, func() bool { // a queue's life, which is longer if the cleaner lags
+		rounds++
 		fill(t, s, sh, 40, 1)
-		mustCommit(t, s, TrimBefore(sh, int64(40*(i+1))))
-	}
+		mustCommit(t, s, TrimBefore(sh, 40*rounds))
+		return rounds >= 30 && awaitCleaning(t, s) && s.Stats().ReusedSegments > 0
+	})
 	mustClose(t, s)
 	if written == 0 {
 		t.Error("no file was used again")
@@ -234,13 +247,12 @@ func TestAQueueThatIsKeptEmptyLivesInFewFiles(t *testing.T) {
 	for i := range 100 {
 		fill(t, s, sh, 40, 1)
 		mustCommit(t, s, TrimBefore(sh, int64(40*(i+1))))
-		if i%10 == 9 {
-			await(t, func() bool {
-				s.cleaner.wake()
-				st := s.Stats()
-				return st.Segments+st.SpareSegments <= 3 && diskUse(t, disk, "d") <= 4*minSegmentBytes+s.reserveBytes()
-			})
-		}
+		// A cleaner that lags retires many files at once and keeps only one, so each round waits.
+		await(t, func() bool {
+			s.cleaner.wake()
+			st := s.Stats()
+			return st.Segments+st.SpareSegments <= 3 && diskUse(t, disk, "d") <= 4*minSegmentBytes+s.reserveBytes()
+		})
 	}
 	if st := s.Stats(); st.ReusedSegments < 10 {
 		t.Errorf("%d files were used again in a queue's life of some 60 segments", st.ReusedSegments)
