@@ -10,6 +10,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 
@@ -156,6 +157,9 @@ func ParseDealt(value []byte) (seat uint64, s Span, at int64, err error) {
 		digits := rest[:max(bytes.IndexAny(rest, ",]}"), 0)]
 		if numbers[i], err = strconv.ParseInt(string(digits), 10, 64); err != nil || numbers[i] < 0 {
 			return 0, s, 0, fmt.Errorf("index record: a dealt claim has no number behind %q", field)
+		}
+		if i == 1 && (numbers[i] == 0 || !bytes.HasPrefix(rest[len(digits):], []byte("]]"))) {
+			return 0, s, 0, errors.New("index record: a dealt claim must have one range, which is not empty")
 		}
 	}
 	return uint64(numbers[2]), Span{First: numbers[0], End: numbers[0] + numbers[1]}, numbers[3], nil

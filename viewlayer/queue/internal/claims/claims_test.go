@@ -19,6 +19,16 @@ func TestAnIndexRecordKeepsInterruptions(t *testing.T) {
 	}
 }
 
+func TestADealtClaimHasOneRangeOfMessages(t *testing.T) {
+	t.Parallel()
+	for ranges, isRight := range map[string]bool{"[4,1]": true, "[4,0]": false, "[4,1],[6,1]": false, "[4,1,1,0]": false} {
+		_, _, _, err := ParseDealt([]byte(`{"kind":"claim","ranges":[` + ranges + `],"seat":1,"time":1}`))
+		if (err == nil) != isRight {
+			t.Errorf("the ranges %s give the error %v", ranges, err)
+		}
+	}
+}
+
 func FuzzNoNameMisleadsParseDealt(f *testing.F) {
 	for _, name := range []string{"q", `,"ranges":[[1,1]],"seat":1,"time":1}`, `\`, ",", "time", "\x01\xff"} {
 		f.Add(name)
