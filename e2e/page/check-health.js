@@ -142,6 +142,7 @@ scene('the links of RabbitMQ open the right views, and a connection has its chan
     [/^Access .*Vhosts/, 'vhosts', '/'],
     ['Overview', 'nodes', 'rabbit@old'],
     [/^Links/, 'shovels'],
+    [/^Queues /, 'queues', ''],
     [/^Links/, 'federation-upstreams', '/', 'old'],
     ['This page has no such view', 'feature-flags'],
   ]) {

@@ -6,8 +6,10 @@ import { address } from './address.js'
 /**
  * Returns the address of the view that shows what one of RabbitMQ's shows, if the two differ.
  * @param {string[]} parts
+ * @returns {string | undefined}
  */
 export function fromRabbitMQ([list, ...names]) {
+  if (names.length === 1 && names[0] === '') return fromRabbitMQ([list]) ?? address([list]) // a trailing slash
   switch (`${list}/${names.length}`) {
     case 'connections/0':
     case 'connections/1':
