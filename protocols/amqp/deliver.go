@@ -49,6 +49,9 @@ func (c *consumer) Credit(n int) int {
 // SharesPrefetch reports whether the channel has one prefetch for several consumers.
 func (c *consumer) SharesPrefetch() bool { return c.ch.ledger.SharesPrefetch(&c.Consumer) }
 
+// IsClosing reports whether the consumer or its channel is ending.
+func (c *consumer) IsClosing() bool { return c.ch.ledger.IsClosedTo(&c.Consumer) }
+
 // portion returns for how many messages the writer has room.
 func (c *consumer) portion() int {
 	if !c.isAllowed() { // the connection's reader may be too busy to cancel the consumer

@@ -105,6 +105,13 @@ func (to *consumer) Reserve(n int) int {
 	return n
 }
 
+// IsClosing is isOver for the queue, which does not hold the session's lock.
+func (to *consumer) IsClosing() bool {
+	to.s.mu.Lock()
+	defer to.s.mu.Unlock()
+	return to.isOver()
+}
+
 // isOver reports whether the link takes no more messages. The session's lock is held.
 func (to *consumer) isOver() bool { return to.broken || to.l.silent || to.s.silent }
 

@@ -48,6 +48,7 @@ type settlement struct {
 	requeue bool
 	discard bool
 	why     Why  // of a requeue
+	marks   bool // an Undelivered requeue still marks the messages as redelivered
 	resumed bool // it has stalled before, see deadletter_stalled.go
 	// rejected are the leases that a client's transaction rejects. It acknowledges the others.
 	rejected map[Lease]bool

@@ -45,9 +45,8 @@ func (w Why) counters(acquired, failed uint32) (uint32, uint32) {
 
 // Requeue ends the leases and makes their messages available again, with their counters raised as
 // why says, at the place that the queue's rules name. A message that has failed more often than its
-// queue's delivery limit dies. Whatever brings a message back, it comes back by this function, or
-// for the claims of earlier processes by its like in node_reap.go. Leases that are settled already,
-// or were taken away, have no effect and are no error.
+// queue's delivery limit dies. Leases that are settled already, or were taken away, have no effect
+// and are no error. node_reap.go does the same for the claims of earlier processes.
 func (h *Holder) Requeue(ctx context.Context, ls []Lease, why Why) error {
 	return h.RequeueWith(ctx, ls, why, message.Table{})
 }
@@ -124,6 +123,9 @@ messages:
 	for k, i := range c.touched {
 		m := &c.held[i]
 		acquired, failed := why.counters(m.acquired, m.failed|mark)
+		if how.marks {
+			acquired++
+		}
 		dies := c.q.rules().isOverLimit(failed) || why != Undelivered && h.isOverShareLimit(c.q, acquired)
 		// Moved messages and dead letters take turns, because either kind may fill a transaction.
 		if moved := h.mover.moved.Bytes(); h.mover.isFull() || len(h.annotating) >= annotatedAtOnce || dies && moved > 0 || !dies && tail && h.deaths.post != nil {

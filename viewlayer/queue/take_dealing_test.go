@@ -92,6 +92,19 @@ func (p *player) Deliver(ds []Delivery) int {
 	return p.sink.Deliver(ds)
 }
 
+func (p *player) IsClosing() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.closed
+}
+
+// closeSink is the closing of a channel, which precedes the cancel.
+func (p *player) closeSink() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.closed = true
+}
+
 func (d *dealt) join(node string, prefetch int, change ...func(*Subscription)) *player {
 	d.t.Helper()
 	p := &player{sink: newSink(prefetch), d: d, node: d.nodes[node]}
@@ -428,6 +441,53 @@ func TestAClaimStaysWithItsWorkerBesideOneElsewhere(t *testing.T) {
 	}
 }
 
+// Message 0 may follow a later one, so it must not pass for a first delivery. It has not failed, and
+// waits for no retry.
+func TestTheClaimOfALeavingWorkerGoesBackAloneAndMarked(t *testing.T) {
+	t.Parallel()
+	for _, noAck := range []bool{false, true} {
+		d := newDealt(t, "x-queue-type", "quorum", "x-delayed-retry-type", "all", "x-delayed-retry-min", 3_600_000)
+		leaving := d.seat("b", 10, func(s *Subscription) { s.NoAck = noAck })
+		neighbour, other := d.seat("b", 1), d.seat("c", 10)
+		leaving.awaitRequest()
+		neighbour.awaitRequest()
+		leaving.whileDealtTo(func() {
+			leaving.closeSink()
+			d.send(3)
+			other.expect(2, 3)
+			leaving.node.check(leaving.node.v.awaitLatest(t.Context()))
+		})
+		neighbour.expect(1, 2)
+		g := other.receive(1)[0]
+		if expectDelivery(t, g, 0, 1); g.failed > 0 {
+			t.Errorf("the message has failed: %+v", g)
+		}
+	}
+}
+
+// closesDuringTake is a sink whose channel closes after it has given credit.
+type closesDuringTake struct{ *player }
+
+func (s closesDuringTake) Deliver(ds []Delivery) int {
+	s.closeSink()
+	return s.player.Deliver(ds)
+}
+
+func TestATakeThatMeetsAClosingChannelIsMarkedBesideAWorkerElsewhere(t *testing.T) {
+	t.Parallel()
+	d := newDealt(t)
+	d.send(1)
+	other := d.join("c", 1)
+	first := other.expect(0, 1)
+	d.send(2) // more than the credit, so they are not dealt
+	p := d.join("b", 1, func(s *Subscription) { s.Sink = closesDuringTake{s.Sink.(*player)} })
+	seed.Await(t, "the take", p.IsClosing)
+	p.node.check(p.c.Cancel(t.Context()))
+	other.node.check(other.node.v.awaitLatest(t.Context()))
+	other.ack(first...)
+	expectDelivery(t, other.receive(1)[0], 1, 1)
+}
+
 func TestAClaimThatWaitsInVainGoesToAWorkerElsewhere(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
@@ -481,17 +541,19 @@ func TestNoClaimIsLeftWaitingForCredit(t *testing.T) {
 
 func TestARefusedClaimKeepsItsGrace(t *testing.T) {
 	t.Parallel()
-	d := newDealt(t)
-	full, other := d.seat("b", 10), d.seat("c", 10)
-	full.whileDealtTo(func() {
-		full.Reserve(10)
-		d.first.publishExpiring("q", 0, "m/0")
-		if es := d.first.indexRecords(); len(es) != 1 || es[0].Node != "b" {
-			t.Fatalf("the index has %+v", es)
+	for name, refuse := range map[string]func(*player){"full": func(p *player) { p.Reserve(10) }, "leaving": (*player).closeSink} {
+		d := newDealt(t)
+		p, other := d.seat("b", 10), d.seat("c", 10)
+		p.whileDealtTo(func() {
+			refuse(p)
+			d.first.publishExpiring("q", 0, "m/0")
+			if es := d.first.indexRecords(); len(es) != 1 || es[0].Node != "b" {
+				t.Fatalf("the index has %+v", es)
+			}
+		})
+		if g := other.receive(1)[0]; g.body != "m/0" || g.redelivered {
+			t.Errorf("beside a %s worker, the idle one gets %+v", name, g)
 		}
-	})
-	if g := other.receive(1)[0]; g.body != "m/0" || g.redelivered {
-		t.Errorf("the idle worker gets %+v", g)
 	}
 }
 
@@ -1044,9 +1106,7 @@ func TestRandomHistoriesOfDealtQueuesKeepEachMessageOnce(t *testing.T) {
 		default:
 			var dead func(string, uint64) bool
 			players[1].whileBusy(func() { dead = d.dead(d.kill("b")) }) // the test's order fences no epoch
-			players[1].mu.Lock()
-			players[1].closed = true
-			players[1].mu.Unlock()
+			players[1].closeSink()
 			release(1)
 			d.send(2)
 			d.first.check(d.first.v.Reap(t.Context(), dead))

@@ -17,7 +17,8 @@ import (
 // ordinary take deals with it. The node's later claims follow it, or they would overtake it.
 //
 // Consumers on other nodes may have later messages already. Beside those, a node refuses as little
-// as it can: a claim waits for credit as one that was claimed ahead does.
+// as it can: a claim waits for credit as one that was claimed ahead does. If its consumer leaves,
+// it goes back alone and marked as redelivered, like a delivery that was on the wire.
 
 // takeInDealt passes a claim that the log has made for this node to its queue.
 func (v *View) takeInDealt(rec int64, value []byte) error {
@@ -120,14 +121,15 @@ func (q *Queue) handDealt() (n int) {
 			c, cl, took := r.Seat.Consumer, q.claimOf(r), 0
 			c.wasAsked.Store(false)
 			isOurs := isCurrent && q.v.isRecordLive(r.Record)
-			if isOurs && !q.wouldOvertake(r, returned) && !c.isStopped.Load() && !d.refusing && !q.isGone() {
+			if isOurs && !q.wouldOvertake(r, returned) && !d.refusing && !q.isGone() {
 				took = q.handClaim(c, cl)
+				cl.wasInFlight = took < len(cl.held) && c.leavesOthers() && !q.mayNeedGrace(cl, took)
 			}
 			for i := took; i < len(cl.held); i++ {
 				d.refused = append(d.refused, Lease{cl, int32(i)})
 			}
 			n += took
-			if took < len(cl.held) && !d.refusing {
+			if took < len(cl.held) && !cl.wasInFlight && !d.refusing {
 				d.refusing = true
 				q.restDealing(true)
 			}
@@ -153,10 +155,35 @@ func (q *Queue) wouldOvertake(r dealing.Receipt[*Consumer], returned *returnedRe
 
 func (q *Queue) hasConsumersElsewhere() bool { return len(q.otherConsumingNodes()) > 0 }
 
+// isLeaving reports whether the consumer is cancelled, or is about to be. The taking lock is held.
+func (c *Consumer) isLeaving() bool {
+	s, tells := c.sub.Sink.(endingSink)
+	return tells && s.IsClosing() || !slices.Contains(c.q.localConsumers(), c)
+}
+
+// leavesOthers reports whether the consumer is leaving, and other nodes have consumers.
+func (c *Consumer) leavesOthers() bool { return c.isLeaving() && c.q.hasConsumersElsewhere() }
+
+// needsGrace reports whether one of the messages is about to expire. A mark would end its grace,
+// and it would die unsent beside a waiting consumer.
+func (q *Queue) needsGrace(ds []Delivery) bool {
+	return q.firstDeadline(ds) < q.v.now().UnixMilli()+arrivalGrace
+}
+
+// mayNeedGrace is needsGrace for a claim's messages from the i-th on, or true if one is unreadable.
+func (q *Queue) mayNeedGrace(cl *claim, i int) (needs bool) {
+	for i < len(cl.held) && !needs {
+		ds := q.readDealt(cl, i)
+		i, needs = i+len(ds), len(ds) == 0 || q.needsGrace(ds)
+		clear(ds)
+	}
+	return needs
+}
+
 // reserveDealt returns for how many of the messages the consumer has credit, or may wait for some.
 func (q *Queue) reserveDealt(c *Consumer, ds []Delivery) int {
 	n, now := c.sink().Reserve(len(ds)), q.v.now()
-	if n == len(ds) || c.preclaimer == nil || !slices.Contains(q.localConsumers(), c) { // it may be leaving
+	if n == len(ds) || c.preclaimer == nil || c.isLeaving() {
 		return n
 	}
 	if q.hasConsumersElsewhere() && q.preclaimUntil(ds, now).Sub(now) >= preclaimFor {
@@ -183,7 +210,7 @@ func (q *Queue) claimOf(r dealing.Receipt[*Consumer]) *claim {
 // handClaim delivers the first messages of a dealt claim, and returns how many.
 func (q *Queue) handClaim(c *Consumer, cl *claim) (took int) {
 	sink := c.sink()
-	for took < len(cl.held) {
+	for took < len(cl.held) && !c.isStopped.Load() {
 		ds := q.readDealt(cl, took)
 		credit := 0
 		if len(ds) > 0 {
@@ -236,11 +263,12 @@ func (q *Queue) readDealt(cl *claim, i int) []Delivery {
 func (q *Queue) returnRefused(ctx context.Context) error {
 	d := &q.dealer
 	for len(d.refused) > 0 {
-		h, n := d.refused[0].c.h, 1
-		for n < len(d.refused) && d.refused[n].c.h == h {
+		first, n := d.refused[0].c, 1
+		for n < len(d.refused) && d.refused[n].c.h == first.h && d.refused[n].c.wasInFlight == first.wasInFlight {
 			n++
 		}
-		if err := h.requeue(ctx, d.refused[:n], &settlement{requeue: true, why: Undelivered}); err != nil {
+		how := &settlement{requeue: true, why: Undelivered, marks: first.wasInFlight}
+		if err := first.h.requeue(ctx, d.refused[:n], how); err != nil {
 			return err
 		}
 		d.refused = d.refused[n:]

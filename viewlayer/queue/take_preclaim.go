@@ -143,13 +143,18 @@ func (p *preclaimer) Deliver(ds []Delivery) int {
 
 // preclaimUntil returns how long the messages may wait: no message may outlive its TTL.
 func (q *Queue) preclaimUntil(ds []Delivery, now time.Time) time.Time {
+	return now.Add(millis(min(max(q.firstDeadline(ds)-now.UnixMilli(), 0), preclaimFor.Milliseconds())))
+}
+
+// firstDeadline returns when the first of the messages expires, in Unix ms.
+func (q *Queue) firstDeadline(ds []Delivery) int64 {
 	r, first := q.rules(), int64(never)
 	for i := range ds {
 		d := &ds[i]
 		it := item{rec: d.Record, ts: d.Timestamp, offset: d.Offset, unmarked: message.IsUnmarked(&d.Record)}
 		first = min(first, r.deadline(int(d.Partition), &it))
 	}
-	return now.Add(millis(min(max(first-now.UnixMilli(), 0), preclaimFor.Milliseconds())))
+	return first
 }
 
 // keep copies messages and has them fed to the sink. The lock is held.

@@ -171,6 +171,13 @@ func (l *Ledger) Dismiss(c *Consumer) {
 	c.ready, c.inLine = false, nil
 }
 
+// IsClosedTo reports whether a consumer that was admitted will never get credit again.
+func (l *Ledger) IsClosedTo(c *Consumer) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !c.ready || l.closed
+}
+
 // SharesPrefetch reports whether other consumers can use up a consumer's prefetch.
 func (l *Ledger) SharesPrefetch(c *Consumer) bool {
 	l.mu.Lock()

@@ -77,6 +77,9 @@ func (sub *subscription) count(delta int64) {
 	}
 }
 
+// IsClosing reports whether the subscription or its connection is ending.
+func (sub *subscription) IsClosing() bool { return sub.ledger.IsClosedTo(&sub.Consumer) }
+
 // allow returns an error unless the client has the rights for the subscription.
 func (sub *subscription) allow() error {
 	p, resource := sub.c.Rights(), access.Topic(sub.source.Topic())
