@@ -473,19 +473,23 @@ func (s closesDuringTake) Deliver(ds []Delivery) int {
 	return s.player.Deliver(ds)
 }
 
-func TestATakeThatMeetsAClosingChannelIsMarkedBesideAWorkerElsewhere(t *testing.T) {
+func TestATakeThatMeetsAClosingChannelIsMarkedUnlessItNeedsGrace(t *testing.T) {
 	t.Parallel()
-	d := newDealt(t)
-	d.send(1)
-	other := d.join("c", 1)
-	first := other.expect(0, 1)
-	d.send(2) // more than the credit, so they are not dealt
-	p := d.join("b", 1, func(s *Subscription) { s.Sink = closesDuringTake{s.Sink.(*player)} })
-	seed.Await(t, "the take", p.IsClosing)
-	p.node.check(p.c.Cancel(t.Context()))
-	other.node.check(other.node.v.awaitLatest(t.Context()))
-	other.ack(first...)
-	expectDelivery(t, other.receive(1)[0], 1, 1)
+	for body, isMarked := range map[string]bool{"m/60000": true, "m/1000": false} {
+		d := newDealt(t)
+		d.send(1)
+		other := d.join("c", 1)
+		first := other.expect(0, 1)
+		d.first.publishExpiring("q", 0, body, body) // more than the credit, so they are not dealt
+		p := d.join("b", 1, func(s *Subscription) { s.Sink = closesDuringTake{s.Sink.(*player)} })
+		seed.Await(t, "the take", p.IsClosing)
+		p.node.check(p.c.Cancel(t.Context()))
+		other.node.check(other.node.v.awaitLatest(t.Context()))
+		other.ack(first...)
+		if g := other.receive(1)[0]; g.offset != 1 || g.redelivered != isMarked {
+			t.Errorf("the other worker gets %+v", g)
+		}
+	}
 }
 
 func TestAClaimThatWaitsInVainGoesToAWorkerElsewhere(t *testing.T) {
