@@ -84,11 +84,21 @@ func TestASingleNodeTellsOfDamageAndTheRepairNamesTheQueue(t *testing.T) {
 	must(t, ch.Qos(20, 0, false))
 	ds, err := ch.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)
-	for range 300 {
-		must(t, client.Next(t, ds).Ack(false))
+	// The broker chooses where the damaged batch begins, and reads it only for a consumer with
+	// credit. So the consumer acknowledges all that comes, until its channel is closed.
+	sound := 0
+	for d := client.Arrival(t, ds); d.DeliveryTag != 0; d = client.Arrival(t, ds) {
+		if string(d.Body) != orders[sound] {
+			t.Fatalf("delivery %d is %.10q", sound, d.Body)
+		}
+		must(t, d.Ack(false))
+		sound++
 	}
-	if why := client.Arrival(t, closed); !strings.Contains(why.Reason, "log is damaged") || !strings.Contains(why.Reason, "orders") {
-		t.Errorf("the consumer is told %v", why)
+	why := client.Arrival(t, closed)
+	for _, want := range []string{"log is damaged", "orders", fmt.Sprintf("base offset %d:", sound)} {
+		if !strings.Contains(why.Reason, want) {
+			t.Errorf("after %d messages the consumer is told %v, which lacks %q", sound, why, want)
+		}
 	}
 	if status, text := admin.Get(b, "/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(text, "check -repair") {
 		t.Errorf("/healthz says %d %s", status, text)
