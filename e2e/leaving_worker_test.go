@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -15,12 +16,73 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
+// leavingWorkers start a consumer that acknowledges nothing, and return the function that ends it.
+// That function says how many of the queue's messages the worker still holds.
+//
+// Those that end a channel, session or connection first settle a message of the queue "other". The
+// broker then closes their consumer a round trip before it cancels it.
+var leavingWorkers = []struct {
+	name  string
+	start func(t *testing.T, node *harness.Broker, queue string) (leave func() (kept int))
+}{
+	{"cancel", func(t *testing.T, node *harness.Broker, queue string) func() int {
+		ch := client.OpenChannel(t, client.DialAMQP(t, node))
+		ds, err := ch.Consume(queue, "worker", false, false, false, false, nil)
+		must(t, err)
+		return func() (kept int) {
+			must(t, ch.Cancel("worker", false))
+			for range ds {
+				kept++
+			}
+			return kept
+		}
+	}},
+	{"close", func(t *testing.T, node *harness.Broker, queue string) func() int {
+		ch := client.OpenChannel(t, client.DialAMQP(t, node))
+		other := client.Get(t, ch, "other")
+		_, err := ch.Consume(queue, "", false, false, false, false, nil)
+		must(t, err)
+		return func() int {
+			must(t, other.Ack(false))
+			must(t, ch.Close())
+			return 0
+		}
+	}},
+	{"amqp10-end", func(t *testing.T, node *harness.Broker, queue string) func() int {
+		login := &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain("guest", "guest")}
+		_, session, err := client.DialAMQP10(t, "amqp://"+node.AMQP, login)
+		must(t, err)
+		others, err := session.NewReceiver(t.Context(), "/queues/other", nil)
+		must(t, err)
+		other, err := others.Receive(t.Context(), nil)
+		must(t, err)
+		_, err = session.NewReceiver(t.Context(), "/queues/"+queue, &amqp10.ReceiverOptions{Credit: 200})
+		must(t, err)
+		return func() int {
+			must(t, others.AcceptMessage(t.Context(), other))
+			must(t, session.Close(t.Context()))
+			return 0
+		}
+	}},
+	{"stomp-lost", func(t *testing.T, node *harness.Broker, queue string) func() int {
+		c := client.DialSTOMP(t, node.STOMP)
+		must(t, c.Subscribe("other", "/amq/queue/other", "ack:client-individual"))
+		other := c.Expect(t, "other")
+		must(t, c.Subscribe("worker", "/amq/queue/"+queue, "ack:client-individual"))
+		return func() int {
+			must(t, c.Write("ACK", "", "id:"+other.Headers["ack"]))
+			must(t, c.Conn.Close())
+			return 0
+		}
+	}},
+}
+
 // As in RabbitMQ, a worker that stays gets its first deliveries in order: a message that was on its
 // way to a leaving worker comes marked as redelivered.
 func TestAWorkerThatLeavesKeepsTheOrderOfTheOthers(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, seed.Of(t))
-	c := harness.StartCluster(t, harness.ClusterOptions{})
+	c := harness.StartCluster(t, harness.ClusterOptions{STOMP: true})
 	must(t, admin.AwaitSettled(c))
 	const syncTakes = 4 * time.Millisecond
 	for _, node := range c.Nodes {
@@ -28,25 +90,22 @@ func TestAWorkerThatLeavesKeepsTheOrderOfTheOthers(t *testing.T) {
 	}
 	publisher := client.OpenChannel(t, client.DialAMQP(t, c.Nodes[0]))
 	must(t, publisher.Confirm(false))
-	for _, end := range []string{"cancel", "close"} {
-		client.Declare(t, publisher, end, nil)
-		sent := 0
+	client.Declare(t, publisher, "other", nil)
+	for _, worker := range leavingWorkers {
+		queue, sent := worker.name, 0
+		client.Declare(t, publisher, queue, nil)
 		publish := func() *amqp.DeferredConfirmation {
 			sent++
-			confirm, err := publisher.PublishWithDeferredConfirm("", end, false, false, amqp.Publishing{Body: fmt.Append(nil, sent)})
+			confirm, err := publisher.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{Body: fmt.Append(nil, sent)})
 			must(t, err)
 			return confirm
 		}
-		consume := func(node *harness.Broker) (*amqp.Channel, <-chan amqp.Delivery) {
-			ch := client.OpenChannel(t, client.DialAMQP(t, node))
-			ds, err := ch.Consume(end, "worker", false, false, false, false, nil)
-			must(t, err)
-			return ch, ds
-		}
-		_, staying := consume(c.Nodes[1])
-		kept := 0 // by the cancelled workers
+		staying, err := client.OpenChannel(t, client.DialAMQP(t, c.Nodes[1])).Consume(queue, "", false, false, false, false, nil)
+		must(t, err)
+		kept := 0
 		for range 3 {
-			ch, leaving := consume(c.Nodes[2])
+			client.NewConfirmer(t, publisher).Sends("", "other", amqp.Publishing{Body: []byte("other")}, true)
+			leave := worker.start(t, c.Nodes[2], queue)
 			before := admin.Metric(c.Nodes[2], "polylog_queue_dealt_total")
 			await(t, "the new worker is dealt to", func() error {
 				if publish().Wait(); admin.Metric(c.Nodes[2], "polylog_queue_dealt_total") == before {
@@ -58,14 +117,7 @@ func TestAWorkerThatLeavesKeepsTheOrderOfTheOthers(t *testing.T) {
 				publish()
 				time.Sleep(syncTakes / 2) // simulated time: the last messages are still being stored
 			}
-			if end == "close" {
-				must(t, ch.Close())
-				continue
-			}
-			must(t, ch.Cancel("worker", false))
-			for range leaving {
-				kept++
-			}
+			kept += leave()
 		}
 		last := 0
 		for range sent - kept {
@@ -73,7 +125,7 @@ func TestAWorkerThatLeavesKeepsTheOrderOfTheOthers(t *testing.T) {
 			n, err := strconv.Atoi(string(d.Body))
 			must(t, err)
 			if !d.Redelivered && n < last {
-				t.Errorf("%s: message %d follows %d, and is not marked", end, n, last)
+				t.Errorf("%s: message %d follows %d, and is not marked", worker.name, n, last)
 			}
 			last = max(last, n)
 		}
