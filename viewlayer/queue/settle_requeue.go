@@ -54,9 +54,15 @@ func (h *Holder) Requeue(ctx context.Context, ls []Lease, why Why) error {
 // RequeueWith is Requeue with annotations, which later deliveries of the messages show as far as
 // AnnotationsMax allows. The holder may keep the table.
 func (h *Holder) RequeueWith(ctx context.Context, ls []Lease, why Why, annotations message.Table) error {
-	err := h.requeue(ctx, ls, &settlement{requeue: true, why: why, annotations: annotations})
+	return h.requeueAndRevoke(ctx, ls, &settlement{requeue: true, why: why, annotations: annotations})
+}
+
+// requeueAndRevoke is requeue, and also revokes the messages that were preclaimed for the same
+// consumers. Those would otherwise overtake the requeued ones.
+func (h *Holder) requeueAndRevoke(ctx context.Context, ls []Lease, how *settlement) error {
+	err := h.requeue(ctx, ls, how)
 	for _, l := range ls {
-		l.c.preclaimer().revoke() // or preclaimed messages would overtake the requeued ones
+		l.c.preclaimer().revoke()
 	}
 	return err
 }
