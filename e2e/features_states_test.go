@@ -84,6 +84,7 @@ var featureStates = map[string]func(*meeting){
 			})
 		}
 		m.sendAll("abc")
+		client.AwaitAppended(m.t, m.b, m.queue, 3) // the backlog can be 0 before the last move is on disk
 	},
 	"exclusive": func(m *meeting) {
 		m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {

@@ -74,7 +74,7 @@ let cluster
 check('the overview says how many failures a cluster can tolerate', async () => {
   cluster = await (await Tab.open(`http://${await stage('cluster/start')}/`)).logIn()
   await cluster.seesSoon('tolerates 1 failure')
-  await cluster.sees(/free on n\d, the fullest/, cluster.card('Disk'))
+  await cluster.seesSoon(/free on n\d, the fullest/, cluster.card('Disk'))
 })
 
 check('the overview tells of a node that a cluster has lost', async () => {

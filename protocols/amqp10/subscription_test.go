@@ -169,8 +169,11 @@ func TestSubscribersThatComeAndGoAreNeverRefused(t *testing.T) {
 	for i := range 4 {
 		session := b.begin(b.jmsClient(fmt.Sprint(i)).conn)
 		all.Go(func() {
-			for range 25 {
-				r, err := session.NewReceiver(b.ctx, "jobs", new(fleetingly("work|global-volatile1", "shared", "global")))
+			// The links are numbered as Qpid JMS does it. go-amqp may still hold a link's name when
+			// Close returns, and would then refuse the name itself.
+			for n := range 25 {
+				name := fmt.Sprint("work|global-volatile", n+1)
+				r, err := session.NewReceiver(b.ctx, "jobs", new(fleetingly(name, "shared", "global")))
 				if err == nil {
 					err = r.Close(b.ctx)
 				}

@@ -866,6 +866,7 @@ func TestANodeThatLagsAsksAgainOnlyWhenItHasCaughtUp(t *testing.T) {
 		at.check(at.v.Suspend(t.Context(), func() []string { return nodes }))
 	}
 	suspend(slow.node, "b")
+	slow.whileBusy(func() {}) // a dispatch that began before the node lagged may still ask
 	suspend(d.first, "b")
 	d.passed(slow.node)
 	slow.whileBusy(func() {
@@ -1081,6 +1082,8 @@ func TestRandomHistoriesOfDealtQueuesKeepEachMessageOnce(t *testing.T) {
 	}
 	for step := range 600 {
 		if step%60 == 0 {
+			// A node that has found itself lagging asks for nothing until its next look.
+			d.first.check(d.first.v.Suspend(t.Context(), func() []string { return nil }))
 			seed.Await(t, "dealing begins again", func() bool {
 				ackAll()
 				return d.sendDealt(1)
