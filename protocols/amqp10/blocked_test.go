@@ -30,7 +30,11 @@ func (p *peer) blockPublishing(handle uint32) {
 		p.transfer(wire.Transfer{Handle: handle, More: true}, message[:100_000])
 	}
 	p.transfer(wire.Transfer{Handle: handle}, message)
-	seed.Await(p.t, "publishing is blocked", func() bool { return p.server.Figures().PublishersBlocked == 1 })
+	// The figure rises a moment before the publisher stops giving credit.
+	seed.Await(p.t, "publishing is blocked", func() (is bool) {
+		p.server.roster.Each(func(c *connection) { is = is || c.publisher.IsBlocked() })
+		return is && p.server.Figures().PublishersBlocked == 1
+	})
 }
 
 func TestBlockedPublisherGetsNoCreditAndItsConnectionGoesOn(t *testing.T) {
