@@ -34,10 +34,8 @@ type channel struct {
 	consumers     map[string]*consumer
 	replies       replyConsumer
 	unsynced      bool // it acknowledged something since its last durable reply
-	// At most one of these is set. It says what came last: a requeue, or a publish to a queue that
-	// refuses messages while it is full.
-	hasRequeued, mayBeRefused bool
-	order                     amqpconn.Order // of its publishes
+	requeues      amqpconn.Requeues
+	order         amqpconn.Order // of its publishes
 
 	// out orders what is written for the channel: the order of delivery tags is that of their frames,
 	// and nothing follows a close.

@@ -110,7 +110,7 @@ func (ch *channel) recover(requeue bool) error {
 func (ch *channel) hand(how amqpconn.Settlement) {
 	c := ch.c
 	if how.GoesBack() {
-		ch.beforeRequeue()
+		ch.beforeRequeue(c.taken)
 	}
 	c.settler.Add(&ch.ledger, how, c.taken)
 	clear(c.taken)

@@ -30,27 +30,25 @@ func (c *connection) beforeRerouting() error {
 // beforeLeaving waits for the client's earlier work that the end of some consumers must not
 // overtake. An auto-delete queue goes with its last consumer, and a closing channel requeues.
 func (c *connection) beforeLeaving(consumers ...*consumer) error {
-	if slices.ContainsFunc(consumers, func(to *consumer) bool { return to.source.Topic().AutoDelete || to.ch.mayBeRefused }) {
+	if slices.ContainsFunc(consumers, func(to *consumer) bool {
+		return to.source.Topic().AutoDelete || to.ch.requeues.MayRefusePublishes()
+	}) {
 		c.publisher.AwaitEarlier()
 	}
 	return c.settler.Flush()
 }
 
-// beforePublish lets the channel's earlier requeues count for a queue that may refuse a message.
+// beforePublish keeps a message from overtaking the channel's earlier requeues.
 func (ch *channel) beforePublish(to *exchange.Route) {
-	if !amqpconn.MayRefuse(to) {
-		return
-	}
-	if ch.hasRequeued {
+	if ch.requeues.NotePublish(to) {
 		_ = ch.c.settler.Flush() // the publisher meets the same trouble, and tells the client
 	}
-	ch.hasRequeued, ch.mayBeRefused = false, true
 }
 
 // beforeRequeue keeps a requeue from filling a queue ahead of the channel's earlier publishes.
-func (ch *channel) beforeRequeue() {
-	if ch.mayBeRefused {
+func (ch *channel) beforeRequeue(es []amqpconn.Entry) {
+	if ch.requeues.MayRefusePublishes() {
 		ch.c.publisher.AwaitEarlier()
 	}
-	ch.hasRequeued, ch.mayBeRefused = true, false
+	ch.requeues.NoteEntries(es)
 }

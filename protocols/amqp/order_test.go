@@ -1,8 +1,12 @@
 package amqp
 
 import (
+	"errors"
 	"testing"
 
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -49,4 +53,27 @@ func TestRejectionsBecomeDeadLettersBeforeWhatFollowsThem(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAPublishToAnotherQueueDoesNotWaitForARequeue(t *testing.T) {
+	t.Parallel()
+	order, nodes := newCluster(t, 1)
+	b := nodes[0]
+	ch := b.open()
+	declare(t, ch, "q")
+	declare(t, ch, "other")
+	put(t, ch, "q", "a")
+	a, _, err := ch.Get("q", false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	order.Hold()
+	defer order.Release()
+	before := b.server.counts.published.Load()
+	publish := func() error { return ch.Publish("", "other", false, false, client.Publishing{}) }
+	if err := errors.Join(a.Nack(false, true), publish(), publish()); err != nil {
+		t.Fatal(err)
+	}
+	// The reader counts a message before it waits, so the second one shows that it has gone on.
+	seed.Await(t, "both messages are read", func() bool { return b.server.counts.published.Load() == before+2 })
 }

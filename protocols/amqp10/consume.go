@@ -235,7 +235,7 @@ func (to *consumer) release(why queue.Why) {
 		s.mu.Unlock()
 		return s.awaitSettled()
 	}
-	if to.source.Topic().AutoDelete || s.mayBeRefused { // the queue may go, or fill up
+	if to.source.Topic().AutoDelete || s.requeues.MayRefusePublishes() { // the queue may go, or fill up
 		c.publisher.AwaitEarlier()
 	}
 	// A successor needs the requeued messages first. Other queues get them afterwards, or an

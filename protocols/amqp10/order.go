@@ -1,9 +1,6 @@
 package amqp10
 
-import (
-	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
-)
+import "github.com/polylog-broker/polylog/viewlayer/exchange"
 
 // Publishes and outcomes are committed in the background. A request waits for those that it could
 // overtake with a visible result (docs/design/amqp.md#the-order-of-requests). Only the reader calls
@@ -25,21 +22,26 @@ func (c *connection) settledPast(uploads bool) error {
 	return nil
 }
 
-// beforePublish lets the session's earlier requeues count for a queue that may refuse a message.
+// beforePublish keeps a message from overtaking the session's earlier requeues.
 func (s *session) beforePublish(to *exchange.Route) {
-	if !amqpconn.MayRefuse(to) {
-		return
-	}
-	if s.hasRequeued {
+	if s.requeues.NotePublish(to) {
 		_ = s.awaitSettled() // the publisher meets the same trouble, and tells the client
 	}
-	s.hasRequeued, s.mayBeRefused = false, true
 }
 
 // beforeRequeue keeps a requeue from filling a queue ahead of the session's earlier publishes.
 func (s *session) beforeRequeue() {
-	if s.mayBeRefused {
+	if s.requeues.MayRefusePublishes() {
 		s.c.publisher.AwaitEarlier()
 	}
-	s.hasRequeued, s.mayBeRefused = true, false
+}
+
+// noteRequeues remembers the queues to which an outcome returns its messages.
+func (s *session) noteRequeues(how outcome, entries []unsettled) {
+	if how.kind != requeued {
+		return
+	}
+	for i := range entries {
+		s.requeues.Note(entries[i].lease)
+	}
 }

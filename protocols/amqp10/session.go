@@ -27,11 +27,9 @@ type session struct {
 	last      *link            // that the last transfer was for
 	released  bool
 	leaves    bool // the client has ended the session or the connection without an error
-	// At most one of these is set. It says what came last: a requeue, or a publish to a queue that
-	// refuses messages while it is full.
-	hasRequeued, mayBeRefused bool
-	order                     amqpconn.Order // of its publishes
-	putOff                    *putOff        // nil unless a request waits for uploads
+	requeues  amqpconn.Requeues
+	order     amqpconn.Order // of its publishes
+	putOff    *putOff        // nil unless a request waits for uploads
 
 	nextIncomingID atomic.Uint32 // the transfer-id of the client's next frame
 	sinceWindow    int           // transfer frames since the reader renewed the window

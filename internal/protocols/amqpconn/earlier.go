@@ -1,12 +1,5 @@
 package amqpconn
 
-import (
-	"slices"
-
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
-)
-
 func (p *lane[T]) awaitEarlier() { p.hasTold(p.newestCommit(), true) }
 
 // newestCommit is lastCommit for a caller without the lock.
@@ -48,10 +41,4 @@ func (p *lane[T]) hasTold(number int, waits bool) bool {
 		p.awaitCommit(number)
 	}
 	return p.commits >= number && p.err == nil
-}
-
-// MayRefuse reports whether a queue of a route refuses messages while it is full. The outcome of
-// such a publish depends on the client's requeues, so neither may overtake the other.
-func MayRefuse(to *exchange.Route) bool {
-	return slices.ContainsFunc(to.Queues, func(t *topic.Topic) bool { return t.Overflow == topic.RejectPublish })
 }

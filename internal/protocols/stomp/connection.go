@@ -45,10 +45,8 @@ type connection struct {
 	// failure says why a message was not stored. Any goroutine may set it, and no receipt follows.
 	failure atomic.Pointer[refusal]
 	// untold is the first refusal of a message without a receipt. It takes the next receipt's place.
-	untold atomic.Pointer[refusal]
-	// At most one of these is set. It says what came last: a requeue, or a message for a queue that
-	// refuses messages while it is full.
-	hasRequeued, mayBeRefused bool
+	untold   atomic.Pointer[refusal]
+	requeues amqpconn.Requeues
 
 	serial       uint64                   // of the last subscription
 	settling     map[uint64]*subscription // those whose messages the client settles, also ended ones

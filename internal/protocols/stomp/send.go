@@ -70,11 +70,8 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 	if len(to.Queues) == 0 && to.Version == nil {
 		c.s.countUnroutable(1)
 	}
-	if amqpconn.MayRefuse(to) {
-		if c.hasRequeued {
-			_ = c.settler.Flush() // the publisher meets the same trouble, and tells the client
-		}
-		c.hasRequeued, c.mayBeRefused = false, true
+	if c.requeues.NotePublish(to) {
+		_ = c.settler.Flush() // the publisher meets the same trouble, and tells the client
 	}
 	from, err := c.originOf(r)
 	if err != nil {

@@ -95,10 +95,10 @@ func (c *connection) settleTag(sub *subscription, tag uint64, how amqpconn.Settl
 		err = tx.Settle(&sub.ledger, how, c.taken)
 	default:
 		if how.GoesBack() {
-			if c.mayBeRefused { // a requeue must not fill a queue ahead of earlier messages
+			if c.requeues.MayRefusePublishes() {
 				c.publisher.AwaitEarlier()
 			}
-			c.hasRequeued, c.mayBeRefused = true, false
+			c.requeues.NoteEntries(c.taken)
 		}
 		c.unsynced = true
 		c.settler.Add(&sub.ledger, how, c.taken)

@@ -411,7 +411,7 @@ func (sub *subscription) isDurableOf(f *wire.Frame) bool {
 // overtake. An auto-delete queue goes with its last consumer, and a closing connection requeues.
 func (c *connection) beforeLeaving(leaving ...*subscription) error {
 	for _, sub := range leaving {
-		if c.mayBeRefused || sub.source.Topic().AutoDelete {
+		if c.requeues.MayRefusePublishes() || sub.source.Topic().AutoDelete {
 			c.publisher.AwaitEarlier()
 			break
 		}

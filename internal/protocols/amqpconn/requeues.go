@@ -1,0 +1,60 @@
+package amqpconn
+
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// requeuedKept bounds the queues that Requeues remembers. Beyond it, the next publish waits for the
+// requeues whatever its route is.
+const requeuedKept = 8
+
+// Requeues says when a channel's requeues and publishes must wait for each other, because they are
+// committed apart (docs/design/amqp.md#the-order-of-requests). Only the connection's reader uses it.
+type Requeues struct {
+	// queues have had requeues since a publish last waited. One more than requeuedKept stands for
+	// all queues.
+	queues []topic.ID
+	// mayBeRefused says that a publish since the last requeue went to a queue that refuses messages
+	// while it is full.
+	mayBeRefused bool
+}
+
+// MayRefusePublishes reports whether a requeue could fill a queue ahead of an earlier publish. The
+// caller then waits for its publishes before it requeues.
+func (r *Requeues) MayRefusePublishes() bool { return r.mayBeRefused }
+
+// Note says that a message is requeued. A delivery from a stream has no lease, and does not count.
+func (r *Requeues) Note(l queue.Lease) {
+	if l == (queue.Lease{}) {
+		return
+	}
+	r.mayBeRefused = false
+	if id := l.Queue().Topic().ID; len(r.queues) <= requeuedKept && !slices.Contains(r.queues, id) {
+		r.queues = append(r.queues, id)
+	}
+}
+
+// NoteEntries is Note for entries of a ledger.
+func (r *Requeues) NoteEntries(es []Entry) {
+	for i := range es {
+		r.Note(es[i].lease)
+	}
+}
+
+// NotePublish reports whether the caller must wait for its requeues before it publishes by a route.
+// Otherwise the message could be delivered before one that was requeued to the same queue, or take
+// its room in a queue that refuses messages while it is full.
+func (r *Requeues) NotePublish(to *exchange.Route) (waits bool) {
+	for _, t := range to.Queues {
+		mayRefuse := t.Overflow == topic.RejectPublish
+		r.mayBeRefused = r.mayBeRefused || mayRefuse
+		if len(r.queues) > 0 && (mayRefuse || len(r.queues) > requeuedKept || slices.Contains(r.queues, t.ID)) {
+			r.queues, waits = r.queues[:0], true
+		}
+	}
+	return waits
+}
