@@ -21,17 +21,32 @@ type lagSample struct{ lag, end int64 }
 type lagSeries []lagSample
 
 // growth returns the records a second by which the group falls behind, or 0 if it does not. A
-// topic that gets a message now and then shows no trend in a minute, so the whole series is asked
-// next, unless the group is catching up.
+// topic that gets a message now and then shows no trend in a minute. The whole series then decides,
+// but only while the lag keeps rising, because the series also holds growth that has ended.
 func (s lagSeries) growth() float64 {
 	rate, isBehind := s[max(len(s)-trendSamples, 0):].trend()
-	if rate == 0 {
+	if rate == 0 && s.keepsRising() {
 		rate, isBehind = s.trend()
 	}
 	if rate <= 0 || !isBehind {
 		return 0
 	}
 	return rate
+}
+
+// keepsRising reports whether the lag still reaches new highs at its own pace. The wait for the
+// next high may be twice the longest wait between two earlier ones, as producers are not punctual.
+func (s lagSeries) keepsRising() bool {
+	lastHigh, longestWait := 0, 0
+	for i := range s {
+		if s[i].lag > s[lastHigh].lag {
+			if lastHigh > 0 { // the first sample is only where the series begins
+				longestWait = max(longestWait, i-lastHigh)
+			}
+			lastHigh = i
+		}
+	}
+	return len(s)-1-lastHigh <= 2*longestWait
 }
 
 // trend compares the lowest lags of the two halves of the series. The lag of a healthy group rises

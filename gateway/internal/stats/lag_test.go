@@ -23,6 +23,12 @@ func TestOnlyAGroupWhoseLowsRiseFallsBehind(t *testing.T) {
 		{"commits drift against the samples", 120, busy, func(i int) int { return 4 * i }, 0},
 		{"commits every 30 s", 120, busy, func(i int) int { return busy * (i % 6) }, 0},
 		{"abandoned on an idle topic", 120, 0, func(int) int { return 1_000_000 }, 0},
+		{"stopped, with a burst every 2 min", 120, 10, func(i int) int { return 240 * (i / 24) }, 1.6},
+		{"stopped, and its producer a minute ago", 30, 60, func(i int) int { return 100 * min(i, 18) }, 0},
+		{"stopped, and its producer 4 min ago", 120, 15, func(i int) int { return 100 * min(max(i-54, 0), 18) }, 0},
+		{"stopped, and three bursts have not come", 120, 1, func(i int) int { return 24 * min(i/16, 4) }, 0},
+		{"partly caught up, and then idle", 120, 15, func(i int) int { return 100 * min(max(i-40, 0), max(100-i, 10)) }, 0},
+		{"keeps its distance after a stop", 120, busy, func(i int) int { return busy * (min(i, 70) + i%2) }, 0},
 		{"catching up", 120, busy, func(i int) int { return busy * min(i, 200-i) }, 0},
 		{"caught up", 120, busy, func(i int) int { return busy * i * min(119-i, 1) }, 0},
 	} {
