@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -447,6 +448,33 @@ func TestTheGroupWithAQueuesNameTakesFromIt(t *testing.T) {
 		reader.acks(codeNone, 0, 0, accept)
 		if b.sweep(0); b.live(tp) != 2 {
 			t.Errorf("%d records are left after both groups accepted the first", b.live(tp))
+		}
+	})
+}
+
+func TestAQueueCountsTheReturnsOfItsShareGroup(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp := b.declare("jobs")
+		worker := b.dial().sharer("jobs", tp)
+		b.dial().mustProduce(tp, "a")
+		worker.gets(9, "a1")
+		b.sweep(31 * time.Second)
+		if got := tp.Returns(); !maps.Equal(got, map[string]int64{"timed_out": 1}) {
+			t.Errorf("the returns after the end of a lock are %v", got)
+		}
+		worker.gets(9, "a2")
+		worker.acks(codeNone, 0, 0, release)
+		worker.gets(9, "a3")
+		worker.leave()
+		if got := tp.Returns(); !maps.Equal(got, map[string]int64{"timed_out": 1, "rejected": 1, "connection_lost": 1}) {
+			t.Errorf("the returns are %v", got)
+		}
+		q, err := b.opts.Queues.Find("/", "jobs", "")
+		must(t, err)
+		var got queue.Delivery
+		_, _, err = q.Get(t.Context(), b.opts.Queues.NewHolder("amqp", nil), true, func(d *queue.Delivery) { got = *d })
+		if err != nil || got.Failed != 3 {
+			t.Errorf("AMQP gets %+v, %v; want 3 failed deliveries", got, err)
 		}
 	})
 }

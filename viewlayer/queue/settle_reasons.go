@@ -12,7 +12,7 @@ import (
 // because no consumer gets such a message twice.
 var returnReasons = map[Why]string{
 	Nacked: "nacked", Rejected: "rejected", Recovered: "recovered", ChannelClosed: "channel_closed", ConnectionLost: "connection_lost",
-	TimedOut: "timed_out", NodeLost: "node_lost", BrokerClosed: "broker_closed",
+	TimedOut: "timed_out", lockEnded: "timed_out", NodeLost: "node_lost", BrokerClosed: "broker_closed",
 }
 
 // replayedReason is that of a settled message which an operator has brought back.

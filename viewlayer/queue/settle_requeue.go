@@ -28,6 +28,7 @@ const (
 	NodeLost                  // the node that had delivered it, or an earlier process of it, is gone
 	Undelivered               // it never left the broker
 	BrokerClosed              // the broker ended the connection for a reason of its own, such as a shutdown
+	lockEnded                 // a member of a share group held it longer than its lock lasts
 )
 
 // counters returns a message's counters after it has come back: every return counts as acquired,
@@ -35,7 +36,7 @@ const (
 func (w Why) counters(acquired, failed uint32) (uint32, uint32) {
 	switch w {
 	case Undelivered:
-	case Rejected, ChannelClosed, ConnectionLost:
+	case Rejected, ChannelClosed, ConnectionLost, lockEnded:
 		return acquired + 1, failed + 1
 	default:
 		return acquired + 1, failed

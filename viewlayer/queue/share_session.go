@@ -294,7 +294,7 @@ func (s *ShareSession) expire(ctx context.Context) error {
 		return nil
 	}
 	s.v.counts.timedOut.Add(int64(len(late)))
-	err := s.h.Requeue(ctx, late, ConnectionLost)
+	err := s.h.Requeue(ctx, late, lockEnded)
 	if err != nil {
 		s.releaseLater(late)
 	}

@@ -49,7 +49,7 @@ const returnReasons = {
   recovered: 'Recovered by a consumer',
   channel_closed: 'The channel was closed',
   connection_lost: 'The connection was lost',
-  timed_out: 'Held past the consumer timeout',
+  timed_out: 'Held past the consumer timeout or lock',
   node_lost: 'The node crashed or was cut off',
   broker_closed: 'The broker ended the consumer',
   replayed: 'Replayed by an operator',
