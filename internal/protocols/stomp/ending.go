@@ -26,6 +26,7 @@ const lingerMax = 2 * time.Second
 func (c *connection) end(cause error) {
 	c.flushCounts()
 	c.parser.Forget()
+	held := c.holdsMessages() // before the transactions are forgotten
 	c.transactions = nil
 	c.SetReceived(0)
 	c.StopWatchingRights()
@@ -43,7 +44,7 @@ func (c *connection) end(cause error) {
 		// The rest may wait for the cluster's majority, and clients reconnect only after the close.
 		stopClosing = time.AfterFunc(c.s.o.Limits.CloseTimeout, func() { c.sock.Close() }).Stop
 	default:
-		c.logLoss(cause)
+		c.logLoss(cause, held)
 	}
 	c.fallSilent(nil)
 	c.takeDown(why)
@@ -103,10 +104,23 @@ func (c *connection) appendError(b []byte, r *refusal) []byte {
 	return c.encoder.End(wire.AppendLength(b, len(body)), start, body)
 }
 
-func (c *connection) logLoss(cause error) {
+// holdsMessages reports whether the end of the connection would requeue messages. A stream's
+// messages are never requeued.
+func (c *connection) holdsMessages() bool {
+	for _, sub := range c.settling {
+		if !sub.origin.Streamed && (sub.ledger.Unsettled() > 0 || c.isInTransaction(sub)) {
+			return true
+		}
+	}
+	return false
+}
+
+// logLoss logs why the connection broke. A socket that was merely closed is logged only if the
+// client held messages, because an operator will then look for the cause of their redelivery.
+func (c *connection) logLoss(cause error, held bool) {
 	switch writeErr := c.out.Err(); {
 	case errors.Is(writeErr, os.ErrDeadlineExceeded): // CloseWriter says it
-	case errors.Is(cause, io.EOF): // a port scan, or a browser whose page was closed
+	case errors.Is(cause, io.EOF) && !held: // a port scan, or a browser whose page was closed
 	case writeErr == nil && errors.Is(cause, os.ErrDeadlineExceeded) && c.holder != nil:
 		c.s.counts.heartbeatsMissed.Add(1)
 		c.s.log.Infof("connection %s: closed, nothing came from the client for %v, three heartbeats", c.Name, c.silence)
