@@ -1,3 +1,4 @@
+const { equal } = require('../clients/node/checks')
 const { amqp, fill, numbered, stage } = require('./broker')
 const { scene } = require('./scene')
 
@@ -27,4 +28,21 @@ scene('a share group is shown with its member and its place, and can be reset an
   await tab.submit('Delete')
   await tab.go('groups', { filter: 'sharers' })
   await tab.sees('Nothing matches')
+})
+
+scene('a queue names the share group that works it, and offers no reset for that group', async tab => {
+  const resets = () => tab.main.getByRole('button', { name: 'Reset' }).count()
+  await fill(await amqp(), 'only-shared', numbered(1))
+  await stage('share/only')
+  try {
+    await tab.go('topics', '/', 'only-shared')
+    await tab.seesSoon('The share group only-shared takes from this queue.', tab.card('Consumers'))
+    await tab.sees('only-shared', tab.card('Kafka groups'))
+    equal(await resets(), 0, 'how often the queue offers a reset')
+    await tab.press('only-shared', tab.card('Consumers'))
+    await tab.sees('Committed', tab.card('only-shared'))
+    equal(await resets(), 0, 'how often the group offers a reset')
+  } finally {
+    await stage('share/leave')
+  }
 })

@@ -40,6 +40,7 @@ func (s *stage) routes() http.Handler {
 		"/disk/free":   func() (any, error) { return nil, s.restartWithFreeMin("0") },
 		"/share/join":  func() (any, error) { return nil, s.joinShareGroup("sharers", "shared") },
 		"/share/work":  func() (any, error) { return nil, s.workInShareGroup("errands", "errands") },
+		"/share/only":  func() (any, error) { return nil, s.workInShareGroup("only-shared", "only-shared") },
 		"/share/leave": func() (any, error) { s.leaveShareGroup(); return nil, nil },
 		"/cluster/start": func() (_ any, err error) {
 			if s.cluster, err = harness.LaunchCluster(harness.ClusterOptions{}); err != nil {

@@ -131,7 +131,7 @@ declare namespace Api {
     Traffic &
     Lifetime & { type: string; policy: string; features: Table; importing: boolean; groups: number; lag: number }
   type History = Record<'ready' | 'unacknowledged' | 'in_rate' | 'out_rate', number[]>
-  type GroupLag = { name: string; members: number; lag: number }
+  type GroupLag = { name: string; members: number; lag: number; competes?: boolean }
   type Topic = Summary & {
     kafka_name: string
     queue: Depths | null
@@ -332,7 +332,7 @@ declare namespace Api {
   type ListedGroup = Named & { members: number; lag: number; topics: string[]; behind_rate?: number }
   type GroupHistory = { lag: number[]; behind_rate?: number }
   type Position = { committed: number; end: number; lag: number }
-  type Progress = { topic: string; lag: number; partitions: Position[] }
+  type Progress = { topic: string; lag: number; partitions: Position[]; competes?: boolean }
   type Member = { client_id: string; host: string; partitions?: Record<string, number[]> }
   type Group = { name: string; type: string; state?: string; members: Member[]; topics: Progress[] }
   type Consumer = {

@@ -1608,6 +1608,7 @@ components:
         name: {type: string}
         members: {type: integer, format: int64}
         lag: {type: integer, format: int64}
+        competes: {type: boolean, description: "Only in a topic's list of groups, and as in Progress."}
     ListedGroup:
       type: object
       allOf: [{$ref: "#/components/schemas/GroupLag"}]
@@ -1643,6 +1644,7 @@ components:
         topic: {type: string}
         lag: {type: integer, format: int64}
         partitions: {type: array, items: {$ref: "#/components/schemas/Position"}}
+        competes: {type: boolean, description: "The group is the share group of this queue's name. It has no position of its own, and cannot be reset."}
     Position:
       type: object
       required: [committed, end, lag]

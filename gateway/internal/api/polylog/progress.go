@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -25,6 +26,8 @@ type GroupLag struct {
 	Name    string `json:"name"`
 	Members int    `json:"members"`
 	Lag     int64  `json:"lag"`
+	// Competes is set in a topic's list, as in Progress.
+	Competes bool `json:"competes,omitempty"`
 }
 
 // Group is the answer to show.
@@ -49,6 +52,8 @@ type Progress struct {
 	Topic      string     `json:"topic"`
 	Lag        int64      `json:"lag"`
 	Partitions []Position `json:"partitions"`
+	// Competes is set for the share group of a queue's name, which has no position of its own.
+	Competes bool `json:"competes,omitempty"`
 }
 
 // Position says how far a group has read a partition.
@@ -79,7 +84,9 @@ func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 			committed[g.Offsets[i].Partition] = max(g.Offsets[i].Offset, -1)
 		}
 	}
-	return c.progressAt(t, committed)
+	p := c.progressAt(t, committed)
+	p.Competes = g.Type == group.Share && queue.Competes(t, g.Name)
+	return p
 }
 
 // progressAt counts no lag in a topic that has just been deleted.
@@ -119,7 +126,7 @@ func (c *call) listGroupLags() (any, error) {
 	all, err := c.groups()
 	list := Groups{[]GroupLag{}}
 	for _, g := range all {
-		list.Groups = append(list.Groups, GroupLag{g.Name, len(g.Members), c.describeGroup(&g).Lag()})
+		list.Groups = append(list.Groups, GroupLag{Name: g.Name, Members: len(g.Members), Lag: c.describeGroup(&g).Lag()})
 	}
 	return list, err
 }

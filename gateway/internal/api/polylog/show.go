@@ -141,7 +141,8 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 	}
 	groups, err := c.groupsOf(t)
 	for _, g := range groups {
-		s.Groups = append(s.Groups, GroupLag{g.Name, len(g.Members), c.progress(&g, t).Lag})
+		p := c.progress(&g, t)
+		s.Groups = append(s.Groups, GroupLag{g.Name, len(g.Members), p.Lag, p.Competes})
 	}
 	return s, err
 }

@@ -70,9 +70,10 @@ export async function groupView({ parts: [, vhost, name] }) {
       ]),
       [
         h('a.button', { href: address(['topics', vhost, t.topic]) }, 'Open'),
-        button('Reset', () => resetGroup(vhost, name, t.topic)),
+        !t.competes && button('Reset', () => resetGroup(vhost, name, t.topic)),
       ],
     )
+  const noMembers = `The group has no members${g.topics.some(t => t.competes) ? '' : ', so it can be reset'}.`
   // Kafka writes a member's address with a slash before it.
   const members = table(g.members, [
     { title: 'Client', look: 'name', cell: m => m.client_id },
@@ -107,7 +108,7 @@ export async function groupView({ parts: [, vhost, name] }) {
     h(
       'div.columns',
       h('div.stack', g.topics.map(progress)),
-      card('Members', g.members.length > 0 ? members : none('The group has no members, so it can be reset.')),
+      card('Members', g.members.length > 0 ? members : none(noMembers)),
     ),
   ]
 }

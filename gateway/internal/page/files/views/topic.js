@@ -214,7 +214,7 @@ function consumersCard(consumers, holders, t) {
             { title: 'User', look: 'wide.muted', cell: c => c.channel_details.user },
             { title: 'Prefetch', look: 'number', cell: c => c.prefetch_count || 'any' },
           ])
-        : none(t.queue?.consumers ? 'The consumers are not yours to see.' : 'No AMQP consumer takes from this topic.'),
+        : unlistedConsumers(t),
       holders.length > 0 &&
         table(holders.slice(0, rowsMax), [
           {
@@ -242,6 +242,13 @@ function consumersCard(consumers, holders, t) {
   )
 }
 
+/** Says who consumes if no AMQP consumer is listed. @param {Api.Topic} t */
+function unlistedConsumers(t) {
+  const workers = t.groups.find(g => g.competes && g.members > 0)
+  if (workers) return none('The share group ', groupLink(t.vhost, workers.name), ' takes from this queue.')
+  return none(t.queue?.consumers ? 'The consumers are not yours to see.' : 'No AMQP consumer takes from this topic.')
+}
+
 /** @param {Api.Topic} t */
 const groupsCard = t =>
   card(
@@ -254,7 +261,7 @@ const groupsCard = t =>
           {
             title: 'Actions',
             look: 'buttons',
-            cell: g => button('Reset', () => resetGroup(t.vhost, g.name, t.name), 'quiet'),
+            cell: g => !g.competes && button('Reset', () => resetGroup(t.vhost, g.name, t.name), 'quiet'),
           },
         ])
       : none('No group reads this topic. Kafka clients know it as ', h('code', t.kafka_name), '.'),
