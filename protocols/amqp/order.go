@@ -40,8 +40,8 @@ func (c *connection) beforeLeaving(consumers ...*consumer) error {
 
 // beforePublish keeps a message from overtaking the channel's earlier requeues.
 func (ch *channel) beforePublish(to *exchange.Route) {
-	if ch.requeues.NotePublish(to) {
-		_ = ch.c.settler.Flush() // the publisher meets the same trouble, and tells the client
+	if ch.requeues.NotePublish(to) && ch.c.settler.AwaitRequeues() {
+		ch.requeues.NoteOrdered()
 	}
 }
 

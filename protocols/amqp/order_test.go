@@ -1,13 +1,19 @@
 package amqp
 
 import (
+	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
 func TestRejectionsBecomeDeadLettersBeforeWhatFollowsThem(t *testing.T) {
@@ -76,4 +82,37 @@ func TestAPublishToAnotherQueueDoesNotWaitForARequeue(t *testing.T) {
 	}
 	// The reader counts a message before it waits, so the second one shows that it has gone on.
 	seed.Await(t, "both messages are read", func() bool { return b.server.counts.published.Load() == before+2 })
+}
+
+// roomless is a replicated log that can refuse all proposals, as a full disk does.
+type roomless struct {
+	*logtest.Order
+	isFull atomic.Bool
+}
+
+func (r *roomless) Propose(ctx context.Context, proposal []byte) error {
+	if r.isFull.Load() {
+		return &logstore.DiskFullError{Err: vfs.ErrNoSpace}
+	}
+	return r.Order.Propose(ctx, proposal)
+}
+
+func TestAPublishBehindARequeueWithoutRoomIsToldThatItIsBlocked(t *testing.T) {
+	t.Parallel()
+	order := &roomless{Order: logtest.New()}
+	b := startNode(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order}, queue.Options{Node: "n1", Epoch: 1, Shared: true})
+	ch := b.open()
+	declare(t, ch, "q")
+	put(t, ch, "q", "a")
+	a, _, err := ch.Get("q", false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	order.isFull.Store(true)
+	defer order.isFull.Store(false)
+	if err := a.Nack(false, true); err != nil {
+		t.Fatal(err)
+	}
+	put(t, ch, "q", "b")
+	seed.Await(t, "publishing is blocked", func() bool { return b.server.Figures().PublishersBlocked == 1 })
 }

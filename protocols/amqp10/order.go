@@ -24,8 +24,8 @@ func (c *connection) settledPast(uploads bool) error {
 
 // beforePublish keeps a message from overtaking the session's earlier requeues.
 func (s *session) beforePublish(to *exchange.Route) {
-	if s.requeues.NotePublish(to) {
-		_ = s.awaitSettled() // the publisher meets the same trouble, and tells the client
+	if s.requeues.NotePublish(to) && s.awaitRequeues() {
+		s.requeues.NoteOrdered()
 	}
 }
 

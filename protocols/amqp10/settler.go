@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/protocols/amqpconn"
@@ -21,6 +22,9 @@ type settler struct {
 	goingBack int           // messages that are about to be requeued
 	unsynced  bool          // an outcome may not be on disk yet
 	err       error         // that has ended the settling for good
+
+	// isRetrying says that a commit has met a full disk or no majority. It needs no lock.
+	isRetrying atomic.Bool
 }
 
 // batch is messages with the same outcome.
@@ -137,6 +141,7 @@ func (s *session) commitOutcome(b *batch) (err error) {
 		leases[i] = e.lease
 	}
 	c, ctx, holder := s.c, context.Background(), s.outgoing.holder
+	defer s.outgoing.settler.isRetrying.Store(false)
 	for {
 		count := &c.srv.counts.acknowledged
 		switch b.kind {
@@ -155,6 +160,7 @@ func (s *session) commitOutcome(b *batch) (err error) {
 			c.srv.counts.settleCommits.Add(1)
 			return nil
 		}
+		s.outgoing.settler.isRetrying.Store(true)
 		if !is[*logstore.DiskFullError](err) && !is[*logstore.UnavailableError](err) || !c.Pause(amqpconn.RetryEvery) {
 			return err
 		}
@@ -194,6 +200,31 @@ func (s *session) awaitSettled() error {
 		return err
 	}
 	return t.err
+}
+
+// awaitRequeues waits until the session's requeues so far are committed, and reports whether they
+// are. It does not wait for room on the disk or for a majority, so that the receivers go on.
+func (s *session) awaitRequeues() bool {
+	t := &s.outgoing.settler
+	isHeldUp := func() bool { return t.isRetrying.Load() || s.c.srv.o.Store.Available() != nil }
+	s.mu.Lock()
+	if t.goingBack == 0 || isHeldUp() {
+		defer s.mu.Unlock()
+		return t.goingBack == 0
+	}
+	done := make(chan struct{})
+	s.enqueue(batch{done: done})
+	s.mu.Unlock()
+	for !isHeldUp() {
+		select {
+		case <-done:
+			return true
+		case <-s.c.Waits.Done():
+			return false
+		case <-time.After(amqpconn.RetryEvery):
+		}
+	}
+	return false
 }
 
 func (c *connection) awaitWhileAvailable(done <-chan struct{}) error {

@@ -247,6 +247,7 @@ func (p partitionOf) rewind(offsets numbers) {
 func (tx *transaction) rollBack(why queue.Why) {
 	s := tx.session
 	for _, entries := range tx.settled {
+		s.noteRequeues(outcome{requeued, why}, entries)
 		s.mu.Lock()
 		s.outgoing.ledger.noteReturned(entries)
 		s.settleLocked(outcome{requeued, why}, entries)
@@ -308,6 +309,7 @@ func (tx *transaction) commit() error {
 // requeue hands messages to the settler, with one batch for each run that has the same annotations.
 func (tx *transaction) requeue(how outcome, entries []unsettled) {
 	s := tx.session
+	s.noteRequeues(how, entries)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(entries) > 0 {

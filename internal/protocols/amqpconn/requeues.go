@@ -8,15 +8,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// requeuedKept bounds the queues that Requeues remembers. Beyond it, the next publish waits for the
-// requeues whatever its route is.
+// requeuedKept bounds the queues that Requeues remembers. If more queues have had requeues, a
+// publish to any queue waits.
 const requeuedKept = 8
 
 // Requeues says when a channel's requeues and publishes must wait for each other, because they are
-// committed apart (docs/design/amqp.md#the-order-of-requests). Only the connection's reader uses it.
+// committed apart (docs/design/amqp.md#the-order-of-requests). Only the reader uses it.
 type Requeues struct {
-	// queues have had requeues since a publish last waited. One more than requeuedKept stands for
-	// all queues.
+	// queues lists the queues whose requeues may not be ordered yet. A list that is longer than
+	// requeuedKept means all queues.
 	queues []topic.ID
 	// mayBeRefused says that a publish since the last requeue went to a queue that refuses messages
 	// while it is full.
@@ -27,7 +27,7 @@ type Requeues struct {
 // caller then waits for its publishes before it requeues.
 func (r *Requeues) MayRefusePublishes() bool { return r.mayBeRefused }
 
-// Note says that a message is requeued. A delivery from a stream has no lease, and does not count.
+// Note records a requeue. A delivery from a stream has no lease, and does not count.
 func (r *Requeues) Note(l queue.Lease) {
 	if l == (queue.Lease{}) {
 		return
@@ -45,16 +45,18 @@ func (r *Requeues) NoteEntries(es []Entry) {
 	}
 }
 
-// NotePublish reports whether the caller must wait for its requeues before it publishes by a route.
-// Otherwise the message could be delivered before one that was requeued to the same queue, or take
-// its room in a queue that refuses messages while it is full.
+// NotePublish records a publish, and reports whether it must wait for the earlier requeues. It
+// could be delivered before a message that was requeued to the same queue, or take that message's
+// room in a queue that refuses messages while it is full.
 func (r *Requeues) NotePublish(to *exchange.Route) (waits bool) {
 	for _, t := range to.Queues {
 		mayRefuse := t.Overflow == topic.RejectPublish
 		r.mayBeRefused = r.mayBeRefused || mayRefuse
-		if len(r.queues) > 0 && (mayRefuse || len(r.queues) > requeuedKept || slices.Contains(r.queues, t.ID)) {
-			r.queues, waits = r.queues[:0], true
-		}
+		waits = waits || len(r.queues) > 0 &&
+			(mayRefuse || len(r.queues) > requeuedKept || slices.Contains(r.queues, t.ID))
 	}
 	return waits
 }
+
+// NoteOrdered records that all requeues so far are ordered.
+func (r *Requeues) NoteOrdered() { r.queues = r.queues[:0] }

@@ -43,6 +43,8 @@ type Settler struct {
 	err       error
 	done      chan struct{}
 
+	isRetrying atomic.Bool // a commit has met a full disk or no majority, and is tried again
+
 	woken []*Consumer // scratch of Add
 }
 
@@ -232,6 +234,7 @@ func appendLeases(dst []queue.Lease, es []Entry) []queue.Lease {
 // disk is full, because ending leases frees space sooner or later.
 func (s *Settler) settle(b *batch, leases []queue.Lease) error {
 	ctx, counts := context.Background(), s.o.Counters
+	defer s.isRetrying.Store(false)
 	for {
 		var err error
 		switch b.how {
@@ -261,6 +264,7 @@ func (s *Settler) settle(b *batch, leases []queue.Lease) error {
 			}
 			return nil
 		}
+		s.isRetrying.Store(true)
 		if !is[*logstore.DiskFullError](err) && !is[*logstore.UnavailableError](err) || !s.c.Pause(RetryEvery) {
 			return err
 		}
@@ -282,6 +286,18 @@ func (s *Settler) Flush() error {
 		waitFor(&s.idle, RetryEvery)
 	}
 	return s.err
+}
+
+// AwaitRequeues waits until the requeues so far are ordered, and reports whether they are. It does
+// not wait for room on the disk or for a majority: a publish meets the same trouble, and then tells
+// the client.
+func (s *Settler) AwaitRequeues() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.goingBack > 0 && s.err == nil && !s.isRetrying.Load() && s.c.o.Store.Available() == nil {
+		waitFor(&s.idle, RetryEvery)
+	}
+	return s.goingBack == 0
 }
 
 // Backlog returns the messages that are not committed, and the batches whose commit has not begun.

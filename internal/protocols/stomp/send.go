@@ -70,8 +70,8 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 	if len(to.Queues) == 0 && to.Version == nil {
 		c.s.countUnroutable(1)
 	}
-	if c.requeues.NotePublish(to) {
-		_ = c.settler.Flush() // the publisher meets the same trouble, and tells the client
+	if c.requeues.NotePublish(to) && c.settler.AwaitRequeues() {
+		c.requeues.NoteOrdered()
 	}
 	from, err := c.originOf(r)
 	if err != nil {
