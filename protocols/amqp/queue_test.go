@@ -264,6 +264,7 @@ func TestDeleteIfUnusedAndIfEmpty(t *testing.T) {
 	ch := b.open()
 	declare(t, ch, "orders")
 	put(t, ch, "orders", "a", "b")
+	b.ready("orders", 2) // another connection does not wait for this one's messages
 	_, err := b.open().QueueDelete("orders", false, true, false)
 	refusedWith(t, err, wire.PreconditionFailed)
 	if _, ok, err := ch.Get("orders", false); err != nil || !ok {

@@ -69,7 +69,13 @@ func (b guardedBroker) try(c *client.Connection, operation func(*client.Channel)
 	ch, err := c.Channel()
 	b.succeed(nil, err)
 	closed := ch.NotifyClose(make(chan *client.Error, 1))
-	if err := cmp.Or(operation(ch), ch.Qos(0, 0, false)); err != nil {
+	err = operation(ch)
+	// A request that crosses the channel's close can leave the client after its close-ok, which ends
+	// the connection. The answers on another channel show that the close has been handled.
+	other, otherErr := c.Channel()
+	b.succeed(nil, otherErr)
+	b.succeed(nil, other.Close())
+	if cmp.Or(err, ch.Qos(0, 0, false)) != nil {
 		return <-closed
 	}
 	return ch.Close()

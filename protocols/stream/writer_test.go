@@ -100,7 +100,8 @@ func TestWriterGivesUpAPeerThatTakesNothing(t *testing.T) {
 
 func TestWriterTellsOnceWhenItHasDrained(t *testing.T) {
 	t.Parallel()
-	ours, theirs := pair(t)
+	ours, theirs := net.Pipe() // a socket's buffers would take bytes while nobody reads
+	defer ours.Close()
 	told := make(chan int, 100)
 	var w *Writer
 	ready := make(chan struct{})

@@ -267,11 +267,9 @@ func TestOutageIsToldToThoseWhoWait(t *testing.T) {
 	wantError[*RebalanceInProgressError](t, a.heartbeat("g", m))
 
 	a.seat.Hold()
-	synced := make(chan error, 1)
+	synced, before := make(chan error, 1), a.proposed()
 	go func() { synced <- a.commit(context.Background(), "new", nobody, 1) }()
-	for n := a.proposed(); a.proposed() == n; {
-		time.Sleep(time.Millisecond)
-	}
+	seed.Await(t, "the commit is proposed", func() bool { return a.proposed() > before })
 	a.c.Close()
 	wantError[*UnavailableError](t, <-synced)
 }

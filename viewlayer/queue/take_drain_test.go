@@ -69,7 +69,10 @@ func TestDrainLeavesMessagesToAHigherPriorityWithCredit(t *testing.T) {
 	high, toHigh := s.addIdle(argConsumerPriority, 1)
 	s.publish("q", "a", "b")
 	s.expectDrain(low, toLow, 1, "a")
+	// A dispatch that is under way could find no credit at high, and then the next drain's at low.
+	s.check(high.q.taking.lock(t.Context(), s.v))
 	toHigh.settled(2)
+	high.q.taking.unlock()
 	high.Wake()
 	s.expectDrain(low, toLow, 1)
 }

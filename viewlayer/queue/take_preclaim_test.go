@@ -378,6 +378,7 @@ func TestPreclaimedMessagesStayBehindAHigherPriority(t *testing.T) {
 			stall(w)
 			last := w.held.offset
 			w.node.check(w.node.publishWithPriority(w.node.find("q").Topic(), 9, "urgent"))
+			w.waiting() // a delivery that has looked at the priorities before has ended now
 			w.ack()
 			if g := w.receive(); g.body != "urgent" {
 				t.Fatalf("message %q comes before the urgent one", g.body)
