@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/Azure/go-amqp"
 
@@ -31,9 +32,9 @@ func (r *roomless) Propose(ctx context.Context, proposal []byte) error {
 
 // holdingWorker returns a worker that publishes to the queue "in", and the id of a job that it
 // holds from there.
-func holdingWorker(t *testing.T, order logstore.Sequencer) (w worker, job uint32) {
+func holdingWorker(t *testing.T, order logstore.Sequencer, arguments map[string]any) (w worker, job uint32) {
 	b := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
-	b.declare("in", nil)
+	b.declare("in", arguments)
 	b.check(b.sender(b.session(), "in").Send(b.ctx, amqp.NewMessage([]byte("job")), nil))
 	w = worker{b.peer()}
 	w.attachSender(toCoordinator, &wire.Target{Coordinator: true})
@@ -61,7 +62,7 @@ func TestAPublishWaitsForTheRequeuesOfATransaction(t *testing.T) {
 	t.Parallel()
 	for _, fails := range []bool{false, true} {
 		order := logtest.New()
-		w, job := holdingWorker(t, order)
+		w, job := holdingWorker(t, order, nil)
 		t.Cleanup(order.Mend)
 		id := w.declareTxn()
 		w.send(&wire.Disposition{Role: wire.Receiver, First: job, Last: job, Settled: true, State: wire.State{Kind: wire.Released, TxnID: id}})
@@ -74,10 +75,28 @@ func TestAPublishWaitsForTheRequeuesOfATransaction(t *testing.T) {
 	}
 }
 
+func TestARollbackDoesNotTakeTheRoomOfEarlierPublishes(t *testing.T) {
+	t.Parallel()
+	order := logtest.New()
+	w, job := holdingWorker(t, order, map[string]any{"x-max-length": 2, "x-overflow": "reject-publish"})
+	t.Cleanup(order.Mend)
+	id := w.declareTxn()
+	w.send(&wire.Disposition{Role: wire.Receiver, First: job, Last: job, Settled: true, State: wire.State{Kind: wire.Accepted, TxnID: id}})
+	order.Hold()
+	before := order.Len()
+	w.transfer(wire.Transfer{Handle: toOut}, dataSection("first"))
+	seed.Await(t, "the first message is proposed", func() bool { return order.Len() > before })
+	w.transfer(wire.Transfer{Handle: toOut}, dataSection("second"))
+	// A slow round trip gives the rollback time to overtake. A right broker passes at any speed.
+	time.AfterFunc(100*time.Millisecond, order.Release)
+	w.discharge(id, true)
+	w.ready("in", 3)
+}
+
 func TestReceiversGoOnWhileARequeueAndAPublishWaitForRoom(t *testing.T) {
 	t.Parallel()
 	order := &roomless{Order: logtest.New()}
-	w, job := holdingWorker(t, order)
+	w, job := holdingWorker(t, order, nil)
 	order.isFull.Store(true)
 	defer order.isFull.Store(false)
 	w.send(&wire.Disposition{Role: wire.Receiver, First: job, Last: job, Settled: true, State: wire.State{Kind: wire.Released}})

@@ -247,6 +247,7 @@ func (p partitionOf) rewind(offsets numbers) {
 func (tx *transaction) rollBack(why queue.Why) {
 	s := tx.session
 	for _, entries := range tx.settled {
+		s.beforeRequeue()
 		s.noteRequeues(outcome{requeued, why}, entries)
 		s.mu.Lock()
 		s.outgoing.ledger.noteReturned(entries)
