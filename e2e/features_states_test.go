@@ -162,7 +162,9 @@ var featureStates = map[string]func(*meeting){
 	},
 	"retrying": func(m *meeting) { // a comes back long after the test
 		m.make(true, false, amqp.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000}).sendAll("abc")
-		must(m.t, client.Get(m.t, m.channel(), m.queue).Reject(true))
+		ch := m.channel()
+		must(m.t, client.Get(m.t, ch, m.queue).Reject(true))
+		client.Ready(m.t, ch, m.queue) // the reply waits until the reject is on disk
 		admin.CommandSoonSays(m.t, m.b, "topic show "+m.queue, "1 waiting for a retry")
 	},
 	"redriven": func(m *meeting) { // a, b and c have come back from a dead-letter queue, so x-expires waits

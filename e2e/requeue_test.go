@@ -185,11 +185,11 @@ func TestSweepLeavesWhatLiveConsumersHold(t *testing.T) {
 	}
 	for round := range 2 {
 		slow := client.OpenChannel(t, client.DialAMQP(t, b))
+		closed := slow.NotifyClose(make(chan *amqp.Error, 1))
 		d := client.Get(t, slow, "hurried")
 		if d.Redelivered != (round > 0) {
 			t.Errorf("in round %d redelivered is %v", round, d.Redelivered)
 		}
-		closed := slow.NotifyClose(make(chan *amqp.Error, 1))
 		select {
 		case e := <-closed:
 			if e == nil || e.Code != amqp.PreconditionFailed {
@@ -299,7 +299,10 @@ func TestMessageThatBreaksItsConsumersIsDeadLettered(t *testing.T) {
 	})
 	client.ExpectEmpty(t, ch, "jobs")
 	client.AwaitNoClaims(t, b)
-	if n, err := figure(b, "polylog_queue_over_limit_total"); err != nil || n != 1 {
-		t.Errorf("the counter of messages over the limit is %v, %v", n, err)
-	}
+	await(t, "the counter of messages over the limit", func() error { // it rises after the commit
+		if n, err := figure(b, "polylog_queue_over_limit_total"); err != nil || n != 1 {
+			return fmt.Errorf("it is %v, %v", n, err)
+		}
+		return nil
+	})
 }

@@ -35,6 +35,7 @@ func TestStopTellsClientsAndLosesNothing(t *testing.T) {
 			must(t, d.Ack(true))
 		}
 	}
+	client.Next(t, ds) // the new credit shows that the broker has read the ack
 	k := client.Kafka(t, b, kgo.AllowAutoTopicCreation())
 	client.Produce(t, k, &kgo.Record{Topic: "events", Value: []byte("e")})
 	// Somebody publishes all the while. What is not confirmed in the end may be there or not.

@@ -314,6 +314,7 @@ func TestNothingIsTakenWithoutCredit(t *testing.T) {
 	must(t, err)
 	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 100)...)
 	held := []amqp.Delivery{client.Next(t, ds), client.Next(t, ds)}
+	client.Declare(t, ch, "synced", nil) // this syncs the claims too, and Kafka reads them only then
 	var out []int64
 	for _, c := range client.Claims(t, b) {
 		out = append(out, c.Offsets()...)

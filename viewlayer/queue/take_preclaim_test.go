@@ -61,8 +61,12 @@ func expectDelivery(t *testing.T, g got, offset int64, acquired uint32) {
 	}
 }
 
+// freeCredit holds the preclaimer's lock. Otherwise a delivery that has read the clock or the
+// priorities before the test changed them could use the credit.
 func (w *worker) freeCredit() {
+	w.c.preclaimer.mu.Lock()
 	w.to.settled(1)
+	w.c.preclaimer.mu.Unlock()
 	w.c.Wake()
 }
 
@@ -378,7 +382,6 @@ func TestPreclaimedMessagesStayBehindAHigherPriority(t *testing.T) {
 			stall(w)
 			last := w.held.offset
 			w.node.check(w.node.publishWithPriority(w.node.find("q").Topic(), 9, "urgent"))
-			w.waiting() // a delivery that has looked at the priorities before has ended now
 			w.ack()
 			if g := w.receive(); g.body != "urgent" {
 				t.Fatalf("message %q comes before the urgent one", g.body)
