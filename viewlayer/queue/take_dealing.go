@@ -107,6 +107,9 @@ func (q *Queue) mayBeDealt() bool {
 // maySit reports whether messages may be dealt to the consumer. With a shared prefetch, its
 // requests at other queues would outlast its credit, and hold messages back from idle workers.
 func (c *Consumer) maySit() bool {
+	if c.sub.NoAck && c.q.rules().dedupWindow > 0 {
+		return false // the claim would keep a delivered message's id in use; see settle_unasked.go
+	}
 	s, shares := c.sub.Sink.(sharingSink)
 	return c.sub.wants == nil && !c.drains.Load() && !(shares && s.SharesPrefetch())
 }

@@ -1194,6 +1194,21 @@ func TestWhatWasDealtWithoutAcksDoesNotComeAgain(t *testing.T) {
 	}
 }
 
+func TestAnIDIsFreeOnceItsMessageIsDeliveredWithoutAcks(t *testing.T) {
+	t.Parallel()
+	d := dealtOn(newCrowd(t).dealing().without(settleUnaskedAfter), argDedup, true, argCacheTTL, 1)
+	p := d.join("a", 0, func(s *Subscription) { s.NoAck = true })
+	for range 20 { // a seat would stand after the first few
+		d.clock.Add(2)
+		d.first.publishIDs("q", "id")
+		if d.first.v.Figures().Duplicates > 0 {
+			t.Fatal("a message is dropped, although the earlier one with its id has left the queue")
+		}
+		p.receive(1)
+		p.whileBusy(func() {})
+	}
+}
+
 func TestADeadNodeLosesNothingThatWasDealtWithoutAcks(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
