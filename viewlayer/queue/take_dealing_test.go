@@ -1199,7 +1199,7 @@ func TestAnIDIsFreeOnceItsMessageIsDeliveredWithoutAcks(t *testing.T) {
 	d := dealtOn(newCrowd(t).dealing().without(settleUnaskedAfter), argDedup, true, argCacheTTL, 1)
 	p := d.join("a", 0, func(s *Subscription) { s.NoAck = true })
 	for range 20 { // a seat would stand after the first few
-		d.clock.Add(2)
+		d.first.clock.Add(2)
 		d.first.publishIDs("q", "id")
 		if d.first.v.Figures().Duplicates > 0 {
 			t.Fatal("a message is dropped, although the earlier one with its id has left the queue")
