@@ -83,9 +83,10 @@ func TestKillEndsTheWholeGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, port, _ := net.SplitHostPort(address)
-	// The shell's child is the one that listens.
+	// The shell's child is the one that listens. It reuses the address as Go does, because a free
+	// port can still have connections in TIME_WAIT.
 	p, err := startProcess("parent", t.TempDir()+"/log", nil, []string{"sh", "-c", "perl -MIO::Socket -e '$s = IO::Socket::INET->new(" +
-		"LocalAddr => \"127.0.0.1\", LocalPort => " + port + ", Listen => 5) or die; 1 while $s->accept' & wait"})
+		"LocalAddr => \"127.0.0.1\", LocalPort => " + port + ", ReuseAddr => 1, Listen => 5) or die; 1 while $s->accept' & wait"})
 	if err != nil {
 		t.Fatal(err)
 	}
