@@ -17,10 +17,11 @@ const (
 	FifthRelease   = "5ac2bcca"
 	SixthRelease   = "27a95c9b"
 	SeventhRelease = "bf08567d"
+	EighthRelease  = "b22330ad"
 )
 
 // LastRelease is the newest release. scripts/release.txt and scripts/chaos.sh name it too.
-const LastRelease = SeventhRelease
+const LastRelease = EighthRelease
 
 // FindRelease returns an error if the checkout lacks the history with a release.
 func FindRelease(commit string) error {
