@@ -21,6 +21,8 @@
 // configuration.
 //
 // The main subpackages are config (settings), auth (authentication), admin (HTTP server),
-// internal/api (HTTP API), internal/stats, metrics, spelling (suggestions), cli (commands), bench
-// (load generator) and internal/probe. Start with gateway.go, which cli/serve.go calls.
+// internal/api (HTTP API), internal/links (links to other brokers), internal/standby (disaster
+// recovery), internal/stats, metrics, spelling (suggestions), cli (commands), internal/migrate (the
+// importers that cli runs), bench (load generator) and internal/probe. Start with gateway.go, which
+// cli/serve.go calls.
 package gateway

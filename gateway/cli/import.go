@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/cli/internal/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

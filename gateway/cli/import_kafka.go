@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/polylog-broker/polylog/gateway/cli/internal/importer/kafka"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer/kafka"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

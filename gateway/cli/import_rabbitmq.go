@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/cli/internal/importer/rabbitmq"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer/rabbitmq"
 )
 
 var rabbitMQImport = apiCall{

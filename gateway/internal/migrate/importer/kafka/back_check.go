@@ -1,0 +1,158 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func backObject(object string) string { return "the way back of " + object }
+
+// checkBack names the rights that the way back lacks on either side, also for the topics that are
+// not finished yet. It changes nothing.
+func (k *Kafka) checkBack(ctx context.Context) error {
+	tell := func(object string, why error) {
+		if k.DryRun {
+			k.Leave(backObject(object), why)
+		} else { // the rights may come while the command runs
+			k.WarnOnce("%s will wait: %v", backObject(object), why)
+		}
+	}
+	var fetch importapi.BackFetch
+	var asked []*kafkaTopic
+	for _, t := range k.sortedTopics() {
+		if t.state.Source != "" && len(t.state.Ends) > 0 {
+			fetch.Reads, asked = append(fetch.Reads, importapi.BackRead{Topic: t.wish.Name, From: t.state.Ends[0]}), append(asked, t)
+		}
+	}
+	var pieces []importapi.BackPiece
+	if err := k.Post(ctx, k.Vhost, "back-records", fetch, &pieces); importer.HasStatus(err, http.StatusNotFound) || importer.HasStatus(err, http.StatusMethodNotAllowed) {
+		return importer.Lastingf("the node of -http runs a release without -back")
+	} else if err != nil {
+		return err
+	}
+	for _, piece := range pieces {
+		if piece.Error != "" {
+			tell(topicObject(asked[piece.Read].name), errors.New(piece.Error))
+		}
+	}
+	for _, t := range k.sortedTopics() {
+		if t.forbids(kmsg.ACLOperationWrite) {
+			tell(topicObject(t.name), errors.New("the source's user lacks the right Write on it"))
+		}
+	}
+	if err := cmp.Or(k.readGroups(ctx), k.readGroupsHere(ctx)); err != nil {
+		return err
+	}
+	return importer.Each(ctx, importer.Calls, k.groupsOfTopics(), func(ctx context.Context, name string) error {
+		if k.isGroupForbidden(ctx, name) {
+			tell(groupObject(name), errors.New("the source's user lacks the right Read on it"))
+		}
+		return nil
+	})
+}
+
+// groupsOfTopics returns the groups of both sides that have offsets in the chosen topics.
+func (k *Kafka) groupsOfTopics() []string {
+	names := map[string]bool{}
+	for name, g := range k.groups {
+		for t := range g.committed {
+			names[name] = names[name] || k.topics[t] != nil
+		}
+	}
+	for name, h := range k.groupsHere {
+		for _, in := range h.Topics {
+			names[name] = names[name] || k.topics[topic.KafkaName(in.Topic)] != nil
+		}
+	}
+	maps.DeleteFunc(names, func(_ string, reads bool) bool { return !reads })
+	return slices.Sorted(maps.Keys(names))
+}
+
+// isGroupForbidden sends the heartbeat of a member that does not exist. That needs the same right
+// as a commit, for groups of either protocol and for absent ones, and it changes nothing.
+func (k *Kafka) isGroupForbidden(ctx context.Context, name string) bool {
+	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
+	defer cancel()
+	req := kmsg.NewPtrHeartbeatRequest()
+	req.Group, req.Generation, req.MemberID = name, -1, "polylog-import"
+	res, err := req.RequestWith(ctx, k.client)
+	if err == nil {
+		err = kerr.ErrorForCode(res.ErrorCode)
+	}
+	return errors.Is(err, kerr.GroupAuthorizationFailed)
+}
+
+// conflict returns what keeps some of a topic's records from flowing back, or nil.
+func (t *kafkaTopic) conflict() error {
+	switch {
+	case !t.flowsBack():
+	case len(t.state.Ends) > len(t.partitions):
+		return fmt.Errorf("it has %d partitions here and %d at the source; the records of the others wait until you add them there",
+			len(t.state.Ends), len(t.partitions))
+	case t.state.Deletes:
+		return errors.New("an acknowledgement can delete a record here before it has flowed back; set ack.policy=retain")
+	}
+	return nil
+}
+
+func (k *Kafka) warnOfConflicts() {
+	for _, t := range k.topics {
+		if err := t.conflict(); err != nil {
+			k.WarnOnce("%s: %v", backObject(topicObject(t.name)), err)
+		}
+		if slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { return p.back != nil && p.back.Repeats > 0 }) {
+			k.WarnOnce("the source has got some records of topic '%s' twice, from a copy of this command that was frozen", t.name)
+		}
+	}
+}
+
+// trouble returns why some of a topic's records do not flow back, or nil.
+func (t *kafkaTopic) trouble() error {
+	why := cmp.Or(t.conflict(), t.notBegun)
+	for _, p := range t.partitions {
+		if p.back != nil {
+			why = cmp.Or(why, p.back.trouble)
+		}
+	}
+	return why
+}
+
+// leaveWaiting lists the topics whose way back has trouble when the job ends.
+func (k *Kafka) leaveWaiting() {
+	for _, t := range k.sortedTopics() {
+		if why := t.trouble(); why != nil {
+			k.Leave(backObject(topicObject(t.name)), why)
+		}
+		if t.isWrittenLate() {
+			k.Leave(topicObject(t.name), errors.New("it "+importer.WrittenLate))
+		}
+	}
+}
+
+// secondChanceTime is how often a job with Back tries again the topics and groups that it has left.
+// It runs for weeks, in which a right that was missing may come.
+const secondChanceTime = 20 * time.Second
+
+func (k *Kafka) retryLeft() {
+	if time.Since(k.retried) < secondChanceTime {
+		return
+	}
+	k.retried = time.Now()
+	k.TryAgain(func(object string) bool {
+		return strings.HasPrefix(object, "topic '") || strings.HasPrefix(object, `group "`)
+	})
+}

@@ -1,0 +1,83 @@
+package kafka
+
+import (
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importmetrics"
+)
+
+// kafkaFigures are how the job stood after a round. Nobody changes them once they are published.
+type kafkaFigures struct {
+	rows      []importapi.Row
+	hasFailed bool
+	succeeded time.Time // when the last good round ended; zero before the first
+}
+
+// publishFigures is called after each round. failure is that round's, or nil.
+func (k *Kafka) publishFigures(failure error) {
+	if k.Metrics == "" {
+		return
+	}
+	f := &kafkaFigures{rows: k.newReport(failure).Rows, hasFailed: failure != nil, succeeded: time.Now()}
+	if f.hasFailed {
+		f.succeeded = k.lastFigures().succeeded
+	}
+	k.figures.Store(f)
+}
+
+func (k *Kafka) lastFigures() kafkaFigures {
+	if f := k.figures.Load(); f != nil {
+		return *f
+	}
+	return kafkaFigures{}
+}
+
+// isJoined is also false while a round hangs.
+func (f kafkaFigures) isJoined() bool {
+	return !f.hasFailed && time.Since(f.succeeded) < importapi.ReportLate
+}
+
+func (k *Kafka) isReady() bool { return k.lastFigures().isJoined() }
+
+func (k *Kafka) fillMetrics(p *importmetrics.Page) {
+	var (
+		isJoined  = p.Define("joined", "gauge", "1 if the last round has reached both sides, and 0 if it has failed or is overdue.")
+		lookAge   = p.Define("look_age_seconds", "gauge", "The time since this copy last compared the sides.")
+		conflicts = p.Define("conflicts", "gauge", "Topics and groups that have a trouble, which `polylog import status` or a warning names.")
+		waiting   = p.Define("waiting_messages", "gauge", "Offsets of a topic that have yet to cross, with its direction.")
+		crossed   = p.Define("crossed_total", "counter", "Records that have crossed.")
+		verdicts  = p.Define("verdicts", "gauge", "Topics and groups that may move, have moved or must wait.")
+		losses    = p.Define("losses", "gauge", "Topics of which a side has removed something before it crossed.")
+	)
+	f, vhost, troubles := k.lastFigures(), importmetrics.Label("vhost", k.Vhost), 0
+	isJoined.Add(vhost, f.isJoined())
+	if f.succeeded.IsZero() {
+		return
+	}
+	lookAge.Add(vhost, time.Since(f.succeeded).Seconds())
+	judged, lost := map[[2]string]int{}, 0
+	for _, row := range f.rows {
+		if time.Since(f.succeeded) > importapi.VerdictLife {
+			row.Withhold("the last round is too old")
+		}
+		judged[[2]string{row.Kind, row.Verdict}]++
+		lost += min(len(row.Lost), 1)
+		if row.Trouble != "" {
+			troubles++
+		}
+		if row.Kind == "topic" && (row.Flow == importapi.FlowsHere || row.Flow != "" && k.Back) {
+			labels := vhost + "," + importmetrics.Label("topic", row.Name)
+			waiting.Add(labels+","+importmetrics.Label("to", row.Flow), row.Waiting)
+			crossed.Add(labels+`,to="here"`, row.CrossedHere)
+			crossed.Add(labels+`,to="there"`, row.CrossedThere)
+		}
+	}
+	conflicts.Add(vhost, troubles)
+	losses.Add(vhost, lost)
+	for _, kind := range []string{"topic", "group"} {
+		for _, verdict := range []string{importapi.MayMove, importapi.HasMoved, importapi.MustWait} {
+			verdicts.Add(vhost+","+importmetrics.Label("kind", kind)+","+importmetrics.Label("verdict", verdict), judged[[2]string{kind, verdict}])
+		}
+	}
+}

@@ -1,0 +1,378 @@
+package rabbitmq
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/sidebyside"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// accessFollower repeats here what is changed in the source's rules (rules.go), and compares the
+// sides in each round. It belongs to the goroutine that reads the source's definitions.
+//
+// The node remembers which values the source has had, so only a change at the source overwrites a
+// rule here, also after a restart or a -finish. It also remembers which rules both sides have had,
+// so a deletion follows that the command has not seen.
+type accessFollower struct {
+	*RabbitMQ
+	last    map[string]*rule // by path, those of the source that this process has dealt with
+	isSaved bool             // the node remembers them
+	warned  map[string]bool  // the differences of the last round
+}
+
+// nodeRules is what the node has and remembers.
+type nodeRules struct {
+	rules    map[string]*rule              // by path
+	isExempt map[string]bool               // the caller, and the users of the node's settings
+	memories map[string]*sidebyside.Memory // of the vhosts that are intact at the source
+}
+
+func (a *accessFollower) readNode(ctx context.Context) (*nodeRules, error) {
+	var file definitions
+	var caller struct{ Name string }
+	var users []struct{ Name string }
+	for path, answer := range map[string]any{"definitions": &file, "whoami": &caller, "users": &users} {
+		if err := a.Get(ctx, "/api/"+path, answer); err != nil {
+			return nil, err
+		}
+	}
+	n := &nodeRules{rules: byPath(rulesOf(file)), isExempt: map[string]bool{}}
+	for _, u := range users { // an export leaves out the users of the settings
+		n.isExempt[u.Name] = !n.hasUser(u.Name)
+	}
+	n.isExempt[caller.Name] = true
+	return n, nil
+}
+
+func (n *nodeRules) hasUser(name string) bool { return n.rules[userPath(name)] != nil }
+
+// recall must follow the reading of the source's definitions, so that a reset cannot pass for
+// deletions.
+func (a *accessFollower) recall(ctx context.Context) (*nodeRules, error) {
+	n, err := a.readNode(ctx)
+	if err != nil {
+		return nil, err
+	}
+	n.memories = map[string]*sidebyside.Memory{}
+	for _, name := range a.joins.names {
+		if m, err := a.bridge.Recall(ctx, name); err != nil {
+			return nil, err
+		} else if m != nil {
+			n.memories[name] = m
+		}
+	}
+	return n, nil
+}
+
+// remembers asks the memory of a rule's vhost, or for a user those of all vhosts.
+func (n *nodeRules) remembers(r *rule, has func(*sidebyside.Memory) bool) bool {
+	for vhost, m := range n.memories {
+		if (r.vhost == "" || r.vhost == vhost) && has(m) {
+			return true
+		}
+	}
+	return false
+}
+
+func (n *nodeRules) hadBoth(r *rule) bool {
+	return n.remembers(r, func(m *sidebyside.Memory) bool { return m.HasName(r.at) })
+}
+
+// isOld reports whether the source's rule is no news, so that what the node has now is newer. A
+// stream or a vhost that was deleted here during this move counts as news, and is imported afresh.
+func (n *nodeRules) isOld(r *rule) bool {
+	return n.remembers(r, func(m *sidebyside.Memory) bool { return m.HasValue(r.value) }) && (!r.isKept || n.rules[r.at] != nil || !n.hadBoth(r))
+}
+
+// choose returns the rules to write, without those of a user that the node neither has nor gets.
+func (n *nodeRules) choose(rules []*rule, isNews func(*rule) bool) (chosen []*rule) {
+	comes := map[string]bool{}
+	for _, r := range rules {
+		if isNews(r) && !n.isExempt[r.user] && (r.user == "" || r.at == userPath(r.user) || comes[r.user] || n.hasUser(r.user)) {
+			chosen, comes[r.user] = append(chosen, r), true
+		}
+	}
+	return chosen
+}
+
+// catchUp deletes what the source has deleted while no copy of the command ran.
+func (a *accessFollower) catchUp(ctx context.Context, file definitions) error {
+	if !a.Definitions || a.DryRun {
+		return nil
+	}
+	n, err := a.recall(ctx)
+	if err != nil {
+		return err
+	}
+	return a.removeGone(ctx, n, byPath(rulesOf(file)))
+}
+
+// withoutOld takes out of the first file what would overwrite newer state, and the topology, which
+// package sidebyside mirrors. Only a stream that the node lacks stays, with what leads to it.
+func (a *accessFollower) withoutOld(ctx context.Context, file definitions) error {
+	n, err := a.recall(ctx)
+	if err != nil {
+		return err
+	}
+	rules, isOld := rulesOf(file), map[string]bool{}
+	news := byPath(n.choose(rules, func(r *rule) bool { return !n.isOld(r) }))
+	streams := &newcomers{RabbitMQ: a.RabbitMQ, taken: map[place]bool{}}
+	for _, r := range rules {
+		switch {
+		case r.section != "queues":
+			isOld[string(r.entry)] = isOld[string(r.entry)] || news[r.at] == nil && !n.isExempt[r.user]
+		case news[r.at] != nil && n.rules[r.at] == nil && slices.Contains(a.joins.names, r.vhost):
+			streams.taken[place{"queue", r.vhost, r.fields.text("name")}] = true
+		}
+	}
+	for section, entries := range streams.topology(file) {
+		if entries != nil {
+			file[section] = entries
+		}
+	}
+	for _, k := range ruleKinds {
+		var entries []json.RawMessage
+		if json.Unmarshal(file[k.section], &entries) == nil {
+			file[k.section], _ = json.Marshal(slices.DeleteFunc(entries, func(raw json.RawMessage) bool { return isOld[string(raw)] })) // they are valid JSON
+		}
+	}
+	a.last = byPath(rulesOf(file))
+	for _, r := range rules { // these may be deleted at the source before the first round
+		if n.rules[r.at] != nil && n.isOld(r) {
+			a.last[r.at] = r
+		}
+	}
+	return nil
+}
+
+// follow also joins the source's new vhosts, and tells the bridge how the sides compare.
+func (a *accessFollower) follow(ctx context.Context, file definitions, began time.Time) error {
+	rules := rulesOf(file)
+	if err := a.copyChanges(ctx, rules); err != nil {
+		return err
+	}
+	before := len(a.joins.names)
+	_, err := a.checkVhosts(ctx, file)
+	a.join(ctx, a.joins.names[before:])
+	a.isSaved = a.isSaved && before == len(a.joins.names)
+	if err != nil {
+		return err
+	}
+	differences, err := a.compare(ctx, rules)
+	if err != nil {
+		return err
+	}
+	omitted, carrier := a.omitted(), a.carrier()
+	for _, vhost := range a.joins.names {
+		c := sidebyside.Comparison{Began: began, Differences: differences[vhost]}
+		c.Shovels, c.Omitted = a.inventory.shovels[vhost], omissionsFor(omitted, vhost, carrier)
+		a.judgeStreams(&c, rules, vhost)
+		a.bridge.NoteComparison(vhost, c)
+	}
+	return a.readTags(ctx)
+}
+
+func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
+	isChanged := func(r *rule) bool { return a.last[r.at] == nil || a.last[r.at].value != r.value }
+	if !a.Definitions || a.isSaved && len(rules) == len(a.last) && !slices.ContainsFunc(rules, isChanged) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, definitionsTimeout)
+	defer cancel()
+	n, err := a.recall(ctx)
+	if err != nil {
+		return err
+	}
+	if len(n.memories) == 0 {
+		a.WarnOnce("the source was reset, so its users and policies are no longer followed")
+		return nil
+	}
+	news := n.choose(rules, func(r *rule) bool { return r.section != "queues" && isChanged(r) && !n.isOld(r) })
+	if err := a.write(ctx, news); err != nil {
+		return err
+	}
+	now := byPath(rules)
+	if err := a.removeGone(ctx, n, now); err != nil {
+		return err
+	}
+	a.last, a.isSaved = now, false
+	written, err := a.readNode(ctx)
+	if err != nil {
+		return err
+	}
+	isSaved := true
+	for vhost, m := range n.memories {
+		is, err := remember(ctx, m, vhost, rules, written.rules)
+		if err != nil {
+			return err
+		}
+		isSaved = isSaved && is
+	}
+	a.isSaved = isSaved
+	return nil
+}
+
+// remember stores the rules that concern a vhost. A rule that the node lacks keeps what it had, and
+// copies that differ are not agreed on. A user concerns the vhosts of its permissions, or all.
+func remember(ctx context.Context, m *sidebyside.Memory, vhost string, rules []*rule, here map[string]*rule) (isSaved bool, err error) {
+	isElsewhere := map[string]bool{}
+	for _, r := range rules {
+		if r.section == "permissions" {
+			was, has := isElsewhere[r.user]
+			isElsewhere[r.user] = (was || !has) && r.vhost != vhost
+		}
+	}
+	for _, r := range rules {
+		mine := here[r.at]
+		if r.vhost != vhost && (r.vhost != "" || isElsewhere[r.user]) {
+			continue
+		}
+		if mine != nil && mine.isLike(r) || m.HasName(r.at) {
+			m.KeepName(r.at)
+		}
+		if mine != nil || m.HasValue(r.value) {
+			m.KeepValue(r.value)
+		}
+	}
+	return m.Save(ctx)
+}
+
+// notePast lets the node keep the source's rules at the end of a move.
+func (r *RabbitMQ) notePast(ctx context.Context, file definitions, vhost string) error {
+	m, err := r.bridge.Recall(ctx, vhost)
+	if m != nil {
+		rules := rulesOf(file)
+		_, err = remember(ctx, m, vhost, rules, byPath(rules))
+	}
+	return err
+}
+
+func (a *accessFollower) write(ctx context.Context, rules []*rule) error {
+	sections := map[string][]json.RawMessage{}
+	var vhosts []string
+	for _, r := range rules {
+		if r.limit == "" {
+			sections[r.section] = append(sections[r.section], r.entry)
+		}
+		if r.section == "vhosts" {
+			vhosts = append(vhosts, r.vhost)
+		}
+	}
+	if err := a.createVhosts(ctx, vhosts); err != nil {
+		return err
+	}
+	if body, _ := json.Marshal(sections); len(sections) > 0 { // they are valid JSON
+		if err := a.postDefinitions(ctx, body, false); err != nil {
+			return err
+		}
+	}
+	for _, r := range rules {
+		if body, _ := json.Marshal(r.fields); r.limit != "" {
+			if _, err := a.Call(ctx, http.MethodPut, r.at, body); err != nil && !importer.IsLasting(err) { // compare names a refused one
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// removeGone deletes the rules that both sides have had, and that the source lacks now. It spares
+// those of a vhost that is gone or was created again, whose queues stay here.
+func (a *accessFollower) removeGone(ctx context.Context, n *nodeRules, now map[string]*rule) error {
+	var again map[string]*rule
+	for at, r := range n.rules {
+		isIntact := r.vhost == "" || n.memories[r.vhost] != nil && now[vhostPath(r.vhost)] != nil
+		if now[at] != nil || r.isKept || n.isExempt[r.user] || !isIntact || !n.hadBoth(r) && (a.last[at] == nil || !a.last[at].isLike(r)) {
+			continue
+		}
+		if again == nil { // another copy of the command may have followed a newer reading
+			file, err := a.fetchDefinitions(ctx)
+			if err != nil {
+				return err
+			}
+			again = byPath(rulesOf(file))
+		}
+		if again[at] != nil {
+			continue
+		}
+		switch _, err := a.Call(ctx, http.MethodDelete, at, nil); {
+		case err == nil:
+			a.Sayf("deleted from the %s here, as at the source: %v", r.section, r.id())
+		case !importer.IsLasting(err):
+			return err
+		case !importer.HasStatus(err, http.StatusNotFound):
+			a.WarnOnce("%v is gone from the source's %s, and STAYS here: %v", r.id(), r.section, err)
+		}
+	}
+	return nil
+}
+
+var errRuleMissing, errRuleDiffers = errors.New("only the source has it; add it here, or delete it there"),
+	errors.New("it is not the same here as at the source; make them equal")
+
+// compare reads the node's rules anew, and returns by vhost those of the source that differ. A user
+// counts in the vhosts in which it has permissions.
+func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string][]sidebyside.Difference, error) {
+	n, err := a.readNode(ctx)
+	if err != nil {
+		return nil, err
+	}
+	vhostsOf := map[string][]string{}
+	for _, r := range rules {
+		if r.section == "permissions" {
+			vhostsOf[r.user] = append(vhostsOf[r.user], r.vhost)
+		}
+	}
+	all, warned := map[string][]sidebyside.Difference{}, map[string]bool{}
+	for _, r := range rules {
+		if r.section == "permissions" && r.user == a.User {
+			const obstacle = "the command's user may not read it, or write to it, at the source; give that user all permissions"
+			all[r.vhost] = append(all[r.vhost], sidebyside.Difference{Object: r.String(), Concerns: r.forbidder(), Obstacle: obstacle})
+		}
+		mine, why := n.rules[r.at], errRuleDiffers
+		if r.isKept || n.isExempt[r.user] || r.user == access.GuestName || mine != nil && mine.isLike(r) {
+			continue
+		} else if mine == nil {
+			why = errRuleMissing
+		}
+		d := sidebyside.Difference{Object: r.String(), Reason: why.Error()}
+		if r.isPolicy() {
+			there, here := r.matcher(), mine.matcher()
+			d.Concerns = func(queue string) bool { return there(queue) || here(queue) }
+			d.Feeds = append(r.feeds(), mine.feeds()...)
+		}
+		if !a.Definitions { // the operator sees to the rules, so a policy only holds up its queues
+			d.Reason = ""
+			all[r.vhost] = append(all[r.vhost], d)
+			continue
+		}
+		for _, vhost := range vhostsOf[r.user] {
+			if r.vhost == "" {
+				all[vhost] = append(all[vhost], d)
+			}
+		}
+		all[r.vhost] = append(all[r.vhost], d)
+		warned[r.at] = true
+		if !a.warned[r.at] {
+			a.Warn(d.Object + ": " + d.Reason)
+		}
+	}
+	atSource := byPath(rules)
+	for _, at := range slices.Sorted(maps.Keys(n.rules)) {
+		if r := n.rules[at]; r.isPolicy() && atSource[at] == nil {
+			all[r.vhost] = append(all[r.vhost], sidebyside.Difference{Object: r.String(), Concerns: r.affectedQueues(rules), Feeds: r.feeds()})
+		} else if r.section == "topic_permissions" && atSource[at] == nil && atSource[userPath(r.user)] != nil && a.Definitions {
+			const reason = "only this side has it, so a client that moves may be refused; add it at the source, or delete it here"
+			all[r.vhost] = append(all[r.vhost], sidebyside.Difference{Object: r.String(), Reason: reason})
+		}
+	}
+	a.warned = warned
+	return all, nil
+}

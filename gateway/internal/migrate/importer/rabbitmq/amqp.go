@@ -1,0 +1,255 @@
+package rabbitmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// amqpChannel is a channel to the source with at most one consumer. It belongs to one goroutine.
+type amqpChannel struct {
+	*remote.Channel
+	isShared bool // other queues have channels on its connection
+
+	consumers int // how many it has started
+	prefetch  int // of the last one
+	// These are the delivery tags up to which the node has the messages, and the source knows it.
+	stored, acknowledged uint64
+	unwanted             []uint64 // the tags of deliveries that are not stored, and go back
+}
+
+// connectionName tells the command's connections from those of other clients.
+const connectionName = "polylog import"
+
+func (r *RabbitMQ) dialer() remote.Dialer {
+	return remote.Dialer{
+		Name: connectionName, User: r.User, Password: r.Password,
+		Connect: func(ctx context.Context) (net.Conn, error) {
+			conn, err := importer.Dial(ctx, r.AMQP, r.AMQPTLS)
+			if err == nil && r.addresses != nil {
+				conn = r.addresses.track(conn)
+			}
+			return conn, err
+		},
+		Check: func(server message.Table) error {
+			if !r.source.isServer(server) { // Polylog itself may have taken the port of a stopped source
+				return fmt.Errorf("that is not the broker of %s", r.Management)
+			}
+			return nil
+		},
+	}
+}
+
+// dial returns a channel on a connection of its own.
+func (r *RabbitMQ) dial(ctx context.Context, vhost string) (*amqpChannel, error) {
+	return r.openChannel(ctx, vhost, false)
+}
+
+func (r *RabbitMQ) openChannel(ctx context.Context, vhost string, isShared bool) (*amqpChannel, error) {
+	open := r.dialer().Open
+	if isShared {
+		open = r.shared.Open
+	}
+	ch, err := open(ctx, vhost)
+	c := &amqpChannel{Channel: ch, isShared: isShared}
+	if err != nil {
+		return nil, fmt.Errorf("connecting to vhost %q at %s: %w", vhost, r.AMQP, c.explain(err))
+	}
+	return c, nil
+}
+
+var (
+	errSilent = errors.New("the source does not answer")
+	// errAnyQueue is a failure of which any queue on a shared connection may be the cause.
+	errAnyQueue = errors.New("the source has closed the connection of several queues")
+)
+
+// explain says of a channel's error whom it concerns, and whether it lasts.
+func (c *amqpChannel) explain(err error) error {
+	e, isClosed := errors.AsType[*remote.CloseError](err)
+	switch {
+	case errors.Is(err, remote.ErrSilent):
+		return errSilent
+	case errors.Is(err, remote.ErrCancelled):
+		return importer.Local{Err: errors.New("the source has cancelled the consumer")}
+	case !isClosed:
+		return err
+	case c.isShared && e.Scope == remote.OfConnection && e.Code != wire.ConnectionForced:
+		return fmt.Errorf("%w with %v", errAnyQueue, e)
+	}
+	// A source that refuses a vhost may admit the user to others.
+	if err = closedBy(e); e.Scope == remote.OfChannel || e.Scope == remote.OfVhost && importer.IsLasting(err) {
+		return importer.Local{Err: err}
+	}
+	return err
+}
+
+func (c *amqpChannel) send(m wire.Method) error { return c.explain(c.Send(m)) }
+
+func answerOf[M wire.Method](c *amqpChannel, request wire.Method) (M, error) {
+	answer, err := remote.Call[M](c.Channel, request)
+	return answer, c.explain(err)
+}
+
+func askLength(queue string) wire.Method {
+	return &wire.QueueDeclare{Queue: []byte(queue), Passive: true}
+}
+
+// consume starts the channel's consumer. The arguments are a field table as on the wire.
+func (c *amqpChannel) consume(queue string, prefetch int, arguments message.Table) error {
+	if _, err := answerOf[*wire.BasicQosOk](c, &wire.BasicQos{PrefetchCount: uint16(prefetch)}); err != nil {
+		return err
+	}
+	c.consumers, c.prefetch = c.consumers+1, prefetch
+	// A delivery that overtook consume-ok would be dropped by answerOf, so no answer is asked for.
+	return c.send(&wire.BasicConsume{Queue: []byte(queue), ConsumerTag: c.consumerTag(), NoWait: true, Arguments: arguments.Bytes()})
+}
+
+// consumerTag is new for each consumer, because a quorum queue would revive a cancelled one.
+func (c *amqpChannel) consumerTag() []byte { return fmt.Appendf(nil, "polylog-import-%d", c.consumers) }
+
+// acknowledge tells the source of all messages that the node has stored. It returns the unwanted
+// ones first, because the acknowledgement would cover them too.
+func (c *amqpChannel) acknowledge() error {
+	for ; len(c.unwanted) > 0; c.unwanted = c.unwanted[1:] {
+		if err := c.send(&wire.BasicNack{DeliveryTag: c.unwanted[0], Requeue: true}); err != nil {
+			return err
+		}
+	}
+	if c.acknowledged == c.stored {
+		return nil
+	}
+	c.acknowledged = c.stored
+	return c.send(&wire.BasicAck{DeliveryTag: c.stored, Multiple: true})
+}
+
+func (c *amqpChannel) close() error { return c.explain(c.Close()) }
+
+// closeAfterAcks first makes a round trip to the queue. In a RabbitMQ cluster the end of a channel
+// can overtake its last acknowledgements, and their messages would be imported again.
+func (c *amqpChannel) closeAfterAcks(queue string) error {
+	if c.acknowledged > 0 {
+		if _, err := answerOf[*wire.QueueDeclareOk](c, askLength(queue)); errors.As(err, new(importer.Local)) {
+			return nil // the queue is gone, and the source has closed the channel
+		}
+	}
+	return c.close()
+}
+
+// giveBack requeues the consumer's messages. A connection that just breaks would count as a failed
+// delivery for each message, and might lose the last acknowledgements.
+func (c *amqpChannel) giveBack() error {
+	if _, err := answerOf[*wire.BasicCancelOk](c, &wire.BasicCancel{ConsumerTag: c.consumerTag()}); err != nil {
+		return err
+	}
+	if err := c.acknowledge(); err != nil {
+		return err
+	}
+	return c.send(&wire.BasicNack{Multiple: true, Requeue: true})
+}
+
+// closedBy tells refusals from failures that may pass. A queue whose node is down gives 404.
+func closedBy(e *remote.CloseError) error {
+	err := fmt.Errorf("the source says %v", e)
+	if isAtLimit(e.Text) {
+		return err
+	}
+	if c := e.Code; c == wire.AccessRefused || c == wire.NotAllowed || c == wire.ResourceLocked || c == wire.NotImplemented {
+		return importer.Lasting{Err: err}
+	} else if c == wire.InternalError {
+		return fmt.Errorf("%w: %w", errSourceFailed, err)
+	}
+	return err
+}
+
+// isAtLimit finds a refusal of a connection or channel that passes when other clients leave. It
+// has no code of its own.
+func isAtLimit(text string) bool {
+	return strings.Contains(text, "connection limit") || strings.Contains(text, "limit max-") || strings.Contains(text, "number of channels")
+}
+
+// deliveries is a run of messages, and what else the source has said meanwhile.
+type deliveries struct {
+	messages    []importapi.Message
+	tags        []uint64
+	redelivered []bool
+	length      *wire.QueueDeclareOk
+	paused      bool  // the run has ended because no further message came in time
+	cancelled   bool  // the source has confirmed basic.cancel
+	refused     error // why the message behind these cannot be taken
+
+	// These are of deliveries by AMQP 1.0, which have no tags.
+	ids         []uint32
+	hasSections bool
+}
+
+const (
+	prefetch = 2000 // the most that a quorum queue gives to a consumer
+	// gatherTime is how long a message waits for others, and idleTime how long gather waits for the
+	// first.
+	gatherTime, idleTime = 20 * time.Millisecond, 500 * time.Millisecond
+)
+
+// gather collects messages up to about maxBytes, and half the prefetch: the source sends the other
+// half while the node stores these. It returns what it has got together with an error.
+func (c *amqpChannel) gather(maxBytes int) (d deliveries, err error) {
+	c.Release()
+	timer := time.NewTimer(idleTime)
+	defer timer.Stop()
+	for maxBytes > 0 && len(d.messages) < max(c.prefetch/2, 1) && !d.cancelled {
+		e, err := c.Next(timer.C)
+		if err != nil {
+			return d, c.explain(err)
+		}
+		switch m := e.Method.(type) {
+		case nil:
+			if d.paused = !c.Lags(); d.paused || len(d.messages) > 0 {
+				return d, nil
+			}
+			timer.Reset(idleTime)
+		case *wire.BasicDeliver:
+			if len(d.messages) == 0 {
+				timer.Reset(gatherTime)
+			}
+			if e.Size > record.MaxBatchSize {
+				d.refused = importer.Lastingf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)
+				return d, nil
+			}
+			d.messages = append(d.messages, importapi.Message{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: e.Properties, Body: e.Body})
+			d.tags, d.redelivered = append(d.tags, m.DeliveryTag), append(d.redelivered, m.Redelivered)
+			maxBytes -= len(e.Body) + len(e.Properties)
+		case *wire.QueueDeclareOk:
+			d.length = m
+		case *wire.BasicCancelOk:
+			d.cancelled = true
+		}
+	}
+	return d, nil
+}
+
+// liveness notices a source that has stopped answering.
+type liveness struct{ heard time.Time }
+
+// check is called after each gather. It asks an idle source for the queue's length.
+func (l *liveness) check(c *amqpChannel, queue string, d *deliveries) error {
+	if l.heard.IsZero() || len(d.messages) > 0 || d.length != nil {
+		l.heard = time.Now()
+	}
+	if len(d.messages) > 0 {
+		return nil
+	}
+	if c.IsSilent(l.heard) {
+		return errSilent
+	}
+	return c.send(askLength(queue))
+}

@@ -1,0 +1,169 @@
+package rabbitmq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/internal/tick"
+)
+
+// These steps end a move that has run with -both.
+
+// runFinish serves -finish, whether or not the sides were joined.
+func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Summary, error) {
+	joined, err := r.dismantle(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.wasJoined = len(joined) > 0
+	summary, err := r.runOneWay(ctx, began)
+	if r.DryRun {
+		return summary, err
+	}
+	if err == nil {
+		r.forgetEmpty(ctx, joined)
+		err = r.part(ctx, joined)
+	}
+	if err == nil {
+		err = r.checkDepths(ctx)
+	}
+	if r.wasJoined && (err != nil || len(r.Left()) > 0) {
+		r.Warn("the migration is NOT finished, and no messages are forwarded now; keep the source running, " +
+			"and either fix the cause and run -finish again, or resume with -follow -both")
+	}
+	return summary, err
+}
+
+// dismantle removes the command's own objects from the vhosts that were joined, and returns those.
+func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
+	var vhosts []struct{ Name string }
+	if err := cmp.Or(r.ask(ctx, "vhosts", &vhosts), r.newBridge(ctx, channelsMax)); err != nil {
+		return nil, err
+	}
+	for _, v := range vhosts {
+		if !r.Vhosts.Matches(v.Name) {
+			continue
+		}
+		wasJoined, err := r.bridge.WasJoined(ctx, v.Name)
+		if wasJoined && !r.DryRun && r.There != nil {
+			err = r.bridge.Drain(ctx, v.Name, r.Patience)
+		}
+		if wasJoined && !r.DryRun && err == nil {
+			err = r.bridge.Dismantle(ctx, v.Name)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("nothing was finished: %s: %w", vhostObject(v.Name), err)
+		}
+		if wasJoined {
+			joined = append(joined, v.Name)
+		}
+	}
+	return joined, nil
+}
+
+// forgetEmpty takes a queue off the list of what is left if it was empty at the source, and one
+// side has no copy of it. Nothing renews or mirrors the copies once the sides are apart.
+func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
+	left, isGone := r.LeftObjects(), map[string]bool{}
+	for key := range r.defined {
+		q := &rabbitQueue{vhost: key[0], name: key[1]}
+		why, hadMessages := left[q.object()], func(listed *rabbitQueue) bool { return listed.place() == q.place() }
+		if why == nil || !slices.Contains(joined, q.vhost) || slices.ContainsFunc(r.queues, hadMessages) { // the summary keeps only those
+			continue
+		}
+		_, err := r.bridge.There.Call(ctx, http.MethodGet, q.path()+"?disable_stats=true", nil)
+		isOver := importer.HasStatus(err, http.StatusNotFound) // AMQP says the same of a queue whose node is down
+		if err == nil && importer.HasStatus(why, http.StatusNotFound) {
+			isOver = r.readLengths(ctx, []*rabbitQueue{q}, func(*rabbitQueue, error) { q.left = -1 }) == nil && q.left == 0
+			if isOver {
+				r.WarnOnce("%v is empty, and only the source has it; it is NOT declared here", q)
+			}
+		}
+		isGone[q.object()] = isOver
+	}
+	r.TryAgain(func(object string) bool { return isGone[object] })
+}
+
+// connectionsLag is a little more than RabbitMQ's default collect_statistics_interval. Its list of
+// connections can lack a client for that long.
+const connectionsLag = 6 * time.Second
+
+// part names the clients that are still at the source. It ends the move of the vhosts without any.
+func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
+	if len(joined) == 0 {
+		return nil
+	}
+	file, err := r.fetchDefinitions(ctx)
+	if err != nil {
+		return err
+	}
+	if r.source.Product != polylog {
+		if err := tick.Sleep(ctx, connectionsLag); err != nil {
+			return err
+		}
+	}
+	var deserted []string
+	for _, vhost := range joined {
+		clients, err := r.bridge.Clients(ctx, vhost)
+		if len(clients) > 0 { // RabbitMQ's list may still have a client that has just left
+			if err = tick.Sleep(ctx, time.Second); err == nil {
+				clients, err = r.bridge.Clients(ctx, vhost)
+			}
+		}
+		if err != nil {
+			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("the source does not tell whether any is left: %w", err))
+			continue
+		}
+		var names []string
+		for _, c := range clients {
+			names = append(names, fmt.Sprintf("'%s' of user '%s' at %s", c.Name, c.User, c.Host))
+		}
+		if len(names) > 0 {
+			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("these are still at the source, and are now cut off from the others: %s; migrate or stop them", importer.SomeOf(names)))
+			continue
+		}
+		deserted = append(deserted, vhost)
+	}
+	// The waits above are long, and a migration whose source still gets messages must stay resumable.
+	if err := cmp.Or(r.eachStream(ctx, r.checkCopied), r.checkDepths(ctx)); err != nil {
+		return err
+	}
+	for _, vhost := range deserted {
+		if err := cmp.Or(r.notePast(ctx, file, vhost), r.bridge.NotePast(ctx, vhost)); err != nil {
+			return err
+		}
+		if err := r.bridge.Forget(ctx, vhost, true); err != nil {
+			return err
+		}
+		r.Sayf("%s is no longer joined with the source", vhostObject(vhost))
+	}
+	return nil
+}
+
+// giveUp ends a move at the source's side.
+func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
+	if err := r.findNodeListener(ctx); err != nil {
+		return nil, err
+	}
+	joined, err := r.dismantle(ctx)
+	if err == nil && len(joined) == 0 {
+		err = errors.New("no vhost was joined with -both, so there is no move to give up")
+	}
+	if err != nil || r.DryRun {
+		return nil, err
+	}
+	r.joins = &joins{names: joined}
+	for _, vhost := range joined {
+		if err := r.bridge.Forget(ctx, vhost, false); err != nil {
+			return nil, err
+		}
+		r.Sayf("the move of %s is given up", vhostObject(vhost))
+	}
+	return r.crossings(), nil
+}

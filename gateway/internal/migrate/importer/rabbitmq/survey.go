@@ -1,0 +1,152 @@
+package rabbitmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+)
+
+// awaitSides is meet, which with Follow waits for a side that is away or still starts.
+func (r *RabbitMQ) awaitSides(ctx context.Context) error {
+	if !r.Follow || r.DryRun {
+		return r.meet(ctx)
+	}
+	return r.Persist(ctx, func() error {
+		r.source = overview{}
+		err := r.meet(ctx)
+		isStarting := r.source.Node != "" && !r.source.HasNoStatistics && r.source.Product != polylog &&
+			!slices.ContainsFunc(r.source.Listeners, func(l listener) bool { return strings.HasPrefix(l.Protocol, "amqp") })
+		switch {
+		case isStarting:
+			return errors.New("the source has no listener for AMQP yet")
+		case err == nil:
+			return nil
+		case isAway(err):
+			return errors.New(err.Error()) // it is not Lasting
+		}
+		return importer.Lasting{Err: err}
+	})
+}
+
+// isAway is false for a refused certificate or password, which only the operator can mend.
+func isAway(err error) bool {
+	op, isOp := errors.AsType[*net.OpError](err)
+	return isOp && op.Op != "remote error" || errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) ||
+		importer.HasStatus(err, http.StatusServiceUnavailable)
+}
+
+const (
+	noStreamProtocol = "Polylog does not speak RabbitMQ's stream protocol, so its clients must change to AMQP or Kafka"
+	needsSTOMP       = "STOMP needs stomp.listen here"
+	needsWebSTOMP    = "STOMP over WebSocket needs stomp.websocket here"
+	noAMQPWebSocket  = "Polylog does not speak AMQP over WebSocket, so its clients cannot move"
+	needsWebSocket   = "MQTT over WebSocket needs websocket.listen here"
+	needsOAuth       = "tokens need the oauth settings here, which no import copies"
+	pausesLinks      = "its dynamic shovels and upstreams are imported paused, and dial only what the setting remotes lists; static shovels are not imported"
+)
+
+// unservedListeners has the consequences by the beginning of a listener's protocol.
+var unservedListeners = map[string]string{
+	"stream": noStreamProtocol, "stomp": needsSTOMP, "http/web-stomp": needsWebSTOMP, "https/web-stomp": needsWebSTOMP,
+	"http/web-amqp": noAMQPWebSocket, "https/web-amqp": noAMQPWebSocket, "http/web-mqtt": needsWebSocket, "https/web-mqtt": needsWebSocket,
+}
+
+// servedBy has the listeners of a Polylog with which a consequence is gone.
+var servedBy = map[string]string{
+	"stomp": needsSTOMP, "stomp/ssl": needsSTOMP, "http/web-stomp": needsWebSTOMP, "https/web-stomp": needsWebSTOMP,
+	"http/web-mqtt": needsWebSocket, "https/web-mqtt": needsWebSocket,
+}
+
+// pluginEffects has the consequences by the beginning of a plugin's name, without "rabbitmq_". The
+// first match counts. An empty one means that Polylog does the same, or that no client needs it.
+var pluginEffects = [][2]string{
+	{"stream", noStreamProtocol}, {"stomp", needsSTOMP}, {"web_stomp", needsWebSTOMP}, {"web_amqp", noAMQPWebSocket}, {"web_mqtt", needsWebSocket},
+	{"shovel", pausesLinks}, {"federation", pausesLinks}, {"exchange_federation", pausesLinks}, {"queue_federation", pausesLinks},
+	{"auth_backend_ldap", "Polylog does not ask LDAP, so those users need a password or a token here"},
+	{"auth_backend_http", "Polylog asks no web service at a login, so those users need a password or a token here"},
+	{"auth_backend_oauth2", needsOAuth},
+	{"auth_mechanism_ssl", "logins by certificate need the tls settings here, which no import copies"},
+	{"auth_backend_cache", ""}, {"management", ""}, {"web_dispatch", ""}, {"prometheus", ""}, {"peer_discovery", ""}, {"top", ""},
+	{"mqtt", ""}, {"random_exchange", ""}, {"amqp1_0", ""}, {"consistent_hash_exchange", ""}, {"delayed_message_exchange", ""}, {"message_deduplication", ""},
+	{"", "Polylog has no such plugin"},
+}
+
+// survey names what the source serves, and Polylog does not or only with a setting. The definitions
+// show none of that.
+func (r *RabbitMQ) survey(ctx context.Context) {
+	if r.source.Product == polylog {
+		return
+	}
+	if r.source.HasNoStatistics {
+		r.WarnOnce("the source keeps no statistics, and so names neither its listeners nor its plugins; " +
+			"look for the stream protocol, STOMP and LDAP with `rabbitmq-plugins list -e`")
+	}
+	if r.source.HasNoStatistics && r.Both {
+		r.WarnOnce("without statistics the source does not show who polls with basic.get; name the queues that workers poll there with -there")
+	}
+	var nodes []struct {
+		Plugins []string `json:"enabled_plugins"`
+	}
+	var users []struct{ Name string }
+	var connections []struct{ User, Vhost, Protocol string }
+	var logins struct {
+		HasOAuth bool `json:"oauth_enabled"`
+	}
+	_ = r.askOnce(ctx, "auth", &logins) // RabbitMQ 3.10 may lack the route
+	if err := errors.Join(r.askOnce(ctx, "nodes?columns=enabled_plugins", &nodes), r.askOnce(ctx, "users", &users),
+		r.askOnce(ctx, "connections?columns=user,vhost,protocol", &connections)); err != nil {
+		r.WarnOnce("the source does not tell of its plugins and logins: %v", err)
+		return
+	}
+	found := map[string][]string{} // by consequence
+	for _, l := range r.source.Listeners {
+		for prefix, effect := range unservedListeners {
+			if strings.HasPrefix(l.Protocol, prefix) {
+				found[effect] = append(found[effect], fmt.Sprintf("the listener %s on port %s", l.Protocol, l.Port))
+			}
+		}
+	}
+	for _, n := range nodes {
+		for _, plugin := range n.Plugins {
+			i := slices.IndexFunc(pluginEffects, func(p [2]string) bool { return strings.HasPrefix(strings.TrimPrefix(plugin, "rabbitmq_"), p[0]) })
+			found[pluginEffects[i][1]] = append(found[pluginEffects[i][1]], "the plugin "+plugin)
+		}
+	}
+	if logins.HasOAuth {
+		found[needsOAuth] = append(found[needsOAuth], "logins by OAuth 2")
+	}
+	isUser := map[string]bool{"": true, "none": true} // a shovel's direct connection has no user
+	for _, u := range users {
+		isUser[u.Name] = true
+	}
+	const outside = "a login that is not among the source's users is not imported"
+	for _, c := range connections {
+		if !r.Vhosts.Matches(c.Vhost) {
+			continue
+		}
+		client := fmt.Sprintf("a client of user '%s' in vhost '%s'", c.User, c.Vhost)
+		if !isUser[c.User] {
+			found[outside] = append(found[outside], client)
+		}
+		for prefix, effect := range map[string]string{"stomp": needsSTOMP, "web stomp": needsWebSTOMP, "stream": noStreamProtocol} {
+			if strings.HasPrefix(strings.ToLower(c.Protocol), prefix) {
+				found[effect] = append(found[effect], client)
+			}
+		}
+	}
+	delete(found, "")
+	for _, l := range r.listenersHere {
+		delete(found, servedBy[l.Protocol])
+	}
+	for _, effect := range slices.Sorted(maps.Keys(found)) {
+		r.WarnOnce("%s; the source has %s", effect, importer.SomeOf(found[effect]))
+	}
+}

@@ -1,0 +1,83 @@
+package sidebyside
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importmetrics"
+)
+
+// Handler serves /metrics and /readyz.
+func (b *Bridge) Handler() http.Handler { return importmetrics.Handler(b.fillMetrics, b.isReady) }
+
+// isReady counts a copy in reserve as ready, so that it can replace the one that works.
+func (b *Bridge) isReady() bool {
+	all := b.allVhosts()
+	return len(all) > 0 && !slices.ContainsFunc(all, func(v *vhost) bool {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		return v.state == apart
+	})
+}
+
+func (b *Bridge) fillMetrics(p *importmetrics.Page) {
+	var (
+		isJoined  = p.Define("joined", "gauge", "1 if this copy joins the vhost, and 0 if it waits in reserve or for a side.")
+		lookAge   = p.Define("look_age_seconds", "gauge", "The time since this copy last compared the sides.")
+		conflicts = p.Define("conflicts", "gauge", "Objects whose declarations differ between the sides.")
+		dropped   = p.Define("dropped_total", "counter", "Messages for temporary queues whose clients had left.")
+		waiting   = p.Define("waiting_messages", "gauge", "Messages that have yet to cross. Only a queue that flows has it, with its direction.")
+		crossed   = p.Define("crossed_total", "counter", "Messages that have crossed. The empty queue stands for all temporary ones.")
+		refusals  = p.Define("refusals_total", "counter", "Tries to store messages that the other side has refused or not answered.")
+		stranded  = p.Define("stranded_messages", "gauge", "Messages that no consumer takes and that do not cross. Only a queue with some has it.")
+		verdicts  = p.Define("verdicts", "gauge", "Queues and streams that may move, have moved or must wait.")
+		losses    = p.Define("losses", "gauge", "Queues and streams of which a side has removed something before it crossed.")
+	)
+	for _, v := range b.allVhosts() {
+		vhost := importmetrics.Label("vhost", v.name)
+		addTally := func(labels string, t *tally) {
+			if toHere, toThere, n := t.crossed[here].Load(), t.crossed[there].Load(), t.refusals.Load(); toHere+toThere+n > 0 {
+				crossed.Add(labels+`,to="here"`, toHere)
+				crossed.Add(labels+`,to="there"`, toThere)
+				refusals.Add(labels, n)
+			}
+		}
+		judged, lost := map[[2]string]int{}, 0
+		for _, row := range v.rows() {
+			judged[[2]string{row.Kind, row.Verdict}]++
+			lost += min(len(row.Lost), 1)
+		}
+		v.mu.Lock()
+		if v.state != inReserve {
+			losses.Add(vhost, lost)
+			for _, kind := range []string{"queue", "stream"} {
+				for _, verdict := range []string{importapi.MayMove, importapi.HasMoved, importapi.MustWait} {
+					verdicts.Add(vhost+","+importmetrics.Label("kind", kind)+","+importmetrics.Label("verdict", verdict), judged[[2]string{kind, verdict}])
+				}
+			}
+		}
+		isJoined.Add(vhost, v.state == joined)
+		if v.state == joined {
+			lookAge.Add(vhost, time.Since(v.looked).Seconds())
+			conflicts.Add(vhost, len(v.conflicts))
+		}
+		dropped.Add(vhost, v.temporary.dropped.Load())
+		addTally(vhost+`,queue=""`, &v.temporary)
+		for _, name := range slices.Sorted(maps.Keys(v.queues)) {
+			q, labels := v.queues[name], vhost+","+importmetrics.Label("queue", name)
+			addTally(labels, q.tally)
+			for w, side := range [...]string{here: "here", there: "there"} {
+				if n := q.stranded(where(w)); n > 0 && v.state == joined {
+					stranded.Add(labels+","+importmetrics.Label("side", side), n)
+				}
+			}
+			if q.flow.isOn && v.state == joined {
+				waiting.Add(labels+","+importmetrics.Label("to", q.flow.to()), q.counts[q.flow.from].ready)
+			}
+		}
+		v.mu.Unlock()
+	}
+}
