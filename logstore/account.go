@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// rescanShare is the share of the sealed offsets that scattered deletions must free before all are
-// recounted. So a deletion costs at most ten index entries, unless the disk is nearly full.
+// rescanShare is the share of the live sealed offsets that scattered deletions must free before all
+// are recounted. So a deletion costs at most ten index entries, unless the disk is nearly full.
 const rescanShare = 10
 
 // account brings the books up to date: how many offsets of each sealed segment are live. It returns
@@ -24,7 +24,11 @@ func (c *cleaner) account() (seq uint64, err error) {
 	seq = s.st.Seq
 	total, uncounted := uint64(0), false
 	for _, g := range sealed {
-		total += g.index.Offsets
+		if g.counted { // offsets that were deleted long ago must not postpone the recount
+			total += max(g.live, uint64(g.index.Batches))
+		} else {
+			total += g.index.Offsets
+		}
 		uncounted = uncounted || !g.counted
 	}
 	if freed.overflow {
@@ -159,11 +163,10 @@ func walkLive(files *fileCache, g *sealedSegment, st *state, floors floors, f fu
 		return g.corrupt(err)
 	}
 	var (
-		sh      *machine.ShardState
-		last    uint64
-		first   int64
-		deleted *machine.SetIterator
-		runs    []Range
+		sh    *machine.ShardState
+		last  uint64
+		first int64
+		runs  []Range
 	)
 	for {
 		l, err := cur.Next()
@@ -175,13 +178,13 @@ func walkLive(files *fileCache, g *sealedSegment, st *state, floors floors, f fu
 		}
 		if l.Shard != last {
 			if last, sh = l.Shard, st.Shards.Get(Shard(l.Shard)); sh != nil {
-				first, deleted = max(sh.First, floors[Shard(last)]), sh.Deleted.Iterator()
+				first = max(sh.First, floors[Shard(last)])
 			}
 		}
 		live := int64(0)
 		runs = runs[:0]
 		if sh != nil {
-			runs, live = machine.LiveRuns(runs, max(l.Base, first), min(l.End(), sh.Next), deleted)
+			runs, live = machine.LiveRuns(runs, max(l.Base, first), min(l.End(), sh.Next), sh.Deleted)
 		}
 		f(l, live, runs)
 	}

@@ -1,12 +1,12 @@
 package logstore
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 
+	"github.com/polylog-broker/polylog/logstore/internal/bitmap"
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -67,21 +67,20 @@ func writeCheckpoint(f vfs.File, st *state) (int64, error) {
 		return 0, w.err
 	}
 	w.pos = checkpointHeaderSize
-	var bm bytes.Buffer
+	var deleted bitmap.Encoder
 	st.Shards.All(func(id Shard, sh *machine.ShardState) bool {
-		bm.Reset()
-		if sh.Deleted != nil {
-			if _, w.err = sh.Deleted.Bitmap.WriteTo(&bm); w.err != nil {
-				return false
-			}
-		}
+		sh.Deleted.Present(sh.First, sh.Next, func(r Range) bool {
+			deleted.Add(r.From, r.To)
+			return true
+		})
+		bm := deleted.Finish()
 		w.buf = append(w.buf, itemShard)
 		w.buf = binary.AppendUvarint(w.buf, uint64(id))
 		w.buf = binary.AppendUvarint(w.buf, uint64(sh.First))
 		w.buf = binary.AppendUvarint(w.buf, uint64(sh.Next-sh.First))
 		w.buf = binary.LittleEndian.AppendUint64(w.buf, sh.Digest)
-		w.buf = binary.AppendUvarint(w.buf, uint64(bm.Len()))
-		w.buf = append(w.buf, bm.Bytes()...)
+		w.buf = binary.AppendUvarint(w.buf, uint64(len(bm)))
+		w.buf = append(w.buf, bm...)
 		return w.flushIfFull()
 	})
 	if w.err != nil {
@@ -247,13 +246,29 @@ func readOffsetSet(b []byte, first, next int64) (*machine.OffsetSet, error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
-	bm, err := segment.ParseBitmap(b)
+	set, isEmpty, isOutside := machine.NewOffsetSet(), true, false
+	runs := make([]Range, 0, 256) // adding many at once saves most descents of the set's tree
+	err := bitmap.Decode(b, func(low, high uint64) {
+		isEmpty = false
+		switch n := len(runs); {
+		case low <= uint64(first) || high >= uint64(next):
+			isOutside = true
+		case n > 0 && runs[n-1].To == int64(low):
+			runs[n-1].To = int64(high) + 1
+		default:
+			if n == cap(runs) {
+				set.Add(runs...)
+				runs = runs[:0]
+			}
+			runs = append(runs, Range{From: int64(low), To: int64(high) + 1})
+		}
+	})
 	if err != nil {
-		return nil, fmt.Errorf("the deleted offsets cannot be read: %w", err)
+		return nil, fmt.Errorf("the deleted offsets cannot be read: bitmap of %d bytes: %w", len(b), err)
 	}
-	set := &machine.OffsetSet{Bitmap: bm}
-	if set.Bitmap.IsEmpty() || set.Bitmap.Minimum() <= uint64(first) || set.Bitmap.Maximum() >= uint64(next) {
+	if isEmpty || isOutside {
 		return nil, fmt.Errorf("the deleted offsets are not between %d and %d", first, next)
 	}
+	set.Add(runs...)
 	return set, nil
 }

@@ -16,9 +16,12 @@ type freedLog struct {
 	offsets  int64 // freed in all
 }
 
-func (l *freedLog) add(freed []machine.FreedRange) {
-	for i := range freed {
-		l.addOne(freed[i].Shard, freed[i].Range)
+func (l *freedLog) add(out *machine.Outcome) {
+	if out.Unlisted > 0 {
+		*l = freedLog{overflow: true, offsets: l.offsets + out.Unlisted}
+	}
+	for _, f := range out.Freed {
+		l.addOne(f.Shard, f.Range)
 	}
 }
 

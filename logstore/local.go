@@ -378,7 +378,7 @@ func (o *orderer) enter(r *request) {
 	s.st.Apply(t.Do, &o.out)
 	t.Do = s.st.Deal(t.Do, t.Deal, t.dealAt, &o.out)
 	s.st.Seq = seq
-	s.freed.add(o.out.Freed)
+	s.freed.add(&o.out)
 	s.tell(seq, t, &o.out)
 
 	if len(g.buf) == 0 {

@@ -326,12 +326,11 @@ func (b *Buffer) keepLive(p *machine.ShardState) {
 		}
 		return
 	}
-	deleted := p.Deleted.Iterator()
 	kept := b.items[:0]
 	for _, it := range b.items {
 		it.from = len(b.runs)
 		var n int64
-		b.runs, n = machine.LiveRuns(b.runs, max(it.Base, p.First), it.End(), deleted)
+		b.runs, n = machine.LiveRuns(b.runs, max(it.Base, p.First), it.End(), p.Deleted)
 		if n == 0 {
 			continue
 		}

@@ -132,6 +132,7 @@ func TestBitmapsThatCannotBeAreRefused(t *testing.T) {
 		}
 		return b
 	}
+	const cookieNoRuns, cookieRuns, bitmapBytes = 12346, 12347, 1 << 13
 	one := cat(uint32(cookieNoRuns), uint32(1), u16(0, 0), uint32(16), u16(5))
 	run := func(card uint16, runs ...uint16) []byte {
 		return cat(uint64(1), uint32(0), uint32(cookieRuns), []byte{1}, u16(0, card-1), u16(uint16(len(runs)/2)), u16(runs...))

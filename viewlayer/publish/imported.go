@@ -29,7 +29,7 @@ const (
 	// records for each of a Kafka transaction's markers.
 	coveredGap = 1 << 16
 	// startMax bounds a gap at the beginning of a partition, which takes only batches. holeMax bounds
-	// a gap behind records, which also takes about a byte of memory for 1,000 offsets.
+	// a gap behind records, which also takes about a byte of each checkpoint for 5,000 offsets.
 	startMax, holeMax = 1 << 45, 1 << 34
 )
 

@@ -11,10 +11,29 @@ type Outcome struct {
 	Bases  []int64 // base offset of each append
 	Shards []Shard // number of each new shard
 	Freed  []FreedRange
+	// Unlisted counts the deleted offsets that did not fit into Freed.
+	Unlisted int64
 }
+
+// maxFreed bounds Outcome.Freed, so that trimming or dropping a shard with millions of live runs
+// does not hold up other transactions.
+const maxFreed = 1 << 14
 
 func (o *Outcome) Reset() {
 	o.Bases, o.Shards, o.Freed = o.Bases[:0], o.Shards[:0], o.Freed[:0]
+	o.Unlisted = 0
+}
+
+// free records that the shard's live offsets in from <= o < to are about to be deleted.
+func (o *Outcome) free(id Shard, sh *ShardState, from, to int64) {
+	sh.Deleted.absentWhile(from, to, func(r Range) bool {
+		if len(o.Freed) == maxFreed {
+			o.Unlisted += to - r.From - sh.Deleted.count(r.From, to)
+			return false
+		}
+		o.Freed = append(o.Freed, FreedRange{id, r})
+		return true
+	})
 }
 
 // FreedRange is a range of offsets that the transaction deleted.
@@ -164,9 +183,9 @@ func (st *State) Delete(id Shard, ranges []Range, out *Outcome) {
 		if from >= r.To {
 			continue
 		}
-		sh.Deleted.Absent(from, r.To, func(f Range) { out.Freed = append(out.Freed, FreedRange{id, f}) })
+		out.free(id, sh, from, r.To)
 		if from > sh.First {
-			st.ownDeleted(sh).add(from, r.To)
+			st.ownDeleted(sh).Add(Range{from, r.To})
 			continue
 		}
 		st.raiseFirst(sh, r.To)
@@ -179,27 +198,26 @@ func (st *State) trim(id Shard, offset int64, out *Outcome) {
 	if offset <= sh.First {
 		return
 	}
-	sh.Deleted.Absent(sh.First, offset, func(f Range) { out.Freed = append(out.Freed, FreedRange{id, f}) })
+	out.free(id, sh, sh.First, offset)
 	st.raiseFirst(sh, offset)
 }
 
 // raiseFirst advances the shard's first offset to the given offset and past any deleted offsets
 // that follow. It then drops the lower offsets from the deleted set.
 func (st *State) raiseFirst(sh *ShardState, to int64) {
-	was := sh.First
 	sh.First = sh.Deleted.NextAbsent(to)
 	if sh.Deleted == nil {
 		return
 	}
 	set := st.ownDeleted(sh)
-	set.remove(was, sh.First)
-	if set.Bitmap.IsEmpty() {
+	set.removeBelow(sh.First)
+	if set.size() == 0 {
 		sh.Deleted = nil
 	}
 }
 
 func (st *State) drop(id Shard, out *Outcome) {
 	sh := st.Shards.Get(id)
-	sh.Deleted.Absent(sh.First, sh.Next, func(f Range) { out.Freed = append(out.Freed, FreedRange{id, f}) })
+	out.free(id, sh, sh.First, sh.Next)
 	st.Shards.remove(id)
 }

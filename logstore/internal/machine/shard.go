@@ -38,7 +38,7 @@ func (t *localTail) Advance(seg uint32) {
 
 // Live returns how many records are neither deleted nor trimmed.
 func (sh *ShardState) Live() int64 {
-	return sh.Next - sh.First - sh.Deleted.count(sh.First, sh.Next)
+	return sh.Next - sh.First - sh.Deleted.size()
 }
 
 // IsLive reports whether the offset has a record that is not deleted.

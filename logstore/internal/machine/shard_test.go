@@ -106,8 +106,7 @@ func TestShardTableLetsGoOfWhatIsEmpty(t *testing.T) {
 func TestShardCountsWhatIsLive(t *testing.T) {
 	t.Parallel()
 	sh := ShardState{First: 10, Next: 100, Deleted: newOffsetSet(0)}
-	sh.Deleted.Bitmap.AddRange(20, 30)
-	sh.Deleted.Bitmap.Add(99)
+	sh.Deleted.Add(Range{20, 30}, Range{99, 100})
 	if sh.Live() != 79 {
 		t.Errorf("%d are live, want 79", sh.Live())
 	}

@@ -67,12 +67,13 @@ func (st *State) Hash() uint64 {
 		num(uint64(sh.Next))
 		num(sh.Digest)
 		// Runs, not the bitmap's bytes: equal sets may be encoded differently.
-		walk := liveWalk{sh.First, sh.Next, sh.Deleted.Iterator()}
-		for r := walk.next(); r.From < r.To; r = walk.next() {
+		sh.Deleted.Absent(sh.First, sh.Next, func(r Range) {
 			num(uint64(r.From))
 			num(uint64(r.To))
-			flush()
-		}
+			if len(buf) == cap(buf) {
+				flush()
+			}
+		})
 		flush()
 		return true
 	})
