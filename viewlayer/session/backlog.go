@@ -2,6 +2,7 @@ package session
 
 import (
 	"fmt"
+	"sort"
 	"sync"
 	"time"
 
@@ -43,7 +44,7 @@ func (v *View) withinBacklog(sh logstore.Shard, from int64) (int64, error) {
 	}
 	var first int64
 	if limit.Records > 0 {
-		first = end - int64(limit.Records)
+		first = v.startOfNewest(sh, int64(limit.Records), from, end)
 	}
 	if limit.Time > 0 || limit.Bytes > 0 {
 		first, err = v.advanceHorizon(sh, first)
@@ -52,6 +53,19 @@ func (v *View) withinBacklog(sh logstore.Shard, from int64) (int64, error) {
 		return from, err // the reader reports what retention has removed
 	}
 	return max(from, first), nil
+}
+
+// startOfNewest returns the lowest offset that leaves at most n records before end, or 0 if from
+// does so already. Deleted offsets do not count.
+func (v *View) startOfNewest(sh logstore.Shard, n, from, end int64) int64 {
+	isWithin := func(skipped int) bool {
+		live, _ := v.store.LiveBetween(sh, from+int64(skipped), end) // a deleted topic has none
+		return live <= n
+	}
+	if end-from <= n || isWithin(0) {
+		return 0
+	}
+	return from + int64(sort.Search(int(end-n-from), isWithin))
 }
 
 // advanceHorizon returns a shard's horizon, which it moves at least to an offset.

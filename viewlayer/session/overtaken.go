@@ -42,11 +42,12 @@ func (v *View) CountOvertaken(ctx context.Context, t *topic.Topic, sh logstore.S
 	var p page
 	var matched []*sleeper
 	sleepers, from := v.sleepersBelow(t, sh, below)
-	for end, now := min(below, from+judgedMax), v.now(); from < end && ctx.Err() == nil; from = p.next {
+	for judged, now := 0, v.now(); from < below && judged < judgedMax && ctx.Err() == nil; from = p.next {
 		if v.read(source{shard: sh, topic: t.Name, of: t, since: maxOffset}, from, &p) != nil || p.next <= from {
 			break // the store reports damage
 		}
-		for i := 0; i < len(p.entries) && p.entries[i].offset < end; i++ {
+		judged += int(min(p.next-from, blockRecords)) // a gap of any length costs one page
+		for i := 0; i < len(p.entries) && p.entries[i].offset < below; i++ {
 			e := &p.entries[i]
 			matched = sleepers.match(matched[:0], e.Topic)
 			if k := slices.IndexFunc(matched, func(s *sleeper) bool { return s.from <= e.offset }); k >= 0 && e.waitsForOffline(now) {
@@ -115,10 +116,10 @@ func (s *Session) loseRemoved(c *cursor, records int64) {
 // s.mu meanwhile.
 func (s *Session) backlogLoss(c *cursor, allowed int64) loss {
 	l, skipped := loss{c.feed.topic, allowed - c.next, beyondBacklog}, logstore.Range{From: c.next, To: allowed}
-	if sh := c.feed.shard; l.records > 0 && (partition.HasMarkers(s.v.store, sh) || partition.HasAborted(s.v.store, sh)) {
+	if sh := c.feed.shard; l.records > 0 {
 		s.unlocked(func() { l.records = partition.Messages(s.v.store, sh, skipped.From, skipped.To) })
 	}
-	if l.records <= 0 || allowed-skipped.From > judgedMax || c.hasRead || allowed > c.resumed {
+	if l.records <= 0 || c.hasRead || allowed > c.resumed {
 		return l
 	}
 	if patterns, ok := s.partialPatterns(c); ok {
@@ -132,9 +133,10 @@ func (s *Session) backlogLoss(c *cursor, allowed int64) loss {
 }
 
 // mayWaitFor reports whether a range has a message for an offline session with these patterns, or
-// cannot be read from the local disk.
+// has too many records to check, or cannot be read from the local disk.
 func (f *feed) mayWaitFor(patterns []string, within logstore.Range) bool {
-	if within.From < f.v.store.Floor(f.shard) {
+	live, _ := f.v.store.LiveBetween(f.shard, within.From, within.To) // skip reports a deleted topic
+	if live > judgedMax || within.From < f.v.store.Floor(f.shard) {
 		return true
 	}
 	for now := f.v.now(); within.From < within.To; {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	blockRecords = 1024      // offsets of a block; no page crosses a multiple of it
+	blockRecords = 1024      // offsets of a block; only an empty page crosses a multiple of it
 	pageBytes    = 128 << 10 // a page ends with the batch that reaches this size
 	entryBytes   = 184       // memory of an entry, for the cache's accounts
 )
@@ -117,7 +117,8 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 		return err
 	}
 	p.next = d.reader.Before
-	p.reserve(d.reader.Pending())
+	bytes, records := d.reader.Pending()
+	p.reserve(bytes, records)
 	for p.arena.Size() < pageBytes && d.reader.Resume() < p.next && d.reader.NextBatch(true) {
 		d.decode(src, p)
 	}
@@ -125,8 +126,25 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 		return err
 	}
 	p.next = min(p.next, d.reader.Resume())
+	if records == 0 && p.next == blockEnd(from) {
+		p.next = min(v.gapEnd(src.shard, p, d.reader.Resume()), src.pageEnd(from))
+	}
 	v.recordsRead.Add(int64(len(p.entries)))
 	return v.restoreTopics(src.topic, p.entries)
+}
+
+// gapEnd returns the offset up to which an empty page can be extended, given that it has no record
+// below from. A reader then crosses any number of deleted offsets in one step.
+func (v *View) gapEnd(sh logstore.Shard, p *page, from int64) int64 {
+	find := v.store.NextLive
+	if p.withDeleted {
+		find = v.store.NextStored
+	}
+	next, err := find(sh, from)
+	if first, _, _ := v.store.Bounds(sh); err != nil || first > from {
+		return from // the next read reports the error, or the records that were trimmed
+	}
+	return max(from, min(next, partition.Held(v.store, sh)))
 }
 
 func blockEnd(offset int64) int64 { return (offset/blockRecords + 1) * blockRecords }

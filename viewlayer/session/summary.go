@@ -85,15 +85,32 @@ func (f *feed) skip(patterns []string, from, end int64) (int64, error) {
 			return from, nil // the pattern has only wildcards
 		}
 	}
-	for ; blockEnd(from) <= end; from = blockEnd(from) {
+	for blockEnd(from) <= end {
 		s, err := f.summaryAt(from)
 		if isDamage(err) || errtype.Is[*logstore.BucketError](err) {
 			return from, nil // the records before that one can still be read
 		} else if err != nil || slices.ContainsFunc(needs, s.hasAll) {
 			return from, err
 		}
+		from = blockEnd(from)
+		if len(s) == 0 {
+			from = min(f.skipGap(from), end)
+		}
 	}
 	return from, nil
+}
+
+// skipGap returns the end of the deleted offsets from the start of a block on, if they fill the
+// block. Otherwise it returns from.
+func (f *feed) skipGap(from int64) int64 {
+	if live, _ := f.v.store.LiveBetween(f.shard, from, blockEnd(from)); live > 0 {
+		return from
+	}
+	p, err := f.v.pageAt(f.source, from)
+	if err != nil || p.trimmed || len(p.entries) > 0 {
+		return from // the caller reads the block next, and handles the error
+	}
+	return p.next
 }
 
 // unfinished is the summary of a block's records before a cold one. The next attempt goes on there,
