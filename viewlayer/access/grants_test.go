@@ -148,6 +148,27 @@ func TestATokenHasItsScopesAndNoLocalRights(t *testing.T) {
 	}
 }
 
+func TestOnlyScopesWithAKeyLiftAKeyLimit(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	for key, lifts := range map[string]bool{"": false, "*": true} {
+		p := must(f.Enter(Identity{Name: TokenPrefix + "lamp", Token: &Token{Expires: time.Now().Add(time.Hour), Scopes: []Scope{
+			{"read", "*", "*", key}, {"write", "*", "*", key}, {"write", "*", MQTTExchange, "lamp.*"},
+		}}}, "/", ""))
+		reads, _ := p.MayMQTTSubscribe("door/#")
+		for i, may := range []bool{
+			reads, p.AllowMQTTPublish([]byte("door/open")) == nil, p.MayUseKey(Publish, MQTTExchange, ""), p.MayUseKey(Read, MQTTExchange, "#"),
+		} {
+			if may != lifts {
+				t.Errorf("with the key %q, check %d says %v", key, i, may)
+			}
+		}
+		if p.AllowMQTTPublish([]byte("lamp/on")) != nil || !p.MayUseKey(Publish, "events", "any") {
+			t.Errorf("with the key %q, the device's own topic or another exchange is refused", key)
+		}
+	}
+}
+
 func TestAnonymousClientsKeepTheirRightsUntilARowReplacesThem(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

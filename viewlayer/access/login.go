@@ -34,7 +34,8 @@ type Token struct {
 }
 
 // Scope is one of RabbitMQ's scopes. In Vhost, Name and Key, "*" stands for any text, and "%2A" for
-// an asterisk; other text is percent-encoded as in the token. An empty Key means "*".
+// an asterisk; other text is percent-encoded as in the token. An empty Key means "*", unless
+// another scope limits the keys of the exchange.
 type Scope struct {
 	Permission string `json:"permission"` // "configure", "write" or "read"
 	Vhost      string `json:"vhost"`

@@ -36,9 +36,10 @@ func (list scopes) limitKeys(exchange string) bool {
 	return slices.ContainsFunc(list, func(s Scope) bool { return !s.hasAllKeys() && matchWildcard(s.Name, exchange) })
 }
 
-// allowKey reports whether a scope with this permission covers a key of the exchange.
+// allowKey reports whether a scope with this permission covers a key of the exchange. As in
+// RabbitMQ, a scope without a key part covers no key: a device needs such scopes for its queue.
 func (list scopes) allowKey(permission, exchange, key string) bool {
 	return slices.ContainsFunc(list, func(s Scope) bool {
-		return s.Permission == permission && matchWildcard(s.Name, exchange) && (s.hasAllKeys() || matchWildcard(s.Key, key))
+		return s.Permission == permission && matchWildcard(s.Name, exchange) && s.Key != "" && matchWildcard(s.Key, key)
 	})
 }
