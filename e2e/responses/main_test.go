@@ -22,6 +22,13 @@ func TestPeersRespondAsExpected(t *testing.T) {
 		checkRecordedFields(t, p)
 		checkAMQPPhrases(t, p.Address, p.OwnAddress)
 	})
+	t.Run("RabbitMQ's round trip", func(t *testing.T) {
+		p, err := harness.LaunchRabbitMQ("management.tcp.ip = 127.0.0.1", "management.tcp.port = "+harness.OwnPort,
+			"# plugin rabbitmq_shovel", "# plugin rabbitmq_federation")
+		must(t, err)
+		defer p.Close()
+		checkManagementRoundTrip(t, p.Address, p.OwnAddress)
+	})
 	t.Run("Kafka", func(t *testing.T) {
 		p, err := harness.LaunchKafka()
 		must(t, err)

@@ -76,6 +76,9 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	if !t.Durable || t.Owner != "" { // a queue that has come to outlive a restart still has the key
 		ops = append(ops, logstore.Remove(ofTopic(boundPrefix, t.ID)))
 	}
+	if t.Owner == "" {
+		ops = append(ops, logstore.Remove(ofTopic(managedPrefix, t.ID)))
+	}
 	if mayBeRedeclared(t) {
 		ops = append(ops, logstore.Remove(ofTopic(redeclaredPrefix, t.ID)))
 	}

@@ -21,6 +21,9 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 		return nil, err
 	}
 	d, err := c.Describe(t)
+	if err == nil {
+		d, err = c.Queues.AsManaged(t, d)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +124,7 @@ func (c *call) putQueue(f *api.Fields) (any, error) {
 		return nil, err
 	}
 	_, absent := c.FindQueue()
-	if _, err = c.Queues.Declare(c.Ctx, d); err == nil && absent != nil {
+	if err = c.Queues.DeclareManaged(c.Ctx, d); err == nil && absent != nil {
 		c.LogChange("declared the queue", d.Name)
 	}
 	return api.Stored(absent != nil), err
