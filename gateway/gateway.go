@@ -97,7 +97,9 @@ type Gateway struct {
 	incidents  recentIncidents
 	surveyed   atomic.Pointer[[]stats.Problem] // nil before the first survey
 	surveyCost tick.Cost
-	logged     loggedProblems
+
+	priorityWarned warnedQueues
+	logged         loggedProblems
 
 	localLoginLogged atomic.Bool // see findLocalLogins
 

@@ -58,6 +58,7 @@ func (g *Gateway) findUndelivered(l *problemList) {
 
 func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 	all, _ := g.views.topics.All() // every request that lists topics reports the error
+	g.warnOfPriorities(all)
 	hasLogins := g.hasLogins()
 	skipped := map[*policy.Policy]problem.Facts{}
 	for _, t := range all {

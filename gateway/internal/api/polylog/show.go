@@ -126,6 +126,10 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	warnings, _ := queue.PriorityWarnings([]*topic.Topic{t}, c.Groups.Readers) // groupsOf reports the error
+	if warning, applies := warnings[t]; applies {
+		s.Warnings = append(s.Warnings, warning)
+	}
 	s.HasSchema = t.SchemaRule() != nil
 	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
 	s.Importing, s.Account = t.Importing, c.AccountOf(t)
