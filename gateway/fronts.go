@@ -31,7 +31,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 		TLS: g.tlsMetrics(), Transactions: g.views.transactions.Metrics(), QuotaPauses: g.views.quotas.Pauses(),
 		Tier: g.tierMetrics(), Links: g.linkMetrics(), UnixSeconds: g.now().Unix(),
 		Node: g.nodeMetrics(problems), Problems: countByKind(problems), Misfits: g.views.schemas.Tallies(),
-		Times: g.store.Times(), Confirms: g.confirmTimes(),
+		Times: g.store.Times(), Confirms: g.confirmTimes(), AtConnectionLimit: g.all.used.Load() >= g.all.max,
 	}
 	for _, l := range g.listeners {
 		s.Listeners = append(s.Listeners, metrics.Listener{
@@ -51,7 +51,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 	}
 	if g.node != nil {
 		f := g.node.Figures()
-		s.Cluster = &f
+		s.Cluster, s.Peers = &f, g.respondingPeers()
 	}
 	return s
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
@@ -35,6 +36,17 @@ func (g *Gateway) nodeMetrics(problems []stats.Problem) metrics.Node {
 		}
 	}
 	return n
+}
+
+// respondingPeers reports for each other member of the cluster whether it responds.
+func (g *Gateway) respondingPeers() map[string]bool {
+	peers, silent := map[string]bool{}, g.node.Silent()
+	for _, m := range g.node.Members() {
+		if m.Name != g.opts.Config.Node {
+			peers[m.Name] = m.Live && !slices.Contains(silent, m.Name)
+		}
+	}
+	return peers
 }
 
 func countByKind(problems []stats.Problem) map[string]int64 {

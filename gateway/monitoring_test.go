@@ -78,3 +78,12 @@ func TestOperatorSeesEncryptedClientsAndACertificateThatExpires(t *testing.T) {
 		}
 	}
 }
+
+func TestTheConnectionLimitRaisesRabbitMQsAlarm(t *testing.T) {
+	b := launchConnected(t, settings{"limits.connections": "2"})
+	before := b.figure("rabbitmq_alarms_file_descriptor_limit")
+	b.dial("guest:guest")
+	if after := b.figure("rabbitmq_alarms_file_descriptor_limit"); before != 0 || after != 1 {
+		t.Errorf("the alarm is %v below the limit and %v at it", before, after)
+	}
+}

@@ -2,7 +2,7 @@
 // the /healthz and /readyz probes, and optional profiles.
 //
 // Connections are limited in number and duration. /api/ requires user credentials. /queue/,
-// /topic/, /group/ and /metrics/per-object accept credentials or a secret. /backup and node removal
+// /topic/, /group/ and /metrics/* accept credentials or a secret. /backup and node removal
 // require a secret. All other routes are unauthenticated and expose no messages.
 package admin
 
@@ -25,7 +25,7 @@ import (
 type Options struct {
 	About   About
 	Metrics http.Handler
-	// ObjectMetrics answers GET /metrics/per-object; nil: nothing does.
+	// ObjectMetrics answers GET /metrics/per-object and /metrics/detailed; nil: nothing does.
 	ObjectMetrics http.HandlerFunc
 	// Connections bounds the open connections; 0: ConnectionsMax.
 	Connections int
@@ -79,6 +79,7 @@ func Start(ln net.Listener, o Options) *Server {
 	mux.Handle("GET /readyz", bounded(writeTimeout, answer(o.Ready)))
 	if o.ObjectMetrics != nil {
 		mux.Handle("GET /metrics/per-object", bounded(writeTimeout, o.ObjectMetrics))
+		mux.Handle("GET /metrics/detailed", bounded(writeTimeout, o.ObjectMetrics))
 	}
 	if o.Cluster != nil {
 		mux.Handle("/cluster", bounded(writeTimeout, o.Cluster.ServeHTTP))

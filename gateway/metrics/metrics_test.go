@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/kafka"
 )
 
-var wellNamed = regexp.MustCompile(`^(polylog|rabbitmq)_[a-z]+(_[a-z]+)*$`)
+// RabbitMQ's alert for a network partition reads one metric of Erlang.
+var wellNamed = regexp.MustCompile(`^(polylog|rabbitmq)_[a-z]+(_[a-z]+)*$|^erlang_vm_dist_node_state$`)
 
 func TestFiguresAreNamedByTheRules(t *testing.T) {
 	t.Parallel()

@@ -78,8 +78,12 @@ func perExchange(name, help string, read func(exchange.Count) int64) objectRow {
 	}}
 }
 
+func identityOf(endpoint string) objectRow {
+	return objectRow{identity, func(o *Objects, out func(int64, ...string)) { out(1, o.Node, o.Cluster, endpoint) }}
+}
+
 var objectRows = []objectRow{
-	{identity, func(o *Objects, out func(int64, ...string)) { out(1, o.Node, o.Cluster, "per-object") }},
+	identityOf("per-object"),
 	perDepth(Gauge, "rabbitmq_queue_messages", "Messages that are not settled.", func(d *queue.Depth) int64 { return d.Messages() }),
 	perDepth(Gauge, "rabbitmq_queue_messages_ready", "Ready messages.", func(d *queue.Depth) int64 { return d.Ready }),
 	perDepth(Gauge, "rabbitmq_queue_messages_unacked", "Unacknowledged messages.", func(d *queue.Depth) int64 { return d.Unacknowledged }),
@@ -139,11 +143,13 @@ var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
 // Write answers in Prometheus's text format. Its library would hold all series in memory first,
 // which is hundreds of megabytes for 100,000 queues.
-func (o *Objects) Write(w http.ResponseWriter) {
+func (o *Objects) Write(w http.ResponseWriter) { o.write(w, objectRows) }
+
+func (o *Objects) write(w http.ResponseWriter, rows []objectRow) {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	b := bufio.NewWriterSize(w, 64<<10)
-	for _, r := range objectRows {
+	for _, r := range rows {
 		b.WriteString("# HELP " + r.Name + " " + r.Help + "\n# TYPE " + r.Name + " " + string(r.Kind) + "\n")
 		r.read(o, func(v int64, labels ...string) {
 			line, before := append(b.AvailableBuffer(), r.Name...), "{"

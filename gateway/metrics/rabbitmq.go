@@ -104,6 +104,13 @@ func messageSizes(s *Snapshot) []distribution {
 	return []distribution{{count, float64(s.Node.Inflow.BodyBytes), upTo, []string{"amqp091"}}}
 }
 
+var (
+	unroutableDropped = withSTOMP(splitOff(messages("unroutable_dropped", "Unroutable messages dropped.", func(s *Snapshot) int64 { return s.AMQP.Unroutable - s.AMQP.Returned }, nil),
+		func(f *amqp10.Figures) int64 { return f.Unroutable - f.Returned }), stompUnroutable)
+	unroutableReturned = splitOff(messages("unroutable_returned", "Unroutable messages returned.", func(s *Snapshot) int64 { return s.AMQP.Returned }, nil),
+		func(f *amqp10.Figures) int64 { return f.Returned })
+)
+
 var nodeRows = []row{
 	{
 		Description{"polylog_problems", "Problems of this node; /api/overview has them in words.", Gauge, []string{"severity"}},
@@ -161,10 +168,7 @@ var nodeRows = []row{
 	withSTOMP(splitOff(messages("confirmed", "Messages confirmed or refused to publishers.", func(s *Snapshot) int64 { return s.AMQP.Confirmed + s.AMQP.Refused }, nil),
 		func(f *amqp10.Figures) int64 { return f.Confirmed + f.Refused }), stompConfirmed),
 	messages("routed", "Copies of published messages in queues.", func(s *Snapshot) int64 { return s.Node.Inflow.Routed }, nil),
-	withSTOMP(splitOff(messages("unroutable_dropped", "Unroutable messages dropped.", func(s *Snapshot) int64 { return s.AMQP.Unroutable - s.AMQP.Returned }, nil),
-		func(f *amqp10.Figures) int64 { return f.Unroutable - f.Returned }), stompUnroutable),
-	splitOff(messages("unroutable_returned", "Unroutable messages returned.", func(s *Snapshot) int64 { return s.AMQP.Returned }, nil),
-		func(f *amqp10.Figures) int64 { return f.Returned }),
+	unroutableDropped, unroutableReturned,
 	messages("delivered", "Messages sent to clients of all protocols.", func(s *Snapshot) int64 { return s.Node.Topics.Out() }, deliveredByOthers),
 	messages("delivered_consume_manual_ack", "Messages sent to consumers that acknowledge.", event(topic.Delivered), nil),
 	messages("delivered_consume_auto_ack", "Messages sent to consumers that do not, and to those of Kafka and MQTT.", event(topic.DeliveredNoAck), deliveredByOthers),

@@ -62,6 +62,9 @@ type Snapshot struct {
 
 	Times    logstore.Times
 	Confirms map[string]timing.Counts // by protocol
+
+	Peers             map[string]bool // whether each other node responds
+	AtConnectionLimit bool
 }
 
 // Listener is the figures of an open socket.
@@ -348,4 +351,4 @@ var rows = append([]row{
 	gauge("polylog_transaction_oldest_seconds", "For how long the oldest open transaction has held up consumers.", func(s *Snapshot) int64 { return s.Transactions.OldestMillis / 1000 }),
 	gauge("polylog_transactional_ids", "Transactional ids that have not expired.", func(s *Snapshot) int64 { return s.Transactions.IDs }),
 	counter("polylog_quota_pauses_total", "Times that a quota paused a connection of any protocol.", func(s *Snapshot) int64 { return s.QuotaPauses }),
-}, slices.Concat(mqttRows, stompRows, memoryRows, linkRows, tierRows, tlsRows, nodeRows)...)
+}, slices.Concat(mqttRows, stompRows, memoryRows, linkRows, tierRows, tlsRows, nodeRows, alertRows)...)

@@ -2,6 +2,7 @@ package polylog
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
@@ -10,15 +11,22 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// ServeObjects answers /metrics/per-object with the objects that the caller may see. The parameter
-// vhost narrows them to one.
+// ServeObjects answers /metrics/per-object and /metrics/detailed with the objects that the caller
+// may see. The parameter vhost narrows them, and can be repeated.
 func ServeObjects(s *stats.Stats, caller httpcall.Caller, w http.ResponseWriter, r *http.Request) {
-	c := &call{s.Reader(&api.Call{Broker: s.Broker, Ctx: r.Context(), Caller: caller, Vhost: r.URL.Query().Get("vhost")})}
+	query, detailed := r.URL.Query(), r.URL.Path == "/metrics/detailed"
+	c, vhosts := &call{s.Reader(&api.Call{Broker: s.Broker, Ctx: r.Context(), Caller: caller})}, query["vhost"]
+	if len(vhosts) == 1 {
+		c.Vhost = vhosts[0]
+	}
 	o := &metrics.Objects{Node: s.Cluster.Node, Cluster: s.Cluster.Name}
 	leads, principals := s.Cluster.Self(false).Leads, map[string]*access.Principal{}
 	for _, p := range c.Visible() {
+		if len(vhosts) > 1 && !slices.Contains(vhosts, p.Vhost()) {
+			continue
+		}
 		principals[p.Vhost()] = p
-		if err := c.addObjects(o, p, leads); err != nil {
+		if err := c.addObjects(o, p, leads, leads && !detailed); err != nil {
 			api.WriteError(w, err)
 			return
 		}
@@ -28,13 +36,17 @@ func ServeObjects(s *stats.Stats, caller httpcall.Caller, w http.ResponseWriter,
 			o.Exchanges = append(o.Exchanges, count)
 		}
 	}
+	if detailed {
+		o.WriteDetailed(w, query["family"])
+		return
+	}
 	if leads {
 		c.addLinks(o)
 	}
 	o.Write(w)
 }
 
-func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads bool) error {
+func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads, withGroups bool) error {
 	all, err := c.QueuesOf(p)
 	if err != nil {
 		return err
@@ -51,7 +63,7 @@ func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads bool) e
 		}
 		o.Queues = append(o.Queues, q)
 	}
-	if !leads {
+	if !withGroups {
 		return nil
 	}
 	within := c.as(p)
