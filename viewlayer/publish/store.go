@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -46,7 +47,7 @@ func (c Choice) Always(error) Choice { return c }
 
 // Store checks the messages against their queues' limits and commits them in one transaction. It
 // does not clear g. Topics deleted meanwhile are skipped, unless Plan.Reroutes is set. Any error
-// other than logstore's UnknownOutcomeError, FailedError or ErrClosed means no message was stored.
+// other than logstore's UnknownOutcomeError or FailedError means that no message was stored.
 func (g *Gathering) Store(ctx context.Context, s *logstore.Store, p Plan) error {
 	// Wait for the fsync after releasing the admission locks, so that publishers can share it.
 	waitsAfter := g.limits.areSet() && p.Txn.Wait == logstore.Durable
@@ -60,8 +61,12 @@ func (g *Gathering) Store(ctx context.Context, s *logstore.Store, p Plan) error 
 	for errors.Is(err, errOutdated) {
 		err = g.attempt(ctx, s, &p)
 	}
-	if err == nil && waitsAfter {
-		_, err = s.Commit(context.WithoutCancel(ctx), logstore.Txn{Wait: logstore.Durable})
+	if err != nil || !waitsAfter {
+		return err
+	}
+	_, err = s.Commit(context.WithoutCancel(ctx), logstore.Txn{Wait: logstore.Durable})
+	if err != nil && !errtype.Is[*logstore.UnknownOutcomeError](err) && !errtype.Is[*logstore.FailedError](err) {
+		return &logstore.UnknownOutcomeError{Err: err} // the messages are stored, but may not be durable
 	}
 	return err
 }
