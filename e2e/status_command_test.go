@@ -70,3 +70,27 @@ func TestStatusReportsUnreachableNodes(t *testing.T) {
 	must(t, c.Nodes[1].Kill())
 	awaitOutput(t, first, "status -json", 1, `"health":"error"`, `"kind":"majority"`)
 }
+
+func TestQueuesAndConnectionsAreManagedByCommands(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{})
+	const create = `queue create jobs -type quorum -argument x-max-length=5 -argument x-single-active-consumer=true -argument x-team="7"`
+	for range 2 {
+		admin.LoginSays(t, b, create, 0, "declared queue jobs: 1 partition")
+	}
+	admin.LoginSays(t, b, "queue create jobs", 1, "inequivalent")
+	admin.LoginSays(t, b, "queue create other -argument max-length=5", 2, "begins with x-")
+	admin.LoginSays(t, b, "topic create events", 0)
+	admin.LoginSays(t, b, "queue create events", 0, "events stays a topic")
+	conn := client.DialAMQP(t, b)
+	client.PublishConfirmed(t, conn, "jobs", "one")
+	admin.LoginSays(t, b, "queue show jobs", 0, `{"x-max-length":5,"x-queue-type":"quorum","x-single-active-consumer":true,"x-team":"7"}`, "1 ready")
+	admin.LoginSays(t, b, "queue delete jobs", 0, "deleted queue jobs with 1 record")
+	admin.LoginSays(t, b, "queue show jobs", 1)
+
+	closed := conn.NotifyClose(make(chan *amqp.Error, 1))
+	admin.LoginSays(t, b, "connection close 127.0.0.1:1", 1, "there is no connection")
+	admin.LoginSays(t, b, "connection close -reason maintenance "+conn.LocalAddr().String(), 0, "closed the connection")
+	must(t, client.ExpectText(client.Arrival(t, closed).Reason, "maintenance"))
+}

@@ -37,9 +37,13 @@ func runCheck(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
 	repair := fs.Bool("repair", false, "discard corrupt data and report what was lost")
 	asJSON := fs.Bool("json", false, "print the result as JSON")
+	data := fs.String("data", "", "the data `DIR`, instead of the argument")
 	given, code, ok := env.parseMixed(fs, args)
 	if !ok {
 		return code
+	}
+	if *data != "" {
+		given = append(given, *data)
 	}
 	if len(given) != 1 {
 		return env.Misused("name one directory, got %d", len(given))

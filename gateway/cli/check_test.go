@@ -264,3 +264,13 @@ func TestARepairWithoutRoomNamesTheNextStep(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckTakesTheDirectoryAsAFlagToo(t *testing.T) {
+	dir := logDir(t)
+	for want, args := range map[int][]string{ExitOK: {"check", "-data", dir}, ExitUsage: {"check", "-data", dir, dir}} {
+		var out strings.Builder
+		if got := Run(t.Context(), Env{Stdout: &out, Stderr: &out}, args); got != want {
+			t.Errorf("%q exits with %d, want %d: %s", args, got, want, &out)
+		}
+	}
+}

@@ -32,6 +32,8 @@ type Command struct {
 	// Run does the work with the arguments behind the name, and returns the exit status. It returns
 	// soon after ctx ends.
 	Run func(ctx context.Context, env Env, args []string) int
+
+	heading string // of the group of commands that this one begins in the list
 }
 
 // Env holds a command's inputs and outputs, apart from its arguments.
@@ -109,12 +111,18 @@ func (env Env) printTable(w io.Writer, table []Command) {
 	if usage == "" {
 		usage = env.path + " COMMAND [ARGUMENTS]"
 	}
-	fmt.Fprintf(w, "usage: %s\n\n", usage)
+	fmt.Fprintf(w, "usage: %s\n", usage)
 	width := 0
 	for _, c := range table {
 		width = max(width, len(c.Name))
 	}
-	for _, c := range table {
+	for i, c := range table {
+		if i == 0 || c.heading != "" {
+			fmt.Fprintln(w)
+		}
+		if c.heading != "" {
+			fmt.Fprintln(w, c.heading+":")
+		}
 		fmt.Fprintf(w, "  %-*s  %s\n", width, c.Name, c.Summary)
 	}
 	fmt.Fprintf(w, "\nRun '%s COMMAND -h' for help with a command.\n", env.path)

@@ -113,11 +113,15 @@ func listExchanges(fs *flag.FlagSet) apiAction {
 }
 
 func connectionCommand() Command {
-	return apiGroup("connection", "list client connections", access.TagManagement, func() []apiCall {
+	return apiGroup("connection", "list and close client connections", access.TagManagement, func() []apiCall {
 		return []apiCall{{
 			name: "connection list", summary: "list client connections", define: listConnections,
 			about: "Lists the connections of all protocols on all reachable nodes. CLIENT is the AMQP connection name or\n" +
 				"the client ID. Users without the monitoring tag see only their own connections.",
+		}, {
+			name: "connection close", arguments: "PEER", summary: "close a client connection", define: closeConnection,
+			about: "Closes the connection from PEER, as 'connection list' shows it, on any node. Its unacknowledged messages\n" +
+				"are requeued. Only administrators can close the connections of other users.",
 		}}
 	})
 }
@@ -137,6 +141,10 @@ type listedConnection struct {
 	Client      string `json:"user_provided_name"`
 }
 
+func (c listedConnection) peer() string {
+	return net.JoinHostPort(c.PeerHost, strconv.Itoa(c.PeerPort))
+}
+
 func listConnections(fs *flag.FlagSet) apiAction {
 	vhost := vhostFilter(fs)
 	path := func(*apiRequest) string {
@@ -147,8 +155,7 @@ func listConnections(fs *flag.FlagSet) apiAction {
 	}
 	heading := []any{"VHOST", "PEER", "NODE", "USER", "PROTOCOL", "TLS", "STATE", "CHANNELS", "CLIENT"}
 	list := listing(fs, path, heading, func(c listedConnection) []any {
-		peer := net.JoinHostPort(c.PeerHost, strconv.Itoa(c.PeerPort))
-		return []any{word(c.Vhost), word(peer), word(c.Node), word(cmp.Or(c.User, "-")), c.Protocol, c.TLS, c.State, c.Channels, word(cmp.Or(c.Client, "-"))}
+		return []any{word(c.Vhost), word(c.peer()), word(c.Node), word(cmp.Or(c.User, "-")), c.Protocol, c.TLS, c.State, c.Channels, word(cmp.Or(c.Client, "-"))}
 	})
 	return func(r *apiRequest) error {
 		err := list(r)

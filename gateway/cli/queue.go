@@ -14,7 +14,7 @@ import (
 func queueCommand() Command {
 	return Command{
 		Name:    "queue",
-		Summary: "list and pause queues; inspect, redrive, replay and purge messages",
+		Summary: "manage queues; inspect, redrive, replay and purge messages",
 		Usage:   "polylog queue COMMAND [flags] [QUEUE]\n\n" + needsSecret,
 		Run: func(ctx context.Context, env Env, args []string) int {
 			return Dispatch(ctx, env, queueCommands(), args)
@@ -35,6 +35,13 @@ func queueCommands() []Command {
 			about: "Lists queues and streams, with counts for the whole cluster. DELAYED counts messages waiting for a retry.\n" +
 				"KAFKA LAG is the lag of the slowest consumer group. This command does not accept http.secret.",
 		}.command(),
+		asQueueCommand(showTopicCall, "show a queue's settings, bindings and consumers"),
+		apiCall{
+			name: "queue create", arguments: "QUEUE", summary: "declare a durable queue", define: createQueue,
+			about: "Declares a durable queue, or checks that it exists with the same arguments. A value that looks like an\n" +
+				"integer or a boolean is sent as one, unless it is in double quotes. This command does not accept http.secret.",
+		}.command(),
+		asQueueCommand(deleteTopicCall, "delete a queue and its messages"),
 		apiCall{
 			name: "queue peek", arguments: "QUEUE", summary: "show ready messages and their offsets", print: decoded(printPeeked),
 			about: "Shows the first ready messages without consuming them. This does not count as a delivery.",

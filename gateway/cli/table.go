@@ -1,39 +1,17 @@
 package cli
 
 // commands is the table of what polylog can do, in the order in which help lists it.
-func commands() []Command {
-	return []Command{
-		serveCommand(),
-		statusCommand(),
-		readyCommand(),
-		probeCommand(),
-		configCommand(),
-		certsCommand(),
-		topicCommand(),
-		groupCommand(),
-		queueCommand(),
-		exchangeCommand(),
-		connectionCommand(),
-		traceCommand(),
-		moveCommand(),
-		userCommand(),
-		vhostCommand(),
-		permissionCommand(),
-		policyCommand(),
-		linkCommand(),
-		schemaCommand(),
-		limitCommand(),
-		importsCommand(),
-		exportCommand(),
-		clusterCommand(),
-		diskCommand(),
-		checkCommand(),
-		backupCommand(),
-		restoreCommand(),
-		tierCommand(),
-		benchCommand(),
-		completionCommand(),
-		versionCommand(),
-		helpCommand(),
+func commands() (table []Command) {
+	group := func(heading string, members ...Command) {
+		members[0].heading = heading
+		table = append(table, members...)
 	}
+	group("Run a broker", serveCommand(), statusCommand(), readyCommand(), probeCommand(), configCommand(), clusterCommand())
+	group("Messages and clients", topicCommand(), groupCommand(), queueCommand(), exchangeCommand(), connectionCommand(),
+		traceCommand(), policyCommand(), schemaCommand())
+	group("Access", userCommand(), vhostCommand(), permissionCommand(), limitCommand(), certsCommand())
+	group("Migration", moveCommand(), linkCommand(), importsCommand(), exportCommand())
+	group("Storage and recovery", diskCommand(), checkCommand(), backupCommand(), restoreCommand(), tierCommand())
+	group("Other", benchCommand(), completionCommand(), versionCommand(), helpCommand())
+	return table
 }

@@ -26,6 +26,17 @@ func topicCommand() Command {
 	}
 }
 
+var showTopicCall = apiCall{
+	name: "topic show", arguments: "TOPIC", summary: "show a topic's settings and its AMQP, Kafka and MQTT consumers",
+	about: "Shows a topic's settings, bindings, queue depth, consumer lag, MQTT sessions and message outcomes.",
+	print: decoded(printShown),
+}
+
+var deleteTopicCall = apiCall{
+	name: "topic delete", arguments: "TOPIC", summary: "delete a topic and its messages",
+	about: "Deletes a topic or queue with its messages, bindings and committed offsets.", print: decoded(printDeleted),
+}
+
 func topicCommands() []Command {
 	argument := map[string]string{"argument": "a binding argument, as `NAME=TEXT`; may be repeated"}
 	return []Command{
@@ -34,11 +45,7 @@ func topicCommands() []Command {
 			summary: "list topics and queues", print: decoded(printTopics),
 			about: "Lists the topics and queues in a vhost, with the number of stored records.",
 		}.command(),
-		apiCall{
-			name: "topic show", arguments: "TOPIC", summary: "show a topic's settings and its AMQP, Kafka and MQTT consumers",
-			about: "Shows a topic's settings, bindings, queue depth, consumer lag, MQTT sessions and message outcomes.",
-			print: decoded(printShown),
-		}.command(),
+		showTopicCall.command(),
 		apiCall{
 			name: "topic create", arguments: "TOPIC [SETTING=VALUE]...", summary: "create a topic",
 			about: "Creates a topic as a Kafka client would. The default ack.policy is retain.",
@@ -63,10 +70,7 @@ func topicCommands() []Command {
 			name: "topic unbind", arguments: "TOPIC EXCHANGE [KEY]", summary: "remove a binding",
 			about: "Removes the binding with this key and these arguments.", flags: argument, print: printLine("unbound"),
 		}.command(),
-		apiCall{
-			name: "topic delete", arguments: "TOPIC", summary: "delete a topic and its messages",
-			about: "Deletes a topic or queue with its messages, bindings and committed offsets.", print: decoded(printDeleted),
-		}.command(),
+		deleteTopicCall.command(),
 		tailCall.command(),
 	}
 }
