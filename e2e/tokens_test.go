@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
@@ -38,7 +39,7 @@ func startGuarded(t *testing.T) guarded {
 	issuer := harness.LaunchIssuer()
 	t.Cleanup(issuer.Close)
 	env := append(issuer.Env(), "POLYLOG_USERS=[{name: alice, password: x}]", "POLYLOG_KAFKA_ANONYMOUS=none", "POLYLOG_MQTT_ANONYMOUS=none")
-	return guarded{harness.Start(t, harness.Options{TLS: true, Env: env}), issuer, t}
+	return guarded{harness.Start(t, harness.Options{TLS: true, STOMP: true, Env: env}), issuer, t}
 }
 
 // proof is a token, or else the user whose certificate is shown.
@@ -95,12 +96,18 @@ func (g guarded) produce(p proof, topic string) error {
 }
 
 func (g guarded) whoami(ctx context.Context, p proof) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+g.Broker.TLS.HTTP+"/api/whoami", nil)
+	return g.call(ctx, p, "GET /api/whoami", "")
+}
+
+// call sends "METHOD path" with a token.
+func (g guarded) call(ctx context.Context, p proof, request, body string) error {
+	method, path, _ := strings.Cut(request, " ")
+	req, err := http.NewRequestWithContext(ctx, method, "https://"+g.Broker.TLS.HTTP+path, strings.NewReader(body))
 	must(g.t, err)
 	req.Header.Set("Authorization", "Bearer "+p.token)
 	res, err := (&http.Transport{TLSClientConfig: g.tls(p), DisableKeepAlives: true}).RoundTrip(req)
 	must(g.t, err)
-	if res.Body.Close(); res.StatusCode != http.StatusOK {
+	if res.Body.Close(); res.StatusCode >= http.StatusMultipleChoices {
 		return errors.New(res.Status)
 	}
 	return nil
@@ -232,4 +239,57 @@ func TestAKafkaClientRenewsItsTokenWithoutReconnecting(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestAnOutageOfTheIssuerIsATemporaryFailure(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t)
+	p := proof{token: g.Token("service", harness.AllScopes+" polylog.tag:management", time.Hour)}
+	g.IsDown.Store(true)
+	must(t, g.Restart())
+	says := func(want string, err error) {
+		t.Helper()
+		must(t, client.ExpectText(fmt.Sprint(err), want))
+	}
+	_, err := g.amqp10(p)
+	says("0x4", err)
+	_, err = g.mqtt("tls://"+g.Broker.TLS.MQTT, p)
+	says("server Unavailable", err)
+	_, err = client.ConnectSTOMP(g.STOMP, "login:any", "passcode:"+p.token)
+	says("Service unavailable", err)
+	says("503", g.whoami(t.Context(), p))
+	says("503", g.call(t.Context(), p, "POST /topic/list", ""))
+	if err := g.produce(p, "t"); err == nil || errors.Is(err, sarama.ErrSASLAuthenticationFailed) {
+		t.Errorf("Kafka: %v", err)
+	}
+	conn, err := amqp.Dial("amqp://alice:x@" + g.AMQP) // this client hides the code of a failed login
+	must(t, err)
+	says("(541)", conn.UpdateSecret(p.token, "renewal"))
+
+	const problem = `polylog_problems_by_kind{kind="oauth-keys"}`
+	admin.AwaitMetric(t, problem, 1, g.Broker)
+	g.IsDown.Store(false)
+	must(t, g.produce(p, "t"))
+	admin.AwaitMetric(t, problem, 0, g.Broker)
+}
+
+func TestOnlyAnAdministratorsLinkOutlivesTheToken(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	issuer := harness.LaunchIssuer()
+	t.Cleanup(issuer.Close)
+	g := guarded{harness.Start(t, harness.Options{TLS: true, Env: issuer.Env()}), issuer, t}
+	conn := client.DialAMQP(t, g.Broker)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "target", nil)
+	for _, tag := range []string{"administrator", "policymaker"} {
+		client.Declare(t, ch, tag, nil)
+		p := proof{token: g.Token(tag, harness.AllScopes+" polylog.tag:"+tag, 10*time.Second)}
+		must(t, g.call(t.Context(), p, "PUT /api/parameters/shovel/%2F/"+tag,
+			`{"value": {"src-uri": "amqp://", "src-queue": "`+tag+`", "dest-uri": "amqp://", "dest-queue": "target"}}`))
+	}
+	admin.AwaitAPI(t, g.Broker, "polylog/links", "'oauth:policymaker' may make no links here any more: the token has expired")
+	client.PublishConfirmed(t, conn, "administrator", "late")
+	client.AwaitReady(t, ch, "target", 1)
+	admin.LoginSays(t, g.Broker, "link list", 0, "oauth:administrator")
 }

@@ -42,7 +42,7 @@ func (g *Gateway) callerOf(r *http.Request) (c httpcall.Caller, err error) {
 		return c, errors.New("the broker is starting")
 	}
 	switch c, err = httpcall.Login(g.views.logins, r); {
-	case err == nil || hasPassword || httpcall.IsRefused(err):
+	case err == nil || hasPassword || httpcall.IsRefused(err) || errors.Is(err, httpcall.ErrUndecided):
 		return c, err
 	case secret == "":
 		return c, httpcall.Refuse(http.StatusForbidden, "log in as a user, or set http.secret and restart the broker")

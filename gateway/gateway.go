@@ -20,6 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/admin"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/container"
+	"github.com/polylog-broker/polylog/gateway/internal/oauth"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
@@ -83,6 +84,7 @@ type Gateway struct {
 	httpLn    net.Listener
 	httpsLn   net.Listener
 	certs     *certificates
+	tokens    *oauth.Verifier // nil without oauth.issuer
 	admin     *admin.Server
 	stats     *stats.Stats
 	api       http.Handler

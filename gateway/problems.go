@@ -121,6 +121,7 @@ func (g *Gateway) problems() []stats.Problem {
 	g.findLogProblems(l)
 	g.findMemoryProblems(l)
 	g.findListenerProblems(l)
+	g.findIssuerProblems(l)
 	g.findBucketProblems(l)
 	if g.node == nil {
 		return l.all

@@ -75,6 +75,9 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 			task{"copying committed offsets to __consumer_offsets", theLeader, g.kafka.MirrorOffsets},
 			task{"ending anonymous access to Kafka", everyNode, g.closeKafkaWhenUsed()})
 	}
+	if g.tokens != nil {
+		all = append(all, task{"loading the keys for tokens", everyNode, g.refreshSigningKeys})
+	}
 	if g.mqtt != nil {
 		all = append(all, task{"publishing $SYS", everyNode, g.publishSystem})
 	}

@@ -1,14 +1,30 @@
 package gateway
 
 import (
-	"github.com/polylog-broker/polylog/gateway/auth"
+	"context"
+	"time"
+
 	"github.com/polylog-broker/polylog/gateway/internal/oauth"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
-// openTokens returns the verifier of tokens, or nil if none are accepted.
-func (g *Gateway) openTokens() (auth.Tokens, error) {
-	if g.plan.oauth.Issuer == "" {
-		return nil, nil
+// openTokens creates the verifier of tokens, if any are accepted.
+func (g *Gateway) openTokens() (err error) {
+	if g.plan.oauth.Issuer != "" {
+		g.tokens, err = oauth.New(g.plan.oauth, partLogger(g.log, "oauth"), g.now)
 	}
-	return oauth.New(g.plan.oauth, partLogger(g.log, "oauth"), g.now)
+	return err
+}
+
+func (g *Gateway) refreshSigningKeys(ctx context.Context) (time.Duration, error) {
+	return g.tokens.Refresh(ctx), nil
+}
+
+func (g *Gateway) findIssuerProblems(l *problemList) {
+	if g.tokens == nil {
+		return
+	}
+	if err := g.tokens.Failure(); err != nil {
+		l.report("oauth-keys", problem.Facts{Detail: err.Error()})
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -27,13 +28,20 @@ var issuerKey = sync.OnceValue(func() jose.JSONWebKey {
 
 // Issuer is an OAuth 2 issuer on the loopback. It serves its keys at /keys, and at /token a token
 // with AllScopes to any client id.
-type Issuer struct{ *httptest.Server }
+type Issuer struct {
+	*httptest.Server
+	IsDown atomic.Bool // /keys answers with 503
+}
 
 // LaunchIssuer starts an issuer. Close ends it.
 func LaunchIssuer() *Issuer {
 	mux := http.NewServeMux()
-	i := &Issuer{httptest.NewUnstartedServer(mux)}
+	i := &Issuer{Server: httptest.NewUnstartedServer(mux)}
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
+		if i.IsDown.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
 		key := issuerKey()
 		json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{key.Public()}}) // the client is gone
 	})

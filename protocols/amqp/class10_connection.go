@@ -1,7 +1,10 @@
 package amqp
 
 import (
+	"errors"
+
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // general acts on a method of channel 0.
@@ -31,6 +34,9 @@ func (c *connection) general(id wire.MethodID, args []byte) error {
 		}
 		if err := c.renew(string(m.NewSecret)); err != nil {
 			c.s.counts.loginsRefused.Add(1)
+			if errors.Is(err, access.ErrUndecided) {
+				return raise(wire.InternalError, "%v; try again", err)
+			}
 			return raise(wire.NotAllowed, "the new secret was refused: %v", err)
 		}
 		c.write(&wire.ConnectionUpdateSecretOk{})

@@ -29,6 +29,9 @@ func (c *connection) authenticate(mechanism string, response []byte) (err error)
 		return nil
 	}
 	c.s.counts.loginsRefused.Add(1)
+	if errors.Is(err, access.ErrUndecided) { // clients take 403 or a closed socket as final
+		return explainIf(raise(wire.InternalError, "%v; try again", access.ErrUndecided), wire.ConnectionStartOkID)
+	}
 	if !c.can.authFailure {
 		return errLogged
 	}
@@ -81,6 +84,8 @@ func (c *connection) enter(id access.Identity) (err error) {
 func (c *connection) renew(secret string) error {
 	id, err := c.checkPassword(c.identity.Name, secret, func() bool { return true })
 	switch {
+	case errors.Is(err, access.ErrUndecided):
+		return access.ErrUndecided
 	case err != nil:
 		return access.ErrCredentials // the log has the cause, which may tell about the issuer
 	case id.Name != c.identity.Name:

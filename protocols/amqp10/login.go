@@ -103,6 +103,8 @@ func (c *connection) renew(secret string) error {
 	client := access.Client{Remote: c.sock.RemoteAddr()}
 	id, err := c.srv.o.Logins.Password(c.identity.Name, secret, client)
 	switch {
+	case errors.Is(err, access.ErrUndecided):
+		return raise(wire.InternalError, "%v; try again", access.ErrUndecided)
 	case err != nil:
 		err = access.ErrCredentials // the log has the cause, which may tell about the issuer
 	case id.Name != c.identity.Name:

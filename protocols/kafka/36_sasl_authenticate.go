@@ -1,6 +1,12 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
 
 // SaslAuthenticate (36): v0 to v2. v1 tells the session's lifetime (KIP-368), v2 is flexible.
 
@@ -12,7 +18,9 @@ func (c *call) saslAuthenticate() {
 	l := &c.conn.login
 	if l.exchange == nil {
 		resp.ErrorCode, resp.ErrorMessage = codeIllegalSASLState, textOrNull("no SaslHandshake has begun a login")
-	} else if resp.SASLAuthBytes, l.failure = c.conn.step(req.SASLAuthBytes); l.failure != nil {
+	} else if resp.SASLAuthBytes, l.failure = c.conn.step(req.SASLAuthBytes); errors.Is(l.failure, access.ErrUndecided) {
+		c.conn.fail(l.failure) // clients take every error code as final, but retry after a disconnect
+	} else if l.failure != nil {
 		resp.ErrorCode, resp.ErrorMessage = codeSASLAuthenticationFailed, errorMessage(l.failure)
 	} else if l.exchange == nil {
 		if token := c.conn.principal().Identity().Token; token != nil {

@@ -92,6 +92,8 @@ func (c *connection) step(message []byte) (answer []byte, err error) {
 	switch logins := c.server.opts.Logins; {
 	case errors.As(err, new(*malformedError)):
 		logins.Table().LogRefusedLogin("", logins.Anonymous(c.client()).Host, err)
+	case errors.Is(err, access.ErrUndecided):
+		return nil, access.ErrUndecided
 	case err != nil:
 		err = errors.New("invalid credentials; the broker's log has the reason")
 	case id == nil:

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"crypto/rand"
+	"errors"
 	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
@@ -99,8 +100,13 @@ func (l tableLogins) scram(m access.Mechanism, c access.Client, user func(string
 	return l.logins.SCRAM(m, c, user)
 }
 
-// refusal tells the client nothing of the cause, which is in the log.
-func (tableLogins) refusal(error) error { return loggedError{errCredentials} }
+// refusal tells the client only whether to try again. The cause is in the log.
+func (tableLogins) refusal(err error) error {
+	if errors.Is(err, access.ErrUndecided) {
+		return loggedError{wire.Errorf(wire.ServerUnavailable, "%v; try again", access.ErrUndecided)}
+	}
+	return loggedError{errCredentials}
+}
 
 func (l tableLogins) enter(id access.Identity, vhost, clientID string) (*access.Principal, error) {
 	p, err := l.logins.Table().Enter(id, vhost, clientID)

@@ -1,6 +1,7 @@
 package stomp
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -144,13 +145,16 @@ func (c *connection) authenticate(login, passcode string) (id access.Identity, e
 		// RabbitMQ decodes escapes in CONNECT, and the specification does not. Clients follow either.
 		user, password := wire.Unescape(login), wire.Unescape(passcode)
 		id, err = o.Logins.Password(login, passcode, client)
-		if err != nil && (user != login || password != passcode) {
+		if err != nil && !errors.Is(err, access.ErrUndecided) && (user != login || password != passcode) {
 			id, err = o.Logins.Password(user, password, client)
 		}
 	case o.Anonymous(c.sock):
 		return o.Logins.Anonymous(client), nil
 	default:
 		return id, refuse(badConnect, "login and passcode are needed (see the broker's setting stomp.anonymous)")
+	}
+	if errors.Is(err, access.ErrUndecided) {
+		return id, &refusal{summary: "Service unavailable", detail: access.ErrUndecided.Error() + "; try again", isLogged: true}
 	}
 	if err != nil { // the log has the cause
 		return id, &refusal{summary: badConnect, detail: fmt.Sprintf("Access refused for user '%.255s'", login), isLogged: true}

@@ -17,6 +17,9 @@ var ErrNoLogin = Refuse(http.StatusUnauthorized, "a login is needed: a user's na
 // errLogin does not say whether the user exists, or may connect only from the broker's machine.
 var errLogin = Refuse(http.StatusUnauthorized, "the login was refused; the broker's log says why")
 
+// ErrUndecided answers a login that could not be checked.
+var ErrUndecided = Refuse(http.StatusServiceUnavailable, "%v; try again", access.ErrUndecided)
+
 // Caller is who has sent a request. The zero value stands for http.secret, and may do everything.
 type Caller struct {
 	Table    *access.Table
@@ -50,7 +53,9 @@ func Identify(logins access.Logins, r *http.Request) (c Caller, err error) {
 	} else {
 		return c, ErrNoLogin
 	}
-	if err != nil {
+	if errors.Is(err, access.ErrUndecided) {
+		return c, ErrUndecided
+	} else if err != nil {
 		return c, errLogin
 	}
 	c.Table = logins.Table()

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
@@ -92,6 +93,16 @@ func storing(c *api.Call, p policy.Parameter, s state) (do []logstore.Op) {
 	return append(do, logstore.Put(keyOf(statePrefix, p), raw))
 }
 
+// noExpiry replaces the expiry of an administrator's token. It is a date and not a flag, so that
+// older releases keep the link running too.
+var noExpiry = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// ExpiresWithToken reports whether the caller's links stop when its token expires. An
+// administrator's links do not, because an administrator could also create a permanent user.
+func ExpiresWithToken(c *api.Call) bool {
+	return c.Caller.Identity.Token != nil && !c.Table.HasTag(c.Caller.Identity, access.TagAdministrator)
+}
+
 func creatorOf(c *api.Call) *access.Identity {
 	if c.Caller.Table == nil {
 		return nil
@@ -99,6 +110,10 @@ func creatorOf(c *api.Call) *access.Identity {
 	id := c.Caller.Identity
 	if u, found := c.Table.User(id.Name); found && id.Token == nil {
 		id.Serial = u.Serial
+	}
+	if id.Token != nil && !ExpiresWithToken(c) {
+		id.Token = new(*id.Token)
+		id.Token.Expires = noExpiry
 	}
 	return &id
 }

@@ -1,6 +1,7 @@
 package oauth
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,11 +17,13 @@ import (
 
 const (
 	// loadPause is the least time between two loads, so that clients cannot flood the issuer.
-	loadPause = time.Minute
-	// firstPause replaces loadPause while there are no keys: the issuer may start after the broker.
-	firstPause = 2 * time.Second
+	loadPause = 2 * time.Second
+	// waitMax bounds a login's wait for keys. It is less than the time that clients have for a login.
+	waitMax = loadPause + fetchTimeout
 	// keysAge is after how long keys are loaded again, so that a withdrawn key stops working.
 	keysAge = 10 * time.Minute
+	// retryPause replaces keysAge after a failed load.
+	retryPause = 15 * time.Second
 )
 
 // keyring holds the issuer's public keys.
@@ -28,16 +31,16 @@ type keyring struct {
 	load func() ([]jose.JSONWebKey, error)
 	log  *slog.Logger
 
-	mu      sync.Mutex
-	keys    []jose.JSONWebKey
-	failed  bool          // the last load has failed
-	tried   time.Time     // when the last load began
-	loading chan struct{} // closed when that load has ended
+	mu       sync.Mutex
+	keys     []jose.JSONWebKey
+	failure  error         // of the last load
+	tried    time.Time     // when the last load began
+	pending  chan struct{} // closed when the requested load has ended; nil if none is requested
+	hasBegun bool          // the requested load no longer waits for loadPause
 }
 
 func openKeyring(s config.OAuth, log *slog.Logger) (_ *keyring, err error) {
-	k := &keyring{log: log, loading: make(chan struct{})}
-	close(k.loading)
+	k := &keyring{log: log}
 	if s.Keys == "" {
 		k.load, err = fetcher(s.JWKSURL, s.CA)
 		return k, err
@@ -47,64 +50,84 @@ func openKeyring(s config.OAuth, log *slog.Logger) (_ *keyring, err error) {
 	return k, err
 }
 
-// verify returns the payload of a token that one of the keys has signed. Only a token that the
-// known keys do not verify waits for a load.
-func (k *keyring) verify(signed *jose.JSONWebSignature, now time.Time) ([]byte, error) {
-	keys, _ := k.current(now, keysAge)
+// verify returns the payload of a token that one of the keys has signed. The issuer may have just
+// rotated its keys, so a token is rejected only after a successful load that began after the token
+// arrived. Without such a load, the error is access.ErrUndecided.
+func (k *keyring) verify(signed *jose.JSONWebSignature) ([]byte, error) {
+	keys, _ := k.current()
 	payload, err := verifyWith(keys, signed)
 	if err == nil {
 		return payload, nil
 	}
-	_, loading := k.current(now, loadPause)
-	<-loading
-	if latest, _ := k.current(now, keysAge); len(latest) > 0 && (len(keys) == 0 || &latest[0] != &keys[0]) {
-		return verifyWith(latest, signed)
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.failed { // the issuer may have a key that is not known here
-		return nil, fmt.Errorf("%w: %w", access.ErrUndecided, err)
-	}
-	return nil, err
-}
-
-// current returns the keys, and begins a load if the last one began longer ago than age.
-func (k *keyring) current(now time.Time, age time.Duration) ([]jose.JSONWebKey, <-chan struct{}) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if len(k.keys) == 0 {
-		age = firstPause
-	}
-	select {
-	case <-k.loading:
-		if now.Sub(k.tried).Abs() >= age {
-			k.tried, k.loading = now, make(chan struct{})
-			go k.reload(k.loading)
+	timeout := time.After(waitMax)
+	for isSecond := false; ; isSecond = true {
+		done, hasBegun := k.request()
+		select {
+		case <-done:
+		case <-timeout:
+			return nil, fmt.Errorf("%w: the issuer's keys did not arrive within %v", access.ErrUndecided, waitMax)
 		}
-	default:
+		keys, failure := k.current()
+		switch payload, err = verifyWith(keys, signed); {
+		case err != nil && failure != nil:
+			return nil, fmt.Errorf("%w: loading the issuer's keys: %w", access.ErrUndecided, failure)
+		case err == nil || !hasBegun || isSecond:
+			return payload, err
+		}
 	}
-	return k.keys, k.loading
 }
 
-func (k *keyring) reload(done chan<- struct{}) {
-	defer close(done)
+// current returns the known keys, and the error of the last load.
+func (k *keyring) current() ([]jose.JSONWebKey, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.keys, k.failure
+}
+
+// refresh loads the keys if they are old, or if the last load has failed.
+func (k *keyring) refresh(ctx context.Context) {
+	k.mu.Lock()
+	isDue := k.failure != nil || time.Since(k.tried) >= keysAge
+	k.mu.Unlock()
+	if isDue {
+		done, _ := k.request()
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// request asks for a load. Concurrent callers share one.
+func (k *keyring) request() (done <-chan struct{}, hasBegun bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.pending == nil {
+		k.pending = make(chan struct{})
+		time.AfterFunc(max(loadPause-time.Since(k.tried), 0), k.reload)
+	}
+	return k.pending, k.hasBegun
+}
+
+func (k *keyring) reload() {
+	k.mu.Lock()
+	k.tried, k.hasBegun = time.Now(), true
+	k.mu.Unlock()
 	keys, err := k.load()
 	if err != nil {
 		k.log.Warn("the issuer's keys could not be loaded; those that are known stay in use", "error", err)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.failed = err != nil
 	if err == nil {
 		k.keys = keys
 	}
+	close(k.pending)
+	k.failure, k.pending, k.hasBegun = err, nil, false
 }
 
 // verifyWith tries the keys that the token's header fits. A key without an id fits every id.
 func verifyWith(keys []jose.JSONWebKey, signed *jose.JSONWebSignature) ([]byte, error) {
-	if len(keys) == 0 {
-		return nil, errors.New("the issuer's keys could not be fetched from oauth.jwks_url")
-	}
 	header := signed.Signatures[0].Header
 	keys = slices.DeleteFunc(slices.Clone(keys), func(key jose.JSONWebKey) bool {
 		return key.KeyID != "" && header.KeyID != "" && key.KeyID != header.KeyID || key.Algorithm != "" && key.Algorithm != header.Algorithm

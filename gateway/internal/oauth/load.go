@@ -20,8 +20,7 @@ import (
 )
 
 const (
-	keySetMax = 1 << 20
-	// fetchTimeout is less than the time that clients have for a login.
+	keySetMax    = 1 << 20
 	fetchTimeout = 5 * time.Second
 	rsaBitsMin   = 2048
 )

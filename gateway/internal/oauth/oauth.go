@@ -7,6 +7,7 @@ package oauth
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -46,14 +47,25 @@ type Verifier struct {
 	now      func() time.Time
 }
 
-// New returns a verifier. It fails if a file is unusable, but not if the issuer is down: keys are
-// fetched for the first token.
+// New returns a verifier. It fails if a file is unusable, but not if the issuer is down.
 func New(settings config.OAuth, log *slog.Logger, now func() time.Time) (*Verifier, error) {
 	keys, err := openKeyring(settings, log)
 	if err != nil {
 		return nil, err
 	}
 	return &Verifier{settings, keys, now}, nil
+}
+
+// Refresh loads the keys if that is due, and returns the pause until the next call.
+func (v *Verifier) Refresh(ctx context.Context) time.Duration {
+	v.keys.refresh(ctx)
+	return retryPause
+}
+
+// Failure returns why the last load of the keys has failed, or nil.
+func (v *Verifier) Failure() error {
+	_, err := v.keys.current()
+	return err
 }
 
 // Verify returns the name in a token and what the token grants. No error quotes the token.
@@ -70,7 +82,7 @@ func (v *Verifier) Verify(token string) (name string, grants *access.Token, err 
 	} else if err != nil {
 		return "", nil, errors.New("the token is not a signed JWT")
 	}
-	payload, err := v.keys.verify(signed, v.now())
+	payload, err := v.keys.verify(signed)
 	if err != nil {
 		return "", nil, err
 	}

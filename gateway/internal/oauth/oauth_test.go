@@ -15,8 +15,10 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -87,6 +89,12 @@ func verifier(t testing.TB) *Verifier {
 	return v
 }
 
+// verifyAtOnce skips the pause between two loads.
+func verifyAtOnce(v *Verifier, token string) (string, *access.Token, error) {
+	v.keys.tried = time.Time{}
+	return v.Verify(token)
+}
+
 func TestScopesBecomeGrants(t *testing.T) {
 	t.Parallel()
 	name, got, err := verifier(t).Verify(tokenOf(t, "one", claims{"aud": []string{"other", "broker"}, "nbf": noon.Unix() + 30, "realm": claims{"roles": []any{
@@ -122,13 +130,13 @@ func TestBadTokensAreRefusedWithTheirCause(t *testing.T) {
 		"not valid yet":        tokenOf(t, "one", claims{"nbf": 1e300}),
 		"is not a name":        tokenOf(t, "one", claims{"sub": "a\nb"}),
 	} {
-		if _, _, err := v.Verify(token); err == nil || !strings.Contains(err.Error(), cause) {
+		if _, _, err := verifyAtOnce(v, token); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("got %v, want %s", err, cause)
 		}
 	}
 }
 
-func TestKeysAreFetchedSeldomAndKeptOnFailure(t *testing.T) {
+func TestKeysAreFetchedOnDemandAndKeptOnFailure(t *testing.T) {
 	t.Parallel()
 	var fetches atomic.Int64
 	var served atomic.Value
@@ -141,37 +149,65 @@ func TestKeysAreFetchedSeldomAndKeptOnFailure(t *testing.T) {
 		}
 	}))
 	defer issuer.Close()
-	now, ca := noon, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw})
-	v, err := open(config.OAuth{JWKSURL: issuer.URL, CA: fileOf(t, string(ca))}, &now)
+	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw})
+	v, err := open(config.OAuth{JWKSURL: issuer.URL, CA: fileOf(t, string(ca))}, &noon)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, step := range []struct {
-		after          time.Duration
 		served, signer string
 		accepted       bool
 		fetches        int64
 	}{
-		{0, "", "one", false, 1}, // The issuer is not up yet.
-		{0, "one", "one", false, 1},
-		{firstPause, "one", "one", true, 2},
-		{loadPause - 1, "two", "two", false, 2},
-		{1, "two", "two", true, 3},
-		{0, "two", "one", false, 3},
-		{loadPause, "", "three", false, 4},
-		{loadPause, "", "two", true, 4},
-		{keysAge, "three", "two", true, 5}, // Nobody waits for this fetch.
-		{0, "three", "two", false, 5},
+		{"", "one", false, 1}, // The issuer is not up yet.
+		{"one", "one", true, 2},
+		{"one", "one", true, 2},
+		{"two", "two", true, 3},
+		{"two", "one", false, 4},
+		{"", "three", false, 5},
+		{"", "two", true, 5},
 	} {
-		now = now.Add(step.after)
 		served.Store(step.served)
-		_, _, err := v.Verify(tokenOf(t, step.signer, nil))
-		<-v.keys.loading
-		issuerIsDown := i == 0 || i == 1 || i == 6
+		_, _, err := verifyAtOnce(v, tokenOf(t, step.signer, nil))
+		issuerIsDown := i == 0 || i == 5
 		if (err == nil) != step.accepted || errors.Is(err, access.ErrUndecided) != issuerIsDown || fetches.Load() != step.fetches {
 			t.Fatalf("step %d, %+v: %v after %d fetches", i, step, err, fetches.Load())
 		}
 	}
+}
+
+func TestARotationRefusesNobodyAndLoadsAreShared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v, served, loads := verifier(t), make(chan string), 0
+		v.keys.load = func() ([]jose.JSONWebKey, error) { loads++; return parseKeySet([]byte(keySetOf(<-served))) }
+		var all sync.WaitGroup
+		began := time.Now()
+		all.Go(func() { v.Refresh(t.Context()) })
+		synctest.Wait()
+		for range 20 {
+			all.Go(func() {
+				if _, _, err := v.Verify(tokenOf(t, "two", nil)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		synctest.Wait()
+		served <- "one" // this load began before the rotation
+		served <- "two"
+		all.Wait()
+		v.Refresh(t.Context())
+		if loads != 2 || time.Since(began) != loadPause {
+			t.Errorf("%d loads in %v", loads, time.Since(began))
+		}
+
+		time.Sleep(keysAge)
+		go func() { served <- "three" }()
+		v.Refresh(t.Context())
+		if _, _, err := v.Verify(tokenOf(t, "two", nil)); !errors.Is(err, access.ErrUndecided) {
+			t.Errorf("a withdrawn key, while the issuer hangs: %v", err)
+		}
+		served <- "three"
+	})
 }
 
 func TestKeyFilesAreReadOrRefused(t *testing.T) {
@@ -188,7 +224,6 @@ func TestKeyFilesAreReadOrRefused(t *testing.T) {
 		v, err := open(config.OAuth{Keys: fileOf(t, text)}, &noon)
 		if err == nil {
 			_, _, err = v.Verify(tokenOf(t, "one", nil))
-			<-v.keys.loading
 		}
 		if (err == nil) != (cause == "") || err != nil && !strings.Contains(err.Error(), cause) {
 			t.Errorf("%q: got %v, want %q", text, err, cause)
@@ -203,7 +238,7 @@ func FuzzToken(f *testing.F) {
 	f.Add(string(payload(claims{"exp": 1e300, "realm.roles": "broker.read:a/b/c broker.tag:x"})))
 	f.Add(keySetOf("one"))
 	f.Fuzz(func(t *testing.T, text string) {
-		if name, _, err := v.Verify(text); err == nil && name != "alice" {
+		if name, _, err := verifyAtOnce(v, text); err == nil && name != "alice" {
 			t.Errorf("a token that nobody signed names %q", name)
 		}
 		if name, grants, err := v.readClaims([]byte(text)); err == nil {

@@ -53,6 +53,11 @@ var kinds = []Kind{
 		Step: "Replace the certificate file. The broker reloads it without a restart.",
 	},
 	{
+		Name: "oauth-keys", Manual: "security.md#tokens",
+		Says: "The signing keys for tokens cannot be loaded: {detail}.",
+		Step: "Check the identity provider and the oauth settings. Known keys stay in use, and clients with other tokens are told to retry.",
+	},
+	{
 		Name: "bucket", Alert: "PolylogBucketFails", Manual: "tiered-storage.md",
 		Says: "Bucket requests are failing, objects are missing, the bucket has another owner, or direct writes have fallen back to the log.",
 		Step: "Run 'polylog tier status'.",

@@ -39,7 +39,7 @@ func (c *call) putLink(f *api.Fields) (any, error) {
 		return nil, err
 	}
 	c.LogChange("set the "+p.Component, p.Name)
-	if c.Caller.Identity.Token != nil {
+	if links.ExpiresWithToken(c.Call) {
 		warnings = append(warnings, "the link uses the permissions of a token, and stops forwarding when the token expires")
 	}
 	answer := api.Stored(created)
