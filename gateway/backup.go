@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/internal/audit"
 )
 
 const (
@@ -27,6 +29,7 @@ func (g *Gateway) serveBackup(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(StaleHeader, err.Error())
 	}
 	snapshot, err := g.store.Snapshot(r.Context())
+	g.trailOf(r, "http.secret").Record(audit.Event{Action: "backup"}, err) // an aborted download has data too
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return

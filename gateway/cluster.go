@@ -18,6 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -250,7 +251,9 @@ func (g *Gateway) clusterHandler() http.Handler {
 		fmt.Fprintf(w, "{\"seq\": %d, \"hash\": \"%016x\"}\n", seq, hash) // the client is gone
 	})
 	mux.HandleFunc("DELETE /cluster/{node}", func(w http.ResponseWriter, r *http.Request) {
+		trail := g.trailOf(r, "cluster.secret")
 		if !hasSecret(r, g.opts.Config.Cluster.Secret) {
+			trail.Add(audit.Event{Action: "login", Outcome: audit.Refused})
 			http.Error(w, "the cluster's secret (cluster.secret) is needed for this, as a bearer token", http.StatusUnauthorized)
 			return
 		}
@@ -262,7 +265,9 @@ func (g *Gateway) clusterHandler() http.Handler {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		if err := g.node.Remove(r.Context(), r.PathValue("node")); err != nil {
+		err = g.node.Remove(r.Context(), r.PathValue("node"))
+		trail.Record(audit.Event{Action: "node.remove", Object: r.PathValue("node")}, err)
+		if err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
 		}
 	})

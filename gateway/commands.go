@@ -28,7 +28,7 @@ func (g *Gateway) serveCommand(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path != "/topic/tail" && r.URL.Path != "/topic/trace" || !r.URL.Query().Has("next") {
 		g.log.Info("a command was called", zap.String("client", r.RemoteAddr), zap.String("user", caller.Name()), zap.String("call", r.URL.RequestURI()))
 	}
-	polylog.ServeCommand(g.stats, caller, w, r)
+	polylog.ServeCommand(g.stats, caller, w, r.WithContext(g.trailOf(r, caller.Name()).Attach(r.Context())))
 }
 
 // callerOf checks the secret or the login of a command.

@@ -29,7 +29,7 @@ func (g *Gateway) loadDefinitions(ctx, loops context.Context) error {
 	}
 	text, err := textfile.Read(file, definitions.FileMax)
 	if err == nil {
-		err = definitions.Load(ctx, g.stats.Broker, definitionsAuthor, text)
+		err = definitions.Load(g.asTask(ctx, definitionsAuthor), g.stats.Broker, definitionsAuthor, text)
 	}
 	if g.node != nil && errors.Is(err, definitions.ErrUnfinished) {
 		g.log.Warn("the definitions are imported as soon as the cluster can take them", zap.String("file", file), zap.Error(err))
@@ -49,7 +49,7 @@ func (g *Gateway) retryDefinitions(ctx context.Context, text []byte) {
 			return
 		case <-time.After(pause):
 		}
-		switch err := definitions.Load(ctx, g.stats.Broker, definitionsAuthor, text); {
+		switch err := definitions.Load(g.asTask(ctx, definitionsAuthor), g.stats.Broker, definitionsAuthor, text); {
 		case err == nil || ctx.Err() != nil:
 			return
 		case errors.Is(err, definitions.ErrUnfinished):

@@ -157,6 +157,7 @@ func (g *Gateway) Close() error {
 		ln.Close() // nothing is lost
 	}
 	g.releaseCertificates()
+	g.audit.Flush()
 	return err
 }
 

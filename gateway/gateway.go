@@ -24,6 +24,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -67,6 +68,8 @@ type Gateway struct {
 	plan *plan
 	log  *zap.Logger
 	now  func() time.Time
+
+	audit *audit.Log
 
 	store     *logstore.Store
 	node      *cluster.Node // nil: this node is alone
@@ -119,7 +122,7 @@ type front struct {
 // New opens the log, the views and the sockets. After it Run must be called, or Close.
 func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	g := &Gateway{opts: o, plan: newPlan(o.Config), log: o.Log, now: time.Now, began: time.Now(), stopLoops: func() {}}
-	g.all = &slots{}
+	g.all, g.audit = &slots{}, audit.NewLog(g.writeAudit)
 	g.log.Info("starting", zap.String("version", o.Version), zap.String("go", runtime.Version()), zap.Int("pid", os.Getpid()), zap.String("node", o.Config.Node),
 		zap.Any("set", o.Config.Set()))
 	for _, w := range o.Config.Warnings {
@@ -284,7 +287,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	if err := g.loadDefinitions(ctx, loops); err != nil {
 		return errors.Join(err, g.Close())
 	}
-	g.loops.Go(func() { g.stats.Links.Run(loops) })
+	g.loops.Go(func() { g.stats.Links.Run(g.asTask(loops, "links")) })
 	if g.settling.Load() {
 		g.loops.Go(func() { g.settle(loops) })
 	}

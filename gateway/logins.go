@@ -9,7 +9,7 @@ func (g *Gateway) openLogins() (*auth.Logins, error) {
 		return nil, err
 	}
 	logins, err := auth.Open(auth.Options{
-		Store: g.store, Config: g.opts.Config, Near: g.nearIf(g.plan.guess.guest), Now: g.now, Logger: partLogger(g.log, "access"),
+		Store: g.store, Config: g.opts.Config, Near: g.nearIf(g.plan.guess.guest), Now: g.now, Logger: partLogger(g.log, "access"), Audit: g.audit,
 	})
 	if err == nil && g.tokens != nil {
 		logins.Tokens = g.tokens

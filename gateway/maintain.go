@@ -82,6 +82,7 @@ func (g *Gateway) tickGroups(ctx context.Context) {
 
 // loop calls round until ctx ends, each time after as long as the round before said.
 func (g *Gateway) loop(ctx context.Context, name string, round round) {
+	ctx = g.asTask(ctx, name)
 	g.loops.Go(func() {
 		t := time.NewTimer(sweepMin)
 		defer t.Stop()

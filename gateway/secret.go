@@ -4,6 +4,8 @@ import (
 	"crypto/subtle"
 	"net/http"
 	"strings"
+
+	"github.com/polylog-broker/polylog/internal/audit"
 )
 
 // hasSecret reports whether the request's bearer token is the secret. No request has an empty one.
@@ -19,6 +21,7 @@ func (g *Gateway) guarded(serve http.HandlerFunc) http.HandlerFunc {
 		case secret == "":
 			http.Error(w, "backups are off: set http.secret and restart the broker", http.StatusForbidden)
 		case !hasSecret(r, secret):
+			g.trailOf(r, "http.secret").Add(audit.Event{Action: "login", Outcome: audit.Refused})
 			http.Error(w, "the broker's http.secret is needed for this, as a bearer token", http.StatusUnauthorized)
 		case !g.opened.Load():
 			http.Error(w, "the broker is starting", http.StatusServiceUnavailable)

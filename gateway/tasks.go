@@ -40,6 +40,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"measuring memory", everyNode, g.measureState()},
 		{"watching memory", everyNode, g.watchMemory()},
 		{"collecting incidents", everyNode, g.collectIncidents},
+		{"summarizing audit events", everyNode, g.flushAudit},
 		{"looking for problems", everyNode, g.survey},
 		{"sampling queues", everyNode, g.stats.SampleQueues},
 		{"sampling groups", everyNode, g.stats.SampleGroups},

@@ -75,6 +75,7 @@ var importRules = []importRule{
 	{"cluster/internal/natsd", nil},
 	{"cluster/internal/roster", []string{"logstore"}},
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
+	{"internal/audit", []string{"logstore"}},
 	{"internal/feed", []string{"logstore"}},
 	{"internal/keywatch", []string{"logstore"}},
 	{"internal/upgrade", []string{"logstore"}},
@@ -101,7 +102,7 @@ var importRules = []importRule{
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"internal/direct", "internal/errtype", "internal/feed", "internal/loglimit", "internal/racetest", "internal/turnstile", "internal/upgrade", "internal/keywatch"}
+var forViews = []string{"internal/audit", "internal/direct", "internal/errtype", "internal/feed", "internal/loglimit", "internal/racetest", "internal/turnstile", "internal/upgrade", "internal/keywatch"}
 
 // testImports lists the additional imports allowed in a directory's tests.
 var testImports = map[string][]string{

@@ -59,7 +59,7 @@ func (l *Logins) Table() *access.Table { return l.table }
 
 // Anonymous implements access.Logins.
 func (l *Logins) Anonymous(c access.Client) access.Identity {
-	return access.Identity{Name: access.AnonymousName, Anonymous: true, Host: hostOf(c)}
+	return access.Identity{Name: access.AnonymousName, Anonymous: true, Host: hostOf(c), Protocol: c.Protocol}
 }
 
 // hostOf returns the client's IP address, or "".
@@ -192,7 +192,7 @@ func (l *Logins) token(token string, c access.Client) (access.Identity, error) {
 	if err != nil {
 		return access.Identity{}, err
 	}
-	return access.Identity{Name: access.TokenPrefix + name, Host: hostOf(c), Token: grants}, nil
+	return access.Identity{Name: access.TokenPrefix + name, Host: hostOf(c), Protocol: c.Protocol, Token: grants}, nil
 }
 
 // Certificate implements access.Logins.
@@ -220,7 +220,7 @@ func (l *Logins) findUser(name string) (access.User, bool) {
 
 // admit returns the identity of a user who has proved it, if the user may come from that address.
 func (l *Logins) admit(name string, c access.Client) (access.Identity, error) {
-	id := access.Identity{Name: strings.Clone(name), Host: hostOf(c), LoopbackOnly: name == access.GuestName}
+	id := access.Identity{Name: strings.Clone(name), Host: hostOf(c), Protocol: c.Protocol, LoopbackOnly: name == access.GuestName}
 	if u, _ := l.table.User(name); u.Fixed {
 		id.LoopbackOnly = l.file.byName[name].LoopbackOnly
 	}
@@ -233,7 +233,7 @@ func (l *Logins) admit(name string, c access.Client) (access.Identity, error) {
 // logged writes a refusal to the log, and returns it.
 func (l *Logins) logged(name string, c access.Client, err error) error {
 	if err != nil {
-		l.table.LogRefusedLogin(name, hostOf(c), err)
+		l.table.LogRefusedIdentity(access.Identity{Name: name, Host: hostOf(c), Protocol: c.Protocol}, err)
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -20,6 +21,7 @@ type Options struct {
 	Near   func(remote net.Addr) bool // see Users.Near
 	Now    func() time.Time           // default time.Now
 	Logger *logging.Logger
+	Audit  *audit.Log // may be nil
 }
 
 // guestHash is that of the built-in guest. Its salt is fixed so that all nodes list the same user.
@@ -28,7 +30,7 @@ var guestHash = rabbitHash(sha256.New, []byte("salt"), config.GuestUser)
 // Open reads the users of the settings and of the log. The caller runs Table().Run.
 func Open(o Options) (*Logins, error) {
 	c := o.Config
-	table := access.Options{Store: o.Store, File: settingsFile(c), Vhosts: c.Vhosts, Now: o.Now, AfterFunc: time.AfterFunc, Logger: o.Logger}
+	table := access.Options{Store: o.Store, File: settingsFile(c), Vhosts: c.Vhosts, Now: o.Now, AfterFunc: time.AfterFunc, Logger: o.Logger, Audit: o.Audit}
 	if table.Now == nil {
 		table.Now = time.Now
 	}

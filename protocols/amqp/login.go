@@ -17,7 +17,7 @@ var errOtherName = errors.New("it belongs to another user")
 // authenticate checks the client's response to a mechanism, and sets the connection's identity.
 func (c *connection) authenticate(mechanism string, response []byte) (err error) {
 	if name := c.certificateName(); mechanism == external && name != "" {
-		c.identity, err = c.s.o.Logins.Certificate(name, access.Client{Remote: c.sock.RemoteAddr()})
+		c.identity, err = c.s.o.Logins.Certificate(name, access.Client{Protocol: "amqp", Remote: c.sock.RemoteAddr()})
 	} else {
 		user, password, unreadable := c.credentials(mechanism, response)
 		if unreadable != nil {
@@ -50,7 +50,7 @@ func (c *connection) certificateName() string {
 // checkPassword checks a password or a token, and logs a refusal.
 func (c *connection) checkPassword(user, password string, present func() bool) (access.Identity, error) {
 	if logins := c.s.o.Logins; logins != nil {
-		return logins.Password(user, password, access.Client{Remote: c.sock.RemoteAddr(), Present: present})
+		return logins.Password(user, password, access.Client{Protocol: "amqp", Remote: c.sock.RemoteAddr(), Present: present})
 	}
 	err := stream.Login(c.s.o.Auth, user, password, c.sock.RemoteAddr(), present)
 	if err != nil {

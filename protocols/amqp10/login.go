@@ -76,7 +76,7 @@ func (c *connection) loginAsGuest() (err error) {
 }
 
 func (c *connection) client() access.Client {
-	return access.Client{Remote: c.sock.RemoteAddr(), Present: c.isPresent}
+	return access.Client{Protocol: "amqp10", Remote: c.sock.RemoteAddr(), Present: c.isPresent}
 }
 
 func (c *connection) isPresent() bool {
@@ -100,7 +100,7 @@ func (c *connection) enter(id access.Identity) error {
 
 // renew replaces the connection's token or password. The new rights replace the former ones.
 func (c *connection) renew(secret string) error {
-	client := access.Client{Remote: c.sock.RemoteAddr()}
+	client := access.Client{Protocol: "amqp10", Remote: c.sock.RemoteAddr()}
 	id, err := c.srv.o.Logins.Password(c.identity.Name, secret, client)
 	switch {
 	case errors.Is(err, access.ErrUndecided):

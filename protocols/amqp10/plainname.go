@@ -143,6 +143,7 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 		if stored, err = names.CreateForMQTT(name); err != nil {
 			return asQueue, err
 		}
+		stored.Audit(c.Waits, "create", nil, nil)
 	}
 	mayUse := stored != nil && c.Rights().May(right, access.Topic(stored))
 

@@ -69,6 +69,7 @@ func (c *call) begin(flexible bool) *[]byte {
 
 // respond answers. The version of resp is set to that of the request.
 func (c *call) respond(resp kmsg.Response) {
+	c.audit(resp)
 	resp.SetVersion(c.version)
 	if millis := c.throttleMillis(); millis > 0 {
 		if r, can := resp.(kmsg.SetThrottleResponse); can {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/turnstile"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
@@ -79,8 +80,8 @@ type connection struct {
 	over  bool          // nothing is written any more
 }
 
-func newConnection(s *Server, nc net.Conn) *connection {
-	ctx, cancel := context.WithCancelCause(context.Background())
+func newConnection(s *Server, nc net.Conn) (c *connection) {
+	ctx, cancel := context.WithCancelCause(audit.AttachFunc(context.Background(), func() audit.Trail { return c.principal().Audit() }))
 	return &connection{
 		server: s, net: nc, remote: nc.RemoteAddr().String(), serial: rand.Uint64(), opened: s.opts.Now().UnixMilli(),
 		reviews: reviews{changed: make(chan struct{}, 1)},

@@ -95,7 +95,7 @@ func (c *connection) requireLogin(key int16) error {
 		id, err = o.Logins.Certificate(name, c.client())
 	} else if !o.Anonymous(c.net) {
 		err = errNeedsLogin
-		o.Logins.Table().LogRefusedLogin(id.Name, id.Host, err)
+		o.Logins.Table().LogRefusedIdentity(id, err)
 	}
 	if err == nil {
 		err = c.enter(id, vhost)
@@ -115,7 +115,7 @@ var (
 func (c *connection) enter(id access.Identity, vhost string) error {
 	table := c.server.opts.Logins.Table()
 	if c.principal() != nil && c.account != (account{vhost, id.Name}) {
-		table.LogRefusedLogin(id.Name, id.Host, errOtherUser)
+		table.LogRefusedIdentity(id, errOtherUser)
 		return errOtherUser
 	}
 	p, err := table.Enter(id, vhost, "")
@@ -143,7 +143,7 @@ func (c *connection) become(p *access.Principal) error {
 
 // client describes the connection to Logins.
 func (c *connection) client() access.Client {
-	return access.Client{Remote: c.net.RemoteAddr(), Present: c.isPresent}
+	return access.Client{Protocol: "kafka", Remote: c.net.RemoteAddr(), Present: c.isPresent}
 }
 
 // isPresent reports whether the client is still connected after its login has waited.

@@ -91,7 +91,9 @@ func (c *connection) step(message []byte) (answer []byte, err error) {
 	answer, id, vhost, err := c.login.exchange(message)
 	switch logins := c.server.opts.Logins; {
 	case errors.As(err, new(*malformedError)):
-		logins.Table().LogRefusedLogin("", logins.Anonymous(c.client()).Host, err)
+		unnamed := logins.Anonymous(c.client())
+		unnamed.Name = ""
+		logins.Table().LogRefusedIdentity(unnamed, err)
 	case errors.Is(err, access.ErrUndecided):
 		return nil, access.ErrUndecided
 	case err != nil:

@@ -75,7 +75,7 @@ func (c *connection) parseAccount(name string) account {
 }
 
 func (c *connection) asClient() access.Client {
-	return access.Client{Remote: c.conn.RemoteAddr(), Present: c.isPresent, SASLprep: true}
+	return access.Client{Protocol: "mqtt", Remote: c.conn.RemoteAddr(), Present: c.isPresent, SASLprep: true}
 }
 
 // tableLogins admits clients whose rights are in the table of permissions.

@@ -136,7 +136,7 @@ func (c *connection) authenticate(login, passcode string) (id access.Identity, e
 	o := &c.s.o
 	// The frame lies in the read buffer, and nothing of it is needed after the login.
 	peek := func() error { _, err := c.in.peek(); return err }
-	client := access.Client{Remote: c.sock.RemoteAddr(), Present: func() bool { return c.IsStillConnected(peek) }}
+	client := access.Client{Protocol: "stomp", Remote: c.sock.RemoteAddr(), Present: func() bool { return c.IsStillConnected(peek) }}
 	switch certified := access.CertificateName(c.sock); {
 	case certified != "" && passcode == "":
 		login = certified

@@ -202,7 +202,7 @@ func (f *confirmer) Reroute(o *outcome, m *message.Published, to *exchange.Route
 	err := f.s.o.Router.Route(f.vhost, m, to)
 	if q := o.From.queue; err == nil && q != nil && queueIn(to, q.declaration.Name) == nil {
 		// The message is stored even if its client has left.
-		if err = (*connection)(f).declareWithin(context.Background(), q.declaration); err == nil {
+		if err = (*connection)(f).declareWithin(context.WithoutCancel(f.Waits), q.declaration); err == nil {
 			err = f.s.o.Router.Route(f.vhost, m, to)
 		}
 	}

@@ -234,7 +234,7 @@ func (t *Table) AddACLs(ctx context.Context, by string, acls []ACL) error {
 			}
 			if key := a.key(); e.rows.byKey[key] == nil && e.values[key] == nil {
 				e.put(key, aclRow{ACL: a, Exact: t.opts.Store.AllHaveRevision(revision.ExactRights)})
-				e.say("added the ACL: %v", a)
+				e.say("acl.create", a.Vhost, a.Principal, "added the ACL: %v", a)
 			}
 		}
 		return nil
@@ -248,7 +248,7 @@ func (t *Table) DeleteACLs(ctx context.Context, by, vhost string, match func(ACL
 		deleted = e.rows.acls(vhost, match)
 		for _, a := range deleted {
 			e.remove(a.key())
-			e.say("deleted the ACL: %v", a)
+			e.say("acl.delete", a.Vhost, a.Principal, "deleted the ACL: %v", a)
 		}
 		return nil
 	})

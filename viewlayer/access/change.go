@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -20,7 +21,7 @@ type edit struct {
 	t      *Table
 	rows   *rows
 	values map[string][]byte // by key; nil removes the key
-	lines  []string          // for the log
+	events []audit.Event
 }
 
 // change commits what plan has collected, on the condition that the table has not changed since.
@@ -49,14 +50,18 @@ func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) e
 		if err := upgrade.Check(t.opts.Store, revision.StoredAccess, ErrNotUpgraded); err != nil {
 			return err
 		}
-		if _, err = t.opts.Store.Commit(ctx, e.txn(version)); errors.Is(err, logstore.ErrConflict) {
+		_, err = t.opts.Store.Commit(ctx, e.txn(version))
+		for _, event := range e.events {
+			audit.From(ctx).Record(event, err)
+		}
+		if errors.Is(err, logstore.ErrConflict) {
 			continue
 		} else if err != nil {
 			return err
 		}
 		t.Refresh()
-		for _, line := range e.lines {
-			t.log.Infof("%s %s", quote(by), line)
+		for _, event := range e.events {
+			t.log.Infof("%s %s", quote(by), event.Details["change"])
 		}
 		t.awaitOtherNodes(ctx, parseVersion(version)+1)
 		return nil
@@ -89,9 +94,10 @@ func (e *edit) txn(version []byte) logstore.Txn {
 func (e *edit) put(key string, row any) { e.values[key] = encode(row) }
 func (e *edit) remove(key string)       { e.values[key] = nil }
 
-// say adds a line to the log of the change, after the name of its author.
-func (e *edit) say(format string, args ...any) {
-	e.lines = append(e.lines, fmt.Sprintf(format, args...))
+// say describes a part of the change for the audit log, and for a line that begins with its author.
+func (e *edit) say(action, vhost, object, format string, args ...any) {
+	details := audit.Details{"change": fmt.Sprintf(format, args...)}
+	e.events = append(e.events, audit.Event{Vhost: vhost, Action: action, Object: object, Details: details})
 }
 
 func encode(row any) []byte {

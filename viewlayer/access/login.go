@@ -24,6 +24,8 @@ type Identity struct {
 	Serial uint64 `json:"serial,omitempty"`
 	// LoopbackOnly is set for a user who may log in from the broker's machine only.
 	LoopbackOnly bool `json:"-"`
+	// Protocol is that of the Client that has logged in.
+	Protocol string `json:"-"`
 }
 
 // Token holds what a verified token grants.
@@ -56,6 +58,8 @@ type Client struct {
 	// SASLprep says that the client prepares its password for SCRAM (RFC 4013), as MQTT's do and
 	// Kafka's do not. It matters only for clear passwords of the settings file.
 	SASLprep bool
+	// Protocol names the client's protocol in the audit log.
+	Protocol string
 }
 
 // Logins checks proofs of identity. gateway/auth implements it, once for each process. A refusal

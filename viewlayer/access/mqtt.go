@@ -40,7 +40,7 @@ func (p *Principal) refuseMQTT(right Right, name string) error {
 	r := Exchange(MQTTExchange)
 	p.table.refusals.log(p.table, "%s (client %s) is refused %v with the MQTT topic %s on %v in vhost %s",
 		quote(p.id.Name), quote(p.clientID), right, quote(name), r, quote(p.vhost))
-	return &RefusedError{User: p.id.Name, Vhost: p.vhost, Right: right, Resource: r, Key: &name}
+	return p.audited(&RefusedError{User: p.id.Name, Vhost: p.vhost, Right: right, Resource: r, Key: &name})
 }
 
 // AllowMQTTPublish checks the MQTT topic of a publish or a will. The topic of the log that stores
@@ -106,7 +106,7 @@ func (p *Principal) AllowUseByMQTT(right Right, t *topic.Topic) error {
 	e := p.refusal(right, Topic(t))
 	p.table.refusals.log(p.table, "%s (client %s) is refused %v on %v in vhost %s; with the setting %s=true, MQTT would not need that right%s",
 		quote(p.id.Name), quote(p.clientID), right, Topic(t), quote(p.vhost), topic.ConfigMQTT, e.tail())
-	return e
+	return p.audited(e)
 }
 
 // AllowCreationByMQTT checks a publish whose topic of the log does not exist yet. A device needs no

@@ -151,7 +151,7 @@ func (t *Table) SetMQTTACL(ctx context.Context, by, vhost string, acl MQTTACL) e
 		for principal := range stale {
 			e.remove(rowKey(mqttPrefix, principal, vhost))
 		}
-		e.say("replaced the MQTT rules of vhost %s: those of %d principals are new or changed, those of %d are removed",
+		e.say("mqtt-rules.set", vhost, "", "replaced the MQTT rules of vhost %s: those of %d principals are new or changed, those of %d are removed",
 			quote(vhost), len(e.values)-len(stale), len(stale))
 		return nil
 	})

@@ -165,7 +165,7 @@ func (e *edit) setPermission(p Permission) (created bool, err error) {
 	}
 	e.replaceGuest(p.User)
 	e.put(rowKey(permissionPrefix, p.User, p.Vhost), p)
-	e.say("set the permission of %s in vhost %s: configure %q, write %q, read %q",
+	e.say("permission.set", p.Vhost, p.User, "set the permission of %s in vhost %s: configure %q, write %q, read %q",
 		quote(p.User), quote(p.Vhost), p.Configure, p.Write, p.Read)
 	return old == nil, nil
 }
@@ -182,7 +182,7 @@ func (t *Table) DeletePermission(ctx context.Context, by, user, vhost string) er
 		e.replaceGuest(user)
 		e.remove(rowKey(permissionPrefix, user, vhost))
 		e.keepExempt(holder{user, vhost})
-		e.say("deleted the permission of %s in vhost %s", quote(user), quote(vhost))
+		e.say("permission.delete", vhost, user, "deleted the permission of %s in vhost %s", quote(user), quote(vhost))
 		return nil
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -30,6 +31,9 @@ func (t *Table) Enter(id Identity, vhost, clientID string) (*Principal, error) {
 	if err != nil && t.CatchUp(context.Background()) {
 		p = t.Resume(t.withSerial(id), vhost, clientID)
 		err = p.Err()
+	}
+	if err != nil || id.Protocol != audit.HTTP { // an HTTP request logs in before it names a vhost
+		t.auditLogin(id, vhost, err)
 	}
 	if err != nil {
 		t.refusals.log(t, "%s is refused the vhost %s: %s", quote(id.Name), quote(vhost), quote(err.Error()))
@@ -75,6 +79,7 @@ func (t *Table) AllowTag(id Identity, tag string) error {
 		return nil
 	}
 	t.refusals.log(t, "%s is refused what needs the tag %s", quote(id.Name), tag)
+	t.Audit(id).Add(audit.Event{Action: "access.tag", Object: tag, Outcome: audit.Refused})
 	return &TagError{id.Name, tag}
 }
 
@@ -179,7 +184,7 @@ func (p *Principal) Allow(rights Right, r Resource) error {
 func (p *Principal) refuse(missing Right, r Resource) error {
 	e := p.refusal(missing, r)
 	p.table.refusals.log(p.table, "%s is refused %v on %v in vhost %s%s", quote(p.id.Name), missing, r, quote(p.vhost), e.tail())
-	return e
+	return p.audited(e)
 }
 
 // Denies reports whether an ACL denies one of the rights, as opposed to no row allowing it.
@@ -201,7 +206,7 @@ func (p *Principal) AllowKey(right Right, exchange, key string) error {
 	r := Exchange(strings.Clone(exchange))
 	p.table.refusals.log(p.table, "%s is refused %v with the key %s on %v in vhost %s",
 		quote(p.id.Name), right, quote(key), r, quote(p.vhost))
-	return &RefusedError{User: p.id.Name, Vhost: p.vhost, Right: right, Resource: r, Key: new(strings.Clone(key))}
+	return p.audited(&RefusedError{User: p.id.Name, Vhost: p.vhost, Right: right, Resource: r, Key: new(strings.Clone(key))})
 }
 
 // IsUnrestricted reports whether the principal may use every topic, exchange and key of its vhost,

@@ -68,7 +68,13 @@ func (l *refusalLog) log(t *Table, format string, args ...any) {
 
 // LogRefusedLogin logs a failed login, within the same bounded rate as other refusals.
 func (t *Table) LogRefusedLogin(name, host string, reason error) {
-	t.refusals.log(t, "the login of %s from %s is refused: %s", quote(name), quote(host), quote(reason.Error()))
+	t.LogRefusedIdentity(Identity{Name: name, Host: host}, reason)
+}
+
+// LogRefusedIdentity is LogRefusedLogin for the identity that a client has claimed.
+func (t *Table) LogRefusedIdentity(id Identity, reason error) {
+	t.auditLogin(id, "", reason)
+	t.refusals.log(t, "the login of %s from %s is refused: %s", quote(id.Name), quote(id.Host), quote(reason.Error()))
 }
 
 // Refusals returns how many logins and operations this node has refused.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -28,6 +29,7 @@ type Options struct {
 	Now       func() time.Time
 	AfterFunc func(time.Duration, func()) *time.Timer
 	Logger    *logging.Logger
+	Audit     *audit.Log // may be nil
 }
 
 // stripes is the number of generations. Principals share one by the hash of their name, so that a

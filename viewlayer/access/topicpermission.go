@@ -82,7 +82,7 @@ func (t *Table) SetTopicPermission(ctx context.Context, by string, p TopicPermis
 		old := e.rows.of(p.User, p.Vhost).topics[p.Exchange]
 		if created = old == nil; created || *old != p {
 			e.put(p.key(), p)
-			e.say("set the topic permission of %s on exchange %s in vhost %s: write %q, read %q",
+			e.say("permission.set", p.Vhost, p.User, "set the topic permission of %s on exchange %s in vhost %s: write %q, read %q",
 				quote(p.User), quote(p.Exchange), quote(p.Vhost), p.Write, p.Read)
 		}
 		return nil
@@ -98,7 +98,7 @@ func (t *Table) DeleteTopicPermissions(ctx context.Context, by, user, vhost, exc
 		for _, name := range sortedKeys(topics) {
 			if exchange == "" || exchange == name {
 				e.remove(topics[name].key())
-				e.say("deleted the topic permission of %s on exchange %s in vhost %s", quote(user), quote(name), quote(vhost))
+				e.say("permission.delete", vhost, user, "deleted the topic permission of %s on exchange %s in vhost %s", quote(user), quote(name), quote(vhost))
 			}
 		}
 		if len(e.values) == 0 {

@@ -160,11 +160,11 @@ func (e *edit) setUser(name string, change func(u *User, exists bool) error) (cr
 	e.put(userPrefix+name, u)
 	switch {
 	case old == nil:
-		e.say("created the user %s with the tags %q", quote(name), u.Tags)
+		e.say("user.create", "", name, "created the user %s with the tags %q", quote(name), u.Tags)
 	case old.Hash != u.Hash || !bytes.Equal(encode(old.Verifiers), encode(u.Verifiers)):
-		e.say("changed the password of the user %s, who has the tags %q", quote(name), u.Tags)
+		e.say("user.password", "", name, "changed the password of the user %s, who has the tags %q", quote(name), u.Tags)
 	default:
-		e.say("gave the user %s the tags %q", quote(name), u.Tags)
+		e.say("user.configure", "", name, "gave the user %s the tags %q", quote(name), u.Tags)
 	}
 	return old == nil, nil
 }
@@ -202,7 +202,7 @@ func (t *Table) DeleteUser(ctx context.Context, by, name string) error {
 		for _, g := range e.rows.held[name] {
 			e.removeGrants(g, func(row grant) bool { a, isACL := row.(*aclRow); return !isACL || a.OfUser })
 		}
-		e.say("deleted the user %s", quote(name))
+		e.say("user.delete", "", name, "deleted the user %s", quote(name))
 		return nil
 	})
 }

@@ -107,13 +107,13 @@ func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool,
 		}
 		e.put(vhostPrefix+v.Name, v)
 		if found {
-			e.say("changed the vhost %s", quote(v.Name))
+			e.say("vhost.configure", v.Name, v.Name, "changed the vhost %s", quote(v.Name))
 			return nil
 		}
 		if author := t.user(e.rows, by); author != nil && author.raw != nil {
 			e.put(rowKey(permissionPrefix, by, v.Name), everything(by, v.Name))
 		}
-		e.say("created the vhost %s", quote(v.Name))
+		e.say("vhost.create", v.Name, v.Name, "created the vhost %s", quote(v.Name))
 		return nil
 	})
 	return created, err
@@ -143,7 +143,7 @@ func (t *Table) ProtectVhost(ctx context.Context, by, name string, protected boo
 		}
 		v.Protected = protected
 		e.put(vhostPrefix+name, v)
-		e.say("set the protection of the vhost %s from deletion to %t", quote(name), protected)
+		e.say("vhost.configure", name, name, "set the protection of the vhost %s from deletion to %t", quote(name), protected)
 		return nil
 	})
 }
@@ -167,7 +167,7 @@ func (t *Table) deleteVhost(ctx context.Context, by, name string, orUnserved boo
 		}
 		e.put(vhostPrefix+name, Vhost{Deleting: true})
 		e.removeGrantsIn(name)
-		e.say("deleted the vhost %s", quote(name))
+		e.say("vhost.delete", name, name, "deleted the vhost %s", quote(name))
 		return nil
 	})
 }

@@ -65,7 +65,7 @@ func (t *Table) AddWriteRight(ctx context.Context, by string, w WriteRight) (cre
 		}
 		if created = e.rows.byKey[a.key()] == nil; created {
 			e.put(a.key(), aclRow{ACL: a, Exact: t.opts.Store.AllHaveRevision(revision.ExactRights), OfUser: true})
-			e.say("allowed %s to write to %s in vhost %s", quote(w.User), quote(w.Queue), quote(w.Vhost))
+			e.say("permission.set", w.Vhost, w.User, "allowed %s to write to %s in vhost %s", quote(w.User), quote(w.Queue), quote(w.Vhost))
 		}
 		return nil
 	})
@@ -80,7 +80,7 @@ func (t *Table) DeleteWriteRight(ctx context.Context, by string, w WriteRight) e
 			return &NotFoundError{"write right on", w.Queue}
 		}
 		e.remove(a.key())
-		e.say("took the right of %s to write to %s in vhost %s away", quote(w.User), quote(w.Queue), quote(w.Vhost))
+		e.say("permission.delete", w.Vhost, w.User, "took the right of %s to write to %s in vhost %s away", quote(w.User), quote(w.Queue), quote(w.Vhost))
 		return nil
 	})
 }

@@ -55,10 +55,11 @@ func (r *Router) Bind(ctx context.Context, b Binding) error {
 		if err != nil {
 			return err
 		}
-		return r.commit(ctx, logstore.Txn{
+		err = r.commit(ctx, logstore.Txn{
 			If: append(endsExist, logstore.KeyAbsent(key)),
 			Do: []logstore.Op{logstore.Put(key, raw), r.restamp(stampPrefix + source.id)},
 		})
+		return r.auditBinding(ctx, "bind", &b, err)
 	})
 }
 
@@ -115,7 +116,7 @@ func (r *Router) Unbind(ctx context.Context, b Binding) error {
 		if _, exists := r.store.Get(key); !exists {
 			return nil
 		}
-		return r.removeBindings(ctx, []string{key})
+		return r.auditBinding(ctx, "unbind", &b, r.removeBindings(ctx, []string{key}))
 	})
 }
 

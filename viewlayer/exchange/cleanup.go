@@ -26,6 +26,7 @@ func (r *Router) delete(ctx context.Context, x *exchange, only ...logstore.Condi
 		Do:        []logstore.Op{logstore.Remove(x.key()), logstore.Remove(stampPrefix + x.id)},
 		MakesRoom: true,
 	})
+	x.audit(ctx, "delete", nil, err)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -16,7 +17,8 @@ import (
 
 // Declare creates an exchange, or checks that it exists with the same properties. Errors:
 // *ReservedError, *TypeError, *ArgumentError, *InequivalentError, or the store's.
-func (r *Router) Declare(ctx context.Context, d Declaration) error {
+func (r *Router) Declare(ctx context.Context, d Declaration) (err error) {
+	defer audit.OnError(ctx, "exchange.create", d.Namespace, d.Name, &err)
 	if d.Name == "" {
 		return &ReservedError{}
 	}
@@ -33,7 +35,9 @@ func (r *Router) Declare(ctx context.Context, d Declaration) error {
 		case strings.HasPrefix(d.Name, reservedPrefix):
 			return &ReservedError{d.Name}
 		}
-		return r.create(ctx, &d)
+		err = r.create(ctx, &d)
+		d.audit(ctx, "create", audit.Details{"type": d.Type}, err)
+		return err
 	})
 }
 
@@ -50,7 +54,8 @@ func (r *Router) Check(ctx context.Context, namespace, name string) error {
 
 // Delete deletes an exchange with the bindings from and to it. An exchange that does not exist is
 // no error. Errors: *ReservedError, *InUseError, or the store's.
-func (r *Router) Delete(ctx context.Context, namespace, name string, ifUnused bool) error {
+func (r *Router) Delete(ctx context.Context, namespace, name string, ifUnused bool) (err error) {
+	defer audit.OnError(ctx, "exchange.delete", namespace, name, &err)
 	if name == "" || strings.HasPrefix(name, reservedPrefix) {
 		return &ReservedError{name}
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -62,7 +63,10 @@ func (t *Table) SetParameterWith(ctx context.Context, p Parameter, with ...logst
 	if err := t.store.Memory().AdmitState(len(p.key()) + len(p.Value)); err != nil {
 		return false, err
 	}
-	return old == nil, t.put(ctx, p.key(), p.Value, with...)
+	err = t.put(ctx, p.key(), p.Value, with...)
+	details := audit.Details{"component": p.Component} // the value may hold passwords
+	audit.From(ctx).Record(audit.Event{Vhost: p.Vhost, Action: "parameter.set", Object: p.Name, Details: details}, err)
+	return old == nil, err
 }
 
 // DeleteParameter removes a parameter, durably. The error is ErrNotFound or the store's.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -153,7 +154,10 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 			return false, err
 		}
 	}
-	return !exists, t.change(ctx, &p, logstore.Put(key, value))
+	err = t.change(ctx, &p, logstore.Put(key, value))
+	details := audit.Details{"pattern": p.Pattern, "operator": p.Operator}
+	audit.From(ctx).Record(audit.Event{Vhost: p.Vhost, Action: "policy.set", Object: p.Name, Details: details}, err)
+	return !exists, err
 }
 
 // Delete deletes the policy of this vhost, kind and name, and takes its settings away. The error is

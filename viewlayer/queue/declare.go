@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -37,7 +38,10 @@ type Status struct {
 // arguments. The error is a *topic.UnknownError (passive), *LockedError, *InequivalentError,
 // *ArgumentError, *LimitError, *InternalError, *topic.NameError (also for reserved names), or the
 // store's.
-func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
+func (v *View) Declare(ctx context.Context, d Declaration) (_ Status, failure error) {
+	if !d.Passive {
+		defer audit.OnError(ctx, "queue.create", d.Namespace, d.Name, &failure)
+	}
 	asSent := d
 	d, err := v.withDefaultType(d)
 	if err == nil {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -19,7 +20,8 @@ const arrivalsMax = 3
 // Delete deletes a queue and returns how many messages waited in it; a queue that is not there is
 // no error. The error matches *InUseError or *NotEmptyError if the queue should be deleted only
 // when unused or empty, and is not. Others are a *LockedError, an *InternalError or the store's.
-func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnused, ifEmpty bool) (int64, error) {
+func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnused, ifEmpty bool) (_ int64, err error) {
+	defer audit.OnError(ctx, "queue.delete", namespace, name, &err)
 	for arrivals := 0; ; {
 		if ifUnused || ifEmpty { // what other nodes have confirmed counts
 			if err := v.awaitLatest(ctx); err != nil {

@@ -34,6 +34,7 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 // PurgeAll deletes the messages that no consumer holds, and counts them, also after an error. The
 // error matches *InUseError if messages lie behind a Kafka transaction that stays open.
 func (q *Queue) PurgeAll(ctx context.Context) (p Purged, err error) {
+	defer func() { q.t.Audit(ctx, "purge", map[string]any{"messages": p.Waiting}, err) }()
 	if err := q.preparePurge(ctx); err != nil {
 		return p, err
 	}

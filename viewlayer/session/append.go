@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -217,7 +218,7 @@ func (a *appender) findHome(name []byte) (*topic.Topic, error) {
 	t, err := a.v.topics.FindBytes(a.namespace, name)
 	if errtype.Is[*topic.UnknownError](err) {
 		if err = allowPut(a.principal, nil, name); err == nil {
-			t, err = a.v.findOrCreate(a.namespace, name) // somebody else may create it first
+			t, err = a.v.findOrCreateWithin(a.principal.Audit().Attach(a.v.ctx), a.namespace, name) // somebody else may create it first
 		}
 	}
 	if err != nil {
@@ -227,6 +228,10 @@ func (a *appender) findHome(name []byte) (*topic.Topic, error) {
 }
 
 func (v *View) findOrCreate(namespace string, name []byte) (*topic.Topic, error) {
+	return v.findOrCreateWithin(v.ctx, namespace, name)
+}
+
+func (v *View) findOrCreateWithin(ctx context.Context, namespace string, name []byte) (*topic.Topic, error) {
 	t, err := v.topics.FindBytes(namespace, name)
 	if !errtype.Is[*topic.UnknownError](err) {
 		return t, err
@@ -235,7 +240,7 @@ func (v *View) findOrCreate(namespace string, name []byte) (*topic.Topic, error)
 	if string(name) == message.BridgeTopic {
 		implicit = topic.Explicit
 	}
-	t, err = v.topics.Create(v.ctx, topic.Spec{
+	t, err = v.topics.Create(ctx, topic.Spec{
 		Namespace: namespace, Name: string(name), Partitions: v.opts.Limits.Partitions,
 		AckPolicy: topic.Retain, Durable: true, Implicit: implicit,
 	})

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -67,5 +68,11 @@ func (s *Session) allowTakeover(old *stored) (discard bool, _ error) {
 	case owner.Name() == s.principal.Name():
 		return false, nil
 	}
-	return false, s.principal.Allow(access.Delete, resourceOf(s.id.client()))
+	if err := s.principal.Allow(access.Delete, resourceOf(s.id.client())); err != nil {
+		return false, err
+	}
+	s.principal.Audit().Record(audit.Event{
+		Vhost: s.id.namespace(), Action: "session.takeover", Object: s.id.client(), Details: audit.Details{"owner": owner.Name()}, Mode: audit.Folded,
+	}, nil)
+	return false, nil
 }

@@ -70,6 +70,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 		return nil, err
 	}
 	res, err := c.store.Commit(ctx, txn)
+	adopted.Audit(ctx, "adopt", s.auditDetails(), err)
 	if err != nil {
 		return nil, fmt.Errorf("adopting topic '%s': %w", t.Name, err)
 	}

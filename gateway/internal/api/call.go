@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
@@ -134,6 +135,9 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 	if err != nil {
 		return err
 	}
+	c.Ctx = c.Caller.Audit().Attach(c.Ctx)
+	record := sync.OnceFunc(func() { c.audit(rt, err) })
+	defer record()
 	if !rt.Local { // a script may have made its last call through another node
 		if c.IsStale, err = c.CatchUp(w, c.Request); err != nil {
 			return err
@@ -162,6 +166,7 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 	}
 	wasOpen := rt.Method != http.MethodGet && c.IsKafkaOpen != nil && c.IsKafkaOpen()
 	answer, err := rt.Serve(c)
+	record() // a slow or failed response must not delay or change the event
 	if wasOpen && !c.IsKafkaOpen() {
 		w.Header().Set(WarningHeader, KafkaClosed)
 	}
@@ -172,8 +177,9 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 }
 
 // Command runs a route for a caller that has sent the values of its wildcards as parameters.
-func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route, path map[string]string, p *httpcall.Parameters) (any, error) {
+func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route, path map[string]string, p *httpcall.Parameters) (_ any, err error) {
 	c := &Call{Broker: b, Ctx: ctx, Caller: caller, Parameters: p, Path: path, Vhost: path["vhost"]}
+	defer func() { c.audit(rt, err) }()
 	if err := p.Err(); err != nil {
 		return nil, err
 	}

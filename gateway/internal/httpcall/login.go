@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -44,7 +45,7 @@ func Identify(logins access.Logins, r *http.Request) (c Caller, err error) {
 		return c, Refuse(http.StatusForbidden, "a page of another origin may not change anything")
 	}
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr) // the zero address is not the loopback
-	client := access.Client{Remote: net.TCPAddrFromAddrPort(remote), Present: func() bool { return r.Context().Err() == nil }}
+	client := access.Client{Protocol: audit.HTTP, Remote: net.TCPAddrFromAddrPort(remote), Present: func() bool { return r.Context().Err() == nil }}
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if name, password, ok := r.BasicAuth(); ok {
 		c.Identity, err = logins.Password(name, password, client)
@@ -60,11 +61,15 @@ func Identify(logins access.Logins, r *http.Request) (c Caller, err error) {
 	}
 	c.Table = logins.Table()
 	if c.Identity.LoopbackOnly && !isLocalName(r.Host) {
-		c.Table.LogRefusedLogin(c.Identity.Name, c.Identity.Host, errors.New("a loopback-only user came under the host name "+r.Host))
+		c.Table.LogRefusedIdentity(c.Identity, errors.New("a loopback-only user came under the host name "+r.Host))
 		return c, errLogin
 	}
+	c.Audit().Record(audit.Event{Action: "login", Mode: audit.Bounded}, nil)
 	return c, nil
 }
+
+// Audit returns the audit trail of a caller who has logged in.
+func (c Caller) Audit() audit.Trail { return c.Table.Audit(c.Identity) }
 
 // isLocalName reports whether a Host header is an address, or a name that public DNS cannot have.
 func isLocalName(host string) bool {

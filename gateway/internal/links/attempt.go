@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -76,7 +77,9 @@ type attempt struct {
 func (r *run) try(ctx context.Context, do func(*attempt, context.Context) error) error {
 	a := &attempt{run: r, plan: r.link.plan, changed: make(chan struct{}, 1)}
 	a.toQueue, a.toExchange, a.toKey = []byte(a.to.queue), []byte(orEmpty(a.to.exchange)), []byte(orEmpty(a.to.key))
-	ctx, a.fail = context.WithCancelCause(ctx)
+	trail := audit.From(ctx)
+	trail.User = "link " + a.Parameter.Name
+	ctx, a.fail = context.WithCancelCause(trail.Attach(ctx))
 	grace, endGrace := context.WithCancel(context.WithoutCancel(ctx))
 	a.lifetime, a.grace = ctx, grace
 	a.helpers.Go(func() {

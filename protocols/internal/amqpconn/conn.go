@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -114,5 +115,5 @@ type Conn struct {
 func (c *Conn) Init(sock net.Conn, d Dialect, o Options) {
 	c.o, c.sock, c.dialect, c.gone = o, sock, d, make(chan struct{})
 	c.Name, c.Arrived = fmt.Sprintf("%v -> %v", sock.RemoteAddr(), sock.LocalAddr()), timing.Now()
-	c.Waits, c.EndWaits = context.WithCancel(context.Background())
+	c.Waits, c.EndWaits = context.WithCancel(audit.AttachFunc(context.Background(), func() audit.Trail { return c.Rights().Audit() }))
 }

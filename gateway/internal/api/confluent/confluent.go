@@ -23,6 +23,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -118,7 +119,23 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 			return nil, err
 		}
 	}
-	return rt.serve(c)
+	answer, err = rt.serve(c)
+	if rt.needs == alter {
+		c.audit(rt, err)
+	}
+	return answer, err
+}
+
+// audit records a request for a change. It leaves the error's text out, which may quote a schema.
+func (c *call) audit(rt *route, err error) {
+	e := audit.Event{Vhost: c.principal.Vhost(), Action: rt.method + " " + rt.path, Object: c.path["subject"], Outcome: audit.Success}
+	if errors.As(err, new(*schema.Error)) {
+		e.Outcome = audit.Failure
+	} else if err != nil {
+		status, _ := api.StatusOf(err)
+		e.Outcome = api.AuditOutcome(status)
+	}
+	c.principal.Audit().Add(e)
 }
 
 func (c *call) findRoute(routes []route, parts []string) (*route, error) {
@@ -210,6 +227,7 @@ func (c *call) visible(all []schema.Version) []schema.Version {
 }
 
 func (c *call) logChange(what, subject string) {
+	c.principal.Audit().Record(audit.Event{Vhost: c.principal.Vhost(), Action: "subject.change", Object: subject, Details: audit.Details{"change": what}}, nil)
 	c.Log.Infof("%q %s %q in vhost %q", c.principal.Name(), what, subject, c.principal.Vhost())
 }
 

@@ -1,0 +1,168 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+)
+
+func startAudited(t *testing.T) *harness.Broker {
+	return harness.Start(t, harness.Options{Alone: true, STOMP: true, Env: []string{"POLYLOG_LOG_LEVEL=error"}})
+}
+
+// auditEvents returns a line for each event in a broker's log.
+func auditEvents(t *testing.T, b *harness.Broker) string {
+	t.Helper()
+	var all strings.Builder
+	for line := range strings.Lines(b.Log()) {
+		if !strings.Contains(line, `"logger":"audit"`) || !strings.HasSuffix(line, "\n") {
+			continue
+		}
+		var e struct {
+			Time, Node, User, Address, Protocol, Action, Object, Outcome string
+			Count                                                        int
+			Details                                                      json.RawMessage
+		}
+		if err := json.Unmarshal([]byte(line), &e); err != nil || e.Time == "" || e.Node == "" || e.Address == "" && e.Protocol != "broker" {
+			t.Fatalf("%s: %v", line, err)
+		}
+		fmt.Fprintf(&all, "%s %s %s %+q %s %d %s\n", e.User, e.Protocol, e.Action, e.Object, e.Outcome, e.Count, e.Details)
+	}
+	return all.String()
+}
+
+func TestTheAuditLogNamesTheAuthorInEveryProtocol(t *testing.T) {
+	t.Parallel()
+	b, ctx := startAudited(t), t.Context()
+	done := func(_ any, err error) { t.Helper(); must(t, err) }
+	api := func(request, body string) { t.Helper(); admin.CallAPI(t, b.HTTP, request, body) }
+
+	conn := client.DialAMQP(t, b)
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "q", nil)
+	client.Declare(t, ch, "idle", amqp.Table{"x-expires": 100})
+	client.PublishConfirmed(t, conn, "q", "hush")
+	api("GET polylog/topics/%2F/q/ready", "")
+	if _, err := client.OpenChannel(t, conn).QueueDelete("q", false, true, false); err == nil {
+		t.Error("if-empty has no effect")
+	}
+	must(t, ch.ExchangeDeclare("x", "direct", true, false, false, false, nil))
+	must(t, ch.QueueBind("q", "k", "x", false, nil))
+	must(t, ch.QueueUnbind("q", "k", "x", nil))
+	must(t, ch.ExchangeDelete("x", false, false))
+	done(ch.QueuePurge("q", false))
+	done(ch.QueueDelete("q", false, false, false))
+
+	must(t, client.DialSTOMP(t, b.STOMP).Send("/queue/s", "hush"))
+	client.DialPaho(t, b, "other").Send(&paho.Publish{Topic: "m/1", QoS: 1, Payload: []byte("hush")})
+	_, _, err := client.DialAMQP10(t, "amqp://guest:guest@"+b.AMQP, nil)
+	must(t, err)
+
+	k := client.Kafka(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism()))
+	adm := kadm.NewClient(k)
+	var offsets kadm.Offsets
+	offsets.AddOffset("t", 0, 1, -1)
+	done(adm.CreateTopic(ctx, 1, 1, nil, "t"))
+	client.Produce(t, k, client.Record("t", 0, "hush"))
+	done(adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("9000000")}}, "t"))
+	done(adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "ssl.key.password", Value: new("hush")}}, "t"))
+	done(adm.DeleteRecords(ctx, offsets))
+	done(adm.CommitOffsets(ctx, "g", offsets))
+	done(adm.DeleteGroup(ctx, "g"))
+	done(adm.DeleteTopic(ctx, "t"))
+	done(adm.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "bob", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "hush"}}))
+
+	api("PUT users/ann", `{"password": "hush", "tags": ""}`)
+	api("PUT permissions/%2F/ann", `{"configure": "", "write": "", "read": ".*"}`)
+	api("PUT policies/%2F/short", `{"pattern": "^z", "definition": {"max-length": 1}}`)
+	api("PUT parameters/federation-upstream/%2F/up", `{"value": {"uri": "amqp://a:hush@`+b.AMQP+`"}}`)
+	api("GET definitions", "")
+	admin.LoginSays(t, b, "queue pause s", 0)
+	ann, err := amqp.Dial("amqp://ann:hush@" + b.AMQP)
+	must(t, err)
+	defer ann.Close()
+	if _, err := client.OpenChannel(t, ann).QueueDelete("s\"}\n{\x1b\u202e\xff", false, false, false); err == nil {
+		t.Error("ann may delete queues")
+	}
+
+	await(t, "the expiry", func() error { return client.ExpectText(auditEvents(t, b), `expiry broker queue.delete "idle" success`) })
+	events := auditEvents(t, b)
+	for _, want := range []string{
+		`guest amqp queue.create "q" success`,
+		`guest amqp queue.delete "q" failure`,
+		`guest amqp exchange.create "x" success`,
+		`guest amqp queue.bind "q" success 1 {"key":"k","source":"x"}`,
+		`guest amqp queue.unbind "q" success`,
+		`guest amqp exchange.delete "x" success`,
+		`guest amqp queue.purge "q" success 1 {"messages":1}`,
+		`guest amqp queue.delete "q" success`,
+		`ann amqp access.delete "s\"}\n{\x1b\u202e\ufffd" refused`,
+		`guest amqp10 login "" success`,
+		`anonymous stomp queue.create "s" success`,
+		`anonymous mqtt topic.create "m" success`,
+		`guest kafka topic.configure "t" success`,
+		`guest kafka IncrementalAlterConfigs "t" failure`,
+		`guest kafka DeleteRecords "t" success 1 {"request":{"Topic":"t","Partitions":[{"Partition":0,"Offset":1}]}}`,
+		`guest kafka OffsetCommit "g" success`,
+		`guest kafka DeleteGroups "g" success`,
+		`guest kafka topic.delete "t" success`,
+		"guest kafka AlterUserSCRAMCredentials \"bob\" success 1 \n",
+		`guest kafka user.create "bob" success`,
+		`guest http permission.set "ann" success`,
+		`guest http parameter.set "up" success`,
+		`guest http PUT policies/{vhost}/{name} "short" success 1 {"definition":{"max-length":1}`,
+		`guest http GET polylog/topics/{vhost}/{topic}/ready "q" success`,
+		`guest http GET definitions "" success`,
+		`guest http POST polylog/topics/{vhost}/{topic}/pause "s" success`,
+	} {
+		if n := strings.Count(events, want); n != 1 {
+			t.Errorf("%d events are: %s", n, want)
+		}
+	}
+	if t.Failed() || strings.Contains(events, "hush") {
+		t.Errorf("the log must have these events, and no secret or body:\n%s", events)
+	}
+}
+
+func TestRoutineTrafficDoesNotFloodTheAuditLog(t *testing.T) {
+	t.Parallel()
+	b := startAudited(t)
+	for range 20 {
+		conn := client.DialAMQP(t, b)
+		ch := client.OpenChannel(t, conn)
+		client.Declare(t, ch, "q", nil)
+		must(t, ch.QueueBind("q", "k", "amq.direct", false, nil))
+		client.PublishConfirmed(t, conn, "q", "x")
+		reply, err := ch.QueueDeclare("", false, true, true, false, nil)
+		must(t, err)
+		must(t, ch.QueueBind(reply.Name, "k", "amq.direct", false, nil))
+		must(t, conn.Close())
+		if _, err := amqp.Dial("amqp://guest:wrong@" + b.AMQP); err == nil {
+			t.Fatal("a wrong password is accepted")
+		}
+	}
+	must(t, b.Stop())
+	events, logins := auditEvents(t, b), map[string]int{}
+	for line := range strings.Lines(events) {
+		var outcome string
+		var count int
+		if _, err := fmt.Sscanf(line, `guest amqp login "" %s %d`, &outcome, &count); err == nil {
+			logins[outcome] += count
+		}
+	}
+	// Two changes, and two lines for each outcome of a login, in at most two intervals.
+	if logins["success"] != 20 || logins["refused"] != 20 || strings.Count(events, "\n") > 10 {
+		t.Error(events)
+	}
+}

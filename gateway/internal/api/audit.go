@@ -1,0 +1,89 @@
+package api
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// A route is audited if it writes or needs the right to read messages, so a new route needs no
+// code. These expressions match "METHOD path" of the exceptions.
+var (
+	// The views record a declaration if it changes anything, and publishes are not recorded.
+	auditsOnlyErrors = regexp.MustCompile(`^PUT (queues|exchanges)/|^POST bindings/|/publish$`)
+	// These routes return messages or password hashes, and do not say so in Route.Needs.
+	auditedReads = regexp.MustCompile(`^GET (definitions|polylog/(trace|delayed|retained)/)`)
+)
+
+// auditedFields lists the fields of a body that an event may show, by the path's first part.
+var auditedFields = map[string][]string{
+	"policies": {"pattern", "definition"}, "operator-policies": {"pattern", "definition"},
+	"vhost-limits": {"value"}, "user-limits": {"value"}, "queues": {"ackmode", "count"},
+}
+
+var secretParameter = regexp.MustCompile(`(?i)pass|secret|token|ur[il]`)
+
+// auditedBodyMax is the size of the largest body that is searched for auditedFields.
+const auditedBodyMax = 16 << 10
+
+// audit records a request after its handler has returned.
+func (c *Call) audit(rt *Route, err error) {
+	e := audit.Event{Vhost: c.Vhost, Action: rt.Method + " " + rt.Path, Outcome: audit.Success, Details: audit.Details{}}
+	isRead := rt.Method == http.MethodGet
+	showsMessages := slices.ContainsFunc(rt.Needs, func(n Need) bool { return n.Right&access.Read != 0 })
+	switch {
+	case isRead && !showsMessages && !auditedReads.MatchString(e.Action),
+		!isRead && c.Parameters != nil && c.Parameters.IsDryRun(),
+		err == nil && auditsOnlyErrors.MatchString(e.Action):
+		return
+	case isRead || strings.HasPrefix(rt.Path, "polylog/imports/"): // tails and imports repeat their calls
+		e.Mode = audit.Folded
+	}
+	for part := range strings.SplitSeq(rt.Path, "/") {
+		if name := strings.Trim(part, "{}"); name != part && name != "vhost" {
+			e.Details[name] = c.Path[name]
+			e.Object = cmp.Or(c.Path["name"], e.Object, c.Path[name])
+		}
+	}
+	if err != nil { // its text may quote the body
+		status, own := StatusOf(err)
+		status = min(status, own) // 503 stands for an error that one of the two APIs does not expect
+		e.Outcome, e.Details["reason"] = AuditOutcome(status), http.StatusText(status)
+	} else if !isRead { // a search's parameters are parts of messages
+		c.addArguments(rt, e.Details)
+	}
+	audit.From(c.Ctx).Add(e)
+}
+
+// AuditOutcome returns the outcome of a request that has failed with a status.
+func AuditOutcome(status int) audit.Outcome {
+	switch {
+	case status == http.StatusUnauthorized || status == http.StatusForbidden:
+		return audit.Refused
+	case status >= http.StatusInternalServerError:
+		return audit.Unknown
+	}
+	return audit.Failure
+}
+
+// addArguments adds those parameters and fields of a successful request that are no secrets.
+func (c *Call) addArguments(rt *Route, to audit.Details) {
+	first, _, _ := strings.Cut(rt.Path, "/")
+	if query := maps.Clone(c.Parameters.Query); first == "polylog" && len(query) > 0 {
+		maps.DeleteFunc(query, func(name string, _ []string) bool { return secretParameter.MatchString(name) })
+		to["parameters"] = query
+	}
+	var body map[string]json.RawMessage
+	if fields := auditedFields[first]; fields != nil && len(c.Body) <= auditedBodyMax && json.Unmarshal(c.Body, &body) == nil {
+		for _, name := range fields {
+			to[name] = body[name]
+		}
+	}
+}

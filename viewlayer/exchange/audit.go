@@ -1,0 +1,34 @@
+package exchange
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/internal/audit"
+)
+
+// audit is topic.Topic.Audit for an exchange.
+func (d *Declaration) audit(ctx context.Context, verb string, details audit.Details, err error) {
+	isTemporary := !d.Durable || d.AutoDelete
+	if isTemporary && (verb == "create" || verb == "bind") {
+		return
+	}
+	e := audit.Event{Vhost: d.Namespace, Action: "exchange." + verb, Object: d.Name, Details: details}
+	if isTemporary {
+		e.Mode = audit.Bounded
+	}
+	audit.From(ctx).Record(e, err)
+}
+
+// auditBinding records a change of a binding as an event of its destination, and returns err. If
+// the destination has been deleted meanwhile, the deletion has its own event.
+func (r *Router) auditBinding(ctx context.Context, verb string, b *Binding, err error) error {
+	details := audit.Details{"source": b.Source, "key": b.Key}
+	if b.ToExchange {
+		if x, gone := r.find(b.Namespace, b.Destination); gone == nil {
+			x.audit(ctx, verb, details, err)
+		}
+	} else if t, gone := r.topics.Find(b.Namespace, b.Destination); gone == nil {
+		t.Audit(ctx, verb, details, err)
+	}
+	return err
+}
