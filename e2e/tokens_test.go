@@ -293,3 +293,59 @@ func TestOnlyAnAdministratorsLinkOutlivesTheToken(t *testing.T) {
 	client.AwaitReady(t, ch, "target", 1)
 	admin.LoginSays(t, g.Broker, "link list", 0, "oauth:administrator")
 }
+
+func TestRolesOfTwoIssuersApplyInEveryProtocol(t *testing.T) {
+	t.Parallel()
+	staff, pods := harness.LaunchIssuer(), harness.LaunchIssuer()
+	t.Cleanup(staff.Close)
+	t.Cleanup(pods.Close)
+	g := guarded{harness.Start(t, harness.Options{TLS: true, Env: append(staff.Env(),
+		fmt.Sprintf(`POLYLOG_OAUTH_ISSUERS=[{issuer: %q, jwks_url: "%[1]s/keys", audience: polylog, name_prefix: "k8s/"}]`, pods.URL),
+		`POLYLOG_ROLES={ops: ["tag:management"], k8s/shop: ["configure:*/{sub}", "write:*/{sub}", "configure:*/{sub}{vhost}q"]}`,
+	)}), staff, t}
+	must(t, g.whoami(t.Context(), proof{token: staff.Token("ann", "ops", time.Hour)}))
+	p := proof{token: pods.Token("own", "shop ops", time.Hour)}
+	if g.whoami(t.Context(), p) == nil {
+		t.Error("a token has the role of another issuer")
+	}
+	_, err := g.mqtt("tls://"+g.Broker.TLS.MQTT, p)
+	must(t, err)
+	conn, err := g.amqp(p)
+	must(t, err)
+	admin.AwaitAPI(t, g.Broker, "connections", `"oauth:k8s/own"`)
+	for name, allowed := range map[string]bool{"own": true, "other": false} {
+		_, byAMQP := client.OpenChannel(t, conn).QueueDeclare(name+"/q", true, false, false, false, nil)
+		if byKafka := g.produce(p, name); (byAMQP == nil) != allowed || (byKafka == nil) != allowed {
+			t.Errorf("%s: AMQP says %v, and Kafka %v", name, byAMQP, byKafka)
+		}
+	}
+}
+
+func TestATokenStandsOnlyForAUserWithoutAPassword(t *testing.T) {
+	t.Parallel()
+	issuer := harness.LaunchIssuer()
+	t.Cleanup(issuer.Close)
+	g := guarded{harness.Start(t, harness.Options{TLS: true, Env: issuer.Env()}), issuer, t}
+	isRefused := func(name string) {
+		t.Helper()
+		if _, err := g.amqp(proof{token: g.Token(name, "", time.Hour)}); err == nil {
+			t.Errorf("a token has the permissions of %s", name)
+		}
+	}
+	admin.CallAPI(t, g.HTTP, "PUT users/app", `{"password_hash": "", "tags": ""}`)
+	admin.CallAPI(t, g.HTTP, "PUT permissions/%2F/app", `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	isRefused("app")
+	for _, node := range g.All() {
+		node.Setenv("POLYLOG_OAUTH_LOCAL_USERS", "true")
+	}
+	must(t, g.Restart())
+	isRefused("guest")
+	p := proof{token: g.Token("app", "", time.Hour)}
+	must(t, g.produce(p, "t"))
+	conn, err := g.amqp(p)
+	must(t, err)
+	closed := conn.NotifyClose(make(chan *amqp.Error, 1))
+	admin.CallAPI(t, g.HTTP, "PUT users/app", `{"password": "x", "tags": ""}`)
+	client.Arrival(t, closed)
+	isRefused("app")
+}

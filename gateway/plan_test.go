@@ -21,8 +21,9 @@ var elsewhere = map[string]string{
 	"users":               "TestUsersOfTheFileHaveTagsAndPermissions",
 	"schemas.listen":      "TestRegistryServesFranzGo", "schemas.listen_tls": "TestRegistryServesHTTPS",
 	"problems.accept": "TestAcceptedProblemIsNeitherShownNorAlerted",
-	"remotes":         "TestOnlyListedRemotesAreDialled",
-	"vhosts":          "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
+	"roles":           "TestRolesOfTwoIssuersApplyInEveryProtocol", "oauth.issuers": "TestRolesOfTwoIssuersApplyInEveryProtocol",
+	"remotes": "TestOnlyListedRemotesAreDialled",
+	"vhosts":  "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
 }
 
 // others are values that are not the defaults.
@@ -57,6 +58,7 @@ var others = settings{
 	"amqp.listen_tls": ":12", "kafka.listen_tls": ":13", "mqtt.listen_tls": ":14", "websocket.listen_tls": ":15", "http.listen_tls": ":16",
 	"tls.cert": "a", "tls.key": "b", "tls.client_ca": "c", "tls.require_client_cert": "true", "tls.name_from": "uri", "tls.handshake_timeout": "74s",
 	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",
+	"oauth.audience_claim": "m", "oauth.scope_prefix": "n", "oauth.jwks_token_file": "o", "oauth.local_users": "true",
 	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",
 	"kafka.anonymous": "none", "kafka.vhosts": "other", "kafka.login_timeout": "75s",
 	"tier.url": "bucket", "tier.default": "true", "tier.local_time": "81s", "tier.object_min": "82B", "tier.cache": "83MiB", "tier.keep": "84s",

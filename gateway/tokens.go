@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/oauth"
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
@@ -11,7 +12,8 @@ import (
 // openTokens creates the verifier of tokens, if any are accepted.
 func (g *Gateway) openTokens() (err error) {
 	if g.plan.oauth.Issuer != "" {
-		g.tokens, err = oauth.New(g.plan.oauth, partLogger(g.log, "oauth"), g.now)
+		issuers := append([]config.OAuth{g.plan.oauth}, g.opts.Config.OAuthIssuers...)
+		g.tokens, err = oauth.New(issuers, g.opts.Config.Roles, partLogger(g.log, "oauth"), g.now)
 	}
 	return err
 }
@@ -24,7 +26,7 @@ func (g *Gateway) findIssuerProblems(l *problemList) {
 	if g.tokens == nil {
 		return
 	}
-	if err := g.tokens.Failure(); err != nil {
+	for _, err := range g.tokens.Failures() {
 		l.report("oauth-keys", problem.Facts{Detail: err.Error()})
 	}
 }

@@ -45,7 +45,8 @@ type Logins struct {
 	table    *access.Table
 	deriving chan struct{} // has a place for the one login that may derive verifiers
 
-	bySubject bool // a certificate names its user by the whole subject
+	bySubject  bool // a certificate names its user by the whole subject
+	localUsers bool // oauth.local_users
 
 	mu      sync.Mutex
 	cached  map[string]*user // users of the log with a slow hash
@@ -192,7 +193,17 @@ func (l *Logins) token(token string, c access.Client) (access.Identity, error) {
 	if err != nil {
 		return access.Identity{}, err
 	}
-	return access.Identity{Name: access.TokenPrefix + name, Host: hostOf(c), Protocol: c.Protocol, Token: grants}, nil
+	return access.Identity{Name: l.nameOfToken(name), Host: hostOf(c), Protocol: c.Protocol, Token: grants}, nil
+}
+
+// nameOfToken returns the principal for the name in a token.
+func (l *Logins) nameOfToken(name string) string {
+	if l.localUsers {
+		if u, known := l.findUser(name); known && u.AcceptsTokens() {
+			return name
+		}
+	}
+	return access.TokenPrefix + name
 }
 
 // Certificate implements access.Logins.

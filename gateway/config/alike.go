@@ -32,6 +32,8 @@ func (c *Config) Alike() map[string]string {
 		}
 	}
 	values["users"] = digestOf(c.Users)
+	roleSum := sha256.Sum256([]byte(roles{&c.Roles}.text()))
+	values["roles"] = fmt.Sprintf("%d with the digest %x", len(c.Roles), roleSum[:4])
 	return values
 }
 

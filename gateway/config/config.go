@@ -48,6 +48,10 @@ type Config struct {
 	Users  []User
 	// KafkaVhosts is kafka.vhosts. It is not a field of Kafka, because programs compare that type.
 	KafkaVhosts KafkaVhosts
+	// OAuthIssuers is oauth.issuers. It is not a field of OAuth, because programs compare that type.
+	OAuthIssuers []OAuth
+	// Roles maps a value of a token's claims to scopes.
+	Roles map[string][]string
 
 	// sources says where the value of a key came from, if not from the defaults.
 	sources map[string]string
@@ -308,7 +312,7 @@ func Default() *Config {
 		WebSocket:   WebSocket{Connections: 10_000},
 		STOMP:       STOMP{Anonymous: "local"},
 		HTTP:        HTTP{Listen: "127.0.0.1:15672"},
-		OAuth:       OAuth{NameClaim: "sub", ScopeClaim: "scope"},
+		OAuth:       OAuth{NameClaim: "sub", ScopeClaim: "scope", AudienceClaim: "aud"},
 		TLS:         TLS{NameFrom: "common_name", HandshakeTimeout: 10 * time.Second},
 		Limits:      Limits{Connections: 10_000, StallTimeout: 10 * time.Second},
 		Undelivered: Undelivered{Time: 7 * day, Bytes: 1 << 30},

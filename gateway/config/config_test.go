@@ -268,6 +268,10 @@ func unlike(t *testing.T, s setting) string {
 		return "a:1,b:2"
 	case vhosts:
 		return "[/, other]"
+	case roles:
+		return `{"a b": ["read:%2F/{sub}"]}`
+	case issuers:
+		return `[{issuer: d, audience: e, keys: f, name_prefix: "g:"}]`
 	case remotes:
 		return `[{address: "a:1", ca: ca.pem}]`
 	case users:

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"net/url"
 
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -12,23 +13,46 @@ type OAuth struct {
 	JWKSURL               string
 	CA                    string // a file; empty: the system's authorities
 	Keys                  string // a file, instead of JWKSURL
-	NameClaim, ScopeClaim string
+	NameClaim, ScopeClaim string // names, separated by commas
+	AudienceClaim         string // empty: aud
+	ScopePrefix           string // empty: Audience and a dot; "none": no prefix
+	JWKSTokenFile         string
+	NamePrefix            string // only in Config.OAuthIssuers
+	LocalUsers            bool   // only in Config.OAuth
 }
 
 // checkOAuth refuses a setup under which a token would be checked only in part.
 func (l *loader) checkOAuth() {
 	c, o := l.c, &l.c.OAuth
-	if o.Issuer+o.Audience+o.JWKSURL+o.Keys == "" {
+	if o.Issuer+o.Audience+o.JWKSURL+o.Keys == "" && len(c.OAuthIssuers) == 0 {
+		if len(c.Roles) > 0 {
+			c.Warnings = append(c.Warnings, "roles has no effect, because oauth.issuer is not set")
+		}
 		return
 	}
-	if o.Issuer == "" || o.Audience == "" || (o.JWKSURL == "") == (o.Keys == "") {
-		l.wrong("tokens need oauth.issuer (%s), oauth.audience (%s), and either oauth.jwks_url (%s) or oauth.keys (%s)",
-			c.Source("oauth.issuer"), c.Source("oauth.audience"), c.Source("oauth.jwks_url"), c.Source("oauth.keys"))
+	if err := o.check(); err != nil {
+		l.wrong("oauth.issuer (%s), oauth.audience (%s), oauth.jwks_url (%s) and oauth.keys (%s): %w",
+			c.Source("oauth.issuer"), c.Source("oauth.audience"), c.Source("oauth.jwks_url"), c.Source("oauth.keys"), err)
 	}
-	if o.JWKSURL != "" && !isTrustedURL(o.JWKSURL) {
-		l.wrong("%s: oauth.jwks_url must be an https:// URL without a login, or http:// to this machine: whoever can change its answer can log in as anybody",
-			c.Source("oauth.jwks_url"))
+	for _, other := range c.OAuthIssuers {
+		if other.Issuer == o.Issuer {
+			l.wrong("%s: oauth.issuers repeats oauth.issuer; list only the other issuers", c.Source("oauth.issuers"))
+		}
 	}
+}
+
+func (o *OAuth) check() error {
+	switch {
+	case o.JWKSURL != "" && !isTrustedURL(o.JWKSURL):
+		return errors.New("jwks_url must be an https:// URL without a login, or http:// to this machine: whoever can change its answer can log in as anybody")
+	case o.Issuer == "" || o.Audience == "":
+		return errors.New("tokens need an issuer and an audience")
+	case o.JWKSURL != "" && o.Keys != "":
+		return errors.New("set either jwks_url or keys, not both")
+	case o.JWKSURL+o.Keys == "" && !isTrustedURL(o.Issuer):
+		return errors.New("tokens need jwks_url or keys, or an issuer that is an https:// URL for discovery")
+	}
+	return nil
 }
 
 func isTrustedURL(text string) bool {

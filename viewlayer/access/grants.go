@@ -110,7 +110,7 @@ func (t *Table) tags(r *rows, id *Identity) ([]string, error) {
 	case id.Anonymous:
 		return nil, nil
 	case id.Token != nil:
-		return id.Token.Tags, nil
+		return tagsOfToken(id, u)
 	case u == nil:
 		return nil, &NotFoundError{"user", id.Name}
 	default:

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -124,11 +125,12 @@ func TestRightsOnSettingsArePairedOnlyInEarlierACLs(t *testing.T) {
 
 // allowed lists what some principals may do in the vhost "/".
 func (f *fixture) allowed() (list []string) {
-	for _, id := range []Identity{{Name: "ann"}, {Name: "bob"}, anonymous} {
+	token := &Token{Expires: time.Now().Add(time.Hour), Scopes: []Scope{{"read", "*", "a*", ""}, {"write", "*", "*", "a.*"}}}
+	for i, id := range []Identity{{Name: "ann"}, {Name: "bob"}, anonymous, {Name: "bob", Token: token}, {Name: TokenPrefix + "ann", Token: token}} {
 		p := f.Principal(id, "/", "7")
 		note := func(may bool, what ...any) {
 			if may {
-				list = append(list, fmt.Sprintln(id.Name, what))
+				list = append(list, fmt.Sprintln(i, id.Name, what))
 			}
 		}
 		note(p.Err() == nil, "enter")

@@ -1,6 +1,9 @@
 package access
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // scopes are those of a token that hold in one vhost.
 type scopes []Scope
@@ -11,10 +14,18 @@ func (t *Token) scopesIn(vhost string) (list scopes) {
 	}
 	for _, s := range t.Scopes {
 		if matchWildcard(s.Vhost, vhost) {
+			s.Name, s.Key = fillVhost(s.Name, vhost), fillVhost(s.Key, vhost)
 			list = append(list, s)
 		}
 	}
 	return list
+}
+
+var scopeEscapes = strings.NewReplacer("%", "%25", "*", "%2A")
+
+// fillVhost replaces {vhost} in a part of a scope with literal text.
+func fillVhost(part, vhost string) string {
+	return strings.ReplaceAll(part, "{vhost}", scopeEscapes.Replace(asText("{vhost}", vhost, Read)))
 }
 
 // permission returns the scopes as one permission.

@@ -17,9 +17,9 @@ func (e *edit) serialOf(old *User) uint64 {
 }
 
 // userOf returns the user who has an identity's name now. It reports false for anonymous clients
-// and tokens, which have no user.
+// and for tokens that stand for no user.
 func (t *Table) userOf(r *rows, id *Identity) (u *User, isUser bool) {
-	if id.Anonymous || id.Token != nil {
+	if id.Anonymous || id.isOnlyToken() {
 		return nil, false
 	}
 	return t.user(r, id.Name), true

@@ -108,7 +108,7 @@ func creatorOf(c *api.Call) *access.Identity {
 		return nil
 	}
 	id := c.Caller.Identity
-	if u, found := c.Table.User(id.Name); found && id.Token == nil {
+	if u, found := c.Table.User(id.Name); found {
 		id.Serial = u.Serial
 	}
 	if id.Token != nil && !ExpiresWithToken(c) {

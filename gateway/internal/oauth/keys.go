@@ -42,7 +42,8 @@ type keyring struct {
 func openKeyring(s config.OAuth, log *slog.Logger) (_ *keyring, err error) {
 	k := &keyring{log: log}
 	if s.Keys == "" {
-		k.load, err = fetcher(s.JWKSURL, s.CA)
+		f, err := newFetcher(s)
+		k.load = f.fetch
 		return k, err
 	}
 	k.load = func() ([]jose.JSONWebKey, error) { return readKeys(s.Keys) }

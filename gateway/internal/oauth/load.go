@@ -3,61 +3,23 @@ package oauth
 import (
 	"bytes"
 	"crypto/rsa"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"time"
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/polylog-broker/polylog/gateway/internal/certs"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
 const (
-	keySetMax    = 1 << 20
-	fetchTimeout = 5 * time.Second
-	rsaBitsMin   = 2048
+	keySetMax  = 1 << 20
+	rsaBitsMin = 2048
 )
 
 var errNoKeys = fmt.Errorf("it holds no public key for signatures (RSA of at least %d bits, EC or Ed25519)", rsaBitsMin)
-
-// fetcher returns the function that gets a key set. It follows no redirect, which could leave
-// HTTPS.
-func fetcher(url, caFile string) (func() ([]jose.JSONWebKey, error), error) {
-	trust := &tls.Config{}
-	if caFile != "" {
-		var err error
-		if trust.RootCAs, err = certs.ReadAuthorities(certs.File{Setting: "oauth.ca", Path: caFile}); err != nil {
-			return nil, err
-		}
-	}
-	client := http.Client{
-		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, DisableKeepAlives: true},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Timeout:       fetchTimeout,
-	}
-	return func() ([]jose.JSONWebKey, error) {
-		res, err := client.Get(url)
-		if err != nil {
-			return nil, err
-		}
-		defer res.Body.Close() // it was only read
-		if res.StatusCode != http.StatusOK {
-			return nil, fmt.Errorf("oauth.jwks_url answers with the status %d", res.StatusCode)
-		}
-		text, err := io.ReadAll(io.LimitReader(res.Body, keySetMax))
-		if err != nil {
-			return nil, err
-		}
-		return parseKeySet(text)
-	}, nil
-}
 
 // readKeys reads a file with a key set, or with public keys and certificates in PEM format.
 func readKeys(name string) (keys []jose.JSONWebKey, err error) {

@@ -1,8 +1,9 @@
-// Package oauth verifies the access tokens (JWT) of an OAuth 2 issuer.
+// Package oauth verifies the access tokens (JWT) of OAuth 2 issuers.
 //
 // A token must have the issuer's asymmetric signature, the configured issuer and audience, and an
-// expiry. A token cannot influence where signing keys are loaded from. keys.go loads the keys, and
-// scopes.go reads RabbitMQ's scopes. The go-jose library parses tokens and checks signatures.
+// expiry. A token cannot influence where signing keys are loaded from. keys.go holds the keys,
+// claims.go checks the claims, and scopes.go reads RabbitMQ's scopes. The go-jose library parses
+// tokens and checks signatures.
 package oauth
 
 import (
@@ -13,10 +14,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
+	"sync"
 	"time"
-	"unicode"
 
 	"github.com/go-jose/go-jose/v4"
 
@@ -42,30 +42,61 @@ var algorithms = []jose.SignatureAlgorithm{
 
 // Verifier implements auth.Tokens. Any goroutine may use it.
 type Verifier struct {
-	settings config.OAuth
-	keys     *keyring
-	now      func() time.Time
+	issuers []*issuer // the first has no NamePrefix
+	roles   map[string][]string
+	now     func() time.Time
 }
 
-// New returns a verifier. It fails if a file is unusable, but not if the issuer is down.
-func New(settings config.OAuth, log *slog.Logger, now func() time.Time) (*Verifier, error) {
-	keys, err := openKeyring(settings, log)
-	if err != nil {
-		return nil, err
+type issuer struct {
+	config.OAuth
+	keys *keyring
+}
+
+// New returns a verifier for one or more issuers. It fails if a file is unusable, but not if an
+// issuer is down.
+func New(issuers []config.OAuth, roles map[string][]string, log *slog.Logger, now func() time.Time) (*Verifier, error) {
+	v := &Verifier{roles: roles, now: now}
+	for _, settings := range issuers {
+		keys, err := openKeyring(settings, log.With("issuer", settings.Issuer))
+		if err != nil {
+			return nil, err
+		}
+		v.issuers = append(v.issuers, &issuer{settings, keys})
 	}
-	return &Verifier{settings, keys, now}, nil
+	return v, nil
 }
 
-// Refresh loads the keys if that is due, and returns the pause until the next call.
+// Refresh loads the keys that are due, and returns the pause until the next call.
 func (v *Verifier) Refresh(ctx context.Context) time.Duration {
-	v.keys.refresh(ctx)
+	var all sync.WaitGroup
+	for _, i := range v.issuers {
+		all.Go(func() { i.keys.refresh(ctx) })
+	}
+	all.Wait()
 	return retryPause
 }
 
-// Failure returns why the last load of the keys has failed, or nil.
-func (v *Verifier) Failure() error {
-	_, err := v.keys.current()
-	return err
+// Failures returns an error for each issuer whose keys could not be loaded at the last attempt.
+func (v *Verifier) Failures() (all []error) {
+	for _, i := range v.issuers {
+		if _, err := i.keys.current(); err != nil {
+			all = append(all, fmt.Errorf("issuer %s: %w", i.Issuer, err))
+		}
+	}
+	return all
+}
+
+// issuerOf chooses the keys for a token that is not verified yet. readClaims checks the choice.
+func (v *Verifier) issuerOf(signed *jose.JSONWebSignature) *issuer {
+	var claimed struct{ Iss string }
+	if len(v.issuers) > 1 && json.Unmarshal(signed.UnsafePayloadWithoutVerification(), &claimed) == nil {
+		for _, i := range v.issuers {
+			if i.Issuer == claimed.Iss {
+				return i
+			}
+		}
+	}
+	return v.issuers[0]
 }
 
 // Verify returns the name in a token and what the token grants. No error quotes the token.
@@ -82,11 +113,12 @@ func (v *Verifier) Verify(token string) (name string, grants *access.Token, err 
 	} else if err != nil {
 		return "", nil, errors.New("the token is not a signed JWT")
 	}
-	payload, err := v.keys.verify(signed)
+	from := v.issuerOf(signed)
+	payload, err := from.keys.verify(signed)
 	if err != nil {
 		return "", nil, err
 	}
-	return v.readClaims(payload)
+	return v.readClaims(from, payload)
 }
 
 // countHeaderValues returns an upper bound of the JSON values in a token's header.
@@ -94,71 +126,4 @@ func countHeaderValues(token string) int {
 	encoded, _, _ := strings.Cut(token, ".")
 	header, _ := base64.RawURLEncoding.DecodeString(encoded) // the parser refuses what is no base64
 	return bytes.Count(header, []byte("{")) + bytes.Count(header, []byte("[")) + bytes.Count(header, []byte(","))
-}
-
-func (v *Verifier) readClaims(payload []byte) (string, *access.Token, error) {
-	// A struct would match the names of claims without regard to case.
-	var claims map[string]any
-	if json.Unmarshal(payload, &claims) != nil {
-		return "", nil, errors.New("the token's claims are not a JSON object")
-	}
-	s, now := &v.settings, v.now()
-	issuer, _ := claims["iss"].(string)
-	name, _ := lookUp(claims, s.NameClaim).(string)
-	expires, hasExpiry := timeOf(claims["exp"], now)
-	begins, hasBeginning := timeOf(claims["nbf"], now)
-	var err error
-	switch audiences := texts(claims["aud"]); {
-	case issuer != s.Issuer:
-		err = fmt.Errorf("the token's issuer is %.200q, and oauth.issuer is %q", issuer, s.Issuer)
-	case !slices.Contains(audiences, s.Audience):
-		err = fmt.Errorf("the token's audience is %.200q, and oauth.audience is %q", strings.Join(audiences, ", "), s.Audience)
-	case !hasExpiry:
-		err = errors.New("the token has no expiry (exp)")
-	case !now.Before(expires):
-		err = fmt.Errorf("the token expired at %s", expires.Format(time.RFC3339))
-	case claims["nbf"] != nil && (!hasBeginning || begins.After(now.Add(clockSkew))):
-		err = errors.New("the token is not valid yet (nbf)")
-	case name == "" || len(name) > nameMax || strings.ContainsFunc(name, unicode.IsControl):
-		err = fmt.Errorf("the token's claim %q (oauth.name_claim) is not a name of 1 to %d printable bytes", s.NameClaim, nameMax)
-	}
-	if err != nil {
-		return "", nil, err
-	}
-	grants := readScopes(texts(lookUp(claims, s.ScopeClaim)), s.Audience+".")
-	grants.Expires = expires
-	return name, grants, nil
-}
-
-// timeOf reads seconds since 1970.
-func timeOf(claim any, now time.Time) (time.Time, bool) {
-	seconds, is := claim.(float64)
-	seconds = min(max(seconds, 0), float64(now.Add(lifeMax).Unix()))
-	return time.Unix(int64(seconds), 0).UTC(), is
-}
-
-// lookUp returns the claim of this name, or else the nested one that its dots lead to.
-func lookUp(claims map[string]any, name string) any {
-	if value, found := claims[name]; found {
-		return value
-	}
-	outer, rest, _ := strings.Cut(name, ".")
-	if inner, is := claims[outer].(map[string]any); is {
-		return lookUp(inner, rest)
-	}
-	return nil
-}
-
-// texts returns a claim that is a string, or the strings of one that is a list.
-func texts(claim any) (all []string) {
-	list, isList := claim.([]any)
-	if !isList {
-		list = []any{claim}
-	}
-	for _, item := range list {
-		if text, is := item.(string); is {
-			all = append(all, text)
-		}
-	}
-	return all
 }

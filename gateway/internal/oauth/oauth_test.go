@@ -70,7 +70,7 @@ func tokenOf(t testing.TB, id string, changes claims) string {
 
 func open(s config.OAuth, now *time.Time) (*Verifier, error) {
 	s.Issuer, s.Audience, s.NameClaim, s.ScopeClaim = "us", "broker", "sub", "realm.roles"
-	return New(s, slog.New(slog.DiscardHandler), func() time.Time { return *now })
+	return New([]config.OAuth{s}, nil, slog.New(slog.DiscardHandler), func() time.Time { return *now })
 }
 
 func fileOf(t testing.TB, text string) string {
@@ -91,7 +91,9 @@ func verifier(t testing.TB) *Verifier {
 
 // verifyAtOnce skips the pause between two loads.
 func verifyAtOnce(v *Verifier, token string) (string, *access.Token, error) {
-	v.keys.tried = time.Time{}
+	for _, i := range v.issuers {
+		i.keys.tried = time.Time{}
+	}
 	return v.Verify(token)
 }
 
@@ -179,7 +181,7 @@ func TestKeysAreFetchedOnDemandAndKeptOnFailure(t *testing.T) {
 func TestARotationRefusesNobodyAndLoadsAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v, served, loads := verifier(t), make(chan string), 0
-		v.keys.load = func() ([]jose.JSONWebKey, error) { loads++; return parseKeySet([]byte(keySetOf(<-served))) }
+		v.issuers[0].keys.load = func() ([]jose.JSONWebKey, error) { loads++; return parseKeySet([]byte(keySetOf(<-served))) }
 		var all sync.WaitGroup
 		began := time.Now()
 		all.Go(func() { v.Refresh(t.Context()) })
@@ -241,7 +243,7 @@ func FuzzToken(f *testing.F) {
 		if name, _, err := verifyAtOnce(v, text); err == nil && name != "alice" {
 			t.Errorf("a token that nobody signed names %q", name)
 		}
-		if name, grants, err := v.readClaims([]byte(text)); err == nil {
+		if name, grants, err := v.readClaims(v.issuers[0], []byte(text)); err == nil {
 			if _, err := json.Marshal(grants); err != nil || name == "" || !grants.Expires.After(noon) {
 				t.Errorf("%q may %+v (%v)", name, grants, err)
 			}

@@ -1,25 +1,62 @@
 package oauth
 
 import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"regexp"
 	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// readScopes reads RabbitMQ's scopes: PREFIXtag:TAG and PREFIXread:VHOST/NAME[/KEY], or write or
-// configure instead of read. Other scopes are meant for other services, and grant nothing.
-func readScopes(lists []string, prefix string) *access.Token {
-	grants := &access.Token{}
-	for scope := range strings.FieldsSeq(strings.Join(lists, " ")) {
-		scope, ours := strings.CutPrefix(scope, prefix)
-		kind, value, _ := strings.Cut(scope, ":")
-		if !ours || value == "" {
-			continue
+// scopeBytesMax bounds a token's scopes after roles and variables are resolved. Sessions and links
+// store them.
+const scopeBytesMax = 2 * tokenMax
+
+// scopesOf returns the scopes of a token and of its roles, without their prefix. Scopes with
+// another prefix are meant for other services.
+func (v *Verifier) scopesOf(from *issuer, claims map[string]any) (scopes []string) {
+	prefix := cmp.Or(from.ScopePrefix, from.Audience+".")
+	if prefix == "none" {
+		prefix = ""
+	}
+	seen := map[string]bool{}
+	addRole := func(name string) {
+		if role := v.roles[from.NamePrefix+name]; role != nil && !seen[name] && !v.isOfAnother(from, name) {
+			scopes, seen[name] = append(scopes, role...), true
 		}
-		switch kind {
-		case "tag":
+	}
+	for claim := range strings.SplitSeq(from.ScopeClaim, ",") {
+		claim = strings.TrimSpace(claim)
+		for _, value := range texts(lookUp(claims, claim)) {
+			addRole(value)
+			for word := range strings.FieldsSeq(value) {
+				if claim == "scope" || claim == "scp" { // the group "former admins" is not the role "admins"
+					addRole(word)
+				}
+				if scope, ours := strings.CutPrefix(word, prefix); ours {
+					scopes = append(scopes, scope)
+				}
+			}
+		}
+	}
+	return scopes
+}
+
+// readScopes reads RabbitMQ's scopes: tag:TAG and read:VHOST/NAME[/KEY], or write or configure
+// instead of read. Other scopes grant nothing.
+func readScopes(scopes []string, claims map[string]any) (*access.Token, error) {
+	grants, size := &access.Token{}, 0
+	for _, scope := range scopes {
+		switch kind, value, _ := strings.Cut(scope, ":"); {
+		case kind == "tag" && value != "":
 			grants.Tags = append(grants.Tags, value)
-		case "configure", "write", "read":
+		case kind == "configure" || kind == "write" || kind == "read":
+			value = fillVariables(value, claims)
+			if size += len(value); size > scopeBytesMax {
+				return nil, fmt.Errorf("the scopes of the token and its roles have more than %d bytes", scopeBytesMax)
+			}
 			switch parts := strings.Split(value, "/"); {
 			case len(parts) == 2:
 				grants.Scopes = append(grants.Scopes, access.Scope{Permission: kind, Vhost: parts[0], Name: parts[1]})
@@ -28,5 +65,23 @@ func readScopes(lists []string, prefix string) *access.Token {
 			}
 		}
 	}
-	return grants
+	return grants, nil
+}
+
+var (
+	variable     = regexp.MustCompile(`\{[^{}/]{1,100}\}`)
+	wildcardWord = regexp.MustCompile(`(^|\.)[*#](\.|$)`)
+)
+
+// fillVariables replaces each {CLAIM} with the claim's value as literal text. A variable stays as
+// it is if the value is missing, or would be a wildcard in a binding key. Dropping the scope
+// instead would lift its limit on keys. Package access fills in {vhost}.
+func fillVariables(scope string, claims map[string]any) string {
+	return variable.ReplaceAllStringFunc(scope, func(name string) string {
+		value, _ := lookUp(claims, name[1:len(name)-1]).(string)
+		if name == "{vhost}" || value == "" || len(value) > nameMax || wildcardWord.MatchString(value) {
+			return name
+		}
+		return url.PathEscape(value)
+	})
 }

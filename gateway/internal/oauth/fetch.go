@@ -1,0 +1,120 @@
+package oauth
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+)
+
+// fetchTimeout covers discovery and the key set together.
+const fetchTimeout = 5 * time.Second
+
+// fetcher gets an issuer's key set. It follows no redirect, which could leave HTTPS.
+type fetcher struct {
+	config.OAuth
+	client http.Client
+}
+
+func newFetcher(s config.OAuth) (f *fetcher, err error) {
+	trust := &tls.Config{}
+	if s.CA != "" {
+		if trust.RootCAs, err = certs.ReadAuthorities(certs.File{Setting: "oauth.ca", Path: s.CA}); err != nil {
+			return nil, err
+		}
+	}
+	f = &fetcher{s, http.Client{
+		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, DisableKeepAlives: true},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+	_, err = f.bearerToken()
+	return f, err
+}
+
+func (f *fetcher) fetch() (_ []jose.JSONWebKey, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+	defer cancel()
+	address := f.JWKSURL
+	if address == "" {
+		if address, err = f.discover(ctx); err != nil {
+			return nil, fmt.Errorf("discovering oauth.jwks_url: %w", err)
+		}
+	}
+	text, err := f.get(ctx, address)
+	if err != nil {
+		return nil, fmt.Errorf("oauth.jwks_url: %w", err)
+	}
+	return parseKeySet(text)
+}
+
+// discover returns the URL of the key set (OpenID Connect Discovery 1.0, section 4).
+func (f *fetcher) discover(ctx context.Context) (string, error) {
+	text, err := f.get(ctx, strings.TrimSuffix(f.Issuer, "/")+"/.well-known/openid-configuration")
+	var found struct {
+		Issuer string `json:"issuer"`
+		Keys   string `json:"jwks_uri"`
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case json.Unmarshal(text, &found) != nil:
+		return "", fmt.Errorf("the response is not a JSON object of at most %d bytes", keySetMax)
+	case found.Issuer != f.Issuer:
+		return "", fmt.Errorf("the provider's issuer is %.200q, which oauth.issuer must match exactly", found.Issuer)
+	case !strings.HasPrefix(found.Keys, "https://") && !f.isConfigured(found.Keys):
+		return "", fmt.Errorf("the provider's jwks_uri %.200q does not use HTTPS", found.Keys)
+	}
+	return found.Keys, nil
+}
+
+// isConfigured reports whether a URL belongs to the server that the settings name.
+func (f *fetcher) isConfigured(address string) bool {
+	own, err := url.Parse(cmp.Or(f.JWKSURL, f.Issuer))
+	other, otherErr := url.Parse(address)
+	return err == nil && otherErr == nil && own.Scheme == other.Scheme && own.Host == other.Host
+}
+
+// bearerToken reads the file each time, because Kubernetes rotates it.
+func (f *fetcher) bearerToken() (string, error) {
+	if f.JWKSTokenFile == "" {
+		return "", nil
+	}
+	text, err := textfile.Read(f.JWKSTokenFile, tokenMax)
+	if err != nil {
+		return "", fmt.Errorf("oauth.jwks_token_file: %w", err)
+	}
+	return strings.TrimSpace(string(text)), nil
+}
+
+func (f *fetcher) get(ctx context.Context, address string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, err
+	}
+	if token, err := f.bearerToken(); err != nil {
+		return nil, err
+	} else if token != "" && f.isConfigured(address) {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	res, err := f.client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close() // it was only read
+	if res.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s answers with the status %d", req.URL.Host, res.StatusCode)
+	}
+	return io.ReadAll(io.LimitReader(res.Body, keySetMax))
+}
