@@ -56,7 +56,7 @@ var others = settings{
 	"websocket.listen": ":11", "websocket.origins": "*", "websocket.connections": "51",
 	"stomp.listen": ":18", "stomp.listen_tls": ":19", "stomp.websocket": ":20", "stomp.websocket_tls": ":21", "stomp.anonymous": "none",
 	"amqp.listen_tls": ":12", "kafka.listen_tls": ":13", "mqtt.listen_tls": ":14", "websocket.listen_tls": ":15", "http.listen_tls": ":16",
-	"tls.cert": "a", "tls.key": "b", "tls.client_ca": "c", "tls.require_client_cert": "true", "tls.name_from": "uri", "tls.handshake_timeout": "74s",
+	"tls.cert": "a", "tls.key": "b", "tls.client_ca": "c", "tls.crl": "p", "tls.require_client_cert": "true", "tls.name_from": "uri", "tls.handshake_timeout": "74s",
 	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",
 	"oauth.audience_claim": "m", "oauth.scope_prefix": "n", "oauth.jwks_token_file": "o", "oauth.local_users": "true",
 	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",

@@ -122,6 +122,7 @@ func (g *Gateway) problems() []stats.Problem {
 	g.findMemoryProblems(l)
 	g.findListenerProblems(l)
 	g.findIssuerProblems(l)
+	g.findStaleRevocations(l)
 	g.findBucketProblems(l)
 	if g.node == nil {
 		return l.all

@@ -17,6 +17,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
 
@@ -35,13 +36,13 @@ type tlsPlan struct {
 func (p *tlsPlan) clientFiles() certs.Files {
 	return certs.Files{
 		Cert: certs.File{Setting: "tls.cert", Path: p.Cert}, Key: certs.File{Setting: "tls.key", Path: p.Key},
-		Authorities: certs.File{Setting: "tls.client_ca", Path: p.ClientCA},
+		Authorities: certs.File{Setting: "tls.client_ca", Path: p.ClientCA}, Revocations: certs.File{Setting: "tls.crl", Path: p.CRL},
 	}
 }
 
 func (p *tlsPlan) nodeFiles() certs.Files {
 	files := p.clientFiles()
-	files.Authorities = certs.File{Setting: "cluster.tls_ca", Path: p.nodes.CA}
+	files.Authorities, files.Revocations = certs.File{Setting: "cluster.tls_ca", Path: p.nodes.CA}, certs.File{}
 	if p.nodes.Cert != "" {
 		files.Cert = certs.File{Setting: "cluster.tls_cert", Path: p.nodes.Cert}
 		files.Key = certs.File{Setting: "cluster.tls_key", Path: p.nodes.Key}
@@ -114,6 +115,9 @@ func (cs *certificates) follow() {
 					return
 				case <-time.After(reloadEvery):
 					s.Refresh(time.Now())
+				}
+				if cs.clients != nil && cs.clients.Source == s {
+					cs.clients.CloseRevoked()
 				}
 			}
 		})
@@ -192,6 +196,14 @@ func (g *Gateway) tlsMetrics() metrics.TLS {
 		}
 	}
 	return m
+}
+
+func (g *Gateway) findStaleRevocations(l *problemList) {
+	for _, s := range g.certs.sources {
+		if err := s.CheckRevocations(g.now()); err != nil {
+			l.report("crl", problem.Facts{Detail: err.Error()})
+		}
+	}
 }
 
 // withTLS returns a protocol's plain and TLS addresses as one text.

@@ -18,6 +18,9 @@ node: polylog
 # Allowed: a file, or "".
 definitions: ""
 
+# The scopes that a group, role or other value in oauth.scope_claim grants.
+roles: {}
+
 # The remote brokers that shovels, federation links and bridges may connect to, written as in their URIs. ca
 # verifies the remote's certificate instead of the system CAs. cert and key are this broker's client
 # certificate.
@@ -413,6 +416,9 @@ tls:
   # The CAs that sign client certificates. If unset, the broker does not request client certificates.
   # Allowed: a PEM file, or "".
   client_ca: ""
+  # Revocation lists of the CAs in tls.client_ca. Revoked clients are rejected and disconnected.
+  # Allowed: a PEM or DER file, or "".
+  crl: ""
   # Rejects TLS clients without a certificate. HTTPS never requests one.
   # Allowed: true, false.
   require_client_cert: false
@@ -434,24 +440,38 @@ oauth:
   # The issuer (iss) whose tokens (JWT) are accepted for authentication.
   # Allowed: a text, or "": no token is accepted.
   issuer: ""
-  # The audience (aud) required in tokens. Scopes are prefixed with this value and a dot.
+  # The audience required in tokens.
   # Allowed: a text.
   audience: ""
-  # The URL of the issuer's JSON Web Key Set.
+  # The URL of the issuer's JSON Web Key Set. Without it and oauth.keys, the URL is discovered from oauth.issuer.
   # Allowed: an https:// URL, or "".
   jwks_url: ""
+  # A bearer token for fetching the keys, as Kubernetes requires.
+  # Allowed: a file, or "".
+  jwks_token_file: ""
   # The CAs trusted for oauth.jwks_url, instead of the system's.
   # Allowed: a PEM file, or "".
   ca: ""
   # The issuer's public keys as a JSON Web Key Set or in PEM format, instead of oauth.jwks_url.
   # Allowed: a file, or "".
   keys: ""
-  # The claim that contains the user name.
-  # Allowed: the name of a claim.
+  # The user name comes from the first of these claims that a token has.
+  # Allowed: names of claims, separated by commas.
   name_claim: sub
-  # The claim that contains the scopes. Use dots for a nested claim.
-  # Allowed: the name of a claim.
+  # The claims that contain scopes and roles. Use dots for a nested claim.
+  # Allowed: names of claims, separated by commas.
   scope_claim: scope
+  # The claim that must contain oauth.audience.
+  # Allowed: the name of a claim.
+  audience_claim: aud
+  # The prefix of the scopes that are meant for this broker.
+  # Allowed: a text, none, or "": oauth.audience and a dot.
+  scope_prefix: ""
+  # A token logs in as the stored user of its name, if that user has no password.
+  # Allowed: true, false.
+  local_users: false
+  # Further issuers. Each takes the keys above except local_users, and a name_prefix for its users and roles.
+  issuers: []
 
 limits:
   # Maximum connections across all protocols. Additional connections are closed.

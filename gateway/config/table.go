@@ -265,6 +265,8 @@ func (c *Config) settings() []setting {
 			"The unencrypted private key of tls.cert."},
 		{"tls.client_ca", optional{&c.TLS.ClientCA, pemFile},
 			"The CAs that sign client certificates. If unset, the broker does not request client certificates."},
+		{"tls.crl", optional{&c.TLS.CRL, `a PEM or DER file, or ""`},
+			"Revocation lists of the CAs in tls.client_ca. Revoked clients are rejected and disconnected."},
 		{"tls.require_client_cert", yes{&c.TLS.RequireClient},
 			"Rejects TLS clients without a certificate. HTTPS never requests one."},
 		{"tls.name_from", choice{&c.TLS.NameFrom, []string{"common_name", "subject", "dns", "email", "uri"}},

@@ -9,6 +9,7 @@ import (
 type TLS struct {
 	Cert, Key        string // files
 	ClientCA         string // a file; empty: clients are not asked for certificates
+	CRL              string // a file with revocation lists, or empty
 	RequireClient    bool
 	NameFrom         string // common_name, subject, dns, email, uri
 	HandshakeTimeout time.Duration
@@ -41,6 +42,7 @@ func (l *loader) checkTLS() {
 		}
 	}
 	needs("tls.require_client_cert", c.TLS.RequireClient, "tls.client_ca")
+	needs("tls.crl", c.TLS.CRL != "", "tls.client_ca")
 	nodes := c.Cluster.TLS
 	needs("cluster.tls_cert", nodes.Cert != "", "cluster.tls_key")
 	needs("cluster.tls_key", nodes.Key != "", "cluster.tls_cert")

@@ -33,7 +33,7 @@ func NewAuthority(until time.Time) (Pair, error) {
 	return issue(nil, &x509.Certificate{
 		// Clients look an authority up by its name, so two authorities must not share one.
 		Subject:  pkix.Name{CommonName: "Polylog trial CA " + rand.Text()[:8]},
-		NotAfter: until, IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
+		NotAfter: until, IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	})
 }
 

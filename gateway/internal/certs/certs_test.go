@@ -34,7 +34,7 @@ func save(t *testing.T, dir string, p Pair) Files {
 	if err := p.Save(stem); err != nil {
 		t.Fatal(err)
 	}
-	return Files{File{"cert", stem + ".pem"}, File{"key", stem + ".key"}, File{"ca", stem + ".pem"}}
+	return Files{File{"cert", stem + ".pem"}, File{"key", stem + ".key"}, File{"ca", stem + ".pem"}, File{}}
 }
 
 func TestFilesAreReadOrRefusedWithTheCause(t *testing.T) {

@@ -3,6 +3,7 @@ package certs
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -33,6 +34,9 @@ type Server struct {
 	mu     sync.Mutex
 	set    *Set
 	config *tls.Config // of set
+
+	watched sync.Map // of *Conn: the open connections whose certificates can be revoked
+	swept   *Set     // at the last CloseRevoked
 }
 
 // Config returns the configuration for a new connection. Each Set has its own, with its own
@@ -44,6 +48,7 @@ func (s *Server) Config() *tls.Config {
 		s.set, s.config = set, &tls.Config{
 			Certificates: []tls.Certificate{*set.Certificate}, ClientAuth: s.ClientAuth, ClientCAs: set.Authorities,
 			MinVersion: tls.VersionTLS12, DynamicRecordSizingDisabled: true,
+			VerifyConnection: func(c tls.ConnectionState) error { return set.revoked.check(c.VerifiedChains) },
 		}
 	}
 	return s.config
@@ -51,7 +56,7 @@ func (s *Server) Config() *tls.Config {
 
 // Accept makes the handshake on a new connection. If that fails, it closes the connection.
 func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Conn, error) {
-	c := &Conn{Conn: tls.Server(raw, s.Config())}
+	c := &Conn{Conn: tls.Server(raw, s.Config()), server: s}
 	raw.SetDeadline(time.Now().Add(s.Timeout)) // the handshake fails too
 	if err := c.HandshakeContext(ctx); err != nil {
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -65,6 +70,10 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Conn, error) {
 	c.serverName = state.ServerName
 	if len(state.VerifiedChains) > 0 {
 		c.name = nameOf(state.VerifiedChains[0][0], s.NameFrom)
+		if err := s.watch(c, state.VerifiedChains); err != nil {
+			c.Close() // it is gone either way
+			return nil, err
+		}
 	}
 	return c, nil
 }
@@ -107,6 +116,8 @@ func (s *Server) explain(err error) error {
 type Conn struct {
 	*tls.Conn
 	name, serverName string
+	server           *Server
+	chains           [][]*x509.Certificate // nil unless the server watches the connection
 }
 
 // CertificateName returns the name in the client's verified certificate, or "".
@@ -128,6 +139,7 @@ func (c *Conn) CloseWrite() error {
 
 // Close closes the connection. The Close of package tls waits 5 s for a client that reads nothing.
 func (c *Conn) Close() error {
+	c.server.watched.Delete(c)
 	cut := time.AfterFunc(closeTimeout, func() { c.NetConn().Close() }) // it is gone either way
 	defer cut.Stop()
 	return c.Conn.Close()

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Files are the files of one side of a connection. The path of Authorities may be empty.
-type Files struct{ Cert, Key, Authorities File }
+// Files are the files of one side of a connection. Only Cert and Key must have a path.
+type Files struct{ Cert, Key, Authorities, Revocations File }
 
 // Set is the content of Files at one time. It is immutable.
 type Set struct {
@@ -18,14 +18,16 @@ type Set struct {
 	Authorities *x509.CertPool       // nil without that file
 	Expiries    map[string]time.Time // by the setting that names the file
 
-	digest [3][sha256.Size]byte
+	revoked *revocations // nil without that file
+	digest  [4][sha256.Size]byte
 }
 
 // Source holds the latest valid content of Files.
 type Source struct {
-	files   Files
-	log     *slog.Logger
-	current atomic.Pointer[Set]
+	files    Files
+	log      *slog.Logger
+	current  atomic.Pointer[Set]
+	unusable atomic.Pointer[error] // why the files are not in use; nil if they are
 
 	// These belong to the goroutine that calls Refresh.
 	failure  string    // of the previous Refresh
@@ -58,11 +60,13 @@ func (s *Source) Refresh(now time.Time) {
 	switch {
 	case err == nil:
 		s.failure = ""
+		s.unusable.Store(nil)
 	case err.Error() != s.failure:
 		// Certificate and key are seldom replaced at the same instant, so a failure must last.
 		s.failure, s.reported = err.Error(), false
 	case !s.reported:
 		s.reported = true
+		s.unusable.Store(&err)
 		s.log.Error("the TLS files cannot be used, so their previous content stays in use", "error", err)
 	}
 	set := s.Current()
@@ -85,8 +89,8 @@ func (s *Source) Refresh(now time.Time) {
 // load compares content and not modification times, which copies and swapped links may keep.
 func (s *Source) load(now time.Time) (changed bool, err error) {
 	f, set := s.files, &Set{Expiries: map[string]time.Time{}}
-	var texts [3][]byte
-	for i, file := range []File{f.Cert, f.Key, f.Authorities} {
+	var texts [4][]byte
+	for i, file := range []File{f.Cert, f.Key, f.Authorities, f.Revocations} {
 		if texts[i], err = file.read(); err != nil {
 			return false, err
 		}
@@ -100,6 +104,11 @@ func (s *Source) load(now time.Time) (changed bool, err error) {
 	}
 	if ca := f.Authorities; ca.Path != "" {
 		if set.Authorities, set.Expiries[ca.Setting], err = parseAuthorities(ca, texts[2], now); err != nil {
+			return false, err
+		}
+	}
+	if f.Revocations.Path != "" {
+		if set.revoked, err = parseRevocations(f, texts[3], texts[2]); err != nil {
 			return false, err
 		}
 	}

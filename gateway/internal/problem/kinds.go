@@ -53,6 +53,11 @@ var kinds = []Kind{
 		Step: "Replace the certificate file. The broker reloads it without a restart.",
 	},
 	{
+		Name: "crl", Manual: "tls.md",
+		Says: "Recently revoked certificates may still be accepted: {detail}.",
+		Step: "Replace the file. The broker reloads it without a restart, and uses the previous lists until then.",
+	},
+	{
 		Name: "oauth-keys", Manual: "security.md#tokens",
 		Says: "The signing keys for tokens cannot be loaded: {detail}.",
 		Step: "Check the identity provider and the oauth settings. Known keys stay in use, and clients with other tokens are told to retry.",

@@ -1,0 +1,76 @@
+package gateway
+
+import (
+	"crypto"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"math/big"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// revoke returns a revocation list in DER format.
+func (i *issuer) revoke(nextUpdate time.Time, clients ...*tls.Config) []byte {
+	ca, err := tls.LoadX509KeyPair(i.path("ca.pem"), i.path("ca.key"))
+	if err != nil {
+		i.t.Fatal(err)
+	}
+	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: nextUpdate.AddDate(0, -2, 0), NextUpdate: nextUpdate}
+	for _, c := range clients {
+		own, _ := c.GetClientCertificate(nil)
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries,
+			x509.RevocationListEntry{SerialNumber: own.Leaf.SerialNumber, RevocationTime: list.ThisUpdate})
+	}
+	der, err := x509.CreateRevocationList(rand.Reader, list, ca.Leaf, ca.PrivateKey.(crypto.Signer))
+	if err != nil {
+		i.t.Fatal(err)
+	}
+	return der
+}
+
+func TestARevokedClientIsDisconnectedAndRejected(t *testing.T) {
+	t.Parallel()
+	i := newIssuer(t)
+	install := func(list []byte) {
+		if err := os.WriteFile(i.path("crl"), list, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	install(i.revoke(time.Now().Add(-time.Hour)))
+	b := launch(t, Options{Config: configure(t, i.settings(settings{"tls.crl": i.path("crl")}))})
+	isReported := func() bool {
+		return slices.ContainsFunc(b.problems(), func(p stats.Problem) bool { return p.Kind == "crl" })
+	}
+	stolen, kept := i.presenting(i.IssueClient("ann", inAMonth())), i.presenting(i.IssueClient("ann", inAMonth()))
+	stolen.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+	url := "amqps://guest:guest@" + b.Addresses()["amqp_tls"]
+	thief, err := amqp.DialTLS(url, stolen)
+	owner, ownerErr := amqp.DialTLS(url, kept)
+	if err := errors.Join(err, ownerErr); err != nil || !isReported() {
+		t.Fatalf("an outdated list must be reported, and reject nobody else: %v", err)
+	}
+
+	install(pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: i.revoke(inAMonth(), stolen)}))
+	seed.Await(t, "the disconnect", func() bool { return thief.IsClosed() && !isReported() })
+	install(newIssuer(t).revoke(inAMonth()))
+	seed.Await(t, "the report of another CA's list", isReported)
+	if b.openAMQPS(stolen) == nil {
+		t.Error("a revoked certificate is accepted")
+	}
+	if err := errors.Join(b.openAMQPS(kept), owner.Close()); err != nil {
+		t.Errorf("the user's other certificate: %v", err)
+	}
+	seed.Await(t, "the reason in the log", func() bool {
+		return b.logs.FilterMessageSnippet("handshake failed").FilterMessageSnippet("is revoked").Len() > 0
+	})
+}
