@@ -305,6 +305,7 @@ func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error
 		txn.Do = nil
 		err = transactions.WriteRelocated(ctx, txn, from, r)
 	}
+	err = c.fencingStreams(err)
 	if errors.Is(err, transaction.ErrRestored) && c.version >= 11 { // Java would retry UNKNOWN_PRODUCER_ID
 		return batchErrorf(codeTransactionAbortable, "%v", err)
 	}

@@ -40,7 +40,6 @@ type fetch struct {
 // however many fetches it sends; the answers have to be in order anyway.
 func (c *call) fetch() {
 	req := c.req.(*kmsg.FetchRequest)
-	c.clientID = c.conn.clientID
 	f := &fetch{
 		call: c, minBytes: int(req.MinBytes), maxBytes: min(int(req.MaxBytes), c.server.opts.Limits.ResponseBytes),
 		reader: fetchReader{conn: c.conn, version: c.version, noEmptyBatch: misreadsEmptyBatch(req), committed: req.IsolationLevel == readCommitted},

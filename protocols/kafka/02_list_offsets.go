@@ -36,7 +36,6 @@ var timeSince = map[int64]int16{timeLatest: 0, timeEarliest: 0, timeMax: 7, time
 func (c *call) listOffsets() {
 	req := c.req.(*kmsg.ListOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-	c.clientID = c.conn.clientID
 	seen := map[fetchKey]int{}
 	byTime, byEnd := false, false
 	for i := range req.Topics {

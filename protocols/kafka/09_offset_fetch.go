@@ -49,7 +49,6 @@ func (c *call) offsetFetch() {
 		}
 		c.respond(resp)
 	}
-	c.clientID = c.conn.clientID
 	c.whenCaughtUp(func(err error) {
 		for i := range asked {
 			c.fetchOffsets(&asked[i], &resp.Groups[i], err)

@@ -51,7 +51,7 @@ func (c *call) txnOffsetCommit() {
 	answer := func(err error) {
 		for i, to := range codes {
 			*to = c.coordinatorCode(err, math.MaxInt16)
-			if errors.Is(err, transaction.ErrRestored) && c.version >= 4 { // UNKNOWN_PRODUCER_ID is fatal to Java here
+			if errors.Is(c.fencingStreams(err), transaction.ErrRestored) && c.version >= 4 { // UNKNOWN_PRODUCER_ID is fatal to Java here
 				*to = codeTransactionAbortable
 			}
 			if err == nil && refused != nil {

@@ -17,7 +17,7 @@ import (
 // goroutine. req, with everything that it points to, is the handler's until then; of a Produce
 // request the records are not to be touched after the answer.
 type call struct {
-	clientID string // set by a handler that needs it on another goroutine
+	clientID string // unlike the connection's, it may be read on any goroutine
 
 	server  *Server
 	conn    *connection

@@ -361,7 +361,7 @@ func (c *connection) handle(f *frame) error {
 	if err != nil {
 		return err
 	}
-	cl.req, cl.frame = req, f
+	cl.req, cl.frame, cl.clientID = req, f, h.ClientID
 	c.enqueue(cl, held)
 	if err := c.awaitTurn(cl); err != nil {
 		cl.respondNothing()

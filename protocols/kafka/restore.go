@@ -2,10 +2,13 @@ package kafka
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // awaitPublishDelay waits until consumers have had time to reconnect after a restore.
@@ -42,4 +45,15 @@ func (f *fetch) notePositions() {
 			f.call.resetOf(r.topic, f.targets[i].partition).NoteFetch()
 		}
 	}
+}
+
+// fencingStreams turns the error for a transaction from before a restore into a fencing error if
+// the client is Kafka Streams. No error code suits both kinds of Java producer: Streams replaces a
+// fenced producer and shuts down on an abortable error, and other applications do the opposite.
+// Streams appends the thread's name to every client ID.
+func (c *call) fencingStreams(err error) error {
+	if errors.Is(err, transaction.ErrRestored) && strings.Contains(c.clientID, "-StreamThread-") {
+		return transaction.ErrFenced
+	}
+	return err
 }

@@ -51,6 +51,7 @@ func (c *call) adding(implicitSince int16) transaction.Adding {
 // coordinatorCode is code for a request of a transactional producer. fencedSince is the request's
 // first version that knows PRODUCER_FENCED (KIP-588).
 func (c *call) coordinatorCode(err error, fencedSince int16) int16 {
+	err = c.fencingStreams(err)
 	if errors.Is(err, transaction.ErrFenced) && c.version >= fencedSince {
 		return codeProducerFenced
 	}
