@@ -78,6 +78,7 @@ func apiOperatesTheBucket(t *testing.T, a apiClient, b *harness.Broker) {
 	giveUp := "POST tier/give-up?object=" + url.QueryEscape(strings.TrimPrefix(lost, status.URL+"/"))
 	a.soonSays(giveUp+"&dry_run=true", `"missing":true`, `"topic":"tiered"`, `"count":1`, `"dry_run":true`)
 	a.soonSays(giveUp, `"count":1`, `"dry_run":false`)
+	a.says(204, "POST tier/retire") // so this must be the last step
 }
 
 func apiChangesTopics(t *testing.T, a apiClient, b *harness.Broker) {

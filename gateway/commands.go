@@ -16,7 +16,7 @@ import (
 func (g *Gateway) serveCommand(w http.ResponseWriter, r *http.Request) {
 	caller, err := g.callerOf(r)
 	if err == nil {
-		if err = g.ready(); errors.Is(err, errSettling) {
+		if err = g.ready(); errors.Is(err, errSettling) || errors.Is(err, errReplaced) {
 			err = nil
 		}
 	}

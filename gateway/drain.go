@@ -30,9 +30,11 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	for _, l := range g.listeners {
 		l.stop()
 	}
-	limit := g.plan.drain
+	limit, owesSnapshot := g.plan.drain, !failed && g.owesFinalSnapshot()
 	if failed {
 		limit = min(limit, drainAfterFailure)
+	} else if owesSnapshot {
+		limit /= 2 // a slow client must leave time for the upload
 	}
 	var connections int64
 	for _, l := range g.listeners {
@@ -54,6 +56,9 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 		})
 	}
 	wg.Wait()
+	if owesSnapshot {
+		g.takeFinalSnapshot(context.WithoutCancel(ctx), g.plan.drain-g.now().Sub(began))
+	}
 	err := g.Close()
 	g.log.Info("stopped", zap.Int64("connections", connections), zap.Duration("took", g.now().Sub(began)), zap.Error(err))
 	return err

@@ -97,6 +97,7 @@ type Gateway struct {
 	opened    atomic.Bool // log and views are there
 	accepting atomic.Bool
 	settling  atomic.Bool // see settle
+	isSealed  atomic.Bool // clients and links have ended before a final snapshot
 	all       *slots
 
 	incidents  recentIncidents
@@ -287,7 +288,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	if err := g.loadDefinitions(ctx, loops); err != nil {
 		return errors.Join(err, g.Close())
 	}
-	g.loops.Go(func() { g.stats.Links.Run(g.asTask(loops, "links")) })
+	resumed := g.runLinksUntilRetired(g.asTask(loops, "links"))
 	if g.settling.Load() {
 		g.loops.Go(func() { g.settle(loops) })
 	}
@@ -318,6 +319,9 @@ func (g *Gateway) Run(ctx context.Context) error {
 		cause = &membershipError{g.node.Err()}
 		g.log.Error("dropping all connections and restarting", zap.Error(cause))
 		return errors.Join(cause, g.Close())
+	case <-resumed:
+		g.log.Info("restarting", zap.NamedError("cause", errResuming))
+		return errors.Join(&membershipError{errResuming}, g.Close())
 	case <-ctx.Done():
 		g.log.Info("stopping", zap.NamedError("cause", context.Cause(ctx)))
 	case cause = <-failed:
@@ -394,8 +398,11 @@ func (g *Gateway) ready() error {
 	if err := g.store.Available(); err != nil {
 		return err
 	}
+	if g.isRetired() || g.isSealed.Load() {
+		return errRetired
+	}
 	if g.settling.Load() {
 		return errSettling
 	}
-	return nil
+	return g.standsDown()
 }

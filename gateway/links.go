@@ -19,6 +19,7 @@ func (g *Gateway) newLinkRunner(b *api.Broker) *links.Runner {
 	cluster := "polylog-" + g.views.cluster
 	return links.NewRunner(links.Options{
 		Broker: b, Remotes: g.opts.Config.Remotes, IsOwn: g.isOwnListener, Leads: g.canLead, Cluster: cluster, CreditOn: g.stats.CreditOn,
+		Hold: g.standsDown, BeforeDial: g.recheckOwner,
 	})
 }
 

@@ -74,6 +74,10 @@ func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "%s", text))
 		return
 	}
+	if g.refusesChange(r) {
+		api.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, sealedText))
+		return
+	}
 	if strings.HasPrefix(r.URL.Path, confluent.ManagementPrefix) {
 		g.registry.api.ServeManagement(w, r)
 		return

@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -63,6 +64,9 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 	dir := g.plan.store.Dir
 	if _, hasServed := s.Get(clusterKey); !hasServed || !restored.IsPending(dir) {
 		return nil
+	}
+	if err := tierops.EndRetirement(ctx, s); err != nil {
+		g.log.Warn("a restored cluster serves no clients until you run 'polylog tier adopt'", zap.Error(err))
 	}
 	if obstacle := upgrade.Obstacle(s, revision.Restores); obstacle != "" {
 		g.log.Warn(unpreparedAdvice, zap.String("reason", "a restore tells them only if "+obstacle))

@@ -86,6 +86,10 @@ func (g *Gateway) serveRegistry() {
 			confluent.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "the broker is starting"))
 			return
 		}
+		if g.refusesChange(request) {
+			confluent.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, sealedText))
+			return
+		}
 		r.api.ServeHTTP(w, request)
 	})
 	for _, ln := range r.sockets {

@@ -12,6 +12,30 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
+// ownerCheckLimit is how long a link waits for the bucket before it dials anyway.
+const ownerCheckLimit = 3 * time.Second
+
+var errReplaced = errors.New("another broker has adopted the bucket and replaced this one; " +
+	"to use this one anyway, set tier.ignore_adoption, or stop the other and run 'polylog tier adopt'")
+
+// standsDown returns errReplaced if this broker must neither attract clients nor dial remotes.
+func (g *Gateway) standsDown() error {
+	if g.tier != nil && !g.plan.tier.IgnoreAdoption && g.tier.owner.IsReplaced() {
+		return errReplaced
+	}
+	return nil
+}
+
+// recheckOwner precedes a link's dial, so that a replaced primary takes no remote message after a
+// restart or a network outage.
+func (g *Gateway) recheckOwner(ctx context.Context) {
+	if g.tier != nil && !g.plan.tier.IgnoreAdoption && !g.tier.owner.IsReplaced() {
+		ctx, cancel := context.WithTimeout(ctx, ownerCheckLimit)
+		defer cancel()
+		g.tier.owner.Recheck(ctx)
+	}
+}
+
 // promoteStandby makes a standby's directory ready to be served, and leaves any other alone.
 func promoteStandby(ctx context.Context, o Options) error {
 	store := newPlan(o.Config).store

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"go.uber.org/zap"
@@ -30,7 +31,8 @@ func (o Options) limitSystemdsWait() (stop func() bool) {
 
 // tellWhenReady waits until /readyz would answer 200, and tells whoever has started the broker.
 func (g *Gateway) tellWhenReady(ctx context.Context) {
-	for g.ready() != nil {
+	// A replaced or retired broker waits for an operator, whose `systemctl start` must return.
+	for err := g.ready(); err != nil && !errors.Is(err, errReplaced) && !errors.Is(err, errRetired); err = g.ready() {
 		select {
 		case <-ctx.Done():
 			return

@@ -55,7 +55,7 @@ func (g *Gateway) openTier() {
 	log := partLogger(g.log, "tier")
 	t.owner = tier.NewOwner(g.store, tier.OwnerOptions{
 		Cluster: g.views.cluster, Keep: g.plan.tier.Keep, Now: g.now, Token: rand.Text, Logger: log,
-		Home: g.tierHome(), SnapshotInterval: g.plan.tier.SnapshotInterval, After: time.After,
+		Home: g.tierHome(), Restored: g.restoredAt(), SnapshotInterval: g.plan.tier.SnapshotInterval, After: time.After,
 	})
 	o := tier.UploaderOptions{
 		Topics: g.views.topics, Defaults: g.plan.topics, ObjectMin: g.plan.tier.ObjectMin, PackLinger: g.plan.tier.DirectLinger,

@@ -88,7 +88,7 @@ func (g *Gateway) describeTier(n *stats.Node) {
 	if g.tier == nil {
 		return
 	}
-	n.TierWaiting = g.tier.uploader.Waiting()
+	n.TierWaiting, n.IsRetired = g.tier.uploader.Waiting(), g.isSealed.Load()
 	if err := g.tier.uploader.Failure(); err != nil {
 		n.TierProblem = err.Error()
 	}
@@ -103,6 +103,12 @@ func (g *Gateway) findBucketProblems(l *problemList) {
 	}
 	s := g.tier.owner.Status()
 	switch {
+	case g.standsDown() != nil:
+		l.add("bucket", true, "Another broker has adopted the bucket, so this one is not ready and has stopped its remote links.",
+			"Stop this broker. To use it anyway, set tier.ignore_adoption, or stop the other one and run 'polylog tier adopt'.")
+	case g.isRetired():
+		l.add("bucket", true, "The cluster was retired for a switchover, and serves no clients.",
+			"Stop all nodes. To cancel the switchover, run 'polylog tier adopt'.")
 	case errors.Is(s.Trouble, tier.ErrNotOwner):
 		l.add("bucket", true, fmt.Sprintf("Nothing is uploaded or deleted: %v.", s.Trouble),
 			"If no other copy of this broker runs or will run again, run 'polylog tier adopt'.")

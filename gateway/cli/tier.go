@@ -66,7 +66,13 @@ func tierCalls() []apiCall {
 			name: "tier adopt", summary: "make this broker the owner of the bucket", define: tierAdopt,
 			about: "A restored, copied or relocated broker treats its bucket as read-only. This command re-enables uploads and\n" +
 				"deletions. Use it only if no other copy of the broker will run again: the previous owner stops\n" +
-				"uploading, its snapshots are replaced, and objects that only it needs are deleted after tier.keep.",
+				"uploading, stops its remote links and reports not ready. Its newer snapshots, and objects that only it\n" +
+				"needs, are deleted after tier.keep.",
+		},
+		{
+			name: "tier retire", summary: "disconnect a cluster's clients and upload a final snapshot", define: tierRetire,
+			about: "Prepares a cluster for a planned switchover. All nodes stop serving clients and running links, even after\n" +
+				"a restart. The node then uploads a snapshot, which is fastest on the leader. 'polylog tier adopt' undoes this.",
 		},
 	}
 }
@@ -78,7 +84,27 @@ func tierPath(parts ...string) string {
 func tierAdopt(fs *flag.FlagSet) apiAction {
 	force := fs.Bool("force", false, "adopt the bucket even if required objects are missing")
 	return func(r *apiRequest) error {
-		return r.change(http.MethodPost, fmt.Sprintf("%s?force=%t", tierPath("adopt"), *force), nil, "this broker owns the bucket now")
+		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?force=%t", tierPath("adopt"), *force), nil)
+		if err != nil {
+			return err
+		}
+		if adopted := new(tierops.Adopted); json.Unmarshal(answer, adopted) == nil && adopted.Warning != "" {
+			fmt.Fprintln(r.Stderr, "warning:", printable.Line(adopted.Warning))
+		}
+		return printLine("this broker owns the bucket now")(r.Stdout, nil)
+	}
+}
+
+func tierRetire(fs *flag.FlagSet) apiAction {
+	snapshot := tierJob(tierops.Snapshot, "uploading the final snapshot", printSnapshot)(fs)
+	return func(r *apiRequest) error {
+		if _, err := r.send(http.MethodPost, tierPath("retire"), nil); err != nil {
+			return err
+		}
+		if err := snapshot(r); err != nil {
+			return fmt.Errorf("the cluster serves no clients, but its final snapshot failed: %w; repeat the command, or undo it with 'polylog tier adopt'", err)
+		}
+		return nil
 	}
 }
 

@@ -100,7 +100,7 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 		}
 		return ExitOK
 	}
-	found, err := tier.FindSnapshots(ctx, b, *id)
+	found, err := readSnapshots(ctx, b, *id, *number, *onlyList)
 	switch {
 	case err != nil:
 	case len(found) == 0 && *id != "":
@@ -119,6 +119,26 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 		return env.Failed(err)
 	}
 	return ExitOK
+}
+
+// snapshotsOffered is how many snapshots of each broker a restore reads, to offer them after an
+// error. A replica of a bucket can have all that were ever taken.
+const snapshotsOffered = 10
+
+// readSnapshots reads all snapshots' lists, or only the newest ones and the one with the number.
+func readSnapshots(ctx context.Context, b bucket.Bucket, id string, number uint64, wantsAll bool) (found []tier.Found, err error) {
+	if wantsAll {
+		return tier.FindSnapshots(ctx, b, id)
+	}
+	listed, err := tier.ListSnapshots(ctx, b, id, 0)
+	seen := map[string]int{}
+	for _, l := range listed {
+		if seen[l.Cluster]++; seen[l.Cluster] <= snapshotsOffered || l.Number == number {
+			s, err := l.Read(ctx, b)
+			found = append(found, tier.Found{Cluster: l.Cluster, Number: l.Number, Snapshot: s, Err: err})
+		}
+	}
+	return found, err
 }
 
 // checkNew refuses a directory that has other files than those of an unfinished restore.

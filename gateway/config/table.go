@@ -381,6 +381,8 @@ func (c *Config) settings() []setting {
 			"How long an object stays in the bucket after its last record is deleted. A backup remains fully restorable for this long."},
 		{"tier.snapshot_interval", duration{to: &c.Tier.SnapshotInterval, min: time.Second, max: 365 * day, zero: "no snapshots"},
 			"How often the leader uploads a snapshot for disaster recovery. 'polylog tier restore' loses writes confirmed after the last snapshot."},
+		{"tier.ignore_adoption", yes{&c.Tier.IgnoreAdoption},
+			"Stay ready and keep remote links running after another broker has adopted the bucket."},
 
 		{"restore.reconnect_window", duration{to: &c.Restore.ReconnectWindow, min: time.Second, max: day, zero: "no protection"},
 			"How long after a restore the broker keeps reconnecting consumers from skipping new messages. Use the same value on all nodes."},
@@ -391,7 +393,8 @@ func (c *Config) settings() []setting {
 			"Problem kinds to hide from reports and alerts, such as sync."},
 
 		{"shutdown.timeout", duration{to: &c.Shutdown.Timeout, min: 100 * time.Millisecond, max: time.Hour},
-			"How long a clean shutdown waits for clients before it disconnects them. Confirmed messages are safe either way."},
+			"How long a clean shutdown waits for clients before it disconnects them. Confirmed messages are safe either way. " +
+				"A single node with snapshots reserves half for its final snapshot."},
 
 		{"vhosts", vhosts{&c.Vhosts},
 			"Vhosts that always exist, in addition to those added at runtime."},

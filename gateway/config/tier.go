@@ -17,6 +17,7 @@ type Tier struct {
 
 	DirectLinger     time.Duration
 	SnapshotInterval time.Duration // 0: no snapshots
+	IgnoreAdoption   bool
 
 	// These are for a URL that begins with s3://.
 	Endpoint, Region     string

@@ -58,7 +58,7 @@ func roundInName(cluster, name string) uint64 {
 
 // Adopt makes this copy of the log the owner of the bucket. The former owner notices that before it
 // next deletes, and uploads for confirmedFor at most. Objects that only the former owner needs are
-// deleted after Keep.
+// deleted after Keep, as are snapshots that are newer than this log (Status.Spared).
 //
 // Without force, the error is an *IncompleteError if objects are missing, since the bucket may then
 // be the wrong one.
@@ -76,7 +76,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 			return err
 		}
 	}
-	if err := reach(ctx, o.bucket); err != nil {
+	if err := pieces.Reach(ctx, o.bucket); err != nil {
 		return err
 	}
 	var highest uint64 // of the rounds in names, in case the bucket has lost its round
@@ -100,6 +100,9 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 			return round{}, err
 		}
 		r, err := o.loadRound()
+		if err == nil {
+			err = o.spareNewer(ctx, &r)
+		}
 		if err != nil {
 			return r, err
 		}
@@ -108,10 +111,10 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		if r, err = o.commitNext(ctx, r, true); err != nil {
 			return r, err
 		}
-		if err := o.writeMark(ctx, r); err != nil || !AwaitsAdoption(o.store) {
+		if err := o.writeMark(ctx, r); err != nil {
 			return r, err
 		}
-		return r, o.commitInBatches(ctx, []logstore.Op{logstore.Remove(unadoptedKey)})
+		return r, o.commitInBatches(ctx, []logstore.Op{logstore.Remove(unadoptedKey), logstore.Remove(replacedKey)})
 	})
 	if err == nil { // the log does not know the former owner's folders
 		err = o.closeFolders(ctx, foldersOf(o.opts.Cluster, maps.Values(packByRound)))

@@ -60,7 +60,7 @@ func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failure
 			}
 		}
 	}
-	if err := reach(ctx, o.bucket); err != nil {
+	if err := pieces.Reach(ctx, o.bucket); err != nil {
 		return &Report{}, err
 	}
 	memory := o.store.Memory().Account(budget.ReadAhead, nil)

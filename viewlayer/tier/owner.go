@@ -43,6 +43,8 @@ type OwnerOptions struct {
 	// Home says where the log is served, in words that follow "in", and is the same on all nodes. A
 	// log that turns up in another home is a copy, even if the original has not run since.
 	Home string
+	// Restored is the time of the log's last restore, or zero.
+	Restored time.Time
 	// Keep is how long an object stays in the bucket after the log has ceased to need it.
 	Keep time.Duration
 	// SnapshotInterval is the time between two snapshots, or 0 for none.
@@ -69,6 +71,7 @@ type Owner struct {
 	taking   waitlock.Lock // is held while snapshots are made or deleted, and guards the fields below it
 	pieces   pieceCache
 	unused   map[string]time.Time // when this process first saw a piece that no snapshot uses
+	spared   map[uint64]*Snapshot // see sparedSnapshots; a damaged list is nil
 	failed   string               // the token of this process's last snapshot that failed
 	failedAt time.Time
 
@@ -176,6 +179,9 @@ func (o *Owner) compare(ctx context.Context) (r round, m mark, err error) {
 // confirm returns the log's round, once the bucket has it too.
 func (o *Owner) confirm(ctx context.Context) (round, error) {
 	r, m, err := o.compare(ctx)
+	if err == nil || errors.Is(err, ErrNotOwner) {
+		o.storeReplaced(ctx, r, err != nil && o.isReplacedBy(r, m))
+	}
 	if err == nil && m.Token == "" {
 		err = o.initBucket(ctx)
 	}

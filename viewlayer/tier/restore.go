@@ -20,47 +20,65 @@ type Found struct {
 	Err      error
 }
 
-// FindSnapshots returns the snapshots of one log, or of all if cluster is empty. They are sorted by
-// log, and the newest of each comes first.
-func FindSnapshots(ctx context.Context, b bucket.Bucket, cluster string) ([]Found, error) {
-	if err := reach(ctx, b); err != nil {
-		return nil, err
-	}
-	if cluster != "" {
-		return SnapshotsAfter(ctx, b, cluster, 0)
+// Listed is a snapshot whose list has not been downloaded.
+type Listed struct {
+	Cluster string
+	Number  uint64
+	entry   bucket.Entry
+}
+
+// Read downloads and verifies the snapshot's list.
+func (l Listed) Read(ctx context.Context, b bucket.Bucket) (*Snapshot, error) {
+	return readSnapshot(ctx, b, l.entry)
+}
+
+// ListSnapshots returns the snapshots above a number of one log, or of all if cluster is empty.
+// They are sorted by log, and the newest of each comes first.
+func ListSnapshots(ctx context.Context, b bucket.Bucket, cluster string, above uint64) (all []Listed, err error) {
+	if above == 0 {
+		err = pieces.Reach(ctx, b)
 	}
 	clusters := map[string]bool{}
-	err := eachListed(ctx, b, "", func(e bucket.Entry) error {
-		id, _, _ := strings.Cut(e.Name, "/")
-		if _, ok := snapshotNumber(id, e.Name); ok {
-			clusters[id] = true
-		}
-		return nil
-	})
+	if cluster != "" {
+		clusters[cluster] = true
+	} else if err == nil {
+		err = eachListed(ctx, b, "", func(e bucket.Entry) error {
+			id, _, _ := strings.Cut(e.Name, "/")
+			if _, ok := snapshotNumber(id, e.Name); ok {
+				clusters[id] = true
+			}
+			return nil
+		})
+	}
 	if err != nil {
 		return nil, err
 	}
 	// Listing a whole bucket can take longer than a frequent snapshot is kept.
-	var all []Found
 	for _, id := range slices.Sorted(maps.Keys(clusters)) {
-		found, err := SnapshotsAfter(ctx, b, id, 0)
+		lists, err := snapshotsIn(pieces.WithListStart(ctx, snapshotName(id, above)), b, id)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, found...)
+		for _, e := range lists {
+			if e.number > above {
+				all = append(all, Listed{id, e.number, e.Entry})
+			}
+		}
 	}
 	return all, nil
 }
 
-// SnapshotsAfter returns a log's snapshots with a higher number, the newest first. If there are
-// none, it makes only one request.
+// FindSnapshots is SnapshotsAfter for all numbers.
+func FindSnapshots(ctx context.Context, b bucket.Bucket, cluster string) ([]Found, error) {
+	return SnapshotsAfter(ctx, b, cluster, 0)
+}
+
+// SnapshotsAfter is ListSnapshots, and also reads each snapshot's list.
 func SnapshotsAfter(ctx context.Context, b bucket.Bucket, cluster string, number uint64) (all []Found, err error) {
-	lists, err := snapshotsIn(ctx, b, cluster)
-	for _, e := range lists {
-		if e.number > number {
-			s, err := readSnapshot(ctx, b, e.Entry)
-			all = append(all, Found{cluster, e.number, s, err})
-		}
+	lists, err := ListSnapshots(ctx, b, cluster, number)
+	for _, l := range lists {
+		s, err := l.Read(ctx, b)
+		all = append(all, Found{l.Cluster, l.Number, s, err})
 	}
 	return all, err
 }

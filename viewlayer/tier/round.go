@@ -55,6 +55,8 @@ type mark struct {
 	Token  string    `json:"token"`
 	Home   string    `json:"home"`
 	Time   time.Time `json:"time"`
+	// Adopted is the round of the last adoption.
+	Adopted uint64 `json:"adopted"`
 }
 
 // round is the round as the log has it.
@@ -65,9 +67,9 @@ type round struct {
 	Swept   time.Time `json:"swept"`   // when Sweep was set
 	// Seen says that the bucket has had a round of this log. An empty bucket is then a wrong one.
 	Seen bool `json:"seen"`
-	// Adopted is the round of the last adoption, which was at AdoptedAt.
-	Adopted   uint64    `json:"adopted"`
+	// AdoptedAt is the time of the last adoption.
 	AdoptedAt time.Time `json:"adopted_at"`
+	Sparings  []sparing `json:"sparings,omitempty"`
 
 	stored []byte // nil: the log has no round yet
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -341,16 +342,27 @@ func (a *attempt) publish(ctx context.Context, s *Snapshot) error {
 	return a.commitState(ctx)
 }
 
-// prune deletes the lists and pieces that neither s nor the snapshot before it needs. Lists go
-// first, so that no list outlasts its pieces. The keys of damaged pieces go last.
+// prune deletes the lists and pieces that neither s nor the snapshot before it needs, unless an
+// adoption has spared them. Lists go first, so that no list outlasts its pieces. The keys of
+// damaged pieces go last.
 func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
+	spared, err := a.sparedSnapshots(ctx)
+	if err != nil {
+		return err
+	}
+	kept := maps.Clone(spared)
+	for _, own := range []*Snapshot{s, a.before} {
+		if own != nil {
+			kept[own.Number] = own
+		}
+	}
 	var names []string
 	for _, e := range a.lists {
-		if (s == nil || e.number != s.Number) && (a.before == nil || e.number != a.before.Number) {
+		if _, isKept := kept[e.number]; !isKept {
 			names = append(names, e.Name)
 		}
 	}
-	for _, group := range [][]string{names, a.expiredPieces(s)} {
+	for _, group := range [][]string{names, a.expiredPieces(s, kept)} {
 		for batch := range slices.Chunk(group, sweepBatch) {
 			if err := a.stillMine(ctx); errors.Is(err, errOvertaken) {
 				return nil // the next snapshot deletes the rest
@@ -367,12 +379,15 @@ func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
 
 // expiredPieces returns the pieces that no kept snapshot uses, and whose grace period is over.
 // Without a new snapshot s there is no grace period, because the caller is making room.
-func (a *attempt) expiredPieces(s *Snapshot) (names []string) {
+func (a *attempt) expiredPieces(s *Snapshot, kept map[uint64]*Snapshot) (names []string) {
 	o, now := a.o, a.o.opts.Now()
-	newest, before, hasGrace := s.digests(), a.before.digests(), s != nil && o.isIncremental()
+	used, hasGrace := map[string]bool{}, s != nil && o.isIncremental()
+	for _, k := range kept {
+		maps.Copy(used, k.digests())
+	}
 	unused := map[string]time.Time{}
 	for name := range a.listed {
-		if sum := strings.TrimPrefix(name, pieces.Folder(o.opts.Cluster)); newest[sum] || before[sum] {
+		if used[strings.TrimPrefix(name, pieces.Folder(o.opts.Cluster))] {
 			continue
 		}
 		unused[name] = cmp.Or(o.unused[name], now)

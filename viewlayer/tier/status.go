@@ -18,6 +18,11 @@ type Status struct {
 
 	SnapshotTime  time.Time // of the newest snapshot; zero: there is none
 	SnapshotBytes int64
+
+	// Spared is the latest snapshot that was newer than this log at an adoption, or 0. It stays in the
+	// bucket until SparedUntil.
+	Spared      uint64
+	SparedUntil time.Time
 }
 
 // Status reads a few keys, and makes no request.
@@ -29,6 +34,9 @@ func (o *Owner) Status() Status {
 	_, _ = o.load(snapshotKey, &state)
 	_, _ = o.load(missingKey, &s.Missing)
 	s.Round, s.SnapshotTime, s.SnapshotBytes = r.Number, state.Time, state.Bytes
+	for _, active := range r.activeSparings(o.opts.Now()) {
+		s.Spared, s.SparedUntil = active.Numbers[0], active.Until
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.Trouble, s.NotOwner, s.SweepFailure = o.trouble, o.foreign, o.sweepErr

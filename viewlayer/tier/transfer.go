@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
@@ -62,16 +61,4 @@ func list(ctx context.Context, b bucket.Bucket, prefix string) (map[string]int64
 		return nil
 	})
 	return sizes, err
-}
-
-// reach returns nil if the bucket answers. An operator's command calls it first, because lists and
-// downloads would take minutes to find out that it does not.
-func reach(ctx context.Context, b bucket.Bucket) error {
-	ctx, cancel := context.WithTimeout(ctx, requestLimit)
-	defer cancel()
-	err := b.List(ctx, "none/", func(bucket.Entry) error { return nil })
-	if failed, is := errors.AsType[*bucket.Error](err); is {
-		return failed.Err // the request itself would tell the operator nothing
-	}
-	return err
 }

@@ -64,6 +64,13 @@ func (r *Runner) WarnOfRemotes(p policy.Parameter) string {
 	return ""
 }
 
+func (r *Runner) hold() error {
+	if r.o.Hold == nil {
+		return nil
+	}
+	return r.o.Hold()
+}
+
 // dial is the only way in which a link reaches the network. It reads the files each time, so that
 // a renewed certificate needs no restart.
 func (r *Runner) dial(ctx context.Context, u uri) (net.Conn, error) {
@@ -73,6 +80,12 @@ func (r *Runner) dial(ctx context.Context, u uri) (net.Conn, error) {
 	}
 	if tier.AwaitsAdoption(r.b.Store) {
 		return nil, errUnadopted
+	}
+	if r.o.BeforeDial != nil {
+		r.o.BeforeDial(ctx)
+	}
+	if err := r.hold(); err != nil {
+		return nil, err
 	}
 	if !u.isTLS {
 		if listed.CA != "" || listed.Cert != "" {

@@ -36,6 +36,10 @@ type Options struct {
 	Cluster string // its name, unless the parameter cluster_name has another
 	// CreditOn returns the credit of a queue's consumers on some other nodes.
 	CreditOn func(ctx context.Context, nodes []string, id topic.ID) []queue.Credit
+	// Hold returns why no link may be connected to a remote now, or nil. BeforeDial may block briefly
+	// to bring that answer up to date. Both are optional.
+	Hold       func() error
+	BeforeDial func(context.Context)
 }
 
 // Runner runs all links while its node leads. Its methods may be called from any goroutine.
@@ -46,6 +50,7 @@ type Runner struct {
 	running sync.WaitGroup
 	memory  int64
 	active  atomic.Int64
+	isHeld  bool // at the last reconcile; only Run uses it
 
 	moved, kept atomic.Int64
 
@@ -86,7 +91,7 @@ func (r *Runner) Run(ctx context.Context) {
 		if federates {
 			due = max(lookStep/2, 100*cost)
 		}
-		if isChanged || leads != led || time.Since(listed) >= due {
+		if isChanged || leads != led || r.isHeld != (r.hold() != nil) || time.Since(listed) >= due {
 			listed, led = time.Now(), leads
 			r.reconcile(ctx, leads)
 			cost, federates = time.Since(listed), r.federates()
@@ -159,6 +164,8 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 		}
 	}
 	r.active.Store(active)
+	wasHeld := r.isHeld
+	r.isHeld = r.hold() != nil // a change restarts the links, which closes their connections
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if leads && r.owned == nil {
@@ -176,7 +183,7 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 		}
 		old := former[id]
 		delete(former, id)
-		if old != nil && bytes.Equal(old.raw, l.raw) && bytes.Equal(old.Value, l.Value) {
+		if old != nil && r.isHeld == wasHeld && bytes.Equal(old.raw, l.raw) && bytes.Equal(old.Value, l.Value) {
 			r.runs[id] = old
 		} else {
 			r.runs[id] = r.start(ctx, l, old)

@@ -8,6 +8,6 @@
 //   - The snapshot's number only rises, and its cluster ID never changes.
 //   - A directory whose log has been opened for writing is never updated again.
 //
-// follower.go chooses snapshots, download.go writes their files, directory.go switches between
-// them, and promote.go hands the directory to a broker.
+// follower.go and replica.go choose snapshots, download.go writes their files, directory.go
+// switches between them, and promote.go hands the directory to a broker.
 package standby

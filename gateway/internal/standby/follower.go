@@ -49,6 +49,8 @@ type Follower struct {
 	isVerified    bool   // all of the current snapshot
 	isSettled     bool   // the last settle has succeeded
 	local, remote []byte // each holds one piece
+	// incomplete has the lists of newer snapshots that lacked a piece, by number.
+	incomplete map[uint64]incompleteSnapshot
 
 	current              atomic.Pointer[tier.Snapshot]
 	downloaded, failures atomic.Int64
@@ -64,7 +66,7 @@ func Open(o Options) (*Follower, error) {
 	if err != nil {
 		return nil, fmt.Errorf("locking %s: %w", d.dir, err)
 	}
-	f := &Follower{opts: o, dir: d, lock: lock, verified: map[string][]pieces.Piece{}}
+	f := &Follower{opts: o, dir: d, lock: lock, verified: map[string][]pieces.Piece{}, incomplete: map[uint64]incompleteSnapshot{}}
 	if err := f.resume(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -126,13 +128,20 @@ func (f *Follower) Update(ctx context.Context) error {
 	return err
 }
 
-// find returns the snapshots to try, the newest first.
-func (f *Follower) find(ctx context.Context) ([]tier.Found, error) {
+// find returns the bucket's snapshots that may be applied, the newest first.
+func (f *Follower) find(ctx context.Context) ([]tier.Listed, error) {
 	s := f.Current()
 	if s != nil && f.isVerified {
-		return tier.SnapshotsAfter(ctx, f.opts.Bucket, s.Cluster, s.Number)
+		return tier.ListSnapshots(ctx, f.opts.Bucket, s.Cluster, s.Number)
+	} else if s != nil { // the directory's own snapshot has yet to be verified
+		if err := pieces.Reach(ctx, f.opts.Bucket); err != nil {
+			return nil, err
+		}
+		if found, err := tier.ListSnapshots(ctx, f.opts.Bucket, s.Cluster, s.Number-1); err != nil || len(found) > 0 {
+			return found, err
+		}
 	}
-	found, err := tier.FindSnapshots(ctx, f.opts.Bucket, f.opts.Cluster)
+	found, err := tier.ListSnapshots(ctx, f.opts.Bucket, f.opts.Cluster, 0)
 	switch {
 	case err != nil:
 		return nil, err
@@ -144,17 +153,18 @@ func (f *Follower) find(ctx context.Context) ([]tier.Found, error) {
 		return nil, fmt.Errorf("the newest snapshot in the bucket is %d, and a standby never goes back; check tier.url", found[0].Number)
 	}
 	f.opts.Cluster = found[0].Cluster
-	return slices.DeleteFunc(found, func(e tier.Found) bool { return s != nil && e.Number < s.Number }), nil
+	return slices.DeleteFunc(found, func(e tier.Listed) bool { return s != nil && e.Number < s.Number }), nil
 }
 
 // update applies the newest intact snapshot, and returns the first error.
 func (f *Follower) update(ctx context.Context) error {
 	found, first := f.find(ctx)
-	for _, e := range found {
-		err := e.Err
-		if err == nil {
-			err = f.apply(ctx, e.Snapshot)
-		}
+	if first != nil {
+		return first
+	}
+	defer f.trimIncomplete()
+	for _, e := range f.candidates(found) {
+		err := f.try(ctx, e)
 		if err != nil && first == nil {
 			first = fmt.Errorf("snapshot %d: %w", e.Number, err)
 		}

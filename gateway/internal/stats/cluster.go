@@ -89,6 +89,8 @@ type Node struct {
 	// Each node says how many bytes wait for its uploads, and why.
 	TierWaiting int64  `json:",omitempty"`
 	TierProblem string `json:",omitempty"`
+	// IsRetired says that the node has ended its clients and links for a switchover.
+	IsRetired bool `json:",omitempty"`
 	// DirectProblem says why the node writes direct topics through the log.
 	DirectProblem string `json:",omitempty"`
 }

@@ -62,6 +62,11 @@ type Status struct {
 	Snapshot               *SnapshotInfo `json:"snapshot,omitempty"`
 }
 
+// Adopted is the answer to `polylog tier adopt` if the bucket has newer data than the broker.
+type Adopted struct {
+	Warning string `json:"warning"`
+}
+
 // SnapshotInfo describes the newest snapshot.
 type SnapshotInfo struct {
 	Time      int64 `json:"time"`

@@ -631,6 +631,16 @@ paths:
       parameters:
         - {name: force, in: query, schema: {type: boolean}, description: Adopt a bucket that lacks objects.}
       responses:
+        "200":
+          description: Done, but the bucket has a snapshot that is newer than this broker's data.
+          content: {application/json: {schema: {type: object, required: [warning], properties: {warning: {type: string}}}}}
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /tier/retire:
+    post:
+      operationId: retireCluster
+      summary: Disconnect all clients and stop all links of a cluster, before its final snapshot
+      responses:
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
   /tier/give-up:

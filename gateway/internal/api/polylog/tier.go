@@ -3,7 +3,11 @@ package polylog
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"maps"
 	"net/http"
+	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
@@ -18,6 +22,7 @@ func tierRoutes(with binder) []api.Route {
 	return []api.Route{
 		{Method: get, Path: "polylog/tier", Tag: access.TagMonitoring, Serve: with(onTier(plain((*call).tierStatus)))},
 		{Method: post, Path: "polylog/tier/adopt", Tag: admin, Serve: with(onTier(adopt)), Long: true},
+		{Method: post, Path: "polylog/tier/retire", Tag: admin, Serve: with(onTier(plain((*call).retire))), Long: true},
 		{Method: post, Path: "polylog/tier/give-up", Tag: admin, Serve: with(onTier(giveUp)), Long: true, DryRun: true},
 		{Method: post, Path: "polylog/tier/check", Tag: admin, Serve: with(onTier(plain(beginJob(tierops.Check))))},
 		{Method: post, Path: "polylog/tier/snapshot", Tag: admin, Serve: with(onTier(plain(beginJob(tierops.Snapshot))))},
@@ -73,7 +78,48 @@ func adopt(p *httpcall.Parameters) action {
 		if errors.Is(err, tier.ErrNotUpgraded) {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
 		}
+		if err == nil {
+			err = tierops.EndRetirement(c.Ctx, c.Store)
+		}
+		if s := c.Stats.Tier.Owner.Status(); err == nil && s.Spared > 0 {
+			warning := fmt.Sprintf("snapshot %d in the bucket is newer than the data that this broker started from. It is kept until %s; "+
+				"to rescue its messages, run 'polylog tier restore -snapshot %[1]d DIR'", s.Spared, s.SparedUntil.UTC().Format(time.RFC3339))
+			c.Log.Warnf("%s", warning)
+			return tierops.Adopted{Warning: warning}, nil
+		}
 		return api.NoContent, err
+	}
+}
+
+// retirePoll is the pause between two checks whether all nodes have stopped serving.
+const retirePoll = 250 * time.Millisecond
+
+// retire returns when no node can confirm a message any more. A node that is not live has been
+// fenced, and finds the cluster retired when it rejoins.
+func (c *call) retire() (any, error) {
+	if c.Stats.Cluster.Others == nil {
+		return nil, httpcall.Refuse(http.StatusConflict, "only a cluster can be retired; a single node uploads its final snapshot when you stop it")
+	}
+	if err := c.Stats.Tier.Retire(c.Ctx); errors.Is(err, tier.ErrNotOwner) || errors.Is(err, tierops.ErrRetireNeedsUpgrade) {
+		return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
+	} else if err != nil {
+		return nil, err
+	}
+	for {
+		serving := c.Stats.Cluster.Others()
+		serving[c.Stats.Cluster.Node] = true
+		for _, r := range c.Ask(stats.Question{}) {
+			serving[r.Name] = serving[r.Name] && (r.Err != nil || !r.Node.IsRetired)
+		}
+		maps.DeleteFunc(serving, func(_ string, is bool) bool { return !is })
+		if len(serving) == 0 {
+			return api.NoContent, nil
+		}
+		select {
+		case <-time.After(retirePoll):
+		case <-c.Ctx.Done():
+			return nil, httpcall.Refuse(http.StatusServiceUnavailable, "the nodes %q may still serve clients; stop them, and try again", slices.Sorted(maps.Keys(serving)))
+		}
 	}
 }
 

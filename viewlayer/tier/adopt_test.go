@@ -1,0 +1,72 @@
+package tier
+
+import (
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
+)
+
+func TestAnAdoptionKeepsNewerSnapshotsRestorable(t *testing.T) {
+	s := newSite(t)
+	primary := s.newLogWithSnapshots()
+	behind, _ := s.restore(primary.snapshot())
+	behind.opts.SnapshotInterval = time.Hour
+	primary.upload()
+	primary.write(20)
+	newest := primary.snapshot()
+	for range 2 { // a repeated adoption must not end the protection
+		s.must(behind.Adopt(t.Context(), false))
+		for range 3 {
+			behind.snapshot()
+			behind.sweepAfter(testKeep / 7)
+		}
+	}
+	if all := s.snapshots(); len(all) != 3 || all[2].Number != newest.Number || behind.Status().Spared != newest.Number {
+		t.Fatalf("the bucket has %+v, and the status is %+v", all, behind.Status())
+	}
+	if _, records := s.restore(newest); records != 22 {
+		t.Errorf("the former owner's last snapshot has %d records, want 22", records)
+	}
+	s.pass(testKeep / 2)
+	current, _ := s.restore(behind.snapshot())
+	s.must(current.Adopt(t.Context(), false))
+	if all := s.snapshots(); len(all) != 2 || current.Status().Spared != 0 {
+		t.Errorf("after tier.keep, the bucket has %+v, and an up-to-date broker the status %+v", all, current.Status())
+	}
+}
+
+func TestOnlyAnAdoptionReplacesTheOwner(t *testing.T) {
+	s := newSite(t)
+	primary := s.newLogWithSnapshots()
+	s.must(primary.Adopt(t.Context(), false))
+	expect := func(what string, c *logCopy, want bool) {
+		t.Helper()
+		s.pass(recheckAfter)
+		c.Recheck(t.Context())
+		if c.IsReplaced() != want {
+			t.Errorf("%s is replaced: %v", what, !want)
+		}
+	}
+	twin, moved := primary.copyTo("a", s.bucket), primary.copyTo("b", s.bucket)
+	rehearsal, backup := primary.copyTo("a", s.bucket), primary.copyTo("a", s.bucket)
+	s.must(RequireAdoption(t.Context(), rehearsal.store))
+	s.bucket.Set(buckettest.Fail)
+	expect("an owner without its bucket", primary, false)
+	s.bucket.Set(buckettest.None)
+	twin.snapshot()
+	primary.expectOwns(false)
+	expect("an owner whose copy took over by accident", primary, false)
+
+	s.must(twin.Adopt(t.Context(), false))
+	backup.opts.Restored = backup.opts.Now()
+	expect("a restored backup", backup, false)
+	expect("a moved directory", moved, false)
+	expect("a rehearsal", rehearsal, false)
+	expect("the former owner", primary, true)
+	s.bucket.Set(buckettest.Fail)
+	expect("the former owner without its bucket", primary, true)
+	s.bucket.Set(buckettest.None)
+	s.must(primary.Adopt(t.Context(), false))
+	expect("an owner that has adopted the bucket again", primary, false)
+}

@@ -1,0 +1,56 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+const (
+	// replacedKey exists while another broker has adopted the bucket from this one. It is in the log,
+	// so that it holds on all nodes, and after a restart without the bucket.
+	replacedKey = "tier/replaced"
+	// recheckAfter is how long Recheck trusts the last confirmation of ownership.
+	recheckAfter = 10 * time.Second
+)
+
+// IsReplaced reports whether this broker has owned the bucket, and another has then adopted it.
+// It makes no request.
+func (o *Owner) IsReplaced() bool {
+	_, is := o.store.Get(replacedKey)
+	return is
+}
+
+// Recheck updates IsReplaced from the bucket, unless ownership was confirmed recently.
+func (o *Owner) Recheck(ctx context.Context) {
+	o.mu.Lock()
+	age := o.opts.Now().Sub(o.confirmed).Abs()
+	o.mu.Unlock()
+	if age >= recheckAfter {
+		_, _ = o.Confirm(ctx) // Status has the error
+	}
+}
+
+// isReplacedBy reports whether a foreign mark follows an adoption that this log's broker has lost
+// the bucket to. A copy that takes over by accident keeps the number of the last adoption. A log
+// that was moved or restored since its last round is itself a copy.
+func (o *Owner) isReplacedBy(r round, m mark) bool {
+	return m.Adopted > r.Adopted && r.stored != nil && r.Home == o.opts.Home && !r.Time.Before(o.opts.Restored)
+}
+
+// storeReplaced records the result of comparing r with the bucket, unless the round has changed.
+func (o *Owner) storeReplaced(ctx context.Context, r round, isReplaced bool) {
+	if isReplaced == o.IsReplaced() || isReplaced && !o.store.AllHaveRevision(revision.OffsetGaps) {
+		return
+	}
+	t := logstore.Txn{Do: []logstore.Op{logstore.Remove(replacedKey)}, MakesRoom: true}
+	if isReplaced {
+		t.If, t.Do[0] = []logstore.Condition{logstore.KeyUnchanged(roundKey, r.stored)}, logstore.Put(replacedKey, []byte{1})
+	}
+	if _, err := o.store.Commit(ctx, t); err != nil && !errors.Is(err, logstore.ErrConflict) {
+		o.log.Warnf("recording the bucket's change of owner failed, and is tried again: %v", err)
+	}
+}
