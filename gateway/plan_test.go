@@ -64,7 +64,7 @@ var others = settings{
 	"tier.url": "bucket", "tier.default": "true", "tier.local_time": "81s", "tier.object_min": "82B", "tier.cache": "83MiB", "tier.keep": "84s",
 	"tier.endpoint": "http://127.0.0.1:85", "tier.region": "here", "tier.access_key": "id", "tier.secret_key": "key", "tier.credentials": "instance",
 	"tier.snapshot_interval": "86s", "tier.addressing": "path", "tier.direct_min": "87KiB", "tier.direct_linger": "88ms",
-	"tier.ignore_adoption": "true", "restore.publish_delay": "89s", "restore.reconnect_window": "90s",
+	"tier.ignore_adoption": "true", "restore.publish_delay": "89s", "restore.reconnect_window": "90s", "restore.offset_gap": "91",
 	"storage.pinned_revision": "7", "container.guess": "true", "proxy.from": "10.0.0.1",
 }
 

@@ -65,6 +65,10 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 	if _, hasServed := s.Get(clusterKey); !hasServed || !restored.IsPending(dir) {
 		return nil
 	}
+	topics := topic.Open(topic.Options{Store: s, Now: g.now, NewID: randomID})
+	if err := epoch.SkipOffsets(ctx, topics, 0); err != nil { // even if this start records no event
+		return fmt.Errorf("completing an interrupted restore: %w", err)
+	}
 	if err := tierops.EndRetirement(ctx, s); err != nil {
 		g.log.Warn("a restored cluster serves no clients until you run 'polylog tier adopt'", zap.Error(err))
 	}
@@ -72,8 +76,8 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 		g.log.Warn(unpreparedAdvice, zap.String("reason", "a restore tells them only if "+obstacle))
 		return restored.MarkRecorded(dir)
 	}
-	resubscribe := restored.WantsResubscribe(dir)
-	switch err := g.writeRestoreEvent(ctx, s, resubscribe); {
+	gap, resubscribe := g.offsetGap(s), restored.WantsResubscribe(dir)
+	switch err := g.writeRestoreEvent(ctx, topics, gap, resubscribe); {
 	case errors.As(err, new(*logstore.DiskFullError)): // only consumers can make room, so the node must start
 		g.log.Warn(unpreparedAdvice, zap.Error(err))
 		return restored.MarkRecorded(dir) // a later event would hit clients that have lost nothing
@@ -81,12 +85,26 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 		return fmt.Errorf("recording the restore: %w", err)
 	}
 	g.log.Info("the log was restored: waiting messages are flagged as redelivered, open transactions are aborted, "+
-		"and a new leader epoch begins", zap.Bool("mqtt_resubscribe", resubscribe))
+		"and a new leader epoch begins", zap.Int64("offset_gap", gap), zap.Bool("mqtt_resubscribe", resubscribe))
 	return restored.MarkRecorded(dir)
 }
 
-func (g *Gateway) writeRestoreEvent(ctx context.Context, s *logstore.Store, resubscribe bool) error {
-	topics := topic.Open(topic.Options{Store: s, Now: g.now, NewID: randomID})
+// offsetGap returns how many offsets the restore skips in each partition.
+func (g *Gateway) offsetGap(s *logstore.Store) int64 {
+	c := g.plan.restore
+	if c.OffsetGap == 0 || c.ReconnectWindow == 0 { // the latter says that nothing was lost
+		return 0
+	}
+	if obstacle := upgrade.Obstacle(s, revision.OffsetGaps); obstacle != "" {
+		g.log.Warn("new records will reuse the offsets of lost ones: restart Kafka and stream consumers, and reset offsets that they store",
+			zap.String("reason", "restore.offset_gap applies only if "+obstacle))
+		return 0
+	}
+	return int64(c.OffsetGap)
+}
+
+func (g *Gateway) writeRestoreEvent(ctx context.Context, topics *topic.Catalog, gap int64, resubscribe bool) error {
+	s := topics.Store()
 	producers, err := producer.New(producer.Options{Store: s, Now: g.now})
 	if err != nil {
 		return err
@@ -114,6 +132,9 @@ func (g *Gateway) writeRestoreEvent(ctx context.Context, s *logstore.Store, resu
 	}
 	if err == nil {
 		err = session.NoteRestore(ctx, s, resubscribe)
+	}
+	if err == nil {
+		err = epoch.SkipOffsets(ctx, topics, gap)
 	}
 	return cmp.Or(s.Sync(ctx), err)
 }

@@ -90,6 +90,9 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if size, err := vfs.DiskSize(g.plan.store.Dir); err == nil && size > 0 { // not every disk tells its size
 		q.Undelivered.Bytes = min(q.Undelivered.Bytes, size/undeliveredDiskParts)
 	}
+	if at := g.restoredAt(); !at.IsZero() {
+		q.Undelivered.UnroutableUntil = at.Add(g.plan.restore.ReconnectWindow)
+	}
 	q.Undelivered.HasVhost = func(name string) bool {
 		_, found := v.logins.Table().Vhost(name)
 		return found

@@ -58,8 +58,8 @@ func TestPublishersWaitForConsumersAfterARestore(t *testing.T) {
 	}
 
 	time.Sleep(delay / 2)
-	if _, next := client.Bounds(t, b, "events"); next[0] != 1 {
-		t.Errorf("a Kafka consumer that reconnects during the delay finds the end offset %d, want 1", next[0])
+	if _, next := client.Bounds(t, b, "events"); next[0] != 1+offsetGap {
+		t.Errorf("a Kafka consumer that reconnects during the delay finds the end offset %d, want %d", next[0], 1+offsetGap)
 	}
 	consumer := client.OpenChannel(t, client.DialAMQP(t, b))
 	client.Declare(t, consumer, "lost", nil)
@@ -67,7 +67,7 @@ func TestPublishersWaitForConsumersAfterARestore(t *testing.T) {
 	publishers.Wait()
 	must(t, errors.Join(errs[:]...))
 	client.AwaitReady(t, consumer, "lost", 3)
-	client.AwaitAppended(t, b, "events", 3)
+	client.AwaitAppended(t, b, "events", 3+offsetGap)
 	if client.Arrival(t, blocked).Active {
 		t.Error("the AMQP publisher is not told that it is unblocked")
 	}
@@ -99,7 +99,7 @@ func TestConnectionsEndCleanlyDuringThePublishDelay(t *testing.T) {
 	}
 }
 
-func TestCommitsAreNotHeldWithoutAReconnectWindow(t *testing.T) {
+func TestNoOffsetsAreSkippedWithoutAReconnectWindow(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	b := harness.Start(t, harness.Options{Alone: true, Env: []string{"POLYLOG_RESTORE_RECONNECT_WINDOW=0"}})

@@ -57,8 +57,8 @@ func TestACommitOfLostRecordsSkipsNoNewOnes(t *testing.T) {
 	late.MemberID, late.Generation = "", -1
 	must(t, errors.Join(commit(0), commit(-1)))
 	offsets, err := kadm.NewClient(c).FetchOffsets(t.Context(), "workers")
-	if at := offsets["events"][0].At; at != 1 {
-		t.Errorf("commits without the new leader epoch leave the offset %d (%v), want 1", at, err)
+	if at := offsets["events"][0].At; at != 1+offsetGap {
+		t.Errorf("commits of lost records leave the offset %d (%v), want that of the first new record", at, err)
 	}
 	expectPolled(t, client.Kafka(t, b, kgo.ConsumeTopics("events"), kgo.ConsumerGroup("workers")), "first second ")
 }
@@ -91,8 +91,8 @@ func TestGroupsAndSubscriptionsThatARestoreHasLostMissNothingAfterIt(t *testing.
 	expectPolled(t, join("latest", kgo.NewOffset().AtEnd()), "new ")
 	loader := join("earliest", kgo.NewOffset().AtStart())
 	expectPolled(t, loader, "old new ")
-	if ends, err := kadm.NewClient(loader).ListEndOffsets(t.Context(), "events"); ends["events"][0].Offset != 2 {
-		t.Errorf("a member of a new group gets the end offsets %v (%v), want 2", ends, err)
+	if ends, err := kadm.NewClient(loader).ListEndOffsets(t.Context(), "events"); ends["events"][0].Offset != 2+offsetGap {
+		t.Errorf("a member of a new group gets the end offsets %v (%v), want %d", ends, err, 2+offsetGap)
 	}
 	device := client.ConnectPaho(t, c.Nodes[1], &paho.Connect{
 		ClientID: "device", Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))},

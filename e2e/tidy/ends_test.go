@@ -39,6 +39,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/deadletter_parked.go":           {noEnd: "the messages ended when they were parked"},
 	"viewlayer/delay/step.go":                        {noEnd: "the messages move on"},
 	"viewlayer/internal/partition/forget.go":         {noEnd: "the caller of Compact is a place of its own"},
+	"viewlayer/internal/partition/gaps.go":           {noEnd: "the offsets never had a record"},
 	"viewlayer/group/mirror.go":                      {noEnd: "the records are copies of committed offsets"},
 	"viewlayer/publish/imported.go":                  {noEnd: "the offsets had no record at the source"},
 	"viewlayer/session/retained.go":                  {noEnd: "a retained message is a copy"},

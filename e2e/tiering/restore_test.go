@@ -27,6 +27,8 @@ type lostSite struct {
 	t     *testing.T
 	nodes []*harness.Broker
 	sent  []string
+	// restores counts the offset gaps at the end of each partition.
+	restores int
 }
 
 // restorable returns the settings of a broker whose records leave its disk at once.
@@ -100,7 +102,7 @@ func (s *lostSite) loseAllDisks() {
 func (s *lostSite) expectAll(b *harness.Broker) {
 	t := s.t
 	admin.LoginSays(t, b, "user list", 0, "app")
-	admin.CommandSays(t, b, "group show billing", 0, "0 7 20 13")
+	admin.CommandSays(t, b, "group show billing", 0, fmt.Sprintf("0 7 %d 13", 20+s.restores<<24))
 	messages := make(chan paho3.Message, len(s.sent))
 	device, _ := offlineDevice(t, b, messages)
 	defer device.Disconnect(0)
@@ -126,6 +128,7 @@ func restoreSite(t *testing.T, env []string, nodes ...*harness.Broker) {
 	o.Fails(nodes[0], restoreCommand, "is not empty")
 	s.loseAllDisks()
 	o.Follow("Restore from the bucket")
+	s.restores = 1
 	s.expectAll(nodes[0])
 	admin.WantFreshSchemaID(t, nodes[0], 1) // the lost disks might have had a first schema
 	admin.LoginSays(t, nodes[0], "tier snapshot", 0)

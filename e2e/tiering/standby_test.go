@@ -53,6 +53,7 @@ func TestAClusterFailsOverToOneNodeAndBack(t *testing.T) {
 	must(t, c.Start())
 	admin.LoginSays(t, c.Nodes[0], "tier status", 0, "started from a standby")
 	admin.LoginSays(t, c.Nodes[0], "tier adopt", 0)
+	s.restores = 2
 	s.expectAll(c.Nodes[0])
 	client.ExpectConsumed(t, client.DialAMQP(t, c.Nodes[2]), "interim", []string{"last"})
 	if last := leaderEpoch(t, c.Nodes[0]); epoch >= interim || interim >= last {

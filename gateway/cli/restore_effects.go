@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -48,6 +49,7 @@ func (r *restoreEffects) print(ctx context.Context, w io.Writer, dir string, tak
 		fmt.Fprintln(w, "WARNING: remove storage.pinned_revision and storage.downgradable before the start. "+
 			"Otherwise running clients are not told of the restore, and retention runs at once.")
 	}
+	printOffsetGap(w, c, whose, time.Since(taken))
 	const listed = 10
 	expired, err := expiredTopics(ctx, dir, c)
 	if len(expired) > 0 {
@@ -65,6 +67,16 @@ func (r *restoreEffects) print(ctx context.Context, w io.Writer, dir string, tak
 	if len(expired) > 0 || err != nil {
 		fmt.Fprintln(w, "To keep them, start all nodes with --set retention.interval=24h. "+
 			"Within that day, raise retention.time or the topics' retention.ms.")
+	}
+}
+
+// printOffsetGap says up to which write rate the offsets of the lost records are not reused.
+func printOffsetGap(w io.Writer, c *config.Config, whose string, age time.Duration) {
+	isPinned := c.Storage.Downgradable || cmp.Or(c.Storage.PinnedRevision, revision.Latest) < revision.OffsetGaps
+	if gap := c.Restore.OffsetGap; gap == 0 || c.Restore.ReconnectWindow == 0 || isPinned {
+		fmt.Fprintf(w, "With %s settings, restore.offset_gap is off, so the offsets of lost records are reused.\n", whose)
+	} else {
+		fmt.Fprintf(w, "With %s settings, restore.offset_gap covers %.0f lost records per second and partition.\n", whose, float64(gap)/max(age.Seconds(), 1))
 	}
 }
 
@@ -94,7 +106,8 @@ func expiredTopics(ctx context.Context, dir string, c *config.Config) (lines []s
 		for partition, sh := range t.Shards {
 			first, next, boundsErr := s.Bounds(sh)
 			kept, retentionErr := topics.FirstRetained(ctx, t, partition, next, defaults)
-			expired, total, err = expired+max(kept-first, 0), total+next-first, cmp.Or(err, boundsErr, retentionErr)
+			expired += max(kept-first, 0) - epoch.Skipped(s, sh, first, kept)
+			total, err = total+next-first-epoch.Skipped(s, sh, first, next), cmp.Or(err, boundsErr, retentionErr)
 		}
 		if expired > 0 {
 			lines = append(lines, fmt.Sprintf("%d of %d offsets of topic %q in vhost %q", expired, total, t.Name, t.Namespace))

@@ -256,6 +256,7 @@ type Container struct {
 type Restore struct {
 	ReconnectWindow time.Duration
 	PublishDelay    time.Duration
+	OffsetGap       int
 }
 
 // Shutdown limits the duration of a clean shutdown.
@@ -324,7 +325,7 @@ func Default() *Config {
 		},
 		Retain:   Retain{Time: 7 * day, Tombstones: day, Interval: 5 * time.Minute},
 		Tier:     Tier{LocalTime: time.Hour, ObjectMin: 4 << 20, DirectMin: 256 << 10, DirectLinger: 25 * time.Millisecond, Cache: 64 << 20, Keep: day, SnapshotInterval: 15 * time.Minute, Credentials: KeyCredentials, Addressing: "auto"},
-		Restore:  Restore{ReconnectWindow: time.Hour},
+		Restore:  Restore{ReconnectWindow: time.Hour, OffsetGap: 1 << 24},
 		Shutdown: Shutdown{Timeout: 30 * time.Second},
 		Vhosts:   []string{"/"},
 		Users:    []User{{Name: GuestUser, Password: "guest", Vhosts: []string{AnyVhost}, LoopbackOnly: true}},

@@ -612,12 +612,19 @@ tier:
   # after the last snapshot.
   # Allowed: 1s to 365d, or 0: no snapshots.
   snapshot_interval: 15m
+  # Stay ready and keep remote links running after another broker has adopted the bucket.
+  # Allowed: true, false.
+  ignore_adoption: false
 
 restore:
   # How long after a restore the broker keeps reconnecting consumers from skipping new messages. Use the same
   # value on all nodes.
   # Allowed: 1s to 24h, or 0: no protection.
   reconnect_window: 1h
+  # How many offsets each partition skips at a restore, so that those of lost records are not reused. Ignored if
+  # restore.reconnect_window is 0.
+  # Allowed: 0 to 1073741824.
+  offset_gap: 16777216
   # How long a node blocks publishers, so that consumers reconnect first. Starts at its first publish, if that is
   # within restore.reconnect_window.
   # Allowed: 1s to 5m, or 0: no delay.
@@ -630,7 +637,7 @@ problems:
 
 shutdown:
   # How long a clean shutdown waits for clients before it disconnects them. Confirmed messages are safe either
-  # way.
+  # way. A single node with snapshots reserves half for its final snapshot.
   # Allowed: 100ms to 1h.
   timeout: 30s
 

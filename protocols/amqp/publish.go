@@ -184,6 +184,7 @@ func (ch *channel) published(properties, body []byte) error {
 		if err := c.out.Await(); err != nil { // a client that does not take its returns is not read on
 			return err
 		}
+	case c.s.o.Queues.KeepUnroutable(context.Background(), c.vhost, &m.Published, to):
 	case to.Version == nil:
 		c.s.countUnroutable(topic.Dropped, 1)
 		c.s.countUnbound(exchange.ExpectsQueue(&m.Published))

@@ -119,6 +119,7 @@ var errorCodes = []errorCode{
 	onType[*group.NonEmptyGroupError](codeNonEmptyGroup),
 	onType[*group.NotFoundError](codeGroupIDNotFound),
 	onType[*group.SubscribedError](codeGroupSubscribedToTopic),
+	onValue("group.ErrLostOffset", group.ErrLostOffset, codeOffsetOutOfRange),
 	onType[*group.MetadataTooLargeError](codeOffsetMetadataTooLarge),
 	onType[*group.SettingError](codeInvalidConfig),
 	onType[*group.HeartbeatError](codeInvalidRequest),

@@ -20,22 +20,31 @@ func (s *Server) earliest(t *topic.Topic, partition int32, b bounds) (int64, err
 	if b.start == b.first {
 		return b.first, nil
 	}
+	if gap, found := s.gapAt(t.Shards[partition], b.first); found {
+		b.first = gap.From // sarama checks offsets that the application has stored too
+	}
 	lowest, err := s.opts.Groups.Lowest(group.TopicPartition{Topic: t.ID, Partition: partition}, b.first)
 	return max(lowest, b.start), err
 }
 
-// skipAcknowledged advances a committed offset over the acknowledged messages that follow it, so
-// that they do not count as lag. Only the answer changes: the stored offset must keep holding
-// earliest down while the client makes its next request.
+// skipAcknowledged advances a committed offset over the acknowledged messages or a restore's gap
+// that follow it, so that they do not count as lag. Only the answer changes: the stored offset must
+// keep holding earliest down while the client makes its next request.
 func (s *Server) skipAcknowledged(t *topic.Topic, b group.Bookmark) group.Bookmark {
 	sh, ok := t.Partition(b.Partition)
-	if !ok || !t.MayHaveHoles() || b.Offset < 0 {
+	if !ok || b.Offset < 0 {
 		return b
 	}
-	// NextLive fails only if the topic was deleted meanwhile.
-	if next, err := s.opts.Store.NextLive(sh, b.Offset); err == nil {
-		b.Offset = next
+	next := b.Offset
+	if t.MayHaveHoles() {
+		next, _ = s.opts.Store.NextLive(sh, b.Offset) // it fails only if the topic was deleted meanwhile
+	} else if gap, found := s.gapAt(sh, b.Offset); found {
+		next = gap.To
 	}
+	if next > b.Offset && b.LeaderEpoch >= 0 { // the old epoch would look like a truncation
+		b.LeaderEpoch = max(b.LeaderEpoch, s.opts.Epochs.Of(sh).At(next-1))
+	}
+	b.Offset = max(b.Offset, next)
 	return b
 }
 

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
@@ -56,4 +58,20 @@ func (c *call) fencingStreams(err error) error {
 		return transaction.ErrFenced
 	}
 	return err
+}
+
+// gapAt is epoch.GapAt. It spares each fetch the lookup if the log was never restored.
+func (s *Server) gapAt(sh logstore.Shard, offset int64) (_ logstore.Range, found bool) {
+	if s.opts.Epochs.Current() == 0 {
+		return logstore.Range{}, false
+	}
+	return epoch.GapAt(s.opts.Store, sh, offset)
+}
+
+// offsetsUsed counts the offsets at from <= offset < to that no restore has skipped.
+func (s *Server) offsetsUsed(sh logstore.Shard, from, to int64) int {
+	if s.opts.Epochs.Current() > 0 {
+		to -= epoch.Skipped(s.opts.Store, sh, from, to)
+	}
+	return int(to - from)
 }

@@ -112,6 +112,8 @@ func (s *Server) bounds(t *topic.Topic, sh logstore.Shard) (bounds, error) {
 	b := bounds{start: first, first: first, next: next}
 	if t.MayHaveHoles() || t.Compacts() {
 		b.start = 0
+	} else if gap, found := s.gapAt(sh, first); found {
+		b.start = gap.From // a position from before a restore stays in range
 	}
 	return b, err
 }

@@ -206,7 +206,7 @@ func (f *confirmer) Reroute(o *outcome, m *message.Published, to *exchange.Route
 			err = f.s.o.Router.Route(f.vhost, m, to)
 		}
 	}
-	o.Unroutable = err == nil && len(to.Queues) == 0
+	o.Unroutable = err == nil && len(to.Queues) == 0 && !f.s.o.Queues.KeepUnroutable(context.Background(), f.vhost, m, to)
 	return err
 }
 

@@ -2,6 +2,7 @@ package stomp
 
 import (
 	"bytes"
+	"context"
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
@@ -72,7 +73,7 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 		}
 		return c.sendIn(tx, m, r)
 	}
-	if len(to.Queues) == 0 && to.Version == nil {
+	if len(to.Queues) == 0 && !c.s.o.Queues.KeepUnroutable(context.Background(), c.vhost, m, to) && to.Version == nil {
 		c.s.countUnroutable(1)
 	}
 	if c.requeues.NotePublish(to) && c.settler.AwaitRequeues() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -50,17 +51,21 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 	n, added := groupName{r.Namespace, r.Group}, 0
 	place := c.commits.enter(n, r.Bookmarks) // first, because even reading the store may wait
 	defer c.commits.leave(place)
+	catchUp := sync.OnceValue(func() error { return c.CatchUp(ctx) })
 	for i := range r.Bookmarks {
 		b := r.Bookmarks[i]
+		var refusal error
 		if len(b.Metadata) > c.opts.MetadataMax {
+			refusal = &MetadataTooLargeError{len(b.Metadata), c.opts.MetadataMax}
+		} else if r.Transaction == nil && c.opts.Restored.IsRecent(now) { // a restore aborts transactions
+			refusal = c.checkRestoredEnd(r.Group, b, catchUp)
+		}
+		if refusal != nil {
 			if refused == nil {
 				refused = make([]error, len(r.Bookmarks))
 			}
-			refused[i] = &MetadataTooLargeError{len(b.Metadata), c.opts.MetadataMax}
+			refused[i] = refusal
 			continue
-		}
-		if r.Transaction == nil && c.opts.Restored.IsRecent(now) { // a transaction's offsets must match its output
-			b = c.withoutLostRecords(n, b, now)
 		}
 		b.Committed, b.Expires = now.UnixMilli(), 0
 		if r.Retention >= 0 {

@@ -135,7 +135,6 @@ type Coordinator struct {
 	committed  offsetIndex
 	activities activities
 	groupless  groupless
-	holds      commitHolds
 	journal    *topic.Journal // for patterns
 }
 

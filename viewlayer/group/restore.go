@@ -3,50 +3,15 @@ package group
 import (
 	"context"
 	"errors"
-	"sync"
+	"fmt"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// After a restore, new records reuse the offsets of lost ones. If a running consumer committed such
-// an offset, the partition's next owner would skip the new records. Not all commits have a member,
-// and not all have a leader epoch, so there are two defenses: NoteRestore and withoutLostRecords.
-
-const (
-	// commitHold is how long a consumer may keep committing records that it fetched before the
-	// restore. It is the default of max.poll.interval.ms.
-	commitHold = 5 * time.Minute
-	// commitHoldsMax bounds commitHolds. Further offsets are held as long as the restore is recent.
-	commitHoldsMax = 1 << 18
-)
-
-// commitHolds records when each committed offset was first held back. It is not stored, because a
-// coordinator that starts without it only holds the offsets again.
-type commitHolds struct {
-	mu    sync.Mutex
-	since map[uint64]int64 // Unix ms, by the hash of the offset's key
-}
-
-// hold starts the hold of an offset unless it has had one, and reports whether the hold lasts.
-func (h *commitHolds) hold(key string, now time.Time) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	hash := xxhash.Sum64String(key)
-	if since, found := h.since[hash]; found {
-		return now.Sub(time.UnixMilli(since)) < commitHold
-	}
-	if h.since == nil {
-		h.since = map[uint64]int64{}
-	}
-	if len(h.since) < commitHoldsMax {
-		h.since[hash] = now.UnixMilli()
-	}
-	return true
-}
+// ErrLostOffset refuses a commit that can only count records which a restore has lost.
+var ErrLostOffset = errors.New("the offset is beyond the partition's end, because the broker was restored from an earlier state")
 
 // NoteRestore removes the members of a restored log's consumer groups. Their commits fail, and they
 // rejoin at the restored offsets. A group that lacks an offset keeps its members, because they
@@ -96,30 +61,24 @@ func hasAllOffsets(topics *topic.Catalog, n groupName, members int) bool {
 	return true
 }
 
-// withoutLostRecords lowers an offset to the restore point if it may count lost records. Only a new
-// leader epoch proves that it does not. Fetches prove nothing, because clients prefetch new records
-// while the application still works on lost ones. The offset goes neither below the committed one
-// nor to deleted records, where a consumer would be out of range.
-func (c *Coordinator) withoutLostRecords(n groupName, b Bookmark, now time.Time) Bookmark {
+// checkRestoredEnd refuses and reports an offset beyond its partition's end, because the group
+// would skip new records. That happens where a restore has left no gap, or too small a one.
+func (c *Coordinator) checkRestoredEnd(group string, b Bookmark, catchUp func() error) error {
 	t, err := c.opts.Topics.FindID(b.Topic)
-	if b.LeaderEpoch >= c.opts.Restored.Epoch || err != nil || b.Partition < 0 || int(b.Partition) >= len(t.Shards) {
-		return b
+	if err != nil || t.Importing || b.Partition < 0 || int(b.Partition) >= len(t.Shards) {
+		return nil
 	}
-	sh := t.Shards[b.Partition]
-	end := c.opts.Restored.Offset(sh)
-	if b.Offset <= end {
-		return b
+	isBeyond := func() bool {
+		end, err := c.opts.Store.Next(t.Shards[b.Partition])
+		return err == nil && b.Offset > end
 	}
-	// An idle consumer repeats its last commit until new records arrive, so the hold starts only then.
-	if next, err := c.opts.Store.Next(sh); err == nil && next > end && !c.holds.hold(n.bookmarkKey(b.TopicPartition), now) {
-		return b
+	if !isBeyond() {
+		return nil
 	}
-	if committed, found, _ := c.Fetch(n.namespace, n.group, b.TopicPartition); found {
-		end = max(end, committed.Offset)
+	// The consumer may have fetched from a node that is ahead of this one.
+	if err := catchUp(); err != nil || !isBeyond() {
+		return err
 	}
-	if live, err := c.opts.Store.NextLive(sh, end); err == nil {
-		end = max(end, live)
-	}
-	b.Offset, b.LeaderEpoch = min(b.Offset, end), -1
-	return b
+	c.opts.Topics.NoteIncident(topic.IncidentLostOffset, t.Namespace, t.Name, 1, func() string { return fmt.Sprintf("%.128q", group) })
+	return ErrLostOffset
 }

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -51,38 +52,32 @@ func (s *stage) appendRecords(sh logstore.Shard, count int) {
 	}
 }
 
-func TestCommitsWithoutANewLeaderEpochAreHeldAfterARestore(t *testing.T) {
+func TestACommitAfterARestoreIsAppliedOrRefused(t *testing.T) {
 	t.Parallel()
-	for _, stale := range []int32{-1, 0} {
-		s := newStage(t, Options{})
-		events := s.createTopic("events", 1)
-		p := TopicPartition{events.ID, 0}
-		expect := func(group string, offset int64, leaderEpoch int32, want int64) {
-			t.Helper()
-			r := &CommitRequest{Namespace: "/", Group: group, Generation: -1, Retention: -1}
-			r.Bookmarks = []Bookmark{{TopicPartition: p, Offset: offset, LeaderEpoch: leaderEpoch}}
-			_, err := s.c.Commit(t.Context(), r)
-			if b, _, _ := s.c.Fetch("/", group, p); err != nil || b.Offset != want {
-				t.Errorf("a commit of %d in epoch %d stores %d (%v), want %d", offset, leaderEpoch, b.Offset, err, want)
-			}
+	s := newStage(t, Options{})
+	events := s.createTopic("events", 1)
+	p := TopicPartition{events.ID, 0}
+	expect := func(offset int64, want error) {
+		t.Helper()
+		r := &CommitRequest{Namespace: "/", Group: "g", Generation: -1, Retention: -1}
+		r.Bookmarks = []Bookmark{{TopicPartition: p, Offset: offset, LeaderEpoch: -1}}
+		refused, err := s.c.Commit(t.Context(), r)
+		b, _, _ := s.c.Fetch("/", "g", p)
+		if err = errors.Join(append(refused, err)...); !errors.Is(err, want) || (b.Offset == offset) != (want == nil) {
+			t.Errorf("a commit of %d gets %v, and leaves %d", offset, err, b.Offset)
 		}
-		s.appendRecords(events.Shards[0], 10)
-		s.restoreAt(10)
-		expect("g", 7, stale, 7)
-		expect("g", 30, stale, 10)
-		s.pass(commitHold) // without new records
-		s.appendRecords(events.Shards[0], 30)
-		expect("g", 30, stale, 10)
-		expect("g", 15, 1, 15)
-		s.pass(commitHold - time.Second)
-		expect("g", 31, stale, 15)
-		s.pass(time.Second)
-		expect("g", 32, stale, 32)
-		s.restart()
-		expect("late", 30, stale, 10)
-		s.pass(time.Hour)
-		expect("new", 30, stale, 30)
+		if reported := s.c.opts.Topics.TakeIncidents(); (len(reported) > 0) != (want != nil) {
+			t.Errorf("a commit of %d is reported as %+v", offset, reported)
+		}
 	}
+	s.appendRecords(events.Shards[0], 10)
+	s.restoreAt(10)
+	expect(10, nil)
+	expect(11, ErrLostOffset)
+	s.appendRecords(events.Shards[0], 30)
+	expect(40, nil)
+	s.pass(time.Hour)
+	expect(50, nil) // as in Kafka
 }
 
 func TestOnlyAMemberWithoutAnOffsetResetsToTheRestorePoint(t *testing.T) {

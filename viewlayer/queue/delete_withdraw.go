@@ -159,8 +159,12 @@ func (q *Queue) passOver(txn *logstore.Txn, part int, offsets []int64) (pieces [
 	move, _ := p.cursor.move(end)
 	txn.If, txn.Do = append(txn.If, p.cursor.unchanged()), append(txn.Do, move)
 	txn.Wait = logstore.Durable // a queue's first cursor must be durable, see take_doubt.go
-	for step := max(takeMax, (end-first)/passedRecordsMax); first < end; first += step {
-		pieces = append(pieces, spansWithout([]claims.Span{{First: first, End: min(first+step, end)}}, offsets))
+	passed := q.v.withoutGaps(p.shard, []claims.Span{{First: first, End: end}})
+	step := max(takeMax, size(passed)/passedRecordsMax)
+	for _, sp := range passed {
+		for at := sp.First; at < sp.End; at += step {
+			pieces = append(pieces, spansWithout([]claims.Span{{First: at, End: min(at+step, sp.End)}}, offsets))
+		}
 	}
 	return pieces, nil
 }

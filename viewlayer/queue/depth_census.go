@@ -76,7 +76,7 @@ func (c *Census) Of(t *topic.Topic) Depth {
 	d := Depth{Unacknowledged: c.held[t.ID], Delayed: c.delayed[t.ID], Consumers: c.consumers[t.ID]}
 	for part, sh := range t.Shards {
 		first, next, _ := c.store.Bounds(sh)
-		d.Appended += next
+		d.Appended += next - partition.Skipped(c.store, sh, 0, next)
 		if first == next || isFeed(t) {
 			continue
 		}

@@ -38,7 +38,7 @@ func (v *View) Describe(t *topic.Topic) (d Description, err error) {
 		if err != nil {
 			return d, &GoneError{t.Namespace, t.Name}
 		}
-		d.Appended, isEmpty = d.Appended+next, isEmpty && first == next
+		d.Appended, isEmpty = d.Appended+next-partition.Skipped(v.store, sh, 0, next), isEmpty && first == next
 	}
 	if isEmpty {
 		return d, nil // a list of many idle queues must not load each of them

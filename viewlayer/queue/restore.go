@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -58,4 +59,19 @@ func (v *View) flagReturned(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// withoutGaps cuts the offsets that restores have skipped out of spans. In a returned record they
+// would count as ready messages.
+func (v *View) withoutGaps(sh logstore.Shard, spans []claims.Span) (rest []claims.Span) {
+	gaps := partition.Gaps(v.store, sh)
+	for _, sp := range spans {
+		for _, gap := range gaps {
+			before := sp
+			before.End, sp.First = min(sp.End, gap.From), max(sp.First, gap.To)
+			rest = append(rest, before)
+		}
+		rest = append(rest, sp)
+	}
+	return slices.DeleteFunc(rest, func(sp claims.Span) bool { return sp.First >= sp.End })
 }

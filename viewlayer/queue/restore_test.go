@@ -1,6 +1,10 @@
 package queue
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+)
 
 func TestARestoreFlagsEveryWaitingMessage(t *testing.T) {
 	t.Parallel()
@@ -24,5 +28,23 @@ func TestARestoreFlagsEveryWaitingMessage(t *testing.T) {
 				t.Errorf("queue %q delivers %+v in place of the %s message", name, g, body)
 			}
 		}
+	}
+}
+
+func TestDroppingAMessageBehindAGapLeavesTheDepthExact(t *testing.T) {
+	t.Parallel()
+	const gap = 1 << 24
+	s, ctx := newStand(t), t.Context()
+	s.declare("q", "x-ack-policy", "retain")
+	s.publish("q", "old")
+	q := s.find("q")
+	s.check(partition.BeginGaps(ctx, s.store, q.Topic().Shards, gap))
+	s.check(partition.FinishGaps(ctx, s.store))
+	s.publish("q", "new", "dropped")
+	s.check(q.Drop(ctx, Position{Offset: gap + 2}))
+	census, err := s.v.Census(ctx)
+	s.check(err)
+	if d := census.Of(q.Topic()); d.Ready != 2 || d.Appended != 3 {
+		t.Errorf("the depth is %+v", d)
 	}
 }

@@ -215,6 +215,7 @@ func (s *shares) planAdoption(ctx context.Context, t, share *topic.Topic, c *car
 		}
 		p := &parts[part]
 		p.owe(max(own.at, first), began[part])
+		p.open = s.v.withoutGaps(t.Shards[part], p.open)
 		if p.cursor > max(own.at, first) {
 			move, _ := own.move(p.cursor)
 			txn.If, txn.Do = append(txn.If, own.unchanged()), append(txn.Do, move)

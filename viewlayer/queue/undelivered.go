@@ -19,9 +19,9 @@ import (
 )
 
 // A message that the broker has accepted, and that would end although nobody has asked for that and
-// nobody is told, goes to its vhost's queue __undelivered. deadLetterWriter.keep is the only way
-// into that queue, and adds the message to the transaction that ends it. undelivered_sweep.go
-// bounds the queue, and undelivered_redrive.go offers its messages again.
+// nobody is told, goes to its vhost's queue __undelivered. deadLetterWriter.keep adds the message
+// to the transaction that ends it, and undelivered_restore.go has the only other way into the
+// queue. undelivered_sweep.go bounds it, and undelivered_redrive.go offers its messages again.
 
 // Keeping bounds what the queues __undelivered of all vhosts hold. The zero value keeps nothing.
 type Keeping struct {
@@ -29,6 +29,8 @@ type Keeping struct {
 	Bytes int64
 	// HasVhost keeps the queue out of a vhost that is deleted. Nil stands for all vhosts.
 	HasVhost func(name string) bool
+	// UnroutableUntil ends the reconnect window of the last restore. It is zero without a restore.
+	UnroutableUntil time.Time
 }
 
 // The values of x-undelivered-reason.
@@ -36,6 +38,7 @@ const (
 	keptUnroutable    = "unroutable"     // a dead letter, from its queue to an exchange
 	keptTargetFull    = "target_full"    // a dead letter, from its queue to another
 	keptNoQueue       = "no_queue"       // a delayed message, from and to its exchange
+	keptAfterRestore  = "after_restore"  // an unroutable publish, from and to its exchange
 	keptFull          = "full"           // from and to the queue that has refused it
 	keptDeliveryLimit = "delivery_limit" // from and to the queue whose default limit it has exceeded
 )
@@ -53,6 +56,7 @@ type keeper struct {
 	Keeping
 	v           *View
 	pausedUntil atomic.Int64 // Unix ms
+	restored    afterRestore
 	// Each of three warnings has its own pause.
 	quietOfName, quietOfBound, quietOfDelayed loglimit.Limiter
 }
@@ -127,13 +131,18 @@ func (p *deadLetterWriter) keepUnrouted(ctx context.Context, e *publish.Envelope
 	if exchange == "" || !p.v.keeping.hasVhost(namespace) {
 		return fateDiscarded, nil // its queue or its vhost was deleted
 	}
-	// The exchange may be gone, so the policies are matched by its name.
-	word, _ := p.v.router.Policies().Of(namespace).Match(policy.Exchange, exchange).Effective().Get("undelivered")
-	text, _ := word.Text()
 	return p.keep(ctx, kept{
 		Undelivered: message.Undelivered{Reason: keptNoQueue, From: exchange, To: exchange},
-		namespace:   namespace, origin: e.Source, otherwise: fateUnroutable, dropped: string(text) == "drop",
+		namespace:   namespace, origin: e.Source, otherwise: fateUnroutable, dropped: p.v.keeping.dropsFrom(namespace, exchange),
 	}, &e.Message)
+}
+
+// dropsFrom reports whether a policy discards an exchange's undelivered messages. The exchange may
+// be gone, so the policies are matched by its name.
+func (k *keeper) dropsFrom(namespace, exchange string) bool {
+	word, _ := k.v.router.Policies().Of(namespace).Match(policy.Exchange, exchange).Effective().Get("undelivered")
+	text, _ := word.Text()
+	return string(text) == "drop"
 }
 
 func (k *keeper) hasVhost(name string) bool { return k.HasVhost == nil || k.HasVhost(name) }

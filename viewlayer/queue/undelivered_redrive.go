@@ -26,7 +26,7 @@ func (r *redrive) offerAgain(ctx context.Context, q *Queue, p *deadLetterWriter,
 	if err != nil {
 		return nil, err
 	}
-	if u.Reason != keptUnroutable && u.Reason != keptNoQueue {
+	if u.Reason != keptUnroutable && u.Reason != keptNoQueue && u.Reason != keptAfterRestore {
 		return r.sendTo(ctx, q, p, u.To, &m)
 	}
 	if err := p.catchUp(ctx); err != nil {

@@ -37,6 +37,13 @@ func (k *keeper) sweep(ctx context.Context) (next time.Duration, err error) {
 		return undeliveredSweepEvery, err
 	}
 	most := fairShare(sizes, k.Bytes)
+	if k.Bytes > 0 && most != never {
+		hasEvicted, failed := k.evictUnroutable(ctx, queues)
+		err = errors.Join(err, failed)
+		if hasEvicted {
+			most = never // the next sweep measures again
+		}
+	}
 	for i, t := range queues {
 		if k.Time > 0 {
 			before := k.v.now().Add(-k.Time).UnixMilli()

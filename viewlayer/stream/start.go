@@ -116,7 +116,7 @@ func (p position) resolve(ctx context.Context, s *logstore.Store, sh logstore.Sh
 		return 0, err
 	case p.kind == atOffset:
 		return min(max(p.value, first), next), nil
-	case p.kind == beforeEnd && p.value > 0 && partition.HasMarkers(s, sh):
+	case p.kind == beforeEnd && p.value > 0 && (partition.HasMarkers(s, sh) || partition.Skipped(s, sh, next-1, next) > 0):
 		return lastMessage(s, sh, first, next)
 	case p.kind == beforeEnd:
 		return max(next-p.value, first), nil
@@ -128,8 +128,8 @@ func (p position) resolve(ctx context.Context, s *logstore.Store, sh logstore.Sh
 	return min(offset, next), err
 }
 
-// lastMessage returns the offset of the newest message, which markers and aborted records may
-// follow. It looks near the end first, so that it usually reads little.
+// lastMessage returns the offset of the newest message, which markers, aborted records and a gap
+// may follow. It looks near the end first, so that it usually reads little.
 func lastMessage(s *logstore.Store, sh logstore.Shard, first, next int64) (_ int64, err error) {
 	isReached := func(back int) bool {
 		if err != nil || next-int64(back) <= first {

@@ -16,6 +16,7 @@ type IncidentKind string
 const (
 	IncidentMissed         IncidentKind = "missed"
 	IncidentOvertaken      IncidentKind = "overtaken"
+	IncidentLostOffset     IncidentKind = "lost-offset"
 	IncidentSlowSubscriber IncidentKind = "slow-subscriber"
 	IncidentPacketSize     IncidentKind = "packet-size"  // names an MQTT client
 	IncidentUnsubscribed   IncidentKind = "unsubscribed" // names an MQTT client

@@ -226,9 +226,11 @@ func restore(w *world, hold time.Duration) {
 	w.withoutClients(func() {
 		w.named["backup"]++
 		backup, first := filepath.Join(os.TempDir(), fmt.Sprint("backup-", w.named["backup"])), w.cluster.Nodes[0]
+		w.repeat("topic create "+rewound, "exists")
 		time.Sleep(lastBytes)
 		_, err := w.run("backup", "-http", w.victim("leader").HTTP, backup)
 		w.must(err)
+		lost := w.probeOffset()
 		// The broker lives on after its backup, so the restore takes it back in time. Only the
 		// probes write, and nobody is owed their messages. A bucket would move on too.
 		if w.bucket == "" {
@@ -249,5 +251,26 @@ func restore(w *world, hold time.Duration) {
 		if w.bucket != "" {
 			w.repeat("tier adopt")
 		}
+		if offset := w.probeOffset(); offset <= lost {
+			w.wrong("forged", "a record gets the offset %d after a restore that has lost the offset %d", offset, lost)
+		}
+		w.repeat("topic delete "+rewound, "no topic or queue")
 	})
+}
+
+// rewound is a topic in which a restore loses a record.
+const rewound = "rewound"
+
+// probeOffset writes a record to the topic rewound, and returns its offset.
+func (w *world) probeOffset() (offset int64) {
+	w.await("stuck", patience, "a record is confirmed", func() error {
+		return within(resumeLimit, func(ctx context.Context) error {
+			return w.operator(ctx).withKafka(func(c *kgo.Client) error {
+				r, err := c.ProduceSync(ctx, &kgo.Record{Topic: rewound}).First()
+				offset = r.Offset
+				return err
+			})
+		})
+	})
+	return offset
 }

@@ -30,6 +30,7 @@
 //	forged   No client sees a message that was not sent to that topic, was modified, has changed its
 //	         offset, is in an open or aborted transaction, or violates its schema or selector.
 //	         Headers copied by a Kafka application neither set a user-id nor affect routing.
+//	         No offset is reused after a restore.
 //	order    One connection's messages are stored in order, judged by the offsets that Kafka clients
 //	         see. First deliveries to workers and sessions follow that order. A requeued message
 //	         keeps its position. A queue delivers adopted messages by priority. Records are copied

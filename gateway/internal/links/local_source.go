@@ -13,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -179,6 +180,9 @@ func (s *local) beginning(t *topic.Topic, consumerArguments message.Table) []int
 		case string(word) == "next", !isGiven && t.IsDeclared():
 			offsets[i] = next
 		case string(word) == "last":
+			if gap, found := epoch.GapAt(s.Store, sh, next); found {
+				next = gap.From
+			}
 			offsets[i] = max(next-1, 0)
 		case isGiven:
 			offsets[i] = -1
@@ -189,7 +193,7 @@ func (s *local) beginning(t *topic.Topic, consumerArguments message.Table) []int
 
 func (s *local) warnIfOvertaken(a *attempt, t *topic.Topic, offsets []int64) {
 	for i, sh := range t.Shards[:min(len(offsets), len(t.Shards))] {
-		if first, _, _ := s.Store.Bounds(sh); offsets[i] > 0 && offsets[i] < first {
+		if first, _, _ := s.Store.Bounds(sh); offsets[i] > 0 && offsets[i]+epoch.Skipped(s.Store, sh, offsets[i], first) < first {
 			s.Log.Warnf("%s goes on at offset %d of partition %d: retention has removed those from %d on before it read them", a.link, first, i, offsets[i])
 		}
 	}

@@ -221,6 +221,11 @@ var kinds = []Kind{
 		Step: "Raise the topic's retention.ms or retention.bytes, or reduce consumer lag.",
 	},
 	{
+		Name: "lost-offset", Acceptable: true, Manual: "recovery.md#the-offset-gap",
+		Says: "After a restore, the broker has rejected {commits} beyond the end of {name} in vhost {vhost}. One affected group is {detail}.",
+		Step: "Restart the group's consumers, which may be skipping new records.",
+	},
+	{
 		Name: "deleted-in-use", Acceptable: true, Manual: "topics.md#what-a-queue-keeps",
 		Says: "The queue {name} in vhost {vhost} was deleted as unused or empty, just as {detail} arrived.",
 		Step: "If you need the queue, declare it again without auto-delete or x-expires.",

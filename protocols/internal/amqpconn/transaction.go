@@ -109,7 +109,7 @@ type Routed struct {
 }
 
 // RouteTx routes a transaction's messages by the current bindings.
-func (c *Conn) RouteTx(tx *Transaction, router *exchange.Router, vhost string, nowMillis int64) (*Routed, error) {
+func (c *Conn) RouteTx(tx *Transaction, router *exchange.Router, queues *queue.View, vhost string, nowMillis int64) (*Routed, error) {
 	r := &Routed{}
 	r.messages.Log, r.messages.Gate = c.o.Store, router.Gate()
 	if tx.Bytes > 0 && c.o.Store.IsFollowing() {
@@ -120,6 +120,9 @@ func (c *Conn) RouteTx(tx *Transaction, router *exchange.Router, vhost string, n
 	to := exchange.Route{Publisher: c.Rights()}
 	for m, mandatory := range tx.Published.All {
 		err := router.Route(vhost, m, &to)
+		if err == nil && len(to.Queues) == 0 && !mandatory {
+			queues.KeepUnroutable(c.Waits, vhost, m, &to)
+		}
 		if err == nil {
 			err = r.messages.AddCaptured(to.Queues, to.Captures, &to.Message, nowMillis)
 		}

@@ -36,7 +36,7 @@ func ForgetDeleted(ctx context.Context, s *logstore.Store, beforeMillis int64, s
 		return err != nil || last >= 0 && r.To <= passed[sh][last] && at < beforeMillis
 	})
 	var ops []logstore.Op
-	for _, prefix := range []string{forgottenPrefix, markersPrefix} {
+	for _, prefix := range []string{forgottenPrefix, markersPrefix, gapsPrefix} {
 		s.Scan(prefix, func(key string, _ []byte) bool {
 			if _, err := s.Next(logstore.Shard(numberAt([]byte(key[len(prefix):]), 0))); err != nil {
 				ops = append(ops, logstore.Remove(key))

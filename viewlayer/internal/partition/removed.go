@@ -38,10 +38,10 @@ func Messages(s *logstore.Store, sh logstore.Shard, from, to int64) int64 {
 
 // AbortedHoles counts the offsets at from <= offset < to that have no record and lie within an
 // aborted transaction. The log does not tell them from the removed messages that other producers
-// wrote during that transaction, so those count too.
+// wrote during that transaction, so those count too. So do the gaps of restores.
 func AbortedHoles(s *logstore.Store, sh logstore.Shard, from, to int64) (n int64) {
 	// An abort deletes its records while it is still open, so the open ones are asked for first.
-	ranges := []logstore.Range{{From: Held(s, sh), To: math.MaxInt64}}
+	ranges := append(Gaps(s, sh), logstore.Range{From: Held(s, sh), To: math.MaxInt64})
 	prefix := keyOf(abortedPrefix, sh)
 	for key, value, _ := s.Seek(prefix); strings.HasPrefix(key, prefix); {
 		numbers := []byte(key[len(prefix):])

@@ -16,6 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -157,7 +158,7 @@ func (c *call) readPiece(t *topic.Topic, partition int, from int64, bytes int) (
 	if t.Compacts() {
 		piece.Purged = max(topic.TombstonesFrom(c.Store, sh)-from, 0)
 	} else {
-		piece.Removed = max(min(first, to)-from, 0)
+		piece.Removed = max(min(first, to)-from, 0) - epoch.Skipped(c.Store, sh, from, min(first, to))
 	}
 	return piece, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -156,7 +157,7 @@ func (tl *tailing) passRemoved(c *call) error {
 			return err
 		}
 		if next > tl.offsets[i] {
-			tl.Removed += next - tl.offsets[i]
+			tl.Removed += next - tl.offsets[i] - epoch.Skipped(c.Store, sh, tl.offsets[i], next)
 			tl.offsets[i] = next
 		}
 	}

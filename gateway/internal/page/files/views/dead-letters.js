@@ -24,6 +24,7 @@ const causes = {
   target_full: 'A dead-letter queue was full. Consume from it, or raise its limit.',
   full: 'The queue was full. Consume from it, or raise its limit.',
   no_queue: 'The delayed message was unroutable when its delay ended. Declare and bind the exchange.',
+  after_restore: 'The message was unroutable just after a restore. Declare and bind its queue.',
   delivery_limit: 'The message reached the default limit of 20 deliveries. Fix the consumer.',
 }
 
@@ -53,8 +54,9 @@ export function originsTable(queue, { origins, done, scanned, remaining }) {
       reason: o.reason,
     })
   const isKept = queue.name === undelivered
+  const fromExchange = ['no_queue', 'after_restore']
   const link = (/** @type {Api.DeathOrigin} */ o) =>
-    (isKept && o.reason === 'no_queue' ? exchangeLink : topicLink)(queue.vhost, o.queue)
+    (isKept && fromExchange.includes(o.reason) ? exchangeLink : topicLink)(queue.vhost, o.queue)
   return [
     table(origins, [
       { title: isKept ? 'From' : 'Source queue', cell: o => [link(o), badge(o.reason, 'warn')] },

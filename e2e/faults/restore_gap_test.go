@@ -1,0 +1,107 @@
+package faults
+
+import (
+	"errors"
+	"os"
+	"regexp"
+	"testing"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+// offsetGap is the default of restore.offset_gap.
+const offsetGap = 1 << 24
+
+func TestConsumersOfANodeMissNothingIfProducersReturnFirst(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	restoreWithProducersFirst(t, harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}}))
+}
+
+func TestConsumersOfAClusterMissNothingIfProducersReturnFirst(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	restoreWithProducersFirst(t, harness.StartCluster(t, harness.ClusterOptions{Env: []string{admin.SecretEnv}}).Nodes...)
+}
+
+// countsTheGap matches a metric of missed messages above 0, and one of messages above a million.
+var countsTheGap = regexp.MustCompile(`(?m)^\w+missed_messages\S* [1-9].*|^\w+(messages|records|lag)\S* (\d{7,}|\S+e\+\d+)$`)
+
+func restoreWithProducersFirst(t *testing.T, nodes ...*harness.Broker) {
+	b, o := nodes[0], admin.NewOperator(t, nodes...)
+	conn := client.DialAMQP(t, b)
+	client.CreateTopic(t, b, "empty", 1)
+	client.CreateTopic(t, b, "shared", 1)
+	client.Declare(t, client.OpenChannel(t, conn), "events", amqp.Table{"x-queue-type": "stream"})
+	client.Declare(t, client.OpenChannel(t, conn), "jobs", amqp.Table{"x-max-length": 3})
+	device := &paho.Connect{ClientID: "device", Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))}}
+	subscriber := client.ConnectPaho(t, b, device)
+	_, err := subscriber.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "fleet/#", QoS: 1}}})
+	must(t, errors.Join(err, subscriber.Disconnect(&paho.Disconnect{})))
+	publish := func(body string) {
+		for _, name := range []string{"events", "jobs", "shared"} {
+			client.PublishConfirmed(t, conn, name, body)
+		}
+		client.ConnectPaho(t, b, &paho.Connect{CleanStart: true}).Send(&paho.Publish{Topic: "fleet/a", QoS: 1, Payload: []byte(body)})
+	}
+	publish("kept")
+	o.Follow("Make a backup")
+	publish("lost")
+	for _, n := range nodes {
+		must(t, errors.Join(n.Kill(), os.RemoveAll(n.Dir)))
+	}
+	o.Run(b, "polylog restore -data /var/lib/polylog /backup/polylog")
+	for _, step := range []func(*harness.Broker) error{(*harness.Broker).Begin, (*harness.Broker).AwaitReady} {
+		for _, n := range nodes {
+			must(t, step(n))
+		}
+	}
+	b = nodes[len(nodes)-1]
+	expectStream := func(start any, want string) {
+		if d := client.Next(t, client.ReadStream(t, b, "events", 10, start)); string(d.Body) != want {
+			t.Errorf("a stream consumer at %v gets %q, want %q", start, d.Body, want)
+		}
+	}
+	expectStream("last", "kept")
+	conn = client.DialAMQP(t, b)
+	publish("first")
+	publish("second")
+	client.PublishConfirmed(t, conn, "empty", "first", "second")
+
+	expectStream(int64(2), "first")
+	for _, name := range []string{"events", "empty", "jobs"} {
+		stored := map[string]map[int32]kgo.Offset{name: {0: kgo.NewOffset().At(2)}}
+		expectPolled(t, client.Kafka(t, b, kgo.ConsumePartitions(stored), kgo.ConsumeResetOffset(kgo.NoResetOffset())), "first second ")
+	}
+	ch, all := client.OpenChannel(t, conn), []string{"kept", "first", "second"}
+	client.AwaitReady(t, ch, "jobs", len(all))
+	client.ExpectConsumed(t, conn, "jobs", all)
+	client.ReadAsShareGroup(t, b, "shared", "workers", len(all))
+	subscriber = client.ConnectPaho(t, b, device)
+	for _, want := range all {
+		if m := client.Arrival(t, subscriber.Messages); string(m.Payload) != want {
+			t.Errorf("the MQTT session gets %q, want %q", m.Payload, want)
+		}
+	}
+	for _, n := range nodes {
+		if _, metrics := admin.Get(n, "/metrics"); countsTheGap.MatchString(metrics) {
+			t.Errorf("the gap shows in %q", countsTheGap.FindAllString(metrics, -1))
+		}
+	}
+
+	// The restore has lost a queue and its binding.
+	must(t, errors.Join(ch.Publish("amq.fanout", "", true, false, amqp.Publishing{Body: []byte("returned")}),
+		ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: []byte("plain")}), ch.Tx(),
+		ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: []byte("committed")}), ch.TxCommit()))
+	client.Declare(t, ch, "late", nil)
+	must(t, ch.QueueBind("late", "", "amq.fanout", false, nil))
+	admin.CommandSays(t, b, "queue redrive __undelivered", 0, "moved 2")
+	client.ExpectConsumed(t, conn, "late", []string{"plain", "committed"})
+}

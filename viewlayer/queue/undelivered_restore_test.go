@@ -1,0 +1,47 @@
+package queue
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+)
+
+func (s *stand) publishUnroutable(body string) {
+	s.t.Helper()
+	m := message.Published{Exchange: []byte("events"), Properties: []byte{0, 0}, Body: []byte(body)}
+	var to exchange.Route
+	if s.v.KeepUnroutable(s.t.Context(), "/", &m, &to) {
+		g := publish.Gathering{Log: s.store}
+		s.check(g.Add(to.Queues, &to.Message, s.v.now().UnixMilli()))
+		s.check(g.Store(s.t.Context(), s.store, publish.Plan{}))
+	}
+}
+
+func TestUnroutableMessagesAfterARestoreAreBoundedAndEvictedFirst(t *testing.T) {
+	t.Parallel()
+	s := newStand(t, keepingAnHour)
+	k := &s.v.keeping
+	s.declare("q", "x-dead-letter-exchange", "dlx")
+	s.publish("q", "older")
+	s.rejectAll("q")
+	s.publishUnroutable("without a restore")
+	k.UnroutableUntil, k.Bytes, k.Time = s.v.now().Add(time.Hour), unroutableParts*10_000, 0
+	s.publishUnroutable("disabled")
+	k.Time = time.Hour
+	large := strings.Repeat("x", 6000)
+	s.publishUnroutable(large)
+	s.publishUnroutable(large)
+	s.expectKept("older unroutable q>dlx", large+" after_restore events>events")
+	k.Bytes = 5000
+	s.sweepUndelivered()
+	s.sweepUndelivered()
+	s.expectKept("older unroutable q>dlx")
+	k.Bytes = 1 << 30
+	k.restored.began.Add(-unroutableFor.Milliseconds())
+	s.publishUnroutable("late")
+	s.expectKept("older unroutable q>dlx")
+}
