@@ -157,6 +157,37 @@ func TestRollbackSkipsNoMessageWhoseRouteIsHidden(t *testing.T) {
 	expectBilled(t, b, ch, "/other:blind", "/paid:mqtt")
 }
 
+func TestPartitionedServiceIsCutOverAndExtended(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b, conn, ch := startBilling(t)
+	client.Declare(t, ch, "peer", nil)
+	must(t, errors.Join(ch.QueueBind("peer", "parts-0", "amq.direct", false, nil), ch.QueueBind("billing", "parts-1", "amq.direct", false, nil)))
+	admin.CommandSays(t, b, "topic create parts route.exchange=amq.direct route.key=topic-partition -partitions 2", 0)
+	admin.MoveSays(t, b, "peer billing -to-group billing -topics parts", 0, `queue "peer" is moved`, `queue "billing" is moved`)
+	producer := client.Kafka(t, b)
+	for partition, key := range []string{"parts-0", "parts-1"} {
+		admin.CommandSays(t, b, "topic bind parts amq.direct "+key, 0)
+		publishVia(t, conn, "amq.direct", key, amqp.Table{"x-record-key": "same"}, 1, []string{key})
+		client.Produce(t, producer, client.Record("parts", int32(partition), "produced"))
+	}
+	for _, r := range client.FetchAll(t, b, "parts") {
+		if want := []string{"parts-0", "parts-1"}[r.Partition]; r.Offset == 0 && string(r.Value) != want {
+			t.Errorf("partition %d begins with %s", r.Partition, r.Value)
+		}
+	}
+	client.Produce(t, producer, client.Record("paid", 0, "first"))
+	expectBilled(t, b, ch, "amq.topic/paid:first")
+	member := joinBilling(t, b, "paid", "first")
+	admin.MoveSays(t, b, "billing peer -to-group billing -topics parts,paid", 0)
+	member.Close()
+	awaitOutput(t, b, "queue list", 0, "billing classic cut-over 0 0 0 0 delete 4")
+	admin.MoveSays(t, b, "billing -from-group billing", 1, `together with the queues "peer"`)
+	admin.MoveSays(t, b, "peer billing -from-group billing", 0, "copied 4 records")
+	client.Produce(t, producer, client.Record("parts", 1, "routed"))
+	expectBilled(t, b, ch, "amq.direct/parts-1:parts-1", "amq.direct/parts-1:produced", "amq.direct/parts-1:routed")
+}
+
 func TestMovedQueueWithoutASubscriberIsAProblem(t *testing.T) {
 	t.Parallel()
 	sim.OrSoak(t)
@@ -193,6 +224,7 @@ func TestCutoverNeedsPermissionsAndValidFlags(t *testing.T) {
 		"-to-group other -topics app.events": refused, "-to-group app -topics app.missing": "app.missing",
 		"-to-group app -topics app.events,": "separated by commas", "-to-group app -keep-offsets": "needs",
 		"-to-group app -unrouted skip": "needs", "-from-group app -unrouted drop": "skip, copy",
+		"-from-group app -unread keep": "needs", "app.more -to-group app": "several queues",
 	} {
 		run(asApp+flags, 1, words)
 	}
@@ -200,6 +232,8 @@ func TestCutoverNeedsPermissionsAndValidFlags(t *testing.T) {
 		run("permission set app "+permission+" -vhost shop", 0)
 		run(asApp+"-to-group app -topics secret", 1, refused)
 	}
+	admin.CallAPI(t, b.HTTP, "PUT queues/shop/foreign", `{"durable":true}`)
+	run(asApp+"foreign -to-group app -topics app.events", 1, refused)
 	run(asApp+"-to-group app -topics app.events", 0)
 	run(asApp+"-from-group app", 1, refused)
 	run("permission set app ^app ^app|^amq.default$ ^app -vhost shop", 0)

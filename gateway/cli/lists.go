@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -45,6 +46,8 @@ type listedQueue struct {
 	Lag            int64  `json:"lag"`
 	Paused         bool   `json:"paused"`
 	MovedTo        string `json:"moved_to"`
+
+	Cutover *polylog.Cutover `json:"cutover"`
 }
 
 func listQueues(fs *flag.FlagSet) apiAction {
@@ -59,8 +62,12 @@ func listQueues(fs *flag.FlagSet) apiAction {
 			state = "moved"
 		} else if q.Paused {
 			state = "paused"
+		} else if q.Cutover != nil {
+			state = "cut-over"
 		}
-		if q.Groups > 0 {
+		if q.Cutover != nil && q.Cutover.Lag != nil {
+			lag = strconv.FormatInt(max(q.Lag, *q.Cutover.Lag), 10)
+		} else if q.Groups > 0 {
 			lag = strconv.FormatInt(q.Lag, 10)
 		}
 		if q.Kind == "stream" {

@@ -12,7 +12,7 @@ import (
 
 func moveCommand() Command {
 	call := apiCall{
-		name: "queue move", arguments: "QUEUE", print: decoded(printMoved),
+		name: "queue move", arguments: "QUEUE...", perform: askMove, print: decoded(printMoved),
 		flags: map[string]string{
 			"to-group":     "cut the queue over from its AMQP consumers to this Kafka `GROUP`",
 			"from-group":   "roll back: AMQP consumers continue at the committed offsets of this `GROUP`",
@@ -20,12 +20,13 @@ func moveCommand() Command {
 			"topics":       "the comma-separated event `TOPICS` that the group reads instead of the queue",
 			"keep-offsets": "with -topics: keep the committed offsets of a group that already reads the topics",
 			"unrouted":     "`ACTION` for unread records that the queue's bindings do not match: skip or copy",
+			"unread":       "with -topics: `ACTION` for records that the group has not read before the cutover: keep or skip",
 			"dry-run":      "show the result without changing anything",
 		},
 	}
 	return Command{
 		Name: "move", Summary: "cut a queue over from AMQP consumers to a Kafka consumer group, or roll back", Run: call.run,
-		Usage: `polylog move QUEUE -to-group GROUP | -from-group GROUP [flags]
+		Usage: `polylog move QUEUE... -to-group GROUP | -from-group GROUP [flags]
 
 Cutover: -to-group stops the delivery of new messages, waits for AMQP consumers to settle their
 unacknowledged messages, and commits the group's offsets at that point. Start the group's members afterwards.
@@ -36,10 +37,18 @@ Members that do not subscribe to the queue can keep running.
 
 With -topics, a message routed to both the queue and one of those topics goes only to the group.
 The command returns when the queue's consumers have settled the earlier messages. A rollback then
-copies the group's unread records into the queue.
+copies the group's unread records into the queue. Repeat the command with more topics to add them.
+If the group replaces several queues, name all of them, also in the rollback.
 
 ` + needsSecret,
 	}
+}
+
+// askMove sends all queues after the first as a parameter, because the route names only one.
+func askMove(r *apiRequest) error {
+	queues := r.query["queue"]
+	r.query["queue"], r.query["with"] = queues[:1], queues[1:]
+	return askAndPrint(r)
 }
 
 func printMoved(w io.Writer, m *polylog.Moved) error {
@@ -51,12 +60,14 @@ func printMoved(w io.Writer, m *polylog.Moved) error {
 		verb = "would be"
 	}
 	var text strings.Builder
-	if m.ToGroup != "" {
-		fmt.Fprintf(&text, "queue %q %s moved to group %q\n", m.Queue, verb, m.ToGroup)
-	} else if m.TakenOver {
-		fmt.Fprintf(&text, "queue %q %s moved from group %q\n", m.Queue, verb, m.FromGroup)
-	} else {
-		fmt.Fprintf(&text, "queue %q %s moved back from group %q\n", m.Queue, verb, m.FromGroup)
+	for _, name := range append([]string{m.Queue}, m.With...) {
+		if m.ToGroup != "" {
+			fmt.Fprintf(&text, "queue %q %s moved to group %q\n", name, verb, m.ToGroup)
+		} else if m.TakenOver {
+			fmt.Fprintf(&text, "queue %q %s moved from group %q\n", name, verb, m.FromGroup)
+		} else {
+			fmt.Fprintf(&text, "queue %q %s moved back from group %q\n", name, verb, m.FromGroup)
+		}
 	}
 	printPartitions(&text, "", m.Partitions)
 	for _, t := range m.Topics {

@@ -33,7 +33,8 @@ func queueCommands() []Command {
 		apiCall{
 			name: "queue list", summary: "list queues with their depth, consumers and Kafka lag", define: listQueues,
 			about: "Lists queues and streams, with counts for the whole cluster. DELAYED counts messages waiting for a retry.\n" +
-				"KAFKA LAG is the lag of the slowest consumer group. This command does not accept http.secret.",
+				"KAFKA LAG is the lag of the slowest consumer group, including the group of a cutover.\n" +
+				"This command does not accept http.secret.",
 		}.command(),
 		asQueueCommand(showTopicCall, "show a queue's settings, bindings and consumers"),
 		apiCall{

@@ -111,7 +111,7 @@ func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Re
 	if opts.Logins != nil {
 		who := p.call.conn.principal()
 		if router, routes := opts.Router.(*exchange.Router); routes {
-			rules = router.CheckingKeys(who, p.Topic, rules)
+			rules = router.CheckingPartitionKeys(who, p.Topic, int(p.Partition), rules)
 		}
 		from = publish.Producer{User: who.Name(), Impersonator: who.HasTag(access.TagImpersonator)}
 	}

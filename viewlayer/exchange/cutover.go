@@ -73,21 +73,31 @@ const probesMax, differencesMax = 1000, 10
 // CompareBindings warns of messages that a queue and its event topics would not get equally. It
 // tries each binding's key as a routing key, so it can miss an overlap of two wildcards.
 func (r *Router) CompareBindings(queue *topic.Topic, topics []*topic.Topic) (warnings []string) {
-	to := &Route{FromMQTT: true, Publisher: access.Unrestricted("", queue.Namespace)}
-	for _, b := range r.BindingsTo(queue) {
+	return r.CompareBindingsOfAll([]*topic.Topic{queue}, topics)
+}
+
+// CompareBindingsOfAll is CompareBindings for queues that are cut over together.
+func (r *Router) CompareBindingsOfAll(queues, topics []*topic.Topic) (warnings []string) {
+	namespace := queues[0].Namespace
+	to := &Route{FromMQTT: true, Publisher: access.Unrestricted("", namespace)}
+	var ofQueues []Binding
+	for _, queue := range queues {
+		ofQueues = append(ofQueues, r.BindingsTo(queue)...)
+	}
+	for _, b := range ofQueues {
 		if x, err := r.find(b.Namespace, b.Source); err == nil && (x.matches == Random || x.matches == ConsistentHash) {
 			warnings = append(warnings, fmt.Sprintf("exchange %q chooses among its queues, so the group and a rollback can get the other queues' messages too", b.Source))
 			break
 		}
 	}
-	for _, bound := range append([]*topic.Topic{queue}, topics...) {
+	for _, bound := range slices.Concat(queues, topics) {
 		bindings := r.BindingsTo(bound)
 		for _, b := range bindings[:min(len(bindings), probesMax)] {
 			probe := message.Published{Exchange: []byte(b.Source), RoutingKey: []byte(b.Key)}
-			if r.Route(queue.Namespace, &probe, to) != nil || !includes(to.Queues, bound) {
+			if r.Route(namespace, &probe, to) != nil || !includes(to.Queues, bound) {
 				continue // the binding depends on more than the key
 			}
-			if difference := to.compare(queue, topics); difference != "" {
+			if difference := to.compare(queues, topics); difference != "" {
 				warning := fmt.Sprintf("messages published to exchange %q with key %q %s", b.Source, b.Key, difference)
 				if len(warnings) < differencesMax && !slices.Contains(warnings, warning) {
 					warnings = append(warnings, warning)
@@ -98,7 +108,7 @@ func (r *Router) CompareBindings(queue *topic.Topic, topics []*topic.Topic) (war
 	return warnings
 }
 
-func (to *Route) compare(queue *topic.Topic, topics []*topic.Topic) string {
+func (to *Route) compare(queues, topics []*topic.Topic) string {
 	var reached []string
 	for _, t := range topics {
 		if includes(to.Queues, t) || includes(to.Captures, t) {
@@ -110,7 +120,7 @@ func (to *Route) compare(queue *topic.Topic, topics []*topic.Topic) string {
 		return "can miss all listed topics; those stay with the queue's consumers"
 	case len(reached) > 1:
 		return fmt.Sprintf("reach both %q and %q, so the group gets them twice", reached[0], reached[1])
-	case !includes(to.Queues, queue):
+	case !slices.ContainsFunc(queues, func(q *topic.Topic) bool { return includes(to.Queues, q) }):
 		return fmt.Sprintf("can reach %q without reaching the queue, so the group gets more than the queue did", reached[0])
 	}
 	return ""

@@ -134,12 +134,14 @@ func (s *detourSearch) storedBy(t *topic.Topic) (func(entrance) []keyPattern, er
 	}
 	if t.IsRouted() {
 		var rr recordRouter
-		keys := anyKey
-		rr.begin(t)
-		if rr.keyFrom == "topic" {
-			keys = keyPattern(t.Name)
+		for i := 0; i == 0 || t.RoutesByPartition() && i < len(t.Shards); i++ {
+			keys := anyKey
+			rr.begin(t, i)
+			if rr.keyFrom == "topic" || t.RoutesByPartition() {
+				keys = keyPattern(rr.name)
+			}
+			own[string(rr.exchange)] = append(own[string(rr.exchange)], keys)
 		}
-		own[string(rr.exchange)] = append(own[string(rr.exchange)], keys)
 	}
 	capturesExchange, exchangesErr := expression.Bounded(t.Config[topic.ConfigCaptureExchanges])
 	capturesKey, keysErr := expression.Bounded(t.Config[topic.ConfigCaptureKeys])

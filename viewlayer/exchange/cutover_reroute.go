@@ -15,10 +15,18 @@ import (
 
 // A rollback finds a queue's messages among the records of its event topics by routing them again.
 
-// Rerouter returns a function that turns the current record of a topic into the message that a
-// queue would have got, and says whether today's bindings route it to that queue. The message is
-// valid until the next call. The function belongs to one goroutine.
+// Rerouter is PartitionRerouter for the records of partition 0.
 func (r *Router) Rerouter(queue *topic.Topic) func(*topic.Topic, *record.Iter) (message.Published, cutover.Match, error) {
+	reroute := r.PartitionRerouter(queue)
+	return func(t *topic.Topic, it *record.Iter) (message.Published, cutover.Match, error) {
+		return reroute(t, 0, it)
+	}
+}
+
+// PartitionRerouter returns a function that turns the current record of a partition into the
+// message that a queue would have got, and says whether today's bindings route it to that queue.
+// The message is valid until the next call. The function belongs to one goroutine.
+func (r *Router) PartitionRerouter(queue *topic.Topic) func(*topic.Topic, int, *record.Iter) (message.Published, cutover.Match, error) {
 	rr := &rerouter{r: r, queue: queue}
 	rr.route.FromMQTT = true // MQTT's subscribers have had the messages
 	_, rr.upstream = r.graphOf(queue.Namespace).upstream(queue)
@@ -32,11 +40,11 @@ type rerouter struct {
 	upstream map[string]bool // the exchanges that lead to the queue
 }
 
-func (rr *rerouter) reroute(t *topic.Topic, it *record.Iter) (message.Published, cutover.Match, error) {
+func (rr *rerouter) reroute(t *topic.Topic, partition int, it *record.Iter) (message.Published, cutover.Match, error) {
 	rr.route.exchanges.reset() // the default exchange would keep those of the last record
 	fromKafka := message.IsFromKafka(it.Record())
 	if fromKafka && t.IsRouted() {
-		rr.begin(t)
+		rr.begin(t, partition)
 		if rr.routeRecord(rr.r, it) == nil {
 			return rr.route.Message, rr.match(), nil
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -24,8 +25,8 @@ type recordRouter struct {
 	scratch   record.Scratch
 
 	topic          *topic.Topic
-	exchange, name []byte // name is the topic's
-	keyFrom        string // route.key: "key", "topic" or "header"
+	exchange, name []byte // name is the topic's, with the partition if route.key says so
+	keyFrom        string // route.key: "key", "topic", "topic-partition" or "header"
 	header         string
 	text           []byte // the routing key that consumers get of a binary one
 	isUnrouted     bool   // no binding matches the last record
@@ -47,7 +48,7 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 			recordRouters.Put(rr)
 		}
 	}()
-	rr.begin(p.Topic)
+	rr.begin(p.Topic, int(p.Partition))
 	if len(rr.exchange) == 0 { // the default exchange leads anywhere, so the producer's rights count
 		rr.route.Publisher, _ = ctx.Value(producerKey{}).(*access.Principal)
 	}
@@ -93,13 +94,16 @@ func (rr *recordRouter) noteUnrouted(r *Router) {
 	}
 }
 
-func (rr *recordRouter) begin(t *topic.Topic) {
+func (rr *recordRouter) begin(t *topic.Topic, partition int) {
 	rr.topic, rr.name = t, append(rr.name[:0], t.Name...)
 	rr.exchange = append(rr.exchange[:0], t.Config[topic.ConfigRouteExchange]...)
 	if string(rr.exchange) == access.DefaultExchange {
 		rr.exchange = rr.exchange[:0]
 	}
 	rr.keyFrom, rr.header, _ = strings.Cut(t.Config[topic.ConfigRouteKey], ":")
+	if t.RoutesByPartition() {
+		rr.name = strconv.AppendInt(append(rr.name, '-'), int64(partition), 10)
+	}
 }
 
 // prepare brings the routing table up to date, and returns its version. If the exchange is missing,
@@ -172,7 +176,7 @@ func (rr *recordRouter) finish(key []byte, isText bool) {
 // routingKey returns the routing key that route.key chooses, and whether it is the record's key.
 func (rr *recordRouter) routingKey(rec record.Record) (key []byte, isRecordKey bool) {
 	switch rr.keyFrom {
-	case "topic":
+	case "topic", "topic-partition":
 		return rr.name, false
 	case "header":
 		for it := rec.Headers(); it.Next(); {

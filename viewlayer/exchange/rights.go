@@ -34,8 +34,13 @@ type recordCheck = func(index, timestamp int64, rec record.Record) error
 // CheckingKeys adds a producer's key rules to the check of its records, which may be nil. A record
 // for a topic with route.exchange is a publish to that exchange, whoever has set the route and
 // when. The added error is an *access.RefusedError. A record for the default exchange is judged
-// when it is routed, see WithProducer.
+// when it is routed, see WithProducer. The records are those of partition 0.
 func (r *Router) CheckingKeys(p *access.Principal, t *topic.Topic, check recordCheck) recordCheck {
+	return r.CheckingPartitionKeys(p, t, 0, check)
+}
+
+// CheckingPartitionKeys is CheckingKeys for any partition, on which a routing key can depend.
+func (r *Router) CheckingPartitionKeys(p *access.Principal, t *topic.Topic, partition int, check recordCheck) recordCheck {
 	if p.IsUnrestricted() {
 		return check
 	}
@@ -44,7 +49,7 @@ func (r *Router) CheckingKeys(p *access.Principal, t *topic.Topic, check recordC
 		return check
 	}
 	rr := new(recordRouter)
-	rr.begin(t)
+	rr.begin(t, partition)
 	if x := rr.route.lookUp(r.table.Load(), t.Namespace, rr.exchange); x != nil && x.matches != Topic {
 		return check
 	}

@@ -36,6 +36,20 @@ func (c *Coordinator) Committed(group string, t *topic.Topic) (offsets []int64, 
 	return offsets, unchanged, nil
 }
 
+// CommittedMetadata maps each topic in which the group has offsets to their metadata, or to "" if
+// the partitions differ.
+func (c *Coordinator) CommittedMetadata(namespace, group string) (map[topic.ID]string, error) {
+	bookmarks, err := c.FetchAll(namespace, group)
+	all := map[topic.ID]string{}
+	for _, b := range bookmarks {
+		if earlier, seen := all[b.Topic]; seen && earlier != b.Metadata {
+			b.Metadata = ""
+		}
+		all[b.Topic] = b.Metadata
+	}
+	return all, err
+}
+
 // Memberless returns the condition that a group still has no members. If it has some, the error is
 // a *NonEmptyGroupError and names them. A client that is joining counts from the moment at which it
 // is given partitions.
@@ -125,6 +139,11 @@ func (s partitions) hasTopic(id topic.ID) bool {
 // Committing returns a transaction that commits offsets for the partitions from first on, and
 // creates the group if necessary.
 func (c *Coordinator) Committing(group string, t *topic.Topic, first int, offsets []int64) (logstore.Txn, error) {
+	return c.CommittingWithMetadata(group, t, first, offsets, "")
+}
+
+// CommittingWithMetadata is Committing for offsets that carry metadata.
+func (c *Coordinator) CommittingWithMetadata(group string, t *topic.Topic, first int, offsets []int64, metadata string) (logstore.Txn, error) {
 	n, now := groupName{t.Namespace, group}, c.opts.Now().UnixMilli()
 	h, unchanged, err := c.storedHead(n)
 	if h.kind == Share {
@@ -137,7 +156,7 @@ func (c *Coordinator) Committing(group string, t *topic.Topic, first int, offset
 		txn.Do = append(txn.Do, logstore.Put(n.headKey(), h.encode()))
 	}
 	for i, offset := range offsets {
-		b := Bookmark{TopicPartition: TopicPartition{t.ID, int32(first + i)}, Offset: offset, LeaderEpoch: -1, Committed: now}
+		b := Bookmark{TopicPartition: TopicPartition{t.ID, int32(first + i)}, Offset: offset, LeaderEpoch: -1, Metadata: metadata, Committed: now}
 		txn.Do = append(txn.Do, logstore.Put(n.bookmarkKey(b.TopicPartition), b.encode()))
 	}
 	return txn, err

@@ -28,6 +28,13 @@ type Cutover struct {
 	// route to the queue. Without either, such a record stops the rollback. Both copy a record
 	// whose route cannot be derived.
 	SkipUnrouted, CopyUnrouted bool
+	// KeepUnread and SkipUnread say whether the group gets the records that it has not read before
+	// the cutover. Without either, a cutover fails if the queue may not have had those records.
+	KeepUnread, SkipUnread bool
+	// With are further queues that move in the same transactions.
+	With []*Queue
+	// MayName, if set, limits the other topics of the group that a warning names.
+	MayName func(*topic.Topic) bool
 }
 
 // MovedTopic has the group's offsets in one event topic, and its consumer lag.
@@ -46,11 +53,24 @@ func (e notYet) Error() string { return string(e) }
 
 func cutoverOf(t *topic.Topic) cutover.Queue { return cutover.Queue{Vhost: t.Namespace, ID: t.ID} }
 
-func topicNames(state *cutover.State) (names []string) {
-	for _, t := range state.Topics {
+func topicNames(state *cutover.State) []string { return listedNames(state.Topics) }
+
+func listedNames(listed []cutover.Topic) (names []string) {
+	for _, t := range listed {
 		names = append(names, t.Name)
 	}
 	return names
+}
+
+func listedTopics(topics []*topic.Topic) (listed []cutover.Topic) {
+	for _, t := range topics {
+		listed = append(listed, cutover.Topic{ID: t.ID, Name: t.Name})
+	}
+	return listed
+}
+
+func containsAll(names, some []string) bool {
+	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(names, name) })
 }
 
 // matches reports whether the request names the group and the topics of a stored cutover.
@@ -70,20 +90,24 @@ func describeCutover(state *cutover.State) string {
 type cuttingOver struct {
 	Cutover
 	q      *Queue
+	queues cutQueues
 	topics []*topic.Topic
+	added  []*topic.Topic          // the topics that are not yet part of the cutover
+	starts map[topic.ID]groupStart // in the added topics
 	done   Moved
 	isCut  bool
-	ends   []int64 // of the queue's backlog, once it is complete
+	ends   [][]int64 // of each queue's backlog, once it is complete
 }
 
 // CutOver makes a group get the messages that are routed to both the queue and one of the topics,
 // durably. It then waits until the queue's consumers have settled the earlier messages. The cutover
-// stays if that wait fails, and the call can be repeated. The errors are those of MoveToGroup.
+// stays if that wait fails, and the call can be repeated, also with more topics. The errors are
+// those of MoveToGroup.
 func (q *Queue) CutOver(ctx context.Context, request Cutover) (Moved, error) {
 	c := cuttingOver{Cutover: request, q: q}
 	reason, err := q.retryMove(ctx, c.Move, func() error {
 		if !c.isCut {
-			if err := c.cut(ctx); err != nil || c.DryRun || c.KeepOffsets {
+			if err := c.cut(ctx); err != nil || c.DryRun || c.KeepOffsets || !c.reliesOnBacklog() {
 				return err
 			}
 			c.isCut = true
@@ -120,70 +144,111 @@ func (q *Queue) retryMove(ctx context.Context, m Move, step func() error) (reaso
 	return err, nil
 }
 
-// loadCutover catches up with the cluster, and returns the queue with its cutover or nil. It adds
-// to txn the condition that the cutover is unchanged.
-func (q *Queue) loadCutover(ctx context.Context, txn *logstore.Txn) (*topic.Topic, *cutover.State, error) {
-	if err := q.v.awaitLatest(ctx); err != nil {
-		return nil, nil, err
-	}
-	q.v.router.Refresh()
-	t := q.latestRules().topic
-	state, unchanged, err := cutoverOf(t).Load(q.v.store)
-	txn.If = append(txn.If, unchanged)
-	return t, state, err
-}
-
 // cut makes one attempt to store the cutover.
-func (c *cuttingOver) cut(ctx context.Context) error {
-	q, v := c.q, c.q.v
+func (c *cuttingOver) cut(ctx context.Context) (err error) {
+	v := c.q.v
 	var txn logstore.Txn
-	t, state, err := q.loadCutover(ctx, &txn)
-	if err != nil {
+	if c.queues, err = c.q.loadCutover(ctx, c.With, &txn); err != nil {
 		return err
 	}
-	c.done = Moved{Partitions: []MovedPartition{}, Policy: t.AckPolicy.String()}
-	if state != nil && c.matches(state) {
-		c.done.Already = true
-		if c.topics, _, err = v.eventTopics(state); err == nil {
-			c.done.Topics, err = v.moves.describeTopics(c.Group, c.topics, nil)
-		}
+	t, state := c.queues[0].topic, c.queues[0].state
+	c.done, c.topics, c.added = Moved{Partitions: []MovedPartition{}, Policy: t.AckPolicy.String()}, nil, nil
+	if state != nil && c.Group == state.Group && containsAll(topicNames(state), c.Topics) {
+		return c.describeExisting(state)
+	}
+	if err := c.check(ctx, &txn); err != nil {
 		return err
 	}
-	if err := c.checkQueue(ctx, t, &txn); err != nil {
-		return err
+	c.planStates(&txn)
+	if c.DryRun {
+		return c.planOffsets(&txn)
 	}
-	if state, err = c.findTopics(t, &txn); err != nil {
-		return err
-	}
-	if !c.KeepOffsets {
-		c.done.Warnings = v.stakesOfCutover(t, c.topics)
-		if err := v.moves.requireStopped(c.Move, c.topics, &txn, &c.done); err != nil {
+	for _, other := range c.queues[1:] { // MarkMoved does the same for the first queue
+		if _, err := v.topics.MakeLasting(ctx, other.topic); err != nil {
 			return err
 		}
 	}
-	if c.DryRun {
-		return c.plan(t, state, &txn)
-	}
-	err = q.fenced(ctx, &txn, &c.done, func() error {
-		if err := c.plan(t, state, &txn); err != nil {
+	err = c.queues.fenced(ctx, &txn, &c.done, func() error {
+		if err := c.planOffsets(&txn); err != nil {
 			return err
 		}
 		return v.topics.MarkMoved(ctx, t, "", txn) // the queue must outlive a restart for a rollback
 	})
-	if err == nil {
-		v.logf("queue '%s' in vhost '%s' %s", t.Name, t.Namespace, describeCutover(state))
+	if err != nil {
+		return err
 	}
+	for _, each := range c.queues {
+		v.logf("queue '%s' in vhost '%s' %s", each.topic.Name, t.Namespace, describeCutover(&cutover.State{Group: c.Group, Topics: listedTopics(c.topics)}))
+	}
+	return nil
+}
+
+// describeExisting answers a request that adds no topic to a cutover.
+func (c *cuttingOver) describeExisting(state *cutover.State) error {
+	all, _, err := c.q.v.eventTopics(state)
+	if err != nil {
+		return err
+	}
+	c.topics = slices.DeleteFunc(all, func(t *topic.Topic) bool { return !slices.Contains(c.Topics, t.Name) })
+	if more := len(state.Topics) - len(c.sortedTopics()); more > 0 {
+		c.done.Warnings = []string{fmt.Sprintf("the cutover has %d more topics, which stay in it until a rollback", more)}
+	}
+	c.done.Already = true
+	c.done.Topics, err = c.q.v.moves.describeTopics(c.Group, c.topics, nil)
 	return err
 }
 
-func (c *cuttingOver) checkQueue(ctx context.Context, t *topic.Topic, txn *logstore.Txn) error {
-	q, p := c.q, c.q.pause()
+// check finds the topics, the group's starts and the warnings, or returns why the cutover fails.
+func (c *cuttingOver) check(ctx context.Context, txn *logstore.Txn) error {
+	v := c.q.v
+	if err := c.checkMovable(); err != nil {
+		return err
+	}
+	if err := c.findTopics(txn); err != nil {
+		return err
+	}
+	if !c.KeepOffsets {
+		c.done.Warnings = append(v.router.CompareBindingsOfAll(c.queues.topics(), c.topics),
+			c.queues.warnings(func(t *topic.Topic) []string { return v.stakesOfCutover(t, c.topics) })...)
+	}
+	if err := c.chooseStarts(txn); err != nil {
+		return err
+	}
+	for _, each := range c.queues {
+		if err := c.checkQueue(ctx, each.q, each.topic, txn); err != nil {
+			return err
+		}
+		if obstacle := v.obstacleToCutover(each.topic, c.topics); obstacle != "" {
+			return each.q.refuseMove("cannot be cut over, because " + obstacle)
+		}
+	}
+	return nil
+}
+
+func (c *cuttingOver) checkMovable() error {
+	q, state := c.q, c.queues[0].state
 	if obstacle := upgrade.Obstacle(q.v.store, revision.Cutovers); obstacle != "" {
 		return q.refuseMove("can be cut over to topics once " + obstacle)
 	}
-	if err := q.checkMovable(t); err != nil {
-		return err
+	if obstacle := upgrade.Obstacle(q.v.store, revision.SharedCutovers); obstacle != "" && len(c.queues) > 1 {
+		return q.refuseMove("can be cut over together with other queues once " + obstacle)
 	}
+	if state != nil && c.Group == state.Group {
+		if !containsAll(c.Topics, topicNames(state)) {
+			return q.refuseMove(describeCutover(state) + "; to add topics, list these too")
+		}
+		return nil
+	}
+	for _, each := range c.queues {
+		if err := each.q.checkMovable(each.topic); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *cuttingOver) checkQueue(ctx context.Context, q *Queue, t *topic.Topic, txn *logstore.Txn) error {
+	p := q.pause()
 	txn.If = append(txn.If, logstore.KeyUnchanged(p.key, p.raw))
 	ends, err := q.v.endsOf(t)
 	if err != nil {
@@ -201,6 +266,9 @@ func (c *cuttingOver) checkQueue(ctx context.Context, t *topic.Topic, txn *logst
 		return q.refuseMove("cannot be cut over while it is paused")
 	case c.KeepOffsets && (backlog > 0 || q.v.router.IsBound(t)):
 		return q.refuseMove("must be empty and unbound for -keep-offsets, or both sides would get some messages")
+	case backlog > 0 && !c.reliesOnBacklog():
+		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("queue %q has %d messages, which the group may get too, because it keeps its offsets; "+
+			"check them with polylog queue peek, and purge the duplicates", t.Name, backlog))
 	case backlog > 0 && q.Consumers() == 0 && !q.v.isPolled(t):
 		return q.refuseMove(fmt.Sprintf("has %d messages and no consumer; the group gets only new messages, so start the queue's consumers first", backlog))
 	}
@@ -215,33 +283,34 @@ func (v *View) isPolled(t *topic.Topic) bool {
 	return !v.hasHadConsumer(t) && (countsPolls(t) || v.hasPolledKey(t.ID))
 }
 
-// findTopics sets and checks c.topics, and returns the state that names them.
-func (c *cuttingOver) findTopics(queue *topic.Topic, txn *logstore.Txn) (*cutover.State, error) {
-	q, v, names := c.q, c.q.v, c.sortedTopics()
+// findTopics sets c.topics and c.added.
+func (c *cuttingOver) findTopics(txn *logstore.Txn) error {
+	q, v, names, partitions := c.q, c.q.v, c.sortedTopics(), 0
 	if len(names) == 0 || len(names) > eventTopicsMax {
-		return nil, q.refuseMove(fmt.Sprintf("can be cut over to between 1 and %d topics", eventTopicsMax))
+		return q.refuseMove(fmt.Sprintf("can be cut over to between 1 and %d topics", eventTopicsMax))
 	}
-	state, partitions := &cutover.State{Group: c.Group}, 0
-	c.topics = nil
 	for _, name := range names {
-		t, err := v.topics.Find(queue.Namespace, name)
+		t, err := v.topics.Find(q.t.Namespace, name)
 		if err != nil {
-			return nil, err
+			return err
+		}
+		c.topics, txn.If, partitions = append(c.topics, t), append(txn.If, t.Unchanged()), partitions+len(t.Shards)
+		if cutoverOf(q.t).Starts(v.store, t.ID) != nil {
+			continue
 		}
 		if other := cutover.QueueOf(v.store, t.ID, c.Group); other != "" {
-			return nil, q.refuseMove(fmt.Sprintf("cannot be cut over, because the group already reads topic %q in place of queue %q", name, other))
+			return q.refuseMove(fmt.Sprintf("cannot be cut over, because the group already reads topic %q in place of queue %q; "+
+				"move that queue back, and name both queues in one move", name, other))
 		}
-		c.topics, state.Topics = append(c.topics, t), append(state.Topics, cutover.Topic{ID: t.ID, Name: name})
-		txn.If, partitions = append(txn.If, t.Unchanged()), partitions+len(t.Shards)
+		c.added = append(c.added, t)
+	}
+	if state := c.queues[0].state; state != nil && len(c.topics)-len(c.added) < len(state.Topics) {
+		return q.refuseMove("cannot take more topics, because a topic of its cutover was deleted; move it back first")
 	}
 	if partitions > topic.MovedPartitionsMax {
-		return nil, q.refuseMove(fmt.Sprintf("cannot be cut over to more than %d partitions", topic.MovedPartitionsMax))
+		return q.refuseMove(fmt.Sprintf("cannot be cut over to more than %d partitions", topic.MovedPartitionsMax))
 	}
-	if obstacle := v.obstacleToCutover(queue, c.topics); obstacle != "" {
-		return nil, q.refuseMove("cannot be cut over, because " + obstacle)
-	}
-	state.Routes = v.router.RoutesTo(queue, c.topics)
-	return state, nil
+	return nil
 }
 
 // requireStopped adds to txn the condition that no member of the group reads the topics.
@@ -263,18 +332,36 @@ func (m *moves) requireStopped(move Move, topics []*topic.Topic, txn *logstore.T
 	return nil
 }
 
-// plan adds the cutover and the group's offsets to txn.
-func (c *cuttingOver) plan(queue *topic.Topic, state *cutover.State, txn *logstore.Txn) (err error) {
-	v, starts := c.q.v, make([][]int64, len(c.topics))
-	for i := 0; !c.KeepOffsets && i < len(starts); i++ {
-		if starts[i], err = v.endsOf(c.topics[i]); err != nil {
-			return err
+// planStates adds the state of each queue to txn.
+func (c *cuttingOver) planStates(txn *logstore.Txn) {
+	for i, each := range c.queues {
+		routes := c.q.v.router.RoutesTo(each.topic, c.topics)
+		if each.state != nil { // a rollback must still notice the routes that were removed earlier
+			routes = append(routes, each.state.ChangedRoutes(routes)...)
 		}
-		if err := v.moves.commitOffsets(c.Group, c.topics[i], starts[i], txn); err != nil {
-			return err
-		}
+		peers := slices.Delete(listedTopics(c.queues.topics()), i, i+1)
+		txn.Do = append(txn.Do, cutoverOf(each.topic).Put(&cutover.State{Group: c.Group, Topics: listedTopics(c.topics), Routes: routes, Peers: peers}))
 	}
-	cutoverOf(queue).Begin(txn, queue.Name, state, starts)
+}
+
+// planOffsets adds the group's offsets in the added topics to txn.
+func (c *cuttingOver) planOffsets(txn *logstore.Txn) (err error) {
+	v, starts := c.q.v, make([][]int64, len(c.topics))
+	for i, t := range c.topics {
+		if !slices.Contains(c.added, t) {
+			continue
+		}
+		// A running group may have read uncommitted records. Without starts, no queue gets those.
+		if c.starts[t.ID] != startUntouched {
+			if starts[i], err = c.startOffsets(t); err != nil {
+				return err
+			}
+			if err := v.moves.commitOffsets(c.Group, t, starts[i], "", txn); err != nil {
+				return err
+			}
+		}
+		cutover.Begin(txn, listedTopics(c.queues.topics()), c.Group, t.ID, starts[i])
+	}
 	c.done.Topics, err = v.moves.describeTopics(c.Group, c.topics, starts)
 	hasOffset := func(t MovedTopic) bool {
 		return slices.ContainsFunc(t.Partitions, func(p MovedPartition) bool { return p.Previous >= 0 })
@@ -282,12 +369,6 @@ func (c *cuttingOver) plan(queue *topic.Topic, state *cutover.State, txn *logsto
 	if err == nil && c.KeepOffsets && !slices.ContainsFunc(c.done.Topics, hasOffset) {
 		return c.q.refuseMove(fmt.Sprintf("is not cut over, because group %.255q has no offsets to keep in these topics", c.Group))
 	}
-	return err
-}
-
-func (m *moves) commitOffsets(group string, t *topic.Topic, offsets []int64, txn *logstore.Txn) error {
-	commit, err := m.groups.Committing(group, t, 0, offsets)
-	txn.If, txn.Do = append(txn.If, commit.If...), append(txn.Do, commit.Do...)
 	return err
 }
 
@@ -315,28 +396,6 @@ func (m *moves) describeTopics(group string, topics []*topic.Topic, offsets [][]
 	return all, nil
 }
 
-// fenced calls commit while no message for both the queue and a topic can be stored. It adds the
-// end of the fence to txn, which commit must commit.
-func (q *Queue) fenced(ctx context.Context, txn *logstore.Txn, done *Moved, commit func() error) error {
-	v, fence, token := q.v, cutoverOf(q.t), q.v.uniqueValue()
-	if err := fence.AwaitFence(ctx, v.store); err != nil {
-		return err
-	}
-	began, lower := v.now(), fence.Lower(token)
-	txn.If, txn.Do = append(txn.If, lower.If...), append(txn.Do, lower.Do...)
-	_, err := v.store.Commit(ctx, fence.Raise(token))
-	if err == nil {
-		err = commit()
-	}
-	if err != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), moveCleanup)
-		defer cancel()
-		_, _ = v.store.Commit(ctx, lower) // otherwise the fence times out
-	}
-	done.Paused += v.now().Sub(began).Milliseconds()
-	return err
-}
-
 // checkDrained returns a notYet until the messages from before the cutover are settled.
 func (c *cuttingOver) checkDrained(ctx context.Context) (err error) {
 	v := c.q.v
@@ -349,15 +408,25 @@ func (c *cuttingOver) checkDrained(ctx context.Context) (err error) {
 				}
 			}
 		}
-		if c.ends, err = v.endsOf(c.q.latestRules().topic); err != nil {
-			return err
+		c.ends = make([][]int64, len(c.queues))
+		for i, each := range c.queues {
+			if c.ends[i], err = v.endsOf(each.q.latestRules().topic); err != nil {
+				return err
+			}
 		}
 	}
-	n, err := c.q.unsettledBelow(ctx, c.ends)
-	if err == nil && n > 0 {
-		return notYet(fmt.Sprintf("%d earlier messages are still unsettled", n))
+	var unsettled int64
+	for i, each := range c.queues {
+		n, err := each.q.unsettledBelow(ctx, c.ends[i])
+		if err != nil {
+			return err
+		}
+		unsettled += n
 	}
-	return err
+	if unsettled > 0 {
+		return notYet(fmt.Sprintf("%d earlier messages are still unsettled", unsettled))
+	}
+	return nil
 }
 
 // endsOf returns the offset that the next record of each partition will get.

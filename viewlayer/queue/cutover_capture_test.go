@@ -161,7 +161,7 @@ func TestRollbackSkipsNothingThatARandomExchangeMayHaveRouted(t *testing.T) {
 		s.expectRefusal(s.rollBack(toTopicA), "a random exchange")
 		done, err := s.find("q").RollBack(s.t.Context(), skippingInA)
 		s.check(err)
-		s.expectSentences(done.Warnings, "20 of the copied records", `skipped 20 with exchange "" and routing key "other"`)
+		s.expectSentences(done.Warnings, "committed nothing", "20 of the copied records", `skipped 20 with exchange "" and routing key "other"`)
 		s.expectInOrder("q", keys...)
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
@@ -22,6 +21,25 @@ func (v *View) CutoverOf(t *topic.Topic) (group string, topics []string) {
 		return state.Group, topicNames(state)
 	}
 	return "", nil
+}
+
+// CutoverLag counts the records that wait for a queue's group in its event topics.
+func (v *View) CutoverLag(t *topic.Topic) (lag int64, _ error) {
+	state, _, err := cutoverOf(t).Load(v.store)
+	if state == nil || v.moves.groups == nil {
+		return 0, err
+	}
+	topics, _, err := v.eventTopics(state)
+	if err != nil {
+		return 0, err
+	}
+	all, err := v.moves.describeTopics(state.Group, topics, nil)
+	for _, listed := range all {
+		for _, p := range listed.Partitions {
+			lag += p.Waiting
+		}
+	}
+	return lag, err
 }
 
 // eventTopics returns the topics of a cutover. A deletion that raced with it may have removed some.
@@ -90,13 +108,17 @@ func (v *View) isReplacedIn(queue *topic.Topic, destinations []*topic.Topic) boo
 	})
 }
 
-// deletingCutover returns the operations that end the cutover of a queue that is being deleted.
-func (v *View) deletingCutover(t *topic.Topic) []logstore.Op {
+// stakesOfFinishing warns before the deletion of a queue that is cut over to a capture topic.
+func (v *View) stakesOfFinishing(t *topic.Topic) []string {
 	if state, _, _ := cutoverOf(t).Load(v.store); state != nil {
-		return cutoverOf(t).End(state)
+		if topics, _, _ := v.eventTopics(state); slices.ContainsFunc(topics, (*topic.Topic).Captures) {
+			return []string{"the queue was cut over to a capture topic, so " + capturedAndReturned + "; to avoid that, declare the queue and cut it over again"}
+		}
 	}
 	return nil
 }
+
+const capturedAndReturned = "without the queue, mandatory publishes are captured but also returned as unroutable"
 
 // sweepCutovers removes abandoned fences, and cutovers that raced with the deletion of their queue.
 func (v *View) sweepCutovers(ctx context.Context) error {
@@ -104,9 +126,9 @@ func (v *View) sweepCutovers(ctx context.Context) error {
 		if _, err := v.topics.FindID(q.ID); !errors.As(err, new(*topic.UnknownIDError)) {
 			continue
 		}
-		state, unchanged, err := q.Load(v.store)
-		if state != nil {
-			_, err = v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{unchanged}, Do: q.End(state)})
+		txn, err := q.Deleting(v.store)
+		if len(txn.Do) > 0 {
+			_, err = v.store.Commit(ctx, txn)
 		}
 		if err != nil && !isOvertaken(err) {
 			return err
@@ -152,8 +174,10 @@ func (v *View) checkDetours(queue *topic.Topic, topics []*topic.Topic) error {
 	return v.router.CheckDetours(queue, topics, all)
 }
 
-func (v *View) stakesOfCutover(queue *topic.Topic, topics []*topic.Topic) []string {
-	warnings := v.router.CompareBindings(queue, topics)
+func (v *View) stakesOfCutover(queue *topic.Topic, topics []*topic.Topic) (warnings []string) {
+	if slices.ContainsFunc(topics, (*topic.Topic).Captures) {
+		warnings = append(warnings, "keep the queue as long as AMQP publishers use it: "+capturedAndReturned)
+	}
 	for _, t := range topics {
 		if t.Captures() {
 			warnings = append(warnings, fmt.Sprintf("the capture topic %q also gives the group matching messages for other queues", t.Name))

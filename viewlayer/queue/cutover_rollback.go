@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -25,7 +25,7 @@ const chunkBytes, chunkReadBytes = 4 << 20, 256 << 10
 
 const (
 	errChunkFull  = notYet("more records remain to be copied")
-	errQueueFull  = notYet("the queue is at its length limit")
+	errQueueFull  = notYet("its consumers have not made room, and a rollback fills a queue only to half of its length limit")
 	errOpenRecord = notYet("an open Kafka transaction holds up the remaining records")
 )
 
@@ -96,36 +96,39 @@ func (r *rollback) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	v, t := r.q.v, c.queue
-	err = r.q.fenced(ctx, &c.txn, &r.done, func() error {
+	v := r.q.v
+	err = c.queues.fenced(ctx, &c.txn, &r.done, func() error {
 		if settled, _ := v.poll(ctx, cutover.FenceTimeout/2, c.hasNoEndingTransaction); !settled {
 			return errOpenRecord
 		}
 		if err := c.read(ctx); err != nil {
 			return err
 		}
-		c.txn.Do = append(c.txn.Do, cutoverOf(t).End(c.state)...)
+		for _, each := range c.queues {
+			c.txn.Do = append(c.txn.Do, cutoverOf(each.topic).End(each.state, nil)...)
+		}
 		return c.commit(ctx)
 	})
-	if err == nil {
+	if err != nil {
+		return err
+	}
+	for _, t := range c.queues.topics() {
 		v.logf("queue '%s' in vhost '%s' is moved back from group '%s', with %d unread records", t.Name, t.Namespace, r.Group, r.done.Copied)
 	}
-	return err
+	return nil
 }
 
 // chunk is one transaction of a rollback.
 type chunk struct {
 	*rollback
-	queue  *topic.Topic
-	state  *cutover.State
+	queues cutQueues
 	topics []*topic.Topic
 	txn    logstore.Txn
 	isLast bool
 
-	reader   partition.Reader
-	reroute  func(*topic.Topic, *record.Iter) (message.Published, cutover.Match, error)
+	targets  []copyTarget // one for each queue
 	messages publish.Gathering
-	room     *fill // nil unless the queue has a length limit
+	dedupIDs int
 	bytes    int
 
 	skipped      int64
@@ -133,29 +136,54 @@ type chunk struct {
 	changedRoute string         // since the start of the cutover, or ""
 }
 
+// copyTarget is a queue into which a chunk copies records.
+type copyTarget struct {
+	queue   *topic.Topic
+	reroute rerouter
+	room    *fill         // nil unless the queue has a length limit
+	match   cutover.Match // of the current record
+}
+
+// hasRoom reports whether a copy may be added. Half of a length limit stays free for new messages,
+// which would otherwise be refused or push the copies out.
+func (t *copyTarget) hasRoom(size int) bool {
+	r := t.room
+	return r == nil || r.fits(size) && !r.stored.plus(r.added).exceeds(length{r.most.messages / 2, r.most.bytes / 2})
+}
+
 func (r *rollback) newChunk(ctx context.Context) (c *chunk, err error) {
 	q, v := r.q, r.q.v
-	c = &chunk{rollback: r, messages: publish.Gathering{Log: v.store, Gate: v, Holds: true}}
-	switch c.queue, c.state, err = q.loadCutover(ctx, &c.txn); {
-	case err != nil:
+	c = &chunk{rollback: r, messages: publish.Gathering{Log: v.store, Gate: v, Holds: true}, report: r.reported.clone()}
+	if c.queues, err = q.loadCutover(ctx, r.With, &c.txn); err != nil {
 		return nil, err
-	case c.state == nil:
+	}
+	state := c.queues[0].state
+	if state == nil {
 		return nil, q.refuseMove("is not cut over to topics; its AMQP consumers have it")
-	case !r.matches(c.state):
-		return nil, q.refuseMove(describeCutover(c.state) + "; name the same group and topics")
+	} else if !r.matches(state) {
+		return nil, q.refuseMove(describeCutover(state) + "; name the same group and topics")
 	}
 	var deleted []string
-	if c.topics, deleted, err = v.eventTopics(c.state); err != nil {
+	if c.topics, deleted, err = v.eventTopics(state); err != nil {
 		return nil, err
 	}
-	c.reroute, c.txn.If = v.router.Rerouter(c.queue), append(c.txn.If, c.queue.Exists())
-	c.report, c.changedRoute = r.reported.clone(), c.state.ChangedRoute(v.router.RoutesTo(c.queue, c.topics))
+	for _, each := range c.queues {
+		c.targets = append(c.targets, copyTarget{queue: each.topic, reroute: v.router.PartitionRerouter(each.topic)})
+		if changed := each.state.ChangedRoutes(v.router.RoutesTo(each.topic, c.topics)); len(changed) > 0 {
+			c.changedRoute = changed[0].Name
+		}
+	}
 	if r.done.Partitions == nil {
-		r.done = Moved{Partitions: []MovedPartition{}, Policy: c.queue.AckPolicy.String()}
+		r.done = Moved{Partitions: []MovedPartition{}, Policy: c.queues[0].topic.AckPolicy.String()}
 		if r.done.Topics, err = v.moves.describeTopics(r.Group, c.topics, nil); err != nil {
 			return nil, err
 		}
-		r.done.Warnings = v.stakesOfRollback(c.queue, c.topics, r.done.Topics, deleted)
+		if r.done.Warnings, err = c.stakesOfGroup(); err != nil {
+			return nil, err
+		}
+		r.done.Warnings = append(r.done.Warnings, c.queues.warnings(func(t *topic.Topic) []string {
+			return v.stakesOfRollback(t, c.topics, r.done.Topics, deleted)
+		})...)
 	}
 	return c, v.moves.requireStopped(r.Move, c.topics, &c.txn, &r.done)
 }
@@ -198,100 +226,127 @@ func (c *chunk) read(ctx context.Context) (err error) {
 	if err := v.awaitReadable(ctx); err != nil {
 		return err
 	}
-	if c.queue.Overflow != topic.Unlimited { // with drop-head, the copies would push other messages out
-		if c.room, err = v.fillOf(ctx, v.states.of(c.queue), exactly); err != nil {
-			return err
-		}
-	}
-	var stopped error
-	for i, t := range c.topics {
-		committed, unchanged, err := v.moves.groups.Committed(c.Group, t)
-		if err != nil {
-			return err
-		}
-		offsets, starts := slices.Clone(committed), cutoverOf(c.queue).Starts(v.store, t.ID)
-		for part, from := range committed {
-			if from < 0 {
-				from = starts.Of(part)
-			}
-			offsets[part] = from
-			if stopped != nil && !errors.Is(stopped, errOpenRecord) {
-				continue
-			}
-			if offsets[part], err = c.readPartition(t, part, from, ends[i][part]); errors.As(err, new(notYet)) {
-				stopped = err
-			} else if err != nil {
+	for i, t := range c.targets {
+		if t.queue.Overflow != topic.Unlimited { // with drop-head, the copies would push other messages out
+			if c.targets[i].room, err = v.fillOf(ctx, v.states.of(t.queue), exactly); err != nil {
 				return err
 			}
+		}
+	}
+	merge, committed := timeMerge{store: v.store, room: mergeMemory}, make([][]int64, len(c.topics))
+	var unread []*unreadPartition
+	for i, t := range c.topics {
+		var unchanged []logstore.Condition
+		if committed[i], unchanged, err = v.moves.groups.Committed(c.Group, t); err != nil {
+			return err
 		}
 		c.txn.If = append(append(c.txn.If, unchanged...), t.Unchanged())
-		if !slices.Equal(offsets, committed) {
-			if err := v.moves.commitOffsets(c.Group, t, offsets, &c.txn); err != nil {
+		for part, from := range committed[i] {
+			p, isHeld, err := c.unreadIn(t, part, from, ends[i][part])
+			if err != nil {
+				return err
+			}
+			unread, merge.isHeld = append(unread, p), merge.isHeld || isHeld
+		}
+	}
+	stopped := merge.run(unread, func(p *unreadPartition) error {
+		if err := c.add(p); err != nil {
+			return fmt.Errorf("%w (at offset %d in partition %d of topic %q)", err, p.next, p.part, p.topic.Name)
+		}
+		return nil
+	})
+	return cmp.Or(c.planOffsets(unread, committed), stopped)
+}
+
+// unreadIn returns the records from the group's offset up to end. With isHeld it returns none,
+// because the group has read uncommitted records, which the queue must not get.
+func (c *chunk) unreadIn(t *topic.Topic, part int, from, end int64) (_ *unreadPartition, isHeld bool, _ error) {
+	store, sh := c.q.v.store, t.Shards[part]
+	if from < 0 {
+		from = cutoverOf(c.q.t).Starts(store, t.ID).Of(part)
+	}
+	if t.IsRouted() && partition.Held(store, sh) < min(from, end) {
+		return &unreadPartition{topic: t, part: part, next: from, end: from}, true, nil
+	}
+	first, _, err := store.Bounds(sh)
+	passOpen := c.isLast && (t.IsRouted() || c.SkipUnrouted) // other commits route nothing
+	return &unreadPartition{topic: t, part: part, next: max(from, first), end: end, passOpen: passOpen}, false, err
+}
+
+// planOffsets adds the group's new offsets to the transaction. unread has all topics' partitions.
+func (c *chunk) planOffsets(unread []*unreadPartition, committed [][]int64) error {
+	mark := ""
+	if c.isLast {
+		mark = c.queues.rollbackMark()
+	}
+	for i, t := range c.topics {
+		offsets := make([]int64, len(t.Shards))
+		for part := range offsets {
+			offsets[part], unread = unread[0].next, unread[1:]
+		}
+		if c.isLast || !slices.Equal(offsets, committed[i]) {
+			if err := c.q.v.moves.commitOffsets(c.Group, t, offsets, mark, &c.txn); err != nil {
 				return err
 			}
 		}
 	}
-	return stopped
+	return nil
 }
 
-// readPartition gathers the records from an offset up to end, and returns where it has stopped.
-func (c *chunk) readPartition(t *topic.Topic, part int, from, end int64) (next int64, err error) {
-	store, sh, r := c.q.v.store, t.Shards[part], &c.reader
-	if t.IsRouted() && partition.Held(store, sh) < min(from, end) {
-		return from, errOpenRecord // the group has read uncommitted records, which the queue must not get
-	}
-	r.PassOpen = c.isLast && (t.IsRouted() || c.SkipUnrouted) // other commits route nothing
-	first, _, err := store.Bounds(sh)
-	for next, r.Before = max(from, first), end; err == nil && next < end; next, err = min(r.Resume(), end), r.Err() {
-		if _, err := r.Load(store, sh, next, chunkReadBytes); err != nil {
-			return next, err
-		}
-		for r.NextBatch(true) {
-			for r.Next() {
-				if err := c.add(t); err != nil {
-					return r.Offset(), fmt.Errorf("%w (at offset %d in partition %d of topic %q)", err, r.Offset(), part, t.Name)
-				}
-			}
-		}
-		if r.Err() == nil && r.Resume() <= next {
-			return next, errOpenRecord
-		}
-	}
-	return next, err
-}
-
-// add gathers the reader's current record.
-func (c *chunk) add(t *topic.Topic) error {
+// add gathers the current record of a partition.
+func (c *chunk) add(p *unreadPartition) (err error) {
 	const framing = 64 // so that a chunk of empty records is bounded too
 	// Each deduplication id is a condition, and so is each partition.
-	if c.bytes >= chunkBytes || c.queue.DedupWindow > 0 && c.messages.Len() >= logstore.MaxConditions/4 {
+	if c.bytes >= chunkBytes || c.dedupIDs >= logstore.MaxConditions/4 {
 		return errChunkFull
 	}
-	rec := c.reader.Record()
+	rec := p.reader.Record()
 	c.bytes += rec.CopyLen() + framing
-	m, match, err := c.reroute(t, c.reader.Current())
-	if err != nil {
-		return err
+	var m message.Published // the same for all queues
+	best := cutover.Unrouted
+	for i := range c.targets {
+		t := &c.targets[i]
+		if m, t.match, err = t.reroute(p.topic, p.part, p.reader.Current()); err != nil {
+			return err
+		}
+		best = max(best, t.match)
 	}
-	switch copies, err := c.shouldCopy(&m, match); {
+	switch copies, err := c.shouldCopy(&m, best); {
 	case err != nil:
 		return err
 	case !copies:
 		c.skipped++
 		c.report.skip(&m)
 		return nil
-	case c.room != nil && !c.room.fits(len(m.Body)):
-		return errQueueFull
 	}
-	err = c.messages.Add([]*topic.Topic{c.queue}, &m, c.q.v.now().UnixMilli())
+	return c.addCopies(&m, best)
+}
+
+// addCopies gathers a message for all queues to which it is routed. If there is none, only the
+// first queue with the best match gets it, so that the service handles it once.
+func (c *chunk) addCopies(m *message.Published, best cutover.Match) error {
+	var queues []*topic.Topic
+	for _, t := range c.targets {
+		if t.match != best || best != cutover.Routed && len(queues) > 0 {
+			continue
+		}
+		if !t.hasRoom(len(m.Body)) {
+			return errQueueFull
+		}
+		if t.room != nil { // every error ends the chunk, so counting early is harmless
+			t.room.add(len(m.Body))
+		}
+		if t.queue.DedupWindow > 0 {
+			c.dedupIDs++
+		}
+		queues = append(queues, t.queue)
+	}
+	err := c.messages.Add(queues, m, c.q.v.now().UnixMilli())
 	if errors.As(err, new(*publish.FullError)) && c.messages.Len() > 0 {
 		return errChunkFull
 	}
-	if err == nil && match == cutover.Uncertain {
+	if err == nil && best == cutover.Uncertain {
 		c.report.uncertain++
-	}
-	if err == nil && c.room != nil {
-		c.room.add(len(m.Body))
 	}
 	return err
 }

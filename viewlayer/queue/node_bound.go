@@ -65,7 +65,6 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 		ops = append(ops, logstore.Remove(ofTopic(replayPrefix, t.ID)))
 	}
 	ops = append(ops, v.keeping.sparing(t)...)
-	ops = append(ops, v.deletingCutover(t)...)
 	if t.Undelivered {
 		ops = append(ops, logstore.Remove(ofTopic(undeliveredPrefix, t.ID)))
 	}

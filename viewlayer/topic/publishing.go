@@ -10,3 +10,9 @@ func (t *Topic) KeySource() string {
 
 // IsRouted reports whether an exchange also routes the records that Kafka producers write.
 func (t *Topic) IsRouted() bool { return t.Config[ConfigRouteExchange] != "" }
+
+// partitionKeys is the value of route.key for Spring Cloud Stream's partitioned destinations.
+const partitionKeys = "topic-partition"
+
+// RoutesByPartition reports whether partition N corresponds to the routing key TOPIC-N.
+func (t *Topic) RoutesByPartition() bool { return t.byPartition }

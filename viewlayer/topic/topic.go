@@ -83,6 +83,8 @@ type Topic struct {
 	hasSource  bool              // the topic is or was imported; cached for the publish path
 	own        map[string]string // see OwnConfig
 
+	byPartition bool // route.key is topic-partition
+
 	arrivals []timeline // per partition, the arrival times of the records that existed at AdoptedAt
 	unmoved  unmoved
 	versions *versions // nil unless the catalog has read the topic

@@ -17,9 +17,9 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// In the scene "cutover", a queue is cut over to a bound topic and a capture topic under traffic.
-// The group commits some records, and a rollback returns the rest. Nobody acknowledges a message
-// before the end, so the queue must then hold exactly the messages that the group did not commit.
+// In the scene "cutover", two queues are cut over to a bound topic and a capture topic under
+// traffic. The group commits some records, and a rollback returns the rest. Nobody acknowledges a
+// message before the end, so the queues must then hold exactly those that the group did not commit.
 type cutoverScene struct {
 	scene
 	confirmed []string
@@ -29,7 +29,7 @@ type cutoverScene struct {
 func cutOverAndBack(base scene, hold time.Duration) {
 	s, c := &cutoverScene{scene: base, committed: map[string]bool{}}, base.newClient()
 	s.retry("stuck", "the queues are declared", c, s.declareQueues)
-	s.repeat(s.expand("topic create Q-all capture.exchanges=default capture.keys=^Q(-other)?$ retention.ms=-1"), "already")
+	s.repeat(s.expand("topic create Q-all capture.exchanges=default capture.keys=^Q(-other|-peer)?$ retention.ms=-1"), "already")
 	s.repeat(s.expand("topic create Q-events retention.ms=-1 -partitions 2"), "already")
 	s.repeat(s.expand("topic bind Q-events Q"))
 
@@ -66,13 +66,15 @@ func (s *cutoverScene) declareQueues(v *visit) error {
 	}
 	_, err = ch.QueueDeclare(s.name, true, false, false, false, nil)
 	_, waitErr := ch.QueueDeclare(s.name+"-wait", true, false, false, false, amqp.Table{"x-message-ttl": 200, "x-dead-letter-exchange": s.name})
-	return errors.Join(err, waitErr, ch.ExchangeDeclare(s.name, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}),
+	_, peerErr := ch.QueueDeclare(s.name+"-peer", true, false, false, false, nil)
+	return errors.Join(err, waitErr, peerErr, ch.ExchangeDeclare(s.name, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}),
 		ch.QueueBind(s.name, "", s.name, false, nil))
 }
 
 func (s *cutoverScene) publishBurst(v *visit, burst int) error {
 	bodies, err := publishEachWay(v, burst, []publishWay{
 		{key: s.name},
+		{key: s.name + "-peer"},
 		{key: s.name + "-wait"},
 		{key: s.name + "-other", headers: amqp.Table{"BCC": []any{s.name}}},
 		{key: s.name + "-other", missesQueue: true},
@@ -89,10 +91,12 @@ func (s *cutoverScene) cutOver(v *visit) error {
 	if err != nil {
 		return err
 	}
-	if _, err := ch.Consume(s.name, "", false, false, false, false, nil); err != nil {
-		return err
+	for _, queue := range []string{s.name, s.name + "-peer"} {
+		if _, err := ch.Consume(queue, queue, false, false, false, false, nil); err != nil {
+			return err
+		}
 	}
-	out, err := s.commandAt(v.node, strings.Fields(s.expand("move Q -to-group Q -topics Q-all,Q-events -timeout 100ms"))...)
+	out, err := s.commandAt(v.node, strings.Fields(s.expand("move Q Q-peer -to-group Q -topics Q-all,Q-events -timeout 100ms"))...)
 	if strings.Contains(out, "is cut over, but") {
 		return nil
 	}
@@ -112,7 +116,7 @@ func (s *cutoverScene) commitSome(v *visit) error {
 
 func (s *cutoverScene) rollBack() {
 	s.retry("stuck", "the cutover is rolled back", s.newClient(), func(v *visit) error {
-		out, err := s.commandAt(v.node, strings.Fields(s.expand("move Q -from-group Q -topics Q-all,Q-events -unrouted skip"))...)
+		out, err := s.commandAt(v.node, strings.Fields(s.expand("move Q Q-peer -from-group Q -topics Q-all,Q-events -unrouted skip"))...)
 		if strings.Contains(out, "its AMQP consumers have it") {
 			return nil
 		}
@@ -128,7 +132,7 @@ func (s *cutoverScene) checkSides(c *client) {
 		return within(patience, func(ctx context.Context) error {
 			ch, err := c.newVisit(ctx).channel()
 			if err == nil {
-				err = drainSorted(ch, s.name, &bodies)
+				err = errors.Join(drainSorted(ch, s.name, &bodies), drainSorted(ch, s.name+"-peer", &bodies))
 			}
 			clear(queued)
 			for _, body := range bodies {

@@ -9,13 +9,14 @@
 //
 //	cutover/q/<vhost><queue id>     the State
 //	cutover/p/<queue id><topic id>  where the group's records begin: 8 bytes for each partition
-//	cutover/t/<topic id><group>     the name of the queue
+//	cutover/t/<topic id><group>     the name of the queue, or of one of its peers
 //	cutover/f/<vhost><queue id>     the fence: a unique value
 //	cutover/v/<vhost>               the version: a unique value, replaced with each new fence
 package cutover
 
 import (
 	"encoding/binary"
+	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -43,17 +44,20 @@ type Queue struct {
 type State struct {
 	Group  string
 	Topics []Topic
-	Routes []Route // when the cutover began
+	Routes []Route // when the cutover began or was extended
+	// Peers are the other queues that were cut over in the same move. They have the same group and
+	// topics, and are rolled back together. Deleted queues stay in the list.
+	Peers []Topic
 }
 
-// Topic is an event topic of a cutover.
+// Topic is an event topic or a queue of a cutover.
 type Topic struct {
 	ID   ID
 	Name string
 }
 
-// stateVersion 1 has no routes.
-const stateVersion = 2
+// The versions of a stored State. Only a state with peers needs revision.SharedCutovers.
+const withRoutes, withPeers = 2, 3
 
 func inVhost(prefix, vhost string) string { return string(stored.AppendText([]byte(prefix), vhost)) }
 
@@ -70,18 +74,24 @@ func (q Queue) Load(s *logstore.Store) (*State, logstore.Condition, error) {
 	if !exists {
 		return nil, logstore.KeyAbsent(key), nil
 	}
-	r := stored.Read(key, raw, stateVersion)
-	state := &State{Group: r.Text()}
-	for n := r.Uvarint(); n > 0 && r.OK(); n-- {
-		var t Topic
-		copy(t.ID[:], r.Text())
-		t.Name = r.Text()
-		state.Topics = append(state.Topics, t)
+	r := stored.Read(key, raw, withPeers)
+	readTopics := func() (all []Topic) {
+		for n := r.Uvarint(); n > 0 && r.OK(); n-- {
+			var t Topic
+			copy(t.ID[:], r.Text())
+			t.Name = r.Text()
+			all = append(all, t)
+		}
+		return all
 	}
-	if r.Version > 1 {
+	state := &State{Group: r.Text(), Topics: readTopics()}
+	if r.Version >= withRoutes {
 		for n := r.Uvarint(); n > 0 && r.OK(); n-- {
 			state.Routes = append(state.Routes, Route{r.Text(), r.Uvarint()})
 		}
+	}
+	if r.Version >= withPeers {
+		state.Peers = readTopics()
 	}
 	if err := r.End(); err != nil {
 		return nil, logstore.Condition{}, err
@@ -92,33 +102,77 @@ func (q Queue) Load(s *logstore.Store) (*State, logstore.Condition, error) {
 // Absent returns the condition that the queue is not cut over.
 func (q Queue) Absent() logstore.Condition { return logstore.KeyAbsent(q.key(statePrefix)) }
 
-// Begin adds a cutover to txn. starts has the group's first offsets in each of the topics.
-func (q Queue) Begin(txn *logstore.Txn, name string, state *State, starts [][]int64) {
-	raw := binary.AppendUvarint(stored.AppendText([]byte{stateVersion}, state.Group), uint64(len(state.Topics)))
-	for i, t := range state.Topics {
-		raw = stored.AppendText(stored.AppendText(raw, t.ID[:]), t.Name)
-		var offsets []byte
-		for _, offset := range starts[i] {
-			offsets = binary.BigEndian.AppendUint64(offsets, uint64(offset))
-		}
-		key := topicKey(t.ID, state.Group)
-		txn.If = append(txn.If, logstore.KeyAbsent(key))
-		txn.Do = append(txn.Do, logstore.Put(key, []byte(name)), logstore.Put(q.startsKey(t.ID), offsets))
-	}
+// Put returns the operation that stores the queue's cutover.
+func (q Queue) Put(state *State) logstore.Op {
+	raw := appendTopics(stored.AppendText([]byte{withRoutes}, state.Group), state.Topics)
 	raw = binary.AppendUvarint(raw, uint64(len(state.Routes)))
 	for _, r := range state.Routes {
 		raw = binary.AppendUvarint(stored.AppendText(raw, r.Name), r.Digest)
 	}
-	txn.If, txn.Do = append(txn.If, q.Absent()), append(txn.Do, logstore.Put(q.key(statePrefix), raw))
+	if len(state.Peers) > 0 {
+		raw = appendTopics(raw, state.Peers)
+		raw[0] = withPeers
+	}
+	return logstore.Put(q.key(statePrefix), raw)
 }
 
-// End returns the operations that remove a cutover.
-func (q Queue) End(state *State) []logstore.Op {
+func appendTopics(raw []byte, topics []Topic) []byte {
+	raw = binary.AppendUvarint(raw, uint64(len(topics)))
+	for _, t := range topics {
+		raw = stored.AppendText(stored.AppendText(raw, t.ID[:]), t.Name)
+	}
+	return raw
+}
+
+// Begin adds to txn that a group reads a topic in place of the queues, from the offsets starts on.
+// The same transaction must Put the queues' states.
+func Begin(txn *logstore.Txn, queues []Topic, group string, topic ID, starts []int64) {
+	var offsets []byte
+	for _, offset := range starts {
+		offsets = binary.BigEndian.AppendUint64(offsets, uint64(offset))
+	}
+	key := topicKey(topic, group)
+	txn.If, txn.Do = append(txn.If, logstore.KeyAbsent(key)), append(txn.Do, logstore.Put(key, []byte(queues[0].Name)))
+	for _, q := range queues {
+		txn.Do = append(txn.Do, logstore.Put(Queue{ID: q.ID}.startsKey(topic), offsets))
+	}
+}
+
+// End returns the operations that remove the queue's cutover. remaining are the peers that stay cut
+// over, and so keep protecting the topics and the group.
+func (q Queue) End(state *State, remaining []Topic) []logstore.Op {
 	ops := []logstore.Op{logstore.Remove(q.key(statePrefix))}
 	for _, t := range state.Topics {
-		ops = append(ops, logstore.Remove(topicKey(t.ID, state.Group)), logstore.Remove(q.startsKey(t.ID)))
+		release := logstore.Remove(topicKey(t.ID, state.Group))
+		if len(remaining) > 0 {
+			release = logstore.Put(topicKey(t.ID, state.Group), []byte(remaining[0].Name))
+		}
+		ops = append(ops, release, logstore.Remove(q.startsKey(t.ID)))
 	}
 	return ops
+}
+
+// Peers returns the peers in the queue's state that have not been deleted.
+func (q Queue) Peers(s *logstore.Store, state *State) []Topic {
+	return slices.DeleteFunc(slices.Clone(state.Peers), func(p Topic) bool { return !Queue{q.Vhost, p.ID}.Exists(s) })
+}
+
+// Deleting returns the transaction that ends the cutover of a deleted queue, if it has one. Its
+// conditions fail if the cutover is extended or a peer is deleted first.
+func (q Queue) Deleting(s *logstore.Store) (txn logstore.Txn, err error) {
+	state, unchanged, err := q.Load(s)
+	if state == nil {
+		return txn, err
+	}
+	txn.If = []logstore.Condition{unchanged}
+	for _, peer := range state.Peers {
+		key := Queue{q.Vhost, peer.ID}.key(statePrefix)
+		if raw, exists := s.Get(key); exists {
+			return logstore.Txn{If: append(txn.If, logstore.KeyIs(key, raw)), Do: q.End(state, []Topic{peer})}, nil
+		}
+	}
+	txn.Do = q.End(state, nil)
+	return txn, nil
 }
 
 // Starts are the offsets from which a topic's records belong to the group.

@@ -62,7 +62,14 @@ func (q Queue) AwaitFence(ctx context.Context, s *logstore.Store) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return commitUnlessChanged(ctx, s, q.Lower(token))
+	// The fences of one move have the same token. Removing all saves a timeout for each of them.
+	lower := q.Lower(token)
+	for _, peer := range queuesUnder(s, fencePrefix) {
+		if other, _ := s.Get(peer.key(fencePrefix)); peer != q && bytes.Equal(other, token) {
+			lower.Do = append(lower.Do, peer.Lower(token).Do...)
+		}
+	}
+	return commitUnlessChanged(ctx, s, lower)
 }
 
 // Sweep removes abandoned fences, and the versions of vhosts that no longer use cutovers.

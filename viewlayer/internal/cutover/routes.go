@@ -16,16 +16,16 @@ type Route struct {
 	Digest uint64 // of its definition
 }
 
-// ChangedRoute names a route from the start of the cutover that is not current, or returns "".
-func (s *State) ChangedRoute(current []Route) string {
+// ChangedRoutes returns the cutover's routes that are not current.
+func (s *State) ChangedRoutes(current []Route) (changed []Route) {
 	exists := map[Route]bool{}
 	for _, r := range current {
 		exists[r] = true
 	}
 	for _, r := range s.Routes {
 		if !exists[r] {
-			return r.Name
+			changed = append(changed, r)
 		}
 	}
-	return ""
+	return changed
 }

@@ -22,10 +22,11 @@ const (
 
 // Moved is the answer to move. It has one of the two groups.
 type Moved struct {
-	Queue     string `json:"queue"`
-	ToGroup   string `json:"to_group,omitempty"`
-	FromGroup string `json:"from_group,omitempty"`
-	DryRun    bool   `json:"dry_run"`
+	Queue     string   `json:"queue"`
+	ToGroup   string   `json:"to_group,omitempty"`
+	FromGroup string   `json:"from_group,omitempty"`
+	DryRun    bool     `json:"dry_run"`
+	With      []string `json:"with,omitempty"` // the other queues of the move
 	queue.Moved
 }
 
@@ -40,6 +41,9 @@ func move(p *httpcall.Parameters) queueAction {
 	}
 	m := queue.Move{Group: answer.ToGroup + answer.FromGroup, Timeout: timeout, DryRun: answer.DryRun}
 	cut := readCutover(p, m, answer.FromGroup != "")
+	if answer.With = p.List("with"); answer.With != nil && answer.ToGroup != "" && cut.Topics == nil {
+		p.Refuse("topics", "is needed to move several queues together")
+	}
 	return func(c *call, q *queue.Queue) (_ any, err error) {
 		if err := c.Principal.Allow(access.Read, access.Group(m.Group)); err != nil {
 			return nil, err
@@ -47,16 +51,22 @@ func move(p *httpcall.Parameters) queueAction {
 		if err := c.Store.CatchUp(c.Ctx); err != nil { // permissions depend on what the names are now
 			return nil, err
 		}
+		if cut.With, err = c.findMovable(answer.With); err != nil {
+			return nil, err
+		}
 		t, isBack := q.Topic().Latest(), answer.FromGroup != ""
 		if isBack && cut.Topics == nil {
 			_, cut.Topics = c.Queues.CutoverOf(t)
 		}
-		if err := c.allowMove(t, cut.Topics, isBack); err != nil {
-			return nil, err
+		for _, each := range append([]*queue.Queue{q}, cut.With...) {
+			if err := c.allowMove(each.Topic().Latest(), cut.Topics, isBack); err != nil {
+				return nil, err
+			}
 		}
+		cut.MayName = func(t *topic.Topic) bool { return c.Principal.May(access.Describe, access.Topic(t)) }
 		answer.Queue = t.Name
 		switch {
-		case cut.Topics != nil && isBack:
+		case (cut.Topics != nil || cut.With != nil) && isBack:
 			answer.Moved, err = q.RollBack(c.Ctx, cut)
 		case cut.Topics != nil:
 			answer.Moved, err = q.CutOver(c.Ctx, cut)
@@ -72,11 +82,27 @@ func move(p *httpcall.Parameters) queueAction {
 	}
 }
 
+// findMovable returns the further queues of a move, which need the route's permissions too.
+func (c *call) findMovable(names []string) (queues []*queue.Queue, _ error) {
+	for _, name := range names {
+		if err := c.Queues.Allow(c.Principal, access.Take|access.Alter, name); err != nil {
+			return nil, err
+		}
+		q, err := c.Queues.Find(c.Vhost, name, "")
+		if err != nil {
+			return nil, err
+		}
+		queues = append(queues, q)
+	}
+	return queues, nil
+}
+
 func readCutover(p *httpcall.Parameters, m queue.Move, isBack bool) queue.Cutover {
-	unrouted := p.Choice("unrouted", "skip", "copy")
+	unrouted, unread := p.Choice("unrouted", "skip", "copy"), p.Choice("unread", "keep", "skip")
 	cut := queue.Cutover{
 		Move: m, KeepOffsets: p.Choice("keep-offsets", "true", "false") == "true",
 		SkipUnrouted: unrouted == "skip", CopyUnrouted: unrouted == "copy",
+		KeepUnread: unread == "keep", SkipUnread: unread == "skip",
 	}
 	if list := p.Text("topics"); list != "" {
 		cut.Topics = strings.Split(list, ",")
@@ -86,6 +112,8 @@ func readCutover(p *httpcall.Parameters, m queue.Move, isBack bool) queue.Cutove
 		p.Refuse("topics", "must be names separated by commas")
 	case cut.KeepOffsets && (isBack || cut.Topics == nil):
 		p.Refuse("keep-offsets", "needs 'to-group' and 'topics'")
+	case unread != "" && (isBack || cut.Topics == nil || cut.KeepOffsets):
+		p.Refuse("unread", "needs 'to-group' and 'topics', without 'keep-offsets'")
 	case unrouted != "" && !isBack:
 		p.Refuse("unrouted", "needs 'from-group'")
 	}

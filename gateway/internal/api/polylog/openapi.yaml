@@ -370,6 +370,8 @@ paths:
         - {name: to-group, in: query, schema: {type: string}}
         - {name: from-group, in: query, schema: {type: string}}
         - {name: topics, in: query, schema: {type: string}, description: "The event topics that the group reads instead of the queue, separated by commas."}
+        - {name: with, in: query, schema: {type: array, items: {type: string}}, description: Further queues of the same cutover.}
+        - {name: unread, in: query, schema: {type: string, enum: [keep, skip]}, description: For records that the group has not read before the cutover.}
         - {name: keep-offsets, in: query, schema: {type: boolean}, description: The group reads the event topics already.}
         - {name: unrouted, in: query, schema: {type: string, enum: [skip, copy]}, description: "For unread records that the queue's bindings do not match."}
         - {name: timeout, in: query, schema: {type: string}, description: "How long consumers may take to finish, such as 30s."}
@@ -1603,6 +1605,7 @@ components:
       required: [queue, dry_run, already, partitions, unsettled, paused_ms, ack_policy]
       properties:
         queue: {type: string}
+        with: {type: array, items: {type: string}, description: The other queues of the move.}
         to_group: {type: string}
         from_group: {type: string}
         dry_run: {type: boolean}
@@ -1626,6 +1629,7 @@ components:
       type: object
       required: [group, topics]
       properties:
+        lag: {type: integer, format: int64, description: "The group's lag in these topics, if the caller may describe the group and the topics."}
         group: {type: string}
         topics: {type: array, items: {type: string}}
     MovedPartition:

@@ -66,6 +66,25 @@ type Queue struct {
 type Cutover struct {
 	Group  string   `json:"group"`
 	Topics []string `json:"topics"`
+	Lag    *int64   `json:"lag,omitempty"` // of the group in these topics; nil if the caller may not see all
+}
+
+// cutoverOf returns nil for a queue that is not cut over.
+func (c *call) cutoverOf(t *topic.Topic) *Cutover {
+	name, topics := c.Queues.CutoverOf(t)
+	if name == "" {
+		return nil
+	}
+	shown := &Cutover{Group: name, Topics: topics}
+	isHidden := func(name string) bool {
+		return !c.Principal.May(access.Describe, access.FindQueue(c.Topics, t.Namespace, name))
+	}
+	if c.Principal.May(access.Describe, access.Group(name)) && !slices.ContainsFunc(topics, isHidden) {
+		if lag, err := c.Queues.CutoverLag(t); err == nil { // the group's own requests report the error
+			shown.Lag = &lag
+		}
+	}
+	return shown
 }
 
 func kindOf(t *topic.Topic) string {
@@ -194,10 +213,7 @@ func (c *call) queueOf(t *topic.Topic) (*Queue, error) {
 	}
 	s := &Queue{
 		Unacknowledged: unsettled.Unacknowledged(), Delayed: unsettled.Delayed, Consumers: q.Consumers(),
-		Paused: c.Queues.IsPaused(t), MovedTo: t.MovedTo,
-	}
-	if group, topics := c.Queues.CutoverOf(t); group != "" {
-		s.Cutover = &Cutover{group, topics}
+		Paused: c.Queues.IsPaused(t), MovedTo: t.MovedTo, Cutover: c.cutoverOf(t),
 	}
 	if c.IsStale {
 		d, err := c.Describe(t)

@@ -36,6 +36,9 @@ func (c *call) listTopics() (any, error) {
 		}
 		within := vhosts[t.Namespace]
 		o, err := c.describeTopic(t, census, within.summarize(t), byTopic[t.Name])
+		if cutover := within.cutoverOf(t); err == nil && cutover != nil {
+			o["cutover"] = cutover
+		}
 		if err == nil && needsFeatures {
 			o["features"], err = within.features(t)
 		}
