@@ -49,7 +49,7 @@ func (rr *rerouter) reroute(t *topic.Topic, partition int, it *record.Iter) (mes
 			return rr.route.Message, rr.match(), nil
 		}
 	}
-	m, err := rr.converter.Again(it.Record(), it.Timestamp(), message.Origin{Topic: t.Name})
+	m, err := rr.converter.Again(it.Record(), it.Timestamp(), message.Origin{Topic: t.Name, Profile: t.HeaderProfile()})
 	if err != nil || fromKafka {
 		return m, cutover.Unrouted, err
 	}

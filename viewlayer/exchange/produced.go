@@ -101,6 +101,7 @@ func (rr *recordRouter) begin(t *topic.Topic, partition int) {
 		rr.exchange = rr.exchange[:0]
 	}
 	rr.keyFrom, rr.header, _ = strings.Cut(t.Config[topic.ConfigRouteKey], ":")
+	rr.converter.RoutedProfile = t.HeaderProfile()
 	if t.RoutesByPartition() {
 		rr.name = strconv.AppendInt(append(rr.name, '-'), int64(partition), 10)
 	}

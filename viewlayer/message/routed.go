@@ -38,6 +38,7 @@ func (c *Converter) toRouted(rec record.Record, ts int64, o *Origin, omit omissi
 	c.room, c.omit = 0, omit
 	c.convert(rec, ts, o, &d)
 	c.omit = omissions{}
+	c.deliverProfile(c.RoutedProfile, &d, 0)
 	return Published{Properties: d.Properties, Body: d.Body, Tombstone: rec.Value == nil}
 }
 

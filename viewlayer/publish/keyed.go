@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -10,17 +11,29 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Topics with different values of the setting record.key get different records of one message. So
-// the message is added once for each value, and taken out again if one of the records has no room.
+// Topics that differ in record.key or header.profile get different records of one message. So the
+// message is added once for each variant, and taken out again if one of the records has no room.
 
-// keyed is the memory for adding a message to topics that set record.key.
+// variant has the settings that shape a topic's record of a message.
+type variant struct {
+	keySource string
+	profile   message.Profile
+}
+
+func variantOf(t *topic.Topic) variant { return variant{t.KeySource(), t.HeaderProfile()} }
+
+func compareVariants(a, b *topic.Topic) int {
+	return cmp.Or(strings.Compare(a.KeySource(), b.KeySource()), cmp.Compare(a.HeaderProfile(), b.HeaderProfile()))
+}
+
+// keyed is the memory for adding a message to topics with such settings.
 type keyed struct {
-	active  bool
-	sources []string
-	topics  []*topic.Topic   // sorted by their source
-	shards  []logstore.Shard // of those topics
-	key     []byte
-	undo    []builderMark
+	active bool
+	seen   []variant
+	topics []*topic.Topic   // sorted by their variant
+	shards []logstore.Shard // of those topics
+	key    []byte
+	undo   []builderMark
 }
 
 // builderMark is a batch as it was before the message.
@@ -31,16 +44,16 @@ type builderMark struct {
 
 // variants returns how many different records the topics get of one message.
 func (k *keyed) variants(to []*topic.Topic) int {
-	k.sources = k.sources[:0]
+	k.seen = k.seen[:0]
 	plain := 0
 	for _, t := range to {
-		if source := t.KeySource(); source == "" {
+		if v := variantOf(t); v == (variant{}) {
 			plain = 1
-		} else if !slices.Contains(k.sources, source) {
-			k.sources = append(k.sources, source)
+		} else if !slices.Contains(k.seen, v) {
+			k.seen = append(k.seen, v)
 		}
 	}
-	return plain + len(k.sources)
+	return plain + len(k.seen)
 }
 
 // remember notes a batch that is about to get a record.
@@ -50,15 +63,15 @@ func (k *keyed) remember(b *record.Builder) {
 	}
 }
 
-// addKeyed is Add for topics of which some set record.key.
+// addKeyed is Add for topics of which some set record.key or header.profile.
 func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis int64) (err error) {
 	k, before := &g.keyed, g.bytes
 	k.topics, k.shards = append(k.topics[:0], to...), k.shards[:0]
-	slices.SortStableFunc(k.topics, func(a, b *topic.Topic) int { return strings.Compare(a.KeySource(), b.KeySource()) })
+	slices.SortStableFunc(k.topics, compareVariants)
 	k.active = true
 	for left, rest := k.variants(to)-1, k.topics; err == nil && len(rest) > 0; left-- {
 		n := 1
-		for n < len(rest) && rest[n].KeySource() == rest[0].KeySource() {
+		for n < len(rest) && variantOf(rest[n]) == variantOf(rest[0]) {
 			n++
 		}
 		reserved := left * g.reserve(m) // so that copies do not take the room of the other records
@@ -83,7 +96,7 @@ func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis 
 	return err
 }
 
-// addVariant adds a message for topics that have the same source of keys.
+// addVariant adds a message for topics that have the same variant.
 func (g *Gathering) addVariant(to []*topic.Topic, m message.Published, nowMillis int64) error {
 	if source := to[0].KeySource(); source != "" {
 		key, err := g.converter.KeyFrom(source, &m)
@@ -96,5 +109,6 @@ func (g *Gathering) addVariant(to []*topic.Topic, m message.Published, nowMillis
 		}
 		m.Key, m.KeyChosen = key, true
 	}
+	g.converter.ApplyProfile(to[0].HeaderProfile(), &m, to[0].KeySource() != "")
 	return g.addSame(to, &m, nowMillis)
 }

@@ -256,3 +256,12 @@ func TestFinishingACaptureCutoverIsAnnounced(t *testing.T) {
 		s.expectSentences(s.v.AtStake(s.t.Context(), s.topicNamed("q")), "returned as unroutable")
 	})
 }
+
+func TestFrameworkSettingsWaitForOlderMembers(t *testing.T) {
+	t.Parallel()
+	old := newStandOn(t, logstore.Options{PinnedRevision: revision.HeaderProfiles - 1})
+	for name, value := range map[string]string{"header.profile": "spring", topic.ConfigRouteKey: "topic-partition"} {
+		err := old.topics.CheckUpgraded(map[string]string{name: value})
+		old.expectSentences([]string{fmt.Sprint(err)}, "once "+upgrade.Obstacle(old.store, revision.HeaderProfiles))
+	}
+}

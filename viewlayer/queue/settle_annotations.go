@@ -70,7 +70,7 @@ func withAnnotations(earlier *message.Table, added message.Table) *message.Table
 // Origin adds to what all deliveries of a consumer share that which the queue knows of this one:
 // its place, its counters if the queue shows them, and what consumers have added at a requeue.
 func (d *Delivery) Origin(o message.Origin) message.Origin {
-	o.Partition, o.Offset = d.Partition, d.Offset
+	o.Partition, o.Offset, o.Profile = d.Partition, d.Offset, d.Queue.Topic().HeaderProfile()
 	o.Partitioned = o.Streamed && len(d.Queue.Topic().Shards) > 1 // the topic may have grown
 	if d.Acquired == 0 {
 		return o

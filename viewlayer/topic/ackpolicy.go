@@ -59,7 +59,7 @@ func (t *Topic) configure(own map[string]string) {
 	t.moveTo("")
 	t.AckPolicy, t.Config = t.defaultPolicy(), t.imposed.over(own)
 	t.schema, t.asksDirect = t.readSchemaRule(), t.Config[ConfigRemoteWrite] == writeDirect
-	t.byPartition = t.Config[ConfigRouteKey] == partitionKeys
+	t.publishing = publishingOf(t.Config)
 	t.captures = t.Config[ConfigCaptureExchanges] != ""
 	if t.imposed != nil {
 		t.own = own

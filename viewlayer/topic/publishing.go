@@ -1,5 +1,11 @@
 package topic
 
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
 // KeySource returns the setting record.key, or "" if the routing key is the record's key.
 func (t *Topic) KeySource() string {
 	if source := t.Config[ConfigRecordKey]; source != "routing-key" {
@@ -15,4 +21,22 @@ func (t *Topic) IsRouted() bool { return t.Config[ConfigRouteExchange] != "" }
 const partitionKeys = "topic-partition"
 
 // RoutesByPartition reports whether partition N corresponds to the routing key TOPIC-N.
-func (t *Topic) RoutesByPartition() bool { return t.byPartition }
+func (t *Topic) RoutesByPartition() bool { return t.publishing.byPartition }
+
+const configHeaderProfile = "header.profile"
+
+var profileNames = message.ProfileNames()
+
+// publishing caches the settings that are read for each message.
+type publishing struct {
+	byPartition bool
+	profile     message.Profile
+}
+
+func publishingOf(config map[string]string) publishing {
+	profile := max(slices.Index(profileNames, config[configHeaderProfile]), 0)
+	return publishing{config[ConfigRouteKey] == partitionKeys, message.Profile(profile)}
+}
+
+// HeaderProfile returns the setting header.profile.
+func (t *Topic) HeaderProfile() message.Profile { return t.publishing.profile }

@@ -83,7 +83,7 @@ type Topic struct {
 	hasSource  bool              // the topic is or was imported; cached for the publish path
 	own        map[string]string // see OwnConfig
 
-	byPartition bool // route.key is topic-partition
+	publishing publishing
 
 	arrivals []timeline // per partition, the arrival times of the records that existed at AdoptedAt
 	unmoved  unmoved

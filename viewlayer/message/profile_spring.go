@@ -1,0 +1,136 @@
+package message
+
+import (
+	"bytes"
+	"encoding/json"
+	"math"
+)
+
+// On Kafka, Spring lists the Java class of each header in one more header, and gives applications
+// the others as bytes. The values are JSON, but a string needs quotes only if it begins with one.
+
+const (
+	springTypesName   = "spring_json_header_types"
+	springContentType = "contentType"
+	// springTypesMax bounds the list that a converter parses and caches.
+	springTypesMax = 64 << 10
+)
+
+// javaClasses has the class of each AMQP type. An unsigned integer needs the next wider class.
+var javaClasses = [256]string{
+	TypeText: "java.lang.String", TypeBool: "java.lang.Boolean", TypeInt8: "java.lang.Byte",
+	TypeInt16: "java.lang.Short", TypeInt16Spec: "java.lang.Short", TypeUint8: "java.lang.Short",
+	TypeInt32: "java.lang.Integer", TypeUint16: "java.lang.Integer",
+	TypeInt64: "java.lang.Long", TypeInt64Spec: "java.lang.Long", TypeUint32: "java.lang.Long",
+	TypeFloat: "java.lang.Float", TypeDouble: "java.lang.Double",
+}
+
+// springTypes caches the last parsed list, because a producer sends the same one in most records.
+type springTypes struct {
+	source  []byte
+	byName  map[string]FieldType
+	written []byte // the list that storeSpring builds
+}
+
+// of returns the types that a message's list gives its headers, or nil without a valid list.
+func (s *springTypes) of(headers Table) map[string]FieldType {
+	v, _ := headers.Get(springTypesName)
+	list, ok := v.Text()
+	if !ok || len(list) > springTypesMax {
+		return nil
+	}
+	if bytes.Equal(list, s.source) {
+		return s.byName
+	}
+	var classes map[string]string
+	if json.Unmarshal(list, &classes) != nil {
+		return nil
+	}
+	s.source, s.byName = append(s.source[:0], list...), map[string]FieldType{}
+	for name, class := range classes {
+		for _, t := range [...]FieldType{TypeText, TypeBool, TypeInt8, TypeInt16, TypeInt32, TypeInt64, TypeFloat, TypeDouble} {
+			if javaClasses[t] == class {
+				s.byName[name] = t
+			}
+		}
+	}
+	return s.byName
+}
+
+func isQuoted(text []byte) bool { return len(text) > 0 && text[0] == '"' }
+
+// typed returns a header's value with its listed type, or unchanged if the text does not fit that
+// type. The value is valid until the next call.
+func (a *adapter) typed(f Field, types map[string]FieldType) Value {
+	text, ok := f.Value.Text()
+	t := types[string(f.Name)]
+	if !ok || t == 0 || t == TypeText && !isQuoted(text) {
+		return f.Value
+	}
+	if isQuoted(text) {
+		var unquoted string
+		if json.Unmarshal(text, &unquoted) != nil {
+			return f.Value
+		}
+		text = []byte(unquoted)
+	}
+	if a.value, ok = parseText(a.value[:0], t, text); !ok {
+		return f.Value
+	}
+	return Value{a.value}
+}
+
+// storeSpring lists the headers' classes. Spring copies incoming headers to its output, so an
+// existing list, contentType or record key may belong to an earlier message.
+func (a *adapter) storeSpring() {
+	p := &a.properties
+	types := a.spring.of(p.Headers)
+	a.spring.written = a.spring.written[:0]
+	for it := p.Headers.Fields(); it.Next(); {
+		switch f := it.field; {
+		case string(f.Name) == springTypesName, string(f.Name) == springContentType && p.Has(FlagContentType):
+		case string(f.Name) != HeaderRecordKey:
+			a.addListed(f.Name, a.typed(f, types))
+		case !a.choosesKey:
+			a.add(f.Name, f.Value)
+		}
+	}
+	if p.Has(FlagContentType) {
+		a.value = appendForeign(a.value[:0], p.ContentType)
+		a.addListed([]byte(springContentType), Value{a.value})
+	}
+	if len(a.spring.written) > 0 {
+		a.spring.written = append(a.spring.written, '}')
+		a.spring.written[0] = '{' // in place of the first comma
+		a.addText([]byte(springTypesName), a.spring.written)
+	}
+}
+
+// addListed adds a header, and lists its class if Spring can parse the header's text.
+func (a *adapter) addListed(name []byte, v Value) {
+	if text, _ := v.Text(); isQuoted(text) {
+		a.addText(name, appendQuoted(nil, text))
+	} else {
+		a.add(name, v)
+	}
+	f, _ := v.Float()
+	if class := javaClasses[v.Type()]; class != "" && !math.IsNaN(f) && !math.IsInf(f, 0) {
+		list := appendQuoted(append(a.spring.written, ','), name)
+		a.spring.written = append(append(append(list, ':', '"'), class...), '"')
+	}
+}
+
+// deliverSpring replaces the list by typed values.
+func (a *adapter) deliverSpring() {
+	types := a.spring.of(a.properties.Headers)
+	for it := a.properties.Headers.Fields(); it.Next(); {
+		if string(it.field.Name) == springTypesName && types != nil {
+			continue
+		}
+		v := a.typed(it.field, types)
+		a.add(it.field.Name, v)
+		if string(it.field.Name) == springContentType {
+			a.setProperty(FlagContentType, v)
+		}
+	}
+}
