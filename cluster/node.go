@@ -43,6 +43,7 @@ type Node struct {
 
 	tolerates   atomic.Int64 // see watchStanding
 	meantCopies atomic.Int32 // is set by watchStanding; 0: not known yet
+	synced      atomic.Pointer[syncSample]
 
 	ctx   context.Context
 	stop  context.CancelFunc

@@ -75,7 +75,7 @@ func (n *Node) Status(ctx context.Context) Status {
 }
 
 // standing returns the part of the status from which the tolerance follows, and the stream's
-// answer, or nil if none has come.
+// answer, or nil if none has come. It also updates Replication, which thus agrees with the status.
 func (n *Node) standing(ctx context.Context) (Status, *jetstream.StreamInfo) {
 	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), SharesBatches: n.replicated.CanShare()}
 	st.Revision = n.replicated.LowestRevision()
@@ -96,6 +96,7 @@ func (n *Node) standing(ctx context.Context) (Status, *jetstream.StreamInfo) {
 			st.Order.Holders = holdersOf(info, st.Members)
 		}
 	}
+	n.synced.Store(n.synced.Load().next(&st, info, n.p.b.srv != nil))
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
 	if cuts := len(n.situation(time.Now()).cuts); cuts > 0 { // the nodes that remain may be a link's ends
 		st.Tolerates.Failures = max(0, st.Tolerates.Failures-cuts)

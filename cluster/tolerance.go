@@ -43,12 +43,7 @@ func (q quorum) String() string {
 // toleranceOf judges a status. stream is nil if the replicated log did not answer. voters are the
 // members of JetStream's meta group; embedded is false if NATS is operated elsewhere.
 func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[natsd.VoterID]string, embedded bool) Tolerance {
-	nodes := majorityOf(len(st.Members), "nodes are live")
-	for _, m := range st.Members {
-		if !m.Live || !m.IsHeard() || m.Phase != "" {
-			nodes.missing = append(nodes.missing, m.Name)
-		}
-	}
+	nodes := nodeQuorum(st.Members)
 	quorums := []quorum{nodes}
 	if embedded {
 		quorums = append(quorums, voterQuorum(voters, st.Members))
@@ -56,7 +51,7 @@ func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[natsd.Vote
 		quorums[0].needed = 1
 	}
 	t := Tolerance{Failures: nodes.total}
-	if stream == nil || stream.Cluster != nil && stream.Cluster.Leader == "" {
+	if !hasLeader(stream) {
 		t = Tolerance{Reasons: []string{"the replicated log has no leader, or does not answer"}}
 	} else {
 		quorums = append(quorums, copyQuorum(stream, st.Members))
@@ -73,6 +68,20 @@ func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[natsd.Vote
 
 // IsHeard reports whether the member was heard lately enough to count for a majority.
 func (m *MemberStatus) IsHeard() bool { return m.SilentMillis < quietAfter.Milliseconds() }
+
+func hasLeader(stream *jetstream.StreamInfo) bool {
+	return stream != nil && (stream.Cluster == nil || stream.Cluster.Leader != "")
+}
+
+func nodeQuorum(members []MemberStatus) quorum {
+	q := majorityOf(len(members), "nodes are live")
+	for _, m := range members {
+		if !m.Live || !m.IsHeard() || m.Phase != "" {
+			q.missing = append(q.missing, m.Name)
+		}
+	}
+	return q
+}
 
 func voterQuorum(voters map[natsd.VoterID]string, members []MemberStatus) quorum {
 	q := majorityOf(len(voters), "voting servers are heard")
@@ -120,8 +129,8 @@ func holdersOf(stream *jetstream.StreamInfo, members []MemberStatus) []string {
 	return holders
 }
 
-// watchStanding keeps Figures.Tolerates and the warning about copies up to date, because a scrape
-// and the list of problems must not wait for the stream.
+// watchStanding keeps Figures.Tolerates, Replication and the warning about copies up to date,
+// because their callers must not wait for the stream.
 func (n *Node) watchStanding() {
 	note := func() {
 		st, info := n.standing(n.ctx)

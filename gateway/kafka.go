@@ -17,6 +17,7 @@ import (
 func kafkaOptions(c *config.Config) kafka.Options {
 	return kafka.Options{
 		Defaults: topicDefaults(c), NodeID: int32(c.Kafka.NodeID), AutoCreate: c.Kafka.AutoCreate, Partitions: c.Kafka.Partitions,
+		ProtectQueues: c.Kafka.ProtectQueues,
 		Limits: kafka.Limits{
 			RequestBytes: int(c.Kafka.RequestMax), SmallRequestBytes: int(c.Kafka.OtherMax), ResponseBytes: int(c.Kafka.ResponseMax), Inflight: c.Kafka.InFlight,
 			ConnectionBytes: int(c.Kafka.Memory), DecodingBytes: int(c.Kafka.Decoding), IdleTimeout: orElse(c.Kafka.IdleTimeout, never),
@@ -58,6 +59,10 @@ func (g *Gateway) newKafka() *kafka.Server {
 		o.NodeID, o.Brokers, o.Quorum = g.brokerID(), g.brokers, g.kafkaQuorum
 		o.RecentBrokers = func(conn net.Conn) []kafka.Broker { return g.asBrokers(g.recentMembers(), conn) }
 		o.Members = func() []int32 { return kafkaIDs(g.node.Members()) }
+		o.Replication = func() (int, []int32, []int32) {
+			copies, holders, inSync := g.node.Replication()
+			return copies, kafkaIDs(holders), kafkaIDs(inSync)
+		}
 		o.Successors = func() []int32 { return kafkaIDs(g.node.Successors()) }
 		o.Unreachable = func() []int32 { return kafkaIDs(g.node.Unreachable()) }
 		o.LeaderEpoch = func() int32 { return g.views.epochs.Current() + int32(g.node.Generation()) }

@@ -36,7 +36,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		Defaults:    topicDefaults(g.opts.Config),
 		IsKafkaOpen: func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
 		NodesNaming: g.nodesNaming, Started: g.now().UnixMilli(),
-		Now: time.Now, Logger: partLogger(g.log, "http"),
+		Now: time.Now, Logger: partLogger(g.log, "http"), ProtectsQueues: g.opts.Config.Kafka.ProtectQueues,
 	})
 	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster(), Tier: g.operateTier(ctx)}
 	g.stats.Links = g.newLinkRunner(broker)

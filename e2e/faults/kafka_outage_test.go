@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -21,7 +22,8 @@ func TestLibrdkafkaIsToldToGoOnInAnOutageAndARestart(t *testing.T) {
 	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "cluster.gone_after=60s"}})
 	must(t, admin.AwaitSettled(c))
-	client.CreateTopic(t, c.Nodes[0], "events", 1)
+	_, err := kadm.NewClient(client.Kafka(t, c.Nodes[0])).CreateTopic(t.Context(), 1, 3, nil, "events")
+	must(t, err)
 	pipeline := client.ClusterKafka(t, c.Nodes[0], kgo.TransactionalID("pipeline"))
 	client.Transact(t, pipeline, "event", "events")
 	must(t, pipeline.EndTransaction(t.Context(), kgo.TryCommit))
@@ -37,11 +39,11 @@ func TestLibrdkafkaIsToldToGoOnInAnOutageAndARestart(t *testing.T) {
 			t.Errorf("OffsetFetch: %v, want %v", got, want)
 		}
 	}
-	listed := func(node kmsg.Requestor, brokers, replicas int) error {
+	listed := func(node kmsg.Requestor, brokers, offline int) error {
 		req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("events")}}, AllowAutoTopicCreation: true}
 		resp, err := req.RequestWith(t.Context(), node)
-		if err == nil && (len(resp.Brokers) != brokers || len(resp.Topics[0].Partitions[0].Replicas) != replicas) {
-			return fmt.Errorf("want %d brokers and %d replicas: %+v", brokers, replicas, resp)
+		if err == nil && (len(resp.Brokers) != brokers || len(resp.Topics[0].Partitions[0].OfflineReplicas) != offline) {
+			return fmt.Errorf("want %d brokers and %d offline replicas: %+v", brokers, offline, resp)
 		}
 		return err
 	}
@@ -51,8 +53,8 @@ func TestLibrdkafkaIsToldToGoOnInAnOutageAndARestart(t *testing.T) {
 
 	librdkafka, java := dial(c.Nodes[0], "librdkafka"), dial(c.Nodes[0], "apache-kafka-java")
 	must(t, c.Nodes[1].Stop())
-	await(t, "the stopped node to leave Java's metadata", func() error { return listed(java, 2, 2) })
-	must(t, listed(librdkafka, 3, 2))
+	await(t, "the stopped node to leave Java's metadata", func() error { return listed(java, 2, 1) })
+	must(t, listed(librdkafka, 3, 1))
 
 	must(t, c.Nodes[2].Pause())
 	expectOffsets(librdkafka, kerr.CoordinatorLoadInProgress)
@@ -60,5 +62,5 @@ func TestLibrdkafkaIsToldToGoOnInAnOutageAndARestart(t *testing.T) {
 	must(t, c.Nodes[1].Start())
 	must(t, admin.AwaitSettled(c))
 	expectOffsets(librdkafka, nil)
-	must(t, listed(librdkafka, 3, 3))
+	must(t, listed(librdkafka, 3, 0))
 }

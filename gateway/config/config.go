@@ -152,6 +152,8 @@ type Kafka struct {
 
 	TransactionMax   time.Duration // the longest timeout of a transaction
 	TransactionalIDs time.Duration // how long an unused transactional id is remembered
+
+	ProtectQueues bool
 }
 
 // MQTT configures the MQTT front-end.

@@ -21,7 +21,7 @@ import (
 func (c *call) metadata() {
 	req := c.req.(*kmsg.MetadataRequest)
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
-	c.nodes = c.server.advisedLayout(c.conn.net)
+	c.nodes = c.server.placement(c.conn.net)
 	for _, b := range c.listedBrokers(req) {
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})
 	}
@@ -113,11 +113,9 @@ func (c *call) describeTopic(req *kmsg.MetadataRequest, name string, t *topic.To
 	}
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Shards))
 	for i := range out.Partitions {
-		leader := c.nodes.leader(t.ID, int32(i))
-		replicas := c.nodes.replicas[leader]
-		out.Partitions[i] = kmsg.MetadataResponseTopicPartition{
-			Partition: int32(i), Leader: leader, LeaderEpoch: c.nodes.epoch, Replicas: replicas, ISR: replicas, OfflineReplicas: []int32{},
-		}
+		set, p := c.nodes.replicas(t, int32(i)), &out.Partitions[i]
+		p.Partition, p.Leader, p.LeaderEpoch = int32(i), set.all[0], c.nodes.epoch
+		p.Replicas, p.ISR, p.OfflineReplicas = set.all, set.inSync, set.offline
 	}
 	return out
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,6 +25,7 @@ import (
 type topicWish struct {
 	name       string // as Kafka knows it
 	partitions int
+	factor     int // 0: the default
 	config     map[string]string
 	implicit   topic.Implicit
 }
@@ -62,11 +64,11 @@ func (c *call) createTopics() {
 		asked = append(asked, rt)
 		resp.Topics = append(resp.Topics, out)
 	}
-	ids := c.server.assignable(c.conn.net)
+	nodes := c.server.replication(c.conn.net)
 	c.conn.work.Go(func() {
 		c.server.inParallel(len(asked), func(i int) {
 			if asked[i] != nil {
-				c.createTopic(asked[i], &resp.Topics[i], ids, req.ValidateOnly)
+				c.createTopic(asked[i], &resp.Topics[i], nodes, req.ValidateOnly)
 			}
 		})
 		c.respond(resp)
@@ -78,8 +80,8 @@ func setCreateError(out *kmsg.CreateTopicsResponseTopic, err error) {
 	out.Configs = nil
 }
 
-func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, ids []int32, validateOnly bool) {
-	wish, err := c.server.wish(rt, ids)
+func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, nodes *replication, validateOnly bool) {
+	wish, err := c.server.wish(rt, nodes.members)
 	var t *topic.Topic
 	switch {
 	case err != nil:
@@ -96,21 +98,23 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 		out.TopicID = t.ID
 		wish.partitions = len(t.Shards) // an adopted topic may have had more
 		c.meter.Charge(quota.Partitions, float64(wish.partitions))
+		c.server.warnOfFactor(nodes, wish.name, wish.factor)
+		c.server.warnOfMinimum(nodes, wish.name, wish.config[minInSyncName])
+		wish.factor = t.ReplicationFactor() // it is not stored during an upgrade
 	}
-	name, _ := topic.FromKafkaName(wish.name) // the creation has checked it
-	created := topic.Spec{Name: name, AckPolicy: topic.Retain, Config: wish.config}.Preview()
+	spec, _ := wish.spec(c.conn.namespace) // the creation has checked it
+	created := spec.Preview()
 	if !c.conn.principal().May(access.DescribeConfigs, access.Topic(created)) {
 		out.ConfigErrorCode = codeTopicAuthorizationFailed
 		return
 	}
-	out.NumPartitions, out.ReplicationFactor = int32(wish.partitions), int16(len(ids))
-	for _, cf := range c.server.topicConfigs(created) {
+	out.NumPartitions, out.ReplicationFactor = int32(wish.partitions), int16(nodes.factor(created))
+	for _, cf := range c.server.topicConfigs(created, nodes) {
 		out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: cf.name, Value: &cf.value, Source: int8(cf.source())})
 	}
 }
 
-// wish reads a request for one topic; ids are the existing brokers. Every broker has every topic,
-// whatever replication factor was asked for.
+// wish reads a request for one topic; ids are the existing brokers.
 func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish, error) {
 	w := topicWish{name: rt.Topic, partitions: int(rt.NumPartitions), config: map[string]string{}}
 	for _, rc := range rt.Configs {
@@ -138,6 +142,7 @@ func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish
 	if n := int(rt.ReplicationFactor); n != -1 && (n < 1 || n > len(ids)) {
 		return w, &wishError{codeInvalidReplicationFactor, fmt.Sprintf("replication factor %d is invalid: use 1 to %d (the number of brokers), or -1 for the default", n, len(ids))}
 	}
+	w.factor = max(int(rt.ReplicationFactor), 0)
 	return w, nil
 }
 
@@ -147,7 +152,7 @@ func assigned(rt *kmsg.CreateTopicsRequestTopic, ids []int32, w *topicWish) erro
 	if rt.NumPartitions != -1 || rt.ReplicationFactor != -1 {
 		return &wishError{codeInvalidRequest, "with an assignment by hand, the number of partitions and the replication factor must be -1"}
 	}
-	w.partitions = len(rt.ReplicaAssignment)
+	w.partitions, w.factor = len(rt.ReplicaAssignment), len(rt.ReplicaAssignment[0].Replicas)
 	seen := make([]bool, w.partitions)
 	for _, a := range rt.ReplicaAssignment {
 		if a.Partition < 0 || int(a.Partition) >= w.partitions || seen[a.Partition] {
@@ -174,13 +179,18 @@ func checkReplicas(partition int32, replicas, brokers []int32) error {
 	return nil
 }
 
-// spec returns the wish in the words of the catalog, if the client may create such a topic.
-func (c *connection) spec(w topicWish) (topic.Spec, error) {
+// spec returns the wish in the words of the catalog.
+func (w topicWish) spec(namespace string) (topic.Spec, error) {
 	name, err := topic.FromKafkaName(w.name)
-	spec := topic.Spec{
-		Namespace: c.namespace, Name: name, Partitions: w.partitions, AckPolicy: topic.Retain, Durable: true, Config: w.config,
-		Implicit: w.implicit,
-	}
+	return topic.Spec{
+		Namespace: namespace, Name: name, Partitions: w.partitions, AckPolicy: topic.Retain, Durable: true, Config: w.config,
+		Implicit: w.implicit, ReplicationFactor: w.factor, SetByKafka: slices.Collect(maps.Keys(w.config)),
+	}, err
+}
+
+// spec returns the spec of a wish, if the client may create such a topic.
+func (c *connection) spec(w topicWish) (topic.Spec, error) {
+	spec, err := w.spec(c.namespace)
 	if err == nil {
 		err = c.principal().AllowCreate(c.server.opts.Topics, &spec)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -58,7 +59,7 @@ func (c *call) deleteTopics() {
 			if topics[i] == nil {
 				return
 			}
-			if err := c.server.opts.Topics.Delete(c.conn.ctx, topics[i]); err != nil {
+			if err := c.conn.deleteTopic(topics[i]); err != nil {
 				out := &resp.Topics[i]
 				out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
 			} else {
@@ -67,6 +68,27 @@ func (c *call) deleteTopics() {
 		})
 		c.respond(resp)
 	})
+}
+
+var errProtected = &wishError{codePolicyViolation,
+	"the topic is a queue or stream, and kafka.protect_queues is set; delete it through AMQP or the management API"}
+
+// deleteTopic deletes a topic, unless it is a protected queue or becomes one meanwhile.
+func (c *connection) deleteTopic(t *topic.Topic) error {
+	topics := c.server.opts.Topics
+	if !c.server.opts.ProtectQueues {
+		return topics.Delete(c.ctx, t)
+	}
+	for !t.IsDeclared() {
+		err := topics.Delete(c.ctx, t, t.Unchanged())
+		if !errors.Is(err, logstore.ErrConflict) {
+			return err
+		}
+		if t, err = topics.Current(t); err != nil {
+			return err
+		}
+	}
+	return errProtected
 }
 
 // toDelete returns the topic to delete; n is how often the request has it.

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -23,7 +24,9 @@ type config struct {
 	ofTopic     bool
 	ofGroup     bool
 	set         bool   // the topic has a value of its own
-	standard    string // the value of a topic that has none of its own
+	inherits    bool   // the topic has an inherited value, which its own value overrides
+	inherited   string // see topic.Topic.Inherited
+	standard    string // the value of a topic that has no other
 	synonym     string // the broker setting that standard comes from; may be empty
 	about       string
 	dynamic     kmsg.ConfigSource // of a broker's setting that a client has changed
@@ -35,13 +38,18 @@ var configTypes = [...]kmsg.ConfigType{
 }
 
 // topicConfigs returns all settings of a topic with their values.
-func (s *Server) topicConfigs(t *topic.Topic) []config {
+func (s *Server) topicConfigs(t *topic.Topic, nodes *replication) []config {
 	settings := t.Settings(s.opts.Defaults)
 	all := make([]config, len(settings))
 	for i, st := range settings {
 		cf := config{name: st.Name, kind: configTypes[st.Values.Type], ofTopic: true, standard: st.Default, synonym: st.Synonym, about: st.About}
-		if cf.value, cf.set = t.Config[st.Name]; !cf.set {
-			cf.value = st.Default
+		if st.Name == minInSyncName { // restart gates compare the ISR with this value
+			cf.standard = strconv.Itoa(min(nodes.majority(), nodes.factor(t)))
+		}
+		cf.value = cf.standard
+		if value, has := t.Config[st.Name]; has {
+			cf.value, cf.set = value, t.IsExplicit(st.Name)
+			cf.inherited, cf.inherits = t.Inherited(st.Name)
 		}
 		all[i] = cf
 	}
@@ -50,7 +58,7 @@ func (s *Server) topicConfigs(t *topic.Topic) []config {
 
 // brokerConfigs are what clients may want to know of the broker, under the names that Kafka has for
 // it.
-func (s *Server) brokerConfigs(brokers int) []config {
+func (s *Server) brokerConfigs(nodes *replication) []config {
 	d, l := s.opts.Defaults, s.opts.Limits
 	number := func(name string, n int, about string) config {
 		return config{name: name, value: strconv.Itoa(n), kind: kmsg.ConfigTypeInt, about: about}
@@ -58,9 +66,10 @@ func (s *Server) brokerConfigs(brokers int) []config {
 	all := []config{
 		{name: "auto.create.topics.enable", value: strconv.FormatBool(s.opts.AutoCreate), kind: kmsg.ConfigTypeBoolean, about: "Whether a topic is made when a client asks for one that does not exist."},
 		number("broker.id", int(s.opts.NodeID), "The broker's number."),
-		number("default.replication.factor", brokers, "Every broker has all of the one log."),
+		number("default.replication.factor", nodes.defaultFactor, "The factor of a topic that requests none. Every broker stores every topic."),
 		number("fetch.max.bytes", l.ResponseBytes, "The most bytes of records in the answer to a fetch."),
 		number("message.max.bytes", int(d.MaxMessageBytes), "The largest batch, where a topic does not say."),
+		number(minInSyncName, nodes.majority(), "The copies of the replicated log that a write waits for."),
 		number("num.partitions", s.opts.Partitions, "How many partitions a topic gets that is made without saying how many."),
 		number("socket.request.max.bytes", l.RequestBytes, "The largest request."),
 	}
@@ -79,6 +88,10 @@ const (
 	sourceBroker  = kmsg.ConfigSource(4) // the broker's own
 	sourceDefault = kmsg.ConfigSource(5)
 	sourceGroup   = kmsg.ConfigSource(8)
+
+	// sourceInherited is the only source that Terraform and topic operators leave alone, and that
+	// MirrorMaker still copies.
+	sourceInherited = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 )
 
 // Kinds of resource that have configurations here.
@@ -98,7 +111,7 @@ type resource struct {
 func (c *call) describeConfigs() {
 	req := c.req.(*kmsg.DescribeConfigsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
-	seen := map[resource]bool{}
+	seen, nodes := map[resource]bool{}, c.server.replication(c.conn.net)
 	for i := range req.Resources {
 		rr := &req.Resources[i]
 		key := resource{rr.ResourceType, rr.ResourceName}
@@ -108,7 +121,7 @@ func (c *call) describeConfigs() {
 		seen[key] = true
 		out := kmsg.NewDescribeConfigsResponseResource()
 		out.ResourceType, out.ResourceName = rr.ResourceType, rr.ResourceName
-		configs, err := c.configsOf(rr)
+		configs, err := c.configsOf(rr, nodes)
 		out.ErrorCode, out.ErrorMessage = code(err), errorMessage(err)
 		for _, cf := range configs {
 			if len(rr.ConfigNames) == 0 || slices.Contains(rr.ConfigNames, cf.name) {
@@ -120,7 +133,7 @@ func (c *call) describeConfigs() {
 	c.respond(resp)
 }
 
-func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource) ([]config, error) {
+func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource, nodes *replication) ([]config, error) {
 	if rr.ResourceType == resourceBroker {
 		if err := onCluster(access.DescribeConfigs)(c); err != nil {
 			return nil, err
@@ -134,14 +147,14 @@ func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource) ([]config, err
 		if err != nil {
 			return nil, err
 		}
-		return c.server.topicConfigs(t), nil
+		return c.server.topicConfigs(t, nodes), nil
 	case rr.ResourceType == resourceBroker && rr.ResourceName == "": // what clients have set for all brokers
 		if cf := c.server.backoffConfig(""); cf.dynamic != 0 {
 			return []config{cf}, nil
 		}
 		return nil, nil
 	case rr.ResourceType == resourceBroker && rr.ResourceName == c.server.brokerName():
-		return c.server.brokerConfigs(len(c.server.brokers(c.conn.net))), nil
+		return c.server.brokerConfigs(nodes), nil
 	case rr.ResourceType == resourceBroker:
 		return nil, c.server.otherBroker(rr.ResourceName)
 	}
@@ -158,6 +171,8 @@ func (cf *config) source() kmsg.ConfigSource {
 		return sourceBroker
 	case cf.set:
 		return sourceTopic
+	case cf.inherits:
+		return sourceInherited
 	}
 	return sourceDefault
 }
@@ -168,9 +183,14 @@ func (cf *config) describe(req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfig
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
 	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic && !cf.ofGroup && cf.name != backoffName, cf.kind
 	out.ReadOnly = out.ReadOnly || cf.ofTopic && topic.IsOwnSetting(cf.name)
-	out.Source, out.IsDefault = cf.source(), cf.source() == sourceDefault
+	out.Source, out.IsDefault = cf.source(), cf.source() == sourceDefault || cf.ofTopic && !cf.set
 	if req.IncludeSynonyms && cf.set {
 		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.name, Value: &cf.value, Source: cf.source()})
+	}
+	if req.IncludeSynonyms && cf.inherits {
+		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
+			Name: cmp.Or(cf.synonym, cf.name), Value: &cf.inherited, Source: sourceInherited,
+		})
 	}
 	if req.IncludeSynonyms && cf.synonym != "" {
 		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.synonym, Value: &cf.standard, Source: sourceDefault})

@@ -26,7 +26,7 @@ func (c *call) createPartitions() {
 		}
 	}
 	resp.Topics = make([]kmsg.CreatePartitionsResponseTopic, len(asked))
-	brokers := c.server.assignable(c.conn.net)
+	brokers := c.server.replication(c.conn.net).members
 	c.conn.work.Go(func() {
 		behind := c.server.catchUp(c.conn.ctx) // another node may just have created the topic
 		c.server.inParallel(len(asked), func(i int) {

@@ -84,7 +84,15 @@ func (c *connection) alterTopic(name string, changes []topic.Change, how alterat
 		_, err = c.server.opts.Topics.Validate(t, changes)
 		return err
 	}
-	return c.server.opts.Topics.Alter(c.ctx, t, changes)
+	if err := c.server.opts.Topics.AlterByKafka(c.ctx, t, changes); err != nil {
+		return err
+	}
+	for _, change := range changes {
+		if change.Name == minInSyncName && change.Op == topic.Set {
+			c.server.warnOfMinimum(c.server.replication(c.net), name, change.Value)
+		}
+	}
+	return nil
 }
 
 func changesOf(configs []kmsg.IncrementalAlterConfigsRequestResourceConfig) (changes []topic.Change, err error) {

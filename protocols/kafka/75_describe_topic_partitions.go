@@ -33,7 +33,7 @@ func (c *call) describeTopicPartitions() {
 	if invalid {
 		start = 0
 	}
-	nodes, room := c.server.advisedLayout(c.conn.net), min(max(req.ResponsePartitionLimit, 1), pagePartitionsMax)
+	nodes, room := c.server.placement(c.conn.net), min(max(req.ResponsePartitionLimit, 1), pagePartitionsMax)
 	for _, name := range names[start:] {
 		if room == 0 {
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name}
@@ -55,7 +55,7 @@ func (c *call) describeTopicPartitions() {
 			p = from.Partition
 		}
 		for ; int(p) < len(t.Shards) && room > 0; p, room = p+1, room-1 {
-			out.Partitions = append(out.Partitions, nodes.describePartition(t.ID, p))
+			out.Partitions = append(out.Partitions, nodes.describePartition(t, p))
 		}
 		resp.Topics = append(resp.Topics, out)
 		if int(p) < len(t.Shards) {
@@ -82,10 +82,10 @@ func (c *call) namesToDescribe(req *kmsg.DescribeTopicPartitionsRequest) (names 
 	return slices.Compact(names), err
 }
 
-func (l *layout) describePartition(id topic.ID, p int32) kmsg.DescribeTopicPartitionsResponseTopicPartition {
-	leader, none := l.leader(id, p), []int32{}
+func (p *placement) describePartition(t *topic.Topic, partition int32) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+	set, none := p.replicas(t, partition), []int32{}
 	return kmsg.DescribeTopicPartitionsResponseTopicPartition{
-		Partition: p, LeaderID: leader, LeaderEpoch: l.epoch, Replicas: l.replicas[leader], ISR: l.replicas[leader],
-		EligibleLeaderReplicas: none, LastKnownELR: none, OfflineReplicas: none,
+		Partition: partition, LeaderID: set.all[0], LeaderEpoch: p.epoch, Replicas: set.all, ISR: set.inSync,
+		EligibleLeaderReplicas: none, LastKnownELR: none, OfflineReplicas: set.offline,
 	}
 }

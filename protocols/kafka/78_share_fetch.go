@@ -33,6 +33,8 @@ type shareFetch struct {
 	results  map[fetchKey]*kmsg.ShareFetchResponseTopicPartition
 	acquired []queue.Acquired
 	acked    []*kmsg.ShareFetchResponseTopicPartition // whose acknowledgements are ordered, and wait for the disk
+
+	successors *layout // set by redirect
 }
 
 // shareFetch applies the acknowledgements that the request carries, and then acquires records.
@@ -270,7 +272,7 @@ func (f *shareFetch) start(ctx context.Context, t *topic.Topic) (starts []int64,
 
 // redirect refuses all partitions, and names their next leaders.
 func (f *shareFetch) redirect(to *layout) {
-	f.nodes = to
+	f.successors = to
 	for id, parts := range f.parts {
 		for part := range parts {
 			f.fail(id, part, &wishError{codeNotLeaderOrFollower, errDrain.Error()})
@@ -294,8 +296,8 @@ func (f *shareFetch) answer(lost error) {
 	for id, parts := range byTopic {
 		resp.Topics = append(resp.Topics, kmsg.ShareFetchResponseTopic{TopicID: id, Partitions: parts})
 	}
-	for i := 0; f.nodes != nil && i < len(f.nodes.brokers); i++ {
-		b := f.nodes.brokers[i]
+	for i := 0; f.successors != nil && i < len(f.successors.brokers); i++ {
+		b := f.successors.brokers[i]
 		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})
 	}
 	f.respond(resp)

@@ -27,28 +27,16 @@ func (s *Server) brokers(conn net.Conn) []Broker {
 	return []Broker{{ID: s.opts.NodeID, Host: host, Port: port}}
 }
 
-// assignable returns the ids of the brokers that a new partition may have as replicas. As in Kafka,
-// brokers that are down count, so that applications can create topics during a rolling restart.
-func (s *Server) assignable(conn net.Conn) []int32 {
-	ids := s.layout(conn).ids
-	if s.opts.Members != nil {
-		ids = slices.Concat(ids, s.opts.Members())
-		slices.Sort(ids)
-	}
-	return slices.Compact(ids)
-}
-
 // isClustered reports whether other nodes change the same log, so that what is here may be a little
 // behind.
 func (s *Server) isClustered() bool { return s.opts.Brokers != nil }
 
 // layout is who leads what. It is made for one answer.
 type layout struct {
-	epoch    int32 // of all leaders
-	brokers  []Broker
-	ids      []int32           // of those that lead, ascending
-	replicas map[int32][]int32 // all ids, the key first
-	topics   *topic.Catalog
+	epoch   int32 // of all leaders
+	brokers []Broker
+	ids     []int32 // of those that lead, ascending
+	topics  *topic.Catalog
 
 	coordinators []int32 // ids, and the brokers that are unreachable
 
@@ -64,8 +52,7 @@ func (s *Server) layout(conn net.Conn) *layout {
 	for _, b := range l.brokers {
 		ids = append(ids, b.ID)
 	}
-	l.coordinators = ids
-	l.leadBy(ids)
+	l.ids, l.coordinators = ids, ids
 	return l
 }
 
@@ -82,20 +69,13 @@ func (s *Server) advisedLayout(conn net.Conn) *layout {
 		ids = slices.DeleteFunc(slices.Clone(l.ids), func(id int32) bool { return slices.Contains(lost, id) })
 	}
 	if len(ids) > 0 && len(ids) < len(l.ids) {
-		l.leadBy(ids)
+		l.ids = ids
 	}
 	return l
 }
 
-func (l *layout) leadBy(ids []int32) {
-	l.ids, l.replicas = ids, map[int32][]int32{}
-	for i, id := range ids {
-		l.replicas[id] = slices.Concat(ids[i:], ids[:i])
-	}
-}
-
 // has reports whether the broker can lead or coordinate.
-func (l *layout) has(id int32) bool { return l.replicas[id] != nil }
+func (l *layout) has(id int32) bool { return slices.Contains(l.ids, id) }
 
 // coordinator returns who coordinates a group.
 func (l *layout) coordinator(namespace, key string) Broker {

@@ -27,11 +27,11 @@ type call struct {
 	req     kmsg.Request
 
 	correlation int32
-	badRecords  int      // that the answer to Produce names
-	nodes       *layout  // of the answer to Metadata
-	frame       *frame   // what req was decoded from; nil: nobody's to give back
-	held        int64    // bytes of the request
-	extents     []extent // of a fetch answer, one for each nil among parts
+	badRecords  int        // that the answer to Produce names
+	nodes       *placement // of the answer to Metadata
+	frame       *frame     // what req was decoded from; nil: nobody's to give back
+	held        int64      // bytes of the request
+	extents     []extent   // of a fetch answer, one for each nil among parts
 
 	// Only Produce sets these, before it answers.
 	began       timing.Instant

@@ -62,6 +62,7 @@ const (
 	codeGroupMaxSizeReached                int16 = 81
 	codeFencedInstanceID                   int16 = 82
 	codeElectionNotNeeded                  int16 = 84
+	codeNoReassignmentInProgress           int16 = 85
 	codeGroupSubscribedToTopic             int16 = 86
 	codeInvalidRecord                      int16 = 87
 	codeUnstableOffsetCommit               int16 = 88

@@ -27,7 +27,8 @@ func TestDocumentNamesWhatIsServed(t *testing.T) {
 		documented[fmt.Sprintf("%s: %s-%s", strings.ToLower(m[1]), m[2], cmp.Or(m[3], m[2]))] = true
 	}
 	for _, a := range apis() {
-		line := fmt.Sprintf("%s: %d-%d", strings.ToLower(kmsg.NameForKey(a.key)), a.minVersion, a.maxVersion)
+		name := strings.Replace(kmsg.NameForKey(a.key), "PartitionAssignments", "PartitionReassignments", 1) // as Kafka names it
+		line := fmt.Sprintf("%s: %d-%d", strings.ToLower(name), a.minVersion, a.maxVersion)
 		if !documented[line] {
 			t.Errorf("%s is served and not documented so", line)
 		}

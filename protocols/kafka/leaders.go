@@ -16,12 +16,21 @@ import (
 // The partitions of a queue with priorities have one leader. A share consumer asks each leader for
 // its own partitions, and would otherwise get low priorities while higher ones wait.
 func (l *layout) leader(id topic.ID, partition int32) int32 {
+	t, err := l.topics.FindID(id)
+	if err != nil {
+		t = &topic.Topic{ID: id}
+	}
+	return l.leaderOf(t, partition)
+}
+
+// leaderOf is leader for a topic that the caller has looked up.
+func (l *layout) leaderOf(t *topic.Topic, partition int32) int32 {
 	if len(l.ids) == 1 {
 		return l.ids[0]
 	}
+	id := t.ID
 	key := xxhash.Sum64(binary.BigEndian.AppendUint32(id[:], 0))
-	t, err := l.topics.FindID(id)
-	if err != nil || t.Priorities != nil || len(t.Shards) == 1 || partition < 0 || int(partition) >= len(t.Shards) {
+	if t.Priorities != nil || len(t.Shards) == 1 || partition < 0 || int(partition) >= len(t.Shards) {
 		return group.Elect(l.ids, key)
 	}
 	l.mu.Lock()

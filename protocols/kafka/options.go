@@ -74,6 +74,9 @@ type Options struct {
 	RecentBrokers func(conn net.Conn) []Broker
 	// Members returns the ids of all brokers, including those that are down. Default: the live ones.
 	Members func() []int32
+	// Replication returns the intended number of copies of the replicated log, the brokers that hold
+	// one, and the brokers that are in sync. Default: each member has a copy that is in sync.
+	Replication func() (copies int, holders, inSync []int32)
 	// LeaderEpoch returns a number that grows whenever Brokers changes. Clients follow a redirect only
 	// to a leader with a later epoch than they know. Default: the current one of Epochs.
 	LeaderEpoch func() int32
@@ -84,6 +87,8 @@ type Options struct {
 
 	AutoCreate bool // a topic that a client asks for and that does not exist is made, if the request allows it too
 	Partitions int  // of a topic whose creator names no number; default 1
+
+	ProtectQueues bool // DeleteTopics refuses queues and streams
 
 	Limits Limits
 	Now    func() time.Time // default time.Now

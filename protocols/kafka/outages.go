@@ -94,6 +94,7 @@ var outageRules = map[kmsg.Key]outageRule{
 	kmsg.CreateTopics:              controllerRule,
 	kmsg.DeleteTopics:              controllerRule,
 	kmsg.CreatePartitions:          controllerRule,
+	kmsg.AlterPartitionAssignments: controllerRule,
 	kmsg.AlterConfigs:              controllerRule,
 	kmsg.IncrementalAlterConfigs:   controllerRule,
 	kmsg.CreateACLs:                controllerRule,

@@ -31,7 +31,7 @@ func repeatedAfter(key kmsg.Key) []int16 {
 		kmsg.DescribeProducers, kmsg.WriteTxnMarkers, kmsg.DescribeQuorum:
 		return []int16{6, 56}
 	case kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.CreateACLs,
-		kmsg.DeleteACLs, kmsg.DescribeClientQuotas, kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials:
+		kmsg.DeleteACLs, kmsg.DescribeClientQuotas, kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials, kmsg.AlterPartitionAssignments:
 		return []int16{41, 7, 56}
 	}
 	return []int16{15, 16}

@@ -119,7 +119,7 @@ func TestNodeThatIsCutOffSendsItsClientsToTheOthers(t *testing.T) {
 		t.Errorf("DescribeCluster: %+v", got)
 	}
 	meta := r.ask(metadataRequest(12, false, tp.Name)).(*kmsg.MetadataResponse)
-	if p := meta.Topics[0].Partitions[0]; len(meta.Brokers) != 3 || len(p.Replicas) != 2 || slices.Contains(p.Replicas, 0) || p.Leader == 0 {
+	if p := meta.Topics[0].Partitions[0]; len(meta.Brokers) != 3 || len(p.Replicas) != 3 || !slices.Equal(p.ISR, []int32{p.Leader}) || p.Leader == 0 {
 		t.Errorf("Metadata names the brokers %+v and the partition %+v", meta.Brokers, p)
 	}
 	if resp := r.ask(&kmsg.InitProducerIDRequest{Version: 1}).(*kmsg.InitProducerIDResponse); resp.ErrorCode != codeCoordinatorLoadInProgress {

@@ -59,24 +59,24 @@ func TestLeadershipIsSpread(t *testing.T) {
 	}
 }
 
-// A topic may be asked for with as many replicas as there are brokers, and has them all.
-func TestReplicasAreAllBrokers(t *testing.T) {
+// A topic may be asked for with as many replicas as there are brokers, and reports that number.
+func TestCreationReportsTheRequestedFactor(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	r := c.nodes[1].dial()
 	for name, want := range map[string]struct {
-		topic kmsg.CreateTopicsRequestTopic
-		code  int16
+		topic        kmsg.CreateTopicsRequestTopic
+		code, factor int16
 	}{
-		"three":   {wished("three", 2, 3), 0},
-		"one":     {wished("one", 2, 1), 0},
-		"four":    {wished("four", 2, 4), codeInvalidReplicationFactor},
-		"by hand": {assignedTo("hand", []int32{0, 1}, 2, 0), 0},
-		"twice":   {assignedTo("twice", []int32{0}, 2, 2), codeInvalidReplicaAssignment},
-		"unknown": {assignedTo("unknown", []int32{0}, 3), codeInvalidReplicaAssignment},
+		"three":   {wished("three", 2, 3), 0, 3},
+		"one":     {wished("one", 2, 1), 0, 1},
+		"four":    {wished("four", 2, 4), codeInvalidReplicationFactor, 0},
+		"by hand": {assignedTo("hand", []int32{0, 1}, 2, 0), 0, 2},
+		"twice":   {assignedTo("twice", []int32{0}, 2, 2), codeInvalidReplicaAssignment, 0},
+		"unknown": {assignedTo("unknown", []int32{0}, 3), codeInvalidReplicaAssignment, 0},
 	} {
 		got := r.ask(createRequest(7, want.topic)).(*kmsg.CreateTopicsResponse).Topics[0]
-		if got.ErrorCode != want.code || want.code == 0 && got.ReplicationFactor != 3 {
+		if got.ErrorCode != want.code || want.code == 0 && got.ReplicationFactor != want.factor {
 			t.Errorf("%s: error %d, %d replicas", name, got.ErrorCode, got.ReplicationFactor)
 		}
 	}

@@ -65,13 +65,13 @@ func TestAKnownRequestThatIsNotServedGetsAnErrorInItsFormat(t *testing.T) {
 			}
 		}
 	}
-	req := &kmsg.AlterPartitionAssignmentsRequest{Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
-		{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: 7}}},
+	req := &kmsg.BeginQuorumEpochRequest{Topics: []kmsg.BeginQuorumEpochRequestTopic{
+		{Topic: "t", Partitions: []kmsg.BeginQuorumEpochRequestTopicPartition{{Partition: 7}}},
 	}}
-	if got := r.ask(req).(*kmsg.AlterPartitionAssignmentsResponse).Topics[0]; got.Topic != "t" || got.Partitions[0].Partition != 7 || got.Partitions[0].ErrorCode != codeUnsupportedVersion {
+	if got := r.ask(req).(*kmsg.BeginQuorumEpochResponse).Topics[0]; got.Topic != "t" || got.Partitions[0].Partition != 7 || got.Partitions[0].ErrorCode != codeUnsupportedVersion {
 		t.Errorf("%+v", got)
 	}
-	req.Topics = make([]kmsg.AlterPartitionAssignmentsRequestTopic, unservedBytesMax)
+	req.Topics = make([]kmsg.BeginQuorumEpochRequestTopic, unservedBytesMax)
 	r.send(req)
 	r.expectClosed()
 }

@@ -44,6 +44,7 @@ func apis() []api {
 		{37, 0, 3, (*call).createPartitions, perItem},
 		{43, 0, 2, (*call).electLeaders, perItem},
 		{44, 0, 1, (*call).incrementalAlterConfigs, perItem},
+		{45, 0, 1, (*call).alterPartitionReassignments, perItem},
 		{46, 0, 0, (*call).listPartitionReassignments, onCluster(access.Describe)},
 		{48, 0, 1, (*call).describeClientQuotas, onCluster(access.DescribeConfigs)},
 		{49, 0, 1, (*call).alterClientQuotas, perItem},

@@ -33,6 +33,7 @@ const (
 //	shards   uvarint number of partitions
 //	owner, arguments: uvarint length, bytes
 //	config   uvarint number, then key and value of each setting and mark, by key: uvarint length, bytes
+//	                 the first entry may hold the notes (notes.go)
 //	window   varint  of deduplication in milliseconds, only with bit 5
 //	priorities, if any: uvarint length, then a byte each: maximum, default, that of each partition
 func (t *Topic) encode(partitions int) []byte {
@@ -53,7 +54,11 @@ func (t *Topic) encode(partitions int) []byte {
 	b = appendText(b, string(t.Arguments))
 	config := t.marks()
 	maps.Copy(config, t.OwnConfig())
-	b = binary.AppendUvarint(b, uint64(len(config)))
+	if text := t.notes.encode(); text != "" {
+		b = appendText(appendText(binary.AppendUvarint(b, uint64(len(config)+1)), markImplicit), text)
+	} else {
+		b = binary.AppendUvarint(b, uint64(len(config)))
+	}
 	for _, k := range slices.Sorted(maps.Keys(config)) {
 		b = appendText(appendText(b, k), config[k])
 	}

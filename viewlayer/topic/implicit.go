@@ -50,7 +50,9 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	if err := s.check(); err != nil {
 		return nil, err
 	}
+	c.omitNotes(&s)
 	adopted := s.topic()
+	adopted.keepNotes(t)
 	adopted.ID, adopted.Created, adopted.Adopted = t.ID, t.Created, true
 	if !t.LogAppendTime() {
 		adopted.arrivals, adopted.AdoptedAt = c.arrivalsUntilNow(t)

@@ -43,7 +43,9 @@ func (t *Topic) readMark(name, value string) bool {
 	case markAdopted:
 		t.readAdoption(value)
 	case markImplicit:
-		t.Implicit = parseImplicit(value)
+		if !t.readNotes(value) {
+			t.Implicit = parseImplicit(value)
+		}
 	case markPolicyChanged:
 		t.policyChanged = true
 	case markMovedTo:

@@ -2,13 +2,12 @@ package topic
 
 import "slices"
 
-// Replacing returns the changes, followed by a Reset for each of Kafka's settings that the topic
-// has and the changes do not name. The settings that Kafka lacks stay: a tool that does not know
+// Replacing returns the changes, followed by a Reset for each of Kafka's settings that is explicit
+// and that the changes do not name. The settings that Kafka lacks stay: a tool that does not know
 // ack.policy must not make a queue delete what it retains.
 func (t *Topic) Replacing(changes []Change) []Change {
 	for _, s := range kafkaSettings {
-		_, set := t.OwnConfig()[s.Name]
-		if set && !slices.ContainsFunc(changes, func(c Change) bool { return c.Name == s.Name }) {
+		if t.IsExplicit(s.Name) && !slices.ContainsFunc(changes, func(c Change) bool { return c.Name == s.Name }) {
 			changes = append(changes, Change{Op: Reset, Name: s.Name})
 		}
 	}

@@ -13,7 +13,7 @@
 //
 // Keys (the namespace has a one-byte length prefix):
 //
-//	t/<namespace><name>        the topic (encode.go, marks.go)
+//	t/<namespace><name>        the topic (encode.go, marks.go, notes.go)
 //	s/<id in hex>/<partition>  the number of the partition's shard
 //	i/<id>                     the key of the topic with this id
 //	k/<namespace><kafka name>  the real name of a topic whose Kafka name is a digest (name.go)
@@ -87,6 +87,7 @@ type Topic struct {
 
 	arrivals []timeline // per partition, the arrival times of the records that existed at AdoptedAt
 	unmoved  unmoved
+	notes    notes
 	versions *versions // nil unless the catalog has read the topic
 
 	overridden    AckPolicy // the default, while the setting ack.policy overrides it
@@ -139,6 +140,10 @@ type Spec struct {
 	Priorities                    *Priorities
 	Implicit                      Implicit // ignored until all members of a cluster have revision 2
 	Imposed                       *Imposed // the settings from matching policies
+	// ReplicationFactor is the factor that a Kafka client has requested, or 0. SetByKafka names the
+	// settings that it has set. Both are ignored until all members of a cluster have revision 9.
+	ReplicationFactor int
+	SetByKafka        []string
 	// With is committed atomically with the creation or adoption. If one of its conditions fails, the
 	// error matches logstore.ErrConflict.
 	With logstore.Txn
@@ -163,6 +168,7 @@ func (s *Spec) topic() *Topic {
 		AutoDelete: s.AutoDelete, Owner: s.Owner, Hidden: s.Hidden, Overflow: s.Overflow, DedupWindow: s.DedupWindow,
 		Arguments: slices.Clone(s.Arguments), Priorities: s.Priorities, imposed: s.Imposed, Undelivered: s.Undelivered,
 	}
+	t.notes = s.notes()
 	t.configure(s.Config)
 	return t
 }

@@ -59,6 +59,8 @@ type Options struct {
 	Transactions *transaction.Coordinator
 	// IsKafkaOpen reports whether Kafka clients on other machines need no login. It may be nil.
 	IsKafkaOpen func() bool
+	// ProtectsQueues is the setting kafka.protect_queues.
+	ProtectsQueues bool
 	// NodesNaming returns the live members whose setting vhosts has a name. It may be nil.
 	NodesNaming func(vhost string) []string
 

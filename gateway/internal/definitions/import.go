@@ -157,6 +157,9 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 	if err != nil {
 		return none, err
 	}
+	if dryRun && !c.ProtectsQueues {
+		im.warnOfSharedVhosts()
+	}
 	if im.omitted > 0 {
 		im.warnings = append(im.warnings, fmt.Sprintf("%d further warnings are left out", im.omitted))
 	}

@@ -35,6 +35,20 @@ type Topic struct {
 	Settings   map[string]string `json:"settings,omitempty"`
 	// Reset names the settings that an earlier run may have copied, and that the source lacks now.
 	Reset []string `json:"reset,omitempty"`
+
+	ReplicationFactor int `json:"replication_factor,omitempty"`
+	// Explicit names the Settings that are the topic's own at the source. Defaults has the values that
+	// the topic inherits there, including those that an explicit setting overrides.
+	Explicit []string          `json:"explicit,omitempty"`
+	Defaults map[string]string `json:"defaults,omitempty"`
+	// ChecksVhost asks for the warning SharedVhost. The check reads all topics, so one request has it.
+	ChecksVhost bool `json:"checks_vhost,omitempty"`
+}
+
+// SharedVhost returns the warning for a vhost that has both queues and topics from Kafka.
+func SharedVhost(vhost string) string {
+	return "vhost '" + vhost + "' has both queues and Kafka topics, and some Kafka tools delete every topic " +
+		"that they do not manage: set kafka.protect_queues=true on all nodes"
 }
 
 // State says how far a topic is imported.

@@ -131,7 +131,7 @@ func (c *call) importTopic() (any, error) {
 		return nil, api.BadRequest("topic '%.255s' needs a source and 1 to %d partitions", wish.Name, topic.PartitionsMax)
 	}
 	spec := topic.Spec{Namespace: c.Vhost, Name: wish.Name, Partitions: wish.Partitions, AckPolicy: topic.Retain, Durable: true}
-	var warnings []string
+	warnings := c.toolWarnings(&wish)
 	for _, name := range slices.Sorted(maps.Keys(wish.Settings)) {
 		if value := wish.Settings[name]; name == topic.ConfigAckPolicy && value != topic.Retain.String() {
 			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: set %s when the import is finished", wish.Name, name))
@@ -152,7 +152,7 @@ func (c *call) importTopic() (any, error) {
 	if err == nil {
 		resets, told := onlyHere(t, &wish)
 		warnings = append(warnings, told...)
-		t, err = c.adjustImported(t, &spec, wish.Source, resets, dryRun)
+		t, err = c.adjustImported(t, &spec, &wish, resets, dryRun)
 	}
 	if err != nil {
 		return nil, err
@@ -210,8 +210,8 @@ func (c *call) setImported(spec *topic.Spec, name, value string) error {
 }
 
 // adjustImported makes an existing topic what the spec says. It leaves a finished import alone.
-func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, changes []topic.Change, dryRun bool) (_ *topic.Topic, err error) {
-	if err := c.Topics.CheckImport(t, source); err != nil {
+func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, wish *importapi.Topic, changes []topic.Change, dryRun bool) (_ *topic.Topic, err error) {
+	if err := c.Topics.CheckImport(t, wish.Source); err != nil {
 		return nil, err
 	}
 	isNew := c.Topics.ImportSource(t) == ""
@@ -229,8 +229,11 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, c
 	if err := cmp.Or(c.Principal.Allow(access.AlterConfigs, access.Topic(t)), c.Principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
 		return t, err
 	}
-	if err = publish.BeginImport(c.Ctx, c.Topics, t, source); err == nil && isNew {
+	if err = publish.BeginImport(c.Ctx, c.Topics, t, wish.Source); err == nil && isNew {
 		c.LogChange("began to import the topic", t.Name)
+	}
+	if err == nil {
+		err = c.noteSources(t, wish, spec.Config)
 	}
 	if err == nil && len(changes) > 0 {
 		err = c.Topics.Alter(c.Ctx, t, changes)

@@ -197,6 +197,9 @@ func (c *call) showSettings(t *topic.Topic) (any, error) {
 		if !isSet {
 			value = s.Default
 		}
+		if inherited, ok := t.Inherited(s.Name); ok && t.IsExplicit(s.Name) { // a reset restores it
+			s.Default = inherited
+		}
 		all = append(all, Setting{s.Name, value, s.Default, isSet, !s.Ignored, s.About})
 	}
 	return map[string][]Setting{"settings": all}, nil

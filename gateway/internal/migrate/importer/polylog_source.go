@@ -12,6 +12,9 @@ func (j *Job) WarnOfPolylog(lacks string) {
 	j.WarnOnce("the source is a Polylog, and this import does NOT carry: %s. Only %s", lacks, wholeMove)
 }
 
+// IsFromPolylog reports whether WarnOfPolylog was called.
+func (j *Job) IsFromPolylog() bool { return j.fromPolylog.Load() }
+
 // Remind repeats in short that the source is a Polylog. It belongs below the summary, which would
 // otherwise look complete.
 func (j *Job) Remind() {

@@ -69,6 +69,8 @@ type Kafka struct {
 
 	cluster       string // the source's id
 	isSourceKnown bool   // checkForPolylog has had its answer
+
+	defaultRetention *string // see addDefaultRetention; nil until the source has answered
 }
 
 // Run imports. The summary may come with an error.

@@ -34,6 +34,7 @@ const timestampDifference = "message.timestamp.difference.max.ms"
 // readSettings sends a plain request, because package kadm fails whole over one forbidden topic.
 func (k *Kafka) readSettings(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.IncludeSynonyms = true
 	for name := range k.topics {
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
 	}
@@ -42,6 +43,7 @@ func (k *Kafka) readSettings(ctx context.Context) error {
 		return fromKafka(err, "reading the topics' settings")
 	}
 	defer k.dropAside()
+	configs := map[string][]kmsg.DescribeConfigsResponseResourceConfig{}
 	for _, d := range res.Resources {
 		t := k.topics[d.ResourceName]
 		if t == nil {
@@ -53,34 +55,80 @@ func (k *Kafka) readSettings(ctx context.Context) error {
 		} else if err != nil {
 			return ofTopic(t.name, err)
 		}
-		if isQueue := t.takeSettings(d.Configs); isQueue {
+		configs[t.name] = d.Configs
+	}
+	k.dropAside() // checkForPolylog needs a topic that it may describe
+	if len(k.topics) == 0 {
+		return nil
+	}
+	if err := k.checkForPolylog(ctx); err != nil {
+		return err
+	}
+	for _, t := range k.sortedTopics() {
+		described, ok := configs[t.name]
+		if !ok {
+			continue
+		}
+		t.isOfPolylog = k.IsFromPolylog()
+		if isQueue := t.takeSettings(described); isQueue {
 			k.Leave("the queue of "+topicObject(t.name), errors.New("its records come as a plain topic, without their acknowledgements and bindings"))
 		}
 	}
+	k.addDefaultRetention(ctx)
 	return nil
+}
+
+func isLimit(value string) bool { return value != "" && value != strconv.FormatInt(math.MaxInt64, 10) }
+
+// copiesDefault reports whether a value that the topic inherits is copied. A Polylog reports the
+// settings from commands, AMQP and policies as defaults of its cluster.
+func (t *kafkaTopic) copiesDefault(name, value string, source kmsg.ConfigSource) bool {
+	return slices.Contains(alwaysCopied, name) ||
+		source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, name) ||
+		isLimit(value) && slices.Contains(copiedIfLimited, name) ||
+		t.isOfPolylog && source == kmsg.ConfigSourceDynamicDefaultBrokerConfig
+}
+
+// overridden returns the default that a topic's own setting hides, if that default is copied.
+func (t *kafkaTopic) overridden(c kmsg.DescribeConfigsResponseResourceConfig) (value string, ok bool) {
+	for _, s := range c.ConfigSynonyms { // in the order of their precedence
+		if s.Source == kmsg.ConfigSourceDynamicTopicConfig || s.Value == nil {
+			continue
+		}
+		value = *s.Value
+		if c.Name == topic.ConfigRetentionMillis { // its synonyms have different units
+			value = retentionOf([]brokerSettings{{s.Name: value}})
+		}
+		return value, value != "" && t.copiesDefault(c.Name, value, s.Source)
+	}
+	return "", false
 }
 
 // takeSettings notes the source's settings of the topic. Only a Polylog has topics that are queues.
 func (t *kafkaTopic) takeSettings(configs []kmsg.DescribeConfigsResponseResourceConfig) (isQueue bool) {
-	values, copied := map[string]string{}, map[string]string{}
-	isLimit := func(value string) bool { return value != "" && value != strconv.FormatInt(math.MaxInt64, 10) }
+	values, copied, defaults := map[string]string{}, map[string]string{}, map[string]string{}
+	var explicit []string
 	for _, c := range configs {
 		if c.Value == nil {
 			continue
 		}
 		values[c.Name] = *c.Value
-		if c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(alwaysCopied, c.Name) ||
-			c.Source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, c.Name) ||
-			isLimit(*c.Value) && slices.Contains(copiedIfLimited, c.Name) {
-			copied[c.Name] = *c.Value
+		if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
+			copied[c.Name], explicit = *c.Value, append(explicit, c.Name)
+			if value, ok := t.overridden(c); ok {
+				defaults[c.Name] = value
+			}
+		} else if t.copiesDefault(c.Name, *c.Value, c.Source) {
+			copied[c.Name], defaults[c.Name] = *c.Value, *c.Value
 		}
 	}
 	for _, name := range []string{topic.ConfigTimestampAfter, topic.ConfigTimestampBefore} {
 		if !isLimit(values[name]) && isLimit(values[timestampDifference]) {
-			copied[name] = values[timestampDifference]
+			copied[name], defaults[name] = values[timestampDifference], values[timestampDifference]
 		}
 	}
-	t.wish.Settings = copied
+	slices.Sort(explicit)
+	t.wish.Settings, t.wish.Explicit, t.wish.Defaults = copied, explicit, defaults
 	t.wish.Reset = slices.DeleteFunc(slices.Clone(copiedIfSet), func(name string) bool {
 		_, isSet := copied[name]
 		return isSet

@@ -27,3 +27,18 @@ func TestTheSourcesDefaultLimitsAreCopied(t *testing.T) {
 		}
 	}
 }
+
+func TestDefaultRetentionIsReadInEveryUnit(t *testing.T) {
+	t.Parallel()
+	for want, settings := range map[string]brokerSettings{
+		"7200000": {"log.retention.hours": "2"},
+		"180000":  {"log.retention.hours": "2", "log.retention.minutes": "3"},
+		"4":       {"log.retention.minutes": "3", "log.retention.ms": "4"},
+		"-1":      {"log.retention.hours": "-1"},
+		"":        {},
+	} {
+		if got := retentionOf([]brokerSettings{settings}); got != want {
+			t.Errorf("%v gives %q, not %q", settings, got, want)
+		}
+	}
+}

@@ -32,6 +32,7 @@ type kafkaTopic struct {
 
 	operations   int32 // a bit for each that the source allows the importer
 	messageBytes int   // the source's limit for a batch; 0 if it is not known
+	isOfPolylog  bool  // the source is a Polylog
 	isCompacted  bool  // at the source
 	notBegun     error // why some partitions have no position for the way back
 	waitWarnings loglimit.Limiter
@@ -236,9 +237,7 @@ func (k *Kafka) readSource(ctx context.Context) error {
 	if err := k.readSettings(ctx); err != nil || len(k.topics) == 0 {
 		return err
 	}
-	if err := k.checkForPolylog(ctx); err != nil {
-		return err
-	}
+	k.sortedTopics()[0].wish.ChecksVhost = k.DryRun
 	names := slices.Collect(maps.Keys(k.topics))
 	for _, bound := range []struct {
 		list func(context.Context, ...string) (kadm.ListedOffsets, error)
@@ -319,6 +318,9 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 			t.partitions = append(t.partitions, &kafkaPartition{topic: t, index: int32(i)})
 		}
 		for _, p := range in.Partitions {
+			if factor := &t.wish.ReplicationFactor; *factor == 0 || len(p.Replicas) < *factor {
+				*factor = max(len(p.Replicas), 1) // a partition has more replicas while it is reassigned
+			}
 			if p.Partition >= 0 && int(p.Partition) < len(t.partitions) {
 				t.partitions[p.Partition].setLeader(p.Leader, p.LeaderEpoch)
 			}

@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// syncSample is what the last status has shown of the members. It is never changed.
+type syncSample struct {
+	// inSync has the epoch of each member that no quorum lacks, by name. The epoch keeps a member that
+	// has restarted since the sample from counting.
+	inSync  map[string]uint64
+	holders []string // nil with an external NATS
+}
+
+// next returns the sample that follows from a status. s may be nil. While the replicated log does
+// not answer, the holders stay the same and no member becomes in sync.
+func (s *syncSample) next(st *Status, stream *jetstream.StreamInfo, embedded bool) *syncSample {
+	before := cmp.Or(s, &syncSample{})
+	next, missing := &syncSample{map[string]uint64{}, before.holders}, nodeQuorum(st.Members).missing
+	if embedded && hasLeader(stream) {
+		next.holders = st.Order.Holders
+	}
+	for _, m := range st.Members {
+		isBehind := slices.Contains(st.Order.Behind, m.Server)
+		if !hasLeader(stream) {
+			isBehind = !before.has(m.Member)
+		}
+		if !slices.Contains(missing, m.Name) && !(embedded && isBehind) {
+			next.inSync[m.Name] = m.Epoch
+		}
+	}
+	return next
+}
+
+func (s *syncSample) has(m Member) bool {
+	epoch, ok := s.inSync[m.Name]
+	return ok && m.Live && epoch == m.Epoch
+}
+
+// Replication returns the intended number of copies of the replicated log, the members that hold
+// one, and the members that count toward every majority. It does not wait, so the lists can be a
+// few seconds old.
+func (n *Node) Replication() (copies int, holders, inSync []Member) {
+	if s := n.synced.Load(); s != nil {
+		for _, m := range n.Members() {
+			if slices.Contains(s.holders, m.Name) {
+				holders = append(holders, m)
+			}
+			if s.has(m) {
+				inSync = append(inSync, m)
+			}
+		}
+	}
+	return cmp.Or(int(n.meantCopies.Load()), n.o.Replicas), holders, inSync
+}

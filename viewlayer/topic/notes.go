@@ -1,0 +1,118 @@
+package topic
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+// notes record how a topic was configured, so that Kafka's tools read back what they wrote. A topic
+// stores and retains the same records without them.
+//
+// An ordinary CreateTopics writes notes, so they must not prevent a rollback. A node before
+// revision 9 would take a new mark for an invalid setting. Notes are therefore stored as JSON in an
+// additional markImplicit, before all other marks. Such a node ignores that entry, and drops it
+// when it changes the topic (docs/decisions/0280-topic-notes.md).
+type notes struct {
+	Factor  int               `json:"factor,omitempty"`
+	Sources map[string]source `json:"sources,omitempty"` // by setting; shared between versions
+}
+
+// encode returns the value of the notes' mark, or "" if there are no notes.
+func (n notes) encode() string {
+	if n.Factor == 0 && len(n.Sources) == 0 {
+		return ""
+	}
+	text, _ := json.Marshal(n) // these types cannot fail
+	return string(text)
+}
+
+// readNotes reports whether a value of markImplicit holds notes, and reads them.
+func (t *Topic) readNotes(value string) bool {
+	var n notes
+	if !strings.HasPrefix(value, "{") || json.Unmarshal([]byte(value), &n) != nil {
+		return false
+	}
+	t.notes = n
+	return true
+}
+
+// ReplicationFactor returns the factor that a Kafka client or an import has requested, or 0. It is
+// only reported: every node stores every topic.
+func (t *Topic) ReplicationFactor() int { return t.notes.Factor }
+
+// SetReplicationFactor changes the requested factor, durably. The errors are those of Alter.
+func (c *Catalog) SetReplicationFactor(ctx context.Context, t *Topic, factor int) error {
+	if !c.store.AllHaveRevision(revision.ReplicationFactors) {
+		return &ConfigError{"replication.factor", decimal(int64(factor)), c.needsUpgrade(revision.ReplicationFactors)}
+	}
+	return c.changeNotes(ctx, t, func(n *notes) { n.Factor = factor })
+}
+
+// changeNotes stores the notes as change leaves them, unless they are the same as before.
+func (c *Catalog) changeNotes(ctx context.Context, t *Topic, change func(*notes)) error {
+	t, err := c.Current(t)
+	if err != nil {
+		return err
+	}
+	return c.update(ctx, t, func(t *Topic) error {
+		next := *t
+		next.notes = t.notes.clone()
+		change(&next.notes)
+		if next.notes.encode() == t.notes.encode() {
+			return nil
+		}
+		_, err := c.store.Commit(ctx, logstore.Txn{
+			If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{logstore.Put(t.key, next.encode(len(t.Shards)))}, MakesRoom: true,
+		})
+		if err != nil {
+			return fmt.Errorf("changing topic '%s': %w", t.Name, err)
+		}
+		c.changed(t)
+		return nil
+	})
+}
+
+func (n notes) clone() notes {
+	sources := map[string]source{}
+	maps.Copy(sources, n.Sources)
+	return notes{n.Factor, sources}
+}
+
+// notes returns the notes of the topic that the spec describes.
+func (s *Spec) notes() notes {
+	n := notes{Factor: s.ReplicationFactor}
+	if len(s.SetByKafka) > 0 {
+		n.Sources = map[string]source{}
+	}
+	for _, name := range s.SetByKafka {
+		n.Sources[name] = source{Explicit: true}
+	}
+	return n
+}
+
+// omitNotes removes the parts of a spec that the cluster's revision cannot store.
+func (c *Catalog) omitNotes(s *Spec) {
+	if !c.store.AllHaveRevision(revision.ReplicationFactors) {
+		s.ReplicationFactor = 0
+	}
+	if !c.store.AllHaveRevision(revision.SettingSources) {
+		s.SetByKafka = nil
+	}
+}
+
+// keepNotes gives an adopted topic the notes on everything that the adoption has not changed.
+func (t *Topic) keepNotes(before *Topic) {
+	n := before.notes.clone()
+	maps.DeleteFunc(n.Sources, func(name string, _ source) bool { return t.OwnConfig()[name] != before.OwnConfig()[name] })
+	maps.Copy(n.Sources, t.notes.Sources)
+	if t.notes.Factor != 0 {
+		n.Factor = t.notes.Factor
+	}
+	t.notes = n
+}

@@ -1,0 +1,132 @@
+package topic
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+// Terraform and topic operators remove each setting that Kafka reports as the topic's own and that
+// their files lack. Settings that such a tool cannot know are therefore reported as inherited:
+//
+//   - the values of policies;
+//   - the defaults of the broker that the topic was imported from;
+//   - Polylog's own settings and those of queues and streams, unless a Kafka client has set them.
+//
+// The last rule needs no note, so it covers existing topics and every other way to set a setting.
+
+// source is the note on one setting. The value in force is always in OwnConfig.
+type source struct {
+	// Explicit means that a Kafka client has set the value, or that it overrides an imported default.
+	Explicit bool `json:"explicit,omitempty"`
+	// Fallback is the inherited value, which a Reset of the explicit value restores. It may be nil.
+	Fallback *string `json:"fallback,omitempty"`
+	// Imported means that Fallback is a default of the broker that the topic was imported from.
+	Imported bool `json:"imported,omitempty"`
+}
+
+func (s source) isOverride() bool        { return s.Explicit && s.Fallback != nil }
+func (s source) isImportedDefault() bool { return s.Imported && !s.Explicit }
+
+// recordsSources reports whether the cluster can note that a Kafka client has set a setting.
+func (t *Topic) recordsSources() bool {
+	c := t.Catalog()
+	return c == nil || c.store.AllHaveRevision(revision.SettingSources)
+}
+
+// IsExplicit reports whether Kafka clients see a setting as the topic's own. The other settings in
+// Config are inherited.
+func (t *Topic) IsExplicit(name string) bool {
+	if value, set := t.OwnConfig()[name]; !set || value != t.Config[name] {
+		return false
+	}
+	if s, noted := t.notes.Sources[name]; noted {
+		return s.Explicit
+	}
+	// While nothing can be noted, a tool would set an inherited setting again on each of its passes.
+	return !t.recordsSources() || !t.IsDeclared() && !IsOwnSetting(name)
+}
+
+// Inherited returns the value that a setting has without its explicit value. ok is false if the
+// broker's default applies then.
+func (t *Topic) Inherited(name string) (value string, ok bool) {
+	config := t.Config
+	if t.IsExplicit(name) {
+		own := map[string]string{}
+		t.reset(own, name)
+		config = t.imposed.over(own)
+	}
+	value, ok = config[name]
+	return value, ok
+}
+
+// reset applies a Reset to a copy of the topic's own settings.
+func (t *Topic) reset(config map[string]string, name string) {
+	if s := t.notes.Sources[name]; s.isOverride() {
+		config[name] = *s.Fallback
+	} else {
+		delete(config, name)
+	}
+}
+
+// AlterByKafka is Alter for a Kafka client. The settings that it sets become explicit. As on the
+// source broker, resetting an imported default has no effect.
+func (c *Catalog) AlterByKafka(ctx context.Context, t *Topic, changes []Change) error {
+	return c.alter(ctx, t, changes, true)
+}
+
+// sparingImported returns the changes without those that would remove an imported default.
+func (t *Topic) sparingImported(changes []Change) []Change {
+	return slices.DeleteFunc(slices.Clone(changes), func(c Change) bool {
+		return c.Op == Reset && t.notes.Sources[c.Name].isImportedDefault()
+	})
+}
+
+// notesAfter returns the topic's notes after changes that result in the settings config.
+func (t *Topic) notesAfter(changes []Change, config map[string]string, byKafka bool) notes {
+	n := t.notes.clone()
+	for _, c := range changes {
+		s := t.notes.Sources[c.Name]
+		before, wasSet := t.OwnConfig()[c.Name]
+		after, isSet := config[c.Name]
+		switch {
+		case !isSet:
+			s = source{}
+		case s.Imported:
+			s.Explicit = c.Op != Reset && (s.Explicit || byKafka || s.Fallback == nil || after != *s.Fallback)
+		case c.Op == Reset, !byKafka && wasSet && after != before:
+			s = source{}
+		case byKafka && !s.Explicit && t.recordsSources():
+			s.Explicit = true
+			// A client that repeats the value of a command takes the setting over. A queue's value
+			// may be an argument, which its application still declares.
+			if wasSet && (t.IsDeclared() || IsOwnSetting(c.Name) && after != before) {
+				s.Fallback = &before
+			}
+		}
+		n.Sources[c.Name] = s
+	}
+	maps.DeleteFunc(n.Sources, func(_ string, s source) bool { return s == source{} })
+	return n
+}
+
+// NoteImport records how the source broker describes a topic, durably: its replication factor, the
+// settings that it sets explicitly, and the defaults that it inherits. It changes no value, so the
+// import calls Alter afterwards. Before revision.SettingSources it returns an *ImportError.
+func (c *Catalog) NoteImport(ctx context.Context, t *Topic, factor int, explicit []string, defaults map[string]string) error {
+	if !t.recordsSources() {
+		return &ImportError{t.Name, "cannot record its source's defaults during an upgrade"}
+	}
+	return c.changeNotes(ctx, t, func(n *notes) {
+		n.Factor = factor
+		maps.DeleteFunc(n.Sources, func(_ string, s source) bool { return s.Imported })
+		for _, name := range explicit {
+			n.Sources[name] = source{Explicit: true}
+		}
+		for name, value := range defaults {
+			n.Sources[name] = source{Explicit: slices.Contains(explicit, name), Fallback: &value, Imported: true}
+		}
+	})
+}
