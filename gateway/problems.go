@@ -142,11 +142,11 @@ func (g *Gateway) findLogProblems(l *problemList) {
 	stats := g.store.Stats()
 	switch room := stats.Room; {
 	case room.Alarm || stats.DiskFull && g.node == nil:
-		l.add("disk", true, fmt.Sprintf("The disk is full (%s free), so publishers are blocked.", roughSize(room.Free)), makeRoom)
+		l.add("disk", true, fmt.Sprintf("The disk is full (%s free), so publishers are blocked.", roughSize(room.Free))+g.largestDiskUser(), makeRoom)
 	case room.Free < 2*room.Min:
-		l.add("disk", false, fmt.Sprintf("The disk has %s free. Publishers will be blocked below %s.", roughSize(room.Free), roughSize(room.Min)), makeRoom)
+		l.add("disk", false, fmt.Sprintf("The disk has %s free. Publishers will be blocked below %s.", roughSize(room.Free), roughSize(room.Min))+g.largestDiskUser(), makeRoom)
 	case room.Free > 0 && room.Free < stats.SegmentBytes/10: // a single node has no disk alarm by default
-		l.add("disk", false, fmt.Sprintf("The disk has only %s free. Publishers will be blocked when it is full.", roughSize(room.Free)), makeRoom)
+		l.add("disk", false, fmt.Sprintf("The disk has only %s free. Publishers will be blocked when it is full.", roughSize(room.Free))+g.largestDiskUser(), makeRoom)
 	}
 	if err := g.hungDisk(); err != nil {
 		l.add("log", true, fmt.Sprintf("Writes are stalled: %v.", err), "Check the disk. The broker resumes automatically when the disk responds.")
@@ -171,7 +171,7 @@ func (g *Gateway) findMemoryProblems(l *problemList) {
 	}
 	if m.StateLimit > 0 && m.State > m.StateLimit/8*7 {
 		l.add("memory", m.State >= m.StateLimit,
-			fmt.Sprintf("Queues, subscriptions and connections use %s of memory. New ones are rejected at %s.", roughSize(m.State), roughSize(m.StateLimit)),
+			fmt.Sprintf("Queues, subscriptions and connections use %s of memory. New ones are rejected at %s.", roughSize(m.State), roughSize(m.StateLimit))+g.largestMemoryUser(),
 			"Delete unused queues, topics and sessions, or raise limits.memory.")
 	}
 }
@@ -179,12 +179,12 @@ func (g *Gateway) findMemoryProblems(l *problemList) {
 func (g *Gateway) findListenerProblems(l *problemList) {
 	isNearlyFull := func(r *slots) bool { return r.used.Load() > r.max/10*9 }
 	if isNearlyFull(g.all) {
-		l.add("connections", false, fmt.Sprintf("%d of %d connections are in use.", g.all.used.Load(), g.all.max),
+		l.add("connections", false, fmt.Sprintf("%d of %d connections are in use.", g.all.used.Load(), g.all.max)+g.largestConnectionUser(),
 			"Look for a client that leaks connections, or raise limits.connections and the limit on open files.")
 	}
 	for _, ln := range g.listeners {
 		if isNearlyFull(&ln.own) && ln.own.max < g.all.max {
-			l.add("connections", false, fmt.Sprintf("%d of %d connections of the listener %s are in use.", ln.own.used.Load(), ln.own.max, ln.name),
+			l.add("connections", false, fmt.Sprintf("%d of %d connections of the listener %s are in use.", ln.own.used.Load(), ln.own.max, ln.name)+g.largestConnectionUser(),
 				"Look for a client that leaks connections, or raise "+ln.plan.protocol+".connections.")
 		}
 	}

@@ -31,6 +31,7 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 		l.node = "" // topics are the cluster's
 		g.surveyTopics(ctx, l)
 		g.findUndelivered(l)
+		g.findFullQuotas(l)
 		g.findOldRights(l)
 	}
 	found := l.abridged()

@@ -42,6 +42,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"collecting incidents", everyNode, g.collectIncidents},
 		{"summarizing audit events", everyNode, g.flushAudit},
 		{"looking for problems", everyNode, g.survey},
+		{"measuring vhosts", everyNode, g.measureVhosts()},
 		{"sampling queues", everyNode, g.stats.SampleQueues},
 		{"sampling groups", everyNode, g.stats.SampleGroups},
 		{"sampling rates", everyNode, g.stats.SampleNode},

@@ -78,6 +78,7 @@ var importRules = []importRule{
 	{"internal/audit", []string{"logstore"}},
 	{"internal/feed", []string{"logstore"}},
 	{"internal/keywatch", []string{"logstore"}},
+	{"internal/vhostquota", []string{"logstore"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
 	{"logstore", []string{"internal/datadir", "internal/direct", "internal/bucketretry", "internal/tick", stateMachine, "logstore/internal/bitmap", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
@@ -102,7 +103,7 @@ var importRules = []importRule{
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"internal/audit", "internal/direct", "internal/errtype", "internal/feed", "internal/loglimit", "internal/racetest", "internal/turnstile", "internal/upgrade", "internal/keywatch"}
+var forViews = []string{"internal/audit", "internal/direct", "internal/errtype", "internal/feed", "internal/loglimit", "internal/racetest", "internal/turnstile", "internal/upgrade", "internal/keywatch", "internal/vhostquota"}
 
 // testImports lists the additional imports allowed in a directory's tests.
 var testImports = map[string][]string{

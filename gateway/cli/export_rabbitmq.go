@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 )
 
 // RabbitMQ stops an import at the first entry that it refuses. These tables say what 4.2 takes.
@@ -259,9 +260,15 @@ func (t *trimming) trimPolicy(what string, policy definition, known []string) bo
 	return len(keys) > 0 || t.leave(what, "none of its keys remains")
 }
 
-// trimLimits takes away a limit that the vhost's queues exceed, and reports whether a limit
-// remains.
+// trimLimits takes away the quotas and a limit that the vhost's queues exceed, and reports whether
+// a limit remains.
 func (t *trimming) trimLimits(vhost string, limits definition) bool {
+	for _, name := range vhostquota.LimitNames() {
+		if _, isSet := limits[name]; isSet {
+			delete(limits, name)
+			t.leave(fmt.Sprintf("%s of vhost %q", name, vhost), "RabbitMQ does not have it")
+		}
+	}
 	if n := t.queues[vhost]; isWithin(0, n-1)(limits["max-queues"]) {
 		delete(limits, "max-queues")
 		t.leave(fmt.Sprintf("max-queues of vhost %q", vhost), fmt.Sprintf("RabbitMQ would refuse some of its %d queues", n))

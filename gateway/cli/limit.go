@@ -4,6 +4,10 @@ import (
 	"flag"
 	"net/http"
 	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 )
 
 func limitCommand() Command {
@@ -12,8 +16,10 @@ func limitCommand() Command {
 			{name: "limit list", summary: "list limits", about: "Lists the limits of a vhost, or of the user given with -of-user.", define: listLimits},
 			{
 				name: "limit set", arguments: "LIMIT NUMBER", summary: "set a limit", define: setLimit,
-				about: "Vhost limits are max-connections and max-queues. User limits are max-connections and max-channels.\n" +
-					"Limits are cluster-wide, and do not affect existing connections, channels or queues.",
+				about: "Vhost limits are max-connections, max-queues, max-storage-bytes (a size such as 10GiB), max-topics,\n" +
+					"max-partitions, max-groups, max-producers and max-mqtt-sessions.\n" +
+					"User limits are max-connections and max-channels.\n" +
+					"Limits are cluster-wide, and never close or delete anything that exists.",
 			},
 			{name: "limit clear", arguments: "LIMIT", summary: "remove a limit", about: "Removes a limit from a vhost or user.", define: clearLimit},
 		}
@@ -39,12 +45,16 @@ func listLimits(fs *flag.FlagSet) apiAction {
 		Value map[string]int64 `json:"value"`
 	}
 	path := limitPath(fs)
-	return listing(fs, func(*apiRequest) string { return path() }, []any{"OF", "CONNECTIONS", "QUEUES", "CHANNELS"}, func(l limits) []any {
+	names, heading := append([]string{"max-connections", "max-queues", "max-channels"}, vhostquota.LimitNames()...), []any{"OF"}
+	for _, name := range names {
+		heading = append(heading, strings.ToUpper(strings.TrimPrefix(name, "max-")))
+	}
+	return listing(fs, func(*apiRequest) string { return path() }, heading, func(l limits) []any {
 		row := []any{word(l.Vhost + l.User)}
-		for _, name := range []string{"max-connections", "max-queues", "max-channels"} {
+		for _, name := range names {
 			cell := "-"
 			if most, isSet := l.Value[name]; isSet && most >= 0 {
-				cell = strconv.FormatInt(most, 10)
+				cell = inUnitOf(name, most)
 			}
 			row = append(row, cell)
 		}
@@ -52,10 +62,26 @@ func listLimits(fs *flag.FlagSet) apiAction {
 	})
 }
 
+// inUnitOf formats a number that belongs to a limit.
+func inUnitOf(limit string, n int64) string {
+	if limit == vhostquota.Bytes.LimitName() {
+		return inBytes(n)
+	}
+	return strconv.FormatInt(n, 10)
+}
+
 func setLimit(fs *flag.FlagSet) apiAction {
 	path := limitPath(fs)
 	return func(r *apiRequest) error {
-		return r.change(http.MethodPut, path(r.arguments[0]), map[string]string{"value": r.arguments[1]}, "set the limit "+word(r.arguments[0]))
+		value := r.arguments[1]
+		if r.arguments[0] == vhostquota.Bytes.LimitName() && !strings.HasPrefix(value, "-") {
+			bytes, err := config.ParseSize(value)
+			if err != nil {
+				return err
+			}
+			value = strconv.FormatInt(bytes, 10)
+		}
+		return r.change(http.MethodPut, path(r.arguments[0]), map[string]string{"value": value}, "set the limit "+word(r.arguments[0]))
 	}
 }
 

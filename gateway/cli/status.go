@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 )
 
 // statusTimeout ends the wait for a frozen node. A node that has lost its peers responds sooner.
@@ -20,7 +21,7 @@ const statusTimeout = time.Minute
 func statusCommand() Command {
 	return apiCall{
 		name: "status", summary: "show the broker's health, nodes and totals",
-		about: "Shows the version, totals, nodes and current problems, even if the cluster has no majority.\n" +
+		about: "Shows the version, totals, nodes, quotas and current problems, even if the cluster has no majority.\n" +
 			"Exits with status 1 if the node is unreachable or a problem has the severity error.\n\n" +
 			needsLogin + "\nWithout the monitoring tag, the health is unknown and the totals cover only the user's vhosts.",
 		define: func(fs *flag.FlagSet) apiAction {
@@ -53,6 +54,7 @@ type brokerHealth struct {
 	Backlog   int64            `json:"backlog"`
 	Nodes     []nodeSummary    `json:"nodes,omitzero"`
 	Tolerates *stats.Tolerance `json:"tolerates,omitzero"`
+	Quotas    []vhostquota.Use `json:"quotas,omitzero"`
 	Problems  []stats.Problem  `json:"problems,omitzero"` // errors first
 }
 
@@ -129,6 +131,12 @@ func (s *brokerStatus) print(w io.Writer) error {
 		} else {
 			rows = append(rows, []any{word(n.Name), "unreachable", "-", "-", "-", "-"})
 		}
+	}
+	if len(s.Quotas) > 0 {
+		rows = append(rows, []any{""}, []any{"VHOST", "QUOTA", "USED", "LIMIT", "STATE"})
+	}
+	for _, q := range s.Quotas {
+		rows = append(rows, []any{word(q.Vhost), word(q.Name), inUnitOf(q.Name, q.Used), inUnitOf(q.Name, q.Limit), word(q.State)})
 	}
 	for _, p := range s.Problems {
 		label, advice := p.Kind, p.NextStep

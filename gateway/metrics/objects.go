@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -19,12 +20,14 @@ type Objects struct {
 	Exchanges     []exchange.Count
 	Groups        []Group
 	Links         []Link
+	Vhosts        []Vhost
 }
 
 // Queue is a queue or topic.
 type Queue struct {
 	Topic   *topic.Topic
 	Depth   *queue.Depth // nil unless this node leads
+	Bytes   int64        // on the disk; set together with Depth
 	IsDelay bool         // it has messages that wait for their TTL, and not for a consumer
 }
 
@@ -87,6 +90,8 @@ var objectRows = []objectRow{
 	perDepth(Gauge, "rabbitmq_queue_messages", "Messages that are not settled.", func(d *queue.Depth) int64 { return d.Messages() }),
 	perDepth(Gauge, "rabbitmq_queue_messages_ready", "Ready messages.", func(d *queue.Depth) int64 { return d.Ready }),
 	perDepth(Gauge, "rabbitmq_queue_messages_unacked", "Unacknowledged messages.", func(d *queue.Depth) int64 { return d.Unacknowledged }),
+	perQueue(Gauge, "rabbitmq_queue_messages_bytes", "Bytes of a queue or topic on each node's disk, with properties and retained records.",
+		func(q Queue) (int64, bool) { return q.Bytes, q.Depth != nil }),
 	perDepth(Gauge, "rabbitmq_queue_consumers", "Consumers.", func(d *queue.Depth) int64 { return d.Consumers }),
 	perDepth(Counter, "rabbitmq_queue_messages_published_total", "Records appended by all protocols, since the queue was created.",
 		func(d *queue.Depth) int64 { return d.Appended }),
@@ -108,6 +113,11 @@ var objectRows = []objectRow{
 	endsOfQueues,
 	returnsOfQueues,
 	stateOfLinks, backlogOfLinks, movedByLinks, keptByLinks,
+	perVhost("polylog_vhost_storage_bytes", "Bytes of a vhost's queues and topics on each node's disk.", func(v Vhost) int64 { return v.Bytes }),
+	perVhost("polylog_vhost_groups", "Kafka groups, with or without members.", func(v Vhost) int64 { return v.Groups }),
+	perVhost("polylog_vhost_empty_groups", "Kafka groups without members.", func(v Vhost) int64 { return v.EmptyGroups }),
+	perQuota("polylog_vhost_quota_used", "Usage of a quota that is set.", func(u vhostquota.Use) int64 { return u.Used }),
+	perQuota("polylog_vhost_quota_limit", "Limit of a quota that is set.", func(u vhostquota.Use) int64 { return u.Limit }),
 	perExchange("rabbitmq_exchange_messages_published_total", "Messages published.", func(c exchange.Count) int64 { return c.In }),
 	perExchange("polylog_exchange_routed_total", "Their copies in queues.", func(c exchange.Count) int64 { return c.Out }),
 	{

@@ -23,7 +23,7 @@ type Node struct {
 }
 
 // Depths are the sums of all queues and topics of the cluster.
-type Depths struct{ Queues, Ready, Unacknowledged, Backlog int64 }
+type Depths struct{ Queues, Ready, Unacknowledged, Backlog, Bytes int64 }
 
 func ofDepths(name, help string, read func(*Depths) int64) row {
 	return row{Description{name, help + " Only the leader reports it.", Gauge, nil}, func(s *Snapshot, out func(float64, ...string)) {
@@ -153,6 +153,7 @@ var nodeRows = []row{
 
 	ofDepths("rabbitmq_queues", "Queues and topics.", func(d *Depths) int64 { return d.Queues }),
 	ofDepths("rabbitmq_queue_messages_ready", "Ready messages, with the records of streams and topics.", func(d *Depths) int64 { return d.Ready }),
+	ofDepths("rabbitmq_queue_messages_bytes", "Bytes of all queues and topics on each node's disk.", func(d *Depths) int64 { return d.Bytes }),
 	ofDepths("rabbitmq_queue_messages_unacked", "Unacknowledged messages.", func(d *Depths) int64 { return d.Unacknowledged }),
 	counter("rabbitmq_queues_declared_total", "Declarations of queues that were not passive.", func(s *Snapshot) int64 { return s.Node.Topics.Declared }),
 	counter("rabbitmq_queues_created_total", "Queues and topics created.", func(s *Snapshot) int64 { return s.Node.Topics.Created }),

@@ -199,7 +199,8 @@ func (c *connection) spec(w topicWish) (topic.Spec, error) {
 
 // mayCreate returns the error that create would, as far as it can be told before.
 func (c *connection) mayCreate(w topicWish) error {
-	if _, err := c.spec(w); err != nil {
+	spec, err := c.spec(w)
+	if err != nil {
 		return err
 	}
 	if w.partitions > topic.PartitionsMax {
@@ -207,7 +208,7 @@ func (c *connection) mayCreate(w topicWish) error {
 	}
 	t, err := c.server.opts.Topics.FindKafka(c.namespace, w.name)
 	if _, unknown := errors.AsType[*topic.UnknownError](err); unknown {
-		return nil
+		return c.server.opts.Topics.CheckQuotas(spec.Preview(), w.partitions)
 	}
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -40,7 +41,12 @@ func (c *call) initProducerID() {
 func (c *call) initSession(req *kmsg.InitProducerIDRequest) (s transaction.Session, errorCode int16) {
 	var err error
 	if req.TransactionalID == nil {
-		s.ProducerID, err = c.server.opts.Producers.NewID(c.conn.ctx)
+		if c.version < 3 || req.ProducerID < 0 { // a running producer may replace its id after an error
+			err = c.server.opts.Topics.Quotas().Of(c.conn.namespace).Admit(vhostquota.Producers, 1)
+		}
+		if err == nil {
+			s.ProducerID, err = c.server.opts.Producers.NewID(c.conn.ctx)
+		}
 		return s, c.code(err)
 	}
 	if err := c.conn.allowTransaction(access.Put, *req.TransactionalID); err != nil {

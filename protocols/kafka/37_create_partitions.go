@@ -61,7 +61,7 @@ func (c *call) grow(rt *kmsg.CreatePartitionsRequestTopic, brokers []int32, vali
 		}
 	}
 	if validateOnly {
-		return nil
+		return topics.CheckQuotas(t, partitions)
 	}
 	c.meter.Charge(quota.Partitions, float64(added))
 	return topics.Grow(c.conn.ctx, t, partitions)

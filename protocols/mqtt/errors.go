@@ -3,6 +3,7 @@ package mqtt
 import (
 	"errors"
 
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
@@ -58,6 +59,9 @@ var codes = map[error]wire.Code{
 func explain(err error) (wire.Code, string) {
 	if e, ok := errors.AsType[*wire.Error](err); ok {
 		return e.Code, e.Text
+	}
+	if e, ok := errors.AsType[*vhostquota.Error](err); ok {
+		return wire.QuotaExceeded, e.Error()
 	}
 	for refusal, code := range codes {
 		if errors.Is(err, refusal) {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/internal/turnstile"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
@@ -57,6 +58,7 @@ func Open(ctx context.Context, o Options) (*Router, error) {
 	r.topics.Attach(r)
 	r.policies = policy.Open(policy.Options{Store: r.store, NewID: o.NewID, Logger: o.Logger})
 	r.policies.Attach(r)
+	r.policies.Enforce(r.topics.Quotas())
 	r.mirror.restart(r.store)
 	r.Refresh()
 	if r.store.IsFollowing() {
@@ -104,3 +106,6 @@ func (r *Router) restamp(key string) logstore.Op {
 	stamp := r.newID()
 	return logstore.Put(key, stamp[:])
 }
+
+// Quota returns the value of publish.Gathering.Quota for the publishers of a vhost.
+func (r *Router) Quota(vhost string) vhostquota.Vhost { return r.topics.Quotas().Of(vhost) }

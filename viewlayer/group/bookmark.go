@@ -90,7 +90,7 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		ops, keys = append(ops, logstore.Put(key, value)), append(keys, key)
 	}
 	if added > 0 {
-		if err := c.opts.Store.Memory().AdmitState(added); err != nil {
+		if err := c.admitOffsets(n, added); err != nil {
 			return nil, err
 		}
 	}
@@ -185,6 +185,9 @@ func (c *Coordinator) conditionFor(n groupName, check func(*group) error) (logst
 	if g.raw != nil {
 		err := g.claim()
 		return g.condition(), err
+	}
+	if err := g.checkQuota(); err != nil {
+		return logstore.Condition{}, err
 	}
 	g.since = c.opts.Now()
 	h := head{writes: 1, since: g.since.UnixMilli(), owner: g.mark()}

@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/polylog-broker/polylog/internal/loglimit"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
@@ -105,6 +106,8 @@ func (o *Options) setDefaults() {
 // A group is in memory while it has members or waits for some. All others are only keys of the
 // store.
 type Coordinator struct {
+	quotas *vhostquota.Quotas // nil without Options.Topics
+
 	opts     Options
 	rules    rules
 	settings map[string]settingRule
@@ -149,6 +152,7 @@ type group struct {
 
 	gone     bool        // not in Coordinator.groups any more: look it up again
 	unwanted atomic.Bool // to be given up by who has it; not guarded
+	admitted atomic.Bool // it was new, and has passed the quota; not guarded
 	detached bool        // a copy for a sweep, never in Coordinator.groups
 	headKey  string
 	stored   head   // as it is in the store
@@ -172,6 +176,7 @@ func Open(opts Options) (*Coordinator, error) {
 	c.journal = opts.Topics.NewJournal()
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.settings = c.settingRules()
+	c.attachQuotas()
 	c.drawOwner()
 	if err := c.readAll(); err != nil {
 		c.cancel()

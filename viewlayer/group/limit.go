@@ -30,9 +30,12 @@ const (
 	usualMemberBytes = 4 << 10
 )
 
-// admitSize returns budget.ErrFull if there is no memory for a member. An ordinary member of a
-// group that exists is always admitted, so that a consumer can be restarted.
+// admitSize returns budget.ErrFull if there is no memory or quota for a member. An ordinary member
+// of a group that exists is always admitted, so that a consumer can be restarted.
 func (c *Coordinator) admitSize(g *group, size int, known *member) error {
+	if err := g.checkQuota(); err != nil {
+		return err
+	}
 	if known != nil {
 		size -= known.size()
 	}

@@ -18,7 +18,7 @@
 //	policy/<vhost>p<name>               a policy, see policy.go
 //	policy/<vhost>o<name>               an operator policy
 //	policy/<vhost>l<name>               a limit of the vhost, in decimal
-//	policy/<vhost>q                     a stamp, replaced by each new queue while max-queues is set
+//	policy/<vhost>q                     a stamp, replaced by each new queue or topic under a limit
 //	policy/<vhost>r<component><name>    a parameter as JSON; a global one has no vhost or component
 //	policy-due/<vhost><p or o><name>    present until the change of that policy has been applied
 //	user-limit/<user><name>             a limit of a user, in decimal

@@ -38,6 +38,7 @@ const (
 	lowerAboveZero            // 0 is no limit
 	unserved                  // the key is stored and has no effect
 	ofLinks                   // the key changes no queue or exchange; the gateway makes links of it
+	ofCaps                    // the key caps retention; see caps.go
 )
 
 // key is a key of a policy's definition. Its argument has "x-" before its name.
@@ -88,6 +89,9 @@ var keys = []key{
 	{"schema-version", argumentWins, 0, false},
 	{"schema-formats", argumentWins, 0, false},
 
+	{MaxRetentionMillis, ofCaps, 0, true},
+	{MaxRetentionBytes, ofCaps, 0, true},
+
 	// Every node has every queue, and all messages are in the log.
 	{"ha-mode", unserved, Quorum | Stream, true},
 	{"ha-params", unserved, Quorum | Stream, true},
@@ -111,7 +115,9 @@ var keys = []key{
 	{"federation-upstream-pattern", ofLinks, 0, false},
 }
 
-func (k key) changesObjects() bool { return k.precedence != unserved && k.precedence != ofLinks }
+func (k key) changesObjects() bool {
+	return k.precedence != unserved && k.precedence != ofLinks && k.precedence != ofCaps
+}
 
 func findKey(name string) (key, bool) {
 	i := slices.IndexFunc(keys, func(k key) bool { return k.name == name })
@@ -125,7 +131,7 @@ func findKey(name string) (key, bool) {
 func keyNames(operator bool) string {
 	var names []string
 	for _, k := range keys {
-		if k.changesObjects() && (k.operator || !operator) {
+		if k.changesObjects() && (k.operator || !operator) || operator && k.precedence == ofCaps {
 			names = append(names, k.name)
 		}
 	}

@@ -7,10 +7,12 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// The names of limits. A vhost has the first two, and a user the last two.
+// The names of limits. A vhost has the first two and its quotas, and a user the last two.
 const (
 	MaxQueues      = "max-queues"
 	MaxConnections = "max-connections"
@@ -40,20 +42,45 @@ func (h Holder) prefix() string {
 
 // CheckLimit returns an *InvalidError unless the holder can have a limit of this name.
 func (h Holder) CheckLimit(name string) error {
-	names := []string{MaxConnections, MaxQueues}
+	names := append(vhostquota.LimitNames(), MaxConnections, MaxQueues)
 	if h.IsUser {
-		names[1] = MaxChannels
+		names = []string{MaxConnections, MaxChannels}
 	}
 	if !slices.Contains(names, name) {
-		return invalid("a %s has no limit %.100q; its limits are %s", h.Title(), name, strings.Join(names, " and "))
+		last := len(names) - 1
+		return invalid("a %s has no limit %.100q; its limits are %s and %s", h.Title(), name, strings.Join(names[:last], ", "), names[last])
 	}
 	return checkName(h.Title(), h.Name)
 }
 
 // Limit returns one limit of a holder. As in RabbitMQ, a negative limit counts as none.
 func (t *Table) Limit(h Holder, name string) (most int64, isSet bool) {
-	raw, isSet := t.store.Get(h.prefix() + name)
-	if !isSet || len(h.Name) > nameMax {
+	if len(h.Name) > nameMax {
+		return 0, false
+	}
+	return t.limitAt(h.prefix() + name)
+}
+
+// Enforce gives the quotas their limits. It is called before they are used.
+func (t *Table) Enforce(q *vhostquota.Quotas) {
+	q.Limits.Stamp = t.NextQueue
+	q.Limits.Reader = func(vhost, name string) func() (int64, bool) {
+		key := Holder{Name: vhost}.prefix() + name
+		return func() (int64, bool) { return t.limitAt(key) }
+	}
+}
+
+// checkQuotasAreServed refuses a limit or policy key that an older node would ignore.
+func (t *Table) checkQuotasAreServed(name string) error {
+	if obstacle := upgrade.Obstacle(t.store, revision.VhostQuotas); obstacle != "" {
+		return invalid("%s can be set once %s", name, obstacle)
+	}
+	return nil
+}
+
+func (t *Table) limitAt(key string) (most int64, isSet bool) {
+	raw, isSet := t.store.Get(key)
+	if !isSet {
 		return 0, false
 	}
 	most, err := strconv.ParseInt(string(raw), 10, 64)
@@ -76,6 +103,11 @@ func (t *Table) Limits(h Holder) map[string]int64 {
 func (t *Table) SetLimit(ctx context.Context, h Holder, name string, most int64) error {
 	if err := h.CheckLimit(name); err != nil {
 		return err
+	}
+	if slices.Contains(vhostquota.LimitNames(), name) {
+		if err := t.checkQuotasAreServed(name); err != nil {
+			return err
+		}
 	}
 	return t.put(ctx, h.prefix()+name, strconv.AppendInt(nil, most, 10))
 }

@@ -131,11 +131,12 @@ type compiled struct {
 	Policy
 	raw     []byte // its value in the store
 	kinds   Kind
+	caps    bool // it caps retention
 	pattern func(name string) (bool, error)
 }
 
 func compile(p Policy) (c *compiled, err error) {
-	c = &compiled{Policy: p, kinds: scopes[p.ApplyTo]}
+	c = &compiled{Policy: p, kinds: scopes[p.ApplyTo], caps: p.isCap()}
 	for it := p.Definition.Fields(); it.Next(); {
 		k, _ := findKey(string(it.Field().Name))
 		c.kinds &^= k.lackedBy
@@ -145,9 +146,9 @@ func compile(p Policy) (c *compiled, err error) {
 	return c, err
 }
 
-// matches is false for a name on which a backtracking pattern has timed out.
+// matches is false for a cap, and for a name on which a backtracking pattern has timed out.
 func (c *compiled) matches(kind Kind, name string) bool {
-	if c.kinds&kind == 0 {
+	if c.kinds&kind == 0 || c.caps {
 		return false
 	}
 	matches, err := c.pattern(name)

@@ -22,7 +22,7 @@ func (p Policy) Skips(all iter.Seq2[string, Kind]) (s Skips) {
 	}
 	var lacking Kind
 	for name, kind := range all {
-		isTopic, lacks := kind == 0 && c.kinds&queues != 0, kind&scopes[p.ApplyTo]&^c.kinds != 0
+		isTopic, lacks := kind == 0 && c.kinds&queues != 0 && !c.capsTopics(), kind&scopes[p.ApplyTo]&^c.kinds != 0
 		if !isTopic && !lacks {
 			continue
 		}

@@ -113,6 +113,9 @@ func (t *Table) Check(p Policy) error {
 	if err := p.check(); err != nil {
 		return err
 	}
+	if p.isCap() {
+		return t.checkCap(&p)
+	}
 	for _, target := range t.targets {
 		if err := target.CheckPolicy(p.Definition); err != nil {
 			return &InvalidError{err.Error()}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/direct"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -92,7 +93,7 @@ func (a *Appender) AppendFrom(ctx context.Context, from *direct.Producer, batche
 		p.sealMarks()
 		p.caughtUp, p.Err = &caughtUp, cmp.Or(p.Topic.CheckWritable(), p.checkWayBack(), p.checkTransactional())
 	}
-	batches = stillOpen(batches)
+	batches = withinQuota(stillOpen(batches))
 	a.pack(ctx, from, batches)
 	for len(batches) > 0 {
 		some := batches[:together(batches)]
@@ -107,6 +108,23 @@ func (a *Appender) AppendFrom(ctx context.Context, from *direct.Producer, batche
 		batches = batches[len(some):]
 	}
 	return seq
+}
+
+// withinQuota returns a connection's batches, or refuses them all at its vhost's storage quota. One
+// decision for all of them keeps a later batch from overtaking a refused one.
+func withinQuota(batches []*Produced) []*Produced {
+	if len(batches) == 0 || batches[0].Topic.Catalog() == nil {
+		return batches
+	}
+	t, bytes := batches[0].Topic, 0
+	for _, p := range batches {
+		bytes += p.Batch.Len()
+	}
+	if err := t.Catalog().Quotas().Of(t.Namespace).Admit(vhostquota.Bytes, bytes); err != nil {
+		finish(batches, nil, err)
+		return nil
+	}
+	return batches
 }
 
 func (p *Produced) isSplit() bool { return p.delayed || p.misplaced }

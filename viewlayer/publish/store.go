@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -49,6 +50,11 @@ func (c Choice) Always(error) Choice { return c }
 // does not clear g. Topics deleted meanwhile are skipped, unless Plan.Reroutes is set. Any error
 // other than logstore's UnknownOutcomeError or FailedError means that no message was stored.
 func (g *Gathering) Store(ctx context.Context, s *logstore.Store, p Plan) error {
+	if g.messages > 0 {
+		if err := g.Quota.Admit(vhostquota.Bytes, g.bytes); err != nil {
+			return err
+		}
+	}
 	// Wait for the fsync after releasing the admission locks, so that publishers can share it.
 	waitsAfter := g.limits.areSet() && p.Txn.Wait == logstore.Durable
 	if g.limits.areSet() {

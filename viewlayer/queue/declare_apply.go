@@ -88,12 +88,7 @@ func (v *View) ApplyPolicies(ctx context.Context, c *policy.Change) error {
 func SkipsOf(p policy.Policy, topics []*topic.Topic) policy.Skips {
 	return p.Skips(func(yield func(string, policy.Kind) bool) {
 		for _, t := range topics {
-			var kind policy.Kind
-			if t.IsDeclared() {
-				args, _ := argumentsOf(t) // every use of the queue reports the error
-				kind = kindOf(args)
-			}
-			if !yield(t.Name, kind) {
+			if !yield(t.Name, kindOfTopic(t)) {
 				return
 			}
 		}

@@ -53,6 +53,9 @@ func (v *View) Settings(t *topic.Topic) (all []Setting, err error) {
 		implied[topic.ConfigTimestampType] = logAppendTime
 	}
 	addTopicSettings(ranked, t, implied)
+	for _, key := range []string{policy.MaxRetentionMillis, policy.MaxRetentionBytes} {
+		ranked[key] = v.capsOf(t, key)
+	}
 	for key, value := range defaultsOf(&r) {
 		if len(ranked[key]) == 0 {
 			ranked[key] = []policy.Choice{{Value: valueOf(value), Origin: policy.FromDefault}}

@@ -187,6 +187,8 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v.ackPolicy, v.keeping.Keeping = o.AckPolicy, o.Undelivered
 	v.AttachReaders(v.shares.readers)
 	v.topics.Attach(v)
+	v.topics.AttachRetentionCap(v.retentionCap)
+	v.topics.Quotas().EachShard = v.eachStoredShard
 	v.router.AttachGate(v)
 	v.router.Policies().Attach(v)
 	v.topics.OnChange(v.topicChanged)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/internal/errtype"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -64,6 +65,9 @@ func (v *View) append(p *access.Principal, from *direct.Producer, namespace stri
 	for checkBindings := v.store.IsFollowing(); ; {
 		a.v, a.principal, a.namespace, a.now, a.records.Producer = v, p, namespace, v.now(), from
 		a.txn.If, a.txn.Do, a.txn.Wait = append(a.txn.If, txn.If...), append(a.txn.Do, txn.Do...), txn.Wait
+		if !isWill {
+			a.records.Quota = v.topics.Quotas().Of(namespace)
+		}
 		err := a.commit(packets, checkBindings)
 		a.reset()
 		conflict, isConflict := errors.AsType[*logstore.ConflictError](err)
@@ -271,6 +275,7 @@ func (a *appender) reset() {
 	clear(a.txn.Do)
 	a.records.Reset()
 	a.placer.reset()
+	a.records.Quota = vhostquota.Vhost{}
 	a.routed = message.MQTT{}
 	a.numbers, a.forQueue, a.copies = a.numbers[:0], false, 0
 	a.records.Log, a.records.Gate, a.records.Producer, a.principal = nil, nil, nil, nil

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -20,7 +21,7 @@ type Incoming struct {
 	Release  bool // it is a PUBREL, and has no message
 	// Err is set by Publish if this packet alone was refused: ErrTopic, ErrReserved, ErrTooLarge,
 	// ErrPayloadFormat, ErrQueueFull, ErrRetained, ErrReceiveMaximum, ErrUnknownID, ErrClosed, an
-	// *access.RefusedError or a *publish.SchemaError.
+	// *access.RefusedError, a *publish.SchemaError or the error of a quota.
 	Err error
 	// Missed is set by Publish if the message is stored, but a full queue refused its copy. The copy
 	// is kept as undelivered, unless the client is told or has sent it with QoS 0.
@@ -63,7 +64,7 @@ func (s *Session) Publish(packets []Incoming) error {
 		return nil
 	case errors.Is(err, logstore.ErrConflict):
 		return ErrTakenOver
-	case !errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrQueueFull) && !errors.Is(err, ErrRetained) &&
+	case !errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrQueueFull) && !errors.Is(err, ErrRetained) && !errtype.Is[*vhostquota.Error](err) &&
 		!errors.Is(err, budget.ErrFull) && !isRefusal(err) && !errtype.Is[*publish.SchemaError](err):
 		return err
 	case len(packets) == 1:

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 )
 
 // The limits on sessions and retained messages are checked before a transaction, and are not among
@@ -18,6 +20,9 @@ func (v *View) retainedCount() int { return v.store.Count(retainedPrefix) }
 // checkSessions returns ErrSessions if s would add a persistent session beyond the limit. The limit
 // on connections bounds the other sessions.
 func (s *Session) checkSessions() error {
+	if err := s.checkQuota(); err != nil {
+		return err
+	}
 	_, exists := s.v.store.Get(s.id.key(""))
 	if s.persistent && !exists && s.v.sessionCount() >= s.v.opts.Limits.Sessions {
 		return ErrSessions
@@ -26,6 +31,41 @@ func (s *Session) checkSessions() error {
 		return s.v.store.Memory().AdmitState(2 * (keyBytes + len(s.id)))
 	}
 	return nil
+}
+
+// checkQuota applies the vhost's quota to a new persistent session. It catches up before it
+// refuses, because the client may have just created its session on another node.
+func (s *Session) checkQuota() error {
+	admit := func() error {
+		if raw, _ := s.v.store.Get(s.id.key("")); isPersistent(raw) {
+			return nil
+		}
+		return s.v.topics.Quotas().Of(s.id.namespace()).Admit(vhostquota.Sessions, 1)
+	}
+	if !s.persistent || admit() == nil {
+		return nil
+	}
+	if err := s.v.store.CatchUp(s.v.ctx); err != nil {
+		return err
+	}
+	return admit()
+}
+
+func isPersistent(rawHeader []byte) bool {
+	var h header
+	return decode(rawHeader, &h) == nil && h.expiry > 0
+}
+
+// countPersistent counts the persistent sessions of a namespace.
+func (v *View) countPersistent(namespace string) (n int64) {
+	prefix := sessionPrefix + scoped(namespace, "")
+	v.store.Scan(prefix, func(key string, value []byte) bool {
+		if _, part, _ := strings.Cut(key[len(prefix):], "\x00"); part == "" && isPersistent(value) {
+			n++
+		}
+		return true
+	})
+	return n
 }
 
 // checkRetained returns ErrRetained if the transaction would add retained topics beyond the limit.

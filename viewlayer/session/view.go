@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/loglimit"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -138,6 +139,7 @@ func Open(o Options) *View {
 		indexes: offlineIndexes{work: make(chan struct{}, 1), busy: map[*topic.Topic]struct{}{}},
 	}
 	v.writer, v.opened = writerOf(v.process), o.Now()
+	v.topics.Quotas().Count[vhostquota.Sessions] = v.countPersistent
 	v.untilRead.init()
 	v.ctx, v.stop = context.WithCancel(context.Background())
 	v.feeds.init()

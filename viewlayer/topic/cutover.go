@@ -77,10 +77,11 @@ func (c *Catalog) checkDeletion(t *Topic) error {
 // retention, by age or by size.
 func (c *Catalog) HalfRetained(ctx context.Context, t *Topic, partition int, d Defaults) (int64, error) {
 	var half logstore.Retention
-	if ms := t.number(ConfigRetentionMillis, d.retentionMillis()); ms >= 0 {
+	ms, n := c.retentionOf(t, d)
+	if ms >= 0 {
 		half.Before = max(c.now().UnixMilli()-ms/2, 0)
 	}
-	if n := t.number(ConfigRetentionBytes, d.RetentionBytes); n >= 0 {
+	if n >= 0 {
 		half.MaxBytes = max(n/2, 1)
 	}
 	return c.store.FirstKept(ctx, t.Shards[partition], half)

@@ -80,13 +80,16 @@ func (c *Catalog) growth(t *Topic, partitions int) (txn logstore.Txn, err error)
 	if err := c.CheckGrowth(t, partitions); err != nil {
 		return txn, err
 	}
+	txn.If = append(txn.If, t.Unchanged())
+	grown := *t
+	grown.Priorities = nil
+	if err := c.admit(&txn, t, &grown, partitions); err != nil {
+		return txn, err
+	}
 	if err := c.store.Memory().AdmitState((partitions - len(t.Shards)) * partitionBytes); err != nil {
 		return txn, err
 	}
-	txn.If = append(txn.If, t.Unchanged())
 	err = c.addPartitions(&txn, t, partitions)
-	grown := *t
-	grown.Priorities = nil
 	txn.Do = append(txn.Do, logstore.Put(t.key, grown.encode(partitions)))
 	return txn, err
 }

@@ -59,6 +59,9 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	}
 	adopted.policyChanged = t.policyChanged || adopted.AckPolicy != t.AckPolicy
 	txn := logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, s.With.If...), Do: slices.Clone(s.With.Do)}
+	if err := c.admit(&txn, t, adopted, s.Partitions); err != nil {
+		return nil, err
+	}
 	growing := *adopted
 	growing.Shards = t.Shards
 	if err := c.addPartitions(&txn, &growing, s.Partitions); err != nil {

@@ -159,11 +159,12 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 // limits notes the partition's arrivals, and returns its retention by age and by size. A batch's
 // age counts from its timestamp or from its arrival, whichever is earlier.
 func (s *sweep) limits() (keep logstore.Retention) {
-	if wait := s.topic.number(ConfigRetentionMillis, s.defaults.retentionMillis()); wait >= 0 {
+	wait, n := s.catalog.retentionOf(s.topic, s.defaults)
+	if wait >= 0 {
 		s.retention.note(s.next, s.now, wait)
 		keep.Before, keep.Below = max(s.now-wait, 0), s.retention.due(s.now, wait)
 	}
-	if n := s.topic.number(ConfigRetentionBytes, s.defaults.RetentionBytes); n >= 0 {
+	if n >= 0 {
 		keep.MaxBytes = max(n, 1)
 	}
 	return keep

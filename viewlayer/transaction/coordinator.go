@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -49,6 +50,7 @@ type Coordinator struct {
 func New(opts Options) *Coordinator {
 	opts.TimeoutMax, opts.IDExpiry = cmp.Or(opts.TimeoutMax, 15*time.Minute), cmp.Or(opts.IDExpiry, 7*24*time.Hour)
 	c := &Coordinator{opts: opts, store: opts.Store, log: logging.To(opts.Logger, nil)}
+	opts.Topics.Quotas().Count[vhostquota.Producers] = c.countProducers
 	c.writes.Store(xxhash.Sum64String(opts.NewID()))
 	return c
 }

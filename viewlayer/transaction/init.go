@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
@@ -47,6 +48,10 @@ func (c *Coordinator) Init(ctx context.Context, p Producer, timeout time.Duratio
 func (c *Coordinator) initState(ctx context.Context, e *entry, had Session) (next state, err error) {
 	switch {
 	case e.raw == nil:
+		namespace, _ := splitName(e.name)
+		if err := c.opts.Topics.Quotas().Of(namespace).Admit(vhostquota.Producers, 1); err != nil {
+			return next, err
+		}
 		if err := c.store.Memory().AdmitState(keyBytes + len(e.name)); err != nil {
 			return next, err
 		}

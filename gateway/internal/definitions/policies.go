@@ -29,6 +29,7 @@ func DescribePolicy(p policy.Policy) object {
 var numericKeys = []string{
 	"message-ttl", "expires", "max-length", "max-length-bytes", "max-priority", "delivery-limit", "consumer-timeout",
 	"queue-version", "stream-max-segment-size-bytes", "delayed-retry-min", "delayed-retry-max", "partitions",
+	policy.MaxRetentionMillis, policy.MaxRetentionBytes,
 }
 
 // readNumbers turns the texts of numericKeys into numbers.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/protocols/mqttprops"
 	"github.com/polylog-broker/polylog/internal/tick"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -324,7 +325,8 @@ func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 // mayPass reports whether a refusal is not the fault of its message. One that lasts and concerns
 // only some messages, such as too many retained ones, must not hold up the others.
 func mayPass(err error) bool {
-	return errors.As(err, new(*access.RefusedError)) || errors.Is(err, session.ErrQueueFull) || errors.Is(err, budget.ErrFull)
+	return errors.As(err, new(*access.RefusedError)) || errors.Is(err, session.ErrQueueFull) || errors.Is(err, budget.ErrFull) ||
+		errors.As(err, new(*vhostquota.Error))
 }
 
 // keep stores a message in __undelivered, as AMQP's consumers see a message of MQTT.

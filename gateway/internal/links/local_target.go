@@ -74,7 +74,7 @@ func (t *localTarget) store(ctx context.Context, held []*heldMessage) (int, erro
 		g := t.spare
 		t.spare = nil
 		if g == nil {
-			g = &publish.Gathering{Log: t.Store, Gate: t.Router.Gate()}
+			g = &publish.Gathering{Log: t.Store, Gate: t.Router.Gate(), Quota: t.Router.Quota(t.at.vhost)}
 		}
 		var plan publish.Plan
 		numbers, err := t.gather(g, &plan.Txn, held)

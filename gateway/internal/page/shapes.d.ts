@@ -34,6 +34,8 @@ declare namespace Api {
   >
   type Series = `${Served}_${'in' | 'out'}` | 'backlog' | 'mem_used' | 'fullest_disk_used'
 
+  type Quota = { vhost: string; name: string; used: number; limit: number; state: 'ok' | 'warning' | 'reached' }
+
   interface Overview {
     cluster_name: string
     product_version: string
@@ -46,6 +48,7 @@ declare namespace Api {
       protocols?: Partial<Record<Served, { connections: number; in_details: Rate; out_details: Rate }>>
       nodes?: Node[]
       fullest_node?: string
+      quotas?: Quota[]
       tolerates?: { failures: number; reasons: string[]; holders?: string[] }
       history?: { step_ms: number; until: number } & Partial<Record<Series, number[]>>
     }

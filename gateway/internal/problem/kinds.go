@@ -261,6 +261,16 @@ var kinds = []Kind{
 		Step: "Fix the cause, or roll back with 'polylog move -from-group'. If the group reads one topic per event, repeat the cutover with -topics.",
 	},
 	{
+		Name: "quota", Acceptable: true, Manual: "policies.md#quotas",
+		Says: "The vhost {vhost} has used at least 80% of its limit {detail}.",
+		Step: "Delete what the vhost no longer needs, or raise the limit with 'polylog limit set'.",
+	},
+	{
+		Name: "quota-reached", Acceptable: true, Manual: "policies.md#quotas",
+		Says: "The vhost {vhost} has reached its limit {detail}. Requests for more are blocked or rejected.",
+		Step: "Delete what the vhost no longer needs, or raise the limit with 'polylog limit set'.",
+	},
+	{
 		Name: "parked", Acceptable: true, IsLogged: true, Manual: "dead-letters.md#undeliverable-dead-letters",
 		Says: "The queue {name} in vhost {vhost} holds {dead letters} that no target queue accepts. Purging the queue would drop them.",
 		Step: "Declare its dead-letter exchange, bind a queue to it, or make room in that queue.",

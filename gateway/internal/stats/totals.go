@@ -104,7 +104,7 @@ func (st *Stats) Depths(ctx context.Context) *metrics.Depths {
 	if err != nil {
 		return nil
 	}
-	return &metrics.Depths{Queues: sum.Queues, Ready: sum.ready, Unacknowledged: sum.unacknowledged, Backlog: sum.Backlog}
+	return &metrics.Depths{Queues: sum.Queues, Ready: sum.ready, Unacknowledged: sum.unacknowledged, Backlog: sum.Backlog, Bytes: st.Topics.Quotas().TotalBytes()}
 }
 
 // StoredBytes returns what a topic's records take in the log. The sum of their bodies, which

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -116,10 +117,11 @@ func (p *lane[T]) commit(g *gathering[T], receipts []Receipt[T], plan publish.Pl
 			return p.c.gone
 		}
 	}
+	g.messages.Quota = p.o.Router.Quota(p.c.Rights().Vhost())
 	defer p.unblock()
 	for {
 		err := g.messages.Store(context.Background(), p.c.o.Store, plan)
-		if reason := reasonToWait(err, plan.Txn.Wait); reason != "" && !p.c.IsGone() {
+		if reason := reasonToWait(err, plan.Txn.Wait); reason != "" && !p.c.IsGone() && !p.c.starvesOthers(err, p.held()) {
 			p.block(reason, err)
 			if p.c.Pause(RetryEvery) {
 				continue
@@ -138,6 +140,8 @@ const noMajority = "no majority of the cluster"
 // reasonToWait returns why a commit is tried again, in words for the client, or "".
 func reasonToWait(err error, wait logstore.Durability) string {
 	switch {
+	case errtype.Is[*vhostquota.Error](err) && errtype.Is[*logstore.DiskFullError](err):
+		return "the vhost has reached its limit " + vhostquota.Bytes.LimitName()
 	case errtype.Is[*logstore.DiskFullError](err):
 		return "low on disk"
 	case wait == logstore.Relaxed && errtype.Is[*logstore.UnavailableError](err):

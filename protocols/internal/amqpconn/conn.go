@@ -97,6 +97,7 @@ type Conn struct {
 	dialect   Dialect
 	rights    rights
 	receiving *budget.Account // memory for partially received messages and open transactions
+	received  atomic.Int64    // what the reader has last asked of receiving
 	blocked   blockage
 
 	starving sync.Mutex

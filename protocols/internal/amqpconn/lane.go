@@ -164,6 +164,12 @@ func (p *lane[T]) isBlocked() bool {
 	return p.blocked != nil
 }
 
+func (p *lane[T]) held() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.committing + p.filling.held()
+}
+
 func (p *lane[T]) waiting() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -4,6 +4,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
@@ -21,11 +23,24 @@ func (c *Conn) openAccounts() {
 }
 
 // SetReceived tells the budget what the reader holds, and does not wait. The reader calls it.
-func (c *Conn) SetReceived(bytes int) { c.receiving.Set(bytes) }
+func (c *Conn) SetReceived(bytes int) {
+	c.received.Store(int64(bytes))
+	c.receiving.Set(bytes)
+}
+
+// starvesOthers reports whether a publisher must fail instead of waiting for its vhost's storage
+// quota, because other clients wait for the memory that it holds. A full disk blocks those too, but
+// a quota must not. gathered is the memory of its messages outside the reader.
+func (c *Conn) starvesOthers(cause error, gathered int) bool {
+	b := c.o.Store.Memory()
+	return errtype.Is[*vhostquota.Error](cause) && max(gathered, int(c.received.Load())) > budget.Small &&
+		b.IsTight(budget.Incoming) && b.Figures().Waiting > 0
+}
 
 // AwaitMemory is SetReceived that waits until the budget has granted the memory. The client
 // counts as alive meanwhile, because its heartbeats are not read.
 func (c *Conn) AwaitMemory(bytes int) error {
+	c.received.Store(int64(bytes))
 	if c.receiving.TrySet(bytes) {
 		return nil
 	}

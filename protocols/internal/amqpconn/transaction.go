@@ -111,7 +111,7 @@ type Routed struct {
 // RouteTx routes a transaction's messages by the current bindings.
 func (c *Conn) RouteTx(tx *Transaction, router *exchange.Router, queues *queue.View, vhost string, nowMillis int64) (*Routed, error) {
 	r := &Routed{}
-	r.messages.Log, r.messages.Gate = c.o.Store, router.Gate()
+	r.messages.Log, r.messages.Gate, r.messages.Quota = c.o.Store, router.Gate(), router.Quota(vhost)
 	if tx.Bytes > 0 && c.o.Store.IsFollowing() {
 		if err := router.CatchUp(c.Waits); err != nil {
 			return nil, err
@@ -153,9 +153,9 @@ func (s *Settler) Commit(h *queue.Holder, tx *Transaction, r *Routed) error {
 	err := c.AwaitBucket(commit)
 	if errtype.Is[*logstore.DiskFullError](err) {
 		c.o.Log.Warnf("connection %s: a transaction waits: %v", c.Name, err)
-		c.Block("low on disk")
+		c.Block(reasonToWait(err, logstore.Durable))
 		defer c.Unblock()
-		for errtype.Is[*logstore.DiskFullError](err) && c.Pause(RetryEvery) {
+		for errtype.Is[*logstore.DiskFullError](err) && !c.starvesOthers(err, tx.Bytes) && c.Pause(RetryEvery) {
 			err = c.AwaitBucket(commit)
 		}
 	}

@@ -83,7 +83,7 @@ func set(p *httpcall.Parameters) topicAction {
 			err = c.Principal.Allow(access.Alter, access.Topic(t))
 		}
 		if err == nil && grows {
-			err = c.Topics.CheckGrowth(t, partitions)
+			err = cmp.Or(c.Topics.CheckGrowth(t, partitions), c.Topics.CheckQuotas(t, partitions))
 		}
 		if err == nil && p.IsDryRun() {
 			return c.previewChange(t, changes, partitions)

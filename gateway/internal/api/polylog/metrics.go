@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -51,8 +52,16 @@ func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads, withGr
 	if err != nil {
 		return err
 	}
+	quota := c.Router.Quota(p.Vhost())
+	if leads {
+		o.Vhosts = append(o.Vhosts, metrics.Vhost{
+			Name: p.Vhost(), Bytes: quota.Measure(c.Ctx, vhostquota.Bytes), Quotas: quota.Uses(),
+			Groups: quota.Used(vhostquota.Groups), EmptyGroups: quota.Used(vhostquota.EmptyGroups),
+		})
+	}
+	sizes := quota.TopicBytes()
 	for _, t := range all {
-		q := metrics.Queue{Topic: t}
+		q := metrics.Queue{Topic: t, Bytes: sizes[t.Name]}
 		if leads {
 			census, err := c.QueueCensus()
 			if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
@@ -48,6 +49,13 @@ func (c *call) overview() (any, error) {
 		"message_stats": object{}, "queue_totals": sum.WithDepths(object{}), "polylog": own,
 		"disable_stats": false, "enable_queue_totals": false, "is_op_policy_updating_enabled": true, "default_queue_type": "classic",
 		"cluster_tags": object{}, "node_tags": object{},
+	}
+	var quotas []vhostquota.Use
+	for _, p := range vhosts {
+		quotas = append(quotas, c.Router.Quota(p.Vhost()).Uses()...)
+	}
+	if quotas != nil {
+		own["quotas"] = quotas
 	}
 	if !c.SeesAll() {
 		here, elsewhere := c.Stats.Cluster.Clients.Counts(c.By(), ""), c.Stats.CountOnOtherNodes(c.Ctx, c.By(), "")

@@ -11,6 +11,7 @@ import { plot } from '../parts/plot.js'
 import { table } from '../parts/table.js'
 import { firstMessage } from './first-message.js'
 import { briefMoves, movesCard } from './moves.js'
+import { quotasCard } from './quotas.js'
 import { stateBadges } from './topics.js'
 
 /** Finding the longest queues costs a look at each, so a broker with more has only the link. */
@@ -49,6 +50,7 @@ export async function overviewView() {
     behind && behindCard(behind),
     protocols && plots(o.polylog),
     h('div.columns', nodes && nodesCard(nodes, o.polylog.tolerates), longest.length > 0 && longestCard(longest)),
+    o.polylog.quotas && quotasCard(o.polylog.quotas),
     h(
       'footer.muted',
       'This port also serves ',

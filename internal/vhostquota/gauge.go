@@ -1,0 +1,88 @@
+package vhostquota
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	// ageFactor is how many times as long as it took a measurement is used. Measuring a large vhost
+	// thus takes about 2% of a core.
+	ageFactor = 50
+	// ageLimit keeps one slow measurement from delaying the next for long.
+	ageLimit = 5 * time.Second
+)
+
+// gauge caches the usage of one resource in one vhost.
+type gauge struct {
+	now     func() time.Time
+	measure func(context.Context) int64 // the result is incomplete if the context has ended
+	maxAge  time.Duration               // of a measurement that took no time
+
+	measuring sync.Mutex // held during measure, and taken before mu
+
+	mu       sync.Mutex
+	measured int64
+	admitted int64 // since the last measurement began
+	at       time.Time
+	lasts    time.Duration
+}
+
+func (g *gauge) last() int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.measured
+}
+
+// admit reports whether the usage is below a limit, and counts n if so.
+func (g *gauge) admit(n, most int64) bool {
+	g.refresh(context.Background())
+	if g.mayHaveReached(most) {
+		g.measuring.Lock()
+		if g.mayHaveReached(most) {
+			g.update(context.Background())
+		}
+		g.measuring.Unlock()
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.measured >= most {
+		return false
+	}
+	g.admitted += n
+	return true
+}
+
+// mayHaveReached reports whether only a new measurement can tell if the usage is below a limit.
+func (g *gauge) mayHaveReached(most int64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.at.IsZero() || g.measured < most && g.measured+g.admitted >= most
+}
+
+// refresh replaces an old measurement, unless another goroutine is doing so.
+func (g *gauge) refresh(ctx context.Context) {
+	g.mu.Lock()
+	isOld := g.now().Sub(g.at).Abs() >= g.lasts // the clock may have been set back
+	g.mu.Unlock()
+	if isOld && g.measuring.TryLock() {
+		defer g.measuring.Unlock()
+		g.update(ctx)
+	}
+}
+
+// update measures the usage. The caller holds g.measuring.
+func (g *gauge) update(ctx context.Context) {
+	g.mu.Lock()
+	began, covered := g.now(), g.admitted
+	g.mu.Unlock()
+	measured := g.measure(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.measured, g.admitted, g.at = measured, g.admitted-covered, g.now()
+	g.lasts = min(max(g.maxAge, ageFactor*g.at.Sub(began)), ageLimit)
+}

@@ -1,0 +1,106 @@
+package vhostquota
+
+import (
+	"errors"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// fixture is a vhost with one shard, whose limits all have the same value.
+type fixture struct {
+	Vhost
+	t     *testing.T
+	shard logstore.Shard
+	now   time.Time
+}
+
+func newFixture(t *testing.T, limit int64) *fixture {
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { store.Close() })
+	f := &fixture{t: t, now: time.Unix(1e9, 0)}
+	f.Vhost = New(store, func() time.Time { return f.now }).Of("v")
+	f.q.Limits.Reader = func(string, string) func() (int64, bool) { return func() (int64, bool) { return limit, true } }
+	f.q.EachShard = func(_ string, each func(string, logstore.Shard)) { each("q", f.shard) }
+	f.commit(logstore.CreateShard("s"))
+	raw, _ := store.Get("s")
+	f.shard, _ = logstore.ParseShardValue(raw)
+	return f
+}
+
+func (f *fixture) commit(ops ...logstore.Op) {
+	if _, err := f.q.store.Commit(f.t.Context(), logstore.Txn{Do: ops}); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// append stores n batches with one record each, and returns their sizes.
+func (f *fixture) append(n, valueBytes int) (sizes []int64) {
+	var ops []logstore.Op
+	for range n {
+		b := record.NewBuilder()
+		b.Append(0, nil, make([]byte, valueBytes), nil)
+		batch, _ := b.Build()
+		ops, sizes = append(ops, logstore.AppendBatch(f.shard, batch)), append(sizes, int64(batch.Len()))
+	}
+	f.commit(ops...)
+	return sizes
+}
+
+func TestBytesAreExactWhileRecordsComeAndGo(t *testing.T) {
+	f, random := newFixture(t, 0), rand.New(rand.NewPCG(seed.Of(t), 0))
+	var sizes []int64 // by offset; 0 for a deleted record
+	for range 10 {
+		sizes = append(sizes, f.append(1000, 1)...)
+	}
+	for step := range 60 {
+		sizes = append(sizes, f.append(1+random.IntN(200), random.IntN(1000))...)
+		from := random.IntN(len(sizes))
+		to := min(from+1+random.IntN(500), len(sizes))
+		f.commit(logstore.Delete(f.shard, logstore.Range{From: int64(from), To: int64(to)}))
+		clear(sizes[from:to])
+		var want int64
+		for _, size := range sizes {
+			want += size
+		}
+		f.now = f.now.Add(storageMaxAge)
+		if got := f.Measure(t.Context(), Bytes); got != want || f.TopicBytes()["q"] != want {
+			t.Fatalf("step %d: measured %d bytes, want %d", step, got, want)
+		}
+	}
+	if n := len(f.account().storage.shards[f.shard].spans); n > 2*len(sizes)/spanBatches+1 {
+		t.Errorf("%d batches have %d spans", len(sizes), n)
+	}
+}
+
+func TestABurstStopsAtTheQuotaAndConsumedBytesDoNotCount(t *testing.T) {
+	f := newFixture(t, 10_000)
+	for i := range int64(100) {
+		if err := f.Admit(Bytes, 1000); err != nil {
+			t.Fatalf("an empty vhost is refused: %v", err)
+		}
+		f.append(1, 1000)
+		f.commit(logstore.TrimBefore(f.shard, i+1))
+	}
+	for stored := 0; f.Admit(Bytes, 1000) == nil; f.append(1, 1000) {
+		if stored++; stored > 10 {
+			t.Fatal("the quota is exceeded by more than one write")
+		}
+	}
+	if err := f.Admit(Bytes, 1); !errors.As(err, new(*logstore.DiskFullError)) {
+		t.Errorf("got %v, which no publisher would retry", err)
+	}
+	f.commit(logstore.TrimBefore(f.shard, 105))
+	f.now = f.now.Add(-time.Hour)
+	if err := f.Admit(Bytes, 1); err != nil {
+		t.Errorf("after a deletion, with a clock that was set back: %v", err)
+	}
+}
