@@ -269,6 +269,12 @@ func apiTriesRoutes(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "GET exchanges/%2F/later/route?headers="+url.QueryEscape(`{"x-delay":5}`), `"delayed_by":["later"]`)
 	a.says(400, shop+"a&headers=region", "JSON object")
 	a.says(404, "GET exchanges/%2F/absent/route")
+	const pairing = " exchanges/%2F/shop/pairing"
+	a.says(409, "PUT"+pairing+"?topic-per=exchange", "no Kafka record would match")
+	a.says(200, "PUT"+pairing+"?topic-per=exchange&setting=route.key=key", `"created":["shop"]`, "alternate exchange")
+	a.soonSays("GET"+pairing, `"routed":true`, `"bound":true`, `"queues":["jobs"]`)
+	a.says(200, "DELETE"+pairing, `"topics":["shop"]`)
+	a.says(200, "DELETE topics/%2F/shop")
 	if n := client.Ready(t, ch, "jobs"); n != 2 {
 		t.Errorf("the trials have left %d messages", n)
 	}

@@ -74,6 +74,7 @@ var sceneNames = map[string]string{
 // inputs are the query and the body that a route needs. The first pattern that matches decides.
 var inputs = []struct{ route, query, body string }{
 	{`^GET .*/route$`, "routing_key=k", ``},
+	{`^PUT .*/pairing$`, "topic-per=key", ``},
 	{`/tail$`, "from=earliest", ``},
 	{`/trace`, "id=k", ``},
 	{`/(replay|drop)$`, "offset=0", ``},

@@ -44,7 +44,7 @@ type recentIncident struct {
 
 // collectIncidents is the round of a loop.
 func (g *Gateway) collectIncidents(context.Context) (time.Duration, error) {
-	taken := g.views.topics.TakeIncidents()
+	taken := slices.DeleteFunc(g.views.topics.TakeIncidents(), g.views.isHarmlessUnbinding)
 	if !g.hasLogins() {
 		taken = slices.DeleteFunc(taken, func(in topic.Incident) bool { return in.Kind == topic.IncidentDeviceMessages })
 	}

@@ -27,9 +27,11 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	g.findLocalLogins(l)
 	g.findForwardedGuest(l)
 	g.findGroupless(l)
+	g.noteBypasses()
 	if g.leads() {
 		l.node = "" // topics are the cluster's
 		g.surveyTopics(ctx, l)
+		g.findBrokenPairings(l)
 		g.findUndelivered(l)
 		g.findFullQuotas(l)
 		g.findOldRights(l)

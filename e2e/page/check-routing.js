@@ -1,5 +1,5 @@
 const { equal, fails } = require('../clients/node/checks')
-const { amqp, api, depth, fill, numbered, take } = require('./broker')
+const { amqp, api, closeClients, depth, fill, numbered, take } = require('./broker')
 const { scene } = require('./scene')
 
 const reached = tab => tab.main.locator('.taken > .branch a')
@@ -88,4 +88,27 @@ scene('a policy says what it may cut, is named as the origin of a setting, and i
   await tab.press('New operator policy')
   await tab.submit('Save', { Name: 'bound', Pattern: '^nothing$', Definition: 'message-ttl = 1000' })
   equal((await api('GET', ['operator-policies', '/', 'bound'])).pattern, '^nothing$', 'the operator policy')
+})
+
+scene('a paired exchange shows its services and broken paths, and folds 150 topics', async tab => {
+  await api('PUT', ['vhosts', 'paired'])
+  const channel = await amqp('shop', 'paired')
+  await channel.assertExchange('events', 'topic')
+  for (const queue of ['billing', '<b>audit']) await channel.assertQueue(queue)
+  for (let i = 0; i < 150; i++) await channel.bindQueue(i < 30 ? 'billing' : '<b>audit', 'events', `e${i}`)
+  const own = (method, [kind, ...parts], query) => api(method, ['polylog', kind, 'paired', ...parts], undefined, query)
+  await own('PUT', ['exchanges', 'events', 'pairing'], { 'topic-per': 'key' })
+  await own('POST', ['topics', 'billing', 'move'], { 'to-group': 'invoices', topics: 'auto' })
+  channel.publish('events', 'e1', Buffer.from('1'))
+  await channel.unbindQueue('e2', 'events', 'e2')
+
+  await tab.go('exchanges', 'paired', 'events')
+  const picture = tab.card('Switch to Kafka')
+  await tab.seesSoon(/30 topics.*invoices\s*lag 1, 0 members.*billing\s*reads a broken topic/, picture)
+  for (const text of ['1 of 2 services on Kafka', '"e2" has lost its binding', '149 topics', '<b>audit']) {
+    await tab.sees(text, picture)
+  }
+  await tab.go('')
+  await closeClients()
+  await api('DELETE', ['vhosts', 'paired'])
 })

@@ -49,7 +49,7 @@ type apiRequest struct {
 	Env
 	ctx       context.Context
 	node      nodeClient
-	arguments []string // one for each name; empty if it was left out
+	arguments []string // at least one for each name; empty if it was left out
 	header    http.Header
 
 	call   *apiCall
@@ -97,7 +97,7 @@ func (c apiCall) run(ctx context.Context, env Env, args []string) int {
 	if tooMany || len(given) < len(names)-strings.Count(c.arguments, "[") {
 		return env.Misused("takes %s", cmp.Or(c.arguments, "no arguments"))
 	}
-	copy(r.arguments, given)
+	r.arguments = append(r.arguments, given[copy(r.arguments, given):]...)
 	if c.define == nil {
 		passArguments(r.query, names, given)
 	} else if len(given) > 0 && given[0] == "" {

@@ -116,7 +116,10 @@ func forRabbitMQ(text []byte, plugins []string, caller string, warn func(string)
 	delete(t.file, "polylog_left_out") // the command has warned of those
 	delete(t.file, "polylog_warnings")
 	for _, section := range slices.Sorted(maps.Keys(t.file)) {
-		if strings.HasPrefix(section, "polylog_") {
+		if section == "polylog_pairings" {
+			delete(t.file, section)
+			t.leave("the list "+section, "RabbitMQ has no Kafka topics")
+		} else if strings.HasPrefix(section, "polylog_") {
 			delete(t.file, section)
 			t.leave("the list "+section, "RabbitMQ has no such credentials or rights")
 		}

@@ -25,13 +25,14 @@ func groupCommand() Command {
 func groupCommands() []Command {
 	return []Command{
 		apiCall{
-			name: "group list", columns: "name,members,lag",
+			name: "group list", columns: "name,members,lag,missed",
 			summary: "list consumer groups and their lag", print: decoded(printGroups),
 			about: "Lists the groups in a vhost. Consumer lag is the number of records after the committed offset.",
 		}.command(),
 		apiCall{
 			name: "group show", arguments: "GROUP", summary: "show a group's members and offsets", print: decoded(printGroup),
-			about: "Shows a group's members, and its committed offset and lag in each partition.",
+			about: "Shows a group's members, and its committed offset and lag in each partition.\n" +
+				"Missed records were deleted before the stopped group had committed them.",
 		}.command(),
 		apiCall{
 			name: "group reset", arguments: "GROUP TOPIC", summary: "reset a group's committed offsets for a topic", print: decoded(printReset),
@@ -60,7 +61,7 @@ func deleteGroup(fs *flag.FlagSet) apiAction {
 func printGroups(w io.Writer, list *polylog.Groups) error {
 	rows := [][]any{{"GROUP", "MEMBERS", "LAG"}}
 	for _, g := range list.Groups {
-		rows = append(rows, []any{word(g.Name), g.Members, g.Lag})
+		rows = append(rows, []any{word(g.Name), g.Members, fmt.Sprint(g.Lag, missedText(g.Missed))})
 	}
 	return printRows(w, rows)
 }
@@ -77,7 +78,7 @@ func printGroup(w io.Writer, g *polylog.Group) error {
 	rows = append(rows, []any{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG"})
 	for _, t := range g.Topics {
 		for i, p := range t.Partitions {
-			rows = append(rows, []any{word(t.Topic), i, offsetText(p.Committed), p.End, p.Lag})
+			rows = append(rows, []any{word(t.Topic), i, offsetText(p.Committed), p.End, fmt.Sprint(p.Lag, missedText(p.Missed))})
 		}
 	}
 	return printRows(w, rows)
@@ -92,6 +93,13 @@ func printReset(w io.Writer, r *polylog.Reset) error {
 		rows = append(rows, []any{"this was a dry run: nothing has changed"})
 	}
 	return printRows(w, rows)
+}
+
+func missedText(missed int64) string {
+	if missed > 0 {
+		return fmt.Sprintf(" (%d missed)", missed)
+	}
+	return ""
 }
 
 func offsetText(offset int64) string {

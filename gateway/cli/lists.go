@@ -78,12 +78,12 @@ func listQueues(fs *flag.FlagSet) apiAction {
 }
 
 func exchangeCommand() Command {
-	return apiGroup("exchange", "list exchanges", access.TagManagement, func() []apiCall {
+	return apiGroup("exchange", "list exchanges, and pair them with Kafka topics", access.TagManagement, func() []apiCall {
 		return []apiCall{{
 			name: "exchange list", summary: "list exchanges", define: listExchanges,
 			about: "Lists exchanges with their types and arguments. The default exchange appears as amq.default,\n" +
 				"and has an empty name in JSON.",
-		}}
+		}, pairCall, unpairCall}
 	})
 }
 

@@ -142,7 +142,7 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 		row("Kafka", "named "+s.KafkaName)
 	}
 	for _, g := range s.Groups {
-		row("Kafka", fmt.Sprintf("group %s: lag %d, %s", word(g.Name), g.Lag, counted(g.Members, "member")))
+		row("Kafka", fmt.Sprintf("group %s: lag %d, %s", word(g.Name), g.Lag, counted(g.Members, "member"))+missedText(g.Missed))
 	}
 	if len(s.Groups) == 0 {
 		row("Kafka", "no groups")

@@ -226,6 +226,7 @@ func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, err
 		return nil, err
 	}
 	c.warnOfCollision(spec.Name)
+	spec.Pairable = true
 	t, err := c.server.opts.Topics.CreateOrAdopt(ctx, spec, c.allowAdoption)
 	if err == nil && t.Adopted && !t.IsMQTT() {
 		c.server.opts.log.Warnf("kafka: CreateTopics has taken topic %q in vhost %q from the devices that created it; %s=true gives it back",

@@ -155,7 +155,12 @@ func (r *Router) deletedEnds() (ids []string) {
 func (r *Router) Creating(*topic.Topic) []logstore.Op { return nil }
 
 // Deleting implements topic.Dependent: the bindings are removed afterwards, by Deleted.
-func (r *Router) Deleting(*topic.Topic) []logstore.Op { return nil }
+func (r *Router) Deleting(t *topic.Topic) []logstore.Op {
+	if r.pairedWith(t) == "" {
+		return nil
+	}
+	return []logstore.Op{logstore.Remove(pairedKey(t.Namespace, t.ID))}
+}
 
 // Deleted implements topic.Dependent: it removes the bindings to the queue.
 func (r *Router) Deleted(t *topic.Topic) {

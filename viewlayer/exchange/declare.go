@@ -68,7 +68,7 @@ func (r *Router) Delete(ctx context.Context, namespace, name string, ifUnused bo
 			return err
 		}
 		if !ifUnused {
-			return r.delete(ctx, x)
+			return r.deleteInUse(ctx, x)
 		}
 		stamp, inUse := r.usage(x)
 		if inUse {
@@ -116,19 +116,23 @@ func (r *Router) create(ctx context.Context, d *Declaration) error {
 			return err
 		}
 	}
-	key := exchangeKey(d.Namespace, d.Name)
+	key, id := exchangeKey(d.Namespace, d.Name), idText(r.newID())
 	policies := r.policies.Of(d.Namespace)
-	raw, err := encodeExchange(idText(r.newID()), d, policies.Match(policy.Exchange, d.Name).Encode())
+	raw, err := encodeExchange(id, d, policies.Match(policy.Exchange, d.Name).Encode())
 	if err == nil && predeclared[d.Name] == nil {
 		err = r.store.Memory().AdmitState(2*entryBytes + 2*len(raw))
 	}
 	if err != nil {
 		return err
 	}
-	return r.commit(ctx, logstore.Txn{
+	txn := logstore.Txn{
 		If: []logstore.Condition{logstore.KeyAbsent(key), policies.Unchanged()},
 		Do: []logstore.Op{logstore.Put(key, raw)},
-	})
+	}
+	if err := r.rebindPaired(&txn, d, id); err != nil {
+		return err
+	}
+	return r.commit(ctx, txn)
 }
 
 // usage reports whether an exchange is the source of a binding. It gets no new binding while its

@@ -17,6 +17,9 @@
 //	r/b/<source id><destination id><digest>  a binding, see encode.go
 //	r/s/<exchange id>                        a random stamp, replaced by each new binding
 //	r/v                                      the version: a random stamp, replaced by each change
+//	r/p/<namespace><name>                    the pairing of an exchange, see pairing.go
+//	r/t/<namespace><topic id>                the name of the exchange with which a topic is paired
+//	r/w                                      a random stamp, replaced by each change of a pairing
 //
 // Start with route.go. declare.go, bind.go and cleanup.go change the keys, and table.go mirrors
 // them in memory. condition.go implements binding selectors.

@@ -104,7 +104,7 @@ func (r *Router) DeleteNamespace(ctx context.Context, namespace string, only log
 			return err
 		}
 	}
-	return nil
+	return r.deletePairings(ctx, namespace, only)
 }
 
 // Check returns the error that Router.Declare would return if the exchange did not exist.

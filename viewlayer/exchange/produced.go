@@ -30,6 +30,7 @@ type recordRouter struct {
 	header         string
 	text           []byte // the routing key that consumers get of a binary one
 	isUnrouted     bool   // no binding matches the last record
+	missesQueues   bool   // only its own topic, and perhaps other Kafka topics, are bound to get it
 }
 
 var recordRouters = sync.Pool{New: func() any { return &recordRouter{scratch: record.Scratch{Limit: publish.SplitMax}} }}
@@ -75,6 +76,8 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 		copies += len(rr.route.Queues)
 		if rr.isUnrouted && !p.IsCounted() {
 			rr.noteUnrouted(r)
+		} else if rr.missesQueues && !p.IsCounted() {
+			p.Topic.CountUnforwarded(1)
 		}
 	}
 	if !p.IsCounted() {
@@ -171,6 +174,8 @@ func (rr *recordRouter) finish(key []byte, isText bool) {
 		rr.route.Message.RoutingKey = rr.text
 	}
 	rr.isUnrouted = len(rr.route.Queues) == 0
+	isDelivered := func(t *topic.Topic) bool { return t.IsDeclared() || t.Internal || t.IsMQTT() }
+	rr.missesQueues = !slices.ContainsFunc(rr.route.Queues, isDelivered) && includes(rr.route.Queues, rr.topic)
 	rr.route.Queues = without(rr.route.Queues, rr.topic.ID)
 }
 

@@ -80,6 +80,11 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 		"store":    func(w []string) any { return racetest.ErrorOf(r.Policies().Store(ctx, alternate(w[0]))) },
 		"apply":    func([]string) any { return r.Policies().Apply(ctx, "/") },
 		"unpolicy": func([]string) any { return r.Policies().Delete(ctx, alternate("")) },
+		"topic":    func(w []string) any { return racetest.ErrorOf(topics.Create(ctx, kafkaSpec(w[0]))) },
+		"bound":    func(w []string) any { return len(r.BindingsFrom("/", w[0])) },
+		"pair": func(w []string) any {
+			return racetest.ErrorOf(r.Pair(ctx, PairRequest{Namespace: "/", Pairing: Pairing{Exchange: w[0], TopicPer: perKey, Match: "^e"}}))
+		},
 		"arguments": func(w []string) any {
 			r.Refresh()
 			return r.BindingsFrom("/", w[0])[0].Arguments

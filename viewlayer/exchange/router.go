@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -20,6 +21,9 @@ type Options struct {
 	NewID  func() topic.ID // a random one; two are never equal
 	// DeadLetters lets a restart spare dead-letter exchanges. It may be nil.
 	DeadLetters DeadLetters
+	// Resume returns the current permissions of a user who has paired an exchange. If it is nil, they
+	// are unrestricted.
+	Resume func(id access.Identity, vhost string) *access.Principal
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
@@ -42,6 +46,9 @@ type Router struct {
 	gate        publish.Gate
 	deadLetters DeadLetters
 
+	resume   func(access.Identity, string) *access.Principal
+	pairings atomic.Pointer[pairingSet]
+
 	table  atomic.Pointer[table]
 	mirror mirror
 	routed routedTopics
@@ -54,8 +61,9 @@ type Router struct {
 // transient exchanges, and finishes the deletions that a crash interrupted.
 func Open(ctx context.Context, o Options) (*Router, error) {
 	r := &Router{store: o.Topics.Store(), topics: o.Topics, newID: o.NewID, log: logging.To(o.Logger, o.Logf), seed: o.NewID()}
-	r.deadLetters, r.turnstile = o.DeadLetters, turnstile.New()
+	r.deadLetters, r.resume, r.turnstile = o.DeadLetters, o.Resume, turnstile.New()
 	r.topics.Attach(r)
+	r.topics.AttachPairings(r.creatingTopic, r.adoptingTopic)
 	r.policies = policy.Open(policy.Options{Store: r.store, NewID: o.NewID, Logger: o.Logger})
 	r.policies.Attach(r)
 	r.policies.Enforce(r.topics.Quotas())

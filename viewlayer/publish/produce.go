@@ -344,6 +344,9 @@ func finish(batches []*Produced, res *logstore.Result, err error) (seq uint64) {
 		if p.Stored, p.Base, p.Err = err == nil, UnknownOffset, err; p.Stored && !p.isSplit() {
 			p.Base = res.Base(p.appendAt)
 		}
+		if p.Stored && !p.Topic.IsRouted() {
+			p.Topic.CountUnforwarded(int(p.Batch.Count()))
+		}
 	}
 	if err != nil {
 		return 0

@@ -242,6 +242,7 @@ func (v *View) MoveProblems(ctx context.Context, t *topic.Topic, d topic.Default
 	if obstacle := v.obstacleToCutover(t, topics); obstacle != "" {
 		problems = append(problems, obstacle)
 	}
+	problems = append(problems, v.routeProblems(t, state, topics)...)
 	if !v.store.AllHaveRevision(revision.Cutovers) {
 		problems = append(problems, "a node may run an older release, which stores messages for both the queue and the group")
 	}

@@ -28,6 +28,8 @@ func (c Counts) Out() int64 { return c[Delivered] + c[DeliveredNoAck] + c[Got] +
 const (
 	sentByMQTT = Events + iota
 	takenByShare
+	producedWithoutRoute
+	routedToItself
 	allEvents
 )
 

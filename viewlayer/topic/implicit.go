@@ -42,6 +42,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	maps.Copy(config, t.Config)
 	maps.Copy(config, s.Config)
 	s.Config = config
+	finish := s.amend(c.onAdoption, t.ID)
 	if s.Priorities != nil {
 		s.Priorities = s.Priorities.laidOver(len(t.Shards))
 		s.Partitions = len(s.Priorities.Of)
@@ -75,6 +76,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 		return nil, err
 	}
 	res, err := c.store.Commit(ctx, txn)
+	finish(err)
 	adopted.Audit(ctx, "adopt", s.auditDetails(), err)
 	if err != nil {
 		return nil, fmt.Errorf("adopting topic '%s': %w", t.Name, err)

@@ -24,6 +24,9 @@ const (
 	IncidentParkedPurged   IncidentKind = "parked-purged"
 	IncidentKeptPurged     IncidentKind = "kept-purged" // shown as IncidentParkedPurged
 	IncidentUnrouted       IncidentKind = "unrouted"
+	IncidentHalfConnected  IncidentKind = "half-connected"
+	IncidentUnbound        IncidentKind = "unbound"
+	IncidentUnpaired       IncidentKind = "unpaired"
 	IncidentUnsorted       IncidentKind = "unsorted"
 	IncidentIDsForgotten   IncidentKind = "ids-forgotten"
 	IncidentSchemaBypassed IncidentKind = "schema-bypassed"

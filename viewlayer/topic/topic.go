@@ -147,6 +147,8 @@ type Spec struct {
 	// With is committed atomically with the creation or adoption. If one of its conditions fails, the
 	// error matches logstore.ErrConflict.
 	With logstore.Txn
+	// Pairable lets a pairing that covers the name connect the new topic to its exchange.
+	Pairable bool
 }
 
 // Set adds a setting to the spec. On failure, it returns a *ConfigError and leaves the spec

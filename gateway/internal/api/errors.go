@@ -51,6 +51,7 @@ var statuses = []struct {
 	{400, 403, is(new(*queue.LockedError), new(*queue.InternalError))},
 	{400, 409, is(new(*queue.ArgumentError), new(*queue.StreamError), new(*queue.MoveError))},
 	{409, 409, is(new(*group.NonEmptyGroupError))},
+	{409, 409, is(new(*exchange.PairingError))},
 	{503, 409, is(new(*topic.ExistsError), new(*topic.GrowthError), new(*topic.FixedPartitionsError), new(*group.TypeError))},
 	{400, 503, is(budget.ErrFull, session.ErrFilter,
 		new(*access.InvalidError), new(*access.FixedError), new(*policy.InvalidError),

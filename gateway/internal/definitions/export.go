@@ -116,5 +116,5 @@ func exportTopology(c *api.Call, p *access.Principal, sections map[string][]obje
 			sections["bindings"] = append(sections["bindings"], bindingDefinition(b))
 		}
 	}
-	return nil
+	return exportPairings(c, p.Vhost(), sections)
 }

@@ -55,6 +55,7 @@ type importing struct {
 	vhosts    map[string]access.Vhost
 	exchanges map[named]exchange.Declaration
 	queues    map[named]bool // false: it is passed over, and so are its bindings
+	paired    map[named]bool // topics
 	links     []policy.Parameter
 
 	// These are by vhost.
@@ -94,6 +95,7 @@ var sections = []section{
 	{name: "global_parameters", read: (*importing).readGlobalParameter},
 	{name: "exchanges", read: (*importing).readExchange, inVhost: true, parallel: true},
 	{name: "queues", read: (*importing).readQueue, inVhost: true, parallel: true},
+	{name: pairingsSection, read: (*importing).readPairing, inVhost: true},
 	{name: "bindings", read: (*importing).readBinding, inVhost: true, parallel: true, finish: (*importing).startLinks},
 }
 
@@ -149,7 +151,7 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 	im := &importing{
 		leaves: leaves, leftExchanges: map[named]bool{},
 		Call: c, users: map[string]bool{}, vhosts: map[string]access.Vhost{},
-		exchanges: map[named]exchange.Declaration{}, queues: map[named]bool{},
+		exchanges: map[named]exchange.Declaration{}, queues: map[named]bool{}, paired: map[named]bool{},
 		inFile: map[string][]policy.Policy{}, previews: map[string]*policy.Set{},
 		newQueues: map[string]int64{}, queuesMax: map[string]int64{},
 	}

@@ -143,7 +143,17 @@ declare namespace Api {
     Traffic &
     Lifetime & { type: string; policy: string; features: Table; importing: boolean; groups: number; lag: number }
   type History = Record<'ready' | 'unacknowledged' | 'in_rate' | 'out_rate', number[]>
-  type GroupLag = { name: string; members: number; lag: number; competes?: boolean }
+  type GroupLag = { name: string; members: number; lag: number; missed?: number; competes?: boolean }
+
+  type ConnectedTopic = { name: string; bound: boolean; routed: boolean; problem?: string }
+  type Service = { queues?: string[]; ready: number; group?: GroupLag; topics?: string[]; lacking?: string[] }
+  type PairingProgress = {
+    pairing?: { topic_per: 'key' | 'exchange' }
+    problem?: string
+    topics: ConnectedTopic[]
+    services: Service[]
+    omitted?: number
+  }
   type Topic = Summary & {
     kafka_name: string
     queue: Depths | null
@@ -350,7 +360,7 @@ declare namespace Api {
 
   type ListedGroup = Named & { members: number; lag: number; topics: string[]; behind_rate?: number }
   type GroupHistory = { lag: number[]; behind_rate?: number }
-  type Position = { committed: number; end: number; lag: number }
+  type Position = { committed: number; end: number; lag: number; missed?: number }
   type Progress = { topic: string; lag: number; partitions: Position[]; competes?: boolean }
   type Member = { client_id: string; host: string; partitions?: Record<string, number[]> }
   type Group = { name: string; type: string; state?: string; members: Member[]; topics: Progress[] }

@@ -154,6 +154,26 @@ var kinds = []Kind{
 		Step: "Bind a queue with a matching key, or change the topic's route.key. The records remain in the topic, but are not routed again.",
 	},
 	{
+		Name: "half-connected", Acceptable: true, Manual: "pairing.md#problems",
+		Says: "The topic {name} in vhost {vhost} has no route.exchange, so the queue {detail} did not get {records} from Kafka producers.",
+		Step: "Run 'polylog exchange pair', or set route.exchange. Earlier records stay only in the topic. If this is intended, set the topic's route.warn=false.",
+	},
+	{
+		Name: "unbound", Acceptable: true, Manual: "pairing.md#problems",
+		Says: "The topic {name} in vhost {vhost}, which a consumer group reads, lost its binding when the exchange {detail} was deleted.",
+		Step: "Bind the topic again. With 'polylog exchange pair', the broker does so whenever the exchange is declared.",
+	},
+	{
+		Name: "pairing", Acceptable: true, Manual: "pairing.md#problems",
+		Says: "The exchange {name} in vhost {vhost} is paired, but {detail}.",
+		Step: "Fix the cause and repeat 'polylog exchange pair', or run 'polylog exchange unpair'. To exempt a topic, set its route.warn=false.",
+	},
+	{
+		Name: "unpaired", Acceptable: true, Manual: "pairing.md#problems",
+		Says: "The topic {name} in vhost {vhost} was declared as a queue, so it is no longer paired with the exchange {detail}.",
+		Step: "If Kafka clients need the topic, give the queue another name. Otherwise narrow the pairing's -match.",
+	},
+	{
 		Name: "capture-incomplete", Acceptable: true, Manual: "capture.md#limits",
 		Says: "The capture topic {name} in vhost {vhost} may miss messages, because not all nodes support capture topics.",
 		Step: "Upgrade all nodes and remove storage.pinned_revision, or reset the topic's capture.exchanges and capture.keys.",

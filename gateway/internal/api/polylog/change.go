@@ -41,7 +41,7 @@ func create(p *httpcall.Parameters) action {
 		spec.Config[s.name] = s.value
 	}
 	return func(c *call) (any, error) {
-		spec.Namespace, spec.Name = c.Vhost, c.Path["topic"]
+		spec.Namespace, spec.Name, spec.Pairable = c.Vhost, c.Path["topic"], true
 		if err := topic.CheckAMQPName(spec.Name); err != nil {
 			return nil, err
 		}

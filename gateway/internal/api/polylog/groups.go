@@ -32,6 +32,9 @@ func (c *call) listGroups() (any, error) {
 					topics = append(topics, progress.Topic)
 				}
 				o := object{"vhost": p.Vhost(), "name": g.Name, "type": g.Type, "members": len(g.Members), "lag": g.Lag(), "topics": topics}
+				if missed := g.Missed(); missed > 0 {
+					o["missed"] = missed
+				}
 				if rate := growths[g.Name]; rate > 0 && within.seesTopicsOf(&all[i]) {
 					o["behind_rate"] = rate
 				}

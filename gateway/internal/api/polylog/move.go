@@ -55,10 +55,14 @@ func move(p *httpcall.Parameters) queueAction {
 			return nil, err
 		}
 		t, isBack := q.Topic().Latest(), answer.FromGroup != ""
+		queues := append([]*queue.Queue{q}, cut.With...)
+		if cut.Topics, err = c.resolveTopics(queues, cut.Topics, isBack); err != nil {
+			return nil, err
+		}
 		if isBack && cut.Topics == nil {
 			_, cut.Topics = c.Queues.CutoverOf(t)
 		}
-		for _, each := range append([]*queue.Queue{q}, cut.With...) {
+		for _, each := range queues {
 			if err := c.allowMove(each.Topic().Latest(), cut.Topics, isBack); err != nil {
 				return nil, err
 			}
@@ -78,6 +82,7 @@ func move(p *httpcall.Parameters) queueAction {
 		if errors.As(err, new(*logstore.UnknownOutcomeError)) {
 			err = fmt.Errorf("%w; the queue is on one of the two sides, and the move can be repeated", err)
 		}
+		answer.Warnings = append(answer.Warnings, c.routeWarnings(queues, cut.Topics, isBack)...)
 		return answer, err
 	}
 }

@@ -65,6 +65,7 @@ type GroupPlace struct {
 	Members   int    `json:"members"`
 	Committed int64  `json:"committed"` // -1: nothing
 	Lag       int64  `json:"lag"`
+	Missed    int64  `json:"missed,omitempty"`
 }
 
 // SessionPlace is where an MQTT session stood in a partition when it was last saved.
@@ -188,7 +189,7 @@ func (b *browser) addGroups(partitions []Partition) error {
 		for i := range partitions {
 			p := &partitions[i]
 			at := positions[p.Partition]
-			p.Groups = append(p.Groups, GroupPlace{g.Name, len(g.Members), at.Committed, at.Lag})
+			p.Groups = append(p.Groups, GroupPlace{g.Name, len(g.Members), at.Committed, at.Lag, at.Missed})
 		}
 	}
 	return err

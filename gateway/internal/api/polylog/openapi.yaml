@@ -369,7 +369,7 @@ paths:
       parameters:
         - {name: to-group, in: query, schema: {type: string}}
         - {name: from-group, in: query, schema: {type: string}}
-        - {name: topics, in: query, schema: {type: string}, description: "The event topics that the group reads instead of the queue, separated by commas."}
+        - {name: topics, in: query, schema: {type: string}, description: "The event topics that the group reads instead of the queue, separated by commas, or auto for its paired topics."}
         - {name: with, in: query, schema: {type: array, items: {type: string}}, description: Further queues of the same cutover.}
         - {name: unread, in: query, schema: {type: string, enum: [keep, skip]}, description: For records that the group has not read before the cutover.}
         - {name: keep-offsets, in: query, schema: {type: boolean}, description: The group reads the event topics already.}
@@ -548,6 +548,36 @@ paths:
         - {name: headers, in: query, schema: {type: string}, description: A JSON object.}
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Route"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /exchanges/{vhost}/{exchange}/pairing:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/exchangeInPath"
+    get:
+      operationId: getPairing
+      summary: "Show an exchange's Kafka topics, and which services have switched to them"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/PairingProgress"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      operationId: pairExchange
+      summary: Connect an exchange to Kafka topics in both directions
+      parameters:
+        - {name: topic-per, in: query, schema: {type: string, enum: [key, exchange]}, description: Required for a new pairing.}
+        - {name: match, in: query, schema: {type: string}, description: A regular expression for the names of further topics.}
+        - {name: partitions, in: query, schema: {type: integer}}
+        - {name: setting, in: query, schema: {type: array, items: {type: string}}, description: NAME=VALUE}
+        - $ref: "#/components/parameters/dry-run"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Paired"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: unpairExchange
+      summary: "Remove a pairing, and keep its topics"
+      parameters:
+        - $ref: "#/components/parameters/dry-run"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Unpaired"}}}}
         default: {$ref: "#/components/responses/Error"}
   /settings/{vhost}/{queue}:
     parameters:
@@ -1639,6 +1669,60 @@ components:
         offset: {type: integer, format: int64, description: Where the new side begins.}
         previous: {type: integer, format: int64, description: "The group's offset before, or -1."}
         waiting: {type: integer, format: int64}
+    Pairing:
+      type: object
+      required: [exchange, topic_per]
+      properties:
+        exchange: {type: string}
+        topic_per: {type: string, enum: [key, exchange]}
+        match: {type: string}
+        partitions: {type: integer, format: int64}
+        settings: {type: object, additionalProperties: {type: string}}
+    Paired:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Pairing"}]
+      required: [created, changed, unchanged, dry_run]
+      properties:
+        created: {type: array, items: {type: string}}
+        changed: {type: array, items: {type: string}}
+        unchanged: {type: array, items: {type: string}}
+        warnings: {type: array, items: {type: string}}
+        dry_run: {type: boolean}
+    Unpaired:
+      type: object
+      required: [exchange, topics, dry_run]
+      properties:
+        exchange: {type: string}
+        topics: {type: array, items: {type: string}}
+        warnings: {type: array, items: {type: string}}
+        dry_run: {type: boolean}
+    PairingProgress:
+      type: object
+      required: [topics, services]
+      properties:
+        pairing: {$ref: "#/components/schemas/Pairing"}
+        problem: {type: string}
+        topics: {type: array, items: {$ref: "#/components/schemas/ConnectedTopic"}}
+        services: {type: array, items: {$ref: "#/components/schemas/Service"}}
+        omitted: {type: integer, format: int64, description: Queues and groups beyond the first 200 of each.}
+    ConnectedTopic:
+      type: object
+      required: [name, bound, routed]
+      properties:
+        name: {type: string}
+        bound: {type: boolean}
+        routed: {type: boolean}
+        problem: {type: string}
+    Service:
+      description: "A queue, or a group with the queues that are cut over to it."
+      type: object
+      required: [ready]
+      properties:
+        queues: {type: array, items: {type: string}}
+        ready: {type: integer, format: int64}
+        group: {$ref: "#/components/schemas/GroupLag"}
+        topics: {type: array, items: {type: string}}
+        lacking: {type: array, items: {type: string}, description: Paired topics that the cutover should include.}
     GroupLag:
       type: object
       required: [name, members, lag]
@@ -1646,6 +1730,7 @@ components:
         name: {type: string}
         members: {type: integer, format: int64}
         lag: {type: integer, format: int64}
+        missed: {type: integer, format: int64, description: Unread records that were deleted. Only for a group without members.}
         competes: {type: boolean, description: "Only in a topic's list of groups, and as in Progress."}
     ListedGroup:
       type: object
@@ -1682,6 +1767,7 @@ components:
         topic: {type: string}
         lag: {type: integer, format: int64}
         partitions: {type: array, items: {$ref: "#/components/schemas/Position"}}
+        missed: {type: integer, format: int64, description: Unread records that were deleted. Only for a group without members.}
         competes: {type: boolean, description: "The group is the share group of this queue's name. It has no position of its own, and cannot be reset."}
     Position:
       type: object
@@ -1690,6 +1776,7 @@ components:
         committed: {type: integer, format: int64, description: "-1 if there is none."}
         end: {type: integer, format: int64}
         lag: {type: integer, format: int64, description: Records in the log from committed on.}
+        missed: {type: integer, format: int64, description: Unread records that were deleted. Only for a group without members.}
     Reset:
       type: object
       required: [before, after, dry_run]

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // Groups is the answer to list.
@@ -26,6 +27,7 @@ type GroupLag struct {
 	Name    string `json:"name"`
 	Members int    `json:"members"`
 	Lag     int64  `json:"lag"`
+	Missed  int64  `json:"missed,omitempty"`
 	// Competes is set in a topic's list, as in Progress.
 	Competes bool `json:"competes,omitempty"`
 }
@@ -47,10 +49,19 @@ func (g Group) Lag() (lag int64) {
 	return lag
 }
 
+// Missed returns the records that the group has missed in all topics.
+func (g Group) Missed() (missed int64) {
+	for _, p := range g.Topics {
+		missed += p.Missed
+	}
+	return missed
+}
+
 // Progress says how far a group has read a topic.
 type Progress struct {
 	Topic      string     `json:"topic"`
 	Lag        int64      `json:"lag"`
+	Missed     int64      `json:"missed,omitempty"`
 	Partitions []Position `json:"partitions"`
 	// Competes is set for the share group of a queue's name, which has no position of its own.
 	Competes bool `json:"competes,omitempty"`
@@ -61,6 +72,8 @@ type Position struct {
 	Committed int64 `json:"committed"` // -1: nothing
 	End       int64 `json:"end"`
 	Lag       int64 `json:"lag"` // the records that are in the log from Committed on
+	// Missed counts the records from Committed on that were deleted, if the group has no members.
+	Missed int64 `json:"missed,omitempty"`
 }
 
 // Reset is the answer to reset.
@@ -86,6 +99,17 @@ func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 	}
 	p := c.progressAt(t, committed)
 	p.Competes = g.Type == group.Share && queue.Competes(t, g.Name)
+	// Members may have read more than they have committed. The gaps of compaction are no loss, and
+	// neither are the messages that a moved queue's workers have settled.
+	if len(g.Members) > 0 || g.Type == group.Share || t.Compacts() || t.IsReadOnly() || t.IsQueue() && t.MovedTo == g.Name {
+		return p
+	}
+	for i := range p.Partitions {
+		if at := &p.Partitions[i]; at.Committed >= 0 {
+			at.Missed = transaction.Removed(c.Store, t.Shards[i], at.Committed, at.End)
+			p.Missed += at.Missed
+		}
+	}
 	return p
 }
 
@@ -126,7 +150,8 @@ func (c *call) listGroupLags() (any, error) {
 	all, err := c.groups()
 	list := Groups{[]GroupLag{}}
 	for _, g := range all {
-		list.Groups = append(list.Groups, GroupLag{Name: g.Name, Members: len(g.Members), Lag: c.describeGroup(&g).Lag()})
+		d := c.describeGroup(&g)
+		list.Groups = append(list.Groups, GroupLag{Name: g.Name, Members: len(g.Members), Lag: d.Lag(), Missed: d.Missed()})
 	}
 	return list, err
 }

@@ -173,7 +173,7 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 	groups, err := c.groupsOf(t)
 	for _, g := range groups {
 		p := c.progress(&g, t)
-		s.Groups = append(s.Groups, GroupLag{g.Name, len(g.Members), p.Lag, p.Competes})
+		s.Groups = append(s.Groups, GroupLag{g.Name, len(g.Members), p.Lag, p.Missed, p.Competes})
 	}
 	return s, err
 }

@@ -64,7 +64,7 @@ export function offsetsPicture(vhost, topic, partitions) {
         ),
         p.first_local !== undefined && tiers(p, p.first_local),
         isConsumed && !topic.queue?.moved_to && lane(p, 'amqp', 'the queue', p.cursor, p.ready, 'ready'),
-        p.groups.map(g => lane(p, 'kafka', groupLink(vhost, g.name), g.committed, g.lag, 'behind')),
+        p.groups.map(g => lane(p, 'kafka', groupLink(vhost, g.name), g.committed, g.lag, 'behind', g.missed)),
         p.sessions.map(s => lane(p, 'mqtt', s.share ? `share ${s.share}` : s.client_id, s.offset, s.lag, 'behind')),
       ),
     ),
@@ -151,17 +151,18 @@ const protocolNames = { amqp: 'AMQP', kafka: 'Kafka', mqtt: 'MQTT' }
  * @param {number} offset -1 if it has none yet
  * @param {number} lag
  * @param {string} word for the lag
+ * @param {number} [missed] unread records that were deleted
  */
-function lane(p, protocol, name, offset, lag, word) {
+function lane(p, protocol, name, offset, lag, word, missed = 0) {
   const share = p.end === p.first ? 1 : Math.min(Math.max((offset - p.first) / (p.end - p.first), 0), 1)
   const place = h(
     share > 0.5 ? 'span.place.before' : 'span.place',
-    offset < 0 ? 'no commit' : number(Math.max(offset, p.first)),
+    offset < 0 ? 'no commit' : number(missed > 0 ? offset : Math.max(offset, p.first)),
   )
   return h(
     `div.lane.${protocol}`,
     h('span.reader', badge(protocolNames[protocol], protocol), h('span', name)),
     h('div.track.progress', { style: `--at: ${(100 * share).toFixed(2)}%` }, h('i'), place),
-    h('span.lag', lag > 0 ? [h('strong', number(lag)), ` ${word}`] : 'up to date'),
+    h('span.lag', lag > 0 ? [h('strong', number(lag)), ` ${word}`] : missed === 0 && 'up to date', missed > 0 && [' ', badge(`${number(missed)} missed`, 'bad')]),
   )
 }

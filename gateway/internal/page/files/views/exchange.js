@@ -9,16 +9,18 @@ import { ask } from '../parts/dialog.js'
 import { input, parsePairs, valuesOf } from '../parts/fields.js'
 import { pager, table } from '../parts/table.js'
 import { bind, unbind } from './bindings.js'
+import { pairingCard } from './exchange-pairing.js'
 import { publishTo } from './publish.js'
 import { loadRoutes, routesPicture } from './routes.js'
 
 /** @type {View} */
 export async function exchangeView({ parts: [, vhost, name], query }) {
   const resource = path`exchanges/${vhost}/${name}`
-  /** @type {[Api.Exchange, Api.Page<Api.Binding>, Api.Route | Error | undefined]} */
-  const [x, incoming, tried] = await Promise.all([
+  /** @type {[Api.Exchange, Api.Page<Api.Binding>, Api.PairingProgress, Api.Route | Error | undefined]} */
+  const [x, incoming, progress, tried] = await Promise.all([
     get(resource),
     get(`${resource}/bindings/destination`, { page: 1, page_size: 50 }),
+    get(`polylog/${resource}/pairing`),
     query.try ? tryKey(resource, query).catch(error => error) : undefined,
   ])
   const route = tried instanceof Error ? undefined : tried
@@ -39,6 +41,7 @@ export async function exchangeView({ parts: [, vhost, name], query }) {
         !x.internal && button('Publish', () => publishTo(vhost, { exchange: name, key: query.key }), 'primary'),
       ],
     }),
+    pairingCard(x, progress),
     tryForm(query),
     card('Routes', [routesPicture(root, route), pager(page)], h('p', { role: 'status' }, verdict(tried))),
     incoming.items.length > 0 &&

@@ -40,13 +40,16 @@ export async function groupsView() {
             ),
         },
         { title: 'Members', sort: 'members', look: 'number', cell: g => number(g.members) },
-        { title: 'Lag', sort: 'lag', look: 'number', cell: g => [number(g.lag), growth(g) && h('small', growth(g))] },
+        { title: 'Lag', sort: 'lag', look: 'number', cell: g => [number(g.lag), missed(g), growth(g) && h('small', growth(g))] },
       ],
     }),
   ]
 }
 
 /** @type {Recorder<number>} */
+/** Marks the unread records that were deleted. @param {{missed?: number}} at */
+const missed = at => at.missed !== undefined && [' ', badge(`${number(at.missed)} missed`, 'bad')]
+
 const lags = new Recorder()
 
 /** @type {View} */
@@ -66,7 +69,7 @@ export async function groupView({ parts: [, vhost, name] }) {
         g.members.length > 0 && { title: 'Consumer', look: 'name', cell: (_, i) => readersOf(g, t.topic, i) },
         { title: 'Committed', look: 'number', cell: committed },
         { title: 'End', look: 'number.wide', cell: p => number(p.end) },
-        { title: 'Lag', look: 'number', cell: p => number(p.lag) },
+        { title: 'Lag', look: 'number', cell: p => [number(p.lag), missed(p)] },
       ]),
       [
         h('a.button', { href: address(['topics', vhost, t.topic]) }, 'Open'),

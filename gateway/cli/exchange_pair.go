@@ -1,0 +1,147 @@
+package cli
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+var pairCall = apiCall{
+	name: "exchange pair", arguments: "EXCHANGE... [SETTING=VALUE]...", summary: "connect exchanges to Kafka topics in both directions",
+	about: "Creates and binds the exchange's topics, and routes their Kafka records back to it. The topics get the given\n" +
+		"settings. The broker remembers the pairing. Repeat the command to add or repair topics; omitted options stay.",
+	define: func(fs *flag.FlagSet) apiAction {
+		c := newPairingCall(fs, http.MethodPut, decoded(printPaired))
+		passOn(fs, c.query, "topic-per", "`LAYOUT`: one topic per routing key (key), or one for all messages (exchange)")
+		passOn(fs, c.query, "match", "also pair existing and future topics whose names match this `REGEX` (administrators only)")
+		passOn(fs, c.query, "partitions", "the `NUMBER` of partitions of new topics (default 1)")
+		return func(r *apiRequest) error {
+			exchanges := []string{r.arguments[0]}
+			for _, argument := range r.arguments[1:] {
+				if strings.Contains(argument, "=") {
+					c.query.Add("setting", argument)
+				} else if argument != "" {
+					exchanges = append(exchanges, argument)
+				}
+			}
+			if len(exchanges) > 1 && c.query.Has("match") {
+				return errors.New("-match takes one exchange, because a topic can be paired with only one")
+			}
+			return c.run(r, exchanges)
+		}
+	},
+}
+
+var unpairCall = apiCall{
+	name: "exchange unpair", arguments: "EXCHANGE...", summary: "disconnect exchanges from their paired topics",
+	about: "Removes the pairing, and its topics' bindings and routes. The topics keep their records.",
+	define: func(fs *flag.FlagSet) apiAction {
+		c := newPairingCall(fs, http.MethodDelete, decoded(printUnpaired))
+		return func(r *apiRequest) error { return c.run(r, r.arguments) }
+	},
+}
+
+// pairingCall sends one request for each exchange.
+type pairingCall struct {
+	method, vhost string
+	query         url.Values
+	asJSON        bool
+	print         func(io.Writer, []byte) error
+}
+
+func newPairingCall(fs *flag.FlagSet, method string, print func(io.Writer, []byte) error) *pairingCall {
+	c := &pairingCall{method: method, query: url.Values{}, print: print}
+	fs.StringVar(&c.vhost, "vhost", topic.DefaultNamespace, "the `VHOST`")
+	fs.BoolVar(&c.asJSON, "json", false, "print JSON, one line per exchange")
+	passOn(fs, c.query, "dry-run", "show the result without changing anything")
+	return c
+}
+
+func (c *pairingCall) send(r *apiRequest, name string, query url.Values) ([]byte, error) {
+	return r.send(c.method, apiPath("polylog", "exchanges", c.vhost, name, "pairing")+"?"+query.Encode(), nil)
+}
+
+func (c *pairingCall) run(r *apiRequest, exchanges []string) error {
+	exchanges = slices.Compact(slices.Sorted(slices.Values(exchanges)))
+	if len(exchanges) > 1 {
+		if err := c.checkAll(r, exchanges); err != nil {
+			return err
+		}
+	}
+	for _, name := range exchanges {
+		answer, err := c.send(r, name, c.query)
+		if err == nil && c.asJSON {
+			_, err = fmt.Fprintln(r.Stdout, strings.TrimSpace(string(answer)))
+		} else if err == nil {
+			err = c.print(r.Stdout, answer)
+		}
+		if err != nil {
+			return err
+		}
+		printWarnings(r.Stderr, answer)
+	}
+	return nil
+}
+
+// checkAll makes dry runs, so that a mistake in the last exchange leaves the first one unchanged.
+func (c *pairingCall) checkAll(r *apiRequest, exchanges []string) error {
+	query, owners := maps.Clone(c.query), map[string]string{}
+	query.Set("dry-run", "true")
+	for _, name := range exchanges {
+		var planned exchange.Paired
+		answer, err := c.send(r, name, query)
+		if err == nil {
+			err = decode(answer, &planned)
+		}
+		if err != nil {
+			return err
+		}
+		for _, t := range slices.Concat(planned.Created, planned.Changed) {
+			if other := owners[t]; other != "" {
+				return fmt.Errorf("the exchanges %q and %q both need the topic %q; pair only one of them", other, name, t)
+			}
+			owners[t] = name
+		}
+	}
+	return nil
+}
+
+func printPaired(w io.Writer, p *exchange.Paired) error {
+	verb, created, changed := "is", "created", "changed"
+	if p.DryRun {
+		verb, created, changed = "would be", "would create", "would change"
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "exchange %q %s paired with %s", p.Exchange, verb, counted(len(p.Created)+len(p.Changed)+len(p.Unchanged), "topic"))
+	if p.Match != "" {
+		fmt.Fprintf(&text, ", and with new topics that match %s", printable.Line(p.Match))
+	}
+	for _, name := range p.Created {
+		fmt.Fprintf(&text, "\n  %s %s", created, word(name))
+	}
+	for _, name := range p.Changed {
+		fmt.Fprintf(&text, "\n  %s %s", changed, word(name))
+	}
+	_, err := fmt.Fprintln(w, text.String())
+	return err
+}
+
+func printUnpaired(w io.Writer, u *polylog.Unpaired) error {
+	verb := "is"
+	if u.DryRun {
+		verb = "would be"
+	}
+	_, err := fmt.Fprintf(w, "exchange %q %s unpaired from %s\n", u.Exchange, verb, counted(len(u.Topics), "topic"))
+	return err
+}

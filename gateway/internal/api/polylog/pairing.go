@@ -1,0 +1,55 @@
+package polylog
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const pairingPath = "polylog/exchanges/{vhost}/{exchange}/pairing"
+
+func pairExchange(p *httpcall.Parameters) action {
+	request := exchange.PairRequest{DryRun: p.IsDryRun(), Pairing: exchange.Pairing{
+		TopicPer: p.Text("topic-per"), Match: p.Text("match"),
+		Partitions: int(p.Number("partitions", 1, topic.PartitionsMax, 0)), Settings: map[string]string{},
+	}}
+	for _, s := range pairs(p, "setting") {
+		request.Settings[s.name] = s.value
+	}
+	return func(c *call) (any, error) {
+		request.Namespace, request.Exchange, request.By = c.Vhost, c.ExchangeName("exchange"), c.Principal
+		return c.Router.Pair(c.Ctx, request)
+	}
+}
+
+// Unpaired is the answer to unpairExchange.
+type Unpaired struct {
+	Exchange string   `json:"exchange"`
+	Topics   []string `json:"topics"`
+	Warnings []string `json:"warnings,omitempty"`
+	DryRun   bool     `json:"dry_run"`
+}
+
+func unpairExchange(p *httpcall.Parameters) action {
+	return func(c *call) (any, error) {
+		done := Unpaired{Exchange: c.Path["exchange"], Topics: []string{}, DryRun: p.IsDryRun()}
+		groups, err := c.groups()
+		if err != nil {
+			return nil, err
+		}
+		topics, err := c.Router.Unpair(c.Ctx, c.Principal, done.Exchange, done.DryRun)
+		unpaired := map[topic.ID]bool{}
+		for _, t := range topics {
+			done.Topics, unpaired[t.ID] = append(done.Topics, t.Name), true
+		}
+		for _, g := range groups {
+			if slices.ContainsFunc(c.topicsOf(&g), func(id topic.ID) bool { return unpaired[id] }) {
+				done.Warnings = append(done.Warnings, fmt.Sprintf("without the pairing, group %q does not get the messages of AMQP publishers", g.Name))
+			}
+		}
+		return done, err
+	}
+}

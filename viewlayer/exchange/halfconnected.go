@@ -1,0 +1,135 @@
+package exchange
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A topic is half-connected if it stands for an exchange's messages, but its Kafka records do not
+// reach that exchange's queues, or the exchange's messages do not reach the topic.
+
+// Bypass is a queue that gets an exchange's messages, and not the Kafka records of a topic.
+type Bypass struct {
+	Topic, Queue *topic.Topic
+	Exchange     string
+}
+
+// FindBypasses returns one bypassed queue for each topic that has any. For a topic with
+// route.exchange, that is any queue of the exchange: the caller knows that its records have matched
+// none. The search assumes that headers and selectors let every message pass.
+func (r *Router) FindBypasses(topics []*topic.Topic, except ...*topic.Topic) (all []Bypass) {
+	s := bypassSearch{r: r, except: except, leaving: map[string][]edge{}}
+	for _, t := range topics {
+		if !t.WarnsOfRoutes() {
+			continue
+		}
+		for _, e := range s.standsFor(t) {
+			if queue := s.queueBehind(e, t); queue != nil {
+				all = append(all, Bypass{t, queue, e.exchange.Name})
+				break
+			}
+		}
+	}
+	return all
+}
+
+// bypassSearch follows bindings forwards, and caches them by the id of their source.
+type bypassSearch struct {
+	r       *Router
+	except  []*topic.Topic
+	leaving map[string][]edge
+	steps   int
+}
+
+// find returns nil unless the exchange is stored.
+func (s *bypassSearch) find(namespace, name string) *exchange {
+	return s.r.table.Load().byKey.get(exchangeKey(namespace, name))
+}
+
+func (s *bypassSearch) edgesFrom(x *exchange) []edge {
+	edges, known := s.leaving[x.id]
+	if !known {
+		for _, b := range s.r.BindingsFrom(x.Namespace, x.Name) {
+			edges = append(edges, edge{Binding: b, from: x})
+		}
+		s.leaving[x.id] = edges
+	}
+	return edges
+}
+
+// standsFor returns the publishes that a topic's Kafka producers have probably replaced.
+func (s *bypassSearch) standsFor(t *topic.Topic) (all []entrance) {
+	add := func(name string, keys keyPattern) {
+		if x := s.find(t.Namespace, name); x != nil && x.usesKeys() {
+			all = append(all, entrance{exchange: x, keys: keys})
+		} else if x != nil {
+			all = append(all, entrance{exchange: x, keys: anyKey})
+		}
+	}
+	bindings := s.r.BindingsTo(t) // also refreshes the table
+	if t.IsRouted() {
+		add(t.Config[topic.ConfigRouteExchange], anyKey)
+		return all
+	}
+	for _, b := range bindings {
+		add(b.Source, keyPattern(b.Key))
+	}
+	add(t.Name, anyKey)
+	// A binding such as "#" says nothing about the names of an exchange's events.
+	namesTopic := func(b edge) bool {
+		return strings.Trim(b.Key, "#*.") != "" && keyPattern(b.Key).overlaps(keyPattern(t.Name))
+	}
+	pairings := s.r.currentPairings().in[t.Namespace]
+	for _, name := range slices.Sorted(maps.Keys(pairings)) {
+		if x := s.find(t.Namespace, name); x != nil && pairings[name].TopicPer == perKey && slices.ContainsFunc(s.edgesFrom(x), namesTopic) {
+			add(name, keyPattern(t.Name))
+		}
+	}
+	return all
+}
+
+// queueBehind returns a queue that some of the publishes reach, and that is not cut over to t.
+func (s *bypassSearch) queueBehind(start entrance, t *topic.Topic) *topic.Topic {
+	var reached set[entrance]
+	reached.add(start)
+	for i := 0; i < len(reached.list) && s.steps < detourStepsMax; i++ {
+		for _, b := range s.edgesFrom(reached.list[i].exchange) {
+			s.steps++
+			e, passes := b.before(reached.list[i])
+			if !passes {
+				continue
+			}
+			if q := s.r.destinationOf(&b.Binding); q != nil && s.needsRecords(q, t) {
+				return q
+			}
+			if x := s.find(b.Namespace, b.Destination); x != nil && b.ToExchange {
+				reached.add(entrance{exchange: x, keys: e.keys})
+			}
+		}
+	}
+	return nil
+}
+
+func (s *bypassSearch) needsRecords(queue, t *topic.Topic) bool {
+	return queue.IsDeclared() && !includes(s.except, queue) && cutover.Queue{Vhost: queue.Namespace, ID: queue.ID}.Starts(s.r.store, t.ID) == nil
+}
+
+// deleteInUse deletes an exchange, and reports the topics that nothing will bind to it again.
+func (r *Router) deleteInUse(ctx context.Context, x *exchange) error {
+	bindings := r.BindingsFrom(x.Namespace, x.Name)
+	if err := r.delete(ctx, x); err != nil {
+		return err
+	}
+	for _, b := range bindings {
+		if t := r.destinationOf(&b); t != nil && t.WarnsOfRoutes() && r.pairedWith(t) != x.Name {
+			r.topics.NoteIncident(topic.IncidentUnbound, t.Namespace, t.Name, 1, func() string { return fmt.Sprintf("%q", x.Name) })
+		}
+	}
+	return nil
+}

@@ -1,0 +1,355 @@
+package exchange
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A request to pair an exchange is checked completely before anything changes.
+
+// pairWarningsMax keeps the response readable if a warning applies to every topic.
+const pairWarningsMax = 20
+
+// pairPlan is a checked PairRequest.
+type pairPlan struct {
+	*pairing
+	r        *Router
+	by       *access.Principal
+	x        *exchange
+	existing *pairingSet
+	steps    []pairStep
+	added    int // topics that are not paired yet
+	result   Paired
+}
+
+// pairStep creates a topic from the spec, or changes an existing topic.
+type pairStep struct {
+	spec    topic.Spec
+	topic   *topic.Topic
+	changes []topic.Change
+}
+
+func (p *pairPlan) refuse(format string, args ...any) error {
+	return &PairingError{p.Exchange, "cannot be paired, because " + fmt.Sprintf(format, args...)}
+}
+
+func (p *pairPlan) warn(format string, args ...any) {
+	if n := len(p.result.Warnings); n < pairWarningsMax {
+		p.result.Warnings = append(p.result.Warnings, fmt.Sprintf(format, args...))
+	} else if n == pairWarningsMax {
+		p.result.Warnings = append(p.result.Warnings, "further warnings are not shown")
+	}
+}
+
+func (r *Router) planPairing(request *PairRequest, x *exchange, existing *pairingSet) (*pairPlan, error) {
+	p := &pairPlan{
+		pairing: &pairing{Pairing: request.Pairing, Type: x.matches, namespace: request.Namespace},
+		r:       r, by: cmp.Or(request.By, access.Unrestricted("", request.Namespace)), x: x, existing: existing,
+	}
+	if err := cmp.Or(p.inherit(), p.checkOptions(), p.checkExchange(), p.allowPattern(request.By)); err != nil {
+		return nil, err
+	}
+	if request.By != nil {
+		p.Creator = new(request.By.Identity())
+	}
+	p.result = Paired{Pairing: p.Pairing, Created: []string{}, Changed: []string{}, Unchanged: []string{}, DryRun: request.DryRun}
+	wanted := request.Topics
+	if wanted == nil {
+		names, err := p.findNames()
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			wanted = append(wanted, topic.Spec{Name: name})
+		}
+	}
+	for _, s := range wanted {
+		if err := p.planTopic(s); err != nil {
+			return nil, err
+		}
+	}
+	isFull := p.earlier() == nil && len(p.existing.in[p.namespace]) >= pairedMax
+	if isFull || p.added > 0 && p.added+r.store.Count(namespaced(pairedPrefix, p.namespace)) > pairedMax {
+		return nil, p.refuse("a vhost can have at most %d pairings and as many paired topics", pairedMax)
+	}
+	if request.Topics == nil && p.TopicPer == perExchange {
+		return p, p.checkFilters(&p.steps[0].spec)
+	}
+	return p, nil
+}
+
+func (p *pairPlan) earlier() *pairing { return p.existing.in[p.namespace][p.Exchange] }
+
+// inherit keeps the options that a repeated request omits.
+func (p *pairPlan) inherit() error {
+	old := p.earlier()
+	if old == nil {
+		return nil
+	}
+	if p.TopicPer != "" && p.TopicPer != old.TopicPer {
+		return p.refuse("it already has one topic per %s; unpair it first", old.TopicPer)
+	}
+	settings := map[string]string{}
+	maps.Copy(settings, old.Settings)
+	maps.Copy(settings, p.Settings)
+	p.Pairing = Pairing{p.Exchange, old.TopicPer, cmp.Or(p.Match, old.Match), cmp.Or(p.Partitions, old.Partitions), settings}
+	return nil
+}
+
+func (p *pairPlan) checkOptions() (err error) {
+	switch _, setsRoute := p.Settings[topic.ConfigRouteExchange]; {
+	case p.TopicPer != perKey && p.TopicPer != perExchange:
+		return &ArgumentError{"topic-per", "it must be key or exchange"}
+	case p.TopicPer == perExchange && p.Match != "":
+		return &ArgumentError{"match", "it needs one topic per key"}
+	case setsRoute:
+		return &ArgumentError{"setting " + topic.ConfigRouteExchange, "the pairing sets it"}
+	case p.Partitions < 0 || p.Partitions > topic.PartitionsMax:
+		return &topic.PartitionsError{Got: p.Partitions}
+	case len(p.Match) > nameMax:
+		return checkLength("match", len(p.Match), nameMax)
+	}
+	if err := p.compile(); err != nil {
+		return &ArgumentError{fmt.Sprintf("regular expression %q", p.Match), err.Error()}
+	}
+	if p.Settings, err = topic.ParseConfig(p.Settings); err != nil {
+		return err
+	}
+	sample := topic.Spec{AckPolicy: topic.Retain, Config: p.configFor(nil)}
+	if why := p.whyUnfit(sample.Preview()); why != "" {
+		return p.refuse("with these settings each topic %s", why)
+	}
+	return p.r.topics.CheckUpgraded(p.Settings)
+}
+
+func (p *pairPlan) checkExchange() error {
+	switch {
+	case p.Exchange == "":
+		return &PairingError{access.DefaultExchange, "cannot be paired, because it has no bindings; Kafka clients can use its queues by name"}
+	case p.x.Internal:
+		return p.refuse("it is internal, and takes no records from Kafka producers")
+	case !slices.Contains([]Type{Direct, Topic, Fanout, Headers}, p.Type):
+		return p.refuse("a topic would not get all messages of an exchange of type %s", p.Type)
+	case p.TopicPer == perKey && !p.x.usesKeys():
+		return p.refuse("a %s exchange ignores routing keys; use -topic-per exchange", p.Type)
+	case p.TopicPer == perExchange && p.Type == Direct:
+		return p.refuse("no binding gets all messages of a direct exchange; use -topic-per key")
+	}
+	return nil
+}
+
+func (x *exchange) usesKeys() bool { return x.matches == Direct || x.matches == Topic }
+
+// allowPattern restricts patterns to administrators, because they open the exchange to any user who
+// can create a matching topic.
+func (p *pairing) allowPattern(by *access.Principal) error {
+	if by == nil || p.Match == "" {
+		return nil
+	}
+	if err := by.AllowTag(access.TagAdministrator); err != nil {
+		return fmt.Errorf("only an administrator can change a pairing with -match: %w", err)
+	}
+	return nil
+}
+
+// findNames returns the sorted names of the topics that the exchange needs.
+func (p *pairPlan) findNames() ([]string, error) {
+	if p.x.alternate != nil {
+		p.warn("messages that a paired topic gets no longer go to the alternate exchange %q", p.x.alternate)
+	}
+	if p.TopicPer == perExchange {
+		return []string{p.Exchange}, nil
+	}
+	names, others := p.r.boundKeys(p.pairing)
+	for _, key := range others {
+		if keyPattern(key).isLiteral() {
+			p.warn("the binding key %q gets no topic, because it is no valid name or only temporary queues use it", key)
+		} else if p.Match == "" {
+			p.warn("the wildcard %q may match routing keys that have no topic; add -match to pair such topics when they are created", key)
+		}
+	}
+	all, err := p.r.topics.List(p.namespace)
+	isNewPattern := p.earlier() == nil || p.earlier().Match != p.Match
+	isOther := func(o *pairing) bool { return o.Exchange != p.Exchange }
+	for _, t := range all {
+		switch {
+		case p.r.pairedWith(t) == p.Exchange:
+			names[t.Name] = true
+		case names[t.Name] || p.matches == nil || t.IsReadOnly() || t.Hidden || !p.matches(t.Name):
+		case isNewPattern && t.IsRouted() && !p.routes(t):
+			return nil, p.refuse("%q matches the pattern and %s; narrow -match", t.Name, p.whyUnfit(t))
+		case p.whyUnfit(t) != "":
+			p.warn("%q is not paired, because it %s", t.Name, p.whyUnfit(t))
+		case !p.routes(t) && slices.ContainsFunc(p.existing.claiming(p.namespace, t.Name), isOther):
+			p.warn("%q is not paired, because it matches another pairing too; set its route.exchange, and repeat the command", t.Name)
+		default:
+			names[t.Name] = true
+		}
+	}
+	if len(names) == 0 && p.Match == "" {
+		p.warn("no binding key names a topic yet; repeat the command after the applications have bound their queues")
+	}
+	return slices.Sorted(maps.Keys(names)), err
+}
+
+// boundKeys returns the exchange's binding keys that name topics, and the sorted other ones. The
+// keys of temporary queues often contain IDs, so they name no topic.
+func (r *Router) boundKeys(p *pairing) (names map[string]bool, others []string) {
+	names = map[string]bool{}
+	for _, b := range r.BindingsFrom(p.namespace, p.Exchange) {
+		t := r.destinationOf(&b)
+		switch {
+		case t != nil && !t.IsDeclared() && t.Name != b.Key:
+		case t != nil && (t.Owner != "" || t.Hidden), !keyPattern(b.Key).isLiteral(), topic.CheckAMQPName(b.Key) != nil:
+			others = append(others, b.Key)
+		default:
+			names[b.Key] = true
+		}
+	}
+	slices.Sort(others)
+	return names, slices.DeleteFunc(slices.Compact(others), func(key string) bool { return names[key] })
+}
+
+// destinationOf returns the topic or queue to which a binding leads, or nil.
+func (r *Router) destinationOf(b *Binding) *topic.Topic {
+	if b.ToExchange {
+		return nil
+	}
+	t, _ := r.topics.Find(b.Namespace, b.Destination) // it may just have been deleted
+	return t
+}
+
+func (p *pairPlan) planTopic(wanted topic.Spec) error {
+	if p.TopicPer == perExchange && wanted.Name != p.Exchange {
+		return p.refuse("its topic must have its name, and not %q", wanted.Name)
+	}
+	switch t, err := p.r.topics.Find(p.namespace, wanted.Name); {
+	case err == nil:
+		return p.planChange(t)
+	case !errors.As(err, new(*topic.UnknownError)):
+		return err
+	}
+	config, err := topic.ParseConfig(p.configFor(wanted.Config))
+	s := topic.Spec{
+		Namespace: p.namespace, Name: wanted.Name, Partitions: cmp.Or(wanted.Partitions, p.Partitions, 1),
+		AckPolicy: topic.Retain, Durable: true, Config: config,
+	}
+	if err := cmp.Or(err, topic.CheckAMQPName(s.Name)); err != nil {
+		return err
+	}
+	if s.Partitions < 1 || s.Partitions > topic.PartitionsMax {
+		return &topic.PartitionsError{Got: s.Partitions}
+	}
+	p.steps, p.result.Created = append(p.steps, pairStep{spec: s}), append(p.result.Created, s.Name)
+	p.added++
+	return cmp.Or(p.by.AllowCreate(p.r.topics, &p.steps[len(p.steps)-1].spec), p.checkTopic(s.Preview()))
+}
+
+// checkTopic checks the permissions first, so that a conflict reveals nothing about other topics.
+func (p *pairPlan) checkTopic(t *topic.Topic) error {
+	if err := p.r.allowPaired(p.by, p.pairing, t); err != nil {
+		return err
+	}
+	if why := p.whyUnfit(t); why != "" {
+		return p.refuse("it needs a topic named %q, which %s", t.Name, why)
+	}
+	if other := p.r.pairedWith(t); other != "" && other != p.Exchange {
+		return p.refuse("it needs a topic named %q, which is paired with exchange %q", t.Name, other)
+	}
+	return nil
+}
+
+// allowPaired checks the permissions to bind a topic and to route its records.
+func (r *Router) allowPaired(by *access.Principal, p *pairing, t *topic.Topic) error {
+	return cmp.Or(
+		by.Allow(access.Bind, access.Topic(t)), r.AllowReading(by, p.binding(t.Name)),
+		by.AllowForwarding(r.topics, access.Topic(t), p.Exchange, nil),
+	)
+}
+
+// planChange adds the settings that a topic lacks, and updates those that the pairing has given it.
+func (p *pairPlan) planChange(t *topic.Topic) (err error) {
+	if err := cmp.Or(p.by.Allow(access.AlterConfigs, access.Topic(t)), p.checkTopic(t)); err != nil {
+		return err
+	}
+	step := pairStep{topic: t, spec: topic.Spec{Name: t.Name, Partitions: len(t.Shards)}}
+	isPaired, wanted := p.r.pairedWith(t) != "", p.configFor(nil)
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		switch own, isSet := t.OwnConfig()[name]; {
+		case own == wanted[name]:
+		case !isSet || isPaired && p.earlier() != nil && own == p.earlier().configFor(nil)[name]:
+			step.changes = append(step.changes, topic.Change{Op: topic.Set, Name: name, Value: wanted[name]})
+		default:
+			p.warn("topic %q keeps its own %s=%s; change it with 'polylog topic set'", t.Name, name, own)
+		}
+	}
+	if !t.IsRouted() && slices.ContainsFunc(t.Shards, p.hasRecords) {
+		p.warn("topic %q already has records; those from Kafka producers have not reached the queues, and stay only in the topic", t.Name)
+	}
+	if len(t.Shards) < p.Partitions {
+		p.warn("topic %q keeps its partition count of %d; raise it with 'polylog topic set'", t.Name, len(t.Shards))
+	}
+	if step.spec.Config, err = p.r.topics.Validate(t, step.changes); err != nil {
+		return fmt.Errorf("topic %q: %w", t.Name, err)
+	}
+	if !isPaired {
+		p.added++
+	}
+	if isPaired && step.changes == nil && p.r.hasPairedBinding(p.pairing, p.x, t) {
+		p.result.Unchanged = append(p.result.Unchanged, t.Name)
+	} else {
+		p.result.Changed = append(p.result.Changed, t.Name)
+	}
+	p.steps = append(p.steps, step)
+	return p.by.AllowChanges(p.r.topics, t, step.changes)
+}
+
+func (p *pairPlan) hasRecords(sh logstore.Shard) bool {
+	n, _ := p.r.store.Live(sh) // a deleted topic has none
+	return n > 0
+}
+
+func (r *Router) hasPairedBinding(p *pairing, x *exchange, t *topic.Topic) bool {
+	_, exists := r.store.Get(p.bindingKey(x, t.Name, t.ID))
+	return exists
+}
+
+func (p *pairPlan) checkFilters(s *topic.Spec) error {
+	if key, found := p.r.unreachedKey(p.pairing, s.Config, s.Partitions); found {
+		return p.refuse("no Kafka record would match the binding key %q; use -topic-per key, or set route.key and -partitions", key)
+	}
+	return nil
+}
+
+// unreachedKey returns a binding key of a queue that no record of the exchange's one topic reaches.
+func (r *Router) unreachedKey(p *pairing, config map[string]string, partitions int) (key string, found bool) {
+	var keys []keyPattern
+	switch config[topic.ConfigRouteKey] {
+	case "topic":
+		keys = append(keys, keyPattern(p.Exchange))
+	case "topic-partition":
+		for i := range partitions {
+			keys = append(keys, keyPattern(fmt.Sprintf("%s-%d", p.Exchange, i)))
+		}
+	}
+	if p.Type != Topic || keys == nil { // no binding filters, or the producers choose the keys
+		return "", false
+	}
+	bindings, reached := r.BindingsFrom(p.namespace, p.Exchange), map[string]bool{}
+	for _, b := range bindings {
+		reached[b.Destination] = reached[b.Destination] || slices.ContainsFunc(keys, keyPattern(b.Key).overlaps)
+	}
+	for _, b := range bindings {
+		if !reached[b.Destination] && b.Destination != p.Exchange {
+			return b.Key, true
+		}
+	}
+	return "", false
+}

@@ -1,0 +1,244 @@
+package exchange
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/polylog-broker/polylog/internal/racetest"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func configOf(settings ...string) map[string]string {
+	config := map[string]string{}
+	for _, setting := range settings {
+		name, value, _ := strings.Cut(setting, "=")
+		config[name] = value
+	}
+	return config
+}
+
+func kafkaSpec(name string, settings ...string) topic.Spec {
+	return topic.Spec{
+		Namespace: "/", Name: name, Partitions: 1, AckPolicy: topic.Retain, Durable: true, Pairable: true,
+		Implicit: topic.ImplicitKafka, Config: configOf(settings...),
+	}
+}
+
+func queueSpec(name string) topic.Spec {
+	return topic.Spec{Namespace: "/", Name: name, Partitions: 1, AckPolicy: topic.Delete, Durable: true}
+}
+
+func (s *stand) add(spec topic.Spec) *topic.Topic {
+	t, err := s.topics.Create(s.t.Context(), spec)
+	s.must(err)
+	return t
+}
+
+func (s *stand) pair(p Pairing) Paired {
+	s.t.Helper()
+	done, err := s.Pair(s.t.Context(), PairRequest{Pairing: p, Namespace: "/"})
+	s.must(err)
+	return done
+}
+
+func (s *stand) expectProblems(want ...string) {
+	s.t.Helper()
+	var got []string
+	s.PairingProblems("/", func(_ string, _ *topic.Topic, cause string) { got = append(got, cause) })
+	if !slices.EqualFunc(got, want, strings.Contains) {
+		s.t.Errorf("the problems are %q, want %q", got, want)
+	}
+}
+
+// newShop has the topic exchange "events" with the queue "billing".
+func newShop(t *testing.T) (*stand, *topic.Topic) {
+	s := newStand(t)
+	billing := s.add(queueSpec("billing"))
+	s.declare("events", Topic)
+	s.bind("events", "billing", "order.paid")
+	return s, billing
+}
+
+var orders = Pairing{Exchange: "events", TopicPer: perKey, Match: `^order\.`}
+
+func TestPairingCompletesTopicsAndCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	s, _ := newShop(t)
+	s.add(kafkaSpec("order.old", "retention.ms=5"))
+	s.add(queueSpec("order.queue"))
+	p := orders
+	p.Partitions, p.Settings = 3, configOf("retention.ms=7")
+	if done := s.pair(p); fmt.Sprint(done.Created, done.Changed) != "[order.paid] [order.old]" || len(done.Warnings) != 3 {
+		t.Errorf("the first call gives %+v", done)
+	}
+	s.restart()
+	version := s.table.Load().version
+	if done := s.pair(Pairing{Exchange: "events"}); len(done.Unchanged) != 2 || s.IsOutdated(version) {
+		t.Errorf("the second call gives %+v", done)
+	}
+	s.pair(Pairing{Exchange: "events", Settings: configOf("retention.ms=8")})
+	s.add(kafkaSpec("order.new"))
+	s.add(kafkaSpec("order.own", "retention.ms=9"))
+	s.add(kafkaSpec("order.compacted", "cleanup.policy=compact"))
+	s.add(kafkaSpec("order.elsewhere", "route.exchange=amq.topic"))
+	s.add(kafkaSpec("order.*"))
+	s.expect("order.new", "events", "order.new")
+	var got []string
+	for _, each := range s.PairedTopics("/", "events") {
+		got = append(got, fmt.Sprint(each.Name, "/", len(each.Shards), "/", each.Config["retention.ms"]))
+	}
+	if fmt.Sprint(got) != "[order.new/3/8 order.old/1/5 order.own/3/9 order.paid/3/8]" {
+		t.Errorf("the paired topics are %v", got)
+	}
+	s.expectProblems()
+}
+
+func TestRefusedPairingChangesNothing(t *testing.T) {
+	t.Parallel()
+	s, _ := newShop(t)
+	s.bind("amq.direct", "billing", "a")
+	s.bind("amq.direct", "billing", "billing")
+	s.add(kafkaSpec("taken", "route.exchange=amq.topic"))
+	keys := s.stored("")
+	for want, p := range map[string]Pairing{
+		"missing closing )":              {Exchange: "events", TopicPer: perKey, Match: "("},
+		`routes to exchange "amq.topic"`: {Exchange: "events", TopicPer: perKey, Match: "taken"},
+		`"billing", which is a queue`:    {Exchange: "amq.direct", TopicPer: perKey},
+		`binding key "order.paid"`:       {Exchange: "events", TopicPer: perExchange},
+		"must be key or exchange":        {Exchange: "events"},
+		"no such setting":                {Exchange: "events", TopicPer: perKey, Settings: configOf("a=b")},
+		"is compacted":                   {Exchange: "events", TopicPer: perKey, Settings: configOf("cleanup.policy=compact")},
+		"ignores routing keys":           {Exchange: "amq.fanout", TopicPer: perKey},
+		"has no bindings":                {TopicPer: perKey},
+		"no exchange":                    {Exchange: "absent", TopicPer: perKey},
+	} {
+		_, err := s.Pair(t.Context(), PairRequest{Pairing: p, Namespace: "/"})
+		if err == nil || !strings.Contains(err.Error(), want) || s.stored("") != keys {
+			t.Errorf("%+v gives %v and adds %d keys, want %q", p, err, s.stored("")-keys, want)
+		}
+	}
+}
+
+func TestPairingWaitsForItsRevision(t *testing.T) {
+	t.Parallel()
+	s := &stand{t: t}
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), PinnedRevision: revision.Pairings - 1})
+	s.must(err)
+	defer store.Close()
+	s.Router, err = Open(t.Context(), Options{Topics: s.catalog(store), NewID: s.nextID})
+	s.must(err)
+	_, err = s.Pair(t.Context(), PairRequest{Pairing: Pairing{Exchange: "amq.topic", TopicPer: perKey}, Namespace: "/"})
+	s.add(kafkaSpec("plain"))
+	if err == nil || s.stored(routingPrefix) > 0 || s.topics.CheckUpgraded(configOf("route.warn=false")) == nil {
+		t.Errorf("a pinned log gives %v", err)
+	}
+}
+
+func TestPairingSurvivesARecreatedExchangeOrIsReported(t *testing.T) {
+	t.Parallel()
+	s, _ := newShop(t)
+	ctx := t.Context()
+	s.pair(orders)
+	s.must(s.Delete(ctx, "/", "events", false))
+	s.expectProblems("was deleted")
+	meanwhile := s.add(kafkaSpec("order.meanwhile"))
+	s.declare("events", Fanout)
+	s.expect("", "events", "order.paid")
+	s.expectProblems("from topic to fanout")
+	s.must(s.Delete(ctx, "/", "events", false))
+	s.declare("events", Topic)
+	s.must(s.Sweep(ctx))
+	s.expect("order.meanwhile", "events", "order.meanwhile")
+	s.expectProblems()
+
+	s.must(s.Unbind(ctx, Binding{Namespace: "/", Source: "events", Destination: "order.paid", Key: "order.paid"}))
+	s.must(s.topics.Alter(ctx, meanwhile, []topic.Change{{Op: topic.Reset, Name: topic.ConfigRouteExchange}}))
+	s.bind("events", "billing", "refund")
+	s.add(kafkaSpec("refund"))
+	s.expectProblems("lost its route.exchange", "lost its binding", `"refund" is not paired yet`)
+	s.pair(orders)
+	s.expectProblems()
+
+	s.pair(Pairing{Exchange: "amq.topic", TopicPer: perKey, Match: "both"})
+	s.add(kafkaSpec("order.both"))
+	s.expectProblems("several pairings", "several pairings")
+	s.must(s.DeleteNamespace(ctx, "/", logstore.KeyAbsent("none")))
+	if n := s.stored(pairingPrefix) + s.stored(pairedPrefix); n > 0 || s.Pairings("/") != nil {
+		t.Errorf("the deleted vhost keeps %d keys", n)
+	}
+}
+
+func TestAdoptionDeletionAndUnpairingDisconnectTopics(t *testing.T) {
+	t.Parallel()
+	s, _ := newShop(t)
+	s.pair(orders)
+	adopted, err := s.topics.Adopt(t.Context(), s.add(kafkaSpec("order.jobs")), queueSpec("order.jobs"))
+	s.must(err)
+	s.expect("", "events", "order.jobs")
+	if all := s.topics.TakeIncidents(); adopted.IsRouted() || len(all) != 1 || all[0].Kind != topic.IncidentUnpaired {
+		t.Errorf("the queue has %v, and the incidents are %v", adopted.Config, all)
+	}
+	s.must(s.topics.Delete(t.Context(), s.add(kafkaSpec("order.deleted"))))
+	topics, err := s.Unpair(t.Context(), access.Unrestricted("", "/"), "events", false)
+	s.must(err)
+	s.expect("billing", "events", "order.paid")
+	if len(topics) != 1 || topics[0].Latest().IsRouted() || s.add(kafkaSpec("order.later")).IsRouted() || s.stored(pairedPrefix) > 0 {
+		t.Errorf("%d topics were unpaired, and %d remain", len(topics), s.stored(pairedPrefix))
+	}
+}
+
+func TestPairedTopicsOfAQueueFollowExchangeBindings(t *testing.T) {
+	t.Parallel()
+	s, billing := newShop(t)
+	s.pair(orders)
+	s.add(kafkaSpec("order.eu.new"))
+	s.add(kafkaSpec("order.us.new"))
+	s.declare("eu", Fanout)
+	s.must(s.Bind(t.Context(), Binding{Namespace: "/", Source: "events", Destination: "eu", ToExchange: true, Key: "*.eu.#"}))
+	s.bind("eu", "billing", "ignored")
+	s.bind("events", "billing", "refund.*")
+	topics, uncovered := s.PairedTopicsFor(billing)
+	if got := queueNames(&Route{Queues: topics}); got != "order.eu.new order.paid" || len(uncovered) != 1 || uncovered[0].Key != "refund.*" {
+		t.Errorf("the topics are %q, and %v have none", got, uncovered)
+	}
+}
+
+func TestBypassedQueuesAreFound(t *testing.T) {
+	t.Parallel()
+	s, _ := newShop(t)
+	s.bind("amq.topic", "billing", "#")
+	s.bind("amq.topic", "billing", "refund.*")
+	s.pair(Pairing{Exchange: "amq.topic", TopicPer: perKey})
+	topics := []*topic.Topic{s.add(kafkaSpec("intended", "route.warn=false"))}
+	for _, name := range []string{"bound", "apart", "events", "refund.new", "clicks"} {
+		topics = append(topics, s.add(kafkaSpec(name)))
+	}
+	s.bind("events", "intended", "#")
+	s.bind("events", "bound", "order.*")
+	s.bind("events", "apart", "parcel.*")
+	var got []string
+	for _, b := range s.FindBypasses(topics) {
+		got = append(got, b.Topic.Name+">"+b.Exchange+">"+b.Queue.Name)
+	}
+	if fmt.Sprint(got) != "[bound>events>billing events>events>billing refund.new>amq.topic>billing]" {
+		t.Errorf("the bypasses are %v", got)
+	}
+}
+
+func TestOvertakenCreationsStayPaired(t *testing.T) {
+	t.Parallel()
+	const paired = "declare x topic; pair x"
+	racetest.Run(t, openRacer,
+		racetest.Race{Before: "declare x topic", Slow: "topic e", Quick: "pair x", After: "bound x", Ends: "1"},
+		racetest.Race{Before: "declare x topic", Slow: "pair x", Quick: "topic e", After: "bound x", Ends: "1"},
+		racetest.Race{Before: paired, Slow: "topic e", Quick: "delete x; declare x topic", After: "bound x", Ends: "1"},
+		racetest.Race{Before: paired + "; delete x", Slow: "topic e", Quick: "declare x topic", After: "bound x", Ends: "1"},
+		racetest.Race{Before: paired + "; delete x", Slow: "declare x topic", Quick: "topic e", After: "bound x", Ends: "1"},
+	)
+}

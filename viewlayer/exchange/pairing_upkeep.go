@@ -1,0 +1,132 @@
+package exchange
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A pairing takes part in the transactions that create its topics and its exchange, so no message
+// finds them half-connected. If it cannot, the client's request still succeeds, and PairingProblems
+// reports the cause.
+
+// creatorOf returns the current permissions of the user who has made a pairing.
+func (r *Router) creatorOf(p *pairing) *access.Principal {
+	if p.Creator == nil || r.resume == nil {
+		return access.Unrestricted("", p.namespace)
+	}
+	return r.resume(*p.Creator, p.namespace)
+}
+
+// mayPair is allowPaired without its wait and its line in the log. It takes the exchange's type
+// from the pairing, because the exchange may not exist.
+func (p *pairing) mayPair(by *access.Principal, t *topic.Topic) bool {
+	return by.May(access.Bind|access.Read, access.Topic(t)) && by.May(access.Read|access.Publish, access.Exchange(p.Exchange)) &&
+		(p.Type != Topic || by.MayUseKey(access.Read, p.Exchange, p.binding(t.Name).Key))
+}
+
+// whyChanged says why a recreated exchange no longer fits its pairing, or returns "".
+func (p *pairing) whyChanged(x *exchange) string {
+	switch {
+	case x.matches != p.Type:
+		return fmt.Sprintf("its type has changed from %s to %s", p.Type, x.matches)
+	case x.Internal:
+		return "it has become internal"
+	}
+	return ""
+}
+
+// creatingTopic pairs a new topic if exactly one pairing covers its name.
+func (r *Router) creatingTopic(s *topic.Spec, id topic.ID) (finish func(error)) {
+	all := r.currentPairings()
+	s.With.If = append(slices.Clip(s.With.If), all.unchanged())
+	if claims := all.claiming(s.Namespace, s.Name); len(claims) == 1 && r.pairNew(claims[0], s, id) {
+		return func(error) { r.Refresh() }
+	}
+	return func(error) {}
+}
+
+// pairNew changes the spec only if it reports true.
+func (r *Router) pairNew(p *pairing, s *topic.Spec, id topic.ID) bool {
+	config, err := topic.ParseConfig(p.configFor(s.Config))
+	if err != nil || !r.store.AllHaveRevision(revision.Pairings) || r.store.Count(namespaced(pairedPrefix, p.namespace)) >= pairedMax {
+		return false
+	}
+	paired := *s
+	paired.Config = config
+	if t := paired.Preview(); p.whyUnfit(t) != "" || !p.mayPair(r.creatorOf(p), t) {
+		return false
+	}
+	if s.Implicit != topic.Explicit && p.Partitions > 0 {
+		paired.Partitions = p.Partitions
+	}
+	txn := &paired.With
+	txn.Do = append(slices.Clip(txn.Do), p.mark(id))
+	switch x, err := r.find(p.namespace, p.Exchange); {
+	case isUnknown(err): // the stamp makes a concurrent declaration start again, and bind this topic
+		txn.Do = append(txn.Do, r.restamp(pairingStampKey))
+	case err != nil || p.whyChanged(x) != "":
+		return false
+	default:
+		put, err := r.putPairedBinding(p, x, s.Name, id)
+		if err != nil {
+			return false
+		}
+		txn.If = append(txn.If, x.exists())
+		txn.Do = append(txn.Do, put, r.restamp(stampPrefix+x.id), r.restamp(versionKey))
+	}
+	*s = paired
+	return true
+}
+
+// adoptingTopic unpairs a topic that becomes a queue. Its consumers would otherwise get messages
+// that they have not asked for.
+func (r *Router) adoptingTopic(s *topic.Spec, id topic.ID) (finish func(error)) {
+	all, key := r.currentPairings(), pairedKey(s.Namespace, id)
+	name, _ := r.store.Get(key)
+	s.With.If = append(slices.Clip(s.With.If), logstore.KeyUnchanged(key, name))
+	p := all.in[s.Namespace][string(name)]
+	if p == nil {
+		return func(error) {}
+	}
+	if s.Config[topic.ConfigRouteExchange] == p.Exchange {
+		delete(s.Config, topic.ConfigRouteExchange)
+		delete(s.Config, topic.ConfigRouteKey)
+	}
+	s.With.If = append(s.With.If, all.unchanged())
+	s.With.Do = append(slices.Concat(s.With.Do, r.removePaired(p, s.Name, id)), r.restamp(pairingStampKey), r.restamp(versionKey))
+	return func(err error) {
+		r.Refresh()
+		if err == nil {
+			r.topics.NoteIncident(topic.IncidentUnpaired, s.Namespace, s.Name, 1, func() string { return fmt.Sprintf("%q", p.Exchange) })
+		}
+	}
+}
+
+// rebindPaired adds the bindings of its paired topics to the transaction that creates an exchange.
+func (r *Router) rebindPaired(txn *logstore.Txn, d *Declaration, id string) error {
+	all := r.currentPairings()
+	p := all.in[d.Namespace][d.Name]
+	if p == nil {
+		return nil
+	}
+	txn.If, txn.Do = append(txn.If, all.unchanged()), append(txn.Do, r.restamp(pairingStampKey))
+	x, creator, before := &exchange{Declaration: *d, id: id, matches: d.matching()}, r.creatorOf(p), len(txn.Do)
+	for _, t := range r.PairedTopics(d.Namespace, d.Name) {
+		if p.whyChanged(x) == "" && !t.IsDeclared() && p.mayPair(creator, t) {
+			put, err := r.putPairedBinding(p, x, t.Name, t.ID)
+			if err != nil {
+				return err
+			}
+			txn.Do = append(txn.Do, put)
+		}
+	}
+	if len(txn.Do) > before {
+		txn.Do = append(txn.Do, r.restamp(stampPrefix+id))
+	}
+	return nil
+}

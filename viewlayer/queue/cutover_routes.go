@@ -1,0 +1,34 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// routeProblems finds the changes of bindings and pairings that a cutover does not cover.
+func (v *View) routeProblems(queue *topic.Topic, state *cutover.State, topics []*topic.Topic) (problems []string) {
+	if changed := state.ChangedRoutes(v.router.RoutesTo(queue, topics)); len(changed) > 0 {
+		problems = append(problems, changed[0].Name+" was changed or removed since, so the group or a rollback may miss messages; restore it")
+	}
+	paired, _ := v.router.PairedTopicsFor(queue)
+	for _, t := range paired {
+		if t.WarnsOfRoutes() && !slices.ContainsFunc(state.Topics, func(listed cutover.Topic) bool { return listed.ID == t.ID }) {
+			problems = append(problems, fmt.Sprintf("the cutover lacks the paired topic %q, which its bindings match; repeat the move with -topics auto", t.Name))
+		}
+	}
+	// A topic needs no binding if all producers use Kafka. Then nothing arrives in the queue.
+	q, err := v.queue(queue)
+	if err != nil || q.Consumers() > 0 {
+		return problems
+	}
+	waiting, _ := q.Ready() // a deleted queue has none
+	for _, t := range topics {
+		if waiting > 0 && t.IsRouted() && t.WarnsOfRoutes() && !v.router.IsBound(t) {
+			problems = append(problems, fmt.Sprintf("topic %q has no binding, so AMQP messages go to the queue instead of the group", t.Name))
+		}
+	}
+	return problems
+}
