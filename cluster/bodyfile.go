@@ -37,6 +37,7 @@ type bodyFile struct {
 	path  string
 	end   int64     // where the next record goes
 	live  int       // bodies in it that are not freed
+	begun time.Time // when this process created it
 	freed time.Time // when it became a spare
 	// segment is the id of the open log's segment that the file is a link to, or 0.
 	segment uint64

@@ -36,7 +36,7 @@ func (n *Node) openBodies(freeMin int64) (err error) {
 	}
 	store, err := openBodyStore(bodyStoreOptions{
 		fs: vfs.OS, dir: bodiesDir(n.o.Dir), identity: n.s.identity, limit: n.o.StreamBytes, freeMin: freeMin,
-		fileBytes: bodyFileBytes, warnf: n.o.log.Warnf,
+		fileBytes: bodyFileBytes, fileLife: n.erasure.after / 4, warnf: n.o.log.Warnf,
 	})
 	if err != nil {
 		return err

@@ -41,6 +41,9 @@ type bodyStoreOptions struct {
 	freeMin   int64  // no file is added that would leave less of the disk
 	fileBytes int64  // bodyFileBytes, except in tests
 	warnf     func(format string, args ...any)
+	// fileLife, if above 0, is how long a file takes new bodies. Files are then not reused either, so
+	// that freed bodies leave the disk.
+	fileLife time.Duration
 }
 
 // bodyStore keeps bodies on the disk until the replicated log is trimmed past their names.
@@ -284,7 +287,7 @@ func (s *bodyStore) free(first uint64, now time.Time) {
 		if f == s.active {
 			s.active = nil
 		}
-		if f.isLink() || f.failed.Load() {
+		if f.isLink() || f.failed.Load() || s.fileLife > 0 {
 			unused = append(unused, f)
 		} else {
 			f.freed, s.spares = now, append(s.spares, f)

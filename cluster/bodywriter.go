@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
@@ -79,7 +80,8 @@ func (s *bodyStore) fileFor(e *storedBody, log stager, staged logstore.Place) (f
 		s.warnf("large batches are written twice from now on, because the log's files cannot be linked: %v", err)
 		s.stageIn(nil)
 	}
-	if s.active == nil || s.active.end >= s.fileBytes || s.active.failed.Load() {
+	if s.active == nil || s.active.end >= s.fileBytes || s.active.failed.Load() ||
+		s.fileLife > 0 && time.Since(s.active.begun) > s.fileLife {
 		if s.active, err = s.nextFile(); err != nil {
 			return nil, 0, err
 		}
@@ -131,7 +133,7 @@ func (s *bodyStore) nextFile() (f *bodyFile, err error) {
 	if s.isShortOfRoom() {
 		return nil, vfs.ErrNoSpace
 	}
-	f = &bodyFile{path: filepath.Join(s.dir, randomText(10)+bodySuffix)}
+	f = &bodyFile{path: filepath.Join(s.dir, randomText(10)+bodySuffix), begun: time.Now()}
 	if f.File, err = s.fs.Create(f.path); err != nil {
 		return nil, err
 	}

@@ -30,6 +30,8 @@ type trio struct {
 	// goneAfter is long unless a test waits for it. A node that a stall of the machine has expired
 	// stays so, because only the gateway joins again.
 	goneAfter time.Duration
+
+	eraseAfter time.Duration
 }
 
 type member struct {
@@ -82,7 +84,7 @@ func (m *member) start(ctx context.Context) error {
 }
 
 func (m *member) join(ctx context.Context) (err error) {
-	if m.n, err = m.p.Open(ctx, logstore.Options{Dir: m.dir, FS: m.fs, SegmentBytes: smallSegments}); err != nil {
+	if m.n, err = m.p.Open(ctx, logstore.Options{Dir: m.dir, FS: m.fs, SegmentBytes: smallSegments, EraseAfter: m.t.eraseAfter}); err != nil {
 		return err
 	}
 	_, err = m.n.Join(ctx, Member{})

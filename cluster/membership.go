@@ -76,6 +76,7 @@ func (n *Node) listen() error {
 	n.view.begin(0)
 	n.tasks.Go(n.rescueFollowers)
 	n.tasks.Go(n.watchHangUps)
+	n.tasks.Go(n.keepErased)
 	n.tasks.Go(func() {
 		n.keepTrimmed()
 		n.p.listener.CompareAndSwap(n, nil)

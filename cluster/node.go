@@ -35,6 +35,7 @@ type Node struct {
 
 	view        clusterView
 	readDelay   readDelay
+	erasure     erasure
 	streamBytes atomic.Int64    // as the leader last saw it
 	alarmMin    atomic.Int64    // Room.Min of the disk whose alarm blocks publishers; 0: none does
 	unapplied   atomic.Uint64   // beat.Pending; a heartbeat must not wait for the log's lock
@@ -90,6 +91,9 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	n.view.init(p.o.Node)
 	if so.FreeMin <= 0 { // a cluster always has a disk alarm
 		so.FreeMin = defaultFreeMin(p.o.Dir)
+	}
+	if p.b.srv != nil {
+		n.erasure.after = max(so.EraseAfter, 0)
 	}
 	at, err := look(so)
 	if vfs.IsNoSpace(err) {

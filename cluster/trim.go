@@ -84,12 +84,13 @@ func isNearlyFull(info *jetstream.StreamInfo, limit int64) bool {
 }
 
 // trim removes the front of the replicated log that no node needs any more. A member that is away
-// keeps its place until the replicated log has outgrown the backlog, and then starts with a copy of
-// another log.
+// keeps its place until the replicated log has outgrown the backlog or must be erased, and then
+// starts with a copy of another log.
 func (n *Node) trim(info *jetstream.StreamInfo) {
 	bodies := n.bodyBytes()
 	size := int64(info.State.Bytes) + bodies
-	crowded := size >= n.o.BacklogBytes || isNearlyFull(info, info.Config.MaxBytes) || n.crowdsDisk(size)
+	crowded := size >= n.o.BacklogBytes || isNearlyFull(info, info.Config.MaxBytes) || n.crowdsDisk(size) ||
+		n.erasure.mustTrim(info.State.FirstTime)
 	copying := func(r *jetstream.PeerInfo) bool { return !r.Current && !r.Offline }
 	if c := info.Cluster; c != nil && !crowded && slices.ContainsFunc(c.Replicas, copying) {
 		return // a server copies the replicated log from its front, and starts again when that is gone

@@ -87,7 +87,7 @@ func newPlan(c *config.Config) *plan {
 			Dir: c.Data, Sync: c.Sync.Policy, SyncInterval: c.Sync.Interval, SegmentBytes: c.Storage.SegmentBytes, CheckpointBytes: c.Storage.CheckpointBytes,
 			CleanRate: orElse(c.Storage.CleanRate, -1), OpenFiles: c.Storage.OpenFiles,
 			Downgradable: c.Storage.Downgradable, PinnedRevision: cmp.Or(c.Storage.PinnedRevision, logstore.LatestRevision),
-			FreeMin: orElse(c.Storage.FreeMin, -1), ScrubRate: c.Storage.ScrubRate,
+			FreeMin: orElse(c.Storage.FreeMin, -1), ScrubRate: c.Storage.ScrubRate, EraseAfter: orElse(c.Storage.EraseAfter, -1),
 			RemoteCache: c.Tier.Cache,
 		},
 		topics:    topicDefaults(c),

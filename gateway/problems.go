@@ -83,6 +83,7 @@ func (g *Gateway) lastingProblems() []stats.Problem {
 	g.findOpenKafka(l)
 	g.incidents.report(l)
 	g.findLoops(l)
+	g.findOverdueErasure(l)
 	l.node = ""
 	g.findStoppedImports(l)
 	g.findStuckLinks(l)

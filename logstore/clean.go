@@ -34,6 +34,7 @@ type cleaner struct {
 	skip      map[string]bool
 	skipUntil time.Time
 	survey    survey
+	eraser    eraser
 	reserve   cleaningReserve
 
 	nextResort  time.Time // lastResort does nothing before this time
@@ -58,6 +59,7 @@ type cleaner struct {
 func (c *cleaner) init(s *Store) {
 	c.s, c.kick, c.skip = s, make(chan struct{}, 1), map[string]bool{}
 	c.reserve.s = s
+	c.eraser.init(c)
 }
 
 func (c *cleaner) wake() {
@@ -99,6 +101,7 @@ func (c *cleaner) run() {
 			return
 		}
 		c.healAll(time.Now())
+		c.eraser.step(time.Now())
 		if !kicked && !c.hasWork() {
 			continue
 		}
@@ -169,6 +172,7 @@ func (c *cleaner) round() error {
 			return nil
 		default:
 		}
+		c.eraser.step(time.Now()) // under load, a round may never end
 	}
 }
 

@@ -66,6 +66,9 @@ type Options struct {
 	FreeMin int64
 	// ScrubRate is how many bytes a second are read in the background to find damage. Default: none.
 	ScrubRate int64
+	// EraseAfter is the time within which deleted records and old values of keys leave the log's
+	// files; see Store.ErasureOverdue. Default, or negative: there is no deadline.
+	EraseAfter time.Duration
 
 	// Bucket holds the records that Offload moves. Open refuses a log with such records without it.
 	Bucket bucket.Bucket

@@ -44,6 +44,7 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	}
 	name := segmentName(h.ID, h.Generation)
 	k := &keeper{c: c, seq: h.LastSeq, salt: h.Salt, start: time.Now(), healing: healing}
+	k.thinner.erases = s.opts.EraseAfter > 0
 	isComplete := false
 	err := s.replaceFile(name, func(f vfs.File) error {
 		k.f, k.buf = f, h.AppendTo(nil)

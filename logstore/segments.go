@@ -69,6 +69,8 @@ type sealedSegment struct {
 	live     uint64      // offsets
 	measured measurement // zero unless the segment was measured
 	drain    drain
+	// erasedLive is how many offsets were live when the eraser last found no deleted data, or 0.
+	erasedLive uint64
 }
 
 // offsets is how many offsets of the segment were live when its file was written.

@@ -55,7 +55,7 @@ func spareName(segment string) string {
 
 // limit is how many files may be kept.
 func (p *spares) limit() int {
-	if p.closed {
+	if p.closed || p.s.opts.EraseAfter > 0 { // a spare file still has its deleted records
 		return 0
 	}
 	n := min(int(p.most/p.s.opts.SegmentBytes), maxSpares)

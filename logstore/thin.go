@@ -13,19 +13,17 @@ import (
 type thinner struct {
 	scratch record.Scratch
 	in, out []byte
+	erases  bool // thin drops dead records however small the gain
 }
 
 // thin returns what a rewrite keeps of a batch of which live offsets are live. The runs are those
 // offsets, counted from the base offset. The result is valid until the next call.
 func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Batch, error) {
-	base, span := batch.BaseOffset(), int64(batch.LastOffsetDelta())+1
+	span := int64(batch.LastOffsetDelta()) + 1
 	if live == span || batch.IsStub() {
 		return batch, nil
 	}
-	out, kept, err := batch.Filter(func(o int64) bool {
-		i := sort.Search(len(runs), func(i int) bool { return runs[i].To > o-base })
-		return i < len(runs) && runs[i].From <= o-base
-	}, &t.scratch, t.out[:0])
+	out, kept, err := t.filter(batch, runs)
 	switch {
 	case errors.Is(err, record.ErrTooLarge): // the live records fit only in the producer's compression
 		return batch, nil
@@ -36,10 +34,32 @@ func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Bat
 	// A small gain is not worth changing the batch that the producer sent, unless the batch is
 	// compressed. Each fetch would have to compress such a batch again.
 	isSmallGain := live*4 > span*3 && out.Len()*4 > batch.Len()*3
-	if isSmallGain && (batch.Codec() == record.None || out.Len() >= batch.Len()) {
+	if isSmallGain && !t.erases && (batch.Codec() == record.None || out.Len() >= batch.Len()) {
 		return batch, nil
 	}
 	return out, nil
+}
+
+// filter is record.Batch.Filter for the offsets of the runs, which count from the base offset.
+func (t *thinner) filter(batch record.Batch, runs []Range) (out record.Batch, kept int, err error) {
+	base := batch.BaseOffset()
+	return batch.Filter(func(o int64) bool {
+		i := sort.Search(len(runs), func(i int) bool { return runs[i].To > o-base })
+		return i < len(runs) && runs[i].From <= o-base
+	}, &t.scratch, t.out[:0])
+}
+
+// read returns a stored batch, which is valid until the next call.
+func (t *thinner) read(f cachedReader, l *segment.Loc) (record.Batch, error) {
+	t.in = slices.Grow(t.in[:0], int(l.Size))[:l.Size]
+	if err := segment.ReadFull(f, t.in, int64(l.Pos)); err != nil {
+		return record.Batch{}, unreadable(f.name, int64(l.Pos), err)
+	}
+	batch, err := parseStored(t.in, l)
+	if err != nil {
+		return batch, &CorruptError{File: f.name, Pos: int64(l.Pos), What: err.Error()}
+	}
+	return batch, nil
 }
 
 // size returns how many bytes thin would keep of a stored batch. It reads the batch only if that is
@@ -49,16 +69,11 @@ func (t *thinner) size(f cachedReader, l *segment.Loc, runs []Range, live int64)
 	if live == int64(l.Span) {
 		return whole, nil
 	}
-	t.in = slices.Grow(t.in[:0], int(l.Size))[:l.Size]
-	if err := segment.ReadFull(f, t.in, int64(l.Pos)); err != nil {
-		if errors.As(unreadable(f.name, int64(l.Pos), err), new(*CorruptError)) {
-			return whole, nil
-		}
-		return 0, err
-	}
-	batch, err := parseStored(t.in, l)
+	batch, err := t.read(f, l)
 	if err == nil {
 		batch, err = t.thin(batch, runs, live)
+	} else if !errors.As(err, new(*CorruptError)) {
+		return 0, err
 	}
 	if err != nil {
 		return whole, nil

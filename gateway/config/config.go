@@ -104,6 +104,7 @@ type Storage struct {
 	PinnedRevision  int
 	FreeMin         int64         // 0: by the size of the disk in a cluster, and none for a single node
 	ScrubRate       int64         // bytes a second; 0: no scrub
+	EraseAfter      time.Duration // 0: no deadline
 	DiskTimeout     time.Duration // 0: the disk is not watched
 }
 

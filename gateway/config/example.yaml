@@ -132,6 +132,10 @@ storage:
   # Bytes per second read in the background to detect corruption in the log.
   # Allowed: 64KiB to 1TiB, or 0: no scrub.
   scrub_rate: 2MiB
+  # Time within which deleted, expired and compacted records are erased from the node's files. A shorter time
+  # costs more disk writes.
+  # Allowed: 10s to 36500d, or 0: no deadline.
+  erase_after: 0s
   # Maximum number of sealed segment files kept open for reading.
   # Allowed: 16 to 1048576.
   open_files: 256

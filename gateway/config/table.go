@@ -95,6 +95,8 @@ func (c *Config) settings() []setting {
 			"Timeout for a disk write or fsync. When it expires, the node reports not ready and leaves its cluster until the disk responds."},
 		{"storage.scrub_rate", size{to: &c.Storage.ScrubRate, min: 64 << 10, max: 1 << 40, zero: "no scrub"},
 			"Bytes per second read in the background to detect corruption in the log."},
+		{"storage.erase_after", duration{to: &c.Storage.EraseAfter, min: 10 * time.Second, max: century, zero: "no deadline"},
+			"Time within which deleted, expired and compacted records are erased from the node's files. A shorter time costs more disk writes."},
 		{"storage.open_files", number{&c.Storage.OpenFiles, 16, 1 << 20},
 			"Maximum number of sealed segment files kept open for reading."},
 		{"storage.downgradable", yes{&c.Storage.Downgradable},

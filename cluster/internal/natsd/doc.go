@@ -7,5 +7,6 @@
 //	fields.go      unexported fields of the server and its Raft groups
 //	texts.go       log lines and names
 //	files.go       the formats of JetStream's files
-//	checksums.go   their checksums, and how a torn write differs from corruption
+//	age.go         when trimmed entries leave these files
+//	checksums.go   the files' checksums, and how a torn write differs from corruption
 package natsd

@@ -80,6 +80,11 @@ var kinds = []Kind{
 		Step: "Check that each of these servers has sync_interval: always.",
 	},
 	{
+		Name: "erasure", Acceptable: true, Manual: "operating.md#erasure-of-deleted-data",
+		Says: "Deleted data may have stayed on disk for longer than storage.erase_after: {detail}.",
+		Step: "Fix the cause. If erasing is too slow, raise storage.clean_rate or storage.erase_after.",
+	},
+	{
 		Name: "producer-retention", Acceptable: true, Manual: "kafka.md#producing",
 		Says: "kafka.producer_retention is {detail}. If a producer retries for longer, its state expires and its batch is stored twice.",
 		Step: "Raise it above the longest delivery.timeout.ms of your producers. librdkafka's default is 5 minutes.",

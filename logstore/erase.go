@@ -1,0 +1,197 @@
+package logstore
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sort"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+const (
+	// erasePasses is how many passes begin within Options.EraseAfter. A deletion waits for the next
+	// pass, which then has two thirds of the time to finish.
+	erasePasses = 3
+	// eraseRetry is the pause before a pass returns to the files that it could not erase.
+	eraseRetry = 2 * time.Second
+)
+
+// eraser removes deleted data from the log's files by the deadline of Options.EraseAfter. Each pass
+// seals the active segment, replaces both checkpoints, and rewrites the segments that hold deleted
+// data. It runs in steps in the cleaner's goroutine, so that ordinary cleaning continues.
+type eraser struct {
+	c       *cleaner
+	pass    *erasePass // nil between passes
+	nextAt  time.Time
+	doneSeq uint64 // the last complete pass has covered the deletions up to this entry
+	status  atomic.Pointer[eraseStatus]
+
+	outcomes retryLog // of the rewrites
+}
+
+type erasePass struct {
+	began   time.Time
+	seq     uint64 // the last entry at that time
+	st      *state // taken once that entry's segment is sealed
+	next    uint64 // the lowest segment id that is not visited yet
+	failed  error  // the first failure among the visited segments
+	retryAt time.Time
+}
+
+type eraseStatus struct {
+	until    time.Time // when the last complete pass began, or else when the store was opened
+	obstacle error
+}
+
+var errEraseIsSlow = errors.New("rewriting the segments takes too long")
+
+// ErasureOverdue returns the cause if the log's files may hold data that was deleted more than
+// Options.EraseAfter ago, and nil otherwise. The time before Open does not count.
+func (s *Store) ErasureOverdue() error {
+	status := s.cleaner.eraser.status.Load()
+	if s.opts.EraseAfter <= 0 || time.Since(status.until) <= s.opts.EraseAfter {
+		return nil
+	}
+	return cmp.Or(s.Failure(), status.obstacle, errEraseIsSlow)
+}
+
+func (e *eraser) init(c *cleaner) {
+	e.c = c
+	e.outcomes = retryLog{s: c.s, task: "erasing deleted data", meanwhile: "it is tried again"}
+	e.status.Store(&eraseStatus{until: time.Now()})
+}
+
+// step begins a pass if one is due, and continues it by at most one rewrite.
+func (e *eraser) step(now time.Time) {
+	s := e.c.s
+	if s.opts.EraseAfter <= 0 {
+		return
+	}
+	// A pass that only retries gives way, so that one bad file does not hold up later deletions.
+	if !now.Before(e.nextAt) && (e.pass == nil || !e.pass.retryAt.IsZero()) {
+		e.pass, e.nextAt = &erasePass{began: now, seq: s.LastSeq()}, now.Add(s.opts.EraseAfter/erasePasses)
+	}
+	p := e.pass
+	if p == nil || now.Before(p.retryAt) {
+		return
+	}
+	if p.seq != e.doneSeq {
+		if obstacle := e.advance(p); obstacle != nil {
+			e.status.Store(&eraseStatus{e.status.Load().until, obstacle})
+			return
+		}
+	}
+	e.pass, e.doneSeq = nil, p.seq
+	e.status.Store(&eraseStatus{until: p.began})
+}
+
+// advance returns why the pass is not complete yet, or nil.
+func (e *eraser) advance(p *erasePass) error {
+	s := e.c.s
+	if p.st == nil {
+		if err := e.seal(p); err != nil {
+			return err
+		}
+	}
+	if s.checkpoints.oldest.Load() < p.st.Seq {
+		e.c.awaitCheckpoint()
+		return errors.New("the checkpoints have not been replaced")
+	}
+	for began := time.Now(); ; {
+		g := e.nextSegment(p)
+		if g == nil {
+			break
+		}
+		isRewritten, err := e.erase(g, p.st)
+		if err != nil {
+			p.failed = cmp.Or(p.failed, fmt.Errorf("erasing in %s: %w", g.name, err))
+		}
+		if !isRewritten { // otherwise the copy, which has the same id, is checked next
+			p.next = g.header.ID + 1
+		}
+		if isRewritten || time.Since(began) >= surveyStep {
+			e.c.wake()
+			return cmp.Or(p.failed, errEraseIsSlow)
+		}
+	}
+	err := cmp.Or(p.failed, e.checkRemoved())
+	if p.failed != nil {
+		p.next, p.failed = 0, nil
+		p.retryAt = time.Now().Add(max(eraseRetry, s.opts.EraseAfter/100)) // a retry reads all indexes
+	} else if err != nil {
+		p.retryAt = time.Now().Add(eraseRetry)
+	}
+	return err
+}
+
+// seal sets p.st once all entries from before the pass are in sealed segments.
+func (e *eraser) seal(p *erasePass) error {
+	s := e.c.s
+	isOld := func(g *openSegment) bool { return g != nil && g.firstSeq != 0 && g.firstSeq <= p.seq }
+	s.mu.Lock()
+	isActive := isOld(s.segs.active)
+	if !isActive && !isOld(s.segs.sealing) {
+		p.st = s.st.snapshot()
+	}
+	s.mu.Unlock()
+	switch {
+	case p.st != nil:
+		return nil
+	case s.diskFull.Load(): // deletions need the room that is left in the segment
+		return vfs.ErrNoSpace
+	case isActive:
+		s.sealActive()
+	}
+	return errors.New("the active segment has not been sealed")
+}
+
+// nextSegment returns the next segment to visit, or nil. A segment with later entries than p.st was
+// written or rewritten after the pass began, so it holds nothing that was deleted before.
+func (e *eraser) nextSegment(p *erasePass) *sealedSegment {
+	s := e.c.s
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	sealed := s.segs.sealed
+	i := sort.Search(len(sealed), func(i int) bool { return sealed[i].header.ID >= p.next })
+	if i == len(sealed) || sealed[i].index.LastSeq > p.st.Seq {
+		return nil
+	}
+	return sealed[i]
+}
+
+// erase rewrites the segment if it holds data that is deleted in the state.
+func (e *eraser) erase(g *sealedSegment, st *state) (isRewritten bool, err error) {
+	c := e.c
+	if c.leavesOut(g) {
+		return false, errors.New("the file is damaged, or its last rewrite has failed")
+	}
+	if holds, err := e.holdsDeleted(g, st); err != nil || !holds {
+		c.s.noteDamage(err)
+		return false, err
+	}
+	need := g.size
+	if g.counted {
+		need = g.liveBytes()
+	}
+	if c.s.diskFull.Load() || need > c.s.space().copyRoom() {
+		return false, vfs.ErrNoSpace
+	}
+	err = c.clean([]*sealedSegment{g}, false)
+	e.outcomes.note(err)
+	return err == nil, err
+}
+
+// checkRemoved returns an error while files that have left the log are still on the disk.
+func (e *eraser) checkRemoved() error {
+	s := e.c.s
+	if left := s.leftovers.find(func(*leftover) bool { return true }); len(left) > 0 {
+		return fmt.Errorf("%s cannot be removed", left[0].name)
+	}
+	if files, _ := s.pins.held(); files > 0 {
+		return fmt.Errorf("a backup, snapshot or joining node is still copying %d old files", files)
+	}
+	return nil
+}
