@@ -68,27 +68,27 @@ func (n *Node) keepErased() {
 			err = fmt.Errorf("the replicated log's files have an entry that is %v old", age.Round(time.Second))
 		}
 		e.overdue.Store(&err)
-		if age > e.padsAt(n.Leads()) && time.Since(padded) > e.after/8 && n.pad() {
+		if age > e.padsAt(n.Leads()) && time.Since(padded) > e.after/8 && n.store.Available() == nil {
+			n.pad()
 			padded = time.Now()
 		}
 	})
 }
 
-// pad writes proposals that change nothing, and reports whether all were ordered. They go one at a
-// time, so that clients do not wait behind them.
-func (n *Node) pad() bool {
+// pad writes proposals that change nothing, until one fails. They go one at a time, so that
+// clients do not wait behind them.
+func (n *Node) pad() {
 	key := make([]byte, paddingBytes)
 	for range paddingProposals {
 		if n.alarmMin.Load() > 0 {
-			return false // the remaining disk space is for deletions
+			return // the remaining disk space is for deletions
 		}
 		rand.Read(key) // NATS compresses its Raft log; crypto/rand does not fail
 		ctx, cancel := context.WithTimeout(n.ctx, stalledAfter)
 		_, err := n.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{logstore.KeyAbsent(string(key))}})
 		cancel()
 		if err != nil {
-			return false
+			return
 		}
 	}
-	return true
 }

@@ -49,7 +49,7 @@ type eraseStatus struct {
 var errEraseIsSlow = errors.New("rewriting the segments takes too long")
 
 // ErasureOverdue returns the cause if the log's files may hold data that was deleted more than
-// Options.EraseAfter ago, and nil otherwise. The time before Open does not count.
+// Options.EraseAfter ago, and nil otherwise. The time counts from Open, unless the first pass fails.
 func (s *Store) ErasureOverdue() error {
 	status := s.cleaner.eraser.status.Load()
 	if s.opts.EraseAfter <= 0 || time.Since(status.until) <= s.opts.EraseAfter {
@@ -119,6 +119,9 @@ func (e *eraser) advance(p *erasePass) error {
 	}
 	err := cmp.Or(p.failed, e.checkRemoved())
 	if p.failed != nil {
+		if e.doneSeq == 0 { // the deletions before Open may be of any age
+			e.status.Store(&eraseStatus{obstacle: err})
+		}
 		p.next, p.failed = 0, nil
 		p.retryAt = time.Now().Add(max(eraseRetry, s.opts.EraseAfter/100)) // a retry reads all indexes
 	} else if err != nil {

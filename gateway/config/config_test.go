@@ -240,7 +240,7 @@ func unlike(t *testing.T, s setting) string {
 	case size:
 		return FormatSize(max(*v.to/2, 2<<10, v.min))
 	case duration:
-		return FormatDuration(*v.to/2 + time.Second)
+		return FormatDuration(max(*v.to/2+time.Second, v.min))
 	case yes:
 		if *v.to {
 			return "false"

@@ -70,7 +70,7 @@ func (st *State) Hash() uint64 {
 		sh.Deleted.Absent(sh.First, sh.Next, func(r Range) {
 			num(uint64(r.From))
 			num(uint64(r.To))
-			if len(buf) == cap(buf) {
+			if len(buf) >= cap(buf)/2 {
 				flush()
 			}
 		})
