@@ -160,7 +160,7 @@ func TestADeclarationOfATopicIsRefusedIfItCannotBeReadBack(t *testing.T) {
 		}
 	}
 	const stream, classic = `"x-queue-type":"stream"`, `"x-queue-type":"classic"`
-	for _, order := range [][2]string{{stream, classic}, {"", stream}} {
+	for _, order := range [][2]string{{stream, classic}, {"", stream}, {"", classic}} {
 		client.CreateTopic(t, b, "orders", 1)
 		refuses(`"x-consumer-timeout":1000`)
 		first := managedQueue("orders", order[0])

@@ -245,13 +245,8 @@ func (d *Declaration) matches(t *topic.Topic) error {
 	if err != nil {
 		return err
 	}
-	return d.matchesArguments(t, has)
-}
-
-// matchesArguments compares the declaration with the arguments of an earlier one.
-func (d *Declaration) matchesArguments(t *topic.Topic, has message.Table) error {
 	if name, a, b, differ := firstDifference(has, d.Arguments, t); differ {
-		return &InequivalentError{t.Namespace, t.Name, name, a, b}
+		return differs(name, a, b)
 	}
 	return nil
 }

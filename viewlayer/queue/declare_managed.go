@@ -36,8 +36,10 @@ func (v *View) DeclareManaged(ctx context.Context, d Declaration) error {
 		if err != nil {
 			return err
 		}
-		if stored {
-			return d.matchesArguments(t, first)
+		if stored && t.IsDeclared() {
+			return nil // as in RabbitMQ, the first declaration of a queue is reported
+		} else if stored {
+			return d.repeats(t, first)
 		}
 		if name, value, found := ineffectiveArgument(d.Arguments); found {
 			if t.IsDeclared() {
@@ -57,6 +59,20 @@ func (v *View) DeclareManaged(ctx context.Context, d Declaration) error {
 		_, err = v.store.Commit(ctx, txn)
 		return err
 	})
+}
+
+// repeats returns an *InequivalentError unless the declaration has exactly these arguments.
+func (d *Declaration) repeats(t *topic.Topic, first message.Table) error {
+	for _, table := range []message.Table{d.Arguments, first} {
+		for it := table.Fields(); it.Next(); {
+			name := string(it.Field().Name)
+			has, _ := first.Get(name)
+			if wanted, _ := d.Arguments.Get(name); !has.Equal(wanted) {
+				return &InequivalentError{t.Namespace, t.Name, name, valueText(has), valueText(wanted)}
+			}
+		}
+	}
+	return nil
 }
 
 // ineffectiveArgument finds an argument that a redeclaration accepts but does not apply.
